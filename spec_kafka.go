@@ -72,8 +72,8 @@ type KafkaSpec struct {
 	KeySchema bool `json:"key_schema,omitempty" yaml:"-"`
 }
 
-// sameRows reports whether k and o, which may be nil, read the same rows.
-func (k *KafkaSpec) sameRows(o *KafkaSpec) bool {
+// readsSameRows reports whether k and o, which may be nil, read the same rows.
+func (k *KafkaSpec) readsSameRows(o *KafkaSpec) bool {
 	if k == nil || o == nil {
 		return k == o
 	}

@@ -33,9 +33,9 @@ type servingStartEvent struct {
 
 // allRolesNode is one process in all roles with a job over clicks. It records the node's events.
 type allRolesNode struct {
-	n    *launch.LocalNode
-	feed *produce.Feed
-	over chan jobEnd
+	n    *launch.InProcessNode
+	feed *produce.IncrementalAppender
+	over chan jobStateChange
 	bare string // address of the bare gRPC server used for comparison
 
 	mu      sync.Mutex
@@ -58,7 +58,7 @@ func withAllRolesNode(ctx context.Context, dir string, clicks *workload.Clicks, 
 	doc.Spec.Model = servedModel
 	doc.Spec.Gate.Mode = tidemill.GateOff
 	change(doc.Spec)
-	s := &allRolesNode{over: make(chan jobEnd, 1), changed: make(chan struct{})}
+	s := &allRolesNode{over: make(chan jobStateChange, 1), changed: make(chan struct{})}
 	live := func(_ string, version int64, cut tidemill.Cut, at time.Time) {
 		s.recordEvent(func() { s.live = append(s.live, servingStartEvent{version, cut, at}) })
 	}
@@ -68,7 +68,7 @@ func withAllRolesNode(ctx context.Context, dir string, clicks *workload.Clicks, 
 		Trainer: jobStateEventHandlers(s.over),
 		Serving: serving.Events{OnLive: live, OnLearned: live},
 	}
-	return launch.WithNode(ctx, cfg, func(ctx context.Context, n *launch.LocalNode) error {
+	return launch.WithRunningNode(ctx, cfg, func(ctx context.Context, n *launch.InProcessNode) error {
 		feed, err := newClicksProducer(ctx, n, clicks, partitions)
 		if err != nil {
 			return err
@@ -90,15 +90,15 @@ func (s *allRolesNode) recordEvent(what func()) {
 	s.changed = make(chan struct{})
 }
 
-// events returns copies of the live events and decisions recorded so far.
-func (s *allRolesNode) events() ([]servingStartEvent, []tidemill.Decision) {
+// recordedEventsAndDecisions returns copies of the live events and decisions recorded so far.
+func (s *allRolesNode) recordedEventsAndDecisions() ([]servingStartEvent, []tidemill.Decision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]servingStartEvent(nil), s.live...), append([]tidemill.Decision(nil), s.decided...)
 }
 
-// awaitServedOffset waits until the serving model reflects all rows below offset.
-func (s *allRolesNode) awaitServedOffset(ctx context.Context, offset int64) error {
+// awaitModelReflectsOffset waits until the serving model reflects all rows below offset.
+func (s *allRolesNode) awaitModelReflectsOffset(ctx context.Context, offset int64) error {
 	for {
 		s.mu.Lock()
 		n, changed := len(s.live), s.changed
@@ -126,8 +126,8 @@ func (s *allRolesNode) fill(ctx context.Context, clicks *workload.Clicks, first,
 
 // newClicksProducer creates the topic of clicks and returns a producer that distributes rows round-robin over its partitions.
 // The caller closes the producer.
-func newClicksProducer(ctx context.Context, n *launch.LocalNode, clicks *workload.Clicks, partitions int) (*produce.Feed, error) {
-	feed, err := produce.NewFeed(n.Stream(), produce.Config{Topic: topicName, Partitions: partitions}, "", "")
+func newClicksProducer(ctx context.Context, n *launch.InProcessNode, clicks *workload.Clicks, partitions int) (*produce.IncrementalAppender, error) {
+	feed, err := produce.NewIncrementalAppender(n.Stream(), produce.Config{Topic: topicName, Partitions: partitions}, "", "")
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func newClicksProducer(ctx context.Context, n *launch.LocalNode, clicks *workloa
 }
 
 // produceClickRange produces rows [first, next) in writes of n rows.
-func produceClickRange(ctx context.Context, feed *produce.Feed, clicks *workload.Clicks, first, next int64, n int) error {
+func produceClickRange(ctx context.Context, feed *produce.IncrementalAppender, clicks *workload.Clicks, first, next int64, n int) error {
 	for ; first < next; first += int64(n) {
 		rec := clicks.Batch(first, int(min(int64(n), next-first)))
 		err := feed.Put(ctx, rec)
@@ -170,8 +170,8 @@ func clickRequestRows(clicks *workload.Clicks, first int64, n int) arrow.RecordB
 	return b.NewRecordBatch()
 }
 
-// columnsOf returns the names of rec's columns.
-func columnsOf(rec arrow.RecordBatch) []string {
+// columnNames returns the names of rec's columns.
+func columnNames(rec arrow.RecordBatch) []string {
 	var out []string
 	for _, f := range rec.Schema().Fields() {
 		out = append(out, f.Name)

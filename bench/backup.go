@@ -111,13 +111,13 @@ func (res *BackupResult) measure(ctx context.Context, c *chaosRun, cfg *BackupCo
 		into.Rows += now - rows
 		into.CPUSeconds += c.fleet.totalCPUSeconds() + process.ChildSeconds() - cpu
 	}
-	res.Backups, res.BackupSeconds = len(took), spreadOf(took)
+	res.Backups, res.BackupSeconds = len(took), medianAndMaxDuration(took)
 	return nil
 }
 
 // appliedExamples returns how many examples of all jobs the only parameter server has applied.
 func (f *fleet) appliedExamples(ctx context.Context) (int64, error) {
-	_, info, _ := f.withRole(node.RolePS)[0].process()
+	_, info, _ := f.nodesWithRole(node.RolePS)[0].process()
 	m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics?name[]=tidemill_ps_examples")
 	return int64(m.Sum("tidemill_ps_examples")), err
 }

@@ -75,7 +75,7 @@ func TestPlan(t *testing.T) {
 func TestSpecs(t *testing.T) {
 	old := countingJobSettings{staleness: -1, batch: 8, every: "400 rows"}
 	lanes, unordered := countingJobSettings{batch: 8, every: "1s", lanes: 3}, countingJobSettings{batch: 1, every: "1s", unordered: true}
-	for _, text := range []string{old.yaml(), lanes.yaml(), lanes.likedLabelJobYAML(), unordered.yaml(), unordered.likedLabelJobYAML(), recoverySpec()} {
+	for _, text := range []string{old.yaml(), lanes.yaml(), lanes.likePredictionJobYAML(), unordered.yaml(), unordered.likePredictionJobYAML(), recoveryBenchJobYAML()} {
 		if _, err := spec.Parse([]byte(text), "job.yaml"); err != nil {
 			t.Errorf("%v in\n%s", err, text)
 		}
@@ -105,9 +105,9 @@ func TestWriteCounts(t *testing.T) {
 // The ledger comparison accepts exact counts and rejects any deviation.
 func TestCompare(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		l := &rowLedger{}
+		l := &appendedRowIndex{}
 		m := &snapshot.Manifest{Number: 3}
-		s := &countingParams{counts: map[uint64]float32{}}
+		s := &countingJobWeights{counts: map[uint64]float32{}}
 		next := uint64(1000)
 		for range rapid.IntRange(1, 3).Draw(t, "partitions") {
 			rows := rapid.IntRange(1, 30).Draw(t, "rows")
@@ -170,14 +170,14 @@ func TestCompare(t *testing.T) {
 // server's old or freshly loaded state do not end it.
 func TestProgress(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
-	p := &progressTracker{job: "j", applied: map[string]int64{}, waiters: map[*pendingRecovery]bool{}, changed: make(chan struct{})}
+	p := &progressTracker{job: "j", applied: map[string]int64{}, waiters: map[*faultRecoveryWait]bool{}, changed: make(chan struct{})}
 	asg := tidemill.Assignment{
 		Seq: 1, Generation: 1, Leader: tidemill.Member{ID: "trainer1-a"},
 		Partitions: []tidemill.Owner{{Member: "worker1-a"}}, Shards: []tidemill.Owner{{Member: "ps1-a"}, {Member: "ps2-a"}},
 	}
 	p.setAssignment(asg)
 	p.recordExamples("ps1", 100, at(1))
-	gone := p.activeMembers("ps2")
+	gone := p.membersWorkingOnJob("ps2")
 	if len(gone) != 1 || !gone["ps2-a"] {
 		t.Fatalf("ps2 is %v", gone)
 	}
@@ -206,7 +206,7 @@ func TestProgress(t *testing.T) {
 	if d := <-done; d != 5*time.Second {
 		t.Errorf("trains again after %v", d)
 	}
-	if got := spreadOf([]time.Duration{3 * time.Second, time.Second, 2 * time.Second, 10 * time.Second}); got != (Spread{4, 2.5, 10}) {
+	if got := medianAndMaxDuration([]time.Duration{3 * time.Second, time.Second, 2 * time.Second, 10 * time.Second}); got != (Spread{4, 2.5, 10}) {
 		t.Errorf("spread %v", got)
 	}
 }
@@ -214,14 +214,14 @@ func TestProgress(t *testing.T) {
 // The last working replica never gets a fault, and no node gets two faults at once.
 func TestTake(t *testing.T) {
 	c := &chaosRun{busy: map[string]bool{}, fleet: &fleet{nodes: []*fleetNode{{name: "serving1", role: node.RoleServing}, {name: "serving2", role: node.RoleServing}}}}
-	if !c.reserveNode("serving1", node.RoleServing) || c.reserveNode("serving2", node.RoleServing) || c.reserveNode("serving1", node.RoleServing) {
+	if !c.reserveFaultTarget("serving1", node.RoleServing) || c.reserveFaultTarget("serving2", node.RoleServing) || c.reserveFaultTarget("serving1", node.RoleServing) {
 		t.Error("both replicas are hit at once")
 	}
-	if c.reserveNonReplicaNodes() {
+	if c.reserveNonReplicasForFault() {
 		t.Error("everybody is taken while a replica is hit")
 	}
-	c.releaseNodes("serving1")
-	if !c.reserveNode("serving2", node.RoleServing) || !c.reserveNode("ps1", node.RolePS) || !c.reserveNode("ps2", node.RolePS) || c.reserveNode("ps3", node.RolePS) {
+	c.releaseFaultTargets("serving1")
+	if !c.reserveFaultTarget("serving2", node.RoleServing) || !c.reserveFaultTarget("ps1", node.RolePS) || !c.reserveFaultTarget("ps2", node.RolePS) || c.reserveFaultTarget("ps3", node.RolePS) {
 		t.Errorf("busy are %v", c.busy)
 	}
 	if got := unpublishedVersions([]int64{1, 2, 3}, []tidemill.Champion{{Version: 1}, {Version: 3}}); !slices.Equal(got, []int64{2}) {

@@ -104,7 +104,7 @@ type Spread struct {
 	Max    float64 `json:"max"`
 }
 
-func spreadOf(d []time.Duration) Spread {
+func medianAndMaxDuration(d []time.Duration) Spread {
 	slices.Sort(d)
 	if len(d) == 0 {
 		return Spread{}
@@ -122,8 +122,8 @@ type chaosRun struct {
 	cfg     ChaosConfig
 	fleet   *fleet
 	spec    countingJobSettings
-	jobs    []string  // the YAML of each job
-	queries querySpec // the requests that clients send
+	jobs    []string           // the YAML of each job
+	queries predictRequestSpec // the requests that clients send
 	rows    int
 	file    string
 	began   time.Time
@@ -131,7 +131,7 @@ type chaosRun struct {
 	load    *loadGenerator
 	// companions are further jobs that run alongside the job that counts rows. A run that measures performance has
 	// none.
-	companions []sideJob
+	companions []extraChaosJob
 	// replaced holds the champion records that the object store had before each restore from a backup. Only the
 	// goroutine that injects faults may access it.
 	replaced []tidemill.Champion
@@ -175,15 +175,15 @@ func runChaosWithInjector(ctx context.Context, cfg ChaosConfig, inject func(*cha
 		},
 	}
 	rounds := rand.New(rand.NewPCG(cfg.Seed, 3))
-	c.spec.drawLanesAndOrder(rounds)
+	c.spec.randomizeLanesAndOrder(rounds)
 	if cfg.steady != nil {
 		c.spec = *cfg.steady
 	}
 	unit := countsPartitions * c.spec.batch
 	c.rows = max(1, int(cfg.Lasts.Seconds()*float64(cfg.Rate))/unit) * unit
-	c.chooseJobs(rounds)
+	c.chooseJobsAndRequests(rounds)
 	if cfg.steady == nil {
-		c.companions = sideJobs()
+		c.companions = extraChaosJobs()
 	}
 	c.res = ChaosResult{
 		Seed: cfg.Seed, Seconds: int(cfg.Lasts.Seconds()), Staleness: c.spec.staleness, Batch: c.spec.batch, Lanes: c.spec.lanes,
@@ -202,7 +202,7 @@ func runChaosWithInjector(ctx context.Context, cfg ChaosConfig, inject func(*cha
 		}
 	}
 	var err error
-	if c.slow, err = enabledSlowFaultKinds(&cfg, faultnet.Available()); err != nil {
+	if c.slow, err = enabledSlowFaultKinds(&cfg, faultnet.IsSupported()); err != nil {
 		return nil, err
 	}
 	c.fleet, err = newFleet(cfg.Binary, cfg.Dir, cfg.Seed, nodes, true)
@@ -235,21 +235,21 @@ func runChaosWithInjector(ctx context.Context, cfg ChaosConfig, inject func(*cha
 		return nil, err
 	}
 	for role, d := range c.recovered {
-		c.res.RecoverySeconds[role] = spreadOf(d)
+		c.res.RecoverySeconds[role] = medianAndMaxDuration(d)
 	}
 	return &c.res, nil
 }
 
-// chooseJobs sets the jobs of the run and the clients' requests. In a third of the runs the clients query a job with
+// chooseJobsAndRequests sets the jobs of the run and the clients' requests. In a third of the runs the clients query a job with
 // the oldest learning rules (edition 0), so that jobs with old and new rules share a cluster.
-func (c *chaosRun) chooseJobs(r *rand.Rand) {
-	c.jobs, c.queries = []string{c.spec.yaml()}, countingJobRequests(int64(c.rows))
+func (c *chaosRun) chooseJobsAndRequests(r *rand.Rand) {
+	c.jobs, c.queries = []string{c.spec.yaml()}, countingJobPredictRequests(int64(c.rows))
 	switch {
 	case c.spec.usesEdition0():
 	case r.IntN(3) == 0:
 		c.jobs, c.queries.model = append(c.jobs, c.spec.edition0YAML(servedJob)), servedJob
 	default:
-		c.jobs, c.queries = append(c.jobs, c.spec.likedLabelJobYAML()), likedLabelJobRequests(int64(c.rows))
+		c.jobs, c.queries = append(c.jobs, c.spec.likePredictionJobYAML()), likePredictionJobRequests(int64(c.rows))
 	}
 }
 
@@ -301,10 +301,10 @@ func (c *chaosRun) run(ctx context.Context, r *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	defer prog.wait()
+	defer prog.awaitGoroutinesExit()
 	defer end()
 	var addrs []string
-	for _, s := range c.fleet.withRole(node.RoleServing) {
+	for _, s := range c.fleet.nodesWithRole(node.RoleServing) {
 		addrs = append(addrs, s.grpc.Inside)
 	}
 	load, err := newLoadGenerator(addrs, c.queries)
@@ -335,7 +335,7 @@ func (c *chaosRun) run(ctx context.Context, r *rand.Rand) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	requests, retried, failed, versions, problems := load.totals()
+	requests, retried, failed, versions, problems := load.requestSummary()
 	c.res.Requests, c.res.RequestsRetried, c.res.RequestsFailed, c.res.Versions = requests, retried, failed, len(versions)
 	c.res.RequestsDuringRestore = load.allowedFailureCount()
 	for _, p := range problems {
@@ -362,20 +362,20 @@ func (c *chaosRun) startCluster(ctx context.Context) error {
 		return err
 	}
 	for i, text := range c.jobs {
-		if err := c.submit(ctx, filepath.Join(c.cfg.Dir, fmt.Sprintf("job%d.yaml", i+1)), text); err != nil {
+		if err := c.submitJob(ctx, filepath.Join(c.cfg.Dir, fmt.Sprintf("job%d.yaml", i+1)), text); err != nil {
 			return err
 		}
 	}
-	return c.submitSideJobs(ctx)
+	return c.submitExtraJobs(ctx)
 }
 
-// submit writes a job's file and submits it as soon as its topic exists.
-func (c *chaosRun) submit(ctx context.Context, file, text string, flags ...string) error {
+// submitJob writes a job's file and submits it as soon as its topic exists.
+func (c *chaosRun) submitJob(ctx context.Context, file, text string, flags ...string) error {
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		return err
 	}
 	for {
-		_, err := c.fleet.runCommand(ctx, append([]string{"submit", file, "--server", c.fleet.serverAddress()}, flags...)...)
+		_, err := c.fleet.runCommand(ctx, append([]string{"submit", file, "--server", c.fleet.addressForCommands()}, flags...)...)
 		if err == nil {
 			return nil
 		}
@@ -426,7 +426,7 @@ func (c *chaosRun) superviseProcesses(ctx context.Context) {
 			default:
 				continue
 			}
-			if now, _, _ := s.process(); now != p || c.isFull(s) {
+			if now, _, _ := s.process(); now != p || c.isDiskFull(s) {
 				continue // an injected fault ended the process
 			}
 			if c.exitedOnFullDisk(p) {
@@ -434,8 +434,8 @@ func (c *chaosRun) superviseProcesses(ctx context.Context) {
 			} else {
 				c.recordViolation("%s exited unexpectedly (%v); its last output:\n%s", s.name, p.Err(), p.Tail(30))
 			}
-			s.detach()
-			if err := c.restart(ctx, s); err != nil {
+			s.markDownAndTakeProcess()
+			if err := c.restartNode(ctx, s); err != nil {
 				c.recordViolation("%v", err)
 			}
 		}
@@ -468,21 +468,21 @@ func (c *chaosRun) restartFailedProducer() {
 
 // awaitTrainedAndEndJob waits until the producer has appended all rows and the job has trained them, and then ends the job.
 func (c *chaosRun) awaitTrainedAndEndJob(ctx context.Context, prog *progressTracker) error {
-	if err := c.healAndProduceRest(ctx); err != nil {
+	if err := c.clearFaultsAndFinishProducing(ctx); err != nil {
 		return err
 	}
 	c.logf("all rows are acknowledged")
 	if err := prog.awaitTrained(ctx, int64(c.rows), c.cfg.Patient); err != nil {
 		return err
 	}
-	if err := c.awaitOtherJobsTrained(ctx); err != nil {
+	if err := c.awaitServedAndExtraJobsTrained(ctx); err != nil {
 		return err
 	}
 	return c.endJob(ctx)
 }
 
-// healAndProduceRest heals the network, restarts all stopped processes, and lets the producer append the remaining rows.
-func (c *chaosRun) healAndProduceRest(ctx context.Context) error {
+// clearFaultsAndFinishProducing heals the network, restarts all stopped processes, and lets the producer append the remaining rows.
+func (c *chaosRun) clearFaultsAndFinishProducing(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
 	if c.fleet.net != nil {
@@ -507,7 +507,7 @@ func (c *chaosRun) endJob(ctx context.Context) error {
 	}
 	c.logf("all rows are trained, and in a snapshot")
 	for {
-		_, err := c.fleet.runCommand(ctx, "job", countsJob, "finish", "--server", c.fleet.serverAddress())
+		_, err := c.fleet.runCommand(ctx, "job", countsJob, "finish", "--server", c.fleet.addressForCommands())
 		if err == nil {
 			break
 		}
@@ -516,7 +516,7 @@ func (c *chaosRun) endJob(ctx context.Context) error {
 		}
 	}
 	var st jobs.Status
-	out, err := c.fleet.runCommand(ctx, "job", countsJob, "wait", "--state", tidemill.JobFinished, "--server", c.fleet.serverAddress())
+	out, err := c.fleet.runCommand(ctx, "job", countsJob, "wait", "--state", tidemill.JobFinished, "--server", c.fleet.addressForCommands())
 	if err == nil {
 		err = json.Unmarshal(out, &st)
 	}
@@ -537,10 +537,10 @@ func (c *chaosRun) awaitFinalSnapshot(ctx context.Context, want int64) error {
 		// Without new rows the next snapshot may never be due, so request a savepoint. The loop repeats a request that
 		// fails.
 		try, cancel := context.WithTimeout(ctx, 20*time.Second)
-		_, _ = c.fleet.runCommand(try, "job", countsJob, "savepoint", fmt.Sprintf("end-%d", n), "--server", c.fleet.serverAddress())
+		_, _ = c.fleet.runCommand(try, "job", countsJob, "savepoint", fmt.Sprintf("end-%d", n), "--server", c.fleet.addressForCommands())
 		cancel()
 		var st jobs.Status
-		out, err := c.fleet.runCommand(ctx, "job", countsJob, "--server", c.fleet.serverAddress())
+		out, err := c.fleet.runCommand(ctx, "job", countsJob, "--server", c.fleet.addressForCommands())
 		if err == nil {
 			err = json.Unmarshal(out, &st)
 		}
@@ -601,9 +601,9 @@ func (c *chaosRun) verifySnapshots(ctx context.Context, a *tidemill.Assignment, 
 		return err
 	}
 	exact := true
-	l, err := readLedger(ctx, c.fleet.streamURL(), countsTopic, m, int64(c.rows))
+	l, err := indexAppendedRows(ctx, c.fleet.streamURL(), countsTopic, m, int64(c.rows))
 	if err == nil && len(c.companions) > 0 {
-		if _, err = readLedger(ctx, c.fleet.streamURL(), copiedTopic, m, int64(c.rows)); err != nil {
+		if _, err = indexAppendedRows(ctx, c.fleet.streamURL(), copiedTopic, m, int64(c.rows)); err != nil {
 			err = fmt.Errorf("the pipe's topic: %w", err)
 		}
 	}
@@ -638,14 +638,14 @@ func (c *chaosRun) verifySnapshots(ctx context.Context, a *tidemill.Assignment, 
 		}
 	}
 	if len(c.companions) > 0 {
-		if err := c.checkSharedWindowPages(ctx, bucket); err != nil {
+		if err := c.verifyWindowCountsAndSums(ctx, bucket); err != nil {
 			exact = false
 			c.recordViolation("job %s: %v", sharedJob, err)
 		}
 	}
 	c.res.LedgerExact = exact
 	c.logf("%d snapshots compared, row by row, with %d acknowledged rows: exact %v", c.res.SnapshotsChecked, c.rows, exact)
-	champions, err := readChampions(ctx, bucket, c.queries.model)
+	champions, err := readChampionRecords(ctx, bucket, c.queries.model)
 	if err != nil {
 		c.recordViolation("the champions cannot be read: %v", err)
 	}
@@ -682,8 +682,8 @@ func (c *chaosRun) exitedOnFullDisk(p *launch.ChildNode) bool {
 	return p == c.sawFull && strings.Contains(p.Tail(1), "disk is full")
 }
 
-// isFull reports whether a node's disk is full, in which case its process is allowed to exit.
-func (c *chaosRun) isFull(s *fleetNode) bool {
+// isDiskFull reports whether a node's disk is full, in which case its process is allowed to exit.
+func (c *chaosRun) isDiskFull(s *fleetNode) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.full && s.role == node.RoleStream

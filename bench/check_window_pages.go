@@ -38,9 +38,9 @@ gate: {mode: off}
 `
 )
 
-// checkSharedWindowPages compares the pages in the last snapshot of sharedJob with the count and the sum of each key's rows.
-func (c *chaosRun) checkSharedWindowPages(ctx context.Context, bucket *blob.Bucket) error {
-	often, total, err := totalsByKey(c.file)
+// verifyWindowCountsAndSums compares the pages in the last snapshot of sharedJob with the count and the sum of each key's rows.
+func (c *chaosRun) verifyWindowCountsAndSums(ctx context.Context, bucket *blob.Bucket) error {
+	often, total, err := rowCountAndIDSumByKey(c.file)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (c *chaosRun) checkSharedWindowPages(ctx context.Context, bucket *blob.Buck
 		return key
 	})
 	defer requests.Release()
-	got, err := plan.Look(new(windowed.Looker), past.Pages, requests, time.Date(2026, 1, 1, 0, 0, c.rows, 0, time.UTC).UnixMilli())
+	got, err := plan.QueryAggregates(new(windowed.QueryBuffers), past.Pages, requests, time.Date(2026, 1, 1, 0, 0, c.rows, 0, time.UTC).UnixMilli())
 	if err != nil {
 		return err
 	}
@@ -97,8 +97,8 @@ func (c *chaosRun) checkSharedWindowPages(ctx context.Context, bucket *blob.Buck
 	return nil
 }
 
-// totalsByKey returns the number of rows and the sum of the ids for each key, from a file that writeCountingJobCSV has written.
-func totalsByKey(file string) (often, total [countsKeys]int64, err error) {
+// rowCountAndIDSumByKey returns the number of rows and the sum of the ids for each key, from a file that writeCountingJobCSV has written.
+func rowCountAndIDSumByKey(file string) (often, total [countsKeys]int64, err error) {
 	in, err := os.Open(file)
 	if err != nil {
 		return often, total, err

@@ -20,9 +20,9 @@ import (
 type delayProxiedJob struct {
 	*fleetJob
 	net             *delaynet.Network
-	servers, others []*delaynet.Proxy // proxies for the parameter servers, and proxies for all other nodes
-	submitted       counterSample     // counters sampled just before the job was submitted
-	checked         time.Time         // when the job's status was last read
+	servers, others []*delaynet.Proxy    // proxies for the parameter servers, and proxies for all other nodes
+	submitted       clusterCounterSample // counters sampled just before the job was submitted
+	checked         time.Time            // when the job's status was last read
 }
 
 // withCluster starts a cluster, submits a job over the given number of rows, calls measure, and kills the cluster.
@@ -57,11 +57,11 @@ func (b *networkBench) withCluster(ctx context.Context, job ClicksJobConfig, row
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
-	if d.fleetJob, err = f.prepareJob(ctx, b.Seed, rows, b.Lanes); err != nil {
+	if d.fleetJob, err = f.startNodesAndFillTopic(ctx, b.Seed, rows, b.Lanes); err != nil {
 		return err
 	}
 	defer d.close()
-	if d.submitted, err = d.sample(ctx); err != nil {
+	if d.submitted, err = d.sampleCounters(ctx); err != nil {
 		return err
 	}
 	if err := d.submit(ctx, yaml); err != nil {
@@ -71,8 +71,8 @@ func (b *networkBench) withCluster(ctx context.Context, job ClicksJobConfig, row
 	return measure(ctx, d)
 }
 
-// counterSample holds the counters of a cluster at one time.
-type counterSample struct {
+// clusterCounterSample holds the counters of a cluster at one time.
+type clusterCounterSample struct {
 	at      time.Time
 	rows    int64
 	cpu     float64 // CPU seconds of all nodes and of this process, which runs the proxies
@@ -80,9 +80,9 @@ type counterSample struct {
 	others  int64   // bytes to and from all other nodes
 }
 
-func (d *delayProxiedJob) sample(ctx context.Context) (counterSample, error) {
+func (d *delayProxiedJob) sampleCounters(ctx context.Context) (clusterCounterSample, error) {
 	rows, err := d.trainedRows(ctx)
-	s := counterSample{at: time.Now(), rows: rows, cpu: d.fleet.totalCPUSeconds() + process.CPUSeconds(), others: proxiedBytes(d.others...)}
+	s := clusterCounterSample{at: time.Now(), rows: rows, cpu: d.fleet.totalCPUSeconds() + process.CPUSeconds(), others: proxiedBytes(d.others...)}
 	for _, p := range d.servers {
 		s.servers = append(s.servers, proxiedBytes(p))
 	}
@@ -98,31 +98,31 @@ func proxiedBytes(proxies ...*delaynet.Proxy) (sum int64) {
 	return sum
 }
 
-// counterDiff is the difference between two samples.
-type counterDiff struct {
+// clusterCounterDiff is the difference between two samples.
+type clusterCounterDiff struct {
 	seconds, cpu float64
 	rows, others int64
 	servers      []int64
 }
 
-func (s *counterSample) since(first *counterSample) counterDiff {
-	d := counterDiff{seconds: s.at.Sub(first.at).Seconds(), cpu: s.cpu - first.cpu, rows: s.rows - first.rows, others: s.others - first.others}
+func (s *clusterCounterSample) since(first *clusterCounterSample) clusterCounterDiff {
+	d := clusterCounterDiff{seconds: s.at.Sub(first.at).Seconds(), cpu: s.cpu - first.cpu, rows: s.rows - first.rows, others: s.others - first.others}
 	for i, n := range s.servers {
 		d.servers = append(d.servers, n-first.servers[i])
 	}
 	return d
 }
 
-func (s *counterDiff) serverBytes() (sum int64) {
+func (s *clusterCounterDiff) totalPSTrafficBytes() (sum int64) {
 	for _, n := range s.servers {
 		sum += n
 	}
 	return sum
 }
 
-func (s *counterDiff) metrics() map[string]float64 {
+func (s *clusterCounterDiff) metrics() map[string]float64 {
 	rows := float64(s.rows)
-	m := map[string]float64{"ns/op": 1e9 * s.seconds / rows, "rows/s": rows / s.seconds, "B/row": float64(s.serverBytes()) / rows, "other-B/row": float64(s.others) / rows}
+	m := map[string]float64{"ns/op": 1e9 * s.seconds / rows, "rows/s": rows / s.seconds, "B/row": float64(s.totalPSTrafficBytes()) / rows, "other-B/row": float64(s.others) / rows}
 	if s.cpu > 0 {
 		m["cpu-ns/row"] = 1e9 * s.cpu / rows
 	}
@@ -146,39 +146,39 @@ func (d *delayProxiedJob) checkNotFailed(ctx context.Context, progress bool) err
 const shortestPoll = 4 * time.Millisecond
 
 // measureSteadyState measures from the first trained rows to the last. It leaves out the job's start and its final snapshot.
-func (d *delayProxiedJob) measureSteadyState(ctx context.Context) (counterDiff, error) {
+func (d *delayProxiedJob) measureSteadyState(ctx context.Context) (clusterCounterDiff, error) {
 	for {
-		first, err := d.sample(ctx)
+		first, err := d.sampleCounters(ctx)
 		switch {
 		case err != nil:
-			return counterDiff{}, err
+			return clusterCounterDiff{}, err
 		case first.rows >= d.rows:
-			return counterDiff{}, tidemill.Invalid("the job trained all %d rows before it could be timed", "give more rounds or rows", d.rows)
+			return clusterCounterDiff{}, tidemill.Invalid("the job trained all %d rows before it could be timed", "give more rounds or rows", d.rows)
 		case first.rows > 0:
-			return d.measureFromSample(ctx, first)
+			return d.measureUntilTrained(ctx, first)
 		}
 		if err := d.checkNotFailed(ctx, false); err != nil {
-			return counterDiff{}, err
+			return clusterCounterDiff{}, err
 		}
 		if !retry.Sleep(ctx, shortestPoll) {
-			return counterDiff{}, ctxError(ctx, "the job did not start")
+			return clusterCounterDiff{}, wrapContextError(ctx, "the job did not start")
 		}
 	}
 }
 
-// measureFromSample measures from a sample until the job has trained its last row.
-func (d *delayProxiedJob) measureFromSample(ctx context.Context, first counterSample) (counterDiff, error) {
+// measureUntilTrained measures from a sample until the job has trained its last row.
+func (d *delayProxiedJob) measureUntilTrained(ctx context.Context, first clusterCounterSample) (clusterCounterDiff, error) {
 	last, wait := first, shortestPoll
 	for last.rows < d.rows {
 		if !retry.Sleep(ctx, wait) {
-			return counterDiff{}, ctxError(ctx, "the job did not end")
+			return clusterCounterDiff{}, wrapContextError(ctx, "the job did not end")
 		}
-		next, err := d.sample(ctx)
+		next, err := d.sampleCounters(ctx)
 		if err == nil {
 			err = d.checkNotFailed(ctx, next.rows > last.rows)
 		}
 		if err != nil {
-			return counterDiff{}, err
+			return clusterCounterDiff{}, err
 		}
 		// Sleep for a quarter of the remaining time at the recent rate, because a job can speed up.
 		elapsed := next.at.Sub(last.at)
@@ -186,7 +186,7 @@ func (d *delayProxiedJob) measureFromSample(ctx context.Context, first counterSa
 		last, wait = next, max(shortestPoll, min(left/4, 2*wait, 250*time.Millisecond))
 	}
 	if last.rows > d.rows {
-		return counterDiff{}, fmt.Errorf("the workers trained %d rows of %d, so the job was rewound; use a quieter machine: %w", last.rows, d.rows, tidemill.ErrUnavailable)
+		return clusterCounterDiff{}, fmt.Errorf("the workers trained %d rows of %d, so the job was rewound; use a quieter machine: %w", last.rows, d.rows, tidemill.ErrUnavailable)
 	}
 	return last.since(&first), nil
 }
@@ -198,19 +198,19 @@ const (
 	spareRounds = 12
 )
 
-// countTrips counts the network round trips and bytes per training round, by holding back the traffic and releasing it
+// countNetworkRoundTrips counts the network round trips and bytes per training round, by holding back the traffic and releasing it
 // one step at a time. The argument round is the number of rows per round, and counted is the number of rounds to
 // measure.
-func (d *delayProxiedJob) countTrips(ctx context.Context, round, counted int64) (map[string]float64, error) {
+func (d *delayProxiedJob) countNetworkRoundTrips(ctx context.Context, round, counted int64) (map[string]float64, error) {
 	d.net.HoldTraffic()
-	var first, last counterSample
+	var first, last clusterCounterSample
 	steps, advanced := 0, time.Now()
 	for first.rows == 0 || last.rows < first.rows+counted*round {
 		d.net.Release()
 		if err := d.awaitBlockedOnProxies(ctx); err != nil {
 			return nil, err
 		}
-		next, err := d.sample(ctx)
+		next, err := d.sampleCounters(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -231,8 +231,8 @@ func (d *delayProxiedJob) countTrips(ctx context.Context, round, counted int64) 
 	s := last.since(&first)
 	rounds := float64(s.rows) / float64(round)
 	return map[string]float64{
-		"trips/round": float64(steps) / 2 / rounds, "rows/round": float64(round), "B/round": float64(s.serverBytes()) / rounds,
-		"other-B/round": float64(s.others) / rounds, "busiest-share": float64(slices.Max(s.servers)) / float64(s.serverBytes()),
+		"trips/round": float64(steps) / 2 / rounds, "rows/round": float64(round), "B/round": float64(s.totalPSTrafficBytes()) / rounds,
+		"other-B/round": float64(s.others) / rounds, "busiest-share": float64(slices.Max(s.servers)) / float64(s.totalPSTrafficBytes()),
 	}, nil
 }
 
@@ -243,9 +243,9 @@ func (d *delayProxiedJob) awaitBlockedOnProxies(ctx context.Context) error {
 	slices.Reverse(pids) // check the workers first, because they are most often busy
 	for quiet, before := 0, int64(0); quiet < 2; {
 		if !retry.Sleep(ctx, settleTime/2) {
-			return ctxError(ctx, "the nodes did not become idle")
+			return wrapContextError(ctx, "the nodes did not become idle")
 		}
-		held, moving := d.net.InFlight()
+		held, moving := d.net.BytesInFlight()
 		quiet++
 		if moving > 0 || held == 0 || held != before || slices.ContainsFunc(pids, busy) {
 			quiet = 0

@@ -100,8 +100,8 @@ func (e *endlessProducer) stop() {
 	e.writers.Wait()
 }
 
-// totals returns the acknowledged rows and bytes, and the number of refused appends.
-func (e *endlessProducer) totals() (rows, bytes, refused int64) {
+// appendTotals returns the acknowledged rows and bytes, and the number of refused appends.
+func (e *endlessProducer) appendTotals() (rows, bytes, refused int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.rows, e.rows * endlessText, e.refused
@@ -193,7 +193,7 @@ func (s *smallDiskRun) verifyLastSnapshot(ctx context.Context, rows *endlessProd
 		return fmt.Errorf("no snapshot was committed: %w", tidemill.ErrCorrupt)
 	}
 	s.res.Snapshots = last
-	if err := rows.verifyCounts(ctx, m, func(state *countingParams) error {
+	if err := rows.verifyCounts(ctx, m, func(state *countingJobWeights) error {
 		return snapshot.ReadParts(ctx, bucket, m.Parts, m.Layout, nil, state)
 	}); err != nil {
 		s.recordProblem("%v", err)
@@ -205,7 +205,7 @@ func (s *smallDiskRun) verifyLastSnapshot(ctx context.Context, rows *endlessProd
 
 // verifyCounts compares the counts in a snapshot with the number of times that each id was acknowledged. It calls read to
 // load the snapshot.
-func (e *endlessProducer) verifyCounts(ctx context.Context, m *snapshot.Manifest, read func(*countingParams) error) error {
+func (e *endlessProducer) verifyCounts(ctx context.Context, m *snapshot.Manifest, read func(*countingJobWeights) error) error {
 	schema, err := model.DecodeSchema(m.Schema)
 	if err != nil {
 		return err
@@ -214,7 +214,7 @@ func (e *endlessProducer) verifyCounts(ctx context.Context, m *snapshot.Manifest
 	if err != nil {
 		return err
 	}
-	got := &countingParams{width: m.Layout.Tables[0].Width(), counts: map[uint64]float32{}}
+	got := &countingJobWeights{width: m.Layout.Tables[0].Width(), counts: map[uint64]float32{}}
 	if err := read(got); err != nil {
 		return fmt.Errorf("snapshot %d: %w", m.Number, err)
 	}

@@ -44,8 +44,8 @@ func TestEndlessIsCounted(t *testing.T) {
 	}
 	layout := snapshot.Layout{Tables: make([]snapshot.TableLayout, 1)}
 	man := &snapshot.Manifest{Number: 1, Spec: *doc.Spec, Schema: schema, Examples: e.rows, Cut: tidemill.Cut{e.rows}, Layout: layout}
-	read := func(change func(*countingParams)) func(*countingParams) error {
-		return func(s *countingParams) error {
+	read := func(change func(*countingJobWeights)) func(*countingJobWeights) error {
+		return func(s *countingJobWeights) error {
 			s.bias = float32(e.rows)
 			for _, in := range blocks {
 				for _, id := range in.IDs[:2*in.N] {
@@ -56,13 +56,13 @@ func TestEndlessIsCounted(t *testing.T) {
 			return nil
 		}
 	}
-	if err := e.verifyCounts(t.Context(), man, read(func(*countingParams) {})); err != nil {
+	if err := e.verifyCounts(t.Context(), man, read(func(*countingJobWeights) {})); err != nil {
 		t.Fatal(err)
 	}
 	id := blocks[0].IDs[0]
-	for what, change := range map[string]func(*countingParams){
-		"a row less": func(s *countingParams) { s.counts[id]--; s.bias-- }, "a row twice": func(s *countingParams) { s.counts[id]++ },
-		"an id too many": func(s *countingParams) { s.counts[1]++ }, "one in the place of another": func(s *countingParams) { s.counts[id]++; s.counts[blocks[1].IDs[0]]-- },
+	for what, change := range map[string]func(*countingJobWeights){
+		"a row less": func(s *countingJobWeights) { s.counts[id]--; s.bias-- }, "a row twice": func(s *countingJobWeights) { s.counts[id]++ },
+		"an id too many": func(s *countingJobWeights) { s.counts[1]++ }, "one in the place of another": func(s *countingJobWeights) { s.counts[id]++; s.counts[blocks[1].IDs[0]]-- },
 	} {
 		if err := e.verifyCounts(t.Context(), man, read(change)); !errors.Is(err, tidemill.ErrCorrupt) {
 			t.Errorf("%s: %v", what, err)

@@ -172,7 +172,7 @@ func (c *chaosRun) applyFault(ctx context.Context, f fault, s *fleetNode) error 
 	case faultKill:
 		s.kill()
 		lasts()
-		return c.restart(ctx, s)
+		return c.restartNode(ctx, s)
 	case faultLose:
 		return c.replaceNode(ctx, f, s)
 	case faultTerm:
@@ -183,7 +183,7 @@ func (c *chaosRun) applyFault(ctx context.Context, f fault, s *fleetNode) error 
 			return fmt.Errorf("%s did not shut down cleanly: %w", s.name, err)
 		}
 		lasts()
-		return c.restart(ctx, s)
+		return c.restartNode(ctx, s)
 	case faultStop:
 		s.signal(syscall.SIGSTOP)
 		lasts()
@@ -201,9 +201,9 @@ func (c *chaosRun) applyFault(ctx context.Context, f fault, s *fleetNode) error 
 	case faultFull:
 		return c.fillDisk(ctx, f, s)
 	case faultExpire:
-		return c.expireOnFullDisk(ctx, s)
+		return c.fillDiskDuringRetention(ctx, s)
 	case faultBlock:
-		others := append(c.fleet.withRole(node.RolePS), c.fleet.withRole(node.RoleTrainer)...)
+		others := append(c.fleet.nodesWithRole(node.RolePS), c.fleet.nodesWithRole(node.RoleTrainer)...)
 		other := others[f.pick/8%len(others)]
 		c.logf("      %s cannot reach %s", s.name, other.name)
 		defer c.fleet.net.Block(s.name, other.name)()
@@ -224,12 +224,12 @@ func (c *chaosRun) replaceNode(ctx context.Context, f fault, s *fleetNode) error
 		return fmt.Errorf("cannot erase the disk of %s: %w", s.name, err)
 	}
 	retry.Sleep(ctx, f.lasts)
-	if !s.isIdle() {
-		return c.restart(ctx, s)
+	if !s.shouldStayStopped() {
+		return c.restartNode(ctx, s)
 	}
-	if next := c.fleet.withRole(node.RoleStore); len(next) > 0 {
+	if next := c.fleet.nodesWithRole(node.RoleStore); len(next) > 0 {
 		next[0].setShouldRun(true)
-		return c.restart(ctx, next[0])
+		return c.restartNode(ctx, next[0])
 	}
 	return nil
 }
@@ -237,8 +237,8 @@ func (c *chaosRun) replaceNode(ctx context.Context, f fault, s *fleetNode) error
 // fillDisk fills the stream's disk for a while. The node may exit because of that. fillDisk then restarts it as a
 // supervisor would, which fails until the disk has free space again.
 func (c *chaosRun) fillDisk(ctx context.Context, f fault, s *fleetNode) error {
-	c.setFull(true)
-	defer c.setFull(false)
+	c.setDiskFull(true)
+	defer c.setDiskFull(false)
 	if err := c.fleet.disk.fill(ctx); err != nil {
 		return fmt.Errorf("the disk could not be filled: %w", err)
 	}
@@ -286,7 +286,7 @@ func (c *chaosRun) fillDisk(ctx context.Context, f fault, s *fleetNode) error {
 	}
 }
 
-func (c *chaosRun) setFull(full bool) {
+func (c *chaosRun) setDiskFull(full bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.full = full
@@ -315,8 +315,8 @@ func (c *chaosRun) disconnectNode(s *fleetNode, kind string) {
 	net.Cut(by[faultCut]...)
 }
 
-// restart starts a node's process again, even if the fault schedule has ended in the meantime.
-func (c *chaosRun) restart(ctx context.Context, s *fleetNode) error {
+// restartNode starts a node's process again, even if the fault schedule has ended in the meantime.
+func (c *chaosRun) restartNode(ctx context.Context, s *fleetNode) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyTimeout)
 	defer cancel()
 	if err := c.fleet.launchAndAwaitReady(ctx, s); err != nil {

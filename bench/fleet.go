@@ -63,7 +63,7 @@ func newFleet(binary, dir string, seed uint64, counts map[string]int, broken boo
 	f := &fleet{binary: binary, dir: dir}
 	defer f.releasePorts()
 	var err error
-	if broken && faultnet.Available() {
+	if broken && faultnet.IsSupported() {
 		if f.net, err = faultnet.New(seed); err != nil {
 			return nil, err
 		}
@@ -103,7 +103,7 @@ func (f *fleet) prepareNode(s *fleetNode) error {
 		if f.net != nil {
 			*p.port, err = f.net.Listen(s.name, p.udp)
 		} else {
-			*p.port, err = f.freePort()
+			*p.port, err = f.reserveFreePort()
 		}
 		if err != nil {
 			return err
@@ -123,8 +123,8 @@ const (
 	lastPort  = 32_767
 )
 
-// freePort finds a free port and reserves it until release is called, so that it is not chosen twice.
-func (f *fleet) freePort() (faultnet.ForwardedPort, error) {
+// reserveFreePort finds a free port and reserves it until release is called, so that it is not chosen twice.
+func (f *fleet) reserveFreePort() (faultnet.ForwardedPort, error) {
 	var err error
 	for range 1000 {
 		var l net.Listener
@@ -177,7 +177,7 @@ func (f *fleet) launch(s *fleetNode, flags ...string) error {
 	if to := f.gossipSeeds(s); len(to) > 0 {
 		args = append(args, "--join", strings.Join(to, ","))
 	}
-	if f.store != "" && (f.hasDirectStore() || s.role == node.RoleStream || s.role == node.RoleStore) {
+	if f.store != "" && (f.accessesStoreDirectly() || s.role == node.RoleStream || s.role == node.RoleStore) {
 		args = append(args, "--store", f.store)
 	}
 	c := launch.Command{Program: f.binary, DataDir: f.dataDir(s.name), Flags: append(args, flags...), Name: s.name, Logs: s.logs}
@@ -200,8 +200,10 @@ func (f *fleet) launch(s *fleetNode, flags ...string) error {
 	return nil
 }
 
-// hasDirectStore reports whether all processes access the object store directly.
-func (f *fleet) hasDirectStore() bool { return f.store != "" && !strings.HasPrefix(f.store, "file:") }
+// accessesStoreDirectly reports whether all processes access the object store directly.
+func (f *fleet) accessesStoreDirectly() bool {
+	return f.store != "" && !strings.HasPrefix(f.store, "file:")
+}
 
 // gossipSeeds returns the gossip addresses that a node joins: the stream node's address, or the trainers' addresses once the
 // stream node is permanently lost.
@@ -209,11 +211,11 @@ func (f *fleet) gossipSeeds(s *fleetNode) []string {
 	if s == f.nodes[0] {
 		return nil
 	}
-	if !f.nodes[0].isIdle() {
+	if !f.nodes[0].shouldStayStopped() {
 		return []string{f.nodes[0].gossip.Outside}
 	}
 	var out []string
-	for _, t := range f.withRole(node.RoleTrainer) {
+	for _, t := range f.nodesWithRole(node.RoleTrainer) {
 		if t != s {
 			out = append(out, t.gossip.Outside)
 		}
@@ -221,7 +223,7 @@ func (f *fleet) gossipSeeds(s *fleetNode) []string {
 	return out
 }
 
-func (s *fleetNode) isIdle() bool {
+func (s *fleetNode) shouldStayStopped() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.idle
@@ -260,8 +262,8 @@ func (s *fleetNode) process() (*launch.ChildNode, node.Info, bool) {
 	return s.proc, s.info, s.up
 }
 
-// detach marks the node as down and returns its process, which the caller is about to end.
-func (s *fleetNode) detach() *launch.ChildNode {
+// markDownAndTakeProcess marks the node as down and returns its process, which the caller is about to end.
+func (s *fleetNode) markDownAndTakeProcess() *launch.ChildNode {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.proc
@@ -271,14 +273,14 @@ func (s *fleetNode) detach() *launch.ChildNode {
 
 // kill kills the node's process, which simulates a crash.
 func (s *fleetNode) kill() {
-	if p := s.detach(); p != nil {
+	if p := s.markDownAndTakeProcess(); p != nil {
 		p.Kill()
 	}
 }
 
 // stop shuts the node's process down gracefully.
 func (s *fleetNode) stop(ctx context.Context) error {
-	if p := s.detach(); p != nil {
+	if p := s.markDownAndTakeProcess(); p != nil {
 		return p.Stop(ctx)
 	}
 	return nil
@@ -321,8 +323,8 @@ func (f *fleet) streamURL() string {
 	return "nats://" + f.nodes[0].stream.Inside
 }
 
-// serverAddress returns the address to pass to commands as --server.
-func (f *fleet) serverAddress() string {
+// addressForCommands returns the address to pass to commands as --server.
+func (f *fleet) addressForCommands() string {
 	for _, s := range f.nodes {
 		if _, _, up := s.process(); up && s.role == node.RoleTrainer {
 			return s.rpc.Inside
@@ -331,8 +333,8 @@ func (f *fleet) serverAddress() string {
 	return f.nodes[0].rpc.Inside
 }
 
-// withRole returns the nodes that have the given role.
-func (f *fleet) withRole(role string) []*fleetNode {
+// nodesWithRole returns the nodes that have the given role.
+func (f *fleet) nodesWithRole(role string) []*fleetNode {
 	var out []*fleetNode
 	for _, s := range f.nodes {
 		if s.role == role {
@@ -346,7 +348,7 @@ func (f *fleet) withRole(role string) []*fleetNode {
 func (f *fleet) startAll(ctx context.Context) error {
 	var begun []*fleetNode
 	for _, s := range f.nodes {
-		if s.isIdle() {
+		if s.shouldStayStopped() {
 			continue
 		}
 		if p, _, up := s.process(); p == nil {

@@ -30,8 +30,8 @@ type fleetJob struct {
 	begin  time.Time // when the job was submitted
 }
 
-// prepareJob starts the fleet's processes and fills the topic. The caller closes the job.
-func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partitions int) (*fleetJob, error) {
+// startNodesAndFillTopic starts the fleet's processes and fills the topic. The caller closes the job.
+func (f *fleet) startNodesAndFillTopic(ctx context.Context, seed uint64, rows int64, partitions int) (*fleetJob, error) {
 	if _, _, up := f.nodes[0].process(); !up {
 		if err := f.launchAndAwaitReady(ctx, f.nodes[0]); err != nil {
 			return nil, err
@@ -43,7 +43,7 @@ func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partiti
 	if err := f.fillTopicWithClicks(ctx, seed, rows, partitions); err != nil {
 		return nil, err
 	}
-	conn, err := rpc.Dial(f.serverAddress(), rpc.ClientConfig{Protocols: node.SupportedProtocolVersions(), WaitForReady: true})
+	conn, err := rpc.Dial(f.addressForCommands(), rpc.ClientConfig{Protocols: node.SupportedProtocolVersions(), WaitForReady: true})
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (j *fleetJob) awaitEnd(ctx context.Context) (st jobs.Status, seconds float6
 		// Polling slows the job down, so poll rarely at first and often near the end.
 		left := time.Duration(float64(time.Since(j.begin)) * float64(j.rows-st.Examples) / float64(max(1, st.Examples)) / 2)
 		if !retry.Sleep(ctx, min(max(left, 10*time.Millisecond), time.Second)) {
-			return st, 0, ctxError(ctx, "the job did not end")
+			return st, 0, wrapContextError(ctx, "the job did not end")
 		}
 		// Take the time before the request: the leader reads the state first, and the rest of its reply is slower once
 		// the job has ended.
@@ -139,7 +139,7 @@ func (j *fleetJob) awaitEnd(ctx context.Context) (st jobs.Status, seconds float6
 
 // trainedRows returns the rows that the workers have trained. It reads their metrics, which causes no traffic between the nodes.
 func (j *fleetJob) trainedRows(ctx context.Context) (rows int64, err error) {
-	for _, s := range j.fleet.withRole(node.RoleWorker) {
+	for _, s := range j.fleet.nodesWithRole(node.RoleWorker) {
 		_, info, _ := s.process()
 		m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics")
 		if err != nil {

@@ -76,12 +76,12 @@ func Freshness(ctx context.Context, cfg FreshnessConfig) (*report.Report, error)
 	}
 	r := report.New("freshness", fmt.Sprintf("Delay from an event until the serving model reflects it, and prediction quality by publishing interval on drifting clicks (%.0f %% of the effects drift, with a period of %d s of stream time).",
 		100*cfg.Drift, cfg.Period/cfg.StreamRate))
-	delay, err := cfg.measureDelays(ctx, r)
+	delay, err := cfg.measureAppendToServeDelay(ctx, r)
 	if err != nil {
 		return nil, fmt.Errorf("freshness: %w", err)
 	}
 	cfg.logf(r, "an event is served after %.2f s", delay)
-	table, err := cfg.computeTable(ctx, r, delay)
+	table, err := cfg.computeFreshnessRows(ctx, r, delay)
 	if err != nil {
 		return nil, fmt.Errorf("freshness: %w", err)
 	}
@@ -131,14 +131,14 @@ func (cfg *FreshnessConfig) applyDefaults() error {
 			return tidemill.Invalid("the label delay is negative: labels would arrive %v before their events", "give 0 or more", -d)
 		}
 	}
-	if cfg.shortestIntervalRows() < 1 {
+	if cfg.rowsPerShortestInterval() < 1 {
 		return tidemill.Invalid("an interval of %v at %d rows per second contains no row", "give more rows per second", base, cfg.StreamRate)
 	}
 	return nil
 }
 
-// shortestIntervalRows returns the number of rows that arrive in the shortest interval between versions.
-func (cfg *FreshnessConfig) shortestIntervalRows() int64 {
+// rowsPerShortestInterval returns the number of rows that arrive in the shortest interval between versions.
+func (cfg *FreshnessConfig) rowsPerShortestInterval() int64 {
 	return int64(cfg.Intervals[0].Seconds() * float64(cfg.StreamRate))
 }
 
@@ -155,10 +155,10 @@ func (cfg *FreshnessConfig) logf(r *report.Report, format string, args ...any) {
 	}
 }
 
-// measureDelays trains and serves a stream in real time, and measures the delay from the append of an event until the serving
+// measureAppendToServeDelay trains and serves a stream in real time, and measures the delay from the append of an event until the serving
 // model reflects it. It reports the delay for every event, and for the newest event in each update of the serving
 // model. It returns the median delay of those newest events, in seconds.
-func (cfg *FreshnessConfig) measureDelays(ctx context.Context, r *report.Report) (float64, error) {
+func (cfg *FreshnessConfig) measureAppendToServeDelay(ctx context.Context, r *report.Report) (float64, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "freshness-")
 	if err != nil {
 		return 0, err
@@ -183,7 +183,7 @@ func (cfg *FreshnessConfig) measureDelays(ctx context.Context, r *report.Report)
 		defer tick.Stop()
 		var first time.Time // when the first version began to serve; earlier appends are not measured
 		for next := int64(before); first.IsZero() && time.Since(begin) < firstServeTimeout || !first.IsZero() && time.Since(first) < cfg.Lasts; {
-			if live, _ := s.events(); first.IsZero() && len(live) > 0 {
+			if live, _ := s.recordedEventsAndDecisions(); first.IsZero() && len(live) > 0 {
 				first, stamps = time.Now(), stamps[:0]
 			}
 			select {
@@ -205,8 +205,8 @@ func (cfg *FreshnessConfig) measureDelays(ctx context.Context, r *report.Report)
 		}
 		wait, cancel := context.WithTimeout(ctx, lastServeTimeout)
 		defer cancel()
-		_ = s.awaitServedOffset(wait, stamps[len(stamps)-1].next) // rows that are still not served get the timeout as their delay
-		live, _ = s.events()
+		_ = s.awaitModelReflectsOffset(wait, stamps[len(stamps)-1].next) // rows that are still not served get the timeout as their delay
+		live, _ = s.recordedEventsAndDecisions()
 		return ctx.Err()
 	})
 	if err != nil {

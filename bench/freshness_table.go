@@ -23,11 +23,11 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// computeTable computes the rows of the freshness table. It trains one job over the whole stream, with a snapshot at the
+// computeFreshnessRows computes the rows of the freshness table. It trains one job over the whole stream, with a snapshot at the
 // shortest publishing interval. If a binary is configured, a separate process trains and is killed several times. Each
 // stream row is then scored with the snapshot that each publishing variant would have served. The argument delay is the
 // time from a snapshot's last row until its version serves, in seconds.
-func (cfg *FreshnessConfig) computeTable(ctx context.Context, r *report.Report, delay float64) ([]FreshnessRow, error) {
+func (cfg *FreshnessConfig) computeFreshnessRows(ctx context.Context, r *report.Report, delay float64) ([]FreshnessRow, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "drift-")
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (d *freshnessTrainingRun) yaml() (string, error) {
 		return "", err
 	}
 	batch := int64(doc.Spec.Train.Batch)
-	base := d.cfg.shortestIntervalRows()
+	base := d.cfg.rowsPerShortestInterval()
 	if base < batch {
 		batch = base
 	}
@@ -114,11 +114,11 @@ func (d *freshnessTrainingRun) train(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ended := make(chan jobEnd, 1)
-	return launch.WithNode(ctx, node.Config{
+	ended := make(chan jobStateChange, 1)
+	return launch.WithRunningNode(ctx, node.Config{
 		DataDir: d.dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker},
 		Trainer: jobStateEventHandlers(ended),
-	}, func(ctx context.Context, n *launch.LocalNode) error {
+	}, func(ctx context.Context, n *launch.InProcessNode) error {
 		_, err := submitAndWait(ctx, n, doc, ended)
 		return err
 	})
@@ -307,7 +307,7 @@ func (cfg *FreshnessConfig) scorePolicies(ctx context.Context, bucket *blob.Buck
 	loaded := map[int]*predict.Scorer{}
 	var buffer []float32
 	// Each block is scored with one snapshot per variant. Blocks are short, so the error from this is small.
-	block := max(1, cfg.shortestIntervalRows()/4)
+	block := max(1, cfg.rowsPerShortestInterval()/4)
 	for lo := first; lo < cfg.Rows; lo += block {
 		rows := int(min(block, cfg.Rows-lo))
 		rec := clicks.Batch(lo, rows)
@@ -323,7 +323,7 @@ func (cfg *FreshnessConfig) scorePolicies(ctx context.Context, bucket *blob.Buck
 			using[use] = true
 			if answers[use] == nil {
 				if loaded[use] == nil {
-					files, err := snapshot.ExportVersion(ctx, bucket, m[use])
+					files, err := snapshot.BuildVersion(ctx, bucket, m[use])
 					if err != nil {
 						rec.Release()
 						return nil, err

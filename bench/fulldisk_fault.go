@@ -24,17 +24,17 @@ const (
 	ballastWrites, ballastBytes = 400, 96 << 10
 )
 
-// expireOnFullDisk fills the stream's disk while retention deletes old rows. The NATS server can then deadlock.
-func (c *chaosRun) expireOnFullDisk(ctx context.Context, s *fleetNode) error {
-	if err := writeBallastTopic(ctx, c.fleet.streamURL()); err != nil {
+// fillDiskDuringRetention fills the stream's disk while retention deletes old rows. The NATS server can then deadlock.
+func (c *chaosRun) fillDiskDuringRetention(ctx context.Context, s *fleetNode) error {
+	if err := fillUnreadTopic(ctx, c.fleet.streamURL()); err != nil {
 		c.logf("      the fault is left out: %v", err) // other faults can be the cause
 		return nil
 	}
 	return c.fillDisk(ctx, fault{kind: faultExpire, lasts: expireLasts}, s)
 }
 
-// writeBallastTopic appends to a topic that no job reads, and limits its size.
-func writeBallastTopic(ctx context.Context, streamURL string) error {
+// fillUnreadTopic appends to a topic that no job reads, and limits its size.
+func fillUnreadTopic(ctx context.Context, streamURL string) error {
 	const name = "ballast"
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()

@@ -53,7 +53,7 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 		cfg.Candidates = 1000
 	}
 	cfg.Gate.Margin = cmp.Or(cfg.Gate.Margin, 0.01)
-	streams, err := selectGateStreams(cfg.Streams)
+	streams, err := selectLossStreams(cfg.Streams)
 	if err != nil {
 		return nil, err
 	}
@@ -66,13 +66,13 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 		g.Go(func() error {
 			s := &streams[i]
 			n := min(cfg.Candidates, max(150, gateEffort/s.rows))
-			flaw, published := s.findFlawStrength(cfg.Gate.Margin), 0
+			flaw, published := s.flawStrengthForLossGap(cfg.Gate.Margin), 0
 			for c := range n {
 				if s.simulateCandidate(ctx, cfg, flaw, c, false) > 0 {
 					published++
 				}
 			}
-			flaw = s.findFlawStrength(gateBetter)
+			flaw = s.flawStrengthForLossGap(gateBetter)
 			var rows []int
 			better := min(gateBetterCandidates, cfg.Candidates)
 			for c := range better {
@@ -91,8 +91,8 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 	return results, g.Wait()
 }
 
-func selectGateStreams(names []string) ([]gateStream, error) {
-	all := gateStreams()
+func selectLossStreams(names []string) ([]simulatedLossStream, error) {
+	all := simulatedLossStreams()
 	if len(names) == 0 {
 		return all, nil
 	}
@@ -100,7 +100,7 @@ func selectGateStreams(names []string) ([]gateStream, error) {
 	for _, s := range all {
 		known = append(known, s.name)
 	}
-	var out []gateStream
+	var out []simulatedLossStream
 	for _, n := range names {
 		i := slices.Index(known, n)
 		if i < 0 {
@@ -114,7 +114,7 @@ func selectGateStreams(names []string) ([]gateStream, error) {
 // simulateCandidate simulates the gate on one candidate. It returns the number of rows after which the candidate is published, or 0
 // if it is not published. The argument good selects the candidate: the stream's good model if true, and its flawed
 // model otherwise.
-func (s *gateStream) simulateCandidate(ctx context.Context, cfg GateConfig, flaw float64, number int, good bool) int {
+func (s *simulatedLossStream) simulateCandidate(ctx context.Context, cfg GateConfig, flaw float64, number int, good bool) int {
 	if ctx.Err() != nil {
 		return 0
 	}

@@ -19,7 +19,7 @@ func TestStationaryStreamsRaiseNoAlarm(t *testing.T) {
 	const rows, each = 100_000, 3
 	schema := arrow.NewSchema([]arrow.Field{{Name: "event", Type: arrow.FixedWidthTypes.Boolean}}, nil)
 	all := 0
-	for _, s := range gateStreams() {
+	for _, s := range simulatedLossStreams() {
 		alarms := 0
 		for seed := range uint64(each) {
 			next, w := s.make(rand.New(rand.NewPCG(seed, 11)), 0, false), drift.New(nil, "event", 1)
@@ -43,5 +43,5 @@ func TestStationaryStreamsRaiseNoAlarm(t *testing.T) {
 			t.Errorf("%s: %d alarms in %d rows", s.name, alarms, each*rows)
 		}
 	}
-	t.Logf("%d alarms in %d rows", all, len(gateStreams())*each*rows)
+	t.Logf("%d alarms in %d rows", all, len(simulatedLossStreams())*each*rows)
 }

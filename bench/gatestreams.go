@@ -7,41 +7,41 @@ import (
 
 // This file simulates streams for comparing two models whose true losses are known.
 
-// A rowSampler is a function that draws one simulated row. It returns the losses of the good and the bad model, and whether
+// A rowLossSampler is a function that draws one simulated row. It returns the losses of the good and the bad model, and whether
 // the label differs from the most common one.
-type rowSampler func() (good, bad float64, event bool)
+type rowLossSampler func() (good, bad float64, event bool)
 
-// gateStream simulates the losses of two models: a good one, and a bad one with a flaw of a given strength. If its
+// simulatedLossStream simulates the losses of two models: a good one, and a bad one with a flaw of a given strength. If its
 // generator is created with truth set to true, it returns the expected losses given the features, with the same noise
 // for both models. Few rows then suffice to estimate the true ratio of the mean losses.
-type gateStream struct {
+type simulatedLossStream struct {
 	name string
 	rows int // number of rows after which an undecided candidate is abandoned
-	make func(r *rand.Rand, s float64, truth bool) rowSampler
+	make func(r *rand.Rand, s float64, truth bool) rowLossSampler
 }
 
-func gateStreams() []gateStream {
-	return []gateStream{
-		clickStream("even", 20000, 0, 1, 0),
-		clickStream("10%", 20000, -2.6, 1, 0),
-		clickStream("1%", 50000, -5.1, 1, 0),
-		clickStream("1% over", 50000, -5.1, -1, 0),
-		clickStream("0.1%", 200000, -7.4, 1, 0),
-		withWeights("10% weighted", clickStream("", 20000, -2.6, 1, 0)),
-		fiveClassStream("softmax", 20000),
-		normalRegressionStream("amounts", 20000, 1e4),
-		revenueStream("revenue", 50000, 1, -1, 0),
-		revenueStream("revenue over", 50000, 1, 1, 0),
-		revenueStream("revenue wild", 50000, 1.5, -1, 0),
-		revenueStream("revenue huber", 50000, 1, 1, 50),
-		clickStream("slow 50", 20000, 0, 1, 50),
+func simulatedLossStreams() []simulatedLossStream {
+	return []simulatedLossStream{
+		simulatedClickLosses("even", 20000, 0, 1, 0),
+		simulatedClickLosses("10%", 20000, -2.6, 1, 0),
+		simulatedClickLosses("1%", 50000, -5.1, 1, 0),
+		simulatedClickLosses("1% over", 50000, -5.1, -1, 0),
+		simulatedClickLosses("0.1%", 200000, -7.4, 1, 0),
+		withLognormalRowWeights("10% weighted", simulatedClickLosses("", 20000, -2.6, 1, 0)),
+		simulatedFiveClassLosses("softmax", 20000),
+		simulatedRegressionLosses("amounts", 20000, 1e4),
+		simulatedRevenueLosses("revenue", 50000, 1, -1, 0),
+		simulatedRevenueLosses("revenue over", 50000, 1, 1, 0),
+		simulatedRevenueLosses("revenue wild", 50000, 1.5, -1, 0),
+		simulatedRevenueLosses("revenue huber", 50000, 1, 1, 50),
+		simulatedClickLosses("slow 50", 20000, 0, 1, 50),
 		burstyAttackStream("attacks", 50000),
 	}
 }
 
-// drawLabelAndLogLosses draws a label that is positive with probability sigmoid(t). It returns the log losses of the logits g and
+// sampleLabelAndLogLosses draws a label that is positive with probability sigmoid(t). It returns the log losses of the logits g and
 // w, and the label.
-func drawLabelAndLogLosses(r *rand.Rand, t, g, w float64, truth bool) (float64, float64, bool) {
+func sampleLabelAndLogLosses(r *rand.Rand, t, g, w float64, truth bool) (float64, float64, bool) {
 	p := 1 / (1 + math.Exp(-t))
 	soft := func(x float64) float64 { return max(x, 0) + math.Log(1+math.Exp(-math.Abs(x))) }
 	y := r.Float64() < p
@@ -54,10 +54,10 @@ func drawLabelAndLogLosses(r *rand.Rand, t, g, w float64, truth bool) (float64, 
 	return soft(g), soft(w), y
 }
 
-// clickStream returns a stream with binary labels. The bad model's probabilities are too low, or too high if sign is
+// simulatedClickLosses returns a stream with binary labels. The bad model's probabilities are too low, or too high if sign is
 // -1. If slow is not 0, each model has its own autocorrelated error, which persists for about slow rows.
-func clickStream(name string, rows int, base, sign, slow float64) gateStream {
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
+func simulatedClickLosses(name string, rows int, base, sign, slow float64) simulatedLossStream {
+	return simulatedLossStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowLossSampler {
 		keep, size := 0.0, 0.2
 		if slow > 0 {
 			keep, size = math.Exp(-1/slow), 0.5
@@ -71,7 +71,7 @@ func clickStream(name string, rows int, base, sign, slow float64) gateStream {
 				a = size * r.NormFloat64()
 				b = a
 			}
-			g, w, y := drawLabelAndLogLosses(r, t, t+a, t+b-sign*s, truth)
+			g, w, y := sampleLabelAndLogLosses(r, t, t+a, t+b-sign*s, truth)
 			return g, w, y == (base <= 0)
 		}
 	}}
@@ -79,8 +79,8 @@ func clickStream(name string, rows int, base, sign, slow float64) gateStream {
 
 // burstyAttackStream returns a stream with bursts of about 200 rows. Each burst is one attack, and each model's skill at
 // detecting it is random.
-func burstyAttackStream(name string, rows int) gateStream {
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
+func burstyAttackStream(name string, rows int) simulatedLossStream {
+	return simulatedLossStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowLossSampler {
 		in := false
 		var a, b float64
 		return func() (float64, float64, bool) {
@@ -94,25 +94,25 @@ func burstyAttackStream(name string, rows int) gateStream {
 				in, a, b = true, r.NormFloat64(), r.NormFloat64()
 			}
 			if in {
-				return drawLabelAndLogLosses(r, 3, 2+a, 2+b-s, truth)
+				return sampleLabelAndLogLosses(r, 3, 2+a, 2+b-s, truth)
 			}
 			e := 0.2 * r.NormFloat64()
-			return drawLabelAndLogLosses(r, -6, -6+e, -6-e, truth)
+			return sampleLabelAndLogLosses(r, -6, -6+e, -6-e, truth)
 		}
 	}}
 }
 
-// revenueStream returns a stream whose labels are 0 in 19 of 20 rows, and lognormal otherwise. The bad model's
+// simulatedRevenueLosses returns a stream whose labels are 0 in 19 of 20 rows, and lognormal otherwise. The bad model's
 // predictions are too high, or too low if sign is -1. The loss is the squared error, or Huber loss if huber is
 // positive.
-func revenueStream(name string, rows int, sigma, sign, huber float64) gateStream {
+func simulatedRevenueLosses(name string, rows int, sigma, sign, huber float64) simulatedLossStream {
 	loss := func(e float64) float64 {
 		if e = math.Abs(e); huber > 0 && e > huber {
 			return huber * (e - huber/2)
 		}
 		return e * e / 2
 	}
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
+	return simulatedLossStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowLossSampler {
 		return func() (float64, float64, bool) {
 			x := math.Exp(4 + 0.5*r.NormFloat64())
 			m := 0.05 * x * math.Exp(sigma*sigma/2)
@@ -138,9 +138,9 @@ func revenueStream(name string, rows int, sigma, sign, huber float64) gateStream
 	}}
 }
 
-// normalRegressionStream returns a regression stream with labels of the given scale and normally distributed errors.
-func normalRegressionStream(name string, rows int, scale float64) gateStream {
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
+// simulatedRegressionLosses returns a regression stream with labels of the given scale and normally distributed errors.
+func simulatedRegressionLosses(name string, rows int, scale float64) simulatedLossStream {
+	return simulatedLossStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowLossSampler {
 		q := scale * scale / 2
 		return func() (float64, float64, bool) {
 			if truth {
@@ -152,11 +152,11 @@ func normalRegressionStream(name string, rows int, scale float64) gateStream {
 	}}
 }
 
-// fiveClassStream returns a stream with five classes, the rarest of which has 1 % of the rows. The bad model underestimates
+// simulatedFiveClassLosses returns a stream with five classes, the rarest of which has 1 % of the rows. The bad model underestimates
 // the three rarest classes.
-func fiveClassStream(name string, rows int) gateStream {
+func simulatedFiveClassLosses(name string, rows int) simulatedLossStream {
 	share := [5]float64{0.6, 0.25, 0.1, 0.04, 0.01}
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
+	return simulatedLossStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowLossSampler {
 		return func() (good, bad float64, event bool) {
 			var p, g, w [5]float64
 			var all, zg, zw float64
@@ -190,9 +190,9 @@ func fiveClassStream(name string, rows int) gateStream {
 	}}
 }
 
-// withWeights gives the rows of s widely varying, lognormal weights.
-func withWeights(name string, s gateStream) gateStream {
-	return gateStream{name, s.rows, func(r *rand.Rand, x float64, truth bool) rowSampler {
+// withLognormalRowWeights gives the rows of s widely varying, lognormal weights.
+func withLognormalRowWeights(name string, s simulatedLossStream) simulatedLossStream {
+	return simulatedLossStream{name, s.rows, func(r *rand.Rand, x float64, truth bool) rowLossSampler {
 		next := s.make(r, x, truth)
 		return func() (float64, float64, bool) {
 			g, w, event := next()
@@ -205,8 +205,8 @@ func withWeights(name string, s gateStream) gateStream {
 	}}
 }
 
-// findFlawStrength finds the flaw strength at which the bad model's true mean loss is 1+gap times that of the good model.
-func (s *gateStream) findFlawStrength(gap float64) float64 {
+// flawStrengthForLossGap finds the flaw strength at which the bad model's true mean loss is 1+gap times that of the good model.
+func (s *simulatedLossStream) flawStrengthForLossGap(gap float64) float64 {
 	ratio := func(x float64) float64 {
 		next := s.make(rand.New(rand.NewPCG(1, 1)), x, true)
 		var a, b float64

@@ -23,20 +23,20 @@ type GPUConfig struct {
 	Steppers int           // number of batches computed concurrently; default 3
 	Least    time.Duration // minimum duration of each measurement; default 100 ms
 	Runs     int           // repetitions of each measurement; default 3
-	Models   []string      // models to measure, by their names in gpuModels; default all
+	Models   []string      // models to measure, by their names in gpuBenchmarkModels; default all
 }
 
-// gpuModel is an architecture with 26 categorical and 13 numeric features. A tenth of the ids in a batch are new.
-type gpuModel struct {
+// gpuBenchmarkModel is an architecture with 26 categorical and 13 numeric features. A tenth of the ids in a batch are new.
+type gpuBenchmarkModel struct {
 	name string
 	tidemill.Architecture
 }
 
-func gpuModels() []gpuModel {
+func gpuBenchmarkModels() []gpuBenchmarkModel {
 	deep := tidemill.Architecture{Kind: tidemill.DeepFM, Dim: 16, Hidden: []int{256, 128}}
 	tf32, half := deep, deep
 	tf32.Precision, half.Precision = tidemill.TF32, tidemill.BFloat16
-	return []gpuModel{
+	return []gpuBenchmarkModel{
 		{"logistic", tidemill.Architecture{Kind: tidemill.Logistic}}, {"fm", tidemill.Architecture{Kind: tidemill.FM, Dim: 16}},
 		{"deepfm", deep}, {"deepfm-tf32", tf32}, {"deepfm-bfloat16", half},
 	}
@@ -49,18 +49,18 @@ func GPU(ctx context.Context, cfg GPUConfig) (*report.Report, error) {
 	setDefault(&cfg.Least, 100*time.Millisecond)
 	setDefault(&cfg.Batch, 8192)
 	setDefault(&cfg.Steppers, 3)
-	cfg.Runs = runsOrDefault(cfg.Runs)
+	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	d := cuda.Driver()
 	if d.Err != nil {
 		return nil, d.Err
 	}
 	r := report.New("gpu", "Steps on "+strings.Join(d.Devices, "; ")+", driver for CUDA "+d.Version+": rows/s including all copies. bound-rows/s is the limit set by the copies or the kernels, whichever are slower.")
 	for range cfg.Runs {
-		for _, m := range gpuModels() {
+		for _, m := range gpuBenchmarkModels() {
 			if len(cfg.Models) > 0 && !slices.Contains(cfg.Models, m.name) {
 				continue
 			}
-			if err := ctxError(ctx, "gpu"); err != nil {
+			if err := wrapContextError(ctx, "gpu"); err != nil {
 				return nil, err
 			}
 			if err := cfg.measure(r, m); err != nil {
@@ -71,7 +71,7 @@ func GPU(ctx context.Context, cfg GPUConfig) (*report.Report, error) {
 	return r.Done(), nil
 }
 
-func (cfg *GPUConfig) measure(r *report.Report, m gpuModel) error {
+func (cfg *GPUConfig) measure(r *report.Report, m gpuBenchmarkModel) error {
 	const fields, width = 26, 13
 	shape := engine.Shape{Fields: fields, Width: width, IsCross: make([]bool, fields), FieldNames: make([]string, fields), DenseNames: make([]string, width), Outputs: 1}
 	model, err := cuda.Compile(&tidemill.Spec{Device: cfg.Device, Architecture: m.Architecture}, shape, engine.Options{})
@@ -161,7 +161,7 @@ func randomBatchAndParams(m engine.Model, seed uint64, n, fields, width int) (*e
 	in.N = n
 	for range n {
 		for f := range fields {
-			in.IDs = append(in.IDs, idForRank(uint64(f)<<32|ids.drawRank(r)))
+			in.IDs = append(in.IDs, hashRankToID(uint64(f)<<32|ids.drawRank(r)))
 			in.Offsets = append(in.Offsets, int32(len(in.IDs)))
 		}
 		for range width {

@@ -25,7 +25,7 @@ const (
 
 // measureHTTPAppends measures appends over HTTP in each format, with an idempotency key for each request. The CPU time includes
 // that of the clients.
-func measureHTTPAppends(ctx context.Context, r *report.Report, n *launch.LocalNode, cfg *StreamConfig, logf func(string, map[string]float64)) error {
+func measureHTTPAppends(ctx context.Context, r *report.Report, n *launch.InProcessNode, cfg *StreamConfig, logf func(string, map[string]float64)) error {
 	batches, err := readBatches(cfg.Source, min(cfg.Rows, 100*postRows), postRows)
 	defer func() {
 		for _, rec := range batches {
@@ -53,7 +53,7 @@ func measureHTTPAppends(ctx context.Context, r *report.Report, n *launch.LocalNo
 		}
 		t.Close()
 		url := "http://" + n.Info().HTTP + "/v1/topics/http-" + f.name + "/rows"
-		c, err := measureTime(func() error {
+		c, err := measureWallAndCPUTime(func() error {
 			g, ctx := errgroup.WithContext(ctx)
 			g.SetLimit(postClients)
 			for i, rec := range batches {

@@ -81,12 +81,12 @@ func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 			cfg.Events(Event{time.Since(began), fmt.Sprintf(format, args...)})
 		}
 	}
-	var live servingModelSet
+	var live modelsWithChampion
 	res := &IdleResult{Models: cfg.Models, Jobs: cfg.Jobs}
-	err := launch.WithNode(ctx, node.Config{
+	err := launch.WithRunningNode(ctx, node.Config{
 		DataDir: cfg.Dir, Roles: node.DefaultRoles(),
 		Serving: serving.Events{OnLive: func(model string, _ int64, _ tidemill.Cut, _ time.Time) { live.add(model) }},
-	}, func(ctx context.Context, n *launch.LocalNode) error {
+	}, func(ctx context.Context, n *launch.InProcessNode) error {
 		res.EmptyBytes = residentBytesAfterGC()
 		if err := cfg.publishModels(ctx, n); err != nil {
 			return err
@@ -102,7 +102,7 @@ func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 		logf("%d jobs have trained all their rows", cfg.Jobs)
 		trained := time.Now()
 		for last := 0.0; ; {
-			share, err := cpuShare(ctx, idleWindow)
+			share, err := measureOwnCPUUsage(ctx, idleWindow)
 			if err != nil {
 				return err
 			}
@@ -137,16 +137,16 @@ func (cfg *IdleConfig) measureCPU(ctx context.Context, res *IdleResult) error {
 		defer pprof.StopCPUProfile()
 	}
 	start := time.Now()
-	share, err := cpuShare(ctx, cfg.Lasts)
+	share, err := measureOwnCPUUsage(ctx, cfg.Lasts)
 	res.CPUPercent, res.Seconds = 100*share, time.Since(start).Seconds()
 	return err
 }
 
-// cpuShare returns the fraction of one core that this process uses during the given time.
-func cpuShare(ctx context.Context, lasts time.Duration) (float64, error) {
-	c, err := measureTime(func() error {
+// measureOwnCPUUsage returns the fraction of one core that this process uses during the given time.
+func measureOwnCPUUsage(ctx context.Context, lasts time.Duration) (float64, error) {
+	c, err := measureWallAndCPUTime(func() error {
 		if !retry.Sleep(ctx, lasts) {
-			return ctxError(ctx, "measuring CPU use")
+			return wrapContextError(ctx, "measuring CPU use")
 		}
 		return nil
 	})
@@ -164,7 +164,7 @@ func residentBytesAfterGC() int64 {
 func idleModelName(i int) string { return fmt.Sprintf("idle-%04d", i) }
 
 // publishModels creates the models that have no job, and publishes them.
-func (cfg *IdleConfig) publishModels(ctx context.Context, n *launch.LocalNode) error {
+func (cfg *IdleConfig) publishModels(ctx context.Context, n *launch.InProcessNode) error {
 	clicks := &workload.Clicks{Seed: 1}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(16) // run several at once, because each mostly waits for the disk
@@ -192,7 +192,7 @@ func (cfg *IdleConfig) publishModels(ctx context.Context, n *launch.LocalNode) e
 }
 
 // submitAndTrainJobs fills a topic for each job, submits it, and waits until its rows are trained.
-func (cfg *IdleConfig) submitAndTrainJobs(ctx context.Context, n *launch.LocalNode) error {
+func (cfg *IdleConfig) submitAndTrainJobs(ctx context.Context, n *launch.InProcessNode) error {
 	if cfg.Jobs == 0 {
 		return nil
 	}
@@ -250,18 +250,18 @@ func awaitRowsInSnapshot(ctx context.Context, t *jobs.Service, job string, rows 
 			return nil
 		}
 		if !retry.Sleep(ctx, 500*time.Millisecond) {
-			return ctxError(ctx, "a job has not trained its rows")
+			return wrapContextError(ctx, "a job has not trained its rows")
 		}
 	}
 }
 
-// servingModelSet is the set of models that have a serving version.
-type servingModelSet struct {
+// modelsWithChampion is the set of models that have a serving version.
+type modelsWithChampion struct {
 	mu    sync.Mutex
 	names map[string]bool // guarded by mu
 }
 
-func (l *servingModelSet) add(name string) {
+func (l *modelsWithChampion) add(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.names == nil {
@@ -271,7 +271,7 @@ func (l *servingModelSet) add(name string) {
 }
 
 // awaitCount waits until n models serve.
-func (l *servingModelSet) awaitCount(ctx context.Context, n int) error {
+func (l *modelsWithChampion) awaitCount(ctx context.Context, n int) error {
 	for {
 		l.mu.Lock()
 		have := len(l.names)

@@ -37,12 +37,12 @@ func (c *chaosRun) injectFaults(ctx context.Context, prog *progressTracker) {
 		}
 		switch {
 		case f.role == roleProducer:
-			if c.reserveNode(roleProducer, "") {
+			if c.reserveFaultTarget(roleProducer, "") {
 				faults.Go(func() { c.disruptProducer(ctx, f) })
 			}
 		case f.kind == faultAll || f.kind == faultMove || f.kind == faultRestore:
 			// All nodes must be up, either to be killed or to learn the stream's new address.
-			for !c.reserveNonReplicaNodes() {
+			for !c.reserveNonReplicasForFault() {
 				if !retry.Sleep(ctx, 50*time.Millisecond) {
 					return
 				}
@@ -53,25 +53,25 @@ func (c *chaosRun) injectFaults(ctx context.Context, prog *progressTracker) {
 				c.moveOrRestoreStream(ctx, f, prog)
 			}
 		default:
-			nodes := c.fleet.withRole(f.role)
+			nodes := c.fleet.nodesWithRole(f.role)
 			s := nodes[f.pick%len(nodes)]
-			if !s.isIdle() && c.reserveNode(s.name, f.role) {
+			if !s.shouldStayStopped() && c.reserveFaultTarget(s.name, f.role) {
 				faults.Go(func() { c.injectFault(ctx, f, s, prog) })
 			}
 		}
 	}
 }
 
-// reserveNode marks a node as the target of a fault. It returns false if the node already has a fault, if too many nodes
+// reserveFaultTarget marks a node as the target of a fault. It returns false if the node already has a fault, if too many nodes
 // have one, or if the node is the last working replica.
-func (c *chaosRun) reserveNode(name, role string) bool {
+func (c *chaosRun) reserveFaultTarget(name, role string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.busy[name] || len(c.busy) >= maxBusy {
 		return false
 	}
 	if role == node.RoleServing {
-		for _, s := range c.fleet.withRole(role) {
+		for _, s := range c.fleet.nodesWithRole(role) {
 			if c.busy[s.name] {
 				return false
 			}
@@ -82,8 +82,8 @@ func (c *chaosRun) reserveNode(name, role string) bool {
 	return true
 }
 
-// reserveNonReplicaNodes reserves every node except the replicas. It returns false if any fault is in progress.
-func (c *chaosRun) reserveNonReplicaNodes() bool {
+// reserveNonReplicasForFault reserves every node except the replicas. It returns false if any fault is in progress.
+func (c *chaosRun) reserveNonReplicasForFault() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.busy) > 0 {
@@ -98,7 +98,7 @@ func (c *chaosRun) reserveNonReplicaNodes() bool {
 	return true
 }
 
-func (c *chaosRun) releaseNodes(names ...string) {
+func (c *chaosRun) releaseFaultTargets(names ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range names {
@@ -120,7 +120,7 @@ func (c *chaosRun) recordFault(role, kind string) int {
 // injectFault injects a fault into a reserved node, measures the recovery from a kill, and releases the node.
 func (c *chaosRun) injectFault(ctx context.Context, f fault, s *fleetNode, prog *progressTracker) {
 	nth := c.recordFault(f.role, f.kind)
-	gone := prog.activeMembers(s.name)
+	gone := prog.membersWorkingOnJob(s.name)
 	c.logf("%-5s %s, %v", f.kind, s.name, f.lasts.Round(10*time.Millisecond))
 	begun := time.Now()
 	var measured <-chan time.Duration
@@ -131,10 +131,10 @@ func (c *chaosRun) injectFault(ctx context.Context, f fault, s *fleetNode, prog 
 	if err := c.applyFault(ctx, f, s); err != nil {
 		giveUp()
 		c.recordViolation("%v", err)
-		c.releaseNodes(s.name)
+		c.releaseFaultTargets(s.name)
 		return
 	}
-	if f.kind == faultKill || f.kind == faultTerm || f.kind == faultLose && !s.isIdle() {
+	if f.kind == faultKill || f.kind == faultTerm || f.kind == faultLose && !s.shouldStayStopped() {
 		c.logf("      %s is ready again after %v", s.name, time.Since(begun).Round(10*time.Millisecond))
 	}
 	if f.kind == faultKill && f.role == node.RoleStream {
@@ -148,7 +148,7 @@ func (c *chaosRun) injectFault(ctx context.Context, f fault, s *fleetNode, prog 
 	if f.role == node.RoleServing {
 		c.awaitReplica(ctx, s)
 	}
-	c.releaseNodes(s.name)
+	c.releaseFaultTargets(s.name)
 }
 
 // measureRecovery waits for training to resume. It records the recovery time only if no other fault has started in the
@@ -192,13 +192,13 @@ func (c *chaosRun) killAndRestartNonReplicas(ctx context.Context, f fault, prog 
 	var hit []*fleetNode
 	var names []string
 	for _, s := range c.fleet.nodes {
-		if s.role != node.RoleServing && !s.isIdle() {
+		if s.role != node.RoleServing && !s.shouldStayStopped() {
 			hit, names = append(hit, s), append(names, s.name)
 		}
 	}
-	defer c.releaseNodes(names...)
+	defer c.releaseFaultTargets(names...)
 	c.logf("kill  all nodes except serving, %v", f.lasts.Round(10*time.Millisecond))
-	measured, giveUp := prog.beginRecoveryWait(time.Now(), prog.activeMembers(names...))
+	measured, giveUp := prog.beginRecoveryWait(time.Now(), prog.membersWorkingOnJob(names...))
 	defer giveUp()
 	var killed sync.WaitGroup
 	for _, s := range hit {
@@ -219,7 +219,7 @@ func (c *chaosRun) killAndRestartNonReplicas(ctx context.Context, f fault, prog 
 
 // disruptProducer kills and restarts the producer, or pauses it.
 func (c *chaosRun) disruptProducer(ctx context.Context, f fault) {
-	defer c.releaseNodes(roleProducer)
+	defer c.releaseFaultTargets(roleProducer)
 	c.mu.Lock()
 	p := c.producer
 	c.mu.Unlock()
@@ -243,8 +243,8 @@ func (c *chaosRun) disruptProducer(ctx context.Context, f fault) {
 	}
 }
 
-// readChampions reads all champion records of a model, in order.
-func readChampions(ctx context.Context, b *blob.Bucket, model string) ([]tidemill.Champion, error) {
+// readChampionRecords reads all champion records of a model, in order.
+func readChampionRecords(ctx context.Context, b *blob.Bucket, model string) ([]tidemill.Champion, error) {
 	chain, err := registry.ChampionChain(b, model)
 	if err != nil {
 		return nil, err

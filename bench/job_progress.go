@@ -29,7 +29,7 @@ type progressTracker struct {
 	asg      tidemill.Assignment // newest record of the job
 	applied  map[string]int64    // last example count read from each parameter server, by node name
 	rows     int64               // highest example count seen so far
-	waiters  map[*pendingRecovery]bool
+	waiters  map[*faultRecoveryWait]bool
 	changed  chan struct{} // closed and replaced when the job's record or the example count changes
 	follower sync.WaitGroup
 }
@@ -37,8 +37,8 @@ type progressTracker struct {
 // sampleInterval is the polling interval for measurements of time.
 const sampleInterval = 20 * time.Millisecond
 
-// pendingRecovery is a pending wait for training to resume without the processes that a fault has ended.
-type pendingRecovery struct {
+// faultRecoveryWait is a pending wait for training to resume without the processes that a fault has ended.
+type faultRecoveryWait struct {
 	since   time.Time
 	gone    map[string]bool // cluster members that must no longer own any part of the job
 	settled bool            // true once the job's record names none of the ended processes
@@ -48,7 +48,7 @@ type pendingRecovery struct {
 // trackProgress tracks a job's progress until ctx ends. It polls the parameter servers at the interval every, which sets the
 // resolution of recovery times. Each poll costs about a millisecond of CPU time.
 func trackProgress(ctx context.Context, f *fleet, job string, every time.Duration) (*progressTracker, error) {
-	p := &progressTracker{f: f, job: job, every: every, applied: map[string]int64{}, waiters: map[*pendingRecovery]bool{}, changed: make(chan struct{})}
+	p := &progressTracker{f: f, job: job, every: every, applied: map[string]int64{}, waiters: map[*faultRecoveryWait]bool{}, changed: make(chan struct{})}
 	nc, err := broker.Dial(ctx, f.streamURL(), broker.DialConfig{Name: "progress"})
 	if err != nil {
 		return nil, err
@@ -75,14 +75,14 @@ func trackProgress(ctx context.Context, f *fleet, job string, every time.Duratio
 			p.setAssignment(a)
 		}
 	})
-	for _, s := range f.withRole(node.RolePS) {
+	for _, s := range f.nodesWithRole(node.RolePS) {
 		p.follower.Go(func() { p.pollServer(ctx, s) })
 	}
 	return p, nil
 }
 
-// wait blocks until all tracking goroutines have exited.
-func (p *progressTracker) wait() { p.follower.Wait() }
+// awaitGoroutinesExit blocks until all tracking goroutines have exited.
+func (p *progressTracker) awaitGoroutinesExit() { p.follower.Wait() }
 
 func (p *progressTracker) setAssignment(a tidemill.Assignment) {
 	p.mu.Lock()
@@ -109,9 +109,9 @@ func (p *progressTracker) setAssignment(a tidemill.Assignment) {
 	p.wakeWaiters()
 }
 
-// rewind resets the tracked progress. A restore needs this, because it moves the job's record and example count
+// resetAfterRestore resets the tracked progress. A restore needs this, because it moves the job's record and example count
 // backward.
-func (p *progressTracker) rewind() {
+func (p *progressTracker) resetAfterRestore() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.asg.Seq, p.rows = 0, 0
@@ -160,30 +160,30 @@ func (p *progressTracker) wakeWaiters() {
 	p.changed = make(chan struct{})
 }
 
-// activeMembers returns the member ids of the named nodes that lead the job or own one of its lanes or shards.
-func (p *progressTracker) activeMembers(names ...string) map[string]bool {
+// membersWorkingOnJob returns the member ids of the named nodes that lead the job or own one of its lanes or shards.
+func (p *progressTracker) membersWorkingOnJob(names ...string) map[string]bool {
 	a := p.assignment()
 	out := map[string]bool{}
 	for _, n := range names {
-		for _, id := range owningMembers(&a, n) {
+		for _, id := range partitionAndShardOwnersOnNode(&a, n) {
 			out[id] = true
 		}
-		if isMemberOfNode(a.Leader.ID, n) {
+		if memberIDBelongsToNode(a.Leader.ID, n) {
 			out[a.Leader.ID] = true
 		}
 	}
 	return out
 }
 
-// isMemberOfNode reports whether a member id belongs to a process of the named node. Member ids begin with the node's name.
-func isMemberOfNode(id, name string) bool { return strings.HasPrefix(id, name+"-") }
+// memberIDBelongsToNode reports whether a member id belongs to a process of the named node. Member ids begin with the node's name.
+func memberIDBelongsToNode(id, name string) bool { return strings.HasPrefix(id, name+"-") }
 
-// owningMembers returns the member ids of the named node that own a partition or shard.
-func owningMembers(a *tidemill.Assignment, name string) []string {
+// partitionAndShardOwnersOnNode returns the member ids of the named node that own a partition or shard.
+func partitionAndShardOwnersOnNode(a *tidemill.Assignment, name string) []string {
 	var out []string
 	for _, owners := range [][]tidemill.Owner{a.Partitions, a.Shards} {
 		for _, o := range owners {
-			if isMemberOfNode(o.Member, name) && !slices.Contains(out, o.Member) {
+			if memberIDBelongsToNode(o.Member, name) && !slices.Contains(out, o.Member) {
 				out = append(out, o.Member)
 			}
 		}
@@ -195,7 +195,7 @@ func owningMembers(a *tidemill.Assignment, name string) []string {
 // job's record has replaced them and a further batch is applied, the channel done receives the time elapsed since the
 // given start time. Calling stop cancels the wait.
 func (p *progressTracker) beginRecoveryWait(since time.Time, gone map[string]bool) (done <-chan time.Duration, stop func()) {
-	w := &pendingRecovery{since: since, gone: gone, settled: len(gone) == 0, done: make(chan time.Duration, 1)}
+	w := &faultRecoveryWait{since: since, gone: gone, settled: len(gone) == 0, done: make(chan time.Duration, 1)}
 	p.mu.Lock()
 	p.waiters[w] = true
 	if w.settled {

@@ -27,8 +27,8 @@ type Product struct {
 
 func (p Product) String() string { return fmt.Sprintf("op=%s/shape=%dx%dx%d", p.Op, p.M, p.N, p.K) }
 
-// flops returns the number of floating-point operations in the product.
-func (p Product) flops() float64 { return 2 * float64(p.M) * float64(p.N) * float64(p.K) }
+// floatOpCount returns the number of floating-point operations in the product.
+func (p Product) floatOpCount() float64 { return 2 * float64(p.M) * float64(p.N) * float64(p.K) }
 
 // Products returns the matrix products in the forward and backward passes of DeepFM (26 fields of 16, 13 numbers,
 // layers of 256 and 128) and of DLRM's bottom layers. It includes the shapes for a single row.
@@ -57,7 +57,7 @@ var coreTypes = map[kernel.Level]string{kernel.AVX2: "Haswell", kernel.AVX512: "
 // Kernels measures the speed of matrix products on one core, at each instruction level.
 func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 	setDefault(&cfg.Least, 100*time.Millisecond)
-	cfg.Runs = runsOrDefault(cfg.Runs)
+	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	if len(cfg.Products) == 0 {
 		cfg.Products = Products()
 	}
@@ -70,11 +70,11 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 	for range cfg.Runs {
 		for _, level := range cfg.Levels {
 			for _, p := range cfg.Products {
-				if err := ctxError(ctx, "kernel"); err != nil {
+				if err := wrapContextError(ctx, "kernel"); err != nil {
 					return nil, err
 				}
-				n, seconds := timeProduct(kernel.NewGemm(level), p, rng, cfg.Least)
-				r.Add(kernelResultName(level.String(), p), n, map[string]float64{"ns/op": 1e9 * seconds / float64(n), "GFLOP/s": p.flops() * float64(n) / seconds / 1e9})
+				n, seconds := timeMatrixMultiply(kernel.NewGemm(level), p, rng, cfg.Least)
+				r.Add(kernelResultName(level.String(), p), n, map[string]float64{"ns/op": 1e9 * seconds / float64(n), "GFLOP/s": p.floatOpCount() * float64(n) / seconds / 1e9})
 			}
 		}
 		if cfg.Python == "" {
@@ -100,9 +100,9 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 
 func kernelResultName(level string, p Product) string { return fmt.Sprintf("level=%s/%s", level, p) }
 
-// timeProduct repeats a multiplication for at least the given time, in several spans. It returns the count and duration of
+// timeMatrixMultiply repeats a multiplication for at least the given time, in several spans. It returns the count and duration of
 // the fastest span.
-func timeProduct(g *kernel.Gemm, p Product, rng *rand.Rand, least time.Duration) (n int64, seconds float64) {
+func timeMatrixMultiply(g *kernel.Gemm, p Product, rng *rand.Rand, least time.Duration) (n int64, seconds float64) {
 	random := func(n int) []float32 {
 		v := make([]float32, n)
 		for i := range v {
@@ -175,7 +175,7 @@ func measureOpenBLAS(ctx context.Context, r *report.Report, cfg *KernelsConfig, 
 			return fmt.Errorf("unexpected output from the OpenBLAS script: %q: %w", line, tidemill.ErrCorrupt)
 		}
 		p := Product{x.Op, x.M, x.N, x.K}
-		r.Add(kernelResultName("openblas-"+strings.ToLower(x.Core), p), 1, map[string]float64{"ns/op": p.flops() / x.Gflops, "GFLOP/s": x.Gflops})
+		r.Add(kernelResultName("openblas-"+strings.ToLower(x.Core), p), 1, map[string]float64{"ns/op": p.floatOpCount() / x.Gflops, "GFLOP/s": x.Gflops})
 	}
 	return nil
 }
@@ -197,7 +197,7 @@ func (cfg *KernelsConfig) plot(r *report.Report) report.Plot {
 		for _, x := range cfg.Products {
 			names = append(names, kernelResultName(s, x))
 		}
-		if m := medianSeries(r, s, names, nil, "GFLOP/s"); len(m.Y) == len(names) {
+		if m := plotSeriesOfMedians(r, s, names, nil, "GFLOP/s"); len(m.Y) == len(names) {
 			p.Series = append(p.Series, m)
 		}
 	}

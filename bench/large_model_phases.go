@@ -22,15 +22,15 @@ import (
 // largePoll is the time between two requests to the replica.
 const largePoll = 37 * time.Millisecond // the interval between appends is deliberately not a multiple of this value
 
-// secondsUntil polls until done reports true, and returns the seconds that this took.
-func (l *largeModelRun) secondsUntil(ctx context.Context, what string, done func() bool) (float64, error) {
+// measureSecondsUntil polls until done reports true, and returns the seconds that this took.
+func (l *largeModelRun) measureSecondsUntil(ctx context.Context, what string, done func() bool) (float64, error) {
 	began := time.Now()
 	for !done() {
-		if err := l.feed.failure(); err != nil {
+		if err := l.feed.fatalError(); err != nil {
 			return 0, err
 		}
 		if !retry.Sleep(ctx, 3*largePoll) {
-			return 0, ctxError(ctx, "waiting for "+what)
+			return 0, wrapContextError(ctx, "waiting for "+what)
 		}
 	}
 	return time.Since(began).Seconds(), nil
@@ -47,7 +47,7 @@ func (l *largeModelRun) fill(ctx context.Context) error {
 		return err
 	}
 	var failed error
-	trained, err := l.secondsUntil(ctx, "the table", func() bool {
+	trained, err := l.measureSecondsUntil(ctx, "the table", func() bool {
 		st, err := l.job.status(ctx)
 		failed = err
 		return st.Examples >= rows || st.State == tidemill.JobFailed
@@ -57,7 +57,7 @@ func (l *largeModelRun) fill(ctx context.Context) error {
 	}
 	l.logf("the table is filled after %.0f s", trained)
 	l.feed.start(ctx, l.Rate)
-	served, err := l.secondsUntil(ctx, "a version of the whole table", func() bool {
+	served, err := l.measureSecondsUntil(ctx, "a version of the whole table", func() bool {
 		stored, _ := l.feed.queryReplica(ctx)
 		return stored > rows
 	})
@@ -69,7 +69,7 @@ func (l *largeModelRun) fill(ctx context.Context) error {
 func (l *largeModelRun) measureSteadyState(ctx context.Context) error {
 	l.logf("measuring for %v", l.Lasts)
 	f := l.job.fleet
-	trainer := f.withRole(node.RoleTrainer)[0].pid()
+	trainer := f.nodesWithRole(node.RoleTrainer)[0].pid()
 	seen := map[string]bool{}
 	recordNewStoreFiles(f.storeDir(), seen)
 	var versions, others int64
@@ -94,12 +94,12 @@ func (l *largeModelRun) measureSteadyState(ctx context.Context) error {
 	})
 	for _, role := range []string{node.RoleTrainer, node.RolePS, node.RoleServing, node.RoleWorker, node.RoleStream} {
 		var resident, peak int64
-		for _, s := range f.withRole(role) {
+		for _, s := range f.nodesWithRole(role) {
 			resident, peak = max(resident, residentBytesOf(s.pid())), max(peak, peakRSSOf(s.pid()))
 		}
 		l.report.Add("memory/"+l.name+"/role="+role, 1, map[string]float64{"resident-MB": megabytes(resident), "peak-MB": megabytes(peak)})
 	}
-	return l.feed.failure()
+	return l.feed.fatalError()
 }
 
 // recordNewStoreFiles adds the files of a store to seen. It returns the total size of the new files, separately for models and for
@@ -126,13 +126,13 @@ func recordNewStoreFiles(store string, seen map[string]bool) (models, others int
 func (l *largeModelRun) measureRecovery(ctx context.Context) error {
 	f := l.job.fleet
 	restart := func(role string) (float64, error) {
-		s, began := f.withRole(role)[0], time.Now()
+		s, began := f.nodesWithRole(role)[0], time.Now()
 		s.kill()
 		if err := f.launchAndAwaitReady(ctx, s); err != nil {
 			return 0, err
 		}
 		rows := l.feed.appendedRows()
-		_, err := l.secondsUntil(ctx, "fresh answers after a restart of "+role, func() bool {
+		_, err := l.measureSecondsUntil(ctx, "fresh answers after a restart of "+role, func() bool {
 			_, known := l.feed.queryReplica(ctx)
 			return known > rows
 		})
@@ -143,7 +143,7 @@ func (l *largeModelRun) measureRecovery(ctx context.Context) error {
 		return err
 	}
 	before := map[int]int64{}
-	for _, s := range f.withRole(node.RolePS) {
+	for _, s := range f.nodesWithRole(node.RolePS) {
 		before[s.pid()] = residentBytesOf(s.pid())
 		process.ResetPeakMemory(s.pid())
 	}

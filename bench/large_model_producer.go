@@ -64,7 +64,7 @@ func newLargeModelProducer(ctx context.Context, f *fleet, seed uint64) (*largeMo
 	if err != nil {
 		return nil, err
 	}
-	if l.store, err = snapshot.OpenBucketForAccess(ctx, "file://"+f.storeDir(), snapshot.ReadAccess); err != nil {
+	if l.store, err = snapshot.OpenBucketWithAccess(ctx, "file://"+f.storeDir(), snapshot.ReadAccess); err != nil {
 		closeTopic()
 		return nil, err
 	}
@@ -143,8 +143,8 @@ func (l *largeModelProducer) start(ctx context.Context, rate int) {
 	})
 }
 
-// failure returns the error that ended the stream, or nil.
-func (l *largeModelProducer) failure() error {
+// fatalError returns the error that ended the stream, or nil.
+func (l *largeModelProducer) fatalError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.err
@@ -164,7 +164,7 @@ func (l *largeModelProducer) oldestUnlearnedAge(known int64) time.Duration {
 // queryReplica asks the replica for a prediction. It returns the number of rows that the answering version was trained on, without and with
 // its live updates. Both are 0 if there is no answer.
 func (l *largeModelProducer) queryReplica(ctx context.Context) (stored, known int64) {
-	_, info, _ := l.fleet.withRole(node.RoleServing)[0].process()
+	_, info, _ := l.fleet.nodesWithRole(node.RoleServing)[0].process()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+info.HTTP+"/v2/models/"+topicName+"/infer", bytes.NewReader(l.body))
 	if err != nil {
 		return 0, 0

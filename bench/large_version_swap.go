@@ -32,17 +32,17 @@ const swapPairs = 5
 // reads and loads its version again.
 const ringSize = 6
 
-// swapPattern describes how versions differ from each other and how often they are swapped.
-type swapPattern struct {
+// versionSwapScenario describes how versions differ from each other and how often they are swapped.
+type versionSwapScenario struct {
 	name, prefix string // the pattern's name in results, and the prefix of its figures' names
 	every, lasts time.Duration
 	write        func(ctx context.Context, b *blob.Bucket) error // writes the ringSize versions to the store
 }
 
-// swapPatterns returns two patterns: whole versions at the interval cfg.Every, and versions that differ in a few rows,
+// versionSwapScenarios returns two patterns: whole versions at the interval cfg.Every, and versions that differ in a few rows,
 // ten times as often.
-func (cfg *SwapConfig) swapPatterns(clicks *workload.Clicks) []swapPattern {
-	return []swapPattern{
+func (cfg *SwapConfig) versionSwapScenarios(clicks *workload.Clicks) []versionSwapScenario {
+	return []versionSwapScenario{
 		{"whole", "", cfg.Every, cfg.Lasts, func(ctx context.Context, b *blob.Bucket) error {
 			for v := int64(1); v <= ringSize; v++ {
 				if err := writeSyntheticVersion(ctx, b, clicks, servedModel, ClicksJobConfig{}, v, cfg.Size); err != nil {
@@ -82,7 +82,7 @@ func (cfg *SwapConfig) swapPatterns(clicks *workload.Clicks) []swapPattern {
 // measureLargeSwaps measures swaps of large versions. It repeatedly replaces the serving version with one of cfg.Size bytes while
 // clients send requests at half the server's capacity. It checks each answer against the expected predictions of its
 // version.
-func (cfg *SwapConfig) measureLargeSwaps(ctx context.Context, r *report.Report, dir string, clicks *workload.Clicks, w swapPattern) error {
+func (cfg *SwapConfig) measureLargeSwaps(ctx context.Context, r *report.Report, dir string, clicks *workload.Clicks, w versionSwapScenario) error {
 	dir, err := os.MkdirTemp(dir, "large-")
 	if err != nil {
 		return err
@@ -93,12 +93,12 @@ func (cfg *SwapConfig) measureLargeSwaps(ctx context.Context, r *report.Report, 
 		at      time.Time
 	}
 	live := make(chan event, 1000)
-	return launch.WithNode(ctx, node.Config{
+	return launch.WithRunningNode(ctx, node.Config{
 		// Polling is in effect disabled. The replica is notified of new versions directly, as with a trainer in the
 		// same process.
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleServing}, ServePoll: time.Hour,
 		Serving: serving.Events{OnLive: func(_ string, v int64, _ tidemill.Cut, at time.Time) { live <- event{v, at} }},
-	}, func(ctx context.Context, n *launch.LocalNode) error {
+	}, func(ctx context.Context, n *launch.InProcessNode) error {
 		if err := w.write(ctx, n.Bucket()); err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func (cfg *SwapConfig) measureLargeSwaps(ctx context.Context, r *report.Report, 
 						return e.at, nil
 					}
 				case <-time.After(time.Minute):
-					return time.Time{}, ctxError(ctx, "a version is not served")
+					return time.Time{}, wrapContextError(ctx, "a version is not served")
 				}
 			}
 		}
@@ -136,7 +136,7 @@ func (cfg *SwapConfig) measureLargeSwaps(ctx context.Context, r *report.Report, 
 		rows := clickRequestRows(clicks, 100, 16)
 		defer rows.Release()
 		client := oipclient.New(conn)
-		request, err := oipclient.PrepareRequest(servedModel, "", columnsOf(rows), rows)
+		request, err := oipclient.PrepareRequest(servedModel, "", columnNames(rows), rows)
 		if err != nil {
 			return err
 		}
@@ -169,12 +169,12 @@ func (cfg *SwapConfig) measureLargeSwaps(ctx context.Context, r *report.Report, 
 			}
 			return a.Version, nil
 		}
-		c, err := (&OverloadConfig{}).runCallers(ctx, one, 2*runtime.GOMAXPROCS(0), 2*time.Second, time.Minute)
+		c, err := (&OverloadConfig{}).runConcurrentCallers(ctx, one, 2*runtime.GOMAXPROCS(0), 2*time.Second, time.Minute)
 		if err != nil {
 			return err
 		}
 		requests.Store(0)
-		half := c.rate() / 2
+		half := c.answersPerSecond() / 2
 
 		var ratios, memory []float64
 		offered, served := 0, 0
@@ -243,7 +243,7 @@ func (cfg *SwapConfig) measureLargeSwaps(ctx context.Context, r *report.Report, 
 		}
 		for name, v := range map[string]float64{
 			"requests": float64(requests.Load()), "failed": float64(failed.Load()), "wrong_version": float64(wrong.Load()), "p999_ratio": report.Median(ratios),
-			"offered": float64(offered), "swaps": float64(served), "rss_slope_bytes_per_swap": slope(memory[len(memory)/3:]), "rollback_ms": report.Median(back),
+			"offered": float64(offered), "swaps": float64(served), "rss_slope_bytes_per_swap": leastSquaresSlope(memory[len(memory)/3:]), "rollback_ms": report.Median(back),
 			"asked_per_second": half,
 		} {
 			r.Figures[w.prefix+name] = v
@@ -268,7 +268,7 @@ func sendAtFixedRate(ctx context.Context, send requestFunc, rate float64, lasts 
 			for {
 				i := sent.Add(1)
 				due := start.Add(time.Duration(float64(i) / rate * float64(time.Second)))
-				if due.Sub(start) > lasts || !pauseUntil(ctx, due) {
+				if due.Sub(start) > lasts || !sleepUntil(ctx, due) {
 					break
 				}
 				if _, err := send(ctx, int(i)); err == nil {
@@ -284,15 +284,15 @@ func sendAtFixedRate(ctx context.Context, send requestFunc, rate float64, lasts 
 	return took, ctx.Err()
 }
 
-func pauseUntil(ctx context.Context, at time.Time) bool {
+func sleepUntil(ctx context.Context, at time.Time) bool {
 	if d := time.Until(at); d > 0 {
 		return retry.Sleep(ctx, d)
 	}
 	return ctx.Err() == nil
 }
 
-// slope returns the least-squares slope of y over its index.
-func slope(y []float64) float64 {
+// leastSquaresSlope returns the least-squares slope of y over its index.
+func leastSquaresSlope(y []float64) float64 {
 	if len(y) < 2 {
 		return 0
 	}

@@ -118,7 +118,7 @@ func (l *largeModelRun) measure(ctx context.Context) error {
 	defer f.close()
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Hour+l.Lasts)
 	defer cancel()
-	if l.job, err = f.prepareJob(ctx, l.Seed, 0, largePartitions); err != nil {
+	if l.job, err = f.startNodesAndFillTopic(ctx, l.Seed, 0, largePartitions); err != nil {
 		return err
 	}
 	defer l.job.close()
@@ -141,7 +141,7 @@ func (l *largeModelRun) measure(ctx context.Context) error {
 // measureVersionBuild measures the cost of building the newest version from its predecessor. The cluster's processes must have
 // ended.
 func (l *largeModelRun) measureVersionBuild(ctx context.Context) error {
-	b, err := snapshot.OpenBucketForAccess(ctx, "file://"+l.job.fleet.storeDir(), snapshot.ReadAccess)
+	b, err := snapshot.OpenBucketWithAccess(ctx, "file://"+l.job.fleet.storeDir(), snapshot.ReadAccess)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (l *largeModelRun) measureVersionBuild(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var cache snapshot.Cache
+	var cache snapshot.VersionTableCache
 	prev, err := cache.Read(ctx, b, topicName, numbers[len(numbers)-2])
 	if err == nil {
 		err = checkVersionLoads(prev)
@@ -179,7 +179,7 @@ func (l *largeModelRun) measureVersionBuild(ctx context.Context) error {
 			return err
 		}
 		began := process.CPUSeconds()
-		v, err := snapshot.ExportThin(ctx, b, m, prev)
+		v, err := snapshot.BuildThinVersion(ctx, b, m, prev)
 		if err == nil {
 			v.Version.Number = newest.Version.Number
 			err = errors.Join(checkVersionLoads(v), snapshot.WriteVersion(ctx, scratch, v))
@@ -188,9 +188,9 @@ func (l *largeModelRun) measureVersionBuild(ctx context.Context) error {
 		if err = errors.Join(err, scratch.Close()); err != nil {
 			return err
 		}
-		l.report.Add("version/"+l.name, 1, map[string]float64{"cpu-ms": 1e3 * took, "written-MB": megabytes(newest.Written()), "size-MB": megabytes(newest.Weights())})
+		l.report.Add("version/"+l.name, 1, map[string]float64{"cpu-ms": 1e3 * took, "written-MB": megabytes(newest.UnsharedBytes()), "size-MB": megabytes(newest.Weights())})
 	}
-	thin, err := cache.ReadFiles(ctx, b, newest, nil)
+	thin, err := cache.ReadVersionFiles(ctx, b, newest, nil)
 	if err != nil {
 		return err
 	}
@@ -209,11 +209,11 @@ func checkVersionLoads(v *snapshot.VersionFiles) error {
 
 // compareVersionWithSnapshot compares the tables of a stored version with those of its snapshot.
 func compareVersionWithSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, v *snapshot.VersionFiles) error {
-	whole, err := snapshot.ExportVersion(ctx, b, m)
+	whole, err := snapshot.BuildVersion(ctx, b, m)
 	if err != nil {
 		return err
 	}
-	for i, t := range v.Flat().Tables {
+	for i, t := range v.WithLayersMerged().Tables {
 		want := &whole.Tables[i]
 		if !slices.Equal(t.IDs, want.IDs) || !slices.EqualFunc(t.Weights, want.Weights, func(a, b float32) bool { return math.Float32bits(a) == math.Float32bits(b) }) {
 			return fmt.Errorf("table %s of version %d differs from snapshot %d: %w", t.Name, v.Version.Number, m.Number, tidemill.ErrCorrupt)

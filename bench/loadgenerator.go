@@ -27,7 +27,7 @@ import (
 type loadGenerator struct {
 	conns   []*grpc.ClientConn
 	clients []*oipclient.Client
-	queries querySpec
+	queries predictRequestSpec
 
 	mu       sync.Mutex
 	requests int64
@@ -39,12 +39,12 @@ type loadGenerator struct {
 	problems []string
 }
 
-// querySpec describes how to generate requests for a model and how to check the answers.
-type querySpec struct {
+// predictRequestSpec describes how to generate requests for a model and how to check the answers.
+type predictRequestSpec struct {
 	model   string
 	columns []string
-	rows    func(r *rand.Rand) arrow.RecordBatch      // generates the rows of a request; the caller releases them
-	check   func(a oipclient.Answer, rows int) string // describes the error in an answer; returns "" if the answer is plausible
+	rows    func(r *rand.Rand) arrow.RecordBatch                  // generates the rows of a request; the caller releases them
+	check   func(a oipclient.PredictionResponse, rows int) string // describes the error in an answer; returns "" if the answer is plausible
 }
 
 const (
@@ -54,7 +54,7 @@ const (
 )
 
 // newLoadGenerator prepares clients of the replicas at addrs. The caller closes it.
-func newLoadGenerator(addrs []string, send querySpec) (*loadGenerator, error) {
+func newLoadGenerator(addrs []string, send predictRequestSpec) (*loadGenerator, error) {
 	l := &loadGenerator{queries: send, versions: map[int64]bool{}}
 	for _, a := range addrs {
 		conn, err := rpc.Dial(a, rpc.ClientConfig{})
@@ -80,7 +80,7 @@ func (l *loadGenerator) awaitReplicas(ctx context.Context) error {
 	defer rows.Release()
 	for i := range l.clients {
 		for {
-			_, err := l.tryReplica(ctx, i, rows)
+			_, err := l.predictOnReplica(ctx, i, rows)
 			if err == nil {
 				break
 			}
@@ -129,8 +129,8 @@ func (l *loadGenerator) request(ctx context.Context, n int, rows arrow.RecordBat
 		if attempt >= len(l.clients) {
 			l.reconnect(ctx, (n+attempt)%len(l.clients))
 		}
-		var a oipclient.Answer
-		if a, err = l.tryReplica(ctx, (n+attempt)%len(l.clients), rows); err != nil {
+		var a oipclient.PredictionResponse
+		if a, err = l.predictOnReplica(ctx, (n+attempt)%len(l.clients), rows); err != nil {
 			continue
 		}
 		l.mu.Lock()
@@ -196,7 +196,7 @@ func (l *loadGenerator) recordProblem(s string) {
 	}
 }
 
-func (l *loadGenerator) tryReplica(ctx context.Context, replica int, rows arrow.RecordBatch) (oipclient.Answer, error) {
+func (l *loadGenerator) predictOnReplica(ctx context.Context, replica int, rows arrow.RecordBatch) (oipclient.PredictionResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	return l.clients[replica].Predict(ctx, l.queries.model, "", l.queries.columns, rows)
@@ -218,8 +218,8 @@ func int64Batch(columns []string, rows int, value func(column int) int64) arrow.
 	return b.NewRecordBatch()
 }
 
-// totals returns the request counts, the versions that answered, and the problems found so far.
-func (l *loadGenerator) totals() (requests, retried, failed int64, versions []int64, problems []string) {
+// requestSummary returns the request counts, the versions that answered, and the problems found so far.
+func (l *loadGenerator) requestSummary() (requests, retried, failed int64, versions []int64, problems []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	versions = slices.Sorted(maps.Keys(l.versions))

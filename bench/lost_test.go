@@ -51,13 +51,13 @@ func TestTheStreamsMachineIsLost(t *testing.T) {
 		trained(3)
 		for before == 0 && retry.Sleep(ctx, 100*time.Millisecond) {
 			var st jobs.Status
-			if out, err := c.fleet.runCommand(ctx, "job", countsJob, "--server", c.fleet.serverAddress()); err == nil && json.Unmarshal(out, &st) == nil {
+			if out, err := c.fleet.runCommand(ctx, "job", countsJob, "--server", c.fleet.addressForCommands()); err == nil && json.Unmarshal(out, &st) == nil {
 				before = st.Snapshot
 			}
 		}
 		c.injectFault(ctx, fault{role: node.RoleStream, kind: faultLose}, c.fleet.nodes[0], prog)
 		trained(6)
-		if !c.reserveNonReplicaNodes() {
+		if !c.reserveNonReplicasForFault() {
 			t.Error("somebody is still being hit")
 		}
 		c.killAndRestartNonReplicas(ctx, fault{kind: faultAll}, prog)

@@ -123,7 +123,7 @@ func (m *manyJobsRun) forEachJob(ctx context.Context, f func(ctx context.Context
 
 // submit makes the topics and their jobs, and waits until the first rows are trained.
 func (m *manyJobsRun) submit(ctx context.Context, stream *natsource.Stream) error {
-	rows := rowsLabelledByID(manyFirstRows)
+	rows := generateRowsLabelledByID(manyFirstRows)
 	defer rows.Release()
 	err := m.forEachJob(ctx, func(ctx context.Context, i int) (err error) {
 		name := fmt.Sprintf("job-%04d", i)
@@ -134,7 +134,7 @@ func (m *manyJobsRun) submit(ctx context.Context, stream *natsource.Stream) erro
 		if err := os.WriteFile(file, fmt.Appendf(nil, manySpec, name, manySnapshots), 0o644); err != nil {
 			return err
 		}
-		_, err = m.fleet.runCommand(ctx, "submit", file, "--server", m.fleet.serverAddress())
+		_, err = m.fleet.runCommand(ctx, "submit", file, "--server", m.fleet.addressForCommands())
 		return err
 	})
 	if err != nil {
@@ -184,13 +184,13 @@ func (m *manyJobsRun) awaitIdle(ctx context.Context) {
 // measure runs the rounds.
 func (m *manyJobsRun) measure(ctx context.Context, logf func(string, ...any)) (*ManyJobsResult, error) {
 	res := &ManyJobsResult{Jobs: m.cfg.Jobs, Rows: m.cfg.Rows, Bytes: map[string]int64{}}
-	rows := rowsLabelledByID(m.cfg.Rows)
+	rows := generateRowsLabelledByID(m.cfg.Rows)
 	defer rows.Release()
-	var list, train timings
+	var list, train wallAndCPUTimings
 	for range m.cfg.Rounds {
 		m.awaitIdle(ctx)
 		err := list.timeCall(m.fleet, func() error {
-			out, err := m.fleet.runCommand(ctx, "jobs", "--server", m.fleet.serverAddress())
+			out, err := m.fleet.runCommand(ctx, "jobs", "--server", m.fleet.addressForCommands())
 			if n := bytes.Count(out, []byte("\n")); err == nil && n != m.cfg.Jobs {
 				return fmt.Errorf("%d of %d jobs are listed: %w", n, m.cfg.Jobs, tidemill.ErrCorrupt)
 			}
@@ -206,16 +206,16 @@ func (m *manyJobsRun) measure(ctx context.Context, logf func(string, ...any)) (*
 			p, _, _ := s.process()
 			res.Bytes[s.role] = max(res.Bytes[s.role], residentBytesOf(p.PID()))
 		}
-		logf("listed in %s, trained in %s", list.formatLast(), train.formatLast())
+		logf("listed in %s, trained in %s", list.formatLastCallTime(), train.formatLastCallTime())
 	}
-	res.ListSeconds, res.ListCPU, res.TrainSeconds, res.TrainCPU = spreadOf(list.wall), spreadOf(list.cpu), spreadOf(train.wall), spreadOf(train.cpu)
+	res.ListSeconds, res.ListCPU, res.TrainSeconds, res.TrainCPU = medianAndMaxDuration(list.wall), medianAndMaxDuration(list.cpu), medianAndMaxDuration(train.wall), medianAndMaxDuration(train.cpu)
 	return res, nil
 }
 
-// timings holds the wall times of several calls, and the CPU time that a fleet and its commands used during each.
-type timings struct{ wall, cpu []time.Duration }
+// wallAndCPUTimings holds the wall times of several calls, and the CPU time that a fleet and its commands used during each.
+type wallAndCPUTimings struct{ wall, cpu []time.Duration }
 
-func (t *timings) timeCall(f *fleet, call func() error) error {
+func (t *wallAndCPUTimings) timeCall(f *fleet, call func() error) error {
 	began, cpu := time.Now(), f.totalCPUSeconds()+process.ChildSeconds()
 	err := call()
 	t.wall = append(t.wall, time.Since(began))
@@ -223,13 +223,13 @@ func (t *timings) timeCall(f *fleet, call func() error) error {
 	return err
 }
 
-func (t *timings) formatLast() string {
+func (t *wallAndCPUTimings) formatLastCallTime() string {
 	n := len(t.wall) - 1
 	return fmt.Sprintf("%.2f s (%.2f s of CPU)", t.wall[n].Seconds(), t.cpu[n].Seconds())
 }
 
-// rowsLabelledByID returns n rows with 50 distinct ids, where the id determines the label. The caller releases them.
-func rowsLabelledByID(n int) arrow.RecordBatch {
+// generateRowsLabelledByID returns n rows with 50 distinct ids, where the id determines the label. The caller releases them.
+func generateRowsLabelledByID(n int) arrow.RecordBatch {
 	id := int64(0)
 	return int64Batch([]string{"id", "y"}, n, func(column int) int64 {
 		if column == 0 {

@@ -116,11 +116,11 @@ func (cfg *NetworkConfig) applyDefaults() error {
 	setDefault(&cfg.Batch, 512)
 	setDefault(&cfg.Slots, max(1, runtime.GOMAXPROCS(0)/networkWorkers))
 	setDefault(&cfg.Pairs, DefaultPeerPairs)
-	cfg.Runs = runsOrDefault(cfg.Runs)
+	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	for _, list := range []struct {
 		noun         string
 		given, known []string
-	}{{"table", cfg.Tables, tables}, {"model", cfg.Models, networkModels()}, {"peer", cfg.Only, peers}} {
+	}{{"table", cfg.Tables, tables}, {"model", cfg.Models, networkBenchModelNames()}, {"peer", cfg.Only, peers}} {
 		for _, name := range list.given {
 			if !slices.Contains(list.known, name) {
 				return tidemill.Invalid("unknown %s %q", "use "+strings.Join(list.known, ", "), list.noun, name)
@@ -145,7 +145,7 @@ func (cfg *NetworkConfig) applyDefaults() error {
 	return nil
 }
 
-func networkModels() []string {
+func networkBenchModelNames() []string {
 	return []string{tidemill.Auto, tidemill.Logistic, tidemill.DeepFM, windowsModel}
 }
 
@@ -161,8 +161,8 @@ func (b *networkBench) logf(format string, args ...any) {
 	}
 }
 
-// fullSizeRoundsJob returns a job whose rounds have their full size from the first row on.
-func (b *networkBench) fullSizeRoundsJob(model string, servers, staleness int) ClicksJobConfig {
+// jobWithFullSizeRounds returns a job whose rounds have their full size from the first row on.
+func (b *networkBench) jobWithFullSizeRounds(model string, servers, staleness int) ClicksJobConfig {
 	job := ClicksJobConfig{Model: model, Batch: b.Batch, Lanes: b.Lanes, Round: b.Lanes * b.Batch, PS: servers, Staleness: staleness, Snapshots: "1h"}
 	switch model {
 	case tidemill.Auto: // architecture auto trains one batch per round by default
@@ -173,20 +173,20 @@ func (b *networkBench) fullSizeRoundsJob(model string, servers, staleness int) C
 	return job
 }
 
-// networkCase is a job and its name in the report.
-type networkCase struct {
+// networkBenchJob is a job and its name in the report.
+type networkBenchJob struct {
 	name string
 	job  ClicksJobConfig
 }
 
-// cases returns a job with full rounds for each combination of model, number of servers and staleness. The arguments
+// jobsToMeasure returns a job with full rounds for each combination of model, number of servers and staleness. The arguments
 // apply if the configuration lists no models or servers.
-func (b *networkBench) cases(models []string, servers ...int) []networkCase {
-	var out []networkCase
+func (b *networkBench) jobsToMeasure(models []string, servers ...int) []networkBenchJob {
+	var out []networkBenchJob
 	for _, model := range listOrDefault(b.Models, models...) {
 		for _, n := range listOrDefault(b.Servers, servers...) {
 			for _, staleness := range b.Staleness {
-				out = append(out, networkCase{fmt.Sprintf("model=%s/ps=%d/staleness=%d", model, n, staleness), b.fullSizeRoundsJob(model, n, staleness)})
+				out = append(out, networkBenchJob{fmt.Sprintf("model=%s/ps=%d/staleness=%d", model, n, staleness), b.jobWithFullSizeRounds(model, n, staleness)})
 			}
 		}
 	}
@@ -206,10 +206,10 @@ func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Mi
 func (b *networkBench) measureRoundTrips(ctx context.Context) error {
 	var names, labels []string
 	counted := b.sizeOrDefault(b.Rounds, 40, 10)
-	for _, c := range b.cases(networkModels(), 1, 2, 4) {
+	for _, c := range b.jobsToMeasure(networkBenchModelNames(), 1, 2, 4) {
 		var m map[string]float64
 		err := b.withCluster(ctx, c.job, (warmRounds+counted+spareRounds)*int64(c.job.Round), 0, func(ctx context.Context, d *delayProxiedJob) (err error) {
-			m, err = d.countTrips(ctx, int64(c.job.Round), counted)
+			m, err = d.countNetworkRoundTrips(ctx, int64(c.job.Round), counted)
 			return err
 		})
 		if err != nil {
@@ -220,7 +220,7 @@ func (b *networkBench) measureRoundTrips(ctx context.Context) error {
 		b.logf("trips %s: %.2f round trips and %.0f kB per round, %.0f %% at the busiest server", c.name, m["trips/round"], m["B/round"]/1e3, 100*m["busiest-share"])
 	}
 	b.report.Plots = append(b.report.Plots, report.Plot{
-		Title: "Round trips per round", YLabel: "round trips", Categories: labels, Series: []report.Series{medianSeries(b.report, "", names, nil, "trips/round")},
+		Title: "Round trips per round", YLabel: "round trips", Categories: labels, Series: []report.Series{plotSeriesOfMedians(b.report, "", names, nil, "trips/round")},
 	})
 	b.report.Note("trips: the proxy holds all bytes until every process is idle, and then delivers them together. Two such steps are one round trip.")
 	return nil
@@ -230,7 +230,7 @@ func (b *networkBench) measureRoundTrips(ctx context.Context) error {
 func (b *networkBench) measureThroughput(ctx context.Context) error {
 	delays := slices.Sorted(slices.Values(listOrDefault(b.Delays, 0, 500*time.Microsecond, 2*time.Millisecond, 10*time.Millisecond)))
 	plot := report.Plot{Title: "Rows per second behind a delay", XLabel: "round-trip time, ms", YLabel: "rows/s"}
-	for _, c := range b.cases(networkModels()[:3], defaultServers) {
+	for _, c := range b.jobsToMeasure(networkBenchModelNames()[:3], defaultServers) {
 		rounds := int64(300)
 		if c.job.Model == tidemill.Auto {
 			rounds *= 2 // run more rounds, because the architecture auto has small rounds
@@ -244,7 +244,7 @@ func (b *networkBench) measureThroughput(ctx context.Context) error {
 		for range b.Runs {
 			undelayed := 0.0 // this run's rows per second without a network delay
 			for i, delay := range delays {
-				var s counterDiff
+				var s clusterCounterDiff
 				err := b.withCluster(ctx, c.job, rows, delay, func(ctx context.Context, d *delayProxiedJob) (err error) {
 					s, err = d.measureSteadyState(ctx)
 					return err
@@ -264,7 +264,7 @@ func (b *networkBench) measureThroughput(ctx context.Context) error {
 				b.logf("%s: %.0f rows/s", names[i], m["rows/s"])
 			}
 		}
-		plot.Series = append(plot.Series, medianSeries(b.report, c.name, names, x, "rows/s"))
+		plot.Series = append(plot.Series, plotSeriesOfMedians(b.report, c.name, names, x, "rows/s"))
 	}
 	b.report.Plots = append(b.report.Plots, plot)
 	b.report.Note("speed: rounds have their full size, and the time runs from the first trained round to the last. of-no-delay divides by the rows/s without delay in the same run. cpu-ns/row includes the proxy.")
@@ -278,16 +278,16 @@ func (b *networkBench) measureJobStart(ctx context.Context) error {
 		for _, delay := range listOrDefault(b.Delays, defaultDelay) {
 			name := fmt.Sprintf("young/model=deepfm/ps=%d/rtt=%gms", servers, milliseconds(delay))
 			job := ClicksJobConfig{Model: tidemill.DeepFM, Batch: b.Batch, Lanes: b.Lanes, FromOneRow: true, PS: servers, Snapshots: "1h"}
-			var s counterDiff
+			var s clusterCounterDiff
 			err := b.withCluster(ctx, job, rows, delay, func(ctx context.Context, d *delayProxiedJob) (err error) {
-				s, err = d.measureFromSample(ctx, d.submitted)
+				s, err = d.measureUntilTrained(ctx, d.submitted)
 				return err
 			})
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
-			b.report.Add(name, rows, mergeMetrics(s.metrics(), map[string]float64{"seconds": s.seconds, "MB": float64(s.serverBytes()) / 1e6}))
-			b.logf("%s: %d rows in %.1f s, %.0f MB", name, rows, s.seconds, float64(s.serverBytes())/1e6)
+			b.report.Add(name, rows, mergeMetrics(s.metrics(), map[string]float64{"seconds": s.seconds, "MB": float64(s.totalPSTrafficBytes()) / 1e6}))
+			b.logf("%s: %d rows in %.1f s, %.0f MB", name, rows, s.seconds, float64(s.totalPSTrafficBytes())/1e6)
 		}
 	}
 	b.report.Note(fmt.Sprintf("young: the first %d rows of a job whose rounds grow from one row, as they do by default. The time runs from the submission.", rows))

@@ -29,7 +29,7 @@ func (b *networkBench) comparePeers(ctx context.Context) error {
 	}
 	// Predictions can only be read from a node in this process, so train here first. A cluster that ends with the same
 	// digest has made the same predictions.
-	yaml, err := ClicksJob(b.fullSizeRoundsJob(tidemill.DeepFM, 0, 0))
+	yaml, err := ClicksJob(b.jobWithFullSizeRounds(tidemill.DeepFM, 0, 0))
 	if err != nil {
 		return err
 	}
@@ -41,10 +41,10 @@ func (b *networkBench) comparePeers(ctx context.Context) error {
 	for _, servers := range listOrDefault(b.Servers, defaultServers) {
 		for _, delay := range listOrDefault(b.Delays, defaultDelay) {
 			c, tasks := b.comparisonAtDelay(servers, delay)
-			results, err := c.run(ctx, b.report, env, passRunners{
+			results, err := c.run(ctx, b.report, env, trainingPassRunners{
 				pairs: b.Pairs, rows: rows, logf: b.logf,
-				own: func() (*passResult, error) { return b.repeatPassOnCluster(ctx, c.job, local, delay) },
-				peer: func(p *peerSystem) (*passResult, error) {
+				own: func() (*trainingPassResult, error) { return b.checkClusterDigestMatches(ctx, c.job, local, delay) },
+				peer: func(p *peerSystem) (*trainingPassResult, error) {
 					return env.runPeerWithNetworkDelay(ctx, p, arrays, tasks[p.lock], delay, rows/round*denseBytes)
 				},
 			})
@@ -60,7 +60,7 @@ func (b *networkBench) comparePeers(ctx context.Context) error {
 	if i := slices.IndexFunc(all, func(p PeerResult) bool { return p.Error != "" }); i >= 0 {
 		return fmt.Errorf("%s: %s: %w", all[i].PeerName, all[i].Error, tidemill.ErrUnavailable)
 	}
-	addRatios(b.report, all)
+	addSpeedRatios(b.report, all)
 	b.report.Note(fmt.Sprintf("peers: every system trains the same %d rows, %d per optimizer step, and is timed from its first step to its last. Tidemill and PyTorch are synchronous, TensorFlow is asynchronous. Tidemill reads a durable stream and hashes; the peers get hashed arrays. max-rss-MB is the sum over all processes at the end of the pass.", rows, round))
 	return nil
 }
@@ -70,8 +70,8 @@ const denseBytes = 4 * ((workload.Categories*16+workload.Numbers)*256 + 256*128)
 
 // comparisonAtDelay returns the comparison at one delay. It also returns each peer's number of processes, keyed by the name of
 // its lock file.
-func (b *networkBench) comparisonAtDelay(servers int, delay time.Duration) (c *comparison, tasks map[string]int) {
-	c = &comparison{name: fmt.Sprintf("deepfm/ps=%d/rtt=%gms", servers, milliseconds(delay)), job: b.fullSizeRoundsJob(tidemill.DeepFM, servers, 0)}
+func (b *networkBench) comparisonAtDelay(servers int, delay time.Duration) (c *peerTrainingComparison, tasks map[string]int) {
+	c = &peerTrainingComparison{name: fmt.Sprintf("deepfm/ps=%d/rtt=%gms", servers, milliseconds(delay)), job: b.jobWithFullSizeRounds(tidemill.DeepFM, servers, 0)}
 	setDefault(&servers, defaultServers)
 	args := []string{"--batch", fmt.Sprint(c.job.Round), "--threads", fmt.Sprint(max(1, runtime.GOMAXPROCS(0)/networkWorkers))}
 	c.peers = slices.DeleteFunc([]peerSystem{
@@ -81,17 +81,17 @@ func (b *networkBench) comparisonAtDelay(servers int, delay time.Duration) (c *c
 	return c, map[string]int{"tensorflow": 1 + networkWorkers + servers, "torch": networkWorkers}
 }
 
-// repeatPassOnCluster repeats the given in-process training pass on a cluster, and checks that the cluster ends with the same
+// checkClusterDigestMatches repeats the given in-process training pass on a cluster, and checks that the cluster ends with the same
 // digest.
-func (b *networkBench) repeatPassOnCluster(ctx context.Context, job ClicksJobConfig, local *TrainResult, delay time.Duration) (p *passResult, err error) {
+func (b *networkBench) checkClusterDigestMatches(ctx context.Context, job ClicksJobConfig, local *TrainResult, delay time.Duration) (p *trainingPassResult, err error) {
 	err = b.withCluster(ctx, job, local.Rows, delay, func(ctx context.Context, d *delayProxiedJob) error {
 		s, err := d.measureSteadyState(ctx)
 		if err != nil {
 			return err
 		}
 		whole := float64(local.Rows) / float64(s.rows) // scale up to all rows, because the measurement omits the first round or two
-		p = &passResult{
-			Speed: float64(s.rows) / s.seconds, CPU: s.cpu * whole, Bytes: float64(s.serverBytes()+s.others) * whole,
+		p = &trainingPassResult{
+			Speed: float64(s.rows) / s.seconds, CPU: s.cpu * whole, Bytes: float64(s.totalPSTrafficBytes()+s.others) * whole,
 			RSS: float64(sumOverProcesses(d.fleet.pids(), residentBytesOf)), Quality: local.AUC,
 		}
 		st, _, err := d.awaitEnd(ctx)

@@ -54,8 +54,8 @@ type QualityStream struct {
 	Peers map[string]float64 `json:"peers"`
 }
 
-// measureStreaming compares other learners with a continuously running job, on a table whose rows arrive in chunks.
-func (t *qualityTrial) measureStreaming(ctx context.Context, r *QualityResult) error {
+// compareWithStreamingJob compares other learners with a continuously running job, on a table whose rows arrive in chunks.
+func (t *qualityTrial) compareWithStreamingJob(ctx context.Context, r *QualityResult) error {
 	all, err := t.labelledRows(ctx, t.cfg.StreamRows)
 	if err != nil {
 		return err
@@ -63,14 +63,14 @@ func (t *qualityTrial) measureStreaming(ctx context.Context, r *QualityResult) e
 	defer all.Release()
 	n := int(all.NumRows())
 	if n <= streamFirst {
-		r.noteMissing(map[string]string{"stream": fmt.Sprintf("the protocol needs more than %d rows with a label", streamFirst)})
+		r.recordSkippedPeers(map[string]string{"stream": fmt.Sprintf("the protocol needs more than %d rows with a label", streamFirst)})
 		return nil
 	}
 	var reply peerLosses
 	err = t.runPeers(ctx, streamPeers, &reply, "--ids", t.idColumns(), "--first", fmt.Sprint(streamFirst), "--chunk", fmt.Sprint(t.cfg.Chunk), "--rows", fmt.Sprint(n))
 	r.Stream = &QualityStream{Rows: n - streamFirst, Chunk: t.cfg.Chunk, Peers: reply.Losses}
-	r.noteMissing(reply.Missing)
-	return errors.Join(err, t.withEndlessJobNode(ctx, all, func(j *endlessJobNode) error { return j.predictThenAppend(ctx, all, &t.label, r.Stream) }))
+	r.recordSkippedPeers(reply.Missing)
+	return errors.Join(err, t.withStreamingJobNode(ctx, all, func(j *streamingJobNode) error { return j.predictThenAppend(ctx, all, &t.label, r.Stream) }))
 }
 
 // labelledRows returns the first rows that have a label, at most limit of them. The caller releases them.
@@ -92,7 +92,7 @@ func (t *qualityTrial) labelledRows(ctx context.Context, limit int) (arrow.Recor
 		if len(keep) == 0 {
 			return nil
 		}
-		part, err := rows.Take(rec, keep, nil)
+		part, err := rows.TakeByIndex(rec, keep, nil)
 		if err == nil {
 			parts = append(parts, part)
 		}
@@ -104,23 +104,23 @@ func (t *qualityTrial) labelledRows(ctx context.Context, limit int) (arrow.Recor
 	return rows.Concat(parts, nil)
 }
 
-// endlessJobNode is a node with an endless job, and its client.
-type endlessJobNode struct {
+// streamingJobNode is a node with an endless job, and its client.
+type streamingJobNode struct {
 	binary, dir string
 	label       string // name of the label column
-	feed        *produce.Feed
+	feed        *produce.IncrementalAppender
 	client      *oipclient.Client
 	cuts        map[int64]int64 // number of rows that each stored version was trained on, by version
 }
 
-// withEndlessJobNode starts a node, appends the first rows, submits a job without features, and calls f.
-func (t *qualityTrial) withEndlessJobNode(ctx context.Context, all arrow.RecordBatch, f func(*endlessJobNode) error) error {
+// withStreamingJobNode starts a node, appends the first rows, submits a job without features, and calls f.
+func (t *qualityTrial) withStreamingJobNode(ctx context.Context, all arrow.RecordBatch, f func(*streamingJobNode) error) error {
 	dir, err := os.MkdirTemp(t.cfg.Dir, "stream")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	j := &endlessJobNode{binary: t.cfg.Binary, dir: filepath.Join(dir, "node"), label: t.label.Column, cuts: map[int64]int64{}}
+	j := &streamingJobNode{binary: t.cfg.Binary, dir: filepath.Join(dir, "node"), label: t.label.Column, cuts: map[int64]int64{}}
 	n, err := launch.StartChild(launch.Command{Program: j.binary, DataDir: j.dir})
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (t *qualityTrial) withEndlessJobNode(ctx context.Context, all arrow.RecordB
 		return err
 	}
 	defer stream.Close()
-	if j.feed, err = produce.NewFeed(stream, produce.Config{Topic: streamModel, Partitions: 1}, "", ""); err != nil {
+	if j.feed, err = produce.NewIncrementalAppender(stream, produce.Config{Topic: streamModel, Partitions: 1}, "", ""); err != nil {
 		return err
 	}
 	defer j.feed.Close()
@@ -158,7 +158,7 @@ func (t *qualityTrial) withEndlessJobNode(ctx context.Context, all arrow.RecordB
 	if err := j.feed.Put(ctx, first); err != nil {
 		return err
 	}
-	job, err := endlessJobJSON(t.label, t.cfg.Chunk)
+	job, err := streamingJobSpecJSON(t.label, t.cfg.Chunk)
 	if err != nil {
 		return err
 	}
@@ -168,9 +168,9 @@ func (t *qualityTrial) withEndlessJobNode(ctx context.Context, all arrow.RecordB
 	return f(j)
 }
 
-// endlessJobJSON returns the job as JSON, which is valid YAML. It states the task and the classes, because the peers are
+// streamingJobSpecJSON returns the job as JSON, which is valid YAML. It states the task and the classes, because the peers are
 // given them too.
-func endlessJobJSON(label tidemill.LabelSpec, chunk int) ([]byte, error) {
+func streamingJobSpecJSON(label tidemill.LabelSpec, chunk int) ([]byte, error) {
 	delay := "0"
 	if chunk > 1 {
 		delay = fmt.Sprintf("%d rows", chunk-1)
@@ -193,7 +193,7 @@ func endlessJobJSON(label tidemill.LabelSpec, chunk int) ([]byte, error) {
 
 // predictThenAppend predicts each chunk and then appends it. While no model serves, the prediction is the constant baseline of the
 // earlier rows.
-func (j *endlessJobNode) predictThenAppend(ctx context.Context, all arrow.RecordBatch, label *tidemill.LabelSpec, out *QualityStream) error {
+func (j *streamingJobNode) predictThenAppend(ctx context.Context, all arrow.RecordBatch, label *tidemill.LabelSpec, out *QualityStream) error {
 	labels := tableload.Numbers(label, all)
 	sum, stale, heldBack := 0.0, 0, false
 	for start := streamFirst; start < len(labels); start += out.Chunk {
@@ -211,7 +211,7 @@ func (j *endlessJobNode) predictThenAppend(ctx context.Context, all arrow.Record
 			stale += end - start
 		}
 		if answer == nil {
-			answer = slices.Repeat(predict.NewConstantBaseline(label, labels[:start]).Means(), end-start)
+			answer = slices.Repeat(predict.NewConstantBaseline(label, labels[:start]).UnsmoothedMeans(), end-start)
 		}
 		outputs := max(1, len(label.Classes))
 		if len(answer) != outputs*(end-start) {
@@ -228,7 +228,7 @@ func (j *endlessJobNode) predictThenAppend(ctx context.Context, all arrow.Record
 
 // predictOnceTrained returns the predictions for a chunk once the job has trained the rows before it. The result fresh
 // reports whether the model that answered had learned all those earlier rows.
-func (j *endlessJobNode) predictOnceTrained(ctx context.Context, before int64, chunk arrow.RecordBatch, heldBack bool) (answer []float64, fresh bool, err error) {
+func (j *streamingJobNode) predictOnceTrained(ctx context.Context, before int64, chunk arrow.RecordBatch, heldBack bool) (answer []float64, fresh bool, err error) {
 	poll := func(limit time.Duration) error {
 		for begun := time.Now(); ; {
 			var learned int64
@@ -259,8 +259,8 @@ func (j *endlessJobNode) predictOnceTrained(ctx context.Context, before int64, c
 
 // predict returns the served model's predictions and the number of rows that it was trained on. The predictions are nil
 // if no model serves.
-func (j *endlessJobNode) predict(ctx context.Context, chunk arrow.RecordBatch) (values []float64, learned int64, err error) {
-	var answer oipclient.Answer
+func (j *streamingJobNode) predict(ctx context.Context, chunk arrow.RecordBatch) (values []float64, learned int64, err error) {
+	var answer oipclient.PredictionResponse
 	in, err := j.client.Describe(ctx, streamModel, "")
 	if err == nil {
 		var columns []string
@@ -278,14 +278,14 @@ func (j *endlessJobNode) predict(ctx context.Context, chunk arrow.RecordBatch) (
 		return nil, 0, err
 	}
 	if values = answer.Wide; values == nil {
-		values = predictionsWithOffset(answer.Predictions, 0)
+		values = addLabelOffsetToPredictions(answer.Predictions, 0)
 	}
 	if answer.Cut != "" {
 		learned, err = strconv.ParseInt(answer.Cut, 10, 64)
 		return values, learned, err
 	}
 	if _, known := j.cuts[answer.Version]; !known && answer.Version > 0 {
-		_, versions, err := servingPeriods(ctx, j.binary, j.dir, streamModel)
+		_, versions, err := versionServingPeriods(ctx, j.binary, j.dir, streamModel)
 		if err != nil {
 			return nil, 0, err
 		}

@@ -70,10 +70,10 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 	live := make(chan string, 8)
 	began := time.Now()
 	refusals := new(refusalLatencies)
-	err = launch.WithNode(ctx, node.Config{
+	err = launch.WithRunningNode(ctx, node.Config{
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleServing}, ServePoll: 50 * time.Millisecond,
 		Serving: serving.Events{OnLive: func(model string, _ int64, _ tidemill.Cut, _ time.Time) { live <- model }, OnRefused: refusals.record},
-	}, func(ctx context.Context, n *launch.LocalNode) error {
+	}, func(ctx context.Context, n *launch.InProcessNode) error {
 		for _, m := range overloaded {
 			if err := writeSyntheticVersion(ctx, n.Bucket(), clicks, m.name, m.job, 1, 1<<20); err != nil {
 				return err
@@ -88,7 +88,7 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 			select {
 			case <-live:
 			case <-time.After(time.Minute):
-				return ctxError(ctx, "the model "+m.name+" is not served")
+				return wrapContextError(ctx, "the model "+m.name+" is not served")
 			}
 			var rows []arrow.RecordBatch
 			for i := range prepared {
@@ -109,7 +109,7 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 			if err != nil {
 				return err
 			}
-			err = cfg.measureModel(ctx, r, m.name, send, refusals, func(text string) {
+			err = cfg.measureModelOverload(ctx, r, m.name, send, refusals, func(text string) {
 				if cfg.Events != nil {
 					cfg.Events(Event{time.Since(began), "overload " + text})
 				}
@@ -152,22 +152,22 @@ func (r *refusalLatencies) drain() []float64 {
 	return took
 }
 
-// callerStats holds the outcomes of the requests of one or more callers.
-type callerStats struct {
+// requestOutcomes holds the outcomes of the requests of one or more callers.
+type requestOutcomes struct {
 	took, refusals []float64 // latencies of answers and of refusals, in seconds
 	late           int64     // number of requests that were neither answered nor refused before their deadline
 	seconds        float64
 }
 
-func (c *callerStats) rate() float64 { return float64(len(c.took)) / c.seconds }
+func (c *requestOutcomes) answersPerSecond() float64 { return float64(len(c.took)) / c.seconds }
 
 // afterRefusal is a caller's back-off after a refusal that specifies no retry delay.
 const afterRefusal = 50 * time.Millisecond
 
-// runCallers runs concurrent callers for the given time. Each request has the given deadline.
-func (cfg *OverloadConfig) runCallers(ctx context.Context, send requestFunc, callers int, lasts, deadline time.Duration) (*callerStats, error) {
+// runConcurrentCallers runs concurrent callers for the given time. Each request has the given deadline.
+func (cfg *OverloadConfig) runConcurrentCallers(ctx context.Context, send requestFunc, callers int, lasts, deadline time.Duration) (*requestOutcomes, error) {
 	var (
-		all     callerStats
+		all     requestOutcomes
 		mu      sync.Mutex
 		g       sync.WaitGroup
 		failure error
@@ -175,7 +175,7 @@ func (cfg *OverloadConfig) runCallers(ctx context.Context, send requestFunc, cal
 	start := time.Now()
 	for caller := range callers {
 		g.Go(func() {
-			var own callerStats
+			var own requestOutcomes
 			for i := caller; time.Since(start) < lasts && ctx.Err() == nil; i += callers {
 				rctx, cancel := context.WithTimeout(ctx, deadline)
 				at := time.Now()
@@ -214,40 +214,40 @@ func (cfg *OverloadConfig) runCallers(ctx context.Context, send requestFunc, cal
 	return &all, failure
 }
 
-// measureModel finds the number of callers that saturates the server for one model, and then measures multiples of that
+// measureModelOverload finds the number of callers that saturates the server for one model, and then measures multiples of that
 // number.
-func (cfg *OverloadConfig) measureModel(ctx context.Context, r *report.Report, name string, send requestFunc, refusals *refusalLatencies, logf func(string)) error {
+func (cfg *OverloadConfig) measureModelOverload(ctx context.Context, r *report.Report, name string, send requestFunc, refusals *refusalLatencies, logf func(string)) error {
 	const patient = time.Minute
 	most, callers, tail := 0.0, 1, 0.0
 	for n := 1; n <= 16*runtime.GOMAXPROCS(0); n *= 2 {
-		c, err := cfg.runCallers(ctx, send, n, max(cfg.Lasts/5, 50*time.Millisecond), patient)
+		c, err := cfg.runConcurrentCallers(ctx, send, n, max(cfg.Lasts/5, 50*time.Millisecond), patient)
 		if err != nil {
 			return err
 		}
-		if c.rate() > 1.05*most {
-			most, callers, tail = c.rate(), n, report.Quantile(c.took, 0.99)
+		if c.answersPerSecond() > 1.05*most {
+			most, callers, tail = c.answersPerSecond(), n, report.Quantile(c.took, 0.99)
 		}
 	}
 	deadline := min(max(time.Duration(10*tail*float64(time.Second)), 100*time.Millisecond), 5*time.Second)
-	base, err := cfg.runCallers(ctx, send, callers, cfg.Lasts, deadline)
+	base, err := cfg.runConcurrentCallers(ctx, send, callers, cfg.Lasts, deadline)
 	if err != nil {
 		return err
 	}
-	most = max(most, base.rate())
-	r.Add("model="+name+"/callers=1x", int64(len(base.took)), mergeMetrics(latencyMetrics(base.took, ""), map[string]float64{"answers/s": base.rate(), "callers": float64(callers), "deadline-ms": float64(deadline.Milliseconds())}))
+	most = max(most, base.answersPerSecond())
+	r.Add("model="+name+"/callers=1x", int64(len(base.took)), mergeMetrics(latencyMetrics(base.took, ""), map[string]float64{"answers/s": base.answersPerSecond(), "callers": float64(callers), "deadline-ms": float64(deadline.Milliseconds())}))
 	runtime.GC()
 	before := residentBytes()
 	for _, times := range cfg.Times {
 		refusals.drain()
-		c, err := cfg.runCallers(ctx, send, times*callers, cfg.Lasts, deadline)
+		c, err := cfg.runConcurrentCallers(ctx, send, times*callers, cfg.Lasts, deadline)
 		if err != nil {
 			return err
 		}
 		here := refusals.drain()
-		ratio, p99, refused := c.rate()/most, 1e3*report.Quantile(c.took, 0.99), 1e3*report.Quantile(c.refusals, 0.99)
+		ratio, p99, refused := c.answersPerSecond()/most, 1e3*report.Quantile(c.took, 0.99), 1e3*report.Quantile(c.refusals, 0.99)
 		rss := float64(residentBytes()) / max(1, float64(before))
 		r.Add(fmt.Sprintf("model=%s/callers=%dx", name, times), int64(len(c.took)), mergeMetrics(latencyMetrics(c.took, ""), latencyMetrics(c.refusals, "refused-"), latencyMetrics(here, "server-refused-"), map[string]float64{
-			"answers/s": c.rate(), "goodput-ratio": ratio, "refused": float64(len(c.refusals)), "late": float64(c.late), "rss-ratio": rss,
+			"answers/s": c.answersPerSecond(), "goodput-ratio": ratio, "refused": float64(len(c.refusals)), "late": float64(c.late), "rss-ratio": rss,
 		}))
 		f := r.Figures
 		f["goodput_ratio"] = min(f["goodput_ratio"], ratio)
@@ -261,7 +261,7 @@ func (cfg *OverloadConfig) measureModel(ctx context.Context, r *report.Report, n
 		if len(here) > 0 {
 			f["server_refused_p99_ms"] = max(f["server_refused_p99_ms"], 1e3*report.Quantile(here, 0.99))
 		}
-		logf(fmt.Sprintf("%s, %d callers: %.0f answers/s of %.0f, %d refused, %d late", name, times*callers, c.rate(), most, len(c.refusals), c.late))
+		logf(fmt.Sprintf("%s, %d callers: %.0f answers/s of %.0f, %d refused, %d late", name, times*callers, c.answersPerSecond(), most, len(c.refusals), c.late))
 	}
 	return nil
 }

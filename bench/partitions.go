@@ -84,7 +84,7 @@ func Partitions(ctx context.Context, cfg PartitionsConfig) ([]PartitionsResult, 
 	began := time.Now()
 	for _, arrival := range cfg.Arrivals {
 		for _, layout := range cfg.Layouts {
-			lines, err := cfg.csvLines(layout)
+			lines, err := cfg.generateCSVLines(layout)
 			if err != nil {
 				return nil, err
 			}
@@ -156,8 +156,8 @@ func (cfg *PartitionsConfig) applyDefaults() error {
 	return nil
 }
 
-// csvLines returns the header and the rows as lines of CSV. The layout zipf adds each row's time, and a key that is independent of the label.
-func (cfg *PartitionsConfig) csvLines(layout string) ([][]byte, error) {
+// generateCSVLines returns the header and the rows as lines of CSV. The layout zipf adds each row's time, and a key that is independent of the label.
+func (cfg *PartitionsConfig) generateCSVLines(layout string) ([][]byte, error) {
 	data, err := readCompressedExample("power/elec2.csv.gz")
 	if err != nil {
 		return nil, err
@@ -197,7 +197,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	return launch.WithNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}, func(ctx context.Context, n *launch.LocalNode) error {
+	return launch.WithRunningNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}, func(ctx context.Context, n *launch.InProcessNode) error {
 		svc, err := n.Leader(ctx)
 		if err != nil {
 			return err
@@ -219,7 +219,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 			}
 		}
 		if r.live {
-			took, err := measureTime(func() error { return r.produce(ctx, n, r.cfg.Rows, r.cfg.Rate) })
+			took, err := measureWallAndCPUTime(func() error { return r.produce(ctx, n, r.cfg.Rows, r.cfg.Rate) })
 			if err != nil {
 				return err
 			}
@@ -237,7 +237,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 }
 
 // produce appends rows until the topic holds the given number.
-func (r *partitionsRun) produce(ctx context.Context, n *launch.LocalNode, rows, rate int) error {
+func (r *partitionsRun) produce(ctx context.Context, n *launch.InProcessNode, rows, rate int) error {
 	cfg := produce.Config{
 		Topic: "elec2", Partitions: r.partitions, ID: "elec2", Rate: float64(rate),
 		Stdin: bytes.NewReader(bytes.Join(r.lines[:1+rows], nil)), Read: file.Options{Format: file.CSV},
@@ -267,7 +267,7 @@ features: [%s]
 architecture: {kind: %[1]s}
 train: {until_end: %[5]t%[6]s}
 gate: {mode: off}
-`, model, r.cfg.Rules, label, features, !r.live, rounds.roundsYAML())
+`, model, r.cfg.Rules, label, features, !r.live, rounds.lanesRoundAndPSYAML())
 	if r.keyed {
 		text += "time: {column: ts}\n"
 	}
@@ -275,7 +275,7 @@ gate: {mode: off}
 }
 
 // finish waits until a job has trained all rows, ends it if it is live, and returns its final status.
-func (r *partitionsRun) finish(ctx context.Context, n *launch.LocalNode, job string) (jobs.Status, error) {
+func (r *partitionsRun) finish(ctx context.Context, n *launch.InProcessNode, job string) (jobs.Status, error) {
 	for rows, endless := int64(r.cfg.Rows), r.live; ; {
 		svc, err := n.Leader(ctx)
 		if err != nil {

@@ -70,13 +70,13 @@ func (cfg *PeersConfig) compareInference(ctx context.Context, env *pythonEnv, lo
 		return nil, err
 	}
 	rival := &peerSystem{"ONNX Runtime", "onnx", "onnx_peer.py", []string{"--threads", fmt.Sprint(runtime.GOMAXPROCS(0)), "--seconds", fmt.Sprint(predictFor.Seconds())}}
-	var own, other []*passResult
+	var own, other []*trainingPassResult
 	for round := range cfg.Pairs {
 		speed, err := measurePredictRate(ctx, m, requests)
 		if err != nil {
 			return nil, err
 		}
-		p, err := env.runPeerPass(ctx, rival, dir)
+		p, err := env.runPeerTrainingPass(ctx, rival, dir)
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil, err
@@ -84,10 +84,10 @@ func (cfg *PeersConfig) compareInference(ctx context.Context, env *pythonEnv, lo
 			res.Error = err.Error()
 			return []PeerResult{res}, nil
 		}
-		own, other = append(own, &passResult{Speed: speed}), append(other, p)
+		own, other = append(own, &trainingPassResult{Speed: speed}), append(other, p)
 		logf("%s: round %d of %d: %.0f rows/s, ONNX Runtime %.0f", name, round+1, cfg.Pairs, speed, p.Speed)
 	}
-	out := comparePasses(own, other)
+	out := compareTrainingPasses(own, other)
 	out.Workload, out.Metric, out.PeerName = res.Workload, res.Metric, res.PeerName
 	out.QualityMetric, out.TidemillQuality = "furthest from the other's predictions", nil
 	out.TidemillRSS, out.PeerRSS, out.TidemillCPU, out.PeerCPU = nil, nil, nil, nil
@@ -165,7 +165,7 @@ func (w *peerDataWriter) writeInferenceData(files *snapshot.VersionFiles, m *pre
 		var in engine.Inputs
 		err := plan.Sparse(work, &in, rows, state)
 		if err == nil {
-			err = plan.Numeric(work, &in, rows, state)
+			err = plan.FillDense(work, &in, rows, state)
 		}
 		if err == nil {
 			want, err = scorer.Predict(want, rows)
@@ -183,7 +183,7 @@ func (w *peerDataWriter) writeInferenceData(files *snapshot.VersionFiles, m *pre
 		numbers = append(numbers, in.Dense...)
 	}
 	n := len(requests)
-	out, err := w.open("ids.npy", npyHeader("i8", formatShape(n, predictRows, workload.Categories)))
+	out, err := w.open("ids.npy", npyHeader("i8", formatNumPyShape(n, predictRows, workload.Categories)))
 	if err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func (w *peerDataWriter) writeInferenceData(files *snapshot.VersionFiles, m *pre
 
 // writeFloatArray writes a float32 array to the file name.npy.
 func (w *peerDataWriter) writeFloatArray(name string, shape []int, values []float32) error {
-	out, err := w.open(name+".npy", npyHeader("f4", formatShape(shape...)))
+	out, err := w.open(name+".npy", npyHeader("f4", formatNumPyShape(shape...)))
 	if err != nil {
 		return err
 	}
@@ -212,8 +212,8 @@ func (w *peerDataWriter) writeFloatArray(name string, shape []int, values []floa
 	return nil
 }
 
-// formatShape formats a shape as the contents of a Python tuple.
-func formatShape(n ...int) string {
+// formatNumPyShape formats a shape as the contents of a Python tuple.
+func formatNumPyShape(n ...int) string {
 	var b strings.Builder
 	for _, n := range n {
 		fmt.Fprintf(&b, "%d,", n)

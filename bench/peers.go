@@ -108,8 +108,8 @@ type PeerResult struct {
 	Error       string   `json:"error,omitempty"`
 }
 
-// passResult holds the measurements of one training pass of one system.
-type passResult struct {
+// trainingPassResult holds the measurements of one training pass of one system.
+type trainingPassResult struct {
 	Speed   float64 `json:"rows_per_second"`
 	CPU     float64 `json:"cpu_seconds"`
 	RSS     float64 `json:"max_rss_bytes"`
@@ -120,8 +120,8 @@ type passResult struct {
 	Bytes float64 `json:"-"`
 }
 
-// comparison is one Tidemill job and the peers that train an equivalent model.
-type comparison struct {
+// peerTrainingComparison is one Tidemill job and the peers that train an equivalent model.
+type peerTrainingComparison struct {
 	name  string
 	job   ClicksJobConfig
 	peers []peerSystem
@@ -130,8 +130,8 @@ type comparison struct {
 }
 
 // withParquetInput returns a variant of c that starts from the Parquet file. It includes only the peers that can read the file.
-func (c *comparison) withParquetInput() comparison {
-	out := comparison{name: c.name + "/" + fromParquet, job: c.job, parquet: true}
+func (c *peerTrainingComparison) withParquetInput() peerTrainingComparison {
+	out := peerTrainingComparison{name: c.name + "/" + fromParquet, job: c.job, parquet: true}
 	for _, p := range c.peers {
 		if p.script == "tf.py" || p.script == "torch_peer.py" {
 			p.args = slices.Concat(p.args, []string{"--source", fromParquet})
@@ -152,17 +152,17 @@ type peerSystem struct {
 // qualityMetric describes the figure that measures the model quality of a pass.
 const qualityMetric = "AUC over the last tenth, predicted before learned"
 
-// comparisons returns the training comparisons that cfg selects.
-func (cfg *PeersConfig) comparisons() []comparison {
-	var out []comparison
+// selectedComparisons returns the training comparisons that cfg selects.
+func (cfg *PeersConfig) selectedComparisons() []peerTrainingComparison {
+	var out []peerTrainingComparison
 	threads := fmt.Sprint(runtime.GOMAXPROCS(0))
 	if slices.Contains(cfg.Models, tidemill.Logistic) {
 		vw := func(model, source string) peerSystem {
 			return peerSystem{fmt.Sprintf("VW %s, from %s", model, source), "vw", "vw.py", []string{"--model", model, "--source", source}}
 		}
 		out = append(out,
-			comparison{name: "logistic/ftrl", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1536}, peers: []peerSystem{vw("ftrl", "cache"), vw("ftrl", "text")}},
-			comparison{name: "logistic/adagrad", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1536}, peers: []peerSystem{
+			peerTrainingComparison{name: "logistic/ftrl", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1536}, peers: []peerSystem{vw("ftrl", "cache"), vw("ftrl", "text")}},
+			peerTrainingComparison{name: "logistic/adagrad", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1536}, peers: []peerSystem{
 				vw("adaptive", "cache"), vw("adaptive", "text"),
 				{"TensorFlow, batches of 512", "tensorflow", "tf.py", []string{"--model", "logistic", "--batch", "512", "--threads", threads}},
 				{"PyTorch, batches of 512", "torch", "torch_peer.py", []string{"--model", "logistic", "--batch", "512", "--threads", threads}},
@@ -186,7 +186,7 @@ func (cfg *PeersConfig) comparisons() []comparison {
 				if precision != "" {
 					name += "/" + precision
 				}
-				out = append(out, comparison{name: name, job: ClicksJobConfig{Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b, Precision: precision, Staleness: staleness}, peers: []peerSystem{
+				out = append(out, peerTrainingComparison{name: name, job: ClicksJobConfig{Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b, Precision: precision, Staleness: staleness}, peers: []peerSystem{
 					{"TensorFlow, XLA", "tensorflow", "tf.py", args}, {"PyTorch, compiled", "torch", "torch_peer.py", args},
 				}})
 			}
@@ -195,12 +195,12 @@ func (cfg *PeersConfig) comparisons() []comparison {
 	if slices.Contains(cfg.Models, engineModel) {
 		// Both sides use TensorFlow here, so this comparison shows the overhead of Tidemill itself.
 		for _, b := range cfg.Batches {
-			out = append(out, comparison{name: fmt.Sprintf("%s/batch=%d", engineModel, b), job: ClicksJobConfig{Engine: "tensorflow", Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b}, peers: []peerSystem{
+			out = append(out, peerTrainingComparison{name: fmt.Sprintf("%s/batch=%d", engineModel, b), job: ClicksJobConfig{Engine: "tensorflow", Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b}, peers: []peerSystem{
 				{"TensorFlow, a bare tf.function loop", "tensorflow", "tf_bare.py", []string{"--batch", fmt.Sprint(b), "--threads", threads}},
 			}})
 		}
 	}
-	var chosen []comparison
+	var chosen []peerTrainingComparison
 	for _, c := range out {
 		c.peers = slices.DeleteFunc(c.peers, func(p peerSystem) bool { return !slices.Contains(cfg.Only, p.lock) })
 		if slices.Contains(cfg.Sources, fromPrepared) {
@@ -210,7 +210,7 @@ func (cfg *PeersConfig) comparisons() []comparison {
 			chosen = append(chosen, c.withParquetInput())
 		}
 	}
-	return slices.DeleteFunc(chosen, func(c comparison) bool { return len(c.peers) == 0 })
+	return slices.DeleteFunc(chosen, func(c peerTrainingComparison) bool { return len(c.peers) == 0 })
 }
 
 // Peers runs Tidemill and other systems on the same rows, and compares speed, quality, memory and CPU time. The systems
@@ -226,7 +226,7 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 			cfg.Events(Event{time.Since(r.Began), fmt.Sprintf(format, args...)})
 		}
 	}
-	comparisons := cfg.comparisons()
+	comparisons := cfg.selectedComparisons()
 	var locks []string
 	for _, c := range comparisons {
 		for _, p := range c.peers {
@@ -235,7 +235,7 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 			}
 		}
 	}
-	parquet := slices.ContainsFunc(comparisons, func(c comparison) bool { return c.parquet })
+	parquet := slices.ContainsFunc(comparisons, func(c peerTrainingComparison) bool { return c.parquet })
 	if parquet {
 		locks = append(locks, fromParquet)
 	}
@@ -246,7 +246,7 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 	if cfg.includesInference() {
 		locks = append(locks, "onnx")
 	}
-	if cfg.includesHistoryModel() && cfg.Ratings != "" && !slices.Contains(locks, "torch") {
+	if cfg.includesAttentionModel() && cfg.Ratings != "" && !slices.Contains(locks, "torch") {
 		locks = append(locks, "torch")
 	}
 	env, err := setUpPythonEnv(ctx, cfg.Venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), locks, func(s string) { logf("%s", s) })
@@ -273,18 +273,18 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		}
 	}
 	for _, c := range comparisons {
-		results, err := c.run(ctx, r, env, passRunners{
+		results, err := c.run(ctx, r, env, trainingPassRunners{
 			pairs: cfg.Pairs, rows: cfg.Rows, logf: logf,
-			own:  func() (*passResult, error) { return cfg.tidemill(ctx, &c, rows) },
-			peer: func(p *peerSystem) (*passResult, error) { return env.runPeerPass(ctx, p, rows) },
+			own:  func() (*trainingPassResult, error) { return cfg.tidemill(ctx, &c, rows) },
+			peer: func(p *peerSystem) (*trainingPassResult, error) { return env.runPeerTrainingPass(ctx, p, rows) },
 		})
 		if err != nil {
 			return nil, nil, err
 		}
 		add(results)
 	}
-	if cfg.includesHistoryModel() {
-		results, err := cfg.compareHistoryModel(ctx, r, env, logf)
+	if cfg.includesAttentionModel() {
+		results, err := cfg.compareAttentionModel(ctx, r, env, logf)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -304,7 +304,7 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		}
 		add(results)
 	}
-	addRatios(r, out)
+	addSpeedRatios(r, out)
 	r.Note("A ratio is Tidemill's rows per second divided by the peer's in the same round. Tidemill reads a durable stream, transforms the rows, counts each exactly once and writes a snapshot every 10 s; VW reads text or its own cache; TensorFlow and PyTorch get hashed arrays in memory. Peers have 2^22 weights or rows; Tidemill has one for each value. Tidemill's jobs are synchronous, except DeepFM on the native engine with batches under 1,024 rows, which has staleness 1.")
 	if parquet {
 		r.Note("In the comparisons named parquet, all systems start from one Parquet file of raw values. The peers read and hash it in a thread while they train. Tidemill first appends it to a durable topic and then trains, and both are timed.")
@@ -358,25 +358,25 @@ func (cfg *PeersConfig) applyDefaults() error {
 	if cfg.Rows < 1000 || cfg.Pairs < 1 {
 		return tidemill.Invalid("%d pairs over %d rows", "give at least 1 pair and 1000 rows", cfg.Pairs, cfg.Rows)
 	}
-	if len(cfg.comparisons()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.includesInference() && !cfg.includesHistoryModel() {
+	if len(cfg.selectedComparisons()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.includesInference() && !cfg.includesAttentionModel() {
 		return tidemill.Invalid("none of the selected peers supports %s", "select other peers or models", strings.Join(cfg.Models, " or "))
 	}
 	return nil
 }
 
-// passRunners holds the size of a comparison and the functions that run one pass of each system.
-type passRunners struct {
+// trainingPassRunners holds the size of a comparison and the functions that run one pass of each system.
+type trainingPassRunners struct {
 	pairs int   // number of passes per system
 	rows  int64 // rows per pass
-	own   func() (*passResult, error)
-	peer  func(*peerSystem) (*passResult, error)
+	own   func() (*trainingPassResult, error)
+	peer  func(*peerSystem) (*trainingPassResult, error)
 	logf  func(format string, args ...any)
 }
 
 // run runs all systems of the comparison in rounds. The system that goes first rotates from round to round.
-func (c *comparison) run(ctx context.Context, r *report.Report, env *pythonEnv, t passRunners) ([]PeerResult, error) {
+func (c *peerTrainingComparison) run(ctx context.Context, r *report.Report, env *pythonEnv, t trainingPassRunners) ([]PeerResult, error) {
 	n := 1 + len(c.peers)
-	passes := make([][]*passResult, n) // passes[system][round], where system 0 is Tidemill; nil for a failed pass
+	passes := make([][]*trainingPassResult, n) // passes[system][round], where system 0 is Tidemill; nil for a failed pass
 	failed := make([]error, n)
 	for i, p := range c.peers {
 		failed[i+1] = env.missing[p.lock]
@@ -402,7 +402,7 @@ func (c *comparison) run(ctx context.Context, r *report.Report, env *pythonEnv, 
 				passes[i] = append(passes[i], nil)
 				continue
 			}
-			var p *passResult
+			var p *trainingPassResult
 			var err error
 			if i == 0 {
 				p, err = t.own()
@@ -428,7 +428,7 @@ func (c *comparison) run(ctx context.Context, r *report.Report, env *pythonEnv, 
 	}
 	var out []PeerResult
 	for i, p := range c.peers {
-		res := comparePasses(passes[0], passes[i+1])
+		res := compareTrainingPasses(passes[0], passes[i+1])
 		res.Workload, res.Metric, res.PeerName, res.QualityMetric = c.name, "rows/s", p.name, qualityMetric
 		if failed[i+1] != nil {
 			res.Error = failed[i+1].Error()
@@ -438,9 +438,9 @@ func (c *comparison) run(ctx context.Context, r *report.Report, env *pythonEnv, 
 	return out, nil
 }
 
-// comparePasses pairs the passes of two systems by round and summarizes them. A round in which either pass is missing yields
+// compareTrainingPasses pairs the passes of two systems by round and summarizes them. A round in which either pass is missing yields
 // no ratio.
-func comparePasses(own, other []*passResult) PeerResult {
+func compareTrainingPasses(own, other []*trainingPassResult) PeerResult {
 	var ratios []float64
 	for k := range own {
 		if own[k] != nil && other[k] != nil && other[k].Speed > 0 {
@@ -448,7 +448,7 @@ func comparePasses(own, other []*passResult) PeerResult {
 		}
 	}
 	res := PeerResult{Pairs: len(ratios), RatioMin: nilIfNaN(report.Quantile(ratios, 0)), RatioMedian: nilIfNaN(report.Median(ratios)), RatioMax: nilIfNaN(report.Quantile(ratios, 1))}
-	of := func(passes []*passResult, figure func(*passResult) float64) *float64 {
+	of := func(passes []*trainingPassResult, figure func(*trainingPassResult) float64) *float64 {
 		var v []float64
 		for _, p := range passes {
 			if p != nil {
@@ -457,10 +457,10 @@ func comparePasses(own, other []*passResult) PeerResult {
 		}
 		return nilIfNaN(report.Median(v))
 	}
-	speed := func(p *passResult) float64 { return p.Speed }
-	quality := func(p *passResult) float64 { return p.Quality }
-	rss := func(p *passResult) float64 { return p.RSS }
-	cpu := func(p *passResult) float64 { return p.CPU }
+	speed := func(p *trainingPassResult) float64 { return p.Speed }
+	quality := func(p *trainingPassResult) float64 { return p.Quality }
+	rss := func(p *trainingPassResult) float64 { return p.RSS }
+	cpu := func(p *trainingPassResult) float64 { return p.CPU }
 	res.Tidemill, res.Peer = of(own, speed), of(other, speed)
 	res.TidemillQuality, res.PeerQuality = of(own, quality), of(other, quality)
 	res.TidemillRSS, res.PeerRSS = of(own, rss), of(other, rss)
@@ -482,7 +482,7 @@ func nilIfNaN(v float64) *float64 {
 }
 
 // tidemill runs one pass of Tidemill in a new process. rows is the directory that holds the peers' rows.
-func (cfg *PeersConfig) tidemill(ctx context.Context, c *comparison, rows string) (*passResult, error) {
+func (cfg *PeersConfig) tidemill(ctx context.Context, c *peerTrainingComparison, rows string) (*trainingPassResult, error) {
 	cores := fmt.Sprint(runtime.GOMAXPROCS(0))
 	precision := cmp.Or(c.job.Precision, tidemill.Float32)
 	args := []string{"bench", "train", "--json", "--engine", c.job.Engine, "--model", c.job.Model, "--optimizer", c.job.Optimizer, "--batch", fmt.Sprint(c.job.Batch),
@@ -495,7 +495,7 @@ func (cfg *PeersConfig) tidemill(ctx context.Context, c *comparison, rows string
 	if err != nil {
 		return nil, err
 	}
-	return &passResult{Speed: t.RowsPerSecond, CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
+	return &trainingPassResult{Speed: t.RowsPerSecond, CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
 }
 
 // runBenchTrain runs "tidemill bench train --json" with the full argument list args, and checks the number of rows trained.
@@ -519,8 +519,8 @@ func (e *pythonEnv) command(ctx context.Context, p *peerSystem, rows string, mor
 	return cmd
 }
 
-// runPeerPass runs one pass of a peer.
-func (e *pythonEnv) runPeerPass(ctx context.Context, p *peerSystem, rows string) (*passResult, error) {
+// runPeerTrainingPass runs one pass of a peer.
+func (e *pythonEnv) runPeerTrainingPass(ctx context.Context, p *peerSystem, rows string) (*trainingPassResult, error) {
 	cmd := e.command(ctx, p, rows)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -528,7 +528,7 @@ func (e *pythonEnv) runPeerPass(ctx context.Context, p *peerSystem, rows string)
 	if err != nil {
 		return nil, fmt.Errorf("it failed: %s: %w", explainPeerFailure(err, stderr.String()), tidemill.ErrUnavailable)
 	}
-	var got passResult
+	var got trainingPassResult
 	if err := json.Unmarshal([]byte(peerenv.LastLine(string(out))), &got); err != nil || got.Speed <= 0 {
 		return nil, fmt.Errorf("unexpected output %q: %w", peerenv.LastLine(string(out)), tidemill.ErrCorrupt)
 	}
@@ -582,17 +582,17 @@ func (cfg *PeersConfig) compareGEMM(ctx context.Context, env *pythonEnv, logf fu
 	var out []PeerResult
 	for _, l := range levels {
 		for _, p := range Products() {
-			var own, other []*passResult
+			var own, other []*trainingPassResult
 			for _, r := range rounds {
-				for s, to := range map[string]*[]*passResult{l.String(): &own, "openblas-" + strings.ToLower(coreTypes[l]): &other} {
+				for s, to := range map[string]*[]*trainingPassResult{l.String(): &own, "openblas-" + strings.ToLower(coreTypes[l]): &other} {
 					if v := nilIfNaN(r.Median(kernelResultName(s, p), "GFLOP/s")); v != nil {
-						*to = append(*to, &passResult{Speed: *v})
+						*to = append(*to, &trainingPassResult{Speed: *v})
 					} else {
 						*to = append(*to, nil)
 					}
 				}
 			}
-			res := comparePasses(own, other)
+			res := compareTrainingPasses(own, other)
 			res.Workload, res.Metric, res.PeerName = "gemm/"+kernelResultName(l.String(), p), "GFLOP/s", "OpenBLAS "+coreTypes[l]
 			res.TidemillQuality, res.PeerQuality, res.TidemillRSS, res.PeerRSS, res.TidemillCPU, res.PeerCPU = nil, nil, nil, nil, nil, nil
 			if res.Pairs == 0 {
@@ -604,8 +604,8 @@ func (cfg *PeersConfig) compareGEMM(ctx context.Context, env *pythonEnv, logf fu
 	return out, nil
 }
 
-// addRatios adds the speed ratios, and a plot of them, to the report.
-func addRatios(r *report.Report, all []PeerResult) {
+// addSpeedRatios adds the speed ratios, and a plot of them, to the report.
+func addSpeedRatios(r *report.Report, all []PeerResult) {
 	p := report.Plot{Title: "Tidemill's speed relative to the peer's, median", YLabel: "ratio"}
 	var s report.Series
 	for _, x := range all {

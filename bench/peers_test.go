@@ -25,14 +25,14 @@ import (
 
 // Ratios are computed for each pair of passes. Rounds that one side did not finish are ignored.
 func TestComparePasses(t *testing.T) {
-	own := []*passResult{{Speed: 10, Quality: 0.7, RSS: 1, CPU: 2}, {Speed: 30, Quality: 0.7, RSS: 3, CPU: 4}, {Speed: 20, Quality: 0.7, RSS: 5, CPU: 6}}
-	other := []*passResult{{Speed: 5, Quality: 0.6}, nil, {Speed: 40, Quality: 0.6, Threads: 2, Version: "1"}}
-	r := comparePasses(own, other)
+	own := []*trainingPassResult{{Speed: 10, Quality: 0.7, RSS: 1, CPU: 2}, {Speed: 30, Quality: 0.7, RSS: 3, CPU: 4}, {Speed: 20, Quality: 0.7, RSS: 5, CPU: 6}}
+	other := []*trainingPassResult{{Speed: 5, Quality: 0.6}, nil, {Speed: 40, Quality: 0.6, Threads: 2, Version: "1"}}
+	r := compareTrainingPasses(own, other)
 	if r.Pairs != 2 || *r.RatioMin != 0.5 || *r.RatioMax != 2 || *r.RatioMedian != 1.25 || *r.Tidemill != 20 || *r.Peer != 22.5 ||
 		*r.TidemillQuality != 0.7 || *r.PeerQuality != 0.6 || *r.TidemillRSS != 3 || *r.TidemillCPU != 4 || r.PeerThreads != 2 || r.PeerVersion != "1" {
 		t.Errorf("%+v", r)
 	}
-	none := comparePasses(own, []*passResult{nil, nil, nil})
+	none := compareTrainingPasses(own, []*trainingPassResult{nil, nil, nil})
 	b, err := json.Marshal(none)
 	if err != nil {
 		t.Fatal(err)
@@ -43,12 +43,12 @@ func TestComparePasses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 9).Draw(t, "n")
 		speeds := rapid.SliceOfN(rapid.Float64Range(1, 1e6), n, n)
-		var a, b []*passResult
+		var a, b []*trainingPassResult
 		for i, s := range speeds.Draw(t, "own") {
-			a, b = append(a, &passResult{Speed: s}), append(b, nil)
-			b[i] = &passResult{Speed: s / 3}
+			a, b = append(a, &trainingPassResult{Speed: s}), append(b, nil)
+			b[i] = &trainingPassResult{Speed: s / 3}
 		}
-		if r := comparePasses(a, b); math.Abs(*r.RatioMin-3) > 1e-9 || math.Abs(*r.RatioMax-3) > 1e-9 || r.Pairs != n {
+		if r := compareTrainingPasses(a, b); math.Abs(*r.RatioMin-3) > 1e-9 || math.Abs(*r.RatioMax-3) > 1e-9 || r.Pairs != n {
 			t.Fatalf("%v %v", *r.RatioMin, *r.RatioMax)
 		}
 	})

@@ -146,7 +146,7 @@ func (t *psFixture) awaitReady(ctx context.Context) error {
 			return nil
 		}
 		if !retry.Sleep(ctx, sampleInterval) {
-			return ctxError(ctx, "the parameter server did not become ready")
+			return wrapContextError(ctx, "the parameter server did not become ready")
 		}
 	}
 }
@@ -177,13 +177,13 @@ func (t *psFixture) newWorker(partition, batch int, r *rand.Rand) *psWorker {
 	return w
 }
 
-func (w *psWorker) header() wire.Header {
+func (w *psWorker) requestHeader() wire.Header {
 	return wire.Header{Job: psJob, Generation: 1, Partition: w.partition, Epoch: 1, Routes: w.t.asg.Routes()}
 }
 
 // pull pulls the parameter rows for w.ids.
 func (w *psWorker) pull(ctx context.Context) error {
-	return w.t.ps.Pull(ctx, &wire.PullRequest{Header: w.header(), IDs: w.ids}, &w.reply)
+	return w.t.ps.Pull(ctx, &wire.PullRequest{Header: w.requestHeader(), IDs: w.ids}, &w.reply)
 }
 
 // push pushes a gradient for the parameter rows of w.ids.
@@ -191,7 +191,7 @@ func (w *psWorker) push(ctx context.Context) error {
 	first := w.t.applied[w.partition]
 	next := first + 1
 	err := w.t.ps.Push(ctx, &wire.PushRequest{
-		Header: w.header(), Range: tidemill.Range{First: first, Next: next}, Floor: first, Members: []int{w.partition}, Examples: 1,
+		Header: w.requestHeader(), Range: tidemill.Range{First: first, Next: next}, Floor: first, Members: []int{w.partition}, Examples: 1,
 		IDs: w.ids, Grads: [][]float32{w.grads[0][:len(w.ids[0])*w.t.model.Layout.Tables[0].Dim]}, Tag: &wire.Tag{},
 	})
 	if err == nil {
@@ -212,7 +212,7 @@ func (t *psFixture) fill(ctx context.Context, n uint64) error {
 			for first := p * batch; first < n; first += workers * batch {
 				w.ids[0] = whole[:min(batch, n-first)]
 				for i := range w.ids[0] {
-					w.ids[0][i] = idForRank(first + uint64(i))
+					w.ids[0][i] = hashRankToID(first + uint64(i))
 				}
 				if err := w.push(ctx); err != nil {
 					return fmt.Errorf("filling the table: %w", err)
@@ -224,21 +224,21 @@ func (t *psFixture) fill(ctx context.Context, n uint64) error {
 	return g.Wait()
 }
 
-// cut returns the workers' current offsets.
-func (t *psFixture) cut() tidemill.Cut { return append(tidemill.Cut{}, t.applied...) }
+// workerOffsets returns the workers' current offsets.
+func (t *psFixture) workerOffsets() tidemill.Cut { return append(tidemill.Cut{}, t.applied...) }
 
 // snapshot writes the snapshot with the given number. It holds the changes since snapshot base, or all rows if base is
 // 0.
-func (t *psFixture) snapshot(ctx context.Context, number, base int64, marked func()) (wire.Written, error) {
+func (t *psFixture) snapshot(ctx context.Context, number, base int64, marked func()) (wire.WrittenSnapshotPart, error) {
 	return t.ps.Snapshot(ctx, &wire.SnapshotRequest{
-		Job: psJob, Generation: 1, Number: number, Cut: t.cut(), Base: base, Routes: t.asg.Routes(),
+		Job: psJob, Generation: 1, Number: number, Cut: t.workerOffsets(), Base: base, Routes: t.asg.Routes(),
 	}, marked)
 }
 
 // transports lists the ways to connect to a parameter server.
 var transports = []string{"inproc", "grpc"}
 
-func checkTransports(given []string) error {
+func validateTransportNames(given []string) error {
 	for _, s := range given {
 		if s != transports[0] && s != transports[1] {
 			return tidemill.Invalid("unknown transport %q", "use "+strings.Join(transports, " or "), s)

@@ -38,7 +38,7 @@ func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 	setDefault(&cfg.Batch, 8192)
 	setDefault(&cfg.Workers, runtime.GOMAXPROCS(0))
 	setDefault(&cfg.Least, time.Second)
-	cfg.Runs = runsOrDefault(cfg.Runs)
+	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	if len(cfg.Dims) == 0 {
 		cfg.Dims = []int{1, 16}
 	}
@@ -48,7 +48,7 @@ func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 	if len(cfg.Transports) == 0 {
 		cfg.Transports = transports
 	}
-	if err := checkTransports(cfg.Transports); err != nil {
+	if err := validateTransportNames(cfg.Transports); err != nil {
 		return nil, err
 	}
 	if cfg.Batch < 1 || cfg.Rows < 4*int64(cfg.Batch) {
@@ -68,7 +68,7 @@ func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 	began := time.Now()
 	for _, dim := range cfg.Dims {
 		for _, transport := range cfg.Transports {
-			if err := cfg.measureRowWidth(ctx, r, dim, transport, began); err != nil {
+			if err := cfg.measureAtRowWidth(ctx, r, dim, transport, began); err != nil {
 				return nil, err
 			}
 		}
@@ -86,7 +86,7 @@ func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 				names = append(names, paramsResultName(transport, dim, s))
 			}
 		}
-		p.Series = append(p.Series, medianSeries(r, transport, names, nil, "rows/s"))
+		p.Series = append(p.Series, plotSeriesOfMedians(r, transport, names, nil, "rows/s"))
 	}
 	r.Plots = append(r.Plots, p)
 	r.Note("rows/s counts each row twice, once pulled and once pushed; pull-rows/s and push-rows/s are based on the time that the workers spent in that call.")
@@ -97,8 +97,8 @@ func paramsResultName(transport string, dim int, skew float64) string {
 	return fmt.Sprintf("transport=%s/dim=%d/skew=%v", transport, dim, skew)
 }
 
-// measureRowWidth measures one row width over one transport.
-func (cfg *ParamsConfig) measureRowWidth(ctx context.Context, r *report.Report, dim int, transport string, began time.Time) error {
+// measureAtRowWidth measures one row width over one transport.
+func (cfg *ParamsConfig) measureAtRowWidth(ctx context.Context, r *report.Report, dim int, transport string, began time.Time) error {
 	dir, err := os.MkdirTemp(cfg.Dir, "ps-")
 	if err != nil {
 		return err
@@ -163,9 +163,9 @@ func (cfg *ParamsConfig) measurePullPush(ctx context.Context, t *psFixture, z zi
 			batches[p] = append(batches[p], ids)
 		}
 	}
-	var gc0, gc1 usage
-	c, err := measureTime(func() error {
-		gc0 = readUsage()
+	var gc0, gc1 processResourceUsage
+	c, err := measureWallAndCPUTime(func() error {
+		gc0 = readProcessResourceUsage()
 		g, ctx := errgroup.WithContext(ctx)
 		start := time.Now()
 		for p := range shares {
@@ -187,7 +187,7 @@ func (cfg *ParamsConfig) measurePullPush(ctx context.Context, t *psFixture, z zi
 			})
 		}
 		err := g.Wait()
-		gc1 = readUsage()
+		gc1 = readProcessResourceUsage()
 		return err
 	})
 	if err != nil {

@@ -55,15 +55,15 @@ type QualityConfig struct {
 	Cache string
 }
 
-// evalProtocol is a way to compare Tidemill with its peers.
-type evalProtocol struct {
+// comparisonMethod is a way to compare Tidemill with its peers.
+type comparisonMethod struct {
 	name  string
-	peers peerScript
+	peers peerLearnerScript
 	run   func(*qualityTrial, context.Context, *QualityResult) error
 }
 
-// resolveProtocols fills in the defaults of cfg and returns the protocols that it names.
-func (cfg *QualityConfig) resolveProtocols() ([]evalProtocol, error) {
+// resolveComparisonMethods fills in the defaults of cfg and returns the protocols that it names.
+func (cfg *QualityConfig) resolveComparisonMethods() ([]comparisonMethod, error) {
 	if len(cfg.Protocols) == 0 {
 		cfg.Protocols = []string{"online", "holdout"}
 	}
@@ -74,13 +74,13 @@ func (cfg *QualityConfig) resolveProtocols() ([]evalProtocol, error) {
 	if cfg.StreamRows <= streamFirst {
 		return nil, tidemill.Invalid("a stream of %d rows ends before the first prediction, which follows row %d", "give a larger --stream-rows", cfg.StreamRows, streamFirst)
 	}
-	all := []evalProtocol{{"online", onlinePeers, (*qualityTrial).measureOnline}, {"holdout", holdoutPeers, (*qualityTrial).measureHoldout}, {"stream", streamPeers, (*qualityTrial).measureStreaming}}
+	all := []comparisonMethod{{"online", onlinePeers, (*qualityTrial).compareOnlineInOnePass}, {"holdout", holdoutPeers, (*qualityTrial).measureHoldout}, {"stream", streamPeers, (*qualityTrial).compareWithStreamingJob}}
 	for _, name := range cfg.Protocols {
-		if !slices.ContainsFunc(all, func(p evalProtocol) bool { return p.name == name }) {
+		if !slices.ContainsFunc(all, func(p comparisonMethod) bool { return p.name == name }) {
 			return nil, tidemill.Invalid("there is no protocol %q", "choose among online, holdout and stream, or name forecast or anomalies alone", name)
 		}
 	}
-	return slices.DeleteFunc(all, func(p evalProtocol) bool { return !slices.Contains(cfg.Protocols, p.name) }), nil
+	return slices.DeleteFunc(all, func(p comparisonMethod) bool { return !slices.Contains(cfg.Protocols, p.name) }), nil
 }
 
 // QualityResult holds the losses on one data set. In the online protocol, each row is predicted before it is learned,
@@ -124,8 +124,8 @@ type QualityResult struct {
 	Runs        []QualityResult `json:"runs,omitempty"`
 }
 
-// relativeLoss returns loss divided by the constant baseline's loss, or 1 if either was not measured.
-func (r *QualityResult) relativeLoss(loss *float64) float64 {
+// lossRatioToBaseline returns loss divided by the constant baseline's loss, or 1 if either was not measured.
+func (r *QualityResult) lossRatioToBaseline(loss *float64) float64 {
 	if loss == nil || r.Constant == nil || *r.Constant == 0 {
 		return 1
 	}
@@ -137,7 +137,7 @@ func (r *QualityResult) relativeLoss(loss *float64) float64 {
 func (r *QualityResult) sortKey() float64 {
 	switch {
 	case r.Loss != nil:
-		return r.relativeLoss(r.Loss)
+		return r.lossRatioToBaseline(r.Loss)
 	case r.LaterLoss != nil && r.LaterConstant != nil:
 		return *r.LaterLoss / *r.LaterConstant
 	case r.Stream != nil && r.Stream.Loss != nil:
@@ -146,8 +146,8 @@ func (r *QualityResult) sortKey() float64 {
 	return 1
 }
 
-// combineRuns merges several runs on a data set into one result.
-func combineRuns(runs []QualityResult) QualityResult {
+// mergeRunResults merges several runs on a data set into one result.
+func mergeRunResults(runs []QualityResult) QualityResult {
 	if len(runs) == 1 {
 		return runs[0]
 	}
@@ -155,7 +155,7 @@ func combineRuns(runs []QualityResult) QualityResult {
 	slices.SortStableFunc(order, func(a, b QualityResult) int { return cmp.Compare(a.sortKey(), b.sortKey()) })
 	r, worst := order[(len(order)-1)/2], 0.0
 	for _, run := range runs {
-		worst = max(worst, run.relativeLoss(run.ServedLoss))
+		worst = max(worst, run.lossRatioToBaseline(run.ServedLoss))
 		if run.Error != "" {
 			r.Error = run.Error
 		}
@@ -182,7 +182,7 @@ type dataset struct {
 // Quality runs `tidemill learn` on tables, giving it only the name of the label, and compares its losses with those of
 // other systems on the same rows.
 func Quality(ctx context.Context, cfg QualityConfig) ([]QualityResult, error) {
-	protocols, err := cfg.resolveProtocols()
+	protocols, err := cfg.resolveComparisonMethods()
 	if err != nil {
 		return nil, err
 	}
@@ -238,7 +238,7 @@ func Quality(ctx context.Context, cfg QualityConfig) ([]QualityResult, error) {
 	}
 	var out []QualityResult
 	for _, name := range names {
-		out = append(out, combineRuns(runs[name]))
+		out = append(out, mergeRunResults(runs[name]))
 	}
 	return out, nil
 }
@@ -281,7 +281,7 @@ type qualityTrial struct {
 }
 
 // runQualityTrial runs a protocol on a table, and adds its figures to r.
-func (e *pythonEnv) runQualityTrial(ctx context.Context, cfg *QualityConfig, s dataset, p evalProtocol, r *QualityResult) error {
+func (e *pythonEnv) runQualityTrial(ctx context.Context, cfg *QualityConfig, s dataset, p comparisonMethod, r *QualityResult) error {
 	// The online protocol passes the file itself to `tidemill learn`, so the table must have the row order that the
 	// command chooses.
 	keep := s.InTimeOrder && p.name != "online"
@@ -298,8 +298,8 @@ func (e *pythonEnv) runQualityTrial(ctx context.Context, cfg *QualityConfig, s d
 	return p.run(t, ctx, r)
 }
 
-// measureOnline measures Tidemill and the online learners in one pass over all rows.
-func (t *qualityTrial) measureOnline(ctx context.Context, r *QualityResult) error {
+// compareOnlineInOnePass measures Tidemill and the online learners in one pass over all rows.
+func (t *qualityTrial) compareOnlineInOnePass(ctx context.Context, r *QualityResult) error {
 	return errors.Join(t.runOnlinePeers(ctx, r), measureTidemillQuality(ctx, t.cfg, t.set, t.table, &t.label, r))
 }
 
@@ -377,7 +377,7 @@ func measureTidemillQuality(ctx context.Context, cfg *QualityConfig, s dataset, 
 		_ = l.stop() // stop learn, so that the replay has the machine to itself
 		return predictThenAppend(ctx, cfg, job, table, r)
 	}
-	served, err := l.scoreServed(ctx, table, label)
+	served, err := l.scoreServedVersions(ctx, table, label)
 	if err != nil {
 		return fmt.Errorf("cannot score the served versions: %w", err)
 	}

@@ -38,7 +38,7 @@ func TestPeersCache(t *testing.T) {
 	expect := func(when, chunk string, runs float64) {
 		t.Helper()
 		var reply peerLosses
-		p := evalProtocol{run: func(tr *qualityTrial, ctx context.Context, _ *QualityResult) error {
+		p := comparisonMethod{run: func(tr *qualityTrial, ctx context.Context, _ *QualityResult) error {
 			return tr.runPeers(ctx, streamPeers, &reply, "--ids", tr.idColumns(), "--chunk", chunk)
 		}}
 		if err := env.runQualityTrial(t.Context(), cfg, s, p, &QualityResult{}); err != nil || reply.Losses["peer"] != runs {
@@ -73,7 +73,7 @@ func TestSeriesKeepsItsOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, s.InTimeOrder = range []bool{false, true} {
-		p := evalProtocol{name: "stream", run: func(tr *qualityTrial, ctx context.Context, _ *QualityResult) error {
+		p := comparisonMethod{name: "stream", run: func(tr *qualityTrial, ctx context.Context, _ *QualityResult) error {
 			first, err := tr.labelledRows(ctx, 500)
 			if err != nil {
 				return err
@@ -116,7 +116,7 @@ func TestPredictionsInTheTablesOrder(t *testing.T) {
 // other rows.
 func TestStreamJobStatesItsDelay(t *testing.T) {
 	for _, chunk := range []int{1, 2, 50} {
-		job, err := endlessJobJSON(tidemill.LabelSpec{Column: "y", Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}, chunk)
+		job, err := streamingJobSpecJSON(tidemill.LabelSpec{Column: "y", Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}, chunk)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -51,7 +51,7 @@ func Anomalies(ctx context.Context, cfg QualityConfig) ([]AnomalyResult, error) 
 		}
 		err := runAndDecodeJSON(ctx, &struct{}{}, cfg.Binary, args...)
 		if err == nil {
-			s.Detection, err = measureDetection(scored, s.Skipped)
+			s.Detection, err = measureAnomalyDetection(scored, s.Skipped)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", s.Set, err)
@@ -61,8 +61,8 @@ func Anomalies(ctx context.Context, cfg QualityConfig) ([]AnomalyResult, error) 
 	return out, nil
 }
 
-// measureDetection measures the output of learn by its column label, without the first skipped rows.
-func measureDetection(path string, skipped int) (Detection, error) {
+// measureAnomalyDetection measures the output of learn by its column label, without the first skipped rows.
+func measureAnomalyDetection(path string, skipped int) (Detection, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return Detection{}, err
@@ -74,7 +74,7 @@ func measureDetection(path string, skipped int) (Detection, error) {
 	}
 
 	label, score := slices.Index(rows[0], "label"), slices.Index(rows[0], "prediction")
-	sheet := evalmetrics.NewRankingScoreSet(tidemill.LabelSpec{Type: tidemill.Binary})
+	sheet := evalmetrics.NewRankOnlyPredictionSet(tidemill.LabelSpec{Type: tidemill.Binary})
 	for _, row := range rows[1+skipped:] {
 		y, errLabel := strconv.ParseFloat(row[label], 64)
 		x, errScore := strconv.ParseFloat(row[score], 32)

@@ -20,7 +20,7 @@ func trainingRowCount(n int64) int64 { return n * 7 / 10 }
 
 // measureHoldout measures gradient boosting and Tidemill on the last rows of a table, after training on the others.
 func (t *qualityTrial) measureHoldout(ctx context.Context, r *QualityResult) error {
-	first, err := countLabelled(ctx, t.table, &t.label, trainingRowCount(t.table.Rows()))
+	first, err := countLabelledRows(ctx, t.table, &t.label, trainingRowCount(t.table.Rows()))
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (t *qualityTrial) measureHoldout(ctx context.Context, r *QualityResult) err
 	}
 	peersErr := t.runPeers(ctx, holdoutPeers, &reply, "--ids", t.idColumns(), "--first", fmt.Sprint(first))
 	r.Booster, r.BoostingLoss, r.LaterConstant, r.ValidationLosses = reply.Chosen, reply.Loss, reply.Constant, reply.Validation
-	r.noteMissing(reply.Missing)
+	r.recordSkippedPeers(reply.Missing)
 	loss, err := holdoutLoss(ctx, t.cfg, t.set, t.table, &t.label)
 	if err != nil {
 		return errors.Join(peersErr, fmt.Errorf("training on the first rows: %w", err))
@@ -63,7 +63,7 @@ func holdoutLoss(ctx context.Context, cfg *QualityConfig, s dataset, table *tabl
 	if version == 0 {
 		return nil, nil
 	}
-	scale, end, err := l.newEvaluator(table, label)
+	scale, end, err := l.newVersionLossEvaluator(table, label)
 	if err != nil {
 		return nil, err
 	}
@@ -72,12 +72,12 @@ func holdoutLoss(ctx context.Context, cfg *QualityConfig, s dataset, table *tabl
 	if err := scale.loadWindowPlan(ctx, version); err != nil {
 		return nil, err
 	}
-	loss, err := scale.meanLoss(ctx, table, []servingPeriod{{version, cut, cut}})
+	loss, err := scale.meanLoss(ctx, table, []versionServingPeriod{{version, cut, cut}})
 	return &loss, err
 }
 
-// countLabelled counts the rows that have a label among the first n.
-func countLabelled(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec, n int64) (int, error) {
+// countLabelledRows counts the rows that have a label among the first n.
+func countLabelledRows(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec, n int64) (int, error) {
 	row, have := int64(0), 0
 	err := table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
 		for _, y := range tableload.Numbers(label, rec) {

@@ -18,17 +18,17 @@ import (
 	"github.com/tidemill/tidemill/internal/peerenv"
 )
 
-// peerScript is a script that runs other learners on a table.
-type peerScript struct {
+// peerLearnerScript is a script that runs other learners on a table.
+type peerLearnerScript struct {
 	name  string
 	locks []string // lock files of the packages that the script needs
 	uses  []string // other scripts that this script imports
 }
 
 var (
-	onlinePeers  = peerScript{name: "quality.py", locks: []string{"vw", "tables"}}
-	holdoutPeers = peerScript{name: "boosting.py", locks: []string{"tables", "boosting"}}
-	streamPeers  = peerScript{name: "streams.py", locks: []string{"tables", "boosting"}, uses: []string{"boosting.py"}}
+	onlinePeers  = peerLearnerScript{name: "quality.py", locks: []string{"vw", "tables"}}
+	holdoutPeers = peerLearnerScript{name: "boosting.py", locks: []string{"tables", "boosting"}}
+	streamPeers  = peerLearnerScript{name: "streams.py", locks: []string{"tables", "boosting"}, uses: []string{"boosting.py"}}
 )
 
 // idName matches the column names id, user_id and userId, but not humid.
@@ -47,7 +47,7 @@ func (t *qualityTrial) idColumns() string {
 
 // runPeers runs a script on the labelled rows and decodes its result into out. It uses a cached result instead if the
 // rows, the arguments, the scripts and the lock files are unchanged.
-func (t *qualityTrial) runPeers(ctx context.Context, script peerScript, out any, args ...string) error {
+func (t *qualityTrial) runPeers(ctx context.Context, script peerLearnerScript, out any, args ...string) error {
 	rows := filepath.Join(t.cfg.Dir, "peer.csv")
 	defer os.Remove(rows)
 	if err := t.table.WriteNumericLabelCSV(ctx, rows, &t.label); err != nil {
@@ -83,7 +83,7 @@ func (t *qualityTrial) runPeers(ctx context.Context, script peerScript, out any,
 }
 
 // cacheFileName returns the name of the file that holds a script's result.
-func (t *qualityTrial) cacheFileName(script peerScript, rows string, args []string) (string, error) {
+func (t *qualityTrial) cacheFileName(script peerLearnerScript, rows string, args []string) (string, error) {
 	code := []string{filepath.Join(t.env.scripts, script.name)}
 	for _, name := range script.uses {
 		code = append(code, filepath.Join(t.env.scripts, name))
@@ -123,8 +123,8 @@ type peerLosses struct {
 	Missing map[string]string  `json:"missing"`
 }
 
-// noteMissing records peers that did not run, and why.
-func (r *QualityResult) noteMissing(peers map[string]string) {
+// recordSkippedPeers records peers that did not run, and why.
+func (r *QualityResult) recordSkippedPeers(peers map[string]string) {
 	for peer, why := range peers {
 		if r.Missing == nil {
 			r.Missing = map[string]string{}
@@ -136,7 +136,7 @@ func (r *QualityResult) noteMissing(peers map[string]string) {
 // runOnlinePeers runs Vowpal Wabbit and River on all rows.
 func (t *qualityTrial) runOnlinePeers(ctx context.Context, r *QualityResult) error {
 	if err := t.env.missing["vw"]; err != nil {
-		r.noteMissing(map[string]string{"vw": err.Error()})
+		r.recordSkippedPeers(map[string]string{"vw": err.Error()})
 		return nil
 	}
 	var reply peerLosses
@@ -144,7 +144,7 @@ func (t *qualityTrial) runOnlinePeers(ctx context.Context, r *QualityResult) err
 		return err
 	}
 	r.Peers = reply.Losses
-	r.noteMissing(reply.Missing)
+	r.recordSkippedPeers(reply.Missing)
 	for peer, loss := range reply.Losses {
 		if t.label.Type == tidemill.Regression {
 			loss /= 2

@@ -55,7 +55,7 @@ const (
 	recoveryColumns = 8
 )
 
-func recoverySpec() string {
+func recoveryBenchJobYAML() string {
 	s := fmt.Sprintf("model: %s\nstream: {topic: %s, from: earliest}\nlabel: {column: y, positive: 1}\nfeatures:\n", recoveryJob, recoveryJob)
 	for _, c := range recoveryColumnNames() {
 		s += fmt.Sprintf("  - {name: %s, column: %s, hash: {}}\n", c, c)
@@ -138,7 +138,7 @@ func Recovery(ctx context.Context, cfg RecoveryConfig) (*RecoveryResult, error) 
 		return nil, err
 	}
 	for role, took := range m.took {
-		m.res.RecoverySeconds[role] = spreadOf(took)
+		m.res.RecoverySeconds[role] = medianAndMaxDuration(took)
 		for _, d := range took {
 			m.res.Seconds[role] = append(m.res.Seconds[role], d.Seconds())
 		}
@@ -176,10 +176,10 @@ func (m *recoveryRun) run(ctx context.Context) error {
 		return err
 	}
 	file := filepath.Join(m.cfg.Dir, "job.yaml")
-	if err := os.WriteFile(file, []byte(recoverySpec()), 0o644); err != nil {
+	if err := os.WriteFile(file, []byte(recoveryBenchJobYAML()), 0o644); err != nil {
 		return err
 	}
-	if _, err := m.fleet.runCommand(up, "submit", file, "--server", m.fleet.serverAddress()); err != nil {
+	if _, err := m.fleet.runCommand(up, "submit", file, "--server", m.fleet.addressForCommands()); err != nil {
 		return err
 	}
 	all, end := context.WithCancel(ctx)
@@ -188,7 +188,7 @@ func (m *recoveryRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer prog.wait()
+	defer prog.awaitGoroutinesExit()
 	defer end()
 	err = prog.waitUntil(up, "the model to be filled", func(_ tidemill.Assignment, n int64) bool { return n >= int64(rows) })
 	if err != nil {
@@ -198,7 +198,7 @@ func (m *recoveryRun) run(ctx context.Context) error {
 	if err := m.appendSteadily(all, rows); err != nil {
 		return err
 	}
-	load, err := newLoadGenerator([]string{m.fleet.withRole(node.RoleServing)[0].grpc.Inside}, recoveryQueries(rows))
+	load, err := newLoadGenerator([]string{m.fleet.nodesWithRole(node.RoleServing)[0].grpc.Inside}, recoveryPredictRequests(rows))
 	if err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (m *recoveryRun) run(ctx context.Context) error {
 	err = m.killEachRole(ctx, prog)
 	quiet()
 	clients.Wait()
-	requests, retried, failed, _, problems := load.totals()
+	requests, retried, failed, _, problems := load.requestSummary()
 	m.res.Requests, m.res.RequestsRetried, m.res.RequestsFailed = requests, retried, failed
 	m.res.Problems = append(m.res.Problems, problems...)
 	if err != nil {
@@ -290,8 +290,8 @@ func (m *recoveryRun) restartKilled(ctx context.Context, prog *progressTracker) 
 			return false
 		}
 		for _, role := range []string{node.RoleWorker, node.RolePS} {
-			for _, s := range m.fleet.withRole(role) {
-				if len(owningMembers(&a, s.name)) == 0 {
+			for _, s := range m.fleet.nodesWithRole(role) {
+				if len(partitionAndShardOwnersOnNode(&a, s.name)) == 0 {
 					return false
 				}
 			}
@@ -331,13 +331,13 @@ func (m *recoveryRun) killAndMeasure(ctx context.Context, prog *progressTracker,
 			}
 		}
 	case node.RoleTrainer:
-		for _, s := range m.fleet.withRole(role) {
-			if isMemberOfNode(a.Leader.ID, s.name) {
+		for _, s := range m.fleet.nodesWithRole(role) {
+			if memberIDBelongsToNode(a.Leader.ID, s.name) {
 				victims = append(victims, s)
 			}
 		}
 	default:
-		nodes := m.fleet.withRole(role)
+		nodes := m.fleet.nodesWithRole(role)
 		victims = append(victims, nodes[i%len(nodes)])
 	}
 	if len(victims) == 0 {
@@ -347,7 +347,7 @@ func (m *recoveryRun) killAndMeasure(ctx context.Context, prog *progressTracker,
 		names = append(names, s.name)
 	}
 	begun := time.Now()
-	done, stop := prog.beginRecoveryWait(begun, prog.activeMembers(names...))
+	done, stop := prog.beginRecoveryWait(begun, prog.membersWorkingOnJob(names...))
 	defer stop()
 	var killed sync.WaitGroup
 	for _, s := range victims {
@@ -367,14 +367,14 @@ func (m *recoveryRun) killAndMeasure(ctx context.Context, prog *progressTracker,
 	}
 }
 
-// recoveryQueries returns requests for rows whose ids are in the table.
-func recoveryQueries(known int) querySpec {
-	return querySpec{
+// recoveryPredictRequests returns requests for rows whose ids are in the table.
+func recoveryPredictRequests(known int) predictRequestSpec {
+	return predictRequestSpec{
 		model: recoveryJob, columns: recoveryColumnNames(),
 		rows: func(r *rand.Rand) arrow.RecordBatch {
 			return int64Batch(recoveryColumnNames(), 1+r.IntN(4), func(int) int64 { return r.Int64N(int64(known)) })
 		},
-		check: func(a oipclient.Answer, rows int) string {
+		check: func(a oipclient.PredictionResponse, rows int) string {
 			if len(a.Predictions) != rows {
 				return fmt.Sprintf("version %d answers %d rows with %d predictions", a.Version, rows, len(a.Predictions))
 			}

@@ -43,7 +43,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 	}
 	setDefault(&cfg.Model, tidemill.DeepFM)
 	setDefault(&cfg.Rows, 200_000)
-	cfg.Runs = runsOrDefault(cfg.Runs)
+	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	for _, n := range cfg.Workers {
 		if n < 1 || n > 32 {
 			return nil, tidemill.Invalid("%d workers", "give 1 to 32", n)
@@ -53,7 +53,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := addProjections(ctx, &cfg, r); err != nil {
+	if err := addProjectedRates(ctx, &cfg, r); err != nil {
 		return nil, err
 	}
 	return r.Done(), nil
@@ -120,7 +120,7 @@ func measureScale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) 
 	for _, n := range cfg.Workers {
 		p.Categories, names = append(p.Categories, fmt.Sprintf("%d workers, %d ps", n, n)), append(names, fmt.Sprintf("workers=%d/ps=%d", n, n))
 	}
-	p.Series = []report.Series{medianSeries(r, "", names, nil, "rows/s")}
+	p.Series = []report.Series{plotSeriesOfMedians(r, "", names, nil, "rows/s")}
 	r.Plots = append(r.Plots, p)
 	same := "all ended with the same digest"
 	if cfg.Staleness != 0 {
@@ -140,7 +140,7 @@ func (cfg *ScaleConfig) measureFleet(ctx context.Context, dir string, job []byte
 	f.processors = max(1, runtime.GOMAXPROCS(0)/n)
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	j, err := f.prepareJob(ctx, cfg.Seed, cfg.Rows, partitions)
+	j, err := f.startNodesAndFillTopic(ctx, cfg.Seed, cfg.Rows, partitions)
 	if err != nil {
 		return nil, "", err
 	}

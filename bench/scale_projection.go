@@ -31,13 +31,13 @@ const (
 	projectedBatch      = 512
 )
 
-// projectedJob is a job with default settings on workload.Clicks. The column c10 stands for a user, and c7 for an item.
-type projectedJob struct {
+// scaleProjectionJob is a job with default settings on workload.Clicks. The column c10 stands for a user, and c7 for an item.
+type scaleProjectionJob struct {
 	name, columns, features string
 	pulls                   int // pulls per round
 }
 
-var projectedJobs = []projectedJob{
+var projectedJobs = []scaleProjectionJob{
 	{name: "plain", pulls: 1},
 	{
 		name: "windows", pulls: 1, features: "{column: hour}, {column: day}, {column: spent}, ",
@@ -49,8 +49,8 @@ var projectedJobs = []projectedJob{
 	},
 }
 
-// rowCosts holds what the processes of a cluster spend per row, in CPU seconds and bytes.
-type rowCosts struct {
+// cpuAndBytesPerRow holds what the processes of a cluster spend per row, in CPU seconds and bytes.
+type cpuAndBytesPerRow struct {
 	workerCPU, serverCPU, trainerCPU float64 // of the mean worker, of the busiest server, and of the trainer
 	workerBytes, serverBytes         float64 // in and out together
 	streamOut, trainerOut            float64
@@ -58,7 +58,7 @@ type rowCosts struct {
 
 // projectRowTime returns the seconds per row if each worker and server had a machine of one core, and the name of the largest
 // term. trips is the number of round trips per row.
-func (c *rowCosts) projectRowTime(trips float64) (seconds float64, bound string) {
+func (c *cpuAndBytesPerRow) projectRowTime(trips float64) (seconds float64, bound string) {
 	network := max(c.workerBytes, c.serverBytes)/linkBytesPerSecond + trips*roundTripSeconds
 	seconds = c.workerCPU + c.serverCPU + network
 	switch max(c.workerCPU, c.serverCPU, network) {
@@ -91,8 +91,8 @@ func projectionResultName(job string, workers int) string {
 	return fmt.Sprintf("projected/job=%s/workers=%d/ps=%d", job, workers, serverCountForWorkers(workers))
 }
 
-// addProjections adds the projected rates of each job on each number of workers to r.
-func addProjections(ctx context.Context, cfg *ScaleConfig, r *report.Report) error {
+// addProjectedRates adds the projected rates of each job on each number of workers to r.
+func addProjectedRates(ctx context.Context, cfg *ScaleConfig, r *report.Report) error {
 	switch _, _, known := bytesOfProcess(os.Getpid()); {
 	case cfg.Model == tidemill.Auto:
 		r.Note("There are no projections for architecture auto, whose rounds are too small to share. It stays on one node.")
@@ -123,7 +123,7 @@ func addProjections(ctx context.Context, cfg *ScaleConfig, r *report.Report) err
 			rate := r.Median(name, "rows/s")
 			r.Note(fmt.Sprintf("%s: %.0f rows/s, %.1f times one worker; bound by %s.", name, rate, rate/r.Median(names[0], "rows/s"), p.bounds[name]))
 		}
-		plot.Series = append(plot.Series, medianSeries(r, job.name, names, nil, "rows/s"))
+		plot.Series = append(plot.Series, plotSeriesOfMedians(r, job.name, names, nil, "rows/s"))
 	}
 	r.Plots = append(r.Plots, plot)
 	r.Note("The projected rates were not measured. They follow from each process's CPU time and bytes, for one core per worker and server, " +
@@ -156,7 +156,7 @@ func (p *scaleProjection) measureCluster(ctx context.Context, workers int) error
 			return err
 		}
 	}
-	j, err := f.prepareJob(ctx, p.cfg.Seed, p.cfg.Rows, projectedPartitions)
+	j, err := f.startNodesAndFillTopic(ctx, p.cfg.Seed, p.cfg.Rows, projectedPartitions)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (p *scaleProjection) measureCluster(ctx context.Context, workers int) error
 	for run := range p.cfg.Runs {
 		for _, job := range projectedJobs {
 			model := fmt.Sprintf("%s-%d", job.name, run)
-			c, err := j.measureRowCosts(ctx, model, p.yaml(&job, lanes), p.yaml(&projectedJobs[0], lanes))
+			c, err := j.measureCPUAndBytesPerRow(ctx, model, p.yaml(&job, lanes), p.yaml(&projectedJobs[0], lanes))
 			if err != nil {
 				return fmt.Errorf("%s: %w", job.name, err)
 			}
@@ -184,7 +184,7 @@ func (p *scaleProjection) measureCluster(ctx context.Context, workers int) error
 }
 
 // yaml returns the file of a job, without the keys model and stream.
-func (p *scaleProjection) yaml(job *projectedJob, lanes int) string {
+func (p *scaleProjection) yaml(job *scaleProjectionJob, lanes int) string {
 	var b strings.Builder
 	b.WriteString("label: {column: clicked, positive: 1}\ntime: {column: ts}\n")
 	fmt.Fprintf(&b, "columns: [%s]\nfeatures: [%s", job.columns, job.features)
@@ -214,8 +214,8 @@ func (c processCounters) minus(o processCounters) processCounters {
 	return processCounters{c.cpu - o.cpu, c.in - o.in, c.out - o.out}
 }
 
-// counters returns the counters of each node.
-func (f *fleet) counters() []processCounters {
+// readProcessCounters returns the counters of each node.
+func (f *fleet) readProcessCounters() []processCounters {
 	var all []processCounters
 	for _, pid := range f.pids() {
 		in, out, _ := bytesOfProcess(pid)
@@ -224,9 +224,9 @@ func (f *fleet) counters() []processCounters {
 	return all
 }
 
-// measureRowCosts trains a job on the whole topic, and cancels it before it takes a snapshot. plain is the job without
+// measureCPUAndBytesPerRow trains a job on the whole topic, and cancels it before it takes a snapshot. plain is the job without
 // its windows.
-func (j *fleetJob) measureRowCosts(ctx context.Context, model, yaml, plain string) (c rowCosts, err error) {
+func (j *fleetJob) measureCPUAndBytesPerRow(ctx context.Context, model, yaml, plain string) (c cpuAndBytesPerRow, err error) {
 	f := j.fleet
 	submit := func(model, from, yaml string) error {
 		head := fmt.Sprintf("model: %s\nstream: {topic: %s, from: %s}\n", model, topicName, from)
@@ -235,22 +235,22 @@ func (j *fleetJob) measureRowCosts(ctx context.Context, model, yaml, plain strin
 	}
 
 	// A job without rows shows what the samples of submit cost.
-	first := f.counters()
+	first := f.readProcessCounters()
 	if err := submit(model+"-empty", "latest", plain); err != nil {
 		return c, err
 	}
 	if _, err := j.leader.Command(ctx, model+"-empty", jobs.VerbCancel, nil); err != nil {
 		return c, err
 	}
-	before := f.counters()
+	before := f.readProcessCounters()
 	if err := submit(model, "earliest", yaml); err != nil {
 		return c, err
 	}
 
-	_, server, _ := f.withRole(node.RolePS)[0].process()
+	_, server, _ := f.nodesWithRole(node.RolePS)[0].process()
 	for examples := 0.0; examples < float64(j.rows); {
 		if !retry.Sleep(ctx, 250*time.Millisecond) {
-			return c, ctxError(ctx, "the job did not train all rows")
+			return c, wrapContextError(ctx, "the job did not train all rows")
 		}
 		m, err := process.Scrape(ctx, "http://"+server.HTTP+"/metrics")
 		if err != nil {
@@ -258,11 +258,11 @@ func (j *fleetJob) measureRowCosts(ctx context.Context, model, yaml, plain strin
 		}
 		examples = m.Sum("tidemill_ps_examples", fmt.Sprintf("job=%q", model))
 	}
-	after, rows := f.counters(), float64(j.rows)
+	after, rows := f.readProcessCounters(), float64(j.rows)
 	if min(len(first), len(before), len(after)) != len(f.nodes) {
 		return c, fmt.Errorf("a process has ended: %w", tidemill.ErrUnavailable)
 	}
-	workers := float64(len(f.withRole(node.RoleWorker)))
+	workers := float64(len(f.nodesWithRole(node.RoleWorker)))
 	for i, s := range f.nodes {
 		spent := after[i].minus(before[i])
 		if s.role == node.RoleStream || s.role == node.RoleTrainer {

@@ -56,7 +56,7 @@ func (cfg *SequencerConfig) measure(ctx context.Context, r *report.Report, parti
 		return err
 	}
 	defer os.RemoveAll(dir)
-	return launch.WithNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.LocalNode) error {
+	return launch.WithRunningNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.InProcessNode) error {
 		clicks := &workload.Clicks{Seed: cfg.Seed}
 		feed, err := newClicksProducer(ctx, n, clicks, partitions)
 		if err != nil {
@@ -67,8 +67,8 @@ func (cfg *SequencerConfig) measure(ctx context.Context, r *report.Report, parti
 			return err
 		}
 		name := fmt.Sprintf("partitions=%d/write=%d", partitions, write)
-		for range runsOrDefault(cfg.Runs) {
-			took, err := measureTime(func() error { return runSequencerOnClicks(ctx, n.Stream(), cfg.Rows) })
+		for range repetitionsOrDefault(cfg.Runs) {
+			took, err := measureWallAndCPUTime(func() error { return runSequencerOnClicks(ctx, n.Stream(), cfg.Rows) })
 			if err != nil {
 				return err
 			}
@@ -93,7 +93,7 @@ func runSequencerOnClicks(ctx context.Context, stream source.Stream, rows int64)
 		return err
 	}
 	s := &tidemill.Spec{Time: tidemill.TimeSpec{Column: "ts"}, Train: tidemill.TrainSpec{OrderBy: "ts", Backlog: info.Next}}
-	seq, err := merged.NewSequencer(ctx, topic, info, merged.ReproducingConfig(s, info.Schema, make(tidemill.Cut, info.Partitions), info.Next))
+	seq, err := merged.NewSequencer(ctx, topic, info, merged.ConfigToReproduceOrder(s, info.Schema, make(tidemill.Cut, info.Partitions), info.Next))
 	if err != nil {
 		return err
 	}

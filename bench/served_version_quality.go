@@ -29,15 +29,15 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// servingPeriod records the row at which a version began to serve (from), and the number of rows that it was trained on
+// versionServingPeriod records the row at which a version began to serve (from), and the number of rows that it was trained on
 // (cut).
-type servingPeriod struct {
+type versionServingPeriod struct {
 	version   int64
 	cut, from int64
 }
 
-// servedQuality summarizes the predictions that clients would have received for each row when it arrived.
-type servedQuality struct {
+// servedPredictionQuality summarizes the predictions that clients would have received for each row when it arrived.
+type servedPredictionQuality struct {
 	loss   float64 // mean loss of the serving version, or of the whole table's constant baseline while none serves
 	newest float64 // mean loss if every version had served right after its last training row
 	// p50 and p90 are percentiles of the lag, in rows, from a row until a version trained on it serves. They are nil if
@@ -45,14 +45,14 @@ type servedQuality struct {
 	p50, p90 *int64
 }
 
-// scoreServed scores the versions that `tidemill learn` has made. A published version is taken to serve from the end of
+// scoreServedVersions scores the versions that `tidemill learn` has made. A published version is taken to serve from the end of
 // the rows on which it was judged.
-func (l *learnProcess) scoreServed(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec) (*servedQuality, error) {
-	published, all, err := servingPeriods(ctx, l.binary, l.dir, l.summary.Model)
+func (l *learnProcess) scoreServedVersions(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec) (*servedPredictionQuality, error) {
+	published, all, err := versionServingPeriods(ctx, l.binary, l.dir, l.summary.Model)
 	if err != nil {
 		return nil, err
 	}
-	s, end, err := l.newEvaluator(table, label)
+	s, end, err := l.newVersionLossEvaluator(table, label)
 	if err != nil {
 		return nil, err
 	}
@@ -65,14 +65,14 @@ func (l *learnProcess) scoreServed(ctx context.Context, table *tableload.Table, 
 			return nil, err
 		}
 	}
-	out := &servedQuality{}
+	out := &servedPredictionQuality{}
 	if out.loss, err = s.meanLoss(ctx, table, published); err != nil {
 		return nil, err
 	}
 	if out.newest, err = s.meanLoss(ctx, table, all); err != nil {
 		return nil, err
 	}
-	var behind demo.LagTracker
+	var behind demo.RowLagTracker
 	for _, r := range published {
 		behind.RecordProgress(r.cut, min(r.from, table.Rows()))
 	}
@@ -80,13 +80,13 @@ func (l *learnProcess) scoreServed(ctx context.Context, table *tableload.Table, 
 	return out, nil
 }
 
-// newEvaluator returns an evaluator that queries this process about the rows of a table, and a function that closes the
+// newVersionLossEvaluator returns an evaluator that queries this process about the rows of a table, and a function that closes the
 // evaluator.
-func (l *learnProcess) newEvaluator(table *tableload.Table, label *tidemill.LabelSpec) (*evaluator, func(), error) {
+func (l *learnProcess) newVersionLossEvaluator(table *tableload.Table, label *tidemill.LabelSpec) (*versionLossEvaluator, func(), error) {
 	if (label.Type == tidemill.Regression) != (len(l.summary.Classes) == 0) {
 		return nil, nil, fmt.Errorf("the whole table's task is %s, but learn chose another", label.Type)
 	}
-	info, err := node.ReadInfo(l.dir)
+	info, err := node.ReadInfoFile(l.dir)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -99,16 +99,16 @@ func (l *learnProcess) newEvaluator(table *tableload.Table, label *tidemill.Labe
 		conn.Close()
 		return nil, nil, err
 	}
-	s := &evaluator{client: oipclient.New(conn), store: store, model: l.summary.Model, label: label, classes: l.summary.Classes, constant: table.BaselinePrediction(label), former: map[int64]*predict.Scorer{}}
+	s := &versionLossEvaluator{client: oipclient.New(conn), store: store, model: l.summary.Model, label: label, classes: l.summary.Classes, constant: table.BaselinePrediction(label), former: map[int64]*predict.Scorer{}}
 	return s, func() { store.Close(); conn.Close() }, nil
 }
 
 // meanLoss returns the mean loss over a table's rows. Each row is predicted by the version whose serving period contains
 // it.
-func (s *evaluator) meanLoss(ctx context.Context, table *tableload.Table, periods []servingPeriod) (float64, error) {
+func (s *versionLossEvaluator) meanLoss(ctx context.Context, table *tableload.Table, periods []versionServingPeriod) (float64, error) {
 	s.row, s.sum, s.n = 0, 0, 0
 	if s.windows != nil {
-		s.pages = s.windows.Pages()
+		s.pages = s.windows.NewPages()
 	}
 	err := table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
 		if s.windows != nil {
@@ -153,9 +153,9 @@ func (s *evaluator) meanLoss(ctx context.Context, table *tableload.Table, period
 	return s.sum / max(1, s.n), err
 }
 
-// servingPeriods returns the serving periods of the published versions, in order. It also returns the periods that all
+// versionServingPeriods returns the serving periods of the published versions, in order. It also returns the periods that all
 // versions would have had without a gate.
-func servingPeriods(ctx context.Context, binary, dir, model string) (published, all []servingPeriod, err error) {
+func versionServingPeriods(ctx context.Context, binary, dir, model string) (published, all []versionServingPeriod, err error) {
 	text, err := exec.CommandContext(ctx, binary, "versions", model, "--json", "--evidence", "--data-dir", dir).Output()
 	if err != nil {
 		var failure struct{ Error, Kind string } // with --json, the command prints its error as an object
@@ -177,7 +177,7 @@ func servingPeriods(ctx context.Context, binary, dir, model string) (published, 
 		if len(v.Cut) != 1 {
 			continue
 		}
-		r := servingPeriod{v.Version, v.Cut[0], v.Cut[0]}
+		r := versionServingPeriod{v.Version, v.Cut[0], v.Cut[0]}
 		all = append(all, r)
 		if v.Decision != tidemill.Published {
 			continue
@@ -195,14 +195,14 @@ func servingPeriods(ctx context.Context, binary, dir, model string) (published, 
 		}
 		published = append(published, r)
 	}
-	for _, list := range [][]servingPeriod{published, all} {
-		slices.SortFunc(list, func(a, b servingPeriod) int { return int(a.version - b.version) })
+	for _, list := range [][]versionServingPeriod{published, all} {
+		slices.SortFunc(list, func(a, b versionServingPeriod) int { return int(a.version - b.version) })
 	}
 	return published, all, nil
 }
 
-// evaluator scores a model's versions on the rows of a table and sums the losses.
-type evaluator struct {
+// versionLossEvaluator scores a model's versions on the rows of a table and sums the losses.
+type versionLossEvaluator struct {
 	client   *oipclient.Client
 	store    *blob.Bucket
 	model    string
@@ -224,7 +224,7 @@ type evaluator struct {
 }
 
 // loadWindowPlan reads the plan of the windowed aggregates from a version.
-func (s *evaluator) loadWindowPlan(ctx context.Context, version int64) error {
+func (s *versionLossEvaluator) loadWindowPlan(ctx context.Context, version int64) error {
 	files, err := snapshot.ReadVersion(ctx, s.store, s.model, version)
 	if err != nil {
 		return err
@@ -239,7 +239,7 @@ func (s *evaluator) loadWindowPlan(ctx context.Context, version int64) error {
 }
 
 // addLosses adds the losses of a version on the given rows. Version 0 stands for the constant baseline.
-func (s *evaluator) addLosses(ctx context.Context, version int64, rows arrow.RecordBatch) error {
+func (s *versionLossEvaluator) addLosses(ctx context.Context, version int64, rows arrow.RecordBatch) error {
 	labels := tableload.Numbers(s.label, rows)
 	var answer []float64
 	if version > 0 {
@@ -289,7 +289,7 @@ func reorderClassOutputs(label *tidemill.LabelSpec, classes []string, p []float6
 
 // predict returns a version's predictions for rows. It queries the node, or computes them locally if the node has
 // unloaded that version.
-func (s *evaluator) predict(ctx context.Context, version int64, rows arrow.RecordBatch) ([]float64, error) {
+func (s *versionLossEvaluator) predict(ctx context.Context, version int64, rows arrow.RecordBatch) ([]float64, error) {
 	name := strconv.FormatInt(version, 10)
 	for begun := time.Now(); s.columns[version] == nil && s.former[version] == nil; {
 		in, err := s.client.Describe(ctx, s.model, name)
@@ -326,17 +326,17 @@ func (s *evaluator) predict(ctx context.Context, version int64, rows arrow.Recor
 	}
 	if f := s.former[version]; f != nil {
 		values, err := f.Predict(nil, rows)
-		return predictionsWithOffset(values, f.Model().Spec().Label.Offset), err
+		return addLabelOffsetToPredictions(values, f.Model().Spec().Label.Offset), err
 	}
 	answer, err := s.client.Predict(ctx, s.model, name, s.columns[version], rows)
 	if answer.Wide != nil {
 		return answer.Wide, err
 	}
-	return predictionsWithOffset(answer.Predictions, 0), err
+	return addLabelOffsetToPredictions(answer.Predictions, 0), err
 }
 
-// predictionsWithOffset converts predictions to float64 and adds the label's offset. float32 has too few digits for the sum.
-func predictionsWithOffset(values []float32, offset float64) []float64 {
+// addLabelOffsetToPredictions converts predictions to float64 and adds the label's offset. float32 has too few digits for the sum.
+func addLabelOffsetToPredictions(values []float32, offset float64) []float64 {
 	out := make([]float64, len(values))
 	for i, x := range values {
 		out[i] = offset + float64(x)

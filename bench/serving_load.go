@@ -52,7 +52,7 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 	setDefault(&cfg.Rows, 100_000)
 	setDefault(&cfg.Clients, 2*runtime.GOMAXPROCS(0))
 	setDefault(&cfg.Least, 2*time.Second)
-	cfg.Runs = runsOrDefault(cfg.Runs)
+	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	if len(cfg.Batches) == 0 {
 		cfg.Batches = []int{1, 16, 256}
 	}
@@ -76,7 +76,7 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 		if err := s.fill(ctx, clicks, 0, cfg.Rows+512, appendRows); err != nil {
 			return err
 		}
-		if err := s.awaitServedOffset(ctx, 1); err != nil {
+		if err := s.awaitModelReflectsOffset(ctx, 1); err != nil {
 			return err
 		}
 		addr, stop, err := startFixedAnswerServer()
@@ -91,7 +91,7 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 					if protocol == bare && batch != 1 {
 						continue
 					}
-					send, done, err := cfg.requester(s, protocol, clicks, batch)
+					send, done, err := cfg.newRequestFunc(s, protocol, clicks, batch)
 					if err != nil {
 						return err
 					}
@@ -127,8 +127,8 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 		for _, b := range cfg.Batches {
 			names = append(names, fmt.Sprintf("protocol=%s/rows=%d", p, b))
 		}
-		speed.Series = append(speed.Series, medianSeries(r, p, names, nil, "rows/s"))
-		tail.Series = append(tail.Series, medianSeries(r, p, names, nil, "p99-ms"))
+		speed.Series = append(speed.Series, plotSeriesOfMedians(r, p, names, nil, "rows/s"))
+		tail.Series = append(tail.Series, plotSeriesOfMedians(r, p, names, nil, "p99-ms"))
 	}
 	r.Plots = append(r.Plots, speed, tail)
 	return r.Done(), nil
@@ -137,7 +137,7 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 // generateLoad sends requests from all clients for at least cfg.Least, and returns their number and metrics.
 func (cfg *ServeConfig) generateLoad(ctx context.Context, send requestFunc, batch int) (n int64, metrics map[string]float64, err error) {
 	took := make([][]float64, cfg.Clients)
-	c, err := measureTime(func() error {
+	c, err := measureWallAndCPUTime(func() error {
 		g, ctx := errgroup.WithContext(ctx)
 		start := time.Now()
 		for client := range took {
@@ -168,14 +168,14 @@ func (cfg *ServeConfig) generateLoad(ctx context.Context, send requestFunc, batc
 // prepared is the number of distinct requests that the clients cycle through.
 const prepared = 32
 
-// requester connects to the node and prepares requests. Calling done closes the connections.
-func (cfg *ServeConfig) requester(s *allRolesNode, protocol string, clicks *workload.Clicks, batch int) (a requestFunc, done func(), err error) {
-	return cfg.requesterFor(s, servedModel, protocol, clicks, batch)
+// newRequestFunc connects to the node and prepares requests. Calling done closes the connections.
+func (cfg *ServeConfig) newRequestFunc(s *allRolesNode, protocol string, clicks *workload.Clicks, batch int) (a requestFunc, done func(), err error) {
+	return cfg.newRequestFuncForModel(s, servedModel, protocol, clicks, batch)
 }
 
-// requesterFor connects to the node and returns a function that sends prepared requests to the given model. Calling
+// newRequestFuncForModel connects to the node and returns a function that sends prepared requests to the given model. Calling
 // done closes the connections.
-func (cfg *ServeConfig) requesterFor(s *allRolesNode, model, protocol string, clicks *workload.Clicks, batch int) (a requestFunc, done func(), err error) {
+func (cfg *ServeConfig) newRequestFuncForModel(s *allRolesNode, model, protocol string, clicks *workload.Clicks, batch int) (a requestFunc, done func(), err error) {
 	// Use rows that the model was not trained on.
 	var rows []arrow.RecordBatch
 	for i := range prepared {
@@ -227,7 +227,7 @@ func (cfg *ServeConfig) requesterFor(s *allRolesNode, model, protocol string, cl
 func grpcRequester(addr, model string, rows []arrow.RecordBatch, conns int) (a requestFunc, done func(), err error) {
 	var requests []*oipclient.PreparedRequest
 	for _, rec := range rows {
-		p, err := oipclient.PrepareRequest(model, "", columnsOf(rec), rec)
+		p, err := oipclient.PrepareRequest(model, "", columnNames(rec), rec)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -267,7 +267,7 @@ func encodeInferRequestJSON(rec arrow.RecordBatch) ([]byte, error) {
 		Data     any     `json:"data"`
 	}
 	var inputs []tensor
-	for i, name := range columnsOf(rec) {
+	for i, name := range columnNames(rec) {
 		t := tensor{Name: name, Shape: []int64{rec.NumRows()}}
 		switch c := rec.Column(i).(type) {
 		case *array.Int64:

@@ -139,7 +139,7 @@ func (s *smallDiskRun) prepareNode() error {
 	var ports [3]faultnet.ForwardedPort
 	for i := range ports {
 		var err error
-		if ports[i], err = f.freePort(); err != nil {
+		if ports[i], err = f.reserveFreePort(); err != nil {
 			return err
 		}
 	}
@@ -229,7 +229,7 @@ func (s *smallDiskRun) run(ctx context.Context) error {
 	if err := n.Submit(up, []byte(endlessJob)); err != nil {
 		return err
 	}
-	questions := countingJobRequests(endlessSlots)
+	questions := countingJobPredictRequests(endlessSlots)
 	client, err := newLoadGenerator([]string{s.grpcAddress()}, questions)
 	if err != nil {
 		return err
@@ -257,7 +257,7 @@ func (s *smallDiskRun) run(ctx context.Context) error {
 	rows.stop()
 	s.mu.Lock()
 	s.res.Seconds = time.Since(s.began).Seconds()
-	s.res.Rows, s.res.Produced, s.res.Refused = rows.totals()
+	s.res.Rows, s.res.Produced, s.res.Refused = rows.appendTotals()
 	s.mu.Unlock()
 	if err == nil {
 		s.logf("%d rows were acknowledged, %d MiB of text; %d appends were refused and retried", s.res.Rows, s.res.Produced>>20, s.res.Refused)
@@ -286,7 +286,7 @@ func (s *smallDiskRun) awaitEnd(ctx context.Context, rows *endlessProducer) erro
 	for kill := 1; kill <= s.cfg.Kills; kill++ {
 		due := s.began.Add(s.cfg.Lasts * time.Duration(kill) / time.Duration(s.cfg.Kills+1))
 		full := func() bool {
-			_, produced, _ := rows.totals()
+			_, produced, _ := rows.appendTotals()
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return time.Now().After(due) && produced > s.cfg.Disk && float64(s.used) >= nearPeak*s.peak
@@ -299,7 +299,7 @@ func (s *smallDiskRun) awaitEnd(ctx context.Context, rows *endlessProducer) erro
 		}
 	}
 	return s.waitUntil(ctx, "rows of twice the disk's size", s.cfg.Lasts+s.cfg.Patient, func() bool {
-		n, produced, _ := rows.totals()
+		n, produced, _ := rows.appendTotals()
 		return time.Since(s.began) >= s.cfg.Lasts && produced >= disksToTake*s.cfg.Disk || n >= countsMaxRows
 	})
 }
@@ -364,7 +364,7 @@ func (s *smallDiskRun) trackDataDirSize(ctx context.Context, rows *endlessProduc
 	logged, over := time.Now(), false
 	for retry.Sleep(ctx, diskPollInterval) {
 		used := diskspace.UsedBytes(s.dataDir())
-		_, produced, refused := rows.totals()
+		_, produced, refused := rows.appendTotals()
 		s.mu.Lock()
 		s.used = used
 		s.res.Most = max(s.res.Most, used)
@@ -415,7 +415,7 @@ func (s *smallDiskRun) sendRequests(ctx context.Context, client *loadGenerator) 
 		rows := client.queries.rows(r)
 		for began, first := time.Now(), true; ; first = false {
 			up, _ := s.process()
-			a, err := client.tryReplica(ctx, 0, rows)
+			a, err := client.predictOnReplica(ctx, 0, rows)
 			now, _ := s.process()
 			if ctx.Err() != nil || err != nil && (up == nil || up != now) {
 				break

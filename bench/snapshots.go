@@ -30,7 +30,7 @@ type SnapshotsConfig struct {
 func Snapshots(ctx context.Context, cfg SnapshotsConfig) (*report.Report, error) {
 	setDefault(&cfg.Rows, 1_000_000)
 	setDefault(&cfg.Touched, 0.01)
-	cfg.Runs = runsOrDefault(cfg.Runs)
+	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	if cfg.Rows < 1000 || cfg.Touched < 0 || cfg.Touched > 1 {
 		return nil, tidemill.Invalid("%d rows with a changed share of %v", "give at least 1000 rows, and a share from 0 to 1", cfg.Rows, cfg.Touched)
 	}
@@ -47,7 +47,7 @@ func Snapshots(ctx context.Context, cfg SnapshotsConfig) (*report.Report, error)
 	}
 	r.Plots = append(r.Plots, report.Plot{
 		Title: "To disk, flushed", YLabel: "MB/s", Categories: []string{"full", "incremental", "dd"},
-		Series: []report.Series{medianSeries(r, "", []string{"kind=full", "kind=incremental", "kind=dd"}, nil, "MB/s")},
+		Series: []report.Series{plotSeriesOfMedians(r, "", []string{"kind=full", "kind=incremental", "kind=dd"}, nil, "MB/s")},
 	})
 	r.Note("stall-ms is the time from the snapshot request, with all rows before its cut applied, until training can continue. peak-heap is the largest heap size during a snapshot, divided by the size before it.")
 	return r.Done(), nil
@@ -82,7 +82,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 		number++
 		var stall time.Duration
 		var applied []float64
-		var written wire.Written
+		var written wire.WrittenSnapshotPart
 		// Training resumes once the state is captured. Measure its push latency and the heap size.
 		marked, done := make(chan struct{}), make(chan struct{})
 		var trained sync.WaitGroup
@@ -114,7 +114,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 		})
 		start := time.Now()
 		var once sync.Once
-		c, err := measureTime(func() (err error) {
+		c, err := measureWallAndCPUTime(func() (err error) {
 			written, err = t.snapshot(ctx, number, base, func() {
 				once.Do(func() {
 					stall = time.Since(start)
@@ -146,7 +146,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 	if err != nil {
 		return err
 	}
-	c, err := measureTime(func() error { return writeAndSyncFile(filepath.Join(dir, "dd"), bytes) })
+	c, err := measureWallAndCPUTime(func() error { return writeAndSyncFile(filepath.Join(dir, "dd"), bytes) })
 	if err != nil {
 		return err
 	}

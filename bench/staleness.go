@@ -71,7 +71,7 @@ func Staleness(ctx context.Context, cfg StalenessConfig) ([]StalenessResult, err
 	cfg.Partitions, cfg.Slots, cfg.Runs = max(1, cfg.Partitions), max(1, cfg.Slots), max(1, cfg.Runs)
 	var out []StalenessResult
 	for _, name := range cfg.Data {
-		w, err := demo.Find(name)
+		w, err := demo.FindWorkload(name)
 		if err != nil {
 			return out, err
 		}
@@ -79,7 +79,7 @@ func Staleness(ctx context.Context, cfg StalenessConfig) ([]StalenessResult, err
 			var runs []stalenessRunResult
 			for run := range cfg.Runs {
 				dir := filepath.Join(cfg.Dir, fmt.Sprintf("%s-%d-%d", w.Name, staleness, run))
-				r, err := trainPrefilled(ctx, &cfg, w, staleness, dir)
+				r, err := trainOnPrefilledTopic(ctx, &cfg, w, staleness, dir)
 				if err != nil {
 					return out, fmt.Errorf("%s at staleness %d: %w", w.Name, staleness, err)
 				}
@@ -128,13 +128,13 @@ func medianRun(runs []stalenessRunResult) StalenessResult {
 	}
 }
 
-// trainPrefilled runs one job over a pre-filled topic.
-func trainPrefilled(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness int, dir string) (out stalenessRunResult, err error) {
-	over := make(chan jobEnd, 1)
-	err = launch.WithNode(ctx, node.Config{
+// trainOnPrefilledTopic runs one job over a pre-filled topic.
+func trainOnPrefilledTopic(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness int, dir string) (out stalenessRunResult, err error) {
+	over := make(chan jobStateChange, 1)
+	err = launch.WithRunningNode(ctx, node.Config{
 		Trainer: jobStateEventHandlers(over),
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots,
-	}, func(ctx context.Context, n *launch.LocalNode) error {
+	}, func(ctx context.Context, n *launch.InProcessNode) error {
 		doc, err := fill(ctx, cfg, n, w, staleness)
 		if err != nil {
 			return err
@@ -146,7 +146,7 @@ func trainPrefilled(ctx context.Context, cfg *StalenessConfig, w demo.Workload, 
 }
 
 // fill appends the workload's rows to its topic and returns the job.
-func fill(ctx context.Context, cfg *StalenessConfig, n *launch.LocalNode, w demo.Workload, staleness int) (*spec.Document, error) {
+func fill(ctx context.Context, cfg *StalenessConfig, n *launch.InProcessNode, w demo.Workload, staleness int) (*spec.Document, error) {
 	yaml, err := examples.FS.ReadFile(w.Job)
 	if err != nil {
 		return nil, err
@@ -200,14 +200,14 @@ func readCompressedExample(name string) ([]byte, error) {
 	return io.ReadAll(z)
 }
 
-// jobEnd records a job's change of state, normally its end.
-type jobEnd struct {
+// jobStateChange records a job's change of state, normally its end.
+type jobStateChange struct {
 	state, reason string
 	at            time.Time
 }
 
 // submitAndWait submits the job, waits for its end, and returns its status and duration.
-func submitAndWait(ctx context.Context, n *launch.LocalNode, doc *spec.Document, over <-chan jobEnd) (stalenessRunResult, error) {
+func submitAndWait(ctx context.Context, n *launch.InProcessNode, doc *spec.Document, over <-chan jobStateChange) (stalenessRunResult, error) {
 	out := stalenessRunResult{batch: doc.Spec.Train.Batch}
 	t, err := n.Leader(ctx)
 	if err != nil {

@@ -44,7 +44,7 @@ type StreamConfig struct {
 //   - transforming them into a model's inputs, if the source is clicks
 func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 	setDefault(&cfg.Rows, 200_000)
-	cfg.Runs = runsOrDefault(cfg.Runs)
+	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	if cfg.Source == nil {
 		cfg.Source = &workload.Clicks{Seed: 1}
 	}
@@ -72,7 +72,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 	}
 	for run := range cfg.Runs {
 		dir := filepath.Join(cfg.Dir, fmt.Sprint("stream-", run))
-		err := launch.WithNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.LocalNode) error {
+		err := launch.WithRunningNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.InProcessNode) error {
 			for _, batch := range cfg.Batches {
 				rows, err := readBatches(cfg.Source, cfg.Rows, batch)
 				if err != nil {
@@ -103,7 +103,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 			return nil, fmt.Errorf("stream: %w", err)
 		}
 	}
-	r.Plots = append(r.Plots, streamPlot(r))
+	r.Plots = append(r.Plots, streamThroughputPlot(r))
 	return r.Done(), nil
 }
 
@@ -135,7 +135,7 @@ func measureAppendAndRead(ctx context.Context, r *report.Report, stream source.S
 	}
 	defer t.Close()
 	n := totalRows(rows)
-	c, err := measureTime(func() error {
+	c, err := measureWallAndCPUTime(func() error {
 		for i, rec := range rows {
 			if _, err := t.Append(ctx, 0, rec, fmt.Sprintf("bench/%d", i+1)); err != nil {
 				return err
@@ -150,7 +150,7 @@ func measureAppendAndRead(ctx context.Context, r *report.Report, stream source.S
 	m := c.metrics(n, "rows")
 	r.Add(name, n, m)
 	logf(name, m)
-	c, err = measureTime(func() error {
+	c, err = measureWallAndCPUTime(func() error {
 		for _, err := range source.Scan(ctx, t, 0, tidemill.Range{Next: n}, batch) {
 			if err != nil {
 				return err
@@ -187,7 +187,7 @@ func measureParsing(r *report.Report, cfg *StreamConfig, logf func(string, map[s
 			return err
 		}
 		data := b.Bytes()
-		c, err := measureTime(func() error {
+		c, err := measureWallAndCPUTime(func() error {
 			f, err := file.OpenRows("rows", bytes.NewReader(data), file.Options{Format: format, Schema: rows[0].Schema()})
 			if err != nil {
 				return err
@@ -239,7 +239,7 @@ func writeCSV(w io.Writer, rows []arrow.RecordBatch) error {
 }
 
 func writeArrow(w io.Writer, rows []arrow.RecordBatch) error {
-	out, err := ipc.NewFileWriter(writeOnly{w}, ipc.WithSchema(rows[0].Schema()))
+	out, err := ipc.NewFileWriter(writerOnly{w}, ipc.WithSchema(rows[0].Schema()))
 	if err != nil {
 		return err
 	}
@@ -251,8 +251,8 @@ func writeArrow(w io.Writer, rows []arrow.RecordBatch) error {
 	return out.Close()
 }
 
-// writeOnly hides all methods of a writer except Write.
-type writeOnly struct{ io.Writer }
+// writerOnly hides all methods of a writer except Write.
+type writerOnly struct{ io.Writer }
 
 // measureTransforms measures how fast clicks are converted into the inputs of the benchmark's logistic regression.
 func measureTransforms(r *report.Report, clicks *workload.Clicks, n int64, runs int, logf func(string, map[string]float64)) error {
@@ -289,7 +289,7 @@ func measureTransforms(r *report.Report, clicks *workload.Clicks, n int64, runs 
 			do   func(rec arrow.RecordBatch) error
 		}{
 			{"transform", func(rec arrow.RecordBatch) error {
-				return errors.Join(m.Plan.Sparse(ws, &in, rec, nil), m.Plan.Numeric(ws, &in, rec, nil), m.Plan.Labels(&in, rec))
+				return errors.Join(m.Plan.Sparse(ws, &in, rec, nil), m.Plan.FillDense(ws, &in, rec, nil), m.Plan.Labels(&in, rec))
 			}},
 			{"lookup", func(rec arrow.RecordBatch) error {
 				err := m.Plan.Sparse(ws, &in, rec, nil)
@@ -297,7 +297,7 @@ func measureTransforms(r *report.Report, clicks *workload.Clicks, n int64, runs 
 				return err
 			}},
 		} {
-			c, err := measureTime(func() error {
+			c, err := measureWallAndCPUTime(func() error {
 				for _, rec := range rows {
 					if err := op.do(rec); err != nil {
 						return err
@@ -318,7 +318,7 @@ func measureTransforms(r *report.Report, clicks *workload.Clicks, n int64, runs 
 	return nil
 }
 
-func streamPlot(r *report.Report) report.Plot {
+func streamThroughputPlot(r *report.Report) report.Plot {
 	p := report.Plot{Title: "Rows per second", YLabel: "rows/s"}
 	var s report.Series
 	seen := map[string]bool{}

@@ -74,11 +74,11 @@ func copyDirInUse(to, from string) error {
 	})
 }
 
-// moveOrRestoreStream moves or restores the stream. The caller must have reserved the nodes with reserveNonReplicaNodes.
+// moveOrRestoreStream moves or restores the stream. The caller must have reserved the nodes with reserveNonReplicasForFault.
 func (c *chaosRun) moveOrRestoreStream(ctx context.Context, f fault, prog *progressTracker) {
 	defer func() {
 		for _, s := range c.fleet.nodes {
-			c.releaseNodes(s.name)
+			c.releaseFaultTargets(s.name)
 		}
 	}()
 	c.recordFault(f.role, f.kind)
@@ -115,9 +115,9 @@ func (c *chaosRun) restartStreamAtNewAddress(ctx context.Context, f fault) error
 func (c *chaosRun) startStream(ctx context.Context, moved bool) error {
 	f, s := c.fleet, c.fleet.nodes[0]
 	if moved && f.net != nil {
-		rpc, err1 := f.net.MovePort(s.name, false, s.rpc)
-		gossip, err2 := f.net.MovePort(s.name, true, s.gossip)
-		stream, err3 := f.net.MovePort(s.name, false, s.stream)
+		rpc, err1 := f.net.ChangeOutsideAddress(s.name, false, s.rpc)
+		gossip, err2 := f.net.ChangeOutsideAddress(s.name, true, s.gossip)
+		stream, err3 := f.net.ChangeOutsideAddress(s.name, false, s.stream)
 		if err := errors.Join(err1, err2, err3); err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (c *chaosRun) startStream(ctx context.Context, moved bool) error {
 		c.logf("      the stream is at %s now", s.stream.Outside)
 	}
 	var seeds []string
-	for _, t := range f.withRole(node.RoleTrainer) {
+	for _, t := range f.nodesWithRole(node.RoleTrainer) {
 		seeds = append(seeds, t.gossip.Outside)
 	}
 	if err := f.launch(s, "--join", strings.Join(seeds, ",")); err != nil {
@@ -135,17 +135,17 @@ func (c *chaosRun) startStream(ctx context.Context, moved bool) error {
 		return err
 	}
 	began := time.Now()
-	if _, err := c.status(ctx, countsJob); err != nil {
+	if _, err := c.fetchJobStatus(ctx, countsJob); err != nil {
 		return err
 	}
 	c.logf("      a trainer answers %v after the stream was ready", time.Since(began).Round(10*time.Millisecond))
 	return nil
 }
 
-// status requests a job's status, retrying until a trainer answers.
-func (c *chaosRun) status(ctx context.Context, job string) (st jobs.Status, err error) {
+// fetchJobStatus requests a job's status, retrying until a trainer answers.
+func (c *chaosRun) fetchJobStatus(ctx context.Context, job string) (st jobs.Status, err error) {
 	for {
-		out, err := c.fleet.runCommand(ctx, "job", job, "--server", c.fleet.serverAddress())
+		out, err := c.fleet.runCommand(ctx, "job", job, "--server", c.fleet.addressForCommands())
 		if err == nil {
 			return st, json.Unmarshal(out, &st)
 		}
@@ -173,7 +173,7 @@ func (c *chaosRun) restoreStream(ctx context.Context, moved bool, prog *progress
 	f := c.fleet
 	defer c.load.allowFailures()()
 	f.nodes[0].kill()
-	lost, published, err := readOfflineStore(ctx, f.storeDir(), c.queries.model)
+	lost, published, err := readStoppedClusterStore(ctx, f.storeDir(), c.queries.model)
 	if err != nil {
 		return 0, fmt.Errorf("the store before the restore: %w", err)
 	}
@@ -188,7 +188,7 @@ func (c *chaosRun) restoreStream(ctx context.Context, moved bool, prog *progress
 	if _, err := process.Run(ctx, command[0], command[1:]...); err != nil {
 		return 0, err
 	}
-	restored, _, err := readOfflineStore(ctx, f.storeDir(), c.queries.model)
+	restored, _, err := readStoppedClusterStore(ctx, f.storeDir(), c.queries.model)
 	if err != nil {
 		return 0, fmt.Errorf("the restored store: %w", err)
 	}
@@ -198,7 +198,7 @@ func (c *chaosRun) restoreStream(ctx context.Context, moved bool, prog *progress
 		}
 	}
 	c.logf("      %d of %d snapshots are restored, with equal digests", len(restored), len(lost))
-	prog.rewind()
+	prog.resetAfterRestore()
 	if err := c.startStream(ctx, moved); err != nil {
 		return 0, err
 	}
@@ -215,7 +215,7 @@ func (c *chaosRun) restartProducerFromStart() error {
 	p := c.producer
 	c.busy[roleProducer] = true
 	c.mu.Unlock()
-	defer c.releaseNodes(roleProducer)
+	defer c.releaseFaultTargets(roleProducer)
 	p.Kill()
 	return c.startProducer()
 }
@@ -232,14 +232,14 @@ func (c *chaosRun) awaitReplicasConsistent(ctx context.Context) error {
 	for since := time.Now(); ; {
 		newest, err := int64(0), error(nil)
 		for i := range c.load.clients {
-			a, terr := c.load.tryReplica(ctx, i, rows)
+			a, terr := c.load.predictOnReplica(ctx, i, rows)
 			newest, err = max(newest, a.Version), errors.Join(err, terr)
 		}
 		if err != nil {
 			since = time.Now()
 		} else if time.Since(since) >= agreeFor {
 			var st jobs.Status
-			if st, err = c.status(ctx, c.queries.model); err == nil && (newest <= st.Champion || st.Constant != nil) {
+			if st, err = c.fetchJobStatus(ctx, c.queries.model); err == nil && (newest <= st.Champion || st.Constant != nil) {
 				c.logf("      the replicas serve the restored store")
 				return nil
 			}
@@ -250,9 +250,9 @@ func (c *chaosRun) awaitReplicasConsistent(ctx context.Context) error {
 	}
 }
 
-// readOfflineStore reads a store that no process is using. It returns the digests of the counting job's snapshots by number,
+// readStoppedClusterStore reads a store that no process is using. It returns the digests of the counting job's snapshots by number,
 // and the champion records of the served model. It also verifies the files of the newest snapshot.
-func readOfflineStore(ctx context.Context, dir, served string) (map[int64]string, []tidemill.Champion, error) {
+func readStoppedClusterStore(ctx context.Context, dir, served string) (map[int64]string, []tidemill.Champion, error) {
 	b, err := fileblob.Open(dir, fileblob.Options{})
 	if err != nil {
 		return nil, nil, err
@@ -282,7 +282,7 @@ func readOfflineStore(ctx context.Context, dir, served string) (map[int64]string
 			return nil, nil, err
 		}
 	}
-	published, err := readChampions(ctx, b, served)
+	published, err := readChampionRecords(ctx, b, served)
 	return digests, published, err
 }
 

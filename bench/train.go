@@ -46,7 +46,7 @@ type TrainConfig struct {
 	// the file to an empty topic, like `tidemill produce --no-check`, and the measured time includes that. If it is a
 	// Parquet file, the function in the field Parquet opens it.
 	File    string
-	Parquet file.Opener
+	Parquet file.RandomAccessOpener
 	// Models are the files that the job's score columns read, by their names in the job.
 	Models map[string][]byte
 	// Snapshot is the time between snapshots; 0 uses the job's setting.
@@ -123,7 +123,7 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Profile != nil && model.NeedsIsolation(doc.Spec) {
+	if cfg.Profile != nil && model.NeedsChildProcess(doc.Spec) {
 		// The signals of Go's profiler corrupt the memory of the engine's library. The cause is unknown.
 		return nil, tidemill.Invalid("cannot take a CPU profile with the engine %s, because profiling crashes its library", "use perf record, or profile the native engine", doc.Spec.Engine)
 	}
@@ -150,20 +150,20 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	if cfg.Snapshot > 0 {
 		s.Train.Snapshot = tidemill.Interval{Time: cfg.Snapshot, Keep: max(1, s.Train.Snapshot.Keep)}
 	}
-	tail := newPredictionTail(cfg.Rows)
+	tail := newLastTenthPredictions(cfg.Rows)
 	runtime.GC()
 	debug.FreeOSMemory()
 	res := &TrainResult{
 		Architecture: s.Architecture.Kind, Optimizer: s.Optimizer.Sparse.Kind, Batch: s.Train.Batch, Staleness: s.Train.Staleness,
 		Partitions: cfg.Partitions, Slots: cfg.Slots, Profile: driver.Profiles[0],
 	}
-	over := make(chan jobEnd, 1)
+	over := make(chan jobStateChange, 1)
 	var failures atomic.Int64
-	err = launch.WithNode(ctx, node.Config{
+	err = launch.WithRunningNode(ctx, node.Config{
 		Trainer: jobStateEventHandlers(over),
 		Worker:  worker.Events{Device: func(string, error) { failures.Add(1) }},
-		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots, RecordPS: tail.recordPushes,
-	}, func(ctx context.Context, n *launch.LocalNode) error {
+		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots, RecordPS: tail.collectFromPushes,
+	}, func(ctx context.Context, n *launch.InProcessNode) error {
 		sums := map[string]string{}
 		for name, data := range cfg.Models {
 			sum, err := snapshot.WriteGraph(ctx, n.Bucket(), data)
@@ -183,15 +183,15 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	res.DeviceFailures = failures.Load()
 	res.AUC, res.BestAUC = tail.auc(clicks)
 	// Delete the run's snapshots, which are never read again.
-	if err := emptyStore(filepath.Join(dir, "store")); err != nil {
+	if err := removeJobDataFromStore(filepath.Join(dir, "store")); err != nil {
 		return nil, fmt.Errorf("cannot delete the run's snapshots: %w", err)
 	}
 	return res, nil
 }
 
-// emptyStore removes the subdirectories of a store, which hold all job data. It keeps the top-level files, which
+// removeJobDataFromStore removes the subdirectories of a store, which hold all job data. It keeps the top-level files, which
 // identify the store and its cluster. Without them the next run would be refused access to the stream.
-func emptyStore(dir string) error {
+func removeJobDataFromStore(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		if e.IsDir() {
@@ -202,17 +202,17 @@ func emptyStore(dir string) error {
 }
 
 // jobStateEventHandlers returns event handlers that send a job's state changes to over. A change is dropped if the channel is full.
-func jobStateEventHandlers(over chan<- jobEnd) trainer.Events {
+func jobStateEventHandlers(over chan<- jobStateChange) trainer.Events {
 	return trainer.Events{State: func(_, state, reason string) {
 		select {
-		case over <- jobEnd{state, reason, time.Now()}:
+		case over <- jobStateChange{state, reason, time.Now()}:
 		default:
 		}
 	}}
 }
 
 // measureTraining submits the job and fills in res.
-func measureTraining(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode, doc *spec.Document, over <-chan jobEnd, res *TrainResult) error {
+func measureTraining(ctx context.Context, cfg *TrainConfig, n *launch.InProcessNode, doc *spec.Document, over <-chan jobStateChange, res *TrainResult) error {
 	if cfg.Profile != nil {
 		if err := pprof.StartCPUProfile(cfg.Profile); err != nil {
 			return fmt.Errorf("profile: %w: %w", tidemill.ErrConflict, err)
@@ -222,14 +222,14 @@ func measureTraining(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode,
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(cfg.MemoryLimit))
 	}
 	process.ResetPeakMemory(os.Getpid())
-	before := readUsage()
+	before := readProcessResourceUsage()
 	var run stalenessRunResult
 	loaded, err := appendFileToTopic(ctx, cfg, n)
 	if err == nil {
 		run, err = submitAndWait(ctx, n, doc, over)
 		run.seconds, res.LoadSeconds = run.seconds+loaded, loaded
 	}
-	after := readUsage()
+	after := readProcessResourceUsage()
 	if cfg.Profile != nil {
 		pprof.StopCPUProfile()
 	}
@@ -259,7 +259,7 @@ func measureTraining(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode,
 }
 
 // appendFileToTopic appends cfg.File, if there is one, to the topic. It returns the seconds that this took.
-func appendFileToTopic(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode) (seconds float64, err error) {
+func appendFileToTopic(ctx context.Context, cfg *TrainConfig, n *launch.InProcessNode) (seconds float64, err error) {
 	if cfg.File == "" {
 		return 0, nil
 	}
@@ -279,7 +279,7 @@ func produceClicks(ctx context.Context, cfg *TrainConfig, clicks *workload.Click
 	if _, err := os.Stat(full); err == nil {
 		return nil
 	}
-	err := launch.WithNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.LocalNode) error {
+	err := launch.WithRunningNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.InProcessNode) error {
 		topic, err := n.Stream().Create(ctx, topicName, cfg.Partitions, clicks.Schema())
 		if err != nil {
 			return err

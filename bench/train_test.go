@@ -70,13 +70,13 @@ func TestTrainOnManyPartitions(t *testing.T) {
 // The tail holds exactly the last tenth of the predictions, wherever a push ends.
 func TestTail(t *testing.T) {
 	const rows, push = 1000, 7
-	tl := newPredictionTail(rows)
+	tl := newLastTenthPredictions(rows)
 	for first := 0; first < rows; first += push {
 		var outs []outcome.Outcome
 		for row := first; row < min(rows, first+push); row++ {
 			outs = append(outs, outcome.Outcome{Score: float32(row)})
 		}
-		tl.add(int64(len(outs)), outcome.AppendOutcomes(nil, outs))
+		tl.add(int64(len(outs)), outcome.AppendEncodedOutcomes(nil, outs))
 	}
 	if len(tl.scores) != rows/10 || tl.scores[0] != rows-rows/10 {
 		t.Errorf("the tail holds the rows %v", tl.scores)

@@ -50,8 +50,8 @@ var (
 	measures   = []struct{ how, column, of string }{{"count", "*", "rows"}, {"sum", "i1", "i1"}, {"mean", "i1", "i1"}, {"sum", "i2", "i2"}, {"mean", "i2", "i2"}}
 )
 
-// windowedColumns returns the job's windowed aggregates as YAML, and their names.
-func (cfg *ClicksJobConfig) windowedColumns() (yaml string, names []string, err error) {
+// windowedAggregatesYAML returns the job's windowed aggregates as YAML, and their names.
+func (cfg *ClicksJobConfig) windowedAggregatesYAML() (yaml string, names []string, err error) {
 	if cfg.Remember == nil {
 		return "", nil, nil
 	}
@@ -79,12 +79,12 @@ func (cfg *ClicksJobConfig) windowedColumns() (yaml string, names []string, err 
 // categories, and hyper-parameters that suit one pass.
 func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	cfg.Model = cmp.Or(cfg.Model, tidemill.Logistic)
-	memory, names, err := cfg.windowedColumns()
+	memory, names, err := cfg.windowedAggregatesYAML()
 	if err != nil {
 		return nil, err
 	}
 	if cfg.Model == tidemill.Auto {
-		return autoJob(cfg, memory, names), nil
+		return autoArchitectureJob(cfg, memory, names), nil
 	}
 	cfg.Optimizer = cmp.Or(cfg.Optimizer, tidemill.Adagrad)
 	if cfg.Batch == 0 {
@@ -154,7 +154,7 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	fmt.Fprintf(&b, "architecture: %s\noptimizer: {sparse: %s, dense: %s}\n", architecture, sparse, dense)
 	// With reduction: sum, a row has the same weight at any batch size. Adam is insensitive to the scale of the
 	// gradients.
-	rounds := cfg.roundsYAML()
+	rounds := cfg.lanesRoundAndPSYAML()
 	if cfg.Round == 0 && !cfg.FromOneRow {
 		rounds += fmt.Sprintf(", first_batch: %d", cfg.Batch)
 	}
@@ -162,9 +162,9 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	return []byte(b.String()), nil
 }
 
-// roundsYAML returns the YAML settings of the train section that come from the fields Lanes, Round and PS. Each setting is
+// lanesRoundAndPSYAML returns the YAML settings of the train section that come from the fields Lanes, Round and PS. Each setting is
 // preceded by a comma.
-func (cfg *ClicksJobConfig) roundsYAML() (keys string) {
+func (cfg *ClicksJobConfig) lanesRoundAndPSYAML() (keys string) {
 	if cfg.Lanes != 0 {
 		keys = fmt.Sprintf(", lanes: %d", cfg.Lanes)
 	}
@@ -177,9 +177,9 @@ func (cfg *ClicksJobConfig) roundsYAML() (keys string) {
 	return keys
 }
 
-// autoJob returns a job with the architecture auto. It only lists the columns, and uses the default transforms and
+// autoArchitectureJob returns a job with the architecture auto. It only lists the columns, and uses the default transforms and
 // optimizer.
-func autoJob(cfg ClicksJobConfig, memory string, names []string) []byte {
+func autoArchitectureJob(cfg ClicksJobConfig, memory string, names []string) []byte {
 	var b strings.Builder
 	fmt.Fprintf(&b, "model: clicks\nstream: {topic: %s, from: earliest}\nlabel: {column: clicked, positive: 1}\ntime: {column: ts}\n%sfeatures:\n", topicName, memory)
 	for _, name := range names {
@@ -192,7 +192,7 @@ func autoJob(cfg ClicksJobConfig, memory string, names []string) []byte {
 		fmt.Fprintf(&b, "  - {column: c%d, hash: {}}\n", i+1)
 	}
 	every := cmp.Or(cfg.Snapshots, "10s")
-	fmt.Fprintf(&b, "architecture: {kind: auto}\ntrain: {staleness: %d, snapshot: {every: %s}%s", cfg.Staleness, every, cfg.roundsYAML())
+	fmt.Fprintf(&b, "architecture: {kind: auto}\ntrain: {staleness: %d, snapshot: {every: %s}%s", cfg.Staleness, every, cfg.lanesRoundAndPSYAML())
 	if cfg.Batch > 0 {
 		fmt.Fprintf(&b, ", batch: %d", cfg.Batch)
 	}

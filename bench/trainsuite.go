@@ -22,7 +22,7 @@ type TrainsConfig struct {
 // sizes.
 func Trains(ctx context.Context, cfg TrainsConfig) (*report.Report, error) {
 	setDefault(&cfg.Rows, 1_000_000)
-	cfg.Runs = runsOrDefault(cfg.Runs)
+	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	r := report.New("train", fmt.Sprintf("One pass over %d rows of clicks in one process: durable stream, transforms, parameter server, every row counted once, snapshots.", cfg.Rows))
 	jobs := []ClicksJobConfig{
 		{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1024}, {Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1024},
@@ -53,7 +53,7 @@ func Trains(ctx context.Context, cfg TrainsConfig) (*report.Report, error) {
 		}
 	}
 	r.Plots = append(r.Plots,
-		report.Plot{Title: "Rows per second", YLabel: "rows/s", Categories: labels, Series: []report.Series{medianSeries(r, "", names, nil, "rows/s")}},
-		report.Plot{Title: "AUC over the last tenth, predicted before learned", YLabel: "AUC", Categories: labels, Series: []report.Series{medianSeries(r, "", names, nil, "AUC")}})
+		report.Plot{Title: "Rows per second", YLabel: "rows/s", Categories: labels, Series: []report.Series{plotSeriesOfMedians(r, "", names, nil, "rows/s")}},
+		report.Plot{Title: "AUC over the last tenth, predicted before learned", YLabel: "AUC", Categories: labels, Series: []report.Series{plotSeriesOfMedians(r, "", names, nil, "AUC")}})
 	return r.Done(), nil
 }

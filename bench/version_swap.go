@@ -67,10 +67,10 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 		if err := s.fill(ctx, clicks, 0, 20_000, appendRows); err != nil {
 			return err
 		}
-		if err := s.awaitServedOffset(ctx, 1); err != nil {
+		if err := s.awaitModelReflectsOffset(ctx, 1); err != nil {
 			return err
 		}
-		send, done, err := (&ServeConfig{Rows: 20_000}).requester(s, "grpc", clicks, 16)
+		send, done, err := (&ServeConfig{Rows: 20_000}).newRequestFunc(s, "grpc", clicks, 16)
 		if err != nil {
 			return err
 		}
@@ -94,7 +94,7 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 			return err
 		})
 		err = g.Wait()
-		live, _ = s.events()
+		live, _ = s.recordedEventsAndDecisions()
 		live = slices.CompactFunc(live, func(a, b servingStartEvent) bool { return a.version == b.version }) // drop the live updates between versions
 		return err
 	})
@@ -103,7 +103,7 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 	}
 	cfg.fill(r, all, live, start)
 	if cfg.Size > 0 {
-		for _, w := range cfg.swapPatterns(clicks) {
+		for _, w := range cfg.versionSwapScenarios(clicks) {
 			if err := cfg.measureLargeSwaps(ctx, r, dir, clicks, w); err != nil {
 				return nil, fmt.Errorf("swap: %w", err)
 			}

@@ -29,15 +29,15 @@ func (z zipf) drawRank(r *rand.Rand) uint64 {
 	return min(z.n-1, uint64(x)-1)
 }
 
-// idForRank maps a rank to an id. The ids are spread over all 64 bits, like hashed values.
-func idForRank(rank uint64) uint64 { return tidemill.Mix(rank + 1) }
+// hashRankToID maps a rank to an id. The ids are spread over all 64 bits, like hashed values.
+func hashRankToID(rank uint64) uint64 { return tidemill.Mix(rank + 1) }
 
 // drawDistinct fills dst with distinct ids, as in a pull request, and returns the number of draws needed. len(dst) must be
 // at most a quarter of z.n.
 func (z zipf) drawDistinct(r *rand.Rand, dst []uint64, seen map[uint64]struct{}) (draws int) {
 	clear(seen)
 	for i := 0; i < len(dst); draws++ {
-		v := idForRank(z.drawRank(r))
+		v := hashRankToID(z.drawRank(r))
 		if _, ok := seen[v]; ok {
 			continue
 		}

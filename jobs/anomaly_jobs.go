@@ -20,7 +20,7 @@ import (
 const stepRows = 500
 
 // chooseAnomalyFeatures completes the features of a job without a label, whether its file lists them or not.
-func (j *newJob) chooseAnomalyFeatures(ctx context.Context) error {
+func (j *pendingJob) chooseAnomalyFeatures(ctx context.Context) error {
 	if _, err := j.doc.Columns(j.info.Schema); err != nil {
 		return err
 	}
@@ -52,26 +52,26 @@ func (j *newJob) chooseAnomalyFeatures(ctx context.Context) error {
 			return name != "", err
 		}
 		if err := autospec.ChooseAnomalyFeatures(s, j.info.Schema, sample, sorted); err != nil {
-			return withSpecLocation(j.doc, "anomalies", err)
+			return locateErrorAtSpecKey(j.doc, "anomalies", err)
 		}
 		if was != nil {
-			autospec.CopyNumberSteps(s, was)
+			autospec.CopyNumericTransforms(s, was)
 		}
-		return j.chooseAnomalyNumberSteps(ctx, s)
+		return j.chooseAnomalyTransforms(ctx, s)
 	})
 }
 
-// chooseAnomalyNumberSteps gives steps to the numbers that have none.
-func (j *newJob) chooseAnomalyNumberSteps(ctx context.Context, s *tidemill.Spec) error {
+// chooseAnomalyTransforms gives steps to the numbers that have none.
+func (j *pendingJob) chooseAnomalyTransforms(ctx context.Context, s *tidemill.Spec) error {
 	if spec.Check(s, j.info.Schema) != nil { // Fill or a later step reports the errors, with their places
 		return nil
 	}
-	log, err := firstRows(ctx, s, j.topic, j.info, stepRows)
+	log, err := readFirstTopicRows(ctx, s, j.topic, j.info, stepRows)
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err
 	}
-	notes, err := autospec.ChooseNumberSteps(s, j.info.Schema, log, stepRows)
+	notes, err := autospec.ChooseNumericTransforms(s, j.info.Schema, log, stepRows)
 	if s.Choice != nil {
 		s.Choice.Notes = append(s.Choice.Notes, notes...)
 	} else {
@@ -82,8 +82,8 @@ func (j *newJob) chooseAnomalyNumberSteps(ctx context.Context, s *tidemill.Spec)
 
 // addAnomalyAlerts adds the rate of alerts and its notices to the status of a job without a label.
 func (st *Status) addAnomalyAlerts(s *tidemill.Spec) {
-	st.Alerts, st.Notices = st.Validation.Alerts(s), slices.Clone(st.Notices)
-	if what := st.Alerts.Flood(); what != "" {
+	st.Alerts, st.Notices = st.Validation.RecentAnomalyAlerts(s), slices.Clone(st.Notices)
+	if what := st.Alerts.HighRateWarning(); what != "" {
 		st.Notices = append(st.Notices, wire.Notice{Kind: wire.NoticeAlerts, What: what})
 	}
 	if st.Alerts.Full {

@@ -11,14 +11,14 @@ import (
 // chooseDevice decides whether a job with device: auto may use GPUs, and adds a note about the choice. The job record
 // stores the choice, so the model's bits depend neither on timing nor on the thresholds of a later release. Jobs of
 // earlier editions use GPUs regardless of their size.
-func (j *newJob) chooseDevice(context.Context) error {
+func (j *pendingJob) chooseDevice(context.Context) error {
 	s := j.doc.Spec
 	s.CPUReason = ""
 	if s.Device != tidemill.DeviceAuto {
 		return nil
 	}
 	if why := engine.WhyUnsupportedOnGPU(s); why != "" {
-		j.note("device: auto chose CPUs: " + why)
+		j.addUserNote("device: auto chose CPUs: " + why)
 		return nil
 	}
 	if !edition.GPUChoice.In(s.Rules) {
@@ -29,9 +29,9 @@ func (j *newJob) chooseDevice(context.Context) error {
 		return err
 	}
 	if s.CPUReason = engine.WhyTooSmallForGPU(plan, &s.Train); s.CPUReason != "" {
-		j.note("device: auto chose CPUs: " + s.CPUReason + "; device: cuda overrides this")
+		j.addUserNote("device: auto chose CPUs: " + s.CPUReason + "; device: cuda overrides this")
 	} else {
-		j.note("device: auto chose GPUs, because the model and its batches are large enough; without a GPU the job trains on CPUs")
+		j.addUserNote("device: auto chose GPUs, because the model and its batches are large enough; without a GPU the job trains on CPUs")
 	}
 	return nil
 }

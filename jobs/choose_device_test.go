@@ -37,7 +37,7 @@ func TestAutoChoosesBySize(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		j := &newJob{doc: doc, shape: engine.Shape{Fields: 26, Width: 13, IsCross: make([]bool, 26)}}
+		j := &pendingJob{doc: doc, shape: engine.Shape{Fields: 26, Width: 13, IsCross: make([]bool, 26)}}
 		if err := j.chooseDevice(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -58,7 +58,7 @@ func TestAutoChoosesBySize(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := doc.Spec.Hash()
-	if err := (&newJob{doc: doc}).chooseDevice(t.Context()); err != nil || doc.Spec.Hash() != before {
+	if err := (&pendingJob{doc: doc}).chooseDevice(t.Context()); err != nil || doc.Spec.Hash() != before {
 		t.Errorf("a job with device: cuda was changed (error %v)", err)
 	}
 	attends := strings.Replace(head, "{column: x}", "{column: x, hash: {}}, {column: h, multi_hot: {attend: x}}", 1) + wide
@@ -68,7 +68,7 @@ func TestAutoChoosesBySize(t *testing.T) {
 	if doc, err = spec.Parse([]byte(attends+"device: auto"), "job.yaml"); err != nil {
 		t.Fatal(err)
 	}
-	j := &newJob{doc: doc}
+	j := &pendingJob{doc: doc}
 	err = j.chooseDevice(t.Context())
 	if gpu, _ := engine.GPUs(doc.Spec); err != nil || gpu || !strings.Contains(strings.Join(j.out.Notes, ""), "CPUs: attention") {
 		t.Errorf("device: auto with attention: GPU %t, notes %q, error %v", gpu, j.out.Notes, err)

@@ -21,7 +21,7 @@ const defaultMaxClasses = 100
 
 // setDefaultMaxClasses sets label.max_classes if the job file neither sets it nor lists the classes. A warm-started job
 // inherits the limit from its snapshot, and a rival job inherits it from the model that it competes with.
-func (j *newJob) setDefaultMaxClasses(context.Context) error {
+func (j *pendingJob) setDefaultMaxClasses(context.Context) error {
 	s, written := j.doc.Spec, &j.writtenLabel
 	l := &s.Label
 	var other *tidemill.LabelSpec
@@ -31,7 +31,7 @@ func (j *newJob) setDefaultMaxClasses(context.Context) error {
 		other = &j.origin.Spec.Label
 	}
 	switch {
-	case written.MaxClasses != 0 || j.doc.Says("label.max_classes"):
+	case written.MaxClasses != 0 || j.doc.SetsKey("label.max_classes"):
 		l.MaxClasses = written.MaxClasses
 	case len(written.Classes) > 0 || l.Type != tidemill.Multiclass || !edition.GrowingClasses.In(s.Rules) || s.Architecture.Kind == tidemill.Graph:
 		l.MaxClasses = 0
@@ -45,7 +45,7 @@ func (j *newJob) setDefaultMaxClasses(context.Context) error {
 
 // capClassesForArchitecture lowers label.max_classes to the number of classes that the architecture supports. It returns an error if
 // the job file explicitly requests more.
-func (j *newJob) capClassesForArchitecture(ctx context.Context) error {
+func (j *pendingJob) capClassesForArchitecture(ctx context.Context) error {
 	s := j.doc.Spec
 	l := &s.Label
 	if l.MaxClasses == 0 {
@@ -56,10 +56,10 @@ func (j *newJob) capClassesForArchitecture(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
-	most := len(l.Classes) + sort.Search(l.MaxClasses-len(l.Classes), func(i int) bool { return m.CheckClasses(len(l.Classes)+i+1) != nil })
+	most := len(l.Classes) + sort.Search(l.MaxClasses-len(l.Classes), func(i int) bool { return m.CheckClassCount(len(l.Classes)+i+1) != nil })
 	if most < j.writtenLabel.MaxClasses {
 		return &tidemill.InputError{
-			Place:  j.doc.Place("label.max_classes"),
+			Place:  j.doc.PositionOf("label.max_classes"),
 			What:   fmt.Sprintf("architecture %s takes up to %d classes with these features", s.Architecture.Kind, most),
 			Remedy: "lower label.max_classes, or choose another architecture",
 		}
@@ -70,7 +70,7 @@ func (j *newJob) capClassesForArchitecture(ctx context.Context) error {
 
 // addClassesFromJobFile adds to s the further classes that the job file lists. The label settings of s were copied from
 // the snapshot of a warm start.
-func (j *newJob) addClassesFromJobFile(s *tidemill.Spec) {
+func (j *pendingJob) addClassesFromJobFile(s *tidemill.Spec) {
 	if listed := j.writtenLabel.Classes; classes.ExtendsClassList(listed, s.Label.Classes) {
 		*s = *autospec.WithAddedClasses(s, listed[len(s.Label.Classes):])
 	}

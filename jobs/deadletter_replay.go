@@ -87,7 +87,7 @@ func (svc *Service) ancestorLineages(ctx context.Context, a *tidemill.Assignment
 	if a.Snapshot == 0 { // a job without a snapshot was not warm-started
 		return nil, nil
 	}
-	m, err := svc.manifestOf(ctx, a.Job, a.Snapshot)
+	m, err := svc.readSnapshotManifest(ctx, a.Job, a.Snapshot)
 	if err != nil || m.Ancestor == nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ type deadLetterReplay struct {
 // copyMatchingLetters copies the matching letters. It returns the end offset of the replay topic, or 0 if there is nothing to replay.
 func (r *deadLetterReplay) copyMatchingLetters(ctx context.Context) (end int64, err error) {
 	stream := r.svc.cfg.Source
-	dead, err := source.OpenPicker(ctx, stream, &r.a.Spec.Stream, tidemill.Origin{Topic: deadletter.TopicName(r.a.Job)})
+	dead, err := source.OpenSingleRowReader(ctx, stream, &r.a.Spec.Stream, tidemill.Origin{Topic: deadletter.TopicName(r.a.Job)})
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return 0, nil
 	}
@@ -166,7 +166,7 @@ func (r *deadLetterReplay) copyLetter(ctx context.Context, to *deadletter.Writer
 	r.out.Letters++
 	if l.Raw != nil || l.Cause == tidemill.BadDecode {
 		// The letter has no decoded columns. Read the row from its source topic again, in case it can be decoded now.
-		log, err := source.OpenPicker(ctx, r.svc.cfg.Source, &r.a.Spec.Stream, tidemill.Origin{Topic: l.Topic, Partition: l.Partition})
+		log, err := source.OpenSingleRowReader(ctx, r.svc.cfg.Source, &r.a.Spec.Stream, tidemill.Origin{Topic: l.Topic, Partition: l.Partition})
 		if err != nil {
 			return err
 		}

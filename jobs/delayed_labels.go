@@ -31,13 +31,13 @@ func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc 
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 		return SubmitStatus{}, err
 	}
-	hadTopic, err := svc.validateBeforePipe(ctx, s, rows)
+	hadTopic, err := svc.validateJobBeforePipeStarts(ctx, s, rows)
 	if err != nil {
 		return SubmitStatus{}, located(err)
 	}
 	untilEnd, running := doc.Spec.Train.UntilEnd, false
 	if was.SQL != "" && hadTopic {
-		own, theirs, err := wantedAndExistingJoins(rows, &was, s.File)
+		own, theirs, err := requestedAndExistingLabelJoin(rows, &was, s.File)
 		if err != nil {
 			return SubmitStatus{}, err
 		}
@@ -54,7 +54,7 @@ func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc 
 	}
 	started, err := svc.submitPipe(ctx, &Submission{YAML: []byte(rows.SQL), File: s.File, UntilEnd: untilEnd})
 	if err != nil {
-		return SubmitStatus{}, rows.Located(err)
+		return SubmitStatus{}, rows.RemapErrorPositions(err)
 	}
 	var st SubmitStatus
 	if untilEnd {
@@ -77,22 +77,22 @@ func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc 
 	return st, nil
 }
 
-// validateBeforePipe validates the job before its pipe starts, and reports whether the pipe's topic exists. If it does
+// validateJobBeforePipeStarts validates the job before its pipe starts, and reports whether the pipe's topic exists. If it does
 // not, validation uses an empty in-memory topic instead.
-func (svc *Service) validateBeforePipe(ctx context.Context, s *Submission, rows *sql.Rows) (hadTopic bool, err error) {
+func (svc *Service) validateJobBeforePipeStarts(ctx context.Context, s *Submission, rows *sql.Rows) (hadTopic bool, err error) {
 	doc, _, _, err := s.parseWithOverrides() // parse a fresh copy, because validation modifies the document
 	if err != nil {
 		return false, err
 	}
-	svc.awaitCleanup(ctx, doc.Spec.Model)
-	j := &newJob{svc: svc, doc: doc, from: s.From, join: joinDelay(rows.Name, rows.Within, rows.Time)}
+	svc.awaitEndedJobCleanup(ctx, doc.Spec.Model)
+	j := &pendingJob{svc: svc, doc: doc, from: s.From, join: labelJoinDelay(rows.Name, rows.Within, rows.Time)}
 	defer j.close()
 	topic, err := svc.cfg.Source.Open(ctx, rows.Name)
 	hadTopic = err == nil
 	if errors.Is(err, tidemill.ErrNotFound) {
 		scratch := mem.New(mem.Config{})
 		defer scratch.Close()
-		topic, err = svc.placeholderTopic(ctx, scratch, doc, rows)
+		topic, err = svc.createPlaceholderPipeTopic(ctx, scratch, doc, rows)
 	}
 	if err != nil {
 		return false, err
@@ -101,16 +101,16 @@ func (svc *Service) validateBeforePipe(ctx context.Context, s *Submission, rows 
 	return hadTopic, j.validate(ctx)
 }
 
-// placeholderTopic creates an empty topic in scratch with the columns and partitions that the pipe's topic will have.
-func (svc *Service) placeholderTopic(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, error) {
-	input, err := rows.Input()
+// createPlaceholderPipeTopic creates an empty topic in scratch with the columns and partitions that the pipe's topic will have.
+func (svc *Service) createPlaceholderPipeTopic(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, error) {
+	input, err := rows.EventInputSpec()
 	if err != nil {
 		return nil, err
 	}
 	if input.Stream.Kafka, _, err = source.CompletePipeKafkaSpec(ctx, svc.cfg.Source, input, nil, true); err != nil {
 		return nil, openTopicError(doc, err)
 	}
-	events, err := source.OpenSpec(ctx, svc.cfg.Source, &input.Stream)
+	events, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &input.Stream)
 	if err != nil {
 		return nil, openTopicError(doc, err)
 	}
@@ -149,7 +149,7 @@ func (svc *Service) waitForPipeToFinish(ctx context.Context, name string) (notes
 func (svc *Service) endPipeOfUnstartedJob(ctx context.Context, name string, was *wire.PipeStatus, hadTopic bool) error {
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	ctx, stop := completionContext(ctx)
+	ctx, stop := contextIgnoringCancel(ctx)
 	defer stop()
 	all, err := jobrecord.ReadAll(ctx, svc.cfg.Records)
 	if err != nil {
@@ -182,7 +182,7 @@ func (svc *Service) submitRivalOnJoinedTopic(ctx context.Context, s *Submission,
 	topic := joinedTopicOfModel(doc, rows, s.RivalOf)
 	host, err := svc.pipeStatus(ctx, topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		j := &newJob{svc: svc, doc: doc, rivalOf: s.RivalOf}
+		j := &pendingJob{svc: svc, doc: doc, rivalOf: s.RivalOf}
 		if err := j.findModelToCompeteWith(ctx); err != nil {
 			return SubmitStatus{}, err
 		}
@@ -192,7 +192,7 @@ func (svc *Service) submitRivalOnJoinedTopic(ctx context.Context, s *Submission,
 	if err != nil {
 		return SubmitStatus{}, err
 	}
-	own, theirs, err := wantedAndExistingJoins(rows, &host, s.File)
+	own, theirs, err := requestedAndExistingLabelJoin(rows, &host, s.File)
 	if err != nil {
 		return SubmitStatus{}, err
 	}
@@ -220,10 +220,10 @@ type labelJoinSpec struct {
 	silence, outOfOrder time.Duration // values of labels.silence and time.max_out_of_order
 }
 
-// wantedAndExistingJoins returns the join that a statement requests, and the join of an existing pipe.
-func wantedAndExistingJoins(rows *sql.Rows, pipe *wire.PipeStatus, file string) (own, theirs labelJoinSpec, err error) {
+// requestedAndExistingLabelJoin returns the join that a statement requests, and the join of an existing pipe.
+func requestedAndExistingLabelJoin(rows *sql.Rows, pipe *wire.PipeStatus, file string) (own, theirs labelJoinSpec, err error) {
 	if own, err = parseLabelJoin(rows.SQL, file); err != nil {
-		return own, theirs, rows.Located(err)
+		return own, theirs, rows.RemapErrorPositions(err)
 	}
 	theirs, err = parseLabelJoin(pipe.SQL, "pipe "+pipe.Name)
 	return own, theirs, err
@@ -236,7 +236,7 @@ func parseLabelJoin(statement, file string) (labelJoinSpec, error) {
 	}
 	doc, err := spec.Parse(stmt.YAML, file)
 	if err != nil {
-		return labelJoinSpec{}, stmt.RemapError(err)
+		return labelJoinSpec{}, stmt.RemapErrorPositions(err)
 	}
 	s := doc.Spec
 	labels := fmt.Sprintf("%q %q %q", s.Stream.Topic, s.Where, stmt.Qualify)

@@ -59,8 +59,8 @@ func (svc *Service) Delete(ctx context.Context, kind, name string, dry bool, by 
 	return Deletion{}, tidemill.Invalid("%q cannot be deleted", "give job or model", snapshot.TruncateText(kind))
 }
 
-// checkEnded returns an error if the job has not ended, or if its cleanup is still in progress.
-func (svc *Service) checkEnded(ctx context.Context, job string) error {
+// checkJobEndedAndCleanedUp returns an error if the job has not ended, or if its cleanup is still in progress.
+func (svc *Service) checkJobEndedAndCleanedUp(ctx context.Context, job string) error {
 	a, err := svc.readJobRecord(ctx, job)
 	switch {
 	case err != nil:
@@ -82,7 +82,7 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 		return svc.deletePipe(ctx, job, dry)
 	}
 	d := Deletion{Kind: DeletesJob, Name: job}
-	if err := svc.checkEnded(ctx, job); err != nil {
+	if err := svc.checkJobEndedAndCleanedUp(ctx, job); err != nil {
 		return d, err
 	}
 	b := svc.cfg.Bucket
@@ -125,9 +125,9 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 		last++
 		f := &snapshot.Manifest{
 			Format: snapshot.Format, Job: job, Number: last, Generation: generation, Created: time.Now().UTC(),
-			Fence: &snapshot.Fence{Generation: generation + 1, Holder: svc.cfg.Member, Since: 1},
+			Fence: &snapshot.FenceRecord{Generation: generation + 1, Holder: svc.cfg.Member, Since: 1},
 		}
-		if err := snapshot.Commit(ctx, chain, f); err != nil {
+		if err := snapshot.CommitManifest(ctx, chain, f); err != nil {
 			return d, err
 		}
 	}
@@ -146,7 +146,7 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 		}
 	}
 	err = jobrecord.Delete(ctx, svc.cfg.Records, job)
-	svc.inputs.Forget(job)
+	svc.inputs.ForgetJob(job)
 	d.Deleted = err == nil
 	return d, err
 }
@@ -188,7 +188,7 @@ func (svc *Service) deadLetterAndReplayTopics(ctx context.Context, job string) (
 
 func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by string) (Deletion, error) {
 	d := Deletion{Kind: DeletesModel, Name: model}
-	if err := svc.checkEnded(ctx, model); err != nil && !errors.Is(err, tidemill.ErrNotFound) { // a job has the same name as its model
+	if err := svc.checkJobEndedAndCleanedUp(ctx, model); err != nil && !errors.Is(err, tidemill.ErrNotFound) { // a job has the same name as its model
 		return d, err
 	}
 	b := svc.cfg.Bucket

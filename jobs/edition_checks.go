@@ -16,7 +16,7 @@ import (
 
 // lowerEditionForCluster lowers the job's edition of the learning rules (Spec.Rules) to the newest one that all cluster members
 // support. It does not affect warm starts, or jobs whose file names an edition.
-func (j *newJob) lowerEditionForCluster(ctx context.Context) (err error) {
+func (j *pendingJob) lowerEditionForCluster(ctx context.Context) (err error) {
 	if j.oldest, err = jobrecord.FindOldestRelease(ctx, j.svc.cfg.Sessions); err != nil {
 		return err
 	}
@@ -27,8 +27,8 @@ func (j *newJob) lowerEditionForCluster(ctx context.Context) (err error) {
 		return nil
 	}
 	was := j.doc.Spec.Rules
-	if j.doc.Within(j.oldest.Rules) {
-		j.note(fmt.Sprintf("the job gets rules: %d instead of %d, because older programs run on %s; submit it again after their upgrade to get the newer rules",
+	if j.doc.LowerEditionTo(j.oldest.Rules) {
+		j.addUserNote(fmt.Sprintf("the job gets rules: %d instead of %d, because older programs run on %s; submit it again after their upgrade to get the newer rules",
 			j.doc.Spec.Rules, was, strings.Join(j.oldest.Members, ", ")))
 	}
 	return nil
@@ -36,9 +36,9 @@ func (j *newJob) lowerEditionForCluster(ctx context.Context) (err error) {
 
 // inheritSnapshotEdition gives a warm-started job the edition of its snapshot, unless its file names one. It runs before any
 // step that infers a setting, because inference depends on the edition.
-func (j *newJob) inheritSnapshotEdition(context.Context) error {
+func (j *pendingJob) inheritSnapshotEdition(context.Context) error {
 	if j.origin != nil {
-		j.doc.By(j.origin.Spec.Rules)
+		j.doc.ApplyEdition(j.origin.Spec.Rules)
 	}
 	return nil
 }
@@ -66,9 +66,9 @@ func specKeyNeedingNewerEdition(s *tidemill.Spec) string {
 	return ""
 }
 
-// usedRankingSpecKey returns a job-file key for ranking models that s uses, or "". Members without
+// findRankingKeyInSpec returns a job-file key for ranking models that s uses, or "". Members without
 // edition.RankingKeys would ignore such keys.
-func usedRankingSpecKey(s *tidemill.Spec) string {
+func findRankingKeyInSpec(s *tidemill.Spec) string {
 	if i := feature.FirstAttentionFeature(s); i >= 0 {
 		return fmt.Sprintf("features[%d].multi_hot.attend", i)
 	}
@@ -89,25 +89,25 @@ func usedRankingSpecKey(s *tidemill.Spec) string {
 }
 
 // errUnsupportedSpecKey returns the error for a job key that the oldest members do not support.
-func (j *newJob) errUnsupportedSpecKey(key string) error {
+func (j *pendingJob) errUnsupportedSpecKey(key string) error {
 	return &tidemill.InputError{
-		Place:  j.doc.Place(key),
+		Place:  j.doc.PositionOf(key),
 		What:   fmt.Sprintf("the job needs %s, which the older programs on %s do not know", key, strings.Join(j.oldest.Members, ", ")),
 		Remedy: "upgrade these nodes first",
 	}
 }
 
 // checkEditionSupported rejects a job if some member does not support its edition of the rules or one of its keys.
-func (j *newJob) checkEditionSupported(context.Context) error {
+func (j *pendingJob) checkEditionSupported(context.Context) error {
 	if key := specKeyNeedingNewerEdition(j.doc.Spec); key != "" && j.oldest.LacksCapability(edition.InferredKeys) {
 		return j.errUnsupportedSpecKey(key)
 	}
-	if key := usedRankingSpecKey(j.doc.Spec); key != "" && j.oldest.LacksCapability(edition.RankingKeys) {
+	if key := findRankingKeyInSpec(j.doc.Spec); key != "" && j.oldest.LacksCapability(edition.RankingKeys) {
 		return j.errUnsupportedSpecKey(key)
 	}
 	if rules := j.doc.Spec.Rules; !j.oldest.KnowsEdition(rules) {
 		return &tidemill.InputError{
-			Place:  j.doc.Place("rules"),
+			Place:  j.doc.PositionOf("rules"),
 			What:   fmt.Sprintf("the job has rules: %d, and the older programs on %s could not read its snapshots and versions", rules, strings.Join(j.oldest.Members, ", ")),
 			Remedy: fmt.Sprintf("upgrade these nodes first, or write rules: %d", j.oldest.Rules),
 		}

@@ -50,7 +50,7 @@ func TestRulesOfAMixedCluster(t *testing.T) {
 			check(err)
 			defer sessions.Close()
 			for id, rules := range map[string]int{"new": tidemill.RulesNow, "old": c.knows} {
-				value, err := json.Marshal(wire.Lease{Session: wire.Session{Rules: rules, Member: tidemill.Member{ID: id}, Protocols: speaks}})
+				value, err := json.Marshal(wire.SessionLeaseValue{Session: wire.Session{Rules: rules, Member: tidemill.Member{ID: id}, Protocols: speaks}})
 				check(err)
 				_, err = sessions.Create(t.Context(), wire.MemberPrefix+id, value)
 				check(err)
@@ -58,7 +58,7 @@ func TestRulesOfAMixedCluster(t *testing.T) {
 			doc, err := spec.Parse([]byte(c.yaml), "job.yaml")
 			check(err)
 			was := doc.Spec.Rules
-			j := &newJob{svc: &Service{cfg: Config{Sessions: sessions}}, doc: doc}
+			j := &pendingJob{svc: &Service{cfg: Config{Sessions: sessions}}, doc: doc}
 			err = j.lowerEditionForCluster(t.Context())
 			if err == nil && doc.Open() {
 				check(doc.Fill(func(s *tidemill.Spec) error {
@@ -87,7 +87,7 @@ func TestRulesOfAWarmStart(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			j := &newJob{svc: &Service{}, doc: doc, origin: &snapshot.Manifest{Spec: tidemill.Spec{Rules: origin}}}
+			j := &pendingJob{svc: &Service{}, doc: doc, origin: &snapshot.Manifest{Spec: tidemill.Spec{Rules: origin}}}
 			err = errors.Join(j.inheritSnapshotEdition(t.Context()), doc.Fill(func(s *tidemill.Spec) error {
 				s.Features, s.Architecture.Kind = []tidemill.FeatureSpec{{Name: "x", Column: "x"}}, tidemill.Logistic
 				return nil

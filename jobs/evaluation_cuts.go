@@ -18,19 +18,19 @@ func minTestRows(s *tidemill.Spec) int64 {
 	return s.Gate.MinExamples + s.Gate.MinExamples/20 + int64(s.Train.Batch)
 }
 
-// shortJobSnapshotRows returns a tenth of the given row count as the snapshot interval, if the job is too short to prove any single
+// snapshotIntervalForShortJob returns a tenth of the given row count as the snapshot interval, if the job is too short to prove any single
 // version on later rows. The gate then judges all of the job's versions together. For any other job it returns 0.
-func shortJobSnapshotRows(s *tidemill.Spec, rows int64) int64 {
+func snapshotIntervalForShortJob(s *tidemill.Spec, rows int64) int64 {
 	if s.Gate.Lined() || rows >= 2*minTestRows(s) || rows < 10 || s.Gate.Mode == tidemill.GateOff || s.Gate.Every > 0 {
 		return 0
 	}
 	return (rows + 9) / 10
 }
 
-// evaluationCutsByTenths returns the positions at which a job takes extra snapshots for the gate (Assignment.Proofs): after one tenth
+// gateCutsAtBacklogTenths returns the positions at which a job takes extra snapshots for the gate (Assignment.Proofs): after one tenth
 // of the existing rows, after two tenths, and so on. The argument next holds the topic's end offsets. If gate.every is
 // set or there are too few rows, the end is the only position.
-func evaluationCutsByTenths(s *tidemill.Spec, next tidemill.Cut) []int64 {
+func gateCutsAtBacklogTenths(s *tidemill.Spec, next tidemill.Cut) []int64 {
 	next = next.Clone()
 	for p, end := range s.Train.End[:min(len(s.Train.End), len(next))] { // the job's end may lie beyond the existing rows
 		next[p] = min(next[p], end)
@@ -58,7 +58,7 @@ const (
 // delay is much longer than such a tenth. To measure the loss at the label delay, the gate needs a version that is
 // about one delay older than each row. Only the later rows get more positions, because the reported loss covers the
 // last third of the rows.
-func (j *newJob) addCutsForLabelDelay(ctx context.Context, tenths []int64) ([]int64, error) {
+func (j *pendingJob) addCutsForLabelDelay(ctx context.Context, tenths []int64) ([]int64, error) {
 	s := j.doc.Spec
 	if len(tenths) <= closeTenths || s.Label.Delay.IsZero() || s.Label.Delay.Forever {
 		return tenths, nil
@@ -66,7 +66,7 @@ func (j *newJob) addCutsForLabelDelay(ctx context.Context, tenths []int64) ([]in
 	from, end := tenths[len(tenths)-1-closeTenths], tenths[len(tenths)-1]
 	tenth, gap := (end-from)/closeTenths, s.Label.Delay.Rows
 	if gap == 0 {
-		span, err := j.timeSpanOfLastTenths(ctx)
+		span, err := j.timeSpanOfBacklogTail(ctx)
 		delay := float64(s.Label.Delay.Time.Milliseconds())
 		if span <= delay || err != nil {
 			return tenths, err
@@ -87,9 +87,9 @@ func (j *newJob) addCutsForLabelDelay(ctx context.Context, tenths []int64) ([]in
 	return out, nil
 }
 
-// timeSpanOfLastTenths estimates the event time, in milliseconds, that the last closeTenths tenths of the existing rows span. It
+// timeSpanOfBacklogTail estimates the event time, in milliseconds, that the last closeTenths tenths of the existing rows span. It
 // samples the largest partition, and returns 0 if these rows have no times.
-func (j *newJob) timeSpanOfLastTenths(ctx context.Context) (float64, error) {
+func (j *pendingJob) timeSpanOfBacklogTail(ctx context.Context) (float64, error) {
 	const probeRows = 15 // enough rows that a few wrong times do not move their median
 	s := j.doc.Spec
 	var largest tidemill.Range
@@ -111,11 +111,11 @@ func (j *newJob) timeSpanOfLastTenths(ctx context.Context) (float64, error) {
 	for i, to := range []int64{largest.Next - (largest.Next-largest.First)*closeTenths/10, largest.Next} {
 		from := max(largest.First, to-probeRows)
 		var times []int64
-		for b, err := range source.ScanHead(ctx, j.topic, partition, tidemill.Range{First: from, Next: largest.Next}, to-from, probeRows) {
+		for b, err := range source.ScanFirstRows(ctx, j.topic, partition, tidemill.Range{First: from, Next: largest.Next}, to-from, probeRows) {
 			if err != nil {
 				return 0, err
 			}
-			times = append(times, clock.Times(nil, b.Rows)...)
+			times = append(times, clock.RowTimesMillis(nil, b.Rows)...)
 		}
 		times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
 		if len(times) == 0 {

@@ -47,7 +47,7 @@ func TestTenthOf(t *testing.T) {
 		{gate: tidemill.GateSpec{Mode: tidemill.GateOff}, rows: 900}, {gate: tidemill.GateSpec{Every: 1}, rows: 900},
 	} {
 		test.gate.MinExamples = 1000
-		if got := shortJobSnapshotRows(&tidemill.Spec{Gate: test.gate}, test.rows); got != test.want {
+		if got := snapshotIntervalForShortJob(&tidemill.Spec{Gate: test.gate}, test.rows); got != test.want {
 			t.Errorf("%+v: every %d rows", test, got)
 		}
 	}
@@ -76,7 +76,7 @@ func TestTenths(t *testing.T) {
 		if test.every {
 			s.Gate.Every = 1
 		}
-		got := evaluationCutsByTenths(s, tidemill.Cut{test.next})
+		got := gateCutsAtBacklogTenths(s, tidemill.Cut{test.next})
 		if len(got) != test.n || got[0] != test.first || got[len(got)-1] != test.last {
 			t.Errorf("%+v: %v", test, got)
 		}
@@ -111,12 +111,12 @@ func TestCutsForDelay(t *testing.T) {
 		{}: 1000, {Forever: true}: 1000, {Rows: 500}: 250, {Rows: 1}: 100, {Rows: 5000}: 1000, {Time: 500 * time.Second}: 250, {Time: 24 * time.Hour}: 1000,
 	} {
 		s := &tidemill.Spec{Label: tidemill.LabelSpec{Delay: delay}, Time: tidemill.TimeSpec{Column: "ts"}}
-		j := &newJob{doc: &spec.Document{Spec: s}, topic: topic, info: info}
+		j := &pendingJob{doc: &spec.Document{Spec: s}, topic: topic, info: info}
 		want := []int64{1000, 2000, 3000, 4000}
 		for at := int64(5000); at <= rows; at += gap {
 			want = append(want, at)
 		}
-		if got, err := j.addCutsForLabelDelay(t.Context(), evaluationCutsByTenths(s, info.Next)); err != nil || !slices.Equal(got, want) {
+		if got, err := j.addCutsForLabelDelay(t.Context(), gateCutsAtBacklogTenths(s, info.Next)); err != nil || !slices.Equal(got, want) {
 			t.Errorf("delay %s: cuts at %v, want %v; %v", delay, got, want, err)
 		}
 	}

@@ -30,7 +30,7 @@ func (svc *Service) Events(ctx context.Context, job string) ([]jobrecord.Event, 
 	if perr == nil { // a pipe has neither snapshots nor versions
 		return out, nil
 	}
-	for _, more := range []func(context.Context, *tidemill.Assignment) ([]jobrecord.Event, error){svc.snapshotEvents, svc.versionEvents} {
+	for _, more := range []func(context.Context, *tidemill.Assignment) ([]jobrecord.Event, error){svc.listSnapshotEvents, svc.listVersionEvents} {
 		some, err := more(ctx, &a)
 		if err != nil {
 			return nil, err
@@ -41,7 +41,7 @@ func (svc *Service) Events(ctx context.Context, job string) ([]jobrecord.Event, 
 	return out, nil
 }
 
-func (svc *Service) snapshotEvents(ctx context.Context, a *tidemill.Assignment) ([]jobrecord.Event, error) {
+func (svc *Service) listSnapshotEvents(ctx context.Context, a *tidemill.Assignment) ([]jobrecord.Event, error) {
 	chain, err := snapshot.ManifestChain(svc.cfg.Bucket, a.Job)
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (svc *Service) snapshotEvents(ctx context.Context, a *tidemill.Assignment) 
 	return out, nil
 }
 
-func (svc *Service) versionEvents(ctx context.Context, a *tidemill.Assignment) ([]jobrecord.Event, error) {
+func (svc *Service) listVersionEvents(ctx context.Context, a *tidemill.Assignment) ([]jobrecord.Event, error) {
 	b, model := svc.cfg.Bucket, a.Spec.Model
 	numbers, err := registry.ListVersions(ctx, b, model)
 	if err != nil {

@@ -106,7 +106,7 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err != nil {
 		return out, err
 	}
-	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &s.Stream)
+	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &s.Stream)
 	if err != nil {
 		return out, err
 	}
@@ -126,7 +126,7 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	}
 	defer m.Close()
 	if o.Check == nil && !o.NoCheck {
-		c.note("the predictions were not compared with the library's own; --check FILE does that")
+		c.addUserNote("the predictions were not compared with the library's own; --check FILE does that")
 	}
 	out.Joins, out.Notes = c.joins, append(out.Notes, c.notes...)
 	cut, note, err := importEvaluationStart(ctx, o.UnseenFrom, *s, topic, info)
@@ -168,7 +168,7 @@ func (svc *Service) storeImportedVersion(ctx context.Context, o *Import, v *snap
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	ctx, stop := completionContext(ctx) // finish even if the command is cancelled, so that the version gets its file and the judge is notified
+	ctx, stop := contextIgnoringCancel(ctx) // finish even if the command is cancelled, so that the version gets its file and the judge is notified
 	defer stop()
 	if err := registry.AddVersion(ctx, svc.cfg.Bucket, v); err != nil {
 		return err
@@ -201,8 +201,8 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	if err := snapshot.CheckName("model", o.Model); err != nil {
 		return out, err
 	}
-	if data, _ := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum); modelkind.Of(data) == modelkind.Exported { // loadUploadedModelFile reports a read error
-		return out, errForeignOnlyOptions(o)
+	if data, _ := snapshot.ReadGraphFile(ctx, svc.cfg.Bucket, o.Sum); modelkind.Of(data) == modelkind.Exported { // loadUploadedModelFile reports a read error
+		return out, errOptionsNeedForeignModel(o)
 	}
 	s, _, err := svc.resolveImportSpec(ctx, o)
 	if err != nil {
@@ -211,7 +211,7 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	if _, err := svc.loadUploadedModelFile(ctx, o.Sum, tidemill.Place{File: o.File}); err != nil {
 		return out, err
 	}
-	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &s.Stream)
+	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &s.Stream)
 	if err != nil {
 		return out, err
 	}
@@ -256,11 +256,11 @@ func (svc *Service) resolveImportSpec(ctx context.Context, o *Import) (*tidemill
 			return nil, nil, err
 		}
 	}
-	return importSpecFromBase(o.Model, base), notes, nil
+	return newImportSpecForSameLabel(o.Model, base), notes, nil
 }
 
-// importSpecFromBase returns the spec of an imported version that predicts the label of base. The spec has no columns yet.
-func importSpecFromBase(name string, base *tidemill.Spec) *tidemill.Spec {
+// newImportSpecForSameLabel returns the spec of an imported version that predicts the label of base. The spec has no columns yet.
+func newImportSpecForSameLabel(name string, base *tidemill.Spec) *tidemill.Spec {
 	rate := tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 0.01} // placeholder: an imported model is never trained
 	s := &tidemill.Spec{
 		Model: name, Stream: base.Stream, Label: base.Label, Gate: base.Gate, Serve: base.Serve, Time: base.Time, Weight: base.Weight, Shards: max(1, base.Shards),
@@ -320,14 +320,14 @@ func (svc *Service) inferLabelFromTopic(ctx context.Context, o *Import, topic so
 	if err != nil {
 		return nil, nil, err
 	}
-	j := &newJob{svc: svc, doc: doc, topic: topic}
+	j := &pendingJob{svc: svc, doc: doc, topic: topic}
 	if err := j.openTopic(ctx); err != nil {
 		return nil, nil, err
 	}
 	if topic == nil {
 		defer j.topic.Close()
 	}
-	if !feature.ExtendSchema(doc.Spec, j.info.Schema).HasField(o.Label) {
+	if !feature.SchemaWithComputedColumns(doc.Spec, j.info.Schema).HasField(o.Label) {
 		return nil, nil, tidemill.Invalid("topic %s has no column %q", "it has "+strings.Join(columnNames(j.info.Schema), ", "), o.Topic, o.Label)
 	}
 	err = j.inferLabelFromSample(ctx)
@@ -342,9 +342,9 @@ func columnNames(schema *arrow.Schema) []string {
 	return all
 }
 
-// importedParameters returns the parameters of an imported version. They form an identity linear model: each output has one
+// identityParamsForImport returns the parameters of an imported version. They form an identity linear model: each output has one
 // score column, with weight 1.
-func importedParameters(m *model.Model) (*snapshot.VersionFiles, error) {
+func identityParamsForImport(m *model.Model) (*snapshot.VersionFiles, error) {
 	s := m.Spec
 	schema, err := model.EncodeSchema(m.Schema)
 	if err != nil {
@@ -352,7 +352,7 @@ func importedParameters(m *model.Model) (*snapshot.VersionFiles, error) {
 	}
 	v := &snapshot.VersionFiles{Spec: *s, SchemaIPC: schema}
 	for _, t := range m.Layout.Tables {
-		v.Tables = append(v.Tables, snapshot.Frozen{TableSpec: t.TableSpec})
+		v.Tables = append(v.Tables, snapshot.VersionTable{TableSpec: t.TableSpec})
 	}
 	for _, t := range m.Layout.Tensors {
 		values := make([]float32, t.Len())
@@ -361,7 +361,7 @@ func importedParameters(m *model.Model) (*snapshot.VersionFiles, error) {
 				values[k*len(s.Features)+k] = 1
 			}
 		}
-		v.Tensors = append(v.Tensors, snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: values})
+		v.Tensors = append(v.Tensors, snapshot.VersionTensor{TensorSpec: t.TensorSpec, Values: values})
 	}
 	return v, nil
 }
@@ -370,7 +370,7 @@ func importedParameters(m *model.Model) (*snapshot.VersionFiles, error) {
 // rows with their predictions (probe rows), by which the judge verifies it.
 func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model, cut tidemill.Cut, info source.Info) (*snapshot.VersionFiles, error) {
 	s := m.Spec
-	v, err := importedParameters(m)
+	v, err := identityParamsForImport(m)
 	if err != nil {
 		return nil, err
 	}
@@ -395,8 +395,8 @@ func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model
 	return v, err
 }
 
-// withFilePlace sets the location of an input or expression error to the given file. It returns other errors unchanged.
-func withFilePlace(err error, file string) error {
+// locateErrorInFile sets the location of an input or expression error to the given file. It returns other errors unchanged.
+func locateErrorInFile(err error, file string) error {
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
 		return &tidemill.InputError{Place: tidemill.Place{File: file}, What: e.What, Remedy: e.Remedy}
 	}

@@ -28,13 +28,13 @@ import (
 // importExported imports a model file that `tidemill export` wrote. If the uploaded file is of another kind, it does
 // nothing and returns false for handled. The caller holds svc.submits.
 func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported, handled bool, err error) {
-	svc.uploads.Note(o.Sum)
-	data, err := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum)
+	svc.uploads.ProtectGraphFromGC(o.Sum)
+	data, err := snapshot.ReadGraphFile(ctx, svc.cfg.Bucket, o.Sum)
 	if modelkind.Of(data) != modelkind.Exported {
 		return out, err != nil && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrInvalid), err
 	}
 	if len(o.Columns) > 0 || o.Positive != "" || len(o.Classes) > 0 || o.Scale != "" || len(o.Check) > 0 || o.Missing != nil || o.Codes || len(o.Categorical) > 0 {
-		return out, true, errForeignOnlyOptions(o)
+		return out, true, errOptionsNeedForeignModel(o)
 	}
 	f, err := exported.Decode(ctx, data)
 	if err != nil {
@@ -52,8 +52,8 @@ func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported
 	return out, true, err
 }
 
-// errForeignOnlyOptions returns the error for import options that apply only to another library's model file.
-func errForeignOnlyOptions(o *Import) error {
+// errOptionsNeedForeignModel returns the error for import options that apply only to another library's model file.
+func errOptionsNeedForeignModel(o *Import) error {
 	return tidemill.Invalid("%s is an exported model, which names its columns and classes and has its own checks",
 		"give no option but --topic and --unseen-from", o.File)
 }
@@ -80,7 +80,7 @@ func (svc *Service) convertExportedVersion(ctx context.Context, o *Import, f *ex
 	if err := svc.adaptExportedSpec(ctx, o, s); err != nil {
 		return nil, err
 	}
-	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &s.Stream)
+	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &s.Stream)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, tidemill.Invalid("there is no topic %q to judge %s on", "produce its rows first, or name another one with --topic", s.Stream.Topic, o.File)
 	} else if err != nil {
@@ -91,23 +91,23 @@ func (svc *Service) convertExportedVersion(ctx context.Context, o *Import, f *ex
 	if err != nil {
 		return nil, err
 	}
-	if out.Joins, err = matchTrainedColumns(s, f.Schema, info.Schema); err != nil {
-		return nil, withFilePlace(err, o.File)
+	if out.Joins, err = checkTopicHasTrainedColumns(s, f.Schema, info.Schema); err != nil {
+		return nil, locateErrorInFile(err, o.File)
 	}
-	if err := svc.setImportWindowSource(ctx, s, &trained, info.Schema, out); err != nil {
-		return nil, withFilePlace(err, o.File)
+	if err := svc.setImportWindowTopicAndPipes(ctx, s, &trained, info.Schema, out); err != nil {
+		return nil, locateErrorInFile(err, o.File)
 	}
 	if v.SchemaIPC, err = model.EncodeSchema(info.Schema); err != nil {
 		return nil, err
 	}
 	if v.Graph != nil && svc.cfg.TryGraph != nil {
 		if err := svc.cfg.TryGraph(ctx, s, v.SchemaIPC, v.Graph); err != nil {
-			return nil, withFilePlace(err, o.File)
+			return nil, locateErrorInFile(err, o.File)
 		}
 	}
 	// Compute the aggregates over all partitions as one log (train.lanes: 1), because this topic may be partitioned by
 	// a key other than theirs.
-	if windowed.KeepsKeyState(s) && info.Partitions > 1 {
+	if windowed.KeepsStatePerKey(s) && info.Partitions > 1 {
 		s.Train.Lanes = 1
 	}
 	cut, note, err := importEvaluationStart(ctx, o.UnseenFrom, *s, topic, info)
@@ -160,12 +160,12 @@ func (svc *Service) adaptExportedSpec(ctx context.Context, o *Import, s *tidemil
 	return nil
 }
 
-// setImportWindowSource sets the topic and the pipes from which replicas compute the windows of an exported version. This
+// setImportWindowTopicAndPipes sets the topic and the pipes from which replicas compute the windows of an exported version. This
 // cluster's pipes come first, then the model's stream.follow, and then the stream that the version was trained on.
-func (svc *Service) setImportWindowSource(ctx context.Context, s *tidemill.Spec, trained *tidemill.StreamSpec, schema *arrow.Schema, out *Imported) error {
+func (svc *Service) setImportWindowTopicAndPipes(ctx context.Context, s *tidemill.Spec, trained *tidemill.StreamSpec, schema *arrow.Schema, out *Imported) error {
 	host := s.Stream
 	s.Stream.Follow, s.Stream.Pipes = "", nil
-	steps, notes, err := svc.pipesForWindows(ctx, s, schema)
+	steps, notes, err := svc.pipesForReplicaWindows(ctx, s, schema)
 	out.Notes = append(out.Notes, notes...)
 	switch {
 	case err != nil || !s.Remembers():
@@ -207,10 +207,10 @@ func describeLabelAndFilter(s *tidemill.Spec) string {
 	return text
 }
 
-// matchTrainedColumns returns the columns that s reads. It checks that the topic has each of them, with the type that s was
+// checkTopicHasTrainedColumns returns the columns that s reads. It checks that the topic has each of them, with the type that s was
 // trained on.
-func matchTrainedColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, error) {
-	names, err := requestColumns(s, trained)
+func checkTopicHasTrainedColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, error) {
+	names, err := predictionInputColumns(s, trained)
 	if err != nil {
 		return nil, err
 	}
@@ -236,8 +236,8 @@ func matchTrainedColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr
 // copyExportedFilesToStore copies the graph and model files of f to the cluster's store.
 func (svc *Service) copyExportedFilesToStore(ctx context.Context, f *exported.File) error {
 	for _, sum := range f.Spec.Stored() {
-		svc.uploads.Note(sum)
-		data, err := snapshot.ReadGraph(ctx, f.Store, sum)
+		svc.uploads.ProtectGraphFromGC(sum)
+		data, err := snapshot.ReadGraphFile(ctx, f.Store, sum)
 		if err != nil {
 			return err
 		}

@@ -51,7 +51,7 @@ type pendingImport struct {
 	assumedLogits, assumedPositive bool  // assumptions about the file that must be verified on the sample
 }
 
-func (c *pendingImport) note(format string, args ...any) {
+func (c *pendingImport) addUserNote(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }
 
@@ -71,11 +71,11 @@ func (svc *Service) newPendingImport(ctx context.Context, o *Import, s *tidemill
 	case facts.Missing != nil || facts.Categorical != nil:
 		return nil, importError(o, "upgrade these nodes first", "the older programs on %s know neither --missing nor --categorical", strings.Join(oldest.Members, ", "))
 	default:
-		c.note("the file is read as the older programs on %s read it; import it again after their upgrade", strings.Join(oldest.Members, ", "))
+		c.addUserNote("the file is read as the older programs on %s read it; import it again after their upgrade", strings.Join(oldest.Members, ", "))
 	}
 	s.Files = map[string]string{o.File: o.Sum}
-	c.file = expr.LoadedModel(s, o.File)
-	if c.sample, err = sampleOf(ctx, topic, info, int64(min(importRows, importCells/max(1, info.Schema.NumFields())))); err != nil {
+	c.file = expr.LoadedModelFile(s, o.File)
+	if c.sample, err = sampleRowsAcrossTopic(ctx, topic, info, int64(min(importRows, importCells/max(1, info.Schema.NumFields())))); err != nil {
 		return nil, err
 	}
 	if s.Import != nil && s.Import.Categorical == nil {
@@ -83,7 +83,7 @@ func (svc *Service) newPendingImport(ctx context.Context, o *Import, s *tidemill
 	}
 	if c.joins, err = expr.MatchModelInputs(s, c.sample, o.File, o.Columns); err != nil {
 		c.sample.Release()
-		return nil, withFilePlace(err, o.File)
+		return nil, locateErrorInFile(err, o.File)
 	}
 	for i := range c.joins {
 		if j := &c.joins[i]; c.file.Numbered && j.Input != j.Column {
@@ -93,13 +93,13 @@ func (svc *Service) newPendingImport(ctx context.Context, o *Import, s *tidemill
 	return c, nil
 }
 
-// sampleOf returns up to n rows from several places of a topic. The caller releases them.
-func sampleOf(ctx context.Context, topic source.Topic, info source.Info, n int64) (arrow.RecordBatch, error) {
+// sampleRowsAcrossTopic returns up to n rows from several places of a topic. The caller releases them.
+func sampleRowsAcrossTopic(ctx context.Context, topic source.Topic, info source.Info, n int64) (arrow.RecordBatch, error) {
 	empty := array.NewRecordBuilder(memory.DefaultAllocator, info.Schema)
 	defer empty.Release()
 	parts, fit := []arrow.RecordBatch{empty.NewRecordBatch()}, rows.NewSchemaConverter(info.Schema, nil)
 	defer func() { rows.ReleaseAll(parts) }()
-	err := source.Sample(ctx, topic, info, n, func(_ int, rec arrow.RecordBatch) {
+	err := source.SampleRows(ctx, topic, info, n, func(_ int, rec arrow.RecordBatch) {
 		if rec, err := fit.Fit(rec); err == nil { // skip batches whose schema has changed since info was read
 			parts = append(parts, rec)
 		}
@@ -131,7 +131,7 @@ func (c *pendingImport) rowsToCheck() ([]byte, error) {
 	if n == 0 {
 		return predict.EncodeRows(c.sample)
 	}
-	rec, err := rows.Take(c.sample, slices.Compact(chosen), nil)
+	rec, err := rows.TakeByIndex(c.sample, slices.Compact(chosen), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +159,7 @@ func (c *pendingImport) compile(ctx context.Context) (*model.Model, error) {
 	}
 	m, err := model.CompileFromStore(ctx, c.svc.cfg.Bucket, s, schema, engine.Options{})
 	if err != nil {
-		return nil, withFilePlace(err, c.o.File)
+		return nil, locateErrorInFile(err, c.o.File)
 	}
 	if err := c.checkPredictionsOnSample(m); err != nil {
 		m.Close()
@@ -172,21 +172,21 @@ func (c *pendingImport) compile(ctx context.Context) (*model.Model, error) {
 // column matches.
 func (c *pendingImport) checkCategoryValues() error {
 	if len(c.o.Columns) == 0 && len(c.joins) > 1 && c.joins[0].Input == "" {
-		c.note("the file does not name its inputs, so it gets the topic's numeric columns in order; --columns names others")
+		c.addUserNote("the file does not name its inputs, so it gets the topic's numeric columns in order; --columns names others")
 	}
 	for _, j := range c.joins {
 		if j.Unknown > 0 && j.Unknown == j.Values && !c.o.NoCheck {
 			return importError(c.o, "train it on the values that the topic has, or add --no-check", "none of %d sampled values of column %q is one of the model's categories, such as %q", j.Values, j.Column, j.Example)
 		}
 		if j.Unknown > 0 {
-			c.note("%.3g %% of the sampled values of column %q match no category of the model", 100*float64(j.Unknown)/float64(j.Values), j.Column)
+			c.addUserNote("%.3g %% of the sampled values of column %q match no category of the model", 100*float64(j.Unknown)/float64(j.Values), j.Column)
 		}
 	}
 	return nil
 }
 
 func (c *pendingImport) checkPredictionsOnSample(m *model.Model) error {
-	files, err := importedParameters(m)
+	files, err := identityParamsForImport(m)
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (c *pendingImport) checkPredictionsOnSample(m *model.Model) error {
 	usable := feature.DropRows(c.sample, m.Plan.Check(c.sample, true))
 	defer usable.Release()
 	if usable.NumRows() == 0 {
-		c.note("topic %s has no labelled rows, so the model was not tried on any", c.spec.Stream.Topic)
+		c.addUserNote("topic %s has no labelled rows, so the model was not tried on any", c.spec.Stream.Topic)
 		return nil
 	}
 	scorer := loaded.NewScorer()
@@ -264,7 +264,7 @@ func (c *pendingImport) checkClassifierOnSample(answers, labels []float32) error
 			"the file does not name its classes, and it may be inverted: with class 1 as %s, its AUC on the topic is %.2f", evalmetrics.Positive(c.spec.Label), auc)
 	}
 	if auc < 0.5-margin {
-		c.note("the model may be inverted: its AUC on %d rows of the topic is %.2f. Check --positive or --classes", len(labels), auc)
+		c.addUserNote("the model may be inverted: its AUC on %d rows of the topic is %.2f. Check --positive or --classes", len(labels), auc)
 	}
 	return nil
 }
@@ -314,7 +314,7 @@ func (c *pendingImport) checkPredictions(scorer *predict.Scorer) error {
 	}
 	answers, err := scorer.Predict(nil, check)
 	if err != nil {
-		return withFilePlace(err, "the rows to check")
+		return locateErrorInFile(err, "the rows to check")
 	}
 	differs, first := map[int]bool{}, ""
 	for k, column := range columns {
@@ -343,7 +343,7 @@ func (c *pendingImport) checkPredictions(scorer *predict.Scorer) error {
 			"its predictions differ from the library's on %d of %d rows: %s", len(differs), n, first)
 	}
 	c.assumedLogits = false
-	c.note("its predictions equal the library's on %d rows", n)
+	c.addUserNote("its predictions equal the library's on %d rows", n)
 	return nil
 }
 

@@ -16,13 +16,13 @@ import (
 // This file matches the outputs of an imported file to the label. If the file is ambiguous, the user must set an
 // option, or a note states the assumption.
 
-// scoreExpr returns the expression for one output or class of the file.
-func (c *pendingImport) scoreExpr(k int) string {
+// modelOutputExpr returns the expression for one output or class of the file.
+func (c *pendingImport) modelOutputExpr(k int) string {
 	class := strconv.Itoa(k)
 	if k < len(c.file.Classes) {
 		class = c.file.Classes[k]
 	}
-	return expr.ScoreExpression(c.o.File, class, c.o.Columns)
+	return expr.FormatScoreCall(c.o.File, class, c.o.Columns)
 }
 
 // classNames returns the names of the file's n classes. Unnamed classes are numbered from 0.
@@ -64,7 +64,7 @@ func (c *pendingImport) outputExprs() ([]string, error) {
 	case m.Outputs > 1 && o.Positive == "":
 		return nil, importError(o, "choose one by its position from 0, as in --positive 0", "it predicts %s", m.DescribeOutput())
 	}
-	score := expr.ScoreExpression(o.File, o.Positive, o.Columns)
+	score := expr.FormatScoreCall(o.File, o.Positive, o.Columns)
 	k, _ := strconv.Atoi(o.Positive)
 	c.outputs = []int{k}
 	if o.Scale == ScaleLog {
@@ -87,7 +87,7 @@ func (c *pendingImport) outputsProbabilities() (bool, error) {
 		return false, importError(c.o, scaleRemedy, "column %s has classes, and the file does not specify the scale of its outputs", c.spec.Label.Column)
 	case c.file.Scale == foreign.Logits:
 		c.assumedLogits = true
-		c.note("the network's outputs are assumed to be logits; --scale probability uses them unchanged")
+		c.addUserNote("the network's outputs are assumed to be logits; --scale probability uses them unchanged")
 	}
 	return c.file.Scale == foreign.Probability, nil
 }
@@ -103,10 +103,10 @@ func (c *pendingImport) binaryLogOddsExpr() (string, error) {
 	k, err := c.positiveClass()
 	c.outputs = []int{k}
 	if err != nil || m.Predicts != foreign.Number {
-		return c.scoreExpr(k), err
+		return c.modelOutputExpr(k), err
 	}
 	probabilities, err := c.outputsProbabilities()
-	score := c.scoreExpr(min(k, m.Outputs-1))
+	score := c.modelOutputExpr(min(k, m.Outputs-1))
 	switch {
 	case probabilities:
 		score = "-LN(1 / " + clampProbabilityExpr(score) + " - 1)"
@@ -115,7 +115,7 @@ func (c *pendingImport) binaryLogOddsExpr() (string, error) {
 		var others []string
 		for j := range m.Outputs {
 			if j != k {
-				others = append(others, c.scoreExpr(j))
+				others = append(others, c.modelOutputExpr(j))
 			}
 		}
 		if len(others) == 1 {
@@ -157,7 +157,7 @@ func (c *pendingImport) positiveClass() (int, error) {
 	for k := range 2 {
 		if byName && (in(l.Positive, k) && !in(l.Positive, 1-k) || in(l.Negative, 1-k) && !in(l.Negative, k)) {
 			if len(c.file.Classes) == 0 && len(o.Classes) == 0 {
-				c.note("the file does not name its classes: its class %d is taken to mean %s = %s; --positive %d takes the other class", k, l.Column, evalmetrics.Positive(*l), 1-k)
+				c.addUserNote("the file does not name its classes: its class %d is taken to mean %s = %s; --positive %d takes the other class", k, l.Column, evalmetrics.Positive(*l), 1-k)
 			}
 			return k, nil
 		}
@@ -168,7 +168,7 @@ func (c *pendingImport) positiveClass() (int, error) {
 	// scikit-learn's classifiers number the labels in sorted order, while users who encode labels by hand give 1 to the
 	// positive label.
 	c.assumedPositive = len(l.Positive) > 0 && (len(l.Negative) == 0 || slices.Contains(l.Positive, sortedClasses(slices.Concat(l.Positive, l.Negative))[0]))
-	c.note("the file has only class numbers: its class %s is taken to mean %s = %s; --positive %s takes the other class", names[1], l.Column, evalmetrics.Positive(*l), names[0])
+	c.addUserNote("the file has only class numbers: its class %s is taken to mean %s = %s; --positive %s takes the other class", names[1], l.Column, evalmetrics.Positive(*l), names[0])
 	return 1, nil
 }
 
@@ -196,7 +196,7 @@ func (c *pendingImport) classScoreExprs() (scores []string, err error) {
 			}
 		}
 		names = sorted
-		c.note("the file numbers its classes from 0: they are taken to mean the values of %s in sorted order, %s; --classes gives another order", l.Column, strings.Join(sorted, ", "))
+		c.addUserNote("the file numbers its classes from 0: they are taken to mean the values of %s in sorted order, %s; --classes gives another order", l.Column, strings.Join(sorted, ", "))
 	}
 	probabilities := false
 	if m.Predicts == foreign.Number {
@@ -204,7 +204,7 @@ func (c *pendingImport) classScoreExprs() (scores []string, err error) {
 	}
 	for _, class := range l.Classes {
 		k := classIndex(names, class)
-		score := c.scoreExpr(k)
+		score := c.modelOutputExpr(k)
 		if m.Predicts != foreign.Number { // convert the log-odds to a log-probability
 			score = "-LN(1 + EXP(-" + score + "))"
 		} else if probabilities {

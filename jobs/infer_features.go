@@ -28,7 +28,7 @@ const (
 
 // chooseFeatures infers the features from the topic's rows if the spec lists none. A warm-started job instead reuses
 // the features of its origin, if those were inferred for the same label.
-func (j *newJob) chooseFeatures(ctx context.Context) error {
+func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 	svc, doc, topic, info := j.svc, j.doc, j.topic, j.info
 	if !doc.Spec.HasLabel() {
 		return j.chooseAnomalyFeatures(ctx)
@@ -38,9 +38,9 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	}
 	if j.origin != nil {
 		if was := &j.origin.Spec; was.Choice != nil && was.Label.Column == doc.Spec.Label.Column {
-			if hasWindowOverLabel(was) && !was.Label.Delay.IsZero() && !j.knowsDelay() {
+			if hasWindowOverLabel(was) && !was.Label.Delay.IsZero() && !j.isLabelDelayKnown() {
 				return &tidemill.InputError{
-					Place:  doc.Place("label"),
+					Place:  doc.PositionOf("label"),
 					What:   "the job would inherit inputs that hold earlier labels, and it does not state how late labels arrive",
 					Remedy: "add label.delay; the job that it starts from had " + was.Label.Delay.String(),
 				}
@@ -54,11 +54,11 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				if needsEventTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
-				if !doc.Says("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
+				if !doc.SetsKey("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
 					s.Rules = was.Rules
 				}
 				inheritDerivedColumns(s, was)
-				if !doc.Says("series") && s.Label.Delay.Time > 0 {
+				if !doc.SetsKey("series") && s.Label.Delay.Time > 0 {
 					s.Series = was.Series
 				}
 				if s.Train.Batch == 0 && merged.UsesTimeOrder(s) == merged.UsesTimeOrder(was) {
@@ -76,14 +76,14 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	rows, schema := feature.NewRows(doc.Spec, info.Schema), feature.ExtendSchema(doc.Spec, info.Schema)
-	labels := autospec.NewLabelCounts(doc.Spec.Label.Column).EnableSampling()
+	rows, schema := feature.NewRows(doc.Spec, info.Schema), feature.SchemaWithComputedColumns(doc.Spec, info.Schema)
+	labels := autospec.NewLabelCounts(doc.Spec.Label.Column).EnableLeakCheckSampling()
 	if former, err := jobrecord.Read(ctx, svc.cfg.Records, doc.Spec.Model); err == nil {
 		labels.Former = &former.Spec.Label
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
 		return err
 	}
-	err = source.Sample(ctx, topic, info, int64(min(labelRows, labelCells/max(1, info.Schema.NumFields()))), func(_ int, rec arrow.RecordBatch) {
+	err = source.SampleRows(ctx, topic, info, int64(min(labelRows, labelCells/max(1, info.Schema.NumFields()))), func(_ int, rec arrow.RecordBatch) {
 		if rec, err := rows.FilterAndCompute(rec); err == nil { // add the computed columns, as for the feature sample
 			labels.Add(rec)
 			rec.Release()
@@ -114,10 +114,10 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 			}
 		}
 		updates := s.Updates
-		if s.Time.Column == "" && !doc.Says("updates") { // the inferred setting applies only once the job has a time column
+		if s.Time.Column == "" && !doc.SetsKey("updates") { // the inferred setting applies only once the job has a time column
 			s.Updates = tidemill.UpdateSpec{}
 		}
-		err := j.runColumnTrials(ctx, s)
+		err := j.tryDerivedColumns(ctx, s)
 		if s.Time.Column != "" {
 			s.Updates = updates
 		}
@@ -127,7 +127,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 
 // sampleForFeatureInference returns the rows from which features are inferred, with the job's computed columns. The caller releases
 // them, also after an error.
-func (j *newJob) sampleForFeatureInference(ctx context.Context) (sample autospec.Sample, err error) {
+func (j *pendingJob) sampleForFeatureInference(ctx context.Context) (sample autospec.TopicRowSample, err error) {
 	rows := feature.NewRows(j.doc.Spec, j.info.Schema)
 	last, broken := -1, error(nil)
 	add := func(partition int, rec arrow.RecordBatch) {
@@ -163,13 +163,13 @@ func inheritDerivedColumns(s, was *tidemill.Spec) {
 }
 
 // sampleTopicRows calls f with up to n rows from several places of the job's topic. The merged log counts as partition 0.
-func (j *newJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, n int64, f func(partition int, rec arrow.RecordBatch)) (err error) {
+func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, n int64, f func(partition int, rec arrow.RecordBatch)) (err error) {
 	if !merged.UsesTimeOrder(s) || j.info.Partitions == 1 {
-		return source.Sample(ctx, j.topic, j.info, n, f)
+		return source.SampleRows(ctx, j.topic, j.info, n, f)
 	}
 	ordered := *s
 	if ordered.Train.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err != nil {
 		return err
 	}
-	return merged.Sample(ctx, j.topic, j.info, &ordered, n, f)
+	return merged.SampleRows(ctx, j.topic, j.info, &ordered, n, f)
 }

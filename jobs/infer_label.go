@@ -11,7 +11,7 @@ import (
 
 // inferLabelTypeIfMissing infers the label type for a job that lists its features but gives only the label's column. This matters
 // if most labels in the topic are neither 0 nor 1, because the default binary label would reject these rows.
-func (j *newJob) inferLabelTypeIfMissing(ctx context.Context) error {
+func (j *pendingJob) inferLabelTypeIfMissing(ctx context.Context) error {
 	doc := j.doc
 	l := &doc.Spec.Label
 	if doc.Open() || !doc.Spec.HasLabel() || !autospec.NeedsLabelInference(doc) {
@@ -27,12 +27,12 @@ func (j *newJob) inferLabelTypeIfMissing(ctx context.Context) error {
 }
 
 // inferLabelFromSample samples the topic and infers the label's type and classes, unless its values are just 0 and 1.
-func (j *newJob) inferLabelFromSample(ctx context.Context) error {
+func (j *pendingJob) inferLabelFromSample(ctx context.Context) error {
 	what, err := autospec.InferLabelType(j.doc, j.info.Schema, func(most int64, f func(arrow.RecordBatch)) error {
-		return source.Sample(ctx, j.topic, j.info, most, func(_ int, rec arrow.RecordBatch) { f(rec) })
+		return source.SampleRows(ctx, j.topic, j.info, most, func(_ int, rec arrow.RecordBatch) { f(rec) })
 	})
 	if what != "" {
-		j.note("the label is inferred to be " + what)
+		j.addUserNote("the label is inferred to be " + what)
 	}
 	return err
 }

@@ -16,8 +16,8 @@ const seriesRows, wideSeriesRows = 50_000, 200_000
 
 // inferTimeSeries completes s.Series from the topic's rows, for a job whose features have been inferred. If the job has no
 // label delay, it only notes that one would make it a forecast.
-func (j *newJob) inferTimeSeries(ctx context.Context, s *tidemill.Spec) error {
-	if !autospec.ShouldDetectSeries(s) || j.info.Partitions > 1 && !merged.UsesTimeOrder(s) && !j.doc.Says("series") {
+func (j *pendingJob) inferTimeSeries(ctx context.Context, s *tidemill.Spec) error {
+	if !autospec.ShouldDetectSeries(s) || j.info.Partitions > 1 && !merged.UsesTimeOrder(s) && !j.doc.SetsKey("series") {
 		return nil
 	}
 	if s.Label.Delay.Time <= 0 || s.Time.Column == "" {
@@ -33,10 +33,10 @@ func (j *newJob) inferTimeSeries(ctx context.Context, s *tidemill.Spec) error {
 	}
 	found, note, err := sample.DetectSeries()
 	if err == nil && found.On() && s.Series.By == nil && sample.IsGroupedBySeries() {
-		found, note, err = j.extendSeriesKey(ctx, s, sample, found)
+		found, note, err = j.addMissedSeriesKeyColumns(ctx, s, sample, found)
 	}
 	if err != nil {
-		return withSpecLocation(j.doc, "series", err)
+		return locateErrorAtSpecKey(j.doc, "series", err)
 	}
 	s.Series = found
 	if note != "" {
@@ -47,8 +47,8 @@ func (j *newJob) inferTimeSeries(ctx context.Context, s *tidemill.Spec) error {
 }
 
 // seriesSample reads the topic's first n rows.
-func (j *newJob) seriesSample(ctx context.Context, s *tidemill.Spec, n int64) (*autospec.SeriesSample, error) {
-	log, err := firstRows(ctx, s, j.topic, j.info, n)
+func (j *pendingJob) seriesSample(ctx context.Context, s *tidemill.Spec, n int64) (*autospec.SeriesSample, error) {
+	log, err := readFirstTopicRows(ctx, s, j.topic, j.info, n)
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return nil, err
@@ -56,9 +56,9 @@ func (j *newJob) seriesSample(ctx context.Context, s *tidemill.Spec, n int64) (*
 	return autospec.NewSeriesSample(s, j.info.Schema, log)
 }
 
-// extendSeriesKey adds the key columns that first vary after the sample, in a topic that lists one series after another.
-func (j *newJob) extendSeriesKey(ctx context.Context, s *tidemill.Spec, first *autospec.SeriesSample, found tidemill.SeriesSpec) (tidemill.SeriesSpec, string, error) {
-	log, err := j.trialRowsAcrossTopic(ctx, s)
+// addMissedSeriesKeyColumns adds the key columns that first vary after the sample, in a topic that lists one series after another.
+func (j *pendingJob) addMissedSeriesKeyColumns(ctx context.Context, s *tidemill.Spec, first *autospec.SeriesSample, found tidemill.SeriesSpec) (tidemill.SeriesSpec, string, error) {
+	log, err := j.sampleRowsForFeatureTrial(ctx, s)
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return found, "", err
@@ -80,8 +80,8 @@ func (j *newJob) extendSeriesKey(ctx context.Context, s *tidemill.Spec, first *a
 }
 
 // suggestForecast adds a note if a job that states no label delay has regular series.
-func (j *newJob) suggestForecast(ctx context.Context, s *tidemill.Spec) (err error) {
-	if j.knowsDelay() || j.doc.Says("series") || !hasTimeColumn(s) {
+func (j *pendingJob) suggestForecast(ctx context.Context, s *tidemill.Spec) (err error) {
+	if j.isLabelDelayKnown() || j.doc.SetsKey("series") || !hasTimeColumn(s) {
 		return nil
 	}
 	timed := *s

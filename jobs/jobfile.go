@@ -78,7 +78,7 @@ func NeedsOf(yaml []byte, file string) (Needs, error) {
 	if err != nil {
 		return Needs{}, err
 	}
-	return Needs{Graph: doc.Spec.Architecture.File, Files: expr.ScoredFileNames(doc.Spec)}, nil
+	return Needs{Graph: doc.Spec.Architecture.File, Files: expr.ReferencedModelFiles(doc.Spec)}, nil
 }
 
 // Spec returns a job's file with every inferred choice and default written out. For a pipe it returns the SQL
@@ -106,7 +106,7 @@ func parseJobFile(text []byte, file string) (doc *spec.Document, rows *sql.Rows,
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		text, rows, located = t.YAML, t.Rows(), t.RemapError
+		text, rows, located = t.YAML, t.Rows(), t.RemapErrorPositions
 	}
 	doc, err = spec.Parse(text, file)
 	return doc, rows, located, located(err)

@@ -33,8 +33,8 @@ func TestWholeSums(t *testing.T) {
 		if c.format > 0 {
 			m = &snapshot.Manifest{Format: c.format}
 		}
-		a := tidemill.Assignment{Program: jobrecord.StorageProgramForSnapshot(c.program, m), Spec: tidemill.Spec{Rules: c.rules, Columns: []tidemill.MemorySpec{{Expr: "1"}, c.column}}}
-		if got := jobrecord.RoundsWindowedSums(&a); got != c.want || a.Program == 0 {
+		a := tidemill.Assignment{Program: jobrecord.FormatVersionForSnapshot(c.program, m), Spec: tidemill.Spec{Rules: c.rules, Columns: []tidemill.MemorySpec{{Expr: "1"}, c.column}}}
+		if got := jobrecord.UsesWholeWindowSums(&a); got != c.want || a.Program == 0 {
 			t.Errorf("%s: whole sums %v with program %d, want %v", c.what, got, a.Program, c.want)
 		}
 	}

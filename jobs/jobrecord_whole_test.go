@@ -29,7 +29,7 @@ func TestComplete(t *testing.T) {
 		Job: "m", Lineage: "1", State: tidemill.JobRunning, Program: jobrecord.Program, Proofs: []int64{3},
 		Spec: tidemill.Spec{Model: "m", Columns: []tidemill.MemorySpec{{Name: "n"}}},
 	}
-	must(t, jobrecord.StoreCompleteCopy(t.Context(), records, &whole))
+	must(t, jobrecord.StoreDowngradeBackup(t.Context(), records, &whole))
 	older := whole
 	older.Program, older.Proofs, older.Spec.Columns = 0, nil, nil
 	for _, c := range []struct {
@@ -49,7 +49,7 @@ func TestComplete(t *testing.T) {
 	} {
 		a := older
 		c.change(&a)
-		revived, err := jobrecord.RestoreDroppedFields(t.Context(), records, b, &a)
+		revived, err := jobrecord.RestoreFieldsAfterDowngrade(t.Context(), records, b, &a)
 		must(t, err)
 		if revived != c.revived || c.revived && a.State != tidemill.JobRunning || reflect.DeepEqual(a.Spec, whole.Spec) != c.spec {
 			t.Errorf("%s: revived %v, %s with columns %v", c.what, revived, a.State, a.Spec.Columns)

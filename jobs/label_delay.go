@@ -23,8 +23,8 @@ type impliedLabelDelay struct {
 	origin string // describes the source of the delay, for notes to the user
 }
 
-// joinDelay returns the delay of a label join that waits for labels for the duration within.
-func joinDelay(topic string, within time.Duration, column string) impliedLabelDelay {
+// labelJoinDelay returns the delay of a label join that waits for labels for the duration within.
+func labelJoinDelay(topic string, within time.Duration, column string) impliedLabelDelay {
 	return impliedLabelDelay{tidemill.Delay{Time: within}, column, "the interval of the label join that fills topic " + topic}
 }
 
@@ -37,7 +37,7 @@ func (svc *Service) labelDelayOfTopic(ctx context.Context, s *tidemill.StreamSpe
 	var longest impliedLabelDelay
 	for i := range pipes {
 		if p := &pipes[i]; p.Into == s.Topic && p.Within > longest.delay.Time {
-			longest = joinDelay(s.Topic, p.Within, p.TimeColumn)
+			longest = labelJoinDelay(s.Topic, p.Within, p.TimeColumn)
 		}
 	}
 	return longest, err
@@ -46,7 +46,7 @@ func (svc *Service) labelDelayOfTopic(ctx context.Context, s *tidemill.StreamSpe
 // setImpliedLabelDelay sets label.delay unless the job file sets it, even to 0. A rival job gets the delay of the model that it
 // competes with. Any other job gets the delay of the label join that writes its topic. If the delay is in event time
 // and the file names no time column, that column is taken from the same source.
-func (j *newJob) setImpliedLabelDelay(ctx context.Context) (err error) {
+func (j *pendingJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 	doc, implied := j.doc, j.join
 	switch {
 	case !doc.Spec.HasLabel():
@@ -63,14 +63,14 @@ func (j *newJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 		column = j.topicColumn(implied.column)
 	}
 	switch {
-	case doc.Says("label.delay") || !delay.IsZero() || implied.delay.IsZero():
+	case doc.SetsKey("label.delay") || !delay.IsZero() || implied.delay.IsZero():
 	case !edition.LabelDelay.In(j.effectiveEdition()):
-		j.note(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its reported losses may be lower than clients will see", implied.delay, j.effectiveEdition()))
+		j.addUserNote(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its reported losses may be lower than clients will see", implied.delay, j.effectiveEdition()))
 	case implied.delay.Time > 0 && column == "":
-		j.note(fmt.Sprintf("labels arrive %s late, and the job has no time column: name one in time.column, or state label.delay in rows", implied.delay))
+		j.addUserNote(fmt.Sprintf("labels arrive %s late, and the job has no time column: name one in time.column, or state label.delay in rows", implied.delay))
 	default:
 		delay = implied.delay
-		j.note(fmt.Sprintf("label.delay is %s, %s", delay, implied.origin))
+		j.addUserNote(fmt.Sprintf("label.delay is %s, %s", delay, implied.origin))
 	}
 	doc.Change(func(s *tidemill.Spec) {
 		s.Label.Delay = delay
@@ -79,7 +79,7 @@ func (j *newJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 		}
 	})
 	if delay.Forever && !doc.Spec.Train.UntilEnd && doc.Spec.Train.End == nil {
-		j.note("label.delay is forever, which is meant for a job that ends. This job keeps running, and uses new labels later than it could: " +
+		j.addUserNote("label.delay is forever, which is meant for a job that ends. This job keeps running, and uses new labels later than it could: " +
 			"write how late labels arrive, such as 7d or 50 rows, or 0 if they are known at once")
 	}
 	return nil
@@ -87,7 +87,7 @@ func (j *newJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 
 // inferTimeColumn returns the first time column by which the topic is sorted, or "". The features of s must have been
 // inferred.
-func (j *newJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, error) {
+func (j *pendingJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, error) {
 	for _, u := range s.Choice.Columns {
 		if !autospec.MayBeEventTime(u) {
 			continue
@@ -102,14 +102,14 @@ func (j *newJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, 
 
 // topicColumn looks up a column name without regard to case. It returns the topic's spelling, or "" if the topic has no
 // such column.
-func (j *newJob) topicColumn(name string) string {
+func (j *pendingJob) topicColumn(name string) string {
 	f, _ := colname.Field(j.info.Schema, name)
 	return f.Name
 }
 
 // effectiveEdition returns the edition of the learning rules (Spec.Rules) that the job will have. A job that inherits the features
 // of a snapshot without edition.StableFeatures keeps that snapshot's edition, even if its file names another.
-func (j *newJob) effectiveEdition() int {
+func (j *pendingJob) effectiveEdition() int {
 	if j.origin != nil && j.doc.Open() && !edition.StableFeatures.In(j.origin.Spec.Rules) {
 		return j.origin.Spec.Rules
 	}
@@ -126,5 +126,5 @@ func (svc *Service) specYAML(ctx context.Context, s *tidemill.Spec) ([]byte, err
 	if implied.delay.IsZero() {
 		return spec.Write(s), err
 	}
-	return spec.WriteWithZeroLabelDelay(s), err
+	return spec.WriteYAMLWithZeroLabelDelay(s), err
 }

@@ -9,9 +9,9 @@ import (
 )
 
 // inferLabelUpdates sets the key updates if a later record brings a row's label, unless the job file sets it.
-func (j *newJob) inferLabelUpdates(ctx context.Context) error {
+func (j *pendingJob) inferLabelUpdates(ctx context.Context) error {
 	s := j.doc.Spec
-	if !edition.UpdatedRows.In(j.effectiveEdition()) || j.doc.Says("updates") || !s.Remembers() && !j.doc.Open() {
+	if !edition.UpdatedRows.In(j.effectiveEdition()) || j.doc.SetsKey("updates") || !s.Remembers() && !j.doc.Open() {
 		return nil
 	}
 	u, note, err := updates.InferSettings(s, j.info.Schema, updates.TopicSampler(ctx, j.topic, j.info))
@@ -21,11 +21,11 @@ func (j *newJob) inferLabelUpdates(ctx context.Context) error {
 }
 
 // reportOrDropLabelUpdates reports the inferred updates settings, or removes them if the job has got no windows.
-func (j *newJob) reportOrDropLabelUpdates(context.Context) error {
+func (j *pendingJob) reportOrDropLabelUpdates(context.Context) error {
 	switch s := j.doc.Spec; {
-	case j.doc.Says("updates"):
+	case j.doc.SetsKey("updates"):
 	case s.Remembers() && (s.Time.Column != "" || s.Updates.ID == nil):
-		j.note(j.updatesNote)
+		j.addUserNote(j.updatesNote)
 	default:
 		j.doc.Change(func(s *tidemill.Spec) { s.Updates = tidemill.UpdateSpec{} })
 	}

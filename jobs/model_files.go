@@ -11,10 +11,10 @@ import (
 )
 
 // loadScoreModelFiles loads the model files that the job's SCORE columns use, so that its spec can be compiled.
-func (j *newJob) loadScoreModelFiles(ctx context.Context) error {
+func (j *pendingJob) loadScoreModelFiles(ctx context.Context) error {
 	svc, doc := j.svc, j.doc
-	names := expr.ScoredFileNames(doc.Spec)
-	place := doc.Place("columns")
+	names := expr.ReferencedModelFiles(doc.Spec)
+	place := doc.PositionOf("columns")
 	if len(names) > 0 && doc.Spec.Architecture.Kind == tidemill.Graph {
 		return &tidemill.InputError{Place: place, What: "a job of kind graph cannot have SCORE columns", Remedy: "use architecture auto, or another kind"}
 	}
@@ -35,8 +35,8 @@ func (j *newJob) loadScoreModelFiles(ctx context.Context) error {
 // loadUploadedModelFile reads a previously uploaded model file of another library, and loads it into this process. place is the
 // location that errors refer to.
 func (svc *Service) loadUploadedModelFile(ctx context.Context, sum string, place tidemill.Place) ([]byte, error) {
-	svc.uploads.Note(sum)
-	data, err := snapshot.ReadGraph(ctx, svc.cfg.Bucket, sum)
+	svc.uploads.ProtectGraphFromGC(sum)
+	data, err := snapshot.ReadGraphFile(ctx, svc.cfg.Bucket, sum)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again to upload the file again"}
 	}
@@ -49,7 +49,7 @@ func (svc *Service) loadUploadedModelFile(ctx context.Context, sum string, place
 // setModelFileChecksums stores in s the checksums of the submitted model files that its columns use.
 func setModelFileChecksums(s *tidemill.Spec, files map[string]string) {
 	s.Files = nil
-	for _, name := range expr.ScoredFileNames(s) {
+	for _, name := range expr.ReferencedModelFiles(s) {
 		if sum := files[name]; sum != "" {
 			if s.Files == nil {
 				s.Files = map[string]string{}

@@ -12,7 +12,7 @@ import (
 // Pause stops training and keeps the job's state. Here and in the other methods, the argument by is the name of the
 // user who gave the command.
 func (svc *Service) Pause(ctx context.Context, job, by string) (Status, error) {
-	return svc.sendOrderAndWait(ctx, job, wire.JobOrder{Pause: "paused by " + by}, tidemill.JobPaused)
+	return svc.commandJobAndAwaitState(ctx, job, wire.JobOrder{Pause: "paused by " + by}, tidemill.JobPaused)
 }
 
 // Resume continues a paused job, or restarts a failed job from its last snapshot. The bad rows so far no longer count
@@ -25,19 +25,19 @@ func (svc *Service) Resume(ctx context.Context, job, budget string) (Status, err
 			return Status{}, err
 		}
 	}
-	return svc.sendOrderAndWait(ctx, job, wire.JobOrder{Resume: &o}, tidemill.JobRunning)
+	return svc.commandJobAndAwaitState(ctx, job, wire.JobOrder{Resume: &o}, tidemill.JobRunning)
 }
 
 // End finishes a job after a last snapshot, or cancels it without one.
 func (svc *Service) End(ctx context.Context, job, by string, cancel bool) (Status, error) {
 	if cancel {
-		return svc.sendOrderAndWait(ctx, job, wire.JobOrder{End: &wire.EndJob{Cancel: true, Reason: "cancelled by " + by}}, tidemill.JobCancelled)
+		return svc.commandJobAndAwaitState(ctx, job, wire.JobOrder{End: &wire.EndJob{Cancel: true, Reason: "cancelled by " + by}}, tidemill.JobCancelled)
 	}
-	return svc.sendOrderAndWait(ctx, job, wire.JobOrder{End: &wire.EndJob{}}, tidemill.JobFinished)
+	return svc.commandJobAndAwaitState(ctx, job, wire.JobOrder{End: &wire.EndJob{}}, tidemill.JobFinished)
 }
 
-// sendOrderAndWait sends an order to a running job and waits until the job's record shows the state want.
-func (svc *Service) sendOrderAndWait(ctx context.Context, job string, o wire.JobOrder, want string) (Status, error) {
+// commandJobAndAwaitState sends an order to a running job and waits until the job's record shows the state want.
+func (svc *Service) commandJobAndAwaitState(ctx context.Context, job string, o wire.JobOrder, want string) (Status, error) {
 	a, err := svc.readJobRecord(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		if st, done, err := svc.setPipeState(ctx, job, want, o.Reason()); done {
@@ -48,7 +48,7 @@ func (svc *Service) sendOrderAndWait(ctx context.Context, job string, o wire.Job
 		return Status{}, err
 	}
 	if a.State == tidemill.JobFailed && o.Resume != nil {
-		return svc.resumeFailed(ctx, job, o.Resume.MaxBadRows)
+		return svc.resumeFailedJob(ctx, job, o.Resume.MaxBadRows)
 	}
 	if tidemill.JobOver(a.State) {
 		return Status{}, tidemill.Invalid("job %q is %s", "the job has ended, so nothing runs that this command could change", job, a.State)

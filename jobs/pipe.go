@@ -26,7 +26,7 @@ import (
 type Pipes interface {
 	// Submit validates a statement and starts the pipe. It returns the pipe's status and notes for the user. The
 	// callback free must return an error if the pipe's name is taken.
-	Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error)
+	Submit(ctx context.Context, o *wire.StartPipeRequest, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error)
 	List(ctx context.Context) ([]wire.PipeStatus, error)
 	// Get returns a pipe's status. Like the other methods, it returns tidemill.ErrNotFound if the pipe does not exist.
 	Get(ctx context.Context, name string) (wire.PipeStatus, error)
@@ -78,14 +78,14 @@ func (svc *Service) listPipes(ctx context.Context) ([]wire.PipeStatus, error) {
 
 // setWindowSourceBeforeJoin makes replicas compute the job's windows from the events before their label join, if pipes fill the
 // job's topic. Rows reach that topic only when their labels are settled, possibly days later.
-func (j *newJob) setWindowSourceBeforeJoin(ctx context.Context) error {
+func (j *pendingJob) setWindowSourceBeforeJoin(ctx context.Context) error {
 	s := j.doc.Spec
 	if !s.Remembers() {
 		return nil
 	}
-	steps, notes, err := j.svc.pipesForWindows(ctx, s, j.info.Schema)
+	steps, notes, err := j.svc.pipesForReplicaWindows(ctx, s, j.info.Schema)
 	if err != nil {
-		return withSpecLocation(j.doc, "columns", err)
+		return locateErrorAtSpecKey(j.doc, "columns", err)
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
 	if len(steps) == 0 {
@@ -104,9 +104,9 @@ func (j *newJob) setWindowSourceBeforeJoin(ctx context.Context) error {
 	return err
 }
 
-// pipesForWindows returns the pipes that replicas apply for the windows of s, and notes for the user. If replicas cannot compute
+// pipesForReplicaWindows returns the pipes that replicas apply for the windows of s, and notes for the user. If replicas cannot compute
 // the windows, a job of a current edition is refused, and an earlier one gets a note.
-func (svc *Service) pipesForWindows(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) (steps []tidemill.PipeStep, notes []string, err error) {
+func (svc *Service) pipesForReplicaWindows(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) (steps []tidemill.PipeStep, notes []string, err error) {
 	pipes, err := svc.listPipes(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -145,7 +145,7 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 	}
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	st, notes, err := svc.cfg.Pipes.Submit(ctx, &wire.PipeOrder{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd}, func(ctx context.Context, name string) error {
+	st, notes, err := svc.cfg.Pipes.Submit(ctx, &wire.StartPipeRequest{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd}, func(ctx context.Context, name string) error {
 		a, err := jobrecord.Read(ctx, svc.cfg.Records, name)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return nil
@@ -173,11 +173,11 @@ func statusOfPipe(s *wire.PipeStatus) Status {
 	return st
 }
 
-// withPipes adds the pipes to a list of job statuses, and sorts the list by name.
-func withPipes(jobs []Status, around clusterFacts) []Status {
+// addPipeStatuses adds the pipes to a list of job statuses, and sorts the list by name.
+func addPipeStatuses(jobs []Status, around sharedStatusInputs) []Status {
 	for i := range around.pipes {
 		st := statusOfPipe(&around.pipes[i])
-		st.Problems = problemsOf(&st, &problemInputs{clusterFacts: around})
+		st.Problems = problemsOf(&st, &problemListInputs{sharedStatusInputs: around})
 		jobs = append(jobs, st)
 	}
 	slices.SortFunc(jobs, func(a, b Status) int { return strings.Compare(a.Job, b.Job) })
@@ -216,7 +216,7 @@ func (svc *Service) cancelJobLabelJoin(ctx context.Context, job string, dry bool
 	if tidemill.JobOver(pipes[at].State) {
 		return fmt.Sprintf("its pipe %s has ended. To remove the pipe and its rows: %s", name, remove), nil
 	}
-	reader, err := svc.describeTopicUser(ctx, &a, pipes)
+	reader, err := svc.describeTopicDependent(ctx, &a, pipes)
 	switch {
 	case err != nil:
 		return "", err
@@ -228,8 +228,8 @@ func (svc *Service) cancelJobLabelJoin(ctx context.Context, job string, dry bool
 	return fmt.Sprintf("its pipe %s is cancelled with it. To remove the pipe and its rows: %s", name, remove), err
 }
 
-// describeTopicUser describes a job, pipe or model that still needs the topic of the ended job a. It returns "" if there is none.
-func (svc *Service) describeTopicUser(ctx context.Context, a *tidemill.Assignment, pipes []wire.PipeStatus) (string, error) {
+// describeTopicDependent describes a job, pipe or model that still needs the topic of the ended job a. It returns "" if there is none.
+func (svc *Service) describeTopicDependent(ctx context.Context, a *tidemill.Assignment, pipes []wire.PipeStatus) (string, error) {
 	topic := a.Spec.Stream.Topic
 	for i := range pipes {
 		if p := &pipes[i]; !tidemill.JobOver(p.State) && (p.Topic == topic || p.Labels == topic) {

@@ -19,9 +19,9 @@ import (
 // behindAfter is how long a row may wait to be trained before the job counts as behind.
 const behindAfter = time.Minute
 
-// problemInputs has the inputs of a job's list of problems that its Status lacks. The zero value means that none are known.
-type problemInputs struct {
-	clusterFacts
+// problemListInputs has the inputs of a job's list of problems that its Status lacks. The zero value means that none are known.
+type problemListInputs struct {
+	sharedStatusInputs
 	champion *tidemill.Champion
 	judging  wire.JudgeStatus
 	failures []string // the trainer's steps that keep failing
@@ -30,11 +30,11 @@ type problemInputs struct {
 	unjudged string   // describes a version that has waited long for the judge
 }
 
-// clusterFacts has the facts that all jobs share.
-type clusterFacts struct {
+// sharedStatusInputs has the facts that all jobs share.
+type sharedStatusInputs struct {
 	pipes    []wire.PipeStatus
 	pipesErr error
-	members  []wire.Lease
+	members  []wire.SessionLeaseValue
 	mixed    string // the result of jobrecord.DescribeMixedReleases
 	err      error  // the error that kept some facts from being read
 }
@@ -44,19 +44,19 @@ func (st *Status) ListProblems() []wire.Problem {
 	if len(st.Problems) > 0 {
 		return st.Problems
 	}
-	return problemsOf(st, &problemInputs{})
+	return problemsOf(st, &problemListInputs{})
 }
 
 // problemList collects the problems of one job or pipe.
 type problemList struct {
 	st *Status
-	*problemInputs
+	*problemListInputs
 	all []wire.Problem
 }
 
 // problemsOf returns the problems of a job or pipe, the most severe first.
-func problemsOf(st *Status, f *problemInputs) []wire.Problem {
-	l := &problemList{st: st, problemInputs: f}
+func problemsOf(st *Status, f *problemListInputs) []wire.Problem {
+	l := &problemList{st: st, problemListInputs: f}
 	l.addStateProblems()
 	if !tidemill.JobOver(st.State) {
 		l.addTrainingProblems()

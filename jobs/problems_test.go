@@ -18,56 +18,62 @@ func TestProblems(t *testing.T) {
 	}
 	for _, c := range []struct {
 		kind, says string
-		change     func(*Status, *problemInputs)
+		change     func(*Status, *problemListInputs)
 	}{
-		{"", "", func(*Status, *problemInputs) {}},
-		{wire.ProblemFailed, "no rows", func(s *Status, _ *problemInputs) { s.State, s.Reason = tidemill.JobFailed, "no rows" }},
-		{wire.ProblemPaused, "a user", func(s *Status, _ *problemInputs) { s.State = tidemill.JobPaused }},
-		{wire.ProblemDamaged, "checksum", func(s *Status, _ *problemInputs) { s.Trouble = "wrong checksum" }},
-		{wire.ProblemWaits, "role ps", func(s *Status, f *problemInputs) { s.Waits, f.server = "a node with role ps", "node p" }},
-		{wire.ProblemWaits, "node p", func(_ *Status, f *problemInputs) { f.server = "node p" }},
-		{wire.ProblemBlocked, "cannot connect", func(s *Status, _ *problemInputs) { s.Blocked = []wire.Blocked{{From: "a", To: "b"}} }},
-		{wire.ProblemTopic, "no broker", func(_ *Status, f *problemInputs) { f.topic = errors.New("no broker") }},
-		{wire.ProblemRetries, "disk", func(_ *Status, f *problemInputs) { f.failures = []string{"the disk is full"} }},
-		{wire.ProblemPipe, "pipe first", func(_ *Status, f *problemInputs) {
+		{"", "", func(*Status, *problemListInputs) {}},
+		{wire.ProblemFailed, "no rows", func(s *Status, _ *problemListInputs) { s.State, s.Reason = tidemill.JobFailed, "no rows" }},
+		{wire.ProblemPaused, "a user", func(s *Status, _ *problemListInputs) { s.State = tidemill.JobPaused }},
+		{wire.ProblemDamaged, "checksum", func(s *Status, _ *problemListInputs) { s.Trouble = "wrong checksum" }},
+		{wire.ProblemWaits, "role ps", func(s *Status, f *problemListInputs) { s.Waits, f.server = "a node with role ps", "node p" }},
+		{wire.ProblemWaits, "node p", func(_ *Status, f *problemListInputs) { f.server = "node p" }},
+		{wire.ProblemBlocked, "cannot connect", func(s *Status, _ *problemListInputs) { s.Blocked = []wire.BlockedConnection{{From: "a", To: "b"}} }},
+		{wire.ProblemTopic, "no broker", func(_ *Status, f *problemListInputs) { f.topic = errors.New("no broker") }},
+		{wire.ProblemRetries, "disk", func(_ *Status, f *problemListInputs) { f.failures = []string{"the disk is full"} }},
+		{wire.ProblemPipe, "pipe first", func(_ *Status, f *problemListInputs) {
 			f.pipes = []wire.PipeStatus{pipe("first", "a", "b", tidemill.JobPaused), pipe("second", "b", "t", tidemill.JobRunning), pipe("other", "t", "c", tidemill.JobFailed)}
 		}},
-		{"", "", func(_ *Status, f *problemInputs) {
+		{"", "", func(_ *Status, f *problemListInputs) {
 			f.pipes = []wire.PipeStatus{pipe("old", "a", "t", tidemill.JobCancelled), pipe("new", "a", "t", tidemill.JobRunning)}
 		}},
-		{wire.ProblemBehind, "9 rows", func(s *Status, _ *problemInputs) { s.Lag = []wire.Lag{{Rows: 4, Seconds: 1}, {Rows: 5, Seconds: 70}} }},
-		{wire.ProblemLetters, "no room", func(s *Status, _ *problemInputs) { s.Bad.Trouble = "no room" }},
-		{wire.ProblemJudge, "unreadable", func(_ *Status, f *problemInputs) {
+		{wire.ProblemBehind, "9 rows", func(s *Status, _ *problemListInputs) {
+			s.Lag = []wire.Lag{{Rows: 4, Seconds: 1}, {Rows: 5, Seconds: 70}}
+		}},
+		{wire.ProblemLetters, "no room", func(s *Status, _ *problemListInputs) { s.Bad.Trouble = "no room" }},
+		{wire.ProblemJudge, "unreadable", func(_ *Status, f *problemListInputs) {
 			f.judging.Trouble, f.unjudged = "unreadable", "version 4 has waited"
 		}},
-		{wire.ProblemJudge, "has waited", func(_ *Status, f *problemInputs) { f.unjudged = "version 4 has waited" }},
-		{wire.ProblemSkips, "skipped", func(_ *Status, f *problemInputs) { f.judging.Behind = "skipped 9" }},
-		{wire.ProblemStuck, "all 0", func(_ *Status, f *problemInputs) {
+		{wire.ProblemJudge, "has waited", func(_ *Status, f *problemListInputs) { f.unjudged = "version 4 has waited" }},
+		{wire.ProblemSkips, "skipped", func(_ *Status, f *problemListInputs) { f.judging.Behind = "skipped 9" }},
+		{wire.ProblemStuck, "all 0", func(_ *Status, f *problemListInputs) {
 			f.judging.Stuck, f.judging.Watch, f.champion.Frozen = true, "all 0", true
 		}},
-		{wire.ProblemHeld, "4 was rejected", func(_ *Status, f *problemInputs) { f.champion.Frozen, f.champion.Why = true, "4 was rejected" }},
-		{wire.ProblemHeld, "history", func(_ *Status, f *problemInputs) {
+		{wire.ProblemHeld, "4 was rejected", func(_ *Status, f *problemListInputs) { f.champion.Frozen, f.champion.Why = true, "4 was rejected" }},
+		{wire.ProblemHeld, "history", func(_ *Status, f *problemListInputs) {
 			f.champion.Kind, f.judging.Pending, f.judging.Watch, f.judging.Lacks = gate.KindRollback, 5, "history was appended", "no evidence"
 		}},
-		{"", "", func(_ *Status, f *problemInputs) { f.champion.Kind, f.judging.Pending = gate.KindTakeover, 5 }}, // a rival serves
-		{wire.ProblemPinned, "ann", func(_ *Status, f *problemInputs) {
+		{"", "", func(_ *Status, f *problemListInputs) { f.champion.Kind, f.judging.Pending = gate.KindTakeover, 5 }}, // a rival serves
+		{wire.ProblemPinned, "ann", func(_ *Status, f *problemListInputs) {
 			f.champion.Kind, f.champion.By, f.judging.Pending = gate.KindRollback, "ann", 5
 		}},
-		{wire.ProblemBaseline, "did worse", func(s *Status, f *problemInputs) {
+		{wire.ProblemBaseline, "did worse", func(s *Status, f *problemListInputs) {
 			s.Champion, s.Constant, f.champion.Why = 0, []float32{1}, "it did worse"
 		}},
-		{wire.ProblemWorse, "200 rows", func(s *Status, _ *problemInputs) { s.Live = &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1} }},
-		{wire.ProblemUnserved, "no evidence", func(s *Status, f *problemInputs) { s.Champion, f.champion, f.judging.Lacks = 0, nil, "no evidence" }},
-		{wire.ProblemUnserved, "finished", func(s *Status, f *problemInputs) { s.Champion, f.champion, s.State = 0, nil, tidemill.JobFinished }},
-		{wire.ProblemReplica, "memory", func(_ *Status, f *problemInputs) {
-			f.members = []wire.Lease{{Unloaded: map[string]string{"m": "no memory", "n": "other"}}}
+		{wire.ProblemWorse, "200 rows", func(s *Status, _ *problemListInputs) {
+			s.Live = &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}
 		}},
-		{wire.ProblemPlaceholders, "3 change records", func(st *Status, _ *problemInputs) { st.Bad.Counts = map[string]int64{tidemill.Unavailable: 3} }},
-		{wire.ProblemReleases, "mixed", func(_ *Status, f *problemInputs) { f.mixed = "mixed" }},
-		{wire.ProblemUnknown, "timeout", func(_ *Status, f *problemInputs) { f.err = errors.New("timeout") }},
-		{wire.NoticeGap, "stopped", func(s *Status, _ *problemInputs) { s.Notices = []wire.Notice{{Kind: wire.NoticeGap, What: "stopped"}} }},
+		{wire.ProblemUnserved, "no evidence", func(s *Status, f *problemListInputs) { s.Champion, f.champion, f.judging.Lacks = 0, nil, "no evidence" }},
+		{wire.ProblemUnserved, "finished", func(s *Status, f *problemListInputs) { s.Champion, f.champion, s.State = 0, nil, tidemill.JobFinished }},
+		{wire.ProblemReplica, "memory", func(_ *Status, f *problemListInputs) {
+			f.members = []wire.SessionLeaseValue{{Unloaded: map[string]string{"m": "no memory", "n": "other"}}}
+		}},
+		{wire.ProblemPlaceholders, "3 change records", func(st *Status, _ *problemListInputs) { st.Bad.Counts = map[string]int64{tidemill.Unavailable: 3} }},
+		{wire.ProblemReleases, "mixed", func(_ *Status, f *problemListInputs) { f.mixed = "mixed" }},
+		{wire.ProblemUnknown, "timeout", func(_ *Status, f *problemListInputs) { f.err = errors.New("timeout") }},
+		{wire.NoticeGap, "stopped", func(s *Status, _ *problemListInputs) {
+			s.Notices = []wire.Notice{{Kind: wire.NoticeGap, What: "stopped"}}
+		}},
 	} {
-		st, f := Status{Job: "m", Model: "m", Topic: "t", State: tidemill.JobRunning, Champion: 3}, problemInputs{champion: new(gated)}
+		st, f := Status{Job: "m", Model: "m", Topic: "t", State: tidemill.JobRunning, Champion: 3}, problemListInputs{champion: new(gated)}
 		c.change(&st, &f)
 		got := problemsOf(&st, &f)
 		if c.kind == "" && len(got) > 0 || c.kind != "" && (len(got) != 1 || got[0].Kind != c.kind || !strings.Contains(got[0].What, c.says)) {

@@ -13,10 +13,10 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// resumeFailed lets a failed job continue from its last snapshot, in the same lineage. If the cause is still there, the job fails again.
-func (svc *Service) resumeFailed(ctx context.Context, job string, budget tidemill.BadBudget) (Status, error) {
-	svc.awaitCleanup(ctx, job)
-	if err := svc.resubmitFailed(ctx, job, budget); err != nil {
+// resumeFailedJob lets a failed job continue from its last snapshot, in the same lineage. If the cause is still there, the job fails again.
+func (svc *Service) resumeFailedJob(ctx context.Context, job string, budget tidemill.BadBudget) (Status, error) {
+	svc.awaitEndedJobCleanup(ctx, job)
+	if err := svc.resetFailedJobToSubmitted(ctx, job, budget); err != nil {
 		return Status{}, err
 	}
 	err := svc.waitUntil(ctx, func() (bool, error) {
@@ -32,9 +32,9 @@ func (svc *Service) resumeFailed(ctx context.Context, job string, budget tidemil
 	return svc.Status(ctx, job)
 }
 
-// resubmitFailed puts the record of a failed job back into state submitted. Workers and parameter servers ignore that state, so they do not act on
+// resetFailedJobToSubmitted puts the record of a failed job back into state submitted. Workers and parameter servers ignore that state, so they do not act on
 // the old owners and generation before the trainer has rewound the job.
-func (svc *Service) resubmitFailed(ctx context.Context, job string, budget tidemill.BadBudget) error {
+func (svc *Service) resetFailedJobToSubmitted(ctx context.Context, job string, budget tidemill.BadBudget) error {
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
 	e, err := svc.cfg.Records.Get(ctx, wire.JobPrefix+job)
@@ -121,7 +121,7 @@ func (svc *Service) retainRowsForResume(ctx context.Context, a *tidemill.Assignm
 		cut, remedy = last.Cut, fmt.Sprintf("continue without them: tidemill submit JOB.yaml --from %s/%d", a.Job, last.Number)
 	}
 	name := a.Spec.Stream.Topic
-	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &a.Spec.Stream)
+	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &a.Spec.Stream)
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ const holdTries = 10
 
 // retainUntrainedRows keeps the stream from dropping rows that the job has not trained. A topic with a retention limit may have dropped its oldest rows
 // since findStartOffsets. A job that names no offsets and continues no other job then begins at the oldest row that is left.
-func (j *newJob) retainUntrainedRows(ctx context.Context) error {
+func (j *pendingJob) retainUntrainedRows(ctx context.Context) error {
 	// Retain already fails for rows that the stream is about to delete, while Info may still list them. So retry with
 	// back-off.
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
@@ -32,7 +32,7 @@ func (j *newJob) retainUntrainedRows(ctx context.Context) error {
 
 // startAfterDroppedRows advances the job's start offsets past the rows that the topic has dropped. It also advances the job's end
 // if that lies among these rows.
-func (j *newJob) startAfterDroppedRows(ctx context.Context) error {
+func (j *pendingJob) startAfterDroppedRows(ctx context.Context) error {
 	now, err := j.topic.Info(ctx)
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func (j *newJob) startAfterDroppedRows(ctx context.Context) error {
 
 // backfillMissingWindows computes the windowed aggregates that a warm start lacks. It reads rows that no job holds, so it starts again if
 // the topic drops some meanwhile.
-func (j *newJob) backfillMissingWindows(ctx context.Context) ([]string, error) {
+func (j *pendingJob) backfillMissingWindows(ctx context.Context) ([]string, error) {
 	info := j.info
 	for try := 1; ; try++ {
 		notes, err := j.svc.backfillWindows(ctx, &j.a, j.topic, info, j.plan)

@@ -25,10 +25,10 @@ func needsEventTime(s *tidemill.Spec) bool {
 
 // findStartOffsets finds the offsets at which the job starts reading. A warm start that continues its snapshot's stream uses
 // the snapshot's offsets instead.
-func (j *newJob) findStartOffsets(ctx context.Context) error {
+func (j *pendingJob) findStartOffsets(ctx context.Context) error {
 	s := &j.doc.Spec.Stream
 	j.offsets = len(s.Offsets) > 0
-	cut, err := source.Begin(ctx, j.topic, j.info, s, j.doc.Place)
+	cut, err := source.Begin(ctx, j.topic, j.info, s, j.doc.PositionOf)
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (j *newJob) findStartOffsets(ctx context.Context) error {
 		note += ". To select rows by their event time, use stream.from_event_time"
 	}
 	if at, err := time.Parse(time.RFC3339, s.FromEventTime); err == nil && !j.offsets {
-		clock := eventtime.NewClock(j.doc.Spec, j.info.Schema)
+		clock := eventtime.NewReaderForJob(j.doc.Spec, j.info.Schema)
 		first, err := eventtime.FirstOffsetsAt(ctx, j.topic, j.info, clock, at)
 		if err != nil {
 			return err
@@ -47,7 +47,7 @@ func (j *newJob) findStartOffsets(ctx context.Context) error {
 	}
 	s.Offsets = cut
 	if j.origin == nil {
-		j.note(note)
+		j.addUserNote(note)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func importEvaluationStart(ctx context.Context, from string, s tidemill.Spec, to
 		return cut, "", err
 	}
 	if s.Time.Column == "" {
-		sample, err := sampleOf(ctx, topic, info, sampleRows)
+		sample, err := sampleRowsAcrossTopic(ctx, topic, info, sampleRows)
 		if err != nil {
 			return nil, "", err
 		}
@@ -80,7 +80,7 @@ func importEvaluationStart(ctx context.Context, from string, s tidemill.Spec, to
 			}
 		}
 	}
-	clock := eventtime.NewClock(&s, info.Schema)
+	clock := eventtime.NewReaderForJob(&s, info.Schema)
 	if clock == nil {
 		return cut, "the rows have no time column, so --unseen-from uses the time at which they were appended: " + source.DescribeStartOffsets(info, cut), nil
 	}

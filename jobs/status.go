@@ -53,7 +53,7 @@ type Status struct {
 	// the gate has scored rows, and with gate.mode off.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
 	// Alerts takes the place of Served in a job without a label. Progress and Recent then have the rate of alerts as their loss.
-	Alerts *progress.Alerts `json:"alerts,omitempty"`
+	Alerts *progress.AnomalyAlertStats `json:"alerts,omitempty"`
 	// Live compares the serving version with the constant baseline on the newest rows. It is set while the gate
 	// monitors that version.
 	Live *gate.Reign `json:"live,omitempty"`
@@ -93,13 +93,13 @@ type Status struct {
 	// Notices are warnings that the newest rows differ from the job's expectations, or that the model is not learning.
 	Notices []wire.Notice `json:"notices,omitempty"`
 	// Windows compares the windowed aggregates of training with those of requests. It is nil until there are enough rows.
-	Windows *wire.WindowCheck `json:"windows,omitempty"`
+	Windows *wire.WindowParityCheck `json:"windows,omitempty"`
 	// Blocked lists the nodes that cannot reach each other, and therefore do not share the job's work.
-	Blocked []wire.Blocked `json:"blocked,omitempty"`
+	Blocked []wire.BlockedConnection `json:"blocked,omitempty"`
 	// Waits describes why the job cannot proceed: a role has no node, or a response is several seconds overdue.
 	Waits string `json:"waits,omitempty"`
 	// Bounds describes what limits the rate of a running job.
-	Bounds []wire.Bound `json:"bounds,omitempty"`
+	Bounds []wire.Bottleneck `json:"bounds,omitempty"`
 	// Problems lists what keeps the job from training, or its model from being judged or updated, the most severe first.
 	// It covers the fields Trouble, Notices, Blocked and Waits.
 	Problems []wire.Problem `json:"problems,omitempty"`
@@ -116,10 +116,10 @@ type Status struct {
 // statusesAtOnce limits the number of job statuses that are fetched in parallel.
 const statusesAtOnce = 64
 
-// recordDamage stores err in st.Trouble and returns nil if err reports damaged files. It returns any other error
+// recordIfCorruptionError stores err in st.Trouble and returns nil if err reports damaged files. It returns any other error
 // unchanged. Users must be able to see the job record, especially its advice on recovery, even if the snapshots are
 // damaged.
-func (st *Status) recordDamage(err error) error {
+func (st *Status) recordIfCorruptionError(err error) error {
 	if !errors.Is(err, tidemill.ErrCorrupt) {
 		return err
 	}
@@ -133,8 +133,8 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	judges, err := jobrecord.JudgeStates(ctx, svc.cfg.Sessions)
-	around := svc.readClusterFacts(ctx, err)
+	judges, err := jobrecord.ReadJudgeLeaseStates(ctx, svc.cfg.Sessions)
+	around := svc.readSharedStatusInputs(ctx, err)
 	if around.pipesErr != nil { // the list would lack the pipes
 		return nil, around.pipesErr
 	}
@@ -151,7 +151,7 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 				st, err = svc.statusOf(ctx, &a, judges[a.Spec.Model], around, true)
 			}
 			if err != nil {
-				st.Job, st.Trouble = records[i].Job(), err.Error()
+				st.Job, st.Trouble = records[i].JobName(), err.Error()
 				st.Problems = st.ListProblems()
 			}
 			st.ShardLoads, st.Choice = nil, nil // omit large fields, because the list is sent as one response
@@ -162,12 +162,12 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	if err := all.Wait(); err != nil {
 		return nil, err
 	}
-	return withPipes(list, around), nil
+	return addPipeStatuses(list, around), nil
 }
 
 // cachedRecord returns a stored record, from the leader's memory if it is there.
 func (svc *Service) cachedRecord(s *jobrecord.RawRecord) (tidemill.Assignment, error) {
-	if a, ok := svc.cfg.Leader.Wrote(s.Job(), s.Revision()); ok {
+	if a, ok := svc.cfg.Leader.Wrote(s.JobName(), s.Revision()); ok {
 		return a, nil
 	}
 	return s.Decode()
@@ -179,21 +179,21 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 	if errors.Is(err, tidemill.ErrNotFound) {
 		if p, perr := svc.pipeStatus(ctx, job); !errors.Is(perr, tidemill.ErrNotFound) {
 			st := statusOfPipe(&p)
-			st.Problems = problemsOf(&st, &problemInputs{clusterFacts: svc.readClusterFacts(ctx, nil)})
+			st.Problems = problemsOf(&st, &problemListInputs{sharedStatusInputs: svc.readSharedStatusInputs(ctx, nil)})
 			return st, perr
 		}
 	}
 	if err != nil {
 		return Status{}, err
 	}
-	judging, err := jobrecord.JudgeState(ctx, svc.cfg.Sessions, a.Spec.Model)
-	return svc.statusOf(ctx, &a, judging, svc.readClusterFacts(ctx, err), false)
+	judging, err := jobrecord.ReadJudgeLeaseState(ctx, svc.cfg.Sessions, a.Spec.Model)
+	return svc.statusOf(ctx, &a, judging, svc.readSharedStatusInputs(ctx, err), false)
 }
 
-// readClusterFacts reads the facts that all jobs share. judges is the error from reading the judges' leases, if any.
-func (svc *Service) readClusterFacts(ctx context.Context, judges error) clusterFacts {
+// readSharedStatusInputs reads the facts that all jobs share. judges is the error from reading the judges' leases, if any.
+func (svc *Service) readSharedStatusInputs(ctx context.Context, judges error) sharedStatusInputs {
 	pipes, err := svc.listPipes(ctx)
-	s := clusterFacts{pipes: pipes, pipesErr: err, err: cmp.Or(judges, err)}
+	s := sharedStatusInputs{pipes: pipes, pipesErr: err, err: cmp.Or(judges, err)}
 	if svc.cfg.Sessions == nil {
 		return s
 	}
@@ -209,12 +209,12 @@ func (svc *Service) readClusterFacts(ctx context.Context, judges error) clusterF
 // statusOf builds the status of the job with record a. judging is the state that the model's judge reports, or nil.
 // With quick, it trusts the leader and the judge about which records are the newest, and does not search the store for
 // gaps.
-func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.JudgeStatus, around clusterFacts, quick bool) (Status, error) {
-	job, f := a.Job, &problemInputs{clusterFacts: around}
+func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.JudgeStatus, around sharedStatusInputs, quick bool) (Status, error) {
+	job, f := a.Job, &problemListInputs{sharedStatusInputs: around}
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
 		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
-		Regression: progress.LabelKind(&a.Spec) == tidemill.Regression,
+		Regression: progress.LabelTypeOrAnomalies(&a.Spec) == tidemill.Regression,
 	}
 	st.Judging = tidemill.JobOver(a.State) && svc.Busy(a.Job)
 	live, unknown := svc.cfg.Leader.Live(a.Job)
@@ -236,7 +236,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		known = live.Snapshot
 	}
 	newest, m, err := newestSnapshot(ctx, chain, a.Lineage, known)
-	if err := st.recordDamage(err); err != nil {
+	if err := st.recordIfCorruptionError(err); err != nil {
 		return st, err
 	}
 	if s := newest; s != nil {
@@ -247,7 +247,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	if quick && judging != nil {
 		record = judging.Record
 	}
-	c, err := registry.CurrentChampionFrom(ctx, svc.cfg.Bucket, a.Spec.Model, record)
+	c, err := registry.CurrentChampionWithHint(ctx, svc.cfg.Bucket, a.Spec.Model, record)
 	if err != nil {
 		return st, err
 	}
@@ -268,7 +268,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	if !tidemill.JobOver(a.State) || st.Judging {
 		f.unjudged = svc.describeOverdueVersion(ctx, a, c, f.judging.Seen)
 	}
-	if st.Served, err = registry.ReadServingLoss(ctx, svc.cfg.Bucket, a.Spec.Model, c, st.Served); err != nil {
+	if st.Served, err = registry.ReadServedLossSummary(ctx, svc.cfg.Bucket, a.Spec.Model, c, st.Served); err != nil {
 		return st, err
 	}
 	if st.Served != nil { // earlier releases did not store this field
@@ -285,7 +285,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		st.Notices, st.Lag, st.Waits, st.Blocked = live.Notices, live.Lag, live.Waits, live.Blocked
 		f.failures = live.Failures
 		if live.ShardsOf == a.Generation && (a.State == tidemill.JobRunning || a.State == tidemill.JobPaused) {
-			st.ShardLoads, st.PSLoads = live.Shards, psLoads(live.Shards)
+			st.ShardLoads, st.PSLoads = live.Shards, loadPerParameterServer(live.Shards)
 		}
 	}
 	inputs := svc.checkInputSkew(ctx, a, judging, quick)
@@ -298,16 +298,16 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			m, err = snapshot.ReadManifest(ctx, chain, newest.Number)
 		}
 		if err == nil {
-			st.Validation, err = readValidation(ctx, svc.cfg.Bucket, m)
+			st.Validation, err = readProgressiveValidation(ctx, svc.cfg.Bucket, m)
 		}
-		if err := st.recordDamage(err); err != nil {
+		if err := st.recordIfCorruptionError(err); err != nil {
 			return st, err
 		}
 	}
 	if st.Validation != nil {
-		st.Progress = st.Validation.Total()
-		st.Recent = st.Validation.Recent(progress.RecentExamples)
-		if why := progress.ModelWarning(&a.Spec, st.Recent, st.Bad.Counts); why != "" {
+		st.Progress = st.Validation.OverallReport()
+		st.Recent = st.Validation.RecentReport(progress.RecentExamples)
+		if why := progress.ModelQualityWarning(&a.Spec, st.Recent, st.Bad.Counts); why != "" {
 			st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeLoss, What: why})
 		}
 	}
@@ -323,9 +323,9 @@ const serverTimeout = 3 * time.Second
 
 // addTrainingProgress adds the counts of a job's parameter servers and its backlog to st, and reports whether the servers have
 // answered. If not, the backlog is counted from the last snapshot.
-func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tidemill.Assignment, f *problemInputs) bool {
+func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tidemill.Assignment, f *problemListInputs) bool {
 	behind := func(cut tidemill.Cut) {
-		st.Behind = source.TrainingBacklog(ctx, a, cut, func(ctx context.Context, topic string) (info source.Info, err error) {
+		st.Behind = source.UntrainedRowCounts(ctx, a, cut, func(ctx context.Context, topic string) (info source.Info, err error) {
 			info, f.topic = source.JobTopicInfo(ctx, svc.cfg.Source, a, topic)
 			return info, f.topic
 		})
@@ -338,10 +338,10 @@ func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tide
 	// Read the leader's state after the parameter server has responded. The leader can then convert every position in
 	// that response from the merged log to partition offsets.
 	now, _ := svc.cfg.Leader.Live(a.Job)
-	if cut := now.Trained(a, &s); cut != nil {
+	if cut := now.TrainedCut(a, &s); cut != nil {
 		behind(cut)
 	}
-	st.Examples, st.Bounds = s.Examples, bound.RateLimitsOf(a, now, s.Cut, st.Behind)
+	st.Examples, st.Bounds = s.Examples, bound.FindJobBottlenecks(a, now, s.Cut, st.Behind)
 	st.BadRows, st.Bad.Counts = 0, s.BadCounts
 	for cause, n := range s.BadCounts {
 		if !tidemill.PassedOver(cause) {
@@ -355,7 +355,7 @@ func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tide
 }
 
 // homeShardServerStatus returns the status of the server that holds a job's home shard, and whether it has the job's current state.
-func (svc *Service) homeShardServerStatus(ctx context.Context, a *tidemill.Assignment, f *problemInputs) (s wire.Status, ok bool) {
+func (svc *Service) homeShardServerStatus(ctx context.Context, a *tidemill.Assignment, f *problemListInputs) (s wire.Status, ok bool) {
 	if len(a.Shards) == 0 {
 		return s, false
 	}
@@ -377,7 +377,7 @@ func partitionAndLaneStatus(a *tidemill.Assignment) (partitions, lanes []string)
 	for _, o := range a.Partitions {
 		partitions = append(partitions, o.Member)
 	}
-	parts := order.NewPartMap(a)
+	parts := order.NewPartitionLaneMap(a)
 	if parts.Lanes == 0 || len(partitions) < parts.Lanes+len(parts.Others) {
 		return partitions, nil
 	}
@@ -399,7 +399,7 @@ func newestSnapshot(ctx context.Context, chain *snapshot.Chain, lineage string, 
 		if record, err := chain.Read(ctx, known.Number); err == nil && snapshot.VerifyRecordChecksum(record) == nil {
 			return known, nil, nil
 		}
-		chain.MarkSeen(known.Number) // so that snapshot.LatestRecordNumber reports the manifest if it is missing
+		chain.HintRecordExists(known.Number) // so that snapshot.LatestRecordNumber reports the manifest if it is missing
 	}
 	// a different lineage belongs to an earlier job of this name
 	if _, m, err = snapshot.LatestRecordNumber(ctx, chain); m == nil || m.Lineage != lineage {
@@ -408,8 +408,8 @@ func newestSnapshot(ctx context.Context, chain *snapshot.Chain, lineage string, 
 	return wire.SummarizeManifest(m), m, nil
 }
 
-// readValidation reads the progressive validation that a snapshot holds.
-func readValidation(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (*progress.State, error) {
+// readProgressiveValidation reads the progressive validation that a snapshot holds.
+func readProgressiveValidation(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (*progress.State, error) {
 	v := m.Spec.Shards
 	sink := &snapshotProgressSink{}
 	home := tidemill.HomeShard(v)
@@ -439,7 +439,7 @@ type PSLoad struct {
 	RowsPerSecond *float64 `json:"rows_per_second"` // nil if the rate of some shard is not yet known
 }
 
-func psLoads(shards []wire.ShardRate) []PSLoad {
+func loadPerParameterServer(shards []wire.ShardRate) []PSLoad {
 	by := map[string]*PSLoad{}
 	for _, l := range shards {
 		p := by[l.Owner]

@@ -51,7 +51,7 @@ func withDriftNotices(notices, drift []wire.Notice) []wire.Notice {
 // that version serves, if a version that was preferred to it serves, or if the decision cannot be read.
 func (svc *Service) whyNotServing(ctx context.Context, model string, serves *tidemill.Champion) []string {
 	if serves != nil && serves.Kind == registry.ChampionGate {
-		if newer, err := registry.VersionsAfter(ctx, svc.cfg.Bucket, model, serves.Version); err != nil || len(newer) == 0 {
+		if newer, err := registry.ConsecutiveVersionsAfter(ctx, svc.cfg.Bucket, model, serves.Version); err != nil || len(newer) == 0 {
 			return nil // return early: this check costs one lookup, while listing versions costs one per file
 		}
 	}
@@ -94,7 +94,7 @@ func (svc *Service) describeOverdueVersion(ctx context.Context, a *tidemill.Assi
 		seen = max(seen, serves.Version)
 	}
 	b, model := svc.cfg.Bucket, a.Spec.Model
-	numbers, _ := registry.VersionsAfter(ctx, b, model, seen) // an error of the store has already failed the status
+	numbers, _ := registry.ConsecutiveVersionsAfter(ctx, b, model, seen) // an error of the store has already failed the status
 	for _, n := range numbers {
 		if _, err := registry.ReadDecision(ctx, b, model, n); !errors.Is(err, tidemill.ErrNotFound) {
 			continue

@@ -43,27 +43,27 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 	if rivalOf != "" && doc.Spec.Model == rivalOf { // the user submitted an edited copy of the model's own job file
 		doc.Change(func(s *tidemill.Spec) { s.Model = rivalOf + rivalSuffix })
 	}
-	svc.awaitCleanup(ctx, doc.Spec.Model)
+	svc.awaitEndedJobCleanup(ctx, doc.Spec.Model)
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	j := &newJob{svc: svc, doc: doc, from: from, rivalOf: rivalOf, out: SubmitStatus{Notes: doc.Outdated()}}
+	j := &pendingJob{svc: svc, doc: doc, from: from, rivalOf: rivalOf, out: SubmitStatus{Notes: doc.ObsoleteKeyNotes()}}
 	defer j.close()
 	if err := j.validate(ctx); err != nil {
 		return j.out, err
 	}
-	if err := j.start(ctx); err != nil {
+	if err := j.createValidatedJob(ctx); err != nil {
 		return j.out, err
 	}
 	for _, n := range svc.inputs.Check(ctx, &j.a, false).Notices {
 		if n.Kind != wire.NoticeRequests { // the requests are those of an earlier version
-			j.note(n.What)
+			j.addUserNote(n.What)
 		}
 	}
 	return j.out, nil
 }
 
-// runSteps calls the steps in order, until one fails or ctx ends.
-func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
+// runUntilFirstError calls the steps in order, until one fails or ctx ends.
+func runUntilFirstError(ctx context.Context, steps ...func(context.Context) error) error {
 	for _, step := range steps {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -78,15 +78,15 @@ func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
 // completeWithin is the time limit for the writes that complete or undo a command.
 const completeWithin = 30 * time.Second
 
-// completionContext returns a context for the writes that complete or undo a command. Cancelling the command does not interrupt them.
-func completionContext(ctx context.Context) (context.Context, context.CancelFunc) {
+// contextIgnoringCancel returns a context for the writes that complete or undo a command. Cancelling the command does not interrupt them.
+func contextIgnoringCancel(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), completeWithin)
 }
 
 // validate runs every check and fills in the job's record. It writes nothing.
-func (j *newJob) validate(ctx context.Context) error {
+func (j *pendingJob) validate(ctx context.Context) error {
 	j.writtenLabel = j.doc.Spec.Label
-	return runSteps(ctx,
+	return runUntilFirstError(ctx,
 		j.lowerEditionForCluster,
 		j.readWarmStartOrigin,
 		j.inheritSnapshotEdition,
@@ -109,7 +109,7 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.setLanes,
 		j.markUnusedKafkaColumns,
 		j.findStartOffsets,
-		j.checkDuplicates,
+		j.warnOfDuplicateRows,
 		j.findLabelJoinInput,
 		// Read the warm start's snapshot again. Feature inference can take long, and a snapshot without a savepoint may
 		// have been deleted meanwhile.
@@ -123,16 +123,16 @@ func (j *newJob) validate(ctx context.Context) error {
 	)
 }
 
-// start creates a job that passed validate. If that fails, it releases the rows that it retained for the job.
-func (j *newJob) start(ctx context.Context) error {
-	err := runSteps(ctx, j.retainUntrainedRows, j.writeWarmStartSnapshot)
+// createValidatedJob creates a job that passed validate. If that fails, it releases the rows that it retained for the job.
+func (j *pendingJob) createValidatedJob(ctx context.Context) error {
+	err := runUntilFirstError(ctx, j.retainUntrainedRows, j.writeWarmStartSnapshot)
 	if err == nil && j.plan == nil { // once a warm start has committed its first snapshot, create the job even after a cancellation
 		err = ctx.Err()
 	}
-	ctx, stop := completionContext(ctx)
+	ctx, stop := contextIgnoringCancel(ctx)
 	defer stop()
 	if err == nil {
-		err = runSteps(ctx, j.create, j.rewriteUploadedFiles)
+		err = runUntilFirstError(ctx, j.createJobRecord, j.storeUploadedFilesAgain)
 	}
 	if err != nil && j.svc.checkNameFree(ctx, j.a.Job) == nil { // a write that reported an error may still have created the job
 		if err := j.topic.Retain(ctx, j.a.Job, nil); err != nil {
@@ -142,15 +142,15 @@ func (j *newJob) start(ctx context.Context) error {
 	return err
 }
 
-func (j *newJob) close() {
+func (j *pendingJob) close() {
 	if j.topic != nil {
 		j.topic.Close()
 	}
 }
 
-// newJob holds the state of a submit, from the job file to the job record. The steps of validate and start fill it in,
+// pendingJob holds the state of a submit, from the job file to the job record. The steps of validate and start fill it in,
 // in order.
-type newJob struct {
+type pendingJob struct {
 	svc  *Service
 	doc  *spec.Document
 	from From
@@ -181,15 +181,15 @@ type newJob struct {
 	a tidemill.Assignment // the job record being built
 }
 
-func (j *newJob) note(s string) {
+func (j *pendingJob) addUserNote(s string) {
 	if s != "" {
 		j.out.Notes = append(j.out.Notes, s)
 	}
 }
 
-func (j *newJob) openTopic(ctx context.Context) (err error) {
+func (j *pendingJob) openTopic(ctx context.Context) (err error) {
 	if j.topic == nil {
-		if j.topic, err = source.OpenSpec(ctx, j.svc.cfg.Source, &j.doc.Spec.Stream); err != nil {
+		if j.topic, err = source.OpenSpecTopic(ctx, j.svc.cfg.Source, &j.doc.Spec.Stream); err != nil {
 			return openTopicError(j.doc, err)
 		}
 	}
@@ -197,7 +197,7 @@ func (j *newJob) openTopic(ctx context.Context) (err error) {
 	return err
 }
 
-func (j *newJob) readWarmStartOrigin(ctx context.Context) (err error) {
+func (j *pendingJob) readWarmStartOrigin(ctx context.Context) (err error) {
 	if j.from.Name != "" {
 		j.origin, j.label, err = j.svc.warmStartManifest(ctx, j.from.Name, j.doc.Spec.Model)
 	}
@@ -205,9 +205,9 @@ func (j *newJob) readWarmStartOrigin(ctx context.Context) (err error) {
 }
 
 // compileSpec compiles the spec, including its graph and model files, against the topic's schema.
-func (j *newJob) compileSpec(ctx context.Context) (err error) {
+func (j *pendingJob) compileSpec(ctx context.Context) (err error) {
 	doc, schema := j.doc, j.info.Schema
-	j.out.Notes = append(j.out.Notes, doc.Moments(schema)...)
+	j.out.Notes = append(j.out.Notes, doc.AddWeekdayToRawTimes(schema)...)
 	if err := doc.Check(schema); err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (j *newJob) compileSpec(ctx context.Context) (err error) {
 		return err
 	}
 	if _, err := model.Driver(doc.Spec); err != nil {
-		return engineError(doc, err)
+		return locateErrorAtEngineKey(doc, err)
 	}
 	if err := j.svc.testGraphInChildProcess(ctx, doc, schema, j.graph); err != nil {
 		return err
@@ -226,17 +226,17 @@ func (j *newJob) compileSpec(ctx context.Context) (err error) {
 	}
 	j.shape = m.Plan.Shape()
 	if err := deadletter.CheckReservedColumns(schema); err != nil {
-		return &tidemill.InputError{Place: doc.Place("stream.topic"), What: err.Error()}
+		return &tidemill.InputError{Place: doc.PositionOf("stream.topic"), What: err.Error()}
 	}
 	if n := len(doc.Spec.Model); n > deadletter.MaxJobLength {
-		return &tidemill.InputError{Place: doc.Place("model"), What: fmt.Sprintf("the name has %d bytes", n),
+		return &tidemill.InputError{Place: doc.PositionOf("model"), What: fmt.Sprintf("the name has %d bytes", n),
 			Remedy: fmt.Sprintf("use up to %d, so that its dead-letter topic can be named", deadletter.MaxJobLength)}
 	}
 	return nil
 }
 
-// checkDuplicates warns of duplicate rows in the topic, unless the job drops them.
-func (j *newJob) checkDuplicates(ctx context.Context) error {
+// warnOfDuplicateRows warns of duplicate rows in the topic, unless the job drops them.
+func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) error {
 	s := j.doc.Spec
 	if s.Dedup.Column != "" {
 		return nil
@@ -245,14 +245,14 @@ func (j *newJob) checkDuplicates(ctx context.Context) error {
 	if warning != "" && s.Choice != nil && j.origin == nil {
 		s.Choice.Notes = append(s.Choice.Notes, warning)
 	} else {
-		j.note(warning)
+		j.addUserNote(warning)
 	}
 	return err
 }
 
 // findLabelJoinInput sets stream.events to the input topic of the label join that writes the job's topic. It skips jobs that
 // stop at the end of their topic.
-func (j *newJob) findLabelJoinInput(ctx context.Context) (err error) {
+func (j *pendingJob) findLabelJoinInput(ctx context.Context) (err error) {
 	if s := j.doc.Spec; edition.EventTopic.In(s.Rules) && s.Stream.Kafka == nil && !s.Train.UntilEnd {
 		s.Stream.Events, err = j.svc.labelJoinInputTopic(ctx, s.Stream.Topic)
 	}
@@ -261,7 +261,7 @@ func (j *newJob) findLabelJoinInput(ctx context.Context) (err error) {
 
 // planWarmStart decides which state of the origin snapshot is carried over, and sets the job's start offsets
 // accordingly.
-func (j *newJob) planWarmStart(ctx context.Context) (err error) {
+func (j *pendingJob) planWarmStart(ctx context.Context) (err error) {
 	if j.origin == nil {
 		return nil
 	}
@@ -278,16 +278,18 @@ func (j *newJob) planWarmStart(ctx context.Context) (err error) {
 
 // continuesSnapshotStream reports whether a warm-started job reads the same stream as its snapshot, from the snapshot's
 // position on.
-func (j *newJob) continuesSnapshotStream() bool { return j.plan != nil && j.plan.SameStream() }
+func (j *pendingJob) continuesSnapshotStream() bool {
+	return j.plan != nil && j.plan.ContinuesSameStream()
+}
 
-func (j *newJob) checkTopicForWindows(ctx context.Context) error {
+func (j *pendingJob) checkTopicForWindows(ctx context.Context) error {
 	notes, err := checkTopicSuitsWindows(ctx, j.svc.cfg.Source, j.doc, j.topic, j.info, j.continuesSnapshotStream())
 	j.out.Notes = append(j.out.Notes, notes...)
 	return err
 }
 
 // setTrainingDefaults sets the job's end, batch sizes and snapshot interval, unless the job file sets them.
-func (j *newJob) setTrainingDefaults(context.Context) error {
+func (j *pendingJob) setTrainingDefaults(context.Context) error {
 	s := j.doc.Spec
 	if s.Train.UntilEnd && s.Train.End == nil {
 		s.Train.End = j.info.Next.Clone()
@@ -296,22 +298,22 @@ func (j *newJob) setTrainingDefaults(context.Context) error {
 	case j.plan == nil:
 	case j.continuesSnapshotStream() && j.origin.Spec.Train.FirstBatch > 0:
 		s.Train.Begun = startOffsets(j.origin)
-	case !j.doc.Says("train.first_batch"):
+	case !j.doc.SetsKey("train.first_batch"):
 		s.Train.FirstBatch = 0 // a warm-started model needs no small first batches, because it has already had them
 	}
-	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.Says("train.batch") && !merged.UsesTimeOrder(s) {
+	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.SetsKey("train.batch") && !merged.UsesTimeOrder(s) {
 		spec.DivideBatchAmongPartitions(&s.Train, len(j.info.Next))
 	}
 	j.recordInitialBacklog()
-	if s.Train.End != nil && !j.doc.Says("train.snapshot") {
-		if n := shortJobSnapshotRows(s, s.Train.End.Rows()-tidemill.Cut(s.Stream.Offsets).Rows()); n > 0 {
+	if s.Train.End != nil && !j.doc.SetsKey("train.snapshot") {
+		if n := snapshotIntervalForShortJob(s, s.Train.End.Rows()-tidemill.Cut(s.Stream.Offsets).Rows()); n > 0 {
 			s.Train.Snapshot.Time, s.Train.Snapshot.Rows = 0, n
 		}
 	}
 	return nil
 }
 
-func (j *newJob) writeRecord(ctx context.Context) error {
+func (j *pendingJob) writeRecord(ctx context.Context) error {
 	s := j.doc.Spec
 	schema, err := model.EncodeSchema(j.info.Schema)
 	if err != nil {
@@ -325,7 +327,7 @@ func (j *newJob) writeRecord(ctx context.Context) error {
 		Program: j.oldest.StorageFormat(),
 	}
 	if s.Gate.Lined() {
-		j.a.Proofs = evaluationCutsByTenths(s, j.info.Next)
+		j.a.Proofs = gateCutsAtBacklogTenths(s, j.info.Next)
 		j.a.Proof = j.a.Proofs[max(0, len(j.a.Proofs)-3)]
 		j.a.Proofs, err = j.addCutsForLabelDelay(ctx, j.a.Proofs)
 	}
@@ -333,10 +335,10 @@ func (j *newJob) writeRecord(ctx context.Context) error {
 }
 
 // checkName checks that the job's name is free, because rows are retained under that name.
-func (j *newJob) checkName(ctx context.Context) error { return j.svc.checkNameFree(ctx, j.a.Job) }
+func (j *pendingJob) checkName(ctx context.Context) error { return j.svc.checkNameFree(ctx, j.a.Job) }
 
 // writeWarmStartSnapshot writes the first snapshot of a warm-started job, derived from its origin's snapshot.
-func (j *newJob) writeWarmStartSnapshot(ctx context.Context) error {
+func (j *pendingJob) writeWarmStartSnapshot(ctx context.Context) error {
 	if j.plan == nil {
 		return nil
 	}
@@ -357,14 +359,14 @@ func (j *newJob) writeWarmStartSnapshot(ctx context.Context) error {
 	return err
 }
 
-func (j *newJob) create(ctx context.Context) error {
+func (j *pendingJob) createJobRecord(ctx context.Context) error {
 	j.created = time.Now()
 	return j.svc.createJobRecord(ctx, j.a)
 }
 
-// rewriteUploadedFiles writes the job's graph and model files again. They may have been garbage-collected before the job record
+// storeUploadedFilesAgain writes the job's graph and model files again. They may have been garbage-collected before the job record
 // referred to them (see snapshot.DeleteUnusedGraphs).
-func (j *newJob) rewriteUploadedFiles(ctx context.Context) error {
+func (j *pendingJob) storeUploadedFilesAgain(ctx context.Context) error {
 	files := j.files
 	if j.graph != nil {
 		files = append(files, j.graph)
@@ -376,7 +378,7 @@ func (j *newJob) rewriteUploadedFiles(ctx context.Context) error {
 	}
 	a := &j.a
 	what := fmt.Sprintf("reads topic %s from %v", a.Spec.Stream.Topic, a.Cut)
-	jobrecord.LogAndAppendTimedEvent(ctx, j.svc.log, j.svc.cfg.Bucket, a.Job, jobrecord.Event{At: j.created, Kind: "submitted", What: what})
+	jobrecord.LogAndAppendEventAt(ctx, j.svc.log, j.svc.cfg.Bucket, a.Job, jobrecord.Event{At: j.created, Kind: "submitted", What: what})
 	j.out.Status = Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: tidemill.JobSubmitted,
 		Snapshot: a.Snapshot, Cut: a.Cut, Examples: a.Examples, SnapshotExamples: a.Examples, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
@@ -426,8 +428,8 @@ func (svc *Service) createJobRecord(ctx context.Context, a tidemill.Assignment) 
 // last dead letters written.
 const cleanupTimeout = 30 * time.Second
 
-// awaitCleanup waits up to cleanupTimeout for the cleanup of an ended job to finish.
-func (svc *Service) awaitCleanup(ctx context.Context, job string) {
+// awaitEndedJobCleanup waits up to cleanupTimeout for the cleanup of an ended job to finish.
+func (svc *Service) awaitEndedJobCleanup(ctx context.Context, job string) {
 	if a, err := jobrecord.Read(ctx, svc.cfg.Records, job); err == nil && tidemill.JobOver(a.State) {
 		svc.cfg.Leader.Idle(ctx, job, cleanupTimeout)
 	}
@@ -457,20 +459,20 @@ func errNameTaken(job, state string) error {
 
 // openTopicError adds the location in the spec, and a remedy, to an error from opening the job's topic.
 func openTopicError(doc *spec.Document, err error) error {
-	place, remedy := doc.Place("stream.topic"), ""
+	place, remedy := doc.PositionOf("stream.topic"), ""
 	if errors.Is(err, tidemill.ErrNotFound) {
 		remedy = "produce rows into the topic first"
 	} else if doc.Spec.Stream.Kafka != nil {
-		place = doc.Place("stream.kafka")
+		place = doc.PositionOf("stream.kafka")
 	}
 	return &tidemill.InputError{Place: place, What: err.Error(), Remedy: remedy}
 }
 
-// engineError points an input error about an unavailable engine to the spec's engine key.
-func engineError(doc *spec.Document, err error) error {
+// locateErrorAtEngineKey points an input error about an unavailable engine to the spec's engine key.
+func locateErrorAtEngineKey(doc *spec.Document, err error) error {
 	var in *tidemill.InputError
 	if errors.As(err, &in) {
-		return &tidemill.InputError{Place: doc.Place("engine"), What: in.What, Remedy: in.Remedy}
+		return &tidemill.InputError{Place: doc.PositionOf("engine"), What: in.What, Remedy: in.Remedy}
 	}
 	return err
 }

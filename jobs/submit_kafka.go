@@ -13,7 +13,7 @@ import (
 )
 
 // inferKafkaColumns infers the columns of a Kafka topic, and verifies them on a sample of its records.
-func (j *newJob) inferKafkaColumns(ctx context.Context) error {
+func (j *pendingJob) inferKafkaColumns(ctx context.Context) error {
 	job := *j.doc.Spec
 	k := job.Stream.Kafka
 	if k == nil {
@@ -37,7 +37,7 @@ func (j *newJob) inferKafkaColumns(ctx context.Context) error {
 			job.Stream.Kafka, job.Rules = &own, j.host.Rules
 		}
 	}
-	k, notes, err := source.CompleteSpec(ctx, j.svc.cfg.Source, &job)
+	k, notes, err := source.CompleteJobKafkaSpec(ctx, j.svc.cfg.Source, &job)
 	if err != nil {
 		return openTopicError(j.doc, err)
 	}
@@ -50,9 +50,9 @@ func (j *newJob) inferKafkaColumns(ctx context.Context) error {
 }
 
 // markUnusedKafkaColumns marks the columns of a Kafka topic that the job turns out not to use.
-func (j *newJob) markUnusedKafkaColumns(context.Context) error {
+func (j *pendingJob) markUnusedKafkaColumns(context.Context) error {
 	s := j.doc.Spec
-	s.Stream.Kafka = used.MarkColumns(s.Stream.Kafka, s)
+	s.Stream.Kafka = used.MarkKafkaColumns(s.Stream.Kafka, s)
 	return nil
 }
 

@@ -17,13 +17,13 @@ const defaultLanes = 8
 
 // setLanes sets train.lanes, the number of parts of the job that workers can train in parallel. It also chooses the
 // time column by which the topic's partitions are merged into one log.
-func (j *newJob) setLanes(ctx context.Context) (err error) {
+func (j *pendingJob) setLanes(ctx context.Context) (err error) {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
 	disorder, err := merged.TimeDisorderNote(ctx, s, j.topic, j.info)
 	if err != nil {
 		return err
 	}
-	j.note(disorder)
+	j.addUserNote(disorder)
 	t.OrderBy, t.Backlog = "", nil
 	if !merged.UsesTimeOrder(s) {
 		return nil
@@ -37,18 +37,18 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 		t.Lanes = min(j.info.Partitions, defaultLanes)
 	}
 	switch share := (t.Round + t.Lanes - 1) / t.Lanes; {
-	case share > t.Batch && j.doc.Says("train.batch"):
+	case share > t.Batch && j.doc.SetsKey("train.batch"):
 		return &tidemill.InputError{
-			Place:  j.doc.Place("train.round"),
+			Place:  j.doc.PositionOf("train.round"),
 			What:   fmt.Sprintf("train.round is %d, and %d lanes with a train.batch of %d hold only %d rows", t.Round, t.Lanes, t.Batch, t.Lanes*t.Batch),
 			Remedy: "raise train.lanes or train.batch, or leave train.batch out",
 		}
 	case share > t.Batch, share > 0 && t.Lanes == 1:
 		t.Batch = share
 	}
-	if round := int(order.MaxRoundRows(t)); t.FirstBatch > max(round, t.Batch) && j.doc.Says("train.first_batch") {
+	if round := int(order.MaxRoundRows(t)); t.FirstBatch > max(round, t.Batch) && j.doc.SetsKey("train.first_batch") {
 		return &tidemill.InputError{
-			Place:  j.doc.Place("train.first_batch"),
+			Place:  j.doc.PositionOf("train.first_batch"),
 			What:   fmt.Sprintf("train.first_batch must be 1 to train.round, which is %d, not %d", round, t.FirstBatch),
 			Remedy: "lower it, or raise train.round",
 		}
@@ -59,13 +59,13 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 		return nil
 	}
 	if t.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err == nil && t.OrderBy == "" && s.Time.Column != "" && disorder == "" {
-		j.note(fmt.Sprintf("the times in column %q do not rise within the topic's partitions, so rows are trained in the order in which they were written", s.Time.Column))
+		j.addUserNote(fmt.Sprintf("the times in column %q do not rise within the topic's partitions, so rows are trained in the order in which they were written", s.Time.Column))
 	}
 	return err
 }
 
 // recordInitialBacklog records the rows that are already in the topic when a job with a merged log starts.
-func (j *newJob) recordInitialBacklog() {
+func (j *pendingJob) recordInitialBacklog() {
 	t := &j.doc.Spec.Train
 	if !order.NeedsMergedLog(t, j.info.Partitions) {
 		return

@@ -27,7 +27,7 @@ const (
 
 // findModelToCompeteWith finds the model that a rival competes with. Label settings that the rival's file omits are copied from that
 // model.
-func (j *newJob) findModelToCompeteWith(ctx context.Context) error {
+func (j *pendingJob) findModelToCompeteWith(ctx context.Context) error {
 	name, s := j.rivalOf, j.doc.Spec
 	if name == "" {
 		return nil
@@ -77,12 +77,12 @@ func (j *newJob) findModelToCompeteWith(ctx context.Context) error {
 func labelSettingsMatch(doc *spec.Document, l *tidemill.LabelSpec) bool {
 	own := &doc.Spec.Label
 	fits := func(said, of []string) bool { return len(said) == 0 || slices.Equal(said, of) }
-	return own.Column == l.Column && (own.Type == l.Type || !doc.Says("label.type")) && (own.AtLeast == nil || reflect.DeepEqual(own.AtLeast, l.AtLeast)) &&
+	return own.Column == l.Column && (own.Type == l.Type || !doc.SetsKey("label.type")) && (own.AtLeast == nil || reflect.DeepEqual(own.AtLeast, l.AtLeast)) &&
 		fits(own.Positive, l.Positive) && fits(own.Negative, l.Negative) && fits(own.Classes, l.Classes) && (own.Missing == "" || own.Missing == l.Missing)
 }
 
 // checkRivalComparable refuses a rival whose losses cannot be compared with its model's losses.
-func (j *newJob) checkRivalComparable(ctx context.Context) error {
+func (j *pendingJob) checkRivalComparable(ctx context.Context) error {
 	name, s, host := j.rivalOf, j.doc.Spec, j.host
 	if host == nil {
 		return nil
@@ -94,40 +94,40 @@ func (j *newJob) checkRivalComparable(ctx context.Context) error {
 	}
 	if !s.SameTask(host) {
 		return &tidemill.InputError{
-			Place:  j.doc.Place("label"),
+			Place:  j.doc.PositionOf("label"),
 			What:   fmt.Sprintf("a rival predicts the same label on the same rows as model %q: column %s of topic %s", name, host.Label.Column, host.Stream.Topic),
 			Remedy: "give it the same stream.topic, label, weight and where; `tidemill job " + name + " --yaml` prints them",
 		}
 	}
-	j.note(fmt.Sprintf("job %s is a rival of model %s, and serves under that name while it is proven better: tidemill rivals %s", s.Model, name, name))
-	own, err := j.requestColumns(ctx, s)
+	j.addUserNote(fmt.Sprintf("job %s is a rival of model %s, and serves under that name while it is proven better: tidemill rivals %s", s.Model, name, name))
+	own, err := j.predictionInputColumns(ctx, s)
 	if err != nil {
 		return err
 	}
-	theirs, err := j.requestColumns(ctx, host)
+	theirs, err := j.predictionInputColumns(ctx, host)
 	if err != nil {
 		return err
 	}
 	if own = slices.DeleteFunc(own, func(c string) bool { return slices.Contains(theirs, c) }); len(own) > 0 {
-		j.note(fmt.Sprintf("it reads columns that %s does not: %s. It does not take over while requests lack them", name, strings.Join(own, ", ")))
+		j.addUserNote(fmt.Sprintf("it reads columns that %s does not: %s. It does not take over while requests lack them", name, strings.Join(own, ", ")))
 	}
 	return nil
 }
 
-// requestColumns returns the topic's columns that a prediction by s needs, sorted.
-func (j *newJob) requestColumns(ctx context.Context, s *tidemill.Spec) ([]string, error) {
-	err := foreign.CacheSpecModels(ctx, s, func(ctx context.Context, sum string) ([]byte, error) {
-		return snapshot.ReadGraph(ctx, j.svc.cfg.Bucket, sum)
+// predictionInputColumns returns the topic's columns that a prediction by s needs, sorted.
+func (j *pendingJob) predictionInputColumns(ctx context.Context, s *tidemill.Spec) ([]string, error) {
+	err := foreign.CacheModelsUsedBySpec(ctx, s, func(ctx context.Context, sum string) ([]byte, error) {
+		return snapshot.ReadGraphFile(ctx, j.svc.cfg.Bucket, sum)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return requestColumns(s, j.info.Schema)
+	return predictionInputColumns(s, j.info.Schema)
 }
 
-// requestColumns returns the sorted columns of schema that a prediction by s needs. The model files of s must be loaded
+// predictionInputColumns returns the sorted columns of schema that a prediction by s needs. The model files of s must be loaded
 // in this process.
-func requestColumns(s *tidemill.Spec, schema *arrow.Schema) ([]string, error) {
+func predictionInputColumns(s *tidemill.Spec, schema *arrow.Schema) ([]string, error) {
 	plan, memory, err := model.CompileFeaturesAndWindows(s, schema)
 	if err != nil {
 		return nil, err

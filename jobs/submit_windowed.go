@@ -27,33 +27,33 @@ const partitionSampleRows = 1 << 16
 // offsets back by one window. The extra rows fill the aggregates but are not trained on. It returns notes for the user.
 func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, carried bool) ([]string, error) {
 	s := doc.Spec
-	if !windowed.KeepsKeyState(s) {
+	if !windowed.KeepsStatePerKey(s) {
 		return nil, nil
 	}
-	plan, err := windowed.Compile(s, info.Schema, doc.Place)
-	if err != nil || len(plan.Made()) == 0 {
+	plan, err := windowed.Compile(s, info.Schema, doc.PositionOf)
+	if err != nil || len(plan.ComputedColumnNames()) == 0 {
 		return nil, err
 	}
-	if spread := info.Partitions > 1 && !merged.UsesTimeOrder(s); spread || plan.KeepsText() {
-		seen := plan.Spread(info.Name)
+	if spread := info.Partitions > 1 && !merged.UsesTimeOrder(s); spread || plan.StoresTextValues() {
+		seen := plan.NewKeySpreadDetector(info.Name)
 		seen.Grown = len(info.Former) > 0
 		var bad error
-		if err := source.Sample(ctx, topic, info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
+		if err := source.SampleRows(ctx, topic, info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
 			if bad == nil && spread {
-				bad = seen.See(p, rows)
+				bad = seen.ObserveBatch(p, rows)
 			}
-			if bad == nil && plan.KeepsText() {
-				bad = plan.CheckTexts(rows)
+			if bad == nil && plan.StoresTextValues() {
+				bad = plan.CheckTextLengths(rows)
 			}
 		}); err != nil {
 			return nil, err
 		}
 		if bad != nil {
-			return nil, withSpecLocation(doc, "columns", bad)
+			return nil, locateErrorAtSpecKey(doc, "columns", bad)
 		}
 	}
 	if s.Stream.Follow != "" {
-		if err := checkFollowedTopic(ctx, stream, doc, plan); err != nil {
+		if err := checkFollowedTopicColumns(ctx, stream, doc, plan); err != nil {
 			return nil, err
 		}
 	}
@@ -62,7 +62,7 @@ func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec
 	}
 	begin, cut := tidemill.Cut(s.Stream.Offsets).Clone(), false
 	for p, first := range begin {
-		from, err := follow.NewLog(topic, info, s).BackfillStart(ctx, plan, p, info.First[p], first)
+		from, err := follow.NewJobTopic(topic, info, s).WindowBackfillOffset(ctx, plan, p, info.First[p], first)
 		if err != nil {
 			return nil, err
 		}
@@ -78,15 +78,15 @@ func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec
 	return nil, nil
 }
 
-// checkFollowedTopic returns an error if the stream.follow topic lacks a column that the job's windowed aggregates
+// checkFollowedTopicColumns returns an error if the stream.follow topic lacks a column that the job's windowed aggregates
 // read.
-func checkFollowedTopic(ctx context.Context, stream source.Stream, doc *spec.Document, plan *windowed.Plan) error {
+func checkFollowedTopicColumns(ctx context.Context, stream source.Stream, doc *spec.Document, plan *windowed.Plan) error {
 	_, plan, err := plan.Split() // aggregates over labels read the job's own topic, so they are excluded
 	if plan == nil {
 		return err
 	}
 	wrong := func(remedy, what string, args ...any) error {
-		return &tidemill.InputError{Place: doc.Place("stream.follow"), What: fmt.Sprintf(what, args...), Remedy: remedy}
+		return &tidemill.InputError{Place: doc.PositionOf("stream.follow"), What: fmt.Sprintf(what, args...), Remedy: remedy}
 	}
 	l, err := follow.OpenEventTopic(ctx, stream, doc.Spec)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -96,7 +96,7 @@ func checkFollowedTopic(ctx context.Context, stream source.Stream, doc *spec.Doc
 		return err
 	}
 	defer l.Topic.Close()
-	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
+	for _, f := range append(plan.Needs(), plan.EventTimeColumns()...) {
 		found, _ := l.Schema().FieldsByName(f.Name)
 		if len(found) == 0 || !arrow.TypeEqual(found[0].Type, f.Type) && !rows.CanWiden(found[0].Type, f.Type) && !rows.CanWiden(f.Type, found[0].Type) {
 			return wrong("name a topic with the same events", "topic %s has no column %q of type %s, which the windowed aggregates need", l.Info.Name, f.Name, f.Type)
@@ -113,7 +113,7 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 		return nil, nil
 	}
 	at := order.ToTopicOffsets(a, a.Cut)
-	f, err := follow.NewLog(topic, info, &a.Spec).RestoreFollower(ctx, memory, follow.Start{At: at})
+	f, err := follow.NewJobTopic(topic, info, &a.Spec).RestoreFollower(ctx, memory, follow.Start{At: at})
 	if err == nil {
 		err = f.CatchUp(ctx, at)
 	}
@@ -132,15 +132,15 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 }
 
 func incompleteWindowsNote(plan *windowed.Plan) string {
-	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.Reach())
+	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.DescribeLookback())
 }
 
-// withSpecLocation sets the location of an input error that has none to the spec key at path.
-func withSpecLocation(doc *spec.Document, path string, err error) error {
+// locateErrorAtSpecKey sets the location of an input error that has none to the spec key at path.
+func locateErrorAtSpecKey(doc *spec.Document, path string, err error) error {
 	var in *tidemill.InputError
 	if errors.As(err, &in) && in.Place == (tidemill.Place{}) {
 		e := *in
-		e.Place = doc.Place(path)
+		e.Place = doc.PositionOf(path)
 		return &e
 	}
 	return err

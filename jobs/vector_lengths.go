@@ -14,7 +14,7 @@ import (
 
 // inferVectorLengths sets the length of each float-list feature that does not state one. It uses the length from the job's
 // origin, or else the most frequent length in the topic.
-func (j *newJob) inferVectorLengths(ctx context.Context) error {
+func (j *pendingJob) inferVectorLengths(ctx context.Context) error {
 	s, open := j.doc.Spec, map[string][]arrow.Array{} // the map collects sampled lists for each column of unknown length
 	for i := range s.Features {
 		f := &s.Features[i]
@@ -37,7 +37,7 @@ func (j *newJob) inferVectorLengths(ctx context.Context) error {
 	if len(open) == 0 {
 		return nil
 	}
-	err := source.Sample(ctx, j.topic, j.info, sampleRows, func(_ int, rec arrow.RecordBatch) {
+	err := source.SampleRows(ctx, j.topic, j.info, sampleRows, func(_ int, rec arrow.RecordBatch) {
 		for name := range open {
 			for _, at := range rec.Schema().FieldIndices(name) {
 				rec.Column(at).Retain()

@@ -25,9 +25,9 @@ import (
 // carried over or dropped.
 type SubmitStatus struct {
 	Status
-	From    *snapshot.Ancestor `json:"from,omitempty"`
-	Carried []warmstart.Item   `json:"carried,omitempty"` // outcome of the warm start for each item; dropped items come first
-	Notes   []string           `json:"notes,omitempty"`   // notes for the user, for example about obsolete keys
+	From    *snapshot.WarmStartSource     `json:"from,omitempty"`
+	Carried []warmstart.StatePartDecision `json:"carried,omitempty"` // outcome of the warm start for each item; dropped items come first
+	Notes   []string                      `json:"notes,omitempty"`   // notes for the user, for example about obsolete keys
 }
 
 // From specifies the snapshot from which a new job is warm-started.
@@ -71,7 +71,7 @@ func (svc *Service) warmStartManifest(ctx context.Context, name, own string) (m 
 		if v.Imported() {
 			return nil, "", tidemill.Invalid("version %d of model %q was imported from a file, and holds no training state for a warm start", "read the file in a column of the job: columns: [{name: base, score: FILE}]", n, mod)
 		}
-		m, err := svc.manifestOf(ctx, v.Job, v.Snapshot)
+		m, err := svc.readSnapshotManifest(ctx, v.Job, v.Snapshot)
 		if err == nil && (m.Lineage != v.Lineage || m.Digest.String() != v.Digest) {
 			err = fmt.Errorf("snapshot %d of job %s is not the one that version %d was made from: %w", v.Snapshot, v.Job, n, tidemill.ErrNotFound)
 		}
@@ -82,22 +82,22 @@ func (svc *Service) warmStartManifest(ctx context.Context, name, own string) (m 
 		job, label = own, name
 	}
 	if n, err := strconv.ParseInt(label, 10, 64); err == nil && ok {
-		m, err := svc.manifestOf(ctx, job, n)
+		m, err := svc.readSnapshotManifest(ctx, job, n)
 		return m, "", err
 	}
 	s, err := snapshot.ReadSavepoint(ctx, svc.cfg.Bucket, job, label)
 	if err != nil {
 		return nil, "", err
 	}
-	m, err = svc.manifestOf(ctx, job, s.Snapshot)
+	m, err = svc.readSnapshotManifest(ctx, job, s.Snapshot)
 	if err == nil && m.Lineage != s.Lineage {
 		err = fmt.Errorf("snapshot %d of job %s is not the one that savepoint %s keeps: %w", s.Snapshot, job, label, tidemill.ErrCorrupt)
 	}
 	return m, label, err
 }
 
-// manifestOf reads a snapshot's manifest.
-func (svc *Service) manifestOf(ctx context.Context, job string, number int64) (*snapshot.Manifest, error) {
+// readSnapshotManifest reads a snapshot's manifest.
+func (svc *Service) readSnapshotManifest(ctx context.Context, job string, number int64) (*snapshot.Manifest, error) {
 	chain, err := snapshot.ManifestChain(svc.cfg.Bucket, job)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (svc *Service) planWarmStartFrom(ctx context.Context, doc *spec.Document, i
 	}
 	p := warmstart.New(source, warmstart.TargetJob{
 		Model: to, Topic: doc.Spec.Stream.Topic, Identity: info.Identity, First: info.First, Next: info.Next,
-		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: offsets || doc.Says("stream.from") || doc.Says("stream.from_event_time"), Offsets: offsets,
+		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: offsets || doc.SetsKey("stream.from") || doc.SetsKey("stream.from_event_time"), Offsets: offsets,
 	})
 	return p, p.Err()
 }
@@ -156,7 +156,7 @@ func (svc *Service) inheritExtraTopics(ctx context.Context, a *tidemill.Assignme
 			plain = plain && o.Partition == p
 			end = append(end, next[o.Partition])
 		} else {
-			log, err := source.OpenPicker(ctx, svc.cfg.Source, &a.Spec.Stream, o)
+			log, err := source.OpenSingleRowReader(ctx, svc.cfg.Source, &a.Spec.Stream, o)
 			if err != nil {
 				return fmt.Errorf("opening an additional topic that the snapshot's job reads: %w", err)
 			}
@@ -228,11 +228,11 @@ func (svc *Service) writeFirstSnapshot(ctx context.Context, a *tidemill.Assignme
 		return nil, err
 	}
 	for {
-		last, generation, err := chainHead(ctx, chain)
+		last, generation, err := lastChainNumberAndGeneration(ctx, chain)
 		if err != nil {
 			return nil, err
 		}
-		parts, err := p.Write(ctx, b, m, snapshot.PartName{Job: a.Job, Number: last + 1, Generation: generation, Member: "from-" + a.Lineage})
+		parts, err := p.Write(ctx, b, m, snapshot.PartBlobNaming{Job: a.Job, Number: last + 1, Generation: generation, Member: "from-" + a.Lineage})
 		if err != nil {
 			return nil, err
 		}
@@ -240,7 +240,7 @@ func (svc *Service) writeFirstSnapshot(ctx context.Context, a *tidemill.Assignme
 		first.Job, first.Lineage, first.Number, first.Generation, first.Schema, first.Created = a.Job, a.Lineage, last+1, generation, a.Schema, time.Now().UTC()
 		first.Ancestor.Savepoint = label
 		first.Cut, first.Origins = a.Cut.Clone(), a.Origins
-		if p.SameStream() {
+		if p.ContinuesSameStream() {
 			if m.Ancestor != nil {
 				first.Ancestor.Lines = slices.Clone(m.Ancestor.Lines)
 			}
@@ -250,8 +250,8 @@ func (svc *Service) writeFirstSnapshot(ctx context.Context, a *tidemill.Assignme
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		cctx, stop := completionContext(ctx)
-		err = snapshot.Commit(cctx, chain, first)
+		cctx, stop := contextIgnoringCancel(ctx)
+		err = snapshot.CommitManifest(cctx, chain, first)
 		stop()
 		if errors.Is(err, tidemill.ErrExists) {
 			continue // another writer took this snapshot number first
@@ -264,9 +264,9 @@ func (svc *Service) writeFirstSnapshot(ctx context.Context, a *tidemill.Assignme
 	}
 }
 
-// chainHead returns the number of the chain's last record and an upper bound on its generation. Each damaged record at
+// lastChainNumberAndGeneration returns the number of the chain's last record and an upper bound on its generation. Each damaged record at
 // the end of the chain is assumed to have raised the generation by one, as a fence record does.
-func chainHead(ctx context.Context, chain *snapshot.Chain) (last int64, generation uint64, err error) {
+func lastChainNumberAndGeneration(ctx context.Context, chain *snapshot.Chain) (last int64, generation uint64, err error) {
 	last, _, err = chain.Last(ctx)
 	if err != nil || last == 0 {
 		return 0, 0, err

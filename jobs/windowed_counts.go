@@ -25,7 +25,7 @@ func (svc *Service) addWindowedCounts(ctx context.Context, s *tidemill.Spec, top
 	if s.Remembers() || s.Train.Lanes > 1 || !hasTimeColumn(s) {
 		return nil
 	}
-	log, err := firstRows(ctx, s, topic, info, maxTrialRows(s))
+	log, err := readFirstTopicRows(ctx, s, topic, info, maxTrialRows(s))
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err
@@ -34,13 +34,13 @@ func (svc *Service) addWindowedCounts(ctx context.Context, s *tidemill.Spec, top
 	if err != nil || len(keys.All) == 0 {
 		return err
 	}
-	if err := svc.dropUnservableCountKeys(ctx, s, keys, info.Schema); err != nil {
+	if err := svc.dropUnservableWindowKeys(ctx, s, keys, info.Schema); err != nil {
 		return err
 	}
 	if err := dropKeysSpanningPartitions(ctx, s, keys, topic, info); err != nil {
 		return err
 	}
-	helpful, gain, err := keys.FindHelpful(ctx, s, info.Schema, log)
+	helpful, gain, err := keys.SelectLossReducingKeys(ctx, s, info.Schema, log)
 	if err != nil || len(helpful) == 0 {
 		return err
 	}
@@ -59,10 +59,10 @@ func (svc *Service) addWindowedCounts(ctx context.Context, s *tidemill.Spec, top
 	return nil
 }
 
-// dropUnservableCountKeys removes the key columns for which serving replicas could not compute windowed counts. If replicas
+// dropUnservableWindowKeys removes the key columns for which serving replicas could not compute windowed counts. If replicas
 // read their events from a topic other than the job's, that topic must have the key and time columns with the same
 // types.
-func (svc *Service) dropUnservableCountKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
+func (svc *Service) dropUnservableWindowKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
 	if edition.FollowedPipes.In(s.Rules) {
 		pipes, err := svc.listPipes(ctx)
 		if err != nil {
@@ -90,7 +90,7 @@ func (svc *Service) dropUnservableCountKeys(ctx context.Context, s *tidemill.Spe
 	}
 	events := s.Stream
 	events.Topic = name
-	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &events)
+	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &events)
 	if err != nil {
 		return err
 	}
@@ -119,11 +119,11 @@ func dropKeysSpanningPartitions(ctx context.Context, s *tidemill.Spec, keys *aut
 		if err != nil {
 			return err
 		}
-		seen, apart := plan.Spread(info.Name), error(nil)
+		seen, apart := plan.NewKeySpreadDetector(info.Name), error(nil)
 		seen.Grown = len(info.Former) > 0
-		if err := source.Sample(ctx, topic, info, partitionSampleRows, func(p int, rec arrow.RecordBatch) {
+		if err := source.SampleRows(ctx, topic, info, partitionSampleRows, func(p int, rec arrow.RecordBatch) {
 			if apart == nil {
-				apart = seen.See(p, rec)
+				apart = seen.ObserveBatch(p, rec)
 			}
 		}); err != nil {
 			return err

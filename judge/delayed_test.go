@@ -40,7 +40,7 @@ type lateStream struct {
 // turned returns a model whose weights are rotated by 30 degrees per step. It beats the baseline on the labels of a
 // model that is one step away, and is far worse on those of a model that is one delay away.
 func turned(t *testing.T, steps int64) *snapshot.VersionFiles {
-	f, other := opinion(t, 1), predicttest.VersionFiles(t, "m", 2)
+	f, other := opinion(t, 1), predicttest.RandomVersionFiles(t, "m", 2)
 	sin, cos := math.Sincos(float64(steps) * math.Pi / 6)
 	for k, table := range f.Tables {
 		for i, w := range table.Weights {
@@ -138,7 +138,7 @@ func TestLiveRowsAtTheLabelDelay(t *testing.T) {
 						last = view(n)
 						loss += s.step(last) / float64(steps)
 						retry.Sleep(t.Context(), 5*time.Second)
-						gone, err := registry.Retirable(t.Context(), s.b, "m", 1, 0)
+						gone, err := registry.RetirableVersions(t.Context(), s.b, "m", 1, 0)
 						must(t, err)
 						for _, v := range gone {
 							must(t, registry.RetireVersion(t.Context(), s.b, "m", v, "test", time.Now()))

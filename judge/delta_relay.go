@@ -29,7 +29,7 @@ func (j *Judge) deltaRelayFor(model string) *relay.Relay {
 
 // Followed waits until the deltas of a model have a receiver, or ctx ends.
 func (j *Judge) Followed(ctx context.Context, model string) error {
-	return j.deltaRelayFor(model).WaitForReceiver(ctx)
+	return j.deltaRelayFor(model).WaitForDeltaReceiver(ctx)
 }
 
 // Delta receives a delta from the trainer that leads the model's job, checks it, and forwards it to the replicas.

@@ -47,7 +47,7 @@ func TestColumnsThatChange(t *testing.T) {
 		if len(told) != 1 || told[0].Kind != wire.NoticeDrift || told[0].Column != "count" {
 			t.Errorf("told: %+v", told)
 		}
-		if s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m"); err != nil || s == nil || len(s.Drift) != 1 || len(s.Distributions) != 1 {
+		if s, err := jobrecord.ReadJudgeLeaseState(t.Context(), w.sessions, "m"); err != nil || s == nil || len(s.Drift) != 1 || len(s.Distributions) != 1 {
 			t.Errorf("the lease says %+v, %v", s, err)
 		}
 	})

@@ -31,26 +31,26 @@ const (
 
 // Curves evaluates the champion on rows that it was not trained on. A job that keeps training has few
 // such rows, so an earlier version with more of them usually takes the champion's place.
-func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, error) {
+func (j *Judge) Curves(ctx context.Context, model string) (*history.VersionEvaluation, error) {
 	ctx, cancel := context.WithTimeout(ctx, curvesTimeout)
 	defer cancel()
 	e, s, err := j.evaluateOnRecentRows(ctx, model, false)
 	if err != nil {
 		return nil, err
 	}
-	return &history.Evaluation{
+	return &history.VersionEvaluation{
 		Version: e.Version, Label: history.Label{Column: e.Label, Type: s.Label.Type, Positive: e.Positive},
 		Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics, Notes: e.Notes,
 	}, nil
 }
 
 // Importance measures the permutation importance of a recent version's columns, on rows that it was not trained on.
-func (j *Judge) Importance(ctx context.Context, model string) (*history.Matters, error) {
+func (j *Judge) Importance(ctx context.Context, model string) (*history.ColumnImportance, error) {
 	e, _, err := j.evaluateOnRecentRows(ctx, model, true)
 	if err != nil {
 		return nil, err
 	}
-	return &history.Matters{Version: e.Version, Importance: e.Importance}, nil
+	return &history.ColumnImportance{Version: e.Version, Importance: e.Importance}, nil
 }
 
 // evaluateOnRecentRows evaluates the champion or an earlier version on rows that it was not trained on. It also returns that
@@ -82,21 +82,21 @@ func (j *Judge) evaluateOnRecentRows(ctx context.Context, model string, importan
 		return nil, nil, err
 	}
 	defer log.Topic.Close()
-	v, err := j.versionWithUnseenRows(ctx, log, newest, numbers)
+	v, err := j.findVersionWithEnoughTestRows(ctx, log, newest, numbers)
 	if err != nil {
 		return nil, nil, err
 	}
 	if importance && log.CountUnseenOffsets(&v.Version) < minImportanceRows {
 		return nil, nil, fmt.Errorf("cannot measure column importance: fewer than %d rows arrived after the recent versions of model %s: %w", minImportanceRows, model, tidemill.ErrNotFound)
 	}
-	e, err := j.evaluateUnseen(ctx, log, v, importance)
+	e, err := j.evaluateOnUnseenRows(ctx, log, v, importance)
 	return e, &v.Spec, err
 }
 
-// versionWithUnseenRows searches for a version that is followed by enough rows that it was not trained on. It goes back
+// findVersionWithEnoughTestRows searches for a version that is followed by enough rows that it was not trained on. It goes back
 // from the newest version in doubling steps, within the same training run. The argument numbers lists the model's
 // versions up to the newest.
-func (j *Judge) versionWithUnseenRows(ctx context.Context, log *evaluator.OpenedTopic, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
+func (j *Judge) findVersionWithEnoughTestRows(ctx context.Context, log *evaluator.OpenedTopic, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
 	wanted := min(max(log.Info.Next.Rows()/20, 5*minCurveRows), wantedCurveRows)
 	if newest.Spec.Series.On() { // series have few rows, and a version far back would forecast much worse than the champion
 		wanted = min(max(log.Info.Next.Rows()/20, minCurveRows), wantedCurveRows)
@@ -118,12 +118,12 @@ func (j *Judge) versionWithUnseenRows(ctx context.Context, log *evaluator.Opened
 	return v, nil
 }
 
-func (j *Judge) evaluateUnseen(ctx context.Context, log *evaluator.OpenedTopic, v *snapshot.VersionManifest, importance bool) (*evaluator.Evaluation, error) {
-	files, err := j.cfg.Tables.ReadFiles(ctx, j.cfg.Bucket, v, nil)
+func (j *Judge) evaluateOnUnseenRows(ctx context.Context, log *evaluator.OpenedTopic, v *snapshot.VersionManifest, importance bool) (*evaluator.Evaluation, error) {
+	files, err := j.cfg.Tables.ReadVersionFiles(ctx, j.cfg.Bucket, v, nil)
 	if err != nil {
 		return nil, err
 	}
-	m, err := predict.LoadIsolated(files, j.cfg.Isolator)
+	m, err := predict.LoadWithCrashIsolation(files, j.cfg.Isolator)
 	if err != nil {
 		return nil, err
 	}

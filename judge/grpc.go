@@ -105,7 +105,7 @@ func (s *grpcService) handleOperatorOrder(ctx context.Context, kind string, m *j
 	if err := checkModelVersion(m.GetModel(), m.GetVersion()); err != nil {
 		return nil, err
 	}
-	if err := checkOrderText(m.GetBy(), m.GetWhy()); err != nil {
+	if err := checkUserAndReasonLength(m.GetBy(), m.GetWhy()); err != nil {
 		return nil, err
 	}
 	rec, err := s.judge.ByHand(ctx, Order{Kind: kind, Model: m.GetModel(), Version: m.GetVersion(), By: m.GetBy(), Why: m.GetWhy()})
@@ -120,7 +120,7 @@ func (s *grpcService) Label(ctx context.Context, m *judgepb.LabelOrder) (*judgep
 	if err := checkModelVersion(m.GetModel(), m.GetVersion()); err != nil {
 		return nil, err
 	}
-	if err := checkOrderText(m.GetBy(), m.GetWhy()); err != nil {
+	if err := checkUserAndReasonLength(m.GetBy(), m.GetWhy()); err != nil {
 		return nil, err
 	}
 	all, err := s.judge.Label(ctx, Label{Model: m.GetModel(), Name: m.GetName(), Version: m.GetVersion(), By: m.GetBy(), Why: m.GetWhy()})
@@ -147,7 +147,7 @@ func (s *grpcService) Watch(m *judgepb.WatchRequest, stream grpc.ServerStreaming
 	})
 }
 
-func checkOrderText(by, why string) error {
+func checkUserAndReasonLength(by, why string) error {
 	if len(by) > maxOrderText || len(why) > maxOrderText {
 		return tidemill.Invalid("the order's user name (%d bytes) or reason (%d bytes) is too long", "use at most 16384 bytes for each", len(by), len(why))
 	}

@@ -39,9 +39,9 @@ type Config struct {
 	Logger *slog.Logger
 	Events Events
 	// Isolator runs engines that may crash in a child process. If it is nil, all engines run in this process.
-	Isolator engine.Isolator
+	Isolator engine.SubprocessCompiler
 	// Tables shares large tables with the other roles of the process; nil shares them only within the judge.
-	Tables *snapshot.Cache
+	Tables *snapshot.VersionTableCache
 	// ScoreBatch is how many rows are scored at a time; default 256.
 	ScoreBatch int
 
@@ -63,7 +63,7 @@ type Events struct {
 type Judge struct {
 	cfg      Config
 	log      *slog.Logger
-	requests chan runRequest // requests for models that have no run in this process
+	requests chan modelJudgeRequest // requests for models that have no run in this process
 	stored   servedLossCache
 	reports  *skew.ReportReader
 
@@ -83,14 +83,14 @@ type Judge struct {
 	nextVersions, nextRows int
 }
 
-// runRequest asks a model's run to poll for versions or, if do is set, to carry out a task.
-type runRequest struct {
+// modelJudgeRequest asks a model's run to poll for versions or, if do is set, to carry out a task.
+type modelJudgeRequest struct {
 	model string
-	task
+	modelJudgeTask
 }
 
-// task is work for the goroutine of a run.
-type task struct {
+// modelJudgeTask is work for the goroutine of a run.
+type modelJudgeTask struct {
 	do func(ctx context.Context, r *modelJudge) error
 	// drop is called instead of do if the run ends first.
 	drop func()
@@ -105,8 +105,8 @@ type jobSummary struct {
 	proofs        []int64 // the positions of the versions that the job makes in its initial backlog
 }
 
-// isCandidate reports whether a version is a candidate. Versions of an earlier job with the same name are not.
-func (t jobSummary) isCandidate(v *tidemill.Version) bool {
+// isCandidateVersion reports whether a version is a candidate. Versions of an earlier job with the same name are not.
+func (t jobSummary) isCandidateVersion(v *tidemill.Version) bool {
 	return v.Outside() || v.Job != t.name || v.Lineage == t.lineage
 }
 
@@ -136,7 +136,7 @@ const (
 // New returns a Judge. Call Run to start it.
 func New(cfg Config) *Judge {
 	if cfg.Tables == nil {
-		cfg.Tables = new(snapshot.Cache)
+		cfg.Tables = new(snapshot.VersionTableCache)
 	}
 	if cfg.ScoreBatch <= 0 {
 		cfg.ScoreBatch = 256
@@ -145,7 +145,7 @@ func New(cfg Config) *Judge {
 		cfg.free = ram.AvailableBytes
 	}
 	return &Judge{
-		cfg: cfg, log: cfg.Logger, reports: &skew.ReportReader{Sessions: cfg.Sessions}, requests: make(chan runRequest, 1024), runs: map[string]*modelJudge{}, jobs: map[string]jobSummary{},
+		cfg: cfg, log: cfg.Logger, reports: &skew.ReportReader{Sessions: cfg.Sessions}, requests: make(chan modelJudgeRequest, 1024), runs: map[string]*modelJudge{}, jobs: map[string]jobSummary{},
 		last: map[string]int64{}, idle: map[string]idleModel{}, waiting: map[string]bool{}, allDecided: map[string]int64{}, members: jobrecord.Roster{}, relays: map[string]*relay.Relay{},
 	}
 }
@@ -186,7 +186,7 @@ func (j *Judge) Run(ctx context.Context) error {
 			judging, thorough := judging, n%thoroughEvery == 0
 			all.Go(func() {
 				began := time.Now()
-				j.startUnclaimedRuns(judging, &all, thorough)
+				j.startJudgingUnclaimedModels(judging, &all, thorough)
 				scanned <- time.Since(began)
 			})
 		default: // the previous scan is still running
@@ -208,7 +208,7 @@ func (j *Judge) Run(ctx context.Context) error {
 			if e.Key == "" {
 				unknown--
 			} else {
-				j.applyJobRecord(e)
+				j.onJobRecordChange(e)
 			}
 		case e, ok := <-leader:
 			if !ok {
@@ -218,7 +218,7 @@ func (j *Judge) Run(ctx context.Context) error {
 			case "":
 				unknown--
 			case wire.LeaderKey:
-				j.applyLeaderLease(e)
+				j.onLeaderLeaseChange(e)
 			}
 		case e, ok := <-members:
 			if !ok {
@@ -228,7 +228,7 @@ func (j *Judge) Run(ctx context.Context) error {
 				unknown--
 				continue
 			}
-			switch yields := j.applyMemberLease(e); {
+			switch yields := j.onMemberLeaseChange(e); {
 			case yields && judging.Err() == nil:
 				j.log.Warn("this node cannot reach the object store, so other trainers will judge its models")
 				yield()
@@ -239,7 +239,7 @@ func (j *Judge) Run(ctx context.Context) error {
 				scan()
 			}
 		case a := <-requests:
-			j.deliverOrStartRun(judging, &all, a, false)
+			j.deliverOrStartModelJudge(judging, &all, a, false)
 		case <-timer.C:
 			if unknown == 0 {
 				scan()
@@ -250,17 +250,17 @@ func (j *Judge) Run(ctx context.Context) error {
 	}
 }
 
-// applyMemberLease applies a change of a member's lease, and reports whether this process should leave judging to other
+// onMemberLeaseChange applies a change of a member's lease, and reports whether this process should leave judging to other
 // processes.
-func (j *Judge) applyMemberLease(e lease.Entry) (yields bool) {
+func (j *Judge) onMemberLeaseChange(e lease.Entry) (yields bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.members.Set(e)
-	return j.members.ShouldYieldWork(j.cfg.Member.ID)
+	return j.members.ShouldYieldToOtherTrainer(j.cfg.Member.ID)
 }
 
-// applyJobRecord applies a change of a job's record.
-func (j *Judge) applyJobRecord(e lease.Entry) {
+// onJobRecordChange applies a change of a job's record.
+func (j *Judge) onJobRecordChange(e lease.Entry) {
 	if e.Deleted {
 		var rivalOf string
 		j.mu.Lock()
@@ -271,7 +271,7 @@ func (j *Judge) applyJobRecord(e lease.Entry) {
 			}
 		}
 		j.mu.Unlock()
-		j.deliverToRun(runRequest{model: rivalOf})
+		j.deliverToModelJudge(modelJudgeRequest{model: rivalOf})
 		return
 	}
 	var a tidemill.Assignment
@@ -279,7 +279,7 @@ func (j *Judge) applyJobRecord(e lease.Entry) {
 		return // ignore an invalid record; the trainer logs it
 	}
 	over := tidemill.JobOver(a.State)
-	now := jobSummary{name: a.Job, lineage: a.Lineage, over: over, backlog: initialBacklog(&a), proofs: a.Proofs}
+	now := jobSummary{name: a.Job, lineage: a.Lineage, over: over, backlog: backlogRowsAtSubmit(&a), proofs: a.Proofs}
 	if a.Competes() {
 		now.rivalOf = a.RivalOf
 	}
@@ -289,27 +289,27 @@ func (j *Judge) applyJobRecord(e lease.Entry) {
 	r := j.runs[a.Spec.Model]
 	j.mu.Unlock()
 	if r != nil && was.over != over {
-		r.wake()
+		r.requestVersionPoll()
 	}
 	if was.rivalOf != now.rivalOf {
-		j.deliverToRun(runRequest{model: was.rivalOf})
+		j.deliverToModelJudge(modelJudgeRequest{model: was.rivalOf})
 		if now.rivalOf != "" {
 			j.Offered(now.rivalOf)
 		}
 	}
 }
 
-// initialBacklog returns the sum of the offsets up to which the job's topic had rows when it was submitted.
-func initialBacklog(a *tidemill.Assignment) int64 {
+// backlogRowsAtSubmit returns the sum of the offsets up to which the job's topic had rows when it was submitted.
+func backlogRowsAtSubmit(a *tidemill.Assignment) int64 {
 	if n := len(a.Proofs); n > 0 {
 		return a.Proofs[n-1]
 	}
 	return a.Spec.Train.End.Rows()
 }
 
-// applyLeaderLease applies a change of the leading trainer's lease. The lease's value lists the models that may get more
+// onLeaderLeaseChange applies a change of the leading trainer's lease. The lease's value lists the models that may get more
 // versions.
-func (j *Judge) applyLeaderLease(e lease.Entry) {
+func (j *Judge) onLeaderLeaseChange(e lease.Entry) {
 	var l wire.Leader
 	if !e.Deleted && json.Unmarshal(e.Value, &l) != nil {
 		return
@@ -326,7 +326,7 @@ func (j *Judge) applyLeaderLease(e lease.Entry) {
 	}
 	j.mu.Unlock()
 	for _, r := range changed {
-		r.wake()
+		r.requestVersionPoll()
 	}
 }
 
@@ -340,7 +340,7 @@ func (j *Judge) rowsAtSubmit(ctx context.Context, model, job string) (int64, err
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
 		return 0, nil
 	}
-	return initialBacklog(&a), err
+	return backlogRowsAtSubmit(&a), err
 }
 
 // rivalsOf returns the lineage of each rival of a model, by the rival's name.
@@ -362,7 +362,7 @@ func (j *Judge) isJudgedByOtherLeader(model string) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	_, trains := j.leader.Offers[model]
-	return trains && j.leader.ID != j.cfg.Member.ID && j.members.Has(j.leader.ID) && !j.members.ShouldYieldWork(j.leader.ID)
+	return trains && j.leader.ID != j.cfg.Member.ID && j.members.Has(j.leader.ID) && !j.members.ShouldYieldToOtherTrainer(j.leader.ID)
 }
 
 // mayGetMoreVersions reports whether a model may still get versions. The result cut, if known, is a lower bound on the
@@ -393,17 +393,17 @@ func (j *Judge) jobOf(model string) (jobSummary, bool) {
 // Offered notifies the judge that a model has new versions in the store. It does not block. If the notification is
 // dropped, a scan finds the versions.
 func (j *Judge) Offered(model string) {
-	if j.deliverToRun(runRequest{model: model}) {
+	if j.deliverToModelJudge(modelJudgeRequest{model: model}) {
 		return
 	}
 	select {
-	case j.requests <- runRequest{model: model}:
+	case j.requests <- modelJudgeRequest{model: model}:
 	default:
 	}
 }
 
-// deliverToRun gives a request to its model's run, and reports whether this process has one.
-func (j *Judge) deliverToRun(a runRequest) bool {
+// deliverToModelJudge gives a request to its model's run, and reports whether this process has one.
+func (j *Judge) deliverToModelJudge(a modelJudgeRequest) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	r := j.runs[a.model]
@@ -411,28 +411,28 @@ func (j *Judge) deliverToRun(a runRequest) bool {
 		return false
 	}
 	if a.do != nil {
-		r.enqueue(a.task)
+		r.enqueueTask(a.modelJudgeTask)
 	} else {
-		r.wake()
+		r.requestVersionPoll()
 	}
 	return true
 }
 
-// deliverOrStartRun passes a request to the run that judges its model, and starts such a run if there is none. moreRows tells a new
+// deliverOrStartModelJudge passes a request to the run that judges its model, and starts such a run if there is none. moreRows tells a new
 // run that many rows have arrived since the model was last judged.
-func (j *Judge) deliverOrStartRun(ctx context.Context, all *sync.WaitGroup, a runRequest, moreRows bool) {
-	if snapshot.CheckName("model", a.model) != nil || j.deliverToRun(a) {
+func (j *Judge) deliverOrStartModelJudge(ctx context.Context, all *sync.WaitGroup, a modelJudgeRequest, moreRows bool) {
+	if snapshot.CheckName("model", a.model) != nil || j.deliverToModelJudge(a) {
 		return
 	}
 	r := newModelJudge(j, a.model)
 	r.moreRows = moreRows
 	if a.do != nil {
-		r.enqueue(a.task)
+		r.enqueueTask(a.modelJudgeTask)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.runs[a.model] != nil { // a scan has started a run for this model in the meantime
-		go j.deliverToRun(a)
+		go j.deliverToModelJudge(a)
 		return
 	}
 	r.records.Last = j.last[a.model]
@@ -448,21 +448,21 @@ func (j *Judge) Busy(model string) bool {
 	return j.runs[model] != nil
 }
 
-// unregisterFinishedRun unregisters a run that has finished judging its model, and returns true. If new work has arrived for the run,
-// unregisterFinishedRun keeps it and returns false.
-func (j *Judge) unregisterFinishedRun(r *modelJudge, left idleModel) bool {
+// unregisterModelJudgeIfIdle unregisters a run that has finished judging its model, and returns true. If new work has arrived for the run,
+// unregisterModelJudgeIfIdle keeps it and returns false.
+func (j *Judge) unregisterModelJudgeIfIdle(r *modelJudge, left idleModel) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if r.hasPendingWork() {
 		return false
 	}
 	j.idle[r.model] = left
-	j.remove(r)
+	j.removeModelJudge(r)
 	return true
 }
 
-// remove deletes a run from j.runs. The caller holds mu.
-func (j *Judge) remove(r *modelJudge) {
+// removeModelJudge deletes a run from j.runs. The caller holds mu.
+func (j *Judge) removeModelJudge(r *modelJudge) {
 	if j.runs[r.model] == r {
 		delete(j.runs, r.model)
 	}

@@ -199,7 +199,7 @@ func TestWithdrawn(t *testing.T) {
 // opinion returns a version that uses only the categorical columns. Version 2 predicts the opposite of version 1.
 func opinion(t *testing.T, number int64) *snapshot.VersionFiles {
 	t.Helper()
-	f := predicttest.VersionFiles(t, "m", 1)
+	f := predicttest.RandomVersionFiles(t, "m", 1)
 	f.Version.Number, f.Version.Cut = number, tidemill.Cut{100 * number}
 	for _, v := range f.Tensors {
 		clear(v.Values)
@@ -275,7 +275,7 @@ func TestRowsThatComeLaterCount(t *testing.T) {
 			if err != nil || d.Decision != tidemill.Held || !strings.Contains(d.Reason, "100 labelled rows were left to test") {
 				t.Fatalf("%q: after 100 rows: %+v, %v", state, d, err)
 			}
-			if s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m"); s != nil || err != nil {
+			if s, err := jobrecord.ReadJudgeLeaseState(t.Context(), w.sessions, "m"); s != nil || err != nil {
 				t.Errorf("%q: nothing is to be done, and the lease is held: %+v, %v", state, s, err)
 			}
 			for seed := range uint64(4) {
@@ -300,7 +300,7 @@ func TestUnevenPartitions(t *testing.T) {
 		w := newWorld(t, 2, mem.Config{})
 		w.append(0, predicttest.Rows(2*book.MinBuffered, 1))
 		w.append(1, predicttest.Rows(100, 1))
-		files := predicttest.VersionFiles(t, "m", 1)
+		files := predicttest.RandomVersionFiles(t, "m", 1)
 		files.Version.Cut = tidemill.Cut{book.MinBuffered, 0}
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		_, stop := w.judges("a", nil)
@@ -350,7 +350,7 @@ func TestReaderBreaks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		w.append(0, predicttest.Rows(100, 1))
-		files := predicttest.VersionFiles(t, "m", 1)
+		files := predicttest.RandomVersionFiles(t, "m", 1)
 		files.Version.Cut = tidemill.Cut{0}
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		broken := &breaksOnce{Stream: w.stream}
@@ -379,7 +379,7 @@ func TestRowsThatWereDropped(t *testing.T) {
 			must(t, err)
 			first = info.First[0]
 		}
-		files := predicttest.VersionFiles(t, "m", 1)
+		files := predicttest.RandomVersionFiles(t, "m", 1)
 		files.Version.Cut = tidemill.Cut{5}
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		_, stop := w.judges("a", nil)
@@ -395,7 +395,7 @@ func TestRowsThatWereDropped(t *testing.T) {
 func TestPublishedServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
-		files := predicttest.VersionFiles(t, "m", 1)
+		files := predicttest.RandomVersionFiles(t, "m", 1)
 		files.Spec.Gate.Mode = tidemill.GateOff
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		_, err := registry.WriteDecision(t.Context(), w.b, tidemill.Decision{Model: "m", Version: 1, Decision: tidemill.Published, By: "gate"})
@@ -413,7 +413,7 @@ func TestPublishedServes(t *testing.T) {
 func TestRollbackOutlivesTheJudge(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	for n := int64(1); n <= 2; n++ {
-		files := predicttest.VersionFiles(t, "m", n)
+		files := predicttest.RandomVersionFiles(t, "m", n)
 		files.Spec.Gate.Mode = tidemill.GateOff
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		_, err := registry.WriteDecision(t.Context(), w.b, tidemill.Decision{Model: "m", Version: n, Decision: tidemill.Published, By: "gate"})
@@ -435,7 +435,7 @@ func TestDamagedChampionRecord(t *testing.T) {
 		var records []tidemill.Champion
 		for i, n := range chain {
 			at := time.Unix(int64(i), 0)
-			if err := snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", n)); !errors.Is(err, tidemill.ErrExists) {
+			if err := snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", n)); !errors.Is(err, tidemill.ErrExists) {
 				must(t, err)
 			}
 			_, err := registry.WriteDecision(t.Context(), w.b, tidemill.Decision{Model: "m", Version: n, Decision: tidemill.Published, By: "gate", At: at})
@@ -458,7 +458,7 @@ func TestDamagedChampionRecord(t *testing.T) {
 func TestPredecessorIsIntact(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	for n := int64(1); n <= 3; n++ {
-		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", n)))
+		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", n)))
 	}
 	w.crown(tidemill.Champion{Version: 1, Kind: gate.KindGate}, tidemill.Champion{Version: 2, Kind: gate.KindGate}, tidemill.Champion{Version: 3, Kind: gate.KindGate}, tidemill.Champion{Version: 2, Kind: gate.KindGate})
 	j := w.still().j
@@ -481,7 +481,7 @@ func TestByHandWithoutAJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		for n := int64(1); n <= 2; n++ {
-			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", n)))
+			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", n)))
 		}
 		must(t, w.stream.Delete(t.Context(), "m"))
 		j, stop := w.judges("a", nil)
@@ -507,7 +507,7 @@ func TestOneJudgesAtATime(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		w.trains(tidemill.JobRunning)
 		w.append(0, predicttest.Rows(100, 1))
-		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", 1)))
+		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", 1)))
 		judges := map[string]*Judge{}
 		peer := func(_ context.Context, m tidemill.Member) (Hand, error) { return judges[m.ID], nil }
 		stops := map[string]func(){}
@@ -516,7 +516,7 @@ func TestOneJudgesAtATime(t *testing.T) {
 		}
 		retry.Sleep(t.Context(), time.Minute)
 		for left := len(judges); left > 0; left-- {
-			s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m")
+			s, err := jobrecord.ReadJudgeLeaseState(t.Context(), w.sessions, "m")
 			if err != nil || s == nil || s.Seen != int64(4-left) {
 				t.Fatalf("with %d judges: %+v, %v", left, s, err)
 			}
@@ -525,7 +525,7 @@ func TestOneJudgesAtATime(t *testing.T) {
 					t.Errorf("by way of %s, while %s judges: %+v, %v", id, s.Judge.ID, rec, err)
 				}
 			}
-			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", int64(5-left))))
+			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", int64(5-left))))
 			holder := s.Judge.ID
 			stops[holder]()
 			delete(judges, holder)
@@ -533,7 +533,7 @@ func TestOneJudgesAtATime(t *testing.T) {
 				break
 			}
 			retry.Sleep(t.Context(), 20*time.Second)
-			if s, err = jobrecord.JudgeState(t.Context(), w.sessions, "m"); err != nil || s == nil || s.Judge.ID == holder || s.Seen != int64(5-left) {
+			if s, err = jobrecord.ReadJudgeLeaseState(t.Context(), w.sessions, "m"); err != nil || s == nil || s.Judge.ID == holder || s.Seen != int64(5-left) {
 				t.Fatalf("after %s has gone: %+v, %v", holder, s, err)
 			}
 		}

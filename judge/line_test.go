@@ -103,7 +103,7 @@ func TestLineSamplesAFastStream(t *testing.T) {
 			w.append(0, drawn(t, predicttest.Rows(30, seed), truth, func(b *array.Int64Builder, _ float32) { b.Append(0) }))
 			retry.Sleep(t.Context(), 4*time.Second)
 		}
-		s, err := jobrecord.JudgeState(t.Context(), j.cfg.Sessions, "m")
+		s, err := jobrecord.ReadJudgeLeaseState(t.Context(), j.cfg.Sessions, "m")
 		must(t, err)
 		if s.From.Rows() != batches*each+300 || !strings.Contains(s.Sampling, "sample") || !strings.Contains(s.Watch, "labels are all") {
 			t.Errorf("the judge is at %v, and says %q and %q", s.From, s.Sampling, s.Watch)

@@ -41,7 +41,7 @@ type gateDriver interface {
 	Advance(ctx context.Context) (stored bool, err error)
 	// Demand returns the rows that the gate needs. moreRows is true if many rows have arrived since the model was last
 	// judged.
-	Demand(moreRows bool) rows.NeededRows
+	Demand(moreRows bool) rows.RowsNeededByGate
 	Contenders() []wire.Contender
 	// Awaited returns a notice for each column that requests lack, and that keeps a contender from taking over.
 	Awaited() []wire.Notice
@@ -56,9 +56,9 @@ type modelJudge struct {
 	moreRows bool // the run was started because many rows have arrived since the model was last judged
 
 	mu    sync.Mutex
-	queue []task        // tasks that wait for the run; guarded by mu
-	woken bool          // wake was called, so the run must poll for versions; guarded by mu
-	kick  chan struct{} // wakes the run's goroutine; capacity 1
+	queue []modelJudgeTask // tasks that wait for the run; guarded by mu
+	woken bool             // wake was called, so the run must poll for versions; guarded by mu
+	kick  chan struct{}    // wakes the run's goroutine; capacity 1
 
 	rows    *rows.Reader
 	models  *models.Cache
@@ -112,7 +112,7 @@ func newModelJudge(j *Judge, model string) *modelJudge {
 		models: models.New(cfg.Bucket, cfg.Tables, model, cfg.Isolator, log),
 		report: statusReporter{log: log, logged: map[int64]int64{}},
 	}
-	r.rows = rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch, Alarmed: r.signal, Yield: r.yieldToOrders})
+	r.rows = rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch, Alarmed: r.notifyLoop, Yield: r.yieldToOperatorOrders})
 	r.records = &record.DecisionLog{Bucket: cfg.Bucket, Model: model, Member: cfg.Member.ID, Logger: log, Decided: cfg.Events.Decided, Crowned: r.announceChampion}
 	return r
 }
@@ -124,27 +124,27 @@ func (r *modelJudge) announceChampion(rec tidemill.Champion) {
 	if f := r.j.cfg.Events.Champion; f != nil {
 		f(rec)
 	}
-	r.j.deliverToRun(runRequest{model: r.job.rivalOf})
+	r.j.deliverToModelJudge(modelJudgeRequest{model: r.job.rivalOf})
 }
 
-// enqueue hands a task to the run. Any goroutine may call it.
-func (r *modelJudge) enqueue(t task) {
+// enqueueTask hands a task to the run. Any goroutine may call it.
+func (r *modelJudge) enqueueTask(t modelJudgeTask) {
 	r.mu.Lock()
 	r.queue = append(r.queue, t)
 	r.mu.Unlock()
-	r.signal()
+	r.notifyLoop()
 }
 
-// wake makes the run poll for versions. Any goroutine may call it.
-func (r *modelJudge) wake() {
+// requestVersionPoll makes the run poll for versions. Any goroutine may call it.
+func (r *modelJudge) requestVersionPoll() {
 	r.mu.Lock()
 	r.woken = true
 	r.mu.Unlock()
-	r.signal()
+	r.notifyLoop()
 }
 
-// takeWoken reports whether wake was called since the last call.
-func (r *modelJudge) takeWoken() bool {
+// takeVersionPollRequest reports whether wake was called since the last call.
+func (r *modelJudge) takeVersionPollRequest() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	news := r.woken
@@ -152,7 +152,7 @@ func (r *modelJudge) takeWoken() bool {
 	return news
 }
 
-func (r *modelJudge) signal() {
+func (r *modelJudge) notifyLoop() {
 	select {
 	case r.kick <- struct{}{}:
 	default:
@@ -170,7 +170,7 @@ func (r *modelJudge) hasPendingWork() bool {
 func (r *modelJudge) holdLeaseAndJudge(ctx context.Context) {
 	defer func() {
 		r.j.mu.Lock()
-		r.j.remove(r)
+		r.j.removeModelJudge(r)
 		r.j.mu.Unlock()
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -208,7 +208,7 @@ func (r *modelJudge) judgeUntilDone(ctx context.Context) {
 		}
 		switch {
 		case err == nil || errors.Is(err, errNone) || errors.Is(err, errYield):
-			if r.j.unregisterFinishedRun(r, left) {
+			if r.j.unregisterModelJudgeIfIdle(r, left) {
 				return
 			}
 			retry.Sleep(ctx, 20*time.Millisecond)
@@ -221,7 +221,7 @@ func (r *modelJudge) judgeUntilDone(ctx context.Context) {
 			r.log.Info("restarting the evaluation of the model", "why", err)
 		default:
 			r.log.Error("restarting the evaluation of the model", "err", err)
-			r.publishError(err)
+			r.publishErrorInStatus(err)
 		}
 		if time.Since(began) > restartMost {
 			wait.Reset()
@@ -230,10 +230,10 @@ func (r *modelJudge) judgeUntilDone(ctx context.Context) {
 	}
 }
 
-// publishError publishes an error that keeps the run from judging. The next status replaces it. err may be nil.
-func (r *modelJudge) publishError(err error) {
+// publishErrorInStatus publishes an error that keeps the run from judging. The next status replaces it. err may be nil.
+func (r *modelJudge) publishErrorInStatus(err error) {
 	if err != nil && !errors.Is(err, errNone) && !errors.Is(err, context.Canceled) {
-		r.report.amend(func(s *wire.JudgeStatus) { s.Trouble = errtext.StripErrorKinds(err.Error()) })
+		r.report.amendLastStatus(func(s *wire.JudgeStatus) { s.Trouble = errtext.StripErrorKinds(err.Error()) })
 	}
 }
 
@@ -251,16 +251,16 @@ func (r *modelJudge) close() {
 
 // main judges until every version has its decision and no more will be made, ctx ends, or an error occurs.
 func (r *modelJudge) main(ctx context.Context) error {
-	r.takeWoken() // clear earlier wake-ups, so that the run ends if the model has no version
+	r.takeVersionPollRequest() // clear earlier wake-ups, so that the run ends if the model has no version
 	err := retry.Do(ctx, r.log, "read the model's versions", func() error {
 		err := r.recover(ctx)
-		r.publishError(err)
+		r.publishErrorInStatus(err)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	r.wake()
+	r.requestVersionPoll()
 	r.lastActive = time.Now()
 	timer := time.NewTimer(pollEvery)
 	defer timer.Stop()
@@ -269,14 +269,14 @@ func (r *modelJudge) main(ctx context.Context) error {
 			return err
 		}
 		d := r.policy.Demand(r.moreRows)
-		if d.Wanted && !r.rows.Following() {
+		if d.Wanted && !r.rows.IsFollowingTopic() {
 			if err := r.startReadingTopic(ctx, d); err != nil {
 				return err
 			}
 			continue
 		}
-		r.report.update(r.status(d), r.policy.Rule())
-		if r.caughtUp(d) && (!r.ended || d.Watched == 0) {
+		r.report.publishWithGateState(r.status(d), r.policy.Rule())
+		if r.isDoneWithVersionsAndRows(d) && (!r.ended || d.Watched == 0) {
 			if r.hasPendingWork() {
 				continue
 			}
@@ -286,7 +286,7 @@ func (r *modelJudge) main(ctx context.Context) error {
 			r.ended = true
 		}
 		timer.Reset(r.waitInterval(d))
-		batches, failed := r.rows.Batches()
+		batches, failed := r.rows.BatchAndErrorChannels()
 		if d.Full {
 			batches = nil
 		}
@@ -307,8 +307,8 @@ func (r *modelJudge) main(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// runQueuedOrders carries out the queued tasks, which are operators' orders. They go before all other work.
-func (r *modelJudge) runQueuedOrders(ctx context.Context) error {
+// runQueuedOperatorOrders carries out the queued tasks, which are operators' orders. They go before all other work.
+func (r *modelJudge) runQueuedOperatorOrders(ctx context.Context) error {
 	r.mu.Lock()
 	queue := r.queue
 	r.queue = nil
@@ -324,29 +324,29 @@ func (r *modelJudge) runQueuedOrders(ctx context.Context) error {
 	return nil
 }
 
-// yieldToOrders carries out the queued tasks while rows are read for a version, which can take long.
-func (r *modelJudge) yieldToOrders(ctx context.Context) error {
+// yieldToOperatorOrders carries out the queued tasks while rows are read for a version, which can take long.
+func (r *modelJudge) yieldToOperatorOrders(ctx context.Context) error {
 	if !r.offering {
 		return nil
 	}
 	r.offering = false
 	defer func() { r.offering = true }()
-	return r.runQueuedOrders(ctx)
+	return r.runQueuedOperatorOrders(ctx)
 }
 
 // processPendingWork carries out the queued tasks, offers new versions, and lets the policy advance.
 func (r *modelJudge) processPendingWork(ctx context.Context) error {
-	if err := r.runQueuedOrders(ctx); err != nil {
+	if err := r.runQueuedOperatorOrders(ctx); err != nil {
 		return err
 	}
-	if err := r.poll(ctx); err != nil {
+	if err := r.pollForNewVersions(ctx); err != nil {
 		return err
 	}
 	for {
 		if stored, err := r.policy.Advance(ctx); !stored || err != nil {
 			return err
 		}
-		numbers, err := registry.VersionsAfter(ctx, r.j.cfg.Bucket, r.model, r.seen)
+		numbers, err := registry.ConsecutiveVersionsAfter(ctx, r.j.cfg.Bucket, r.model, r.seen)
 		if err == nil {
 			err = r.offerUnseenVersions(ctx, numbers)
 		}
@@ -357,20 +357,20 @@ func (r *modelJudge) processPendingWork(ctx context.Context) error {
 }
 
 // startReadingTopic starts reading the topic. After an error that needs no restart it pauses and returns nil, so that main tries again.
-func (r *modelJudge) startReadingTopic(ctx context.Context, d rows.NeededRows) error {
+func (r *modelJudge) startReadingTopic(ctx context.Context, d rows.RowsNeededByGate) error {
 	err := r.rows.Follow(ctx, d)
 	if err == nil || ctx.Err() != nil || errors.Is(err, rows.ErrDropped) {
 		return err
 	}
-	r.publishError(err)
+	r.publishErrorInStatus(err)
 	r.log.Error("cannot read the topic to evaluate versions", "err", err)
 	retry.Sleep(ctx, time.Second)
-	r.wake()
+	r.requestVersionPoll()
 	return nil
 }
 
 // waitInterval returns how long main waits for rows or versions.
-func (r *modelJudge) waitInterval(d rows.NeededRows) time.Duration {
+func (r *modelJudge) waitInterval(d rows.RowsNeededByGate) time.Duration {
 	switch {
 	case r.report.unsent:
 		return reportEvery
@@ -380,17 +380,17 @@ func (r *modelJudge) waitInterval(d rows.NeededRows) time.Duration {
 	return idleEvery
 }
 
-// caughtUp reports whether no more versions will be made and the existing rows have been processed. Once reading has
+// isDoneWithVersionsAndRows reports whether no more versions will be made and the existing rows have been processed. Once reading has
 // begun it continues to the end, because a provisional champion may be proven on the way.
-func (r *modelJudge) caughtUp(d rows.NeededRows) bool {
-	if r.rows.Following() {
+func (r *modelJudge) isDoneWithVersionsAndRows(d rows.RowsNeededByGate) bool {
+	if r.rows.IsFollowingTopic() {
 		return r.rows.AtEnd()
 	}
 	return r.rows.End != nil && !d.Wanted
 }
 
 // status returns the judging status that is published in the model's lease. The caller adds the gate's state.
-func (r *modelJudge) status(d rows.NeededRows) wire.JudgeStatus {
+func (r *modelJudge) status(d rows.RowsNeededByGate) wire.JudgeStatus {
 	trouble := ""
 	if err := r.rows.Unreadable; err != nil {
 		trouble = errtext.StripErrorKinds(err.Error())
@@ -402,9 +402,9 @@ func (r *modelJudge) status(d rows.NeededRows) wire.JudgeStatus {
 	}
 }
 
-// poll offers new versions to the gate, and checks whether more will be made.
-func (r *modelJudge) poll(ctx context.Context) error {
-	news := r.takeWoken()
+// pollForNewVersions offers new versions to the gate, and checks whether more will be made.
+func (r *modelJudge) pollForNewVersions(ctx context.Context) error {
+	news := r.takeVersionPollRequest()
 	if !news && time.Since(r.lastPoll) < pollEvery {
 		return nil
 	}
@@ -421,7 +421,7 @@ func (r *modelJudge) poll(ctx context.Context) error {
 		if thorough || !more {
 			numbers, err = registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
 		} else {
-			numbers, err = registry.VersionsAfter(ctx, r.j.cfg.Bucket, r.model, r.seen)
+			numbers, err = registry.ConsecutiveVersionsAfter(ctx, r.j.cfg.Bucket, r.model, r.seen)
 		}
 		return err
 	})
@@ -443,12 +443,12 @@ func (r *modelJudge) poll(ctx context.Context) error {
 		return err
 	}
 	switch {
-	case more && r.rows.End != nil && r.rows.Following():
+	case more && r.rows.End != nil && r.rows.IsFollowingTopic():
 		return errMore
 	case more:
 		r.rows.End = nil
 		if floor != nil {
-			r.rows.Floor = r.rows.PadCut(floor)
+			r.rows.Floor = r.rows.PadCutToPartitionCount(floor)
 		}
 	case r.rows.End == nil:
 		r.rows.End, err = r.rows.TopicEnd(ctx)
@@ -462,7 +462,7 @@ func (r *modelJudge) offerUnseenVersions(ctx context.Context, numbers []int64) e
 		if n <= r.seen {
 			continue
 		}
-		if err := r.offerOrSkipVersion(ctx, n, len(numbers)-i, r.offer); err != nil {
+		if err := r.offerOrSkipVersion(ctx, n, len(numbers)-i, r.offerVersionToGate); err != nil {
 			return err
 		}
 		// Imports and rivals' copies keep adding versions, and no job is running to delete the old ones, so delete them
@@ -475,8 +475,8 @@ func (r *modelJudge) offerUnseenVersions(ctx context.Context, numbers []int64) e
 	return nil
 }
 
-// offer reads a new version and offers it, unless it requires a restart.
-func (r *modelJudge) offer(ctx context.Context, n int64) error {
+// offerVersionToGate reads a new version and offers it, unless it requires a restart.
+func (r *modelJudge) offerVersionToGate(ctx context.Context, n int64) error {
 	files, err := r.models.Read(ctx, n)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -490,7 +490,7 @@ func (r *modelJudge) offer(ctx context.Context, n int64) error {
 		_, err = r.policy.Step(ctx, gate.Offer{Version: n, Cut: r.rows.PaddedVersionCut(&m.Version, &m.Spec), Mechanics: gate.Mechanics{Integrity: gate.FindingOf(err)}})
 		return err
 	}
-	if !r.job.isCandidate(&files.Version) {
+	if !r.job.isCandidateVersion(&files.Version) {
 		return nil
 	}
 	if files.Version.CopyOf != 0 { // a copy of a rival's version has the rival's spec, so skip the comparison of specs

@@ -47,7 +47,7 @@ func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) 
 		}
 	}
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second / 2}); ; wait.Wait(ctx) {
-		rec, err := j.tryOrder(ctx, o)
+		rec, err := j.tryPromoteOrRollback(ctx, o)
 		if err == nil || ctx.Err() != nil || !errors.Is(err, tidemill.ErrNotReady) && !errors.Is(err, tidemill.ErrUnavailable) {
 			return rec, err
 		}
@@ -55,13 +55,13 @@ func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) 
 	}
 }
 
-// tryOrder makes one attempt to carry out an operator's promote or rollback. Judge.ByHand retries it.
-func (j *Judge) tryOrder(ctx context.Context, o Order) (tidemill.Champion, error) {
+// tryPromoteOrRollback makes one attempt to carry out an operator's promote or rollback. Judge.ByHand retries it.
+func (j *Judge) tryPromoteOrRollback(ctx context.Context, o Order) (tidemill.Champion, error) {
 	none := tidemill.Champion{}
 	late := func() error {
 		return fmt.Errorf("%s of %s: %w: %w", o.Kind, o.Model, tidemill.ErrUnavailable, ctx.Err())
 	}
-	s, err := jobrecord.JudgeState(ctx, j.cfg.Sessions, o.Model)
+	s, err := jobrecord.ReadJudgeLeaseState(ctx, j.cfg.Sessions, o.Model)
 	if err != nil {
 		return none, err
 	}
@@ -81,7 +81,7 @@ func (j *Judge) tryOrder(ctx context.Context, o Order) (tidemill.Champion, error
 	}
 	done := make(chan answer, 1)
 	abandoned := ctx.Err
-	a := runRequest{o.Model, task{
+	a := modelJudgeRequest{o.Model, modelJudgeTask{
 		do: func(ctx context.Context, r *modelJudge) error {
 			if abandoned() != nil { // the caller gave up while the order waited for its turn
 				return nil
@@ -97,7 +97,7 @@ func (j *Judge) tryOrder(ctx context.Context, o Order) (tidemill.Champion, error
 			done <- answer{err: fmt.Errorf("another process has taken over the judging of model %s: %w", o.Model, tidemill.ErrNotReady)}
 		},
 	}}
-	if !j.deliverToRun(a) {
+	if !j.deliverToModelJudge(a) {
 		select {
 		case j.requests <- a:
 		case <-ctx.Done():
@@ -115,7 +115,7 @@ func (j *Judge) tryOrder(ctx context.Context, o Order) (tidemill.Champion, error
 // promoteOrRollBack carries out an operator's promote or rollback, and returns the new champion record.
 func (r *modelJudge) promoteOrRollBack(ctx context.Context, o Order) (tidemill.Champion, error) {
 	if o.Version == 0 && o.Kind == gate.KindPromote {
-		return r.endOperatorChoice(ctx, o)
+		return r.endOperatorOverride(ctx, o)
 	}
 	if o.Version == 0 {
 		var err error
@@ -142,8 +142,8 @@ func (r *modelJudge) promoteOrRollBack(ctx context.Context, o Order) (tidemill.C
 	return tidemill.Champion{}, tidemill.Invalid("version %d was not made champion", "", o.Version)
 }
 
-// endOperatorChoice ends an operator's choice of champion. The job's newest version serves, and the gate decides again.
-func (r *modelJudge) endOperatorChoice(ctx context.Context, o Order) (tidemill.Champion, error) {
+// endOperatorOverride ends an operator's choice of champion. The job's newest version serves, and the gate decides again.
+func (r *modelJudge) endOperatorOverride(ctx context.Context, o Order) (tidemill.Champion, error) {
 	if !r.rows.Spec.HasLabel() {
 		numbers, err := registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
 		if err != nil || len(numbers) == 0 {
@@ -164,19 +164,19 @@ func (r *modelJudge) endOperatorChoice(ctx context.Context, o Order) (tidemill.C
 // loads and checks it, and returns its cut in the evaluation topic.
 func (r *modelJudge) prepareUntestedVersion(ctx context.Context, version int64, by string) (tidemill.Cut, gate.Mechanics, error) {
 	b := r.j.cfg.Bucket
-	if err := registry.HoldVersion(ctx, b, r.model, version, by, time.Now()); err != nil {
+	if err := registry.ProtectFromRetirement(ctx, b, r.model, version, by, time.Now()); err != nil {
 		return nil, gate.Mechanics{}, err
 	}
-	files, err := r.j.readVerified(ctx, r.model, version)
+	files, err := r.j.readAndVerifyVersion(ctx, r.model, version)
 	if err != nil {
 		return nil, gate.Mechanics{}, err
 	}
-	return r.rows.PaddedVersionCut(&files.Version, &files.Spec), r.models.CheckAndAdd(files), nil
+	return r.rows.PaddedVersionCut(&files.Version, &files.Spec), r.models.CheckAndAddVersion(files), nil
 }
 
-// readVerified reads a version, and verifies all its files, including those whose tables are in memory already.
-func (j *Judge) readVerified(ctx context.Context, model string, version int64) (*snapshot.VersionFiles, error) {
-	if err := snapshot.CheckVersion(ctx, j.cfg.Bucket, model, version); err != nil {
+// readAndVerifyVersion reads a version, and verifies all its files, including those whose tables are in memory already.
+func (j *Judge) readAndVerifyVersion(ctx context.Context, model string, version int64) (*snapshot.VersionFiles, error) {
+	if err := snapshot.VerifyVersionFiles(ctx, j.cfg.Bucket, model, version); err != nil {
 		return nil, err
 	}
 	return j.cfg.Tables.Read(ctx, j.cfg.Bucket, model, version)
@@ -204,7 +204,7 @@ func (j *Judge) lastGoodChampion(ctx context.Context, model string) (int64, erro
 		if !search.isNewGoodVersion(&c) {
 			continue
 		}
-		if err = snapshot.CheckVersion(ctx, j.cfg.Bucket, model, c.Version); err == nil {
+		if err = snapshot.VerifyVersionFiles(ctx, j.cfg.Bucket, model, c.Version); err == nil {
 			return c.Version, nil
 		}
 		if !retry.IsDataLoss(err) {

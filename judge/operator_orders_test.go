@@ -37,7 +37,7 @@ func TestLastGood(t *testing.T) {
 	} {
 		w := newWorld(t, 1, mem.Config{})
 		for n := int64(1); n <= 4; n++ {
-			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", n)))
+			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", n)))
 		}
 		var records []tidemill.Champion
 		for _, r := range c.records {
@@ -106,7 +106,7 @@ func TestOrderGoesFirst(t *testing.T) {
 			t.Errorf("after %v: %+v, %v", took, rec, err)
 		}
 		retry.Sleep(t.Context(), 10*time.Second)
-		s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m")
+		s, err := jobrecord.ReadJudgeLeaseState(t.Context(), w.sessions, "m")
 		if err != nil || s.Seen != 4+waiting || !strings.Contains(s.Behind, "skipped 19 versions") || w.serves().Version != 3 {
 			t.Errorf("the judge reports %+v, %v, and %+v serves", s, err, w.serves())
 		}

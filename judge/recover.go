@@ -20,7 +20,7 @@ import (
 func (r *modelJudge) recover(ctx context.Context) error {
 	r.close()
 	r.job, _ = r.j.jobOf(r.model)
-	numbers, newest, err := r.versionsAndNewest(ctx)
+	numbers, newest, err := r.listVersionsAndReadNewest(ctx)
 	if err != nil {
 		return err
 	}
@@ -84,8 +84,8 @@ func newGateDriver(ctx context.Context, r *modelJudge, cfg gate.Config, lineage 
 		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.deltaRelayFor(r.model), Logger: r.log,
 		Backlog:  func(ctx context.Context, job string) (int64, error) { return r.j.rowsAtSubmit(ctx, r.model, job) },
 		Rivals:   func() map[string]string { return r.j.rivalsOf(r.model) },
-		Requests: func(ctx context.Context) *skew.Requests { return r.j.reports.MergedReport(ctx, r.model) },
-		Presence: func(ctx context.Context) (*skew.Presence, error) {
+		Requests: func(ctx context.Context) *skew.RequestColumnStats { return r.j.reports.MergedReport(ctx, r.model) },
+		Presence: func(ctx context.Context) (*skew.ColumnPresence, error) {
 			return skew.MeasureColumnPresence(ctx, r.j.cfg.Source, &r.rows.Spec)
 		},
 	})
@@ -102,18 +102,18 @@ func (r *modelJudge) loadChampion(ctx context.Context, rec *tidemill.Champion, c
 		return nil
 	}
 	cfg.Provisional, cfg.ByHand = rec.Provisional, registry.IsOperatorChoice(rec)
-	if cfg.Champion, err = r.load(ctx, rec.Version); err != nil || rec.Anchor == 0 || rec.Anchor == rec.Version {
+	if cfg.Champion, err = r.loadVersionIntoCache(ctx, rec.Version); err != nil || rec.Anchor == 0 || rec.Anchor == rec.Version {
 		return err
 	}
-	if cfg.Anchor, err = r.load(ctx, rec.Anchor); retry.IsDataLoss(err) {
+	if cfg.Anchor, err = r.loadVersionIntoCache(ctx, rec.Anchor); retry.IsDataLoss(err) {
 		r.log.Error("the anchor version is damaged; candidates are compared only with the champion", "version", rec.Anchor, "err", err)
 		return nil
 	}
 	return err
 }
 
-// load reads a version into the cache.
-func (r *modelJudge) load(ctx context.Context, n int64) (gate.Serving, error) {
+// loadVersionIntoCache reads a version into the cache.
+func (r *modelJudge) loadVersionIntoCache(ctx context.Context, n int64) (gate.Serving, error) {
 	files, err := r.models.Read(ctx, n)
 	if err == nil {
 		err = r.models.Load(files)
@@ -132,7 +132,7 @@ func (r *modelJudge) offerUndecidedVersion(ctx context.Context, n int64) error {
 	if err != nil && !retry.IsDataLoss(err) {
 		return err
 	}
-	if err == nil && !r.job.isCandidate(&v) {
+	if err == nil && !r.job.isCandidateVersion(&v) {
 		return nil
 	}
 	d, err := registry.ReadDecision(ctx, b, r.model, n)
@@ -162,9 +162,9 @@ func (r *modelJudge) offerUndecidedVersion(ctx context.Context, n int64) error {
 	return r.policy.Offer(ctx, files, false)
 }
 
-// versionsAndNewest returns the numbers of the model's versions, and the manifest of the newest readable one. It prefers a version of the model's
+// listVersionsAndReadNewest returns the numbers of the model's versions, and the manifest of the newest readable one. It prefers a version of the model's
 // own job to imports and copies.
-func (r *modelJudge) versionsAndNewest(ctx context.Context) ([]int64, *snapshot.VersionManifest, error) {
+func (r *modelJudge) listVersionsAndReadNewest(ctx context.Context) ([]int64, *snapshot.VersionManifest, error) {
 	numbers, err := registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
 	if err != nil {
 		return nil, nil, err
@@ -197,7 +197,7 @@ func (r *modelJudge) replaceDamagedChampion(ctx context.Context, rec *tidemill.C
 	why := fmt.Sprintf("version %d, which served, cannot be read any more: %v", rec.Version, damage)
 	for {
 		var err error
-		if rec, err = registry.FormerChampion(ctx, r.records.Champions(), rec); err != nil {
+		if rec, err = registry.FallbackChampion(ctx, r.records.Champions(), rec); err != nil {
 			return 0, err
 		}
 		if rec == nil {

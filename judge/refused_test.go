@@ -20,7 +20,7 @@ func TestOrdersThatAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		for n := int64(1); n <= 5; n++ {
-			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", n)))
+			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", n)))
 		}
 		w.crown(tidemill.Champion{Version: 1, Kind: gate.KindGate, By: "gate"})
 		must(t, registry.RetireVersion(t.Context(), w.b, "m", 2, "t", time.Now()))

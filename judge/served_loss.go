@@ -55,11 +55,11 @@ func (j *Judge) Served(ctx context.Context) map[string]*tidemill.ServedLoss {
 	if !leads {
 		return out
 	}
-	models, err := snapshot.Folders(ctx, j.cfg.Bucket, "models/")
+	models, err := snapshot.ListFolders(ctx, j.cfg.Bucket, "models/")
 	if err != nil {
 		return out
 	}
-	judged, err := jobrecord.JudgeStates(ctx, j.cfg.Sessions)
+	judged, err := jobrecord.ReadJudgeLeaseStates(ctx, j.cfg.Sessions)
 	if err != nil {
 		return out
 	}
@@ -91,5 +91,5 @@ func (j *Judge) readStoredServedLoss(ctx context.Context, model string) (*tidemi
 	if err != nil {
 		return nil, err
 	}
-	return registry.ReadServingLoss(ctx, j.cfg.Bucket, model, serves, nil)
+	return registry.ReadServedLossSummary(ctx, j.cfg.Bucket, model, serves, nil)
 }

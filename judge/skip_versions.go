@@ -56,7 +56,7 @@ func (b *versionBacklog) describe(now time.Time) string {
 // offerOrSkipVersion carries out the operators' orders, and then offers or skips a version. waiting counts that version and the newer
 // ones.
 func (r *modelJudge) offerOrSkipVersion(ctx context.Context, n int64, waiting int, offer func(context.Context, int64) error) error {
-	if err := r.runQueuedOrders(ctx); err != nil {
+	if err := r.runQueuedOperatorOrders(ctx); err != nil {
 		return err
 	}
 	if r.backlog.shouldSkip(waiting) {
@@ -89,7 +89,7 @@ func (r *modelJudge) supersedeUnreadVersion(ctx context.Context, n int64, waitin
 		return false, ctx.Err()
 	}
 	r.backlog.countSkipped(time.Now())
-	r.report.amend(func(s *wire.JudgeStatus) { s.Behind = r.backlog.describe(time.Now()) })
+	r.report.amendLastStatus(func(s *wire.JudgeStatus) { s.Behind = r.backlog.describe(time.Now()) })
 	d := tidemill.Decision{
 		Model: r.model, Version: n, Decision: tidemill.Superseded, By: "gate",
 		Reason: fmt.Sprintf("skipped, because the judge was behind: %d newer versions were waiting", waiting-1),

@@ -112,7 +112,7 @@ func (j *Judge) versionStatuses(ctx context.Context, model string, numbers []int
 		return nil, err
 	}
 	// errors are ignored, because the stored part of the status does not need the lease
-	judging, _ := jobrecord.JudgeState(ctx, j.cfg.Sessions, model)
+	judging, _ := jobrecord.ReadJudgeLeaseState(ctx, j.cfg.Sessions, model)
 	var out []VersionStatus
 	for _, n := range numbers {
 		v, err := registry.ReadVersionMetadata(ctx, b, model, n)
@@ -149,7 +149,7 @@ func (j *Judge) versionStatuses(ctx context.Context, model string, numbers []int
 	if judging != nil {
 		out[at].Served = judging.Served
 	}
-	out[at].Served, err = registry.ReadServingLoss(ctx, b, model, serves, out[at].Served)
+	out[at].Served, err = registry.ReadServedLossSummary(ctx, b, model, serves, out[at].Served)
 	if s := out[at].Served; s != nil && !s.Regression { // earlier releases did not store this field
 		m, err := snapshot.ReadVersionManifest(ctx, b, model, out[at].Number)
 		s.Regression = err == nil && m.Spec.Label.Type == tidemill.Regression
@@ -230,15 +230,15 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		e.Choice = a.Spec.Choice
 	}
 	if m, err := snapshot.ReadVersionManifest(ctx, b, model, version); err == nil {
-		e.Spec = j.specWithPipes(ctx, m)
+		e.Spec = j.versionSpecWithPipes(ctx, m)
 	} else if !retry.IsDataLoss(err) {
 		return e, err
 	}
 	return e, nil
 }
 
-// specWithPipes returns a version's spec with the pipes that its replicas follow.
-func (j *Judge) specWithPipes(ctx context.Context, m *snapshot.VersionManifest) *tidemill.Spec {
+// versionSpecWithPipes returns a version's spec with the pipes that its replicas follow.
+func (j *Judge) versionSpecWithPipes(ctx context.Context, m *snapshot.VersionManifest) *tidemill.Spec {
 	if j.cfg.WithPipes == nil || !m.Spec.Remembers() || len(m.Spec.Stream.Pipes) > 0 || m.Spec.Stream.Kafka != nil {
 		return &m.Spec
 	}

@@ -34,8 +34,8 @@ type statusReporter struct {
 	served     atomic.Pointer[tidemill.ServedLoss]
 }
 
-// update adds the gate's state to s and publishes it. A candidate is logged each time its number of rows has doubled.
-func (r *statusReporter) update(s wire.JudgeStatus, rule gate.Rule) {
+// publishWithGateState adds the gate's state to s and publishes it. A candidate is logged each time its number of rows has doubled.
+func (r *statusReporter) publishWithGateState(s wire.JudgeStatus, rule gate.Rule) {
 	r.contenders.Store(&s.Contenders)
 	s.Waits, s.Watch, s.Served = map[int64]string{}, rule.Watch(), gate.Served(rule)
 	r.served.Store(s.Served)
@@ -65,8 +65,8 @@ func (r *statusReporter) update(s wire.JudgeStatus, rule gate.Rule) {
 	r.send(s)
 }
 
-// amend changes the status that was published last.
-func (r *statusReporter) amend(change func(*wire.JudgeStatus)) {
+// amendLastStatus changes the status that was published last.
+func (r *statusReporter) amendLastStatus(change func(*wire.JudgeStatus)) {
 	s := r.sent
 	change(&s)
 	if s.Trouble != "" {

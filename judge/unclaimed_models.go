@@ -16,10 +16,10 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/record"
 )
 
-// startUnclaimedRuns starts a run for each unclaimed model that has an undecided version. With thorough it also starts one for each idle model that
+// startJudgingUnclaimedModels starts a run for each unclaimed model that has an undecided version. With thorough it also starts one for each idle model that
 // has new rows.
-func (j *Judge) startUnclaimedRuns(ctx context.Context, all *sync.WaitGroup, thorough bool) {
-	models, err := snapshot.Folders(ctx, j.cfg.Bucket, "models/")
+func (j *Judge) startJudgingUnclaimedModels(ctx context.Context, all *sync.WaitGroup, thorough bool) {
+	models, err := snapshot.ListFolders(ctx, j.cfg.Bucket, "models/")
 	if err != nil {
 		return // the next scan tries again
 	}
@@ -43,12 +43,12 @@ func (j *Judge) startUnclaimedRuns(ctx context.Context, all *sync.WaitGroup, tho
 		if _, more := j.mayGetMoreVersions(model); quiet && !more {
 			idle = append(idle, model)
 		} else if j.needsJudge(ctx, model) {
-			j.deliverOrStartRun(ctx, all, runRequest{model: model}, false)
+			j.deliverOrStartModelJudge(ctx, all, modelJudgeRequest{model: model}, false)
 		}
 	}
 	for model := range nextModelsToScan(idle, &j.nextVersions) {
 		if j.needsJudge(ctx, model) {
-			j.deliverOrStartRun(ctx, all, runRequest{model: model}, false)
+			j.deliverOrStartModelJudge(ctx, all, modelJudgeRequest{model: model}, false)
 		}
 	}
 	if !thorough {
@@ -57,7 +57,7 @@ func (j *Judge) startUnclaimedRuns(ctx context.Context, all *sync.WaitGroup, tho
 	topics := map[string]int64{} // caches the row counts of topics, which many models may share
 	for model := range nextModelsToScan(idle, &j.nextRows) {
 		if ctx.Err() == nil && j.hasNewRows(ctx, model, topics) {
-			j.deliverOrStartRun(ctx, all, runRequest{model: model}, true)
+			j.deliverOrStartModelJudge(ctx, all, modelJudgeRequest{model: model}, true)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (j *Judge) needsJudge(ctx context.Context, model string) bool {
 	trains, _ := j.jobOf(model)
 	_, more := j.mayGetMoreVersions(model)
 	if known && !more {
-		if fresh, err := registry.VersionsAfter(ctx, j.cfg.Bucket, model, quiet); err != nil || len(fresh) == 0 {
+		if fresh, err := registry.ConsecutiveVersionsAfter(ctx, j.cfg.Bucket, model, quiet); err != nil || len(fresh) == 0 {
 			return false
 		}
 	}
@@ -111,7 +111,7 @@ func (j *Judge) needsJudge(ctx context.Context, model string) bool {
 	if err != nil || len(numbers) == 0 {
 		return false
 	}
-	open, err := registry.NewestCandidate(ctx, j.cfg.Bucket, model, trains.isCandidate)
+	open, err := registry.NewestCandidate(ctx, j.cfg.Bucket, model, trains.isCandidateVersion)
 	if err != nil {
 		return false
 	}
@@ -129,7 +129,7 @@ func (j *Judge) needsJudge(ctx context.Context, model string) bool {
 
 // hasNewRows reports whether enough rows have arrived to judge an idle model again.
 func (j *Judge) hasNewRows(ctx context.Context, model string, topics map[string]int64) bool {
-	rows, err := j.topicRows(ctx, model, topics)
+	rows, err := j.countModelTopicRows(ctx, model, topics)
 	if err != nil || rows < 0 {
 		return false
 	}
@@ -143,9 +143,9 @@ func (j *Judge) hasNewRows(ctx context.Context, model string, topics map[string]
 	return rows-left.rows >= max(minNewRows, left.read/4)
 }
 
-// topicRows returns the number of rows ever appended to the topic of a model's newest version, or -1 if that is
+// countModelTopicRows returns the number of rows ever appended to the topic of a model's newest version, or -1 if that is
 // unknown. topics caches the results.
-func (j *Judge) topicRows(ctx context.Context, model string, topics map[string]int64) (int64, error) {
+func (j *Judge) countModelTopicRows(ctx context.Context, model string, topics map[string]int64) (int64, error) {
 	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
 	if err != nil {
 		return 0, err
@@ -165,7 +165,7 @@ func (j *Judge) topicRows(ctx context.Context, model string, topics map[string]i
 		return rows, nil
 	}
 	topics[key] = -1
-	topic, err := source.OpenSpec(ctx, j.cfg.Source, &v.Spec.Stream)
+	topic, err := source.OpenSpecTopic(ctx, j.cfg.Source, &v.Spec.Stream)
 	if err != nil {
 		return 0, err
 	}

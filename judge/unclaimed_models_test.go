@@ -22,7 +22,7 @@ func TestOrphansAreTakenOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		w.append(0, predicttest.Rows(100, 1))
-		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", 1)))
+		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", 1)))
 		w.trains(tidemill.JobRunning)
 		members := map[string]*uint64{} // revision of each member's lease, owned by the goroutine that renews it
 		for _, id := range []string{"a", "b"} {
@@ -59,7 +59,7 @@ func TestOrphansAreTakenOver(t *testing.T) {
 		_, stop := w.judges("b", nil)
 		defer stop()
 		judge := func() string {
-			s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m")
+			s, err := jobrecord.ReadJudgeLeaseState(t.Context(), w.sessions, "m")
 			must(t, err)
 			if s == nil {
 				return ""
@@ -113,7 +113,7 @@ func TestJudgeWithoutTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		w.append(0, predicttest.Rows(100, 1))
-		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", 1)))
+		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", 1)))
 		w.trains(tidemill.JobRunning)
 		members, revisions := w.sessions.Lasting(time.Hour), map[string]uint64{}
 		says := func(id string, unreached ...string) {
@@ -129,7 +129,7 @@ func TestJudgeWithoutTheStore(t *testing.T) {
 		judges := func(want, when string) {
 			t.Helper()
 			retry.Sleep(t.Context(), 4*scanEvery)
-			if s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m"); err != nil || s == nil || s.Judge.ID != want {
+			if s, err := jobrecord.ReadJudgeLeaseState(t.Context(), w.sessions, "m"); err != nil || s == nil || s.Judge.ID != want {
 				t.Fatalf("%s: %+v judges, want %s: %v", when, s, want, err)
 			}
 		}

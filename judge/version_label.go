@@ -42,11 +42,11 @@ func (j *Judge) Label(ctx context.Context, l Label) (map[string]int64, error) {
 
 // checkServable returns an error if a version fails the checks that need no rows.
 func (j *Judge) checkServable(ctx context.Context, model string, version int64) error {
-	files, err := j.readVerified(ctx, model, version)
+	files, err := j.readAndVerifyVersion(ctx, model, version)
 	if err != nil {
 		return err
 	}
-	mech, m := models.LoadAndCheck(files, j.cfg.Isolator)
+	mech, m := models.LoadAndCheckVersion(files, j.cfg.Isolator)
 	if m != nil {
 		m.Close()
 	}

@@ -15,7 +15,7 @@ import (
 func TestLabel(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	for n := int64(1); n <= 3; n++ {
-		files := predicttest.VersionFiles(t, "m", n)
+		files := predicttest.RandomVersionFiles(t, "m", n)
 		if n == 3 {
 			files.Probes.Expected[0]++ // the version's predictions now differ from the trainer's
 		}

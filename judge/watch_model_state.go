@@ -60,7 +60,7 @@ func (j *Judge) readModelState(ctx context.Context, champions *snapshot.Chain, m
 		return nil, err
 	}
 	st := &State{Serves: serves}
-	s, err := jobrecord.JudgeState(ctx, j.cfg.Sessions, model)
+	s, err := jobrecord.ReadJudgeLeaseState(ctx, j.cfg.Sessions, model)
 	if err == nil && s != nil {
 		st.Live, st.Trouble = s.Live, s.Watch
 		if len(s.Waits) > 0 {

@@ -16,7 +16,7 @@ func (h *transformer) withAlreadySeenColumn(m *predict.Model, rows arrow.RecordB
 		return rows
 	}
 	counted := make([]bool, len(offsets))
-	learned := predict.LearnedOffsetRange(s, &v, h.p)
+	learned := predict.TrainedOffsetRange(s, &v, h.p)
 	for i, offset := range offsets {
 		counted[i] = learned.First <= offset && offset < learned.Next
 	}

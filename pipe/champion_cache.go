@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// version is a loaded model version. It is reference-counted; call release when done.
-type version struct {
+// loadedModelVersion is a loaded model version. It is reference-counted; call release when done.
+type loadedModelVersion struct {
 	number     int64 // version number; 0 if the constant baseline serves instead
 	model      *predict.Model
 	constant   []float32 // the constant baseline's prediction for each output; nil if the model predicts
@@ -27,7 +27,7 @@ type version struct {
 	refs       atomic.Int64
 }
 
-func (v *version) release() {
+func (v *loadedModelVersion) release() {
 	if v.refs.Add(-1) == 0 {
 		v.model.Close()
 	}
@@ -40,35 +40,35 @@ const refreshEvery = time.Second
 type championCache struct {
 	store    *blob.Bucket
 	source   source.Stream
-	tables   *snapshot.Cache
-	isolator engine.Isolator
+	tables   *snapshot.VersionTableCache
+	isolator engine.SubprocessCompiler
 	log      *slog.Logger
 
 	mu    sync.Mutex
-	slots map[string]*championSlot
+	slots map[string]*championCacheEntry
 }
 
-// championSlot holds the loaded serving version of one model.
-type championSlot struct {
+// championCacheEntry holds the loaded serving version of one model.
+type championCacheEntry struct {
 	mu        sync.Mutex // held while a version is loaded, so that all partitions wait for that one load
-	current   *version
+	current   *loadedModelVersion
 	seq       int64 // sequence number of the loaded champion record
 	checkedAt time.Time
 	users     int // number of registered users of the model; guarded by champions.mu
 	labels    labelWindowState
 }
 
-// addUser registers a user of a model. Each call must be matched by a call to leave.
-func (c *championCache) addUser(model string) {
+// retainModel registers a user of a model. Each call must be matched by a call to leave.
+func (c *championCache) retainModel(model string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.slots[model] == nil {
-		c.slots[model] = &championSlot{}
+		c.slots[model] = &championCacheEntry{}
 	}
 	c.slots[model].users++
 }
 
-func (c *championCache) removeUser(model string) {
+func (c *championCache) releaseModel(model string) {
 	c.mu.Lock()
 	s := c.slots[model]
 	s.users--
@@ -90,7 +90,7 @@ func (c *championCache) removeUser(model string) {
 
 // pin returns the serving version, which the caller must release. It returns tidemill.ErrNotReady if no version serves
 // yet.
-func (c *championCache) pin(ctx context.Context, model string) (*version, error) {
+func (c *championCache) pin(ctx context.Context, model string) (*loadedModelVersion, error) {
 	c.mu.Lock()
 	s := c.slots[model]
 	c.mu.Unlock()
@@ -110,7 +110,7 @@ func (c *championCache) pin(ctx context.Context, model string) (*version, error)
 }
 
 // refresh loads the model's serving version, unless it is already s.current.
-func (c *championCache) refresh(ctx context.Context, model string, s *championSlot) error {
+func (c *championCache) refresh(ctx context.Context, model string, s *championCacheEntry) error {
 	chain, err := registry.ChampionChain(c.store, model)
 	if err != nil {
 		return err
@@ -129,8 +129,8 @@ func (c *championCache) refresh(ctx context.Context, model string, s *championSl
 	if err != nil {
 		return err
 	}
-	v := &version{number: rec.Version}
-	if v.model, err = predict.LoadIsolated(files, c.isolator); err != nil {
+	v := &loadedModelVersion{number: rec.Version}
+	if v.model, err = predict.LoadWithCrashIsolation(files, c.isolator); err != nil {
 		return err
 	}
 	if len(rec.Constant) > 0 {

@@ -21,7 +21,7 @@ func (r *Reads) dedupWindowPlan(topic *arrow.Schema) (*windowed.Plan, error) {
 	if r.Dedup == nil {
 		return nil, nil
 	}
-	return windowed.CompileDedupPlan(*r.spec(), tidemill.DedupSpec(*r.Dedup), topic)
+	return windowed.CompileDedupPlan(*r.equivalentJobSpec(), tidemill.DedupSpec(*r.Dedup), topic)
 }
 
 // checkDedupOptions validates the options that drop repeats, and adds them to the record.
@@ -69,7 +69,7 @@ func (m *windowState) findDuplicates(b tidemill.Batch) (repeats []int, err error
 	}
 	// Most ids occur only once, so expire old pages now instead of waiting for the table to fill up.
 	if m.recent += int(b.Rows.NumRows()); m.recent >= chunkRows {
-		m.pages.ExpireBefore(m.plan.Longest())
+		m.pages.ExpireBefore(m.plan.MaxLookbackTime())
 		m.recent = 0
 	}
 	return repeats, nil

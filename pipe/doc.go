@@ -10,7 +10,7 @@
 //
 //	pipes.go                the pipes that run in this process, and commands to them
 //	submit.go               checks a statement against its topics and creates a Record
-//	record.go               the cluster's record of a pipe
+//	pipe_record.go               the cluster's record of a pipe
 //	pipe_runner.go          runs one pipe
 //	lane.go                 one partition: read, transform, append
 //	query.go                the transformation of rows

@@ -54,7 +54,7 @@ func TestConditionsAndValuesOfLabels(t *testing.T) {
 		"INSERT INTO a WITH (dedup.column = 'id', time.column = 'tss') SELECT * FROM events":                             "tss",
 		"INSERT INTO a WITH (dedup.within = '1h') SELECT * FROM events":                                                  "add dedup.column",
 	} {
-		if _, _, err := New(w.cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "a.sql"}, nameIsFree); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := New(w.cfg).Submit(t.Context(), &wire.StartPipeRequest{SQL: []byte(statement), File: "a.sql"}, nameIsFree); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", statement, err, want)
 		}
 	}
@@ -108,7 +108,7 @@ func TestRestartCountsNoOddLabels(t *testing.T) {
 	for range 6 {
 		x.run()
 	}
-	if odd := x.later.unusedLabels(); !maps.Equal(odd, map[string]int64{"lone": 1}) {
+	if odd := x.later.unusedLabelCounts(); !maps.Equal(odd, map[string]int64{"lone": 1}) {
 		t.Errorf("odd labels %v, want only the one without a row", odd)
 	}
 }
@@ -147,7 +147,7 @@ func TestSilenceOfFormat1(t *testing.T) {
 	for with, want := range map[string]time.Duration{"": 0, "WITH (labels.silence = '1d')": 24 * time.Hour} {
 		rec := Record{Format: 1, Reads: Reads{Labels: &Labels{Silence: 24 * time.Hour}}}
 		rec.SQL = "INSERT INTO out " + with + " SELECT EXISTS (SELECT 1 FROM labels l WHERE " + inWindow + ") AS label FROM events e"
-		if got := rec.labelSilence(); got != want {
+		if got := rec.labelSilenceLimit(); got != want {
 			t.Errorf("%q: %v, want %v", with, got, want)
 		}
 	}

@@ -63,7 +63,7 @@ func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *la
 	if edition.LocalTimes.In(rec.Reads.Rules) {
 		s.zone, _ = zone.New(rec.Reads.Time.Zone) // submit has checked the zone
 	}
-	s.join = join.New(join.Config{Within: l.Within.Milliseconds(), Slack: s.slack, Silence: rec.labelSilence().Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
+	s.join = join.New(join.Config{Within: l.Within.Milliseconds(), Slack: s.slack, Silence: rec.labelSilenceLimit().Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
 	if rec.FirstTime != nil {
 		s.join.Begin(*rec.FirstTime)
 	}
@@ -77,7 +77,7 @@ func (s *labelJoiner) keysAndTimes(rows arrow.RecordBatch, key, time string) (ar
 			return nil, nil, tidemill.Invalid("there is no column %q any more", "submit the pipe again", name)
 		}
 	}
-	return rows.Column(rows.Schema().FieldIndices(key)[0]), feature.NamedColumnTimes(rows, time, s.zone), nil
+	return rows.Column(rows.Schema().FieldIndices(key)[0]), feature.NamedColumnToUnixMillis(rows, time, s.zone), nil
 }
 
 // eventTimes returns the event times of the source rows of partition p in [from, end).
@@ -138,7 +138,7 @@ func (s *labelJoiner) run(ctx context.Context, cut tidemill.Cut) error {
 	tick := time.NewTicker(settleEvery)
 	defer tick.Stop()
 	for {
-		err := s.poll(ctx, cut)
+		err := s.readNewLabels(ctx, cut)
 		switch {
 		case err == nil && s.bounded:
 			tick.Stop()
@@ -156,9 +156,9 @@ func (s *labelJoiner) run(ctx context.Context, cut tidemill.Cut) error {
 	}
 }
 
-// poll reads the source's event time first, and then the labels to their end. This order guarantees that it sees every
+// readNewLabels reads the source's event time first, and then the labels to their end. This order guarantees that it sees every
 // label that was appended before those rows. cut is the position at which this process started.
-func (s *labelJoiner) poll(ctx context.Context, cut tidemill.Cut) (err error) {
+func (s *labelJoiner) readNewLabels(ctx context.Context, cut tidemill.Cut) (err error) {
 	if s.next == nil {
 		if s.next, err = s.labelTopicStartOffsets(ctx, cut, func(partitions int) int64 { return max(retainedRows, int64(historyRows/partitions)) }); err != nil {
 			return err
@@ -187,7 +187,7 @@ func (s *labelJoiner) poll(ctx context.Context, cut tidemill.Cut) (err error) {
 			if err != nil {
 				return err
 			}
-			if err := s.add(p, b); err != nil {
+			if err := s.addLabelBatch(p, b); err != nil {
 				return err
 			}
 		}
@@ -230,8 +230,8 @@ func (s *labelJoiner) readFirstAndLastTimes(ctx context.Context, p int, first, e
 	return nil
 }
 
-// add passes a batch from partition p of the label topic to the join.
-func (s *labelJoiner) add(p int, b tidemill.Batch) error {
+// addLabelBatch passes a batch from partition p of the label topic to the join.
+func (s *labelJoiner) addLabelBatch(p int, b tidemill.Batch) error {
 	key, times, err := s.keysAndTimes(b.Rows, s.l.Key, s.l.Time)
 	if err != nil {
 		return err
@@ -275,7 +275,7 @@ func (s *labelJoiner) awaitJoinResult(ctx context.Context, p int, b tidemill.Bat
 		for ; n > 0 && b.Offset(n-1) >= seen; known = n {
 			n--
 		}
-		if out.verdicts = s.join.DecideEvents(p, times[:known], n, next >= seen); len(out.verdicts) > 0 {
+		if out.verdicts = s.join.NextEventVerdicts(p, times[:known], n, next >= seen); len(out.verdicts) > 0 {
 			out.labels, err = s.join.Labels.EventLabels(key, own[:len(out.verdicts)])
 		}
 		s.blocked[p] = len(out.verdicts) == 0
@@ -304,17 +304,17 @@ func (s *labelJoiner) awaitJoinResult(ctx context.Context, p int, b tidemill.Bat
 // written.
 var errSettled = errors.New("no further row has a final label")
 
-// A unwritableTail is the tail of a partition, after the last row that a pipe with an end can write. The pipe stops before
+// A tailTooRecentToLabel is the tail of a partition, after the last row that a pipe with an end can write. The pipe stops before
 // these rows, so that it can label them if it is submitted again.
-type unwritableTail struct {
+type tailTooRecentToLabel struct {
 	from   int64            // offset of the remainder's first row
 	counts map[string]int64 // number of rows in the remainder, by verdict
 }
 
-// findUnwritableTail finds the remainder of partition p within [from, end). excluded returns the rows that the pipe's WHERE
+// findTailTooRecentToLabel finds the remainder of partition p within [from, end). excluded returns the rows that the pipe's WHERE
 // clause drops anyway.
-func (s *labelJoiner) findUnwritableTail(ctx context.Context, p int, from, end int64, excluded func(arrow.RecordBatch) ([]int, error)) (*unwritableTail, error) {
-	r := &unwritableTail{from: from, counts: map[string]int64{}}
+func (s *labelJoiner) findTailTooRecentToLabel(ctx context.Context, p int, from, end int64, excluded func(arrow.RecordBatch) ([]int, error)) (*tailTooRecentToLabel, error) {
+	r := &tailTooRecentToLabel{from: from, counts: map[string]int64{}}
 	for b, err := range source.Scan(ctx, s.from, p, tidemill.Range{First: from, Next: end}, chunkRows) {
 		if err != nil {
 			return nil, err
@@ -329,7 +329,7 @@ func (s *labelJoiner) findUnwritableTail(ctx context.Context, p int, from, end i
 		}
 		s.mu.Lock()
 		for i, t := range times {
-			if v := s.join.Verdict(t); v == join.Write {
+			if v := s.join.VerdictForEventTime(t); v == join.Write {
 				r.from = b.Offset(i) + 1
 				clear(r.counts)
 			} else if _, is := slices.BinarySearch(out, i); !is {
@@ -348,11 +348,11 @@ func (s *labelJoiner) resume() {
 	s.join.Resume()
 }
 
-// firstTime returns the time of the pipe's first rows, or nil if that is unknown.
-func (s *labelJoiner) firstTime() *int64 {
+// timeOfFirstRows returns the time of the pipe's first rows, or nil if that is unknown.
+func (s *labelJoiner) timeOfFirstRows() *int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if t, ok := s.join.EarliestTime(); ok {
+	if t, ok := s.join.EarliestBeginTime(); ok {
 		return &t
 	}
 	return nil
@@ -365,8 +365,8 @@ func (s *labelJoiner) isWaitingForLabels(p int) bool {
 	return s.blocked[p]
 }
 
-// retain makes the label topic keep the labels that a process would need to resume at cut.
-func (s *labelJoiner) retain(ctx context.Context, cut tidemill.Cut) error {
+// retainLabelsForResume makes the label topic keep the labels that a process would need to resume at cut.
+func (s *labelJoiner) retainLabelsForResume(ctx context.Context, cut tidemill.Cut) error {
 	from, err := s.labelTopicStartOffsets(ctx, cut, func(int) int64 { return retainedRows })
 	if err != nil {
 		return err
@@ -374,11 +374,11 @@ func (s *labelJoiner) retain(ctx context.Context, cut tidemill.Cut) error {
 	return s.topic.Retain(ctx, s.name, from)
 }
 
-// unusedLabels counts the labels that no row has used, by reason.
-func (s *labelJoiner) unusedLabels() map[string]int64 {
+// unusedLabelCounts counts the labels that no row has used, by reason.
+func (s *labelJoiner) unusedLabelCounts() map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out, odd := map[string]int64{}, s.join.Labels.UnusedCounts()
+	out, odd := map[string]int64{}, s.join.Labels.UnusedLabelCounts()
 	for why, n := range map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone} {
 		if n > 0 {
 			out[why] = n
@@ -391,7 +391,7 @@ func (s *labelJoiner) unusedLabels() map[string]int64 {
 func (s *labelJoiner) silenceWarning() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	since, out := s.join.LabelOutage()
+	since, out := s.join.CurrentLabelOutage()
 	if !out {
 		return ""
 	}

@@ -70,7 +70,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 		cut   tidemill.Cut
 	}
 	take := func(p int) owned {
-		q, err := compile(rec)
+		q, err := compileQuery(rec)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +105,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 		o := &owners[r.IntN(len(owners))]
 		switch fate := r.IntN(25); {
 		case fate < 3 || calm:
-			if err := o.later.poll(t.Context(), o.cut); err != nil {
+			if err := o.later.readNewLabels(t.Context(), o.cut); err != nil {
 				t.Fatal(err)
 			}
 		case fate == 3:
@@ -115,7 +115,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 		case fate == 4:
 			noted[o.p] = max(noted[o.p], o.core.Position())
 		}
-		if _, err := o.step(none); err != nil && !errors.Is(err, context.Canceled) && stateAfterError(err) != "" {
+		if _, err := o.runNextEffect(none); err != nil && !errors.Is(err, context.Canceled) && stateAfterError(err) != "" {
 			t.Fatal(err)
 		}
 	}

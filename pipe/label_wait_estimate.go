@@ -24,9 +24,9 @@ const (
 	minSpanDivisor = 200
 )
 
-// estimateWaitingSize estimates how much data will wait once the pipe has caught up, based on the rate of the newest rows.
+// estimateDataAwaitingLabels estimates how much data will wait once the pipe has caught up, based on the rate of the newest rows.
 // It uses event times, as the join does, because rows from files may all have been appended within seconds.
-func (s *labelJoiner) estimateWaitingSize(ctx context.Context, parts []diskspace.Part) (all labelWaitEstimate, err error) {
+func (s *labelJoiner) estimateDataAwaitingLabels(ctx context.Context, parts []diskspace.Part) (all labelWaitEstimate, err error) {
 	info, err := s.from.Info(ctx)
 	if err != nil {
 		return labelWaitEstimate{}, err
@@ -93,7 +93,7 @@ func (s *submission) diskUsageNote(ctx context.Context, l *labelJoiner) (string,
 			return "", err
 		}
 	}
-	all, err := l.estimateWaitingSize(ctx, parts)
+	all, err := l.estimateDataAwaitingLabels(ctx, parts)
 	if err != nil {
 		return "", err
 	}

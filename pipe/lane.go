@@ -27,7 +27,7 @@ const (
 // calls the method step until that reports the end. Each step carries out one action that the protocol's state machine
 // (core.Core) requests.
 type lane struct {
-	q           *query
+	q           *compiledQuery
 	p           int
 	from, into  source.Topic
 	transformer *transformer
@@ -45,7 +45,7 @@ type lane struct {
 	leftOut     map[string]int64    // unwritten rows of the current chunk, by reason; nil once reported
 	// remainder describes the last rows of the partition that stay unread because their labels are not known when the
 	// pipe reaches its end offset. It is nil until a row cannot be written.
-	remainder *unwritableTail
+	remainder *tailTooRecentToLabel
 	appended  time.Time // time at which the newest row read was appended to the source
 
 	// moved is called with the numbers of source rows processed and target rows written. It may be nil.
@@ -63,7 +63,7 @@ func (l *lane) findResumeOffset(ctx context.Context, first, noted, end int64) (g
 	}
 	cfg.Last = slices.Repeat([]int64{core.Never}, l.q.rec.Fills.Partitions)
 	for t := range cfg.Last {
-		if l.q.dealer != nil || t == l.target() {
+		if l.q.dealer != nil || t == l.defaultTargetPartition() {
 			if cfg.Last[t], err = l.lastAppendedOffset(ctx, t); err != nil {
 				return 0, err
 			}
@@ -81,8 +81,8 @@ func (l *lane) findResumeOffset(ctx context.Context, first, noted, end int64) (g
 	return max(0, gone), err
 }
 
-// target returns the target partition for this source partition's rows if the pipe has no partitioning key.
-func (l *lane) target() int { return l.p % l.q.rec.Fills.Partitions }
+// defaultTargetPartition returns the target partition for this source partition's rows if the pipe has no partitioning key.
+func (l *lane) defaultTargetPartition() int { return l.p % l.q.rec.Fills.Partitions }
 
 // lastAppendedOffset returns the source offset recorded in the key of this source partition's last append to a target partition, or 0
 // if there is no such append.
@@ -95,9 +95,9 @@ func (l *lane) lastAppendedOffset(ctx context.Context, target int) (int64, error
 	return n, err
 }
 
-// step carries out the core's next effect, and reports whether the lane has finished. It blocks while there are no
+// runNextEffect carries out the core's next effect, and reports whether the lane has finished. It blocks while there are no
 // rows. It is always safe to call again after an error.
-func (l *lane) step(ctx context.Context) (over bool, err error) {
+func (l *lane) runNextEffect(ctx context.Context) (over bool, err error) {
 	ev := core.Event{}
 	switch l.todo.Kind {
 	case core.End:
@@ -118,7 +118,7 @@ func (l *lane) step(ctx context.Context) (over bool, err error) {
 		return false, err
 	}
 	if l.todo.Kind != core.Append {
-		l.releaseParts()
+		l.releaseOutputRows()
 	}
 	if now := l.core.Position(); l.moved != nil && now != was {
 		l.moved(l, now-was, 0)
@@ -170,7 +170,7 @@ func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 	if m.rows != nil {
 		defer m.rows.Release()
 		if ev.Parts, err = l.splitOutputForAppends(m); err != nil {
-			l.releaseParts()
+			l.releaseOutputRows()
 			return core.Event{}, err
 		}
 	}
@@ -191,7 +191,7 @@ func (l *lane) awaitLabels(ctx context.Context) (out joinResult, err error) {
 	}
 	n := len(out.verdicts)
 	if l.joiner.bounded && l.remainder == nil && slices.ContainsFunc(out.verdicts, func(v join.EventVerdict) bool { return v != join.Write }) {
-		r, err := l.joiner.findUnwritableTail(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.transformer.where.Excluded)
+		r, err := l.joiner.findTailTooRecentToLabel(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.transformer.where.FilteredOutRows)
 		if err != nil {
 			return out, err
 		}
@@ -220,14 +220,14 @@ func (l *lane) splitOutputForAppends(m transformedBatch) (parts []core.Part, err
 		targets = l.q.dealer.PartitionRows(m.rows)
 	} else {
 		for i := range m.offsets {
-			targets[l.target()] = append(targets[l.target()], i)
+			targets[l.defaultTargetPartition()] = append(targets[l.defaultTargetPartition()], i)
 		}
 	}
 	for t, idx := range targets {
 		if len(idx) == 0 {
 			continue
 		}
-		some, err := rows.Take(m.rows, idx, nil)
+		some, err := rows.TakeByIndex(m.rows, idx, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -289,8 +289,8 @@ func (l *lane) widenTargetColumns(ctx context.Context, schema *arrow.Schema) err
 	return l.into.Evolve(ctx, arrow.NewSchema(fields, nil))
 }
 
-// releaseParts releases the output rows of the current chunk.
-func (l *lane) releaseParts() {
+// releaseOutputRows releases the output rows of the current chunk.
+func (l *lane) releaseOutputRows() {
 	for _, part := range l.parts {
 		part.Release()
 	}
@@ -307,7 +307,7 @@ func (l *lane) closeReader() {
 
 // close releases the lane's reader and all rows that it holds.
 func (l *lane) close() {
-	l.releaseParts()
+	l.releaseOutputRows()
 	l.closeReader()
 	for _, b := range []*tidemill.Batch{l.held, l.rest} {
 		if b != nil {

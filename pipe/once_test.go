@@ -78,7 +78,7 @@ func nameIsFree(context.Context, string) error { return nil }
 func (w *world) submit(statement string) *Record {
 	w.Helper()
 	p := New(w.cfg)
-	st, _, err := p.Submit(w.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
+	st, _, err := p.Submit(w.Context(), &wire.StartPipeRequest{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestOnceInOrder(t *testing.T) {
 	seed, runs := testrun.Seed(t), testrun.Size(15, 2000)
 	var files []*snapshot.VersionFiles
 	for n := range 3 {
-		files = append(files, predicttest.VersionFiles(t, "m", int64(n+1)))
+		files = append(files, predicttest.RandomVersionFiles(t, "m", int64(n+1)))
 	}
 	appends, failures := 0, 0
 	for i := range runs {
@@ -214,13 +214,13 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 	}
 	calm, noted := false, make(tidemill.Cut, parts)
 	begin := func(p int) *owner {
-		q, err := compile(rec)
+		q, err := compileQuery(rec)
 		if err != nil {
 			t.Fatal(err)
 		}
-		o := &owner{score: &championCache{store: w.store, log: w.cfg.Logger, slots: map[string]*championSlot{}}}
-		o.score.addUser("m")
-		o.lane = &lane{q: q, p: p, from: from, into: &faulty{Topic: into, r: r, faultsOff: &calm}, transformer: newTransformer(q, p, parts, from, o.score, &snapshotWindows{store: w.store}), chunk: 1 + r.IntN(30)}
+		o := &owner{score: &championCache{store: w.store, log: w.cfg.Logger, slots: map[string]*championCacheEntry{}}}
+		o.score.retainModel("m")
+		o.lane = &lane{q: q, p: p, from: from, into: &faulty{Topic: into, r: r, faultsOff: &calm}, transformer: newTransformer(q, p, parts, from, o.score, &snapshotWindowCache{store: w.store}), chunk: 1 + r.IntN(30)}
 		if _, err := o.lane.findResumeOffset(t.Context(), 0, noted[p], -1); err != nil {
 			t.Fatal(err)
 		}
@@ -229,7 +229,7 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 	end := func(o *owner) {
 		failures += o.lane.into.(*faulty).fails
 		o.lane.close()
-		o.score.removeUser("m")
+		o.score.releaseModel("m")
 	}
 	var owners []*owner
 	for p := range parts {
@@ -267,7 +267,7 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 		if idle(o) {
 			continue
 		}
-		if _, err := o.lane.step(t.Context()); err != nil && (calm || stateAfterError(err) != "") {
+		if _, err := o.lane.runNextEffect(t.Context()); err != nil && (calm || stateAfterError(err) != "") {
 			t.Fatal(err)
 		}
 	}
@@ -295,7 +295,7 @@ func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, fi
 		defer m.Close()
 		models = append(models, m.NewScorer())
 	}
-	q, err := compile(rec)
+	q, err := compileQuery(rec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -307,7 +307,7 @@ func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, fi
 	}
 	for p, log := range logs {
 		all[p] = map[int64]row{}
-		pages := plan.Pages()
+		pages := plan.NewPages()
 		for _, b := range log {
 			for i := range int(b.NumRows()) {
 				price, city := b.Column(0).(*array.Float64).Value(i), b.Column(2).(*array.String).Value(i)

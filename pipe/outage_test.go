@@ -93,7 +93,7 @@ func (w *world) process(rec *Record, chunk int) *process {
 		}
 		return topic
 	}
-	q, err := compile(rec)
+	q, err := compileQuery(rec)
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func (w *world) process(rec *Record, chunk int) *process {
 func (x *process) run() {
 	x.w.Helper()
 	if x.later != nil {
-		if err := x.later.poll(x.w.Context(), x.began); err != nil {
+		if err := x.later.readNewLabels(x.w.Context(), x.began); err != nil {
 			x.w.Fatal(err)
 		}
 	}
@@ -127,7 +127,7 @@ func (x *process) run() {
 	cancel()
 	for _, l := range x.lanes {
 		for over, err := false, error(nil); !over && !errors.Is(err, context.Canceled); {
-			if over, err = l.step(none); err != nil && !errors.Is(err, context.Canceled) {
+			if over, err = l.runNextEffect(none); err != nil && !errors.Is(err, context.Canceled) {
 				x.w.Fatal(err)
 			}
 		}
@@ -143,7 +143,7 @@ func (x *process) kill(rec *Record, note bool) {
 		}
 	}
 	if note && x.later != nil {
-		rec.FirstTime = x.later.firstTime()
+		rec.FirstTime = x.later.timeOfFirstRows()
 	}
 }
 

@@ -59,14 +59,14 @@ type pipeRunner struct {
 	versions     map[string]int64
 	trouble      map[int]string // current error of each partition; the key -1 is for the whole pipe
 	widest       *windowed.Plan // plan with the longest window; nil if there are no windowed aggregates
-	published    wire.PipeLease
+	published    wire.PipeLeaseValue
 	joiner       *labelJoiner // label join; nil if the pipe has no delayed labels
 }
 
 // acquireLeaseAndRun acquires the pipe's lease, and runs the pipe until the lease is lost or ctx ends.
 func (r *pipeRunner) acquireLeaseAndRun(ctx context.Context) {
 	retry.Sleep(ctx, rand.N(50*time.Millisecond)) // the random delay spreads pipes over the processes that compete for them
-	value, err := json.Marshal(wire.PipeLease{Member: r.t.cfg.Member, Lineage: r.rec.Lineage})
+	value, err := json.Marshal(wire.PipeLeaseValue{Member: r.t.cfg.Member, Lineage: r.rec.Lineage})
 	if err == nil {
 		r.lease, err = lease.NewSession(r.t.cfg.Sessions.Lasting(leaseTTL), recordKey(r.rec.Name), value, lease.SessionConfig{})
 	}
@@ -86,8 +86,8 @@ func (r *pipeRunner) acquireLeaseAndRun(ctx context.Context) {
 // runWhileLeased runs the pipe until it ends, its lease is lost or ctx ends.
 func (r *pipeRunner) runWhileLeased(ctx context.Context) {
 	for _, m := range scoringModelNames(r.rec) {
-		r.t.score.addUser(m)
-		defer r.t.score.removeUser(m)
+		r.t.score.retainModel(m)
+		defer r.t.score.releaseModel(m)
 	}
 	defer r.releaseRetentionIfEnded(ctx)
 	for wait := (retry.Backoff{First: 100 * time.Millisecond, Most: maxBackoff}); ctx.Err() == nil; wait.Wait(ctx) {
@@ -147,7 +147,7 @@ func scoringModelNames(rec *Record) (models []string) {
 // main processes all partitions of the pipe until they have ended, ctx ends, or an error occurs. It returns the pipe's
 // new state: finished, paused if an operator must act, or failed. The state is "" if the pipe can be retried.
 func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
-	q, err := compile(r.rec)
+	q, err := compileQuery(r.rec)
 	if err != nil {
 		return tidemill.JobFailed, err
 	}
@@ -159,7 +159,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	if err != nil {
 		return "", err
 	}
-	from, err := source.OpenSpec(ctx, r.t.cfg.Source, &r.rec.Reads.Stream)
+	from, err := source.OpenSpecTopic(ctx, r.t.cfg.Source, &r.rec.Reads.Stream)
 	if err != nil {
 		return stateAfterError(err), err
 	}
@@ -185,7 +185,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	left := make(chan error)
-	snapshots := &snapshotWindows{store: r.t.cfg.Bucket}
+	snapshots := &snapshotWindowCache{store: r.t.cfg.Bucket}
 	running := 0
 	var later *labelJoiner
 	if l := r.rec.Reads.Labels; l != nil {
@@ -231,7 +231,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	r.mu.Lock()
 	r.cut, r.ends, r.trouble, r.lastAppended = make(tidemill.Cut, info.Partitions), info.Next.Clone(), map[int]string{}, make([]time.Time, info.Partitions)
 	r.joiner, r.written = later, max(r.written, noted.Written)
-	r.notNumbers, r.leftOut, r.remainder, r.ids = maxCounts(r.notNumbers, noted.NotNumbers), maxCounts(r.leftOut, noted.LeftOut), map[string]int64{}, q.ids
+	r.notNumbers, r.leftOut, r.remainder, r.ids = mergeCountsByMax(r.notNumbers, noted.NotNumbers), mergeCountsByMax(r.leftOut, noted.LeftOut), map[string]int64{}, q.ids
 	copy(r.cut, noted.Cut)
 	r.mu.Unlock()
 	parts := info.Partitions
@@ -315,7 +315,7 @@ func (r *pipeRunner) processPartition(ctx context.Context, l *lane, first, noted
 				r.laneStarted(l, gone)
 			}
 		} else {
-			over, err = l.step(ctx)
+			over, err = l.runNextEffect(ctx)
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -404,12 +404,12 @@ func (r *pipeRunner) recordProgress(l *lane, read, written int64) {
 // publishStatus writes the pipe's status to its lease, if the status has changed.
 func (r *pipeRunner) publishStatus() {
 	r.mu.Lock()
-	s := wire.PipeLease{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.notNumbers), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
+	s := wire.PipeLeaseValue{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.notNumbers), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
 	if all := slices.Sorted(maps.Keys(r.trouble)); len(all) > 0 {
 		s.Trouble = r.trouble[all[0]]
 	}
 	if r.joiner != nil {
-		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.joiner.silenceWarning()), r.joiner.unusedLabels()
+		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.joiner.silenceWarning()), r.joiner.unusedLabelCounts()
 		for p := range s.Lag { // rows that wait for labels do not count as lag
 			if r.joiner.isWaitingForLabels(p) {
 				s.Waiting += s.Lag[p].Rows
@@ -460,10 +460,10 @@ func (r *pipeRunner) checkpoint(ctx context.Context, state, reason string) error
 			return errGone
 		}
 		was = rec.State
-		rec.Cut, rec.Written, rec.NotNumbers = rec.Cut.Max(cut), max(rec.Written, written), maxCounts(rec.NotNumbers, none)
-		rec.LeftOut = maxCounts(rec.LeftOut, leftOut)
+		rec.Cut, rec.Written, rec.NotNumbers = rec.Cut.Max(cut), max(rec.Written, written), mergeCountsByMax(rec.NotNumbers, none)
+		rec.LeftOut = mergeCountsByMax(rec.LeftOut, leftOut)
 		if later != nil {
-			rec.FirstTime = cmp.Or(later.firstTime(), rec.FirstTime)
+			rec.FirstTime = cmp.Or(later.timeOfFirstRows(), rec.FirstTime)
 		}
 		if state != "" && !tidemill.JobOver(was) {
 			rec.State, rec.Reason = state, reason
@@ -492,8 +492,8 @@ func addCounts(dst, counts map[string]int64) {
 	}
 }
 
-// maxCounts returns a new map with the larger of the two counts for each name.
-func maxCounts(a, b map[string]int64) map[string]int64 {
+// mergeCountsByMax returns a new map with the larger of the two counts for each name.
+func mergeCountsByMax(a, b map[string]int64) map[string]int64 {
 	out := map[string]int64{}
 	for _, m := range []map[string]int64{a, b} {
 		for name, n := range m {
@@ -540,7 +540,7 @@ func (k *checkpointer) runIfDue(ctx context.Context) error {
 		err = k.from.Retain(ctx, r.rec.Name, needed)
 	}
 	if err == nil && r.joiner != nil {
-		err = r.joiner.retain(ctx, cut)
+		err = r.joiner.retainLabelsForResume(ctx, cut)
 	}
 	if err != nil {
 		r.log.Warn("could not update the rows that the stream retains for the pipe", "err", err)
@@ -563,7 +563,7 @@ func (r *pipeRunner) oldestNeededOffsets(ctx context.Context, from source.Topic,
 	cut = cut.Clone()
 	for p := range min(len(cut), len(info.First)) {
 		for _, plan := range plans {
-			if cut[p], err = follow.NewLog(from, info, r.rec.Reads.spec()).BackfillStart(ctx, plan, p, info.First[p], cut[p]); err != nil {
+			if cut[p], err = follow.NewJobTopic(from, info, r.rec.Reads.equivalentJobSpec()).WindowBackfillOffset(ctx, plan, p, info.First[p], cut[p]); err != nil {
 				return nil, err
 			}
 		}

@@ -36,9 +36,9 @@ type Config struct {
 	Logger *slog.Logger
 	Events Events
 	// Isolator runs engines that may crash their process. If it is nil, all engines run in this process.
-	Isolator engine.Isolator
+	Isolator engine.SubprocessCompiler
 	// Tables shares large tables with the other roles of the process; nil shares them only among the pipes.
-	Tables *snapshot.Cache
+	Tables *snapshot.VersionTableCache
 	// Note stores an event in a pipe's history, which users can list. If it is nil, events are only logged.
 	Note func(ctx context.Context, pipe, kind, what string) error
 }
@@ -77,7 +77,7 @@ type pipeState struct {
 // New returns a Pipes. No pipe runs until Run is called.
 func New(cfg Config) *Pipes {
 	return &Pipes{
-		cfg: cfg, log: cfg.Logger, score: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championSlot{}},
+		cfg: cfg, log: cfg.Logger, score: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.VersionTableCache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championCacheEntry{}},
 		pipes: map[string]*pipeState{}, members: jobrecord.Roster{}, ended: make(chan string),
 	}
 }
@@ -114,15 +114,15 @@ func (t *Pipes) Run(ctx context.Context) error {
 			if !ok {
 				return nil
 			}
-			if name = t.pipeName(e); name != "" {
-				t.applyRecord(name, e)
+			if name = t.pipeNameOfWatchEntry(e); name != "" {
+				t.handleRecordChange(name, e)
 			}
 		case e, ok := <-leases:
 			if !ok {
 				return nil
 			}
-			if name = t.pipeName(e); name != "" {
-				var s wire.PipeLease
+			if name = t.pipeNameOfWatchEntry(e); name != "" {
+				var s wire.PipeLeaseValue
 				if !e.Deleted && json.Unmarshal(e.Value, &s) != nil {
 					continue
 				}
@@ -157,9 +157,9 @@ func (t *Pipes) Run(ctx context.Context) error {
 	}
 }
 
-// pipeName returns the name of the pipe that a watch entry refers to. It returns "" for the marker that ends the
+// pipeNameOfWatchEntry returns the name of the pipe that a watch entry refers to. It returns "" for the marker that ends the
 // initial entries, and counts that marker.
-func (t *Pipes) pipeName(e lease.Entry) string {
+func (t *Pipes) pipeNameOfWatchEntry(e lease.Entry) string {
 	if e.Key == "" {
 		t.pendingWatches--
 	}
@@ -173,8 +173,8 @@ func (t *Pipes) stateOf(name string) *pipeState {
 	return t.pipes[name]
 }
 
-// applyRecord updates a pipe's state from a changed or deleted record.
-func (t *Pipes) applyRecord(name string, e lease.Entry) {
+// handleRecordChange updates a pipe's state from a changed or deleted record.
+func (t *Pipes) handleRecordChange(name string, e lease.Entry) {
 	k := t.stateOf(name)
 	k.rec = nil
 	if e.Deleted {
@@ -193,7 +193,7 @@ func (t *Pipes) applyRecord(name string, e lease.Entry) {
 func (t *Pipes) reconcile(ctx context.Context, runs *sync.WaitGroup, name string) {
 	k := t.pipes[name]
 	want := ""
-	if k.rec != nil && k.rec.State == tidemill.JobRunning && !t.members.ShouldYieldWork(t.cfg.Member.ID) {
+	if k.rec != nil && k.rec.State == tidemill.JobRunning && !t.members.ShouldYieldToOtherTrainer(t.cfg.Member.ID) {
 		want = k.rec.Lineage
 	}
 	switch {
@@ -321,9 +321,9 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	st := wire.PipeStatus{
 		Name: rec.Name, Topic: rec.Reads.Stream.Topic, Into: rec.Fills.Topic, State: rec.State, Reason: rec.Reason, SQL: rec.SQL,
 		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Qualify == "" && rec.Reads.Stream.Kafka == nil && rec.Reads.Dedup == nil,
-		LeftOut: maxCounts(rec.LeftOut, nil),
+		LeftOut: mergeCountsByMax(rec.LeftOut, nil),
 	}
-	st.Step, st.Unknown = rec.pipeStep()
+	st.Step, st.Unknown = rec.describeComputedColumns()
 	st.Qualifies = rec.Qualify != ""
 	if l := rec.Reads.Labels; l != nil {
 		st.Labels, st.Within = l.Topic, l.Within
@@ -331,12 +331,12 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 			st.TimeColumn = rec.Select[i].Name
 		}
 	}
-	var s wire.PipeLease
+	var s wire.PipeLeaseValue
 	if held != nil && json.Unmarshal(held.Value, &s) == nil && s.Lineage == rec.Lineage && !tidemill.JobOver(rec.State) {
 		st.Cut, st.Written = st.Cut.Max(s.Cut), max(st.Written, s.Written)
 		st.Member, st.Trouble, st.Versions, st.Lag = s.Member.ID, s.Trouble, s.Versions, s.Lag
-		st.Waiting, st.Odd, st.NotNumbers = s.Waiting, s.Odd, maxCounts(st.NotNumbers, s.NotNumbers)
-		st.LeftOut = maxCounts(st.LeftOut, s.LeftOut)
+		st.Waiting, st.Odd, st.NotNumbers = s.Waiting, s.Odd, mergeCountsByMax(st.NotNumbers, s.NotNumbers)
+		st.LeftOut = mergeCountsByMax(st.LeftOut, s.LeftOut)
 	}
 	addCounts(st.LeftOut, rec.Remainder)
 	for p, next := range st.Cut {
@@ -374,7 +374,7 @@ func (t *Pipes) Set(ctx context.Context, name, state, reason string) error {
 // releaseRetention reports an ended pipe's final position to the source, and stops retaining rows and labels for it. It is
 // called by the process that ran the pipe last, and again when the pipe is deleted.
 func (t *Pipes) releaseRetention(ctx context.Context, rec *Record) {
-	topic, err := source.OpenSpec(ctx, t.cfg.Source, &rec.Reads.Stream)
+	topic, err := source.OpenSpecTopic(ctx, t.cfg.Source, &rec.Reads.Stream)
 	if err == nil {
 		err = source.Release(ctx, topic, rec.Name, rec.Reads.Identity, rec.Cut)
 		topic.Close()

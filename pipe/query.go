@@ -22,8 +22,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// query is a pipe's compiled statement. It is immutable.
-type query struct {
+// compiledQuery is a pipe's compiled statement. It is immutable.
+type compiledQuery struct {
 	rec      *Record
 	spec     *tidemill.Spec
 	computed *expr.Columns  // computed columns and WHERE condition; may be nil
@@ -36,9 +36,9 @@ type query struct {
 	dealer   *produce.Partitioner
 }
 
-// compile compiles the statement of a record into a query.
-func compile(rec *Record) (*query, error) {
-	q := &query{rec: rec, spec: rec.Reads.spec()}
+// compileQuery compiles the statement of a record into a query.
+func compileQuery(rec *Record) (*compiledQuery, error) {
+	q := &compiledQuery{rec: rec, spec: rec.Reads.equivalentJobSpec()}
 	topic, err := rows.DecodeSchema(rec.Reads.Schema)
 	if err != nil {
 		return nil, err
@@ -78,20 +78,20 @@ func compile(rec *Record) (*query, error) {
 
 // transformer applies a query to the rows of one partition. It belongs to one goroutine.
 type transformer struct {
-	q              *query
+	q              *compiledQuery
 	p, partitions  int // index of the source partition, and number of source partitions
 	topic          source.Topic
 	first          func(ctx context.Context) (int64, error) // returns the oldest offset that the partition still holds
 	score          *championCache
-	snapshots      *snapshotWindows
-	where, qualify *expr.Maker
-	own            *windowState           // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
-	models         map[string]*modelState // state of each scoring model, by name
+	snapshots      *snapshotWindowCache
+	where, qualify *expr.ColumnEvaluator
+	own            *windowState                    // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
+	models         map[string]*partitionModelState // state of each scoring model, by name
 }
 
-// modelState is the state of one scoring model for one source partition.
-type modelState struct {
-	v          *version // the version that the scorer was made for; no reference is held between batches
+// partitionModelState is the state of one scoring model for one source partition.
+type partitionModelState struct {
+	v          *loadedModelVersion // the version that the scorer was made for; no reference is held between batches
 	scorer     *predict.Scorer
 	times      *evaluator.TimeConverter // converts the source's times to those of the model's topic
 	plan       *windowed.Plan           // the version's windows that are computed from the source; may be nil
@@ -100,8 +100,8 @@ type modelState struct {
 	columns    []arrow.Array
 }
 
-func newTransformer(q *query, p, of int, topic source.Topic, score *championCache, past *snapshotWindows) *transformer {
-	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewMaker(), qualify: q.qualify.NewMaker(), models: map[string]*modelState{}}
+func newTransformer(q *compiledQuery, p, of int, topic source.Topic, score *championCache, past *snapshotWindowCache) *transformer {
+	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewColumnEvaluator(), qualify: q.qualify.NewColumnEvaluator(), models: map[string]*partitionModelState{}}
 	h.first = func(ctx context.Context) (int64, error) {
 		info, err := topic.Info(ctx)
 		if err != nil || p >= len(info.First) {
@@ -126,12 +126,12 @@ type transformedBatch struct {
 func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels joinResult) (m transformedBatch, err error) {
 	if b.Rows.NumRows() == 0 { // the batch covers only a gap in the offsets
 		for _, x := range h.models {
-			x.windows.skip(b.Range)
+			x.windows.skipEmptyRange(b.Range)
 		}
-		h.own.skip(b.Range)
+		h.own.skipEmptyRange(b.Range)
 		return transformedBatch{}, nil
 	}
-	pinned := map[string]*version{}
+	pinned := map[string]*loadedModelVersion{}
 	defer func() {
 		for _, v := range pinned {
 			v.release()
@@ -165,7 +165,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 			return transformedBatch{}, err
 		}
 	}
-	out, err := h.where.Excluded(b.Rows)
+	out, err := h.where.FilteredOutRows(b.Rows)
 	if err != nil {
 		return transformedBatch{}, err
 	}
@@ -208,7 +208,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 
 // windowedColumns returns the statement's windowed columns for all rows of b, and the indices of the rows that are repeats.
 func (h *transformer) windowedColumns(ctx context.Context, b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
-	plan, without := h.q.windows, h.where.Excluded
+	plan, without := h.q.windows, h.where.FilteredOutRows
 	if plan == nil {
 		plan, without = h.q.ids, excludeNoRows
 	}
@@ -235,10 +235,10 @@ func releaseArrays(all []arrow.Array) {
 }
 
 // advanceModelWindows brings a model's windowed aggregates up to date through b, and stores their values for the rows of b.
-func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *version, b tidemill.Batch) (err error) {
+func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *loadedModelVersion, b tidemill.Batch) (err error) {
 	x := h.models[name]
 	if x == nil {
-		x = &modelState{}
+		x = &partitionModelState{}
 		h.models[name] = x
 	}
 	if x.v != v {
@@ -251,14 +251,14 @@ func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *v
 		x.v, x.plan, x.scorer, x.times = v, plan, v.model.NewScorer(), evaluator.NewTimeConverter(v.model.Spec(), v.model.Schema(), h.q.input)
 	}
 	plan := x.plan
-	if !plan.Aggregates() {
+	if !plan.HasAggregates() {
 		x.windows, x.windowsKey = nil, ""
 		return nil
 	}
 	if x.windows == nil || x.windows.next != b.Range.First || x.windowsKey != v.windowsKey {
 		excluded := func(rows arrow.RecordBatch) ([]int, error) {
 			var out []int
-			for _, bad := range plan.Excluded(rows) {
+			for _, bad := range plan.RowsFailingCondition(rows) {
 				out = append(out, bad.Row)
 			}
 			return out, nil
@@ -280,7 +280,7 @@ func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *v
 func (h *transformer) longestWindowPlan() (w *windowed.Plan) {
 	w = h.q.windows
 	for _, x := range h.models {
-		if x.windows != nil && (w == nil || x.windows.plan.Longest() > w.Longest()) {
+		if x.windows != nil && (w == nil || x.windows.plan.MaxLookbackTime() > w.MaxLookbackTime()) {
 			w = x.windows.plan
 		}
 	}
@@ -301,8 +301,8 @@ func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, 
 		}
 	}
 	if m.pages == nil || m.next < first {
-		m.pages = plan.Pages()
-		if m.next, err = follow.NewLog(h.topic, source.Info{}, h.q.spec).BackfillStart(ctx, plan, h.p, first, offset); err != nil {
+		m.pages = plan.NewPages()
+		if m.next, err = follow.NewJobTopic(h.topic, source.Info{}, h.q.spec).WindowBackfillOffset(ctx, plan, h.p, first, offset); err != nil {
 			return nil, err
 		}
 	}
@@ -311,7 +311,7 @@ func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, 
 			return nil, err
 		}
 	}
-	return m, m.read(ctx, h.topic, h.p, offset)
+	return m, m.addRowsUpToOffset(ctx, h.topic, h.p, offset)
 }
 
 // project builds the target's columns for the rows whose indices are in kept, and counts the non-numeric results by
@@ -320,14 +320,14 @@ func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, 
 func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []arrow.Array, kept []int, offsets []int64, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
 	if h.q.windows != nil {
-		remembered = h.q.windows.Made()
+		remembered = h.q.windows.ComputedColumnNames()
 	}
-	few, err := rows.Take(all, kept, nil)
+	few, err := rows.TakeByIndex(all, kept, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer few.Release()
-	computed, odd, err := h.where.Made(few)
+	computed, odd, err := h.where.EvaluateAll(few)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -378,7 +378,7 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 			a = few.Column(at[0])
 		default:
 			if at := slices.Index(remembered, it.Name); at >= 0 {
-				if a, err = takeValues(own[at], kept); err != nil {
+				if a, err = valuesAtIndices(own[at], kept); err != nil {
 					return nil, nil, err
 				}
 				held = append(held, a)
@@ -398,11 +398,11 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 	return array.NewRecordBatch(schema, columns, int64(len(kept))), none, nil
 }
 
-// takeValues returns the values of a column at the indices in kept.
-func takeValues(a arrow.Array, kept []int) (arrow.Array, error) {
+// valuesAtIndices returns the values of a column at the indices in kept.
+func valuesAtIndices(a arrow.Array, kept []int) (arrow.Array, error) {
 	one := array.NewRecordBatch(arrow.NewSchema([]arrow.Field{{Name: "a", Type: a.DataType(), Nullable: true}}, nil), []arrow.Array{a}, int64(a.Len()))
 	defer one.Release()
-	few, err := rows.Take(one, kept, nil)
+	few, err := rows.TakeByIndex(one, kept, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -423,7 +423,7 @@ func constantInt64Array(v int64, n int) arrow.Array {
 
 // predictedRows holds a model's predictions for some rows.
 type predictedRows struct {
-	*modelState
+	*partitionModelState
 	n       int               // number of rows, including the bad ones
 	bad     []feature.BadRow  // the rows that the model rejects
 	rows    arrow.RecordBatch // the other rows, with their windowed aggregates
@@ -467,11 +467,11 @@ func (s *predictedRows) column(output string, t arrow.DataType) (arrow.Array, er
 			places[i], bad = good.Len(), bad[1:]
 		}
 	}
-	return takeValues(both, places)
+	return valuesAtIndices(both, places)
 }
 
 // predict scores the kept rows. The caller releases the result's rows.
-func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.RecordBatch, kept []int, offsets []int64) (*predictedRows, error) {
+func (h *transformer) predict(ctx context.Context, x *partitionModelState, few arrow.RecordBatch, kept []int, offsets []int64) (*predictedRows, error) {
 	m := x.v.model
 	few, err := x.times.Convert(few)
 	if err != nil {
@@ -481,11 +481,11 @@ func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.Reco
 	input := few
 	if x.windows != nil {
 		fields, columns := few.Schema().Fields(), slices.Clone(few.Columns())
-		for i, name := range x.windows.plan.Made() {
+		for i, name := range x.windows.plan.ComputedColumnNames() {
 			if few.Schema().HasField(name) { // if the rows already have this column, their own values are used
 				continue
 			}
-			a, err := takeValues(x.columns[i], kept)
+			a, err := valuesAtIndices(x.columns[i], kept)
 			if err != nil {
 				return nil, err
 			}
@@ -496,7 +496,7 @@ func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.Reco
 		defer input.Release()
 	}
 	if readsLabelsFromModelTopic(m.Spec(), &h.q.spec.Stream) {
-		if input, err = h.score.addLabelWindows(ctx, x.v, input); err != nil {
+		if input, err = h.score.addLabelAggregates(ctx, x.v, input); err != nil {
 			return nil, err
 		}
 		defer input.Release()
@@ -504,7 +504,7 @@ func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.Reco
 
 	input = h.withAlreadySeenColumn(m, input, offsets)
 	defer input.Release()
-	out := &predictedRows{modelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
+	out := &predictedRows{partitionModelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
 	out.rows = feature.DropRows(input, out.bad)
 	if x.v.constant != nil {
 		out.answers = slices.Repeat(x.v.constant, int(out.rows.NumRows()))

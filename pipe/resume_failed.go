@@ -49,7 +49,7 @@ func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
 			return err
 		}
 	}
-	from, err := source.OpenSpec(ctx, t.cfg.Source, &rec.Reads.Stream)
+	from, err := source.OpenSpecTopic(ctx, t.cfg.Source, &rec.Reads.Stream)
 	if err != nil {
 		return err
 	}

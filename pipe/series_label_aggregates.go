@@ -41,12 +41,12 @@ type labelWindowState struct {
 	key      string // version.windowsKey and the topic's identity
 	plan     *windowed.Plan
 	follower *follow.WindowFollower
-	looker   windowed.Looker
+	looker   windowed.QueryBuffers
 }
 
-// addLabelWindows returns rows with the windows over the label of version v. It first reads the model's topic to its end. The
+// addLabelAggregates returns rows with the windows over the label of version v. It first reads the model's topic to its end. The
 // caller releases the result.
-func (c *championCache) addLabelWindows(ctx context.Context, v *version, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (c *championCache) addLabelAggregates(ctx context.Context, v *loadedModelVersion, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	c.mu.Lock()
 	f := &c.slots[v.model.Version().Model].labels
 	c.mu.Unlock()
@@ -62,14 +62,14 @@ func (c *championCache) addLabelWindows(ctx context.Context, v *version, rows ar
 		f.key = ""
 		return nil, err
 	}
-	return f.plan.Look(&f.looker, slices.Clone(f.follower.Pages), rows, time.Now().UnixMilli())
+	return f.plan.QueryAggregates(&f.looker, slices.Clone(f.follower.Pages), rows, time.Now().UnixMilli())
 }
 
-func (f *labelWindowState) catchUp(ctx context.Context, l *follow.Log, m *predict.Model, key string, start follow.Start) (err error) {
+func (f *labelWindowState) catchUp(ctx context.Context, l *follow.JobTopic, m *predict.Model, key string, start follow.Start) (err error) {
 	if f.key == key {
 		err = f.follower.Resume(ctx, l, start)
 	} else {
-		f.key, f.looker = key, windowed.Looker{Request: true}
+		f.key, f.looker = key, windowed.QueryBuffers{Request: true}
 		if f.plan, _, err = m.WindowPlan().Split(); err == nil {
 			f.follower, err = l.RestoreFollower(ctx, f.plan, start)
 		}

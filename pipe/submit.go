@@ -59,7 +59,7 @@ type submission struct {
 // Submit validates a statement against its topics and models, and starts the pipe. It creates the target topic if
 // necessary, and returns the pipe's status and notes for the user. Errors point to the faulty part of the statement.
 // The callback free must return an error if a job has the pipe's name. Calls must not be concurrent.
-func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error) {
+func (t *Pipes) Submit(ctx context.Context, o *wire.StartPipeRequest, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error) {
 	s := submission{t: t}
 	var err error
 	if s.stmt, err = sql.TranslatePipe(o.SQL, o.File); err != nil {
@@ -72,9 +72,9 @@ func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx con
 	return statusOf(s.rec, nil), s.notes, nil
 }
 
-func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (err error) {
+func (s *submission) check(ctx context.Context, o *wire.StartPipeRequest, free func(ctx context.Context, name string) error) (err error) {
 	if s.doc, err = spec.Parse(s.stmt.YAML, o.File); err != nil {
-		return s.stmt.RemapError(err)
+		return s.stmt.RemapErrorPositions(err)
 	}
 	if err := s.lowerEditionForCluster(ctx); err != nil {
 		return err
@@ -109,14 +109,14 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	s.spec.Rules = s.rec.Reads.Rules
 	if err == nil {
 		s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)
-		s.from, err = source.OpenSpec(ctx, s.t.cfg.Source, &s.spec.Stream)
+		s.from, err = source.OpenSpecTopic(ctx, s.t.cfg.Source, &s.spec.Stream)
 	}
 	if err != nil {
 		remedy := ""
 		if errors.Is(err, tidemill.ErrNotFound) {
 			remedy = "produce rows into the topic first"
 		}
-		return s.inputError("stream.topic", err.Error(), remedy)
+		return s.errorInStatement("stream.topic", err.Error(), remedy)
 	}
 	defer s.from.Close()
 	if s.info, err = s.from.Info(ctx); err != nil {
@@ -158,7 +158,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 			return err
 		}
 		defer topic.Close()
-		if err := newLabelJoiner(s.rec, s.from, topic, s.t.log).retain(ctx, s.rec.Cut); err != nil {
+		if err := newLabelJoiner(s.rec, s.from, topic, s.t.log).retainLabelsForResume(ctx, s.rec.Cut); err != nil {
 			return err
 		}
 	}
@@ -168,7 +168,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	// ignore cancellation, because an interrupted write might still start the pipe
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin)
 	defer stop()
-	if err := s.store(ctx, was, revision); err != nil {
+	if err := s.writePipeRecord(ctx, was, revision); err != nil {
 		return err
 	}
 	s.t.logEvent(s.rec.Name, "submitted", fmt.Sprintf("reads topic %s from %v and fills %s", s.info.Name, s.rec.Cut, s.rec.Fills.Topic))
@@ -202,11 +202,11 @@ func (s *submission) undo(ctx context.Context) {
 	}
 }
 
-// store writes the new record. was is the record of an earlier pipe that it replaces, or nil. store retries if that
+// writePipeRecord writes the new record. was is the record of an earlier pipe that it replaces, or nil. store retries if that
 // pipe has written a final checkpoint in the meantime.
-func (s *submission) store(ctx context.Context, was *Record, revision uint64) error {
+func (s *submission) writePipeRecord(ctx context.Context, was *Record, revision uint64) error {
 	for {
-		s.rec.Format = formatOf(s.rec.Reads.Rules)
+		s.rec.Format = recordFormatVersion(s.rec.Reads.Rules)
 		value, err := json.Marshal(s.rec)
 		if err != nil {
 			return err
@@ -232,9 +232,9 @@ func (s *submission) store(ctx context.Context, was *Record, revision uint64) er
 	}
 }
 
-// inputError returns an input error for the spec key at path, located in the SQL statement.
-func (s *submission) inputError(path, what, remedy string) error {
-	return s.stmt.RemapError(&tidemill.InputError{Place: s.doc.Place(path), What: what, Remedy: remedy})
+// errorInStatement returns an input error for the spec key at path, located in the SQL statement.
+func (s *submission) errorInStatement(path, what, remedy string) error {
+	return s.stmt.RemapErrorPositions(&tidemill.InputError{Place: s.doc.PositionOf(path), What: what, Remedy: remedy})
 }
 
 // checkSource validates the source topic and the columns computed from it, and sets the pipe's start and end offsets.
@@ -245,10 +245,10 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 		return err
 	}
 	if _, err := s.doc.Columns(s.info.Schema); err != nil {
-		return s.stmt.RemapError(err)
+		return s.stmt.RemapErrorPositions(err)
 	}
-	if s.rec.Cut, err = source.Begin(ctx, s.from, s.info, &s.spec.Stream, s.doc.Place); err != nil {
-		return s.stmt.RemapError(err)
+	if s.rec.Cut, err = source.Begin(ctx, s.from, s.info, &s.spec.Stream, s.doc.PositionOf); err != nil {
+		return s.stmt.RemapErrorPositions(err)
 	}
 	if note := source.StartOffsetsNote(s.info, &s.spec.Stream, s.rec.Cut); note != "" {
 		s.notes = append(s.notes, note)
@@ -264,36 +264,36 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 	if !s.spec.Remembers() {
 		return nil
 	}
-	plan, err := windowed.Compile(s.spec, s.info.Schema, s.doc.Place)
+	plan, err := windowed.Compile(s.spec, s.info.Schema, s.doc.PositionOf)
 	if err != nil {
-		return s.stmt.RemapError(err)
+		return s.stmt.RemapErrorPositions(err)
 	}
 	for i, m := range s.spec.Columns {
 		if m.Expr == "" && s.info.Schema.HasField(m.Name) {
-			return s.inputError(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
+			return s.errorInStatement(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
 		}
 	}
 	return s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error {
 		at := slices.IndexFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return strings.HasPrefix(in.What, fmt.Sprintf("column %q ", m.Name)) })
-		return s.inputError(fmt.Sprintf("columns[%d].by", at), in.What, in.Remedy)
+		return s.errorInStatement(fmt.Sprintf("columns[%d].by", at), in.What, in.Remedy)
 	})
 }
 
 // checkPartitioning rejects a topic whose partitioning splits the keys of the windowed aggregates, or whose texts are
 // too long for them. locate adds the position in the statement to the error.
 func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
-	if s.info.Partitions == 1 && !plan.KeepsText() {
+	if s.info.Partitions == 1 && !plan.StoresTextValues() {
 		return nil
 	}
-	seen := plan.Spread(s.info.Name)
+	seen := plan.NewKeySpreadDetector(s.info.Name)
 	seen.Grown = len(s.info.Former) > 0
 	var bad error
-	err := source.Sample(ctx, s.from, s.info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
+	err := source.SampleRows(ctx, s.from, s.info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
 		if bad == nil {
-			bad = seen.See(p, rows)
+			bad = seen.ObserveBatch(p, rows)
 		}
-		if bad == nil && plan.KeepsText() {
-			bad = plan.CheckTexts(rows)
+		if bad == nil && plan.StoresTextValues() {
+			bad = plan.CheckTextLengths(rows)
 		}
 	})
 	if in := (*tidemill.InputError)(nil); errors.As(bad, &in) {
@@ -305,7 +305,7 @@ func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan,
 // resolveColumns resolves the SELECT list into the target's columns, and returns their schema.
 func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) {
 	topic := s.info.Schema
-	computed, remembered := expr.CompileValid(s.spec, topic).Schema(topic), windowed.ExtendSchema(s.spec, topic)
+	computed, remembered := expr.CompileSkippingInvalid(s.spec, topic).Schema(topic), windowed.ExtendSchema(s.spec, topic)
 	own := func(name string) bool {
 		return slices.ContainsFunc(s.stmt.Items, func(it sql.PipeSelectItem) bool { return it.Column != "*" && it.Name == name })
 	}
@@ -430,7 +430,7 @@ func findColumn(schema *arrow.Schema, name string) (f arrow.Field, remedy string
 	if f, ok := colname.Field(schema, name); ok {
 		return f, ""
 	}
-	names := colname.FromSchema(schema)
+	names := colname.ListFromSchema(schema)
 	if near := tidemill.Nearest(name, names); near != "" {
 		return f, "did you mean " + expr.QuoteIdentifier(near) + "?"
 	}
@@ -442,7 +442,7 @@ func findColumn(schema *arrow.Schema, name string) (f arrow.Field, remedy string
 // A model without a label adds its further outputs.
 func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int, Item, arrow.DataType) error) error {
 	it := s.stmt.Items[i]
-	m, err := s.scoringSpec(ctx, i, it.Model)
+	m, err := s.checkedModelSpec(ctx, i, it.Model)
 	if err != nil {
 		return err
 	}
@@ -485,8 +485,8 @@ func predictionType(m *tidemill.Spec) arrow.DataType {
 	return arrow.PrimitiveTypes.Float32
 }
 
-// scoringSpec returns the spec of a model. It checks that the topic has the columns that the model's features need.
-func (s *submission) scoringSpec(ctx context.Context, i int, name string) (*tidemill.Spec, error) {
+// checkedModelSpec returns the spec of a model. It checks that the topic has the columns that the model's features need.
+func (s *submission) checkedModelSpec(ctx context.Context, i int, name string) (*tidemill.Spec, error) {
 	wrong := func(remedy, what string, args ...any) error {
 		return s.stmt.ErrorAtSelectItem(i, fmt.Sprintf(what, args...), remedy)
 	}
@@ -507,7 +507,7 @@ func (s *submission) scoringSpec(ctx context.Context, i int, name string) (*tide
 	} else {
 		e, err := s.t.cfg.Records.Get(ctx, wire.JobPrefix+name)
 		if errors.Is(err, tidemill.ErrNotFound) {
-			all, err := snapshot.Folders(ctx, s.t.cfg.Bucket, "models/")
+			all, err := snapshot.ListFolders(ctx, s.t.cfg.Bucket, "models/")
 			if err != nil {
 				return nil, err
 			}
@@ -561,7 +561,7 @@ func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 			names = append(names, s.Time.Column)
 		}
 	}
-	for _, f := range feature.WithImpliedFeatures(s) {
+	for _, f := range feature.WithSeriesFeatures(s) {
 		if f.Column != "" {
 			column(f.Column)
 		}

@@ -29,7 +29,7 @@ type windowState struct {
 	times   *evaluator.TimeConverter // converts the times before the plan reads them; may be nil
 	pages   *windowed.Pages
 	next    int64 // offset of the next row to read
-	looker  windowed.Looker
+	looker  windowed.QueryBuffers
 
 	ids     *windowState // detects repeats, which are excluded from the aggregates; nil if the pipe keeps repeats
 	repeats []int        // indices of the repeats in the last batch
@@ -64,7 +64,7 @@ func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
 	}
 	slices.Sort(out)
 	out = slices.Compact(out)
-	names := m.plan.Made()
+	names := m.plan.ComputedColumnNames()
 	parts := make([][]arrow.Array, len(names))
 	defer func() {
 		for _, p := range parts {
@@ -78,7 +78,7 @@ func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
 		defer rows.Release()
 		var some []arrow.Array
 		if looks {
-			seen, err := m.plan.Look(&m.looker, []*windowed.Pages{m.pages}, rows, b.Appended.UnixMilli())
+			seen, err := m.plan.QueryAggregates(&m.looker, []*windowed.Pages{m.pages}, rows, b.Appended.UnixMilli())
 			if err != nil {
 				return err
 			}
@@ -125,22 +125,22 @@ func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
 	return all, nil
 }
 
-// skip advances past a range of offsets that has no rows. m may be nil.
-func (m *windowState) skip(r tidemill.Range) {
+// skipEmptyRange advances past a range of offsets that has no rows. m may be nil.
+func (m *windowState) skipEmptyRange(r tidemill.Range) {
 	if m != nil {
 		m.next = r.Next
-		m.ids.skip(r)
+		m.ids.skipEmptyRange(r)
 	}
 }
 
-// read reads partition p up to the given offset, and adds the rows to the aggregates.
-func (m *windowState) read(ctx context.Context, topic source.Topic, p int, to int64) error {
+// addRowsUpToOffset reads partition p up to the given offset, and adds the rows to the aggregates.
+func (m *windowState) addRowsUpToOffset(ctx context.Context, topic source.Topic, p int, to int64) error {
 	for b, err := range source.Scan(ctx, topic, p, tidemill.Range{First: m.next, Next: to}, chunkRows) {
 		if err != nil {
 			return err
 		}
 		if b.Rows.NumRows() == 0 {
-			m.skip(b.Range)
+			m.skipEmptyRange(b.Range)
 			continue
 		}
 		made, err := m.addAndCompute(b)
@@ -152,9 +152,9 @@ func (m *windowState) read(ctx context.Context, topic source.Topic, p int, to in
 	return nil
 }
 
-// snapshotWindows caches the windowed aggregates that were read from a snapshot for all partitions at once, until each
+// snapshotWindowCache caches the windowed aggregates that were read from a snapshot for all partitions at once, until each
 // partition's goroutine has taken its part.
-type snapshotWindows struct {
+type snapshotWindowCache struct {
 	store      *blob.Bucket
 	mu         sync.Mutex
 	windowsKey string
@@ -163,7 +163,7 @@ type snapshotWindows struct {
 
 // aggregatesBefore returns a job's windowed aggregates for partition p from a snapshot at or before offset, and that snapshot's
 // offset. It returns nil if there is no such snapshot.
-func (s *snapshotWindows) aggregatesBefore(ctx context.Context, of, job string, plan *windowed.Plan, p, partitions int, offset int64) (*windowed.Pages, int64, error) {
+func (s *snapshotWindowCache) aggregatesBefore(ctx context.Context, of, job string, plan *windowed.Plan, p, partitions int, offset int64) (*windowed.Pages, int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fits := func() bool {

@@ -69,9 +69,9 @@ func (d *rowSet) merge(o *rowSet) {
 	}
 }
 
-// take returns the rows of d and leaves d empty. It allocates nothing: d grows again as rows
+// drain returns the rows of d and leaves d empty. It allocates nothing: d grows again as rows
 // are added.
-func (d *rowSet) take() *rowSet {
+func (d *rowSet) drain() *rowSet {
 	t := *d
 	*d = rowSet{}
 	return &t
@@ -102,7 +102,7 @@ type changeSet struct {
 // not notified when a copy is abandoned.
 const maxGone = 1 << 20
 
-func (c *changeSet) removed(row int, id uint64) {
+func (c *changeSet) recordRemoval(row int, id uint64) {
 	c.rows.remove(row)
 	if c.lost = c.lost || len(c.gone) == maxGone; c.lost {
 		c.gone = nil
@@ -114,8 +114,8 @@ func (c *changeSet) removed(row int, id uint64) {
 // len returns the number of changed rows plus the number of removed ids.
 func (c *changeSet) len() int { return c.rows.len() + len(c.gone) }
 
-// take returns the changes and leaves c empty.
-func (c *changeSet) take() *changeSet {
+// drain returns the changes and leaves c empty.
+func (c *changeSet) drain() *changeSet {
 	t := *c
 	*c = changeSet{}
 	return &t

@@ -34,7 +34,7 @@ func TestDirtyIsASet(t *testing.T) {
 				}
 				d.merge(&o)
 			case 9:
-				was := d.take()
+				was := d.drain()
 				if got := slices.Collect(was.rows()); !slices.Equal(got, slices.Sorted(maps.Keys(want))) {
 					t.Fatalf("took %v of %v", got, want)
 				}
@@ -70,9 +70,9 @@ func TestTablesTrackWhatChanges(t *testing.T) {
 		return out
 	}
 	var early, late changeSet
-	tab.track(&early)
+	tab.trackChanges(&early)
 	apply(1, 2, 3)
-	tab.track(&late)
+	tab.trackChanges(&late)
 	apply(2, 4)
 	if got := ids(&early); !slices.Equal(got, []uint64{1, 2, 3, 4}) {
 		t.Errorf("the early set has %v", got)
@@ -80,7 +80,7 @@ func TestTablesTrackWhatChanges(t *testing.T) {
 	if got := ids(&late); !slices.Equal(got, []uint64{2, 4}) {
 		t.Errorf("the late set has %v", got)
 	}
-	tab.untrack(&early)
+	tab.stopTrackingChanges(&early)
 	apply(5)
 	if early.len() != 4 || late.len() != 3 {
 		t.Errorf("%d and %d rows after the early set left", early.len(), late.len())

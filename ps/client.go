@@ -57,7 +57,7 @@ func convertRPCError(op string, err error) error {
 	return fmt.Errorf("%s: %w", op, err)
 }
 
-func badReply(op, format string, args ...any) error {
+func corruptReplyError(op, format string, args ...any) error {
 	return fmt.Errorf("ps: "+op+": the reply "+format+": %w", append(args, tidemill.ErrCorrupt)...)
 }
 
@@ -65,15 +65,15 @@ func badReply(op, format string, args ...any) error {
 func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.PullReply) error {
 	m := encodePullRequest(req)
 	if c.largeReplies.Load() || proto.Size(m) > c.maxMessage {
-		return c.pullParts(ctx, m, req, into)
+		return c.pullInParts(ctx, m, req, into)
 	}
 	reply := new(pspb.PullReply)
-	held := rpc.ZeroCopyIncoming{Message: reply}
+	held := rpc.ZeroCopyIncomingMessage{Message: reply}
 	defer held.Free()
 	err := c.conn.Invoke(ctx, pspb.PS_Pull_FullMethodName, m, &held)
 	if status.Code(err) == codes.ResourceExhausted { // the reply is too large for one message
 		c.largeReplies.Store(true)
-		return c.pullParts(ctx, m, req, into)
+		return c.pullInParts(ctx, m, req, into)
 	}
 	if err != nil {
 		return convertRPCError("pull", err)
@@ -98,18 +98,18 @@ func decodePullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullRe
 		return nil
 	}
 	if len(m.GetRows()) != len(req.IDs) {
-		return badReply("pull", "has rows of %d tables, but %d were requested", len(m.GetRows()), len(req.IDs))
+		return corruptReplyError("pull", "has rows of %d tables, but %d were requested", len(m.GetRows()), len(req.IDs))
 	}
 	if len(m.GetBlocks()) > maxBlocks {
-		return badReply("pull", "has %d blocks", len(m.GetBlocks()))
+		return corruptReplyError("pull", "has %d blocks", len(m.GetBlocks()))
 	}
 	var err error
 	if into.Rows, err = decodeTables(into.Rows, m.GetRows(), m.GetPacked()); err != nil {
-		return badReply("pull", "is malformed (%v)", err)
+		return corruptReplyError("pull", "is malformed (%v)", err)
 	}
 	for t, values := range into.Rows {
 		if n := len(req.IDs[t]); n == 0 && len(values) > 0 || n > 0 && (len(values) == 0 || len(values)%n != 0) {
-			return badReply("pull", "has %d bytes for %d rows of table %d", 4*len(values), n, t)
+			return corruptReplyError("pull", "has %d bytes for %d rows of table %d", 4*len(values), n, t)
 		}
 	}
 	for len(into.Blocks) < len(m.GetBlocks()) {
@@ -117,8 +117,8 @@ func decodePullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullRe
 	}
 	into.Blocks = into.Blocks[:len(m.GetBlocks())]
 	for i, b := range m.GetBlocks() {
-		if checkBlock(b) != nil {
-			return badReply("pull", "has block %d of tensor %d with %d bytes", b.GetIndex(), b.GetTensor(), len(b.GetValues()))
+		if validateDenseBlock(b) != nil {
+			return corruptReplyError("pull", "has block %d of tensor %d with %d bytes", b.GetIndex(), b.GetTensor(), len(b.GetValues()))
 		}
 		d := &into.Blocks[i]
 		d.Tensor, d.Index = int(b.GetTensor()), int(b.GetIndex())
@@ -138,7 +138,7 @@ func (c *client) Push(ctx context.Context, req *wire.PushRequest) error {
 	// The message is encoded before the call waits for anything, so nothing reads req after
 	// Push has returned.
 	if proto.Size(m) > c.maxMessage {
-		return c.pushParts(ctx, m)
+		return c.pushInParts(ctx, m)
 	}
 	if _, err := c.ps.Push(ctx, m); err != nil {
 		return convertRPCError("push", err)
@@ -146,7 +146,7 @@ func (c *client) Push(ctx context.Context, req *wire.PushRequest) error {
 	return nil
 }
 
-// PushAll implements wire.GroupPusher.
+// PushAll implements wire.MultiPushServer.
 func (c *client) PushAll(ctx context.Context, all []*wire.PushRequest) error {
 	m := &pspb.PushAllRequest{Pushes: make([]*pspb.PushRequest, len(all))}
 	for i, req := range all {
@@ -164,7 +164,7 @@ func (c *client) PushAll(ctx context.Context, all []*wire.PushRequest) error {
 	switch {
 	case err == nil:
 		return nil
-	case rpc.Unimplemented(err):
+	case rpc.IsUnimplemented(err):
 		return errors.ErrUnsupported
 	}
 	return convertRPCError("push", err)
@@ -198,19 +198,19 @@ func encodePushRequest(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest
 }
 
 // Fence implements wire.PS.
-func (c *client) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, error) {
+func (c *client) Fence(ctx context.Context, req *wire.FenceRequest) (wire.PartitionProgress, error) {
 	m, err := c.ps.Fence(ctx, &pspb.FenceRequest{Job: req.Job, Generation: req.Generation, Partition: int32(req.Partition), Epoch: req.Epoch, Routes: req.Routes})
 	if err != nil {
-		return wire.Held{}, convertRPCError("fence", err)
+		return wire.PartitionProgress{}, convertRPCError("fence", err)
 	}
-	return wire.Held{
+	return wire.PartitionProgress{
 		Round: m.GetRound(), Applied: m.GetApplied(),
 		Buffered: tidemill.Range{First: m.GetBufferedFirst(), Next: m.GetBufferedNext()},
 	}, nil
 }
 
 // Snapshot implements wire.PS.
-func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
+func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.WrittenSnapshotPart, error) {
 	callCtx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Snapshot(callCtx, &pspb.SnapshotRequest{
@@ -218,12 +218,12 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 		Settled: req.Settled,
 	})
 	if err != nil {
-		return wire.Written{}, convertRPCError("snapshot", err)
+		return wire.WrittenSnapshotPart{}, convertRPCError("snapshot", err)
 	}
 	next := func() (*pspb.SnapshotReply, error) {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return nil, badReply("snapshot", "ends early")
+			return nil, corruptReplyError("snapshot", "ends early")
 		}
 		if err != nil {
 			return nil, convertRPCError("snapshot", err)
@@ -232,22 +232,22 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 	}
 	m, err := next()
 	if err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	if len(m.GetWritten()) > 0 {
-		return wire.Written{}, badReply("snapshot", "reports the written files before it confirms the capture")
+		return wire.WrittenSnapshotPart{}, corruptReplyError("snapshot", "reports the written files before it confirms the capture")
 	}
 	marked()
 	if m, err = next(); err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	return decodeSnapshotReply(m)
 }
 
-func decodeSnapshotReply(m *pspb.SnapshotReply) (wire.Written, error) {
-	var w wire.Written
+func decodeSnapshotReply(m *pspb.SnapshotReply) (wire.WrittenSnapshotPart, error) {
+	var w wire.WrittenSnapshotPart
 	if err := json.Unmarshal(m.GetWritten(), &w); err != nil {
-		return wire.Written{}, badReply("snapshot", "has invalid JSON (%v)", err)
+		return wire.WrittenSnapshotPart{}, corruptReplyError("snapshot", "has invalid JSON (%v)", err)
 	}
 	return w, nil
 }
@@ -276,7 +276,7 @@ func (c *client) status(ctx context.Context, req *pspb.StatusRequest) (wire.Stat
 func decodeStatusReply(m *pspb.StatusReply) (wire.Status, error) {
 	var st wire.Status
 	if err := json.Unmarshal(m.GetStatus(), &st); err != nil {
-		return wire.Status{}, badReply("status", "has invalid JSON (%v)", err)
+		return wire.Status{}, corruptReplyError("status", "has invalid JSON (%v)", err)
 	}
 	return st, nil
 }

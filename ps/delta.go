@@ -19,13 +19,13 @@ import (
 const maxAveragedRows = 1 << 12
 
 // Changes implements wire.PS.
-func (s *Server) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
+func (s *Server) Changes(ctx context.Context, req *wire.DeltaPartRequest, marked func()) (*delta.Delta, error) {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return nil, err
 	}
 	c := &waitingCall{done: make(chan error, 1)}
-	if err := j.callAndWait(ctx, &core.Event{
+	if err := j.runRequestAndWait(ctx, &core.Event{
 		Kind: core.Changes, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Since: req.Since, Round: req.Round, Cut: req.Cut,
 	}, c); err != nil {
 		return nil, err
@@ -59,12 +59,12 @@ type changedRows struct {
 func (j *job) captureDelta(whole bool) (*deltaCapture, error) {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
-			if err := t.checkChangesKnown(whole); err != nil {
+			if err := t.checkCanMakeDelta(whole); err != nil {
 				return nil, err
 			}
 		}
 	}
-	c := &deltaCapture{decay: j.model.Decay()}
+	c := &deltaCapture{decay: j.model.WeightAverageDecay()}
 	c.out.Generation, _ = j.core.Generation()
 	c.out.Cut, c.out.Examples, c.out.Made = j.core.Cut(), j.core.Examples(), time.Now().UnixMilli()
 	for _, l := range j.model.Layout.Tables {
@@ -85,7 +85,7 @@ func (j *job) captureDelta(whole bool) (*deltaCapture, error) {
 				if out.Held == nil {
 					out.Held = make([]int64, len(j.shards))
 				}
-				out.Held[s.number] = int64(t.rows())
+				out.Held[s.number] = int64(t.rowCount())
 				if t.find(t.fallback) >= 0 { // the fallback row does not count towards the row limit
 					out.Held[s.number]--
 				}
@@ -125,11 +125,11 @@ func (j *job) stopDeltaTracking() {
 	}
 }
 
-// checkChangesKnown returns an error if the table's changed rows cannot be listed for a delta.
-func (t *table) checkChangesKnown(whole bool) error {
+// checkCanMakeDelta returns an error if the table's changed rows cannot be listed for a delta.
+func (t *table) checkCanMakeDelta(whole bool) error {
 	switch {
 	case t.layout.Lasts > 0:
-	case t.layout.Average && t.rows() > maxAveragedRows:
+	case t.layout.Average && t.rowCount() > maxAveragedRows:
 		return fmt.Errorf("ps: the averages of table %s change with every example, and it has more than %d rows: %w", t.layout.Name, maxAveragedRows, tidemill.ErrInvalid)
 	case whole && t.since.base == nil && t.since.tried == nil:
 		return fmt.Errorf("ps: table %s has not been in a snapshot on this server yet: %w", t.layout.Name, tidemill.ErrConflict)
@@ -152,7 +152,7 @@ func (t *table) takeChanges(whole bool, at int) (p changedRows, gone []uint64) {
 	t.sinceDelta = &changeSet{}
 	switch {
 	case t.layout.Average:
-		p.rows = make([]uint32, 0, t.rows())
+		p.rows = make([]uint32, 0, t.rowCount())
 		for row := range t.n {
 			if !t.dead.has(row) {
 				p.rows = append(p.rows, uint32(row))
@@ -200,7 +200,7 @@ func (c *deltaCapture) delta() *delta.Delta {
 				from := len(t.Weights)
 				t.Weights = append(t.Weights, l.Weight(r)...)
 				if l.Average {
-					snapshot.AdvanceMovingAverage(t.Weights[from:], l.Weight(r), l.AverageOf(r), c.decay, at-l.At(r))
+					snapshot.AdvanceMovingAverage(t.Weights[from:], l.Weight(r), l.AveragedWeightsOf(r), c.decay, at-l.AveragedAtExample(r))
 				}
 			}
 		}

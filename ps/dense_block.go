@@ -39,8 +39,8 @@ func (b *denseBlock) apply(rule optim.Rule, grad []float32, scale float32, decay
 		rule.Apply(b.Weight, b.State, grad, scale)
 		return
 	}
-	advanceIdleAverage(b.Average, b.Weight, decay, before-int64(b.At))
+	advanceIdleWeightAverage(b.Average, b.Weight, decay, before-int64(b.At))
 	rule.Apply(b.Weight, b.State, grad, scale)
-	advanceIdleAverage(b.Average, b.Weight, decay, k)
+	advanceIdleWeightAverage(b.Average, b.Weight, decay, k)
 	b.At = uint64(before + k)
 }

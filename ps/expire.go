@@ -30,9 +30,9 @@ func incrementUseCount(word *float32) {
 	}
 }
 
-// expirySlicesScanned returns the total number of slices that are scanned during the given number of examples. The argument
+// expiryScanStepsAfter returns the total number of slices that are scanned during the given number of examples. The argument
 // every is the number of examples per full pass.
-func expirySlicesScanned(every, examples int64) int64 {
+func expiryScanStepsAfter(every, examples int64) int64 {
 	return examples/every*slicesOfRows + examples%every*slicesOfRows/every
 }
 
@@ -40,12 +40,12 @@ func expirySlicesScanned(every, examples int64) int64 {
 // before is the number of examples that the job trained before the batch.
 func (t *table) removeRarelyUsedRows(before, k int64) {
 	if t.hasFadingCounts() {
-		t.removeFaded(before, k)
+		t.removeFullyDecayedRows(before, k)
 	}
 	if !t.layout.Uses || k <= 0 {
 		return
 	}
-	from, to := expirySlicesScanned(t.layout.Expire.Every, before), expirySlicesScanned(t.layout.Expire.Every, before+k)
+	from, to := expiryScanStepsAfter(t.layout.Expire.Every, before), expiryScanStepsAfter(t.layout.Expire.Every, before+k)
 	least := max(1, uint32(t.layout.Expire.Uses))
 	for n := max(from, to-slicesOfRows); n < to; n++ {
 		t.expireRowsInSlice(uint32(n%slicesOfRows), func(row int) bool { return t.isExpired(row, least) })
@@ -54,12 +54,12 @@ func (t *table) removeRarelyUsedRows(before, k int64) {
 
 // isExpired reports whether a scanned row has expired. If it has not, its use count is reset.
 func (t *table) isExpired(row int, least uint32) bool {
-	if uses := t.layout.UsesOf(t.row(row)); uses&1 == 1 && uses>>1 < least {
+	if uses := t.layout.UsageBitsOf(t.row(row)); uses&1 == 1 && uses>>1 < least {
 		return true
 	}
 	r := t.rowForWriting(row)
-	t.layout.PutUses(r, 1)
-	t.store(row, r)
+	t.layout.PutUsageBits(r, 1)
+	t.setRowValues(row, r)
 	return false
 }
 
@@ -77,7 +77,7 @@ func (t *table) expireRowsInSlice(slice uint32, goes func(row int) bool) {
 		if i >= 1<<max(s.depth, low) {
 			continue // the segment was already scanned through a lower directory entry
 		}
-		lines := bucketsOf(&x.dir[i])
+		lines := segmentBuckets(&x.dir[i])
 		for l := range lines {
 			in := &lines[l]
 			lo, hi := in.matchUpperTagBits(uint8(slice >> low))
@@ -122,7 +122,7 @@ func (c *expiryCandidates) flush() {
 	var weights [blockRows]*float32
 	kernel.ProbeCells(weights[:c.n], &c.t.Cells, c.rows[:c.n], 4*idFloats)
 	for i, row := range c.rows[:c.n] {
-		id := kernel.CellID(weights[i])
+		id := kernel.ParameterRowID(weights[i])
 		if tidemill.Mix(id)&15 == c.low && (id != c.t.fallback || c.t.maxRows == 0) && c.goes(int(row)) {
 			c.due = append(c.due, int(row))
 		}
@@ -146,10 +146,10 @@ func (t *table) hasFadingCounts() bool {
 // fadedEvery is the number of examples in which each row of fading counts is checked once.
 const fadedEvery = 1 << 18
 
-// removeFaded scans the slices that become due with a batch of k examples, and removes their rows that have faded away.
+// removeFullyDecayedRows scans the slices that become due with a batch of k examples, and removes their rows that have faded away.
 // The present is the time of a slice's newest row, so the result depends only on this shard's rows.
-func (t *table) removeFaded(before, k int64) {
-	from, to := expirySlicesScanned(fadedEvery, before), expirySlicesScanned(fadedEvery, before+k)
+func (t *table) removeFullyDecayedRows(before, k int64) {
+	from, to := expiryScanStepsAfter(fadedEvery, before), expiryScanStepsAfter(fadedEvery, before+k)
 	for n := max(from, to-slicesOfRows); n < to; n++ {
 		var now int64
 		t.expireRowsInSlice(uint32(n%slicesOfRows), func(row int) bool {

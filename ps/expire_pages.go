@@ -16,7 +16,7 @@ import (
 // would become the busiest page of all.
 func (t *table) writeMissingPageReply(dst []float32) {
 	clear(dst)
-	if t.full() {
+	if t.isAtRowLimit() {
 		dst[len(dst)-1] = windowed.NoRoom
 	}
 }
@@ -40,7 +40,7 @@ type pageExpiryScan struct {
 // scanned by position in the merged log. The caller holds mu.
 func (j *job) dueExpiryScans(round []core.Effect) (due []pageExpiryScan) {
 	add := func(s pageExpiryScan) {
-		if s.clock != 0 && expirySlicesScanned(forgetEvery, s.rng.First) < expirySlicesScanned(forgetEvery, s.rng.Next) {
+		if s.clock != 0 && expiryScanStepsAfter(forgetEvery, s.rng.First) < expiryScanStepsAfter(forgetEvery, s.rng.Next) {
 			due = append(due, s)
 		}
 	}
@@ -63,7 +63,7 @@ func (j *job) dueExpiryScans(round []core.Effect) (due []pageExpiryScan) {
 // runPageExpiryScans carries out expiry scans. The caller holds mu.
 func (j *job) runPageExpiryScans(due []pageExpiryScan) {
 	for _, s := range due {
-		parallel(&j.sharing, len(j.owned), func(i int) {
+		parallelFor(&j.sharing, len(j.owned), func(i int) {
 			for _, t := range j.owned[i].tables {
 				t.expirePages(s.owner, s.clock, s.rng)
 			}
@@ -82,19 +82,19 @@ func (t *table) expirePages(partition int, clock int64, rng tidemill.Range) {
 	}
 	const hour = 3600_000
 	now := clock / hour
-	from, to := expirySlicesScanned(forgetEvery, rng.First), expirySlicesScanned(forgetEvery, rng.Next)
+	from, to := expiryScanStepsAfter(forgetEvery, rng.First), expiryScanStepsAfter(forgetEvery, rng.Next)
 	for n := max(from, to-slicesOfRows); n < to; n++ {
 		t.expireRowsInSlice(uint32(n%slicesOfRows), func(row int) bool {
 			page := t.layout.Weight(t.row(row))
 			if until := windowed.Until(page); windowed.OwnerPartition(page) != partition || until >= now && until <= now+2*t.layout.Lasts {
 				return false
 			}
-			if t.layout.StateOf(t.row(row))[0] == unusedMark {
+			if t.layout.OptimizerStateOf(t.row(row))[0] == unusedMark {
 				return true
 			}
 			r := t.rowForWriting(row)
-			t.layout.StateOf(r)[0] = unusedMark
-			t.store(row, r)
+			t.layout.OptimizerStateOf(r)[0] = unusedMark
+			t.setRowValues(row, r)
 			return false
 		})
 	}

@@ -23,7 +23,7 @@ func page(until, partition int) []float32 {
 // written in between.
 func TestForget(t *testing.T) {
 	tab := newPages(0)
-	put := func(id uint64, p []float32) { tab.update(id, tab.find(id), p, 1, 0, 1) }
+	put := func(id uint64, p []float32) { tab.applyRowGradient(id, tab.find(id), p, 1, 0, 1) }
 	put(1, page(100, 0))  // an expired page
 	put(2, page(111, 0))  // a page that is still in use
 	put(3, page(9000, 0)) // a page that was written with a wrong clock
@@ -63,12 +63,12 @@ func TestFullOfPages(t *testing.T) {
 	if !slices.Equal(row, make([]float32, 4)) {
 		t.Errorf("a page that is not there: %v", row)
 	}
-	tab.update(1, -1, page(100, 0), 1, 0, 1)
+	tab.applyRowGradient(1, -1, page(100, 0), 1, 0, 1)
 	tab.read(row, 2, tab.find(2))
 	if !slices.Equal(row, []float32{0, 0, 0, windowed.NoRoom}) {
 		t.Errorf("where there is no room: %v", row)
 	}
-	tab.update(2, -1, page(101, 0), 1, 0, 1) // this page was pulled before the table became full
+	tab.applyRowGradient(2, -1, page(101, 0), 1, 0, 1) // this page was pulled before the table became full
 	for id, want := range map[uint64][]float32{1: page(100, 0), 2: page(101, 0)} {
 		tab.read(row, id, tab.find(id))
 		if !slices.Equal(row, want) {

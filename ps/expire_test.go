@@ -28,7 +28,7 @@ type naiveExpiry struct {
 
 func sliceOf(id uint64) int64 {
 	h := tidemill.Mix(id)
-	return int64(h&15 | uint64(tagOf(h)>>4)<<4)
+	return int64(h&15 | uint64(hashTag(h)>>4)<<4)
 }
 
 // after scans the rows that are due after a batch of k examples, and calls remove for the expired ones. before is the
@@ -102,7 +102,7 @@ func TestRowsExpire(t *testing.T) {
 			examples += k
 			rows := 0
 			for _, s := range j.shards {
-				rows += s.tables[0].rows()
+				rows += s.tables[0].rowCount()
 			}
 			if rows != len(ref.rows) {
 				t.Fatalf("%d rows after %d examples, want %d", rows, examples, len(ref.rows))
@@ -116,8 +116,8 @@ func TestRowsExpire(t *testing.T) {
 			}
 		}
 		for _, s := range j.shards {
-			if tab := s.tables[0]; len(tab.free)+len(tab.held) != tab.dead.len() || tab.rows()+len(tab.free)+len(tab.held) != tab.n {
-				t.Fatalf("%d cells, %d rows, %d free", tab.n, tab.rows(), len(tab.free))
+			if tab := s.tables[0]; len(tab.free)+len(tab.held) != tab.dead.len() || tab.rowCount()+len(tab.free)+len(tab.held) != tab.n {
+				t.Fatalf("%d cells, %d rows, %d free", tab.n, tab.rowCount(), len(tab.free))
 			}
 		}
 	})
@@ -137,8 +137,8 @@ func TestCellsOfImages(t *testing.T) {
 	img := tab.freezeRows(&h.mu)
 	tab.remove(tab.find(3))
 	tab.apply(100, []float32{1}, 1, 0, 1)
-	if tab.n != 11 || tab.rows() != 10 || tab.find(3) >= 0 {
-		t.Fatalf("%d cells and %d rows while an image is held", tab.n, tab.rows())
+	if tab.n != 11 || tab.rowCount() != 10 || tab.find(3) >= 0 {
+		t.Fatalf("%d cells and %d rows while an image is held", tab.n, tab.rowCount())
 	}
 	late := tab.freezeRows(&h.mu)
 	found := false
@@ -152,8 +152,8 @@ func TestCellsOfImages(t *testing.T) {
 	late.release()
 	late = tab.freezeRows(&h.mu)
 	tab.apply(101, []float32{1}, 1, 0, 1)
-	if tab.n != 11 || tab.rows() != 11 || tab.id(3) != 101 {
-		t.Errorf("the free cell was not used again: %d cells, %d rows", tab.n, tab.rows())
+	if tab.n != 11 || tab.rowCount() != 11 || tab.id(3) != 101 {
+		t.Errorf("the free cell was not used again: %d cells, %d rows", tab.n, tab.rowCount())
 	}
 	if late.Len() != 10 {
 		t.Errorf("an image of 10 rows has %d", late.Len())
@@ -202,12 +202,12 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 			if e.Kind == core.Give {
 				change() // change the table while the copy is being sent
 			}
-			if err := g.send(func() int64 { return 0 }, func(p *wire.Piece) error {
-				message, err := encodePiece(p)
+			if err := g.send(func() int64 { return 0 }, func(p *wire.ShardStateChunk) error {
+				message, err := encodeShardPiece(p)
 				if err != nil {
 					return err
 				}
-				got, err := decodePiece(message)
+				got, err := decodeShardPiece(message)
 				if err != nil {
 					return err
 				}
@@ -229,8 +229,8 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 				}
 			}
 		}
-		if copied.rows() != from.rows() {
-			t.Fatalf("%d rows in the copy of %d", copied.rows(), from.rows())
+		if copied.rowCount() != from.rowCount() {
+			t.Fatalf("%d rows in the copy of %d", copied.rowCount(), from.rowCount())
 		}
 	})
 }
@@ -286,8 +286,8 @@ func TestFadedRowsAreRemoved(t *testing.T) {
 	}
 
 	const recent = 5 * halfLife / batch * newKeys // a count of 1 fades in five halvings
-	if most := recent + 2*fadedEvery/batch*newKeys; tab.rows() > most {
-		t.Errorf("%d rows are left of %d, want at most %d", tab.rows(), batches*newKeys, most)
+	if most := recent + 2*fadedEvery/batch*newKeys; tab.rowCount() > most {
+		t.Errorf("%d rows are left of %d, want at most %d", tab.rowCount(), batches*newKeys, most)
 	}
 	for id := batches*newKeys - recent; id < batches*newKeys; id++ {
 		if tab.find(uint64(id)) < 0 {

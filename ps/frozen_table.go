@@ -87,12 +87,12 @@ func (m *frozenTable) rowNumbers() iter.Seq[int] {
 }
 
 // Copy copies the rows with the given numbers to dst [len(rows) × width]. It takes the read lock separately for each
-// group of snapshot.RowsPerCopy rows, so training is blocked for only a few hundred microseconds at a time. It is safe for
+// group of snapshot.RowsPerCopyBatch rows, so training is blocked for only a few hundred microseconds at a time. It is safe for
 // concurrent use.
 func (m *frozenTable) Copy(dst []float32, rows []uint32) {
 	var at [blockRows]unsafe.Pointer
 	lines := (4*m.stride-1)/kernel.LineBytes + 2
-	for part := range slices.Chunk(rows, snapshot.RowsPerCopy(m.width)) {
+	for part := range slices.Chunk(rows, snapshot.RowsPerCopyBatch(m.width)) {
 		m.mu.RLock()
 		for i, row := range part {
 			if i%blockRows == 0 { // prefetch, because rows in id order are scattered in memory
@@ -107,7 +107,7 @@ func (m *frozenTable) Copy(dst []float32, rows []uint32) {
 				copy(into, m.oldRow(row))
 				continue
 			}
-			m.t.copy(into, int(row))
+			m.t.copyRowTo(into, int(row))
 		}
 		m.mu.RUnlock()
 		dst = dst[len(part)*m.width:]
@@ -149,12 +149,12 @@ type pendingSnapshot struct {
 	wrote *baseSnapshot // blobs written for this capture; nil if it was not written
 }
 
-func (s *snapshotTracker) inserted(row int) {
+func (s *snapshotTracker) recordInsertion(row int) {
 	s.rows.add(row)
 }
 
-// changed records that a row is about to change. r holds its values before the change.
-func (s *snapshotTracker) changed(t *table, row int, r []float32) {
+// recordChange records that a row is about to change. r holds its values before the change.
+func (s *snapshotTracker) recordChange(t *table, row int, r []float32) {
 	if !s.rows.add(row) || s.base == nil && s.tried == nil {
 		return
 	}
@@ -166,9 +166,9 @@ func (s *snapshotTracker) changed(t *table, row int, r []float32) {
 	}
 }
 
-// removed records that the row of id is about to be removed.
-func (s *snapshotTracker) removed(t *table, row int, id uint64) {
-	s.changed(t, row, t.row(row))
+// recordRemoval records that the row of id is about to be removed.
+func (s *snapshotTracker) recordRemoval(t *table, row int, id uint64) {
+	s.recordChange(t, row, t.row(row))
 	s.rows.remove(row)
 	if s.base != nil || s.tried != nil {
 		s.gone = append(s.gone, id)
@@ -181,9 +181,9 @@ func (s *snapshotTracker) resetToBase(b *baseSnapshot) { *s = snapshotTracker{ba
 // dropBase drops the record of earlier snapshots, so that the next snapshot writes all rows.
 func (s *snapshotTracker) dropBase() { *s = snapshotTracker{} }
 
-// resolvePending records the outcome of the previous snapshot. If it was committed, the next incremental snapshot builds on it.
+// recordSnapshotOutcome records the outcome of the previous snapshot. If it was committed, the next incremental snapshot builds on it.
 // Otherwise its rows must be written again.
-func (s *snapshotTracker) resolvePending(committed bool) {
+func (s *snapshotTracker) recordSnapshotOutcome(committed bool) {
 	t := s.tried
 	s.tried = nil
 	switch {
@@ -202,25 +202,25 @@ func (s *snapshotTracker) resolvePending(committed bool) {
 }
 
 // beginSnapshot moves the recorded changes into a new, uncommitted snapshot. The outcome of the previous snapshot must have been
-// recorded with snapshotTracker.resolvePending.
+// recorded with snapshotTracker.recordSnapshotOutcome.
 func (s *snapshotTracker) beginSnapshot() *pendingSnapshot {
-	s.tried = &pendingSnapshot{rows: s.rows.take(), was: s.was, gone: s.gone}
+	s.tried = &pendingSnapshot{rows: s.rows.drain(), was: s.was, gone: s.gone}
 	s.was, s.gone = snapshot.Digest{}, nil
 	return s.tried
 }
 
-// tableImage adapts an image for snapshot.WritePart.
-type tableImage struct {
+// frozenTableForSnapshot adapts an image for snapshot.WritePart.
+type frozenTableForSnapshot struct {
 	*frozenTable
 	tried *pendingSnapshot
 }
 
 // captureForSnapshot captures a table for a snapshot. mu is the lock that guards the table, and the caller holds it. The outcome of
-// the previous snapshot must have been recorded with snapshotTracker.resolvePending.
-func (t *table) captureForSnapshot(mu *sync.RWMutex) (snapshot.TableImage, tableImage) {
+// the previous snapshot must have been recorded with snapshotTracker.recordSnapshotOutcome.
+func (t *table) captureForSnapshot(mu *sync.RWMutex) (snapshot.FrozenShardTable, frozenTableForSnapshot) {
 	t.since.rows.minus(&t.dead) // a failed capture may have listed rows that were removed since
-	rows := tableImage{t.freezeRows(mu), t.since.beginSnapshot()}
-	out := snapshot.TableImage{Rows: rows}
+	rows := frozenTableForSnapshot{t.freezeRows(mu), t.since.beginSnapshot()}
+	out := snapshot.FrozenShardTable{Rows: rows}
 	if b := t.since.base; b != nil {
 		out.Base, out.Clean = b.blobs, b.digest
 		out.Clean.Sub(rows.tried.was)
@@ -231,7 +231,7 @@ func (t *table) captureForSnapshot(mu *sync.RWMutex) (snapshot.TableImage, table
 
 // List yields the number and id of every row. If the argument changed is true, it yields only the rows that differ from
 // the last committed snapshot. It needs no lock.
-func (m tableImage) List(changed bool) iter.Seq2[uint32, uint64] {
+func (m frozenTableForSnapshot) List(changed bool) iter.Seq2[uint32, uint64] {
 	return func(yield func(uint32, uint64) bool) {
 		if changed {
 			for row := range m.tried.rows.rows() {
@@ -250,13 +250,13 @@ func (m tableImage) List(changed bool) iter.Seq2[uint32, uint64] {
 }
 
 // Changed reports whether a row differs from the last committed snapshot.
-func (m tableImage) Changed(row uint32) bool { return m.tried.rows.has(int(row)) }
+func (m frozenTableForSnapshot) Changed(row uint32) bool { return m.tried.rows.has(int(row)) }
 
 // CountChanged returns the number of rows that differ from the last committed snapshot.
-func (m tableImage) CountChanged() int { return m.tried.rows.len() }
+func (m frozenTableForSnapshot) CountChanged() int { return m.tried.rows.len() }
 
 // Done records the digest of the rows and releases the image, which the rest of the snapshot part does not need.
-func (m tableImage) Done(sum snapshot.Digest) {
+func (m frozenTableForSnapshot) Done(sum snapshot.Digest) {
 	m.mu.Lock()
 	m.release()
 	m.tried.sum = sum

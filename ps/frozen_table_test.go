@@ -93,7 +93,7 @@ func (h *history) remove(n int) {
 func (h *history) snapshot(fate string) {
 	h.number++
 	h.mu.Lock()
-	h.tab.since.resolvePending(h.base == h.number-1)
+	h.tab.since.recordSnapshotOutcome(h.base == h.number-1)
 	img, rows := h.tab.captureForSnapshot(&h.mu)
 	want := maps.Clone(h.now)
 	h.mu.Unlock()
@@ -103,7 +103,7 @@ func (h *history) snapshot(fate string) {
 	if fate != "lost" {
 		h.tries++
 		prefix := fmt.Sprintf("p/%09d/a%d-", h.number, h.tries)
-		part, err := snapshot.WritePart(context.Background(), h.bucket, prefix, h.layout, []snapshot.ShardImage{{Tables: []snapshot.TableImage{img}}})
+		part, err := snapshot.WritePart(context.Background(), h.bucket, prefix, h.layout, []snapshot.FrozenShard{{Tables: []snapshot.FrozenShardTable{img}}})
 		h.must(err)
 		h.compare(part, want)
 		rows.tried.wrote = &baseSnapshot{part.Base(0, "t"), rows.tried.sum}
@@ -166,7 +166,7 @@ func (s *rowSink) Rows(_, _ int, ids []uint64, rows []float32) error {
 		}
 		s.rows[id] = slices.Clone(row)
 		if s.load != nil {
-			s.load.add(id, row)
+			s.load.insertRow(id, row)
 		}
 	}
 	return nil

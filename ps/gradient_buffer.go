@@ -31,7 +31,7 @@ type gradientBuffer struct {
 	rows    [blockRows]int
 	weights [blockRows]*float32 // start of each row: its weights, followed by its state
 	grads   [blockRows]*float32
-	taken   [takenWords]uint64 // bit set with one bit for each buffered row, at the position that table.bufferedRowBit returns
+	taken   [takenWords]uint64 // bit set with one bit for each buffered row, at the position that table.bufferedGradientBit returns
 
 	// wide holds narrow rows packed as one wide row: first the weights of all rows, then each group of their state.
 	wide [blockRows * narrowDim * (1 + narrowGroups)]float32
@@ -41,9 +41,9 @@ type gradientBuffer struct {
 // takenWords is the size of the bit set updates.taken. It is large enough that the rows of a block rarely share a slot.
 const takenWords = 64
 
-// bufferedRowBit returns the position of a row in the bit set of rows with buffered gradients (updates.taken), as a word index
+// bufferedGradientBit returns the position of a row in the bit set of rows with buffered gradients (updates.taken), as a word index
 // and a bit mask.
-func (t *table) bufferedRowBit(row int) (word int, bit uint64) {
+func (t *table) bufferedGradientBit(row int) (word int, bit uint64) {
 	// the fallback id differs by shard, so equal row numbers of different shards are spread over the slots
 	at := uint(row) + 67*uint(^t.fallback)
 	return int(at >> 6 % takenWords), 1 << (at & 63)
@@ -79,7 +79,7 @@ func (u *gradientBuffer) release() {
 }
 
 // add buffers a gradient [dim] for the row of id, given its row number. The final result is the same as that of
-// table.update.
+// table.applyRowGradient.
 func (u *gradientBuffer) add(t *table, id uint64, row int, grad []float32) {
 	id, row, ok := t.rowForGradient(id, row, u.before)
 	if !ok {
@@ -99,9 +99,9 @@ func (u *gradientBuffer) add(t *table, id uint64, row int, grad []float32) {
 		t.countRowUse(r)
 	}
 	if t.layout.Average {
-		advanceIdleAverage(t.layout.AverageOf(r), t.layout.Weight(r), t.decay, u.before-int64(t.layout.At(r)))
+		advanceIdleWeightAverage(t.layout.AveragedWeightsOf(r), t.layout.Weight(r), t.decay, u.before-int64(t.layout.AveragedAtExample(r)))
 	}
-	word, bit := t.bufferedRowBit(row)
+	word, bit := t.bufferedGradientBit(row)
 	u.taken[word] |= bit
 	u.tables[u.n], u.rows[u.n], u.weights[u.n], u.grads[u.n] = t, row, &r[0], &grad[0]
 	u.n++
@@ -125,7 +125,7 @@ func (u *gradientBuffer) addFastPath(t *table, ids []uint64, rows []int32, weigh
 		return n
 	}
 	for i, row := range rows[:n] {
-		word, bit := t.bufferedRowBit(int(row))
+		word, bit := t.bufferedGradientBit(int(row))
 		if u.taken[word]&bit != 0 {
 			return i
 		}
@@ -139,9 +139,9 @@ func (u *gradientBuffer) addFastPath(t *table, ids []uint64, rows []int32, weigh
 
 // insert adds a row for id to t. If that moves the table's storage, it refreshes the pointers to the buffered rows.
 func (u *gradientBuffer) insert(t *table, id uint64) int {
-	at := t.firstChunk()
-	row := t.add(id, t.initialRow(id, u.before))
-	if t.firstChunk() != at {
+	at := t.firstChunkAddress()
+	row := t.insertRow(id, t.initialRow(id, u.before))
+	if t.firstChunkAddress() != at {
 		u.moved = true
 		for i, other := range u.tables[:u.n] {
 			u.weights[i] = &other.row(u.rows[i])[0]
@@ -152,7 +152,7 @@ func (u *gradientBuffer) insert(t *table, id uint64) int {
 
 // has reports whether a gradient for a row of t is buffered.
 func (u *gradientBuffer) has(t *table, row int) bool {
-	if word, bit := t.bufferedRowBit(row); u.taken[word]&bit == 0 {
+	if word, bit := t.bufferedGradientBit(row); u.taken[word]&bit == 0 {
 		return false
 	}
 	for i, other := range u.rows[:u.n] {
@@ -181,7 +181,7 @@ func (u *gradientBuffer) apply() {
 	}
 	if u.tables[0].layout.Average {
 		for i, t := range u.tables[:u.n] {
-			t.advanceAverage(kernel.SliceAt(u.weights[i], t.width), u.before, u.k)
+			t.advanceWeightAverage(kernel.SliceFromPointer(u.weights[i], t.width), u.before, u.k)
 		}
 	}
 	u.n, u.taken = 0, [takenWords]uint64{}

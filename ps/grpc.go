@@ -42,7 +42,7 @@ type service struct {
 var pulls = sync.Pool{New: func() any { return new(wire.PullReply) }}
 
 // pullWithPooledBuffers answers a pull with pooled buffers, which return to the pool once the reply is sent.
-func (s *service) pullWithPooledBuffers(ctx context.Context, m *pspb.PullRequest) (*rpc.ZeroCopyOutgoing, error) {
+func (s *service) pullWithPooledBuffers(ctx context.Context, m *pspb.PullRequest) (*rpc.ZeroCopyOutgoingMessage, error) {
 	req, err := decodePullRequest(m)
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (s *service) pullWithPooledBuffers(ctx context.Context, m *pspb.PullRequest
 		return nil, err
 	}
 	buffer := packings.Get().(*[]byte)
-	return &rpc.ZeroCopyOutgoing{Message: encodePullReply(req, reply, buffer), Done: func() {
+	return &rpc.ZeroCopyOutgoingMessage{Message: encodePullReply(req, reply, buffer), Done: func() {
 		pulls.Put(reply)
 		packings.Put(buffer)
 	}}, nil
@@ -181,9 +181,9 @@ func decodeTableIDs(into [][]uint64, m [][]byte) ([][]uint64, error) {
 	if len(m) > maxTables {
 		return nil, tidemill.Invalid("ids for %d tables", "send at most 1024", len(m))
 	}
-	ids, total := resized(into, len(m)), 0
+	ids, total := resizeZeroExtended(into, len(m)), 0
 	for t, b := range m {
-		if !hasWholeElements[uint64](b) {
+		if !isMultipleOfElementSize[uint64](b) {
 			return nil, tidemill.Invalid("table %d: ids of %d bytes", "send 8 bytes for each id, little-endian", t, len(b))
 		}
 		if total += len(b) / 8; total > maxIDs {
@@ -238,9 +238,9 @@ func decodePushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 	if len(m.GetBlocks()) > maxBlocks {
 		return tidemill.Invalid("%d blocks in one request", "send at most 65536", len(m.GetBlocks()))
 	}
-	req.Blocks = resized(req.Blocks, len(m.GetBlocks()))
+	req.Blocks = resizeZeroExtended(req.Blocks, len(m.GetBlocks()))
 	for i, b := range m.GetBlocks() {
-		if err := checkBlock(b); err != nil {
+		if err := validateDenseBlock(b); err != nil {
 			return err
 		}
 		own := &req.Blocks[i]
@@ -266,8 +266,8 @@ func decodeRoundPartitions(m []int32) ([]int, error) {
 	return out, nil
 }
 
-func checkBlock(b *pspb.Block) error {
-	if n := len(b.GetValues()); b.GetTensor() < 0 || b.GetIndex() < 0 || !hasWholeElements[float32](b.GetValues()) || n > 4*tidemill.BlockSize {
+func validateDenseBlock(b *pspb.Block) error {
+	if n := len(b.GetValues()); b.GetTensor() < 0 || b.GetIndex() < 0 || !isMultipleOfElementSize[float32](b.GetValues()) || n > 4*tidemill.BlockSize {
 		return tidemill.Invalid("block %d of tensor %d with %d bytes", "send at most 16384 values of 4 bytes, little-endian", b.GetIndex(), b.GetTensor(), n)
 	}
 	return nil

@@ -24,7 +24,7 @@ const (
 
 // Adopt implements pspb.PSServer.
 func (s *service) Adopt(ctx context.Context, m *pspb.AdoptRequest) (*pspb.AdoptReply, error) {
-	req := &wire.AdoptRequest{
+	req := &wire.AdoptShardRequest{
 		Job: m.GetJob(), Generation: m.GetGeneration(), Routes: m.GetRoutes(), Shard: int(m.GetShard()),
 		Rest: m.GetRest(), Round: m.GetRound(), Cut: m.GetCut(),
 	}
@@ -50,15 +50,15 @@ func checkShard(job string, shard int, round int64, cut tidemill.Cut) error {
 
 // Copy implements pspb.PSServer.
 func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[pspb.Piece]) error {
-	req := &wire.CopyRequest{
+	req := &wire.CopyShardRequest{
 		Job: m.GetJob(), Generation: m.GetGeneration(), Routes: m.GetRoutes(), Shard: int(m.GetShard()), Copy: m.GetCopy(),
 		Rest: m.GetRest(), Round: m.GetRound(), Cut: m.GetCut(),
 	}
 	if err := checkShard(req.Job, req.Shard, req.Round, req.Cut); err != nil {
 		return err
 	}
-	return s.ps.Copy(stream.Context(), req, func(p *wire.Piece) error {
-		out, err := encodePiece(p)
+	return s.ps.Copy(stream.Context(), req, func(p *wire.ShardStateChunk) error {
+		out, err := encodeShardPiece(p)
 		if err != nil {
 			return err
 		}
@@ -66,15 +66,15 @@ func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[ps
 	})
 }
 
-// encodePiece converts p to a message that shares memory with p. The sender must not change p afterwards.
-func encodePiece(p *wire.Piece) (*pspb.Piece, error) {
+// encodeShardPiece converts p to a message that shares memory with p. The sender must not change p afterwards.
+func encodeShardPiece(p *wire.ShardStateChunk) (*pspb.Piece, error) {
 	m := &pspb.Piece{
 		Copy: p.Copy, Table: int32(p.Table), Ids: toRawBytes(p.IDs), Rows: toRawBytes(p.Rows), Aux: p.Aux, Overflow: p.Overflow, Left: p.Left,
 		Removed: toRawBytes(p.Removed),
 	}
 	if p.Since != nil {
 		var err error
-		if m.Since, err = encodeSince(p.Since); err != nil {
+		if m.Since, err = encodeChangesSinceSnapshot(p.Since); err != nil {
 			return nil, err
 		}
 	}
@@ -93,7 +93,7 @@ func encodePiece(p *wire.Piece) (*pspb.Piece, error) {
 }
 
 // Adopt implements wire.PS.
-func (c *client) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
+func (c *client) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
 	if _, err := c.ps.Adopt(ctx, &pspb.AdoptRequest{
 		Job: req.Job, Generation: req.Generation, Routes: req.Routes, Shard: int32(req.Shard), Rest: req.Rest, Round: req.Round, Cut: req.Cut,
 	}); err != nil {
@@ -103,7 +103,7 @@ func (c *client) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 }
 
 // Copy implements wire.PS.
-func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
+func (c *client) Copy(ctx context.Context, req *wire.CopyShardRequest, piece func(*wire.ShardStateChunk) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Copy(ctx, &pspb.CopyRequest{
@@ -121,7 +121,7 @@ func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 		if err != nil {
 			return convertRPCError("copy", err)
 		}
-		p, err := decodePiece(m)
+		p, err := decodeShardPiece(m)
 		if err != nil {
 			return err
 		}
@@ -131,28 +131,28 @@ func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 	}
 }
 
-// decodePiece validates and decodes m. The result takes ownership of m's byte slices.
-func decodePiece(m *pspb.Piece) (*wire.Piece, error) {
-	if !hasWholeElements[uint64](m.GetIds()) || !hasWholeElements[float32](m.GetRows()) || !hasWholeElements[uint64](m.GetRemoved()) || len(m.GetIds())/8 > maxIDs || len(m.GetRemoved())/8 > maxIDs || m.GetTable() < 0 || m.GetTable() >= maxTables {
-		return nil, badReply("copy", "has %d bytes of ids and %d of rows for table %d", len(m.GetIds()), len(m.GetRows()), m.GetTable())
+// decodeShardPiece validates and decodes m. The result takes ownership of m's byte slices.
+func decodeShardPiece(m *pspb.Piece) (*wire.ShardStateChunk, error) {
+	if !isMultipleOfElementSize[uint64](m.GetIds()) || !isMultipleOfElementSize[float32](m.GetRows()) || !isMultipleOfElementSize[uint64](m.GetRemoved()) || len(m.GetIds())/8 > maxIDs || len(m.GetRemoved())/8 > maxIDs || m.GetTable() < 0 || m.GetTable() >= maxTables {
+		return nil, corruptReplyError("copy", "has %d bytes of ids and %d of rows for table %d", len(m.GetIds()), len(m.GetRows()), m.GetTable())
 	}
 	if len(m.GetBlocks()) > maxBlocks || len(m.GetAux()) > maxAux || len(m.GetOverflow()) > maxTables || len(m.GetLedger()) > maxLedger || m.GetLeft() < 0 {
-		return nil, badReply("copy", "has %d blocks, %d auxiliary entries and a ledger of %d bytes", len(m.GetBlocks()), len(m.GetAux()), len(m.GetLedger()))
+		return nil, corruptReplyError("copy", "has %d blocks, %d auxiliary entries and a ledger of %d bytes", len(m.GetBlocks()), len(m.GetAux()), len(m.GetLedger()))
 	}
-	p := &wire.Piece{
+	p := &wire.ShardStateChunk{
 		Copy: m.GetCopy(), Table: int(m.GetTable()), IDs: fromRawBytes[uint64](m.GetIds()), Rows: fromRawBytes[float32](m.GetRows()),
 		Aux: m.GetAux(), Overflow: m.GetOverflow(), Left: m.GetLeft(),
 		Removed: fromRawBytes[uint64](m.GetRemoved()),
 	}
 	if s := m.GetSince(); s != nil {
 		var err error
-		if p.Since, err = decodeSince(s); err != nil {
+		if p.Since, err = decodeChangesSinceSnapshot(s); err != nil {
 			return nil, err
 		}
 	}
 	for _, b := range m.GetBlocks() {
-		if b.GetTensor() < 0 || b.GetIndex() < 0 || !hasWholeElements[float32](b.GetWeight()) || !hasWholeElements[float32](b.GetState()) || !hasWholeElements[float32](b.GetAverage()) {
-			return nil, badReply("copy", "has block %d of tensor %d with %d bytes of weights", b.GetIndex(), b.GetTensor(), len(b.GetWeight()))
+		if b.GetTensor() < 0 || b.GetIndex() < 0 || !isMultipleOfElementSize[float32](b.GetWeight()) || !isMultipleOfElementSize[float32](b.GetState()) || !isMultipleOfElementSize[float32](b.GetAverage()) {
+			return nil, corruptReplyError("copy", "has block %d of tensor %d with %d bytes of weights", b.GetIndex(), b.GetTensor(), len(b.GetWeight()))
 		}
 		p.Blocks = append(p.Blocks, snapshot.Block{
 			Tensor: int(b.GetTensor()), Block: int(b.GetIndex()), At: b.GetAt(),
@@ -164,10 +164,10 @@ func decodePiece(m *pspb.Piece) (*wire.Piece, error) {
 	}
 	p.Ledger = &wire.Ledger{}
 	if err := json.Unmarshal(m.GetLedger(), p.Ledger); err != nil {
-		return nil, badReply("copy", "has a ledger with invalid JSON (%v)", err)
+		return nil, corruptReplyError("copy", "has a ledger with invalid JSON (%v)", err)
 	}
 	if len(p.Ledger.Marks) > maxPartitions || len(p.Ledger.Epochs) > maxPartitions {
-		return nil, badReply("copy", "has a ledger of %d partitions", len(p.Ledger.Marks))
+		return nil, corruptReplyError("copy", "has a ledger of %d partitions", len(p.Ledger.Marks))
 	}
 	return p, nil
 }
@@ -176,8 +176,8 @@ func decodePiece(m *pspb.Piece) (*wire.Piece, error) {
 // hundred blobs.
 const maxFacts = 1 << 20
 
-// encodeSince converts s to a message that shares memory with s.
-func encodeSince(s *wire.Since) (*pspb.Since, error) {
+// encodeChangesSinceSnapshot converts s to a message that shares memory with s.
+func encodeChangesSinceSnapshot(s *wire.Since) (*pspb.Since, error) {
 	facts, err := json.Marshal(s)
 	if err != nil {
 		return nil, err
@@ -189,20 +189,20 @@ func encodeSince(s *wire.Since) (*pspb.Since, error) {
 	return m, nil
 }
 
-// decodeSince validates and decodes m. The result takes ownership of m's byte slices.
-func decodeSince(m *pspb.Since) (*wire.Since, error) {
+// decodeChangesSinceSnapshot validates and decodes m. The result takes ownership of m's byte slices.
+func decodeChangesSinceSnapshot(m *pspb.Since) (*wire.Since, error) {
 	ids := [...][]byte{m.GetRows(), m.GetGone(), m.GetTriedRows(), m.GetTriedGone()}
 	for _, b := range ids {
-		if !hasWholeElements[uint64](b) || len(b)/8 > maxSinceIDs {
-			return nil, badReply("copy", "has %d bytes of ids that changed", len(b))
+		if !isMultipleOfElementSize[uint64](b) || len(b)/8 > maxSinceIDs {
+			return nil, corruptReplyError("copy", "has %d bytes of ids that changed", len(b))
 		}
 	}
 	if len(m.GetFacts()) > maxFacts {
-		return nil, badReply("copy", "has %d bytes of snapshot metadata", len(m.GetFacts()))
+		return nil, corruptReplyError("copy", "has %d bytes of snapshot metadata", len(m.GetFacts()))
 	}
 	s := &wire.Since{}
 	if err := json.Unmarshal(m.GetFacts(), s); err != nil {
-		return nil, badReply("copy", "has snapshot metadata with invalid JSON (%v)", err)
+		return nil, corruptReplyError("copy", "has snapshot metadata with invalid JSON (%v)", err)
 	}
 	s.Rows, s.Gone = fromRawBytes[uint64](ids[0]), fromRawBytes[uint64](ids[1])
 	if s.Tried != nil {

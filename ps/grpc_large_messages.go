@@ -45,8 +45,8 @@ func sendInParts(b []byte, most int, send func(*pspb.Part) error) error {
 	}
 }
 
-// joinParts reassembles a message that was split into parts. It returns an error unless all bytes arrive.
-func joinParts(recv func() (*pspb.Part, error)) ([]byte, error) {
+// joinMessageParts reassembles a message that was split into parts. It returns an error unless all bytes arrive.
+func joinMessageParts(recv func() (*pspb.Part, error)) ([]byte, error) {
 	p, err := recv()
 	if errors.Is(err, io.EOF) {
 		return nil, tidemill.Invalid("a split message has no parts", "send its bytes, with the total size in the first part")
@@ -83,7 +83,7 @@ func joinParts(recv func() (*pspb.Part, error)) ([]byte, error) {
 
 // receiveInParts reassembles a message from its parts and decodes it into m.
 func receiveInParts(recv func() (*pspb.Part, error), m proto.Message) error {
-	b, err := joinParts(recv)
+	b, err := joinMessageParts(recv)
 	if err != nil {
 		return err
 	}
@@ -127,14 +127,14 @@ func (s *service) PushParts(stream grpc.ClientStreamingServer[pspb.Part, pspb.Pu
 	return stream.SendAndClose(reply)
 }
 
-func (c *client) pullParts(ctx context.Context, m *pspb.PullRequest, req *wire.PullRequest, into *wire.PullReply) error {
+func (c *client) pullInParts(ctx context.Context, m *pspb.PullRequest, req *wire.PullRequest, into *wire.PullReply) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.PullParts(ctx)
 	if err != nil {
 		return convertRPCError("pull", err)
 	}
-	if err := c.send(m, stream); err != nil {
+	if err := c.sendMessageInParts(m, stream); err != nil {
 		return convertRPCError("pull", err)
 	}
 	reply := new(pspb.PullReply)
@@ -144,14 +144,14 @@ func (c *client) pullParts(ctx context.Context, m *pspb.PullRequest, req *wire.P
 	return decodePullReply(reply, req, into)
 }
 
-func (c *client) pushParts(ctx context.Context, m *pspb.PushRequest) error {
+func (c *client) pushInParts(ctx context.Context, m *pspb.PushRequest) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := c.ps.PushParts(ctx)
 	if err != nil {
 		return convertRPCError("push", err)
 	}
-	if err := c.send(m, stream); err != nil {
+	if err := c.sendMessageInParts(m, stream); err != nil {
 		return convertRPCError("push", err)
 	}
 	if _, err := stream.CloseAndRecv(); err != nil {
@@ -166,9 +166,9 @@ type partSender interface {
 	CloseSend() error
 }
 
-// send sends m in parts. If the server has ended the call, send returns nil, and the caller gets the error when it
+// sendMessageInParts sends m in parts. If the server has ended the call, send returns nil, and the caller gets the error when it
 // reads the reply.
-func (c *client) send(m proto.Message, to partSender) error {
+func (c *client) sendMessageInParts(m proto.Message, to partSender) error {
 	b, err := proto.Marshal(m)
 	if err == nil {
 		err = sendInParts(b, c.maxMessage, to.Send)

@@ -42,7 +42,7 @@ func unaryHandler[M any, P interface {
 	proto.Message
 }, R any](method string, answer func(*service, context.Context, P) (R, error)) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-		in := rpc.ZeroCopyIncoming{Message: P(new(M))}
+		in := rpc.ZeroCopyIncomingMessage{Message: P(new(M))}
 		defer in.Free()
 		if err := decode(&in); err != nil {
 			return nil, err

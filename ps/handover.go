@@ -55,7 +55,7 @@ const (
 const pieceValues = 1 << 16
 
 // Adopt implements wire.PS.
-func (s *Server) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
+func (s *Server) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
@@ -64,11 +64,11 @@ func (s *Server) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	if req.Rest {
 		ev.Kind, ev.Round, ev.Cut = core.Settle, req.Round, req.Cut
 	}
-	return j.callAndWait(ctx, ev, &waitingCall{done: make(chan error, 1)})
+	return j.runRequestAndWait(ctx, ev, &waitingCall{done: make(chan error, 1)})
 }
 
 // Copy implements wire.PS.
-func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
+func (s *Server) Copy(ctx context.Context, req *wire.CopyShardRequest, piece func(*wire.ShardStateChunk) error) error {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 		ev.Kind, ev.Round, ev.Cut = core.CopyRest, req.Round, req.Cut
 	}
 	c := &waitingCall{done: make(chan error, 1)}
-	if err := j.callAndWait(ctx, ev, c); err != nil {
+	if err := j.runRequestAndWait(ctx, ev, c); err != nil {
 		return err
 	}
 	defer func() {
@@ -107,7 +107,7 @@ func (j *job) freezeOutgoingShard(e *core.Effect) (*frozenShard, error) {
 		h = &outgoingShard{shard: sh}
 		for _, t := range sh.tables {
 			c := &changeSet{}
-			t.track(c)
+			t.trackChanges(c)
 			h.since = append(h.since, c)
 		}
 		j.handouts[e.Shard] = h
@@ -119,7 +119,7 @@ func (j *job) freezeOutgoingShard(e *core.Effect) (*frozenShard, error) {
 	for i, t := range sh.tables {
 		g.images = append(g.images, t.freezeRows(&j.mu))
 		if !e.Whole {
-			g.only = append(g.only, h.since[i].take())
+			g.only = append(g.only, h.since[i].drain())
 		}
 		g.overflow = append(g.overflow, t.overflow)
 	}
@@ -160,18 +160,18 @@ func (j *job) untrackOutgoingShard(shard int) {
 		return
 	}
 	for i, t := range h.shard.tables {
-		t.untrack(h.since[i])
+		t.stopTrackingChanges(h.since[i])
 	}
 	delete(j.handouts, shard)
 }
 
 // send passes the frozen state to the callback in pieces. The pieces do not share buffers with each other.
-func (g *frozenShard) send(left func() int64, piece func(*wire.Piece) error) error {
+func (g *frozenShard) send(left func() int64, piece func(*wire.ShardStateChunk) error) error {
 	for t, m := range g.images {
 		most := max(1, pieceValues/m.width)
 		rows := make([]uint32, 0, most)
 		flush := func() error {
-			p := &wire.Piece{Copy: g.copy, Table: t, Rows: make([]float32, len(rows)*m.width)}
+			p := &wire.ShardStateChunk{Copy: g.copy, Table: t, Rows: make([]float32, len(rows)*m.width)}
 			for _, row := range rows {
 				p.IDs = append(p.IDs, m.id(int(row)))
 			}
@@ -182,7 +182,7 @@ func (g *frozenShard) send(left func() int64, piece func(*wire.Piece) error) err
 		if g.only != nil {
 			// Send removals before rows, because some removed ids may have been inserted again.
 			for gone := range slices.Chunk(g.only[t].gone, pieceValues/2) {
-				if err := piece(&wire.Piece{Copy: g.copy, Table: t, Removed: gone}); err != nil {
+				if err := piece(&wire.ShardStateChunk{Copy: g.copy, Table: t, Removed: gone}); err != nil {
 					return err
 				}
 			}
@@ -201,22 +201,22 @@ func (g *frozenShard) send(left func() int64, piece func(*wire.Piece) error) err
 		}
 	}
 	if g.ledger == nil {
-		return piece(&wire.Piece{Copy: g.copy, Left: left()})
+		return piece(&wire.ShardStateChunk{Copy: g.copy, Left: left()})
 	}
 	for t, s := range g.stored {
 		if s != nil {
-			if err := piece(&wire.Piece{Copy: g.copy, Table: t, Since: s}); err != nil {
+			if err := piece(&wire.ShardStateChunk{Copy: g.copy, Table: t, Since: s}); err != nil {
 				return err
 			}
 		}
 	}
 	const some = 16
 	for blocks := range slices.Chunk(g.blocks, some) {
-		if err := piece(&wire.Piece{Copy: g.copy, Blocks: blocks}); err != nil {
+		if err := piece(&wire.ShardStateChunk{Copy: g.copy, Blocks: blocks}); err != nil {
 			return err
 		}
 	}
-	return piece(&wire.Piece{Copy: g.copy, Aux: g.aux, Overflow: g.overflow, Ledger: g.ledger})
+	return piece(&wire.ShardStateChunk{Copy: g.copy, Aux: g.aux, Overflow: g.overflow, Ledger: g.ledger})
 }
 
 // rowNumbers yields the numbers of the rows to send for a table.
@@ -227,14 +227,14 @@ func (g *frozenShard) rowNumbers(table int) iter.Seq[int] {
 	return g.images[table].rowNumbers()
 }
 
-// put sets the row of id, inserting it if necessary.
-func (t *table) put(id uint64, values []float32) {
+// upsertRow sets the row of id, inserting it if necessary.
+func (t *table) upsertRow(id uint64, values []float32) {
 	if row := t.find(id); row >= 0 {
 		t.rowForWriting(row)
-		t.store(row, values)
+		t.setRowValues(row, values)
 		return
 	}
-	t.add(id, values)
+	t.insertRow(id, values)
 }
 
 // startShardFetch starts a Fetch or FetchRest effect in the background and returns at once. The result is reported to the core as
@@ -293,14 +293,14 @@ func (s *Server) fetchShardFromOwner(ctx context.Context, r *incomingShard, m *m
 		}
 		r.model, r.shard, r.since = m, newShard(m, e.Shard, len(a.Shards)), make([]*wire.Since, len(m.Layout.Tables))
 	}
-	req := &wire.CopyRequest{
+	req := &wire.CopyShardRequest{
 		Job: a.Job, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard, Copy: e.Copy,
 		Rest: e.Kind == core.FetchRest, Round: e.Round, Cut: e.Cut,
 	}
 	before := int64(-1)
 	for pass := 1; ; pass++ {
 		var left int64
-		err := peer.Copy(ctx, req, func(p *wire.Piece) error {
+		err := peer.Copy(ctx, req, func(p *wire.ShardStateChunk) error {
 			ev.Copy, left, ev.Ledger = p.Copy, p.Left, p.Ledger
 			return r.addPiece(p)
 		})
@@ -322,7 +322,7 @@ func (s *Server) fetchShardFromOwner(ctx context.Context, r *incomingShard, m *m
 }
 
 // addPiece adds a received chunk of data to the shard that is being copied to this server.
-func (r *incomingShard) addPiece(p *wire.Piece) error {
+func (r *incomingShard) addPiece(p *wire.ShardStateChunk) error {
 	if p.Table < 0 || p.Table > len(r.shard.tables) || p.Table == len(r.shard.tables) && (len(p.IDs)+len(p.Removed) > 0 || p.Since != nil) {
 		return fmt.Errorf("ps: handover: rows for table %d, but the model has %d tables: %w", p.Table, len(r.shard.tables), tidemill.ErrCorrupt)
 	}
@@ -338,7 +338,7 @@ func (r *incomingShard) addPiece(p *wire.Piece) error {
 			return fmt.Errorf("ps: handover: %d values for %d rows of %d: %w", len(p.Rows), len(p.IDs), t.width, tidemill.ErrCorrupt)
 		}
 		for i, id := range p.IDs {
-			t.put(id, p.Rows[i*t.width:(i+1)*t.width])
+			t.upsertRow(id, p.Rows[i*t.width:(i+1)*t.width])
 		}
 	}
 	if p.Since != nil && r.since != nil {

@@ -24,12 +24,12 @@ func (t *table) exportChanges() *wire.Since {
 	if again {
 		n += s.tried.rows.len() + len(s.tried.gone)
 	}
-	if n > maxSinceIDs || s.rows.len() > t.rows()/2 {
+	if n > maxSinceIDs || s.rows.len() > t.rowCount()/2 {
 		return nil
 	}
 	out := &wire.Since{Rows: t.idsOf(&s.rows), Gone: append([]uint64(nil), s.gone...), Was: s.was, Again: s.again, Base: s.base.toWire()}
 	if s.tried != nil {
-		out.Tried = &wire.Tried{Was: s.tried.was, Sum: s.tried.sum, Wrote: s.tried.wrote.toWire()}
+		out.Tried = &wire.UnconfirmedSnapshot{Was: s.tried.was, Sum: s.tried.sum, Wrote: s.tried.wrote.toWire()}
 	}
 	if again {
 		out.Tried.Rows, out.Tried.Gone = t.idsOf(s.tried.rows), append([]uint64(nil), s.tried.gone...)
@@ -48,14 +48,14 @@ func (t *table) idsOf(rows *rowSet) []uint64 {
 	return ids
 }
 
-func (b *baseSnapshot) toWire() *wire.Stored {
+func (b *baseSnapshot) toWire() *wire.StoredShardBlobs {
 	if b == nil {
 		return nil
 	}
-	return &wire.Stored{Blobs: b.blobs, Digest: b.digest}
+	return &wire.StoredShardBlobs{Blobs: b.blobs, Digest: b.digest}
 }
 
-func baseFromWire(s *wire.Stored) *baseSnapshot {
+func baseSnapshotFromWire(s *wire.StoredShardBlobs) *baseSnapshot {
 	if s == nil {
 		return nil
 	}
@@ -65,13 +65,13 @@ func baseFromWire(s *wire.Stored) *baseSnapshot {
 // importChanges imports the previous owner's record of changes since the last snapshots. If the record names a row that t
 // lacks, it changes nothing and returns false.
 func (t *table) importChanges(w *wire.Since) bool {
-	s := snapshotTracker{was: w.Was, again: w.Again, gone: w.Gone, base: baseFromWire(w.Base)}
-	if !t.addRowNumbers(&s.rows, w.Rows) {
+	s := snapshotTracker{was: w.Was, again: w.Again, gone: w.Gone, base: baseSnapshotFromWire(w.Base)}
+	if !t.collectRowNumbers(&s.rows, w.Rows) {
 		return false
 	}
 	if w.Tried != nil {
-		s.tried = &pendingSnapshot{rows: &rowSet{}, was: w.Tried.Was, sum: w.Tried.Sum, gone: w.Tried.Gone, wrote: baseFromWire(w.Tried.Wrote)}
-		if !t.addRowNumbers(s.tried.rows, w.Tried.Rows) {
+		s.tried = &pendingSnapshot{rows: &rowSet{}, was: w.Tried.Was, sum: w.Tried.Sum, gone: w.Tried.Gone, wrote: baseSnapshotFromWire(w.Tried.Wrote)}
+		if !t.collectRowNumbers(s.tried.rows, w.Tried.Rows) {
 			return false
 		}
 	}
@@ -79,8 +79,8 @@ func (t *table) importChanges(w *wire.Since) bool {
 	return true
 }
 
-// addRowNumbers adds the row numbers of ids to d. It returns false if an id has no row.
-func (t *table) addRowNumbers(d *rowSet, ids []uint64) bool {
+// collectRowNumbers adds the row numbers of ids to d. It returns false if an id has no row.
+func (t *table) collectRowNumbers(d *rowSet, ids []uint64) bool {
 	for _, id := range ids {
 		row := t.find(id)
 		if row < 0 {

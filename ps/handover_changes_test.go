@@ -20,19 +20,19 @@ func (h *history) move() {
 	ids := slices.Sorted(maps.Keys(h.now))
 	h.rng.Shuffle(len(ids), func(i, k int) { ids[i], ids[k] = ids[k], ids[i] })
 	for _, id := range ids {
-		h.tab.add(id, h.now[id])
+		h.tab.insertRow(id, h.now[id])
 	}
 	if s == nil {
 		h.tab.since.dropBase()
 		return
 	}
-	m, err := encodeSince(s)
+	m, err := encodeChangesSinceSnapshot(s)
 	h.must(err)
 	data, err := proto.Marshal(m)
 	h.must(err)
 	var got pspb.Since
 	h.must(proto.Unmarshal(data, &got))
-	s, err = decodeSince(&got)
+	s, err = decodeChangesSinceSnapshot(&got)
 	h.must(err)
 	if !h.tab.importChanges(s) {
 		h.t.Fatalf("what came of a table's snapshots does not fit its rows: %+v", s)
@@ -60,7 +60,7 @@ func TestWhatDoesNotFitIsForgotten(t *testing.T) {
 	h := newHistory(t, rand.New(rand.NewPCG(5, 6)))
 	defer h.bucket.Close()
 	h.apply(50)
-	for _, s := range []*wire.Since{{Rows: []uint64{1 << 40}}, {Tried: &wire.Tried{Rows: []uint64{1 << 40}}}} {
+	for _, s := range []*wire.Since{{Rows: []uint64{1 << 40}}, {Tried: &wire.UnconfirmedSnapshot{Rows: []uint64{1 << 40}}}} {
 		before := h.tab.since
 		if h.tab.importChanges(s) || h.tab.since.base != before.base || h.tab.since.tried != before.tried || h.tab.since.rows.len() != before.rows.len() {
 			t.Errorf("%+v was taken", s)

@@ -20,12 +20,12 @@ func FuzzPiece(f *testing.F) {
 	seed := start(f, w.assignment(1), store(f), false)
 	must(f, w.train(context.Background(), seed, 0, 2, false))
 	for _, rest := range []bool{false, true} {
-		req := &wire.CopyRequest{Job: seed.asg.Job, Generation: 1, Routes: seed.asg.Routes(), Rest: rest, Round: 2, Cut: w.cut(2)}
+		req := &wire.CopyShardRequest{Job: seed.asg.Job, Generation: 1, Routes: seed.asg.Routes(), Rest: rest, Round: 2, Cut: w.cut(2)}
 		if rest {
 			req.Copy = 1
 		}
-		must(f, seed.ps[0].Copy(context.Background(), req, func(p *wire.Piece) error {
-			m, err := encodePiece(p)
+		must(f, seed.ps[0].Copy(context.Background(), req, func(p *wire.ShardStateChunk) error {
+			m, err := encodeShardPiece(p)
 			must(f, err)
 			f.Add(marshal(f, m))
 			return nil
@@ -36,7 +36,7 @@ func FuzzPiece(f *testing.F) {
 		if proto.Unmarshal(data, &m) != nil {
 			return
 		}
-		p, err := decodePiece(&m)
+		p, err := decodeShardPiece(&m)
 		if err == nil {
 			s := newShard(w.model, 0, w.spec.Shards)
 			r := &incomingShard{model: w.model, shard: s, since: make([]*wire.Since, len(s.tables))}

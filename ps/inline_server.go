@@ -22,7 +22,7 @@ func NewInline(ctx context.Context, cfg Config, a tidemill.Assignment) (*Inline,
 		return nil, tidemill.Invalid("an inline server for a job with %d shards", "give it the only shard", len(a.Shards))
 	}
 	s := New(cfg)
-	s.assign(ctx, a)
+	s.applyAssignment(ctx, a)
 	s.background.Wait()
 	j, err := s.job(a.Job)
 	if err != nil {
@@ -50,12 +50,12 @@ func (s *Inline) Rows(table int, dst []float32, ids []uint64) {
 	t := j.owned[0].tables[table]
 	for i, id := range ids {
 		row := t.find(id)
-		if row < 0 && t.full() {
+		if row < 0 && t.isAtRowLimit() {
 			row = t.find(t.fallback)
 		}
 		if row >= 0 {
 			r, weights := t.row(row), dst[i*l.Dim:(i+1)*l.Dim]
-			snapshot.AdvanceMovingAverage(weights, weights, l.AverageOf(r), t.decay, uint64(j.core.Examples())-l.At(r))
+			snapshot.AdvanceMovingAverage(weights, weights, l.AveragedWeightsOf(r), t.decay, uint64(j.core.Examples())-l.AveragedAtExample(r))
 		}
 	}
 }
@@ -71,7 +71,7 @@ func (s *Inline) Dense(dst [][]float32) {
 		case b.At == examples:
 			copy(to, b.Average)
 		default:
-			snapshot.AdvanceMovingAverage(to, b.Weight, b.Average, s.j.model.Decay(), examples-b.At)
+			snapshot.AdvanceMovingAverage(to, b.Weight, b.Average, s.j.model.WeightAverageDecay(), examples-b.At)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func (s *Inline) Dense(dst [][]float32) {
 // TableRows returns the number of rows in all tables.
 func (s *Inline) TableRows() (n int64) {
 	for _, t := range s.j.owned[0].tables {
-		n += int64(t.rows())
+		n += int64(t.rowCount())
 	}
 	return n
 }
@@ -91,7 +91,7 @@ func (s *Inline) Version() (f *snapshot.VersionFiles, err error) {
 	f = &snapshot.VersionFiles{Spec: j.assigned.Spec, SchemaIPC: j.assigned.Schema}
 	for i, spec := range j.model.Layout.Tables[:len(j.model.Engine.Tables())] {
 		t := j.owned[0].tables[i]
-		frozen := snapshot.Frozen{TableSpec: spec.TableSpec, IDs: make([]uint64, 0, t.rows()), Weights: make([]float32, t.rows()*spec.Dim)}
+		frozen := snapshot.VersionTable{TableSpec: spec.TableSpec, IDs: make([]uint64, 0, t.rowCount()), Weights: make([]float32, t.rowCount()*spec.Dim)}
 		for row := range t.n {
 			if !t.dead.has(row) {
 				frozen.IDs = append(frozen.IDs, t.id(row))
@@ -104,7 +104,7 @@ func (s *Inline) Version() (f *snapshot.VersionFiles, err error) {
 	var dense [][]float32
 	for _, t := range j.model.Layout.Tensors {
 		dense = append(dense, make([]float32, t.Len()))
-		f.Tensors = append(f.Tensors, snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: dense[len(dense)-1]})
+		f.Tensors = append(f.Tensors, snapshot.VersionTensor{TensorSpec: t.TensorSpec, Values: dense[len(dense)-1]})
 	}
 	s.Dense(dense)
 	f.Transforms, err = j.homeShard().stateForServing()

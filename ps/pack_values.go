@@ -41,7 +41,7 @@ func encodeTables(tables [][]float32, pages int, buffer *[]byte) (out [][]byte, 
 			continue
 		}
 		from := len(*buffer)
-		*buffer = pack(*buffer, values)
+		*buffer = packSparseFloats(*buffer, values)
 		out[t] = (*buffer)[from:]
 	}
 	return out, int32(len(tables) - first)
@@ -52,18 +52,18 @@ func decodeTables(into [][]float32, tables [][]byte, packed int32) ([][]float32,
 	if packed < 0 || int(packed) > len(tables) {
 		return into, tidemill.Invalid("%d of %d tables are packed", "count only the message's tables", packed, len(tables))
 	}
-	into = resized(into, len(tables))
+	into = resizeZeroExtended(into, len(tables))
 	room := maxPacked
 	for t, b := range tables {
 		if t < len(tables)-int(packed) {
-			if !hasWholeElements[float32](b) {
+			if !isMultipleOfElementSize[float32](b) {
 				return into, tidemill.Invalid("table %d: values of %d bytes", "send 4 bytes for each value, little-endian", t, len(b))
 			}
 			into[t] = copyFromRawBytes(into[t], b)
 			continue
 		}
 		var ok bool
-		if into[t], ok = unpack(into[t], b, room); !ok {
+		if into[t], ok = unpackSparseFloats(into[t], b, room); !ok {
 			return into, tidemill.Invalid("table %d: the packed values are malformed or too many", "see docs/format/rpc.md", t)
 		}
 		room -= len(into[t])
@@ -71,12 +71,12 @@ func decodeTables(into [][]float32, tables [][]byte, packed int32) ([][]float32,
 	return into, nil
 }
 
-// pack appends the packed form of values to dst.
-func pack(dst []byte, values []float32) []byte {
+// packSparseFloats appends the packed form of values to dst.
+func packSparseFloats(dst []byte, values []float32) []byte {
 	words := unsafe.Slice((*uint32)(unsafe.Pointer(unsafe.SliceData(values))), len(values))
 	dst = binary.AppendUvarint(dst, uint64(len(words)))
 	for at := 0; ; {
-		first := at + leadingZeros(words[at:])
+		first := at + countLeadingZeroWords(words[at:])
 		if first == len(words) {
 			return dst
 		}
@@ -91,9 +91,9 @@ func pack(dst []byte, values []float32) []byte {
 	}
 }
 
-// leadingZeros returns the number of words before the first that is not zero. It may stop counting after
+// countLeadingZeroWords returns the number of words before the first that is not zero. It may stop counting after
 // math.MaxUint16.
-func leadingZeros(words []uint32) (n int) {
+func countLeadingZeroWords(words []uint32) (n int) {
 	for ; n+8 <= len(words); n += 8 {
 		if w := words[n : n+8 : n+8]; w[0]|w[1]|w[2]|w[3]|w[4]|w[5]|w[6]|w[7] != 0 {
 			break
@@ -108,9 +108,9 @@ func leadingZeros(words []uint32) (n int) {
 	return n
 }
 
-// unpack decodes the output of pack into dst, which it reuses if it is large enough. It reports false if b is malformed
+// unpackSparseFloats decodes the output of pack into dst, which it reuses if it is large enough. It reports false if b is malformed
 // or has more than most values.
-func unpack(dst []float32, b []byte, most int) ([]float32, bool) {
+func unpackSparseFloats(dst []float32, b []byte, most int) ([]float32, bool) {
 	n, size := binary.Uvarint(b)
 	if size <= 0 || n > uint64(most) {
 		return dst, false

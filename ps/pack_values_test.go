@@ -31,21 +31,21 @@ func TestPackedTablesKeepTheirBits(t *testing.T) {
 func TestZerosAreNotSent(t *testing.T) {
 	pages := make([]float32, 50_000)
 	pages[7], pages[30_000] = 1, 2
-	if n := len(pack(nil, pages)); n > 20 {
+	if n := len(packSparseFloats(nil, pages)); n > 20 {
 		t.Errorf("two values take %d bytes", n)
 	}
 }
 
 func FuzzUnpack(f *testing.F) {
-	f.Add(pack(nil, []float32{0, 0, 0, 1, 0, 2, 0, 0}))
+	f.Add(packSparseFloats(nil, []float32{0, 0, 0, 1, 0, 2, 0, 0}))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		const most = 1 << 16
-		values, ok := unpack(nil, data, most)
+		values, ok := unpackSparseFloats(nil, data, most)
 		if !ok {
 			return
 		}
-		if again, ok := unpack(nil, pack(nil, values), most); !ok || len(values) > most || !bytes.Equal(aliasAsBytes(again), aliasAsBytes(values)) {
+		if again, ok := unpackSparseFloats(nil, packSparseFloats(nil, values), most); !ok || len(values) > most || !bytes.Equal(aliasAsBytes(again), aliasAsBytes(values)) {
 			t.Fatalf("%d values change when they are packed again", len(values))
 		}
 	})

@@ -25,9 +25,9 @@ const (
 	sharesEach = 8
 )
 
-// idRanges divides a table's ids into n parts; part i is ids[cuts[i]:cuts[i+1]]. For a write, no shard has ids in two
+// parallelIDRanges divides a table's ids into n parts; part i is ids[cuts[i]:cuts[i+1]]. For a write, no shard has ids in two
 // parts. There is only one part if the ids are few, or if the ids of a write are not sorted by shard.
-type idRanges struct {
+type parallelIDRanges struct {
 	n    int
 	cuts [maxShares + 1]int
 }
@@ -35,15 +35,15 @@ type idRanges struct {
 // splitTableIDs splits each table's ids into ranges for parallel processing, and appends the result for each table to its first
 // argument. v is the job's number of shards, and the argument written is true if the rows will be updated. It may scan
 // all ids, so call it before taking the job's lock.
-func splitTableIDs(to []idRanges, tables [][]uint64, v int, written bool) []idRanges {
+func splitTableIDs(to []parallelIDRanges, tables [][]uint64, v int, written bool) []parallelIDRanges {
 	for _, ids := range tables {
-		to = append(to, idRanges{})
+		to = append(to, parallelIDRanges{})
 		to[len(to)-1].split(ids, v, written)
 	}
 	return to
 }
 
-func (s *idRanges) split(ids []uint64, v int, written bool) {
+func (s *parallelIDRanges) split(ids []uint64, v int, written bool) {
 	s.n, s.cuts[1] = 1, len(ids)
 	most := min(maxShares, len(ids)/shareRows, sharesEach*runtime.GOMAXPROCS(0))
 	if most < 2 || runtime.GOMAXPROCS(0) == 1 {
@@ -77,11 +77,11 @@ func isSortedByShard(ids []uint64, v int) bool {
 	return falls >= 0
 }
 
-// parallel calls f(0) to f(n-1), on at most one goroutine per processor, and returns when all calls have returned. The
+// parallelFor calls f(0) to f(n-1), on at most one goroutine per processor, and returns when all calls have returned. The
 // calling goroutine runs every call that no other has started, so it never waits for a goroutine that has not been
 // scheduled. A panic in f is raised again in the caller. The task group is published in shared, so that other
 // goroutines can help.
-func parallel(shared *atomic.Pointer[taskGroup], n int, f func(i int)) {
+func parallelFor(shared *atomic.Pointer[taskGroup], n int, f func(i int)) {
 	helpers := min(n, runtime.GOMAXPROCS(0)) - 1
 	if helpers < 1 {
 		for i := range n {
@@ -142,7 +142,7 @@ func (g *taskGroup) work() {
 			if i >= end {
 				break
 			}
-			g.call(i)
+			g.runTask(i)
 			if g.ended.Add(1) == g.n {
 				close(g.done)
 			}
@@ -150,7 +150,7 @@ func (g *taskGroup) work() {
 	}
 }
 
-func (g *taskGroup) call(i int) {
+func (g *taskGroup) runTask(i int) {
 	defer func() {
 		if p := recover(); p != nil {
 			kept := p // only this copy escapes to the heap, so a call without a panic allocates nothing
@@ -162,7 +162,7 @@ func (g *taskGroup) call(i int) {
 
 // readRowsInParallel runs readRows on each of the given parts of the ids, in parallel. It also runs additional tasks, by calling
 // other(i) for each i in [0, others). The caller holds mu.
-func (j *job) readRowsInParallel(t int, dst []float32, ids []uint64, parts *idRanges, rows []int32, others int, other func(i int)) bool {
+func (j *job) readRowsInParallel(t int, dst []float32, ids []uint64, parts *parallelIDRanges, rows []int32, others int, other func(i int)) bool {
 	dim := j.model.Layout.Tables[t].Dim
 	var missing atomic.Bool
 	j.forEachIDRange(parts, others, other, func(lo, hi int) {
@@ -175,7 +175,7 @@ func (j *job) readRowsInParallel(t int, dst []float32, ids []uint64, parts *idRa
 
 // updateRowsInParallel runs updateRows on each of the given parts of the ids, in parallel. It also runs additional tasks, by
 // calling other(i) for each i in [0, others). The caller holds mu.
-func (j *job) updateRowsInParallel(t int, ids []uint64, parts *idRanges, grads []float32, rows []int32, scale float32, before, k int64, others int, other func(i int)) {
+func (j *job) updateRowsInParallel(t int, ids []uint64, parts *parallelIDRanges, grads []float32, rows []int32, scale float32, before, k int64, others int, other func(i int)) {
 	dim := j.model.Layout.Tables[t].Dim
 	j.forEachIDRange(parts, others, other, func(lo, hi int) {
 		var some []int32
@@ -188,7 +188,7 @@ func (j *job) updateRowsInParallel(t int, ids []uint64, parts *idRanges, grads [
 
 // forEachIDRange calls f with the bounds of each part of a table's ids. It also runs additional tasks, by calling other(i)
 // for each i in [0, others). The calls run in parallel if there are several parts. The caller holds mu.
-func (j *job) forEachIDRange(parts *idRanges, others int, other func(i int), f func(lo, hi int)) {
+func (j *job) forEachIDRange(parts *parallelIDRanges, others int, other func(i int), f func(lo, hi int)) {
 	n := parts.n
 	if n == 1 {
 		f(0, parts.cuts[1])
@@ -197,7 +197,7 @@ func (j *job) forEachIDRange(parts *idRanges, others int, other func(i int), f f
 		}
 		return
 	}
-	parallel(&j.sharing, n+others, func(i int) {
+	parallelFor(&j.sharing, n+others, func(i int) {
 		if i < n {
 			f(parts.cuts[i], parts.cuts[i+1])
 		} else {

@@ -169,7 +169,7 @@ func TestCut(t *testing.T) {
 		if want := max(1, (n+67)/68); len(parts) != want {
 			t.Errorf("%d bytes in %d parts, not %d", n, len(parts), want)
 		}
-		got, err := joinParts(func() (*pspb.Part, error) {
+		got, err := joinMessageParts(func() (*pspb.Part, error) {
 			if len(parts) == 0 {
 				return nil, io.EOF
 			}

@@ -7,23 +7,23 @@ import (
 	"unsafe"
 )
 
-// rawNumber lists the types that are sent as raw little-endian bytes.
-type rawNumber interface{ uint64 | float32 }
+// rawEncodedNumber lists the types that are sent as raw little-endian bytes.
+type rawEncodedNumber interface{ uint64 | float32 }
 
 // native is true if this machine is little-endian, like the wire format.
 var native = binary.NativeEndian.Uint16([]byte{1, 0}) == 1
 
-func elementSize[T rawNumber]() int {
+func elementSize[T rawEncodedNumber]() int {
 	var v T
 	return int(unsafe.Sizeof(v))
 }
 
-// hasWholeElements reports whether len(b) is a multiple of the size of T.
-func hasWholeElements[T rawNumber](b []byte) bool { return len(b)%elementSize[T]() == 0 }
+// isMultipleOfElementSize reports whether len(b) is a multiple of the size of T.
+func isMultipleOfElementSize[T rawEncodedNumber](b []byte) bool { return len(b)%elementSize[T]() == 0 }
 
 // toRawBytes returns v as little-endian bytes. The result aliases v if possible, so it is read-only and valid only while v
 // is unchanged.
-func toRawBytes[T rawNumber](v []T) []byte {
+func toRawBytes[T rawEncodedNumber](v []T) []byte {
 	if native {
 		return aliasAsBytes(v)
 	}
@@ -32,7 +32,7 @@ func toRawBytes[T rawNumber](v []T) []byte {
 
 // fromRawBytes decodes b and takes ownership of it: the result aliases b if possible. len(b) must be a multiple of the size
 // of T.
-func fromRawBytes[T rawNumber](b []byte) []T {
+func fromRawBytes[T rawEncodedNumber](b []byte) []T {
 	// Allocations are aligned, but b may be an unaligned part of a larger buffer.
 	if p := unsafe.Pointer(unsafe.SliceData(b)); native && uintptr(p)%uintptr(elementSize[T]()) == 0 {
 		return unsafe.Slice((*T)(p), len(b)/elementSize[T]())
@@ -42,7 +42,7 @@ func fromRawBytes[T rawNumber](b []byte) []T {
 
 // copyFromRawBytes returns a copy of the values encoded in b, reusing dst if it is large enough. len(b) must be a multiple of
 // the size of T.
-func copyFromRawBytes[T rawNumber](dst []T, b []byte) []T {
+func copyFromRawBytes[T rawEncodedNumber](dst []T, b []byte) []T {
 	n := len(b) / elementSize[T]()
 	dst = slices.Grow(dst[:0], n)[:n]
 	if native {
@@ -53,19 +53,19 @@ func copyFromRawBytes[T rawNumber](dst []T, b []byte) []T {
 	return dst
 }
 
-// resized returns s with length n, keeping its existing elements.
-func resized[T any](s []T, n int) []T {
+// resizeZeroExtended returns s with length n, keeping its existing elements.
+func resizeZeroExtended[T any](s []T, n int) []T {
 	s = s[:min(n, cap(s))]
 	return append(s, make([]T, n-len(s))...)
 }
 
 // aliasAsBytes returns a byte slice that aliases v.
-func aliasAsBytes[T rawNumber](v []T) []byte {
+func aliasAsBytes[T rawEncodedNumber](v []T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(v))), len(v)*elementSize[T]())
 }
 
 // encodeLittleEndian and decode define the little-endian wire format, independently of the machine's byte order.
-func encodeLittleEndian[T rawNumber](v []T) []byte {
+func encodeLittleEndian[T rawEncodedNumber](v []T) []byte {
 	b := make([]byte, 0, len(v)*elementSize[T]())
 	switch v := any(v).(type) {
 	case []uint64:
@@ -80,7 +80,7 @@ func encodeLittleEndian[T rawNumber](v []T) []byte {
 	return b
 }
 
-func decodeLittleEndian[T rawNumber](dst []T, b []byte) {
+func decodeLittleEndian[T rawEncodedNumber](dst []T, b []byte) {
 	switch dst := any(dst).(type) {
 	case []uint64:
 		for i := range dst {

@@ -50,7 +50,7 @@ func TestRaw(t *testing.T) {
 			}
 		}
 	}
-	if hasWholeElements[uint64](make([]byte, 12)) || !hasWholeElements[float32](make([]byte, 12)) || hasWholeElements[float32](make([]byte, 13)) {
+	if isMultipleOfElementSize[uint64](make([]byte, 12)) || !isMultipleOfElementSize[float32](make([]byte, 12)) || isMultipleOfElementSize[float32](make([]byte, 13)) {
 		t.Error("whole numbers are miscounted")
 	}
 }

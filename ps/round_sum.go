@@ -39,7 +39,7 @@ const (
 // windowed aggregates are instead applied push by push.
 func isSummedPerRound(rule optim.Rule) bool {
 	switch rule.(type) {
-	case optim.Tally, engine.EpochSumRule, engine.DecayingCountRule, optim.Latest:
+	case optim.Tally, engine.EpochSumUpdateRule, engine.DecayingCountRule, optim.Latest:
 		return false
 	}
 	return true
@@ -62,7 +62,7 @@ type roundSum struct {
 	// The other fields describe the current round.
 	before, examples int64
 	terms            []weightedPush // the pushes that have examples, by ascending partition
-	groups           []shardGroupIDs
+	groups           []pushedIDsOfShardGroup
 	pushedBlocks     []*blockGradients
 }
 
@@ -72,14 +72,14 @@ type weightedPush struct {
 	share float32
 }
 
-// shardGroupIDs lists the pushed ids of some consecutive shards.
-type shardGroupIDs struct {
-	spans   [][]pushIDRange // indexed by table; each list is in the order of the round's pushes
-	updated int             // number of distinct ids in all tables
+// pushedIDsOfShardGroup lists the pushed ids of some consecutive shards.
+type pushedIDsOfShardGroup struct {
+	spans   [][]idRangeOfPush // indexed by table; each list is in the order of the round's pushes
+	updated int               // number of distinct ids in all tables
 }
 
-// pushIDRange is the range [from, end) of one push's ids in one table.
-type pushIDRange struct{ term, from, end int32 }
+// idRangeOfPush is the range [from, end) of one push's ids in one table.
+type idRangeOfPush struct{ term, from, end int32 }
 
 // blockGradients lists the gradients that were pushed for a dense block, in the order of the round's pushes.
 type blockGradients struct {
@@ -131,7 +131,7 @@ func (s *roundSum) apply(round []core.Effect) {
 	values := s.listBlocks()
 	tasks := len(s.groups) + len(s.pushedBlocks)
 	if len(s.groups) > 1 || values >= parallelValues {
-		parallel(&j.sharing, tasks, s.task)
+		parallelFor(&j.sharing, tasks, s.task)
 	} else {
 		for i := range tasks {
 			s.runTask(i)
@@ -168,10 +168,10 @@ func (s *roundSum) groupIDsByShard() {
 	}
 	groups := max(1, total/max(groupIDs, spanIDs*len(s.terms)*len(s.tables))) // upper bound on the number of groups
 	shift := bits.Len(uint((v - 1) / groups))                                 // a group has 1<<shift shards
-	s.groups = resize(s.groups, (v-1)>>shift+1)
+	s.groups = resizeSlice(s.groups, (v-1)>>shift+1)
 	for i := range s.groups {
 		g := &s.groups[i]
-		g.spans, g.updated = resize(g.spans, len(s.model.Sparse)), 0
+		g.spans, g.updated = resizeSlice(g.spans, len(s.model.Sparse)), 0
 		for t := range g.spans {
 			g.spans[t] = g.spans[t][:0]
 		}
@@ -179,17 +179,17 @@ func (s *roundSum) groupIDsByShard() {
 	for i, p := range s.terms {
 		for _, t := range s.tables {
 			for from, ids := 0, p.IDs[t]; from < len(ids); {
-				group, n := leadingShardGroup(ids[from:], v, shift)
+				group, n := firstShardGroupAndCount(ids[from:], v, shift)
 				spans := &s.groups[group].spans[t]
-				*spans = append(*spans, pushIDRange{int32(i), int32(from), int32(from + n)})
+				*spans = append(*spans, idRangeOfPush{int32(i), int32(from), int32(from + n)})
 				from += n
 			}
 		}
 	}
 }
 
-// leadingShardGroup returns the group of the first id, and the number of leading ids that are in that group.
-func leadingShardGroup(ids []uint64, v, shift int) (group, n int) {
+// firstShardGroupAndCount returns the group of the first id, and the number of leading ids that are in that group.
+func firstShardGroupAndCount(ids []uint64, v, shift int) (group, n int) {
 	shift &= 63 // lets the compiler omit a range check in the loop
 	group = tidemill.ShardOf(ids[0], v) >> shift
 	n = 1
@@ -240,16 +240,16 @@ func (s *roundSum) updateBlock(a *gradientAccumulator, b *blockGradients) {
 	a.zero(len(b.grads[0]))
 	for i, grad := range b.grads {
 		if s.mean || moving {
-			grad = a.scaled(grad, b.shares[i])
+			grad = a.scaleByWeight(grad, b.shares[i])
 		}
 		level.Add(a.sums, grad)
 	}
-	scale, decay := optim.Scale(s.model.Dense.Schedule, s.before), s.model.DecayAt(s.before)
-	s.job.block(b.tensor, b.index).apply(rule, a.sums, scale, decay, s.before, s.examples)
+	scale, decay := optim.Scale(s.model.Dense.Schedule, s.before), s.model.WeightAverageDecayAt(s.before)
+	s.job.findDenseBlock(b.tensor, b.index).apply(rule, a.sums, scale, decay, s.before, s.examples)
 }
 
 // updateTable sums and applies the gradients of some spans of table t, and returns the number of distinct ids in them.
-func (s *roundSum) updateTable(a *gradientAccumulator, t int, spans []pushIDRange) int {
+func (s *roundSum) updateTable(a *gradientAccumulator, t int, spans []idRangeOfPush) int {
 	total := 0
 	for _, sp := range spans {
 		total += int(sp.end - sp.from)
@@ -300,9 +300,9 @@ var accumulators = sync.Pool{New: func() any { return new(gradientAccumulator) }
 
 // reset empties the set and prepares it for n insertions.
 func (a *gradientAccumulator) reset(n int) {
-	a.slots = resize(a.slots, 4<<bits.Len(uint(n))) // at most a quarter full, so collisions are rare
+	a.slots = resizeSlice(a.slots, 4<<bits.Len(uint(n))) // at most a quarter full, so collisions are rare
 	clear(a.slots)
-	a.distinct, a.ids, a.hints, a.positions = 0, resize(a.ids, n), resize(a.hints, n), slices.Grow(a.positions[:0], n)
+	a.distinct, a.ids, a.hints, a.positions = 0, resizeSlice(a.ids, n), resizeSlice(a.hints, n), slices.Grow(a.positions[:0], n)
 }
 
 // insert adds ids to the set and appends their positions. hints is nil or as long as ids.
@@ -310,16 +310,16 @@ func (a *gradientAccumulator) insert(ids []uint64, hints []int32) {
 	from := len(a.positions)
 	a.positions = a.positions[:from+len(ids)]
 	positions := a.positions[from:]
-	a.distinct = insertIDs(positions, ids, a.slots, a.ids, a.distinct)
+	a.distinct = insertUniqueIDs(positions, ids, a.slots, a.ids, a.distinct)
 	for i, row := range hints {
 		a.hints[positions[i]] = row
 	}
 }
 
-// insertIDs adds ids to the n ids of set, writes their positions, and returns the new size. The processor cannot
+// insertUniqueIDs adds ids to the n ids of set, writes their positions, and returns the new size. The processor cannot
 // predict whether an id is new, so the loop avoids that branch. It stores every id at set[n], and treats a free slot as
 // pointing to that position.
-func insertIDs(positions []int32, ids []uint64, slots []int32, set []uint64, n int) int {
+func insertUniqueIDs(positions []int32, ids []uint64, slots []int32, set []uint64, n int) int {
 	positions = positions[:len(ids)]
 	mask := uint64(len(slots) - 1)
 	for i, id := range ids {
@@ -341,12 +341,12 @@ func insertIDs(positions []int32, ids []uint64, slots []int32, set []uint64, n i
 
 // zero resets the accumulator to n sums of 0.
 func (a *gradientAccumulator) zero(n int) {
-	a.sums = resize(a.sums, n)
+	a.sums = resizeSlice(a.sums, n)
 	clear(a.sums)
 }
 
-// scaled returns weight·x. The result is valid until the next call.
-func (a *gradientAccumulator) scaled(x []float32, weight float32) []float32 {
+// scaleByWeight returns weight·x. The result is valid until the next call.
+func (a *gradientAccumulator) scaleByWeight(x []float32, weight float32) []float32 {
 	a.products = append(a.products[:0], x...)
 	kernel.Best().Scale(a.products, weight)
 	return a.products
@@ -362,7 +362,7 @@ func (a *gradientAccumulator) addRows(positions []int32, grads []float32, dim in
 		return
 	}
 	if weight != 1 {
-		grads = a.scaled(grads, weight)
+		grads = a.scaleByWeight(grads, weight)
 	}
 	for len(a.ones) < len(positions) {
 		a.ones = append(a.ones, 1)
@@ -371,5 +371,5 @@ func (a *gradientAccumulator) addRows(positions []int32, grads []float32, dim in
 	kernel.Best().ScatterRows(a.sums, kernel.Rows{Index: positions, X: a.ones[:len(positions)], Stride: dim, Dim: dim}, grads, dim)
 }
 
-// resize returns s with length n, reusing its memory and the elements in it if possible.
-func resize[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }
+// resizeSlice returns s with length n, reusing its memory and the elements in it if possible.
+func resizeSlice[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }

@@ -257,7 +257,7 @@ func gradientOf(t *testing.T, j *job, partition int, rec arrow.RecordBatch) *wir
 	var in engine.Inputs
 	state, ws := m.Plan.NewState(), m.Plan.NewWorkspace()
 	must(t, m.Plan.Sparse(ws, &in, rec, state))
-	must(t, m.Plan.Numeric(ws, &in, rec, state))
+	must(t, m.Plan.FillDense(ws, &in, rec, state))
 	must(t, m.Plan.Labels(&in, rec))
 	look := engine.Lookups(nil, new(engine.Scratch), &in, m.Engine)
 	req := &wire.PushRequest{Header: wire.Header{Partition: partition}, Examples: int64(in.N)}
@@ -268,7 +268,7 @@ func gradientOf(t *testing.T, j *job, partition int, rec arrow.RecordBatch) *wir
 	pullFor(t, j, req, &reply)
 	params := engine.Params{Rows: reply.Rows}
 	for k := range m.Layout.Tensors { // each tensor has a single block
-		params.Dense = append(params.Dense, j.block(k, 0).Weight)
+		params.Dense = append(params.Dense, j.findDenseBlock(k, 0).Weight)
 	}
 	res := m.Engine.NewStepper().Step(&in, look, &params)
 	if m.Spec.Train.Reduction == tidemill.ReduceSum {
@@ -300,7 +300,7 @@ func TestRoundEqualsOneBatch(t *testing.T) {
 			for _, tab := range s.tables {
 				for row := range tab.n {
 					r := tab.row(row)
-					all[fmt.Sprint(tab.layout.Name, tab.id(row))] = slices.Concat(tab.layout.Weight(r), tab.layout.StateOf(r), tab.layout.AverageOf(r))
+					all[fmt.Sprint(tab.layout.Name, tab.id(row))] = slices.Concat(tab.layout.Weight(r), tab.layout.OptimizerStateOf(r), tab.layout.AveragedWeightsOf(r))
 				}
 			}
 		}
@@ -464,7 +464,7 @@ func TestAdmissionCountsRounds(t *testing.T) {
 				round = append(round, randomPush(rng, m, p, 1, []uint64{7}))
 			}
 			j.applyRound(applyEffects(j, 4*r, round))
-			rows = append(rows, j.shards[0].tables[0].rows())
+			rows = append(rows, j.shards[0].tables[0].rowCount())
 		}
 		if !slices.Equal(rows, want) {
 			t.Errorf("edition %d: %v rows after each round, want %v", rules, rows, want)

@@ -52,7 +52,7 @@ func (a *rowAdmission) admits(id uint64, before int64) bool {
 		u := tidemill.Mix(a.seed ^ tidemill.Mix(id+uint64(before)*0x9e3779b97f4a7c15))
 		ok = float64(u>>11)/(1<<53) < a.rule.Probability
 	} else {
-		ok = a.count(id) >= a.rule.After
+		ok = a.countOccurrence(id) >= a.rule.After
 	}
 	if !ok {
 		a.declined++
@@ -60,8 +60,8 @@ func (a *rowAdmission) admits(id uint64, before int64) bool {
 	return ok
 }
 
-// count records an occurrence of id and returns its estimated count, which hash collisions can inflate.
-func (a *rowAdmission) count(id uint64) int {
+// countOccurrence records an occurrence of id and returns its estimated count, which hash collisions can inflate.
+func (a *rowAdmission) countOccurrence(id uint64) int {
 	if a.seen++; a.seen > uint64(len(a.counters)/4) {
 		for i, c := range a.counters {
 			a.counters[i] = c / 2

@@ -29,14 +29,14 @@ func TestCountsNeverFallShort(t *testing.T) {
 		for i := range len(a.counters) / 4 {
 			id := rng.Uint64N(600)
 			want[id]++
-			n := a.count(id)
+			n := a.countOccurrence(id)
 			if n < want[id] {
 				t.Fatalf("id %d seen %d times counts %d", id, want[id], n)
 			}
 			if n > want[id] {
 				over++
 			}
-			if b.count(id) != n {
+			if b.countOccurrence(id) != n {
 				t.Fatalf("a filter that was stored and loaded counts otherwise")
 			}
 			if i%500 == 0 {
@@ -71,7 +71,7 @@ func TestFilterForgets(t *testing.T) {
 		t.Errorf("%d declined of %d", a.declined, n-admitted)
 	}
 	for range 3 {
-		a.count(1 << 60)
+		a.countOccurrence(1 << 60)
 	}
 	if !a.admits(1<<60, 0) {
 		t.Error("an id that came four times was not admitted")

@@ -42,8 +42,8 @@ type rowStore struct {
 	small int
 }
 
-// freeCells tracks the cells of removed rows.
-type freeCells struct {
+// freeRowCells tracks the cells of removed rows.
+type freeRowCells struct {
 	dead rowSet // all cells of removed rows
 	free []int  // cells that new rows may reuse
 	// held lists the cells of removed rows that may be reused only after all copy-on-write images of the table are
@@ -65,8 +65,8 @@ func newRowStore(width, dim int, format quant.Format) rowStore {
 	return c
 }
 
-// cell returns the cell of a row.
-func (c *rowStore) cell(row int) []float32 {
+// rowCell returns the cell of a row.
+func (c *rowStore) rowCell(row int) []float32 {
 	return unsafe.Slice((*float32)(c.address(row)), c.stride)
 }
 
@@ -74,23 +74,23 @@ func (c *rowStore) cell(row int) []float32 {
 // caller that changes the values must write them back with cells.store.
 func (c *rowStore) row(row int) []float32 {
 	if c.format == quant.Float32 {
-		return c.cell(row)[idFloats:]
+		return c.rowCell(row)[idFloats:]
 	}
-	c.copy(c.plain, row)
+	c.copyRowTo(c.plain, row)
 	return c.plain
 }
 
-// copy copies the values of a row to dst [width]. It is safe for concurrent readers.
-func (c *rowStore) copy(dst []float32, row int) {
-	cell := c.cell(row)[idFloats:]
+// copyRowTo copies the values of a row to dst [width]. It is safe for concurrent readers.
+func (c *rowStore) copyRowTo(dst []float32, row int) {
+	cell := c.rowCell(row)[idFloats:]
 	c.format.Unpack(dst[:c.dim], cell)
 	copy(dst[c.dim:], cell[c.words:])
 }
 
-// store sets the values of a row. The weights must be representable in the table's format. The argument values may be
+// setRowValues sets the values of a row. The weights must be representable in the table's format. The argument values may be
 // the slice that cells.row returned.
-func (c *rowStore) store(row int, values []float32) {
-	cell := c.cell(row)[idFloats:]
+func (c *rowStore) setRowValues(row int, values []float32) {
+	cell := c.rowCell(row)[idFloats:]
 	if c.format != quant.Float32 {
 		c.format.Pack(cell[:c.words], values[:c.dim])
 		copy(cell[c.words:], values[c.dim:])
@@ -101,7 +101,7 @@ func (c *rowStore) store(row int, values []float32) {
 
 // copyWeights copies the weights of a row to dst [dim].
 func (c *rowStore) copyWeights(dst []float32, row int) {
-	c.format.Unpack(dst, c.cell(row)[idFloats:])
+	c.format.Unpack(dst, c.rowCell(row)[idFloats:])
 }
 
 // id returns the id of a row.
@@ -110,7 +110,7 @@ func (c *rowStore) id(row int) uint64 {
 }
 
 // address returns the address of a row's cell. row must be less than c.n.
-func (c *rowStore) address(row int) unsafe.Pointer { return c.At(row) }
+func (c *rowStore) address(row int) unsafe.Pointer { return c.RowAddress(row) }
 
 // idAt returns the id in a cell.
 func idAt(cell unsafe.Pointer) uint64 {
@@ -122,28 +122,28 @@ func idAt(cell unsafe.Pointer) uint64 {
 func (c *rowStore) appendRow(id uint64) int {
 	row := c.n
 	c.n++
-	c.ensureCell(row)
+	c.ensureRowAllocated(row)
 	c.setID(row, id)
 	return row
 }
 
 // setID writes id into the cell of a row.
 func (c *rowStore) setID(row int, id uint64) {
-	cell := c.cell(row)
+	cell := c.rowCell(row)
 	cell[0], cell[1] = math.Float32frombits(uint32(id)), math.Float32frombits(uint32(id>>32))
 }
 
-// firstChunk returns the address of the first chunk, or nil if there is none yet. The address changes when a small table
+// firstChunkAddress returns the address of the first chunk, or nil if there is none yet. The address changes when a small table
 // grows.
-func (c *rowStore) firstChunk() unsafe.Pointer {
+func (c *rowStore) firstChunkAddress() unsafe.Pointer {
 	if len(c.Chunks) == 0 {
 		return nil
 	}
 	return c.Chunks[0]
 }
 
-// ensureCell allocates the cell of row if necessary. All lower rows must already have cells.
-func (c *rowStore) ensureCell(row int) {
+// ensureRowAllocated allocates the cell of row if necessary. All lower rows must already have cells.
+func (c *rowStore) ensureRowAllocated(row int) {
 	switch last := len(c.Chunks) - 1; {
 	case row>>c.Shift > last && (last >= 0 || c.Shift == 0 || 1<<c.Shift <= firstRows):
 		chunk := make([]float32, c.stride<<c.Shift)

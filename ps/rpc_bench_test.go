@@ -67,7 +67,7 @@ train: {batch: 512, staleness: -1}
 	}
 	a := w.assignment(1)
 	server := New(Config{Member: "p0", Bucket: store(b), Logger: slog.New(slog.DiscardHandler)})
-	server.assign(ctx, a)
+	server.applyAssignment(ctx, a)
 	server.background.Wait()
 	var ps wire.PS = server
 	var counted *countingListener

@@ -25,7 +25,7 @@ func TestServedAsTrained(t *testing.T) {
 		must(t, w.train(ctx, c, 0, round, false))
 		parts, _, examples, err := w.snapshot(ctx, c, 1, round)
 		must(t, err)
-		files, err := snapshot.ExportVersion(ctx, c.bucket, &snapshot.Manifest{
+		files, err := snapshot.BuildVersion(ctx, c.bucket, &snapshot.Manifest{
 			Format: snapshot.Format, Job: c.asg.Job, Model: "test", Number: 1, Generation: 1, Cut: w.cut(round), Round: round, Examples: examples,
 			Spec: *w.spec, Schema: w.schema, Layout: w.model.Layout, Parts: parts, Digest: snapshot.DigestOfParts(parts),
 		})

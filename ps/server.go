@@ -71,12 +71,12 @@ func (s *Server) Run(ctx context.Context, assignments <-chan tidemill.Assignment
 			if !ok {
 				return nil
 			}
-			s.assign(ctx, a)
+			s.applyAssignment(ctx, a)
 		}
 	}
 }
 
-func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
+func (s *Server) applyAssignment(ctx context.Context, a tidemill.Assignment) {
 	s.mu.Lock()
 	j := s.jobs[a.Job]
 	if a.State != tidemill.JobRunning && a.State != tidemill.JobPaused {
@@ -269,7 +269,7 @@ func (s *Server) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 	}
 	c := calls.Get().(*waitingCall)
 	c.pull, c.reply, c.ids = req, into, splitTableIDs(c.ids[:0], req.IDs, int(j.shardCount.Load()), false)
-	err = j.callAndWait(ctx, &core.Event{
+	err = j.runRequestAndWait(ctx, &core.Event{
 		Kind: core.Pull, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round, After: req.After,
 	}, c)
 	c.pull, c.reply = nil, nil
@@ -285,9 +285,9 @@ func (s *Server) Push(ctx context.Context, req *wire.PushRequest) error {
 	}
 	c := calls.Get().(*waitingCall)
 	c.push = req
-	err = j.callAndWait(ctx, &core.Event{
+	err = j.runRequestAndWait(ctx, &core.Event{
 		Kind: core.Push, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round,
-		Range: req.Range, Floor: req.Floor, Members: req.Members, Examples: req.Examples, Payload: &Pushed{req, splitTableIDs(make([]idRanges, 0, len(req.IDs)), req.IDs, int(j.shardCount.Load()), true)},
+		Range: req.Range, Floor: req.Floor, Members: req.Members, Examples: req.Examples, Payload: &Pushed{req, splitTableIDs(make([]parallelIDRanges, 0, len(req.IDs)), req.IDs, int(j.shardCount.Load()), true)},
 	}, c)
 	c.push = nil
 	calls.Put(c)
@@ -295,50 +295,50 @@ func (s *Server) Push(ctx context.Context, req *wire.PushRequest) error {
 }
 
 // Fence implements wire.PS.
-func (s *Server) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, error) {
+func (s *Server) Fence(ctx context.Context, req *wire.FenceRequest) (wire.PartitionProgress, error) {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
-		return wire.Held{}, err
+		return wire.PartitionProgress{}, err
 	}
 	c := calls.Get().(*waitingCall)
-	err = j.callAndWait(ctx, &core.Event{Kind: core.Fence, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch}, c)
+	err = j.runRequestAndWait(ctx, &core.Event{Kind: core.Fence, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch}, c)
 	held := c.held
 	calls.Put(c)
 	return held, err
 }
 
 // Snapshot implements wire.PS.
-func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
+func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.WrittenSnapshotPart, error) {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	c := &waitingCall{done: make(chan error, 1), snap: req}
-	if err := j.callAndWait(ctx, &core.Event{
+	if err := j.runRequestAndWait(ctx, &core.Event{
 		Kind: core.Snapshot, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Round: req.Round, Cut: req.Cut,
 	}, c); err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
-	defer j.releaseCapture(c.image)
+	defer j.releaseSnapshotCapture(c.image)
 	marked()
 	j.mu.Lock()
 	epoch := j.assigned.Seq
 	j.mu.Unlock()
-	prefix, err := snapshot.PartName{
+	prefix, err := snapshot.PartBlobNaming{
 		Job: req.Job, Number: req.Number, Generation: req.Generation, Epoch: epoch, Attempt: c.image.attempt, Member: s.cfg.Member,
 	}.Prefix()
 	if err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	if !s.cfg.Alive() {
-		return wire.Written{}, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced)
+		return wire.WrittenSnapshotPart{}, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced)
 	}
 	part, err := snapshot.WritePart(ctx, s.cfg.Bucket, prefix, c.image.layout, c.image.shards)
 	if err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	j.recordWrittenBlobs(c.image, &part)
-	return wire.Written{Part: part, Examples: c.image.examples, Home: c.image.home}, nil
+	return wire.WrittenSnapshotPart{Part: part, Examples: c.image.examples, Home: c.image.home}, nil
 }
 
 // Status implements wire.PS.
@@ -367,7 +367,7 @@ func (s *Server) status(name string, withProgress bool) (wire.Status, error) {
 	for _, sh := range j.owned {
 		l := wire.ShardLoad{Shard: sh.number, Pulled: sh.pulled.Load(), Pushed: sh.pushed}
 		for _, t := range sh.tables {
-			l.Rows += int64(t.rows())
+			l.Rows += int64(t.rowCount())
 			st.Overflow += t.overflow
 			if t.admission != nil {
 				st.Declined += t.admission.declined

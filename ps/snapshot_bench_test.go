@@ -71,12 +71,12 @@ func (b *bigTable) touchSome(rng *rand.Rand, share float64) {
 func (b *bigTable) snapshot(t testing.TB, bucket *blob.Bucket, number int, committed bool) (part snapshot.Part, stall time.Duration) {
 	b.mu.Lock()
 	start := time.Now()
-	var images []snapshot.ShardImage
-	var rows []tableImage
+	var images []snapshot.FrozenShard
+	var rows []frozenTableForSnapshot
 	for s, tab := range b.shards {
-		tab.since.resolvePending(committed)
+		tab.since.recordSnapshotOutcome(committed)
 		img, r := tab.captureForSnapshot(&b.mu)
-		images, rows = append(images, snapshot.ShardImage{Shard: s, Tables: []snapshot.TableImage{img}}), append(rows, r)
+		images, rows = append(images, snapshot.FrozenShard{Shard: s, Tables: []snapshot.FrozenShardTable{img}}), append(rows, r)
 	}
 	stall = time.Since(start)
 	b.mu.Unlock()

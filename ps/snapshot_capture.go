@@ -20,7 +20,7 @@ import (
 
 // snapshotCapture is the frozen state of this server's shards at a cut.
 type snapshotCapture struct {
-	shards   []snapshot.ShardImage
+	shards   []snapshot.FrozenShard
 	tables   []capturedTable
 	home     *wire.Home
 	examples int64
@@ -32,7 +32,7 @@ type snapshotCapture struct {
 type capturedTable struct {
 	shard int
 	table *table
-	image tableImage
+	image frozenTableForSnapshot
 }
 
 // captureSnapshot freezes the state. It copies only small items: blocks are shared until they change, and rows are not copied.
@@ -41,7 +41,7 @@ func (j *job) captureSnapshot(base core.Base, attempt int64) (*snapshotCapture, 
 	j.setSnapshotBase(base)
 	c := &snapshotCapture{layout: j.model.Layout, examples: j.core.Examples(), attempt: attempt}
 	for _, s := range j.owned {
-		img := snapshot.ShardImage{Shard: s.number, Aux: map[string][]byte{}}
+		img := snapshot.FrozenShard{Shard: s.number, Aux: map[string][]byte{}}
 		n := shardCounters{Overflow: make([]int64, len(s.tables))}
 		for i, t := range s.tables {
 			ti, rows := t.captureForSnapshot(&j.mu)
@@ -82,13 +82,13 @@ func (j *job) setSnapshotBase(base core.Base) {
 			if base == core.NoBase {
 				t.since.dropBase()
 			}
-			t.since.resolvePending(base == core.LastBase)
+			t.since.recordSnapshotOutcome(base == core.LastBase)
 		}
 	}
 }
 
-// releaseCapture releases the table images of a capture. It may be called more than once.
-func (j *job) releaseCapture(c *snapshotCapture) {
+// releaseSnapshotCapture releases the table images of a capture. It may be called more than once.
+func (j *job) releaseSnapshotCapture(c *snapshotCapture) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, t := range c.tables {
@@ -173,7 +173,7 @@ func (l *snapshotLoader) Rows(s, table int, ids []uint64, rows []float32) error 
 	var sum snapshot.Digest
 	for i, id := range ids {
 		row := rows[i*w : (i+1)*w]
-		t.add(id, row)
+		t.insertRow(id, row)
 		sum.AddRow(t.name, id, row)
 	}
 	l.rows[s][table].Add(sum)
@@ -220,15 +220,15 @@ func (l *snapshotLoader) Aux(s int, name string, data []byte) error {
 		h.learned, err = l.model.LoadLearned(data)
 		h.stale = true
 		if err == nil && l.recent != nil {
-			err = h.loadRecentRowState(l.recent)
+			err = h.loadEngineRecentRowState(l.recent)
 		}
 	case snapshot.AuxRecent:
 		l.recent = data
-		err = h.loadRecentRowState(data)
+		err = h.loadEngineRecentRowState(data)
 	case snapshot.AuxProgress:
 		h.progress, err = progress.Load(data)
 	case auxNotes:
-		h.notes = rowReports{}
+		h.notes = eventTimesAndBadRows{}
 		if err = json.Unmarshal(data, &h.notes); err != nil {
 			err = fmt.Errorf("ps: restore: notes: %w: %w", tidemill.ErrCorrupt, err)
 		}
@@ -241,9 +241,9 @@ func (l *snapshotLoader) Aux(s int, name string, data []byte) error {
 	return err
 }
 
-// loadRecentRowState loads the engine's state about recent rows, if the engine keeps any.
-func (h *homeState) loadRecentRowState(data []byte) error {
-	if r, ok := h.learned.(engine.TrainingDataKeeper); ok {
+// loadEngineRecentRowState loads the engine's state about recent rows, if the engine keeps any.
+func (h *homeState) loadEngineRecentRowState(data []byte) error {
+	if r, ok := h.learned.(engine.StateWithTrainingData); ok {
 		return r.LoadRecent(data)
 	}
 	return nil

@@ -15,8 +15,8 @@ import (
 // guards it.
 type table struct {
 	rowStore
-	freeCells
-	index   index
+	freeRowCells
+	index   rowIndex
 	layout  snapshot.TableLayout
 	decay   float64 // decay of the weight averages
 	rule    optim.Rule
@@ -26,7 +26,7 @@ type table struct {
 	// admission decides which ids get a row. If it is nil, all ids do.
 	admission *rowAdmission
 
-	// overflow counts the updates of new ids that found the table full. These ids share the row sparse.FallbackID,
+	// overflow counts the updates of new ids that found the table full. These ids share the row sparse.FallbackRowID,
 	// which does not count towards the row limit.
 	overflow   int64
 	fallback   uint64 // id of the fallback row
@@ -45,9 +45,9 @@ func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed 
 		panic("ps: unknown table value format " + layout.Values + ", which spec validation should have rejected")
 	}
 	t := &table{
-		rowStore: newRowStore(layout.Width(), layout.Dim, format), index: newIndex(),
+		rowStore: newRowStore(layout.Width(), layout.Dim, format), index: newRowIndex(),
 		layout: layout, decay: decay, rule: rule, seed: seed, name: tidemill.Hash(layout.Name),
-		fresh: make([]float32, layout.Width()), fallback: sparse.FallbackID(shard),
+		fresh: make([]float32, layout.Width()), fallback: sparse.FallbackRowID(shard),
 	}
 	t.rounding = tidemill.Mix(seed^0xa54ff53a5f1d36f1) ^ t.name
 	t.admission = newRowAdmission(layout.Admit, seed, t.name, v)
@@ -57,15 +57,15 @@ func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed 
 	return t
 }
 
-// track records all further changes to the table's rows in c, until untrack is called.
-func (t *table) track(c *changeSet) { t.watchers = append(t.watchers, c) }
+// trackChanges records all further changes to the table's rows in c, until untrack is called.
+func (t *table) trackChanges(c *changeSet) { t.watchers = append(t.watchers, c) }
 
-func (t *table) untrack(c *changeSet) {
+func (t *table) stopTrackingChanges(c *changeSet) {
 	t.watchers = slices.DeleteFunc(t.watchers, func(w *changeSet) bool { return w == c })
 }
 
-// rows returns the number of rows.
-func (t *table) rows() int { return t.n - t.dead.len() }
+// rowCount returns the number of rows.
+func (t *table) rowCount() int { return t.n - t.dead.len() }
 
 // find returns the row number of id, or -1.
 func (t *table) find(id uint64) int { return t.index.find(&t.rowStore, id, tidemill.Mix(id)) }
@@ -77,9 +77,9 @@ func (t *table) read(dst []float32, id uint64, row int) {
 		t.writeMissingPageReply(dst)
 		return
 	}
-	if row < 0 && t.full() {
+	if row < 0 && t.isAtRowLimit() {
 		if t.hasFadingCounts() {
-			engine.WriteTableFullRow(dst)
+			engine.WriteRowForUnadmittedID(dst)
 			return
 		}
 		row = t.find(t.fallback)
@@ -92,9 +92,9 @@ func (t *table) read(dst []float32, id uint64, row int) {
 	t.copyWeights(dst, row)
 }
 
-// full reports whether the table has reached its row limit. The fallback row does not count.
-func (t *table) full() bool {
-	n := t.rows()
+// isAtRowLimit reports whether the table has reached its row limit. The fallback row does not count.
+func (t *table) isAtRowLimit() bool {
+	n := t.rowCount()
 	return t.maxRows > 0 && (n > t.maxRows || n == t.maxRows && t.find(t.fallback) < 0)
 }
 
@@ -107,7 +107,7 @@ func (t *table) rowForGradient(id uint64, row int, before int64) (uint64, int, b
 	if t.admission != nil && !t.admission.admits(id, before) {
 		return 0, 0, false
 	}
-	if t.full() {
+	if t.isAtRowLimit() {
 		t.overflow++
 		if t.hasFadingCounts() {
 			return 0, 0, false
@@ -118,10 +118,10 @@ func (t *table) rowForGradient(id uint64, row int, before int64) (uint64, int, b
 	return id, row, true
 }
 
-// update applies the gradient grad [dim] to the row of id, given its row number. k is the number of examples in the
+// applyRowGradient applies the gradient grad [dim] to the row of id, given its row number. k is the number of examples in the
 // batch, and before is the number that the job trained earlier. If the row number is -1, the id must not be in the
 // table, and it is inserted if it is admitted.
-func (t *table) update(id uint64, row int, grad []float32, scale float32, before, k int64) {
+func (t *table) applyRowGradient(id uint64, row int, grad []float32, scale float32, before, k int64) {
 	id, row, ok := t.rowForGradient(id, row, before)
 	if !ok {
 		return
@@ -136,35 +136,35 @@ func (t *table) update(id uint64, row int, grad []float32, scale float32, before
 	if t.layout.Uses {
 		t.countRowUse(r)
 	}
-	w, state := t.layout.Weight(r), t.layout.StateOf(r)
+	w, state := t.layout.Weight(r), t.layout.OptimizerStateOf(r)
 	if t.layout.Average {
-		advanceIdleAverage(t.layout.AverageOf(r), w, t.decay, before-int64(t.layout.At(r)))
+		advanceIdleWeightAverage(t.layout.AveragedWeightsOf(r), w, t.decay, before-int64(t.layout.AveragedAtExample(r)))
 	}
 	t.rule.Apply(w, state, grad, scale)
 	if t.format != quant.Float32 {
 		t.format.Round(w, t.rounding^tidemill.Mix(id+uint64(before)*0x9e3779b97f4a7c15))
 	}
 	if t.layout.Average {
-		t.advanceAverage(r, before, k)
+		t.advanceWeightAverage(r, before, k)
 	}
 	if fresh {
-		t.add(id, r)
+		t.insertRow(id, r)
 	} else {
-		t.store(row, r)
+		t.setRowValues(row, r)
 	}
 }
 
-// advanceAverage advances the weight average of the just-updated row r to the end of a batch of k examples. before is
+// advanceWeightAverage advances the weight average of the just-updated row r to the end of a batch of k examples. before is
 // the number of examples that the job trained earlier. One batch may update the fallback row several times, but its
 // examples are counted only once.
-func (t *table) advanceAverage(r []float32, before, k int64) {
+func (t *table) advanceWeightAverage(r []float32, before, k int64) {
 	now := before + k
-	advanceIdleAverage(t.layout.AverageOf(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.At(r))))
-	t.layout.PutAt(r, uint64(now))
+	advanceIdleWeightAverage(t.layout.AveragedWeightsOf(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.AveragedAtExample(r))))
+	t.layout.PutAveragedAtExample(r, uint64(now))
 }
 
-// advanceIdleAverage advances the average avg by n examples during which the weights stayed at w.
-func advanceIdleAverage(avg, w []float32, decay float64, n int64) {
+// advanceIdleWeightAverage advances the average avg by n examples during which the weights stayed at w.
+func advanceIdleWeightAverage(avg, w []float32, decay float64, n int64) {
 	if n > 0 {
 		snapshot.AdvanceMovingAverage(avg, w, avg, decay, uint64(n))
 	}
@@ -177,10 +177,10 @@ func (t *table) initialRow(id uint64, examples int64) []float32 {
 	clear(r)
 	w := t.layout.Weight(r)
 	t.layout.Init.Fill(w, t.seed, t.name, id, 0)
-	t.rule.Init(t.layout.StateOf(r), w)
+	t.rule.Init(t.layout.OptimizerStateOf(r), w)
 	if t.layout.Average {
-		copy(t.layout.AverageOf(r), w)
-		t.layout.PutAt(r, uint64(examples))
+		copy(t.layout.AveragedWeightsOf(r), w)
+		t.layout.PutAveragedAtExample(r, uint64(examples))
 	}
 	return r
 }
@@ -188,12 +188,12 @@ func (t *table) initialRow(id uint64, examples int64) []float32 {
 // remove deletes a row. Watchers record the removal, and existing images still contain the row.
 func (t *table) remove(row int) {
 	id := t.id(row)
-	t.since.removed(t, row, id)
+	t.since.recordRemoval(t, row, id)
 	for _, c := range t.watchers {
-		c.removed(row, id)
+		c.recordRemoval(row, id)
 	}
 	if t.sinceDelta != nil {
-		t.sinceDelta.removed(row, id)
+		t.sinceDelta.recordRemoval(row, id)
 	}
 	t.index.remove(tidemill.Mix(id), row)
 	t.dead.add(row)
@@ -204,8 +204,8 @@ func (t *table) remove(row int) {
 	}
 }
 
-// add inserts a row with the given values and returns its number. id must not be in the table.
-func (t *table) add(id uint64, values []float32) int {
+// insertRow inserts a row with the given values and returns its number. id must not be in the table.
+func (t *table) insertRow(id uint64, values []float32) int {
 	var row int
 	if last := len(t.free) - 1; last >= 0 {
 		row, t.free = t.free[last], t.free[:last]
@@ -214,9 +214,9 @@ func (t *table) add(id uint64, values []float32) int {
 	} else {
 		row = t.appendRow(id)
 	}
-	t.store(row, values)
+	t.setRowValues(row, values)
 	t.index.insert(&t.rowStore, tidemill.Mix(id), row)
-	t.since.inserted(row)
+	t.since.recordInsertion(row)
 	if t.sinceDelta != nil {
 		t.sinceDelta.rows.add(row)
 	}
@@ -236,7 +236,7 @@ func (t *table) canUpdateInPlace() bool {
 // old values in all images.
 func (t *table) rowForWriting(row int) []float32 {
 	r := t.row(row)
-	t.since.changed(t, row, r)
+	t.since.recordChange(t, row, r)
 	if t.sinceDelta != nil {
 		t.sinceDelta.rows.add(row)
 	}

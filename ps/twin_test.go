@@ -146,7 +146,7 @@ func TestRestore(t *testing.T) {
 
 			chain, err := snapshot.ManifestChain(bucket, c.asg.Job)
 			must(t, err)
-			must(t, snapshot.Commit(ctx, chain, &snapshot.Manifest{
+			must(t, snapshot.CommitManifest(ctx, chain, &snapshot.Manifest{
 				Format: snapshot.Format, Job: c.asg.Job, Model: "test", Number: 1, Generation: 1, Cut: w.cut(half), Round: half, Examples: s.examples,
 				Spec: *w.spec, Schema: w.schema, Layout: w.model.Layout, Parts: s.parts, Digest: snapshot.DigestOfParts(s.parts),
 			}))

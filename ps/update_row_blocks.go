@@ -9,22 +9,22 @@ import (
 )
 
 // applyBlock applies the gradients of a block of ids that f has looked up, in two passes. The first gives each id a row
-// that may be changed, and the second runs the optimizer on all rows. The result is that of table.update for each id.
+// that may be changed, and the second runs the optimizer on all rows. The result is that of table.applyRowGradient for each id.
 //
 // applyBlock returns false and changes nothing unless every id gets a row of its own, and the table has no averages.
 // No gradient may be buffered in u.
-func (u *gradientBuffer) applyBlock(f *lookupResult, ids []uint64, grads []float32) bool {
+func (u *gradientBuffer) applyBlock(f *rowLookupResult, ids []uint64, grads []float32) bool {
 	first, runs := f.runs[0].tab, f.runs[:f.n]
 	if first.layout.Average || first.layout.Lasts > 0 || first.admission != nil {
 		return false
 	}
-	mayFill := func(r shardIDRange) bool { return r.tab.rows()+len(ids) >= r.tab.maxRows }
+	mayFill := func(r shardIDRange) bool { return r.tab.rowCount()+len(ids) >= r.tab.maxRows }
 	if first.maxRows > 0 && slices.ContainsFunc(runs, mayFill) || hasDuplicateID(ids, f.hashes[:len(ids)]) {
 		return false
 	}
 	moved := false
 	for _, r := range runs {
-		moved = r.tab.prepareRows(f, r.from, ids[:r.end], u.before, moved)
+		moved = r.tab.prepareRowsForUpdate(f, r.from, ids[:r.end], u.before, moved)
 	}
 	weights := f.weights[:len(ids)]
 	for _, r := range runs {
@@ -40,7 +40,7 @@ func (u *gradientBuffer) applyBlock(f *lookupResult, ids []uint64, grads []float
 	for i := range weights {
 		each[i] = &grads[i*u.dim]
 	}
-	engine.ApplyRows(first.rule, weights, each[:len(weights)], u.dim, u.scale)
+	engine.ApplyRowGradients(first.rule, weights, each[:len(weights)], u.dim, u.scale)
 	return true
 }
 
@@ -57,19 +57,19 @@ func hasDuplicateID(ids, hashes []uint64) bool {
 	return false
 }
 
-// prepareRows makes the rows of ids[from:] ready for an update: it inserts the missing ones, and records that all of
+// prepareRowsForUpdate makes the rows of ids[from:] ready for an update: it inserts the missing ones, and records that all of
 // them change. It sets their numbers and addresses in f. The argument moved and the result tell whether an insertion in
 // this block has moved rows, which outdates the addresses.
-func (t *table) prepareRows(f *lookupResult, from int, ids []uint64, before int64, moved bool) bool {
+func (t *table) prepareRowsForUpdate(f *rowLookupResult, from int, ids []uint64, before int64, moved bool) bool {
 	watched, holes := len(t.watchers)+len(t.images) > 0, t.dead.len() > 0
 	for i := from; i < len(ids); i++ {
 		id, row, w := ids[i], int(f.rows[i]), f.weights[i]
 		switch {
-		case w == nil || moved || kernel.CellID(w) != id || holes && t.dead.has(row):
+		case w == nil || moved || kernel.ParameterRowID(w) != id || holes && t.dead.has(row):
 			if row = t.index.find(&t.rowStore, id, f.hashes[i]); row < 0 {
-				at := t.firstChunk()
-				row = t.add(id, t.initialRow(id, before))
-				moved = moved || t.firstChunk() != at
+				at := t.firstChunkAddress()
+				row = t.insertRow(id, t.initialRow(id, before))
+				moved = moved || t.firstChunkAddress() != at
 			} else {
 				t.rowForWriting(row)
 			}

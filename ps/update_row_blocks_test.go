@@ -70,11 +70,11 @@ func (w *watchedTable) observe(change int) {
 		}
 	case 3:
 		if w.watcher != nil {
-			w.untrack(w.watcher)
+			w.stopTrackingChanges(w.watcher)
 			w.watcher = nil
 		} else {
 			w.watcher = &changeSet{}
-			w.track(w.watcher)
+			w.trackChanges(w.watcher)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func TestBlocksEqualSingleUpdates(t *testing.T) {
 		r, dim := optim.Rule(tally), 2*(1+rng.IntN(3))
 		switch rng.IntN(3) {
 		case 0:
-			r, dim = engine.EpochSumRule{Tally: tally}, engine.EpochSumRowLen(dim)
+			r, dim = engine.EpochSumUpdateRule{Tally: tally}, engine.EpochSumRowLen(dim)
 		case 1:
 			r, _ = optim.New(choices[rng.IntN(len(choices))])
 			dim = 1 + rng.IntN(9)
@@ -121,7 +121,7 @@ func TestBlocksEqualSingleUpdates(t *testing.T) {
 			grads, pulled := make([]float32, len(ids)*dim), make([]int32, len(ids))
 			for i := range grads {
 				grads[i] = rng.Float32()
-				if _, dated := r.(engine.EpochSumRule); dated && i%dim == dim-1 {
+				if _, dated := r.(engine.EpochSumUpdateRule); dated && i%dim == dim-1 {
 					grads[i] = engine.EpochStamp(step / 3)
 				}
 			}

@@ -86,7 +86,7 @@ func TestLabelOfALoadingVersion(t *testing.T) {
 			}
 		}
 	}
-	w.write(predicttest.VersionFiles(t, "m", 2))
+	w.write(predicttest.RandomVersionFiles(t, "m", 2))
 	label(9) // version 9 does not exist in the store
 	settles(codes.Unavailable.String())
 	w.answers("", "1")
@@ -143,7 +143,7 @@ func TestSwapsAmongAThousandRequests(t *testing.T) {
 	const versions = 6
 	want := map[int64][]float32{}
 	for n := int64(1); n <= versions; n++ {
-		f := predicttest.VersionFiles(t, "m", n)
+		f := predicttest.RandomVersionFiles(t, "m", n)
 		m, err := predict.Load(f)
 		if err != nil {
 			t.Fatal(err)
@@ -194,7 +194,7 @@ func TestVersionsLargerThanMemory(t *testing.T) {
 	cfg := Config{Models: []string{"m"}, free: func() (int64, bool) { return free.Load(), true }}
 	w := start(t, cfg)
 	w.publish("m", 1)
-	large := predicttest.VersionFiles(t, "m", 2)
+	large := predicttest.RandomVersionFiles(t, "m", 2)
 	for i := range 10_000 {
 		large.Tables[0].IDs = append(large.Tables[0].IDs, tidemill.Mix(uint64(i)))
 		large.Tables[0].Weights = append(large.Tables[0].Weights, 1)

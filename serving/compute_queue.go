@@ -27,12 +27,12 @@ type computeQueue struct {
 	busy       int
 	waiting    requestHeap
 	inProgress float64 // estimated remaining work of the computing requests, in seconds
-	costs      map[string]*rowCosts
+	costs      map[string]*rowTimeEstimates
 	meanCost   float64 // moving average of the cost of a request, in seconds
 	lastEmpty  float64 // last time at which no request was waiting, in seconds since the queue was created
 	lastShed   float64 // time of the last scan for requests that will miss their deadline, in seconds since the queue was created
 	pace       throughputMeter
-	reads      unreadRequestCounter
+	reads      requestReadTracker
 	clients    map[any]int // number of waiting or computing requests, by client
 }
 
@@ -55,17 +55,17 @@ type queuedRequest struct {
 func newComputeQueue(slots int, now func() time.Time) *computeQueue {
 	slots = max(1, slots)
 	return &computeQueue{
-		now: now, born: now(), slots: slots, costs: map[string]*rowCosts{}, clients: map[any]int{},
+		now: now, born: now(), slots: slots, costs: map[string]*rowTimeEstimates{}, clients: map[any]int{},
 		pace: throughputMeter{most: float64(slots), is: float64(slots)},
 	}
 }
 
 func (q *computeQueue) elapsedSeconds() float64 { return q.now().Sub(q.born).Seconds() }
 
-// deadline returns the deadline of ctx, in seconds since the queue was created. A context without a deadline may
+// deadlineSeconds returns the deadline of ctx, in seconds since the queue was created. A context without a deadline may
 // instead limit the wait in the queue. In that case waitOnly is true, and the deadline applies only to the start of the
 // computation.
-func (q *computeQueue) deadline(ctx context.Context) (at float64, waitOnly bool) {
+func (q *computeQueue) deadlineSeconds(ctx context.Context) (at float64, waitOnly bool) {
 	if d, ok := ctx.Deadline(); ok {
 		return d.Sub(q.born).Seconds(), false
 	}
@@ -119,7 +119,7 @@ func (q *computeQueue) waitForSlot(ctx context.Context, client any, model string
 	q.mu.Lock()
 	now := q.elapsedSeconds()
 	t := &queuedRequest{q: q, client: client, model: model, rows: rows, left: rows, at: -1, cost: q.costs[model].estimate(rows)}
-	if t.deadline, t.waitOnly = q.deadline(ctx); t.waitOnly {
+	if t.deadline, t.waitOnly = q.deadlineSeconds(ctx); t.waitOnly {
 		t.deadline += t.cost
 	}
 	t.key = now + t.cost*float64(q.clients[client]+1)
@@ -131,7 +131,7 @@ func (q *computeQueue) waitForSlot(ctx context.Context, client any, model string
 	q.clients[client]++
 	if idle {
 		q.lastEmpty = now
-		q.begin(t, now)
+		q.recordComputeStart(t, now)
 		q.mu.Unlock()
 		return t, nil
 	}
@@ -165,12 +165,12 @@ func (t *queuedRequest) wait(ctx context.Context) error {
 		if t.at >= 0 {
 			heap.Remove(&q.waiting, t.at)
 		} else if <-t.ready == nil { // the request got a slot just as it was cancelled, so give the slot back
-			q.end(t)
+			q.recordComputeEnd(t)
 			q.dispatch()
 		}
 	}
 	defer q.mu.Unlock()
-	q.decrementClient(t)
+	q.decrementClientRequests(t)
 	return err
 }
 
@@ -180,10 +180,10 @@ func (t *queuedRequest) wait(ctx context.Context) error {
 func (t *queuedRequest) yieldBetweenParts(ctx context.Context, rows int) error {
 	q := t.q
 	q.mu.Lock()
-	q.updateCosts(t, rows)
+	q.updateCostEstimates(t, rows)
 	if err := ctx.Err(); err != nil {
-		q.end(t)
-		q.decrementClient(t)
+		q.recordComputeEnd(t)
+		q.decrementClientRequests(t)
 		q.dispatch()
 		q.mu.Unlock()
 		return err
@@ -192,7 +192,7 @@ func (t *queuedRequest) yieldBetweenParts(ctx context.Context, rows int) error {
 		q.mu.Unlock()
 		return nil
 	}
-	q.end(t)
+	q.recordComputeEnd(t)
 	return t.wait(ctx)
 }
 
@@ -206,20 +206,20 @@ func (t *queuedRequest) leave(whole bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if whole {
-		q.updateCosts(t, t.left)
+		q.updateCostEstimates(t, t.left)
 	}
-	q.end(t)
-	q.decrementClient(t)
+	q.recordComputeEnd(t)
+	q.decrementClientRequests(t)
 	q.dispatch()
 }
 
-// updateCosts updates the cost estimates after some rows of t were computed. The caller holds mu.
-func (q *computeQueue) updateCosts(t *queuedRequest, rows int) {
+// updateCostEstimates updates the cost estimates after some rows of t were computed. The caller holds mu.
+func (q *computeQueue) updateCostEstimates(t *queuedRequest, rows int) {
 	now := q.elapsedSeconds()
 	part := t.cost * float64(rows) / float64(max(1, t.left))
 	c := q.costs[t.model]
 	if c == nil {
-		c = new(rowCosts)
+		c = new(rowTimeEstimates)
 		q.costs[t.model] = c
 	}
 	c.observe(t.rows, (now-t.began)/float64(max(1, rows)))
@@ -231,20 +231,20 @@ func (q *computeQueue) updateCosts(t *queuedRequest, rows int) {
 	}
 }
 
-// begin and end account for the start and the end of a computation. The caller holds mu.
-func (q *computeQueue) begin(t *queuedRequest, now float64) {
+// recordComputeStart and end account for the start and the end of a computation. The caller holds mu.
+func (q *computeQueue) recordComputeStart(t *queuedRequest, now float64) {
 	if t.waitOnly {
 		t.deadline = math.Inf(1)
 	}
 	q.busy, q.inProgress, t.began = q.busy+1, q.inProgress+t.cost, now
 }
 
-func (q *computeQueue) end(t *queuedRequest) {
+func (q *computeQueue) recordComputeEnd(t *queuedRequest) {
 	q.busy, q.inProgress = q.busy-1, max(0, q.inProgress-t.cost)
 }
 
-// decrementClient removes a finished request from its client's count. The caller holds mu.
-func (q *computeQueue) decrementClient(t *queuedRequest) {
+// decrementClientRequests removes a finished request from its client's count. The caller holds mu.
+func (q *computeQueue) decrementClientRequests(t *queuedRequest) {
 	t.q = nil
 	if q.clients[t.client]--; q.clients[t.client] <= 0 {
 		delete(q.clients, t.client)
@@ -261,7 +261,7 @@ func (q *computeQueue) dispatch() {
 			t.ready <- errLate
 			continue
 		}
-		q.begin(t, now)
+		q.recordComputeStart(t, now)
 		t.ready <- nil
 	}
 	if len(q.waiting) == 0 {
@@ -298,7 +298,7 @@ func (q *computeQueue) shedLateRequests(now float64) {
 // have only a queue timeout. Over HTTP, reading is slow only while bodies wait; at other times an outdated measurement
 // would make an idle server refuse requests.
 func (q *computeQueue) wouldMissDeadline(ctx context.Context, client any, http, decoding bool) bool {
-	deadline, waitOnly := q.deadline(ctx)
+	deadline, waitOnly := q.deadlineSeconds(ctx)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.elapsedSeconds()
@@ -308,13 +308,13 @@ func (q *computeQueue) wouldMissDeadline(ctx context.Context, client any, http, 
 	if !math.IsInf(deadline, 1) {
 		before := 0.0
 		if decoding || !waitOnly && !http {
-			before = max(readMargin*q.reads.medianReadTime(now), q.reads.count(now)*q.meanCost/q.pace.is)
+			before = max(readMargin*q.reads.medianReadTime(now), q.reads.estimateUnreadCount(now)*q.meanCost/q.pace.is)
 		}
 		if !q.canMeetDeadline(now, now+q.meanCost*float64(q.clients[client]+1), q.meanCost, deadline, before) {
 			return true
 		}
 	}
-	q.reads.add(now, 1)
+	q.reads.adjustUnreadCount(now, 1)
 	return false
 }
 
@@ -325,18 +325,18 @@ func (q *computeQueue) hasWaiters() bool {
 	return len(q.waiting) > 0
 }
 
-// recordReadTime records that a request has been read, given the time since it was admitted.
-func (q *computeQueue) recordReadTime(took time.Duration) {
+// recordRequestReadDuration records that a request has been read, given the time since it was admitted.
+func (q *computeQueue) recordRequestReadDuration(took time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.reads.recordRead(q.elapsedSeconds(), took.Seconds())
 }
 
-// rowCosts holds moving averages of a model's cost per row, in seconds. It has one entry for each power-of-two range of
+// rowTimeEstimates holds moving averages of a model's cost per row, in seconds. It has one entry for each power-of-two range of
 // the number of rows in a request. 0 means unknown.
-type rowCosts [16]float64
+type rowTimeEstimates [16]float64
 
-func (c *rowCosts) observe(rows int, each float64) {
+func (c *rowTimeEstimates) observe(rows int, each float64) {
 	e := &c[min(bits.Len(uint(rows)), len(c)-1)]
 	if *e == 0 {
 		*e = each
@@ -345,7 +345,7 @@ func (c *rowCosts) observe(rows int, each float64) {
 }
 
 // estimate returns the expected time for the given number of rows, based on the nearest request size with a known cost.
-func (c *rowCosts) estimate(rows int) float64 {
+func (c *rowTimeEstimates) estimate(rows int) float64 {
 	if c == nil {
 		return 0
 	}
@@ -381,9 +381,9 @@ func (p *throughputMeter) addWork(now, work float64, crowd bool) {
 	}
 }
 
-// unreadRequestCounter tracks the requests that were admitted on their headers but are not yet read. It estimates their number
+// requestReadTracker tracks the requests that were admitted on their headers but are not yet read. It estimates their number
 // and the time that reading takes.
-type unreadRequestCounter struct {
+type requestReadTracker struct {
 	n, noted float64 // number of unread requests, and the time of that count; the number decays because a client may send only headers
 
 	window int // index of the current window of lagEvery seconds
@@ -397,21 +397,23 @@ const (
 	lagEvery     = 0.05
 )
 
-func (c *unreadRequestCounter) count(now float64) float64 {
+func (c *requestReadTracker) estimateUnreadCount(now float64) float64 {
 	return c.n * math.Exp2((c.noted-now)/readHalfLife)
 }
 
-func (c *unreadRequestCounter) add(now, n float64) { c.n, c.noted = max(0, c.count(now)+n), now }
+func (c *requestReadTracker) adjustUnreadCount(now, n float64) {
+	c.n, c.noted = max(0, c.estimateUnreadCount(now)+n), now
+}
 
-func (c *unreadRequestCounter) recordRead(now, took float64) {
-	c.add(now, -math.Exp2(-took/readHalfLife))
+func (c *requestReadTracker) recordRead(now, took float64) {
+	c.adjustUnreadCount(now, -math.Exp2(-took/readHalfLife))
 	c.rotateWindow(now)
 	c.took[c.seen%len(c.took)] = took
 	c.seen++
 }
 
 // rotateWindow starts a new window if the current one has ended.
-func (c *unreadRequestCounter) rotateWindow(now float64) {
+func (c *requestReadTracker) rotateWindow(now float64) {
 	w := int(now / lagEvery)
 	if w == c.window {
 		return
@@ -426,7 +428,7 @@ func (c *unreadRequestCounter) rotateWindow(now float64) {
 
 // medianReadTime returns the median read time of recent requests. The median reflects delays in the server, not individual slow
 // clients. Without recent requests it is 0, so that a request is admitted and provides a new measurement.
-func (c *unreadRequestCounter) medianReadTime(now float64) float64 {
+func (c *requestReadTracker) medianReadTime(now float64) float64 {
 	c.rotateWindow(now)
 	return c.median
 }

@@ -148,7 +148,7 @@ func TestLagRefuses(t *testing.T) {
 			t.Error("crowded from the start")
 		}
 		for range 20 {
-			q.recordReadTime(400 * time.Millisecond)
+			q.recordRequestReadDuration(400 * time.Millisecond)
 		}
 		<-time.After(50 * time.Millisecond)
 		if !q.wouldMissDeadline(ctx, "", false, false) {
@@ -235,9 +235,9 @@ func TestSlowClientIsNoCrowd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newComputeQueue(2, time.Now)
 		for range 50 {
-			q.recordReadTime(2 * time.Second)
-			q.recordReadTime(time.Millisecond)
-			q.recordReadTime(time.Millisecond)
+			q.recordRequestReadDuration(2 * time.Second)
+			q.recordRequestReadDuration(time.Millisecond)
+			q.recordRequestReadDuration(time.Millisecond)
 			<-time.After(10 * time.Millisecond)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)

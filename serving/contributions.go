@@ -26,9 +26,9 @@ const ContributionsName = "contributions"
 // predictions.
 const maxExplained = 64
 
-// takeRequestedOutput removes a built-in output from the outputs that a call requests, and reports whether it was requested. A
+// removeOutputIfRequested removes a built-in output from the outputs that a call requests, and reports whether it was requested. A
 // column of the same name that the version computes takes precedence.
-func (v *version) takeRequestedOutput(c *Call, name string) bool {
+func (v *version) removeOutputIfRequested(c *Call, name string) bool {
 	at := slices.Index(c.Made, name)
 	if at < 0 || slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name }) {
 		return false
@@ -47,7 +47,7 @@ func (v *version) maxContributionPredictions(c *Call, rows int) (int, error) {
 	}
 	each := 1
 	if c.background != nil {
-		each += attribution.RowsToScore(len(v.model.Columns()), int(c.background.rows.NumRows()))
+		each += attribution.ShapleyPredictionCount(len(v.model.Columns()), int(c.background.rows.NumRows()))
 	}
 	if c.words {
 		each += len(v.textFeatures()) * attribution.WordsScored
@@ -55,9 +55,9 @@ func (v *version) maxContributionPredictions(c *Call, rows int) (int, error) {
 	return rows * each, nil
 }
 
-// contributionRows prepares rows for computing contributions. It keeps only the columns that predictions need, and converts
+// prepareRowsForContributions prepares rows for computing contributions. It keeps only the columns that predictions need, and converts
 // them to the types to which requests are decoded. The caller releases the result.
-func (v *version) contributionRows(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (v *version) prepareRowsForContributions(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	var fields []arrow.Field
 	var columns []arrow.Array
 	defer func() {
@@ -70,7 +70,7 @@ func (v *version) contributionRows(rows arrow.RecordBatch) (arrow.RecordBatch, e
 		if len(at) == 0 {
 			return nil, fmt.Errorf("the rows have no column %q: %w", c.Name, tidemill.ErrCorrupt)
 		}
-		col, err := v.columns[v.columnIndex(c.Name)].toRequestType(rows.Column(at[0]))
+		col, err := v.columns[v.columnIndex(c.Name)].castToDecodedType(rows.Column(at[0]))
 		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", c.Name, err)
 		}
@@ -79,8 +79,8 @@ func (v *version) contributionRows(rows arrow.RecordBatch) (arrow.RecordBatch, e
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, rows.NumRows()), nil
 }
 
-// toRequestType converts values to the type that requests are decoded to. The caller releases the result.
-func (c *inputColumn) toRequestType(values arrow.Array) (arrow.Array, error) {
+// castToDecodedType converts values to the type that requests are decoded to. The caller releases the result.
+func (c *inputColumn) castToDecodedType(values arrow.Array) (arrow.Array, error) {
 	if arrow.TypeEqual(values.DataType(), c.batch) {
 		values.Retain()
 		return values, nil
@@ -116,7 +116,7 @@ func (c *inputColumn) toRequestType(values arrow.Array) (arrow.Array, error) {
 }
 
 // computeContributions computes the column contributions for rows that have already been predicted.
-func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBatch, against *backgroundRows, s *predict.Scorer, t *queuedRequest) (*Made, error) {
+func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBatch, against *shapleyBackground, s *predict.Scorer, t *queuedRequest) (*Made, error) {
 	if !v.model.Spec().HasLabel() {
 		return anomalyContributions(rows, s)
 	}
@@ -142,7 +142,7 @@ func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBat
 		return m, nil
 	}
 	m.Background = against.source
-	all, err := v.contributionRows(rows)
+	all, err := v.prepareRowsForContributions(rows)
 	if err != nil {
 		return nil, err
 	}

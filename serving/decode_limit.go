@@ -19,10 +19,10 @@ func (s *Server) Reading(ctx context.Context, client, model string, bytes int) (
 	if bytes <= rpc.SmallBody {
 		return func(bool) {}, nil
 	}
-	t, err := s.readings.waitForSlot(ctx, clientOf(ctx, client), model, bytes>>10)
+	t, err := s.readings.waitForSlot(ctx, clientIdentity(ctx, client), model, bytes>>10)
 	if err != nil {
 		start := s.cfg.Now()
-		if a, ok := ctx.Value(admissionInfo{}).(*admissionInfo); ok {
+		if a, ok := ctx.Value(requestAdmission{}).(*requestAdmission); ok {
 			start = a.at
 		}
 		s.recordRefusalLatency(start)
@@ -34,9 +34,9 @@ func (s *Server) Reading(ctx context.Context, client, model string, bytes int) (
 // envoyTimeout is the header in which Envoy sends its timeout for the response, in milliseconds.
 const envoyTimeout = "X-Envoy-Expected-Rq-Timeout-Ms"
 
-// requestContext returns the context for an HTTP request. It has the proxy's deadline if there is one, and otherwise a limit on
+// httpRequestContext returns the context for an HTTP request. It has the proxy's deadline if there is one, and otherwise a limit on
 // the wait in the queue.
-func (s *Server) requestContext(r *http.Request) (context.Context, context.CancelFunc) {
+func (s *Server) httpRequestContext(r *http.Request) (context.Context, context.CancelFunc) {
 	if ms, err := strconv.ParseInt(r.Header.Get(envoyTimeout), 10, 32); err == nil && ms > 0 {
 		return context.WithTimeout(r.Context(), time.Duration(ms)*time.Millisecond)
 	}

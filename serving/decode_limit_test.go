@@ -19,7 +19,7 @@ func TestWaitingWithoutDeadline(t *testing.T) {
 	r := httptest.NewRequest(http.MethodPost, "/", nil)
 	synctest.Test(t, func(t *testing.T) {
 		q := newComputeQueue(1, time.Now)
-		ctx, cancel := s.requestContext(r)
+		ctx, cancel := s.httpRequestContext(r)
 		defer cancel()
 		if _, ok := ctx.Deadline(); ok {
 			t.Error("a request without a deadline has got one for its answer")
@@ -56,14 +56,14 @@ func TestWaitingWithoutDeadline(t *testing.T) {
 		first.leave(true)
 	})
 	r.Header.Set(envoyTimeout, "250")
-	ctx, cancel := s.requestContext(r)
+	ctx, cancel := s.httpRequestContext(r)
 	defer cancel()
 	if d, ok := ctx.Deadline(); !ok || time.Until(d) > 250*time.Millisecond {
 		t.Error("a proxy's deadline does not count")
 	}
 	for _, odd := range []string{"", "0", "-5", "soon", "99999999999999"} {
 		r.Header.Set(envoyTimeout, odd)
-		ctx, cancel := s.requestContext(r)
+		ctx, cancel := s.httpRequestContext(r)
 		if _, ok := ctx.Deadline(); ok {
 			t.Errorf("%q is taken for a deadline", odd)
 		}

@@ -38,7 +38,7 @@ func optionalEventTimeColumn(m *predict.Model) string {
 func (c *inputColumn) encodeTime(t time.Time) (int64, string) {
 	switch elem := c.elem.(type) {
 	case *arrow.TimestampType:
-		t = c.localTime(t)
+		t = c.toColumnLocalTime(t)
 		switch elem.Unit {
 		case arrow.Second:
 			return t.Unix(), ""
@@ -60,7 +60,7 @@ func (c *inputColumn) encodeTime(t time.Time) (int64, string) {
 	return t.UnixMilli(), ""
 }
 
-// addEventTime appends the current time as the event time to a request that lacks it. place is the result of matchInputs,
+// addEventTime appends the current time as the event time to a request that lacks it. place is the result of matchInputsToColumns,
 // and is updated.
 func (v *version) addEventTime(inputs []Input, place []int, rows int, now time.Time) []Input {
 	at := slices.IndexFunc(v.columns, func(c inputColumn) bool { return c.role == roleNow })
@@ -94,23 +94,23 @@ func (c *inputColumn) fillEventTimes(arr arrow.Array, now time.Time) arrow.Array
 		null := arr.IsNull(i)
 		switch b := b.(type) {
 		case *array.TimestampBuilder:
-			b.Append(valueOrNow(null, arrow.Timestamp(number), arr.(*array.Timestamp).Value, i))
+			b.Append(eventTimeOrNow(null, arrow.Timestamp(number), arr.(*array.Timestamp).Value, i))
 		case *array.Date32Builder:
-			b.Append(valueOrNow(null, arrow.Date32(number), arr.(*array.Date32).Value, i))
+			b.Append(eventTimeOrNow(null, arrow.Date32(number), arr.(*array.Date32).Value, i))
 		case *array.Date64Builder:
-			b.Append(valueOrNow(null, arrow.Date64(number), arr.(*array.Date64).Value, i))
+			b.Append(eventTimeOrNow(null, arrow.Date64(number), arr.(*array.Date64).Value, i))
 		case *array.Int64Builder:
-			b.Append(valueOrNow(null, number, arr.(*array.Int64).Value, i))
+			b.Append(eventTimeOrNow(null, number, arr.(*array.Int64).Value, i))
 		case *array.Float64Builder:
-			b.Append(valueOrNow(null, math.Float64frombits(uint64(number)), arr.(*array.Float64).Value, i))
+			b.Append(eventTimeOrNow(null, math.Float64frombits(uint64(number)), arr.(*array.Float64).Value, i))
 		case *array.StringBuilder:
-			b.Append(valueOrNow(null, text, arr.(*array.String).Value, i))
+			b.Append(eventTimeOrNow(null, text, arr.(*array.String).Value, i))
 		}
 	}
 	return b.NewArray()
 }
 
-func valueOrNow[T any](null bool, now T, value func(int) T, i int) T {
+func eventTimeOrNow[T any](null bool, now T, value func(int) T, i int) T {
 	if null {
 		return now
 	}

@@ -76,7 +76,7 @@ func TestRequestsWithoutTime(t *testing.T) {
 			probes := rows.NewSlice(0, 16)
 			defer probes.Release()
 			e := open(t, serving.Config{})
-			e.put(predicttest.RandomVersionFor(t, spec, 1, rows, probes))
+			e.put(predicttest.RandomVersionForSpec(t, spec, 1, rows, probes))
 			d, err := e.server.Describe(t.Context(), "m", "")
 			if err != nil || len(d.Inputs) != 1 || len(d.Optional) != 1 || d.Optional[0].Name != "ts" {
 				t.Fatalf("%+v, %v: ts is to be optional", d, err)
@@ -169,7 +169,7 @@ func TestRequestsNeedTheirTime(t *testing.T) {
 			probes := rows.NewSlice(0, 16)
 			defer probes.Release()
 			e := open(t, serving.Config{})
-			e.put(predicttest.RandomVersionFor(t, spec, 1, rows, probes))
+			e.put(predicttest.RandomVersionForSpec(t, spec, 1, rows, probes))
 			d, err := e.server.Describe(t.Context(), "m", "")
 			if err != nil || len(d.Optional) != 0 || len(d.Inputs) != len(features) {
 				t.Errorf("%+v, %v: ts is to be needed", d, err)

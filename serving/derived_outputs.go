@@ -45,7 +45,7 @@ func (m *Made) Elements(rows int) int {
 // derivedColumnsOf returns the derived columns that a model reads, in the order of the job's spec.
 func derivedColumnsOf(m *predict.Model) ([]Field, error) {
 	of := map[string]arrow.DataType{}
-	for _, c := range m.Features().Computed() {
+	for _, c := range m.Features().ComputedInputColumns() {
 		of[c.Name] = c.Type
 	}
 	for _, in := range acceptedInputs(m) {
@@ -76,16 +76,16 @@ func derivedColumnsOf(m *predict.Model) ([]Field, error) {
 func (v *version) defaultOutputs() (all []Field) {
 	datatypes := map[arrow.Type]string{arrow.FLOAT64: "FP64", arrow.BOOL: "BOOL", arrow.STRING: "BYTES"}
 	for _, f := range predict.DefaultOutputs(v.model.Spec()) {
-		if v.isNamedOutput(f.Name) {
+		if v.isBuiltInNamedOutput(f.Name) {
 			all = append(all, Field{Name: f.Name, Datatype: datatypes[f.Type.ID()], Shape: []int64{-1}})
 		}
 	}
 	return all
 }
 
-// isNamedOutput reports whether name refers to one of the named outputs of package predict. A derived column of that
+// isBuiltInNamedOutput reports whether name refers to one of the named outputs of package predict. A derived column of that
 // name takes precedence.
-func (v *version) isNamedOutput(name string) bool {
+func (v *version) isBuiltInNamedOutput(name string) bool {
 	return predict.IsNamedOutput(name) && !slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name })
 }
 
@@ -93,7 +93,7 @@ func (v *version) isNamedOutput(name string) bool {
 func (v *version) checkDerivedOutputNames(names []string) error {
 	named := 0
 	for _, name := range names {
-		if v.isNamedOutput(name) {
+		if v.isBuiltInNamedOutput(name) {
 			if _, err := predict.OutputType(v.model.Spec(), name); err != nil {
 				return err
 			}
@@ -123,11 +123,11 @@ func (v *version) checkDerivedOutputNames(names []string) error {
 // The Scorer s has computed their predictions; it is nil for the constant baseline.
 func (v *version) computeDerivedOutputs(rows arrow.RecordBatch, names []string, s *predict.Scorer, predictions []float32) ([]Made, error) {
 	plan, out := v.model.Features(), make([]Made, len(names))
-	computed := plan.Computed()
+	computed := plan.ComputedInputColumns()
 	for i, name := range names {
 		var col arrow.Array
 		switch {
-		case v.isNamedOutput(name):
+		case v.isBuiltInNamedOutput(name):
 			var err error
 			if col, err = v.model.Output(s, name, rows, predictions); err != nil {
 				return nil, err
@@ -135,7 +135,7 @@ func (v *version) computeDerivedOutputs(rows arrow.RecordBatch, names []string, 
 			defer col.Release()
 		case slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == name }):
 			var err error
-			if col, err = plan.Compute(rows, name); err != nil {
+			if col, err = plan.EvaluateComputedColumn(rows, name); err != nil {
 				return nil, err
 			}
 			defer col.Release()
@@ -144,7 +144,7 @@ func (v *version) computeDerivedOutputs(rows arrow.RecordBatch, names []string, 
 		}
 		var width []int64
 		if lists, ok := col.(array.ListLike); ok {
-			elements, longest, err := tensor.Pad(lists)
+			elements, longest, err := tensor.FlattenAndPadLists(lists)
 			if err != nil {
 				return nil, err
 			}

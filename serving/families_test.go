@@ -110,7 +110,7 @@ func open(t *testing.T, cfg serving.Config) *endpoint {
 // publish stores version n and makes it the serving version.
 func (e *endpoint) publish(n int64) {
 	e.t.Helper()
-	e.put(predicttest.VersionFiles(e.t, "m", n))
+	e.put(predicttest.RandomVersionFiles(e.t, "m", n))
 }
 
 // put stores the given files as a version of model m, and makes it the serving version.

@@ -24,8 +24,8 @@ const maxBackoff = 30 * time.Second
 // memoryLasts is how long the buffers of an unloaded version are kept for reuse by the next one.
 const memoryLasts = time.Minute
 
-// discover polls the store for models until ctx ends, unless Config.Models lists them.
-func (s *Server) discover(ctx context.Context, follow func(name string)) {
+// discoverModels polls the store for models until ctx ends, unless Config.Models lists them.
+func (s *Server) discoverModels(ctx context.Context, follow func(name string)) {
 	failed := false
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -137,7 +137,7 @@ func (s *Server) followChampions(ctx context.Context, m *servedModel) {
 				wait = 0
 			}
 			if time.Since(m.loaded) > memoryLasts {
-				m.memory.Drop()
+				m.memory.Clear()
 			}
 		}
 		if wait > 0 && !errors.Is(err, tidemill.ErrUnavailable) {
@@ -188,7 +188,7 @@ func (s *Server) serveLatestChampion(ctx context.Context, m *servedModel, chain 
 		s.updateReadiness()
 		return damage
 	}
-	if !placed && !m.has(next) {
+	if !placed && !m.isVersionLoaded(next) {
 		waited, done, err := s.acquireLoadSlot(ctx)
 		if err != nil {
 			return err
@@ -207,7 +207,7 @@ func (s *Server) serveLatestChampion(ctx context.Context, m *servedModel, chain 
 	} else if now := m.champion.Load(); now == nil || now.number != next || now.generation != 0 {
 		v := m.findFormerChampion(next)
 		if v == nil {
-			v = m.pinLoaded(next) // the version may already be loaded because a label refers to it
+			v = m.pinVersionIfLoaded(next) // the version may already be loaded because a label refers to it
 		}
 		if v == nil {
 			var err error
@@ -218,7 +218,7 @@ func (s *Server) serveLatestChampion(ctx context.Context, m *servedModel, chain 
 				return err
 			}
 		}
-		if registry.AllowsLiveUpdates(rec) && m.isAheadOf(v) {
+		if registry.ChampionAllowsDeltas(rec) && m.hasLiveUpdatesBeyond(v) {
 			before := m.replaceBaseVersion(v)
 			s.log.Info("version is live, with newer live updates", "model", m.name, "version", v.number, "before", before, "took", s.cfg.Now().Sub(start))
 		} else {
@@ -263,7 +263,7 @@ func (s *Server) serveFormerChampion(ctx context.Context, m *servedModel, chain 
 	start := s.cfg.Now()
 	for {
 		var err error
-		if rec, err = registry.FormerChampion(ctx, chain, rec); err != nil || rec == nil {
+		if rec, err = registry.FallbackChampion(ctx, chain, rec); err != nil || rec == nil {
 			return err
 		}
 		v, err := s.loadAndVerifyVersion(ctx, m, rec.Version)

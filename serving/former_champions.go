@@ -61,7 +61,7 @@ func (s *Server) loadMissingFormerChampion(ctx context.Context, m *servedModel, 
 		if rec.Version == 0 || m.isCurrentOrFormerChampion(rec.Version) {
 			continue
 		}
-		v := m.pinLoaded(rec.Version) // the version may already be loaded because a label refers to it
+		v := m.pinVersionIfLoaded(rec.Version) // the version may already be loaded because a label refers to it
 		if v == nil {
 			v, err = s.loadWhenSlotFree(ctx, m, rec.Version)
 		}

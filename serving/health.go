@@ -17,7 +17,7 @@ import (
 type meteredRegistrar struct{ *grpc.Server }
 
 func (c meteredRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
-	c.Server.RegisterService(rpc.MeteredService(d), impl)
+	c.Server.RegisterService(rpc.MemoryMeteredService(d), impl)
 }
 
 // authorizedHealthServer answers about the service "model/NAME" only to callers that may probe that model.

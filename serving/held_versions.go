@@ -25,8 +25,8 @@ const (
 	maxHeld   = 8               // maximum number of held versions per model
 )
 
-// heldVersion is a version with a reference that lasts until its timer fires.
-type heldVersion struct {
+// temporarilyHeldVersion is a version with a reference that lasts until its timer fires.
+type temporarilyHeldVersion struct {
 	v     *version
 	used  time.Time
 	timer *time.Timer
@@ -55,21 +55,21 @@ func (s *Server) authorizedModelFor(ctx context.Context, verb Verb, model, versi
 	return nil, fmt.Errorf("this replica is about to load model %s: %w", model, tidemill.ErrNotReady)
 }
 
-// acquire pins the version that a request names. The caller releases it.
-func (s *Server) acquire(ctx context.Context, m *servedModel, name string) (*version, error) {
+// acquireVersion pins the version that a request names. The caller releases it.
+func (s *Server) acquireVersion(ctx context.Context, m *servedModel, name string) (*version, error) {
 	name, holds := strings.CutPrefix(name, holdPrefix)
 	if !holds || s.standalone {
-		return m.acquireFor(ctx, name)
+		return m.acquireVersionAfterStartup(ctx, name)
 	}
 	if name == "" {
 		name = champion
 	}
 	number, err := strconv.ParseInt(name, 10, 64)
 	if err != nil || number < 0 {
-		v, err := m.acquireFor(ctx, name)
+		v, err := m.acquireVersionAfterStartup(ctx, name)
 		for err == nil && v.generation != 0 { // the champion has just received its first delta; retry to get the stored version
 			v.release()
-			v, err = m.acquireFor(ctx, name)
+			v, err = m.acquireVersionAfterStartup(ctx, name)
 		}
 		if err == nil {
 			m.addVersionHold(v, s.cfg.Now())
@@ -83,7 +83,7 @@ func (s *Server) acquire(ctx context.Context, m *servedModel, name string) (*ver
 		if number == 0 {
 			return nil, fmt.Errorf("no constant baseline of model %s is held: %w", m.name, tidemill.ErrNotFound)
 		}
-		if v := m.pinLoaded(number); v != nil {
+		if v := m.pinVersionIfLoaded(number); v != nil {
 			m.addVersionHold(v, s.cfg.Now())
 			return v, nil
 		}
@@ -155,7 +155,7 @@ func (m *servedModel) addVersionHold(v *version, now time.Time) bool {
 	old := m.held[v.number]
 	added := (old != nil || len(m.held) < maxHeld) && v.pin()
 	if added {
-		h := &heldVersion{v: v, used: now}
+		h := &temporarilyHeldVersion{v: v, used: now}
 		h.timer = time.AfterFunc(holdLasts, func() { m.endVersionHold(h) })
 		m.held[v.number] = h
 	}
@@ -169,7 +169,7 @@ func (m *servedModel) addVersionHold(v *version, now time.Time) bool {
 // makeRoomForVersionHold reports whether another version can be held. If necessary, it releases the one that has been idle the longest.
 func (m *servedModel) makeRoomForVersionHold(now time.Time) bool {
 	m.mu.Lock()
-	var oldest *heldVersion
+	var oldest *temporarilyHeldVersion
 	for _, h := range m.held {
 		if now.Sub(h.used) >= holdIdle && (oldest == nil || h.used.Before(oldest.used)) {
 			oldest = h
@@ -185,7 +185,7 @@ func (m *servedModel) makeRoomForVersionHold(now time.Time) bool {
 }
 
 // endVersionHold ends a hold, unless it has ended already.
-func (m *servedModel) endVersionHold(h *heldVersion) {
+func (m *servedModel) endVersionHold(h *temporarilyHeldVersion) {
 	m.mu.Lock()
 	current := m.held[h.v.number] == h
 	if current {
@@ -198,7 +198,7 @@ func (m *servedModel) endVersionHold(h *heldVersion) {
 }
 
 // release gives up the reference of a hold that was removed from served.held.
-func (h *heldVersion) release() {
+func (h *temporarilyHeldVersion) release() {
 	h.timer.Stop()
 	h.v.release()
 }

@@ -43,7 +43,7 @@ func TestHoldLoadsAnyRetainedVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, Config{Models: []string{"m"}})
 		for v := int64(1); v <= maxHeld+1; v++ { // none of these versions becomes the champion
-			w.write(predicttest.VersionFiles(t, "m", v))
+			w.write(predicttest.RandomVersionFiles(t, "m", v))
 		}
 		for _, name := range []string{"hold:99", "hold:0"} {
 			if _, err := w.answeringVersion(name); status.Code(err) != codes.NotFound {

@@ -18,7 +18,7 @@ import (
 // Body reads and decompresses a request's body, within the limits of Config. The caller calls done when it no longer
 // needs the data.
 func (s *Server) Body(w http.ResponseWriter, r *http.Request) (data []byte, done func(), err error) {
-	held := httpbody.NewMemoryAccount(s.bodies)
+	held := httpbody.NewRequestMemoryTracker(s.bodies)
 	if data, err = httpbody.Read(w, r, s.cfg.MaxBody, &held); err != nil {
 		held.Release()
 		return nil, nil, err

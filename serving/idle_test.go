@@ -98,7 +98,7 @@ func TestIdleModelsCostLittle(t *testing.T) {
 		defer store.in.Close()
 		for i := range models {
 			name := fmt.Sprintf("m%d", i)
-			if err := snapshot.WriteVersion(t.Context(), store.in, predicttest.VersionFiles(t, name, 1)); err != nil {
+			if err := snapshot.WriteVersion(t.Context(), store.in, predicttest.RandomVersionFiles(t, name, 1)); err != nil {
 				t.Fatal(err)
 			}
 			c, err := registry.ChampionChain(store.in, name)

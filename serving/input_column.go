@@ -26,7 +26,7 @@ type inputColumn struct {
 	elem     arrow.DataType // element type of a list column; for other columns, the type after decoding
 	list     bool
 	datatype string // datatype that the metadata advertises
-	role     inputRole
+	role     inputRequirement
 	times    zone.Column // how a timestamp column holds its times
 }
 
@@ -77,8 +77,8 @@ func (c *inputColumn) shape() []int64 {
 	return []int64{-1}
 }
 
-// intRange returns the range of values of an integer type.
-func intRange(t arrow.DataType) (lo, hi int64) {
+// intTypeBounds returns the range of values of an integer type.
+func intTypeBounds(t arrow.DataType) (lo, hi int64) {
 	switch t.ID() {
 	case arrow.INT8:
 		return math.MinInt8, math.MaxInt8
@@ -121,7 +121,7 @@ func (c *inputColumn) decodeToArrow(t *Input) (arrow.Array, error) {
 	}
 	if d.kind == kindBytes {
 		if parse := file.ValueParser(c.elem, c.times); parse != nil {
-			if d, err = c.parse(t, v, parse); err != nil {
+			if d, err = c.parseStrings(t, v, parse); err != nil {
 				return nil, err
 			}
 		}
@@ -143,7 +143,7 @@ func (c *inputColumn) decodeToArrow(t *Input) (arrow.Array, error) {
 		}
 		buffers = []*memory.Buffer{memory.NewBufferBytes(bits)}
 	default:
-		b, err := c.numberBuffer(t, d, v, n)
+		b, err := c.toLittleEndianBuffer(t, d, v, n)
 		if err != nil {
 			return nil, err
 		}
@@ -193,10 +193,10 @@ func validityBitmap(nulls []bool) (*memory.Buffer, int) {
 	return memory.NewBufferBytes(bits), n
 }
 
-// numberBuffer converts the values to a little-endian buffer of type c.elem. A conversion must be exact, except from a float
+// toLittleEndianBuffer converts the values to a little-endian buffer of type c.elem. A conversion must be exact, except from a float
 // to a narrower float; otherwise the error names the row. A float of at least jsonread.ExactWhole is not accepted as an
 // integer, because the client may already have rounded it.
-func (c *inputColumn) numberBuffer(t *Input, d datatype, v *Values, n int) ([]byte, error) {
+func (c *inputColumn) toLittleEndianBuffer(t *Input, d datatype, v *Values, n int) ([]byte, error) {
 	null := func(i int) bool { return v.Nulls != nil && v.Nulls[i] }
 	switch id := c.elem.ID(); id {
 	case arrow.FLOAT32, arrow.FLOAT64:
@@ -253,7 +253,7 @@ func (c *inputColumn) numberBuffer(t *Input, d datatype, v *Values, n int) ([]by
 		}
 		return arrow.Uint64Traits.CastToBytes(out), nil
 	}
-	lo, hi := intRange(c.elementType())
+	lo, hi := intTypeBounds(c.elementType())
 	out := make([]int64, n)
 	for i := range out {
 		ok := true
@@ -301,9 +301,9 @@ func (c *inputColumn) elementType() arrow.DataType {
 	return c.stream
 }
 
-// localTime converts t to the local time that the column would store, labelled as UTC. It returns t unchanged if the
+// toColumnLocalTime converts t to the local time that the column would store, labelled as UTC. It returns t unchanged if the
 // column holds absolute times.
-func (c *inputColumn) localTime(t time.Time) time.Time {
+func (c *inputColumn) toColumnLocalTime(t time.Time) time.Time {
 	if !c.times.Local || c.times.Clock == nil {
 		return t
 	}
@@ -351,8 +351,8 @@ func (c *inputColumn) boolBitmap(t *Input, d datatype, v *Values, n int) ([]byte
 	return bits, nil
 }
 
-// parse converts strings to values of the column, by the same rules as for input files.
-func (c *inputColumn) parse(t *Input, v *Values, parse func([]byte) (file.Value, string)) (datatype, error) {
+// parseStrings converts strings to values of the column, by the same rules as for input files.
+func (c *inputColumn) parseStrings(t *Input, v *Values, parse func([]byte) (file.Value, string)) (datatype, error) {
 	d, n := datatypes[c.datatype], t.elementCount()
 	switch d.kind {
 	case kindUint64:

@@ -16,18 +16,18 @@ import (
 
 // This file deals with rows that lie more than the label delay after the newest label.
 
-// labelHorizonError is the refusal of such a row by a model with series.
-type labelHorizonError struct{ error }
+// beyondLabelDelayError is the refusal of such a row by a model with series.
+type beyondLabelDelayError struct{ error }
 
-func (e labelHorizonError) Unwrap() error { return e.error }
+func (e beyondLabelDelayError) Unwrap() error { return e.error }
 
-// checkLabelHorizon refuses stale rows of a model with series, unless the request asks for them. For another model, it counts
+// checkRowsWithinLabelDelay refuses stale rows of a model with series, unless the request asks for them. For another model, it counts
 // them.
-func (v *version) checkLabelHorizon(c *Call, batch arrow.RecordBatch, now time.Time) error {
+func (v *version) checkRowsWithinLabelDelay(c *Call, batch arrow.RecordBatch, now time.Time) error {
 	plan := v.model.WindowPlan()
-	if !plan.Forecasts() {
+	if !plan.HasForecasts() {
 		if c.stale > 0 && c.tally.model != nil {
-			c.tally.model.requests.AddStale(int(batch.NumRows()), c.stale)
+			c.tally.model.requests.AddStaleRows(int(batch.NumRows()), c.stale)
 			trySignal(c.tally.server.counted)
 		}
 		return nil
@@ -35,8 +35,8 @@ func (v *version) checkLabelHorizon(c *Call, batch arrow.RecordBatch, now time.T
 	if slices.Contains(c.Made, predict.StaleOutput) {
 		return nil
 	}
-	if err := plan.Refusal(batch, v.model.Version().Model, now.UnixMilli()); err != nil {
-		return labelHorizonError{err}
+	if err := plan.StaleRowError(batch, v.model.Version().Model, now.UnixMilli()); err != nil {
+		return beyondLabelDelayError{err}
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ const labelsWait = time.Second
 // stale row only after the replica has read the topic to its end.
 func (v *version) answerRetryingStaleRows(ctx context.Context, c *Call, answer func() (*Answer, error)) (*Answer, error) {
 	a, err := answer()
-	if err == nil || c.stale == 0 || !errors.As(err, new(labelHorizonError)) {
+	if err == nil || c.stale == 0 || !errors.As(err, new(beyondLabelDelayError)) {
 		return a, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, labelsWait)
@@ -56,7 +56,7 @@ func (v *version) answerRetryingStaleRows(ctx context.Context, c *Call, answer f
 	if !v.windows.waitForNewestLabels(ctx) {
 		return nil, fmt.Errorf("this replica has not read the newest labels of model %s: %w", v.model.Version().Model, tidemill.ErrUnavailable)
 	}
-	c.tally = requestPresence{} // the request has been counted
+	c.tally = requestColumnPresence{} // the request has been counted
 	return answer()
 }
 

@@ -39,8 +39,8 @@ type incomingDelta struct {
 // updateDeltaSubscription starts or stops the subscription to deltas, as the current champion record rec requires.
 func (s *Server) updateDeltaSubscription(ctx context.Context, m *servedModel, rec *tidemill.Champion) {
 	v := m.champion.Load()
-	wanted := s.cfg.Deltas != nil && rec != nil && registry.AllowsLiveUpdates(rec) && v != nil && v.constant == nil &&
-		delta.AllowedByGate(&v.model.Spec().Gate) && v.model.AcceptsDeltas()
+	wanted := s.cfg.Deltas != nil && rec != nil && registry.ChampionAllowsDeltas(rec) && v != nil && v.constant == nil &&
+		delta.GateAllowsLiveUpdates(&v.model.Spec().Gate) && v.model.AcceptsDeltas()
 	if wanted == (m.unfollow != nil) {
 		return
 	}
@@ -133,17 +133,17 @@ func (s *Server) applyDelta(ctx context.Context, m *servedModel, d *delta.Delta)
 	if m.unfollow == nil || now == nil || now.constant != nil {
 		return nil // live updates no longer apply to this model
 	}
-	if d.Follows(now.generation, now.cut()) && d.Cut.Rows() == now.cut().Rows() {
+	if d.CanApplyAtCut(now.generation, now.cut()) && d.Cut.Rows() == now.cut().Rows() {
 		return nil // the delta has no new rows
 	}
 	over := now
-	if !d.Follows(over.generation, over.cut()) {
+	if !d.CanApplyAtCut(over.generation, over.cut()) {
 		over = m.base // the job was rewound, so start from the stored version
 	}
 	// A rewound job may reach the same cut with different weights. They replace the loaded ones, because newly started
 	// replicas get them too.
 	retrained := now.generation != 0 && d.Generation > now.generation && d.Cut.Rows() == now.cut().Rows()
-	if over == nil || !d.Follows(over.generation, over.cut()) || d.Cut.Rows() <= now.cut().Rows() && !retrained {
+	if over == nil || !d.CanApplyAtCut(over.generation, over.cut()) || d.Cut.Rows() <= now.cut().Rows() && !retrained {
 		return errGap
 	}
 	start := s.cfg.Now()
@@ -173,7 +173,7 @@ func (s *Server) applyDelta(ctx context.Context, m *servedModel, d *delta.Delta)
 		m.releaseWindows(f)
 		return err
 	}
-	v.generation, v.learned = d.Generation, cutText(d.Cut)
+	v.generation, v.learned = d.Generation, formatCut(d.Cut)
 	if m.base != nil {
 		v.number = m.base.number
 	}
@@ -183,8 +183,8 @@ func (s *Server) applyDelta(ctx context.Context, m *servedModel, d *delta.Delta)
 	return nil
 }
 
-// cutText formats a cut for responses, as comma-separated offsets.
-func cutText(cut tidemill.Cut) string {
+// formatCut formats a cut for responses, as comma-separated offsets.
+func formatCut(cut tidemill.Cut) string {
 	var b []byte
 	for p, next := range cut {
 		if p > 0 {
@@ -198,8 +198,8 @@ func cutText(cut tidemill.Cut) string {
 // cut returns the offsets up to which v was trained, indexed by the job's partitions.
 func (v *version) cut() tidemill.Cut { return v.model.Version().Cut }
 
-// isAheadOf reports whether live updates have advanced the serving state beyond v, a version of the same job.
-func (m *servedModel) isAheadOf(v *version) bool {
+// hasLiveUpdatesBeyond reports whether live updates have advanced the serving state beyond v, a version of the same job.
+func (m *servedModel) hasLiveUpdatesBeyond(v *version) bool {
 	now := m.champion.Load()
 	if now == nil || now.generation == 0 {
 		return false

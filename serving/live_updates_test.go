@@ -28,10 +28,10 @@ func followedFiles(t testing.TB, n int64) *snapshot.VersionFiles {
 // deltaTo returns a delta that leads to version n. It applies to the version given first, and to any later state.
 func deltaTo(t testing.TB, from, n int64) *delta.Delta {
 	f := followedFiles(t, n)
-	d := &delta.Delta{Facts: delta.Facts{Lineage: "1", Generation: 1, From: tidemill.Cut{100 * from}, Cut: f.Version.Cut, Made: time.Now().UnixMilli()}, Transforms: f.Transforms, Expected: f.Probes.Expected}
+	d := &delta.Delta{Metadata: delta.Metadata{Lineage: "1", Generation: 1, From: tidemill.Cut{100 * from}, Cut: f.Version.Cut, Made: time.Now().UnixMilli()}, Transforms: f.Transforms, Expected: f.Probes.Expected}
 	for _, x := range f.Tables {
 		d.Tables = append(d.Tables, delta.Table{Dim: x.Dim, IDs: x.IDs, Weights: x.Weights})
-		sorted, err := x.Ascending()
+		sorted, err := x.SortedByID()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -135,7 +135,7 @@ func TestFollow(t *testing.T) {
 	// A new version that is older than the live updates answers requests that name it. Later updates carry its number.
 	w.write(followedFiles(t, 4))
 	publish(4, "gate")
-	for !slices.Contains(w.server.model("m").versions(), 4) {
+	for !slices.Contains(w.server.model("m").loadedVersionNumbers(), 4) {
 		retry.Sleep(t.Context(), time.Millisecond)
 	}
 	check("", 1, 5, "500")
@@ -238,7 +238,7 @@ func TestDeltasExpireWithoutTheirSource(t *testing.T) {
 
 		change(nil)
 		after(deltasLast+time.Second, 1, "")
-		if got := w.server.model("m").versions(); !slices.Equal(got, []int64{1}) {
+		if got := w.server.model("m").loadedVersionNumbers(); !slices.Equal(got, []int64{1}) {
 			t.Errorf("versions %v are loaded", got)
 		}
 	})

@@ -26,13 +26,13 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 			return
 		}
 		s.metrics.loads.WithLabelValues(m.name, "loaded").Inc()
-		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.addOrRemove(v.model, 1))
+		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.addOrRemoveVersion(v.model, 1))
 	}()
 	var pause func()
 	if m.champion.Load() != nil {
-		pause = newBackgroundThrottle(ctx)
+		pause = newBackgroundWorkThrottle(ctx)
 	}
-	beside := func() *snapshot.Beside { return &snapshot.Beside{Memory: &m.memory, Pause: pause} }
+	beside := func() *snapshot.BackgroundLoad { return &snapshot.BackgroundLoad{Memory: &m.memory, Pause: pause} }
 	m.loaded = time.Now()
 	manifest, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, m.name, number)
 	if err != nil {
@@ -48,12 +48,12 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 		}
 		var files *snapshot.VersionFiles
 		if manifest.Format == snapshot.ThinFormat {
-			files, err = s.cfg.Tables.ReadFiles(ctx, s.cfg.Store, manifest, pause)
+			files, err = s.cfg.Tables.ReadVersionFiles(ctx, s.cfg.Store, manifest, pause)
 		} else {
 			files, err = snapshot.ReadVersionInBackground(ctx, s.cfg.Store, manifest, beside())
 		}
 		if err == nil {
-			loaded, err = predict.LoadIsolated(files, s.cfg.Isolator)
+			loaded, err = predict.LoadWithCrashIsolation(files, s.cfg.Isolator)
 		}
 	}
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 	return newVersion(loaded, f, func() {
 		loaded.Close()
 		m.releaseWindows(f)
-		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.addOrRemove(loaded, -1))
+		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.addOrRemoveVersion(loaded, -1))
 		if s.cfg.OnRetired != nil {
 			s.cfg.OnRetired(m.name, number)
 		}
@@ -89,27 +89,27 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 // checkFreeMemory returns an error if the version's weights alone exceed the free memory. Loading such a version would crash the
 // process and stop the serving version too.
 func (s *Server) checkFreeMemory(m *servedModel, manifest *snapshot.VersionManifest) error {
-	need, reused := manifest.Weights(), m.memory.Kept()
+	need, reused := manifest.Weights(), m.memory.IdleBytes()
 	if manifest.Format == snapshot.ThinFormat {
-		reused = need - s.cfg.Tables.Missing(manifest)
+		reused = need - s.cfg.Tables.UncachedBytes(manifest)
 	}
-	if free, enough := ram.Enough(need-reused, s.cfg.free); !enough {
+	if free, enough := ram.HasEnoughFree(need-reused, s.cfg.free); !enough {
 		return fmt.Errorf("version %d of model %s has %d MiB of weights, and %d MiB of memory are free (give the process more, or train a smaller model): %w", manifest.Version.Number, m.name, need>>20, free>>20, tidemill.ErrFull)
 	}
 	return nil
 }
 
 // loadIncrementally loads a version incrementally on top of a version in memory. It returns nil if no suitable base is loaded.
-func (s *Server) loadIncrementally(ctx context.Context, m *servedModel, manifest *snapshot.VersionManifest, beside *snapshot.Beside) (*predict.Model, error) {
+func (s *Server) loadIncrementally(ctx context.Context, m *servedModel, manifest *snapshot.VersionManifest, beside *snapshot.BackgroundLoad) (*predict.Model, error) {
 	if manifest.Delta == nil {
 		return nil, nil
 	}
-	base := m.pinLoaded(manifest.Delta.Base)
+	base := m.pinVersionIfLoaded(manifest.Delta.Base)
 	if base == nil {
 		return nil, nil
 	}
 	defer base.release()
-	if !base.model.CanBeBase() {
+	if !base.model.CanBeBaseVersion() {
 		return nil, nil
 	}
 	files, err := snapshot.ReadDelta(ctx, s.cfg.Store, manifest, beside)
@@ -137,15 +137,15 @@ func warmUpAndVerify(m *predict.Model) error {
 	return nil
 }
 
-// footprint counts the memory of a model's loaded versions, and each shared layer once. It is safe for concurrent use.
-type footprint struct {
+// modelMemoryUsage counts the memory of a model's loaded versions, and each shared layer once. It is safe for concurrent use.
+type modelMemoryUsage struct {
 	mu    sync.Mutex
 	users map[*sparse.Table]int
 }
 
-// addOrRemove adds a version to the footprint if its second argument is 1, and removes it if that is -1. It returns the
+// addOrRemoveVersion adds a version to the footprint if its second argument is 1, and removes it if that is -1. It returns the
 // change in bytes.
-func (f *footprint) addOrRemove(m *predict.Model, by int) float64 {
+func (f *modelMemoryUsage) addOrRemoveVersion(m *predict.Model, by int) float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.users == nil {
@@ -159,7 +159,7 @@ func (f *footprint) addOrRemove(m *predict.Model, by int) float64 {
 			delete(f.users, layer)
 		}
 		if before == 0 || before+by == 0 {
-			bytes += layer.TopBytes()
+			bytes += layer.TopLayerBytes()
 		}
 	}
 	return float64(int64(by) * bytes)

@@ -74,26 +74,26 @@ type Field struct {
 
 // Describe describes one version of a model.
 func (s *Server) Describe(ctx context.Context, model, version string) (*Description, error) {
-	return s.describe(ctx, Describe, model, version)
+	return s.describeModel(ctx, Describe, model, version)
 }
 
 // Consult returns the inputs, outputs and other metadata of one version of a model. Unlike Server.Describe, it is also
 // allowed for callers that may only predict, because they need to know the inputs.
 func (s *Server) Consult(ctx context.Context, model, version string) (*Description, error) {
-	return s.describe(ctx, Consult, model, version)
+	return s.describeModel(ctx, Consult, model, version)
 }
 
-func (s *Server) describe(ctx context.Context, verb Verb, model, version string) (*Description, error) {
+func (s *Server) describeModel(ctx context.Context, verb Verb, model, version string) (*Description, error) {
 	m, err := s.authorizedModelFor(ctx, verb, model, version)
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.acquire(ctx, m, version)
+	v, err := s.acquireVersion(ctx, m, version)
 	if err != nil {
 		return nil, err
 	}
 	defer v.release()
-	d := &Description{Model: m.name, Version: v.number, Versions: m.versions(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.ColumnNames()}
+	d := &Description{Model: m.name, Version: v.number, Versions: m.loadedVersionNumbers(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.ColumnNames()}
 	d.Created, d.Watermark = v.freshness()
 	d.Further = v.defaultOutputs()
 	d.Held = strings.HasPrefix(version, holdPrefix)
@@ -123,7 +123,7 @@ func (s *Server) ModelReady(ctx context.Context, model, version string) (bool, e
 	if version == "" || version == champion {
 		return m.champion.Load() != nil && !s.leaving.Load(), nil
 	}
-	v, err := m.acquireFor(ctx, version)
+	v, err := m.acquireVersionAfterStartup(ctx, version)
 	if err != nil {
 		return false, err
 	}

@@ -53,7 +53,7 @@ func (m *mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for i := range m.routes {
 		if route := &m.routes[i]; route.matchPath(r, path) {
 			if r.Method == route.Method || r.Method == http.MethodHead && route.Method == http.MethodGet {
-				m.answer(w, r, route)
+				m.serveRoute(w, r, route)
 				return
 			}
 			other = route
@@ -85,12 +85,12 @@ func (m *mux) authorize(w http.ResponseWriter, r *http.Request, v Verb) bool {
 	return err == nil
 }
 
-func (m *mux) answer(w http.ResponseWriter, r *http.Request, route *route) {
+func (m *mux) serveRoute(w http.ResponseWriter, r *http.Request, route *route) {
 	if !m.authorize(w, r, route.Verb) {
 		return
 	}
 	if route.Verb == Predict {
-		ctx, cancel := m.s.requestContext(r)
+		ctx, cancel := m.s.httpRequestContext(r)
 		defer cancel()
 		ctx, err := m.s.Admit(ctx, "http", r.RemoteAddr)
 		if err != nil {

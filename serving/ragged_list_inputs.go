@@ -58,7 +58,7 @@ func (t *Input) measureRowLengths() (err error) {
 	if t.Lengths != "" {
 		err = parseRowLengths(t.Lengths, add)
 	} else {
-		r.flat, err = flatten(t.JSON, add)
+		r.flat, err = flattenNestedArrays(t.JSON, add)
 	}
 	if err != nil {
 		return err
@@ -102,8 +102,8 @@ func parseRowLengths(list string, add func(int) error) error {
 	return nil
 }
 
-// flatten joins an array of arrays into one. It calls add with the length of each, or with -1 for a null.
-func flatten(text []byte, add func(int) error) ([]byte, error) {
+// flattenNestedArrays joins an array of arrays into one. It calls add with the length of each, or with -1 for a null.
+func flattenNestedArrays(text []byte, add func(int) error) ([]byte, error) {
 	r, flat := jsonread.New(text), append(make([]byte, 0, len(text)), '[')
 	err := r.Array(func(row int) error {
 		if c := r.Next(); c == 'n' && r.ConsumeLiteral("null") || c == 'N' && r.ConsumeLiteral("NaN") {

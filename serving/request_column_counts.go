@@ -18,29 +18,29 @@ import (
 // This file counts the columns that requests have, including those that the answering version does not read. The gate
 // needs these to decide whether another model may take over.
 
-// requestPresence is a request's share of the counts.
-type requestPresence struct {
+// requestColumnPresence is a request's share of the counts.
+type requestColumnPresence struct {
 	server *Server
 	model  *servedModel
-	unread []unreadInput
+	unread []inputUnusedByVersion
 }
 
-// unreadInput is an input for a column of the topic that the version does not read.
-type unreadInput struct {
+// inputUnusedByVersion is an input for a column of the topic that the version does not read.
+type inputUnusedByVersion struct {
 	column string
 	input  int
 }
 
-// presenceCounters holds the counters of a version's columns, indexed like version.columns.
-type presenceCounters struct {
+// columnPresenceCounters holds the counters of a version's columns, indexed like version.columns.
+type columnPresenceCounters struct {
 	once    sync.Once
 	slots   []int
 	missing []prometheus.Counter // nil for optional columns
 }
 
 // addToCounters adds a request to the model's counts. batch holds the decoded inputs, and place is the result
-// of version.matchInputs. The slice values is reused and returned.
-func (n *requestPresence) addToCounters(v *version, c *Call, batch arrow.RecordBatch, place []int, values []skew.Value) []skew.Value {
+// of version.matchInputsToColumns. The slice values is reused and returned.
+func (n *requestColumnPresence) addToCounters(v *version, c *Call, batch arrow.RecordBatch, place []int, values []skew.Value) []skew.Value {
 	all, k, rows := &n.model.requests, &v.counters, int(batch.NumRows())
 	k.once.Do(func() {
 		k.slots, k.missing = make([]int, len(v.columns)), make([]prometheus.Counter, len(v.columns))
@@ -66,7 +66,7 @@ func (n *requestPresence) addToCounters(v *version, c *Call, batch arrow.RecordB
 		values = append(values, skew.Value{Slot: k.slots[i], Rows: have})
 	}
 	for _, u := range n.unread {
-		values = append(values, skew.Value{Slot: all.ColumnIndex(u.column), Rows: c.Inputs[u.input].rowsWithValues(rows)})
+		values = append(values, skew.Value{Slot: all.ColumnIndex(u.column), Rows: c.Inputs[u.input].countRowsWithValues(rows)})
 	}
 	for _, name := range c.Others {
 		if column, ok := v.topicColumn(name, n.model.topic.lookup); ok {
@@ -78,9 +78,9 @@ func (n *requestPresence) addToCounters(v *version, c *Call, batch arrow.RecordB
 	return values
 }
 
-// rowsWithValues returns the number of a request's rows for which an unread input has a value. An input that cannot be
+// countRowsWithValues returns the number of a request's rows for which an unread input has a value. An input that cannot be
 // decoded cheaply counts as complete.
-func (t *Input) rowsWithValues(rows int) int {
+func (t *Input) countRowsWithValues(rows int) int {
 	if t.Shape == nil {
 		return max(0, rows-t.Missing)
 	}
@@ -133,9 +133,9 @@ func (t *topicColumns) lookup(name string) (string, bool) {
 	return t.names.Find(name)
 }
 
-// currentTopicColumn returns the column of the model's topic that a name refers to. It reads the topic's schema if the name is
+// lookUpTopicColumn returns the column of the model's topic that a name refers to. It reads the topic's schema if the name is
 // new.
-func (s *Server) currentTopicColumn(ctx context.Context, m *servedModel, v *version, name string) (string, bool) {
+func (s *Server) lookUpTopicColumn(ctx context.Context, m *servedModel, v *version, name string) (string, bool) {
 	t := &m.topic
 	t.mu.Lock()
 	column, ok := t.names.Find(name)
@@ -169,7 +169,7 @@ const reportEvery = 500 * time.Millisecond
 
 // ReportRequests calls f with the counts of each model that has had new requests, until ctx ends. If f fails, it is
 // called again later.
-func (s *Server) ReportRequests(ctx context.Context, f func(model string, r *skew.Requests) error) {
+func (s *Server) ReportRequests(ctx context.Context, f func(model string, r *skew.RequestColumnStats) error) {
 	reported := map[*servedModel]int64{} // number of rows in the last report
 	for {
 		select {
@@ -188,7 +188,7 @@ func (s *Server) ReportRequests(ctx context.Context, f func(model string, r *ske
 		for _, m := range changed {
 			r := m.requests.Stats()
 			r.At = time.Now()
-			if v, err := m.acquire(""); err == nil {
+			if v, err := m.acquireVersion(""); err == nil {
 				r.Reads = v.model.RequiredColumns()
 				v.release()
 			}

@@ -8,12 +8,14 @@ import (
 // Growth accounts for the memory that a request gains when it is expanded. Examples are one value that is repeated for
 // a whole column, or one byte that becomes an 8-byte number.
 type Growth struct {
-	held httpbody.MemoryAccount
+	held httpbody.RequestMemoryTracker
 	most int64
 }
 
 // Growth returns a new account for one request. The caller releases it when the request ends.
-func (s *Server) Growth() Growth { return Growth{httpbody.NewMemoryAccount(s.bodies), s.cfg.MaxBody} }
+func (s *Server) Growth() Growth {
+	return Growth{httpbody.NewRequestMemoryTracker(s.bodies), s.cfg.MaxBody}
+}
 
 // Add accounts for n more bytes; call it before allocating them. The expansion of a request is limited to
 // Config.MaxBody bytes.

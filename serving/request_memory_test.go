@@ -18,14 +18,14 @@ func TestListsOfShortNumbers(t *testing.T) {
 		t.Fatal(err)
 	}
 	v := &version{rows: 1024, columns: []inputColumn{c}}
-	s := &Server{cfg: Config{MaxBody: 1 << 20}, bodies: rpc.NewRequestMemory(1 << 22)}
+	s := &Server{cfg: Config{MaxBody: 1 << 20}, bodies: rpc.NewRequestMemoryLimiter(1 << 22)}
 	for _, x := range []struct {
 		datatype string
 		bytes    int
 		fine     bool
 	}{{"UINT8", 1, false}, {"INT64", 8, true}} {
 		in := []Input{{Name: "tags", Datatype: x.datatype, Shape: []int64{256, 1024}, Raw: make([]byte, 256*1024*x.bytes)}}
-		place, _, err := v.matchInputs(&Call{Inputs: in}, new(topicColumns).lookup)
+		place, _, err := v.matchInputsToColumns(&Call{Inputs: in}, new(topicColumns).lookup)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,7 +35,7 @@ func TestListsOfShortNumbers(t *testing.T) {
 		}
 		grown.Release()
 	}
-	if n := s.bodies.Held(); n != 0 {
+	if n := s.bodies.BytesInUse(); n != 0 {
 		t.Errorf("%d bytes are held", n)
 	}
 }

@@ -125,7 +125,7 @@ func (s *Server) Example(ctx context.Context, model string) (map[string]json.Raw
 	if err != nil {
 		return nil, err
 	}
-	v, err := m.acquire("")
+	v, err := m.acquireVersion("")
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func (h *requestBuffers) batchFor(v *version, rows int) *reusableBatch {
 
 // reusableBatch is a reusable batch that each request with the same number of rows overwrites. For a row with many columns,
 // allocating a batch takes longer than the prediction. A form handles only the common case: binary tensors of the
-// columns' own types without missing values. version.decode handles all other requests.
+// columns' own types without missing values. version.decodeInputs handles all other requests.
 type reusableBatch struct {
 	rows   int
 	cells  []columnBuffers
@@ -63,7 +63,7 @@ func newReusableBatch(v *version, rows int) *reusableBatch {
 		if c.list {
 			continue
 		}
-		f.cells[i].lo, f.cells[i].hi = intRange(c.elementType())
+		f.cells[i].lo, f.cells[i].hi = intTypeBounds(c.elementType())
 		size := rows * 16 // initial buffer size for strings
 		if t, ok := c.elem.(arrow.FixedWidthDataType); ok {
 			size = (rows*t.BitWidth() + 7) / 8
@@ -90,11 +90,11 @@ func (f *reusableBatch) reallocColumn(i, size int) {
 }
 
 // fill copies a request's inputs into the reusable batch, and returns the batch. The argument place maps columns to
-// inputs, as version.matchInputs returns it. fill returns nil if the request is unusual or invalid; version.decode must
+// inputs, as version.matchInputsToColumns returns it. fill returns nil if the request is unusual or invalid; version.decodeInputs must
 // then handle it.
 func (f *reusableBatch) fill(inputs []Input, place []int) arrow.RecordBatch {
 	for i, p := range place {
-		if p == 0 { // omitted columns are rare, so leave them to the general path, version.decode
+		if p == 0 { // omitted columns are rare, so leave them to the general path, version.decodeInputs
 			return nil
 		}
 		in, c := &inputs[p-1], &f.cells[i]

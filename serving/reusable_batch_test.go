@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// If the reusable batch (form) accepts a request, it equals the batch that version.decode builds, whatever request it
+// If the reusable batch (form) accepts a request, it equals the batch that version.decodeInputs builds, whatever request it
 // held before.
 func TestFormIsDecode(t *testing.T) {
 	v := &version{rows: 100}
@@ -73,12 +73,12 @@ func TestFormIsDecode(t *testing.T) {
 			}
 			inputs = append(inputs, in)
 		}
-		place, n, err := v.matchInputs(&Call{Inputs: inputs}, new(topicColumns).lookup)
+		place, n, err := v.matchInputsToColumns(&Call{Inputs: inputs}, new(topicColumns).lookup)
 		if err != nil || n != rows {
 			r.Fatalf("%d rows, %v", n, err)
 		}
 		got := h.batchFor(v, rows).fill(inputs, place)
-		want, err := v.decode(inputs, place, int64(rows), time.Now())
+		want, err := v.decodeInputs(inputs, place, int64(rows), time.Now())
 		if err == nil {
 			defer want.Release()
 		}

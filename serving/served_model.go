@@ -39,25 +39,25 @@ type servedModel struct {
 	loads   chan holdVersionRequest
 	stopped chan struct{} // closed when the goroutine that follows the model has ended
 
-	mu      sync.Mutex              // guards the fields base, kept, labels, held and windows
-	held    map[int64]*heldVersion  // versions that clients hold, by number
-	base    *version                // stored version underneath the champion's live updates; nil if there are none
-	kept    []*version              // former champions, newest first
-	labels  map[string]versionLabel // labelled versions, by label
-	windows *windowState            // window state of the last loaded version; nil if it needs none
+	mu      sync.Mutex                        // guards the fields base, kept, labels, held and windows
+	held    map[int64]*temporarilyHeldVersion // versions that clients hold, by number
+	base    *version                          // stored version underneath the champion's live updates; nil if there are none
+	kept    []*version                        // former champions, newest first
+	labels  map[string]versionLabel           // labelled versions, by label
+	windows *windowState                      // window state of the last loaded version; nil if it needs none
 
 	anchor int64 // number of the version to which the gate would roll back; guarded by mu
 
 	following sync.WaitGroup // goroutines that follow topics and deltas
 
-	memory    snapshot.Memory // buffers of unloaded versions, for reuse by later ones
-	footprint footprint
+	memory    snapshot.VersionMemoryPool // buffers of unloaded versions, for reuse by later ones
+	footprint modelMemoryUsage
 	loaded    time.Time // time of the last load of a version; owned by the goroutine that follows the model
 
 	traffic     requestStats
-	requests    skew.RequestCounter
+	requests    skew.RequestColumnCounter
 	topic       topicColumns
-	backgrounds backgroundCache
+	backgrounds shapleyBackgroundCache
 }
 
 // version is a loaded, reference-counted version. The model holds one reference while it keeps the version, and each
@@ -78,7 +78,7 @@ type version struct {
 	// computes is true if the model has computed columns, which are cached with the batch that they were computed from.
 	computes   bool
 	workspaces sync.Pool // pool of *workspace
-	counters   presenceCounters
+	counters   columnPresenceCounters
 
 	// constant holds the constant baseline's prediction for each output, if the baseline answers. It is nil if the
 	// model answers.
@@ -99,7 +99,7 @@ func newConstantVersion(v *version, values []float32) *version {
 
 // newVersion wraps a loaded model. The caller holds the first reference, and free runs when the last one is released.
 func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err error) {
-	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().Computed()) > 0, free: free}
+	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().ComputedInputColumns()) > 0, free: free}
 	if v.rows <= 0 {
 		v.rows = 1024
 	}
@@ -111,7 +111,7 @@ func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err 
 		}
 		col.role = c.role
 		if found, _ := m.Schema().FieldsByName(c.Name); len(found) > 0 {
-			col.times = feature.TimeConversion(m.Spec(), found[0])
+			col.times = feature.TimeConversionForColumn(m.Spec(), found[0])
 		}
 		v.columns = append(v.columns, col)
 		fields = append(fields, arrow.Field{Name: col.name, Type: col.batch, Nullable: true})
@@ -126,56 +126,56 @@ func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err 
 	return v, nil
 }
 
-// inputWithRole is a column that a request may contain, with its role.
-type inputWithRole struct {
+// inputWithRequirement is a column that a request may contain, with its role.
+type inputWithRequirement struct {
 	feature.Column
-	role inputRole
+	role inputRequirement
 }
 
-// inputRole determines whether a request must contain a column.
-type inputRole uint8
+// inputRequirement determines whether a request must contain a column.
+type inputRequirement uint8
 
 const (
-	roleAlways  inputRole = iota
-	roleSource            // source of windowed aggregates; required unless the request supplies all aggregates
-	roleTime              // optional event time of windowed aggregates; defaults to the present
-	roleNow               // optional event time that features read; filled in with the time of the request
-	roleMade              // optional windowed aggregate; computed by the server if omitted
-	roleBeyond            // optional windowed.StaleStepsColumnName, with which a request that brings its aggregates marks stale rows
-	roleCounted           // optional predict.CountedColumn
+	roleAlways  inputRequirement = iota
+	roleSource                   // source of windowed aggregates; required unless the request supplies all aggregates
+	roleTime                     // optional event time of windowed aggregates; defaults to the present
+	roleNow                      // optional event time that features read; filled in with the time of the request
+	roleMade                     // optional windowed aggregate; computed by the server if omitted
+	roleBeyond                   // optional windowed.StaleStepsColumnName, with which a request that brings its aggregates marks stale rows
+	roleCounted                  // optional predict.CountedColumn
 )
 
 // optional reports whether a request may omit the column without supplying anything in its place.
-func (r inputRole) optional() bool { return r > roleSource }
+func (r inputRequirement) optional() bool { return r > roleSource }
 
 // acceptedInputs returns the columns that a request to the model may contain.
-func acceptedInputs(m *predict.Model) []inputWithRole {
-	var all []inputWithRole
+func acceptedInputs(m *predict.Model) []inputWithRequirement {
+	var all []inputWithRequirement
 	plan, now := m.WindowPlan(), optionalEventTimeColumn(m)
 	for _, c := range m.Columns() {
-		in := inputWithRole{Column: c}
+		in := inputWithRequirement{Column: c}
 		if c.Name == now {
 			in.role = roleNow
 		}
-		if plan != nil && slices.Contains(plan.Made(), c.Name) {
+		if plan != nil && slices.Contains(plan.ComputedColumnNames(), c.Name) {
 			in.role = roleMade
 		}
 		all = append(all, in)
 	}
-	add := func(f arrow.Field, r inputRole) {
-		if !slices.ContainsFunc(all, func(in inputWithRole) bool { return in.Name == f.Name }) {
-			all = append(all, inputWithRole{feature.Column{Name: f.Name, Type: f.Type}, r})
+	add := func(f arrow.Field, r inputRequirement) {
+		if !slices.ContainsFunc(all, func(in inputWithRequirement) bool { return in.Name == f.Name }) {
+			all = append(all, inputWithRequirement{feature.Column{Name: f.Name, Type: f.Type}, r})
 		}
 	}
-	if plan.Aggregates() {
-		for _, f := range plan.Requested() {
+	if plan.HasAggregates() {
+		for _, f := range plan.QueryInputColumns() {
 			add(f, roleSource)
 		}
-		for _, f := range plan.TimeFields() {
+		for _, f := range plan.EventTimeColumns() {
 			add(f, roleTime)
 		}
 	}
-	if plan.Forecasts() {
+	if plan.HasForecasts() {
 		add(arrow.Field{Name: windowed.StaleStepsColumnName(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)
 	}
 	if !m.Spec().HasLabel() {
@@ -216,9 +216,9 @@ func (v *version) formerChampionsToKeep() int {
 // request that names no version may also get live updates, under the champion's number.
 const champion, previous = "champion", "previous"
 
-// acquire pins the version that a request names: "champion", "previous", a label, a number, or "" for the champion with
+// acquireVersion pins the version that a request names: "champion", "previous", a label, a number, or "" for the champion with
 // its live updates. The caller releases it.
-func (m *servedModel) acquire(name string) (*version, error) {
+func (m *servedModel) acquireVersion(name string) (*version, error) {
 	if name == champion {
 		if v := m.acquireBaseVersion(); v != nil {
 			return v, nil
@@ -272,16 +272,16 @@ func (m *servedModel) errNoChampion() error {
 // startWait is how long a request waits for a version that a starting replica may be about to load.
 const startWait = time.Second
 
-// acquireFor pins the version that a request names. Unlike served.acquire, it waits while the model is still starting,
+// acquireVersionAfterStartup pins the version that a request names. Unlike served.acquire, it waits while the model is still starting,
 // instead of reporting that a version or label does not exist.
-func (m *servedModel) acquireFor(ctx context.Context, name string) (*version, error) {
-	v, err := m.acquire(name)
+func (m *servedModel) acquireVersionAfterStartup(ctx context.Context, name string) (*version, error) {
+	v, err := m.acquireVersion(name)
 	if err == nil || errors.Is(err, tidemill.ErrNotReady) {
 		return v, err
 	}
 	select {
 	case <-m.started:
-		return m.acquire(name)
+		return m.acquireVersion(name)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-time.After(startWait):
@@ -299,8 +299,8 @@ func (m *servedModel) acquireBaseVersion() *version {
 	return nil
 }
 
-// versions returns the numbers of the loaded versions, ascending.
-func (m *servedModel) versions() []int64 {
+// loadedVersionNumbers returns the numbers of the loaded versions, ascending.
+func (m *servedModel) loadedVersionNumbers() []int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var all []int64
@@ -313,8 +313,10 @@ func (m *servedModel) versions() []int64 {
 	return slices.Compact(all)
 }
 
-// has reports whether a version is in memory.
-func (m *servedModel) has(number int64) bool { return slices.Contains(m.versions(), number) }
+// isVersionLoaded reports whether a version is in memory.
+func (m *servedModel) isVersionLoaded(number int64) bool {
+	return slices.Contains(m.loadedVersionNumbers(), number)
+}
 
 // findFormerChampion returns the former champion with this number if it is still loaded, or nil.
 func (m *servedModel) findFormerChampion(number int64) *version {

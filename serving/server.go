@@ -62,10 +62,10 @@ type Config struct {
 	// and a negative value means no limit.
 	QueueTimeout time.Duration
 	// Isolator runs engines that could crash the process. If it is nil, all engines run in this process.
-	Isolator engine.Isolator
+	Isolator engine.SubprocessCompiler
 	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
 	// process can use the same copy. If it is nil, these tables are shared only within the server.
-	Tables *snapshot.Cache
+	Tables *snapshot.VersionTableCache
 	// Version is the version of the build, for server metadata.
 	Version string
 	// May returns an error unless the caller identified by ctx is authorized for the verb v on a model. The empty model
@@ -120,7 +120,7 @@ type Server struct {
 	readings *computeQueue
 	retries  *retryPacer
 	loading  chan struct{} // semaphore with one token for each version that is being loaded
-	bodies   *rpc.Bodies
+	bodies   *rpc.RequestMemoryLimiter
 	running  atomic.Bool
 	leaving  atomic.Bool
 	// standalone is set by NewStandalone: the server has one version, and follows neither store nor topic.
@@ -141,7 +141,7 @@ type Server struct {
 // New returns a Server, which does nothing until Run is called. It returns ErrInvalid for an invalid configuration.
 func New(cfg Config) (*Server, error) {
 	if cfg.Tables == nil {
-		cfg.Tables = new(snapshot.Cache)
+		cfg.Tables = new(snapshot.VersionTableCache)
 	}
 	if cfg.Store == nil {
 		return nil, tidemill.Invalid("serving without a store", "give one")
@@ -155,7 +155,7 @@ func New(cfg Config) (*Server, error) {
 		cfg.Poll = time.Second
 	}
 	if cfg.MaxConcurrent <= 0 {
-		cfg.MaxConcurrent = 64 * processors()
+		cfg.MaxConcurrent = 64 * computeProcessorCount()
 	}
 	if cfg.MaxBody <= 0 {
 		cfg.MaxBody = httpbody.DefaultMax
@@ -175,16 +175,16 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: cfg.Logger, health: health.NewServer(), slots: make(chan struct{}, cfg.MaxConcurrent),
-		models: map[string]*servedModel{}, rescan: make(chan struct{}, 1), counted: make(chan struct{}, 1), loading: make(chan struct{}, processors()), bodies: rpc.NewRequestMemory(cfg.MaxBodies),
+		models: map[string]*servedModel{}, rescan: make(chan struct{}, 1), counted: make(chan struct{}, 1), loading: make(chan struct{}, computeProcessorCount()), bodies: rpc.NewRequestMemoryLimiter(cfg.MaxBodies),
 	}
-	s.queue, s.readings, s.retries = newComputeQueue(processors(), cfg.Now), newComputeQueue(processors(), cfg.Now), newRetryPacer(processors())
+	s.queue, s.readings, s.retries = newComputeQueue(computeProcessorCount(), cfg.Now), newComputeQueue(computeProcessorCount(), cfg.Now), newRetryPacer(computeProcessorCount())
 	var err error
 	if s.metrics, err = newMetrics(cfg.Metrics); err != nil {
 		return nil, err
 	}
 	s.setHealth(healthpb.HealthCheckResponse_NOT_SERVING)
 	for _, name := range cfg.Models {
-		s.add(name) // requests may arrive before Run is called
+		s.registerModel(name) // requests may arrive before Run is called
 	}
 	return s, nil
 }
@@ -196,7 +196,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return errors.New("serving: Run was called twice")
 	}
 	defer s.Leave()
-	defer addNetworkThread()()
+	defer addThreadForNetworkPoll()()
 	if s.standalone {
 		<-ctx.Done()
 		return nil
@@ -207,8 +207,8 @@ func (s *Server) Run(ctx context.Context) error {
 		follow(m)
 	}
 	g.Go(func() error {
-		s.discover(ctx, func(name string) {
-			if m, added := s.add(name); added {
+		s.discoverModels(ctx, func(name string) {
+			if m, added := s.registerModel(name); added {
 				follow(m)
 			}
 		})
@@ -218,7 +218,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 // Bodies returns the memory budget for requests, which the gRPC listener shares.
-func (s *Server) Bodies() *rpc.Bodies { return s.bodies }
+func (s *Server) Bodies() *rpc.RequestMemoryLimiter { return s.bodies }
 
 // Live returns the number of the version that answers requests that name no version, or 0 if there is none.
 func (s *Server) Live(model string) int64 {
@@ -253,9 +253,9 @@ func (s *Server) Ready() bool {
 	return s.ready
 }
 
-// modelsKnown reports whether the set of models is known. Before the first listing of the store, an unknown model may
+// isModelListKnown reports whether the set of models is known. Before the first listing of the store, an unknown model may
 // still exist.
-func (s *Server) modelsKnown() bool {
+func (s *Server) isModelListKnown() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.scanned || len(s.cfg.Models) > 0
@@ -283,8 +283,8 @@ func (s *Server) model(name string) *servedModel {
 	return s.models[name]
 }
 
-// add registers a model, unless it is already registered.
-func (s *Server) add(name string) (m *servedModel, added bool) {
+// registerModel registers a model, unless it is already registered.
+func (s *Server) registerModel(name string) (m *servedModel, added bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if m := s.models[name]; m != nil {
@@ -292,7 +292,7 @@ func (s *Server) add(name string) (m *servedModel, added bool) {
 	}
 	m = &servedModel{
 		name: name, hint: make(chan struct{}, 1), started: make(chan struct{}), deltas: make(chan incomingDelta),
-		loads: make(chan holdVersionRequest), stopped: make(chan struct{}), held: map[int64]*heldVersion{},
+		loads: make(chan holdVersionRequest), stopped: make(chan struct{}), held: map[int64]*temporarilyHeldVersion{},
 	}
 	s.models[name] = m
 	s.health.SetServingStatus("model/"+name, healthpb.HealthCheckResponse_NOT_SERVING)

@@ -98,7 +98,7 @@ func (w *world) crown(model string, version int64, changes ...func(*tidemill.Cha
 // publish writes version n of a model and waits until it is live.
 func (w *world) publish(model string, n int64) {
 	w.t.Helper()
-	w.write(predicttest.VersionFiles(w.t, model, n))
+	w.write(predicttest.RandomVersionFiles(w.t, model, n))
 	w.crown(model, n)
 	w.await(n)
 }

@@ -29,7 +29,7 @@ func TestRestoredStore(t *testing.T) {
 			}
 		}
 	}
-	served := func() []int64 { return w.server.model("m").versions() }
+	served := func() []int64 { return w.server.model("m").loadedVersionNumbers() }
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	lives := func(n int64) {

@@ -136,7 +136,7 @@ func TestTimesEqualNumbers(t *testing.T) {
 func TestHalf(t *testing.T) {
 	for h, want := range map[uint16]float64{0: 0, 1: 0x1p-24, 0x3ff: 0x3ffp-24, 0x8001: -0x1p-24} {
 		if got := decodeFloat16(h); got != want {
-			t.Errorf("half(%#x) = %v, want %v", h, got, want)
+			t.Errorf("decodeFloat16(%#x) = %v, want %v", h, got, want)
 		}
 	}
 	for h := range 1 << 16 {
@@ -145,7 +145,7 @@ func TestHalf(t *testing.T) {
 		}
 		want := float64(float16.FromBits(uint16(h)).Float32())
 		if got := decodeFloat16(uint16(h)); got != want && !(math.IsNaN(got) && math.IsNaN(want)) {
-			t.Fatalf("half(%#x) = %v, want %v", h, got, want)
+			t.Fatalf("decodeFloat16(%#x) = %v, want %v", h, got, want)
 		}
 	}
 }

@@ -74,7 +74,7 @@ func (s *Server) readVersionLabels(ctx context.Context, m *servedModel, l *versi
 		if m.servesVersionLabel(name, n) {
 			continue
 		}
-		v := m.pinLoaded(n)
+		v := m.pinVersionIfLoaded(n)
 		if v == nil {
 			if v, err = s.loadWhenSlotFree(ctx, m, n); err != nil {
 				failed = errors.Join(failed, fmt.Errorf("label %s: %w", name, err))
@@ -153,8 +153,8 @@ func (m *servedModel) loadedVersions() []*version {
 	return all
 }
 
-// pinLoaded pins and returns version n, or returns nil if it is not loaded.
-func (m *servedModel) pinLoaded(n int64) *version {
+// pinVersionIfLoaded pins and returns version n, or returns nil if it is not loaded.
+func (m *servedModel) pinVersionIfLoaded(n int64) *version {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, v := range m.loadedVersions() {

@@ -113,7 +113,7 @@ func TestPinnedVersionOutlivesItsRetirement(t *testing.T) {
 	cfg.OnRetired = func(_ string, version int64) { retired <- version }
 	w := start(t, cfg)
 	w.publish("m", 1)
-	v, err := w.server.model("m").acquire("")
+	v, err := w.server.model("m").acquireVersion("")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,20 +161,20 @@ func TestBadVersionsAreNotServed(t *testing.T) {
 	w.crown("m", 2)
 	awaitFailure(before)
 	// Version 3 predicts its probe rows differently, and version 4 is not finite.
-	parity := predicttest.VersionFiles(t, "m", 3)
+	parity := predicttest.RandomVersionFiles(t, "m", 3)
 	parity.Probes.Expected[0] += 0.01
 	w.write(parity)
 	before = failed()
 	w.crown("m", 3)
 	awaitFailure(before)
-	nan := predicttest.VersionFiles(t, "m", 4)
+	nan := predicttest.RandomVersionFiles(t, "m", 4)
 	nan.Tables[0].Weights[0] /= 0
 	w.write(nan)
 	before = failed()
 	w.crown("m", 4)
 	awaitFailure(before)
 	// Version 5 loses a blob between publication and loading.
-	w.write(predicttest.VersionFiles(t, "m", 5))
+	w.write(predicttest.RandomVersionFiles(t, "m", 5))
 	it := w.store.List(nil)
 	for {
 		o, err := it.Next(ctx)
@@ -287,7 +287,7 @@ func TestDamagedChampionRecord(t *testing.T) {
 	late.answers("", "1")
 	w.server.Hint("m")
 	w.answers("", "2")
-	w.write(predicttest.VersionFiles(t, "m", 3))
+	w.write(predicttest.RandomVersionFiles(t, "m", 3))
 	w.crown("m", 3)
 	late.server.Hint("m")
 	w.await(3)
@@ -330,7 +330,7 @@ func TestFormerVersionsAfterRestart(t *testing.T) {
 	}
 	w.crown("m", 2) // roll back to an earlier version
 	w.await(2)
-	want := w.server.model("m").versions()
+	want := w.server.model("m").loadedVersionNumbers()
 	live := make(chan int64, 10)
 	s, err := New(Config{Store: w.store, Models: []string{"m"}, Poll: time.Millisecond, Events: Events{OnLive: func(_ string, v int64, _ tidemill.Cut, _ time.Time) { live <- v }}})
 	if err != nil {
@@ -340,10 +340,10 @@ func TestFormerVersionsAfterRestart(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- s.Run(ctx) }()
 	<-live
-	for end := time.Now().Add(time.Minute); !slices.Equal(s.model("m").versions(), want) && time.Now().Before(end); {
+	for end := time.Now().Add(time.Minute); !slices.Equal(s.model("m").loadedVersionNumbers(), want) && time.Now().Before(end); {
 		<-time.After(time.Millisecond)
 	}
-	if got := s.model("m").versions(); !slices.Equal(got, want) || len(want) != 3 {
+	if got := s.model("m").loadedVersionNumbers(); !slices.Equal(got, want) || len(want) != 3 {
 		t.Errorf("versions %v after a start, %v before", got, want)
 	}
 	cancel()
@@ -360,7 +360,7 @@ func TestNewerVersionIsLoadedFirst(t *testing.T) {
 		w.server.loading <- struct{}{}
 	}
 	for n := int64(2); n <= 4; n++ {
-		w.write(predicttest.VersionFiles(t, "m", n))
+		w.write(predicttest.RandomVersionFiles(t, "m", n))
 		w.crown("m", n)
 	}
 	w.answers("", "1")
@@ -380,7 +380,7 @@ func TestAnswersWhileMemoryIsUsedAgain(t *testing.T) {
 	defer rows.Release()
 	want := map[int64][]float32{}
 	for n := int64(1); n <= 6; n++ {
-		f := predicttest.VersionFiles(t, "m", n)
+		f := predicttest.RandomVersionFiles(t, "m", n)
 		for i := range 20_000 { // enough rows that their buffers are kept for reuse
 			f.Tables[0].IDs = append(f.Tables[0].IDs, tidemill.Mix(uint64(i))|1<<63)
 			f.Tables[0].Weights = append(f.Tables[0].Weights, float32(n))
@@ -436,10 +436,10 @@ func unique(ids []uint64, weights []float32) ([]uint64, []float32) {
 
 // While servers run, GOMAXPROCS is raised by one, so that a thread is free to read requests.
 func TestListen(t *testing.T) {
-	n := processors()
-	one, two := addNetworkThread(), addNetworkThread()
-	if got := runtime.GOMAXPROCS(0); got != n+1 || processors() != n {
-		t.Errorf("%d threads and %d processors, of %d", got, processors(), n)
+	n := computeProcessorCount()
+	one, two := addThreadForNetworkPoll(), addThreadForNetworkPoll()
+	if got := runtime.GOMAXPROCS(0); got != n+1 || computeProcessorCount() != n {
+		t.Errorf("%d threads and %d processors, of %d", got, computeProcessorCount(), n)
 	}
 	one()
 	two()
@@ -454,7 +454,7 @@ func TestDeltasAreLoaded(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	rows := predicttest.Rows(50, 1)
 	defer rows.Release()
-	f := predicttest.VersionFiles(t, "m", 1)
+	f := predicttest.RandomVersionFiles(t, "m", 1)
 	for i := range 400_000 {
 		f.Tables[0].IDs = append(f.Tables[0].IDs, tidemill.Mix(uint64(i)))
 		f.Tables[0].Weights = append(f.Tables[0].Weights, 1)

@@ -47,13 +47,13 @@ type windowState struct {
 	identity string
 
 	// Requests read the following fields.
-	through      atomic.Int64                 // append time of the newest included row, in Unix milliseconds; 0 if none
-	disconnected atomic.Bool                  // the topic cannot be read at present
-	opened       atomic.Pointer[follow.Log]   // the topic while it is being read
-	next         atomic.Pointer[tidemill.Cut] // position up to which the topic has been read; set before opened
+	through      atomic.Int64                    // append time of the newest included row, in Unix milliseconds; 0 if none
+	disconnected atomic.Bool                     // the topic cannot be read at present
+	opened       atomic.Pointer[follow.JobTopic] // the topic while it is being read
+	next         atomic.Pointer[tidemill.Cut]    // position up to which the topic has been read; set before opened
 	ready        chan struct{}
 	grown        chan struct{} // signals that the job has more partitions; capacity 1
-	lookers      sync.Pool     // pool of *windowed.Looker
+	lookers      sync.Pool     // pool of *windowed.QueryBuffers
 
 	users      int // number of versions that use this state; guarded by served.mu
 	partitions int // largest number of partitions in any version's cut; guarded by served.mu
@@ -70,7 +70,7 @@ const (
 // aggregates. The caller must pass it to releaseWindows later.
 func (s *Server) acquireWindows(ctx context.Context, m *servedModel, p *predict.Model) (*windowState, error) {
 	plan := p.WindowPlan()
-	if !plan.Aggregates() || s.standalone {
+	if !plan.HasAggregates() || s.standalone {
 		return nil, nil
 	}
 	spec, err := s.specWithPipes(ctx, p)
@@ -132,14 +132,14 @@ func (s *Server) specWithPipes(ctx context.Context, p *predict.Model) (*tidemill
 
 // newWindowState returns an empty window state for a version with the given spec.
 func (s *Server) newWindowState(name string, p *predict.Model, spec *tidemill.Spec) (*windowState, error) {
-	parts, err := follow.SplitPlanByTopic(spec, p.WindowPlan())
+	parts, err := follow.SplitWindowPlanByTopic(spec, p.WindowPlan())
 	var f *windowState
 	for _, part := range slices.Backward(parts) {
 		f = &windowState{
 			spec: spec, job: p.Version().Job, part: part, labels: f, log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source,
 			ready: make(chan struct{}), grown: make(chan struct{}, 1),
 		}
-		f.lookers.New = func() any { return &windowed.Looker{Request: true} }
+		f.lookers.New = func() any { return &windowed.QueryBuffers{Request: true} }
 	}
 	return f, err
 }
@@ -194,8 +194,8 @@ var (
 	errGrown = errors.New("the topic has new partitions")
 )
 
-// open opens the topic that the state follows.
-func (f *windowState) open(ctx context.Context) (*follow.Log, error) {
+// openTopic opens the topic that the state follows.
+func (f *windowState) openTopic(ctx context.Context) (*follow.JobTopic, error) {
 	if f.src == nil {
 		return nil, errNoLog
 	}
@@ -221,7 +221,7 @@ func (f *windowState) setPages(pages []*windowed.Pages) {
 }
 
 // restore positions f.follower in a newly opened topic.
-func (f *windowState) restore(ctx context.Context, l *follow.Log) (err error) {
+func (f *windowState) restore(ctx context.Context, l *follow.JobTopic) (err error) {
 	start := follow.Start{Store: f.store, Job: f.job, Live: true}
 	if f.follower != nil && f.identity == l.Info.Identity {
 		err = f.follower.Resume(ctx, l, start)
@@ -241,7 +241,7 @@ func (f *windowState) restore(ctx context.Context, l *follow.Log) (err error) {
 
 // consumeRows adds the topic's rows to the window state until an error occurs.
 func (f *windowState) consumeRows(ctx context.Context) error {
-	l, err := f.open(ctx)
+	l, err := f.openTopic(ctx)
 	if err != nil {
 		return errors.Join(err, f.fallBackToSnapshot(ctx))
 	}
@@ -283,7 +283,7 @@ func (f *windowState) consumeRows(ctx context.Context) error {
 }
 
 // watchPartitions returns errGrown once the topic has partitions that l lacks.
-func (f *windowState) watchPartitions(ctx context.Context, l *follow.Log) error {
+func (f *windowState) watchPartitions(ctx context.Context, l *follow.JobTopic) error {
 	recheck := time.NewTicker(time.Minute)
 	defer recheck.Stop()
 	for {
@@ -304,7 +304,7 @@ func (f *windowState) watchPartitions(ctx context.Context, l *follow.Log) error 
 }
 
 // findNewestAppendTime determines the append time of the newest row that the restored snapshot includes.
-func (f *windowState) findNewestAppendTime(ctx context.Context, l *follow.Log) error {
+func (f *windowState) findNewestAppendTime(ctx context.Context, l *follow.JobTopic) error {
 	if f.through.Load() > 0 {
 		return nil
 	}
@@ -339,12 +339,12 @@ func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time, water
 		defer rows.Release()
 	}
 
-	l := f.lookers.Get().(*windowed.Looker)
+	l := f.lookers.Get().(*windowed.QueryBuffers)
 	defer f.lookers.Put(l)
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	l.LabelsUpTo = watermark
-	with, err := f.part.Plan.Look(l, f.pages, rows, now.UnixMilli())
+	with, err := f.part.Plan.QueryAggregates(l, f.pages, rows, now.UnixMilli())
 	return with, stale + l.Stale, err
 }
 
@@ -356,12 +356,12 @@ func (f *windowState) newestAppendTime() time.Time {
 	return time.Time{}
 }
 
-// stale reports whether the state lacks rows of its topic, because the topic cannot be read or has not been read to its
+// isBehindTopic reports whether the state lacks rows of its topic, because the topic cannot be read or has not been read to its
 // end yet.
-func (f *windowState) stale() bool {
+func (f *windowState) isBehindTopic() bool {
 	select {
 	case <-f.ready:
-		return f.disconnected.Load() || f.labels != nil && f.labels.stale()
+		return f.disconnected.Load() || f.labels != nil && f.labels.isBehindTopic()
 	default:
 		return true
 	}

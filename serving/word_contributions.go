@@ -44,7 +44,7 @@ func (v *version) computeWordContributions(ctx context.Context, rows arrow.Recor
 	m, texts := &Made{Name: wordsName, Datatype: "BYTES"}, v.textFeatures()
 	if len(texts) > 0 {
 		var err error
-		if rows, err = v.contributionRows(rows); err != nil {
+		if rows, err = v.prepareRowsForContributions(rows); err != nil {
 			return nil, err
 		}
 		defer rows.Release()

@@ -14,23 +14,23 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// requirements lists the capabilities that a job requires of the members that train it.
-type requirements struct {
+// requiredCapabilities lists the capabilities that a job requires of the members that train it.
+type requiredCapabilities struct {
 	engine string
 	gpus   bool // GPUs may compute the job's gradients
 	only   bool // only GPUs may compute the job's gradients
 	rules  int  // the edition of the learning rules that members must support
 }
 
-func requirementsOf(s *tidemill.Spec) requirements {
+func requiredCapabilitiesOf(s *tidemill.Spec) requiredCapabilities {
 	gpus, only := engine.GPUs(s)
-	return requirements{model.EngineOf(s), gpus, only, s.Rules}
+	return requiredCapabilities{model.EngineOf(s), gpus, only, s.Rules}
 }
 
 // capableMembers filters the members by a job's needs. It deletes from workers those that cannot compute the job's
 // gradients. It returns the parameter servers that can hold its parameters, and each member's numeric profiles that
 // suit the job. A member that announces no profiles is assumed to have every engine that needs no special build.
-func capableMembers(n requirements, workers map[string]int, ps []string, profiles map[string][]string) ([]string, map[string][]string) {
+func capableMembers(n requiredCapabilities, workers map[string]int, ps []string, profiles map[string][]string) ([]string, map[string][]string) {
 	a, _ := engine.CapabilitiesOf(n.engine)
 	everybody := a.Everywhere && !n.only
 	fits := func(profile string) bool {
@@ -57,8 +57,8 @@ func capableMembers(n requirements, workers map[string]int, ps []string, profile
 	return slices.DeleteFunc(slices.Clone(ps), without), of
 }
 
-// compile compiles a spec of the job. It retries while the store with the spec's files is unreachable.
-func (r *jobRunner) compile(ctx context.Context, s *tidemill.Spec) (*model.Model, error) {
+// compileSpec compiles a spec of the job. It retries while the store with the spec's files is unreachable.
+func (r *jobRunner) compileSpec(ctx context.Context, s *tidemill.Spec) (*model.Model, error) {
 	for wait := (retry.Backoff{First: 50 * time.Millisecond, Most: 5 * time.Second}); ; wait.Wait(ctx) {
 		m, err := model.CompileFromStore(ctx, r.t.cfg.Bucket, s, r.schema, engine.Options{})
 		if !wire.IsTransient(err) || ctx.Err() != nil {

@@ -30,7 +30,7 @@ func TestAble(t *testing.T) {
 	} {
 		workers := map[string]int{"both": 1, "gpu": 1, "plain": 2, "silent": 3}
 		spec := &tidemill.Spec{Engine: c.engine, Device: c.device, Architecture: tidemill.Architecture{Kind: tidemill.DeepFM}}
-		ps, of := capableMembers(requirementsOf(spec), workers, []string{"both", "gpu", "plain", "silent"}, offers)
+		ps, of := capableMembers(requiredCapabilitiesOf(spec), workers, []string{"both", "gpu", "plain", "silent"}, offers)
 		if c.ps == nil {
 			c.ps = c.want
 		}

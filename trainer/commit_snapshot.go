@@ -21,10 +21,10 @@ import (
 // have captured it, so a repeated request gives the same state.
 func (r *jobRunner) requestSnapshotPart(ctx context.Context, m tidemill.Member, req *wire.SnapshotRequest) {
 	ps, err := r.t.cfg.PS(ctx, m)
-	var w wire.Written
+	var w wire.WrittenSnapshotPart
 	began := time.Now()
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); err == nil; {
-		w, err = ps.Snapshot(ctx, req, func() { r.post(ctx.Done(), core.Event{Kind: core.Marked, Number: req.Number, Member: m.ID}) })
+		w, err = ps.Snapshot(ctx, req, func() { r.postEvent(ctx.Done(), core.Event{Kind: core.Marked, Number: req.Number, Member: m.ID}) })
 		if err == nil || !errors.Is(err, tidemill.ErrUnavailable) && !errors.Is(err, tidemill.ErrNotReady) {
 			break
 		}
@@ -50,7 +50,7 @@ func (r *jobRunner) requestSnapshotPart(ctx context.Context, m tidemill.Member, 
 		r.log.Warn("snapshot failed", "number", req.Number, "ps", m.ID, "err", err)
 		// Pause, so that a full disk is not retried in a tight loop.
 		retry.Sleep(ctx, time.Second)
-		r.post(ctx.Done(), core.Event{Kind: core.Lost, Number: req.Number, Member: m.ID})
+		r.postEvent(ctx.Done(), core.Event{Kind: core.Lost, Number: req.Number, Member: m.ID})
 		return
 	}
 	if w.Home != nil && r.spec.Time.Column != "" && r.spec.Train.Lanes == 0 && r.spec.Train.End == nil {
@@ -58,7 +58,7 @@ func (r *jobRunner) requestSnapshotPart(ctx context.Context, m tidemill.Member, 
 		_, _, _ = r.cachedTopicInfo(brief) // refresh the partitions' end offsets for the watermark; after a failure, the cached ones are used
 		cancel()
 	}
-	r.post(ctx.Done(), core.Event{Kind: core.Written, Number: req.Number, Member: m.ID, Written: &w})
+	r.postEvent(ctx.Done(), core.Event{Kind: core.Written, Number: req.Number, Member: m.ID, Written: &w})
 }
 
 // buildManifest builds a snapshot's manifest from the parts that the servers wrote. It also returns all bad rows, since the
@@ -103,12 +103,12 @@ func (r *jobRunner) buildManifest(e *core.Effect) (*snapshot.Manifest, []snapsho
 	}
 	m.WatermarkMS = r.watermark(&a, home.EventMax, e.Offsets)
 	if s, err := progress.Load(home.Progress); err == nil {
-		rep := s.Total()
+		rep := s.OverallReport()
 		m.Metrics = map[string]float64{
 			"loss": rep.Loss, "prior_loss": rep.PriorLoss, "auc": rep.AUC, "accuracy": rep.Accuracy,
 			"no_change_accuracy": rep.NoChangeAccuracy, "normalized_entropy": rep.NE, "bad_rows": float64(m.Bad()),
 		}
-		m.SetBaselinePrediction(s.Prior(compiled.Engine.Outputs()), s.Weight())
+		m.SetBaselinePrediction(s.BaselinePrediction(compiled.Engine.Outputs()), s.Weight())
 		r.warnIfNotLearning(s, m.BadCounts)
 	}
 	return m, home.Bad
@@ -172,14 +172,14 @@ func (r *jobRunner) commitSnapshot(ctx context.Context, m *snapshot.Manifest, sp
 				return err
 			}
 		}
-		return snapshot.Commit(ctx, r.chain, m)
+		return snapshot.CommitManifest(ctx, r.chain, m)
 	})
 	if errors.Is(err, tidemill.ErrExists) {
 		// An earlier attempt may have succeeded although its response was lost.
 		if was, rerr := snapshot.ReadManifest(ctx, r.chain, m.Number); rerr == nil && was.Fence == nil && was.Generation == m.Generation {
 			err = nil
 		} else {
-			r.postFromQueue(core.Event{Kind: core.Beaten, Number: m.Number})
+			r.postEventFromStoreQueue(core.Event{Kind: core.Beaten, Number: m.Number})
 			return
 		}
 	}
@@ -191,10 +191,10 @@ func (r *jobRunner) commitSnapshot(ctx context.Context, m *snapshot.Manifest, sp
 				reason += "; " + recoveryAdvice(ctx, r.t.cfg.Bucket, r.job)
 			}
 			if !wire.IsTransient(err) { // the record is invalid, or the chain is damaged
-				r.postFromQueue(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: reason})
+				r.postEventFromStoreQueue(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: reason})
 				return
 			}
-			r.postFromQueue(core.Event{Kind: core.Lost, Number: m.Number})
+			r.postEventFromStoreQueue(core.Event{Kind: core.Lost, Number: m.Number})
 		}
 		return
 	}
@@ -207,9 +207,9 @@ func (r *jobRunner) commitSnapshot(ctx context.Context, m *snapshot.Manifest, sp
 	r.offer.enqueueSnapshot(m)
 	r.dead.enqueueBadRows(m)
 	r.t.mu.Lock()
-	r.t.signal()
+	r.t.wakeWaiters()
 	r.t.mu.Unlock()
-	r.postFromQueue(core.Event{Kind: core.Committed, Number: m.Number, Bad: m.Bad(), Read: m.Examples + m.Bad(), Reason: r.dead.tooManyBadRowsMessage(m), NoExamples: nothingTrainedReason(&r.spec, m)})
+	r.postEventFromStoreQueue(core.Event{Kind: core.Committed, Number: m.Number, Bad: m.Bad(), Read: m.Examples + m.Bad(), Reason: r.dead.tooManyBadRowsMessage(m), NoExamples: nothingTrainedReason(&r.spec, m)})
 }
 
 // nothingTrainedReason returns the reason for which a job fails if m is its last snapshot: it has trained on no row. Otherwise it returns "".

@@ -49,10 +49,10 @@ func (r *jobRunner) step(ctx context.Context, ev *core.Event) {
 		f(r.job, r.core.Config(), ev, effects)
 	}
 	if slices.ContainsFunc(effects, func(e core.Effect) bool { return e.Kind == core.Sequence || e.Kind == core.Grant }) {
-		r.publishOffsets()
+		r.shareLaneOffsetMapping()
 	}
 	if trained := r.core.Trained(); trained != nil {
-		r.sequenced.Drop(trained)
+		r.sequenced.DropBelowOffsets(trained)
 	}
 	for _, e := range effects {
 		switch e.Kind {
@@ -69,7 +69,7 @@ func (r *jobRunner) step(ctx context.Context, ev *core.Event) {
 			r.t.sendGrant(e.Member, wire.Grant{
 				Job: r.job, Generation: a.Generation, Partition: e.Partition,
 				Epoch: a.Partitions[e.Partition].Epoch, Routes: a.Routes(), Run: e.Run, Next: e.Next, Order: e.Order, Floor: e.Floor,
-				Pack: r.grantRowReader(&e, len(a.Lanes)),
+				Pack: r.rowReaderForGrant(&e, len(a.Lanes)),
 			})
 		case core.CopyShard, core.SettleShard:
 			go r.requestShardCopy(ctx, e, r.core.Assignment())
@@ -79,7 +79,7 @@ func (r *jobRunner) step(ctx context.Context, ev *core.Event) {
 			clear(r.stall)
 			clear(r.written)
 			r.began[e.Number] = time.Now()
-			r.written[e.Number] = map[string]wire.Written{}
+			r.written[e.Number] = map[string]wire.WrittenSnapshotPart{}
 			asg := r.core.Assignment()
 			r.t.mu.Lock()
 			members := r.asg.Members
@@ -109,8 +109,8 @@ func (r *jobRunner) step(ctx context.Context, ev *core.Event) {
 	}
 }
 
-// publishOffsets lets other goroutines convert the cuts that parameter servers report.
-func (r *jobRunner) publishOffsets() {
+// shareLaneOffsetMapping lets other goroutines convert the cuts that parameter servers report.
+func (r *jobRunner) shareLaneOffsetMapping() {
 	if a := r.core.Assignment(); len(a.Lanes) > 0 {
 		offsets := r.core.Offsets()
 		r.t.mu.Lock()
@@ -140,7 +140,7 @@ func (r *jobRunner) appendFenceRecord(ctx context.Context, generation uint64) {
 			wait.Wait(ctx)
 		default:
 			r.log.Error("cannot rewind the job", "err", err)
-			r.postFromQueue(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + recoveryAdvice(ctx, r.t.cfg.Bucket, r.job)})
+			r.postEventFromStoreQueue(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + recoveryAdvice(ctx, r.t.cfg.Bucket, r.job)})
 			return
 		}
 	}
@@ -159,7 +159,7 @@ func (r *jobRunner) tryAppendFenceRecord(ctx context.Context, generation uint64)
 	})
 	if errors.Is(err, tidemill.ErrInvalid) && ctx.Err() == nil { // a newer release wrote the chain
 		r.t.markJobUnsupported(r.job, err)
-		r.postFromQueue(core.Event{Kind: core.NotAssigned, Reason: leftAlone})
+		r.postEventFromStoreQueue(core.Event{Kind: core.NotAssigned, Reason: leftAlone})
 		return nil
 	}
 	if err != nil {
@@ -177,29 +177,29 @@ func (r *jobRunner) tryAppendFenceRecord(ctx context.Context, generation uint64)
 			generation = max(generation, top.Fence.Generation)
 		}
 	}
-	if err := r.syncClassesWithSnapshot(ctx, m, snapshot.PartName{Job: r.job, Number: last + 1, Generation: generation}); err != nil {
+	if err := r.syncClassesWithSnapshot(ctx, m, snapshot.PartBlobNaming{Job: r.job, Number: last + 1, Generation: generation}); err != nil {
 		return err
 	}
 	f := &snapshot.Manifest{
 		Format: snapshot.Format, Job: r.job, Number: last + 1, Generation: generation, Created: time.Now().UTC(),
-		Fence: &snapshot.Fence{Generation: generation + 1, Holder: r.t.cfg.Member.ID, Since: since},
+		Fence: &snapshot.FenceRecord{Generation: generation + 1, Holder: r.t.cfg.Member.ID, Since: since},
 	}
-	if err := r.retry(ctx, "append a fence record", func() error { return snapshot.Commit(ctx, r.chain, f) }); err != nil {
+	if err := r.retry(ctx, "append a fence record", func() error { return snapshot.CommitManifest(ctx, r.chain, f) }); err != nil {
 		return err
 	}
-	from := tidemill.Assignment{Generation: generation, Cut: r.startCut()}
+	from := tidemill.Assignment{Generation: generation, Cut: r.initialCut()}
 	if r.spec.Label.MaxClasses > 0 {
 		from.Spec = *r.model.Load().Spec
 	}
 	r.setParentSnapshot(m)
-	r.program = jobrecord.StorageProgramForSnapshot(r.program, m)
+	r.program = jobrecord.FormatVersionForSnapshot(r.program, m)
 	if m != nil {
 		r.origin = m.Ancestor
 		from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = m.Number, m.Cut, m.Lanes, m.Round, m.Examples
 		r.offer.enqueueSnapshot(m)
 		r.dead.enqueueBadRows(m)
 		if mayHaveNewClassDeadLetters(m) {
-			wake(r.rewound)
+			trySignal(r.rewound)
 		}
 	}
 	if f := r.t.cfg.Events.Rewound; f != nil {
@@ -209,19 +209,19 @@ func (r *jobRunner) tryAppendFenceRecord(ctx context.Context, generation uint64)
 	if m != nil {
 		ev.Bad, ev.Read = m.Bad(), m.Examples+m.Bad()
 	}
-	r.postFromQueue(ev)
+	r.postEventFromStoreQueue(ev)
 	return nil
 }
 
-// logOfPartition returns the log that one of the job's partitions reads.
-func (r *jobRunner) logOfPartition(partition int) tidemill.Origin {
+// sourceOfPartition returns the log that one of the job's partitions reads.
+func (r *jobRunner) sourceOfPartition(partition int) tidemill.Origin {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
 	return r.asg.Origin(partition)
 }
 
-// startCut is the cut at which the job began.
-func (r *jobRunner) startCut() tidemill.Cut { return tidemill.Cut(r.spec.Stream.Offsets).Clone() }
+// initialCut is the cut at which the job began.
+func (r *jobRunner) initialCut() tidemill.Cut { return tidemill.Cut(r.spec.Stream.Offsets).Clone() }
 
 // writeAssignment writes the job's record by compare-and-set. why is the cause of the current generation, for the job's events.
 func (r *jobRunner) writeAssignment(ctx context.Context, a tidemill.Assignment, why string) {
@@ -233,9 +233,9 @@ func (r *jobRunner) writeAssignment(ctx context.Context, a tidemill.Assignment, 
 			}
 		}
 	}
-	r.setRecordProgram(&a)
+	r.setProgramVersionInRecord(&a)
 	if !r.wholeKept { // store a full copy first, because an older release would drop unknown fields from the record
-		r.wholeKept = r.retry(ctx, "store a full copy of the job's record", func() error { return jobrecord.StoreCompleteCopy(ctx, r.t.cfg.Records, &a) }) == nil
+		r.wholeKept = r.retry(ctx, "store a full copy of the job's record", func() error { return jobrecord.StoreDowngradeBackup(ctx, r.t.cfg.Records, &a) }) == nil
 	}
 	value, err := json.Marshal(&a)
 	if err == nil {
@@ -257,15 +257,15 @@ func (r *jobRunner) writeAssignment(ctx context.Context, a tidemill.Assignment, 
 	if err != nil {
 		if ctx.Err() == nil {
 			r.log.Warn("the assignment could not be written", "err", err)
-			r.postFromQueue(core.Event{Kind: core.NotAssigned})
+			r.postEventFromStoreQueue(core.Event{Kind: core.NotAssigned})
 		}
 		return
 	}
 	r.t.mu.Lock()
 	was := r.asg
 	r.asg, r.asgRevision = a, r.wrote.Load()
-	r.t.signal()
+	r.t.wakeWaiters()
 	r.t.mu.Unlock()
-	r.postFromQueue(core.Event{Kind: core.Assigned, Assignment: a})
+	r.postEventFromStoreQueue(core.Event{Kind: core.Assigned, Assignment: a})
 	r.logRecordChanges(ctx, &was, &a, why)
 }

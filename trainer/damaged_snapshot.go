@@ -42,7 +42,7 @@ func (r *jobRunner) sendDamageReports(ctx context.Context, advice string) {
 
 // recoveryAdvice returns a message that names a job's newest intact snapshot and the command to resume from it.
 func recoveryAdvice(ctx context.Context, b *blob.Bucket, job string) string {
-	m, _, err := snapshot.NewestIntact(ctx, b, job)
+	m, _, err := snapshot.NewestIntactSnapshot(ctx, b, job)
 	switch {
 	case err == nil:
 		return fmt.Sprintf("the newest intact snapshot is %d, with %d examples: resume from it with \"tidemill submit JOB.yaml --from %s/%d\"", m.Number, m.Examples, job, m.Number)

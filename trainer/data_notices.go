@@ -45,7 +45,7 @@ func (r *jobRunner) monitorNewRows(ctx context.Context) {
 	none()       // publish zeros, so that the metric series exist from the start
 	defer none() // reset the metrics when sampling stops
 	for wait, events := sampleEvery, r.activity.count(); ; {
-		r.activity.pause(ctx, events, wait, idleEvery)
+		r.activity.sleepUntilNextPoll(ctx, events, wait, idleEvery)
 		if ctx.Err() != nil {
 			return
 		}
@@ -130,7 +130,7 @@ func (r *jobRunner) newestRowStats(ctx context.Context, info source.Info, seen t
 	if len(parts) == 0 {
 		return now, next, nil
 	}
-	topic, err := source.OpenSpec(ctx, r.t.cfg.Source, &r.spec.Stream)
+	topic, err := source.OpenSpecTopic(ctx, r.t.cfg.Source, &r.spec.Stream)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -139,11 +139,11 @@ func (r *jobRunner) newestRowStats(ctx context.Context, info source.Info, seen t
 		share := int64(max(1, sampleRows/len(parts)))
 		from := max(info.First[p], next[p]-share)
 		if seen == nil {
-			if err := r.addRangeToStats(ctx, topic, p, tidemill.Range{First: info.First[p], Next: from}, share, past, odd); err != nil {
+			if err := r.addRowsToColumnStats(ctx, topic, p, tidemill.Range{First: info.First[p], Next: from}, share, past, odd); err != nil {
 				return nil, nil, err
 			}
 		}
-		if err := r.addRangeToStats(ctx, topic, p, tidemill.Range{First: from, Next: next[p]}, share, now, odd); err != nil {
+		if err := r.addRowsToColumnStats(ctx, topic, p, tidemill.Range{First: from, Next: next[p]}, share, now, odd); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -157,7 +157,7 @@ func (r *jobRunner) newColumnStats() *columnstats.PresenceCounts {
 		names = append(names, c.Name)
 	}
 	if memory := r.model.Load().Memory; memory != nil { // windowed aggregates are not in the topic, so check their source columns instead
-		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(memory.Made(), name) })
+		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(memory.ComputedColumnNames(), name) })
 		for _, f := range memory.Needs() {
 			if !slices.Contains(names, f.Name) {
 				names = append(names, f.Name)
@@ -168,7 +168,7 @@ func (r *jobRunner) newColumnStats() *columnstats.PresenceCounts {
 		if name == "" {
 			continue
 		}
-		for _, name := range r.model.Load().Plan.Sources(name) {
+		for _, name := range r.model.Load().Plan.SourceColumnNames(name) {
 			if !slices.Contains(names, name) {
 				names = append(names, name)
 			}
@@ -177,10 +177,10 @@ func (r *jobRunner) newColumnStats() *columnstats.PresenceCounts {
 	c := columnstats.New(names, r.spec.Time.Column)
 	c.Expected = r.spec.Label.Delay.Time + r.spec.Time.MaxOutOfOrder
 	// A window is exact only to a twelfth of its length. An update that brings a label has the time of its first record.
-	if memory := r.model.Load().Memory; memory != nil && memory.Timed() && !windowed.CountsFirstRecordOnly(&r.spec) {
-		c.Tolerated = max(r.spec.Time.MaxOutOfOrder, memory.Longest()/12)
+	if memory := r.model.Load().Memory; memory != nil && memory.NeedsEventTime() && !windowed.CountsFirstRecordOnly(&r.spec) {
+		c.Tolerated = max(r.spec.Time.MaxOutOfOrder, memory.MaxLookbackTime()/12)
 	}
-	if r.spec.Time.Zone == "" && r.model.Load().Plan.TimeIsLocal() {
+	if r.spec.Time.Zone == "" && r.model.Load().Plan.EventTimesMayLackZone() {
 		c.Near = func(ahead time.Duration) string { return zone.NameForOffset(ahead, time.Now()) }
 	}
 	return c
@@ -200,26 +200,26 @@ func (o *nanValueCounts) notices() (all []wire.Notice) {
 	return all
 }
 
-// addRangeToStats adds at most n rows from the beginning of a range of partition p to the column statistics c, and counts their
+// addRowsToColumnStats adds at most n rows from the beginning of a range of partition p to the column statistics c, and counts their
 // computed values that are NaN.
-func (r *jobRunner) addRangeToStats(ctx context.Context, topic source.Topic, p int, rng tidemill.Range, n int64, c *columnstats.PresenceCounts, odd *nanValueCounts) error {
+func (r *jobRunner) addRowsToColumnStats(ctx context.Context, topic source.Topic, p int, rng tidemill.Range, n int64, c *columnstats.PresenceCounts, odd *nanValueCounts) error {
 	var times, all []int64
 	defer func() { c.AddEventTimes(all) }()
-	for b, err := range source.ScanHead(ctx, topic, p, rng, n, sampleRows) {
+	for b, err := range source.ScanFirstRows(ctx, topic, p, rng, n, sampleRows) {
 		if err != nil {
 			return err
 		}
 		c.Count(p, b.Rows)
 		for _, bad := range b.Bad {
 			if bad.Cause == tidemill.OtherType {
-				c.CountOtherRecordType()
+				c.CountRecordOfOtherType()
 			}
 		}
 		odd.rows += int(b.Rows.NumRows())
-		for name, n := range r.model.Load().Plan.NotNumbers(b.Rows) {
+		for name, n := range r.model.Load().Plan.CountInvalidComputedValues(b.Rows) {
 			odd.columns[name] += n
 		}
-		times = r.model.Load().Plan.Times(times, b.Rows)
+		times = r.model.Load().Plan.RowTimesMillis(times, b.Rows)
 		for _, ms := range times {
 			if ms == feature.NoTime {
 				continue
@@ -236,7 +236,7 @@ func (r *jobRunner) addRangeToStats(ctx context.Context, topic source.Topic, p i
 // warnIfNotLearning warns if a snapshot's progressive validation shows that the model has stopped learning, and updates the
 // metric for that notice.
 func (r *jobRunner) warnIfNotLearning(s *progress.State, bad map[string]int64) {
-	why := progress.ModelWarning(&r.spec, s.Recent(progress.RecentExamples), bad)
+	why := progress.ModelQualityWarning(&r.spec, s.RecentReport(progress.RecentExamples), bad)
 	if why != "" && !r.notLearning {
 		r.log.Warn("the model is not learning", "why", why)
 	}

@@ -46,7 +46,7 @@ func (d *deadLetterWriter) enqueueBadRows(m *snapshot.Manifest) {
 	d.mu.Lock()
 	d.todo = m
 	d.mu.Unlock()
-	wake(d.kick)
+	trySignal(d.kick)
 }
 
 // finish signals that no further manifest will come.
@@ -54,7 +54,7 @@ func (d *deadLetterWriter) finish() {
 	d.mu.Lock()
 	d.final = true
 	d.mu.Unlock()
-	wake(d.kick)
+	trySignal(d.kick)
 }
 
 // appendedCut returns the cut before which all bad rows are in the dead-letter topic. It may be nil.
@@ -78,8 +78,8 @@ func (d *deadLetterWriter) pendingRows() (rows int, trouble string) {
 	return rows, d.trouble
 }
 
-// lowerCutToPending lowers each offset of the given cut to the partition's first bad row that is not in the dead-letter topic yet.
-func (d *deadLetterWriter) lowerCutToPending(cut tidemill.Cut) {
+// capCutAtPendingBadRows lowers each offset of the given cut to the partition's first bad row that is not in the dead-letter topic yet.
+func (d *deadLetterWriter) capCutAtPendingBadRows(cut tidemill.Cut) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.todo == nil {
@@ -115,7 +115,7 @@ func (d *deadLetterWriter) run(ctx context.Context) {
 		}
 		d.mu.Lock()
 		if err == nil {
-			d.settled, d.trouble = d.appendedCutAfter(m), ""
+			d.settled, d.trouble = d.appendedCutAfterManifest(m), ""
 			if d.todo == m {
 				d.todo = nil
 			}
@@ -135,9 +135,9 @@ func (d *deadLetterWriter) run(ctx context.Context) {
 	}
 }
 
-// appendedCutAfter returns the cut before which all bad rows are in the dead-letter topic once m's rows have been appended. The
+// appendedCutAfterManifest returns the cut before which all bad rows are in the dead-letter topic once m's rows have been appended. The
 // caller holds mu.
-func (d *deadLetterWriter) appendedCutAfter(m *snapshot.Manifest) tidemill.Cut {
+func (d *deadLetterWriter) appendedCutAfterManifest(m *snapshot.Manifest) tidemill.Cut {
 	cut := m.Cut.Clone()
 	if len(m.BadRows) < maxDead {
 		return cut
@@ -214,14 +214,14 @@ func (d *deadLetterWriter) appendPartition(ctx context.Context, t *deadletter.Wr
 	if len(bad) == 0 {
 		return 0, nil
 	}
-	origin := d.r.logOfPartition(p)
-	log, err := source.OpenPicker(ctx, d.r.t.cfg.Source, &d.r.spec.Stream, origin)
+	origin := d.r.sourceOfPartition(p)
+	log, err := source.OpenSingleRowReader(ctx, d.r.t.cfg.Source, &d.r.spec.Stream, origin)
 	if err != nil {
 		return 0, err
 	}
 	defer log.Close()
 	out := t.NewBatcher(prefix, after)
-	defer out.Drop()
+	defer out.DiscardBuffered()
 	for _, b := range bad {
 		rec, raw, err := log.Row(ctx, b.Offset)
 		if err != nil {
@@ -270,7 +270,7 @@ func (d *deadLetterWriter) tooManyBadRowsMessage(m *snapshot.Manifest) string {
 		newest = append(newest, fmt.Sprintf("offset %d of partition %d (%s)", b.Offset, b.Partition, b.Reason))
 	}
 	if progress.BadRowsSuggestDivergence(m.BadCounts) { // the model has diverged, and the rows are not at fault
-		return fmt.Sprintf("%s. The rows are in topic %s", progress.ModelWarning(&d.r.spec, progress.Report{}, m.BadCounts), deadletter.TopicName(d.r.job))
+		return fmt.Sprintf("%s. The rows are in topic %s", progress.ModelQualityWarning(&d.r.spec, progress.Report{}, m.BadCounts), deadletter.TopicName(d.r.job))
 	}
 	return fmt.Sprintf("%d rows were put aside as bad (%s), more than train.max_bad_rows: %s allows; the newest: %s. They are in topic %s. Accept them with `tidemill job %s resume`, "+
 		"raise the limit with `resume --max-bad-rows N`, or fix the cause and train them with `replay-dead`",

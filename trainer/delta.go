@@ -57,7 +57,7 @@ func (r *jobRunner) requestDeltasPeriodically(ctx context.Context) {
 	events, last := r.activity.count(), time.Now() // as of the previous delta
 	for ctx.Err() == nil && receiver.Followed(ctx, r.spec.Model) == nil {
 		began, counted := time.Now(), r.activity.count()
-		r.post(ctx.Done(), core.Event{Kind: core.DeltaDue})
+		r.postEvent(ctx.Done(), core.Event{Kind: core.DeltaDue})
 		var took deltaResult
 		select {
 		case took = <-r.deltas:
@@ -134,7 +134,7 @@ func (r *jobRunner) fetchAndForwardDelta(ctx context.Context, e core.Effect) {
 			over.Kind = core.DeltaMissed
 			r.log.Debug("skipped a delta", "cut", e.Cut, "err", err)
 		}
-		r.post(ctx.Done(), over)
+		r.postEvent(ctx.Done(), over)
 		if err == nil {
 			r.t.cfg.Deltas.Delta(ctx, r.spec.Model, d)
 		}
@@ -160,12 +160,12 @@ func (r *jobRunner) fetchDelta(ctx context.Context, a *tidemill.Assignment, memb
 			if err != nil {
 				return err
 			}
-			parts[i], err = ps.Changes(gctx, &wire.ChangesRequest{
+			parts[i], err = ps.Changes(gctx, &wire.DeltaPartRequest{
 				Job: r.job, Generation: a.Generation, Routes: a.Routes(), Number: e.Number, Base: e.Base, Since: e.Since, Round: e.Round, Cut: e.Cut,
 			}, func() {
 				captured <- time.Now()
 				if len(captured) == len(e.PS) {
-					r.post(gctx.Done(), core.Event{Kind: core.DeltaFrozen, Number: e.Number})
+					r.postEvent(gctx.Done(), core.Event{Kind: core.DeltaFrozen, Number: e.Number})
 				}
 			})
 			return err

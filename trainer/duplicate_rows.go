@@ -31,7 +31,7 @@ func (r *jobRunner) checkDuplicateRowsIfDue(ctx context.Context, last *duplicate
 		return err
 	}
 	last.at, last.rows = time.Now(), info.Next.Rows()
-	topic, err := source.OpenSpec(ctx, r.t.cfg.Source, &r.spec.Stream)
+	topic, err := source.OpenSpecTopic(ctx, r.t.cfg.Source, &r.spec.Stream)
 	if err != nil {
 		return err
 	}

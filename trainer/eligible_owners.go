@@ -22,7 +22,7 @@ type membersEventInput struct {
 // updateMembers sends the core the members that may own parts of the job, unless neither the members nor the job have
 // changed since the last call.
 func (r *jobRunner) updateMembers(ctx context.Context) {
-	now := membersEventInput{pool: r.t.members.eligibleFor(r.t.cfg.Member.ID, requirementsOf(&r.spec)), events: r.activity.count()}
+	now := membersEventInput{pool: r.t.members.eligibleFor(r.t.cfg.Member.ID, requiredCapabilitiesOf(&r.spec)), events: r.activity.count()}
 	if now == r.lastView {
 		return
 	}
@@ -51,26 +51,26 @@ func (r *jobRunner) membersEvent(p *eligibleMembers) *core.Event {
 	// If the pool has more members than the job wants, current owners are preferred.
 	a := r.core.Assignment()
 	if n := r.spec.Train.PS; n > 0 && len(p.ps) > n {
-		ev.PS = chooseNames(r.job, slices.Clone(p.ps), n, a.Shards)
+		ev.PS = chooseMembersForJob(r.job, slices.Clone(p.ps), n, a.Shards)
 	}
 	if n := r.spec.Train.Parallelism; n > 0 && len(p.workers) > n {
 		ev.Workers = make(map[string]int, n)
-		for _, w := range chooseNames(r.job, slices.Sorted(maps.Keys(p.workers)), n, a.Partitions) {
+		for _, w := range chooseMembersForJob(r.job, slices.Sorted(maps.Keys(p.workers)), n, a.Partitions) {
 			ev.Workers[w] = p.workers[w]
 		}
 	}
 	return ev
 }
 
-// onOneNode reports whether a job gets one server and one worker. That is the default for architecture auto, whose
+// jobUsesOneNode reports whether a job gets one server and one worker. That is the default for architecture auto, whose
 // rounds are too small to gain from more nodes. The spec can ask for more.
-func onOneNode(s *tidemill.Spec) bool {
+func jobUsesOneNode(s *tidemill.Spec) bool {
 	return s.Architecture.Kind == tidemill.Auto && s.Train.PS <= 1 && s.Train.Parallelism <= 1 && s.Train.Lanes <= 1
 }
 
-// fillNodeLimits fills in the limits that a job's spec puts on its nodes.
-func fillNodeLimits(s *tidemill.Spec, live *wire.JobLive) {
-	live.OneNode, live.MostWorkers = onOneNode(s), s.Train.Parallelism
+// fillNodeCountLimits fills in the limits that a job's spec puts on its nodes.
+func fillNodeCountLimits(s *tidemill.Spec, live *wire.LiveJobStatus) {
+	live.OneNode, live.MostWorkers = jobUsesOneNode(s), s.Train.Parallelism
 }
 
 // denseParamCountsByShard returns the number of dense parameters in each of v shards.
@@ -84,8 +84,8 @@ func denseParamCountsByShard(tensors []snapshot.TensorLayout, v int) []int {
 	return dense
 }
 
-// chooseNames returns n of the sorted names. It prefers current owners, and breaks ties by core.Lot.
-func chooseNames(job string, names []string, n int, owners []tidemill.Owner) []string {
+// chooseMembersForJob returns n of the sorted names. It prefers current owners, and breaks ties by core.Lot.
+func chooseMembersForJob(job string, names []string, n int, owners []tidemill.Owner) []string {
 	owns := func(name string) bool {
 		return slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return o.Member == name })
 	}

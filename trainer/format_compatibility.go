@@ -9,9 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// setRecordProgram sets the field Program of a job record that is about to be written. That field determines whether workers round
+// setProgramVersionInRecord sets the field Program of a job record that is about to be written. That field determines whether workers round
 // windowed sums.
-func (r *jobRunner) setRecordProgram(a *tidemill.Assignment) {
+func (r *jobRunner) setProgramVersionInRecord(a *tidemill.Assignment) {
 	if r.program < jobrecord.Program && r.t.members.anyWorkerSkipsSumRounding(a.Partitions) {
 		r.program = jobrecord.Program
 	}
@@ -20,7 +20,7 @@ func (r *jobRunner) setRecordProgram(a *tidemill.Assignment) {
 
 // manifestFormat returns the Format that the job's manifests are encoded with.
 func (r *jobRunner) manifestFormat() int {
-	if jobrecord.RoundsWindowedSums(&tidemill.Assignment{Spec: r.spec, Program: r.program}) {
+	if jobrecord.UsesWholeWindowSums(&tidemill.Assignment{Spec: r.spec, Program: r.program}) {
 		return snapshot.WholeSumsFormat
 	}
 	return snapshot.Format

@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// garbageCollector deletes a job's snapshots and its model's versions once they are no longer needed. snapshot.PlanCollection and
+// garbageCollector deletes a job's snapshots and its model's versions once they are no longer needed. snapshot.PlanGarbageCollection and
 // registry.ChooseVersionsToRetire hold the retention rules; the cleaner adds the items that this process is using.
 type garbageCollector struct {
 	r    *jobRunner
@@ -35,7 +35,7 @@ type garbageCollector struct {
 	shared atomic.Int64 // number of the version whose table files the next version will reuse; 0 if there is none
 
 	// The following fields belong to the goroutine that executes cleaner.run.
-	files      *registry.VersionFileCache
+	files      *registry.FileListCache
 	collector  *snapshot.GarbageCollector
 	trouble    string          // the warning of the collector's last run, so that it is logged only once
 	parents    map[int64]int64 // cache of each snapshot's parent
@@ -46,7 +46,7 @@ func newGarbageCollector(r *jobRunner) (*garbageCollector, error) {
 	c, err := snapshot.NewGarbageCollector(r.t.cfg.Bucket, r.job, r.t.cfg.Member.ID)
 	return &garbageCollector{
 		r: r, log: r.log, kick: make(chan struct{}, 1), over: make(chan struct{}), offering: map[int64]bool{},
-		collector: c, files: registry.NewVersionFileCache(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, snapshotOf: map[int64]int64{},
+		collector: c, files: registry.NewFileListCache(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, snapshotOf: map[int64]int64{},
 	}, err
 }
 
@@ -62,14 +62,14 @@ func (k *garbageCollector) unprotectSnapshot(n int64) {
 	k.mu.Lock()
 	delete(k.offering, n)
 	k.mu.Unlock()
-	wake(k.kick)
+	trySignal(k.kick)
 }
 
 // collectionsPerSecond limits the collections of all jobs together. One collection makes some twenty calls to the store, however little it
 // removes. With many jobs, each therefore waits for its turn and then removes the garbage of several snapshots at once.
 const collectionsPerSecond = 10
 
-func newCollectionLimiter() *rate.Limiter {
+func newGCRateLimiter() *rate.Limiter {
 	return rate.NewLimiter(collectionsPerSecond, 2*collectionsPerSecond)
 }
 
@@ -118,7 +118,7 @@ func (k *garbageCollector) collect(ctx context.Context) {
 	if keep == 0 { // the job was submitted before Keep had a default
 		keep = tidemill.DefaultKeep
 	}
-	done, err := k.collector.Run(ctx, keep, k.needed, time.Now())
+	done, err := k.collector.Run(ctx, keep, k.neededSnapshots, time.Now())
 	if err == nil && done.Trouble != k.trouble {
 		if k.trouble = done.Trouble; k.trouble != "" {
 			k.log.Warn("more snapshots are kept than the retention setting requires", "why", k.trouble)
@@ -135,10 +135,10 @@ func (k *garbageCollector) collect(ctx context.Context) {
 	}
 }
 
-// needed returns the snapshots that this process needs: the one that the generation started from, those that may become
+// neededSnapshots returns the snapshots that this process needs: the one that the generation started from, those that may become
 // versions, and those of the versions in use. For the latter it adds the parent snapshots, from which the versions can
 // be rebuilt.
-func (k *garbageCollector) needed(ctx context.Context) (map[int64]bool, error) {
+func (k *garbageCollector) neededSnapshots(ctx context.Context) (map[int64]bool, error) {
 	out := map[int64]bool{}
 	k.r.t.mu.Lock()
 	out[k.r.asg.Snapshot] = true
@@ -176,7 +176,7 @@ func (k *garbageCollector) needed(ctx context.Context) (map[int64]bool, error) {
 // (the anchor), or can still be published.
 func (k *garbageCollector) snapshotsInUse(ctx context.Context) ([]int64, error) {
 	b, model := k.r.t.cfg.Bucket, k.r.spec.Model
-	versions, err := registry.ActiveVersions(ctx, b, model)
+	versions, err := registry.VersionsThatMayServe(ctx, b, model)
 	if err != nil {
 		return nil, err
 	}
@@ -222,11 +222,11 @@ func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err
 	// Small versions cannot reach the limit on bytes, and share no table files (layers).
 	large := edition.ThinVersions.In(k.r.spec.Rules) && k.large.Load()
 	if large {
-		if most, err = k.files.CountWithinLimit(ctx, most); err != nil {
+		if most, err = k.files.CountVersionsThatFit(ctx, most); err != nil {
 			return err
 		}
 	}
-	gone, err := registry.Retirable(ctx, b, model, most, max(2, k.r.spec.Serve.Keep))
+	gone, err := registry.RetirableVersions(ctx, b, model, most, max(2, k.r.spec.Serve.Keep))
 	if err != nil {
 		return err
 	}

@@ -30,13 +30,13 @@ func TestOldVersionsMakeRoom(t *testing.T) {
 	champions, err := registry.ChampionChain(b, "m")
 	must(t, err)
 	const made = 12
-	files := predicttest.VersionFiles(t, "m", 1)
+	files := predicttest.RandomVersionFiles(t, "m", 1)
 	for n := int64(1); n <= made; n++ {
 		files.Version.Number = n
 		must(t, snapshot.WriteVersion(t.Context(), b, files))
 		must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: n, Version: n, Kind: "gate"}))
 	}
-	k := &garbageCollector{files: registry.NewVersionFileCache(b, "m"), r: &jobRunner{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m"}}, log: slog.New(slog.DiscardHandler)}
+	k := &garbageCollector{files: registry.NewFileListCache(b, "m"), r: &jobRunner{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m"}}, log: slog.New(slog.DiscardHandler)}
 	for _, want := range []int{made, 4} {
 		must(t, k.removeOldVersions(t.Context(), 4))
 		whole := 0
@@ -65,7 +65,7 @@ func TestRecordsOfSnapshotsGo(t *testing.T) {
 		b, err := fileblob.Open(t.TempDir(), fileblob.Options{})
 		must(t, err)
 		defer b.Close()
-		files := predicttest.VersionFiles(t, "m", 1)
+		files := predicttest.RandomVersionFiles(t, "m", 1)
 		for n, of := range []int64{5, test.newest} {
 			files.Version.Number, files.Version.Job, files.Version.Snapshot = int64(n)+1, "m", of
 			must(t, snapshot.WriteVersion(t.Context(), b, files))
@@ -73,7 +73,7 @@ func TestRecordsOfSnapshotsGo(t *testing.T) {
 		champions, err := registry.ChampionChain(b, "m")
 		must(t, err)
 		must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: 1, Version: test.serves, Anchor: 1, Kind: "gate"}))
-		k := &garbageCollector{files: registry.NewVersionFileCache(b, "m"), r: &jobRunner{t: &Trainer{cfg: Config{Bucket: b}}, job: "m", spec: tidemill.Spec{Model: "m"}}, snapshotOf: map[int64]int64{}}
+		k := &garbageCollector{files: registry.NewFileListCache(b, "m"), r: &jobRunner{t: &Trainer{cfg: Config{Bucket: b}}, job: "m", spec: tidemill.Spec{Model: "m"}}, snapshotOf: map[int64]int64{}}
 		got, err := k.snapshotsInUse(t.Context())
 		must(t, err)
 		if !slices.Equal(got, test.want) {
@@ -98,10 +98,10 @@ func TestCollectionsTakeTurns(t *testing.T) {
 			r.chain, err = snapshot.ManifestChain(b, name)
 			must(t, err)
 			// A fence record is enough to make a collection compute the needed snapshots.
-			must(t, snapshot.Commit(t.Context(), r.chain, &snapshot.Manifest{
-				Format: snapshot.Format, Job: name, Number: 1, Created: time.Now().UTC(), Fence: &snapshot.Fence{Generation: 1, Holder: "t", Since: 1},
+			must(t, snapshot.CommitManifest(t.Context(), r.chain, &snapshot.Manifest{
+				Format: snapshot.Format, Job: name, Number: 1, Created: time.Now().UTC(), Fence: &snapshot.FenceRecord{Generation: 1, Holder: "t", Since: 1},
 			}))
-			files := predicttest.VersionFiles(t, name, 1)
+			files := predicttest.RandomVersionFiles(t, name, 1)
 			must(t, snapshot.WriteVersion(t.Context(), b, files))
 			k, err := newGarbageCollector(r)
 			must(t, err)

@@ -43,23 +43,23 @@ func (t *Trainer) Busy(job string) bool {
 func (t *Trainer) Idle(ctx context.Context, job string, patience time.Duration) bool {
 	if patience > 0 {
 		waits, stop := context.WithTimeout(ctx, patience)
-		t.await(waits, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] && t.runs[job] == nil })
+		t.awaitWhileLeading(waits, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] && t.runs[job] == nil })
 		stop()
 	}
-	t.await(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] })
+	t.awaitWhileLeading(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] })
 	return !t.Busy(job)
 }
 
 // TakeUp waits until this trainer, if it leads, has processed the given revision of a job's record, so that a following
 // command finds the job. The record is stored regardless of how the wait ends.
 func (t *Trainer) TakeUp(ctx context.Context, job string, revision uint64) {
-	t.await(ctx, func() bool { return t.known[job] >= revision })
+	t.awaitWhileLeading(ctx, func() bool { return t.known[job] >= revision })
 }
 
 // Tell passes an operator's command to a job that this trainer runs. It returns once the command is queued, before it
 // takes effect.
 func (t *Trainer) Tell(ctx context.Context, job string, o wire.JobOrder) error {
-	r, err := t.runForCommand(ctx, job)
+	r, err := t.awaitRunnerForCommand(ctx, job)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (t *Trainer) Tell(ctx context.Context, job string, o wire.JobOrder) error {
 	default:
 		return tidemill.Invalid("the order for job %q is empty", "", job)
 	}
-	r.post(ctx.Done(), ev)
+	r.postEvent(ctx.Done(), ev)
 	return nil
 }
 
@@ -88,7 +88,7 @@ func (t *Trainer) Tell(ctx context.Context, job string, o wire.JobOrder) error {
 // call. If the job does not run here, f is called at once. After tidemill.ErrUnavailable, f may or may not have been
 // called.
 func (t *Trainer) Between(ctx context.Context, job string, f func(context.Context) error) error {
-	r, err := t.runForCommand(ctx, job)
+	r, err := t.awaitRunnerForCommand(ctx, job)
 	if err != nil {
 		return f(ctx)
 	}
@@ -116,19 +116,19 @@ func (t *Trainer) Between(ctx context.Context, job string, f func(context.Contex
 
 // Live returns the in-memory status of a job that this trainer runs, or nil if it does not run the job. If this release
 // does not support the job, unknown gives the reason.
-func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
+func (t *Trainer) Live(job string) (live *wire.LiveJobStatus, unknown string) {
 	t.mu.Lock()
 	r, unknown := t.runs[job], t.unsupported[job]
 	if r == nil {
 		t.mu.Unlock()
 		return nil, unknown
 	}
-	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary, Offsets: r.offsets, OffsetsOf: r.offsetsOf}
+	live = &wire.LiveJobStatus{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary, Offsets: r.offsets, OffsetsOf: r.offsetsOf}
 	links, load := r.links, r.load
 	live.Spent = slices.Collect(maps.Values(r.spent))
 	t.mu.Unlock()
-	live.Workers = len(t.members.eligibleFor(t.cfg.Member.ID, requirementsOf(&r.spec)).workers)
-	fillNodeLimits(&r.spec, live)
+	live.Workers = len(t.members.eligibleFor(t.cfg.Member.ID, requiredCapabilitiesOf(&r.spec)).workers)
+	fillNodeCountLimits(&r.spec, live)
 	live.Blocked, live.Failures = t.members.blockedConnections(links), r.failures.describePersistent(time.Now())
 	live.DeadWaiting, live.DeadTrouble = r.dead.pendingRows()
 	if load != nil {
@@ -153,19 +153,19 @@ func (t *Trainer) Wrote(job string, revision uint64) (a tidemill.Assignment, ok 
 	return a, false
 }
 
-// runForCommand returns the run of the job that an operator's command addresses. Unlike Trainer.runnerOfJob, it waits until a new leader
+// awaitRunnerForCommand returns the run of the job that an operator's command addresses. Unlike Trainer.runnerOfJob, it waits until a new leader
 // has taken over the existing jobs.
-func (t *Trainer) runForCommand(ctx context.Context, job string) (*jobRunner, error) {
-	t.await(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] })
+func (t *Trainer) awaitRunnerForCommand(ctx context.Context, job string) (*jobRunner, error) {
+	t.awaitWhileLeading(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] })
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("trainer: the new leader has not taken over job %q yet: %w: %w", job, tidemill.ErrUnavailable, err)
 	}
 	return t.runnerOfJob(job)
 }
 
-// await waits until the given condition is true, this trainer does not lead, or ctx ends. The condition is evaluated
+// awaitWhileLeading waits until the given condition is true, this trainer does not lead, or ctx ends. The condition is evaluated
 // with mu held.
-func (t *Trainer) await(ctx context.Context, dealt func() bool) {
+func (t *Trainer) awaitWhileLeading(ctx context.Context, dealt func() bool) {
 	for {
 		t.mu.Lock()
 		over := !t.leading || dealt()

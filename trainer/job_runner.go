@@ -40,8 +40,8 @@ type jobRunner struct {
 	dead      *deadLetterWriter
 	offer     *versionMaker
 	cleaner   *garbageCollector
-	activity  activityCounter
-	failures  failingSteps
+	activity  jobActivityCounter
+	failures  failingJobSteps
 	infoCache *topicInfoCache
 
 	// Channels through which other goroutines reach the run's main goroutine.
@@ -70,7 +70,7 @@ type jobRunner struct {
 	cause       string              // the cause of the last rewind
 	began       map[int64]time.Time // when each snapshot was requested, by snapshot number
 	stall       map[int64]time.Duration
-	written     map[int64]map[string]wire.Written
+	written     map[int64]map[string]wire.WrittenSnapshotPart
 	notLearning bool         // the last snapshot showed that the model is not learning
 	damaged     []core.Event // reports of damage that wait for recovery advice
 	resting     bool         // the channel run.rested has been closed
@@ -78,7 +78,7 @@ type jobRunner struct {
 	unsupported bool         // this release does not support the job, and does not change it
 
 	stopSequencer context.CancelFunc
-	sequenced     *merged.Cache // the rows that the sequencer has read; may be nil
+	sequenced     *merged.RowCache // the rows that the sequencer has read; may be nil
 	// Grants carry these columns of a lane's own rows, and of the earlier rows of its rounds.
 	ownColumns, earlierColumns rows.Columns
 	sequencers                 sync.WaitGroup
@@ -88,22 +88,22 @@ type jobRunner struct {
 
 	stores    chan func(ctx context.Context) // the queue of operations on the store and the job's record
 	wrote     atomic.Uint64                  // revision of the job's record that this run last wrote, or started from
-	wholeKept bool                           // jobrecord.StoreCompleteCopy has stored a full copy of the job's record
+	wholeKept bool                           // jobrecord.StoreDowngradeBackup has stored a full copy of the job's record
 	// value of Assignment.Program for the next write of the job's record; it decides the format of snapshots
 	program int
-	parent  atomic.Int64       // number of the newest snapshot
-	from    int64              // number of the snapshot that the job's record named when the run began; 0 if there was none
-	origin  *snapshot.Ancestor // the snapshot from which the lineage was warm-started, if any
+	parent  atomic.Int64              // number of the newest snapshot
+	from    int64                     // number of the snapshot that the job's record named when the run began; 0 if there was none
+	origin  *snapshot.WarmStartSource // the snapshot from which the lineage was warm-started, if any
 
 	parentCut     tidemill.Cut     // the cut of the newest snapshot
 	waitingLabels map[string]int64 // the newest snapshot's label values that are not yet classes
 
 	// These fields answer status queries, and are guarded by the trainer's mu.
 
-	spent       map[int]wire.Spent  // from the last report of each partition or lane
-	asg         tidemill.Assignment // the job's record as last written
-	asgRevision uint64              // revision of the job's record as last written; 0 if this run has written no record
-	load        *loadSample         // the last sample of the shards' load; nil before the first
+	spent       map[int]wire.WorkerTimeBreakdown // from the last report of each partition or lane
+	asg         tidemill.Assignment              // the job's record as last written
+	asgRevision uint64                           // revision of the job's record as last written; 0 if this run has written no record
+	load        *loadSample                      // the last sample of the shards' load; nil before the first
 	behind      []wire.Lag
 	// converts a parameter server's cut to partition offsets, as of the last grant of generation offsetsOf (see
 	// core.Core.Offsets); nil if the job reads its partitions directly instead of merging them
@@ -124,7 +124,7 @@ func newJobRunner(t *Trainer, a tidemill.Assignment, rev uint64) *jobRunner {
 		inbox: make(chan *core.Event, 1024), membersChanged: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
 		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaResult, 1), rested: make(chan struct{}),
 		ordered: make(chan *core.Event), stopSequencer: func() {}, rewound: make(chan struct{}, 1),
-		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.Written{},
+		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.WrittenSnapshotPart{},
 	}
 	r.wrote.Store(rev)
 	r.dead, r.infoCache = newDeadLetterWriter(r), newTopicInfoCache()
@@ -136,17 +136,17 @@ const queueLen = 64
 // leftAlone is the Reason of the event that ends a run because this release does not support its job.
 const leftAlone = "left alone"
 
-// postFromQueue sends the run an event from the queue's goroutine.
-func (r *jobRunner) postFromQueue(ev core.Event) {
+// postEventFromStoreQueue sends the run an event from the queue's goroutine.
+func (r *jobRunner) postEventFromStoreQueue(ev core.Event) {
 	select {
 	case r.replies <- &ev:
 	case <-r.done:
 	}
 }
 
-// post sends the run an event. If the inbox is full, it blocks until there is space or the given channel is closed.
+// postEvent sends the run an event. If the inbox is full, it blocks until there is space or the given channel is closed.
 // After the run has ended it does nothing.
-func (r *jobRunner) post(until <-chan struct{}, ev core.Event) {
+func (r *jobRunner) postEvent(until <-chan struct{}, ev core.Event) {
 	select {
 	case r.inbox <- &ev:
 	case <-until:
@@ -173,7 +173,7 @@ func (r *jobRunner) main(ctx context.Context) {
 	var all sync.WaitGroup // tracks the run's other goroutines
 	defer all.Wait()
 	defer stop()
-	if !r.prepare(ctx) {
+	if !r.compileAndCheckRunnable(ctx) {
 		return
 	}
 	over := tidemill.JobOver(r.asg.State)
@@ -201,12 +201,12 @@ func (r *jobRunner) main(ctx context.Context) {
 			return
 		}
 	}
-	r.waitForFinalWork(ctx, over, offered, lettered, collected)
+	r.waitForEndedJobCleanup(ctx, over, offered, lettered, collected)
 }
 
-// prepare compiles the job, and reports whether it can run. If not, the job has failed or is unsupported, or ctx has
+// compileAndCheckRunnable compiles the job, and reports whether it can run. If not, the job has failed or is unsupported, or ctx has
 // ended.
-func (r *jobRunner) prepare(ctx context.Context) bool {
+func (r *jobRunner) compileAndCheckRunnable(ctx context.Context) bool {
 	var err error
 	r.schema, err = model.DecodeSchema(r.asg.Schema)
 	if err == nil {
@@ -253,7 +253,7 @@ func (r *jobRunner) runEventLoop(ctx context.Context) bool {
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
 		Rows:        t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
 		CutBacklogs: makesVersionsInBacklogs(&r.asg), Existing: slices.Max(append([]int64{0}, r.asg.Proofs...)),
-		Dense: denseParamCountsByShard(r.model.Load().Layout.Tensors, r.spec.Shards), OneNode: onOneNode(&r.spec),
+		Dense: denseParamCountsByShard(r.model.Load().Layout.Tensors, r.spec.Shards), OneNode: jobUsesOneNode(&r.spec),
 	})
 	defer r.sequencers.Wait()
 	defer func() { r.stopSequencer() }()
@@ -334,9 +334,9 @@ func (r *jobRunner) wakeShutdownWaiters() {
 	}
 }
 
-// waitForFinalWork waits until an ended job's last versions have their decisions, its last dead letters are written, and its
+// waitForEndedJobCleanup waits until an ended job's last versions have their decisions, its last dead letters are written, and its
 // garbage is collected. The boolean argument is true if the job had already ended when the run began.
-func (r *jobRunner) waitForFinalWork(ctx context.Context, was bool, offered, lettered, collected <-chan struct{}) {
+func (r *jobRunner) waitForEndedJobCleanup(ctx context.Context, was bool, offered, lettered, collected <-chan struct{}) {
 	if r.left.dead != nil {
 		r.dead.enqueueBadRows(r.left.dead)
 	}
@@ -359,7 +359,7 @@ func (r *jobRunner) waitForFinalWork(ctx context.Context, was bool, offered, let
 	r.discardEventsUntil(lettered)
 	r.discardEventsUntil(collected)
 	if ctx.Err() == nil {
-		r.releaseRetention(ctx)
+		r.releaseAllTopicRetention(ctx)
 		r.unregister()
 	}
 }
@@ -400,7 +400,7 @@ func (r *jobRunner) unregister() {
 	r.t.mu.Lock()
 	if r.t.runs[r.job] == r {
 		delete(r.t.runs, r.job)
-		r.t.signal()
+		r.t.wakeWaiters()
 	}
 	r.t.mu.Unlock()
 }

@@ -74,7 +74,7 @@ func (r *jobRunner) monitorLag(ctx context.Context) {
 	var seen int64
 	var idle time.Duration
 	began := time.Now()
-	for ; ctx.Err() == nil; r.activity.pause(ctx, seen, lagEvery, idle) {
+	for ; ctx.Err() == nil; r.activity.sleepUntilNextPoll(ctx, seen, lagEvery, idle) {
 		seen, idle = r.activity.count(), lagEvery
 		r.t.mu.Lock()
 		a := r.asg
@@ -94,7 +94,7 @@ func (r *jobRunner) monitorLag(ctx context.Context) {
 				return source.JobTopicInfo(ctx, r.t.cfg.Source, &a, name)
 			}
 		}
-		rows := source.TrainingBacklog(ctx, &a, cut, info)
+		rows := source.UntrainedRowCounts(ctx, &a, cut, info)
 		if len(rows) == 0 {
 			if ctx.Err() == nil {
 				publish(nil) // the lag is unknown
@@ -106,7 +106,7 @@ func (r *jobRunner) monitorLag(ctx context.Context) {
 			ends[p] += rows[p]
 		}
 		if marks = append(marks, endOffsetSample{time.Now(), ends}); len(marks) > lagMarks {
-			marks = thinOlderSamples(marks)
+			marks = downsampleOlderHalf(marks)
 		}
 		lags := lagOf(marks, cut)
 		if trains && !slices.ContainsFunc(lags, func(l wire.Lag) bool { return l.Rows > 0 }) {
@@ -119,10 +119,10 @@ func (r *jobRunner) monitorLag(ctx context.Context) {
 // trainedCut returns the offsets up to which the job is trained, and whether it can train further. If its parameter server
 // does not answer, these are the offsets of the last snapshot.
 func (r *jobRunner) trainedCut(ctx context.Context, a *tidemill.Assignment) (cut tidemill.Cut, trains bool) {
-	st, err := r.homeShardCounts(ctx, a)
+	st, err := r.homeServerStatus(ctx, a)
 	live, _ := r.t.Live(r.job)
 	if err == nil && st.Ready {
-		cut = live.Trained(a, &st)
+		cut = live.TrainedCut(a, &st)
 	}
 	switch {
 	case live == nil:
@@ -135,8 +135,8 @@ func (r *jobRunner) trainedCut(ctx context.Context, a *tidemill.Assignment) (cut
 	return a.Cut, false
 }
 
-// homeShardCounts returns the counts of the server that holds the job's home shard.
-func (r *jobRunner) homeShardCounts(ctx context.Context, a *tidemill.Assignment) (wire.Status, error) {
+// homeServerStatus returns the counts of the server that holds the job's home shard.
+func (r *jobRunner) homeServerStatus(ctx context.Context, a *tidemill.Assignment) (wire.Status, error) {
 	if len(a.Shards) == 0 {
 		return wire.Status{}, tidemill.ErrNotReady
 	}
@@ -161,9 +161,9 @@ func (r *jobRunner) topicInfo(ctx context.Context, name string) (source.Info, er
 	return source.JobTopicInfo(ctx, r.t.cfg.Source, &a, name)
 }
 
-// thinOlderSamples removes every second sample from the older half. Dropping the oldest instead would stop the age of a stalled
+// downsampleOlderHalf removes every second sample from the older half. Dropping the oldest instead would stop the age of a stalled
 // job's rows from growing.
-func thinOlderSamples(marks []endOffsetSample) []endOffsetSample {
+func downsampleOlderHalf(marks []endOffsetSample) []endOffsetSample {
 	var out []endOffsetSample
 	for i, m := range marks {
 		if i%2 == 0 || i >= len(marks)/2 {

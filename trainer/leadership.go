@@ -118,7 +118,7 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 				backlog = append(backlog, e)
 			}
 		case r := <-l.ended:
-			l.removeEndedRun(r)
+			l.removeEndedJobRunner(r)
 		case e := <-l.reread:
 			if was := l.seen[e.Key]; was.Revision > e.Revision {
 				e = was
@@ -144,7 +144,7 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 	if e.Key == "" { // the watch has delivered all initial records
 		t.mu.Lock()
 		t.jobsLoaded = true
-		t.signal()
+		t.wakeWaiters()
 		t.mu.Unlock()
 		return
 	}
@@ -168,7 +168,7 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 		if unclear {
 			t.leftoverUnknown[a.Job] = true
 		}
-		t.signal()
+		t.wakeWaiters()
 		t.mu.Unlock()
 	}()
 	t.mu.Lock()
@@ -177,7 +177,7 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 	t.mu.Unlock()
 	if r != nil {
 		if e.Revision > r.wrote.Load() && a.Leader.ID != t.cfg.Member.ID {
-			r.post(l.ctx.Done(), core.Event{Kind: core.NotAssigned})
+			r.postEvent(l.ctx.Done(), core.Event{Kind: core.NotAssigned})
 		}
 		return
 	}
@@ -189,7 +189,7 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 		return
 	}
 	reason := a.Reason
-	revived, err := jobrecord.RestoreDroppedFields(l.ctx, t.cfg.Records, t.cfg.Bucket, &a)
+	revived, err := jobrecord.RestoreFieldsAfterDowngrade(l.ctx, t.cfg.Records, t.cfg.Bucket, &a)
 	if unclear = err != nil && !retry.IsPermanent(err); unclear {
 		l.retryUnfinishedWork(e, &a)
 		return
@@ -215,7 +215,7 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 	r.left = left
 	t.mu.Lock()
 	t.runs[a.Job] = r
-	t.signal()
+	t.wakeWaiters()
 	t.mu.Unlock()
 	l.runs.Go(func() {
 		if r.confirmLeadership(l.ctx, l.lease) {
@@ -235,21 +235,21 @@ func (l *leadershipTerm) retryUnfinishedWork(e lease.Entry, a *tidemill.Assignme
 			_, err := unfinishedWorkOf(l.ctx, l.t.cfg.Bucket, a)
 			return err
 		})
-		l.requeue(e)
+		l.requeueJobRecord(e)
 	})
 }
 
-// requeue makes lead process a job's record again.
-func (l *leadershipTerm) requeue(e lease.Entry) {
+// requeueJobRecord makes lead process a job's record again.
+func (l *leadershipTerm) requeueJobRecord(e lease.Entry) {
 	select {
 	case l.reread <- e:
 	case <-l.ctx.Done():
 	}
 }
 
-// removeEndedRun removes a run that has ended. If another process deposed the run or has written the job's record since, this
+// removeEndedJobRunner removes a run that has ended. If another process deposed the run or has written the job's record since, this
 // trainer takes the job over again, because it still holds the leader's lease.
-func (l *leadershipTerm) removeEndedRun(r *jobRunner) {
+func (l *leadershipTerm) removeEndedJobRunner(r *jobRunner) {
 	r.unregister()
 	key := wire.JobPrefix + r.job
 	if r.unsupported {
@@ -269,7 +269,7 @@ func (l *leadershipTerm) removeEndedRun(r *jobRunner) {
 			return err
 		})
 		if err == nil {
-			l.requeue(e)
+			l.requeueJobRecord(e)
 		}
 	})
 }
@@ -293,7 +293,7 @@ func (t *Trainer) markJobUnsupported(job string, why error) {
 	t.log.Error("this release does not support the job; it continues once a trainer of a newer release leads", "job", job, "err", why)
 	t.mu.Lock()
 	t.unsupported[job] = fmt.Sprintf("the leading trainer runs a release that does not support this job, and leaves it alone (%v): upgrade all nodes with role trainer, or stop the older ones", why)
-	t.signal()
+	t.wakeWaiters()
 	t.mu.Unlock()
 }
 

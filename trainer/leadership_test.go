@@ -50,7 +50,7 @@ func TestATermKnowsNobodyFromTheOneBefore(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			go tr.lead(ctx, s)
 			synctest.Wait()
-			p := tr.members.eligibleFor("", requirements{})
+			p := tr.members.eligibleFor("", requiredCapabilities{})
 			if got := slices.Sorted(maps.Keys(p.workers)); !slices.Equal(got, want) || !slices.Equal(p.ps, want) {
 				t.Errorf("workers %v and parameter servers %v, want %v", got, p.ps, want)
 			}
@@ -78,7 +78,7 @@ func ended(t *testing.T, b *blob.Bucket, state string) tidemill.Assignment {
 	}
 	chain, err := snapshot.ManifestChain(b, a.Job)
 	if err == nil {
-		err = snapshot.Commit(t.Context(), chain, &snapshot.Manifest{
+		err = snapshot.CommitManifest(t.Context(), chain, &snapshot.Manifest{
 			Format: snapshot.Format, Job: a.Job, Model: "m", Lineage: a.Lineage, Number: 1, Spec: a.Spec, StreamTopic: "m", Cut: a.Cut, Examples: 9,
 			Schema: schema, Layout: compiled.Layout,
 			Parts: []snapshot.Part{{Shards: []int{0}, Digests: make([]snapshot.Digest, 1)}}, BadRows: []snapshot.BadRow{{Offset: 3, Cause: tidemill.BadDecode}},
@@ -149,7 +149,7 @@ func TestLeadWaitsForNoJob(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		if workers := tr.members.eligibleFor("", requirements{}).workers; len(workers) != 3000 {
+		if workers := tr.members.eligibleFor("", requiredCapabilities{}).workers; len(workers) != 3000 {
 			t.Errorf("the leader knows of %d workers", len(workers))
 		}
 		r, err := tr.runnerOfJob("m")
@@ -157,7 +157,7 @@ func TestLeadWaitsForNoJob(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 * cap(r.inbox) {
-			r.post(t.Context().Done(), core.Event{Kind: core.Due})
+			r.postEvent(t.Context().Done(), core.Event{Kind: core.Due})
 		}
 		tr.Rest(t.Context())
 		stop()
@@ -171,7 +171,7 @@ func TestRestEndsInTime(t *testing.T) {
 		r := newJobRunner(tr, tidemill.Assignment{Job: "m"}, 0)
 		tr.runs["m"] = r
 		for range cap(r.inbox) {
-			r.post(nil, core.Event{Kind: core.Due})
+			r.postEvent(nil, core.Event{Kind: core.Due})
 		}
 		const patience = 3 * time.Second
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -278,7 +278,7 @@ func TestCommandsFindTheJobs(t *testing.T) {
 			}
 			go func() {
 				<-made
-				_, err := tr.runForCommand(t.Context(), "m")
+				_, err := tr.awaitRunnerForCommand(t.Context(), "m")
 				found <- err
 			}()
 			retry.Sleep(t.Context(), time.Second) // no job is taken over while this callback blocks
@@ -333,11 +333,11 @@ func TestPoolsAreShared(t *testing.T) {
 		{"one goes", func() { m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + "b", Deleted: true}) }, false, nil},
 	} {
 		c.change()
-		p := m.eligibleFor("leader", requirements{})
+		p := m.eligibleFor("leader", requiredCapabilities{})
 		if workers := slices.Sorted(maps.Keys(p.workers)); (p == last) != c.same || !slices.Equal(workers, c.want) || !slices.Equal(p.ps, c.want) {
 			t.Errorf("%s: workers %v, servers %v, the same pool: %v", c.what, workers, p.ps, p == last)
 		}
-		if gpus := m.eligibleFor("leader", requirements{gpus: true, only: true}); len(gpus.workers) > 0 {
+		if gpus := m.eligibleFor("leader", requiredCapabilities{gpus: true, only: true}); len(gpus.workers) > 0 {
 			t.Errorf("%s: a job that needs GPUs gets %v", c.what, gpus.workers)
 		}
 		last = p
@@ -379,12 +379,12 @@ func TestSuccessor(t *testing.T) {
 func TestOlderMembersGetNoJobOfANewerEdition(t *testing.T) {
 	m := &members{log: slog.New(slog.DiscardHandler), all: map[string]wire.Session{}}
 	for id, rules := range map[string]int{"old": tidemill.RulesTrees, "new": tidemill.RulesLanes} {
-		value, err := json.Marshal(wire.Lease{Session: wire.Session{Rules: rules, Member: tidemill.Member{ID: id}, Roles: []string{"worker", "ps"}}})
+		value, err := json.Marshal(wire.SessionLeaseValue{Session: wire.Session{Rules: rules, Member: tidemill.Member{ID: id}, Roles: []string{"worker", "ps"}}})
 		must(t, err)
 		m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
 	}
 	for rules, want := range map[int][]string{tidemill.RulesTrees: {"new", "old"}, tidemill.RulesLanes: {"new"}} {
-		p := m.eligibleFor("leader", requirementsOf(&tidemill.Spec{Rules: rules}))
+		p := m.eligibleFor("leader", requiredCapabilitiesOf(&tidemill.Spec{Rules: rules}))
 		if workers := slices.Sorted(maps.Keys(p.workers)); !slices.Equal(workers, want) || !slices.Equal(p.ps, want) {
 			t.Errorf("rules %d: workers %v and servers %v, want %v", rules, workers, p.ps, want)
 		}

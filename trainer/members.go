@@ -27,8 +27,8 @@ type members struct {
 	all   map[string]wire.Session // each member's session, by ID; guarded by mu
 	rules map[string]int          // the newest edition of the learning rules that each member supports, by ID; guarded by mu
 	// each member's newest lease, by ID; changes of its memory figures do not count as member changes; guarded by mu
-	leases map[string]wire.Lease
-	pools  map[requirements]*eligibleMembers // cache of the computed pools, cleared when the member list changes; guarded by mu
+	leases map[string]wire.SessionLeaseValue
+	pools  map[requiredCapabilities]*eligibleMembers // cache of the computed pools, cleared when the member list changes; guarded by mu
 }
 
 // clear removes all members.
@@ -54,7 +54,7 @@ func (m *members) applyLeaseChange(e lease.Entry) bool {
 		}
 		return known
 	}
-	var l wire.Lease
+	var l wire.SessionLeaseValue
 	err := json.Unmarshal(e.Value, &l)
 	s := l.Session
 	if err != nil || s.ID != id {
@@ -71,9 +71,9 @@ func (m *members) applyLeaseChange(e lease.Entry) bool {
 		}
 	}
 	if m.rules == nil {
-		m.rules, m.leases = map[string]int{}, map[string]wire.Lease{}
+		m.rules, m.leases = map[string]int{}, map[string]wire.SessionLeaseValue{}
 	}
-	m.all[id], m.rules[id], m.leases[id], m.pools = s, l.Knows(), l, nil
+	m.all[id], m.rules[id], m.leases[id], m.pools = s, l.NewestSupportedEdition(), l, nil
 	return true
 }
 
@@ -121,7 +121,7 @@ type eligibleMembers struct {
 }
 
 // eligibleFor returns the members that can work for leader on a job with need n. The result is the same pointer until the members change.
-func (m *members) eligibleFor(leader string, n requirements) *eligibleMembers {
+func (m *members) eligibleFor(leader string, n requiredCapabilities) *eligibleMembers {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if p := m.pools[n]; p != nil {
@@ -134,7 +134,7 @@ func (m *members) eligibleFor(leader string, n requirements) *eligibleMembers {
 			p.leaving[id] = true
 			continue
 		}
-		if !edition.CanRun(m.rules[id], n.rules) { // an older release would silently compute different results
+		if !edition.ProgramCanRun(m.rules[id], n.rules) { // an older release would silently compute different results
 			continue
 		}
 		if slices.Contains(s.Roles, "worker") {
@@ -148,7 +148,7 @@ func (m *members) eligibleFor(leader string, n requirements) *eligibleMembers {
 	p.ps, p.profiles = capableMembers(n, p.workers, p.ps, p.profiles)
 	p.workers, p.ps, p.links = core.Within(leader, p.workers, p.ps, m.unreachablePeers())
 	if m.pools == nil {
-		m.pools = map[requirements]*eligibleMembers{}
+		m.pools = map[requiredCapabilities]*eligibleMembers{}
 	}
 	m.pools[n] = p
 	return p
@@ -225,12 +225,12 @@ func (m *members) psAddresses() map[string]string {
 }
 
 // blockedConnections returns the given pairs of members that cannot reach each other, with their addresses added.
-func (m *members) blockedConnections(links []core.Link) []wire.Blocked {
+func (m *members) blockedConnections(links []core.Link) []wire.BlockedConnection {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var out []wire.Blocked
+	var out []wire.BlockedConnection
 	for _, l := range links {
-		out = append(out, wire.Blocked{From: l.From, To: l.To, FromAddr: m.all[l.From].Addr, ToAddr: m.all[l.To].Addr})
+		out = append(out, wire.BlockedConnection{From: l.From, To: l.To, FromAddr: m.all[l.From].Addr, ToAddr: m.all[l.To].Addr})
 	}
 	return out
 }

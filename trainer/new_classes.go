@@ -40,7 +40,7 @@ func (r *jobRunner) rewindIfNewClasses(ctx context.Context, m *snapshot.Manifest
 	}
 	// New values wait for more rows only in an unbounded job. A bounded job could end before the waiting rows are
 	// replayed.
-	added, waiting := classes.SelectNew(label, values, r.waitingLabels, m.Spec.Train.End == nil)
+	added, waiting := classes.SelectClassesToAdd(label, values, r.waitingLabels, m.Spec.Train.End == nil)
 	m.WaitingLabels = waiting
 	if len(added) == 0 {
 		return false
@@ -50,16 +50,16 @@ func (r *jobRunner) rewindIfNewClasses(ctx context.Context, m *snapshot.Manifest
 		err = r.setNextSpec(ctx, autospec.WithAddedClasses(&m.Spec, added[:1]))
 	}
 	if err != nil && ctx.Err() == nil {
-		r.postFromQueue(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: fmt.Sprintf("cannot add the classes %q: %v", added, err)})
+		r.postEventFromStoreQueue(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: fmt.Sprintf("cannot add the classes %q: %v", added, err)})
 		return true
 	}
-	r.postFromQueue(core.Event{Kind: core.Repeat, Number: m.Number})
+	r.postEventFromStoreQueue(core.Event{Kind: core.Repeat, Number: m.Number})
 	return true
 }
 
 // setNextSpec makes s the spec of the job's next generation.
 func (r *jobRunner) setNextSpec(ctx context.Context, s *tidemill.Spec) error {
-	m, err := r.compile(ctx, s)
+	m, err := r.compileSpec(ctx, s)
 	if err == nil {
 		r.model.Store(m)
 	}
@@ -70,7 +70,7 @@ func (r *jobRunner) setNextSpec(ctx context.Context, s *tidemill.Spec) error {
 // model's newest classes, it converts m, commits the result under the given name, and returns tidemill.ErrExists so
 // that the snapshot chain is read again. If the classes differ in another way, those of m win: an earlier trainer
 // converted the snapshot, but failed before it wrote the job's record.
-func (r *jobRunner) syncClassesWithSnapshot(ctx context.Context, m *snapshot.Manifest, name snapshot.PartName) error {
+func (r *jobRunner) syncClassesWithSnapshot(ctx context.Context, m *snapshot.Manifest, name snapshot.PartBlobNaming) error {
 	to := r.model.Load()
 	if m == nil || r.spec.Label.MaxClasses == 0 || slices.Equal(m.Spec.Label.Classes, to.Spec.Label.Classes) {
 		return nil
@@ -83,13 +83,13 @@ func (r *jobRunner) syncClassesWithSnapshot(ctx context.Context, m *snapshot.Man
 	wide, err := warmstart.AddClasses(ctx, r.t.cfg.Bucket, m, to, name)
 	if err == nil {
 		wide.Format = r.manifestFormat()
-		err = snapshot.Commit(ctx, r.chain, wide)
+		err = snapshot.CommitManifest(ctx, r.chain, wide)
 	}
 	return cmp.Or(err, tidemill.ErrExists)
 }
 
-// logClasses logs the classes that a job's record has gained.
-func (r *jobRunner) logClasses(ctx context.Context, was, now *tidemill.Assignment) {
+// logAddedClasses logs the classes that a job's record has gained.
+func (r *jobRunner) logAddedClasses(ctx context.Context, was, now *tidemill.Assignment) {
 	if l := &now.Spec.Label; classes.ExtendsClassList(l.Classes, was.Spec.Label.Classes) {
 		r.t.logEvent(ctx, r.job, "classes", fmt.Sprintf("added %q at %d examples; the job has %d of at most %d classes",
 			l.Classes[len(was.Spec.Label.Classes):], now.Examples, len(l.Classes), l.MaxClasses))

@@ -37,7 +37,7 @@ func (r *jobRunner) lastOwnSnapshot(ctx context.Context) (*snapshot.Manifest, er
 // logRecordChanges logs, as events of the job, how the record just written differs from the previous one. why is the cause of
 // the rewind, if there was one.
 func (r *jobRunner) logRecordChanges(ctx context.Context, was, now *tidemill.Assignment, why string) {
-	r.logClasses(ctx, was, now)
+	r.logAddedClasses(ctx, was, now)
 	if now.Generation > was.Generation {
 		r.t.logEvent(ctx, r.job, "generation", fmt.Sprintf("generation %d begins at %d examples: %s", now.Generation, now.Examples, why))
 	}

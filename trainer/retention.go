@@ -40,7 +40,7 @@ func (o *versionMaker) updateRetention(ctx context.Context) {
 	if time.Since(o.resentAt) > resendEvery {
 		o.sentCuts, o.resentAt = map[string]tidemill.Cut{}, o.retained
 	}
-	if s, _ := jobrecord.JudgeState(ctx, o.r.t.cfg.Sessions, o.model); s != nil {
+	if s, _ := jobrecord.ReadJudgeLeaseState(ctx, o.r.t.cfg.Sessions, o.model); s != nil {
 		o.needed = s.From
 		o.unseen = slices.DeleteFunc(o.unseen, func(u unevaluatedVersion) bool { return u.version <= s.Seen })
 	} else {
@@ -49,13 +49,13 @@ func (o *versionMaker) updateRetention(ctx context.Context) {
 	o.unchanged = len(o.unseen) == 0 // while versions await the judge, the rows that it needs will soon change, so the next check comes soon
 	own := o.r.spec.Stream.Topic
 	all := o.all.Clone()
-	o.r.dead.lowerCutToPending(all)
-	for topic := range o.r.topics() {
-		cut := all.OfTopic(topic, own, o.r.partitionOrigins())
+	o.r.dead.capCutAtPendingBadRows(all)
+	for topic := range o.r.inputTopics() {
+		cut := all.OfTopic(topic, own, o.r.partitionSources())
 		if topic == own {
-			lowerCut(cut, o.needed)
+			capCutOffsets(cut, o.needed)
 			for _, u := range o.unseen {
-				lowerCut(cut, u.cut)
+				capCutOffsets(cut, u.cut)
 			}
 		}
 		if was, ok := o.sentCuts[topic]; ok && slices.Equal(was, cut) {
@@ -90,21 +90,21 @@ const (
 	resendEvery = 10 * time.Minute
 )
 
-// lowerCut reduces each offset of the first cut to at most the corresponding offset of the second.
-func lowerCut(cut, least tidemill.Cut) {
+// capCutOffsets reduces each offset of the first cut to at most the corresponding offset of the second.
+func capCutOffsets(cut, least tidemill.Cut) {
 	for p := range min(len(cut), len(least)) {
 		cut[p] = min(cut[p], least[p])
 	}
 }
 
-// releaseRetention tells the streams how far the job has trained, and then that it needs no more rows. A stream remembers the
+// releaseAllTopicRetention tells the streams how far the job has trained, and then that it needs no more rows. A stream remembers the
 // last cut that a job reported, and deletes only rows below that cut when space is short.
-func (r *jobRunner) releaseRetention(ctx context.Context) {
+func (r *jobRunner) releaseAllTopicRetention(ctx context.Context) {
 	_, last, err := snapshot.LatestRecordNumber(ctx, r.chain)
 	if err != nil || last != nil && last.Lineage != r.line {
 		last = nil // without the last snapshot's cut, the stream just keeps more rows
 	}
-	for topic := range r.topics() {
+	for topic := range r.inputTopics() {
 		if err := r.releaseTopicRetention(ctx, topic, last); err != nil && ctx.Err() == nil {
 			r.log.Warn("cannot release the job's retention hold on the topic", "topic", topic, "err", err)
 		}
@@ -140,10 +140,10 @@ func (r *jobRunner) retainRows(ctx context.Context, topic string, cut tidemill.C
 	return t.Retain(ctx, r.job, cut)
 }
 
-// topics returns the topics that the job reads.
-func (r *jobRunner) topics() map[string]bool {
+// inputTopics returns the topics that the job reads.
+func (r *jobRunner) inputTopics() map[string]bool {
 	out := map[string]bool{r.spec.Stream.Topic: true}
-	for _, o := range r.partitionOrigins() {
+	for _, o := range r.partitionSources() {
 		if o.Topic != "" {
 			out[o.Topic] = true
 		}
@@ -151,8 +151,8 @@ func (r *jobRunner) topics() map[string]bool {
 	return out
 }
 
-// partitionOrigins returns Assignment.Origins as last written. It must not be changed.
-func (r *jobRunner) partitionOrigins() []tidemill.Origin {
+// partitionSources returns Assignment.Origins as last written. It must not be changed.
+func (r *jobRunner) partitionSources() []tidemill.Origin {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
 	return r.asg.Origins
@@ -166,7 +166,7 @@ func (r *jobRunner) watchForNewPartitions(ctx context.Context) {
 	}
 	wait, seen := time.Second, r.activity.count()
 	for {
-		r.activity.pause(ctx, seen, wait, idleEvery)
+		r.activity.sleepUntilNextPoll(ctx, seen, wait, idleEvery)
 		if ctx.Err() != nil {
 			return
 		}
@@ -181,7 +181,7 @@ func (r *jobRunner) watchForNewPartitions(ctx context.Context) {
 		}
 		if len(origins) > 0 {
 			r.log.Info("partitions were added to the topic", "topic", r.spec.Stream.Topic, "partitions", len(origins))
-			r.post(ctx.Done(), core.Event{Kind: core.Grow, Origins: origins})
+			r.postEvent(ctx.Done(), core.Event{Kind: core.Grow, Origins: origins})
 		}
 		wait = partitionPollInterval(r.topicPartitionCount())
 	}
@@ -204,11 +204,11 @@ func (r *jobRunner) findAddedPartitions(ctx context.Context) (origins []tidemill
 	if info.Identity != identity {
 		return nil, seen, fmt.Errorf("topic %q was deleted and created again: %w", info.Name, tidemill.ErrInvalid)
 	}
-	return r.newPartitions(info, r.topicPartitionCount()), seen, nil
+	return r.sourcesOfNewPartitions(info, r.topicPartitionCount()), seen, nil
 }
 
-// newPartitions returns the partitions of the job's topic that are not known yet, given the number of known ones.
-func (r *jobRunner) newPartitions(info source.Info, known int) (out []tidemill.Origin) {
+// sourcesOfNewPartitions returns the partitions of the job's topic that are not known yet, given the number of known ones.
+func (r *jobRunner) sourcesOfNewPartitions(info source.Info, known int) (out []tidemill.Origin) {
 	for p := known; p < info.Partitions; p++ {
 		out = append(out, tidemill.Origin{Topic: r.spec.Stream.Topic, Partition: p, First: info.First[p]})
 	}

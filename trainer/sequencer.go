@@ -28,7 +28,7 @@ type sequencer struct {
 	r      *jobRunner
 	a      tidemill.Assignment // the job's record; only its spec, origins and identity are used
 	number int64
-	cache  *merged.Cache
+	cache  *merged.RowCache
 	rank   int64
 	at     tidemill.Cut // the topic's offsets that correspond to the current position in the merged log
 	// waiting holds the deadlines of merged rows that may still be waiting for enough rows to fill a round, oldest
@@ -36,7 +36,7 @@ type sequencer struct {
 	waiting []partialRoundDeadline
 }
 
-// partialRoundDeadline records a deadline. After it, the rows before position waitingRanks.next of the merged log are trained
+// partialRoundDeadline records a deadline. After it, the rows before position partialRoundDeadline.next of the merged log are trained
 // even if they do not fill a round.
 type partialRoundDeadline struct {
 	next  int64
@@ -51,11 +51,11 @@ func (r *jobRunner) startSequencer(ctx context.Context, e *core.Effect) {
 	ctx, r.stopSequencer = context.WithCancel(ctx)
 	cache, remove := r.t.cfg.Sequenced.Open(r.line)
 	s.cache, r.sequenced = cache, cache
-	cache.Drop(s.at)
+	cache.DropBelowOffsets(s.at)
 	m := r.model.Load()
-	r.ownColumns = rows.Columns{Unread: m.Unread()}
+	r.ownColumns = rows.Columns{Unread: m.UnreadColumns()}
 	if m.Memory != nil {
-		r.earlierColumns.Only = m.Memory.Sources()
+		r.earlierColumns.Only = m.Memory.SourceColumnNames()
 	}
 	r.sequencers.Go(func() {
 		defer remove()
@@ -64,25 +64,25 @@ func (r *jobRunner) startSequencer(ctx context.Context, e *core.Effect) {
 	})
 }
 
-// grantRowReader returns the function that reads the rows of a grant from the sequencer's cache, or nil if the grant is not
-// for a lane. The goroutine of main calls grantRowReader, and any goroutine may call the result.
-func (r *jobRunner) grantRowReader(e *core.Effect, lanes int) func(yield func(wire.Parcel) bool) {
+// rowReaderForGrant returns the function that reads the rows of a grant from the sequencer's cache, or nil if the grant is not
+// for a lane. The goroutine of main calls rowReaderForGrant, and any goroutine may call the result.
+func (r *jobRunner) rowReaderForGrant(e *core.Effect, lanes int) func(yield func(wire.GrantBatch) bool) {
 	if e.Order.Rows == 0 {
 		return nil
 	}
 	cache, span, share := r.sequenced, e.Order, order.LaneShareOf(&e.Run, e.Partition, lanes)
 	own, earlier := r.ownColumns, r.earlierColumns
-	return func(yield func(wire.Parcel) bool) {
+	return func(yield func(wire.GrantBatch) bool) {
 		for b := range cache.Read(span, share, own) {
-			if !yield(wire.Parcel{Batch: b}) {
+			if !yield(wire.GrantBatch{Batch: b}) {
 				return
 			}
 		}
 		if earlier.Only == nil || share.Skip == 0 {
 			return
 		}
-		for b := range cache.Read(span, share.Earlier(), earlier) {
-			if !yield(wire.Parcel{Batch: b, Earlier: true}) {
+		for b := range cache.Read(span, share.ShareOfEarlierLanes(), earlier) {
+			if !yield(wire.GrantBatch{Batch: b, Earlier: true}) {
 				return
 			}
 		}
@@ -100,7 +100,7 @@ func (s *sequencer) run(ctx context.Context) {
 		}
 		if !wire.IsTransient(err) {
 			s.r.log.Error("training failed", "err", err)
-			s.r.post(ctx.Done(), core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
+			s.r.postEvent(ctx.Done(), core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
 			return
 		}
 		s.r.failures.recordAttempt(stepOrder, err)
@@ -117,7 +117,7 @@ func (s *sequencer) run(ctx context.Context) {
 // read makes one attempt to read and order the topic's rows; sequencer.run retries it.
 func (s *sequencer) read(ctx context.Context) error {
 	spec := &s.a.Spec
-	topic, err := source.OpenSpec(ctx, s.r.t.cfg.Source, &spec.Stream)
+	topic, err := source.OpenSpecTopic(ctx, s.r.t.cfg.Source, &spec.Stream)
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (s *sequencer) read(ctx context.Context) error {
 	until, lastRows := time.Now().Add(spec.Train.Linger), time.Now()
 	for {
 		// With wide rows or many lanes, the cache fills before the grants do. Two rounds keep the workers busy.
-		if err := s.cache.Await(ctx, s.at.Rows()-2*order.MaxRoundRows(&spec.Train)); err != nil {
+		if err := s.cache.WaitWhileFull(ctx, s.at.Rows()-2*order.MaxRoundRows(&spec.Train)); err != nil {
 			return err
 		}
 		next, err := seq.Next(ctx, spanRows, until)
@@ -181,7 +181,7 @@ func (s *sequencer) read(ctx context.Context) error {
 // mergedRowsEvent returns the event that passes newly merged rows to the core. It releases rows for an incomplete round only
 // when the topic has no further rows, so that the rounds of a backlog do not depend on timing.
 func (s *sequencer) mergedRowsEvent(next merged.SequencerResult) *core.Event {
-	for p, n := range next.Picks.All() {
+	for p, n := range next.Picks.Entries() {
 		s.at[p] += n
 	}
 	s.rank += next.Rows
@@ -200,8 +200,8 @@ func (s *sequencer) mergedRowsEvent(next merged.SequencerResult) *core.Event {
 
 // addPartitionsAndWait adds the topic's new partitions to the job, if there are any, and then waits until the core replaces this sequencer.
 func (s *sequencer) addPartitionsAndWait(ctx context.Context, info source.Info) {
-	if origins := s.r.newPartitions(info, len(s.at)); len(origins) > 0 && s.a.Spec.Train.End == nil {
-		s.r.post(ctx.Done(), core.Event{Kind: core.Grow, Origins: origins})
+	if origins := s.r.sourcesOfNewPartitions(info, len(s.at)); len(origins) > 0 && s.a.Spec.Train.End == nil {
+		s.r.postEvent(ctx.Done(), core.Event{Kind: core.Grow, Origins: origins})
 		retry.Sleep(ctx, growthWait)
 	}
 }

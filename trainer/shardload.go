@@ -17,11 +17,11 @@ const loadEvery = 2 * time.Second
 // loadSample is one measurement of the load on all parameter servers. It is not modified once it is published.
 type loadSample struct {
 	generation, routes uint64
-	shards             []timedShardRate // load by shard; an empty owner means that the load is unknown
-	notices            []wire.Notice    // notices about tables that grow without a limit, and about gaps in live updates
+	shards             []timestampedShardRate // load by shard; an empty owner means that the load is unknown
+	notices            []wire.Notice          // notices about tables that grow without a limit, and about gaps in live updates
 }
 
-type timedShardRate struct {
+type timestampedShardRate struct {
 	wire.ShardRate
 	at time.Time
 }
@@ -42,7 +42,7 @@ func (r *jobRunner) monitorShardLoad(ctx context.Context) {
 			r.addTableGrowthNotice(&tables, now)
 			now.notices = append(now.notices, r.liveUpdateGapNotices()...)
 			r.updateNoticeMetrics(now.notices)
-			if now.idle() {
+			if now.allShardsIdle() {
 				idle = idleEvery
 			}
 			r.t.mu.Lock()
@@ -53,10 +53,10 @@ func (r *jobRunner) monitorShardLoad(ctx context.Context) {
 				for s := range now.shards {
 					loads[s] = int64(*now.shards[s].RowsPerSecond)
 				}
-				r.post(ctx.Done(), core.Event{Kind: core.Loaded, Routes: now.routes, Loads: loads})
+				r.postEvent(ctx.Done(), core.Event{Kind: core.Loaded, Routes: now.routes, Loads: loads})
 			}
 		}
-		r.activity.pause(ctx, seen, loadEvery, idle)
+		r.activity.sleepUntilNextPoll(ctx, seen, loadEvery, idle)
 	}
 }
 
@@ -73,9 +73,9 @@ func (r *jobRunner) updateNoticeMetrics(notices []wire.Notice) {
 	}
 }
 
-// idle reports whether no shard has had a request since the previous sample.
-func (s *loadSample) idle() bool {
-	return !slices.ContainsFunc(s.shards, func(m timedShardRate) bool { return m.RowsPerSecond == nil || *m.RowsPerSecond > 0 })
+// allShardsIdle reports whether no shard has had a request since the previous sample.
+func (s *loadSample) allShardsIdle() bool {
+	return !slices.ContainsFunc(s.shards, func(m timestampedShardRate) bool { return m.RowsPerSecond == nil || *m.RowsPerSecond > 0 })
 }
 
 // sampleLoad fetches the shard counters of every parameter server once. It omits servers that do not respond within
@@ -83,7 +83,7 @@ func (s *loadSample) idle() bool {
 func (r *jobRunner) sampleLoad(ctx context.Context, a *tidemill.Assignment) *loadSample {
 	ctx, cancel := context.WithTimeout(ctx, loadEvery)
 	defer cancel()
-	s := &loadSample{generation: a.Generation, routes: a.Routes(), shards: make([]timedShardRate, len(a.Shards))}
+	s := &loadSample{generation: a.Generation, routes: a.Routes(), shards: make([]timestampedShardRate, len(a.Shards))}
 	for i := range s.shards {
 		s.shards[i].Shard = i
 	}
@@ -105,7 +105,7 @@ func (r *jobRunner) sampleLoad(ctx context.Context, a *tidemill.Assignment) *loa
 			defer mu.Unlock()
 			for _, l := range st.Load {
 				if l.Shard >= 0 && l.Shard < len(a.Shards) && a.Shards[l.Shard].Member == id {
-					s.shards[l.Shard] = timedShardRate{wire.ShardRate{Shard: l.Shard, Owner: id, Rows: l.Rows, Pulled: l.Pulled, Pushed: l.Pushed}, time.Now()}
+					s.shards[l.Shard] = timestampedShardRate{wire.ShardRate{Shard: l.Shard, Owner: id, Rows: l.Rows, Pulled: l.Pulled, Pushed: l.Pushed}, time.Now()}
 				}
 			}
 		}()

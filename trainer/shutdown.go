@@ -11,7 +11,7 @@ import (
 // be, or when ctx ends. The caller then ends Run. Rest does nothing if this trainer does not lead.
 func (t *Trainer) Rest(ctx context.Context) {
 	for _, r := range t.listJobRunners() {
-		r.post(ctx.Done(), core.Event{Kind: core.Rest})
+		r.postEvent(ctx.Done(), core.Event{Kind: core.Rest})
 	}
 	for _, r := range t.listJobRunners() {
 		select {

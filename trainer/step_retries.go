@@ -15,19 +15,19 @@ import (
 // failsAfter is how long a step must have been failing before a job's status shows it.
 const failsAfter = 3 * time.Second
 
-// failingSteps holds the steps of a job that are failing. It is safe for concurrent use.
-type failingSteps struct {
+// failingJobSteps holds the steps of a job that are failing. It is safe for concurrent use.
+type failingJobSteps struct {
 	mu  sync.Mutex
-	all map[string]failure // by the step's description
+	all map[string]stepFailure // by the step's description
 }
 
-type failure struct {
+type stepFailure struct {
 	since time.Time
 	err   error // the last error
 }
 
 // recordAttempt records the outcome of an attempt at a step.
-func (f *failingSteps) recordAttempt(step string, err error) {
+func (f *failingJobSteps) recordAttempt(step string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err == nil || errors.Is(err, context.Canceled) {
@@ -35,13 +35,13 @@ func (f *failingSteps) recordAttempt(step string, err error) {
 		return
 	}
 	if f.all == nil {
-		f.all = map[string]failure{}
+		f.all = map[string]stepFailure{}
 	}
-	f.all[step] = failure{cmp.Or(f.all[step].since, time.Now()), err}
+	f.all[step] = stepFailure{cmp.Or(f.all[step].since, time.Now()), err}
 }
 
 // describePersistent describes the steps that have been failing for failsAfter.
-func (f *failingSteps) describePersistent(now time.Time) (out []string) {
+func (f *failingJobSteps) describePersistent(now time.Time) (out []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for step, e := range f.all {

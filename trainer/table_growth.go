@@ -28,7 +28,7 @@ type tableGrowthMonitor struct {
 
 // recordSizes records a measurement. It returns a notice if the tables have no limit, are large and have grown recently, and
 // otherwise "". available is the assumed memory of a parameter server, in bytes.
-func (g *tableGrowthMonitor) recordSizes(tables []snapshot.TableLayout, shards []timedShardRate, available int64, now time.Time) string {
+func (g *tableGrowthMonitor) recordSizes(tables []snapshot.TableLayout, shards []timestampedShardRate, available int64, now time.Time) string {
 	var rows, fullest, rowBytes int64
 	byServer := map[string]int64{}
 	for _, s := range shards {

@@ -33,7 +33,7 @@ func TestGrowthNotice(t *testing.T) {
 	} {
 		now = now.Add(c.later)
 		tables := []snapshot.TableLayout{{TableSpec: tidemill.TableSpec{Dim: 10, MaxRows: c.maxRows}}}
-		shards := []timedShardRate{{ShardRate: wire.ShardRate{Owner: "a", Rows: c.a}}, {ShardRate: wire.ShardRate{Owner: "b", Rows: c.b}}}
+		shards := []timestampedShardRate{{ShardRate: wire.ShardRate{Owner: "a", Rows: c.a}}, {ShardRate: wire.ShardRate{Owner: "b", Rows: c.b}}}
 		if got := g.recordSizes(tables, shards, c.available, now); strings.Contains(got, "train.max_rows") != c.notice {
 			t.Errorf("%s: %q", c.name, got)
 		}

@@ -20,16 +20,16 @@ import (
 // its predecessor, if all members can read that format.
 func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (files *snapshot.VersionFiles, err error) {
 	b := o.r.t.cfg.Bucket
-	thin := edition.ThinVersions.In(o.r.spec.Rules) && m.ChangedBytes(0) >= snapshot.LargeTables && o.r.t.members.allCanReadThinVersions()
+	thin := edition.ThinVersions.In(o.r.spec.Rules) && m.MaxChangedRowBytes(0) >= snapshot.LargeTables && o.r.t.members.allCanReadThinVersions()
 	if !thin {
-		o.setLayerBaseVersion(nil)
+		o.setBaseForThinVersions(nil)
 	} else if o.last != nil {
-		if err := retry.Read(ctx, o.log, "check a version's layers", func() error { return o.checkLayers(ctx) }); err != nil && ctx.Err() == nil {
+		if err := retry.DoRead(ctx, o.log, "check a version's layers", func() error { return o.verifyLayerFiles(ctx) }); err != nil && ctx.Err() == nil {
 			o.log.Error("a file that versions share is damaged; the next version is written whole", "version", o.last.Version.Number, "err", err)
-			o.setLayerBaseVersion(nil)
+			o.setBaseForThinVersions(nil)
 		}
 	}
-	err = retry.Read(ctx, o.log, "read a snapshot", func() (err error) {
+	err = retry.DoRead(ctx, o.log, "read a snapshot", func() (err error) {
 		if o.last != nil { // the export reads only the snapshot's newest files
 			var all []snapshot.Blob
 			for _, p := range m.Parts {
@@ -40,17 +40,17 @@ func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (
 			}
 		}
 		if thin {
-			files, err = snapshot.ExportThin(ctx, b, m, o.last)
+			files, err = snapshot.BuildThinVersion(ctx, b, m, o.last)
 		} else {
-			files, err = snapshot.ExportVersion(ctx, b, m)
+			files, err = snapshot.BuildVersion(ctx, b, m)
 		}
 		return err
 	})
 	return files, err
 }
 
-// setLayerBaseVersion sets the version whose table files (layers) the next version shares. The argument may be nil.
-func (o *versionMaker) setLayerBaseVersion(files *snapshot.VersionFiles) {
+// setBaseForThinVersions sets the version whose table files (layers) the next version shares. The argument may be nil.
+func (o *versionMaker) setBaseForThinVersions(files *snapshot.VersionFiles) {
 	number := int64(0)
 	o.last = nil
 	if files != nil && files.Thin {
@@ -63,24 +63,24 @@ func (o *versionMaker) setLayerBaseVersion(files *snapshot.VersionFiles) {
 // written in full and shares no files with it.
 func (o *versionMaker) recordNewestVersion(ctx context.Context, files *snapshot.VersionFiles) {
 	var m *snapshot.VersionManifest
-	err := retry.Read(ctx, o.log, "read a version back", func() (err error) {
+	err := retry.DoRead(ctx, o.log, "read a version back", func() (err error) {
 		m, err = snapshot.ReadVersionManifest(ctx, o.r.t.cfg.Bucket, o.model, files.Version.Number)
 		return err
 	})
 	if err != nil {
-		o.setLayerBaseVersion(nil)
+		o.setBaseForThinVersions(nil)
 		return
 	}
-	o.setLayerBaseVersion(files)
-	o.cost = versionCost{size: m.Weights(), written: m.Written(), thin: files.Thin && o.r.spec.Optimizer.Average == nil}
+	o.setBaseForThinVersions(files)
+	o.cost = versionCost{size: m.Weights(), written: m.UnsharedBytes(), thin: files.Thin && o.r.spec.Optimizer.Average == nil}
 	if o.cost.size >= snapshot.LargeTables {
 		o.r.cleaner.large.Store(true)
 	}
 	o.layerFiles = slices.DeleteFunc(m.Files(), func(b snapshot.Blob) bool { return b.Table == "" })
 }
 
-// checkLayers checks that the layer files of the last version exist, and verifies some of them.
-func (o *versionMaker) checkLayers(ctx context.Context) error {
+// verifyLayerFiles checks that the layer files of the last version exist, and verifies some of them.
+func (o *versionMaker) verifyLayerFiles(ctx context.Context) error {
 	b, exists := o.r.t.cfg.Bucket, map[string]bool{}
 	if err := snapshot.List(ctx, b, snapshot.LayerPrefix(o.model), func(name string) error { exists[name] = true; return nil }); err != nil {
 		return err
@@ -96,14 +96,14 @@ func (o *versionMaker) checkLayers(ctx context.Context) error {
 // scrubRate is the rate in bytes per second at which a scrubber reads.
 const scrubRate = 1_000_000
 
-// scrubber verifies long-lived files in turn. A damaged one would otherwise be found only when it is needed.
-type scrubber struct {
+// storedFileScrubber verifies long-lived files in turn. A damaged one would otherwise be found only when it is needed.
+type storedFileScrubber struct {
 	after string    // the name of the last file that was verified
 	paid  time.Time // time at which reading all bytes so far would have ended, at scrubRate
 }
 
 // verify checks as many of the next files as scrubRate allows, and each at most once.
-func (s *scrubber) verify(ctx context.Context, b *blob.Bucket, files []snapshot.Blob) error {
+func (s *storedFileScrubber) verify(ctx context.Context, b *blob.Bucket, files []snapshot.Blob) error {
 	now := time.Now()
 	if oldest := now.Add(-thinWait); s.paid.Before(oldest) {
 		s.paid = oldest

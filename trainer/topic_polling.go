@@ -10,16 +10,16 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// activityCounter counts the events of a job, so that its pollers run often while it is busy and rarely otherwise. A node may
+// jobActivityCounter counts the events of a job, so that its pollers run often while it is busy and rarely otherwise. A node may
 // have very many jobs that wait for rows.
-type activityCounter struct {
+type jobActivityCounter struct {
 	mu   sync.Mutex
 	n    int64         // number of events so far; guarded by mu
 	next chan struct{} // closed at the next event; nil if no goroutine waits; guarded by mu
 }
 
 // increment counts one event.
-func (s *activityCounter) increment() {
+func (s *jobActivityCounter) increment() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.n++
@@ -30,15 +30,15 @@ func (s *activityCounter) increment() {
 }
 
 // count returns the number of events so far.
-func (s *activityCounter) count() int64 {
+func (s *jobActivityCounter) count() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.n
 }
 
-// pause sleeps for at least the busy interval. If the job's event count still equals the argument seen, it sleeps on
+// sleepUntilNextPoll sleeps for at least the busy interval. If the job's event count still equals the argument seen, it sleeps on
 // until the next event, but no longer than the idle interval in total. It returns early if ctx ends.
-func (s *activityCounter) pause(ctx context.Context, seen int64, busy, idle time.Duration) {
+func (s *jobActivityCounter) sleepUntilNextPoll(ctx context.Context, seen int64, busy, idle time.Duration) {
 	timer := time.NewTimer(busy)
 	defer timer.Stop()
 	select {
@@ -101,7 +101,7 @@ func (r *jobRunner) cachedTopicInfo(ctx context.Context) (info source.Info, seen
 	if age := time.Since(g.at); !g.at.IsZero() && (age < lagEvery/5 || seen == g.seen && age < idleEvery*9/10) {
 		return g.info, g.seen, nil
 	}
-	topic, err := source.OpenSpec(ctx, r.t.cfg.Source, &r.spec.Stream)
+	topic, err := source.OpenSpecTopic(ctx, r.t.cfg.Source, &r.spec.Stream)
 	if err != nil {
 		return source.Info{}, seen, err
 	}

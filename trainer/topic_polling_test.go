@@ -21,7 +21,7 @@ import (
 // activity.pause returns at the next event, and after the idle interval if there is none.
 func TestPauseEndsAtActivity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s activityCounter
+		var s jobActivityCounter
 		rested := func(seen int64, active time.Duration) time.Duration {
 			began := time.Now()
 			if active > 0 {
@@ -30,7 +30,7 @@ func TestPauseEndsAtActivity(t *testing.T) {
 					s.increment()
 				}()
 			}
-			s.pause(t.Context(), seen, time.Second, time.Minute)
+			s.sleepUntilNextPoll(t.Context(), seen, time.Second, time.Minute)
 			return time.Since(began)
 		}
 		if got := rested(0, 0); got != time.Minute {

@@ -48,13 +48,13 @@ type Config struct {
 	Deltas Deltas
 	// Isolator runs engines that may crash in a child process, when the probe rows of a version are predicted. If it is
 	// nil, all engines run in this process.
-	Isolator engine.Isolator
+	Isolator engine.SubprocessCompiler
 	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
 	// process can use the same copy. It may be nil.
-	Tables *snapshot.Cache
+	Tables *snapshot.VersionTableCache
 	// Sequenced caches the rows that sequencers read, for a worker in this process and for the grants to others. It may
 	// be nil.
-	Sequenced *merged.Caches
+	Sequenced *merged.RowCachesByJob
 	// ReplayClasses makes a job train its dead letters whose label is now in label.Classes. If it is nil, these rows
 	// stay dead letters.
 	ReplayClasses func(ctx context.Context, job string, label tidemill.LabelSpec) error
@@ -111,7 +111,7 @@ type Trainer struct {
 func New(cfg Config) *Trainer {
 	return &Trainer{
 		cfg: cfg, log: cfg.Logger, members: &members{log: cfg.Logger, speaks: cfg.Protocols, all: map[string]wire.Session{}},
-		collections: newCollectionLimiter(),
+		collections: newGCRateLimiter(),
 		runs:        map[string]*jobRunner{}, known: map[string]uint64{}, leftoverUnknown: map[string]bool{}, unsupported: map[string]string{}, states: map[string]string{},
 		links: map[string][]*localWorkerLink{}, changed: make(chan struct{}), coming: map[string]tidemill.Cut{},
 	}
@@ -124,9 +124,9 @@ func (t *Trainer) notifyJudge(model string) {
 	}
 }
 
-// announceFutureVersions records, in the leader's lease, whether a model may still get versions, and a lower bound on the cuts of those
+// announcePendingVersionCuts records, in the leader's lease, whether a model may still get versions, and a lower bound on the cuts of those
 // versions. Judges read both from the lease.
-func (t *Trainer) announceFutureVersions(model string, cut tidemill.Cut, more bool) {
+func (t *Trainer) announcePendingVersionCuts(model string, cut tidemill.Cut, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.coming, model)
@@ -187,7 +187,7 @@ func (t *Trainer) deleteLeaderLease(ctx context.Context) {
 	if ctx.Err() != nil {
 		return // the node deletes the lease before its next session
 	}
-	_ = retry.Read(ctx, t.log, "release the leader's lease", func() error {
+	_ = retry.DoRead(ctx, t.log, "release the leader's lease", func() error {
 		e, err := t.cfg.Sessions.Get(ctx, wire.LeaderKey)
 		var holder tidemill.Member
 		if err != nil || json.Unmarshal(e.Value, &holder) != nil || holder.ID != t.cfg.Member.ID {
@@ -204,12 +204,12 @@ var errCannotLead = errors.New("this trainer cannot lead")
 // notifyMembersChanged makes every run re-read the member list. It does not block.
 func (t *Trainer) notifyMembersChanged() {
 	for _, r := range t.listJobRunners() {
-		wake(r.membersChanged)
+		trySignal(r.membersChanged)
 	}
 }
 
-// wake sends a signal on c without blocking. c must have capacity 1.
-func wake(c chan<- struct{}) {
+// trySignal sends a signal on c without blocking. c must have capacity 1.
+func trySignal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -228,15 +228,15 @@ func (t *Trainer) setLeading(leads bool) {
 	clear(t.leftoverUnknown)
 	clear(t.unsupported)
 	clear(t.states)
-	t.signal()
+	t.wakeWaiters()
 	t.mu.Unlock()
 	if f := t.cfg.Events.Led; f != nil {
 		f(leads)
 	}
 }
 
-// signal wakes the goroutines that wait on t.changed. The caller holds mu.
-func (t *Trainer) signal() {
+// wakeWaiters wakes the goroutines that wait on t.changed. The caller holds mu.
+func (t *Trainer) wakeWaiters() {
 	close(t.changed)
 	t.changed = make(chan struct{})
 }

@@ -107,7 +107,7 @@ func TestJudged(t *testing.T) {
 		t.Fatal(err)
 	}
 	version := func(n int64) error {
-		f := predicttest.VersionFiles(t, "m", n)
+		f := predicttest.RandomVersionFiles(t, "m", n)
 		f.Version.Snapshot = 1
 		return snapshot.WriteVersion(t.Context(), b, f)
 	}

@@ -40,7 +40,7 @@ type versionMaker struct {
 
 	last                      *snapshot.VersionFiles // the newest version if later ones can share its table files (a thin version), and otherwise nil
 	layerFiles                []snapshot.Blob        // the newest version's table files that later versions can share; only for a thin version
-	layerScrub, snapshotScrub scrubber
+	layerScrub, snapshotScrub storedFileScrubber
 
 	champion int64 // number of the last champion record that was read
 
@@ -76,7 +76,7 @@ func (o *versionMaker) enqueueSnapshot(m *snapshot.Manifest) {
 	o.mu.Lock()
 	o.queue = append(o.queue, m)
 	o.mu.Unlock()
-	wake(o.kick)
+	trySignal(o.kick)
 }
 
 // finish signals that no further snapshot will come.
@@ -84,14 +84,14 @@ func (o *versionMaker) finish() {
 	o.mu.Lock()
 	o.final = true
 	o.mu.Unlock()
-	wake(o.kick)
+	trySignal(o.kick)
 }
 
 // run makes versions until ctx ends, or until the job is over and its last snapshot has become a version. After an
 // error it restarts from the stored state.
 func (o *versionMaker) run(ctx context.Context) {
-	o.r.t.announceFutureVersions(o.model, nil, true)
-	defer o.r.t.announceFutureVersions(o.model, nil, false)
+	o.r.t.announcePendingVersionCuts(o.model, nil, true)
+	defer o.r.t.announcePendingVersionCuts(o.model, nil, false)
 	for wait := (retry.Backoff{First: offerFirst, Most: offerMost}); ctx.Err() == nil; wait.Wait(ctx) {
 		began := time.Now()
 		err := o.main(ctx)
@@ -107,7 +107,7 @@ func (o *versionMaker) run(ctx context.Context) {
 
 // main makes versions until the job is over, ctx ends, or another trainer has made a version with the same number.
 func (o *versionMaker) main(ctx context.Context) error {
-	if err := o.r.retry(ctx, "read the model's versions", func() error { return o.recover(ctx) }); err != nil {
+	if err := o.r.retry(ctx, "read the model's versions", func() error { return o.restoreProgressFromStore(ctx) }); err != nil {
 		return err
 	}
 	retain := time.NewTimer(time.Second)
@@ -166,8 +166,8 @@ func (o *versionMaker) main(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// recover reads from the store the next version number, and the progress of the previous leader.
-func (o *versionMaker) recover(ctx context.Context) error {
+// restoreProgressFromStore reads from the store the next version number, and the progress of the previous leader.
+func (o *versionMaker) restoreProgressFromStore(ctx context.Context) error {
 	b := o.r.t.cfg.Bucket
 	numbers, err := registry.ListVersions(ctx, b, o.model)
 	if err != nil {
@@ -178,7 +178,7 @@ func (o *versionMaker) recover(ctx context.Context) error {
 		return err
 	}
 	o.next, o.unseen = 1, nil
-	o.setLayerBaseVersion(nil)
+	o.setBaseForThinVersions(nil)
 	if rec != nil { // the champion's files may have been deleted, but its number stays taken
 		o.next = rec.Version + 1
 	}
@@ -210,7 +210,7 @@ func (o *versionMaker) recover(ctx context.Context) error {
 		}
 		// If a snapshot's version is damaged, a new version is made from the snapshot.
 		var files *snapshot.VersionFiles
-		if err = snapshot.CheckVersion(ctx, b, o.model, n); err == nil {
+		if err = snapshot.VerifyVersionFiles(ctx, b, o.model, n); err == nil {
 			files, err = o.r.t.cfg.Tables.Read(ctx, b, o.model, n)
 		}
 		if err != nil && !retry.IsDataLoss(err) {
@@ -243,10 +243,10 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 	cut := m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)
 	defer func() { // advance retention only afterwards, because the probe rows lie before the cut
 		o.cut, o.all, o.unchanged = cut, m.Cut.Clone(), false
-		o.r.t.announceFutureVersions(o.model, cut, true)
+		o.r.t.announcePendingVersionCuts(o.model, cut, true)
 		o.updateRetention(ctx)
 	}()
-	if m.Number <= o.offered || !hasTrainedRows(m) || o.shouldSkip(m) {
+	if m.Number <= o.offered || !hasTrainedRows(m) || o.shouldSkipQueuedSnapshot(m) {
 		return nil // the snapshot already has a version, has no rows trained by this job, or is skipped in favour of a later one
 	}
 	if err := o.chooseProbes(ctx, cut); err != nil {
@@ -259,7 +259,7 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 	b := o.r.t.cfg.Bucket
 	files, err := o.versionFiles(ctx, m)
 	if err != nil {
-		o.requestFullIfDamaged(ctx, m, err)
+		o.requestFullSnapshotIfDamaged(ctx, m, err)
 		return fmt.Errorf("snapshot %d cannot be made a version: %w", m.Number, err)
 	}
 	files.Version.Number = o.next
@@ -314,7 +314,7 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 // servingVersion returns the number of the model's serving version, or 0 if there is none or the constant baseline answers.
 func (o *versionMaker) servingVersion(ctx context.Context) (version int64, err error) {
 	err = o.r.retry(ctx, "read the champion record", func() error {
-		rec, err := registry.CurrentChampionFrom(ctx, o.r.t.cfg.Bucket, o.model, o.champion)
+		rec, err := registry.CurrentChampionWithHint(ctx, o.r.t.cfg.Bucket, o.model, o.champion)
 		if rec != nil {
 			o.champion = rec.Seq
 			if len(rec.Constant) == 0 {
@@ -326,11 +326,11 @@ func (o *versionMaker) servingVersion(ctx context.Context) (version int64, err e
 	return version, err
 }
 
-// requestFullIfDamaged requests that the next snapshot be written whole if err shows that m is damaged. The state is still in
+// requestFullSnapshotIfDamaged requests that the next snapshot be written whole if err shows that m is damaged. The state is still in
 // memory, and incremental snapshots on top of damaged files would be useless.
-func (o *versionMaker) requestFullIfDamaged(ctx context.Context, m *snapshot.Manifest, err error) {
+func (o *versionMaker) requestFullSnapshotIfDamaged(ctx context.Context, m *snapshot.Manifest, err error) {
 	// err may be about the graph file, which is not part of a snapshot, so verify the snapshot itself.
 	if errors.Is(err, tidemill.ErrCorrupt) && errors.Is(snapshot.VerifyDigest(ctx, o.r.t.cfg.Bucket, m), tidemill.ErrCorrupt) {
-		o.r.post(ctx.Done(), core.Event{Kind: core.Damaged, Number: m.Number})
+		o.r.postEvent(ctx.Done(), core.Event{Kind: core.Damaged, Number: m.Number})
 	}
 }

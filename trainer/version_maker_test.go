@@ -75,7 +75,7 @@ func TestReadsThatFailCostNoVersion(t *testing.T) {
 			a := ended(t, store.in, tidemill.JobFinished)
 			probes := []byte(nil)
 			if found {
-				files := predicttest.VersionFiles(t, "m", 1)
+				files := predicttest.RandomVersionFiles(t, "m", 1)
 				must(t, snapshot.WriteVersion(t.Context(), store.in, files)) // a version of an earlier snapshot
 				probes = files.Probes.Rows
 			}

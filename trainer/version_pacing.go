@@ -53,7 +53,7 @@ func (o *versionMaker) versionDueTime(m *snapshot.Manifest) time.Time {
 	if slices.Contains(o.proofs, m.Cut.Rows()) { // no delay: the snapshot was taken so that its version can be tested on the following rows
 		return time.Time{}
 	}
-	return o.made.Add(o.cost.nextPause(m.ChangedBytes(o.offered)))
+	return o.made.Add(o.cost.nextPause(m.MaxChangedRowBytes(o.offered)))
 }
 
 // Bounds on the snapshots that wait to become versions.
@@ -65,8 +65,8 @@ const (
 	longestQueued    = 5 * time.Second // maximum age difference between the oldest and the newest queued snapshot
 )
 
-// shouldSkip reports whether m should be skipped in favour of the snapshots that are queued after it.
-func (o *versionMaker) shouldSkip(m *snapshot.Manifest) bool {
+// shouldSkipQueuedSnapshot reports whether m should be skipped in favour of the snapshots that are queued after it.
+func (o *versionMaker) shouldSkipQueuedSnapshot(m *snapshot.Manifest) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := len(o.queue)

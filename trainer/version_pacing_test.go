@@ -39,21 +39,21 @@ func TestTheQueueOfSnapshotsIsBounded(t *testing.T) {
 	for _, gate := range []tidemill.GateSpec{{Mode: tidemill.GateOff}, {Mode: tidemill.GateOn, Prove: tidemill.ProveLine}} {
 		first := &snapshot.Manifest{Created: time.Now()}
 		o := &versionMaker{r: &jobRunner{spec: tidemill.Spec{Gate: gate}}, queue: []*snapshot.Manifest{first, {Created: first.Created.Add(time.Second)}}}
-		if o.shouldSkip(first) {
+		if o.shouldSkipQueuedSnapshot(first) {
 			t.Errorf("%+v: a snapshot is left out after a second", gate)
 		}
 		o.queue[1].Created = first.Created.Add(tidemill.DefaultSnapshotTime)
-		if !o.shouldSkip(first) {
+		if !o.shouldSkipQueuedSnapshot(first) {
 			t.Errorf("%+v: a snapshot waits for a whole interval", gate)
 		}
 		o.proofs = []int64{first.Cut.Rows()}
-		if o.shouldSkip(first) {
+		if o.shouldSkipQueuedSnapshot(first) {
 			t.Errorf("%+v: a snapshot that was taken to be tested is left out", gate)
 		}
 		for o.queue = nil; len(o.queue) <= mostQueued; {
 			o.queue = append(o.queue, first)
 		}
-		if !o.shouldSkip(first) {
+		if !o.shouldSkipQueuedSnapshot(first) {
 			t.Errorf("%+v: %d snapshots wait", gate, len(o.queue))
 		}
 	}
@@ -107,7 +107,7 @@ func TestAJobWaitsForServersWithRoom(t *testing.T) {
 func TestThinVersionsWaitForOlderReaders(t *testing.T) {
 	m := &members{all: map[string]wire.Session{}}
 	join := func(id, role string, format int) {
-		value, _ := json.Marshal(wire.Lease{VersionFormat: format, Session: wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{role}}})
+		value, _ := json.Marshal(wire.SessionLeaseValue{VersionFormat: format, Session: wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{role}}})
 		m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
 	}
 	join("new", "serving", snapshot.ThinFormat)

@@ -15,8 +15,8 @@ func (o *versionMaker) chooseProbes(ctx context.Context, cut tidemill.Cut) error
 	if o.probes != nil {
 		return nil
 	}
-	err := retry.Read(ctx, o.log, "read the probe rows", func() (err error) {
-		o.probes, err = predict.SampleProbeRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), o.r.startCut(), cut)
+	err := retry.DoRead(ctx, o.log, "read the probe rows", func() (err error) {
+		o.probes, err = predict.SampleProbeRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), o.r.initialCut(), cut)
 		if err == nil && o.probes == nil { // a warm start has trained no rows of its own yet
 			o.probes, err = predict.SampleProbeRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), make(tidemill.Cut, len(cut)), cut)
 		}
@@ -36,7 +36,7 @@ func (o *versionMaker) addProbeRows(files *snapshot.VersionFiles) error {
 	if o.probes == nil {
 		return nil
 	}
-	m, err := predict.LoadIsolated(files, o.r.t.cfg.Isolator)
+	m, err := predict.LoadWithCrashIsolation(files, o.r.t.cfg.Isolator)
 	if err != nil {
 		return nil // the gate rejects a version that does not load
 	}

@@ -54,13 +54,13 @@ func (l *localWorkerLink) Send(job string, r *wire.Report) error {
 	l.t.mu.Lock()
 	l.job = job
 	if run.spent == nil {
-		run.spent = map[int]wire.Spent{}
+		run.spent = map[int]wire.WorkerTimeBreakdown{}
 	}
 	if r.Partition < len(run.asg.Partitions) {
 		run.spent[r.Partition] = r.Spent
 	}
 	l.t.mu.Unlock()
-	run.post(l.done, core.Event{Kind: core.ReportIn, Report: *r})
+	run.postEvent(l.done, core.Event{Kind: core.ReportIn, Report: *r})
 	return nil
 }
 
@@ -85,15 +85,15 @@ func (l *localWorkerLink) Recv() (wire.Grant, error) {
 	}
 }
 
-// put queues a grant. It returns false if the queue is full.
-func (l *localWorkerLink) put(g wire.Grant) bool {
+// tryEnqueueGrant queues a grant. It returns false if the queue is full.
+func (l *localWorkerLink) tryEnqueueGrant(g wire.Grant) bool {
 	l.mu.Lock()
 	full := len(l.grants) >= linkBuffer
 	if !full {
 		l.grants = append(l.grants, g)
 	}
 	l.mu.Unlock()
-	wake(l.wake)
+	trySignal(l.wake)
 	return !full
 }
 
@@ -112,7 +112,7 @@ func (t *Trainer) sendGrant(member string, g wire.Grant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.removeWorkerLinks(member, func(l *localWorkerLink) bool {
-		full := (l.job == "" || l.job == g.Job) && !l.put(g)
+		full := (l.job == "" || l.job == g.Job) && !l.tryEnqueueGrant(g)
 		if full {
 			l.close()
 		}

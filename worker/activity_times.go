@@ -7,11 +7,11 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// activity is what a training loop is doing.
-type activity uint8
+// loopActivity is what a training loop is doing.
+type loopActivity uint8
 
 const (
-	awaitsRows activity = iota
+	awaitsRows loopActivity = iota
 	awaitsServers
 	computes
 	activities
@@ -24,9 +24,9 @@ const (
 	longestIdle = time.Second
 )
 
-// stopwatch measures how a worker spends its time on one job. The worker computes while any of the job's loops does.
+// activityStopwatch measures how a worker spends its time on one job. The worker computes while any of the job's loops does.
 // Otherwise it waits for the servers if any loop does, and else for rows. It is safe for concurrent use.
-type stopwatch struct {
+type activityStopwatch struct {
 	mu    sync.Mutex
 	loops [activities]int // number of loops in each activity; not kept for awaitsRows
 	since time.Time
@@ -34,7 +34,7 @@ type stopwatch struct {
 }
 
 // switchActivity records that a loop has ended one activity and begun another.
-func (s *stopwatch) switchActivity(from, to activity, now time.Time) {
+func (s *activityStopwatch) switchActivity(from, to loopActivity, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	took := max(0, now.Sub(s.since))
@@ -57,15 +57,15 @@ func (s *stopwatch) switchActivity(from, to activity, now time.Time) {
 }
 
 // recentTimes returns the recent sums.
-func (s *stopwatch) recentTimes() wire.Spent {
+func (s *activityStopwatch) recentTimes() wire.WorkerTimeBreakdown {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return wire.Spent{Computing: s.sums[computes], OnServers: s.sums[awaitsServers], OnRows: s.sums[awaitsRows]}
+	return wire.WorkerTimeBreakdown{Computing: s.sums[computes], OnServers: s.sums[awaitsServers], OnRows: s.sums[awaitsRows]}
 }
 
 // setActivity records the loop's next activity.
-func (o *trainingLoop) setActivity(next activity) {
+func (o *trainingLoop) setActivity(next loopActivity) {
 	if o.watch != nil && next != o.activity {
 		o.watch.switchActivity(o.activity, next, time.Now())
 		o.activity = next

@@ -24,17 +24,17 @@ func (b *batchProcessor) dropBadRows(bad []feature.BadRow) {
 	if len(bad) == 0 {
 		return
 	}
-	b.fillOffsets()
+	b.fillRowOffsets()
 	from := len(b.bad)
 	for _, r := range bad {
 		b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: b.rowOf[r.Row], Cause: r.Cause, Reason: r.Column + ": " + r.Reason})
 	}
-	b.remove(bad)
+	b.removeRows(bad)
 	b.reportBadRows(b.bad[from:])
 }
 
-// fillOffsets fills in b.rowOf, the offset of each row, if it is not set yet.
-func (b *batchProcessor) fillOffsets() {
+// fillRowOffsets fills in b.rowOf, the offset of each row, if it is not set yet.
+func (b *batchProcessor) fillRowOffsets() {
 	if b.rowOf == nil {
 		for i := range b.rec.NumRows() {
 			b.rowOf = append(b.rowOf, b.rng.First+i)
@@ -42,8 +42,8 @@ func (b *batchProcessor) fillOffsets() {
 	}
 }
 
-// remove removes rows from the batch. fillOffsets must have been called.
-func (b *batchProcessor) remove(rows []feature.BadRow) {
+// removeRows removes rows from the batch. fillRowOffsets must have been called.
+func (b *batchProcessor) removeRows(rows []feature.BadRow) {
 	rec := feature.DropRows(b.rec, rows)
 	b.rec.Release()
 	b.rec = rec

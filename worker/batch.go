@@ -48,20 +48,20 @@ type batchProcessor struct {
 	result         *engine.Result
 	outs           []progress.Outcome
 	tag            wire.Tag
-	peers          []serverExchange
+	peers          []serverRequestsAndReply
 	times          []int64  // scratch buffer for event times
 	hot            *hotRows // cache of frequently used rows; nil if the job has none
 	tables         int      // number of the engine's tables; the tables with the state of windowed aggregates follow them
 	pages          [][]float32
 	early          precomputePlan
-	wholeSums      bool // windowed sums are rounded; see jobrecord.RoundsWindowedSums
+	wholeSums      bool // windowed sums are rounded; see jobrecord.UsesWholeWindowSums
 }
 
 // preparedBatch holds the parts of a batch that can be computed before its parameters are pulled.
 type preparedBatch struct {
 	rng   tidemill.Range
 	from  *readAhead
-	parts []blockSlice // the batch's rows, as ranges of blocks that were read ahead
+	parts []rowBlockSlice // the batch's rows, as ranges of blocks that were read ahead
 	// The field made is true if the batch's inputs were completely precomputed when its rows were read. Otherwise the
 	// inputs are computed from the rows: first the ids (in batcher.computeAndRouteIDs), then the numbers and labels (in
 	// batcher.compute).
@@ -82,11 +82,11 @@ type preparedBatch struct {
 	sparse    bool              // the batch's ids, their lookups and the lists of ids to pull have been computed
 	guess     bool              // the ids were computed from the learned state of an earlier round
 	requested []rowIDsForServer // ids to pull, indexed by parameter server
-	batchPages
+	batchWindowPages
 }
 
 func newPreparedBatch(ps, tables, pages int) *preparedBatch {
-	p := &preparedBatch{requested: make([]rowIDsForServer, ps), batchPages: newBatchPages(ps, tables, pages)}
+	p := &preparedBatch{requested: make([]rowIDsForServer, ps), batchWindowPages: newBatchWindowPages(ps, tables, pages)}
 	p.in = &p.own
 	for i := range p.requested {
 		p.requested[i] = rowIDsForServer{make([][]uint64, tables), make([][]int32, tables)}
@@ -109,14 +109,14 @@ func newBatchProcessor(o *trainingLoop, a *tidemill.Assignment) *batchProcessor 
 	b.onGPU = strings.HasPrefix(b.m.Engine.Profile(), tidemill.OnGPUs)
 	tables, tensors := b.m.Layout.Tables, b.m.Layout.Tensors
 	b.tables = len(b.m.Engine.Tables())
-	b.wholeSums = jobrecord.RoundsWindowedSums(a)
+	b.wholeSums = jobrecord.UsesWholeWindowSums(a)
 	b.pages = make([][]float32, len(tables)-b.tables)
 	b.params.Rows = make([][]float32, b.tables)
 	b.params.Dense = make([][]float32, len(tensors))
 	for k, t := range tensors {
 		b.params.Dense[k] = make([]float32, t.Len())
 	}
-	b.peers = make([]serverExchange, len(number))
+	b.peers = make([]serverRequestsAndReply, len(number))
 	for i := range b.peers {
 		b.peers[i].grads = make([][]float32, len(tables))
 	}
@@ -130,15 +130,15 @@ func newBatchProcessor(o *trainingLoop, a *tidemill.Assignment) *batchProcessor 
 // exampleCount returns the number of examples of the current batch.
 func (b *batchProcessor) exampleCount() int { return b.in.N }
 
-// begin makes cur the current batch and prepares it. The push of the previous batch may still be in progress.
-func (b *batchProcessor) begin(ctx context.Context, cur core.Batch) error {
+// beginBatch makes cur the current batch and prepares it. The push of the previous batch may still be in progress.
+func (b *batchProcessor) beginBatch(ctx context.Context, cur core.Batch) error {
 	b.cur = cur
 	b.preparedBatch.release()
 	b.preparedBatch, b.spare = b.spare, b.preparedBatch
-	if b.o.hasManyPartitions() {
+	if b.o.workerHasManyPartitions() {
 		b.reuseBuffers(b.spare)
 	}
-	return b.prepare(ctx, cur.Range)
+	return b.prepareInputsBeforePull(ctx, cur.Range)
 }
 
 // reuseBuffers takes over the buffers of the previous batch that no push references, so that the partition needs only one
@@ -162,11 +162,11 @@ func (p *preparedBatch) release() {
 	p.parts, p.made = p.parts[:0], false
 }
 
-// prepare reads the rows of a batch and computes the inputs that do not depend on the pull.
-func (b *batchProcessor) prepare(ctx context.Context, rng tidemill.Range) (err error) {
+// prepareInputsBeforePull reads the rows of a batch and computes the inputs that do not depend on the pull.
+func (b *batchProcessor) prepareInputsBeforePull(ctx context.Context, rng tidemill.Range) (err error) {
 	b.preparedBatch.release()
 	b.from = b.o.in.rows
-	if !b.from.has(rng) {
+	if !b.from.isRangeBuffered(rng) {
 		b.o.setActivity(awaitsRows)
 	}
 	if b.parts, err = b.from.next(ctx, b.parts, rng); err != nil {
@@ -175,7 +175,7 @@ func (b *batchProcessor) prepare(ctx context.Context, rng tidemill.Range) (err e
 	b.o.setActivity(computes)
 	b.rng, b.bad, b.rowOf, b.sparse, b.guess, b.filled = rng, b.bad[:0], nil, false, false, false
 	b.arrived = b.parts[len(b.parts)-1].Appended
-	b.made = !slices.ContainsFunc(b.parts, func(p blockSlice) bool { return p.plan != b.m.Plan })
+	b.made = !slices.ContainsFunc(b.parts, func(p rowBlockSlice) bool { return p.plan != b.m.Plan })
 	if b.m.Memory != nil && (b.hot != nil || b.hasWarmUpRows()) {
 		// precomputed inputs are unusable if the state of the windowed aggregates must be pulled separately from the
 		// weights, or if some rows only update the aggregates
@@ -184,7 +184,7 @@ func (b *batchProcessor) prepare(ctx context.Context, rng tidemill.Range) (err e
 	if b.made {
 		err = b.usePrecomputedInputs()
 	} else {
-		err = b.buildUsableRows()
+		err = b.assembleUsableRows()
 	}
 	if err != nil {
 		return err
@@ -224,7 +224,7 @@ func (b *batchProcessor) buildParameterIDs(pulled bool) error {
 // pullAgainIfIDsChanged recomputes the ids with the learned state of the batch's round, and pulls again if they differ from the
 // guessed ids.
 func (b *batchProcessor) pullAgainIfIDsChanged(ctx context.Context) error {
-	b.guessed = resized(b.guessed, len(b.lookups))
+	b.guessed = resizeSlice(b.guessed, len(b.lookups))
 	for t := range b.lookups {
 		b.guessed[t] = append(b.guessed[t][:0], b.lookups[t].Unique...)
 	}
@@ -239,11 +239,11 @@ func (b *batchProcessor) pullAgainIfIDsChanged(ctx context.Context) error {
 
 // idsNeedNoLearnedState reports whether a batch's ids can be computed without the learned state of its round.
 func (b *batchProcessor) idsNeedNoLearnedState() bool {
-	return b.deriver == nil && (!b.m.Plan.Learns() || b.m.Plan.SparseFrozen(b.state))
+	return b.deriver == nil && (!b.m.Plan.HasLearnedState() || b.m.Plan.IsIDMappingFrozen(b.state))
 }
 
-// compute computes the predictions, outcomes and gradient from the pulled parameters.
-func (b *batchProcessor) compute(ctx context.Context) error {
+// computeGradient computes the predictions, outcomes and gradient from the pulled parameters.
+func (b *batchProcessor) computeGradient(ctx context.Context) error {
 	if err := b.loadLearnedState(); err != nil {
 		return err
 	}
@@ -269,7 +269,7 @@ func (b *batchProcessor) compute(ctx context.Context) error {
 			}
 			known = true
 		}
-		if err := b.arrangePulled(); err != nil {
+		if err := b.arrangeParamsForEngine(); err != nil {
 			return err
 		}
 		if !b.made && b.deriver == nil {
@@ -278,10 +278,10 @@ func (b *batchProcessor) compute(ctx context.Context) error {
 			}
 		}
 		b.m.Plan.Start(b.in, b.state)
-		b.fillRandomKeys()
+		b.fillExampleRandomSeeds()
 		if b.deriver != nil {
 			b.derived.Partition = max(0, b.o.source)
-			b.deriver.Final(b.o.rank(b.rng.Next-1)+1 == b.o.final)
+			b.deriver.Final(b.o.rankOfOffset(b.rng.Next-1)+1 == b.o.final)
 		}
 		b.result = b.step.Step(b.derived, b.lookups, &b.params)
 		if err := b.step.Err(); err != nil {
@@ -317,7 +317,7 @@ func (b *batchProcessor) fallBackToCPU(err error) bool {
 	if f := b.o.w.cfg.Events.Device; f != nil {
 		f(b.o.job, err)
 	}
-	m, compile := b.m.Spare()
+	m, compile := b.m.CPUFallback()
 	if m == nil || compile != nil {
 		return false
 	}

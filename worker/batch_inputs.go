@@ -12,7 +12,7 @@ import (
 // also assembles the batch's rows (b.rec), from which the aggregates are computed.
 func (b *batchProcessor) usePrecomputedInputs() (err error) {
 	if b.m.Memory != nil {
-		if b.rec, err = batchFromSlices(b.parts); err != nil {
+		if b.rec, err = batchFromBlockSlices(b.parts); err != nil {
 			return err
 		}
 	}
@@ -36,12 +36,12 @@ func (b *batchProcessor) usePrecomputedInputs() (err error) {
 	return nil
 }
 
-// buildUsableRows builds b.rec from the batch's parts and drops the unusable rows. If the job has windowed aggregates, the
+// assembleUsableRows builds b.rec from the batch's parts and drops the unusable rows. If the job has windowed aggregates, the
 // feature checks run later, once the aggregates are computed.
-func (b *batchProcessor) buildUsableRows() (err error) {
+func (b *batchProcessor) assembleUsableRows() (err error) {
 	pieces := make([]tidemill.Batch, len(b.parts))
 	for i := range b.parts {
-		pieces[i] = b.parts[i].batch()
+		pieces[i] = b.parts[i].rowsAsBatch()
 	}
 	if slices.ContainsFunc(pieces, func(p tidemill.Batch) bool { return p.Offsets != nil }) {
 		for _, p := range pieces {
@@ -58,7 +58,7 @@ func (b *batchProcessor) buildUsableRows() (err error) {
 	if b.m.Memory == nil {
 		b.dropBadRows(b.m.Plan.Check(b.rec, true))
 	} else {
-		b.dropBadRows(b.m.Memory.Excluded(b.rec))
+		b.dropBadRows(b.m.Memory.RowsFailingCondition(b.rec))
 		b.dropBadRows(b.m.Memory.Check(b.rec))
 	}
 	return nil
@@ -70,7 +70,7 @@ func (b *batchProcessor) detachFromBlocks() (err error) {
 		return nil
 	}
 	if b.rec == nil { // if the rows are already assembled, keep them, because they contain the windowed aggregates
-		if b.rec, err = batchFromSlices(b.parts); err != nil {
+		if b.rec, err = batchFromBlockSlices(b.parts); err != nil {
 			return err
 		}
 	}
@@ -119,21 +119,21 @@ func (b *batchProcessor) computeAndRouteIDs() error {
 
 // fillNumbersAndLabels fills in the numeric inputs and the labels.
 func (b *batchProcessor) fillNumbersAndLabels() error {
-	if err := b.m.Plan.Numeric(b.ws, b.in, b.rec, b.state); err != nil {
+	if err := b.m.Plan.FillDense(b.ws, b.in, b.rec, b.state); err != nil {
 		return err
 	}
 	return b.m.Plan.Labels(b.in, b.rec)
 }
 
-// fillRandomKeys fills in the key of each example, from which its random numbers are derived.
-func (b *batchProcessor) fillRandomKeys() {
+// fillExampleRandomSeeds fills in the key of each example, from which its random numbers are derived.
+func (b *batchProcessor) fillExampleRandomSeeds() {
 	b.in.Keys = b.in.Keys[:0]
 	if !b.m.Keyed() {
 		return
 	}
 	// The key of a row from the merged log depends only on its position there. It equals the key that the row would
 	// have in a topic of one partition.
-	partition, shift := max(0, b.o.source), b.o.rank(b.rng.First)-b.rng.First
+	partition, shift := max(0, b.o.source), b.o.rankOfOffset(b.rng.First)-b.rng.First
 	for i := range b.in.N {
 		off := b.rng.First + int64(i)
 		if b.rowOf != nil {

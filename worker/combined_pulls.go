@@ -20,15 +20,15 @@ type laneCallCombiner struct {
 	shards int
 
 	mu     sync.Mutex
-	newest map[int]lanePull       // each lane's newest pull
-	open   map[pullKey]*pullGroup // groups that are still waiting for lanes
+	newest map[int]lanePull            // each lane's newest pull
+	open   map[pullGroupKey]*pullGroup // groups that are still waiting for lanes
 	free   []*pullGroup
 	pushes map[int64]*pushGroup // groups that are still waiting for lanes, by round
 	single bool                 // the server does not take groups of pushes
 }
 
-// pullKey identifies the first or a later pull of a round.
-type pullKey struct {
+// pullGroupKey identifies the first or a later pull of a round.
+type pullGroupKey struct {
 	round int64
 	again bool
 }
@@ -40,7 +40,7 @@ type lanePull struct {
 
 // pullGroup is a set of pulls that are sent as one request.
 type pullGroup struct {
-	turn    pullKey
+	turn    pullGroupKey
 	awaited []int         // lanes that have yet to join
 	users   int           // number of members that have not yet copied their rows
 	full    chan struct{} // closed when no more lanes can join
@@ -60,7 +60,7 @@ func newLaneCallCombiners(a *tidemill.Assignment, member string) []*laneCallComb
 	pulls := make([]*laneCallCombiner, len(servers))
 	for i, id := range servers {
 		if a.Spec.Train.Staleness == 0 && id != member {
-			pulls[i] = &laneCallCombiner{shards: len(a.Shards), newest: map[int]lanePull{}, open: map[pullKey]*pullGroup{}, pushes: map[int64]*pushGroup{}}
+			pulls[i] = &laneCallCombiner{shards: len(a.Shards), newest: map[int]lanePull{}, open: map[pullGroupKey]*pullGroup{}, pushes: map[int64]*pushGroup{}}
 		}
 	}
 	return pulls
@@ -100,7 +100,7 @@ func (s *laneCallCombiner) joinPullGroup(lanes []int, req *wire.PullRequest) (g 
 	defer s.mu.Unlock()
 	last, known := s.newest[req.Partition]
 	now := lanePull{req.Round, req.Bare || req.Apart}
-	at := pullKey{req.Round, known && last.round == req.Round && !now.partial}
+	at := pullGroupKey{req.Round, known && last.round == req.Round && !now.partial}
 	s.newest[req.Partition] = now
 	s.expectPush(req.Round, req.Partition)
 	if g = s.open[at]; g == nil {
@@ -127,12 +127,12 @@ func (s *laneCallCombiner) joinPullGroup(lanes []int, req *wire.PullRequest) (g 
 			starts[t], g.ids[t] = len(g.ids[t]), append(g.ids[t], ids...)
 		}
 	}
-	s.stopAwaiting(g, req.Partition)
+	s.stopWaitingForLane(g, req.Partition)
 	return g, starts, leads
 }
 
 // newGroup opens an empty group for the round of req. The caller holds mu.
-func (s *laneCallCombiner) newGroup(at pullKey, req *wire.PullRequest, awaited []int) (g *pullGroup) {
+func (s *laneCallCombiner) newGroup(at pullGroupKey, req *wire.PullRequest, awaited []int) (g *pullGroup) {
 	if n := len(s.free); n > 0 {
 		g, s.free = s.free[n-1], s.free[:n-1]
 	} else {
@@ -148,8 +148,8 @@ func (s *laneCallCombiner) newGroup(at pullKey, req *wire.PullRequest, awaited [
 	return g
 }
 
-// stopAwaiting removes lane from the lanes that g waits for, and closes g if none are left. The caller holds mu.
-func (s *laneCallCombiner) stopAwaiting(g *pullGroup, lane int) {
+// stopWaitingForLane removes lane from the lanes that g waits for, and closes g if none are left. The caller holds mu.
+func (s *laneCallCombiner) stopWaitingForLane(g *pullGroup, lane int) {
 	if i := slices.Index(g.awaited, lane); i >= 0 {
 		g.awaited = slices.Delete(g.awaited, i, i+1)
 	}
@@ -168,7 +168,7 @@ func (s *laneCallCombiner) removeLane(lane int) {
 	defer s.mu.Unlock()
 	delete(s.newest, lane)
 	for _, g := range s.open {
-		s.stopAwaiting(g, lane)
+		s.stopWaitingForLane(g, lane)
 	}
 	for round := range s.pushes {
 		s.pushArrived(round, lane)
@@ -200,7 +200,7 @@ func (g *pullGroup) copyTo(into *wire.PullReply, req *wire.PullRequest, starts [
 	if req.Bare {
 		return
 	}
-	into.Rows = resized(into.Rows, len(req.IDs))
+	into.Rows = resizeSlice(into.Rows, len(req.IDs))
 	for t, ids := range req.IDs {
 		rows := g.reply.Rows[t]
 		dim := len(rows) / max(1, len(g.lookups[t].Unique))
@@ -211,7 +211,7 @@ func (g *pullGroup) copyTo(into *wire.PullReply, req *wire.PullRequest, starts [
 	if req.Apart {
 		blocks = nil
 	}
-	into.Blocks = resized(into.Blocks, len(blocks))
+	into.Blocks = resizeSlice(into.Blocks, len(blocks))
 	for i, b := range blocks {
 		b.Values = append(into.Blocks[i].Values[:0], b.Values...)
 		into.Blocks[i] = b
@@ -231,5 +231,5 @@ func copyRowsAt(dst, src []float32, at []int32, dim int) {
 	}
 }
 
-// resized returns s with length n, keeping the existing elements of its backing array.
-func resized[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }
+// resizeSlice returns s with length n, keeping the existing elements of its backing array.
+func resizeSlice[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }

@@ -50,7 +50,7 @@ func (s *laneCallCombiner) pushArrived(round int64, lane int) {
 func (s *laneCallCombiner) push(ctx context.Context, ps wire.PS, req *wire.PushRequest) error {
 	sending, cancel := context.WithCancel(ctx)
 	defer cancel()
-	g, leads := s.joinPush(req, cancel)
+	g, leads := s.joinPushGroup(req, cancel)
 	if g == nil {
 		return ps.Push(ctx, req)
 	}
@@ -69,9 +69,9 @@ func (s *laneCallCombiner) push(ctx context.Context, ps wire.PS, req *wire.PushR
 	return nil
 }
 
-// joinPush adds a push to the group that waits for it, and reports whether it is the first. The group is nil if there
+// joinPushGroup adds a push to the group that waits for it, and reports whether it is the first. The group is nil if there
 // is none.
-func (s *laneCallCombiner) joinPush(req *wire.PushRequest, cancel context.CancelFunc) (g *pushGroup, leads bool) {
+func (s *laneCallCombiner) joinPushGroup(req *wire.PushRequest, cancel context.CancelFunc) (g *pushGroup, leads bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g = s.pushes[req.Round]
@@ -99,7 +99,7 @@ func (s *laneCallCombiner) sendPushes(ctx context.Context, ps wire.PS, g *pushGr
 		return
 	}
 	err := errors.ErrUnsupported
-	if server, ok := ps.(wire.GroupPusher); ok {
+	if server, ok := ps.(wire.MultiPushServer); ok {
 		err = server.PushAll(ctx, g.requests)
 	}
 	g.accepted = err == nil

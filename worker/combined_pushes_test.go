@@ -116,11 +116,11 @@ func TestSharedSecondPulls(t *testing.T) {
 
 // A worker computes while any of its lanes does, and a long pause in the stream counts little.
 func TestStopwatch(t *testing.T) {
-	var s stopwatch
+	var s activityStopwatch
 	now := time.Now()
 	for _, step := range []struct {
 		after    time.Duration
-		from, to activity
+		from, to loopActivity
 	}{
 		{time.Hour, awaitsRows, computes}, {0, awaitsRows, awaitsServers},
 		{300 * time.Millisecond, computes, awaitsRows}, {200 * time.Millisecond, awaitsServers, awaitsRows},
@@ -128,7 +128,7 @@ func TestStopwatch(t *testing.T) {
 		now = now.Add(step.after)
 		s.switchActivity(step.from, step.to, now)
 	}
-	if got, want := s.recentTimes(), (wire.Spent{Computing: 300 * time.Millisecond, OnServers: 200 * time.Millisecond, OnRows: longestIdle}); got != want {
+	if got, want := s.recentTimes(), (wire.WorkerTimeBreakdown{Computing: 300 * time.Millisecond, OnServers: 200 * time.Millisecond, OnRows: longestIdle}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -25,7 +25,7 @@ type hotRows struct {
 	index  []map[uint64]int32
 	rows   []hotRow
 	hand   int // position in rows at which the next search for a row to evict starts
-	counts sketch
+	counts countMinSketch
 	seen   int64 // number of the newest batch that was counted
 	pulls  []hotRowServerPull
 }
@@ -51,7 +51,7 @@ func newHotRows(most, peers int, tables []snapshot.TableLayout) *hotRows {
 	for t := range tables {
 		dims[t] = tables[t].Dim
 	}
-	h := &hotRows{maxRows: most, dims: dims, index: make([]map[uint64]int32, len(dims)), counts: newSketch(most), pulls: make([]hotRowServerPull, peers)}
+	h := &hotRows{maxRows: most, dims: dims, index: make([]map[uint64]int32, len(dims)), counts: newCountMinSketch(most), pulls: make([]hotRowServerPull, peers)}
 	for t := range h.index {
 		h.index[t] = map[uint64]int32{}
 	}
@@ -174,23 +174,23 @@ func growFloats(s []float32, n int) []float32 {
 	return s[:n]
 }
 
-// sketch is a count-min sketch with conservative update (Cormode and Muthukrishnan, J. Algorithms 2005). It estimates
+// countMinSketch is a count-min sketch with conservative update (Cormode and Muthukrishnan, J. Algorithms 2005). It estimates
 // how often a key was added. The estimate saturates at 255, and is never below the number of additions since the counts
 // were last halved.
-type sketch struct {
+type countMinSketch struct {
 	mask  uint64
 	lines [sketchDepth][]uint8
 }
 
 const sketchDepth = 4
 
-// newSketch returns a sketch that is large enough to distinguish the n most frequent of many keys.
-func newSketch(n int) sketch {
+// newCountMinSketch returns a sketch that is large enough to distinguish the n most frequent of many keys.
+func newCountMinSketch(n int) countMinSketch {
 	width := uint64(64)
 	for width < 8*uint64(n) {
 		width *= 2
 	}
-	s := sketch{mask: width - 1}
+	s := countMinSketch{mask: width - 1}
 	for i := range s.lines {
 		s.lines[i] = make([]uint8, width)
 	}
@@ -198,7 +198,7 @@ func newSketch(n int) sketch {
 }
 
 // counterPositions returns the positions of a key's counters. All are derived from the two halves of one hash.
-func (s *sketch) counterPositions(table, id uint64) (at [sketchDepth]uint64) {
+func (s *countMinSketch) counterPositions(table, id uint64) (at [sketchDepth]uint64) {
 	x := tidemill.Mix(id ^ tidemill.Mix(table+1))
 	step := x>>32 | 1
 	for i := range at {
@@ -209,7 +209,7 @@ func (s *sketch) counterPositions(table, id uint64) (at [sketchDepth]uint64) {
 }
 
 // estimate returns the estimated count of a key.
-func (s *sketch) estimate(table, id uint64) uint8 {
+func (s *countMinSketch) estimate(table, id uint64) uint8 {
 	least := uint8(255)
 	for i, at := range s.counterPositions(table, id) {
 		least = min(least, s.lines[i][at])
@@ -218,7 +218,7 @@ func (s *sketch) estimate(table, id uint64) uint8 {
 }
 
 // add counts a key once and returns the estimate.
-func (s *sketch) add(table, id uint64) uint8 {
+func (s *countMinSketch) add(table, id uint64) uint8 {
 	places := s.counterPositions(table, id)
 	least := uint8(255)
 	for i, at := range places {
@@ -233,7 +233,7 @@ func (s *sketch) add(table, id uint64) uint8 {
 	return least + 1
 }
 
-func (s *sketch) halve() {
+func (s *countMinSketch) halve() {
 	for i := range s.lines {
 		for k := range s.lines[i] {
 			s.lines[i][k] /= 2

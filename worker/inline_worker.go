@@ -58,13 +58,13 @@ func (w *Inline) Train(ctx context.Context, n int64, last bool) (losses []float3
 	if last {
 		o.final = w.cur.Range.Next
 	}
-	if err := b.begin(ctx, w.cur); err != nil {
+	if err := b.beginBatch(ctx, w.cur); err != nil {
 		return nil, err
 	}
 	if err := b.pull(ctx, 0); err != nil {
 		return nil, err
 	}
-	if err := b.compute(ctx); err != nil {
+	if err := b.computeGradient(ctx); err != nil {
 		return nil, err
 	}
 	b.tag.Bad = nil // the server would accumulate the bad rows until a snapshot, which never comes

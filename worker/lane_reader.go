@@ -27,7 +27,7 @@ type mergedLog struct {
 	identity   string
 	lineage    string
 	generation uint64
-	parts      order.PartMap
+	parts      order.PartitionLaneMap
 
 	turn    chan struct{} // holds a token while a goroutine uses fetcher
 	fetcher *merged.SpanFetcher
@@ -37,7 +37,7 @@ type mergedLog struct {
 }
 
 func newMergedLog(w *Worker, a *tidemill.Assignment) *mergedLog {
-	return &mergedLog{w: w, stream: a.Spec.Stream, identity: a.Identity, lineage: a.Lineage, generation: a.Generation, parts: order.NewPartMap(a), turn: make(chan struct{}, 1)}
+	return &mergedLog{w: w, stream: a.Spec.Stream, identity: a.Identity, lineage: a.Lineage, generation: a.Generation, parts: order.NewPartitionLaneMap(a), turn: make(chan struct{}, 1)}
 }
 
 // open returns the fetcher, which the first call opens.
@@ -51,13 +51,13 @@ func (g *mergedLog) open(ctx context.Context) (*merged.SpanFetcher, error) {
 	if g.fetcher != nil {
 		return g.fetcher, nil
 	}
-	topic, err := source.OpenSpec(ctx, g.w.cfg.Source, &g.stream)
+	topic, err := source.OpenSpecTopic(ctx, g.w.cfg.Source, &g.stream)
 	if err != nil {
 		return nil, err
 	}
 	info, err := topic.Info(ctx)
 	if err == nil {
-		err = checkTopic(&info, g.identity, len(g.parts.Topic)-1)
+		err = checkTopicIDAndPartition(&info, g.identity, len(g.parts.Topic)-1)
 	}
 	if err != nil {
 		topic.Close()
@@ -69,7 +69,7 @@ func (g *mergedLog) open(ctx context.Context) (*merged.SpanFetcher, error) {
 
 // unusedColumns returns the columns that the job's model does not read.
 func (g *mergedLog) unusedColumns(m *model.Model) map[string]bool {
-	g.once.Do(func() { g.unread = m.Unread() })
+	g.once.Do(func() { g.unread = m.UnreadColumns() })
 	return g.unread
 }
 
@@ -97,7 +97,7 @@ type laneReader struct {
 	// Only the reading goroutine uses these fields.
 	position int64
 	// One of these has the rest of the run that contains the reader's position. Both are nil between two runs.
-	view  *merged.ShareIterator
+	view  *merged.LaneShareIterator
 	sent  []tidemill.Batch // rows that came with the grant
 	shift int64            // the lane's offset for offset 0 of sent
 }
@@ -106,7 +106,7 @@ type laneReader struct {
 type laneRun struct {
 	tidemill.Range
 	span  order.Span
-	share order.Share
+	share order.LaneShare
 	floor int64 // all rows before this position of the merged log have been trained; copied from wire.Grant.Floor
 
 	sent []tidemill.Batch // the run's rows, at offsets that count from 0; nil if they did not come with the grant
@@ -118,13 +118,13 @@ type laneRun struct {
 func newLaneReader(log *mergedLog, fetcher *merged.SpanFetcher, number int, from int64, m *model.Model) *laneReader {
 	l := &laneReader{log: log, fetcher: fetcher, number: number, unread: log.unusedColumns(m), wake: make(chan struct{}, 1), end: from, position: from}
 	if m.Memory != nil {
-		l.sources = m.Memory.Sources()
+		l.sources = m.Memory.SourceColumnNames()
 	}
 	return l
 }
 
-// batchesIfComplete returns batches if they hold exactly the offsets from 0 to n, and otherwise nil.
-func batchesIfComplete(batches []tidemill.Batch, n int64) []tidemill.Batch {
+// batchesIfCoveringRange returns batches if they hold exactly the offsets from 0 to n, and otherwise nil.
+func batchesIfCoveringRange(batches []tidemill.Batch, n int64) []tidemill.Batch {
 	at := int64(0)
 	for _, b := range batches {
 		if b.Range.First != at {
@@ -149,8 +149,8 @@ func (l *laneReader) addGrant(g *wire.Grant, done int64) error {
 	if g.Order.Rows != g.Run.Count*run.share.Every || len(g.Order.From) > len(l.log.parts.Topic) {
 		return fmt.Errorf("the row order in a grant for lane %d does not match its rounds or the topic: %w", l.number, tidemill.ErrCorrupt)
 	}
-	earlier := batchesIfComplete(g.Earlier, run.share.Earlier().Of(run.span))
-	run.sent, run.earlier = batchesIfComplete(g.Rows, run.share.Of(run.span)), &earlier
+	earlier := batchesIfCoveringRange(g.Earlier, run.share.ShareOfEarlierLanes().RowCountInSpan(run.span))
+	run.sent, run.earlier = batchesIfCoveringRange(g.Rows, run.share.RowCountInSpan(run.span)), &earlier
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.runs = slices.DeleteFunc(l.runs, func(r laneRun) bool { return r.Next <= done })
@@ -164,8 +164,8 @@ func (l *laneReader) addGrant(g *wire.Grant, done int64) error {
 	return nil
 }
 
-// runAt returns the run that holds an offset.
-func (l *laneReader) runAt(offset int64) (laneRun, bool) {
+// runAtOffset returns the run that holds an offset.
+func (l *laneReader) runAtOffset(offset int64) (laneRun, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	i := slices.IndexFunc(l.runs, func(r laneRun) bool { return offset < r.Next })
@@ -175,17 +175,17 @@ func (l *laneReader) runAt(offset int64) (laneRun, bool) {
 	return l.runs[i], true
 }
 
-// rank converts a lane's offset in the current batch to its position in the merged log. The positions of a batch are
+// rankOfOffset converts a lane's offset in the current batch to its position in the merged log. The positions of a batch are
 // consecutive.
-func (l *laneReader) rank(offset int64) int64 {
-	run, _ := l.runAt(offset)
+func (l *laneReader) rankOfOffset(offset int64) int64 {
+	run, _ := l.runAtOffset(offset)
 	return run.span.Rank + run.share.Rank(offset-run.First)
 }
 
 // earlierRowsInRound returns the rows that precede the batch at an offset in its round, or nil if it is the round's first. The
 // caller releases them.
 func (l *laneReader) earlierRowsInRound(offset int64) (arrow.RecordBatch, error) {
-	run, _ := l.runAt(offset)
+	run, _ := l.runAtOffset(offset)
 	if run.share.Skip == 0 {
 		return nil, nil
 	}
@@ -210,7 +210,7 @@ func (l *laneReader) locateBadRows(bad []snapshot.BadRow) {
 	if len(bad) == 0 {
 		return
 	}
-	run, _ := l.runAt(bad[0].Offset)
+	run, _ := l.runAtOffset(bad[0].Offset)
 	for i := range bad {
 		// rows that are skipped without being bad (tidemill.PassedOver) are only counted, so their partition and offset
 		// are not needed
@@ -226,7 +226,7 @@ func (l *laneReader) locateBadRows(bad []snapshot.BadRow) {
 // Next implements source.Reader.
 func (l *laneReader) Next(ctx context.Context, most int) (tidemill.Batch, error) {
 	if l.view == nil && l.sent == nil {
-		if err := l.openRun(ctx); err != nil {
+		if err := l.awaitNextRun(ctx); err != nil {
 			return tidemill.Batch{}, err
 		}
 	}
@@ -264,10 +264,10 @@ func (l *laneReader) nextRowsFromGrant(most int64) tidemill.Batch {
 	return b
 }
 
-// openRun waits for the next run and its rows.
-func (l *laneReader) openRun(ctx context.Context) (err error) {
-	run, ok := l.runAt(l.position)
-	for ; !ok; run, ok = l.runAt(l.position) {
+// awaitNextRun waits for the next run and its rows.
+func (l *laneReader) awaitNextRun(ctx context.Context) (err error) {
+	run, ok := l.runAtOffset(l.position)
+	for ; !ok; run, ok = l.runAtOffset(l.position) {
 		select {
 		case <-l.wake:
 		case <-ctx.Done():
@@ -284,7 +284,7 @@ func (l *laneReader) openRun(ctx context.Context) (err error) {
 		l.sent, l.shift = run.sent, run.First
 		return nil
 	}
-	if l.view, err = l.fetch(ctx, run.span, run.share); err != nil {
+	if l.view, err = l.fetchRowShare(ctx, run.span, run.share); err != nil {
 		return err
 	}
 	if l.position > run.First { // skip the rows that the lane's previous owner has trained on
@@ -300,7 +300,7 @@ func (l *laneReader) openRun(ctx context.Context) (err error) {
 
 // readEarlierRowsInRounds reads the rows that precede the lane's in each round of a run.
 func (l *laneReader) readEarlierRowsInRounds(ctx context.Context, run *laneRun) ([]tidemill.Batch, error) {
-	view, err := l.fetch(ctx, run.span, run.share.Earlier())
+	view, err := l.fetchRowShare(ctx, run.span, run.share.ShareOfEarlierLanes())
 	if err != nil {
 		return nil, err
 	}
@@ -310,10 +310,10 @@ func (l *laneReader) readEarlierRowsInRounds(ctx context.Context, run *laneRun) 
 	return []tidemill.Batch{b}, err
 }
 
-// fetch waits for a share of the rows of a span, from the trainer in this process or from the stream.
-func (l *laneReader) fetch(ctx context.Context, span order.Span, share order.Share) (*merged.ShareIterator, error) {
+// fetchRowShare waits for a share of the rows of a span, from the trainer in this process or from the stream.
+func (l *laneReader) fetchRowShare(ctx context.Context, span order.Span, share order.LaneShare) (*merged.LaneShareIterator, error) {
 	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); ; {
-		view, err := l.fetcher.Open(ctx, l.log.w.cfg.Sequenced.Of(l.log.lineage), span, share)
+		view, err := l.fetcher.Open(ctx, l.log.w.cfg.Sequenced.ForJob(l.log.lineage), span, share)
 		if err == nil || !wire.IsTransient(err) || !wait.Wait(ctx) {
 			return view, err
 		}

@@ -46,8 +46,8 @@ type trainingLoop struct {
 	m      *model.Model
 	batch  *batchProcessor
 
-	watch    *stopwatch // shared by the job's loops; nil in an Inline worker
-	activity activity
+	watch    *activityStopwatch // shared by the job's loops; nil in an Inline worker
+	activity loopActivity
 
 	grants   grantQueue    // grants queued by the link's goroutine
 	relinked chan struct{} // signals that the link to the trainer was re-established; capacity 1
@@ -72,13 +72,13 @@ type trainingLoop struct {
 func newTrainingLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *trainerLink, s *topicInfoCache, log *mergedLog) *trainingLoop {
 	o := &trainingLoop{
 		w: w, job: a.Job, partition: partition, generation: a.Generation, epoch: a.Partitions[partition].Epoch, routes: a.Routes(),
-		source: order.NewPartMap(a).Partition(partition), final: -1, linger: a.Spec.Train.Linger, step: int64(a.Spec.Train.Batch), m: m,
+		source: order.NewPartitionLaneMap(a).Partition(partition), final: -1, linger: a.Spec.Train.Linger, step: int64(a.Spec.Train.Batch), m: m,
 		grants: grantQueue{wake: make(chan struct{}, 1)}, relinked: make(chan struct{}, 1), survey: s,
 	}
 	if o.source < 0 {
-		o.setLane(a, log)
+		o.configureForLane(a, log)
 	} else {
-		o.setPartition(a)
+		o.configureForPartition(a)
 	}
 	o.end.Store(partitionEndOffset(a, partition))
 	for _, p := range a.Partitions {
@@ -99,8 +99,8 @@ func newTrainingLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.
 	return o
 }
 
-// setPartition configures the loop to read one of the job's partitions.
-func (o *trainingLoop) setPartition(a *tidemill.Assignment) {
+// configureForPartition configures the loop to read one of the job's partitions.
+func (o *trainingLoop) configureForPartition(a *tidemill.Assignment) {
 	t := &a.Spec.Train
 	o.origin = a.Origin(o.source)
 	o.first = o.origin.First
@@ -117,27 +117,27 @@ func (o *trainingLoop) setPartition(a *tidemill.Assignment) {
 	}
 }
 
-// setLane configures the loop to read its share of the merged log.
-func (o *trainingLoop) setLane(a *tidemill.Assignment, log *mergedLog) {
-	o.log, o.first = log, order.FirstRank(a)
+// configureForLane configures the loop to read its share of the merged log.
+func (o *trainingLoop) configureForLane(a *tidemill.Assignment, log *mergedLog) {
+	o.log, o.first = log, order.JobFirstRank(a)
 	if a.Spec.Train.End != nil {
-		o.final = order.EndRank(a)
+		o.final = order.JobEndRank(a)
 	}
 }
 
-// rank converts a lane's offset in the current batch to its position in the merged log. For a directly read partition
+// rankOfOffset converts a lane's offset in the current batch to its position in the merged log. For a directly read partition
 // it returns the offset unchanged.
-func (o *trainingLoop) rank(offset int64) int64 {
+func (o *trainingLoop) rankOfOffset(offset int64) int64 {
 	if o.log == nil {
 		return offset
 	}
-	return o.in.lane.rank(offset)
+	return o.in.lane.rankOfOffset(offset)
 }
 
 // partitionEndOffset returns the offset at which the job stops reading a partition, or -1 if there is no end. It returns -1 for a
 // lane, which has no end of its own.
 func partitionEndOffset(a *tidemill.Assignment, part int) int64 {
-	partition := order.NewPartMap(a).Partition(part)
+	partition := order.NewPartitionLaneMap(a).Partition(part)
 	if partition < 0 {
 		return -1
 	}
@@ -153,7 +153,7 @@ func partitionEndOffset(a *tidemill.Assignment, part int) int64 {
 // setLink makes l the link for all further reports. Any goroutine may call it.
 func (o *trainingLoop) setLink(l *trainerLink) {
 	if o.link.Swap(l) != l {
-		l.add(o)
+		l.addTrainingLoop(o)
 		o.notifyReconnected()
 	}
 }
@@ -196,8 +196,8 @@ func (q *grantQueue) take() []wire.Grant {
 	return all
 }
 
-// open connects to the parameter servers, and opens the topic unless it is already open.
-func (o *trainingLoop) open(ctx context.Context) error {
+// connectServersAndTopic connects to the parameter servers, and opens the topic unless it is already open.
+func (o *trainingLoop) connectServersAndTopic(ctx context.Context) error {
 	return o.retryTransient(ctx, func() error {
 		o.ps = o.ps[:0]
 		for _, m := range o.peers {
@@ -221,7 +221,7 @@ func (o *trainingLoop) open(ctx context.Context) error {
 			return (o.identity == "" || i.Identity == o.identity) && o.origin.Partition < i.Partitions
 		})
 		if err == nil {
-			err = checkTopic(&info, o.identity, o.origin.Partition)
+			err = checkTopicIDAndPartition(&info, o.identity, o.origin.Partition)
 		}
 		if err != nil {
 			topic.Close()
@@ -232,9 +232,9 @@ func (o *trainingLoop) open(ctx context.Context) error {
 	})
 }
 
-// checkTopic returns an error if the topic lacks the given partition, or if identity is not empty and differs from the
+// checkTopicIDAndPartition returns an error if the topic lacks the given partition, or if identity is not empty and differs from the
 // topic's.
-func checkTopic(info *source.Info, identity string, partition int) error {
+func checkTopicIDAndPartition(info *source.Info, identity string, partition int) error {
 	switch {
 	case identity != "" && info.Identity != identity:
 		return fmt.Errorf("topic %q was deleted and created again after the job began: %w", info.Name, tidemill.ErrInvalid)
@@ -264,9 +264,9 @@ func (o *trainingLoop) run(ctx context.Context) error {
 		cancel()
 		o.calls.wait()
 		o.setActivity(awaitsRows)
-		o.leaveSharedCalls()
+		o.leaveLaneCallCombiners()
 	}()
-	if err := o.open(ctx); err != nil {
+	if err := o.connectServersAndTopic(ctx); err != nil {
 		return o.reportFatalError(ctx, err)
 	}
 	o.stepCore(&core.Event{Kind: core.Begin})
@@ -296,7 +296,7 @@ func (o *trainingLoop) run(ctx context.Context) error {
 			o.passGrantsToCore()
 			err = o.runEffects(ctx)
 		case <-o.relinked:
-			o.report(true)
+			o.reportProgress(true)
 		case p := <-o.in.rows.resultChannel():
 			o.in.rows.addResult(p)
 		case <-timer.C:
@@ -307,8 +307,8 @@ func (o *trainingLoop) run(ctx context.Context) error {
 	}
 }
 
-// leaveSharedCalls tells the job's other lanes on this worker not to wait for this one.
-func (o *trainingLoop) leaveSharedCalls() {
+// leaveLaneCallCombiners tells the job's other lanes on this worker not to wait for this one.
+func (o *trainingLoop) leaveLaneCallCombiners() {
 	for _, s := range o.shared {
 		s.removeLane(o.partition)
 	}
@@ -359,7 +359,7 @@ func (o *trainingLoop) offerReadableBatches() (time.Duration, error) {
 	if !o.gotGrant {
 		return idle, nil
 	}
-	end, err := o.in.rows.logEnd()
+	end, err := o.in.rows.logEndOffset()
 	if err != nil || o.log != nil { // a lane offers no batches, because the trainer has merged its rows and already knows them
 		return idle, err
 	}
@@ -402,7 +402,7 @@ func (o *trainingLoop) offerReadableBatches() (time.Duration, error) {
 // nextBatchesToOffer returns the size and the number of the batches that follow the offered ones.
 func (o *trainingLoop) nextBatchesToOffer() (size, count int64) {
 	if s := o.m.Spec; edition.AlignedBatches.In(s.Rules) {
-		return order.AlignedBatchesAt(&s.Train, o.upTo-o.first)
+		return order.NextAlignedBatchSizes(&s.Train, o.upTo-o.first)
 	}
 	return o.m.Spec.Train.BatchesAt(o.upTo - o.first)
 }
@@ -422,11 +422,11 @@ func (o *trainingLoop) extendOffers(f wire.Offer) {
 // reportChanges sends a report to the trainer if anything has changed since the last one.
 func (o *trainingLoop) reportChanges() {
 	if o.fresh || o.core.Next() > o.reported {
-		o.report(false)
+		o.reportProgress(false)
 	}
 }
 
-func (o *trainingLoop) report(joined bool) {
+func (o *trainingLoop) reportProgress(joined bool) {
 	o.fresh, o.unreported = false, 0
 	o.reported = o.core.Next()
 	r := &wire.Report{Joined: joined, Next: o.core.Next(), Acked: o.core.Next(), Offers: append([]wire.Offer(nil), o.offers...)}
@@ -434,10 +434,10 @@ func (o *trainingLoop) report(joined bool) {
 	if o.watch != nil {
 		r.Spent = o.watch.recentTimes()
 	}
-	o.send(r)
+	o.sendReport(r)
 }
 
-func (o *trainingLoop) send(r *wire.Report) {
+func (o *trainingLoop) sendReport(r *wire.Report) {
 	r.Generation, r.Partition, r.Epoch, r.Routes = o.generation, o.partition, o.epoch, o.routes
 	o.link.Load().send(r)
 }
@@ -458,14 +458,14 @@ func (o *trainingLoop) reportFatalError(ctx context.Context, err error) error {
 // finalReport sends the loop's final report, and repeats it on every new link until an assignment ends the loop. A
 // report without Torn or Fault is not sent.
 func (o *trainingLoop) finalReport(ctx context.Context, r *wire.Report) error {
-	o.leaveSharedCalls()
+	o.leaveLaneCallCombiners()
 	o.setActivity(awaitsRows)
 	if r == nil {
 		r = &wire.Report{Torn: o.torn}
 	}
 	for {
 		if r.Torn || r.Fault != "" {
-			o.send(r)
+			o.sendReport(r)
 		}
 		select {
 		case <-ctx.Done():

@@ -22,7 +22,7 @@ const notFiniteReason = "loss or gradient is not finite on the parameters of its
 func (b *batchProcessor) findNonFiniteRows() ([]feature.BadRow, error) {
 	var at []int // indexes of the rows to skip
 	for i, l := range b.result.Losses {
-		if !finite(l) {
+		if !isFinite(l) {
 			at = append(at, i)
 		}
 	}
@@ -93,14 +93,14 @@ func findRowsToOmit(n int, ok func(idx []int) bool) []int {
 // isFiniteOnRows reports whether the loss and gradient of the batch's rows idx are finite. For each table, pulled maps an
 // id to its position among the pulled rows.
 func (b *batchProcessor) isFiniteOnRows(idx []int, pulled []map[uint64]int) (bool, error) {
-	rec, err := rows.Take(b.rec, idx, nil)
+	rec, err := rows.TakeByIndex(b.rec, idx, nil)
 	if err != nil {
 		return false, err
 	}
 	defer rec.Release()
 	var in engine.Inputs
 	var scratch engine.Scratch
-	err = errors.Join(b.m.Plan.Sparse(b.ws, &in, rec, b.state), b.m.Plan.Numeric(b.ws, &in, rec, b.state), b.m.Plan.Labels(&in, rec))
+	err = errors.Join(b.m.Plan.Sparse(b.ws, &in, rec, b.state), b.m.Plan.FillDense(b.ws, &in, rec, b.state), b.m.Plan.Labels(&in, rec))
 	if err != nil {
 		return false, err
 	}
@@ -124,7 +124,7 @@ func (b *batchProcessor) isFiniteOnRows(idx []int, pulled []map[uint64]int) (boo
 	}
 	b.result = b.step.Step(derived, look, &params)
 	for _, l := range b.result.Losses {
-		if !finite(l) {
+		if !isFinite(l) {
 			return false, nil
 		}
 	}
@@ -138,7 +138,7 @@ func (b *batchProcessor) hasFiniteGradients() bool {
 		for _, g := range gs {
 			// A non-finite value makes the sum of squares non-finite. Large finite values can do that too, so check
 			// each value in that case.
-			if !finite(level.Dot(g, g)) && slices.ContainsFunc(g, func(x float32) bool { return !finite(x) }) {
+			if !isFinite(level.Dot(g, g)) && slices.ContainsFunc(g, func(x float32) bool { return !isFinite(x) }) {
 				return false
 			}
 		}
@@ -146,4 +146,4 @@ func (b *batchProcessor) hasFiniteGradients() bool {
 	return true
 }
 
-func finite(x float32) bool { return !math.IsNaN(float64(x)) && !math.IsInf(float64(x), 0) }
+func isFinite(x float32) bool { return !math.IsNaN(float64(x)) && !math.IsInf(float64(x), 0) }

@@ -23,15 +23,15 @@ type rowIDsForServer struct {
 	at  [][]int32 // for each table, the position of each id in Lookup.Unique; unused if there is one server
 }
 
-// serverExchange holds the requests and the reply for one parameter server.
-type serverExchange struct {
+// serverRequestsAndReply holds the requests and the reply for one parameter server.
+type serverRequestsAndReply struct {
 	grads [][]float32
 	pull  wire.PullRequest
 	reply wire.PullReply
 	push  wire.PushRequest
 }
 
-func (b *batchProcessor) header() wire.Header {
+func (b *batchProcessor) requestHeader() wire.Header {
 	return wire.Header{Job: b.o.job, Generation: b.o.generation, Partition: b.o.partition, Epoch: b.o.epoch, Round: b.cur.Round, Routes: b.o.routes}
 }
 
@@ -56,7 +56,7 @@ func (b *batchProcessor) splitByServer(asks []rowIDsForServer, t int, ids []uint
 // pull pulls the batch's rows from server i. It may be called concurrently for different servers.
 func (b *batchProcessor) pull(ctx context.Context, i int) error {
 	p := &b.peers[i]
-	p.pull = wire.PullRequest{Header: b.header(), IDs: b.requested[i].ids, Bare: !b.sparse}
+	p.pull = wire.PullRequest{Header: b.requestHeader(), IDs: b.requested[i].ids, Bare: !b.sparse}
 	if b.needsWindows() && !b.sparse {
 		p.pull = b.windowPageRequest(i)
 	}
@@ -113,7 +113,7 @@ func (b *batchProcessor) pullRetrying(ctx context.Context, i int) error {
 // loadLearnedState loads the learned state other than parameters, such as feature statistics, from the reply of the server
 // that holds it in the home shard.
 func (b *batchProcessor) loadLearnedState() error {
-	if !b.m.Learns() {
+	if !b.m.HasLearnedState() {
 		return nil
 	}
 	home := b.peers[b.home].reply.Home
@@ -127,8 +127,8 @@ func (b *batchProcessor) loadLearnedState() error {
 	return b.m.Plan.ReadState(b.state, home)
 }
 
-// arrangePulled arranges the pulled rows and blocks in the layout that the engine expects.
-func (b *batchProcessor) arrangePulled() error {
+// arrangeParamsForEngine arranges the pulled rows and blocks in the layout that the engine expects.
+func (b *batchProcessor) arrangeParamsForEngine() error {
 	for t := range b.lookups {
 		if len(b.peers) == 1 {
 			b.params.Rows[t] = nil // use the reply's buffer instead of copying
@@ -195,7 +195,7 @@ func (b *batchProcessor) splitGradient() {
 			copyRowsAt(p.grads[t], b.result.RowGrads[t], at, dim)
 		}
 		p.push = wire.PushRequest{
-			Header: b.header(), Range: b.cur.Range, Floor: b.cur.Range.First, Members: b.cur.Members,
+			Header: b.requestHeader(), Range: b.cur.Range, Floor: b.cur.Range.First, Members: b.cur.Members,
 			Examples: int64(b.in.N), IDs: b.requested[i].ids, Grads: p.grads, Blocks: p.push.Blocks[:0],
 		}
 		b.addWindowPagesToPush(i, &p.push)
@@ -215,17 +215,17 @@ func (b *batchProcessor) buildPushTag() error {
 	b.outs = b.outs[:0]
 	for i := range b.in.N {
 		if found := b.result.Findings; found != nil {
-			b.outs = append(b.outs, progress.AnomalyOutcome(b.result.Predictions[i], b.result.Losses[i], found[i]))
+			b.outs = append(b.outs, progress.NewAnomalyOutcome(b.result.Predictions[i], b.result.Losses[i], found[i]))
 			continue
 		}
 		b.outs = append(b.outs, progress.NewOutcome(b.m.Spec.Label.Type, b.result.Predictions[i*outputs:(i+1)*outputs], b.in.Labels[i], b.result.Losses[i]))
 	}
-	b.tag.Outcomes = progress.AppendOutcomes(b.tag.Outcomes[:0], b.outs)
-	b.tag.Weights = progress.AppendWeights(b.tag.Weights[:0], b.in.Weights)
+	b.tag.Outcomes = progress.AppendEncodedOutcomes(b.tag.Outcomes[:0], b.outs)
+	b.tag.Weights = progress.AppendExampleWeights(b.tag.Weights[:0], b.in.Weights)
 	b.tag.Transforms = append(b.tag.Transforms[:0], b.result.Delta...)
-	if b.m.Plan.Learns() {
+	if b.m.Plan.HasLearnedState() {
 		var err error
-		if b.tag.Transforms, err = b.m.Plan.AppendDeltaOf(b.tag.Transforms, b.ws, b.rec, b.in); err != nil {
+		if b.tag.Transforms, err = b.m.Plan.AppendStateDeltaFromInputs(b.tag.Transforms, b.ws, b.rec, b.in); err != nil {
 			return err
 		}
 	}
@@ -233,7 +233,7 @@ func (b *batchProcessor) buildPushTag() error {
 	if b.made {
 		b.tag.EventMax = b.newest
 	} else if b.in.N > 0 {
-		b.times = clearFutureTimes(b.m.Plan.Times(b.times, b.rec), b.arrived)
+		b.times = clearFutureTimes(b.m.Plan.RowTimesMillis(b.times, b.rec), b.arrived)
 		b.tag.EventMax = newestEventTime(b.m.Spec, b.times)
 	}
 	b.tag.Bad = append([]snapshot.BadRow(nil), b.bad...)

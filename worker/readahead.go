@@ -13,7 +13,7 @@ import (
 type readAhead struct {
 	reader source.Reader
 	cancel context.CancelFunc
-	pieces chan readResult
+	pieces chan blockReadResult
 	limit  int64          // maximum number of offsets to buffer
 	have   []*rowBlock    // buffered blocks: contiguous, oldest first
 	free   chan *rowBlock // used blocks whose buffers can be reused
@@ -22,7 +22,7 @@ type readAhead struct {
 	err    error
 }
 
-type readResult struct {
+type blockReadResult struct {
 	*rowBlock // the rows that were read; nil after an error
 	end       int64
 	err       error
@@ -50,7 +50,7 @@ func newReadAhead(ctx context.Context, reader source.Reader, inputs precomputePl
 		ahead, queued = max(2*step, share), 0
 	}
 	r := &readAhead{
-		reader: reader, cancel: cancel, pieces: make(chan readResult, queued), limit: ahead, free: make(chan *rowBlock, 8), at: at, end: end,
+		reader: reader, cancel: cancel, pieces: make(chan blockReadResult, queued), limit: ahead, free: make(chan *rowBlock, 8), at: at, end: end,
 	}
 	most := int(max(step, min(pieceRows, ahead/2)))
 	if queued == 0 && int64(most) == step {
@@ -66,7 +66,7 @@ func newReadAhead(ctx context.Context, reader source.Reader, inputs precomputePl
 		for {
 			b, err := reader.Next(ctx, most)
 			_, end := reader.Buffered()
-			p := readResult{end: end, err: err}
+			p := blockReadResult{end: end, err: err}
 			if err == nil {
 				select {
 				case p.rowBlock = <-r.free:
@@ -92,7 +92,7 @@ func newReadAhead(ctx context.Context, reader source.Reader, inputs precomputePl
 	return r
 }
 
-func (r *readAhead) addResult(p readResult) {
+func (r *readAhead) addResult(p blockReadResult) {
 	switch {
 	case p.rowBlock == nil && p.err == nil: // the reading goroutine has ended
 		if r.err == nil {
@@ -108,15 +108,15 @@ func (r *readAhead) addResult(p readResult) {
 
 // resultChannel returns the channel that delivers newly read rows, or nil if the buffer is full. The buffer holds several
 // batches, so a full buffer always contains a batch that is offered or granted.
-func (r *readAhead) resultChannel() <-chan readResult {
+func (r *readAhead) resultChannel() <-chan blockReadResult {
 	if n := len(r.have); n > 0 && r.have[n-1].Range.Next-r.have[0].Range.First >= r.limit {
 		return nil
 	}
 	return r.pieces
 }
 
-// logEnd returns the last known end offset of the log.
-func (r *readAhead) logEnd() (int64, error) {
+// logEndOffset returns the last known end offset of the log.
+func (r *readAhead) logEndOffset() (int64, error) {
 	for r.err == nil {
 		select {
 		case p := <-r.resultChannel():
@@ -129,16 +129,16 @@ func (r *readAhead) logEnd() (int64, error) {
 	return r.end, r.err
 }
 
-// has reports whether the rows up to the end of rng are buffered.
-func (r *readAhead) has(rng tidemill.Range) bool {
+// isRangeBuffered reports whether the rows up to the end of rng are buffered.
+func (r *readAhead) isRangeBuffered(rng tidemill.Range) bool {
 	n := len(r.have)
 	return n > 0 && r.have[n-1].Range.Next >= rng.Next
 }
 
 // next waits for the rows of rng and appends them to parts. rng must directly follow the previous range. The caller
 // must call drop for the block of each part.
-func (r *readAhead) next(ctx context.Context, parts []blockSlice, rng tidemill.Range) ([]blockSlice, error) {
-	for !r.has(rng) {
+func (r *readAhead) next(ctx context.Context, parts []rowBlockSlice, rng tidemill.Range) ([]rowBlockSlice, error) {
+	for !r.isRangeBuffered(rng) {
 		select {
 		case p := <-r.pieces:
 			r.addResult(p)
@@ -155,7 +155,7 @@ func (r *readAhead) next(ctx context.Context, parts []blockSlice, rng tidemill.R
 		if b.Range.First > at {
 			return parts, fmt.Errorf("rows %v begin after offset %d: %w", b.Range, at, tidemill.ErrCorrupt)
 		}
-		p := blockSlice{rowBlock: b, rng: tidemill.Range{First: at, Next: min(b.Range.Next, rng.Next)}}
+		p := rowBlockSlice{rowBlock: b, rng: tidemill.Range{First: at, Next: min(b.Range.Next, rng.Next)}}
 		p.lo, p.hi = int(p.rng.First-b.Range.First), int(p.rng.Next-b.Range.First)
 		b.refs++
 		parts = append(parts, p)

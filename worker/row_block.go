@@ -37,7 +37,7 @@ type rowBlock struct {
 type precomputePlan struct {
 	plan   *feature.Plan  // feature plan; nil if no inputs can be precomputed
 	memory *windowed.Plan // plan of the windowed aggregates; nil if the job has none
-	late   []int          // numeric inputs that are filled in later; see feature.Plan.LateNumbers
+	late   []int          // numeric inputs that are filled in later; see feature.Plan.DeferredDenseIndexes
 }
 
 // newPrecomputePlan determines which inputs of a model can be precomputed. None can if windowed aggregates feed anything other
@@ -46,7 +46,7 @@ func newPrecomputePlan(m *model.Model) precomputePlan {
 	e := precomputePlan{plan: m.Plan, memory: m.Memory}
 	if m.Memory != nil {
 		var ok bool
-		if e.late, ok = m.Plan.LateNumbers(m.Memory.Made()); !ok {
+		if e.late, ok = m.Plan.DeferredDenseIndexes(m.Memory.ComputedColumnNames()); !ok {
 			e.plan = nil
 		}
 	}
@@ -57,18 +57,18 @@ func newPrecomputePlan(m *model.Model) precomputePlan {
 func (k *rowBlock) precomputeInputs(e precomputePlan, ws *feature.Workspace) {
 	plan := e.plan
 	k.plan = nil
-	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.Transforms() {
+	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.HasLearnedTransforms() {
 		return
 	}
 	// Errors are ignored here. They occur again, and are reported, when a batch is built from the rows.
 	if len(plan.Check(k.Rows, true)) > 0 ||
-		plan.Sparse(ws, &k.in, k.Rows, nil) != nil || plan.NumericBut(ws, &k.in, k.Rows, nil, e.late) != nil || plan.Labels(&k.in, k.Rows) != nil {
+		plan.Sparse(ws, &k.in, k.Rows, nil) != nil || plan.FillDenseExceptDeferred(ws, &k.in, k.Rows, nil, e.late) != nil || plan.Labels(&k.in, k.Rows) != nil {
 		return
 	}
 	if e.memory != nil && len(e.memory.Check(k.Rows)) > 0 {
 		return
 	}
-	k.times = clearFutureTimes(plan.Times(k.times, k.Rows), k.Appended)
+	k.times = clearFutureTimes(plan.RowTimesMillis(k.times, k.Rows), k.Appended)
 	k.plain = !slices.Contains(plan.Shape().IsMulti, true)
 	k.plan = plan
 }
@@ -91,15 +91,15 @@ func clearFutureTimes(times []int64, at time.Time) []int64 {
 	return times
 }
 
-// blockSlice is the range [lo, hi) of a block's rows. The field rng holds their offsets in the log.
-type blockSlice struct {
+// rowBlockSlice is the range [lo, hi) of a block's rows. The field rng holds their offsets in the log.
+type rowBlockSlice struct {
 	*rowBlock
 	rng    tidemill.Range
 	lo, hi int // row indexes; valid only if the block has a plan
 }
 
-// batch returns the part's rows; the caller releases them.
-func (p *blockSlice) batch() tidemill.Batch { return p.Slice(p.rng) }
+// rowsAsBatch returns the part's rows; the caller releases them.
+func (p *rowBlockSlice) rowsAsBatch() tidemill.Batch { return p.Slice(p.rng) }
 
 // newestEventTime returns the newest of a batch's event times, or 0 if it has none. From edition 3 of the learning rules on, it
 // ignores an isolated time far ahead of the following ones.
@@ -119,7 +119,7 @@ func newestEventTime(s *tidemill.Spec, times []int64) int64 {
 
 // viewInputs fills its first argument with the inputs of the part. The slices alias those of the block, with two exceptions:
 // Keys, and Offsets if the rows have varying numbers of ids. Offsets then uses the given buffer.
-func (p *blockSlice) viewInputs(in *engine.Inputs, offsets *[]int32) {
+func (p *rowBlockSlice) viewInputs(in *engine.Inputs, offsets *[]int32) {
 	b, n := &p.in, p.hi-p.lo
 	in.N, in.Fields, in.Width, in.Values = n, b.Fields, b.Width, nil
 	first, last := p.lo*b.Fields, p.hi*b.Fields
@@ -145,7 +145,7 @@ func (p *blockSlice) viewInputs(in *engine.Inputs, offsets *[]int32) {
 }
 
 // appendInputs appends the part's inputs to the given inputs.
-func (p *blockSlice) appendInputs(in *engine.Inputs) {
+func (p *rowBlockSlice) appendInputs(in *engine.Inputs) {
 	b := &p.in
 	first, last := p.lo*b.Fields, p.hi*b.Fields
 	from, at := b.Offsets[first], int32(len(in.IDs))
@@ -169,11 +169,11 @@ func (p *blockSlice) appendInputs(in *engine.Inputs) {
 	in.N += p.hi - p.lo
 }
 
-// batchFromSlices returns the rows of parts as one batch; the caller releases it.
-func batchFromSlices(parts []blockSlice) (arrow.RecordBatch, error) {
+// batchFromBlockSlices returns the rows of parts as one batch; the caller releases it.
+func batchFromBlockSlices(parts []rowBlockSlice) (arrow.RecordBatch, error) {
 	pieces := make([]tidemill.Batch, len(parts))
 	for i := range parts {
-		pieces[i] = parts[i].batch()
+		pieces[i] = parts[i].rowsAsBatch()
 	}
 	return joinBatches(pieces)
 }
@@ -183,11 +183,11 @@ func joinBatches(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
 	if len(pieces) == 1 {
 		return pieces[0].Rows, nil
 	}
-	return concat(pieces)
+	return concatBatchPieces(pieces)
 }
 
-// concat joins the pieces in which a batch was read, and releases them.
-func concat(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
+// concatBatchPieces joins the pieces in which a batch was read, and releases them.
+func concatBatchPieces(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
 	// Pieces that were read before a column was added lack that column. The newest piece has all columns.
 	fit := rows.NewSchemaConverter(pieces[len(pieces)-1].Rows.Schema(), nil)
 	parts := make([]arrow.RecordBatch, 0, len(pieces))

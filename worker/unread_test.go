@@ -39,7 +39,7 @@ func TestUnreadColumns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(slices.Sorted(maps.Keys(m.Unread())), " "); got != c.unread {
+		if got := strings.Join(slices.Sorted(maps.Keys(m.UnreadColumns())), " "); got != c.unread {
 			t.Errorf("%s\nleaves out %q, want %q", c.job, got, c.unread)
 		}
 		m.Close()

@@ -19,17 +19,17 @@ import (
 // earlier pushes. The pages therefore reflect exactly the preceding rows of the partition, at any staleness. The
 // lanes of a job share one set of pages, and each adds the earlier rows of its round itself (windowed.Asked.Earlier).
 
-// batchPages is the part of a prepared batch that concerns pages, the table rows that hold the state of windowed aggregates.
-type batchPages struct {
-	asked  windowed.Asked
+// batchWindowPages is the part of a prepared batch that concerns pages, the table rows that hold the state of windowed aggregates.
+type batchWindowPages struct {
+	asked  windowed.PageRequest
 	reads  []rowIDsForServer // ids of the aggregates' state rows (pages) to pull, indexed by parameter server
 	writes []rowIDsForServer // ids of the aggregates' state rows (pages) to push, indexed by parameter server
 	ids    [][]uint64
 	filled bool // the windowed aggregates have been added to the rows
 }
 
-func newBatchPages(ps, tables, pages int) batchPages {
-	g := batchPages{reads: make([]rowIDsForServer, ps), writes: make([]rowIDsForServer, ps), ids: make([][]uint64, pages)}
+func newBatchWindowPages(ps, tables, pages int) batchWindowPages {
+	g := batchWindowPages{reads: make([]rowIDsForServer, ps), writes: make([]rowIDsForServer, ps), ids: make([][]uint64, pages)}
 	for i := range ps {
 		g.reads[i] = rowIDsForServer{make([][]uint64, tables), make([][]int32, tables)}
 		g.writes[i] = rowIDsForServer{make([][]uint64, tables), make([][]int32, tables)}
@@ -38,7 +38,7 @@ func newBatchPages(ps, tables, pages int) batchPages {
 }
 
 // needsWindows reports whether the batch's windowed aggregates have yet to be computed.
-func (b *batchProcessor) needsWindows() bool { return b.m.Memory != nil && !b.batchPages.filled }
+func (b *batchProcessor) needsWindows() bool { return b.m.Memory != nil && !b.batchWindowPages.filled }
 
 // listNeededWindowPages determines which state rows of the windowed aggregates (pages) the batch needs. Every row of the batch must
 // have an event time.
@@ -54,11 +54,11 @@ func (b *batchProcessor) listNeededWindowPages() (err error) {
 	if b.asked.Earlier != nil {
 		defer b.asked.Earlier.Release()
 	}
-	if err := b.m.Memory.Ask(&b.asked, owner, b.rec, len(b.shards)); err != nil {
+	if err := b.m.Memory.BuildPageRequest(&b.asked, owner, b.rec, len(b.shards)); err != nil {
 		return err
 	}
 	for k, ids := range b.asked.IDs {
-		b.splitByServer(b.batchPages.reads, b.tables+k, ids)
+		b.splitByServer(b.batchWindowPages.reads, b.tables+k, ids)
 	}
 	for i := range b.preparedBatch.requested {
 		clear(b.preparedBatch.requested[i].ids[b.tables:])
@@ -92,7 +92,7 @@ func (b *batchProcessor) computeIDsOfUsableRows() error {
 // the parameter rows must not depend on the aggregates.
 func (b *batchProcessor) addWindowPagesToPull() {
 	for i := range b.preparedBatch.requested {
-		copy(b.preparedBatch.requested[i].ids[b.tables:], b.batchPages.reads[i].ids[b.tables:])
+		copy(b.preparedBatch.requested[i].ids[b.tables:], b.batchWindowPages.reads[i].ids[b.tables:])
 	}
 }
 
@@ -105,7 +105,7 @@ func (b *batchProcessor) computeWindows() error {
 		if len(b.peers) == 1 {
 			into = nil // update the pages in the reply's buffer, and give the reply another buffer below
 		}
-		pages, err := b.assembleTableRows(into, b.batchPages.reads, t, len(ids))
+		pages, err := b.assembleTableRows(into, b.batchWindowPages.reads, t, len(ids))
 		if err != nil {
 			return err
 		}
@@ -180,28 +180,28 @@ func (b *batchProcessor) fillWindowedNumericInputs() error {
 	}
 	errs := make([]error, parts)
 	var next atomic.Int32
-	b.o.w.cores.Spread(parts, func(hand int) {
+	b.o.w.cores.RunOnIdleCores(parts, func(hand int) {
 		w := b.ws
 		if hand > 0 {
 			w = b.others[hand-1]
 		}
 		for i := int(next.Add(1)) - 1; i < parts; i = int(next.Add(1)) - 1 {
-			errs[i] = b.m.Plan.Late(w, b.in, b.rec, b.state, all[i*len(all)/parts:(i+1)*len(all)/parts])
+			errs[i] = b.m.Plan.FillDeferredDense(w, b.in, b.rec, b.state, all[i*len(all)/parts:(i+1)*len(all)/parts])
 		}
 	})
 	return errors.Join(errs...)
 }
 
 // hasWarmUpRows reports whether the batch has rows before the job's first offset.
-func (b *batchProcessor) hasWarmUpRows() bool { return b.o.rank(b.rng.First) < b.o.first }
+func (b *batchProcessor) hasWarmUpRows() bool { return b.o.rankOfOffset(b.rng.First) < b.o.first }
 
 // dropWarmUpRows removes the rows before the job's first offset. They are read only to fill the windowed aggregates.
 func (b *batchProcessor) dropWarmUpRows() {
 	if !b.hasWarmUpRows() {
 		return
 	}
-	shift := b.o.rank(b.rng.First) - b.rng.First
-	b.fillOffsets()
+	shift := b.o.rankOfOffset(b.rng.First) - b.rng.First
+	b.fillRowOffsets()
 	var before []feature.BadRow
 	for i, off := range b.rowOf {
 		if off+shift < b.o.first {
@@ -209,13 +209,13 @@ func (b *batchProcessor) dropWarmUpRows() {
 		}
 	}
 	if len(before) > 0 {
-		b.remove(before)
+		b.removeRows(before)
 	}
 }
 
 // windowPageRequest returns the request for those state rows of the windowed aggregates (pages) that server i owns.
 func (b *batchProcessor) windowPageRequest(i int) wire.PullRequest {
-	return wire.PullRequest{Header: b.header(), IDs: b.batchPages.reads[i].ids, Apart: true}
+	return wire.PullRequest{Header: b.requestHeader(), IDs: b.batchWindowPages.reads[i].ids, Apart: true}
 }
 
 // addWindowPagesToPush adds the updated state rows of the windowed aggregates (pages) to the push for server i.

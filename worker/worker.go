@@ -34,7 +34,7 @@ type Config struct {
 	Graph func(ctx context.Context, sum string) ([]byte, error)
 	// Sequenced caches the rows that a trainer in this process has read for its jobs. It is nil if the process has no
 	// trainer.
-	Sequenced *merged.Caches
+	Sequenced *merged.RowCachesByJob
 	// Alive reports whether this process still holds its session lease, according to its own clock.
 	Alive  func() bool
 	Logger *slog.Logger
@@ -64,8 +64,8 @@ type Events struct {
 type Worker struct {
 	cfg   Config
 	slots chan struct{}
-	gpus  chan struct{} // semaphore that limits the number of batches computed on GPUs at a time
-	cores *engine.Cores // processor cores shared by all slots
+	gpus  chan struct{}      // semaphore that limits the number of batches computed on GPUs at a time
+	cores *engine.CoreBudget // processor cores shared by all slots
 }
 
 // gpuSlots is the number of batches in flight on each GPU. While one batch is computed, the next is copied to the GPU
@@ -117,12 +117,12 @@ func (w *Worker) Run(ctx context.Context, assignments <-chan tidemill.Assignment
 				jobs[a.Job] = j
 			}
 			delete(later, a.Job)
-			if !j.assign(ctx, a) {
+			if !j.applyAssignment(ctx, a) {
 				later[a.Job] = a
 			}
 		case <-again:
 			for name, a := range later {
-				if jobs[name].assign(ctx, a) {
+				if jobs[name].applyAssignment(ctx, a) {
 					delete(later, name)
 				}
 			}
@@ -141,7 +141,7 @@ type job struct {
 	// combined calls, indexed by parameter server; the loops share them, since all have the same generation and shard
 	// map
 	shared   []*laneCallCombiner
-	watch    stopwatch
+	watch    activityStopwatch
 	loops    map[int]*runningLoop
 	warnedAt time.Time // time of the last warning that the job waits for a graph file
 }
@@ -184,9 +184,9 @@ func stopLoops(loops []*runningLoop) {
 	all.Wait()
 }
 
-// assign applies an assignment, unless a newer one was already applied. It returns false if the assignment must be
+// applyAssignment applies an assignment, unless a newer one was already applied. It returns false if the assignment must be
 // retried later.
-func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
+func (j *job) applyAssignment(ctx context.Context, a tidemill.Assignment) bool {
 	if a.Seq <= j.seq {
 		return true
 	}
@@ -215,7 +215,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 	stopLoops(over)
 	// Close the merged log if the generation has changed or the topic has new partitions. In both cases all lanes have
 	// new epochs, so none still reads the old log.
-	if g := j.log; g != nil && (g.generation != a.Generation || len(g.parts.Topic) != len(order.NewPartMap(&a).Topic)) {
+	if g := j.log; g != nil && (g.generation != a.Generation || len(g.parts.Topic) != len(order.NewPartitionLaneMap(&a).Topic)) {
 		g.close()
 		j.log = nil
 	}
@@ -228,7 +228,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 	if h := a.Spec.Hash() + a.Profile + string(a.Schema); j.model == nil || j.spec != h {
 		schema, err := model.DecodeSchema(a.Schema)
 		if err == nil {
-			j.model, err = j.w.compile(ctx, &a, schema)
+			j.model, err = j.w.compileJob(ctx, &a, schema)
 		}
 		if errors.Is(err, errLater) || wire.IsTransient(err) {
 			if time.Since(j.warnedAt) > time.Minute {
@@ -268,10 +268,10 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		r.loop.in, r.loop.shared, r.loop.watch = kept[p], j.shared, &j.watch
 		delete(kept, p)
 		j.loops[p] = r
-		j.link.add(r.loop)
+		j.link.addTrainingLoop(r.loop)
 		go func() {
 			defer close(r.done)
-			defer j.link.remove(r.loop)
+			defer j.link.removeTrainingLoop(r.loop)
 			defer cancel()
 			if err := r.loop.run(lctx); err != nil && lctx.Err() == nil {
 				log.Error("partition stopped", "partition", p, "generation", a.Generation, "err", err)
@@ -316,13 +316,13 @@ func (l *trainerLink) stop() {
 	<-l.done
 }
 
-func (l *trainerLink) add(o *trainingLoop) {
+func (l *trainerLink) addTrainingLoop(o *trainingLoop) {
 	l.mu.Lock()
 	l.loops[o.partition] = o
 	l.mu.Unlock()
 }
 
-func (l *trainerLink) remove(o *trainingLoop) {
+func (l *trainerLink) removeTrainingLoop(o *trainingLoop) {
 	l.mu.Lock()
 	if l.loops[o.partition] == o {
 		delete(l.loops, o.partition)

@@ -1,6 +1,6 @@
 """PyTorch: a DeepFM over user, item and the user's last liked items, which attend to the item. Predict, then learn.
 
-The model and its optimizer are those of bench/peer_history_feature.go. --rows names a CSV file of ratings in time order. It is read,
+The model and its optimizer are those of bench/peer_attention_model.go. --rows names a CSV file of ratings in time order. It is read,
 and the histories are made, before the clock starts. The model is compiled by torch.compile, which is not timed either.
 The table is so small that one fused, dense Adagrad step is faster than a sparse one.
 """

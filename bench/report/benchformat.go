@@ -10,8 +10,8 @@ import (
 	"unicode"
 )
 
-// units returns the units of a result: ns/op first, and the others sorted by name.
-func (x *Result) units() []string {
+// sortedMetricUnits returns the units of a result: ns/op first, and the others sorted by name.
+func (x *Result) sortedMetricUnits() []string {
 	return slices.SortedFunc(maps.Keys(x.Metrics), func(a, b string) int {
 		if (a == "ns/op") != (b == "ns/op") {
 			if a == "ns/op" {
@@ -41,7 +41,7 @@ func GoLines(w io.Writer, reports ...*Report) error {
 				continue
 			}
 			print("Benchmark%s-%d\t%8d", goBenchmarkName(x.Name), r.Machine.Cores, x.N)
-			for _, u := range x.units() {
+			for _, u := range x.sortedMetricUnits() {
 				print("\t%s %s", formatDecimal(x.Metrics[u]), u)
 			}
 			print("\n")

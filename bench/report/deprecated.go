@@ -24,11 +24,11 @@ func Text(w io.Writer, r *Report) error {
 		}
 		seen[name] = true
 		fmt.Fprintf(t, "  %s", name)
-		for _, u := range x.units() {
+		for _, u := range x.sortedMetricUnits() {
 			v := r.Values(name, u)
-			fmt.Fprintf(t, "\t%s %s", formatWithSuffix(Median(v)), u)
+			fmt.Fprintf(t, "\t%s %s", formatWithSIPrefix(Median(v)), u)
 			if len(v) > 1 {
-				fmt.Fprintf(t, " (%s–%s)", formatWithSuffix(Quantile(v, 0)), formatWithSuffix(Quantile(v, 1)))
+				fmt.Fprintf(t, " (%s–%s)", formatWithSIPrefix(Quantile(v, 0)), formatWithSIPrefix(Quantile(v, 1)))
 			}
 		}
 		fmt.Fprintln(t)

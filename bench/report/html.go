@@ -66,7 +66,7 @@ func writeTable(b *strings.Builder, r *Report) {
 			seen[x.Name] = true
 			names = append(names, strings.TrimPrefix(x.Name, r.Bench+"/"))
 		}
-		for _, u := range x.units() {
+		for _, u := range x.sortedMetricUnits() {
 			if !known[u] {
 				known[u] = true
 				units = append(units, u)
@@ -89,9 +89,9 @@ func writeTable(b *strings.Builder, r *Report) {
 			case 0:
 				b.WriteString("<td></td>")
 			case 1:
-				fmt.Fprintf(b, "<td>%s</td>", formatWithSuffix(v[0]))
+				fmt.Fprintf(b, "<td>%s</td>", formatWithSIPrefix(v[0]))
 			default:
-				fmt.Fprintf(b, "<td title=\"%s to %s, %d times\">%s</td>", formatWithSuffix(Quantile(v, 0)), formatWithSuffix(Quantile(v, 1)), len(v), formatWithSuffix(Median(v)))
+				fmt.Fprintf(b, "<td title=\"%s to %s, %d times\">%s</td>", formatWithSIPrefix(Quantile(v, 0)), formatWithSIPrefix(Quantile(v, 1)), len(v), formatWithSIPrefix(Median(v)))
 			}
 		}
 		b.WriteString("</tr>\n")

@@ -62,7 +62,7 @@ func (p *Plot) svg() string {
 	if len(p.Categories) == 0 {
 		lowY = p.minY(highY)
 	}
-	step := niceStep((highY - lowY) / 5)
+	step := roundUpToTickStep((highY - lowY) / 5)
 	highY = math.Ceil(highY/step) * step
 	lowY = math.Floor(lowY/step) * step
 	if highY == lowY {
@@ -78,7 +78,7 @@ func (p *Plot) svg() string {
 	for i := 0; lowY+float64(i)*step <= highY+step/2; i++ {
 		v := lowY + float64(i)*step
 		fmt.Fprintf(&b, `<line class="grid" x1="%g" x2="%g" y1="%.1f" y2="%.1f"/>`, leftMargin, plotWidth-rightMargin, y(v), y(v))
-		fmt.Fprintf(&b, `<text x="%g" y="%.1f" text-anchor="end">%s</text>`, leftMargin-6, y(v)+4, formatWithSuffix(v))
+		fmt.Fprintf(&b, `<text x="%g" y="%.1f" text-anchor="end">%s</text>`, leftMargin-6, y(v)+4, formatWithSIPrefix(v))
 	}
 	fmt.Fprintf(&b, `<text transform="translate(14 %.1f) rotate(-90)" text-anchor="middle">%s</text>`, topMargin+plotAreaHigh/2, html.EscapeString(p.YLabel))
 	fmt.Fprintf(&b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, leftMargin+plotArea/2, plotHeight-6, html.EscapeString(p.XLabel))
@@ -126,7 +126,7 @@ func (p *Plot) drawBars(b *strings.Builder, y func(float64) float64, low float64
 			top, bottom := y(max(s.Y[c], max(0, low))), y(min(s.Y[c], max(0, low)))
 			fmt.Fprintf(b, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"><title>%s %s: %s</title></rect>`,
 				left+width*float64(i), top, max(1, width-1), max(0, bottom-top), colours[i%len(colours)],
-				html.EscapeString(s.Name), html.EscapeString(name), formatWithSuffix(s.Y[c]))
+				html.EscapeString(s.Name), html.EscapeString(name), formatWithSIPrefix(s.Y[c]))
 		}
 		if r := []rune(name); len(r) > categoryTextAtMost {
 			name = string(r[:categoryTextAtMost-1]) + "…"
@@ -152,18 +152,18 @@ func (p *Plot) drawLines(b *strings.Builder, x, y func(float64) float64) {
 		}
 		for j := range s.Y {
 			fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="%g" fill="%s"><title>%s %s: %s</title></circle>`,
-				x(s.X[j]), y(s.Y[j]), pointRadius, colour, html.EscapeString(s.Name), formatWithSuffix(s.X[j]), formatWithSuffix(s.Y[j]))
+				x(s.X[j]), y(s.Y[j]), pointRadius, colour, html.EscapeString(s.Name), formatWithSIPrefix(s.X[j]), formatWithSIPrefix(s.Y[j]))
 		}
 	}
 	slices.Sort(marks)
 	every := (len(marks) + labelledPointsAtMost - 1) / labelledPointsAtMost
 	for i := 0; i < len(marks); i += every {
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, x(marks[i]), plotHeight-bottomMargin+16, formatWithSuffix(marks[i]))
+		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, x(marks[i]), plotHeight-bottomMargin+16, formatWithSIPrefix(marks[i]))
 	}
 }
 
-// niceStep returns the smallest number of the form 1, 2 or 5 times a power of ten that is at least v.
-func niceStep(v float64) float64 {
+// roundUpToTickStep returns the smallest number of the form 1, 2 or 5 times a power of ten that is at least v.
+func roundUpToTickStep(v float64) float64 {
 	if v <= 0 {
 		return 1
 	}
@@ -176,8 +176,8 @@ func niceStep(v float64) float64 {
 	return 10 * power
 }
 
-// formatWithSuffix formats a number with about four digits and a suffix of k, M or G.
-func formatWithSuffix(v float64) string {
+// formatWithSIPrefix formats a number with about four digits and a suffix of k, M or G.
+func formatWithSIPrefix(v float64) string {
 	for _, u := range []struct {
 		over float64
 		name string

@@ -71,17 +71,17 @@ type Click struct {
 	Ranks [Categories]int
 }
 
-// uniformForRow returns the n-th pseudo-random number in [0, 1) of the row with the given key.
-func uniformForRow(key uint64, n int) float64 {
+// uniformRandomForRow returns the n-th pseudo-random number in [0, 1) of the row with the given key.
+func uniformRandomForRow(key uint64, n int) float64 {
 	return float64(tidemill.Mix(key+uint64(n)*0x9e3779b97f4a7c15)>>11) / (1 << 53)
 }
 
-// valueEffect returns the fixed effect of a column's value. Effects are roughly normal, with standard deviation 1.
-func (c *Clicks) valueEffect(kind, field, rank int) float64 {
-	return hashedEffect(c.Seed, kind, field, rank)
+// trueWeightOfValue returns the fixed effect of a column's value. Effects are roughly normal, with standard deviation 1.
+func (c *Clicks) trueWeightOfValue(kind, field, rank int) float64 {
+	return normalFromHash(c.Seed, kind, field, rank)
 }
 
-func hashedEffect(seed uint64, kind, field, rank int) float64 {
+func normalFromHash(seed uint64, kind, field, rank int) float64 {
 	h := tidemill.Mix(tidemill.Mix(seed+uint64(kind)<<32+uint64(field)) ^ uint64(rank)*0xd6e8feb86659fd93)
 	// The sum of four uniform numbers of 16 bits has variance 1/3.
 	sum := float64(h&0xffff) + float64(h>>16&0xffff) + float64(h>>32&0xffff) + float64(h>>48)
@@ -102,14 +102,14 @@ func (c *Clicks) Row(row int64, dst *Click) {
 	key := tidemill.Mix(c.Seed ^ tidemill.Mix(uint64(row)+1))
 	score := -1.55
 	for i := range Numbers {
-		if uniformForRow(key, 100+i) < 0.03*float64(i%7) {
+		if uniformRandomForRow(key, 100+i) < 0.03*float64(i%7) {
 			dst.Numbers[i] = -1
 			continue
 		}
 		// The counts are log-normal, like real counts of clicks and impressions.
-		z := (uniformForRow(key, 200+i) + uniformForRow(key, 300+i) + uniformForRow(key, 400+i) - 1.5) * 2
+		z := (uniformRandomForRow(key, 200+i) + uniformRandomForRow(key, 300+i) + uniformRandomForRow(key, 400+i) - 1.5) * 2
 		dst.Numbers[i] = int64(kernel.Exp(1 + 0.3*float64(i) + z))
-		score += 0.16 * z * c.valueEffect(linear, 1000+i, 0)
+		score += 0.16 * z * c.trueWeightOfValue(linear, 1000+i, 0)
 	}
 	period := c.Period
 	if period == 0 {
@@ -119,15 +119,15 @@ func (c *Clicks) Row(row int64, dst *Click) {
 	cos, sin := kernel.CosPi(t), kernel.CosPi(t-0.5)
 	still := math.Sqrt(max(0, 1-c.Drift*c.Drift))
 	for j, n := range cardinality {
-		if uniformForRow(key, 500+j) < 0.04*float64(j%5) {
+		if uniformRandomForRow(key, 500+j) < 0.04*float64(j%5) {
 			dst.Ranks[j] = -1
 			continue
 		}
-		rank := min(n-1, int(kernel.Exp(uniformForRow(key, j)*kernel.Log(float64(n)+1)))-1)
+		rank := min(n-1, int(kernel.Exp(uniformRandomForRow(key, j)*kernel.Log(float64(n)+1)))-1)
 		dst.Ranks[j] = rank
-		e := still * c.valueEffect(linear, j, rank)
+		e := still * c.trueWeightOfValue(linear, j, rank)
 		if c.Drift > 0 {
-			e += c.Drift * (cos*c.valueEffect(linear, j+100, rank) + sin*c.valueEffect(turned, j, rank))
+			e += c.Drift * (cos*c.trueWeightOfValue(linear, j+100, rank) + sin*c.trueWeightOfValue(turned, j, rank))
 		}
 		score += 0.27 * e
 	}
@@ -137,11 +137,11 @@ func (c *Clicks) Row(row int64, dst *Click) {
 			continue
 		}
 		for d := range dimensions {
-			score += 0.2 * c.valueEffect(latent+d, p[0], a) * c.valueEffect(latent+d, p[1], b)
+			score += 0.2 * c.trueWeightOfValue(latent+d, p[0], a) * c.trueWeightOfValue(latent+d, p[1], b)
 		}
 	}
 	dst.Probability = 1 / (1 + kernel.Exp(-score))
-	dst.Clicked = uniformForRow(key, 999) < dst.Probability
+	dst.Clicked = uniformRandomForRow(key, 999) < dst.Probability
 }
 
 // Value returns the text of the value with the given rank in a categorical column.

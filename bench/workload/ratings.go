@@ -51,14 +51,14 @@ func (g *Ratings) Row(row int64) Rating {
 	key := tidemill.Mix(g.Seed ^ tidemill.Mix(uint64(row)+1))
 	// Users and items are drawn log-uniformly, so a few are frequent and most are rare.
 	zipf := func(n, count int) int {
-		return min(count-1, int(kernel.Exp(uniformForRow(key, n)*kernel.Log(float64(count)+1)))-1)
+		return min(count-1, int(kernel.Exp(uniformRandomForRow(key, n)*kernel.Log(float64(count)+1)))-1)
 	}
 	user, item := zipf(0, users), zipf(1, items)
-	score := 3.5 + 0.4*hashedEffect(g.Seed, 1, 0, user) + 0.5*hashedEffect(g.Seed, 1, 1, item)
+	score := 3.5 + 0.4*normalFromHash(g.Seed, 1, 0, user) + 0.5*normalFromHash(g.Seed, 1, 1, item)
 	for d := range tastes {
-		score += 0.25 * hashedEffect(g.Seed, 2+d, 0, user) * hashedEffect(g.Seed, 2+d, 1, item)
+		score += 0.25 * normalFromHash(g.Seed, 2+d, 0, user) * normalFromHash(g.Seed, 2+d, 1, item)
 	}
-	noise := (uniformForRow(key, 2) + uniformForRow(key, 3) + uniformForRow(key, 4) - 1.5) * 2 // this sum has standard deviation 1
+	noise := (uniformRandomForRow(key, 2) + uniformRandomForRow(key, 3) + uniformRandomForRow(key, 4) - 1.5) * 2 // this sum has standard deviation 1
 	score += RatingNoise * noise
 	return Rating{int64(user), int64(item), min(5, max(1, float64(int(2*score+0.5))/2))}
 }

@@ -54,17 +54,17 @@ func (g *Sensor) Row(row int64, dst *Reading) {
 		machines = 500
 	}
 	key := tidemill.Mix(g.Seed ^ tidemill.Mix(uint64(row)+1))
-	m := int(uniformForRow(key, 0) * float64(machines))
+	m := int(uniformRandomForRow(key, 0) * float64(machines))
 	dst.Machine = int64(m)
 	day := kernel.CosPi(float64(row%(24*sensorHour)) / (12 * sensorHour))
-	dst.Load = 10 + 1.5*day + 2*hashedEffect(g.Seed, 1, 0, m)
+	dst.Load = 10 + 1.5*day + 2*normalFromHash(g.Seed, 1, 0, m)
 	for i := range dst.X {
-		z := (uniformForRow(key, 100+i) + uniformForRow(key, 200+i) + uniformForRow(key, 300+i) - 1.5) * 2
-		dst.X[i] = hashedEffect(g.Seed, 2, i, m) + 0.5*day*float64(i%3) + z
-		dst.Load += hashedEffect(g.Seed, 3, i, 0) * dst.X[i]
-		dst.Missing[i] = uniformForRow(key, 400+i) < 0.02
+		z := (uniformRandomForRow(key, 100+i) + uniformRandomForRow(key, 200+i) + uniformRandomForRow(key, 300+i) - 1.5) * 2
+		dst.X[i] = normalFromHash(g.Seed, 2, i, m) + 0.5*day*float64(i%3) + z
+		dst.Load += normalFromHash(g.Seed, 3, i, 0) * dst.X[i]
+		dst.Missing[i] = uniformRandomForRow(key, 400+i) < 0.02
 	}
-	noise := (uniformForRow(key, 1) + uniformForRow(key, 2) + uniformForRow(key, 3) - 1.5) * 2
+	noise := (uniformRandomForRow(key, 1) + uniformRandomForRow(key, 2) + uniformRandomForRow(key, 3) - 1.5) * 2
 	dst.Load += SensorNoise * noise
 }
 

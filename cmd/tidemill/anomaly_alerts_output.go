@@ -11,25 +11,25 @@ import (
 )
 
 // showAlertReasons prints the commonest reasons of alerts.
-func showAlertReasons(w io.Writer, reasons []progress.ReasonCount) {
+func showAlertReasons(w io.Writer, reasons []progress.AlertReasonCount) {
 	if len(reasons) == 0 {
 		return
 	}
 	var lines [][]string
 	for _, r := range reasons {
-		lines = append(lines, []string{display.Count(r.Alerts), display.Clip(r.Cause.String(), 80)})
+		lines = append(lines, []string{display.Count(r.Alerts), display.TruncateWithEllipsis(r.AlertCause.String(), 80)})
 	}
 	fmt.Fprintln(w)
 	display.Table(w, "ALERTS LARGEST-REASON", lines)
 }
 
 // showAlerts prints a job's rate of alerts and their commonest reasons, as rows of its status.
-func showAlerts(row func(name, format string, args ...any), a *progress.Alerts) {
+func showAlerts(row func(name, format string, args ...any), a *progress.AnomalyAlertStats) {
 	const shown = 3
 	row("alerts", "%s", a)
 	var reasons []string
 	for _, r := range a.Reasons[:min(len(a.Reasons), shown)] {
-		reasons = append(reasons, fmt.Sprintf("%s (%d)", r.Cause, r.Alerts))
+		reasons = append(reasons, fmt.Sprintf("%s (%d)", r.AlertCause, r.Alerts))
 	}
 	if reasons != nil {
 		row("reasons", "%s", strings.Join(reasons, "; "))
@@ -40,7 +40,7 @@ func showAlerts(row func(name, format string, args ...any), a *progress.Alerts) 
 func showUnusualRows(w io.Writer, r *learn.Result) {
 	a := r.Alerts
 	fmt.Fprintf(w, "\n%s: %s rows, %s alerts (%s; the budget is %s)\n",
-		r.Model, display.Count(a.Rows), display.Count(a.Alerts), progress.FormatAlertRate(a.Rate()), progress.FormatAlertRate(a.Budget.Share()))
+		r.Model, display.Count(a.Rows), display.Count(a.Alerts), progress.FormatAlertRate(a.ShareOfRows()), progress.FormatAlertRate(a.Budget.Share()))
 	var lines [][]string
 	for _, u := range r.Unusual {
 		lines = append(lines, []string{display.Count(u.Row), fmt.Sprintf("%.1f", u.Score), progress.FormatAlertRate(u.Tail), u.Why})

@@ -83,7 +83,7 @@ of all rows (70%). See docs/guide/backtest.md.`,
 	fl.StringVar(&in.Import.Label, "label", "", "column that model files predict, if no JOB is a job")
 	fl.StringSliceVar(&in.Import.Columns, "columns", nil, "input columns in order, for model files that do not name them")
 	fl.StringVar(&in.Import.Positive, "positive", "", "class in the model files that corresponds to the positive label (default: the class of the same name)")
-	groupFlags(cmd, inputGroup, "format")
+	setFlagHelpGroup(cmd, inputGroup, "format")
 	return cmd
 }
 
@@ -94,12 +94,12 @@ func (f *backtestFlags) config() (cfg backtest.Config, err error) {
 		return cfg, tidemill.Invalid("--step is %d", "give 1 or more labels, or leave it out", f.step)
 	}
 	if f.from != "" {
-		if cfg.From, err = backtest.ParsePosition(f.from); err != nil {
+		if cfg.From, err = backtest.ParseRowOrTimePosition(f.from); err != nil {
 			return cfg, fmt.Errorf("--from: %w", err)
 		}
 	}
 	if f.until != "" {
-		if cfg.Until, err = backtest.ParsePosition(f.until); err != nil {
+		if cfg.Until, err = backtest.ParseRowOrTimePosition(f.until); err != nil {
 			return cfg, fmt.Errorf("--until: %w", err)
 		}
 	}
@@ -144,7 +144,7 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 	}
 	return a.printResult(r, func(w io.Writer) {
 		for _, line := range r.Summary() {
-			display.Paragraph(w, "", display.EscapeCell(line))
+			display.PrintParagraph(w, "", display.EscapeCell(line))
 		}
 		for _, t := range r.Tables() {
 			fmt.Fprintf(w, "\n%s\n", t.Title)
@@ -158,7 +158,7 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 			fmt.Fprintln(w)
 		}
 		for _, note := range r.Notes {
-			display.Paragraph(w, "note: ", display.EscapeCell(note))
+			display.PrintParagraph(w, "note: ", display.EscapeCell(note))
 		}
 		if page != "" {
 			fmt.Fprintf(w, "\nThe charts are in %s.\n", page)

@@ -32,11 +32,11 @@ and how much memory each process needs.`,
 				return tidemill.Invalid("--jobs, --rows and --rounds must be at least 1", "leave them out for their defaults")
 			}
 			cfg.Events = a.printBenchEvent
-			res, err := benchrun.ManyJobs(cmd.Context(), a.console(), cfg, dir)
+			res, err := benchrun.MeasureManyJobs(cmd.Context(), a.console(), cfg, dir)
 			if err != nil {
 				return err
 			}
-			return a.printResult(res, func(w io.Writer) { printManyJobs(w, res) })
+			return a.printResult(res, func(w io.Writer) { printManyJobsBenchResult(w, res) })
 		},
 	}
 	f := cmd.Flags()
@@ -48,7 +48,7 @@ and how much memory each process needs.`,
 	return cmd
 }
 
-func printManyJobs(w io.Writer, r *bench.ManyJobsResult) {
+func printManyJobsBenchResult(w io.Writer, r *bench.ManyJobsResult) {
 	fmt.Fprintf(w, "%s jobs, median of %d rounds\n", display.Count(int64(r.Jobs)), r.ListSeconds.Count)
 	fmt.Fprintf(w, "  listing        %.2f s, at most %.2f s; %.2f s of CPU\n", r.ListSeconds.Median, r.ListSeconds.Max, r.ListCPU.Median)
 	fmt.Fprintf(w, "  training       %.2f s, at most %.2f s; %.2f s of CPU, for %s new rows in each topic\n",
@@ -78,11 +78,11 @@ row or counted one twice.`,
 				return tidemill.Invalid("--rate, --backups and --period must be above 0", "leave them out for their defaults")
 			}
 			cfg.Events = a.printBenchEvent
-			res, err := benchrun.Backup(cmd.Context(), a.console(), cfg, dir)
+			res, err := benchrun.MeasureBackups(cmd.Context(), a.console(), cfg, dir)
 			if err != nil {
 				return err
 			}
-			return a.printResult(res, func(w io.Writer) { printBackup(w, res) })
+			return a.printResult(res, func(w io.Writer) { printBackupBenchResult(w, res) })
 		},
 	}
 	f := cmd.Flags()
@@ -94,7 +94,7 @@ row or counted one twice.`,
 	return cmd
 }
 
-func printBackup(w io.Writer, r *bench.BackupResult) {
+func printBackupBenchResult(w io.Writer, r *bench.BackupResult) {
 	fmt.Fprintf(w, "%d backups at %s rows/s: %.2f s each (median), %.1f MiB in all\n", r.Backups, display.Count(int64(r.Rate)), r.BackupSeconds.Median, float64(r.Bytes)/(1<<20))
 	period := func(name string, p bench.BackupPeriods) {
 		fmt.Fprintf(w, "  %-9s %s rows/s trained, %.1f %% of a core\n", name, display.Count(int64(p.RowsPerSecond())), 100*p.CPUSeconds/p.Seconds)

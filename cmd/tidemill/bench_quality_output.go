@@ -24,7 +24,7 @@ func printOnlineQualityTable(w io.Writer, results []bench.QualityResult) {
 				row[2], row[3] = display.Short(*s.Loss), fmt.Sprintf("%.0f %%", 100*s.Stale)
 			}
 			for i, peer := range []string{"constant", "last label", "River", "LightGBM"} {
-				if loss, ok := lowestPeerLoss(s.Peers, peer); ok {
+				if loss, ok := lowestPeerLearnerLoss(s.Peers, peer); ok {
 					row[4+i] = display.Short(loss)
 				}
 			}
@@ -34,8 +34,8 @@ func printOnlineQualityTable(w io.Writer, results []bench.QualityResult) {
 	display.Table(w, "SET PREDICTED SERVED STALE BASELINE LAST-LABEL BEST-RIVER LIGHTGBM NOTE", rows)
 }
 
-// lowestPeerLoss returns the least loss among the peers whose names begin with prefix.
-func lowestPeerLoss(peers map[string]float64, prefix string) (least float64, ok bool) {
+// lowestPeerLearnerLoss returns the least loss among the peers whose names begin with prefix.
+func lowestPeerLearnerLoss(peers map[string]float64, prefix string) (least float64, ok bool) {
 	for name, loss := range peers {
 		if strings.HasPrefix(name, prefix) && (!ok || loss < least) {
 			least, ok = loss, true

@@ -71,11 +71,11 @@ process exited unexpectedly. In that case the logs of all processes are kept.`,
 					Seed: seed + uint64(i), Kinds: kinds, Every: every, Lasts: time.Duration(seconds) * time.Second, Rate: rate, Store: store, Stream: stream,
 					Events: a.printBenchEvent,
 				}
-				res, err := benchrun.Chaos(cmd.Context(), a.console(), cfg, dir, keep)
+				res, err := benchrun.RunChaosTest(cmd.Context(), a.console(), cfg, dir, keep)
 				if err != nil {
 					return err
 				}
-				if err := a.printResult(res, func(w io.Writer) { printChaos(w, res) }); err != nil {
+				if err := a.printResult(res, func(w io.Writer) { printChaosBenchResult(w, res) }); err != nil {
 					return err
 				}
 				if !res.Passed() {
@@ -103,7 +103,7 @@ process exited unexpectedly. In that case the logs of all processes are kept.`,
 	return cmd
 }
 
-func printChaos(w io.Writer, r *bench.ChaosResult) {
+func printChaosBenchResult(w io.Writer, r *bench.ChaosResult) {
 	fmt.Fprintf(w, "seed %d: %s examples in %d snapshots (%d compared row by row), %d generations, staleness %d, batches of %d\n",
 		r.Seed, display.Count(r.Examples), r.Snapshots, r.SnapshotsChecked, r.Generations, r.Staleness, r.Batch)
 	rounds := "a batch of each partition"
@@ -169,11 +169,11 @@ processes. Clients request predictions throughout.`,
 				}
 			}
 			cfg.Events = a.printBenchEvent
-			res, err := benchrun.Recovery(cmd.Context(), a.console(), cfg, dir)
+			res, err := benchrun.MeasureRecoveryTimes(cmd.Context(), a.console(), cfg, dir)
 			if err != nil {
 				return err
 			}
-			return a.printResult(res, func(w io.Writer) { printRecovery(w, res, cfg.Roles) })
+			return a.printResult(res, func(w io.Writer) { printRecoveryBenchResult(w, res, cfg.Roles) })
 		},
 	}
 	fl := cmd.Flags()
@@ -186,7 +186,7 @@ processes. Clients request predictions throughout.`,
 	return cmd
 }
 
-func printRecovery(w io.Writer, r *bench.RecoveryResult, roles []string) {
+func printRecoveryBenchResult(w io.Writer, r *bench.RecoveryResult, roles []string) {
 	fmt.Fprintf(w, "time to train again, %s rows of 16 floats\n", display.Count(int64(r.Rows)))
 	for _, role := range roles {
 		s := r.RecoverySeconds[role]

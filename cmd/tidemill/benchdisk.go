@@ -48,11 +48,11 @@ kept.`,
 			}
 			cfg.Lasts = time.Duration(seconds) * time.Second
 			cfg.Events = a.printBenchEvent
-			res, err := benchrun.SmallDisk(cmd.Context(), a.console(), cfg, keep)
+			res, err := benchrun.RunSmallDiskTest(cmd.Context(), a.console(), cfg, keep)
 			if err != nil {
 				return err
 			}
-			if err := a.printResult(res, func(w io.Writer) { printDisk(w, res) }); err != nil {
+			if err := a.printResult(res, func(w io.Writer) { printDiskBenchResult(w, res) }); err != nil {
 				return err
 			}
 			if !res.Passed() {
@@ -72,7 +72,7 @@ kept.`,
 	return cmd
 }
 
-func printDisk(w io.Writer, r *bench.SmallDiskResult) {
+func printDiskBenchResult(w io.Writer, r *bench.SmallDiskResult) {
 	fmt.Fprintf(w, "a disk of %s, %s of rows in %.0f s: %s rows acknowledged, %s appends refused and retried\n",
 		display.Size(r.Disk), display.Size(r.Produced), r.Seconds, display.Count(r.Rows), display.Count(r.Refused))
 	fmt.Fprintf(w, "  disk use  %s at most, %s on average once the disk had filled, %s at the end\n", display.Size(r.Most), display.Size(r.Mean), display.Size(r.Last))

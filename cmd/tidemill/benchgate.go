@@ -94,12 +94,12 @@ func (a *app) benchNotWorseGate(ctx context.Context, cfg bench.GateConfig) error
 // benchLineGate measures the default gate, which evaluates a job's sequence of versions as a whole.
 func (a *app) benchLineGate(ctx context.Context, cfg bench.GateConfig, rows int, data string) (err error) {
 	var out struct {
-		Steady     []gatebench.SteadyResult    `json:"steady"`
-		Cases      []gatebench.BacktestResult  `json:"cases"`
-		Situations []gatebench.SituationResult `json:"situations"`
-		Served     float64                     `json:"served"`
-		Ungated    float64                     `json:"ungated"`
-		WorstNats  float64                     `json:"worst_nats"`
+		Steady     []gatebench.SteadyStreamResult `json:"steady"`
+		Cases      []gatebench.BacktestResult     `json:"cases"`
+		Situations []gatebench.ScenarioResult     `json:"situations"`
+		Served     float64                        `json:"served"`
+		Ungated    float64                        `json:"ungated"`
+		WorstNats  float64                        `json:"worst_nats"`
 	}
 	if data != "" {
 		data = filepath.Join(data, "ml-100k-events.csv")
@@ -107,7 +107,7 @@ func (a *app) benchLineGate(ctx context.Context, cfg bench.GateConfig, rows int,
 	if out.Cases, err = gatebench.RunBacktests(ctx, cfg.Gate, data, ""); err != nil {
 		return err
 	}
-	if out.Situations, err = gatebench.RunSituations(ctx, cfg.Gate, ""); err != nil {
+	if out.Situations, err = gatebench.RunScenarios(ctx, cfg.Gate, ""); err != nil {
 		return err
 	}
 	if out.Steady, err = gatebench.RunSteadyStreams(ctx, cfg.Gate, rows, cfg.Seed); err != nil {

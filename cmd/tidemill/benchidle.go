@@ -46,7 +46,7 @@ memory of the idle process.`,
 				}
 				f, err := os.Create(p.name)
 				if err != nil {
-					return patherr.Cause(err)
+					return patherr.WithoutPath(err)
 				}
 				defer f.Close()
 				*p.to = f
@@ -56,7 +56,7 @@ memory of the idle process.`,
 			if err != nil {
 				return err
 			}
-			return a.printResult(res, func(w io.Writer) { printIdle(w, res) })
+			return a.printResult(res, func(w io.Writer) { printIdleBenchResult(w, res) })
 		},
 	}
 	f := cmd.Flags()
@@ -71,7 +71,7 @@ memory of the idle process.`,
 	return cmd
 }
 
-func printIdle(w io.Writer, r *bench.IdleResult) {
+func printIdleBenchResult(w io.Writer, r *bench.IdleResult) {
 	fmt.Fprintf(w, "%s models, %s jobs, idle for %.0f s\n", display.Count(int64(r.Models)), display.Count(int64(r.Jobs)), r.Seconds)
 	fmt.Fprintf(w, "  CPU      %.2f %% of a core\n", r.CPUPercent)
 	fmt.Fprintf(w, "  memory   %.0f MB, %.2f MB per model; %.0f MB without models\n", float64(r.Bytes)/1e6, r.BytesPerModel/1e6, float64(r.EmptyBytes)/1e6)

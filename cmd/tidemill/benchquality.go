@@ -96,7 +96,7 @@ package index.`,
 				return err
 			}
 			if cfg.Dir, err = os.MkdirTemp("", "tidemill-quality"); err != nil {
-				return patherr.Cause(err)
+				return patherr.WithoutPath(err)
 			}
 			defer os.RemoveAll(cfg.Dir)
 			cfg.Read.Parquet = parquet.Open

@@ -31,7 +31,7 @@ served, and the only snapshot is taken at the end.`,
 		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, d := range cfg.Data {
-				if _, err := demo.Find(d); err != nil {
+				if _, err := demo.FindWorkload(d); err != nil {
 					return err
 				}
 			}

@@ -68,7 +68,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 					}
 					f, err := os.Create(name)
 					if err != nil {
-						return patherr.Cause(err)
+						return patherr.WithoutPath(err)
 					}
 					defer f.Close()
 					*w = f
@@ -89,7 +89,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 				if a.json {
 					err = a.printJSON(res)
 				} else {
-					printTrain(a.out, res)
+					printTrainBenchResult(a.out, res)
 				}
 				if err != nil {
 					return err
@@ -130,7 +130,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 	return cmd
 }
 
-func printTrain(w io.Writer, r *bench.TrainResult) {
+func printTrainBenchResult(w io.Writer, r *bench.TrainResult) {
 	what := r.Architecture
 	if r.Optimizer != "" {
 		what += " by " + r.Optimizer

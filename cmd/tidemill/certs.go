@@ -62,7 +62,7 @@ this key can sign a certificate for any role.`,
 	fl := cmd.Flags()
 	fl.StringVar(&cfg.Dir, "dir", "certs", "output directory, created if missing")
 	fl.StringSliceVar(&cfg.Roles, "role", nil, "roles to make certificates for: "+strings.Join(rpc.Roles(), ", ")+" (default: the whole set)")
-	fl.StringSliceVar(&cfg.Rights, "right", nil, "rights of the certificate, each VERB:NAME; the verbs are "+strings.Join(rights.Verbs(), ", "))
+	fl.StringSliceVar(&cfg.Rights, "right", nil, "rights of the certificate, each VERB:NAME; the verbs are "+strings.Join(rights.AllVerbs(), ", "))
 	fl.StringVar(&cfg.Name, "name", "", "file name of a single certificate for all the roles given")
 	fl.StringSliceVar(&cfg.Hosts, "host", nil, "host names and IP addresses of the nodes, in addition to localhost, 127.0.0.1 and ::1")
 	fl.IntVar(&days, "days", 365, "how long the certificates are valid")

@@ -81,7 +81,7 @@ train: {batch: 5, linger: 1ms, snapshot: {every: %d rows}}
 	}
 	made := map[string]int64{}
 	newest := func(model string) int64 {
-		more, err := registry.VersionsAfter(n.ctx, n.Bucket(), model, made[model])
+		more, err := registry.ConsecutiveVersionsAfter(n.ctx, n.Bucket(), model, made[model])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +112,7 @@ train: {batch: 5, linger: 1ms, snapshot: {every: %d rows}}
 	if len(p.Problems) > 0 {
 		t.Errorf("browser errors: %q", p.Problems)
 	}
-	if testrun.IsLong() && p.cost > 0.01 { // CPU time depends on the machine
+	if testrun.IsLongTier() && p.cost > 0.01 { // CPU time depends on the machine
 		t.Errorf("an open page takes %.2f %% of a core, want 1 %% at most", 100*p.cost)
 	}
 	t.Logf("%d bytes; an open page takes %.2f %% of a core", p.views[0].Bytes, 100*p.cost)

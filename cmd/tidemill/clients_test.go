@@ -30,7 +30,7 @@ type clientCase struct {
 	Text   string        `json:"text"`   // name of a text input, or "" if there is none
 	Number string        `json:"number"` // name of a numeric input
 	Inputs []clientInput `json:"inputs"`
-	want   oipclient.Answer
+	want   oipclient.PredictionResponse
 }
 
 type clientInput struct {

@@ -16,14 +16,14 @@ func addDataDirFlag(cmd *cobra.Command, dir *string, what string) {
 }
 
 // addTLSFlags adds the TLS flags.
-func addTLSFlags(cmd *cobra.Command, s *rpc.Security) {
+func addTLSFlags(cmd *cobra.Command, s *rpc.TransportSecurity) {
 	f := cmd.Flags()
 	f.StringVar(&s.Cert, "tls-cert", "", "PEM file of this process's certificate")
 	f.StringVar(&s.Key, "tls-key", "", "PEM file of the key for --tls-cert")
 	f.StringVar(&s.CA, "tls-ca", "", "PEM file of the trusted certificate authorities")
 	for _, name := range []string{"tls-cert", "tls-key", "tls-ca"} {
 		_ = cmd.MarkFlagFilename(name, "pem", "crt", "key")
-		groupFlags(cmd, tlsGroup, name)
+		setFlagHelpGroup(cmd, tlsGroup, name)
 	}
 }
 
@@ -39,17 +39,17 @@ func addStreamAuthFlags(cmd *cobra.Command, a *broker.Access) {
 	f.StringVar(&a.TLS.CA, "stream-tls-ca", "", "PEM file of the CA that signed the stream's certificate, if it differs from --tls-ca")
 	f.StringVar(&a.TLS.Cert, "stream-tls-cert", "", "PEM file of a client certificate for the stream")
 	f.StringVar(&a.TLS.Key, "stream-tls-key", "", "PEM file of the key for --stream-tls-cert")
-	groupFlags(cmd, natsGroup, "stream-user")
+	setFlagHelpGroup(cmd, natsGroup, "stream-user")
 	for _, name := range []string{"stream-password-file", "stream-token-file", "stream-nkey", "stream-creds", "stream-tls-ca", "stream-tls-cert", "stream-tls-key"} {
 		_ = cmd.MarkFlagFilename(name)
-		groupFlags(cmd, natsGroup, name)
+		setFlagHelpGroup(cmd, natsGroup, name)
 	}
 }
 
 // addStreamFlags adds --stream-url and the flags for authenticating to the stream.
 func addStreamFlags(cmd *cobra.Command, p *connect.Target, url *string) {
 	cmd.Flags().StringVar(url, "stream-url", "", "nats://HOST:PORT of the stream; separate several servers with commas (default: that of the node in --data-dir)")
-	groupFlags(cmd, natsGroup, "stream-url")
+	setFlagHelpGroup(cmd, natsGroup, "stream-url")
 	addStreamAuthFlags(cmd, &p.Access)
 }
 
@@ -57,7 +57,7 @@ func addStreamFlags(cmd *cobra.Command, p *connect.Target, url *string) {
 func addTargetNodeFlags(cmd *cobra.Command, p *connect.Target) {
 	cmd.Flags().StringVar(&p.Server, "server", "", "RPC address of any node, HOST:PORT (default: that of the node in --data-dir, else "+node.DefaultRPC+")")
 	addDataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its address is read")
-	groupFlags(cmd, serverGroup, "server", "data-dir")
+	setFlagHelpGroup(cmd, serverGroup, "server", "data-dir")
 	addTLSFlags(cmd, &p.Security)
 }
 
@@ -71,10 +71,10 @@ func jobNameCompleter(p *connect.Target) cobra.CompletionFunc {
 	}
 }
 
-// addStreamOnlyFlags adds the flags of a command that connects only to the stream.
-func addStreamOnlyFlags(cmd *cobra.Command, p *connect.Target, url *string) {
+// addStreamClientFlags adds the flags of a command that connects only to the stream.
+func addStreamClientFlags(cmd *cobra.Command, p *connect.Target, url *string) {
 	addStreamFlags(cmd, p, url)
 	addDataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its stream's address is read")
-	groupFlags(cmd, serverGroup, "data-dir")
+	setFlagHelpGroup(cmd, serverGroup, "data-dir")
 	addTLSFlags(cmd, &p.Security)
 }

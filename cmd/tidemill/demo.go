@@ -47,7 +47,7 @@ example in a script, the demo exits after the last event unless you pass --exit=
   tidemill demo power --rows 5000 --exit --json`,
 		Args: argCountValidator(0, 1, "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			w, err := demo.Find(strings.Join(given, ""))
+			w, err := demo.FindWorkload(strings.Join(given, ""))
 			if err != nil {
 				return err
 			}
@@ -81,11 +81,11 @@ example in a script, the demo exits after the last event unless you pass --exit=
 func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) {
 	dir, err := os.MkdirTemp("", "tidemill-demo-")
 	if err != nil {
-		return fmt.Errorf("cannot create a temporary directory; free space or set TMPDIR: %w", patherr.Cause(err))
+		return fmt.Errorf("cannot create a temporary directory; free space or set TMPDIR: %w", patherr.WithoutPath(err))
 	}
 	defer func() {
 		if rerr := os.RemoveAll(dir); rerr != nil && err == nil {
-			err = fmt.Errorf("cannot remove the temporary directory: %w", patherr.Cause(rerr))
+			err = fmt.Errorf("cannot remove the temporary directory: %w", patherr.WithoutPath(rerr))
 		}
 	}()
 	cfg.DataDir = dir

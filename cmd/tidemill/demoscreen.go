@@ -143,7 +143,7 @@ func (s *demoScreen) draw() {
 		if i == 0 {
 			width += len("\x1b[1m\x1b[0m")
 		}
-		fmt.Fprintf(&b, "\r\x1b[2K%s\n", display.Clip(l, width))
+		fmt.Fprintf(&b, "\r\x1b[2K%s\n", display.TruncateWithEllipsis(l, width))
 	}
 	s.lines = len(lines)
 	fmt.Fprint(s.w, b.String())
@@ -151,10 +151,10 @@ func (s *demoScreen) draw() {
 
 // briefDecisionReason returns the losses on which the gate published a version, or the reason for any other decision.
 func briefDecisionReason(d tidemill.Decision) string {
-	v := baselineCheckValues(d.Evidence)
+	v := baselineComparisonEvidence(d.Evidence)
 	if v == nil || d.Decision != tidemill.Published || d.Provisional {
 		return d.Reason
 	}
 	u := numtext.LossUnit{Regression: d.Served != nil && d.Served.Regression}
-	return fmt.Sprintf("%s %s, baseline %s, on %s rows", u.Name(), display.Short(u.ConvertLoss(v["loss"])), display.Short(u.ConvertLoss(v["constant_loss"])), display.Count(int64(v["rows"])))
+	return fmt.Sprintf("%s %s, baseline %s, on %s rows", u.Name(), display.Short(u.LossForDisplay(v["loss"])), display.Short(u.LossForDisplay(v["constant_loss"])), display.Count(int64(v["rows"])))
 }

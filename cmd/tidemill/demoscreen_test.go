@@ -14,7 +14,7 @@ import (
 
 // On a terminal that is 60 characters wide, every frame of a demo has the same number of lines, and no line is too long.
 func TestScreen(t *testing.T) {
-	w, err := demo.Find("power")
+	w, err := demo.FindWorkload("power")
 	if err != nil {
 		t.Fatal(err)
 	}

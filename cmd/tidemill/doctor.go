@@ -41,7 +41,7 @@ Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a chec
 				}
 			}
 			if !a.json {
-				showFindings(a.textWriter(), found)
+				showDoctorFindings(a.textWriter(), found)
 			}
 			if fails > 0 {
 				return fmt.Errorf("%d checks failed: %w", fails, errReported)
@@ -53,11 +53,11 @@ Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a chec
 	return cmd
 }
 
-func showFindings(w io.Writer, found []doctor.Finding) {
+func showDoctorFindings(w io.Writer, found []doctor.Finding) {
 	for _, f := range found {
-		display.Paragraph(w, fmt.Sprintf("%-4s  ", f.Status), f.Check+": "+f.Detail)
+		display.PrintParagraph(w, fmt.Sprintf("%-4s  ", f.Status), f.Check+": "+f.Detail)
 		if f.Remedy != "" {
-			display.Paragraph(w, "      → ", f.Remedy)
+			display.PrintParagraph(w, "      → ", f.Remedy)
 		}
 	}
 }

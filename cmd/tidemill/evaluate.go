@@ -39,8 +39,8 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	for _, name := range []string{"precision", "recall", "share"} {
 		fl.Lookup(name).DefValue = "" // otherwise the help would show [] as the default
 	}
-	groupFlags(cmd, inputGroup, "format")
-	groupFlags(cmd, serverGroup, "serving")
+	setFlagHelpGroup(cmd, inputGroup, "format")
+	setFlagHelpGroup(cmd, serverGroup, "serving")
 	cmd.ValidArgsFunction = jobNameCompleter(p)
 }
 
@@ -59,7 +59,7 @@ func (f *evaluateFlags) check(cmd *cobra.Command) error {
 			if !(wanted > 0 && wanted <= 1) {
 				return tidemill.Invalid("--%s %v is out of range", "give a number above 0 and at most 1, such as 0.05 for 5 %", metric, wanted)
 			}
-			f.Goals = append(f.Goals, evalmetrics.Goal{Metric: metric, Wanted: wanted})
+			f.Goals = append(f.Goals, evalmetrics.MetricTarget{Metric: metric, Wanted: wanted})
 		}
 	}
 	return nil
@@ -98,7 +98,7 @@ minute for 1,000.`,
   tidemill evaluate churn@7 customers --json`,
 		Args: argCountValidator(2, 2, "MODEL[@V]", "FILE|TOPIC"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			if _, _, err := parse.ModelVersionRef(given[0]); err != nil && !exported.IsFileArgument(given[0]) {
+			if _, _, err := parse.ModelVersionRef(given[0]); err != nil && !exported.ArgumentNamesFile(given[0]) {
 				return err
 			}
 			if err := f.check(cmd); err != nil {

@@ -20,8 +20,8 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 		who = "the baseline, which serves in place of a version"
 	}
 	fmt.Fprintf(w, "%s, %s, on %s rows\n", e.Model, who, display.Count(e.Rows))
-	for _, remark := range e.Remarks(display.Count) {
-		display.Paragraph(w, "  ", display.EscapeCell(remark))
+	for _, remark := range e.SkipMessagesAndNotes(display.Count) {
+		display.PrintParagraph(w, "  ", display.EscapeCell(remark))
 	}
 	var lines [][]string
 	line := func(what string, v, constant *float64) {
@@ -50,11 +50,11 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	}
 	if q := e.Quantiles; q != nil {
 		fmt.Fprintln(w)
-		display.PrintTable(w, []string{"RANGE", "EXPECTED", "COVERAGE", "MEAN-WIDTH"}, chart.CoverageTableRows(q))
+		display.PrintTable(w, []string{"RANGE", "EXPECTED", "COVERAGE", "MEAN-WIDTH"}, chart.IntervalCoverageTableRows(q))
 		fmt.Fprintf(w, "mean pinball loss: %s\n", display.FormatNumber(&q.Pinball))
 	}
 	showThresholds(w, e)
-	showThresholdsForGoals(w, e)
+	showThresholdsForMetricGoals(w, e)
 	if len(e.Calibration) > 0 {
 		lines = nil
 		for _, b := range e.Calibration {
@@ -66,7 +66,7 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	if len(e.Classes) > 0 {
 		lines = nil
 		for _, c := range e.Classes {
-			lines = append(lines, []string{display.Clip(c.Class, 40), display.Count(c.Rows), display.FormatNumber(c.Precision), display.FormatNumber(c.Recall), display.FormatNumber(c.F1), display.FormatNumber(c.AUC)})
+			lines = append(lines, []string{display.TruncateWithEllipsis(c.Class, 40), display.Count(c.Rows), display.FormatNumber(c.Precision), display.FormatNumber(c.Recall), display.FormatNumber(c.F1), display.FormatNumber(c.AUC)})
 		}
 		fmt.Fprintln(w)
 		display.Table(w, "CLASS ROWS PRECISION RECALL F1 AUC", lines)
@@ -87,7 +87,7 @@ func showThresholds(w io.Writer, e *evaluator.Evaluation) {
 	display.Table(w, "THRESHOLD PRECISION RECALL FLAGGED", lines)
 }
 
-func showThresholdsForGoals(w io.Writer, e *evaluator.Evaluation) {
+func showThresholdsForMetricGoals(w io.Writer, e *evaluator.Evaluation) {
 	if len(e.Choices) == 0 {
 		return
 	}
@@ -116,7 +116,7 @@ func showSliceMetrics(w io.Writer, e *evaluator.Evaluation) {
 		lines [][]string
 	)
 	for _, s := range shown {
-		line := []string{display.Clip(s.Value, 40), display.Count(s.Rows)}
+		line := []string{display.TruncateWithEllipsis(s.Value, 40), display.Count(s.Rows)}
 		switch {
 		case e.RMSE != nil:
 			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.FormatNumber(s.RMSE), display.FormatNumber(s.ConstantRMSE), display.FormatNumber(s.MAE), display.FormatNumber(s.MeanError))

@@ -130,8 +130,8 @@ func nearestCommand(cmd *cobra.Command, what string) string {
 	return tidemill.Nearest(quoted[1], names)
 }
 
-// hasJSON reports whether args contains the flag --json.
-func hasJSON(args []string) bool {
+// hasJSONFlag reports whether args contains the flag --json.
+func hasJSONFlag(args []string) bool {
 	if i := slices.Index(args, "--"); i >= 0 {
 		args = args[:i]
 	}

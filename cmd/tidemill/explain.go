@@ -77,7 +77,7 @@ a text that change the prediction the most.`,
 		},
 	}
 	addTargetNodeFlags(cmd, &r.Target)
-	addRequestRowFlags(cmd, &r)
+	addPredictRequestFlags(cmd, &r)
 	cmd.ValidArgsFunction = jobNameCompleter(&r.Target)
 	return cmd
 }
@@ -91,7 +91,7 @@ func showVersionDecision(w io.Writer, e judge.Explanation) {
 	case e.Serves:
 		fmt.Fprint(w, "it serves.\n")
 	case len(e.Constant) > 0:
-		fmt.Fprintf(w, "it was withdrawn, and %s serves in its place until a version does better.\n", baselineText(e.Constant))
+		fmt.Fprintf(w, "it was withdrawn, and %s serves in its place until a version does better.\n", describeConstantBaseline(e.Constant))
 	case e.Withdrawn:
 		fmt.Fprint(w, "it was withdrawn, and another version serves now.\n")
 	case e.Decision == tidemill.Published:
@@ -100,7 +100,7 @@ func showVersionDecision(w io.Writer, e judge.Explanation) {
 		fmt.Fprintf(w, "it does not serve; it is %s.\n", e.Decision)
 	}
 	if e.Served != nil {
-		display.Paragraph(w, "Served: ", e.Served.String()+".")
+		display.PrintParagraph(w, "Served: ", e.Served.String()+".")
 	}
 	if len(e.Labels) > 0 {
 		fmt.Fprintf(w, "Requests can select it by label: %s.\n", strings.Join(e.Labels, ", "))
@@ -113,20 +113,20 @@ func showVersionDecision(w io.Writer, e judge.Explanation) {
 	if n := len(e.Decisions); n > 0 {
 		why += " on " + display.Time(e.Decisions[n-1].At)
 	}
-	display.Paragraph(w, "  ", why+": "+e.Reason)
+	display.PrintParagraph(w, "  ", why+": "+e.Reason)
 	if e.Waits != "" {
-		display.Paragraph(w, "  ", e.Waits)
+		display.PrintParagraph(w, "  ", e.Waits)
 	}
 	if c := e.Champion; c != nil {
 		text := describeChampionChange(c) + " on " + display.Time(c.At)
 		if c.Why != "" && c.Why != e.Reason {
 			text += ": " + c.Why
 		}
-		display.Paragraph(w, "  ", text)
+		display.PrintParagraph(w, "  ", text)
 	}
 
 	fmt.Fprint(w, "\nOrigin\n")
-	row := fieldPrinter(w, 10)
+	row := newNameValuePrinter(w, 10)
 	row("examples", "%s, up to offsets %v", display.Count(e.Examples), []int64(e.Cut))
 	if e.Watermark > 0 {
 		row("watermark", "every event up to %s", display.Time(time.UnixMilli(e.Watermark)))
@@ -158,13 +158,13 @@ func showVersionDecision(w io.Writer, e judge.Explanation) {
 	if n := len(e.Decisions); n > 1 {
 		fmt.Fprint(w, "\nEarlier decisions\n")
 		for _, d := range e.Decisions[:n-1] {
-			display.Paragraph(w, "  "+display.Time(d.At)+"  ", fmt.Sprintf("%s by %s: %s", d.Decision, d.By, d.Reason))
+			display.PrintParagraph(w, "  "+display.Time(d.At)+"  ", fmt.Sprintf("%s by %s: %s", d.Decision, d.By, d.Reason))
 		}
 	}
 }
 
-// baselineText describes the constant baseline, given its value for each output.
-func baselineText(values []float32) string {
+// describeConstantBaseline describes the constant baseline, given its value for each output.
+func describeConstantBaseline(values []float32) string {
 	words := make([]string, len(values))
 	for i, v := range values {
 		words[i] = strconv.FormatFloat(float64(v), 'g', 4, 32)

@@ -25,7 +25,7 @@ func (a *app) printExplainedRow(e *predict.Explanation) error {
 	s := &e.Summary
 	var lines [][]string
 	for _, c := range s.Computed {
-		lines = append(lines, []string{display.Clip(c.Column, 40), c.Value})
+		lines = append(lines, []string{display.TruncateWithEllipsis(c.Column, 40), c.Value})
 	}
 	if len(lines) > 0 {
 		display.Table(a.out, "COLUMN VALUE", lines)
@@ -33,7 +33,7 @@ func (a *app) printExplainedRow(e *predict.Explanation) error {
 	}
 	lines = [][]string{{"prediction", fmt.Sprintf("%s, by version %d", s.Prediction, e.Version)}}
 	if e.Class != "" {
-		lines = append(lines, []string{"class", fmt.Sprintf("%s, with probability %.4g", display.Clip(e.Class, 40), s.Probability)})
+		lines = append(lines, []string{"class", fmt.Sprintf("%s, with probability %.4g", display.TruncateWithEllipsis(e.Class, 40), s.Probability)})
 	}
 	if e.MemoryThrough != nil {
 		upTo := "include the rows appended up to " + display.Time(*e.MemoryThrough)
@@ -43,13 +43,13 @@ func (a *app) printExplainedRow(e *predict.Explanation) error {
 		lines = append(lines, []string{"windowed aggregates", upTo})
 	}
 	display.PrintTable(a.out, nil, lines)
-	showContributions(a.out, s)
+	showColumnContributions(a.out, s)
 	showWordContributions(a.out, s.Words)
 	return nil
 }
 
-// showContributions prints each column's contribution to a prediction, the base value and their sum.
-func showContributions(w io.Writer, s *predict.ExplanationSummary) {
+// showColumnContributions prints each column's contribution to a prediction, the base value and their sum.
+func showColumnContributions(w io.Writer, s *predict.ExplanationSummary) {
 	if s.Columns == nil {
 		return
 	}
@@ -57,7 +57,7 @@ func showContributions(w io.Writer, s *predict.ExplanationSummary) {
 	rest := 0.0
 	for i, t := range s.Columns {
 		if i < contributionsShown {
-			lines = append(lines, []string{display.Clip(t.Column, 40), display.Clip(t.Value, 40), display.FormatSigned(t.Contribution)})
+			lines = append(lines, []string{display.TruncateWithEllipsis(t.Column, 40), display.TruncateWithEllipsis(t.Value, 40), display.FormatSigned(t.Contribution)})
 		} else {
 			rest += t.Contribution
 		}
@@ -77,7 +77,7 @@ func showWordContributions(w io.Writer, words []predict.ScoreContribution) {
 	}
 	var lines [][]string
 	for _, t := range words[:min(len(words), wordsShown)] {
-		lines = append(lines, []string{display.Clip(t.Value, 40), display.Clip(t.Column, 40), display.FormatSigned(t.Contribution)})
+		lines = append(lines, []string{display.TruncateWithEllipsis(t.Value, 40), display.TruncateWithEllipsis(t.Column, 40), display.FormatSigned(t.Contribution)})
 	}
 	fmt.Fprintln(w)
 	display.Table(w, "WORD COLUMN CONTRIBUTION", lines)

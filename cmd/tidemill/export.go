@@ -35,7 +35,7 @@ when the file is loaded, and explanations compare with them. --no-probes leaves 
 			if err != nil {
 				return err
 			}
-			return a.printResult(out, func(w io.Writer) { showExported(w, out) })
+			return a.printResult(out, func(w io.Writer) { showExportedModelSummary(w, out) })
 		},
 	}
 	addTargetNodeFlags(cmd, &f.Target)
@@ -51,7 +51,7 @@ var otherFormats = map[string]string{
 	".pb": "a TensorFlow file", ".tflite": "a TensorFlow Lite file", ".h5": "a Keras file", ".keras": "a Keras file", ".safetensors": "a safetensors file",
 }
 
-func showExported(w io.Writer, e *modelctl.Exported) {
+func showExportedModelSummary(w io.Writer, e *modelctl.Exported) {
 	fmt.Fprintf(w, "%s: version %d of model %s, %s bytes\n", e.File, e.Version, e.Model, display.Count(e.Bytes))
 	if format := otherFormats[strings.ToLower(filepath.Ext(e.File))]; format != "" {
 		fmt.Fprintf(w, "despite its name, the file is not %s: it has Tidemill's own format, which only Tidemill reads\n", format)
@@ -60,6 +60,6 @@ func showExported(w io.Writer, e *modelctl.Exported) {
 		fmt.Fprintln(w, "it contains up to 16 rows of the topic; --no-probes leaves them out")
 	}
 	if len(e.Windows) > 0 {
-		fmt.Fprintf(w, "requests must contain its windowed aggregates (%s); predict --replay computes them from earlier rows\n", display.Clip(strings.Join(e.Windows, ", "), 80))
+		fmt.Fprintf(w, "requests must contain its windowed aggregates (%s); predict --replay computes them from earlier rows\n", display.TruncateWithEllipsis(strings.Join(e.Windows, ", "), 80))
 	}
 }

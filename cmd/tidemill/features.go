@@ -58,11 +58,11 @@ same name.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&o.Output, "output", "", "table to write: a name that ends in .parquet, .arrow or .csv")
-	addStreamOnlyFlags(cmd, &o.Target, &o.StreamURL)
+	addStreamClientFlags(cmd, &o.Target, &o.StreamURL)
 	fl.StringVar(&format, "format", "", "format of FILE: csv, tsv, jsonl, libsvm, arrow or parquet (default: by the file's name)")
 	addTextLayoutFlags(cmd, &o.Read)
 	_ = cmd.MarkFlagFilename("output", "parquet", "arrow", "csv")
-	groupFlags(cmd, inputGroup, "format")
+	setFlagHelpGroup(cmd, inputGroup, "format")
 	return cmd
 }
 

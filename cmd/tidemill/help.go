@@ -37,8 +37,8 @@ const (
 	referenceKey = "reference" // command annotation with text that "help COMMAND" appends, but --help omits
 )
 
-// groupFlags puts flags of cmd into a group of the help.
-func groupFlags(cmd *cobra.Command, title string, names ...string) {
+// setFlagHelpGroup puts flags of cmd into a group of the help.
+func setFlagHelpGroup(cmd *cobra.Command, title string, names ...string) {
 	for _, name := range names {
 		if err := cmd.Flags().SetAnnotation(name, groupKey, []string{title}); err != nil {
 			panic(err) // programming error: the command has no flag of this name
@@ -50,7 +50,7 @@ func groupFlags(cmd *cobra.Command, title string, names ...string) {
 func printHelp(cmd *cobra.Command, _ []string) {
 	w := cmd.OutOrStdout()
 	if !cmd.Runnable() && !cmd.HasSubCommands() {
-		printReference(w, cmd.Annotations[referenceKey])
+		printWrappedHelpText(w, cmd.Annotations[referenceKey])
 		return
 	}
 	fmt.Fprintf(w, "%s\n\nUsage:\n", strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)))
@@ -72,7 +72,7 @@ func printHelp(cmd *cobra.Command, _ []string) {
 	}
 	if text := cmd.Annotations[referenceKey]; text != "" && !cmd.Flags().Changed("help") {
 		fmt.Fprintln(w)
-		printReference(w, text)
+		printWrappedHelpText(w, text)
 	}
 }
 
@@ -119,8 +119,8 @@ func printFlags(w io.Writer, cmd *cobra.Command) {
 	}
 }
 
-// printReference prints text that has paragraphs and aligned tables. It wraps each paragraph, and the last column of each table.
-func printReference(w io.Writer, text string) {
+// printWrappedHelpText prints text that has paragraphs and aligned tables. It wraps each paragraph, and the last column of each table.
+func printWrappedHelpText(w io.Writer, text string) {
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, " \n")
 		lead, last := "", line
@@ -128,10 +128,10 @@ func printReference(w io.Writer, text string) {
 			lead, last = line[:i+2], line[i+2:]
 		}
 		if len(lead) > display.Width*3/4 { // too little room remains, so continue on the next line
-			display.Paragraph(w, "", strings.TrimRight(lead, " "))
+			display.PrintParagraph(w, "", strings.TrimRight(lead, " "))
 			lead = "      "
 		}
-		display.Paragraph(w, lead, last)
+		display.PrintParagraph(w, lead, last)
 	}
 }
 

@@ -55,7 +55,7 @@ For several classes, give prediction_0, prediction_1 and so on, in the file's or
 			if err != nil {
 				return err
 			}
-			return a.printResult(out, func(w io.Writer) { showImport(w, o.File, &out) })
+			return a.printResult(out, func(w io.Writer) { showModelImportResult(w, o.File, &out) })
 		},
 	}
 	addTargetNodeFlags(cmd, &p)
@@ -75,7 +75,7 @@ For several classes, give prediction_0, prediction_1 and so on, in the file's or
 	return cmd
 }
 
-func showImport(w io.Writer, file string, out *jobs.Imported) {
+func showModelImportResult(w io.Writer, file string, out *jobs.Imported) {
 	fmt.Fprintf(w, "%s is version %d of model %s\n\n", file, out.Version, out.Model)
 	var rows [][]string
 	for i, j := range out.Joins {

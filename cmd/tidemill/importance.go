@@ -26,7 +26,7 @@ func showImportance(w io.Writer, e *evaluator.Evaluation) {
 	fmt.Fprintf(w, "\nPermutation importance: increase in %s when a column is shuffled (on %s rows, starting from %s)\n", loss, display.Count(i.Rows), display.FormatNumber(&i.Value))
 	var lines [][]string
 	for _, c := range i.Columns[:min(importanceShown, len(i.Columns))] {
-		lines = append(lines, []string{display.Clip(c.Name, 40), display.FormatNumber(&c.Importance), "± " + display.FormatNumber(&c.Spread)})
+		lines = append(lines, []string{display.TruncateWithEllipsis(c.Name, 40), display.FormatNumber(&c.Importance), "± " + display.FormatNumber(&c.Spread)})
 	}
 	display.Table(w, "COLUMN IMPORTANCE SPREAD", lines)
 	if more := len(i.Columns) - importanceShown; more > 0 {
@@ -48,11 +48,11 @@ func showImportance(w io.Writer, e *evaluator.Evaluation) {
 	lines = nil
 	for _, c := range i.Columns {
 		for _, p := range c.Dependence {
-			value := display.Clip(string(p.Value), 40)
+			value := display.TruncateWithEllipsis(string(p.Value), 40)
 			if x, err := strconv.ParseFloat(value, 64); err == nil {
 				value = display.FormatNumber(&x)
 			}
-			lines = append(lines, []string{display.Clip(c.Name, 40), value, display.FormatNumber(&p.Mean[output])})
+			lines = append(lines, []string{display.TruncateWithEllipsis(c.Name, 40), value, display.FormatNumber(&p.Mean[output])})
 		}
 	}
 	display.Table(w, "COLUMN VALUE PREDICTION", lines)

@@ -31,7 +31,7 @@ func showInferredColumnUses(w io.Writer, c *tidemill.Choice) {
 		shown = shown[:columnsShown]
 	}
 	for _, u := range shown {
-		rows = append(rows, []string{"  " + display.Clip(u.Name, 40), u.As, u.Why})
+		rows = append(rows, []string{"  " + display.TruncateWithEllipsis(u.Name, 40), u.As, u.Why})
 	}
 	display.Table(w, "  COLUMN USED-AS WHY", rows)
 	if len(rest) > 0 {
@@ -47,12 +47,12 @@ func showInferredColumnUses(w io.Writer, c *tidemill.Choice) {
 		fmt.Fprintf(w, "  … and %d more (%s)\n", len(c.Columns)-columnsShown, strings.Join(parts, ", "))
 	}
 	for _, n := range c.Notes {
-		display.Paragraph(w, "  note: ", n)
+		display.PrintParagraph(w, "  note: ", n)
 	}
 }
 
-// addMinimalJobFlags adds the flags that describe a job without a job file.
-func addMinimalJobFlags(f *pflag.FlagSet, j *jobfile.MinimalJob) {
+// addJobDefinitionFlags adds the flags that describe a job without a job file.
+func addJobDefinitionFlags(f *pflag.FlagSet, j *jobfile.JobFromFlags) {
 	f.StringVar(&j.Label, "label", "", "column to predict; all other settings are inferred from the data")
 	f.BoolVar(&j.Anomalies, "anomalies", false, "find unusual rows, without a label")
 	f.StringSliceVar(&j.By, "by", nil, "with --anomalies: columns of a key, such as the user, with whose earlier rows each row is also compared")

@@ -48,7 +48,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
 				return err
 			}
 			defer b.Close()
-			if isBackup, err := backup.IsDestination(cmd.Context(), b); err != nil {
+			if isBackup, err := backup.IsBackupBucket(cmd.Context(), b); err != nil {
 				return err
 			} else if isBackup {
 				return a.listBackups(cmd.Context(), b, backup.ListOptions{Verify: verify})
@@ -65,7 +65,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
 			if _, err := os.Stat(filepath.Join(given[0], "stream")); err == nil && verify {
 				r.Unchecked = append(r.Unchecked, "the rows in the folder stream; a node checks them when it reads them")
 			}
-			if err := a.printResult(r, func(w io.Writer) { showStore(w, r) }); err != nil {
+			if err := a.printResult(r, func(w io.Writer) { showStoreInspectionReport(w, r) }); err != nil {
 				return err
 			}
 			if n := len(r.Damage); n > 0 {
@@ -87,7 +87,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
 	return cmd
 }
 
-func showStore(w io.Writer, r *inspect.Report) {
+func showStoreInspectionReport(w io.Writer, r *inspect.Report) {
 	if len(r.Jobs)+len(r.Models) == 0 {
 		fmt.Fprintln(w, "the store has no jobs and no models")
 	}

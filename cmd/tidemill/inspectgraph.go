@@ -56,7 +56,7 @@ func (a *app) inspectExported(ctx context.Context, name string) error {
 	}
 	return a.printResult(out, func(w io.Writer) {
 		fmt.Fprintln(w, "an exported Tidemill model; its files match their checksums")
-		showExported(w, out)
+		showExportedModelSummary(w, out)
 	})
 }
 

@@ -51,7 +51,7 @@ func newJobCommand(a *app) *cobra.Command {
 	fmt.Fprint(long, "Show or control a job. VERB is one of the following.\n\n")
 	for _, v := range jobVerbs {
 		verbs = append(verbs, v.name)
-		display.Paragraph(long, fmt.Sprintf("  %-16s ", v.name), v.what)
+		display.PrintParagraph(long, fmt.Sprintf("  %-16s ", v.name), v.what)
 	}
 	fmt.Fprint(long, "\nFor the keys of a job file, run: tidemill help job")
 	cmd := &cobra.Command{
@@ -94,7 +94,7 @@ func newJobCommand(a *app) *cobra.Command {
 			if err := replay.validate(verb); err != nil {
 				return err
 			}
-			label, err := savepointName(verb, given)
+			label, err := savepointNameFromArgs(verb, given)
 			if err != nil {
 				return err
 			}
@@ -120,9 +120,9 @@ func newJobCommand(a *app) *cobra.Command {
 			case yaml || inSQL:
 				return a.printJobFile(ctx, c, name, inSQL)
 			case strings.Contains(verb, "savepoint"):
-				return a.runSavepointVerb(ctx, c, name, verb, label, why)
+				return a.runSavepointSubcommand(ctx, c, name, verb, label, why)
 			case verb == jobs.VerbReplayDead:
-				return a.replayDead(ctx, c, name, replay)
+				return a.replayDeadLetters(ctx, c, name, replay)
 			case verb == "watch":
 				return a.watchJob(ctx, c, name)
 			case verb == "wait":

@@ -95,8 +95,8 @@ func (f *replayDeadFlags) validate(verb string) error {
 	return nil
 }
 
-// replayDead sends dead letters back to training, and prints the counts.
-func (a *app) replayDead(ctx context.Context, c *connect.Cluster, name string, f replayDeadFlags) error {
+// replayDeadLetters sends dead letters back to training, and prints the counts.
+func (a *app) replayDeadLetters(ctx context.Context, c *connect.Cluster, name string, f replayDeadFlags) error {
 	st, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.ReplayStatus, error) {
 		return c.Jobs.Replay(ctx, name, f.reason, f.limit)
 	})

@@ -21,9 +21,9 @@ func showJob(w io.Writer, st jobs.Status) {
 		fmt.Fprintf(w, ": %s", errtext.StripErrorKinds(st.Reason))
 	}
 	fmt.Fprintln(w)
-	row := fieldPrinter(w, 11)
+	row := newNameValuePrinter(w, 11)
 	problems := st.ListProblems()
-	showProblems(w, problems)
+	showJobProblems(w, problems)
 	if st.Pipe != nil {
 		showPipe(row, st)
 		return
@@ -74,7 +74,7 @@ func showJob(w io.Writer, st jobs.Status) {
 	}
 	for i, m := range st.Partitions {
 		if len(lanes) == 0 || i < len(st.Origins) && st.Origins[i].Topic != "" && st.Origins[i].Topic != st.Topic {
-			partitions = append(partitions, fmt.Sprintf("%d%s on %s", i, partitionSource(st, i), m))
+			partitions = append(partitions, fmt.Sprintf("%d%s on %s", i, partitionSourceName(st, i), m))
 		}
 	}
 	if len(lanes) > 0 {
@@ -100,14 +100,14 @@ func showJob(w io.Writer, st jobs.Status) {
 func showProgressiveLosses(row func(name, format string, args ...any), st jobs.Status) {
 	u := numtext.LossUnit{Regression: st.Regression}
 	if p := st.Progress; p.Examples > 0 {
-		s := fmt.Sprintf("%s %s (baseline %s)", u.Name(), display.Number(u.ConvertLoss(p.Loss)), display.Number(u.ConvertLoss(p.PriorLoss)))
+		s := fmt.Sprintf("%s %s (baseline %s)", u.Name(), display.Number(u.LossForDisplay(p.Loss)), display.Number(u.LossForDisplay(p.PriorLoss)))
 		if p.Accuracy > 0 {
 			s += fmt.Sprintf(", accuracy %s (repeating the last label %s)", display.Number(p.Accuracy), display.Number(p.NoChangeAccuracy))
 		}
 		row("progressive", "%s%s over all examples", s, aucSuffix(p))
 	}
 	if p := st.Recent; p.Examples > 0 {
-		s := u.Name() + " " + display.Number(u.ConvertLoss(p.Loss))
+		s := u.Name() + " " + display.Number(u.LossForDisplay(p.Loss))
 		if p.Accuracy > 0 {
 			s += ", accuracy " + display.Number(p.Accuracy)
 		}
@@ -143,13 +143,13 @@ func jobStatusLine(st jobs.Status) string {
 	}
 	u := numtext.LossUnit{Regression: st.Regression}
 	if f := st.Served; f != nil {
-		s += fmt.Sprintf("  served %s %s, baseline %s", u.Name(), display.Short(u.ConvertLoss(f.Loss)), display.Short(u.ConvertLoss(f.Baseline)))
+		s += fmt.Sprintf("  served %s %s, baseline %s", u.Name(), display.Short(u.LossForDisplay(f.Loss)), display.Short(u.LossForDisplay(f.Baseline)))
 		if !f.AtDelay {
 			s += " (not at the label delay)"
 		}
 	}
 	if r := st.Recent; r.Examples > 0 {
-		s += "  progressive " + u.Name() + " " + display.Number(u.ConvertLoss(r.Loss))
+		s += "  progressive " + u.Name() + " " + display.Number(u.LossForDisplay(r.Loss))
 		if r.Accuracy > 0 {
 			s += "  accuracy " + display.Number(r.Accuracy)
 		}
@@ -173,9 +173,9 @@ func totalLag(all []wire.Lag) (rows int64, seconds float64) {
 	return rows, seconds
 }
 
-// partitionSource names the source of a job's partition. It returns "" if that is the partition with the same number in the
+// partitionSourceName names the source of a job's partition. It returns "" if that is the partition with the same number in the
 // job's topic.
-func partitionSource(st jobs.Status, partition int) string {
+func partitionSourceName(st jobs.Status, partition int) string {
 	if partition >= len(st.Origins) {
 		return ""
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// showProblems prints a job's problems. They are not wrapped, so that grep finds each one whole.
-func showProblems(w io.Writer, problems []wire.Problem) {
+// showJobProblems prints a job's problems. They are not wrapped, so that grep finds each one whole.
+func showJobProblems(w io.Writer, problems []wire.Problem) {
 	for _, p := range problems {
 		if p.Kind == wire.ProblemFailed || p.Kind == wire.ProblemPaused { // the first line has the reason
 			fmt.Fprintf(w, "  %s\n", p.Remedy)
@@ -35,8 +35,8 @@ func printAllJobProblems(w io.Writer, list []jobs.Status) {
 	}
 }
 
-// jobReason returns the entry of a job in the column REASON.
-func jobReason(j *jobs.Status) string {
+// jobStateReasonText returns the entry of a job in the column REASON.
+func jobStateReasonText(j *jobs.Status) string {
 	if problems := j.ListProblems(); j.Reason == "" && len(problems) > 0 {
 		return strings.ToLower(problems[0].Title)
 	}

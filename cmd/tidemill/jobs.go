@@ -56,13 +56,13 @@ func listJobs(w io.Writer, list []jobs.Status) {
 	early := false // true if some job's loss was measured before its label delay had passed since training
 	for _, j := range list {
 		if p := j.Pipe; p != nil {
-			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", jobReason(&j)})
+			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", jobStateReasonText(&j)})
 			continue
 		}
 		if a := j.Alerts; a != nil {
 			rows = append(rows, []string{
 				j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion),
-				"alerts " + progress.FormatAlertRate(a.Rate()), "budget " + progress.FormatAlertRate(a.Budget.Share()), "–", "–", jobReason(&j),
+				"alerts " + progress.FormatAlertRate(a.ShareOfRows()), "budget " + progress.FormatAlertRate(a.Budget.Share()), "–", "–", jobStateReasonText(&j),
 			})
 			continue
 		}
@@ -73,7 +73,7 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		u := numtext.LossUnit{Regression: j.Regression}
 		loss, baseline := "–", "–"
 		if s := j.Served; s != nil {
-			loss, baseline = display.Short(u.ConvertLoss(s.Loss)), display.Short(u.ConvertLoss(s.Baseline))
+			loss, baseline = display.Short(u.LossForDisplay(s.Loss)), display.Short(u.LossForDisplay(s.Baseline))
 			if j.Regression {
 				loss = "RMSE " + loss
 			}
@@ -83,7 +83,7 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		}
 		rows = append(rows, []string{
 			j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion), loss, baseline,
-			formatMetric(j.Recent.Examples, u.ConvertLoss(j.Recent.Loss)), accuracy, jobReason(&j),
+			formatMetric(j.Recent.Examples, u.LossForDisplay(j.Recent.Loss)), accuracy, jobStateReasonText(&j),
 		})
 	}
 	display.Table(w, "JOB STATE TOPIC EXAMPLES LIVE SERVED-LOSS BASELINE PROGRESSIVE ACCURACY REASON", rows)

@@ -28,7 +28,7 @@ func (f *kafkaFlags) add(cmd *cobra.Command) {
 	fl.StringVar(&f.sasl.Mechanism, "kafka-sasl", "", "SASL mechanism: plain, scram-sha-256 or scram-sha-512")
 	fl.StringVar(&f.sasl.User, "kafka-user", "", "SASL user name")
 	fl.StringVar(&f.sasl.PasswordFile, "kafka-password-file", "", "file that holds the SASL password")
-	groupFlags(cmd, kafkaGroup, "kafka", "kafka-tls", "kafka-tls-ca", "kafka-tls-cert", "kafka-tls-key", "kafka-sasl", "kafka-user", "kafka-password-file")
+	setFlagHelpGroup(cmd, kafkaGroup, "kafka", "kafka-tls", "kafka-tls-ca", "kafka-tls-cert", "kafka-tls-key", "kafka-sasl", "kafka-user", "kafka-password-file")
 	_ = cmd.RegisterFlagCompletionFunc("kafka-sasl", cobra.FixedCompletions([]string{tidemill.SASLPlain, tidemill.SASLScram256, tidemill.SASLScram512}, cobra.ShellCompDirectiveNoFileComp))
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/learn"
 	"github.com/tidemill/tidemill/internal/cli/start"
@@ -53,6 +54,10 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
   tidemill learn logins.csv --anomalies --by user --output scored.csv`,
 		Args: argCountValidator(1, -1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
+			if l.Job.Label == "" && !l.Job.Anomalies {
+				return tidemill.Invalid("--label is missing",
+					"name the column to predict: tidemill learn "+given[0]+" --label COLUMN; to find unusual rows without a label, write --anomalies")
+			}
 			if err := l.Job.Check(); err != nil {
 				return err
 			}
@@ -70,13 +75,13 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 			}
 			l.Console, l.Examples, l.NewParquet = a.console(), !a.json, parquet.NewWriter
 			l.Node.LogFormat = "text"
-			a.fillInNodeOptions(cmd, &l.Node)
+			a.applyNodeOptionDefaults(cmd, &l.Node)
 			return learn.Run(cmd.Context(), l, func(r *learn.Result) error { return a.printLearnResult(r, l.Job.Label) })
 		},
 	}
 	fl := cmd.Flags()
 	l.Job.Delay.Forever = true
-	addMinimalJobFlags(fl, &l.Job)
+	addJobDefinitionFlags(fl, &l.Job)
 	addTargetNodeFlags(cmd, &l.Target)
 	addStreamFlags(cmd, &l.Target, &l.StreamURL)
 	fl.BoolVar(&l.Exit, "exit", false, "exit after training instead of continuing to serve")
@@ -90,7 +95,7 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 	fl.BoolVar(&l.Table.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	fl.StringVar(&l.Node.LogLevel, "log-level", "error", "log level of the node that this command starts: debug, info, warn or error")
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(start.LogLevels, cobra.ShellCompDirectiveNoFileComp))
-	groupFlags(cmd, inputGroup, "format", "schema", "fill-short")
-	groupFlags(cmd, serverGroup, "log-level")
+	setFlagHelpGroup(cmd, inputGroup, "format", "schema", "fill-short")
+	setFlagHelpGroup(cmd, serverGroup, "log-level")
 	return cmd
 }

@@ -22,14 +22,14 @@ func (a *app) printLearnResult(r *learn.Result, label string) error {
 	return a.printResult(r, func(w io.Writer) {
 		showInferredColumnUses(w, r.Status.Choice)
 		for _, n := range r.RunNotes {
-			display.Paragraph(w, "  note: ", n)
+			display.PrintParagraph(w, "  note: ", n)
 		}
 		if r.Alerts != nil {
 			showUnusualRows(w, r)
 		} else {
 			showServedAndProgressiveLoss(w, r, label)
 		}
-		showChampionAndExamples(w, r)
+		showChampionAndExampleRequests(w, r)
 		if r.JobFile != "" {
 			fmt.Fprintf(w, "\nThe job file with all inferred settings is %s\n", r.JobFile)
 		}
@@ -40,38 +40,38 @@ func (a *app) printLearnResult(r *learn.Result, label string) error {
 func showServedAndProgressiveLoss(w io.Writer, r *learn.Result, label string) {
 	fmt.Fprintf(w, "\n%s: trained on %s rows, %s rows/s\n", r.Model, display.Count(r.Rows), display.Count(int64(r.RowsPerSecond)))
 	if r.Served != nil {
-		display.Paragraph(w, "  served       ", r.Served.String())
+		display.PrintParagraph(w, "  served       ", r.Served.String())
 	}
 	p, u := r.Status.Progress, numtext.LossUnit{Regression: r.Task == tidemill.Regression}
-	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), display.Short(u.ConvertLoss(r.Loss)), display.Short(u.ConvertLoss(r.ConstantLoss)), u.ConvertLossRatio(p.NE))
+	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), display.Short(u.LossForDisplay(r.Loss)), display.Short(u.LossForDisplay(r.ConstantLoss)), u.LossRatioForDisplay(p.NE))
 	if r.Task != tidemill.Regression {
 		fmt.Fprintf(w, "               accuracy %s; repeating the last label: %s\n", display.Percent(p.Accuracy), display.Percent(p.NoChangeAccuracy))
 	}
-	display.Paragraph(w, "", "\n"+r.Verdict)
+	display.PrintParagraph(w, "", "\n"+r.Verdict)
 	if s := r.Served; s != nil && r.Task == tidemill.Regression {
-		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, which predicts the mean, has %s.\n", label, display.Short(u.ConvertLoss(learn.ModelLoss(s))), display.Short(u.ConvertLoss(s.Baseline)))
+		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, which predicts the mean, has %s.\n", label, display.Short(u.LossForDisplay(learn.ModelLoss(s))), display.Short(u.LossForDisplay(s.Baseline)))
 	}
 	fmt.Fprint(w, r.LeakWarning)
 }
 
-// showChampionAndExamples prints the champion, its evidence and example requests. If no version serves, it prints the reason.
-func showChampionAndExamples(w io.Writer, r *learn.Result) {
+// showChampionAndExampleRequests prints the champion, its evidence and example requests. If no version serves, it prints the reason.
+func showChampionAndExampleRequests(w io.Writer, r *learn.Result) {
 	st, v := &r.Status, r.Version
 	switch {
 	case v == nil:
 		fmt.Fprintf(w, "\nNo version was created: %s rows are too few.\n", display.Count(st.Examples))
 		return
 	case !v.Serves:
-		display.Paragraph(w, "", fmt.Sprintf("\nNo version serves yet. Version %d is %s: %s", v.Number, v.Decision, v.Reason))
+		display.PrintParagraph(w, "", fmt.Sprintf("\nNo version serves yet. Version %d is %s: %s", v.Number, v.Decision, v.Reason))
 		if !strings.Contains(v.Reason, "tidemill promote") {
 			fmt.Fprintf(w, "To serve it anyway: tidemill promote %s@%d\n", st.Model, v.Number)
 		}
 		return
 	}
-	if v.Provisional || v.By != registry.ChampionGate || baselineCheckValues(v.Evidence) == nil {
-		display.Paragraph(w, "", fmt.Sprintf("\nVersion %d serves: %s", v.Number, v.Reason))
+	if v.Provisional || v.By != registry.ChampionGate || baselineComparisonEvidence(v.Evidence) == nil {
+		display.PrintParagraph(w, "", fmt.Sprintf("\nVersion %d serves: %s", v.Number, v.Reason))
 	} else {
-		display.Paragraph(w, "", fmt.Sprintf("\nVersion %d serves: it passed the gate. For the evidence, run: tidemill explain %s", v.Number, st.Model))
+		display.PrintParagraph(w, "", fmt.Sprintf("\nVersion %d serves: it passed the gate. For the evidence, run: tidemill explain %s", v.Number, st.Model))
 	}
 	predict, curl, err := r.Example.Predict, r.Example.Curl, r.Example.Err
 	if err != nil {

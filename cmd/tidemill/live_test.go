@@ -26,7 +26,7 @@ import (
 
 // liveNode is a node with all roles in this process, listening on free ports.
 type liveNode struct {
-	*launch.LocalNode
+	*launch.InProcessNode
 	t   *testing.T
 	ctx context.Context
 }
@@ -37,7 +37,7 @@ func startLive(t *testing.T, dir string, cfg node.Config) *liveNode {
 	before := goleak.IgnoreCurrent()
 	t.Cleanup(func() { goleak.VerifyNone(t, before) })
 	cfg.DataDir, cfg.Version = dir, "test"
-	n := &liveNode{LocalNode: launchtest.Start(t, cfg), t: t, ctx: t.Context()}
+	n := &liveNode{InProcessNode: launchtest.Start(t, cfg), t: t, ctx: t.Context()}
 	if _, err := n.Leader(n.ctx); err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func main() {
 // run executes one command line and returns the exit code. When ctx ends, the command shuts down gracefully.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	stdout, stderr = display.ControlCharEscaper{W: stdout}, display.ControlCharEscaper{W: stderr}
-	a := &app{in: stdin, out: stdout, err: stderr, commands: commandRewriter{program: programName(os.Args[0])}}
+	a := &app{in: stdin, out: stdout, err: stderr, commands: commandHintRewriter{program: programName(os.Args[0])}}
 	root := newRootCommand(a)
 	root.SetArgs(args)
 	root.SetIn(stdin)
@@ -41,7 +41,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		err = usageError(cmd, err)
 		a.commands.running = cmd
 		// The flag parser may have stopped before it came to --json.
-		a.json = a.json || hasJSON(args)
+		a.json = a.json || hasJSONFlag(args)
 	}
 	if !errors.Is(err, errReported) {
 		a.printError(err)

@@ -14,7 +14,7 @@ import (
 
 // terminalFileAndWidth returns the file behind w and the terminal's width. The file is nil if w is not a terminal.
 func terminalFileAndWidth(w io.Writer) (*os.File, int) {
-	f, ok := display.UnescapedWriter(w).(*os.File)
+	f, ok := display.UnwrapEscaper(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return nil, 0
 	}
@@ -49,9 +49,9 @@ func columnTypeName(name string) string {
 	return display.EscapeCell(strings.ReplaceAll(name, "large_utf8", "text"))
 }
 
-// fieldPrinter returns a function that prints a name and its value as one row of an indented list. Names are padded to width.
-func fieldPrinter(w io.Writer, width int) func(name, format string, args ...any) {
+// newNameValuePrinter returns a function that prints a name and its value as one row of an indented list. Names are padded to width.
+func newNameValuePrinter(w io.Writer, width int) func(name, format string, args ...any) {
 	return func(name, format string, args ...any) {
-		display.Paragraph(w, fmt.Sprintf("  %-*s ", width, name), errtext.StripErrorKinds(fmt.Sprintf(format, args...)))
+		display.PrintParagraph(w, fmt.Sprintf("  %-*s ", width, name), errtext.StripErrorKinds(fmt.Sprintf(format, args...)))
 	}
 }

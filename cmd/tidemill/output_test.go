@@ -41,7 +41,7 @@ func TestNodeLogsOnlyWarningsAtATerminal(t *testing.T) {
 		if err := cmd.ParseFlags(c.flags); err != nil {
 			t.Fatal(err)
 		}
-		(&app{err: c.stderr}).fillInNodeOptions(cmd, &o)
+		(&app{err: c.stderr}).applyNodeOptionDefaults(cmd, &o)
 		if o.LogLevel != c.want {
 			t.Errorf("%T with %v: level %q, want %q", c.stderr, c.flags, o.LogLevel, c.want)
 		}

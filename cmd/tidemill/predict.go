@@ -53,7 +53,7 @@ topic's rows before it, as tidemill evaluate does.`,
 	}
 	addTargetNodeFlags(cmd, &r.Target)
 	addStreamFlags(cmd, &r.Target, &r.StreamURL)
-	addRequestRowFlags(cmd, &r)
+	addPredictRequestFlags(cmd, &r)
 	addTextLayoutFlags(cmd, &r.Read)
 	cmd.Flags().StringVar(&output, "output", "", "write the rows with their predictions to this table instead: .csv, .parquet or .arrow")
 	cmd.Flags().BoolVar(&r.Replay, "replay", false, "compute windowed aggregates along the rows, so that each row counts the earlier ones")
@@ -70,15 +70,15 @@ func addQuantilesFlag(cmd *cobra.Command, levels *[]float64, usage string) {
 	cmd.Flags().Lookup("quantiles").DefValue = "" // otherwise the help would show [] as the default
 }
 
-// addRequestRowFlags adds the flags that select a serving node and the rows to send to it.
-func addRequestRowFlags(cmd *cobra.Command, r *predict.Options) {
+// addPredictRequestFlags adds the flags that select a serving node and the rows to send to it.
+func addPredictRequestFlags(cmd *cobra.Command, r *predict.Options) {
 	fl := cmd.Flags()
 	fl.StringVar(&r.Serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir, else "+node.DefaultGRPC+")")
 	fl.StringArrayVar(&r.Rows, "row", nil, "a row, COLUMN=VALUE,… or a JSON object (repeatable; quote values with commas as in csv)")
 	fl.StringVar(&r.Path, "file", "", "file with rows; - is the standard input")
 	fl.StringVar(&r.Format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
-	groupFlags(cmd, inputGroup, "format")
-	groupFlags(cmd, serverGroup, "serving")
+	setFlagHelpGroup(cmd, inputGroup, "format")
+	setFlagHelpGroup(cmd, serverGroup, "serving")
 }
 
 // predict prints the predictions of the rows, or writes them to the table output if that is not empty.
@@ -97,27 +97,31 @@ func (a *app) predict(ctx context.Context, o predict.Options, output string) err
 	}
 	// Print the header only with the first prediction, so that an error does not appear below an empty table.
 	begun := false
-	header := func(named []predict.NamedOutput) {
+	err := predict.Run(ctx, o, func(p predict.Prediction) error {
 		if !begun {
-			fmt.Fprint(a.out, "PREDICTION  ")
-			for _, n := range named {
-				fmt.Fprintf(a.out, "%-10s  ", strings.ToUpper(n.Name))
-			}
-			fmt.Fprintln(a.out, "VERSION")
+			printPredictionLine(a.out, "PREDICTION", "VERSION", p.Named, func(n predict.NamedOutputValue) string { return strings.ToUpper(n.Name) })
 		}
 		begun = true
-	}
-	err := predict.Run(ctx, o, func(p predict.Prediction) error {
-		header(p.Named)
-		fmt.Fprintf(a.out, "%-10s  ", p.Text)
-		for _, n := range p.Named {
-			fmt.Fprintf(a.out, "%-*s  ", max(10, len(n.Name)), n.Text)
-		}
-		fmt.Fprintln(a.out, p.Version)
+		printPredictionLine(a.out, p.Text, fmt.Sprint(p.Version), p.Named, func(n predict.NamedOutputValue) string { return n.Text })
 		return nil
 	})
-	if err == nil {
-		header(nil)
+	if err == nil && !begun {
+		printPredictionLine(a.out, "PREDICTION", "VERSION", nil, nil)
 	}
 	return err
+}
+
+// printPredictionLine prints one line of the table of predictions. The columns have fixed widths, because rows are printed as they arrive.
+func printPredictionLine(w io.Writer, prediction, version string, named []predict.NamedOutputValue, cell func(predict.NamedOutputValue) string) {
+	line := fmt.Sprintf("%-10s  ", prediction)
+	sentence := ""
+	for _, n := range named {
+		if n.Sentence {
+			sentence = cell(n)
+			continue
+		}
+		line += fmt.Sprintf("%-*s  ", max(10, len(n.Name)), cell(n))
+	}
+	line += fmt.Sprintf("%-7s  %s", version, sentence)
+	fmt.Fprintln(w, strings.TrimRight(line, " "))
 }

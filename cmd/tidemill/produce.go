@@ -103,11 +103,11 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 			if err != nil {
 				return err
 			}
-			return a.printProduced(r, cfg)
+			return a.printProduceResult(r, cfg)
 		},
 	}
 	fl := cmd.Flags()
-	addStreamOnlyFlags(cmd, &o.Target, &o.StreamURL)
+	addStreamClientFlags(cmd, &o.Target, &o.StreamURL)
 	fl.StringVar(&o.Target.Server, "server", "", "RPC address of a trainer or stream node, HOST:PORT; a certificate with rights sends its rows there")
 	kafka.add(cmd)
 	cmd.Flags().IntVar(&kafka.replicas, "kafka-replicas", 0, "replication factor if the Kafka topic has to be created (default: the brokers' setting)")
@@ -126,18 +126,18 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	fl.IntVar(&cfg.BatchRows, "batch", 0, "maximum rows per append (default 4096)")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"csv", "tsv", "jsonl", "libsvm", "vw", "arrow", "parquet"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("key", cobra.NoFileCompletions)
-	groupFlags(cmd, inputGroup, "format", "schema", "fill-short")
-	groupFlags(cmd, serverGroup, "server")
-	groupFlags(cmd, kafkaGroup, "kafka-replicas")
+	setFlagHelpGroup(cmd, inputGroup, "format", "schema", "fill-short")
+	setFlagHelpGroup(cmd, serverGroup, "server")
+	setFlagHelpGroup(cmd, kafkaGroup, "kafka-replicas")
 	return cmd
 }
 
-// printProduced prints the result of produce, and notes on the rows that the topic already had.
-func (a *app) printProduced(res *ingest.Result, cfg *produce.Config) error {
+// printProduceResult prints the result of produce, and notes on the rows that the topic already had.
+func (a *app) printProduceResult(res *ingest.Result, cfg *produce.Config) error {
 	if res.Skipped > 0 && !a.json {
 		a.notef("%s rows were skipped: they are in %s already, from an earlier run on the same input; --id NAME adds them again", display.Count(res.Skipped), cfg.Topic)
 	}
-	if flags := ingest.UsedValueParsingFlags(&cfg.Read); res.Skipped > 0 && len(flags) > 0 {
+	if flags := ingest.GivenValueParsingFlagNames(&cfg.Read); res.Skipped > 0 && len(flags) > 0 {
 		a.notef("warning: %s had no effect on the %s rows that the topic holds already. To read them differently, produce into a new topic",
 			strings.Join(flags, ", "), display.Count(res.Skipped))
 	}

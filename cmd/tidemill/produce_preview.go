@@ -28,7 +28,7 @@ func (a *app) previewFileParsing(ctx context.Context, files []string, opts file.
 		if err != nil {
 			return err
 		}
-		if err := a.printResult(l, func(w io.Writer) { showFileReport(w, l) }); err != nil {
+		if err := a.printResult(l, func(w io.Writer) { showFileParseReport(w, l) }); err != nil {
 			return err
 		}
 		if l.Bad > 0 && bad == nil {
@@ -38,7 +38,7 @@ func (a *app) previewFileParsing(ctx context.Context, files []string, opts file.
 	return bad
 }
 
-func showFileReport(w io.Writer, l *ingest.ParseReport) {
+func showFileParseReport(w io.Writer, l *ingest.ParseReport) {
 	settings := []string{string(l.Format)}
 	if l.Encoding != "" {
 		settings = append(settings, l.Encoding)
@@ -59,7 +59,7 @@ func showFileReport(w io.Writer, l *ingest.ParseReport) {
 	fmt.Fprintf(w, "%s: %s\n", display.EscapeCell(l.File), strings.Join(settings, ", "))
 	lines := make([][]string, 0, len(l.Columns))
 	for _, c := range l.Columns {
-		lines = append(lines, []string{c.Name, columnTypeName(c.Type), display.Clip(strings.Join(c.Samples, " · "), 48), c.Note})
+		lines = append(lines, []string{c.Name, columnTypeName(c.Type), display.TruncateWithEllipsis(strings.Join(c.Samples, " · "), 48), c.Note})
 	}
 	display.Table(w, "COLUMN TYPE VALUES NOTE", lines)
 	for _, d := range l.Warnings {

@@ -16,7 +16,7 @@ import (
 )
 
 func newPromoteCommand(a *app) *cobra.Command {
-	return a.setUpPromoteOrRollback(judge.VerbPromote, &cobra.Command{
+	return a.initPromoteOrRollbackCommand(judge.VerbPromote, &cobra.Command{
 		Use:   "promote MODEL@V|MODEL --newest --why REASON",
 		Short: "Serve a specific version, overriding the gate",
 		Long: `Serve a version regardless of the gate's decision on it. The user and the reason are recorded
@@ -32,7 +32,7 @@ only until the gate publishes a newer one.`,
 }
 
 func newRollbackCommand(a *app) *cobra.Command {
-	return a.setUpPromoteOrRollback(judge.VerbRollback, &cobra.Command{
+	return a.initPromoteOrRollbackCommand(judge.VerbRollback, &cobra.Command{
 		Use:   "rollback MODEL[@V] --why REASON",
 		Short: "Roll back to an earlier version",
 		Long: `Serve an earlier version again: the given one, or by default the one that served before the current
@@ -45,8 +45,8 @@ If the job sets gate.prove to not_worse or harm, it serves until the gate publis
 	})
 }
 
-// setUpPromoteOrRollback adds the flags and the action of promote or rollback to cmd.
-func (a *app) setUpPromoteOrRollback(verb string, cmd *cobra.Command) *cobra.Command {
+// initPromoteOrRollbackCommand adds the flags and the action of promote or rollback to cmd.
+func (a *app) initPromoteOrRollbackCommand(verb string, cmd *cobra.Command) *cobra.Command {
 	var (
 		p      connect.Target
 		why    string

@@ -66,7 +66,7 @@ role stream.`,
 			if err != nil {
 				return err
 			}
-			if err := a.printResult(r, func(w io.Writer) { showRebuilt(w, r) }); err != nil {
+			if err := a.printResult(r, func(w io.Writer) { showRebuildResult(w, r) }); err != nil {
 				return err
 			}
 			if r.Outcome != rebuild.Same {
@@ -85,8 +85,8 @@ role stream.`,
 	return cmd
 }
 
-func showRebuilt(w io.Writer, r *rebuild.Result) {
-	row := fieldPrinter(w, 9)
+func showRebuildResult(w io.Writer, r *rebuild.Result) {
+	row := newNameValuePrinter(w, 9)
 	switch r.Outcome {
 	case rebuild.Same:
 		fmt.Fprintf(w, "version %d of %s was rebuilt, and is identical bit for bit\n", r.Version, r.Model)

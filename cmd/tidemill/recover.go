@@ -29,7 +29,7 @@ another. Use tidemill doctor to list the rows first.`,
 		Example: `  tidemill recover /mnt/old-disk/tidemill`,
 		Args:    argCountValidator(1, 1, "DIR"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			n, err := backupctl.RecoverRows(cmd.Context(), &p, url, given[0])
+			n, err := backupctl.RecoverRowsFromDataDir(cmd.Context(), &p, url, given[0])
 			if err != nil {
 				return err
 			}

@@ -61,6 +61,6 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
 	f.IntVar(&o.Replicas, "stream-replicas", 0, "with --stream: replicas of each topic (default 3, or 1 if the cluster has fewer servers)")
 	addStreamAuthFlags(cmd, &o.Target.Access)
 	addTLSFlags(cmd, &o.Target.Security)
-	groupFlags(cmd, natsGroup, "stream", "stream-url", "stream-replicas")
+	setFlagHelpGroup(cmd, natsGroup, "stream", "stream-url", "stream-replicas")
 	return cmd
 }

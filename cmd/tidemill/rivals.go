@@ -63,15 +63,15 @@ func listContenders(w io.Writer, model string, all []wire.Contender) {
 		if c.Serves {
 			c.Name += " ←"
 		}
-		rows = append(rows, append(append([]string{c.Name, c.Kind, display.Version(c.Version)}, qualityCells(c.Recent)...), c.State))
+		rows = append(rows, append(append([]string{c.Name, c.Kind, display.Version(c.Version)}, modelQualityTableCells(c.Recent)...), c.State))
 	}
 	display.Table(w, "NAME KIND VERSION "+qualityHead+" STATE", rows)
 }
 
 const qualityHead = "ROWS LOSS BASELINE ACCURACY AUC"
 
-// qualityCells formats a model's row count, loss, baseline loss, accuracy and AUC as table cells.
-func qualityCells(q *wire.Quality) []string {
+// modelQualityTableCells formats a model's row count, loss, baseline loss, accuracy and AUC as table cells.
+func modelQualityTableCells(q *wire.Quality) []string {
 	if q == nil {
 		return []string{"0", "–", "–", "–", "–"}
 	}

@@ -20,7 +20,7 @@ type app struct {
 	err      io.Writer // standard error, for notes, progress and logs
 	json     bool
 	running  bool // whether the command line was parsed successfully
-	commands commandRewriter
+	commands commandHintRewriter
 }
 
 // newRootCommand builds the command tree.
@@ -70,7 +70,7 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 		}
 	}
 	root.AddCommand(newSQLHelpTopic())
-	root.AddCommand(newGraphTrialCommand(a))
+	root.AddCommand(newTestRunGraphCommand(a))
 	root.AddCommand(newScorerCommand())
 	return root
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// savepointName returns the savepoint label, which is the third argument of `tidemill job`. The label is optional for the
+// savepointNameFromArgs returns the savepoint label, which is the third argument of `tidemill job`. The label is optional for the
 // verb savepoint and required for delete-savepoint. Other verbs take none.
-func savepointName(verb string, given []string) (string, error) {
+func savepointNameFromArgs(verb string, given []string) (string, error) {
 	if len(given) < 3 {
 		if verb == jobs.VerbDeleteSavepoint {
 			return "", tidemill.Invalid("delete-savepoint needs a label", "see tidemill job "+given[0]+" savepoints")
@@ -27,8 +27,8 @@ func savepointName(verb string, given []string) (string, error) {
 	return given[2], snapshot.CheckSavepointName(given[2])
 }
 
-// runSavepointVerb runs the verbs savepoint, savepoints and delete-savepoint.
-func (a *app) runSavepointVerb(ctx context.Context, c *connect.Cluster, job, verb, label, why string) error {
+// runSavepointSubcommand runs the verbs savepoint, savepoints and delete-savepoint.
+func (a *app) runSavepointSubcommand(ctx context.Context, c *connect.Cluster, job, verb, label, why string) error {
 	switch verb {
 	case jobs.VerbSavepoints:
 		all, err := connect.CallJobService(ctx, c, job, c.Jobs.Savepoints)

@@ -66,7 +66,7 @@ func runScripts(t *testing.T, dir string) {
 			if name != "long" {
 				return false, fmt.Errorf("unknown condition %q", name)
 			}
-			return testrun.IsLong(), nil
+			return testrun.IsLongTier(), nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"code": code, "node": startNode, "halt": stopNode, "crash": killNode, "field": field, "flip": flip, "kafka": startKafka, "expire": expire,

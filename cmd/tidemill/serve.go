@@ -35,7 +35,7 @@ Requests for a model with windows must contain the windowed aggregates.`,
   tidemill serve clicks.tidemill --http 127.0.0.1:9000 --grpc -`,
 		Args: argCountValidator(1, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			a.fillInNodeOptions(cmd, &f)
+			a.applyNodeOptionDefaults(cmd, &f)
 			cfg, err := f.Config()
 			if err != nil {
 				return err
@@ -66,5 +66,5 @@ func addServingFlags(cmd *cobra.Command, f *start.Options) {
 	fl.DurationVar(&c.ServeGrace, "serve-grace", time.Second, "time after SIGTERM during which serving reports not ready but still answers requests")
 	fl.StringVar(&f.LogLevel, "log-level", "", "debug, info, warn or error (default: warn at a terminal, else info)")
 	fl.StringVar(&f.LogFormat, "log-format", "text", "text or json")
-	groupFlags(cmd, tlsGroup, "insecure")
+	setFlagHelpGroup(cmd, tlsGroup, "insecure")
 }

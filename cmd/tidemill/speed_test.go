@@ -40,7 +40,7 @@ func timedCommands(t testing.TB) []timedCommand {
 	dir := t.TempDir()
 	write := func(table, format string, rows int64) string {
 		name := filepath.Join(dir, table+"."+format)
-		tab, err := learnbench.TableNamed(table)
+		tab, err := learnbench.GeneratedTableByName(table)
 		if err == nil {
 			err = tab.Write(name, 1, 0, rows, parquet.NewWriter)
 		}

@@ -42,7 +42,7 @@ or --insecure.`,
 			if cmd.Flags().Changed("lease") && f.Node.Lease == 0 {
 				return tidemill.Invalid("--lease 0 is out of range", "give whole seconds from 2s to 10m")
 			}
-			a.fillInNodeOptions(cmd, &f)
+			a.applyNodeOptionDefaults(cmd, &f)
 			return start.Run(cmd.Context(), f, func(info node.Info) {
 				if err := a.printResult(info, func(w io.Writer) { printNodeInfo(w, info) }); err != nil {
 					a.notef("the addresses could not be printed: %v", err)
@@ -68,7 +68,7 @@ or --insecure.`,
 	addStreamAuthFlags(cmd, &c.StreamAccess)
 	fl.IntVar(&c.StreamReplicas, "stream-replicas", 0, "with --stream: replicas of each topic in the NATS cluster (default 3, or 1 if the cluster has fewer servers)")
 	fl.StringVar(&c.Registry, "registry", "", "URL of the schema registry for Avro and Protobuf records in Kafka, for jobs that do not name one")
-	fl.StringVar(&c.StoreURL, "store", "", "URL of the object store: "+strings.Join(snapshot.StoreURLs(), ", ")+"; with role stream, - means that a node with role store hosts it")
+	fl.StringVar(&c.StoreURL, "store", "", "URL of the object store: "+strings.Join(snapshot.StoreURLPatterns(), ", ")+"; with role stream, - means that a node with role store hosts it")
 	fl.StringVar(&c.BeginAnew, "begin-anew", "", "name of a cluster whose stream or store is permanently lost: accept empty ones in their place (the startup error gives the name)")
 	fl.StringVar(&f.GossipKey, "gossip-key", "", "gossip encryption key: 16, 24 or 32 bytes in hex or base64, or a file that holds them (default $TIDEMILL_GOSSIP_KEY)")
 	addTLSFlags(cmd, &c.Security)
@@ -88,13 +88,13 @@ or --insecure.`,
 	fl.DurationVar(&c.DrainTimeout, "drain-timeout", 20*time.Second, "time allowed after SIGTERM for handing over shards and partitions; 0 skips the handover")
 	fl.BoolVar(&c.KeepPlacement, "keep-placement", false, "do not move shards off an overloaded parameter server while this node's trainer leads")
 	fl.StringVar(&c.ID, "id", "", "name of the node (default: its previous name, or a new one)")
-	groupFlags(cmd, servingGroup, "models", "open-predictions", "access", "cors", "host", "max-staleness", "refuse-stale", "log-requests", "log-share",
+	setFlagHelpGroup(cmd, servingGroup, "models", "open-predictions", "access", "cors", "host", "max-staleness", "refuse-stale", "log-requests", "log-share",
 		"queue-timeout", "max-connection-age", "serve-grace", "scorer-memory")
-	groupFlags(cmd, addressGroup, "grpc", "http", "rpc", "gossip", "stream-listen", "advertise")
-	groupFlags(cmd, clusterGroup, "id", "gossip-key", "lease", "drain-timeout", "keep-placement", "begin-anew")
-	groupFlags(cmd, storageGroup, "store", "max-store", "max-disk")
-	groupFlags(cmd, natsGroup, "stream", "stream-replicas")
-	groupFlags(cmd, kafkaGroup, "registry")
+	setFlagHelpGroup(cmd, addressGroup, "grpc", "http", "rpc", "gossip", "stream-listen", "advertise")
+	setFlagHelpGroup(cmd, clusterGroup, "id", "gossip-key", "lease", "drain-timeout", "keep-placement", "begin-anew")
+	setFlagHelpGroup(cmd, storageGroup, "store", "max-store", "max-disk")
+	setFlagHelpGroup(cmd, natsGroup, "stream", "stream-replicas")
+	setFlagHelpGroup(cmd, kafkaGroup, "registry")
 	for flag, values := range map[string][]string{
 		"role": node.KnownRoles(), "device": start.Devices(), "log-level": start.LogLevels, "log-format": start.LogFormats,
 	} {
@@ -115,9 +115,9 @@ func printNodeInfo(w io.Writer, i node.Info) {
 	}
 }
 
-// fillInNodeOptions fills in the node options that the command's flags did not set. At a terminal the default log level is
+// applyNodeOptionDefaults fills in the node options that the command's flags did not set. At a terminal the default log level is
 // warn, because a fuller log would bury the output of other commands.
-func (a *app) fillInNodeOptions(cmd *cobra.Command, o *start.Options) {
+func (a *app) applyNodeOptionDefaults(cmd *cobra.Command, o *start.Options) {
 	o.Node.Version, o.Logs = buildVersion().Version, a.err
 	if o.LogLevel != "" || cmd.Flags().Changed("log-level") {
 		return

@@ -65,7 +65,7 @@ stream.from must say where to begin.`,
 	}
 	addTargetNodeFlags(cmd, &p)
 	cmd.Flags().StringVar(&o.Job.Topic, "topic", "", "topic to train on; use with --label instead of a file")
-	addMinimalJobFlags(cmd.Flags(), &o.Job)
+	addJobDefinitionFlags(cmd.Flags(), &o.Job)
 	cmd.Flags().BoolVar(&watch, "watch", false, "follow the job until it ends")
 	cmd.Flags().StringVar(&o.From.Name, "from", "", "start from a savepoint (LABEL, JOB/LABEL), a snapshot (JOB/NUMBER) or a version (MODEL@V)")
 	cmd.Flags().StringVar(&o.RivalOf, "rival-of", "", "compete with this model: the job serves under its name while it is proven better (see tidemill rivals)")

@@ -17,7 +17,7 @@ func newScorerCommand() *cobra.Command {
 		Hidden: true,
 		Args:   argCountValidator(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			return start.ServeScorer(lanes, memory)
+			return start.RunScorerSubprocess(lanes, memory)
 		},
 	}
 	cmd.Flags().IntVar(&lanes, "lanes", 0, "connections to the node")
@@ -25,12 +25,12 @@ func newScorerCommand() *cobra.Command {
 	return cmd
 }
 
-// newGraphTrialCommand returns the hidden command that a trainer starts to test-run a graph in a separate process.
-func newGraphTrialCommand(a *app) *cobra.Command {
+// newTestRunGraphCommand returns the hidden command that a trainer starts to test-run a graph in a separate process.
+func newTestRunGraphCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: start.TrialCommand, Short: "Test-run a graph (started by a trainer)", Hidden: true, Args: argCountValidator(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			return scorer.RunTrialInChild(a.in, display.UnescapedWriter(a.out))
+			return scorer.ServeModelTestRun(a.in, display.UnwrapEscaper(a.out))
 		},
 	}
 }

@@ -104,7 +104,7 @@ func (l *load) run(count int) []reply {
 			if r.http {
 				r.version, r.predictions, r.err = l.post(ctx, l.bodies[r.question])
 			} else {
-				var a oipclient.Answer
+				var a oipclient.PredictionResponse
 				a, r.err = l.grpc[i%len(l.grpc)].Predict(ctx, l.model, "", l.columns, l.questions[r.question])
 				r.version, r.predictions = a.Version, a.Predictions
 			}
@@ -151,7 +151,7 @@ func (l *load) post(ctx context.Context, body []byte) (version int64, prediction
 func (l *load) compare(store string, replies []reply) {
 	t := l.n.t
 	t.Helper()
-	bucket, err := snapshot.OpenBucketForAccess(t.Context(), "file://"+filepath.ToSlash(store), snapshot.ReadAccess)
+	bucket, err := snapshot.OpenBucketWithAccess(t.Context(), "file://"+filepath.ToSlash(store), snapshot.ReadAccess)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func addTextLayoutFlags(cmd *cobra.Command, o *file.Options) {
 	fl.StringVar(&o.Encoding, "encoding", "", "encoding of a text file, such as iso-8859-2 or shift_jis (default: detected)")
 	fl.Var(decimalSeparatorFlag{&o.Decimal}, "decimal", "decimal mark of csv and tsv, point or comma (default: detected per column)")
 	fl.Var(dateOrderFlag{&o.Dates}, "dates", "order of dates such as 01/02/2024: dmy (1 February) or mdy (default: detected per column)")
-	groupFlags(cmd, inputGroup, "sheet", "no-header", "header", "missing", "encoding", "decimal", "dates")
+	setFlagHelpGroup(cmd, inputGroup, "sheet", "no-header", "header", "missing", "encoding", "decimal", "dates")
 	_ = cmd.RegisterFlagCompletionFunc("decimal", cobra.FixedCompletions([]string{"point", "comma"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("dates", cobra.FixedCompletions([]string{string(file.DayFirst), string(file.MonthFirst)}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("encoding", cobra.NoFileCompletions)
@@ -53,7 +53,7 @@ func (f decimalSeparatorFlag) Set(s string) error {
 }
 
 // dateOrderFlag is the value of --dates: dmy or mdy.
-type dateOrderFlag struct{ order *file.Order }
+type dateOrderFlag struct{ order *file.DateOrder }
 
 func (dateOrderFlag) Type() string { return "string" }
 
@@ -65,7 +65,7 @@ func (f dateOrderFlag) String() string {
 }
 
 func (f dateOrderFlag) Set(s string) error {
-	switch o := file.Order(strings.ToLower(s)); o {
+	switch o := file.DateOrder(strings.ToLower(s)); o {
 	case file.DayFirst, file.MonthFirst:
 		*f.order = o
 		return nil

@@ -32,7 +32,7 @@ to all clients. For example, this rule admits the health checks of load balancer
 		Args: argCountValidator(1, 1, "NAME"),
 		RunE: func(_ *cobra.Command, given []string) error {
 			rule.Name = given[0]
-			token, err := start.AddToken(file, rule)
+			token, err := start.CreateAccessToken(file, rule)
 			if err != nil {
 				return err
 			}

@@ -93,7 +93,7 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 		},
 	}
 	fl := cmd.Flags()
-	addStreamOnlyFlags(cmd, &o.Target, &o.StreamURL)
+	addStreamClientFlags(cmd, &o.Target, &o.StreamURL)
 	inKafka.add(cmd)
 	fl.StringVar(&o.Registry, "registry", "", "with --kafka, URL of the schema registry (default: that of the node in --data-dir)")
 	fl.StringVar(&o.Job, "job", "", "read the topic in Kafka as this job file, or this job of the cluster, does")
@@ -101,7 +101,7 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 	fl.IntVar(&head, "head", 0, "show this many of the first rows")
 	fl.IntVar(&tail, "tail", 0, "show this many of the newest rows")
 	fl.StringVar(&kept, "keep", "", "retention: an age (7d), a size (10GiB), both (7d,10GiB), room (delete old rows when space is needed), or all")
-	groupFlags(cmd, kafkaGroup, "registry", "job")
+	setFlagHelpGroup(cmd, kafkaGroup, "registry", "job")
 	return cmd
 }
 

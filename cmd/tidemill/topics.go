@@ -42,7 +42,7 @@ NAME --keep room`,
 			return nil
 		},
 	}
-	addStreamOnlyFlags(cmd, &p, &url)
+	addStreamClientFlags(cmd, &p, &url)
 	return cmd
 }
 

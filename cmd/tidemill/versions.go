@@ -73,7 +73,7 @@ tidemill explain MODEL@V has the details.`,
 			}
 			for _, v := range all {
 				if v.Served != nil {
-					display.Paragraph(a.textWriter(), "served: ", v.Served.String())
+					display.PrintParagraph(a.textWriter(), "served: ", v.Served.String())
 					fmt.Fprintln(a.out)
 				}
 			}
@@ -110,7 +110,7 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 		case s == nil:
 			show("serves", "no version serves yet")
 		case len(s.Constant) > 0:
-			show("serves", fmt.Sprintf("%s serves in place of version %d: %s", baselineText(s.Constant), s.Version, s.Why))
+			show("serves", fmt.Sprintf("%s serves in place of version %d: %s", describeConstantBaseline(s.Constant), s.Version, s.Why))
 		default:
 			show("serves", fmt.Sprintf("version %d serves: %s", s.Version, s.Why))
 		}
@@ -129,7 +129,7 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 	case errors.As(err, &wire) && wire.Code == codes.Unimplemented:
 		return tidemill.Invalid("the node at %s is older than this program and cannot be watched", "upgrade the node, or poll it with: tidemill versions "+model, c.Addr)
 	}
-	return c.AddUnreachableRemedy(ctx, err)
+	return c.AddHintIfUnreachable(ctx, err)
 }
 
 // shownVersions is the maximum number of versions in the table.
@@ -157,8 +157,8 @@ func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 			decision = "withdrawn"
 		}
 		loss := []string{"–", "–", "–"}
-		if values := baselineCheckValues(v.Evidence); values != nil {
-			loss = []string{display.Short(u.ConvertLoss(values["loss"])), display.Short(u.ConvertLoss(values["constant_loss"])), display.Count(int64(values["rows"]))}
+		if values := baselineComparisonEvidence(v.Evidence); values != nil {
+			loss = []string{display.Short(u.LossForDisplay(values["loss"])), display.Short(u.LossForDisplay(values["constant_loss"])), display.Count(int64(values["rows"]))}
 			if decision == tidemill.Published && v.By == registry.ChampionGate {
 				reason = "" // omit the reason, which only restates the losses
 			} else if decision == tidemill.Superseded {
@@ -169,7 +169,7 @@ func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 			reason += ": " + v.Waits
 		}
 		if len(v.Constant) > 0 {
-			reason += fmt.Sprintf("; %s serves in its place", baselineText(v.Constant))
+			reason += fmt.Sprintf("; %s serves in its place", describeConstantBaseline(v.Constant))
 		}
 		row := []string{display.Version(v.Number) + serves, decision, display.Count(v.Examples), display.Time(v.Created.Truncate(time.Second))}
 		rows = append(rows, append(append(row, loss...), strings.TrimLeft(reason, ":; ")))
@@ -177,8 +177,8 @@ func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 	display.Table(w, "VERSION DECISION EXAMPLES CREATED "+strings.ToUpper(u.Name())+" BASELINE ROWS NOTE", rows)
 }
 
-// baselineCheckValues returns the values of the check that compared a version with the baseline, or nil if the evidence has none.
-func baselineCheckValues(evidence []tidemill.Check) map[string]float64 {
+// baselineComparisonEvidence returns the values of the check that compared a version with the baseline, or nil if the evidence has none.
+func baselineComparisonEvidence(evidence []tidemill.Check) map[string]float64 {
 	for _, c := range evidence {
 		_, hasLoss := c.Values["loss"]
 		if _, hasBaseline := c.Values["constant_loss"]; hasLoss && hasBaseline && c.Name != history.CheckServed {
@@ -194,7 +194,7 @@ func printFollowedVersions(w io.Writer, all []judge.VersionStatus) {
 	var rows [][]string
 	for _, v := range all {
 		if v.Recent != nil {
-			rows = append(rows, append([]string{display.Version(v.Number)}, qualityCells(v.Recent)...))
+			rows = append(rows, append([]string{display.Version(v.Number)}, modelQualityTableCells(v.Recent)...))
 		}
 	}
 	if len(rows) > 0 {

@@ -40,8 +40,8 @@ const Watch = "watch"
 // Produce is the verb for appending rows to the topics that a rule names.
 const Produce = rights.Produce
 
-// Verbs returns all verbs that a rule can allow.
-func Verbs() []string { return []string{"probe", "describe", "predict", Watch, Produce} }
+// AllPermissions returns all verbs that a rule can allow.
+func AllPermissions() []string { return []string{"probe", "describe", "predict", Watch, Produce} }
 
 // A Rule allows verbs to the callers that present its token or its certificate. A rule with neither applies to all
 // callers.
@@ -69,7 +69,7 @@ func Parse(data []byte) ([]Rule, error) {
 		if err := d.Decode(&r); err != nil {
 			return nil, tidemill.Invalid("line %d of the access rules: %v", `write {"name": "shop", "token": "…", "may": ["predict"]}; tidemill token makes such lines`, i+1, err)
 		}
-		if err := r.check(); err != nil {
+		if err := r.validate(); err != nil {
 			return nil, fmt.Errorf("line %d of the access rules: %w", i+1, err)
 		}
 		rules = append(rules, r)
@@ -77,10 +77,10 @@ func Parse(data []byte) ([]Rule, error) {
 	return rules, nil
 }
 
-func (r *Rule) check() error {
+func (r *Rule) validate() error {
 	for _, v := range r.May {
-		if !slices.Contains(Verbs(), v) {
-			return tidemill.Invalid("unknown permission %.80q", "use one of "+strings.Join(Verbs(), ", "), v)
+		if !slices.Contains(AllPermissions(), v) {
+			return tidemill.Invalid("unknown permission %.80q", "use one of "+strings.Join(AllPermissions(), ", "), v)
 		}
 	}
 	for _, m := range slices.Concat(r.Models, r.Topics) {
@@ -120,8 +120,8 @@ type Caller struct {
 	Names []string // names in the verified client certificate
 }
 
-// appliesTo reports whether the rule applies to the caller.
-func (r *Rule) appliesTo(c *Caller) bool {
+// matchesCaller reports whether the rule applies to the caller.
+func (r *Rule) matchesCaller(c *Caller) bool {
 	switch {
 	case r.Token != "":
 		return c.Token != "" && subtle.ConstantTimeCompare([]byte(Hash(c.Token)), []byte(strings.ToLower(r.Token))) == 1
@@ -131,8 +131,8 @@ func (r *Rule) appliesTo(c *Caller) bool {
 	return true
 }
 
-// allowsVerb reports whether a rule allows verb on a model, or for Produce on a topic.
-func (r *Rule) allowsVerb(verb, name string) bool {
+// grantsPermission reports whether a rule allows verb on a model, or for Produce on a topic.
+func (r *Rule) grantsPermission(verb, name string) bool {
 	matches := func(pattern string) bool { ok, _ := path.Match(pattern, name); return ok }
 	switch {
 	case !slices.Contains(r.May, verb):
@@ -150,11 +150,11 @@ func CheckAllowed(rules []Rule, c *Caller, verb, model string) error {
 	known := false
 	for i := range rules {
 		r := &rules[i]
-		if !r.appliesTo(c) {
+		if !r.matchesCaller(c) {
 			continue
 		}
 		known = known || r.Token != "" || r.Certificate != ""
-		if r.allowsVerb(verb, model) {
+		if r.grantsPermission(verb, model) {
 			return nil
 		}
 	}
@@ -193,9 +193,9 @@ func bearerToken(header string) string {
 	return strings.TrimSpace(token)
 }
 
-// CallerOf returns the credentials that WithRequestCredentials stored in ctx. If there are none, it returns the credentials of the
+// CallerFromContext returns the credentials that WithRequestCredentials stored in ctx. If there are none, it returns the credentials of the
 // gRPC call.
-func CallerOf(ctx context.Context) *Caller {
+func CallerFromContext(ctx context.Context) *Caller {
 	if c, ok := ctx.Value(contextKey{}).(*Caller); ok {
 		return c
 	}
@@ -255,7 +255,7 @@ func (f *File) read() error {
 		data, err = os.ReadFile(f.path)
 	}
 	if err != nil {
-		return tidemill.Invalid("the access rules file %q cannot be read: %v", "make it with tidemill token", filepath.Base(f.path), patherr.Cause(err))
+		return tidemill.Invalid("the access rules file %q cannot be read: %v", "make it with tidemill token", filepath.Base(f.path), patherr.WithoutPath(err))
 	}
 	f.stamp = info
 	rules, err := Parse(data)
@@ -267,22 +267,22 @@ func (f *File) read() error {
 
 // Check calls CheckAllowed with the current rules and the caller in ctx.
 func (f *File) Check(ctx context.Context, verb, model string) error {
-	return CheckAllowed(f.current(), CallerOf(ctx), verb, model)
+	return CheckAllowed(f.reloadRulesIfChanged(), CallerFromContext(ctx), verb, model)
 }
 
 // RuleNameForToken returns the name of the first rule that has the caller's token, or "" if there is none.
 func (f *File) RuleNameForToken(ctx context.Context) string {
-	c := CallerOf(ctx)
-	for _, r := range f.current() {
-		if r.Token != "" && r.appliesTo(c) {
+	c := CallerFromContext(ctx)
+	for _, r := range f.reloadRulesIfChanged() {
+		if r.Token != "" && r.matchesCaller(c) {
 			return r.Name
 		}
 	}
 	return ""
 }
 
-// current returns the rules, after reading the file again if it has changed.
-func (f *File) current() []Rule {
+// reloadRulesIfChanged returns the rules, after reading the file again if it has changed.
+func (f *File) reloadRulesIfChanged() []Rule {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if now := time.Now(); now.Sub(f.checkedAt) >= time.Second {

@@ -33,15 +33,15 @@ const (
 	dependencePoints = 10
 )
 
-// rowsPerShuffle returns the number of rows in one shuffle for a model with the given number of columns. For up to 1,000
+// rowsPerPermutationTest returns the number of rows in one shuffle for a model with the given number of columns. For up to 1,000
 // columns, the prediction requests for all shuffles then hold at most 200 million values in total.
-func rowsPerShuffle(columns int) int {
+func rowsPerPermutationTest(columns int) int {
 	return min(maxShuffleRows, max(minShuffleRows, 200_000_000/(Repeats*max(1, columns*columns))))
 }
 
 // MaxSampleRows returns the number of rows that MeasureImportance can use for a model with the given number of columns: 2,500, or
 // fewer beyond about 280 columns.
-func MaxSampleRows(columns int) int { return Repeats * rowsPerShuffle(columns) }
+func MaxSampleRows(columns int) int { return Repeats * rowsPerPermutationTest(columns) }
 
 // Importance holds the permutation importance of a model's columns.
 type Importance struct {
@@ -57,14 +57,14 @@ type Column struct {
 	Name string `json:"column"`
 	// Importance is the mean increase in loss when the column's values are shuffled among the rows. Spread is the
 	// standard deviation of that increase over the repeats.
-	Importance float64 `json:"importance"`
-	Spread     float64 `json:"spread"`
-	Dependence []Point `json:"dependence,omitempty"` // partial dependence, one point per value; set only for the most important columns
+	Importance float64                  `json:"importance"`
+	Spread     float64                  `json:"spread"`
+	Dependence []PartialDependencePoint `json:"dependence,omitempty"` // partial dependence, one point per value; set only for the most important columns
 }
 
-// Point is one point of a partial dependence curve: the model's mean prediction if all rows had the same value in a
+// PartialDependencePoint is one point of a partial dependence curve: the model's mean prediction if all rows had the same value in a
 // column.
-type Point struct {
+type PartialDependencePoint struct {
 	Value json.RawMessage `json:"value"`
 	Mean  []float64       `json:"mean_prediction"` // mean prediction, indexed by model output
 }
@@ -95,7 +95,7 @@ func (s *Sample) MeasureImportance(ctx context.Context, label tidemill.LabelSpec
 	var groups, orders [Repeats][]int
 	var losses [Repeats]float64
 	for k := range Repeats {
-		n, first := min(len(all), rowsPerShuffle(len(columns))), k*len(all)/Repeats
+		n, first := min(len(all), rowsPerPermutationTest(len(columns))), k*len(all)/Repeats
 		groups[k] = slices.Concat(all[first:], all[:first])[:n]
 		// All columns use the same permutation, so that differences between columns are not due to chance.
 		for _, i := range rand.New(rand.NewPCG(uint64(k), 0)).Perm(n) {
@@ -167,7 +167,7 @@ func (m *permutationTester) originalPredictions(of []int) []float32 {
 // predictPermuted returns predictions for the rows with the given indexes, after changing one column: row of[i] gets that
 // column's value from row from[i].
 func (m *permutationTester) predictPermuted(ctx context.Context, of []int, column string, from []int) ([]float32, error) {
-	changed, err := rows.Take(m.rows, of, nil)
+	changed, err := rows.TakeByIndex(m.rows, of, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -204,15 +204,15 @@ func (m *permutationTester) loss(of []int, got []float32) (float64, error) {
 }
 
 // partialDependence computes the partial dependence on a column: the mean prediction at each of its representative values.
-func (m *permutationTester) partialDependence(ctx context.Context, of []int, column string) ([]Point, error) {
+func (m *permutationTester) partialDependence(ctx context.Context, of []int, column string) ([]PartialDependencePoint, error) {
 	col := m.rows.Column(m.rows.Schema().FieldIndices(column)[0])
-	var out []Point
+	var out []PartialDependencePoint
 	for _, at := range representativeRows(col, dependencePoints) {
 		got, err := m.predictPermuted(ctx, of, column, slices.Repeat([]int{at}, len(of)))
 		if err != nil {
 			return nil, err
 		}
-		p := Point{Value: rows.AppendJSONValue(nil, col, at), Mean: make([]float64, len(got)/len(of))}
+		p := PartialDependencePoint{Value: rows.AppendJSONValue(nil, col, at), Mean: make([]float64, len(got)/len(of))}
 		for i, x := range got {
 			p.Mean[i%len(p.Mean)] += float64(x) / float64(len(of))
 		}

@@ -45,7 +45,7 @@ func (s *Sample) Add(batch arrow.RecordBatch, labels, weights []float64) error {
 	if len(chosen) == 0 {
 		return nil
 	}
-	part, err := rows.Take(batch, chosen, nil)
+	part, err := rows.TakeByIndex(batch, chosen, nil)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (s *Sample) Add(batch arrow.RecordBatch, labels, weights []float64) error {
 
 // trimToSize drops the rows beyond the sample size and merges the remaining rows into one batch.
 func (s *Sample) trimToSize() error {
-	all, err := s.concatParts()
+	all, err := s.concatRecordBatches()
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (s *Sample) trimToSize() error {
 		order = order[:s.most]
 		slices.Sort(order)
 	}
-	kept, err := rows.Take(all, order, nil)
+	kept, err := rows.TakeByIndex(all, order, nil)
 	if err != nil {
 		return err
 	}
@@ -95,13 +95,13 @@ func selectByIndex(from []float64, order []int) []float64 {
 	return out
 }
 
-func (s *Sample) concatParts() (arrow.RecordBatch, error) {
+func (s *Sample) concatRecordBatches() (arrow.RecordBatch, error) {
 	if len(s.parts) == 1 {
 		s.parts[0].Retain()
 		return s.parts[0], nil
 	}
 	columns := make([]arrow.Array, s.parts[0].NumCols())
-	defer release(columns)
+	defer releaseArrays(columns)
 	n := int64(0)
 	for _, p := range s.parts {
 		n += p.NumRows()

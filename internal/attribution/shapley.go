@@ -29,9 +29,9 @@ const (
 // Scorer appends the scores of rows, [rows × outputs], to dst.
 type Scorer func(dst []float64, rows arrow.RecordBatch) ([]float64, error)
 
-// samplingBudget returns how many background rows to use for a row with the given number of columns, and how many pairs of
+// shapleySampleSizes returns how many background rows to use for a row with the given number of columns, and how many pairs of
 // column orders for each of them.
-func samplingBudget(columns, background int) (used, orders int) {
+func shapleySampleSizes(columns, background int) (used, orders int) {
 	scored := min(mostScored, mostValues/max(1, columns))
 	each := 2 * max(1, columns-1) // number of rows scored per pair of orders
 	used = min(background, max(1, scored/each))
@@ -62,9 +62,9 @@ func permutationsUpToReversal(columns int) [][]int {
 	return all
 }
 
-// RowsToScore returns the number of rows that ShapleyValues scores to explain a row with the given number of columns.
-func RowsToScore(columns, background int) int {
-	used, orders := samplingBudget(columns, background)
+// ShapleyPredictionCount returns the number of rows that ShapleyValues scores to explain a row with the given number of columns.
+func ShapleyPredictionCount(columns, background int) int {
+	used, orders := shapleySampleSizes(columns, background)
 	return 1 + used + 2*used*orders*max(0, columns-1)
 }
 
@@ -75,7 +75,7 @@ func RowsToScore(columns, background int) int {
 // with the number of rows scored. The same arguments give the same result.
 func ShapleyValues(row, background arrow.RecordBatch, score Scorer, next func(scored int) error) ([]float64, error) {
 	columns := int(row.NumCols())
-	used, orders := samplingBudget(columns, int(background.NumRows()))
+	used, orders := shapleySampleSizes(columns, int(background.NumRows()))
 	both, err := concatBatches(row, background.NewSlice(0, int64(used)))
 	if err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func ShapleyValues(row, background arrow.RecordBatch, score Scorer, next func(sc
 			paths = append(paths, order, back)
 		}
 		if columns > 1 {
-			mixed, err := intermediateRows(both, b+1, paths)
+			mixed, err := shapleyPathRows(both, b+1, paths)
 			if err != nil {
 				return nil, err
 			}
@@ -145,7 +145,7 @@ func ShapleyValues(row, background arrow.RecordBatch, score Scorer, next func(sc
 func concatBatches(a, b arrow.RecordBatch) (arrow.RecordBatch, error) {
 	defer b.Release()
 	columns := make([]arrow.Array, a.NumCols())
-	defer release(columns)
+	defer releaseArrays(columns)
 	for c := range columns {
 		var err error
 		if columns[c], err = array.Concatenate([]arrow.Array{a.Column(c), b.Column(c)}, memory.DefaultAllocator); err != nil {
@@ -155,13 +155,13 @@ func concatBatches(a, b arrow.RecordBatch) (arrow.RecordBatch, error) {
 	return array.NewRecordBatch(a.Schema(), columns, a.NumRows()+b.NumRows()), nil
 }
 
-// intermediateRows returns the intermediate rows from a background row to the explained row, for each column order in paths. The
+// shapleyPathRows returns the intermediate rows from a background row to the explained row, for each column order in paths. The
 // explained row is row 0 of the batch, and the argument other is the index of the background row. Each step takes one
 // more column from the explained row.
-func intermediateRows(both arrow.RecordBatch, other int, paths [][]int) (arrow.RecordBatch, error) {
+func shapleyPathRows(both arrow.RecordBatch, other int, paths [][]int) (arrow.RecordBatch, error) {
 	n := int(both.NumCols())
 	columns, from := make([]arrow.Array, n), make([][]int, n)
-	defer release(columns)
+	defer releaseArrays(columns)
 	for _, order := range paths {
 		for i, c := range order {
 			for step := range n - 1 {
@@ -186,7 +186,7 @@ func intermediateRows(both arrow.RecordBatch, other int, paths [][]int) (arrow.R
 func columnValuesAtRows(batch arrow.RecordBatch, column int, of []int) (arrow.Array, error) {
 	alone := array.NewRecordBatch(arrow.NewSchema([]arrow.Field{batch.Schema().Field(column)}, nil), []arrow.Array{batch.Column(column)}, batch.NumRows())
 	defer alone.Release()
-	picked, err := rows.Take(alone, of, nil)
+	picked, err := rows.TakeByIndex(alone, of, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +196,7 @@ func columnValuesAtRows(batch arrow.RecordBatch, column int, of []int) (arrow.Ar
 	return out, nil
 }
 
-func release(columns []arrow.Array) {
+func releaseArrays(columns []arrow.Array) {
 	for _, c := range columns {
 		if c != nil {
 			c.Release()

@@ -16,7 +16,7 @@ import (
 // numbers returns n rows of random numbers, with the given number of columns.
 func numbers(n, columns int, r *rand.Rand) arrow.RecordBatch {
 	fields, cols := make([]arrow.Field, columns), make([]arrow.Array, columns)
-	defer release(cols)
+	defer releaseArrays(cols)
 	for c := range columns {
 		b := array.NewFloat64Builder(memory.DefaultAllocator)
 		for range n {
@@ -127,8 +127,8 @@ func TestContributionsAreShapleyValues(t *testing.T) {
 						t.Errorf("they add up to %v, want %v", sum, y)
 					}
 				}
-				if scored != RowsToScore(test.columns, 16) {
-					t.Errorf("%d rows were scored, and %d announced", scored, RowsToScore(test.columns, 16))
+				if scored != ShapleyPredictionCount(test.columns, 16) {
+					t.Errorf("%d rows were scored, and %d announced", scored, ShapleyPredictionCount(test.columns, 16))
 				}
 				if again, _ := ShapleyValues(row, background, each(test.f), func(int) error { return nil }); !slices.Equal(got, again) {
 					t.Error("the same row gets other contributions")
@@ -142,7 +142,7 @@ func TestContributionsAreShapleyValues(t *testing.T) {
 // However many columns there are, the work for a row is bounded.
 func TestEffortIsBounded(t *testing.T) {
 	for columns := 1; columns <= 4096; columns++ {
-		scored := RowsToScore(columns, 16)
+		scored := ShapleyPredictionCount(columns, 16)
 		if scored > mostScored+17 || columns <= 2000 && scored*columns > mostValues+17*columns {
 			t.Fatalf("%d columns: %d rows", columns, scored)
 		}

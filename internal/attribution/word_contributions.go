@@ -84,7 +84,7 @@ func WordContributions(row arrow.RecordBatch, at int, words []string, separator 
 				variants = append(variants, strings.Join(kept, separator))
 			}
 			var err error
-			if scores, err = scoreRowWithEachText(scores, row, at, variants, score); err != nil {
+			if scores, err = scoreTextVariantsOfRow(scores, row, at, variants, score); err != nil {
 				return nil, err
 			}
 			if err := next(len(variants)); err != nil {
@@ -106,9 +106,9 @@ func WordContributions(row arrow.RecordBatch, at int, words []string, separator 
 	return out, nil
 }
 
-// scoreRowWithEachText scores one copy of row per text, with the text in the column with index at. It appends the scores to dst.
-func scoreRowWithEachText(dst []float64, row arrow.RecordBatch, at int, texts []string, score Scorer) ([]float64, error) {
-	repeated, err := rows.Take(row, make([]int, len(texts)), nil)
+// scoreTextVariantsOfRow scores one copy of row per text, with the text in the column with index at. It appends the scores to dst.
+func scoreTextVariantsOfRow(dst []float64, row arrow.RecordBatch, at int, texts []string, score Scorer) ([]float64, error) {
+	repeated, err := rows.TakeByIndex(row, make([]int, len(texts)), nil)
 	if err != nil {
 		return nil, err
 	}

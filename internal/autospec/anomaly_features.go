@@ -26,9 +26,9 @@ const burstWindow = 10 * time.Minute
 // it replaces each plain time by its half hour and weekday, and drops plain columns of the key.
 //
 // sample has the job's computed columns. If s names no time column, it gets the first one for which sorted is true.
-func ChooseAnomalyFeatures(s *tidemill.Spec, topic *arrow.Schema, sample Sample, sorted func(column string) (bool, error)) error {
+func ChooseAnomalyFeatures(s *tidemill.Spec, topic *arrow.Schema, sample TopicRowSample, sorted func(column string) (bool, error)) error {
 	c, parts := newSettingsChooser(s, sample)
-	schema := feature.ExtendSchema(s, topic)
+	schema := feature.SchemaWithComputedColumns(s, topic)
 	if err := c.checkNamedColumnsExist(schema); err != nil {
 		return err
 	}
@@ -47,36 +47,36 @@ func ChooseAnomalyFeatures(s *tidemill.Spec, topic *arrow.Schema, sample Sample,
 		}
 	}
 	if s.Features != nil {
-		s.Features = adaptListedFeatures(s, times)
+		s.Features = adaptFeaturesForAnomalies(s, times)
 		return nil
 	}
 
 	for _, f := range schema.Fields() {
-		c.inferUnlabelledUse(f, readColumn(f, parts))
+		c.inferAnomalyJobColumnUse(f, readColumn(f, parts))
 	}
 	c.addWindowFeatures(schema)
 	if len(c.found) == 0 {
 		return tidemill.Invalid("no column is usable for finding unusual rows", "list features in the job, or provide rows with numbers or categories")
 	}
 	s.Architecture.Kind = cmp.Or(s.Architecture.Kind, tidemill.Auto)
-	c.fitModelLimits()
-	c.suggestKeys(schema, parts)
+	c.trimFeaturesToModelLimits()
+	c.suggestAnomalyKeyColumns(schema, parts)
 	c.choice.Label = "no label: the job scores how unusual each row is"
 	s.Features, s.Ignore, s.Choice = c.buildFeatures(), nil, c.choice
 	return nil
 }
 
-// timeParts are the parts of a time that a job without a label counts. Longer cycles would be new for a year.
-func timeParts() []string { return []string{tidemill.PartHalfHour, tidemill.PartWeekday} }
+// anomalyJobTimeParts are the parts of a time that a job without a label counts. Longer cycles would be new for a year.
+func anomalyJobTimeParts() []string { return []string{tidemill.PartHalfHour, tidemill.PartWeekday} }
 
-// adaptListedFeatures returns the features of s, with the changes that ChooseAnomalyFeatures describes. times names the columns of times.
-func adaptListedFeatures(s *tidemill.Spec, times []string) []tidemill.FeatureSpec {
+// adaptFeaturesForAnomalies returns the features of s, with the changes that ChooseAnomalyFeatures describes. times names the columns of times.
+func adaptFeaturesForAnomalies(s *tidemill.Spec, times []string) []tidemill.FeatureSpec {
 	all := []tidemill.FeatureSpec{}
 	for _, f := range s.Features {
 		switch plain := reflect.DeepEqual(f, tidemill.FeatureSpec{Name: f.Name, Column: f.Column}); {
 		case plain && slices.Contains(s.Anomalies.By, f.Column):
 		case plain && (f.Column == s.Time.Column || slices.Contains(times, f.Column)):
-			for _, part := range timeParts() {
+			for _, part := range anomalyJobTimeParts() {
 				all = append(all, tidemill.FeatureSpec{Name: cmp.Or(f.Name, f.Column) + "." + part, Column: f.Column, Part: part})
 			}
 		default:
@@ -86,22 +86,22 @@ func adaptListedFeatures(s *tidemill.Spec, times []string) []tidemill.FeatureSpe
 	return all
 }
 
-// inferUnlabelledUse infers how a job without a label uses a column.
-func (c *settingsChooser) inferUnlabelledUse(f arrow.Field, col *column) {
+// inferAnomalyJobColumnUse infers how a job without a label uses a column.
+func (c *settingsChooser) inferAnomalyJobColumnUse(f arrow.Field, col *column) {
 	s, facts := c.s, col.summarize(c.ends)
 	switch {
 	case slices.Contains(s.Anomalies.By, f.Name):
-		c.recordUse(f.Name, tidemill.AsKey, "each row is compared with the earlier rows of its key")
+		c.recordColumnUseAndReason(f.Name, tidemill.AsKey, "each row is compared with the earlier rows of its key")
 	case slices.Contains(s.Ignore, f.Name):
-		c.recordUse(f.Name, tidemill.AsLeftOut, whyIgnored)
+		c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, whyIgnored)
 	case f.Name == s.Time.Column:
-		c.addColumnUse(featureColumn{name: f.Name, as: tidemill.AsTime, parts: timeParts()}, "the event time: uses the half hour of the day and the weekday")
+		c.addFeatureSourceColumn(featureSourceColumn{name: f.Name, as: tidemill.AsTime, parts: anomalyJobTimeParts()}, "the event time: uses the half hour of the day and the weekday")
 	case f.Name == s.Dedup.Column:
-		c.recordUse(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
+		c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
 	case nameSuggestsLabel(f.Name) && facts.distinct <= 2:
-		c.recordUse(f.Name, tidemill.AsLeftOut, "it looks like a label, which later rows will not have")
+		c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, "it looks like a label, which later rows will not have")
 	case facts.n >= minUnique && 100*facts.distinct >= 99*facts.n && (col.kind == text && !facts.times || facts.whole && (facts.wide || nameSuggestsID(f.Name))):
-		c.recordUse(f.Name, tidemill.AsLeftOut, "it differs in nearly every row, as an id does")
+		c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, "it differs in nearly every row, as an id does")
 	default:
 		before := len(c.found)
 		c.inferColumnUse(f, col)
@@ -120,10 +120,10 @@ func (c *settingsChooser) adaptToUnlabelled(col *column, facts columnSummary) {
 		c.found, use.As, use.Why = c.found[:len(c.found)-1], tidemill.AsLeftOut, "lists and texts of several words are not counted"
 		return
 	case f.clock:
-		*f = featureColumn{name: c.addComputedColumn(&featureBuilder{names: c.examinedColumns()}, f.name+".hours", hoursExpr(f.name)), as: tidemill.AsNumber}
+		*f = featureSourceColumn{name: c.addComputedColumn(&featureBuilder{names: c.columnsWithRecordedUse()}, f.name+".hours", timeOfDayToHoursExpr(f.name)), as: tidemill.AsNumber}
 		use.Why = "times of day, as a number of hours"
 	case f.parts != nil:
-		*f = featureColumn{name: f.name, as: tidemill.AsTime, parts: timeParts()}
+		*f = featureSourceColumn{name: f.name, as: tidemill.AsTime, parts: anomalyJobTimeParts()}
 		use.Why = "times: uses the half hour of the day and the weekday"
 	case f.as == tidemill.AsNamed, col.kind == boolean:
 		f.as = tidemill.AsCategory
@@ -148,17 +148,17 @@ func (c *settingsChooser) addWindowFeatures(schema *arrow.Schema) {
 	name := strings.Join(by, "_") + "_" + windowed.Span(burstWindow)
 	if len(by) > 0 && len(by) <= windowed.MaxBy && s.Time.Column != "" && !s.Remembers() && isValidFeatureName(name) && !schema.HasField(name) {
 		s.Columns = append(slices.Clip(s.Columns), tidemill.MemorySpec{Name: name, Count: windowed.AllRows, By: by, Within: burstWindow})
-		c.recordUse(name, tidemill.AsCount, fmt.Sprintf("rows with the same %s within %s", joinWithAnd(by), windowed.Span(burstWindow)))
+		c.recordColumnUseAndReason(name, tidemill.AsCount, fmt.Sprintf("rows with the same %s within %s", joinWithAnd(by), windowed.Span(burstWindow)))
 	}
 	for _, m := range s.Columns {
 		if m.Expr == "" && m.Recent == "" && !schema.HasField(m.Name) {
-			c.found = append(c.found, featureColumn{name: m.Name, as: tidemill.AsNumber})
+			c.found = append(c.found, featureSourceColumn{name: m.Name, as: tidemill.AsNumber})
 		}
 	}
 }
 
-// suggestKeys names the categories that could be the key of a job that has none.
-func (c *settingsChooser) suggestKeys(schema *arrow.Schema, parts []arrow.RecordBatch) {
+// suggestAnomalyKeyColumns names the categories that could be the key of a job that has none.
+func (c *settingsChooser) suggestAnomalyKeyColumns(schema *arrow.Schema, parts []arrow.RecordBatch) {
 	var names []string
 	for _, f := range c.found {
 		if len(c.s.Anomalies.By) > 0 || f.as != tidemill.AsCategory || len(names) == maxKeys {
@@ -174,8 +174,8 @@ func (c *settingsChooser) suggestKeys(schema *arrow.Schema, parts []arrow.Record
 	}
 }
 
-// CopyNumberSteps gives the numbers of s that have no steps those of the same features in was.
-func CopyNumberSteps(s, was *tidemill.Spec) {
+// CopyNumericTransforms gives the numbers of s that have no steps those of the same features in was.
+func CopyNumericTransforms(s, was *tidemill.Spec) {
 	for i := range s.Features {
 		f := &s.Features[i]
 		for _, old := range was.Features {
@@ -186,10 +186,10 @@ func CopyNumberSteps(s, was *tidemill.Spec) {
 	}
 }
 
-// ChooseNumberSteps gives steps to the numbers of s that have none, from at most the given number of the topic's first rows. It
+// ChooseNumericTransforms gives steps to the numbers of s that have none, from at most the given number of the topic's first rows. It
 // returns notes for the job's author.
-func ChooseNumberSteps(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, most int) (notes []string, err error) {
-	complete := withDefaults(s)
+func ChooseNumericTransforms(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, most int) (notes []string, err error) {
+	complete := specWithDefaults(s)
 	plan, memory, err := model.CompileFeaturesAndWindows(complete, schema)
 	if err != nil {
 		return nil, err
@@ -217,7 +217,7 @@ func ChooseNumberSteps(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Recor
 			continue
 		}
 		var known bool
-		s.Features[i].Steps, known = feature.StepsFromSample(samples[j])
+		s.Features[i].Steps, known = feature.StepsSettingFromSample(samples[j])
 		if !known {
 			unknown = append(unknown, strconv.Quote(names[j]))
 		}
@@ -235,7 +235,7 @@ func ChooseNumberSteps(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Recor
 func forEachTrainableBatch(plan *feature.Plan, memory *windowed.Plan, log []arrow.RecordBatch, f func(arrow.RecordBatch) error) (err error) {
 	var pages *windowed.Pages
 	if memory != nil {
-		pages = memory.PagesUpTo(maxPages)
+		pages = memory.NewPagesWithLimit(maxPages)
 	}
 	var next int64
 	for _, rows := range log {

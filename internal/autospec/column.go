@@ -27,7 +27,7 @@ const (
 	list
 )
 
-func kindOf(t arrow.DataType) columnKind {
+func columnKindOfArrowType(t arrow.DataType) columnKind {
 	switch t.ID() {
 	case arrow.INT8, arrow.INT16, arrow.INT32, arrow.INT64, arrow.UINT8, arrow.UINT16, arrow.UINT32, arrow.UINT64,
 		arrow.FLOAT16, arrow.FLOAT32, arrow.FLOAT64:
@@ -39,9 +39,9 @@ func kindOf(t arrow.DataType) columnKind {
 	case arrow.STRING, arrow.LARGE_STRING, arrow.BINARY, arrow.LARGE_BINARY:
 		return text
 	case arrow.DICTIONARY:
-		return kindOf(t.(*arrow.DictionaryType).ValueType)
+		return columnKindOfArrowType(t.(*arrow.DictionaryType).ValueType)
 	case arrow.LIST, arrow.LARGE_LIST, arrow.FIXED_SIZE_LIST:
-		switch e := kindOf(t.(arrow.ListLikeType).Elem()); {
+		switch e := columnKindOfArrowType(t.(arrow.ListLikeType).Elem()); {
 		case e == text, e == number && arrow.IsInteger(t.(arrow.ListLikeType).Elem().ID()):
 			return list
 		}
@@ -64,7 +64,7 @@ func (c *column) len() int { return len(c.present) }
 
 // readColumn collects the values of field f from all parts of the sample.
 func readColumn(f arrow.Field, parts []arrow.RecordBatch) *column {
-	c := &column{name: f.Name, kind: kindOf(f.Type), whole: arrow.IsInteger(f.Type.ID())}
+	c := &column{name: f.Name, kind: columnKindOfArrowType(f.Type), whole: arrow.IsInteger(f.Type.ID())}
 	for _, part := range parts {
 		at := part.Schema().FieldIndices(f.Name)
 		for i := range int(part.NumRows()) {
@@ -111,7 +111,7 @@ func (c *column) arrayValueAt(a arrow.Array, i int) (x float64, s string, presen
 	if a.IsNull(i) {
 		return math.NaN(), "", false
 	}
-	x, s = numberOrText(a, i)
+	x, s = cellAsNumberOrText(a, i)
 	return x, s, c.kind != number || x == x
 }
 
@@ -126,9 +126,9 @@ func intToFloat[T int64 | uint64](v T) (float64, string) {
 	return float64(v), fmt.Sprint(v)
 }
 
-// numberOrText returns row i of an array as a number or as text. Times become Unix seconds. An integer that is too large for a
+// cellAsNumberOrText returns row i of an array as a number or as text. Times become Unix seconds. An integer that is too large for a
 // float64 is returned in both forms.
-func numberOrText(a arrow.Array, i int) (float64, string) {
+func cellAsNumberOrText(a arrow.Array, i int) (float64, string) {
 	switch a := a.(type) {
 	case *array.Int8:
 		return float64(a.Value(i)), ""
@@ -164,7 +164,7 @@ func numberOrText(a arrow.Array, i int) (float64, string) {
 	case *array.Date64:
 		return float64(a.Value(i)) / 1000, ""
 	case *array.Dictionary:
-		return numberOrText(a.Dictionary(), a.GetValueIndex(i))
+		return cellAsNumberOrText(a.Dictionary(), a.GetValueIndex(i))
 	case *array.String:
 		return 0, a.Value(i)
 	case *array.LargeString:

@@ -54,7 +54,7 @@ func NewSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordB
 		}
 		labels, _, err := truth.Read(rows)
 		if err == nil {
-			err = sample.add(rows, labels, clock.Times(nil, rows))
+			err = sample.add(rows, labels, clock.RowTimesMillis(nil, rows))
 		}
 		rows.Release()
 		if err != nil {
@@ -67,15 +67,15 @@ func NewSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordB
 // seriesKeyCandidates returns the columns that a SeriesSample keeps.
 func seriesKeyCandidates(s *tidemill.Spec, schema *arrow.Schema) (names []string) {
 	if s.Series.By != nil {
-		return slices.DeleteFunc(slices.Clone(s.Series.By), func(name string) bool { return !feature.ExtendSchema(s, schema).HasField(name) })
+		return slices.DeleteFunc(slices.Clone(s.Series.By), func(name string) bool { return !feature.SchemaWithComputedColumns(s, schema).HasField(name) })
 	}
-	others := append(windowed.LabelSources(s), s.Time.Column, s.Weight)
+	others := append(windowed.LabelSourceColumns(s), s.Time.Column, s.Weight)
 	for _, u := range s.Choice.Columns {
 		fields, ok := schema.FieldsByName(u.Name)
 		if !ok || IsExplicitlyIgnored(u) || MayBeEventTime(u) || u.As == tidemill.AsDate || isComputedColumn(s, u.Name) || slices.Contains(others, u.Name) {
 			continue
 		}
-		if t := fields[0].Type; feature.IsText(t) || feature.IsIntegral(t) || t.ID() == arrow.BOOL {
+		if t := fields[0].Type; feature.IsText(t) || feature.IsIntegerOrBool(t) || t.ID() == arrow.BOOL {
 			names = append(names, u.Name)
 		}
 	}
@@ -128,7 +128,7 @@ func (x *SeriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, e
 	found = x.s.Series
 	stated := found.On() || found.By != nil || found.Periods != nil
 	if !found.On() {
-		step, ok := x.table.FindStep()
+		step, ok := x.table.DetectTimeStep()
 		if !ok {
 			return found, "", nil
 		}
@@ -150,12 +150,12 @@ func (x *SeriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, e
 		return tidemill.SeriesSpec{}, "", nil
 	case !stated && !key.Regular:
 		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. If a missing row means 0, add those rows to get a forecast",
-			frequencyWord(found.Step), describeSeriesKey(key.By)), nil
+			seriesFrequencyName(found.Step), describeSeriesKey(key.By)), nil
 	}
 	found.By = key.By
-	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.Series)), frequencyWord(found.Step))
+	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.Series)), seriesFrequencyName(found.Step))
 	if key.Series <= 1 {
-		what = "one " + frequencyWord(found.Step) + " series"
+		what = "one " + seriesFrequencyName(found.Step) + " series"
 	}
 	return found, fmt.Sprintf("the rows are %s%s. The model forecasts up to %s after the newest label", what, describeSeriesKey(key.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
 }
@@ -223,8 +223,8 @@ func describeSeriesKey(by []string) string {
 	return ", by " + joinWithAnd(by)
 }
 
-// frequencyWord returns a word such as "daily" for a step.
-func frequencyWord(step tidemill.Span) string {
+// seriesFrequencyName returns a word such as "daily" for a step.
+func seriesFrequencyName(step tidemill.Span) string {
 	words := map[string]string{"1h": "hourly", "1d": "daily", "7d": "weekly", "1 month": "monthly", "3 months": "quarterly", "12 months": "yearly"}
 	if word, ok := words[step.String()]; ok {
 		return word

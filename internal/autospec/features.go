@@ -22,7 +22,7 @@ func (c *settingsChooser) wordsPerText() int {
 
 // buildFeatures converts the chosen columns to features, in the form that the job's architecture needs.
 func (c *settingsChooser) buildFeatures() []tidemill.FeatureSpec {
-	b := featureBuilder{auto: c.s.Architecture.Kind == tidemill.Auto, rows: c.choice.Rows, names: c.examinedColumns()}
+	b := featureBuilder{auto: c.s.Architecture.Kind == tidemill.Auto, rows: c.choice.Rows, names: c.columnsWithRecordedUse()}
 	for _, f := range c.found {
 		switch f.as {
 		case tidemill.AsNumber:
@@ -47,7 +47,7 @@ func (c *settingsChooser) buildFeatures() []tidemill.FeatureSpec {
 				c.addComputedNumber(&b, f.name+".years", f.years)
 			}
 			if f.clock {
-				at := hoursExpr(f.name)
+				at := timeOfDayToHoursExpr(f.name)
 				c.addComputedNumber(&b, f.name+".hours", at)
 				b.add(tidemill.FeatureSpec{Column: c.addComputedColumn(&b, f.name+".hour", "FLOOR("+at+")"), Hash: &tidemill.HashSpec{}})
 			}
@@ -59,8 +59,8 @@ func (c *settingsChooser) buildFeatures() []tidemill.FeatureSpec {
 	return b.out
 }
 
-// examinedColumns returns the set of the columns that have been looked at.
-func (c *settingsChooser) examinedColumns() map[string]bool {
+// columnsWithRecordedUse returns the set of the columns that have been looked at.
+func (c *settingsChooser) columnsWithRecordedUse() map[string]bool {
 	all := map[string]bool{}
 	for _, u := range c.choice.Columns {
 		all[u.Name] = true
@@ -68,8 +68,8 @@ func (c *settingsChooser) examinedColumns() map[string]bool {
 	return all
 }
 
-// hoursExpr returns the expression that converts a time of day to hours.
-func hoursExpr(column string) string {
+// timeOfDayToHoursExpr returns the expression that converts a time of day to hours.
+func timeOfDayToHoursExpr(column string) string {
 	return "EXTRACT(EPOCH FROM CAST('1970-01-01 ' || TRIM(" + quoteColumn(column) + ") AS TIMESTAMP)) / 3600"
 }
 
@@ -82,7 +82,7 @@ func (c *settingsChooser) addComputedColumn(b *featureBuilder, want, expr string
 
 // addComputedNumber adds a computed numeric column to the job, and a feature for it.
 func (c *settingsChooser) addComputedNumber(b *featureBuilder, want, expr string) {
-	b.addNumeric(featureColumn{name: c.addComputedColumn(b, want, expr)})
+	b.addNumeric(featureSourceColumn{name: c.addComputedColumn(b, want, expr)})
 }
 
 type featureBuilder struct {
@@ -104,7 +104,7 @@ func (b *featureBuilder) add(f tidemill.FeatureSpec) {
 
 // addNumeric adds a numeric feature. Architecture auto takes the number unchanged. Other architectures get it standardized,
 // and also in buckets, which let a linear model fit a curve.
-func (b *featureBuilder) addNumeric(f featureColumn) {
+func (b *featureBuilder) addNumeric(f featureSourceColumn) {
 	x := tidemill.FeatureSpec{Name: b.mainFeatureName(f.name), Column: f.name, Subtract: f.subtract}
 	if b.auto {
 		b.add(x)

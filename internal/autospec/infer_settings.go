@@ -17,11 +17,11 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Sample holds some rows of a topic. For each partition it has record batches in offset order.
-type Sample [][]arrow.RecordBatch
+// TopicRowSample holds some rows of a topic. For each partition it has record batches in offset order.
+type TopicRowSample [][]arrow.RecordBatch
 
 // Release releases all record batches of the sample.
-func (s Sample) Release() {
+func (s TopicRowSample) Release() {
 	for _, p := range s {
 		for _, r := range p {
 			r.Release()
@@ -58,14 +58,14 @@ func IsLabelTypeGiven(c *tidemill.Choice) bool { return strings.HasSuffix(c.Labe
 // labels holds counts of the label's values, which may cover more rows than the sample. If it is nil, the sample's
 // labels are counted. With an empty sample, the schema alone decides. The error wraps tidemill.ErrInvalid and names the
 // part of the spec that is wrong.
-func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Labels) error {
+func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample TopicRowSample, labels *Labels) error {
 	c, parts := newSettingsChooser(s, sample)
 	if err := c.checkNamedColumnsExist(schema); err != nil {
 		return err
 	}
 	target := schema.Field(schema.FieldIndices(s.Label.Column)[0])
 	if labels == nil {
-		labels = NewLabelCounts(s.Label.Column).EnableSampling()
+		labels = NewLabelCounts(s.Label.Column).EnableLeakCheckSampling()
 		for _, p := range parts {
 			labels.Add(p)
 		}
@@ -80,26 +80,26 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels
 		c.choice.Label += whyGiven
 	}
 	if open {
-		c.matchPreviousLabel(labels.Former)
+		c.alignLabelWithPreviousVersion(labels.Former)
 	}
-	c.chooseOffset(labels)
+	c.chooseLabelOffset(labels)
 	leaks := labels.newLeakCheck(s.Label.Type)
 	for _, f := range schema.Fields() {
 		switch {
 		case f.Name == s.Label.Column:
-			c.recordUse(f.Name, tidemill.AsLabel, c.choice.Label)
+			c.recordColumnUseAndReason(f.Name, tidemill.AsLabel, c.choice.Label)
 			continue
 		case f.Name == s.Weight:
-			c.recordUse(f.Name, tidemill.AsWeight, "the weight of each row")
+			c.recordColumnUseAndReason(f.Name, tidemill.AsWeight, "the weight of each row")
 			continue
 		case slices.Contains(s.Ignore, f.Name):
-			c.recordUse(f.Name, tidemill.AsLeftOut, whyIgnored)
+			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, whyIgnored)
 			continue
 		case f.Name == s.Dedup.Column && f.Name != s.Time.Column:
-			c.recordUse(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
+			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
 			continue
 		case len(s.Updates.ID) == 1 && f.Name == s.Updates.ID[0]:
-			c.recordUse(f.Name, tidemill.AsLeftOut, "it identifies the row (updates.id)")
+			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, "it identifies the row (updates.id)")
 			continue
 		}
 		if feature.IsVector(f.Type) && edition.VectorFeatures.In(cmp.Or(s.Rules, tidemill.RulesNow)) {
@@ -112,7 +112,7 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels
 		if use.As == tidemill.AsLeftOut {
 			continue
 		}
-		if share := leaks.explainedByColumn(f, use.As == tidemill.AsTime || use.As == tidemill.AsDate); share >= leakShare {
+		if share := leaks.labelShareExplainedByColumn(f, use.As == tidemill.AsTime || use.As == tidemill.AsDate); share >= leakShare {
 			use.Tells = share
 			c.note("column %q alone explains %.0f %% of the label, so it may leak the label. If its value is not known at prediction time, exclude it with ignore: [%s]", f.Name, 100*share, f.Name)
 		}
@@ -123,14 +123,14 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels
 	if s.Architecture.Kind == "" {
 		s.Architecture.Kind = c.defaultArchitecture()
 	}
-	c.fitModelLimits()
+	c.trimFeaturesToModelLimits()
 	s.Features, s.Ignore = c.buildFeatures(), nil
 	s.Choice = c.choice
 	return nil
 }
 
 // newSettingsChooser returns a chooser for a sample, and the sample's batches in one list.
-func newSettingsChooser(s *tidemill.Spec, sample Sample) (c *settingsChooser, parts []arrow.RecordBatch) {
+func newSettingsChooser(s *tidemill.Spec, sample TopicRowSample) (c *settingsChooser, parts []arrow.RecordBatch) {
 	c = &settingsChooser{s: s, choice: &tidemill.Choice{}}
 	for _, p := range sample {
 		for _, r := range p {
@@ -174,11 +174,11 @@ type settingsChooser struct {
 	choice *tidemill.Choice
 	ends   []int // row index at which each partition of the sample ends
 	rows   int   // number of the topic's rows whose labels were counted, including missing labels
-	found  []featureColumn
+	found  []featureSourceColumn
 }
 
-// featureColumn describes a column from which features will be made.
-type featureColumn struct {
+// featureSourceColumn describes a column from which features will be made.
+type featureSourceColumn struct {
 	name     string
 	as       string
 	subtract float64
@@ -189,7 +189,7 @@ type featureColumn struct {
 	elements int      // length of the vector; 0 if the column is not a vector
 }
 
-func (c *settingsChooser) recordUse(name, as, why string) {
+func (c *settingsChooser) recordColumnUseAndReason(name, as, why string) {
 	c.choice.Columns = append(c.choice.Columns, tidemill.ColumnUse{Name: name, As: as, Why: why})
 }
 
@@ -197,9 +197,9 @@ func (c *settingsChooser) note(format string, args ...any) {
 	c.choice.Notes = append(c.choice.Notes, fmt.Sprintf(format, args...))
 }
 
-// addColumnUse records how a column is used, and the reason.
-func (c *settingsChooser) addColumnUse(f featureColumn, why string) {
-	c.recordUse(f.name, f.as, why)
+// addFeatureSourceColumn records how a column is used, and the reason.
+func (c *settingsChooser) addFeatureSourceColumn(f featureSourceColumn, why string) {
+	c.recordColumnUseAndReason(f.name, f.as, why)
 	c.found = append(c.found, f)
 }
 
@@ -219,11 +219,11 @@ func (c *settingsChooser) useAsVector(name string, parts []arrow.RecordBatch) {
 	}
 	switch {
 	case length == 0 || !same:
-		c.recordUse(name, tidemill.AsLeftOut, "lists of numbers that are empty or differ in length; a vector needs the same length in every row")
+		c.recordColumnUseAndReason(name, tidemill.AsLeftOut, "lists of numbers that are empty or differ in length; a vector needs the same length in every row")
 	case total > maxColumns:
-		c.recordUse(name, tidemill.AsLeftOut, fmt.Sprintf("a vector of %d numbers; to use more than %d numbers in all, list it under features", length, maxColumns))
+		c.recordColumnUseAndReason(name, tidemill.AsLeftOut, fmt.Sprintf("a vector of %d numbers; to use more than %d numbers in all, list it under features", length, maxColumns))
 	default:
-		c.addColumnUse(featureColumn{name: name, as: tidemill.AsVector, elements: length}, fmt.Sprintf("a list of %d numbers in every row", length))
+		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsVector, elements: length}, fmt.Sprintf("a list of %d numbers in every row", length))
 	}
 }
 
@@ -236,40 +236,40 @@ func (c *settingsChooser) inferColumnUse(f arrow.Field, col *column) {
 	}
 	switch col.kind {
 	case other:
-		c.recordUse(f.Name, tidemill.AsLeftOut, fmt.Sprintf("the type %s is not supported as a feature", f.Type))
+		c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, fmt.Sprintf("the type %s is not supported as a feature", f.Type))
 	case list:
-		c.addColumnUse(featureColumn{name: f.Name, as: tidemill.AsWords}, "a list of values"+empty)
+		c.addFeatureSourceColumn(featureSourceColumn{name: f.Name, as: tidemill.AsWords}, "a list of values"+empty)
 	case boolean:
-		c.addColumnUse(featureColumn{name: f.Name, as: tidemill.AsNumber}, "true or false"+empty)
+		c.addFeatureSourceColumn(featureSourceColumn{name: f.Name, as: tidemill.AsNumber}, "true or false"+empty)
 	case moment:
 		facts.unit = 1
 		c.chooseTimeParts(f.Name, col, facts, "times")
 	case text:
-		c.inferTextUse(f.Name, col, facts, empty)
+		c.inferTextColumnUse(f.Name, col, facts, empty)
 	default:
-		c.inferNumberUse(f.Name, col, facts, empty)
+		c.inferNumericColumnUse(f.Name, col, facts, empty)
 	}
 }
 
-func (c *settingsChooser) inferNumberUse(name string, col *column, f columnSummary, empty string) {
+func (c *settingsChooser) inferNumericColumnUse(name string, col *column, f columnSummary, empty string) {
 	switch {
 	case f.n == 0 && col.whole:
-		c.addColumnUse(featureColumn{name: name, as: tidemill.AsBoth}, "an integer type"+empty)
+		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsBoth}, "an integer type"+empty)
 		return
 	case f.n == 0:
-		c.addColumnUse(featureColumn{name: name, as: tidemill.AsNumber}, "a floating-point type"+empty)
+		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsNumber}, "a floating-point type"+empty)
 		return
 	case f.unit > 0:
 		c.chooseTimeParts(name, col, f, "Unix times")
 		return
 	case f.isRowNumber(name, c.rows):
-		c.recordUse(name, tidemill.AsLeftOut, "a row number")
+		c.recordColumnUseAndReason(name, tidemill.AsLeftOut, "a row number")
 		return
 	case f.wide && f.distinct < f.n:
-		c.addColumnUse(featureColumn{name: name, as: tidemill.AsCategory}, fmt.Sprintf("integer ids of up to %d digits, %d distinct values in %d rows", len(formatNumber(max(f.high, -f.low))), f.distinct, f.n))
+		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsCategory}, fmt.Sprintf("integer ids of up to %d digits, %d distinct values in %d rows", len(formatNumber(max(f.high, -f.low))), f.distinct, f.n))
 		return
 	}
-	found := featureColumn{name: name, as: tidemill.AsNumber}
+	found := featureSourceColumn{name: name, as: tidemill.AsNumber}
 	if math.Abs(f.mean) > 1e4*f.sd && f.sd > 0 {
 		// Models compute in float32, which loses small differences between large numbers.
 		found.subtract = math.Round(f.mean)
@@ -285,19 +285,19 @@ func (c *settingsChooser) inferNumberUse(name string, col *column, f columnSumma
 		found.as = tidemill.AsBoth
 		why = fmt.Sprintf("numbers with only %d distinct values", f.distinct)
 	}
-	c.addColumnUse(found, why)
+	c.addFeatureSourceColumn(found, why)
 }
 
-func (c *settingsChooser) inferTextUse(name string, col *column, f columnSummary, empty string) {
+func (c *settingsChooser) inferTextColumnUse(name string, col *column, f columnSummary, empty string) {
 	switch {
 	case f.n == 0:
-		c.addColumnUse(featureColumn{name: name, as: tidemill.AsCategory}, "a text type"+empty)
+		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsCategory}, "a text type"+empty)
 	case f.times:
 		c.chooseTimeParts(name, col, f, "times")
 	case f.clocks && f.distinct > 2:
-		c.addColumnUse(featureColumn{name: name, as: tidemill.AsTime, clock: true}, "times of day: uses the hour, and the time as a number of hours")
+		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsTime, clock: true}, "times of day: uses the hour, and the time as a number of hours")
 	case f.words > 1.2 && f.distinct > 20:
-		found, why := featureColumn{name: name, as: tidemill.AsWords}, fmt.Sprintf("text of %.1f words on average", f.words)
+		found, why := featureSourceColumn{name: name, as: tidemill.AsWords}, fmt.Sprintf("text of %.1f words on average", f.words)
 		if 2*f.distinct <= f.n {
 			found.as, why = tidemill.AsNamed, fmt.Sprintf("%s, %d distinct values in %d rows", why, f.distinct, f.n)
 		}
@@ -306,14 +306,14 @@ func (c *settingsChooser) inferTextUse(name string, col *column, f columnSummary
 		if most := c.wordsPerText(); f.longest > most {
 			why += fmt.Sprintf("; only the first %d words of each text are used, and the longest has %d", most, f.longest)
 		}
-		c.addColumnUse(found, why)
+		c.addFeatureSourceColumn(found, why)
 	case f.distinct == f.n && f.n >= minUnique:
-		c.addColumnUse(featureColumn{name: name, as: tidemill.AsCategory}, "text, unique in every sampled row: useful only if values repeat later")
+		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsCategory}, "text, unique in every sampled row: useful only if values repeat later")
 	default:
 		if f.amounts && f.distinct > 2 {
 			c.note("column %q holds text such as %q and is used as a category; to use it as a number, remove the unit from its values", name, col.firstPresentValue())
 		}
-		c.addColumnUse(featureColumn{name: name, as: tidemill.AsCategory}, fmt.Sprintf("text, %d distinct values in %d rows", f.distinct, f.n))
+		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsCategory}, fmt.Sprintf("text, %d distinct values in %d rows", f.distinct, f.n))
 	}
 }
 
@@ -349,7 +349,7 @@ func (c *settingsChooser) chooseTimeParts(name string, col *column, f columnSumm
 		days[int(math.Floor(sec/day))%7] = true
 		months[time.Unix(int64(sec), 0).UTC().Month()] = true
 	}
-	found := featureColumn{name: name, as: tidemill.AsTime}
+	found := featureSourceColumn{name: name, as: tidemill.AsTime}
 	if len(hours) != 1 {
 		found.parts = append(found.parts, tidemill.PartHour)
 	}
@@ -361,17 +361,17 @@ func (c *settingsChooser) chooseTimeParts(name string, col *column, f columnSumm
 		found.parts = append(found.parts, tidemill.PartWeek, tidemill.PartMonth)
 	}
 	if len(found.parts) == 0 {
-		c.recordUse(name, tidemill.AsLeftOut, what+ofOneHour)
+		c.recordColumnUseAndReason(name, tidemill.AsLeftOut, what+ofOneHour)
 		return
 	}
 	why := fmt.Sprintf("%s: uses the %s", what, joinWithAnd(found.parts))
 	if !own && high-low >= minYears*year {
-		found.as, found.years = tidemill.AsDate, yearsExpr(name, col.kind, f.unit)
+		found.as, found.years = tidemill.AsDate, yearsSince1970Expr(name, col.kind, f.unit)
 		why += ", and the time as a number of years, because the rows are not sorted by it"
 	} else {
 		why += partsOnly
 	}
-	c.addColumnUse(found, why)
+	c.addFeatureSourceColumn(found, why)
 }
 
 // partsOnly is the end of the reason that is given when only the parts of a time are used.
@@ -407,8 +407,8 @@ func TimeColumns(schema *arrow.Schema, sample []arrow.RecordBatch) (names []stri
 // minYears is the number of years that a time column must span before it is used as a number.
 const minYears = 2
 
-// yearsExpr returns the expression that converts a time column to years since 1970.
-func yearsExpr(name string, k columnKind, unit float64) string {
+// yearsSince1970Expr returns the expression that converts a time column to years since 1970.
+func yearsSince1970Expr(name string, k columnKind, unit float64) string {
 	seconds := quoteColumn(name)
 	switch k {
 	case text:
@@ -448,9 +448,9 @@ func formatNumber(x float64) string {
 	return fmt.Sprintf("%.4g", x)
 }
 
-// fitModelLimits reduces the chosen features to the limits of a model. It first stops using numeric columns as categories, and
+// trimFeaturesToModelLimits reduces the chosen features to the limits of a model. It first stops using numeric columns as categories, and
 // then drops whole columns.
-func (c *settingsChooser) fitModelLimits() {
+func (c *settingsChooser) trimFeaturesToModelLimits() {
 	inputs := 1
 	for _, f := range c.found {
 		inputs += f.inputCount()
@@ -479,7 +479,7 @@ func (c *settingsChooser) fitModelLimits() {
 	}
 }
 
-func (f featureColumn) inputCount() int {
+func (f featureSourceColumn) inputCount() int {
 	switch f.as {
 	case tidemill.AsNumber:
 		return perNumber

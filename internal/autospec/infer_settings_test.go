@@ -19,7 +19,7 @@ import (
 )
 
 // table parses CSV text into a sample with one partition.
-func table(t *testing.T, text string) (*arrow.Schema, autospec.Sample) {
+func table(t *testing.T, text string) (*arrow.Schema, autospec.TopicRowSample) {
 	t.Helper()
 	rs, err := file.OpenRows("t.csv", strings.NewReader(text), file.Options{InferRows: 10_000})
 	if err != nil {
@@ -37,7 +37,7 @@ func table(t *testing.T, text string) (*arrow.Schema, autospec.Sample) {
 		}
 		parts = append(parts, c.Rows)
 	}
-	sample := autospec.Sample{parts}
+	sample := autospec.TopicRowSample{parts}
 	t.Cleanup(sample.Release)
 	return rs.Schema(), sample
 }
@@ -50,7 +50,7 @@ func choose(t *testing.T, text string, s tidemill.Spec) *tidemill.Spec {
 	if err := autospec.InferSettings(&s, schema, sample, nil); err != nil {
 		t.Fatal(err)
 	}
-	spec.Defaults(&s)
+	spec.ApplyDefaults(&s)
 	if err := spec.Check(&s, schema); err != nil {
 		t.Fatalf("what was chosen is refused: %v", err)
 	}
@@ -214,7 +214,7 @@ func TestNoRows(t *testing.T) {
 	if err := autospec.InferSettings(s, schema, nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	spec.Defaults(s)
+	spec.ApplyDefaults(s)
 	if err := spec.Check(s, schema); err != nil {
 		t.Error(err)
 	}

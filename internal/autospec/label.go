@@ -32,7 +32,7 @@ type Labels struct {
 	mean    float64        // mean of the numeric labels
 	square  float64        // sum of the squared deviations of the numeric labels from their mean
 	words   map[string]int // number of rows per placeholder for a missing label, such as NA
-	kept    *labelSample   // sample of rows for the leak check; nil unless EnableSampling was called
+	kept    *labelSample   // sample of rows for the leak check; nil unless EnableLeakCheckSampling was called
 }
 
 // NewLabelCounts returns empty counts for a column.
@@ -40,9 +40,9 @@ func NewLabelCounts(column string) *Labels {
 	return &Labels{column: column, counts: map[string]int{}, whole: true, words: map[string]int{}}
 }
 
-// EnableSampling turns on sampling: l then stores a sample of rows for each label value, however rare. Choose uses the sample
+// EnableLeakCheckSampling turns on sampling: l then stores a sample of rows for each label value, however rare. Choose uses the sample
 // to find columns that leak the label.
-func (l *Labels) EnableSampling() *Labels {
+func (l *Labels) EnableLeakCheckSampling() *Labels {
 	l.kept = newLabelSample()
 	return l
 }
@@ -84,8 +84,8 @@ func (l *Labels) Add(rec arrow.RecordBatch) {
 	}
 }
 
-// areTextTimes reports whether all values are times, written as text.
-func (l *Labels) areTextTimes() bool {
+// areAllTimeStrings reports whether all values are times, written as text.
+func (l *Labels) areAllTimeStrings() bool {
 	for v := range l.counts {
 		if _, err := tidemill.ParseTime(strings.TrimSpace(v)); err != nil {
 			return false
@@ -107,7 +107,7 @@ func (l *Labels) treatPlaceholdersAsClasses() {
 	for _, w := range sortByFrequency(l.words) {
 		alike := strings.TrimSpace(w) == w && (strings.EqualFold(w, "na") || w == "-")
 		for v := range l.counts {
-			alike = alike && looksLikeSameCodeList(w, v) && !matchesAnyWord(positives, v) && !matchesAnyWord(negatives, v)
+			alike = alike && looksLikeSameKindOfCode(w, v) && !matchesAnyWord(positives, v) && !matchesAnyWord(negatives, v)
 		}
 		if alike {
 			l.counts[w] = l.words[w]
@@ -117,9 +117,9 @@ func (l *Labels) treatPlaceholdersAsClasses() {
 	}
 }
 
-// looksLikeSameCodeList reports whether v and w could be codes from the same list: both are symbols, or both are short words in the
+// looksLikeSameKindOfCode reports whether v and w could be codes from the same list: both are symbols, or both are short words in the
 // same letter case.
-func looksLikeSameCodeList(w, v string) bool {
+func looksLikeSameKindOfCode(w, v string) bool {
 	if w == "-" {
 		return len(v) == 1 && !unicode.IsLetter(rune(v[0])) && !unicode.IsDigit(rune(v[0]))
 	}
@@ -140,23 +140,23 @@ func matchesAnyWord(words []string, v string) bool {
 	return slices.Contains(words, strings.ToLower(strings.TrimSpace(v)))
 }
 
-// deviation returns the standard deviation of the numeric labels.
-func (l *Labels) deviation() float64 { return math.Sqrt(l.square / float64(max(1, l.rows))) }
+// standardDeviation returns the standard deviation of the numeric labels.
+func (l *Labels) standardDeviation() float64 { return math.Sqrt(l.square / float64(max(1, l.rows))) }
 
 // centeringOffset returns a round number near the labels' mean, to be subtracted from them. It returns 0 unless the labels are
 // so far from 0 that one standard deviation spans fewer than 256 float32 values.
 func (l *Labels) centeringOffset() float64 {
 	step := math.Abs(l.mean) / (1 << 23)
-	if l.rows < 2 || !(l.deviation() > 0 && l.deviation() < 256*step) {
+	if l.rows < 2 || !(l.standardDeviation() > 0 && l.standardDeviation() < 256*step) {
 		return 0
 	}
-	unit := math.Pow10(int(math.Ceil(math.Log10(l.deviation()))) + 1)
+	unit := math.Pow10(int(math.Ceil(math.Log10(l.standardDeviation()))) + 1)
 	return math.Round(l.mean/unit) * unit
 }
 
-// chooseOffset sets label.offset for a regression label that needs it. An existing model keeps its offset, so that it
+// chooseLabelOffset sets label.offset for a regression label that needs it. An existing model keeps its offset, so that it
 // can warm start.
-func (c *settingsChooser) chooseOffset(l *Labels) {
+func (c *settingsChooser) chooseLabelOffset(l *Labels) {
 	s := &c.s.Label
 	if s.Type != tidemill.Regression || s.Offset != 0 {
 		return
@@ -191,11 +191,11 @@ var (
 
 // inferLabel infers the task (binary, multiclass or regression) and completes the label spec.
 func (c *settingsChooser) inferLabel(f arrow.Field, l *Labels) error {
-	s, k := &c.s.Label, kindOf(f.Type)
+	s, k := &c.s.Label, columnKindOfArrowType(f.Type)
 	if k == list || k == other || k == moment {
 		return tidemill.Invalid("column %q is of type %s and cannot be a label", "choose a numeric, text or boolean column", f.Name, f.Type)
 	}
-	if k == text && l.areTextTimes() {
+	if k == text && l.areAllTimeStrings() {
 		return tidemill.Invalid("column %q holds times, which cannot be a label", "choose a numeric, text or boolean column", f.Name)
 	}
 	if s.Missing == "" {
@@ -221,7 +221,7 @@ func (c *settingsChooser) inferLabel(f arrow.Field, l *Labels) error {
 		if s.Type == tidemill.Binary {
 			return c.setBinaryLabel(k, values, l)
 		}
-	case s.Type == tidemill.Binary || !specified && (k == boolean || len(values) <= 2 && !l.many && !c.tooFewForBinary(k, values, l)):
+	case s.Type == tidemill.Binary || !specified && (k == boolean || len(values) <= 2 && !l.many && !c.tooFewRowsForBinaryLabel(k, values, l)):
 		return c.setBinaryLabel(k, values, l)
 	case k == number && !c.numbersAreClasses(values, l):
 		s.Type = tidemill.Regression
@@ -245,9 +245,9 @@ func (c *settingsChooser) inferLabel(f arrow.Field, l *Labels) error {
 	return nil
 }
 
-// tooFewForBinary reports whether a numeric label has too little data to be called binary: no rows at all, or fewer than 20 rows
+// tooFewRowsForBinaryLabel reports whether a numeric label has too little data to be called binary: no rows at all, or fewer than 20 rows
 // that include fractions.
-func (c *settingsChooser) tooFewForBinary(k columnKind, values []string, l *Labels) bool {
+func (c *settingsChooser) tooFewRowsForBinaryLabel(k columnKind, values []string, l *Labels) bool {
 	return k == number && (len(values) == 0 || !l.whole && l.rows < 20)
 }
 
@@ -380,9 +380,9 @@ func formatClasses(classes []string) string {
 	return out
 }
 
-// matchPreviousLabel makes an inferred label consistent with the model's previous version. The positive class stays positive. Known
+// alignLabelWithPreviousVersion makes an inferred label consistent with the model's previous version. The positive class stays positive. Known
 // classes keep their positions, and new classes are appended. A regression label stays a regression label.
-func (c *settingsChooser) matchPreviousLabel(former *tidemill.LabelSpec) {
+func (c *settingsChooser) alignLabelWithPreviousVersion(former *tidemill.LabelSpec) {
 	s := &c.s.Label
 	if former == nil || former.Column != s.Column || former.AtLeast != nil {
 		return
@@ -426,7 +426,7 @@ func (c *settingsChooser) matchPreviousLabel(former *tidemill.LabelSpec) {
 func InferTask(s *tidemill.LabelSpec, f arrow.Field, l *Labels) (label string, notes []string, err error) {
 	c := &settingsChooser{s: &tidemill.Spec{Label: *s}, choice: &tidemill.Choice{}}
 	if err = c.inferLabel(f, l); err == nil {
-		c.chooseOffset(l)
+		c.chooseLabelOffset(l)
 	}
 	*s = c.s.Label
 	return c.choice.Label, c.choice.Notes, err

@@ -46,7 +46,7 @@ type LabelAggregates struct {
 
 // AddToSpec returns a copy of s with the windowed aggregates, and a feature for each.
 func (e *LabelAggregates) AddToSpec(s *tidemill.Spec) *tidemill.Spec {
-	c := withDefaults(s)
+	c := specWithDefaults(s)
 	c.Columns, c.Time.Column = append(c.Columns, e.Columns...), cmp.Or(e.Time, s.Time.Column)
 	for _, m := range e.Columns {
 		f := tidemill.FeatureSpec{Column: m.Name, Subtract: s.Label.Offset}
@@ -55,7 +55,7 @@ func (e *LabelAggregates) AddToSpec(s *tidemill.Spec) *tidemill.Spec {
 		}
 		c.Features = append(c.Features, f)
 	}
-	spec.Defaults(c)
+	spec.ApplyDefaults(c)
 	return c
 }
 
@@ -88,7 +88,7 @@ func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Sch
 		if i == 1 {
 			return Losses(ctx, sets[0].AddToSpec(s), schema, log)
 		}
-		l, err := runTrial(ctx, withDefaults(s), schema, log, math.MaxInt64, nil)
+		l, err := runTrial(ctx, specWithDefaults(s), schema, log, math.MaxInt64, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -107,11 +107,11 @@ func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Sch
 				return LabelAggregates{}, err
 			}
 		}
-		if less, sure := relativeGain(best, got); isSignificantlyLower(best, got) || less >= youngGain && sure >= youngSure {
+		if less, sure := relativeLossReduction(best, got); isSignificantlyLower(best, got) || less >= youngGain && sure >= youngSure {
 			chosen, best = with, got
 		}
 	}
-	chosen.Gain, _ = relativeGain(losses[0], best)
+	chosen.Gain, _ = relativeLossReduction(losses[0], best)
 	endless, inRows := !s.Train.UntilEnd && s.Train.End == nil, sets[0].Columns[0].Rows > 0
 	if len(chosen.Columns) == 0 && endless && inRows && len(labels) < shortTrial && s.Label.Type != tidemill.Multiclass {
 		if r := autocorrelation(labels, int(s.Label.Delay.Rows)+1); r >= minCorrelation {
@@ -186,7 +186,7 @@ func candidateLabelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.R
 		gap, _ := medianTimeGapPerID(make([]uint64, len(times)), times)
 		inTime(label, nil, gap)
 	}
-	keys, err := labelGroupingColumns(s, schema, log, times)
+	keys, err := labelAggregateKeys(s, schema, log, times)
 	for _, k := range keys {
 		inTime(label+"_by_"+k.column, []string{k.column}, k.gap)
 	}
@@ -206,20 +206,20 @@ func hasManyEqualTimes(times []int64) bool {
 	return ties > 0 && 10*ties >= len(times)
 }
 
-// labelGroupingColumn is a column whose values repeat, so that earlier labels can be grouped by it.
-type labelGroupingColumn struct {
+// labelAggregateKey is a column whose values repeat, so that earlier labels can be grouped by it.
+type labelAggregateKey struct {
 	column string
 	values int
 	gap    int64 // the median time between two rows with the same value, in milliseconds
 }
 
-func labelGroupingColumns(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) ([]labelGroupingColumn, error) {
+func labelAggregateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) ([]labelAggregateKey, error) {
 	var (
-		keys   []labelGroupingColumn
+		keys   []labelAggregateKey
 		reader feature.Reader
 	)
 	for _, c := range s.Choice.Columns {
-		if !mayBeKey(s, schema, c) {
+		if !isRawCategoricalColumn(s, schema, c) {
 			continue
 		}
 		ids := make([]uint64, len(times))
@@ -231,17 +231,17 @@ func labelGroupingColumns(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Re
 			rest = rest[rows.NumRows():]
 		}
 		if gap, values := medianTimeGapPerID(ids, times); values > 1 && len(ids) >= minRowsPerValue*values {
-			keys = append(keys, labelGroupingColumn{c.Name, values, gap})
+			keys = append(keys, labelAggregateKey{c.Name, values, gap})
 		}
 	}
 	// Prefer categorical columns: text usually identifies an entity, while a number may be a measurement.
-	text := func(k labelGroupingColumn) int {
+	text := func(k labelAggregateKey) int {
 		if slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.Name == k.column && c.As == tidemill.AsCategory }) {
 			return 1
 		}
 		return 0
 	}
-	slices.SortStableFunc(keys, func(a, b labelGroupingColumn) int { return cmp.Or(text(b)-text(a), b.values-a.values) })
+	slices.SortStableFunc(keys, func(a, b labelAggregateKey) int { return cmp.Or(text(b)-text(a), b.values-a.values) })
 	return keys[:min(len(keys), maxLabelKeys)], nil
 }
 

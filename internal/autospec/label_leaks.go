@@ -71,14 +71,14 @@ func (all *Labels) newLeakCheck(task string) *leakCheck {
 		return nil
 	}
 	if l.classes == nil {
-		l.series = l.priorLabelsIfSmooth(w.prior[all.column])
+		l.series = l.priorLabelsIfAutocorrelated(w.prior[all.column])
 	}
 	return l
 }
 
-// priorLabelsIfSmooth returns prior, the labels of the preceding rows, if consecutive labels are close to each other. Otherwise
+// priorLabelsIfAutocorrelated returns prior, the labels of the preceding rows, if consecutive labels are close to each other. Otherwise
 // it returns nil.
-func (l *leakCheck) priorLabelsIfSmooth(prior *column) *column {
+func (l *leakCheck) priorLabelsIfAutocorrelated(prior *column) *column {
 	var n, mean, square, step float64
 	for k, i := range l.at {
 		if i < prior.len() && prior.present[i] {
@@ -95,12 +95,12 @@ func (l *leakCheck) priorLabelsIfSmooth(prior *column) *column {
 	return nil
 }
 
-// explainedByColumn returns the share of the label that one column explains: the reduction in log loss or squared error relative
+// labelShareExplainedByColumn returns the share of the label that one column explains: the reduction in log loss or squared error relative
 // to the constant baseline. Each row is predicted from the other rows of its group.
 //
 // Rows are grouped by whether the column has a value, by the value, by its range, and by whether it contains a certain
 // word. A time column is grouped only by whether it has a value, because rows from the same time tend to be alike.
-func (l *leakCheck) explainedByColumn(f arrow.Field, time bool) float64 {
+func (l *leakCheck) labelShareExplainedByColumn(f arrow.Field, time bool) float64 {
 	if l == nil {
 		return 0
 	}
@@ -108,7 +108,7 @@ func (l *leakCheck) explainedByColumn(f arrow.Field, time bool) float64 {
 	if x == nil {
 		return 0
 	}
-	best := l.explainedByGroups(l.rowGroups(func(int) string { return "" }, x))
+	best := l.labelShareExplainedByGroups(l.groupNamePerRow(func(int) string { return "" }, x))
 	if time {
 		return best
 	}
@@ -116,14 +116,14 @@ func (l *leakCheck) explainedByColumn(f arrow.Field, time bool) float64 {
 		if x.kind != number {
 			return best
 		}
-		return max(best, l.changeCorrelation(x, l.w.prior[f.Name]))
+		return max(best, l.rSquaredOfRowDifferences(x, l.w.prior[f.Name]))
 	}
 	switch x.kind {
 	case text:
-		best = max(best, l.explainedByGroups(l.rowGroups(func(i int) string { return x.texts[i] }, x)), l.explainedByWord(x))
+		best = max(best, l.labelShareExplainedByGroups(l.groupNamePerRow(func(i int) string { return x.texts[i] }, x)), l.labelShareExplainedByWord(x))
 	default:
 		cut := l.bucketEdges(x)
-		best = max(best, l.explainedByGroups(l.rowGroups(func(i int) string {
+		best = max(best, l.labelShareExplainedByGroups(l.groupNamePerRow(func(i int) string {
 			b, _ := slices.BinarySearch(cut, x.numbers[i])
 			return string(rune('a' + b))
 		}, x)))
@@ -134,8 +134,8 @@ func (l *leakCheck) explainedByColumn(f arrow.Field, time bool) float64 {
 	return best
 }
 
-// rowGroups returns the group name of each row. All rows without a value form one group.
-func (l *leakCheck) rowGroups(name func(i int) string, x *column) []string {
+// groupNamePerRow returns the group name of each row. All rows without a value form one group.
+func (l *leakCheck) groupNamePerRow(name func(i int) string, x *column) []string {
 	out := make([]string, len(l.at))
 	for k, i := range l.at {
 		out[k] = "\x00none"
@@ -173,8 +173,8 @@ func (l *leakCheck) bucketEdges(x *column) []float64 {
 	return slices.Compact(out)
 }
 
-// explainedByWord returns the largest share of the label that a single word of a text column explains.
-func (l *leakCheck) explainedByWord(x *column) float64 {
+// labelShareExplainedByWord returns the largest share of the label that a single word of a text column explains.
+func (l *leakCheck) labelShareExplainedByWord(x *column) float64 {
 	rows := map[string][]int{}
 	for k, i := range l.at {
 		if i >= x.len() || !x.present[i] {
@@ -196,12 +196,12 @@ func (l *leakCheck) explainedByWord(x *column) float64 {
 		for _, k := range rows[w] {
 			groups[k] = w
 		}
-		best = max(best, l.explainedByGroups(groups))
+		best = max(best, l.labelShareExplainedByGroups(groups))
 	}
 	return best
 }
 
-func (l *leakCheck) explainedByGroups(groups []string) float64 {
+func (l *leakCheck) labelShareExplainedByGroups(groups []string) float64 {
 	if l.classes != nil {
 		return l.explainedLogLossShare(groups)
 	}
@@ -269,8 +269,8 @@ func (l *leakCheck) explainedVarianceShare(groups []string) float64 {
 	return 1 - loss/base
 }
 
-// changeCorrelation returns the squared correlation between the row-to-row changes of the label and those of a column.
-func (l *leakCheck) changeCorrelation(x, before *column) float64 {
+// rSquaredOfRowDifferences returns the squared correlation between the row-to-row changes of the label and those of a column.
+func (l *leakCheck) rSquaredOfRowDifferences(x, before *column) float64 {
 	var n, xx, yy, xy float64
 	for k, i := range l.at {
 		if i >= before.len() || !x.present[i] || !before.present[i] || !l.series.present[i] {

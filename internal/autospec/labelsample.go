@@ -22,20 +22,20 @@ type labelSample struct {
 	prior   map[string]*column // numeric columns of each kept row's predecessor, if that was in the same record batch
 	before  []string           // label of each kept row's predecessor
 	random  *rand.Rand
-	strata  map[string]*stratum // one reservoir per label value; nil if there are too many values
-	all     stratum
+	strata  map[string]*labelValueReservoir // one reservoir per label value; nil if there are too many values
+	all     labelValueReservoir
 	last    string
 	rows    int
 }
 
-// stratum is a reservoir sample of the rows with one label value. Every such row has the same chance of being kept.
-type stratum struct {
+// labelValueReservoir is a reservoir sample of the rows with one label value. Every such row has the same chance of being kept.
+type labelValueReservoir struct {
 	seen int
 	at   []int
 }
 
 func newLabelSample() *labelSample {
-	return &labelSample{columns: map[string]*column{}, prior: map[string]*column{}, random: rand.New(rand.NewPCG(0x7469, 0x6465)), strata: map[string]*stratum{}}
+	return &labelSample{columns: map[string]*column{}, prior: map[string]*column{}, random: rand.New(rand.NewPCG(0x7469, 0x6465)), strata: map[string]*labelValueReservoir{}}
 }
 
 // add samples rows from rec. The argument at is the index of the label column, and y holds that column's values.
@@ -51,23 +51,23 @@ func (w *labelSample) add(rec arrow.RecordBatch, at int, y *column) {
 			if len(w.strata) == maxStrata {
 				w.strata = nil
 			} else {
-				w.strata[label] = &stratum{}
+				w.strata[label] = &labelValueReservoir{}
 			}
 		}
 		if w.strata != nil {
-			if to := w.strata[label].nextSlot(w.random, perStratum, w.rows); to >= 0 {
-				w.put(to, rec, i, before)
+			if to := w.strata[label].chooseSlotForNextRow(w.random, perStratum, w.rows); to >= 0 {
+				w.storeRowInSlot(to, rec, i, before)
 			}
 		}
-		if to := w.all.nextSlot(w.random, maxKept, w.rows); to >= 0 {
-			w.put(to, rec, i, before)
+		if to := w.all.chooseSlotForNextRow(w.random, maxKept, w.rows); to >= 0 {
+			w.storeRowInSlot(to, rec, i, before)
 		}
 	}
 }
 
-// nextSlot returns the slot in which to keep the stratum's next row, or -1 if the row is not sampled. While the stratum is
+// chooseSlotForNextRow returns the slot in which to keep the stratum's next row, or -1 if the row is not sampled. While the stratum is
 // not full, it returns the unused slot that the caller passes as next.
-func (s *stratum) nextSlot(r *rand.Rand, most, next int) int {
+func (s *labelValueReservoir) chooseSlotForNextRow(r *rand.Rand, most, next int) int {
 	s.seen++
 	if len(s.at) < most {
 		s.at = append(s.at, next)
@@ -79,8 +79,8 @@ func (s *stratum) nextSlot(r *rand.Rand, most, next int) int {
 	return -1
 }
 
-// put stores row i of rec in the given slot of the sample.
-func (w *labelSample) put(to int, rec arrow.RecordBatch, i int, before string) {
+// storeRowInSlot stores row i of rec in the given slot of the sample.
+func (w *labelSample) storeRowInSlot(to int, rec arrow.RecordBatch, i int, before string) {
 	if to == w.rows {
 		w.rows++
 		w.before = append(w.before, "")
@@ -88,19 +88,19 @@ func (w *labelSample) put(to int, rec arrow.RecordBatch, i int, before string) {
 	w.before[to] = before
 	for k := range int(rec.NumCols()) {
 		f := rec.Schema().Field(k)
-		w.columnFor(w.columns, f).copyValue(to, rec.Column(k), i)
-		if kindOf(f.Type) == number {
-			w.columnFor(w.prior, f).copyValue(to, rec.Column(k), i-1)
+		w.getOrCreateColumn(w.columns, f).copyValue(to, rec.Column(k), i)
+		if columnKindOfArrowType(f.Type) == number {
+			w.getOrCreateColumn(w.prior, f).copyValue(to, rec.Column(k), i-1)
 		}
 	}
 }
 
-// columnFor looks up the column for field f in the given map. It creates the column if needed, and pads it to the
+// getOrCreateColumn looks up the column for field f in the given map. It creates the column if needed, and pads it to the
 // number of kept rows.
-func (w *labelSample) columnFor(all map[string]*column, f arrow.Field) *column {
+func (w *labelSample) getOrCreateColumn(all map[string]*column, f arrow.Field) *column {
 	c := all[f.Name]
 	if c == nil {
-		c = &column{name: f.Name, kind: kindOf(f.Type), whole: arrow.IsInteger(f.Type.ID())}
+		c = &column{name: f.Name, kind: columnKindOfArrowType(f.Type), whole: arrow.IsInteger(f.Type.ID())}
 		all[f.Name] = c
 	}
 	for c.len() < w.rows {
@@ -122,7 +122,7 @@ func (c *column) copyValue(to int, a arrow.Array, i int) {
 // leakCheckRows returns the slots of the rows for the leak check, and the number of original rows that each represents. It
 // prefers the stratified sample if the argument few is true, which means that the label has classes.
 func (w *labelSample) leakCheckRows(few bool) (at []int, weights []float64) {
-	take := func(s *stratum) {
+	take := func(s *labelValueReservoir) {
 		for _, i := range s.at {
 			at, weights = append(at, i), append(weights, float64(s.seen)/float64(len(s.at)))
 		}

@@ -18,7 +18,7 @@ import (
 // online model would learn from that order, which new rows do not have.
 type SortDetector struct {
 	label   string
-	columns []*columnOrder
+	columns []*columnSortStats
 	rows    int     // number of rows that have a label
 	changes int     // number of rows whose label differs from the previous row's
 	steps   float64 // sum of the squared differences between consecutive labels
@@ -26,8 +26,8 @@ type SortDetector struct {
 	square  float64 // sum of the squared deviations of the labels from their mean
 }
 
-// columnOrder holds statistics on the order of one column's values.
-type columnOrder struct {
+// columnSortStats holds statistics on the order of one column's values.
+type columnSortStats struct {
 	name            string
 	kind            columnKind
 	n, falls, rises int
@@ -62,14 +62,14 @@ func (o *SortDetector) Add(rec arrow.RecordBatch) {
 	for k, f := range rec.Schema().Fields() {
 		at := k
 		if k >= len(o.columns) || o.columns[k].name != f.Name {
-			at = slices.IndexFunc(o.columns, func(m *columnOrder) bool { return m.name == f.Name })
+			at = slices.IndexFunc(o.columns, func(m *columnSortStats) bool { return m.name == f.Name })
 		}
 		if at < 0 {
 			at = len(o.columns)
-			o.columns = append(o.columns, &columnOrder{name: f.Name, kind: kindOf(f.Type), low: math.Inf(1), high: math.Inf(-1), stride: 1})
+			o.columns = append(o.columns, &columnSortStats{name: f.Name, kind: columnKindOfArrowType(f.Type), low: math.Inf(1), high: math.Inf(-1), stride: 1})
 		}
 		m := o.columns[at]
-		if m.kind == other || m.kind == list || m.kind != kindOf(f.Type) {
+		if m.kind == other || m.kind == list || m.kind != columnKindOfArrowType(f.Type) {
 			continue
 		}
 		o.addColumn(m, rec.Column(k))
@@ -79,14 +79,14 @@ func (o *SortDetector) Add(rec arrow.RecordBatch) {
 }
 
 // addColumn updates the statistics of a column with its next values.
-func (o *SortDetector) addColumn(m *columnOrder, a arrow.Array) {
+func (o *SortDetector) addColumn(m *columnSortStats, a arrow.Array) {
 	isLabel, hasNulls := m.name == o.label, a.NullN() > 0
 	valid, first := a.NullBitmapBytes(), a.Data().Offset()
 	for i := range a.Len() {
 		if hasNulls && (len(valid) == 0 || bitutil.BitIsNotSet(valid, first+i)) {
 			continue
 		}
-		x, s := numberOrText(a, i)
+		x, s := cellAsNumberOrText(a, i)
 		switch {
 		case x != x || m.kind == text && tidemill.NoLabel(s):
 			continue
@@ -113,7 +113,7 @@ func textSortKey(s string) float64 {
 }
 
 // compare orders two values of the column, each given as a number and a text.
-func (m *columnOrder) compare(x float64, s string, y float64, t string) int {
+func (m *columnSortStats) compare(x float64, s string, y float64, t string) int {
 	switch {
 	case x != y:
 		return 2*boolToInt(x > y) - 1
@@ -131,7 +131,7 @@ func boolToInt(is bool) int {
 }
 
 // add updates the statistics with the column's next value.
-func (m *columnOrder) add(x float64, s string) {
+func (m *columnSortStats) add(x float64, s string) {
 	if m.n > 0 {
 		step := m.compare(x, s, m.x, m.s)
 		m.falls, m.rises = m.falls+boolToInt(step < 0), m.rises+boolToInt(step > 0)
@@ -170,7 +170,7 @@ func (m *columnOrder) add(x float64, s string) {
 
 // addToSample appends a value to the evenly spaced sample m.trail. If that sample is full, it first drops every second
 // entry.
-func (m *columnOrder) addToSample(x float64, s string) {
+func (m *columnSortStats) addToSample(x float64, s string) {
 	if m.kind == text {
 		t, err := tidemill.ParseTime(strings.TrimSpace(s))
 		if err != nil {
@@ -192,7 +192,7 @@ func (m *columnOrder) addToSample(x float64, s string) {
 
 // inversionShare returns the share of unequal pairs of sampled values that are in descending order: 0 if the values rise, 1
 // if they fall. It returns NaN if there are too few pairs.
-func (m *columnOrder) inversionShare() float64 {
+func (m *columnSortStats) inversionShare() float64 {
 	var up, down float64
 	for i, a := range m.trail {
 		for _, b := range m.trail[i+1:] {
@@ -219,7 +219,7 @@ func cmpText(k columnKind, a, b string) int {
 }
 
 // addLabel updates the label statistics with the next row's label.
-func (o *SortDetector) addLabel(m *columnOrder, x float64, s string) {
+func (o *SortDetector) addLabel(m *columnSortStats, x float64, s string) {
 	if m.n > 0 && (x != m.x || s != m.s) {
 		o.changes++
 		o.steps += (x - m.x) * (x - m.x)
@@ -230,8 +230,8 @@ func (o *SortDetector) addLabel(m *columnOrder, x float64, s string) {
 	o.square += d * (x - o.mean)
 }
 
-// ReorderDecision states whether and how a table's rows must be reordered before training.
-type ReorderDecision struct {
+// RowReorderDecision states whether and how a table's rows must be reordered before training.
+type RowReorderDecision struct {
 	// By names the column by which the rows are sorted. It is the label column if the rows are grouped or sorted by
 	// label. It is "" if the rows can keep their order.
 	By string
@@ -239,17 +239,17 @@ type ReorderDecision struct {
 	Time string
 }
 
-// DecideReorder decides whether the added rows must be reordered. l holds the label counts of the same rows.
-func (o *SortDetector) DecideReorder(l *Labels, task string) ReorderDecision {
+// DecideRowReorder decides whether the added rows must be reordered. l holds the label counts of the same rows.
+func (o *SortDetector) DecideRowReorder(l *Labels, task string) RowReorderDecision {
 	if o.rows < minOrderRows || len(l.counts) < 2 {
-		return ReorderDecision{}
+		return RowReorderDecision{}
 	}
 	time, against := o.eventTimeColumn()
 	switch {
-	case time != "" && against < 0.1 && o.orderOfColumn(time).isMostlyAscending(): // a time series, where runs of equal labels are natural
-		return ReorderDecision{}
+	case time != "" && against < 0.1 && o.sortStatsOfColumn(time).isMostlyAscending(): // a time series, where runs of equal labels are natural
+		return RowReorderDecision{}
 	case time != "" && against > 0.9: // the rows are sorted newest first
-		return ReorderDecision{By: time, Time: time}
+		return RowReorderDecision{By: time, Time: time}
 	}
 	// rate measures how often, or how much, consecutive labels differ, relative to the expectation for rows in random
 	// order.
@@ -263,36 +263,36 @@ func (o *SortDetector) DecideReorder(l *Labels, task string) ReorderDecision {
 		}
 		expected := float64(o.rows) * (1 - same)
 		if expected < 10 {
-			return ReorderDecision{}
+			return RowReorderDecision{}
 		}
 		rate = float64(o.changes) / expected
 	}
-	label := o.orderOfColumn(o.label)
+	label := o.sortStatsOfColumn(o.label)
 	by := ""
 	switch {
 	case task == tidemill.Regression && label.isMostlySorted(), task != tidemill.Regression && rate < 0.1:
 		by = o.label
 	case rate > 1-max(0.04, 5/math.Sqrt(float64(o.rows))):
-		return ReorderDecision{}
+		return RowReorderDecision{}
 	}
 	for _, m := range o.columns {
-		if by == "" && m != label && m.isMostlySorted() && (nameSuggestsBirthDate(m.name) || !m.holdsTimes() && !nameSuggestsTimeOrder(m.name)) && !m.isRowNumber(o.rows) {
+		if by == "" && m != label && m.isMostlySorted() && (nameSuggestsBirthDate(m.name) || !m.isTimeColumn() && !nameSuggestsTimeOrder(m.name)) && !m.isRowNumber(o.rows) {
 			by = m.name
 		}
 	}
 	if by == "" {
-		return ReorderDecision{}
+		return RowReorderDecision{}
 	}
-	return ReorderDecision{By: by, Time: time}
+	return RowReorderDecision{By: by, Time: time}
 }
 
-func (o *SortDetector) orderOfColumn(name string) *columnOrder {
-	return o.columns[slices.IndexFunc(o.columns, func(m *columnOrder) bool { return m.name == name })]
+func (o *SortDetector) sortStatsOfColumn(name string) *columnSortStats {
+	return o.columns[slices.IndexFunc(o.columns, func(m *columnSortStats) bool { return m.name == name })]
 }
 
 // isMostlySorted reports whether the column is almost entirely sorted, ascending or descending. If most rows have the same
 // value, equal neighbours are no evidence of order, so only the steps that change the value are counted.
-func (m *columnOrder) isMostlySorted() bool {
+func (m *columnSortStats) isMostlySorted() bool {
 	against, changes, steps := min(m.falls, m.rises), m.falls+m.rises, m.n
 	if 2*m.lead > m.n {
 		steps = changes
@@ -302,15 +302,15 @@ func (m *columnOrder) isMostlySorted() bool {
 
 // isMostlyAscending reports whether nearly every value is at least as large as all earlier values. Comparing neighbours is not
 // enough, because rows may be in order from month to month but grouped in blocks within a month.
-func (m *columnOrder) isMostlyAscending() bool { return 20*m.behind <= m.n }
+func (m *columnSortStats) isMostlyAscending() bool { return 20*m.behind <= m.n }
 
 // isRowNumber reports whether the column just numbers the rows of a table with the given number of rows.
-func (m *columnOrder) isRowNumber(rows int) bool {
+func (m *columnSortStats) isRowNumber(rows int) bool {
 	return m.kind == number && m.rises == m.n-1 && m.high-m.low < 1.5*float64(rows)
 }
 
-// holdsTimes reports whether the column's values are times.
-func (m *columnOrder) holdsTimes() bool {
+// isTimeColumn reports whether the column's values are times.
+func (m *columnSortStats) isTimeColumn() bool {
 	return m.kind == moment || m.kind == text && m.times > 0 && m.times == m.tried || m.kind == number && nameSuggestsTime(m.name) && m.low >= 315_532_800
 }
 
@@ -330,12 +330,12 @@ func nameSuggestsTimeOrder(name string) bool {
 func (o *SortDetector) eventTimeColumn() (name string, against float64) {
 	const related = 0.4 // with an unrelated time, about half of the pairs are out of order
 	for _, m := range o.columns {
-		if m.name == o.label || !m.holdsTimes() || nameSuggestsBirthDate(m.name) || m.falls+m.rises < 10 || 20*m.n < 19*o.rows {
+		if m.name == o.label || !m.isTimeColumn() || nameSuggestsBirthDate(m.name) || m.falls+m.rises < 10 || 20*m.n < 19*o.rows {
 			continue
 		}
 		share := m.inversionShare()
 		far := math.Abs(share - 0.5)
-		if !(far > 0.5-related) && (!nameSuggestsTime(m.name) || nameSuggestsSecondaryTime(m.name)) {
+		if !(far > 0.5-related) && (!nameSuggestsTime(m.name) || nameSuggestsNonEventTime(m.name)) {
 			continue
 		}
 		if name == "" || far > math.Abs(against-0.5) {
@@ -352,28 +352,28 @@ func nameSuggestsBirthDate(name string) bool {
 	return strings.Contains(name, "birth") || strings.Contains(name, "born") || strings.Contains(name, "dob")
 }
 
-// nameSuggestsSecondaryTime reports whether a column's name suggests a time other than the event time, such as an expiry date.
-func nameSuggestsSecondaryTime(name string) bool {
+// nameSuggestsNonEventTime reports whether a column's name suggests a time other than the event time, such as an expiry date.
+func nameSuggestsNonEventTime(name string) bool {
 	name = strings.ToLower(name)
 	return slices.ContainsFunc([]string{"expir", "valid", "due", "hire", "join", "since", "contract", "deadline", "until"}, func(w string) bool {
 		return strings.Contains(name, w)
 	})
 }
 
-// DecideTimeReorder decides how the added rows must be reordered for a job that needs them in time order, as one with a label delay
-// in event time does. It returns the zero ReorderDecision if they are in that order, or have no time.
-func (o *SortDetector) DecideTimeReorder() ReorderDecision {
+// DecideRowReorderByTime decides how the added rows must be reordered for a job that needs them in time order, as one with a label delay
+// in event time does. It returns the zero RowReorderDecision if they are in that order, or have no time.
+func (o *SortDetector) DecideRowReorderByTime() RowReorderDecision {
 	name, _ := o.eventTimeColumn()
 	for _, m := range o.columns {
-		if m.name == o.label || !m.holdsTimes() || nameSuggestsBirthDate(m.name) {
+		if m.name == o.label || !m.isTimeColumn() || nameSuggestsBirthDate(m.name) {
 			continue
 		}
 		if m.isMostlyAscending() {
-			return ReorderDecision{}
+			return RowReorderDecision{}
 		}
-		if name == "" && !nameSuggestsSecondaryTime(m.name) {
+		if name == "" && !nameSuggestsNonEventTime(m.name) {
 			name = m.name
 		}
 	}
-	return ReorderDecision{By: name, Time: name}
+	return RowReorderDecision{By: name, Time: name}
 }

@@ -30,7 +30,7 @@ func TestOrdered(t *testing.T) {
 		{"two sorted tables", func(i int) int { return i % 1500 / 30 }, true},
 		{"sorted but for one row", func(i int) int { return (i + 1) % n / 600 }, true},
 	} {
-		m := &columnOrder{kind: number}
+		m := &columnSortStats{kind: number}
 		for i := range n {
 			m.add(float64(c.value(i)), "")
 		}

@@ -16,7 +16,7 @@ type trialCheckpoint struct {
 	labels        []float32
 }
 
-func cloneAll(all [][]float32) [][]float32 {
+func cloneFloatSlices(all [][]float32) [][]float32 {
 	out := make([][]float32, len(all))
 	for i := range all {
 		out[i] = slices.Clone(all[i])
@@ -26,11 +26,11 @@ func cloneAll(all [][]float32) [][]float32 {
 
 // save copies a learner that has learned the given number of batches.
 func (c *trialCheckpoint) save(l *trialLearner, batches int) (err error) {
-	*c = trialCheckpoint{batches: batches, done: l.done, dense: cloneAll(l.dense), states: cloneAll(l.states), labels: slices.Clone(l.labels)}
+	*c = trialCheckpoint{batches: batches, done: l.done, dense: cloneFloatSlices(l.dense), states: cloneFloatSlices(l.states), labels: slices.Clone(l.labels)}
 	for _, t := range l.tables {
 		c.tables = append(c.tables, t.clone())
 	}
-	if keeper, ok := l.learned.(engine.TrainingDataKeeper); ok {
+	if keeper, ok := l.learned.(engine.StateWithTrainingData); ok {
 		if c.recent, err = keeper.AppendRecent(nil); err != nil {
 			return err
 		}
@@ -47,7 +47,7 @@ func (c *trialCheckpoint) restore(l *trialLearner) (err error) {
 	if l.learned, err = l.m.Engine.(engine.StatefulModel).LoadLearned(c.state); err != nil {
 		return err
 	}
-	if keeper, ok := l.learned.(engine.TrainingDataKeeper); ok {
+	if keeper, ok := l.learned.(engine.StateWithTrainingData); ok {
 		return keeper.LoadRecent(c.recent)
 	}
 	return nil

@@ -16,15 +16,15 @@ type paramTable struct {
 	dim   int
 	width int
 
-	used   int         // number of rows
-	slots  []slot      // hash table with linear probing
-	chunks [][]float32 // the rows, [chunkRows × width] each
-	found  []*float32  // rows of the last gather
-	grads  []*float32  // their gradients
+	used   int              // number of rows
+	slots  []paramIndexSlot // hash table with linear probing
+	chunks [][]float32      // the rows, [chunkRows × width] each
+	found  []*float32       // rows of the last gather
+	grads  []*float32       // their gradients
 }
 
-// slot is an entry of a table's index. row is 1 plus the row's number, or 0 if the slot is free.
-type slot struct {
+// paramIndexSlot is an entry of a table's index. row is 1 plus the row's number, or 0 if the slot is free.
+type paramIndexSlot struct {
 	id  uint64
 	row int
 }
@@ -32,14 +32,14 @@ type slot struct {
 // chunkRows is the number of rows that a table allocates at a time.
 const chunkRows = 1024
 
-// homeSlot returns the slot at which the search for an id begins.
-func (t *paramTable) homeSlot(id uint64) int {
+// firstProbeSlot returns the slot at which the search for an id begins.
+func (t *paramTable) firstProbeSlot(id uint64) int {
 	return int(id*0x9e3779b97f4a7c15>>32) & (len(t.slots) - 1)
 }
 
 // find returns the slot that holds an id, or the free slot where it belongs.
-func (t *paramTable) find(id uint64) *slot {
-	for at := t.homeSlot(id); ; at = (at + 1) & (len(t.slots) - 1) {
+func (t *paramTable) find(id uint64) *paramIndexSlot {
+	for at := t.firstProbeSlot(id); ; at = (at + 1) & (len(t.slots) - 1) {
 		if s := &t.slots[at]; s.row == 0 || s.id == id {
 			return s
 		}
@@ -52,7 +52,7 @@ func (t *paramTable) reserve(n int) {
 		return
 	}
 	old := t.slots
-	t.slots = make([]slot, 2<<bits.Len(uint(t.used+n)))
+	t.slots = make([]paramIndexSlot, 2<<bits.Len(uint(t.used+n)))
 	for _, s := range old {
 		if s.row != 0 {
 			*t.find(s.id) = s
@@ -69,7 +69,7 @@ func (t *paramTable) findOrInsert(id uint64) []float32 {
 			t.chunks = append(t.chunks, make([]float32, chunkRows*t.width))
 		}
 		t.used++
-		*s = slot{id, t.used}
+		*s = paramIndexSlot{id, t.used}
 	}
 	row := t.chunks[(s.row-1)/chunkRows][(s.row-1)%chunkRows*t.width:][:t.width]
 	if fresh {
@@ -86,7 +86,7 @@ func (t *paramTable) gather(dst []float32, ids []uint64) []float32 {
 	for from := 0; from < len(ids); from += len(next) { // prefetch a block's slots, and then its rows
 		some := ids[from:min(len(ids), from+len(next))]
 		for k, id := range some {
-			next[k] = unsafe.Pointer(&t.slots[t.homeSlot(id)])
+			next[k] = unsafe.Pointer(&t.slots[t.firstProbeSlot(id)])
 		}
 		kernel.Prefetch(next[:len(some)], 1)
 		for k, id := range some {
@@ -95,22 +95,22 @@ func (t *paramTable) gather(dst []float32, ids []uint64) []float32 {
 		}
 		kernel.Prefetch(next[:len(some)], 1)
 		for k, row := range t.found[from : from+len(some)] {
-			copy(dst[(from+k)*t.dim:], kernel.SliceAt(row, t.dim))
+			copy(dst[(from+k)*t.dim:], kernel.SliceFromPointer(row, t.dim))
 		}
 	}
 	return dst
 }
 
-// apply updates the rows of the last gather with their gradients.
-func (t *paramTable) apply(grads []float32) {
+// applyGradients updates the rows of the last gather with their gradients.
+func (t *paramTable) applyGradients(grads []float32) {
 	t.grads = engine.Sized(t.grads, len(t.found))
 	for i := range t.found {
 		t.grads[i] = &grads[i*t.dim]
 	}
-	engine.ApplyRows(t.rule, t.found, t.grads, t.dim, 1)
+	engine.ApplyRowGradients(t.rule, t.found, t.grads, t.dim, 1)
 }
 
 // clone returns a copy of the table's rows.
 func (t *paramTable) clone() paramTable {
-	return paramTable{rule: t.rule, dim: t.dim, width: t.width, used: t.used, slots: slices.Clone(t.slots), chunks: cloneAll(t.chunks)}
+	return paramTable{rule: t.rule, dim: t.dim, width: t.width, used: t.used, slots: slices.Clone(t.slots), chunks: cloneFloatSlices(t.chunks)}
 }

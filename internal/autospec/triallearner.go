@@ -57,7 +57,7 @@ func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log [
 	l.end = end
 	var pages *windowed.Pages
 	if m.Memory != nil {
-		pages = m.Memory.PagesUpTo(maxPages)
+		pages = m.Memory.NewPagesWithLimit(maxPages)
 	}
 	trained := 0 // number of leading batches that an earlier trial has learned
 	if common != nil && common.state != nil {
@@ -99,7 +99,7 @@ func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log [
 // trialLearner trains a model in this process, without a cluster.
 type trialLearner struct {
 	m       *model.Model
-	learned engine.Learned
+	learned engine.LearnedState
 	step    engine.StatefulStepper
 	tables  []paramTable
 	dense   [][]float32
@@ -198,7 +198,7 @@ func (l *trialLearner) transform(rows arrow.RecordBatch) error {
 	if err := plan.Sparse(l.work, &l.all, rows, nil); err != nil {
 		return err
 	}
-	if err := plan.Numeric(l.work, &l.all, rows, nil); err != nil {
+	if err := plan.FillDense(l.work, &l.all, rows, nil); err != nil {
 		return err
 	}
 	return plan.Labels(&l.all, rows)
@@ -249,7 +249,7 @@ func (l *trialLearner) train(from, to int, final bool) error {
 		return err
 	}
 	for t := range l.tables {
-		l.tables[t].apply(res.RowGrads[t])
+		l.tables[t].applyGradients(res.RowGrads[t])
 	}
 	for k, w := range l.dense {
 		l.m.Engine.(engine.StatefulModel).TensorRule(k).Apply(w, l.states[k], res.DenseGrads[k], 1)

@@ -36,7 +36,7 @@ func readings(t *testing.T, delay tidemill.Delay, level func(r *rand.Rand, row, 
 	}
 	log := []arrow.RecordBatch{b.NewRecordBatch()}
 	s := &tidemill.Spec{Model: "m", Stream: tidemill.StreamSpec{Topic: "t"}, Label: tidemill.LabelSpec{Column: "y", Delay: delay}}
-	if err := autospec.InferSettings(s, sensors, autospec.Sample{log}, nil); err != nil {
+	if err := autospec.InferSettings(s, sensors, autospec.TopicRowSample{log}, nil); err != nil {
 		t.Fatal(err)
 	}
 	return s, log
@@ -111,7 +111,7 @@ func TestTrendIsChosenWhereItHelps(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, log := readings(t, tidemill.Delay{Forever: true}, c.level)
-			if got, err := autospec.TryTrend(t.Context(), s, sensors, log); err != nil || (got != nil) != c.want {
+			if got, err := autospec.TimeTrendIfHelpful(t.Context(), s, sensors, log); err != nil || (got != nil) != c.want {
 				t.Errorf("%+v, %v", got, err)
 			}
 		})

@@ -73,10 +73,10 @@ func FindCandidateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Recor
 	}
 	found.rows = len(times)
 	for _, c := range s.Choice.Columns {
-		if !mayBeKey(s, schema, c) {
+		if !isRawCategoricalColumn(s, schema, c) {
 			continue
 		}
-		k, err := candidateKey(c.Name, schema, log, times)
+		k, err := candidateWindowKey(c.Name, schema, log, times)
 		if err != nil {
 			return nil, err
 		}
@@ -89,8 +89,8 @@ func FindCandidateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Recor
 	return found, nil
 }
 
-// mayBeKey reports whether a column is categorical and comes from the topic, as opposed to being computed.
-func mayBeKey(s *tidemill.Spec, schema *arrow.Schema, c tidemill.ColumnUse) bool {
+// isRawCategoricalColumn reports whether a column is categorical and comes from the topic, as opposed to being computed.
+func isRawCategoricalColumn(s *tidemill.Spec, schema *arrow.Schema, c tidemill.ColumnUse) bool {
 	return (c.As == tidemill.AsCategory || c.As == tidemill.AsBoth) && schema.HasField(c.Name) && len(c.Name) <= maxKeyName && !isComputedColumn(s, c.Name)
 }
 
@@ -100,17 +100,17 @@ func isComputedColumn(s *tidemill.Spec, name string) bool {
 	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
 }
 
-// FindHelpful trains with and without each key's windowed counts, on the rows in which the keys were found. It returns the
+// SelectLossReducingKeys trains with and without each key's windowed counts, on the rows in which the keys were found. It returns the
 // keys whose counts lower the loss significantly, and the share by which they lower it together. A key that shows no
 // gain on the first rows is not tried further.
-func (f *Keys) FindHelpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (helpful []Key, gain float64, err error) {
-	losses, err := f.runTrials(ctx, s, schema, logPrefix(log, screenRows))
+func (f *Keys) SelectLossReducingKeys(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (helpful []Key, gain float64, err error) {
+	losses, err := f.runTrials(ctx, s, schema, firstBatchesCoveringRows(log, screenRows))
 	if err != nil {
 		return nil, 0, err
 	}
 	some := Keys{Time: f.Time}
 	for i, k := range f.All {
-		if _, sure := relativeGain(losses[0], losses[i+1]); sure >= promising {
+		if _, sure := relativeLossReduction(losses[0], losses[i+1]); sure >= promising {
 			some.All = append(some.All, k)
 		}
 	}
@@ -129,7 +129,7 @@ func (f *Keys) FindHelpful(ctx context.Context, s *tidemill.Spec, schema *arrow.
 			helpful, best = with, got
 		}
 	}
-	gain, _ = relativeGain(losses[0], best)
+	gain, _ = relativeLossReduction(losses[0], best)
 	return helpful, gain, nil
 }
 
@@ -146,7 +146,7 @@ func (f *Keys) runTrials(ctx context.Context, s *tidemill.Spec, schema *arrow.Sc
 
 // isSignificantlyLower reports whether the second list of losses is significantly lower than the first.
 func isSignificantlyLower(without, with []float64) bool {
-	less, sure := relativeGain(without, with)
+	less, sure := relativeLossReduction(without, with)
 	return sure >= proven && less >= minGain || sure >= likely && less >= greatGain
 }
 
@@ -164,8 +164,8 @@ func runTrialsInParallel(ctx context.Context, n int, trial func(ctx context.Cont
 	return out, g.Wait()
 }
 
-// logPrefix returns the shortest prefix of log that has at least the given number of rows, or all of log.
-func logPrefix(log []arrow.RecordBatch, rows int64) []arrow.RecordBatch {
+// firstBatchesCoveringRows returns the shortest prefix of log that has at least the given number of rows, or all of log.
+func firstBatchesCoveringRows(log []arrow.RecordBatch, rows int64) []arrow.RecordBatch {
 	for i, r := range log {
 		if rows -= r.NumRows(); rows <= 0 {
 			return log[:i+1]
@@ -192,7 +192,7 @@ func WithWindowedCounts(s *tidemill.Spec, clock string, keys []Key) *tidemill.Sp
 			c.Features = append(c.Features, tidemill.FeatureSpec{Column: m.Name})
 		}
 	}
-	spec.Defaults(&c)
+	spec.ApplyDefaults(&c)
 	return &c
 }
 
@@ -215,7 +215,7 @@ func findSortedTimeColumn(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Re
 		}
 		var all []int64
 		for _, rows := range log {
-			all = append(all, feature.ColumnTimes(nil, rows.Column(at[0]))...)
+			all = append(all, feature.ColumnToUnixMillis(nil, rows.Column(at[0]))...)
 		}
 		odd, last := 0, int64(math.MinInt64)
 		for _, t := range all {
@@ -233,9 +233,9 @@ func findSortedTimeColumn(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Re
 	return "", nil
 }
 
-// candidateKey returns the named column as a Key, with the windowed counts worth trying. It returns nil if the column's values
+// candidateWindowKey returns the named column as a Key, with the windowed counts worth trying. It returns nil if the column's values
 // do not repeat enough, or if no window is informative.
-func candidateKey(name string, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) (*Key, error) {
+func candidateWindowKey(name string, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) (*Key, error) {
 	var reader feature.Reader
 	last, n := map[uint64]int64{}, 0
 	spans := candidateWindows()
@@ -281,10 +281,10 @@ func candidateKey(name string, schema *arrow.Schema, log []arrow.RecordBatch, ti
 	return k, nil
 }
 
-// relativeGain returns the share by which the second list of losses is lower than the first, over the second half of the
+// relativeLossReduction returns the share by which the second list of losses is lower than the first, over the second half of the
 // rows. It also returns that gain in standard errors. Consecutive rows are correlated, so the standard error is
 // estimated from stretches of rows.
-func relativeGain(without, with []float64) (gain, sure float64) {
+func relativeLossReduction(without, with []float64) (gain, sure float64) {
 	from := len(without) / 2
 	var n, mean, square, less, loss float64
 	for k := range stretches {

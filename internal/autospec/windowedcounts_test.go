@@ -58,7 +58,7 @@ func chosen(t *testing.T, log []arrow.RecordBatch) *tidemill.Spec {
 	s := &tidemill.Spec{Model: "m", Stream: tidemill.StreamSpec{Topic: "payments"}, Label: tidemill.LabelSpec{Column: "fraud"}}
 	some := log[0].NewSlice(0, 1000)
 	defer some.Release()
-	if err := autospec.InferSettings(s, schema, autospec.Sample{{some}}, nil); err != nil {
+	if err := autospec.InferSettings(s, schema, autospec.TopicRowSample{{some}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -80,7 +80,7 @@ func TestHelpful(t *testing.T) {
 		if keys.Time != "ts" || !slices.Equal(names, []string{"card", "shop"}) {
 			t.Fatalf("found %+v", keys)
 		}
-		helpful, gain, err := keys.FindHelpful(t.Context(), s, schema, log)
+		helpful, gain, err := keys.SelectLossReducingKeys(t.Context(), s, schema, log)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,7 +111,7 @@ func TestNothingToFind(t *testing.T) {
 		t.Errorf("few rows: %+v, %v", keys, err)
 	}
 	order := rand.New(rand.NewPCG(5, 6)).Perm(int(log[0].NumRows()))
-	mixed, err := rows.Take(log[0], order, nil)
+	mixed, err := rows.TakeByIndex(log[0], order, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

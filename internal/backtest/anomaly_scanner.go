@@ -45,14 +45,14 @@ type UnusualRow struct {
 // A AnomalyScanner scores the rows of a history in their order.
 type AnomalyScanner struct {
 	// Alerts and Top describe the rows so far. Top has the highest score first.
-	Alerts progress.Alerts
+	Alerts progress.AnomalyAlertStats
 	Top    []UnusualRow
 
 	learner *learner
 	windows *windowed.Plan
 	pages   *windowed.Pages
 	each    func(rows arrow.RecordBatch, scores []AnomalyScore) error
-	reasons map[anomaly.Cause]int64
+	reasons map[anomaly.AlertCause]int64
 	added   int64           // number of rows that were added
 	waiting []*scannedBatch // the first batches, until their early rows are scored
 
@@ -71,12 +71,12 @@ type scannedBatch struct {
 // NewAnomalyScanner returns a AnomalyScanner for rows of the given schema. If each is not nil, it receives every batch with its scores, in
 // order. The caller calls Finish after the last rows, and Close in any case.
 func NewAnomalyScanner(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, each func(arrow.RecordBatch, []AnomalyScore) error) (_ *AnomalyScanner, err error) {
-	c := &AnomalyScanner{Alerts: progress.Alerts{Budget: s.Anomalies.Alerts}, each: each, reasons: map[anomaly.Cause]int64{}}
+	c := &AnomalyScanner{Alerts: progress.AnomalyAlertStats{Budget: s.Anomalies.Alerts}, each: each, reasons: map[anomaly.AlertCause]int64{}}
 	if _, c.windows, err = model.CompileFeaturesAndWindows(s, schema); err != nil {
 		return nil, err
 	}
 	if c.windows != nil {
-		schema, c.pages = c.windows.Schema(), c.windows.Pages()
+		schema, c.pages = c.windows.Schema(), c.windows.NewPages()
 	}
 	c.learner, err = newLearner(ctx, s, schema, nil)
 	return c, err
@@ -139,7 +139,7 @@ func (c *AnomalyScanner) computeWindowsAndFilter(rows arrow.RecordBatch) (*scann
 	}
 	rows.Retain()
 	if c.windows != nil {
-		drop(c.windows.Excluded(b.usable))
+		drop(c.windows.RowsFailingCondition(b.usable))
 		drop(c.windows.Check(b.usable))
 		with, err := c.windows.Batch(c.pages, b.usable)
 		if err != nil {
@@ -147,7 +147,7 @@ func (c *AnomalyScanner) computeWindowsAndFilter(rows arrow.RecordBatch) (*scann
 			return nil, err
 		}
 		replace(with)
-		c.pages.ExpireBefore(c.windows.Longest())
+		c.pages.ExpireBefore(c.windows.MaxLookbackTime())
 	}
 	drop(c.learner.model.Plan.Check(b.usable, true))
 	rows.Retain()
@@ -192,7 +192,7 @@ func (c *AnomalyScanner) flush() error {
 	defer c.Close()
 	for _, b := range c.waiting {
 		if b.early > 0 {
-			if err := c.scoreEarlyRows(b); err != nil {
+			if err := c.scoreDeferredFirstRows(b); err != nil {
 				return err
 			}
 		}
@@ -206,7 +206,7 @@ func (c *AnomalyScanner) flush() error {
 	return nil
 }
 
-func (c *AnomalyScanner) scoreEarlyRows(b *scannedBatch) error {
+func (c *AnomalyScanner) scoreDeferredFirstRows(b *scannedBatch) error {
 	early := b.usable.NewSlice(0, int64(b.early))
 	defer early.Release()
 	marked := predict.WithAlreadyLearnedColumn(early, slices.Repeat([]bool{true}, b.early))
@@ -218,7 +218,7 @@ func (c *AnomalyScanner) scoreEarlyRows(b *scannedBatch) error {
 	if _, err := live.Predict(nil, marked); err != nil {
 		return err
 	}
-	step, err := live.AnomalyStepper(marked)
+	step, err := live.AnomalyStepperForRows(marked)
 	if err != nil {
 		return err
 	}
@@ -228,6 +228,6 @@ func (c *AnomalyScanner) scoreEarlyRows(b *scannedBatch) error {
 // Finish passes the last batches on, and completes c.Alerts.
 func (c *AnomalyScanner) Finish() error {
 	err := c.flush()
-	c.Alerts.Reasons = progress.MostFrequentReasons(c.reasons)
+	c.Alerts.Reasons = progress.MostFrequentAlertReasons(c.reasons)
 	return err
 }

@@ -24,7 +24,7 @@ type Config struct {
 	// Time names the column with the event time. "" means the jobs' time column, or else a timestamp column whose values rise.
 	Time string
 	// From and Until bound the rows that are scored. By default the first tenth of the rows before Until is left out.
-	From, Until Position
+	From, Until RowOrTimePosition
 	// Delay is how late labels arrive in the replay; it does not change the jobs. nil means the delay that the jobs state or imply.
 	Delay *tidemill.Delay
 	// Period is the length of the periods for which losses are reported, as a duration or in rows. The zero value gives
@@ -64,7 +64,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 			return nil, err
 		}
 	}
-	period, err := r.reportPeriod()
+	period, err := r.reportingPeriodLength()
 	if err != nil {
 		return nil, err
 	}
@@ -198,8 +198,8 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 func (r *backtestRun) findScoredRange(ctx context.Context) (err error) {
 	h := r.history
 	r.until = h.rows
-	if r.cfg.Until != (Position{}) {
-		if r.until, err = h.rankOf(ctx, r.cfg.Until); err != nil {
+	if r.cfg.Until != (RowOrTimePosition{}) {
+		if r.until, err = h.countRowsBefore(ctx, r.cfg.Until); err != nil {
 			return err
 		}
 	}
@@ -207,8 +207,8 @@ func (r *backtestRun) findScoredRange(ctx context.Context) (err error) {
 		return err
 	}
 	switch {
-	case r.cfg.From != Position{}:
-		if r.from, err = h.rankOf(ctx, r.cfg.From); err != nil {
+	case r.cfg.From != RowOrTimePosition{}:
+		if r.from, err = h.countRowsBefore(ctx, r.cfg.From); err != nil {
 			return err
 		}
 	case r.delay.Forever:
@@ -286,8 +286,8 @@ func (r *backtestRun) scanFirstRows(ctx context.Context, n int64, f func(arrow.R
 	return err
 }
 
-// A chunk is consecutive rows of the history.
-type chunk struct {
+// A pastRowChunk is consecutive rows of the history.
+type pastRowChunk struct {
 	rows  arrow.RecordBatch
 	first int64 // position of the chunk's first row in time order
 	times []int64
@@ -295,17 +295,17 @@ type chunk struct {
 	known []int64
 }
 
-func (c *chunk) end() int64 { return c.first + int64(len(c.times)) }
+func (c *pastRowChunk) end() int64 { return c.first + int64(len(c.times)) }
 
 // runContenders passes the history chunk by chunk to the players, one for each compared job or model file. The players run
 // concurrently, and their losses are added to the given scores.
 func (r *backtestRun) runContenders(ctx context.Context, players []*contenderRun, board *scoreboard) error {
 	var (
-		c       chunk
+		c       pastRowChunk
 		waiting []int64 // the times of the rows whose labels have not arrived
 	)
 	return r.scanFirstRows(ctx, r.until, func(rec arrow.RecordBatch, times []int64) error {
-		c = chunk{rows: rec, first: c.end(), times: times, known: c.known[:0]}
+		c = pastRowChunk{rows: rec, first: c.end(), times: times, known: c.known[:0]}
 		for i, t := range times {
 			rank := c.first + int64(i)
 			known := max(0, rank-r.delay.Rows)
@@ -348,8 +348,8 @@ const (
 	defaultMaxPeriods, mostPeriods = 24, 10_000
 )
 
-// reportPeriod returns the length of the periods by which losses are reported.
-func (r *backtestRun) reportPeriod() (tidemill.Delay, error) {
+// reportingPeriodLength returns the length of the periods by which losses are reported.
+func (r *backtestRun) reportingPeriodLength() (tidemill.Delay, error) {
 	h, p, n := r.history, r.cfg.Period, r.until-r.from
 	if h.timeColumn() == "" && p.Time > 0 {
 		return p, h.noTimeColumnError(fmt.Sprintf("--period %s is a time", p), "give a count such as 5000 rows")

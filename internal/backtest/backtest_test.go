@@ -91,7 +91,7 @@ func config(t *testing.T, rows *Source, from, delay string, jobs ...string) (cfg
 	var err error
 	cfg.Rows = rows
 	if from != "" {
-		cfg.From, err = ParsePosition(from)
+		cfg.From, err = ParseRowOrTimePosition(from)
 		check(t, err)
 	}
 	if delay != "" {
@@ -232,7 +232,7 @@ func TestLabelJoin(t *testing.T) {
 	cfg.Labels = fileOf(writeFile(t, labels))
 	got := run(t, cfg)
 	cfg = config(t, source, "25%", "", strings.Replace(auto, "{column: y}", "{column: y, delay: 2h}", 1))
-	cfg.Until, _ = ParsePosition("3880 rows") // labels may still arrive for the rows of the last two hours
+	cfg.Until, _ = ParseRowOrTimePosition("3880 rows") // labels may still arrive for the rows of the last two hours
 	if want := run(t, cfg); got.Delay != "2h" || got.All.Rows != 2880 || got.All.Constant != want.All.Constant || got.All.Contenders[0].Loss != want.All.Contenders[0].Loss {
 		t.Errorf("delay %s: %+v, want %+v", got.Delay, got.All, want.All)
 	}
@@ -321,13 +321,13 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 			version, err := p.learner.freezeModel()
 			check(t, err)
 			var live, frozen modelOutputs
-			check(t, errors.Join(p.q.evaluate(&live, p.learner, p.learned, p.q.end), p.q.evaluate(&frozen, version.NewScorer(), p.learned, p.q.end)))
+			check(t, errors.Join(p.q.scoreRowRange(&live, p.learner, p.learned, p.q.end), p.q.scoreRowRange(&frozen, version.NewScorer(), p.learned, p.q.end)))
 			if len(live.losses) < 20 || !slices.Equal(live.predictions, frozen.predictions) || !slices.Equal(live.losses, frozen.losses) {
 				t.Errorf("live %v, version %v", live.predictions, frozen.predictions)
 			}
 			if trained, err := p.learner.trainRound(ctx, &p.q, p.learned, p.q.end, false); err != nil {
 				t.Fatal(err)
-			} else if p.learner.trainingLossEqualsServed() && !slices.EqualFunc(trained, live.losses, func(a, b float32) bool { return math.Abs(float64(a-b)) < 1e-4 }) {
+			} else if p.learner.trainingLossEqualsServedLoss() && !slices.EqualFunc(trained, live.losses, func(a, b float32) bool { return math.Abs(float64(a-b)) < 1e-4 }) {
 				t.Errorf("training has the losses %v, and serving %v", trained, live.losses)
 			}
 		})
@@ -380,7 +380,7 @@ func TestBadInput(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "soon", "101%", "5000", "-3 rows"} {
-		if _, err := ParsePosition(text); !errors.Is(err, tidemill.ErrInvalid) {
+		if _, err := ParseRowOrTimePosition(text); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("position %q: %v", text, err)
 		}
 	}

@@ -13,9 +13,9 @@ import (
 // probabilities much closer to 1 than this.
 const leastProbability = 1e-7
 
-// lossOf returns the loss that a backtest reports: squared error for regression, and log loss for classification. It
+// squaredErrorOrLogLoss returns the loss that a backtest reports: squared error for regression, and log loss for classification. It
 // does not depend on the loss that a job trains with.
-func lossOf(l *tidemill.LabelSpec, prediction []float32, label float32) float64 {
+func squaredErrorOrLogLoss(l *tidemill.LabelSpec, prediction []float32, label float32) float64 {
 	p := float64(prediction[0])
 	switch {
 	case l.Type == tidemill.Regression:
@@ -46,10 +46,10 @@ type baselines struct {
 	constant *predict.ConstantBaseline
 	after    map[float32]*predict.ConstantBaseline // class frequencies, keyed by the last known label; unused in regression
 	last     float32                               // last known label; NaN before the first one arrives
-	waiting  []waitingLabel
+	waiting  []labelAwaitingArrival
 }
 
-type waitingLabel struct {
+type labelAwaitingArrival struct {
 	rank                int64
 	label, weight, last float32
 	place               seriesAndStep
@@ -92,12 +92,12 @@ func (b *baselines) losses(label float32, known int64, at seriesAndStep) (consta
 	}
 	labels := []float32{label}
 	if regression {
-		constant = lossOf(&b.spec.Label, b.constant.Values(), label)
+		constant = squaredErrorOrLogLoss(&b.spec.Label, b.constant.Values(), label)
 		loss := func(repeated float32) float64 {
 			if math.IsNaN(float64(repeated)) {
 				return constant
 			}
-			return lossOf(&b.spec.Label, []float32{repeated}, label)
+			return squaredErrorOrLogLoss(&b.spec.Label, []float32{repeated}, label)
 		}
 		if b.series == nil {
 			return constant, loss(b.last), 0
@@ -112,7 +112,7 @@ func (b *baselines) losses(label float32, known int64, at seriesAndStep) (consta
 	return constant, constant, 0
 }
 
-// queueLabel queues the label of the row that b.losses scored last. The baselines learn the label once it has arrived.
-func (b *baselines) queueLabel(rank int64, label, weight float32, at seriesAndStep) {
-	b.waiting = append(b.waiting, waitingLabel{rank, label, weight, b.last, at})
+// queueLabelUntilArrival queues the label of the row that b.losses scored last. The baselines learn the label once it has arrived.
+func (b *baselines) queueLabelUntilArrival(rank int64, label, weight float32, at seriesAndStep) {
+	b.waiting = append(b.waiting, labelAwaitingArrival{rank, label, weight, b.last, at})
 }

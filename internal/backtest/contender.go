@@ -50,7 +50,7 @@ func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
 	}
 	c.draft, c.Stream = draft, &draft.Stream
 	if joined != nil {
-		input, err := joined.Input()
+		input, err := joined.EventInputSpec()
 		if err != nil {
 			return nil, err
 		}
@@ -71,20 +71,20 @@ func (c *Contender) SpecBeforeDefaults() *tidemill.Spec { return c.draft }
 func (c *Contender) AttachModelFile(name string, data []byte) {
 	c.files = append(c.files, data)
 	if name == "" {
-		c.submission.Graph = checksum(data)
+		c.submission.Graph = sha256Hex(data)
 	} else {
-		c.submission.Files[name] = checksum(data)
+		c.submission.Files[name] = sha256Hex(data)
 	}
 }
 
 // ContenderFromModelFile returns the contender for a file that import accepts. Only the fields File, Columns, Positive and Label of
 // o are used. Label is needed only in a backtest without jobs.
 func ContenderFromModelFile(name string, data []byte, o jobs.Import) *Contender {
-	o.Model, o.Topic, o.Sum = "imported", sampleTopic, checksum(data)
+	o.Model, o.Topic, o.Sum = "imported", sampleTopic, sha256Hex(data)
 	return &Contender{Name: name, imported: &o, files: [][]byte{data}}
 }
 
-func checksum(data []byte) string {
+func sha256Hex(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:])
 }

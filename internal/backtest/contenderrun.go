@@ -31,7 +31,7 @@ type contenderRun struct {
 	updates bool           // true if the job's replicas would get live updates
 	q       rowQueue
 	judge   judge
-	pace    updatePacer
+	pace    updateBatchSizer
 
 	caughtUp  bool  // true once the whole backlog is learned
 	stuck     bool  // true from when the gate finds that the labels have stopped changing, until a version is made after they change again
@@ -50,7 +50,7 @@ type contenderRun struct {
 
 	in            engine.Inputs
 	newest, other modelOutputs
-	probe         updateProbe // the latest predictions before and after an update, kept until the labels of their rows arrive
+	probe         predictionsAroundUpdate // the latest predictions before and after an update, kept until the labels of their rows arrive
 }
 
 // chunkLosses holds the rows of one chunk that a player can use, and their losses.
@@ -64,7 +64,7 @@ type chunkLosses struct {
 type rowLosses struct {
 	served, ungated float64
 	by              int // predictor that served: byConstant, byAnchor or byNewest
-	// For a regression, forecast is the served prediction. quantiles has its quantiles at evaluate.DefaultLevels, or is nil.
+	// For a regression, forecast is the served prediction. quantiles has its quantiles at evaluate.DefaultQuantileLevels, or is nil.
 	forecast  float64
 	quantiles []float64
 }
@@ -87,19 +87,19 @@ const (
 )
 
 func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, store *blob.Bucket) (_ *contenderRun, err error) {
-	p := &contenderRun{preparedContender: e, r: r, skipped: map[string]int64{}, pace: updatePacer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
+	p := &contenderRun{preparedContender: e, r: r, skipped: map[string]int64{}, pace: updateBatchSizer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
 	if p.plan, p.windows, err = model.CompileFeaturesAndWindows(e.spec, r.schema); err != nil {
 		return nil, err
 	}
 	schema := r.schema
 	if p.windows != nil {
-		schema, p.pages = p.windows.Schema(), p.windows.Pages()
+		schema, p.pages = p.windows.Schema(), p.windows.NewPages()
 	}
 	if e.file != nil {
 		p.fixed, err = predict.Load(e.file)
 	} else {
 		p.learner, err = newLearner(ctx, e.spec, schema, store)
-		p.updates, p.pace.exact = delta.AllowedByGate(&e.spec.Gate), e.spec.Architecture.Kind == tidemill.Auto && r.until-r.from <= exactRows
+		p.updates, p.pace.exact = delta.GateAllowsLiveUpdates(&e.spec.Gate), e.spec.Architecture.Kind == tidemill.Auto && r.until-r.from <= exactRows
 	}
 	if err != nil {
 		return nil, err
@@ -125,10 +125,10 @@ func (p *contenderRun) close() {
 }
 
 // runChunk replays the next chunk of the history, and stores the answers in p.out.
-func (p *contenderRun) runChunk(ctx context.Context, c *chunk) error {
-	p.q.drop(p.learned - compareRows)
+func (p *contenderRun) runChunk(ctx context.Context, c *pastRowChunk) error {
+	p.q.dropBlocksBefore(p.learned - compareRows)
 	if p.caughtUp && p.r.delay.Forever {
-		p.q.drop(p.q.end)
+		p.q.dropBlocksBefore(p.q.end)
 	}
 	if err := p.enqueueChunk(c); err != nil {
 		return err
@@ -138,15 +138,15 @@ func (p *contenderRun) runChunk(ctx context.Context, c *chunk) error {
 	}
 	p.now, p.rank = c.times[0], c.first
 	if !p.caughtUp {
-		if err := p.learnBacklog(ctx, c.end() >= p.r.backlog); err != nil {
+		if err := p.trainOnBacklogRows(ctx, c.end() >= p.r.backlog); err != nil {
 			return err
 		}
 	}
-	for row := p.q.countBefore(max(p.r.from, c.first)); row < p.q.end; {
+	for row := p.q.countRowsBeforeRank(max(p.r.from, c.first)); row < p.q.end; {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		p.predicted, p.rank = min(p.predicted, row), p.q.rank(row)
+		p.predicted, p.rank = min(p.predicted, row), p.q.rankAmongAllPastRows(row)
 		p.now = c.times[p.rank-c.first]
 		next, err := p.learnAndPredict(ctx, c, row)
 		if err != nil {
@@ -158,7 +158,7 @@ func (p *contenderRun) runChunk(ctx context.Context, c *chunk) error {
 }
 
 // enqueueChunk computes the windowed aggregates of a chunk, and appends its usable rows to the queue.
-func (p *contenderRun) enqueueChunk(c *chunk) (err error) {
+func (p *contenderRun) enqueueChunk(c *pastRowChunk) (err error) {
 	rows, ranks := c.rows, p.out.ranks[:0]
 	for rank := c.first; rank < c.end(); rank++ {
 		ranks = append(ranks, rank)
@@ -173,7 +173,7 @@ func (p *contenderRun) enqueueChunk(c *chunk) (err error) {
 		rows, ranks = feature.DropRows(rows, bad), slices.DeleteFunc(ranks, func(rank int64) bool { return rank < 0 })
 	}
 	if p.windows != nil { // As in a worker, unlabelled rows count in the windows, and rows that fail the job's condition do not.
-		drop(p.windows.Excluded(rows))
+		drop(p.windows.RowsFailingCondition(rows))
 		drop(p.windows.Check(rows))
 		if rows, err = p.windows.Batch(p.pages, rows); err != nil {
 			return err
@@ -203,10 +203,10 @@ func (p *contenderRun) maxRoundSize() int64 {
 	return p.learner.roundSizeAt(p.learned)
 }
 
-// learnBacklog trains on the rows of the backlog in full rounds, and makes a version after each tenth of it. The
+// trainOnBacklogRows trains on the rows of the backlog in full rounds, and makes a version after each tenth of it. The
 // argument complete is true if the queue contains the backlog's last row.
-func (p *contenderRun) learnBacklog(ctx context.Context, complete bool) error {
-	for end := p.q.countBefore(p.r.backlog); p.learned < end; {
+func (p *contenderRun) trainOnBacklogRows(ctx context.Context, complete bool) error {
+	for end := p.q.countRowsBeforeRank(p.r.backlog); p.learned < end; {
 		next := min(end, p.learned+p.maxRoundSize())
 		last := next == end
 		if last && !complete {
@@ -215,7 +215,7 @@ func (p *contenderRun) learnBacklog(ctx context.Context, complete bool) error {
 		if err := p.trainRound(ctx, next, last && p.r.delay.Forever); err != nil {
 			return err
 		}
-		if tenths := 10 * (p.q.rank(next-1) + 1) / p.r.backlog; tenths > p.tenths && p.judge.line != nil || last {
+		if tenths := 10 * (p.q.rankAmongAllPastRows(next-1) + 1) / p.r.backlog; tenths > p.tenths && p.judge.line != nil || last {
 			if err := p.makeVersion(last); err != nil {
 				return err
 			}
@@ -231,52 +231,52 @@ func (p *contenderRun) learnBacklog(ctx context.Context, complete bool) error {
 
 // learnAndPredict learns the labels that have arrived by the time of row, and predicts the rows up to the next update. It
 // returns the first row that it did not predict.
-func (p *contenderRun) learnAndPredict(ctx context.Context, c *chunk, row int64) (next int64, err error) {
+func (p *contenderRun) learnAndPredict(ctx context.Context, c *pastRowChunk, row int64) (next int64, err error) {
 	if p.r.delay.Forever {
 		return p.q.end, p.predictAsServed(row, p.q.end)
 	}
-	if p.isUpdateDue(c, row, p.labelsPerUpdate()) {
-		if err := p.trainArrivedLabels(ctx, p.q.countBefore(c.known[p.rank-c.first])); err != nil {
+	if p.isModelUpdateDue(c, row, p.labelCountForNextUpdate()) {
+		if err := p.trainArrivedLabels(ctx, p.q.countRowsBeforeRank(c.known[p.rank-c.first])); err != nil {
 			return 0, err
 		}
 	}
 	next = row + 1
-	for step := p.labelsPerUpdate(); next < p.q.end && !p.isUpdateDue(c, next, step); {
+	for step := p.labelCountForNextUpdate(); next < p.q.end && !p.isModelUpdateDue(c, next, step); {
 		next++
 	}
 	return next, p.predictAsServed(row, next)
 }
 
-// labelsPerUpdate returns the number of labels that the next update waits for.
-func (p *contenderRun) labelsPerUpdate() int64 {
+// labelCountForNextUpdate returns the number of labels that the next update waits for.
+func (p *contenderRun) labelCountForNextUpdate() int64 {
 	if !p.updates && !p.pace.fixed {
 		return p.maxRoundSize()
 	}
-	return p.pace.labelsPerUpdate(p.maxRoundSize())
+	return p.pace.labelCountForNextUpdate(p.maxRoundSize())
 }
 
-// isUpdateDue reports whether the model must be updated before the given row is predicted. That requires the given number of
+// isModelUpdateDue reports whether the model must be updated before the given row is predicted. That requires the given number of
 // new labels, and the interval serve.every must have passed since the last update.
-func (p *contenderRun) isUpdateDue(c *chunk, row, step int64) bool {
-	i, last := p.q.rank(row)-c.first, p.learned+step-1
+func (p *contenderRun) isModelUpdateDue(c *pastRowChunk, row, step int64) bool {
+	i, last := p.q.rankAmongAllPastRows(row)-c.first, p.learned+step-1
 	if every := p.spec.Serve.Every.Milliseconds(); every > 0 && p.pace.updates > 0 && p.r.history.timeColumn() != "" && c.times[i] < p.updatedAt+every {
 		return false
 	}
-	return last < row && p.q.rank(last) < c.known[i]
+	return last < row && p.q.rankAmongAllPastRows(last) < c.known[i]
 }
 
 // trainArrivedLabels trains on the rows whose labels have arrived, which are those numbered below the argument known. If p.pace
 // wants to measure the update's effect, it also predicts the following rows before and after training.
 func (p *contenderRun) trainArrivedLabels(ctx context.Context, known int64) error {
-	o, step, most := &p.probe, p.labelsPerUpdate(), order.MaxRoundRows(&p.spec.Train)
+	o, step, most := &p.probe, p.labelCountForNextUpdate(), order.MaxRoundRows(&p.spec.Train)
 	if o.first < o.next && o.next <= known {
-		p.pace.recordProbe(&p.spec.Label, o, p.q.sliceRows(p.q.labels, o.first, o.next), most)
+		p.pace.recordUpdateEffect(&p.spec.Label, o, p.q.sliceRows(p.q.labels, o.first, o.next), most)
 	}
 	o.first, o.next, o.step = known, known, step
 	if p.updates {
-		o.next = min(p.q.end, known+p.pace.probeRowCount(step, most))
+		o.next = min(p.q.end, known+p.pace.rowsToMeasureUpdateEffect(step, most))
 	}
-	if err := p.q.evaluate(&o.stale, p.learner, o.first, o.next); err != nil {
+	if err := p.q.scoreRowRange(&o.stale, p.learner, o.first, o.next); err != nil {
 		return err
 	}
 	p.pace.updates, p.pace.labels, p.updatedAt = p.pace.updates+1, p.pace.labels+known-p.learned, p.now
@@ -288,7 +288,7 @@ func (p *contenderRun) trainArrivedLabels(ctx context.Context, known int64) erro
 			return err
 		}
 	}
-	return p.q.evaluate(&o.fresh, p.learner, o.first, o.next)
+	return p.q.scoreRowRange(&o.fresh, p.learner, o.first, o.next)
 }
 
 // hasLiveUpdates reports whether the newest accepted version receives live updates. Live updates stop while the gate rejects
@@ -307,8 +307,8 @@ func (p *contenderRun) trainRound(ctx context.Context, next int64, last bool) (e
 	case (p.learner == nil || updated && p.r.delay.IsZero()) && !math.IsNaN(float64(p.q.sliceRows(p.q.answered, first, next)[0])):
 		// The model has not changed since the rows were predicted, so the recorded losses still apply.
 		losses = p.q.sliceRows(p.q.answered, first, next)
-	case updated && !p.learner.trainingLossEqualsServed():
-		if err := p.q.evaluate(&p.other, p.learner, first, next); err != nil {
+	case updated && !p.learner.trainingLossEqualsServedLoss():
+		if err := p.q.scoreRowRange(&p.other, p.learner, first, next); err != nil {
 			return err
 		}
 		losses = p.other.losses
@@ -327,16 +327,16 @@ func (p *contenderRun) trainRound(ctx context.Context, next int64, last bool) (e
 			}
 		}
 	}
-	if err := p.judge.reportLosses(first, next, p.caughtUp, losses, updated); err != nil {
+	if err := p.judge.feedGateLosses(first, next, p.caughtUp, losses, updated); err != nil {
 		return err
 	}
 	switch {
 	case p.judge.line == nil || gate.Lag(p.judge.delay) == 0 || p.judge.newestAccepted() == 0:
 		return nil
 	case first >= p.predicted && p.usesJobLabelDelay():
-		return p.judge.reportRecordedLosses(first, next)
-	case p.caughtUp || p.q.rank(first) >= p.r.backlog/2: // The loss under the label delay is measured only from the second half of the backlog on.
-		return p.judge.reportDelayedLosses(first, next, p.caughtUp)
+		return p.judge.feedGatePredictionTimeLosses(first, next)
+	case p.caughtUp || p.q.rankAmongAllPastRows(first) >= p.r.backlog/2: // The loss under the label delay is measured only from the second half of the backlog on.
+		return p.judge.feedGateLabelDelayLosses(first, next, p.caughtUp)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@
 //	served_predictions.go  its answers
 //	learner.go             its worker and parameter server
 //	judge.go               its gate; version_schedule.go decides when it makes versions
-//	updatepacer.go         how often its served model is updated
+//	update_batch_size.go         how often its served model is updated
 //	scoreboard.go          sums the losses of all contenders; baseline.go and series_baselines.go add the baselines
 //	result.go              the result; render_result.go draws it
 //

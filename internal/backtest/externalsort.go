@@ -29,7 +29,7 @@ type externalSorter struct {
 	size   int64
 	schema *arrow.Schema // schema of the newest rows, which have the widest types
 	rows   int64
-	runs   [][]runPiece // sorted runs; the pieces of each run are in time order
+	runs   [][]sortedRunFileSegment // sorted runs; the pieces of each run are in time order
 
 	limit    int // size limit of the rows sorted in memory: sortBytes, unless a test lowers it
 	unsorted []arrow.RecordBatch
@@ -38,8 +38,8 @@ type externalSorter struct {
 	buffer   []byte
 }
 
-// A runPiece locates consecutive rows of a run in the file, which stores their times followed by their columns.
-type runPiece struct {
+// A sortedRunFileSegment locates consecutive rows of a run in the file, which stores their times followed by their columns.
+type sortedRunFileSegment struct {
 	at          int64
 	rows, bytes int
 	first, last int64 // times of the first and the last row
@@ -127,7 +127,7 @@ func (s *externalSorter) flush() error {
 		for i, k := range keys {
 			refs[i], times[i] = k.RowRef, k.time
 		}
-		rec, err := rows.Gather(s.unsorted, refs, nil)
+		rec, err := rows.GatherFromBatches(s.unsorted, refs, nil)
 		if err != nil {
 			return err
 		}
@@ -142,7 +142,7 @@ func (s *externalSorter) flush() error {
 
 // write appends sorted rows to the last run, or begins a new run if they are older than its end.
 func (s *externalSorter) write(rec arrow.RecordBatch, times []int64) (err error) {
-	if s.buffer, err = rows.AppendEncoded(append(s.buffer[:0], arrow.Int64Traits.CastToBytes(times)...), rec, nil); err != nil {
+	if s.buffer, err = rows.AppendIPCMessage(append(s.buffer[:0], arrow.Int64Traits.CastToBytes(times)...), rec, nil); err != nil {
 		return err
 	}
 	if _, err := s.file.Write(s.buffer); err != nil {
@@ -152,13 +152,13 @@ func (s *externalSorter) write(rec arrow.RecordBatch, times []int64) (err error)
 		s.runs = append(s.runs, nil)
 	}
 	run := &s.runs[len(s.runs)-1]
-	*run = append(*run, runPiece{at: s.size, rows: len(times), bytes: len(s.buffer), first: times[0], last: times[len(times)-1], schema: s.schema})
+	*run = append(*run, sortedRunFileSegment{at: s.size, rows: len(times), bytes: len(s.buffer), first: times[0], last: times[len(times)-1], schema: s.schema})
 	s.size += int64(len(s.buffer))
 	return nil
 }
 
 // loadTimes reads the times of a piece. If columns is set, it also reads the piece's encoded columns.
-func (s *externalSorter) loadTimes(p *runPiece, columns bool) (times []int64, encoded []byte, err error) {
+func (s *externalSorter) loadTimes(p *sortedRunFileSegment, columns bool) (times []int64, encoded []byte, err error) {
 	n := 8 * p.rows
 	if columns {
 		n = p.bytes
@@ -213,7 +213,7 @@ func (s *externalSorter) timeAtRank(rank int64) (int64, error) {
 // A sortedRunMerger merges the runs of a spool. It loads a run's first piece only when the merge reaches it.
 type sortedRunMerger struct {
 	s        *externalSorter
-	cursors  cursors
+	cursors  sortedRunCursorHeap
 	fit      *rows.SchemaConverter
 	decoders map[*arrow.Schema]*rows.Decoder
 }
@@ -221,8 +221,8 @@ type sortedRunMerger struct {
 // A sortedRunCursor is the position of a reader in a run.
 type sortedRunCursor struct {
 	run    int
-	pieces []runPiece        // remaining pieces of the run, starting with the current one
-	rec    arrow.RecordBatch // rows of the current piece; nil until it is loaded
+	pieces []sortedRunFileSegment // remaining pieces of the run, starting with the current one
+	rec    arrow.RecordBatch      // rows of the current piece; nil until it is loaded
 	times  []int64
 	row    int
 	batch  int // 1-based index of rec among the batches that the reader's next rows come from; 0 if it is not one of them
@@ -235,16 +235,16 @@ func (c *sortedRunCursor) time() int64 {
 	return c.times[c.row]
 }
 
-// cursors is a heap whose first element has the oldest row.
-type cursors []*sortedRunCursor
+// sortedRunCursorHeap is a heap whose first element has the oldest row.
+type sortedRunCursorHeap []*sortedRunCursor
 
-func (h cursors) Len() int      { return len(h) }
-func (h cursors) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h cursors) Less(i, j int) bool {
+func (h sortedRunCursorHeap) Len() int      { return len(h) }
+func (h sortedRunCursorHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h sortedRunCursorHeap) Less(i, j int) bool {
 	return cmp.Or(cmp.Compare(h[i].time(), h[j].time()), cmp.Compare(h[i].run, h[j].run)) < 0
 }
-func (h *cursors) Push(c any) { *h = append(*h, c.(*sortedRunCursor)) }
-func (h *cursors) Pop() any {
+func (h *sortedRunCursorHeap) Push(c any) { *h = append(*h, c.(*sortedRunCursor)) }
+func (h *sortedRunCursorHeap) Pop() any {
 	c := (*h)[len(*h)-1]
 	*h = (*h)[:len(*h)-1]
 	return c
@@ -291,7 +291,7 @@ func (r *sortedRunMerger) next() (arrow.RecordBatch, []int64, error) {
 	if len(refs) == 0 {
 		return nil, nil, io.EOF
 	}
-	rec, err := rows.Gather(from, refs, nil)
+	rec, err := rows.GatherFromBatches(from, refs, nil)
 	return rec, times, err
 }
 

@@ -46,7 +46,7 @@ type frozenVersion struct {
 func (v *frozenVersion) losses(q *rowQueue, first, next int64) ([]float32, error) {
 	if first < v.first || next > v.first+int64(len(v.ahead.losses)) {
 		v.first = first
-		if err := q.evaluate(&v.ahead, v, first, max(next, min(first+aheadRows, q.end))); err != nil {
+		if err := q.scoreRowRange(&v.ahead, v, first, max(next, min(first+aheadRows, q.end))); err != nil {
 			return nil, err
 		}
 	}
@@ -102,7 +102,7 @@ func (j *judge) offerVersionToGate(v *frozenVersion, cut int64, last, compare bo
 	fine := gate.FindingOf(nil)
 	e.Mechanics = gate.Mechanics{Integrity: fine, Finite: gate.FindingOf(v.finite), Loads: fine, ParityRows: 1}
 	if before := j.versions[j.newestAccepted()]; before != nil && compare {
-		if err := j.compareWithPrevious(&e, v, before, max(j.q.first, cut-compareRows), cut); err != nil {
+		if err := j.scoreVersionAndPredecessor(&e, v, before, max(j.q.first, cut-compareRows), cut); err != nil {
 			return err
 		}
 	}
@@ -122,13 +122,13 @@ func (j *judge) offerVersionToGate(v *frozenVersion, cut int64, last, compare bo
 	return err
 }
 
-// compareWithPrevious fills in the losses of a version and of its predecessor on the rows from first up to next.
-func (j *judge) compareWithPrevious(e *gate.Offer, v, predecessor *frozenVersion, first, next int64) error {
+// scoreVersionAndPredecessor fills in the losses of a version and of its predecessor on the rows from first up to next.
+func (j *judge) scoreVersionAndPredecessor(e *gate.Offer, v, predecessor *frozenVersion, first, next int64) error {
 	var now, was modelOutputs
-	if err := j.q.evaluate(&now, v, first, next); err != nil {
+	if err := j.q.scoreRowRange(&now, v, first, next); err != nil {
 		return err
 	}
-	if err := j.q.evaluate(&was, predecessor, first, next); err != nil {
+	if err := j.q.scoreRowRange(&was, predecessor, first, next); err != nil {
 		return err
 	}
 	labels, total := j.q.sliceRows(j.q.labels, first, next), 0.0
@@ -144,10 +144,10 @@ func (j *judge) compareWithPrevious(e *gate.Offer, v, predecessor *frozenVersion
 	return nil
 }
 
-// reportLosses passes the labels and losses of the rows [first, next) to the gate. The argument live is false for rows of the
+// feedGateLosses passes the labels and losses of the rows [first, next) to the gate. The argument live is false for rows of the
 // backlog. The argument losses holds the losses of the newest accepted model, and updated is true if that model
-// includes live updates. If losses is nil, reportLosses computes them with the newest accepted version.
-func (j *judge) reportLosses(first, next int64, live bool, losses []float32, updated bool) error {
+// includes live updates. If losses is nil, feedGateLosses computes them with the newest accepted version.
+func (j *judge) feedGateLosses(first, next int64, live bool, losses []float32, updated bool) error {
 	q := j.q
 	prior := j.constant.Losses(q.sliceRows(q.labels, first, next), q.sliceRows(q.weights, first, next), 0)
 	if j.line == nil {
@@ -161,7 +161,7 @@ func (j *judge) reportLosses(first, next int64, live bool, losses []float32, upd
 		return nil
 	}
 	if next > first {
-		if err := j.reportScoredRowLosses(first, next, live, prior, losses, updated); err != nil {
+		if err := j.feedGateScoredRowLosses(first, next, live, prior, losses, updated); err != nil {
 			return err
 		}
 	}
@@ -171,8 +171,8 @@ func (j *judge) reportLosses(first, next int64, live bool, losses []float32, upd
 	return j.step(gate.Answered{By: j.newestAccepted(), Unscored: [][]float32{q.sliceRows(q.labels, next, end)}})
 }
 
-// reportScoredRowLosses does the work of count for the rows that the gate scores. prior begins with the baseline's losses on them.
-func (j *judge) reportScoredRowLosses(first, next int64, live bool, prior, losses []float32, updated bool) (err error) {
+// feedGateScoredRowLosses does the work of count for the rows that the gate scores. prior begins with the baseline's losses on them.
+func (j *judge) feedGateScoredRowLosses(first, next int64, live bool, prior, losses []float32, updated bool) (err error) {
 	q := j.q
 	e := gate.Answered{
 		Range: tidemill.Range{First: first, Next: next}, By: j.newestAccepted(), Live: live, Updated: updated, Newest: losses,
@@ -198,10 +198,10 @@ func (j *judge) reportScoredRowLosses(first, next int64, live bool, prior, losse
 	return j.step(e)
 }
 
-// reportDelayedLosses measures the loss under the label delay. It scores each row with the older version that the gate has
+// feedGateLabelDelayLosses measures the loss under the label delay. It scores each row with the older version that the gate has
 // marked for it, one that was trained about that delay earlier, and passes the losses to the gate. The rows must
 // already have been passed to j.count.
-func (j *judge) reportDelayedLosses(first, next int64, live bool) error {
+func (j *judge) feedGateLabelDelayLosses(first, next int64, live bool) error {
 	q := j.q
 	marked := func(row int64) int64 {
 		if j.delay.Time > 0 {
@@ -231,10 +231,10 @@ func (j *judge) reportDelayedLosses(first, next int64, live bool) error {
 	return nil
 }
 
-// reportRecordedLosses passes the gate the losses that were recorded when the given rows were predicted. It applies if the
-// replay uses the job's own label delay. Scoring the rows again with an older version, as reportDelayedLosses does, would only
+// feedGatePredictionTimeLosses passes the gate the losses that were recorded when the given rows were predicted. It applies if the
+// replay uses the job's own label delay. Scoring the rows again with an older version, as feedGateLabelDelayLosses does, would only
 // approximate the model that predicted them.
-func (j *judge) reportRecordedLosses(first, next int64) error {
+func (j *judge) feedGatePredictionTimeLosses(first, next int64) error {
 	q := j.q
 	j.unmarked = true
 	return j.step(gate.Delayed{By: j.newestAccepted(), Live: true, Loss: q.sliceRows(q.answered, first, next), Prior: q.sliceRows(q.prior, first, next), Weights: q.sliceRows(q.weights, first, next)})

@@ -32,7 +32,7 @@ type Join struct {
 func labelJoinOf(rows *sql.Rows, file string) (*Join, error) {
 	pipe, err := sql.TranslatePipe([]byte(rows.SQL), file)
 	if err != nil {
-		return nil, rows.Located(err)
+		return nil, rows.RemapErrorPositions(err)
 	}
 	l := pipe.Items[slices.IndexFunc(pipe.Items, func(it sql.PipeSelectItem) bool { return it.Later != nil })].Later
 	return &Join{Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime, within: l.Within, query: l.Query}, nil
@@ -144,7 +144,7 @@ func (r *backtestRun) noteLabelsEndEarly(lastRow, lastLabel int64) error {
 	}
 	if bare := min(settled, r.until) - covered; bare > 0 && float64(bare)*float64(r.labels.rows) >= minMissedLabels*float64(max(1, covered)) {
 		r.note("the labels end early, at %s: the %d later rows count as having none. If their labels are only missing from %s, end the backtest with --until %s",
-			utc(lastLabel).Format(time.RFC3339), bare, r.cfg.Labels.Name, utc(lastLabel-r.join.within.Milliseconds()).Format(time.RFC3339))
+			unixMilliToUTC(lastLabel).Format(time.RFC3339), bare, r.cfg.Labels.Name, unixMilliToUTC(lastLabel-r.join.within.Milliseconds()).Format(time.RFC3339))
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, s
 		return nil, err
 	}
 	if sum := s.Architecture.Graph; sum != "" {
-		if l.graph, err = snapshot.ReadGraph(ctx, store, sum); err != nil {
+		if l.graph, err = snapshot.ReadGraphFile(ctx, store, sum); err != nil {
 			return nil, err
 		}
 	}
@@ -72,17 +72,17 @@ func (l *learner) roundSizeAt(rows int64) int64 {
 // rows whose gradient is not finite.
 func (l *learner) trainRound(ctx context.Context, q *rowQueue, first, next int64, last bool) ([]float32, error) {
 	for l.worker.Added() < next {
-		l.worker.Add(q.blockOf(l.worker.Added()).rows)
+		l.worker.Add(q.blockContainingRow(l.worker.Added()).rows)
 	}
 	l.stale = true
 	return l.worker.Train(ctx, next-first, last)
 }
 
-// trainingLossEqualsServed reports whether the losses computed during a training round equal those of the served model just
+// trainingLossEqualsServedLoss reports whether the losses computed during a training round equal those of the served model just
 // before that round.
-func (l *learner) trainingLossEqualsServed() bool {
+func (l *learner) trainingLossEqualsServedLoss() bool {
 	s := l.model.Spec
-	if l.model.Solves() {
+	if l.model.EngineOwnsLearnedState() {
 		return !s.Label.Delay.IsZero()
 	}
 	return s.Optimizer.Average == nil && s.Architecture.Dropout == 0 && s.Architecture.Kind != tidemill.Graph

@@ -38,7 +38,7 @@ func readPastRows(ctx context.Context, src *Source, clock tidemill.Spec, needed 
 		return nil, err
 	}
 	var (
-		reader *feature.Clock
+		reader *feature.EventTimeReader
 		times  []int64
 		last   = int64(feature.NoTime)
 	)
@@ -57,7 +57,7 @@ func readPastRows(ctx context.Context, src *Source, clock tidemill.Spec, needed 
 				times = append(times, h.rows+i)
 			}
 		} else {
-			times = reader.Times(times, rec)
+			times = reader.RowTimesMillis(times, rec)
 			if last == feature.NoTime {
 				at := slices.IndexFunc(times, func(t int64) bool { return t != feature.NoTime })
 				if at < 0 {
@@ -90,19 +90,19 @@ func readPastRows(ctx context.Context, src *Source, clock tidemill.Spec, needed 
 func (h *pastRows) timeColumn() string { return h.clock.Time.Column }
 
 // eventTimeReader returns a reader of event times for batches with the schema of rec, or nil if they have no time column.
-func (h *pastRows) eventTimeReader(rec arrow.RecordBatch, needed bool) (*feature.Clock, error) {
+func (h *pastRows) eventTimeReader(rec arrow.RecordBatch, needed bool) (*feature.EventTimeReader, error) {
 	schema := rec.Schema()
 	if _, err := rows.Check(schema); err != nil {
 		return nil, fmt.Errorf("%s: %w", h.source.Name, err)
 	}
 	name := &h.clock.Time.Column
 	if *name == "" && h.schema == nil {
-		*name = guessTime(rec, needed)
+		*name = guessTimeColumn(rec, needed)
 	}
 	if *name == "" {
 		return nil, nil
 	}
-	f, err := findColumn(feature.ExtendSchema(&h.clock, schema), h.source.Name, *name)
+	f, err := findColumn(feature.SchemaWithComputedColumns(&h.clock, schema), h.source.Name, *name)
 	if err != nil {
 		return nil, err
 	}
@@ -110,15 +110,15 @@ func (h *pastRows) eventTimeReader(rec arrow.RecordBatch, needed bool) (*feature
 	return feature.NewEventTimeReader(&h.clock, schema), nil
 }
 
-// guessTime returns the first timestamp column whose values rise in rec. If there is none and the argument needed is
+// guessTimeColumn returns the first timestamp column whose values rise in rec. If there is none and the argument needed is
 // true, it returns the only timestamp column. Otherwise it returns "".
-func guessTime(rec arrow.RecordBatch, needed bool) string {
+func guessTimeColumn(rec arrow.RecordBatch, needed bool) string {
 	var all []string
 	for i, f := range rec.Schema().Fields() {
 		if t, _ := expr.TypeOf(f.Type); t != expr.Timestamp {
 			continue
 		}
-		times, falls := feature.ColumnTimes(nil, rec.Column(i)), 0
+		times, falls := feature.ColumnToUnixMillis(nil, rec.Column(i)), 0
 		half := (len(times) + 1) / 2
 		for k, later := range times[half:] {
 			if later == feature.NoTime || later < times[k] {
@@ -141,12 +141,12 @@ func findColumn(schema *arrow.Schema, source, name string) (arrow.Field, error) 
 	if f, ok := colname.Field(schema, name); ok {
 		return f, nil
 	}
-	names := colname.FromSchema(schema)
+	names := colname.ListFromSchema(schema)
 	return arrow.Field{}, tidemill.Invalid("%s has no column %q", "it has "+strings.Join(names, ", "), source, name)
 }
 
-// A Position is a place in the history: a time, a number of rows, or a share of all rows. The zero value means that none was given.
-type Position struct {
+// A RowOrTimePosition is a place in the history: a time, a number of rows, or a share of all rows. The zero value means that none was given.
+type RowOrTimePosition struct {
 	text  string
 	time  time.Time
 	zoned bool
@@ -156,8 +156,8 @@ type Position struct {
 
 var positionPattern = regexp.MustCompile(`^([0-9]+) ?rows$|^([0-9]+(?:\.[0-9]+)?) ?%$`)
 
-// ParsePosition reads a time such as 2026-05-01 or 2026-05-01T12:00:00Z, a count such as 5000 rows, or a share such as 70%.
-func ParsePosition(text string) (p Position, err error) {
+// ParseRowOrTimePosition reads a time such as 2026-05-01 or 2026-05-01T12:00:00Z, a count such as 5000 rows, or a share such as 70%.
+func ParseRowOrTimePosition(text string) (p RowOrTimePosition, err error) {
 	p.text = strings.TrimSpace(text)
 	switch m := positionPattern.FindStringSubmatch(p.text); {
 	case m == nil:
@@ -174,10 +174,10 @@ func ParsePosition(text string) (p Position, err error) {
 	return p, nil
 }
 
-func (p Position) isTime() bool { return !p.time.IsZero() }
+func (p RowOrTimePosition) isTime() bool { return !p.time.IsZero() }
 
-// rankOf returns the number of rows before a position. A time without a zone is in the zone of the job's times.
-func (h *pastRows) rankOf(ctx context.Context, p Position) (int64, error) {
+// countRowsBefore returns the number of rows before a position. A time without a zone is in the zone of the job's times.
+func (h *pastRows) countRowsBefore(ctx context.Context, p RowOrTimePosition) (int64, error) {
 	switch {
 	case !p.isTime():
 		return min(h.rows, p.rows+int64(math.Round(p.share*float64(h.rows)))), nil
@@ -209,7 +209,7 @@ func (h *pastRows) describe() string {
 	if h.timeColumn() == "" || errFirst != nil || errLast != nil {
 		return text
 	}
-	return fmt.Sprintf("%s, from %s to %s", text, utc(first).Format(time.RFC3339), utc(last).Format(time.RFC3339))
+	return fmt.Sprintf("%s, from %s to %s", text, unixMilliToUTC(first).Format(time.RFC3339), unixMilliToUTC(last).Format(time.RFC3339))
 }
 
-func utc(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
+func unixMilliToUTC(ms int64) time.Time { return time.UnixMilli(ms).UTC() }

@@ -26,21 +26,21 @@ func (r *Result) lossUnit() numtext.LossUnit {
 	return numtext.LossUnit{Regression: r.Metric == SquaredError}
 }
 
-// displayLoss converts a mean loss of the result to its unit.
-func (r *Result) displayLoss(loss float64) float64 {
+// lossInDisplayUnit converts a mean loss of the result to its unit.
+func (r *Result) lossInDisplayUnit(loss float64) float64 {
 	if r.Metric == SquaredError {
 		loss /= 2
 	}
-	return r.lossUnit().ConvertLoss(loss)
+	return r.lossUnit().LossForDisplay(loss)
 }
 
-// displayLossDifference converts the difference between a contender's loss and another's.
-func (r *Result) displayLossDifference(loss float64, d LossDifference) LossDifference {
+// lossDifferenceInDisplayUnit converts the difference between a contender's loss and another's.
+func (r *Result) lossDifferenceInDisplayUnit(loss float64, d LossDifference) LossDifference {
 	if r.Metric != SquaredError {
 		return d
 	}
 	other := loss - d.Mean
-	convert := func(x float64) float64 { return r.displayLoss(other+x) - r.displayLoss(other) }
+	convert := func(x float64) float64 { return r.lossInDisplayUnit(other+x) - r.lossInDisplayUnit(other) }
 	if d.Interval != nil {
 		d.Interval = []float64{convert(d.Interval[0]), convert(d.Interval[1])}
 	}
@@ -62,13 +62,13 @@ func (r *Result) Summary() []string {
 		delay = "No more labels arrive."
 	}
 	return []string{
-		fmt.Sprintf("%s rows of %s were scored, from %s to %s, %s.", numtext.Count(r.All.Rows), r.Source, r.formatLocation(r.All.First), r.formatLocation(r.All.Last), order),
+		fmt.Sprintf("%s rows of %s were scored, from %s to %s, %s.", numtext.Count(r.All.Rows), r.Source, r.formatTimeOrRowNumber(r.All.First), r.formatTimeOrRowNumber(r.All.Last), order),
 		fmt.Sprintf("The labels of %s earlier rows were known at the start. %s The loss is the %s of %s.", numtext.Count(r.Backlog), delay, r.metricName(), r.Label),
 	}
 }
 
-// formatLocation formats a place as a time in UTC, or as a row number if there is no time column.
-func (r *Result) formatLocation(p RowLocation) string {
+// formatTimeOrRowNumber formats a place as a time in UTC, or as a row number if there is no time column.
+func (r *Result) formatTimeOrRowNumber(p RowNumberAndTime) string {
 	switch span := r.All.Last.Time.Sub(r.All.First.Time); {
 	case r.TimeColumn == "":
 		return "row " + numtext.Count(p.Row+1)
@@ -96,11 +96,11 @@ func formatSigned(x float64) string {
 	return formatLoss(x)
 }
 
-func (r *Result) formatRatio(loss, constant float64) string {
+func (r *Result) formatLossRatioToBaseline(loss, constant float64) string {
 	if constant == 0 {
 		return "–"
 	}
-	return strconv.FormatFloat(r.lossUnit().ConvertLossRatio(loss/constant), 'f', 3, 64)
+	return strconv.FormatFloat(r.lossUnit().LossRatioForDisplay(loss/constant), 'f', 3, 64)
 }
 
 func (d *LossDifference) formatInterval() string {
@@ -118,23 +118,23 @@ func (r *Result) Tables() []chart.Table {
 	differences := chart.Table{Title: "Differences in " + name + " (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
 	for k, c := range all.Contenders {
 		losses.Rows = append(losses.Rows, []string{
-			c.Name, formatLoss(r.displayLoss(c.Loss)), r.formatRatio(c.Loss, all.Constant), r.formatRatio(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
+			c.Name, formatLoss(r.lossInDisplayUnit(c.Loss)), r.formatLossRatioToBaseline(c.Loss, all.Constant), r.formatLossRatioToBaseline(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
 		})
 		for _, d := range c.Differences {
-			d = r.displayLossDifference(c.Loss, d)
+			d = r.lossDifferenceInDisplayUnit(c.Loss, d)
 			differences.Rows = append(differences.Rows, []string{c.Name, predictorDisplayName(d.Against), formatSigned(d.Mean), d.formatInterval(), d.Verdict()})
 		}
 	}
 	if naive := all.SeasonalNaive; naive != nil {
-		losses.Rows = append(losses.Rows, []string{AgainstSeasonalNaive, formatLoss(r.displayLoss(*naive)), r.formatRatio(*naive, all.Constant)})
+		losses.Rows = append(losses.Rows, []string{AgainstSeasonalNaive, formatLoss(r.lossInDisplayUnit(*naive)), r.formatLossRatioToBaseline(*naive, all.Constant)})
 	}
 	last := AgainstLastLabel
 	if r.BySeries {
 		last += " of the series"
 	}
 	losses.Rows = append(losses.Rows,
-		[]string{last, formatLoss(r.displayLoss(all.LastLabel)), r.formatRatio(all.LastLabel, all.Constant)},
-		[]string{baselineName, formatLoss(r.displayLoss(all.Constant)), r.formatRatio(all.Constant, all.Constant)})
+		[]string{last, formatLoss(r.lossInDisplayUnit(all.LastLabel)), r.formatLossRatioToBaseline(all.LastLabel, all.Constant)},
+		[]string{baselineName, formatLoss(r.lossInDisplayUnit(all.Constant)), r.formatLossRatioToBaseline(all.Constant, all.Constant)})
 	periods := chart.Table{
 		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (in brackets: the difference from the constant baseline, with its 95 % interval)",
 		Head:  []string{"from", "rows", baselineName, AgainstLastLabel},
@@ -143,21 +143,21 @@ func (r *Result) Tables() []chart.Table {
 		periods.Head = append(periods.Head, c.Name)
 	}
 	for _, p := range r.Periods {
-		row := []string{r.formatLocation(p.First), numtext.Count(p.Rows), formatLoss(r.displayLoss(p.Constant)), formatLoss(r.displayLoss(p.LastLabel))}
+		row := []string{r.formatTimeOrRowNumber(p.First), numtext.Count(p.Rows), formatLoss(r.lossInDisplayUnit(p.Constant)), formatLoss(r.lossInDisplayUnit(p.LastLabel))}
 		for _, c := range p.Contenders {
-			text := formatLoss(r.displayLoss(c.Loss))
-			if d := r.displayLossDifference(c.Loss, c.Differences[constantAt]); d.Interval != nil {
+			text := formatLoss(r.lossInDisplayUnit(c.Loss))
+			if d := r.lossDifferenceInDisplayUnit(c.Loss, c.Differences[constantAt]); d.Interval != nil {
 				text += " (" + formatLoss(d.Mean) + " ± " + formatLoss(d.Interval[1]-d.Mean) + ")"
 			}
 			row = append(row, text)
 		}
 		periods.Rows = append(periods.Rows, row)
 	}
-	return append([]chart.Table{losses, differences, periods}, r.intervalTable()...)
+	return append([]chart.Table{losses, differences, periods}, r.predictionIntervalTable()...)
 }
 
-// intervalTable returns the table of the prediction intervals, if a contender has any.
-func (r *Result) intervalTable() []chart.Table {
+// predictionIntervalTable returns the table of the prediction intervals, if a contender has any.
+func (r *Result) predictionIntervalTable() []chart.Table {
 	t := chart.Table{Title: "Prediction intervals", Head: []string{"of", "interval", "coverage", "mean width"}}
 	for _, c := range r.All.Contenders {
 		if c.Quantiles == nil {
@@ -184,7 +184,7 @@ func (r *Result) ChartPage() *chart.Page {
 	for _, replay := range r.Replays {
 		t := chart.Table{Title: "Decisions of the gate for " + replay.Name, Head: []string{"from", "serves", "why"}}
 		for _, c := range replay.Takeovers {
-			t.Rows = append(t.Rows, []string{r.formatLocation(c.RowLocation), c.Serves, c.Why})
+			t.Rows = append(t.Rows, []string{r.formatTimeOrRowNumber(c.RowNumberAndTime), c.Serves, c.Why})
 		}
 		page.Tables = append(page.Tables, t)
 	}
@@ -207,9 +207,9 @@ func predictorDisplayName(name string) string {
 func (r *Result) lossFigure(id, title, says string, running bool) chart.Figure {
 	lines := []chart.Line{constantAt: {Name: baselineName, Class: "constant"}, lastAt: {Name: AgainstLastLabel, Class: "last"}}
 	for k, c := range r.All.Contenders {
-		lines = append(lines, chart.Line{Name: c.Name, Class: chart.SeriesClass(k)})
+		lines = append(lines, chart.Line{Name: c.Name, Class: chart.SeriesCSSClass(k)})
 	}
-	f := chart.Figure{ID: id, Title: title, Says: says, Wide: true, Head: []string{"until"}, Plot: &chart.Plot{Left: []string{"row"}, Below: r.axisText}}
+	f := chart.Figure{ID: id, Title: title, Says: says, Wide: true, Head: []string{"until"}, Plot: &chart.Plot{Left: []string{"row"}, Below: r.rowAxisTickText}}
 	if r.TimeColumn != "" {
 		f.Plot.Left = append(f.Plot.Left, "time")
 	}
@@ -218,14 +218,14 @@ func (r *Result) lossFigure(id, title, says string, running bool) chart.Figure {
 		if !running {
 			rows, sums = 0, make([]float64, len(lines))
 		}
-		losses, row := []float64{constantAt: p.Constant, lastAt: p.LastLabel}, []string{r.formatLocation(p.Last)}
+		losses, row := []float64{constantAt: p.Constant, lastAt: p.LastLabel}, []string{r.formatTimeOrRowNumber(p.Last)}
 		for _, c := range p.Contenders {
 			losses = append(losses, c.Loss)
 		}
 		rows += float64(p.Rows)
 		for k, loss := range losses {
 			sums[k] += loss * float64(p.Rows)
-			lines[k].X, lines[k].Y, row = append(lines[k].X, float64(p.Last.Row+1)), append(lines[k].Y, r.displayLoss(sums[k]/rows)), append(row, formatLoss(r.displayLoss(sums[k]/rows)))
+			lines[k].X, lines[k].Y, row = append(lines[k].X, float64(p.Last.Row+1)), append(lines[k].Y, r.lossInDisplayUnit(sums[k]/rows)), append(row, formatLoss(r.lossInDisplayUnit(sums[k]/rows)))
 		}
 		f.Rows = append(f.Rows, row)
 	}
@@ -244,9 +244,9 @@ func (r *Result) lossFigure(id, title, says string, running bool) chart.Figure {
 	return f
 }
 
-// axisText returns the tick labels for position x on the row axis: the row number, and its time as interpolated within its
+// rowAxisTickText returns the tick labels for position x on the row axis: the row number, and its time as interpolated within its
 // period.
-func (r *Result) axisText(x float64) []string {
+func (r *Result) rowAxisTickText(x float64) []string {
 	labels := []string{numtext.Count(int64(x))}
 	for _, p := range r.Periods {
 		if r.TimeColumn != "" && float64(p.Last.Row+1) >= x {

@@ -21,15 +21,15 @@ type Result struct {
 	Delay      string `json:"delay"`
 	Period     string `json:"period"`
 	// Backlog is the number of rows whose labels were known when scoring began.
-	Backlog int64              `json:"backlog"`
-	All     MeanLosses         `json:"all"`
-	Periods []MeanLosses       `json:"periods"`
-	Replays []ContenderDetails `json:"replays"` // details of the replay, one per contender
-	Notes   []string           `json:"notes,omitempty"`
+	Backlog int64                 `json:"backlog"`
+	All     MeanLosses            `json:"all"`
+	Periods []MeanLosses          `json:"periods"`
+	Replays []ContenderRunSummary `json:"replays"` // details of the replay, one per contender
+	Notes   []string              `json:"notes,omitempty"`
 	// BySeries is set if the last known label is that of the row's own series.
 	BySeries bool `json:"by_series,omitempty"`
 	// Tracks holds the newest forecasts of the first contender that has series, for Page.
-	Tracks []evalmetrics.Track `json:"-"`
+	Tracks []evalmetrics.SeriesForecasts `json:"-"`
 }
 
 // Values of Result.Metric.
@@ -38,19 +38,19 @@ const (
 	SquaredError = "squared_error"
 )
 
-// A RowLocation identifies a row of the history.
-type RowLocation struct {
+// A RowNumberAndTime identifies a row of the history.
+type RowNumberAndTime struct {
 	Row  int64     `json:"row"` // position in time order, counted from 0
 	Time time.Time `json:"time,omitzero"`
 }
 
 // A MeanLosses holds the weighted mean losses on a range of rows.
 type MeanLosses struct {
-	First     RowLocation `json:"first"`
-	Last      RowLocation `json:"last"`
-	Rows      int64       `json:"rows"`
-	Constant  float64     `json:"constant"`
-	LastLabel float64     `json:"last_label"`
+	First     RowNumberAndTime `json:"first"`
+	Last      RowNumberAndTime `json:"last"`
+	Rows      int64            `json:"rows"`
+	Constant  float64          `json:"constant"`
+	LastLabel float64          `json:"last_label"`
 	// SeasonalNaive is the loss of the series' newest known label from a whole number of seasons earlier. It is nil
 	// unless a contender has series with a period.
 	SeasonalNaive *float64 `json:"seasonal_naive,omitempty"`
@@ -72,7 +72,7 @@ type Loss struct {
 	// contender, and with seasonal naive if there is one, in this order.
 	Differences []LossDifference `json:"differences"`
 	// Quantiles measures the intervals that clients would have got. It is nil if the contender has none.
-	Quantiles *evalmetrics.Quantiles `json:"quantiles,omitempty"`
+	Quantiles *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
 }
 
 // A LossDifference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
@@ -101,8 +101,8 @@ func (d *LossDifference) Verdict() string {
 	return "unclear"
 }
 
-// A ContenderDetails describes how one contender was replayed.
-type ContenderDetails struct {
+// A ContenderRunSummary describes how one contender was replayed.
+type ContenderRunSummary struct {
 	Name string `json:"name"`
 	// Step is the mean number of labels from one update to the next; 0 if there was no update.
 	Step float64 `json:"step"`
@@ -115,7 +115,7 @@ type ContenderDetails struct {
 
 // A ChampionChange is a decision of the gate that changes which predictor serves.
 type ChampionChange struct {
-	RowLocation
+	RowNumberAndTime
 	Serves string `json:"serves"`
 	Why    string `json:"why"`
 }
@@ -127,11 +127,11 @@ const (
 	ServesNewest   = "newest version"
 )
 
-func (r *backtestRun) rowLocation(rank, ms int64) RowLocation {
+func (r *backtestRun) rowNumberAndTime(rank, ms int64) RowNumberAndTime {
 	if r.history.timeColumn() == "" {
-		return RowLocation{Row: rank}
+		return RowNumberAndTime{Row: rank}
 	}
-	return RowLocation{rank, utc(min(max(ms, firstTime), lastTime))}
+	return RowNumberAndTime{rank, unixMilliToUTC(min(max(ms, firstTime), lastTime))}
 }
 
 // formatDelay returns d as text, with 6h for 6h0m0s.
@@ -152,7 +152,7 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 		out.Metric = SquaredError
 	}
 	for _, p := range players {
-		one := ContenderDetails{Name: p.name, Skipped: p.skipped, Takeovers: p.takeovers, TakeoverCount: p.changes}
+		one := ContenderRunSummary{Name: p.name, Skipped: p.skipped, Takeovers: p.takeovers, TakeoverCount: p.changes}
 		if p.pace.updates > 0 {
 			one.Step = float64(p.pace.labels) / float64(p.pace.updates)
 		}
@@ -202,7 +202,7 @@ func (p *contenderRun) caveats() (notes []string) {
 	if !p.usesJobLabelDelay() {
 		notes = append(notes, fmt.Sprintf("the job has a label.delay of %s, and is replayed with a delay of %s", s.Label.Delay, delay))
 	}
-	if p.windows.ReadsEvents() && !delay.IsZero() && !delay.Forever && !p.follows {
+	if p.windows.HasNonLabelAggregates() && !delay.IsZero() && !delay.Forever && !p.follows {
 		notes = append(notes, "its windowed aggregates count each row at once, before its label arrives; in a cluster this needs stream.follow or a label join")
 	}
 	if c := &p.pace; p.updates && !c.fixed && !c.exact && c.labels > 2*c.updates*max(1, c.least) {

@@ -12,7 +12,7 @@ import (
 // calls Release.
 type rowQueue struct {
 	first, end int64
-	blocks     []block
+	blocks     []queuedRowBlock
 	// The following slices have one element per row, starting at row first.
 	ranks, times    []int64
 	labels, weights []float32
@@ -22,8 +22,8 @@ type rowQueue struct {
 	answered, prior []float32
 }
 
-// A block holds consecutive rows of a queue, with their windowed aggregates.
-type block struct {
+// A queuedRowBlock holds consecutive rows of a queue, with their windowed aggregates.
+type queuedRowBlock struct {
 	first int64
 	rows  arrow.RecordBatch
 }
@@ -36,29 +36,29 @@ func (q *rowQueue) add(rows arrow.RecordBatch, ranks, times []int64, labels, wei
 	if len(weights) == 0 {
 		weights = slices.Repeat([]float32{1}, len(ranks))
 	}
-	q.blocks, q.end = append(q.blocks, block{q.end, rows}), q.end+int64(len(ranks))
+	q.blocks, q.end = append(q.blocks, queuedRowBlock{q.end, rows}), q.end+int64(len(ranks))
 	q.ranks, q.labels, q.weights = append(q.ranks, ranks...), append(q.labels, labels...), append(q.weights, weights...)
 	unknown := slices.Repeat([]float32{float32(math.NaN())}, len(ranks))
 	q.times, q.answered, q.prior = append(q.times, times...), append(q.answered, unknown...), append(q.prior, unknown...)
 }
 
-// drop removes the blocks that end at or before the given row.
-func (q *rowQueue) drop(row int64) {
+// dropBlocksBefore removes the blocks that end at or before the given row.
+func (q *rowQueue) dropBlocksBefore(row int64) {
 	for len(q.blocks) > 0 && q.first+q.blocks[0].rows.NumRows() <= row {
 		n := q.blocks[0].rows.NumRows()
-		q.blocks[0] = block{}
+		q.blocks[0] = queuedRowBlock{}
 		q.first, q.blocks = q.first+n, q.blocks[1:]
 		q.ranks, q.times, q.labels, q.weights = q.ranks[n:], q.times[n:], q.labels[n:], q.weights[n:]
 		q.answered, q.prior = q.answered[n:], q.prior[n:]
 	}
 }
 
-// rank converts a row's number in the queue to its position in the whole history, which includes unusable rows.
-func (q *rowQueue) rank(row int64) int64 { return q.ranks[row-q.first] }
+// rankAmongAllPastRows converts a row's number in the queue to its position in the whole history, which includes unusable rows.
+func (q *rowQueue) rankAmongAllPastRows(row int64) int64 { return q.ranks[row-q.first] }
 
-// countBefore returns how many of the queue's rows precede the given position in the history, including rows that the queue
+// countRowsBeforeRank returns how many of the queue's rows precede the given position in the history, including rows that the queue
 // has already dropped.
-func (q *rowQueue) countBefore(rank int64) int64 {
+func (q *rowQueue) countRowsBeforeRank(rank int64) int64 {
 	i, _ := slices.BinarySearch(q.ranks, rank)
 	return q.first + int64(i)
 }
@@ -68,9 +68,9 @@ func (q *rowQueue) sliceRows(values []float32, first, next int64) []float32 {
 	return values[first-q.first : next-q.first]
 }
 
-// blockOf returns the block that contains a row.
-func (q *rowQueue) blockOf(row int64) block {
-	i, found := slices.BinarySearchFunc(q.blocks, row, func(b block, row int64) int { return int(b.first - row) })
+// blockContainingRow returns the block that contains a row.
+func (q *rowQueue) blockContainingRow(row int64) queuedRowBlock {
+	i, found := slices.BinarySearchFunc(q.blocks, row, func(b queuedRowBlock, row int64) int { return int(b.first - row) })
 	if !found {
 		i--
 	}
@@ -95,11 +95,11 @@ func (o *modelOutputs) predictionsAt(i int) []float32 {
 	return o.predictions[i*k : (i+1)*k]
 }
 
-// evaluate scores the rows from first up to next and stores the results in out, reusing its memory.
-func (q *rowQueue) evaluate(out *modelOutputs, by rowScorer, first, next int64) error {
+// scoreRowRange scores the rows from first up to next and stores the results in out, reusing its memory.
+func (q *rowQueue) scoreRowRange(out *modelOutputs, by rowScorer, first, next int64) error {
 	out.predictions, out.losses, out.by = out.predictions[:0], out.losses[:0], by
 	for first < next {
-		b := q.blockOf(first)
+		b := q.blockContainingRow(first)
 		end := min(next, b.first+b.rows.NumRows())
 		rows := b.rows.NewSlice(first-b.first, end-b.first)
 		predictions, losses, err := by.Evaluate(rows)

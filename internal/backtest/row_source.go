@@ -32,7 +32,7 @@ func File(name string, opts file.Options, warn func(string)) *Source {
 	return &Source{Name: name, read: func(ctx context.Context, f func(arrow.RecordBatch) error) error {
 		in, err := os.Open(name)
 		if err != nil {
-			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: patherr.Cause(err).Error(), Remedy: "check the name"}
+			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: patherr.WithoutPath(err).Error(), Remedy: "check the name"}
 		}
 		defer in.Close()
 		rows, err := file.OpenRows(name, in, opts)
@@ -40,7 +40,7 @@ func File(name string, opts file.Options, warn func(string)) *Source {
 			return err
 		}
 		defer rows.Close()
-		for _, w := range file.DetectionOf(rows).Warnings {
+		for _, w := range file.DetectedLayoutOf(rows).Warnings {
 			warn(w)
 		}
 		for ctx.Err() == nil {

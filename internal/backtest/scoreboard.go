@@ -32,7 +32,7 @@ type scoreboard struct {
 
 // A lossSums holds the sums over a range of rows.
 type lossSums struct {
-	first, last RowLocation
+	first, last RowNumberAndTime
 	rows        int64
 	weight      float64
 	losses      []float64                          // weighted sums of losses, indexed by predictor
@@ -61,7 +61,7 @@ func newLossSums(contenders int) *lossSums {
 
 // addChunk accumulates the losses of all compared jobs and model files on a chunk of rows. The baselines learn from the rows
 // that the first of them could use.
-func (s *scoreboard) addChunk(c *chunk) error {
+func (s *scoreboard) addChunk(c *pastRowChunk) error {
 	first, at := &s.players[0].out, make([]int, len(s.players))
 	ofSeries := s.baselines.series
 	if ofSeries != nil {
@@ -73,11 +73,11 @@ func (s *scoreboard) addChunk(c *chunk) error {
 		label, weight, row := first.labels[i], first.weights[i], int(rank-c.first)
 		var place seriesAndStep
 		if ofSeries != nil {
-			place = seriesAndStep{ofSeries.keys[row], ofSeries.stepOf(c.times[row])}
+			place = seriesAndStep{ofSeries.keys[row], ofSeries.seriesStepAtTime(c.times[row])}
 		}
 		s.losses[constantAt], s.losses[lastAt], s.losses[naiveAt] = s.baselines.losses(label, c.known[row], place)
 		if !s.r.delay.Forever || rank < s.r.backlog {
-			s.baselines.queueLabel(rank, label, weight, place)
+			s.baselines.queueLabelUntilArrival(rank, label, weight, place)
 		}
 		common := rank >= s.r.from
 		for k, p := range s.players {
@@ -102,7 +102,7 @@ func (s *scoreboard) addChunk(c *chunk) error {
 			return err
 		}
 		if ofSeries != nil && ofSeries.owner >= 0 {
-			ofSeries.addToTrack(c, row, actual, &s.answers[ofSeries.owner])
+			ofSeries.addRowToItsSeries(c, row, actual, &s.answers[ofSeries.owner])
 		}
 	}
 	return nil
@@ -134,7 +134,7 @@ func (s *scoreboard) addRow(rank, time int64, label, weight float64) error {
 		}
 		s.open, s.number = newLossSums(len(s.players)), number
 	}
-	place := s.r.rowLocation(rank, time)
+	place := s.r.rowNumberAndTime(rank, time)
 	for _, t := range []*lossSums{s.all, s.open} {
 		if t.rows == 0 {
 			t.first = place

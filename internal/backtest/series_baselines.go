@@ -18,9 +18,9 @@ import (
 // series, or keys all its earlier labels in one way.
 type seriesBaselines struct {
 	reader *windowed.SeriesKeyReader
-	known  map[uint64]*knownLabels
+	known  map[uint64]*arrivedSeriesLabels
 	// layout is nil, and season is 0, if the contender has no series with a period.
-	layout *series.ForecastLayout
+	layout *series.SimpleForecasts
 	clock  *zone.Converter
 	season int64
 	kept   int64 // number of steps for which a series keeps its labels
@@ -28,16 +28,16 @@ type seriesBaselines struct {
 	keys   []uint64 // key of each row of the current chunk
 	times  []int64  // local time of each
 	owner  int      // index of the contender whose forecasts are drawn; -1 if none has series
-	tracks evalmetrics.ForecastTracks
+	tracks evalmetrics.ForecastsBySeries
 }
 
-// knownLabels holds the labels of one series that have arrived.
-type knownLabels struct {
+// arrivedSeriesLabels holds the labels of one series that have arrived.
+type arrivedSeriesLabels struct {
 	last   float32
-	recent []stepLabel // in time order
+	recent []labelAtSeriesStep // in time order
 }
 
-type stepLabel struct {
+type labelAtSeriesStep struct {
 	step  int64
 	label float32
 }
@@ -50,11 +50,11 @@ func newSeriesBaselines(r *backtestRun, players []*contenderRun) (*seriesBaselin
 	if players[0].spec.Label.Type != tidemill.Regression {
 		return nil, nil
 	}
-	b := &seriesBaselines{known: map[uint64]*knownLabels{}, owner: slices.IndexFunc(players, func(p *contenderRun) bool { return p.spec.Series.On() })}
+	b := &seriesBaselines{known: map[uint64]*arrivedSeriesLabels{}, owner: slices.IndexFunc(players, func(p *contenderRun) bool { return p.spec.Series.On() })}
 	if b.owner >= 0 {
 		players = players[b.owner:]
-		b.layout = series.LayoutOf(players[0].spec)
-		b.clock, b.season = b.layout.NewZoneClock(), b.layout.SeasonalNaivePeriod()
+		b.layout = series.SimpleForecastsOf(players[0].spec)
+		b.clock, b.season = b.layout.NewTimeZoneConverter(), b.layout.SeasonalNaivePeriod()
 		b.kept = naiveSeasons * b.season
 	}
 	for _, p := range players {
@@ -75,24 +75,24 @@ func (b *seriesBaselines) prepareChunk(rows arrow.RecordBatch) (err error) {
 	return err
 }
 
-// stepOf returns the step of a row with the given time, or 0 without seasons.
-func (b *seriesBaselines) stepOf(ms int64) int64 {
+// seriesStepAtTime returns the step of a row with the given time, or 0 without seasons.
+func (b *seriesBaselines) seriesStepAtTime(ms int64) int64 {
 	if !b.hasSeasonalForecast() {
 		return 0
 	}
-	return b.layout.PositionAt(b.clock, ms).Step
+	return b.layout.StepAndOriginAt(b.clock, ms).Step
 }
 
 // addLabel adds a label that has arrived.
 func (b *seriesBaselines) addLabel(key uint64, step int64, label float32) {
 	k := b.known[key]
 	if k == nil {
-		k = &knownLabels{}
+		k = &arrivedSeriesLabels{}
 		b.known[key] = k
 	}
 	k.last = label
 	if b.hasSeasonalForecast() {
-		k.recent = append(k.recent, stepLabel{step, label})
+		k.recent = append(k.recent, labelAtSeriesStep{step, label})
 		for k.recent[0].step <= step-b.kept {
 			k.recent = k.recent[1:]
 		}
@@ -112,7 +112,7 @@ func (b *seriesBaselines) predict(key uint64, step int64) (last, naive float32) 
 	newest := k.recent[len(k.recent)-1].step
 	at := step - max(1, (step-newest+b.season-1)/b.season)*b.season
 	for range naiveSeasons {
-		i, found := slices.BinarySearchFunc(k.recent, at, func(l stepLabel, step int64) int { return cmp.Compare(l.step, step) })
+		i, found := slices.BinarySearchFunc(k.recent, at, func(l labelAtSeriesStep, step int64) int { return cmp.Compare(l.step, step) })
 		if found {
 			return k.last, k.recent[i].label
 		}
@@ -124,9 +124,9 @@ func (b *seriesBaselines) predict(key uint64, step int64) (last, naive float32) 
 // trackShare is the share of the labels between the two inner levels of evalmetrics.DefaultQuantileLevels.
 const trackShare = 0.8
 
-// addToTrack adds row i of a chunk to the track of its series.
-func (b *seriesBaselines) addToTrack(c *chunk, i int, actual float64, a *rowLosses) {
-	p := evalmetrics.TrackPoint{Time: b.times[i], Actual: actual, Forecast: a.forecast, Low: math.NaN()}
+// addRowToItsSeries adds row i of a chunk to the track of its series.
+func (b *seriesBaselines) addRowToItsSeries(c *pastRowChunk, i int, actual float64, a *rowLosses) {
+	p := evalmetrics.ForecastPoint{Time: b.times[i], Actual: actual, Forecast: a.forecast, Low: math.NaN()}
 	if a.quantiles != nil {
 		p.Low, p.High = a.quantiles[1], a.quantiles[2]
 	}

@@ -17,7 +17,7 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 	// state that the gate has accepted. Each is nil until such a state exists.
 	var ungated, line, served *modelOutputs
 	score := func(out *modelOutputs, by rowScorer) (*modelOutputs, error) {
-		return out, q.evaluate(out, by, first, next)
+		return out, q.scoreRowRange(out, by, first, next)
 	}
 	var err error
 	if p.updates && p.learned > 0 {
@@ -57,18 +57,18 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 	var constant []float32
 	loss := func(out *modelOutputs, i int, label float32) float64 {
 		if out != nil {
-			if loss := lossOf(&p.spec.Label, out.predictionsAt(i), label); loss-loss == 0 {
+			if loss := squaredErrorOrLogLoss(&p.spec.Label, out.predictionsAt(i), label); loss-loss == 0 {
 				return loss
 			}
 		}
 		if constant == nil { // without a finite prediction, clients are assumed to fall back on the constant baseline
 			constant = j.constant.Values()
 		}
-		return lossOf(&p.spec.Label, constant, label)
+		return squaredErrorOrLogLoss(&p.spec.Label, constant, label)
 	}
 	var quantiles []float64
 	levels := evalmetrics.DefaultQuantileLevels()
-	if served != nil && engine.HasQuantiles(p.spec) {
+	if served != nil && engine.CanPredictQuantiles(p.spec) {
 		quantiles = served.by.Quantiles(served.predictions, levels)
 	}
 	for i, label := range q.sliceRows(q.labels, first, next) {
@@ -100,5 +100,5 @@ func (p *contenderRun) recordChampionChange(c *tidemill.Champion) {
 		return
 	}
 	serves := map[string]string{gate.KindWithdraw: ServesConstant, gate.KindRollback: ServesEarlier, gate.KindGate: ServesNewest}[c.Kind]
-	p.takeovers = append(p.takeovers, ChampionChange{RowLocation: p.r.rowLocation(p.rank, p.now), Serves: serves, Why: c.Why})
+	p.takeovers = append(p.takeovers, ChampionChange{RowNumberAndTime: p.r.rowNumberAndTime(p.rank, p.now), Serves: serves, Why: c.Why})
 }

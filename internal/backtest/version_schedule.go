@@ -32,7 +32,7 @@ func (p *contenderRun) makeVersionIfDue() error {
 		return nil
 	case p.stuck || p.learned-p.copied >= p.minRowsBetweenModelCopies():
 		return p.makeVersion(true)
-	case j.unmarked && p.hasLiveUpdates() && j.isDelayReferenceDue(p.learned):
+	case j.unmarked && p.hasLiveUpdates() && j.shouldKeepForLabelDelayLoss(p.learned):
 		// The gate measures the age of its evidence by counting the versions that it has marked for the label delay, so
 		// it needs a new version. Here the marked versions are never used to score rows, so the last copy of the model
 		// can be offered again.
@@ -67,9 +67,9 @@ func (p *contenderRun) makeVersion(last bool) (err error) {
 	return p.judge.offerVersionToGate(p.judge.newVersion(m, p.learned), p.learned, last, !p.caughtUp)
 }
 
-// isDelayReferenceDue reports whether the gate would mark a version trained on the given number of rows. Marked versions are kept
+// shouldKeepForLabelDelayLoss reports whether the gate would mark a version trained on the given number of rows. Marked versions are kept
 // to measure the loss under the label delay. The gate marks one version every quarter of that delay.
-func (j *judge) isDelayReferenceDue(cut int64) bool {
+func (j *judge) shouldKeepForLabelDelayLoss(cut int64) bool {
 	marks, at := j.line.Marks(), cut
 	if j.delay.Time > 0 {
 		at = j.q.times[cut-1-j.q.first]

@@ -135,7 +135,7 @@ func TestBackup(t *testing.T) {
 		must(t, err)
 		dir, store := filepath.Join(t.TempDir(), "stream"), memblob.OpenBucket(nil)
 		defer store.Close()
-		_, err = backup.Restore(ctx, to, cut, backup.Target{Stream: dir, Store: store, Records: records})
+		_, err = backup.Restore(ctx, to, cut, backup.RestoreTarget{Stream: dir, Store: store, Records: records})
 		must(t, err)
 		if label, err := store.ReadAll(ctx, "label.json"); err != nil || string(label) != want.label {
 			t.Errorf("the store has %q %v, want %s", label, err, want.label)
@@ -161,7 +161,7 @@ func TestBackup(t *testing.T) {
 		if again := r.add("in/1", 1, 2); again.First != 0 {
 			t.Errorf("rows of a key that was there are appended again at %v", again)
 		}
-		if _, err := backup.Restore(ctx, to, cut, backup.Target{Stream: t.TempDir(), Store: store, Records: records}); !errors.Is(err, tidemill.ErrInvalid) {
+		if _, err := backup.Restore(ctx, to, cut, backup.RestoreTarget{Stream: t.TempDir(), Store: store, Records: records}); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("over a store that is not empty: %v", err)
 		}
 	}
@@ -203,7 +203,7 @@ func TestBackupWhileRowsCome(t *testing.T) {
 	must(t, err)
 	store := memblob.OpenBucket(nil)
 	defer store.Close()
-	r, err := backup.Restore(t.Context(), to, cut, backup.Target{Stream: t.TempDir(), Store: store, Records: records})
+	r, err := backup.Restore(t.Context(), to, cut, backup.RestoreTarget{Stream: t.TempDir(), Store: store, Records: records})
 	must(t, err)
 	if r.Messages != int64(cut.Streams[0].Next-cut.Streams[0].First) {
 		t.Errorf("%d appends are restored of %+v", r.Messages, cut.Streams[0])
@@ -232,7 +232,7 @@ func TestBackupAfterHistoryChanged(t *testing.T) {
 	for i, cut := range cuts {
 		into, store := t.TempDir(), memblob.OpenBucket(nil)
 		defer store.Close()
-		_, err := backup.Restore(t.Context(), to, cut, backup.Target{Stream: into, Store: store, Records: records})
+		_, err := backup.Restore(t.Context(), to, cut, backup.RestoreTarget{Stream: into, Store: store, Records: records})
 		must(t, err)
 		if next := open(t, into, store).add("", 0); next.First != rows[i] {
 			t.Errorf("cut %d has %d rows, want %d", cut.Number, next.First, rows[i])
@@ -256,7 +256,7 @@ func TestDamagedBackups(t *testing.T) {
 		}
 		store := memblob.OpenBucket(nil)
 		defer store.Close()
-		return backup.Restore(ctx, from, cut, backup.Target{Stream: t.TempDir(), Store: store, Records: records})
+		return backup.Restore(ctx, from, cut, backup.RestoreTarget{Stream: t.TempDir(), Store: store, Records: records})
 	}
 	for what, spoil := range map[string]func([]byte) []byte{
 		"a flipped bit": func(b []byte) []byte { b[len(b)/2] ^= 1; return b },
@@ -309,7 +309,7 @@ func TestRestoreIntoServer(t *testing.T) {
 	cut, err := backup.NewestAsOf(ctx, to, time.Time{})
 	must(t, err)
 	server := open(t, t.TempDir(), store)
-	target := backup.Target{Server: server.nc, Store: store, Records: records}
+	target := backup.RestoreTarget{Server: server.nc, Store: store, Records: records}
 
 	cut.Records["jobs.j"] = []byte(`{"job": "j", "state": "running", "spec": {"stream": {"topic": "t"}}, "cut": [9]}`)
 	if _, err := backup.Restore(ctx, to, cut, target); !errors.Is(err, tidemill.ErrCorrupt) || !strings.Contains(err.Error(), "job j") {

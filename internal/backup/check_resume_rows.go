@@ -29,9 +29,9 @@ type offsetRange struct {
 	afterGap    bool // whether messages are missing just before the span
 }
 
-// offsetRangeOf returns the range of row offsets in a message.
-func offsetRangeOf(data []byte) offsetRange {
-	first, next, ok := frame.CorruptFrameRange(data) // decodes only the message's header
+// rowOffsetsOfMessage returns the range of row offsets in a message.
+func rowOffsetsOfMessage(data []byte) offsetRange {
+	first, next, ok := frame.OffsetsOfCorruptFrame(data) // decodes only the message's header
 	return offsetRange{first: first, next: next, known: ok}
 }
 
@@ -59,9 +59,9 @@ type resumeOffset struct {
 	from      int64
 }
 
-// describeMissingResumeRows returns one message for each job and pipe that cannot resume from c. spans maps each stream name to its
+// describeUnresumableJobs returns one message for each job and pipe that cannot resume from c. spans maps each stream name to its
 // rows in c.
-func describeMissingResumeRows(ctx context.Context, b *blob.Bucket, c *Cut, spans map[string]offsetRange) ([]string, error) {
+func describeUnresumableJobs(ctx context.Context, b *blob.Bucket, c *Cut, spans map[string]offsetRange) ([]string, error) {
 	var out []string
 	for _, key := range slices.Sorted(maps.Keys(c.Records)) {
 		var needs []resumeOffset
@@ -72,13 +72,13 @@ func describeMissingResumeRows(ctx context.Context, b *blob.Bucket, c *Cut, span
 		case strings.HasPrefix(key, wire.PipePrefix):
 			needs = pipeResumeOffsets(c, c.Records[key])
 		}
-		if isDamage(err) {
+		if isCorruptionError(err) {
 			out = append(out, err.Error())
 		} else if err != nil {
 			return nil, err
 		}
 		for _, n := range needs {
-			if why := n.describeMissing(spans); why != "" {
+			if why := n.describeRowsNotInBackup(spans); why != "" {
 				out = append(out, fmt.Sprintf("%s resumes at offset %d of partition %d of topic %s, but %s", n.reader, n.from, n.partition, n.topic, why))
 				break
 			}
@@ -87,8 +87,8 @@ func describeMissingResumeRows(ctx context.Context, b *blob.Bucket, c *Cut, span
 	return out, nil
 }
 
-// describeMissing describes the needed rows that the backup lacks, or returns "" if none are missing.
-func (n resumeOffset) describeMissing(spans map[string]offsetRange) string {
+// describeRowsNotInBackup describes the needed rows that the backup lacks, or returns "" if none are missing.
+func (n resumeOffset) describeRowsNotInBackup(spans map[string]offsetRange) string {
 	s, ok := spans[natsource.StreamName(n.topic, n.partition)]
 	switch {
 	case !ok:
@@ -144,9 +144,9 @@ func lastSnapshotCut(ctx context.Context, b *blob.Bucket, c *Cut, a *tidemill.As
 	slices.Sort(manifests)
 	for _, name := range slices.Backward(manifests) {
 		var m struct {
-			Fence   *snapshot.Fence `json:"fence"`
-			Lineage string          `json:"lineage"`
-			Cut     tidemill.Cut    `json:"cut"`
+			Fence   *snapshot.FenceRecord `json:"fence"`
+			Lineage string                `json:"lineage"`
+			Cut     tidemill.Cut          `json:"cut"`
 		}
 		err := readAndVerifyStoreFile(ctx, b, name, c.Store[name], func(in io.Reader) error {
 			data, err := io.ReadAll(in)
@@ -196,10 +196,10 @@ func pipeResumeOffsets(c *Cut, record []byte) []resumeOffset {
 	}
 	if s := r.Reads.Stream; s.Kafka == nil {
 		add(s.Topic, r.Cut)
-		add(s.Topic, c.Topics.HolderOffsets(s.Topic, r.Name))
+		add(s.Topic, c.Topics.RetentionHolderOffsets(s.Topic, r.Name))
 	}
 	if topic := r.Reads.Labels.Topic; topic != "" {
-		add(topic, c.Topics.HolderOffsets(topic, r.Name))
+		add(topic, c.Topics.RetentionHolderOffsets(topic, r.Name))
 	}
 	return needs
 }

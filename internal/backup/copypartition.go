@@ -35,7 +35,7 @@ func (k *backupWriter) copyPartition(ctx context.Context, info *jetstream.Stream
 		if err != nil {
 			return s, first, err
 		}
-		from, first = s.Segments[n-1].Next, offsetRangeOf(m.Data)
+		from, first = s.Segments[n-1].Next, rowOffsetsOfMessage(m.Data)
 	}
 	if from >= s.Next {
 		return s, first, nil
@@ -145,12 +145,12 @@ func (k *backupWriter) writeSegment(ctx context.Context, s *Stream, g *Segment, 
 		if err != nil {
 			return rows, err
 		}
-		copied := message{
+		copied := streamMessage{
 			seq: meta.Sequence.Stream, at: natsource.FirstAppendTime(m.Headers(), meta.Timestamp), subject: m.Subject(), data: m.Data(),
 			write: m.Headers().Get(source.WriteHeader),
 		}
 		if copied.seq != g.Next {
-			if err := k.checkSequenceGap(ctx, s, g.Next, copied.seq); err != nil {
+			if err := k.checkMessageSequenceGap(ctx, s, g.Next, copied.seq); err != nil {
 				return rows, err
 			}
 			g.Lost += copied.seq - g.Next
@@ -158,7 +158,7 @@ func (k *backupWriter) writeSegment(ctx context.Context, s *Stream, g *Segment, 
 		if err := w.write(copied); err != nil {
 			return rows, snapshot.WrapStoreError("write", name, err)
 		}
-		g.Next, g.Stored, rows = copied.seq+1, meta.Timestamp.UnixNano(), rows.concat(offsetRangeOf(copied.data))
+		g.Next, g.Stored, rows = copied.seq+1, meta.Timestamp.UnixNano(), rows.concat(rowOffsetsOfMessage(copied.data))
 		count, size = count+1, size+int64(len(copied.write)+len(copied.data))
 	}
 	if err := w.close(); err != nil {
@@ -173,10 +173,10 @@ func (k *backupWriter) writeSegment(ctx context.Context, s *Stream, g *Segment, 
 	return rows, nil
 }
 
-// checkSequenceGap is called when a message arrives with a sequence number other than the expected one. It returns nil only if
+// checkMessageSequenceGap is called when a message arrives with a sequence number other than the expected one. It returns nil only if
 // the stream has a hole there. It returns errChanged if the missing messages were dropped from the stream's beginning
 // or were skipped.
-func (k *backupWriter) checkSequenceGap(ctx context.Context, s *Stream, want, got uint64) error {
+func (k *backupWriter) checkMessageSequenceGap(ctx context.Context, s *Stream, want, got uint64) error {
 	stream, err := k.js.Stream(ctx, s.Config.Name)
 	if err != nil {
 		return partitionReadError(s.Config.Name, err)

@@ -50,7 +50,7 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 	if err != nil {
 		return nil, err
 	}
-	v := verifier{b: b, progress: opts.Progress, blobs: map[string]error{}, pieces: map[segmentRange]segmentRangeResult{}}
+	v := verifier{b: b, progress: opts.Progress, blobs: map[string]error{}, pieces: map[segmentMessageRange]segmentVerifyResult{}}
 	var out []Summary
 	for _, n := range numbers {
 		if opts.Only != 0 && n != opts.Only {
@@ -59,7 +59,7 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 		s := Summary{Number: n}
 		c, err := readManifest(ctx, b, n)
 		switch {
-		case isDamage(err):
+		case isCorruptionError(err):
 			s.Damage, err = []string{err.Error()}, nil
 		case errors.Is(err, tidemill.ErrNotFound): // the backup was pruned after the listing
 			continue
@@ -92,10 +92,10 @@ type verifier struct {
 	b        *blob.Bucket
 	progress func(file string)
 	blobs    map[string]error
-	pieces   map[segmentRange]segmentRangeResult
+	pieces   map[segmentMessageRange]segmentVerifyResult
 }
 
-type segmentRangeResult struct {
+type segmentVerifyResult struct {
 	rows offsetRange
 	err  error
 }
@@ -108,7 +108,7 @@ func (v *verifier) verifyBackup(ctx context.Context, c *Cut) (damage []string, e
 	}
 	spans := map[string]offsetRange{}
 	for _, s := range c.Streams {
-		results = append(results, s.checkSegmentsReachEnd())
+		results = append(results, s.checkSegmentsReachPartitionEnd())
 		var rows offsetRange
 		for p := range s.segmentRanges() {
 			r := v.verifySegmentRange(ctx, p)
@@ -120,7 +120,7 @@ func (v *verifier) verifyBackup(ctx context.Context, c *Cut) (damage []string, e
 		return nil, err
 	}
 	for _, err := range results {
-		if isDamage(err) {
+		if isCorruptionError(err) {
 			damage = append(damage, err.Error())
 		} else if err != nil {
 			return nil, err
@@ -129,7 +129,7 @@ func (v *verifier) verifyBackup(ctx context.Context, c *Cut) (damage []string, e
 	if len(damage) > 0 {
 		return damage, nil
 	}
-	return describeMissingResumeRows(ctx, v.b, c, spans)
+	return describeUnresumableJobs(ctx, v.b, c, spans)
 }
 
 func (v *verifier) verifyStoreFile(ctx context.Context, name string, f StoreFile) error {
@@ -146,11 +146,11 @@ func (v *verifier) verifyStoreFile(ctx context.Context, name string, f StoreFile
 	return err
 }
 
-func (v *verifier) verifySegmentRange(ctx context.Context, p segmentRange) segmentRangeResult {
+func (v *verifier) verifySegmentRange(ctx context.Context, p segmentMessageRange) segmentVerifyResult {
 	r, ok := v.pieces[p]
 	if !ok {
 		v.reportProgress(p.Name)
-		r.rows, r.err = p.read(ctx, v.b, func(message) error { return nil })
+		r.rows, r.err = p.read(ctx, v.b, func(streamMessage) error { return nil })
 		v.pieces[p] = r
 	}
 	return r
@@ -168,7 +168,7 @@ func (c *Cut) missingFiles(sizes map[string]int64) []string {
 	for name, want := range c.files() {
 		if size, ok := sizes[name]; !ok {
 			out = append(out, fmt.Sprintf("file %s is missing", name))
-		} else if !sizeMatches(size, want) {
+		} else if !isExpectedFileSize(size, want) {
 			out = append(out, fmt.Sprintf("file %s has the wrong size, %d bytes", name, size))
 		}
 	}
@@ -176,8 +176,8 @@ func (c *Cut) missingFiles(sizes map[string]int64) []string {
 	return out
 }
 
-// IsDestination reports whether b is the destination of backups, even if none of them has completed.
-func IsDestination(ctx context.Context, b *blob.Bucket) (bool, error) {
+// IsBackupBucket reports whether b is the destination of backups, even if none of them has completed.
+func IsBackupBucket(ctx context.Context, b *blob.Bucket) (bool, error) {
 	for _, prefix := range append([]string{cutPrefix}, dataPrefixes...) {
 		if _, err := b.List(&blob.ListOptions{Prefix: prefix}).Next(ctx); err == nil {
 			return true, nil

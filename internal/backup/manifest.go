@@ -33,11 +33,11 @@ type Cut struct {
 	Cluster string    `json:"cluster"`
 	// Epoch is an upper bound on the revision numbers of all key-value records. After a restore, revisions continue
 	// above it.
-	Epoch   uint64                 `json:"epoch"`
-	Records map[string][]byte      `json:"records"`
-	Topics  natsource.TopicEntries `json:"topics"`
-	Streams []Stream               `json:"streams"`
-	Store   map[string]StoreFile   `json:"store"`
+	Epoch   uint64                     `json:"epoch"`
+	Records map[string][]byte          `json:"records"`
+	Topics  natsource.TopicsBucketCopy `json:"topics"`
+	Streams []Stream                   `json:"streams"`
+	Store   map[string]StoreFile       `json:"store"`
 }
 
 // Stream describes the backed-up log of one partition.
@@ -63,7 +63,7 @@ type Segment struct {
 }
 
 // StoreFile describes a file of the object store that was copied into the backup. The field In is the number of the backup
-// folder that holds the copy (see newFolderNumber).
+// folder that holds the copy (see uniqueBackupFolderNumber).
 type StoreFile struct {
 	Size int64 `json:"size"`
 	Time int64 `json:"time"` // modification time, in Unix nanoseconds
@@ -84,10 +84,10 @@ var dataPrefixes = []string{"store/", "stream/"}
 // number.
 const folderBase = 1_000_000_000
 
-// newFolderNumber returns the number of the folder for the files of one backup run: the backup's number followed by nine
+// uniqueBackupFolderNumber returns the number of the folder for the files of one backup run: the backup's number followed by nine
 // random digits. Two runs for the same backup number thus never overwrite each other's files. Earlier releases used the
 // backup's number alone.
-func newFolderNumber(cut int64) int64 { return cut*folderBase + rand.Int64N(folderBase) }
+func uniqueBackupFolderNumber(cut int64) int64 { return cut*folderBase + rand.Int64N(folderBase) }
 
 // backupNumberOfFile returns the number of the backup that a file was copied for. ok is false if no backup wrote the file.
 func backupNumberOfFile(name string) (cut int64, ok bool) {
@@ -109,7 +109,9 @@ func backupNumberOfFile(name string) (cut int64, ok bool) {
 // unknownSize stands for the size of a segment that an earlier release wrote.
 const unknownSize = -1
 
-func sizeMatches(size, want int64) bool { return size == want || want == unknownSize && size > 0 }
+func isExpectedFileSize(size, want int64) bool {
+	return size == want || want == unknownSize && size > 0
+}
 
 // files returns the name and size of each file that c needs.
 func (c *Cut) files() iter.Seq2[string, int64] {
@@ -204,10 +206,10 @@ func NewestAsOf(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error)
 	return nil, tidemill.Invalid("the backup begins at %s, after %s", "ask for a later time", timetext.Format(first), timetext.Format(at))
 }
 
-// nextNumberAndBase returns the number of the next backup, and the previous backup with which it may share files. That is the newest
-// intact backup, minus any files that are missing from b or have the wrong size. If there is no intact backup, nextNumberAndBase
+// nextNumberAndBaseBackup returns the number of the next backup, and the previous backup with which it may share files. That is the newest
+// intact backup, minus any files that are missing from b or have the wrong size. If there is no intact backup, nextNumberAndBaseBackup
 // returns an empty Cut.
-func nextNumberAndBase(ctx context.Context, b *blob.Bucket) (next int64, was *Cut, err error) {
+func nextNumberAndBaseBackup(ctx context.Context, b *blob.Bucket) (next int64, was *Cut, err error) {
 	numbers, err := manifestChain(b).List(ctx, 0)
 	if err != nil || len(numbers) == 0 {
 		return 1, &Cut{}, err
@@ -215,7 +217,7 @@ func nextNumberAndBase(ctx context.Context, b *blob.Bucket) (next int64, was *Cu
 	next = numbers[len(numbers)-1] + 1
 	for _, n := range slices.Backward(numbers) {
 		if was, err = readManifest(ctx, b, n); err == nil {
-			return next, was, was.dropMissing(ctx, b)
+			return next, was, was.dropEntriesWithMissingFiles(ctx, b)
 		} else if !errors.Is(err, tidemill.ErrCorrupt) {
 			return 0, nil, err
 		}
@@ -223,8 +225,8 @@ func nextNumberAndBase(ctx context.Context, b *blob.Bucket) (next int64, was *Cu
 	return next, &Cut{}, nil
 }
 
-// dropMissing removes from c the store files that are missing from b, and the partitions that have a missing segment.
-func (c *Cut) dropMissing(ctx context.Context, b *blob.Bucket) error {
+// dropEntriesWithMissingFiles removes from c the store files that are missing from b, and the partitions that have a missing segment.
+func (c *Cut) dropEntriesWithMissingFiles(ctx context.Context, b *blob.Bucket) error {
 	sizes, err := fileSizes(ctx, b)
 	if err != nil {
 		return err
@@ -234,7 +236,7 @@ func (c *Cut) dropMissing(ctx context.Context, b *blob.Bucket) error {
 		return !ok || size != f.Size
 	})
 	c.Streams = slices.DeleteFunc(c.Streams, func(s Stream) bool {
-		return slices.ContainsFunc(s.Segments, func(g Segment) bool { return !sizeMatches(sizes[g.Name], cmp.Or(g.Size, unknownSize)) })
+		return slices.ContainsFunc(s.Segments, func(g Segment) bool { return !isExpectedFileSize(sizes[g.Name], cmp.Or(g.Size, unknownSize)) })
 	})
 	return nil
 }

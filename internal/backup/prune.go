@@ -47,7 +47,7 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p PruneResult, err e
 	used, complete := map[string]bool{}, 0
 	for _, n := range slices.Backward(numbers) {
 		c, err := readManifest(ctx, b, n)
-		if err != nil && !isDamage(err) {
+		if err != nil && !isCorruptionError(err) {
 			return p, err
 		}
 		// The age of a backup with a damaged record is unknown. It is kept only if an older backup is kept, or if too
@@ -73,7 +73,7 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p PruneResult, err e
 		return PruneResult{}, fmt.Errorf("every backup here is %w, so nothing was deleted: take a new backup first", tidemill.ErrCorrupt)
 	}
 	for _, n := range numbers[:len(numbers)-p.Kept] { // delete the oldest first, so that the numbers never have a gap
-		if err := remove(ctx, b, manifestChain(b).Name(n)); err != nil {
+		if err := deleteBlobIfExists(ctx, b, manifestChain(b).Name(n)); err != nil {
 			return p, err
 		}
 		p.Backups++
@@ -82,14 +82,14 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p PruneResult, err e
 	g.SetLimit(filesAtOnce)
 	for name, size := range sizes {
 		if n, ok := backupNumberOfFile(name); ok && n <= numbers[len(numbers)-1] && !used[name] {
-			g.Go(func() error { return remove(gctx, b, name) })
+			g.Go(func() error { return deleteBlobIfExists(gctx, b, name) })
 			p.Files, p.Bytes = p.Files+1, p.Bytes+size
 		}
 	}
 	return p, g.Wait()
 }
 
-func remove(ctx context.Context, b *blob.Bucket, name string) error {
+func deleteBlobIfExists(ctx context.Context, b *blob.Bucket, name string) error {
 	err := b.Delete(ctx, name)
 	if gcerrors.Code(err) == gcerrors.NotFound || errors.Is(err, tidemill.ErrNotFound) {
 		return nil

@@ -57,7 +57,7 @@ func TestPruneDuringBackups(t *testing.T) {
 	must(t, err)
 	dir, store := t.TempDir(), memblob.OpenBucket(nil)
 	defer store.Close()
-	_, err = backup.Restore(t.Context(), to, cut, backup.Target{Stream: dir, Store: store, Records: records})
+	_, err = backup.Restore(t.Context(), to, cut, backup.RestoreTarget{Stream: dir, Store: store, Records: records})
 	must(t, err)
 	if next := open(t, dir, store).add("", 0); next.First != 31 {
 		t.Errorf("%d rows were restored, want 31", next.First)

@@ -18,7 +18,7 @@ import (
 // This file reads the files of a backup and checks them. Restore and Verify both use it, so they accept the same
 // backups.
 
-func isDamage(err error) bool { return errors.Is(err, tidemill.ErrCorrupt) }
+func isCorruptionError(err error) bool { return errors.Is(err, tidemill.ErrCorrupt) }
 
 // openFile opens a file that a backup refers to. A missing file counts as damage.
 func openFile(ctx context.Context, b *blob.Bucket, name string) (*blob.Reader, error) {
@@ -49,18 +49,18 @@ func readAndVerifyStoreFile(ctx context.Context, b *blob.Bucket, name string, f 
 
 func checksum(h *xxh3.Hasher) string { return fmt.Sprintf("%016x", h.Sum64()) }
 
-// segmentRange is the part of a segment file that one backup needs: the messages with sequence numbers [from, to).
-type segmentRange struct {
+// segmentMessageRange is the part of a segment file that one backup needs: the messages with sequence numbers [from, to).
+type segmentMessageRange struct {
 	Segment
 	from, to uint64
 }
 
 // segmentRanges returns the partition's segments in order.
-func (s *Stream) segmentRanges() iter.Seq[segmentRange] {
-	return func(yield func(segmentRange) bool) {
+func (s *Stream) segmentRanges() iter.Seq[segmentMessageRange] {
+	return func(yield func(segmentMessageRange) bool) {
 		from := max(s.First, 1)
 		for _, g := range s.Segments {
-			if !yield(segmentRange{g, from, min(g.Next, s.Next)}) {
+			if !yield(segmentMessageRange{g, from, min(g.Next, s.Next)}) {
 				return
 			}
 			from = g.Next
@@ -68,8 +68,8 @@ func (s *Stream) segmentRanges() iter.Seq[segmentRange] {
 	}
 }
 
-// checkSegmentsReachEnd returns an error if the partition's segments end before the partition does.
-func (s *Stream) checkSegmentsReachEnd() error {
+// checkSegmentsReachPartitionEnd returns an error if the partition's segments end before the partition does.
+func (s *Stream) checkSegmentsReachPartitionEnd() error {
 	end := max(s.First, 1)
 	if n := len(s.Segments); n > 0 {
 		end = s.Segments[n-1].Next
@@ -82,21 +82,21 @@ func (s *Stream) checkSegmentsReachEnd() error {
 
 // read calls f with each message of the piece, and returns the span of rows in them. Messages that the cluster itself
 // had lost do not count as a gap, because jobs skip their rows both before and after a restore.
-func (p segmentRange) read(ctx context.Context, b *blob.Bucket, f func(message) error) (rows offsetRange, err error) {
+func (p segmentMessageRange) read(ctx context.Context, b *blob.Bucket, f func(streamMessage) error) (rows offsetRange, err error) {
 	in, err := openFile(ctx, b, p.Name)
 	if err != nil {
 		return rows, err
 	}
 	defer in.Close()
 	next := p.from
-	err = readSegment(in, p.Segment, func(m message) error {
+	err = readSegment(in, p.Segment, func(m streamMessage) error {
 		if m.seq < p.from {
 			return nil
 		}
 		if m.seq < next {
 			return corruptFileError(p.Name, fmt.Errorf("message %d follows message %d", m.seq, next-1))
 		}
-		at := offsetRangeOf(m.data)
+		at := rowOffsetsOfMessage(m.data)
 		at.afterGap = m.seq > next && next < p.to && p.Lost == 0
 		next = m.seq + 1
 		if m.seq >= p.to {

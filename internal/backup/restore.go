@@ -27,8 +27,8 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// Target is the destination of a restore. Its stream and store must be empty, or left over from an incomplete restore.
-type Target struct {
+// RestoreTarget is the destination of a restore. Its stream and store must be empty, or left over from an incomplete restore.
+type RestoreTarget struct {
 	Stream   string     // directory of the embedded stream, if Server is nil
 	Server   *nats.Conn // connection to an external NATS cluster, or nil
 	Replicas int        // copies of each partition if Server is set; 0 selects a node's default
@@ -44,7 +44,7 @@ type RestoreResult struct {
 	Blobs    int   `json:"blobs"`
 	Messages int64 `json:"messages"`
 	Bytes    int64 `json:"bytes"`
-	// MissingRows has one message for each job and pipe that cannot resume; see Target.AllowMissingRows.
+	// MissingRows has one message for each job and pipe that cannot resume; see RestoreTarget.AllowMissingRows.
 	MissingRows []string `json:"missing_rows,omitempty"`
 }
 
@@ -58,7 +58,7 @@ const (
 
 // Restore restores the backup c from the given bucket, which it does not modify. If it fails or is killed, nodes
 // refuse to start on the target, and Restore can be run again.
-func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r RestoreResult, err error) {
+func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to RestoreTarget) (r RestoreResult, err error) {
 	if err := checkStoreRestorable(ctx, to.Store); err != nil {
 		return r, err
 	}
@@ -82,7 +82,7 @@ func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Resto
 type restorer struct {
 	from *blob.Bucket
 	c    *Cut
-	to   Target
+	to   RestoreTarget
 	r    *RestoreResult
 
 	js       jetstream.JetStream
@@ -117,7 +117,7 @@ func (w *restorer) restore(ctx context.Context, nc *nats.Conn) (err error) {
 			return fmt.Errorf("restore %s: %w", s.Config.Name, err)
 		}
 	}
-	if w.r.MissingRows, err = describeMissingResumeRows(ctx, w.from, w.c, spans); err != nil {
+	if w.r.MissingRows, err = describeUnresumableJobs(ctx, w.from, w.c, spans); err != nil {
 		return err
 	}
 	if len(w.r.MissingRows) > 0 && !w.to.AllowMissingRows {
@@ -132,7 +132,7 @@ func (w *restorer) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := w.setRecord(ctx, ClusterKey, mark); err != nil {
+	if err := w.putOrDeleteRecord(ctx, ClusterKey, mark); err != nil {
 		return err
 	}
 	old, _, err := readKVBucket(ctx, w.js, w.to.Records)
@@ -141,7 +141,7 @@ func (w *restorer) begin(ctx context.Context) error {
 	}
 	for key := range old {
 		if key != ClusterKey && !isBucketMetadataKey(key) {
-			if err := w.setRecord(ctx, key, nil); err != nil {
+			if err := w.putOrDeleteRecord(ctx, key, nil); err != nil {
 				return err
 			}
 		}
@@ -157,16 +157,16 @@ func (w *restorer) commit(ctx context.Context) (err error) {
 	if f, ok := w.c.Store[ClusterFile]; ok {
 		err = w.restoreStoreFile(ctx, ClusterFile, f)
 	} else {
-		err = remove(ctx, w.to.Store, ClusterFile)
+		err = deleteBlobIfExists(ctx, w.to.Store, ClusterFile)
 	}
 	if err != nil {
 		return err
 	}
-	return w.setRecord(ctx, ClusterKey, w.c.Records[ClusterKey])
+	return w.putOrDeleteRecord(ctx, ClusterKey, w.c.Records[ClusterKey])
 }
 
-// setRecord writes a record, or deletes it if value is nil.
-func (w *restorer) setRecord(ctx context.Context, key string, value []byte) error {
+// putOrDeleteRecord writes a record, or deletes it if value is nil.
+func (w *restorer) putOrDeleteRecord(ctx context.Context, key string, value []byte) error {
 	e, err := w.records.Get(ctx, key)
 	switch {
 	case errors.Is(err, tidemill.ErrNotFound):
@@ -248,7 +248,7 @@ func (w *restorer) restoreKVBuckets(ctx context.Context, nc *nats.Conn) error {
 
 // restorePartition recreates a partition's stream with the original sequence numbers, and returns the span of rows in it.
 func (w *restorer) restorePartition(ctx context.Context, s *Stream) (rows offsetRange, err error) {
-	if err := s.checkSegmentsReachEnd(); err != nil {
+	if err := s.checkSegmentsReachPartitionEnd(); err != nil {
 		return rows, err
 	}
 	cfg := s.Config
@@ -264,7 +264,7 @@ func (w *restorer) restorePartition(ctx context.Context, s *Stream) (rows offset
 	}
 	out := &messageRepublisher{js: w.js, stream: stream, next: cfg.FirstSeq}
 	for p := range s.segmentRanges() {
-		more, err := p.read(ctx, w.from, func(m message) error {
+		more, err := p.read(ctx, w.from, func(m streamMessage) error {
 			w.r.Messages, w.r.Bytes = w.r.Messages+1, w.r.Bytes+int64(len(m.write)+len(m.data))
 			return out.publish(ctx, m)
 		})
@@ -273,7 +273,7 @@ func (w *restorer) restorePartition(ctx context.Context, s *Stream) (rows offset
 		}
 		rows = rows.concat(more)
 	}
-	if err := out.skipTo(ctx, s.Next); err != nil {
+	if err := out.skipToSequenceNumber(ctx, s.Next); err != nil {
 		return rows, err
 	}
 	return rows, out.awaitAcks(ctx)
@@ -287,18 +287,18 @@ type messageRepublisher struct {
 	acks   []jetstream.PubAckFuture // pending acknowledgements of the most recently sent messages
 }
 
-func (p *messageRepublisher) publish(ctx context.Context, m message) error {
-	if err := p.skipTo(ctx, m.seq); err != nil {
+func (p *messageRepublisher) publish(ctx context.Context, m streamMessage) error {
+	if err := p.skipToSequenceNumber(ctx, m.seq); err != nil {
 		return err
 	}
 	h := nats.Header{natsource.AppendedHeader: {strconv.FormatInt(m.at.UnixNano(), 10)}}
 	if m.write != "" {
 		h.Set(source.WriteHeader, m.write)
 	}
-	return p.send(ctx, &nats.Msg{Subject: m.subject, Data: m.data, Header: h})
+	return p.publishAsync(ctx, &nats.Msg{Subject: m.subject, Data: m.data, Header: h})
 }
 
-func (p *messageRepublisher) send(ctx context.Context, m *nats.Msg) error {
+func (p *messageRepublisher) publishAsync(ctx context.Context, m *nats.Msg) error {
 	a, err := p.js.PublishMsgAsync(m)
 	if err != nil {
 		return err
@@ -309,12 +309,12 @@ func (p *messageRepublisher) send(ctx context.Context, m *nats.Msg) error {
 	return p.awaitAcks(ctx)
 }
 
-// skipTo advances the stream to sequence number seq, past missing messages. JetStream cannot skip a number, so an empty
+// skipToSequenceNumber advances the stream to sequence number seq, past missing messages. JetStream cannot skip a number, so an empty
 // message is stored and deleted for each.
-func (p *messageRepublisher) skipTo(ctx context.Context, seq uint64) error {
+func (p *messageRepublisher) skipToSequenceNumber(ctx context.Context, seq uint64) error {
 	for p.next < seq {
 		subject := strings.Replace(p.stream.CachedInfo().Config.Subjects[0], "*", "-", 1)
-		if err := p.send(ctx, &nats.Msg{Subject: subject}); err != nil {
+		if err := p.publishAsync(ctx, &nats.Msg{Subject: subject}); err != nil {
 			return err
 		}
 		if err := p.awaitAcks(ctx); err != nil {

@@ -61,7 +61,7 @@ func clearStore(ctx context.Context, b *blob.Bucket, mark []byte) error {
 		if name == ClusterFile {
 			return nil
 		}
-		return remove(ctx, b, name)
+		return deleteBlobIfExists(ctx, b, name)
 	})
 }
 

@@ -35,8 +35,8 @@ func newRetentionHold(topics *natsource.Stream, place string) *retentionHold {
 	return &retentionHold{topics: topics, id: fmt.Sprintf("%016x", xxh3.HashString(place)), changed: make(chan struct{}, 1)}
 }
 
-// holdAll suspends retention for every partition.
-func (h *retentionHold) holdAll(ctx context.Context) error {
+// holdAllPartitions suspends retention for every partition.
+func (h *retentionHold) holdAllPartitions(ctx context.Context) error {
 	h.mu.Lock()
 	h.copied = nil
 	h.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// message is one message of a stream.
-type message struct {
+// streamMessage is one message of a stream.
+type streamMessage struct {
 	seq     uint64
 	at      time.Time
 	subject string
@@ -40,16 +40,16 @@ func newSegmentWriter(w io.Writer) (*segmentWriter, error) {
 	return &segmentWriter{z}, err
 }
 
-func (s *segmentWriter) write(m message) error {
+func (s *segmentWriter) write(m streamMessage) error {
 	if m.write != "" {
-		if err := s.writeEntry(message{seq: headerSeq, at: m.at, subject: source.WriteHeader, data: []byte(m.write)}); err != nil {
+		if err := s.writeEntry(streamMessage{seq: headerSeq, at: m.at, subject: source.WriteHeader, data: []byte(m.write)}); err != nil {
 			return err
 		}
 	}
 	return s.writeEntry(m)
 }
 
-func (s *segmentWriter) writeEntry(m message) error {
+func (s *segmentWriter) writeEntry(m streamMessage) error {
 	var head [headSize]byte
 	binary.LittleEndian.PutUint64(head[0:], m.seq)
 	binary.LittleEndian.PutUint64(head[8:], uint64(m.at.UnixNano()))
@@ -66,7 +66,7 @@ func (s *segmentWriter) writeEntry(m message) error {
 func (s *segmentWriter) close() error { return s.z.Close() }
 
 // readSegment reads the file of segment g from r, and calls f with each message.
-func readSegment(r io.Reader, g Segment, f func(message) error) error {
+func readSegment(r io.Reader, g Segment, f func(streamMessage) error) error {
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1))
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func readSegment(r io.Reader, g Segment, f func(message) error) error {
 		} else if err != nil {
 			return corruptFileError(g.Name, err)
 		}
-		m := message{seq: binary.LittleEndian.Uint64(head[0:]), at: time.Unix(0, int64(binary.LittleEndian.Uint64(head[8:])))}
+		m := streamMessage{seq: binary.LittleEndian.Uint64(head[0:]), at: time.Unix(0, int64(binary.LittleEndian.Uint64(head[8:])))}
 		subject, size := int(binary.LittleEndian.Uint16(head[16:])), int(binary.LittleEndian.Uint32(head[18:]))
 		if size > maxData {
 			return corruptFileError(g.Name, fmt.Errorf("a message has an impossible size of %d bytes", size))

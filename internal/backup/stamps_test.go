@@ -33,8 +33,8 @@ func TestStampsSurvive(t *testing.T) {
 	_, err = source.AppendWithWriteHeader(ctx, top, 0, rec, "", w)
 	must(t, err)
 	c.add("", 6, 7, 8)
-	want := sourcetest.ReadStamps(ctx, t, top, 0, 0, 10)
-	if !slices.Equal(want[2:5], sourcetest.ExpectedStamps(w)) {
+	want := sourcetest.ReadWriteStamps(ctx, t, top, 0, 0, 10)
+	if !slices.Equal(want[2:5], sourcetest.ExpectedWriteStamps(w)) {
 		t.Fatalf("before the backup: %v", want)
 	}
 	for i := range 2 {
@@ -43,12 +43,12 @@ func TestStampsSurvive(t *testing.T) {
 		c.take(to)
 		cut, err := backup.NewestAsOf(ctx, to, time.Time{})
 		must(t, err)
-		_, err = backup.Restore(ctx, to, cut, backup.Target{Stream: dir, Store: store, Records: records})
+		_, err = backup.Restore(ctx, to, cut, backup.RestoreTarget{Stream: dir, Store: store, Records: records})
 		must(t, err)
 		c = open(t, dir, store)
 		top, err := c.rows.Open(ctx, "t")
 		must(t, err)
-		if got := sourcetest.ReadStamps(ctx, t, top, 0, 0, 10); !slices.Equal(got, want) {
+		if got := sourcetest.ReadWriteStamps(ctx, t, top, 0, 0, 10); !slices.Equal(got, want) {
 			t.Errorf("after restore %d: got %v, want %v", i+1, got, want)
 		}
 	}

@@ -72,7 +72,7 @@ var errChanged = errors.New("the stream changed")
 // If the cluster itself lacks rows that a job or pipe needs, the backup is still added, and the error wraps
 // tidemill.ErrCorrupt.
 func Take(ctx context.Context, from Source, to *blob.Bucket) (t TakeResult, err error) {
-	number, was, err := nextNumberAndBase(ctx, to)
+	number, was, err := nextNumberAndBaseBackup(ctx, to)
 	if err != nil {
 		return t, err
 	}
@@ -89,8 +89,8 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t TakeResult, err 
 	}
 	defer topics.Close()
 	c := &Cut{Format: format, Number: number, Cluster: from.Cluster}
-	k := &backupWriter{js: js, from: from, to: to, c: c, previous: was, t: &t, folder: newFolderNumber(number), hold: newRetentionHold(topics, from.Place)}
-	if err := k.hold.holdAll(ctx); err != nil { // the credentials may be read-only, or the disk full
+	k := &backupWriter{js: js, from: from, to: to, c: c, previous: was, t: &t, folder: uniqueBackupFolderNumber(number), hold: newRetentionHold(topics, from.Place)}
+	if err := k.hold.holdAllPartitions(ctx); err != nil { // the credentials may be read-only, or the disk full
 		t.NotHeld = err.Error()
 	} else {
 		defer k.hold.renew(ctx)()
@@ -106,10 +106,10 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t TakeResult, err 
 			return t, fmt.Errorf("the stream drops rows faster than they are copied; give it more space, or back up more often: %w", tidemill.ErrFull)
 		}
 		if t.NotHeld == "" {
-			_ = k.hold.holdAll(ctx) // errors are ignored, because the hold is renewed periodically
+			_ = k.hold.holdAllPartitions(ctx) // errors are ignored, because the hold is renewed periodically
 		}
 	}
-	missing, err := describeMissingResumeRows(ctx, to, c, k.spans)
+	missing, err := describeUnresumableJobs(ctx, to, c, k.spans)
 	if err != nil {
 		return t, err
 	}
@@ -138,7 +138,7 @@ type backupWriter struct {
 	c        *Cut
 	previous *Cut
 	t        *TakeResult
-	folder   int64 // number of the folder for this run's files; see newFolderNumber
+	folder   int64 // number of the folder for this run's files; see uniqueBackupFolderNumber
 	hold     *retentionHold
 	spans    map[string]offsetRange // range of row offsets in the new backup, by stream name
 

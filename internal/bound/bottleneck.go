@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Kinds of wire.Bound. The first three follow from the job and the cluster. The others are measured.
+// Kinds of wire.Bottleneck. The first three follow from the job and the cluster. The others are measured.
 const (
 	OneNode = "one_node" // architecture auto stays on one node
 	Lanes   = "lanes"    // some workers have no lane or partition
@@ -25,15 +25,15 @@ const (
 // keepsUpRounds is the number of full rounds by which a job may be behind its topic, and still count as keeping up.
 const keepsUpRounds = 4
 
-// RateLimitsOf returns the bounds of a running job. trained has the offset of each lane or partition, and behind the untrained
+// FindJobBottlenecks returns the bounds of a running job. trained has the offset of each lane or partition, and behind the untrained
 // rows of each partition, or nil if they are unknown. live may be nil.
-func RateLimitsOf(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind []int64) (all []wire.Bound) {
+func FindJobBottlenecks(a *tidemill.Assignment, live *wire.LiveJobStatus, trained tidemill.Cut, behind []int64) (all []wire.Bottleneck) {
 	if a.State != tidemill.JobRunning || live == nil {
 		return nil
 	}
 	add := func(kind, what string) {
 		if what != "" {
-			all = append(all, wire.Bound{Kind: kind, What: what})
+			all = append(all, wire.Bottleneck{Kind: kind, What: what})
 		}
 	}
 	lags := tidemill.Cut(behind).Rows() > keepsUpRounds*order.MaxRoundRows(&a.Spec.Train)
@@ -86,10 +86,10 @@ func adviseMoreLanes(a *tidemill.Assignment, workers int) string {
 	switch {
 	case s.Train.Order == tidemill.OrderOff:
 		return "Add partitions to the topic, or submit the job without train.order and with " + lanes
-	case !edition.TimeOrder.In(s.Rules), windowed.KeepsKeyState(s) && !edition.SharedPages.In(s.Rules):
+	case !edition.TimeOrder.In(s.Rules), windowed.KeepsStatePerKey(s) && !edition.SharedPages.In(s.Rules):
 		lanes = fmt.Sprintf("rules: %d and %s", edition.SharedPages.Since(), lanes)
 	}
-	if windowed.KeepsKeyState(s) && s.Train.Staleness != 0 {
+	if windowed.KeepsStatePerKey(s) && s.Train.Staleness != 0 {
 		lanes += ", and without train.staleness"
 	}
 	return "Submit it with " + lanes
@@ -101,7 +101,7 @@ func describeSmallRounds(a *tidemill.Assignment, trained tidemill.Cut) string {
 	if lanes < 2 || len(trained) < lanes {
 		return ""
 	}
-	rows, grown := max(0, trained[:lanes].Rows()-order.FirstRank(a)), order.RowsUntilAllLanesUsed(&a.Spec)
+	rows, grown := max(0, trained[:lanes].Rows()-order.JobFirstRank(a)), order.RowsUntilAllLanesUsed(&a.Spec)
 	if rows >= grown {
 		return ""
 	}
@@ -112,15 +112,15 @@ func describeSmallRounds(a *tidemill.Assignment, trained tidemill.Cut) string {
 
 // bottleneck names the part of the cluster that takes the most time, for a job that is behind its topic. It goes by the
 // worker that computes the most, because the others also wait for that one.
-func bottleneck(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) {
-	var busiest wire.Spent
+func bottleneck(a *tidemill.Assignment, live *wire.LiveJobStatus) (kind, what string) {
+	var busiest wire.WorkerTimeBreakdown
 	for _, s := range live.Spent {
-		if percentOfTotal(s, s.Computing) > percentOfTotal(busiest, busiest.Computing) || totalTime(busiest) == 0 {
+		if percentOfTotal(s, s.Computing) > percentOfTotal(busiest, busiest.Computing) || computeAndWaitTime(busiest) == 0 {
 			busiest = s
 		}
 	}
 	switch s := busiest; {
-	case totalTime(s) == 0:
+	case computeAndWaitTime(s) == 0:
 		return "", ""
 	case s.OnRows > s.Computing+s.OnServers:
 		return Stream, fmt.Sprintf("the stream: the workers wait for rows %d %% of the time. "+
@@ -131,7 +131,7 @@ func bottleneck(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) 
 	return Workers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percentOfTotal(busiest, busiest.Computing), adviseMoreWorkers(a, live))
 }
 
-func adviseMoreServers(a *tidemill.Assignment, live *wire.JobLive) string {
+func adviseMoreServers(a *tidemill.Assignment, live *wire.LiveJobStatus) string {
 	switch n := a.Spec.Train.PS; {
 	case live.OneNode:
 		return "Run the roles worker and ps in one process, on a faster machine"
@@ -141,7 +141,7 @@ func adviseMoreServers(a *tidemill.Assignment, live *wire.JobLive) string {
 	return "Raise train.batch, or add nodes with the role ps"
 }
 
-func adviseMoreWorkers(a *tidemill.Assignment, live *wire.JobLive) string {
+func adviseMoreWorkers(a *tidemill.Assignment, live *wire.LiveJobStatus) string {
 	switch n := countActiveWorkers(a); {
 	case live.OneNode:
 		return "Use a faster machine"
@@ -152,8 +152,10 @@ func adviseMoreWorkers(a *tidemill.Assignment, live *wire.JobLive) string {
 	}
 }
 
-func totalTime(s wire.Spent) time.Duration { return s.Computing + s.OnServers + s.OnRows }
+func computeAndWaitTime(s wire.WorkerTimeBreakdown) time.Duration {
+	return s.Computing + s.OnServers + s.OnRows
+}
 
-func percentOfTotal(s wire.Spent, part time.Duration) int {
-	return int(100 * part / max(1, totalTime(s)))
+func percentOfTotal(s wire.WorkerTimeBreakdown, part time.Duration) int {
+	return int(100 * part / max(1, computeAndWaitTime(s)))
 }

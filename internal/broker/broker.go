@@ -25,7 +25,7 @@ type Broker struct {
 	cfg         Config
 	srv         *server.Server
 	lock        *os.File
-	quarantined []QuarantinedPart
+	quarantined []QuarantinedStorePart
 	broken      chan string // receives the first log line that reports an unrecoverable write failure
 
 	mu     sync.Mutex
@@ -34,7 +34,7 @@ type Broker struct {
 }
 
 // Start opens the store and returns once the server accepts connections. A store or stream that fails to open is first
-// moved aside; see Quarantined. Start returns tidemill.ErrConflict if another broker uses the directory, and
+// moved aside; see QuarantinedStoreParts. Start returns tidemill.ErrConflict if another broker uses the directory, and
 // tidemill.ErrInvalid if the port is in use.
 func Start(cfg Config) (*Broker, error) {
 	host, port, err := cfg.validate()
@@ -93,9 +93,9 @@ func (b *Broker) start(host string, port int) error {
 		case err != nil:
 			return err
 		}
-		missing, lost, err := unopenedStreams(srv, b.cfg.Dir, before)
+		missing, lost, err := findMissingAndDamagedStreams(srv, b.cfg.Dir, before)
 		if err != nil {
-			stop(srv)
+			shutDownServer(srv)
 			return err
 		}
 		for _, l := range lost {
@@ -106,7 +106,7 @@ func (b *Broker) start(host string, port int) error {
 			b.srv = srv
 			return nil
 		}
-		stop(srv)
+		shutDownServer(srv)
 		if attempt == attempts {
 			return fmt.Errorf("%d streams of the broker cannot be opened: %w", len(missing), tidemill.ErrCorrupt)
 		}
@@ -118,7 +118,7 @@ func (b *Broker) start(host string, port int) error {
 	}
 }
 
-func (b *Broker) reportQuarantined(moved []QuarantinedPart) {
+func (b *Broker) reportQuarantined(moved []QuarantinedStorePart) {
 	for _, q := range moved {
 		b.cfg.Logger.Error("damaged part of the broker's store moved aside; nothing was deleted",
 			"what", q.What, "to", q.Where, "why", q.Why)
@@ -170,22 +170,22 @@ func (b *Broker) launchServer(host string, port int) (*server.Server, error) {
 		ready := srv.ReadyForConnections(slice)
 		select {
 		case reason := <-fatal:
-			stop(srv)
-			return nil, fatalLineError(reason, b.cfg.Listen)
+			shutDownServer(srv)
+			return nil, errorFromFatalLogLine(reason, b.cfg.Listen)
 		default:
 		}
 		if ready {
 			break
 		}
 		if time.Now().After(end) {
-			stop(srv)
+			shutDownServer(srv)
 			return nil, fmt.Errorf("the broker was not ready within %v: %w", b.cfg.StartTimeout, tidemill.ErrNotReady)
 		}
 	}
 	return srv, nil
 }
 
-func stop(srv *server.Server) {
+func shutDownServer(srv *server.Server) {
 	drainClients(srv)
 	srv.Shutdown()
 	srv.WaitForShutdown()
@@ -223,9 +223,9 @@ func drainClients(srv *server.Server) {
 	}
 }
 
-// Quarantined returns the parts of the store that Start moved aside.
-func (b *Broker) Quarantined() []QuarantinedPart {
-	return append([]QuarantinedPart(nil), b.quarantined...)
+// QuarantinedStoreParts returns the parts of the store that Start moved aside.
+func (b *Broker) QuarantinedStoreParts() []QuarantinedStorePart {
+	return append([]QuarantinedStorePart(nil), b.quarantined...)
 }
 
 // URL returns the address at which other processes connect, or "" if the broker does not listen.
@@ -320,7 +320,7 @@ func (b *Broker) Close() error {
 		}
 	}
 	defer close(b.stopWatch)
-	if err := b.Watchdog.call(func() { stop(b.srv) }); err != nil {
+	if err := b.Watchdog.callUnlessServerHangs(func() { shutDownServer(b.srv) }); err != nil {
 		return err // the directory stays locked, because the server has its files open
 	}
 	return unlockDir(b.lock)

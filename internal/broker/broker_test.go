@@ -97,8 +97,8 @@ func TestKeepsAcrossRestart(t *testing.T) {
 		t.Errorf("connecting to a closed broker: %v", err)
 	}
 	b = open(t, Config{Dir: dir})
-	if !has(t, b, "A") || !has(t, b, "B") || len(b.Quarantined()) != 0 {
-		t.Errorf("lost a stream; quarantined %v", b.Quarantined())
+	if !has(t, b, "A") || !has(t, b, "B") || len(b.QuarantinedStoreParts()) != 0 {
+		t.Errorf("lost a stream; quarantined %v", b.QuarantinedStoreParts())
 	}
 }
 
@@ -195,7 +195,7 @@ func TestQuarantine(t *testing.T) {
 			}
 			c.damage(t, dir)
 			b = open(t, Config{Dir: dir})
-			q := b.Quarantined()
+			q := b.QuarantinedStoreParts()
 			if len(q) != 1 || q[0].What != c.what || q[0].Why == "" {
 				t.Fatalf("quarantined %+v", q)
 			}
@@ -211,8 +211,8 @@ func TestQuarantine(t *testing.T) {
 			if err := b.Close(); err != nil {
 				t.Fatal(err)
 			}
-			if b = open(t, Config{Dir: dir}); len(b.Quarantined()) != 0 {
-				t.Errorf("quarantined again: %+v", b.Quarantined())
+			if b = open(t, Config{Dir: dir}); len(b.QuarantinedStoreParts()) != 0 {
+				t.Errorf("quarantined again: %+v", b.QuarantinedStoreParts())
 			}
 		})
 	}

@@ -39,7 +39,7 @@ type AccessTLS struct {
 	Key  string `json:"key,omitempty"`
 }
 
-func (t AccessTLS) options() ([]nats.Option, error) {
+func (t AccessTLS) natsConnectOptions() ([]nats.Option, error) {
 	if (t.Cert == "") != (t.Key == "") {
 		return nil, tidemill.Invalid("the stream's client certificate and key must be given together", "give both --stream-tls-cert and --stream-tls-key")
 	}
@@ -99,9 +99,9 @@ func ParseAddresses(addresses string, a Access) (string, Access, error) {
 	return strings.Join(clean, ","), a, nil
 }
 
-// options returns the NATS connection options for TLS and authentication.
-func (a Access) options() ([]nats.Option, error) {
-	secure, err := a.TLS.options()
+// natsConnectOptions returns the NATS connection options for TLS and authentication.
+func (a Access) natsConnectOptions() ([]nats.Option, error) {
+	secure, err := a.TLS.natsConnectOptions()
 	if err != nil || a == (Access{TLS: a.TLS}) {
 		return secure, err
 	}

@@ -47,7 +47,7 @@ func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	accessOptions, err := access.options()
+	accessOptions, err := access.natsConnectOptions()
 	if err != nil {
 		return nil, err
 	}

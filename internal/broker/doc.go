@@ -6,7 +6,7 @@
 // no data is lost.
 //
 // Every write is synced to disk before it is acknowledged. A store that fails to open is moved aside intact, and is
-// reported in the log and by Broker.Quarantined. It is never repaired in place or deleted.
+// reported in the log and by Broker.QuarantinedStoreParts. It is never repaired in place or deleted.
 //
 // The embedded broker is a single server. For a cluster, users run their own NATS servers, to which Dial connects.
 package broker

@@ -20,11 +20,11 @@ type logger struct {
 	broken chan<- string // receives the first line about an unrecoverable write failure; capacity 1
 
 	mu     sync.Mutex
-	recent map[string]*suppressedLine // recently logged lines, keyed by their text without client addresses; guarded by mu
+	recent map[string]*logThrottleEntry // recently logged lines, keyed by their text without client addresses; guarded by mu
 }
 
-// suppressedLine records when a line was last logged, and how often it has been suppressed since.
-type suppressedLine struct {
+// logThrottleEntry records when a line was last logged, and how often it has been suppressed since.
+type logThrottleEntry struct {
 	at         time.Time
 	suppressed int
 }
@@ -50,9 +50,9 @@ func (l *logger) throttle(s string) string {
 		return ""
 	}
 	if l.recent == nil || len(l.recent) >= maxTrackedLines {
-		l.recent = map[string]*suppressedLine{}
+		l.recent = map[string]*logThrottleEntry{}
 	}
-	l.recent[key] = &suppressedLine{at: now}
+	l.recent[key] = &logThrottleEntry{at: now}
 	if r != nil && r.suppressed > 0 {
 		s += fmt.Sprintf(" (repeated %d times since it was last logged)", r.suppressed)
 	}
@@ -101,9 +101,9 @@ func formatLogLine(format string, v []any) string {
 	return "broker: " + strings.TrimSpace(fmt.Sprintf(format, v...))
 }
 
-// fatalLineError converts a fatal log line into an error: tidemill.ErrInvalid if the listen address is unusable, and a
+// errorFromFatalLogLine converts a fatal log line into an error: tidemill.ErrInvalid if the listen address is unusable, and a
 // storeStartupError otherwise.
-func fatalLineError(reason, listen string) error {
+func errorFromFatalLogLine(reason, listen string) error {
 	if strings.Contains(reason, "listening on port") || strings.Contains(reason, "address already in use") {
 		return tidemill.Invalid("the broker cannot listen on %s", "free the port, or use port 0", listen)
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// QuarantinedPart describes a part of the store that Start moved aside because it could not be opened.
-type QuarantinedPart struct {
+// QuarantinedStorePart describes a part of the store that Start moved aside because it could not be opened.
+type QuarantinedStorePart struct {
 	What  string // original path, relative to the store's directory
 	Where string // new path, relative to the parent of the store's directory
 	Why   string
@@ -31,11 +31,11 @@ const (
 )
 
 // moveToQuarantine moves the path rel, relative to dir, into the sibling directory DIR-quarantine.
-func moveToQuarantine(dir, rel, why string) (QuarantinedPart, error) {
+func moveToQuarantine(dir, rel, why string) (QuarantinedStorePart, error) {
 	base := filepath.Base(filepath.Clean(dir)) + "-quarantine"
 	side := filepath.Join(filepath.Dir(filepath.Clean(dir)), base)
 	if err := os.MkdirAll(side, 0o700); err != nil {
-		return QuarantinedPart{}, fmt.Errorf("make the quarantine folder: %w", pathless(err))
+		return QuarantinedStorePart{}, fmt.Errorf("make the quarantine folder: %w", pathless(err))
 	}
 	flat := strings.ReplaceAll(rel, string(filepath.Separator), "~")
 	for n := 1; ; n++ {
@@ -45,9 +45,9 @@ func moveToQuarantine(dir, rel, why string) (QuarantinedPart, error) {
 			continue
 		}
 		if err := os.Rename(filepath.Join(dir, rel), to); err != nil {
-			return QuarantinedPart{}, fmt.Errorf("move %s aside: %w", rel, pathless(err))
+			return QuarantinedStorePart{}, fmt.Errorf("move %s aside: %w", rel, pathless(err))
 		}
-		return QuarantinedPart{What: rel, Where: filepath.Join(base, name), Why: why}, nil
+		return QuarantinedStorePart{What: rel, Where: filepath.Join(base, name), Why: why}, nil
 	}
 }
 
@@ -80,7 +80,7 @@ func forEachStreamDir(dir string, f func(rel, account, name string) error) error
 }
 
 // quarantineBadMeta moves aside streams with damaged metadata, which the server would skip with only a warning.
-func quarantineBadMeta(dir string) (moved []QuarantinedPart, err error) {
+func quarantineBadMeta(dir string) (moved []QuarantinedStorePart, err error) {
 	if fi, err := os.Lstat(filepath.Join(dir, storeDir)); err == nil && !fi.IsDir() {
 		q, err := moveToQuarantine(dir, storeDir, "it is not a folder")
 		return append(moved, q), err
@@ -124,15 +124,15 @@ func describeBadMetadata(folder, name string) string {
 	return ""
 }
 
-func quarantineStore(dir, why string) ([]QuarantinedPart, error) {
+func quarantineStore(dir, why string) ([]QuarantinedStorePart, error) {
 	q, err := moveToQuarantine(dir, storeDir, why)
 	if err != nil {
 		return nil, err
 	}
-	return []QuarantinedPart{q}, nil
+	return []QuarantinedStorePart{q}, nil
 }
 
-func quarantineStreams(dir string, rels []string, why string) (moved []QuarantinedPart, err error) {
+func quarantineStreams(dir string, rels []string, why string) (moved []QuarantinedStorePart, err error) {
 	for _, rel := range rels {
 		q, err := moveToQuarantine(dir, rel, why)
 		if err != nil {
@@ -143,14 +143,14 @@ func quarantineStreams(dir string, rels []string, why string) (moved []Quarantin
 	return moved, nil
 }
 
-type lostStream struct {
+type streamMessageLoss struct {
 	name            string
 	messages, bytes uint64
 }
 
-// unopenedStreams returns the streams that existed on disk before the server started but are not being served. It also returns
+// findMissingAndDamagedStreams returns the streams that existed on disk before the server started but are not being served. It also returns
 // the messages that the served streams have lost.
-func unopenedStreams(srv *server.Server, dir string, before map[string]bool) (missing []string, lost []lostStream, err error) {
+func findMissingAndDamagedStreams(srv *server.Server, dir string, before map[string]bool) (missing []string, lost []streamMessageLoss, err error) {
 	info, err := srv.Jsz(&server.JSzOptions{Accounts: true, Streams: true, Limit: 1 << 20})
 	if err != nil {
 		return nil, nil, fmt.Errorf("list the broker's streams: %w", err)
@@ -160,7 +160,7 @@ func unopenedStreams(srv *server.Server, dir string, before map[string]bool) (mi
 		for _, s := range a.Streams {
 			served[a.Name+"/"+s.Name] = true
 			if l := s.State.Lost; l != nil && len(l.Msgs) > 0 {
-				lost = append(lost, lostStream{s.Name, uint64(len(l.Msgs)), l.Bytes})
+				lost = append(lost, streamMessageLoss{s.Name, uint64(len(l.Msgs)), l.Bytes})
 			}
 		}
 	}

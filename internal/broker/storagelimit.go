@@ -32,7 +32,7 @@ func (b *Broker) Use() (Use, error) {
 	}
 	var info *server.JSInfo
 	var err error
-	if hung := b.Watchdog.call(func() { info, err = b.srv.Jsz(nil) }); hung != nil {
+	if hung := b.Watchdog.callUnlessServerHangs(func() { info, err = b.srv.Jsz(nil) }); hung != nil {
 		return Use{}, hung
 	}
 	if err != nil {

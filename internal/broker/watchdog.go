@@ -45,7 +45,7 @@ func startWatchdog(stop <-chan struct{}, ask func(), full func() bool) *Watchdog
 				sinceFull = 0
 			}
 			if answered == nil {
-				answered = inBackground(ask)
+				answered = runInGoroutine(ask)
 				continue
 			}
 			select {
@@ -77,8 +77,8 @@ func checkNotHung(waited int, wasFull bool) error {
 
 var errDiskFull = fmt.Errorf("the stream's disk is full; free space and start the node again: %w", tidemill.ErrFull)
 
-// inBackground calls f in a new goroutine, and returns a channel that is closed when f has returned.
-func inBackground(f func()) chan struct{} {
+// runInGoroutine calls f in a new goroutine, and returns a channel that is closed when f has returned.
+func runInGoroutine(f func()) chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -108,10 +108,10 @@ func (w *Watchdog) CheckDeadlocked() error {
 	}
 }
 
-// call calls f, which uses the server. If the server hangs first, call abandons f and returns an error.
-func (w *Watchdog) call(f func()) error {
+// callUnlessServerHangs calls f, which uses the server. If the server hangs first, call abandons f and returns an error.
+func (w *Watchdog) callUnlessServerHangs(f func()) error {
 	select {
-	case <-inBackground(f):
+	case <-runInGoroutine(f):
 		return nil
 	case <-w.hung:
 		return w.err

@@ -46,7 +46,7 @@ func TestWatchdog(t *testing.T) {
 			if err := w.CheckDeadlocked(); !errors.Is(err, c.want) || (w.CheckStalled() == nil) != (c.want == nil) {
 				t.Errorf("%s: got %v and %v, want %v", name, err, w.CheckStalled(), c.want)
 			}
-			if c.want != nil && !errors.Is(w.call(func() { <-stop }), c.want) {
+			if c.want != nil && !errors.Is(w.callUnlessServerHangs(func() { <-stop }), c.want) {
 				t.Errorf("%s: a call to the hung server does not fail", name)
 			}
 		})

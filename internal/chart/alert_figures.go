@@ -48,25 +48,25 @@ func (b *figureBuilder) alertRateFigure() *Figure {
 	return fig
 }
 
-// AlertReasons charts how many alerts had each reason as their largest. It returns nil if there are none. alerts says which
+// AlertReasonsFigure charts how many alerts had each reason as their largest. It returns nil if there are none. alerts says which
 // alerts were counted.
-func AlertReasons(reasons []progress.ReasonCount, alerts string) *Figure {
+func AlertReasonsFigure(reasons []progress.AlertReasonCount, alerts string) *Figure {
 	if len(reasons) == 0 {
 		return nil
 	}
 	bars := &Bars{Write: func(k int) string { return numtext.Count(reasons[k].Alerts) }}
 	fig := &Figure{ID: "reasons", Title: "Commonest reasons", Says: "The largest reason of " + alerts + ".", Bars: bars, Wide: true, Head: []string{"Reason", "Alerts"}}
 	for _, r := range reasons {
-		bars.Names, bars.Values = append(bars.Names, r.Cause.String()), append(bars.Values, float64(r.Alerts))
-		fig.Rows = append(fig.Rows, []string{r.Cause.String(), numtext.Count(r.Alerts)})
+		bars.Names, bars.Values = append(bars.Names, r.AlertCause.String()), append(bars.Values, float64(r.Alerts))
+		fig.Rows = append(fig.Rows, []string{r.AlertCause.String(), numtext.Count(r.Alerts)})
 	}
 	return fig
 }
 
 // RecentAlertReasonsFigure charts the reasons of a job's newest alerts. a is nil for a job with a label.
-func RecentAlertReasonsFigure(a *progress.Alerts) *Figure {
+func RecentAlertReasonsFigure(a *progress.AnomalyAlertStats) *Figure {
 	if a == nil {
 		return nil
 	}
-	return AlertReasons(a.Reasons, "the newest alerts")
+	return AlertReasonsFigure(a.Reasons, "the newest alerts")
 }

@@ -91,7 +91,9 @@ func newTimeFormatter(zone *time.Location, first, last int64) timeFormatter {
 	return c
 }
 
-func (c timeFormatter) short(ms int64) string { return time.UnixMilli(ms).In(c.zone).Format(c.layout) }
+func (c timeFormatter) formatShort(ms int64) string {
+	return time.UnixMilli(ms).In(c.zone).Format(c.layout)
+}
 
 // formatFullTime formats a time with its date and seconds.
 func formatFullTime(zone *time.Location, ms int64) string {

@@ -22,7 +22,7 @@ func (p *Bars) svg(width float64, title string) string {
 	}
 	largest, widest := 0.0, 0.0
 	for i, v := range p.Values {
-		largest, widest = max(largest, v+p.spread(i)), max(widest, textWidth(p.Write(i))+10)
+		largest, widest = max(largest, v+p.errorBarHalfWidth(i)), max(widest, textWidth(p.Write(i))+10)
 	}
 	if largest <= 0 {
 		largest = 1
@@ -36,7 +36,7 @@ func (p *Bars) svg(width float64, title string) string {
 		length := max(1, available*max(0, p.Values[i])/largest)
 		fmt.Fprintf(&b, `<text class="name" x="0" y="%.1f">%s</text><rect class="bar" x="0" y="%.1f" width="%.1f" height="12" rx="2"/>`, top+12, html.EscapeString(name), top+18, length)
 		end := length
-		if s := available * p.spread(i) / largest; s > 0.5 {
+		if s := available * p.errorBarHalfWidth(i) / largest; s > 0.5 {
 			end += s
 			fmt.Fprintf(&b, `<path class="spread" d="M%.1f %.1fH%.1fm0 -4v8M%.1f %.1fv8"/>`, max(0, length-s), top+24, end, max(0, length-s), top+20)
 		}
@@ -46,7 +46,7 @@ func (p *Bars) svg(width float64, title string) string {
 	return b.String()
 }
 
-func (p *Bars) spread(i int) float64 {
+func (p *Bars) errorBarHalfWidth(i int) float64 {
 	if p.Spread == nil {
 		return 0
 	}

@@ -11,7 +11,7 @@ import (
 
 // ForecastFigures returns a chart of actual and forecast values for each series. A page shows one of them at a time. share is
 // the share of the labels that the intervals are meant to hold, or 0 if there are none.
-func ForecastFigures(label string, tracks []evalmetrics.Track, share float64) (figures []Figure) {
+func ForecastFigures(label string, tracks []evalmetrics.SeriesForecasts, share float64) (figures []Figure) {
 	for i := range tracks {
 		f := forecastFigure(label, &tracks[i], share)
 		f.ID = fmt.Sprintf("forecast-%d", i)
@@ -28,7 +28,7 @@ func ForecastFigures(label string, tracks []evalmetrics.Track, share float64) (f
 
 const dayMillis = 24 * 3600 * 1000
 
-func forecastFigure(label string, track *evalmetrics.Track, share float64) Figure {
+func forecastFigure(label string, track *evalmetrics.SeriesForecasts, share float64) Figure {
 	f := Figure{Title: "Forecast of " + label, Says: "Each row was forecast from the labels that were at least the label delay old.", Wide: true}
 	if track.Name != "" {
 		f.Title += " for " + track.Name
@@ -65,9 +65,9 @@ func forecastFigure(label string, track *evalmetrics.Track, share float64) Figur
 	return f
 }
 
-// CoverageTableRows returns a row for each interval and each quantile: its name, the share of the labels that it should hold,
+// IntervalCoverageTableRows returns a row for each interval and each quantile: its name, the share of the labels that it should hold,
 // the share that it held, and an interval's mean width.
-func CoverageTableRows(q *evalmetrics.Quantiles) (rows [][]string) {
+func IntervalCoverageTableRows(q *evalmetrics.QuantileMetrics) (rows [][]string) {
 	for _, in := range q.Intervals {
 		rows = append(rows, []string{formatPercent(in.Share) + " interval", formatPercent(in.Share), formatPercent(in.Coverage), Number(in.Width)})
 	}
@@ -78,12 +78,12 @@ func CoverageTableRows(q *evalmetrics.Quantiles) (rows [][]string) {
 }
 
 // intervalCoverage lists how many labels the prediction intervals held. It returns nil if the model has no quantiles.
-func intervalCoverage(q *evalmetrics.Quantiles) *Figure {
+func intervalCoverage(q *evalmetrics.QuantileMetrics) *Figure {
 	if q == nil {
 		return nil
 	}
 	f := &Figure{ID: "coverage", Title: "Coverage", Says: "The share of the labels in each range. Mean pinball loss " + Number(q.Pinball) + ".", Head: []string{"Range", "Coverage"}}
-	for _, row := range CoverageTableRows(q) {
+	for _, row := range IntervalCoverageTableRows(q) {
 		f.Rows = append(f.Rows, []string{row[0], row[2]})
 	}
 	return f

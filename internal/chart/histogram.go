@@ -20,7 +20,7 @@ type Histogram struct {
 }
 
 // DriftFigures returns a chart for each drifting column, with its reference distribution beside its recent one.
-func DriftFigures(distributions []wire.DriftDistribution) (out []Figure) {
+func DriftFigures(distributions []wire.DriftBeforeAndAfter) (out []Figure) {
 	for _, d := range distributions {
 		if len(d.Bins) == 0 || len(d.Reference) != len(d.Bins) || len(d.Recent) != len(d.Bins) {
 			continue

@@ -60,7 +60,7 @@ func (f Figure) MarshalJSON() ([]byte, error) {
 	}
 	if f.Bars != nil {
 		for i, name := range f.Bars.Names {
-			out.Bars = append(out.Bars, bar{name, f.Bars.Values[i], f.Bars.spread(i)})
+			out.Bars = append(out.Bars, bar{name, f.Bars.Values[i], f.Bars.errorBarHalfWidth(i)})
 		}
 	}
 	return json.Marshal(out)

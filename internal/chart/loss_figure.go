@@ -17,8 +17,8 @@ const (
 	maxPoints    = 150
 )
 
-// displayLoss converts a loss for display. Half the squared error of a regression becomes the RMSE, which has the label's unit.
-func (b *figureBuilder) displayLoss(loss float64) float64 {
+// lossInDisplayUnit converts a loss for display. Half the squared error of a regression becomes the RMSE, which has the label's unit.
+func (b *figureBuilder) lossInDisplayUnit(loss float64) float64 {
 	if b.regression {
 		return math.Sqrt(max(0, 2*loss))
 	}
@@ -36,7 +36,7 @@ func (b *figureBuilder) servedLossLine() (line Line, points []history.Losses) {
 		}
 	}
 	add := func(x float64, l history.Losses) {
-		line.X, line.Y, points = append(line.X, x), append(line.Y, b.displayLoss(l.Loss)), append(points, l)
+		line.X, line.Y, points = append(line.X, x), append(line.Y, b.lossInDisplayUnit(l.Loss)), append(points, l)
 	}
 	var mean history.Losses
 	for _, s := range b.m.Served {
@@ -66,13 +66,13 @@ func (b *figureBuilder) lossFigure() *Figure {
 	servedLine, points := b.servedLossLine()
 	training, baseline := Line{Name: "model in training (progressive validation)", Class: learner}, Line{Name: "constant baseline", Class: constant}
 	for _, w := range b.windows {
-		training.X, training.Y = append(training.X, float64(w.Until)), append(training.Y, b.displayLoss(w.Loss))
-		baseline.X, baseline.Y = append(baseline.X, float64(w.Until)), append(baseline.Y, b.displayLoss(w.Constant))
+		training.X, training.Y = append(training.X, float64(w.Until)), append(training.Y, b.lossInDisplayUnit(w.Loss))
+		baseline.X, baseline.Y = append(baseline.X, float64(w.Until)), append(baseline.Y, b.lossInDisplayUnit(w.Constant))
 	}
 	if len(baseline.X) < min(2, len(points)) { // a short time range may hold too few windows for a line
 		baseline.X, baseline.Y = servedLine.X, nil
 		for _, p := range points {
-			baseline.Y = append(baseline.Y, b.displayLoss(p.Constant))
+			baseline.Y = append(baseline.Y, b.lossInDisplayUnit(p.Constant))
 		}
 	}
 	if len(baseline.X) == 0 {
@@ -96,7 +96,7 @@ func (b *figureBuilder) lossFigure() *Figure {
 
 // annotateLossFigure adds the headline, the marks of versions and changes of the champion, and the times under the axis.
 func (b *figureBuilder) annotateLossFigure(fig *Figure) {
-	name, text := lossHeadline(b.m)
+	name, text := lossAndBaselineText(b.m)
 	fig.Headline = name + " " + text
 	for _, v := range b.versions {
 		fig.Plot.Marks = append(fig.Plot.Marks, float64(v.Examples))
@@ -126,16 +126,16 @@ func (b *figureBuilder) lossCaption() string {
 	return caption
 }
 
-// lossHeadline returns a model's loss and its baseline as text, and the name of that loss. It prefers the served loss, then the champion's
+// lossAndBaselineText returns a model's loss and its baseline as text, and the name of that loss. It prefers the served loss, then the champion's
 // latest loss, then the progressive loss. Both results are empty if no rows were scored.
-func lossHeadline(m *history.Model) (name, text string) {
+func lossAndBaselineText(m *history.Model) (name, text string) {
 	b := figureBuilder{regression: m.Label.Type == tidemill.Regression}
 	sentence := func(loss, baseline float64, basis string) string {
 		metric := "log loss"
 		if b.regression {
 			metric = "RMSE"
 		}
-		return fmt.Sprintf("%s %s, baseline %s, %s.", metric, Number(b.displayLoss(loss)), Number(b.displayLoss(baseline)), basis)
+		return fmt.Sprintf("%s %s, baseline %s, %s.", metric, Number(b.lossInDisplayUnit(loss)), Number(b.lossInDisplayUnit(baseline)), basis)
 	}
 	if a := m.Now.Alerts; a != nil {
 		return "Alerts:", a.String() + "."
@@ -173,9 +173,9 @@ func (b *figureBuilder) fillLossTable(fig *Figure, servedLine Line, points []his
 		i, _ := slices.BinarySearch(training.X, x)
 		return Number(training.Y[min(i, len(training.Y)-1)])
 	}
-	head, times := []string{"Rows trained", "Time"}, []func(*history.Version) int64{creationTime}
+	head, times := []string{"Rows trained", "Time"}, []func(*history.Version) int64{versionCreationTime}
 	if b.versions.hasEventTimes() {
-		head, times = append(head, "Events up to"), append(times, eventTime)
+		head, times = append(head, "Events up to"), append(times, versionWatermark)
 	}
 	position := func(x float64) []string {
 		row := []string{numtext.Count(int64(x))}
@@ -198,7 +198,7 @@ func (b *figureBuilder) fillLossTable(fig *Figure, servedLine Line, points []his
 	}
 	fig.Head = append(head, "Version", "Served", "In training", "Baseline")
 	for i, x := range servedLine.X {
-		fig.Rows = append(fig.Rows, append(position(x), versionName(points[i].Version), Number(servedLine.Y[i]), trainingAt(x), Number(b.displayLoss(points[i].Constant))))
+		fig.Rows = append(fig.Rows, append(position(x), versionName(points[i].Version), Number(servedLine.Y[i]), trainingAt(x), Number(b.lossInDisplayUnit(points[i].Constant))))
 	}
 	fig.Plot.Values = servedLine.X
 }

@@ -27,12 +27,12 @@ type Table struct {
 // seriesColours is the number of series colours in chart.css.
 const seriesColours = 6
 
-// SeriesClass returns the Line.Class for the i-th of several models or classes.
-func SeriesClass(i int) string { return fmt.Sprintf("series%d", i%seriesColours) }
+// SeriesCSSClass returns the Line.Class for the i-th of several models or classes.
+func SeriesCSSClass(i int) string { return fmt.Sprintf("series%d", i%seriesColours) }
 
 // TimeAxisText returns a label for t on an axis from first to last.
 func TimeAxisText(t, first, last time.Time) string {
-	return newTimeFormatter(t.Location(), first.UnixMilli(), last.UnixMilli()).short(t.UnixMilli())
+	return newTimeFormatter(t.Location(), first.UnixMilli(), last.UnixMilli()).formatShort(t.UnixMilli())
 }
 
 // WriteHTML writes the page. It has no scripts and loads nothing.

@@ -155,8 +155,8 @@ func (p *Plot) drawMarkers(b *strings.Builder, x func(float64) float64, bottom f
 		}
 		b.WriteString(`"/>`)
 	}
-	path("versions", spacedPositions(p.Marks, x, 3), bottom, "v-5")
-	events := spacedPositions(p.Events, x, 6)
+	path("versions", nonOverlappingPixelPositions(p.Marks, x, 3), bottom, "v-5")
+	events := nonOverlappingPixelPositions(p.Events, x, 6)
 	path("change", events, topMargin, "l-4 -7h8z")
 	if len(events) <= maxEventLines {
 		path("since", events, topMargin, fmt.Sprintf("V%.1f", bottom))
@@ -186,11 +186,11 @@ func (p *Plot) bounds() (lowX, highX, lowY, highY float64) {
 	if p.Top > 0 {
 		highY = min(highY, p.Top)
 	}
-	return lowX, widenUpperBound(lowX, highX), lowY, widenUpperBound(lowY, highY)
+	return lowX, ensureMinAxisRange(lowX, highX), lowY, ensureMinAxisRange(lowY, highY)
 }
 
-// widenUpperBound returns an upper bound that differs enough from low for an axis to have ticks.
-func widenUpperBound(low, high float64) float64 {
+// ensureMinAxisRange returns an upper bound that differs enough from low for an axis to have ticks.
+func ensureMinAxisRange(low, high float64) float64 {
 	if least := 1e-9 * math.Abs(low); high-low <= least {
 		return low + max(1, least)
 	}
@@ -237,8 +237,8 @@ func (p *Plot) writeXAxisTexts(b *strings.Builder, x func(float64) float64, lowX
 	}
 }
 
-// spacedPositions returns the pixel positions of ascending values, omitting each one that is less than gap pixels after the previous one.
-func spacedPositions(values []float64, x func(float64) float64, gap float64) []float64 {
+// nonOverlappingPixelPositions returns the pixel positions of ascending values, omitting each one that is less than gap pixels after the previous one.
+func nonOverlappingPixelPositions(values []float64, x func(float64) float64, gap float64) []float64 {
 	var out []float64
 	for _, v := range values {
 		if at := x(v); len(out) == 0 || at-out[len(out)-1] >= gap {

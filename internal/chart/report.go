@@ -21,20 +21,20 @@ type Report struct {
 	Model      *history.Model
 	Serves     string // a sentence that names the serving version
 	Zone       *time.Location
-	Evaluation *Evaluation // nil if no labelled rows were given
+	Evaluation *VersionMetrics // nil if no labelled rows were given
 	// Forecasts holds the charts of a recent version's series, for a report without an Evaluation.
 	Forecasts []Figure
 }
 
-// Evaluation has the metrics of a version on labelled rows.
-type Evaluation struct {
+// VersionMetrics has the metrics of a version on labelled rows.
+type VersionMetrics struct {
 	Of      string // name of the file or topic with the rows
 	Version int64  // number of the evaluated version; 0 for the constant baseline
 	evalmetrics.Result
-	LowThresholds []evalmetrics.Threshold
-	Curve         evalmetrics.Curve
-	Diagnostics   evalmetrics.Diagnostics
-	Choices       []evalmetrics.Choice
+	LowThresholds []evalmetrics.MetricsAtThreshold
+	Curve         evalmetrics.ThresholdCurve
+	Diagnostics   evalmetrics.ChartData
+	Choices       []evalmetrics.ThresholdChoice
 	By            string // the column by which Slices are grouped
 	Slices        []evalmetrics.GroupMetrics
 	Importance    *attribution.Importance
@@ -42,7 +42,7 @@ type Evaluation struct {
 
 	// Budgets and Reasons are set for a model without a label. Budgets is a table whose first row is its heading.
 	Budgets [][]string
-	Reasons []progress.ReasonCount
+	Reasons []progress.AlertReasonCount
 }
 
 //go:embed report.css
@@ -65,7 +65,7 @@ func (r *Report) WriteHTML(w io.Writer) error {
 <h1>%s</h1>
 <p>%s. As of %s.</p>
 `, policy, name, reportCSS, CSS, name, html.EscapeString(r.Serves), html.EscapeString(time.UnixMilli(r.Model.Now.At).In(r.Zone).Format("2 January 2006, 15:04 MST")))
-	if subject, text := lossHeadline(r.Model); text != "" {
+	if subject, text := lossAndBaselineText(r.Model); text != "" {
 		fmt.Fprintf(&b, "<p><b>%s</b> %s</p>\n", subject, html.EscapeString(text))
 	}
 	rows, figures := r.Figures()
@@ -88,14 +88,14 @@ func (r *Report) Figures() (rows, past []Figure) {
 	if e == nil {
 		return nil, append(slices.Clip(r.Forecasts), past...)
 	}
-	rows = EvaluationFigures(&history.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
+	rows = EvaluationFigures(&history.VersionEvaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
 	if e.Budgets != nil {
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "reasons" })
 	}
 	if len(e.Calibration) > 0 { // drop the calibration chart from training, because two such charts would confuse readers
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "calibration" })
 	}
-	return append(rows, nonNilFigures(ImportanceFigure(e.Importance, l), AlertReasons(e.Reasons, "the alerts on these rows"))...), past
+	return append(rows, nonNilFigures(ImportanceFigure(e.Importance, l), AlertReasonsFigure(e.Reasons, "the alerts on these rows"))...), past
 }
 
 func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {

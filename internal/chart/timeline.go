@@ -33,8 +33,8 @@ func newTimeline(versions []history.Version) (t timeline, restarted bool) {
 	return t, restarted
 }
 
-func creationTime(v *history.Version) int64 { return v.Made }
-func eventTime(v *history.Version) int64    { return v.Watermark }
+func versionCreationTime(v *history.Version) int64 { return v.Made }
+func versionWatermark(v *history.Version) int64    { return v.Watermark }
 
 // hasEventTimes reports whether all versions have a watermark.
 func (t timeline) hasEventTimes() bool {
@@ -46,8 +46,8 @@ func (t timeline) firstVersionSince(ms int64) int {
 	return sort.Search(len(t), func(i int) bool { return t[i].Made >= ms })
 }
 
-// timeAtTrainedRows returns the time at which the given number of rows had been trained. The function timeOf, either creationTime
-// or eventTime, selects the kind of time. ok is false before the first version.
+// timeAtTrainedRows returns the time at which the given number of rows had been trained. The function timeOf, either versionCreationTime
+// or versionWatermark, selects the kind of time. ok is false before the first version.
 func (t timeline) timeAtTrainedRows(examples float64, timeOf func(*history.Version) int64) (ms int64, ok bool) {
 	if len(t) == 0 {
 		return 0, false
@@ -86,17 +86,17 @@ func (t timeline) setXAxisTexts(p *Plot, zone *time.Location) {
 		p.Below = func(x float64) []string { return []string{numtext.Count(int64(x))} }
 		return
 	}
-	times := []func(*history.Version) int64{creationTime}
+	times := []func(*history.Version) int64{versionCreationTime}
 	p.Left = append(p.Left, "time")
 	if t.hasEventTimes() {
-		times, p.Left = append(times, eventTime), append(p.Left, "events")
+		times, p.Left = append(times, versionWatermark), append(p.Left, "events")
 	}
 	p.Below = func(x float64) []string {
 		labels := []string{numtext.Count(int64(x))}
 		for _, timeOf := range times {
 			label := ""
 			if ms, ok := t.timeAtTrainedRows(x, timeOf); ok {
-				label = newTimeFormatter(zone, timeOf(&t[0]), timeOf(&t[len(t)-1])).short(ms)
+				label = newTimeFormatter(zone, timeOf(&t[0]), timeOf(&t[len(t)-1])).formatShort(ms)
 			}
 			labels = append(labels, label)
 		}

@@ -1,7 +1,7 @@
 // Package classes decides which new values of a multiclass label become classes, in a job with label.max_classes.
 //
-// A worker treats a row with such a value as a bad row, and names the value in the row's NewClassReason. Before the trainer
-// commits a snapshot, it reads the values back with Value and passes them to SelectNew. If that adds classes, the snapshot
+// A worker treats a row with such a value as a bad row, and names the value in the row's BadRowReasonForNewClass. Before the trainer
+// commits a snapshot, it reads the values back with Value and passes them to SelectClassesToAdd. If that adds classes, the snapshot
 // is discarded and its rows are trained again (docs/design/rows.md#new-classes).
 package classes
 
@@ -33,8 +33,8 @@ const (
 
 const isNew = " is none of label.classes, and "
 
-// NewClassReason returns the bad-row reason for a row whose label is not yet a class of l but could become one.
-func NewClassReason(l *tidemill.LabelSpec, value string) string {
+// BadRowReasonForNewClass returns the bad-row reason for a row whose label is not yet a class of l but could become one.
+func BadRowReasonForNewClass(l *tidemill.LabelSpec, value string) string {
 	why := fmt.Sprintf("may be misspelt: it becomes a class once %d rows have it, and this row is trained then", Confirmed)
 	if len(l.Classes) >= l.MaxClasses {
 		why = fmt.Sprintf("the list is full: to add classes, raise label.max_classes above %d and submit the job with --from", l.MaxClasses)
@@ -42,7 +42,7 @@ func NewClassReason(l *tidemill.LabelSpec, value string) string {
 	return "label " + strconv.Quote(value) + isNew + why
 }
 
-// Value extracts the label value from a bad row's reason, if NewClassReason wrote it. The reason must begin with the name of
+// Value extracts the label value from a bad row's reason, if BadRowReasonForNewClass wrote it. The reason must begin with the name of
 // the label column.
 func Value(l *tidemill.LabelSpec, reason string) (value string, ok bool) {
 	rest, ok := strings.CutPrefix(reason, l.Column+": label ")
@@ -54,7 +54,7 @@ func Value(l *tidemill.LabelSpec, reason string) (value string, ok bool) {
 	return value, err == nil
 }
 
-// SelectNew returns the values to append to l.Classes, in the order of their first rows. labels holds the label of each new
+// SelectClassesToAdd returns the values to append to l.Classes, in the order of their first rows. labels holds the label of each new
 // row that belongs to no class, oldest first. waiting holds the number of earlier such rows per value. If not all
 // values fit within l.MaxClasses, the most frequent ones are added.
 //
@@ -63,7 +63,7 @@ func Value(l *tidemill.LabelSpec, reason string) (value string, ok bool) {
 //
 // If nothing is added, the caller passes next as waiting in its next call. Otherwise the caller trains the rows again
 // and keeps its waiting map.
-func SelectNew(l *tidemill.LabelSpec, labels []string, waiting map[string]int64, cautious bool) (added []string, next map[string]int64) {
+func SelectClassesToAdd(l *tidemill.LabelSpec, labels []string, waiting map[string]int64, cautious bool) (added []string, next map[string]int64) {
 	if len(l.Classes) >= l.MaxClasses {
 		return nil, nil
 	}

@@ -39,7 +39,7 @@ func TestAdmit(t *testing.T) {
 		{name: "the most frequent get the room", labels: "a a a b b b b c c c c c", most: 5, added: "b c"},
 		{name: "a full list", labels: "tv tv tv", most: 3, waiting: map[string]int64{"tv": 2}},
 	} {
-		added, next := SelectNew(label(c.most), strings.Fields(c.labels), c.waiting, !c.bounded)
+		added, next := SelectClassesToAdd(label(c.most), strings.Fields(c.labels), c.waiting, !c.bounded)
 		if !slices.Equal(added, strings.Fields(c.added)) || !maps.Equal(next, c.next) {
 			t.Errorf("%s: added %q, and %v wait", c.name, added, next)
 		}
@@ -53,7 +53,7 @@ func TestWaitingIsBounded(t *testing.T) {
 		for i := range n {
 			labels = append(labels, fmt.Sprint(round, "-", i))
 		}
-		if added, waiting = SelectNew(label(100), labels, waiting, true); len(added) > 0 || len(waiting) == 0 || len(waiting) > maxWaiting {
+		if added, waiting = SelectClassesToAdd(label(100), labels, waiting, true); len(added) > 0 || len(waiting) == 0 || len(waiting) > maxWaiting {
 			t.Fatalf("%d values were added, and %d wait", len(added), len(waiting))
 		}
 	}
@@ -75,7 +75,7 @@ func FuzzValue(f *testing.F) {
 	f.Add("tv\n\x00")
 	f.Fuzz(func(t *testing.T, value string) {
 		for _, l := range []*tidemill.LabelSpec{label(3), label(100)} {
-			if got, ok := Value(l, "device: "+NewClassReason(l, value)); !ok || got != value {
+			if got, ok := Value(l, "device: "+BadRowReasonForNewClass(l, value)); !ok || got != value {
 				t.Errorf("%q was read as %q, %v", value, got, ok)
 			}
 			if got, ok := Value(l, fmt.Sprintf("device: label %q is none of label.classes", value)); ok {

@@ -56,7 +56,7 @@ func TestCommandsAreRewrittenAndStayOnOneLine(t *testing.T) {
 	w := display.RewritingWriter{W: &b, Rewrite: strings.NewReplacer("tidemill job", "./tidemill job --data-dir d").Replace}
 	text := strings.Repeat("word ", 18) + "run: tidemill job m resume"
 	display.Table(w, "JOB REASON", [][]string{{"m", text}})
-	display.Paragraph(w, "m    ", text)
+	display.PrintParagraph(w, "m    ", text)
 	if got := strings.Count(b.String(), "run:\n     ./tidemill job --data-dir d m resume\n"); got != 2 {
 		t.Errorf("got\n%s", &b)
 	}

@@ -22,8 +22,8 @@ func TestPrepare(t *testing.T) {
 	pipe := clitest.WriteFile(t, dir, "pipe.sql", "INSERT INTO u SELECT * FROM t WHERE x > 0")
 	for want, o := range map[string]jobctl.SubmitOptions{
 		"--topic TOPIC --label COLUMN": {},
-		"give both":                    {Job: jobfile.MinimalJob{Topic: "t"}},
-		"leave the file out":           {File: yaml, Job: jobfile.MinimalJob{Label: "y"}},
+		"give both":                    {Job: jobfile.JobFromFlags{Topic: "t"}},
+		"leave the file out":           {File: yaml, Job: jobfile.JobFromFlags{Label: "y"}},
 		"--rival-of":                   {File: pipe, RivalOf: "m"},
 		"--from":                       {File: pipe, From: jobs.From{Name: "m/1"}},
 		"bad.yaml:1":                   {File: clitest.WriteFile(t, dir, "bad.yaml", "modle: m\n")},
@@ -36,7 +36,7 @@ func TestPrepare(t *testing.T) {
 	if s, err := jobctl.PrepareSubmission(jobctl.SubmitOptions{File: pipe}); err != nil || !s.Pipe {
 		t.Errorf("pipe: %+v, %v", s, err)
 	}
-	if s, err := jobctl.PrepareSubmission(jobctl.SubmitOptions{Job: jobfile.MinimalJob{Topic: "clicks", Label: "y"}}); err != nil || !bytes.Contains(s.Job.YAML, []byte("model: clicks")) {
+	if s, err := jobctl.PrepareSubmission(jobctl.SubmitOptions{Job: jobfile.JobFromFlags{Topic: "clicks", Label: "y"}}); err != nil || !bytes.Contains(s.Job.YAML, []byte("model: clicks")) {
 		t.Errorf("job from flags: %+v, %v", s, err)
 	}
 }

@@ -69,14 +69,14 @@ type Cluster struct {
 	meta     []byte
 	list     *memberlist.Memberlist // the memberlist instance; set only while Run is running
 	others   map[string]Member
-	lost     map[string]lostMember
+	lost     map[string]departedMember
 	accepted map[string]string // raw metadata of each accepted member, by ID
 	refused  map[string]string // raw metadata that was already logged as refused, by ID
 	mergeErr error             // error of the last refused merge with other members; nil if there was none
 	changed  chan struct{}     // closed at the next change of membership
 }
 
-type lostMember struct {
+type departedMember struct {
 	addr string
 	at   time.Time
 }
@@ -109,10 +109,10 @@ func New(cfg Config) (*Cluster, error) {
 
 	c := &Cluster{
 		cfg: cfg, logger: cfg.Logger, joined: make(chan struct{}), calls: make(chan string, 1),
-		others: map[string]Member{}, lost: map[string]lostMember{}, accepted: map[string]string{}, refused: map[string]string{},
+		others: map[string]Member{}, lost: map[string]departedMember{}, accepted: map[string]string{}, refused: map[string]string{},
 		changed: make(chan struct{}),
 	}
-	lib := log.New(debugWriter{cfg.Logger}, "", 0)
+	lib := log.New(memberlistLogWriter{cfg.Logger}, "", 0)
 	tr, host, port, err := listen(cfg.Bind, cfg.BindDefault, lib)
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func New(cfg Config) (*Cluster, error) {
 	ip, aport, err := advertisedAddress(tr, host, port, cfg.Advertise)
 	if err == nil {
 		c.addr = net.JoinHostPort(ip.String(), strconv.Itoa(aport))
-		err = c.setSelf(cfg.Member)
+		err = c.setOwnMetadata(cfg.Member)
 	}
 	if err != nil {
 		tr.Shutdown()
@@ -158,8 +158,8 @@ func New(cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// setSelf sets this node's own metadata.
-func (c *Cluster) setSelf(m Member) error {
+// setOwnMetadata sets this node's own metadata.
+func (c *Cluster) setOwnMetadata(m Member) error {
 	m = m.clone()
 	m.ID, m.Gossip = c.cfg.ID, c.addr
 	if m.Host == "" {
@@ -223,7 +223,7 @@ func (c *Cluster) Joined() <-chan struct{} { return c.joined }
 
 // Update replaces this node's metadata. The change is visible locally at once, and on other nodes shortly afterwards.
 func (c *Cluster) Update(m Member) error {
-	if err := c.setSelf(m); err != nil {
+	if err := c.setOwnMetadata(m); err != nil {
 		return err
 	}
 	c.mu.Lock()

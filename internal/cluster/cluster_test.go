@@ -311,10 +311,10 @@ func TestMissing(t *testing.T) {
 	defer c.Close()
 	now := time.Now()
 	c.others["b"] = Member{ID: "b", Gossip: "10.0.0.2:1"}
-	c.lost["c"] = lostMember{"10.0.0.3:1", now.Add(-time.Minute)}
-	c.lost["d"] = lostMember{"10.0.0.4:1", now.Add(-2 * lostFor)}
-	c.lost["e"] = lostMember{"10.0.0.2:1", now} // the lost member "e" had the address that member "b" now uses
-	got := c.missingAddresses([]string{"10.0.0.3:1", "10.0.0.2:1", "10.0.0.1:1", c.Addr()}, now)
+	c.lost["c"] = departedMember{"10.0.0.3:1", now.Add(-time.Minute)}
+	c.lost["d"] = departedMember{"10.0.0.4:1", now.Add(-2 * lostFor)}
+	c.lost["e"] = departedMember{"10.0.0.2:1", now} // the lost member "e" had the address that member "b" now uses
+	got := c.addressesToRejoin([]string{"10.0.0.3:1", "10.0.0.2:1", "10.0.0.1:1", c.Addr()}, now)
 	if want := "[10.0.0.1:1 10.0.0.3:1]"; fmt.Sprint(got) != want {
 		t.Errorf("calls %v, want %v", got, want)
 	}
@@ -379,7 +379,7 @@ func TestCallsAreShared(t *testing.T) {
 	for _, members := range []int{1, 5, callers, 100, 1000} {
 		calls := 0
 		for range rounds * members {
-			calls += len(pickTargets([]string{"10.0.0.1:7946"}, members, r.IntN))
+			calls += len(pickRandomTargets([]string{"10.0.0.1:7946"}, members, r.IntN))
 		}
 		if want := rounds * min(members, callers); members <= callers && calls != want || calls < want*9/10 || calls > want*11/10 {
 			t.Errorf("%d members: %d calls in %d rounds, want about %d", members, calls, rounds, want)

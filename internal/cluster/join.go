@@ -33,7 +33,7 @@ func (c *Cluster) join(ctx context.Context, list *memberlist.Memberlist) error {
 	}
 	wait := retry.Backoff{First: retryFirst, Most: retryMax}
 	for try := 1; ctx.Err() == nil; try++ {
-		targets, err := c.seeds(ctx)
+		targets, err := c.resolveSeeds(ctx)
 		if err == nil && len(targets) == 0 {
 			c.logger.Info("the only seed is this node itself, so it is the first member")
 			close(c.joined)
@@ -65,11 +65,11 @@ func (c *Cluster) join(ctx context.Context, list *memberlist.Memberlist) error {
 
 // rejoin contacts the seed addresses and the departed nodes that are missing from the member list.
 func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
-	seeds, err := c.seeds(ctx)
+	seeds, err := c.resolveSeeds(ctx)
 	if err != nil {
 		c.logger.Debug("seeds could not be resolved", "error", err)
 	}
-	targets := pickTargets(c.missingAddresses(seeds, time.Now()), len(c.Members()), rand.IntN)
+	targets := pickRandomTargets(c.addressesToRejoin(seeds, time.Now()), len(c.Members()), rand.IntN)
 	if len(targets) == 0 {
 		return
 	}
@@ -89,15 +89,15 @@ func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 // nodes with it.
 const callers = 8
 
-// pickTargets returns the random subset of targets that this member contacts in this round, given the number of members. It
+// pickRandomTargets returns the random subset of targets that this member contacts in this round, given the number of members. It
 // reuses the storage of targets.
-func pickTargets(targets []string, members int, intN func(int) int) []string {
+func pickRandomTargets(targets []string, members int, intN func(int) int) []string {
 	return slices.DeleteFunc(targets, func(string) bool { return intN(members) >= callers })
 }
 
-// missingAddresses returns the sorted addresses of the seeds and departed nodes that are not in the member list. It forgets
+// addressesToRejoin returns the sorted addresses of the seeds and departed nodes that are not in the member list. It forgets
 // nodes that departed more than lostFor ago.
-func (c *Cluster) missingAddresses(seeds []string, now time.Time) []string {
+func (c *Cluster) addressesToRejoin(seeds []string, now time.Time) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	present := map[string]bool{c.addr: true}
@@ -121,9 +121,9 @@ func (c *Cluster) missingAddresses(seeds []string, now time.Time) []string {
 	return slices.Compact(out)
 }
 
-// seeds resolves Config.Join to "ip:port" addresses, excluding this node. If some names do not resolve, it returns the
+// resolveSeeds resolves Config.Join to "ip:port" addresses, excluding this node. If some names do not resolve, it returns the
 // other addresses together with an error.
-func (c *Cluster) seeds(ctx context.Context) ([]string, error) {
+func (c *Cluster) resolveSeeds(ctx context.Context) ([]string, error) {
 	var out []string
 	var errs error
 	for _, seed := range c.cfg.Join {

@@ -42,7 +42,7 @@ func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	}
 	m, err := decodeMemberMetadata(n.Name, n.Meta)
 	if err == nil {
-		err = d.checkProtocols(m)
+		err = d.checkProtocolVersions(m)
 	}
 	if err == nil {
 		return nil
@@ -71,7 +71,7 @@ func (d *memberlistDelegate) NotifyMerge(peers []*memberlist.Node) error {
 		if err != nil {
 			continue // NotifyAlive reports unreadable metadata
 		}
-		if err := d.checkProtocols(m); err != nil {
+		if err := d.checkProtocolVersions(m); err != nil {
 			d.mu.Lock()
 			d.mergeErr = err
 			d.mu.Unlock()
@@ -81,8 +81,8 @@ func (d *memberlistDelegate) NotifyMerge(peers []*memberlist.Node) error {
 	return nil
 }
 
-// checkProtocols returns an error if a member shares no protocol version with this node.
-func (d *memberlistDelegate) checkProtocols(m Member) error {
+// checkProtocolVersions returns an error if a member shares no protocol version with this node.
+func (d *memberlistDelegate) checkProtocolVersions(m Member) error {
 	d.mu.Lock()
 	own := d.self.Protocols
 	d.mu.Unlock()
@@ -145,14 +145,14 @@ func (d *memberlistDelegate) NotifyLeave(n *memberlist.Node) {
 		}
 		delete(d.lost, oldest)
 	}
-	d.lost[n.Name] = lostMember{addr: n.Address(), at: time.Now()}
+	d.lost[n.Name] = departedMember{addr: n.Address(), at: time.Now()}
 	(*Cluster)(d).wakeWatchers()
 }
 
-// debugWriter forwards memberlist's log output at debug level.
-type debugWriter struct{ logger *slog.Logger }
+// memberlistLogWriter forwards memberlist's log output at debug level.
+type memberlistLogWriter struct{ logger *slog.Logger }
 
-func (w debugWriter) Write(p []byte) (int, error) {
+func (w memberlistLogWriter) Write(p []byte) (int, error) {
 	w.logger.Debug(string(bytes.TrimSpace(p)), "library", "memberlist")
 	return len(p), nil
 }

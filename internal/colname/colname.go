@@ -15,8 +15,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// foldedKey returns a key that is equal for all names that may match the same column.
-func foldedKey(name string) string {
+// matchKey returns a key that is equal for all names that may match the same column.
+func matchKey(name string) string {
 	if name = strings.TrimSpace(name); isASCII(name) {
 		return strings.ToLower(name)
 	}
@@ -30,12 +30,12 @@ func isASCII(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf })
 }
 
-// hasFoldedKey reports whether fold(name) is key. It allocates nothing for a name in ASCII.
-func hasFoldedKey(name, key string) bool {
+// hasMatchKey reports whether fold(name) is key. It allocates nothing for a name in ASCII.
+func hasMatchKey(name, key string) bool {
 	if isASCII(name) {
 		return strings.EqualFold(strings.TrimSpace(name), key)
 	}
-	return foldedKey(name) == key
+	return matchKey(name) == key
 }
 
 // Set is a set of column names. The zero value is empty. It is safe for concurrent use.
@@ -49,7 +49,7 @@ func NewSet(names ...string) Set {
 	s := Set{make(map[string]bool, len(names)), make(map[string][]string, len(names))}
 	for _, name := range names {
 		if !s.exact[name] {
-			key := foldedKey(name)
+			key := matchKey(name)
 			s.exact[name], s.folded[key] = true, append(s.folded[key], name)
 		}
 	}
@@ -61,7 +61,7 @@ func (s Set) Find(name string) (column string, ok bool) {
 	if s.exact[name] {
 		return name, true
 	}
-	alike := s.folded[foldedKey(name)]
+	alike := s.folded[matchKey(name)]
 	if len(alike) > 1 { // prefer simple case folding: MASSE matches masse, not maße
 		alike = slices.DeleteFunc(slices.Clone(alike), func(c string) bool { return !strings.EqualFold(c, name) })
 	}
@@ -71,8 +71,8 @@ func (s Set) Find(name string) (column string, ok bool) {
 	return name, false
 }
 
-// FromSchema returns the names of a schema's columns, in order.
-func FromSchema(schema *arrow.Schema) []string {
+// ListFromSchema returns the names of a schema's columns, in order.
+func ListFromSchema(schema *arrow.Schema) []string {
 	names := make([]string, schema.NumFields())
 	for i := range names {
 		names[i] = schema.Field(i).Name
@@ -84,8 +84,8 @@ func FromSchema(schema *arrow.Schema) []string {
 func Field(schema *arrow.Schema, name string) (f arrow.Field, ok bool) {
 	if !schema.HasField(name) {
 		var alike []string
-		for i, key := 0, foldedKey(name); i < schema.NumFields(); i++ {
-			if column := schema.Field(i).Name; hasFoldedKey(column, key) {
+		for i, key := 0, matchKey(name); i < schema.NumFields(); i++ {
+			if column := schema.Field(i).Name; hasMatchKey(column, key) {
 				alike = append(alike, column)
 			}
 		}

@@ -12,7 +12,7 @@ func TestRule(t *testing.T) {
 		fields = append(fields, arrow.Field{Name: name, Type: arrow.BinaryTypes.String})
 	}
 	schema := arrow.NewSchema(fields, nil)
-	set := NewSet(append(FromSchema(schema), "day")...)
+	set := NewSet(append(ListFromSchema(schema), "day")...)
 	for name, want := range map[string]string{
 		"day": "day", "DAY": "day", " Day\u00a0": "day", "gro\u0308ße": "Größe", "USER.PLAN": "user.Plan", "οδος": "ΟΔΟΣ",
 		"GRÖSSE": "Größe", "MASSE": "masse", "id": "id", "ID": "ID", "Id": "", "days": "", "d ay": "", "": "",

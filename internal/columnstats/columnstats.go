@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A Finding is an anomaly in the newest rows.
-type Finding struct {
+// A DataQualityFinding is an anomaly in the newest rows.
+type DataQualityFinding struct {
 	Kind   string // kind of finding: Column or Time
 	Column string
 	What   string // description for the user, in one sentence
@@ -51,7 +51,7 @@ type PresenceCounts struct {
 	alike  map[string]map[string]int
 	time   string          // name of the event-time column
 	late   []time.Duration // delay between each row's event time and its arrival; Add does not merge these delays
-	order  disorderCounter
+	order  outOfOrderRowCounter
 	others int                              // number of records of types that the job does not read
 	texts  map[string]*suspiciousTextCounts // by column
 
@@ -85,7 +85,7 @@ func (c *PresenceCounts) Count(p int, rows arrow.RecordBatch) {
 	c.rows += n
 	fields, has := rows.Schema().Fields(), make([][]bool, rows.NumCols())
 	for i, f := range fields {
-		has[i] = presenceMask(rows.Column(i))
+		has[i] = nonMissingMask(rows.Column(i))
 		for _, v := range has[i] {
 			if v {
 				c.values[f.Name]++
@@ -123,8 +123,8 @@ func (c *PresenceCounts) Count(p int, rows arrow.RecordBatch) {
 	}
 }
 
-// presenceMask reports for each row whether it has a value. An empty string counts as missing.
-func presenceMask(a arrow.Array) []bool {
+// nonMissingMask reports for each row whether it has a value. An empty string counts as missing.
+func nonMissingMask(a arrow.Array) []bool {
 	out := make([]bool, a.Len())
 	text, _ := a.(*array.String)
 	for i := range out {
@@ -156,8 +156,8 @@ func (c *PresenceCounts) RecordArrivalDelay(d time.Duration) { c.late = append(c
 // Rows returns the number of rows counted.
 func (c *PresenceCounts) Rows() int { return c.rows }
 
-// presentShare returns the fraction of c's rows that have a value in a column.
-func (c *PresenceCounts) presentShare(column string) float64 {
+// nonMissingFraction returns the fraction of c's rows that have a value in a column.
+func (c *PresenceCounts) nonMissingFraction(column string) float64 {
 	if c.rows == 0 {
 		return 0
 	}
@@ -165,10 +165,10 @@ func (c *PresenceCounts) presentShare(column string) float64 {
 }
 
 // Findings returns the anomalies in the newest rows, which c has counted, compared with the census of past rows.
-func (c *PresenceCounts) Findings(past *PresenceCounts) []Finding {
-	var out []Finding
+func (c *PresenceCounts) Findings(past *PresenceCounts) []DataQualityFinding {
+	var out []DataQualityFinding
 	column := func(name, format string, args ...any) {
-		out = append(out, Finding{Column, name, fmt.Sprintf(format, args...)})
+		out = append(out, DataQualityFinding{Column, name, fmt.Sprintf(format, args...)})
 	}
 	for _, name := range c.names {
 		if alike := c.alike[name]; len(alike) > 0 {
@@ -180,10 +180,10 @@ func (c *PresenceCounts) Findings(past *PresenceCounts) []Finding {
 		for _, n := range c.gone[name] {
 			gone += n
 		}
-		switch share := past.presentShare(name); {
+		switch share := past.nonMissingFraction(name); {
 		case gone >= minGoneRows && share*float64(gone) >= minExpectedValues:
 			instead := ""
-			if near := tidemill.Nearest(name, c.newColumns(past)); near != "" {
+			if near := tidemill.Nearest(name, c.newlyFilledColumns(past)); near != "" {
 				instead = fmt.Sprintf("; did %q take its place?", near)
 			}
 			column(name, "column %q has no value in the newest %d rows; before, %.3g %% of the rows had one%s", name, gone, 100*share, instead)
@@ -196,9 +196,9 @@ func (c *PresenceCounts) Findings(past *PresenceCounts) []Finding {
 	return slices.Concat(out, c.misreadRecordFindings(), c.eventTimeFindings())
 }
 
-// newColumns returns the columns that the job does not read and that have values in the newest rows but had none in the
+// newlyFilledColumns returns the columns that the job does not read and that have values in the newest rows but had none in the
 // past.
-func (c *PresenceCounts) newColumns(past *PresenceCounts) []string {
+func (c *PresenceCounts) newlyFilledColumns(past *PresenceCounts) []string {
 	var out []string
 	for _, name := range sortedKeys(c.values) {
 		if !slices.Contains(c.names, name) && past.values[name] == 0 {
@@ -209,24 +209,24 @@ func (c *PresenceCounts) newColumns(past *PresenceCounts) []string {
 }
 
 // eventTimeFindings reports event times that are implausibly far from their rows' arrival times.
-func (c *PresenceCounts) eventTimeFindings() []Finding {
+func (c *PresenceCounts) eventTimeFindings() []DataQualityFinding {
 	if f, ok := c.disorderFindings(); ok {
-		return []Finding{f}
+		return []DataQualityFinding{f}
 	}
 	if len(c.late) == 0 {
 		return nil
 	}
 	slices.Sort(c.late)
 	if f, ok := c.timeZoneFindings(); ok {
-		return []Finding{f}
+		return []DataQualityFinding{f}
 	}
 	ahead, _ := slices.BinarySearch(c.late, -clockSlack)
 	if ahead > 0 {
-		return []Finding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
+		return []DataQualityFinding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
 			"%d of the newest %d event times are later than the rows' arrival, by up to %s, and do not advance the watermark: check the producer's clock, the time zone and the column's unit", ahead, len(c.late), formatLongDuration(-c.late[0]))}}
 	}
 	if mid := c.late[len(c.late)/2]; mid > farPast+c.Expected {
-		return []Finding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
+		return []DataQualityFinding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
 			"the newest rows came %s after their event times: this is normal for historical data; for live events, check the column's unit and the producer's clock", formatLongDuration(mid))}}
 	}
 	return nil
@@ -234,10 +234,10 @@ func (c *PresenceCounts) eventTimeFindings() []Finding {
 
 // timeZoneFindings reports event times that differ from their rows' arrival by a time-zone offset. It uses the rows with the
 // shortest delay, because in a live stream these arrive almost at once, whereas other rows may have waited.
-func (c *PresenceCounts) timeZoneFindings() (Finding, bool) {
+func (c *PresenceCounts) timeZoneFindings() (DataQualityFinding, bool) {
 	const soon = 3 * time.Minute
 	if c.Near == nil {
-		return Finding{}, false
+		return DataQualityFinding{}, false
 	}
 	least := c.late[min(len(c.late)/50, 12)] // skip the few shortest delays, which may come from wrong clocks
 	hours := (least + clockSlack).Truncate(15 * time.Minute)
@@ -246,13 +246,13 @@ func (c *PresenceCounts) timeZoneFindings() (Finding, bool) {
 	}
 	steady := c.late[len(c.late)*9/10]-least < soon // unless the delay is steady, only offsets of whole hours are reported
 	if hours >= 0 && hours <= c.Expected || hours > 12*time.Hour || hours < -14*time.Hour || least-hours > soon || hours%time.Hour != 0 && !steady {
-		return Finding{}, false
+		return DataQualityFinding{}, false
 	}
 	side, by := "before", hours
 	if hours < 0 {
 		side, by = "after", -hours
 	}
-	return Finding{Kind: Time, Column: c.time, What: fmt.Sprintf(
+	return DataQualityFinding{Kind: Time, Column: c.time, What: fmt.Sprintf(
 		"the newest event times lie %s %s their rows' arrival. Column %q names no time zone and is read as UTC: if it holds local times, set the zone, as in time: {column: %s, zone: %s}", strings.Replace(strings.TrimSuffix(by.String(), "0s"), "h0m", "h", 1), side, c.time, c.time, c.Near(-hours))}, true
 }
 

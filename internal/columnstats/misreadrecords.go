@@ -34,24 +34,24 @@ func (c *PresenceCounts) countSuspiciousTexts(name string, column arrow.Array) {
 	}
 }
 
-// CountOtherRecordType counts a record of a type that the job does not read.
-func (c *PresenceCounts) CountOtherRecordType() { c.others++ }
+// CountRecordOfOtherType counts a record of a type that the job does not read.
+func (c *PresenceCounts) CountRecordOfOtherType() { c.others++ }
 
 // HasTooLittleData reports whether c has too little for any finding.
 func (c *PresenceCounts) HasTooLittleData() bool { return c.rows == 0 && c.others < minGoneRows }
 
-func (c *PresenceCounts) misreadRecordFindings() (out []Finding) {
+func (c *PresenceCounts) misreadRecordFindings() (out []DataQualityFinding) {
 	if c.rows == 0 && c.others >= minGoneRows {
-		out = append(out, Finding{Kind: Column, What: fmt.Sprintf("the newest %d records all have other types than stream.kafka.message: did a producer rename the type?", c.others)})
+		out = append(out, DataQualityFinding{Kind: Column, What: fmt.Sprintf("the newest %d records all have other types than stream.kafka.message: did a producer rename the type?", c.others)})
 	}
 	for _, name := range c.names {
 		switch t := c.texts[name]; {
 		case t == nil:
 		case t.placeholders > 0:
-			out = append(out, Finding{Column, name, fmt.Sprintf(
+			out = append(out, DataQualityFinding{Column, name, fmt.Sprintf(
 				"column %q holds Debezium's placeholder for an unchanged value in %d of the newest %d rows: in PostgreSQL, run ALTER TABLE … REPLICA IDENTITY FULL", name, t.placeholders, c.rows)})
-		case t.base64.LooksLikeDecimals():
-			out = append(out, Finding{Column, name, numtext.Base64Notice(name)})
+		case t.base64.LooksLikeEncodedDecimals():
+			out = append(out, DataQualityFinding{Column, name, numtext.Base64Notice(name)})
 		}
 	}
 	return out

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// disorderCounter counts the rows that are far out of time order.
-type disorderCounter struct {
+// outOfOrderRowCounter counts the rows that are far out of time order.
+type outOfOrderRowCounter struct {
 	rows, late int
 	furthest   time.Duration
 }
@@ -35,9 +35,9 @@ func (c *PresenceCounts) AddEventTimes(times []int64) {
 }
 
 // disorderFindings reports rows that are far out of time order.
-func (c *PresenceCounts) disorderFindings() (Finding, bool) {
+func (c *PresenceCounts) disorderFindings() (DataQualityFinding, bool) {
 	o := &c.order
-	return Finding{Kind: Time, Column: c.time, What: fmt.Sprintf(
+	return DataQualityFinding{Kind: Time, Column: c.time, What: fmt.Sprintf(
 		"%d of the newest %d rows are out of time order, by up to %s, so windows count too few rows: produce the rows in the order of column %q",
 		o.late, o.rows, formatLongDuration(o.furthest), c.time)}, o.late >= max(minLateRows, o.rows/lateShare)
 }

@@ -45,7 +45,7 @@ func TestRecordFindings(t *testing.T) {
 	}
 	c := New(nil, "")
 	for range minGoneRows {
-		c.CountOtherRecordType()
+		c.CountRecordOfOtherType()
 	}
 	if c.HasTooLittleData() || len(c.misreadRecordFindings()) != 1 {
 		t.Errorf("only other types: %v", c.misreadRecordFindings())

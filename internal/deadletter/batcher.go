@@ -40,7 +40,7 @@ func (b *Writer) NewBatcher(prefix string, after int64) *Batcher {
 // Add buffers the dead letter for the row at offset, and sends the buffer once it is full. row is nil if the row's
 // columns are not available.
 func (b *Batcher) Add(ctx context.Context, l Letter, row arrow.RecordBatch, offset int64) error {
-	if row != nil && Schema(b.to.schema, row.Schema()).NumFields() > b.to.schema.NumFields() {
+	if row != nil && TopicSchema(b.to.schema, row.Schema()).NumFields() > b.to.schema.NumFields() {
 		if err := b.Send(ctx); err != nil { // the buffered letters have the old schema, so send them first
 			return err
 		}
@@ -88,12 +88,12 @@ func (b *Batcher) Send(ctx context.Context) error {
 		return err
 	}
 	b.Sent, b.after = b.Sent+len(b.waiting), b.last
-	b.Drop()
+	b.DiscardBuffered()
 	return nil
 }
 
-// Drop discards the buffered letters.
-func (b *Batcher) Drop() {
+// DiscardBuffered discards the buffered letters.
+func (b *Batcher) DiscardBuffered() {
 	for _, r := range b.waiting {
 		r.Release()
 	}

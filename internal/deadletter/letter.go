@@ -86,11 +86,11 @@ func CheckReservedColumns(s *arrow.Schema) error {
 	return nil
 }
 
-// Schema returns the schema that a dead-letter topic needs in order to store a job's rows. The argument own is the
+// TopicSchema returns the schema that a dead-letter topic needs in order to store a job's rows. The argument own is the
 // schema of those rows. The argument topic is the dead-letter topic's current schema, or nil if it does not exist yet;
 // its columns keep their positions. If a column already exists with another type, a second column is added whose name
 // includes the type.
-func Schema(topic, own *arrow.Schema) *arrow.Schema {
+func TopicSchema(topic, own *arrow.Schema) *arrow.Schema {
 	var out []arrow.Field
 	if topic != nil {
 		out = append(out, topic.Fields()...)

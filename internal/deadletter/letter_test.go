@@ -56,13 +56,13 @@ func TestLetters(t *testing.T) {
 		default: // the column has another type in the topic
 			rec = row(mem, text, "1.5", "a")
 		}
-		topic := Schema(nil, own)
+		topic := TopicSchema(nil, own)
 		if !IsLetterSchema(topic) || CheckReservedColumns(topic) != nil || CheckReservedColumns(own) != nil {
 			rt.Fatal("a dead-letter topic is not known as one")
 		}
 		if rec != nil {
 			defer rec.Release()
-			wider := Schema(topic, rec.Schema())
+			wider := TopicSchema(topic, rec.Schema())
 			if _, err := rows.EvolveSchema(topic, wider); err != nil {
 				rt.Fatal(err)
 			}
@@ -87,14 +87,14 @@ func TestLetters(t *testing.T) {
 			}
 		}
 		// If a dead letter is rejected again, the dead_ columns are not added a second time.
-		if s := Schema(topic, topic); !s.Equal(topic) {
+		if s := TopicSchema(topic, topic); !s.Equal(topic) {
 			rt.Fatalf("schema of a letter's letter: %v", s)
 		}
 	})
 }
 
 func TestReadRefuses(t *testing.T) {
-	b := array.NewRecordBuilder(memory.DefaultAllocator, Schema(nil, own))
+	b := array.NewRecordBuilder(memory.DefaultAllocator, TopicSchema(nil, own))
 	defer b.Release()
 	for _, f := range b.Fields() {
 		f.AppendNull()

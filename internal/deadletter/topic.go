@@ -21,7 +21,7 @@ type Writer struct {
 func Open(ctx context.Context, stream source.Stream, name string, own *arrow.Schema) (*Writer, error) {
 	topic, err := stream.Create(ctx, name, 0, nil)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		topic, err = stream.Create(ctx, name, 1, Schema(nil, own))
+		topic, err = stream.Create(ctx, name, 1, TopicSchema(nil, own))
 	}
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (b *Writer) addMissingColumns(ctx context.Context, row arrow.RecordBatch) e
 	if row == nil {
 		return nil
 	}
-	want := Schema(b.schema, row.Schema())
+	want := TopicSchema(b.schema, row.Schema())
 	if want.NumFields() <= b.schema.NumFields() {
 		return nil
 	}

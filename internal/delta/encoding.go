@@ -9,13 +9,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// header is the JSON at the start of an encoded Delta. It holds the metadata and the lengths of the arrays that follow.
-type header struct {
-	Facts
-	Tables     []tableHeader `json:"tables,omitempty"`
-	Blocks     []blockHeader `json:"blocks,omitempty"`
-	Transforms int           `json:"transforms,omitempty"` // length of Delta.Transforms, in bytes
-	Expected   int           `json:"expected,omitempty"`   // number of values in Delta.Expected
+// encodingHeader is the JSON at the start of an encoded Delta. It holds the metadata and the lengths of the arrays that follow.
+type encodingHeader struct {
+	Metadata
+	Tables     []tableHeader       `json:"tables,omitempty"`
+	Blocks     []tensorBlockHeader `json:"blocks,omitempty"`
+	Transforms int                 `json:"transforms,omitempty"` // length of Delta.Transforms, in bytes
+	Expected   int                 `json:"expected,omitempty"`   // number of values in Delta.Expected
 }
 
 type tableHeader struct {
@@ -25,7 +25,7 @@ type tableHeader struct {
 	Held []int64 `json:"held,omitempty"`
 }
 
-type blockHeader struct {
+type tensorBlockHeader struct {
 	Tensor int `json:"tensor"`
 	Block  int `json:"block"`
 	Values int `json:"values"`
@@ -33,12 +33,12 @@ type blockHeader struct {
 
 // AppendBinary appends the encoding of d to b. The format is in docs/format/delta.md.
 func (d *Delta) AppendBinary(b []byte) ([]byte, error) {
-	h := header{Facts: d.Facts, Transforms: len(d.Transforms), Expected: len(d.Expected)}
+	h := encodingHeader{Metadata: d.Metadata, Transforms: len(d.Transforms), Expected: len(d.Expected)}
 	for _, t := range d.Tables {
 		h.Tables = append(h.Tables, tableHeader{t.Dim, len(t.IDs), len(t.Gone), t.Held})
 	}
 	for _, k := range d.Blocks {
-		h.Blocks = append(h.Blocks, blockHeader{k.Tensor, k.Block, len(k.Values)})
+		h.Blocks = append(h.Blocks, tensorBlockHeader{k.Tensor, k.Block, len(k.Values)})
 	}
 	head, err := json.Marshal(&h)
 	if err != nil {
@@ -82,12 +82,12 @@ func Decode(b []byte) (*Delta, error) {
 		return bad("%d bytes are too few for its header", len(b))
 	}
 	n := int(binary.LittleEndian.Uint32(b))
-	var h header
+	var h encodingHeader
 	if err := json.Unmarshal(b[4:4+n], &h); err != nil {
 		return bad("its header: %v", err)
 	}
 	r := arrayDecoder{left: b[4+n:]}
-	d := &Delta{Facts: h.Facts, Tables: make([]Table, len(h.Tables)), Blocks: make([]Block, len(h.Blocks))}
+	d := &Delta{Metadata: h.Metadata, Tables: make([]Table, len(h.Tables)), Blocks: make([]Block, len(h.Blocks))}
 	for i, t := range h.Tables {
 		if t.Dim < 1 || t.Dim > maxDim {
 			return bad("table %d has rows of %d values", i, t.Dim)
@@ -97,7 +97,7 @@ func Decode(b []byte) (*Delta, error) {
 	for i, k := range h.Blocks {
 		d.Blocks[i] = Block{k.Tensor, k.Block, r.floats(k.Values, 1)}
 	}
-	d.Transforms = r.take(h.Transforms, 1)
+	d.Transforms = r.nextBytes(h.Transforms, 1)
 	d.Expected = r.floats(h.Expected, 1)
 	if r.short || len(r.left) > 0 {
 		return bad("its size does not match its header")
@@ -114,7 +114,7 @@ type arrayDecoder struct {
 	short bool
 }
 
-func (r *arrayDecoder) take(n, size int) []byte {
+func (r *arrayDecoder) nextBytes(n, size int) []byte {
 	if r.short || n < 0 || n > len(r.left)/size {
 		r.short = true
 		return nil
@@ -125,7 +125,7 @@ func (r *arrayDecoder) take(n, size int) []byte {
 }
 
 func (r *arrayDecoder) ids(n int) []uint64 {
-	b := r.take(n, 8)
+	b := r.nextBytes(n, 8)
 	if len(b) == 0 {
 		return nil
 	}
@@ -137,7 +137,7 @@ func (r *arrayDecoder) ids(n int) []uint64 {
 }
 
 func (r *arrayDecoder) floats(n, dim int) []float32 {
-	b := r.take(n, 4*dim)
+	b := r.nextBytes(n, 4*dim)
 	if len(b) == 0 {
 		return nil
 	}

@@ -36,7 +36,7 @@ func isPredictionCorrect(task string, y float64, p []float64) bool {
 
 // lossAndAccuracy returns the mean loss and the accuracy of answers. A row without an answer gets the baseline's prediction.
 func lossAndAccuracy(label *tidemill.LabelSpec, labels []float64, answers [][]float32) (loss, accuracy float64) {
-	constant, n := predict.NewConstantBaseline(label, labels).Means(), 0.0
+	constant, n := predict.NewConstantBaseline(label, labels).UnsmoothedMeans(), 0.0
 	p := make([]float64, len(constant))
 	for i, y := range labels {
 		if y != y {
@@ -55,9 +55,9 @@ func lossAndAccuracy(label *tidemill.LabelSpec, labels []float64, answers [][]fl
 	return loss / max(1, n), accuracy / max(1, n)
 }
 
-// LagTracker collects the lag of each row. The lag is the number of later rows that were appended before a version trained
+// RowLagTracker collects the lag of each row. The lag is the number of later rows that were appended before a version trained
 // on that row began to serve.
-type LagTracker struct {
+type RowLagTracker struct {
 	known int64 // number of rows that a serving version has been trained on
 	of    []lagSample
 }
@@ -66,7 +66,7 @@ type lagSample struct{ rows, behind int64 }
 
 // RecordProgress records the progress of the serving version. The argument cut is the number of rows that the version was trained
 // on, and the second argument is the number of rows in the topic at that time.
-func (l *LagTracker) RecordProgress(cut, there int64) {
+func (l *RowLagTracker) RecordProgress(cut, there int64) {
 	for ; l.known < min(cut, there); l.known++ {
 		behind := there - l.known - 1
 		if n := len(l.of); n > 0 && l.of[n-1].behind == behind {
@@ -79,7 +79,7 @@ func (l *LagTracker) RecordProgress(cut, there int64) {
 
 // Quantile returns a quantile of the lag over all rows. It returns nil if the quantile falls among the rows that no
 // serving version was trained on.
-func (l *LagTracker) Quantile(q float64, all int64) *int64 {
+func (l *RowLagTracker) Quantile(q float64, all int64) *int64 {
 	sorted := slices.Clone(l.of)
 	slices.SortFunc(sorted, func(a, b lagSample) int { return int(a.behind - b.behind) })
 	left := int64(q * float64(all))

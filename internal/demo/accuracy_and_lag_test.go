@@ -9,7 +9,7 @@ import (
 
 // A row's lag is measured at the first serving version that was trained on it, even if an older version serves later.
 func TestBehind(t *testing.T) {
-	var b LagTracker
+	var b RowLagTracker
 	b.RecordProgress(0, 10)  // no row has been trained on yet
 	b.RecordProgress(4, 10)  // rows 0 to 3 have the lags 9 to 6
 	b.RecordProgress(2, 12)  // an older version serves again

@@ -112,7 +112,7 @@ type Result struct {
 // ServedPrediction is serving's answer to one row.
 type ServedPrediction struct {
 	Version    int64
-	Cut        string // offsets that live updates had reached, as in oipclient.Answer
+	Cut        string // offsets that live updates had reached, as in oipclient.PredictionResponse
 	Prediction float32
 }
 
@@ -123,19 +123,19 @@ type demoRun struct {
 	job   *spec.Document
 
 	mu       sync.Mutex
-	appended []appendTime // times of the appends, in ascending order of offset
+	appended []timedAppend // times of the appends, in ascending order of offset
 	live     []servingStartEvent
 	served   []ServedPrediction
 	labels   []float64
 	answers  [][]float32 // served prediction of each row; nil if no version answered
 	newest   [][]float32 // the newest version's prediction of each row; nil if there was no version
-	behind   LagTracker
+	behind   RowLagTracker
 	requests int64
 	failed   int64
 	firstErr string
 }
 
-type appendTime struct {
+type timedAppend struct {
 	next int64 // end offset of the append
 	at   time.Time
 }
@@ -150,7 +150,7 @@ type servingStartEvent struct {
 func Run(ctx context.Context, cfg Config) (*Result, error) {
 	in := cfg.Stream
 	if in == nil {
-		of, free, err := cfg.Workload.openRowsAndJob()
+		of, free, err := cfg.Workload.openStream()
 		if err != nil {
 			return nil, err
 		}
@@ -217,7 +217,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 			r.watchProgress(watch, n, start)
 		}()
 		defer func() { stopWatch(); <-watched }()
-		each := chunkContext{n: n, topic: topic, client: oipclient.New(conn), columns: requestColumns(m, in.Schema), labels: in.Labels, start: start}
+		each := predictAndAppendDeps{n: n, topic: topic, client: oipclient.New(conn), columns: requestColumns(m, in.Schema), labels: in.Labels, start: start}
 		each.newest = newUngatedPredictor(n.Bucket(), r.model, m.Memory)
 		fctx, unfollow := context.WithCancel(gctx)
 		followed := make(chan error, 1)
@@ -278,8 +278,8 @@ func (r *demoRun) onServingStart(_ string, version int64, cut tidemill.Cut, at t
 	r.live = append(r.live, servingStartEvent{version, cut.Rows(), at})
 }
 
-// chunkContext holds the objects that replay needs for every chunk of rows.
-type chunkContext struct {
+// predictAndAppendDeps holds the objects that replay needs for every chunk of rows.
+type predictAndAppendDeps struct {
 	n       *node.Node
 	topic   source.Topic
 	client  *oipclient.Client
@@ -290,7 +290,7 @@ type chunkContext struct {
 }
 
 // predictThenAppend requests predictions for a chunk of rows, and then appends the chunk.
-func (r *demoRun) predictThenAppend(ctx context.Context, e *chunkContext, rec arrow.RecordBatch) error {
+func (r *demoRun) predictThenAppend(ctx context.Context, e *predictAndAppendDeps, rec arrow.RecordBatch) error {
 	due := e.start.Add(time.Duration(float64(len(r.served)) / float64(r.cfg.Rate) * float64(time.Second)))
 	if d := time.Until(due); d > 0 && !retry.Sleep(ctx, d) {
 		return ctx.Err()
@@ -332,7 +332,7 @@ func (r *demoRun) predictThenAppend(ctx context.Context, e *chunkContext, rec ar
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.appended = append(r.appended, appendTime{rng.Next, time.Now()})
+	r.appended = append(r.appended, timedAppend{rng.Next, time.Now()})
 	r.recordLag()
 	r.served = append(r.served, served...)
 	r.answers, r.newest = append(r.answers, answers...), append(r.newest, newest...)
@@ -381,7 +381,7 @@ func (r *demoRun) reportProgress(ctx context.Context, n *node.Node, start time.T
 		Requests: r.requests, Failed: r.failed,
 	}
 	if k := len(r.live); k > 0 {
-		p.Freshest = r.freshnessSeconds(r.live[k-1])
+		p.Freshest = r.appendToServeSeconds(r.live[k-1])
 	}
 	r.mu.Unlock()
 	r.cfg.Progress(p)
@@ -427,10 +427,10 @@ func (r *demoRun) awaitLastChampion(ctx context.Context, n *node.Node) error {
 	}
 }
 
-// freshnessSeconds returns the seconds from the append of a version's newest event until the version served. The caller holds
+// appendToServeSeconds returns the seconds from the append of a version's newest event until the version served. The caller holds
 // r.mu.
-func (r *demoRun) freshnessSeconds(e servingStartEvent) float64 {
-	i, _ := slices.BinarySearchFunc(r.appended, e.cut, func(s appendTime, cut int64) int {
+func (r *demoRun) appendToServeSeconds(e servingStartEvent) float64 {
+	i, _ := slices.BinarySearchFunc(r.appended, e.cut, func(s timedAppend, cut int64) int {
 		if s.next < cut {
 			return -1
 		}
@@ -476,7 +476,7 @@ func (r *demoRun) result(ctx context.Context, n *node.Node, start time.Time) (*R
 	wentLive := map[int64]float64{}
 	for _, e := range r.live {
 		if _, known := wentLive[e.version]; !known { // later events of the same version are live updates
-			wentLive[e.version] = r.freshnessSeconds(e)
+			wentLive[e.version] = r.appendToServeSeconds(e)
 		}
 	}
 	for _, v := range versions {
@@ -494,13 +494,13 @@ func (r *demoRun) result(ctx context.Context, n *node.Node, start time.Time) (*R
 	res.NewestLogLoss, res.NewestAccuracy = lossAndAccuracy(label, r.labels, r.newest)
 	r.recordLag()
 	res.BehindP50, res.BehindP90 = r.behind.Quantile(0.5, int64(len(r.served))), r.behind.Quantile(0.9, int64(len(r.served)))
-	res.FreshnessP50, res.FreshnessP90 = r.freshnessQuantile(0.5), r.freshnessQuantile(0.9)
+	res.FreshnessP50, res.FreshnessP90 = r.appendToServeQuantile(0.5), r.appendToServeQuantile(0.9)
 	return res, nil
 }
 
-// freshnessQuantile returns a quantile of the freshness of all examples. It returns nil if the quantile falls among the examples
+// appendToServeQuantile returns a quantile of the freshness of all examples. It returns nil if the quantile falls among the examples
 // that no serving version was trained on. The caller holds r.mu.
-func (r *demoRun) freshnessQuantile(q float64) *float64 {
+func (r *demoRun) appendToServeQuantile(q float64) *float64 {
 	if len(r.appended) == 0 {
 		return nil
 	}

@@ -43,7 +43,7 @@ func checkFigures(r io.Reader) ([]string, error) {
 	if err := json.NewDecoder(r).Decode(&res); err != nil {
 		return nil, fmt.Errorf("the input is not a demo result: %w", err)
 	}
-	w, err := Find(res.Demo)
+	w, err := FindWorkload(res.Demo)
 	if err != nil {
 		return nil, err
 	}

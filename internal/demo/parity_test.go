@@ -32,7 +32,7 @@ func TestServedIsWhatWasPublished(t *testing.T) {
 			if name == "power" {
 				testrun.SkipUnlessSlow(t, "a second demo")
 			}
-			w, err := Find(name)
+			w, err := FindWorkload(name)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -63,7 +63,7 @@ func TestServedIsWhatWasPublished(t *testing.T) {
 
 // checkParity recomputes every served prediction from its version's files.
 func checkParity(ctx context.Context, t *testing.T, n *node.Node, w Workload, r *Result) error {
-	in, doc, err := w.read()
+	in, doc, err := w.loadRowsAndSpec()
 	if err != nil {
 		return err
 	}

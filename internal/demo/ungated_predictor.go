@@ -34,7 +34,7 @@ const pollInterval = 50 * time.Millisecond
 func newUngatedPredictor(store *blob.Bucket, name string, memory *windowed.Plan) *ungatedPredictor {
 	n := &ungatedPredictor{store: store, model: name, windows: memory}
 	if memory != nil {
-		n.pages = memory.Pages()
+		n.pages = memory.NewPages()
 	}
 	return n
 }

@@ -20,9 +20,9 @@ type Stream struct {
 	Labels func(rows arrow.RecordBatch) ([]float64, error)
 }
 
-// openRowsAndJob returns the workload's rows and job, and a function that releases them.
-func (w Workload) openRowsAndJob() (*Stream, func(), error) {
-	rows, doc, err := w.read()
+// openStream returns the workload's rows and job, and a function that releases them.
+func (w Workload) openStream() (*Stream, func(), error) {
+	rows, doc, err := w.loadRowsAndSpec()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -61,7 +61,7 @@ func requestColumns(m *model.Model, schema *arrow.Schema) []string {
 		add(c.Name)
 	}
 	if m.Memory != nil {
-		for _, f := range append(m.Memory.Needs(), m.Memory.TimeFields()...) {
+		for _, f := range append(m.Memory.Needs(), m.Memory.EventTimeColumns()...) {
 			add(f.Name)
 		}
 	}

@@ -32,8 +32,8 @@ func Workloads() []Workload {
 	}
 }
 
-// Find returns the workload with the given name, or the default one if name is empty.
-func Find(name string) (Workload, error) {
+// FindWorkload returns the workload with the given name, or the default one if name is empty.
+func FindWorkload(name string) (Workload, error) {
 	var names []string
 	for _, w := range Workloads() {
 		if name == "" || w.Name == name {
@@ -48,8 +48,8 @@ func Find(name string) (Workload, error) {
 	return Workload{}, tidemill.Invalid("unknown demo %q", hint, name)
 }
 
-// read opens the workload's rows and job.
-func (w Workload) read() (file.Rows, *spec.Document, error) {
+// loadRowsAndSpec opens the workload's rows and job.
+func (w Workload) loadRowsAndSpec() (file.Rows, *spec.Document, error) {
 	y, err := examples.FS.ReadFile(w.Job)
 	if err != nil {
 		return nil, nil, err

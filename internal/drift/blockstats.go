@@ -9,13 +9,13 @@ import (
 // columnValue is the value of one column in one row.
 type columnValue struct {
 	missing bool
-	x       float64 // the number, or the result of normalizedLength for a text
+	x       float64 // the number, or the result of lengthCollapsingDigits for a text
 	word    uint64  // hash of a text; 0 for numbers
 	text    string  // the text itself, which points into the batch's memory
 }
 
-// A initialValue is one of the first values of a column, from which the bins are derived. x is NaN for a missing value.
-type initialValue struct {
+// A binningSample is one of the first values of a column, from which the bins are derived. x is NaN for a missing value.
+type binningSample struct {
 	x    float64
 	word uint64
 }
@@ -58,13 +58,13 @@ const (
 // is collected separately for each shift.
 var bets = [...]float64{1, 2, 4, -1, -2, -4}
 
-// A blockStats holds the statistics of one column and compares each new block with them.
-type blockStats struct {
+// A columnBlockStats holds the statistics of one column and compares each new block with them.
+type columnBlockStats struct {
 	block         int     // number of rows per block
 	learn         int     // number of initial blocks from which the bins are derived
 	priorVariance float64 // variance that is assumed for each share before any has been measured
 
-	learned     []initialValue    // initial values, kept until the bins are known
+	learned     []binningSample   // initial values, kept until the bins are known
 	sampleTexts map[uint64]string // texts of the initial values by hash, for up to knownWords words
 	edges       []float64
 	words       map[uint64]int // index in names of each frequent word, by hash
@@ -81,39 +81,39 @@ type blockStats struct {
 	sum, present    float64
 	low, high       float64 // range of the numbers in the current block
 	mean            float64 // moving average of the numbers in earlier blocks
-	shares          []shareStats
+	shares          []rowFractionStats
 	waiting         [][]float64 // deviations of the shares in the last blocks, not yet included in the variance
 	blocks, caution float64
 }
 
-// A shareStats holds the history of one fraction of rows, on a scale on which its sampling variance is always 1.
-type shareStats struct {
+// A rowFractionStats holds the history of one fraction of rows, on a scale on which its sampling variance is always 1.
+type rowFractionStats struct {
 	mean, variance, maxDeviation float64
 	evidence                     [len(bets)]float64
 }
 
-// typicalDeviation returns the normal deviation of a tracked fraction from its mean. Changes are measured in this unit.
-func (s *blockStats) typicalDeviation(h *shareStats) float64 {
+// typicalFractionDeviation returns the normal deviation of a tracked fraction from its mean. Changes are measured in this unit.
+func (s *columnBlockStats) typicalFractionDeviation(h *rowFractionStats) float64 {
 	return max(math.Sqrt(max(h.variance, minVariance*s.caution)), h.maxDeviation/largestDeviationUnits)
 }
 
 // add adds a row. At the end of a block it returns the strongest change with its evidence, and otherwise nil.
-func (s *blockStats) add(v columnValue) *shareChange {
+func (s *columnBlockStats) add(v columnValue) *rowFractionChange {
 	if s.shares == nil {
-		s.addInitialValue(v)
+		s.addBinningSample(v)
 		return nil
 	}
 	s.countRow(v)
 	if s.rows < s.block {
 		return nil
 	}
-	c := s.compareBlock()
+	c := s.compareWithEarlierBlocks()
 	s.clear()
 	return c
 }
 
-// addInitialValue stores one of the initial values, and derives the bins once there are enough.
-func (s *blockStats) addInitialValue(v columnValue) {
+// addBinningSample stores one of the initial values, and derives the bins once there are enough.
+func (s *columnBlockStats) addBinningSample(v columnValue) {
 	if s.sampleTexts == nil {
 		s.sampleTexts = map[uint64]string{}
 	}
@@ -122,13 +122,13 @@ func (s *blockStats) addInitialValue(v columnValue) {
 	} else if _, ok := s.sampleTexts[v.word]; v.text != "" && !ok && len(s.sampleTexts) < knownWords {
 		s.sampleTexts[v.word] = strings.Clone(v.text[:min(len(v.text), 40)])
 	}
-	if s.learned = append(s.learned, initialValue{v.x, v.word}); len(s.learned) == s.learn*s.block {
+	if s.learned = append(s.learned, binningSample{v.x, v.word}); len(s.learned) == s.learn*s.block {
 		s.initBins()
 	}
 }
 
 // initBins derives the bins and the initial statistics from the stored initial values.
-func (s *blockStats) initBins() {
+func (s *columnBlockStats) initBins() {
 	var numbers []float64
 	often := map[uint64]int{}
 	s.known, s.words, s.names = map[uint64]struct{}{}, map[uint64]int{}, nil
@@ -146,7 +146,7 @@ func (s *blockStats) initBins() {
 		if v.word != 0 {
 			s.texts = true
 			often[v.word]++
-			s.recordWord(v.word)
+			s.recordWordIfNew(v.word)
 		}
 	}
 	end := append([]float64(nil), numbers[len(numbers)-len(numbers)/s.learn:]...)
@@ -190,7 +190,7 @@ func (s *blockStats) initBins() {
 	if s.trends {
 		n = missing + 1
 	}
-	s.count, s.shares = make([]float64, n), make([]shareStats, n)
+	s.count, s.shares = make([]float64, n), make([]rowFractionStats, n)
 	learned := s.learned
 	s.learned, s.sampleTexts, s.waiting, s.blocks, s.mean = nil, nil, nil, priorBlocks, 0
 	s.clear()
@@ -202,12 +202,12 @@ func (s *blockStats) initBins() {
 			continue
 		}
 		for k := range s.shares {
-			x := s.stabilizedShare(k)
+			x := s.varianceStabilizedFraction(k)
 			s.shares[k].mean += x / blocks
 			squares[k] += x * x
 		}
 		if s.texts && !s.ids { // at first all words are new, so use only the last block's share of new words
-			s.shares[n-1].mean = s.stabilizedShare(n - 1)
+			s.shares[n-1].mean = s.varianceStabilizedFraction(n - 1)
 		}
 		s.mean += s.blockMean() / blocks
 		s.clear()
@@ -219,8 +219,8 @@ func (s *blockStats) initBins() {
 	}
 }
 
-// recordWord records a word, and reports whether it is new. It returns false once knownWords words are recorded.
-func (s *blockStats) recordWord(word uint64) bool {
+// recordWordIfNew records a word, and reports whether it is new. It returns false once knownWords words are recorded.
+func (s *columnBlockStats) recordWordIfNew(word uint64) bool {
 	if _, ok := s.known[word]; ok || len(s.known) == knownWords {
 		return false
 	}
@@ -229,7 +229,7 @@ func (s *blockStats) recordWord(word uint64) bool {
 }
 
 // countRow adds a row to the counts of the current block.
-func (s *blockStats) countRow(v columnValue) {
+func (s *columnBlockStats) countRow(v columnValue) {
 	s.rows++
 	if v.missing {
 		s.count[missing]++
@@ -259,21 +259,21 @@ func (s *blockStats) countRow(v columnValue) {
 	at = bins + 2*len(s.edges) + 1
 	if k, ok := s.words[v.word]; ok {
 		s.count[at+k]++
-	} else if s.recordWord(v.word) {
+	} else if s.recordWordIfNew(v.word) {
 		s.count[at+len(s.names)+1]++
 	} else {
 		s.count[at+len(s.names)]++
 	}
 }
 
-func (s *blockStats) clear() {
+func (s *columnBlockStats) clear() {
 	clear(s.count)
 	s.rows, s.sum, s.present, s.low, s.high = 0, 0, 0, math.Inf(1), math.Inf(-1)
 }
 
-// stabilizedShare returns the k-th tracked fraction of the current block, transformed so that its sampling error is 1 whatever
+// varianceStabilizedFraction returns the k-th tracked fraction of the current block, transformed so that its sampling error is 1 whatever
 // its value.
-func (s *blockStats) stabilizedShare(k int) float64 {
+func (s *columnBlockStats) varianceStabilizedFraction(k int) float64 {
 	return stabilizeVariance(s.count[k]/float64(s.rows), s.rows)
 }
 
@@ -282,22 +282,22 @@ func stabilizeVariance(share float64, rows int) float64 {
 }
 
 // blockMean returns the mean of the current block, or the mean of earlier blocks if this one has no values.
-func (s *blockStats) blockMean() float64 {
+func (s *columnBlockStats) blockMean() float64 {
 	if s.present == 0 {
 		return s.mean
 	}
 	return s.sum / s.present
 }
 
-// compareBlock compares the current block with earlier blocks, and updates the evidence and the moving averages.
-func (s *blockStats) compareBlock() *shareChange {
+// compareWithEarlierBlocks compares the current block with earlier blocks, and updates the evidence and the moving averages.
+func (s *columnBlockStats) compareWithEarlierBlocks() *rowFractionChange {
 	strayed := make([]float64, len(s.shares))
 	s.caution = max(1, s.caution*cautionDecay)
 	total, sums := 0.0, make([]float64, len(s.shares))
 	for k := range s.shares {
 		h := &s.shares[k]
-		strayed[k] = s.stabilizedShare(k) - h.mean
-		z := min(max(strayed[k]/s.typicalDeviation(h), -clip), clip)
+		strayed[k] = s.varianceStabilizedFraction(k) - h.mean
+		z := min(max(strayed[k]/s.typicalFractionDeviation(h), -clip), clip)
 		for i, b := range bets {
 			h.evidence[i] = min(maxEvidence, (h.evidence[i]+1)*math.Exp(b*z-b*b/2))
 			sums[k] += h.evidence[i] / float64(len(bets))
@@ -306,11 +306,11 @@ func (s *blockStats) compareBlock() *shareChange {
 	}
 	reported, strongest := 0, slices.Max(sums)
 	for k, sum := range sums { // among shares with similar evidence, report the one that is easiest to understand
-		if sum > strongest/10 && (sums[reported] <= strongest/10 || s.explanationRank(k) > s.explanationRank(reported)) {
+		if sum > strongest/10 && (sums[reported] <= strongest/10 || s.fractionReportPriority(k) > s.fractionReportPriority(reported)) {
 			reported = k
 		}
 	}
-	c := s.compareShare(reported)
+	c := s.compareFractionWithPast(reported)
 	c.evidence = total
 	if s.waiting = append(s.waiting, strayed); len(s.waiting) > varianceDelay {
 		s.blocks = min(s.blocks+1, varianceBlocks)
@@ -333,8 +333,8 @@ func (s *blockStats) compareBlock() *shareChange {
 	return c
 }
 
-// explanationRank ranks the k-th tracked fraction by how well it explains a change to a user. A higher rank is better.
-func (s *blockStats) explanationRank(k int) int {
+// fractionReportPriority ranks the k-th tracked fraction by how well it explains a change to a user. A higher rank is better.
+func (s *columnBlockStats) fractionReportPriority(k int) int {
 	switch words := bins + 2*len(s.edges) + 1; {
 	case k == missing:
 		return 5
@@ -352,7 +352,7 @@ func (s *blockStats) explanationRank(k int) int {
 
 // resetAfterAlarm starts to learn the column from scratch after an alarm. It makes the next alarm harder to raise, because a
 // column that has changed once may change back.
-func (s *blockStats) resetAfterAlarm() {
+func (s *columnBlockStats) resetAfterAlarm() {
 	s.shares, s.caution = nil, min(cautionFactor*s.caution, maxCaution)
-	s.learned = make([]initialValue, 0, s.learn*s.block)
+	s.learned = make([]binningSample, 0, s.learn*s.block)
 }

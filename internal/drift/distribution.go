@@ -17,7 +17,7 @@ type DistributionChange struct {
 
 // distribution returns a column's distribution before the change c and in the block that showed it. It must be called
 // before the alarm resets the monitor.
-func (m *columnMonitor) distribution(column string, c *shareChange) *DistributionChange {
+func (m *columnMonitor) distribution(column string, c *rowFractionChange) *DistributionChange {
 	reference := m.quiet.shares // Use the copy from before the change, because the current moving averages have already moved towards it.
 	if len(reference) != len(c.counts) {
 		reference = m.shares

@@ -78,7 +78,7 @@ func New(columns []string, label string, partitions int) *Watch {
 // lacks counts as missing in all its rows.
 func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 	var raised []Alarm
-	raise := func(s *columnMonitor, c *shareChange, column string, at int) {
+	raise := func(s *columnMonitor, c *rowFractionChange, column string, at int) {
 		if c == nil || c.evidence < evidencePerColumn*float64(max(minColumns, len(w.series)+1)) {
 			return
 		}
@@ -87,16 +87,16 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 			return
 		}
 		d := s.distribution(column, c)
-		if !s.handleChange(c) {
+		if !s.relearnAndDecideAlarm(c) {
 			return
 		}
-		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.describe(column, w.Unit), Row: w.rows + int64(at) + 1, Distribution: d})
+		raised = append(raised, Alarm{Column: column, Kind: c.alarmKind(column), What: c.describe(column, w.Unit), Row: w.rows + int64(at) + 1, Distribution: d})
 	}
 	for i, name := range w.columns {
 		s := w.series[i]
 		read := func(int) columnValue { return columnValue{missing: true} }
 		if at := batch.Schema().FieldIndices(name); len(at) > 0 {
-			read = valueReader(batch.Column(at[0]))
+			read = columnValueReader(batch.Column(at[0]))
 		}
 		for row := range int(batch.NumRows()) {
 			raise(s, s.add(read(row)), name, row)
@@ -116,8 +116,8 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 // Alarms returns the active alarms, in the order in which they were raised.
 func (w *Watch) Alarms() []Alarm { return slices.Clone(w.alarms) }
 
-// valueReader returns a function that reads the value of col in a given row.
-func valueReader(col arrow.Array) func(row int) columnValue {
+// columnValueReader returns a function that reads the value of col in a given row.
+func columnValueReader(col arrow.Array) func(row int) columnValue {
 	number := func(at func(int) float64) func(int) columnValue {
 		return func(i int) columnValue {
 			if col.IsNull(i) || math.IsNaN(at(i)) {
@@ -170,7 +170,7 @@ func valueReader(col arrow.Array) func(row int) columnValue {
 		if startsWithDate(t) { // dates always change too, so they are treated like timestamps
 			return columnValue{}
 		}
-		return columnValue{x: float64(normalizedLength(t)), word: xxh3.HashString(t), text: t}
+		return columnValue{x: float64(lengthCollapsingDigits(t)), word: xxh3.HashString(t), text: t}
 	}
 }
 
@@ -183,9 +183,9 @@ func startsWithDate(text string) bool {
 	return err == nil
 }
 
-// A shareChange describes the tracked fraction of rows (the share) that deviates most from its history at the end of a block
+// A rowFractionChange describes the tracked fraction of rows (the share) that deviates most from its history at the end of a block
 // of rows.
-type shareChange struct {
+type rowFractionChange struct {
 	evidence      float64
 	share         int
 	now, was      float64 // fraction of rows that the share counts, in this block and in earlier blocks
@@ -200,10 +200,10 @@ type shareChange struct {
 	counts []float64 // the block's row counts, indexed by share
 }
 
-// compareShare compares the k-th tracked fraction of rows in the current block with its history.
-func (s *blockStats) compareShare(k int) *shareChange {
+// compareFractionWithPast compares the k-th tracked fraction of rows in the current block with its history.
+func (s *columnBlockStats) compareFractionWithPast(k int) *rowFractionChange {
 	n := float64(s.rows)
-	c := &shareChange{share: k, now: s.count[k] / n, mean: s.blockMean(), oldMean: s.mean, low: s.low, high: s.high, lo: s.lo, hi: s.hi, texts: s.texts, numbers: s.present > 0}
+	c := &rowFractionChange{share: k, now: s.count[k] / n, mean: s.blockMean(), oldMean: s.mean, low: s.low, high: s.high, lo: s.lo, hi: s.hi, texts: s.texts, numbers: s.present > 0}
 	was := math.Sin(min(math.Pi/2, max(0, s.shares[k].mean/(2*math.Sqrt(n)))))
 	c.was, c.rose, c.counts = was*was, c.mean > c.oldMean, slices.Clone(s.count)
 	if first := bins + 2*len(s.edges) + 1; s.texts && k >= first {
@@ -215,7 +215,7 @@ func (s *blockStats) compareShare(k int) *shareChange {
 	return c
 }
 
-func (c *shareChange) kind(column string) string {
+func (c *rowFractionChange) alarmKind(column string) string {
 	switch {
 	case column == "":
 		return Loss
@@ -230,13 +230,13 @@ func (c *shareChange) kind(column string) string {
 func formatPercent(x float64) string { return strconv.FormatFloat(100*x, 'f', 0, 64) + " %" }
 
 // describe returns a sentence that describes the change to the user.
-func (c *shareChange) describe(column string, u numtext.LossUnit) string {
+func (c *rowFractionChange) describe(column string, u numtext.LossUnit) string {
 	share := func(what string) string {
 		return fmt.Sprintf("column %q %s in %s of the newest rows; before, in %s", column, what, formatPercent(c.now), formatPercent(c.was))
 	}
 	switch {
 	case column == "":
-		return fmt.Sprintf("predictions have become worse: the %s is %.4g on the newest rows, and was %.4g before", u.Mean(), u.ConvertLoss(c.mean), u.ConvertLoss(c.oldMean))
+		return fmt.Sprintf("predictions have become worse: the %s is %.4g on the newest rows, and was %.4g before", u.Mean(), u.LossForDisplay(c.mean), u.LossForDisplay(c.oldMean))
 	case c.share == missing:
 		return share("is missing")
 	case c.share == repeated && c.now > c.was:
@@ -255,9 +255,9 @@ func (c *shareChange) describe(column string, u numtext.LossUnit) string {
 	return fmt.Sprintf("column %q has different values than before: %.4g on average, and %.4g before", column, c.mean, c.oldMean)
 }
 
-// normalizedLength returns the length of a text, in which a run of digits counts as one character. Serial ids thus keep their
+// lengthCollapsingDigits returns the length of a text, in which a run of digits counts as one character. Serial ids thus keep their
 // length as they count up.
-func normalizedLength(text string) (n int) {
+func lengthCollapsingDigits(text string) (n int) {
 	inNumber := false
 	for i := range len(text) {
 		digit := '0' <= text[i] && text[i] <= '9'

@@ -22,8 +22,8 @@ const (
 // A columnMonitor watches one column for drift. It keeps copies of the column's statistics from before each alarm, so that it
 // can return to them after an incident.
 type columnMonitor struct {
-	blockStats
-	quiet      blockStats       // copy of the column's statistics after the last block that showed no sign of a change
+	columnBlockStats
+	quiet      columnBlockStats // copy of the column's statistics after the last block that showed no sign of a change
 	references []*preAlarmStats // states from before earlier alarms, oldest first
 	recovery   int              // number of consecutive normal blocks after which a reference can be restored
 	postponed  bool             // true if an alarm has been postponed by one block
@@ -31,7 +31,7 @@ type columnMonitor struct {
 
 // A preAlarmStats is a frozen copy of a column's statistics from before an alarm.
 type preAlarmStats struct {
-	blockStats
+	columnBlockStats
 	share   int     // index of the tracked fraction of rows that raised the alarm
 	moved   float64 // distance of the fraction that raised the alarm from its mean, at that time
 	fault   bool    // true if this kind of change cannot be seasonal
@@ -44,7 +44,7 @@ type preAlarmStats struct {
 // newColumnMonitor returns a monitor for a topic with the given number of partitions. Partitions are read in turn, and a change
 // may affect only one of them. A column then counts as recovered only after learnParts input blocks of normal rows.
 func newColumnMonitor(block, learn, partitions int, priorVariance float64) *columnMonitor {
-	m := &columnMonitor{blockStats: blockStats{block: block, learn: learn, priorVariance: priorVariance, caution: 1}, recovery: recoveryBlocks}
+	m := &columnMonitor{columnBlockStats: columnBlockStats{block: block, learn: learn, priorVariance: priorVariance, caution: 1}, recovery: recoveryBlocks}
 	if partitions > 1 {
 		m.recovery = learnParts * columnRows / block
 	}
@@ -53,16 +53,16 @@ func newColumnMonitor(block, learn, partitions int, priorVariance float64) *colu
 
 // add adds a row's value to the column's statistics, and returns the result of series.add. If the column again
 // resembles its state before an alarm, add restores that state instead and returns nil.
-func (m *columnMonitor) add(v columnValue) *shareChange {
+func (m *columnMonitor) add(v columnValue) *rowFractionChange {
 	for i, r := range m.references {
 		if r.addAndCheckRecovery(v, m.recovery) {
-			m.blockStats, m.references = r.blockStats, slices.Delete(m.references, i, len(m.references))
+			m.columnBlockStats, m.references = r.columnBlockStats, slices.Delete(m.references, i, len(m.references))
 			m.savePreAlarmStats()
 			return nil
 		}
 	}
 	learning := m.shares == nil
-	c := m.blockStats.add(v)
+	c := m.columnBlockStats.add(v)
 	if learning && m.shares != nil || c != nil && c.evidence < quietEvidence {
 		m.savePreAlarmStats()
 	}
@@ -74,20 +74,20 @@ func (m *columnMonitor) add(v columnValue) *shareChange {
 func (m *columnMonitor) savePreAlarmStats() {
 	m.postponed = false
 	shares := append(m.quiet.shares[:0], m.shares...)
-	m.quiet = m.blockStats
+	m.quiet = m.columnBlockStats
 	m.quiet.shares, m.quiet.waiting = shares, nil
 }
 
-// handleChange starts to relearn the column after a change, and reports whether to raise an alarm. It returns false if the
+// relearnAndDecideAlarm starts to relearn the column after a change, and reports whether to raise an alarm. It returns false if the
 // change is seasonal or may be a return to normal.
-func (m *columnMonitor) handleChange(c *shareChange) bool {
+func (m *columnMonitor) relearnAndDecideAlarm(c *rowFractionChange) bool {
 	// Postpone the alarm by one block, because the block in which a column recovers does not look normal yet.
 	if len(m.references) > 0 && !m.postponed {
 		m.postponed = true
 		return false
 	}
 	defer m.resetAfterAlarm()
-	r := &preAlarmStats{blockStats: m.quiet, share: c.share}
+	r := &preAlarmStats{columnBlockStats: m.quiet, share: c.share}
 	r.moved = math.Abs(stabilizeVariance(c.now, m.block) - r.shares[c.share].mean)
 	// A column with few values, such as a night-time flag, may leave its range or stay constant as part of a seasonal
 	// pattern.
@@ -95,7 +95,7 @@ func (m *columnMonitor) handleChange(c *shareChange) bool {
 	if slices.ContainsFunc(m.references, func(old *preAlarmStats) bool { return old.similar > 0 || old.recurs && !r.fault }) {
 		return false
 	}
-	m.quiet = blockStats{}
+	m.quiet = columnBlockStats{}
 	m.references = append(m.references[max(0, len(m.references)+1-mostReferences):], r)
 	return true
 }
@@ -108,11 +108,11 @@ func (r *preAlarmStats) addAndCheckRecovery(v columnValue, blocks int) bool {
 		return false
 	}
 	defer r.clear()
-	changed := math.Abs(r.stabilizedShare(r.share)-r.shares[r.share].mean) >= r.moved/2
+	changed := math.Abs(r.varianceStabilizedFraction(r.share)-r.shares[r.share].mean) >= r.moved/2
 	similar := !changed
 	for k := range r.shares {
 		h := &r.shares[k]
-		similar = similar && math.Abs(r.stabilizedShare(k)-h.mean) < nearDeviations*r.typicalDeviation(h)
+		similar = similar && math.Abs(r.varianceStabilizedFraction(k)-h.mean) < nearDeviations*r.typicalFractionDeviation(h)
 	}
 	r.recurs = r.ended && changed
 	if !similar {

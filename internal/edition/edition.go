@@ -52,7 +52,7 @@ const (
 	PacedSnapshots   Capability = 3 // a large job that has trained few rows skips periodic snapshots
 	GPUChoice        Capability = 3 // device: auto keeps a small model on CPUs
 	KafkaColumns     Capability = 3 // Kafka records get nested columns, deletes are skipped, and an unusable sample is refused
-	ModelFileRules   Capability = 3 // model files of other libraries are read by the current rules; see foreign.Model.LegacyInterpretation
+	ModelFileRules   Capability = 3 // model files of other libraries are read by the current rules; see foreign.Model.AsReadByOldReleases
 
 	EmptyIsNull     Capability = 4 // an empty text is also null in expressions, windows, ids and the keys of label joins
 	HiddenTies      Capability = 4 // a window over the label omits the rows with the current row's key and time
@@ -80,7 +80,7 @@ const (
 	RankingKeys  Capability = 3 // columns[].recent, and a feature's ids, length and multi_hot.attend
 	KafkaKeys    Capability = 3 // Protobuf records, stream.kafka.updates and deletes, and further column types
 	ImportFacts  Capability = 3 // tidemill.ImportSpec
-	RecordedSums Capability = 3 // workers round windowed sums for the jobs that jobrecord.RoundsWindowedSums selects
+	RecordedSums Capability = 3 // workers round windowed sums for the jobs that jobrecord.UsesWholeWindowSums selects
 	PipeEditions Capability = 3 // pipe records that name an edition (format 2)
 )
 
@@ -90,19 +90,19 @@ func (c Capability) In(rules int) bool { return rules >= int(c) }
 // Since returns the first edition that has the capability, for messages.
 func (c Capability) Since() int { return int(c) }
 
-// Remedy returns the advice for a job key that needs the capability.
-func (c Capability) Remedy() string {
+// RulesKeyAdvice returns the advice for a job key that needs the capability.
+func (c Capability) RulesKeyAdvice() string {
 	return fmt.Sprintf("write rules: %d, or leave it out", c.Since())
 }
 
-// Exists reports whether this program knows an edition.
-func Exists(rules int) bool { return rules >= tidemill.RulesBare && rules <= tidemill.RulesNow }
+// IsKnown reports whether this program knows an edition.
+func IsKnown(rules int) bool { return rules >= tidemill.RulesBare && rules <= tidemill.RulesNow }
 
 // IsSpecified reports whether a field in which 0 means "not given" names an edition.
 func IsSpecified(rules int) bool { return rules > 0 }
 
-// CanRun reports whether a program whose newest edition is newest can run a job of the edition rules.
-func CanRun(newest, rules int) bool { return newest >= rules }
+// ProgramCanRun reports whether a program whose newest edition is newest can run a job of the edition rules.
+func ProgramCanRun(newest, rules int) bool { return newest >= rules }
 
 // Same reports whether two jobs have the same edition.
 func Same(a, b int) bool { return a == b }

@@ -9,7 +9,7 @@ import (
 // Capabilities describes the capabilities of an engine, whether or not this program includes it. Code that validates, places
 // or completes jobs consults it instead of testing for engine names.
 type Capabilities struct {
-	Name string // engine name as written in a spec; the first entry of abilities is the default engine
+	Name string // engine name as written in a spec; the first entry of engineCapabilities is the default engine
 	// Kinds lists the architectures that the engine supports. It is the default engine for any architecture that no
 	// other engine supports.
 	Kinds []string
@@ -30,7 +30,7 @@ type Capabilities struct {
 	Attention bool
 }
 
-var abilities = []Capabilities{
+var engineCapabilities = []Capabilities{
 	{
 		Name: "native", Everywhere: true, Deltas: true, Attention: true, Precisions: []string{tidemill.Float32, tidemill.BFloat16, tidemill.TF32},
 		Kinds: append(slices.Clone(planned), tidemill.Auto), Accelerated: planned,
@@ -45,10 +45,10 @@ var abilities = []Capabilities{
 var planned = []string{tidemill.Linear, tidemill.Logistic, tidemill.Softmax, tidemill.FM, tidemill.MLP,
 	tidemill.WideDeep, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN}
 
-// Names lists the engines that a spec may name.
-func Names() []string {
+// AvailableNames lists the engines that a spec may name.
+func AvailableNames() []string {
 	var names []string
-	for _, a := range abilities {
+	for _, a := range engineCapabilities {
 		names = append(names, a.Name)
 	}
 	return names
@@ -57,7 +57,7 @@ func Names() []string {
 // CapabilitiesOf returns the capabilities of the named engine, and reports whether that engine exists. An empty name selects
 // the default engine.
 func CapabilitiesOf(name string) (Capabilities, bool) {
-	for _, a := range abilities {
+	for _, a := range engineCapabilities {
 		if a.Name == name || name == "" {
 			return a, true
 		}
@@ -65,13 +65,13 @@ func CapabilitiesOf(name string) (Capabilities, bool) {
 	return Capabilities{}, false
 }
 
-// DefaultFor returns the engine to use for an architecture if the spec names no engine. It returns "" if the default engine
+// DefaultForArchitecture returns the engine to use for an architecture if the spec names no engine. It returns "" if the default engine
 // supports the architecture, or if no engine does.
-func DefaultFor(kind string) string {
-	if slices.Contains(abilities[0].Kinds, kind) {
+func DefaultForArchitecture(kind string) string {
+	if slices.Contains(engineCapabilities[0].Kinds, kind) {
 		return ""
 	}
-	for _, a := range abilities {
+	for _, a := range engineCapabilities {
 		if slices.Contains(a.Kinds, kind) {
 			return a.Name
 		}

@@ -8,5 +8,5 @@ type ClassAdder interface {
 	Places(table, was int) []int
 	// AddClasses converts the older model's learned state. state is the output of AppendBinary; recent is the output of
 	// AppendRecent, or empty.
-	AddClasses(state, recent []byte, was int) (TrainingDataKeeper, error)
+	AddClasses(state, recent []byte, was int) (StateWithTrainingData, error)
 }

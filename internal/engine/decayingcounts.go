@@ -13,7 +13,7 @@ import (
 // and holds its counts as of its time. A gradient has the same layout. Readers fade a row to the present, so that a row
 // changes only when it is counted. A row whose first count has faded away is removed.
 //
-// A table of such rows has no fallback row. If it is full, an id without a row reads as WriteTableFullRow.
+// A table of such rows has no fallback row. If it is full, an id without a row reads as WriteRowForUnadmittedID.
 type DecayingCountRule struct{}
 
 const (
@@ -55,7 +55,7 @@ func SetDecayTick(row []float32, tick int64) {
 	row[0], row[1] = float32(tick>>lowerBits), float32(tick&(1<<lowerBits-1))
 }
 
-// DecayedCountAt returns the first count of a row, faded to the given time. It is negative for a row that reads as WriteTableFullRow.
+// DecayedCountAt returns the first count of a row, faded to the given time. It is negative for a row that reads as WriteRowForUnadmittedID.
 func DecayedCountAt(row []float32, tick int64) float64 {
 	if row[FadingHead] < 0 {
 		return -1
@@ -63,8 +63,8 @@ func DecayedCountAt(row []float32, tick int64) float64 {
 	return (float64(row[FadingHead]) + float64(row[2])) * DecayFactor(tick-DecayTickOf(row))
 }
 
-// WriteTableFullRow writes the values that a full table returns for an id without a row.
-func WriteTableFullRow(dst []float32) {
+// WriteRowForUnadmittedID writes the values that a full table returns for an id without a row.
+func WriteRowForUnadmittedID(dst []float32) {
 	clear(dst)
 	dst[FadingHead] = -1
 }

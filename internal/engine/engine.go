@@ -91,11 +91,11 @@ type Result struct {
 	// Delta is the batch's encoded update to a StatefulModel's state. It is nil for other models.
 	Delta []byte
 	// Findings [N] is set by a model without a label. Its Losses are 1 for an alert, and otherwise 0.
-	Findings []Finding
+	Findings []AnomalyFinding
 }
 
-// Finding is what a model without a label has found in one example.
-type Finding struct {
+// AnomalyFinding is what a model without a label has found in one example.
+type AnomalyFinding struct {
 	// Reason identifies the largest reason of an alert: the number of its feature times the number of kinds, plus its kind.
 	Reason int
 	// Uncounted is true if a full table had no row for one of the example's values.
@@ -143,5 +143,5 @@ type Shape struct {
 	IsCross    []bool   // true for each field that is a feature cross; wide_deep uses crosses only in its wide part
 	IsMulti    []bool   // true for each field that can have several ids per example, such as a text; nil if no field can
 	Outputs    int      // number of classes for a multiclass label, otherwise 1
-	Attended   []Attended
+	Attended   []AttentionField
 }

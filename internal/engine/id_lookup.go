@@ -46,10 +46,10 @@ func BuildIDLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field i
 		}
 	}
 	scratch.runs = append(scratch.runs, in.Fields)
-	scratch.resetTable(len(in.IDs))
-	defer scratch.recordTableSize(look)
+	scratch.resetHashTable(len(in.IDs))
+	defer scratch.recordHashTableSize(look)
 	if every {
-		scratch.indexIDs(look, in.IDs, look.Index)
+		scratch.assignUniqueIndexes(look, in.IDs, look.Index)
 		return
 	}
 	for i := range in.N {
@@ -57,7 +57,7 @@ func BuildIDLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field i
 		for r, f := range scratch.runs[:len(scratch.runs)-1] {
 			lo, hi := at[f], at[scratch.runs[r+1]]
 			if scratch.uses[f] {
-				scratch.indexIDs(look, in.IDs[lo:hi], look.Index[lo:hi])
+				scratch.assignUniqueIndexes(look, in.IDs[lo:hi], look.Index[lo:hi])
 				continue
 			}
 			for j := lo; j < hi; j++ {
@@ -112,8 +112,8 @@ func (s *Scratch) SortByShard(look *Lookup, v int) {
 // fewestSlots is the minimum size of the hash table.
 const fewestSlots = 16
 
-// resetTable sizes and clears the hash table for a call with at most n distinct ids.
-func (s *Scratch) resetTable(n int) {
+// resetHashTable sizes and clears the hash table for a call with at most n distinct ids.
+func (s *Scratch) resetHashTable(n int) {
 	size := fewestSlots
 	for size < 2*n && size < s.size {
 		size *= 2
@@ -122,8 +122,8 @@ func (s *Scratch) resetTable(n int) {
 	clear(s.slots)
 }
 
-// recordTableSize records the hash table size that this call needed, as the estimate for the next call.
-func (s *Scratch) recordTableSize(look *Lookup) {
+// recordHashTableSize records the hash table size that this call needed, as the estimate for the next call.
+func (s *Scratch) recordHashTableSize(look *Lookup) {
 	s.size = fewestSlots
 	for s.size < 2*(len(look.Unique)+addAtOnce) {
 		s.size *= 2
@@ -133,36 +133,36 @@ func (s *Scratch) recordTableSize(look *Lookup) {
 // addAtOnce is the number of ids for which add reserves capacity at a time.
 const addAtOnce = 128
 
-// indexIDs writes the positions of ids in look.Unique to index, appending those that are new. At most half
+// assignUniqueIndexes writes the positions of ids in look.Unique to index, appending those that are new. At most half
 // of the slots are ever filled.
-func (s *Scratch) indexIDs(look *Lookup, ids []uint64, index []int32) {
+func (s *Scratch) assignUniqueIndexes(look *Lookup, ids []uint64, index []int32) {
 	for len(ids) > 0 {
 		n, more := len(look.Unique), min(len(ids), addAtOnce)
 		for 2*(n+more) > len(s.slots) {
-			s.growTable(look.Unique)
+			s.growHashTable(look.Unique)
 		}
 		unique := slices.Grow(look.Unique, more)[:n+more]
-		look.Unique = unique[:insertIDs(s.slots, unique, uint32(n), ids[:more], index)]
+		look.Unique = unique[:insertIDsInHashTable(s.slots, unique, uint32(n), ids[:more], index)]
 		ids, index = ids[more:], index[more:]
 	}
 }
 
-// insertIDs is the inner loop of add, and requires enough capacity. unique holds n ids on entry; insertIDs returns the new
+// insertIDsInHashTable is the inner loop of add, and requires enough capacity. unique holds n ids on entry; insertIDsInHashTable returns the new
 // count.
 //
 // The CPU cannot predict whether an id is new, so no branch depends on that. Each id is first appended to unique, and
 // an empty slot is treated as pointing to that entry. The search thus always ends at an equal id.
-func insertIDs(slots []uint32, unique []uint64, n uint32, ids []uint64, index []int32) uint32 {
+func insertIDsInHashTable(slots []uint32, unique []uint64, n uint32, ids []uint64, index []int32) uint32 {
 	mask := uint64(len(slots) - 1)
 	shift := uint(bits.LeadingZeros64(mask))
 	index = index[:len(ids)]
 	for j, id := range ids {
 		unique[n] = id
-		h := homeSlot(id, shift)
-		at := slotIndex(slots[h], n)
+		h := firstHashSlot(id, shift)
+		at := indexStoredInSlot(slots[h], n)
 		for unique[at] != id {
 			h = (h + 1) & mask
-			at = slotIndex(slots[h], n)
+			at = indexStoredInSlot(slots[h], n)
 		}
 		slots[h], index[j] = ^at, int32(at)
 		n += 1 - (at-n)>>31 // count the id without a branch if it is new, that is, if its position equals n
@@ -170,25 +170,25 @@ func insertIDs(slots []uint32, unique []uint64, n uint32, ids []uint64, index []
 	return n
 }
 
-// homeSlot returns the slot at which the search for an id begins, in a table of 2⁶⁴ >> shift slots.
-func homeSlot(id uint64, shift uint) uint64 {
+// firstHashSlot returns the slot at which the search for an id begins, in a table of 2⁶⁴ >> shift slots.
+func firstHashSlot(id uint64, shift uint) uint64 {
 	return (id ^ id>>32) * 0x9e3779b97f4a7c15 >> (shift & 63)
 }
 
-// slotIndex returns the index stored in a slot, or n if the slot is empty. It equals min(^slot, n), which the compiler
+// indexStoredInSlot returns the index stored in a slot, or n if the slot is empty. It equals min(^slot, n), which the compiler
 // would translate to a branch.
-func slotIndex(slot, n uint32) uint32 {
+func indexStoredInSlot(slot, n uint32) uint32 {
 	return ^slot & (n | uint32(-int64(slot)>>63))
 }
 
-// growTable doubles the size of the hash table and reinserts the distinct ids.
-func (s *Scratch) growTable(unique []uint64) {
+// growHashTable doubles the size of the hash table and reinserts the distinct ids.
+func (s *Scratch) growHashTable(unique []uint64) {
 	s.slots = Sized(s.slots, 2*len(s.slots))
 	clear(s.slots)
 	mask := uint64(len(s.slots) - 1)
 	shift := uint(bits.LeadingZeros64(mask))
 	for k, id := range unique {
-		h := homeSlot(id, shift)
+		h := firstHashSlot(id, shift)
 		for s.slots[h] != 0 {
 			h = (h + 1) & mask
 		}

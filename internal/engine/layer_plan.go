@@ -208,25 +208,25 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 	b := planBuilder{Plan: p, maxRows: s.Train.MaxRows, initial: initial, norm: a.LayerNorm, dropout: float32(a.Dropout), zeroOutput: edition.BaselineStart.In(s.Rules)}
 	switch a.Kind {
 	case tidemill.Linear, tidemill.Logistic, tidemill.Softmax:
-		b.addWide("weights")
+		b.addWideWeights("weights")
 	case tidemill.FM:
 		b.addFM(dim)
 	case tidemill.MLP:
-		err = b.addDeep(b.addEmbeddings(dim, func(int) bool { return true }), hidden)
+		err = b.addDeepLayers(b.addEmbeddings(dim, func(int) bool { return true }), hidden)
 	case tidemill.WideDeep:
-		b.addWide("wide")
-		err = b.addDeep(b.addEmbeddings(dim, func(f int) bool { return !shape.IsCross[f] }), hidden)
+		b.addWideWeights("wide")
+		err = b.addDeepLayers(b.addEmbeddings(dim, func(f int) bool { return !shape.IsCross[f] }), hidden)
 	case tidemill.DeepFM:
 		b.addFM(dim)
 		d := &Deep{Table: p.FM.Table, Skip: p.Outputs, Dim: p.Outputs * dim}
 		for f := range shape.Fields {
 			d.Fields = append(d.Fields, f)
 		}
-		err = b.addDeep(d, hidden)
+		err = b.addDeepLayers(d, hidden)
 	case tidemill.DLRM:
 		err = b.addDLRM(dim, a.Bottom, hidden)
 	case tidemill.DCN:
-		if err = b.addDeep(b.addEmbeddings(dim, allFields), hidden); err == nil {
+		if err = b.addDeepLayers(b.addEmbeddings(dim, acceptAllFields), hidden); err == nil {
 			err = b.addCrossLayers(a.CrossLayers, a.Rank)
 		}
 	}
@@ -370,11 +370,11 @@ func (b *planBuilder) addTensor(name string, init tidemill.Init, shape ...int) i
 	return len(b.Tensors) - 1
 }
 
-func allFields(int) bool { return true }
+func acceptAllFields(int) bool { return true }
 
-func (b *planBuilder) addWide(table string) {
+func (b *planBuilder) addWideWeights(table string) {
 	b.Wide = &Wide{
-		Table: b.addTable(table, b.Outputs, tidemill.Init{}, allFields),
+		Table: b.addTable(table, b.Outputs, tidemill.Init{}, acceptAllFields),
 		Dense: b.addTensor("dense", tidemill.Init{}, b.Shape.Width, b.Outputs),
 	}
 }
@@ -385,7 +385,7 @@ func (b *planBuilder) addFM(dim int) {
 	row.From = k
 	b.FM = &FM{
 		Dim:          dim,
-		Table:        b.addTable("factors", k*(1+dim), row, allFields),
+		Table:        b.addTable("factors", k*(1+dim), row, acceptAllFields),
 		Dense:        b.addTensor("dense", tidemill.Init{}, b.Shape.Width, k),
 		DenseFactors: b.addTensor("dense_factors", b.initial, b.Shape.Width, k*dim),
 	}
@@ -403,9 +403,9 @@ func (b *planBuilder) addEmbeddings(dim int, uses func(f int) bool) *Deep {
 	return d
 }
 
-// addDeep adds the hidden layers and the head on top of d's embeddings. ReLU layers start with normal weights of variance
+// addDeepLayers adds the hidden layers and the head on top of d's embeddings. ReLU layers start with normal weights of variance
 // 2/In (He et al., ICCV 2015) and zero biases. outputWeightInit initializes the head.
-func (b *planBuilder) addDeep(d *Deep, hidden []int) error {
+func (b *planBuilder) addDeepLayers(d *Deep, hidden []int) error {
 	if b.Interaction == nil {
 		d.In = len(d.Fields)*d.Dim + b.Shape.Width
 	}
@@ -457,7 +457,7 @@ func (b *planBuilder) addDLRM(dim int, bottom, hidden []int) error {
 	for f := range b.Shape.Fields {
 		x.Fields = append(x.Fields, f)
 	}
-	x.Table = b.addTable("embeddings", dim, b.initial, allFields)
+	x.Table = b.addTable("embeddings", dim, b.initial, acceptAllFields)
 	x.Vectors = len(x.Fields)
 	if b.Shape.Width > 0 {
 		if len(bottom) == 0 {
@@ -475,7 +475,7 @@ func (b *planBuilder) addDLRM(dim int, bottom, hidden []int) error {
 		return tidemill.Invalid("architecture kind dlrm has too few features to compute interactions", "add a second feature")
 	}
 	b.Interaction = x
-	return b.addDeep(&Deep{Table: -1, In: x.Out}, hidden)
+	return b.addDeepLayers(&Deep{Table: -1, In: x.Out}, hidden)
 }
 
 // addCrossLayers adds DCN's cross layers on the deep part's input.

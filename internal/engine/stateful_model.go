@@ -12,9 +12,9 @@ import (
 type StatefulModel interface {
 	Model
 	// NewLearned returns the initial state.
-	NewLearned() Learned
-	// LoadLearned decodes the output of Learned.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
-	LoadLearned(data []byte) (Learned, error)
+	NewLearned() LearnedState
+	// LoadLearned decodes the output of LearnedState.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
+	LoadLearned(data []byte) (LearnedState, error)
 	// TableRule and TensorRule return the rules with which a parameter server applies the updates that Step computes.
 	TableRule(table int) optim.Rule
 	TensorRule(tensor int) optim.Rule
@@ -23,9 +23,9 @@ type StatefulModel interface {
 	ConvertRow(table int, dst, src []float32)
 }
 
-// Learned is the state that a StatefulModel keeps in addition to its parameters. It lives in one parameter shard, the home
+// LearnedState is the state that a StatefulModel keeps in addition to its parameters. It lives in one parameter shard, the home
 // shard, and has one writer at a time.
-type Learned interface {
+type LearnedState interface {
 	// Merge applies one batch's update. The same deltas in the same order give the same bits. Merge rejects a malformed
 	// delta with tidemill.ErrCorrupt and leaves the state unchanged.
 	Merge(delta []byte) error
@@ -34,9 +34,9 @@ type Learned interface {
 	AppendPublic(dst []byte) ([]byte, error)
 }
 
-// PartlyFrozenState is a Learned with parts that stop changing once they are learned, such as vocabularies.
+// PartlyFrozenState is a LearnedState with parts that stop changing once they are learned, such as vocabularies.
 type PartlyFrozenState interface {
-	Learned
+	LearnedState
 	// Frozen returns a fingerprint of the frozen parts, or 0 if there are none yet. Equal parts have equal
 	// fingerprints.
 	Frozen() uint64
@@ -45,10 +45,10 @@ type PartlyFrozenState interface {
 	AppendPublicSince(dst []byte, known uint64) ([]byte, error)
 }
 
-// TrainingDataKeeper is a Learned that also keeps data needed only for further training, such as recent rows. Snapshots
+// StateWithTrainingData is a LearnedState that also keeps data needed only for further training, such as recent rows. Snapshots
 // include that data; versions do not.
-type TrainingDataKeeper interface {
-	Learned
+type StateWithTrainingData interface {
+	LearnedState
 	// AppendRecent appends the training-only data to dst. It appends nothing if there is none.
 	AppendRecent(dst []byte) ([]byte, error)
 	// LoadRecent decodes the output of AppendRecent for the same state, or returns an error that wraps
@@ -73,8 +73,8 @@ type StatefulStepper interface {
 	Final(last bool)
 }
 
-// HasQuantiles reports whether a job's model can give quantiles of the label. Its Stepper is then a QuantileStepper.
-func HasQuantiles(s *tidemill.Spec) bool {
+// CanPredictQuantiles reports whether a job's model can give quantiles of the label. Its Stepper is then a QuantileStepper.
+func CanPredictQuantiles(s *tidemill.Spec) bool {
 	return s.HasLabel() && s.Architecture.Kind == tidemill.Auto && s.Label.Type == tidemill.Regression && edition.Quantiles.In(s.Rules)
 }
 

@@ -42,14 +42,14 @@ func StripErrorKinds(message string) string {
 			return done + message
 		}
 		done += message[:m[0]]
-		done += suffixReplacement(done, message[m[2]:m[3]], message[m[4]:m[5]] == ": ")
+		done += kindSuffixReplacement(done, message[m[2]:m[3]], message[m[4]:m[5]] == ": ")
 		message = message[m[3]:]
 	}
 }
 
-// suffixReplacement returns the text to substitute for an error kind's suffix, such as ": not found", in a message. The first
+// kindSuffixReplacement returns the text to substitute for an error kind's suffix, such as ": not found", in a message. The first
 // argument is the message up to that suffix. hasCause reports whether another error follows.
-func suffixReplacement(before, kind string, hasCause bool) string {
+func kindSuffixReplacement(before, kind string, hasCause bool) string {
 	before = quoted.ReplaceAllString(before[strings.LastIndexByte(before, '\n')+1:], `""`)
 	clause := before
 	if i := strings.LastIndex(before, ": "); i >= 0 {

@@ -17,7 +17,7 @@ func (s *PredictionSet) computeBinaryMetrics(r *Result) {
 	var of [2]float64
 	var positives int64
 	confusion := [][]float64{{0, 0}, {0, 0}}
-	bins := make([]Bin, 10)
+	bins := make([]CalibrationBin, 10)
 	weighed := make([]float64, len(bins))
 	for i, y := range s.labels {
 		w, p, class := s.weight(i), float64(s.predictions[i]), int(y)
@@ -41,13 +41,13 @@ func (s *PredictionSet) computeBinaryMetrics(r *Result) {
 		bins[b].True += w * y
 		weighed[b] += w
 	}
-	r.LogLoss, r.Brier = ratio(loss, total), ratio(brier, total)
-	r.Positives, r.PositiveRate = &positives, ratio(of[1], total)
+	r.LogLoss, r.Brier = ratioOrNil(loss, total), ratioOrNil(brier, total)
+	r.Positives, r.PositiveRate = &positives, ratioOrNil(of[1], total)
 	constant := metric.BaselineLogLoss(of[:], total)
 	r.ConstantLogLoss = &constant
 	r.Labels = []string{s.negativeClass(), s.positiveClass()}
 	r.Confusion = confusion
-	r.Accuracy = ratio(confusion[0][0]+confusion[1][1], total)
+	r.Accuracy = ratioOrNil(confusion[0][0]+confusion[1][1], total)
 	r.Precision, r.Recall, r.F1 = classMetrics(confusion, 1)
 	order := s.rowsByProbability(0)
 	r.AUC, r.AveragePrecision = s.aucAndAvgPrecision(order, 0, 1)
@@ -68,7 +68,7 @@ func (s *PredictionSet) computeRankingMetrics(r *Result) {
 	for _, y := range s.labels {
 		positives += int64(y)
 	}
-	r.Positives, r.PositiveRate = &positives, ratio(float64(positives), float64(r.Rows))
+	r.Positives, r.PositiveRate = &positives, ratioOrNil(float64(positives), float64(r.Rows))
 	r.AUC, r.AveragePrecision = s.aucAndAvgPrecision(s.rowsByProbability(0), 0, 1)
 }
 
@@ -98,10 +98,10 @@ func (s *PredictionSet) computeMulticlassMetrics(r *Result) {
 		}
 	}
 	constant := metric.BaselineLogLoss(of, total)
-	r.LogLoss, r.ConstantLogLoss, r.Accuracy = ratio(loss, total), &constant, ratio(right, total)
+	r.LogLoss, r.ConstantLogLoss, r.Accuracy = ratioOrNil(loss, total), &constant, ratioOrNil(right, total)
 	sum, allDefined := 0.0, true
 	for k, name := range r.Labels {
-		c := Class{Class: name, Rows: rows[k]}
+		c := ClassMetrics{Class: name, Rows: rows[k]}
 		c.Precision, c.Recall, c.F1 = classMetrics(r.Confusion, k)
 		if c.AUC, _ = s.aucAndAvgPrecision(s.rowsByProbability(k), k, float64(k)); c.AUC != nil {
 			sum += *c.AUC
@@ -111,7 +111,7 @@ func (s *PredictionSet) computeMulticlassMetrics(r *Result) {
 		r.Classes = append(r.Classes, c)
 	}
 	if allDefined {
-		r.AUC = ratio(sum, float64(s.outputs))
+		r.AUC = ratioOrNil(sum, float64(s.outputs))
 	}
 }
 
@@ -123,7 +123,7 @@ func classMetrics(confusion [][]float64, class int) (precision, recall, f1 *floa
 		actual += confusion[class][k]
 	}
 	hit := confusion[class][class]
-	return ratio(hit, predicted), ratio(hit, actual), ratio(2*hit, predicted+actual)
+	return ratioOrNil(hit, predicted), ratioOrNil(hit, actual), ratioOrNil(2*hit, predicted+actual)
 }
 
 // rowsByProbability returns the row indexes in descending order of the predicted probability of an output.
@@ -171,18 +171,18 @@ func (s *PredictionSet) aucAndAvgPrecision(order []int32, output int, class floa
 }
 
 // metricsAtThresholds returns the precision, recall and flagged share at the thresholds 0.1, 0.2, … 0.9.
-func (s *PredictionSet) metricsAtThresholds(order []int32, positive, total float64) []Threshold {
-	var out []Threshold
+func (s *PredictionSet) metricsAtThresholds(order []int32, positive, total float64) []MetricsAtThreshold {
+	var out []MetricsAtThreshold
 	var hits, reach float64
 	i := 0
 	for k := 9; k > 0; k-- {
-		t := Threshold{At: float64(k) / 10}
+		t := MetricsAtThreshold{At: float64(k) / 10}
 		for ; i < len(order) && float64(s.predictions[order[i]]) >= t.At; i++ {
 			w := s.weight(int(order[i]))
 			reach += w
 			hits += w * s.labels[order[i]]
 		}
-		t.Precision, t.Recall, t.Share = ratio(hits, reach), ratio(hits, positive), reach/total
+		t.Precision, t.Recall, t.Share = ratioOrNil(hits, reach), ratioOrNil(hits, positive), reach/total
 		out = append(out, t)
 	}
 	slices.Reverse(out)

@@ -30,8 +30,8 @@ const (
 	Missing = "–"
 )
 
-// A Grouping records the value of one column for each row of a PredictionSet. The zero value is ready to use.
-type Grouping struct {
+// A GroupingColumn records the value of one column for each row of a PredictionSet. The zero value is ready to use.
+type GroupingColumn struct {
 	index   map[string]int32 // maps each distinct value to its index in the slice values
 	values  []string
 	rows    []int32   // for each row, the index of its value among the distinct values
@@ -39,7 +39,7 @@ type Grouping struct {
 }
 
 // Add records the next row's value as text, and as a number. The number is NaN if the value is missing or not numeric.
-func (g *Grouping) Add(text string, number float64) {
+func (g *GroupingColumn) Add(text string, number float64) {
 	at, ok := g.index[text]
 	if !ok {
 		if g.index == nil {
@@ -55,7 +55,7 @@ func (g *Grouping) Add(text string, number float64) {
 //
 // Numbers are put into at most bins bins of about equally many rows, in rising order; format prints their bounds. With bins 0, and for
 // other values, each value is a group, and the largest group comes first.
-func (g *Grouping) MetricsByGroup(s *PredictionSet, bins int, format func(float64) string) (groups []GroupMetrics, ungrouped int64) {
+func (g *GroupingColumn) MetricsByGroup(s *PredictionSet, bins int, format func(float64) string) (groups []GroupMetrics, ungrouped int64) {
 	if bins == AutoBins {
 		bins = 0
 		if len(g.values) > unbinnedValues {
@@ -78,7 +78,7 @@ func (g *Grouping) MetricsByGroup(s *PredictionSet, bins int, format func(float6
 }
 
 // rowsByValue returns the row indexes for each distinct value.
-func (g *Grouping) rowsByValue() [][]int {
+func (g *GroupingColumn) rowsByValue() [][]int {
 	members := make([][]int, len(g.values))
 	for row, at := range g.rows {
 		members[at] = append(members[at], row)
@@ -95,7 +95,7 @@ type GroupAUC struct {
 }
 
 // AUC computes the GroupAUC of the rows of s. It covers every distinct value, regardless of MaxGroups and of bins.
-func (g *Grouping) AUC(s *PredictionSet) (out GroupAUC) {
+func (g *GroupingColumn) AUC(s *PredictionSet) (out GroupAUC) {
 	if s.label.Type == tidemill.Regression {
 		return out
 	}
@@ -110,13 +110,13 @@ func (g *Grouping) AUC(s *PredictionSet) (out GroupAUC) {
 			sum, total = sum+s.weight(i)**auc, total+s.weight(i)
 		}
 	}
-	out.MeanAUC = ratio(sum, total)
+	out.MeanAUC = ratioOrNil(sum, total)
 	return out
 }
 
 // groupByNumericBin splits the rows of s into bins by their numeric value, and returns a GroupMetrics for each bin. Equal numbers go to
 // the same bin, and the remaining rows are divided evenly among the later bins.
-func (g *Grouping) groupByNumericBin(s *PredictionSet, sorted []float64, bins int, format func(float64) string) []GroupMetrics {
+func (g *GroupingColumn) groupByNumericBin(s *PredictionSet, sorted []float64, bins int, format func(float64) string) []GroupMetrics {
 	var groups []GroupMetrics
 	for rest := sorted; len(rest) > 0; {
 		left := bins - len(groups)

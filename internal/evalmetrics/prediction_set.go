@@ -21,8 +21,8 @@ func New(label tidemill.LabelSpec) *PredictionSet {
 	return &PredictionSet{label: label, outputs: max(1, len(label.Classes))}
 }
 
-// NewRankingScoreSet returns a PredictionSet for a binary label and scores that only rank the rows. Its Result has no loss and no calibration.
-func NewRankingScoreSet(label tidemill.LabelSpec) *PredictionSet {
+// NewRankOnlyPredictionSet returns a PredictionSet for a binary label and scores that only rank the rows. Its Result has no loss and no calibration.
+func NewRankOnlyPredictionSet(label tidemill.LabelSpec) *PredictionSet {
 	return &PredictionSet{label: label, outputs: 1, scores: true}
 }
 
@@ -106,11 +106,11 @@ type Result struct {
 	Recall    *float64 `json:"recall,omitempty"`
 	F1        *float64 `json:"f1,omitempty"`
 	// Confusion has a row for each true class and a column for each predicted class, in the order of Labels.
-	Labels      []string    `json:"labels,omitempty"`
-	Confusion   [][]float64 `json:"confusion_matrix,omitempty"`
-	Thresholds  []Threshold `json:"thresholds,omitempty"`
-	Calibration []Bin       `json:"calibration,omitempty"`
-	Classes     []Class     `json:"classes,omitempty"`
+	Labels      []string             `json:"labels,omitempty"`
+	Confusion   [][]float64          `json:"confusion_matrix,omitempty"`
+	Thresholds  []MetricsAtThreshold `json:"thresholds,omitempty"`
+	Calibration []CalibrationBin     `json:"calibration,omitempty"`
+	Classes     []ClassMetrics       `json:"classes,omitempty"`
 
 	// Regression metrics, in the label's unit. ConstantRMSE is the RMSE of the constant baseline that predicts the mean
 	// label of these rows.
@@ -120,20 +120,20 @@ type Result struct {
 	MeanError    *float64 `json:"mean_error,omitempty"` // mean of prediction minus label; positive if predictions are too high
 	ConstantRMSE *float64 `json:"constant_rmse,omitempty"`
 	// Quantiles is set by the caller, for a model that has them.
-	Quantiles *Quantiles `json:"quantiles,omitempty"`
+	Quantiles *QuantileMetrics `json:"quantiles,omitempty"`
 }
 
-// A Threshold holds the metrics when rows with a probability of at least At are predicted as positive.
-type Threshold struct {
+// A MetricsAtThreshold holds the metrics when rows with a probability of at least At are predicted as positive.
+type MetricsAtThreshold struct {
 	At        float64  `json:"at"`
 	Precision *float64 `json:"precision"`
 	Recall    *float64 `json:"recall"`
 	Share     float64  `json:"share"` // fraction of rows whose probability reaches the threshold
 }
 
-// A Bin is one point of the calibration curve. It summarizes the rows whose probability lies in one tenth of the range
+// A CalibrationBin is one point of the calibration curve. It summarizes the rows whose probability lies in one tenth of the range
 // from 0 to 1.
-type Bin struct {
+type CalibrationBin struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
 	Rows int64   `json:"rows"`
@@ -141,8 +141,8 @@ type Bin struct {
 	True float64 `json:"true_share"`
 }
 
-// Class holds the one-versus-rest metrics of one class of a multiclass label.
-type Class struct {
+// ClassMetrics holds the one-versus-rest metrics of one class of a multiclass label.
+type ClassMetrics struct {
 	Class     string   `json:"class"`
 	Rows      int64    `json:"rows"`
 	Precision *float64 `json:"precision"`
@@ -170,8 +170,8 @@ func (s *PredictionSet) Result() Result {
 	return r
 }
 
-// ratio returns over/under, or nil if under is 0.
-func ratio(over, under float64) *float64 {
+// ratioOrNil returns over/under, or nil if under is 0.
+func ratioOrNil(over, under float64) *float64 {
 	if under == 0 {
 		return nil
 	}

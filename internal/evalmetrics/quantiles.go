@@ -9,12 +9,12 @@ import (
 // DefaultQuantileLevels returns the levels of the quantiles that bound the intervals of 80 and 95 %.
 func DefaultQuantileLevels() []float64 { return []float64{0.025, 0.1, 0.9, 0.975} }
 
-// Quantiles holds the quality of a regression's quantiles on some rows.
-type Quantiles struct {
-	Rows      int64      `json:"rows"`    // number of rows that had quantiles
-	Pinball   float64    `json:"pinball"` // mean pinball loss over the levels, in the label's unit
-	Levels    []Level    `json:"levels"`
-	Intervals []Interval `json:"intervals,omitempty"` // one for each pair of levels that add up to 1, the narrowest first
+// QuantileMetrics holds the quality of a regression's quantiles on some rows.
+type QuantileMetrics struct {
+	Rows      int64                `json:"rows"`    // number of rows that had quantiles
+	Pinball   float64              `json:"pinball"` // mean pinball loss over the levels, in the label's unit
+	Levels    []Level              `json:"levels"`
+	Intervals []PredictionInterval `json:"intervals,omitempty"` // one for each pair of levels that add up to 1, the narrowest first
 }
 
 // Level describes one quantile.
@@ -23,8 +23,8 @@ type Level struct {
 	Below float64 `json:"below"` // share of the labels that were at most the quantile
 }
 
-// Interval describes the range between two quantiles.
-type Interval struct {
+// PredictionInterval describes the range between two quantiles.
+type PredictionInterval struct {
 	Share    float64 `json:"share"`    // share of the labels that the interval is meant to hold
 	Coverage float64 `json:"coverage"` // share of the labels that it held
 	Width    float64 `json:"width"`    // mean width, in the label's unit
@@ -66,19 +66,19 @@ func (s *QuantileAccumulator) Add(label, weight float64, quantiles []float64) {
 }
 
 // Result returns the means, or nil if no row had quantiles. s may be nil.
-func (s *QuantileAccumulator) Result() *Quantiles {
+func (s *QuantileAccumulator) Result() *QuantileMetrics {
 	if s == nil || s.weight == 0 {
 		return nil
 	}
-	out := &Quantiles{Rows: s.rows, Pinball: s.loss / s.weight / float64(len(s.levels))}
+	out := &QuantileMetrics{Rows: s.rows, Pinball: s.loss / s.weight / float64(len(s.levels))}
 	for low, level := range s.levels {
 		out.Levels = append(out.Levels, Level{level, s.upTo[low] / s.weight})
 		high := slices.IndexFunc(s.levels, func(other float64) bool { return other > level && math.Abs(level+other-1) < 1e-9 })
 		if high >= 0 {
 			share := math.Round(1e9*(1-2*level)) / 1e9
-			out.Intervals = append(out.Intervals, Interval{share, (s.upTo[high] - s.under[low]) / s.weight, (s.sums[high] - s.sums[low]) / s.weight})
+			out.Intervals = append(out.Intervals, PredictionInterval{share, (s.upTo[high] - s.under[low]) / s.weight, (s.sums[high] - s.sums[low]) / s.weight})
 		}
 	}
-	slices.SortFunc(out.Intervals, func(a, b Interval) int { return cmp.Compare(a.Share, b.Share) })
+	slices.SortFunc(out.Intervals, func(a, b PredictionInterval) int { return cmp.Compare(a.Share, b.Share) })
 	return out
 }

@@ -19,8 +19,8 @@ type RankMetrics struct {
 	MRR      float64 `json:"mrr"` // mean reciprocal rank of a group's first row with a label above 0
 }
 
-// RankingComparison holds the RankMetrics of a model, and those of ranking by popularity.
-type RankingComparison struct {
+// RankingVsPopularity holds the RankMetrics of a model, and those of ranking by popularity.
+type RankingVsPopularity struct {
 	RankMetrics
 	Groups int64 `json:"groups"` // number of groups with at least two rows, and a label above 0; the others are left out
 	// Popular ranks a row by the sum of its item's labels in the other groups. Item is the column of the items. Both are
@@ -31,7 +31,7 @@ type RankingComparison struct {
 
 // MeasureRanking measures the order of the rows of s that have the same value. items may be nil. The result is nil for a multiclass
 // label, if a label is negative, or if no group can be measured.
-func (g *Grouping) MeasureRanking(s *PredictionSet, items *Grouping) *RankingComparison {
+func (g *GroupingColumn) MeasureRanking(s *PredictionSet, items *GroupingColumn) *RankingVsPopularity {
 	if s.outputs > 1 || s.label.Type == tidemill.Multiclass || slices.ContainsFunc(s.labels, func(y float64) bool { return y < 0 }) {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (g *Grouping) MeasureRanking(s *PredictionSet, items *Grouping) *RankingCom
 		return nil
 	}
 
-	out := &RankingComparison{Groups: int64(len(groups))}
+	out := &RankingVsPopularity{Groups: int64(len(groups))}
 	for _, rows := range groups {
 		out.addGroupToMeans(s.labels, rows, func(i int) float64 { return float64(s.predictions[i]) }, len(groups))
 	}
@@ -67,16 +67,16 @@ func (g *Grouping) MeasureRanking(s *PredictionSet, items *Grouping) *RankingCom
 
 // addGroupToMeans adds the metrics of one of n groups to their means. It reorders rows.
 func (m *RankMetrics) addGroupToMeans(labels []float64, rows []int, score func(row int) float64, n int) {
-	bestAll, bestTop, _ := rankedGain(labels, rows, func(i int) float64 { return labels[i] })
-	all, top, reciprocal := rankedGain(labels, rows, score)
+	bestAll, bestTop, _ := dcgAndReciprocalRank(labels, rows, func(i int) float64 { return labels[i] })
+	all, top, reciprocal := dcgAndReciprocalRank(labels, rows, score)
 	m.NDCG += all / bestAll / float64(n)
 	m.NDCGAt10 += top / bestTop / float64(n)
 	m.MRR += reciprocal / float64(n)
 }
 
-// rankedGain sorts rows by falling score. It returns their discounted cumulative gain, that of the first topRanks rows, and the
+// dcgAndReciprocalRank sorts rows by falling score. It returns their discounted cumulative gain, that of the first topRanks rows, and the
 // reciprocal rank of the first relevant row.
-func rankedGain(labels []float64, rows []int, score func(row int) float64) (all, top, reciprocal float64) {
+func dcgAndReciprocalRank(labels []float64, rows []int, score func(row int) float64) (all, top, reciprocal float64) {
 	slices.SortFunc(rows, func(a, b int) int { return cmp.Compare(score(b), score(a)) })
 	unfound := 1.0 // probability that no earlier rank has a relevant row
 	for from := 0; from < len(rows); {
@@ -103,7 +103,7 @@ func rankedGain(labels []float64, rows []int, score func(row int) float64) (all,
 }
 
 // CountDistinctItems returns the number of distinct values of items, or 0 if the rows of each of g's groups all have the same one.
-func (g *Grouping) CountDistinctItems(items *Grouping) int {
+func (g *GroupingColumn) CountDistinctItems(items *GroupingColumn) int {
 	for _, rows := range g.rowsByValue() {
 		if slices.ContainsFunc(rows, func(i int) bool { return items.rows[i] != items.rows[rows[0]] }) {
 			return len(items.values)

@@ -10,7 +10,7 @@ import (
 
 func TestRanking(t *testing.T) {
 	s := New(tidemill.LabelSpec{Type: tidemill.Binary})
-	var users, items Grouping
+	var users, items GroupingColumn
 	for _, row := range []struct {
 		userItem string
 		label    float64

@@ -25,14 +25,14 @@ func (s *PredictionSet) computeRegressionMetrics(r *Result) {
 		around += s.weight(i) * d * d
 	}
 	root := func(over float64) *float64 {
-		v := ratio(over, total)
+		v := ratioOrNil(over, total)
 		if v != nil {
 			*v = math.Sqrt(*v)
 		}
 		return v
 	}
-	r.RMSE, r.MAE, r.MeanError, r.ConstantRMSE = root(squares), ratio(absolute, total), ratio(off, total), root(around)
-	if r.R2 = ratio(squares, around); r.R2 != nil {
+	r.RMSE, r.MAE, r.MeanError, r.ConstantRMSE = root(squares), ratioOrNil(absolute, total), ratioOrNil(off, total), root(around)
+	if r.R2 = ratioOrNil(squares, around); r.R2 != nil {
 		*r.R2 = 1 - *r.R2
 	}
 }

@@ -22,8 +22,8 @@ import (
 
 // This file evaluates a model without a label. A label, if the rows have one, serves only to measure.
 
-// BudgetAlerts holds the alerts that a model raises at one budget.
-type BudgetAlerts struct {
+// AlertsAtBudget holds the alerts that a model raises at one budget.
+type AlertsAtBudget struct {
 	Budget tidemill.AlertBudget `json:"budget"`
 	Alerts int64                `json:"alerts"`
 	// Precision and Recall are nil without a label, and where they are undefined.
@@ -35,9 +35,9 @@ type BudgetAlerts struct {
 
 // alertCounter counts the alerts of a model without a label.
 type alertCounter struct {
-	budgets []BudgetAlerts
-	reasons map[anomaly.Cause]int64 // of the alerts at the job's own budget
-	counted bool                    // whether the version has learned the rows that are being read from its topic
+	budgets []AlertsAtBudget
+	reasons map[anomaly.AlertCause]int64 // of the alerts at the job's own budget
+	counted bool                         // whether the version has learned the rows that are being read from its topic
 }
 
 // usualWords are the texts by which a label says that a row is no anomaly.
@@ -55,16 +55,16 @@ func (e *Evaluator) beginAnomalyEvaluation() error {
 	budgets := []tidemill.AlertBudget{100, 1000, 10_000, e.Spec.Anomalies.Alerts}
 	slices.Sort(budgets)
 	for _, b := range slices.Compact(budgets) {
-		e.alerts.budgets = append(e.alerts.budgets, BudgetAlerts{Budget: b})
+		e.alerts.budgets = append(e.alerts.budgets, AlertsAtBudget{Budget: b})
 	}
-	e.alerts.reasons = map[anomaly.Cause]int64{}
+	e.alerts.reasons = map[anomaly.AlertCause]int64{}
 	return nil
 }
 
-// anomalyLabel returns the label by which a model without one is measured. schema is that of the rows.
-func (e *Evaluator) anomalyLabel(schema *arrow.Schema) (tidemill.LabelSpec, error) {
+// labelForAnomalyMetrics returns the label by which a model without one is measured. schema is that of the rows.
+func (e *Evaluator) labelForAnomalyMetrics(schema *arrow.Schema) (tidemill.LabelSpec, error) {
 	label := tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary, Negative: []string{"0"}}
-	for _, f := range feature.WithImpliedFeatures(e.Spec) {
+	for _, f := range feature.WithSeriesFeatures(e.Spec) {
 		reads := []string{f.Column}
 		if at := slices.IndexFunc(e.Spec.Columns, func(m tidemill.MemorySpec) bool { return m.Name == f.Column }); at >= 0 {
 			reads = slices.Concat(reads, expr.ReferencedColumns(e.Spec.Columns[at].Expr), windowed.InputColumns(e.Spec, &e.Spec.Columns[at], schema))
@@ -88,7 +88,7 @@ func (e *Evaluator) scoreAndRecordAlerts(ctx context.Context, batch arrow.Record
 	a := &e.alerts
 	counted := slices.Repeat([]bool{a.counted}, len(labels))
 	if e.clock != nil {
-		for i, ms := range e.clock.Times(nil, batch) {
+		for i, ms := range e.clock.RowTimesMillis(nil, batch) {
 			counted[i] = ms != feature.NoTime && ms <= e.Version.Watermark
 		}
 	}
@@ -110,9 +110,9 @@ func (e *Evaluator) scoreAndRecordAlerts(ctx context.Context, batch arrow.Record
 				b.hits += int64(y)
 			}
 		}
-		var reasons []anomaly.Reason
+		var reasons []anomaly.AlertReason
 		if anomaly.IsAlert(e.Spec, tails.Value(i)) && json.Unmarshal([]byte(whys.Value(i)), &reasons) == nil && len(reasons) > 0 {
-			a.reasons[reasons[0].Cause]++
+			a.reasons[reasons[0].AlertCause]++
 		}
 	}
 	return scores, nil
@@ -121,7 +121,7 @@ func (e *Evaluator) scoreAndRecordAlerts(ctx context.Context, batch arrow.Record
 // finishAnomalyEvaluation completes the evaluation of a model without a label.
 func (e *Evaluator) finishAnomalyEvaluation() {
 	out := &e.out
-	out.Budgets, out.Reasons, out.LowThresholds = e.alerts.budgets, progress.MostFrequentReasons(e.alerts.reasons), nil
+	out.Budgets, out.Reasons, out.LowThresholds = e.alerts.budgets, progress.MostFrequentAlertReasons(e.alerts.reasons), nil
 	switch {
 	case e.old > 0:
 		e.addNote("%d rows are from the period that the version was trained on, so each is scored without its own count", e.old)

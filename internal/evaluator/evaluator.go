@@ -28,7 +28,7 @@ type Options struct {
 	Label      string // name of the label column; "" means the job's label column
 	By         string // column whose values group the rows; "" means no grouping
 	Bins       int    // number of bins for a By column of numbers or times; see evalmetrics.Grouping.MetricsByGroup
-	Goals      []evalmetrics.Goal
+	Goals      []evalmetrics.MetricTarget
 	Importance bool
 	Quantiles  []float64 // levels of the quantiles to measure; nil means evalmetrics.DefaultQuantileLevels, if the model has quantiles
 	All        bool      // if set, rows of the job's topic that the version was trained on are counted too
@@ -43,14 +43,14 @@ type Evaluation struct {
 	evalmetrics.Result
 	// LowThresholds extends Result.Thresholds to thresholds below 0.1. Curve is reduced to about curvePoints points,
 	// but the thresholds in Choices are computed on the full curve.
-	LowThresholds []evalmetrics.Threshold `json:"low_thresholds,omitempty"`
-	Curve         evalmetrics.Curve       `json:"curve,omitempty"`
-	Choices       []evalmetrics.Choice    `json:"chosen_thresholds,omitempty"`
-	Diagnostics   evalmetrics.Diagnostics `json:"-"` // data for the charts of multiclass and regression models
+	LowThresholds []evalmetrics.MetricsAtThreshold `json:"low_thresholds,omitempty"`
+	Curve         evalmetrics.ThresholdCurve       `json:"curve,omitempty"`
+	Choices       []evalmetrics.ThresholdChoice    `json:"chosen_thresholds,omitempty"`
+	Diagnostics   evalmetrics.ChartData            `json:"-"` // data for the charts of multiclass and regression models
 
 	// Budgets and Reasons are set for a model without a label. Reasons counts the alerts at the job's own budget.
-	Budgets []BudgetAlerts         `json:"budgets,omitempty"`
-	Reasons []progress.ReasonCount `json:"reasons,omitempty"`
+	Budgets []AlertsAtBudget            `json:"budgets,omitempty"`
+	Reasons []progress.AlertReasonCount `json:"reasons,omitempty"`
 
 	// Unlabelled counts the rows with a missing or unknown label. Like the skipped and the refused rows, they are not
 	// in Result.
@@ -64,14 +64,14 @@ type Evaluation struct {
 	By     string                     `json:"by,omitempty"`
 	Slices []evalmetrics.GroupMetrics `json:"slices,omitempty"`
 	evalmetrics.GroupAUC
-	Ranking    *evalmetrics.RankingComparison `json:"ranking,omitempty"` // set if the values of By are not binned
-	Importance *attribution.Importance        `json:"importance,omitempty"`
-	Notes      []string                       `json:"notes,omitempty"`
+	Ranking    *evalmetrics.RankingVsPopularity `json:"ranking,omitempty"` // set if the values of By are not binned
+	Importance *attribution.Importance          `json:"importance,omitempty"`
+	Notes      []string                         `json:"notes,omitempty"`
 }
 
-// Remarks returns a sentence for each kind of row that was left out, followed by the notes. count formats a number of
+// SkipMessagesAndNotes returns a sentence for each kind of row that was left out, followed by the notes. count formats a number of
 // rows.
-func (e *Evaluation) Remarks(count func(int64) string) []string {
+func (e *Evaluation) SkipMessagesAndNotes(count func(int64) string) []string {
 	var out []string
 	add := func(rows int64, text string) {
 		if rows > 0 {
@@ -112,13 +112,13 @@ type Evaluator struct {
 	lenient   bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
 	truth     *feature.LabelReader
 	sheet     *evalmetrics.PredictionSet
-	computed  *expr.Maker
-	grouping  evalmetrics.Grouping
+	computed  *expr.ColumnEvaluator
+	grouping  evalmetrics.GroupingColumn
 	byTime    bool
-	items     []rankedItemCandidate
+	items     []candidateItemColumn
 	inputs    []string
 	sample    *attribution.Sample
-	clock     *feature.Clock // reads event times; set only if rows may be from the version's training period
+	clock     *feature.EventTimeReader // reads event times; set only if rows may be from the version's training period
 	forecasts forecastCollector
 	alerts    alertCounter
 	old       int64 // number of rows from the period that the version was trained on
@@ -139,11 +139,11 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 	if name != e.Spec.Stream.Topic {
 		return e.EvaluateTable(ctx, e.Table(l))
 	}
-	from := l.ClampCut(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
+	from := l.ClampCutToStoredRows(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
 	switch trained := from.Rows() - l.Info.First.Rows(); {
 	case e.All && trained > 0 && !e.Spec.HasLabel():
 		e.addNote("the rows that the version was trained on are scored without their own counts")
-		return e.run(ctx, func(f Visitor) error {
+		return e.evaluateReplay(ctx, func(f RowVisitor) error {
 			e.alerts.counted = true
 			if err := e.ReplayTopic(ctx, l, 0, l.Info.First, from, f); err != nil || from.Rows() >= l.Info.Next.Rows() {
 				return err
@@ -161,7 +161,7 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 	case !e.All && from.Rows() >= l.Info.Next.Rows():
 		return nil, tidemill.Invalid("version %d of %s has learned all rows of topic %s", "wait for new ones, or include the learned rows with --all", e.Version.Number, e.Version.Model, name)
 	}
-	return e.run(ctx, func(f Visitor) error { return e.ReplayTopic(ctx, l, 0, from, l.Info.Next, f) })
+	return e.evaluateReplay(ctx, func(f RowVisitor) error { return e.ReplayTopic(ctx, l, 0, from, l.Info.Next, f) })
 }
 
 // EvaluateTable evaluates the version on the rows of a table.
@@ -170,14 +170,14 @@ func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (*Evaluation, er
 	if e.Label != "" && e.Spec.HasLabel() { // the job's condition and windows may read the label
 		t = t.WithColumnAlias(e.Label, e.Spec.Label.Column)
 	}
-	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.ExtendSchema(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
+	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.SchemaWithComputedColumns(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
 		!slices.ContainsFunc(timeColumns(e.Spec), func(name string) bool { return !t.Schema.HasField(name) }) {
 		e.clock = feature.NewEventTimeReader(e.Spec, t.Schema)
 	}
-	return e.run(ctx, func(f Visitor) error { return e.Rows(ctx, t, f) })
+	return e.evaluateReplay(ctx, func(f RowVisitor) error { return e.Rows(ctx, t, f) })
 }
 
-func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evaluation, error) {
+func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(RowVisitor) error) (*Evaluation, error) {
 	label := e.Spec.Label
 	if !e.Spec.HasLabel() {
 		label = tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary}
@@ -196,7 +196,7 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 	}
 	e.sheet = evalmetrics.New(label)
 	if !e.Spec.HasLabel() {
-		e.sheet = evalmetrics.NewRankingScoreSet(label)
+		e.sheet = evalmetrics.NewRankOnlyPredictionSet(label)
 	}
 	e.out = Evaluation{Model: e.Version.Model, Label: label.Column, Positive: evalmetrics.Positive(label), Where: e.Spec.Where, By: e.By}
 	if !e.Constant {
@@ -210,12 +210,12 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 	if err := replay(func(batch arrow.RecordBatch) error { return e.scoreBatch(ctx, batch) }); err != nil {
 		return nil, err
 	}
-	return e.finish(ctx)
+	return e.computeMetrics(ctx)
 }
 
 // resolveColumnNames replaces Label and By with the exact names of the matching input columns or computed columns.
 func (e *Evaluator) resolveColumnNames(schema *arrow.Schema) {
-	names := colname.FromSchema(schema)
+	names := colname.ListFromSchema(schema)
 	for i := range e.Spec.Columns {
 		names = append(names, e.Spec.Columns[i].Name)
 	}
@@ -227,8 +227,8 @@ func (e *Evaluator) resolveColumnNames(schema *arrow.Schema) {
 	}
 }
 
-// begin prepares the Evaluator for rows with the given schema.
-func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
+// prepareForSchema prepares the Evaluator for rows with the given schema.
+func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 	e.resolveColumnNames(schema)
 	e.out.By = e.By
 	s := *e.Spec
@@ -244,28 +244,28 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 		if e.Label == "" {
 			return nil
 		}
-		if s.Label, err = e.anomalyLabel(schema); err != nil {
+		if s.Label, err = e.labelForAnomalyMetrics(schema); err != nil {
 			return err
 		}
 	}
-	computed := expr.CompileValid(&s, schema)
+	computed := expr.CompileSkippingInvalid(&s, schema)
 	all := computed.Schema(schema)
 	if !all.HasField(s.Label.Column) {
 		return tidemill.Invalid("the rows have no column %q, which the model predicts", "name the label's column with --label", s.Label.Column)
 	}
 	if e.By != "" && !schema.HasField(e.By) {
-		e.computed = computed.NewMaker()
+		e.computed = computed.NewColumnEvaluator()
 		if !all.HasField(e.By) {
 			return tidemill.Invalid("the rows have no column %q for --by", columnNameHint(e.By, all), e.By)
 		}
 	}
 	if e.By != "" {
-		e.items = rankedItemCandidates(e.Spec, schema, e.By)
+		e.items = candidateItemColumns(e.Spec, schema, e.By)
 	}
 	if e.Spec.Series.On() {
 		e.forecasts.keys, _ = windowed.NewSeriesKeyReader(e.Spec, schema) // rows that bring their aggregates may lack the key
 	}
-	e.inputs = slices.DeleteFunc(slices.Clone(e.Inputs(schema)), e.isStaleFlagColumn)
+	e.inputs = slices.DeleteFunc(slices.Clone(e.Inputs(schema)), e.isStaleRowFlagColumn)
 	if e.Importance {
 		e.sample = attribution.NewSample(attribution.MaxSampleRows(len(e.inputs)))
 		e.sample.Derived = map[string][]string{}
@@ -296,7 +296,7 @@ func columnNameHint(name string, schema *arrow.Schema) string {
 // scoreBatch scores the labelled rows of a batch.
 func (e *Evaluator) scoreBatch(ctx context.Context, batch arrow.RecordBatch) error {
 	if e.truth == nil {
-		if err := e.begin(batch.Schema()); err != nil {
+		if err := e.prepareForSchema(batch.Schema()); err != nil {
 			return err
 		}
 	}
@@ -325,12 +325,12 @@ func (e *Evaluator) scoreBatch(ctx context.Context, batch arrow.RecordBatch) err
 	if len(known) == 0 {
 		return nil
 	}
-	labelled, err := rows.Take(batch, known, nil)
+	labelled, err := rows.TakeByIndex(batch, known, nil)
 	if err != nil {
 		return err
 	}
 	defer labelled.Release()
-	unmarked := e.countAndDropStaleFlags(labelled)
+	unmarked := e.countStaleRowsAndDropFlag(labelled)
 	defer unmarked.Release()
 	return e.recordPredictions(ctx, unmarked, y, w)
 }
@@ -368,7 +368,7 @@ func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBat
 		}
 	}
 	if e.clock != nil {
-		for _, ms := range e.clock.Times(nil, batch) {
+		for _, ms := range e.clock.RowTimesMillis(nil, batch) {
 			if ms != feature.NoTime && ms < e.Version.Watermark {
 				e.old++
 			}
@@ -393,12 +393,12 @@ func (e *Evaluator) recordGroupValues(batch arrow.RecordBatch) (err error) {
 	if e.computed == nil {
 		column = batch.Column(batch.Schema().FieldIndices(e.By)[0])
 	} else {
-		if column, err = e.computed.One(batch, e.By); err != nil {
+		if column, err = e.computed.EvaluateColumn(batch, e.By); err != nil {
 			return err
 		}
 		defer column.Release()
 	}
-	e.recordItemValues(batch)
+	e.recordRankedItemValues(batch)
 	id := column.DataType().ID()
 	e.byTime = id == arrow.TIMESTAMP || id == arrow.DATE32
 	if e.Bins == evalmetrics.AutoBins && !e.byTime && isIDColumn(e.Spec, e.By) {
@@ -433,8 +433,8 @@ func (e *Evaluator) formatBinEdge(x float64) string {
 	return strconv.FormatFloat(x, 'g', 6, 64)
 }
 
-// finish computes the metrics.
-func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
+// computeMetrics computes the metrics.
+func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err error) {
 	out := &e.out
 	switch {
 	case e.sheet.Rows() > 0:
@@ -450,10 +450,10 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 	out.Result, out.SkipCounts = e.sheet.Result(), e.SkipCounts
 	out.Quantiles, out.Diagnostics = e.forecasts.sheet.Result(), e.sheet.ChartData()
 	out.Diagnostics.Tracks, out.Diagnostics.TrackShare = e.forecasts.tracks.Result(), e.forecasts.share
-	curve := e.sheet.Curve()
-	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)
+	curve := e.sheet.ThresholdCurve()
+	out.LowThresholds, out.Curve = curve.AtLowThresholds(), curve.Downsample(curvePoints)
 	for _, g := range e.Goals {
-		out.Choices = append(out.Choices, curve.Choose(g))
+		out.Choices = append(out.Choices, curve.ChooseForGoal(g))
 	}
 	if len(e.Goals) > 0 && curve == nil {
 		e.addNote("no threshold can be chosen, because all rows have the same label")

@@ -22,14 +22,14 @@ type forecastCollector struct {
 	low, high int
 	share     float64
 	keys      *windowed.SeriesKeyReader // nil without series
-	tracks    evalmetrics.ForecastTracks
+	tracks    evalmetrics.ForecastsBySeries
 }
 
 // chooseForecastQuantiles chooses the quantiles to measure.
 func (e *Evaluator) chooseForecastQuantiles() (err error) {
 	f, levels := &e.forecasts, e.Quantiles
 	f.low, f.high = -1, -1
-	if levels == nil && (!engine.HasQuantiles(e.Spec) || e.Constant || e.Named == nil) {
+	if levels == nil && (!engine.CanPredictQuantiles(e.Spec) || e.Constant || e.Named == nil) {
 		return nil
 	}
 	if levels == nil {
@@ -88,7 +88,7 @@ func (e *Evaluator) predict(ctx context.Context, batch arrow.RecordBatch, labels
 			f.sheet.Add(y, weights[i], quantiles)
 		}
 		if i < len(times) {
-			p := evalmetrics.TrackPoint{Time: times[i], Actual: y, Forecast: float64(got[i]) + e.Spec.Label.Offset, Low: math.NaN()}
+			p := evalmetrics.ForecastPoint{Time: times[i], Actual: y, Forecast: float64(got[i]) + e.Spec.Label.Offset, Low: math.NaN()}
 			if f.low >= 0 {
 				p.Low, p.High = quantiles[f.low], quantiles[f.high]
 			}
@@ -98,17 +98,17 @@ func (e *Evaluator) predict(ctx context.Context, batch arrow.RecordBatch, labels
 	return got, nil
 }
 
-// countAndDropStaleFlags counts the stale rows of a batch, and returns the batch without the column that marks them, so that
+// countStaleRowsAndDropFlag counts the stale rows of a batch, and returns the batch without the column that marks them, so that
 // the model answers them. The caller releases the result.
-func (e *Evaluator) countAndDropStaleFlags(batch arrow.RecordBatch) arrow.RecordBatch {
-	for _, stale := range windowed.StaleRows(e.Spec, batch) {
+func (e *Evaluator) countStaleRowsAndDropFlag(batch arrow.RecordBatch) arrow.RecordBatch {
+	for _, stale := range windowed.StaleSeriesRowMask(e.Spec, batch) {
 		if stale {
 			e.out.Stale++
 		}
 	}
-	return selectColumns(batch, func(name string) bool { return !e.isStaleFlagColumn(name) })
+	return selectColumns(batch, func(name string) bool { return !e.isStaleRowFlagColumn(name) })
 }
 
-func (e *Evaluator) isStaleFlagColumn(column string) bool {
+func (e *Evaluator) isStaleRowFlagColumn(column string) bool {
 	return e.Spec.Series.On() && column == windowed.StaleStepsColumnName(e.Spec)
 }

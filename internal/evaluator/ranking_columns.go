@@ -17,10 +17,10 @@ import (
 // maxItemColumns is the number of columns that are considered as the column of items.
 const maxItemColumns = 16
 
-// rankedItemCandidate records a column that may hold the ranked items.
-type rankedItemCandidate struct {
+// candidateItemColumn records a column that may hold the ranked items.
+type candidateItemColumn struct {
 	name   string
-	values evalmetrics.Grouping
+	values evalmetrics.GroupingColumn
 }
 
 var idName = regexp.MustCompile(`(?i:(^|[^a-z])ids?)$|[a-z]I[dD]$`)
@@ -39,9 +39,9 @@ func isIDColumn(s *tidemill.Spec, column string) bool {
 	return isKey || hashed && !number || idName.MatchString(column)
 }
 
-// rankedItemCandidates returns the columns that may hold the items which are ranked for each value of by. That is the candidate of the
+// candidateItemColumns returns the columns that may hold the items which are ranked for each value of by. That is the candidate of the
 // job's attention if it has one, and otherwise each column of texts or ids that the model reads.
-func rankedItemCandidates(s *tidemill.Spec, schema *arrow.Schema, by string) (all []rankedItemCandidate) {
+func candidateItemColumns(s *tidemill.Spec, schema *arrow.Schema, by string) (all []candidateItemColumn) {
 	candidate := ""
 	for _, f := range s.Features {
 		if f.MultiHot != nil && f.MultiHot.Attend != "" {
@@ -51,21 +51,21 @@ func rankedItemCandidates(s *tidemill.Spec, schema *arrow.Schema, by string) (al
 	for _, f := range s.Features {
 		feature.SetDefaults(&f)
 		at := schema.FieldIndices(f.Column)
-		if len(at) == 0 || f.Column == by || f.MultiHot != nil || slices.ContainsFunc(all, func(c rankedItemCandidate) bool { return c.name == f.Column }) {
+		if len(at) == 0 || f.Column == by || f.MultiHot != nil || slices.ContainsFunc(all, func(c candidateItemColumn) bool { return c.name == f.Column }) {
 			continue
 		}
 		if f.Name == candidate {
-			return []rankedItemCandidate{{name: f.Column}}
+			return []candidateItemColumn{{name: f.Column}}
 		}
 		if t := schema.Field(at[0]).Type; feature.IsText(t) || arrow.IsInteger(t.ID()) && isIDColumn(s, f.Column) {
-			all = append(all, rankedItemCandidate{name: f.Column})
+			all = append(all, candidateItemColumn{name: f.Column})
 		}
 	}
 	return all[:min(len(all), maxItemColumns)]
 }
 
-// recordItemValues records the rows' values of the columns that may hold items.
-func (e *Evaluator) recordItemValues(batch arrow.RecordBatch) {
+// recordRankedItemValues records the rows' values of the columns that may hold items.
+func (e *Evaluator) recordRankedItemValues(batch arrow.RecordBatch) {
 	for k := range e.items {
 		c := &e.items[k]
 		column := batch.Column(batch.Schema().FieldIndices(c.name)[0])
@@ -77,8 +77,8 @@ func (e *Evaluator) recordItemValues(batch arrow.RecordBatch) {
 
 // measureRanking measures the order of the rows within each value of By. The items are in the column with the most distinct values,
 // among those that vary within a group.
-func (e *Evaluator) measureRanking() *evalmetrics.RankingComparison {
-	var items *evalmetrics.Grouping
+func (e *Evaluator) measureRanking() *evalmetrics.RankingVsPopularity {
+	var items *evalmetrics.GroupingColumn
 	name, most := "", 0
 	for k := range e.items {
 		if n := e.grouping.CountDistinctItems(&e.items[k].values); n > most {

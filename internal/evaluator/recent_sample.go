@@ -47,11 +47,11 @@ func (r *Replay) SampleRecentRows(ctx context.Context, features *feature.Plan, c
 		return nil, err
 	}
 	defer l.Topic.Close()
-	to := l.ClampCut(cut)
+	to := l.ClampCutToStoredRows(cut)
 	if to.Rows()-l.Info.First.Rows() < SampleRows {
 		to = l.Info.Next
 	}
-	from := follow.OffsetsRowsEarlier(l.Info.First, to, int64(min(recentRows, max(2048, recentValues/l.Info.Schema.NumFields()))))
+	from := follow.MoveOffsetsBack(l.Info.First, to, int64(min(recentRows, max(2048, recentValues/l.Info.Schema.NumFields()))))
 	var (
 		kept   []arrow.RecordBatch
 		refs   []rows.RowRef
@@ -59,9 +59,9 @@ func (r *Replay) SampleRecentRows(ctx context.Context, features *feature.Plan, c
 		// Rows are subsampled while they are read, so that long texts take little memory.
 		share = min(1, 128*SampleRows/float64(max(1, to.Rows()-from.Rows())))
 	)
-	defer func() { releaseAll(kept) }()
+	defer func() { releaseBatches(kept) }()
 	err = r.ReplayTopic(ctx, l, warmUpRows, from, to, func(batch arrow.RecordBatch) error {
-		return visitWithoutRows(batch, features.Check(batch, false), func(good arrow.RecordBatch) error {
+		return visitExceptBadRows(batch, features.Check(batch, false), func(good arrow.RecordBatch) error {
 			var chosen []rows.RowRef
 			for i := range int32(good.NumRows()) { //nolint:gosec // a batch's row count fits an int32
 				if chance.Float64() < share {
@@ -72,9 +72,9 @@ func (r *Replay) SampleRecentRows(ctx context.Context, features *feature.Plan, c
 			if len(chosen) == 0 {
 				return nil
 			}
-			needed := features.Only(good, nil)
+			needed := features.SelectPredictionColumns(good, nil)
 			defer needed.Release()
-			part, err := rows.Gather([]arrow.RecordBatch{needed}, chosen, nil)
+			part, err := rows.GatherFromBatches([]arrow.RecordBatch{needed}, chosen, nil)
 			if err == nil {
 				kept = append(kept, part)
 			}
@@ -93,5 +93,5 @@ func (r *Replay) SampleRecentRows(ctx context.Context, features *feature.Plan, c
 			sample = append(sample, refs[lo+chance.IntN(hi-lo)])
 		}
 	}
-	return rows.Gather(kept, sample, nil)
+	return rows.GatherFromBatches(kept, sample, nil)
 }

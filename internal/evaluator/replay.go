@@ -39,8 +39,8 @@ type SkipCounts struct {
 	Repeated int64 `json:"repeated,omitempty"` // number of rows whose dedup id appeared in an earlier row
 }
 
-// A Visitor receives one or more rows, which it does not release.
-type Visitor func(arrow.RecordBatch) error
+// A RowVisitor receives one or more rows, which it does not release.
+type RowVisitor func(arrow.RecordBatch) error
 
 func (r *Replay) addNote(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(r.Notes, text) {
@@ -57,11 +57,11 @@ func (r *Replay) noteWindowKeyOverflow(pages *windowed.Pages) {
 
 // compileWindows compiles the job's windowed aggregates. The plan is nil if rows of this schema need none.
 func (r *Replay) compileWindows(schema *arrow.Schema) (*windowed.Plan, error) {
-	if !windowed.KeepsKeyState(r.Spec) {
+	if !windowed.KeepsStatePerKey(r.Spec) {
 		return nil, nil
 	}
 	plan, err := windowed.Compile(r.Spec, schema, nil)
-	if err != nil || len(plan.Made()) == 0 {
+	if err != nil || len(plan.ComputedColumnNames()) == 0 {
 		return nil, err
 	}
 	return plan, nil
@@ -69,7 +69,7 @@ func (r *Replay) compileWindows(schema *arrow.Schema) (*windowed.Plan, error) {
 
 // A excludedRowFinder finds the rows that the job does not train on.
 type excludedRowFinder struct {
-	where *expr.Maker
+	where *expr.ColumnEvaluator
 	plan  *windowed.Plan // plan of the windowed aggregates; nil if rows need no event time
 }
 
@@ -78,7 +78,7 @@ type excludedRowFinder struct {
 func (r *Replay) newExcludedRowFinder(name string, schema *arrow.Schema, plan *windowed.Plan) excludedRowFinder {
 	text := r.Spec.Where
 	if plan != nil {
-		text = windowed.RowCondition(r.Spec)
+		text = windowed.InputRowCondition(r.Spec)
 	}
 	where, err := expr.CompileSpec(&tidemill.Spec{Stream: r.Spec.Stream, Where: text, Rules: r.Spec.Rules}, schema)
 	if err != nil {
@@ -87,12 +87,12 @@ func (r *Replay) newExcludedRowFinder(name string, schema *arrow.Schema, plan *w
 		}
 		r.addNote("the job's condition (%s) was not applied to %s: %v", text, name, err)
 	}
-	return excludedRowFinder{where.NewMaker(), plan}
+	return excludedRowFinder{where.NewColumnEvaluator(), plan}
 }
 
 // rowsToSkip returns the rows to leave out, in rising order, and adds them to counts.
 func (f excludedRowFinder) rowsToSkip(rows arrow.RecordBatch, counts *SkipCounts) ([]feature.BadRow, error) {
-	excluded, err := f.where.Excluded(rows)
+	excluded, err := f.where.FilteredOutRows(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -110,24 +110,24 @@ func (f excludedRowFinder) rowsToSkip(rows arrow.RecordBatch, counts *SkipCounts
 	return bad, nil
 }
 
-// wrapVisitor returns a Visitor that applies the filter f, and passes the remaining rows to next.
-func (f excludedRowFinder) wrapVisitor(counts *SkipCounts, next Visitor) Visitor {
+// wrapVisitor returns a RowVisitor that applies the filter f, and passes the remaining rows to next.
+func (f excludedRowFinder) wrapVisitor(counts *SkipCounts, next RowVisitor) RowVisitor {
 	return func(rows arrow.RecordBatch) error {
 		bad, err := f.rowsToSkip(rows, counts)
 		if err != nil {
 			return err
 		}
-		return visitWithoutRows(rows, bad, next)
+		return visitExceptBadRows(rows, bad, next)
 	}
 }
 
-// dropUntrainedRows returns a Visitor that drops the rows which the job skips after its windows have read them, and passes the
+// dropRowsTrainingSkips returns a RowVisitor that drops the rows which the job skips after its windows have read them, and passes the
 // others to next. The rows must already have their windowed columns. plan is nil if the replay has computed none.
-func (r *Replay) dropUntrainedRows(plan *windowed.Plan, next Visitor) Visitor {
+func (r *Replay) dropRowsTrainingSkips(plan *windowed.Plan, next RowVisitor) RowVisitor {
 	return func(rows arrow.RecordBatch) error {
 		skipped := feature.DuplicateRows(rows)
 		if plan != nil {
-			skipped = plan.Untrained(rows)
+			skipped = plan.RowsSkippedByTraining(rows)
 		}
 		for _, row := range skipped {
 			if row.Cause == tidemill.Repeated {
@@ -136,12 +136,12 @@ func (r *Replay) dropUntrainedRows(plan *windowed.Plan, next Visitor) Visitor {
 				r.Excluded++
 			}
 		}
-		return visitWithoutRows(rows, skipped, next)
+		return visitExceptBadRows(rows, skipped, next)
 	}
 }
 
-// visitWithoutRows removes the rows listed in bad, and calls f with the rest. It does not call f if no row is left.
-func visitWithoutRows(rows arrow.RecordBatch, bad []feature.BadRow, f Visitor) error {
+// visitExceptBadRows removes the rows listed in bad, and calls f with the rest. It does not call f if no row is left.
+func visitExceptBadRows(rows arrow.RecordBatch, bad []feature.BadRow, f RowVisitor) error {
 	if len(bad) == int(rows.NumRows()) {
 		return nil
 	}

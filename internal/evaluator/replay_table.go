@@ -23,7 +23,7 @@ type Table struct {
 	Name   string // name of the table in messages
 	Schema *arrow.Schema
 	// Scan calls f with all rows in order. It is called twice for a job with windows, and must give the same rows again.
-	Scan func(ctx context.Context, f Visitor) error
+	Scan func(ctx context.Context, f RowVisitor) error
 }
 
 // WithColumnAlias returns t with a copy of column under a second name. It returns t unchanged if that name is taken or the column
@@ -36,7 +36,7 @@ func (t Table) WithColumnAlias(column, name string) Table {
 	field := t.Schema.Field(at[0])
 	field.Name = name
 	schema := arrow.NewSchema(append(t.Schema.Fields(), field), nil)
-	return Table{t.Name, schema, func(ctx context.Context, f Visitor) error {
+	return Table{t.Name, schema, func(ctx context.Context, f RowVisitor) error {
 		return t.Scan(ctx, func(batch arrow.RecordBatch) error {
 			out := array.NewRecordBatch(schema, append(slices.Clone(batch.Columns()), batch.Column(at[0])), batch.NumRows())
 			defer out.Release()
@@ -48,19 +48,19 @@ func (t Table) WithColumnAlias(column, name string) Table {
 // Rows replays the rows of a table that the job would train on. It adds the windowed aggregates that the table lacks,
 // computed over the topic's earlier rows and then over the table. If the table has no times, the rows are passed on
 // without aggregates, and a note is added.
-func (r *Replay) Rows(ctx context.Context, t Table, f Visitor) error {
+func (r *Replay) Rows(ctx context.Context, t Table, f RowVisitor) error {
 	return r.replayTable(ctx, t, false, f)
 }
 
 // ReplayAllTableRows replays every row of a table with its windowed aggregates, for predictions. Unlike Rows, it skips no row. A
 // row that the job would leave out gets the aggregates that a request would get at that point, and does not count in
 // the aggregates of other rows. A table without times is an error.
-func (r *Replay) ReplayAllTableRows(ctx context.Context, t Table, f Visitor) error {
+func (r *Replay) ReplayAllTableRows(ctx context.Context, t Table, f RowVisitor) error {
 	return r.replayTable(ctx, t, true, f)
 }
 
-func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f Visitor) error {
-	plan, own, err := r.compileMissingWindows(ctx, &t)
+func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisitor) error {
+	plan, own, err := r.compileWindowsTableLacks(ctx, &t)
 	if own != nil {
 		defer own.Topic.Close()
 	}
@@ -73,7 +73,7 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f Visitor) 
 		return t.Scan(ctx, f)
 	}
 	if !all {
-		f = r.dropUntrainedRows(plan, f)
+		f = r.dropRowsTrainingSkips(plan, f)
 	}
 	keep := r.newExcludedRowFinder(t.Name, t.Schema, plan)
 	if plan == nil {
@@ -90,7 +90,7 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f Visitor) 
 		defer l.Topic.Close()
 		events = &OpenedTopic{l}
 	}
-	if plan.Longest() == 0 { // without times there is no way to find the topic rows that precede the table
+	if plan.MaxLookbackTime() == 0 { // without times there is no way to find the topic rows that precede the table
 		r.addNote("windows that are measured in rows start empty at the first row of %s", t.Name)
 		events, own = nil, nil
 	}
@@ -105,14 +105,14 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f Visitor) 
 	if w.sortIfShuffled(r.Spec.Time.MaxOutOfOrder.Milliseconds()) {
 		r.addNote("the rows of %s are not in time order, so their windows were computed after sorting them by time", t.Name)
 	}
-	pages := plan.Pages()
+	pages := plan.NewPages()
 	if first := slices.IndexFunc(w.events, func(e tableRow) bool { return !e.skipped }); first >= 0 {
 		if pages, err = w.aggregatesBefore(ctx, w.events[first].time); err != nil {
 			return err
 		}
 	}
 	pages.LabelledAreFresh = all
-	if err := w.compute(ctx, pages, all); err != nil {
+	if err := w.computeAggregates(ctx, pages, all); err != nil {
 		return err
 	}
 	r.noteWindowKeyOverflow(pages)
@@ -121,9 +121,9 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f Visitor) 
 
 var errNoTimes = errors.New("windows need the time of each row")
 
-// compileMissingWindows compiles the windows that a table lacks; the plan is nil if it lacks none. It also returns the job's topic,
+// compileWindowsTableLacks compiles the windows that a table lacks; the plan is nil if it lacks none. It also returns the job's topic,
 // if that can be read, and converts the table's times to those of the topic.
-func (r *Replay) compileMissingWindows(ctx context.Context, t *Table) (plan *windowed.Plan, own *OpenedTopic, err error) {
+func (r *Replay) compileWindowsTableLacks(ctx context.Context, t *Table) (plan *windowed.Plan, own *OpenedTopic, err error) {
 	id := r.Spec.Dedup.Column
 	hasIDs := id != "" && t.Schema.HasField(id)
 	if id != "" && !hasIDs {
@@ -145,7 +145,7 @@ func (r *Replay) compileMissingWindows(ctx context.Context, t *Table) (plan *win
 	default:
 		r.addNote("windows start empty at the first row of %s, because topic %s cannot be read: %v", t.Name, r.Spec.Stream.Topic, err)
 	}
-	*t = t.withTopicTimes(r.Spec, schema)
+	*t = t.withTopicTimeFormat(r.Spec, schema)
 	if own == nil {
 		schema = t.Schema
 	}
@@ -186,7 +186,7 @@ type tableRow struct {
 	skipped bool
 }
 
-func (w *tableWindows) release() { releaseAll(slices.Concat(w.inputs, w.made)) }
+func (w *tableWindows) release() { releaseBatches(slices.Concat(w.inputs, w.made)) }
 
 // aggregatesBefore returns the windowed aggregates of the rows that precede the table, which begins at the given time.
 func (w *tableWindows) aggregatesBefore(ctx context.Context, begin int64) (*windowed.Pages, error) {
@@ -196,12 +196,12 @@ func (w *tableWindows) aggregatesBefore(ctx context.Context, begin int64) (*wind
 	}
 	labels, err := w.labelled.aggregatesBefore(ctx, begin)
 	if err == nil {
-		w.plan.TakeLabels(pages, labels)
+		w.plan.AdoptLabelWindowPages(pages, labels)
 	}
 	return pages, err
 }
 
-func releaseAll(batches []arrow.RecordBatch) {
+func releaseBatches(batches []arrow.RecordBatch) {
 	for _, b := range batches {
 		b.Release()
 	}
@@ -214,7 +214,7 @@ func (w *tableWindows) collectEvents(batch arrow.RecordBatch, keep excludedRowFi
 	if err != nil {
 		return err
 	}
-	reads := slices.Concat(w.plan.Needs(), w.plan.TimeFields())
+	reads := slices.Concat(w.plan.Needs(), w.plan.EventTimeColumns())
 	others := slices.Concat(w.plan.LabelColumns(), w.plan.IDColumns(), expr.ReferencedColumns(w.history.r.Spec.Where))
 	narrow := selectColumns(batch, func(name string) bool {
 		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name }) || slices.Contains(others, name)
@@ -225,12 +225,12 @@ func (w *tableWindows) collectEvents(batch arrow.RecordBatch, keep excludedRowFi
 		return err
 	}
 	w.inputs = append(w.inputs, input)
-	times := w.plan.Times(nil, batch)
-	if !w.plan.Timed() {
+	times := w.plan.EventTimes(nil, batch)
+	if !w.plan.NeedsEventTime() {
 		times = make([]int64, batch.NumRows())
 	}
 	if len(times) != int(batch.NumRows()) {
-		return tidemill.Invalid("column %q holds no times", "write them as 2026-01-31T12:00:00Z", w.plan.TimeFields()[0].Name)
+		return tidemill.Invalid("column %q holds no times", "write them as 2026-01-31T12:00:00Z", w.plan.EventTimeColumns()[0].Name)
 	}
 	for i, ms := range times {
 		e := tableRow{row: len(w.events), input: rows.RowRef{Batch: int32(len(w.inputs) - 1), Row: int32(i)}, time: ms} //nolint:gosec // counts of rows in memory fit an int32
@@ -279,8 +279,8 @@ func (w *tableWindows) sortIfShuffled(slack int64) bool {
 	return true
 }
 
-// compute computes the aggregates of the events. Skipped events get aggregates only if all is set.
-func (w *tableWindows) compute(ctx context.Context, pages *windowed.Pages, all bool) error {
+// computeAggregates computes the aggregates of the events. Skipped events get aggregates only if all is set.
+func (w *tableWindows) computeAggregates(ctx context.Context, pages *windowed.Pages, all bool) error {
 	w.places = slices.Repeat([]rows.RowRef{{Batch: -1}}, len(w.events))
 	if !all {
 		w.events = slices.DeleteFunc(w.events, func(e tableRow) bool { return e.skipped })
@@ -293,11 +293,11 @@ func (w *tableWindows) compute(ctx context.Context, pages *windowed.Pages, all b
 		for i, e := range events {
 			refs[i], w.places[e.row] = e.input, rows.RowRef{Batch: int32(len(w.made)), Row: int32(i)} //nolint:gosec // counts of rows in memory fit an int32
 		}
-		input, err := rows.Gather(w.inputs, refs, nil)
+		input, err := rows.GatherFromBatches(w.inputs, refs, nil)
 		if err != nil {
 			return err
 		}
-		made, err := w.aggregates(pages, input, events)
+		made, err := w.aggregateColumns(pages, input, events)
 		input.Release()
 		if err != nil {
 			return err
@@ -307,15 +307,15 @@ func (w *tableWindows) compute(ctx context.Context, pages *windowed.Pages, all b
 	return nil
 }
 
-// aggregates returns the windowed columns of some events. The caller releases them.
-func (w *tableWindows) aggregates(pages *windowed.Pages, input arrow.RecordBatch, events []tableRow) (arrow.RecordBatch, error) {
+// aggregateColumns returns the windowed columns of some events. The caller releases them.
+func (w *tableWindows) aggregateColumns(pages *windowed.Pages, input arrow.RecordBatch, events []tableRow) (arrow.RecordBatch, error) {
 	var (
 		runs   []arrow.RecordBatch
-		looker windowed.Looker
+		looker windowed.QueryBuffers
 	)
-	defer func() { releaseAll(runs) }()
+	defer func() { releaseBatches(runs) }()
 	fields := w.plan.Schema().Fields()
-	schema := arrow.NewSchema(fields[len(fields)-len(w.plan.Made()):], nil)
+	schema := arrow.NewSchema(fields[len(fields)-len(w.plan.ComputedColumnNames()):], nil)
 	for from, to := 0, 0; from < len(events); from = to {
 		for to < len(events) && events[to].skipped == events[from].skipped {
 			to++
@@ -326,7 +326,7 @@ func (w *tableWindows) aggregates(pages *windowed.Pages, input arrow.RecordBatch
 			err     error
 		)
 		if events[from].skipped {
-			columns, err = w.requestColumns(&looker, pages, run)
+			columns, err = w.aggregatesForRequests(&looker, pages, run)
 		} else {
 			columns, err = w.plan.Columns(pages, run)
 		}
@@ -340,10 +340,10 @@ func (w *tableWindows) aggregates(pages *windowed.Pages, input arrow.RecordBatch
 	return rows.Concat(runs, nil)
 }
 
-// requestColumns returns the windowed columns that requests with these rows would get. A row without a time is given
+// aggregatesForRequests returns the windowed columns that requests with these rows would get. A row without a time is given
 // the table's newest time.
-func (w *tableWindows) requestColumns(l *windowed.Looker, pages *windowed.Pages, run arrow.RecordBatch) ([]arrow.Array, error) {
-	out, err := w.plan.Look(l, []*windowed.Pages{pages}, run, max(0, w.history.newest))
+func (w *tableWindows) aggregatesForRequests(l *windowed.QueryBuffers, pages *windowed.Pages, run arrow.RecordBatch) ([]arrow.Array, error) {
+	out, err := w.plan.QueryAggregates(l, []*windowed.Pages{pages}, run, max(0, w.history.newest))
 	if err != nil {
 		return nil, err
 	}
@@ -357,7 +357,7 @@ func (w *tableWindows) requestColumns(l *windowed.Looker, pages *windowed.Pages,
 
 // visitRowsWithAggregates implements the second pass. It calls f with the table's rows, in their original order, together with their
 // aggregates.
-func (w *tableWindows) visitRowsWithAggregates(ctx context.Context, t Table, f Visitor) error {
+func (w *tableWindows) visitRowsWithAggregates(ctx context.Context, t Table, f RowVisitor) error {
 	changed := fmt.Errorf("%s changed while it was read: %w", t.Name, tidemill.ErrConflict)
 	places := w.places
 	err := t.Scan(ctx, func(batch arrow.RecordBatch) error {
@@ -377,8 +377,8 @@ func (w *tableWindows) visitRowsWithAggregates(ctx context.Context, t Table, f V
 			}
 		}
 		places = places[n:]
-		return visitWithoutRows(batch, bad, func(kept arrow.RecordBatch) error {
-			made, err := rows.Gather(w.made, refs, nil)
+		return visitExceptBadRows(batch, bad, func(kept arrow.RecordBatch) error {
+			made, err := rows.GatherFromBatches(w.made, refs, nil)
 			if err != nil {
 				return err
 			}

@@ -89,7 +89,7 @@ func batchOf(all []payment) arrow.RecordBatch {
 // tableOf returns a table of rows, without the named columns.
 func tableOf(all []payment, lacks ...string) Table {
 	keep := func(name string) bool { return !slices.Contains(lacks, name) }
-	return Table{"rows.csv", selectColumns(batchOf(nil), keep).Schema(), func(_ context.Context, f Visitor) error {
+	return Table{"rows.csv", selectColumns(batchOf(nil), keep).Schema(), func(_ context.Context, f RowVisitor) error {
 		for part := range slices.Chunk(all, 700) {
 			if err := f(selectColumns(batchOf(part), keep)); err != nil {
 				return err
@@ -375,7 +375,7 @@ func TestOtherLabels(t *testing.T) {
 	if *out.RMSE != 0.5 || len(out.Slices) != 4 || !strings.HasPrefix(out.Slices[0].Value, "2023-03-28 ") {
 		t.Errorf("regression: %+v", out)
 	}
-	e.Goals = []evalmetrics.Goal{{Metric: evalmetrics.Recall, Wanted: 1}}
+	e.Goals = []evalmetrics.MetricTarget{{Metric: evalmetrics.Recall, Wanted: 1}}
 	if _, err := e.EvaluateTable(t.Context(), tableOf(all)); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a threshold for regression: %v", err)
 	}

@@ -14,7 +14,7 @@ import (
 const batchRows = 4096
 
 // A OpenedTopic is an open topic, with its bounds and schema at one moment.
-type OpenedTopic struct{ *follow.Log }
+type OpenedTopic struct{ *follow.JobTopic }
 
 // OpenTopic opens a topic by name: the job's own, which may be in Kafka, or another one of the stream. The caller closes Log.Topic.
 func (r *Replay) OpenTopic(ctx context.Context, name string) (*OpenedTopic, error) {
@@ -28,14 +28,14 @@ func (r *Replay) OpenTopic(ctx context.Context, name string) (*OpenedTopic, erro
 // ReplayTopic replays the rows of the job's own topic in the range of cuts [from, to), which must lie within l. Their windowed
 // aggregates start from a snapshot of the job. If no snapshot precedes that range, earlier rows fill the aggregates;
 // the argument warm limits their number unless it is 0.
-func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, from, to tidemill.Cut, f Visitor) error {
+func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, from, to tidemill.Cut, f RowVisitor) error {
 	plan, err := r.compileWindows(l.Info.Schema)
 	if err != nil {
 		return err
 	}
 	keep := r.newExcludedRowFinder("topic "+l.Info.Name, l.Info.Schema, plan)
 	if plan == nil {
-		return r.scan(ctx, l, from, to, keep.wrapVisitor(&r.SkipCounts, f))
+		return r.scanBetweenCuts(ctx, l, from, to, keep.wrapVisitor(&r.SkipCounts, f))
 	}
 	follower, err := r.restoreWindowFollower(ctx, l, plan, from, warm)
 	if err == nil {
@@ -52,7 +52,7 @@ func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, fr
 			return err
 		}
 		defer out.Release()
-		return r.dropUntrainedRows(plan, f)(out)
+		return r.dropRowsTrainingSkips(plan, f)(out)
 	}))
 }
 
@@ -72,19 +72,19 @@ func (r *Replay) restoreWindowFollower(ctx context.Context, l *OpenedTopic, plan
 
 // Table returns a topic other than the job's own as a table.
 func (r *Replay) Table(l *OpenedTopic) Table {
-	return Table{Name: "topic " + l.Info.Name, Schema: l.Info.Schema, Scan: func(ctx context.Context, f Visitor) error {
-		return r.scan(ctx, l, l.Info.First, l.Info.Next, f)
+	return Table{Name: "topic " + l.Info.Name, Schema: l.Info.Schema, Scan: func(ctx context.Context, f RowVisitor) error {
+		return r.scanBetweenCuts(ctx, l, l.Info.First, l.Info.Next, f)
 	}}
 }
 
-// scan calls f with the rows between two cuts. For a job with windowed aggregates it merges the partitions by time,
+// scanBetweenCuts calls f with the rows between two cuts. For a job with windowed aggregates it merges the partitions by time,
 // because a request sees the rows of all partitions. For other jobs the order of rows does not affect any prediction.
-func (r *Replay) scan(ctx context.Context, l *OpenedTopic, from, to tidemill.Cut, f Visitor) error {
-	return visitUpToCut(ctx, l.Cursor(from, windowed.KeepsKeyState(r.Spec)), to, f)
+func (r *Replay) scanBetweenCuts(ctx context.Context, l *OpenedTopic, from, to tidemill.Cut, f RowVisitor) error {
+	return visitUpToCut(ctx, l.Cursor(from, windowed.KeepsStatePerKey(r.Spec)), to, f)
 }
 
 // visitUpToCut calls f with the rows that a cursor reads up to a cut.
-func visitUpToCut(ctx context.Context, c *follow.Cursor, to tidemill.Cut, f Visitor) error {
+func visitUpToCut(ctx context.Context, c *follow.Cursor, to tidemill.Cut, f RowVisitor) error {
 	for piece, err := range c.Read(ctx, to, batchRows) {
 		if err == nil && piece.Rows.NumRows() > 0 {
 			err = f(piece.Rows)

@@ -15,13 +15,13 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// withTopicTimes returns t with its times written as the job's topic writes them.
-func (t Table) withTopicTimes(s *tidemill.Spec, topic *arrow.Schema) Table {
+// withTopicTimeFormat returns t with its times written as the job's topic writes them.
+func (t Table) withTopicTimeFormat(s *tidemill.Spec, topic *arrow.Schema) Table {
 	times := NewTimeConverter(s, topic, t.Schema)
 	if times == nil {
 		return t
 	}
-	return Table{t.Name, times.schemaOf(t.Schema), func(ctx context.Context, f Visitor) error {
+	return Table{t.Name, times.convertedSchema(t.Schema), func(ctx context.Context, f RowVisitor) error {
 		return t.Scan(ctx, func(batch arrow.RecordBatch) error {
 			out, err := times.Convert(batch)
 			if err != nil {
@@ -48,7 +48,7 @@ func NewTimeConverter(s *tidemill.Spec, topic, rows *arrow.Schema) *TimeConverte
 		if len(want) == 0 || want[0].Type.ID() != arrow.TIMESTAMP {
 			continue
 		}
-		if id := f.Type.ID(); id == arrow.STRING || id == arrow.TIMESTAMP && zone.IsLocal(f) != zone.IsLocal(want[0]) {
+		if id := f.Type.ID(); id == arrow.STRING || id == arrow.TIMESTAMP && zone.IsLocalTimeColumn(f) != zone.IsLocalTimeColumn(want[0]) {
 			t.columns[f.Name] = want[0]
 		}
 	}
@@ -58,7 +58,7 @@ func NewTimeConverter(s *tidemill.Spec, topic, rows *arrow.Schema) *TimeConverte
 	return t
 }
 
-func (t *TimeConverter) schemaOf(rows *arrow.Schema) *arrow.Schema {
+func (t *TimeConverter) convertedSchema(rows *arrow.Schema) *arrow.Schema {
 	fields := rows.Fields()
 	for i := range fields {
 		if want, ok := t.columns[fields[i].Name]; ok {
@@ -80,14 +80,14 @@ func (t *TimeConverter) Convert(batch arrow.RecordBatch) (arrow.RecordBatch, err
 		if !ok {
 			continue
 		}
-		converted, err := convertTimes(columns[i], want, feature.TimeConversion(t.spec, want))
+		converted, err := convertTimes(columns[i], want, feature.TimeConversionForColumn(t.spec, want))
 		if err != nil {
 			return nil, err
 		}
 		defer converted.Release()
 		columns[i] = converted
 	}
-	return array.NewRecordBatch(t.schemaOf(batch.Schema()), columns, batch.NumRows()), nil
+	return array.NewRecordBatch(t.convertedSchema(batch.Schema()), columns, batch.NumRows()), nil
 }
 
 // convertTimes converts texts or timestamps to the timestamps of a topic's column. Timestamps must be instants if that
@@ -104,7 +104,7 @@ func convertTimes(a arrow.Array, to arrow.Field, times zone.Column) (arrow.Array
 			v, problem = parse([]byte(a.Value(i)))
 		case *array.Timestamp:
 			at, _ := arrow.TimestampFromTime(a.Value(i).ToTime(a.DataType().(*arrow.TimestampType).Unit), typ.Unit) //nolint:forcetypeassert // the array has this type
-			v = file.Value{Int: times.Convert(int64(at), typ.Unit, times.Local)}
+			v = file.Value{Int: times.ToStoredTime(int64(at), typ.Unit, times.Local)}
 		}
 		switch {
 		case v.Null || a.IsNull(i):

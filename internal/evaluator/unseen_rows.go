@@ -14,17 +14,17 @@ func (l *OpenedTopic) CountUnseenOffsets(v *tidemill.Version) int64 {
 }
 
 func (l *OpenedTopic) firstUnseenOffsets(v *tidemill.Version) tidemill.Cut {
-	return l.ClampCut(v.Cut.OfTopic(l.Info.Name, l.Info.Name, v.Origins))
+	return l.ClampCutToStoredRows(v.Cut.OfTopic(l.Info.Name, l.Info.Name, v.Origins))
 }
 
 // EvaluateUnseenRows evaluates the version on at most about limit rows of the job's topic l that it was not trained on. It takes the newest
 // such rows. For a job with windowed aggregates it takes the oldest ones, because newer rows need all rows before them to be replayed.
 func (e *Evaluator) EvaluateUnseenRows(ctx context.Context, l *OpenedTopic, limit int64) (*Evaluation, error) {
 	first := l.firstUnseenOffsets(&e.Version)
-	from, to := follow.OffsetsRowsEarlier(first, l.Info.Next, limit), l.Info.Next
-	if windowed.KeepsKeyState(e.Spec) {
-		from, to = first, follow.OffsetsRowsEarlier(first, l.Info.Next, max(0, l.CountUnseenOffsets(&e.Version)-limit))
+	from, to := follow.MoveOffsetsBack(first, l.Info.Next, limit), l.Info.Next
+	if windowed.KeepsStatePerKey(e.Spec) {
+		from, to = first, follow.MoveOffsetsBack(first, l.Info.Next, max(0, l.CountUnseenOffsets(&e.Version)-limit))
 	}
 	e.lenient = true
-	return e.run(ctx, func(f Visitor) error { return e.ReplayTopic(ctx, l, warmUpRows, from, to, f) })
+	return e.evaluateReplay(ctx, func(f RowVisitor) error { return e.ReplayTopic(ctx, l, warmUpRows, from, to, f) })
 }

@@ -89,13 +89,13 @@ func (h *windowBackfill) excludeTableRow(batch arrow.RecordBatch, i int, ms int6
 // table's first row.
 func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*windowed.Pages, error) {
 	r, l := h.r, h.log
-	pages := h.plan.Pages()
+	pages := h.plan.NewPages()
 	if l == nil {
 		return pages, nil
 	}
 	// A window can reach back by its length plus one time bucket, and a bucket is no longer than the window.
-	since := begin - (2*h.plan.Longest() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
-	start, err := h.cutBefore(ctx, since-2*l.PipeLookback().Milliseconds())
+	since := begin - (2*h.plan.MaxLookbackTime() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
+	start, err := h.cutBeforeTime(ctx, since-2*l.UpstreamPipeLookback().Milliseconds())
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 		if err != nil {
 			return nil, err
 		}
-		if oldest > begin-h.plan.Longest().Milliseconds() { // a snapshot may hold the rows that the topic has dropped
+		if oldest > begin-h.plan.MaxLookbackTime().Milliseconds() { // a snapshot may hold the rows that the topic has dropped
 			f, err := r.restoreWindowFollower(ctx, l, h.plan, until, 0)
 			if err != nil {
 				return nil, err
@@ -112,10 +112,10 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 			pages, start = f.Pages[0], f.Next
 		}
 	}
-	return pages, r.scan(ctx, l, start, l.Info.Next, func(batch arrow.RecordBatch) error {
-		return visitWithoutRows(batch, h.plan.Ignored(batch), func(batch arrow.RecordBatch) error {
+	return pages, r.scanBetweenCuts(ctx, l, start, l.Info.Next, func(batch arrow.RecordBatch) error {
+		return visitExceptBadRows(batch, h.plan.RowsSkippedByWindows(batch), func(batch arrow.RecordBatch) error {
 			var bad []feature.BadRow
-			for i, ms := range h.plan.Times(nil, batch) {
+			for i, ms := range h.plan.EventTimes(nil, batch) {
 				if ms < since || ms > begin {
 					bad = append(bad, feature.BadRow{Row: i})
 				} else if id := h.rowFingerprint(batch, i, ms); h.inTable[id] > 0 {
@@ -123,7 +123,7 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 					bad = append(bad, feature.BadRow{Row: i})
 				}
 			}
-			return visitWithoutRows(batch, bad, func(batch arrow.RecordBatch) error { return h.plan.Note(pages, batch) })
+			return visitExceptBadRows(batch, bad, func(batch arrow.RecordBatch) error { return h.plan.AddRowsToPages(pages, batch) })
 		})
 	})
 }
@@ -139,7 +139,7 @@ func (h *windowBackfill) forEachEventTime(ctx context.Context, p int, rng tidemi
 			f(rng.First, math.MaxInt64)
 			return nil
 		}
-		for i, ms := range clock.Times(nil, b.Rows) {
+		for i, ms := range clock.RowTimesMillis(nil, b.Rows) {
 			if !f(b.Offset(i), ms) {
 				return nil
 			}
@@ -148,9 +148,9 @@ func (h *windowBackfill) forEachEventTime(ctx context.Context, p int, rng tidemi
 	return nil
 }
 
-// cutBefore returns a cut below which all rows are older than since. It assumes that rows are appended after their event
+// cutBeforeTime returns a cut below which all rows are older than since. It assumes that rows are appended after their event
 // time. If a partition's rows contradict that, the cut is at that partition's beginning.
-func (h *windowBackfill) cutBefore(ctx context.Context, since int64) (tidemill.Cut, error) {
+func (h *windowBackfill) cutBeforeTime(ctx context.Context, since int64) (tidemill.Cut, error) {
 	const checked = 256 // number of rows before the found offset that are checked
 	l := h.log
 	start := l.Info.First.Clone()

@@ -47,12 +47,12 @@ func (f *File) Close() {
 	f.Store = nil
 }
 
-// HasHeader reports whether data begins like an exported model.
-func HasHeader(data []byte) bool { return bytes.HasPrefix(data, []byte(magic)) }
+// StartsWithMagic reports whether data begins like an exported model.
+func StartsWithMagic(data []byte) bool { return bytes.HasPrefix(data, []byte(magic)) }
 
-// IsFileArgument reports whether a command's argument names a file rather than a model. A file in the working directory hides the model of
+// ArgumentNamesFile reports whether a command's argument names a file rather than a model. A file in the working directory hides the model of
 // the same name only if it has the Extension or begins like an exported model.
-func IsFileArgument(name string) bool {
+func ArgumentNamesFile(name string) bool {
 	info, err := os.Stat(name)
 	switch {
 	case err != nil || !info.Mode().IsRegular():
@@ -67,7 +67,7 @@ func IsFileArgument(name string) bool {
 	defer f.Close()
 	head := make([]byte, len(magic))
 	_, err = io.ReadFull(f, head)
-	return err == nil && HasHeader(head)
+	return err == nil && StartsWithMagic(head)
 }
 
 // Open reads the file at path and decodes it with Decode. Its errors name the file.
@@ -76,7 +76,7 @@ func Open(ctx context.Context, path string) (*File, error) {
 	if errors.Is(err, tidemill.ErrCorrupt) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	} else if err != nil {
-		return nil, &tidemill.InputError{Place: tidemill.Place{File: path}, What: patherr.Cause(err).Error(), Remedy: "name a file that `tidemill export` wrote"}
+		return nil, &tidemill.InputError{Place: tidemill.Place{File: path}, What: patherr.WithoutPath(err).Error(), Remedy: "name a file that `tidemill export` wrote"}
 	}
 	f, err := Decode(ctx, data)
 	if err != nil {
@@ -93,7 +93,7 @@ func readFullyIfExported(path string) ([]byte, error) {
 	}
 	defer f.Close()
 	var b bytes.Buffer
-	if _, err := b.ReadFrom(io.LimitReader(f, int64(len(magic)))); err != nil || !HasHeader(b.Bytes()) {
+	if _, err := b.ReadFrom(io.LimitReader(f, int64(len(magic)))); err != nil || !StartsWithMagic(b.Bytes()) {
 		return b.Bytes(), err
 	}
 	if info, err := f.Stat(); err == nil {
@@ -130,7 +130,7 @@ var errChecksum = damagedFileError("its checksum does not match")
 // Decode verifies and unpacks an exported model. A damaged one is tidemill.ErrCorrupt; another kind of file or a newer format is
 // tidemill.ErrInvalid. Decode does not keep data. The caller closes the File.
 func Decode(ctx context.Context, data []byte) (*File, error) {
-	if !HasHeader(data) {
+	if !StartsWithMagic(data) {
 		return nil, tidemill.Invalid("this is not an exported model", "write one with `tidemill export MODEL FILE`")
 	}
 	end := len(data) - sha256.Size
@@ -145,7 +145,7 @@ func Decode(ctx context.Context, data []byte) (*File, error) {
 		return nil, err
 	}
 	f := &File{Store: store}
-	if err := f.unpack(ctx, data[headerBytes:end]); err != nil {
+	if err := f.unpackIntoStore(ctx, data[headerBytes:end]); err != nil {
 		f.Close()
 		return nil, err
 	}
@@ -156,8 +156,8 @@ func damagedFileError(why string) error {
 	return fmt.Errorf("the exported model is damaged or incomplete: %s (copy or export it again): %w", why, tidemill.ErrCorrupt)
 }
 
-// unpack stores the entries, and reads the manifest and the schema.
-func (f *File) unpack(ctx context.Context, rest []byte) (err error) {
+// unpackIntoStore stores the entries, and reads the manifest and the schema.
+func (f *File) unpackIntoStore(ctx context.Context, rest []byte) (err error) {
 	var first struct {
 		Version tidemill.Version `json:"version"`
 	}

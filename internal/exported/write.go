@@ -92,7 +92,7 @@ func Write(ctx context.Context, w io.Writer, b *blob.Bucket, version *snapshot.V
 		}
 	}
 	for _, graph := range slices.Compact(slices.Sorted(slices.Values(m.Spec.Stored()))) {
-		data, err := snapshot.ReadGraph(ctx, b, graph)
+		data, err := snapshot.ReadGraphFile(ctx, b, graph)
 		if err != nil {
 			return err
 		}
@@ -121,7 +121,7 @@ func WriteFile(ctx context.Context, path string, b *blob.Bucket, m *snapshot.Ver
 	}
 	f, err := os.Create(fmt.Sprintf("%s.%d.part", path, os.Getpid()))
 	if err != nil {
-		return 0, tidemill.Invalid("%s cannot be written: %v", "choose a folder that exists and is writable", path, patherr.Cause(err))
+		return 0, tidemill.Invalid("%s cannot be written: %v", "choose a folder that exists and is writable", path, patherr.WithoutPath(err))
 	}
 	if err = Write(ctx, f, b, m); err == nil {
 		size, err = f.Seek(0, io.SeekCurrent)

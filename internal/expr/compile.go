@@ -28,7 +28,7 @@ type typedRegister struct {
 	reg      int
 	typ      Type
 	n        *Node
-	timeKind timeKind
+	timeKind timestampKind
 	floatKind
 	places int // number of decimal places, for a decimal
 }
@@ -40,8 +40,8 @@ func (b *programBuilder) allocRegister(fill func(v *vector, n int)) int {
 	return len(b.p.fixed) - 1
 }
 
-// addStep adds a step that computes a new register, and returns that register's value.
-func (b *programBuilder) addStep(n *Node, typ Type, of func(to int) step) typedRegister {
+// addInstruction adds a step that computes a new register, and returns that register's value.
+func (b *programBuilder) addInstruction(n *Node, typ Type, of func(to int) instruction) typedRegister {
 	to := b.allocRegister(nil)
 	b.p.steps = append(b.p.steps, of(to))
 	return typedRegister{reg: to, typ: typ, n: n}
@@ -78,45 +78,47 @@ func (b *programBuilder) compile(n *Node) typedRegister {
 		if n.Name == "TRUE" {
 			bit = 1
 		}
-		return constantRegister(b, n, Boolean, bit, bitsOf)
+		return constantRegister(b, n, Boolean, bit, vectorBools)
 	case OpWhole:
 		i, _ := strconv.ParseInt(n.Name, 10, 64)
-		return constantRegister(b, n, BigInt, i, intsOf)
+		return constantRegister(b, n, BigInt, i, vectorInts)
 	case OpNumber:
 		f, _ := strconv.ParseFloat(n.Name, 64)
-		v := constantRegister(b, n, Double, f, numsOf)
-		v.floatKind, v.places = literalKind(n.Name)
+		v := constantRegister(b, n, Double, f, vectorFloats)
+		v.floatKind, v.places = literalKindAndDecimals(n.Name)
 		return v
 	case OpText:
-		return constantRegister(b, n, VarChar, n.Name, textsOf)
+		return constantRegister(b, n, VarChar, n.Name, vectorTexts)
 	case OpTime:
 		return b.compileTimeLiteral(n)
 	case OpNeg:
-		v := b.compileNumeric(n.Args[0], "- takes a number")
+		v := b.compileNumericOperand(n.Args[0], "- takes a number")
 		if v.typ == BigInt {
-			return b.addStep(n, BigInt, func(to int) step { return negInts(v.reg, to) })
+			return b.addInstruction(n, BigInt, func(to int) instruction { return negInts(v.reg, to) })
 		}
-		neg := b.addStep(n, Double, func(to int) step { return mapFloatsStep(v.reg, to, func(x float64) float64 { return -x }) })
+		neg := b.addInstruction(n, Double, func(to int) instruction {
+			return mapFloatsInstruction(v.reg, to, func(x float64) float64 { return -x })
+		})
 		neg.floatKind, neg.places = v.floatKind, v.places
 		return neg
 	case OpNot:
 		v := b.compileCondition(n.Args[0])
-		return b.addStep(n, Boolean, func(to int) step { return notStep(v.reg, to) })
+		return b.addInstruction(n, Boolean, func(to int) instruction { return notInstruction(v.reg, to) })
 	case OpAnd, OpOr:
 		x, y := b.compileCondition(n.Args[0]), b.compileCondition(n.Args[1])
-		return b.addStep(n, Boolean, func(to int) step { return andOrStep(x.reg, y.reg, to, n.Op == OpOr) })
+		return b.addInstruction(n, Boolean, func(to int) instruction { return andOrInstruction(x.reg, y.reg, to, n.Op == OpOr) })
 	case OpIsNull, OpIsValue:
 		v := b.compile(n.Args[0])
-		return b.addStep(n, Boolean, func(to int) step { return isNullStep(v.reg, to, n.Op == OpIsNull) })
+		return b.addInstruction(n, Boolean, func(to int) instruction { return isNullInstruction(v.reg, to, n.Op == OpIsNull) })
 	case OpIn:
 		return b.compileIn(n)
 	case OpBetween:
 		x := b.compile(n.Args[0])
 		low, high := b.compileComparison(n, x, b.compile(n.Args[1]), ">="), b.compileComparison(n, x, b.compile(n.Args[2]), "<=")
-		return b.addStep(n, Boolean, func(to int) step { return andOrStep(low.reg, high.reg, to, false) })
+		return b.addInstruction(n, Boolean, func(to int) instruction { return andOrInstruction(low.reg, high.reg, to, false) })
 	case OpLike:
-		x, y := b.compileText(n.Args[0], "LIKE"), b.compileText(n.Args[1], "LIKE")
-		return b.addStep(n, Boolean, func(to int) step { return likeStep(x.reg, y.reg, to) })
+		x, y := b.compileTextOperand(n.Args[0], "LIKE"), b.compileTextOperand(n.Args[1], "LIKE")
+		return b.addInstruction(n, Boolean, func(to int) instruction { return likeInstruction(x.reg, y.reg, to) })
 	case OpCase, OpCaseOf:
 		return b.compileCase(n)
 	case OpCast:
@@ -129,7 +131,7 @@ func (b *programBuilder) compile(n *Node) typedRegister {
 		return b.compileCall(n)
 	case "||":
 		parts := b.appendConcatOperands(nil, n)
-		return b.addStep(n, VarChar, func(to int) step { return concatStep(parts, to) })
+		return b.addInstruction(n, VarChar, func(to int) instruction { return concatInstruction(parts, to) })
 	case "+", "-", "*", "/", "%":
 		return b.compileArithmetic(n)
 	}
@@ -139,7 +141,7 @@ func (b *programBuilder) compile(n *Node) typedRegister {
 // appendConcatOperands appends the registers of all operands of a chain of ||. One step joins them, so that no prefix is copied repeatedly.
 func (b *programBuilder) appendConcatOperands(regs []int, n *Node) []int {
 	if n.Op != "||" {
-		return append(regs, b.compileText(n, "||").reg)
+		return append(regs, b.compileTextOperand(n, "||").reg)
 	}
 	return b.appendConcatOperands(b.appendConcatOperands(regs, n.Args[0]), n.Args[1])
 }
@@ -184,14 +186,14 @@ func (b *programBuilder) newInput(n *Node, f arrow.Field) typedRegister {
 	}
 	is, part := localTime, double
 	switch {
-	case f.Type.ID() == arrow.TIMESTAMP && !zone.IsLocal(f):
+	case f.Type.ID() == arrow.TIMESTAMP && !zone.IsLocalTimeColumn(f):
 		is = absoluteTime
 	case f.Type.ID() == arrow.DATE32 || f.Type.ID() == arrow.DATE64:
 		is = dateOnly
 	case f.Type.ID() == arrow.FLOAT32 || f.Type.ID() == arrow.FLOAT16:
 		part = float
 	}
-	in := input{f.Name, typ, b.allocRegister(nil)}
+	in := inputColumn{f.Name, typ, b.allocRegister(nil)}
 	b.p.inputs = append(b.p.inputs, in)
 	return typedRegister{in.reg, typ, n, is, part, 0}
 }
@@ -220,10 +222,10 @@ func (b *programBuilder) compileTimeLiteral(n *Node) typedRegister {
 	if err != nil {
 		fail(n.At, "write '2026-01-31' or '2026-01-31 12:00:00'", "%s is not a valid time", QuoteText(truncateForMessage(n.Name)))
 	}
-	return constantRegister(b, n, Timestamp, t.UnixMicro(), intsOf)
+	return constantRegister(b, n, Timestamp, t.UnixMicro(), vectorInts)
 }
 
-func (b *programBuilder) compileNumeric(n *Node, what string) typedRegister {
+func (b *programBuilder) compileNumericOperand(n *Node, what string) typedRegister {
 	return b.requireNumeric(n, b.compile(n), what)
 }
 
@@ -245,7 +247,7 @@ func (b *programBuilder) requireNumeric(n *Node, v typedRegister, what string) t
 	return v
 }
 
-func (b *programBuilder) compileText(n *Node, what string) typedRegister {
+func (b *programBuilder) compileTextOperand(n *Node, what string) typedRegister {
 	v := b.compile(n)
 	switch {
 	case v.typ == Null:
@@ -285,7 +287,7 @@ func (b *programBuilder) toDouble(v typedRegister) typedRegister {
 }
 
 // withType relabels v with another type that has the same representation.
-func (v typedRegister) withType(t Type, is timeKind) typedRegister {
+func (v typedRegister) withType(t Type, is timestampKind) typedRegister {
 	v.typ, v.timeKind = t, is
 	return v
 }
@@ -303,21 +305,21 @@ func (b *programBuilder) compileCast(n *Node, v typedRegister, to Type) typedReg
 	case to == Timestamp && v.typ != VarChar:
 		fail(n.At, "write TO_TIMESTAMP(x) for seconds, or EPOCH_MS(x) for milliseconds", "%s cannot be cast to TIMESTAMP", v.typ.describe())
 	}
-	return b.addStep(n, to, func(reg int) step {
+	return b.addInstruction(n, to, func(reg int) instruction {
 		switch {
 		case to == BigInt && v.typ == Double && v.floatKind == decimal:
-			return conversionStep(v.reg, reg, numsOf, intsOf, roundHalfAwayFromZero)
+			return conversionInstruction(v.reg, reg, vectorFloats, vectorInts, roundHalfAwayFromZero)
 		case to == VarChar && v.typ == Double && v.floatKind == decimal:
-			return conversionStep(v.reg, reg, numsOf, textsOf, func(x float64) (string, bool) { return strconv.FormatFloat(x, 'f', v.places, 64), true })
+			return conversionInstruction(v.reg, reg, vectorFloats, vectorTexts, func(x float64) (string, bool) { return strconv.FormatFloat(x, 'f', v.places, 64), true })
 		case to == VarChar && v.typ == Double && v.floatKind == float:
-			return conversionStep(v.reg, reg, numsOf, textsOf, func(x float64) (string, bool) { return formatFloat32(x), true })
+			return conversionInstruction(v.reg, reg, vectorFloats, vectorTexts, func(x float64) (string, bool) { return formatFloat32(x), true })
 		case to == VarChar && v.typ == Timestamp && v.timeKind == dateOnly:
-			return conversionStep(v.reg, reg, intsOf, textsOf, func(x int64) (string, bool) { return time.UnixMicro(x).UTC().Format(time.DateOnly), true })
+			return conversionInstruction(v.reg, reg, vectorInts, vectorTexts, func(x int64) (string, bool) { return time.UnixMicro(x).UTC().Format(time.DateOnly), true })
 		case to == VarChar && v.typ == Timestamp && v.timeKind == absoluteTime:
-			return conversionStep(v.reg, reg, intsOf, textsOf, func(x int64) (string, bool) {
+			return conversionInstruction(v.reg, reg, vectorInts, vectorTexts, func(x int64) (string, bool) {
 				return time.UnixMicro(x).UTC().Format("2006-01-02 15:04:05.999999") + "+00", true
 			})
 		}
-		return castStep(v.reg, reg, v.typ, to)
+		return castInstruction(v.reg, reg, v.typ, to)
 	})
 }

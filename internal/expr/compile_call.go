@@ -6,15 +6,15 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// shortenedExpr is a fmt.Stringer that prints an expression, shortened for an error message. It defers the formatting until a
+// truncatedExprStringer is a fmt.Stringer that prints an expression, shortened for an error message. It defers the formatting until a
 // message needs it.
-type shortenedExpr struct{ n *Node }
+type truncatedExprStringer struct{ n *Node }
 
-func (c shortenedExpr) String() string { return truncateForMessage(c.n.String()) }
+func (c truncatedExprStringer) String() string { return truncateForMessage(c.n.String()) }
 
 func (b *programBuilder) compileExtract(n *Node) typedRegister {
 	v := b.compile(n.Args[0])
-	arg := shortenedExpr{n.Args[0]}
+	arg := truncatedExprStringer{n.Args[0]}
 	switch {
 	case v.typ == Null:
 		v = b.nullRegister(n, Timestamp)
@@ -26,16 +26,16 @@ func (b *programBuilder) compileExtract(n *Node) typedRegister {
 		fail(n.Args[0].At, "give a column of times", "%s is %s, not a time", arg, v.typ.describe())
 	}
 	if n.Name == "EPOCH" {
-		return b.addStep(n, Double, func(to int) step { return epochSecondsStep(v.reg, to) })
+		return b.addInstruction(n, Double, func(to int) instruction { return epochSecondsInstruction(v.reg, to) })
 	}
-	return b.addStep(n, BigInt, func(to int) step { return extractStep(v.reg, to, n.Name) })
+	return b.addInstruction(n, BigInt, func(to int) instruction { return extractInstruction(v.reg, to, n.Name) })
 }
 
 // compileAtTimeZone compiles AT TIME ZONE, which converts absolute times to local times in a zone, and local times to absolute
 // times.
 func (b *programBuilder) compileAtTimeZone(n *Node) typedRegister {
 	v := b.compile(n.Args[0])
-	arg := shortenedExpr{n.Args[0]}
+	arg := truncatedExprStringer{n.Args[0]}
 	switch {
 	case v.typ == Null:
 		return b.nullRegister(n, Timestamp)
@@ -51,14 +51,14 @@ func (b *programBuilder) compileAtTimeZone(n *Node) typedRegister {
 		fail(n.At, "write one such as 'Europe/Berlin', 'America/New_York' or 'UTC'", "there is no time zone %s", QuoteText(truncateForMessage(n.Name)))
 	}
 	if v.timeKind == absoluteTime {
-		return b.addStep(n, Timestamp, func(to int) step { return timeZoneStep(v.reg, to, clock, (*zone.Converter).ToWallClock) })
+		return b.addInstruction(n, Timestamp, func(to int) instruction { return timeZoneInstruction(v.reg, to, clock, (*zone.Converter).ToWallClock) })
 	}
-	return b.addStep(n, Timestamp, func(to int) step { return timeZoneStep(v.reg, to, clock, (*zone.Converter).ToInstant) }).withType(Timestamp, absoluteTime)
+	return b.addInstruction(n, Timestamp, func(to int) instruction { return timeZoneInstruction(v.reg, to, clock, (*zone.Converter).ToInstant) }).withType(Timestamp, absoluteTime)
 }
 
-func timeZoneStep(x, to int, of *zone.Converter, f func(*zone.Converter, int64) int64) step {
+func timeZoneInstruction(x, to int, of *zone.Converter, f func(*zone.Converter, int64) int64) instruction {
 	return func(e *Evaluator) {
-		v, z, _ := prepareUnary(e, x, to, intsOf, intsOf)
+		v, z, _ := unaryOperandAndResult(e, x, to, vectorInts, vectorInts)
 		clock := of.Again()
 		for i := range z {
 			z[i] = f(clock, v[i])
@@ -80,7 +80,7 @@ func (b *programBuilder) compileCall(n *Node) typedRegister {
 		out := vs[len(vs)-1]
 		for i := len(vs) - 2; i >= 0; i-- {
 			first, then := vs[i], out
-			out = b.addStep(n, first.typ, func(to int) step { return coalesce(first.reg, then.reg, to, first.typ) })
+			out = b.addInstruction(n, first.typ, func(to int) instruction { return coalesce(first.reg, then.reg, to, first.typ) })
 			out.timeKind, out.floatKind, out.places = first.timeKind, first.floatKind, first.places
 		}
 		return out
@@ -88,42 +88,42 @@ func (b *programBuilder) compileCall(n *Node) typedRegister {
 		x, y := b.compile(n.Args[0]), b.compile(n.Args[1])
 		same := b.compileComparison(n, x, y, "=")
 		none := b.nullRegister(n, x.typ)
-		out := b.addStep(n, x.typ, func(to int) step { return ifElseStep(same.reg, none.reg, x.reg, to, x.typ) })
+		out := b.addInstruction(n, x.typ, func(to int) instruction { return ifElseInstruction(same.reg, none.reg, x.reg, to, x.typ) })
 		out.timeKind, out.floatKind, out.places = x.timeKind, x.floatKind, x.places
 		return out
 	case "LOWER", "UPPER", "TRIM":
-		v := b.compileText(n.Args[0], n.Name)
-		return b.addStep(n, VarChar, func(to int) step { return mapTextsStep(v.reg, to, textFunctions[n.Name]) })
+		v := b.compileTextOperand(n.Args[0], n.Name)
+		return b.addInstruction(n, VarChar, func(to int) instruction { return mapTextsInstruction(v.reg, to, textFunctions[n.Name]) })
 	case "LENGTH":
-		v := b.compileText(n.Args[0], n.Name)
-		return b.addStep(n, BigInt, func(to int) step { return lengthStep(v.reg, to) })
+		v := b.compileTextOperand(n.Args[0], n.Name)
+		return b.addInstruction(n, BigInt, func(to int) instruction { return lengthInstruction(v.reg, to) })
 	case "SUBSTRING":
-		args := []int{b.compileText(n.Args[0], n.Name).reg}
+		args := []int{b.compileTextOperand(n.Args[0], n.Name).reg}
 		for _, a := range n.Args[1:] {
-			v := b.compileNumeric(a, n.Name+" takes whole numbers after the text")
+			v := b.compileNumericOperand(a, n.Name+" takes whole numbers after the text")
 			if v.typ != BigInt {
 				fail(a.At, "characters are counted from 1", "SUBSTRING takes whole numbers after the text, not %s", truncateForMessage(a.String()))
 			}
 			args = append(args, v.reg)
 		}
-		return b.addStep(n, VarChar, func(to int) step { return substringStep(args, to) })
+		return b.addInstruction(n, VarChar, func(to int) instruction { return substringInstruction(args, to) })
 	case "TO_TIMESTAMP", "EPOCH_MS":
-		v := b.compileNumeric(n.Args[0], numbers)
+		v := b.compileNumericOperand(n.Args[0], numbers)
 		scale, is := int64(1_000_000), absoluteTime
 		if n.Name == "EPOCH_MS" {
 			scale, is = 1000, utcTime
 		}
 		if v.typ == BigInt {
-			by := constantRegister(b, n, BigInt, scale, intsOf)
-			return b.addStep(n, Timestamp, func(to int) step { return binaryIntStep(v.reg, by.reg, to, mulInts) }).withType(Timestamp, is)
+			by := constantRegister(b, n, BigInt, scale, vectorInts)
+			return b.addInstruction(n, Timestamp, func(to int) instruction { return binaryIntInstruction(v.reg, by.reg, to, mulInts) }).withType(Timestamp, is)
 		}
-		by := constantRegister(b, n, Double, float64(scale), numsOf)
-		return b.compileCast(n, b.addStep(n, Double, func(to int) step { return arithmeticStep(v.reg, by.reg, to, "*") }), BigInt).withType(Timestamp, is)
+		by := constantRegister(b, n, Double, float64(scale), vectorFloats)
+		return b.compileCast(n, b.addInstruction(n, Double, func(to int) instruction { return arithmeticInstruction(v.reg, by.reg, to, "*") }), BigInt).withType(Timestamp, is)
 	case "POWER":
-		x, y := b.toDouble(b.compileNumeric(n.Args[0], numbers)), b.toDouble(b.compileNumeric(n.Args[1], numbers))
-		return b.addStep(n, Double, func(to int) step { return arithmeticStep(x.reg, y.reg, to, "POWER") })
+		x, y := b.toDouble(b.compileNumericOperand(n.Args[0], numbers)), b.toDouble(b.compileNumericOperand(n.Args[1], numbers))
+		return b.addInstruction(n, Double, func(to int) instruction { return arithmeticInstruction(x.reg, y.reg, to, "POWER") })
 	case "ROUND":
-		v, places := b.compileNumeric(n.Args[0], numbers), int64(0)
+		v, places := b.compileNumericOperand(n.Args[0], numbers), int64(0)
 		if len(n.Args) > 1 {
 			ok := false
 			if places, ok = n.Args[1].intLiteral(); !ok || places < -15 || places > 15 {
@@ -131,30 +131,30 @@ func (b *programBuilder) compileCall(n *Node) typedRegister {
 			}
 		}
 		if v.typ == BigInt {
-			return b.addStep(n, BigInt, func(to int) step { return roundInts(v.reg, to, places) })
+			return b.addInstruction(n, BigInt, func(to int) instruction { return roundInts(v.reg, to, places) })
 		}
-		round := rounder(places)
+		round := roundToPlacesFunc(places)
 		if v.floatKind == decimal {
 			round = decimalRounder(v.places, int(places))
 		}
-		out := b.addStep(n, Double, func(to int) step { return mapFloatsStep(v.reg, to, round) })
+		out := b.addInstruction(n, Double, func(to int) instruction { return mapFloatsInstruction(v.reg, to, round) })
 		if v.floatKind == decimal {
 			out.floatKind, out.places = decimal, max(0, min(v.places, int(places)))
 			return out
 		}
 		return b.roundToPrecision(out, v.floatKind, 0)
 	}
-	v := b.compileNumeric(n.Args[0], numbers)
+	v := b.compileNumericOperand(n.Args[0], numbers)
 	if v.typ == BigInt {
 		switch n.Name {
 		case "ABS":
-			return b.addStep(n, BigInt, func(to int) step { return absInts(v.reg, to) })
+			return b.addInstruction(n, BigInt, func(to int) instruction { return absInts(v.reg, to) })
 		case "FLOOR", "CEIL":
 			return v
 		}
 	}
 	v = b.toDouble(v)
-	out := b.addStep(n, Double, func(to int) step { return mapFloatsStep(v.reg, to, numberFunctions[n.Name]) })
+	out := b.addInstruction(n, Double, func(to int) instruction { return mapFloatsInstruction(v.reg, to, numberFunctions[n.Name]) })
 	switch n.Name {
 	case "ABS":
 		out.floatKind, out.places = v.floatKind, v.places

@@ -28,7 +28,7 @@ type Columns struct {
 	computed []computedColumn
 	index    map[string]int // for each name, the index of the first computed column that has it
 	// shared caches the computed columns of recent batches for all of the job's Makers. It is set only if an expression
-	// is slow; if it is nil, each Maker computes its own results.
+	// is slow; if it is nil, each ColumnEvaluator computes its own results.
 	shared *columnCache
 }
 
@@ -61,8 +61,8 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
 	return problems
 }
 
-// CompileValid compiles the valid expressions of s and skips the others. It returns nil if none is valid.
-func CompileValid(s *tidemill.Spec, schema *arrow.Schema) *Columns {
+// CompileSkippingInvalid compiles the valid expressions of s and skips the others. It returns nil if none is valid.
+func CompileSkippingInvalid(s *tidemill.Spec, schema *arrow.Schema) *Columns {
 	c, _ := compileSpecExpressions(s, schema, false)
 	return c
 }
@@ -90,7 +90,7 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 	add := func(path, remedy, what string, args ...any) {
 		problems = append(problems, Problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
 	}
-	schema = topicColumns(s, schema)
+	schema = schemaWithoutAggregates(s, schema)
 	named := make(map[string]int, len(s.Columns)) // index of the first column with each name
 	for i := range slices.Backward(s.Columns) {
 		named[s.Columns[i].Name] = i
@@ -110,7 +110,7 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 					remedy = fmt.Sprintf("%s is computed by this job, and an expression can read only the topic's own columns", names[at])
 				}
 			}
-			line, column := Position(text, e.At)
+			line, column := LineAndColumn(text, e.At)
 			problems = append(problems, Problem{path, line, column, e.What, remedy, name})
 		}
 		return p
@@ -153,8 +153,8 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 	return &c, problems
 }
 
-// topicColumns returns schema without the job's windowed aggregates.
-func topicColumns(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
+// schemaWithoutAggregates returns schema without the job's windowed aggregates.
+func schemaWithoutAggregates(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 	if schema == nil {
 		return nil
 	}
@@ -178,9 +178,9 @@ func (c *Columns) Schema(schema *arrow.Schema) *arrow.Schema {
 	}
 	fields, added := schema.Fields(), map[string]int{}
 	for _, m := range c.computed {
-		f := arrow.Field{Name: m.name, Type: m.Type.Arrow(), Nullable: true}
+		f := arrow.Field{Name: m.name, Type: m.Type.ArrowType(), Nullable: true}
 		if m.Type == Timestamp && m.timeKind != localTime {
-			f = zone.MarkAsInstants(f)
+			f = zone.MarkColumnAsInstants(f)
 		}
 		if at := schema.FieldIndices(m.name); len(at) > 0 {
 			fields[at[0]] = f
@@ -205,9 +205,9 @@ func (c *Columns) Names() []string {
 	return names
 }
 
-// Reads returns the topic's columns from which the named column is computed. It also reports whether the job computes
+// SourceColumnsOf returns the topic's columns from which the named column is computed. It also reports whether the job computes
 // that column at all.
-func (c *Columns) Reads(name string) (columns []string, made bool) {
+func (c *Columns) SourceColumnsOf(name string) (columns []string, made bool) {
 	if c == nil {
 		return nil, false
 	}
@@ -244,8 +244,8 @@ func (c *Columns) Needs(schema *arrow.Schema) error {
 	return nil
 }
 
-// Maker evaluates a job's computed columns and filter. It is not safe for concurrent use.
-type Maker struct {
+// ColumnEvaluator evaluates a job's computed columns and filter. It is not safe for concurrent use.
+type ColumnEvaluator struct {
 	c     *Columns
 	evals []*Evaluator // one evaluator per computed column
 	where *Evaluator
@@ -254,20 +254,20 @@ type Maker struct {
 	rows     arrow.RecordBatch // the batch for which the cached view was computed
 	view     *recordBatchView
 	from, to *arrow.Schema
-	part     *Columns // the subset of the computed columns that can be computed from the cached batch schema, Maker.from
-	places   []int    // for each column of Maker.part, the index of its evaluator
+	part     *Columns // the subset of the computed columns that can be computed from the cached batch schema, ColumnEvaluator.from
+	places   []int    // for each column of ColumnEvaluator.part, the index of its evaluator
 }
 
-// NewMaker returns a Maker for c. c may be nil.
-func (c *Columns) NewMaker() *Maker {
-	m := &Maker{c: c}
+// NewColumnEvaluator returns a ColumnEvaluator for c. c may be nil.
+func (c *Columns) NewColumnEvaluator() *ColumnEvaluator {
+	m := &ColumnEvaluator{c: c}
 	if c != nil {
 		registers := 0 // all columns share one memory budget
 		for _, col := range c.computed {
-			registers += col.ownedRegisterCount()
+			registers += col.allocatedRegisterCount()
 		}
 		for _, col := range c.computed {
-			m.evals = append(m.evals, col.newBlockEvaluator(blockRows(registers)))
+			m.evals = append(m.evals, col.newBlockEvaluator(rowsPerBlock(registers)))
 		}
 		if c.where != nil {
 			m.where = c.where.NewEvaluator()
@@ -276,9 +276,9 @@ func (c *Columns) NewMaker() *Maker {
 	return m
 }
 
-// Excluded returns the indexes of the rows for which the filter is false or null, in ascending order. The slice is
+// FilteredOutRows returns the indexes of the rows for which the filter is false or null, in ascending order. The slice is
 // valid until the next call.
-func (m *Maker) Excluded(rows arrow.RecordBatch) ([]int, error) {
+func (m *ColumnEvaluator) FilteredOutRows(rows arrow.RecordBatch) ([]int, error) {
 	if m.where == nil {
 		return nil, nil
 	}
@@ -287,9 +287,9 @@ func (m *Maker) Excluded(rows arrow.RecordBatch) ([]int, error) {
 	return m.dst, err
 }
 
-// Made evaluates the computed columns for rows, in the order of Names. The second result counts, for each column, the
+// EvaluateAll evaluates the computed columns for rows, in the order of Names. The second result counts, for each column, the
 // values that are null because the result was invalid or the input could not be parsed.
-func (m *Maker) Made(rows arrow.RecordBatch) (columns []arrow.Array, none []int, err error) {
+func (m *ColumnEvaluator) EvaluateAll(rows arrow.RecordBatch) (columns []arrow.Array, none []int, err error) {
 	for i, e := range m.evals {
 		col, odd, err := e.Column(rows)
 		if err != nil {
@@ -300,8 +300,8 @@ func (m *Maker) Made(rows arrow.RecordBatch) (columns []arrow.Array, none []int,
 	return columns, none, nil
 }
 
-// One evaluates the named column, which must be one that the job computes.
-func (m *Maker) One(rows arrow.RecordBatch, name string) (arrow.Array, error) {
+// EvaluateColumn evaluates the named column, which must be one that the job computes.
+func (m *ColumnEvaluator) EvaluateColumn(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	col, _, err := m.evals[m.c.index[name]].Column(rows)
 	if err != nil {
 		return nil, fmt.Errorf("column %q: %w", name, err)
@@ -309,7 +309,7 @@ func (m *Maker) One(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	return col, nil
 }
 
-// Join returns rows extended by columns, which Made must have returned for the same rows. The caller releases the
+// Join returns rows extended by columns, which EvaluateAll must have returned for the same rows. The caller releases the
 // result, and still owns rows and columns.
 func (c *Columns) Join(rows arrow.RecordBatch, columns []arrow.Array) arrow.RecordBatch {
 	if len(columns) == 0 {
@@ -317,10 +317,10 @@ func (c *Columns) Join(rows arrow.RecordBatch, columns []arrow.Array) arrow.Reco
 		return rows
 	}
 	schema := c.Schema(rows.Schema())
-	return array.NewRecordBatch(schema, c.appendToColumns(schema, rows, columns), rows.NumRows())
+	return array.NewRecordBatch(schema, c.mergeWithRowColumns(schema, rows, columns), rows.NumRows())
 }
 
-func (c *Columns) appendToColumns(schema *arrow.Schema, rows arrow.RecordBatch, columns []arrow.Array) []arrow.Array {
+func (c *Columns) mergeWithRowColumns(schema *arrow.Schema, rows arrow.RecordBatch, columns []arrow.Array) []arrow.Array {
 	all := append(make([]arrow.Array, 0, schema.NumFields()), rows.Columns()...)[:schema.NumFields()]
 	for i, m := range c.computed {
 		all[schema.FieldIndices(m.name)[0]] = columns[i]
@@ -328,10 +328,10 @@ func (c *Columns) appendToColumns(schema *arrow.Schema, rows arrow.RecordBatch, 
 	return all
 }
 
-// View returns a read-only view of rows with the computed columns added. The view retains nothing, and is valid as long
+// ViewWithComputedColumns returns a read-only view of rows with the computed columns added. The view retains nothing, and is valid as long
 // as rows is, until the next call. A column is omitted if rows lacks one of its inputs, as a request lacks the label.
 // Results are cached by batch, so the memory of rows must not be modified.
-func (m *Maker) View(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (m *ColumnEvaluator) ViewWithComputedColumns(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if len(m.evals) == 0 {
 		return rows, nil
 	}
@@ -359,7 +359,7 @@ func (m *Maker) View(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 			return nil, fmt.Errorf("column %q: %w", m.c.computed[place].name, err)
 		}
 	}
-	m.rows, m.view = rows, &recordBatchView{rows, m.to, m.part.appendToColumns(m.to, rows, columns)}
+	m.rows, m.view = rows, &recordBatchView{rows, m.to, m.part.mergeWithRowColumns(m.to, rows, columns)}
 	m.c.shared.store(m.view)
 	return m.view, nil
 }

@@ -37,22 +37,22 @@ type Evaluator struct {
 
 // NewEvaluator returns an Evaluator for p with its own working memory.
 func (p *Program) NewEvaluator() *Evaluator {
-	return p.newBlockEvaluator(blockRows(p.ownedRegisterCount()))
+	return p.newBlockEvaluator(rowsPerBlock(p.allocatedRegisterCount()))
 }
 
 func (p *Program) newBlockEvaluator(block int) *Evaluator {
 	return &Evaluator{p: p, inputs: make([]vector, len(p.inputs)), regs: make([]vector, len(p.fixed)), block: block, fixed: -1}
 }
 
-// ownedRegisterCount returns the number of registers that need memory of their own.
-func (p *Program) ownedRegisterCount() int { return len(p.fixed) - len(p.inputs) }
+// allocatedRegisterCount returns the number of registers that need memory of their own.
+func (p *Program) allocatedRegisterCount() int { return len(p.fixed) - len(p.inputs) }
 
-// blockRows returns the number of rows per block for programs with the given total number of registers.
-func blockRows(registers int) int { return max(minBlockRows, blockValues/max(1, registers)) }
+// rowsPerBlock returns the number of rows per block for programs with the given total number of registers.
+func rowsPerBlock(registers int) int { return max(minBlockRows, blockValues/max(1, registers)) }
 
-// chargeTextBytes charges the bytes of text that a step is about to produce to the current block of rows. It returns false if
+// reserveTextBytes charges the bytes of text that a step is about to produce to the current block of rows. It returns false if
 // the block exceeds its limit. The step must then return, and the block is abandoned.
-func (e *Evaluator) chargeTextBytes(bytes int) bool {
+func (e *Evaluator) reserveTextBytes(bytes int) bool {
 	e.text += bytes
 	return e.text <= blockText
 }
@@ -65,7 +65,7 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 			return nil, tidemill.Invalid("column %q is missing", "send every column that the model needs", in.name)
 		}
 		if col := rows.Column(at[0]); !e.loadInputColumn(i, col) {
-			if wider := e.p.recompileWidened(rows.Schema()); wider != nil && e.p.schema != wider.schema && !e.grown {
+			if wider := e.p.recompileForWidenedInts(rows.Schema()); wider != nil && e.p.schema != wider.schema && !e.grown {
 				*e = *wider.newBlockEvaluator(e.block)
 				e.grown = true
 				return e.run(rows)
@@ -187,7 +187,7 @@ func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int
 	default:
 		buffers = append(buffers, memory.NewBufferBytes(arrow.Int64Traits.CastToBytes(slices.Clone(v.ints[:n]))))
 	}
-	data := array.NewData(e.p.Type.Arrow(), n, buffers, nil, nulls, 0)
+	data := array.NewData(e.p.Type.ArrowType(), n, buffers, nil, nulls, 0)
 	defer data.Release()
 	return array.MakeFromData(data), none, nil
 }

@@ -21,8 +21,8 @@ func (e *Error) Error() string {
 	return e.What + " (" + e.Remedy + ")"
 }
 
-// Position returns the line and the column, in characters, of a byte offset of text. Both begin with 1.
-func Position(text string, at int) (line, column int) {
+// LineAndColumn returns the line and the column, in characters, of a byte offset of text. Both begin with 1.
+func LineAndColumn(text string, at int) (line, column int) {
 	at = min(max(at, 0), len(text))
 	before := text[:at]
 	begin := strings.LastIndexByte(before, '\n') + 1
@@ -114,7 +114,7 @@ func lex(text string) []Token {
 				add(Text, s, at+n)
 			}
 		case r >= '0' && r <= '9' || r == '.' && len(rest) > 1 && rest[1] >= '0' && rest[1] <= '9':
-			n := numberEnd(rest)
+			n := leadingNumberLength(rest)
 			if next, _ := utf8.DecodeRuneInString(rest[n:]); isIdentifierLetter(next) {
 				end := n + strings.IndexFunc(rest[n:]+" ", func(r rune) bool { return !isIdentifierLetter(r) && !unicode.IsDigit(r) })
 				word := rest[:end]
@@ -195,8 +195,8 @@ func lexQuoted(rest string, at int) (string, int) {
 	return "", 0
 }
 
-// numberEnd returns the length of the number that s begins with.
-func numberEnd(s string) int {
+// leadingNumberLength returns the length of the number that s begins with.
+func leadingNumberLength(s string) int {
 	digits := func(i int) int {
 		for i < len(s) && (s[i] >= '0' && s[i] <= '9' || s[i] == '_' && i > 0 && i+1 < len(s) && s[i+1] >= '0' && s[i+1] <= '9') {
 			i++
@@ -219,13 +219,13 @@ func numberEnd(s string) int {
 	return n
 }
 
-// fail aborts parsing by panicking with an *Error, which RecoverError recovers.
+// fail aborts parsing by panicking with an *Error, which RecoverParseError recovers.
 func fail(at int, remedy, what string, args ...any) {
 	panic(&Error{At: at, What: fmt.Sprintf(what, args...), Remedy: remedy})
 }
 
-// RecoverError must be deferred. It recovers from Parser.Fail and stores the error in err.
-func RecoverError(err *error) {
+// RecoverParseError must be deferred. It recovers from Parser.Fail and stores the error in err.
+func RecoverParseError(err *error) {
 	switch e := recover().(type) {
 	case nil:
 	case *Error:

@@ -17,9 +17,9 @@ import (
 // withUnit matches a number with an optional currency before it and a unit after it.
 var withUnit = regexp.MustCompile(`^\p{Sc}? ?([-+]?(?:\d{1,3}(?:,\d{3})+|\d+)(?:\.\d+)?) ?[%°\p{Sc}\pL]*$`)
 
-// trimCategory trims the spaces around a category. If it is a number, trimCategory also removes its unit and thousands
+// trimSpacesAndUnits trims the spaces around a category. If it is a number, trimSpacesAndUnits also removes its unit and thousands
 // separators.
-func trimCategory(category string) string {
+func trimSpacesAndUnits(category string) string {
 	category = strings.TrimSpace(category)
 	if m := withUnit.FindStringSubmatch(category); m != nil {
 		return strings.ReplaceAll(m[1], ",", "")
@@ -38,35 +38,35 @@ func (f *modelFiles) checkCategorical(v typedRegister, categories []string) trai
 		is := slices.Contains(named, v.n.Name)
 		return trained.Fit{Can: is, Must: is}
 	}
-	numeric := func(c string) bool { _, ok := parseFloat(trimCategory(c)); return ok }
+	numeric := func(c string) bool { _, ok := parseFloat(trimSpacesAndUnits(c)); return ok }
 	return trained.Fit{
 		Can:  !v.typ.isNumeric() || len(categories) == 0 || slices.ContainsFunc(categories, numeric) && f.mostValuesAreCategories(v.n.Name, categories),
 		Must: v.typ == VarChar || v.typ == Timestamp && !f.former,
 	}
 }
 
-// categoryEncoder returns a function that writes each value's index among the categories to Values.Numbers, or NaN if there is no
+// categoryIndexWriter returns a function that writes each value's index among the categories to Values.Numbers, or NaN if there is no
 // match. The last argument selects the matching of earlier releases, which does not trim spaces or units.
-func categoryEncoder(categories []string, v typedRegister, former bool) func(e *Evaluator, to *trained.Values) {
-	trim, bare := strings.TrimSpace, trimCategory
+func categoryIndexWriter(categories []string, v typedRegister, former bool) func(e *Evaluator, to *trained.Values) {
+	trim, bare := strings.TrimSpace, trimSpacesAndUnits
 	if former {
 		trim, bare = strings.Clone, strings.Clone
 	}
 	switch v.typ {
 	case VarChar:
-		return categoryLookupLoader(v, textsOf, textCategoryFinder(categories, former))
+		return categoryInputLoader(v, vectorTexts, textCategoryFinder(categories, former))
 	case Boolean:
-		return categoryLookupLoader(v, bitsOf, categoryIndexer(categories, func(s string) (uint8, bool) {
+		return categoryInputLoader(v, vectorBools, categoryIndexFinder(categories, func(s string) (uint8, bool) {
 			b, err := strconv.ParseBool(strings.ToLower(trim(s)))
 			return boolToByte(b), err == nil
 		}))
 	case Timestamp:
-		return categoryLookupLoader(v, intsOf, categoryIndexer(categories, func(s string) (int64, bool) {
+		return categoryInputLoader(v, vectorInts, categoryIndexFinder(categories, func(s string) (int64, bool) {
 			t, err := tidemill.ParseTime(trim(s))
 			return t.UnixMicro(), err == nil
 		}))
 	case BigInt:
-		return categoryLookupLoader(v, intsOf, categoryIndexer(categories, func(s string) (int64, bool) {
+		return categoryInputLoader(v, vectorInts, categoryIndexFinder(categories, func(s string) (int64, bool) {
 			if id, err := strconv.ParseInt(bare(s), 10, 64); err == nil && !former {
 				return id, true
 			}
@@ -74,18 +74,18 @@ func categoryEncoder(categories []string, v typedRegister, former bool) func(e *
 			return int64(f), ok && f == math.Trunc(f) && math.Abs(f) < 1<<53
 		}))
 	}
-	return categoryLookupLoader(v, numsOf, categoryIndexer(categories, func(s string) (float64, bool) { return parseFloat(bare(s)) }))
+	return categoryInputLoader(v, vectorFloats, categoryIndexFinder(categories, func(s string) (float64, bool) { return parseFloat(bare(s)) }))
 }
 
 // textCategoryFinder returns a function that finds a text among the categories. It tries an exact match, then trimmed categories,
 // and then the text as an integer without its leading zeros.
 func textCategoryFinder(categories []string, former bool) func(string) (int, bool) {
-	exact := categoryIndexer(categories, func(s string) (string, bool) { return s, true })
+	exact := categoryIndexFinder(categories, func(s string) (string, bool) { return s, true })
 	if former {
 		return exact
 	}
-	trimmed := categoryIndexer(categories, func(s string) (string, bool) { return strings.TrimSpace(s), true })
-	integers := categoryIndexer(categories, func(s string) (string, bool) { return strings.TrimSuffix(s, ".0"), true })
+	trimmed := categoryIndexFinder(categories, func(s string) (string, bool) { return strings.TrimSpace(s), true })
+	integers := categoryIndexFinder(categories, func(s string) (string, bool) { return strings.TrimSuffix(s, ".0"), true })
 	wereNumbers := !slices.ContainsFunc(categories, func(c string) bool {
 		_, ok := parseFloat(c)
 		return !ok || len(c) > 1 && c[0] == '0' && c[1] != '.'
@@ -101,9 +101,9 @@ func textCategoryFinder(categories []string, former bool) func(string) (int, boo
 	}
 }
 
-// categoryIndexer returns a function that gives the index of the first category with a given key. key derives the key from a
+// categoryIndexFinder returns a function that gives the index of the first category with a given key. key derives the key from a
 // category.
-func categoryIndexer[T comparable](categories []string, key func(string) (T, bool)) func(T) (int, bool) {
+func categoryIndexFinder[T comparable](categories []string, key func(string) (T, bool)) func(T) (int, bool) {
 	places := map[T]int{}
 	for i, c := range slices.Backward(categories) {
 		if k, ok := key(c); ok {
@@ -113,7 +113,7 @@ func categoryIndexer[T comparable](categories []string, key func(string) (T, boo
 	return func(k T) (int, bool) { i, ok := places[k]; return i, ok }
 }
 
-func categoryLookupLoader[T any](v typedRegister, of func(*vector) *[]T, find func(T) (int, bool)) func(e *Evaluator, to *trained.Values) {
+func categoryInputLoader[T any](v typedRegister, of func(*vector) *[]T, find func(T) (int, bool)) func(e *Evaluator, to *trained.Values) {
 	return func(e *Evaluator, to *trained.Values) {
 		from := &e.regs[v.reg]
 		out := resize(&to.Numbers, e.n)
@@ -130,12 +130,12 @@ func categoryLookupLoader[T any](v typedRegister, of func(*vector) *[]T, find fu
 // readAsMissing holds the texts of a CSV file that pandas reads as missing values.
 var readAsMissing = []string{"", "NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "None", "NULL", "null"}
 
-// textCategoryRespeller returns a function that respells Values.Texts as the model's encoder expects them.
-func textCategoryRespeller(known []string, v typedRegister) func(e *Evaluator, to *trained.Values) {
+// textCategoryNormalizer returns a function that respells Values.Texts as the model's encoder expects them.
+func textCategoryNormalizer(known []string, v typedRegister) func(e *Evaluator, to *trained.Values) {
 	if len(known) == 0 {
 		return func(*Evaluator, *trained.Values) {}
 	}
-	code, missing := categoryEncoder(known, v, false), ""
+	code, missing := categoryIndexWriter(known, v, false), ""
 	if !slices.Contains(known, "") && slices.Contains(known, "nan") { // skl2onnx writes the category for missing values as "nan"
 		missing = "nan"
 	}
@@ -154,7 +154,7 @@ func textCategoryRespeller(known []string, v typedRegister) func(e *Evaluator, t
 // textToNumberConverter returns a function that converts a text column for an encoder of numbers. An unknown text becomes a
 // number that is also unknown to the encoder.
 func textToNumberConverter(known []string, v typedRegister) func(e *Evaluator, to *trained.Values) {
-	code := categoryEncoder(known, v, false)
+	code := categoryIndexWriter(known, v, false)
 	return func(e *Evaluator, to *trained.Values) {
 		code(e, to)
 		for r, k := range to.Numbers {

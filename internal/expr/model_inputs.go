@@ -53,7 +53,7 @@ func (f *modelFiles) mostValuesAreCategories(column string, categories []string)
 		return true
 	}
 	values, found := f.sample.Column(f.sample.Schema().FieldIndices(column)[0]), 0
-	find := categoryIndexer(categories, func(s string) (float64, bool) { return parseFloat(trimCategory(s)) })
+	find := categoryIndexFinder(categories, func(s string) (float64, bool) { return parseFloat(trimSpacesAndUnits(s)) })
 	for i := range values.Len() {
 		if x, ok := parseFloat(values.ValueStr(i)); ok {
 			if _, ok := find(x); ok {
@@ -70,7 +70,7 @@ func (f *modelFiles) matchInputs(s *tidemill.Spec, sample arrow.RecordBatch, fil
 	if m := f.model(file); m != nil && len(m.Classes) > 0 {
 		class = m.Classes[0]
 	}
-	n, err := Parse(ScoreExpression(file, class, columns), s.Stream.Topic)
+	n, err := Parse(FormatScoreCall(file, class, columns), s.Stream.Topic)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (f *modelFiles) describeInput(in *trained.Input, v typedRegister, take func
 	if len(known) == 0 {
 		return take
 	}
-	code := categoryEncoder(known, v, f.former)
+	code := categoryIndexWriter(known, v, f.former)
 	return func(e *Evaluator, to *trained.Values) {
 		j := &(*f.joins)[at]
 		j.Example = known[0]

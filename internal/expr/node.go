@@ -77,13 +77,13 @@ const maxExpansion = 32
 // large. The repetitions multiply at each level of nesting.
 func (n *Node) String() string {
 	written, expanded := n.estimateTextBytes()
-	b := printer{short: expanded > maxExpansion*written}
-	n.write(&b, 0)
+	b := expressionPrinter{short: expanded > maxExpansion*written}
+	n.formatTo(&b, 0)
 	return b.String()
 }
 
-// printer collects the text of an expression.
-type printer struct {
+// expressionPrinter collects the text of an expression.
+type expressionPrinter struct {
 	strings.Builder
 	short bool // true to write the operand of a CASE once, instead of in each condition
 }
@@ -102,20 +102,20 @@ func (n *Node) estimateTextBytes() (written, expanded float64) {
 	return written, expanded
 }
 
-// write formats n. outer is the precedence of the enclosing operator, and determines whether n needs parentheses.
-func (n *Node) write(b *printer, outer int) {
+// formatTo formats n. outer is the precedence of the enclosing operator, and determines whether n needs parentheses.
+func (n *Node) formatTo(b *expressionPrinter, outer int) {
 	bind, operator := binding[n.Op]
 	if operator && bind <= outer {
 		b.WriteByte('(')
 		defer b.WriteByte(')')
 	}
-	arg := func(i, outer int) { n.Args[i].write(b, outer) }
+	arg := func(i, outer int) { n.Args[i].formatTo(b, outer) }
 	list := func(args []*Node) {
 		for i, a := range args {
 			if i > 0 {
 				b.WriteString(", ")
 			}
-			a.write(b, 0)
+			a.formatTo(b, 0)
 		}
 	}
 	switch n.Op {
@@ -166,18 +166,18 @@ func (n *Node) write(b *printer, outer int) {
 			b.WriteString(" WHEN ")
 			switch when := n.Args[i]; {
 			case n.Op == OpCase:
-				when.write(b, 0)
+				when.formatTo(b, 0)
 			case b.short:
-				when.Args[0].write(b, 0)
+				when.Args[0].formatTo(b, 0)
 			default:
-				(&Node{Op: "=", Args: []*Node{n.Args[0], when.Args[0]}}).write(b, 0)
+				(&Node{Op: "=", Args: []*Node{n.Args[0], when.Args[0]}}).formatTo(b, 0)
 			}
 			b.WriteString(" THEN ")
 			arg(i+1, 0)
 		}
 		if last := n.Args[len(n.Args)-1]; last.Op != OpNull {
 			b.WriteString(" ELSE ")
-			last.write(b, 0)
+			last.formatTo(b, 0)
 		}
 		b.WriteString(" END")
 	case OpCast:

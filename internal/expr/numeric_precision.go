@@ -19,8 +19,8 @@ const (
 // maxPlaces is the maximum number of places in a decimal. A number with more places becomes a double.
 const maxPlaces = 15
 
-// literalKind returns the kind and the decimal places of a numeric literal.
-func literalKind(text string) (floatKind, int) {
+// literalKindAndDecimals returns the kind and the decimal places of a numeric literal.
+func literalKindAndDecimals(text string) (floatKind, int) {
 	if strings.ContainsAny(text, "eE") {
 		return double, 0
 	}
@@ -36,8 +36,8 @@ func (v typedRegister) isIntegerOrDecimal() bool {
 	return v.typ == BigInt || v.typ == Double && v.floatKind == decimal
 }
 
-// commonKind returns the kind in which two numbers are combined or compared.
-func commonKind(x, y typedRegister) floatKind {
+// commonFloatKind returns the kind in which two numbers are combined or compared.
+func commonFloatKind(x, y typedRegister) floatKind {
 	switch {
 	case x.isIntegerOrDecimal() && y.isIntegerOrDecimal():
 		return decimal
@@ -52,7 +52,7 @@ func commonKind(x, y typedRegister) floatKind {
 func (b *programBuilder) toFloatKind(v typedRegister, to floatKind, places int) typedRegister {
 	v = b.toDouble(v)
 	if to == float && v.floatKind != float {
-		v = b.addStep(v.n, Double, func(reg int) step { return mapFloatsStep(v.reg, reg, roundToFloat32) })
+		v = b.addInstruction(v.n, Double, func(reg int) instruction { return mapFloatsInstruction(v.reg, reg, roundToFloat32) })
 	}
 	v.floatKind, v.places = to, places
 	return v
@@ -67,8 +67,8 @@ func (b *programBuilder) roundToPrecision(v typedRegister, to floatKind, places 
 		to = double
 	case to == decimal && places > 0:
 		unit := math.Pow10(places)
-		v = b.addStep(v.n, Double, func(reg int) step {
-			return mapFloatsStep(v.reg, reg, func(x float64) float64 {
+		v = b.addInstruction(v.n, Double, func(reg int) instruction {
+			return mapFloatsInstruction(v.reg, reg, func(x float64) float64 {
 				if units := float64(x * unit); math.Abs(units) < 1<<53 {
 					return math.Round(units) / unit
 				}
@@ -76,7 +76,7 @@ func (b *programBuilder) roundToPrecision(v typedRegister, to floatKind, places 
 			})
 		})
 	case to == float:
-		v = b.addStep(v.n, Double, func(reg int) step { return mapFloatsStep(v.reg, reg, roundToFloat32) })
+		v = b.addInstruction(v.n, Double, func(reg int) instruction { return mapFloatsInstruction(v.reg, reg, roundToFloat32) })
 	}
 	v.floatKind, v.places = to, places
 	return v
@@ -98,7 +98,7 @@ func decimalRounder(has, n int) func(float64) float64 {
 		return func(x float64) float64 { return x }
 	}
 	unit, coarse := math.Pow10(has), math.Pow10(has-n)
-	to := rounder(int64(n))
+	to := roundToPlacesFunc(int64(n))
 	return func(x float64) float64 {
 		units := math.Round(float64(x * unit))
 		if math.Abs(units) >= 1<<53 {

@@ -17,14 +17,14 @@ func (b *programBuilder) compileArithmetic(n *Node) typedRegister {
 	x, y = b.requireNumeric(n.Args[0], x, what), b.requireNumeric(n.Args[1], y, what)
 	if x.typ == BigInt && y.typ == BigInt && n.Op != "/" {
 		f := map[Op]func(x, y int64) (int64, bool){"+": addInts, "-": subInts, "*": mulInts, "%": modInts}[n.Op]
-		return b.addStep(n, BigInt, func(to int) step { return binaryIntStep(x.reg, y.reg, to, f) })
+		return b.addInstruction(n, BigInt, func(to int) instruction { return binaryIntInstruction(x.reg, y.reg, to, f) })
 	}
-	as, to := commonKind(x, y), resultDecimalPlaces(n.Op, x, y)
+	as, to := commonFloatKind(x, y), resultDecimalPlaces(n.Op, x, y)
 	if n.Op == "/" && as == decimal {
 		as = double
 	}
 	x, y = b.toFloatKind(x, as, x.places), b.toFloatKind(y, as, y.places)
-	return b.roundToPrecision(b.addStep(n, Double, func(to int) step { return arithmeticStep(x.reg, y.reg, to, n.Op) }), as, to)
+	return b.roundToPrecision(b.addInstruction(n, Double, func(to int) instruction { return arithmeticInstruction(x.reg, y.reg, to, n.Op) }), as, to)
 }
 
 // rejectTimeOrTextArithmetic rejects arithmetic on two times and + on two texts, with advice on what to write instead.
@@ -43,16 +43,16 @@ func (b *programBuilder) compileComparison(n *Node, x, y typedRegister, op strin
 	if op == "=" || op == "<>" {
 		x, y = b.nullAsEmptyForEquality(n, x, y), b.nullAsEmptyForEquality(n, y, x)
 	}
-	return b.addStep(n, Boolean, func(to int) step {
+	return b.addInstruction(n, Boolean, func(to int) instruction {
 		switch x.typ {
 		case Double:
-			return compareStep(x.reg, y.reg, to, op, numsOf)
+			return compareInstruction(x.reg, y.reg, to, op, vectorFloats)
 		case VarChar:
-			return compareStep(x.reg, y.reg, to, op, textsOf)
+			return compareInstruction(x.reg, y.reg, to, op, vectorTexts)
 		case Boolean:
-			return compareStep(x.reg, y.reg, to, op, bitsOf)
+			return compareInstruction(x.reg, y.reg, to, op, vectorBools)
 		}
-		return compareStep(x.reg, y.reg, to, op, intsOf)
+		return compareInstruction(x.reg, y.reg, to, op, vectorInts)
 	})
 }
 
@@ -62,7 +62,7 @@ func (b *programBuilder) nullAsEmptyForEquality(n *Node, v, other typedRegister)
 	if !edition.EmptyIsNull.In(b.p.rules) || v.typ != VarChar || v.n.Op == OpNull || other.n.Op != OpText || other.n.Name != "" {
 		return v
 	}
-	return b.addStep(n, VarChar, func(to int) step { return coalesce(v.reg, other.reg, to, VarChar) })
+	return b.addInstruction(n, VarChar, func(to int) instruction { return coalesce(v.reg, other.reg, to, VarChar) })
 }
 
 // toCommonType converts two values to a common type. comparing is set if they will be compared, rather than merged into one
@@ -89,7 +89,7 @@ func (b *programBuilder) toCommonType(n *Node, x, y typedRegister, comparing boo
 	case y.typ == Null:
 		return x, b.nullRegister(y.n, x.typ)
 	case x.typ.isNumeric() && y.typ.isNumeric():
-		as, to := commonKind(x, y), max(x.places, y.places)
+		as, to := commonFloatKind(x, y), max(x.places, y.places)
 		return b.toFloatKind(x, as, to), b.toFloatKind(y, as, to)
 	case x.typ == Timestamp && y.n.Op == OpText:
 		return x, b.compileTimeLiteral(y.n)
@@ -137,7 +137,7 @@ func (b *programBuilder) compileIn(n *Node) typedRegister {
 		if empty := slices.IndexFunc(n.Args[1:], func(a *Node) bool { return a.Name == "" }); empty >= 0 {
 			x = b.nullAsEmptyForEquality(n, x, b.compile(n.Args[1+empty]))
 		}
-		return b.addStep(n, Boolean, func(to int) step { return inSetStep(x.reg, to, set, textsOf) })
+		return b.addInstruction(n, Boolean, func(to int) instruction { return inSetInstruction(x.reg, to, set, vectorTexts) })
 	}
 	if x.typ == BigInt && !slices.ContainsFunc(n.Args[1:], func(a *Node) bool { _, ok := a.intLiteral(); return !ok }) {
 		set := map[int64]bool{}
@@ -145,7 +145,7 @@ func (b *programBuilder) compileIn(n *Node) typedRegister {
 			i, _ := a.intLiteral()
 			set[i] = true
 		}
-		return b.addStep(n, Boolean, func(to int) step { return inSetStep(x.reg, to, set, intsOf) })
+		return b.addInstruction(n, Boolean, func(to int) instruction { return inSetInstruction(x.reg, to, set, vectorInts) })
 	}
 	var found typedRegister
 	for i, a := range n.Args[1:] {
@@ -159,7 +159,7 @@ func (b *programBuilder) compileIn(n *Node) typedRegister {
 			continue
 		}
 		was := found
-		found = b.addStep(n, Boolean, func(to int) step { return andOrStep(was.reg, same.reg, to, true) })
+		found = b.addInstruction(n, Boolean, func(to int) instruction { return andOrInstruction(was.reg, same.reg, to, true) })
 	}
 	return found
 }
@@ -183,7 +183,7 @@ func (b *programBuilder) compileCase(n *Node) typedRegister {
 	out := results[len(results)-1]
 	for i := len(conds) - 1; i >= 0; i-- {
 		cond, then, otherwise := conds[i], results[i], out
-		out = b.addStep(n, then.typ, func(to int) step { return ifElseStep(cond.reg, then.reg, otherwise.reg, to, then.typ) })
+		out = b.addInstruction(n, then.typ, func(to int) instruction { return ifElseInstruction(cond.reg, then.reg, otherwise.reg, to, then.typ) })
 		out.timeKind, out.floatKind, out.places = then.timeKind, then.floatKind, then.places
 	}
 	return out

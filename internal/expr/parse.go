@@ -16,7 +16,7 @@ const (
 )
 
 // Parser parses a text from its beginning. Its methods report errors by calling Fail, which panics, so callers must
-// defer RecoverError.
+// defer RecoverParseError.
 type Parser struct {
 	text   string
 	tokens []Token
@@ -36,7 +36,7 @@ func NewParser(text string) *Parser {
 
 // Parse reads an expression. The error is an *Error.
 func Parse(text string, tables ...string) (n *Node, err error) {
-	defer RecoverError(&err)
+	defer RecoverParseError(&err)
 	p := NewParser(text)
 	p.Tables = tables
 	if p.Peek().Kind == End {
@@ -174,10 +174,10 @@ func (p *Parser) newNode(op Op, at int, name string, args ...*Node) *Node {
 }
 
 // Expr parses the longest possible expression.
-func (p *Parser) Expr() *Node { return p.parseTighterThan(0) }
+func (p *Parser) Expr() *Node { return p.parseAbovePrecedence(0) }
 
-// Conjunct reads an expression up to the next AND or OR that is not in brackets.
-func (p *Parser) Conjunct() *Node { return p.parseTighterThan(bindAnd) }
+// ParseUntilAndOr reads an expression up to the next AND or OR that is not in brackets.
+func (p *Parser) ParseUntilAndOr() *Node { return p.parseAbovePrecedence(bindAnd) }
 
 // wrongSymbols are operators of other languages.
 var wrongSymbols = map[string]string{
@@ -186,8 +186,8 @@ var wrongSymbols = map[string]string{
 	"~": "use LIKE, with % for any characters and _ for one", "->": "each JSON member is a column of its own, named like: \"a.b\"", ":=": "write =", ":": "leave it out",
 }
 
-// parseTighterThan reads an expression of operators that bind more tightly than outer.
-func (p *Parser) parseTighterThan(outer int) *Node {
+// parseAbovePrecedence reads an expression of operators that bind more tightly than outer.
+func (p *Parser) parseAbovePrecedence(outer int) *Node {
 	if p.depth++; p.depth > maxDepth {
 		fail(p.Peek().At, "divide it among several columns", "expressions are nested more than %d levels deep", maxDepth)
 	}
@@ -245,18 +245,18 @@ func (p *Parser) parseTighterThan(outer int) *Node {
 			p.Expect("ZONE", form)
 			n = p.newNode(OpZone, t.At, p.parseTimeZone(form), left)
 		case "::":
-			n = p.newNode(OpCast, t.At, p.castType(), left)
+			n = p.newNode(OpCast, t.At, p.parseCastType(), left)
 		case "IN":
 			n = p.parseInList(left, t.At)
 		case "BETWEEN":
-			low := p.parseTighterThan(bindIn)
+			low := p.parseAbovePrecedence(bindIn)
 			if !p.Is("AND") {
 				fail(p.Peek().At, "write x BETWEEN 1 AND 9", "BETWEEN takes two values with AND between them")
 			}
 			p.Next()
-			n = p.newNode(OpBetween, t.At, "", left, low, p.parseTighterThan(bindIn))
+			n = p.newNode(OpBetween, t.At, "", left, low, p.parseAbovePrecedence(bindIn))
 		default:
-			n = p.newNode(Op(op), t.At, "", left, p.parseTighterThan(bind))
+			n = p.newNode(Op(op), t.At, "", left, p.parseAbovePrecedence(bind))
 			if op == "LIKE" && p.Is("ESCAPE") {
 				fail(p.Peek().At, "use SUBSTRING or =, where % or _ stand for themselves", "there is no ESCAPE")
 			}
@@ -308,17 +308,17 @@ func (p *Parser) parseInList(left *Node, at int) *Node {
 	if p.Is(")") {
 		fail(p.Peek().At, "name a value", "the list after IN is empty")
 	}
-	return p.newNode(OpIn, at, "", append([]*Node{left}, p.args(")")...)...)
+	return p.newNode(OpIn, at, "", append([]*Node{left}, p.parseArgs(")")...)...)
 }
 
-// args parses a comma-separated list of expressions, and the closing symbol end.
-func (p *Parser) args(end string) []*Node {
+// parseArgs parses a comma-separated list of expressions, and the closing symbol end.
+func (p *Parser) parseArgs(end string) []*Node {
 	var out []*Node
 	for {
 		if p.Is(end) && len(out) > 0 {
 			fail(p.Peek().At, "leave the last comma out", "nothing follows the comma")
 		}
-		out = append(out, p.parseTighterThan(0))
+		out = append(out, p.parseAbovePrecedence(0))
 		if p.Accept(end) {
 			return out
 		}
@@ -337,11 +337,11 @@ func (p *Parser) parseOperand() *Node {
 	t := p.Next()
 	switch t.Kind {
 	case Number:
-		return p.number(t)
+		return p.parseNumberLiteral(t)
 	case Text:
 		return p.newNode(OpText, t.At, t.Text)
 	case Name:
-		return p.column(t)
+		return p.parseColumnName(t)
 	case Word:
 		return p.parseWordOperand(t)
 	case End:
@@ -349,14 +349,14 @@ func (p *Parser) parseOperand() *Node {
 	}
 	switch t.Text {
 	case "-":
-		return p.newNode(OpNeg, t.At, "", p.parseTighterThan(bindNeg-1))
+		return p.newNode(OpNeg, t.At, "", p.parseAbovePrecedence(bindNeg-1))
 	case "+":
-		return p.parseTighterThan(bindNeg - 1)
+		return p.parseAbovePrecedence(bindNeg - 1)
 	case "(":
 		if p.Is("SELECT") {
 			fail(t.At, "read one topic, and give what comes from another a column of its own", "there are no queries inside an expression")
 		}
-		n := p.parseTighterThan(0)
+		n := p.parseAbovePrecedence(0)
 		switch {
 		case p.Accept(")"):
 			return n
@@ -375,7 +375,7 @@ func (p *Parser) parseOperand() *Node {
 	return nil
 }
 
-func (p *Parser) number(t Token) *Node {
+func (p *Parser) parseNumberLiteral(t Token) *Node {
 	text := strings.ReplaceAll(t.Text, "_", "")
 	if _, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return p.newNode(OpWhole, t.At, text)
@@ -386,8 +386,8 @@ func (p *Parser) number(t Token) *Node {
 	return p.newNode(OpNumber, t.At, text)
 }
 
-// column parses the rest of a column's name. A member of a JSON object is a column named like a.b.
-func (p *Parser) column(t Token) *Node {
+// parseColumnName parses the rest of a column's name. A member of a JSON object is a column named like a.b.
+func (p *Parser) parseColumnName(t Token) *Node {
 	name := []string{t.Text}
 	table := slices.ContainsFunc(p.Tables, func(s string) bool { return strings.EqualFold(s, t.Text) })
 	for p.Is(".") {
@@ -414,7 +414,7 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 	call := p.Is("(")
 	switch {
 	case up == "NOT":
-		return p.newNode(OpNot, t.At, "", p.parseTighterThan(bindNot-1))
+		return p.newNode(OpNot, t.At, "", p.parseAbovePrecedence(bindNot-1))
 	case up == "NULL":
 		return p.newNode(OpNull, t.At, "")
 	case up == "TRUE" || up == "FALSE":
@@ -435,21 +435,21 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 		if remedy := withoutCall[up]; remedy != "" {
 			fail(t.At, remedy, "there is no %s: the same row has to give the same value at any time", up)
 		}
-		return p.column(t)
+		return p.parseColumnName(t)
 	}
 	p.Next()
 	switch up {
 	case "CAST", "TRY_CAST":
-		n := p.newNode(OpCast, t.At, "", p.parseTighterThan(0))
+		n := p.newNode(OpCast, t.At, "", p.parseAbovePrecedence(0))
 		p.Expect("AS", "write CAST(card AS VARCHAR)")
-		n.Name = p.castType()
+		n.Name = p.parseCastType()
 		p.Expect(")", "write CAST(card AS VARCHAR)")
 		return n
 	case "TIMEZONE":
 		const form = "write TIMEZONE('Europe/Berlin', ts)"
 		name := p.parseTimeZone(form)
 		p.Expect(",", form)
-		n := p.newNode(OpZone, t.At, name, p.parseTighterThan(0))
+		n := p.newNode(OpZone, t.At, name, p.parseAbovePrecedence(0))
 		p.Expect(")", form)
 		return n
 	case "EXTRACT":
@@ -458,7 +458,7 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 			fail(part.At, "write EXTRACT(HOUR FROM ts)", "EXTRACT takes a part of a time, FROM and the time")
 		}
 		p.Next()
-		n := p.newNode(OpExtract, t.At, parseTimePart(part), p.parseTighterThan(0))
+		n := p.newNode(OpExtract, t.At, parseTimePart(part), p.parseAbovePrecedence(0))
 		p.Expect(")", "write EXTRACT(HOUR FROM ts)")
 		return n
 	}
@@ -469,9 +469,9 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 	var args []*Node
 	if !p.Accept(")") {
 		if up == "SUBSTRING" {
-			args = p.substring()
+			args = p.parseSubstring()
 		} else {
-			args = p.args(")")
+			args = p.parseArgs(")")
 		}
 	}
 	if len(args) < f.minArgs || f.maxArgs > 0 && len(args) > f.maxArgs {
@@ -480,12 +480,12 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 	return p.newNode(OpCall, t.At, up, args...)
 }
 
-// substring reads SUBSTRING(text, 1, 3) and SUBSTRING(text FROM 1 FOR 3).
-func (p *Parser) substring() []*Node {
-	args := []*Node{p.parseTighterThan(0)}
+// parseSubstring reads SUBSTRING(text, 1, 3) and SUBSTRING(text FROM 1 FOR 3).
+func (p *Parser) parseSubstring() []*Node {
+	args := []*Node{p.parseAbovePrecedence(0)}
 	for _, word := range []string{"FROM", "FOR"} {
 		if p.Accept(word) || p.Accept(",") {
-			args = append(args, p.parseTighterThan(0))
+			args = append(args, p.parseAbovePrecedence(0))
 		}
 	}
 	p.Expect(")", "write SUBSTRING(name, 1, 3)")
@@ -497,22 +497,22 @@ func (p *Parser) parseCase(t Token) *Node {
 	const form = "write CASE WHEN amount > 100 THEN 'high' ELSE 'low' END"
 	n := p.newNode(OpCase, t.At, "")
 	if !p.Is("WHEN") {
-		n.Op, n.Args = OpCaseOf, []*Node{p.parseTighterThan(0)}
+		n.Op, n.Args = OpCaseOf, []*Node{p.parseAbovePrecedence(0)}
 	}
 	if !p.Is("WHEN") {
 		fail(p.Peek().At, form, "CASE has no WHEN")
 	}
 	for p.Is("WHEN") {
 		when := p.Next()
-		cond := p.parseTighterThan(0)
+		cond := p.parseAbovePrecedence(0)
 		if n.Op == OpCaseOf {
 			cond = p.newNode(OpWhen, when.At, "", cond)
 		}
 		p.Expect("THEN", form)
-		n.Args = append(n.Args, cond, p.parseTighterThan(0))
+		n.Args = append(n.Args, cond, p.parseAbovePrecedence(0))
 	}
 	if p.Accept("ELSE") {
-		n.Args = append(n.Args, p.parseTighterThan(0))
+		n.Args = append(n.Args, p.parseAbovePrecedence(0))
 	} else {
 		n.Args = append(n.Args, p.newNode(OpNull, t.At, ""))
 	}
@@ -528,7 +528,7 @@ var castTypes = map[string]Type{
 	"DOUBLE": Double, "FLOAT8": Double, "BOOLEAN": Boolean, "BOOL": Boolean, "TIMESTAMP": Timestamp, "DATETIME": Timestamp,
 }
 
-func (p *Parser) castType() string {
+func (p *Parser) parseCastType() string {
 	const remedy = "use VARCHAR, BIGINT, DOUBLE, BOOLEAN or TIMESTAMP"
 	t := p.Next()
 	to, known := castTypes[strings.ToUpper(t.Text)]

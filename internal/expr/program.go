@@ -5,9 +5,9 @@ import "github.com/apache/arrow-go/v18/arrow"
 // Program computes an expression. It is immutable and safe for concurrent use.
 type Program struct {
 	Type     Type
-	timeKind timeKind
-	inputs   []input
-	steps    []step
+	timeKind timestampKind
+	inputs   []inputColumn
+	steps    []instruction
 	fixed    []func(v *vector, n int) // for each constant register, the function that fills it; nil for other registers
 	result   int                      // index of the register that holds the result
 	columns  []string
@@ -18,9 +18,9 @@ type Program struct {
 	slow     bool // true if the program evaluates a model with SCORE
 }
 
-// recompileWidened recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil
+// recompileForWidenedInts recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil
 // if the types differ in any other way.
-func (p *Program) recompileWidened(rows *arrow.Schema) *Program {
+func (p *Program) recompileForWidenedInts(rows *arrow.Schema) *Program {
 	fields := p.schema.Fields()
 	for _, name := range p.columns {
 		at := rows.FieldIndices(name)
@@ -42,11 +42,11 @@ func (p *Program) recompileWidened(rows *arrow.Schema) *Program {
 	return again
 }
 
-// step computes one register from other registers.
-type step func(e *Evaluator)
+// instruction computes one register from other registers.
+type instruction func(e *Evaluator)
 
-// input is a column that is loaded into a register.
-type input struct {
+// inputColumn is a column that is loaded into a register.
+type inputColumn struct {
 	name string
 	typ  Type
 	reg  int
@@ -65,7 +65,7 @@ func Compile(n *Node, schema *arrow.Schema, rules int) (p *Program, err error) {
 // compileWithFiles is like Compile, but lets SCORE use the model files in f. If f is nil, SCORE is not allowed. Unless
 // suggest is set, the error for an unknown column has no remedy, which saves a search of the whole schema.
 func compileWithFiles(n *Node, schema *arrow.Schema, rules int, f *modelFiles, suggest bool) (p *Program, err error) {
-	defer RecoverError(&err)
+	defer RecoverParseError(&err)
 	b := programBuilder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, rules: rules}}
 	v := b.compile(n)
 	if v.typ == Null {

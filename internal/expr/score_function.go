@@ -39,28 +39,30 @@ func modelFilesOf(s *tidemill.Spec) *modelFiles {
 	return f
 }
 
-// LoadedModel returns the model in a file as the job s reads it, or nil if the file is not loaded in this process.
-func LoadedModel(s *tidemill.Spec, file string) *trained.Model { return modelFilesOf(s).model(file) }
+// LoadedModelFile returns the model in a file as the job s reads it, or nil if the file is not loaded in this process.
+func LoadedModelFile(s *tidemill.Spec, file string) *trained.Model {
+	return modelFilesOf(s).model(file)
+}
 
 func (f *modelFiles) model(name string) *trained.Model {
 	m := trained.CachedModel(f.sums[name])
 	if m != nil && f.former {
-		return m.LegacyInterpretation()
+		return m.AsReadByOldReleases()
 	}
 	return m
 }
 
-// chooseRemedyWording chooses between two wordings of a remedy: the one for the import command while an import is being checked, and
+// importOrScoreAdvice chooses between two wordings of a remedy: the one for the import command while an import is being checked, and
 // otherwise the one for SCORE.
-func (f *modelFiles) chooseRemedyWording(ofScore, ofImport string) string {
+func (f *modelFiles) importOrScoreAdvice(ofScore, ofImport string) string {
 	if f.joins != nil {
 		return ofImport
 	}
 	return ofScore
 }
 
-// ScoredFileNames returns the names of the model files that the expressions of s use.
-func ScoredFileNames(s *tidemill.Spec) []string {
+// ReferencedModelFiles returns the names of the model files that the expressions of s use.
+func ReferencedModelFiles(s *tidemill.Spec) []string {
 	var names []string
 	seen := map[string]bool{}
 	for i := range s.Columns {
@@ -87,15 +89,15 @@ func FileHashesByColumn(s *tidemill.Spec) map[string][]string {
 	for i := range s.Columns {
 		one := *s
 		one.Columns = s.Columns[i : i+1]
-		for _, name := range ScoredFileNames(&one) {
+		for _, name := range ReferencedModelFiles(&one) {
 			out[s.Columns[i].Name] = append(out[s.Columns[i].Name], s.Files[name])
 		}
 	}
 	return out
 }
 
-// ScoreExpression returns the SCORE expression for a file, an optional class, and the named input columns.
-func ScoreExpression(file, class string, columns []string) string {
+// FormatScoreCall returns the SCORE expression for a file, an optional class, and the named input columns.
+func FormatScoreCall(file, class string, columns []string) string {
 	n := &Node{Op: OpCall, Name: "SCORE", Args: []*Node{{Op: OpText, Name: file}}}
 	if class != "" {
 		n.Args = append(n.Args, &Node{Op: OpText, Name: class})
@@ -145,7 +147,7 @@ func (b *programBuilder) compileScore(n *Node) typedRegister {
 	if len(args) > 0 {
 		// The call may list only the inputs that earlier releases knew. No tree reads the trailing inputs that it
 		// omits.
-		if f := m.LegacyInterpretation(); f != nil && len(args) < len(m.Inputs) && len(args) == len(f.Inputs) {
+		if f := m.AsReadByOldReleases(); f != nil && len(args) < len(m.Inputs) && len(args) == len(f.Inputs) {
 			m = f
 		}
 		if len(args) != len(m.Inputs) {
@@ -157,19 +159,19 @@ func (b *programBuilder) compileScore(n *Node) typedRegister {
 	} else {
 		values = b.findInputColumns(n, m)
 	}
-	if settled, err := m.AssignCategoryLists(func(i int, categories []string) trained.Fit { return b.files.checkCategorical(values[i], categories) }); err == nil {
+	if settled, err := m.MatchCategoriesToInputs(func(i int, categories []string) trained.Fit { return b.files.checkCategorical(values[i], categories) }); err == nil {
 		m = settled
 	} else {
-		fail(n.At, b.files.chooseRemedyWording("train on unordered categories only", "name them with --categorical"), "%v", err)
+		fail(n.At, b.files.importOrScoreAdvice("train on unordered categories only", "name them with --categorical"), "%v", err)
 	}
 	take := make([]func(e *Evaluator, to *trained.Values), len(values))
 	for i, v := range values {
 		in := &m.Inputs[i]
 		if named := len(args) > 0 && b.files.joins == nil; in.Uncoded && (!b.files.facts.Codes && !named || v.typ == VarChar) {
-			fail(n.At, "train with XGBoost 3.1 or later; if the column holds the codes 0, 1, 2 … themselves, "+b.files.chooseRemedyWording("name the columns after the file", "add --codes"),
+			fail(n.At, "train with XGBoost 3.1 or later; if the column holds the codes 0, 1, 2 … themselves, "+b.files.importOrScoreAdvice("name the columns after the file", "add --codes"),
 				"%s was a category in training, and the file does not store its values", v.n)
 		}
-		take[i] = b.inputConverter(in, v)
+		take[i] = b.modelInputConverter(in, v)
 		if b.files.joins != nil {
 			take[i] = b.files.describeInput(in, v, take[i])
 		}
@@ -177,7 +179,7 @@ func (b *programBuilder) compileScore(n *Node) typedRegister {
 	place := b.scoreOutputIndex(n, m, class)
 	b.p.slow = true
 	spare := sync.Pool{New: func() any { v := make([]trained.Values, len(take)); return &v }}
-	return b.addStep(n, Double, func(to int) step {
+	return b.addInstruction(n, Double, func(to int) instruction {
 		return func(e *Evaluator) {
 			in := spare.Get().(*[]trained.Values)
 			defer spare.Put(in)
@@ -226,7 +228,7 @@ func (b *programBuilder) findInputColumns(n *Node, m *trained.Model) []typedRegi
 	madeUp := m.Numbered && slices.ContainsFunc(m.Inputs, func(in trained.Input) bool { return !b.hasColumn(in.Name) })
 	if madeUp || !slices.ContainsFunc(m.Inputs, named) || len(m.Inputs) == 1 && !b.hasColumn(m.Inputs[0].Name) {
 		if len(numbers) != len(m.Inputs) {
-			fail(n.At, b.files.chooseRemedyWording(fmt.Sprintf("name them in their order: SCORE(%s, %s, …)", n.Args[0], QuoteIdentifier(exampleColumnName(numbers))), "name them in their order with --columns"),
+			fail(n.At, b.files.importOrScoreAdvice(fmt.Sprintf("name them in their order: SCORE(%s, %s, …)", n.Args[0], QuoteIdentifier(columnNameForHint(numbers))), "name them in their order with --columns"),
 				"the file names no columns, and reads %d numbers where the topic has %d: %s", len(m.Inputs), len(numbers), formatNameList(numbers))
 		}
 		return b.compileColumns(n, numbers)
@@ -240,7 +242,7 @@ func (b *programBuilder) findInputColumns(n *Node, m *trained.Model) []typedRegi
 		names = append(names, name)
 	}
 	if len(missing) > 0 {
-		remedy := "name its columns in their order " + b.files.chooseRemedyWording("after the file", "with --columns")
+		remedy := "name its columns in their order " + b.files.importOrScoreAdvice("after the file", "with --columns")
 		if near := tidemill.Nearest(missing[0], fields); near != "" {
 			remedy = fmt.Sprintf("%s may be %s: %s", missing[0], near, remedy)
 		}
@@ -258,7 +260,7 @@ func formatNameList(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-func exampleColumnName(names []string) string {
+func columnNameForHint(names []string) string {
 	if len(names) == 0 {
 		return "amount"
 	}
@@ -322,13 +324,13 @@ func (b *programBuilder) scoreOutputIndex(n *Node, m *trained.Model, class strin
 	return 0
 }
 
-// inputConverter returns a function that converts v, according to its type, for one input of a model.
-func (b *programBuilder) inputConverter(in *trained.Input, v typedRegister) func(e *Evaluator, to *trained.Values) {
+// modelInputConverter returns a function that converts v, according to its type, for one input of a model.
+func (b *programBuilder) modelInputConverter(in *trained.Input, v typedRegister) func(e *Evaluator, to *trained.Values) {
 	if len(in.Encoded) > 0 && !in.Text && v.typ == VarChar {
 		return textToNumberConverter(in.Encoded, v)
 	}
 	if in.Text {
-		respell := textCategoryRespeller(in.Encoded, v)
+		respell := textCategoryNormalizer(in.Encoded, v)
 		if v.typ != VarChar {
 			v = b.compileCast(v.n, v, VarChar)
 		}
@@ -344,13 +346,13 @@ func (b *programBuilder) inputConverter(in *trained.Input, v typedRegister) func
 		}
 	}
 	if len(in.Categories) > 0 {
-		return categoryEncoder(in.Categories, v, b.files.former)
+		return categoryIndexWriter(in.Categories, v, b.files.former)
 	}
 	switch v.typ {
 	case VarChar:
-		fail(v.n.At, b.files.chooseRemedyWording(fmt.Sprintf("write CAST(%s AS DOUBLE) after the file name if the text is a number", v.n), "train it on the topic's own values, or import a pipeline with the encoder"), "the model needs a number for %s, which is text", v.n)
+		fail(v.n.At, b.files.importOrScoreAdvice(fmt.Sprintf("write CAST(%s AS DOUBLE) after the file name if the text is a number", v.n), "train it on the topic's own values, or import a pipeline with the encoder"), "the model needs a number for %s, which is text", v.n)
 	case Timestamp:
-		fail(v.n.At, b.files.chooseRemedyWording(fmt.Sprintf("write EXTRACT(EPOCH FROM %s) after the file", v.n), "add the number to the topic as a column"), "the model needs a number for %s, which is a time", v.n)
+		fail(v.n.At, b.files.importOrScoreAdvice(fmt.Sprintf("write EXTRACT(EPOCH FROM %s) after the file", v.n), "add the number to the topic as a column"), "the model needs a number for %s, which is a time", v.n)
 	case Null:
 		fail(v.n.At, "name a column", "the model needs a number for %s", v.n)
 	case Double:

@@ -45,8 +45,8 @@ func TypeOf(t arrow.DataType) (typ Type, ok bool) {
 	return Null, false
 }
 
-// Arrow returns the Arrow type of a column with values of type t.
-func (t Type) Arrow() arrow.DataType {
+// ArrowType returns the Arrow type of a column with values of type t.
+func (t Type) ArrowType() arrow.DataType {
 	switch t {
 	case Double:
 		return arrow.PrimitiveTypes.Float64
@@ -60,12 +60,12 @@ func (t Type) Arrow() arrow.DataType {
 	return arrow.PrimitiveTypes.Int64
 }
 
-// timeKind distinguishes the SQL types of Timestamp values.
-type timeKind uint8
+// timestampKind distinguishes the SQL types of Timestamp values.
+type timestampKind uint8
 
 const (
-	localTime    timeKind = iota // a wall-clock time without a zone: TIMESTAMP
-	dateOnly                     // a calendar day: DATE
-	utcTime                      // a TIMESTAMP without a zone that is known to be in UTC
-	absoluteTime                 // an absolute time: TIMESTAMP WITH TIME ZONE
+	localTime    timestampKind = iota // a wall-clock time without a zone: TIMESTAMP
+	dateOnly                          // a calendar day: DATE
+	utcTime                           // a TIMESTAMP without a zone that is known to be in UTC
+	absoluteTime                      // an absolute time: TIMESTAMP WITH TIME ZONE
 )

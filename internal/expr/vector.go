@@ -23,10 +23,10 @@ type vector struct {
 	texts []string
 }
 
-func intsOf(v *vector) *[]int64   { return &v.ints }
-func numsOf(v *vector) *[]float64 { return &v.nums }
-func bitsOf(v *vector) *[]uint8   { return &v.bits }
-func textsOf(v *vector) *[]string { return &v.texts }
+func vectorInts(v *vector) *[]int64     { return &v.ints }
+func vectorFloats(v *vector) *[]float64 { return &v.nums }
+func vectorBools(v *vector) *[]uint8    { return &v.bits }
+func vectorTexts(v *vector) *[]string   { return &v.texts }
 
 // resize gives *s n elements of unspecified value, reusing its memory if possible.
 func resize[T any](s *[]T, n int) []T {
@@ -86,17 +86,17 @@ func (v *vector) textBytes(n int) (total int) {
 	return total
 }
 
-// prepareUnary prepares a step with one operand. It returns the values of the operand register x, and the values and null
+// unaryOperandAndResult prepares a step with one operand. It returns the values of the operand register x, and the values and null
 // flags of the destination register. The flags are copied from x.
-func prepareUnary[X, Z any](e *Evaluator, x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []Z, []uint8) {
+func unaryOperandAndResult[X, Z any](e *Evaluator, x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []Z, []uint8) {
 	v, z := &e.regs[x], &e.regs[to]
 	copy(resize(&z.null, e.n), v.null)
 	return *ofX(v), resize(ofZ(z), e.n), z.null
 }
 
-// prepareBinary prepares a step with two operands. It returns the values of the operand registers x and y, and the values and
+// binaryOperandsAndResult prepares a step with two operands. It returns the values of the operand registers x and y, and the values and
 // null flags of the destination register. A result is null if either operand is null.
-func prepareBinary[X, Z any](e *Evaluator, x, y, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []X, []Z, []uint8) {
+func binaryOperandsAndResult[X, Z any](e *Evaluator, x, y, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []X, []Z, []uint8) {
 	v, w, z := &e.regs[x], &e.regs[y], &e.regs[to]
 	null := resize(&z.null, e.n)
 	b := w.null[:len(null)]
@@ -125,9 +125,9 @@ func nullNonFinite(z []float64, null []uint8) {
 	}
 }
 
-func mapFloatsStep(x, to int, f func(float64) float64) step {
+func mapFloatsInstruction(x, to int, f func(float64) float64) instruction {
 	return func(e *Evaluator) {
-		v, z, null := prepareUnary(e, x, to, numsOf, numsOf)
+		v, z, null := unaryOperandAndResult(e, x, to, vectorFloats, vectorFloats)
 		for i := range z {
 			z[i] = f(v[i])
 		}
@@ -139,9 +139,9 @@ var numberFunctions = map[string]func(float64) float64{
 	"ABS": math.Abs, "LN": kernel.Log, "EXP": kernel.Exp, "SQRT": math.Sqrt, "FLOOR": math.Floor, "CEIL": math.Ceil,
 }
 
-func arithmeticStep(x, y, to int, op Op) step {
+func arithmeticInstruction(x, y, to int, op Op) instruction {
 	return func(e *Evaluator) {
-		a, b, z, null := prepareBinary(e, x, y, to, numsOf, numsOf)
+		a, b, z, null := binaryOperandsAndResult(e, x, y, to, vectorFloats, vectorFloats)
 		switch op {
 		case "+":
 			for i := range z {
@@ -201,8 +201,8 @@ func power(x, y float64) float64 {
 	return kernel.Exp(float64(y * kernel.Log(x)))
 }
 
-// rounder returns a function that rounds to the given number of decimal places, with halves away from 0.
-func rounder(places int64) func(float64) float64 {
+// roundToPlacesFunc returns a function that rounds to the given number of decimal places, with halves away from 0.
+func roundToPlacesFunc(places int64) func(float64) float64 {
 	by := 1.0
 	for range max(places, -places) {
 		by *= 10
@@ -221,13 +221,13 @@ func rounder(places int64) func(float64) float64 {
 	}
 }
 
-func roundInts(x, to int, places int64) step {
+func roundInts(x, to int, places int64) instruction {
 	by := int64(1)
 	for range -min(places, 0) {
 		by *= 10
 	}
 	return func(e *Evaluator) {
-		v, z, _ := prepareUnary(e, x, to, intsOf, intsOf)
+		v, z, _ := unaryOperandAndResult(e, x, to, vectorInts, vectorInts)
 		copy(z, v)
 		for i := range z {
 			half := by / 2
@@ -244,9 +244,9 @@ func roundInts(x, to int, places int64) step {
 	}
 }
 
-func negInts(x, to int) step {
+func negInts(x, to int) instruction {
 	return func(e *Evaluator) {
-		v, z, null := prepareUnary(e, x, to, intsOf, intsOf)
+		v, z, null := unaryOperandAndResult(e, x, to, vectorInts, vectorInts)
 		for i := range z {
 			z[i] = -v[i]
 			if v[i] == math.MinInt64 && null[i] == 0 {
@@ -256,9 +256,9 @@ func negInts(x, to int) step {
 	}
 }
 
-func absInts(x, to int) step {
+func absInts(x, to int) instruction {
 	return func(e *Evaluator) {
-		v, z, null := prepareUnary(e, x, to, intsOf, intsOf)
+		v, z, null := unaryOperandAndResult(e, x, to, vectorInts, vectorInts)
 		for i := range z {
 			z[i] = max(v[i], -v[i])
 			if v[i] == math.MinInt64 && null[i] == 0 {
@@ -268,10 +268,10 @@ func absInts(x, to int) step {
 	}
 }
 
-// binaryIntStep returns a step that applies f to two integer registers. f reports whether its result fits.
-func binaryIntStep(x, y, to int, f func(x, y int64) (int64, bool)) step {
+// binaryIntInstruction returns a step that applies f to two integer registers. f reports whether its result fits.
+func binaryIntInstruction(x, y, to int, f func(x, y int64) (int64, bool)) instruction {
 	return func(e *Evaluator) {
-		a, b, z, null := prepareBinary(e, x, y, to, intsOf, intsOf)
+		a, b, z, null := binaryOperandsAndResult(e, x, y, to, vectorInts, vectorInts)
 		for i := range z {
 			var ok bool
 			if z[i], ok = f(a[i], b[i]); !ok && null[i] == 0 {
@@ -303,10 +303,10 @@ func modInts(x, y int64) (int64, bool) {
 	return x % y, true
 }
 
-// compareStep compares values of one type.
-func compareStep[T cmp.Ordered](x, y, to int, op string, of func(*vector) *[]T) step {
+// compareInstruction compares values of one type.
+func compareInstruction[T cmp.Ordered](x, y, to int, op string, of func(*vector) *[]T) instruction {
 	return func(e *Evaluator) {
-		a, b, z, _ := prepareBinary(e, x, y, to, of, bitsOf)
+		a, b, z, _ := binaryOperandsAndResult(e, x, y, to, of, vectorBools)
 		switch op {
 		case "=":
 			for i := range z {
@@ -343,21 +343,21 @@ func boolToByte(b bool) uint8 {
 	return 0
 }
 
-func notStep(x, to int) step {
+func notInstruction(x, to int) instruction {
 	return func(e *Evaluator) {
-		v, z, _ := prepareUnary(e, x, to, bitsOf, bitsOf)
+		v, z, _ := unaryOperandAndResult(e, x, to, vectorBools, vectorBools)
 		for i := range z {
 			z[i] = v[i] ^ 1
 		}
 	}
 }
 
-// andOrStep returns a step for AND or OR, with SQL's three-valued logic. An operand that decides the result does so even if
+// andOrInstruction returns a step for AND or OR, with SQL's three-valued logic. An operand that decides the result does so even if
 // the other is null. Otherwise a null operand gives null.
-func andOrStep(x, y, to int, or bool) step {
+func andOrInstruction(x, y, to int, or bool) instruction {
 	decides := boolToByte(or)
 	return func(e *Evaluator) {
-		a, b, z, null := prepareBinary(e, x, y, to, bitsOf, bitsOf)
+		a, b, z, null := binaryOperandsAndResult(e, x, y, to, vectorBools, vectorBools)
 		nx, ny := e.regs[x].null, e.regs[y].null
 		for i := range z {
 			if nx[i] == 0 && a[i] == decides || ny[i] == 0 && b[i] == decides {
@@ -369,7 +369,7 @@ func andOrStep(x, y, to int, or bool) step {
 	}
 }
 
-func isNullStep(x, to int, want bool) step {
+func isNullInstruction(x, to int, want bool) instruction {
 	return func(e *Evaluator) {
 		z := &e.regs[to]
 		clear(resize(&z.null, e.n))
@@ -380,41 +380,41 @@ func isNullStep(x, to int, want bool) step {
 	}
 }
 
-// inSetStep returns a step that tests whether each value is in set.
-func inSetStep[T comparable](x, to int, set map[T]bool, of func(*vector) *[]T) step {
+// inSetInstruction returns a step that tests whether each value is in set.
+func inSetInstruction[T comparable](x, to int, set map[T]bool, of func(*vector) *[]T) instruction {
 	return func(e *Evaluator) {
-		v, z, _ := prepareUnary(e, x, to, of, bitsOf)
+		v, z, _ := unaryOperandAndResult(e, x, to, of, vectorBools)
 		for i := range z {
 			z[i] = boolToByte(set[v[i]])
 		}
 	}
 }
 
-// ifElseStep returns a step that copies register a in the rows where register cond is true, and register b in all other
+// ifElseInstruction returns a step that copies register a in the rows where register cond is true, and register b in all other
 // rows.
-func ifElseStep(cond, a, b, to int, t Type) step {
-	return selectStep(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[cond].null[i] == 0 && e.regs[cond].bits[i] == 1 })
+func ifElseInstruction(cond, a, b, to int, t Type) instruction {
+	return selectInstruction(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[cond].null[i] == 0 && e.regs[cond].bits[i] == 1 })
 }
 
 // coalesce returns a step that copies register a in the rows where that register is not null, and register b in all
 // other rows.
-func coalesce(a, b, to int, t Type) step {
-	return selectStep(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[a].null[i] == 0 })
+func coalesce(a, b, to int, t Type) instruction {
+	return selectInstruction(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[a].null[i] == 0 })
 }
 
-func selectStep(a, b, to int, t Type, first func(e *Evaluator, i int) bool) step {
+func selectInstruction(a, b, to int, t Type, first func(e *Evaluator, i int) bool) instruction {
 	switch t {
 	case Double:
-		return typedSelectStep(a, b, to, first, numsOf)
+		return typedSelectInstruction(a, b, to, first, vectorFloats)
 	case Boolean:
-		return typedSelectStep(a, b, to, first, bitsOf)
+		return typedSelectInstruction(a, b, to, first, vectorBools)
 	case VarChar:
-		return typedSelectStep(a, b, to, first, textsOf)
+		return typedSelectInstruction(a, b, to, first, vectorTexts)
 	}
-	return typedSelectStep(a, b, to, first, intsOf)
+	return typedSelectInstruction(a, b, to, first, vectorInts)
 }
 
-func typedSelectStep[T any](a, b, to int, first func(e *Evaluator, i int) bool, of func(*vector) *[]T) step {
+func typedSelectInstruction[T any](a, b, to int, first func(e *Evaluator, i int) bool, of func(*vector) *[]T) instruction {
 	return func(e *Evaluator) {
 		va, vb, z := &e.regs[a], &e.regs[b], &e.regs[to]
 		x, y, out, null := (*of(va))[:e.n], (*of(vb))[:e.n], resize(of(z), e.n), resize(&z.null, e.n)

@@ -24,7 +24,7 @@ const (
 const stepsPerSpread = 4
 
 // steps is linear near the centre, and logarithmic far from it.
-var steps = numberStep{
+var steps = fixedTransform{
 	key: "steps", bounded: true,
 	describe: func(f *tidemill.FeatureSpec) string {
 		if len(f.Steps) != 3 {
@@ -38,7 +38,7 @@ var steps = numberStep{
 		case s == nil:
 		case len(s) != 3:
 			return fmt.Sprintf("steps takes three numbers, not %d", len(s)), write
-		case !finite(s[0]) || !finite(s[1]) || !finite(s[2]) || s[1] <= 0 || s[2] <= 0:
+		case !isFinite(s[0]) || !isFinite(s[1]) || !isFinite(s[2]) || s[1] <= 0 || s[2] <= 0:
 			return "the scale and the spread of steps must be above 0", write
 		}
 		return "", ""
@@ -54,10 +54,10 @@ var steps = numberStep{
 	},
 }
 
-// StepsFromSample returns the value of the key steps for a sample of a number. NaN is a missing value. Without any value the steps
+// StepsSettingFromSample returns the value of the key steps for a sample of a number. NaN is a missing value. Without any value the steps
 // are wide enough for all usual magnitudes, and ok is false.
-func StepsFromSample(sample []float64) (setting []float64, ok bool) {
-	values := slices.DeleteFunc(slices.Clone(sample), func(x float64) bool { return !finite(x) })
+func StepsSettingFromSample(sample []float64) (setting []float64, ok bool) {
+	values := slices.DeleteFunc(slices.Clone(sample), func(x float64) bool { return !isFinite(x) })
 	if len(values) == 0 {
 		return []float64{0, 1, 2}, false
 	}
@@ -104,7 +104,7 @@ func (p *Plan) Numbers(rows arrow.RecordBatch, j int) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	arr, err := w.column(rows, p.dense[j].col)
+	arr, err := w.columnArray(rows, p.dense[j].col)
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ func (c *specChecker) checkAnomalyFeatures() {
 	}
 	for i, name := range by {
 		at := fmt.Sprintf("anomalies.by[%d]", i)
-		cl, ok := c.columnClass(at, name)
+		cl, ok := c.columnTypeClass(at, name)
 		switch {
 		case slices.Contains(by[:i], name):
 			c.addProblem(at, "name it once", "column %q is in the key twice", name)

@@ -35,14 +35,14 @@ func (p *Plan) addAttentionFields(s *tidemill.Spec, byName map[string]int) {
 		name := cmp.Or(f.Name, f.Column)
 		at := byName[name]
 		p.fields[at].repeats = true
-		p.shape.Attended = append(p.shape.Attended, engine.Attended{Field: at, Target: byName[f.MultiHot.Attend], Strength: len(p.fields), Max: p.fields[at].max})
-		p.fields = append(p.fields, sparseField{name: name + strengthSuffix, role: roleConstant, col: -1, seed: specialID(featureHashSeed(name), tagStrength)})
+		p.shape.Attended = append(p.shape.Attended, engine.AttentionField{Field: at, Target: byName[f.MultiHot.Attend], Strength: len(p.fields), Max: p.fields[at].max})
+		p.fields = append(p.fields, sparseField{name: name + strengthSuffix, role: roleConstant, col: -1, seed: specialValueID(featureHashSeed(name), tagStrength)})
 	}
 }
 
 // checkAttention validates a feature's multi_hot.attend setting. The setting must name a feature with one category per row,
 // and the architecture must have embeddings.
-func (c *specChecker) checkAttention(path string, f *tidemill.FeatureSpec, roles map[string]inputKind, names []string) {
+func (c *specChecker) checkAttention(path string, f *tidemill.FeatureSpec, roles map[string]modelInputKind, names []string) {
 	if f.MultiHot == nil || f.MultiHot.Attend == "" {
 		return
 	}
@@ -60,8 +60,8 @@ func (c *specChecker) checkAttention(path string, f *tidemill.FeatureSpec, roles
 	}
 }
 
-// idSpace describes how a feature turns values into ids. Features can share embeddings only if their id spaces agree.
-type idSpace struct {
+// valueToIDScheme describes how a feature turns values into ids. Features can share embeddings only if their id spaces agree.
+type valueToIDScheme struct {
 	feature string
 	values  string // kind of the values, such as "text" or "numbers"; "" if the schema is unknown
 	buckets uint64
@@ -69,12 +69,12 @@ type idSpace struct {
 
 // checkSharedIDs validates the features that share embeddings: those with an "ids" setting in the spec, and those that such
 // a setting names.
-func (c *specChecker) checkSharedIDs(roles map[string]inputKind) {
+func (c *specChecker) checkSharedIDs(roles map[string]modelInputKind) {
 	shared := map[string]bool{}
 	for i := range c.s.Features {
 		shared[c.s.Features[i].IDs] = true
 	}
-	spaces := map[string]idSpace{}
+	spaces := map[string]valueToIDScheme{}
 	for i := range c.s.Features {
 		f := &c.s.Features[i]
 		name, at := cmp.Or(f.Name, f.Column), fmt.Sprintf("features[%d].ids", i)
@@ -89,7 +89,7 @@ func (c *specChecker) checkSharedIDs(roles map[string]inputKind) {
 			c.addProblem(at, "use hash, vocabulary or multi_hot, or another name", "feature %q cannot share the ids %q, because its ids are not the values of a column", name, ids)
 			continue
 		}
-		own := idSpace{feature: name, values: c.hashedValueKind(f)}
+		own := valueToIDScheme{feature: name, values: c.hashedValueKind(f)}
 		if f.Hash != nil {
 			own.buckets = f.Hash.Buckets
 		}
@@ -115,8 +115,8 @@ func (c *specChecker) hashedValueKind(f *tidemill.FeatureSpec) string {
 		return ""
 	}
 	t := c.schema.Field(i).Type
-	if typeClassOf(t) == classList {
+	if columnTypeClassOf(t) == classList {
 		t = t.(arrow.ListLikeType).Elem()
 	}
-	return classNames[typeClassOf(t)]
+	return classNames[columnTypeClassOf(t)]
 }

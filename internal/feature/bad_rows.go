@@ -52,30 +52,30 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 			continue
 		}
 		if c.length > 0 {
-			bad = checkVectors(bad, c, rows.Column(w.index[i]))
+			bad = appendBadVectorRows(bad, c, rows.Column(w.index[i]))
 			continue
 		}
 		switch arr := rows.Column(w.index[i]).(type) {
 		case *array.Float64:
-			bad = checkFloats(bad, c, arr, arr.Float64Values())
+			bad = appendBadFloatRows(bad, c, arr, arr.Float64Values())
 		case *array.Float32:
-			bad = checkFloats(bad, c, arr, arr.Float32Values())
+			bad = appendBadFloatRows(bad, c, arr, arr.Float32Values())
 		case *array.Float16:
 			x := grow(&w.x, arr.Len())
 			for k, v := range arr.Values() {
 				x[k] = float64(v.Float32())
 			}
-			bad = checkFloats(bad, c, arr, x)
+			bad = appendBadFloatRows(bad, c, arr, x)
 		default:
 			if c.text {
-				bad = checkText(bad, c, arr)
+				bad = appendBadTextRows(bad, c, arr)
 			}
 		}
 	}
 	if training {
 		bad = p.checkLabel(bad, w, rows)
 		bad = p.checkWeight(bad, w, rows)
-		bad = p.checkTime(bad, rows)
+		bad = p.appendBadTimeRows(bad, rows)
 	}
 	return sortAndDedupBadRows(bad)
 }
@@ -94,7 +94,7 @@ func isNotNull(bitmap []byte, off, i int) bool {
 	return bitmap == nil || bitutil.BitIsSet(bitmap, off+i)
 }
 
-func checkFloats[T float32 | float64](bad []BadRow, c *planColumn, arr arrow.Array, x []T) []BadRow {
+func appendBadFloatRows[T float32 | float64](bad []BadRow, c *planColumn, arr arrow.Array, x []T) []BadRow {
 	limit := math.MaxFloat64
 	if c.bounded {
 		limit = math.MaxFloat32
@@ -111,7 +111,7 @@ func checkFloats[T float32 | float64](bad []BadRow, c *planColumn, arr arrow.Arr
 		f := float64(v)
 		switch {
 		case math.Abs(f) <= limit || !isNotNull(bitmap, off, i):
-		case finite(f):
+		case isFinite(f):
 			bad = append(bad, BadRow{Row: i, Column: c.Name, Reason: fmt.Sprintf("%v is too large for a 32-bit number; clip it, or use log1p", f), Cause: tidemill.BadValue})
 		default:
 			bad = append(bad, BadRow{Row: i, Column: c.Name, Reason: fmt.Sprintf("%v is not a finite number", f), Cause: tidemill.BadValue})
@@ -120,7 +120,7 @@ func checkFloats[T float32 | float64](bad []BadRow, c *planColumn, arr arrow.Arr
 	return bad
 }
 
-func checkText(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
+func appendBadTextRows(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 	bitmap, off := validityBitmap(arr)
 	add := func(i int) {
 		bad = append(bad, BadRow{Row: i, Column: c.Name, Reason: "the text is not UTF-8", Cause: tidemill.BadValue})
@@ -146,7 +146,7 @@ func checkText(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 		return bad
 	}
 	if d, ok := arr.(*array.Dictionary); ok {
-		t, err := textReaderOfData(d.Data().Dictionary())
+		t, err := textReaderForArrayData(d.Data().Dictionary())
 		if err != nil {
 			return bad
 		}
@@ -179,7 +179,7 @@ func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []
 	if p.label.col == noColumn {
 		return bad
 	}
-	arr, err := p.column(rows, p.label.col)
+	arr, err := p.columnArray(rows, p.label.col)
 	if err != nil {
 		return bad
 	}
@@ -196,12 +196,12 @@ func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []
 			reason := fmt.Sprintf("label %s is %s", formatValue(arr, i), p.label.other)
 			if bitmap, off := validityBitmap(arr); !isNotNull(bitmap, off, i) {
 				reason = "the label is null"
-			} else if p.label.numeric() {
+			} else if p.label.usesNumericValues() {
 				reason = fmt.Sprintf("label %s is not a finite 32-bit number", formatValue(arr, i))
 			} else if p.label.open != nil {
 				// w.elems still holds the hashes of the labels, from the call to label.read
 				if v, ok := p.label.newClassCandidate(arr, i, w.elems[i]); ok {
-					reason = classes.NewClassReason(p.label.open, v)
+					reason = classes.BadRowReasonForNewClass(p.label.open, v)
 				}
 			}
 			bad = append(bad, BadRow{Row: i, Column: p.columns[p.label.col].Name, Reason: reason, Cause: tidemill.BadLabel})
@@ -214,7 +214,7 @@ func (p *Plan) checkWeight(bad []BadRow, w *Workspace, rows arrow.RecordBatch) [
 	if p.weight < 0 {
 		return bad
 	}
-	arr, err := p.column(rows, p.weight)
+	arr, err := p.columnArray(rows, p.weight)
 	if err != nil {
 		return bad
 	}
@@ -231,11 +231,11 @@ func (p *Plan) checkWeight(bad []BadRow, w *Workspace, rows arrow.RecordBatch) [
 	return bad
 }
 
-func (p *Plan) checkTime(bad []BadRow, rows arrow.RecordBatch) []BadRow {
+func (p *Plan) appendBadTimeRows(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 	if p.time < 0 || p.columns[p.time].class != classText {
 		return bad
 	}
-	arr, err := p.column(rows, p.time)
+	arr, err := p.columnArray(rows, p.time)
 	if err != nil {
 		return bad
 	}
@@ -251,7 +251,7 @@ func (p *Plan) checkTime(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 func eachText(arr arrow.Array, f func(i int, text []byte)) {
 	bitmap, off := validityBitmap(arr)
 	if d, ok := arr.(*array.Dictionary); ok {
-		t, err := textReaderOfData(d.Data().Dictionary())
+		t, err := textReaderForArrayData(d.Data().Dictionary())
 		for i := 0; err == nil && i < d.Len(); i++ {
 			if k := d.GetValueIndex(i); isNotNull(bitmap, off, i) && k < t.n {
 				f(i, t.at(k))
@@ -288,7 +288,7 @@ func DropRows(rows arrow.RecordBatch, bad []BadRow) arrow.RecordBatch {
 
 // Keep returns the rows with the given indexes. The caller releases the result, and still owns rows.
 func Keep(rows arrow.RecordBatch, kept []int) arrow.RecordBatch {
-	out, err := arrowrows.Take(rows, kept, nil)
+	out, err := arrowrows.TakeByIndex(rows, kept, nil)
 	if err != nil {
 		panic("feature: " + err.Error()) // taking rows of one batch fails only for a type that Arrow cannot copy
 	}

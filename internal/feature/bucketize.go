@@ -16,8 +16,8 @@ import (
 // maxEdges is the maximum number of bucket edges per feature. With more edges, hashing would do the same job.
 const maxEdges = 100_000
 
-// fixedEdges returns the edges that b specifies, or nil if they must be learned.
-func fixedEdges(b *tidemill.Bucketize) []float64 {
+// specifiedBucketEdges returns the edges that b specifies, or nil if they must be learned.
+func specifiedBucketEdges(b *tidemill.Bucketize) []float64 {
 	switch {
 	case len(b.Edges) > 0:
 		return slices.Clone(b.Edges)
@@ -99,8 +99,8 @@ func weightedQuantiles(sample, weights []float64, q int) func(i int) float64 {
 	}
 }
 
-// hashEdges hashes learned edges, for mixing into the feature's seed.
-func hashEdges(edges []float64) uint64 {
+// hashBucketEdges hashes learned edges, for mixing into the feature's seed.
+func hashBucketEdges(edges []float64) uint64 {
 	b := make([]byte, 0, 8*len(edges))
 	for _, e := range edges {
 		b = binary.LittleEndian.AppendUint64(b, math.Float64bits(e))
@@ -154,20 +154,20 @@ type quantileState struct {
 // freezeQuantiles learns the edges from the samples.
 func (s *State) freezeQuantiles(i int) {
 	p, q := &s.plan.quantiles[i], &s.quantiles[i]
-	s.setEdges(i, quantileEdges(q.samples, q.weights, p.buckets))
+	s.setBucketEdges(i, quantileEdges(q.samples, q.weights, p.buckets))
 	q.samples, q.weights = nil, nil
 }
 
-// setEdges freezes quantile feature i with the given edges. s takes ownership of the slice.
-func (s *State) setEdges(i int, edges []float64) {
+// setBucketEdges freezes quantile feature i with the given edges. s takes ownership of the slice.
+func (s *State) setBucketEdges(i int, edges []float64) {
 	q := &s.quantiles[i]
-	q.frozen, q.edges, q.hash = true, edges, hashEdges(edges)
+	q.frozen, q.edges, q.hash = true, edges, hashBucketEdges(edges)
 	// The hash is part of the seed, so different edges give different ids.
 	seed := tidemill.Mix(s.plan.fields[s.plan.quantiles[i].field].seed ^ q.hash)
 	q.ids = bucketIDs(q.ids, seed, len(edges))
 }
 
-type quantilePlan struct {
+type quantileSettings struct {
 	field   int
 	buckets int
 	rows    int
@@ -179,7 +179,7 @@ func (p *Plan) appendQuantileSamples(dst []byte, w *Workspace, rows arrow.Record
 		return putUint(dst, 0), nil
 	}
 	f := &p.fields[p.quantiles[i].field]
-	arr, err := w.column(rows, f.col)
+	arr, err := w.columnArray(rows, f.col)
 	if err != nil {
 		return dst, err
 	}
@@ -205,7 +205,7 @@ func (p *Plan) appendQuantileSamples(dst []byte, w *Workspace, rows arrow.Record
 	x = kept[:min(len(kept), p.quantiles[i].rows)]
 	dst = putUint(dst, uint64(len(x)))
 	for k, v := range x {
-		if !finite(v) {
+		if !isFinite(v) {
 			return dst, tidemill.Invalid("column %q holds a value that is not finite", "drop the rows that Check reports first", p.columns[f.col].Name)
 		}
 		dst = putFloat(dst, v)

@@ -10,9 +10,9 @@ import (
 // after reduction to hash buckets, or after values outside the vocabulary have been merged.
 type categoryEncoder struct {
 	seed    uint64
-	buckets uint64   // number of hash buckets; 0 means that ids keep all 64 bits
-	vocab   *idIndex // vocabulary listed in the spec, or nil
-	learned int      // index of the learned vocabulary in the state; -1 if there is none
+	buckets uint64        // number of hash buckets; 0 means that ids keep all 64 bits
+	vocab   *idToIndexMap // vocabulary listed in the spec, or nil
+	learned int           // index of the learned vocabulary in the state; -1 if there is none
 	null    uint64
 	other   uint64
 	unknown uint64
@@ -26,9 +26,9 @@ func newCategoryEncoder(seed uint64) categoryEncoder {
 	return categoryEncoder{
 		seed:    seed,
 		learned: -1,
-		null:    specialID(seed, tagNull),
-		other:   specialID(seed, tagOther),
-		unknown: specialID(seed, tagUnknown),
+		null:    specialValueID(seed, tagNull),
+		other:   specialValueID(seed, tagOther),
+		unknown: specialValueID(seed, tagUnknown),
 	}
 }
 
@@ -45,14 +45,14 @@ func hashSigned[T ~int8 | ~int16 | ~int32 | ~int64](dst []uint64, seed uint64, s
 func hashUnsigned[T ~uint8 | ~uint16 | ~uint32 | ~uint64](dst []uint64, seed uint64, src []T) {
 	dst = dst[:len(src)]
 	for i, v := range src {
-		dst[i] = hashNumber(seed, canonUint(uint64(v)))
+		dst[i] = hashNumber(seed, canonicalUintBits(uint64(v)))
 	}
 }
 
 func hashFloats[T ~float32 | ~float64](dst []uint64, seed uint64, src []T) {
 	dst = dst[:len(src)]
 	for i, v := range src {
-		dst[i] = hashNumber(seed, canonFloat(float64(v)))
+		dst[i] = hashNumber(seed, canonicalFloatBits(float64(v)))
 	}
 }
 
@@ -69,10 +69,10 @@ func (c *categoryEncoder) hashRawIDs(dst []uint64, w *Workspace, arr arrow.Array
 		if c.composed {
 			c.rehashNonNFC(dst, w.textBuffer(arr), a.ValueOffsets()[lo:hi+1])
 		}
-		c.nullEmptyTexts(dst)
+		c.setNullIDForEmptyTexts(dst)
 	case *array.Dictionary:
 		err := c.hashDictionaryIDs(dst, w, a, lo)
-		c.nullEmptyTexts(dst)
+		c.setNullIDForEmptyTexts(dst)
 		return err
 	case *array.Int64:
 		hashSigned(dst, c.seed, a.Int64Values()[lo:hi])
@@ -96,7 +96,7 @@ func (c *categoryEncoder) hashRawIDs(dst []uint64, w *Workspace, arr arrow.Array
 		hashFloats(dst, c.seed, a.Float32Values()[lo:hi])
 	case *array.Float16:
 		for i, v := range a.Values()[lo:hi] {
-			dst[i] = hashNumber(c.seed, canonFloat(float64(v.Float32())))
+			dst[i] = hashNumber(c.seed, canonicalFloatBits(float64(v.Float32())))
 		}
 	case *array.Boolean:
 		for i := range dst {
@@ -108,7 +108,7 @@ func (c *categoryEncoder) hashRawIDs(dst []uint64, w *Workspace, arr arrow.Array
 		}
 	case *array.Timestamp, *array.Date32, *array.Date64:
 		ms := grow(&w.millis, arr.Len())
-		if err := loadMillis(ms, arr); err != nil {
+		if err := loadUnixMillis(ms, arr); err != nil {
 			return err
 		}
 		hashSigned(dst, c.seed, ms[lo:hi])
@@ -120,9 +120,9 @@ func (c *categoryEncoder) hashRawIDs(dst []uint64, w *Workspace, arr arrow.Array
 		for i := range dst {
 			dst[i] = c.textID(t.at(lo + i))
 		}
-		c.nullEmptyTexts(dst)
+		c.setNullIDForEmptyTexts(dst)
 	}
-	fillNullsFrom(dst, arr, lo, c.null)
+	fillNullsAtOffset(dst, arr, lo, c.null)
 	return nil
 }
 
@@ -137,8 +137,8 @@ func (f *sparseField) treatEmptyTextAsNull() {
 	}
 }
 
-// nullEmptyTexts replaces the ids of empty texts with the null id, if the field treats them as missing.
-func (c *categoryEncoder) nullEmptyTexts(ids []uint64) {
+// setNullIDForEmptyTexts replaces the ids of empty texts with the null id, if the field treats them as missing.
+func (c *categoryEncoder) setNullIDForEmptyTexts(ids []uint64) {
 	if c.empty == 0 {
 		return
 	}
@@ -153,7 +153,7 @@ func (c *categoryEncoder) nullEmptyTexts(ids []uint64) {
 // it is hashed once. Otherwise, as for a few rows of a large table, only the used entries are hashed.
 func (c *categoryEncoder) hashDictionaryIDs(dst []uint64, w *Workspace, a *array.Dictionary, lo int) error {
 	d := a.Data().Dictionary()
-	t, err := textReaderOfData(d)
+	t, err := textReaderForArrayData(d)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ func (r *Reader) Numbers(dst []float64, arr arrow.Array) error {
 
 // ReadIntegers writes the values of an integer column, and reports false for any other column. Null rows hold garbage.
 func (r *Reader) ReadIntegers(dst []int64, arr arrow.Array) bool {
-	return typeClassOf(arr.DataType()) == classInt && loadInts(dst, arr)
+	return columnTypeClassOf(arr.DataType()) == classInt && loadInts(dst, arr)
 }
 
 // ReadTexts writes the values of a text column to dst, and marks its null rows in null. The values share the column's
@@ -55,48 +55,52 @@ func ReadTexts(dst [][]byte, null []bool, arr arrow.Array) error {
 }
 
 // IsText reports whether values of a type are text or bytes.
-func IsText(t arrow.DataType) bool { return typeClassOf(t) == classText }
+func IsText(t arrow.DataType) bool { return columnTypeClassOf(t) == classText }
 
 // UTF8 reports whether values of a type are UTF-8 text, as opposed to arbitrary bytes.
 func UTF8(t arrow.DataType) bool { return isUTF8(t) }
 
-// ColumnTimes returns the times in arr as Unix milliseconds, with NoTime for a null or unparsable value. Times without
+// ColumnToUnixMillis returns the times in arr as Unix milliseconds, with NoTime for a null or unparsable value. Times without
 // a zone are taken as UTC.
-func ColumnTimes(dst []int64, arr arrow.Array) []int64 { return timesOf(dst, arr, nil) }
+func ColumnToUnixMillis(dst []int64, arr arrow.Array) []int64 {
+	return columnToUnixMillisInZone(dst, arr, nil)
+}
 
-// NamedColumnTimes returns the times in the named column of rows, as ColumnTimes does. If the column holds local times, they are
+// NamedColumnToUnixMillis returns the times in the named column of rows, as ColumnToUnixMillis does. If the column holds local times, they are
 // in the zone of clock.
-func NamedColumnTimes(rows arrow.RecordBatch, column string, clock *zone.Converter) []int64 {
+func NamedColumnToUnixMillis(rows arrow.RecordBatch, column string, clock *zone.Converter) []int64 {
 	at := rows.Schema().FieldIndices(column)[0]
 	if !timesMayLackZone(rows.Schema().Field(at)) {
 		clock = nil
 	}
-	return timesOf(nil, rows.Column(at), clock)
+	return columnToUnixMillisInZone(nil, rows.Column(at), clock)
 }
 
 // timesMayLackZone reports whether the times in a column may lack a zone.
-func timesMayLackZone(f arrow.Field) bool { return typeClassOf(f.Type) == classText || zone.IsLocal(f) }
+func timesMayLackZone(f arrow.Field) bool {
+	return columnTypeClassOf(f.Type) == classText || zone.IsLocalTimeColumn(f)
+}
 
 // FillNulls overwrites with v each element of dst whose row is null in arr.
 func FillNulls[T any](dst []T, arr arrow.Array, v T) { fillNulls(dst, arr, v) }
 
 // DescribeType describes a type for messages, as in "column x is text".
-func DescribeType(t arrow.DataType) string { return typeClassOf(t).String() }
+func DescribeType(t arrow.DataType) string { return columnTypeClassOf(t).String() }
 
 // Keyed reports whether values of a type can be a key.
 func Keyed(t arrow.DataType) bool {
-	c := typeClassOf(t)
+	c := columnTypeClassOf(t)
 	return c.isNumeric() || c == classBool || c == classTime || c == classText
 }
 
 // IsSummable reports whether values of a type can be summed.
 func IsSummable(t arrow.DataType) bool {
-	c := typeClassOf(t)
+	c := columnTypeClassOf(t)
 	return c.isNumeric() || c == classBool
 }
 
-// IsIntegral reports whether a type holds integers or booleans, so that its sums are integers.
-func IsIntegral(t arrow.DataType) bool {
-	c := typeClassOf(t)
+// IsIntegerOrBool reports whether a type holds integers or booleans, so that its sums are integers.
+func IsIntegerOrBool(t arrow.DataType) bool {
+	c := columnTypeClassOf(t)
 	return c == classInt || c == classBool
 }

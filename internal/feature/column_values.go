@@ -12,11 +12,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// typeClass groups the column types that transforms treat alike.
-type typeClass uint8
+// columnTypeClass groups the column types that transforms treat alike.
+type columnTypeClass uint8
 
 const (
-	classUnknown typeClass = iota // the column's type is unknown, because no schema is available
+	classUnknown columnTypeClass = iota // the column's type is unknown, because no schema is available
 	classInt
 	classFloat
 	classBool
@@ -27,14 +27,14 @@ const (
 	classOther
 )
 
-func (c typeClass) isNumeric() bool { return c == classInt || c == classFloat }
+func (c columnTypeClass) isNumeric() bool { return c == classInt || c == classFloat }
 
-func (c typeClass) String() string {
+func (c columnTypeClass) String() string {
 	return [...]string{"an unknown type", "a whole number", "a number", "true or false", "a time", "text", "a list", "a list of numbers", "of a type that is not supported"}[c]
 }
 
-// typeClassOf returns the class of t.
-func typeClassOf(t arrow.DataType) typeClass {
+// columnTypeClassOf returns the class of t.
+func columnTypeClassOf(t arrow.DataType) columnTypeClass {
 	switch t.ID() {
 	case arrow.INT8, arrow.INT16, arrow.INT32, arrow.INT64, arrow.UINT8, arrow.UINT16, arrow.UINT32, arrow.UINT64:
 		return classInt
@@ -52,7 +52,7 @@ func typeClassOf(t arrow.DataType) typeClass {
 			return classText
 		}
 	case arrow.LIST, arrow.LARGE_LIST, arrow.FIXED_SIZE_LIST:
-		switch typeClassOf(t.(arrow.ListLikeType).Elem()) {
+		switch columnTypeClassOf(t.(arrow.ListLikeType).Elem()) {
 		case classInt, classText:
 			return classList
 		case classFloat:
@@ -96,10 +96,10 @@ func validityBitmap(arr arrow.Array) ([]byte, int) {
 }
 
 // fillNulls overwrites with v each element of dst whose row is null in arr.
-func fillNulls[T any](dst []T, arr arrow.Array, v T) { fillNullsFrom(dst, arr, 0, v) }
+func fillNulls[T any](dst []T, arr arrow.Array, v T) { fillNullsAtOffset(dst, arr, 0, v) }
 
-// fillNullsFrom sets dst[i] to v wherever element lo+i of arr is null. It visits only the nulls.
-func fillNullsFrom[T any](dst []T, arr arrow.Array, lo int, v T) {
+// fillNullsAtOffset sets dst[i] to v wherever element lo+i of arr is null. It visits only the nulls.
+func fillNullsAtOffset[T any](dst []T, arr arrow.Array, lo int, v T) {
 	bitmap, first := validityBitmap(arr)
 	if bitmap == nil {
 		return
@@ -152,8 +152,8 @@ func scaleToMillis[T ~int32 | ~int64](dst []int64, src []T, mul, div int64) {
 
 const dayMillis = 24 * 60 * 60 * 1000
 
-// loadMillis writes a time column as Unix milliseconds; null rows hold garbage.
-func loadMillis(dst []int64, arr arrow.Array) error {
+// loadUnixMillis writes a time column as Unix milliseconds; null rows hold garbage.
+func loadUnixMillis(dst []int64, arr arrow.Array) error {
 	switch a := arr.(type) {
 	case *array.Timestamp:
 		mul, div := int64(1), int64(1)
@@ -213,7 +213,7 @@ func loadNumbers(dst []float64, arr arrow.Array, scratch *[]int64) error {
 		}
 	case *array.Timestamp, *array.Date32, *array.Date64:
 		ms := grow(scratch, len(dst))
-		if err := loadMillis(ms, arr); err != nil {
+		if err := loadUnixMillis(ms, arr); err != nil {
 			return err
 		}
 		toFloats(dst, ms)
@@ -246,7 +246,7 @@ func loadInts(dst []int64, arr arrow.Array) bool {
 	case *array.Uint8:
 		toInts(dst, a.Uint8Values())
 	default:
-		return loadMillis(dst, arr) == nil
+		return loadUnixMillis(dst, arr) == nil
 	}
 	return true
 }
@@ -286,10 +286,10 @@ func newTextReader(arr arrow.Array) (textReader, error) {
 	case *array.BinaryView:
 		return textReader{n: a.Len(), bin: a}, nil
 	}
-	return textReaderOfData(arr.Data())
+	return textReaderForArrayData(arr.Data())
 }
 
-func textReaderOfData(d arrow.ArrayData) (textReader, error) {
+func textReaderForArrayData(d arrow.ArrayData) (textReader, error) {
 	t := textReader{n: d.Len(), off: d.Offset()}
 	bufs := d.Buffers()
 	switch dt := d.DataType(); dt.ID() {

@@ -3,9 +3,9 @@ package feature
 // maxCross bounds the ids that a cross of lists yields for one row.
 const maxCross = 256
 
-// cross computes a feature cross. For each row, it writes one id to out for each combination of the crossed fields'
+// computeCrossIDs computes a feature cross. For each row, it writes one id to out for each combination of the crossed fields'
 // ids. The first field varies slowest, and a row keeps only its first maxCross combinations.
-func cross(out *fieldIDs, w *Workspace, seed uint64, n int, parts []int) {
+func computeCrossIDs(out *sparseFieldIDs, w *Workspace, seed uint64, n int, parts []int) {
 	single := true
 	for _, p := range parts {
 		single = single && len(w.fields[p].offs) == 0

@@ -21,13 +21,13 @@
 // A null, a value outside the vocabulary, and a value whose buckets are not learned yet each have their own id. All
 // sparse values are 1, so Inputs.Values stays empty.
 //
-// The transforms subtract, clip and log1p are in number_steps.go, and hash is in category.go. The transforms
+// The transforms subtract, clip and log1p are in fixed_transforms.go, and hash is in category.go. The transforms
 // standardize, bucketize, vocabulary, multihot, attend, vector, cross and part each have a file of that name.
 //
 // # Learned state
 //
 // Standardize keeps running moments. Quantile buckets and learned vocabularies collect the first learn_rows values and
-// then freeze. A batch's contribution is a delta (AppendDelta). It travels with the batch's push to the home shard,
+// then freeze. A batch's contribution is a delta (AppendStateDelta). It travels with the batch's push to the home shard,
 // which merges it into the job's State in partition order (State.Merge). The same deltas in the same order always give
 // the same bits. The part of the state that Sparse and Numeric need returns to the workers with their pulls
 // (AppendPublic). Ids that depend on learned edges include a hash of the edges, so a weight never changes its meaning.

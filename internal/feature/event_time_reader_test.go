@@ -25,7 +25,7 @@ func TestEventTimes(t *testing.T) {
 	}{
 		"moments":                   {arrow.Field{Type: utc}, arrow.Timestamp(at.UnixMicro()), ""},
 		"without a zone":            {arrow.Field{Type: plain}, arrow.Timestamp(shown.UnixMicro()), ""},
-		"texts of files":            {zone.MarkAsLocal(arrow.Field{Type: utc}), arrow.Timestamp(shown.UnixMicro()), ""},
+		"texts of files":            {zone.MarkColumnAsLocalTime(arrow.Field{Type: utc}), arrow.Timestamp(shown.UnixMicro()), ""},
 		"text":                      {arrow.Field{Type: arrow.BinaryTypes.String}, "2026-07-01 10:11:12.5", ""},
 		"text with an offset":       {arrow.Field{Type: arrow.BinaryTypes.String}, "2026-07-01T08:11:12.5Z", ""},
 		"seconds with a fraction":   {arrow.Field{Type: arrow.PrimitiveTypes.Float64}, float64(at.UnixMilli()) / 1000, ""},
@@ -65,7 +65,7 @@ func TestEventTimes(t *testing.T) {
 			continue
 		}
 		clock := NewEventTimeReader(s, schema)
-		for _, times := range [][]int64{p.Times(nil, rows), clock.Times(nil, rows)} {
+		for _, times := range [][]int64{p.RowTimesMillis(nil, rows), clock.RowTimesMillis(nil, rows)} {
 			if len(times) != 2 || times[0] != at.UnixMilli() || times[1] != NoTime {
 				t.Errorf("%s: %v, want %d and none", name, times, at.UnixMilli())
 			}

@@ -33,8 +33,8 @@ func hashNumber(seed, c uint64) uint64 { return tidemill.Mix(seed + c*golden) }
 // hashText is the id of a text under seed.
 func hashText(seed uint64, b []byte) uint64 { return xxh3.HashSeed(b, seed) }
 
-// specialID returns the id of a special value, such as null, under seed. tag identifies the value.
-func specialID(seed, tag uint64) uint64 { return tidemill.Mix(tidemill.Mix(seed^tag) + tag) }
+// specialValueID returns the id of a special value, such as null, under seed. tag identifies the value.
+func specialValueID(seed, tag uint64) uint64 { return tidemill.Mix(tidemill.Mix(seed^tag) + tag) }
 
 // hashBucketID maps the hash h evenly to one of n buckets, and returns that bucket's id under seed.
 func hashBucketID(seed, h, n uint64) uint64 {
@@ -46,22 +46,22 @@ func hashBucketID(seed, h, n uint64) uint64 {
 // matters.
 func mixCrossedID(h, id uint64) uint64 { return tidemill.Mix(h*golden + id) }
 
-// canonUint and canonFloat give the canonical form of a number: equal values have equal
+// canonicalUintBits and canonicalFloatBits give the canonical form of a number: equal values have equal
 // forms, whatever the column's type. Integers in [-2⁶³, 2⁶³) are their two's complement.
-func canonUint(x uint64) uint64 {
+func canonicalUintBits(x uint64) uint64 {
 	if x > math.MaxInt64 {
 		return tidemill.Mix(x ^ tagUint)
 	}
 	return x
 }
 
-func canonFloat(x float64) uint64 {
+func canonicalFloatBits(x float64) uint64 {
 	if x >= -(1<<63) && x < 1<<63 {
 		if i := int64(x); float64(i) == x {
 			return uint64(i)
 		}
 	} else if x >= 1<<63 && x < 1<<64 {
-		return canonUint(uint64(x)) // floats of this size are always integers
+		return canonicalUintBits(uint64(x)) // floats of this size are always integers
 	}
 	if x != x {
 		x = math.NaN()
@@ -69,24 +69,24 @@ func canonFloat(x float64) uint64 {
 	return tidemill.Mix(math.Float64bits(x) ^ tagFloat)
 }
 
-// canonNumberFromText reads a number written in a spec and gives its canonical form.
-func canonNumberFromText(s string) (uint64, bool) {
+// canonicalNumberFromText reads a number written in a spec and gives its canonical form.
+func canonicalNumberFromText(s string) (uint64, bool) {
 	if i, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return uint64(i), true
 	}
 	if u, err := strconv.ParseUint(s, 10, 64); err == nil {
-		return canonUint(u), true
+		return canonicalUintBits(u), true
 	}
 	f, err := strconv.ParseFloat(s, 64)
 	if err != nil || math.IsNaN(f) || math.IsInf(f, 0) {
 		return 0, false
 	}
-	return canonFloat(f), true
+	return canonicalFloatBits(f), true
 }
 
-// idIndex maps ids to small integers. It uses linear probing in a power-of-two array that is at most half full. The zero
+// idToIndexMap maps ids to small integers. It uses linear probing in a power-of-two array that is at most half full. The zero
 // value holds nothing. Id 0 marks a free slot, so it is stored separately.
-type idIndex struct {
+type idToIndexMap struct {
 	keys []uint64
 	vals []int32
 	mask uint64
@@ -94,9 +94,9 @@ type idIndex struct {
 	zero int32 // value stored for id 0, or -1 if that id is absent
 }
 
-// newIDIndex returns a set that maps each id to its position in ids. For duplicates, the first position wins.
-func newIDIndex(ids []uint64) *idIndex {
-	s := &idIndex{zero: -1}
+// newIDToIndexMap returns a set that maps each id to its position in ids. For duplicates, the first position wins.
+func newIDToIndexMap(ids []uint64) *idToIndexMap {
+	s := &idToIndexMap{zero: -1}
 	size := 8
 	for size < 2*len(ids)+2 {
 		size *= 2
@@ -108,7 +108,7 @@ func newIDIndex(ids []uint64) *idIndex {
 	return s
 }
 
-func (s *idIndex) put(id uint64, v int32) {
+func (s *idToIndexMap) put(id uint64, v int32) {
 	if id == 0 {
 		if s.zero < 0 {
 			s.zero = v
@@ -129,7 +129,7 @@ func (s *idIndex) put(id uint64, v int32) {
 }
 
 // get returns the value of id, or -1.
-func (s *idIndex) get(id uint64) int32 {
+func (s *idToIndexMap) get(id uint64) int32 {
 	if id == 0 {
 		return s.zero
 	}

@@ -18,16 +18,16 @@ type LabelReader struct {
 // NewLabelReader returns a LabelReader for rows with the given schema. The schema must have the label column, or the columns from
 // which the label is computed.
 func NewLabelReader(s *tidemill.Spec, schema *arrow.Schema) (*LabelReader, error) {
-	p := &Plan{weight: -1, time: -1, topic: schema, computed: expr.CompileValid(s, schema)}
+	p := &Plan{weight: -1, time: -1, topic: schema, computed: expr.CompileSkippingInvalid(s, schema)}
 	schema = p.computed.Schema(schema)
 	at := findColumn(schema, s.Label.Column, 0)
 	if at < 0 {
 		return nil, tidemill.Invalid("the rows have no column %q, which the model predicts", "evaluate on rows that have it", s.Label.Column)
 	}
 	p.label = compileLabel(&s.Label, schema.Field(at).Type)
-	p.label.col = p.ensureColumn(schema, s.Label.Column)
+	p.label.col = p.findOrAddColumn(schema, s.Label.Column)
 	if s.Weight != "" && findColumn(schema, s.Weight, 0) >= 0 {
-		p.weight = p.ensureColumn(schema, s.Weight)
+		p.weight = p.findOrAddColumn(schema, s.Weight)
 	}
 	return &LabelReader{p, s.Label.Column}, nil
 }
@@ -38,10 +38,10 @@ func (t *LabelReader) Read(rows arrow.RecordBatch) (labels, weights []float64, e
 	p := t.plan
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
-	if rows, err = w.maker.View(rows); err != nil {
+	if rows, err = w.maker.ViewWithComputedColumns(rows); err != nil {
 		return nil, nil, err
 	}
-	arr, err := p.column(rows, p.label.col)
+	arr, err := p.columnArray(rows, p.label.col)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -63,7 +63,7 @@ func (t *LabelReader) Read(rows arrow.RecordBatch) (labels, weights []float64, e
 	if p.weight < 0 {
 		return labels, nil, nil
 	}
-	if arr, err = p.column(rows, p.weight); err != nil {
+	if arr, err = p.columnArray(rows, p.weight); err != nil {
 		return nil, nil, err
 	}
 	weights = make([]float64, len(labels))

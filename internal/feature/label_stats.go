@@ -31,14 +31,14 @@ func (l *labelStats) merge(b *labelStats) {
 	}
 }
 
-// startsFromLabelStats reports whether a model of s is initialized from label statistics and has its numeric features standardized by
+// initializesFromLabelStats reports whether a model of s is initialized from label statistics and has its numeric features standardized by
 // default. Two architectures are exempt: "graph" has its own initialization, and "auto" does both things itself.
-func startsFromLabelStats(s *tidemill.Spec) bool {
+func initializesFromLabelStats(s *tidemill.Spec) bool {
 	return edition.BaselineStart.In(s.Rules) && s.Architecture.Kind != tidemill.Graph && s.Architecture.Kind != tidemill.Auto
 }
 
-// Starts reports whether the plan's models are initialized from label statistics (engine.BaselineStartModel).
-func (p *Plan) Starts() bool { return p.starts }
+// InitializesFromLabelStats reports whether the plan's models are initialized from label statistics (engine.BaselineStartModel).
+func (p *Plan) InitializesFromLabelStats() bool { return p.starts }
 
 // classCount returns the number of per-class counts in the label statistics.
 func (p *Plan) classCount() int {
@@ -65,18 +65,18 @@ func (p *Plan) appendBatchLabelStats(dst []byte, w *Workspace, in *engine.Inputs
 			l.counts[int(y)] += weight
 		}
 	}
-	return p.putLabelStats(dst, &l)
+	return p.encodeLabelStats(dst, &l)
 }
 
-func (p *Plan) putLabelStats(dst []byte, l *labelStats) []byte {
-	dst = p.putMoments(dst, &l.moments)
+func (p *Plan) encodeLabelStats(dst []byte, l *labelStats) []byte {
+	dst = p.encodeMoments(dst, &l.moments)
 	for _, n := range l.counts {
 		dst = putFloat(dst, n)
 	}
 	return dst
 }
 
-// labelStats decodes the output of putLabelStats. It stores the class counts in counts.
+// labelStats decodes the output of encodeLabelStats. It stores the class counts in counts.
 func (r *stateDecoder) labelStats(counts []float64) labelStats {
 	l := labelStats{r.moments(true), counts}
 	for k := range counts {
@@ -88,7 +88,7 @@ func (r *stateDecoder) labelStats(counts []float64) labelStats {
 }
 
 // Start copies the label statistics in st to in.Start, from which the engine derives the model's initial scores.
-// Plan.Numeric calls it too.
+// Plan.FillDense calls it too.
 func (p *Plan) Start(in *engine.Inputs, st *State) {
 	if !p.starts || st == nil {
 		in.Start = engine.Start{}

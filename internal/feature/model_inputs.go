@@ -15,16 +15,16 @@ import (
 // largest batch seen and keeps no reference to a batch's rows.
 type Workspace struct {
 	plan   *Plan
-	maker  *expr.Maker
+	maker  *expr.ColumnEvaluator
 	schema *arrow.Schema // batch schema for which index was computed
 	index  []int         // index in the batch of each plan column, or -1
 
 	x      []float64
 	millis []int64
 	labels []float32
-	dict   []uint64   // ids of a dictionary's values
-	elems  []uint64   // ids of a list column's elements
-	fields []fieldIDs // ids of each sparse field
+	dict   []uint64         // ids of a dictionary's values
+	elems  []uint64         // ids of a list column's elements
+	fields []sparseFieldIDs // ids of each sparse field
 	crossA []uint64
 	crossB []uint64
 
@@ -34,7 +34,7 @@ type Workspace struct {
 	vocabFrozen    []bool
 	moments        []moments // moments of the state last used; only set if the plan tracks label statistics
 
-	labelled engine.Inputs // labels of the rows passed to AppendDelta
+	labelled engine.Inputs // labels of the rows passed to AppendStateDelta
 	weights  []float32     // row weights for the current delta; empty if all weights are 1
 	kept     []float32
 	counts   []float64 // total weight of each class in the current batch
@@ -44,9 +44,9 @@ type Workspace struct {
 func (p *Plan) NewWorkspace() *Workspace {
 	return &Workspace{
 		plan:           p,
-		maker:          p.computed.NewMaker(),
+		maker:          p.computed.NewColumnEvaluator(),
 		index:          make([]int, len(p.columns)),
-		fields:         make([]fieldIDs, len(p.fields)),
+		fields:         make([]sparseFieldIDs, len(p.fields)),
 		quantileFrozen: make([]bool, len(p.quantiles)),
 		vocabFrozen:    make([]bool, len(p.vocabs)),
 	}
@@ -57,7 +57,7 @@ func (w *Workspace) computeAndLocateColumns(p *Plan, rows arrow.RecordBatch) (ar
 	if w.plan != p {
 		return nil, tidemill.Invalid("a workspace of another plan", "make one with this plan's NewWorkspace")
 	}
-	rows, err := w.maker.View(rows)
+	rows, err := w.maker.ViewWithComputedColumns(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +76,8 @@ func (w *Workspace) computeAndLocateColumns(p *Plan, rows arrow.RecordBatch) (ar
 	return rows, nil
 }
 
-// column returns plan column col of rows.
-func (w *Workspace) column(rows arrow.RecordBatch, col int) (arrow.Array, error) {
+// columnArray returns plan column col of rows.
+func (w *Workspace) columnArray(rows arrow.RecordBatch, col int) (arrow.Array, error) {
 	i := w.index[col]
 	if i < 0 {
 		return nil, w.plan.missingColumnError(col)
@@ -87,7 +87,7 @@ func (w *Workspace) column(rows arrow.RecordBatch, col int) (arrow.Array, error)
 
 // noteFrozenTransforms records which transforms are frozen in st. st may be nil if no transform learns.
 func (w *Workspace) noteFrozenTransforms(p *Plan, st *State) error {
-	if !p.Transforms() {
+	if !p.HasLearnedTransforms() {
 		return nil
 	}
 	if st == nil || st.plan.fingerprint != p.fingerprint {
@@ -130,7 +130,7 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 			}
 			continue
 		}
-		arr, err := w.column(rows, f.col)
+		arr, err := w.columnArray(rows, f.col)
 		if err != nil {
 			return err
 		}
@@ -140,7 +140,7 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 		case roleCategory:
 			ids := grow(&out.ids, n)
 			if f.part != "" {
-				w.millis = timesOf(w.millis, arr, p.columns[f.col].clock)
+				w.millis = columnToUnixMillisInZone(w.millis, arr, p.columns[f.col].clock)
 				f.categoryEncoder.writeTimePartIDs(ids, w.millis, f.part, f.clock.Again())
 			} else if err = f.categoryEncoder.hashRawIDs(ids, w, arr, 0); err == nil {
 				f.categoryEncoder.toTableKeys(ids, st)
@@ -157,7 +157,7 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 	}
 	for i := range p.fields {
 		if f := &p.fields[i]; f.role == roleCross {
-			cross(&w.fields[i], w, f.seed, n, f.parts)
+			computeCrossIDs(&w.fields[i], w, f.seed, n, f.parts)
 		}
 	}
 	in.N = n
@@ -168,7 +168,7 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 }
 
 // writeBucketIDs writes the bucket ids of a numeric column.
-func (f *sparseField) writeBucketIDs(out *fieldIDs, w *Workspace, arr arrow.Array, st *State) error {
+func (f *sparseField) writeBucketIDs(out *sparseFieldIDs, w *Workspace, arr arrow.Array, st *State) error {
 	ids := grow(&out.ids, arr.Len())
 	edges, table := f.edges, f.ids
 	if f.learn >= 0 {
@@ -215,12 +215,12 @@ func (w *Workspace) interleaveFieldIDs(in *engine.Inputs) error {
 			copyStrided(ids[lo*in.Fields+f:], w.fields[f].ids[lo:hi], in.Fields)
 		}
 	}
-	fillSequence(grow(&in.Offsets, total+1))
+	fillWithIndexes(grow(&in.Offsets, total+1))
 	return nil
 }
 
-// fillSequence fills dst with 0, 1, 2 and so on.
-func fillSequence(dst []int32) {
+// fillWithIndexes fills dst with 0, 1, 2 and so on.
+func fillWithIndexes(dst []int32) {
 	i := int32(0)
 	for ; len(dst) >= 4; dst, i = dst[4:], i+4 {
 		dst[0], dst[1], dst[2], dst[3] = i, i+1, i+2, i+3
@@ -262,16 +262,16 @@ func (w *Workspace) packIDsWithOffsets(in *engine.Inputs) error {
 	return nil
 }
 
-// Numeric fills in.Dense with the dense numbers of rows, [N × Width]. Call it after Sparse, which resets the Inputs. st
+// FillDense fills in.Dense with the dense numbers of rows, [N × Width]. Call it after Sparse, which resets the Inputs. st
 // may be newer than the state that Sparse used, because a worker receives a new state when it pulls parameters. st is
 // only read, and may be nil if the plan learns nothing.
-func (p *Plan) Numeric(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State) error {
-	return p.NumericBut(w, in, rows, st, nil)
+func (p *Plan) FillDense(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State) error {
+	return p.FillDenseExceptDeferred(w, in, rows, st, nil)
 }
 
-// NumericBut fills in.Dense as Numeric does, but skips the dense numbers whose indexes are in the last argument, a
-// result of LateNumbers. The batch may lack their columns.
-func (p *Plan) NumericBut(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
+// FillDenseExceptDeferred fills in.Dense as Numeric does, but skips the dense numbers whose indexes are in the last argument, a
+// result of DeferredDenseIndexes. The batch may lack their columns.
+func (p *Plan) FillDenseExceptDeferred(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
 	rows, err := w.computeAndLocateColumns(p, rows)
 	if err != nil {
 		return err
@@ -292,8 +292,8 @@ func (p *Plan) NumericBut(w *Workspace, in *engine.Inputs, rows arrow.RecordBatc
 	return nil
 }
 
-// Late computes the dense numbers that an earlier call to NumericBut skipped, and writes them to in.Dense.
-func (p *Plan) Late(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
+// FillDeferredDense computes the dense numbers that an earlier call to FillDenseExceptDeferred skipped, and writes them to in.Dense.
+func (p *Plan) FillDeferredDense(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
 	rows, err := w.computeAndLocateColumns(p, rows)
 	if err != nil {
 		return err
@@ -309,7 +309,7 @@ func (p *Plan) Late(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st 
 // fillDenseColumn fills in dense number j of rows.
 func (p *Plan) fillDenseColumn(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, j int) error {
 	d := &p.dense[j]
-	arr, err := w.column(rows, d.col)
+	arr, err := w.columnArray(rows, d.col)
 	if err != nil {
 		return err
 	}
@@ -318,13 +318,13 @@ func (p *Plan) fillDenseColumn(w *Workspace, in *engine.Inputs, rows arrow.Recor
 		return columnError(p.columns[d.col].Name, err)
 	}
 	d.standardize(x, arr, st)
-	storeColumn(in.Dense, x, j, in.Width)
+	writeMatrixColumn(in.Dense, x, j, in.Width)
 	return nil
 }
 
-// LateNumbers returns the indexes of the dense numbers that read the given columns, in ascending order. ok is false if
+// DeferredDenseIndexes returns the indexes of the dense numbers that read the given columns, in ascending order. ok is false if
 // any other input also reads one of those columns. All inputs must then wait for the columns.
-func (p *Plan) LateNumbers(columns []string) (late []int, ok bool) {
+func (p *Plan) DeferredDenseIndexes(columns []string) (late []int, ok bool) {
 	of := func(col int) bool { return col >= 0 && slices.Contains(columns, p.columns[col].Name) }
 	for j := range p.dense {
 		if of(p.dense[j].col) {

@@ -15,9 +15,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// fieldIDs holds one sparse field of a batch. offs is empty when each row has exactly one id;
+// sparseFieldIDs holds one sparse field of a batch. offs is empty when each row has exactly one id;
 // otherwise row i has ids[offs[i]:offs[i+1]].
-type fieldIDs struct {
+type sparseFieldIDs struct {
 	ids  []uint64
 	offs []int32
 }
@@ -100,7 +100,7 @@ func (l *listReader) allRowsHaveSameList(n int) bool {
 
 // hashRawIDs fills out with each row's raw ids, at most m.max per row, in order of first occurrence. The ids of a row are
 // distinct unless m.repeats is set. A null row gets only the null id, and an empty row gets no ids.
-func (m *multiHotEncoder) hashRawIDs(out *fieldIDs, w *Workspace, arr arrow.Array) error {
+func (m *multiHotEncoder) hashRawIDs(out *sparseFieldIDs, w *Workspace, arr arrow.Array) error {
 	n := arr.Len()
 	out.ids, out.offs = out.ids[:0], append(out.offs[:0], 0)
 	if n == 0 {
@@ -142,7 +142,7 @@ func (m *multiHotEncoder) hashRawIDs(out *fieldIDs, w *Workspace, arr arrow.Arra
 		return nil
 	}
 	if d, ok := arr.(*array.Dictionary); ok {
-		t, err := textReaderOfData(d.Data().Dictionary())
+		t, err := textReaderForArrayData(d.Data().Dictionary())
 		if err != nil {
 			return err
 		}
@@ -255,7 +255,7 @@ func (m *multiHotEncoder) add(ids []uint64, start int, id uint64) []uint64 {
 
 // toTableKeys converts hashed values to table keys, by applying the field's hash buckets or vocabulary. That can create
 // duplicates within a row, which it removes unless m.repeats is set.
-func (m *multiHotEncoder) toTableKeys(f *fieldIDs, st *State) {
+func (m *multiHotEncoder) toTableKeys(f *sparseFieldIDs, st *State) {
 	if m.usesRawIDs() {
 		return
 	}

@@ -64,8 +64,8 @@ func TestMultiHotAndCross(t *testing.T) {
 	w := func(s string) uint64 { return hashText(featureHashSeed("w"), []byte(s)) }
 	l := func(s string) uint64 { return hashText(featureHashSeed("l"), []byte(s)) }
 	n := func(f string, x uint64) uint64 { return hashNumber(featureHashSeed(f), x) }
-	null := func(f string) uint64 { return specialID(featureHashSeed(f), tagNull) }
-	other := specialID(featureHashSeed("l"), tagOther)
+	null := func(f string) uint64 { return specialValueID(featureHashSeed(f), tagNull) }
+	other := specialValueID(featureHashSeed("l"), tagOther)
 	want := [][][]uint64{
 		{{w("a"), w("b"), w("c")}, {l("x"), other}, {n("fix", 1), n("fix", 2)}},
 		{{null("w")}, {null("l")}, {null("fix")}},
@@ -84,7 +84,7 @@ func TestMultiHotAndCross(t *testing.T) {
 			t.Errorf("row %d: the cross has %d ids, want %d", i, got, count)
 		}
 	}
-	seed := specialID(featureHashSeed("w_x_c_x_l"), tagCross)
+	seed := specialValueID(featureHashSeed("w_x_c_x_l"), tagCross)
 	q := hashText(featureHashSeed("c"), []byte("q"))
 	if first := mixCrossedID(mixCrossedID(mixCrossedID(seed, w("a")), q), l("x")); at(in, 0, 4)[0] != first {
 		t.Error("the first combination is not of the first parts")
@@ -104,7 +104,7 @@ func TestMultiHotAndCross(t *testing.T) {
 		tidemill.FeatureSpec{Name: "x", Cross: []string{"a", "b"}}), schema)
 	in = inputs(t, p, batch(t, schema, fmt.Sprintf(`{"a":%q}`, strings.Join(long, " "))), nil)
 	x := at(in, 0, 2)
-	if len(x) != maxCross || x[41] != mixCrossedID(mixCrossedID(specialID(featureHashSeed("x"), tagCross), at(in, 0, 0)[1]), at(in, 0, 1)[1]) {
+	if len(x) != maxCross || x[41] != mixCrossedID(mixCrossedID(specialValueID(featureHashSeed("x"), tagCross), at(in, 0, 0)[1]), at(in, 0, 1)[1]) {
 		t.Errorf("%d combinations", len(x))
 	}
 }

@@ -26,7 +26,7 @@ func newNumberTransform(f *tidemill.FeatureSpec, col int) numberTransform {
 	if f.Impute != nil {
 		n.imputes, n.impute = true, *f.Impute
 	}
-	for _, s := range numberSteps() {
+	for _, s := range fixedTransforms() {
 		if s.describe(f) != "" {
 			n.steps, n.bounded = append(n.steps, s.make(f)), n.bounded || s.bounded
 		}
@@ -79,9 +79,9 @@ func (n *numberTransform) standardize(x []float64, arr arrow.Array, st *State) {
 	}
 }
 
-// storeColumn writes the values x to column j of the row-major matrix dst, which has width columns. It clamps them to the
+// writeMatrixColumn writes the values x to column j of the row-major matrix dst, which has width columns. It clamps them to the
 // range of a float32.
-func storeColumn(dst []float32, x []float64, j, width int) {
+func writeMatrixColumn(dst []float32, x []float64, j, width int) {
 	for _, v := range x {
 		if v > math.MaxFloat32 {
 			v = math.MaxFloat32

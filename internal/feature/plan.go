@@ -49,8 +49,8 @@ type Plan struct {
 
 	// The transforms that learn from rows, in feature order.
 	standardized []numberTransform // standardized numbers, indexed by number.moments
-	quantiles    []quantilePlan
-	vocabs       []vocabPlan
+	quantiles    []quantileSettings
+	vocabs       []vocabSettings
 	fingerprint  uint64
 	blanks       bool // true if missing and infinite numbers are passed to the engine as NaN
 	starts       bool // true if the model is initialized from label statistics (edition.BaselineStart)
@@ -63,9 +63,9 @@ type Plan struct {
 // planColumn is a column that some part of the plan reads.
 type planColumn struct {
 	Column
-	hint    int       // the column's index in the schema that the plan was compiled against
-	class   typeClass // class of the column's type
-	feature bool      // true if a feature reads the column, so that predictions need it
+	hint    int             // the column's index in the schema that the plan was compiled against
+	class   columnTypeClass // class of the column's type
+	feature bool            // true if a feature reads the column, so that predictions need it
 	utf8    bool
 	text    bool
 	// bounded is set if the column's values must fit a float32, because a feature uses them without clip or log1p. A
@@ -79,7 +79,7 @@ type planColumn struct {
 // sparseField is one sparse field.
 type sparseField struct {
 	name string
-	role inputKind
+	role modelInputKind
 	col  int    // index in Plan.columns; -1 for a cross or a constant
 	seed uint64 // hash seed; for a constant field, the id itself
 
@@ -101,28 +101,28 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	if schema == nil {
 		return nil, tidemill.Invalid("a plan needs the schema of topic %q", "", s.Stream.Topic)
 	}
-	if problems := Problems(s, schema); len(problems) > 0 {
+	if problems := FindSpecProblems(s, schema); len(problems) > 0 {
 		return nil, joinProblems(problems)
 	}
-	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, computed: expr.CompileValid(s, schema)}
+	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, computed: expr.CompileSkippingInvalid(s, schema)}
 	p.clock, _ = zone.New(s.Time.Zone)
 	schema = p.computed.Schema(schema)
 	p.label.col = noColumn
 	if s.HasLabel() {
 		p.label = compileLabel(&s.Label, schema.Field(findColumn(schema, s.Label.Column, 0)).Type)
-		p.label.col = p.ensureColumn(schema, s.Label.Column)
+		p.label.col = p.findOrAddColumn(schema, s.Label.Column)
 	}
 	if s.Weight != "" {
-		p.weight = p.ensureColumn(schema, s.Weight)
+		p.weight = p.findOrAddColumn(schema, s.Weight)
 	}
 	if s.Time.Column != "" {
-		p.time = p.ensureColumn(schema, s.Time.Column)
+		p.time = p.findOrAddColumn(schema, s.Time.Column)
 		p.from, _ = time.Parse(time.RFC3339, s.Stream.FromEventTime)
 		p.dedup = s.Dedup.Column != ""
 		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto || !s.HasLabel()
 	}
 	byName := make(map[string]int)
-	for _, f := range WithImpliedFeatures(s) { // f is a copy, so that the spec is not modified
+	for _, f := range WithSeriesFeatures(s) { // f is a copy, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		SetDefaults(&f)
 		if v := f.Vocabulary; v != nil && edition.ComposedAccents.In(s.Rules) {
@@ -157,7 +157,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 			p.fields[i].treatEmptyTextAsNull()
 		}
 	}
-	p.starts = startsFromLabelStats(s)
+	p.starts = initializesFromLabelStats(s)
 	p.weighs = p.starts && p.weight >= 0
 	p.fingerprint = p.stateSettingsHash(s)
 	return p, nil
@@ -171,8 +171,8 @@ func clone[T any](p *T) *T {
 	return &v
 }
 
-// ensureColumn returns the index of the named column in p.columns, adding it if need be.
-func (p *Plan) ensureColumn(schema *arrow.Schema, name string) int {
+// findOrAddColumn returns the index of the named column in p.columns, adding it if need be.
+func (p *Plan) findOrAddColumn(schema *arrow.Schema, name string) int {
 	if i, ok := p.used[name]; ok {
 		return i
 	}
@@ -182,8 +182,8 @@ func (p *Plan) ensureColumn(schema *arrow.Schema, name string) int {
 	p.used[name] = len(p.columns)
 	hint := findColumn(schema, name, 0)
 	t := schema.Field(hint).Type
-	c := planColumn{Column: Column{Name: name, Type: t}, hint: hint, class: typeClassOf(t), utf8: isUTF8(t)}
-	if c.local = zone.IsLocal(schema.Field(hint)); c.local || c.class == classText {
+	c := planColumn{Column: Column{Name: name, Type: t}, hint: hint, class: columnTypeClassOf(t), utf8: isUTF8(t)}
+	if c.local = zone.IsLocalTimeColumn(schema.Field(hint)); c.local || c.class == classText {
 		c.clock = p.clock
 	}
 	p.columns = append(p.columns, c)
@@ -195,15 +195,15 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 	fd := sparseField{name: f.Name, col: -1, learn: -1, seed: featureHashSeed(cmp.Or(f.IDs, f.Name))}
 	fd.categoryEncoder.learned, fd.moments = -1, -1
 	if len(f.Cross) > 0 {
-		fd.role, fd.seed = roleCross, specialID(fd.seed, tagCross)
+		fd.role, fd.seed = roleCross, specialValueID(fd.seed, tagCross)
 		byName[f.Name] = len(p.fields)
 		p.fields = append(p.fields, fd)
 		return
 	}
-	fd.col = p.ensureColumn(schema, f.Column)
+	fd.col = p.findOrAddColumn(schema, f.Column)
 	c := &p.columns[fd.col]
 	c.feature = true
-	fd.role = inputKindOf(f, c.class)
+	fd.role = modelInputKindOf(f, c.class)
 	switch fd.role {
 	case roleDense:
 		n, name := newNumberTransform(f, fd.col), f.Name
@@ -216,7 +216,7 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 				name = fmt.Sprintf("%s[%d]", f.Name, n.element)
 			}
 			if f.Standardize != nil {
-				p.assignMoments(&n, f.Name)
+				p.assignMomentsSlot(&n, f.Name)
 			}
 			p.dense, p.denseNames = append(p.dense, n), append(p.denseNames, name)
 		}
@@ -226,14 +226,14 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 		fd.categoryEncoder = newCategoryEncoder(fd.seed)
 		fd.numberTransform = newNumberTransform(f, fd.col)
 		if f.Standardize != nil {
-			p.assignMoments(&fd.numberTransform, f.Name)
+			p.assignMomentsSlot(&fd.numberTransform, f.Name)
 			c.bounded = c.bounded || !fd.numberTransform.bounded
 		}
 		if f.Bucketize.Quantiles > 0 {
 			fd.learn = len(p.quantiles)
-			p.quantiles = append(p.quantiles, quantilePlan{field: len(p.fields), buckets: f.Bucketize.Quantiles, rows: f.Bucketize.LearnRows})
+			p.quantiles = append(p.quantiles, quantileSettings{field: len(p.fields), buckets: f.Bucketize.Quantiles, rows: f.Bucketize.LearnRows})
 		} else {
-			fd.edges = fixedEdges(f.Bucketize)
+			fd.edges = specifiedBucketEdges(f.Bucketize)
 			fd.ids = bucketIDs(nil, fd.seed, len(fd.edges))
 		}
 	default:
@@ -248,7 +248,7 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 		}
 		if v := f.Vocabulary; v != nil && v.LearnRows > 0 {
 			fd.learned = len(p.vocabs)
-			p.vocabs = append(p.vocabs, vocabPlan{field: len(p.fields), rows: v.LearnRows, size: v.MaxSize})
+			p.vocabs = append(p.vocabs, vocabSettings{field: len(p.fields), rows: v.LearnRows, size: v.MaxSize})
 		} else if v != nil {
 			fd.vocab = vocabularyIDs(v.Values, fd.seed, c.Type)
 		}
@@ -260,15 +260,15 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 	p.fields = append(p.fields, fd)
 }
 
-// assignMoments assigns n its own running moments.
-func (p *Plan) assignMoments(n *numberTransform, name string) {
+// assignMomentsSlot assigns n its own running moments.
+func (p *Plan) assignMomentsSlot(n *numberTransform, name string) {
 	n.moments = len(p.standardized)
 	p.standardized, p.standardizedNames = append(p.standardized, *n), append(p.standardizedNames, name)
 }
 
 // stateSettingsHash hashes all settings that determine the meaning of the learned state.
 func (p *Plan) stateSettingsHash(s *tidemill.Spec) uint64 {
-	h, madeOf := xxh3.New(), Expressions(s)
+	h, madeOf := xxh3.New(), ComputedColumnExprs(s)
 	_, _ = fmt.Fprintf(h, "tidemill transforms %d %d %d\n", len(p.standardized), len(p.quantiles), len(p.vocabs))
 	if p.starts {
 		_, _ = fmt.Fprintf(h, "labels %s %d %v\n", p.label.kind, p.classCount(), p.weighs)
@@ -299,7 +299,7 @@ func (p *Plan) stateSettingsHash(s *tidemill.Spec) uint64 {
 		if e := madeOf[d.Column]; e != "" {
 			_, _ = fmt.Fprintf(h, " made of %s", e)
 		}
-		for _, s := range numberSteps() {
+		for _, s := range fixedTransforms() {
 			if setting := s.describe(f); setting != "" && !s.legacy {
 				_, _ = fmt.Fprintf(h, " %s", setting)
 			}
@@ -347,9 +347,9 @@ func (p *Plan) Columns() []Column {
 	return cols
 }
 
-// Only returns rows reduced to the columns that a prediction needs, plus the columns in others. A topic may have many
+// SelectPredictionColumns returns rows reduced to the columns that a prediction needs, plus the columns in others. A topic may have many
 // more, including long texts. The caller releases the result.
-func (p *Plan) Only(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBatch {
+func (p *Plan) SelectPredictionColumns(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBatch {
 	needed := p.Columns()
 	var fields []arrow.Field
 	var columns []arrow.Array
@@ -362,17 +362,17 @@ func (p *Plan) Only(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBa
 	return array.NewRecordBatch(arrow.NewSchema(fields, &meta), columns, rows.NumRows())
 }
 
-// Learns reports whether the plan learns state from rows, either for its transforms or as label statistics.
-func (p *Plan) Learns() bool { return p.starts || p.Transforms() }
+// HasLearnedState reports whether the plan learns state from rows, either for its transforms or as label statistics.
+func (p *Plan) HasLearnedState() bool { return p.starts || p.HasLearnedTransforms() }
 
-// Transforms reports whether any transform learns from the rows it sees.
-func (p *Plan) Transforms() bool {
+// HasLearnedTransforms reports whether any transform learns from the rows it sees.
+func (p *Plan) HasLearnedTransforms() bool {
 	return len(p.standardized)+len(p.quantiles)+len(p.vocabs) > 0
 }
 
-// SparseFrozen reports whether ids no longer depend on state that can still change, so that
+// IsIDMappingFrozen reports whether ids no longer depend on state that can still change, so that
 // Sparse may run ahead of the state. st may be nil where nothing is learned.
-func (p *Plan) SparseFrozen(st *State) bool {
+func (p *Plan) IsIDMappingFrozen(st *State) bool {
 	if p.moving {
 		return false
 	}
@@ -427,8 +427,8 @@ func (p *Plan) missingColumnError(col int) error {
 	return tidemill.Invalid("column %q is missing", "send every column that the model needs", p.columns[col].Name)
 }
 
-// column returns column col of rows.
-func (p *Plan) column(rows arrow.RecordBatch, col int) (arrow.Array, error) {
+// columnArray returns column col of rows.
+func (p *Plan) columnArray(rows arrow.RecordBatch, col int) (arrow.Array, error) {
 	i := findColumn(rows.Schema(), p.columns[col].Name, p.columns[col].hint)
 	if i < 0 {
 		return nil, p.missingColumnError(col)

@@ -25,8 +25,8 @@ func DuplicateRows(rows arrow.RecordBatch) (bad []BadRow) {
 	return bad
 }
 
-// WithoutCopiesColumn returns a schema without CopiesColumn.
-func WithoutCopiesColumn(schema *arrow.Schema) *arrow.Schema {
+// WithoutDuplicateCountColumn returns a schema without CopiesColumn.
+func WithoutDuplicateCountColumn(schema *arrow.Schema) *arrow.Schema {
 	if !schema.HasField(CopiesColumn) {
 		return schema
 	}
@@ -40,7 +40,7 @@ func DropDuplicateRows(rows arrow.RecordBatch) arrow.RecordBatch {
 		return kept
 	}
 	defer kept.Release()
-	return array.NewRecordBatch(WithoutCopiesColumn(kept.Schema()), slices.Delete(slices.Clone(kept.Columns()), at[0], at[0]+1), kept.NumRows())
+	return array.NewRecordBatch(WithoutDuplicateCountColumn(kept.Schema()), slices.Delete(slices.Clone(kept.Columns()), at[0], at[0]+1), kept.NumRows())
 }
 
 // appendSkippedRows appends to bad the duplicate rows and the rows before stream.from_event_time.
@@ -51,7 +51,7 @@ func (p *Plan) appendSkippedRows(bad []BadRow, rows arrow.RecordBatch) []BadRow 
 	if p.from.IsZero() {
 		return bad
 	}
-	for i, ms := range p.Times(nil, rows) {
+	for i, ms := range p.RowTimesMillis(nil, rows) {
 		if ms != NoTime && ms < p.from.UnixMilli() {
 			bad = append(bad, BadRow{Row: i, Column: p.columns[p.time].Name, Reason: "it is before stream.from_event_time", Cause: tidemill.Earlier})
 		}

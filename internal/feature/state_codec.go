@@ -54,7 +54,7 @@ func putUint(dst []byte, v uint64) []byte { return binary.AppendUvarint(dst, v) 
 
 func putFloat(dst []byte, v float64) []byte { return putU64(dst, math.Float64bits(v)) }
 
-func (p *Plan) putMoments(dst []byte, m *moments) []byte {
+func (p *Plan) encodeMoments(dst []byte, m *moments) []byte {
 	if p.starts {
 		dst = putFloat(putFloat(dst, m.n), m.weight)
 	} else {
@@ -64,14 +64,14 @@ func (p *Plan) putMoments(dst []byte, m *moments) []byte {
 	return putU64(dst, math.Float64bits(m.m2))
 }
 
-func (p *Plan) appendHeader(dst []byte, form byte) []byte {
+func (p *Plan) appendStateHeader(dst []byte, form byte) []byte {
 	dst = append(dst, codecMagic...)
 	dst = append(dst, p.codecVersion(), form)
 	return putU64(dst, p.fingerprint)
 }
 
-// readHeader checks the header and returns its form, which must be one of want.
-func (p *Plan) readHeader(r *stateDecoder, want ...byte) byte {
+// readStateHeader checks the header and returns its form, which must be one of want.
+func (p *Plan) readStateHeader(r *stateDecoder, want ...byte) byte {
 	head := r.take(len(codecMagic) + 2)
 	print := r.u64()
 	switch {
@@ -105,7 +105,7 @@ func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 // AppendPublic appends only what Sparse and Numeric need. Where the plan learns nothing it
 // appends nothing.
 func (s *State) AppendPublic(dst []byte) ([]byte, error) {
-	if !s.plan.Learns() {
+	if !s.plan.HasLearnedState() {
 		return dst, nil
 	}
 	return s.appendEncoded(dst, formPublic), nil
@@ -122,15 +122,15 @@ func (s *State) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
 }
 
 func (s *State) appendEncoded(dst []byte, form byte) []byte {
-	dst = s.plan.appendHeader(dst, form)
+	dst = s.plan.appendStateHeader(dst, form)
 	if form == formMoving {
 		dst = putU64(dst, s.Frozen())
 	}
 	if s.plan.starts {
-		dst = s.plan.putLabelStats(dst, &s.labels)
+		dst = s.plan.encodeLabelStats(dst, &s.labels)
 	}
 	for i := range s.moments {
-		dst = s.plan.putMoments(dst, &s.moments[i])
+		dst = s.plan.encodeMoments(dst, &s.moments[i])
 	}
 	for i := range s.quantiles {
 		q := &s.quantiles[i]
@@ -203,7 +203,7 @@ func (p *Plan) ReadState(st *State, data []byte) error {
 	if st.plan.fingerprint != p.fingerprint {
 		return tidemill.Invalid("a transform state of another plan", "make one with this plan's NewState")
 	}
-	if len(data) == 0 && !p.Learns() {
+	if len(data) == 0 && !p.HasLearnedState() {
 		return nil
 	}
 	err := st.decode(data)
@@ -215,7 +215,7 @@ func (p *Plan) ReadState(st *State, data []byte) error {
 
 func (s *State) decode(data []byte) error {
 	r := stateDecoder{b: data}
-	form := s.plan.readHeader(&r, formFull, formPublic, formMoving)
+	form := s.plan.readStateHeader(&r, formFull, formPublic, formMoving)
 	if form == formMoving && r.u64() != s.Frozen() && r.err == nil {
 		return corruptStateError("it leaves out edges or a vocabulary that this reader does not have")
 	}
@@ -230,19 +230,19 @@ func (s *State) decode(data []byte) error {
 		s.moments[i] = r.moments(s.plan.starts)
 	}
 	for i := range s.quantiles {
-		if err := s.readQuantile(&r, form, i); err != nil {
+		if err := s.readQuantileState(&r, form, i); err != nil {
 			return err
 		}
 	}
 	for i := range s.vocabs {
-		if err := s.readVocab(&r, form, i); err != nil {
+		if err := s.readVocabState(&r, form, i); err != nil {
 			return err
 		}
 	}
 	return r.checkFullyRead()
 }
 
-func (s *State) readQuantile(r *stateDecoder, form byte, i int) error {
+func (s *State) readQuantileState(r *stateDecoder, form byte, i int) error {
 	q, p := &s.quantiles[i], &s.plan.quantiles[i]
 	switch status := r.byte(); {
 	case status == statusKnown && form == formMoving:
@@ -250,7 +250,7 @@ func (s *State) readQuantile(r *stateDecoder, form byte, i int) error {
 			return corruptStateError("it leaves out edges that this reader does not have")
 		}
 	case status == statusFrozen && form != formMoving:
-		n := r.count(8, p.buckets-1)
+		n := r.readItemCount(8, p.buckets-1)
 		raw := r.take(8 * n)
 		if r.err != nil {
 			return r.err
@@ -261,12 +261,12 @@ func (s *State) readQuantile(r *stateDecoder, form byte, i int) error {
 		edges := q.edges[:0]
 		for k := range n {
 			e := math.Float64frombits(binary.LittleEndian.Uint64(raw[8*k:]))
-			if !finite(e) || k > 0 && e <= edges[k-1] {
+			if !isFinite(e) || k > 0 && e <= edges[k-1] {
 				return corruptStateError("edges that do not increase")
 			}
 			edges = append(edges, e)
 		}
-		s.setEdges(i, edges)
+		s.setBucketEdges(i, edges)
 		q.samples, q.weights = nil, nil
 	case status == statusLearning:
 		q.frozen, q.edges, q.samples, q.weights = false, q.edges[:0], q.samples[:0], q.weights[:0]
@@ -274,7 +274,7 @@ func (s *State) readQuantile(r *stateDecoder, form byte, i int) error {
 			s.partial = true
 			return r.err
 		}
-		n := r.count(8, p.rows-1)
+		n := r.readItemCount(8, p.rows-1)
 		for range n {
 			q.samples = append(q.samples, r.float())
 			if s.plan.weighs {
@@ -300,7 +300,7 @@ func (q *quantileState) equalsEncoded(raw []byte) bool {
 	return true
 }
 
-func (s *State) readVocab(r *stateDecoder, form byte, i int) error {
+func (s *State) readVocabState(r *stateDecoder, form byte, i int) error {
 	v, p := &s.vocabs[i], &s.plan.vocabs[i]
 	switch status := r.byte(); {
 	case status == statusKnown && form == formMoving:
@@ -308,7 +308,7 @@ func (s *State) readVocab(r *stateDecoder, form byte, i int) error {
 			return corruptStateError("it leaves out a vocabulary that this reader does not have")
 		}
 	case status == statusFrozen && form != formMoving:
-		n := r.count(8, p.size)
+		n := r.readItemCount(8, p.size)
 		raw := r.take(8 * n)
 		if r.err != nil {
 			return r.err
@@ -333,7 +333,7 @@ func (s *State) readVocab(r *stateDecoder, form byte, i int) error {
 			return r.err
 		}
 		rows := r.uint(uint64(p.rows - 1))
-		n := r.count(9, p.rows*s.plan.maxVocabValuesPerRow(i))
+		n := r.readItemCount(9, p.rows*s.plan.maxVocabValuesPerRow(i))
 		if r.err != nil {
 			return r.err
 		}
@@ -419,7 +419,7 @@ func (r *stateDecoder) u64() uint64 {
 // float reads a finite number.
 func (r *stateDecoder) float() float64 {
 	f := math.Float64frombits(r.u64())
-	if r.err == nil && !finite(f) {
+	if r.err == nil && !isFinite(f) {
 		r.err = corruptStateError("a number that is not finite")
 		return 0
 	}
@@ -440,9 +440,9 @@ func (r *stateDecoder) uint(most uint64) uint64 {
 	return v
 }
 
-// count reads the number of items that follow, each of at least size bytes. It fails if the number exceeds the given
+// readItemCount reads the number of items that follow, each of at least size bytes. It fails if the number exceeds the given
 // maximum, or if the remaining bytes cannot hold that many.
-func (r *stateDecoder) count(size, most int) int {
+func (r *stateDecoder) readItemCount(size, most int) int {
 	n := int(r.uint(uint64(max(most, 0))))
 	if n > len(r.b)/size {
 		r.err = corruptStateError("it ends too early")
@@ -460,7 +460,7 @@ func (r *stateDecoder) positiveFloat() float64 {
 	return w
 }
 
-// moments decodes the output of putMoments. weighed is set for a plan that tracks label statistics.
+// moments decodes the output of encodeMoments. weighed is set for a plan that tracks label statistics.
 func (r *stateDecoder) moments(weighed bool) moments {
 	var m moments
 	if weighed {

@@ -7,32 +7,32 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// AppendDelta appends to dst the contribution of rows to the learned state: the moments of standardized columns, and
+// AppendStateDelta appends to dst the contribution of rows to the learned state: the moments of standardized columns, and
 // sample values for the bucket edges and vocabularies that are still being learned. It omits the samples for those that
 // were already frozen when workspace w was last used with Sparse or Numeric, because freezing is permanent. If the plan
 // learns nothing, it appends nothing. The rows must have passed Check.
-func (p *Plan) AppendDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]byte, error) {
+func (p *Plan) AppendStateDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]byte, error) {
 	if p.starts {
 		if err := p.Labels(&w.labelled, rows); err != nil {
 			return dst, err
 		}
 	}
-	return p.AppendDeltaOf(dst, w, rows, &w.labelled)
+	return p.AppendStateDeltaFromInputs(dst, w, rows, &w.labelled)
 }
 
-// AppendDeltaOf appends a batch's contribution to the learned state, as AppendDelta does, but reuses the labels and
+// AppendStateDeltaFromInputs appends a batch's contribution to the learned state, as AppendStateDelta does, but reuses the labels and
 // weights that Plan.Labels has written to the given Inputs. rows may be nil if no transform learns (see
-// Plan.Transforms).
-func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, in *engine.Inputs) ([]byte, error) {
-	if !p.Learns() {
+// Plan.HasLearnedTransforms).
+func (p *Plan) AppendStateDeltaFromInputs(dst []byte, w *Workspace, rows arrow.RecordBatch, in *engine.Inputs) ([]byte, error) {
+	if !p.HasLearnedState() {
 		return dst, nil
 	}
 	start := len(dst)
-	dst = p.appendHeader(dst, formDelta)
+	dst = p.appendStateHeader(dst, formDelta)
 	if p.starts {
 		dst = p.appendBatchLabelStats(dst, w, in)
 	}
-	if !p.Transforms() {
+	if !p.HasLearnedTransforms() {
 		return dst, nil
 	}
 	rows, err := w.computeAndLocateColumns(p, rows)
@@ -67,7 +67,7 @@ func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, i
 
 // appendBatchMoments appends the moments of one numeric column.
 func (p *Plan) appendBatchMoments(dst []byte, w *Workspace, rows arrow.RecordBatch, d *numberTransform, n int) ([]byte, error) {
-	arr, err := w.column(rows, d.col)
+	arr, err := w.columnArray(rows, d.col)
 	if err != nil {
 		return dst, err
 	}
@@ -86,7 +86,7 @@ func (p *Plan) appendBatchMoments(dst []byte, w *Workspace, rows arrow.RecordBat
 	if !m.isPlausible() {
 		return dst, tidemill.Invalid("column %q holds a value that is not finite or too large", "drop the rows that Check reports first", p.columns[d.col].Name)
 	}
-	return p.putMoments(dst, &m), nil
+	return p.encodeMoments(dst, &m), nil
 }
 
 // Merge adds a batch's delta to s. The caller merges deltas in partition order, because the same deltas in the same
@@ -99,16 +99,16 @@ func (s *State) Merge(delta []byte) error {
 	if s.partial {
 		return tidemill.Invalid("a transform state without samples cannot learn", "merge into the state of the home shard")
 	}
-	if err := s.readDelta(delta, false); err != nil {
+	if err := s.readStateDelta(delta, false); err != nil {
 		return err
 	}
-	return s.readDelta(delta, true)
+	return s.readStateDelta(delta, true)
 }
 
-// readDelta checks a delta and, if apply is set, merges it.
-func (s *State) readDelta(delta []byte, apply bool) error {
+// readStateDelta checks a delta and, if apply is set, merges it.
+func (s *State) readStateDelta(delta []byte, apply bool) error {
 	r := stateDecoder{b: delta}
-	s.plan.readHeader(&r, formDelta)
+	s.plan.readStateHeader(&r, formDelta)
 	if s.plan.starts {
 		l := r.labelStats(s.batch)
 		if apply {
@@ -129,7 +129,7 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 	}
 	for i := range s.quantiles {
 		q, p := &s.quantiles[i], &s.plan.quantiles[i]
-		n := r.count(8, p.rows)
+		n := r.readItemCount(8, p.rows)
 		for range n {
 			v, w := r.float(), 0.0
 			if s.plan.weighs {
@@ -147,13 +147,13 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 	}
 	for i := range s.vocabs {
 		v, p := &s.vocabs[i], &s.plan.vocabs[i]
-		n := r.count(9, p.rows)
+		n := r.readItemCount(9, p.rows)
 		for range n {
 			w := 1.0
 			if s.plan.weighs {
 				w = r.positiveFloat()
 			}
-			k := r.count(8, s.plan.maxVocabValuesPerRow(i))
+			k := r.readItemCount(8, s.plan.maxVocabValuesPerRow(i))
 			if r.err == nil && k == 0 {
 				return corruptStateError("a row without values")
 			}

@@ -35,7 +35,7 @@ func TestNumberTypes(t *testing.T) {
 		if in.Dense[0] != 3 || in.Dense[1] != 0 {
 			t.Errorf("%s: dense %v", dt, in.Dense)
 		}
-		if one(t, in, 0, 0) != want || one(t, in, 1, 0) != specialID(featureHashSeed("h"), tagNull) {
+		if one(t, in, 0, 0) != want || one(t, in, 1, 0) != specialValueID(featureHashSeed("h"), tagNull) {
 			t.Errorf("%s: ids %x", dt, in.IDs)
 		}
 		if p.Check(rows, true) != nil {
@@ -46,16 +46,16 @@ func TestNumberTypes(t *testing.T) {
 
 func TestCanonicalNumbers(t *testing.T) {
 	same := [][2]uint64{
-		{canonFloat(-1), ^uint64(0)}, {canonFloat(math.Copysign(0, -1)), 0}, {canonFloat(1 << 62), 1 << 62},
-		{canonFloat(1 << 63), canonUint(1 << 63)}, {canonFloat(-(1 << 63)), 1 << 63}, {canonFloat(float64(float32(0.5))), canonFloat(0.5)},
-		{canonFloat(math.NaN()), canonFloat(-math.NaN())},
+		{canonicalFloatBits(-1), ^uint64(0)}, {canonicalFloatBits(math.Copysign(0, -1)), 0}, {canonicalFloatBits(1 << 62), 1 << 62},
+		{canonicalFloatBits(1 << 63), canonicalUintBits(1 << 63)}, {canonicalFloatBits(-(1 << 63)), 1 << 63}, {canonicalFloatBits(float64(float32(0.5))), canonicalFloatBits(0.5)},
+		{canonicalFloatBits(math.NaN()), canonicalFloatBits(-math.NaN())},
 	}
 	for i, c := range same {
 		if c[0] != c[1] {
 			t.Errorf("pair %d: %x and %x", i, c[0], c[1])
 		}
 	}
-	all := []uint64{canonUint(1 << 63), uint64(1 << 63), ^uint64(0), canonUint(math.MaxUint64), canonFloat(1 << 64), canonFloat(0.5), canonFloat(-0.5), canonFloat(math.Inf(1)), canonFloat(math.NaN())}
+	all := []uint64{canonicalUintBits(1 << 63), uint64(1 << 63), ^uint64(0), canonicalUintBits(math.MaxUint64), canonicalFloatBits(1 << 64), canonicalFloatBits(0.5), canonicalFloatBits(-0.5), canonicalFloatBits(math.Inf(1)), canonicalFloatBits(math.NaN())}
 	slices.Sort(all)
 	if len(slices.Compact(all)) != 9 {
 		t.Error("different numbers have one canonical form")
@@ -63,13 +63,13 @@ func TestCanonicalNumbers(t *testing.T) {
 	for _, c := range []struct {
 		text string
 		want uint64
-	}{{"3", 3}, {"3.0", 3}, {"-1", ^uint64(0)}, {"18446744073709551615", canonUint(math.MaxUint64)}, {"0.5", canonFloat(0.5)}} {
-		if got, ok := canonNumberFromText(c.text); !ok || got != c.want {
+	}{{"3", 3}, {"3.0", 3}, {"-1", ^uint64(0)}, {"18446744073709551615", canonicalUintBits(math.MaxUint64)}, {"0.5", canonicalFloatBits(0.5)}} {
+		if got, ok := canonicalNumberFromText(c.text); !ok || got != c.want {
 			t.Errorf("%s is %x, %v", c.text, got, ok)
 		}
 	}
 	for _, text := range []string{"", "x", "NaN", "inf", "1e999"} {
-		if _, ok := canonNumberFromText(text); ok {
+		if _, ok := canonicalNumberFromText(text); ok {
 			t.Errorf("%q is a number", text)
 		}
 	}
@@ -127,7 +127,7 @@ func TestTextTypes(t *testing.T) {
 		for _, r := range []arrow.RecordBatch{rows, rows.NewSlice(3, 60), rows.NewSlice(30, 31)} {
 			in := inputs(t, p, r, nil)
 			seed := featureHashSeed("x")
-			want := []uint64{hashText(seed, []byte(hello)), specialID(seed, tagNull), hashText(seed, []byte(world))}
+			want := []uint64{hashText(seed, []byte(hello)), specialValueID(seed, tagNull), hashText(seed, []byte(world))}
 			for i := range in.N {
 				if one(t, in, i, 0) != want[i%3] {
 					t.Fatalf("%s: row %d of %d has id %x", dt, i, in.N, in.IDs[i])
@@ -163,7 +163,7 @@ func TestDictionaryValues(t *testing.T) {
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x"}, tidemill.FeatureSpec{Name: "m", Column: "x", MultiHot: &tidemill.MultiHot{}}),
 		fields("x", dt, "y", arrow.PrimitiveTypes.Int8))
 	for f, name := range []string{"x", "m"} {
-		two, null := hashText(featureHashSeed(name), []byte("two")), specialID(featureHashSeed(name), tagNull)
+		two, null := hashText(featureHashSeed(name), []byte("two")), specialValueID(featureHashSeed(name), tagNull)
 		for _, r := range []arrow.RecordBatch{rows, rows.NewSlice(0, 1), rows.NewSlice(2, 4)} {
 			in := inputs(t, p, r, nil)
 			want := []uint64{two, null, null, two}
@@ -201,14 +201,14 @@ func TestTimeTypes(t *testing.T) {
 		s := job(tidemill.FeatureSpec{Column: "t", Hash: &tidemill.HashSpec{}})
 		s.Time.Column = "t"
 		p := compile(t, s, schema)
-		lo, hi, ok := p.EventTimes(rows)
+		lo, hi, ok := p.EventTimeRange(rows)
 		if !ok || lo != day*dayMillis || hi != lo {
 			t.Errorf("%s: %d %d %v", c.dt, lo, hi, ok)
 		}
-		if _, _, ok := p.EventTimes(rows.NewSlice(0, 1)); ok {
+		if _, _, ok := p.EventTimeRange(rows.NewSlice(0, 1)); ok {
 			t.Errorf("%s: a null time counts", c.dt)
 		}
-		if typeClassOf(c.dt) == classTime {
+		if columnTypeClassOf(c.dt) == classTime {
 			in := inputs(t, p, rows, nil)
 			if one(t, in, 1, 0) != hashNumber(featureHashSeed("t"), day*dayMillis) {
 				t.Errorf("%s: id %x", c.dt, in.IDs[1])
@@ -344,13 +344,13 @@ func TestBuckets(t *testing.T) {
 			t.Errorf("row %d is not in bucket %d", i, k)
 		}
 	}
-	if one(t, in, 6, 0) != specialID(seed, tagNull) {
+	if one(t, in, 6, 0) != specialValueID(seed, tagNull) {
 		t.Error("a null has no bucket of its own")
 	}
-	if got := fixedEdges(&tidemill.Bucketize{Geometric: []float64{1, 100, 3}}); len(got) != 3 || !near(got[1], 10, 1e-12) || got[2] != 100 {
+	if got := specifiedBucketEdges(&tidemill.Bucketize{Geometric: []float64{1, 100, 3}}); len(got) != 3 || !near(got[1], 10, 1e-12) || got[2] != 100 {
 		t.Errorf("geometric edges %v", got)
 	}
-	if got := fixedEdges(&tidemill.Bucketize{Uniform: []float64{0, 1, 5}}); !slices.Equal(got, []float64{0, 0.25, 0.5, 0.75, 1}) {
+	if got := specifiedBucketEdges(&tidemill.Bucketize{Uniform: []float64{0, 1, 5}}); !slices.Equal(got, []float64{0, 0.25, 0.5, 0.75, 1}) {
 		t.Errorf("uniform edges %v", got)
 	}
 }
@@ -385,10 +385,10 @@ func TestVocabularyAndHash(t *testing.T) {
 		text = append(text, fmt.Sprintf(`{"s":"%c","n":%d}`, 'a'+i%4, i))
 	}
 	in := inputs(t, p, batch(t, schema, append(text, `{"s":null,"n":null}`)...), nil)
-	if one(t, in, 0, 0) == one(t, in, 1, 0) || one(t, in, 2, 0) != one(t, in, 3, 0) || one(t, in, 2, 0) != specialID(featureHashSeed("s"), tagOther) {
+	if one(t, in, 0, 0) == one(t, in, 1, 0) || one(t, in, 2, 0) != one(t, in, 3, 0) || one(t, in, 2, 0) != specialValueID(featureHashSeed("s"), tagOther) {
 		t.Error("known values do not have ids of their own, or unknown ones do")
 	}
-	if one(t, in, 2, 1) != hashNumber(featureHashSeed("n"), 2) || one(t, in, 3, 1) != specialID(featureHashSeed("n"), tagOther) {
+	if one(t, in, 2, 1) != hashNumber(featureHashSeed("n"), 2) || one(t, in, 3, 1) != specialValueID(featureHashSeed("n"), tagOther) {
 		t.Error("numbers in a vocabulary are not compared by value")
 	}
 	seen := map[uint64]int{}
@@ -402,12 +402,12 @@ func TestVocabularyAndHash(t *testing.T) {
 		schema := fields("r", dt, "y", arrow.PrimitiveTypes.Int8)
 		p := compile(t, job(tidemill.FeatureSpec{Column: "r", Vocabulary: &tidemill.Vocabulary{Values: []string{"0.1", "4.7"}}}), schema)
 		in := inputs(t, p, batch(t, schema, `{"r":0.1}`, `{"r":4.7}`, `{"r":4.8}`), nil)
-		if other := specialID(featureHashSeed("r"), tagOther); one(t, in, 0, 0) == other || one(t, in, 1, 0) == other || one(t, in, 2, 0) != other {
+		if other := specialValueID(featureHashSeed("r"), tagOther); one(t, in, 0, 0) == other || one(t, in, 1, 0) == other || one(t, in, 2, 0) != other {
 			t.Errorf("%s: known values are taken for unknown ones", dt)
 		}
 	}
 	for f := range 3 {
-		if one(t, in, 100, f) != specialID(featureHashSeed(p.Shape().FieldNames[f]), tagNull) {
+		if one(t, in, 100, f) != specialValueID(featureHashSeed(p.Shape().FieldNames[f]), tagNull) {
 			t.Errorf("field %d: the null has no id of its own", f)
 		}
 	}
@@ -435,7 +435,7 @@ func TestSplitInvariance(t *testing.T) {
 		for lo := 0; lo < n; {
 			hi := rapid.IntRange(lo+1, n).Draw(rt, "cut")
 			part := rows.NewSlice(int64(lo), int64(hi))
-			if err := p.Numeric(w, in, part, st); err != nil {
+			if err := p.FillDense(w, in, part, st); err != nil {
 				rt.Fatal(err)
 			}
 			dense := slices.Clone(in.Dense)
@@ -481,14 +481,14 @@ func TestMissingAndWrongColumns(t *testing.T) {
 	if err := p.Sparse(w, in, noB, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `column "b" is missing`) {
 		t.Errorf("missing text: %v", err)
 	}
-	if err := p.Numeric(w, in, noB, nil); err != nil {
+	if err := p.FillDense(w, in, noB, nil); err != nil {
 		t.Errorf("numeric: %v", err)
 	}
 	if err := p.Labels(in, noB); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("missing label: %v", err)
 	}
 	swapped := batch(t, fields("a", arrow.BinaryTypes.String, "b", arrow.PrimitiveTypes.Float64), `{"a":"x","b":1}`)
-	if err := p.Numeric(w, in, swapped, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `column "a"`) {
+	if err := p.FillDense(w, in, swapped, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `column "a"`) {
 		t.Errorf("text for a number: %v", err)
 	}
 	if err := compile(t, wideSpec(), wideSchema()).Sparse(w, in, noB, nil); !errors.Is(err, tidemill.ErrInvalid) {
@@ -505,7 +505,7 @@ func TestMissingAndWrongColumns(t *testing.T) {
 func TestIDSet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ids := rapid.SliceOfDistinct(rapid.Uint64Range(0, 300), rapid.ID[uint64]).Draw(t, "ids")
-		s := newIDIndex(ids)
+		s := newIDToIndexMap(ids)
 		for i, id := range ids {
 			if s.get(id) != int32(i) {
 				t.Fatalf("id %d is at %d, not %d", id, s.get(id), i)
@@ -535,7 +535,7 @@ func TestConcurrentUse(t *testing.T) {
 				if bad := p.Check(sub, true); bad != nil {
 					return fmt.Errorf("bad rows %v", bad)
 				}
-				if err := errors.Join(p.Sparse(w, in, sub, st), p.Numeric(w, in, sub, st), p.Labels(in, sub)); err != nil {
+				if err := errors.Join(p.Sparse(w, in, sub, st), p.FillDense(w, in, sub, st), p.Labels(in, sub)); err != nil {
 					return err
 				}
 				if !slices.Equal(in.IDs, want.IDs) {

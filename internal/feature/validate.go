@@ -20,8 +20,8 @@ const (
 	maxName      = 128
 )
 
-// Problem is one error in a spec's features, label, weight or time.
-type Problem struct {
+// SpecProblem is one error in a spec's features, label, weight or time.
+type SpecProblem struct {
 	// Path locates the problem in the spec, such as "features[2].clip". The key need not be present in the file.
 	Path   string
 	What   string // description of the problem, as one clause
@@ -55,39 +55,39 @@ func SetDefaults(f *tidemill.FeatureSpec) {
 	}
 }
 
-// SetTypeDefaults fills in the defaults that depend on column types. If the spec's rules edition is tidemill.RulesStart or
-// later, numeric features are standardized unless they set Raw. SetTypeDefaults does nothing if schema is nil.
-func SetTypeDefaults(s *tidemill.Spec, schema *arrow.Schema) {
-	if !startsFromLabelStats(s) || schema == nil {
+// SetDefaultsByColumnType fills in the defaults that depend on column types. If the spec's rules edition is tidemill.RulesStart or
+// later, numeric features are standardized unless they set Raw. SetDefaultsByColumnType does nothing if schema is nil.
+func SetDefaultsByColumnType(s *tidemill.Spec, schema *arrow.Schema) {
+	if !initializesFromLabelStats(s) || schema == nil {
 		return
 	}
-	schema = ExtendSchema(s, schema)
+	schema = SchemaWithComputedColumns(s, schema)
 	for i := range s.Features {
 		f := &s.Features[i]
 		at := findColumn(schema, f.Column, 0)
 		if at < 0 || f.Raw || f.Standardize != nil {
 			continue
 		}
-		if c := typeClassOf(schema.Field(at).Type); (c.isNumeric() || c == classBool || f.Length > 0) && inputKindOf(f, c) == roleDense {
+		if c := columnTypeClassOf(schema.Field(at).Type); (c.isNumeric() || c == classBool || f.Length > 0) && modelInputKindOf(f, c) == roleDense {
 			f.Standardize = &tidemill.Standardize{}
 		}
 	}
 }
 
-// inputKind is the kind of model input that a feature becomes.
-type inputKind uint8
+// modelInputKind is the kind of model input that a feature becomes.
+type modelInputKind uint8
 
 const (
-	roleUnknown  inputKind = iota // the role cannot be determined without the schema
-	roleDense                     // a dense number
-	roleBucket                    // a bucketized number
-	roleCategory                  // one category per row
-	roleMulti                     // several categories per row
+	roleUnknown  modelInputKind = iota // the role cannot be determined without the schema
+	roleDense                          // a dense number
+	roleBucket                         // a bucketized number
+	roleCategory                       // one category per row
+	roleMulti                          // several categories per row
 	roleCross
 	roleConstant // the same id in every row; used for the match strength of a feature with attention
 )
 
-func inputKindOf(f *tidemill.FeatureSpec, c typeClass) inputKind {
+func modelInputKindOf(f *tidemill.FeatureSpec, c columnTypeClass) modelInputKind {
 	switch {
 	case len(f.Cross) > 0:
 		return roleCross
@@ -97,7 +97,7 @@ func inputKindOf(f *tidemill.FeatureSpec, c typeClass) inputKind {
 		return roleCategory
 	case f.Bucketize != nil:
 		return roleBucket
-	case f.Impute != nil || HasNumericSteps(f) || f.Standardize != nil || f.Raw || f.Length != 0:
+	case f.Impute != nil || HasFixedTransforms(f) || f.Standardize != nil || f.Raw || f.Length != 0:
 		return roleDense
 	case c == classUnknown:
 		return roleUnknown
@@ -107,9 +107,9 @@ func inputKindOf(f *tidemill.FeatureSpec, c typeClass) inputKind {
 	return roleDense
 }
 
-// Problems returns all problems in the features, label, weight and time of s. If schema is not nil, it also checks that
+// FindSpecProblems returns all problems in the features, label, weight and time of s. If schema is not nil, it also checks that
 // the columns exist and have types that the transforms accept. It does not modify s.
-func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
+func FindSpecProblems(s *tidemill.Spec, schema *arrow.Schema) []SpecProblem {
 	c := specChecker{s: s, schema: schema, lengths: map[string]int{}}
 	c.checkExpressions()
 	if s.HasLabel() {
@@ -117,12 +117,12 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
 	}
 	c.checkAnomalyFeatures()
 	if s.Weight != "" {
-		if cl, ok := c.columnClass("weight", s.Weight); ok && cl != classUnknown && !cl.isNumeric() {
+		if cl, ok := c.columnTypeClass("weight", s.Weight); ok && cl != classUnknown && !cl.isNumeric() {
 			c.addProblem("weight", "", "column %q is %s and cannot be a weight", s.Weight, cl)
 		}
 	}
 	if s.Time.Column != "" {
-		if cl, ok := c.columnClass("time.column", s.Time.Column); ok && cl != classUnknown && cl != classTime && !cl.isNumeric() && cl != classText {
+		if cl, ok := c.columnTypeClass("time.column", s.Time.Column); ok && cl != classUnknown && cl != classTime && !cl.isNumeric() && cl != classText {
 			c.addProblem("time.column", "use a timestamp, a date, a Unix time or text such as 2006-01-02T15:04:05Z", "column %q is %s and cannot be a time", s.Time.Column, cl)
 		} else if ok && cl == classFloat {
 			if t := c.schema.Field(findColumn(c.schema, s.Time.Column, 0)).Type; t.ID() == arrow.FLOAT32 || t.ID() == arrow.FLOAT16 {
@@ -151,7 +151,7 @@ type specChecker struct {
 	computed *expr.Columns
 	broken   map[string]bool // names of the computed columns whose expression is invalid
 	lengths  map[string]int  // the length of each column that features read as a vector
-	problems []Problem
+	problems []SpecProblem
 }
 
 // atProblemLimit reports whether the limit on reported problems has been reached.
@@ -161,17 +161,17 @@ func (c *specChecker) addProblem(path, remedy, what string, args ...any) {
 	if c.atProblemLimit() {
 		return
 	}
-	c.problems = append(c.problems, Problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
+	c.problems = append(c.problems, SpecProblem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
 }
 
-// columnClass returns the class of the named column; ok is false where it does not exist.
-func (c *specChecker) columnClass(path, name string) (cl typeClass, ok bool) {
+// columnTypeClass returns the class of the named column; ok is false where it does not exist.
+func (c *specChecker) columnTypeClass(path, name string) (cl columnTypeClass, ok bool) {
 	if c.schema == nil || c.broken[name] || c.atProblemLimit() {
 		return classUnknown, true
 	}
 	i := findColumn(c.schema, name, 0)
 	if i >= 0 {
-		return typeClassOf(c.schema.Field(i).Type), true
+		return columnTypeClassOf(c.schema.Field(i).Type), true
 	}
 	names := make([]string, c.schema.NumFields())
 	for i := range names {
@@ -201,7 +201,7 @@ func (c *specChecker) checkFeatures() {
 	if len(s.Features) == 0 {
 		c.addProblem("features", "list at least one, e.g. - {column: price}", "the job has no features")
 	}
-	roles := make(map[string]inputKind, len(s.Features))
+	roles := make(map[string]modelInputKind, len(s.Features))
 	first := make(map[string]int, len(s.Features))
 	names := make([]string, 0, len(s.Features))
 	for i := range s.Features {

@@ -9,11 +9,11 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-func finite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
+func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 
 // feature validates one feature's settings, and checks that they suit its column. It returns the kind of model input
 // that the feature becomes.
-func (c *specChecker) feature(path string, f *tidemill.FeatureSpec) inputKind {
+func (c *specChecker) feature(path string, f *tidemill.FeatureSpec) modelInputKind {
 	if f.Cross != nil {
 		c.checkCross(path, f)
 		return roleCross
@@ -23,14 +23,14 @@ func (c *specChecker) feature(path string, f *tidemill.FeatureSpec) inputKind {
 	if f.Column == "" {
 		c.addProblem(path+".column", "add column: or cross:", "the feature names no column")
 	} else {
-		cl, known = c.columnClass(path+".column", f.Column)
+		cl, known = c.columnTypeClass(path+".column", f.Column)
 		if f.Column == c.s.Label.Column {
 			c.addProblem(path+".column", "leave it out: it is not known when predicting", "column %q is the label", f.Column)
 		} else if c.isComputedFromLabel(f.Column) {
 			c.addProblem(path+".column", "leave it out: the label is not known when predicting", "column %q is computed from %q, the label", f.Column, c.s.Label.Column)
 		}
 	}
-	r := inputKindOf(f, cl)
+	r := modelInputKindOf(f, cl)
 	if f.Hash != nil && f.Vocabulary != nil {
 		c.addProblem(path+".vocabulary", "keep one of them", "hash and vocabulary exclude each other")
 	}
@@ -41,7 +41,7 @@ func (c *specChecker) feature(path string, f *tidemill.FeatureSpec) inputKind {
 			}
 		}
 		number("impute", f.Impute != nil)
-		for _, s := range numberSteps() {
+		for _, s := range fixedTransforms() {
 			number(s.key, s.describe(f) != "")
 		}
 		number("standardize", f.Standardize != nil)
@@ -65,7 +65,7 @@ func (c *specChecker) feature(path string, f *tidemill.FeatureSpec) inputKind {
 		c.addProblem(path+".multi_hot", "use hash: {}", "column %q is %s, multi_hot needs a list or text", f.Column, cl)
 	case r != roleMulti && cl == classList:
 		remedy := "add multi_hot: {}"
-		if numericList(c.schema.Field(findColumn(c.schema, f.Column, 0)).Type) {
+		if isNumericList(c.schema.Field(findColumn(c.schema, f.Column, 0)).Type) {
 			remedy += " if it holds ids, or length: N if it is a vector"
 		}
 		c.addProblem(path+".column", remedy, "column %q is a list", f.Column)
@@ -85,7 +85,7 @@ func (c *specChecker) checkCross(path string, f *tidemill.FeatureSpec) {
 	if f.Column != "" {
 		c.addProblem(path+".column", "keep one of them", "column and cross exclude each other")
 	}
-	if f.Impute != nil || HasNumericSteps(f) || f.Standardize != nil || f.Bucketize != nil || f.Hash != nil || f.Vocabulary != nil || f.MultiHot != nil || f.Part != "" || f.Length != 0 {
+	if f.Impute != nil || HasFixedTransforms(f) || f.Standardize != nil || f.Bucketize != nil || f.Hash != nil || f.Vocabulary != nil || f.MultiHot != nil || f.Part != "" || f.Length != 0 {
 		c.addProblem(path, "transform the features that it crosses", "a cross takes no transforms of its own")
 	}
 	seen := map[string]bool{}
@@ -99,7 +99,7 @@ func (c *specChecker) checkCross(path string, f *tidemill.FeatureSpec) {
 
 // checkTimePart validates a feature's settings "part" and "zone", which extract a part of a time, such as the hour, in a time
 // zone.
-func (c *specChecker) checkTimePart(path string, f *tidemill.FeatureSpec, cl typeClass) {
+func (c *specChecker) checkTimePart(path string, f *tidemill.FeatureSpec, cl columnTypeClass) {
 	at, parts := path+".part", []string{tidemill.PartHour, tidemill.PartWeekday, tidemill.PartWeek, tidemill.PartMonth}
 	if !c.s.HasLabel() {
 		parts = append(parts, tidemill.PartHalfHour)
@@ -124,7 +124,7 @@ func (c *specChecker) checkNumeric(path string, f *tidemill.FeatureSpec) {
 	if f.Impute != nil && !(math.Abs(*f.Impute) <= math.MaxFloat32) {
 		c.addProblem(path+".impute", "", "impute must be a finite 32-bit number")
 	}
-	for _, s := range numberSteps() {
+	for _, s := range fixedTransforms() {
 		if what, remedy := s.check(f); what != "" {
 			c.addProblem(path+"."+s.key, remedy, "%s", what)
 		}
@@ -156,15 +156,15 @@ func (c *specChecker) checkBucketize(path string, f *tidemill.FeatureSpec) {
 			c.addProblem(path+".edges", "", "edges needs 1 to %d numbers, not %d", maxEdges, len(b.Edges))
 		}
 		for i, e := range b.Edges {
-			if !finite(e) {
+			if !isFinite(e) {
 				c.addProblem(fmt.Sprintf("%s.edges[%d]", path, i), "", "an edge must be a finite number")
 			} else if i > 0 && e <= b.Edges[i-1] {
 				c.addProblem(fmt.Sprintf("%s.edges[%d]", path, i), "list edges in increasing order", "edge %v is not above the one before, %v", e, b.Edges[i-1])
 			}
 		}
 	}
-	c.checkEdgeRange(path+".geometric", b.Geometric, true)
-	c.checkEdgeRange(path+".uniform", b.Uniform, false)
+	c.checkBucketEdgeRange(path+".geometric", b.Geometric, true)
+	c.checkBucketEdgeRange(path+".uniform", b.Uniform, false)
 	if b.Quantiles != 0 {
 		if b.Quantiles < 2 || b.Quantiles > maxEdges {
 			c.addProblem(path+".quantiles", "", "quantiles must be 2 to %d buckets, not %d", maxEdges, b.Quantiles)
@@ -182,8 +182,8 @@ func (c *specChecker) checkBucketize(path string, f *tidemill.FeatureSpec) {
 	}
 }
 
-// checkEdgeRange checks a range of bucket edges, which is written as [first, last, number of edges].
-func (c *specChecker) checkEdgeRange(path string, r []float64, geometric bool) {
+// checkBucketEdgeRange checks a range of bucket edges, which is written as [first, last, number of edges].
+func (c *specChecker) checkBucketEdgeRange(path string, r []float64, geometric bool) {
 	if r == nil {
 		return
 	}
@@ -191,7 +191,7 @@ func (c *specChecker) checkEdgeRange(path string, r []float64, geometric bool) {
 		c.addProblem(path, "write [first, last, number of edges]", "it takes three numbers, not %d", len(r))
 		return
 	}
-	if !finite(r[0]) || !finite(r[1]) {
+	if !isFinite(r[0]) || !isFinite(r[1]) {
 		c.addProblem(path, "", "edges must be finite numbers")
 		return
 	}
@@ -211,7 +211,7 @@ func (c *specChecker) checkEdgeRange(path string, r []float64, geometric bool) {
 	if geometric {
 		b = tidemill.Bucketize{Geometric: r}
 	}
-	edges := fixedEdges(&b)
+	edges := specifiedBucketEdges(&b)
 	for i := 1; i < len(edges); i++ {
 		if !(edges[i] > edges[i-1]) {
 			c.addProblem(path+"[2]", "use fewer", "%d edges between %v and %v are too close to tell apart", len(edges), r[0], r[1])
@@ -220,7 +220,7 @@ func (c *specChecker) checkEdgeRange(path string, r []float64, geometric bool) {
 	}
 }
 
-func (c *specChecker) checkCategorical(path string, f *tidemill.FeatureSpec, cl typeClass) {
+func (c *specChecker) checkCategorical(path string, f *tidemill.FeatureSpec, cl columnTypeClass) {
 	if v := f.Vocabulary; v != nil {
 		at := path + ".vocabulary"
 		switch {
@@ -244,7 +244,7 @@ func (c *specChecker) checkCategorical(path string, f *tidemill.FeatureSpec, cl 
 			}
 			seen[s] = true
 			if cl.isNumeric() || cl == classBool || cl == classTime {
-				if _, ok := canonLabel(s, cl); !ok {
+				if _, ok := canonicalLabelBits(s, cl); !ok {
 					c.addProblem(fmt.Sprintf("%s.values[%d]", at, i), "", "%q can never occur in column %q, which is %s", s, f.Column, cl)
 				}
 			}

@@ -9,12 +9,12 @@ import (
 
 func (c *specChecker) checkLabel() {
 	l := &c.s.Label
-	var cl typeClass
+	var cl columnTypeClass
 	ok := false
 	if l.Column == "" {
 		c.addProblem("label.column", "name the column to predict, or write anomalies: {} to find unusual rows without a label", "the label has no column")
 	} else {
-		cl, ok = c.columnClass("label.column", l.Column)
+		cl, ok = c.columnTypeClass("label.column", l.Column)
 	}
 	if ok && (cl == classList || cl == classVector || cl == classOther || cl == classTime) {
 		c.addProblem("label.column", "", "column %q is %s and cannot be a label", l.Column, cl)
@@ -44,7 +44,7 @@ func (c *specChecker) checkLabel() {
 	c.checkMaxClasses(kind)
 	if kind != tidemill.Regression && l.Offset != 0 {
 		c.addProblem("label.offset", "leave it out, or set type: regression", "offset has no meaning for a %s label", kind)
-	} else if !finite(l.Offset) {
+	} else if !isFinite(l.Offset) {
 		c.addProblem("label.offset", "", "offset must be a finite number")
 	}
 	switch kind {
@@ -53,7 +53,7 @@ func (c *specChecker) checkLabel() {
 			if len(l.Positive)+len(l.Negative) > 0 {
 				c.addProblem("label.at_least", "keep one of them", "at_least and lists of values exclude each other")
 			}
-			if !finite(*l.AtLeast) {
+			if !isFinite(*l.AtLeast) {
 				c.addProblem("label.at_least", "", "at_least must be a finite number")
 			}
 			if ok && !cl.isNumeric() {
@@ -95,7 +95,7 @@ func (c *specChecker) checkMaxClasses(kind string) {
 }
 
 // checkLabelValues checks a list of label values against the column's class and each other.
-func (c *specChecker) checkLabelValues(path string, values []string, cl typeClass, known bool, seen map[string]bool) map[string]bool {
+func (c *specChecker) checkLabelValues(path string, values []string, cl columnTypeClass, known bool, seen map[string]bool) map[string]bool {
 	if seen == nil {
 		seen = make(map[string]bool, len(values))
 	}
@@ -103,7 +103,7 @@ func (c *specChecker) checkLabelValues(path string, values []string, cl typeClas
 		at := fmt.Sprintf("%s[%d]", path, i)
 		key := v
 		if known {
-			canon, ok := canonLabelString(v, cl)
+			canon, ok := canonicalLabelString(v, cl)
 			if !ok {
 				c.addProblem(at, "", "%q can never occur in column %q, which is %s", v, c.s.Label.Column, cl)
 				continue
@@ -118,11 +118,11 @@ func (c *specChecker) checkLabelValues(path string, values []string, cl typeClas
 	return seen
 }
 
-// canonLabelString returns the same string for label values that are equal in a column of class cl.
-func canonLabelString(v string, cl typeClass) (string, bool) {
+// canonicalLabelString returns the same string for label values that are equal in a column of class cl.
+func canonicalLabelString(v string, cl columnTypeClass) (string, bool) {
 	if cl == classText {
 		return v, true
 	}
-	n, ok := canonLabel(v, cl)
+	n, ok := canonicalLabelBits(v, cl)
 	return fmt.Sprint(n), ok
 }

@@ -17,7 +17,7 @@ import (
 const maxVector = 4096
 
 // IsVector reports whether a column of type t can only be used as a vector: it holds lists of floats.
-func IsVector(t arrow.DataType) bool { return typeClassOf(t) == classVector }
+func IsVector(t arrow.DataType) bool { return columnTypeClassOf(t) == classVector }
 
 // MostCommonVectorLength returns the most frequent non-zero length of the lists in arrays, or 0 if there is none. In a tie, the
 // shorter length wins. It also reports whether all non-null lists have that length.
@@ -42,14 +42,14 @@ func MostCommonVectorLength(arrays []arrow.Array) (best int, same bool) {
 	return best, counts[best] == lists
 }
 
-// numericList reports whether t is a list of integers or floats.
-func numericList(t arrow.DataType) bool {
-	c := typeClassOf(t)
-	return c == classVector || c == classList && typeClassOf(t.(arrow.ListLikeType).Elem()) == classInt
+// isNumericList reports whether t is a list of integers or floats.
+func isNumericList(t arrow.DataType) bool {
+	c := columnTypeClassOf(t)
+	return c == classVector || c == classList && columnTypeClassOf(t.(arrow.ListLikeType).Elem()) == classInt
 }
 
 // checkVector checks a feature that sets length, or whose column requires a length.
-func (c *specChecker) checkVector(path string, f *tidemill.FeatureSpec, r inputKind, cl typeClass) {
+func (c *specChecker) checkVector(path string, f *tidemill.FeatureSpec, r modelInputKind, cl columnTypeClass) {
 	at := path + ".length"
 	switch {
 	case f.Length < 0 || f.Length > maxVector:
@@ -67,7 +67,7 @@ func (c *specChecker) checkVector(path string, f *tidemill.FeatureSpec, r inputK
 		c.lengths[f.Column] = f.Length
 		t := c.schema.Field(findColumn(c.schema, f.Column, 0)).Type
 		fixed, ok := t.(*arrow.FixedSizeListType)
-		if !numericList(t) {
+		if !isNumericList(t) {
 			c.addProblem(at, "leave it out", "column %q has type %s, and a vector is a list of numbers", f.Column, t)
 		} else if ok && int(fixed.Len()) != f.Length {
 			c.addProblem(at, "leave it out", "column %q has %d numbers in each row, not %d", f.Column, fixed.Len(), f.Length)
@@ -78,11 +78,11 @@ func (c *specChecker) checkVector(path string, f *tidemill.FeatureSpec, r inputK
 // loadVectorElement writes one element of each row's vector to dst; null rows hold garbage.
 func loadVectorElement(dst []float64, arr arrow.Array, element, length int) error {
 	l, ok := newListReader(arr)
-	if !ok || !numericList(arr.DataType()) {
+	if !ok || !isNumericList(arr.DataType()) {
 		return typeMismatchError(arr, "a list of numbers")
 	}
 	bitmap, off := validityBitmap(arr)
-	at := newElementReader(l.child)
+	at := newListNumberReader(l.child)
 	for i := range dst {
 		switch lo, hi := l.at(i); {
 		case hi-lo == length:
@@ -98,24 +98,24 @@ func vectorLengthMessage(have, want int) string {
 	return fmt.Sprintf("the list has %d numbers, and the vector needs %d", have, want)
 }
 
-// elementReader reads the numbers in a list column one by one.
-type elementReader struct {
+// listNumberReader reads the numbers in a list column one by one.
+type listNumberReader struct {
 	f32 []float32
 	f64 []float64
 	arr arrow.Array
 }
 
-func newElementReader(arr arrow.Array) elementReader {
+func newListNumberReader(arr arrow.Array) listNumberReader {
 	switch a := arr.(type) {
 	case *array.Float32:
-		return elementReader{f32: a.Float32Values()}
+		return listNumberReader{f32: a.Float32Values()}
 	case *array.Float64:
-		return elementReader{f64: a.Float64Values()}
+		return listNumberReader{f64: a.Float64Values()}
 	}
-	return elementReader{arr: arr}
+	return listNumberReader{arr: arr}
 }
 
-func (e *elementReader) value(i int) float64 {
+func (e *listNumberReader) value(i int) float64 {
 	switch {
 	case e.f32 != nil:
 		return float64(e.f32[i])
@@ -145,10 +145,10 @@ func (e *elementReader) value(i int) float64 {
 	return math.NaN()
 }
 
-// checkVectors appends to bad the rows whose list has the wrong length, or a missing or non-finite element.
-func checkVectors(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
+// appendBadVectorRows appends to bad the rows whose list has the wrong length, or a missing or non-finite element.
+func appendBadVectorRows(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 	l, ok := newListReader(arr)
-	if !ok || !numericList(arr.DataType()) {
+	if !ok || !isNumericList(arr.DataType()) {
 		return bad
 	}
 	limit := math.MaxFloat64
@@ -157,7 +157,7 @@ func checkVectors(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 	}
 	bitmap, off := validityBitmap(arr)
 	inner, innerOff := validityBitmap(l.child)
-	at := newElementReader(l.child)
+	at := newListNumberReader(l.child)
 	for i := range arr.Len() {
 		if !isNotNull(bitmap, off, i) {
 			continue

@@ -8,20 +8,20 @@ import (
 )
 
 // vocabularyIDs returns the raw ids that values would have in a column of type t.
-func vocabularyIDs(values []string, seed uint64, t arrow.DataType) *idIndex {
-	if typeClassOf(t) == classList {
+func vocabularyIDs(values []string, seed uint64, t arrow.DataType) *idToIndexMap {
+	if columnTypeClassOf(t) == classList {
 		t = t.(arrow.ListLikeType).Elem()
 	}
 	ids := make([]uint64, 0, len(values))
 	for _, v := range values {
-		if id, ok := labelID(v, seed, t); ok {
+		if id, ok := rawIDOfSpecValue(v, seed, t); ok {
 			ids = append(ids, id)
 		}
 	}
-	return newIDIndex(ids)
+	return newIDToIndexMap(ids)
 }
 
-type vocabPlan struct {
+type vocabSettings struct {
 	field int
 	rows  int
 	size  int
@@ -33,7 +33,7 @@ type vocabState struct {
 	rows   int
 	counts map[uint64]float64 // number or total weight of the rows with each raw id
 	known  []uint64           // raw ids in the frozen vocabulary, sorted
-	set    *idIndex
+	set    *idToIndexMap
 	other  uint64
 }
 
@@ -56,7 +56,7 @@ func (s *State) freezeVocab(i int) {
 // setVocab freezes vocabulary i with the given ids, which must be sorted. s takes ownership of the slice.
 func (s *State) setVocab(i int, known []uint64) {
 	v := &s.vocabs[i]
-	v.frozen, v.known, v.set = true, known, newIDIndex(known)
+	v.frozen, v.known, v.set = true, known, newIDToIndexMap(known)
 	// The meaning of "not in the vocabulary" depends on the vocabulary, so its id does too.
 	h := s.plan.fields[s.plan.vocabs[i].field].categoryEncoder.other
 	for _, id := range known {
@@ -72,7 +72,7 @@ func (p *Plan) appendVocabIDs(dst []byte, w *Workspace, rows arrow.RecordBatch, 
 	}
 	fi := p.vocabs[i].field
 	f, out := &p.fields[fi], &w.fields[fi]
-	arr, err := w.column(rows, f.col)
+	arr, err := w.columnArray(rows, f.col)
 	if err != nil {
 		return dst, err
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Meaning describes what a feature's ids or number mean, in a form that people can read and programs can compare. If a
-// feature has the same Meaning in two specs, one can reuse the parameters trained with the other.
-type Meaning struct {
+// Definition describes what a feature's ids or number mean, in a form that people can read and programs can compare. If a
+// feature has the same Definition in two specs, one can reuse the parameters trained with the other.
+type Definition struct {
 	Name string `json:"name"`
 	// Dense is set if the feature is a dense number. Otherwise the feature produces ids, which are keys into the
 	// tables.
@@ -33,7 +33,7 @@ type Meaning struct {
 }
 
 // DescribeDifference describes how the meaning of ids or numbers differs from a to b. It returns "" if the meaning is the same.
-func (a Meaning) DescribeDifference(b Meaning) string {
+func (a Definition) DescribeDifference(b Definition) string {
 	if a.Dense != b.Dense {
 		if a.Dense {
 			return "it was a dense number and becomes categories"
@@ -66,23 +66,23 @@ func (a Meaning) DescribeDifference(b Meaning) string {
 	return fmt.Sprintf("%s before, %s now", list(was), list(is))
 }
 
-// MeaningFromEarlierSpec builds the Meaning of a feature of an earlier spec from its stored name and Meaning.Means. Older records
-// list the feature's windowed aggregate among those entries, so MeaningFromEarlierSpec removes it.
-func MeaningFromEarlierSpec(name string, means []string) Meaning {
-	return Meaning{Name: name, Means: slices.DeleteFunc(slices.Clone(means), func(m string) bool {
+// DefinitionFromStored builds the Definition of a feature of an earlier spec from its stored name and Definition.Means. Older records
+// list the feature's windowed aggregate among those entries, so DefinitionFromStored removes it.
+func DefinitionFromStored(name string, means []string) Definition {
+	return Definition{Name: name, Means: slices.DeleteFunc(slices.Clone(means), func(m string) bool {
 		return strings.Contains(m, " within ") && (strings.HasPrefix(m, "count of ") || strings.HasPrefix(m, "sum of ") || strings.HasPrefix(m, "mean of "))
 	})}
 }
 
-// Meanings returns the Meaning of every feature of s, in order, for a topic with the given schema. If the spec does not fit
+// Definitions returns the Definition of every feature of s, in order, for a topic with the given schema. If the spec does not fit
 // the schema, it returns the error of Compile.
-func Meanings(s *tidemill.Spec, schema *arrow.Schema) ([]Meaning, error) {
+func Definitions(s *tidemill.Spec, schema *arrow.Schema) ([]Definition, error) {
 	p, err := Compile(s, schema)
 	if err != nil {
 		return nil, err
 	}
 	schema = p.computed.Schema(schema)
-	madeOf, dense, windows := Expressions(s), map[string]bool{}, map[string]*tidemill.MemorySpec{}
+	madeOf, dense, windows := ComputedColumnExprs(s), map[string]bool{}, map[string]*tidemill.MemorySpec{}
 	for _, name := range p.denseNames {
 		dense[name] = true
 	}
@@ -91,19 +91,19 @@ func Meanings(s *tidemill.Spec, schema *arrow.Schema) ([]Meaning, error) {
 			windows[m.Name] = m
 		}
 	}
-	var out []Meaning
-	for i, f := range WithImpliedFeatures(s) {
+	var out []Definition
+	for i, f := range WithSeriesFeatures(s) {
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		SetDefaults(&f)
 		if f.Part != "" && f.Zone == "" {
 			f.Zone = s.Time.Zone
 		}
 		if len(f.Cross) > 0 {
-			out = append(out, Meaning{Name: f.Name, Means: []string{"cross of " + strings.Join(f.Cross, " and ")}})
+			out = append(out, Definition{Name: f.Name, Means: []string{"cross of " + strings.Join(f.Cross, " and ")}})
 			continue
 		}
-		c := typeClassOf(schema.Field(findColumn(schema, f.Column, 0)).Type)
-		sense := meaningOf(&f, c, dense[f.Name] || f.Length > 0)
+		c := columnTypeClassOf(schema.Field(findColumn(schema, f.Column, 0)).Type)
+		sense := definitionOf(&f, c, dense[f.Name] || f.Length > 0)
 		if e := madeOf[f.Column]; e != "" {
 			sense.Means = append(sense.Means, "made of "+e)
 		}
@@ -117,7 +117,7 @@ func Meanings(s *tidemill.Spec, schema *arrow.Schema) ([]Meaning, error) {
 	return out, nil
 }
 
-// describeWindow describes a windowed aggregate for Meaning.Window.
+// describeWindow describes a windowed aggregate for Definition.Window.
 func describeWindow(m *tidemill.MemorySpec) string {
 	what := "count"
 	for _, x := range m.Measures() {
@@ -138,15 +138,15 @@ func describeWindow(m *tidemill.MemorySpec) string {
 // DenseNames returns the names of the dense numbers, in the order of Inputs.Dense.
 func (p *Plan) DenseNames() []string { return slices.Clone(p.denseNames) }
 
-// classNames holds the name of each class in a Meaning. Integers and floats share a name, because equal values have equal
+// classNames holds the name of each class in a Definition. Integers and floats share a name, because equal values have equal
 // ids.
-var classNames = map[typeClass]string{
+var classNames = map[columnTypeClass]string{
 	classInt: "numbers", classFloat: "numbers", classBool: "booleans", classTime: "times", classText: "text", classList: "lists", classVector: "lists",
 }
 
-// meaningOf returns the Meaning of feature f, given the class c of its column's type.
-func meaningOf(f *tidemill.FeatureSpec, c typeClass, dense bool) Meaning {
-	s := Meaning{Name: f.Name, Dense: dense, Means: []string{fmt.Sprintf("column %s of %s", f.Column, classNames[c])}}
+// definitionOf returns the Definition of feature f, given the class c of its column's type.
+func definitionOf(f *tidemill.FeatureSpec, c columnTypeClass, dense bool) Definition {
+	s := Definition{Name: f.Name, Dense: dense, Means: []string{fmt.Sprintf("column %s of %s", f.Column, classNames[c])}}
 	add := func(format string, args ...any) { s.Means = append(s.Means, fmt.Sprintf(format, args...)) }
 	if f.Length > 0 {
 		add("length: %d", f.Length)
@@ -163,7 +163,7 @@ func meaningOf(f *tidemill.FeatureSpec, c typeClass, dense bool) Meaning {
 		case f.Impute != nil, f.Bucketize == nil && f.Standardize == nil:
 			add("impute: %v", impute)
 		}
-		for _, step := range numberSteps() {
+		for _, step := range fixedTransforms() {
 			if setting := step.describe(f); setting != "" {
 				s.Means = append(s.Means, setting)
 			}
@@ -180,8 +180,8 @@ func meaningOf(f *tidemill.FeatureSpec, c typeClass, dense bool) Meaning {
 		add("learned buckets")
 		s.Learns = strings.TrimPrefix(s.Learns+" and ", " and ") + fmt.Sprintf("%d quantiles of %d rows", b.Quantiles, b.LearnRows)
 	default:
-		edges := fixedEdges(b)
-		add("%d bucket edges from %v to %v (%08x)", len(edges), edges[0], edges[len(edges)-1], uint32(hashEdges(edges)))
+		edges := specifiedBucketEdges(b)
+		add("%d bucket edges from %v to %v (%08x)", len(edges), edges[0], edges[len(edges)-1], uint32(hashBucketEdges(edges)))
 	}
 	if dense || f.Bucketize != nil {
 		return s
@@ -214,11 +214,11 @@ func meaningOf(f *tidemill.FeatureSpec, c typeClass, dense bool) Meaning {
 	return s
 }
 
-// CarryState returns a state for p that takes over the learned state of another plan, for a warm start. It carries the
+// WarmStartState returns a state for p that takes over the learned state of another plan, for a warm start. It carries the
 // features for which the function same returns true; their meaning and learning parameters must be unchanged. All other
 // features start afresh. It also returns the names of the carried features, in p's order. The source state is not
 // changed and shares no memory with the result.
-func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []string, error) {
+func (p *Plan) WarmStartState(from *State, same func(name string) bool) (*State, []string, error) {
 	if from.partial {
 		return nil, nil, tidemill.Invalid("a transform state without samples cannot be carried over", "carry over the state of the home shard")
 	}
@@ -248,7 +248,7 @@ func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []s
 				continue
 			}
 			if q := &from.quantiles[k]; q.frozen {
-				to.setEdges(i, slices.Clone(q.edges))
+				to.setBucketEdges(i, slices.Clone(q.edges))
 			} else {
 				to.quantiles[i].samples, to.quantiles[i].weights = slices.Clone(q.samples), slices.Clone(q.weights)
 			}

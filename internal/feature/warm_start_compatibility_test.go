@@ -39,7 +39,7 @@ func TestCarryState(t *testing.T) {
 			st.moments[i] = moments{n: float64(rapid.IntRange(0, 1000).Draw(r, "n")), mean: float.Draw(r, "mean"), m2: rapid.Float64Range(0, 1e6).Draw(r, "m2")}
 		}
 		if rapid.Bool().Draw(r, "frozen edges") {
-			st.setEdges(0, []float64{-1, float.Draw(r, "edge") + 200})
+			st.setBucketEdges(0, []float64{-1, float.Draw(r, "edge") + 200})
 		} else {
 			st.quantiles[0].samples = rapid.SliceOfN(float, 0, 9).Draw(r, "samples")
 		}
@@ -54,7 +54,7 @@ func TestCarryState(t *testing.T) {
 			r.Fatal(err)
 		}
 		always := func(string) bool { return true }
-		same, names, err := p.CarryState(st, always)
+		same, names, err := p.WarmStartState(st, always)
 		if err != nil {
 			r.Fatal(err)
 		}
@@ -68,18 +68,18 @@ func TestCarryState(t *testing.T) {
 		if err != nil {
 			r.Fatal(err)
 		}
-		there, _, err := p2.CarryState(st, always)
+		there, _, err := p2.WarmStartState(st, always)
 		if err != nil {
 			r.Fatal(err)
 		}
-		back, _, err := p.CarryState(there, always)
+		back, _, err := p.WarmStartState(there, always)
 		if err != nil {
 			r.Fatal(err)
 		}
 		if after, err := back.AppendBinary(nil); err != nil || !bytes.Equal(before, after) {
 			r.Fatalf("there and back: %v", err)
 		}
-		some, names, err := p.CarryState(st, func(name string) bool { return name == "b" })
+		some, names, err := p.WarmStartState(st, func(name string) bool { return name == "b" })
 		if err != nil || !slices.Equal(names, []string{"b"}) || some.moments[1] != st.moments[1] || some.moments[0] != (moments{}) ||
 			some.quantiles[0].frozen || len(some.quantiles[0].samples) > 0 || some.vocabs[0].frozen || some.vocabs[0].rows > 0 {
 			r.Fatalf("carried %v, %v: %+v", names, err, some)
@@ -90,7 +90,7 @@ func TestCarryState(t *testing.T) {
 	})
 }
 
-// A worker's state lacks the samples, so CarryState rejects it.
+// A worker's state lacks the samples, so WarmStartState rejects it.
 func TestCarryStateNeedsAll(t *testing.T) {
 	p, err := Compile(carrySpec(), carrySchema)
 	if err != nil {
@@ -104,13 +104,13 @@ func TestCarryStateNeedsAll(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := p.CarryState(st, func(string) bool { return true }); err == nil {
+	if _, _, err := p.WarmStartState(st, func(string) bool { return true }); err == nil {
 		t.Error("carried a state without samples")
 	}
 }
 
 func TestSenses(t *testing.T) {
-	senses, err := Meanings(carrySpec(), carrySchema)
+	senses, err := Definitions(carrySpec(), carrySchema)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,10 +135,10 @@ func TestSenses(t *testing.T) {
 	if d := senses[2].DescribeDifference(senses[2]); d != "" {
 		t.Errorf("it differs from itself: %s", d)
 	}
-	if d := (Meaning{Means: []string{"cross of a and b"}}).DescribeDifference(Meaning{Means: []string{"cross of b and a"}}); d == "" {
+	if d := (Definition{Means: []string{"cross of a and b"}}).DescribeDifference(Definition{Means: []string{"cross of b and a"}}); d == "" {
 		t.Error("crosses of other order are the same")
 	}
-	if _, err := Meanings(carrySpec(), arrow.NewSchema(nil, nil)); err == nil {
+	if _, err := Definitions(carrySpec(), arrow.NewSchema(nil, nil)); err == nil {
 		t.Error("senses of a spec that does not fit")
 	}
 }

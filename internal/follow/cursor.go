@@ -15,21 +15,21 @@ import (
 	"github.com/tidemill/tidemill/internal/source/merged"
 )
 
-// A Cursor reads a Log in order. It belongs to one goroutine.
+// A Cursor reads a JobTopic in order. It belongs to one goroutine.
 type Cursor struct {
 	// Next is the position after the rows that Read has returned.
 	Next tidemill.Cut
 	// Prompt returns rows as soon as they arrive, although the job waits a moment for those of other partitions.
 	Prompt bool
 
-	log    *Log
+	log    *JobTopic
 	merged bool       // whether partitions must be merged by time
 	run    *route.Run // nil if the log has no pipes
 }
 
-// A LogBatch is a batch of one partition, or of the merged log. If the log has pipes, it holds the rows that they will
+// A TopicBatch is a batch of one partition, or of the merged log. If the log has pipes, it holds the rows that they will
 // write, and its offsets have no meaning.
-type LogBatch struct {
+type TopicBatch struct {
 	tidemill.Batch
 	// Span locates the rows of a merged log in their partitions. It is nil for a batch of one partition.
 	Span *order.Span
@@ -37,7 +37,7 @@ type LogBatch struct {
 
 // Cursor returns a Cursor at the given position. With merge it returns the rows of all partitions in time order, and
 // otherwise only each partition in its own order.
-func (l *Log) Cursor(from tidemill.Cut, merge bool) *Cursor {
+func (l *JobTopic) Cursor(from tidemill.Cut, merge bool) *Cursor {
 	c := &Cursor{Next: from.Clone(), log: l, merged: merge}
 	if l.route != nil {
 		c.run = l.route.Start()
@@ -48,13 +48,13 @@ func (l *Log) Cursor(from tidemill.Cut, merge bool) *Cursor {
 // Read returns the rows up to the cut to, in pieces of about most rows. If to is nil, it waits for new rows until ctx
 // ends. A piece may have no rows. As with source.Scan, each piece is released after the loop's body, and an error ends
 // the sequence.
-func (c *Cursor) Read(ctx context.Context, to tidemill.Cut, most int) iter.Seq2[LogBatch, error] {
-	return func(yield func(LogBatch, error) bool) {
+func (c *Cursor) Read(ctx context.Context, to tidemill.Cut, most int) iter.Seq2[TopicBatch, error] {
+	return func(yield func(TopicBatch, error) bool) {
 		read := c.readPartitions
 		if len(c.Next) > 1 && (to == nil || c.merged && c.Next.Max(to).Rows() > c.Next.Rows()) {
 			read = c.readMerged
 		}
-		err := read(ctx, to, most, func(p LogBatch) (more bool, err error) {
+		err := read(ctx, to, most, func(p TopicBatch) (more bool, err error) {
 			if c.run != nil {
 				if p.Rows, err = c.run.Apply(p.Rows, partitionsOf(p)); err != nil {
 					return false, err
@@ -64,12 +64,12 @@ func (c *Cursor) Read(ctx context.Context, to tidemill.Cut, most int) iter.Seq2[
 			return yield(p, nil), nil
 		})
 		if err != nil {
-			yield(LogBatch{}, fmt.Errorf("read topic %s: %w", c.log.Info.Name, err))
+			yield(TopicBatch{}, fmt.Errorf("read topic %s: %w", c.log.Info.Name, err))
 		}
 	}
 }
 
-func (c *Cursor) readPartitions(ctx context.Context, to tidemill.Cut, most int, f func(LogBatch) (bool, error)) error {
+func (c *Cursor) readPartitions(ctx context.Context, to tidemill.Cut, most int, f func(TopicBatch) (bool, error)) error {
 	for p := range c.Next {
 		rng := tidemill.Range{First: c.Next[p], Next: math.MaxInt64}
 		if to != nil {
@@ -80,7 +80,7 @@ func (c *Cursor) readPartitions(ctx context.Context, to tidemill.Cut, most int, 
 				return err
 			}
 			c.Next[p] = b.Range.Next
-			if more, err := f(LogBatch{Batch: b}); !more {
+			if more, err := f(TopicBatch{Batch: b}); !more {
 				return err
 			}
 		}
@@ -88,7 +88,7 @@ func (c *Cursor) readPartitions(ctx context.Context, to tidemill.Cut, most int, 
 	return nil
 }
 
-func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f func(LogBatch) (bool, error)) error {
+func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f func(TopicBatch) (bool, error)) error {
 	l, s := c.log, *c.log.spec
 	if c.Prompt {
 		s.Train.Linger = 0
@@ -105,7 +105,7 @@ func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f fu
 	if to != nil {
 		to = c.Next.Max(to)
 	}
-	cfg := merged.ReproducingConfig(&s, l.Info.Schema, c.Next.Clone(), to)
+	cfg := merged.ConfigToReproduceOrder(&s, l.Info.Schema, c.Next.Clone(), to)
 	if l.route != nil {
 		cfg.Clock = l.route.EventTimeReader(s.Time, l.Info.Schema)
 	}
@@ -123,7 +123,7 @@ func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f fu
 			return err
 		}
 		c.Next = r.Cut().Clone()
-		more, err := f(LogBatch{b, &span})
+		more, err := f(TopicBatch{b, &span})
 		b.Rows.Release()
 		if !more {
 			return err
@@ -132,7 +132,7 @@ func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f fu
 }
 
 // partitionsOf returns the partition of each row of a piece.
-func partitionsOf(p LogBatch) []int64 {
+func partitionsOf(p TopicBatch) []int64 {
 	all := make([]int64, p.Rows.NumRows())
 	for i := range all {
 		all[i] = int64(p.Partition)

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Start describes the state that Log.RestoreFollower prepares.
+// Start describes the state that JobTopic.RestoreFollower prepares.
 type Start struct {
 	// Store holds the snapshots of the job named Job. If it is nil, the state is computed from the topic alone.
 	Store *blob.Bucket
@@ -43,18 +43,18 @@ type WindowFollower struct {
 }
 
 // NewEmptyFollower returns a WindowFollower at the given position whose windows are empty. The argument merge is as Start.Merge.
-func (l *Log) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge bool) *WindowFollower {
+func (l *JobTopic) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge bool) *WindowFollower {
 	f := &WindowFollower{Cursor: l.Cursor(at, merge || l.spec.Train.Lanes > 0 || !l.own), plan: plan}
 	for p := range at {
 		if p == 0 || !f.merged {
-			f.Pages = append(f.Pages, plan.Pages())
+			f.Pages = append(f.Pages, plan.NewPages())
 		}
 	}
 	return f
 }
 
 // RestoreFollower returns a WindowFollower at a position from which the windows of plan become complete by start.At.
-func (l *Log) RestoreFollower(ctx context.Context, plan *windowed.Plan, start Start) (*WindowFollower, error) {
+func (l *JobTopic) RestoreFollower(ctx context.Context, plan *windowed.Plan, start Start) (*WindowFollower, error) {
 	f := l.NewEmptyFollower(plan, nil, start.Merge)
 	if start.Store != nil && l.own {
 		past, err := ReadWindowsFromSnapshot(ctx, start.Store, start.Job, plan, l.spec.Train.Lanes > 0, start.At)
@@ -75,9 +75,9 @@ func (l *Log) RestoreFollower(ctx context.Context, plan *windowed.Plan, start St
 	return f, f.Resume(ctx, l, start)
 }
 
-// Resume continues with a newly opened Log of the same topic. It adds the partitions that f does not have yet, as
+// Resume continues with a newly opened JobTopic of the same topic. It adds the partitions that f does not have yet, as
 // Restore would, and skips the rows that the topic has dropped.
-func (f *WindowFollower) Resume(ctx context.Context, l *Log, start Start) error {
+func (f *WindowFollower) Resume(ctx context.Context, l *JobTopic, start Start) error {
 	f.log = l
 	at := l.Info.Next
 	if start.At != nil {
@@ -87,21 +87,21 @@ func (f *WindowFollower) Resume(ctx context.Context, l *Log, start Start) error 
 	copy(first, l.Info.First)
 	floor, least := first, at
 	if start.MostRows > 0 {
-		floor = OffsetsRowsEarlier(first, at, start.MostRows)
+		floor = MoveOffsetsBack(first, at, start.MostRows)
 	}
 	if start.Live {
-		least = OffsetsRowsEarlier(first, at, liveRows)
+		least = MoveOffsetsBack(first, at, liveRows)
 	}
 	for p := len(f.Next); p < len(at); p++ {
 		from := at[p]
 		if p < l.Info.Partitions {
 			var err error
-			if from, err = l.BackfillStart(ctx, f.plan, p, floor[p], min(at[p], l.Info.Next[p])); err != nil {
+			if from, err = l.WindowBackfillOffset(ctx, f.plan, p, floor[p], min(at[p], l.Info.Next[p])); err != nil {
 				return err
 			}
 		}
 		if start.Live {
-			appended, err := l.Topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.Longest()-l.PipeLookback()-l.spec.Time.MaxOutOfOrder))
+			appended, err := l.Topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.MaxLookbackTime()-l.UpstreamPipeLookback()-l.spec.Time.MaxOutOfOrder))
 			if err != nil {
 				return err
 			}
@@ -109,7 +109,7 @@ func (f *WindowFollower) Resume(ctx context.Context, l *Log, start Start) error 
 		}
 		f.Next, f.Incomplete = append(f.Next, from), f.Incomplete || from > 0 && from == first[p]
 		if len(f.Pages) == 0 || !f.merged {
-			f.Pages = append(f.Pages, f.plan.Pages())
+			f.Pages = append(f.Pages, f.plan.NewPages())
 		}
 	}
 	for p := range f.Next {
@@ -121,17 +121,17 @@ func (f *WindowFollower) Resume(ctx context.Context, l *Log, start Start) error 
 }
 
 // Add adds a piece that Read has returned to the windows.
-func (f *WindowFollower) Add(p LogBatch) error {
+func (f *WindowFollower) Add(p TopicBatch) error {
 	switch {
 	case f.merged:
-		return f.plan.Note(f.Pages[0], p.Rows)
+		return f.plan.AddRowsToPages(f.Pages[0], p.Rows)
 	case p.Span == nil:
-		return f.plan.Note(f.Pages[p.Partition], p.Rows)
+		return f.plan.AddRowsToPages(f.Pages[p.Partition], p.Rows)
 	}
 	parts, err := merged.Split(p.Batch, *p.Span)
 	for _, part := range parts {
 		if err == nil {
-			err = f.plan.Note(f.Pages[part.Partition], part.Rows)
+			err = f.plan.AddRowsToPages(f.Pages[part.Partition], part.Rows)
 		}
 		part.Rows.Release()
 	}

@@ -13,37 +13,37 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// A Log is an open topic as one job reads it, with its bounds and schema at one moment. It is not safe for
+// A JobTopic is an open topic as one job reads it, with its bounds and schema at one moment. It is not safe for
 // concurrent use.
-type Log struct {
+type JobTopic struct {
 	Topic source.Topic
 	Info  source.Info
 
 	spec  *tidemill.Spec
-	own   bool         // whether the topic is the one that the job trains on
-	kafka bool         // whether the topic is in Kafka
-	route *route.Route // the pipes between the topic and the job's own; nil if there are none
+	own   bool                    // whether the topic is the one that the job trains on
+	kafka bool                    // whether the topic is in Kafka
+	route *route.CompiledPipeline // the pipes between the topic and the job's own; nil if there are none
 
-	probes map[logPosition]int64 // the event times that Seek has read
+	probes map[topicPosition]int64 // the event times that Seek has read
 }
 
-// NewLog returns the Log of the open topic that a job trains on.
-func NewLog(topic source.Topic, info source.Info, s *tidemill.Spec) *Log {
-	return &Log{Topic: topic, Info: info, spec: s, own: true, kafka: s.Stream.Kafka != nil}
+// NewJobTopic returns the JobTopic of the open topic that a job trains on.
+func NewJobTopic(topic source.Topic, info source.Info, s *tidemill.Spec) *JobTopic {
+	return &JobTopic{Topic: topic, Info: info, spec: s, own: true, kafka: s.Stream.Kafka != nil}
 }
 
-// Open opens the topic that a job trains on. The caller closes Log.Topic.
-func Open(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*Log, error) {
-	return open(ctx, stream, s, &s.Stream, true)
+// Open opens the topic that a job trains on. The caller closes JobTopic.Topic.
+func Open(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*JobTopic, error) {
+	return openJobTopic(ctx, stream, s, &s.Stream, true)
 }
 
 // OpenTopicByName opens a topic by name: the job's own, which may be in Kafka, or another one of the stream. The caller
-// closes Log.Topic.
-func OpenTopicByName(ctx context.Context, stream source.Stream, s *tidemill.Spec, name string) (*Log, error) {
+// closes JobTopic.Topic.
+func OpenTopicByName(ctx context.Context, stream source.Stream, s *tidemill.Spec, name string) (*JobTopic, error) {
 	if name == s.Stream.Topic {
 		return Open(ctx, stream, s)
 	}
-	return open(ctx, stream, s, &tidemill.StreamSpec{Topic: name}, false)
+	return openJobTopic(ctx, stream, s, &tidemill.StreamSpec{Topic: name}, false)
 }
 
 // HasSeparateEventTopic reports whether replicas compute a job's windows from another topic than the job's own.
@@ -52,16 +52,16 @@ func HasSeparateEventTopic(s *tidemill.Spec) bool {
 }
 
 // OpenEventTopic opens the topic from which replicas compute a job's windows, apart from those over the label. The caller
-// closes Log.Topic.
-func OpenEventTopic(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*Log, error) {
+// closes JobTopic.Topic.
+func OpenEventTopic(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*JobTopic, error) {
 	if !HasSeparateEventTopic(s) {
 		return Open(ctx, stream, s)
 	}
 	pipes := s.Stream.Pipes
 	if len(pipes) == 0 {
-		return open(ctx, stream, s, &tidemill.StreamSpec{Topic: s.Stream.Follow, Kafka: s.Stream.Kafka}, false)
+		return openJobTopic(ctx, stream, s, &tidemill.StreamSpec{Topic: s.Stream.Follow, Kafka: s.Stream.Kafka}, false)
 	}
-	l, err := open(ctx, stream, s, &tidemill.StreamSpec{Topic: pipes[0].Topic, Kafka: pipes[0].Kafka}, false)
+	l, err := openJobTopic(ctx, stream, s, &tidemill.StreamSpec{Topic: pipes[0].Topic, Kafka: pipes[0].Kafka}, false)
 	if err != nil {
 		return nil, err
 	}
@@ -72,8 +72,8 @@ func OpenEventTopic(ctx context.Context, stream source.Stream, s *tidemill.Spec)
 	return l, nil
 }
 
-func open(ctx context.Context, stream source.Stream, s *tidemill.Spec, at *tidemill.StreamSpec, own bool) (*Log, error) {
-	topic, err := source.OpenSpec(ctx, stream, at)
+func openJobTopic(ctx context.Context, stream source.Stream, s *tidemill.Spec, at *tidemill.StreamSpec, own bool) (*JobTopic, error) {
+	topic, err := source.OpenSpecTopic(ctx, stream, at)
 	if err != nil {
 		return nil, err
 	}
@@ -82,17 +82,17 @@ func open(ctx context.Context, stream source.Stream, s *tidemill.Spec, at *tidem
 		topic.Close()
 		return nil, err
 	}
-	return &Log{Topic: topic, Info: info, spec: s, own: own, kafka: at.Kafka != nil}, nil
+	return &JobTopic{Topic: topic, Info: info, spec: s, own: own, kafka: at.Kafka != nil}, nil
 }
 
 // IsTrainingTopic reports whether the topic is the one that the job trains on.
-func (l *Log) IsTrainingTopic() bool { return l.own }
+func (l *JobTopic) IsTrainingTopic() bool { return l.own }
 
 // InKafka reports whether the topic is in Kafka, and not in the cluster's stream.
-func (l *Log) InKafka() bool { return l.kafka }
+func (l *JobTopic) InKafka() bool { return l.kafka }
 
 // Schema returns the schema of the rows that a Cursor returns.
-func (l *Log) Schema() *arrow.Schema {
+func (l *JobTopic) Schema() *arrow.Schema {
 	if l.route != nil {
 		return l.route.Schema()
 	}
@@ -101,23 +101,23 @@ func (l *Log) Schema() *arrow.Schema {
 
 // EventTimeReader returns the reader of the event times in the topic's stored rows, or nil if plan needs none or they are not
 // known.
-func (l *Log) EventTimeReader(plan *windowed.Plan) *feature.Clock {
-	if l.route != nil && plan.Timed() {
+func (l *JobTopic) EventTimeReader(plan *windowed.Plan) *feature.EventTimeReader {
+	if l.route != nil && plan.NeedsEventTime() {
 		return l.route.EventTimeReader(l.spec.Time, l.Info.Schema)
 	}
-	return plan.Clock()
+	return plan.EventTimeReader()
 }
 
-// PipeLookback returns how far the pipes between the topic and the job's own look back in event time.
-func (l *Log) PipeLookback() time.Duration {
+// UpstreamPipeLookback returns how far the pipes between the topic and the job's own look back in event time.
+func (l *JobTopic) UpstreamPipeLookback() time.Duration {
 	if l.route != nil {
-		return l.route.Lookback()
+		return l.route.LookbackDuration()
 	}
 	return 0
 }
 
-// ClampCut returns the cut nearest to c that lies within the rows that the topic holds.
-func (l *Log) ClampCut(c tidemill.Cut) tidemill.Cut {
+// ClampCutToStoredRows returns the cut nearest to c that lies within the rows that the topic holds.
+func (l *JobTopic) ClampCutToStoredRows(c tidemill.Cut) tidemill.Cut {
 	out := l.Info.First.Clone()
 	for p := range min(len(c), len(out)) {
 		out[p] = max(out[p], min(c[p], l.Info.Next[p]))
@@ -125,9 +125,9 @@ func (l *Log) ClampCut(c tidemill.Cut) tidemill.Cut {
 	return out
 }
 
-// OffsetsRowsEarlier returns the offsets that lie about n rows before the given ones, but not before first. Each partition moves
+// MoveOffsetsBack returns the offsets that lie about n rows before the given ones, but not before first. Each partition moves
 // back by the same fraction of its rows.
-func OffsetsRowsEarlier(first, from tidemill.Cut, n int64) tidemill.Cut {
+func MoveOffsetsBack(first, from tidemill.Cut, n int64) tidemill.Cut {
 	out, held := from.Clone(), int64(0)
 	for p := range out {
 		held += max(0, from[p]-first[p])

@@ -62,7 +62,7 @@ func hasAggregates(m *snapshot.Manifest, plan *windowed.Plan) bool {
 	if err != nil {
 		return false
 	}
-	lacks, _ := plan.Lacks(was)
+	lacks, _ := plan.ColumnsNeedingBackfill(was)
 	return len(lacks) == 0
 }
 
@@ -74,7 +74,7 @@ func isSnapshotLost(err error) bool {
 func readWindowSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidemill.Cut, plan *windowed.Plan) (*WindowSnapshot, error) {
 	r := windowPageSink{m: m, past: &WindowSnapshot{Cut: cut}}
 	for range cut {
-		pages := plan.Pages()
+		pages := plan.NewPages()
 		pages.WholeSums = m.Format == snapshot.WholeSumsFormat
 		r.past.Pages = append(r.past.Pages, pages)
 		if m.Spec.Train.Lanes > 0 {
@@ -94,14 +94,14 @@ func readWindowSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot.Manifes
 	return r.past, snapshot.ReadParts(ctx, b, parts, m.Layout, nil, &r)
 }
 
-// windowPageSink is a snapshot.Sink that extracts the pages of windowed aggregates.
+// windowPageSink is a snapshot.StateSink that extracts the pages of windowed aggregates.
 type windowPageSink struct {
 	m      *snapshot.Manifest
 	past   *WindowSnapshot
 	tables []int // maps each table of the snapshot's layout to a table of the plan; -1 if it holds no pages
 }
 
-// Rows implements snapshot.Sink.
+// Rows implements snapshot.StateSink.
 func (r *windowPageSink) Rows(_, table int, ids []uint64, rows []float32) error {
 	t := r.m.Layout.Tables[table]
 	width := t.Width()
@@ -119,8 +119,8 @@ func (r *windowPageSink) Rows(_, table int, ids []uint64, rows []float32) error 
 	return nil
 }
 
-// Block implements snapshot.Sink.
+// Block implements snapshot.StateSink.
 func (r *windowPageSink) Block(int, snapshot.Block) error { return nil }
 
-// Aux implements snapshot.Sink.
+// Aux implements snapshot.StateSink.
 func (r *windowPageSink) Aux(int, string, []byte) error { return nil }

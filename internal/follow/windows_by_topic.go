@@ -17,9 +17,9 @@ type Part struct {
 	spec *tidemill.Spec
 }
 
-// SplitPlanByTopic splits the plan of a job by topic. The topic of events has no labels, so windows over the label always read
+// SplitWindowPlanByTopic splits the plan of a job by topic. The topic of events has no labels, so windows over the label always read
 // the job's own topic. If there are two parts, that one is the second.
-func SplitPlanByTopic(s *tidemill.Spec, plan *windowed.Plan) ([]Part, error) {
+func SplitWindowPlanByTopic(s *tidemill.Spec, plan *windowed.Plan) ([]Part, error) {
 	if !HasSeparateEventTopic(s) || plan.LabelColumns() == nil {
 		return []Part{{plan, !HasSeparateEventTopic(s), s}}, nil
 	}
@@ -33,8 +33,8 @@ func SplitPlanByTopic(s *tidemill.Spec, plan *windowed.Plan) ([]Part, error) {
 	return []Part{{others, false, s}, {overLabel, true, s}}, nil
 }
 
-// Open opens the part's topic. The caller closes Log.Topic.
-func (p Part) Open(ctx context.Context, stream source.Stream) (*Log, error) {
+// Open opens the part's topic. The caller closes JobTopic.Topic.
+func (p Part) Open(ctx context.Context, stream source.Stream) (*JobTopic, error) {
 	if p.Own {
 		return Open(ctx, stream, p.spec)
 	}

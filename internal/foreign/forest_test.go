@@ -46,7 +46,7 @@ func plainly(t *forest.Trees, at int32, x []float64) int32 {
 }
 
 // grow adds a random tree whose nodes use the given tests.
-func grow(r *rand.Rand, t *forest.Trees, depth int, tests []forest.SplitTest) int32 {
+func grow(r *rand.Rand, t *forest.Trees, depth int, tests []forest.SplitComparison) int32 {
 	at := int32(len(t.Nodes))
 	t.Nodes = append(t.Nodes, forest.Node{})
 	if depth == 0 || r.IntN(5) == 0 {
@@ -71,7 +71,7 @@ func TestWalksAsTestsSay(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 2))
 	for round := range 300 {
 		trees := &forest.Trees{Base: make([]float64, 1+r.IntN(3)), Sets: [][]uint64{{r.Uint64()}, {r.Uint64(), r.Uint64()}, {}}, Narrow: round%2 == 0}
-		tests := []forest.SplitTest{forest.AtMost, forest.Less, forest.AtLeast, forest.More}
+		tests := []forest.SplitComparison{forest.AtMost, forest.Less, forest.AtLeast, forest.More}
 		if round%3 == 0 {
 			tests = append(tests, forest.Equal, forest.Unequal, forest.OneOf, forest.ZeroMiss)
 		}

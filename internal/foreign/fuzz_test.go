@@ -37,7 +37,7 @@ func FuzzRead(f *testing.F) {
 		}
 		_ = m.Predict(make([]float64, rows*m.Outputs), in, rows)
 		_ = m.RawScores(make([]float64, rows), in, rows, m.Outputs-1)
-		if d := time.Since(began); d > 10*time.Second && testrun.IsLong() {
+		if d := time.Since(began); d > 10*time.Second && testrun.IsLongTier() {
 			t.Errorf("it took %v", d)
 		}
 	})

@@ -18,11 +18,11 @@ func stump(t *testing.T, names, ranges, lists string) *Model {
 // Stored imports keep the guesses of earlier releases, and new imports do not make these guesses.
 func TestFormerReading(t *testing.T) {
 	m := stump(t, "Column_1 Column_0", "[0:1] [0:1]", "null")
-	if m.Numbered || m.Inputs[0].Name != "Column_1" || m.LegacyInterpretation().Inputs[0].Name != "" {
-		t.Errorf("now %+v, formerly %+v", m.Inputs, m.LegacyInterpretation().Inputs)
+	if m.Numbered || m.Inputs[0].Name != "Column_1" || m.AsReadByOldReleases().Inputs[0].Name != "" {
+		t.Errorf("now %+v, formerly %+v", m.Inputs, m.AsReadByOldReleases().Inputs)
 	}
 	got := []float64{0}
-	if err := m.LegacyInterpretation().RawScores(got, []Values{{Numbers: got}, {Numbers: got}}, 1, 1); err != nil || got[0] != 1 {
+	if err := m.AsReadByOldReleases().RawScores(got, []Values{{Numbers: got}, {Numbers: got}}, 1, 1); err != nil || got[0] != 1 {
 		t.Errorf("the former model scores %v: %v", got, err)
 	}
 }
@@ -36,7 +36,7 @@ func TestListsFindTheirColumns(t *testing.T) {
 		"[0:2] [0:2] -1:0:1":        nil,
 		"[0.5:9] [-1:2] -1:0:1:2:3": nil,
 	} {
-		m, err := stump(t, "a b c", ranges, `[[5, 6, 7], [8, 9]]`).AssignCategoryLists(func(int, []string) Fit { return Fit{Can: true} })
+		m, err := stump(t, "a b c", ranges, `[[5, 6, 7], [8, 9]]`).MatchCategoriesToInputs(func(int, []string) Fit { return Fit{Can: true} })
 		var got []int
 		for i := 0; err == nil && i < len(m.Inputs); i++ {
 			if m.Inputs[i].Categories != nil {

@@ -64,13 +64,13 @@ func readLightGBM(text string) (*Model, error) {
 	for i, name := range strings.FieldsFunc(whole["feature_names"], func(r rune) bool { return r == ' ' }) {
 		m.Inputs = append(m.Inputs, Input{Name: name, Categorical: i < len(m.ranges) && m.ranges[i] != "none" && m.ranges[i][0] != '['})
 	}
-	m.Numbered = hasNumberedInputs(m.Inputs, "Column_")
-	if settled, err := m.bestListAssignment(func(i int, _ []string) Fit { return Fit{Can: true, Must: m.Inputs[i].Categorical} }); err == nil {
+	m.Numbered = hasNumberedInputNames(m.Inputs, "Column_")
+	if settled, err := m.bestCategoryMatching(func(i int, _ []string) Fit { return Fit{Can: true, Must: m.Inputs[i].Categorical} }); err == nil {
 		// This assignment of category lists to inputs is provisional, for callers without a topic. Settle may correct
 		// it.
 		m.Inputs = settled.Inputs
 	}
-	return m.withPredictor(t)
+	return m.setPredictor(t)
 }
 
 // parseKeyValues parses lines of the form KEY=VALUE or KEY into a map.
@@ -177,7 +177,7 @@ func parseLightGBMTree(to *forest.Trees, tree map[string]string, output int32) e
 		d := forest.Node{Split: splits[i], Column: columns[i], Left: node(left[i]), Right: node(right[i]), MissingLeft: kinds[i]&2 != 0, Test: forest.AtMost}
 		switch missing := kinds[i] >> 2 & 3; {
 		case kinds[i]&1 != 0: // this is a categorical split
-			set, err := categorySet(splits[i], bounds, words)
+			set, err := decodeCategoryBitmap(splits[i], bounds, words)
 			if err != nil {
 				return err
 			}
@@ -199,9 +199,9 @@ func parseLightGBMTree(to *forest.Trees, tree map[string]string, output int32) e
 	return nil
 }
 
-// categorySet returns category set k of a tree. The file stores it as a bitmap in the 32-bit words
+// decodeCategoryBitmap returns category set k of a tree. The file stores it as a bitmap in the 32-bit words
 // words[bounds[k]:bounds[k+1]].
-func categorySet(k float64, bounds, words []int32) ([]uint64, error) {
+func decodeCategoryBitmap(k float64, bounds, words []int32) ([]uint64, error) {
 	i := int(k)
 	if !(k >= 0) || k >= float64(len(bounds)-1) || bounds[i] < 0 || bounds[i+1] < bounds[i] || int(bounds[i+1]) > len(words) {
 		return nil, fmt.Errorf("category set %v does not exist", k)

@@ -70,7 +70,7 @@ type Model struct {
 	// Unsupported is the reason why new jobs and imports must refuse the model, or nil.
 	Unsupported error
 
-	former *Model   // legacy interpretation of the file; see LegacyInterpretation
+	former *Model   // legacy interpretation of the file; see AsReadByOldReleases
 	owner  *Model   // If this Model is a copy, owner is the original. The reference keeps the original in the cache that CachedModel reads.
 	ranges []string // value range of each input, from LightGBM's feature_infos
 
@@ -103,7 +103,7 @@ const MaxBytes = 512 << 20
 // instructions.
 func IsModelFile(data []byte) bool {
 	// an ONNX file begins with field 1, a small version number
-	return len(data) > 1 && (isLightGBM(data) || data[0] == '{' || data[0] == 0x08 && data[1] < 0x20 || unsupportedFormat(data) != nil)
+	return len(data) > 1 && (isLightGBM(data) || data[0] == '{' || data[0] == 0x08 && data[1] < 0x20 || unsupportedFormatError(data) != nil)
 }
 
 func isLightGBM(data []byte) bool {
@@ -115,7 +115,7 @@ func Read(data []byte) (m *Model, err error) {
 	if len(data) > MaxBytes {
 		return nil, tidemill.Invalid("the model file has %d bytes", fmt.Sprintf("the limit is %d MiB", MaxBytes>>20), len(data))
 	}
-	if err := unsupportedFormat(data); err != nil {
+	if err := unsupportedFormatError(data); err != nil {
 		return nil, err
 	}
 	defer func() { // a damaged file that slips past the checks must not crash the process
@@ -137,11 +137,11 @@ func Read(data []byte) (m *Model, err error) {
 	return m, nil
 }
 
-// withPredictor sets c as the implementation of m, and returns m.
-func (m *Model) withPredictor(c predictor) (*Model, error) {
+// setPredictor sets c as the implementation of m, and returns m.
+func (m *Model) setPredictor(c predictor) (*Model, error) {
 	m.compute = c
 	if m.former != nil && m.former.compute == nil {
-		_, _ = m.former.withPredictor(c)
+		_, _ = m.former.setPredictor(c)
 	}
 	if t, ok := c.(*treeModel); ok {
 		for len(m.Inputs) < t.forest.Width() {
@@ -220,8 +220,8 @@ func logOdds(p float64) float64 {
 	return kernel.Log(p / (1 - p))
 }
 
-// hasNumberedInputs reports whether the inputs are called PREFIX0, PREFIX1 and so on.
-func hasNumberedInputs(inputs []Input, prefix string) bool {
+// hasNumberedInputNames reports whether the inputs are called PREFIX0, PREFIX1 and so on.
+func hasNumberedInputNames(inputs []Input, prefix string) bool {
 	for i := range inputs {
 		if inputs[i].Name != prefix+strconv.Itoa(i) {
 			return false

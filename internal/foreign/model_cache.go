@@ -70,8 +70,8 @@ func LoadCached(sum string, read func() ([]byte, error)) (*Model, error) {
 	return m, nil
 }
 
-// CacheSpecModels caches the models that the computed columns of s use. read returns a stored file by its SHA-256.
-func CacheSpecModels(ctx context.Context, s *tidemill.Spec, read func(ctx context.Context, sum string) ([]byte, error)) error {
+// CacheModelsUsedBySpec caches the models that the computed columns of s use. read returns a stored file by its SHA-256.
+func CacheModelsUsedBySpec(ctx context.Context, s *tidemill.Spec, read func(ctx context.Context, sum string) ([]byte, error)) error {
 	for name, sum := range s.Files {
 		if _, err := LoadCached(sum, func() ([]byte, error) { return read(ctx, sum) }); err != nil {
 			return fmt.Errorf("model file %s: %w", name, err)

@@ -38,13 +38,13 @@ func readONNX(data []byte) (*Model, error) {
 	m.Unsupported, m.MayLackLink = g.Unsupported, g.Metadata[treesKey] == ""
 	switch {
 	case g.Metadata[treesKey] != "":
-		return m.attachTreeModel(g, g.Metadata[treesKey])
+		return m.chainGraphToTreeModel(g, g.Metadata[treesKey])
 	case g.Unbounded && g.Probabilities: // the outputs are a classifier's margins, or probabilities that do not add up to 1
 		m.Predicts, m.Outputs, c = Number, g.Outputs, &onnxModel{graph: g}
 	case g.Network:
 		m.Scale = Logits
 	}
-	return m.withPredictor(c)
+	return m.setPredictor(c)
 }
 
 // treesKey names the entry in an ONNX file's metadata that holds a LightGBM or XGBoost model as text. That model takes
@@ -57,9 +57,9 @@ type preprocessedTreeModel struct {
 	trees predictor
 }
 
-// attachTreeModel makes m a two-stage model: the ONNX graph g preprocesses the columns, and the LightGBM or XGBoost model in
+// chainGraphToTreeModel makes m a two-stage model: the ONNX graph g preprocesses the columns, and the LightGBM or XGBoost model in
 // file predicts from the graph's outputs.
-func (m *Model) attachTreeModel(g *onnx.Graph, file string) (*Model, error) {
+func (m *Model) chainGraphToTreeModel(g *onnx.Graph, file string) (*Model, error) {
 	if !isLightGBM([]byte(file)) && file[0] != '{' {
 		return nil, fmt.Errorf("%s does not hold a LightGBM or XGBoost model", treesKey)
 	}
@@ -71,7 +71,7 @@ func (m *Model) attachTreeModel(g *onnx.Graph, file string) (*Model, error) {
 		return nil, fmt.Errorf("the graph outputs %d columns, but the trees after it read %d", g.Outputs, len(t.Inputs))
 	}
 	m.Predicts, m.Outputs, m.Scale, m.OneVersusRest, m.Classes = t.Predicts, t.Outputs, t.Scale, t.OneVersusRest, nil
-	return m.withPredictor(&preprocessedTreeModel{g, t.compute})
+	return m.setPredictor(&preprocessedTreeModel{g, t.compute})
 }
 
 func (p *preprocessedTreeModel) preprocess(in []Values, n int) ([]Values, error) {

@@ -19,21 +19,21 @@ type Fit struct{ Can, Must bool }
 // ErrLists means that the category lists of a LightGBM file cannot be matched to its columns unambiguously.
 var ErrLists = errors.New("the file lists the values of pandas categories, and it is not clear to which columns they belong")
 
-// AssignCategoryLists returns m with each category list assigned to its input. Models from libraries other than LightGBM are
+// MatchCategoriesToInputs returns m with each category list assigned to its input. Models from libraries other than LightGBM are
 // returned unchanged.
-func (m *Model) AssignCategoryLists(fit func(i int, categories []string) Fit) (*Model, error) {
+func (m *Model) MatchCategoriesToInputs(fit func(i int, categories []string) Fit) (*Model, error) {
 	switch {
 	case len(m.lists) == 0:
 		return m, nil
 	case m.former == nil:
 		return m.finishLegacyInterpretation(func(i int) bool { return fit(i, nil).Must })
 	}
-	return m.bestListAssignment(fit)
+	return m.bestCategoryMatching(fit)
 }
 
-// bestListAssignment finds the best assignment of the category lists to the inputs, by dynamic programming. It fails unless the
+// bestCategoryMatching finds the best assignment of the category lists to the inputs, by dynamic programming. It fails unless the
 // best assignment is unique.
-func (m *Model) bestListAssignment(fit func(i int, categories []string) Fit) (*Model, error) {
+func (m *Model) bestCategoryMatching(fit func(i int, categories []string) Fit) (*Model, error) {
 	type choice struct {
 		input  int
 		before *choice
@@ -49,7 +49,7 @@ func (m *Model) bestListAssignment(fit func(i int, categories []string) Fit) (*M
 	best := make([]state, len(m.lists)+1) // best partial assignment, indexed by the number of lists assigned so far
 	best[0].ways = 1
 	for i := range m.Inputs {
-		must, evidence := fit(i, nil).Must, m.listOwnerScorer(i)
+		must, evidence := fit(i, nil).Must, m.categoryMatchScorer(i)
 		for k := min(i+1, len(m.lists)); k >= max(0, i-spare); k-- {
 			if must {
 				best[k] = state{}
@@ -83,9 +83,9 @@ func (m *Model) bestListAssignment(fit func(i int, categories []string) Fit) (*M
 	return &s, nil
 }
 
-// listOwnerScorer returns a function that rates input i as the owner of a list of n categories. The function returns a score
+// categoryMatchScorer returns a function that rates input i as the owner of a list of n categories. The function returns a score
 // for the match, and whether the input's training values can be codes of n categories at all.
-func (m *Model) listOwnerScorer(i int) func(n int) (gain int, possible bool) {
+func (m *Model) categoryMatchScorer(i int) func(n int) (gain int, possible bool) {
 	if i >= len(m.ranges) || m.ranges[i] == "none" {
 		return func(int) (int, bool) { return 0, true }
 	}

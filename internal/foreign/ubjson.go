@@ -54,8 +54,8 @@ func (u *ubjson) take(n int) ([]byte, error) {
 	return b, nil
 }
 
-// numberWidth returns the size in bytes of a number of type t, or 0 if t is not a numeric type.
-func numberWidth(t byte) int {
+// ubjsonNumberSize returns the size in bytes of a number of type t, or 0 if t is not a numeric type.
+func ubjsonNumberSize(t byte) int {
 	switch t {
 	case 'i', 'U':
 		return 1
@@ -69,8 +69,8 @@ func numberWidth(t byte) int {
 	return 0
 }
 
-// decodeNumber decodes a number of type t. whole reports whether t is an integer type.
-func decodeNumber(t byte, b []byte) (f float64, i int64, whole bool) {
+// decodeUBJSONNumber decodes a number of type t. whole reports whether t is an integer type.
+func decodeUBJSONNumber(t byte, b []byte) (f float64, i int64, whole bool) {
 	switch t {
 	case 'i':
 		i = int64(int8(b[0]))
@@ -94,12 +94,12 @@ func (u *ubjson) value(t byte, depth int) (any, error) {
 	if u.values--; u.values < 0 || depth > maxDepth {
 		return nil, errors.New("it has more values than bytes, or is nested too deeply")
 	}
-	if w := numberWidth(t); w > 0 {
+	if w := ubjsonNumberSize(t); w > 0 {
 		b, err := u.take(w)
 		if err != nil {
 			return nil, err
 		}
-		if f, i, whole := decodeNumber(t, b); !whole {
+		if f, i, whole := decodeUBJSONNumber(t, b); !whole {
 			return f, nil
 		} else {
 			return i, nil
@@ -130,7 +130,7 @@ func (u *ubjson) length() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	w := numberWidth(t)
+	w := ubjsonNumberSize(t)
 	if w == 0 || t == 'd' || t == 'D' {
 		return 0, fmt.Errorf("invalid type %q for a length", t)
 	}
@@ -138,7 +138,7 @@ func (u *ubjson) length() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if _, n, _ := decodeNumber(t, b); n >= 0 && n <= int64(len(u.b)) {
+	if _, n, _ := decodeUBJSONNumber(t, b); n >= 0 && n <= int64(len(u.b)) {
 		return int(n), nil
 	}
 	return 0, errShort
@@ -187,14 +187,14 @@ func (u *ubjson) array(depth int) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if w := numberWidth(t); w > 0 && t != 'L' {
+	if w := ubjsonNumberSize(t); w > 0 && t != 'L' {
 		b, err := u.take(w * count)
 		if err != nil {
 			return nil, err
 		}
 		out := make([]float64, count)
 		for i := range out {
-			out[i], _, _ = decodeNumber(t, b[i*w:])
+			out[i], _, _ = decodeUBJSONNumber(t, b[i*w:])
 		}
 		return out, nil
 	}

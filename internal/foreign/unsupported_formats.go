@@ -6,10 +6,10 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// unsupportedFormat returns an error if data is a model in a known but unsupported format, and otherwise nil. Users
+// unsupportedFormatError returns an error if data is a model in a known but unsupported format, and otherwise nil. Users
 // often save models in their library's default format, so the error gives the line of Python that exports a supported
 // one.
-func unsupportedFormat(data []byte) error {
+func unsupportedFormatError(data []byte) error {
 	const (
 		scikit  = "write open('model.onnx', 'wb').write(skl2onnx.to_onnx(model, X[:1]).SerializeToString()); for LightGBM model.booster_.save_model('model.txt'), for XGBoost model.save_model('model.json')"
 		torch   = "write torch.onnx.export(model, (x,), 'model.onnx', dynamic_shapes=({0: torch.export.Dim('n')},), external_data=False)"

@@ -54,7 +54,7 @@ func readXGBoost(data []byte) (*Model, error) {
 	if r.trees.Base, err = applyXGBoostObjective(m, t, learner.at("objective").at("name").text(), param.at("base_score")); err != nil {
 		return nil, err
 	}
-	if err := r.read(booster.at("model"), outputs, bestRoundCount(learner.at("attributes"))); err != nil {
+	if err := r.read(booster.at("model"), outputs, boostingRoundsToUse(learner.at("attributes"))); err != nil {
 		return nil, err
 	}
 	if t.forest, err = forest.New(r.trees); err != nil {
@@ -64,7 +64,7 @@ func readXGBoost(data []byte) (*Model, error) {
 		return nil, err
 	}
 	m.saveLegacyInterpretation("f")
-	m.Numbered = len(m.Inputs) > 0 && hasNumberedInputs(m.Inputs, "f")
+	m.Numbered = len(m.Inputs) > 0 && hasNumberedInputNames(m.Inputs, "f")
 	for len(m.Inputs) < min(forest.MaxColumns, param.at("num_feature").nonNegativeInt()) {
 		m.Inputs = append(m.Inputs, Input{})
 	}
@@ -73,7 +73,7 @@ func readXGBoost(data []byte) (*Model, error) {
 		m.Inputs[i].Uncoded = m.Inputs[i].Categorical && cats.v == nil
 	}
 	rereadLargeIntCategories(m, cats, data)
-	return m.withPredictor(t)
+	return m.setPredictor(t)
 }
 
 // rereadLargeIntCategories rereads the integer categories that are too large for a float64 to hold exactly.
@@ -136,9 +136,9 @@ func replaceNonFiniteLiterals(data []byte) []byte {
 	return out
 }
 
-// bestRoundCount returns the number of boosting rounds to use for predictions, or 0 for all. A model from the scikit-learn API
+// boostingRoundsToUse returns the number of boosting rounds to use for predictions, or 0 for all. A model from the scikit-learn API
 // that stopped early uses the rounds up to its best one. A plain Booster uses all.
-func bestRoundCount(attributes jsonValue) int {
+func boostingRoundsToUse(attributes jsonValue) int {
 	if attributes.at("scikit_learn").v == nil || attributes.at("best_iteration").v == nil {
 		return 0
 	}

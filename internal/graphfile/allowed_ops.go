@@ -12,33 +12,33 @@ import (
 var opsText string
 
 // ops returns the table of ops.txt, which is parsed at first use.
-var ops = sync.OnceValue(func() opTable { return parseOps(opsText) })
+var ops = sync.OnceValue(func() opTable { return parseOpTable(opsText) })
 
 // opTable lists the ops that a graph may use, and the reasons for refusing others.
 type opTable struct {
 	allowed map[string]opSignature
-	refused []opRefusal // reasons for refusing ops; the first match applies
+	refused []opRefusalRule // reasons for refusing ops; the first match applies
 }
 
 // opSignature describes an op as in TensorFlow's op registry.
 type opSignature struct {
-	in, out []arg
-	attrs   []attribute
+	in, out []opArg
+	attrs   []opAttribute
 }
 
-// An arg describes an input or output of an op. Its type is either fixed or read from an attribute of the op.
+// An opArg describes an input or output of an op. Its type is either fixed or read from an attribute of the op.
 //
 // The three string fields name attributes of the op, or are empty. arg.attr names the attribute that holds the type.
 // arg.list names one that holds a list of types, one per tensor. arg.number names one that holds the number of tensors.
-type arg struct {
+type opArg struct {
 	fixed  uint64
 	attr   string
 	list   string
 	number string
 }
 
-// attribute is one attribute of an op.
-type attribute struct {
+// opAttribute is one attribute of an op.
+type opAttribute struct {
 	name     string
 	kind     string
 	optional bool        // true if the attribute may be omitted; the next field then holds its default
@@ -49,26 +49,26 @@ type attribute struct {
 	texts    []string    // allowed values of a string attribute; nil allows any
 }
 
-// A opRefusal holds the reason and the remedy for refusing ops whose name contains one of parts.
-type opRefusal struct {
+// A opRefusalRule holds the reason and the remedy for refusing ops whose name contains one of parts.
+type opRefusalRule struct {
 	parts        []string
 	what, remedy string
 }
 
-// parseOps reads the table that python/scripts/graph_ops.py writes. A line is a # comment or one of
+// parseOpTable reads the table that python/scripts/graph_ops.py writes. A line is a # comment or one of
 //
 //	OP (INPUT,…) (OUTPUT,…) ATTRIBUTE …
 //	refuse PART … | REASON | REMEDY
 //
 // The table is part of the program, so a malformed line panics.
-func parseOps(text string) opTable {
+func parseOpTable(text string) opTable {
 	t := opTable{allowed: map[string]opSignature{}}
 	for line := range strings.Lines(text) {
 		switch words := strings.Fields(line); words[0] {
 		case "#":
 		case "refuse":
 			cells := strings.Split(strings.Join(words[1:], " "), " | ")
-			t.refused = append(t.refused, opRefusal{strings.Fields(cells[0]), cells[1], cells[2]})
+			t.refused = append(t.refused, opRefusalRule{strings.Fields(cells[0]), cells[1], cells[2]})
 		default:
 			sig := opSignature{in: parseOpArgs(words[1]), out: parseOpArgs(words[2])}
 			for _, word := range words[3:] {
@@ -83,10 +83,10 @@ func parseOps(text string) opTable {
 // parseOpArgs reads a list of inputs or outputs. A number such as 3 is a tensor of that DataType. T is a tensor of the
 // type in attribute T. T... is one tensor for each type in attribute T. N*T repeats T as many times as attribute N
 // specifies.
-func parseOpArgs(list string) []arg {
-	var args []arg
+func parseOpArgs(list string) []opArg {
+	var args []opArg
 	for word := range strings.FieldsFuncSeq(strings.Trim(list, "()"), func(r rune) bool { return r == ',' }) {
-		var a arg
+		var a opArg
 		if number, rest, ok := strings.Cut(word, "*"); ok {
 			a.number, word = number, rest
 		}
@@ -104,7 +104,7 @@ func parseOpArgs(list string) []arg {
 
 // parseOpAttribute reads NAME:KIND, followed by any of :optional, :default=N, :least=N, :types=MASK
 // and :texts=A,B.
-func parseOpAttribute(word string) attribute {
+func parseOpAttribute(word string) opAttribute {
 	number := func(s string) int64 {
 		n, err := strconv.ParseInt(s, 0, 64)
 		if err != nil {
@@ -113,7 +113,7 @@ func parseOpAttribute(word string) attribute {
 		return n
 	}
 	parts := strings.Split(word, ":")
-	a := attribute{name: parts[0], kind: parts[1]}
+	a := opAttribute{name: parts[0], kind: parts[1]}
 	for _, part := range parts[2:] {
 		switch key, value, _ := strings.Cut(part, "="); key {
 		case "optional":

@@ -89,7 +89,7 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 			if at < 0 {
 				return nil, missingFeatureError(in, in.Feature, "ids", shape.FieldNames, shape.DenseNames)
 			}
-			if err := checkInputCapacity(in, features); err != nil {
+			if err := checkInputFitsAllIDs(in, features); err != nil {
 				return nil, err
 			}
 			b.Field[i] = at
@@ -168,8 +168,8 @@ func missingFeatureError(in *Input, name, want string, have, other []string) err
 	return tidemill.Invalid("the job has no feature %q, which the graph takes as %s", remedy, name, want)
 }
 
-// checkInputCapacity checks that an input can hold all the ids that its feature can have in one example.
-func checkInputCapacity(in *Input, features []tidemill.FeatureSpec) error {
+// checkInputFitsAllIDs checks that an input can hold all the ids that its feature can have in one example.
+func checkInputFitsAllIDs(in *Input, features []tidemill.FeatureSpec) error {
 	find := func(name string) int {
 		return slices.IndexFunc(features, func(f tidemill.FeatureSpec) bool { return f.Name == name })
 	}

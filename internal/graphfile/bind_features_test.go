@@ -104,14 +104,14 @@ func TestFitRefuses(t *testing.T) {
 func TestFitLists(t *testing.T) {
 	in := &Input{Kind: Rows, Feature: "tags", Shape: []int{-1, 20, 4}}
 	spec := []tidemill.FeatureSpec{{Name: "tags", MultiHot: &tidemill.MultiHot{Max: 20}}, {Name: "x"}, {Name: "y", Cross: []string{"x", "tags"}}}
-	if err := checkInputCapacity(in, spec); err != nil {
+	if err := checkInputFitsAllIDs(in, spec); err != nil {
 		t.Error(err)
 	}
 	spec[0].MultiHot.Max = 21
-	if err := checkInputCapacity(in, spec); err == nil || !strings.Contains(err.Error(), "takes 20") {
+	if err := checkInputFitsAllIDs(in, spec); err == nil || !strings.Contains(err.Error(), "takes 20") {
 		t.Errorf("error %v", err)
 	}
-	if err := checkInputCapacity(&Input{Kind: Rows, Feature: "y", Shape: []int{-1, 4}}, spec); err == nil || !strings.Contains(err.Error(), "crosses") {
+	if err := checkInputFitsAllIDs(&Input{Kind: Rows, Feature: "y", Shape: []int{-1, 4}}, spec); err == nil || !strings.Contains(err.Error(), "crosses") {
 		t.Errorf("error %v", err)
 	}
 }

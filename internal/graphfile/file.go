@@ -27,8 +27,8 @@ const (
 	entryParameters = "parameters.bin"
 )
 
-// HasHeader reports whether data begins like a graph file: a ZIP archive whose first entry is the manifest.
-func HasHeader(data []byte) bool {
+// LooksLikeGraphFile reports whether data begins like a graph file: a ZIP archive whose first entry is the manifest.
+func LooksLikeGraphFile(data []byte) bool {
 	return bytes.HasPrefix(data, []byte("PK\x03\x04")) && bytes.Contains(data[:min(len(data), 100)], []byte(entryManifest))
 }
 
@@ -63,7 +63,7 @@ func Decode(data []byte, name string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.verifyEntries(m, parts); err != nil {
+	if err := r.verifyEntryChecksums(m, parts); err != nil {
 		return nil, err
 	}
 	if err := r.checkManifestFields(m); err != nil {
@@ -164,8 +164,8 @@ func readVerifiedEntry(e *zip.File) ([]byte, error) {
 	return b, nil
 }
 
-// verifyEntries checks the other entries of the archive against the sizes and hashes in the manifest.
-func (r *fileValidator) verifyEntries(m *Manifest, parts map[string][]byte) error {
+// verifyEntryChecksums checks the other entries of the archive against the sizes and hashes in the manifest.
+func (r *fileValidator) verifyEntryChecksums(m *Manifest, parts map[string][]byte) error {
 	listed := map[string]bool{}
 	for _, p := range m.Parts {
 		b, ok := parts[p.Name]

@@ -31,7 +31,7 @@ func (r *fileValidator) readGraphDef(data []byte) (*graph, error) {
 	err := forEachField(data, func(f protoField) error {
 		switch f.Number {
 		case 1:
-			d, err := f.data()
+			d, err := f.bytes()
 			if err != nil {
 				return err
 			}

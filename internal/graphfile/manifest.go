@@ -37,22 +37,22 @@ const (
 
 // A Manifest describes the role of each tensor of a graph.
 type Manifest struct {
-	Format     int             `json:"format"`
-	Name       string          `json:"name"`
-	Made       WriterVersions  `json:"made"`
-	Parts      []Part          `json:"parts"`
-	Label      LabelType       `json:"label"`
-	Inputs     []Input         `json:"inputs"`
-	Tables     []Table         `json:"tables"`
-	Parameters []Parameter     `json:"parameters"`
-	Prediction Prediction      `json:"prediction"`
-	Loss       string          `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
-	Ops        []string        `json:"ops"`
-	Check      KerasComparison `json:"check"`
+	Format     int                `json:"format"`
+	Name       string             `json:"name"`
+	Made       ExporterVersions   `json:"made"`
+	Parts      []Part             `json:"parts"`
+	Label      LabelType          `json:"label"`
+	Inputs     []Input            `json:"inputs"`
+	Tables     []Table            `json:"tables"`
+	Parameters []Parameter        `json:"parameters"`
+	Prediction Prediction         `json:"prediction"`
+	Loss       string             `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
+	Ops        []string           `json:"ops"`
+	Check      DeviationFromKeras `json:"check"`
 }
 
-// WriterVersions holds the versions of the software that wrote a file.
-type WriterVersions struct {
+// ExporterVersions holds the versions of the software that wrote a file.
+type ExporterVersions struct {
 	Tidemill   string `json:"tidemill"`
 	Keras      string `json:"keras"`
 	TensorFlow string `json:"tensorflow"`
@@ -122,9 +122,9 @@ type Prediction struct {
 	Width  int    `json:"width"`
 }
 
-// KerasComparison holds the result of the exporter's comparison of the graph with Keras: the largest differences, relative to
+// DeviationFromKeras holds the result of the exporter's comparison of the graph with Keras: the largest differences, relative to
 // the largest value.
-type KerasComparison struct {
+type DeviationFromKeras struct {
 	Rows     int     `json:"rows"`
 	Loss     float64 `json:"loss"`
 	Gradient float64 `json:"gradient"`

@@ -23,13 +23,13 @@ const (
 type node struct {
 	name    string
 	op      string
-	inputs  []edge // data inputs, followed by control inputs
+	inputs  []nodeInput // data inputs, followed by control inputs
 	attrs   map[string]attrValue
 	outputs []uint64 // TensorFlow DataType of each output
 }
 
-// An edge is an input of a node. It refers to an output of another node, or has output -1 for a control dependency.
-type edge struct {
+// An nodeInput is an input of a node. It refers to an output of another node, or has output -1 for a control dependency.
+type nodeInput struct {
 	node   int
 	output int
 	name   string // name of the input as written in the GraphDef
@@ -44,14 +44,14 @@ type attrValue struct {
 	text  string
 	shape shape
 	known bool // true if the shape's rank is known
-	value tensorDescription
+	value tensorMetadata
 }
 
 // parseNode reads a NodeDef. Its inputs are not resolved yet.
 func parseNode(b []byte) (*node, error) {
 	n := &node{attrs: map[string]attrValue{}}
 	err := forEachField(b, func(f protoField) error {
-		d, err := f.data()
+		d, err := f.bytes()
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func parseNode(b []byte) (*node, error) {
 			if len(n.inputs) >= maxInputs {
 				return fmt.Errorf("it has more than %d inputs", maxInputs)
 			}
-			n.inputs = append(n.inputs, edge{name: string(d)})
+			n.inputs = append(n.inputs, nodeInput{name: string(d)})
 		case 4:
 			if len(d) > 0 {
 				return fmt.Errorf("it requests device %.100q", d)
@@ -84,7 +84,7 @@ func (n *node) parseAttr(b []byte) error {
 	var name string
 	var body []byte
 	err := forEachField(b, func(f protoField) error {
-		d, err := f.data()
+		d, err := f.bytes()
 		if err != nil {
 			return err
 		}
@@ -138,7 +138,7 @@ func parseAttrValue(b []byte) (attrValue, error) {
 			}
 			return nil
 		}
-		d, err := f.data()
+		d, err := f.bytes()
 		if err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func (v *attrValue) parseList(b []byte) error {
 		v.kind = kind
 		if f.Number == 2 || f.Number == 7 {
 			v.count++
-			_, err := f.data()
+			_, err := f.bytes()
 			return err
 		}
 		width := 0
@@ -242,7 +242,7 @@ func (n *node) checkAttrs(sig *opSignature) error {
 var fatal = map[string]string{"GatherV2": "batch_dims"}
 
 // check returns an error if v is not a valid value for attribute a.
-func (a *attribute) check(v attrValue) error {
+func (a *opAttribute) check(v attrValue) error {
 	list := strings.HasPrefix(a.kind, "list(")
 	switch {
 	case v.kind != a.kind && !(list && v.kind == "list"):
@@ -265,7 +265,7 @@ func (a *attribute) check(v attrValue) error {
 }
 
 // resolveArgTypes returns the type of each of args, resolved with n's attributes.
-func (n *node) resolveArgTypes(args []arg) ([]uint64, error) {
+func (n *node) resolveArgTypes(args []opArg) ([]uint64, error) {
 	var out []uint64
 	for _, a := range args {
 		switch {

@@ -55,8 +55,8 @@ func (f protoField) varint() (uint64, error) {
 	return f.Bits, nil
 }
 
-// data returns the field's bytes.
-func (f protoField) data() ([]byte, error) {
+// bytes returns the field's bytes.
+func (f protoField) bytes() ([]byte, error) {
 	if f.Kind != protowire.BytesType {
 		return nil, fmt.Errorf("field %d is not a text or message", f.Number)
 	}
@@ -115,7 +115,7 @@ func parseShape(b []byte, exact bool) (shape, error) {
 	err := forEachField(b, func(f protoField) error {
 		switch f.Number {
 		case 2:
-			d, err := f.data()
+			d, err := f.bytes()
 			if err != nil {
 				return err
 			}
@@ -127,7 +127,7 @@ func parseShape(b []byte, exact bool) (shape, error) {
 					size = int64(v)
 					return err
 				case 2: // the dimension's name is ignored
-					_, err := f.data()
+					_, err := f.bytes()
 					return err
 				}
 				return f.unknownFieldError()
@@ -177,8 +177,8 @@ func (s shape) elementCount(limit int64) (int64, bool) {
 	return n, n <= limit
 }
 
-// tensorDescription holds the type, shape and size of a TensorProto, without its values.
-type tensorDescription struct {
+// tensorMetadata holds the type, shape and size of a TensorProto, without its values.
+type tensorMetadata struct {
 	dtype uint64
 	shape shape
 	bytes int64 // size of the values once TensorFlow has materialized them
@@ -187,8 +187,8 @@ type tensorDescription struct {
 const maxConstant = 1 << 26 // limit on the number of values in one constant
 
 // parseTensor reads a numeric TensorProto, and checks that its values match its shape.
-func parseTensor(b []byte) (tensorDescription, error) {
-	c := tensorDescription{shape: shape{}}
+func parseTensor(b []byte) (tensorMetadata, error) {
+	c := tensorMetadata{shape: shape{}}
 	content, listed := int64(-1), int64(0)
 	list := uint64(0) // DataType of the typed value list that the message uses; 0 if it has none
 	err := forEachField(b, func(f protoField) error {
@@ -205,7 +205,7 @@ func parseTensor(b []byte) (tensorDescription, error) {
 			c.dtype = v
 			return err
 		case 2:
-			d, err := f.data()
+			d, err := f.bytes()
 			if err != nil {
 				return err
 			}
@@ -215,7 +215,7 @@ func parseTensor(b []byte) (tensorDescription, error) {
 			_, err := f.varint()
 			return err
 		case 4:
-			d, err := f.data()
+			d, err := f.bytes()
 			content = int64(len(d))
 			return err
 		case 5:
@@ -256,14 +256,14 @@ func parseTensor(b []byte) (tensorDescription, error) {
 		return c, fmt.Errorf("its shape %v of %s takes %d bytes, and it has %d", c.shape, typeName(c.dtype), c.bytes, content)
 	case content <= 0 && listed > n:
 		return c, fmt.Errorf("its shape %v takes %d values, and it has %d", c.shape, n, listed)
-	case listed > 0 && list != storageDataType(c.dtype):
+	case listed > 0 && list != tensorProtoListType(c.dtype):
 		return c, fmt.Errorf("its type is %s, but its values are listed as %s", typeName(c.dtype), typeName(list))
 	}
 	return c, nil
 }
 
-// storageDataType returns the DataType of the TensorProto list in which values of type d are stored.
-func storageDataType(d uint64) uint64 {
+// tensorProtoListType returns the DataType of the TensorProto list in which values of type d are stored.
+func tensorProtoListType(d uint64) uint64 {
 	switch d {
 	case 3, 4, 5, 6, 17:
 		return 3

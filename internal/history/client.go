@@ -17,84 +17,84 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// CommandSender sends a named command (a verb) through the trainer's generic Command RPC, and returns the JSON reply.
-type CommandSender interface {
+// TrainerCommandSender sends a named command (a verb) through the trainer's generic Command RPC, and returns the JSON reply.
+type TrainerCommandSender interface {
 	Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error)
 }
 
 // NewClient returns a client of the node at the other end of conn. If that node is too old to have the service, the
 // client sends the equivalent verbs through old. The caller still owns conn. The client is safe for concurrent use.
-func NewClient(conn grpc.ClientConnInterface, old CommandSender) Service {
+func NewClient(conn grpc.ClientConnInterface, old TrainerCommandSender) Service {
 	return &client{historypb.NewHistoryClient(conn), old}
 }
 
 type client struct {
 	typed historypb.HistoryClient
-	old   CommandSender
+	old   TrainerCommandSender
 }
 
 // Judged implements Service.
-func (c *client) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*Judged, error) {
-	j := &Judged{Versions: []Version{}, Served: []Served{}, Changes: []Change{}} // empty lists are printed as [], not null
+func (c *client) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*GateRecords, error) {
+	j := &GateRecords{Versions: []Version{}, Served: []ChampionLosses{}, Changes: []ChampionChange{}} // empty lists are printed as [], not null
 	m, err := c.typed.Judged(ctx, &historypb.JudgedRequest{Model: model, VersionsAfter: versionsAfter, ChangesAfter: changesAfter})
-	if rpc.Unimplemented(err) {
+	if rpc.IsUnimplemented(err) {
 		return j, c.sendLegacyCommand(ctx, "", VerbJudged, map[string]string{
 			"model": model, "versions_after": strconv.FormatInt(versionsAfter, 10), "changes_after": strconv.FormatInt(changesAfter, 10),
 		}, j)
 	}
-	return j, copyReply(VerbJudged, m, err, j)
+	return j, copyFromProtoReply(VerbJudged, m, err, j)
 }
 
 // Learned implements Service.
-func (c *client) Learned(ctx context.Context, job string) (progress.Curve, error) {
-	curve := progress.Curve{Windows: []progress.Window{}}
+func (c *client) Learned(ctx context.Context, job string) (progress.LearningCurve, error) {
+	curve := progress.LearningCurve{Windows: []progress.LossWindow{}}
 	m, err := c.typed.Learned(ctx, &historypb.JobRequest{Job: job})
-	if rpc.Unimplemented(err) {
+	if rpc.IsUnimplemented(err) {
 		err = c.sendLegacyCommand(ctx, job, VerbLearned, nil, &curve)
 	} else {
-		err = copyReply(VerbLearned, m, err, &curve)
+		err = copyFromProtoReply(VerbLearned, m, err, &curve)
 	}
 	return curve, err
 }
 
 // Matters implements Service.
-func (c *client) Matters(ctx context.Context, model string) (*Matters, error) {
-	out := new(Matters)
+func (c *client) Matters(ctx context.Context, model string) (*ColumnImportance, error) {
+	out := new(ColumnImportance)
 	m, err := c.typed.Matters(ctx, &historypb.ModelRequest{Model: model})
-	if rpc.Unimplemented(err) {
+	if rpc.IsUnimplemented(err) {
 		return out, c.sendLegacyCommand(ctx, "", VerbMatters, map[string]string{"model": model}, out)
 	}
-	return out, copyReply(VerbMatters, m, err, out)
+	return out, copyFromProtoReply(VerbMatters, m, err, out)
 }
 
 // Curves implements Service. Unlike the other methods, it cannot fall back to the Command RPC on an older node.
-func (c *client) Curves(ctx context.Context, model string) (*Evaluation, error) {
-	e := new(Evaluation)
+func (c *client) Curves(ctx context.Context, model string) (*VersionEvaluation, error) {
+	e := new(VersionEvaluation)
 	m, err := c.typed.Curves(ctx, &historypb.ModelRequest{Model: model})
-	if rpc.Unimplemented(err) {
+	if rpc.IsUnimplemented(err) {
 		return nil, tidemill.Invalid("the leading node is of an older release, which cannot evaluate a version", "upgrade it")
 	}
-	return e, copyReply("curves", m, err, e)
+	return e, copyFromProtoReply("curves", m, err, e)
 }
 
 // Rivals implements Service.
 func (c *client) Rivals(ctx context.Context, model string) ([]wire.Contender, error) {
 	l := contenderList{[]wire.Contender{}}
 	m, err := c.typed.Rivals(ctx, &historypb.ModelRequest{Model: model})
-	if rpc.Unimplemented(err) {
+	if rpc.IsUnimplemented(err) {
 		err = c.sendLegacyCommand(ctx, "", VerbRivals, map[string]string{"model": model}, &l.Contenders)
 	} else {
-		err = copyReply(VerbRivals, m, err, &l)
+		err = copyFromProtoReply(VerbRivals, m, err, &l)
 	}
 	return l.Contenders, err
 }
 
-// copyReply copies the reply m of the call op into v. If the call failed with err, it returns that error instead.
-func copyReply(op string, m proto.Message, err error, v any) error {
+// copyFromProtoReply copies the reply m of the call op into v. If the call failed with err, it returns that error instead.
+func copyFromProtoReply(op string, m proto.Message, err error, v any) error {
 	if err != nil {
 		return rpc.Failed(op, err)
 	}
-	return protomap.CopyFromMessage(m, v)
+	return protomap.CopyMessageToStruct(m, v)
 }
 
 // sendLegacyCommand sends a verb to an older node, and decodes the reply into v.

@@ -37,21 +37,23 @@ func (e TooLargeError) Error() string {
 // Unwrap returns tidemill.ErrInvalid.
 func (TooLargeError) Unwrap() error { return tidemill.ErrInvalid }
 
-// An MemoryAccount tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
+// An RequestMemoryTracker tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
 // charged, so that large requests cannot block small ones.
-type MemoryAccount struct {
-	all     *rpc.Bodies
+type RequestMemoryTracker struct {
+	all     *rpc.RequestMemoryLimiter
 	n, held int64
 }
 
-// NewMemoryAccount returns an empty account. The caller releases it.
-func NewMemoryAccount(all *rpc.Bodies) MemoryAccount { return MemoryAccount{all: all} }
+// NewRequestMemoryTracker returns an empty account. The caller releases it.
+func NewRequestMemoryTracker(all *rpc.RequestMemoryLimiter) RequestMemoryTracker {
+	return RequestMemoryTracker{all: all}
+}
 
 // Bytes returns the number of bytes counted so far.
-func (a *MemoryAccount) Bytes() int64 { return a.n }
+func (a *RequestMemoryTracker) Bytes() int64 { return a.n }
 
 // Add counts n more bytes. It returns tidemill.ErrUnavailable if all requests together exceed the memory limit.
-func (a *MemoryAccount) Add(n int64) error {
+func (a *RequestMemoryTracker) Add(n int64) error {
 	a.n += n
 	more := a.n - rpc.SmallBody - a.held
 	if more <= 0 {
@@ -62,17 +64,17 @@ func (a *MemoryAccount) Add(n int64) error {
 }
 
 // Release returns the account's bytes to the shared limit.
-func (a *MemoryAccount) Release() {
+func (a *RequestMemoryTracker) Release() {
 	if a.held > 0 {
 		_ = a.all.Add(-a.held) // a negative Add never fails
 		a.held = 0
 	}
 }
 
-// memoryChargedBody charges the bytes that it reads to an MemoryAccount, and fails when the shared memory limit is exceeded.
+// memoryChargedBody charges the bytes that it reads to an RequestMemoryTracker, and fails when the shared memory limit is exceeded.
 type memoryChargedBody struct {
 	io.Reader
-	*MemoryAccount
+	*RequestMemoryTracker
 }
 
 func (h *memoryChargedBody) Read(p []byte) (int, error) {
@@ -104,9 +106,9 @@ func (b *minRateBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Read returns a request's body, decompressed, and charges its size to the given MemoryAccount. It refuses a body of more
+// Read returns a request's body, decompressed, and charges its size to the given RequestMemoryTracker. It refuses a body of more
 // than limit bytes.
-func Read(w http.ResponseWriter, r *http.Request, limit int64, held *MemoryAccount) ([]byte, error) {
+func Read(w http.ResponseWriter, r *http.Request, limit int64, held *RequestMemoryTracker) ([]byte, error) {
 	if r.ContentLength > limit {
 		return nil, TooLargeError(limit)
 	}
@@ -119,14 +121,14 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *MemoryAccou
 	case "gzip":
 		z, err := gzip.NewReader(in)
 		if err != nil {
-			return nil, bodyError(err, encoding)
+			return nil, translateReadError(err, encoding)
 		}
 		defer z.Close()
 		in = z
 	case "deflate":
 		z, err := zlib.NewReader(in)
 		if err != nil {
-			return nil, bodyError(err, encoding)
+			return nil, translateReadError(err, encoding)
 		}
 		defer z.Close()
 		in = z
@@ -135,7 +137,7 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *MemoryAccou
 	}
 	data, err := readAll(&memoryChargedBody{io.LimitReader(in, limit+1), held}, r.ContentLength)
 	if err != nil {
-		return nil, bodyError(err, encoding)
+		return nil, translateReadError(err, encoding)
 	}
 	if int64(len(data)) > limit {
 		return nil, TooLargeError(limit)
@@ -152,7 +154,7 @@ func readAll(r io.Reader, length int64) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-func bodyError(err error, encoding string) error {
+func translateReadError(err error, encoding string) error {
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):

@@ -64,11 +64,11 @@ func appendEvent(ctx context.Context, b *blob.Bucket, job string, e Event) error
 
 // LogAndAppendEvent logs an event of a job, and appends it to the job's history on a best-effort basis.
 func LogAndAppendEvent(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, kind, what string) {
-	LogAndAppendTimedEvent(ctx, log, b, job, Event{time.Now(), kind, what})
+	LogAndAppendEventAt(ctx, log, b, job, Event{time.Now(), kind, what})
 }
 
-// LogAndAppendTimedEvent is like LogAndAppendEvent, for an event with its own time.
-func LogAndAppendTimedEvent(ctx context.Context, log *slog.Logger, b *blob.Bucket, job string, e Event) {
+// LogAndAppendEventAt is like LogAndAppendEvent, for an event with its own time.
+func LogAndAppendEventAt(ctx context.Context, log *slog.Logger, b *blob.Bucket, job string, e Event) {
 	log.Info("job: "+e.Kind, "job", job, "what", e.What)
 	if err := appendEvent(ctx, b, job, e); err != nil && ctx.Err() == nil {
 		log.Debug("an event of a job was not stored", "job", job, "err", err)

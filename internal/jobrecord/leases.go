@@ -47,24 +47,24 @@ func Members(ctx context.Context, sessions lease.Store) ([]wire.Session, error) 
 	return out, nil
 }
 
-// UnreachablePairs lists the pairs of members in which the first cannot reach the second.
-func UnreachablePairs(members []wire.Session) []wire.Blocked {
-	var out []wire.Blocked
+// UnreachableMemberPairs lists the pairs of members in which the first cannot reach the second.
+func UnreachableMemberPairs(members []wire.Session) []wire.BlockedConnection {
+	var out []wire.BlockedConnection
 	for _, m := range members {
 		for _, to := range m.Unreached {
 			if to == wire.StoreNode {
-				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr})
+				out = append(out, wire.BlockedConnection{From: m.ID, To: to, FromAddr: m.Addr})
 			} else if i := slices.IndexFunc(members, func(o wire.Session) bool { return o.ID == to }); i >= 0 {
-				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr, ToAddr: members[i].Addr})
+				out = append(out, wire.BlockedConnection{From: m.ID, To: to, FromAddr: m.Addr, ToAddr: members[i].Addr})
 			}
 		}
 	}
 	return out
 }
 
-// JudgeState returns the state that a model's judge has published in its lease. It returns nil if the model currently has
+// ReadJudgeLeaseState returns the state that a model's judge has published in its lease. It returns nil if the model currently has
 // no judge, or if sessions is nil.
-func JudgeState(ctx context.Context, sessions lease.Store, model string) (*wire.JudgeStatus, error) {
+func ReadJudgeLeaseState(ctx context.Context, sessions lease.Store, model string) (*wire.JudgeStatus, error) {
 	if sessions == nil {
 		return nil, nil
 	}
@@ -82,8 +82,8 @@ func JudgeState(ctx context.Context, sessions lease.Store, model string) (*wire.
 	return s, nil
 }
 
-// JudgeStates returns the result of JudgeState for every model that has a judge, keyed by model. It skips damaged leases.
-func JudgeStates(ctx context.Context, sessions lease.Store) (map[string]*wire.JudgeStatus, error) {
+// ReadJudgeLeaseStates returns the result of ReadJudgeLeaseState for every model that has a judge, keyed by model. It skips damaged leases.
+func ReadJudgeLeaseStates(ctx context.Context, sessions lease.Store) (map[string]*wire.JudgeStatus, error) {
 	if sessions == nil {
 		return nil, nil
 	}
@@ -110,7 +110,7 @@ func (o OldestRelease) LacksCapability(c edition.Capability) bool {
 
 // KnowsEdition reports whether the oldest members know an edition. It is true if no member is older than this program.
 func (o OldestRelease) KnowsEdition(rules int) bool {
-	return len(o.Members) == 0 || edition.CanRun(o.Rules, rules)
+	return len(o.Members) == 0 || edition.ProgramCanRun(o.Rules, rules)
 }
 
 // FindOldestRelease returns the newest edition of the rules that all processes with a session support, and the members that
@@ -119,11 +119,11 @@ func FindOldestRelease(ctx context.Context, sessions lease.Store) (OldestRelease
 	o := OldestRelease{Rules: tidemill.RulesNow}
 	leases, err := SessionLeases(ctx, sessions)
 	for _, l := range leases {
-		if edition.CanRun(l.Knows(), tidemill.RulesNow) || !edition.CanRun(o.Rules, l.Knows()) {
+		if edition.ProgramCanRun(l.NewestSupportedEdition(), tidemill.RulesNow) || !edition.ProgramCanRun(o.Rules, l.NewestSupportedEdition()) {
 			continue
 		}
-		if !edition.CanRun(l.Knows(), o.Rules) {
-			o = OldestRelease{Rules: l.Knows()}
+		if !edition.ProgramCanRun(l.NewestSupportedEdition(), o.Rules) {
+			o = OldestRelease{Rules: l.NewestSupportedEdition()}
 		}
 		o.Members = append(o.Members, l.ID)
 	}
@@ -131,16 +131,16 @@ func FindOldestRelease(ctx context.Context, sessions lease.Store) (OldestRelease
 }
 
 // SessionLeases returns the session leases of all members. It skips damaged ones.
-func SessionLeases(ctx context.Context, sessions lease.Store) ([]wire.Lease, error) {
+func SessionLeases(ctx context.Context, sessions lease.Store) ([]wire.SessionLeaseValue, error) {
 	entries, err := sessions.List(ctx, wire.MemberPrefix)
-	var all []wire.Lease
+	var all []wire.SessionLeaseValue
 	for _, e := range entries {
-		var l wire.Lease
+		var l wire.SessionLeaseValue
 		if json.Unmarshal(e.Value, &l) == nil {
 			all = append(all, l)
 		}
 	}
-	slices.SortFunc(all, func(a, b wire.Lease) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(all, func(a, b wire.SessionLeaseValue) int { return strings.Compare(a.ID, b.ID) })
 	return all, err
 }
 
@@ -150,7 +150,7 @@ func DescribeMixedReleases(members []wire.Session) string {
 	byRelease := map[string][]string{}
 	for _, m := range members {
 		if m.Protocols.Known() {
-			release := fmt.Sprintf("%s (edition %d, protocol %s)", cmp.Or(m.Version, "an unnamed release"), m.Knows(), m.Protocols)
+			release := fmt.Sprintf("%s (edition %d, protocol %s)", cmp.Or(m.Version, "an unnamed release"), m.NewestSupportedEdition(), m.Protocols)
 			byRelease[release] = append(byRelease[release], m.ID)
 		}
 	}

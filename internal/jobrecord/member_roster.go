@@ -31,8 +31,8 @@ func (r Roster) Has(id string) bool {
 	return ok
 }
 
-// ShouldYieldWork reports whether trainer id should leave its work to others: it cannot reach the object store, and another trainer can.
-func (r Roster) ShouldYieldWork(id string) bool {
+// ShouldYieldToOtherTrainer reports whether trainer id should leave its work to others: it cannot reach the object store, and another trainer can.
+func (r Roster) ShouldYieldToOtherTrainer(id string) bool {
 	if !slices.Contains(r[id].Unreached, wire.StoreNode) {
 		return false
 	}

@@ -49,8 +49,8 @@ func decode(e *lease.Entry, a *tidemill.Assignment) error {
 // RawRecord is a job's record before it is decoded.
 type RawRecord struct{ entry lease.Entry }
 
-// Job returns the job's name, which is known even if the record is damaged.
-func (s *RawRecord) Job() string { return strings.TrimPrefix(s.entry.Key, wire.JobPrefix) }
+// JobName returns the job's name, which is known even if the record is damaged.
+func (s *RawRecord) JobName() string { return strings.TrimPrefix(s.entry.Key, wire.JobPrefix) }
 
 // Revision returns the record's revision in the store.
 func (s *RawRecord) Revision() uint64 { return s.entry.Revision }
@@ -80,12 +80,12 @@ func JobNames(ctx context.Context, records lease.Store) ([]string, error) {
 	all, err := List(ctx, records)
 	var names []string
 	for i := range all {
-		names = append(names, all[i].Job())
+		names = append(names, all[i].JobName())
 	}
 	return names, err
 }
 
-// Delete removes a job's record, and the backup copy that StoreCompleteCopy stores for clusters with older binaries.
+// Delete removes a job's record, and the backup copy that StoreDowngradeBackup stores for clusters with older binaries.
 func Delete(ctx context.Context, records lease.Store, job string) error {
 	for _, key := range []string{wire.JobPrefix + job, wholePrefix + job} {
 		e, err := records.Get(ctx, key)

@@ -21,8 +21,8 @@ import (
 // wholePrefix is the key prefix of the complete copies of job records.
 const wholePrefix = "whole."
 
-// readCompleteCopy returns the complete copy of a job's record, or nil if there is none for the job's lineage.
-func readCompleteCopy(ctx context.Context, records lease.Store, a *tidemill.Assignment) (*tidemill.Assignment, error) {
+// readDowngradeBackup returns the complete copy of a job's record, or nil if there is none for the job's lineage.
+func readDowngradeBackup(ctx context.Context, records lease.Store, a *tidemill.Assignment) (*tidemill.Assignment, error) {
 	e, err := records.Get(ctx, wholePrefix+a.Job)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, nil
@@ -37,9 +37,9 @@ func readCompleteCopy(ctx context.Context, records lease.Store, a *tidemill.Assi
 	return &w, nil
 }
 
-// StoreCompleteCopy stores a complete copy of a job's record, unless one exists. Older binaries never write to the copy.
-func StoreCompleteCopy(ctx context.Context, records lease.Store, a *tidemill.Assignment) error {
-	w, err := readCompleteCopy(ctx, records, a)
+// StoreDowngradeBackup stores a complete copy of a job's record, unless one exists. Older binaries never write to the copy.
+func StoreDowngradeBackup(ctx context.Context, records lease.Store, a *tidemill.Assignment) error {
+	w, err := readDowngradeBackup(ctx, records, a)
 	if err != nil || w != nil {
 		return err
 	}
@@ -57,21 +57,21 @@ func StoreCompleteCopy(ctx context.Context, records lease.Store, a *tidemill.Ass
 	return err
 }
 
-// RestoreDroppedFields restores the fields that an older binary dropped from a record. If that binary had failed the job because of
-// them, RestoreDroppedFields sets the job running again and returns true.
-func RestoreDroppedFields(ctx context.Context, records lease.Store, b *blob.Bucket, a *tidemill.Assignment) (revived bool, err error) {
+// RestoreFieldsAfterDowngrade restores the fields that an older binary dropped from a record. If that binary had failed the job because of
+// them, RestoreFieldsAfterDowngrade sets the job running again and returns true.
+func RestoreFieldsAfterDowngrade(ctx context.Context, records lease.Store, b *blob.Bucket, a *tidemill.Assignment) (revived bool, err error) {
 	failed := a.State == tidemill.JobFailed
 	if a.Program != 0 || tidemill.JobOver(a.State) && !failed {
 		return false, nil
 	}
-	w, err := readCompleteCopy(ctx, records, a)
+	w, err := readDowngradeBackup(ctx, records, a)
 	if err != nil {
 		return false, err
 	}
 	switch {
 	case w != nil:
 		a.Spec, a.Schema, a.Proof, a.Proofs, a.RivalOf = w.Spec, w.Schema, w.Proof, w.Proofs, w.RivalOf
-	case failed && failedAsUnsupported(a.Reason):
+	case failed && isUnsupportedJobFailure(a.Reason):
 		chain, err := snapshot.ManifestChain(b, a.Job)
 		if err != nil {
 			return false, err
@@ -90,8 +90,8 @@ func RestoreDroppedFields(ctx context.Context, records lease.Store, b *blob.Buck
 	return failed, nil
 }
 
-// failedAsUnsupported reports whether a failure reason means that the binary did not support the job's spec or snapshot
+// isUnsupportedJobFailure reports whether a failure reason means that the binary did not support the job's spec or snapshot
 // format.
-func failedAsUnsupported(reason string) bool {
+func isUnsupportedJobFailure(reason string) bool {
 	return strings.HasPrefix(reason, "unknown ") || strings.Contains(reason, "this program reads format") || strings.Contains(reason, "this program knows formats")
 }

@@ -20,8 +20,8 @@ const (
 	Program = 2
 )
 
-// RoundsWindowedSums reports whether the job rounds its windowed sums to whole units, and writes snapshot.WholeSumsFormat if it has windows.
-func RoundsWindowedSums(a *tidemill.Assignment) bool {
+// UsesWholeWindowSums reports whether the job rounds its windowed sums to whole units, and writes snapshot.WholeSumsFormat if it has windows.
+func UsesWholeWindowSums(a *tidemill.Assignment) bool {
 	if a.Program > FirstProgram || edition.FractionalSums.In(a.Spec.Rules) {
 		return false
 	}
@@ -35,10 +35,10 @@ func RoundsWindowedSums(a *tidemill.Assignment) bool {
 	return true
 }
 
-// StorageProgramForSnapshot returns the value of Assignment.Program, which selects storage formats, for a job that continues from
+// FormatVersionForSnapshot returns the value of Assignment.Program, which selects storage formats, for a job that continues from
 // snapshot m. The first argument is the value in the job's record. m is nil if the job has no snapshot. The format of a
 // snapshot with windowed aggregates takes precedence, because an older binary may have rewritten the record.
-func StorageProgramForSnapshot(recorded int, m *snapshot.Manifest) int {
+func FormatVersionForSnapshot(recorded int, m *snapshot.Manifest) int {
 	switch {
 	case m == nil || m.Format < snapshot.WholeSumsFormat:
 		return max(recorded, FirstProgram)

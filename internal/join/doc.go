@@ -9,10 +9,10 @@
 // A pipe, which writes the labelled events to a topic, repeats the following steps. A backtest needs only a Reader and
 // a Set.
 //
-//	j.AddTail(p, times)       // the times of the last events of each partition
+//	j.AddLatestEventTimes(p, times)       // the times of the last events of each partition
 //	j.AddLabels(p, labels)    // then the label topic, up to its end
 //	j.Advance(now)
-//	j.Decide(p, times, …)     // only for events that were in the topic before the call to AddTail
+//	j.Decide(p, times, …)     // only for events that were in the topic before the call to AddLatestEventTimes
 //	j.Labels.Of(key, time)
 //
 // The files:

@@ -50,9 +50,9 @@ func MedianTime(times []int64) (median int64, n int) {
 	return s[(len(s)-1)/2], len(s)
 }
 
-// isLateOutlier reports whether t is later than the following times by more than tolerance plus three times their interquartile range.
+// isFutureTimeOutlier reports whether t is later than the following times by more than tolerance plus three times their interquartile range.
 // The range keeps the rows of an unsorted file from being outliers.
-func isLateOutlier(t int64, following []int64, tolerance int64) bool {
+func isFutureTimeOutlier(t int64, following []int64, tolerance int64) bool {
 	s := sortedValidTimes(following)
 	if len(s) < 2 {
 		return false
@@ -61,8 +61,8 @@ func isLateOutlier(t int64, following []int64, tolerance int64) bool {
 	return t > high+3*(high-low)+tolerance
 }
 
-// latestTimes collects the latest distinct times of two topics.
-type latestTimes struct{ times []int64 } // distinct times, in ascending order
+// latestDistinctTimes collects the latest distinct times of two topics.
+type latestDistinctTimes struct{ times []int64 } // distinct times, in ascending order
 
 const (
 	newestKept  = 128
@@ -70,7 +70,7 @@ const (
 	newestJump  = 100 // a time counts as wrong if its distance from the previous time exceeds this multiple of the median distance
 )
 
-func (n *latestTimes) add(t int64) {
+func (n *latestDistinctTimes) add(t int64) {
 	if len(n.times) == newestKept && t < n.times[0] {
 		return
 	}
@@ -82,7 +82,7 @@ func (n *latestTimes) add(t int64) {
 
 // latestPlausible returns the latest time, ignoring a few that lie far beyond all others. A distance up to tolerance never counts
 // as far.
-func (n *latestTimes) latestPlausible(tolerance int64) int64 {
+func (n *latestDistinctTimes) latestPlausible(tolerance int64) int64 {
 	if len(n.times) == 0 {
 		return math.MinInt64
 	}

@@ -29,7 +29,7 @@ type Config struct {
 	Within   int64 // length of the window after an event in which its labels count
 	Slack    int64 // maximum time by which events and labels may be out of order
 	Silence  int64 // a longer gap between labels is an outage; 0 derives this limit from the labels
-	Function Function
+	Function LabelAggregate
 	// Bounded means that no more events or labels will arrive. Advance is then called once, and no event waits after
 	// it.
 	Bounded bool
@@ -41,9 +41,9 @@ type Join struct {
 
 	cfg     Config
 	line    labelTimeline
-	sources []eventPartition // state of each partition of the event topic
-	feeds   []labelPartition // state of each partition of the label topic
-	newest  latestTimes      // latest times, used to find the end of a bounded join
+	sources []eventPartition    // state of each partition of the event topic
+	feeds   []labelPartition    // state of each partition of the label topic
+	newest  latestDistinctTimes // latest times, used to find the end of a bounded join
 
 	advances int   // number of calls to Advance
 	now      int64 // wall clock time at the last call to Advance
@@ -61,7 +61,7 @@ type Join struct {
 
 // A eventPartition is a partition of the event topic.
 type eventPartition struct {
-	added  []int64 // times from AddTail that Advance has not processed yet
+	added  []int64 // times from AddLatestEventTimes that Advance has not processed yet
 	tail   int64   // median time of the partition's last rows
 	recent []int64 // times of the most recently decided rows
 	oldest int64   // earliest time that the partition's next rows are likely to have; -farthest if unknown
@@ -86,7 +86,7 @@ func New(cfg Config) *Join {
 	}
 }
 
-func (j *Join) eventPartitionAt(p int) *eventPartition {
+func (j *Join) ensureEventPartition(p int) *eventPartition {
 	for len(j.sources) <= p {
 		j.sources = append(j.sources, eventPartition{tail: -farthest, oldest: -farthest})
 	}
@@ -101,12 +101,12 @@ func (j *Join) Resume() { j.resumed = true }
 // counts as an outage.
 func (j *Join) Begin(t int64) { j.origin = min(j.origin, clampTime(t)) }
 
-// EarliestTime returns the earliest time given to Begin; ok is false if there was none.
-func (j *Join) EarliestTime() (t int64, ok bool) { return j.origin, j.origin < farthest }
+// EarliestBeginTime returns the earliest time given to Begin; ok is false if there was none.
+func (j *Join) EarliestBeginTime() (t int64, ok bool) { return j.origin, j.origin < farthest }
 
 // AddLatestEventTimes adds the times of a partition's last events: at least ClockRows of them, if that many exist. Call it for
 // every partition, even an empty one, and again whenever a partition has grown.
-func (j *Join) AddLatestEventTimes(p int, times []int64) { j.eventPartitionAt(p).added = times }
+func (j *Join) AddLatestEventTimes(p int, times []int64) { j.ensureEventPartition(p).added = times }
 
 // AddLabels adds the next labels of a partition. now is the wall clock time.
 func (j *Join) AddLabels(p int, labels []Label, now int64) {
@@ -156,7 +156,7 @@ func (j *Join) maxPlausibleTime(now int64) int64 {
 	return now + day
 }
 
-// Advance records that the label topic was read to its end after the last call to AddTail. now is the wall clock time.
+// Advance records that the label topic was read to its end after the last call to AddLatestEventTimes. now is the wall clock time.
 // A pipe calls it once a second.
 func (j *Join) Advance(now int64) {
 	j.now = now
@@ -178,9 +178,9 @@ func (j *Join) Advance(now int64) {
 		f.idle++
 		f.earlier = [patience]int64(append(f.earlier[1:], f.time))
 	}
-	j.advanceKnownWorkingTime()
+	j.advanceLabelTopicAliveTime()
 	j.dropUnneededLabels()
-	j.line.advance(j.origin, j.clock)
+	j.line.mergeTicksAndSetNow(j.origin, j.clock)
 	j.silent = j.line.inOutage()
 	j.frequent = j.cfg.Silence <= j.cfg.Within
 	if j.cfg.Silence == 0 {
@@ -211,10 +211,10 @@ func (j *Join) advanceClock() {
 	}
 }
 
-// advanceKnownWorkingTime updates j.reached, the latest time at which the label topic is known to have worked. It takes the
+// advanceLabelTopicAliveTime updates j.reached, the latest time at which the label topic is known to have worked. It takes the
 // second latest time among the last two labels of each partition, so that one wrong time has no effect. Earlier labels
 // are ignored: if their times are too late, they can fall inside an outage that began after they were appended.
-func (j *Join) advanceKnownWorkingTime() {
+func (j *Join) advanceLabelTopicAliveTime() {
 	var last []int64
 	for i := range j.feeds {
 		last = append(last, j.feeds[i].last[:]...)
@@ -243,9 +243,9 @@ func (j *Join) dropUnneededLabels() {
 	j.line.dropTicksBefore(t)
 }
 
-// Verdict returns the verdict on an event with time t. It does not compare t with the times of neighbouring events, so
+// VerdictForEventTime returns the verdict on an event with time t. It does not compare t with the times of neighbouring events, so
 // it never returns the verdict Ahead.
-func (j *Join) Verdict(t int64) EventVerdict {
+func (j *Join) VerdictForEventTime(t int64) EventVerdict {
 	if j.advances == 0 {
 		return Wait
 	}
@@ -261,7 +261,7 @@ func (j *Join) Verdict(t int64) EventVerdict {
 	} else if end += j.cfg.Slack; end >= j.clock {
 		return Wait
 	}
-	if j.Labels.isDropped(t) {
+	if j.Labels.hasDroppedLabelsAt(t) {
 		return Late
 	}
 	// Look for an outage in the gaps between labels that overlap the event's window, and in one more gap on each side.
@@ -276,7 +276,7 @@ func (j *Join) Verdict(t int64) EventVerdict {
 		return Write
 	case out && j.isOutageOver(k): // the outage has ended, and its labels have not arrived
 		return Outage
-	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.hasUndecidedGap(first, last):
+	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.hasUnconfirmedOutage(first, last):
 		return Wait
 	}
 	return Write
@@ -289,17 +289,17 @@ func (j *Join) isOutageOver(k int) bool {
 	return k+1 < l.n && l.ticks[k] < l.tickOf(j.horizon) && (l.ticks[k] <= l.tickOf(j.reached) || l.n-k > fewLabels)
 }
 
-// DecideEvents returns the verdicts on the next events of a partition. It stops before the first event that has to wait, or
+// NextEventVerdicts returns the verdicts on the next events of a partition. It stops before the first event that has to wait, or
 // after n events. times holds their times, followed by the times of up to Lookahead later events. atEnd reports that
 // the partition has no further events. A call may be repeated.
-func (j *Join) DecideEvents(p int, times []int64, n int, atEnd bool) []EventVerdict {
-	s := j.eventPartitionAt(p)
+func (j *Join) NextEventVerdicts(p int, times []int64, n int, atEnd bool) []EventVerdict {
+	s := j.ensureEventPartition(p)
 	if all := sortedValidTimes(slices.Concat(s.recent, times)); len(all) > 1 {
 		s.oldest = all[0]
 	}
 	var verdicts []EventVerdict
 	for i, t := range times[:n] {
-		v := j.Verdict(t)
+		v := j.VerdictForEventTime(t)
 		following := times[i+1 : min(len(times), i+1+Lookahead)]
 		if v == Wait && j.advances > 0 && (atEnd || len(following) == Lookahead) && j.isTimeTooFarAhead(s, clampTime(t), following) {
 			v = Ahead
@@ -320,7 +320,7 @@ func (j *Join) DecideEvents(p int, times []int64, n int, atEnd bool) []EventVerd
 // isTimeTooFarAhead reports whether the time t of a waiting event is wrong, given the times of the events that follow it.
 func (j *Join) isTimeTooFarAhead(s *eventPartition, t int64, following []int64) bool {
 	tolerance := max(j.cfg.Within, minute)
-	if isLateOutlier(t, following, j.cfg.Slack+tolerance) {
+	if isFutureTimeOutlier(t, following, j.cfg.Slack+tolerance) {
 		return true
 	}
 	// Times that were written without their time zone may all be hours ahead of the wall clock. So t is also compared
@@ -333,8 +333,8 @@ func (j *Join) isTimeTooFarAhead(s *eventPartition, t int64, following []int64) 
 	return s.tail > -farthest && t > max(j.now, s.tail)+j.cfg.Slack+tolerance
 }
 
-// LabelOutage reports whether the label topic is currently in an outage. since is the time of its last label, or NoTime.
-func (j *Join) LabelOutage() (since int64, out bool) {
+// CurrentLabelOutage reports whether the label topic is currently in an outage. since is the time of its last label, or NoTime.
+func (j *Join) CurrentLabelOutage() (since int64, out bool) {
 	l := &j.line
 	if j.cfg.Bounded || j.clock == -farthest {
 		return NoTime, false

@@ -41,7 +41,7 @@ func loaded(cfg Config, labels []int64, end int64) *Join {
 func share(j *Join, from, to int64, v EventVerdict) float64 {
 	n := 0
 	for i := range int64(1000) {
-		if j.Verdict(monday+from+(to-from)*i/1000) == v {
+		if j.VerdictForEventTime(monday+from+(to-from)*i/1000) == v {
 			n++
 		}
 	}
@@ -148,8 +148,8 @@ func TestSilence(t *testing.T) {
 		{"no label", nil, 0, 12 * hour, Wait, true},
 	} {
 		j := loaded(Config{Within: 30 * minute, Silence: c.silence}, c.labels, c.end)
-		_, out := j.LabelOutage()
-		if got := j.Verdict(monday + 7*hour); got != c.want || out != c.out {
+		_, out := j.CurrentLabelOutage()
+		if got := j.VerdictForEventTime(monday + 7*hour); got != c.want || out != c.out {
 			t.Errorf("%s: %v, want %v; silent: %v", c.name, got, c.want, out)
 		}
 	}
@@ -159,11 +159,11 @@ func TestEventsThatAreLeftOut(t *testing.T) {
 	const end = 12 * hour
 	j := loaded(Config{Within: 30 * minute, Silence: day}, []int64{end}, end)
 	times := []int64{monday + 365*day, monday + 6*hour, NoTime, monday + end - minute, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + end, math.MaxInt64}
-	if got, want := j.DecideEvents(0, times, len(times), true), []EventVerdict{Ahead, Write, Untimed, Ahead, Write, Write, Write, Write, Write, Write, Write}; !slices.Equal(got, want) {
+	if got, want := j.NextEventVerdicts(0, times, len(times), true), []EventVerdict{Ahead, Write, Untimed, Ahead, Write, Write, Write, Write, Write, Write, Write}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	j.Advance(monday + end)
-	if j.Verdict(monday+5*hour+40*minute) != Write || j.Verdict(monday+5*hour) != Late {
+	if j.VerdictForEventTime(monday+5*hour+40*minute) != Write || j.VerdictForEventTime(monday+5*hour) != Late {
 		t.Error("an event may be late by one window, and no more")
 	}
 }
@@ -180,7 +180,7 @@ func TestEndOfBoundedJoin(t *testing.T) {
 		j.AddLabels(0, []Label{{Time: monday + at}}, monday+100*day)
 	}
 	j.Advance(monday + 100*day)
-	if a, b := j.Verdict(monday+169*minute), j.Verdict(monday+169*minute+1); a != Write || b != Young {
+	if a, b := j.VerdictForEventTime(monday+169*minute), j.VerdictForEventTime(monday+169*minute+1); a != Write || b != Young {
 		t.Errorf("%v and %v", a, b)
 	}
 }
@@ -191,11 +191,11 @@ func TestOddLabels(t *testing.T) {
 		s.Add(Label{Key: uint64(key), Time: at, Match: true})
 	}
 	s.Add(Label{Key: 1, Time: 5})
-	if s.AggregateWindow(0, 0) != 1 || s.AggregateWindow(1, 0) != 0 || s.AggregateWindow(2, 0) != 0 {
+	if s.AggregateLabelsInWindow(0, 0) != 1 || s.AggregateLabelsInWindow(1, 0) != 0 || s.AggregateLabelsInWindow(2, 0) != 0 {
 		t.Error("only a matching label within the window counts")
 	}
 	s.DropLabelsBefore(100)
-	if s.UnusedCounts() != (UnusedLabelCounts{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
-		t.Errorf("%+v, %d keys are left", s.UnusedCounts(), len(s.byKey))
+	if s.UnusedLabelCounts() != (UnusedLabelCounts{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
+		t.Errorf("%+v, %d keys are left", s.UnusedLabelCounts(), len(s.byKey))
 	}
 }

@@ -82,8 +82,8 @@ func (l *labelTimeline) add(t int64) {
 	}
 }
 
-// advance merges the added ticks into the timeline, and sets the times of the first event and of the present.
-func (l *labelTimeline) advance(begin, end int64) {
+// mergeTicksAndSetNow merges the added ticks into the timeline, and sets the times of the first event and of the present.
+func (l *labelTimeline) mergeTicksAndSetNow(begin, end int64) {
 	if len(l.added) > 0 {
 		from, _ := slices.BinarySearch(l.ticks, slices.Min(l.added))
 		l.ticks = append(l.ticks, l.added...)
@@ -244,29 +244,29 @@ func (l *labelTimeline) isRecurringGap(from, to int64) bool {
 	return votes >= 2
 }
 
-// hasUndecidedGap reports whether it is too early to tell if one of the gaps lo to hi was an outage. That is the case if the
+// hasUnconfirmedOutage reports whether it is too early to tell if one of the gaps lo to hi was an outage. That is the case if the
 // gap has only just ended, and labels have been frequent since then. A topic that starts late has no earlier label rate
 // to compare with.
-func (l *labelTimeline) hasUndecidedGap(lo, hi int) bool {
+func (l *labelTimeline) hasUnconfirmedOutage(lo, hi int) bool {
 	for k := max(lo, 0, l.n-fewLabels-1); !l.fixed && k <= min(hi, l.n-1); k++ {
 		length := l.ticks[k] - l.begin
 		if k > 0 {
 			length = l.ticks[k] - l.ticks[k-1]
 		}
 		const spare = 3 // allowance for labels that are delayed by chance
-		if length > l.shortest && l.end-l.ticks[k] < int64(l.n-k+spare)*min(length/outageFactor, l.maxFrequentGap()) {
+		if length > l.shortest && l.end-l.ticks[k] < int64(l.n-k+spare)*min(length/outageFactor, l.maxGapForFrequentLabels()) {
 			return true
 		}
 	}
 	return false
 }
 
-// maxFrequentGap returns the longest gap, in ticks, at which labels still count as frequent.
-func (l *labelTimeline) maxFrequentGap() int64 { return max(l.shortest, frequentGap/l.tick) }
+// maxGapForFrequentLabels returns the longest gap, in ticks, at which labels still count as frequent.
+func (l *labelTimeline) maxGapForFrequentLabels() int64 { return max(l.shortest, frequentGap/l.tick) }
 
 // expectsLabelSoon reports whether the next label can be expected soon, based on the latest labels.
 func (l *labelTimeline) expectsLabelSoon() bool {
-	return l.n > fewLabels && l.sortedGapLengths(l.n-neighbours, l.n-1)[neighbours*3/4] <= l.maxFrequentGap()
+	return l.n > fewLabels && l.sortedGapLengths(l.n-neighbours, l.n-1)[neighbours*3/4] <= l.maxGapForFrequentLabels()
 }
 
 // inOutage reports whether the topic is currently in an outage.

@@ -15,24 +15,24 @@ import (
 	sourcerows "github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A Function is an aggregate that combines the labels in an event's window. Its string value is stored in the record of
+// A LabelAggregate is an aggregate that combines the labels in an event's window. Its string value is stored in the record of
 // the job that runs the join.
-type Function string
+type LabelAggregate string
 
 // The functions. All but Exists, First and Last ignore null values.
 const (
-	Exists Function = ""
-	Count  Function = "count"
-	Sum    Function = "sum"
-	Mean   Function = "mean"
-	Min    Function = "min"
-	Max    Function = "max"
-	First  Function = "first" // the value of the earliest label
-	Last   Function = "last"  // the value of the latest label
+	Exists LabelAggregate = ""
+	Count  LabelAggregate = "count"
+	Sum    LabelAggregate = "sum"
+	Mean   LabelAggregate = "mean"
+	Min    LabelAggregate = "min"
+	Max    LabelAggregate = "max"
+	First  LabelAggregate = "first" // the value of the earliest label
+	Last   LabelAggregate = "last"  // the value of the latest label
 )
 
 // Type returns the type of the label column.
-func (f Function) Type() arrow.DataType {
+func (f LabelAggregate) Type() arrow.DataType {
 	switch f {
 	case Exists:
 		return arrow.FixedWidthTypes.Boolean
@@ -48,14 +48,14 @@ type Query struct {
 	// Rules is the edition of the pipe or job. It decides whether an empty text is null.
 	Rules    int
 	Where    string // a condition on the label's columns; "" accepts all rows
-	Function Function
+	Function LabelAggregate
 	Value    string // an expression over the label's columns; "" for Exists and for a Count of rows
 
 	Default    float64 // value that replaces a null result if HasDefault is set
 	HasDefault bool
 }
 
-// Column returns the label column for results of Set.AggregateWindow. The caller releases it.
+// Column returns the label column for results of Set.AggregateLabelsInWindow. The caller releases it.
 func (q *Query) Column(results []float64) arrow.Array {
 	b := array.NewBuilder(memory.DefaultAllocator, q.Function.Type())
 	defer b.Release()
@@ -89,11 +89,11 @@ func (s *Set) EventLabels(key arrow.Array, times []int64) ([]float64, error) {
 	if err := new(feature.Reader).Keys(keys, 1, key); err != nil {
 		return nil, err
 	}
-	none := (&Set{Function: s.Function}).AggregateWindow(0, 0)
+	none := (&Set{Function: s.Function}).AggregateLabelsInWindow(0, 0)
 	for i, t := range times {
 		results[i] = none
 		if key.IsValid(i) && t != NoTime {
-			results[i] = s.AggregateWindow(keys[i], t)
+			results[i] = s.AggregateLabelsInWindow(keys[i], t)
 		}
 	}
 	return results, nil
@@ -111,7 +111,7 @@ type Reader struct {
 func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 	r := &Reader{numeric: q.Function != Count, rules: q.Rules}
 	if q.Where != "" {
-		p, err := compile(q.Where, schema, q.Rules)
+		p, err := compileExpression(q.Where, schema, q.Rules)
 		if err != nil {
 			return nil, err
 		}
@@ -121,11 +121,11 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 		r.where = p.NewEvaluator()
 	}
 	if q.Value != "" {
-		p, err := compile(q.Value, schema, q.Rules)
+		p, err := compileExpression(q.Value, schema, q.Rules)
 		if err != nil {
 			return nil, err
 		}
-		if r.numeric && !feature.IsSummable(p.Type.Arrow()) {
+		if r.numeric && !feature.IsSummable(p.Type.ArrowType()) {
 			return nil, tidemill.Invalid("the label's value, %s, is %s", "select a number, or test the value in the WHERE of an EXISTS", q.Value, p.Type)
 		}
 		r.value = p.NewEvaluator()
@@ -133,7 +133,7 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 	return r, nil
 }
 
-func compile(text string, schema *arrow.Schema, rules int) (p *expr.Program, err error) {
+func compileExpression(text string, schema *arrow.Schema, rules int) (p *expr.Program, err error) {
 	n, err := expr.Parse(text)
 	if err == nil {
 		p, err = expr.Compile(n, schema, rules)
@@ -154,11 +154,11 @@ func (r *Reader) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) 
 	if err := r.columns.Keys(keys, 1, key); err != nil {
 		return nil, err
 	}
-	conditions, err := r.evaluateNumbers(r.where, rows, true)
+	conditions, err := r.evaluateExprAsFloats(r.where, rows, true)
 	if err != nil {
 		return nil, err
 	}
-	values, err := r.evaluateNumbers(r.value, rows, r.numeric)
+	values, err := r.evaluateExprAsFloats(r.value, rows, r.numeric)
 	if err != nil {
 		return nil, err
 	}
@@ -171,8 +171,8 @@ func (r *Reader) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) 
 	return labels, nil
 }
 
-// evaluateNumbers evaluates e for each row, with NaN for null. If e is nil or numeric is false, all non-null results are 0.
-func (r *Reader) evaluateNumbers(e *expr.Evaluator, rows arrow.RecordBatch, numeric bool) ([]float64, error) {
+// evaluateExprAsFloats evaluates e for each row, with NaN for null. If e is nil or numeric is false, all non-null results are 0.
+func (r *Reader) evaluateExprAsFloats(e *expr.Evaluator, rows arrow.RecordBatch, numeric bool) ([]float64, error) {
 	out := make([]float64, rows.NumRows())
 	if e == nil {
 		return out, nil

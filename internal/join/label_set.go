@@ -26,7 +26,7 @@ type UnusedLabelCounts struct {
 // A Set holds labels by key. Within and Function must be set before the first call.
 type Set struct {
 	Within   int64
-	Function Function
+	Function LabelAggregate
 
 	byKey     map[uint64][]storedLabel // labels of each key, sorted by time and then by value
 	forgotten int64                    // if hasForgot is set, labels before this time have been dropped
@@ -45,7 +45,7 @@ type storedLabel struct {
 func (s *Set) Add(l Label) { s.add(l, false) }
 
 func (s *Set) add(l Label, accounted bool) {
-	if !l.Match || s.isDropped(l.Time) {
+	if !l.Match || s.hasDroppedLabelsAt(l.Time) {
 		return
 	}
 	if s.byKey == nil {
@@ -58,12 +58,12 @@ func (s *Set) add(l Label, accounted bool) {
 	s.byKey[l.Key] = slices.Insert(all, at, h)
 }
 
-// isDropped reports whether the labels with time t have been dropped.
-func (s *Set) isDropped(t int64) bool { return s.hasForgot && t < s.forgotten }
+// hasDroppedLabelsAt reports whether the labels with time t have been dropped.
+func (s *Set) hasDroppedLabelsAt(t int64) bool { return s.hasForgot && t < s.forgotten }
 
-// AggregateWindow applies s.Function to the labels in an event's window. Exists gives 0 or 1, and NaN represents null. The result
+// AggregateLabelsInWindow applies s.Function to the labels in an event's window. Exists gives 0 or 1, and NaN represents null. The result
 // does not depend on the order in which labels were added.
-func (s *Set) AggregateWindow(key uint64, t int64) float64 {
+func (s *Set) AggregateLabelsInWindow(key uint64, t int64) float64 {
 	result, n := math.NaN(), 0
 	all := s.byKey[key]
 	for i := range all {
@@ -134,5 +134,5 @@ func (s *Set) dropLabelsBefore(t, uncounted int64) {
 	}
 }
 
-// UnusedCounts returns the counts of unused labels.
-func (s *Set) UnusedCounts() UnusedLabelCounts { return s.odd }
+// UnusedLabelCounts returns the counts of unused labels.
+func (s *Set) UnusedLabelCounts() UnusedLabelCounts { return s.odd }

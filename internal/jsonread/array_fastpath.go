@@ -18,11 +18,11 @@ const maxRunDigits = 18
 func (r *Reader) AppendConsecutiveInts(dst []int64, lo, hi int64) []int64 {
 	data := r.data
 	for len(dst) < cap(dst) {
-		start := afterComma(data, r.pos)
+		start := indexAfterComma(data, r.pos)
 		if start < 0 {
 			break
 		}
-		x, end := parseShortInt(data, start)
+		x, end := parseFewDigitInt(data, start)
 		if end < 0 || x < lo || x > hi {
 			break
 		}
@@ -37,7 +37,7 @@ func (r *Reader) AppendConsecutiveInts(dst []int64, lo, hi int64) []int64 {
 func (r *Reader) AppendConsecutiveTexts(text []byte, ends []int32) ([]byte, []int32) {
 	data := r.data
 	for len(ends) < cap(ends) {
-		start := afterComma(data, r.pos)
+		start := indexAfterComma(data, r.pos)
 		if start < 0 || data[start] != '"' {
 			break
 		}
@@ -51,11 +51,11 @@ func (r *Reader) AppendConsecutiveTexts(text []byte, ends []int32) ([]byte, []in
 	return text, ends
 }
 
-// skipSimpleElements consumes the run of simple integers and strings, in any mixture, that follows an array element.
-func (r *Reader) skipSimpleElements() {
+// skipPlainIntsAndStrings consumes the run of simple integers and strings, in any mixture, that follows an array element.
+func (r *Reader) skipPlainIntsAndStrings() {
 	data := r.data
 	for {
-		start := afterComma(data, r.pos)
+		start := indexAfterComma(data, r.pos)
 		if start < 0 {
 			return
 		}
@@ -64,16 +64,16 @@ func (r *Reader) skipSimpleElements() {
 			if end = endOfUnescapedASCII(data, start+1) + 1; end > len(data) || data[end-1] != '"' {
 				return
 			}
-		} else if _, end = parseShortInt(data, start); end < 0 {
+		} else if _, end = parseFewDigitInt(data, start); end < 0 {
 			return
 		}
 		r.pos = end
 	}
 }
 
-// afterComma expects a comma at pos, optionally followed by one space, and returns the position of the next byte. It
+// indexAfterComma expects a comma at pos, optionally followed by one space, and returns the position of the next byte. It
 // returns -1 if there is no comma or the input is about to end.
-func afterComma(data []byte, pos int) int {
+func indexAfterComma(data []byte, pos int) int {
 	if pos+2 >= len(data) || data[pos] != ',' {
 		return -1
 	}
@@ -83,8 +83,8 @@ func afterComma(data []byte, pos int) int {
 	return pos + 1
 }
 
-// parseShortInt reads an integer of at most maxRunDigits digits at pos. end is -1 if anything else is there.
-func parseShortInt(data []byte, pos int) (x int64, end int) {
+// parseFewDigitInt reads an integer of at most maxRunDigits digits at pos. end is -1 if anything else is there.
+func parseFewDigitInt(data []byte, pos int) (x int64, end int) {
 	negative := data[pos] == '-'
 	if negative {
 		pos++

@@ -77,7 +77,7 @@ func skipElements(r *Reader, runs bool) (any, error) {
 	return nil, r.Array(func(int) error {
 		_, err := r.Skip()
 		if err == nil && runs {
-			r.skipSimpleElements()
+			r.skipPlainIntsAndStrings()
 		}
 		return err
 	})

@@ -369,7 +369,7 @@ func (r *Reader) Skip() ([]byte, error) {
 		err = r.Array(func(int) error {
 			_, err := r.Skip()
 			if err == nil {
-				r.skipSimpleElements()
+				r.skipPlainIntsAndStrings()
 			}
 			return err
 		})

@@ -9,15 +9,15 @@ package kernel
 // tileStride is the row length of a copied tile of Aᵀ: one 512-bit vector.
 const tileStride = 16
 
-// splitDepth divides k into equal parts of at most maxDepth, and returns their size.
-func splitDepth(k int) int {
+// evenBlockDepth divides k into equal parts of at most maxDepth, and returns their size.
+func evenBlockDepth(k int) int {
 	parts := max(1, (k+maxDepth-1)/maxDepth)
 	return (k + parts - 1) / parts
 }
 
 func (g *Gemm) multiplyBF16(c, a []float32, b *Panels, m int, bias []float32, relu bool, y []float32) {
 	t := b.tiling()
-	n, k, step := b.n, b.units, splitDepth(b.units)
+	n, k, step := b.n, b.units, evenBlockDepth(b.units)
 	count := (m + t.rows - 1) / t.rows
 	for tileAt, i := 0, 0; tileAt < count; tileAt++ {
 		rows := (m - i) / (count - tileAt)
@@ -32,7 +32,7 @@ func (g *Gemm) multiplyBF16(c, a []float32, b *Panels, m int, bias []float32, re
 			}
 		}
 		for l := 0; l < k; l += step {
-			t.runTileRowPasses(ct, g.a[l:], b, l, tile{rows: rows, n: n, k: min(k-l, step), ldc: n, ras: k, cas: 1})
+			t.runMicroKernelsPacked(ct, g.a[l:], b, l, tile{rows: rows, n: n, k: min(k-l, step), ldc: n, ras: k, cas: 1})
 		}
 		var part []float32
 		if y != nil {
@@ -45,14 +45,14 @@ func (g *Gemm) multiplyBF16(c, a []float32, b *Panels, m int, bias []float32, re
 
 func (g *Gemm) multiplyTransposedBF16(c, a []float32, b *Panels, m, from, to int) {
 	t := b.tiling()
-	n, k, step := b.n, b.units, splitDepth(b.units)
+	n, k, step := b.n, b.units, evenBlockDepth(b.units)
 	count := (to - from + t.rows - 1) / t.rows
 	for tileAt, i := 0, from; tileAt < count; tileAt++ {
 		rows := (to - i) / (count - tileAt)
 		for l := 0; l < k; l += step {
 			kb := min(k-l, step)
 			g.packBF16PairTileT(a, b, m, i, rows, l, kb)
-			t.runTileRowPasses(c[i*n:], g.a, b, l, tile{rows: rows, n: n, k: kb, ldc: n, ras: 1, cas: tileStride})
+			t.runMicroKernelsPacked(c[i*n:], g.a, b, l, tile{rows: rows, n: n, k: kb, ldc: n, ras: 1, cas: tileStride})
 		}
 		i += rows
 	}

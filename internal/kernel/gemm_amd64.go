@@ -51,7 +51,7 @@ func (g *Gemm) multiply(c []float32, a, b matrix, m, n, k int) {
 			}
 			t.forEachRowTile(m, func(i, rows int) {
 				s.rows = rows
-				t.runTileRow(c[i*n:], a.v[i*a.rs+l*a.cs:], b.v[l*b.rs:], s)
+				t.runMicroKernels(c[i*n:], a.v[i*a.rs+l*a.cs:], b.v[l*b.rs:], s)
 			})
 		}
 		return
@@ -139,8 +139,8 @@ type tile struct {
 	step               int
 }
 
-// runTileRow runs the micro-kernels of one row of tiles.
-func (t tiling) runTileRow(c, a, b []float32, s tile) {
+// runMicroKernels runs the micro-kernels of one row of tiles.
+func (t tiling) runMicroKernels(c, a, b []float32, s tile) {
 	if t.level == AVX2 && s.ras == 1 && s.step == 1 && s.rows > t.tallest && s.n%t.width == 0 {
 		t.multiplyColumnMajorTileRow(c, a, b, s)
 		return
@@ -156,16 +156,16 @@ func (t tiling) runTileRow(c, a, b []float32, s tile) {
 		if t.level == AVX512 {
 			mask := uint32(1)<<last - 1
 			if t.half {
-				kernel512BF16(s.rows, vectors, &c[j], &a[0], &b[s.step*j], s.k, 4*s.ldc, 4*s.ras, 4*s.cas, 4*s.ldb, mask)
+				gemmTileAVX512BF16(s.rows, vectors, &c[j], &a[0], &b[s.step*j], s.k, 4*s.ldc, 4*s.ras, 4*s.cas, 4*s.ldb, mask)
 			} else {
-				kernel512(s.rows, vectors, &c[j], &a[0], &b[s.step*j], s.k, 4*s.ldc, 4*s.ras, 4*s.cas, 4*s.ldb, mask)
+				gemmTileAVX512(s.rows, vectors, &c[j], &a[0], &b[s.step*j], s.k, 4*s.ldc, 4*s.ras, 4*s.cas, 4*s.ldb, mask)
 			}
 		} else {
 			var mask *int32
 			if last < t.lanes {
 				mask = &masks256[8-last]
 			}
-			kernel256(s.rows, vectors, &c[j], &a[0], &b[s.step*j], s.k, 4*s.ldc, 4*s.ras, 4*s.cas, 4*s.ldb, mask)
+			gemmTileAVX2(s.rows, vectors, &c[j], &a[0], &b[s.step*j], s.k, 4*s.ldc, 4*s.ras, 4*s.cas, 4*s.ldb, mask)
 		}
 		j += width
 	}

@@ -24,9 +24,9 @@ type tileOptions struct {
 	relu     bool
 }
 
-// blockDepth divides k into equal parts and returns their size, so that a block of B with that many rows and n columns
+// cacheBlockDepth divides k into equal parts and returns their size, so that a block of B with that many rows and n columns
 // stays in the cache.
-func blockDepth(n, k int) int {
+func cacheBlockDepth(n, k int) int {
 	most := min(max(blockValues/n, 64), maxDepth)
 	parts := max(1, (k+most-1)/most)
 	return ((k+parts-1)/parts + 3) &^ 3
@@ -157,7 +157,7 @@ func (g *Gemm) multiplyPacked(c []float32, a, b matrix, m, n, k int) {
 	group := 8 * t.rows
 	for j := 0; j < n; j += breadth {
 		nb := min(n-j, breadth)
-		step := max(blockDepth(nb, k), 256) // smaller steps would read and write C too often
+		step := max(cacheBlockDepth(nb, k), 256) // smaller steps would read and write C too often
 		for l := 0; l < k; l += step {
 			kb := min(k-l, step)
 			g.packB(b, l, j, kb, nb)
@@ -190,15 +190,15 @@ func (g *Gemm) multiplyPacked(c []float32, a, b matrix, m, n, k int) {
 	}
 }
 
-// zeroBias returns a slice of at least n zeros.
-func (g *Gemm) zeroBias(n int) []float32 {
+// zeroBiasVector returns a slice of at least n zeros.
+func (g *Gemm) zeroBiasVector(n int) []float32 {
 	for len(g.zeros) < n {
 		g.zeros = append(g.zeros, 0)
 	}
 	return g.zeros
 }
 
-// multiplyPanels implements Gemm.product for the vector levels.
+// multiplyPanels implements Gemm.multiplyWithBiasAndReLU for the vector levels.
 func (g *Gemm) multiplyPanels(c, a []float32, b *Panels, m int, bias []float32, relu bool, y []float32) {
 	if b.paired {
 		g.multiplyBF16(c, a, b, m, bias, relu, y)
@@ -213,7 +213,7 @@ func (g *Gemm) multiplyPanels(c, a []float32, b *Panels, m int, bias []float32, 
 		a = g.half
 	}
 	if bias == nil {
-		bias = g.zeroBias(n)
+		bias = g.zeroBiasVector(n)
 	}
 	if k == 0 {
 		for i := range m {
@@ -223,7 +223,7 @@ func (g *Gemm) multiplyPanels(c, a []float32, b *Panels, m int, bias []float32, 
 		return
 	}
 	t := b.tiling()
-	step := blockDepth(n, k)
+	step := cacheBlockDepth(n, k)
 	g.a = grow(g.a, step*t.rows+tileSlack)
 	for l := 0; l < k; l += step {
 		kb := min(k-l, step)
@@ -256,7 +256,7 @@ func (g *Gemm) transposedPanels(c, a []float32, b *Panels, m, from, to int) {
 	}
 	t := b.tiling()
 	n, k := b.n, b.units
-	step := blockDepth(n, k)
+	step := cacheBlockDepth(n, k)
 	g.a = grow(g.a, (to-from+t.rows)*step+tileSlack)
 	for l := 0; l < k; l += step {
 		kb := min(k-l, step)

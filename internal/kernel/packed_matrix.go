@@ -79,13 +79,13 @@ func (p *Panels) Pack(b []float32) {
 		panic("kernel: Pack: the slice is not " + p.String())
 	}
 	p.transposed = false
-	p.PutRows(0, b)
+	p.PackRowsAt(0, b)
 }
 
-// PutRows fills B from row at on, with consecutive rows of n values. At BFloat16, at must be even, and so must the
+// PackRowsAt fills B from row at on, with consecutive rows of n values. At BFloat16, at must be even, and so must the
 // number of rows unless they are the last ones. Different rows may be filled concurrently. Panels that PackTransposed has filled
 // need a Reset first.
-func (p *Panels) PutRows(at int, rows []float32) {
+func (p *Panels) PackRowsAt(at int, rows []float32) {
 	if p.n == 0 || p.k == 0 {
 		return
 	}
@@ -173,7 +173,7 @@ func toBFloat16(x float32) float32 {
 	return math.Float32frombits(b)
 }
 
-func (g *Gemm) checkPanels(op string, b *Panels, m, c, a int) {
+func (g *Gemm) checkPanelCompatibility(op string, b *Panels, m, c, a int) {
 	if g.level != b.level {
 		panic("kernel: " + op + ": panels of another level")
 	}
@@ -186,25 +186,25 @@ func (g *Gemm) checkPanels(op string, b *Panels, m, c, a int) {
 // is [m × k], and bias is [n], or nil for zeros. Elements are summed in the same order as in NT, starting with the
 // bias.
 func (g *Gemm) Dense(c, a []float32, b *Panels, bias []float32, m int, relu bool) {
-	g.checkPanels("Dense", b, m, len(c), len(a))
+	g.checkPanelCompatibility("Dense", b, m, len(c), len(a))
 	if bias != nil && len(bias) != b.n {
 		panic("kernel: Dense: the bias does not fit panels of " + b.String())
 	}
-	g.product(c, a, b, m, bias, relu, nil)
+	g.multiplyWithBiasAndReLU(c, a, b, m, bias, relu, nil)
 }
 
 // InputGradient computes the gradient of a layer's input: C = A·B. If y, the output of the preceding ReLU layer, is not nil, C
 // is 0 wherever y ≤ 0. C and y are [m × n], and A is [m × k]. Elements are summed in the same order as in NT, starting
 // with 0.
 func (g *Gemm) InputGradient(c, a []float32, b *Panels, m int, y []float32) {
-	g.checkPanels("Back", b, m, len(c), len(a))
+	g.checkPanelCompatibility("Back", b, m, len(c), len(a))
 	if y != nil && len(y) != len(c) {
 		panic("kernel: Back: the outputs do not fit panels of " + b.String())
 	}
-	g.product(c, a, b, m, nil, false, y)
+	g.multiplyWithBiasAndReLU(c, a, b, m, nil, false, y)
 }
 
-func (g *Gemm) product(c, a []float32, b *Panels, m int, bias []float32, relu bool, y []float32) {
+func (g *Gemm) multiplyWithBiasAndReLU(c, a []float32, b *Panels, m int, bias []float32, relu bool, y []float32) {
 	if m == 0 || b.n == 0 {
 		return
 	}

@@ -135,15 +135,15 @@ func (p *Panels) tiling() tiling {
 	return t
 }
 
-// runTileRowPasses runs the micro-kernels for one row of tiles. The right operand is the packed matrix b, from its row l on.
-func (t tiling) runTileRowPasses(c, a []float32, b *Panels, l int, s tile) {
+// runMicroKernelsPacked runs the micro-kernels for one row of tiles. The right operand is the packed matrix b, from its row l on.
+func (t tiling) runMicroKernelsPacked(c, a []float32, b *Panels, l int, s tile) {
 	s.ldb, s.step = t.width, b.units
-	t.runTileRow(c, a, b.v[l*t.width:], s)
+	t.runMicroKernels(c, a, b.v[l*t.width:], s)
 }
 
 func (g *Gemm) columnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
 	t := g.level.tiling()
-	run := t.runTileRow // at AVX2, tiling.runTileRow itself decides whether to use the column kernels
+	run := t.runMicroKernels // at AVX2, tiling.runMicroKernels itself decides whether to use the column kernels
 	if t.level == AVX512 {
 		run = t.multiplyColumnMajorTileRow
 	}
@@ -155,7 +155,7 @@ func (g *Gemm) columnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
 func (g *Gemm) partNN(c []float32, ldc int, a []float32, b *Panels, m int, part Part, start []float32) {
 	t, k, n, step := g.level.tiling(), part.Rows, part.Columns, g.level.panelWidth()*b.units
 	if start == nil {
-		start = g.zeroBias(n)
+		start = g.zeroBiasVector(n)
 	}
 	v := b.v[part.Column*b.units+part.Row*t.width:]
 	if m < t.rows || n%t.width != 0 {

@@ -97,7 +97,7 @@ func checkPanels(t interface{ Fatalf(string, ...any) }, f form, r *rand.Rand, m,
 	verify("Dense with ReLU", func(i, j int) float32 { return max(0, element(0, i, j)) })
 	p.reset(f.level, f.precision, n, k, f.paired)
 	for at := 0; at < k; at += 6 { // fill the panels a few rows at a time
-		p.PutRows(at, b[at*n:min(at+6, k)*n])
+		p.PackRowsAt(at, b[at*n:min(at+6, k)*n])
 	}
 	g.InputGradient(c, a, p, m, y)
 	verify("Back", func(i, j int) float32 {

@@ -1,7 +1,7 @@
 package kernel
 
-// HasSHA256 reports whether this machine and build support the function SHA256EightMessages.
-func HasSHA256() bool { return hasSHA256() }
+// HasSIMDSHA256 reports whether this machine and build support the function SHA256EightMessages.
+func HasSIMDSHA256() bool { return hasSHA256() }
 
 // SHA256EightMessages updates the SHA-256 states (FIPS 180-4) of eight messages with their next 64-byte blocks. state[w][m] is word
 // w of the state of message m, and messages[m] points to its blocks. Without SHA instructions, hashing time is

@@ -9,7 +9,7 @@ import (
 
 // TestSHA256 hashes eight messages of random bytes, padded as the standard says, in one to three steps.
 func TestSHA256(t *testing.T) {
-	if !HasSHA256() {
+	if !HasSIMDSHA256() {
 		t.Skip("this machine or build hashes one message at a time")
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -52,7 +52,7 @@ func BenchmarkSHA256(b *testing.B) {
 			sha256.Sum256(data)
 		}
 	})
-	if !HasSHA256() {
+	if !HasSIMDSHA256() {
 		return
 	}
 	b.Run("eight", func(b *testing.B) {

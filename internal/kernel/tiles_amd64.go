@@ -2,8 +2,8 @@
 
 package kernel
 
-// kernel512 runs the micro-kernel for an mr × 16·nv tile. mask selects the lanes of the last vector.
-func kernel512(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32) {
+// gemmTileAVX512 runs the micro-kernel for an mr × 16·nv tile. mask selects the lanes of the last vector.
+func gemmTileAVX512(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32) {
 	switch nv<<4 | mr {
 	case 1<<4 | 1:
 		gemm512x1x1(c, a, b, k, ldc, ras, cas, ldb, mask)
@@ -64,8 +64,8 @@ func kernel512(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uin
 	}
 }
 
-// kernel512BF16 runs the AVX-512 micro-kernel for an mr × 16·nv tile, on operands that hold k pairs of bfloat16 values.
-func kernel512BF16(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32) {
+// gemmTileAVX512BF16 runs the AVX-512 micro-kernel for an mr × 16·nv tile, on operands that hold k pairs of bfloat16 values.
+func gemmTileAVX512BF16(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32) {
 	switch nv<<4 | mr {
 	case 1<<4 | 1:
 		gemm512x1x1h(c, a, b, k, ldc, ras, cas, ldb, mask)
@@ -126,8 +126,8 @@ func kernel512BF16(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask
 	}
 }
 
-// kernel256 runs the micro-kernel for an mr × 8·nv tile. mask selects the lanes of the last vector; nil selects all.
-func kernel256(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask *int32) {
+// gemmTileAVX2 runs the micro-kernel for an mr × 8·nv tile. mask selects the lanes of the last vector; nil selects all.
+func gemmTileAVX2(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask *int32) {
 	at := nv<<4 | mr
 	if mask != nil {
 		at |= 1 << 8

@@ -15,8 +15,8 @@ import (
 // freePort is the address that lets the system choose a loopback port.
 const freePort = "127.0.0.1:0"
 
-// LocalNode is a node in this process. It is safe for concurrent use.
-type LocalNode struct {
+// InProcessNode is a node in this process. It is safe for concurrent use.
+type InProcessNode struct {
 	*node.Node
 	nodeWaiter
 	cancel context.CancelFunc
@@ -28,7 +28,7 @@ type LocalNode struct {
 //
 // If cfg.RPC, cfg.GRPC or cfg.HTTP is empty, the node listens on a free loopback port. If cfg.Gossip or cfg.Stream is
 // empty, the node opens no such port.
-func Start(ctx context.Context, cfg node.Config) (*LocalNode, error) {
+func Start(ctx context.Context, cfg node.Config) (*InProcessNode, error) {
 	cfg.RPC = cmp.Or(cfg.RPC, freePort)
 	cfg.GRPC = cmp.Or(cfg.GRPC, freePort)
 	cfg.HTTP = cmp.Or(cfg.HTTP, freePort)
@@ -40,7 +40,7 @@ func Start(ctx context.Context, cfg node.Config) (*LocalNode, error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	n := &LocalNode{Node: inner, cancel: cancel}
+	n := &InProcessNode{Node: inner, cancel: cancel}
 	n.nodeWaiter = nodeWaiter{done: done, exit: func() error { return n.err }, status: n.jobStatus}
 	go func() {
 		defer close(done)
@@ -49,9 +49,9 @@ func Start(ctx context.Context, cfg node.Config) (*LocalNode, error) {
 	return n, nil
 }
 
-// WithNode runs a node, calls f once the node is ready, and stops the node. The context of f ends if the node fails, and
+// WithRunningNode runs a node, calls f once the node is ready, and stops the node. The context of f ends if the node fails, and
 // With then returns the node's error.
-func WithNode(ctx context.Context, cfg node.Config, f func(context.Context, *LocalNode) error) error {
+func WithRunningNode(ctx context.Context, cfg node.Config, f func(context.Context, *InProcessNode) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	n, err := Start(ctx, cfg)
@@ -78,7 +78,7 @@ func WithNode(ctx context.Context, cfg node.Config, f func(context.Context, *Loc
 }
 
 // Ready waits until the node's roles are running. If the node ends first, the error wraps the node's own.
-func (n *LocalNode) Ready(ctx context.Context) error {
+func (n *InProcessNode) Ready(ctx context.Context) error {
 	select {
 	case <-n.Node.Ready():
 		return nil
@@ -90,7 +90,7 @@ func (n *LocalNode) Ready(ctx context.Context) error {
 }
 
 // Leader waits until the node's trainer leads, and returns its job service.
-func (n *LocalNode) Leader(ctx context.Context) (*jobs.Service, error) {
+func (n *InProcessNode) Leader(ctx context.Context) (*jobs.Service, error) {
 	var s *jobs.Service
 	err := n.poll(ctx, "its trainer led", func() (bool, error) {
 		s = n.Jobs()
@@ -100,7 +100,7 @@ func (n *LocalNode) Leader(ctx context.Context) (*jobs.Service, error) {
 }
 
 // Submit waits until the node's trainer leads, and starts a job.
-func (n *LocalNode) Submit(ctx context.Context, doc *spec.Document) error {
+func (n *InProcessNode) Submit(ctx context.Context, doc *spec.Document) error {
 	s, err := n.Leader(ctx)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (n *LocalNode) Submit(ctx context.Context, doc *spec.Document) error {
 	return err
 }
 
-func (n *LocalNode) jobStatus(ctx context.Context, job string) (jobs.Status, error) {
+func (n *InProcessNode) jobStatus(ctx context.Context, job string) (jobs.Status, error) {
 	s := n.Jobs()
 	if s == nil {
 		return jobs.Status{}, fmt.Errorf("the node runs no trainer: %w", tidemill.ErrNotReady)
@@ -118,7 +118,7 @@ func (n *LocalNode) jobStatus(ctx context.Context, job string) (jobs.Status, err
 }
 
 // Stop shuts the node down, waits for it, and returns the error with which it ended. It may be called more than once.
-func (n *LocalNode) Stop() error {
+func (n *InProcessNode) Stop() error {
 	n.cancel()
 	<-n.done
 	return n.err

@@ -43,8 +43,8 @@ func Tables() []Table {
 	}
 }
 
-// TableNamed returns the generated table with the given name.
-func TableNamed(name string) (Table, error) {
+// GeneratedTableByName returns the generated table with the given name.
+func GeneratedTableByName(name string) (Table, error) {
 	var names []string
 	for _, t := range Tables() {
 		if t.Name == name {
@@ -60,7 +60,7 @@ type ParquetWriter func(io.Writer, *arrow.Schema) (file.Writer, error)
 
 // Write writes the rows [first, first+n) to a file, in the format that its name implies. n must be positive.
 func (t Table) Write(name string, seed uint64, first, n int64, newParquet ParquetWriter) (err error) {
-	format, err := file.FormatOf(name)
+	format, err := file.FormatFromExtension(name)
 	if err != nil {
 		return err
 	}
@@ -106,23 +106,23 @@ func generateRows(fields []arrow.Field, seed uint64, first int64, n int, row fun
 	return b.NewRecordBatch()
 }
 
-func textField(name string) arrow.Field {
+func stringArrowField(name string) arrow.Field {
 	return arrow.Field{Name: name, Type: arrow.BinaryTypes.String}
 }
-func numberField(name string) arrow.Field {
+func float64ArrowField(name string) arrow.Field {
 	return arrow.Field{Name: name, Type: arrow.PrimitiveTypes.Float64}
 }
 
 // zipf draws one of n ranks. The chance of rank r is about proportional to 1/(r+1).
 func zipf(r *rand.Rand, n int) int { return min(n-1, int(math.Pow(float64(n+1), r.Float64()))-1) }
 
-// valueEffect returns a fixed number between -1 and 1 for each value of each column.
-func valueEffect(seed uint64, column, value int) float64 {
+// pseudoRandomEffect returns a fixed number between -1 and 1 for each value of each column.
+func pseudoRandomEffect(seed uint64, column, value int) float64 {
 	return float64(tidemill.Mix(tidemill.Mix(seed+uint64(column))+uint64(value))>>11)/(1<<52) - 1
 }
 
-// wordForRank returns a distinct pronounceable word for each rank. Frequent words are short.
-func wordForRank(rank int) string {
+// wordForFrequencyRank returns a distinct pronounceable word for each rank. Frequent words are short.
+func wordForFrequencyRank(rank int) string {
 	const consonants, vowels = "bdfgklmnprstvz", "aeiou"
 	var w []byte
 	for rank++; rank > 0; rank /= len(consonants) * len(vowels) {
@@ -136,18 +136,18 @@ func roundToCents(x float64) float64 { return math.Round(100*x) / 100 }
 // generateReviews generates texts of 10 to 70 words from a vocabulary of 20,000. The words, the product and the price determine
 // the chance of a positive label.
 func generateReviews(seed uint64, first int64, n int) arrow.RecordBatch {
-	fields := []arrow.Field{textField("liked"), textField("product"), textField("user"), numberField("price"), textField("review")}
+	fields := []arrow.Field{stringArrowField("liked"), stringArrowField("product"), stringArrowField("user"), float64ArrowField("price"), stringArrowField("review")}
 	return generateRows(fields, seed, first, n, func(r *rand.Rand) []any {
 		product, size := zipf(r, 5000), r.NormFloat64()
 		words, mood := make([]string, 10+r.IntN(61)), 0.0
 		for i := range words {
 			rank := zipf(r, 20_000)
-			words[i] = wordForRank(rank)
+			words[i] = wordForFrequencyRank(rank)
 			if rank >= 20 { // the 20 most frequent words have no effect on the label
-				mood += valueEffect(seed, 0, rank)
+				mood += pseudoRandomEffect(seed, 0, rank)
 			}
 		}
-		score := 4*mood/math.Sqrt(float64(len(words))) + valueEffect(seed, 1, product) - 0.4*size
+		score := 4*mood/math.Sqrt(float64(len(words))) + pseudoRandomEffect(seed, 1, product) - 0.4*size
 		liked := strconv.FormatBool(r.Float64() < 1/(1+math.Exp(-score)))
 		return []any{liked, fmt.Sprint("p", product), fmt.Sprint("u", zipf(r, 100_000)), roundToCents(math.Exp(3 + size)), strings.Join(words, " ") + "."}
 	})
@@ -159,7 +159,7 @@ const departments = 20
 // generateCatalog generates products in 20 departments of different sizes. Each department prefers some words and brands, and
 // has its own typical price and weight.
 func generateCatalog(seed uint64, first int64, n int) arrow.RecordBatch {
-	fields := []arrow.Field{textField("department"), textField("title"), textField("brand"), textField("country"), numberField("price"), numberField("weight")}
+	fields := []arrow.Field{stringArrowField("department"), stringArrowField("title"), stringArrowField("brand"), stringArrowField("country"), float64ArrowField("price"), float64ArrowField("weight")}
 	return generateRows(fields, seed, first, n, func(r *rand.Rand) []any {
 		class := min(r.IntN(departments), r.IntN(2*departments))
 		// draw returns one of n values, which with the given chance is among the department's favourites.
@@ -171,10 +171,10 @@ func generateCatalog(seed uint64, first int64, n int) arrow.RecordBatch {
 		}
 		words := make([]string, 3+r.IntN(8))
 		for i := range words {
-			words[i] = wordForRank(draw(10_000, 0.2))
+			words[i] = wordForFrequencyRank(draw(10_000, 0.2))
 		}
-		price := math.Exp(3 + valueEffect(seed, 2, class) + r.NormFloat64())
-		weight := math.Exp(1 + 2*valueEffect(seed, 3, class) + r.NormFloat64())
+		price := math.Exp(3 + pseudoRandomEffect(seed, 2, class) + r.NormFloat64())
+		weight := math.Exp(1 + 2*pseudoRandomEffect(seed, 3, class) + r.NormFloat64())
 		return []any{fmt.Sprint("d", class), strings.Join(words, " "), fmt.Sprint("b", draw(2000, 0.3)), fmt.Sprint("c", zipf(r, 40)), roundToCents(price), roundToCents(weight)}
 	})
 }

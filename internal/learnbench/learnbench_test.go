@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 func written(t *testing.T, table string, first, n int64) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), table+".csv")
-	tab, err := TableNamed(table)
+	tab, err := GeneratedTableByName(table)
 	if err == nil {
 		err = tab.Write(name, 1, first, n, nil)
 	}
@@ -105,7 +105,7 @@ func TestAllocationsPerRow(t *testing.T) {
 		{"learn", cost{55, 42_000}, func(t *testing.T) cost {
 			o := learn.Options{
 				Target: connect.Target{DataDir: t.TempDir()}, Node: clitest.NodeOptions(t), Exit: true, NoJobFile: true,
-				Table: tableload.Config{Files: []string{name}}, Job: jobfile.MinimalJob{Label: "clicked", Delay: jobfile.DelayFlag{Delay: tidemill.Delay{Forever: true}}},
+				Table: tableload.Config{Files: []string{name}}, Job: jobfile.JobFromFlags{Label: "clicked", Delay: jobfile.LabelDelayFlag{Delay: tidemill.Delay{Forever: true}}},
 			}
 			return costOf(rows, func() {
 				if err := learn.Run(t.Context(), o, func(*learn.Result) error { return nil }); err != nil {

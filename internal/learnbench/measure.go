@@ -14,17 +14,17 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// measurement is the outcome of one run of one system. whole_file.py prints it as JSON.
-type measurement struct {
-	Seconds    float64      `json:"seconds"`
-	CPUSeconds float64      `json:"cpu_seconds"`
-	PeakBytes  int64        `json:"max_rss_bytes"`
-	Loss       float64      `json:"loss"`
-	Stages     []learnStage `json:"stages"`
+// systemRunResult is the outcome of one run of one system. whole_file.py prints it as JSON.
+type systemRunResult struct {
+	Seconds    float64          `json:"seconds"`
+	CPUSeconds float64          `json:"cpu_seconds"`
+	PeakBytes  int64            `json:"max_rss_bytes"`
+	Loss       float64          `json:"loss"`
+	Stages     []learnStageJSON `json:"stages"`
 }
 
-// learnStage is a stage as `tidemill learn --json` prints it.
-type learnStage struct {
+// learnStageJSON is a stage as `tidemill learn --json` prints it.
+type learnStageJSON struct {
 	Name       string  `json:"name"`
 	Seconds    float64 `json:"seconds"`
 	CPUSeconds float64 `json:"cpu_seconds"`
@@ -37,7 +37,7 @@ const (
 )
 
 // metrics returns the figures of a run on the given number of rows, by unit.
-func (m *measurement) metrics(rows int64) map[string]float64 {
+func (m *systemRunResult) metrics(rows int64) map[string]float64 {
 	out := map[string]float64{
 		"ns/op": 1e9 * m.Seconds / float64(rows), wallUnit: m.Seconds, cpuUnit: m.CPUSeconds, "peak-MB": float64(m.PeakBytes) / 1e6, "loss": m.Loss,
 	}
@@ -48,9 +48,9 @@ func (m *measurement) metrics(rows int64) map[string]float64 {
 }
 
 // measureSystem runs one system once.
-func (b *benchmark) measureSystem(ctx context.Context, system string, in generatedFiles) (*measurement, error) {
+func (b *benchmark) measureSystem(ctx context.Context, system string, in generatedFiles) (*systemRunResult, error) {
 	if system == Own {
-		return b.measureLearn(ctx, in)
+		return b.timeLearnCommand(ctx, in)
 	}
 	script := filepath.Join(b.env.Scripts, "whole_file.py")
 	out, _, err := process.RunAndMeasure(ctx, b.env.Python, script, system, in.train, in.test, "--label", in.Label, "--texts", strings.Join(in.Texts, ","))
@@ -58,12 +58,12 @@ func (b *benchmark) measureSystem(ctx context.Context, system string, in generat
 		return nil, err
 	}
 	out = bytes.TrimSpace(out)
-	var m measurement
+	var m systemRunResult
 	return &m, json.Unmarshal(out[bytes.LastIndexByte(out, '\n')+1:], &m)
 }
 
-// measureLearn times `tidemill learn` from the start of its process to the end, on an empty data directory.
-func (b *benchmark) measureLearn(ctx context.Context, in generatedFiles) (_ *measurement, err error) {
+// timeLearnCommand times `tidemill learn` from the start of its process to the end, on an empty data directory.
+func (b *benchmark) timeLearnCommand(ctx context.Context, in generatedFiles) (_ *systemRunResult, err error) {
 	dir, err := os.MkdirTemp(b.Dir, "node")
 	if err != nil {
 		return nil, err
@@ -74,13 +74,13 @@ func (b *benchmark) measureLearn(ctx context.Context, in generatedFiles) (_ *mea
 		return nil, err
 	}
 	var result struct {
-		Model  string       `json:"model"`
-		Stages []learnStage `json:"stages"`
+		Model  string           `json:"model"`
+		Stages []learnStageJSON `json:"stages"`
 	}
 	if err := json.Unmarshal(out, &result); err != nil {
 		return nil, fmt.Errorf("the output of learn: %w", err)
 	}
-	m := &measurement{Seconds: used.Seconds, CPUSeconds: used.CPUSeconds, PeakBytes: used.PeakBytes, Stages: result.Stages}
+	m := &systemRunResult{Seconds: used.Seconds, CPUSeconds: used.CPUSeconds, PeakBytes: used.PeakBytes, Stages: result.Stages}
 	m.Loss, err = b.measureServedLogLoss(ctx, dir, result.Model, in.test)
 	return m, err
 }

@@ -45,7 +45,7 @@ const heldOutRows = 20_000
 
 func (c *Config) validate() (tables []Table, err error) {
 	for _, name := range c.Tables {
-		t, err := TableNamed(name)
+		t, err := GeneratedTableByName(name)
 		if err != nil {
 			return nil, err
 		}
@@ -96,8 +96,8 @@ type benchmark struct {
 	report *report.Report
 }
 
-// lockFiles returns the lock files with the packages that a system needs.
-func lockFiles(system string) []string {
+// packageLockFiles returns the lock files with the packages that a system needs.
+func packageLockFiles(system string) []string {
 	switch system {
 	case Own:
 		return nil
@@ -111,7 +111,7 @@ func lockFiles(system string) []string {
 func (b *benchmark) installPeerSystems(ctx context.Context) (err error) {
 	var locks []string
 	for _, s := range b.Systems {
-		locks = append(locks, lockFiles(s)...)
+		locks = append(locks, packageLockFiles(s)...)
 	}
 	slices.Sort(locks)
 	if len(locks) == 0 {
@@ -121,7 +121,7 @@ func (b *benchmark) installPeerSystems(ctx context.Context) (err error) {
 		return err
 	}
 	b.Systems = slices.DeleteFunc(slices.Clone(b.Systems), func(s string) bool {
-		for _, lock := range lockFiles(s) {
+		for _, lock := range packageLockFiles(s) {
 			if err := b.env.Missing[lock]; err != nil {
 				b.report.Note(fmt.Sprintf("%s did not run: %v", s, err))
 				return true

@@ -112,7 +112,7 @@ func (m *Mem) Get(ctx context.Context, key string) (Entry, error) {
 	if !ok {
 		return Entry{}, fmt.Errorf("key %s: %w", key, tidemill.ErrNotFound)
 	}
-	return e.entry(key), nil
+	return e.toEntry(key), nil
 }
 
 // List implements Store.
@@ -201,7 +201,7 @@ func (m *memStoreState) put(key string, value []byte, ttl time.Duration) uint64 
 		// A timer that fires after the entry was updated does nothing, because m.expire checks the revision.
 		e.timer = time.AfterFunc(ttl, func() { m.expire(key, rev) })
 	}
-	m.notify(e.entry(key))
+	m.notify(e.toEntry(key))
 	return rev
 }
 
@@ -226,7 +226,7 @@ func (m *memStoreState) list(prefix string) []Entry {
 	var out []Entry
 	for k, e := range m.entries {
 		if strings.HasPrefix(k, prefix) {
-			out = append(out, e.entry(k))
+			out = append(out, e.toEntry(k))
 		}
 	}
 	sort.Slice(out, func(i, j int) bool { return out[i].Key < out[j].Key })
@@ -242,7 +242,7 @@ func (m *memStoreState) notify(e Entry) {
 	}
 }
 
-func (e *memEntry) entry(key string) Entry {
+func (e *memEntry) toEntry(key string) Entry {
 	return Entry{Key: key, Value: append([]byte(nil), e.value...), Revision: e.rev}
 }
 

@@ -199,7 +199,7 @@ func (s *Session) acquire(ctx context.Context) (uint64, error) {
 		s.mu.Unlock()
 		ttl := s.cfg.TTL()
 		actx, cancel := context.WithTimeout(ctx, ttl-s.cfg.Margin)
-		rev, err := s.storeWithTTL(ttl).Create(actx, s.key, value)
+		rev, err := s.storeViewWithTTL(ttl).Create(actx, s.key, value)
 		cancel()
 		var wait time.Duration
 		switch {
@@ -319,11 +319,11 @@ func (s *Session) writeEntry(ctx context.Context, value []byte, rev uint64, ttl 
 		context.AfterFunc(uctx, func() { t.Stop() })
 	})
 	defer stop()
-	return s.storeWithTTL(ttl).Update(uctx, s.key, value, rev)
+	return s.storeViewWithTTL(ttl).Update(uctx, s.key, value, rev)
 }
 
-// storeWithTTL returns a view of the store that writes entries with the given TTL.
-func (s *Session) storeWithTTL(ttl time.Duration) Store {
+// storeViewWithTTL returns a view of the store that writes entries with the given TTL.
+func (s *Session) storeViewWithTTL(ttl time.Duration) Store {
 	if ttl == s.store.TTL() {
 		return s.store
 	}

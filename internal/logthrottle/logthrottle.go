@@ -20,7 +20,7 @@ const (
 
 // New returns a rate-limiting handler that passes records on to next.
 func New(next slog.Handler) slog.Handler {
-	return &handler{next: next, recent: &recentMessages{lines: map[string]*messageState{}}}
+	return &handler{next: next, recent: &recentMessages{lines: map[string]*suppressionState{}}}
 }
 
 type throttleAllKey struct{}
@@ -64,7 +64,7 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 		fmt.Fprint(&text, " ", a)
 		return true
 	})
-	more, quiet := h.recent.record(varies.ReplaceAllString(text.String(), ""), r.Time)
+	more, quiet := h.recent.recordOccurrence(varies.ReplaceAllString(text.String(), ""), r.Time)
 	if quiet {
 		return nil
 	}
@@ -78,17 +78,17 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 // recentMessages tracks recently logged messages.
 type recentMessages struct {
 	mu    sync.Mutex
-	lines map[string]*messageState // state of each message, by its text; guarded by mu
+	lines map[string]*suppressionState // state of each message, by its text; guarded by mu
 }
 
-type messageState struct {
+type suppressionState struct {
 	at         time.Time // time when the message was last logged
 	suppressed int       // number of repeats that were suppressed since the message was last logged
 }
 
-// record registers an occurrence of a message. quiet is true if the message was logged within the last minute.
+// recordOccurrence registers an occurrence of a message. quiet is true if the message was logged within the last minute.
 // Otherwise more is the number of repeats suppressed since it was last logged.
-func (m *recentMessages) record(text string, at time.Time) (more int, quiet bool) {
+func (m *recentMessages) recordOccurrence(text string, at time.Time) (more int, quiet bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.lines[text]
@@ -101,6 +101,6 @@ func (m *recentMessages) record(text string, at time.Time) (more int, quiet bool
 	} else if len(m.lines) >= maxMessages {
 		clear(m.lines)
 	}
-	m.lines[text] = &messageState{at: at}
+	m.lines[text] = &suppressionState{at: at}
 	return more, false
 }

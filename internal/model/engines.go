@@ -18,7 +18,7 @@ var drivers = map[string]func() engine.Driver{native.Name: native.Driver, tensor
 // engines' libraries.
 func EngineDrivers() []engine.Driver {
 	var all []engine.Driver
-	for _, name := range engine.Names() {
+	for _, name := range engine.AvailableNames() {
 		all = append(all, drivers[name]())
 	}
 	return append(all, cuda.Driver())
@@ -31,7 +31,7 @@ func Profiles() []string { return append(cuda.Driver().Profiles, CPUNumericProfi
 // CPUNumericProfiles lists the numeric profiles that this process can offer without a GPU. It does not load the GPU driver.
 func CPUNumericProfiles() []string {
 	var all []string
-	for _, name := range engine.Names() {
+	for _, name := range engine.AvailableNames() {
 		all = append(all, drivers[name]().Profiles...)
 	}
 	return all
@@ -51,9 +51,9 @@ func EngineOf(s *tidemill.Spec) string {
 	return s.Engine
 }
 
-// NeedsIsolation reports whether the spec's engine runs code that may crash its process. A role that must survive such a
+// NeedsChildProcess reports whether the spec's engine runs code that may crash its process. A role that must survive such a
 // crash runs the engine in a separate process. Isolated loads no library.
-func NeedsIsolation(s *tidemill.Spec) bool {
+func NeedsChildProcess(s *tidemill.Spec) bool {
 	a, _ := engine.CapabilitiesOf(s.Engine)
 	return a.Isolated
 }
@@ -64,7 +64,7 @@ func Driver(s *tidemill.Spec) (engine.Driver, error) {
 	name := EngineOf(s)
 	open, ok := drivers[name]
 	if !ok {
-		known := engine.Names()
+		known := engine.AvailableNames()
 		remedy := "use engine: " + known[0]
 		if near := tidemill.Nearest(name, known); near != "" && slices.Contains(known, near) {
 			remedy = "did you mean " + near + "?"

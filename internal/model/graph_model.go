@@ -17,11 +17,11 @@ import (
 func CompileFromStore(ctx context.Context, b *blob.Bucket, spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*Model, error) {
 	if sum := spec.Architecture.Graph; sum != "" {
 		var err error
-		if o.Graph, err = snapshot.ReadGraph(ctx, b, sum); err != nil {
+		if o.Graph, err = snapshot.ReadGraphFile(ctx, b, sum); err != nil {
 			return nil, err
 		}
 	}
-	if err := foreign.CacheSpecModels(ctx, spec, func(ctx context.Context, sum string) ([]byte, error) { return snapshot.ReadGraph(ctx, b, sum) }); err != nil {
+	if err := foreign.CacheModelsUsedBySpec(ctx, spec, func(ctx context.Context, sum string) ([]byte, error) { return snapshot.ReadGraphFile(ctx, b, sum) }); err != nil {
 		return nil, err
 	}
 	return CompileWithOptions(spec, schema, o)

@@ -36,22 +36,22 @@ type Model struct {
 	spare func() (engine.Model, error)
 }
 
-// Spare returns a CPU model with the same parameters, as a fallback if the device of Engine fails. It returns nil if
+// CPUFallback returns a CPU model with the same parameters, as a fallback if the device of Engine fails. It returns nil if
 // the job requires its device, or is pinned to a numeric profile.
-func (m *Model) Spare() (engine.Model, error) {
+func (m *Model) CPUFallback() (engine.Model, error) {
 	if m.spare == nil {
 		return nil, nil
 	}
 	return m.spare()
 }
 
-// Learns reports whether the model has learned state besides its parameters, such as feature statistics. If so, one
-// shard of the job (the home shard) keeps that state as an engine.Learned, and the transformation of rows depends on
+// HasLearnedState reports whether the model has learned state besides its parameters, such as feature statistics. If so, one
+// shard of the job (the home shard) keeps that state as an engine.LearnedState, and the transformation of rows depends on
 // it.
-func (m *Model) Learns() bool { return m.statefulEngine() != nil || m.Plan.Learns() }
+func (m *Model) HasLearnedState() bool { return m.statefulEngine() != nil || m.Plan.HasLearnedState() }
 
-// Solves reports whether the model's learned state belongs to its engine, rather than to its feature transforms.
-func (m *Model) Solves() bool { return m.statefulEngine() != nil }
+// EngineOwnsLearnedState reports whether the model's learned state belongs to its engine, rather than to its feature transforms.
+func (m *Model) EngineOwnsLearnedState() bool { return m.statefulEngine() != nil }
 
 // statefulEngine returns the engine as an engine.StatefulModel, or nil if it is not one.
 func (m *Model) statefulEngine() engine.StatefulModel {
@@ -60,7 +60,7 @@ func (m *Model) statefulEngine() engine.StatefulModel {
 }
 
 // NewLearned returns the initial learned state. The state is empty if the model learns only parameters.
-func (m *Model) NewLearned() engine.Learned {
+func (m *Model) NewLearned() engine.LearnedState {
 	if l := m.statefulEngine(); l != nil {
 		return l.NewLearned()
 	}
@@ -68,7 +68,7 @@ func (m *Model) NewLearned() engine.Learned {
 }
 
 // LoadLearned decodes the output of Learned.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
-func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
+func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
 	if l := m.statefulEngine(); l != nil {
 		return l.LoadLearned(data)
 	}
@@ -81,7 +81,7 @@ type Optimizer struct {
 	Schedule *tidemill.Schedule
 }
 
-func optimizer(path string, c tidemill.OptimizerChoice) (Optimizer, error) {
+func newOptimizer(path string, c tidemill.OptimizerChoice) (Optimizer, error) {
 	r, err := optim.New(c)
 	if err != nil {
 		return Optimizer{}, fmt.Errorf("%s: %w", path, err)
@@ -98,7 +98,7 @@ func Compile(spec *tidemill.Spec, schema *arrow.Schema) (*Model, error) {
 // CompileWithOptions is like Compile, but takes options such as the numeric profile and the number of threads. It rejects a
 // profile that this process does not offer with tidemill.ErrInvalid.
 func CompileWithOptions(spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*Model, error) {
-	isolated := o.Isolator != nil && NeedsIsolation(spec)
+	isolated := o.Isolator != nil && NeedsChildProcess(spec)
 	driver := engine.Driver{}
 	plain := o
 	gpu, onGPU := gpuDriverFor(spec, &o)
@@ -118,7 +118,7 @@ func CompileWithOptions(spec *tidemill.Spec, schema *arrow.Schema, o engine.Opti
 	}
 	start := func(compile func(*tidemill.Spec, engine.Shape, engine.Options) (engine.Model, error), o engine.Options) (engine.Model, error) {
 		eng, err := compile(spec, plan.Shape(), o)
-		if err == nil && plan.Starts() {
+		if err == nil && plan.InitializesFromLabelStats() {
 			eng = engine.NewBaselineStartModel(eng, spec)
 		}
 		return eng, err
@@ -146,13 +146,13 @@ func CompileWithOptions(spec *tidemill.Spec, schema *arrow.Schema, o engine.Opti
 // transforms. The second plan is nil if the spec uses only the topic's own columns.
 func CompileFeaturesAndWindows(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *windowed.Plan, error) {
 	var memory *windowed.Plan
-	if windowed.KeepsKeyState(spec) && schema != nil {
+	if windowed.KeepsStatePerKey(spec) && schema != nil {
 		m, err := windowed.Compile(spec, schema, nil)
 		if err != nil {
 			return nil, nil, err
 		}
 		schema = m.Schema()
-		if len(m.Made()) > 0 {
+		if len(m.ComputedColumnNames()) > 0 {
 			memory = m
 		}
 	}
@@ -172,12 +172,12 @@ func (m *Model) chooseUpdateRules() (err error) {
 	spec, eng := m.Spec, m.Engine
 	learner := m.statefulEngine()
 	if learner == nil {
-		if m.Dense, err = optimizer("optimizer.dense", spec.Optimizer.Dense); err != nil {
+		if m.Dense, err = newOptimizer("optimizer.dense", spec.Optimizer.Dense); err != nil {
 			return err
 		}
 	} else {
 		m.Dense.Rule = learner.TensorRule(0)
-		if m.Plan.Learns() {
+		if m.Plan.HasLearnedState() {
 			return tidemill.Invalid("architecture %s scales and buckets columns by itself", "remove standardize, quantiles and learn_rows from the features", spec.Architecture.Kind)
 		}
 	}
@@ -193,7 +193,7 @@ func (m *Model) chooseUpdateRules() (err error) {
 		var rule Optimizer
 		if learner != nil {
 			rule.Rule = learner.TableRule(i)
-		} else if rule, err = optimizer(path, choice); err != nil {
+		} else if rule, err = newOptimizer(path, choice); err != nil {
 			return err
 		}
 		t.MaxRows = spec.Train.MaxRows
@@ -225,17 +225,17 @@ func (m *Model) chooseUpdateRules() (err error) {
 	return m.Layout.Validate()
 }
 
-// Decay returns the decay of the weight averages, or 0 if weights are not averaged.
-func (m *Model) Decay() float64 {
+// WeightAverageDecay returns the decay of the weight averages, or 0 if weights are not averaged.
+func (m *Model) WeightAverageDecay() float64 {
 	if m.Spec.Optimizer.Average == nil {
 		return 0
 	}
 	return m.Spec.Optimizer.Average.Decay
 }
 
-// DecayAt returns the decay of the weight averages for one update of the dense parameters. The argument is the number
+// WeightAverageDecayAt returns the decay of the weight averages for one update of the dense parameters. The argument is the number
 // of examples trained before that update.
-func (m *Model) DecayAt(before int64) float64 {
+func (m *Model) WeightAverageDecayAt(before int64) float64 {
 	if m.Spec.Optimizer.Average == nil {
 		return 0
 	}

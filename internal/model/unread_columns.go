@@ -2,14 +2,14 @@ package model
 
 import "github.com/apache/arrow-go/v18/arrow"
 
-// Unread returns the names of the topic's columns whose values training never reads.
-func (m *Model) Unread() map[string]bool {
+// UnreadColumns returns the names of the topic's columns whose values training never reads.
+func (m *Model) UnreadColumns() map[string]bool {
 	read := map[string]bool{}
-	for _, name := range m.Plan.Reads() {
+	for _, name := range m.Plan.TrainingColumns() {
 		read[name] = true
 	}
 	if m.Memory != nil {
-		for _, name := range m.Memory.Sources() {
+		for _, name := range m.Memory.SourceColumnNames() {
 			read[name] = true
 		}
 	}

@@ -26,9 +26,9 @@ const (
 // Of returns the kind of the file with the given content.
 func Of(data []byte) Kind {
 	switch {
-	case exported.HasHeader(data):
+	case exported.StartsWithMagic(data):
 		return Exported
-	case graphfile.HasHeader(data):
+	case graphfile.LooksLikeGraphFile(data):
 		return Graph
 	case foreign.IsModelFile(data):
 		return Foreign

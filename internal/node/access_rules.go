@@ -56,7 +56,7 @@ func (n *Node) predictionRPCAuthorizer(s *serving.Server) func(context.Context, 
 		switch v, known := verbs[method]; {
 		case known && n.access != nil:
 			return n.checkAccessRules(ctx, v, "")
-		case known && n.predictionRights(rpc.PeerTLS(ctx), v) != nil:
+		case known && n.clientModelRights(rpc.PeerTLSState(ctx), v) != nil:
 			return n.mayPredict(ctx, v, "")
 		}
 		return policy.Authorize(ctx, method)
@@ -69,10 +69,10 @@ func (n *Node) authorizePredictionHTTP(r *http.Request, v serving.Verb) (err err
 	switch model := r.PathValue("model"); {
 	case n.access != nil:
 		err = n.checkAccessRules(r.Context(), v, model)
-	case n.predictionRights(r.TLS, v) != nil:
+	case n.clientModelRights(r.TLS, v) != nil:
 		err = cmp.Or(n.mayPredict(r.Context(), v, ""), n.mayPredict(r.Context(), v, model))
 	default:
-		err = n.hasRole(r, n.rolesForModelAction(v))
+		err = n.hasRole(r, n.rolesAllowedModelAction(v))
 	}
 	n.auditRefusedHTTPRequest(r, err)
 	return err

@@ -47,7 +47,7 @@ func TestAccessByToken(t *testing.T) {
 	cfg.Access, cfg.Models = file, []string{"m", "other"}
 	n, _ := start(t, cfg)
 	for _, model := range cfg.Models {
-		if err := snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.VersionFiles(t, model, 1)); err != nil {
+		if err := snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.RandomVersionFiles(t, model, 1)); err != nil {
 			t.Fatal(err)
 		}
 		chain, err := registry.ChampionChain(n.Bucket(), model)

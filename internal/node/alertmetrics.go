@@ -90,7 +90,7 @@ func (k alertingMetricsCollector) Collect(c chan<- prometheus.Metric) {
 		c <- prometheus.MustNewConstMetric(drift, prometheus.GaugeValue, 0, "", "")
 	}
 	k.collectProblems(c)
-	ids, _ := k.n.reach.unreached()
+	ids, _ := k.n.reach.unreachedMembers()
 	c <- prometheus.MustNewConstMetric(unreached, prometheus.GaugeValue, float64(len(ids)))
 	expires := math.Inf(1)
 	if k.n.cfg.Security.TLS() {

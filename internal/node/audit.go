@@ -44,13 +44,13 @@ func isAccessDenied(err error) bool {
 // auditGRPCCall logs a finished gRPC call if its callTable entry requires that, or if the call was refused. A forwarded
 // call is logged by each node that it passes through, because a caller could falsely claim that its call was forwarded.
 func (n *Node) auditGRPCCall(ctx context.Context, c rpc.FinishedCall) {
-	e := callEntryFor(c.Method, c.Request)
+	e := callPolicyFor(c.Method, c.Request)
 	if e.effect != changes && e.effect != appends && !isAccessDenied(c.Err) {
 		return
 	}
-	r := auditRecord{verb: cmp.Or(e.verb, c.Method), tls: rpc.PeerTLS(ctx), took: c.Took, err: c.Err}
+	r := auditRecord{verb: cmp.Or(e.verb, c.Method), tls: rpc.PeerTLSState(ctx), took: c.Took, err: c.Err}
 	r.fillFromCommonFields(c.Request)
-	r.fillFromSpecialRequests(c.Request, c.Reply)
+	r.fillByRequestType(c.Request, c.Reply)
 	if r.dry && !isAccessDenied(c.Err) {
 		return
 	}

@@ -8,19 +8,19 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// callEffect classifies a call, and so determines how it is audited. Refused calls are always logged.
-type callEffect int
+// callAuditClass classifies a call, and so determines how it is audited. Refused calls are always logged.
+type callAuditClass int
 
 const (
-	changes   callEffect = iota + 1 // the call changes jobs, models or topics; every call is logged
-	appends                         // the call appends rows; it is logged once a minute per caller and topic
-	readOnly                        // the call changes nothing, and fails early if the stream or the store is down; it is not logged
-	internode                       // training or serving traffic between nodes; it is not logged
+	changes   callAuditClass = iota + 1 // the call changes jobs, models or topics; every call is logged
+	appends                             // the call appends rows; it is logged once a minute per caller and topic
+	readOnly                            // the call changes nothing, and fails early if the stream or the store is down; it is not logged
+	internode                           // training or serving traffic between nodes; it is not logged
 )
 
-// callEntry describes one call: a gRPC method, a verb of the method Command, or an HTTP route.
-type callEntry struct {
-	effect callEffect
+// callPolicy describes one call: a gRPC method, a verb of the method Command, or an HTTP route.
+type callPolicy struct {
+	effect callAuditClass
 	// verb is the method's name in the audit log. If it is empty, the log uses the entry's key.
 	verb string
 	// roles lists the roles that may make the call on any job, model or topic. A verb inherits the roles of the Command
@@ -59,7 +59,7 @@ var (
 
 // callTable is the table from which authorization and the audit log are derived. A call without an entry is refused, and
 // TestEveryCallHasAnEntry fails on it. The prediction protocols declare their calls together with their handlers (serving.Protocol).
-var callTable = map[string]callEntry{
+var callTable = map[string]callPolicy{
 	// mayWriteBlob further restricts Put by the blob's name.
 	storeAPI + "Put": {internode, "", []string{RolePS, RoleTrainer, RoleStream}, nil},
 	// mayReadBlob further restricts Get by the blob's name.
@@ -81,7 +81,7 @@ var callTable = map[string]callEntry{
 	psAPI + "Copy":      {internode, "", []string{RolePS}, nil},
 
 	trainerAPI + "Link": {internode, "", workers, nil},
-	commandMethod:       {changes, "", operators, requireAdmin}, // this entry applies to unknown verbs; see callEntryFor
+	commandMethod:       {changes, "", operators, requireAdmin}, // this entry applies to unknown verbs; see callPolicyFor
 
 	jobsAPI + "Submit":          {changes, jobs.VerbSubmit, operators, maySubmit},
 	jobsAPI + "Import":          {changes, jobs.VerbImport, operators, mayImport},
@@ -92,7 +92,7 @@ var callTable = map[string]callEntry{
 	jobsAPI + "Replay":          {changes, jobs.VerbReplayDead, operators, requireJobRight(rights.Manage)},
 	jobsAPI + "Savepoint":       {changes, jobs.VerbSavepoint, operators, requireJobRight(rights.Manage)},
 	jobsAPI + "DeleteSavepoint": {changes, jobs.VerbDeleteSavepoint, operators, requireJobRight(rights.Manage)},
-	jobsAPI + "Delete":          {changes, jobs.VerbDelete, operators, requireRight(rights.Manage, hasName.GetName)},
+	jobsAPI + "Delete":          {changes, jobs.VerbDelete, operators, requireRight(rights.Manage, nameGetter.GetName)},
 	jobsAPI + "PreviewImport":   {readOnly, "", operators, mayPreviewImport},
 	jobsAPI + "Needs":           {readOnly, "", operators, requireAnyManageRight},
 	jobsAPI + "List":            {readOnly, "", operators, allowEveryCall},
@@ -122,9 +122,9 @@ var callTable = map[string]callEntry{
 	topicsAPI + "Delete":    {changes, "delete-topic", operators, requireTopicRight(rights.Delete)},
 	topicsAPI + "Configure": {changes, "configure-topic", operators, nil},
 	topicsAPI + "Append":    {appends, "produce", admins, requireTopicRight(rights.Produce)},
-	topicsAPI + "Produce":   {appends, "produce", admins, typedRightsCheck(mayProduce)},
+	topicsAPI + "Produce":   {appends, "produce", admins, rightsCheckForMessage(mayProduce)},
 	topicsAPI + "List":      {readOnly, "", admins, allowEveryCall},
-	topicsAPI + "Describe":  {readOnly, "", operators, typedRightsCheck(func(s rights.Set, m topicRequest) error { return mayDescribeTopic(s, m.GetTopic()) })},
+	topicsAPI + "Describe":  {readOnly, "", operators, rightsCheckForMessage(func(s rights.Set, m requestWithTopicName) error { return mayDescribeTopic(s, m.GetTopic()) })},
 	topicsAPI + "LastKey":   {readOnly, "", admins, requireTopicRight(rights.Produce)},
 
 	// The entries below are the verbs of the Command method. A caller that has only rights may use a verb only if
@@ -141,9 +141,9 @@ var callTable = map[string]callEntry{
 	verbKey + jobs.VerbSavepoint:       {effect: changes},
 	verbKey + jobs.VerbDeleteSavepoint: {effect: changes},
 	verbKey + jobs.VerbDelete:          {effect: changes},
-	verbKey + judge.VerbPromote:        {effect: changes, need: requireModelArgRight(rights.Manage)},
-	verbKey + judge.VerbRollback:       {effect: changes, need: requireModelArgRight(rights.Manage)},
-	verbKey + judge.VerbLabel:          {effect: changes, need: requireModelArgRight(rights.Manage)},
+	verbKey + judge.VerbPromote:        {effect: changes, need: requireRightOnModelArg(rights.Manage)},
+	verbKey + judge.VerbRollback:       {effect: changes, need: requireRightOnModelArg(rights.Manage)},
+	verbKey + judge.VerbLabel:          {effect: changes, need: requireRightOnModelArg(rights.Manage)},
 	verbKey + jobs.VerbNeeds:           {effect: readOnly},
 	verbKey + jobs.VerbMembers:         {effect: readOnly},
 	verbKey + jobs.VerbJobs:            {effect: readOnly, need: allowEveryCall},
@@ -152,11 +152,11 @@ var callTable = map[string]callEntry{
 	verbKey + jobs.VerbEvents:          {effect: readOnly, need: requireJobRight(rights.View)},
 	verbKey + jobs.VerbSavepoints:      {effect: readOnly, need: requireJobRight(rights.View)},
 	verbKey + history.VerbLearned:      {effect: readOnly, need: requireJobRight(rights.View)},
-	verbKey + judge.VerbVersions:       {effect: readOnly, need: requireModelArgRight(rights.View)},
-	verbKey + judge.VerbExplain:        {effect: readOnly, need: requireModelArgRight(rights.View)},
-	verbKey + judge.VerbRivals:         {effect: readOnly, need: requireModelArgRight(rights.View)},
-	verbKey + history.VerbJudged:       {effect: readOnly, need: requireModelArgRight(rights.View)},
-	verbKey + history.VerbMatters:      {effect: readOnly, need: requireModelArgRight(rights.View)},
+	verbKey + judge.VerbVersions:       {effect: readOnly, need: requireRightOnModelArg(rights.View)},
+	verbKey + judge.VerbExplain:        {effect: readOnly, need: requireRightOnModelArg(rights.View)},
+	verbKey + judge.VerbRivals:         {effect: readOnly, need: requireRightOnModelArg(rights.View)},
+	verbKey + history.VerbJudged:       {effect: readOnly, need: requireRightOnModelArg(rights.View)},
+	verbKey + history.VerbMatters:      {effect: readOnly, need: requireRightOnModelArg(rights.View)},
 
 	routeKey + appendRoute: {effect: appends, verb: "produce", roles: admins}, // mayAppend authorizes this route
 

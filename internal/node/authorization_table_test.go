@@ -155,7 +155,7 @@ func TestEveryChangeIsLoggedWithItsSubject(t *testing.T) {
 		n := &Node{log: slog.New(logthrottle.New(log.Handler()))}
 		request := naming(t, method, "shop-a")
 		n.auditGRPCCall(t.Context(), rpc.FinishedCall{Method: method, Request: request})
-		if e := callEntryFor(method, request); e.effect == readOnly || e.effect == internode {
+		if e := callPolicyFor(method, request); e.effect == readOnly || e.effect == internode {
 			lines.expect(t, method, nil)
 		} else if len(lines) != 1 {
 			t.Errorf("%s: %d lines", method, len(lines))

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// checkCertificate refuses to start with a certificate that the other nodes would refuse.
-func (n *Node) checkCertificate() error {
+// checkOwnCertificate refuses to start with a certificate that the other nodes would refuse.
+func (n *Node) checkOwnCertificate() error {
 	addrs := []string{n.info.RPC}
 	if n.cfg.hasRole(RoleStream) && n.cfg.StreamURL == "" {
 		addrs = append(addrs, n.cfg.AdvertiseStream)
@@ -35,10 +35,10 @@ const (
 	sessionsStream = "KV_" + sessionsBucket
 )
 
-// streamPermissions returns the permissions of a certificate on the embedded stream. Every node may hold a session
+// natsPermissionsForCert returns the permissions of a certificate on the embedded stream. Every node may hold a session
 // lease, and read leases and records. Only workers, trainers and admins may read rows. Only trainers and admins may
 // write them.
-func streamPermissions(state tls.ConnectionState) (broker.Permissions, error) {
+func natsPermissionsForCert(state tls.ConnectionState) (broker.Permissions, error) {
 	p := broker.Permissions{Subscribe: []string{"_INBOX.>"}}
 	roles := rpc.RolesFromTLSState(state)
 	rulesJobs, makesTopics := false, false

@@ -62,7 +62,7 @@ func readClusterIdentity(dir string) (clusterIdentity, error) {
 		return clusterIdentity{}, nil
 	}
 	if err != nil {
-		return clusterIdentity{}, fmt.Errorf("read the cluster's name in the data directory: %w", patherr.Cause(err))
+		return clusterIdentity{}, fmt.Errorf("read the cluster's name in the data directory: %w", patherr.WithoutPath(err))
 	}
 	i, err := parseClusterIdentity(b, "the data directory")
 	if err != nil && !errors.Is(err, ErrIncompleteRestore) {
@@ -76,10 +76,10 @@ func writeClusterIdentity(dir string, i clusterIdentity) error {
 	if err != nil {
 		return err
 	}
-	return writeClusterFile(dir, b)
+	return writeClusterNameFile(dir, b)
 }
 
-func writeClusterFile(dir string, b []byte) error {
+func writeClusterNameFile(dir string, b []byte) error {
 	tmp := filepath.Join(dir, clusterKey+".tmp")
 	if err := os.WriteFile(tmp, b, 0o600); err != nil {
 		return dataDirWriteError(err)
@@ -237,7 +237,7 @@ func (n *Node) tryResolveClusterIdentity(ctx context.Context) (raced bool, err e
 	}
 	anew := n.cfg.BeginAnew
 	if own.Begins && anew == "" && v.store != "" && v.store != own.ID {
-		return true, n.withdrawClusterName()
+		return true, n.deleteProvisionalClusterName()
 	}
 	if anew == "" && own.Telling {
 		anew = own.ID
@@ -255,7 +255,7 @@ func (n *Node) tryResolveClusterIdentity(ctx context.Context) (raced bool, err e
 	if v.store != id {
 		// Several nodes may create the same cluster at once. The first to write to the store wins.
 		if err := n.writeClusterNameToStore(ctx, id, begins); errors.Is(err, errRaced) {
-			return true, n.withdrawClusterName()
+			return true, n.deleteProvisionalClusterName()
 		} else if err != nil {
 			return false, err
 		}
@@ -317,8 +317,8 @@ func (n *Node) writeClusterNameToStream(ctx context.Context, id string) error {
 	return err
 }
 
-// withdrawClusterName deletes this node's provisional cluster name after another node's name has won.
-func (n *Node) withdrawClusterName() error {
+// deleteProvisionalClusterName deletes this node's provisional cluster name after another node's name has won.
+func (n *Node) deleteProvisionalClusterName() error {
 	n.identity = clusterIdentity{}
 	if err := os.Remove(filepath.Join(n.cfg.DataDir, clusterKey)); err != nil {
 		return dataDirWriteError(err)
@@ -401,7 +401,7 @@ func (n *Node) watchForLostVolume(ctx context.Context) error {
 				return nil
 			}
 			if err == nil {
-				return errLostStream(of, names)
+				return errStreamDataMissing(of, names)
 			}
 			retry.Sleep(ctx, recheckEvery) // the stream is busy, and this check needs its response, so retry
 			continue

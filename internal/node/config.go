@@ -90,7 +90,7 @@ type Config struct {
 	// place.
 	BeginAnew string
 	GossipKey []byte
-	Security  rpc.Security
+	Security  rpc.TransportSecurity
 	// OpenPredictions lets any client request predictions, even if all other calls require a certificate.
 	OpenPredictions bool
 	// Access is the path of a file with access rules for predictions, metrics and the web page; see package access. If
@@ -229,7 +229,7 @@ func (c *Config) validate() error {
 	if err := validateHostNames(c.Hosts); err != nil {
 		return err
 	}
-	if err := checkOrigins(c.Origins); err != nil {
+	if err := validateCORSOrigins(c.Origins); err != nil {
 		return err
 	}
 	if len(c.Profiles) == 0 {
@@ -292,8 +292,8 @@ type Info struct {
 
 const infoName = "node.json"
 
-// ReadInfo reads the Info of the node that uses, or last used, a data directory.
-func ReadInfo(dir string) (Info, error) {
+// ReadInfoFile reads the Info of the node that uses, or last used, a data directory.
+func ReadInfoFile(dir string) (Info, error) {
 	var i Info
 	b, err := os.ReadFile(filepath.Join(dir, infoName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -308,7 +308,7 @@ func ReadInfo(dir string) (Info, error) {
 	return i, nil
 }
 
-func writeInfo(dir string, i Info) error {
+func writeInfoFile(dir string, i Info) error {
 	b, err := json.MarshalIndent(i, "", "  ")
 	if err != nil {
 		return err

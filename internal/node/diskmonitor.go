@@ -49,7 +49,7 @@ func (s *diskMonitor) run(ctx context.Context) error {
 		}
 		if time.Since(s.expired) > expireEvery && s.n.managesRetention() {
 			s.expired = time.Now()
-			s.logErrorIfChanged(ctx, s.n.topics.Expire(ctx, time.Now()))
+			s.logErrorIfChanged(ctx, s.n.topics.DropExpiredRows(ctx, time.Now()))
 		}
 		retry.Sleep(ctx, wait)
 	}
@@ -111,7 +111,7 @@ func (s *diskMonitor) check(ctx context.Context) time.Duration {
 	}
 	freed := int64(0)
 	if plan.Drop > 0 {
-		freed, err = s.n.topics.FreeSpace(ctx, plan.Drop, false)
+		freed, err = s.n.topics.DropRowsToFreeSpace(ctx, plan.Drop, false)
 		s.logErrorIfChanged(ctx, err)
 	}
 	if plan.Settle > 0 && time.Since(s.settled) > expireEvery {
@@ -221,9 +221,9 @@ func formatMiB(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(byte
 // errStillOpen means that a broker could not be closed, so that no other can start in this process.
 var errStillOpen = errors.New("the stream could not be closed")
 
-// freeSpaceAtStart drops rows that no job needs, before the stream accepts connections. It is used when the disk is too
+// dropUnneededRowsAtStart drops rows that no job needs, before the stream accepts connections. It is used when the disk is too
 // full for the node to start.
-func (n *Node) freeSpaceAtStart(ctx context.Context, cfg broker.Config) (err error) {
+func (n *Node) dropUnneededRowsAtStart(ctx context.Context, cfg broker.Config) (err error) {
 	cfg.Listen, cfg.TLS, cfg.Allow = "", nil, nil
 	b, err := broker.Start(cfg)
 	if err != nil {
@@ -251,7 +251,7 @@ func (n *Node) freeSpaceAtStart(ctx context.Context, cfg broker.Config) (err err
 	}
 	defer s.Close()
 	free, total, _ := diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Disk(0)
-	freed, err := s.FreeSpace(ctx, 2*diskspace.HeadroomBytes(total, free)-free, true)
+	freed, err := s.DropRowsToFreeSpace(ctx, 2*diskspace.HeadroomBytes(total, free)-free, true)
 	n.log.Warn("the disk was nearly full; rows that no job needs were dropped", "dropped", formatMiB(freed), "disk_free", formatMiB(free))
 	return err
 }

@@ -49,7 +49,7 @@ func (n *Node) leaveAndAwaitHandover(ctx context.Context, s *lease.Session, m ti
 			}
 			return
 		}
-		if err == nil && !n.hasSuccessors(ctx, m.ID, shards > 0, partitions > 0) {
+		if err == nil && !n.canHandOverWork(ctx, m.ID, shards > 0, partitions > 0) {
 			n.log.Info("no other node can take over", "shards", shards, "partitions", partitions)
 			return
 		}
@@ -93,9 +93,9 @@ func (n *Node) countAssignedWork(ctx context.Context, id string) (shards, partit
 	return shards, partitions, nil
 }
 
-// hasSuccessors reports whether other nodes remain that can take over the shards and partitions, and a trainer is alive
+// canHandOverWork reports whether other nodes remain that can take over the shards and partitions, and a trainer is alive
 // to reassign them. It also returns true if the sessions cannot be read.
-func (n *Node) hasSuccessors(ctx context.Context, id string, shards, partitions bool) bool {
+func (n *Node) canHandOverWork(ctx context.Context, id string, shards, partitions bool) bool {
 	entries, err := n.sessions.List(ctx, wire.MemberPrefix)
 	if err != nil {
 		return true

@@ -157,13 +157,13 @@ func (v *deadMemberEvictor) deleteMemberLeases(ctx context.Context, m tidemill.M
 
 // deleteLeaderLease deletes the leader lease if member id holds it.
 func (v *deadMemberEvictor) deleteLeaderLease(ctx context.Context, id string) {
-	if _, err := deleteLeaseIf(ctx, v.sessions, wire.LeaderKey, leaseHolderMatcher(id)); err != nil {
+	if _, err := deleteLeaseIf(ctx, v.sessions, wire.LeaderKey, leaderLeaseMatcher(id)); err != nil {
 		v.log.Info("could not delete the lease of a dead leader; it will expire", "err", err)
 	}
 }
 
-// leaseHolderMatcher returns a function that reports whether a leader lease's value names member id.
-func leaseHolderMatcher(id string) func(value []byte) bool {
+// leaderLeaseMatcher returns a function that reports whether a leader lease's value names member id.
+func leaderLeaseMatcher(id string) func(value []byte) bool {
 	return func(value []byte) bool {
 		var m tidemill.Member
 		return json.Unmarshal(value, &m) == nil && m.ID == id
@@ -201,7 +201,7 @@ func (n *Node) deletePredecessorLeases(ctx context.Context, member string) error
 	was, err := os.ReadFile(name)
 	if err == nil && len(was) > 0 && lease.Check(wire.MemberPrefix+string(was), nil) == nil {
 		drop := func() error {
-			_, lerr := deleteLeaseIf(ctx, n.sessions, wire.LeaderKey, leaseHolderMatcher(string(was)))
+			_, lerr := deleteLeaseIf(ctx, n.sessions, wire.LeaderKey, leaderLeaseMatcher(string(was)))
 			_, merr := deleteLeaseIf(ctx, n.sessions, wire.MemberPrefix+string(was), func([]byte) bool { return true })
 			return errors.Join(lerr, merr)
 		}
@@ -216,7 +216,7 @@ func (n *Node) deletePredecessorLeases(ctx context.Context, member string) error
 	}
 	tmp := name + ".tmp"
 	if err := os.WriteFile(tmp, []byte(member), 0o644); err != nil {
-		return patherr.Cause(err)
+		return patherr.WithoutPath(err)
 	}
-	return patherr.Cause(os.Rename(tmp, name))
+	return patherr.WithoutPath(os.Rename(tmp, name))
 }

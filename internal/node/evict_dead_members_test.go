@@ -123,7 +123,7 @@ func TestDeathWatch(t *testing.T) {
 func TestDropLease(t *testing.T) {
 	sessions := sessionStore(t)
 	put(t, sessions, wire.LeaderKey, tidemill.Member{ID: "a"})
-	if gone, err := deleteLeaseIf(t.Context(), sessions, wire.LeaderKey, leaseHolderMatcher("b")); gone || err != nil {
+	if gone, err := deleteLeaseIf(t.Context(), sessions, wire.LeaderKey, leaderLeaseMatcher("b")); gone || err != nil {
 		t.Errorf("another's lease: %v, %v", gone, err)
 	}
 	renews := func(value []byte) bool {
@@ -136,10 +136,10 @@ func TestDropLease(t *testing.T) {
 	if gone, err := deleteLeaseIf(t.Context(), sessions, wire.LeaderKey, renews); gone || err != nil {
 		t.Errorf("a lease that was renewed meanwhile: %v, %v", gone, err)
 	}
-	if gone, err := deleteLeaseIf(t.Context(), sessions, wire.LeaderKey, leaseHolderMatcher("a")); !gone || err != nil || has(t, sessions, wire.LeaderKey) {
+	if gone, err := deleteLeaseIf(t.Context(), sessions, wire.LeaderKey, leaderLeaseMatcher("a")); !gone || err != nil || has(t, sessions, wire.LeaderKey) {
 		t.Errorf("a dead holder's lease: %v, %v", gone, err)
 	}
-	if gone, err := deleteLeaseIf(t.Context(), sessions, wire.LeaderKey, leaseHolderMatcher("a")); !gone || err != nil {
+	if gone, err := deleteLeaseIf(t.Context(), sessions, wire.LeaderKey, leaderLeaseMatcher("a")); !gone || err != nil {
 		t.Errorf("a lease that is gone: %v, %v", gone, err)
 	}
 }

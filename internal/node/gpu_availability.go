@@ -59,8 +59,8 @@ func (n *Node) handleGPUFailure(job string, err error) {
 	}
 }
 
-// workerCallbacks returns the configured worker callbacks, extended by the node's handling of GPU failures.
-func (n *Node) workerCallbacks() worker.Events {
+// workerCallbacksWithGPUFailure returns the configured worker callbacks, extended by the node's handling of GPU failures.
+func (n *Node) workerCallbacksWithGPUFailure() worker.Events {
 	e := n.cfg.Worker
 	configured := e.Device
 	e.Device = func(job string, err error) {

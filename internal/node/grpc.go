@@ -15,9 +15,9 @@ import (
 
 // This file inspects gRPC requests, to find their entry in callTable and the names to write to the audit log.
 
-// callEntryFor returns the callTable entry for a gRPC request: the verb's entry for a known command, and otherwise the
+// callPolicyFor returns the callTable entry for a gRPC request: the verb's entry for a known command, and otherwise the
 // method's entry.
-func callEntryFor(method string, request any) callEntry {
+func callPolicyFor(method string, request any) callPolicy {
 	if c, ok := request.(*trainerpb.CommandRequest); ok {
 		if e, ok := callTable[verbKey+c.GetVerb()]; ok {
 			return e
@@ -28,40 +28,40 @@ func callEntryFor(method string, request any) callEntry {
 
 // Interfaces of request messages that have a given field.
 type (
-	hasModelName    interface{ GetModelName() string }
-	hasName         interface{ GetName() string }
-	hasVersionLabel interface{ GetLabel() string }
-	hasFile         interface{ GetFile() string }
-	hasByField      interface{ GetBy() string }
-	hasWhyField     interface{ GetWhy() string }
-	hasReason       interface{ GetReason() string }
+	modelNameGetter    interface{ GetModelName() string }
+	nameGetter         interface{ GetName() string }
+	versionLabelGetter interface{ GetLabel() string }
+	fileGetter         interface{ GetFile() string }
+	byFieldGetter      interface{ GetBy() string }
+	whyFieldGetter     interface{ GetWhy() string }
+	reasonGetter       interface{ GetReason() string }
 )
 
 // fillFromCommonFields fills the audit record from the request's common fields, such as the job, model, topic and version.
 func (r *auditRecord) fillFromCommonFields(request any) {
-	r.job = requestField(request, jobRequest.GetJob)
-	r.model = cmp.Or(requestField(request, modelRequest.GetModel), requestField(request, hasModelName.GetModelName))
-	r.topic = requestField(request, topicRequest.GetTopic)
-	r.name = cmp.Or(requestField(request, hasName.GetName), requestField(request, hasVersionLabel.GetLabel))
-	r.name = cmp.Or(requestField(request, hasFile.GetFile), r.name)
-	r.by = requestField(request, hasByField.GetBy)
-	r.why = cmp.Or(requestField(request, hasWhyField.GetWhy), requestField(request, hasReason.GetReason))
+	r.job = requestFieldOrEmpty(request, requestWithJobName.GetJob)
+	r.model = cmp.Or(requestFieldOrEmpty(request, requestWithModelName.GetModel), requestFieldOrEmpty(request, modelNameGetter.GetModelName))
+	r.topic = requestFieldOrEmpty(request, requestWithTopicName.GetTopic)
+	r.name = cmp.Or(requestFieldOrEmpty(request, nameGetter.GetName), requestFieldOrEmpty(request, versionLabelGetter.GetLabel))
+	r.name = cmp.Or(requestFieldOrEmpty(request, fileGetter.GetFile), r.name)
+	r.by = requestFieldOrEmpty(request, byFieldGetter.GetBy)
+	r.why = cmp.Or(requestFieldOrEmpty(request, whyFieldGetter.GetWhy), requestFieldOrEmpty(request, reasonGetter.GetReason))
 	if m, ok := request.(interface{ GetVersion() int64 }); ok {
 		r.version = strconv.FormatInt(m.GetVersion(), 10)
 	}
 }
 
-// requestField returns get(m), or "" if m has no such field.
-func requestField[M any](m any, get func(M) string) string {
+// requestFieldOrEmpty returns get(m), or "" if m has no such field.
+func requestFieldOrEmpty[M any](m any, get func(M) string) string {
 	if m, ok := m.(M); ok {
 		return get(m)
 	}
 	return ""
 }
 
-// fillFromSpecialRequests completes the audit record for requests whose action, job or model is not in one of the common fields.
+// fillByRequestType completes the audit record for requests whose action, job or model is not in one of the common fields.
 // reply is nil if the call failed.
-func (r *auditRecord) fillFromSpecialRequests(request, reply any) {
+func (r *auditRecord) fillByRequestType(request, reply any) {
 	switch m := request.(type) {
 	case *trainerpb.SubmitRequest:
 		if s, ok := reply.(*trainerpb.Submitted); ok {

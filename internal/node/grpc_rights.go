@@ -30,8 +30,8 @@ func requireAnyManageRight(s rights.Set, _ any) error { return s.CheckVerbOnAnyN
 
 func requireAdmin(s rights.Set, _ any) error { return s.DeniedError(roleAdmin) }
 
-// typedRightsCheck converts f into a rights check that refuses messages of any type other than M.
-func typedRightsCheck[M any](f func(rights.Set, M) error) rightsCheck {
+// rightsCheckForMessage converts f into a rights check that refuses messages of any type other than M.
+func rightsCheckForMessage[M any](f func(rights.Set, M) error) rightsCheck {
 	return func(s rights.Set, m any) error {
 		if m, ok := m.(M); ok {
 			return f(s, m)
@@ -42,22 +42,26 @@ func typedRightsCheck[M any](f func(rights.Set, M) error) rightsCheck {
 
 // requireRight returns a rights check that requires the given verb, such as view or manage, for the name in a request message.
 func requireRight[M any](verb string, name func(M) string) rightsCheck {
-	return typedRightsCheck(func(s rights.Set, m M) error { return s.Check(verb, name(m)) })
+	return rightsCheckForMessage(func(s rights.Set, m M) error { return s.Check(verb, name(m)) })
 }
 
 // Interfaces of request messages that name a job, a model or a topic.
 type (
-	jobRequest   interface{ GetJob() string }
-	modelRequest interface{ GetModel() string }
-	topicRequest interface{ GetTopic() string }
+	requestWithJobName   interface{ GetJob() string }
+	requestWithModelName interface{ GetModel() string }
+	requestWithTopicName interface{ GetTopic() string }
 )
 
-func requireJobRight(verb string) rightsCheck   { return requireRight(verb, jobRequest.GetJob) }
-func requireModelRight(verb string) rightsCheck { return requireRight(verb, modelRequest.GetModel) }
-func requireTopicRight(verb string) rightsCheck { return requireRight(verb, topicRequest.GetTopic) }
+func requireJobRight(verb string) rightsCheck { return requireRight(verb, requestWithJobName.GetJob) }
+func requireModelRight(verb string) rightsCheck {
+	return requireRight(verb, requestWithModelName.GetModel)
+}
+func requireTopicRight(verb string) rightsCheck {
+	return requireRight(verb, requestWithTopicName.GetTopic)
+}
 
-// requireModelArgRight returns a rights check that requires the given verb for the model in a command's "model" argument.
-func requireModelArgRight(verb string) rightsCheck {
+// requireRightOnModelArg returns a rights check that requires the given verb for the model in a command's "model" argument.
+func requireRightOnModelArg(verb string) rightsCheck {
 	return requireRight(verb, func(m *trainerpb.CommandRequest) string { return m.GetArgs()["model"] })
 }
 
@@ -77,7 +81,7 @@ func mayDescribeTopic(s rights.Set, topic string) error {
 }
 
 func maySubmit(s rights.Set, m any) error {
-	return typedRightsCheck(func(s rights.Set, m *trainerpb.SubmitRequest) error {
+	return rightsCheckForMessage(func(s rights.Set, m *trainerpb.SubmitRequest) error {
 		if err := s.CheckVerbOnAnyName(rights.Manage); err != nil { // reject callers without any manage right before parsing the file
 			return err
 		}
@@ -88,11 +92,11 @@ func maySubmit(s rights.Set, m any) error {
 		if u.Kafka {
 			return s.DeniedError(roleAdmin + " (a job on Kafka reads files on the nodes)")
 		}
-		return cmp.Or(requireRightOnAll(s, rights.Manage, u.Jobs), requireRightOnAll(s, rights.Train, u.Reads), requireRightOnAll(s, rights.Produce, u.Fills), requireRightOnAll(s, rights.Predict, u.Scores))
+		return cmp.Or(requireRightOnAllNames(s, rights.Manage, u.Jobs), requireRightOnAllNames(s, rights.Train, u.Reads), requireRightOnAllNames(s, rights.Produce, u.Fills), requireRightOnAllNames(s, rights.Predict, u.Scores))
 	})(s, m)
 }
 
-func requireRightOnAll(s rights.Set, verb string, names []string) error {
+func requireRightOnAllNames(s rights.Set, verb string, names []string) error {
 	for _, name := range names {
 		if err := s.Check(verb, name); err != nil {
 			return err
@@ -118,11 +122,11 @@ func mayPreviewImport(s rights.Set, m any) error {
 	return mayImport(s, m)
 }
 
-// rightsLimiter returns the rpc.ServerConfig.Limit function, which lets a caller use its rights for a call that its roles do
+// rightsFallbackAuthorizer returns the rpc.ServerConfig.Limit function, which lets a caller use its rights for a call that its roles do
 // not allow. A caller without rights gets the original refusal.
-func rightsLimiter() func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
+func rightsFallbackAuthorizer() func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
 	return func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
-		s := rpc.RightsFromTLSState(rpc.PeerTLS(ctx))
+		s := rpc.RightsFromTLSState(rpc.PeerTLSState(ctx))
 		if len(s) == 0 || callTable[method].need == nil {
 			return nil, refusal
 		}
@@ -142,7 +146,7 @@ func (l *callRightsChecker) Request(m any) error {
 	if c, ok := m.(*trainerpb.CommandRequest); ok {
 		l.listsJobs = c.GetVerb() == jobs.VerbJobs
 	}
-	if need := callEntryFor(l.method, m).need; need != nil {
+	if need := callPolicyFor(l.method, m).need; need != nil {
 		return need(l.rights, m)
 	}
 	return requireAdmin(l.rights, m)
@@ -176,11 +180,11 @@ func (l *callRightsChecker) filterVisibleJobs(list []byte) ([]byte, error) {
 	return out, errors.Join(err, merr)
 }
 
-// predictionRights returns the rights that limit which models a client may use. It returns nil if the client's roles or
+// clientModelRights returns the rights that limit which models a client may use. It returns nil if the client's roles or
 // the node's settings alone decide.
-func (n *Node) predictionRights(state *tls.ConnectionState, v serving.Verb) rights.Set {
+func (n *Node) clientModelRights(state *tls.ConnectionState, v serving.Verb) rights.Set {
 	s := rpc.RightsFromTLSState(state)
-	if len(s) == 0 || (rpc.RolePolicy{}).CheckTLS(state, "", n.rolesForModelAction(v)) == nil {
+	if len(s) == 0 || (rpc.RolePolicy{}).CheckTLS(state, "", n.rolesAllowedModelAction(v)) == nil {
 		return nil
 	}
 	return s
@@ -188,7 +192,7 @@ func (n *Node) predictionRights(state *tls.ConnectionState, v serving.Verb) righ
 
 // mayPredict checks a rights-limited client's right to a model. If model is "", a right to any model is enough.
 func (n *Node) mayPredict(ctx context.Context, v serving.Verb, model string) error {
-	s := n.predictionRights(requestTLSState(ctx), v)
+	s := n.clientModelRights(requestTLSState(ctx), v)
 	switch {
 	case s == nil:
 		return nil
@@ -206,5 +210,5 @@ func requestTLSState(ctx context.Context) *tls.ConnectionState {
 	if state, ok := ctx.Value(tlsStateKey{}).(*tls.ConnectionState); ok {
 		return state
 	}
-	return rpc.PeerTLS(ctx)
+	return rpc.PeerTLSState(ctx)
 }

@@ -18,11 +18,11 @@ import (
 
 // setUpAppendRoute prepares appendRoute for the HTTP port at addr. Appends share the memory limit of the node's predictions.
 func (n *Node) setUpAppendRoute(addr net.Addr) {
-	bodies := rpc.NewRequestMemory(httpbody.DefaultTotal)
+	bodies := rpc.NewRequestMemoryLimiter(httpbody.DefaultTotal)
 	if n.serving != nil {
 		bodies = n.serving.Bodies()
 	}
-	n.appender, n.loopback = topics.NewHTTPAppender(n.streamForCallers(), bodies), isLoopback(addr)
+	n.appender, n.loopback = topics.NewHTTPAppender(n.permissionCheckedStream(), bodies), isLoopback(addr)
 }
 
 // serveAppend handles appendRoute, and writes to the audit log.

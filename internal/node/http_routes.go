@@ -87,9 +87,9 @@ func (n *Node) hasRole(r *http.Request, roles []string) error {
 	return rpc.RolePolicy{Plain: !n.cfg.Security.TLS()}.CheckTLS(r.TLS, r.URL.Path, roles)
 }
 
-// watchAuthorizer returns a function that reports whether the sender of a request may watch a job, model or topic. Only an
+// watchRequestAuthorizer returns a function that reports whether the sender of a request may watch a job, model or topic. Only an
 // access file restricts that.
-func (n *Node) watchAuthorizer(r *http.Request) func(name string) bool {
+func (n *Node) watchRequestAuthorizer(r *http.Request) func(name string) bool {
 	seen := map[string]bool{}
 	return func(name string) bool {
 		ok, known := seen[name]
@@ -103,7 +103,7 @@ func (n *Node) watchAuthorizer(r *http.Request) func(name string) bool {
 
 // serveMetrics serves the metrics, without the series of models, jobs and topics that the caller may not watch.
 func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
-	watched := n.watchAuthorizer(r)
+	watched := n.watchRequestAuthorizer(r)
 	hidden := func(l *dto.LabelPair) bool {
 		return slices.Contains([]string{"model", "job", "topic"}, l.GetName()) && !watched(l.GetValue())
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// checkOrigins rejects values that a browser would never send as a page's origin.
-func checkOrigins(origins []string) error {
+// validateCORSOrigins rejects values that a browser would never send as a page's origin.
+func validateCORSOrigins(origins []string) error {
 	for _, o := range origins {
 		u, err := url.Parse(o)
 		if o == "*" || err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && o == u.Scheme+"://"+u.Host {
@@ -76,12 +76,12 @@ func webServer(h http.Handler, secure bool) *http.Server {
 	// A client may open a spare connection and send its first request much later. The header timeout therefore equals
 	// the idle timeout; a shorter one would fail requests that are sent just as the connection is closed.
 	const idle = 2 * time.Minute
-	return &http.Server{Handler: h, ReadHeaderTimeout: idle, IdleTimeout: idle, MaxHeaderBytes: 1 << 16, Protocols: httpVersions(secure)}
+	return &http.Server{Handler: h, ReadHeaderTimeout: idle, IdleTimeout: idle, MaxHeaderBytes: 1 << 16, Protocols: supportedHTTPVersions(secure)}
 }
 
-// httpVersions returns the HTTP versions that a port supports. Without TLS, HTTP/2 works only for clients with prior
+// supportedHTTPVersions returns the HTTP versions that a port supports. Without TLS, HTTP/2 works only for clients with prior
 // knowledge.
-func httpVersions(secure bool) *http.Protocols {
+func supportedHTTPVersions(secure bool) *http.Protocols {
 	p := new(http.Protocols)
 	p.SetHTTP1(true)
 	p.SetHTTP2(secure)

@@ -70,7 +70,7 @@ func TestPagesOfOtherOrigins(t *testing.T) {
 		client.CloseIdleConnections()
 	}
 	for _, bad := range []string{"shop.example", "https://shop.example/", "https://shop.example/page", "ftp://shop.example", ""} {
-		if err := checkOrigins([]string{bad}); !errors.Is(err, tidemill.ErrInvalid) {
+		if err := validateCORSOrigins([]string{bad}); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%q: %v", bad, err)
 		}
 	}

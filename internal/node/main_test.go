@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 	testrun.ReduceTestCost()
 	// A gossip probe in progress outlives memberlist's Shutdown by up to eight probe intervals.
 	probe := goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode")
-	goleak.VerifyTestMain(proctest.GoroutineWaiter{M: m, Ignore: []goleak.Option{probe}}, probe)
+	goleak.VerifyTestMain(proctest.GoroutineExitWaiter{M: m, Ignore: []goleak.Option{probe}}, probe)
 }
 
 // patience is an upper limit on waiting. No test's result depends on its exact value.
@@ -34,9 +34,9 @@ func localConfig(t *testing.T, roles ...string) Config {
 	}
 }
 
-// secured returns the rpc.Security for the named certificate in a directory written by MakeCerts.
-func secured(dir, name string) rpc.Security {
-	return rpc.Security{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem"), CA: filepath.Join(dir, "ca.pem")}
+// secured returns the rpc.TransportSecurity for the named certificate in a directory written by MakeCerts.
+func secured(dir, name string) rpc.TransportSecurity {
+	return rpc.TransportSecurity{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem"), CA: filepath.Join(dir, "ca.pem")}
 }
 
 // start starts a node and waits until it is ready. The node runs until the test ends or stop is called.

@@ -87,15 +87,15 @@ type Node struct {
 	access        *access.File         // access rules; nil if only certificates decide
 	appender      *topics.HTTPAppender // accepts rows over HTTP
 	loopback      bool                 // whether the HTTP port listens on a loopback address
-	local         localRoles           // roles of the current session
+	local         runningRoles         // roles of the current session
 	disk          *diskspace.Quota
 	storeConn     *storeConn   // connection to the store if another node hosts it; otherwise nil
 	level         atomic.Int32 // the diskspace.Level that the diskMonitor measured last
 	devices       gpuAvailability
 	reach         reachabilityTracker
-	isolators     engineIsolators
+	isolators     scorerLaunchers
 	statuses      jobStatusCache
-	tables        snapshot.Cache                    // cache of large parameter tables, shared by this node's roles
+	tables        snapshot.VersionTableCache        // cache of large parameter tables, shared by this node's roles
 	psMemory      atomic.Pointer[wire.ServerMemory] // the parameter server's memory, as reported in the session lease
 	renewing      sync.Mutex                        // held while the session lease gets a new value; guards leaver
 	leaver        string                            // member id under which this process has announced that it is leaving
@@ -108,8 +108,8 @@ type Node struct {
 // peerConnKey identifies a connection by the peer's address and the role that its certificate must have.
 type peerConnKey struct{ addr, role string }
 
-// localRoles holds the roles that this process runs in its current session.
-type localRoles struct {
+// runningRoles holds the roles that this process runs in its current session.
+type runningRoles struct {
 	member  atomic.Pointer[tidemill.Member]
 	ps      atomic.Pointer[ps.Server]
 	trainer atomic.Pointer[trainer.Trainer]
@@ -203,7 +203,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	if n.cfg.AdvertiseRPC != "" {
 		n.info.RPC = n.cfg.AdvertiseRPC
 	}
-	if err := n.checkCertificate(); err != nil {
+	if err := n.checkOwnCertificate(); err != nil {
 		return err
 	}
 	nc, err := n.openStream(ctx, &down)
@@ -221,7 +221,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 		return err
 	}
 
-	n.createIsolators(&down)
+	n.createScorerLaunchers(&down)
 
 	g, gctx := errgroup.WithContext(ctx)
 	defer context.AfterFunc(gctx, func() { stopping(context.Cause(gctx)) })()
@@ -234,7 +234,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	if err := n.startServingAndHTTP(sctx, gctx, g, &servers); err != nil {
 		return err
 	}
-	if err := errors.Join(broker.WriteCredentials(n.cfg.DataDir, n.cfg.StreamAccess), writeInfo(n.cfg.DataDir, n.info)); err != nil {
+	if err := errors.Join(broker.WriteCredentials(n.cfg.DataDir, n.cfg.StreamAccess), writeInfoFile(n.cfg.DataDir, n.info)); err != nil {
 		return dataDirWriteError(err)
 	}
 	g.Go(func() error { return n.followLeaseTTLChanges(gctx) })
@@ -245,7 +245,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 		g.Go(func() error { return n.watchForOtherStreamHost(gctx) })
 	} else if n.cfg.StreamURL == "" && n.cluster != nil {
 		g.Go(func() error { return n.followStreamHostChanges(gctx) })
-		g.Go(func() error { return n.contactStreamHostWhenLost(gctx, nc) })
+		g.Go(func() error { return n.contactHostWhileStreamDown(gctx, nc) })
 	}
 	if n.broker != nil || n.cfg.StreamURL != "" {
 		s := &diskMonitor{n: n, reserve: diskspace.NewEmergencyReserve(n.cfg.DataDir, n.cfg.MaxDisk)}
@@ -261,7 +261,7 @@ func (n *Node) loadOrCreateName() error {
 	if n.cfg.ID != "" {
 		return nil
 	}
-	if i, err := ReadInfo(n.cfg.DataDir); err == nil && i.ID != "" {
+	if i, err := ReadInfoFile(n.cfg.DataDir); err == nil && i.ID != "" {
 		n.cfg.ID = i.ID
 		return nil
 	}
@@ -280,7 +280,7 @@ func dataDirWriteError(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("the data directory's disk is full; free space and start the node again: %w", tidemill.ErrFull)
 	}
-	return fmt.Errorf("data directory: %w: %w", tidemill.ErrInvalid, patherr.Cause(err))
+	return fmt.Errorf("data directory: %w: %w", tidemill.ErrInvalid, patherr.WithoutPath(err))
 }
 
 func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) error {
@@ -388,7 +388,7 @@ const clusterStreams = 1 << 15
 // serveRPC starts the gRPC server for other nodes and for commands.
 func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener) error {
 	policy := n.rolesByMethod()
-	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: rightsLimiter(), Attend: n.failReadsOnOutage, Done: n.auditGRPCCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlerCount()}
+	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: rightsFallbackAuthorizer(), Attend: n.failReadsOnStorageOutage, Done: n.auditGRPCCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlerCount()}
 	cfg.MaxStreams = clusterStreams
 	if n.cfg.Security.TLS() {
 		creds, err := n.cfg.Security.ServerCredentials(rpc.RequireClientCerts)
@@ -409,7 +409,7 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 	judge.Register(srv, judgeProxy{n})
 	api.Register(srv, api.Server{Lead: n.leaderJobService, Own: n.Jobs})
 	history.Register(srv, qualityServiceProxy{n})
-	topics.Register(srv, n.streamForCallers())
+	topics.Register(srv, n.permissionCheckedStream())
 	g.Go(func() error { return rpc.Serve(ctx, srv, lis, 2*time.Second) })
 	return nil
 }
@@ -444,7 +444,7 @@ func (n *Node) startServingAndHTTP(sctx, ctx context.Context, g, servers *errgro
 		}
 		g.Go(func() error { return n.runServing(ctx, s) })
 		g.Go(func() error { return n.watchChampions(ctx, s) })
-		g.Go(func() error { return n.publishRequestColumnCounts(ctx, s) })
+		g.Go(func() error { return n.publishServingInputCounts(ctx, s) })
 	}
 	return n.listenHTTP(sctx, servers, func(at net.Addr) http.Handler {
 		n.setUpAppendRoute(at)
@@ -469,8 +469,8 @@ func (n *Node) updateSessionLease(s *lease.Session, m tidemill.Member, leaves bo
 
 // sessionLeaseValue returns the description of this process that its session lease stores.
 func (n *Node) sessionLeaseValue(m tidemill.Member, leaving bool) ([]byte, error) {
-	unreached, _ := n.reach.unreached()
-	return json.Marshal(wire.Lease{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: n.modelLoadFailures(), Session: wire.Session{
+	unreached, _ := n.reach.unreachedMembers()
+	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: n.modelLoadFailures(), Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.numericProfiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version, Rules: tidemill.RulesNow,
 	}})

@@ -51,7 +51,7 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 	}
 	n.topics, n.stream = stream, stream
 	down.add(func() { _ = stream.Close() })
-	router := kafka.NewRouter(stream, kafka.Config{Logger: n.log, Registry: n.cfg.Registry})
+	router := kafka.NewExternalTopicRouter(stream, kafka.Config{Logger: n.log, Registry: n.cfg.Registry})
 	n.source = router
 	down.add(func() { _ = router.Close() })
 	return nc, nil
@@ -81,11 +81,11 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		if err != nil {
 			return nil, err
 		}
-		cfg.TLS, cfg.Allow = tls, streamPermissions
+		cfg.TLS, cfg.Allow = tls, natsPermissionsForCert
 	}
 	diskspace.NewEmergencyReserve(n.cfg.DataDir, n.cfg.MaxDisk).ReleaseIfNearlyFull()
 	if diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Short() {
-		switch err := n.freeSpaceAtStart(ctx, cfg); {
+		switch err := n.dropUnneededRowsAtStart(ctx, cfg); {
 		case errors.Is(err, errStillOpen):
 			return nil, err
 		case err != nil:
@@ -105,7 +105,7 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 	down.add(func() { _ = b.Close() })
 	n.broker = b
 	n.watchdog.Store(b.Watchdog)
-	for _, q := range b.Quarantined() {
+	for _, q := range b.QuarantinedStoreParts() {
 		n.log.Error("a damaged part of the stream was moved aside", "what", q)
 	}
 	if u, err := url.Parse(b.URL()); err == nil && u.Host != "" {

@@ -19,7 +19,7 @@ import (
 )
 
 // streamAs connects to a stream with a certificate.
-func streamAs(t *testing.T, url string, sec rpc.Security) (*nats.Conn, error) {
+func streamAs(t *testing.T, url string, sec rpc.TransportSecurity) (*nats.Conn, error) {
 	t.Helper()
 	config, err := sec.ClientTLS(RoleStream)
 	if err != nil {
@@ -142,7 +142,7 @@ func TestStreamTakesNewCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := broker.Start(broker.Config{Dir: filepath.Join(t.TempDir(), "stream"), Listen: "127.0.0.1:0", TLS: tls, Allow: streamPermissions})
+	b, err := broker.Start(broker.Config{Dir: filepath.Join(t.TempDir(), "stream"), Listen: "127.0.0.1:0", TLS: tls, Allow: natsPermissionsForCert})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +182,7 @@ func TestStreamTakesNewCertificates(t *testing.T) {
 	shown(first)
 	put("ca.pem", secured(first, "ca").CA, secured(second, "ca").CA)
 	// Certificates from the second authority work only once both sides trust both authorities.
-	for _, sec := range []rpc.Security{secured(live, RoleWorker)} {
+	for _, sec := range []rpc.TransportSecurity{secured(live, RoleWorker)} {
 		sec.Cert, sec.Key = secured(second, RoleWorker).Cert, secured(second, RoleWorker).Key
 		if _, err := streamAs(t, b.URL(), sec); err != nil {
 			t.Fatal(err)

@@ -39,7 +39,7 @@ func (n *Node) runServing(ctx context.Context, s *serving.Server) error {
 // predictionServer returns a gRPC server with the prediction protocols.
 func (n *Node) predictionServer() (_ *grpc.Server, err error) {
 	s := n.serving
-	cfg := rpc.ServerConfig{Logger: n.log, Authorize: n.predictionRPCAuthorizer(s), Admit: n.admissionCheck(s), Done: n.auditGRPCCall, MaxAge: n.cfg.MaxConnectionAge}
+	cfg := rpc.ServerConfig{Logger: n.log, Authorize: n.predictionRPCAuthorizer(s), Admit: n.rpcAdmissionCheck(s), Done: n.auditGRPCCall, MaxAge: n.cfg.MaxConnectionAge}
 	if n.cfg.Security.TLS() {
 		if cfg.Credentials, err = n.cfg.Security.ServerCredentials(rpc.AcceptClientCerts); err != nil {
 			return nil, err

@@ -35,7 +35,7 @@ func TestServingLeavesInOrder(t *testing.T) {
 	cfg.ServeGrace, cfg.Models = 3*time.Second, []string{"m"}
 	n, stop := start(t, cfg)
 	ctx := context.Background()
-	if err := snapshot.WriteVersion(ctx, n.Bucket(), predicttest.VersionFiles(t, "m", 1)); err != nil {
+	if err := snapshot.WriteVersion(ctx, n.Bucket(), predicttest.RandomVersionFiles(t, "m", 1)); err != nil {
 		t.Fatal(err)
 	}
 	chain, err := registry.ChampionChain(n.Bucket(), "m")

@@ -89,8 +89,8 @@ func (c *reachabilityCore) step(now time.Time, wanted map[string]string, up func
 	return changed
 }
 
-// unreached returns the sorted ids of the unreached members, and their addresses.
-func (r *reachabilityTracker) unreached() (ids, addrs []string) {
+// unreachedMembers returns the sorted ids of the unreached members, and their addresses.
+func (r *reachabilityTracker) unreachedMembers() (ids, addrs []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(r.core.peers)) {
@@ -101,9 +101,9 @@ func (r *reachabilityTracker) unreached() (ids, addrs []string) {
 	return ids, addrs
 }
 
-// addressesToCall returns the addresses, by member id, that member m must call for the given jobs. A worker calls the parameter
+// peerAddressesForJobs returns the addresses, by member id, that member m must call for the given jobs. A worker calls the parameter
 // servers and the leader. The leader calls the parameter servers.
-func addressesToCall(m tidemill.Member, assignments map[string]tidemill.Assignment) map[string]string {
+func peerAddressesForJobs(m tidemill.Member, assignments map[string]tidemill.Assignment) map[string]string {
 	out := map[string]string{}
 	for _, a := range assignments {
 		trains := slices.ContainsFunc(a.Partitions, func(o tidemill.Owner) bool { return o.Member == m.ID })
@@ -149,9 +149,9 @@ func (n *Node) watchReachability(ctx context.Context, s *lease.Session, m tidemi
 			} else {
 				delete(assignments, a.Job)
 			}
-			forJobs = addressesToCall(m, assignments)
+			forJobs = peerAddressesForJobs(m, assignments)
 		case <-tick.C:
-			update(n.requiredPeers(ctx, m, forJobs))
+			update(n.peersMemberMustReach(ctx, m, forJobs))
 			if now := n.modelLoadFailures(); !maps.Equal(now, unloaded) && n.updateSessionLease(s, m, false) == nil {
 				unloaded = now
 			}
@@ -159,10 +159,10 @@ func (n *Node) watchReachability(ctx context.Context, s *lease.Session, m tidemi
 	}
 }
 
-// requiredPeers returns the members that m must be able to reach: those named in its jobs' records, and the store's host. A
+// peersMemberMustReach returns the members that m must be able to reach: those named in its jobs' records, and the store's host. A
 // serving replica must also reach the leader. The leader must reach every parameter server, because a job's record
 // names a server only after the leader has reached it to assign a shard.
-func (n *Node) requiredPeers(ctx context.Context, m tidemill.Member, forJobs map[string]string) map[string]string {
+func (n *Node) peersMemberMustReach(ctx context.Context, m tidemill.Member, forJobs map[string]string) map[string]string {
 	out := maps.Clone(forJobs)
 	if t := n.local.trainer.Load(); t != nil {
 		maps.Copy(out, t.Servers())
@@ -208,7 +208,7 @@ func (n *Node) storeAddress() string {
 
 // reportUnreachedMembers publishes the unreached members in the metrics, the log and the session lease.
 func (n *Node) reportUnreachedMembers(s *lease.Session, m tidemill.Member) {
-	ids, addrs := n.reach.unreached()
+	ids, addrs := n.reach.unreachedMembers()
 	n.metrics.unreached.Reset()
 	for i, id := range ids {
 		n.metrics.unreached.WithLabelValues(id, addrs[i]).Set(1)

@@ -62,7 +62,7 @@ func TestCalls(t *testing.T) {
 	}}
 	for id, want := range map[string][]string{"w": {"p", "t"}, "t": {"p", "w"}, "p": nil} {
 		var got []string
-		for to, addr := range addressesToCall(m(id), a) {
+		for to, addr := range peerAddressesForJobs(m(id), a) {
 			got = append(got, to)
 			if addr != to+":1" {
 				t.Errorf("%s calls %s at %s", id, to, addr)

@@ -37,9 +37,9 @@ func streamHosts(members []cluster.Member, id string) []cluster.Member {
 	return out
 }
 
-// mostFollowedHost returns the host with the most followers among members. On a tie, it returns the host that has been hosting
+// mostUsedStreamHost returns the host with the most followers among members. On a tie, it returns the host that has been hosting
 // for longer.
-func mostFollowedHost(hosts, members []cluster.Member) cluster.Member {
+func mostUsedStreamHost(hosts, members []cluster.Member) cluster.Member {
 	followers := func(c cluster.Member) (n int) {
 		for _, m := range members {
 			if m.Follows != 0 && m.Follows == c.Began {
@@ -97,7 +97,7 @@ func (n *Node) waitUntilSoleStreamHost(ctx context.Context) error {
 	empty := own.ID == "" && n.cfg.BeginAnew == ""
 	if len(n.cfg.Join) == 0 {
 		// A directory from a release without cluster names has no name but does have a stream, so it is not empty.
-		if _, err := os.Stat(filepath.Join(n.cfg.DataDir, "stream")); err == nil || !empty || !n.cfg.mayBeKnownGossipSeed() {
+		if _, err := os.Stat(filepath.Join(n.cfg.DataDir, "stream")); err == nil || !empty || !n.cfg.mayHaveKnownGossipAddress() {
 			return nil
 		}
 		retry.Sleep(ctx, calledWithin)
@@ -117,7 +117,7 @@ func (n *Node) waitUntilSoleStreamHost(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		there := mostFollowedHost(others, members)
+		there := mostUsedStreamHost(others, members)
 		greeted++
 		if !natsResponds(ctx, there.Stream) {
 			greeted = 0
@@ -134,9 +134,9 @@ func (n *Node) otherMembers() []cluster.Member {
 	return slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return m.Gossip == n.cluster.Addr() })
 }
 
-// mayBeKnownGossipSeed reports whether members of an earlier cluster may know this node's gossip address. They cannot know a port
+// mayHaveKnownGossipAddress reports whether members of an earlier cluster may know this node's gossip address. They cannot know a port
 // that the system picks, and a node with all roles and no address flags is assumed to be alone.
-func (c *Config) mayBeKnownGossipSeed() bool {
+func (c *Config) mayHaveKnownGossipAddress() bool {
 	if c.Gossip != "" {
 		_, port, _ := net.SplitHostPort(c.Gossip)
 		return port != "0"
@@ -164,8 +164,8 @@ func shouldContactStreamHost(members []cluster.Member, self string) bool {
 	return before < callers
 }
 
-// contactStreamHostWhenLost contacts the gossip address of the stream's host whenever the stream is disconnected, until ctx ends.
-func (n *Node) contactStreamHostWhenLost(ctx context.Context, nc *nats.Conn) error {
+// contactHostWhileStreamDown contacts the gossip address of the stream's host whenever the stream is disconnected, until ctx ends.
+func (n *Node) contactHostWhileStreamDown(ctx context.Context, nc *nats.Conn) error {
 	lost := nc.StatusChanged(nats.DISCONNECTED, nats.RECONNECTING)
 	defer nc.RemoveStatusListener(lost)
 	for retry.Sleep(ctx, callEvery) {
@@ -197,12 +197,12 @@ func checkNoExistingCluster(members []cluster.Member) error {
 	if c := streamHosts(members, of); len(c) > 0 {
 		return fmt.Errorf("cluster %s has its stream on node %s (%s), and this node would begin another one: leave role stream out, such as --role trainer,ps,worker,serving: %w", of, c[0].ID, c[0].Stream, tidemill.ErrConflict)
 	}
-	return errLostStream(of, names)
+	return errStreamDataMissing(of, names)
 }
 
-// errLostStream returns the error for a node whose directory is empty while members of a cluster look for their stream
+// errStreamDataMissing returns the error for a node whose directory is empty while members of a cluster look for their stream
 // at its address.
-func errLostStream(of string, names []string) error {
+func errStreamDataMissing(of string, names []string) error {
 	return fmt.Errorf("members of cluster %s look for its stream here (%s), and this data directory was empty: is the right volume mounted? If its data is permanently lost, begin anew with: tidemill start --begin-anew %s. For a separate cluster, stop those members first: %w",
 		of, strings.Join(names, ", "), of, tidemill.ErrConflict)
 }
@@ -227,7 +227,7 @@ func (n *Node) watchForOtherStreamHost(ctx context.Context) error {
 			lost = 0
 			continue
 		}
-		first := mostFollowedHost(all, members)
+		first := mostUsedStreamHost(all, members)
 		if first.Gossip == n.cluster.Addr() {
 			lost = 0
 			for _, m := range all {
@@ -297,7 +297,7 @@ func (n *Node) findStreamHost(ctx context.Context) (cluster.Member, error) {
 	if len(fit) == 0 {
 		return n.findStreamHost(ctx) // the host has just left
 	}
-	return mostFollowedHost(fit, members), nil
+	return mostUsedStreamHost(fit, members), nil
 }
 
 // dialStreamHost connects to the stream that another node hosts. It retries with the current host until it succeeds.
@@ -332,7 +332,7 @@ func (n *Node) followStreamHostChanges(ctx context.Context) error {
 		members := n.cluster.Members()
 		var again <-chan time.Time
 		if all := streamHosts(members, n.identity.ID); len(all) > 0 {
-			later, err := n.switchStreamHost(mostFollowedHost(all, members), all)
+			later, err := n.switchStreamHost(mostUsedStreamHost(all, members), all)
 			if err != nil {
 				n.log.Warn("the stream has moved, and cannot be followed", "err", err)
 			}
@@ -380,7 +380,7 @@ func (n *Node) switchStreamHost(m cluster.Member, all []cluster.Member) (later b
 		// Write the file first, so that commands find the new address as soon as the node reports it.
 		info := n.Info()
 		info.Stream = "nats://" + m.Stream
-		err := writeInfo(n.cfg.DataDir, info)
+		err := writeInfoFile(n.cfg.DataDir, info)
 		n.recordStreamURL(info.Stream)
 		if err != nil {
 			return false, err

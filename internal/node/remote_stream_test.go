@@ -33,7 +33,7 @@ func TestPreferred(t *testing.T) {
 		{"all is equal", []cluster.Member{carrier("b", 5), carrier("a", 5)}, "a"},
 	} {
 		all := streamHosts(append(c.members, cluster.Member{ID: "other", Cluster: "d", Stream: "other:1"}, cluster.Member{ID: "unnamed", Stream: "x:1"}), "c")
-		if got := mostFollowedHost(all, c.members); got.ID != c.want {
+		if got := mostUsedStreamHost(all, c.members); got.ID != c.want {
 			t.Errorf("%s: %s", c.what, got.ID)
 		}
 	}
@@ -91,7 +91,7 @@ func TestOneStreamOfAName(t *testing.T) {
 			t.Fatalf("the worker stays with %s, and the stream is at %s", w.Info().Stream, second.Info().Stream)
 		}
 	}
-	if on, err := ReadInfo(worker.DataDir); err != nil || on.Stream != second.Info().Stream {
+	if on, err := ReadInfoFile(worker.DataDir); err != nil || on.Stream != second.Info().Stream {
 		t.Errorf("commands are told %s %v", on.Stream, err)
 	}
 	if _, err := w.Stream().Topics(t.Context()); err != nil {

@@ -19,9 +19,9 @@ import (
 // storeWait limits how long the serving role waits for the lease stores, which it can serve without.
 const storeWait = 2 * time.Second
 
-// publishRequestColumnCounts publishes the serving role's counts of input columns until ctx ends.
-func (n *Node) publishRequestColumnCounts(ctx context.Context, s *serving.Server) error {
-	s.ReportRequests(ctx, func(model string, r *skew.Requests) error {
+// publishServingInputCounts publishes the serving role's counts of input columns until ctx ends.
+func (n *Node) publishServingInputCounts(ctx context.Context, s *serving.Server) error {
+	s.ReportRequests(ctx, func(model string, r *skew.RequestColumnStats) error {
 		ctx, cancel := context.WithTimeout(ctx, storeWait)
 		defer cancel()
 		err := skew.PublishReplicaReport(ctx, n.sessions, model, n.cfg.ID, r)

@@ -21,7 +21,7 @@ func TestRequestsAreLogged(t *testing.T) {
 	cfg := localConfig(t, RoleStream, RoleServing)
 	cfg.Models, cfg.RequestLog, cfg.RequestShare = []string{"m"}, "asked", 1
 	n, _ := start(t, cfg)
-	if err := snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.VersionFiles(t, "m", 1)); err != nil {
+	if err := snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.RandomVersionFiles(t, "m", 1)); err != nil {
 		t.Fatal(err)
 	}
 	chain, err := registry.ChampionChain(n.Bucket(), "m")

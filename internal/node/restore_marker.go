@@ -62,10 +62,10 @@ func markRestoreIncomplete(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := writeClusterFile(dir, mark); err != nil {
+	if err := writeClusterNameFile(dir, mark); err != nil {
 		return err
 	}
-	if err := errors.Join(syncClusterFile(dir), os.RemoveAll(filepath.Join(dir, "stream")), os.RemoveAll(filepath.Join(dir, "store"))); err != nil {
+	if err := errors.Join(fsyncClusterNameFile(dir), os.RemoveAll(filepath.Join(dir, "stream")), os.RemoveAll(filepath.Join(dir, "store"))); err != nil {
 		return dataDirWriteError(err)
 	}
 	return nil
@@ -77,11 +77,11 @@ func FinishRestore(dir, cluster string, epoch uint64) error {
 	if err := writeClusterIdentity(dir, clusterIdentity{ID: cluster, Epoch: epoch}); err != nil {
 		return err
 	}
-	return syncClusterFile(dir)
+	return fsyncClusterNameFile(dir)
 }
 
-// syncClusterFile flushes the file with the cluster's name to disk, so that it survives a power cut.
-func syncClusterFile(dir string) error {
+// fsyncClusterNameFile flushes the file with the cluster's name to disk, so that it survives a power cut.
+func fsyncClusterNameFile(dir string) error {
 	f, err := os.OpenFile(filepath.Join(dir, clusterKey), os.O_RDWR, 0)
 	if err != nil {
 		return err

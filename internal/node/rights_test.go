@@ -28,7 +28,7 @@ import (
 
 // everythingOn returns a set of rights that allows every verb on the names that match pattern.
 func everythingOn(pattern string) (s rights.Set) {
-	for _, verb := range rights.Verbs() {
+	for _, verb := range rights.AllVerbs() {
 		s = append(s, rights.Right{Verb: verb, Pattern: pattern})
 	}
 	return s
@@ -154,7 +154,7 @@ func TestRightsOnEveryPort(t *testing.T) {
 	for _, model := range cfg.Models {
 		chain, err := registry.ChampionChain(n.Bucket(), model)
 		if err == nil {
-			err = errors.Join(snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.VersionFiles(t, model, 1)),
+			err = errors.Join(snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.RandomVersionFiles(t, model, 1)),
 				registry.AppendChampion(t.Context(), chain, tidemill.Champion{Model: model, Seq: 1, Version: 1, Kind: "gate", By: "gate", Why: "test"}))
 		}
 		if err != nil {

@@ -5,18 +5,18 @@ import (
 	"github.com/tidemill/tidemill/internal/scorer"
 )
 
-// engineIsolators run the engines that may crash their process. If an isolator is nil, its engines run in this process.
-type engineIsolators struct{ serving, trainer engine.Isolator }
+// scorerLaunchers run the engines that may crash their process. If an isolator is nil, its engines run in this process.
+type scorerLaunchers struct{ serving, trainer engine.SubprocessCompiler }
 
-// createIsolators creates the isolators if Config.Scorer is set. Serving uses one process per version, so swapping versions
+// createScorerLaunchers creates the isolators if Config.Scorer is set. Serving uses one process per version, so swapping versions
 // swaps processes. The many candidates of a job share one process.
-func (n *Node) createIsolators(down *closers) {
+func (n *Node) createScorerLaunchers(down *closers) {
 	if len(n.cfg.Scorer) > 0 {
-		n.isolators = engineIsolators{serving: n.newEngineIsolator(RoleServing, down), trainer: n.newEngineIsolator(RoleTrainer, down)}
+		n.isolators = scorerLaunchers{serving: n.newScorerLauncher(RoleServing, down), trainer: n.newScorerLauncher(RoleTrainer, down)}
 	}
 }
 
-func (n *Node) newEngineIsolator(role string, down *closers) engine.Isolator {
+func (n *Node) newScorerLauncher(role string, down *closers) engine.SubprocessCompiler {
 	h := scorer.NewHost(scorer.Config{
 		Command: n.cfg.Scorer, Memory: n.cfg.ScorerMemory, Shared: role == RoleTrainer, Logger: n.log,
 		Restarted: func(model string) { n.metrics.scorerRestarts.WithLabelValues(model, role).Inc() },

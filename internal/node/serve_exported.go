@@ -27,7 +27,7 @@ func newStandaloneNode(ctx context.Context, cfg Config, f *exported.File, down *
 	if err := n.loadAccessRules(); err != nil {
 		return nil, err
 	}
-	n.createIsolators(down)
+	n.createScorerLaunchers(down)
 	s, unload, err := serving.NewStandalone(ctx, serving.Config{
 		Store: f.Store, Isolator: n.isolators.serving, Version: cfg.Version, May: n.modelAuthorizer(), Logger: n.log, Metrics: n.registry,
 	}, f.Version.Model, f.Version.Number)
@@ -90,7 +90,7 @@ func (c *Config) checkStandalone() error {
 			return err
 		}
 	}
-	return errors.Join(c.Security.Validate(), checkOrigins(c.Origins))
+	return errors.Join(c.Security.Validate(), validateCORSOrigins(c.Origins))
 }
 
 // DialExportedModel returns a connection to a replica in this process that serves f. It opens no port. The caller must call

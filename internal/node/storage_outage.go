@@ -21,56 +21,56 @@ const (
 	storeProbeTimeout  = 10 * time.Second // storeProbeTimeout is longer, because a cloud store may be slow or ask for retries.
 )
 
-// outageError names the component that does not respond, and gives a remedy.
-type outageError string
+// storageOutageError names the component that does not respond, and gives a remedy.
+type storageOutageError string
 
-func (s outageError) Error() string { return string(s) }
+func (s storageOutageError) Error() string { return string(s) }
 
 // Unwrap returns tidemill.ErrUnavailable.
-func (outageError) Unwrap() error { return tidemill.ErrUnavailable }
+func (storageOutageError) Unwrap() error { return tidemill.ErrUnavailable }
 
 const (
-	errNoStream outageError = "the stream does not answer; start the node with role stream again, or the servers that --stream names. Acknowledged rows are safe on their disks, and replicas keep serving predictions"
-	errNoStore  outageError = "the object store does not answer; start the node that hosts it again, or check that this machine can reach the service that --store names. Replicas keep serving predictions"
+	errNoStream storageOutageError = "the stream does not answer; start the node with role stream again, or the servers that --stream names. Acknowledged rows are safe on their disks, and replicas keep serving predictions"
+	errNoStore  storageOutageError = "the object store does not answer; start the node that hosts it again, or check that this machine can reach the service that --store names. Replicas keep serving predictions"
 )
 
-// failReadsOnOutage implements rpc.ServerConfig.Attend. It makes read-only calls fail early if the stream or the store is down.
-func (n *Node) failReadsOnOutage(ctx context.Context, method string, answer func(context.Context) (any, error)) (any, error) {
+// failReadsOnStorageOutage implements rpc.ServerConfig.Attend. It makes read-only calls fail early if the stream or the store is down.
+func (n *Node) failReadsOnStorageOutage(ctx context.Context, method string, answer func(context.Context) (any, error)) (any, error) {
 	if callTable[method].effect != readOnly {
 		return answer(ctx)
 	}
-	return failOnOutage(ctx, n, answer)
+	return runUnlessStorageOutage(ctx, n, answer)
 }
 
-// failOnOutage returns the result of f. If the stream or the store stops responding meanwhile, it cancels f and returns
-// an outageError.
-func failOnOutage[T any](ctx context.Context, n *Node, f func(context.Context) (T, error)) (T, error) {
+// runUnlessStorageOutage returns the result of f. If the stream or the store stops responding meanwhile, it cancels f and returns
+// an storageOutageError.
+func runUnlessStorageOutage[T any](ctx context.Context, n *Node, f func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go n.watchOutage(ctx, cancel)
+	go n.watchStreamAndStore(ctx, cancel)
 	v, err := f(ctx)
-	switch gone := outageError(""); {
+	switch gone := storageOutageError(""); {
 	case err == nil:
 	case errors.As(context.Cause(ctx), &gone):
 		err = gone
 	case errors.Is(err, tidemill.ErrUnavailable) && ctx.Err() == nil:
-		err = cmp.Or(n.probeOutage(ctx), err) // prefer the probe's outage error, which includes a remedy
+		err = cmp.Or(n.probeStreamAndStore(ctx), err) // prefer the probe's outage error, which includes a remedy
 	}
 	return v, err
 }
 
-// watchOutage probes the stream and the store until ctx ends, and calls giveUp if one of them does not respond.
-func (n *Node) watchOutage(ctx context.Context, giveUp context.CancelCauseFunc) {
+// watchStreamAndStore probes the stream and the store until ctx ends, and calls giveUp if one of them does not respond.
+func (n *Node) watchStreamAndStore(ctx context.Context, giveUp context.CancelCauseFunc) {
 	for retry.Sleep(ctx, probeEvery); ctx.Err() == nil; retry.Sleep(ctx, probeEvery) {
-		if err := n.probeOutage(ctx); err != nil {
+		if err := n.probeStreamAndStore(ctx); err != nil {
 			giveUp(err)
 			return
 		}
 	}
 }
 
-// probeOutage returns an outageError if the stream or the store does not respond, and nil if both do.
-func (n *Node) probeOutage(ctx context.Context) error {
+// probeStreamAndStore returns an storageOutageError if the stream or the store does not respond, and nil if both do.
+func (n *Node) probeStreamAndStore(ctx context.Context) error {
 	if !respondsInTime(ctx, streamProbeTimeout, func(ctx context.Context) error { _, err := n.records.Incarnation(ctx); return err }) {
 		return errNoStream
 	}

@@ -37,7 +37,7 @@ func TestQuestionsOutliveNoStream(t *testing.T) {
 		n := &Node{bucket: b, records: unresponsiveStore{from: time.Now().Add(30 * time.Second)}}
 		request := func(takes time.Duration) (time.Duration, error) {
 			began := time.Now()
-			_, err := failOnOutage(t.Context(), n, func(ctx context.Context) (int, error) {
+			_, err := runUnlessStorageOutage(t.Context(), n, func(ctx context.Context) (int, error) {
 				retry.Sleep(ctx, takes)
 				return 0, ctx.Err()
 			})

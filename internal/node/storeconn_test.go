@@ -56,7 +56,7 @@ func TestMayBeSeed(t *testing.T) {
 		{Config{Roles: DefaultRoles(), Host: "10.0.0.5"}, true},
 		{Config{Roles: DefaultRoles(), Gossip: "127.0.0.1:7200"}, true},
 	} {
-		if got := c.cfg.mayBeKnownGossipSeed(); got != c.want {
+		if got := c.cfg.mayHaveKnownGossipAddress(); got != c.want {
 			t.Errorf("roles %v, host %q, gossip %q: %v", c.cfg.Roles, c.cfg.Host, c.cfg.Gossip, got)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // address. A copy of the directory runs at another address, and so gets a new start time.
 const hostingFile = "carries.json"
 
-type hostingRecord struct {
+type streamHostRecord struct {
 	Stream string `json:"stream"`
 	Since  int64  `json:"since"` // start of hosting, in Unix milliseconds
 }
@@ -25,14 +25,14 @@ type hostingRecord struct {
 // streamHostedSince returns the time since which a directory's stream has been hosted at url. For a new url it stores and
 // returns now.
 func streamHostedSince(dir, url string, now time.Time) (int64, error) {
-	var c hostingRecord
+	var c streamHostRecord
 	if err := readJSON(dir, hostingFile, &c); err != nil {
 		return 0, err
 	}
 	if c.Stream == url && c.Since != 0 {
 		return c.Since, nil
 	}
-	c = hostingRecord{Stream: url, Since: now.UnixMilli()}
+	c = streamHostRecord{Stream: url, Since: now.UnixMilli()}
 	return c.Since, writeJSON(dir, hostingFile, c)
 }
 
@@ -76,7 +76,7 @@ func readJSON(dir, name string, v any) error {
 		err = json.Unmarshal(b, v)
 	}
 	if err != nil {
-		return fmt.Errorf("%s of data directory %q: %w: %w", name, filepath.Base(dir), tidemill.ErrCorrupt, patherr.Cause(err))
+		return fmt.Errorf("%s of data directory %q: %w: %w", name, filepath.Base(dir), tidemill.ErrCorrupt, patherr.WithoutPath(err))
 	}
 	return nil
 }

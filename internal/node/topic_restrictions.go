@@ -12,10 +12,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// streamForCallers returns the stream that this node exposes to its callers. It immediately refuses operations that the
-// node's own certificate does not permit (streamPermissions). The NATS server would not respond to them, and the caller
+// permissionCheckedStream returns the stream that this node exposes to its callers. It immediately refuses operations that the
+// node's own certificate does not permit (natsPermissionsForCert). The NATS server would not respond to them, and the caller
 // would wait.
-func (n *Node) streamForCallers() source.Stream {
+func (n *Node) permissionCheckedStream() source.Stream {
 	own, ok, err := n.cfg.Security.ReadOwnCert()
 	has := func(role string) bool { return slices.Contains(own.Roles, role) }
 	if err != nil || !ok || n.cfg.StreamURL != "" || has(RoleStream) || has(RoleTrainer) || has(rpc.RoleAdmin) {

@@ -28,12 +28,12 @@ func TestAWorkerChangesNoTopic(t *testing.T) {
 		nodes[role], _ = start(t, cfg)
 	}
 	ctx, schema := t.Context(), arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.PrimitiveTypes.Int64}}, nil)
-	made, err := nodes[RoleStream].streamForCallers().Create(ctx, "rows", 1, schema)
+	made, err := nodes[RoleStream].permissionCheckedStream().Create(ctx, "rows", 1, schema)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer made.Close()
-	offered := nodes[RoleWorker].streamForCallers()
+	offered := nodes[RoleWorker].permissionCheckedStream()
 	topic, err := offered.Open(ctx, "rows")
 	if err != nil {
 		t.Fatal(err)

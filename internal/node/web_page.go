@@ -16,7 +16,7 @@ func (n *Node) newWebPage() *page.Page {
 	return page.New(page.Config{
 		Node: page.NodeInfo{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, History: qualityServiceProxy{n}, Serving: n.serving,
 		Judging: func(ctx context.Context, model string) (*wire.JudgeStatus, error) {
-			return jobrecord.JudgeState(ctx, n.sessions, model)
+			return jobrecord.ReadJudgeLeaseState(ctx, n.sessions, model)
 		},
 		Topics: func(ctx context.Context) ([]diskspace.TopicUsage, error) {
 			parts, err := n.topics.Use(ctx, 0)
@@ -24,11 +24,11 @@ func (n *Node) newWebPage() *page.Page {
 		},
 		Sees: func(r *http.Request) page.ViewerRights {
 			if n.access != nil { // the route's guard has already checked the right to watch
-				return page.ViewerRights{Jobs: true, Predictions: true, Model: n.watchAuthorizer(r)}
+				return page.ViewerRights{Jobs: true, Predictions: true, Model: n.watchRequestAuthorizer(r)}
 			}
 			return page.ViewerRights{
 				Jobs:        n.hasRole(r, callTable[commandMethod].roles) == nil,
-				Predictions: n.hasRole(r, n.rolesForModelAction(serving.Describe)) == nil,
+				Predictions: n.hasRole(r, n.rolesAllowedModelAction(serving.Describe)) == nil,
 			}
 		},
 	})

@@ -41,13 +41,13 @@ func (b *Base64Detector) Add(text []byte) {
 	}
 }
 
-// LooksLikeDecimals reports whether the values look like such decimals. All must be short texts in base64. Some must end in
+// LooksLikeEncodedDecimals reports whether the values look like such decimals. All must be short texts in base64. Some must end in
 // padding, or half of at least 20 must have four characters in a mix of cases that words do not have.
-func (b *Base64Detector) LooksLikeDecimals() bool {
+func (b *Base64Detector) LooksLikeEncodedDecimals() bool {
 	return !b.not && (b.padded > 0 || b.values >= 20 && 2*b.odd >= b.values)
 }
 
-// Base64Notice returns the notice for a column of which Base64Detector.LooksLikeDecimals is true.
+// Base64Notice returns the notice for a column of which Base64Detector.LooksLikeEncodedDecimals is true.
 func Base64Notice(column string) string {
 	return "column " + strconv.Quote(column) + " looks like decimals in base64, and is read as text. If Debezium writes it, set the connector's decimal.handling.mode to string or double"
 }

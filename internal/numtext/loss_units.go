@@ -22,18 +22,18 @@ func (u LossUnit) Mean() string {
 	return "mean loss"
 }
 
-// ConvertLoss converts a mean loss.
-func (u LossUnit) ConvertLoss(loss float64) float64 {
+// LossForDisplay converts a mean loss.
+func (u LossUnit) LossForDisplay(loss float64) float64 {
 	if u.Regression {
 		return math.Sqrt(2 * max(0, loss))
 	}
 	return loss
 }
 
-// ConvertLossRatio converts the ratio of two mean losses.
-func (u LossUnit) ConvertLossRatio(ratio float64) float64 {
-	return u.ConvertLoss(ratio) / u.ConvertLoss(1)
+// LossRatioForDisplay converts the ratio of two mean losses.
+func (u LossUnit) LossRatioForDisplay(ratio float64) float64 {
+	return u.LossForDisplay(ratio) / u.LossForDisplay(1)
 }
 
 // Gain converts the share by which one mean loss is below another.
-func (u LossUnit) Gain(gain float64) float64 { return 1 - u.ConvertLossRatio(1-gain) }
+func (u LossUnit) Gain(gain float64) float64 { return 1 - u.LossRatioForDisplay(1-gain) }

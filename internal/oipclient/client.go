@@ -113,8 +113,8 @@ func (c *Client) Describe(ctx context.Context, model, version string) (ModelMeta
 	return d, nil
 }
 
-// An Answer holds predictions and the version that made them.
-type Answer struct {
+// An PredictionResponse holds predictions and the version that made them.
+type PredictionResponse struct {
 	Version int64
 	// Cut holds the offset in each partition up to which live updates have trained the version. It is "" if the version
 	// has no live updates.
@@ -130,30 +130,30 @@ type Answer struct {
 
 // Predict requests predictions for rows, sending only the given columns. Version "" means the champion. named lists
 // further outputs, such as quantiles; see package predict.
-func (c *Client) Predict(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, named ...string) (Answer, error) {
+func (c *Client) Predict(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, named ...string) (PredictionResponse, error) {
 	if len(named) > 0 {
 		e, err := c.Explain(ctx, model, version, columns, rows, named, 0)
 		if err != nil {
-			return Answer{}, err
+			return PredictionResponse{}, err
 		}
 		e.Named = e.Made.Columns()
-		return e.Answer, nil
+		return e.PredictionResponse, nil
 	}
 
 	req, err := newInferRequest(model, version, columns, rows)
 	if err != nil {
-		return Answer{}, err
+		return PredictionResponse{}, err
 	}
 	resp, err := c.rpc.ModelInfer(ctx, req)
 	if err != nil {
-		return Answer{}, err
+		return PredictionResponse{}, err
 	}
-	return decodeAnswer(resp)
+	return decodePredictionResponse(resp)
 }
 
-// ExplainedPredictions is an Answer together with the computed columns and contributions that were requested.
+// ExplainedPredictions is an PredictionResponse together with the computed columns and contributions that were requested.
 type ExplainedPredictions struct {
-	Answer
+	PredictionResponse
 	Made arrow.RecordBatch // the requested computed columns; the caller releases the batch
 	// MemoryThrough is the append time of the newest row in the windowed aggregates. It is zero if the model has none
 	// or they have no row yet.
@@ -168,7 +168,7 @@ const prediction = "prediction"
 // Explain is like Predict, but also requests computed columns and contributions. The argument made names the computed
 // columns, which must be in ModelMetadata.Makes, and detail selects the contributions. A request for contributions may
 // have at most 64 rows.
-func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, detail ContributionDetail) (*ExplainedPredictions, error) {
+func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, detail ContributionDetailLevel) (*ExplainedPredictions, error) {
 	req, err := newInferRequest(model, version, columns, rows)
 	if err != nil {
 		return nil, err
@@ -188,7 +188,7 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 	}
 	resp.Outputs, resp.RawOutputContents = outputs[:1], raw[:1]
 	e := &ExplainedPredictions{Stale: resp.Parameters["stale"].GetBoolParam()}
-	if e.Answer, err = decodeAnswer(resp); err != nil {
+	if e.PredictionResponse, err = decodePredictionResponse(resp); err != nil {
 		return nil, err
 	}
 	if ms := resp.Parameters["memory_through_ms"].GetInt64Param(); ms > 0 {
@@ -242,7 +242,7 @@ func decodeComputedColumn(o *servingpb.ModelInferResponse_InferOutputTensor, raw
 		return nil, err
 	}
 	defer elements.Release()
-	return tensor.Unpad(elements, n)
+	return tensor.UnflattenPaddedLists(elements, n)
 }
 
 // PreparedRequest is a request that is already encoded, so that sending it is cheap.
@@ -259,12 +259,12 @@ func PrepareRequest(model, version string, columns []string, rows arrow.RecordBa
 }
 
 // SendPrepared sends a prepared request, over a connection that rpc.Dial made.
-func (c *Client) SendPrepared(ctx context.Context, p *PreparedRequest) (Answer, error) {
+func (c *Client) SendPrepared(ctx context.Context, p *PreparedRequest) (PredictionResponse, error) {
 	resp := new(servingpb.ModelInferResponse)
 	if err := c.conn.Invoke(ctx, servingpb.GRPCInferenceService_ModelInfer_FullMethodName, p.message, resp); err != nil {
-		return Answer{}, err
+		return PredictionResponse{}, err
 	}
-	return decodeAnswer(resp)
+	return decodePredictionResponse(resp)
 }
 
 func newInferRequest(model, version string, columns []string, rows arrow.RecordBatch) (*servingpb.ModelInferRequest, error) {
@@ -287,7 +287,7 @@ func newInferRequest(model, version string, columns []string, rows arrow.RecordB
 		var datatype string
 		var raw []byte
 		if err == nil {
-			datatype, raw, err = tensor.EncodeField(rows.Schema().Field(at[0]), col)
+			datatype, raw, err = tensor.EncodeColumnWithField(rows.Schema().Field(at[0]), col)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", name, err)
@@ -310,7 +310,7 @@ func newInferRequest(model, version string, columns []string, rows arrow.RecordB
 
 // Less returns the predictions with offset subtracted. offset is the constant by which the model's label is shifted, so
 // the results are the values that the model itself computed.
-func (a Answer) Less(offset float64) []float32 {
+func (a PredictionResponse) Less(offset float64) []float32 {
 	if a.Wide == nil {
 		return a.Predictions
 	}
@@ -321,16 +321,16 @@ func (a Answer) Less(offset float64) []float32 {
 	return out
 }
 
-// decodeAnswer decodes the predictions of an inference response, which are its first output.
-func decodeAnswer(resp *servingpb.ModelInferResponse) (Answer, error) {
+// decodePredictionResponse decodes the predictions of an inference response, which are its first output.
+func decodePredictionResponse(resp *servingpb.ModelInferResponse) (PredictionResponse, error) {
 	if len(resp.Outputs) == 0 || len(resp.RawOutputContents) != len(resp.Outputs) || len(resp.RawOutputContents[0])%4 != 0 {
-		return Answer{}, fmt.Errorf("the answer has %d outputs: %w", len(resp.Outputs), tidemill.ErrCorrupt)
+		return PredictionResponse{}, fmt.Errorf("the answer has %d outputs: %w", len(resp.Outputs), tidemill.ErrCorrupt)
 	}
 	v, err := strconv.ParseInt(resp.ModelVersion, 10, 64)
 	if err != nil {
-		return Answer{}, fmt.Errorf("the answer names version %q: %w", resp.ModelVersion, tidemill.ErrCorrupt)
+		return PredictionResponse{}, fmt.Errorf("the answer names version %q: %w", resp.ModelVersion, tidemill.ErrCorrupt)
 	}
-	a := Answer{Version: v, Cut: resp.Parameters["cut"].GetStringParam(), Outputs: 1}
+	a := PredictionResponse{Version: v, Cut: resp.Parameters["cut"].GetStringParam(), Outputs: 1}
 	if s := resp.Outputs[0].Shape; len(s) == 2 {
 		a.Outputs = int(s[1])
 	}

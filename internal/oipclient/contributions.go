@@ -29,12 +29,12 @@ const Contributing = "contributions"
 
 const wordsOutput = "word_contributions"
 
-// ContributionDetail selects the contributions that Explain requests. Each level includes the one before it.
-type ContributionDetail int
+// ContributionDetailLevel selects the contributions that Explain requests. Each level includes the one before it.
+type ContributionDetailLevel int
 
-// Levels of ContributionDetail.
+// Levels of ContributionDetailLevel.
 const (
-	NoDetail ContributionDetail = iota
+	NoDetail ContributionDetailLevel = iota
 	OfColumns
 	OfWords
 )

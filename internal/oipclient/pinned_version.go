@@ -41,9 +41,9 @@ type PinnedVersion struct {
 	model  string
 	stop   func()
 
-	mu       sync.Mutex // guards the fields below, and ModelMetadata.Version
-	name     string     // version name that requests use
-	constant *Answer    // cached answer for one row, if the pinned version is the constant baseline
+	mu       sync.Mutex          // guards the fields below, and ModelMetadata.Version
+	name     string              // version name that requests use
+	constant *PredictionResponse // cached answer for one row, if the pinned version is the constant baseline
 }
 
 // PinVersion resolves a version's name, where "" is the champion, and holds the version until Close.
@@ -84,9 +84,9 @@ func (p *PinnedVersion) Name() string {
 	return p.name
 }
 
-// CheckAnswerVersion returns an error if an answer came from a version other than the pinned one. If the version is still
+// CheckResponseVersion returns an error if an answer came from a version other than the pinned one. If the version is still
 // Unresolved, the first answer determines it.
-func (p *PinnedVersion) CheckAnswerVersion(version int64) error {
+func (p *PinnedVersion) CheckResponseVersion(version int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.Version == Unresolved {
@@ -103,13 +103,13 @@ func (p *PinnedVersion) CheckAnswerVersion(version int64) error {
 
 // Predict returns the predictions for one or more rows, in as many requests as it takes. named is as for
 // Client.Predict.
-func (p *PinnedVersion) Predict(ctx context.Context, rows arrow.RecordBatch, named ...string) (Answer, error) {
+func (p *PinnedVersion) Predict(ctx context.Context, rows arrow.RecordBatch, named ...string) (PredictionResponse, error) {
 	columns, step := p.Columns(rows.Schema()), int64(p.RowsPerRequest())
-	var all Answer
+	var all PredictionResponse
 	parts := make([][]arrow.Array, len(named))
 	for from := int64(0); from < rows.NumRows(); from += step {
 		part := rows.NewSlice(from, min(from+step, rows.NumRows()))
-		a, err := p.request(ctx, columns, part, named)
+		a, err := p.requestPredictions(ctx, columns, part, named)
 		part.Release()
 		if err != nil {
 			return all, err
@@ -130,13 +130,13 @@ func (p *PinnedVersion) Predict(ctx context.Context, rows arrow.RecordBatch, nam
 	return all, nil
 }
 
-func (p *PinnedVersion) request(ctx context.Context, columns []string, rows arrow.RecordBatch, named []string) (Answer, error) {
+func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string, rows arrow.RecordBatch, named []string) (PredictionResponse, error) {
 	n := int(rows.NumRows())
 	p.mu.Lock()
 	name, constant := p.name, p.constant
 	p.mu.Unlock()
 	if constant != nil && named == nil { // reuse the first answer, because the replica's constant baseline may have changed since
-		return Answer{Outputs: constant.Outputs, Predictions: slices.Repeat(constant.Predictions, n), Wide: slices.Repeat(constant.Wide, n)}, nil
+		return PredictionResponse{Outputs: constant.Outputs, Predictions: slices.Repeat(constant.Predictions, n), Wide: slices.Repeat(constant.Wide, n)}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -151,12 +151,12 @@ func (p *PinnedVersion) request(ctx context.Context, columns []string, rows arro
 	if a.Outputs < 1 || len(a.Predictions) != n*a.Outputs {
 		return a, fmt.Errorf("%d predictions for %d rows: %w", len(a.Predictions), n, tidemill.ErrCorrupt)
 	}
-	if err := p.CheckAnswerVersion(a.Version); err != nil {
+	if err := p.CheckResponseVersion(a.Version); err != nil {
 		return a, err
 	}
 	if a.Version == 0 {
 		p.mu.Lock()
-		p.constant = &Answer{Outputs: a.Outputs, Predictions: a.Predictions[:a.Outputs], Wide: a.Wide[:min(1, len(a.Wide))]}
+		p.constant = &PredictionResponse{Outputs: a.Outputs, Predictions: a.Predictions[:a.Outputs], Wide: a.Wide[:min(1, len(a.Wide))]}
 		p.mu.Unlock()
 	}
 	return a, nil
@@ -177,8 +177,8 @@ func (d *ModelMetadata) Columns(schema *arrow.Schema) []string {
 	return names
 }
 
-// ServerFilledWindows returns the windowed aggregates that the replica fills in for rows with this schema.
-func (d *ModelMetadata) ServerFilledWindows(schema *arrow.Schema) []string {
+// ServerComputedAggregates returns the windowed aggregates that the replica fills in for rows with this schema.
+func (d *ModelMetadata) ServerComputedAggregates(schema *arrow.Schema) []string {
 	var names []string
 	for _, in := range d.Fills {
 		if !schema.HasField(in.Name) && slices.ContainsFunc(d.Makes, func(m Input) bool { return m.Name == in.Name }) {

@@ -9,21 +9,21 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Picks encodes the order of a merged log. Each entry names a partition, and how many of its offsets come next. An
+// PartitionSequence encodes the order of a merged log. Each entry names a partition, and how many of its offsets come next. An
 // entry is the varint 2·partition for one offset, or the varint 2·partition + 1 followed by the number of offsets.
 // Picks can be concatenated.
-type Picks []byte
+type PartitionSequence []byte
 
 // Append adds an entry of n offsets, n ≥ 1.
-func (p Picks) Append(partition int, n int64) Picks {
+func (p PartitionSequence) Append(partition int, n int64) PartitionSequence {
 	if n == 1 {
 		return binary.AppendUvarint(p, uint64(partition)<<1)
 	}
 	return binary.AppendUvarint(binary.AppendUvarint(p, uint64(partition)<<1|1), uint64(n))
 }
 
-// First returns the first entry and the entries after it. n is 0 if p is empty or malformed.
-func (p Picks) First() (partition int, n int64, rest Picks) {
+// SplitFirstEntry returns the first entry and the entries after it. n is 0 if p is empty or malformed.
+func (p PartitionSequence) SplitFirstEntry() (partition int, n int64, rest PartitionSequence) {
 	head, size := binary.Uvarint(p)
 	if size <= 0 || head > math.MaxInt32 {
 		return 0, 0, nil
@@ -39,11 +39,11 @@ func (p Picks) First() (partition int, n int64, rest Picks) {
 	return int(head >> 1), int64(count), p[size:]
 }
 
-// All yields the partition and the number of offsets of each entry.
-func (p Picks) All() iter.Seq2[int, int64] {
+// Entries yields the partition and the number of offsets of each entry.
+func (p PartitionSequence) Entries() iter.Seq2[int, int64] {
 	return func(yield func(int, int64) bool) {
-		for partition, n, rest := p.First(); n > 0 && yield(partition, n); {
-			partition, n, rest = rest.First()
+		for partition, n, rest := p.SplitFirstEntry(); n > 0 && yield(partition, n); {
+			partition, n, rest = rest.SplitFirstEntry()
 		}
 	}
 }
@@ -55,7 +55,7 @@ type Span struct {
 	// From holds the offset of each of the topic's partitions at the start of the span. It has an entry for every
 	// partition in Picks.
 	From  tidemill.Cut
-	Picks Picks
+	Picks PartitionSequence
 }
 
 // End returns the first position in the merged log after the span.
@@ -65,7 +65,7 @@ func (s *Span) End() int64 { return s.Rank + s.Rows }
 // the span counts as the span's nearer end.
 func (s *Span) CutAt(rank int64) tidemill.Cut {
 	cut, left := s.From.Clone(), rank-s.Rank
-	for p, n := range s.Picks.All() {
+	for p, n := range s.Picks.Entries() {
 		if left <= 0 {
 			break
 		}
@@ -80,7 +80,7 @@ func (s *Span) CutAt(rank int64) tidemill.Cut {
 func (s *Span) Locate(ranks []int64) iter.Seq2[int, int64] {
 	return func(yield func(int, int64) bool) {
 		at, rank := s.From.Clone(), s.Rank
-		for p, n := range s.Picks.All() {
+		for p, n := range s.Picks.Entries() {
 			for ; len(ranks) > 0 && ranks[0] < rank+n; ranks = ranks[1:] {
 				if !yield(p, at[p]+ranks[0]-rank) {
 					return
@@ -126,7 +126,7 @@ func DecodeSpan(b []byte) (Span, error) {
 	}
 	s.Picks = b
 	for rest := s.Picks; ok && len(rest) > 0; {
-		p, n, after := rest.First()
+		p, n, after := rest.SplitFirstEntry()
 		ok = n > 0 && n <= maxOffset-s.Rows && p < len(s.From)
 		s.Rows, rest = s.Rows+n, after
 	}
@@ -140,7 +140,7 @@ func DecodeSpan(b []byte) (Span, error) {
 type SpanQueue struct {
 	rank, rows int64
 	at         tidemill.Cut
-	picks      []Picks
+	picks      []PartitionSequence
 	taken      int64 // number of offsets of the first entry that were already handed out
 }
 
@@ -160,8 +160,8 @@ func (q *SpanQueue) Cut() tidemill.Cut { return q.at.Clone() }
 func (q *SpanQueue) Rows() int64 { return q.rows }
 
 // Add appends picks to the queue, without copying them. They may name only partitions that have an entry in q.Cut().
-func (q *SpanQueue) Add(picks Picks) {
-	for _, n := range picks.All() {
+func (q *SpanQueue) Add(picks PartitionSequence) {
+	for _, n := range picks.Entries() {
 		q.rows += n
 	}
 	if len(picks) > 0 {
@@ -175,7 +175,7 @@ func (q *SpanQueue) Take(rows int64) Span {
 	s := Span{Rank: q.rank, Rows: rows, From: q.at.Clone()}
 	q.rank, q.rows = q.rank+rows, q.rows-rows
 	for rows > 0 {
-		p, n, rest := q.picks[0].First()
+		p, n, rest := q.picks[0].SplitFirstEntry()
 		k := min(n-q.taken, rows)
 		s.Picks = s.Picks.Append(p, k)
 		q.at[p] += k

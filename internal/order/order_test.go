@@ -19,9 +19,9 @@ type place struct {
 
 // expand lists the partition and offset of each position in a merged order, given the offsets at which the order
 // begins.
-func expand(from tidemill.Cut, picks Picks) (out []place) {
+func expand(from tidemill.Cut, picks PartitionSequence) (out []place) {
 	at := from.Clone()
-	for p, n := range picks.All() {
+	for p, n := range picks.Entries() {
 		for range n {
 			out = append(out, place{p, at[p]})
 			at[p]++
@@ -53,7 +53,7 @@ func (t topic) merge(from tidemill.Cut, stops []tidemill.Cut, size func() int64,
 	begin := make(tidemill.Cut, len(from))
 	m := NewMerge(MergeConfig{From: from, Stops: append(stops, t.end), Bounded: true, Begin: begin, Backlog: t.end}, t.end)
 	read := from.Clone()
-	var picks Picks
+	var picks PartitionSequence
 	for !m.Done() {
 		p := next()
 		for k := 0; k < len(read) && read[p] == t.end[p]; k++ {
@@ -185,9 +185,9 @@ func TestQueueAndSpans(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		from := tidemill.Cut{3, 0, 1 << 40}
 		q := NewSpanQueue(7, from)
-		var all Picks
+		var all PartitionSequence
 		for range rapid.IntRange(0, 5).Draw(t, "adds") {
-			var picks Picks
+			var picks PartitionSequence
 			for range rapid.IntRange(0, 6).Draw(t, "entries") {
 				picks = picks.Append(rapid.IntRange(0, 2).Draw(t, "p"), rapid.Int64Range(1, 200).Draw(t, "n"))
 			}
@@ -226,12 +226,12 @@ func TestRoundsAreTheBatchesOfOnePartition(t *testing.T) {
 		spec.Round = rapid.IntRange(0, spec.Batch*spec.Lanes).Draw(t, "round")
 		rows, available := rapid.Int64Range(0, 1<<22).Draw(t, "rows"), rapid.Int64Range(1, 1<<14).Draw(t, "available")
 		one := tidemill.TrainSpec{Batch: int(MaxRoundRows(&spec)), FirstBatch: 1}
-		size, _ := AlignedBatchesAt(&one, rows)
+		size, _ := NextAlignedBatchSizes(&one, rows)
 		if r := Next(&tidemill.Spec{Train: spec}, rows, available, false); (r.Count > 0) != (available >= size) {
 			t.Fatalf("%+v with %d rows for rounds of %d", r, available, size)
 		}
 		r := Next(&tidemill.Spec{Train: spec}, rows, available, true)
-		if last, _ := AlignedBatchesAt(&one, rows+(r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
+		if last, _ := NextAlignedBatchSizes(&one, rows+(r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
 			t.Fatalf("%+v for rounds of %d", r, size)
 		}
 		sum := int64(0)
@@ -259,14 +259,14 @@ func TestShortBatchesDoNotMoveLaterBoundaries(t *testing.T) {
 		if rows > begin {
 			size, count = begin+size-rows, 1
 		}
-		if got, n := AlignedBatchesAt(&spec, rows); got != size || min(n, 1<<30) != min(count, 1<<30) {
+		if got, n := NextAlignedBatchSizes(&spec, rows); got != size || min(n, 1<<30) != min(count, 1<<30) {
 			t.Fatalf("%d batches of %d rows after %d, want %d of %d", n, got, rows, count, size)
 		}
 	})
 }
 
 func FuzzDecodeSpan(f *testing.F) {
-	f.Add((&Span{Rank: 9, From: tidemill.Cut{4, 5}, Picks: Picks{}.Append(1, 1).Append(0, 300)}).Encode())
+	f.Add((&Span{Rank: 9, From: tidemill.Cut{4, 5}, Picks: PartitionSequence{}.Append(1, 1).Append(0, 300)}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeSpan(b)
 		if err != nil {

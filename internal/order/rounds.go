@@ -60,15 +60,15 @@ func maxLaneRowsPerRound(t *tidemill.TrainSpec) int64 {
 	return (MaxRoundRows(t) + int64(t.Lanes) - 1) / int64(t.Lanes)
 }
 
-// laneCountForSize returns the number of lanes that share a round of the given size.
-func laneCountForSize(t *tidemill.TrainSpec, size int64) int {
+// laneCountForRoundSize returns the number of lanes that share a round of the given size.
+func laneCountForRoundSize(t *tidemill.TrainSpec, size int64) int {
 	return int((size + maxLaneRowsPerRound(t) - 1) / maxLaneRowsPerRound(t))
 }
 
-// AlignedBatchesAt returns the size of the next batches after the given number of rows, and how many have that size, for a job
+// NextAlignedBatchSizes returns the size of the next batches after the given number of rows, and how many have that size, for a job
 // with edition.AlignedBatches. Unlike TrainSpec.BatchesAt, after a short batch it returns the rest of the
 // batch that was interrupted. Later batches therefore have the same boundaries whether or not the stream paused.
-func AlignedBatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
+func NextAlignedBatchSizes(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	return alignToBatchBoundaries(rows, t.BatchesAt)
 }
 
@@ -101,7 +101,7 @@ func Next(s *tidemill.Spec, rows, available int64, short bool) EqualSizeRounds {
 	if available < size && available > 0 && short {
 		size = available
 	}
-	r := EqualSizeRounds{Rows: size, Count: min(count, available/size), Lanes: laneCountForSize(t, size)}
+	r := EqualSizeRounds{Rows: size, Count: min(count, available/size), Lanes: laneCountForRoundSize(t, size)}
 	if groups := int64(t.Lanes / r.Lanes); groups > 1 && rows >= 0 {
 		r.FirstLane = int(rows/turnRows%groups) * r.Lanes
 		r.Count = min(r.Count, (turnRows-rows%turnRows+size-1)/size)
@@ -109,15 +109,15 @@ func Next(s *tidemill.Spec, rows, available int64, short bool) EqualSizeRounds {
 	return r
 }
 
-// A Share describes which positions of the merged log one lane trains in a series of equal rounds. The field Every is
+// A LaneShare describes which positions of the merged log one lane trains in a series of equal rounds. The field Every is
 // the length of a round. In each round the lane gets Rows consecutive positions, which start Skip positions after the
 // round's beginning.
-type Share struct{ Skip, Rows, Every int64 }
+type LaneShare struct{ Skip, Rows, Every int64 }
 
 // LaneShareOf returns the positions that a lane trains in each round of run. The argument lanes is the job's number of
 // lanes; entries of run.Parts that are not lanes are ignored.
-func LaneShareOf(run *tidemill.Run, lane, lanes int) Share {
-	var s Share
+func LaneShareOf(run *tidemill.Run, lane, lanes int) LaneShare {
+	var s LaneShare
 	for _, p := range run.Parts {
 		if p.Partition == lane {
 			s.Skip, s.Rows = s.Every, p.Step
@@ -129,26 +129,26 @@ func LaneShareOf(run *tidemill.Run, lane, lanes int) Share {
 	return s
 }
 
-// Earlier returns the positions of each round that precede the lane's.
-func (s Share) Earlier() Share { return Share{Rows: s.Skip, Every: s.Every} }
+// ShareOfEarlierLanes returns the positions of each round that precede the lane's.
+func (s LaneShare) ShareOfEarlierLanes() LaneShare { return LaneShare{Rows: s.Skip, Every: s.Every} }
 
-// Of returns the number of positions that the share has in a span of whole rounds.
-func (s Share) Of(span Span) int64 { return span.Rows / s.Every * s.Rows }
+// RowCountInSpan returns the number of positions that the share has in a span of whole rounds.
+func (s LaneShare) RowCountInSpan(span Span) int64 { return span.Rows / s.Every * s.Rows }
 
 // Rank returns the position in the merged log of the lane's i-th row, counted from the beginning of the first round.
-func (s Share) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
+func (s LaneShare) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
 
 // LaneCountAt returns the number of lanes that share a full round after the given number of rows.
 func LaneCountAt(s *tidemill.Spec, rows int64) int {
 	size, _ := scheduledRoundSizeAt(s, rows)
-	return laneCountForSize(&s.Train, size)
+	return laneCountForRoundSize(&s.Train, size)
 }
 
 // RowsUntilAllLanesUsed returns the number of rows after which a job's rounds are large enough to use all its lanes.
 func RowsUntilAllLanesUsed(s *tidemill.Spec) (rows int64) {
 	for t := &s.Train; ; {
 		size, count := scheduledRoundSizeAt(s, rows)
-		if laneCountForSize(t, size) >= t.Lanes || size >= MaxRoundRows(t) {
+		if laneCountForRoundSize(t, size) >= t.Lanes || size >= MaxRoundRows(t) {
 			return rows
 		}
 		rows += size * count

@@ -7,8 +7,8 @@ import (
 	"io/fs"
 )
 
-// Cause returns the reason inside the first *fs.PathError of err, or err itself when it has none.
-func Cause(err error) error {
+// WithoutPath returns the reason inside the first *fs.PathError of err, or err itself when it has none.
+func WithoutPath(err error) error {
 	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		return p.Err
 	}

@@ -45,8 +45,8 @@ func anomalyOutputIndex(name string) int {
 // without their own counts.
 const CountedColumn = "(counted)"
 
-// LearnedOffsetRange returns the offsets of one partition of the job's topic that a version has learned.
-func LearnedOffsetRange(s *tidemill.Spec, v *tidemill.Version, partition int) (r tidemill.Range) {
+// TrainedOffsetRange returns the offsets of one partition of the job's topic that a version has learned.
+func TrainedOffsetRange(s *tidemill.Spec, v *tidemill.Version, partition int) (r tidemill.Range) {
 	first := s.Train.Begun
 	if first == nil {
 		first = s.Stream.Offsets
@@ -82,8 +82,8 @@ func (s *Scorer) readAlreadyLearnedColumn(rows arrow.RecordBatch) {
 	}
 }
 
-// AnomalyStepper returns the stepper of a model without a label, with the terms of rows. The Scorer must just have predicted them.
-func (s *Scorer) AnomalyStepper(rows arrow.RecordBatch) (*anomaly.Stepper, error) {
+// AnomalyStepperForRows returns the stepper of a model without a label, with the terms of rows. The Scorer must just have predicted them.
+func (s *Scorer) AnomalyStepperForRows(rows arrow.RecordBatch) (*anomaly.Stepper, error) {
 	if n := int(rows.NumRows()); n != s.in.N { // the rows were predicted in parts
 		if _, err := s.predict(make([]float32, 0, n), rows); err != nil {
 			return nil, err
@@ -95,7 +95,7 @@ func (s *Scorer) AnomalyStepper(rows arrow.RecordBatch) (*anomaly.Stepper, error
 // computeAnomalyOutput computes one of the DefaultOutputs for rows, which the Scorer has just predicted. The caller releases the result.
 func (s *Scorer) computeAnomalyOutput(name string, rows arrow.RecordBatch) (arrow.Array, error) {
 	m := s.m.compiled
-	step, err := s.AnomalyStepper(rows)
+	step, err := s.AnomalyStepperForRows(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (s *Scorer) computeAnomalyOutput(name string, rows arrow.RecordBatch) (arro
 // AnomalyContributions returns the columns that the features of a model without a label read, and the contribution of each
 // to the scores of rows, [rows × columns]. The Scorer must just have predicted the rows.
 func (s *Scorer) AnomalyContributions(rows arrow.RecordBatch) (columns []string, values []float64, err error) {
-	step, err := s.AnomalyStepper(rows)
+	step, err := s.AnomalyStepperForRows(rows)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -42,8 +42,8 @@ func NewConstantBaseline(label *tidemill.LabelSpec, labels []float64) *ConstantB
 	return c
 }
 
-// Means returns the mean label or the share of each class. Unlike Values, it does not smooth them.
-func (c *ConstantBaseline) Means() []float64 {
+// UnsmoothedMeans returns the mean label or the share of each class. Unlike Values, it does not smooth them.
+func (c *ConstantBaseline) UnsmoothedMeans() []float64 {
 	out := make([]float64, len(c.sums))
 	if c.weight > 0 {
 		for k, sum := range c.sums {
@@ -57,12 +57,12 @@ func (c *ConstantBaseline) Means() []float64 {
 func (c *ConstantBaseline) Values() []float32 {
 	out := make([]float32, len(c.sums))
 	for k := range out {
-		out[k] = float32(c.value(k))
+		out[k] = float32(c.predictionForOutput(k))
 	}
 	return out
 }
 
-func (c *ConstantBaseline) value(k int) float64 {
+func (c *ConstantBaseline) predictionForOutput(k int) float64 {
 	switch {
 	case c.spec.Label.Type == tidemill.Multiclass:
 		return (c.sums[k] + 0.5) / (c.weight + 0.5*float64(len(c.sums)))
@@ -109,14 +109,14 @@ func (c *ConstantBaseline) loss(y float64) float64 {
 	}
 	switch loss {
 	case engine.LossSquared:
-		r := c.value(0) - y
+		r := c.predictionForOutput(0) - y
 		return r * r / 2
 	case engine.LossHuber:
 		delta := c.spec.Architecture.HuberDelta
 		if delta == 0 {
 			delta = 1
 		}
-		r := math.Abs(c.value(0) - y)
+		r := math.Abs(c.predictionForOutput(0) - y)
 		if r > delta {
 			return delta * (r - delta/2)
 		}
@@ -126,7 +126,7 @@ func (c *ConstantBaseline) loss(y float64) float64 {
 		if k < 0 || k >= len(c.sums) {
 			return math.NaN()
 		}
-		return metric.LogLoss(c.value(k), 0)
+		return metric.LogLoss(c.predictionForOutput(k), 0)
 	}
-	return metric.BinaryLogLoss(c.value(0), y)
+	return metric.BinaryLogLoss(c.predictionForOutput(0), y)
 }

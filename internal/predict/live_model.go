@@ -29,7 +29,7 @@ func NewLiveScorer(compiled *model.Model, p Parameters) *Live {
 	}
 	l := &Live{Scorer{m: m, work: compiled.Plan.NewWorkspace(), step: compiled.Engine.NewStepper(), live: p}}
 	l.params.Rows = make([][]float32, len(compiled.Engine.Tables()))
-	if l.deriver, _ = l.step.(engine.StatefulStepper); l.deriver == nil && compiled.Plan.Learns() {
+	if l.deriver, _ = l.step.(engine.StatefulStepper); l.deriver == nil && compiled.Plan.HasLearnedState() {
 		m.state = compiled.Plan.NewState()
 	}
 	return l
@@ -67,7 +67,7 @@ func (l *Live) Refresh() error {
 func (s *Scorer) gatherLiveParameterRows() {
 	for t := range s.params.Rows {
 		ids := s.lookups[t].Unique
-		s.params.Rows[t] = extend(s.params.Rows[t][:0], len(ids)*s.m.compiled.Layout.Tables[t].Dim)
+		s.params.Rows[t] = extendSlice(s.params.Rows[t][:0], len(ids)*s.m.compiled.Layout.Tables[t].Dim)
 		s.live.Rows(t, s.params.Rows[t], ids)
 	}
 }

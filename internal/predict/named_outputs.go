@@ -95,7 +95,7 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 		return nil, tidemill.Invalid("model %s has no quantiles, because it is not a regression", "leave them out", s.Model)
 	case s.Architecture.Kind != tidemill.Auto:
 		return nil, tidemill.Invalid("model %s has no quantiles, because its architecture is %s", "train it with architecture auto", s.Model, s.Architecture.Kind)
-	case !engine.HasQuantiles(s):
+	case !engine.CanPredictQuantiles(s):
 		return nil, tidemill.Invalid("model %s has no quantiles, because it has rules: %d", "submit the job again without that key", s.Model, s.Rules)
 	}
 	return arrow.PrimitiveTypes.Float64, nil
@@ -125,7 +125,7 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 	if name == StaleOutput {
 		b := array.NewBooleanBuilder(memory.DefaultAllocator)
 		defer b.Release()
-		stale := windowed.StaleRows(m.Spec(), rows)
+		stale := windowed.StaleSeriesRowMask(m.Spec(), rows)
 		for i := range n {
 			b.Append(stale != nil && stale[i])
 		}

@@ -52,7 +52,7 @@ func reference(t testing.TB, f *snapshot.VersionFiles, rows arrow.RecordBatch, p
 	if err := m.Plan.Sparse(w, &in, rows, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.Plan.Numeric(w, &in, rows, nil); err != nil {
+	if err := m.Plan.FillDense(w, &in, rows, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.Plan.Labels(&in, rows); err != nil {
@@ -141,7 +141,7 @@ func TestLevelsAgree(t *testing.T) {
 }
 
 func TestParityAndFinite(t *testing.T) {
-	f := predicttest.VersionFiles(t, "m", 1)
+	f := predicttest.RandomVersionFiles(t, "m", 1)
 	m := load(t, f)
 	if err := m.WarmUp(); err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestParityAndFinite(t *testing.T) {
 	if err := load(t, f).CheckFinite(); err == nil {
 		t.Fatal("a NaN weight is finite")
 	}
-	f = predicttest.VersionFiles(t, "m", 1)
+	f = predicttest.RandomVersionFiles(t, "m", 1)
 	f.Tensors[0].Values[0] = float32(math.NaN())
 	m = load(t, f)
 	if err := m.CheckFinite(); err == nil {
@@ -192,7 +192,7 @@ func TestFilesThatDoNotFit(t *testing.T) {
 		"architecture":    func(f *snapshot.VersionFiles) { f.Spec.Architecture.Kind = "oracle" },
 		"feature":         func(f *snapshot.VersionFiles) { f.Spec.Features[0].Column = "nowhere" },
 	} {
-		f := predicttest.VersionFiles(t, "m", 1)
+		f := predicttest.RandomVersionFiles(t, "m", 1)
 		spoil(f)
 		if _, err := predict.Load(f); !errors.Is(err, tidemill.ErrCorrupt) && !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%s: %v, want ErrCorrupt or ErrInvalid", name, err)
@@ -201,7 +201,7 @@ func TestFilesThatDoNotFit(t *testing.T) {
 }
 
 func TestRowsThatCannotBeUsed(t *testing.T) {
-	s := load(t, predicttest.VersionFiles(t, "m", 1)).NewScorer()
+	s := load(t, predicttest.RandomVersionFiles(t, "m", 1)).NewScorer()
 	rows := predicttest.Rows(3, 1)
 	defer rows.Release()
 	less := array.NewRecordBatch(arrow.NewSchema(rows.Schema().Fields()[1:], nil), rows.Columns()[1:], rows.NumRows())
@@ -234,7 +234,7 @@ func TestRowsThatCannotBeUsed(t *testing.T) {
 func TestConstant(t *testing.T) {
 	rows := predicttest.Rows(100, 9)
 	defer rows.Release()
-	labels, weights, err := load(t, predicttest.VersionFiles(t, "m", 1)).NewScorer().LabelsAndWeights(rows)
+	labels, weights, err := load(t, predicttest.RandomVersionFiles(t, "m", 1)).NewScorer().LabelsAndWeights(rows)
 	if err != nil || len(weights) != 0 {
 		t.Fatal(weights, err)
 	}
@@ -309,7 +309,7 @@ func count(ids []uint64, shards int) []int {
 }
 
 func TestBatchesMakeNoDifference(t *testing.T) {
-	m := load(t, predicttest.VersionFiles(t, "m", 1))
+	m := load(t, predicttest.RandomVersionFiles(t, "m", 1))
 	rapid.Check(t, func(t *rapid.T) {
 		rows := predicttest.Rows(rapid.IntRange(1, 60).Draw(t, "rows"), rapid.Uint64().Draw(t, "seed"))
 		defer rows.Release()
@@ -335,7 +335,7 @@ func TestBatchesMakeNoDifference(t *testing.T) {
 }
 
 func TestConcurrentScorers(t *testing.T) {
-	m := load(t, predicttest.VersionFiles(t, "m", 1))
+	m := load(t, predicttest.RandomVersionFiles(t, "m", 1))
 	rows := predicttest.Rows(64, 21)
 	defer rows.Release()
 	want, err := m.NewScorer().Predict(nil, rows)
@@ -358,7 +358,7 @@ func TestConcurrentScorers(t *testing.T) {
 }
 
 func TestNoAllocationPerRow(t *testing.T) {
-	s := load(t, predicttest.VersionFiles(t, "m", 1)).NewScorer()
+	s := load(t, predicttest.RandomVersionFiles(t, "m", 1)).NewScorer()
 	rows := predicttest.Rows(1000, 2)
 	defer rows.Release()
 	dst, err := s.Predict(nil, rows)
@@ -392,7 +392,7 @@ func FuzzDecodeRows(f *testing.F) {
 }
 
 func BenchmarkPredict(b *testing.B) {
-	s := load(b, predicttest.VersionFiles(b, "m", 1)).NewScorer()
+	s := load(b, predicttest.RandomVersionFiles(b, "m", 1)).NewScorer()
 	for _, n := range []int{1, 256} {
 		rows := predicttest.Rows(n, 2)
 		var dst []float32
@@ -440,7 +440,7 @@ func TestMeansAreNotSmoothedAndIgnoreMissingLabels(t *testing.T) {
 		{tidemill.LabelSpec{Type: tidemill.Regression}, nil, []float64{0}},
 		{tidemill.LabelSpec{Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}, []float64{2, 0, math.NaN(), 2, 2}, []float64{0.25, 0, 0.75}},
 	} {
-		if got := predict.NewConstantBaseline(&c.label, c.labels).Means(); !slices.Equal(got, c.want) {
+		if got := predict.NewConstantBaseline(&c.label, c.labels).UnsmoothedMeans(); !slices.Equal(got, c.want) {
 			t.Errorf("the labels %v have the means %v, want %v", c.labels, got, c.want)
 		}
 	}

@@ -18,7 +18,7 @@ const probeRows = 16
 // on that the topic still holds and the model can use, reduced to the columns of a request. They come from a partition
 // that has rows before cut. It returns nil if there are none.
 func SampleProbeRows(ctx context.Context, stream source.Stream, m *model.Model, begin, cut tidemill.Cut) ([]byte, error) {
-	topic, err := source.OpenSpec(ctx, stream, &m.Spec.Stream)
+	topic, err := source.OpenSpecTopic(ctx, stream, &m.Spec.Stream)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func SampleProbeRows(ctx context.Context, stream source.Stream, m *model.Model, 
 			continue
 		}
 		// The rows may extend beyond the cut, so that a job whose first version has few rows still gets a full sample.
-		good, err := firstUsableRows(ctx, topic, m, p, tidemill.Range{First: from[p], Next: info.Next[p]})
+		good, err := findFirstProbeRows(ctx, topic, m, p, tidemill.Range{First: from[p], Next: info.Next[p]})
 		if err != nil {
 			return nil, err
 		}
@@ -41,10 +41,10 @@ func SampleProbeRows(ctx context.Context, stream source.Stream, m *model.Model, 
 			continue
 		}
 		var extra []arrow.Field // columns that a request needs in addition to the features
-		if memory := m.Memory; memory.Aggregates() {
-			extra = append(memory.Needs(), memory.TimeFields()...)
+		if memory := m.Memory; memory.HasAggregates() {
+			extra = append(memory.Needs(), memory.EventTimeColumns()...)
 		}
-		needed := m.Plan.Only(good, extra)
+		needed := m.Plan.SelectPredictionColumns(good, extra)
 		probes, err := EncodeRows(needed)
 		needed.Release()
 		good.Release()
@@ -56,17 +56,17 @@ func SampleProbeRows(ctx context.Context, stream source.Stream, m *model.Model, 
 // searchRows is the number of rows that are read at a time if the first batch has no usable row.
 const searchRows = 4096
 
-// firstUsableRows returns the usable rows of the first batch that has any, in a range of partition p. Their windowed
+// findFirstProbeRows returns the usable rows of the first batch that has any, in a range of partition p. Their windowed
 // aggregates are computed as if no rows came before that batch. The result is nil if there are none; otherwise the
 // caller releases it.
-func firstUsableRows(ctx context.Context, topic source.Topic, m *model.Model, p int, rng tidemill.Range) (arrow.RecordBatch, error) {
+func findFirstProbeRows(ctx context.Context, topic source.Topic, m *model.Model, p int, rng tidemill.Range) (arrow.RecordBatch, error) {
 	for _, size := range []int{probeRows, searchRows} {
 		for b, err := range source.Scan(ctx, topic, p, rng, size) {
 			if err != nil {
 				return nil, err
 			}
 			rng.First = b.Range.Next
-			if good, err := usableRows(m, b); good != nil || err != nil {
+			if good, err := selectProbeRows(m, b); good != nil || err != nil {
 				return good, err
 			}
 			if size == probeRows && b.Rows.NumRows() > 0 {
@@ -77,11 +77,11 @@ func firstUsableRows(ctx context.Context, topic source.Topic, m *model.Model, p 
 	return nil, nil
 }
 
-// usableRows returns the first probeRows rows of b that the model can predict, or nil if there are none.
-func usableRows(m *model.Model, b tidemill.Batch) (_ arrow.RecordBatch, err error) {
+// selectProbeRows returns the first probeRows rows of b that the model can predict, or nil if there are none.
+func selectProbeRows(m *model.Model, b tidemill.Batch) (_ arrow.RecordBatch, err error) {
 	b.Rows.Retain()
 	if m.Memory != nil {
-		if b, err = m.Memory.Follow(m.Memory.Pages(), b); err != nil {
+		if b, err = m.Memory.Follow(m.Memory.NewPages(), b); err != nil {
 			return nil, err
 		}
 	}

@@ -25,7 +25,7 @@ func (m *Model) RequestTimeColumn() *feature.Column {
 	named := m.TopicHasColumn(spec.Time.Column) // false if the job has no time column or computes it from another
 	var times []feature.Column
 	for _, c := range columns {
-		if c.Name == spec.Time.Column || !named && !dated(c.Name) && (isTime(c.Type) || parts(c.Name)) {
+		if c.Name == spec.Time.Column || !named && !dated(c.Name) && (isTimestampOrDate(c.Type) || parts(c.Name)) {
 			times = append(times, c)
 		}
 	}
@@ -33,19 +33,19 @@ func (m *Model) RequestTimeColumn() *feature.Column {
 		return nil
 	}
 	name := times[0].Name
-	if isTime(times[0].Type) {
+	if isTimestampOrDate(times[0].Type) {
 		return &times[0]
 	}
 	// Numbers and strings can encode a time in many ways. The encoding matters unless the model reads only parts such
 	// as the hour and weekday.
 	other := func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part == "" }
-	if !parts(name) || slices.ContainsFunc(spec.Features, other) || len(m.Features().Computed()) > 0 {
+	if !parts(name) || slices.ContainsFunc(spec.Features, other) || len(m.Features().ComputedInputColumns()) > 0 {
 		return nil
 	}
 	return &times[0]
 }
 
-func isTime(t arrow.DataType) bool {
+func isTimestampOrDate(t arrow.DataType) bool {
 	switch t.ID() {
 	case arrow.TIMESTAMP, arrow.DATE32, arrow.DATE64:
 		return true
@@ -62,9 +62,9 @@ func (m *Model) RequiredColumns() []string {
 			names = append(names, c.Name)
 		}
 	}
-	if plan := m.WindowPlan(); plan.Aggregates() {
-		for _, f := range plan.Requested() {
-			if !slices.ContainsFunc(plan.TimeFields(), func(t arrow.Field) bool { return t.Name == f.Name }) {
+	if plan := m.WindowPlan(); plan.HasAggregates() {
+		for _, f := range plan.QueryInputColumns() {
+			if !slices.ContainsFunc(plan.EventTimeColumns(), func(t arrow.Field) bool { return t.Name == f.Name }) {
 				names = append(names, f.Name)
 			}
 		}

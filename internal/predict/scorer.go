@@ -84,7 +84,7 @@ func (s *Scorer) predict(dst []float32, rows arrow.RecordBatch) ([]float32, erro
 		return dst, err
 	}
 	at := len(dst)
-	dst = extend(dst, s.in.N*s.m.Outputs())
+	dst = extendSlice(dst, s.in.N*s.m.Outputs())
 	if s.in.N > 0 {
 		s.step.Predict(dst[at:], s.derived, s.lookups, &s.params)
 	}
@@ -132,7 +132,7 @@ func (s *Scorer) prepareEngineInputs(rows arrow.RecordBatch) error {
 	if err := plan.Sparse(s.work, &s.in, rows, s.m.state); err != nil {
 		return err
 	}
-	if err := plan.Numeric(s.work, &s.in, rows, s.m.state); err != nil {
+	if err := plan.FillDense(s.work, &s.in, rows, s.m.state); err != nil {
 		return err
 	}
 	s.in.Start.Added = true
@@ -149,14 +149,14 @@ func (s *Scorer) prepareEngineInputs(rows arrow.RecordBatch) error {
 	}
 	for t, table := range s.m.tables {
 		ids := s.lookups[t].Unique
-		s.params.Rows[t] = extend(s.params.Rows[t][:0], len(ids)*table.spec.Dim)
+		s.params.Rows[t] = extendSlice(s.params.Rows[t][:0], len(ids)*table.spec.Dim)
 		table.gather(s.params.Rows[t], ids)
 	}
 	return nil
 }
 
-// extend returns s lengthened by n elements, whose values are unspecified.
-func extend(s []float32, n int) []float32 {
+// extendSlice returns s lengthened by n elements, whose values are unspecified.
+func extendSlice(s []float32, n int) []float32 {
 	if cap(s)-len(s) < n {
 		grown := make([]float32, len(s), (len(s)+n)*5/4+16)
 		copy(grown, s)

@@ -14,8 +14,8 @@ import (
 )
 
 // frozen returns a table of n rows whose weights identify the row.
-func frozen(n, dim int, maxRows int64) *snapshot.Frozen {
-	f := &snapshot.Frozen{TableSpec: tidemill.TableSpec{Name: "t", Dim: dim, MaxRows: maxRows, Init: tidemill.Init{Kind: tidemill.InitNormal, Scale: 1}}}
+func frozen(n, dim int, maxRows int64) *snapshot.VersionTable {
+	f := &snapshot.VersionTable{TableSpec: tidemill.TableSpec{Name: "t", Dim: dim, MaxRows: maxRows, Init: tidemill.Init{Kind: tidemill.InitNormal, Scale: 1}}}
 	f.IDs, f.Weights = make([]uint64, n), make([]float32, n*dim)
 	for i := range f.IDs {
 		f.IDs[i] = uint64(i) << 20
@@ -32,7 +32,7 @@ func TestGather(t *testing.T) {
 	const n, dim, shards = 1000, 3, 4
 	for _, maxRows := range []int64{0, n / 2, 100 * n} {
 		f := frozen(n, dim, maxRows)
-		f.IDs[n-1] = sparse.FallbackID(1)
+		f.IDs[n-1] = sparse.FallbackRowID(1)
 		table := tableOf(t, f, shards)
 		r := rand.New(rand.NewPCG(1, uint64(maxRows)))
 		ids := make([]uint64, 3*sparse.Batch+1)
@@ -46,7 +46,7 @@ func TestGather(t *testing.T) {
 			row := slices.Index(f.IDs, id)
 			s := tidemill.ShardOf(id, shards)
 			if row < 0 && maxRows == n/2 {
-				id = sparse.FallbackID(s)
+				id = sparse.FallbackRowID(s)
 				if s == 1 {
 					row = n - 1
 				}
@@ -63,7 +63,7 @@ func TestGather(t *testing.T) {
 	}
 }
 
-func tableOf(t testing.TB, f *snapshot.Frozen, shards int) *table {
+func tableOf(t testing.TB, f *snapshot.VersionTable, shards int) *table {
 	t.Helper()
 	table, err := newTable(f, nil, &tidemill.Spec{Seed: 5}, sparse.HeapAllocator{})
 	if err != nil {
@@ -105,10 +105,10 @@ func TestRowsOverRows(t *testing.T) {
 					f.IDs, f.Weights = append(f.IDs, id), append(f.Weights, rows[id]...)
 				}
 			}
-			return &snapshot.VersionFiles{Version: tidemill.Version{Cut: tidemill.Cut{cut}}, Tables: []snapshot.Frozen{*f}}
+			return &snapshot.VersionFiles{Version: tidemill.Version{Cut: tidemill.Cut{cut}}, Tables: []snapshot.VersionTable{*f}}
 		}
 		train := func(n int, expires bool) *snapshot.VersionFiles {
-			changed := map[uint64][]float32{sparse.FallbackID(1): {r.Float32(), 1}}
+			changed := map[uint64][]float32{sparse.FallbackRowID(1): {r.Float32(), 1}}
 			for range n {
 				id := tidemill.Mix(r.Uint64N(ids))
 				changed[id] = []float32{r.Float32(), r.Float32()}
@@ -182,10 +182,10 @@ func TestSharedRowsFillNoShard(t *testing.T) {
 			rows[s]++
 		}
 	}
-	f.IDs, f.Weights = append(f.IDs, sparse.FallbackID(1)), append(f.Weights, 2)
+	f.IDs, f.Weights = append(f.IDs, sparse.FallbackRowID(1)), append(f.Weights, 2)
 	table := tableOf(t, f, shards)
 	if want := []bool{false, true, false, false}; !slices.Equal(table.full, want) {
-		t.Errorf("full shards: %v, want %v; the shared row's id is of shard %d", table.full, want, tidemill.ShardOf(sparse.FallbackID(1), shards))
+		t.Errorf("full shards: %v, want %v; the shared row's id is of shard %d", table.full, want, tidemill.ShardOf(sparse.FallbackRowID(1), shards))
 	}
 }
 

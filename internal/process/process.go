@@ -53,12 +53,12 @@ func StartInDir(dir, name string, logs io.Writer, path string, args ...string) (
 // Run runs a command until it exits or ctx ends, and returns its standard output. If the command fails, the error
 // includes its standard error and unwraps to *exec.ExitError.
 func Run(ctx context.Context, path string, args ...string) ([]byte, error) {
-	out, _, err := run(ctx, path, args)
+	out, _, err := runAndReturnState(ctx, path, args)
 	return out, err
 }
 
-// run implements Run, and also returns the state of the ended process.
-func run(ctx context.Context, path string, args []string) ([]byte, *os.ProcessState, error) {
+// runAndReturnState implements Run, and also returns the state of the ended process.
+func runAndReturnState(ctx context.Context, path string, args []string) ([]byte, *os.ProcessState, error) {
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.SysProcAttr = dieWithParent()
 	var stdout, stderr bytes.Buffer

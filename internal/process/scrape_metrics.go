@@ -11,17 +11,17 @@ import (
 )
 
 // Metrics are a process's metrics at one moment.
-type Metrics []Sample
+type Metrics []MetricSample
 
-// Sample is one value of a metric. Labels is the text between the braces.
-type Sample struct {
+// MetricSample is one value of a metric. Labels is the text between the braces.
+type MetricSample struct {
 	Name, Labels string
 	Value        float64
 }
 
 // Label returns the value of a label, or "" if the sample has no such label. Values that contain commas or quotes are
 // truncated.
-func (s Sample) Label(name string) string {
+func (s MetricSample) Label(name string) string {
 	for part := range strings.SplitSeq(s.Labels, ",") {
 		if k, v, _ := strings.Cut(part, "="); k == name {
 			return strings.Trim(v, `"`)
@@ -63,7 +63,7 @@ func ParseMetrics(r io.Reader) (Metrics, error) {
 		if text == "" || text[0] == '#' {
 			continue
 		}
-		var s Sample
+		var s MetricSample
 		rest := ""
 		if open := strings.IndexByte(text, '{'); open >= 0 {
 			end := strings.LastIndexByte(text, '}')

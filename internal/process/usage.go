@@ -8,25 +8,25 @@ import (
 	"time"
 )
 
-// Usage holds the resources that a process has used.
-type Usage struct {
+// ResourceUsage holds the resources that a process has used.
+type ResourceUsage struct {
 	Seconds    float64 // wall time
 	CPUSeconds float64 // user and system time
 	PeakBytes  int64   // peak resident memory; 0 if it is unknown
 }
 
 // RunAndMeasure is like Run, and also returns the resources that the command has used.
-func RunAndMeasure(ctx context.Context, path string, args ...string) ([]byte, Usage, error) {
+func RunAndMeasure(ctx context.Context, path string, args ...string) ([]byte, ResourceUsage, error) {
 	// On Linux a child's peak memory is at least its parent's, so that is reset first.
 	debug.FreeOSMemory()
 	ResetPeakMemory(os.Getpid())
 	began := time.Now()
-	out, state, err := run(ctx, path, args)
+	out, state, err := runAndReturnState(ctx, path, args)
 	if err != nil {
-		return out, Usage{}, err
+		return out, ResourceUsage{}, err
 	}
 	cpu := state.UserTime() + state.SystemTime()
-	return out, Usage{Seconds: time.Since(began).Seconds(), CPUSeconds: cpu.Seconds(), PeakBytes: peakBytes(state)}, nil
+	return out, ResourceUsage{Seconds: time.Since(began).Seconds(), CPUSeconds: cpu.Seconds(), PeakBytes: peakBytes(state)}, nil
 }
 
 // ResetPeakMemory resets the recorded peak resident memory of the process with the given PID, if the system allows it.

@@ -153,11 +153,11 @@ func (d *decodedRequest) release() {
 	d.chunks, d.bytes = nil, 0
 }
 
-// hasValues reports whether the named column, or any column if name is "", has a value in some row.
-func (d *decodedRequest) hasValues(name string) bool {
+// columnHasValues reports whether the named column, or any column if name is "", has a value in some row.
+func (d *decodedRequest) columnHasValues(name string) bool {
 	for _, c := range d.chunks {
 		for i, column := range c.Rows.Columns() {
-			if (name == "" || name == c.Rows.ColumnName(i)) && hasValue(column) {
+			if (name == "" || name == c.Rows.ColumnName(i)) && hasNonEmptyValue(column) {
 				return true
 			}
 		}
@@ -165,8 +165,8 @@ func (d *decodedRequest) hasValues(name string) bool {
 	return false
 }
 
-// chargeBytes adds to the size of the rows, and passes the number to Request.Hold.
-func (d *decodedRequest) chargeBytes(bytes int) error {
+// addDecodedBytes adds to the size of the rows, and passes the number to Request.Hold.
+func (d *decodedRequest) addDecodedBytes(bytes int) error {
 	d.bytes += int64(max(0, bytes))
 	if err := d.req.checkSizeLimit(d.bytes); err != nil || d.req.Hold == nil || bytes <= 0 {
 		return err
@@ -182,9 +182,9 @@ func (req *Request) checkSizeLimit(bytes int64) error {
 	return nil
 }
 
-// checkMinimumDecodedSize returns an error if the rows would exceed the limit even without values, because a missing value takes
+// checkAllNullRowsFitLimit returns an error if the rows would exceed the limit even without values, because a missing value takes
 // as much space as any other. The rows will have the columns of all schemas, which may be nil.
-func (req *Request) checkMinimumDecodedSize(format file.Format, schemas ...*arrow.Schema) error {
+func (req *Request) checkAllNullRowsFitLimit(format file.Format, schemas ...*arrow.Schema) error {
 	var rowBytes int64
 	counted := map[string]bool{}
 	for _, s := range schemas {
@@ -217,14 +217,14 @@ func (r *runner) decodeRequest(ctx context.Context, req *Request, d *decodedRequ
 		defer done()
 	}
 	opts := r.cfg.Read
-	if err := req.checkMinimumDecodedSize(opts.Format, r.info.Schema); err != nil {
+	if err := req.checkAllNullRowsFitLimit(opts.Format, r.info.Schema); err != nil {
 		return err
 	}
 	if r.topic != nil && strings.EqualFold(opts.Encoding, "utf-8") && opts.Decimal != ',' {
 		// Fast path: most requests are written by programs and have exactly the topic's columns. Other requests, and
 		// all errors, take the slower path below.
 		rs, err := file.OpenWithKnownSchema(r.in.name, req.Body, opts.Format, r.info.Schema)
-		if err == nil && r.readChunks(ctx, rs, d) == nil && d.hasValues(r.cfg.KeyColumn) {
+		if err == nil && r.readChunks(ctx, rs, d) == nil && d.columnHasValues(r.cfg.KeyColumn) {
 			return r.convertToTopicSchema(d, rs.Schema())
 		}
 		d.release()
@@ -232,13 +232,13 @@ func (r *runner) decodeRequest(ctx context.Context, req *Request, d *decodedRequ
 	opts.Plain, opts.Empty, opts.Widen, opts.Key = true, true, true, r.cfg.KeyColumn
 	opts.InferRows = len(req.Body) + 1 // infer the schema from all rows, because any row may add a column
 	if r.topic != nil {
-		opts.Continue(r.info.Schema)
+		opts.AddTopicTypes(r.info.Schema)
 	}
 	rs, err := file.OpenRows(r.in.name, bytes.NewReader(req.Body), opts)
 	if err != nil {
 		return err
 	}
-	if err := req.checkMinimumDecodedSize(opts.Format, r.info.Schema, rs.Schema()); err != nil {
+	if err := req.checkAllNullRowsFitLimit(opts.Format, r.info.Schema, rs.Schema()); err != nil {
 		rs.Close()
 		return err
 	}
@@ -251,7 +251,7 @@ func (r *runner) decodeRequest(ctx context.Context, req *Request, d *decodedRequ
 // readChunks appends all rows of rs to d, and closes rs.
 func (r *runner) readChunks(ctx context.Context, rs file.Rows, d *decodedRequest) error {
 	defer rs.Close()
-	d.warnings = file.DetectionOf(rs).Warnings
+	d.warnings = file.DetectedLayoutOf(rs).Warnings
 	for !file.HasOnlyHeader(rs) {
 		c, err := rs.Next(r.cfg.BatchRows)
 		if errors.Is(err, io.EOF) {
@@ -261,7 +261,7 @@ func (r *runner) readChunks(ctx context.Context, rs file.Rows, d *decodedRequest
 			return err
 		}
 		d.chunks = append(d.chunks, c)
-		if err := errors.Join(ctx.Err(), d.chargeBytes(rows.Size(c.Rows))); err != nil {
+		if err := errors.Join(ctx.Err(), d.addDecodedBytes(rows.Size(c.Rows))); err != nil {
 			return err
 		}
 	}
@@ -282,7 +282,7 @@ func (r *runner) convertToTopicSchema(d *decodedRequest, read *arrow.Schema) err
 	for i, f := range read.Fields() {
 		if r.topic != nil && r.info.Schema.HasField(f.Name) {
 			fields[r.info.Schema.FieldIndices(f.Name)[0]].Type = f.Type
-		} else if f.Name == r.cfg.KeyColumn || d.hasValues(f.Name) {
+		} else if f.Name == r.cfg.KeyColumn || d.columnHasValues(f.Name) {
 			f.Nullable = true
 			fields = append(fields, f)
 		} else {
@@ -308,18 +308,18 @@ func (r *runner) convertToTopicSchema(d *decodedRequest, read *arrow.Schema) err
 		}
 		c.Rows.Release()
 		c.Rows = fitted
-		if err := d.chargeBytes(rows.Size(fitted) - size); err != nil {
+		if err := d.addDecodedBytes(rows.Size(fitted) - size); err != nil {
 			return err
 		}
-		if err := file.SplitAroundOversized(r.in.name, *c, rows.MaxAppend, func(file.Chunk) error { return nil }, r.handleOversizedRow); err != nil {
+		if err := file.SplitAroundOversizedRows(r.in.name, *c, rows.MaxAppend, func(file.Chunk) error { return nil }, r.handleOversizedRow); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// hasValue reports whether a column has anything but nulls and empty lists.
-func hasValue(a arrow.Array) bool {
+// hasNonEmptyValue reports whether a column has anything but nulls and empty lists.
+func hasNonEmptyValue(a arrow.Array) bool {
 	if l, ok := a.(*array.List); ok {
 		return l.ListValues().Len() > 0
 	}

@@ -149,7 +149,7 @@ func TestConcurrentRequests(t *testing.T) {
 		}
 	}
 	once(t, parts, n)
-	if names := colname.FromSchema(infoOf(t, s).Schema); len(names) != 4 {
+	if names := colname.ListFromSchema(infoOf(t, s).Schema); len(names) != 4 {
 		t.Errorf("columns %v", names)
 	}
 }

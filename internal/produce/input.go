@@ -46,7 +46,7 @@ func openInput(cfg *Config, i int) (*input, error) {
 	in := &input{name: name, format: cfg.Read.Format}
 	if in.format == "" {
 		var err error
-		if in.format, err = file.FormatOf(name); err != nil {
+		if in.format, err = file.FormatFromExtension(name); err != nil {
 			return nil, err
 		}
 	}

@@ -76,7 +76,7 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		opts.Wait = inferenceWait
 	}
 	if r.topic != nil && opts.Schema == nil {
-		opts.Continue(r.info.Schema)
+		opts.AddTopicTypes(r.info.Schema)
 	}
 	if r.cfg.DeadLetter != nil {
 		opts.Bad = r.writeDeadLetter
@@ -88,7 +88,7 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		return err
 	}
 	defer rs.Close()
-	for _, d := range slices.Concat(file.DetectionOf(rs).Warnings, r.timeZoneWarnings(rs)) {
+	for _, d := range slices.Concat(file.DetectedLayoutOf(rs).Warnings, r.timeZoneWarnings(rs)) {
 		if r.cfg.Warn != nil {
 			r.cfg.Warn(r.in.name, d)
 		}
@@ -122,7 +122,7 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		return err
 	}
 	for {
-		c, err := rs.Next(r.nextChunkRows())
+		c, err := rs.Next(r.nextChunkRowCount())
 		if err == nil && c.Rows.Schema() != schema && !rows.Same(c.Rows.Schema(), schema) {
 			schema, prepared = c.Rows.Schema(), false
 			if deal, err = newPartitioner(schema, len(r.from), r.cfg.KeyColumn); err != nil {
@@ -147,7 +147,7 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 			prepared, err = true, r.ensureTopic(ctx, schema)
 		}
 		if err == nil {
-			err = file.SplitAroundOversized(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.appendMissingRows(ctx, deal, c) }, r.handleOversizedRow)
+			err = file.SplitAroundOversizedRows(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.appendMissingRows(ctx, deal, c) }, r.handleOversizedRow)
 		}
 		c.Rows.Release()
 		if err != nil {
@@ -217,7 +217,7 @@ func (r *runner) ensureTopic(ctx context.Context, schema *arrow.Schema) error {
 			}
 		}
 		want := arrow.NewSchema(fields, nil)
-		if err := rows.CheckCompatible(want, schema); err != nil {
+		if err := rows.CheckSchemaFitsTopic(want, schema); err != nil {
 			return fmt.Errorf("topic %q, %s: %w", r.cfg.Topic, r.in.name, err)
 		}
 		if len(fields) == r.info.Schema.NumFields() && !wider {
@@ -262,7 +262,7 @@ func (r *runner) findStoredProgress(ctx context.Context, prefix string) (begun b
 func (r *runner) readProgressMarks(ctx context.Context, n int) (begun bool, err error) {
 	r.from = make([]progressMark, n)
 	for p := range r.from {
-		if r.from[p], err = r.lastMark(ctx, p); err != nil {
+		if r.from[p], err = r.lastProgressMark(ctx, p); err != nil {
 			return false, err
 		}
 		begun = begun || r.from[p].row > 0
@@ -270,8 +270,8 @@ func (r *runner) readProgressMarks(ctx context.Context, n int) (begun bool, err 
 	return begun, nil
 }
 
-// lastMark returns the mark of the input's last append key in partition p, or the zero mark if there is none.
-func (r *runner) lastMark(ctx context.Context, p int) (progressMark, error) {
+// lastProgressMark returns the mark of the input's last append key in partition p, or the zero mark if there is none.
+func (r *runner) lastProgressMark(ctx context.Context, p int) (progressMark, error) {
 	key, err := callWithRetry(ctx, r, func(ctx context.Context) (string, error) { return r.topic.LastKey(ctx, p, r.in.prefix) })
 	if err != nil || key == "" {
 		return progressMark{}, err
@@ -280,8 +280,8 @@ func (r *runner) lastMark(ctx context.Context, p int) (progressMark, error) {
 	return r.decodeProgressMark(n), err
 }
 
-// nextChunkRows returns the number of rows to read for the next appends.
-func (r *runner) nextChunkRows() int {
+// nextChunkRowCount returns the number of rows to read for the next appends.
+func (r *runner) nextChunkRowCount() int {
 	n := r.cfg.BatchRows * r.info.Partitions
 	if r.cfg.Rate > 0 {
 		n = min(n, max(1, int(r.cfg.Rate*r.cfg.Flush.Seconds())))
@@ -382,7 +382,7 @@ func (r *runner) reportProgress(rs file.Rows) {
 	if r.cfg.Stdin == nil {
 		p.File = r.in.name
 	}
-	if share, ok := file.SpoolProgress(rs); ok {
+	if share, ok := file.SpoolReadFraction(rs); ok {
 		p.Read = int64(share * float64(p.Size))
 	} else if r.in.read != nil {
 		p.Read = *r.in.read
@@ -396,14 +396,14 @@ func (r *runner) timeZoneWarnings(rs file.Rows) (all []string) {
 	if r.topic == nil {
 		return nil
 	}
-	for _, c := range file.DetectionOf(rs).Columns {
+	for _, c := range file.DetectedLayoutOf(rs).Columns {
 		own, _ := rs.Schema().FieldsByName(c.Name)
 		stored, _ := r.info.Schema.FieldsByName(c.Name)
-		if len(c.Samples) == 0 || len(own) == 0 || len(stored) == 0 || own[0].Type.ID() != arrow.TIMESTAMP || zone.IsLocal(own[0]) == zone.IsLocal(stored[0]) {
+		if len(c.Samples) == 0 || len(own) == 0 || len(stored) == 0 || own[0].Type.ID() != arrow.TIMESTAMP || zone.IsLocalTimeColumn(own[0]) == zone.IsLocalTimeColumn(stored[0]) {
 			continue
 		}
 		what := "have an offset from UTC, and those of the topic have none"
-		if zone.IsLocal(own[0]) {
+		if zone.IsLocalTimeColumn(own[0]) {
 			what = "have no offset from UTC, and those of the topic have one"
 		}
 		all = append(all, fmt.Sprintf("the times in column %q %s. They are stored as in UTC, which is wrong for a job with time.zone; write them as the topic's first rows did", c.Name, what))

@@ -30,8 +30,8 @@ func (r *runner) decodeProgressMark(number int64) progressMark {
 	return progressMark{row: number, number: number}
 }
 
-// markAfterRow returns the progress mark of a partition that holds the input up to and including row i of chunk c.
-func (r *runner) markAfterRow(c file.Chunk, i int) progressMark {
+// progressMarkAfterRow returns the progress mark of a partition that holds the input up to and including row i of chunk c.
+func (r *runner) progressMarkAfterRow(c file.Chunk, i int) progressMark {
 	row := c.First + int64(i) + 1
 	if r.sums {
 		return progressMark{row: row, number: row<<sumBits | int64(c.Sums[i]&(1<<sumBits-1))}
@@ -45,7 +45,7 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows, opts file.Op
 	r.sums = false
 	prefix := r.in.prefix
 	begun, err := r.findStoredProgress(ctx, prefix)
-	if begun || err != nil || file.HashOfBeginning(rs) == 0 {
+	if begun || err != nil || file.HashThroughFirstRow(rs) == 0 {
 		return err
 	}
 	r.sums = true
@@ -55,7 +55,7 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows, opts file.Op
 	}
 	// Different files with the same beginning get consecutive numbers, and are distinguished by their checksums.
 	for n := 0; ; n++ {
-		begun, err := r.findStoredProgress(ctx, fmt.Sprintf("%s:from=%016x:%d%s", r.in.format, file.HashOfBeginning(rs), n, r.in.settings))
+		begun, err := r.findStoredProgress(ctx, fmt.Sprintf("%s:from=%016x:%d%s", r.in.format, file.HashThroughFirstRow(rs), n, r.in.settings))
 		if !begun || err != nil {
 			return err
 		}
@@ -90,14 +90,14 @@ func (r *runner) continuesEarlierRun(opts file.Options) (bool, error) {
 		r.seen = c.First + c.Rows.NumRows()
 		err = r.verifyRowChecksums(c)
 		c.Rows.Release()
-		if err != nil || r.seen >= r.maxAppendedRows() {
+		if err != nil || r.seen >= r.furthestAppendedInputRow() {
 			return err == nil, nil
 		}
 	}
 }
 
-// maxAppendedRows returns the highest input row count among the marks of all partitions.
-func (r *runner) maxAppendedRows() (row int64) {
+// furthestAppendedInputRow returns the highest input row count among the marks of all partitions.
+func (r *runner) furthestAppendedInputRow() (row int64) {
 	for _, m := range r.from {
 		row = max(row, m.row)
 	}
@@ -111,7 +111,7 @@ func (r *runner) verifyRowChecksums(c file.Chunk) error {
 		return nil
 	}
 	for _, m := range r.from {
-		if i := m.row - 1 - c.First; m.row > 0 && m.number >= 0 && i >= 0 && i < c.Rows.NumRows() && r.markAfterRow(c, int(i)) != m {
+		if i := m.row - 1 - c.First; m.row > 0 && m.number >= 0 && i >= 0 && i < c.Rows.NumRows() && r.progressMarkAfterRow(c, int(i)) != m {
 			return r.differentInputError(fmt.Sprintf("its first %d rows differ", m.row))
 		}
 	}
@@ -141,7 +141,7 @@ func (r *runner) checkSameKeyColumn(deal partitioner, c file.Chunk) error {
 
 // checkInputNotShorter returns an error if the input has ended with fewer rows than the topic already holds from it.
 func (r *runner) checkInputNotShorter() error {
-	if most := r.maxAppendedRows(); r.sums && r.seen < most && r.from[0].number >= 0 {
+	if most := r.furthestAppendedInputRow(); r.sums && r.seen < most && r.from[0].number >= 0 {
 		return r.differentInputError(fmt.Sprintf("it ends after %d rows, but the topic has %d of its rows", r.seen, most))
 	}
 	return nil

@@ -17,7 +17,7 @@ const widenSampleRows = 20_000
 // floats.
 func (r *runner) checkIntsFitInFloats(ctx context.Context, column string) error {
 	var lost int64
-	err := source.Sample(ctx, r.topic, r.info, widenSampleRows, func(_ int, rec arrow.RecordBatch) {
+	err := source.SampleRows(ctx, r.topic, r.info, widenSampleRows, func(_ int, rec arrow.RecordBatch) {
 		at := rec.Schema().FieldIndices(column)
 		if len(at) == 0 {
 			return

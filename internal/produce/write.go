@@ -27,8 +27,8 @@ const (
 // lastWriteTime is the Time of the latest write of this process.
 var lastWriteTime atomic.Int64
 
-// nextWriteTime returns the current time in Unix nanoseconds, raised if necessary to be later than the previous write.
-func nextWriteTime() int64 {
+// nextWriteTimestamp returns the current time in Unix nanoseconds, raised if necessary to be later than the previous write.
+func nextWriteTimestamp() int64 {
 	for {
 		last := lastWriteTime.Load()
 		if next := max(last+1, time.Now().UnixNano()); lastWriteTime.CompareAndSwap(last, next) {
@@ -73,14 +73,14 @@ func (r *runner) appendMissingRows(ctx context.Context, deal partitioner, c file
 		defer once.Do(func() {}) // wait for a running call of Config.Waiting to return
 	}
 	if r.info.Partitions > 1 {
-		w.time, w.of, w.numbers = nextWriteTime(), int32(n), numberRows(byPart, c.Rows.NumRows())
+		w.time, w.of, w.numbers = nextWriteTimestamp(), int32(n), numberRowsInInputOrder(byPart, c.Rows.NumRows())
 		w.batch = min(w.batch, source.MaxWriteRows)
 	}
 	return w.run(ctx, byPart)
 }
 
-// numberRows numbers the rows that byPart lists, from 0 and in input order. The input has n rows.
-func numberRows(byPart [][]int, n int64) []int32 {
+// numberRowsInInputOrder numbers the rows that byPart lists, from 0 and in input order. The input has n rows.
+func numberRowsInInputOrder(byPart [][]int, n int64) []int32 {
 	numbers := make([]int32, n)
 	for _, idx := range byPart {
 		for _, i := range idx {
@@ -129,7 +129,7 @@ func (w *chunkWriter) run(ctx context.Context, byPart [][]int) error {
 // appendInPieces adds the rows idx of the chunk to partition p, in pieces of at most Config.BatchBytes.
 func (w *chunkWriter) appendInPieces(ctx context.Context, p int, idx []int) error {
 	r := w.r
-	part, err := rows.Take(w.c.Rows, idx, r.cfg.Read.Mem)
+	part, err := rows.TakeByIndex(w.c.Rows, idx, r.cfg.Read.Mem)
 	if err != nil {
 		return fmt.Errorf("%s: %w", r.in.name, err)
 	}
@@ -143,7 +143,7 @@ func (w *chunkWriter) appendInPieces(ctx context.Context, p int, idx []int) erro
 	for _, piece := range pieces {
 		n := piece.NumRows()
 		if r.events {
-			err = w.appendAndCount(ctx, p, piece, idx[:n], "")
+			err = w.appendAndCountRows(ctx, p, piece, idx[:n], "")
 		} else {
 			err = w.appendIdempotently(ctx, p, piece, idx[:n])
 		}
@@ -161,7 +161,7 @@ func (w *chunkWriter) appendIdempotently(ctx context.Context, p int, piece arrow
 	r, first := w.r, w.c.First
 	// The key's number is the mark after the piece's last row. The key also names the last known key as its
 	// predecessor, so that a run with different batch boundaries cannot add a row again.
-	end := r.markAfterRow(w.c, idx[len(idx)-1])
+	end := r.progressMarkAfterRow(w.c, idx[len(idx)-1])
 	key := source.Key{Prefix: r.in.prefix, Number: end.number}
 	for {
 		at, there := r.at[p], 0 // only this goroutine changes r.at[p]
@@ -169,19 +169,19 @@ func (w *chunkWriter) appendIdempotently(ctx context.Context, p int, piece arrow
 			there++
 		}
 		if there == len(idx) {
-			w.advanceMark(p, at, there)
+			w.advanceProgressMark(p, at, there)
 			return nil
 		}
 		key.After = at.number
 		rest := piece.NewSlice(int64(there), int64(len(idx)))
-		err := w.appendAndCount(ctx, p, rest, idx[there:], key.String())
+		err := w.appendAndCountRows(ctx, p, rest, idx[there:], key.String())
 		rest.Release()
 		if err == nil {
-			w.advanceMark(p, end, there)
+			w.advanceProgressMark(p, end, there)
 			return nil
 		}
 		if errors.Is(err, tidemill.ErrConflict) || errors.Is(err, tidemill.ErrExists) {
-			last, lerr := r.lastMark(ctx, p)
+			last, lerr := r.lastProgressMark(ctx, p)
 			if lerr == nil && last.row > at.row {
 				if lerr = w.noteConcurrentAppend(p, last); lerr != nil {
 					return lerr
@@ -194,8 +194,8 @@ func (w *chunkWriter) appendIdempotently(ctx context.Context, p int, piece arrow
 	}
 }
 
-// advanceMark records that partition p holds the input up to m, and counts the rows that were skipped.
-func (w *chunkWriter) advanceMark(p int, m progressMark, skipped int) {
+// advanceProgressMark records that partition p holds the input up to m, and counts the rows that were skipped.
+func (w *chunkWriter) advanceProgressMark(p int, m progressMark, skipped int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.r.at[p] = m
@@ -211,8 +211,8 @@ func (w *chunkWriter) noteConcurrentAppend(p int, m progressMark) error {
 	return w.r.verifyRowChecksums(w.c)
 }
 
-// appendAndCount appends rec, the rows idx of the chunk, to partition p and counts them in the Result.
-func (w *chunkWriter) appendAndCount(ctx context.Context, p int, rec arrow.RecordBatch, idx []int, key string) error {
+// appendAndCountRows appends rec, the rows idx of the chunk, to partition p and counts them in the Result.
+func (w *chunkWriter) appendAndCountRows(ctx context.Context, p int, rec arrow.RecordBatch, idx []int, key string) error {
 	write := source.Write{Time: w.time, Of: w.of}
 	if w.of > 0 {
 		write.Index = make([]int32, len(idx))

@@ -46,7 +46,7 @@ func inWriteOrder(t *testing.T, s source.Stream) ([]int64, error) {
 	}
 	var all []row
 	for p, part := range ids(t, s, "t") {
-		for i, stamp := range sourcetest.ReadStamps(t.Context(), t, top, p, 0, 50) {
+		for i, stamp := range sourcetest.ReadWriteStamps(t.Context(), t, top, p, 0, 50) {
 			if stamp.Of != source.AppendTime {
 				all = append(all, row{stamp, part[i]})
 			}
@@ -109,7 +109,7 @@ func produceRows(t *testing.T, s source.Stream, cfg Config, kind string, from, t
 	case "stdin":
 		cfg.Stdin, cfg.Read.Format = strings.NewReader(text), "csv"
 	default:
-		feed, err := NewFeed(s, cfg, cfg.ID, "")
+		feed, err := NewIncrementalAppender(s, cfg, cfg.ID, "")
 		if err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func BenchmarkWrite(b *testing.B) {
 	s, err := nats.New(nc, nats.Config{})
 	must(err)
 	defer s.Close()
-	feed, err := NewFeed(s, Config{Topic: "t", Partitions: 256}, "in", "")
+	feed, err := NewIncrementalAppender(s, Config{Topic: "t", Partitions: 256}, "in", "")
 	must(err)
 	defer feed.Close()
 	must(feed.Begin(b.Context(), numberedSchema))

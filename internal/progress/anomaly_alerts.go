@@ -19,16 +19,16 @@ import (
 // Anomalies takes the place of the label's type in the State of a job without a label.
 const Anomalies = "anomalies"
 
-// LabelKind returns the type of a job's label, or Anomalies.
-func LabelKind(s *tidemill.Spec) string {
+// LabelTypeOrAnomalies returns the type of a job's label, or Anomalies.
+func LabelTypeOrAnomalies(s *tidemill.Spec) string {
 	if !s.HasLabel() {
 		return Anomalies
 	}
 	return s.Label.Type
 }
 
-// AnomalyOutcome builds the Outcome of one example of a job without a label.
-func AnomalyOutcome(score, alert float32, f engine.Finding) Outcome {
+// NewAnomalyOutcome builds the Outcome of one example of a job without a label.
+func NewAnomalyOutcome(score, alert float32, f engine.AnomalyFinding) Outcome {
 	return Outcome{Score: score, Loss: alert, Label: float32(f.Reason), Correct: !f.Uncounted}
 }
 
@@ -47,11 +47,11 @@ const (
 
 // alertLog lists the newest alerts of a job.
 type alertLog struct {
-	alerts    []alert
+	alerts    []anomalyAlert
 	uncounted int64 // number of the last example with a value that a full table had no room for; 0 if there was none
 }
 
-type alert struct {
+type anomalyAlert struct {
 	example int64 // examples are numbered from 1
 	reason  int
 }
@@ -66,7 +66,7 @@ func (l *alertLog) add(example int64, o Outcome) {
 	if len(l.alerts) == keptAlerts {
 		l.alerts = l.alerts[1:]
 	}
-	l.alerts = append(l.alerts, alert{example, int(o.Label)})
+	l.alerts = append(l.alerts, anomalyAlert{example, int(o.Label)})
 }
 
 func (l *alertLog) appendEncoded(dst []byte) []byte {
@@ -82,42 +82,42 @@ func (l *alertLog) appendEncoded(dst []byte) []byte {
 func (r *stateDecoder) alertLog(examples int64) (l alertLog) {
 	l.uncounted = int64(r.uint(uint64(examples)))
 	for range r.uint(keptAlerts) {
-		l.alerts = append(l.alerts, alert{int64(r.uint(uint64(examples))), int(r.uint(math.MaxInt32))})
+		l.alerts = append(l.alerts, anomalyAlert{int64(r.uint(uint64(examples))), int(r.uint(math.MaxInt32))})
 	}
 	return l
 }
 
-// Alerts is the headline figure of a model without a label. Each row was scored just before the job counted it.
-type Alerts struct {
+// AnomalyAlertStats is the headline figure of a model without a label. Each row was scored just before the job counted it.
+type AnomalyAlertStats struct {
 	Alerts int64                `json:"alerts"` // number of alerts among the newest Rows rows
 	Rows   int64                `json:"rows"`
 	Budget tidemill.AlertBudget `json:"budget"`
 	// Reasons counts the newest alerts, at most 256, by their largest reason. The commonest comes first.
-	Reasons []ReasonCount `json:"reasons,omitempty"`
+	Reasons []AlertReasonCount `json:"reasons,omitempty"`
 	// Full is true if a table has recently had no room for a value.
 	Full bool `json:"full,omitempty"`
 }
 
-// ReasonCount is the number of alerts with one largest reason.
-type ReasonCount struct {
-	anomaly.Cause
+// AlertReasonCount is the number of alerts with one largest reason.
+type AlertReasonCount struct {
+	anomaly.AlertCause
 	Alerts int64 `json:"alerts"`
 }
 
-// MostFrequentReasons returns the most frequent reasons, the commonest first.
-func MostFrequentReasons(counts map[anomaly.Cause]int64) (all []ReasonCount) {
+// MostFrequentAlertReasons returns the most frequent reasons, the commonest first.
+func MostFrequentAlertReasons(counts map[anomaly.AlertCause]int64) (all []AlertReasonCount) {
 	for cause, n := range counts {
-		all = append(all, ReasonCount{cause, n})
+		all = append(all, AlertReasonCount{cause, n})
 	}
-	slices.SortFunc(all, func(a, b ReasonCount) int {
-		return cmp.Or(cmp.Compare(b.Alerts, a.Alerts), cmp.Compare(a.Cause.String(), b.Cause.String()))
+	slices.SortFunc(all, func(a, b AlertReasonCount) int {
+		return cmp.Or(cmp.Compare(b.Alerts, a.Alerts), cmp.Compare(a.AlertCause.String(), b.AlertCause.String()))
 	})
 	return all[:min(len(all), shownReasons)]
 }
 
-// Alerts returns the recent alerts of a job without a label. s may be nil if the job has not trained yet.
-func (s *State) Alerts(job *tidemill.Spec) *Alerts {
-	out := &Alerts{Budget: job.Anomalies.Alerts}
+// RecentAnomalyAlerts returns the recent alerts of a job without a label. s may be nil if the job has not trained yet.
+func (s *State) RecentAnomalyAlerts(job *tidemill.Spec) *AnomalyAlertStats {
+	out := &AnomalyAlertStats{Budget: job.Anomalies.Alerts}
 	if s == nil {
 		return out
 	}
@@ -126,21 +126,21 @@ func (s *State) Alerts(job *tidemill.Spec) *Alerts {
 	if len(log) == keptAlerts { // earlier alerts are not known
 		out.Rows = min(out.Rows, n-log[0].example+1)
 	}
-	counts := map[anomaly.Cause]int64{}
+	counts := map[anomaly.AlertCause]int64{}
 	for _, a := range log {
 		if a.example > n-out.Rows {
 			out.Alerts++
 		}
-		if cause, ok := anomaly.DecodeCause(job, a.reason); ok {
+		if cause, ok := anomaly.DecodeAlertCause(job, a.reason); ok {
 			counts[cause]++
 		}
 	}
-	out.Reasons, out.Full = MostFrequentReasons(counts), s.log.uncounted > 0 && n-s.log.uncounted < uncountedRows
+	out.Reasons, out.Full = MostFrequentAlertReasons(counts), s.log.uncounted > 0 && n-s.log.uncounted < uncountedRows
 	return out
 }
 
-// Rate returns the share of the rows that were alerts.
-func (a *Alerts) Rate() float64 { return float64(a.Alerts) / float64(max(1, a.Rows)) }
+// ShareOfRows returns the share of the rows that were alerts.
+func (a *AnomalyAlertStats) ShareOfRows() float64 { return float64(a.Alerts) / float64(max(1, a.Rows)) }
 
 // FormatAlertRate formats a share of rows in the form of a budget.
 func FormatAlertRate(share float64) string {
@@ -156,19 +156,19 @@ func FormatAlertRate(share float64) string {
 }
 
 // String returns the figure as all commands print it.
-func (a *Alerts) String() string {
-	return fmt.Sprintf("%s, budget %s, on the newest %s rows", FormatAlertRate(a.Rate()), FormatAlertRate(a.Budget.Share()), numtext.Count(a.Rows))
+func (a *AnomalyAlertStats) String() string {
+	return fmt.Sprintf("%s, budget %s, on the newest %s rows", FormatAlertRate(a.ShareOfRows()), FormatAlertRate(a.Budget.Share()), numtext.Count(a.Rows))
 }
 
-// Flood returns a warning if the rate of alerts is far above the budget, and otherwise "".
-func (a *Alerts) Flood() string {
+// HighRateWarning returns a warning if the rate of alerts is far above the budget, and otherwise "".
+func (a *AnomalyAlertStats) HighRateWarning() string {
 	const least = 10 // fewer alerts may be chance
-	if a.Alerts < least || a.Rate() < min(farAbove*a.Budget.Share(), (1+a.Budget.Share())/2) {
+	if a.Alerts < least || a.ShareOfRows() < min(farAbove*a.Budget.Share(), (1+a.Budget.Share())/2) {
 		return ""
 	}
 	what := "alerts are far above their budget: " + a.String()
 	if len(a.Reasons) > 0 {
-		what += ". The commonest reason is " + a.Reasons[0].Cause.String()
+		what += ". The commonest reason is " + a.Reasons[0].AlertCause.String()
 	}
 	return what
 }

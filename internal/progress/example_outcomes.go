@@ -20,9 +20,9 @@ type Outcome struct {
 
 const outcomeBytes = 13
 
-// AppendOutcomes appends the wire form of a batch's outcomes: 13 bytes each, little-endian
+// AppendEncodedOutcomes appends the wire form of a batch's outcomes: 13 bytes each, little-endian
 // score, label, loss, and the correct flag.
-func AppendOutcomes(dst []byte, outs []Outcome) []byte {
+func AppendEncodedOutcomes(dst []byte, outs []Outcome) []byte {
 	for _, o := range outs {
 		dst = binary.LittleEndian.AppendUint32(dst, math.Float32bits(o.Score))
 		dst = binary.LittleEndian.AppendUint32(dst, math.Float32bits(o.Label))
@@ -36,8 +36,8 @@ func AppendOutcomes(dst []byte, outs []Outcome) []byte {
 	return dst
 }
 
-// AppendWeights appends the weights of a batch's examples, 4 bytes each. It appends nothing if all weights are 1.
-func AppendWeights(dst []byte, weights []float32) []byte {
+// AppendExampleWeights appends the weights of a batch's examples, 4 bytes each. It appends nothing if all weights are 1.
+func AppendExampleWeights(dst []byte, weights []float32) []byte {
 	for _, w := range weights {
 		if w == 1 {
 			continue
@@ -50,7 +50,7 @@ func AppendWeights(dst []byte, weights []float32) []byte {
 	return dst
 }
 
-func outcomeAt(data []byte, i int) Outcome {
+func decodeOutcomeAt(data []byte, i int) Outcome {
 	b := data[i*outcomeBytes:]
 	return Outcome{
 		Score:   math.Float32frombits(binary.LittleEndian.Uint32(b)),
@@ -85,12 +85,12 @@ func NewOutcome(labelType string, pred []float32, label, loss float32) Outcome {
 	return o
 }
 
-// DecodeOutcomes iterates over the outcomes that AppendOutcomes wrote, with their indexes. It ignores an incomplete outcome
+// DecodeOutcomes iterates over the outcomes that AppendEncodedOutcomes wrote, with their indexes. It ignores an incomplete outcome
 // at the end.
 func DecodeOutcomes(data []byte) iter.Seq2[int, Outcome] {
 	return func(yield func(int, Outcome) bool) {
 		for i := range len(data) / outcomeBytes {
-			if !yield(i, outcomeAt(data, i)) {
+			if !yield(i, decodeOutcomeAt(data, i)) {
 				return
 			}
 		}

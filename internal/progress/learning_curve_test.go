@@ -12,10 +12,10 @@ func TestCurve(t *testing.T) {
 	for _, n := range []int{1, 900, 1100, 5600, 200_000} {
 		outs := random(5, n)
 		s := New(tidemill.Binary)
-		if err := s.Add(0, 0, AppendOutcomes(nil, outs), nil); err != nil {
+		if err := s.Add(0, 0, AppendEncodedOutcomes(nil, outs), nil); err != nil {
 			t.Fatal(err)
 		}
-		c, loss, last := s.Curve(), 0.0, int64(0)
+		c, loss, last := s.LearningCurve(), 0.0, int64(0)
 		for _, w := range c.Windows {
 			loss += float64(w.Until-last) * w.Loss
 			last = w.Until
@@ -41,7 +41,7 @@ func TestCurve(t *testing.T) {
 			t.Errorf("calibration of %g rows", rows)
 		}
 	}
-	if c := New(tidemill.Regression).Curve(); c.Windows == nil || len(c.Windows) > 0 || c.Calibration != nil {
+	if c := New(tidemill.Regression).LearningCurve(); c.Windows == nil || len(c.Windows) > 0 || c.Calibration != nil {
 		t.Errorf("of nothing: %+v", c)
 	}
 }

@@ -19,10 +19,10 @@ const (
 	worseRatio, divergedRatio = 1.02, 3
 )
 
-// ModelWarning returns a warning, with a remedy, if a job's model has diverged or is worse than the constant baseline. recent
+// ModelQualityWarning returns a warning, with a remedy, if a job's model has diverged or is worse than the constant baseline. recent
 // holds its metrics on the newest rows, and bad its counts of bad rows by cause. It returns "" if the model is fine or
 // there are too few rows to judge.
-func ModelWarning(s *tidemill.Spec, recent Report, bad map[string]int64) string {
+func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) string {
 	what, u := "", numtext.LossUnit{Regression: s.Label.Type == tidemill.Regression}
 	share := recent.Loss / recent.PriorLoss
 	switch {
@@ -31,9 +31,9 @@ func ModelWarning(s *tidemill.Spec, recent Report, bad map[string]int64) string 
 	case recent.Examples < minWarningRows || recent.PriorLoss == 0:
 		return ""
 	case !(share < divergedRatio):
-		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the constant baseline %.3g", numtext.Count(recent.Examples), u.Name(), u.ConvertLoss(recent.Loss), u.ConvertLoss(recent.PriorLoss))
+		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the constant baseline %.3g", numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
 	case share > worseRatio:
-		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its %s is %.4g, against %.4g", numtext.Count(recent.Examples), u.Name(), u.ConvertLoss(recent.Loss), u.ConvertLoss(recent.PriorLoss))
+		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its %s is %.4g, against %.4g", numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
 	default:
 		return ""
 	}

@@ -34,7 +34,7 @@ func TestAiling(t *testing.T) {
 		"has diverged":   {s, report(5, 1), map[string]int64{tidemill.BadGradient: 1234, tidemill.Unlabelled: 9999}, []string{"has diverged: on 1,234 rows", "sgd.lr"}},
 		"worse, of auto": {auto, report(5000, 1.1), nil, []string{"add other columns to the rows"}},
 	} {
-		what := ModelWarning(c.spec, c.recent, c.bad)
+		what := ModelQualityWarning(c.spec, c.recent, c.bad)
 		if (what != "") != (len(c.want) > 0) {
 			t.Errorf("%s: %+v", name, what)
 			continue

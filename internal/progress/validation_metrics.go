@@ -54,7 +54,7 @@ func New(labelType string) *State {
 }
 
 // Add adds the outcomes of a batch that starts at offset first of a partition. outcomes and weights are encoded by
-// AppendOutcomes and AppendWeights. The batches of one partition must be added in offset order, each once.
+// AppendEncodedOutcomes and AppendExampleWeights. The batches of one partition must be added in offset order, each once.
 func (s *State) Add(partition int, first int64, outcomes, weights []byte) error {
 	if len(outcomes)%outcomeBytes != 0 || len(weights) != 0 && len(weights)/4*outcomeBytes != len(outcomes) {
 		return fmt.Errorf("progress: outcomes of %d bytes with weights of %d: %w", len(outcomes), len(weights), tidemill.ErrCorrupt)
@@ -63,12 +63,12 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 		s.last = append(s.last, float32(math.NaN()))
 	}
 	for i := range len(outcomes) / outcomeBytes {
-		o := outcomeAt(outcomes, i)
+		o := decodeOutcomeAt(outcomes, i)
 		if s.labelType == Anomalies {
 			s.log.add(s.total.N+1, o)
 			o.Label, o.Correct = 0, false
 		}
-		w := s.windowSumsAt(first + int64(i))
+		w := s.curveWindowSumsAt(first + int64(i))
 		known := s.last[partition] == s.last[partition]
 		same := s.last[partition] == o.Label
 		if s.total.Weight == 0 && s.labelType == tidemill.Regression {
@@ -136,7 +136,7 @@ func logitBin(p float32) int {
 	return int(max(0, min(bins-1, (x+logitMax)*bins/(2*logitMax))))
 }
 
-func (s *State) windowSumsAt(offset int64) *MetricSums {
+func (s *State) curveWindowSumsAt(offset int64) *MetricSums {
 	for offset/s.width >= maxWindows {
 		merged := s.windows[:0]
 		for i := 0; i < len(s.windows); i += 2 {
@@ -184,9 +184,9 @@ func (s *State) Examples() int64 { return s.total.N }
 // Weight returns the total weight of the added outcomes.
 func (s *State) Weight() float64 { return s.total.Weight }
 
-// Prior returns the constant baseline's prediction for the labels so far: the positive rate, the mean, or the frequency
+// BaselinePrediction returns the constant baseline's prediction for the labels so far: the positive rate, the mean, or the frequency
 // of each class by class index.
-func (s *State) Prior(outputs int) []float32 {
+func (s *State) BaselinePrediction(outputs int) []float32 {
 	p := make([]float32, outputs)
 	n := s.total.Weight
 	if s.labelType != tidemill.Multiclass {
@@ -214,8 +214,8 @@ type Report struct {
 	Calibration      float64 `json:"calibration"` // sum of the scores divided by the sum of the labels
 }
 
-// Total returns the report on all examples.
-func (s *State) Total() Report { return s.report(&s.total) }
+// OverallReport returns the report on all examples.
+func (s *State) OverallReport() Report { return s.reportFromSums(&s.total) }
 
 // Since returns the report on the examples from offset first on. first is rounded up to a window boundary.
 func (s *State) Since(first int64) Report {
@@ -223,19 +223,19 @@ func (s *State) Since(first int64) Report {
 	for k := int((first + s.width - 1) / s.width); k < len(s.windows); k++ {
 		t.merge(&s.windows[k])
 	}
-	return s.report(&t)
+	return s.reportFromSums(&t)
 }
 
-// Recent returns the report on the newest windows that together hold at least n examples.
-func (s *State) Recent(n int64) Report {
+// RecentReport returns the report on the newest windows that together hold at least n examples.
+func (s *State) RecentReport(n int64) Report {
 	var t MetricSums
 	for k := len(s.windows) - 1; k >= 0 && t.N < n; k-- {
 		t.merge(&s.windows[k])
 	}
-	return s.report(&t)
+	return s.reportFromSums(&t)
 }
 
-func (s *State) report(t *MetricSums) Report {
+func (s *State) reportFromSums(t *MetricSums) Report {
 	r := Report{Examples: t.N}
 	n := t.Weight
 	if n == 0 {
@@ -275,7 +275,7 @@ func (s *State) report(t *MetricSums) Report {
 // Histograms are stored as (gap, count) varint pairs. A weighted state has another format byte and stores counts as
 // float64.
 func (s *State) AppendBinary(dst []byte) ([]byte, error) {
-	count := appendCount
+	count := appendUvarintCount
 	if s.weighted {
 		count = appendFloat
 		dst = append(dst, weightedFormat)
@@ -309,14 +309,14 @@ func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-func appendCount(dst []byte, x float64) []byte { return binary.AppendUvarint(dst, uint64(x)) }
+func appendUvarintCount(dst []byte, x float64) []byte { return binary.AppendUvarint(dst, uint64(x)) }
 
 func appendFloat(dst []byte, x float64) []byte {
 	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(x))
 }
 
 func (t *MetricSums) appendEncoded(dst []byte, weighted bool) []byte {
-	count := appendCount
+	count := appendUvarintCount
 	dst = binary.AppendUvarint(dst, uint64(t.N))
 	if weighted {
 		count = appendFloat
@@ -367,9 +367,9 @@ func Load(data []byte) (*State, error) {
 		s.last[i] = math.Float32frombits(uint32(r.fixedWidthUint(4)))
 	}
 	n := r.uint(maxWindows)
-	s.total = r.sums()
+	s.total = r.metricSums()
 	for range n {
-		s.windows = append(s.windows, r.sums())
+		s.windows = append(s.windows, r.metricSums())
 	}
 	for range r.uint(1 << 20) {
 		k := r.uint(1 << 24)
@@ -447,7 +447,7 @@ func (r *stateDecoder) exampleCount(most uint64) float64 {
 	return v
 }
 
-func (r *stateDecoder) sums() MetricSums {
+func (r *stateDecoder) metricSums() MetricSums {
 	t := MetricSums{N: int64(r.uint(math.MaxInt64))}
 	t.Weight = float64(t.N)
 	if r.weighted {

@@ -47,10 +47,10 @@ func exactAUC(outs []Outcome) float64 {
 func TestReportAgreesWithDirectSums(t *testing.T) {
 	outs := random(7, 20000)
 	s := New(tidemill.Binary)
-	if err := s.Add(0, 0, AppendOutcomes(nil, outs), nil); err != nil {
+	if err := s.Add(0, 0, AppendEncodedOutcomes(nil, outs), nil); err != nil {
 		t.Fatal(err)
 	}
-	r := s.Total()
+	r := s.OverallReport()
 	var loss, correct, noChange, pos float64
 	for i, o := range outs {
 		loss += float64(o.Loss)
@@ -89,13 +89,13 @@ func TestReportAgreesWithDirectSums(t *testing.T) {
 func TestSplitsOfABatchAddUpAndRoundTrip(t *testing.T) {
 	outs := random(11, 200_000) // more examples than the initial windows hold, so that windows merge
 	whole, split := New(tidemill.Binary), New(tidemill.Binary)
-	if err := whole.Add(2, 0, AppendOutcomes(nil, outs), nil); err != nil {
+	if err := whole.Add(2, 0, AppendEncodedOutcomes(nil, outs), nil); err != nil {
 		t.Fatal(err)
 	}
 	r := rand.New(rand.NewPCG(3, 3))
 	for at := 0; at < len(outs); {
 		n := min(1+r.IntN(300), len(outs)-at)
-		if err := split.Add(2, int64(at), AppendOutcomes(nil, outs[at:at+n]), nil); err != nil {
+		if err := split.Add(2, int64(at), AppendEncodedOutcomes(nil, outs[at:at+n]), nil); err != nil {
 			t.Fatal(err)
 		}
 		at += n
@@ -139,7 +139,7 @@ func TestWeights(t *testing.T) {
 		}
 		half := len(outs) / 2
 		for _, part := range [][2]int{{0, half}, {half, len(outs)}} {
-			if err := weighted.Add(0, int64(part[0]), AppendOutcomes(nil, outs[part[0]:part[1]]), AppendWeights(nil, weights[part[0]:part[1]])); err != nil {
+			if err := weighted.Add(0, int64(part[0]), AppendEncodedOutcomes(nil, outs[part[0]:part[1]]), AppendExampleWeights(nil, weights[part[0]:part[1]])); err != nil {
 				t.Fatal(err)
 			}
 			b, err := weighted.AppendBinary(nil)
@@ -150,10 +150,10 @@ func TestWeights(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := repeated.Add(0, 0, AppendOutcomes(nil, all), nil); err != nil {
+		if err := repeated.Add(0, 0, AppendEncodedOutcomes(nil, all), nil); err != nil {
 			t.Fatal(err)
 		}
-		a, b := weighted.Total(), repeated.Total()
+		a, b := weighted.OverallReport(), repeated.OverallReport()
 		for name, x := range map[string][2]float64{
 			"loss": {a.Loss, b.Loss}, "prior loss": {a.PriorLoss, b.PriorLoss}, "accuracy": {a.Accuracy, b.Accuracy},
 			"auc": {a.AUC, b.AUC}, "calibration": {a.Calibration, b.Calibration},
@@ -162,7 +162,7 @@ func TestWeights(t *testing.T) {
 				t.Errorf("%s, %s: %v with weights, %v with repeated examples", kind, name, x[0], x[1])
 			}
 		}
-		if p, q := weighted.Prior(2), repeated.Prior(2); math.Abs(float64(p[0]-q[0])) > 1e-6 {
+		if p, q := weighted.BaselinePrediction(2), repeated.BaselinePrediction(2); math.Abs(float64(p[0]-q[0])) > 1e-6 {
 			t.Errorf("%s: constant %v with weights, %v with repeated examples", kind, p, q)
 		}
 	}
@@ -170,7 +170,7 @@ func TestWeights(t *testing.T) {
 
 func FuzzLoad(f *testing.F) {
 	s := New(tidemill.Binary)
-	_ = s.Add(1, 5, AppendOutcomes(nil, random(5, 2000)), nil)
+	_ = s.Add(1, 5, AppendEncodedOutcomes(nil, random(5, 2000)), nil)
 	b, _ := s.AppendBinary(nil)
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -178,7 +178,7 @@ func FuzzLoad(f *testing.F) {
 		if err != nil {
 			return
 		}
-		s.Total()
+		s.OverallReport()
 		if _, err := s.AppendBinary(nil); err != nil {
 			t.Fatal(err)
 		}
@@ -189,10 +189,10 @@ func FuzzLoad(f *testing.F) {
 func TestAUCOfCertainPredictions(t *testing.T) {
 	s := New(tidemill.Binary)
 	outs := []Outcome{{Score: 0}, {Score: 0.3}, {Score: 0.8, Label: 1}, {Score: 1, Label: 1}}
-	if err := s.Add(0, 0, AppendOutcomes(nil, outs), nil); err != nil {
+	if err := s.Add(0, 0, AppendEncodedOutcomes(nil, outs), nil); err != nil {
 		t.Fatal(err)
 	}
-	if auc := s.Total().AUC; auc != 1 {
+	if auc := s.OverallReport().AUC; auc != 1 {
 		t.Errorf("AUC %v, want 1", auc)
 	}
 }

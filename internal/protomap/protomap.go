@@ -44,8 +44,8 @@ func Fill(m proto.Message, v any, without ...string) error {
 }
 
 func fillMessageFromJSON(m protoreflect.Message, o any) error {
-	if f := jsonArrayField(m); f != nil {
-		return fillField(m, f, o)
+	if f := arrayWrapperField(m); f != nil {
+		return fillFieldFromJSON(m, f, o)
 	}
 	if choice := m.Descriptor().Oneofs().ByName("any"); choice != nil {
 		return fillFirstMatchingField(m, choice.Fields(), o)
@@ -59,7 +59,7 @@ func fillMessageFromJSON(m protoreflect.Message, o any) error {
 		if f == nil || v == nil {
 			continue
 		}
-		if err := fillField(m, f, v); err != nil {
+		if err := fillFieldFromJSON(m, f, v); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -73,22 +73,22 @@ func fillFirstMatchingField(m protoreflect.Message, fields protoreflect.FieldDes
 	}
 	_, isList := v.([]any)
 	for i := range fields.Len() {
-		if f := fields.Get(i); isList == (f.Message() != nil) && fillField(m, f, v) == nil {
+		if f := fields.Get(i); isList == (f.Message() != nil) && fillFieldFromJSON(m, f, v) == nil {
 			return nil
 		}
 	}
 	return fmt.Errorf("cannot convert %v to a %s: %w", v, m.Descriptor().Name(), tidemill.ErrCorrupt)
 }
 
-// jsonArrayField returns the only field of a message that corresponds to a JSON array, and nil for other messages.
-func jsonArrayField(m protoreflect.Message) protoreflect.FieldDescriptor {
+// arrayWrapperField returns the only field of a message that corresponds to a JSON array, and nil for other messages.
+func arrayWrapperField(m protoreflect.Message) protoreflect.FieldDescriptor {
 	if fields := m.Descriptor().Fields(); fields.Len() == 1 {
 		return fields.ByName("items")
 	}
 	return nil
 }
 
-func fillField(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) error {
+func fillFieldFromJSON(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) error {
 	all, isMap := v.(map[string]any)
 	several, isList := v.([]any)
 	switch {
@@ -165,9 +165,9 @@ func scalarFromJSON(f protoreflect.FieldDescriptor, v any) (protoreflect.Value, 
 	return protoreflect.Value{}, fmt.Errorf("cannot store %v in a field of kind %v: %w", v, f.Kind(), tidemill.ErrCorrupt)
 }
 
-// CopyFromMessage copies the fields of m into v, except for the fields named in without. v should be a zero value, because fields
+// CopyMessageToStruct copies the fields of m into v, except for the fields named in without. v should be a zero value, because fields
 // that m omits are left unchanged.
-func CopyFromMessage(m proto.Message, v any, without ...string) error {
+func CopyMessageToStruct(m proto.Message, v any, without ...string) error {
 	o := messageToJSON(m.ProtoReflect())
 	for _, name := range without {
 		delete(o, name)
@@ -185,7 +185,7 @@ func CopyFromMessage(m proto.Message, v any, without ...string) error {
 // messageFieldToJSON converts the message in a field to its JSON representation, which may be an array or a scalar.
 func messageFieldToJSON(m protoreflect.Message) any {
 	o := messageToJSON(m)
-	if jsonArrayField(m) != nil {
+	if arrayWrapperField(m) != nil {
 		items, _ := o["items"].([]any)
 		return append([]any{}, items...) // an empty array is not null
 	}

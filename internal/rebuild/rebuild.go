@@ -115,7 +115,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 }
 
 func (r *Result) rebuildVersion(ctx context.Context, cfg *Config, v tidemill.Version) error {
-	last, err := sourceManifest(ctx, cfg.Store, v)
+	last, err := versionSnapshotManifest(ctx, cfg.Store, v)
 	if err != nil {
 		return err
 	}
@@ -159,11 +159,11 @@ func (r *Result) rebuildVersion(ctx context.Context, cfg *Config, v tidemill.Ver
 	if s := time.Since(begin).Seconds(); s > 0 {
 		r.RowsPerS = math.Round(float64(r.Rows) / s)
 	}
-	return r.compare(ctx, cfg, v, made)
+	return r.compareWithStoredVersion(ctx, cfg, v, made)
 }
 
-// sourceManifest returns the manifest of the snapshot from which a version was made.
-func sourceManifest(ctx context.Context, b *blob.Bucket, v tidemill.Version) (*snapshot.Manifest, error) {
+// versionSnapshotManifest returns the manifest of the snapshot from which a version was made.
+func versionSnapshotManifest(ctx context.Context, b *blob.Bucket, v tidemill.Version) (*snapshot.Manifest, error) {
 	m, err := readLineageManifest(ctx, b, v.Job, v.Snapshot, v.Lineage)
 	if err != nil {
 		return nil, err
@@ -205,7 +205,7 @@ type snapshotRange struct {
 	order     *order.SpanQueue // recorded order of the rows to replay; nil if the job has no lanes
 }
 
-func (p *snapshotRange) last() *snapshot.Manifest { return p.manifests[len(p.manifests)-1] }
+func (p *snapshotRange) lastManifest() *snapshot.Manifest { return p.manifests[len(p.manifests)-1] }
 
 // findSnapshotRange follows parent links from the version's snapshot back to snapshot number since, or to the nearest complete
 // snapshot.
@@ -277,8 +277,8 @@ func hasAllBlobs(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (ok 
 
 // checkRowsRetained verifies that the topics still hold all rows to be replayed.
 func checkRowsRetained(ctx context.Context, s source.Stream, p *snapshotRange) error {
-	last := p.last()
-	from, err := p.readOffsets()
+	last := p.lastManifest()
+	from, err := p.readStartOffsets()
 	if err != nil {
 		return err
 	}
@@ -290,7 +290,7 @@ func checkRowsRetained(ctx context.Context, s source.Stream, p *snapshotRange) e
 		}
 		info, known := topics[o.Topic]
 		if !known {
-			if info, err = topicInfo(ctx, s, &last.Spec.Stream, o.Topic); err != nil {
+			if info, err = jobTopicInfo(ctx, s, &last.Spec.Stream, o.Topic); err != nil {
 				return err
 			}
 			topics[o.Topic] = info
@@ -314,7 +314,7 @@ func checkRowsRetained(ctx context.Context, s source.Stream, p *snapshotRange) e
 	return nil
 }
 
-func topicInfo(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, name string) (source.Info, error) {
+func jobTopicInfo(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, name string) (source.Info, error) {
 	topic, err := source.OpenJobTopic(ctx, s, spec, name)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return source.Info{}, notRebuildablef("topic %q does not exist any more", name)
@@ -326,15 +326,15 @@ func topicInfo(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, 
 	return topic.Info(ctx)
 }
 
-// trainingStartOffsets returns the offset from which to train each lane or partition (see order.PartMap), with as many entries as the
+// trainingStartOffsets returns the offset from which to train each lane or partition (see order.PartitionLaneMap), with as many entries as the
 // last snapshot has. It verifies that the recorded schedule leads from there to that snapshot's offsets without a gap.
 func (p *snapshotRange) trainingStartOffsets() (tidemill.Cut, error) {
 	from, round := p.startCut(), int64(0)
 	if p.base != nil {
 		round = p.base.Round
 	}
-	end := order.Start(assignmentAt(p.last()))
-	if len(p.last().Lanes) > 0 {
+	end := order.Start(assignmentAtSnapshot(p.lastManifest()))
+	if len(p.lastManifest().Lanes) > 0 {
 		from = order.Start(p.startAssignment())
 	}
 	at := from.Clone()
@@ -425,8 +425,8 @@ func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error 
 	return nil
 }
 
-// compare exports a version from the rebuilt snapshot, and compares its files with the stored version's.
-func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, made *snapshot.Manifest) error {
+// compareWithStoredVersion exports a version from the rebuilt snapshot, and compares its files with the stored version's.
+func (r *Result) compareWithStoredVersion(ctx context.Context, cfg *Config, v tidemill.Version, made *snapshot.Manifest) error {
 	r.Rebuilt = made.Digest.String()
 	stored, err := snapshot.ReadVersion(ctx, cfg.Store, v.Model, v.Number)
 	if errors.Is(err, tidemill.ErrCorrupt) {
@@ -443,7 +443,7 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 	if err != nil {
 		return err
 	}
-	files, err := snapshot.ExportVersion(ctx, cfg.Scratch, made)
+	files, err := snapshot.BuildVersion(ctx, cfg.Scratch, made)
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ const (
 // retrainRounds retrains the rounds of a path and returns the manifest of the resulting state. Its parts are in the scratch
 // bucket.
 func retrainRounds(ctx context.Context, cfg *Config, p *snapshotRange) (*snapshot.Manifest, error) {
-	last := p.last()
+	last := p.lastManifest()
 	from, err := p.trainingStartOffsets()
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func retrainRounds(ctx context.Context, cfg *Config, p *snapshotRange) (*snapsho
 	a := tidemill.Assignment{
 		Job: last.Job, Spec: last.Spec, Schema: last.Schema, Seq: 1, Generation: generation, State: tidemill.JobRunning, Lineage: last.Lineage,
 		Leader: me, Cut: from, Identity: last.StreamIdentity, Origins: last.Origins, Profile: last.Profile, Members: map[string]tidemill.Member{self: me},
-		Program: jobrecord.StorageProgramForSnapshot(jobrecord.Program, last),
+		Program: jobrecord.FormatVersionForSnapshot(jobrecord.Program, last),
 	}
 	if p.base != nil {
 		a.Snapshot, a.Round, a.Examples = p.base.Number, p.base.Round, p.base.Examples
@@ -59,7 +59,9 @@ func retrainRounds(ctx context.Context, cfg *Config, p *snapshotRange) (*snapsho
 		a.Shards = append(a.Shards, tidemill.Owner{Member: self, Epoch: 1})
 	}
 	server := ps.New(ps.Config{Member: self, Bucket: cfg.Scratch, Logger: cfg.Logger})
-	graph := func(ctx context.Context, sum string) ([]byte, error) { return snapshot.ReadGraph(ctx, cfg.Store, sum) }
+	graph := func(ctx context.Context, sum string) ([]byte, error) {
+		return snapshot.ReadGraphFile(ctx, cfg.Store, sum)
+	}
 	for _, sum := range last.Spec.Stored() {
 		data, err := graph(ctx, sum)
 		if err == nil {
@@ -106,7 +108,7 @@ func retrainRounds(ctx context.Context, cfg *Config, p *snapshotRange) (*snapsho
 
 // takeFinalSnapshot takes the snapshot of the state at the version's cut.
 func takeFinalSnapshot(ctx context.Context, server *ps.Server, last *snapshot.Manifest) (*snapshot.Manifest, error) {
-	req := &wire.SnapshotRequest{Job: last.Job, Generation: generation, Routes: routes, Number: last.Number, Round: last.Round, Cut: order.Start(assignmentAt(last))}
+	req := &wire.SnapshotRequest{Job: last.Job, Generation: generation, Routes: routes, Number: last.Number, Round: last.Round, Cut: order.Start(assignmentAtSnapshot(last))}
 	for {
 		w, err := server.Snapshot(ctx, req, func() {})
 		if errors.Is(err, tidemill.ErrNotReady) { // with no rounds to train, the server may still be restoring
@@ -140,7 +142,7 @@ type standInTrainer struct {
 	parts    []partitionProgress
 	rows     int64 // number of rows acknowledged so far
 	finished int   // index of the oldest run that a lane may still be working on
-	link     *workerLink
+	link     *inProcessWorkerLink
 	over     bool
 }
 
@@ -157,7 +159,7 @@ type partitionProgress struct {
 const maxOutstanding = 64
 
 func newStandInTrainer(p *snapshotRange, from tidemill.Cut, progress func(done, all int64)) *standInTrainer {
-	c := &standInTrainer{end: order.Start(assignmentAt(p.last())), lanes: len(p.last().Lanes), done: make(chan error, 1), progress: progress, parts: make([]partitionProgress, len(from))}
+	c := &standInTrainer{end: order.Start(assignmentAtSnapshot(p.lastManifest())), lanes: len(p.lastManifest().Lanes), done: make(chan error, 1), progress: progress, parts: make([]partitionProgress, len(from))}
 	_, c.all = p.countRoundsAndRows()
 	for i, o := range from {
 		c.parts[i].next, c.parts[i].acked = o, o
@@ -168,7 +170,7 @@ func newStandInTrainer(p *snapshotRange, from tidemill.Cut, progress func(done, 
 			for _, s := range r.Steps {
 				run.Parts = append(run.Parts, tidemill.PartRun{Partition: s.Partition, First: s.First, Step: s.Rows})
 			}
-			c.add(run, p.order)
+			c.addRecordedRun(run, p.order)
 		}
 	}
 	c.finishIfAllAcked()
@@ -179,9 +181,9 @@ func newStandInTrainer(p *snapshotRange, from tidemill.Cut, progress func(done, 
 // holds all rows of a run in memory.
 const spanRows = 1 << 13
 
-// add appends a recorded run of training rounds. If the run reads the merged log, the order of its rows is taken from
+// addRecordedRun appends a recorded run of training rounds. If the run reads the merged log, the order of its rows is taken from
 // the argument log.
-func (c *standInTrainer) add(run tidemill.Run, log *order.SpanQueue) {
+func (c *standInTrainer) addRecordedRun(run tidemill.Run, log *order.SpanQueue) {
 	rows := order.LaneShareOf(&run, 0, c.lanes).Every
 	if rows == 0 {
 		c.runs, c.spans = append(c.runs, run), append(c.spans, order.Span{})
@@ -210,7 +212,7 @@ func (c *standInTrainer) oldestUnfinishedRank() int64 {
 
 // Connect implements wire.Coordinator. There is one worker in this process, and one link.
 func (c *standInTrainer) Connect(ctx context.Context, _ string) (wire.Link, error) {
-	l := &workerLink{c: c, wake: make(chan struct{}, 1), closed: make(chan struct{})}
+	l := &inProcessWorkerLink{c: c, wake: make(chan struct{}, 1), closed: make(chan struct{})}
 	context.AfterFunc(ctx, l.Close)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -228,19 +230,19 @@ func (c *standInTrainer) handleReport(r *wire.Report) {
 	p := &c.parts[r.Partition]
 	switch {
 	case r.Fault != "":
-		c.finish(fmt.Errorf("retraining failed: %s", r.Fault))
+		c.signalDone(fmt.Errorf("retraining failed: %s", r.Fault))
 		return
 	case r.Torn:
-		c.finish(fmt.Errorf("a round was only partly applied, although there is a single parameter server: %w", tidemill.ErrCorrupt))
+		c.signalDone(fmt.Errorf("a round was only partly applied, although there is a single parameter server: %w", tidemill.ErrCorrupt))
 		return
 	case r.Joined:
 		// The worker also reports Joined after a lost grant, so grant again from r.Next.
 		p.run, p.next, p.out = 0, r.Next, nil
-		c.ack(p, r.Next)
+		c.recordAck(p, r.Next)
 		p.joined = true
-		c.grant(r.Partition, tidemill.Run{}, order.Span{})
+		c.sendGrant(r.Partition, tidemill.Run{}, order.Span{})
 	}
-	c.ack(p, r.Acked)
+	c.recordAck(p, r.Acked)
 	c.grantNext(r.Partition)
 	for lane := range c.lanes { // other lanes may have been waiting for this partition's progress
 		c.grantNext(lane)
@@ -269,11 +271,11 @@ func (c *standInTrainer) grantNext(partition int) {
 			continue
 		}
 		p.next, p.out = end, append(p.out, end)
-		c.grant(partition, run, span)
+		c.sendGrant(partition, run, span)
 	}
 }
 
-func (c *standInTrainer) ack(p *partitionProgress, below int64) {
+func (c *standInTrainer) recordAck(p *partitionProgress, below int64) {
 	if below <= p.acked {
 		return
 	}
@@ -287,9 +289,9 @@ func (c *standInTrainer) ack(p *partitionProgress, below int64) {
 	}
 }
 
-func (c *standInTrainer) grant(partition int, run tidemill.Run, span order.Span) {
+func (c *standInTrainer) sendGrant(partition int, run tidemill.Run, span order.Span) {
 	if c.link != nil {
-		c.link.put(wire.Grant{Generation: generation, Partition: partition, Epoch: 1, Routes: routes, Run: run, Next: c.parts[partition].next, Order: span, Floor: c.oldestUnfinishedRank()})
+		c.link.enqueueGrant(wire.Grant{Generation: generation, Partition: partition, Epoch: 1, Routes: routes, Run: run, Next: c.parts[partition].next, Order: span, Floor: c.oldestUnfinishedRank()})
 	}
 }
 
@@ -300,18 +302,18 @@ func (c *standInTrainer) finishIfAllAcked() {
 			return
 		}
 	}
-	c.finish(nil)
+	c.signalDone(nil)
 }
 
-func (c *standInTrainer) finish(err error) {
+func (c *standInTrainer) signalDone(err error) {
 	if !c.over {
 		c.over = true
 		c.done <- err
 	}
 }
 
-// workerLink is the worker's in-process connection to the replayer. Grants wait in a queue, whose length grantNext limits.
-type workerLink struct {
+// inProcessWorkerLink is the worker's in-process connection to the replayer. Grants wait in a queue, whose length grantNext limits.
+type inProcessWorkerLink struct {
 	c      *standInTrainer
 	job    string
 	once   sync.Once
@@ -322,7 +324,7 @@ type workerLink struct {
 	queue []wire.Grant // grants not yet received by the worker; guarded by mu
 }
 
-func (l *workerLink) put(g wire.Grant) {
+func (l *inProcessWorkerLink) enqueueGrant(g wire.Grant) {
 	l.mu.Lock()
 	g.Job = l.job
 	l.queue = append(l.queue, g)
@@ -334,7 +336,7 @@ func (l *workerLink) put(g wire.Grant) {
 }
 
 // Send implements wire.Link.
-func (l *workerLink) Send(job string, r *wire.Report) error {
+func (l *inProcessWorkerLink) Send(job string, r *wire.Report) error {
 	l.mu.Lock()
 	l.job = job
 	l.mu.Unlock()
@@ -343,7 +345,7 @@ func (l *workerLink) Send(job string, r *wire.Report) error {
 }
 
 // Recv implements wire.Link.
-func (l *workerLink) Recv() (wire.Grant, error) {
+func (l *inProcessWorkerLink) Recv() (wire.Grant, error) {
 	for {
 		l.mu.Lock()
 		if len(l.queue) > 0 {
@@ -362,4 +364,4 @@ func (l *workerLink) Recv() (wire.Grant, error) {
 }
 
 // Close implements wire.Link.
-func (l *workerLink) Close() { l.once.Do(func() { close(l.closed) }) }
+func (l *inProcessWorkerLink) Close() { l.once.Do(func() { close(l.closed) }) }

@@ -14,9 +14,9 @@ import (
 
 // This file determines the offsets at which a replay starts and, for a job with lanes, the recorded order of its rows.
 
-// assignmentAt returns a job's Assignment as of snapshot m. It has the spec and the offsets, but names no workers or
+// assignmentAtSnapshot returns a job's Assignment as of snapshot m. It has the spec and the offsets, but names no workers or
 // servers.
-func assignmentAt(m *snapshot.Manifest) *tidemill.Assignment {
+func assignmentAtSnapshot(m *snapshot.Manifest) *tidemill.Assignment {
 	return &tidemill.Assignment{Spec: m.Spec, Origins: m.Origins, Cut: m.Cut, Lanes: m.Lanes}
 }
 
@@ -25,14 +25,14 @@ func (p *snapshotRange) startCut() tidemill.Cut {
 	if p.base != nil {
 		return p.base.Cut.Clone()
 	}
-	return tidemill.Cut(p.last().Spec.Stream.Offsets).Clone()
+	return tidemill.Cut(p.lastManifest().Spec.Stream.Offsets).Clone()
 }
 
 // startAssignment returns the Assignment with which the replay of a job with lanes begins. It includes partitions that were
 // added later.
 func (p *snapshotRange) startAssignment() *tidemill.Assignment {
-	a := assignmentAt(p.last())
-	for a.Cut = p.startCut(); len(a.Cut) < len(p.last().Cut); {
+	a := assignmentAtSnapshot(p.lastManifest())
+	for a.Cut = p.startCut(); len(a.Cut) < len(p.lastManifest().Cut); {
 		a.Cut = append(a.Cut, a.Origin(len(a.Cut)).First)
 	}
 	a.Lanes = a.Lanes.Clone()
@@ -48,11 +48,11 @@ func (p *snapshotRange) startAssignment() *tidemill.Assignment {
 	return a
 }
 
-// readOffsets returns the offset from which to read each of the job's partitions, including those that were added during
+// readStartOffsets returns the offset from which to read each of the job's partitions, including those that were added during
 // the replayed period.
-func (p *snapshotRange) readOffsets() (tidemill.Cut, error) {
+func (p *snapshotRange) readStartOffsets() (tidemill.Cut, error) {
 	from, err := p.trainingStartOffsets()
-	if err == nil && len(p.last().Lanes) > 0 {
+	if err == nil && len(p.lastManifest().Lanes) > 0 {
 		from = p.startAssignment().Cut
 	}
 	return from, err
@@ -61,7 +61,7 @@ func (p *snapshotRange) readOffsets() (tidemill.Cut, error) {
 // loadRowOrder loads the recorded order of the rows into p.order, and checks that this order leads to the offsets in each
 // snapshot's manifest.
 func (p *snapshotRange) loadRowOrder(ctx context.Context, b *blob.Bucket) error {
-	if len(p.last().Lanes) == 0 {
+	if len(p.lastManifest().Lanes) == 0 {
 		return nil
 	}
 	a := p.startAssignment()
@@ -70,7 +70,7 @@ func (p *snapshotRange) loadRowOrder(ctx context.Context, b *blob.Bucket) error 
 	for _, m := range p.manifests {
 		var span order.Span
 		var err error
-		cut := order.ToTopicOffsets(assignmentAt(m), m.Cut)
+		cut := order.ToTopicOffsets(assignmentAtSnapshot(m), m.Cut)
 		if m.Order != nil {
 			span, err = snapshot.ReadRowOrder(ctx, b, m.Order)
 		} else if n := cut[0] - all.From[0]; len(m.Lanes) == 0 && n > 0 { // a snapshot without lanes: the topic had only one partition at that time
@@ -90,7 +90,7 @@ func (p *snapshotRange) loadRowOrder(ctx context.Context, b *blob.Bucket) error 
 		}
 		p.order.Add(span.Picks)
 	}
-	if rank := p.last().Lanes.Rows(); all.Rank != rank {
+	if rank := p.lastManifest().Lanes.Rows(); all.Rank != rank {
 		return notRebuildablef("the row order ends at rank %d, but the schedule ends at %d", all.Rank, rank)
 	}
 	return nil

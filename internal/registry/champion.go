@@ -106,18 +106,18 @@ func LastChampionRecord(ctx context.Context, c *snapshot.Chain) (last int64, ser
 // Serving returns a model's current champion record, which names a version or a constant baseline. It returns nil if
 // nothing serves yet. It skips damaged records.
 func Serving(ctx context.Context, b *blob.Bucket, model string) (*tidemill.Champion, error) {
-	return CurrentChampionFrom(ctx, b, model, 0)
+	return CurrentChampionWithHint(ctx, b, model, 0)
 }
 
-// CurrentChampionFrom returns a model's current champion record. Unlike Serving, it starts reading at the given record number
+// CurrentChampionWithHint returns a model's current champion record. Unlike Serving, it starts reading at the given record number
 // instead of listing the whole chain. The number is only a hint: the record may no longer exist, for example after the
 // model was deleted or restored.
-func CurrentChampionFrom(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, error) {
+func CurrentChampionWithHint(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, error) {
 	c, err := ChampionChain(b, model)
 	if err != nil {
 		return nil, err
 	}
-	c.MarkSeen(seen)
+	c.HintRecordExists(seen)
 	last, serves, err := LastChampionRecord(ctx, c)
 	if err != nil && last == 0 {
 		if seen > 0 && errors.Is(err, tidemill.ErrCorrupt) {
@@ -128,10 +128,10 @@ func CurrentChampionFrom(ctx context.Context, b *blob.Bucket, model string, seen
 	return serves, nil
 }
 
-// FormerChampion returns the newest intact record before rec that names a lower version number, or nil. That version is
+// FallbackChampion returns the newest intact record before rec that names a lower version number, or nil. That version is
 // the fallback if the files of rec's version are damaged. Higher versions are skipped, because they were abandoned in
 // favour of rec's.
-func FormerChampion(ctx context.Context, c *snapshot.Chain, rec *tidemill.Champion) (*tidemill.Champion, error) {
+func FallbackChampion(ctx context.Context, c *snapshot.Chain, rec *tidemill.Champion) (*tidemill.Champion, error) {
 	for n := rec.Seq - 1; n > 0; {
 		was, err := ReadChampion(ctx, c, n)
 		if err != nil && !errors.Is(err, tidemill.ErrCorrupt) && !errors.Is(err, tidemill.ErrNotFound) {
@@ -171,8 +171,8 @@ func LastPromotion(ctx context.Context, b *blob.Bucket, model string, version in
 	return nil, nil
 }
 
-// AllowsLiveUpdates reports whether a champion record lets live updates serve on top of its version.
-func AllowsLiveUpdates(rec *tidemill.Champion) bool {
+// ChampionAllowsDeltas reports whether a champion record lets live updates serve on top of its version.
+func ChampionAllowsDeltas(rec *tidemill.Champion) bool {
 	return rec.Kind == ChampionGate && !rec.Frozen && len(rec.Constant) == 0
 }
 

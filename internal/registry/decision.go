@@ -28,7 +28,7 @@ func WriteDecision(ctx context.Context, b *blob.Bucket, d tidemill.Decision) (in
 	d.At = d.At.Round(0).UTC()
 	d.Evidence = slices.Clone(d.Evidence)
 	for i := range d.Evidence {
-		d.Evidence[i].Values = snapshot.WithoutNonFinite(d.Evidence[i].Values)
+		d.Evidence[i].Values = snapshot.WithoutNonFiniteValues(d.Evidence[i].Values)
 	}
 	record, err := snapshot.EncodeChecksummed(&d)
 	if err != nil {

@@ -19,31 +19,31 @@ const (
 	keptBytes = 1 << 30
 )
 
-// VersionFileCache caches the file lists of a model's versions, so that each manifest is read only once. It is not safe for
+// FileListCache caches the file lists of a model's versions, so that each manifest is read only once. It is not safe for
 // concurrent use.
-type VersionFileCache struct {
+type FileListCache struct {
 	bucket    *blob.Bucket
 	model     string
-	byVersion map[int64][]storedFile
+	byVersion map[int64][]fileNameAndSize
 }
 
-type storedFile struct {
+type fileNameAndSize struct {
 	name  string
 	bytes int64
 }
 
-// NewVersionFileCache returns the Files of a model.
-func NewVersionFileCache(b *blob.Bucket, model string) *VersionFileCache {
-	return &VersionFileCache{bucket: b, model: model, byVersion: map[int64][]storedFile{}}
+// NewFileListCache returns the Files of a model.
+func NewFileListCache(b *blob.Bucket, model string) *FileListCache {
+	return &FileListCache{bucket: b, model: model, byVersion: map[int64][]fileNameAndSize{}}
 }
 
-// list returns the versions that have files, ascending, and the number of the newest version.
-func (f *VersionFileCache) list(ctx context.Context) (present []int64, newest int64, err error) {
+// versionsWithFiles returns the versions that have files, ascending, and the number of the newest version.
+func (f *FileListCache) versionsWithFiles(ctx context.Context) (present []int64, newest int64, err error) {
 	versions, err := ListRetentionStates(ctx, f.bucket, f.model)
 	if err != nil {
 		return nil, 0, err
 	}
-	known := make(map[int64][]storedFile, len(f.byVersion))
+	known := make(map[int64][]fileNameAndSize, len(f.byVersion))
 	for _, v := range versions {
 		newest = v.Number
 		if v.Gone {
@@ -59,7 +59,7 @@ func (f *VersionFileCache) list(ctx context.Context) (present []int64, newest in
 }
 
 // versionFiles returns the files of a version.
-func (f *VersionFileCache) versionFiles(ctx context.Context, version int64) ([]storedFile, error) {
+func (f *FileListCache) versionFiles(ctx context.Context, version int64) ([]fileNameAndSize, error) {
 	if files, ok := f.byVersion[version]; ok {
 		return files, nil
 	}
@@ -67,18 +67,18 @@ func (f *VersionFileCache) versionFiles(ctx context.Context, version int64) ([]s
 	if err != nil {
 		return nil, err
 	}
-	var files []storedFile
+	var files []fileNameAndSize
 	for _, info := range m.Files() {
-		files = append(files, storedFile{info.Name, info.Bytes})
+		files = append(files, fileNameAndSize{info.Name, info.Bytes})
 	}
 	f.byVersion[version] = files
 	return files, nil
 }
 
-// CountWithinLimit returns the number of newest versions that fit into the size limit. The result is at least 2, unless limit is
+// CountVersionsThatFit returns the number of newest versions that fit into the size limit. The result is at least 2, unless limit is
 // lower, and at most limit.
-func (f *VersionFileCache) CountWithinLimit(ctx context.Context, limit int) (int, error) {
-	present, _, err := f.list(ctx)
+func (f *FileListCache) CountVersionsThatFit(ctx context.Context, limit int) (int, error) {
+	present, _, err := f.versionsWithFiles(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -107,13 +107,13 @@ func (f *VersionFileCache) CountWithinLimit(ctx context.Context, limit int) (int
 
 // DeleteUnusedLayers deletes the layer files that no unretired version refers to. It keeps the files of a version that is
 // still being written.
-func (f *VersionFileCache) DeleteUnusedLayers(ctx context.Context) error {
+func (f *FileListCache) DeleteUnusedLayers(ctx context.Context) error {
 	prefix := snapshot.LayerPrefix(f.model)
 	var names []string
 	if err := snapshot.List(ctx, f.bucket, prefix, func(name string) error { names = append(names, name); return nil }); err != nil || names == nil {
 		return err
 	}
-	present, newest, err := f.list(ctx)
+	present, newest, err := f.versionsWithFiles(ctx)
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func TestCollectLayers(t *testing.T) {
 	storeThin(t, b, 3, 100, 1, 3)
 	storeThin(t, b, 4, 100, 4)
 	must(t, b.WriteAll(ctx, layerFile(5, 0), []byte("a version that is being written"), nil))
-	files := NewVersionFileCache(b, "model")
+	files := NewFileListCache(b, "model")
 	retire := func(version int64, want ...int64) {
 		t.Helper()
 		must(t, RetireVersion(ctx, b, "model", version, "me", time.Now()))
@@ -56,12 +56,12 @@ func TestCollectLayers(t *testing.T) {
 		}
 	}
 	retire(1, 1, 2, 3, 4, 5)
-	must(t, HoldVersion(ctx, b, "model", 2, "me", time.Now()))
+	must(t, ProtectFromRetirement(ctx, b, "model", 2, "me", time.Now()))
 	retire(2, 1, 2, 3, 4, 5)
 	retire(3, 1, 2, 4, 5)
 
 	flipBit(t, b, "models/model/version/000000004/manifest.json")
-	files = NewVersionFileCache(b, "model")
+	files = NewFileListCache(b, "model")
 	retire(3, 1, 2, 4, 5)
 }
 
@@ -85,7 +85,7 @@ func TestRetentionIsBoundedInBytes(t *testing.T) {
 			}
 			storeThin(t, b, n, c.bytes, writer)
 		}
-		if got, err := NewVersionFileCache(b, "model").CountWithinLimit(ctx, 8); got != c.want || err != nil {
+		if got, err := NewFileListCache(b, "model").CountVersionsThatFit(ctx, 8); got != c.want || err != nil {
 			t.Errorf("%s: %d fit, want %d: %v", c.name, got, c.want, err)
 		}
 		must(t, b.Close())

@@ -71,12 +71,12 @@ func newestMatchingVersions(ctx context.Context, b *blob.Bucket, model string, v
 	return out, nil
 }
 
-// stillScored returns the versions that the judge still scores regardless of their age:
+// versionsStillScored returns the versions that the judge still scores regardless of their age:
 //   - the newest imports;
 //   - undecided or held imports among the given old versions;
 //   - the newest version of the model's own job;
 //   - the versions kept for scoring delayed labels.
-func stillScored(ctx context.Context, b *blob.Bucket, model string, versions []VersionRetentionState, old []int64) (map[int64]bool, error) {
+func versionsStillScored(ctx context.Context, b *blob.Bucket, model string, versions []VersionRetentionState, old []int64) (map[int64]bool, error) {
 	stay, err := newestMatchingVersions(ctx, b, model, versions, 1, func(v *tidemill.Version) bool { return !v.Outside() })
 	if err != nil {
 		return nil, err

@@ -53,10 +53,10 @@ func versionsForDelayedLabels(ctx context.Context, b *blob.Bucket, model string,
 	return out, err
 }
 
-// ReadServingLoss returns the summary of a model's serving loss, or nil if there is none. serves is the model's last champion
+// ReadServedLossSummary returns the summary of a model's serving loss, or nil if there is none. serves is the model's last champion
 // record, and current is the summary in its judge's lease; either may be nil. If current is nil or refers to another
-// champion, ReadServingLoss uses the newest decision that has a summary for this champion.
-func ReadServingLoss(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.Champion, current *tidemill.ServedLoss) (*tidemill.ServedLoss, error) {
+// champion, ReadServedLossSummary uses the newest decision that has a summary for this champion.
+func ReadServedLossSummary(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.Champion, current *tidemill.ServedLoss) (*tidemill.ServedLoss, error) {
 	var named, champion int64
 	if serves != nil {
 		named = serves.Version
@@ -67,7 +67,7 @@ func ReadServingLoss(ctx context.Context, b *blob.Bucket, model string, serves *
 	if current != nil && current.Version == champion {
 		return current, nil
 	}
-	numbers, err := VersionsAfter(ctx, b, model, named)
+	numbers, err := ConsecutiveVersionsAfter(ctx, b, model, named)
 	// the next versions may have been compacted, leaving a gap
 	if err == nil && len(numbers) == 0 && (serves == nil || serves.Kind != ChampionGate) {
 		numbers, err = ListVersions(ctx, b, model)

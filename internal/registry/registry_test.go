@@ -32,7 +32,7 @@ func must(t testing.TB, err error) {
 func version(number int64) *snapshot.VersionFiles {
 	return &snapshot.VersionFiles{
 		Version: tidemill.Version{Model: "model", Number: number, Job: "job", Snapshot: 1, Created: time.Unix(1, 0).UTC()},
-		Tables:  []snapshot.Frozen{{TableSpec: tidemill.TableSpec{Name: "wide", Dim: 1}, IDs: []uint64{3, 5}, Weights: []float32{1, 2}}},
+		Tables:  []snapshot.VersionTable{{TableSpec: tidemill.TableSpec{Name: "wide", Dim: 1}, IDs: []uint64{3, 5}, Weights: []float32{1, 2}}},
 	}
 }
 
@@ -131,7 +131,7 @@ func TestRetirableKeepsWhatIsScored(t *testing.T) {
 	champions, err := ChampionChain(b, "model")
 	must(t, err)
 	must(t, AppendChampion(ctx, champions, tidemill.Champion{Model: "model", Seq: 1, Version: 11, Anchor: 11, Kind: "takeover"}))
-	if got, err := Retirable(ctx, b, "model", 1, 0); err != nil || !slices.Equal(got, []int64{2, 7, 9, 10}) {
+	if got, err := RetirableVersions(ctx, b, "model", 1, 0); err != nil || !slices.Equal(got, []int64{2, 7, 9, 10}) {
 		t.Errorf("%v may go: %v", got, err)
 	}
 }
@@ -154,7 +154,7 @@ func TestRetirableWhenDamaged(t *testing.T) {
 	}
 	retirable := func(want ...int64) {
 		t.Helper()
-		if got, err := Retirable(ctx, b, "model", 1, 1); err != nil || !slices.Equal(got, want) {
+		if got, err := RetirableVersions(ctx, b, "model", 1, 1); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%v may go, not %v: %v", got, want, err)
 		}
 	}
@@ -163,7 +163,7 @@ func TestRetirableWhenDamaged(t *testing.T) {
 	flipBit(t, b, champions.Name(2))
 	retirable(1, 5, 7, 8)
 	flipBit(t, b, champions.Name(3))
-	if got, err := Retirable(ctx, b, "model", 1, 1); !errors.Is(err, tidemill.ErrCorrupt) {
+	if got, err := RetirableVersions(ctx, b, "model", 1, 1); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Errorf("%v may go: %v", got, err)
 	}
 }
@@ -250,7 +250,7 @@ func TestGraphs(t *testing.T) {
 	}
 	must(t, RetireVersion(ctx, b, "model", 1, "test", time.Unix(0, 0)))
 	none := func(context.Context) (map[string]bool, error) { return nil, nil }
-	versions := func(ctx context.Context) (map[string]bool, error) { return GraphsInUse(ctx, b) }
+	versions := func(ctx context.Context) (map[string]bool, error) { return GraphFilesInUse(ctx, b) }
 	if n, err := snapshot.DeleteUnusedGraphs(ctx, b, none, versions, "test", time.Unix(0, 0)); n != 1 || err != nil {
 		t.Errorf("%d files were collected: %v", n, err)
 	}
@@ -319,12 +319,12 @@ func TestListVersions(t *testing.T) {
 	}
 }
 
-// The record number passed to CurrentChampionFrom as a hint affects how the chain is read, but never the result. The hint may
+// The record number passed to CurrentChampionWithHint as a hint affects how the chain is read, but never the result. The hint may
 // be outdated, refer to a trimmed record, or come from a deleted chain.
 func TestServingFromAnyHint(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
-	if got, err := CurrentChampionFrom(ctx, b, "model", 3); got != nil || err != nil {
+	if got, err := CurrentChampionWithHint(ctx, b, "model", 3); got != nil || err != nil {
 		t.Errorf("without records: %+v, %v", got, err)
 	}
 	chain, err := ChampionChain(b, "model")
@@ -335,7 +335,7 @@ func TestServingFromAnyHint(t *testing.T) {
 	for removed := int64(1); removed <= 3; removed++ {
 		must(t, b.Delete(ctx, chain.Name(removed)))
 		for seen := range int64(10) {
-			if got, err := CurrentChampionFrom(ctx, b, "model", seen); err != nil || got == nil || got.Version != 60 {
+			if got, err := CurrentChampionWithHint(ctx, b, "model", seen); err != nil || got == nil || got.Version != 60 {
 				t.Errorf("%d records are removed, and %d was seen: %+v, %v", removed, seen, got, err)
 			}
 		}

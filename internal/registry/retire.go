@@ -42,12 +42,12 @@ func writeHoldOrRetireMarker(ctx context.Context, b *blob.Bucket, model string, 
 	return nil // the marker already exists
 }
 
-// HoldVersion keeps a version's files permanently. It must be called before the version is promoted manually. It
+// ProtectFromRetirement keeps a version's files permanently. It must be called before the version is promoted manually. It
 // returns tidemill.ErrNotFound if the version is retired.
 //
-// HoldVersion and RetireVersion each write their own marker and then check for the other's, so at least one of them
+// ProtectFromRetirement and RetireVersion each write their own marker and then check for the other's, so at least one of them
 // sees the other.
-func HoldVersion(ctx context.Context, b *blob.Bucket, model string, n int64, by string, at time.Time) error {
+func ProtectFromRetirement(ctx context.Context, b *blob.Bucket, model string, n int64, by string, at time.Time) error {
 	if _, err := ReadVersionMetadata(ctx, b, model, n); err != nil {
 		return err
 	}
@@ -128,15 +128,15 @@ func ListRetentionStates(ctx context.Context, b *blob.Bucket, model string) ([]V
 	return kept, err
 }
 
-// Retirable returns the versions of a model whose files may be deleted, as decided by ChooseVersionsToRetire. A version with a
-// damaged decision counts as publishable and is retained. If the record of a retained champion is damaged, Retirable
+// RetirableVersions returns the versions of a model whose files may be deleted, as decided by ChooseVersionsToRetire. A version with a
+// damaged decision counts as publishable and is retained. If the record of a retained champion is damaged, RetirableVersions
 // fails; damage to older champion records does not matter.
-func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older int) ([]int64, error) {
+func RetirableVersions(ctx context.Context, b *blob.Bucket, model string, keep, older int) ([]int64, error) {
 	versions, err := ListRetentionStates(ctx, b, model)
 	if err != nil {
 		return nil, err
 	}
-	champions, anchor, err := lastChampions(ctx, b, model, older)
+	champions, anchor, err := recentChampionsAndAnchor(ctx, b, model, older)
 	if err != nil {
 		return nil, err
 	}
@@ -160,17 +160,17 @@ func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older in
 	if len(gone) == 0 {
 		return nil, nil
 	}
-	scored, err := stillScored(ctx, b, model, versions, gone)
+	scored, err := versionsStillScored(ctx, b, model, versions, gone)
 	if err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(gone, func(n int64) bool { return scored[n] }), nil
 }
 
-// lastChampions returns the current champion and distinct previous champions, in the order in which they served. The
+// recentChampionsAndAnchor returns the current champion and distinct previous champions, in the order in which they served. The
 // argument older limits the number of previous champions. It also returns the current champion's anchor, the earlier
 // version to which the gate can roll back.
-func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int) (champions []int64, anchor int64, err error) {
+func recentChampionsAndAnchor(ctx context.Context, b *blob.Bucket, model string, older int) (champions []int64, anchor int64, err error) {
 	chain, err := ChampionChain(b, model)
 	if err != nil {
 		return nil, 0, err
@@ -201,9 +201,9 @@ func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int)
 	return champions, anchor, nil
 }
 
-// ActiveVersions returns a model's active versions in ascending order: the champion, the version to which the gate can roll
+// VersionsThatMayServe returns a model's active versions in ascending order: the champion, the version to which the gate can roll
 // back (the anchor), and the later versions that can still be published.
-func ActiveVersions(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) {
+func VersionsThatMayServe(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) {
 	chain, err := ChampionChain(b, model)
 	if err != nil {
 		return nil, err

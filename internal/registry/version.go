@@ -38,9 +38,9 @@ func ListVersions(ctx context.Context, b *blob.Bucket, model string) ([]int64, e
 	return out, err
 }
 
-// VersionsAfter returns the consecutive version numbers that follow n, stopping at the first gap. If there is no new
+// ConsecutiveVersionsAfter returns the consecutive version numbers that follow n, stopping at the first gap. If there is no new
 // version, it costs a single existence check. ListVersions lists all names, and also finds versions after a gap.
-func VersionsAfter(ctx context.Context, b *blob.Bucket, model string, n int64) ([]int64, error) {
+func ConsecutiveVersionsAfter(ctx context.Context, b *blob.Bucket, model string, n int64) ([]int64, error) {
 	var out []int64
 	for n++; ; n++ {
 		dir, err := snapshot.VersionPrefix(model, n)
@@ -58,10 +58,10 @@ func VersionsAfter(ctx context.Context, b *blob.Bucket, model string, n int64) (
 	}
 }
 
-// GraphsInUse returns the graph files that the unretired versions of all models refer to.
-func GraphsInUse(ctx context.Context, b *blob.Bucket) (map[string]bool, error) {
+// GraphFilesInUse returns the graph files that the unretired versions of all models refer to.
+func GraphFilesInUse(ctx context.Context, b *blob.Bucket) (map[string]bool, error) {
 	used := map[string]bool{}
-	models, err := snapshot.Folders(ctx, b, "models/")
+	models, err := snapshot.ListFolders(ctx, b, "models/")
 	if err != nil {
 		return nil, err
 	}

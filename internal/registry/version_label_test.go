@@ -59,7 +59,7 @@ func TestLabels(t *testing.T) {
 		t.Errorf("a retired version gets a label: %v", err)
 	}
 	check(map[string]int64{"canary": 2, "steady": 1})
-	keep, err := Retirable(ctx, b, "model", 1, 0)
+	keep, err := RetirableVersions(ctx, b, "model", 1, 0)
 	must(t, err)
 	if len(keep) != 0 {
 		t.Errorf("versions %v may go", keep)

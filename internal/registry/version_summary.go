@@ -132,7 +132,7 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 	for _, v := range versions {
 		switch {
 		case joined[v.Number]: // an interrupted run summarized this version but did not delete it
-			if err := removeVersion(ctx, b, model, v.Number); err != nil {
+			if err := deleteVersionRecords(ctx, b, model, v.Number); err != nil {
 				return err
 			}
 		case v.Gone && !v.Held:
@@ -144,7 +144,7 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 	}
 	next := summaryRecord{Model: model, Last: versions[len(versions)-1].Number, By: by, At: at.Round(0).UTC()}
 	for _, n := range old[:perRecord] {
-		p, err := summarize(ctx, b, model, n)
+		p, err := summarizeVersion(ctx, b, model, n)
 		if err != nil {
 			return err
 		}
@@ -154,7 +154,7 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 		return err
 	}
 	for _, v := range next.Versions {
-		if err := removeVersion(ctx, b, model, v.Number); err != nil {
+		if err := deleteVersionRecords(ctx, b, model, v.Number); err != nil {
 			return err
 		}
 	}
@@ -172,8 +172,8 @@ func appendSummaryRecord(ctx context.Context, c *snapshot.Chain, n int64, rec su
 	return c.Append(ctx, n, data)
 }
 
-// summarize returns the history summary of a version. The fields of a damaged or missing record are left empty.
-func summarize(ctx context.Context, b *blob.Bucket, model string, n int64) (VersionSummary, error) {
+// summarizeVersion returns the history summary of a version. The fields of a damaged or missing record are left empty.
+func summarizeVersion(ctx context.Context, b *blob.Bucket, model string, n int64) (VersionSummary, error) {
 	p := VersionSummary{}
 	var err error
 	if p.Version, err = ReadVersionMetadata(ctx, b, model, n); err != nil && !isMissingOrDamaged(err) {
@@ -188,9 +188,9 @@ func summarize(ctx context.Context, b *blob.Bucket, model string, n int64) (Vers
 	return p, nil
 }
 
-// removeVersion deletes the records of a version. It deletes the manifest last, because the version is listed as long
+// deleteVersionRecords deletes the records of a version. It deletes the manifest last, because the version is listed as long
 // as its manifest exists.
-func removeVersion(ctx context.Context, b *blob.Bucket, model string, n int64) error {
+func deleteVersionRecords(ctx context.Context, b *blob.Bucket, model string, n int64) error {
 	dir, err := snapshot.VersionPrefix(model, n)
 	if err != nil {
 		return err

@@ -29,9 +29,9 @@ func Do(ctx context.Context, log *slog.Logger, what string, f func() error) erro
 	}
 }
 
-// Read repeats f, a read operation, with back-off until it succeeds, fails permanently, or ctx ends. Unlike Do, it
+// DoRead repeats f, a read operation, with back-off until it succeeds, fails permanently, or ctx ends. Unlike Do, it
 // treats tidemill.ErrNotFound as permanent.
-func Read(ctx context.Context, log *slog.Logger, what string, f func() error) error {
+func DoRead(ctx context.Context, log *slog.Logger, what string, f func() error) error {
 	var gone error
 	err := Do(ctx, log, what, func() error {
 		err := f()

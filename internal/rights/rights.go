@@ -29,8 +29,8 @@ const (
 	Predict = "predict" // allows requesting predictions
 )
 
-// Verbs returns all verbs.
-func Verbs() []string { return []string{Produce, Train, Delete, View, Manage, Predict} }
+// AllVerbs returns all verbs.
+func AllVerbs() []string { return []string{Produce, Train, Delete, View, Manage, Predict} }
 
 const uriPrefix = "tidemill://right/"
 
@@ -40,8 +40,8 @@ type Right struct{ Verb, Pattern string }
 // Parse reads VERB:PATTERN.
 func Parse(s string) (Right, error) {
 	verb, pattern, _ := strings.Cut(s, ":")
-	if !slices.Contains(Verbs(), verb) {
-		return Right{}, tidemill.Invalid("%.80q is not a valid right", "write VERB:NAME, where VERB is one of "+strings.Join(Verbs(), ", "), s)
+	if !slices.Contains(AllVerbs(), verb) {
+		return Right{}, tidemill.Invalid("%.80q is not a valid right", "write VERB:NAME, where VERB is one of "+strings.Join(AllVerbs(), ", "), s)
 	}
 	if pattern == "" || strings.Trim(pattern, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.*") != "" {
 		return Right{}, tidemill.Invalid("right %.80q has no valid name", "write "+verb+":NAME, with letters, digits, - _ . and * for any text", s)

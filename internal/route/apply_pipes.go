@@ -19,8 +19,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// A Route is a chain of pipes, compiled for the schema of the first pipe's input. It is immutable.
-type Route struct {
+// A CompiledPipeline is a chain of pipes, compiled for the schema of the first pipe's input. It is immutable.
+type CompiledPipeline struct {
 	stages []compiledPipe
 	schema *arrow.Schema // schema of the last pipe's rows
 	reach  time.Duration
@@ -39,11 +39,11 @@ type compiledPipe struct {
 // partitionColumn holds each row's partition while repeats are counted.
 const partitionColumn = "(partition)"
 
-// Compile checks that the pipes can read rows of a schema, and returns their Route.
-func Compile(steps []tidemill.PipeStep, schema *arrow.Schema) (*Route, error) {
-	r := &Route{schema: schema}
+// Compile checks that the pipes can read rows of a schema, and returns their CompiledPipeline.
+func Compile(steps []tidemill.PipeStep, schema *arrow.Schema) (*CompiledPipeline, error) {
+	r := &CompiledPipeline{schema: schema}
 	for i := range steps {
-		if err := r.add(&steps[i]); err != nil {
+		if err := r.compileAndAddPipe(&steps[i]); err != nil {
 			return nil, fmt.Errorf("pipe %s: %w", steps[i].Name, err)
 		}
 	}
@@ -57,7 +57,7 @@ func jobSpecForPipe(p *tidemill.PipeStep) *tidemill.Spec {
 	}
 }
 
-func (r *Route) add(p *tidemill.PipeStep) (err error) {
+func (r *CompiledPipeline) compileAndAddPipe(p *tidemill.PipeStep) (err error) {
 	st, s, all := compiledPipe{PipeStep: p}, jobSpecForPipe(p), r.schema
 	if st.computed, err = expr.CompileSpec(s, all); err != nil {
 		return err
@@ -67,14 +67,14 @@ func (r *Route) add(p *tidemill.PipeStep) (err error) {
 		if st.ids, err = windowed.CompileDedupPlan(*s, p.Dedup, withPartition, partitionColumn); err != nil {
 			return err
 		}
-		r.reach += st.ids.Longest()
+		r.reach += st.ids.MaxLookbackTime()
 	}
 	if s.Remembers() {
 		if st.windows, err = windowed.Compile(s, all, nil); err != nil {
 			return err
 		}
 		all = st.windows.Schema()
-		r.reach += st.windows.Longest()
+		r.reach += st.windows.MaxLookbackTime()
 	}
 	st.names = slices.Sorted(maps.Keys(p.Copies))
 	var fields []arrow.Field
@@ -96,14 +96,14 @@ func (r *Route) add(p *tidemill.PipeStep) (err error) {
 }
 
 // Schema returns the schema of the rows that Run.Apply returns.
-func (r *Route) Schema() *arrow.Schema { return r.schema }
+func (r *CompiledPipeline) Schema() *arrow.Schema { return r.schema }
 
-// Lookback returns how far the pipes look back in event time, for their own windows and to find repeats.
-func (r *Route) Lookback() time.Duration { return r.reach }
+// LookbackDuration returns how far the pipes look back in event time, for their own windows and to find repeats.
+func (r *CompiledPipeline) LookbackDuration() time.Duration { return r.reach }
 
 // EventTimeReader returns the reader of the event times in the first pipe's input, which has the given schema. t is the job's
 // time setting. The result is nil if the input has no known time column.
-func (r *Route) EventTimeReader(t tidemill.TimeSpec, schema *arrow.Schema) *feature.Clock {
+func (r *CompiledPipeline) EventTimeReader(t tidemill.TimeSpec, schema *arrow.Schema) *feature.EventTimeReader {
 	for i := range slices.Backward(r.stages) {
 		t.Column = r.stages[i].Copies[t.Column]
 	}
@@ -112,35 +112,35 @@ func (r *Route) EventTimeReader(t tidemill.TimeSpec, schema *arrow.Schema) *feat
 		s = jobSpecForPipe(r.stages[0].PipeStep)
 		s.Time.Zone = cmp.Or(s.Time.Zone, t.Zone)
 	}
-	if !feature.ExtendSchema(s, schema).HasField(s.Time.Column) {
+	if !feature.SchemaWithComputedColumns(s, schema).HasField(s.Time.Column) {
 		return nil
 	}
 	return feature.NewEventTimeReader(s, schema)
 }
 
-// A Run applies a Route to the rows of a topic, in their order. It belongs to one goroutine.
+// A Run applies a CompiledPipeline to the rows of a topic, in their order. It belongs to one goroutine.
 type Run struct {
-	route  *Route
-	states []stageState
+	route  *CompiledPipeline
+	states []pipeRunState
 }
 
-// stageState holds what a stage remembers of earlier rows.
-type stageState struct {
-	maker        *expr.Maker
+// pipeRunState holds what a stage remembers of earlier rows.
+type pipeRunState struct {
+	maker        *expr.ColumnEvaluator
 	ids, windows *windowed.Pages
 }
 
 // Start returns a Run that has seen no rows.
-func (r *Route) Start() *Run {
-	run := &Run{route: r, states: make([]stageState, len(r.stages))}
+func (r *CompiledPipeline) Start() *Run {
+	run := &Run{route: r, states: make([]pipeRunState, len(r.stages))}
 	for i := range r.stages {
 		st, of := &run.states[i], &r.stages[i]
-		st.maker = of.computed.NewMaker()
+		st.maker = of.computed.NewColumnEvaluator()
 		if of.ids != nil {
-			st.ids = of.ids.Pages()
+			st.ids = of.ids.NewPages()
 		}
 		if of.windows != nil {
-			st.windows = of.windows.Pages()
+			st.windows = of.windows.NewPages()
 		}
 	}
 	return run
@@ -150,7 +150,7 @@ func (r *Route) Start() *Run {
 // partition, and is overwritten. The caller releases the result, and still owns rows.
 func (r *Run) Apply(rows arrow.RecordBatch, partitions []int64) (arrow.RecordBatch, error) {
 	rows.Retain()
-	b := batch{rows, partitions}
+	b := partitionedRows{rows, partitions}
 	for i := range r.states {
 		st := &r.route.stages[i]
 		if err := st.apply(&r.states[i], &b); err != nil {
@@ -161,37 +161,37 @@ func (r *Run) Apply(rows arrow.RecordBatch, partitions []int64) (arrow.RecordBat
 	return b.rows, nil
 }
 
-// batch holds rows and the partition of each.
-type batch struct {
+// partitionedRows holds rows and the partition of each.
+type partitionedRows struct {
 	rows       arrow.RecordBatch
 	partitions []int64
 }
 
-// set replaces the rows, and takes over the reference to the new ones.
-func (b *batch) set(rows arrow.RecordBatch) {
+// replaceRows replaces the rows, and takes over the reference to the new ones.
+func (b *partitionedRows) replaceRows(rows arrow.RecordBatch) {
 	b.rows.Release()
 	b.rows = rows
 }
 
-// drop removes rows, which are listed in ascending order.
-func (b *batch) drop(bad []feature.BadRow) {
+// dropRows removes rows, which are listed in ascending order.
+func (b *partitionedRows) dropRows(bad []feature.BadRow) {
 	for _, row := range bad {
 		b.partitions[row.Row] = -1
 	}
 	b.partitions = slices.DeleteFunc(b.partitions, func(p int64) bool { return p < 0 })
-	b.set(feature.DropRows(b.rows, bad))
+	b.replaceRows(feature.DropRows(b.rows, bad))
 }
 
-func (s *compiledPipe) apply(st *stageState, b *batch) error {
+func (s *compiledPipe) apply(st *pipeRunState, b *partitionedRows) error {
 	if s.ids != nil {
-		if err := s.dropRepeats(st.ids, b); err != nil {
+		if err := s.dropDuplicateIDs(st.ids, b); err != nil {
 			return err
 		}
 	}
 	if err := s.computed.Needs(b.rows.Schema()); err != nil {
 		return err
 	}
-	b.drop(feature.AppendExcludedRows(st.maker, nil, b.rows))
+	b.dropRows(feature.AppendExcludedRows(st.maker, nil, b.rows))
 	var (
 		columns []arrow.Array
 		fields  []arrow.Field
@@ -201,12 +201,12 @@ func (s *compiledPipe) apply(st *stageState, b *batch) error {
 		columns, fields = append(columns, a), append(fields, arrow.Field{Name: name, Type: a.DataType(), Nullable: true})
 	}
 	if s.windows != nil {
-		b.drop(s.windows.Check(b.rows))
+		b.dropRows(s.windows.Check(b.rows))
 		made, err := s.windows.Columns(st.windows, b.rows)
 		if err != nil {
 			return err
 		}
-		for i, name := range s.windows.Made() {
+		for i, name := range s.windows.ComputedColumnNames() {
 			add(name, made[i])
 		}
 	}
@@ -215,23 +215,23 @@ func (s *compiledPipe) apply(st *stageState, b *batch) error {
 		a.Retain()
 		add(s.names[i], a)
 	}
-	made, _, err := st.maker.Made(b.rows)
+	made, _, err := st.maker.EvaluateAll(b.rows)
 	if err != nil {
 		return err
 	}
 	for i, name := range s.computed.Names() {
 		add(name, made[i])
 	}
-	b.set(array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, b.rows.NumRows()))
+	b.replaceRows(array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, b.rows.NumRows()))
 	for i := range b.partitions {
 		b.partitions[i] %= int64(max(1, s.Partitions)) // a key sends all copies of a row to one partition
 	}
 	return nil
 }
 
-// dropRepeats removes the rows whose id has occurred in their partition before, and the rows without a time.
-func (s *compiledPipe) dropRepeats(pages *windowed.Pages, b *batch) error {
-	b.drop(s.ids.Check(b.rows))
+// dropDuplicateIDs removes the rows whose id has occurred in their partition before, and the rows without a time.
+func (s *compiledPipe) dropDuplicateIDs(pages *windowed.Pages, b *partitionedRows) error {
+	b.dropRows(s.ids.Check(b.rows))
 	builder := array.NewInt64Builder(memory.DefaultAllocator)
 	defer builder.Release()
 	builder.AppendValues(b.partitions, nil)
@@ -245,7 +245,7 @@ func (s *compiledPipe) dropRepeats(pages *windowed.Pages, b *batch) error {
 		return err
 	}
 	defer counted.Release()
-	b.drop(feature.DuplicateRows(counted))
-	pages.ExpireBefore(s.ids.Longest())
+	b.dropRows(feature.DuplicateRows(counted))
+	pages.ExpireBefore(s.ids.MaxLookbackTime())
 	return nil
 }

@@ -25,7 +25,7 @@ const maxPipes = 64
 //
 // If replicas cannot compute the windows, the error is a *tidemill.InputError that gives the reason.
 func FindPipes(s *tidemill.Spec, schema *arrow.Schema, pipes []wire.PipeStatus) ([]tidemill.PipeStep, error) {
-	needed := eventColumns(s, schema)
+	needed := windowInputColumns(s, schema)
 	if needed == nil {
 		return nil, nil
 	}
@@ -74,9 +74,9 @@ func LabelJoinDelay(topic string, pipes []wire.PipeStatus) (delay time.Duration)
 	return delay
 }
 
-// eventColumns returns the columns of the topic that replicas read from events, to compute the job's windows other than
+// windowInputColumns returns the columns of the topic that replicas read from events, to compute the job's windows other than
 // those over the label. It returns nil if there are no such windows.
-func eventColumns(s *tidemill.Spec, schema *arrow.Schema) []string {
+func windowInputColumns(s *tidemill.Spec, schema *arrow.Schema) []string {
 	if !s.Remembers() {
 		return nil
 	}
@@ -87,8 +87,8 @@ func eventColumns(s *tidemill.Spec, schema *arrow.Schema) []string {
 	if err != nil || plan == nil { // the check of the spec reports the error
 		return nil
 	}
-	names := slices.Concat(plan.IDColumns(), expr.ReferencedColumns(windowed.RowCondition(s)))
-	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
+	names := slices.Concat(plan.IDColumns(), expr.ReferencedColumns(windowed.InputRowCondition(s)))
+	for _, f := range append(plan.Needs(), plan.EventTimeColumns()...) {
 		names = append(names, f.Name)
 	}
 	return names
@@ -192,12 +192,12 @@ func pruneToNeededColumns(p *wire.PipeStatus, needed []string) (step tidemill.Pi
 			}
 		}
 	}
-	return step, withComputedTime(&step, all, reads), nil
+	return step, addComputedTimeColumn(&step, all, reads), nil
 }
 
-// withComputedTime adds the pipe's time column to step if the pipe computes that column and step reads it. It returns
+// addComputedTimeColumn adds the pipe's time column to step if the pipe computes that column and step reads it. It returns
 // reads with the time column's own inputs in its place.
-func withComputedTime(step, all *tidemill.PipeStep, reads []string) []string {
+func addComputedTimeColumn(step, all *tidemill.PipeStep, reads []string) []string {
 	isTime := func(m tidemill.MemorySpec) bool { return m.Expr != "" && m.Name == all.Time.Column }
 	at := slices.IndexFunc(all.Columns, isTime)
 	if at < 0 || !slices.Contains(reads, all.Time.Column) {
@@ -223,14 +223,14 @@ func CheckNoLabelLeak(s *tidemill.Spec, pipes []wire.PipeStatus) error {
 		}
 		measured := *m
 		measured.By = nil
-		labels, inputs := windowed.LabelSources(s), windowed.InputColumns(s, &measured, nil)
+		labels, inputs := windowed.LabelSourceColumns(s), windowed.InputColumns(s, &measured, nil)
 		for topic, depth := s.Stream.Topic, 0; depth < maxPipes; depth++ {
 			writers := pipesWritingTo(topic, pipes)
 			if len(writers) == 0 {
 				break
 			}
 			p := writers[0]
-			labels, inputs = sourceColumns(&p.Step, labels), sourceColumns(&p.Step, inputs)
+			labels, inputs = inputColumnsFor(&p.Step, labels), inputColumnsFor(&p.Step, inputs)
 			if at := slices.IndexFunc(inputs, func(name string) bool { return slices.Contains(labels, name) }); at >= 0 {
 				return tidemill.Invalid("column %q reads %q, from which pipe %s computes the label, so it holds values that no request has",
 					"compute the label in the job instead; the window then holds only earlier rows whose labels have arrived", m.Name, inputs[at], p.Name)
@@ -244,8 +244,8 @@ func CheckNoLabelLeak(s *tidemill.Spec, pipes []wire.PipeStatus) error {
 	return nil
 }
 
-// sourceColumns returns the input columns of a pipe from which it copies or computes the named columns of the same row.
-func sourceColumns(p *tidemill.PipeStep, names []string) (sources []string) {
+// inputColumnsFor returns the input columns of a pipe from which it copies or computes the named columns of the same row.
+func inputColumnsFor(p *tidemill.PipeStep, names []string) (sources []string) {
 	for _, name := range names {
 		if from, ok := p.Copies[name]; ok {
 			sources = append(sources, from)

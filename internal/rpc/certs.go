@@ -39,11 +39,13 @@ const (
 // NodeCert is the base name of the certificate for a node with all roles.
 const NodeCert = "node"
 
-// NodeRoles returns the roles that nodes have.
-func NodeRoles() []string { return []string{"stream", "worker", "ps", "trainer", "serving", "store"} }
+// AllNodeRoles returns the roles that nodes have.
+func AllNodeRoles() []string {
+	return []string{"stream", "worker", "ps", "trainer", "serving", "store"}
+}
 
 // Roles returns the roles that certificates can name.
-func Roles() []string { return append(NodeRoles(), RoleAdmin, RoleClient) }
+func Roles() []string { return append(AllNodeRoles(), RoleAdmin, RoleClient) }
 
 // CertConfig specifies which certificates to create. Dir is required.
 type CertConfig struct {
@@ -101,7 +103,7 @@ func MakeCerts(cfg CertConfig) ([]Certificate, error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("the directory for certificates cannot be made: %w: %w", tidemill.ErrInvalid, patherr.Cause(err))
+		return nil, fmt.Errorf("the directory for certificates cannot be made: %w: %w", tidemill.ErrInvalid, patherr.WithoutPath(err))
 	}
 	for _, c := range wanted {
 		for _, f := range []string{c.Cert, c.Key} {
@@ -145,7 +147,7 @@ func (cfg CertConfig) certsToIssue() ([]Certificate, error) {
 		return Certificate{Name: name, Cert: name + ".pem", Key: name + "-key.pem", Roles: roles, Rights: cfg.Rights, Hosts: hosts}
 	}
 	for _, r := range cfg.Roles {
-		if err := checkRole(r); err != nil {
+		if err := checkRoleName(r); err != nil {
 			return nil, err
 		}
 	}
@@ -168,7 +170,7 @@ func (cfg CertConfig) certsToIssue() ([]Certificate, error) {
 			for _, r := range Roles() {
 				all = append(all, one(r, []string{r}))
 			}
-			all = append(all, one(NodeCert, NodeRoles()))
+			all = append(all, one(NodeCert, AllNodeRoles()))
 		}
 		return all, nil
 	}
@@ -179,17 +181,17 @@ func (cfg CertConfig) certsToIssue() ([]Certificate, error) {
 	switch {
 	case len(cfg.Rights) > 0: // a certificate that has rights but no roles does not get its name as a default role
 	case len(roles) == 0 && cfg.Name == NodeCert:
-		roles = NodeRoles()
+		roles = AllNodeRoles()
 	case len(roles) == 0:
 		roles = []string{cfg.Name}
-		if checkRole(cfg.Name) != nil {
+		if checkRoleName(cfg.Name) != nil {
 			return nil, tidemill.Invalid("certificate %q has no role", "give one of: "+strings.Join(Roles(), ", "), cfg.Name)
 		}
 	}
 	return []Certificate{one(cfg.Name, roles)}, nil
 }
 
-func checkRole(r string) error {
+func checkRoleName(r string) error {
 	if slices.Contains(Roles(), r) {
 		return nil
 	}
@@ -232,7 +234,7 @@ func loadCA(dir string) (*x509.Certificate, crypto.Signer, error) {
 	case errors.Is(kerr, fs.ErrNotExist):
 		return nil, nil, tidemill.Invalid("the directory has ca.pem but not ca-key.pem, so nothing can be signed", "use the directory that the authority was made in, or another one for a new authority")
 	case cerr != nil || kerr != nil:
-		return nil, nil, fmt.Errorf("the authority in ca.pem and ca-key.pem cannot be read: %w: %w", tidemill.ErrInvalid, patherr.Cause(errors.Join(cerr, kerr)))
+		return nil, nil, fmt.Errorf("the authority in ca.pem and ca-key.pem cannot be read: %w: %w", tidemill.ErrInvalid, patherr.WithoutPath(errors.Join(cerr, kerr)))
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
@@ -276,7 +278,7 @@ func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Si
 		t.URIs = append(t.URIs, r.URI())
 	}
 	// Only a certificate with a node role may be used by a server.
-	if slices.ContainsFunc(c.Roles, func(r string) bool { return slices.Contains(NodeRoles(), r) }) {
+	if slices.ContainsFunc(c.Roles, func(r string) bool { return slices.Contains(AllNodeRoles(), r) }) {
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
 	for _, h := range c.Hosts {
@@ -320,7 +322,7 @@ func createPEMFile(path, kind string, der []byte, mode os.FileMode) error {
 		if errors.Is(err, fs.ErrExist) {
 			return errFileExists(filepath.Base(path))
 		}
-		return fmt.Errorf("%s cannot be written: %w: %w", filepath.Base(path), tidemill.ErrInvalid, patherr.Cause(err))
+		return fmt.Errorf("%s cannot be written: %w: %w", filepath.Base(path), tidemill.ErrInvalid, patherr.WithoutPath(err))
 	}
 	var b bytes.Buffer
 	err = pem.Encode(&b, &pem.Block{Type: kind, Bytes: der})

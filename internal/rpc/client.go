@@ -22,7 +22,7 @@ import (
 
 // ClientConfig configures a client connection.
 type ClientConfig struct {
-	// Credentials come from Security.ClientCredentials. Nil means plain text.
+	// Credentials come from TransportSecurity.ClientCredentials. Nil means plain text.
 	Credentials credentials.TransportCredentials
 	// MaxMessage is the size limit in bytes for received and sent messages. 0 means DefaultMaxMessage.
 	MaxMessage int

@@ -13,10 +13,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// ZeroCopyOutgoing is an outgoing message whose long byte fields gRPC reads in place, without copying. The sender must not modify
+// ZeroCopyOutgoingMessage is an outgoing message whose long byte fields gRPC reads in place, without copying. The sender must not modify
 // them until Done is called. Done is called at most once, from any goroutine. If the call fails, Done may never be
 // called, and the memory is left to the garbage collector.
-type ZeroCopyOutgoing struct {
+type ZeroCopyOutgoingMessage struct {
 	Message pb.Message
 	Done    func()
 }
@@ -24,25 +24,25 @@ type ZeroCopyOutgoing struct {
 // EncodedMessage is an outgoing message that is already encoded.
 type EncodedMessage []byte
 
-// ZeroCopyIncoming is the destination for an incoming message that is decoded without copying. The message's byte fields may point
+// ZeroCopyIncomingMessage is the destination for an incoming message that is decoded without copying. The message's byte fields may point
 // into the receive buffer, and are valid until Free is called.
-type ZeroCopyIncoming struct {
+type ZeroCopyIncomingMessage struct {
 	Message pb.Message
 	in      mem.Buffer
 }
 
 // Free releases the receive buffer. The message's byte fields must not be read afterwards. It is safe to call on an
-// empty Held.
-func (h *ZeroCopyIncoming) Free() {
+// empty BytesInUse.
+func (h *ZeroCopyIncomingMessage) Free() {
 	if h.in != nil {
 		h.in.Free()
 		h.in = nil
 	}
 }
 
-// RawIncoming receives a message's raw bytes, for callers that decode it themselves. Data points into the receive buffer,
+// RawIncomingMessage receives a message's raw bytes, for callers that decode it themselves. Data points into the receive buffer,
 // and is valid until Free is called.
-type RawIncoming struct {
+type RawIncomingMessage struct {
 	Data []byte
 	// As is the message type into which the caller may decode Data. It is used to estimate the memory for decoding. Nil
 	// means that decoding needs no extra memory.
@@ -50,15 +50,15 @@ type RawIncoming struct {
 	in mem.Buffer
 }
 
-// Free releases the receive buffer. It is safe to call on an empty RawIncoming.
-func (r *RawIncoming) Free() {
+// Free releases the receive buffer. It is safe to call on an empty RawIncomingMessage.
+func (r *RawIncomingMessage) Free() {
 	if r.in != nil {
 		r.in.Free()
 		r.in, r.Data = nil, nil
 	}
 }
 
-// codec is gRPC's protobuf codec, extended by ZeroCopyOutgoing, EncodedMessage, Held and RawIncoming, which are ordinary messages on the
+// codec is gRPC's protobuf codec, extended by ZeroCopyOutgoingMessage, EncodedMessage, BytesInUse and RawIncomingMessage, which are ordinary messages on the
 // wire. These types avoid the extra copy that gRPC's own codec makes on each side, and an allocation on one side.
 type codec struct{ encoding.CodecV2 }
 
@@ -69,7 +69,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if b, ok := v.(EncodedMessage); ok {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
 	}
-	l, ok := v.(*ZeroCopyOutgoing)
+	l, ok := v.(*ZeroCopyOutgoingMessage)
 	if !ok {
 		return c.CodecV2.Marshal(v)
 	}
@@ -83,24 +83,24 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 
 // Unmarshal implements encoding.CodecV2.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	if s, ok := v.(*meteredMessage); ok {
+	if s, ok := v.(*memoryMeteredMessage); ok {
 		v = s.message
 		if s.bytes = int64(data.Len()); s.bytes > SmallBody {
 			in := data.MaterializeToBuffer(bufferPool)
 			defer in.Free()
 			data = mem.BufferSlice{in}
-			if d := descriptorOf(v); d != nil && !s.reserveBytes(estimateDecodedSize(d, in.ReadOnlyData(), 0)) {
+			if d := messageDescriptorOf(v); d != nil && !s.reserveBytes(estimateDecodedSize(d, in.ReadOnlyData(), 0)) {
 				return nil // the memory limit is exceeded, so skip decoding; reading.receive returns the error that is recorded in s
 			}
 		}
 	}
-	if r, ok := v.(*RawIncoming); ok {
+	if r, ok := v.(*RawIncomingMessage); ok {
 		r.Free()
 		r.in = data.MaterializeToBuffer(bufferPool)
 		r.Data = r.in.ReadOnlyData()
 		return nil
 	}
-	h, ok := v.(*ZeroCopyIncoming)
+	h, ok := v.(*ZeroCopyIncomingMessage)
 	if !ok {
 		return c.CodecV2.Unmarshal(data, v)
 	}
@@ -117,7 +117,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 // it.
 const lentBytes = 4 << 10
 
-// zeroCopyEncoder holds the buffers that make up an encoded ZeroCopyOutgoing message. It also acts as their mem.BufferPool, so that it can
+// zeroCopyEncoder holds the buffers that make up an encoded ZeroCopyOutgoingMessage message. It also acts as their mem.BufferPool, so that it can
 // detect when gRPC has released all of them.
 type zeroCopyEncoder struct {
 	out  mem.BufferSlice
@@ -168,7 +168,7 @@ func (p *zeroCopyEncoder) message(m protoreflect.Message) (err error) {
 	few := false
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
-		case f.IsMap(), !mayContainBytes(f):
+		case f.IsMap(), !mayContainBytesField(f):
 			rest.Set(f, v)
 			few = true
 		case f.IsList():
@@ -211,7 +211,7 @@ func unmarshalZeroCopy(m protoreflect.Message, b []byte) error {
 		field := b[:n]
 		b = b[n:]
 		f := fields.ByNumber(num)
-		if f == nil || kind != protowire.BytesType || f.IsMap() || !mayContainBytes(f) {
+		if f == nil || kind != protowire.BytesType || f.IsMap() || !mayContainBytesField(f) {
 			rest = append(rest, field...)
 			if f != nil && f.ContainingOneof() != nil { // merge now to preserve order, because the last field of a oneof wins
 				if err := merge(); err != nil {
@@ -244,7 +244,7 @@ func unmarshalZeroCopy(m protoreflect.Message, b []byte) error {
 	return merge()
 }
 
-// mayContainBytes reports whether f is a byte field, or a message that may contain one.
-func mayContainBytes(f protoreflect.FieldDescriptor) bool {
+// mayContainBytesField reports whether f is a byte field, or a message that may contain one.
+func mayContainBytesField(f protoreflect.FieldDescriptor) bool {
 	return f.Kind() == protoreflect.BytesKind || f.Kind() == protoreflect.MessageKind
 }

@@ -58,13 +58,13 @@ func anyMessage(t *rapid.T) proto.Message {
 	}
 }
 
-// Lent and Held messages interoperate with gRPC's own codec on the other side.
+// Lent and BytesInUse messages interoperate with gRPC's own codec on the other side.
 func TestCodec(t *testing.T) {
 	c := newCodec()
 	rapid.Check(t, func(t *rapid.T) {
 		m := anyMessage(t)
 		done := 0
-		sent, err := c.Marshal(&ZeroCopyOutgoing{Message: m, Done: func() { done++ }})
+		sent, err := c.Marshal(&ZeroCopyOutgoingMessage{Message: m, Done: func() { done++ }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,8 +80,8 @@ func TestCodec(t *testing.T) {
 		if err := proto.Unmarshal(wire, plain); err != nil || !proto.Equal(plain, m) {
 			t.Fatalf("sent %v, and it arrived as %v: %v", m, plain, err)
 		}
-		held := &ZeroCopyIncoming{Message: m.ProtoReflect().New().Interface()}
-		for range 2 { // the second pass checks that a reused Held drops its previous content
+		held := &ZeroCopyIncomingMessage{Message: m.ProtoReflect().New().Interface()}
+		for range 2 { // the second pass checks that a reused BytesInUse drops its previous content
 			in := frames(wire, rapid.IntRange(1, 5000).Draw(t, "frame"))
 			err := c.Unmarshal(in, held)
 			in.Free()
@@ -94,7 +94,7 @@ func TestCodec(t *testing.T) {
 	})
 }
 
-// FuzzHeld passes the same bytes to proto.Unmarshal and to the decoder for large Held messages. Both must accept the
+// FuzzHeld passes the same bytes to proto.Unmarshal and to the decoder for large BytesInUse messages. Both must accept the
 // same inputs and produce the same message.
 func FuzzHeld(f *testing.F) {
 	for _, m := range []proto.Message{
@@ -131,7 +131,7 @@ type echo struct {
 
 func (e *echo) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutReply]) error {
 	req := new(storepb.PutRequest)
-	in := ZeroCopyIncoming{Message: req}
+	in := ZeroCopyIncomingMessage{Message: req}
 	defer in.Free()
 	for stream.RecvMsg(&in) == nil {
 		e.got.Write(req.GetChunk())
@@ -139,7 +139,7 @@ func (e *echo) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb
 	return stream.SendAndClose(&storepb.PutReply{})
 }
 
-// Over a real connection, the memory of a ZeroCopyOutgoing message may be overwritten as soon as Done is called, and the original
+// Over a real connection, the memory of a ZeroCopyOutgoingMessage message may be overwritten as soon as Done is called, and the original
 // content still arrives.
 func TestLentOverConnection(t *testing.T) {
 	e := new(echo)
@@ -164,7 +164,7 @@ func TestLentOverConnection(t *testing.T) {
 			b[k] = byte(i + k)
 		}
 		want = append(want, b...)
-		if err := stream.SendMsg(&ZeroCopyOutgoing{Message: &storepb.PutRequest{Part: &storepb.PutRequest_Chunk{Chunk: b}}, Done: func() { free <- b }}); err != nil {
+		if err := stream.SendMsg(&ZeroCopyOutgoingMessage{Message: &storepb.PutRequest{Part: &storepb.PutRequest_Chunk{Chunk: b}}, Done: func() { free <- b }}); err != nil {
 			t.Fatal(err)
 		}
 	}

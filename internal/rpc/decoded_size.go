@@ -72,10 +72,10 @@ func countPackedValues(k protoreflect.Kind, b []byte) (n int64) {
 	return n
 }
 
-// descriptorOf returns the message type that m will be decoded as, or nil if that is unknown.
-func descriptorOf(m any) protoreflect.MessageDescriptor {
+// messageDescriptorOf returns the message type that m will be decoded as, or nil if that is unknown.
+func messageDescriptorOf(m any) protoreflect.MessageDescriptor {
 	switch m := m.(type) {
-	case *RawIncoming:
+	case *RawIncomingMessage:
 		return m.As
 	case proto.Message:
 		return m.ProtoReflect().Descriptor()

@@ -17,31 +17,31 @@ var decompressSlots = make(chan struct{}, runtime.NumCPU())
 // LimitDecompression limits gRPC, in the whole process, to decompressing one message per CPU at a time. Call it from main,
 // before any connection or server exists.
 func LimitDecompression() {
-	encoding.RegisterCompressor(limitedCompressor{encoding.GetCompressor(gzip.Name)})
+	encoding.RegisterCompressor(concurrencyLimitedCompressor{encoding.GetCompressor(gzip.Name)})
 }
 
-// limitedCompressor is a compressor that waits for a slot before it decompresses. Its input is already in memory, so a slow client
+// concurrencyLimitedCompressor is a compressor that waits for a slot before it decompresses. Its input is already in memory, so a slow client
 // cannot hold a slot.
-type limitedCompressor struct{ encoding.Compressor }
+type concurrencyLimitedCompressor struct{ encoding.Compressor }
 
 // Decompress implements encoding.Compressor. gRPC closes the returned reader, which frees the slot.
-func (c limitedCompressor) Decompress(r io.Reader) (io.Reader, error) {
+func (c concurrencyLimitedCompressor) Decompress(r io.Reader) (io.Reader, error) {
 	decompressSlots <- struct{}{}
 	in, err := c.Compressor.Decompress(r)
 	if err != nil {
 		<-decompressSlots
 		return nil, err
 	}
-	return &slotHoldingReader{Reader: in}, nil
+	return &decompressionSlotReader{Reader: in}, nil
 }
 
-type slotHoldingReader struct {
+type decompressionSlotReader struct {
 	io.Reader
 	once sync.Once
 }
 
 // Close implements io.Closer.
-func (t *slotHoldingReader) Close() (err error) {
+func (t *decompressionSlotReader) Close() (err error) {
 	t.once.Do(func() {
 		if c, ok := t.Reader.(io.Closer); ok {
 			err = c.Close()

@@ -37,7 +37,7 @@ func (c *countingCompressor) Decompress(r io.Reader) (io.Reader, error) {
 // At most one message per CPU is decompressed at a time, however many arrive. A failed decompression frees its slot.
 func TestUnpackInTurn(t *testing.T) {
 	c := &countingCompressor{}
-	z := limitedCompressor{c}
+	z := concurrencyLimitedCompressor{c}
 	var all sync.WaitGroup
 	for i := range 200 {
 		all.Go(func() {

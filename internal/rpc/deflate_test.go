@@ -30,7 +30,7 @@ func squeezed(t rapid.TB, data []byte) []byte {
 func TestDeflate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		data := rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "data")
-		got, err := deflate{200}.Do(bytes.NewReader(squeezed(t, data)))
+		got, err := deflateDecompressor{200}.Do(bytes.NewReader(squeezed(t, data)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestDeflate(t *testing.T) {
 	})
 	whole := squeezed(t, bytes.Repeat([]byte("abc"), 50))
 	for cut := range whole {
-		if _, err := (deflate{1000}).Do(bytes.NewReader(whole[:cut])); err == nil {
+		if _, err := (deflateDecompressor{1000}).Do(bytes.NewReader(whole[:cut])); err == nil {
 			t.Fatalf("a message cut off after %d of %d bytes was taken for whole", cut, len(whole))
 		}
 	}
@@ -83,7 +83,7 @@ func FuzzDeflate(f *testing.F) {
 	f.Add(squeezed(f, []byte("abc")))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if out, err := (deflate{1000}).Do(bytes.NewReader(data)); err == nil && len(out) > 1001 {
+		if out, err := (deflateDecompressor{1000}).Do(bytes.NewReader(data)); err == nil && len(out) > 1001 {
 			t.Fatalf("%d bytes came of a message that may have 1000", len(out))
 		}
 	})

@@ -8,11 +8,11 @@
 // its text is in the server's log.
 //
 // Invariant: everything is denied unless it is explicitly allowed. A server without an Authorize function refuses every
-// call, and [Security.CheckPlaintextListen] refuses to listen beyond the machine without certificates or an explicit Insecure.
+// call, and [TransportSecurity.CheckPlaintextListen] refuses to listen beyond the machine without certificates or an explicit Insecure.
 //
 // A certificate lists its holder's roles as URIs in its subject alternative names: tidemill://role/<role>. [RolesFromTLSState]
 // reads them, [Policy] checks them, and a client can require a role of the server that it dials. [MakeCerts] creates
-// such certificates for a private cluster. [Security.CheckOwnCert] reports at startup any problem for which peers would
+// such certificates for a private cluster. [TransportSecurity.CheckOwnCert] reports at startup any problem for which peers would
 // later refuse a certificate.
 //
 // Large messages need not be copied: a [Lent] message is sent directly from its byte fields, and a [Held] message

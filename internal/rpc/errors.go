@@ -174,8 +174,8 @@ func Failed(op string, err error) error {
 	return fmt.Errorf("%s: %w", op, err)
 }
 
-// Unimplemented reports whether err means that the server's release lacks the method.
-func Unimplemented(err error) bool {
+// IsUnimplemented reports whether err means that the server's release lacks the method.
+func IsUnimplemented(err error) bool {
 	e, ok := errors.AsType[*Error](FromStatus(err))
 	return ok && e.Code == codes.Unimplemented
 }

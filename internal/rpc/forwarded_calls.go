@@ -9,8 +9,8 @@ import (
 // relayedKey is the metadata key that marks a call as forwarded by another node.
 const relayedKey = "tidemill-relayed"
 
-// WithForwarded returns a context whose outgoing calls are marked as forwarded.
-func WithForwarded(ctx context.Context) context.Context {
+// WithForwardedFlag returns a context whose outgoing calls are marked as forwarded.
+func WithForwardedFlag(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, relayedKey, "1")
 }
 

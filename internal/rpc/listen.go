@@ -11,7 +11,7 @@ import (
 )
 
 // Listen listens on the TCP address addr, "host:port"; port 0 selects a free port. If isDefault is set and the port is
-// in use, it uses a free port instead. Call Security.CheckPlaintextListen first, and get the actual address from the listener.
+// in use, it uses a free port instead. Call TransportSecurity.CheckPlaintextListen first, and get the actual address from the listener.
 func Listen(addr string, isDefault bool) (net.Listener, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

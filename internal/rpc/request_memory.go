@@ -24,24 +24,24 @@ const (
 	BodyGrace = 10 * time.Second
 )
 
-// Bodies limits the memory that requests use, from their first byte until they are answered. It counts gRPC messages on
+// RequestMemoryLimiter limits the memory that requests use, from their first byte until they are answered. It counts gRPC messages on
 // the connections of Listen, and any bytes reported through Add. gRPC reads a whole message before a handler sees it,
 // and does not expose its length, so the bytes are counted as they arrive on the connection.
-type Bodies struct {
+type RequestMemoryLimiter struct {
 	limit int64
 	held  atomic.Int64
 
 	mu    sync.Mutex
-	conns map[*meteredConn]struct{}
+	conns map[*memoryMeteredConn]struct{}
 }
 
-// NewRequestMemory returns a Bodies that lets requests use the given number of bytes in total.
-func NewRequestMemory(most int64) *Bodies {
-	return &Bodies{limit: most, conns: map[*meteredConn]struct{}{}}
+// NewRequestMemoryLimiter returns a RequestMemoryLimiter that lets requests use the given number of bytes in total.
+func NewRequestMemoryLimiter(most int64) *RequestMemoryLimiter {
+	return &RequestMemoryLimiter{limit: most, conns: map[*memoryMeteredConn]struct{}{}}
 }
 
-// Held returns the number of bytes in use.
-func (b *Bodies) Held() int64 { return b.held.Load() }
+// BytesInUse returns the number of bytes in use.
+func (b *RequestMemoryLimiter) BytesInUse() int64 { return b.held.Load() }
 
 // errOverLimit is the error for a message that exceeds the memory limit, and overLimitStatus is its gRPC status.
 var (
@@ -51,78 +51,82 @@ var (
 
 // Add counts n more bytes, or releases bytes if n is negative. It returns tidemill.ErrUnavailable if the limit is
 // exceeded. The bytes are counted even then, and the caller must release them soon.
-func (b *Bodies) Add(n int64) error {
+func (b *RequestMemoryLimiter) Add(n int64) error {
 	if b.held.Add(n) <= b.limit || n <= 0 {
 		return nil
 	}
-	b.abortSlow()
+	b.abortSlowMessages()
 	if b.held.Load() <= b.limit {
 		return nil
 	}
 	return errOverLimit
 }
 
-// abortSlow aborts the messages that arrive more slowly than BodyRate.
-func (b *Bodies) abortSlow() {
+// abortSlowMessages aborts the messages that arrive more slowly than BodyRate.
+func (b *RequestMemoryLimiter) abortSlowMessages() {
 	b.mu.Lock()
-	all := make([]*meteredConn, 0, len(b.conns))
+	all := make([]*memoryMeteredConn, 0, len(b.conns))
 	for c := range b.conns {
 		all = append(all, c)
 	}
 	b.mu.Unlock()
 	now := time.Now()
 	for _, c := range all {
-		c.abortWaitingCalls(func(r *meteredCall) bool {
+		c.abortWaitingCalls(func(r *memoryMeteredCall) bool {
 			return now.After(r.began.Add(BodyGrace + time.Duration(c.held)*time.Second/BodyRate))
 		})
 	}
 }
 
 // Listen wraps lis so that the bytes received on its connections are counted.
-func (b *Bodies) Listen(lis net.Listener) net.Listener { return &meteredListener{lis, b} }
-
-type meteredListener struct {
-	net.Listener
-	b *Bodies
+func (b *RequestMemoryLimiter) Listen(lis net.Listener) net.Listener {
+	return &memoryMeteredListener{lis, b}
 }
 
-func (l *meteredListener) Accept() (net.Conn, error) {
+type memoryMeteredListener struct {
+	net.Listener
+	b *RequestMemoryLimiter
+}
+
+func (l *memoryMeteredListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	c := &meteredConn{Conn: conn, b: l.b}
+	c := &memoryMeteredConn{Conn: conn, b: l.b}
 	l.b.mu.Lock()
 	l.b.conns[c] = struct{}{}
 	l.b.mu.Unlock()
 	return c, nil
 }
 
-// meteredConn is a connection that counts the received bytes which are not yet part of a complete message.
-type meteredConn struct {
+// memoryMeteredConn is a connection that counts the received bytes which are not yet part of a complete message.
+type memoryMeteredConn struct {
 	net.Conn
-	b *Bodies
+	b *RequestMemoryLimiter
 
 	mu       sync.Mutex
-	readings []*meteredCall // calls that are waiting for a message
-	came     int64          // total bytes received while any call was waiting
-	held     int64          // received bytes not yet attributed to a complete message
+	readings []*memoryMeteredCall // calls that are waiting for a message
+	came     int64                // total bytes received while any call was waiting
+	held     int64                // received bytes not yet attributed to a complete message
 }
 
-// meteredConnAddr is a peer address that links a call to its connection.
-type meteredConnAddr struct {
+// memoryMeteredConnAddr is a peer address that links a call to its connection.
+type memoryMeteredConnAddr struct {
 	net.Addr
-	conn *meteredConn
+	conn *memoryMeteredConn
 }
 
 // Connection returns a value that identifies the connection.
-func (a meteredConnAddr) Connection() any { return a.conn }
+func (a memoryMeteredConnAddr) Connection() any { return a.conn }
 
-// RemoteAddr returns a meteredConnAddr, which gRPC passes to handlers as the peer's address.
-func (c *meteredConn) RemoteAddr() net.Addr { return meteredConnAddr{c.Conn.RemoteAddr(), c} }
+// RemoteAddr returns a memoryMeteredConnAddr, which gRPC passes to handlers as the peer's address.
+func (c *memoryMeteredConn) RemoteAddr() net.Addr {
+	return memoryMeteredConnAddr{c.Conn.RemoteAddr(), c}
+}
 
 // Read implements net.Conn.
-func (c *meteredConn) Read(p []byte) (int, error) {
+func (c *memoryMeteredConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n <= 0 {
 		return n, err
@@ -136,27 +140,27 @@ func (c *meteredConn) Read(p []byte) (int, error) {
 	}
 	c.mu.Unlock()
 	if over {
-		c.b.abortSlow()
+		c.b.abortSlowMessages()
 		if c.b.held.Load() > c.b.limit {
-			c.abortWaitingCalls(func(*meteredCall) bool { return true }) // refuse only the calls on the connection that exceeds the limit
+			c.abortWaitingCalls(func(*memoryMeteredCall) bool { return true }) // refuse only the calls on the connection that exceeds the limit
 		}
 	}
 	return n, err
 }
 
 // Close implements net.Conn.
-func (c *meteredConn) Close() error {
+func (c *memoryMeteredConn) Close() error {
 	c.b.mu.Lock()
 	delete(c.b.conns, c)
 	c.b.mu.Unlock()
 	c.mu.Lock()
-	c.release(c.held)
+	c.releaseBytes(c.held)
 	c.mu.Unlock()
 	return c.Conn.Close()
 }
 
-// release subtracts n bytes from the counts. The caller holds mu.
-func (c *meteredConn) release(n int64) {
+// releaseBytes subtracts n bytes from the counts. The caller holds mu.
+func (c *memoryMeteredConn) releaseBytes(n int64) {
 	c.held -= n
 	c.b.held.Add(-n)
 }
@@ -164,10 +168,10 @@ func (c *meteredConn) release(n int64) {
 // abortWaitingCalls aborts each call that is waiting for a message and for which f returns true. The bytes of the aborted calls are
 // removed from the connection's count before the client sees the refusal, so that they do not cause its next call to be
 // refused too.
-func (c *meteredConn) abortWaitingCalls(f func(*meteredCall) bool) {
+func (c *memoryMeteredConn) abortWaitingCalls(f func(*memoryMeteredCall) bool) {
 	c.mu.Lock()
-	var cut []*meteredCall
-	c.readings = slices.DeleteFunc(c.readings, func(r *meteredCall) bool {
+	var cut []*memoryMeteredCall
+	c.readings = slices.DeleteFunc(c.readings, func(r *memoryMeteredCall) bool {
 		if !f(r) {
 			return false
 		}
@@ -184,51 +188,51 @@ func (c *meteredConn) abortWaitingCalls(f func(*meteredCall) bool) {
 	}
 }
 
-// statusWriter is the part of gRPC's transport stream that ends a call. Handlers find that stream in their context.
-type statusWriter interface{ WriteStatus(*status.Status) error }
+// grpcStatusWriter is the part of gRPC's transport stream that ends a call. Handlers find that stream in their context.
+type grpcStatusWriter interface{ WriteStatus(*status.Status) error }
 
-// A meteredCall holds the state of one gRPC call whose incoming messages count against the memory limit.
-type meteredCall struct {
-	call statusWriter
-	conn *meteredConn
+// A memoryMeteredCall holds the state of one gRPC call whose incoming messages count against the memory limit.
+type memoryMeteredCall struct {
+	call grpcStatusWriter
+	conn *memoryMeteredConn
 	cut  atomic.Bool
 
 	// These fields describe the message that is being received.
 	began time.Time
 	from  int64 // the connection's count of received bytes when the wait for the message began
 	left  int64 // bytes of an aborted message that stay in memory until the handler notices the abort
-	in    meteredMessage
+	in    memoryMeteredMessage
 }
 
-// newMeteredCall returns a new reading for the call in ctx, or nil if the call's connection does not come from Listen.
-func newMeteredCall(ctx context.Context) *meteredCall {
+// newMemoryMeteredCall returns a new reading for the call in ctx, or nil if the call's connection does not come from Listen.
+func newMemoryMeteredCall(ctx context.Context) *memoryMeteredCall {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return nil
 	}
-	addr, ok := p.Addr.(meteredConnAddr)
+	addr, ok := p.Addr.(memoryMeteredConnAddr)
 	if !ok {
 		return nil
 	}
-	call, ok := grpc.ServerTransportStreamFromContext(ctx).(statusWriter)
+	call, ok := grpc.ServerTransportStreamFromContext(ctx).(grpcStatusWriter)
 	if !ok {
 		return nil
 	}
-	return &meteredCall{call: call, conn: addr.conn}
+	return &memoryMeteredCall{call: call, conn: addr.conn}
 }
 
-// meteredMessage is a wrapper around a message that is being received. It records the message's wire size, and reserves the
+// memoryMeteredMessage is a wrapper around a message that is being received. It records the message's wire size, and reserves the
 // extra memory for decoding before the message is decoded.
-type meteredMessage struct {
+type memoryMeteredMessage struct {
 	message any
 	bytes   int64
-	all     *Bodies
+	all     *RequestMemoryLimiter
 	grown   int64
 	refused error // set if the message was refused instead of decoded
 }
 
 // reserveBytes counts n more bytes, and reports whether they fit within the limit.
-func (s *meteredMessage) reserveBytes(n int64) bool {
+func (s *memoryMeteredMessage) reserveBytes(n int64) bool {
 	if s.bytes+n > s.all.limit {
 		s.refused = tidemill.Invalid("when decoded the message takes about %d MiB, more than all requests may have", "send smaller batches, and tensors as bytes", (s.bytes+n)>>20)
 		return false
@@ -240,10 +244,10 @@ func (s *meteredMessage) reserveBytes(n int64) bool {
 
 // receive reads a message with f. It returns the number of bytes that the caller must release once the call is
 // answered.
-func (r *meteredCall) receive(m any, f func(any) error) (held int64, err error) {
+func (r *memoryMeteredCall) receive(m any, f func(any) error) (held int64, err error) {
 	c := r.conn
 	c.mu.Lock()
-	r.began, r.from, r.in = time.Now(), c.came, meteredMessage{message: m, all: c.b}
+	r.began, r.from, r.in = time.Now(), c.came, memoryMeteredMessage{message: m, all: c.b}
 	c.readings = append(c.readings, r)
 	c.mu.Unlock()
 	err = f(&r.in)
@@ -252,9 +256,9 @@ func (r *meteredCall) receive(m any, f func(any) error) (held int64, err error) 
 		c.readings = slices.Delete(c.readings, at, at+1)
 	}
 	if len(c.readings) == 0 {
-		c.release(c.held) // this also releases the bytes of aborted calls
+		c.releaseBytes(c.held) // this also releases the bytes of aborted calls
 	} else if r.left == 0 {
-		c.release(min(c.held, r.in.bytes, c.came-r.from))
+		c.releaseBytes(min(c.held, r.in.bytes, c.came-r.from))
 	}
 	c.b.held.Add(-r.left)
 	r.left = 0
@@ -263,7 +267,7 @@ func (r *meteredCall) receive(m any, f func(any) error) (held int64, err error) 
 	if err == nil {
 		err = ToStatus(r.in.refused)
 	}
-	r.in = meteredMessage{}
+	r.in = memoryMeteredMessage{}
 	if r.cut.Load() {
 		err = overLimitStatus.Err()
 	}
@@ -278,14 +282,14 @@ func (r *meteredCall) receive(m any, f func(any) error) (held int64, err error) 
 	return size + grown, nil
 }
 
-// MeteredService returns a copy of a service description whose messages are counted on connections from Bodies.Listen.
-func MeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
+// MemoryMeteredService returns a copy of a service description whose messages are counted on connections from RequestMemoryLimiter.Listen.
+func MemoryMeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 	out := *d
 	out.Methods = slices.Clone(d.Methods)
 	for i := range out.Methods {
 		handle := d.Methods[i].Handler
 		out.Methods[i].Handler = func(srv any, ctx context.Context, dec func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-			r := newMeteredCall(ctx)
+			r := newMemoryMeteredCall(ctx)
 			if r == nil {
 				return handle(srv, ctx, dec, interceptor)
 			}
@@ -301,11 +305,11 @@ func MeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 	for i := range out.Streams {
 		handle := d.Streams[i].Handler
 		out.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
-			r := newMeteredCall(stream.Context())
+			r := newMemoryMeteredCall(stream.Context())
 			if r == nil {
 				return handle(srv, stream)
 			}
-			s := &meteredStream{ServerStream: stream, r: r}
+			s := &memoryMeteredStream{ServerStream: stream, r: r}
 			defer func() { r.conn.b.held.Add(-s.held) }()
 			return handle(srv, s)
 		}
@@ -313,14 +317,14 @@ func MeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &out
 }
 
-// meteredStream counts a stream's most recent message, and releases it when the next one is requested.
-type meteredStream struct {
+// memoryMeteredStream counts a stream's most recent message, and releases it when the next one is requested.
+type memoryMeteredStream struct {
 	grpc.ServerStream
-	r    *meteredCall
+	r    *memoryMeteredCall
 	held int64
 }
 
-func (s *meteredStream) RecvMsg(m any) (err error) {
+func (s *memoryMeteredStream) RecvMsg(m any) (err error) {
 	s.r.conn.b.held.Add(-s.held)
 	s.held, err = s.r.receive(m, s.ServerStream.RecvMsg)
 	return err

@@ -22,11 +22,11 @@ func (a *fakeCall) WriteStatus(s *status.Status) error {
 
 // A stalled message keeps its memory until another request needs it, and is then aborted.
 func TestStalledMessagesGiveWay(t *testing.T) {
-	b := NewRequestMemory(1 << 20)
-	c := &meteredConn{b: b}
+	b := NewRequestMemoryLimiter(1 << 20)
+	c := &memoryMeteredConn{b: b}
 	b.conns[c] = struct{}{}
 	call := &fakeCall{with: make(chan *status.Status, 1)}
-	r := &meteredCall{call: call, conn: c}
+	r := &memoryMeteredCall{call: call, conn: c}
 	awaited, ended := make(chan struct{}), make(chan error)
 	go func() {
 		_, err := r.receive(nil, func(any) error {
@@ -53,8 +53,8 @@ func TestStalledMessagesGiveWay(t *testing.T) {
 	if err := <-ended; status.Code(err) != codes.Unavailable {
 		t.Errorf("the message ends with %v", err)
 	}
-	if err := b.Add(1 << 19); err != nil || b.Held() != 2+1<<19 {
-		t.Errorf("afterwards: %v, %d bytes held", err, b.Held())
+	if err := b.Add(1 << 19); err != nil || b.BytesInUse() != 2+1<<19 {
+		t.Errorf("afterwards: %v, %d bytes held", err, b.BytesInUse())
 	}
 }
 
@@ -66,18 +66,20 @@ func (endless) Read(p []byte) (int, error) { return len(p), nil }
 // A client may make its next call as soon as it receives a refusal, before the refused call's handler has run again.
 // The new call must not be refused for the old call's bytes.
 func TestTheCallAfterARefusalIsNotRefusedForIt(t *testing.T) {
-	b := NewRequestMemory(1 << 20)
-	c := &meteredConn{Conn: endless{}, b: b}
+	b := NewRequestMemoryLimiter(1 << 20)
+	c := &memoryMeteredConn{Conn: endless{}, b: b}
 	b.conns[c] = struct{}{}
 	come := func(n int) {
 		if _, err := c.Read(make([]byte, n)); err != nil {
 			t.Error(err)
 		}
 	}
-	call := func() *meteredCall { return &meteredCall{call: &fakeCall{with: make(chan *status.Status, 1)}, conn: c} }
+	call := func() *memoryMeteredCall {
+		return &memoryMeteredCall{call: &fakeCall{with: make(chan *status.Status, 1)}, conn: c}
+	}
 	_, err := call().receive(nil, func(any) error {
 		come(2 << 20)
-		if held := b.Held(); held != 2<<20 {
+		if held := b.BytesInUse(); held != 2<<20 {
 			t.Errorf("%d bytes are counted while the refused call still has 2 MiB", held)
 		}
 		if _, err := call().receive(nil, func(any) error { come(100); return nil }); err != nil {
@@ -85,7 +87,7 @@ func TestTheCallAfterARefusalIsNotRefusedForIt(t *testing.T) {
 		}
 		return nil
 	})
-	if status.Code(err) != codes.Unavailable || b.Held() != 0 {
-		t.Errorf("the large call ends with %v, and %d bytes are held", err, b.Held())
+	if status.Code(err) != codes.Unavailable || b.BytesInUse() != 0 {
+		t.Errorf("the large call ends with %v, and %d bytes are held", err, b.BytesInUse())
 	}
 }

@@ -54,8 +54,8 @@ func rightsFilteredHandler(handler grpc.UnaryHandler, limit Limit) grpc.UnaryHan
 	}
 }
 
-// PeerTLS returns the TLS state of the call's connection, or nil for plain text.
-func PeerTLS(ctx context.Context) *tls.ConnectionState {
+// PeerTLSState returns the TLS state of the call's connection, or nil for plain text.
+func PeerTLSState(ctx context.Context) *tls.ConnectionState {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
 			return &info.State

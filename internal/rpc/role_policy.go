@@ -43,7 +43,7 @@ func (p RolePolicy) Check(ctx context.Context, what string, allowed []string) er
 	if !secure && p.Plain {
 		return nil
 	}
-	return checkRoles(what, allowed, roles)
+	return requireAllowedRole(what, allowed, roles)
 }
 
 // CheckTLS is like Check, for a connection outside gRPC. state is nil for plain text.
@@ -54,12 +54,12 @@ func (p RolePolicy) CheckTLS(state *tls.ConnectionState, what string, allowed []
 	case state == nil && p.Plain:
 		return nil
 	case state == nil:
-		return checkRoles(what, allowed, nil)
+		return requireAllowedRole(what, allowed, nil)
 	}
-	return checkRoles(what, allowed, RolesFromTLSState(*state))
+	return requireAllowedRole(what, allowed, RolesFromTLSState(*state))
 }
 
-func checkRoles(what string, allowed, roles []string) error {
+func requireAllowedRole(what string, allowed, roles []string) error {
 	for _, r := range roles {
 		if slices.Contains(allowed, r) {
 			return nil
@@ -75,7 +75,7 @@ func checkRoles(what string, allowed, roles []string) error {
 
 // peerRoles returns the roles in the verified certificate of the call's peer, and reports whether the connection uses TLS.
 func peerRoles(ctx context.Context) (roles []string, secure bool) {
-	state := PeerTLS(ctx)
+	state := PeerTLSState(ctx)
 	if state == nil {
 		return nil, false
 	}

@@ -47,7 +47,7 @@ type FinishedCall struct {
 
 // ServerConfig configures a server.
 type ServerConfig struct {
-	// Credentials come from Security.ServerCredentials. Nil means plain text.
+	// Credentials come from TransportSecurity.ServerCredentials. Nil means plain text.
 	Credentials credentials.TransportCredentials
 	// Authorize is called before each call, with the peer in ctx and the full method name ("/package.Service/Method").
 	// If it is nil, all calls are refused. It is usually RolePolicy.Authorize.
@@ -109,7 +109,7 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 		experimental.BufferPool(bufferPool), // a server's default pool is not affected by EnableBufferReuse
 		grpc.ForceServerCodecV2(newCodec()),
 		//nolint:staticcheck // the replacement for this deprecated option is process-wide and needs an init function
-		grpc.RPCDecompressor(deflate{cfg.MaxMessage}),
+		grpc.RPCDecompressor(deflateDecompressor{cfg.MaxMessage}),
 	}
 	if cfg.Protocols.Known() {
 		opts = append(opts, grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow))

@@ -20,9 +20,9 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// Security holds a process's own certificate and the authorities that it trusts, as PEM files that are reloaded when
+// TransportSecurity holds a process's own certificate and the authorities that it trusts, as PEM files that are reloaded when
 // they change. The zero value means plain text, which is allowed only on loopback.
-type Security struct {
+type TransportSecurity struct {
 	Cert string // file with this process's certificate and its intermediates; it determines the process's roles
 	Key  string // file with the certificate's private key
 	CA   string // file with the trusted certificate authorities
@@ -45,10 +45,10 @@ const (
 )
 
 // TLS reports whether any certificate is configured.
-func (s Security) TLS() bool { return s.Cert != "" || s.Key != "" || s.CA != "" }
+func (s TransportSecurity) TLS() bool { return s.Cert != "" || s.Key != "" || s.CA != "" }
 
 // Validate rejects contradictory settings. It does not read the files.
-func (s Security) Validate() error {
+func (s TransportSecurity) Validate() error {
 	switch {
 	case (s.Cert == "") != (s.Key == ""):
 		return tidemill.Invalid("a certificate and its key come together, and one is missing", "give both --tls-cert and --tls-key")
@@ -60,21 +60,21 @@ func (s Security) Validate() error {
 
 // CheckPlaintextListen returns an error if listening on addr, "host:port", would let other machines connect in plain text,
 // unless Insecure is set.
-func (s Security) CheckPlaintextListen(addr string) error {
+func (s TransportSecurity) CheckPlaintextListen(addr string) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return tidemill.Invalid("%.80q is not an address to listen on", "give HOST:PORT, or :0 for any free port", addr)
 	}
-	if s.Cert != "" || s.Insecure || Loopback(host) {
+	if s.Cert != "" || s.Insecure || IsLoopbackHost(host) {
 		return nil
 	}
 	return tidemill.Invalid("%s would be reachable from other machines in plain text",
 		"give --tls-cert, --tls-key and --tls-ca, listen on 127.0.0.1, or accept it with --insecure", addr)
 }
 
-// Loopback reports whether host, a name or an IP address, is reachable only from this machine. An empty host means all
+// IsLoopbackHost reports whether host, a name or an IP address, is reachable only from this machine. An empty host means all
 // interfaces.
-func Loopback(host string) bool {
+func IsLoopbackHost(host string) bool {
 	if host == "localhost" {
 		return true
 	}
@@ -83,7 +83,7 @@ func Loopback(host string) bool {
 }
 
 // ServerTLS returns a TLS server configuration, or nil if there is no certificate. It requires TLS 1.3 or later.
-func (s Security) ServerTLS(clients ClientCertPolicy) (*tls.Config, error) {
+func (s TransportSecurity) ServerTLS(clients ClientCertPolicy) (*tls.Config, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func (s Security) ServerTLS(clients ClientCertPolicy) (*tls.Config, error) {
 // ClientTLS returns a function that builds a TLS client configuration from the current files for each new connection.
 // It returns nil if no files are configured. Without a CA, the client trusts the system's authorities. If roles are
 // given, the server's certificate must have one of them.
-func (s Security) ClientTLS(roles ...string) (func() (*tls.Config, error), error) {
+func (s TransportSecurity) ClientTLS(roles ...string) (func() (*tls.Config, error), error) {
 	if err := s.Validate(); err != nil || !s.TLS() {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (s Security) ClientTLS(roles ...string) (func() (*tls.Config, error), error
 
 // ServerCredentials returns the credentials for NewServer, which are plain text if there is no certificate. Failed
 // handshakes are logged, at most once a minute per reason.
-func (s Security) ServerCredentials(clients ClientCertPolicy) (credentials.TransportCredentials, error) {
+func (s TransportSecurity) ServerCredentials(clients ClientCertPolicy) (credentials.TransportCredentials, error) {
 	cfg, err := s.ServerTLS(clients)
 	if err != nil {
 		return nil, err
@@ -168,7 +168,7 @@ func (s Security) ServerCredentials(clients ClientCertPolicy) (credentials.Trans
 
 // ClientCredentials returns the credentials for Dial, which are plain text if no files are configured. Each connection
 // uses the current files. If roles are given, the server's certificate must have one of them.
-func (s Security) ClientCredentials(roles ...string) (credentials.TransportCredentials, error) {
+func (s TransportSecurity) ClientCredentials(roles ...string) (credentials.TransportCredentials, error) {
 	config, err := s.ClientTLS(roles...)
 	if err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (f *reloadingCredentials) ClientHandshake(ctx context.Context, authority st
 	}
 	c, info, err := credentials.NewTLS(cfg).ClientHandshake(ctx, authority, conn)
 	if err != nil {
-		return nil, nil, ExplainTLS(err)
+		return nil, nil, ExplainTLSError(err)
 	}
 	return &tlsErrorExplainingConn{c}, info, nil
 }
@@ -207,7 +207,7 @@ type tlsErrorExplainingConn struct{ net.Conn }
 
 func (e *tlsErrorExplainingConn) Read(b []byte) (int, error) {
 	n, err := e.Conn.Read(b)
-	return n, ExplainTLS(err)
+	return n, ExplainTLSError(err)
 }
 
 func (e *tlsErrorExplainingConn) Write(b []byte) (int, error) {
@@ -219,12 +219,12 @@ func (e *tlsErrorExplainingConn) Write(b []byte) (int, error) {
 	var one [1]byte
 	if derr := e.SetReadDeadline(time.Now().Add(time.Second)); derr == nil {
 		if _, rerr := e.Conn.Read(one[:]); rerr != nil {
-			if alert := ExplainTLS(rerr); alert != rerr {
+			if alert := ExplainTLSError(rerr); alert != rerr {
 				return n, alert
 			}
 		}
 	}
-	return n, ExplainTLS(err)
+	return n, ExplainTLSError(err)
 }
 
 func (f *reloadingCredentials) Clone() credentials.TransportCredentials {
@@ -270,22 +270,22 @@ func formatRoles(roles []string) string {
 // certLoader loads the certificate files, and reloads them when their modification times or sizes change. It checks at most
 // once a second.
 type certLoader struct {
-	sec Security
+	sec TransportSecurity
 
 	mu        sync.Mutex
 	checkedAt time.Time
-	stamps    [3]fileStamp
+	stamps    [3]modTimeAndSize
 	current   *loadedCerts
 }
 
-type fileStamp struct {
+type modTimeAndSize struct {
 	mod  time.Time
 	size int64
 }
 
 const checkEvery = time.Second
 
-func newCertLoader(s Security) *certLoader {
+func newCertLoader(s TransportSecurity) *certLoader {
 	if s.Logger == nil {
 		s.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -299,7 +299,7 @@ func (f *certLoader) currentCerts() (*loadedCerts, error) {
 		return f.current, nil
 	}
 	f.checkedAt = time.Now()
-	stamps, changed := f.stat()
+	stamps, changed := f.statFiles()
 	if f.current != nil && !changed {
 		return f.current, nil
 	}
@@ -322,13 +322,13 @@ func (f *certLoader) currentCerts() (*loadedCerts, error) {
 	return f.current, nil
 }
 
-func (f *certLoader) stat() (stamps [3]fileStamp, changed bool) {
+func (f *certLoader) statFiles() (stamps [3]modTimeAndSize, changed bool) {
 	for i, name := range []string{f.sec.Cert, f.sec.Key, f.sec.CA} {
 		if name == "" {
 			continue
 		}
 		if fi, err := os.Stat(name); err == nil {
-			stamps[i] = fileStamp{fi.ModTime(), fi.Size()}
+			stamps[i] = modTimeAndSize{fi.ModTime(), fi.Size()}
 		}
 	}
 	return stamps, stamps != f.stamps
@@ -339,14 +339,14 @@ func (f *certLoader) read() (*loadedCerts, error) {
 	if f.sec.Cert != "" {
 		cert, err := tls.LoadX509KeyPair(f.sec.Cert, f.sec.Key)
 		if err != nil {
-			return nil, fmt.Errorf("the certificate and key of --tls-cert and --tls-key cannot be used: %w: %w", tidemill.ErrInvalid, patherr.Cause(err))
+			return nil, fmt.Errorf("the certificate and key of --tls-cert and --tls-key cannot be used: %w: %w", tidemill.ErrInvalid, patherr.WithoutPath(err))
 		}
 		m.cert = &cert
 	}
 	if f.sec.CA != "" {
 		pem, err := os.ReadFile(f.sec.CA)
 		if err != nil {
-			return nil, fmt.Errorf("the CA of --tls-ca cannot be read: %w: %w", tidemill.ErrInvalid, patherr.Cause(err))
+			return nil, fmt.Errorf("the CA of --tls-ca cannot be read: %w: %w", tidemill.ErrInvalid, patherr.WithoutPath(err))
 		}
 		m.pool = x509.NewCertPool()
 		if !m.pool.AppendCertsFromPEM(pem) {

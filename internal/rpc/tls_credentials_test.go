@@ -26,11 +26,11 @@ func devCA(t *testing.T) string {
 	return dir
 }
 
-func certs(dir, name string) Security {
-	return Security{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem"), CA: filepath.Join(dir, "ca.pem")}
+func certs(dir, name string) TransportSecurity {
+	return TransportSecurity{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem"), CA: filepath.Join(dir, "ca.pem")}
 }
 
-func clientCreds(t *testing.T, s Security) ClientConfig {
+func clientCreds(t *testing.T, s TransportSecurity) ClientConfig {
 	t.Helper()
 	c, err := s.ClientCredentials()
 	if err != nil {
@@ -39,7 +39,7 @@ func clientCreds(t *testing.T, s Security) ClientConfig {
 	return ClientConfig{Credentials: c}
 }
 
-func serverCreds(t *testing.T, s Security, clients ClientCertPolicy) credentials.TransportCredentials {
+func serverCreds(t *testing.T, s TransportSecurity, clients ClientCertPolicy) credentials.TransportCredentials {
 	t.Helper()
 	c, err := s.ServerCredentials(clients)
 	if err != nil {
@@ -59,7 +59,7 @@ func TestMutualTLS(t *testing.T) {
 	open, _, _ := run(t, service, ServerConfig{Authorize: policy.Authorize, Credentials: serverCreds(t, certs(dir, "serving"), AcceptClientCerts)})
 	for name, c := range map[string]struct {
 		addr string
-		sec  Security
+		sec  TransportSecurity
 		want error
 		text string
 	}{
@@ -67,12 +67,12 @@ func TestMutualTLS(t *testing.T) {
 		"node":              {addr, certs(dir, NodeCert), tidemill.ErrNotReady, "peer of [stream worker ps trainer serving store]"},
 		"wrong role":        {addr, certs(dir, "client"), tidemill.ErrDenied, "certificate for one of the roles worker, trainer, and the caller's is for client"},
 		"other authority":   {addr, certs(other, "worker"), tidemill.ErrUnavailable, ""},
-		"believes another":  {addr, Security{Cert: certs(dir, "worker").Cert, Key: certs(dir, "worker").Key, CA: certs(other, "ca").CA}, tidemill.ErrUnavailable, ""},
-		"no certificate":    {addr, Security{CA: certs(dir, "ca").CA}, tidemill.ErrUnavailable, ""},
-		"plain":             {addr, Security{}, tidemill.ErrUnavailable, ""},
+		"believes another":  {addr, TransportSecurity{Cert: certs(dir, "worker").Cert, Key: certs(dir, "worker").Key, CA: certs(other, "ca").CA}, tidemill.ErrUnavailable, ""},
+		"no certificate":    {addr, TransportSecurity{CA: certs(dir, "ca").CA}, tidemill.ErrUnavailable, ""},
+		"plain":             {addr, TransportSecurity{}, tidemill.ErrUnavailable, ""},
 		"open, worker":      {open, certs(dir, "worker"), tidemill.ErrNotReady, "peer of [worker]"},
-		"open, none":        {open, Security{CA: certs(dir, "ca").CA}, tidemill.ErrDenied, "the caller shows none"},
-		"open, other's":     {open, Security{Cert: certs(other, "worker").Cert, Key: certs(other, "worker").Key, CA: certs(dir, "ca").CA}, tidemill.ErrUnavailable, ""},
+		"open, none":        {open, TransportSecurity{CA: certs(dir, "ca").CA}, tidemill.ErrDenied, "the caller shows none"},
+		"open, other's":     {open, TransportSecurity{Cert: certs(other, "worker").Cert, Key: certs(other, "worker").Key, CA: certs(dir, "ca").CA}, tidemill.ErrUnavailable, ""},
 		"a client as a ps?": {runAs(t, service, dir, "client"), certs(dir, "worker"), tidemill.ErrUnavailable, ""},
 	} {
 		err := callCheck(dial(t, c.addr, clientCreds(t, c.sec)), "")
@@ -192,21 +192,21 @@ func TestSecurityRefusals(t *testing.T) {
 	notPEM := good
 	notPEM.CA = filepath.Join(dir, "ps-key.pem")
 	for name, c := range map[string]struct {
-		sec            Security
+		sec            TransportSecurity
 		server, client bool // whether the settings are valid for a server, and for a client
 	}{
-		"plain":        {Security{}, true, true},
-		"insecure":     {Security{Insecure: true}, true, true},
+		"plain":        {TransportSecurity{}, true, true},
+		"insecure":     {TransportSecurity{Insecure: true}, true, true},
 		"all":          {good, true, true},
-		"both":         {Security{Cert: good.Cert, Key: good.Key, CA: good.CA, Insecure: true}, false, false},
-		"no key":       {Security{Cert: good.Cert, CA: good.CA}, false, false},
-		"no CA":        {Security{Cert: good.Cert, Key: good.Key}, false, true},
-		"only a CA":    {Security{CA: good.CA}, false, true},
+		"both":         {TransportSecurity{Cert: good.Cert, Key: good.Key, CA: good.CA, Insecure: true}, false, false},
+		"no key":       {TransportSecurity{Cert: good.Cert, CA: good.CA}, false, false},
+		"no CA":        {TransportSecurity{Cert: good.Cert, Key: good.Key}, false, true},
+		"only a CA":    {TransportSecurity{CA: good.CA}, false, true},
 		"missing":      {missing, false, false},
 		"not a CA":     {notPEM, false, false},
-		"swapped":      {Security{Cert: good.Key, Key: good.Cert, CA: good.CA}, false, false},
-		"another's":    {Security{Cert: good.Cert, Key: certs(dir, "worker").Key, CA: good.CA}, false, false},
-		"key, no cert": {Security{Key: good.Key, CA: good.CA}, false, false},
+		"swapped":      {TransportSecurity{Cert: good.Key, Key: good.Cert, CA: good.CA}, false, false},
+		"another's":    {TransportSecurity{Cert: good.Cert, Key: certs(dir, "worker").Key, CA: good.CA}, false, false},
+		"key, no cert": {TransportSecurity{Key: good.Key, CA: good.CA}, false, false},
 	} {
 		if _, err := c.sec.ServerCredentials(RequireClientCerts); (err == nil) != c.server || err != nil && !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%s, server: %v", name, err)
@@ -244,12 +244,12 @@ func TestDefaultCerts(t *testing.T) {
 }
 
 func TestCheckListen(t *testing.T) {
-	tls := Security{Cert: "a", Key: "b", CA: "c"}
+	tls := TransportSecurity{Cert: "a", Key: "b", CA: "c"}
 	for addr, local := range map[string]bool{
 		"127.0.0.1:8500": true, "localhost:0": true, "[::1]:80": true, "127.8.8.8:1": true,
 		":8500": false, "0.0.0.0:8500": false, "[::]:8500": false, "10.0.0.1:8500": false, "example.org:1": false,
 	} {
-		if err := (Security{}).CheckPlaintextListen(addr); (err == nil) != local {
+		if err := (TransportSecurity{}).CheckPlaintextListen(addr); (err == nil) != local {
 			t.Errorf("plain on %s: %v", addr, err)
 		} else if err != nil && (!errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "--insecure")) {
 			t.Errorf("plain on %s: %v has no remedy", addr, err)
@@ -257,7 +257,7 @@ func TestCheckListen(t *testing.T) {
 		if err := tls.CheckPlaintextListen(addr); err != nil {
 			t.Errorf("TLS on %s: %v", addr, err)
 		}
-		if err := (Security{Insecure: true}).CheckPlaintextListen(addr); err != nil {
+		if err := (TransportSecurity{Insecure: true}).CheckPlaintextListen(addr); err != nil {
 			t.Errorf("insecure on %s: %v", addr, err)
 		}
 	}
@@ -265,7 +265,7 @@ func TestCheckListen(t *testing.T) {
 		t.Error(err)
 	}
 	// A CA without a certificate does not make a server use TLS.
-	if err := (Security{CA: "c"}).CheckPlaintextListen(":1"); !errors.Is(err, tidemill.ErrInvalid) {
+	if err := (TransportSecurity{CA: "c"}).CheckPlaintextListen(":1"); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Error(err)
 	}
 }

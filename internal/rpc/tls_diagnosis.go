@@ -27,7 +27,7 @@ type CertInfo struct {
 }
 
 // ReadOwnCert reads this process's certificate. It returns false if none is configured.
-func (s Security) ReadOwnCert() (CertInfo, bool, error) {
+func (s TransportSecurity) ReadOwnCert() (CertInfo, bool, error) {
 	if err := s.Validate(); err != nil || s.Cert == "" {
 		return CertInfo{}, false, err
 	}
@@ -46,7 +46,7 @@ func (s Security) ReadOwnCert() (CertInfo, bool, error) {
 // CheckOwnCert reads the files and returns an error if peers would refuse the certificate at time now. That is the case if
 // it has expired or is not valid yet, is not signed by an authority in --tls-ca, or lacks one of the given hosts or
 // roles. hosts and roles may be empty; a client needs neither.
-func (s Security) CheckOwnCert(now time.Time, hosts, roles []string) error {
+func (s TransportSecurity) CheckOwnCert(now time.Time, hosts, roles []string) error {
 	if err := s.Validate(); err != nil || s.Cert == "" {
 		return err
 	}
@@ -112,9 +112,9 @@ func (m *loadedCerts) checkValidity(now time.Time) error {
 	return nil
 }
 
-// ExplainTLS rewrites a TLS handshake error as a readable message without addresses. It returns other errors and nil
+// ExplainTLSError rewrites a TLS handshake error as a readable message without addresses. It returns other errors and nil
 // unchanged.
-func ExplainTLS(err error) error {
+func ExplainTLSError(err error) error {
 	if err == nil {
 		return nil
 	}

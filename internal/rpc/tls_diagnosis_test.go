@@ -20,7 +20,7 @@ import (
 
 // issued creates a certificate that is signed by the certificate authority in dir. It is valid for one day from the
 // given time.
-func issued(t *testing.T, dir, name string, from time.Time, hosts []string, roles ...string) Security {
+func issued(t *testing.T, dir, name string, from time.Time, hosts []string, roles ...string) TransportSecurity {
 	t.Helper()
 	_, err := MakeCerts(CertConfig{Dir: dir, Name: name, Roles: roles, Hosts: hosts, Life: 24 * time.Hour, Now: func() time.Time { return from }})
 	if err != nil {
@@ -40,15 +40,15 @@ func TestCheckOwn(t *testing.T) {
 	bundle := certs(dir, "ps")
 	bundle.CA = both
 	for name, c := range map[string]struct {
-		sec   Security
+		sec   TransportSecurity
 		hosts []string
 		roles []string
 		text  string // expected error text; "" if the certificate is accepted
 	}{
-		"plain":         {Security{}, []string{"x"}, []string{"ps"}, ""},
+		"plain":         {TransportSecurity{}, []string{"x"}, []string{"ps"}, ""},
 		"good":          {certs(dir, "ps"), []string{"ps1.example", "10.0.0.9", "127.0.0.1"}, []string{"ps"}, ""},
 		"in a bundle":   {bundle, nil, []string{"ps"}, ""},
-		"a node":        {certs(dir, NodeCert), []string{"::1"}, NodeRoles(), ""},
+		"a node":        {certs(dir, NodeCert), []string{"::1"}, AllNodeRoles(), ""},
 		"expired":       {issued(t, dir, "old", now.Add(-48*time.Hour), nil, "ps"), nil, nil, "expired on " + formatTime(now.Add(-24 * time.Hour))[:10]},
 		"not yet valid": {issued(t, dir, "early", now.Add(48*time.Hour), nil, "ps"), nil, nil, "not valid before"},
 		"wrong CA":      {wrongCA, nil, nil, "was not signed by an authority of --tls-ca"},
@@ -111,7 +111,7 @@ func TestHandshakesExplained(t *testing.T) {
 	dir, other := devCA(t), devCA(t)
 	now := time.Now()
 	ok := &probe{check: func(context.Context, string) error { return nil }}
-	serve := func(sec Security) (string, *safeBuffer) {
+	serve := func(sec TransportSecurity) (string, *safeBuffer) {
 		log := &safeBuffer{}
 		sec.Logger = slog.New(slog.NewTextHandler(log, nil))
 		addr, _, _ := run(t, ok, ServerConfig{Authorize: anyone, Credentials: serverCreds(t, sec, RequireClientCerts)})
@@ -129,14 +129,14 @@ func TestHandshakesExplained(t *testing.T) {
 	elsewhere, _ := serve(issued(t, other, "far", now, nil, "ps"))
 	for name, c := range map[string]struct {
 		addr         string
-		client       Security
+		client       TransportSecurity
 		roles        []string
 		caller, said string
 	}{
 		"expired client":   {good, old, nil, "certificate shown to it has expired or is not valid yet", "certificate expired on"},
 		"early client":     {good, early, nil, "certificate shown to it has expired or is not valid yet", "not valid before"},
 		"foreign client":   {good, foreigner, nil, "does not trust the authority of the certificate shown", "signed by an authority that is not among"},
-		"no certificate":   {good, Security{CA: certs(dir, "ca").CA}, nil, "asks for a certificate", "didn't provide a certificate"},
+		"no certificate":   {good, TransportSecurity{CA: certs(dir, "ca").CA}, nil, "asks for a certificate", "didn't provide a certificate"},
 		"expired server":   {expired, certs(dir, "worker"), nil, "other side's certificate expired on", ""},
 		"early server":     {notYet, certs(dir, "worker"), nil, "other side's certificate is not valid before", ""},
 		"foreign server":   {elsewhere, certs(dir, "worker"), nil, "signed by an authority that is not among", ""},
@@ -202,7 +202,7 @@ func TestCARotation(t *testing.T) {
 		put(name+"-key.pem", certs(first, name).Key)
 		put(name+"-ca.pem", certs(first, "ca").CA)
 	}
-	sec := func(name string) Security {
+	sec := func(name string) TransportSecurity {
 		s := certs(live, name)
 		s.CA = filepath.Join(live, name+"-ca.pem")
 		return s

@@ -41,9 +41,9 @@ type child struct {
 	sets  map[uint64][][]float32
 }
 
-// ServeParent answers requests on every lane (a socket to the parent process) until the parent has closed all of them. It
+// ServeParentRequests answers requests on every lane (a socket to the parent process) until the parent has closed all of them. It
 // returns the errors of lanes that ended for any other reason.
-func ServeParent(lanes []io.ReadWriteCloser, compile Compile) error {
+func ServeParentRequests(lanes []io.ReadWriteCloser, compile Compile) error {
 	c := &child{compile: compile, sets: map[uint64][][]float32{}}
 	errs := make(chan error, len(lanes))
 	for _, l := range lanes {
@@ -65,7 +65,7 @@ func ServeParent(lanes []io.ReadWriteCloser, compile Compile) error {
 func (c *child) serve(lane io.ReadWriter) error {
 	r := &reader{r: bufio.NewReaderSize(lane, 1<<16)}
 	w := &writer{w: bufio.NewWriterSize(lane, 1<<16)}
-	l := &socketState{c: c}
+	l := &childSocketHandler{c: c}
 	for {
 		op, err := r.readMessageKind()
 		if err != nil {
@@ -80,7 +80,7 @@ func (c *child) serve(lane io.ReadWriter) error {
 		case opDense:
 			c.storeDenseTensors(r, w)
 		case opForget:
-			id := r.number()
+			id := r.readUint64()
 			c.mu.Lock()
 			delete(c.sets, id)
 			c.mu.Unlock()
@@ -107,7 +107,7 @@ func (c *child) compileModel(r *reader, w *writer) {
 		return
 	}
 	f, err := func() (f modelInfo, err error) {
-		defer recoverError(&err)
+		defer recoverAsError(&err)
 		var o compileRequest
 		if err := json.Unmarshal(text, &o); err != nil {
 			return f, tidemill.Invalid("model for scoring: %v", "", err)
@@ -144,8 +144,8 @@ func (c *child) compileModel(r *reader, w *writer) {
 // storeDenseTensors handles an opDense message: it stores the dense tensors that the parent sends, under the id that later requests
 // use for them.
 func (c *child) storeDenseTensors(r *reader, w *writer) {
-	id := r.number()
-	n := r.boundedNumber("tensors", maxArrays)
+	id := r.readUint64()
+	n := r.readBoundedUint64("tensors", maxArrays)
 	c.mu.RLock()
 	tensors, known := c.info.Tensors, c.model != nil
 	c.mu.RUnlock()
@@ -176,16 +176,16 @@ func (c *child) storeDenseTensors(r *reader, w *writer) {
 	w.byte(answerOK)
 }
 
-// socketState holds the engine.Stepper and the buffers that the child uses for the requests of one socket.
-type socketState struct {
+// childSocketHandler holds the engine.Stepper and the buffers that the child uses for the requests of one socket.
+type childSocketHandler struct {
 	c     *child
 	model engine.Model // the model from which the Stepper was created
 	step  engine.Stepper
-	req   request
+	req   batchRequest
 	preds []float32
 }
 
-func (l *socketState) answerScoreRequest(r *reader, w *writer, op byte) {
+func (l *childSocketHandler) answerScoreRequest(r *reader, w *writer, op byte) {
 	l.c.mu.RLock()
 	m, f := l.c.model, l.c.info
 	l.c.mu.RUnlock()
@@ -198,7 +198,7 @@ func (l *socketState) answerScoreRequest(r *reader, w *writer, op byte) {
 	}
 	var losses []float32
 	if err == nil {
-		losses, err = l.compute(m, f, op)
+		losses, err = l.scoreBatch(m, f, op)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -211,8 +211,8 @@ func (l *socketState) answerScoreRequest(r *reader, w *writer, op byte) {
 	}
 }
 
-func (l *socketState) compute(m engine.Model, f modelInfo, op byte) (losses []float32, err error) {
-	defer recoverError(&err)
+func (l *childSocketHandler) scoreBatch(m engine.Model, f modelInfo, op byte) (losses []float32, err error) {
+	defer recoverAsError(&err)
 	l.c.mu.RLock()
 	set, ok := l.c.sets[l.req.set]
 	l.c.mu.RUnlock()
@@ -245,8 +245,8 @@ func (l *socketState) compute(m engine.Model, f modelInfo, op byte) (losses []fl
 	return res.Losses, nil
 }
 
-// recoverError turns a panic into an error, so that inconsistent inputs fail only their own request.
-func recoverError(err *error) {
+// recoverAsError turns a panic into an error, so that inconsistent inputs fail only their own request.
+func recoverAsError(err *error) {
 	if p := recover(); p != nil {
 		*err = tidemill.Invalid("the engine cannot compute this request: %v", "", p)
 	}

@@ -46,13 +46,13 @@ func (m *Model) Close() error {
 		if m.supervisor.h.cfg.Shared {
 			m.supervisor.freeDenseTensors(id)
 		}
-		m.supervisor.release()
+		m.supervisor.releaseReference()
 	}
 	return nil
 }
 
 // NewStepper implements engine.Model.
-func (m *Model) NewStepper() engine.Stepper { return &stepper{m: m} }
+func (m *Model) NewStepper() engine.Stepper { return &childProxyStepper{m: m} }
 
 // denseTensorsID returns the id under which the child process stores the given dense tensors. It assigns a new id whenever the
 // slice differs from that of the previous call.
@@ -67,25 +67,25 @@ func (m *Model) denseTensorsID(dense [][]float32) uint64 {
 	return m.id
 }
 
-// stepper implements engine.Stepper.
-type stepper struct {
+// childProxyStepper implements engine.Stepper.
+type childProxyStepper struct {
 	m   *Model
 	err error
 	res engine.Result
 }
 
 // Err implements engine.Stepper.
-func (s *stepper) Err() error { return s.err }
+func (s *childProxyStepper) Err() error { return s.err }
 
 // Predict implements engine.Stepper.
-func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
+func (s *childProxyStepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	plain := *in
 	plain.Labels, plain.Weights = nil, nil
 	s.err = s.m.callChild(opPredict, &plain, look, p, func(r *reader) { readArrayOfLength(r, dst, "predictions") })
 }
 
 // Evaluate implements engine.Stepper.
-func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
+func (s *childProxyStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	s.res.Predictions = engine.Sized(s.res.Predictions, in.N*s.m.info.Outputs)
 	s.res.Losses = engine.Sized(s.res.Losses, in.N)
 	s.err = s.m.callChild(opEvaluate, in, look, p, func(r *reader) {
@@ -96,7 +96,7 @@ func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 }
 
 // Step implements engine.Stepper. It always fails, because a scoring process computes no gradients.
-func (s *stepper) Step(*engine.Inputs, []engine.Lookup, *engine.Params) *engine.Result {
+func (s *childProxyStepper) Step(*engine.Inputs, []engine.Lookup, *engine.Params) *engine.Result {
 	s.err = tidemill.Invalid("a scoring process computes no gradients", "compute them in the worker's process")
 	return &s.res
 }
@@ -113,7 +113,7 @@ func (m *Model) callChild(op byte, in *engine.Inputs, look []engine.Lookup, p *e
 	if dense == nil {
 		dense = [][]float32{}
 	}
-	return m.supervisor.call(id, dense, func(l *lane) (bool, error) {
+	return m.supervisor.callChildWithRetry(id, dense, func(l *lane) (bool, error) {
 		writeRequest(l.w, op, id, in, look, p.Rows)
 		if err := l.w.flush(); err != nil {
 			return true, err

@@ -13,6 +13,6 @@
 // therefore with its parent.
 //
 // A graph is also tried in a child before a job may train it, so that a graph that crashes
-// TensorFlow is refused at submit. TryGraph starts that child. RunTrialInChild runs in it, compiles the
+// TensorFlow is refused at submit. TryGraph starts that child. ServeModelTestRun runs in it, compiles the
 // job and computes some synthetic batches.
 package scorer

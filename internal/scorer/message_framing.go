@@ -48,7 +48,7 @@ type arrayElement interface {
 	byte | int32 | uint64 | float32
 }
 
-func bytesOf[T arrayElement](s []T) []byte {
+func sliceAsBytes[T arrayElement](s []T) []byte {
 	if len(s) == 0 {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (w *writer) byte(b byte) {
 	}
 }
 
-func (w *writer) number(n uint64) {
+func (w *writer) writeUint64(n uint64) {
 	var b [8]byte
 	binary.LittleEndian.PutUint64(b[:], n)
 	w.bytes(b[:])
@@ -80,8 +80,8 @@ func (w *writer) bytes(b []byte) {
 }
 
 func writeArray[T arrayElement](w *writer, s []T) {
-	w.number(uint64(len(s)))
-	w.bytes(bytesOf(s))
+	w.writeUint64(uint64(len(s)))
+	w.bytes(sliceAsBytes(s))
 }
 
 func (w *writer) flush() error {
@@ -120,7 +120,7 @@ func (r *reader) bytes(b []byte) {
 	}
 }
 
-func (r *reader) number() uint64 {
+func (r *reader) readUint64() uint64 {
 	var b [8]byte
 	r.bytes(b[:])
 	if r.err != nil {
@@ -129,9 +129,9 @@ func (r *reader) number() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// boundedNumber reads a number, and fails if it exceeds limit.
-func (r *reader) boundedNumber(what string, limit int) int {
-	n := r.number()
+// readBoundedUint64 reads a number, and fails if it exceeds limit.
+func (r *reader) readBoundedUint64(what string, limit int) int {
+	n := r.readUint64()
 	if r.err == nil && n > uint64(limit) {
 		r.fail("%d %s, at most %d", n, what, limit)
 	}
@@ -143,7 +143,7 @@ func (r *reader) boundedNumber(what string, limit int) int {
 
 // readArray reads an array, reusing the memory of dst if it is large enough.
 func readArray[T arrayElement](r *reader, dst []T, what string) []T {
-	n := r.boundedNumber(what, r.left)
+	n := r.readBoundedUint64(what, r.left)
 	r.left -= n
 	dst = dst[:0]
 	for len(dst) < n && r.err == nil {
@@ -155,7 +155,7 @@ func readArray[T arrayElement](r *reader, dst []T, what string) []T {
 			dst = grown
 		}
 		dst = dst[:at+more]
-		r.bytes(bytesOf(dst[at:]))
+		r.bytes(sliceAsBytes(dst[at:]))
 	}
 	if r.err != nil {
 		return dst[:0]
@@ -165,7 +165,7 @@ func readArray[T arrayElement](r *reader, dst []T, what string) []T {
 
 // readOwnedBytes reads a byte string into a new slice that the caller may keep.
 func (r *reader) readOwnedBytes(what string, limit int) []byte {
-	n := r.boundedNumber("bytes of "+what, limit)
+	n := r.readBoundedUint64("bytes of "+what, limit)
 	r.left = max(r.left, n)
 	var b []byte
 	for len(b) < n && r.err == nil {
@@ -176,8 +176,8 @@ func (r *reader) readOwnedBytes(what string, limit int) []byte {
 	return b
 }
 
-// A request is a batch as the child receives it. Its buffers are reused.
-type request struct {
+// A batchRequest is a batch as the child receives it. Its buffers are reused.
+type batchRequest struct {
 	set     uint64
 	in      engine.Inputs
 	lookups []engine.Lookup
@@ -187,17 +187,17 @@ type request struct {
 // writeRequest writes all inputs that a prediction depends on. The keys for dropout are not sent.
 func writeRequest(w *writer, op byte, set uint64, in *engine.Inputs, look []engine.Lookup, rows [][]float32) {
 	w.byte(op)
-	w.number(set)
-	w.number(uint64(in.N))
-	w.number(uint64(in.Fields))
-	w.number(uint64(in.Width))
+	w.writeUint64(set)
+	w.writeUint64(uint64(in.N))
+	w.writeUint64(uint64(in.Fields))
+	w.writeUint64(uint64(in.Width))
 	writeArray(w, in.Dense)
 	writeArray(w, in.IDs)
 	writeArray(w, in.Values)
 	writeArray(w, in.Offsets)
 	writeArray(w, in.Labels)
 	writeArray(w, in.Weights)
-	w.number(uint64(len(look)))
+	w.writeUint64(uint64(len(look)))
 	for t := range look {
 		writeArray(w, look[t].Unique)
 		writeArray(w, look[t].Index)
@@ -206,18 +206,18 @@ func writeRequest(w *writer, op byte, set uint64, in *engine.Inputs, look []engi
 }
 
 // read reads the body of a request and checks that it is consistent with the given tables.
-func (q *request) read(r *reader, tables []tidemill.TableSpec, labels bool) error {
-	q.set = r.number()
-	q.in.N = r.boundedNumber("examples", maxElements)
-	q.in.Fields = r.boundedNumber("fields", maxArrays)
-	q.in.Width = r.boundedNumber("dense numbers", maxElements)
+func (q *batchRequest) read(r *reader, tables []tidemill.TableSpec, labels bool) error {
+	q.set = r.readUint64()
+	q.in.N = r.readBoundedUint64("examples", maxElements)
+	q.in.Fields = r.readBoundedUint64("fields", maxArrays)
+	q.in.Width = r.readBoundedUint64("dense numbers", maxElements)
 	q.in.Dense = readArray(r, q.in.Dense, "dense numbers")
 	q.in.IDs = readArray(r, q.in.IDs, "ids")
 	q.in.Values = readArray(r, q.in.Values, "values")
 	q.in.Offsets = readArray(r, q.in.Offsets, "offsets")
 	q.in.Labels = readArray(r, q.in.Labels, "labels")
 	q.in.Weights = readArray(r, q.in.Weights, "weights")
-	n := r.boundedNumber("tables", maxArrays)
+	n := r.readBoundedUint64("tables", maxArrays)
 	if r.err == nil && n != len(tables) {
 		r.fail("%d tables, and the model has %d", n, len(tables))
 	}
@@ -294,8 +294,8 @@ func (e remoteError) Unwrap() error { return e.kind }
 
 // readArrayOfLength reads an array that must have the length of dst.
 func readArrayOfLength(r *reader, dst []float32, what string) {
-	if n := r.number(); r.err == nil && n != uint64(len(dst)) {
+	if n := r.readUint64(); r.err == nil && n != uint64(len(dst)) {
 		r.fail("%d %s instead of %d", n, what, len(dst))
 	}
-	r.bytes(bytesOf(dst))
+	r.bytes(sliceAsBytes(dst))
 }

@@ -53,7 +53,7 @@ func beChild(how string, args []string) int {
 		err = Limit(int64(flag("--memory")))
 	}
 	if err == nil {
-		err = ServeParent(lanes, func(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
+		err = ServeParentRequests(lanes, func(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
 			if how == "dies" {
 				_, _ = os.Stderr.WriteString("the library is not well\n")
 				os.Exit(7)
@@ -439,15 +439,15 @@ func FuzzServe(f *testing.F) {
 		w := &writer{w: bufio.NewWriter(&b)}
 		x := newProblem(here, shape, uint64(seed), n)
 		w.byte(opDense)
-		w.number(1)
-		w.number(uint64(len(x.p.Dense)))
+		w.writeUint64(1)
+		w.writeUint64(uint64(len(x.p.Dense)))
 		for _, d := range x.p.Dense {
 			writeArray(w, d)
 		}
 		writeRequest(w, opPredict, 1, x.in, x.look, x.p.Rows)
 		writeRequest(w, opEvaluate, 1, x.in, x.look, x.p.Rows)
 		w.byte(opForget)
-		w.number(1)
+		w.writeUint64(1)
 		if err := w.flush(); err != nil {
 			f.Fatal(err)
 		}

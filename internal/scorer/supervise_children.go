@@ -88,7 +88,7 @@ func (h *Host) Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (
 	}
 	_, f, err := w.process()
 	if err != nil {
-		w.release()
+		w.releaseReference()
 		return nil, err
 	}
 	return &Model{supervisor: w, info: f, fields: shape.Fields, id: w.next.Add(1)}, nil
@@ -163,7 +163,7 @@ type supervisor struct {
 	nextStart time.Time // earliest time at which the next child may be started
 }
 
-func (w *supervisor) release() {
+func (w *supervisor) releaseReference() {
 	h := w.h
 	h.mu.Lock()
 	w.refs--
@@ -315,15 +315,15 @@ func (w *supervisor) recordFailure() {
 	}
 }
 
-// call runs f on a lane of the child. If the child is lost during the call, it retries once on a new child.
-func (w *supervisor) call(set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) error {
+// callChildWithRetry runs f on a lane of the child. If the child is lost during the call, it retries once on a new child.
+func (w *supervisor) callChildWithRetry(set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) error {
 	var lost error
 	for range 2 {
 		p, _, err := w.process()
 		if err != nil {
 			return err
 		}
-		broken, err := w.callOnce(p, set, dense, f)
+		broken, err := w.callChildOnce(p, set, dense, f)
 		if !broken {
 			return err
 		}
@@ -333,7 +333,7 @@ func (w *supervisor) call(set uint64, dense [][]float32, f func(l *lane) (broken
 	return fmt.Errorf("the scoring process of model %s was lost twice while it computed this request (%v): %w", w.model, lost, tidemill.ErrNotReady)
 }
 
-func (w *supervisor) callOnce(p *process, set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) (broken bool, err error) {
+func (w *supervisor) callChildOnce(p *process, set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) (broken bool, err error) {
 	var l *lane
 	select {
 	case l = <-p.lanes:
@@ -366,8 +366,8 @@ func (w *supervisor) callOnce(p *process, set uint64, dense [][]float32, f func(
 // sendDenseTensors sends a set of dense tensors to the child.
 func (l *lane) sendDenseTensors(set uint64, dense [][]float32) (broken bool, err error) {
 	l.w.byte(opDense)
-	l.w.number(set)
-	l.w.number(uint64(len(dense)))
+	l.w.writeUint64(set)
+	l.w.writeUint64(uint64(len(dense)))
 	for _, d := range dense {
 		writeArray(l.w, d)
 	}
@@ -392,9 +392,9 @@ func (w *supervisor) freeDenseTensors(set uint64) {
 	if !known {
 		return
 	}
-	if broken, err := w.callOnce(p, set, nil, func(l *lane) (bool, error) {
+	if broken, err := w.callChildOnce(p, set, nil, func(l *lane) (bool, error) {
 		l.w.byte(opForget)
-		l.w.number(set)
+		l.w.writeUint64(set)
 		if err := l.w.flush(); err != nil {
 			return true, err
 		}

@@ -38,16 +38,16 @@ type Table struct {
 	Columns []Column
 }
 
-// Detection describes the series of a table.
-type Detection struct {
+// DetectedSeries describes the series of a table.
+type DetectedSeries struct {
 	By     []string
 	Series int // number of series in the table
 	// Regular is false if the key has one row per time, but too many steps have no row.
 	Regular bool
 }
 
-// FindStep returns the step on whose grid the table's times lie, and whether there is one.
-func (t *Table) FindStep() (tidemill.Span, bool) {
+// DetectTimeStep returns the step on whose grid the table's times lie, and whether there is one.
+func (t *Table) DetectTimeStep() (tidemill.Span, bool) {
 	times := slices.Compact(slices.Sorted(slices.Values(t.Times)))
 	if len(times) < fewTimes || len(times) < EnoughTimes && len(t.Times) < manySeries*len(times) {
 		return tidemill.Span{}, false
@@ -57,14 +57,14 @@ func (t *Table) FindStep() (tidemill.Span, bool) {
 		local[i] = ToLocalMillis(t.Clock, ms)
 	}
 	slices.Sort(local)
-	if step, ok := stepOfTimes(slices.Compact(local)); ok {
+	if step, ok := detectStepOfTimes(slices.Compact(local)); ok {
 		return step, true
 	}
-	return stepOfTimes(times) // a source may write days of UTC, whatever the job's zone
+	return detectStepOfTimes(times) // a source may write days of UTC, whatever the job's zone
 }
 
-// stepOfTimes implements FindStep for distinct, ascending times.
-func stepOfTimes(times []int64) (tidemill.Span, bool) {
+// detectStepOfTimes implements DetectTimeStep for distinct, ascending times.
+func detectStepOfTimes(times []int64) (tidemill.Span, bool) {
 	gap, _ := mostFrequent(len(times)-1, func(i int) int64 { return times[i+1] - times[i] })
 	months := int(math.Round(float64(gap) / monthMillis))
 	if off := gap - int64(months)*monthMillis; slices.Contains([]int{1, 3, 12}, months) && max(off, -off) <= 3*dayMillis {
@@ -97,15 +97,15 @@ func mostFrequent(n int, value func(i int) int64) (most int64, count int) {
 	return most, count
 }
 
-// keySearch holds the rows of a table in the order of their steps.
-type keySearch struct {
+// seriesKeySearch holds the rows of a table in the order of their steps.
+type seriesKeySearch struct {
 	order []int   // row indexes
 	steps []int64 // step of each row
 	last  map[uint64]int64
 }
 
-func (t *Table) newKeySearch(step tidemill.Span) *keySearch {
-	s := &keySearch{order: make([]int, len(t.Times)), steps: make([]int64, len(t.Times)), last: map[uint64]int64{}}
+func (t *Table) newSeriesKeySearch(step tidemill.Span) *seriesKeySearch {
+	s := &seriesKeySearch{order: make([]int, len(t.Times)), steps: make([]int64, len(t.Times)), last: map[uint64]int64{}}
 	for i, ms := range t.Times {
 		s.order[i], s.steps[i] = i, stepNumberAt(step, ToLocalMillis(t.Clock, ms))
 	}
@@ -115,7 +115,7 @@ func (t *Table) newKeySearch(step tidemill.Span) *keySearch {
 
 // scoreKey returns the share of the rows that come one step after their series' previous row, and the number of series. The
 // share is negative if the key has too many repeats.
-func (s *keySearch) scoreKey(key []Column) (regular float64, series int) {
+func (s *seriesKeySearch) scoreKey(key []Column) (regular float64, series int) {
 	clear(s.last)
 	repeats, next := 0, 0
 	for _, i := range s.order {
@@ -140,17 +140,17 @@ func (s *keySearch) scoreKey(key []Column) (regular float64, series int) {
 }
 
 // CheckSeriesKey returns the series that all of the table's columns identify, and whether each has one row per step.
-func (t *Table) CheckSeriesKey(step tidemill.Span) (Detection, bool) {
-	regular, series := t.newKeySearch(step).scoreKey(t.Columns)
-	return Detection{By: columnNames(t.Columns), Series: series, Regular: regular >= leastRegular}, regular >= 0
+func (t *Table) CheckSeriesKey(step tidemill.Span) (DetectedSeries, bool) {
+	regular, series := t.newSeriesKeySearch(step).scoreKey(t.Columns)
+	return DetectedSeries{By: columnNames(t.Columns), Series: series, Regular: regular >= leastRegular}, regular >= 0
 }
 
 // FindSeriesKey returns the smallest key under which the table holds regular series. If there is none, it returns the key
 // that comes closest, and reports whether that key is worth a mention.
-func (t *Table) FindSeriesKey(step tidemill.Span) (Detection, bool) {
-	s := t.newKeySearch(step)
+func (t *Table) FindSeriesKey(step tidemill.Span) (DetectedSeries, bool) {
+	s := t.newSeriesKeySearch(step)
 	columns := t.candidateKeyColumns(len(slices.Compact(slices.Sorted(slices.Values(s.steps)))))
-	var found Detection
+	var found DetectedSeries
 	best := 0.0
 	keys := [][]int{nil} // the keys of the current length, as ascending indexes into columns
 	for length := 0; length <= mostKeyLength && !found.Regular; length++ {
@@ -163,7 +163,7 @@ func (t *Table) FindSeriesKey(step tidemill.Span) (Detection, bool) {
 			}
 			regular, series := s.scoreKey(key)
 			if regular > best {
-				best, found = regular, Detection{By: t.namesInTableOrder(key), Series: series, Regular: regular >= leastRegular}
+				best, found = regular, DetectedSeries{By: t.keyNamesInTableOrder(key), Series: series, Regular: regular >= leastRegular}
 			}
 			// A further column can only split series, so it helps only a key with repeats.
 			for k := next; regular < 0 && k < len(columns); k++ {
@@ -190,8 +190,8 @@ func (t *Table) candidateKeyColumns(steps int) []Column {
 	return columns[:min(len(columns), mostColumns)]
 }
 
-// namesInTableOrder returns the names of a key's columns in the table's order.
-func (t *Table) namesInTableOrder(key []Column) []string {
+// keyNamesInTableOrder returns the names of a key's columns in the table's order.
+func (t *Table) keyNamesInTableOrder(key []Column) []string {
 	in := columnNames(key)
 	out := slices.DeleteFunc(columnNames(t.Columns), func(name string) bool { return !slices.Contains(in, name) })
 	if len(out) == 0 {

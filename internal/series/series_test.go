@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-func layoutOf(step tidemill.Span, delay time.Duration, place string) *ForecastLayout {
-	return LayoutOf(&tidemill.Spec{
+func layoutOf(step tidemill.Span, delay time.Duration, place string) *SimpleForecasts {
+	return SimpleForecastsOf(&tidemill.Spec{
 		Label: tidemill.LabelSpec{Column: "y", Delay: tidemill.Delay{Time: delay}}, Time: tidemill.TimeSpec{Zone: place},
 		Series: tidemill.SeriesSpec{Step: step, Periods: DefaultPeriods(step)},
 	})
@@ -52,18 +52,18 @@ func TestPlace(t *testing.T) {
 		{monthly, 28 * day, "", "2026-03-01", 1},
 		{monthly, 30 * day, "", "2026-03-01", 2},
 		{monthly, 28 * day, "", "2026-02-28", 1},
-		{monthly, MinMonthsDuration(3), "", "1939-05-01", 3},
-		{monthly, MinMonthsDuration(3), "", "2024-04-30", 3},
-		{tidemill.Span{Months: 3}, MinMonthsDuration(12), "", "2024-07-01", 4},
+		{monthly, MinDurationOfMonths(3), "", "1939-05-01", 3},
+		{monthly, MinDurationOfMonths(3), "", "2024-04-30", 3},
+		{tidemill.Span{Months: 3}, MinDurationOfMonths(12), "", "2024-07-01", 4},
 	} {
 		l := layoutOf(c.step, c.delay, c.zone)
 		ms := millis(t, c.row)
-		at := l.PositionAt(l.NewZoneClock(), ms)
+		at := l.StepAndOriginAt(l.NewTimeZoneConverter(), ms)
 		if at.Step-at.Origin != c.lead {
 			t.Errorf("%+v: the lead is %d", c, at.Step-at.Origin)
 		}
-		later := floorDiv(l.NewZoneClock().ToInstant(1000*addSteps(c.step, ToLocalMillis(l.NewZoneClock(), ms), 50)), 1000)
-		if last := l.LastForecastTime(l.NewZoneClock(), later, at.Origin); stepNumberAt(c.step, last.UnixMilli()) < at.Step {
+		later := floorDiv(l.NewTimeZoneConverter().ToInstant(1000*addTimeSteps(c.step, ToLocalMillis(l.NewTimeZoneConverter(), ms), 50)), 1000)
+		if last := l.LastForecastTime(l.NewTimeZoneConverter(), later, at.Origin); stepNumberAt(c.step, last.UnixMilli()) < at.Step {
 			t.Errorf("%+v: the last answerable time is %v", c, last)
 		}
 	}
@@ -84,7 +84,7 @@ func (l labelsByStep) Read(dst []float64, first int64) {
 	}
 }
 
-// The simple forecasts equal their definitions, and need only the steps that ForEachInputRange lists, none of them after the origin.
+// The simple forecasts equal their definitions, and need only the steps that ForEachInputStepRange lists, none of them after the origin.
 func TestForecast(t *testing.T) {
 	r, all := rand.New(rand.NewPCG(1, 2)), labelsByStep{}
 	for step := range int64(1000) {
@@ -100,7 +100,7 @@ func TestForecast(t *testing.T) {
 		return values
 	}
 	for range 300 {
-		at := Position{Step: r.Int64N(1200)}
+		at := StepAndOrigin{Step: r.Int64N(1200)}
 		at.Origin = at.Step - 1 - r.Int64N(200)
 		o := at.Origin
 		want := []float64{lastNonNaN(span(o, 168, all.at)), meanOf(span(o, 24, all.at)), meanOf(span(o, 168, all.at))}
@@ -114,7 +114,7 @@ func TestForecast(t *testing.T) {
 		}
 
 		listed := labelsByStep{}
-		l.ForEachInputRange(at, func(first, last int64) {
+		l.ForEachInputStepRange(at, func(first, last int64) {
 			for step := first; step <= min(last, o); step++ {
 				listed[step] = all.at(step)
 			}
@@ -129,7 +129,7 @@ func TestForecast(t *testing.T) {
 
 // A blend follows the forecast that has been best, and forgets.
 func TestBlend(t *testing.T) {
-	b, weights := make(Blend, BlendSize(3)), make([]float64, 3)
+	b, weights := make(BlendErrorSums, BlendErrorSumsLen(3)), make([]float64, 3)
 	row := []float32{10, 14, 20}
 	for _, label := range []float64{10, 14} {
 		b.Decay(20)
@@ -169,7 +169,7 @@ func TestFind(t *testing.T) {
 	berlin, _ := zone.New("Europe/Berlin")
 	grid := func(step tidemill.Span, from string, n int64, clock *zone.Converter) (times []int64) {
 		for k := range n {
-			times = append(times, clock.ToInstant(1000*addSteps(step, millis(t, from), k))/1000)
+			times = append(times, clock.ToInstant(1000*addTimeSteps(step, millis(t, from), k))/1000)
 		}
 		return times
 	}
@@ -191,7 +191,7 @@ func TestFind(t *testing.T) {
 		"a step of 17 minutes": {table: panel(grid(tidemill.Span{Time: 17 * time.Minute}, "2026-01-01", 100, nil), 1, 1, 1)},
 	} {
 		c.table.Clock = c.clock
-		step, ok := c.table.FindStep()
+		step, ok := c.table.DetectTimeStep()
 		if ok != (c.step != tidemill.Span{}) || ok && step != c.step {
 			t.Errorf("%s: the step is %v, %v", name, step, ok)
 		}

@@ -17,8 +17,8 @@ const (
 // SpanMillis returns the length of a span. Months have their mean length.
 func SpanMillis(s tidemill.Span) int64 { return s.Time.Milliseconds() + int64(s.Months)*monthMillis }
 
-// MinMonthsDuration returns the least time that n consecutive months can take.
-func MinMonthsDuration(n int) time.Duration {
+// MinDurationOfMonths returns the least time that n consecutive months can take.
+func MinDurationOfMonths(n int) time.Duration {
 	least := time.Duration(n) * 31 * day
 	for month := range 48 { // four years hold every order of long and short months
 		from := time.Date(2001, time.Month(1+month), 1, 0, 0, 0, 0, time.UTC)
@@ -57,8 +57,8 @@ func stepNumberAt(step tidemill.Span, local int64) int64 {
 // isMonthEnd reports whether t is on the last day of its month.
 func isMonthEnd(t time.Time) bool { return t.AddDate(0, 0, 1).Day() == 1 }
 
-// addSteps returns the local time that is n steps after the given one. The last day of a month stays the last day.
-func addSteps(step tidemill.Span, local, n int64) int64 {
+// addTimeSteps returns the local time that is n steps after the given one. The last day of a month stays the last day.
+func addTimeSteps(step tidemill.Span, local, n int64) int64 {
 	if step.Months == 0 {
 		return local + n*step.Time.Milliseconds()
 	}
@@ -70,18 +70,18 @@ func addSteps(step tidemill.Span, local, n int64) int64 {
 	return end.UnixMilli() + local - floorDiv(local, dayMillis)*dayMillis
 }
 
-// Position is the position of a row in its series.
-type Position struct {
+// StepAndOrigin is the position of a row in its series.
+type StepAndOrigin struct {
 	Step   int64 // the row's own step
 	Origin int64 // the newest step whose label the row may read; less than Step
 }
 
-// NewZoneClock returns a new clock of the job's time zone, for the methods that take one.
-func (l *ForecastLayout) NewZoneClock() *zone.Converter { return l.zone.Again() }
+// NewTimeZoneConverter returns a new clock of the job's time zone, for the methods that take one.
+func (l *SimpleForecasts) NewTimeZoneConverter() *zone.Converter { return l.zone.Again() }
 
-// PositionAt returns the position of a row with the given Unix time. A delay of whole days is counted in local time, so that
+// StepAndOriginAt returns the position of a row with the given Unix time. A delay of whole days is counted in local time, so that
 // a day across a change of the clocks is still a day.
-func (l *ForecastLayout) PositionAt(clock *zone.Converter, ms int64) Position {
+func (l *SimpleForecasts) StepAndOriginAt(clock *zone.Converter, ms int64) StepAndOrigin {
 	local := ToLocalMillis(clock, ms)
 	known := local - l.delay
 	if l.delay%dayMillis != 0 {
@@ -89,21 +89,21 @@ func (l *ForecastLayout) PositionAt(clock *zone.Converter, ms int64) Position {
 	}
 	own := stepNumberAt(l.step, local)
 	lead := max(1, own-stepNumberAt(l.step, known))
-	if addSteps(l.step, local, -lead) > known {
+	if addTimeSteps(l.step, local, -lead) > known {
 		lead++
 	}
-	return Position{own, own - lead}
+	return StepAndOrigin{own, own - lead}
 }
 
 // LastForecastTime returns the local time of the last row that has an origin of at most newest. ms is the time of any later row; it
 // supplies the day of the month and the time of day.
-func (l *ForecastLayout) LastForecastTime(clock *zone.Converter, ms, newest int64) time.Time {
+func (l *SimpleForecasts) LastForecastTime(clock *zone.Converter, ms, newest int64) time.Time {
 	local := ToLocalMillis(clock, ms)
 	own := stepNumberAt(l.step, local)
-	at := addSteps(l.step, local, newest-own)
+	at := addTimeSteps(l.step, local, newest-own)
 	for step := newest + 1; step < min(own, newest+l.delay/l.StepMillis()+3); step++ {
-		next := addSteps(l.step, local, step-own)
-		if l.PositionAt(clock, floorDiv(clock.ToInstant(next*1000), 1000)).Origin > newest {
+		next := addTimeSteps(l.step, local, step-own)
+		if l.StepAndOriginAt(clock, floorDiv(clock.ToInstant(next*1000), 1000)).Origin > newest {
 			break
 		}
 		at = next
@@ -112,7 +112,7 @@ func (l *ForecastLayout) LastForecastTime(clock *zone.Converter, ms, newest int6
 }
 
 // Format writes a local time as precisely as the step requires.
-func (l *ForecastLayout) Format(local time.Time) string {
+func (l *SimpleForecasts) Format(local time.Time) string {
 	if l.StepMillis() >= dayMillis && local.UnixMilli()%dayMillis == 0 {
 		return local.Format(time.DateOnly)
 	}

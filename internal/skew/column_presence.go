@@ -17,20 +17,20 @@ import (
 // sampleRows is the number of a topic's newest rows that the checks look at.
 const sampleRows = 1000
 
-// Presence describes how often the columns of a topic have a value.
-type Presence struct {
+// ColumnPresence describes how often the columns of a topic have a value.
+type ColumnPresence struct {
 	Rows   int64
 	Shares map[string]float64 // share of the rows with a value, by column
 }
 
 // MeasureColumnPresence measures the newest rows of a job's topic that satisfy its condition.
-func MeasureColumnPresence(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*Presence, error) {
+func MeasureColumnPresence(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*ColumnPresence, error) {
 	l, err := follow.Open(ctx, stream, s)
 	if err != nil {
 		return nil, err
 	}
 	defer l.Topic.Close()
-	p := &Presence{Shares: map[string]float64{}}
+	p := &ColumnPresence{Shares: map[string]float64{}}
 	err = scanNewestRows(ctx, l, s, func(rows arrow.RecordBatch) {
 		p.Rows += rows.NumRows()
 		for i, col := range rows.Columns() {
@@ -44,11 +44,11 @@ func MeasureColumnPresence(ctx context.Context, stream source.Stream, s *tidemil
 }
 
 // scanNewestRows calls f with the newest rows of a job's topic that satisfy its condition. If few do, it reads further back.
-func scanNewestRows(ctx context.Context, l *follow.Log, s *tidemill.Spec, f func(arrow.RecordBatch)) error {
-	where := expr.CompileValid(&tidemill.Spec{Stream: s.Stream, Where: s.Where, Rules: s.Rules}, l.Info.Schema).NewMaker()
+func scanNewestRows(ctx context.Context, l *follow.JobTopic, s *tidemill.Spec, f func(arrow.RecordBatch)) error {
+	where := expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Where: s.Where, Rules: s.Rules}, l.Info.Schema).NewColumnEvaluator()
 	to, found := l.Info.Next, int64(0)
 	for back := int64(sampleRows); back <= mostOwnRows && found < sampleRows/4; back *= 7 {
-		from := follow.OffsetsRowsEarlier(l.Info.First, l.Info.Next, back)
+		from := follow.MoveOffsetsBack(l.Info.First, l.Info.Next, back)
 		for piece, err := range l.Cursor(from, false).Read(ctx, to, batchRows) {
 			if err != nil {
 				return err
@@ -80,7 +80,7 @@ func Values(col arrow.Array) int {
 	}
 	n := 0
 	for i := range col.Len() {
-		if col.IsValid(i) && !isEmpty(col, i) {
+		if col.IsValid(i) && !countsAsMissing(col, i) {
 			n++
 		}
 	}
@@ -111,8 +111,8 @@ func countNonEmptyTexts(offsets []int32) int {
 	return n
 }
 
-// isEmpty reports whether a value that is not null counts as missing.
-func isEmpty(col arrow.Array, i int) bool {
+// countsAsMissing reports whether a value that is not null counts as missing.
+func countsAsMissing(col arrow.Array, i int) bool {
 	switch a := col.(type) {
 	case *array.Float32:
 		return math.IsNaN(float64(a.Value(i)))
@@ -125,7 +125,7 @@ func isEmpty(col arrow.Array, i int) bool {
 	case *array.LargeString:
 		return a.Value(i) == ""
 	case *array.Dictionary:
-		return isEmpty(a.Dictionary(), a.GetValueIndex(i))
+		return countsAsMissing(a.Dictionary(), a.GetValueIndex(i))
 	case array.ListLike:
 		from, to := a.ValueOffsets(i)
 		return from == to

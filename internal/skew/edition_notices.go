@@ -22,15 +22,15 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// MayHaveEditionNotices reports whether EditionNotices can find anything for a job. It does not read the topic.
-func MayHaveEditionNotices(s *tidemill.Spec) bool {
+// MayHaveOldEditionNotices reports whether OldEditionNotices can find anything for a job. It does not read the topic.
+func MayHaveOldEditionNotices(s *tidemill.Spec) bool {
 	return !edition.EmptyIsNull.In(s.Rules) && (len(s.Columns) > 0 || s.Time.Zone != "")
 }
 
-// EditionNotices returns a notice for each difference between training and requests that a job keeps because of its edition.
+// OldEditionNotices returns a notice for each difference between training and requests that a job keeps because of its edition.
 // pipes are those of the cluster.
-func EditionNotices(ctx context.Context, stream source.Stream, job string, s *tidemill.Spec, pipes []wire.PipeStatus) ([]wire.Notice, error) {
-	if !MayHaveEditionNotices(s) {
+func OldEditionNotices(ctx context.Context, stream source.Stream, job string, s *tidemill.Spec, pipes []wire.PipeStatus) ([]wire.Notice, error) {
+	if !MayHaveOldEditionNotices(s) {
 		return nil, nil
 	}
 	l, err := follow.Open(ctx, stream, s)
@@ -38,7 +38,7 @@ func EditionNotices(ctx context.Context, stream source.Stream, job string, s *ti
 		return nil, err
 	}
 	defer l.Topic.Close()
-	f := &editionCheck{spec: s, log: l, stream: stream, pipes: pipes}
+	f := &oldEditionChecker{spec: s, log: l, stream: stream, pipes: pipes}
 	for _, check := range []func(context.Context) error{f.checkLabelSourceWindows, f.checkTiedTimes, f.checkRowUpdates, f.checkEmptyTexts, f.checkUnfollowedPipes, f.checkLocalTimes} {
 		if err := check(ctx); err != nil {
 			return nil, err
@@ -52,30 +52,30 @@ func EditionNotices(ctx context.Context, stream source.Stream, job string, s *ti
 	return f.found, nil
 }
 
-// editionCheck is the state of EditionNotices.
-type editionCheck struct {
+// oldEditionChecker is the state of OldEditionNotices.
+type oldEditionChecker struct {
 	spec   *tidemill.Spec
-	log    *follow.Log
+	log    *follow.JobTopic
 	stream source.Stream
 	pipes  []wire.PipeStatus
 	found  []wire.Notice
 }
 
-func (f *editionCheck) add(column, format string, args ...any) {
+func (f *oldEditionChecker) addNotice(column, format string, args ...any) {
 	f.found = append(f.found, wire.Notice{Kind: wire.NoticeEdition, Column: column, What: fmt.Sprintf(format, args...)})
 }
 
 // specWithNewestEdition returns the job's spec with the newest edition.
-func (f *editionCheck) specWithNewestEdition() *tidemill.Spec {
+func (f *oldEditionChecker) specWithNewestEdition() *tidemill.Spec {
 	s := *f.spec
 	s.Rules = tidemill.RulesNow
 	return &s
 }
 
-func (f *editionCheck) checkLabelSourceWindows(context.Context) error {
+func (f *oldEditionChecker) checkLabelSourceWindows(context.Context) error {
 	for i := range f.spec.Columns {
 		if m := &f.spec.Columns[i]; m.Expr == "" && windowed.ReadsLabelSource(f.specWithNewestEdition(), m) {
-			f.add(m.Name, "column %q reads a column that the label is computed from, so in training it holds the row's own value, which no request has", m.Name)
+			f.addNotice(m.Name, "column %q reads a column that the label is computed from, so in training it holds the row's own value, which no request has", m.Name)
 		}
 	}
 	return nil
@@ -84,9 +84,9 @@ func (f *editionCheck) checkLabelSourceWindows(context.Context) error {
 // minTied is the share of rows with the key and time of an earlier row from which ties are reported.
 const minTied = 0.02
 
-func (f *editionCheck) checkTiedTimes(ctx context.Context) error {
+func (f *oldEditionChecker) checkTiedTimes(ctx context.Context) error {
 	s := f.spec
-	if !s.Label.Delay.IsZero() || !feature.ExtendSchema(s, f.log.Info.Schema).HasField(s.Time.Column) {
+	if !s.Label.Delay.IsZero() || !feature.SchemaWithComputedColumns(s, f.log.Info.Schema).HasField(s.Time.Column) {
 		return nil
 	}
 	clock := feature.NewEventTimeReader(s, f.log.Info.Schema)
@@ -95,9 +95,9 @@ func (f *editionCheck) checkTiedTimes(ctx context.Context) error {
 		if m.Expr != "" || !windowed.DependsOnLabel(s, m) {
 			continue
 		}
-		ids, rows, tied := &rowIdentifier{columns: m.By, timed: true, seen: map[uint64]int{}}, 0, 0
+		ids, rows, tied := &rowIdentityAssigner{columns: m.By, timed: true, seen: map[uint64]int{}}, 0, 0
 		err := scanNewestRows(ctx, f.log, s, func(batch arrow.RecordBatch) {
-			for _, id := range ids.next(batch, clock.Times(nil, batch)) {
+			for _, id := range ids.identifyNextRows(batch, clock.RowTimesMillis(nil, batch)) {
 				rows++
 				tied += min(1, id.earlier)
 			}
@@ -106,26 +106,26 @@ func (f *editionCheck) checkTiedTimes(ctx context.Context) error {
 			return err
 		}
 		if rows >= minCompared && float64(tied) >= minTied*float64(rows) {
-			f.add(m.Name, "in training, column %q holds the labels of rows with the same key and time, which no request has (%s of the newest rows)", m.Name, Percent(float64(tied)/float64(rows)))
+			f.addNotice(m.Name, "in training, column %q holds the labels of rows with the same key and time, which no request has (%s of the newest rows)", m.Name, FormatPercent(float64(tied)/float64(rows)))
 			return nil
 		}
 	}
 	return nil
 }
 
-func (f *editionCheck) checkRowUpdates(ctx context.Context) error {
+func (f *oldEditionChecker) checkRowUpdates(ctx context.Context) error {
 	if !f.spec.Remembers() || f.spec.Time.Column == "" {
 		return nil
 	}
 	u, _, err := updates.InferSettings(f.specWithNewestEdition(), f.log.Info.Schema, updates.TopicSampler(ctx, f.log.Topic, f.log.Info))
 	if len(u.ID) > 0 {
 		name := f.spec.Columns[slices.IndexFunc(f.spec.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" })].Name
-		f.add(name, "an update brings a row's label, so windows such as column %q do not count each value of %q once, at its first record", name, u.ID[0])
+		f.addNotice(name, "an update brings a row's label, so windows such as column %q do not count each value of %q once, at its first record", name, u.ID[0])
 	}
 	return err
 }
 
-func (f *editionCheck) checkEmptyTexts(ctx context.Context) error {
+func (f *oldEditionChecker) checkEmptyTexts(ctx context.Context) error {
 	s, schema := f.spec, f.log.Info.Schema
 	readers := map[string]string{} // a computed column that reads each text column
 	for i := range s.Columns {
@@ -142,34 +142,34 @@ func (f *editionCheck) checkEmptyTexts(ctx context.Context) error {
 	return scanNewestRows(ctx, f.log, s, func(rows arrow.RecordBatch) {
 		for i, col := range rows.Columns() {
 			if name := rows.ColumnName(i); readers[name] != "" && Values(col) < col.Len() {
-				f.add(readers[name], "column %q tells an empty text in %q from a missing one, but files store both as missing, and requests keep them apart", readers[name], name)
+				f.addNotice(readers[name], "column %q tells an empty text in %q from a missing one, but files store both as missing, and requests keep them apart", readers[name], name)
 				delete(readers, name)
 			}
 		}
 	})
 }
 
-func (f *editionCheck) checkUnfollowedPipes(context.Context) error {
+func (f *oldEditionChecker) checkUnfollowedPipes(context.Context) error {
 	_, err := route.FindPipes(f.spec, f.log.Info.Schema, f.pipes)
 	if err = cmp.Or(err, route.CheckNoLabelLeak(f.spec, f.pipes)); err != nil && len(f.spec.Stream.Pipes) == 0 {
-		f.add("", "requests get other windows than training: %s", errtext.StripErrorKinds(err.Error()))
+		f.addNotice("", "requests get other windows than training: %s", errtext.StripErrorKinds(err.Error()))
 	}
 	return nil
 }
 
-func (f *editionCheck) checkLocalTimes(ctx context.Context) error {
+func (f *oldEditionChecker) checkLocalTimes(ctx context.Context) error {
 	s := f.spec
 	field, _ := f.log.Info.Schema.FieldsByName(s.Time.Column)
-	if s.Time.Zone == "" || s.Stream.Kafka == nil || len(field) == 0 || zone.IsLocal(field[0]) {
+	if s.Time.Zone == "" || s.Stream.Kafka == nil || len(field) == 0 || zone.IsLocalTimeColumn(field[0]) {
 		return nil
 	}
-	k, _, err := source.CompleteSpec(ctx, f.stream, f.specWithNewestEdition())
+	k, _, err := source.CompleteJobKafkaSpec(ctx, f.stream, f.specWithNewestEdition())
 	if err != nil || k == nil {
 		return ctx.Err() // a sample that the newest edition refuses shows no zones
 	}
 	for _, c := range k.Schema {
 		if c.Zone != "" {
-			f.add(c.Name, "the times in column %q have no offset, and are read as UTC although time.zone is %s", c.Name, s.Time.Zone)
+			f.addNotice(c.Name, "the times in column %q have no offset, and are read as UTC although time.zone is %s", c.Name, s.Time.Zone)
 		}
 	}
 	return nil

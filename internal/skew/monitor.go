@@ -41,7 +41,7 @@ type Monitor struct {
 
 // Result holds the findings for one job.
 type Result struct {
-	Windows *wire.WindowCheck // nil if no windows were compared
+	Windows *wire.WindowParityCheck // nil if no windows were compared
 	Notices []wire.Notice
 }
 
@@ -52,16 +52,16 @@ type monitoredJob struct {
 	running   sync.Mutex
 	next      time.Time // earliest time of the next check
 	rows      int64     // end of the topic at the last complete check
-	faultRows int64     // end of the topic at the last call of EditionNotices
+	faultRows int64     // end of the topic at the last call of OldEditionNotices
 
 	mu       sync.Mutex // guards the fields below
-	windows  *wire.WindowCheck
+	windows  *wire.WindowParityCheck
 	faults   []wire.Notice
-	presence *Presence
+	presence *ColumnPresence
 }
 
-// Forget drops the results for a job.
-func (m *Monitor) Forget(job string) {
+// ForgetJob drops the results for a job.
+func (m *Monitor) ForgetJob(job string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.jobs, job)
@@ -94,7 +94,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	s := &a.Spec
 	requests := m.Reports.MergedReport(ctx, s.Model)
 	incomplete := requests != nil && !requests.Complete(requests.Reads)
-	if !incomplete && !MayHaveEditionNotices(s) && !shouldCompareWindows(s, requests != nil) {
+	if !incomplete && !MayHaveOldEditionNotices(s) && !shouldCompareWindows(s, requests != nil) {
 		return Result{}
 	}
 	w := m.jobState(a)
@@ -116,7 +116,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 		out.Notices = append(out.Notices, staleRequestsNotice(s, requests))
 	}
 	if incomplete && w.presence != nil {
-		for _, l := range requests.Lacking(requests.Reads, w.presence) {
+		for _, l := range requests.MissingColumns(requests.Reads, w.presence) {
 			out.Notices = append(out.Notices, wire.Notice{
 				Kind: wire.NoticeRequests, Column: l.Column, Share: l.Requests,
 				What: l.String() + ", so clients get worse answers than the served loss shows. Send the column, or train without it",
@@ -129,23 +129,23 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 // maxStale is the share of the recent requests that may lie beyond the label delay without a notice.
 const maxStale = 0.01
 
-func staleRequestsNotice(s *tidemill.Spec, r *Requests) wire.Notice {
+func staleRequestsNotice(s *tidemill.Spec, r *RequestColumnStats) wire.Notice {
 	share := min(1, r.Stale/r.Weight)
 	return wire.Notice{
 		Kind: wire.NoticeRequests, Column: s.Label.Column, Share: share,
 		What: fmt.Sprintf("%s requested rows, %s of the recent ones, lay more than label.delay (%s) after the newest label, so they read older labels than the model expects. "+
-			"Append labels sooner, or raise label.delay", numtext.Count(r.StaleRows), Percent(share), tidemill.Span{Time: s.Label.Delay.Time}),
+			"Append labels sooner, or raise label.delay", numtext.Count(r.StaleRows), FormatPercent(share), tidemill.Span{Time: s.Label.Delay.Time}),
 	}
 }
 
-func windowMismatchNotice(s *tidemill.Spec, c *wire.WindowCheck) wire.Notice {
+func windowMismatchNotice(s *tidemill.Spec, c *wire.WindowParityCheck) wire.Notice {
 	remedy := fmt.Sprintf("Replicas read topic %s. If its rows arrive late, name the topic of the events in stream.follow", s.Stream.Topic)
 	if s.Stream.Follow != "" {
 		remedy = fmt.Sprintf("Replicas read topic %s (stream.follow), which must get the same events as soon as they happen", s.Stream.Follow)
 	}
 	return wire.Notice{
 		Kind: wire.NoticeWindows, Column: c.Column, Share: c.Share,
-		What: fmt.Sprintf("a request gets another value of column %q than training, for %s of the newest %d rows. %s", c.Column, Percent(c.Share), c.Rows, remedy),
+		What: fmt.Sprintf("a request gets another value of column %q than training, for %s of the newest %d rows. %s", c.Column, FormatPercent(c.Share), c.Rows, remedy),
 	}
 }
 
@@ -200,7 +200,7 @@ func (m *Monitor) run(ctx context.Context, w *monitoredJob, a *tidemill.Assignme
 		return err
 	}
 	if rows > 2*w.faultRows {
-		faults, err := EditionNotices(ctx, m.Stream, a.Job, s, pipes)
+		faults, err := OldEditionNotices(ctx, m.Stream, a.Job, s, pipes)
 		if err != nil {
 			return err
 		}
@@ -208,7 +208,7 @@ func (m *Monitor) run(ctx context.Context, w *monitoredJob, a *tidemill.Assignme
 		set(func() { w.faults = faults })
 	}
 	if s.Remembers() {
-		windows, err := CompareWindows(ctx, m.Stream, s, pipes)
+		windows, err := CompareWindowedAggregates(ctx, m.Stream, s, pipes)
 		if err != nil {
 			return err
 		}

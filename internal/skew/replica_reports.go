@@ -25,7 +25,7 @@ func reportKeyPrefix(model string) string {
 }
 
 // PublishReplicaReport stores the report of one replica on a model's requests. The replica's name must be valid in a key.
-func PublishReplicaReport(ctx context.Context, sessions lease.Store, model, replica string, r *Requests) error {
+func PublishReplicaReport(ctx context.Context, sessions lease.Store, model, replica string, r *RequestColumnStats) error {
 	value, err := json.Marshal(r)
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ type ReportReader struct {
 
 // MergedReport returns the sum of the reports on a model, or nil if it has no requests. If the store cannot be read, the last
 // reports that were read count.
-func (r *ReportReader) MergedReport(ctx context.Context, model string) *Requests {
+func (r *ReportReader) MergedReport(ctx context.Context, model string) *RequestColumnStats {
 	r.mu.Lock()
 	if time.Since(r.read) >= readEvery {
 		if entries, err := r.Sessions.List(ctx, wire.RequestsPrefix); err == nil {
@@ -70,10 +70,10 @@ func (r *ReportReader) MergedReport(ctx context.Context, model string) *Requests
 	}
 	entries := r.entries
 	r.mu.Unlock()
-	var all []*Requests
+	var all []*RequestColumnStats
 	prefix := reportKeyPrefix(model)
 	for _, e := range entries {
-		if report := new(Requests); strings.HasPrefix(e.Key, prefix) && json.Unmarshal(e.Value, report) == nil {
+		if report := new(RequestColumnStats); strings.HasPrefix(e.Key, prefix) && json.Unmarshal(e.Value, report) == nil {
 			all = append(all, report)
 		}
 	}

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// Requests summarizes the columns of a model's recent requests. It is stored as JSON; see docs/format/requests.md.
+// RequestColumnStats summarizes the columns of a model's recent requests. It is stored as JSON; see docs/format/requests.md.
 //
 // A request has the weight 1 + rows/20, because the rows of one request, such as the candidates of a ranking, tend to
 // have the same columns. Older requests count less.
-type Requests struct {
+type RequestColumnStats struct {
 	At      time.Time         `json:"at"`     // time of the report
 	Rows    int64             `json:"rows"`   // number of rows since the replica started
 	Weight  float64           `json:"weight"` // total weight of the recent requests
@@ -38,31 +38,31 @@ const (
 	horizon = 1000
 )
 
-// A RequestCounter counts the columns of one model's requests. The zero value is ready to use. It is safe for concurrent use.
-type RequestCounter struct {
+// A RequestColumnCounter counts the columns of one model's requests. The zero value is ready to use. It is safe for concurrent use.
+type RequestColumnCounter struct {
 	mu            sync.Mutex
 	rows          int64
 	weight, total float64
 	slots         map[string]int // index into the field counts, by column
-	counts        []columnCounter
+	counts        []columnPresenceCounter
 
 	staleRows int64
 	stale     float64
 }
 
-type columnCounter struct {
+type columnPresenceCounter struct {
 	any, values float64
-	lastSeen    float64 // RequestCounter.total after the last request with a value
+	lastSeen    float64 // RequestColumnCounter.total after the last request with a value
 }
 
 // A Value gives the number of a request's rows that have a value in one column.
 type Value struct {
-	Slot int // the column, as RequestCounter.ColumnIndex returns it
+	Slot int // the column, as RequestColumnCounter.ColumnIndex returns it
 	Rows int
 }
 
 // ColumnIndex returns the number by which Add knows a column.
-func (c *RequestCounter) ColumnIndex(column string) int {
+func (c *RequestColumnCounter) ColumnIndex(column string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at, ok := c.slots[column]
@@ -71,13 +71,13 @@ func (c *RequestCounter) ColumnIndex(column string) int {
 			c.slots = map[string]int{}
 		}
 		at = len(c.counts)
-		c.slots[strings.Clone(column)], c.counts = at, append(c.counts, columnCounter{})
+		c.slots[strings.Clone(column)], c.counts = at, append(c.counts, columnPresenceCounter{})
 	}
 	return at
 }
 
 // Add counts a request with the given number of rows. Columns that values does not list were absent.
-func (c *RequestCounter) Add(rows int, values []Value) {
+func (c *RequestColumnCounter) Add(rows int, values []Value) {
 	weight := 1 + float64(rows)/rowsPerWeight
 	perRow := weight / float64(rows)
 	c.mu.Lock()
@@ -101,8 +101,8 @@ func (c *RequestCounter) Add(rows int, values []Value) {
 	}
 }
 
-// AddStale records that some rows of a counted request were beyond the label delay.
-func (c *RequestCounter) AddStale(rows, stale int) {
+// AddStaleRows records that some rows of a counted request were beyond the label delay.
+func (c *RequestColumnCounter) AddStaleRows(rows, stale int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.staleRows += int64(stale)
@@ -110,17 +110,17 @@ func (c *RequestCounter) AddStale(rows, stale int) {
 }
 
 // Rows returns the number of rows counted.
-func (c *RequestCounter) Rows() int64 {
+func (c *RequestColumnCounter) Rows() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.rows
 }
 
 // Stats returns the counts so far, without the fields At and Reads.
-func (c *RequestCounter) Stats() *Requests {
+func (c *RequestColumnCounter) Stats() *RequestColumnStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r := &Requests{Rows: c.rows, Weight: c.weight, Total: c.total, StaleRows: c.staleRows, Stale: c.stale, Columns: map[string]Counts{}}
+	r := &RequestColumnStats{Rows: c.rows, Weight: c.weight, Total: c.total, StaleRows: c.staleRows, Stale: c.stale, Columns: map[string]Counts{}}
 	for name, at := range c.slots {
 		if s := c.counts[at]; s.lastSeen > 0 {
 			r.Columns[name] = Counts{Any: s.any, Values: s.values, Gone: c.total - s.lastSeen}
@@ -130,7 +130,7 @@ func (c *RequestCounter) Stats() *Requests {
 }
 
 // columnCounts returns the counts of a column.
-func (r *Requests) columnCounts(column string) Counts {
+func (r *RequestColumnStats) columnCounts(column string) Counts {
 	if c, ok := r.Columns[column]; ok {
 		return c
 	}
@@ -141,13 +141,13 @@ func (r *Requests) columnCounts(column string) Counts {
 const outdated = 2 * time.Minute
 
 // mergeRequestStats returns the sum of the reports of several replicas, or nil if there are none.
-func mergeRequestStats(reports []*Requests) *Requests {
+func mergeRequestStats(reports []*RequestColumnStats) *RequestColumnStats {
 	if len(reports) == 0 {
 		return nil
 	}
-	newest := slices.MaxFunc(reports, func(a, b *Requests) int { return a.At.Compare(b.At) })
-	reports = slices.DeleteFunc(slices.Clone(reports), func(r *Requests) bool { return newest.At.Sub(r.At) > outdated })
-	sum := &Requests{At: newest.At, Reads: newest.Reads, Columns: map[string]Counts{}}
+	newest := slices.MaxFunc(reports, func(a, b *RequestColumnStats) int { return a.At.Compare(b.At) })
+	reports = slices.DeleteFunc(slices.Clone(reports), func(r *RequestColumnStats) bool { return newest.At.Sub(r.At) > outdated })
+	sum := &RequestColumnStats{At: newest.At, Reads: newest.Reads, Columns: map[string]Counts{}}
 	for _, r := range reports {
 		sum.Rows += r.Rows
 		sum.Weight += r.Weight
@@ -168,27 +168,27 @@ func mergeRequestStats(reports []*Requests) *Requests {
 	return sum
 }
 
-// A Lack describes a column that requests lack far more often than the topic's rows do.
-type Lack struct {
+// A MissingRequestColumn describes a column that requests lack far more often than the topic's rows do.
+type MissingRequestColumn struct {
 	Column string
 	// Requests and Topic are the shares of rows without a value.
 	Requests, Topic float64
 }
 
 // String describes the difference.
-func (l Lack) String() string {
-	return fmt.Sprintf("column %q is missing in %s of the requests, but in %s of the topic's rows", l.Column, Percent(l.Requests), Percent(l.Topic))
+func (l MissingRequestColumn) String() string {
+	return fmt.Sprintf("column %q is missing in %s of the requests, but in %s of the topic's rows", l.Column, FormatPercent(l.Requests), FormatPercent(l.Topic))
 }
 
-// Percent formats a share for messages.
-func Percent(share float64) string {
+// FormatPercent formats a share for messages.
+func FormatPercent(share float64) string {
 	if share > 0 && share < 0.1 {
 		return fmt.Sprintf("%.1f %%", 100*share)
 	}
 	return fmt.Sprintf("%.0f %%", 100*share)
 }
 
-// Thresholds for Lacking.
+// Thresholds for MissingColumns.
 const (
 	minGap      = 0.25 // difference between the shares that counts as large, unless the requests have less than half
 	minWeight   = 50   // weight of requests from which a share is trusted
@@ -197,19 +197,19 @@ const (
 	minUnseen   = 20   // number of rows after which a column that no request had makes a challenger wait
 )
 
-// Lacking returns those of the given columns that the requests lack far more often than the topic's rows do. r may be
+// MissingColumns returns those of the given columns that the requests lack far more often than the topic's rows do. r may be
 // nil.
-func (r *Requests) Lacking(columns []string, topic *Presence) []Lack {
+func (r *RequestColumnStats) MissingColumns(columns []string, topic *ColumnPresence) []MissingRequestColumn {
 	return r.findMissingColumns(columns, topic, false)
 }
 
-// Awaited is like Lacking, but needs less evidence for a column that no request has had. A takeover can wait until
+// Awaited is like MissingColumns, but needs less evidence for a column that no request has had. A takeover can wait until
 // there is more.
-func (r *Requests) Awaited(columns []string, topic *Presence) []Lack {
+func (r *RequestColumnStats) Awaited(columns []string, topic *ColumnPresence) []MissingRequestColumn {
 	return r.findMissingColumns(columns, topic, true)
 }
 
-func (r *Requests) findMissingColumns(columns []string, topic *Presence, cautious bool) (all []Lack) {
+func (r *RequestColumnStats) findMissingColumns(columns []string, topic *ColumnPresence, cautious bool) (all []MissingRequestColumn) {
 	if r == nil || r.Weight <= 0 {
 		return nil
 	}
@@ -219,9 +219,9 @@ func (r *Requests) findMissingColumns(columns []string, topic *Presence, cautiou
 		switch n := min(r.Weight, float64(topic.Rows)); {
 		case p == 0:
 		case c.Gone >= minGone && min(c.Gone, float64(topic.Rows))*p >= 2*minEvidence, cautious && c.Any == 0 && r.Rows >= minUnseen && float64(r.Rows)*p >= 3:
-			all = append(all, Lack{name, 1, 1 - p})
+			all = append(all, MissingRequestColumn{name, 1, 1 - p})
 		case n >= minWeight && (p-some >= minGap || values <= p/2) && n*bernoulliKL(values, p) >= minEvidence:
-			all = append(all, Lack{name, 1 - values, 1 - p})
+			all = append(all, MissingRequestColumn{name, 1 - values, 1 - p})
 		}
 	}
 	return all
@@ -229,7 +229,7 @@ func (r *Requests) findMissingColumns(columns []string, topic *Presence, cautiou
 
 // Complete reports whether the requests so far had a value for each of the columns in every row. The topic then need
 // not be read. r may be nil.
-func (r *Requests) Complete(columns []string) bool {
+func (r *RequestColumnStats) Complete(columns []string) bool {
 	return r == nil || !slices.ContainsFunc(columns, func(name string) bool { return r.columnCounts(name).Values < 0.99*r.Weight })
 }
 

@@ -22,7 +22,7 @@ type client struct {
 	whole bool
 }
 
-func (c client) send(r *rand.Rand, to *RequestCounter) {
+func (c client) send(r *rand.Rand, to *RequestColumnCounter) {
 	have := 0
 	for i := range c.rows {
 		if c.whole && i > 0 && have > 0 || (!c.whole || i == 0) && r.Float64() < c.present {
@@ -32,8 +32,8 @@ func (c client) send(r *rand.Rand, to *RequestCounter) {
 	to.Add(c.rows, []Value{{to.ColumnIndex("x"), have}})
 }
 
-func lacks(c *RequestCounter, topic float64) bool {
-	return len(c.Stats().Lacking([]string{"x"}, &Presence{Rows: sampleRows, Shares: map[string]float64{"x": topic}})) > 0
+func lacks(c *RequestColumnCounter, topic float64) bool {
+	return len(c.Stats().MissingColumns([]string{"x"}, &ColumnPresence{Rows: sampleRows, Shares: map[string]float64{"x": topic}})) > 0
 }
 
 // Requests that have a column as often as the topic raise no notice, however rare the column is.
@@ -41,7 +41,7 @@ func TestNoNoticeByChance(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 	for _, present := range []float64{0.01, 0.05, 0.3, 0.7, 1} {
 		for _, c := range []client{{1, present, false}, {50, present, false}, {50, present, true}} {
-			var counter RequestCounter
+			var counter RequestColumnCounter
 			for i := range 100_000 / (1 + c.rows/10) {
 				c.send(r, &counter)
 				if i%50 == 0 && lacks(&counter, present) {
@@ -57,7 +57,7 @@ func TestNoNoticeByChance(t *testing.T) {
 func TestDroppedColumn(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 	for _, c := range []struct{ topic, requests float64 }{{1, 0}, {1, 0.5}, {0.5, 0}, {0.1, 0}, {0.6, 0.1}} {
-		var counter RequestCounter
+		var counter RequestColumnCounter
 		until := func(present float64, want bool) (n int) {
 			for ; lacks(&counter, c.topic) != want && n <= 2000; n++ {
 				client{rows: 1, present: present}.send(r, &counter)
@@ -83,7 +83,7 @@ func TestReports(t *testing.T) {
 	}
 	defer store.Close()
 	publish := func(model, replica string, age time.Duration, have int) {
-		var c RequestCounter
+		var c RequestColumnCounter
 		c.Add(40, []Value{{c.ColumnIndex("x"), have}})
 		r := c.Stats()
 		r.At = time.Now().Add(-age)

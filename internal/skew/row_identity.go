@@ -14,17 +14,17 @@ type rowIdentity struct {
 	earlier int // number of earlier rows with the same hash
 }
 
-// rowIdentifier numbers the rows of one log.
-type rowIdentifier struct {
+// rowIdentityAssigner numbers the rows of one log.
+type rowIdentityAssigner struct {
 	columns []string
 	timed   bool // whether the time is part of the hash
 	seen    map[uint64]int
 	reader  feature.Reader
 }
 
-// newRowIdentifier identifies rows by updates.id, or else by their time and the columns that the windows over events read.
-func newRowIdentifier(s *tidemill.Spec, plan *windowed.Plan) *rowIdentifier {
-	ids := &rowIdentifier{seen: map[uint64]int{}, timed: !windowed.CountsFirstRecordOnly(s)}
+// newRowIdentityAssigner identifies rows by updates.id, or else by their time and the columns that the windows over events read.
+func newRowIdentityAssigner(s *tidemill.Spec, plan *windowed.Plan) *rowIdentityAssigner {
+	ids := &rowIdentityAssigner{seen: map[uint64]int{}, timed: !windowed.CountsFirstRecordOnly(s)}
 	if !ids.timed {
 		ids.columns = s.Updates.ID
 		return ids
@@ -38,8 +38,8 @@ func newRowIdentifier(s *tidemill.Spec, plan *windowed.Plan) *rowIdentifier {
 	return ids
 }
 
-// next returns the identities of the log's next rows, which have the given times.
-func (ids *rowIdentifier) next(rows arrow.RecordBatch, times []int64) []rowIdentity {
+// identifyNextRows returns the identities of the log's next rows, which have the given times.
+func (ids *rowIdentityAssigner) identifyNextRows(rows arrow.RecordBatch, times []int64) []rowIdentity {
 	all, keys := make([]rowIdentity, len(times)), make([]uint64, len(times))
 	for _, name := range ids.columns {
 		at := rows.Schema().FieldIndices(name)

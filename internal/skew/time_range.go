@@ -33,8 +33,8 @@ const (
 // timeRange is a range of event time in Unix milliseconds, including both ends.
 type timeRange struct{ from, to int64 }
 
-// completeUpTo returns the event time up to which all partitions that are being written have their rows.
-func completeUpTo(ctx context.Context, l *follow.Log, plan *windowed.Plan) (ms int64, known bool, err error) {
+// eventTimeWatermark returns the event time up to which all partitions that are being written have their rows.
+func eventTimeWatermark(ctx context.Context, l *follow.JobTopic, plan *windowed.Plan) (ms int64, known bool, err error) {
 	times, appended := make([]int64, len(l.Info.Next)), make([]time.Time, len(l.Info.Next))
 	for p, next := range l.Info.Next {
 		var last []int64
@@ -42,7 +42,7 @@ func completeUpTo(ctx context.Context, l *follow.Log, plan *windowed.Plan) (ms i
 			if err != nil {
 				return 0, false, err
 			}
-			last, appended[p] = append(last, plan.Times(nil, b.Rows)...), b.Appended
+			last, appended[p] = append(last, plan.EventTimes(nil, b.Rows)...), b.Appended
 		}
 		times[p] = medianEventTime(last)
 	}
@@ -70,7 +70,7 @@ func medianEventTime(times []int64) int64 {
 }
 
 // cutAfterEventTime returns a cut after the rows up to an event time.
-func cutAfterEventTime(ctx context.Context, l *follow.Log, plan *windowed.Plan, ms int64) (tidemill.Cut, error) {
+func cutAfterEventTime(ctx context.Context, l *follow.JobTopic, plan *windowed.Plan, ms int64) (tidemill.Cut, error) {
 	if l.EventTimeReader(plan) == nil {
 		return l.Info.Next, nil
 	}
@@ -78,11 +78,11 @@ func cutAfterEventTime(ctx context.Context, l *follow.Log, plan *windowed.Plan, 
 	for p := range cut {
 		cut[p] += seekError
 	}
-	return l.ClampCut(cut), err
+	return l.ClampCutToStoredRows(cut), err
 }
 
 // eventTimeAtCut returns the event time at a cut: the median over the partitions that have rows before the cut end.
-func eventTimeAtCut(ctx context.Context, l *follow.Log, plan *windowed.Plan, cut, end tidemill.Cut) (int64, error) {
+func eventTimeAtCut(ctx context.Context, l *follow.JobTopic, plan *windowed.Plan, cut, end tidemill.Cut) (int64, error) {
 	var times []int64
 	for p := range cut {
 		ms, known, err := l.MedianEventTimeAt(ctx, l.EventTimeReader(plan), p, cut[p], min(end[p], cut[p]+edgeRows))
@@ -98,10 +98,10 @@ func eventTimeAtCut(ctx context.Context, l *follow.Log, plan *windowed.Plan, cut
 
 // selectRows returns the rows that windows read and that lie in the span. The caller releases the result.
 func (s timeRange) selectRows(plan *windowed.Plan, rows arrow.RecordBatch) arrow.RecordBatch {
-	read := feature.DropRows(rows, plan.Ignored(rows))
+	read := feature.DropRows(rows, plan.RowsSkippedByWindows(rows))
 	defer read.Release()
 	var outside []feature.BadRow
-	for i, ms := range plan.Times(nil, read) {
+	for i, ms := range plan.EventTimes(nil, read) {
 		if ms < s.from || ms > s.to {
 			outside = append(outside, feature.BadRow{Row: i})
 		}

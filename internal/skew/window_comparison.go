@@ -28,10 +28,10 @@ const (
 	tolerance    = 0.1 // relative difference up to which two numbers count as equal
 )
 
-// CompareWindows computes the windowed aggregates of the newest rows in a job's topic as training does. It then
+// CompareWindowedAggregates computes the windowed aggregates of the newest rows in a job's topic as training does. It then
 // computes them as a replica does, for a request that is made just before each row's event is appended. pipes are those
 // of the cluster. The result is nil if the job has no windows in event time, or too few rows.
-func CompareWindows(ctx context.Context, stream source.Stream, s *tidemill.Spec, pipes []wire.PipeStatus) (*wire.WindowCheck, error) {
+func CompareWindowedAggregates(ctx context.Context, stream source.Stream, s *tidemill.Spec, pipes []wire.PipeStatus) (*wire.WindowParityCheck, error) {
 	own, err := follow.Open(ctx, stream, s)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func CompareWindows(ctx context.Context, stream source.Stream, s *tidemill.Spec,
 	defer own.Topic.Close()
 	s = route.Apply(s, own.Info.Schema, pipes)
 	plan, err := windowed.Compile(s, own.Info.Schema, nil)
-	if err != nil || !plan.Aggregates() || !plan.Timed() {
+	if err != nil || !plan.HasAggregates() || !plan.NeedsEventTime() {
 		return nil, err
 	}
 	c := &windowComparison{spec: s, plan: plan, own: own, differing: map[string]int{}}
@@ -58,8 +58,8 @@ func CompareWindows(ctx context.Context, stream source.Stream, s *tidemill.Spec,
 			return nil, err
 		}
 	}
-	out := &wire.WindowCheck{Rows: int64(len(c.sample))}
-	for _, name := range plan.Made() {
+	out := &wire.WindowParityCheck{Rows: int64(len(c.sample))}
+	for _, name := range plan.ComputedColumnNames() {
 		if share := float64(c.differing[name]) / float64(len(c.sample)); share > out.Share {
 			out.Column, out.Share = name, share
 		}
@@ -67,11 +67,11 @@ func CompareWindows(ctx context.Context, stream source.Stream, s *tidemill.Spec,
 	return out, nil
 }
 
-// windowComparison is the state of CompareWindows.
+// windowComparison is the state of CompareWindowedAggregates.
 type windowComparison struct {
 	spec      *tidemill.Spec
 	plan      *windowed.Plan
-	own       *follow.Log
+	own       *follow.JobTopic
 	parts     []replicaWindowState
 	span      timeRange
 	sample    []sampledRow   // in the order of their times
@@ -82,7 +82,7 @@ type windowComparison struct {
 // replicaWindowState is one of the window states of a replica.
 type replicaWindowState struct {
 	plan  *windowed.Plan
-	log   *follow.Log
+	log   *follow.JobTopic
 	delay time.Duration // how long label joins hold back the rows of the log
 }
 
@@ -110,7 +110,7 @@ func (c *windowComparison) maxOutOfOrderMillis() int64 {
 }
 
 func (c *windowComparison) openPartitions(ctx context.Context, stream source.Stream, pipes []wire.PipeStatus) error {
-	parts, err := follow.SplitPlanByTopic(c.spec, c.plan)
+	parts, err := follow.SplitWindowPlanByTopic(c.spec, c.plan)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (c *windowComparison) openPartitions(ctx context.Context, stream source.Str
 
 // chooseTimeSpan sets the span, and reports whether there is one.
 func (c *windowComparison) chooseTimeSpan(ctx context.Context) (found bool, err error) {
-	if c.span.to, found, err = completeUpTo(ctx, c.own, c.plan); !found || err != nil {
+	if c.span.to, found, err = eventTimeWatermark(ctx, c.own, c.plan); !found || err != nil {
 		return false, err
 	}
 	c.span.from = feature.NoTime
@@ -147,7 +147,7 @@ func (c *windowComparison) chooseTimeSpan(ctx context.Context) (found bool, err 
 		if err != nil {
 			return false, err
 		}
-		start := follow.OffsetsRowsEarlier(l.Info.First, end, most)
+		start := follow.MoveOffsetsBack(l.Info.First, end, most)
 		if !l.IsTrainingTopic() && start.Rows() == 0 {
 			continue
 		}
@@ -156,16 +156,16 @@ func (c *windowComparison) chooseTimeSpan(ctx context.Context) (found bool, err 
 			return false, err
 		}
 		if !l.IsTrainingTopic() { // the pipes need earlier rows for their own windows
-			from += l.PipeLookback().Milliseconds()
+			from += l.UpstreamPipeLookback().Milliseconds()
 		}
 		c.span.from = max(c.span.from, from)
 	}
 	return c.span.from < c.span.to, nil
 }
 
-// scanLog calls f with the rows of a log that lie in the span, and with the state that they must be added to.
-func (c *windowComparison) scanLog(ctx context.Context, p *replicaWindowState, merge bool, f func(*windowed.Pages, arrow.RecordBatch, time.Time) error) (*follow.WindowFollower, error) {
-	start, err := p.log.Seek(ctx, p.plan, c.span.from-c.maxOutOfOrderMillis()-p.log.PipeLookback().Milliseconds())
+// scanRowsInTimeSpan calls f with the rows of a log that lie in the span, and with the state that they must be added to.
+func (c *windowComparison) scanRowsInTimeSpan(ctx context.Context, p *replicaWindowState, merge bool, f func(*windowed.Pages, arrow.RecordBatch, time.Time) error) (*follow.WindowFollower, error) {
+	start, err := p.log.Seek(ctx, p.plan, c.span.from-c.maxOutOfOrderMillis()-p.log.UpstreamPipeLookback().Milliseconds())
 	if err != nil {
 		return nil, err
 	}
@@ -190,39 +190,39 @@ func (c *windowComparison) scanLog(ctx context.Context, p *replicaWindowState, m
 
 // computeAsTraining computes the aggregates of the job's topic, and keeps the newest rows as the sample.
 func (c *windowComparison) computeAsTraining(ctx context.Context) error {
-	ids := newRowIdentifier(c.spec, c.plan)
-	var arrivals []rowTimes
-	_, err := c.scanLog(ctx, &replicaWindowState{plan: c.plan, log: c.own}, false, func(pages *windowed.Pages, rows arrow.RecordBatch, appended time.Time) error {
+	ids := newRowIdentityAssigner(c.spec, c.plan)
+	var arrivals []eventAndAppendTime
+	_, err := c.scanRowsInTimeSpan(ctx, &replicaWindowState{plan: c.plan, log: c.own}, false, func(pages *windowed.Pages, rows arrow.RecordBatch, appended time.Time) error {
 		with, err := c.plan.Batch(pages, rows)
 		if err != nil {
 			return err
 		}
 		defer with.Release()
-		times := c.plan.Times(nil, rows)
+		times := c.plan.EventTimes(nil, rows)
 		skipped := make([]bool, len(times))
 		for _, bad := range feature.DuplicateRows(with) {
 			skipped[bad.Row] = true
 		}
-		for i, id := range ids.next(rows, times) {
+		for i, id := range ids.identifyNextRows(rows, times) {
 			if !skipped[i] && (id.earlier == 0 || !windowed.CountsFirstRecordOnly(c.spec)) {
 				with.Retain()
 				c.sample = append(c.sample, sampledRow{id, times[i], with, i})
 			}
 		}
 		if len(times) > 0 && !appended.IsZero() {
-			arrivals = append(arrivals, rowTimes{times[len(times)-1], appended.UnixMilli()})
+			arrivals = append(arrivals, eventAndAppendTime{times[len(times)-1], appended.UnixMilli()})
 		}
 		if len(c.sample) > 8*sampleRows {
-			c.keepNewest()
+			c.keepNewestSampledRows()
 		}
 		return nil
 	})
-	c.keepNewest()
+	c.keepNewestSampledRows()
 	c.lag = constantAppendLag(arrivals)
 	return err
 }
 
-func (c *windowComparison) keepNewest() {
+func (c *windowComparison) keepNewestSampledRows() {
 	slices.SortStableFunc(c.sample, func(a, b sampledRow) int { return cmp.Compare(a.time, b.time) })
 	old := max(0, len(c.sample)-sampleRows)
 	for _, s := range c.sample[:old] {
@@ -231,12 +231,12 @@ func (c *windowComparison) keepNewest() {
 	c.sample = slices.Delete(c.sample, 0, old)
 }
 
-// rowTimes holds the event time and the append time of a row, in Unix milliseconds.
-type rowTimes struct{ event, appended int64 }
+// eventAndAppendTime holds the event time and the append time of a row, in Unix milliseconds.
+type eventAndAppendTime struct{ event, appended int64 }
 
 // constantAppendLag returns the time by which rows are appended after their event, if it is about the same for all of them. It
 // returns 0 for rows that were loaded from a file or replayed at another speed.
-func constantAppendLag(all []rowTimes) time.Duration {
+func constantAppendLag(all []eventAndAppendTime) time.Duration {
 	if len(all) < 3 {
 		return 0
 	}
@@ -254,7 +254,7 @@ func constantAppendLag(all []rowTimes) time.Duration {
 // the request is repeated just before that event.
 func (c *windowComparison) compareAsReplica(ctx context.Context, p *replicaWindowState) error {
 	delay := p.delay
-	if p.log.IsTrainingTopic() && p.plan.ReadsEvents() { // a job with a label delay may get each row only with its label
+	if p.log.IsTrainingTopic() && p.plan.HasNonLabelAggregates() { // a job with a label delay may get each row only with its label
 		delay = max(delay, min(c.lag, c.spec.Label.Delay.Time))
 	}
 	byID := map[rowIdentity]int{}
@@ -264,8 +264,8 @@ func (c *windowComparison) compareAsReplica(ctx context.Context, p *replicaWindo
 		}
 	}
 	var (
-		ids     = newRowIdentifier(c.spec, c.plan)
-		looker  = windowed.Looker{Request: true}
+		ids     = newRowIdentityAssigner(c.spec, c.plan)
+		looker  = windowed.QueryBuffers{Request: true}
 		differs = make([][]string, len(c.sample)) // the differing columns of each row; nil until it is requested
 		due     = 0                               // the first sampled row whose time the log has not reached
 	)
@@ -281,15 +281,15 @@ func (c *windowComparison) compareAsReplica(ctx context.Context, p *replicaWindo
 		}
 		return err
 	}
-	f, err := c.scanLog(ctx, p, true, func(pages *windowed.Pages, rows arrow.RecordBatch, _ time.Time) error {
-		times, added := p.plan.Times(nil, rows), 0
+	f, err := c.scanRowsInTimeSpan(ctx, p, true, func(pages *windowed.Pages, rows arrow.RecordBatch, _ time.Time) error {
+		times, added := p.plan.EventTimes(nil, rows), 0
 		addUpTo := func(i int) error {
 			slice := rows.NewSlice(int64(added), int64(i))
 			defer slice.Release()
 			added = i
-			return p.plan.Note(pages, slice)
+			return p.plan.AddRowsToPages(pages, slice)
 		}
-		for i, id := range ids.next(rows, times) {
+		for i, id := range ids.identifyNextRows(rows, times) {
 			k, isSampled := byID[id]
 			if !isSampled && (due == len(c.sample) || c.sample[due].time-delay.Milliseconds() >= times[i]) {
 				continue
@@ -315,7 +315,7 @@ func (c *windowComparison) compareAsReplica(ctx context.Context, p *replicaWindo
 
 // differingColumns requests the row from a replica's state, and returns the columns that differ from training's. The result is
 // not nil.
-func (s *sampledRow) differingColumns(plan *windowed.Plan, looker *windowed.Looker, pages *windowed.Pages) ([]string, error) {
+func (s *sampledRow) differingColumns(plan *windowed.Plan, looker *windowed.QueryBuffers, pages *windowed.Pages) ([]string, error) {
 	row := s.rows.NewSlice(int64(s.index), int64(s.index)+1)
 	defer row.Release()
 	column := func(of arrow.RecordBatch, name string) arrow.Array {
@@ -325,7 +325,7 @@ func (s *sampledRow) differingColumns(plan *windowed.Plan, looker *windowed.Look
 		fields  []arrow.Field
 		columns []arrow.Array
 	)
-	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
+	for _, f := range append(plan.Needs(), plan.EventTimeColumns()...) {
 		if !slices.ContainsFunc(fields, func(other arrow.Field) bool { return other.Name == f.Name }) {
 			f.Type = column(row, f.Name).DataType()
 			fields, columns = append(fields, f), append(columns, column(row, f.Name))
@@ -333,13 +333,13 @@ func (s *sampledRow) differingColumns(plan *windowed.Plan, looker *windowed.Look
 	}
 	request := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, 1)
 	defer request.Release()
-	served, err := plan.Look(looker, []*windowed.Pages{pages}, request, s.time)
+	served, err := plan.QueryAggregates(looker, []*windowed.Pages{pages}, request, s.time)
 	if err != nil {
 		return nil, err
 	}
 	defer served.Release()
 	names := []string{}
-	for _, name := range plan.Made() {
+	for _, name := range plan.ComputedColumnNames() {
 		if name != feature.CopiesColumn && !approxEqual(column(row, name), column(served, name)) {
 			names = append(names, name)
 		}

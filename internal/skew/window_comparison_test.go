@@ -71,7 +71,7 @@ func write(t *testing.T, r *rand.Rand, stream source.Stream, name string, partit
 
 // compared runs the check for a job on the rows own, whose replicas follow the given events. Without events they
 // follow the job's topic.
-func compared(t *testing.T, r *rand.Rand, partitions int, own, events []payment, pipes ...wire.PipeStatus) *wire.WindowCheck {
+func compared(t *testing.T, r *rand.Rand, partitions int, own, events []payment, pipes ...wire.PipeStatus) *wire.WindowParityCheck {
 	t.Helper()
 	stream := mem.New(mem.Config{})
 	defer stream.Close()
@@ -88,7 +88,7 @@ func compared(t *testing.T, r *rand.Rand, partitions int, own, events []payment,
 		s.Stream.Follow = "events"
 		write(t, r, stream, "events", partitions, events)
 	}
-	check, err := CompareWindows(t.Context(), stream, s, pipes)
+	check, err := CompareWindowedAggregates(t.Context(), stream, s, pipes)
 	if err != nil || check == nil {
 		t.Fatalf("%v, %v", check, err)
 	}
@@ -103,7 +103,7 @@ func TestThreshold(t *testing.T) {
 	without := func(share float64) []payment {
 		return slices.DeleteFunc(slices.Clone(inOrder), func(payment) bool { return r.Float64() < share })
 	}
-	sound := map[string]*wire.WindowCheck{
+	sound := map[string]*wire.WindowParityCheck{
 		"the job's own topic":       compared(t, r, 1, inOrder, nil),
 		"events in four partitions": compared(t, r, 4, inOrder, inOrder),
 		"more rows than are read":   compared(t, r, 2, pay(r, testrun.Size(n, 3*mostOwnRows), 0, 0), nil),
@@ -129,7 +129,7 @@ func TestThreshold(t *testing.T) {
 		}
 	}
 	join := wire.PipeStatus{Name: "join", Topic: "events", Into: "own", Within: 30 * time.Minute, Step: tidemill.PipeStep{Delay: 30 * time.Minute}}
-	for name, c := range map[string]*wire.WindowCheck{
+	for name, c := range map[string]*wire.WindowParityCheck{
 		"other events":                      compared(t, r, 1, inOrder, pay(r, n, 0, 0)),
 		"a topic without recent events":     compared(t, r, 1, inOrder, inOrder[:10]),
 		"a tenth of the events are missing": compared(t, r, 1, inOrder, without(0.1)),

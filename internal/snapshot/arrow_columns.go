@@ -106,7 +106,7 @@ func textArray(t arrow.DataType, v ...[]byte) arrow.Array {
 		[]*memory.Buffer{nil, memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(offsets)), memory.NewBufferBytes(all)}, nil, 0, 0))
 }
 
-func field(name string, t arrow.DataType) arrow.Field { return arrow.Field{Name: name, Type: t} }
+func arrowField(name string, t arrow.DataType) arrow.Field { return arrow.Field{Name: name, Type: t} }
 
 // newFileSchema returns the schema of a file, with the format, kind and table name in its metadata.
 func newFileSchema(kind, table string, fields ...arrow.Field) *arrow.Schema {
@@ -122,55 +122,55 @@ func newFileSchema(kind, table string, fields ...arrow.Field) *arrow.Schema {
 // includes.
 func tableSchema(t TableLayout) *arrow.Schema {
 	fields := []arrow.Field{
-		field("shard", arrow.PrimitiveTypes.Uint16),
-		field("id", arrow.PrimitiveTypes.Uint64),
-		field("weight", vectorType(t.Dim)),
+		arrowField("shard", arrow.PrimitiveTypes.Uint16),
+		arrowField("id", arrow.PrimitiveTypes.Uint64),
+		arrowField("weight", vectorType(t.Dim)),
 	}
 	if t.State > 0 {
-		fields = append(fields, field("state", vectorType(t.State)))
+		fields = append(fields, arrowField("state", vectorType(t.State)))
 	}
 	if t.Average {
-		fields = append(fields, field("average", vectorType(t.Dim)), field("average_at", arrow.PrimitiveTypes.Uint64))
+		fields = append(fields, arrowField("average", vectorType(t.Dim)), arrowField("average_at", arrow.PrimitiveTypes.Uint64))
 	}
 	if t.Uses {
-		fields = append(fields, field("uses", arrow.PrimitiveTypes.Uint32))
+		fields = append(fields, arrowField("uses", arrow.PrimitiveTypes.Uint32))
 	}
 	return newFileSchema(KindTable, t.Name, fields...)
 }
 
 // deletedRowsSchema returns the schema of a snapshot file that lists a table's deleted rows.
 func deletedRowsSchema(table string) *arrow.Schema {
-	return newFileSchema(KindRemoved, table, field("shard", arrow.PrimitiveTypes.Uint16), field("id", arrow.PrimitiveTypes.Uint64))
+	return newFileSchema(KindRemoved, table, arrowField("shard", arrow.PrimitiveTypes.Uint16), arrowField("id", arrow.PrimitiveTypes.Uint64))
 }
 
 // denseSchema returns the schema of dense tensors in a snapshot.
 func denseSchema() *arrow.Schema {
 	return newFileSchema(KindDense, "",
-		field("shard", arrow.PrimitiveTypes.Uint16),
-		field("tensor", arrow.BinaryTypes.String),
-		field("block", arrow.PrimitiveTypes.Int32),
-		field("first", arrow.PrimitiveTypes.Int64),
-		field("weight", listType),
-		field("state", listType),
-		field("average", listType),
-		field("average_at", arrow.PrimitiveTypes.Uint64))
+		arrowField("shard", arrow.PrimitiveTypes.Uint16),
+		arrowField("tensor", arrow.BinaryTypes.String),
+		arrowField("block", arrow.PrimitiveTypes.Int32),
+		arrowField("first", arrow.PrimitiveTypes.Int64),
+		arrowField("weight", listType),
+		arrowField("state", listType),
+		arrowField("average", listType),
+		arrowField("average_at", arrow.PrimitiveTypes.Uint64))
 }
 
-// auxSchema returns the schema of the named auxiliary byte strings in a snapshot.
-func auxSchema() *arrow.Schema {
+// auxEntrySchema returns the schema of the named auxiliary byte strings in a snapshot.
+func auxEntrySchema() *arrow.Schema {
 	return newFileSchema(KindAux, "",
-		field("shard", arrow.PrimitiveTypes.Uint16),
-		field("name", arrow.BinaryTypes.String),
-		field("bytes", arrow.BinaryTypes.Binary))
+		arrowField("shard", arrow.PrimitiveTypes.Uint16),
+		arrowField("name", arrow.BinaryTypes.String),
+		arrowField("bytes", arrow.BinaryTypes.Binary))
 }
 
 // versionTableSchema returns the schema of a table in a version, with its weights in format f.
 func versionTableSchema(t tidemill.TableSpec, f quant.Format) *arrow.Schema {
-	values := field("weight", vectorType(t.Dim))
+	values := arrowField("weight", vectorType(t.Dim))
 	if f != quant.Float32 {
-		values = field("packed", packedWeightsType(f.Words(t.Dim)))
+		values = arrowField("packed", packedWeightsType(f.Words(t.Dim)))
 	}
-	return newFileSchema(KindTable, t.Name, field("id", arrow.PrimitiveTypes.Uint64), values)
+	return newFileSchema(KindTable, t.Name, arrowField("id", arrow.PrimitiveTypes.Uint64), values)
 }
 
 func packedWeightsType(words int) arrow.DataType {
@@ -185,21 +185,21 @@ func packedWeightsArray(words int, v []float32) arrow.Array {
 
 // layerDeletedIDsSchema returns the schema of a file that lists the ids that a version's layer deletes.
 func layerDeletedIDsSchema(table string) *arrow.Schema {
-	return newFileSchema(KindRemoved, table, field("id", arrow.PrimitiveTypes.Uint64))
+	return newFileSchema(KindRemoved, table, arrowField("id", arrow.PrimitiveTypes.Uint64))
 }
 
 // versionTensorSchema returns the schema of dense tensors in a version.
 func versionTensorSchema() *arrow.Schema {
 	return newFileSchema(KindDense, "",
-		field("tensor", arrow.BinaryTypes.String),
-		field("block", arrow.PrimitiveTypes.Int32),
-		field("first", arrow.PrimitiveTypes.Int64),
-		field("weight", listType))
+		arrowField("tensor", arrow.BinaryTypes.String),
+		arrowField("block", arrow.PrimitiveTypes.Int32),
+		arrowField("first", arrow.PrimitiveTypes.Int64),
+		arrowField("weight", listType))
 }
 
 // probePredictionsSchema returns the schema of the expected predictions for a version's probe rows.
 func probePredictionsSchema() *arrow.Schema {
-	return newFileSchema(KindExpected, "", field("prediction", arrow.PrimitiveTypes.Float32))
+	return newFileSchema(KindExpected, "", arrowField("prediction", arrow.PrimitiveTypes.Float32))
 }
 
 // arrowWriter writes an Arrow IPC file of one schema.
@@ -228,17 +228,17 @@ func (a *arrowWriter) close() error { return a.w.Close() }
 // errShape is returned for bytes that are not an Arrow file with the expected schema.
 var errShape = errors.New("not the expected Arrow file")
 
-// arrowFile reads an Arrow IPC file held in memory. Whatever the bytes are, its methods return
+// arrowFileReader reads an Arrow IPC file held in memory. Whatever the bytes are, its methods return
 // an error that wraps errShape rather than panic.
-type arrowFile struct {
+type arrowFileReader struct {
 	r    *ipc.FileReader
 	data []byte
 	at   []int64 // file offset of each record batch
 }
 
-// openArrow opens a file whose schema must be want, metadata included.
-func openArrow(data []byte, want *arrow.Schema) (f *arrowFile, err error) {
-	defer recoverMalformed(&err)
+// openArrowFile opens a file whose schema must be want, metadata included.
+func openArrowFile(data []byte, want *arrow.Schema) (f *arrowFileReader, err error) {
+	defer recoverMalformedFile(&err)
 	at := checkArrowFooter(data)
 	r, err := ipc.NewMappedFileReader(data, ipc.WithAllocator(panickingAllocator{}))
 	if err != nil {
@@ -247,15 +247,15 @@ func openArrow(data []byte, want *arrow.Schema) (f *arrowFile, err error) {
 	if got := r.Schema(); !got.Equal(want) || !got.Metadata().Equal(want.Metadata()) {
 		return nil, fmt.Errorf("%w: its columns or its metadata differ", errShape)
 	}
-	return &arrowFile{r, data, at}, nil
+	return &arrowFileReader{r, data, at}, nil
 }
 
-func (f *arrowFile) numBatches() int { return len(f.at) }
+func (f *arrowFileReader) numBatches() int { return len(f.at) }
 
 // read calls decode with batch i. Slices of the batch's columns refer to the file's bytes and stay valid. A panic in
 // decode is reported as a malformed file, so decode must not call caller-supplied code.
-func (f *arrowFile) read(i int, decode func(rec arrow.RecordBatch) error) (err error) {
-	defer recoverMalformed(&err)
+func (f *arrowFileReader) read(i int, decode func(rec arrow.RecordBatch) error) (err error) {
+	defer recoverMalformedFile(&err)
 	checkArrowMessage(f.data, f.at[i])
 	rec, err := f.r.RecordBatchAt(i)
 	if err != nil {
@@ -278,8 +278,8 @@ func (panickingAllocator) Allocate(int) []byte           { panic("a buffer is co
 func (panickingAllocator) Reallocate(int, []byte) []byte { panic("a buffer is compressed") }
 func (panickingAllocator) Free([]byte)                   {}
 
-// recoverMalformed converts a panic caused by a malformed file into an error that wraps errShape. It must be deferred.
-func recoverMalformed(err *error) {
+// recoverMalformedFile converts a panic caused by a malformed file into an error that wraps errShape. It must be deferred.
+func recoverMalformedFile(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("%w: %v", errShape, p)
 	}
@@ -297,8 +297,8 @@ func vectorValues(a arrow.Array, dim int) []float32 {
 	return v[l.Offset()*dim : (l.Offset()+l.Len())*dim]
 }
 
-// listValues returns list i of a list column.
-func listValues(a arrow.Array, i int) []float32 {
+// listValuesAt returns list i of a list column.
+func listValuesAt(a arrow.Array, i int) []float32 {
 	l := a.(*array.List)
 	from, to := l.ValueOffsets(i)
 	return l.ListValues().(*array.Float32).Float32Values()[from:to]

@@ -15,17 +15,19 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// writeTarget is the destination of files that are written concurrently: a bucket and their shared SHA-256 computation.
-type writeTarget struct {
+// bucketAndHasher is the destination of files that are written concurrently: a bucket and their shared SHA-256 computation.
+type bucketAndHasher struct {
 	bucket *blob.Bucket
 	sums   *parallelHasher
 }
 
-func newWriteTarget(b *blob.Bucket) writeTarget { return writeTarget{b, newParallelHasher()} }
+func newBucketAndHasher(b *blob.Bucket) bucketAndHasher {
+	return bucketAndHasher{b, newParallelHasher()}
+}
 
-// arrowBlob is an Arrow file being written to the store. It is created by the first batch, so
+// arrowBlobWriter is an Arrow file being written to the store. It is created by the first batch, so
 // that a file without rows never exists.
-type arrowBlob struct {
+type arrowBlobWriter struct {
 	ctx    context.Context // context of the single call that uses this writer
 	cancel context.CancelFunc
 	bucket *blob.Bucket
@@ -39,15 +41,15 @@ type arrowBlob struct {
 	arrow *arrowWriter
 }
 
-// newArrowBlob starts an Arrow file in the store. The returned writer fills in info as it writes, except for
+// newArrowBlobWriter starts an Arrow file in the store. The returned writer fills in info as it writes, except for
 // info.SHA256, which is set by the time the target's sums.finish returns.
-func newArrowBlob(ctx context.Context, to writeTarget, s *arrow.Schema, info *Blob) *arrowBlob {
+func newArrowBlobWriter(ctx context.Context, to bucketAndHasher, s *arrow.Schema, info *Blob) *arrowBlobWriter {
 	ctx, cancel := context.WithCancel(ctx)
-	return &arrowBlob{ctx: ctx, cancel: cancel, bucket: to.bucket, schema: s, info: info, sum: to.sums.startFile(), quick: xxh3.New128()}
+	return &arrowBlobWriter{ctx: ctx, cancel: cancel, bucket: to.bucket, schema: s, info: info, sum: to.sums.startFile(), quick: xxh3.New128()}
 }
 
 // Write buffers the file's bytes and writes each full page to the store.
-func (a *arrowBlob) Write(p []byte) (int, error) {
+func (a *arrowBlobWriter) Write(p []byte) (int, error) {
 	written := len(p)
 	for {
 		n := min(len(p), pageBytes-len(*a.page))
@@ -63,7 +65,7 @@ func (a *arrowBlob) Write(p []byte) (int, error) {
 }
 
 // flush writes the page to the store.
-func (a *arrowBlob) flush() error {
+func (a *arrowBlobWriter) flush() error {
 	n, err := a.w.Write(*a.page)
 	a.quick.Write(*a.page)
 	a.info.Bytes += int64(n)
@@ -71,7 +73,7 @@ func (a *arrowBlob) flush() error {
 }
 
 // writeBatch appends a record batch that belongs to one shard. shard is negative for files that are not divided by shard.
-func (a *arrowBlob) writeBatch(shard int, columns ...arrow.Array) error {
+func (a *arrowBlobWriter) writeBatch(shard int, columns ...arrow.Array) error {
 	if err := a.ctx.Err(); err != nil {
 		return err
 	}
@@ -106,7 +108,7 @@ func (a *arrowBlob) writeBatch(shard int, columns ...arrow.Array) error {
 }
 
 // close commits the blob. If err, the result of writing the batches, is not nil, it discards the blob instead.
-func (a *arrowBlob) close(err error) error {
+func (a *arrowBlobWriter) close(err error) error {
 	defer a.cancel()
 	if a.w == nil {
 		return err
@@ -138,7 +140,7 @@ func (a *arrowBlob) close(err error) error {
 // readVerifiedBlob reads a blob and verifies it with the faster of its checksums. If the blob is missing or damaged, the error
 // names it and wraps tidemill.ErrCorrupt.
 func readVerifiedBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
-	data, err := readAll(ctx, b, info.Name, info.Bytes)
+	data, err := readBlobWithLimit(ctx, b, info.Name, info.Bytes)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, fmt.Errorf("%w: %w: blob %s is missing", err, tidemill.ErrCorrupt, info.Name)
 	}
@@ -150,7 +152,7 @@ func readVerifiedBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, e
 	}
 	if info.XXH3 == "" {
 		err = checkSHA(info, data)
-	} else if fromHash(xxh3.Hash128(data)).String() != info.XXH3 {
+	} else if digestFromHash(xxh3.Hash128(data)).String() != info.XXH3 {
 		err = CorruptError(info.Name, "its XXH3 checksum does not match the manifest")
 	}
 	if err != nil {
@@ -170,7 +172,7 @@ func checkSHA(info Blob, data []byte) error {
 // blob already exists with the same bytes.
 func createBlob(ctx context.Context, b *blob.Bucket, info Blob, data []byte) (Blob, error) {
 	sum := sha256.Sum256(data)
-	info.Bytes, info.SHA256, info.XXH3 = int64(len(data)), hex.EncodeToString(sum[:]), fromHash(xxh3.Hash128(data)).String()
+	info.Bytes, info.SHA256, info.XXH3 = int64(len(data)), hex.EncodeToString(sum[:]), digestFromHash(xxh3.Hash128(data)).String()
 	err := Create(ctx, b, info.Name, data)
 	if errors.Is(err, tidemill.ErrExists) {
 		if same := CheckBlob(ctx, b, info); same == nil {

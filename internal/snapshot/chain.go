@@ -64,7 +64,7 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 		}
 		data, err := c.Read(ctx, n)
 		if err == nil {
-			c.MarkSeen(n)
+			c.HintRecordExists(n)
 			return n, data, nil
 		}
 		if !errors.Is(err, tidemill.ErrNotFound) {
@@ -79,8 +79,8 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 	}
 }
 
-// MarkSeen notes that record n exists or once existed. Last then starts at n instead of listing all records.
-func (c *Chain) MarkSeen(n int64) {
+// HintRecordExists notes that record n exists or once existed. Last then starts at n instead of listing all records.
+func (c *Chain) HintRecordExists(n int64) {
 	c.mu.Lock()
 	c.last = max(c.last, n)
 	c.mu.Unlock()
@@ -91,7 +91,7 @@ func (c *Chain) Read(ctx context.Context, n int64) ([]byte, error) {
 	if n < 1 || n > maxNumber {
 		return nil, fmt.Errorf("read record %d: %w", n, tidemill.ErrNotFound)
 	}
-	return readAll(ctx, c.bucket, c.Name(n), maxRecord)
+	return readBlobWithLimit(ctx, c.bucket, c.Name(n), maxRecord)
 }
 
 // Append creates record n. Unless n is 1, its predecessor must exist. Otherwise Append returns tidemill.ErrInvalid for
@@ -135,7 +135,7 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 	if err := Create(ctx, c.bucket, c.Name(n), record); err != nil {
 		return err
 	}
-	c.MarkSeen(n)
+	c.HintRecordExists(n)
 	return nil
 }
 
@@ -144,7 +144,7 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 func (c *Chain) List(ctx context.Context, from int64) ([]int64, error) {
 	var gap int64 // missing record number found by the previous listing
 	for {
-		all, err := c.numbers(ctx)
+		all, err := c.recordNumbers(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -167,8 +167,8 @@ func (c *Chain) List(ctx context.Context, from int64) ([]int64, error) {
 	}
 }
 
-// numbers returns the numbers of all records, ascending, whether or not some are missing.
-func (c *Chain) numbers(ctx context.Context) ([]int64, error) {
+// recordNumbers returns the numbers of all records, ascending, whether or not some are missing.
+func (c *Chain) recordNumbers(ctx context.Context) ([]int64, error) {
 	var out []int64
 	err := List(ctx, c.bucket, c.prefix, func(key string) error {
 		digits, ok := strings.CutSuffix(strings.TrimPrefix(key, c.prefix), c.suffix)
@@ -202,12 +202,12 @@ func Create(ctx context.Context, b *blob.Bucket, name string, data []byte) error
 // contentType is set on every write so that the store does not have to detect it.
 const contentType = "application/octet-stream"
 
-// readAll returns the contents of a blob. It returns tidemill.ErrCorrupt if the blob's size in bytes exceeds the limit.
-func readAll(ctx context.Context, b *blob.Bucket, name string, limit int64) ([]byte, error) {
+// readBlobWithLimit returns the contents of a blob. It returns tidemill.ErrCorrupt if the blob's size in bytes exceeds the limit.
+func readBlobWithLimit(ctx context.Context, b *blob.Bucket, name string, limit int64) ([]byte, error) {
 	return readBlobInto(ctx, b, name, limit, func(n int64) []byte { return make([]byte, n) }, nil)
 }
 
-// readBlobInto is like readAll, but calls into to obtain a buffer of the blob's size. If piece is not nil, it is called
+// readBlobInto is like readBlobWithLimit, but calls into to obtain a buffer of the blob's size. If piece is not nil, it is called
 // after each read of at most pieceBytes, with the bytes just read.
 func readBlobInto(ctx context.Context, b *blob.Bucket, name string, limit int64, into func(n int64) []byte, piece func([]byte)) ([]byte, error) {
 	r, err := b.NewReader(ctx, name, nil)

@@ -66,13 +66,13 @@ func TestStrayCollection(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
 	for n, below := range map[int64]int64{3: 2, 20: 9} {
-		record, err := EncodeChecksummed(&collectionRecord{Format: collectionFormat, Job: "j", CollectedSet: CollectedSet{Below: below}})
+		record, err := EncodeChecksummed(&gcRecord{Format: collectionFormat, Job: "j", GarbageCollectedSet: GarbageCollectedSet{Below: below}})
 		must(t, err)
-		c, err := collectionChain(b, "j")
+		c, err := gcChain(b, "j")
 		must(t, err)
 		must(t, b.WriteAll(t.Context(), c.Name(n), record, nil))
 	}
-	if taken, err := CollectedSnapshots(t.Context(), b, "j"); err != nil || taken.Below != 9 {
+	if taken, err := ReadGarbageCollectedSet(t.Context(), b, "j"); err != nil || taken.Below != 9 {
 		t.Errorf("collected below %d: %v", taken.Below, err)
 	}
 }

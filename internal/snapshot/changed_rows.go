@@ -17,11 +17,11 @@ import (
 // This file finds the rows that changed between two snapshots of a job. These rows are in those blobs of the newer
 // snapshot that were written after the older snapshot.
 
-// ExportThin is like ExportVersion, but builds a thin version, whose tables are layers that versions share. If prev is a
+// BuildThinVersion is like BuildVersion, but builds a thin version, whose tables are layers that versions share. If prev is a
 // stored thin version of the same lineage, the result shares its layers, and only the changes since its snapshot are
 // read. prev may be nil.
-func ExportThin(ctx context.Context, b *blob.Bucket, m *Manifest, prev *VersionFiles) (*VersionFiles, error) {
-	e, err := newExporter(m)
+func BuildThinVersion(ctx context.Context, b *blob.Bucket, m *Manifest, prev *VersionFiles) (*VersionFiles, error) {
+	e, err := newVersionBuilder(m)
 	if err != nil {
 		return nil, err
 	}
@@ -36,20 +36,20 @@ func ExportThin(ctx context.Context, b *blob.Bucket, m *Manifest, prev *VersionF
 			}
 		}
 	}
-	if err := e.read(ctx, b, m, since); err != nil {
+	if err := e.readSnapshot(ctx, b, m, since); err != nil {
 		return nil, err
 	}
 	for i := range v.Tables {
 		t := &v.Tables[i]
-		if t.Stack, err = e.stackChangedRows(i); err != nil {
+		if t.Stack, err = e.addChangedRowsLayer(i); err != nil {
 			return nil, fmt.Errorf("table %q of snapshot %d of job %s: %w", t.Name, m.Number, m.Job, err)
 		}
 	}
 	return v, v.readGraph(ctx, b)
 }
 
-// stackChangedRows returns the table's previous layers with the changed rows as a new top layer.
-func (e *exporter) stackChangedRows(table int) (*sparse.Table, error) {
+// addChangedRowsLayer returns the table's previous layers with the changed rows as a new top layer.
+func (e *versionBuilder) addChangedRowsLayer(table int) (*sparse.Table, error) {
 	t, changes := e.old[table], e.mergedRows(table)
 	if len(changes.IDs)+len(changes.Gone) == 0 {
 		return t, nil
@@ -58,22 +58,22 @@ func (e *exporter) stackChangedRows(table int) (*sparse.Table, error) {
 	if err == nil {
 		t, err = t.Compact()
 	}
-	if err == nil && t.Below() == nil && len(t.Top().IDs) == 0 { // all rows were deleted
+	if err == nil && t.WithoutTopLayer() == nil && len(t.TopLayerRows().IDs) == 0 { // all rows were deleted
 		t = nil
 	}
 	return t, err
 }
 
-// ChangesSince returns, for each served table, the rows of m that may have changed since an earlier snapshot of its
+// RowChangesSince returns, for each served table, the rows of m that may have changed since an earlier snapshot of its
 // lineage, and the ids that were deleted. The argument old holds the tables of the version made from that earlier
 // snapshot.
-func ChangesSince(ctx context.Context, b *blob.Bucket, m *Manifest, since int64, old []*sparse.Table) ([]sparse.Rows, error) {
-	e, err := newExporter(m)
+func RowChangesSince(ctx context.Context, b *blob.Bucket, m *Manifest, since int64, old []*sparse.Table) ([]sparse.Rows, error) {
+	e, err := newVersionBuilder(m)
 	if err != nil {
 		return nil, err
 	}
 	copy(e.old, old)
-	if err := e.read(ctx, b, m, since); err != nil {
+	if err := e.readSnapshot(ctx, b, m, since); err != nil {
 		return nil, err
 	}
 	changes := make([]sparse.Rows, len(e.old))
@@ -83,9 +83,9 @@ func ChangesSince(ctx context.Context, b *blob.Bucket, m *Manifest, since int64,
 	return changes, nil
 }
 
-// ChangedBytes returns an upper bound on the size of the table rows that changed since an earlier snapshot, as a version stores them.
+// MaxChangedRowBytes returns an upper bound on the size of the table rows that changed since an earlier snapshot, as a version stores them.
 // With since 0 it bounds the size of the tables.
-func (m *Manifest) ChangedBytes(since int64) (n int64) {
+func (m *Manifest) MaxChangedRowBytes(since int64) (n int64) {
 	for _, p := range m.Parts {
 		for _, info := range p.Blobs {
 			i := slices.IndexFunc(m.Layout.Tables, func(t TableLayout) bool { return t.Name == info.Table })
@@ -136,8 +136,8 @@ func (m *Manifest) isBlobWrittenAfter(info *Blob, since int64) bool {
 // maxAncestors is the maximum number of manifests that descends reads.
 const maxAncestors = 1000
 
-// isDescendant reports whether m is known to be snapshot number since or one of its descendants.
-func isDescendant(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) (bool, error) {
+// descendsFromSnapshot reports whether m is known to be snapshot number since or one of its descendants.
+func descendsFromSnapshot(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) (bool, error) {
 	chain, err := ManifestChain(b, m.Job)
 	if err != nil {
 		return false, err
@@ -156,11 +156,11 @@ func isDescendant(ctx context.Context, b *blob.Bucket, m *Manifest, since int64)
 	return false, nil
 }
 
-// read reads the state of snapshot m. If m descends from the earlier snapshot with the given number, it skips the table
+// readSnapshot reads the state of snapshot m. If m descends from the earlier snapshot with the given number, it skips the table
 // blobs that the earlier snapshot already had. Otherwise it reads everything and also verifies the digest.
-func (e *exporter) read(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
+func (e *versionBuilder) readSnapshot(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
 	if since > 0 {
-		ok, err := isDescendant(ctx, b, m, since)
+		ok, err := descendsFromSnapshot(ctx, b, m, since)
 		if err != nil {
 			return err
 		}
@@ -176,7 +176,7 @@ func (e *exporter) read(ctx context.Context, b *blob.Bucket, m *Manifest, since 
 
 // readChanges reads the rows of m that changed after an earlier snapshot from which m descends. If a shard was
 // rewritten in full after that snapshot, all its rows are read.
-func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
+func (e *versionBuilder) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
 	e.continues = true
 	var changed []Blob
 	parts := slices.Clone(m.Parts)
@@ -211,7 +211,7 @@ func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest,
 	}
 	for _, info := range changed {
 		table := e.files.tableIndex(info.Table)
-		err := forEachTablePage(ctx, b, info, m.Layout.Tables[table], func(p *tablePage) (err error) {
+		err := forEachTableBatch(ctx, b, info, m.Layout.Tables[table], func(p *decodedTableBatch) (err error) {
 			run := sparse.Rows{Dim: m.Layout.Tables[table].Dim}
 			if p.rows == nil {
 				run.Gone = slices.Clone(p.ids)
@@ -228,11 +228,11 @@ func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest,
 	return nil
 }
 
-// forEachTablePage verifies a table blob of a snapshot, and calls f with each record batch of the shards in info.Shards. The
+// forEachTableBatch verifies a table blob of a snapshot, and calls f with each record batch of the shards in info.Shards. The
 // page is reused between calls.
-func forEachTablePage(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f func(p *tablePage) error) error {
-	l := newLayer(info, func(ctx context.Context) ([]byte, error) { return readVerifiedBlob(ctx, b, info) })
-	var page tablePage
+func forEachTableBatch(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f func(p *decodedTableBatch) error) error {
+	l := newTableBlobLayer(info, func(ctx context.Context) ([]byte, error) { return readVerifiedBlob(ctx, b, info) })
+	var page decodedTableBatch
 	for _, shard := range info.Shards {
 		file, err := l.open(ctx, t, shard)
 		if err != nil {
@@ -251,12 +251,12 @@ func forEachTablePage(ctx context.Context, b *blob.Bucket, info Blob, t TableLay
 }
 
 // mergedRows returns the rows read for a table as one sorted run, together with the ids deleted since the earlier snapshot.
-func (e *exporter) mergedRows(table int) sparse.Rows {
+func (e *versionBuilder) mergedRows(table int) sparse.Rows {
 	dim := e.files.Tables[table].Dim
 	changes := sparse.MergeSortedRuns(dim, e.changes[table], sparse.HeapAllocator{})
 	e.changes[table] = nil
 	if e.onlyDiffering {
-		changes = changes.Differing(e.old[table])
+		changes = changes.WithoutUnchanged(e.old[table])
 	}
 	runs := append(e.whole[table], changes, sparse.Rows{Dim: dim, Gone: e.deletedIDs(table)})
 	e.whole[table], e.wholeIDs[table] = nil, nil
@@ -265,13 +265,13 @@ func (e *exporter) mergedRows(table int) sparse.Rows {
 
 // mayHaveDeletedRows reports whether rows of the earlier snapshot's table may be missing from this snapshot. If this snapshot
 // descends from the earlier one, only expiry removes rows.
-func (e *exporter) mayHaveDeletedRows(table int) bool {
+func (e *versionBuilder) mayHaveDeletedRows(table int) bool {
 	return e.old[table] != nil && (!e.continues || e.layout.Tables[table].Uses)
 }
 
 // deletedIDs returns, in ascending order, the ids of the rows that were deleted since the earlier snapshot from shards
 // that were rewritten in full.
-func (e *exporter) deletedIDs(table int) (gone []uint64) {
+func (e *versionBuilder) deletedIDs(table int) (gone []uint64) {
 	old, layered := e.old[table], make([]bool, e.shards)
 	for s := range layered {
 		layered[s] = e.layered[table][s]
@@ -281,7 +281,7 @@ func (e *exporter) deletedIDs(table int) (gone []uint64) {
 	}
 	for _, l := range old.Layers() {
 		next := make([]int, e.shards) // for each shard, the position of the next id to compare in its sorted list (wholeIDs)
-		for _, id := range l.Top().IDs {
+		for _, id := range l.TopLayerRows().IDs {
 			s := sparse.ShardOf(id, e.shards)
 			if layered[s] {
 				continue

@@ -8,7 +8,7 @@ import (
 // The Arrow library allocates as much memory as a file's metadata requests, so a damaged file could crash the process.
 // The code in this file first checks those requests against the size of the metadata. The metadata is a flatbuffer
 // (Arrow's File.fbs, Schema.fbs, Message.fbs). Only the vectors that cause allocations are checked: fields and
-// key-value pairs. Malformed input panics, as it does in the library, and callers recover with recoverMalformed.
+// key-value pairs. Malformed input panics, as it does in the library, and callers recover with recoverMalformedFile.
 
 // flatBuffer is a flatbuffer. Its tables are identified by their byte position.
 type flatBuffer []byte
@@ -31,8 +31,8 @@ func (b flatBuffer) field(table, n int) int {
 	return 0
 }
 
-// follow reads the reference at the given position, and returns the position that it points to.
-func (b flatBuffer) follow(at int) int { return at + b.u32(at) }
+// followReference reads the reference at the given position, and returns the position that it points to.
+func (b flatBuffer) followReference(at int) int { return at + b.u32(at) }
 
 // vector returns the position of the first element of a table's vector field, and the number of elements. size is the
 // size of an element in bytes. Both results are 0 if the field is absent.
@@ -41,7 +41,7 @@ func (b flatBuffer) vector(table, n, size int) (first, count int) {
 	if at == 0 {
 		return 0, 0
 	}
-	first = b.follow(at) + 4
+	first = b.followReference(at) + 4
 	count = b.u32(first - 4)
 	if count > (len(b)-first)/size {
 		panic(fmt.Sprintf("metadata of %d bytes claims a vector of %d", len(b), count))
@@ -65,7 +65,7 @@ func checkArrowFooter(data []byte) (batches []int64) {
 	footer := flatBuffer(data[end-size : end])
 	root := footer.root()
 
-	schema := footer.follow(footer.field(root, footerSchema))
+	schema := footer.followReference(footer.field(root, footerSchema))
 	footer.vector(schema, schemaKeyValues, 4)
 	left := maxFields
 	footer.checkFields(schema, schemaFields, &left)
@@ -88,7 +88,7 @@ func (b flatBuffer) checkFields(table, n int, left *int) {
 		if *left--; *left < 0 {
 			panic("too many fields")
 		}
-		field := b.follow(first + 4*i)
+		field := b.followReference(first + 4*i)
 		b.vector(field, fieldKeyValues, 4)
 		b.checkFields(field, fieldChildren, left)
 	}

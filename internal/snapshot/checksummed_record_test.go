@@ -68,7 +68,7 @@ func TestManifestRefuses(t *testing.T) {
 		"shard range": func(m *Manifest) { m.Parts = []Part{{Shards: []int{1}}}; m.Digest = Digest{} },
 		"shard twice": func(m *Manifest) { m.Parts = append(slices.Clone(m.Parts), m.Parts...); m.Spec.Shards = 2 },
 		"digest":      func(m *Manifest) { m.Digest[0]++ },
-		"fence":       func(m *Manifest) { m.Fence = &Fence{} },
+		"fence":       func(m *Manifest) { m.Fence = &FenceRecord{} },
 		"schedule":    func(m *Manifest) { m.Schedule = Schedule{{Round: 1, Rounds: 0}} },
 		"overlap":     func(m *Manifest) { m.Schedule = append(slices.Clone(m.Schedule), m.Schedule...) },
 		"empty step":  func(m *Manifest) { m.Schedule = Schedule{{Round: 1, Rounds: 1, Steps: []Step{{0, 5, 5, 1}}}} },
@@ -217,24 +217,24 @@ func TestLatest(t *testing.T) {
 		t.Errorf("nothing yet: %d %v %v", last, m, err)
 	}
 	fence := func(n int64) *Manifest {
-		return &Manifest{Job: "job", Number: n, Generation: uint64(n), Fence: &Fence{Generation: uint64(n), Holder: "a"}}
+		return &Manifest{Job: "job", Number: n, Generation: uint64(n), Fence: &FenceRecord{Generation: uint64(n), Holder: "a"}}
 	}
-	must(t, Commit(ctx, c, fence(1)))
+	must(t, CommitManifest(ctx, c, fence(1)))
 	if last, m, err := LatestRecordNumber(ctx, c); last != 1 || m != nil || err != nil {
 		t.Errorf("a fence only: %d %v %v", last, m, err)
 	}
 	s := oneTable(2)
-	must(t, Commit(ctx, c, s.manifest(2, s.write(t, b, 2, 1, nil))))
-	must(t, Commit(ctx, c, fence(3)))
-	must(t, Commit(ctx, c, fence(4)))
+	must(t, CommitManifest(ctx, c, s.manifest(2, s.write(t, b, 2, 1, nil))))
+	must(t, CommitManifest(ctx, c, fence(3)))
+	must(t, CommitManifest(ctx, c, fence(4)))
 	if last, m, err := LatestRecordNumber(ctx, c); last != 4 || err != nil || m == nil || m.Number != 2 {
 		t.Errorf("behind fences: %d %v %v", last, m, err)
 	}
 	// The former leader resumes and tries to commit.
-	if err := Commit(ctx, c, s.manifest(3, nil)); !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrExists) {
+	if err := CommitManifest(ctx, c, s.manifest(3, nil)); !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrExists) {
 		t.Errorf("a fenced commit: %v", err)
 	}
-	if err := Commit(ctx, c, s.manifest(3, s.write(t, b, 3, 1, nil))); !errors.Is(err, tidemill.ErrExists) {
+	if err := CommitManifest(ctx, c, s.manifest(3, s.write(t, b, 3, 1, nil))); !errors.Is(err, tidemill.ErrExists) {
 		t.Errorf("a fenced commit: %v", err)
 	}
 	// A record that is stored under the wrong number is reported as corrupt.
@@ -257,11 +257,11 @@ func TestFencesAreNotWalked(t *testing.T) {
 		t.Helper()
 		last, m, err := LatestRecordNumber(ctx, snapshots)
 		must(t, err)
-		f := &Manifest{Job: "job", Number: last + 1, Generation: 1, Fence: &Fence{Generation: 2, Holder: "a"}}
+		f := &Manifest{Job: "job", Number: last + 1, Generation: 1, Fence: &FenceRecord{Generation: 2, Holder: "a"}}
 		if says {
 			f.Fence.Since = FirstFenceAfter(m)
 		}
-		must(t, Commit(ctx, snapshots, f))
+		must(t, CommitManifest(ctx, snapshots, f))
 	}
 	damage := func(from, to int64) {
 		t.Helper()
@@ -278,7 +278,7 @@ func TestFencesAreNotWalked(t *testing.T) {
 		t.Errorf("fences only: %d %v %v", last, m, err)
 	}
 	s := oneTable(2)
-	must(t, Commit(ctx, snapshots, s.manifest(5, s.write(t, b, 5, 1, nil))))
+	must(t, CommitManifest(ctx, snapshots, s.manifest(5, s.write(t, b, 5, 1, nil))))
 	fence(false)
 	fence(true)
 	fence(true)
@@ -337,11 +337,11 @@ func TestDigest(t *testing.T) {
 		"another id":           d == RowDigest(1, 3, row),
 		"swapped":              d == RowDigest(2, 1, row),
 		"negative zero":        RowDigest(1, 2, []float32{0}) == RowDigest(1, 2, []float32{float32(math.Copysign(0, -1))}),
-		"moved group":          BlockDigest(1, k) == BlockDigest(1, moved),
-		"another count":        BlockDigest(1, k) == BlockDigest(1, Block{Weight: k.Weight, State: k.State, At: 1}),
-		"another block":        BlockDigest(1, k) == BlockDigest(1, Block{Block: 1, Weight: k.Weight, State: k.State}),
-		"another tensor":       BlockDigest(1, k) == BlockDigest(2, k),
-		"name runs into bytes": AuxDigest("ab", []byte("c")) == AuxDigest("a", []byte("bc")),
+		"moved group":          TensorBlockDigest(1, k) == TensorBlockDigest(1, moved),
+		"another count":        TensorBlockDigest(1, k) == TensorBlockDigest(1, Block{Weight: k.Weight, State: k.State, At: 1}),
+		"another block":        TensorBlockDigest(1, k) == TensorBlockDigest(1, Block{Block: 1, Weight: k.Weight, State: k.State}),
+		"another tensor":       TensorBlockDigest(1, k) == TensorBlockDigest(2, k),
+		"name runs into bytes": AuxEntryDigest("ab", []byte("c")) == AuxEntryDigest("a", []byte("bc")),
 	} {
 		if same {
 			t.Errorf("%s does not show", name)
@@ -374,12 +374,12 @@ func TestLayoutAt(t *testing.T) {
 		row[i] = float32(i)
 	}
 	for _, at := range []uint64{0, 1, math.MaxUint32, 1 << 32, 0x7f800001_ff800001, math.MaxUint64} {
-		l.PutAt(row, at)
-		if got := l.At(row); got != at {
+		l.PutAveragedAtExample(row, at)
+		if got := l.AveragedAtExample(row); got != at {
 			t.Errorf("put %d, got %d", at, got)
 		}
 	}
-	if l.Width() != 9 || !slices.Equal(l.Weight(row), []float32{0, 1}) || !slices.Equal(l.StateOf(row), []float32{2, 3, 4}) || !slices.Equal(l.AverageOf(row), []float32{5, 6}) {
+	if l.Width() != 9 || !slices.Equal(l.Weight(row), []float32{0, 1}) || !slices.Equal(l.OptimizerStateOf(row), []float32{2, 3, 4}) || !slices.Equal(l.AveragedWeightsOf(row), []float32{5, 6}) {
 		t.Errorf("groups of %v", row)
 	}
 }
@@ -472,7 +472,7 @@ func FuzzDecodeVersion(f *testing.F) {
 		}
 		v.Probes = Probes{}
 		info := Blob{Name: "x", Kind: kind, Table: "wide", Bytes: int64(len(data)), Rows: 3}
-		if _, err := v.allocate([]Blob{info}); err != nil {
+		if _, err := v.allocateTablesAndTensors([]Blob{info}); err != nil {
 			return
 		}
 		if err := v.decode(info, data, 0); err == nil && kind == KindTable && !slices.IsSorted(v.Tables[0].IDs) {

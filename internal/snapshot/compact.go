@@ -3,8 +3,8 @@ package snapshot
 // Every snapshot writes only the rows that changed. Older blobs stay in use until a restore would have to read too much
 // data. The shard is then rewritten in full, and no longer needs its older blobs.
 
-// rowBytes returns the size of one row of the table in a file.
-func rowBytes(t TableLayout) int64 { return 4*int64(t.Width()) + 10 }
+// storedRowSize returns the size of one row of the table in a file.
+func storedRowSize(t TableLayout) int64 { return 4*int64(t.Width()) + 10 }
 
 // CompactionStats describes one shard of one table, so that CompactionLimits.Compact can decide whether to rewrite it in full.
 type CompactionStats struct {

@@ -39,7 +39,7 @@ func committed(t testing.TB) map[string][]byte {
 	m := s.manifest(1, s.write(t, b, 1, 2, nil))
 	chain, err := ManifestChain(b, "job")
 	must(t, err)
-	must(t, Commit(ctx, chain, m))
+	must(t, CommitManifest(ctx, chain, m))
 	v := testVersion(7)
 	must(t, WriteVersion(ctx, b, v))
 	return contents(t, b)
@@ -58,7 +58,7 @@ func readEverything(b *blob.Bucket) error {
 	if m == nil {
 		return errors.New("no snapshot")
 	}
-	if err := ReadParts(ctx, b, m.Parts, m.Layout, nil, newCollector(m.Layout, shardCount(m.Spec))); err != nil {
+	if err := ReadParts(ctx, b, m.Parts, m.Layout, nil, newCollector(m.Layout, shardCountOfSpec(m.Spec))); err != nil {
 		return err
 	}
 	_, err = ReadVersion(ctx, b, "model", 7)

@@ -19,15 +19,15 @@ type graphDeletionMarker struct {
 	At    time.Time `json:"at"`
 }
 
-// GraphsInUseFunc returns the SHA-256 sums of graph files that are in use.
-type GraphsInUseFunc func(ctx context.Context) (map[string]bool, error)
+// GraphFilesInUseFunc returns the SHA-256 sums of graph files that are in use.
+type GraphFilesInUseFunc func(ctx context.Context) (map[string]bool, error)
 
 // DeleteUnusedGraphs deletes unused graph files and returns their number. A file is in use if a job record, a snapshot
 // manifest, or a version that still has its files refers to it. Several calls may run at the same time.
 //
 // DeleteUnusedGraphs marks each file for deletion and then checks again that it is unused. WriteGraph checks for the marker
 // after its caller has recorded the use. So at least one of them sees the other.
-func DeleteUnusedGraphs(ctx context.Context, b *blob.Bucket, jobs, versions GraphsInUseFunc, by string, at time.Time) (int, error) {
+func DeleteUnusedGraphs(ctx context.Context, b *blob.Bucket, jobs, versions GraphFilesInUseFunc, by string, at time.Time) (int, error) {
 	var names []string // blob names of the graph files, without suffix
 	err := List(ctx, b, graphPrefix, func(key string) error {
 		if name, ok := strings.CutSuffix(key, graphSuffix); ok {
@@ -70,8 +70,8 @@ func graphChecksum(name string) string {
 // unusedGraphs returns those of the named graph files that are unused. It checks job records, then snapshot manifests, then
 // versions. A reference to a graph passes from a job to its snapshots and then to its versions, so this order misses
 // none.
-func unusedGraphs(ctx context.Context, b *blob.Bucket, names []string, jobs, versions GraphsInUseFunc) ([]string, error) {
-	for _, inUse := range []GraphsInUseFunc{
+func unusedGraphs(ctx context.Context, b *blob.Bucket, names []string, jobs, versions GraphFilesInUseFunc) ([]string, error) {
+	for _, inUse := range []GraphFilesInUseFunc{
 		jobs,
 		func(ctx context.Context) (map[string]bool, error) { return graphsOfSnapshots(ctx, b) },
 		versions,
@@ -98,7 +98,7 @@ func unusedGraphs(ctx context.Context, b *blob.Bucket, names []string, jobs, ver
 // its graphs are unknown.
 func graphsOfSnapshots(ctx context.Context, b *blob.Bucket) (map[string]bool, error) {
 	used := map[string]bool{}
-	jobs, err := Folders(ctx, b, "jobs/")
+	jobs, err := ListFolders(ctx, b, "jobs/")
 	if err != nil {
 		return nil, err
 	}
@@ -127,8 +127,8 @@ func graphsOfSnapshots(ctx context.Context, b *blob.Bucket) (map[string]bool, er
 	return used, nil
 }
 
-// Folders returns the names of the folders directly below prefix.
-func Folders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, error) {
+// ListFolders returns the names of the folders directly below prefix.
+func ListFolders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, error) {
 	var out []string
 	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: "/"}).All(ctx)
 	for obj := range objects {

@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// This file decides which snapshots of a job may be deleted. It does no I/O: garbage_collect.go reads the store, calls PlanCollection
+// This file decides which snapshots of a job may be deleted. It does no I/O: garbage_collect.go reads the store, calls PlanGarbageCollection
 // and deletes the files.
 //
-// A blob that PlanCollection finds to be garbage stays garbage, however late it is deleted. A later snapshot refers only to
+// A blob that PlanGarbageCollection finds to be garbage stays garbage, however late it is deleted. A later snapshot refers only to
 // blobs in its own folder and to blobs that the preceding snapshot refers to. The newest snapshot is always kept, and
 // nothing is deleted from folders numbered above the last record. So a later manifest cannot need an old blob unless
 // the newest manifest that the collector saw needed it too. The only exception is resuming from an older snapshot. That
 // requires a savepoint, and either the collector sees the savepoint or the savepoint's creator sees the collection
 // (docs/design/snapshots.md#garbage-collection).
 
-// ChainRecord summarizes one record of a job's chain for PlanCollection.
+// ChainRecord summarizes one record of a job's chain for PlanGarbageCollection.
 type ChainRecord struct {
 	Number int64
 	Fence  bool
@@ -24,9 +24,9 @@ type ChainRecord struct {
 	Blobs   []string // names of the blobs that a restore of this snapshot reads
 }
 
-// CollectedSet is the set of snapshots that a collector has deleted or is about to delete. It is recorded before any
+// GarbageCollectedSet is the set of snapshots that a collector has deleted or is about to delete. It is recorded before any
 // deletion, so that no process starts to rely on those snapshots.
-type CollectedSet struct {
+type GarbageCollectedSet struct {
 	// Below is the number of the oldest record that is kept. All lower numbers are collected.
 	Below int64 `json:"below"`
 	// Snapshots lists, in ascending order, the collected snapshots numbered Below or higher. Their blobs are deleted,
@@ -36,19 +36,19 @@ type CollectedSet struct {
 }
 
 // Has reports whether snapshot n has been collected.
-func (c *CollectedSet) Has(n int64) bool {
+func (c *GarbageCollectedSet) Has(n int64) bool {
 	_, found := slices.BinarySearch(c.Snapshots, n)
 	return found || n < c.Below
 }
 
-// inferCollectionRecord reconstructs a damaged collection record from the blobs that exist: a snapshot with a missing blob
+// reconstructGCRecord reconstructs a damaged collection record from the blobs that exist: a snapshot with a missing blob
 // must have been collected. A collected snapshot that still has all its blobs is simply collected again later.
-func inferCollectionRecord(records []ChainRecord, blobs []string) CollectedSet {
+func reconstructGCRecord(records []ChainRecord, blobs []string) GarbageCollectedSet {
 	there := make(map[string]bool, len(blobs))
 	for _, b := range blobs {
 		there[b] = true
 	}
-	c := CollectedSet{Below: records[0].Number}
+	c := GarbageCollectedSet{Below: records[0].Number}
 	for _, r := range records {
 		if slices.ContainsFunc(r.Blobs, func(b string) bool { return !there[b] }) {
 			c.Snapshots = append(c.Snapshots, r.Number)
@@ -57,8 +57,8 @@ func inferCollectionRecord(records []ChainRecord, blobs []string) CollectedSet {
 	return c
 }
 
-// RetentionNeeds specifies the snapshots that a collector must keep.
-type RetentionNeeds struct {
+// SnapshotsToKeep specifies the snapshots that a collector must keep.
+type SnapshotsToKeep struct {
 	// Keep is the number of newest snapshots that stay restorable, at least 1.
 	Keep int
 	// Held is the set of further snapshots that stay restorable, because a savepoint pins them or a process is reading
@@ -66,14 +66,14 @@ type RetentionNeeds struct {
 	Held map[int64]bool
 }
 
-// PlanCollection returns the new set of collected snapshots, and the blobs that may be deleted, in their input order. Its
+// PlanGarbageCollection returns the new set of collected snapshots, and the blobs that may be deleted, in their input order. Its
 // arguments are the chain's records (ascending and without gaps), the previous set of collected snapshots, and the
 // names of all blobs under the chain's prefix.
 //
 // The last record and the newest snapshot are always kept. A snapshot that was already collected is incomplete and does
 // not count toward Keep; if it is held anyway, its remaining blobs stay. Nothing is collected while the newest snapshot
 // is damaged, because a running trainer bases its next snapshot on it.
-func PlanCollection(records []ChainRecord, was CollectedSet, blobs []string, prefix string, n RetentionNeeds) (CollectedSet, []string) {
+func PlanGarbageCollection(records []ChainRecord, was GarbageCollectedSet, blobs []string, prefix string, n SnapshotsToKeep) (GarbageCollectedSet, []string) {
 	if len(records) == 0 {
 		return was, nil
 	}
@@ -96,7 +96,7 @@ func PlanCollection(records []ChainRecord, was CollectedSet, blobs []string, pre
 	}
 	needed := map[string]bool{}
 	below := last
-	taken := CollectedSet{}
+	taken := GarbageCollectedSet{}
 	for _, r := range slices.Backward(records) {
 		if r.Fence || r.Damaged || !whole[r.Number] && !n.Held[r.Number] {
 			continue
@@ -122,14 +122,14 @@ func PlanCollection(records []ChainRecord, was CollectedSet, blobs []string, pre
 	return taken, gone
 }
 
-// ConfirmDeletable returns those of the blobs selected by PlanCollection that are still safe to delete after the collection was
-// recorded. It spares the blobs of held snapshots, and of records that PlanCollection did not see. The argument last is the
-// number of the last record that PlanCollection saw.
+// BlobsStillDeletable returns those of the blobs selected by PlanGarbageCollection that are still safe to delete after the collection was
+// recorded. It spares the blobs of held snapshots, and of records that PlanGarbageCollection did not see. The argument last is the
+// number of the last record that PlanGarbageCollection saw.
 //
 // The caller must determine the held snapshots first, and read the records afterwards. A process that resumed from an
 // older snapshot before the collection was recorded is then visible: either its savepoint still exists, or it committed
 // a snapshot before deleting the savepoint.
-func ConfirmDeletable(gone []string, records []ChainRecord, last int64, held map[int64]bool) []string {
+func BlobsStillDeletable(gone []string, records []ChainRecord, last int64, held map[int64]bool) []string {
 	needed := map[string]bool{}
 	for _, r := range records {
 		if r.Number > last || held[r.Number] {

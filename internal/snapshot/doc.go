@@ -15,8 +15,8 @@
 // parts in a Manifest and appends it to the job's Chain. That single create-only write is the commit point. A manifest
 // also lists the blobs of older snapshots that hold the unchanged rows.
 //
-// ReadParts reads the state back, and ExportVersion converts it to VersionFiles. WriteVersion and ReadVersion store and load
-// versions; package registry records the decisions about them. ExportThin builds a version of a large model from the
+// ReadParts reads the state back, and BuildVersion converts it to VersionFiles. WriteVersion and ReadVersion store and load
+// versions; package registry records the decisions about them. BuildThinVersion builds a version of a large model from the
 // previous version and the changed rows. A Cache loads such versions so that they share memory.
 //
 // No value is used before its bytes are verified. A manifest contains the size and SHA-256 of every blob and a checksum

@@ -15,12 +15,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// collectionRecord is a record in a job's chain of garbage collections. The last record lists all snapshots collected
+// gcRecord is a record in a job's chain of garbage collections. The last record lists all snapshots collected
 // so far.
-type collectionRecord struct {
+type gcRecord struct {
 	Format int    `json:"format"`
 	Job    string `json:"job"`
-	CollectedSet
+	GarbageCollectedSet
 	By string    `json:"by"`
 	At time.Time `json:"at"`
 }
@@ -51,14 +51,14 @@ func NewGarbageCollector(b *blob.Bucket, job, by string) (*GarbageCollector, err
 	if err != nil {
 		return nil, err
 	}
-	taken, err := collectionChain(b, job)
+	taken, err := gcChain(b, job)
 	if err != nil {
 		return nil, err
 	}
 	return &GarbageCollector{bucket: b, job: job, by: by, chain: chain, taken: taken, seen: map[int64]ChainRecord{}, damaged: map[string][]int64{}}, nil
 }
 
-func collectionChain(b *blob.Bucket, job string) (*Chain, error) {
+func gcChain(b *blob.Bucket, job string) (*Chain, error) {
 	if err := CheckName("job", job); err != nil {
 		return nil, err
 	}
@@ -68,22 +68,22 @@ func collectionChain(b *blob.Bucket, job string) (*Chain, error) {
 // keptCollections is the number of collection records that are retained.
 const keptCollections = 16
 
-// CollectedSnapshots returns the set of a job's snapshots that have been garbage-collected.
-func CollectedSnapshots(ctx context.Context, b *blob.Bucket, job string) (CollectedSet, error) {
-	c, err := collectionChain(b, job)
+// ReadGarbageCollectedSet returns the set of a job's snapshots that have been garbage-collected.
+func ReadGarbageCollectedSet(ctx context.Context, b *blob.Bucket, job string) (GarbageCollectedSet, error) {
+	c, err := gcChain(b, job)
 	if err != nil {
-		return CollectedSet{}, err
+		return GarbageCollectedSet{}, err
 	}
-	_, taken, err := lastCollection(ctx, c, job)
+	_, taken, err := lastGCRecord(ctx, c, job)
 	return taken, err
 }
 
-// lastCollection returns the number and contents of the last record in a chain of collections. It returns the number
+// lastGCRecord returns the number and contents of the last record in a chain of collections. It returns the number
 // even if the record cannot be decoded.
-func lastCollection(ctx context.Context, c *Chain, job string) (int64, CollectedSet, error) {
-	all, err := c.numbers(ctx)
+func lastGCRecord(ctx context.Context, c *Chain, job string) (int64, GarbageCollectedSet, error) {
+	all, err := c.recordNumbers(ctx)
 	if err != nil || len(all) == 0 {
-		return 0, CollectedSet{}, err
+		return 0, GarbageCollectedSet{}, err
 	}
 	n := all[len(all)-1]
 	data, err := c.Read(ctx, n)
@@ -91,20 +91,20 @@ func lastCollection(ctx context.Context, c *Chain, job string) (int64, Collected
 		err = CorruptError(c.Name(n), "the store lists it, but it does not exist")
 	}
 	if err != nil {
-		return 0, CollectedSet{}, err
+		return 0, GarbageCollectedSet{}, err
 	}
-	rec, err := decodeCollection(data)
+	rec, err := decodeGCRecord(data)
 	if err != nil {
-		return n, CollectedSet{}, fmt.Errorf("blob %s: %w", c.Name(n), err)
+		return n, GarbageCollectedSet{}, fmt.Errorf("blob %s: %w", c.Name(n), err)
 	}
 	if rec.Job != job {
-		return n, CollectedSet{}, CorruptError(c.Name(n), "it belongs to job %q", TruncateText(rec.Job))
+		return n, GarbageCollectedSet{}, CorruptError(c.Name(n), "it belongs to job %q", TruncateText(rec.Job))
 	}
-	return n, rec.CollectedSet, nil
+	return n, rec.GarbageCollectedSet, nil
 }
 
-func decodeCollection(data []byte) (*collectionRecord, error) {
-	rec := new(collectionRecord)
+func decodeGCRecord(data []byte) (*gcRecord, error) {
+	rec := new(gcRecord)
 	if err := DecodeChecksummed(data, rec); err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func decodeCollection(data []byte) (*collectionRecord, error) {
 // collection record is damaged, it returns nil. The presence of the snapshot's blobs then gives the same answer, except
 // for blobs that are being deleted right now, and reading those fails.
 func CheckNotGarbageCollected(ctx context.Context, b *blob.Bucket, job string, n int64) error {
-	taken, err := CollectedSnapshots(ctx, b, job)
+	taken, err := ReadGarbageCollectedSet(ctx, b, job)
 	if errors.Is(err, tidemill.ErrCorrupt) {
 		return nil
 	}
@@ -136,8 +136,8 @@ func CheckNotGarbageCollected(ctx context.Context, b *blob.Bucket, job string, n
 	return nil
 }
 
-// CollectionStats counts the items that one run of a GarbageCollector removed.
-type CollectionStats struct {
+// GCStats counts the items that one run of a GarbageCollector removed.
+type GCStats struct {
 	Snapshots int // number of snapshots that can no longer be restored
 	Records   int // number of manifests and fences removed from the chain
 	Blobs     int
@@ -152,7 +152,7 @@ type CollectionStats struct {
 // After an error some garbage remains, and a later run removes it.
 //
 // If the newest manifest cannot be read, its blobs are unknown, so Run deletes nothing and returns tidemill.ErrCorrupt.
-func (c *GarbageCollector) Run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (CollectionStats, error) {
+func (c *GarbageCollector) Run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (GCStats, error) {
 	for {
 		out, err := c.run(ctx, keep, needed, at)
 		if !errors.Is(err, tidemill.ErrExists) {
@@ -162,9 +162,9 @@ func (c *GarbageCollector) Run(ctx context.Context, keep int, needed func(contex
 	}
 }
 
-func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (CollectionStats, error) {
-	var done CollectionStats
-	records, err := c.summarizeRecords(ctx)
+func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (GCStats, error) {
+	var done GCStats
+	records, err := c.summarizeChainRecords(ctx)
 	if err != nil || len(records) == 0 {
 		return done, err
 	}
@@ -176,7 +176,7 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 			break
 		}
 	}
-	seq, was, unknown := lastCollection(ctx, c.taken, c.job)
+	seq, was, unknown := lastGCRecord(ctx, c.taken, c.job)
 	if unknown != nil && (seq == 0 || !errors.Is(unknown, tidemill.ErrCorrupt)) {
 		return done, unknown
 	}
@@ -185,14 +185,14 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 		return done, err
 	}
 	if unknown != nil {
-		was = inferCollectionRecord(records, names)
+		was = reconstructGCRecord(records, names)
 	}
 	held, err := c.pinnedSnapshots(ctx, needed)
 	if err != nil {
 		return done, err
 	}
 	done.Trouble = c.damageWarning(unknown)
-	taken, gone := PlanCollection(records, was, names, c.chain.prefix, RetentionNeeds{Keep: keep, Held: held})
+	taken, gone := PlanGarbageCollection(records, was, names, c.chain.prefix, SnapshotsToKeep{Keep: keep, Held: held})
 	first := records[0].Number
 	if len(gone) == 0 && first >= taken.Below && unknown == nil {
 		return done, nil
@@ -203,30 +203,30 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 		}
 	}
 	if done.Snapshots > 0 || taken.Below > was.Below || unknown != nil {
-		record, err := EncodeChecksummed(&collectionRecord{Format: collectionFormat, Job: c.job, CollectedSet: taken, By: c.by, At: at.Round(0).UTC()})
+		record, err := EncodeChecksummed(&gcRecord{Format: collectionFormat, Job: c.job, GarbageCollectedSet: taken, By: c.by, At: at.Round(0).UTC()})
 		if err != nil {
 			return done, err
 		}
 		if err := c.taken.Append(ctx, seq+1, record); err != nil {
-			return CollectionStats{}, err
+			return GCStats{}, err
 		}
 		seq++
 	}
 	// List the savepoints again now that the collection is recorded (see GarbageCollector). The chain must be read after the
 	// savepoints.
 	if held, err = c.pinnedSnapshots(ctx, needed); err != nil {
-		return CollectionStats{}, err
+		return GCStats{}, err
 	}
-	now, err := c.summarizeRecords(ctx)
+	now, err := c.summarizeChainRecords(ctx)
 	if err != nil {
-		return CollectionStats{}, err
+		return GCStats{}, err
 	}
 	for _, r := range now {
 		if r.Damaged && r.Number > records[len(records)-1].Number {
-			return CollectionStats{}, fmt.Errorf("cannot delete old snapshots of job %s: %w", c.job, CorruptError(c.chain.Name(r.Number), "it is the manifest of the newest snapshot"))
+			return GCStats{}, fmt.Errorf("cannot delete old snapshots of job %s: %w", c.job, CorruptError(c.chain.Name(r.Number), "it is the manifest of the newest snapshot"))
 		}
 	}
-	gone = ConfirmDeletable(gone, now, records[len(records)-1].Number, held)
+	gone = BlobsStillDeletable(gone, now, records[len(records)-1].Number, held)
 	below := taken.Below
 	for n := range held {
 		if n >= first {
@@ -234,7 +234,7 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 		}
 	}
 	for _, name := range gone {
-		if err := c.remove(ctx, name); err != nil {
+		if err := c.deleteBlob(ctx, name); err != nil {
 			return done, err
 		}
 		done.Blobs++
@@ -244,7 +244,7 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 		if r.Number >= below {
 			break
 		}
-		if err := c.remove(ctx, c.chain.Name(r.Number)); err != nil {
+		if err := c.deleteBlob(ctx, c.chain.Name(r.Number)); err != nil {
 			return done, err
 		}
 		delete(c.seen, r.Number)
@@ -252,7 +252,7 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 	}
 	for _, name := range names {
 		if n, ok := snapshotOfRowOrderFile(name, c.chain.prefix); ok && n < below {
-			if err := c.remove(ctx, name); err != nil {
+			if err := c.deleteBlob(ctx, name); err != nil {
 				return done, err
 			}
 			done.Blobs++
@@ -260,7 +260,7 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 	}
 	// Only the last collection record matters. A few more are retained so that a delayed collector finds its record
 	// number in use. A collector that is delayed even longer adds a record before them, which readers ignore.
-	old, err := c.taken.numbers(ctx)
+	old, err := c.taken.recordNumbers(ctx)
 	if err != nil {
 		return done, err
 	}
@@ -268,7 +268,7 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 		if n > seq-keptCollections {
 			break
 		}
-		if err := c.remove(ctx, c.taken.Name(n)); err != nil {
+		if err := c.deleteBlob(ctx, c.taken.Name(n)); err != nil {
 			return done, err
 		}
 	}
@@ -330,8 +330,8 @@ func (c *GarbageCollector) damageWarning(unknown error) string {
 	return strings.Join(out, "; ")
 }
 
-// summarizeRecords returns a summary of each record in the chain. Records never change, so they are cached.
-func (c *GarbageCollector) summarizeRecords(ctx context.Context) ([]ChainRecord, error) {
+// summarizeChainRecords returns a summary of each record in the chain. Records never change, so they are cached.
+func (c *GarbageCollector) summarizeChainRecords(ctx context.Context) ([]ChainRecord, error) {
 	numbers, err := c.chain.List(ctx, 0)
 	if err != nil {
 		return nil, err
@@ -359,7 +359,7 @@ func (c *GarbageCollector) summarizeRecords(ctx context.Context) ([]ChainRecord,
 	return out, nil
 }
 
-func (c *GarbageCollector) remove(ctx context.Context, name string) error {
+func (c *GarbageCollector) deleteBlob(ctx context.Context, name string) error {
 	if err := c.bucket.Delete(ctx, name); err != nil && gcerrors.Code(err) != gcerrors.NotFound {
 		return WrapStoreError("delete", name, err)
 	}

@@ -18,10 +18,10 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// chainHistory is a random history of a chain: the records that PlanCollection sees, and the blobs that really exist.
+// chainHistory is a random history of a chain: the records that PlanGarbageCollection sees, and the blobs that really exist.
 type chainHistory struct {
 	records []ChainRecord
-	taken   CollectedSet
+	taken   GarbageCollectedSet
 	blobs   map[string]bool
 	base    *ChainRecord // snapshot on which the next snapshot is based
 	held    map[int64]bool
@@ -66,9 +66,9 @@ func (p *chainHistory) record(n int64) *ChainRecord {
 // plan is the state of a collector that has decided but not yet deleted anything.
 type plan struct {
 	records []ChainRecord
-	was     CollectedSet
+	was     GarbageCollectedSet
 	names   []string // listed blob names; nil once the plan is confirmed
-	taken   CollectedSet
+	taken   GarbageCollectedSet
 	gone    []string
 }
 
@@ -106,7 +106,7 @@ func TestNothingReachableIsTaken(t *testing.T) {
 		}
 		decide := func() plan {
 			c := plan{records: slices.Clone(p.records), was: p.taken, names: list()}
-			c.taken, c.gone = PlanCollection(c.records, c.was, c.names, pastPrefix, RetentionNeeds{keep, held()})
+			c.taken, c.gone = PlanGarbageCollection(c.records, c.was, c.names, pastPrefix, SnapshotsToKeep{keep, held()})
 			return c
 		}
 		check := func(what string) {
@@ -197,7 +197,7 @@ func TestNothingReachableIsTaken(t *testing.T) {
 				if n := len(recorded); n > 0 {
 					i := rng.IntN(n)
 					if c := &recorded[i]; c.names != nil {
-						c.gone, c.names = ConfirmDeletable(c.gone, p.records, c.records[len(c.records)-1].Number, held()), nil
+						c.gone, c.names = BlobsStillDeletable(c.gone, p.records, c.records[len(c.records)-1].Number, held()), nil
 						break
 					}
 					remove(recorded[i])
@@ -253,10 +253,10 @@ func TestDecideWhenDamaged(t *testing.T) {
 		return out
 	}
 	blobs := []string{name(1), name(2), name(3), name(4), name(5)}
-	if taken, gone := PlanCollection(records(5), CollectedSet{}, blobs, pastPrefix, RetentionNeeds{Keep: 2}); len(gone) > 0 || taken.Below != 0 {
+	if taken, gone := PlanGarbageCollection(records(5), GarbageCollectedSet{}, blobs, pastPrefix, SnapshotsToKeep{Keep: 2}); len(gone) > 0 || taken.Below != 0 {
 		t.Errorf("the newest is damaged, and %v goes", gone)
 	}
-	taken, gone := PlanCollection(records(4), CollectedSet{}, blobs, pastPrefix, RetentionNeeds{Keep: 2})
+	taken, gone := PlanGarbageCollection(records(4), GarbageCollectedSet{}, blobs, pastPrefix, SnapshotsToKeep{Keep: 2})
 	if taken.Below != 3 || !slices.Equal(gone, []string{name(1), name(2), name(4)}) {
 		t.Errorf("below %d, %v", taken.Below, gone)
 	}
@@ -271,7 +271,7 @@ func TestCollectors(t *testing.T) {
 	chain, err := ManifestChain(b, "job")
 	must(t, err)
 	commit := func(n int64) {
-		must(t, Commit(ctx, chain, s.manifest(n, s.write(t, b, n, 2, nil))))
+		must(t, CommitManifest(ctx, chain, s.manifest(n, s.write(t, b, n, 2, nil))))
 	}
 	commit(1)
 	ctx, stop := context.WithCancel(ctx)
@@ -325,10 +325,10 @@ func TestCollectors(t *testing.T) {
 	}
 	again, err := c.Run(context.Background(), 3, nil, time.Unix(3, 0))
 	must(t, err)
-	if again != (CollectionStats{}) {
+	if again != (GCStats{}) {
 		t.Errorf("a second run takes %+v", again)
 	}
-	taken, err := CollectedSnapshots(context.Background(), b, "job")
+	taken, err := ReadGarbageCollectedSet(context.Background(), b, "job")
 	must(t, err)
 	whole := 0
 	for n := int64(1); n <= 30; n++ {
@@ -379,14 +379,14 @@ func newCollectedJob(t *testing.T) *collectedJob {
 
 // commitUpTo commits snapshots up to number n. After each commit it collects all but the newest two. It returns the
 // result of the last collection.
-func (g *collectedJob) commitUpTo(n int64) (done CollectionStats) {
+func (g *collectedJob) commitUpTo(n int64) (done GCStats) {
 	g.t.Helper()
 	for next := int64(1); next <= n; next++ {
 		if g.last != nil && next <= g.last.Number {
 			continue
 		}
 		g.last = g.state.manifest(next, g.state.write(g.t, g.b, next, 1, nil))
-		must(g.t, Commit(ctx, g.chain, g.last))
+		must(g.t, CommitManifest(ctx, g.chain, g.last))
 		var err error
 		done, err = g.c.Run(ctx, 2, nil, time.Unix(1, 0))
 		must(g.t, err)
@@ -414,7 +414,7 @@ func TestDamagedCollection(t *testing.T) {
 	_, err := NewSavepoint(ctx, g.b, g.last, "kept", "me", "", time.Unix(1, 0))
 	must(t, err)
 	g.commitUpTo(6)
-	before, err := CollectedSnapshots(ctx, g.b, "job")
+	before, err := ReadGarbageCollectedSet(ctx, g.b, "job")
 	must(t, err)
 	n, _, err := g.c.taken.Last(ctx)
 	must(t, err)
@@ -433,7 +433,7 @@ func TestDamagedCollection(t *testing.T) {
 	if !strings.Contains(done.Trouble, g.c.taken.Name(n)) {
 		t.Errorf("trouble: %q", done.Trouble)
 	}
-	after, err := CollectedSnapshots(ctx, g.b, "job")
+	after, err := ReadGarbageCollectedSet(ctx, g.b, "job")
 	must(t, err)
 	if after.Below != before.Below || !slices.Equal(after.Snapshots, before.Snapshots) {
 		t.Errorf("taken %+v, before the damage %+v", after, before)
@@ -472,11 +472,11 @@ func TestCollectorsSpareWhatADamagedSavepointMayKeep(t *testing.T) {
 }
 
 func FuzzDecodeCollection(f *testing.F) {
-	good, err := EncodeChecksummed(&collectionRecord{Format: collectionFormat, Job: "job", CollectedSet: CollectedSet{Below: 3, Snapshots: []int64{4, 7}}, By: "t", At: time.Unix(1, 0).UTC()})
+	good, err := EncodeChecksummed(&gcRecord{Format: collectionFormat, Job: "job", GarbageCollectedSet: GarbageCollectedSet{Below: 3, Snapshots: []int64{4, 7}}, By: "t", At: time.Unix(1, 0).UTC()})
 	must(f, err)
 	f.Add(good)
 	f.Fuzz(func(t *testing.T, data []byte) {
-		rec, err := decodeCollection(data)
+		rec, err := decodeGCRecord(data)
 		if err != nil && !errors.Is(err, tidemill.ErrCorrupt) && !errors.Is(err, tidemill.ErrInvalid) {
 			t.Fatal(err)
 		}

@@ -130,20 +130,20 @@ func randomState(seed uint64, maxRows int) state {
 
 // images returns images of the shards for which own returns true. If order is not nil, it shuffles data whose order
 // must not matter.
-func (s state) images(own func(int) bool, order *rand.Rand) []ShardImage {
-	var out []ShardImage
+func (s state) images(own func(int) bool, order *rand.Rand) []FrozenShard {
+	var out []FrozenShard
 	for shard := range s.v {
 		if !own(shard) {
 			continue
 		}
-		img := ShardImage{Shard: shard, Aux: s.aux[shard]}
+		img := FrozenShard{Shard: shard, Aux: s.aux[shard]}
 		for table := range s.rows {
 			// The rows are used from several goroutines, so each table and shard gets its own generator.
 			rng := rand.New(rand.NewPCG(uint64(table), uint64(shard)))
 			if order == nil {
 				rng = nil
 			}
-			img.Tables = append(img.Tables, TableImage{Rows: newTestRows(s.layout.Tables[table].Width(), s.rows[table][shard], nil, rng)})
+			img.Tables = append(img.Tables, FrozenShardTable{Rows: newTestRows(s.layout.Tables[table].Width(), s.rows[table][shard], nil, rng)})
 		}
 		for _, b := range s.blocks[shard] { // blocks are added in random map order
 			img.Blocks = append(img.Blocks, b)
@@ -206,7 +206,7 @@ func (r *testRows) Copy(dst []float32, rows []uint32) {
 
 func (r *testRows) Done(sum Digest) { r.sum, r.done = sum, true }
 
-// collector is a Sink that rebuilds a state. It returns an error for data that a correct writer cannot produce.
+// collector is a StateSink that rebuilds a state. It returns an error for data that a correct writer cannot produce.
 type collector struct{ state }
 
 func newCollector(l Layout, v int) *collector {
@@ -338,7 +338,7 @@ func (s state) write(t testing.TB, b *blob.Bucket, number int64, n int, order *r
 	t.Helper()
 	var parts []Part
 	for p := range n {
-		prefix, err := PartName{Job: "job", Number: number, Generation: 2, Epoch: 3, Attempt: 1, Member: fmt.Sprintf("ps%d", p)}.Prefix()
+		prefix, err := PartBlobNaming{Job: "job", Number: number, Generation: 2, Epoch: 3, Attempt: 1, Member: fmt.Sprintf("ps%d", p)}.Prefix()
 		must(t, err)
 		part, err := WritePart(ctx, b, prefix, s.layout, s.images(func(shard int) bool { return shard%n == p }, order))
 		must(t, err)

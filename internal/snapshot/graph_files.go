@@ -32,9 +32,9 @@ const (
 	takenSuffix = ".taken"
 )
 
-// graphName returns a graph's blob name, without suffix. The argument taken is the number of times that the graph has
+// graphBlobName returns a graph's blob name, without suffix. The argument taken is the number of times that the graph has
 // been garbage-collected before.
-func graphName(sum string, taken int) (string, error) {
+func graphBlobName(sum string, taken int) (string, error) {
 	if raw, err := hex.DecodeString(sum); err != nil || len(raw) != sha256.Size || hex.EncodeToString(raw) != sum {
 		return "", tidemill.Invalid("graph %q", "a graph is named by the 64 hexadecimal digits of its SHA-256", TruncateText(sum))
 	}
@@ -47,7 +47,7 @@ func graphName(sum string, taken int) (string, error) {
 // currentGraphBlobName returns a graph's current blob name, without suffix: the first name that has no .taken marker.
 func currentGraphBlobName(ctx context.Context, b *blob.Bucket, sum string) (string, error) {
 	for k := 0; ; k++ {
-		name, err := graphName(sum, k)
+		name, err := graphBlobName(sum, k)
 		if err != nil {
 			return "", err
 		}
@@ -76,8 +76,8 @@ func WriteGraph(ctx context.Context, b *blob.Bucket, data []byte) (sum string, e
 	return sum, nil
 }
 
-// HasGraph reports whether a graph file exists and is not marked for deletion.
-func HasGraph(ctx context.Context, b *blob.Bucket, sum string) (bool, error) {
+// HasGraphFile reports whether a graph file exists and is not marked for deletion.
+func HasGraphFile(ctx context.Context, b *blob.Bucket, sum string) (bool, error) {
 	name, err := currentGraphBlobName(ctx, b, sum)
 	if err != nil {
 		return false, err
@@ -89,11 +89,11 @@ func HasGraph(ctx context.Context, b *blob.Bucket, sum string) (bool, error) {
 	return ok, nil
 }
 
-// ReadGraph returns the contents of a graph file. It returns tidemill.ErrNotFound if the file does not exist, and
+// ReadGraphFile returns the contents of a graph file. It returns tidemill.ErrNotFound if the file does not exist, and
 // tidemill.ErrCorrupt if its bytes do not match the SHA-256 in its name.
-func ReadGraph(ctx context.Context, b *blob.Bucket, sum string) ([]byte, error) {
+func ReadGraphFile(ctx context.Context, b *blob.Bucket, sum string) ([]byte, error) {
 	for k := 0; ; k++ {
-		name, err := graphName(sum, k)
+		name, err := graphBlobName(sum, k)
 		if err != nil {
 			return nil, err
 		}
@@ -115,7 +115,7 @@ func ReadGraph(ctx context.Context, b *blob.Bucket, sum string) ([]byte, error) 
 
 // readGraphFile reads a graph file and verifies it against the SHA-256 in its name. name has no suffix.
 func readGraphFile(ctx context.Context, b *blob.Bucket, name string) ([]byte, error) {
-	data, err := readAll(ctx, b, name+graphSuffix, maxGraph)
+	data, err := readBlobWithLimit(ctx, b, name+graphSuffix, maxGraph)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func readGraphFile(ctx context.Context, b *blob.Bucket, name string) ([]byte, er
 // process. A missing file makes the version unusable, so the error wraps tidemill.ErrCorrupt.
 func (v *VersionFiles) readGraph(ctx context.Context, b *blob.Bucket) (err error) {
 	read := func(ctx context.Context, sum string) ([]byte, error) {
-		data, err := ReadGraph(ctx, b, sum)
+		data, err := ReadGraphFile(ctx, b, sum)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			err = fmt.Errorf("file %s of the version is missing: %w", sum, tidemill.ErrCorrupt)
 		}
@@ -140,5 +140,5 @@ func (v *VersionFiles) readGraph(ctx context.Context, b *blob.Bucket) (err error
 			return err
 		}
 	}
-	return foreign.CacheSpecModels(ctx, &v.Spec, read)
+	return foreign.CacheModelsUsedBySpec(ctx, &v.Spec, read)
 }

@@ -202,7 +202,7 @@ func TestGraphsInUseStay(t *testing.T) {
 				}
 			}
 			for sum := range ready {
-				if _, err := ReadGraph(ctx, blob.NewBucket(&yieldingBucket{blobs: blobs}), sum); err != nil {
+				if _, err := ReadGraphFile(ctx, blob.NewBucket(&yieldingBucket{blobs: blobs}), sum); err != nil {
 					r.Fatalf("%v\n%s", err, strings.Join(trace, "\n"))
 				}
 			}
@@ -242,28 +242,28 @@ func TestGraphsOfWhatIsKept(t *testing.T) {
 	m := trained.manifest(1, trained.write(t, b, 1, 1, rand.New(rand.NewPCG(1, 1))))
 	m.Spec.Architecture = of(kept["snapshot"]).Architecture
 	m.SpecHash = m.Spec.Hash()
-	must(t, Commit(ctx, chain, m))
+	must(t, CommitManifest(ctx, chain, m))
 	records := func(context.Context) (map[string]bool, error) { return map[string]bool{kept["job"]: true}, nil }
 	versions := func(context.Context) (map[string]bool, error) { return map[string]bool{kept["version"]: true}, nil }
 	if n, err := DeleteUnusedGraphs(ctx, b, records, versions, "test", time.Unix(0, 0)); n != len(gone) || err != nil {
 		t.Errorf("%d files were collected: %v", n, err)
 	}
 	for what, sum := range kept {
-		if _, err := ReadGraph(ctx, b, sum); err != nil {
+		if _, err := ReadGraphFile(ctx, b, sum); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	for what, sum := range gone {
-		if has, err := HasGraph(ctx, b, sum); has || err != nil {
+		if has, err := HasGraphFile(ctx, b, sum); has || err != nil {
 			t.Errorf("%s: its graph is there: %v", what, err)
 		}
-		if _, err := ReadGraph(ctx, b, sum); !errors.Is(err, tidemill.ErrNotFound) {
+		if _, err := ReadGraphFile(ctx, b, sum); !errors.Is(err, tidemill.ErrNotFound) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if again, err := WriteGraph(ctx, b, []byte(what)); again != sum || err != nil {
 			t.Errorf("%s comes again: %v", what, err)
 		}
-		if data, err := ReadGraph(ctx, b, sum); string(data) != what || err != nil {
+		if data, err := ReadGraphFile(ctx, b, sum); string(data) != what || err != nil {
 			t.Errorf("%s came again as %q: %v", what, data, err)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// layer is one blob of a table. Its rows override those of earlier layers.
-type layer struct {
+// tableBlobLayer is one blob of a table. Its rows override those of earlier layers.
+type tableBlobLayer struct {
 	info  Blob
 	fetch func(ctx context.Context) ([]byte, error) // returns the blob's verified bytes
 
@@ -20,26 +20,26 @@ type layer struct {
 	// testing/synctest sees waiting goroutines as blocked.
 	lock         chan struct{}
 	unreadShards int // number of requested shards in this layer that have not been read yet
-	file         *arrowFile
+	file         *arrowFileReader
 	// batches maps each shard to the indexes of its record batches. It is nil until the file is open.
 	batches map[int][]int
 }
 
-func newLayer(info Blob, fetch func(ctx context.Context) ([]byte, error)) *layer {
-	return &layer{info: info, fetch: fetch, lock: make(chan struct{}, 1)}
+func newTableBlobLayer(info Blob, fetch func(ctx context.Context) ([]byte, error)) *tableBlobLayer {
+	return &tableBlobLayer{info: info, fetch: fetch, lock: make(chan struct{}, 1)}
 }
 
 // tableReader reads one table from its layers, oldest first.
 type tableReader struct {
 	t      TableLayout
 	table  int // index of the table in Layout.Tables
-	layers []*layer
-	sink   Sink
+	layers []*tableBlobLayer
+	sink   StateSink
 }
 
 // read delivers the rows of the requested shards to the sink. It reads up to n shards concurrently.
 func (r *tableReader) read(ctx context.Context, want func(int) bool, n int) error {
-	counts := map[int][]*layer{}
+	counts := map[int][]*tableBlobLayer{}
 	var shards []int
 	for _, l := range r.layers {
 		for _, s := range l.info.Shards {
@@ -77,28 +77,28 @@ func (r *tableReader) read(ctx context.Context, want func(int) bool, n int) erro
 // shardReader reads shards one after another, reusing its buffers.
 type shardReader struct {
 	*tableReader
-	files []shardFile // files that hold the current shard, oldest first
-	page  tablePage   // current batch of the lowest layer
-	upper []tablePage // decoded batches of the upper layers, oldest first
-	refs  []rowRef
+	files []shardLayerFile    // files that hold the current shard, oldest first
+	page  decodedTableBatch   // current batch of the lowest layer
+	upper []decodedTableBatch // decoded batches of the upper layers, oldest first
+	refs  []upperLayerRowRef
 	ids   []uint64 // ids of the merged rows that are waiting to be delivered
 	rows  []float32
 }
 
-// shardFile is a layer's open file, with the indexes of one shard's record batches.
-type shardFile struct {
+// shardLayerFile is a layer's open file, with the indexes of one shard's record batches.
+type shardLayerFile struct {
 	info    *Blob
-	file    *arrowFile
+	file    *arrowFileReader
 	batches []int
 }
 
-// rowRef locates a row in shardReader.upper.
-type rowRef struct {
+// upperLayerRowRef locates a row in shardReader.upper.
+type upperLayerRowRef struct {
 	id          uint64
 	page, index int32
 }
 
-func (r *shardReader) read(ctx context.Context, shard int, layers []*layer) error {
+func (r *shardReader) read(ctx context.Context, shard int, layers []*tableBlobLayer) error {
 	r.files = r.files[:0]
 	for _, l := range layers {
 		o, err := l.open(ctx, r.t, shard)
@@ -117,7 +117,7 @@ func (r *shardReader) read(ctx context.Context, shard int, layers []*layer) erro
 }
 
 // markShardRead notes that one shard has been read. After the last requested shard, it releases the file.
-func (l *layer) markShardRead() {
+func (l *tableBlobLayer) markShardRead() {
 	l.lock <- struct{}{}
 	defer func() { <-l.lock }()
 	if l.unreadShards--; l.unreadShards == 0 {
@@ -126,19 +126,19 @@ func (l *layer) markShardRead() {
 }
 
 // open returns the layer's file and the shard's batches in it. The first call fetches the file.
-func (l *layer) open(ctx context.Context, t TableLayout, shard int) (shardFile, error) {
+func (l *tableBlobLayer) open(ctx context.Context, t TableLayout, shard int) (shardLayerFile, error) {
 	l.lock <- struct{}{}
 	defer func() { <-l.lock }()
 	if l.batches == nil {
 		if err := l.buildIndex(ctx, t); err != nil {
-			return shardFile{}, err
+			return shardLayerFile{}, err
 		}
 	}
-	return shardFile{&l.info, l.file, l.batches[shard]}, nil
+	return shardLayerFile{&l.info, l.file, l.batches[shard]}, nil
 }
 
 // buildIndex fetches the file, finds the batches of each shard, and checks the row counts against the manifest.
-func (l *layer) buildIndex(ctx context.Context, t TableLayout) error {
+func (l *tableBlobLayer) buildIndex(ctx context.Context, t TableLayout) error {
 	data, err := l.fetch(ctx)
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func (l *layer) buildIndex(ctx context.Context, t TableLayout) error {
 	if l.info.Kind == KindRemoved {
 		want = deletedRowsSchema(t.Name)
 	}
-	if l.file, err = openArrow(data, want); err != nil {
+	if l.file, err = openArrowFile(data, want); err != nil {
 		return CorruptError(l.info.Name, "%v", err)
 	}
 	batches := map[int][]int{}
@@ -187,7 +187,7 @@ func (l *layer) buildIndex(ctx context.Context, t TableLayout) error {
 }
 
 // decode reads one batch into p.
-func (l *shardFile) decode(p *tablePage, i int, t TableLayout) error {
+func (l *shardLayerFile) decode(p *decodedTableBatch, i int, t TableLayout) error {
 	err := l.file.read(i, func(rec arrow.RecordBatch) error {
 		if l.info.Kind == KindRemoved {
 			return p.decodeDeletedIDs(rec)
@@ -285,19 +285,19 @@ func (r *shardReader) mergeUpperLayers() error {
 	for _, l := range r.files[1:] {
 		for _, i := range l.batches {
 			if pages == len(r.upper) {
-				r.upper = append(r.upper, tablePage{})
+				r.upper = append(r.upper, decodedTableBatch{})
 			}
 			p := &r.upper[pages]
 			if err := l.decode(p, i, r.t); err != nil {
 				return err
 			}
 			for k, id := range p.ids {
-				r.refs = append(r.refs, rowRef{id, int32(pages), int32(k)})
+				r.refs = append(r.refs, upperLayerRowRef{id, int32(pages), int32(k)})
 			}
 			pages++
 		}
 	}
-	slices.SortFunc(r.refs, func(a, b rowRef) int {
+	slices.SortFunc(r.refs, func(a, b upperLayerRowRef) int {
 		switch {
 		case a.id != b.id && a.id < b.id:
 			return -1
@@ -306,13 +306,13 @@ func (r *shardReader) mergeUpperLayers() error {
 		}
 		return int(b.page) - int(a.page)
 	})
-	r.refs = slices.CompactFunc(r.refs, func(a, b rowRef) bool { return a.id == b.id })
+	r.refs = slices.CompactFunc(r.refs, func(a, b upperLayerRowRef) bool { return a.id == b.id })
 	return nil
 }
 
-// tablePage is one decoded record batch of a table. Its buffer is reused for the next batch. rows is nil if the batch
+// decodedTableBatch is one decoded record batch of a table. Its buffer is reused for the next batch. rows is nil if the batch
 // lists deleted rows.
-type tablePage struct {
+type decodedTableBatch struct {
 	shard int
 	ids   []uint64
 	rows  []float32
@@ -320,7 +320,7 @@ type tablePage struct {
 }
 
 // decodeDeletedIDs decodes a batch that lists deleted rows.
-func (p *tablePage) decodeDeletedIDs(rec arrow.RecordBatch) error {
+func (p *decodedTableBatch) decodeDeletedIDs(rec arrow.RecordBatch) error {
 	if p.rows != nil {
 		p.spare, p.rows = p.rows, nil
 	}
@@ -328,7 +328,7 @@ func (p *tablePage) decodeDeletedIDs(rec arrow.RecordBatch) error {
 }
 
 // decodeKeys decodes the shard and id columns of a batch, which must not be empty.
-func (p *tablePage) decodeKeys(rec arrow.RecordBatch) error {
+func (p *decodedTableBatch) decodeKeys(rec arrow.RecordBatch) error {
 	n := int(rec.NumRows())
 	shards := rec.Column(0).(*array.Uint16).Uint16Values()
 	p.ids = rec.Column(1).(*array.Uint64).Uint64Values()
@@ -341,7 +341,7 @@ func (p *tablePage) decodeKeys(rec arrow.RecordBatch) error {
 	return nil
 }
 
-func (p *tablePage) decode(rec arrow.RecordBatch, t TableLayout) error {
+func (p *decodedTableBatch) decode(rec arrow.RecordBatch, t TableLayout) error {
 	if err := p.decodeKeys(rec); err != nil {
 		return err
 	}
@@ -371,13 +371,13 @@ func (p *tablePage) decode(rec arrow.RecordBatch, t TableLayout) error {
 	for i := range n {
 		row := p.rows[i*width : (i+1)*width]
 		copy(t.Weight(row), weight[i*t.Dim:(i+1)*t.Dim])
-		copy(t.StateOf(row), state[i*t.State:(i+1)*t.State])
+		copy(t.OptimizerStateOf(row), state[i*t.State:(i+1)*t.State])
 		if t.Average {
-			copy(t.AverageOf(row), average[i*t.Dim:(i+1)*t.Dim])
-			t.PutAt(row, at[i])
+			copy(t.AveragedWeightsOf(row), average[i*t.Dim:(i+1)*t.Dim])
+			t.PutAveragedAtExample(row, at[i])
 		}
 		if t.Uses {
-			t.PutUses(row, uses[i])
+			t.PutUsageBits(row, uses[i])
 		}
 	}
 	return nil

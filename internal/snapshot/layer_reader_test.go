@@ -47,12 +47,12 @@ func TestLayers(t *testing.T) {
 			var parts []Part
 			servers := 1 + rng.IntN(2)
 			for p := range servers {
-				var images []ShardImage
+				var images []FrozenShard
 				for shard := range s.v {
 					if (shard+int(number))%servers != p {
 						continue
 					}
-					img := TableImage{Rows: newTestRows(width, s.rows[0][shard], changed, rng)}
+					img := FrozenShardTable{Rows: newTestRows(width, s.rows[0][shard], changed, rng)}
 					for _, q := range last {
 						if slices.Contains(q.Shards, shard) {
 							img.Base = q.Base(shard, "t")
@@ -70,7 +70,7 @@ func TestLayers(t *testing.T) {
 							img.Removed = append(img.Removed, id)
 						}
 					}
-					images = append(images, ShardImage{Shard: shard, Tables: []TableImage{img}})
+					images = append(images, FrozenShard{Shard: shard, Tables: []FrozenShardTable{img}})
 				}
 				part, err := WritePart(ctx, b, fmt.Sprintf("p/%09d/ps%d-", number, p), s.layout, images)
 				if err != nil {
@@ -200,8 +200,8 @@ func TestLayersRefuse(t *testing.T) {
 	base := s.write(t, b, 1, 1, nil)[0]
 	rows := newTestRows(3, s.rows[0][0], map[uint64]bool{2: true}, nil)
 	p, err := func() (Part, error) {
-		q := &plannedBlob{blob: Blob{Name: "removed", Kind: KindRemoved, Table: "t"}, shards: []plannedBlobShard{{image: ShardImage{Tables: []TableImage{{Rows: rows, Removed: []uint64{3}}}}}}}
-		err := q.write(ctx, newWriteTarget(b), s.layout.Tables[0], make([]Digest, 1), nil)
+		q := &plannedBlob{blob: Blob{Name: "removed", Kind: KindRemoved, Table: "t"}, shards: []shardWritePlan{{image: FrozenShard{Tables: []FrozenShardTable{{Rows: rows, Removed: []uint64{3}}}}}}}
+		err := q.write(ctx, newBucketAndHasher(b), s.layout.Tables[0], make([]Digest, 1), nil)
 		return Part{Shards: base.Shards, Blobs: []Blob{base.Blobs[0], q.blob}}, err
 	}()
 	must(t, err)
@@ -257,8 +257,8 @@ func FuzzLayers(f *testing.F) {
 	base := s.write(f, b, 1, 1, nil)[0]
 	low, err := b.ReadAll(ctx, base.Blobs[0].Name)
 	must(f, err)
-	q := &plannedBlob{blob: Blob{Name: "removed", Kind: KindRemoved, Table: "t"}, shards: []plannedBlobShard{{image: ShardImage{Tables: []TableImage{{Removed: []uint64{3, 9}}}}}}}
-	must(f, q.write(ctx, newWriteTarget(b), s.layout.Tables[0], make([]Digest, 1), nil))
+	q := &plannedBlob{blob: Blob{Name: "removed", Kind: KindRemoved, Table: "t"}, shards: []shardWritePlan{{image: FrozenShard{Tables: []FrozenShardTable{{Removed: []uint64{3, 9}}}}}}}
+	must(f, q.write(ctx, newBucketAndHasher(b), s.layout.Tables[0], make([]Digest, 1), nil))
 	gone, err := b.ReadAll(ctx, "removed")
 	must(f, err)
 	must(f, b.Close())
@@ -266,14 +266,14 @@ func FuzzLayers(f *testing.F) {
 	f.Add(low, gone, true, int64(5), int64(2))
 	f.Add(gone, low, false, int64(2), int64(5))
 	f.Fuzz(func(t *testing.T, lower, upper []byte, removed bool, n, k int64) {
-		one := func(name string, data []byte, rows int64, removed bool) *layer {
+		one := func(name string, data []byte, rows int64, removed bool) *tableBlobLayer {
 			info := Blob{Name: name, Kind: KindTable, Table: "t", Rows: rows, Shards: []int{0}}
 			if removed {
 				info.Kind = KindRemoved
 			}
-			return newLayer(info, func(context.Context) ([]byte, error) { return data, nil })
+			return newTableBlobLayer(info, func(context.Context) ([]byte, error) { return data, nil })
 		}
-		r := tableReader{t: s.layout.Tables[0], layers: []*layer{one("lower", lower, n, false), one("upper", upper, k, removed)}, sink: newCollector(s.layout, 1)}
+		r := tableReader{t: s.layout.Tables[0], layers: []*tableBlobLayer{one("lower", lower, n, false), one("upper", upper, k, removed)}, sink: newCollector(s.layout, 1)}
 		err := r.read(ctx, all, 1)
 		if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
 			t.Fatal(err)

@@ -30,7 +30,7 @@ func TestABrokenListingIsNotEmpty(t *testing.T) {
 	if err := List(t.Context(), b, "jobs/", func(string) error { return nil }); !errors.Is(err, tidemill.ErrUnavailable) {
 		t.Errorf("List: %v", err)
 	}
-	if _, err := Folders(t.Context(), b, "jobs/"); !errors.Is(err, tidemill.ErrUnavailable) {
+	if _, err := ListFolders(t.Context(), b, "jobs/"); !errors.Is(err, tidemill.ErrUnavailable) {
 		t.Errorf("Folders: %v", err)
 	}
 }

@@ -17,19 +17,19 @@ import (
 // A manifest with Fence set commits nothing. It only occupies the number, so that a stalled former leader cannot commit
 // it later. Its only other fields are Format, Job, Number, Generation and Created.
 type Manifest struct {
-	Format     int    `json:"format"`
-	Fence      *Fence `json:"fence,omitempty"`
-	Job        string `json:"job"`
-	Model      string `json:"model,omitempty"`
-	Lineage    string `json:"lineage,omitempty"`
-	Number     int64  `json:"number"` // position in the job's chain, starting at 1
-	Generation uint64 `json:"generation"`
+	Format     int          `json:"format"`
+	Fence      *FenceRecord `json:"fence,omitempty"`
+	Job        string       `json:"job"`
+	Model      string       `json:"model,omitempty"`
+	Lineage    string       `json:"lineage,omitempty"`
+	Number     int64        `json:"number"` // position in the job's chain, starting at 1
+	Generation uint64       `json:"generation"`
 	// Parent is the number of the snapshot that this one continues; 0 for the first.
 	Parent int64 `json:"parent,omitempty"`
 
 	// Ancestor is the snapshot from which this lineage (one continuous history of training) was warm-started. Every
 	// manifest of the lineage repeats it. It is nil if the lineage started from scratch.
-	Ancestor *Ancestor `json:"ancestor,omitempty"`
+	Ancestor *WarmStartSource `json:"ancestor,omitempty"`
 
 	StreamTopic    string `json:"stream_topic,omitempty"`
 	StreamIdentity string `json:"stream_identity,omitempty"`
@@ -45,7 +45,7 @@ type Manifest struct {
 	Schedule Schedule `json:"schedule,omitempty"`
 	// Lanes is set if the job merges its partitions into one log and divides that among parallel readers, called lanes.
 	// It holds each lane's offset at Cut, like Assignment.Lanes. The partition numbers in Schedule then denote lanes
-	// and partitions of other topics (see order.PartMap). Order refers to the file with the row order of the rounds in
+	// and partitions of other topics (see order.PartitionLaneMap). Order refers to the file with the row order of the rounds in
 	// Schedule, if there were any.
 	Lanes tidemill.Cut  `json:"lanes,omitempty"`
 	Order *RowOrderFile `json:"order,omitempty"`
@@ -71,8 +71,8 @@ type Manifest struct {
 	Created time.Time `json:"created"`
 }
 
-// Fence identifies the leader that occupied a chain number without committing a snapshot.
-type Fence struct {
+// FenceRecord identifies the leader that occupied a chain number without committing a snapshot.
+type FenceRecord struct {
 	Generation uint64 `json:"generation"` // generation that starts with this fence
 	Holder     string `json:"holder"`
 	// Since is the number of the first fence in the consecutive run that ends with this one, so that readers can skip
@@ -98,10 +98,10 @@ func LastRecordBeforeFences(n, since int64) int64 {
 	return since - 1
 }
 
-// Ancestor describes the snapshot from which a lineage (one continuous history of training) was warm-started. That
+// WarmStartSource describes the snapshot from which a lineage (one continuous history of training) was warm-started. That
 // snapshot normally belongs to another lineage. After classes were added to a running job, it is instead the snapshot
 // of the same lineage that was converted for the new classes.
-type Ancestor struct {
+type WarmStartSource struct {
 	Job       string `json:"job"`
 	Lineage   string `json:"lineage"`
 	Snapshot  int64  `json:"snapshot"`
@@ -128,7 +128,7 @@ type Line struct {
 // RetiredFeature is a feature that a spec no longer has.
 type RetiredFeature struct {
 	Name  string   `json:"name"`
-	Means []string `json:"means"` // the feature's meaning, as described by feature.Meaning
+	Means []string `json:"means"` // the feature's meaning, as described by feature.Definition
 }
 
 // BadRow is a row that training skipped.
@@ -224,7 +224,7 @@ func (m *Manifest) Validate() error {
 	if _, err := blobsForWantedShards(m.Parts, func(int) bool { return false }); err != nil {
 		return tidemill.Invalid("manifest %d: %v", "give each shard in one part", m.Number, err)
 	}
-	if n, v := countShards(m.Parts, shardCount(m.Spec)), shardCount(m.Spec); n != v {
+	if n, v := countShardsInParts(m.Parts, shardCountOfSpec(m.Spec)), shardCountOfSpec(m.Spec); n != v {
 		return tidemill.Invalid("manifest %d holds %d shards of %d", "wait for the parts of all shards", m.Number, n, v)
 	}
 	for i, p := range m.Parts {
@@ -242,17 +242,17 @@ func (m *Manifest) Validate() error {
 	return nil
 }
 
-// shardCount returns the number of shards of a spec.
-func shardCount(s tidemill.Spec) int {
+// shardCountOfSpec returns the number of shards of a spec.
+func shardCountOfSpec(s tidemill.Spec) int {
 	if s.Shards == 0 {
 		return tidemill.DefaultShards
 	}
 	return s.Shards
 }
 
-// countShards returns the number of shards in parts, assuming that none occurs twice. The result exceeds v if any shard
+// countShardsInParts returns the number of shards in parts, assuming that none occurs twice. The result exceeds v if any shard
 // is outside [0, v).
-func countShards(parts []Part, v int) int {
+func countShardsInParts(parts []Part, v int) int {
 	n := 0
 	for _, p := range parts {
 		for _, s := range p.Shards {
@@ -307,12 +307,12 @@ func (m *Manifest) Encode() ([]byte, error) {
 	if err := out.Validate(); err != nil {
 		return nil, err
 	}
-	out.Metrics = WithoutNonFinite(m.Metrics)
+	out.Metrics = WithoutNonFiniteValues(m.Metrics)
 	return EncodeChecksummed(&out)
 }
 
-// WithoutNonFinite returns a copy of m without NaN and infinite values, which JSON cannot represent.
-func WithoutNonFinite(m map[string]float64) map[string]float64 {
+// WithoutNonFiniteValues returns a copy of m without NaN and infinite values, which JSON cannot represent.
+func WithoutNonFiniteValues(m map[string]float64) map[string]float64 {
 	if m == nil {
 		return nil
 	}
@@ -350,8 +350,8 @@ func DecodeManifest(data []byte) (*Manifest, error) {
 	return m, nil
 }
 
-// Commit appends m to a job's chain as record m.Number. See Chain.Append for its errors.
-func Commit(ctx context.Context, c *Chain, m *Manifest) error {
+// CommitManifest appends m to a job's chain as record m.Number. See Chain.Append for its errors.
+func CommitManifest(ctx context.Context, c *Chain, m *Manifest) error {
 	data, err := m.Encode()
 	if err != nil {
 		return err

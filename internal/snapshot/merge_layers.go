@@ -31,12 +31,12 @@ func firstBlobToMerge(shard int, base []Blob) int {
 // table's Base in each shard image, in place, and returns the sorted ids of the rows to rewrite for each shard. All
 // shards are merged at once, because they share files. If a file cannot be read, nothing is merged, and each shard is
 // rewritten in full when it reaches the limit.
-func planLayerMerge(ctx context.Context, b *blob.Bucket, t TableLayout, table int, shards []ShardImage) map[int][]uint64 {
+func planLayerMerge(ctx context.Context, b *blob.Bucket, t TableLayout, table int, shards []FrozenShard) map[int][]uint64 {
 	var live int64
 	due := false
 	for _, s := range shards {
 		if s.Tables != nil && s.Tables[table].Rows != nil {
-			live += int64(s.Tables[table].Rows.Len()) * rowBytes(t)
+			live += int64(s.Tables[table].Rows.Len()) * storedRowSize(t)
 			due = due || len(s.Tables[table].Base) >= limits.Layers
 		}
 	}
@@ -54,7 +54,7 @@ func planLayerMerge(ctx context.Context, b *blob.Bucket, t TableLayout, table in
 	}
 	rows, removed := map[int][]uint64{}, map[int][]uint64{}
 	for _, info := range files {
-		err := forEachTablePage(ctx, b, info, t, func(p *tablePage) error {
+		err := forEachTableBatch(ctx, b, info, t, func(p *decodedTableBatch) error {
 			ids := rows
 			if p.rows == nil {
 				ids = removed

@@ -11,20 +11,20 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// NewestIntact returns the newest snapshot of a job whose checksums and digest all verify. It skips damaged and
+// NewestIntactSnapshot returns the newest snapshot of a job whose checksums and digest all verify. It skips damaged and
 // collected snapshots, and returns tidemill.ErrNotFound if none is left. damaged holds the errors of the damaged
 // snapshots that it skipped, newest first.
-func NewestIntact(ctx context.Context, b *blob.Bucket, job string) (m *Manifest, damaged []error, err error) {
+func NewestIntactSnapshot(ctx context.Context, b *blob.Bucket, job string) (m *Manifest, damaged []error, err error) {
 	chain, err := ManifestChain(b, job)
 	if err != nil {
 		return nil, nil, err
 	}
 	// A gap in the chain is damage too, but the remaining records are still examined.
-	numbers, err := chain.numbers(ctx)
+	numbers, err := chain.recordNumbers(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	taken, err := CollectedSnapshots(ctx, b, job)
+	taken, err := ReadGarbageCollectedSet(ctx, b, job)
 	if errors.Is(err, tidemill.ErrCorrupt) {
 		damaged, err = append(damaged, err), nil
 	}

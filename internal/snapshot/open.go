@@ -44,17 +44,17 @@ type storeKind struct {
 //	mem://                           in memory, lost when the process exits; for tests
 func storeKinds() []storeKind {
 	all := []storeKind{
-		{scheme: "file", form: "file:///DIRECTORY", open: openDirectory},
-		{scheme: "mem", open: openMemory},
+		{scheme: "file", form: "file:///DIRECTORY", open: openDirectoryStore},
+		{scheme: "mem", open: openMemoryStore},
 	}
 	for _, s := range cloudblob.Schemes() {
-		all = append(all, storeKind{scheme: s, form: s + "://BUCKET/PREFIX", options: true, open: cloudblob.OpenForAccess})
+		all = append(all, storeKind{scheme: s, form: s + "://BUCKET/PREFIX", options: true, open: cloudblob.OpenWithAccess})
 	}
 	return all
 }
 
-// StoreURLs returns the URL patterns that OpenBucket accepts, for use in help and error messages.
-func StoreURLs() []string {
+// StoreURLPatterns returns the URL patterns that OpenBucket accepts, for use in help and error messages.
+func StoreURLPatterns() []string {
 	var forms []string
 	for _, k := range storeKinds() {
 		if k.form != "" {
@@ -67,12 +67,12 @@ func StoreURLs() []string {
 // OpenBucket opens the store at a URL; storeKinds lists the accepted forms. The error wraps tidemill.ErrInvalid for any
 // other URL, and tidemill.ErrExists for a directory that another process has locked. The caller must close the bucket.
 func OpenBucket(ctx context.Context, storeURL string) (*blob.Bucket, error) {
-	return OpenBucketForAccess(ctx, storeURL, FullAccess)
+	return OpenBucketWithAccess(ctx, storeURL, FullAccess)
 }
 
-// OpenBucketForAccess is OpenBucket for a caller that needs only some permissions.
-func OpenBucketForAccess(ctx context.Context, storeURL string, access Access) (*blob.Bucket, error) {
-	forms := StoreURLs()
+// OpenBucketWithAccess is OpenBucket for a caller that needs only some permissions.
+func OpenBucketWithAccess(ctx context.Context, storeURL string, access Access) (*blob.Bucket, error) {
+	forms := StoreURLPatterns()
 	last := len(forms) - 1
 	remedy := "give " + strings.Join(forms[:last], ", ") + " or " + forms[last]
 	u, err := url.Parse(storeURL)
@@ -94,14 +94,14 @@ func OpenBucketForAccess(ctx context.Context, storeURL string, access Access) (*
 	return all[at].open(ctx, u, access)
 }
 
-func openDirectory(_ context.Context, u *url.URL, access Access) (*blob.Bucket, error) {
+func openDirectoryStore(_ context.Context, u *url.URL, access Access) (*blob.Bucket, error) {
 	if u.Host != "" || u.Path == "" || u.Path == "/" {
 		return nil, tidemill.Invalid("the store's URL names no absolute directory", "give file:///DIRECTORY, with three slashes")
 	}
 	return fileblob.Open(u.Path, fileblob.Options{ReadOnly: access == ReadAccess})
 }
 
-func openMemory(_ context.Context, u *url.URL, _ Access) (*blob.Bucket, error) {
+func openMemoryStore(_ context.Context, u *url.URL, _ Access) (*blob.Bucket, error) {
 	if u.Host != "" || u.Path != "" {
 		return nil, tidemill.Invalid("a mem store has no name", "give mem://")
 	}

@@ -43,7 +43,7 @@ type parallelHasher struct {
 }
 
 func newParallelHasher() *parallelHasher {
-	return &parallelHasher{together: kernel.HasSHA256() && !cpuid.CPU.Supports(cpuid.SHA)}
+	return &parallelHasher{together: kernel.HasSIMDSHA256() && !cpuid.CPU.Supports(cpuid.SHA)}
 }
 
 // fileHashState is the running SHA-256 computation of one file.
@@ -76,7 +76,7 @@ func (f *fileHashState) add(page *[]byte) *[]byte {
 		*page = (*page)[:0]
 		return page
 	}
-	f.in.put(f, page)
+	f.in.enqueuePage(f, page)
 	return pages.Get().(*[]byte)
 }
 
@@ -88,7 +88,7 @@ func (f *fileHashState) addLastPage(page *[]byte, into *string) {
 	if f.alone != nil {
 		f.alone.Write(*page)
 		*into = hex.EncodeToString(f.alone.Sum(nil))
-		f.in.recycle(page)
+		f.in.recyclePage(page)
 		return
 	}
 	// Pad the message as in FIPS 180-4, section 5.1.1.
@@ -96,20 +96,20 @@ func (f *fileHashState) addLastPage(page *[]byte, into *string) {
 	p := append(*page, 0x80)
 	p = append(p, zeros[:(2*sha256.BlockSize-8-len(p)%sha256.BlockSize)%sha256.BlockSize]...)
 	*page = binary.BigEndian.AppendUint64(p, 8*f.n)
-	f.in.put(f, page)
+	f.in.enqueuePage(f, page)
 	f.in.mu.Lock()
 	f.in.ended = append(f.in.ended, f)
 	f.in.mu.Unlock()
 }
 
-func (s *parallelHasher) recycle(page *[]byte) {
+func (s *parallelHasher) recyclePage(page *[]byte) {
 	*page = (*page)[:0]
 	pages.Put(page)
 }
 
-// put queues a page of f, and hashes queued pages if they exceed backlog. If another goroutine is already hashing, put
+// enqueuePage queues a page of f, and hashes queued pages if they exceed backlog. If another goroutine is already hashing, put
 // waits for it only if the queue exceeds twice the backlog.
-func (s *parallelHasher) put(f *fileHashState, page *[]byte) {
+func (s *parallelHasher) enqueuePage(f *fileHashState, page *[]byte) {
 	s.mu.Lock()
 	if len(f.pages) == 0 {
 		s.files = append(s.files, f)
@@ -184,7 +184,7 @@ func (s *parallelHasher) hashPages() {
 		s.waiting -= n
 		f.waiting -= n
 		if f.done += n; f.done == len(*f.pages[0]) {
-			s.recycle(f.pages[0])
+			s.recyclePage(f.pages[0])
 			f.pages, f.done = slices.Delete(f.pages, 0, 1), 0
 		}
 	}

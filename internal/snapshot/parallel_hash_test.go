@@ -16,7 +16,7 @@ import (
 func TestSums(t *testing.T) {
 	seed := testrun.Seed(t)
 	for _, together := range []bool{false, true} {
-		if together && !kernel.HasSHA256() {
+		if together && !kernel.HasSIMDSHA256() {
 			t.Skip("this machine or build hashes one file at a time")
 		}
 		all := newParallelHasher()

@@ -70,8 +70,8 @@ func (s *prefetcher) fetchAhead(ctx context.Context) error {
 	return g.Wait()
 }
 
-// take returns the bytes of blob i, which the caller then owns.
-func (s *prefetcher) take(ctx context.Context, i int) ([]byte, error) {
+// takeBlob returns the bytes of blob i, which the caller then owns.
+func (s *prefetcher) takeBlob(ctx context.Context, i int) ([]byte, error) {
 	s.fetch(ctx, i, 0)
 	it := &s.items[i]
 	select {

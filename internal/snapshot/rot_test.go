@@ -37,7 +37,7 @@ func rotStore(t *testing.T, dir string) {
 	b, err := fileblob.Open(dir, fileblob.Options{})
 	must(err)
 	must(registry.RetireVersion(ctx, b, "model", 6, "t", time.Unix(1, 0)))
-	must(registry.HoldVersion(ctx, b, "model", 7, "me", time.Unix(1, 0)))
+	must(registry.ProtectFromRetirement(ctx, b, "model", 7, "me", time.Unix(1, 0)))
 	for _, d := range []string{tidemill.Held, tidemill.Published} {
 		_, err = registry.WriteDecision(ctx, b, tidemill.Decision{Model: "model", Version: 7, Decision: d, Reason: "rows are missing"})
 		must(err)
@@ -48,7 +48,7 @@ func rotStore(t *testing.T, dir string) {
 		must(registry.AppendChampion(ctx, champions, tidemill.Champion{Model: "model", Seq: n, Version: n + 5, Kind: "gate"}))
 	}
 	none := func(context.Context) (map[string]bool, error) { return nil, nil }
-	versions := func(ctx context.Context) (map[string]bool, error) { return registry.GraphsInUse(ctx, b) }
+	versions := func(ctx context.Context) (map[string]bool, error) { return registry.GraphFilesInUse(ctx, b) }
 	if removed, err := snapshot.DeleteUnusedGraphs(ctx, b, none, versions, "t", time.Unix(1, 0)); err != nil || removed != 1 {
 		t.Fatalf("%d graph files were removed: %v", removed, err)
 	}
@@ -67,7 +67,7 @@ func verify(t *testing.T, dir string) (r *inspect.Report, newest int64, err erro
 	if r, err = inspect.ScanStore(t.Context(), b, inspect.Options{Verify: true}); err != nil {
 		t.Fatal(err)
 	}
-	m, _, err := snapshot.NewestIntact(t.Context(), b, "job")
+	m, _, err := snapshot.NewestIntactSnapshot(t.Context(), b, "job")
 	if err == nil {
 		newest = m.Number
 	} else if !errors.Is(err, tidemill.ErrNotFound) {

@@ -28,12 +28,12 @@ func RotStore(t *testing.T, dir string) {
 	width := s.layout.Tables[0].Width()
 	for id := range uint64(300) {
 		row := values(rng, width)
-		s.layout.Tables[0].PutAt(row, 5)
+		s.layout.Tables[0].PutAveragedAtExample(row, 5)
 		s.rows[0][tidemill.ShardOf(id, 2)][id] = row
 	}
 	chain, err := ManifestChain(b, "job")
 	must(t, err)
-	must(t, Commit(ctx, chain, s.manifest(1, s.write(t, b, 1, 1, nil))))
+	must(t, CommitManifest(ctx, chain, s.manifest(1, s.write(t, b, 1, 1, nil))))
 	graph := func(content string) string {
 		sum, err := WriteGraph(ctx, b, []byte(content))
 		must(t, err)
@@ -42,11 +42,11 @@ func RotStore(t *testing.T, dir string) {
 	ofSnapshots := graph("of snapshots")
 	first := s.manifest(2, s.write(t, b, 2, 1, nil))
 	first.Spec.Architecture.Graph = ofSnapshots
-	must(t, Commit(ctx, chain, first))
+	must(t, CommitManifest(ctx, chain, first))
 	s.write(t, b, 3, 1, nil)
-	must(t, Commit(ctx, chain, &Manifest{Format: Format, Job: "job", Number: 3, Generation: 3, Fence: &Fence{Generation: 4, Holder: "t"}}))
+	must(t, CommitManifest(ctx, chain, &Manifest{Format: Format, Job: "job", Number: 3, Generation: 3, Fence: &FenceRecord{Generation: 4, Holder: "t"}}))
 
-	var images []ShardImage
+	var images []FrozenShard
 	for _, img := range s.images(all, nil) {
 		rows := s.rows[0][img.Shard]
 		clean, _ := ShardDigest(first.Parts, img.Shard)
@@ -68,27 +68,27 @@ func RotStore(t *testing.T, dir string) {
 		delete(rows, gone)
 		rows[changed] = slices.Clone(rows[changed])
 		rows[changed][0] = 42
-		img.Tables[0] = TableImage{Rows: newTestRows(width, rows, map[uint64]bool{changed: true}, nil),
+		img.Tables[0] = FrozenShardTable{Rows: newTestRows(width, rows, map[uint64]bool{changed: true}, nil),
 			Base: first.Parts[0].Base(img.Shard, "t"), Clean: clean, Removed: []uint64{gone}}
 		images = append(images, img)
 	}
-	prefix, err := PartName{Job: "job", Number: 4, Generation: 4, Epoch: 3, Attempt: 1, Member: "ps0"}.Prefix()
+	prefix, err := PartBlobNaming{Job: "job", Number: 4, Generation: 4, Epoch: 3, Attempt: 1, Member: "ps0"}.Prefix()
 	must(t, err)
 	part, err := WritePart(ctx, b, prefix, s.layout, images)
 	must(t, err)
 	second := s.manifest(4, []Part{part})
 	second.Spec.Architecture.Graph = ofSnapshots
-	must(t, Commit(ctx, chain, second))
+	must(t, CommitManifest(ctx, chain, second))
 	must(t, VerifyDigest(ctx, b, second))
 	if n := len(part.Base(0, "t")); n != 3 {
 		t.Fatalf("the second snapshot has %d layers: it should be on top of the first, with rows taken away", n)
 	}
 	_, err = NewSavepoint(ctx, b, first, "kept", "me", "", time.Unix(1, 0))
 	must(t, err)
-	taken, err := collectionChain(b, "job")
+	taken, err := gcChain(b, "job")
 	must(t, err)
 	for n := int64(1); n <= 2; n++ { // write two collection records, as if a collector had stopped before it removed the first
-		record, err := EncodeChecksummed(&collectionRecord{Format: collectionFormat, Job: "job", CollectedSet: CollectedSet{Below: 1, Snapshots: []int64{1}}, By: "t"})
+		record, err := EncodeChecksummed(&gcRecord{Format: collectionFormat, Job: "job", GarbageCollectedSet: GarbageCollectedSet{Below: 1, Snapshots: []int64{1}}, By: "t"})
 		must(t, err)
 		must(t, taken.Append(ctx, n, record))
 	}

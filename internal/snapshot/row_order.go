@@ -49,7 +49,7 @@ func WriteRowOrder(ctx context.Context, b *blob.Bucket, m *Manifest, span order.
 
 // ReadRowOrder reads and verifies the row order that WriteRowOrder stored.
 func ReadRowOrder(ctx context.Context, b *blob.Bucket, f *RowOrderFile) (order.Span, error) {
-	packed, err := readAll(ctx, b, f.Name, maxOrder)
+	packed, err := readBlobWithLimit(ctx, b, f.Name, maxOrder)
 	if err != nil {
 		return order.Span{}, err
 	}

@@ -139,7 +139,7 @@ func ReadSavepoint(ctx context.Context, b *blob.Bucket, job, name string) (Savep
 	if err != nil {
 		return Savepoint{}, err
 	}
-	data, err := readAll(ctx, b, key, maxRecord)
+	data, err := readBlobWithLimit(ctx, b, key, maxRecord)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		hint := ""
 		if names, lerr := savepointNames(ctx, b, job); lerr == nil {

@@ -24,7 +24,7 @@ func TestSavepoints(t *testing.T) {
 	var all []*Manifest
 	for n := int64(1); n <= 3; n++ {
 		m := s.manifest(n, s.write(t, b, n, 1, nil))
-		must(t, Commit(ctx, chain, m))
+		must(t, CommitManifest(ctx, chain, m))
 		all = append(all, m)
 	}
 	at := time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC)
@@ -70,7 +70,7 @@ func TestSavepoints(t *testing.T) {
 			t.Errorf("name %q: %v", name, err)
 		}
 	}
-	if _, err := NewSavepoint(ctx, b, &Manifest{Job: "job", Number: 4, Fence: &Fence{}}, "fence", "ann", "", at); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := NewSavepoint(ctx, b, &Manifest{Job: "job", Number: 4, Fence: &FenceRecord{}}, "fence", "ann", "", at); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a fence: %v", err)
 	}
 }
@@ -84,7 +84,7 @@ func TestSavepointOfWhatIsGone(t *testing.T) {
 		chain, err := ManifestChain(b, "job")
 		must(t, err)
 		m := s.manifest(1, s.write(t, b, 1, 1, nil))
-		must(t, Commit(ctx, chain, m))
+		must(t, CommitManifest(ctx, chain, m))
 		want := tidemill.ErrNotFound
 		switch what {
 		case "blob":
@@ -114,7 +114,7 @@ func TestDamagedSavepoint(t *testing.T) {
 	chain, err := ManifestChain(b, "job")
 	must(t, err)
 	m := s.manifest(1, s.write(t, b, 1, 1, nil))
-	must(t, Commit(ctx, chain, m))
+	must(t, CommitManifest(ctx, chain, m))
 	_, err = NewSavepoint(ctx, b, m, "kept", "ann", "", time.Now())
 	must(t, err)
 	_, err = NewSavepoint(ctx, b, m, "other", "ann", "", time.Now())

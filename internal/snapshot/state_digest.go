@@ -43,13 +43,13 @@ func (d *Digest) AddRow(table, id uint64, row []float32) { d.Add(RowDigest(table
 func (d *Digest) SubRow(table, id uint64, row []float32) { d.Sub(RowDigest(table, id, row)) }
 
 // AddBlock adds a block of the dense tensor whose name hashes to tensor.
-func (d *Digest) AddBlock(tensor uint64, b Block) { d.Add(BlockDigest(tensor, b)) }
+func (d *Digest) AddBlock(tensor uint64, b Block) { d.Add(TensorBlockDigest(tensor, b)) }
 
 // SubBlock removes a block from the digest. b must have the same bits as when it was added.
-func (d *Digest) SubBlock(tensor uint64, b Block) { d.Sub(BlockDigest(tensor, b)) }
+func (d *Digest) SubBlock(tensor uint64, b Block) { d.Sub(TensorBlockDigest(tensor, b)) }
 
 // AddAux adds an aux entry (a named byte string) to the digest.
-func (d *Digest) AddAux(name string, data []byte) { d.Add(AuxDigest(name, data)) }
+func (d *Digest) AddAux(name string, data []byte) { d.Add(AuxEntryDigest(name, data)) }
 
 // These tags are hashed with the contents, so that a row, a block and an aux entry with equal contents have different
 // digests.
@@ -86,7 +86,7 @@ func rowDigest(buf []byte, table, id uint64, row []float32) Digest {
 	binary.LittleEndian.PutUint64(buf[8:], table)
 	binary.LittleEndian.PutUint64(buf[16:], id)
 	putFloats(buf[24:], row)
-	return fromHash(xxh3.Hash128(buf[:24+4*len(row)]))
+	return digestFromHash(xxh3.Hash128(buf[:24+4*len(row)]))
 }
 
 // putFloats writes the bits of src to dst, little-endian.
@@ -100,11 +100,11 @@ func putFloats(dst []byte, src []float32) {
 	}
 }
 
-func fromHash(h xxh3.Uint128) Digest { return Digest{h.Lo, h.Hi} }
+func digestFromHash(h xxh3.Uint128) Digest { return Digest{h.Lo, h.Hi} }
 
-// BlockDigest returns the digest of one block: the XXH3-128 of the kind, tensor, block number and b.At, followed by the
+// TensorBlockDigest returns the digest of one block: the XXH3-128 of the kind, tensor, block number and b.At, followed by the
 // weights, state and averages, each preceded by its length.
-func BlockDigest(tensor uint64, b Block) Digest {
+func TensorBlockDigest(tensor uint64, b Block) Digest {
 	h := xxh3.New128()
 	var buf [4096]byte
 	binary.LittleEndian.PutUint64(buf[:], digestBlock)
@@ -122,11 +122,11 @@ func BlockDigest(tensor uint64, b Block) Digest {
 			values = values[n:]
 		}
 	}
-	return fromHash(h.Sum128())
+	return digestFromHash(h.Sum128())
 }
 
-// AuxDigest returns the digest of one aux entry.
-func AuxDigest(name string, data []byte) Digest {
+// AuxEntryDigest returns the digest of one aux entry.
+func AuxEntryDigest(name string, data []byte) Digest {
 	h := xxh3.New128()
 	var buf [16]byte
 	binary.LittleEndian.PutUint64(buf[:], digestAux)
@@ -134,7 +134,7 @@ func AuxDigest(name string, data []byte) Digest {
 	h.Write(buf[:])
 	h.WriteString(name)
 	h.Write(data)
-	return fromHash(h.Sum128())
+	return digestFromHash(h.Sum128())
 }
 
 // String returns d as 32 hexadecimal digits, high word first.

@@ -31,12 +31,12 @@ type tableWritePlan struct {
 type plannedBlob struct {
 	table  int
 	blob   Blob
-	shards []plannedBlobShard
+	shards []shardWritePlan
 }
 
-type plannedBlobShard struct {
+type shardWritePlan struct {
 	at      int // position of the shard in the part
-	image   ShardImage
+	image   FrozenShard
 	whole   bool
 	rewrite []uint64 // sorted ids of unchanged rows that a layer merge rewrites
 }
@@ -54,7 +54,7 @@ func (p *tableWritePlan) blobs() []Blob {
 }
 
 // planTableWrite decides which rows of a table are written, and into which blobs. rewrite is the result of planLayerMerge.
-func planTableWrite(t TableLayout, table int, prefix string, shards []ShardImage, rewrite map[int][]uint64) tableWritePlan {
+func planTableWrite(t TableLayout, table int, prefix string, shards []FrozenShard, rewrite map[int][]uint64) tableWritePlan {
 	p := tableWritePlan{sums: make([]Digest, len(shards))}
 	var in []CompactionStats
 	var at []int
@@ -68,7 +68,7 @@ func planTableWrite(t TableLayout, table int, prefix string, shards []ShardImage
 		}
 		in, at = append(in, c), append(at, i)
 	}
-	row := rowBytes(t)
+	row := storedRowSize(t)
 	whole := limits.Compact(row, in)
 	var open, removed *plannedBlob
 	var size int64
@@ -83,14 +83,14 @@ func planTableWrite(t TableLayout, table int, prefix string, shards []ShardImage
 				if removed == nil {
 					removed = &plannedBlob{table: table, blob: Blob{Name: prefix + deletedRowsBlobSuffix(table, t.Name), Kind: KindRemoved, Table: t.Name}}
 				}
-				removed.shards = append(removed.shards, plannedBlobShard{at: at[k], image: s})
+				removed.shards = append(removed.shards, shardWritePlan{at: at[k], image: s})
 			}
 		}
 		if open == nil {
 			open = &plannedBlob{table: table, blob: Blob{Name: prefix + tableBlobSuffix(table, t.Name, s.Shard), Kind: KindTable, Table: t.Name}}
 			p.pieces = append(p.pieces, open)
 		}
-		open.shards = append(open.shards, plannedBlobShard{at[k], s, whole[k], rewrite[s.Shard]})
+		open.shards = append(open.shards, shardWritePlan{at[k], s, whole[k], rewrite[s.Shard]})
 		if size += rows * row; size >= groupBytes {
 			open, size = nil, 0
 		}
@@ -129,19 +129,19 @@ func (b *Blob) shardRowCount(shard int) (int64, bool) {
 }
 
 // write writes one new blob of a table, and stores the digest of each of its shards in sums.
-func (p *plannedBlob) write(ctx context.Context, to writeTarget, t TableLayout, sums []Digest, memory rowWriters) error {
+func (p *plannedBlob) write(ctx context.Context, to bucketAndHasher, t TableLayout, sums []Digest, memory rowWriters) error {
 	if p.blob.Kind == KindRemoved {
-		out := newArrowBlob(ctx, to, deletedRowsSchema(t.Name), &p.blob)
+		out := newArrowBlobWriter(ctx, to, deletedRowsSchema(t.Name), &p.blob)
 		return out.close(p.writeDeletedIDs(out))
 	}
-	out := newArrowBlob(ctx, to, tableSchema(t), &p.blob)
+	out := newArrowBlobWriter(ctx, to, tableSchema(t), &p.blob)
 	return out.close(p.writeTableRows(out, t, sums, memory))
 }
 
-func (p *plannedBlob) writeTableRows(out *arrowBlob, t TableLayout, sums []Digest, memory rowWriters) (err error) {
+func (p *plannedBlob) writeTableRows(out *arrowBlobWriter, t TableLayout, sums []Digest, memory rowWriters) (err error) {
 	w := <-memory
 	defer func() { memory <- w }()
-	w.begin(out, t)
+	w.startBlob(out, t)
 	for _, s := range p.shards {
 		if sums[s.at], err = w.writeShard(s, p.table); err != nil {
 			return err
@@ -151,7 +151,7 @@ func (p *plannedBlob) writeTableRows(out *arrowBlob, t TableLayout, sums []Diges
 }
 
 // writeDeletedIDs writes the ids of the table's deleted rows to out.
-func (p *plannedBlob) writeDeletedIDs(out *arrowBlob) error {
+func (p *plannedBlob) writeDeletedIDs(out *arrowBlobWriter) error {
 	for _, s := range p.shards {
 		// A row can be created and deleted several times between two snapshots, so remove duplicates.
 		ids := slices.Compact(slices.Sorted(slices.Values(s.image.Tables[p.table].Removed)))
@@ -181,30 +181,30 @@ func newRowWriters() rowWriters {
 
 // rowWriter writes rows of a table to a blob. Its memory is used again for the next shard.
 type rowWriter struct {
-	out        *arrowBlob
+	out        *arrowBlobWriter
 	t          TableLayout
 	hash       uint64 // hash of the table's name
-	order      []sparse.IDPosition
-	spare      []sparse.IDPosition
+	order      []sparse.IDAndPosition
+	spare      []sparse.IDAndPosition
 	rows       []float32
 	rowNumbers []uint32
 	buf        []byte // scratch buffer for rowDigest
 	cols       tableColumns
 }
 
-func (w *rowWriter) begin(out *arrowBlob, t TableLayout) {
+func (w *rowWriter) startBlob(out *arrowBlobWriter, t TableLayout) {
 	w.out, w.t, w.hash, w.cols.t = out, t, tidemill.Hash(t.Name), t
 	w.buf = slices.Grow(w.buf[:0], rowDigestBufferSize(t.Width()))
 }
 
-// RowsPerCopy returns the number of rows of width floats to copy from an image at a time: at most 4,096, and few enough to
+// RowsPerCopyBatch returns the number of rows of width floats to copy from an image at a time: at most 4,096, and few enough to
 // fit in the CPU cache. Each copy takes the lock that training takes for each batch. With smaller copies, the writers
 // and training would contend for the lock, and every handoff would wait for a goroutine to wake up.
-func RowsPerCopy(width int) int { return max(64, min(4096, (512<<10)/(4*width))) }
+func RowsPerCopyBatch(width int) int { return max(64, min(4096, (512<<10)/(4*width))) }
 
 // writeShard writes either all rows of one shard or only the changed ones, sorted by id. It returns the digest of all the
 // shard's rows.
-func (w *rowWriter) writeShard(s plannedBlobShard, table int) (sum Digest, err error) {
+func (w *rowWriter) writeShard(s shardWritePlan, table int) (sum Digest, err error) {
 	img := s.image.Tables[table]
 	if img.Rows == nil {
 		return img.Clean, nil
@@ -225,12 +225,12 @@ func (w *rowWriter) writeShard(s plannedBlobShard, table int) (sum Digest, err e
 				continue
 			}
 		}
-		w.order = append(w.order, sparse.IDPosition{ID: id, Row: row})
+		w.order = append(w.order, sparse.IDAndPosition{ID: id, Row: row})
 	}
 	if w.order, w.spare, err = sortRows(w.order, w.spare, w.t.Name); err != nil {
 		return Digest{}, fmt.Errorf("shard %d: %w", s.image.Shard, err)
 	}
-	width, limit, copied := w.t.Width(), rowsPerRecordBatch(w.t.Width()), RowsPerCopy(w.t.Width())
+	width, limit, copied := w.t.Width(), rowsPerRecordBatch(w.t.Width()), RowsPerCopyBatch(w.t.Width())
 	for batch := range slices.Chunk(w.order, limit) {
 		w.cols.reset(len(batch))
 		for part := range slices.Chunk(batch, copied) {
@@ -258,7 +258,7 @@ func (w *rowWriter) writeShard(s plannedBlobShard, table int) (sum Digest, err e
 
 // sortRows sorts a table's rows by id, using spare as scratch memory, and returns both slices. If an id occurs twice,
 // the error wraps tidemill.ErrInvalid.
-func sortRows(order, spare []sparse.IDPosition, table string) (sorted, scratch []sparse.IDPosition, err error) {
+func sortRows(order, spare []sparse.IDAndPosition, table string) (sorted, scratch []sparse.IDAndPosition, err error) {
 	order, spare = sparse.SortByID(order, spare)
 	for i := 1; i < len(order); i++ {
 		if order[i].ID == order[i-1].ID {
@@ -292,13 +292,13 @@ func (c *tableColumns) reset(n int) {
 func (c *tableColumns) add(shard int, id uint64, row []float32) {
 	c.shard, c.id = append(c.shard, uint16(shard)), append(c.id, id)
 	c.weight = append(c.weight, c.t.Weight(row)...)
-	c.state = append(c.state, c.t.StateOf(row)...)
+	c.state = append(c.state, c.t.OptimizerStateOf(row)...)
 	if c.t.Average {
-		c.average = append(c.average, c.t.AverageOf(row)...)
-		c.at = append(c.at, c.t.At(row))
+		c.average = append(c.average, c.t.AveragedWeightsOf(row)...)
+		c.at = append(c.at, c.t.AveragedAtExample(row))
 	}
 	if c.t.Uses {
-		c.uses = append(c.uses, c.t.UsesOf(row))
+		c.uses = append(c.uses, c.t.UsageBitsOf(row))
 	}
 }
 

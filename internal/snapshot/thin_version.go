@@ -35,9 +35,9 @@ const layerFileBytes = 32 << 20
 // LayerPrefix returns the prefix of the layer files of a model. Each name continues with the number of the version that wrote the file.
 func LayerPrefix(model string) string { return "models/" + model + "/layer/" }
 
-// key returns a string that identifies the layer. It also identifies the layers below, because they are the same in
+// cacheKey returns a string that identifies the layer. It also identifies the layers below, because they are the same in
 // every version that contains this layer.
-func (l *Layer) key() string { return l.Blobs[0].Name + l.Blobs[0].SHA256 }
+func (l *Layer) cacheKey() string { return l.Blobs[0].Name + l.Blobs[0].SHA256 }
 
 // checkLayers rejects layers that are inconsistent with the manifest's format or tables.
 func (v *VersionManifest) checkLayers() error {
@@ -69,12 +69,12 @@ func (v *VersionManifest) checkLayers() error {
 func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers []Layer, tops []*sparse.Table, err error) {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(openFiles)
-	to := newWriteTarget(b)
+	to := newBucketAndHasher(b)
 	for i, t := range v.Tables {
 		for _, top := range t.Stack.Layers() {
 			l, stored := v.stored[top]
 			if !stored {
-				l = v.startLayer(gctx, g, to, i, top.Top())
+				l = v.startLayer(gctx, g, to, i, top.TopLayerRows())
 			}
 			layers, tops = append(layers, l), append(tops, top)
 		}
@@ -88,7 +88,7 @@ func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers 
 
 // startLayer starts goroutines in g that write a new layer. The blobs of the result are complete once g.Wait and
 // to.sums.finish have returned.
-func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to writeTarget, table int, r sparse.Rows) Layer {
+func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to bucketAndHasher, table int, r sparse.Rows) Layer {
 	spec := v.Tables[table].TableSpec
 	l := Layer{Table: spec.Name, Version: v.Version.Number}
 	if r.Format != quant.Float32 {
@@ -98,7 +98,7 @@ func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to wri
 	h.Write(arrow.Uint64Traits.CastToBytes(r.IDs))
 	h.Write(arrow.Float32Traits.CastToBytes(r.Values))
 	h.Write(arrow.Uint64Traits.CastToBytes(r.Gone))
-	prefix := fmt.Sprintf("%s%s-%016x-table-%02d-%s", LayerPrefix(v.Version.Model), Number(l.Version), h.Sum64(), table, safeName(spec.Name))
+	prefix := fmt.Sprintf("%s%s-%016x-table-%02d-%s", LayerPrefix(v.Version.Model), Number(l.Version), h.Sum64(), table, sanitizeTableName(spec.Name))
 
 	words, rowsPerFile := r.Words(), max(1, layerFileBytes/(8+4*r.Words()))
 	rows, gone := slices.Collect(slices.Chunk(r.IDs, rowsPerFile)), slices.Collect(slices.Chunk(r.Gone, layerFileBytes/8))
@@ -108,7 +108,7 @@ func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to wri
 		*info = Blob{Name: fmt.Sprintf("%s-%d.arrow", prefix, k), Kind: KindTable, Table: spec.Name}
 		part := sparse.Rows{Dim: r.Dim, Format: r.Format, IDs: ids, Values: r.Values[k*rowsPerFile*words:][:len(ids)*words]}
 		g.Go(func() error {
-			out := newArrowBlob(ctx, to, versionTableSchema(spec, r.Format), info)
+			out := newArrowBlobWriter(ctx, to, versionTableSchema(spec, r.Format), info)
 			return out.close(writeRows(out, part))
 		})
 	}
@@ -116,7 +116,7 @@ func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to wri
 		info := &l.Blobs[len(rows)+k]
 		*info = Blob{Name: fmt.Sprintf("%s-removed-%d.arrow", prefix, k), Kind: KindRemoved, Table: spec.Name}
 		g.Go(func() error {
-			out := newArrowBlob(ctx, to, layerDeletedIDsSchema(spec.Name), info)
+			out := newArrowBlobWriter(ctx, to, layerDeletedIDsSchema(spec.Name), info)
 			return out.close(out.writeBatch(-1, uint64Array(ids)))
 		})
 	}
@@ -139,7 +139,7 @@ func readLayer(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, l *
 	mem := sparse.HeapAllocator{Pause: pause}
 	r := sparse.NewRows(spec.Dim, format, rows, mem)
 	r.Gone = make([]uint64, gone)
-	err := eachBlob(ctx, b, l.Blobs, &Beside{Memory: new(Memory), Pause: pause}, func(i int, data []byte) error {
+	err := forEachVerifiedBlob(ctx, b, l.Blobs, &BackgroundLoad{Memory: new(VersionMemoryPool), Pause: pause}, func(i int, data []byte) error {
 		if l.Blobs[i].Kind == KindRemoved {
 			return decodeLayerDeletedIDs(r.Gone[begin[i]:][:l.Blobs[i].Rows], spec.Name, data)
 		}
@@ -157,7 +157,7 @@ func readLayer(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, l *
 
 // decodeLayerDeletedIDs fills dst with the ids of a file of KindRemoved.
 func decodeLayerDeletedIDs(dst []uint64, table string, data []byte) error {
-	f, err := openArrow(data, layerDeletedIDsSchema(table))
+	f, err := openArrowFile(data, layerDeletedIDsSchema(table))
 	if err != nil {
 		return err
 	}

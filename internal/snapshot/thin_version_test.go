@@ -46,7 +46,7 @@ func (j *changingJob) train(n int) {
 	for range n {
 		id := tidemill.Mix(j.rng.Uint64N(j.ids))
 		if j.rng.IntN(200) == 0 {
-			id = sparse.FallbackID(j.rng.IntN(j.v))
+			id = sparse.FallbackRowID(j.rng.IntN(j.v))
 		}
 		shard := j.rows[0][sparse.ShardOf(id, j.v)]
 		if j.rng.IntN(5) == 0 {
@@ -65,9 +65,9 @@ func (j *changingJob) train(n int) {
 
 // commit writes the next snapshot. It occasionally writes a shard in full, as happens after a handover.
 func (j *changingJob) commit(t rapid.TB, wholeOneIn int) *Manifest {
-	var images []ShardImage
+	var images []FrozenShard
 	for shard, rows := range j.rows[0] {
-		img := TableImage{Rows: newTestRows(j.layout.Tables[0].Width(), rows, j.changed, j.rng)}
+		img := FrozenShardTable{Rows: newTestRows(j.layout.Tables[0].Width(), rows, j.changed, j.rng)}
 		if j.last != nil && j.rng.IntN(wholeOneIn) > 0 {
 			img.Base = j.last.Parts[0].Base(shard, "t")
 			img.Clean, _ = ShardDigest(j.last.Parts, shard)
@@ -80,13 +80,13 @@ func (j *changingJob) commit(t rapid.TB, wholeOneIn int) *Manifest {
 				}
 			}
 		}
-		images = append(images, ShardImage{Shard: shard, Tables: []TableImage{img}})
+		images = append(images, FrozenShard{Shard: shard, Tables: []FrozenShardTable{img}})
 	}
 	number := int64(1)
 	if j.last != nil {
 		number += j.last.Number
 	}
-	prefix, _ := PartName{Job: "job", Number: number, Member: "ps"}.Prefix()
+	prefix, _ := PartBlobNaming{Job: "job", Number: number, Member: "ps"}.Prefix()
 	part, err := WritePart(ctx, j.b, prefix, j.layout, images)
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func (j *changingJob) commit(t rapid.TB, wholeOneIn int) *Manifest {
 	m := j.manifest(number, []Part{part})
 	m.Parent, m.Examples = number-1, 100*number
 	chain, _ := ManifestChain(j.b, "job")
-	if err := Commit(ctx, chain, m); err != nil {
+	if err := CommitManifest(ctx, chain, m); err != nil {
 		t.Fatal(err)
 	}
 	if m.Digest != j.digest() {
@@ -116,13 +116,13 @@ func withLimits(t *testing.T, l CompactionLimits) {
 	t.Cleanup(func() { limits = was })
 }
 
-func sameRows(a, b *Frozen) bool {
+func sameRows(a, b *VersionTable) bool {
 	return slices.Equal(a.IDs, b.IDs) && sameBits(a.Weights, b.Weights)
 }
 
 // A thin version, whose tables are shared layers, is bit-identical to the full export of its snapshot. This holds after
 // any changes, after merges of snapshot layers and version layers, and after trainer restarts, even if they leave files
-// of an unfinished version behind. Applying ChangesSince to the previous version gives the same bits too.
+// of an unfinished version behind. Applying RowChangesSince to the previous version gives the same bits too.
 func TestThinVersionsEqualWholeOnes(t *testing.T) {
 	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 8, 40))
 	withLimits(t, CompactionLimits{Layers: 6, Spread: 2, Slack: 1 << 20, Merged: 1})
@@ -139,26 +139,26 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 		j := newChangingJob(b, rng, quant.FormatNames()[rng.IntN(4)], rng.IntN(8) == 0, 2000)
 		j.train(3000)
 		var prev *VersionFiles
-		cache := new(Cache)
+		cache := new(VersionTableCache)
 		for number := int64(1); number <= 14; number++ {
 			m := j.commit(r, 12)
 			for range rng.IntN(3) {
 				j.train(rng.IntN(20))
 				m = j.commit(r, 12)
 			}
-			want, err := ExportVersion(ctx, b, m)
+			want, err := BuildVersion(ctx, b, m)
 			check(err)
 			if prev != nil {
-				changes, err := ChangesSince(ctx, b, m, prev.Version.Snapshot, []*sparse.Table{prev.Tables[0].Stack})
+				changes, err := RowChangesSince(ctx, b, m, prev.Version.Snapshot, []*sparse.Table{prev.Tables[0].Stack})
 				check(err)
 				bridged, err := prev.Tables[0].Stack.Push(changes[0], sparse.HeapAllocator{})
 				check(err)
-				if got := bridged.Flat(6); !sameRows(&Frozen{IDs: got.IDs, Weights: got.Values}, &want.Tables[0]) {
+				if got := bridged.UnpackedRows(6); !sameRows(&VersionTable{IDs: got.IDs, Weights: got.Values}, &want.Tables[0]) {
 					r.Fatalf("version %d with the changes since is not snapshot %d", number-1, m.Number)
 				}
 			}
 			write := func() *VersionFiles {
-				v, err := ExportThin(ctx, b, m, prev)
+				v, err := BuildThinVersion(ctx, b, m, prev)
 				check(err)
 				v.Version.Number = number
 				check(cache.Write(ctx, b, v))
@@ -167,7 +167,7 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 			v := write()
 			if rng.IntN(4) == 0 { // the trainer died before the manifest was written, and another one starts from the store
 				check(b.Delete(ctx, "models/model/version/"+Number(number)+"/manifest.json"))
-				cache = new(Cache)
+				cache = new(VersionTableCache)
 				if prev != nil {
 					prev, err = cache.Read(ctx, b, "model", number-1)
 					check(err)
@@ -205,11 +205,11 @@ func TestSlowChangesAreMerged(t *testing.T) {
 	defer b.Close()
 	j := newChangingJob(b, rand.New(rand.NewPCG(1, 2)), "", false, 1<<40)
 	j.train(8000)
-	whole, written := j.commit(t, 1).ChangedBytes(0), int64(0)
+	whole, written := j.commit(t, 1).MaxChangedRowBytes(0), int64(0)
 	for range 60 {
 		j.train(3)
 		m := j.commit(t, 1<<30)
-		written += m.ChangedBytes(m.Parent)
+		written += m.MaxChangedRowBytes(m.Parent)
 		if n := len(m.Parts[0].Base(0, "t")); n > limits.Layers+1 {
 			t.Fatalf("snapshot %d has %d layers", m.Number, n)
 		}
@@ -229,7 +229,7 @@ func thinVersions(t testing.TB) (*blob.Bucket, *VersionManifest) {
 	for i, n := range []int{600, 30} {
 		j.train(n)
 		var err error
-		v, err = ExportThin(ctx, b, j.commit(t, 1<<30), v)
+		v, err = BuildThinVersion(ctx, b, j.commit(t, 1<<30), v)
 		must(t, err)
 		v.Version.Number = int64(i + 1)
 		must(t, WriteVersion(ctx, b, v))
@@ -261,16 +261,16 @@ func TestDamagedLayerIsNamed(t *testing.T) {
 // The cache reads only the layers that it lacks, and does not keep unused layers in memory.
 func TestCacheSharesLayers(t *testing.T) {
 	b, m := thinVersions(t)
-	var c Cache
+	var c VersionTableCache
 	first, err := c.Read(ctx, b, "model", 1)
 	must(t, err)
 	must(t, b.Delete(ctx, m.Layers[0].Blobs[0].Name))
-	if missing := c.Missing(m); missing > m.Written() {
-		t.Errorf("%d bytes are missing, and version 2 wrote %d", missing, m.Written())
+	if missing := c.UncachedBytes(m); missing > m.UnsharedBytes() {
+		t.Errorf("%d bytes are missing, and version 2 wrote %d", missing, m.UnsharedBytes())
 	}
 	second, err := c.Read(ctx, b, "model", 2)
 	must(t, err)
-	if second.Tables[0].Stack.Below() != first.Tables[0].Stack {
+	if second.Tables[0].Stack.WithoutTopLayer() != first.Tables[0].Stack {
 		t.Error("the versions do not share their base")
 	}
 	runtime.GC()
@@ -287,12 +287,12 @@ func TestCacheUsesDeltas(t *testing.T) {
 	must(t, WriteVersion(ctx, b, v))
 	v.Version.Number, v.Over, v.Tables[2].Weights[5] = 2, 1, 0.25
 	must(t, WriteVersion(ctx, b, v))
-	var c Cache
+	var c VersionTableCache
 	first, err := c.Read(ctx, b, "model", 1)
 	must(t, err)
 	second, err := c.Read(ctx, b, "model", 2)
 	must(t, err)
-	if second.Tables[2].Stack.Below() != first.Tables[2].Stack || !sameRows(&second.Flat().Tables[2], &v.Tables[2]) {
+	if second.Tables[2].Stack.WithoutTopLayer() != first.Tables[2].Stack || !sameRows(&second.WithLayersMerged().Tables[2], &v.Tables[2]) {
 		t.Error("version 2 does not share the table of version 1, or has other rows")
 	}
 }

@@ -38,7 +38,7 @@ func VerifySelfChecksummedFile(ctx context.Context, b *blob.Bucket, name string)
 	if !strings.HasSuffix(name, ".json") && !strings.HasSuffix(name, takenSuffix) {
 		return false, nil
 	}
-	data, err := readAll(ctx, b, name, maxRecord)
+	data, err := readBlobWithLimit(ctx, b, name, maxRecord)
 	if err != nil {
 		return true, err
 	}
@@ -79,8 +79,8 @@ func fastestChecksum(info Blob) (h hash.Hash, want string) {
 	return xxh3.New128(), info.XXH3
 }
 
-// CheckVersion verifies every file of a version without loading it. It returns the same errors as ReadVersion.
-func CheckVersion(ctx context.Context, b *blob.Bucket, model string, version int64) error {
+// VerifyVersionFiles verifies every file of a version without loading it. It returns the same errors as ReadVersion.
+func VerifyVersionFiles(ctx context.Context, b *blob.Bucket, model string, version int64) error {
 	m, err := ReadVersionManifest(ctx, b, model, version)
 	if err != nil {
 		return err

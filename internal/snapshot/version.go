@@ -27,9 +27,9 @@ type VersionFiles struct {
 	Spec    tidemill.Spec
 	// SchemaIPC is the topic's Arrow schema, an IPC stream without batches.
 	SchemaIPC  []byte
-	Tables     []Frozen       // sparse tables, in layout order
-	Tensors    []FrozenTensor // dense tensors, in layout order
-	Transforms []byte         // state of the feature transforms; empty if they have no learned state
+	Tables     []VersionTable  // sparse tables, in layout order
+	Tensors    []VersionTensor // dense tensors, in layout order
+	Transforms []byte          // state of the feature transforms; empty if they have no learned state
 	Probes     Probes
 	// Graph holds the graph file that Spec refers to, if any. That file is stored separately, so WriteVersion does not
 	// write it.
@@ -39,15 +39,15 @@ type VersionFiles struct {
 	Over int64
 	// Beside holds the memory pool and pause function with which the version was read. Later work on the version should
 	// use them too. See ReadVersionInBackground.
-	Beside *Beside
-	// Thin makes WriteVersion store the tables as layers. All their rows are then in Frozen.Stack.
+	Beside *BackgroundLoad
+	// Thin makes WriteVersion store the tables as layers. All their rows are then in VersionTable.Stack.
 	Thin bool
 
 	stored map[*sparse.Table]Layer // layers that are already in the store
 }
 
-// Frozen is a sparse table of a version.
-type Frozen struct {
+// VersionTable is a sparse table of a version.
+type VersionTable struct {
 	tidemill.TableSpec
 	IDs     []uint64  // row ids; sorted after reading, but WriteVersion accepts any order
 	Weights []float32 // weights, with shape [len(IDs) × Dim]
@@ -63,25 +63,25 @@ type Frozen struct {
 }
 
 // Rows returns the table's IDs, Weights and Gone fields as one sparse.Rows value.
-func (t *Frozen) Rows() sparse.Rows {
+func (t *VersionTable) Rows() sparse.Rows {
 	return sparse.Rows{Dim: t.Dim, IDs: t.IDs, Values: t.Weights, Gone: t.Gone}
 }
 
-// Flat returns a copy of v whose tables are not stacks of layers, but have all their rows in IDs and Weights.
-func (v *VersionFiles) Flat() *VersionFiles {
+// WithLayersMerged returns a copy of v whose tables are not stacks of layers, but have all their rows in IDs and Weights.
+func (v *VersionFiles) WithLayersMerged() *VersionFiles {
 	flat := *v
 	flat.Thin, flat.stored, flat.Tables = false, nil, slices.Clone(v.Tables)
 	for i := range flat.Tables {
 		if t := &flat.Tables[i]; t.Stack != nil {
-			r := t.Stack.Flat(t.Dim)
+			r := t.Stack.UnpackedRows(t.Dim)
 			t.IDs, t.Weights, t.Stack = r.IDs, r.Values, nil
 		}
 	}
 	return &flat
 }
 
-// FrozenTensor is a dense tensor of a version.
-type FrozenTensor struct {
+// VersionTensor is a dense tensor of a version.
+type VersionTensor struct {
 	tidemill.TensorSpec
 	Values []float32 // all Len() values of the tensor
 }
@@ -117,12 +117,14 @@ func (v *VersionManifest) Files() []Blob {
 }
 
 // Weights returns the stored size of the version's parameters, in bytes.
-func (v *VersionManifest) Weights() int64 { return v.sizeOfKinds(KindTable, KindRemoved, KindDense) }
+func (v *VersionManifest) Weights() int64 {
+	return v.bytesOfBlobKinds(KindTable, KindRemoved, KindDense)
+}
 
 // TableBytes returns the stored size of the version's tables, in bytes.
-func (v *VersionManifest) TableBytes() int64 { return v.sizeOfKinds(KindTable, KindRemoved) }
+func (v *VersionManifest) TableBytes() int64 { return v.bytesOfBlobKinds(KindTable, KindRemoved) }
 
-func (v *VersionManifest) sizeOfKinds(kinds ...string) (sum int64) {
+func (v *VersionManifest) bytesOfBlobKinds(kinds ...string) (sum int64) {
 	for _, b := range v.Files() {
 		if slices.Contains(kinds, b.Kind) {
 			sum += b.Bytes
@@ -131,8 +133,8 @@ func (v *VersionManifest) sizeOfKinds(kinds ...string) (sum int64) {
 	return sum
 }
 
-// Written returns how many bytes were stored for this version alone.
-func (v *VersionManifest) Written() (sum int64) {
+// UnsharedBytes returns how many bytes were stored for this version alone.
+func (v *VersionManifest) UnsharedBytes() (sum int64) {
 	own := slices.Clone(v.Blobs)
 	if v.Delta != nil {
 		own = append(own, v.Delta.Blobs...)

@@ -11,9 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// allocate allocates the tables and tensors of a version. For each blob, it returns the index of the blob's first row
+// allocateTablesAndTensors allocates the tables and tensors of a version. For each blob, it returns the index of the blob's first row
 // in its table.
-func (v *VersionFiles) allocate(blobs []Blob) ([]int, error) {
+func (v *VersionFiles) allocateTablesAndTensors(blobs []Blob) ([]int, error) {
 	begin := make([]int, len(blobs))
 	rows := make([]int, len(v.Tables))
 	seen := map[string]bool{}
@@ -63,7 +63,7 @@ func (v *VersionFiles) allocateTensors(info Blob) {
 
 // tableIndex returns the index of the table of that name, or -1.
 func (v *VersionFiles) tableIndex(name string) int {
-	return slices.IndexFunc(v.Tables, func(t Frozen) bool { return t.Name == name })
+	return slices.IndexFunc(v.Tables, func(t VersionTable) bool { return t.Name == name })
 }
 
 // decode stores the contents of one verified blob in v. For a table blob, at is the index of its first row in the
@@ -92,8 +92,8 @@ func (v *VersionFiles) decode(info Blob, data []byte, at int) error {
 }
 
 // decodeRows decodes a table blob into t, starting at row at. The rows must already be allocated.
-func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, at int, how sparse.Memory) error {
-	f, err := openArrow(data, versionTableSchema(spec, t.Format))
+func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, at int, how sparse.ThrottlingAllocator) error {
+	f, err := openArrowFile(data, versionTableSchema(spec, t.Format))
 	if err != nil {
 		return err
 	}
@@ -128,8 +128,8 @@ func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, 
 }
 
 // decodeTensors fills in the values of tensors. Blocks come in order, none missing.
-func decodeTensors(tensors []FrozenTensor, data []byte) error {
-	f, err := openArrow(data, versionTensorSchema())
+func decodeTensors(tensors []VersionTensor, data []byte) error {
+	f, err := openArrowFile(data, versionTensorSchema())
 	if err != nil {
 		return err
 	}
@@ -138,11 +138,11 @@ func decodeTensors(tensors []FrozenTensor, data []byte) error {
 			names := rec.Column(0).(*array.String)
 			block, first := rec.Column(1).(*array.Int32).Int32Values(), rec.Column(2).(*array.Int64).Int64Values()
 			for r := range int(rec.NumRows()) {
-				k := slices.IndexFunc(tensors, func(t FrozenTensor) bool { return t.Name == names.Value(r) })
+				k := slices.IndexFunc(tensors, func(t VersionTensor) bool { return t.Name == names.Value(r) })
 				if k < 0 {
 					return fmt.Errorf("it holds tensor %q, which the version lacks", TruncateText(names.Value(r)))
 				}
-				t, values := &tensors[k], listValues(rec.Column(3), r)
+				t, values := &tensors[k], listValuesAt(rec.Column(3), r)
 				at := len(t.Values)
 				if first[r] != int64(at) || int64(block[r])*tidemill.BlockSize != int64(at) || len(values) == 0 ||
 					len(values) != min(tidemill.BlockSize, t.Len()-at) {
@@ -160,7 +160,7 @@ func decodeTensors(tensors []FrozenTensor, data []byte) error {
 }
 
 func (p *Probes) decode(info Blob, data []byte) error {
-	f, err := openArrow(data, probePredictionsSchema())
+	f, err := openArrowFile(data, probePredictionsSchema())
 	if err != nil {
 		return err
 	}

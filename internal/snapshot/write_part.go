@@ -76,11 +76,11 @@ const (
 // The error wraps tidemill.ErrInvalid if an image does not fit the layout, and tidemill.ErrExists if a blob exists with
 // different bytes. WritePart uses a few megabytes per writer, memory for the ids of the shards being written, and at
 // most 2*backlog bytes for data waiting to be hashed.
-func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, shards []ShardImage) (Part, error) {
+func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, shards []FrozenShard) (Part, error) {
 	if err := l.Validate(); err != nil {
 		return Part{}, err
 	}
-	shards = slices.SortedFunc(slices.Values(shards), func(a, b ShardImage) int { return a.Shard - b.Shard })
+	shards = slices.SortedFunc(slices.Values(shards), func(a, b FrozenShard) int { return a.Shard - b.Shard })
 	part := Part{Shards: make([]int, len(shards)), Digests: make([]Digest, len(shards))}
 	for i, s := range shards {
 		if s.Shard < 0 || s.Shard > 1<<16-1 {
@@ -96,7 +96,7 @@ func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, sha
 	}
 
 	// Each blob has its own result slot, so that the manifest does not depend on which goroutine finishes first.
-	to := newWriteTarget(b)
+	to := newBucketAndHasher(b)
 	tables := make([]tableWritePlan, len(l.Tables))
 	rest := make([]Blob, 2)
 	dense, aux := make([]Digest, len(shards)), make([]Digest, len(shards))
@@ -104,13 +104,13 @@ func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, sha
 	g.SetLimit(openFiles)
 	g.Go(func() error {
 		rest[0] = Blob{Name: prefix + "dense.arrow", Kind: KindDense}
-		out := newArrowBlob(gctx, to, denseSchema(), &rest[0])
-		return out.close(writeDense(out, l, shards, dense))
+		out := newArrowBlobWriter(gctx, to, denseSchema(), &rest[0])
+		return out.close(writeDenseBlocks(out, l, shards, dense))
 	})
 	g.Go(func() error {
 		rest[1] = Blob{Name: prefix + "aux.arrow", Kind: KindAux}
-		out := newArrowBlob(gctx, to, auxSchema(), &rest[1])
-		return out.close(writeAux(out, shards, aux))
+		out := newArrowBlobWriter(gctx, to, auxEntrySchema(), &rest[1])
+		return out.close(writeAuxEntries(out, shards, aux))
 	})
 	memory := newRowWriters()
 	for i, t := range l.Tables {
@@ -144,7 +144,7 @@ func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, sha
 }
 
 // Base returns the blobs that hold a table's rows in a shard, oldest first. Once a manifest with p is committed, they
-// are the TableImage.Base for the next snapshot.
+// are the FrozenShardTable.Base for the next snapshot.
 func (p *Part) Base(shard int, table string) []Blob {
 	var out []Blob
 	for _, b := range p.Blobs {
@@ -170,8 +170,8 @@ func (p *Part) Rows(shard int, table string) int {
 // denseBatch is the number of blocks in one record batch.
 const denseBatch = 64
 
-// writeDense writes the blocks of all shards, and adds them to each shard's entry in digests.
-func writeDense(out *arrowBlob, l Layout, shards []ShardImage, digests []Digest) error {
+// writeDenseBlocks writes the blocks of all shards, and adds them to each shard's entry in digests.
+func writeDenseBlocks(out *arrowBlobWriter, l Layout, shards []FrozenShard, digests []Digest) error {
 	type key struct{ tensor, block int }
 	seen := map[key]bool{}
 	for i, s := range shards {
@@ -219,9 +219,9 @@ func denseColumns(l Layout, shard int, blocks []Block) []arrow.Array {
 		floatListArray(weight), floatListArray(state), floatListArray(average), uint64Array(at)}
 }
 
-// writeAux writes the aux entries, one per record batch. The 2 GiB limit of an Arrow binary column then applies to each
+// writeAuxEntries writes the aux entries, one per record batch. The 2 GiB limit of an Arrow binary column then applies to each
 // entry, not to their total.
-func writeAux(out *arrowBlob, shards []ShardImage, digests []Digest) error {
+func writeAuxEntries(out *arrowBlobWriter, shards []FrozenShard, digests []Digest) error {
 	for i, s := range shards {
 		for _, name := range slices.Sorted(maps.Keys(s.Aux)) {
 			data := s.Aux[name]

@@ -82,7 +82,7 @@ func TestTaken(t *testing.T) {
 	s := oneTable(3)
 	before := s.write(t, b, 1, 1, nil)
 	s.rows[0][0][1][0]++
-	prefix, err := PartName{Job: "job", Number: 1, Generation: 2, Epoch: 3, Attempt: 1, Member: "ps0"}.Prefix()
+	prefix, err := PartBlobNaming{Job: "job", Number: 1, Generation: 2, Epoch: 3, Attempt: 1, Member: "ps0"}.Prefix()
 	must(t, err)
 	if _, err := WritePart(ctx, b, prefix, s.layout, s.images(all, nil)); !errors.Is(err, tidemill.ErrExists) {
 		t.Fatalf("write over another state: %v", err)
@@ -150,25 +150,25 @@ func TestWritePartRefuses(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		layout Layout
-		shards []ShardImage
+		shards []FrozenShard
 	}{
-		{"shard twice", Layout{}, []ShardImage{{Shard: 1}, {Shard: 1}}},
-		{"negative shard", Layout{}, []ShardImage{{Shard: -1}}},
-		{"large shard", Layout{}, []ShardImage{{Shard: 1 << 16}}},
-		{"tables", Layout{Tables: []TableLayout{table}}, []ShardImage{{Tables: make([]TableImage, 2)}}},
-		{"id twice", Layout{Tables: []TableLayout{table}}, []ShardImage{{Tables: []TableImage{{Rows: twice}}}}},
+		{"shard twice", Layout{}, []FrozenShard{{Shard: 1}, {Shard: 1}}},
+		{"negative shard", Layout{}, []FrozenShard{{Shard: -1}}},
+		{"large shard", Layout{}, []FrozenShard{{Shard: 1 << 16}}},
+		{"tables", Layout{Tables: []TableLayout{table}}, []FrozenShard{{Tables: make([]FrozenShardTable, 2)}}},
+		{"id twice", Layout{Tables: []TableLayout{table}}, []FrozenShard{{Tables: []FrozenShardTable{{Rows: twice}}}}},
 		{"no dimension", Layout{Tables: []TableLayout{{TableSpec: tidemill.TableSpec{Name: "t"}}}}, nil},
 		{"no name", Layout{Tables: []TableLayout{{TableSpec: tidemill.TableSpec{Dim: 1}}}}, nil},
 		{"name twice", Layout{Tables: []TableLayout{table, table}}, nil},
 		{"tensor twice", Layout{Tensors: []TensorLayout{tensor, tensor}}, nil},
 		{"empty tensor", Layout{Tensors: []TensorLayout{{TensorSpec: tidemill.TensorSpec{Name: "w", Shape: []int{0}}}}}, nil},
-		{"unknown tensor", Layout{Tensors: []TensorLayout{tensor}}, []ShardImage{{Blocks: []Block{{Tensor: 1, Weight: w}}}}},
-		{"unknown block", Layout{Tensors: []TensorLayout{tensor}}, []ShardImage{{Blocks: []Block{{Block: 1, Weight: w}}}}},
-		{"short block", Layout{Tensors: []TensorLayout{tensor}}, []ShardImage{{Blocks: []Block{{Weight: w[:2]}}}}},
-		{"average unasked", Layout{Tensors: []TensorLayout{tensor}}, []ShardImage{{Blocks: []Block{{Weight: w, Average: w}}}}},
-		{"block twice", Layout{Tensors: []TensorLayout{tensor}}, []ShardImage{{Shard: 0, Blocks: []Block{{Weight: w}}}, {Shard: 1, Blocks: []Block{{Weight: w}}}}},
-		{"aux without name", Layout{}, []ShardImage{{Aux: map[string][]byte{"": nil}}}},
-		{"aux no UTF-8", Layout{}, []ShardImage{{Aux: map[string][]byte{"\xff": nil}}}},
+		{"unknown tensor", Layout{Tensors: []TensorLayout{tensor}}, []FrozenShard{{Blocks: []Block{{Tensor: 1, Weight: w}}}}},
+		{"unknown block", Layout{Tensors: []TensorLayout{tensor}}, []FrozenShard{{Blocks: []Block{{Block: 1, Weight: w}}}}},
+		{"short block", Layout{Tensors: []TensorLayout{tensor}}, []FrozenShard{{Blocks: []Block{{Weight: w[:2]}}}}},
+		{"average unasked", Layout{Tensors: []TensorLayout{tensor}}, []FrozenShard{{Blocks: []Block{{Weight: w, Average: w}}}}},
+		{"block twice", Layout{Tensors: []TensorLayout{tensor}}, []FrozenShard{{Shard: 0, Blocks: []Block{{Weight: w}}}, {Shard: 1, Blocks: []Block{{Weight: w}}}}},
+		{"aux without name", Layout{}, []FrozenShard{{Aux: map[string][]byte{"": nil}}}},
+		{"aux no UTF-8", Layout{}, []FrozenShard{{Aux: map[string][]byte{"\xff": nil}}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := memblob.OpenBucket(nil)
@@ -279,7 +279,7 @@ func TestPrefetcher(t *testing.T) {
 		for k := range 3 {
 			takers.Go(func() error {
 				for j := k; j < len(order); j += 3 {
-					if data, err := s.take(ctx, order[j]); err != nil || int64(len(data)) != blobs[order[j]].Bytes {
+					if data, err := s.takeBlob(ctx, order[j]); err != nil || int64(len(data)) != blobs[order[j]].Bytes {
 						return fmt.Errorf("seed %d: blob %d came with %d bytes: %w", seed, order[j], len(data), err)
 					}
 				}
@@ -324,7 +324,7 @@ func BenchmarkWritePart(b *testing.B) {
 	for i := range uint64(n) {
 		rows[tidemill.Mix(i)] = make([]float32, 2*dim)
 	}
-	img := []ShardImage{{Tables: []TableImage{{Rows: newTestRows(2*dim, rows, nil, nil)}}}}
+	img := []FrozenShard{{Tables: []FrozenShardTable{{Rows: newTestRows(2*dim, rows, nil, nil)}}}}
 	b.SetBytes(n * 2 * dim * 4)
 	for b.Loop() {
 		mem := memblob.OpenBucket(&memblob.Options{NoMD5: true})

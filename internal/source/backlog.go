@@ -7,12 +7,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// behindWait is the timeout for fetching the topics' end offsets in TrainingBacklog.
+// behindWait is the timeout for fetching the topics' end offsets in UntrainedRowCounts.
 const behindWait = 2 * time.Second
 
-// TrainingBacklog returns the number of rows after cut in each of a job's partitions, which is the job's training backlog. It
+// UntrainedRowCounts returns the number of rows after cut in each of a job's partitions, which is the job's training backlog. It
 // calls info to get each topic's end offsets, and returns nil if that fails.
-func TrainingBacklog(ctx context.Context, a *tidemill.Assignment, cut tidemill.Cut, info func(ctx context.Context, topic string) (Info, error)) []int64 {
+func UntrainedRowCounts(ctx context.Context, a *tidemill.Assignment, cut tidemill.Cut, info func(ctx context.Context, topic string) (Info, error)) []int64 {
 	ctx, cancel := context.WithTimeout(ctx, behindWait)
 	defer cancel()
 	ends := map[string]tidemill.Cut{}
@@ -43,7 +43,7 @@ func JobTopicInfo(ctx context.Context, s Stream, a *tidemill.Assignment, name st
 	var topic Topic
 	var err error
 	if name == a.Spec.Stream.Topic {
-		topic, err = OpenSpec(ctx, s, &a.Spec.Stream)
+		topic, err = OpenSpecTopic(ctx, s, &a.Spec.Stream)
 	} else {
 		topic, err = s.Open(ctx, name)
 	}

@@ -128,8 +128,8 @@ func CheckCut(topic string, cut tidemill.Cut, n int) error {
 	return nil
 }
 
-// DroppedRowError returns the error for an offset whose row retention has deleted. first is the oldest offset that is still
+// DeletedByRetentionError returns the error for an offset whose row retention has deleted. first is the oldest offset that is still
 // available.
-func DroppedRowError(topic string, p int, offset, first int64) error {
+func DeletedByRetentionError(topic string, p int, offset, first int64) error {
 	return fmt.Errorf("topic %q partition %d: rows from offset %d on were dropped; the first available offset is %d: %w", topic, p, offset, first, tidemill.ErrNotFound)
 }

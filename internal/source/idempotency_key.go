@@ -26,7 +26,7 @@ func SplitAppendKey(key string) (prefix string, n int64, err error) {
 	if i < 0 {
 		return "", 0, tidemill.Invalid("append key %q has no '/'", keyRemedy, key)
 	}
-	if n, err = keyNumber(key, key[i+1:]); err != nil {
+	if n, err = parseAppendKeyNumber(key, key[i+1:]); err != nil {
 		return "", 0, err
 	}
 	return key[:i], n, nil
@@ -59,7 +59,7 @@ func ParseAppendKey(key string) (Key, error) {
 	if at := strings.LastIndexByte(key, '/') + 1; at > 0 {
 		if after, number, ok := strings.Cut(key[at:], ".."); ok {
 			var err error
-			if k.After, err = keyNumber(key, after); err != nil {
+			if k.After, err = parseAppendKeyNumber(key, after); err != nil {
 				return Key{}, err
 			}
 			stored = key[:at] + number
@@ -73,8 +73,8 @@ func ParseAppendKey(key string) (Key, error) {
 	return k, err
 }
 
-// StoredForm returns the form in which k is stored and compared: PREFIX/NUMBER, or "" if there is no key.
-func (k Key) StoredForm() string {
+// StoredString returns the form in which k is stored and compared: PREFIX/NUMBER, or "" if there is no key.
+func (k Key) StoredString() string {
 	if k.Number < 0 {
 		return ""
 	}
@@ -84,15 +84,15 @@ func (k Key) StoredForm() string {
 // String formats k in the syntax that ParseAppendKey parses.
 func (k Key) String() string {
 	if k.After < 0 {
-		return k.StoredForm()
+		return k.StoredString()
 	}
 	return fmt.Sprintf("%s/%d..%d", k.Prefix, k.After, k.Number)
 }
 
-// CheckFollows returns ErrConflict if k is conditional and does not follow the last key appended under its prefix, that is,
+// CheckFollowsLastKey returns ErrConflict if k is conditional and does not follow the last key appended under its prefix, that is,
 // if k.After is not that key's number. The argument last is that number, or -1 if the prefix has no key. It must be
 // below k.Number.
-func (k Key) CheckFollows(topic string, p int, last int64) error {
+func (k Key) CheckFollowsLastKey(topic string, p int, last int64) error {
 	if k.Number < 0 || k.After < 0 || max(0, last) == k.After {
 		return nil
 	}
@@ -104,9 +104,9 @@ func (k Key) CheckFollows(topic string, p int, last int64) error {
 // ErrConflict for a conditional key (AFTER..NUMBER), and ErrInvalid otherwise.
 func (k Key) OutOfOrderError(topic string, p int, last int64) error {
 	if k.After >= 0 {
-		return k.CheckFollows(topic, p, last)
+		return k.CheckFollowsLastKey(topic, p, last)
 	}
-	return tidemill.Invalid("topic %q partition %d: key %q comes after %q", "append the keys of one prefix in order", topic, p, k.StoredForm(), FormatAppendKey(k.Prefix, last))
+	return tidemill.Invalid("topic %q partition %d: key %q comes after %q", "append the keys of one prefix in order", topic, p, k.StoredString(), FormatAppendKey(k.Prefix, last))
 }
 
 const keyRemedy = "write it as PREFIX/NUMBER, or PREFIX/AFTER..NUMBER"
@@ -118,7 +118,7 @@ func checkKeyLength(key string) error {
 	return nil
 }
 
-func keyNumber(key, digits string) (int64, error) {
+func parseAppendKeyNumber(key, digits string) (int64, error) {
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil || n < 0 || strconv.FormatInt(n, 10) != digits {
 		return 0, tidemill.Invalid("append key %q does not end in a decimal number", keyRemedy, key)

@@ -15,8 +15,8 @@ type ExternalTopicOpener interface {
 	OpenSpec(ctx context.Context, spec *tidemill.StreamSpec) (Topic, error)
 }
 
-// OpenSpec opens the topic that a job reads. The topic is in s unless the spec places it in Kafka.
-func OpenSpec(ctx context.Context, s Stream, spec *tidemill.StreamSpec) (Topic, error) {
+// OpenSpecTopic opens the topic that a job reads. The topic is in s unless the spec places it in Kafka.
+func OpenSpecTopic(ctx context.Context, s Stream, spec *tidemill.StreamSpec) (Topic, error) {
 	if spec.Kafka == nil {
 		return s.Open(ctx, spec.Topic)
 	}
@@ -26,8 +26,8 @@ func OpenSpec(ctx context.Context, s Stream, spec *tidemill.StreamSpec) (Topic, 
 	return nil, tidemill.Invalid("topic %q is in Kafka, but this stream has no Kafka support", "leave out stream.kafka", spec.Topic)
 }
 
-// A SpecCompleter is a Stream that can inspect a topic in Kafka before a job starts.
-type SpecCompleter interface {
+// A KafkaSpecCompleter is a Stream that can inspect a topic in Kafka before a job starts.
+type KafkaSpecCompleter interface {
 	// Complete returns job.Stream.Kafka with its columns and defaults filled in. It also returns notes for the user
 	// about omitted fields, columns without values and unreadable records. The caller should store the result in the
 	// spec, so that the job keeps its columns when the records' schema changes. If a large sample has no usable row,
@@ -35,10 +35,10 @@ type SpecCompleter interface {
 	Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error)
 }
 
-// CompleteSpec calls s.Complete if s is a SpecCompleter and the job reads from Kafka. Otherwise it returns job.Stream.Kafka
+// CompleteJobKafkaSpec calls s.Complete if s is a KafkaSpecCompleter and the job reads from Kafka. Otherwise it returns job.Stream.Kafka
 // unchanged.
-func CompleteSpec(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
-	if c, ok := s.(SpecCompleter); ok && job.Stream.Kafka != nil {
+func CompleteJobKafkaSpec(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
+	if c, ok := s.(KafkaSpecCompleter); ok && job.Stream.Kafka != nil {
 		return c.Complete(ctx, job)
 	}
 	return job.Stream.Kafka, nil, nil
@@ -50,7 +50,7 @@ func CompleteSpec(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.
 func CompletePipeKafkaSpec(ctx context.Context, s Stream, pipe *tidemill.Spec, selected []string, all bool) (*tidemill.KafkaSpec, []string, error) {
 	job := tidemill.Spec{Stream: pipe.Stream, Time: pipe.Time, Columns: pipe.Columns, Where: pipe.Where}
 	if job.Stream.Kafka == nil || !edition.RecordSchemas.In(pipe.Rules) {
-		return CompleteSpec(ctx, s, &job)
+		return CompleteJobKafkaSpec(ctx, s, &job)
 	}
 	given := *job.Stream.Kafka
 	given.Rules, job.Stream.Kafka = pipe.Rules, &given
@@ -61,14 +61,14 @@ func CompletePipeKafkaSpec(ctx context.Context, s Stream, pipe *tidemill.Spec, s
 			job.Features = append(job.Features, tidemill.FeatureSpec{Column: name})
 		}
 	}
-	return CompleteSpec(ctx, s, &job)
+	return CompleteJobKafkaSpec(ctx, s, &job)
 }
 
 // OpenJobTopic opens one of a job's topics by name. The topic of the spec may be external. Any other topic, such as the
 // dead-letter topic, is opened in s.
 func OpenJobTopic(ctx context.Context, s Stream, spec *tidemill.StreamSpec, topic string) (Topic, error) {
 	if topic == spec.Topic {
-		return OpenSpec(ctx, s, spec)
+		return OpenSpecTopic(ctx, s, spec)
 	}
 	return s.Open(ctx, topic)
 }

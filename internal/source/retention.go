@@ -12,9 +12,9 @@ type Keep struct {
 	Room  bool          // whether the oldest rows, even unread ones, are deleted when other topics need space
 }
 
-// RetentionStream is a Stream that supports a retention policy per topic. Regardless of the policy, rows are kept until every
+// StreamWithRetention is a Stream that supports a retention policy per topic. Regardless of the policy, rows are kept until every
 // live job has trained on them.
-type RetentionStream interface {
+type StreamWithRetention interface {
 	SetKeep(ctx context.Context, topic string, k Keep) error
 	Keep(ctx context.Context, topic string) (Keep, error)
 }

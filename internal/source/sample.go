@@ -11,17 +11,17 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// places is the number of positions in a topic at which Sample reads rows.
+// places is the number of positions in a topic at which SampleRows reads rows.
 const places = 8
 
-// Sample calls f with a sample of a topic's rows. The argument most is the maximum number of rows. Each partition
+// SampleRows calls f with a sample of a topic's rows. The argument most is the maximum number of rows. Each partition
 // contributes the same number of rows, read at several positions in offset order. If some positions have too few rows,
-// because their offsets have none, Sample then reads on at the others. f must retain any record that it keeps.
-func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(partition int, rec arrow.RecordBatch)) error {
+// because their offsets have none, SampleRows then reads on at the others. f must retain any record that it keeps.
+func SampleRows(ctx context.Context, topic Topic, info Info, most int64, f func(partition int, rec arrow.RecordBatch)) error {
 	var rest []offsetRange // the unread offsets of the parts that had enough rows
 	var lacking int64
 	read := func(at offsetRange, n int64) error {
-		for b, err := range ScanHead(ctx, topic, at.partition, at.Range, n, math.MaxInt) {
+		for b, err := range ScanFirstRows(ctx, topic, at.partition, at.Range, n, math.MaxInt) {
 			if errors.Is(err, tidemill.ErrNotFound) { // retention has deleted the rows meanwhile
 				break
 			}

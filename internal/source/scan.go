@@ -21,9 +21,9 @@ func Scan(ctx context.Context, topic Topic, p int, rng tidemill.Range, most int)
 // MaxPassed is the number of skipped or unreadable records after which a sample stops looking for more rows in one place.
 const MaxPassed = 100_000
 
-// ScanHead is like Scan, but reads a sample: the first n rows of rng. Offsets without a row do not count. It gives up
+// ScanFirstRows is like Scan, but reads a sample: the first n rows of rng. Offsets without a row do not count. It gives up
 // after MaxPassed records that are not rows.
-func ScanHead(ctx context.Context, topic Topic, p int, rng tidemill.Range, n int64, most int) iter.Seq2[tidemill.Batch, error] {
+func ScanFirstRows(ctx context.Context, topic Topic, p int, rng tidemill.Range, n int64, most int) iter.Seq2[tidemill.Batch, error] {
 	return scan(ctx, topic, p, rng, n, MaxPassed, most)
 }
 

@@ -44,8 +44,8 @@ type WriteHeaderAppender interface {
 	AppendWrite(ctx context.Context, partition int, rows arrow.RecordBatch, key string, w Write) (tidemill.Range, error)
 }
 
-// A StampReader is a Reader that can return the stamps of its rows.
-type StampReader interface {
+// A WriteStampReader is a Reader that can return the stamps of its rows.
+type WriteStampReader interface {
 	// AppendStamps appends one stamp for each row of the batch that Next returned last.
 	AppendStamps(dst []WriteStamp) []WriteStamp
 }

@@ -24,8 +24,8 @@ func (r *Rows) Words() int { return r.Format.Words(r.Dim) }
 // Bytes returns the size of the ids and values.
 func (r *Rows) Bytes() int64 { return 8*int64(len(r.IDs)+len(r.Gone)) + 4*int64(len(r.Values)) }
 
-// packed returns the words of row i.
-func (r *Rows) packed(i int) []float32 { return r.Values[i*r.Words():][:r.Words()] }
+// packedRow returns the words of row i.
+func (r *Rows) packedRow(i int) []float32 { return r.Values[i*r.Words():][:r.Words()] }
 
 // Unpacked returns r with its values as float32. It shares the memory of r where it can.
 func (r Rows) Unpacked() Rows {
@@ -34,7 +34,7 @@ func (r Rows) Unpacked() Rows {
 	}
 	values := make([]float32, len(r.IDs)*r.Dim)
 	for i := range r.IDs {
-		r.Format.Unpack(values[i*r.Dim:][:r.Dim], r.packed(i))
+		r.Format.Unpack(values[i*r.Dim:][:r.Dim], r.packedRow(i))
 	}
 	r.Format, r.Values = quant.Float32, values
 	return r
@@ -50,9 +50,9 @@ func (r Rows) Packed(f quant.Format) Rows {
 	values, back := make([]float32, len(r.IDs)*words), make([]float32, r.Dim)
 	for i := range r.IDs {
 		row := values[i*words:][:words]
-		f.Pack(row, r.packed(i))
+		f.Pack(row, r.packedRow(i))
 		f.Unpack(back, row)
-		if !sameBits(back, r.packed(i)) {
+		if !sameBits(back, r.packedRow(i)) {
 			return r
 		}
 	}
@@ -60,9 +60,9 @@ func (r Rows) Packed(f quant.Format) Rows {
 	return r
 }
 
-// Differing returns r without the rows that are identical in t, and without the deletions of ids that t lacks. It
+// WithoutUnchanged returns r without the rows that are identical in t, and without the deletions of ids that t lacks. It
 // shares the memory of r if all rows differ.
-func (r Rows) Differing(t *Table) Rows {
+func (r Rows) WithoutUnchanged(t *Table) Rows {
 	out := Rows{Dim: r.Dim, Format: r.Format}
 	old, own := make([]float32, Batch*r.Dim), make([]float32, r.Dim)
 	var keep []uint32
@@ -70,7 +70,7 @@ func (r Rows) Differing(t *Table) Rows {
 		ids := r.IDs[first:min(first+Batch, len(r.IDs))]
 		missing := t.Lookup(old, ids)
 		for i := range ids {
-			r.Format.Unpack(own, r.packed(first+i))
+			r.Format.Unpack(own, r.packedRow(first+i))
 			if missing>>i&1 != 0 || !sameBits(own, old[i*r.Dim:][:r.Dim]) {
 				keep = append(keep, uint32(first+i))
 			}
@@ -80,7 +80,7 @@ func (r Rows) Differing(t *Table) Rows {
 	if len(keep) < len(r.IDs) {
 		out.IDs, out.Values = make([]uint64, 0, len(keep)), make([]float32, 0, len(keep)*r.Words())
 		for _, i := range keep {
-			out.IDs, out.Values = append(out.IDs, r.IDs[i]), append(out.Values, r.packed(int(i))...)
+			out.IDs, out.Values = append(out.IDs, r.IDs[i]), append(out.Values, r.packedRow(int(i))...)
 		}
 	}
 	for _, id := range r.Gone {
@@ -95,21 +95,21 @@ func sameBits(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// Memory allocates large arrays, and can throttle the loops that process them.
-type Memory interface {
+// ThrottlingAllocator allocates large arrays, and can throttle the loops that process them.
+type ThrottlingAllocator interface {
 	// Words returns n words with unspecified contents.
 	Words(n int) []uint64
 	// Rest is called after about a tenth of a millisecond of work, and may sleep.
 	Rest()
 }
 
-// HeapAllocator implements Memory on Go's heap. Its Rest method calls the function Pause, unless that is nil.
+// HeapAllocator implements ThrottlingAllocator on Go's heap. Its Rest method calls the function Pause, unless that is nil.
 type HeapAllocator struct{ Pause func() }
 
 // hugeWords is the minimum array size, in words, for which huge pages are requested.
 const hugeWords = 1 << 20
 
-// Words implements Memory.
+// Words implements ThrottlingAllocator.
 func (HeapAllocator) Words(n int) []uint64 {
 	words := make([]uint64, n)
 	if n >= hugeWords {
@@ -118,18 +118,18 @@ func (HeapAllocator) Words(n int) []uint64 {
 	return words
 }
 
-// Rest implements Memory.
+// Rest implements ThrottlingAllocator.
 func (h HeapAllocator) Rest() {
 	if h.Pause != nil {
 		h.Pause()
 	}
 }
 
-// restRows is the number of rows between two calls of Memory.Rest.
+// restRows is the number of rows between two calls of ThrottlingAllocator.Rest.
 const restRows = 1 << 14
 
 // NewRows allocates n rows with unspecified contents.
-func NewRows(dim int, f quant.Format, n int, mem Memory) Rows {
+func NewRows(dim int, f quant.Format, n int, mem ThrottlingAllocator) Rows {
 	r := Rows{Dim: dim, Format: f}
 	if n > 0 {
 		r.IDs, r.Values = mem.Words(n), asUint32s[float32](mem.Words((n*r.Words() + 1) / 2))[:n*r.Words()]
@@ -139,12 +139,12 @@ func NewRows(dim int, f quant.Format, n int, mem Memory) Rows {
 
 // MergeSortedRuns merges sorted runs into one. If several runs contain an id, the last run wins. If their formats differ, the
 // result is unpacked. It may share the memory of a single run.
-func MergeSortedRuns(dim int, runs []Rows, mem Memory) Rows {
+func MergeSortedRuns(dim int, runs []Rows, mem ThrottlingAllocator) Rows {
 	runs = slices.DeleteFunc(slices.Clone(runs), func(r Rows) bool { return len(r.IDs)+len(r.Gone) == 0 })
 	if len(runs) == 1 {
 		return runs[0]
 	}
-	var waiting []cursor
+	var waiting []sortedRunCursor
 	rows, format := 0, quant.Float32
 	for i := range runs {
 		r := &runs[i]
@@ -155,13 +155,13 @@ func MergeSortedRuns(dim int, runs []Rows, mem Memory) Rows {
 				format = quant.Float32
 			}
 			rows += len(r.IDs)
-			waiting = append(waiting, cursor{id: r.IDs[0], run: i, ids: r.IDs, rows: r})
+			waiting = append(waiting, sortedRunCursor{id: r.IDs[0], run: i, ids: r.IDs, rows: r})
 		}
 		if len(r.Gone) > 0 {
-			waiting = append(waiting, cursor{id: r.Gone[0], run: i, ids: r.Gone})
+			waiting = append(waiting, sortedRunCursor{id: r.Gone[0], run: i, ids: r.Gone})
 		}
 	}
-	slices.SortFunc(waiting, func(a, b cursor) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(waiting, func(a, b sortedRunCursor) int { return cmp.Compare(a.id, b.id) })
 	out := NewRows(dim, format, rows, mem)
 	out.IDs, out.Values = out.IDs[:0], out.Values[:0]
 
@@ -195,7 +195,7 @@ func MergeSortedRuns(dim int, runs []Rows, mem Memory) Rows {
 }
 
 // appendFromCursor appends to r the rows, or the deleted ids, from the cursor's position up to the index end.
-func (r *Rows) appendFromCursor(c *cursor, end int) {
+func (r *Rows) appendFromCursor(c *sortedRunCursor, end int) {
 	if c.rows == nil {
 		r.Gone = append(r.Gone, c.ids[c.at:end]...)
 		return
@@ -209,12 +209,12 @@ func (r *Rows) appendFromCursor(c *cursor, end int) {
 	for i := c.at; i < end; i++ {
 		n := len(r.Values)
 		r.Values = r.Values[:n+r.Dim]
-		c.rows.Format.Unpack(r.Values[n:], c.rows.packed(i))
+		c.rows.Format.Unpack(r.Values[n:], c.rows.packedRow(i))
 	}
 }
 
-// cursor is a position in the rows of a run or, if rows is nil, in its deleted ids.
-type cursor struct {
+// sortedRunCursor is a position in the rows of a run or, if rows is nil, in its deleted ids.
+type sortedRunCursor struct {
 	id      uint64 // the id at the cursor's position, ids[at]
 	run, at int
 	ids     []uint64
@@ -222,13 +222,13 @@ type cursor struct {
 }
 
 // cursorHeap is a heap, ordered by id and then by descending run.
-type cursorHeap []*cursor
+type cursorHeap []*sortedRunCursor
 
 func (h cursorHeap) less(i, j int) bool {
 	return h[i].id < h[j].id || h[i].id == h[j].id && h[i].run > h[j].run
 }
 
-func (h cursorHeap) push(c *cursor) cursorHeap {
+func (h cursorHeap) push(c *sortedRunCursor) cursorHeap {
 	h = append(h, c)
 	for i := len(h) - 1; i > 0 && h.less(i, (i-1)/2); i = (i - 1) / 2 {
 		h[i], h[(i-1)/2] = h[(i-1)/2], h[i]

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// IDPosition pairs a row's id with its position in a table or list.
-type IDPosition struct {
+// IDAndPosition pairs a row's id with its position in a table or list.
+type IDAndPosition struct {
 	ID  uint64
 	Row uint32
 }
@@ -15,7 +15,7 @@ type IDPosition struct {
 // SortByID sorts a by id, using b as scratch memory. It sorts by the highest three bytes in which the ids differ, and
 // then recursively sorts the few ids that tie. It returns the sorted slice and the scratch slice, which may be a and b
 // in either order.
-func SortByID(a, b []IDPosition) ([]IDPosition, []IDPosition) {
+func SortByID(a, b []IDAndPosition) ([]IDAndPosition, []IDAndPosition) {
 	var or, and uint64 = 0, ^uint64(0)
 	sorted := true
 	for i, r := range a {
@@ -27,7 +27,7 @@ func SortByID(a, b []IDPosition) ([]IDPosition, []IDPosition) {
 		return a, b
 	}
 	if len(a) <= 32 {
-		slices.SortFunc(a, func(x, y IDPosition) int { return cmp.Compare(x.ID, y.ID) })
+		slices.SortFunc(a, func(x, y IDAndPosition) int { return cmp.Compare(x.ID, y.ID) })
 		return a, b
 	}
 	b = slices.Grow(b[:0], len(a))[:len(a)]

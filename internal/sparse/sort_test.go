@@ -25,10 +25,10 @@ func TestSortByID(t *testing.T) {
 		"two": func() uint64 { return 1<<63 | rng.Uint64N(2) },
 	} {
 		for _, n := range []int{0, 1, 2, 33, 5000, 100_000} {
-			rows, want := make([]IDPosition, n), make([]uint64, n)
+			rows, want := make([]IDAndPosition, n), make([]uint64, n)
 			for i := range rows {
 				want[i] = draw()
-				rows[i] = IDPosition{want[i], uint32(want[i] * 31)}
+				rows[i] = IDAndPosition{want[i], uint32(want[i] * 31)}
 			}
 			slices.Sort(want)
 			sorted, _ := SortByID(rows, nil)

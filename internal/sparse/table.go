@@ -37,7 +37,7 @@ type layer struct {
 var ErrOrder = errors.New("ids are not ascending")
 
 // Push returns t with r as a new top layer. The layer retains the memory of r.
-func (t *Table) Push(r Rows, mem Memory) (*Table, error) {
+func (t *Table) Push(r Rows, mem ThrottlingAllocator) (*Table, error) {
 	if n := max(len(r.IDs), len(r.Gone)); n > math.MaxUint32 {
 		return nil, tidemill.Invalid("a layer has %d rows", "at most 4294967295 can be served; bound it with train.max_rows", n)
 	}
@@ -57,11 +57,11 @@ func (t *Table) Push(r Rows, mem Memory) (*Table, error) {
 	return &Table{layer: &layer{rows: r, ids: ids, gone: gone}, below: t}, nil
 }
 
-// Top returns the rows of the newest layer. The caller must not change them.
-func (t *Table) Top() Rows { return t.rows }
+// TopLayerRows returns the rows of the newest layer. The caller must not change them.
+func (t *Table) TopLayerRows() Rows { return t.rows }
 
-// Below returns t without its newest layer.
-func (t *Table) Below() *Table { return t.below }
+// WithoutTopLayer returns t without its newest layer.
+func (t *Table) WithoutTopLayer() *Table { return t.below }
 
 // Layers returns t and all tables below it, the lowest first.
 func (t *Table) Layers() []*Table {
@@ -73,16 +73,16 @@ func (t *Table) Layers() []*Table {
 	return all
 }
 
-// Onto returns the n newest layers of t on top of another table. It copies no rows.
-func (t *Table) Onto(n int, below *Table) *Table {
+// RebaseTopLayers returns the n newest layers of t on top of another table. It copies no rows.
+func (t *Table) RebaseTopLayers(n int, below *Table) *Table {
 	if n == 0 {
 		return below
 	}
-	return &Table{layer: t.layer, below: t.below.Onto(n-1, below)}
+	return &Table{layer: t.layer, below: t.below.RebaseTopLayers(n-1, below)}
 }
 
-// Collapse returns t with its n newest layers merged into one. The result refers to none of their memory unless mem is a HeapAllocator.
-func (t *Table) Collapse(n int, mem Memory) (*Table, error) {
+// MergeTopLayers returns t with its n newest layers merged into one. The result refers to none of their memory unless mem is a HeapAllocator.
+func (t *Table) MergeTopLayers(n int, mem ThrottlingAllocator) (*Table, error) {
 	all := t.Layers()
 	merged := all[max(0, len(all)-n):]
 	runs := make([]Rows, len(merged))
@@ -102,8 +102,8 @@ func (t *Table) Collapse(n int, mem Memory) (*Table, error) {
 	return below.Push(r, mem)
 }
 
-// Flat returns all rows of t, unpacked. It shares the memory of t where it can.
-func (t *Table) Flat(dim int) Rows {
+// UnpackedRows returns all rows of t, unpacked. It shares the memory of t where it can.
+func (t *Table) UnpackedRows(dim int) Rows {
 	var runs []Rows
 	for _, l := range t.Layers() {
 		runs = append(runs, l.rows)
@@ -163,14 +163,14 @@ func (t *Table) layerHolding(id uint64) *Table {
 // Has reports whether t has a row for id.
 func (t *Table) Has(id uint64) bool { return t.layerHolding(id) != nil }
 
-// FallbackID returns the id of a shard's fallback row, which is shared by all ids that the shard had no space for. Each
+// FallbackRowID returns the id of a shard's fallback row, which is shared by all ids that the shard had no space for. Each
 // shard has a different id, so that a model version can hold the fallback rows of all shards in one table.
-func FallbackID(shard int) uint64 { return math.MaxUint64 - uint64(shard) }
+func FallbackRowID(shard int) uint64 { return math.MaxUint64 - uint64(shard) }
 
 // ShardOf returns the shard that holds the row with this id. Unlike tidemill.ShardOf, it also handles the ids that
-// FallbackID returns.
+// FallbackRowID returns.
 func ShardOf(id uint64, shards int) int {
-	if id > FallbackID(shards) {
+	if id > FallbackRowID(shards) {
 		return int(math.MaxUint64 - id)
 	}
 	return tidemill.ShardOf(id, shards)
@@ -178,7 +178,7 @@ func ShardOf(id uint64, shards int) int {
 
 // ShardRows returns the number of rows in each shard, without the fallback rows. Each layer is counted once, so the first call takes
 // time in proportion to the layers that are new. The caller must not change the result.
-func (t *Table) ShardRows(shards int, mem Memory) []int64 {
+func (t *Table) ShardRows(shards int, mem ThrottlingAllocator) []int64 {
 	if t == nil {
 		return make([]int64, shards)
 	}
@@ -189,7 +189,7 @@ func (t *Table) ShardRows(shards int, mem Memory) []int64 {
 	}
 	counts := slices.Clone(t.below.ShardRows(shards, mem))
 	for i, id := range t.rows.IDs {
-		if id <= FallbackID(shards) && !t.below.Has(id) {
+		if id <= FallbackRowID(shards) && !t.below.Has(id) {
 			counts[tidemill.ShardOf(id, shards)]++
 		}
 		if i%restRows == 0 {
@@ -197,7 +197,7 @@ func (t *Table) ShardRows(shards int, mem Memory) []int64 {
 		}
 	}
 	for _, id := range t.rows.Gone {
-		if id <= FallbackID(shards) && t.below.Has(id) {
+		if id <= FallbackRowID(shards) && t.below.Has(id) {
 			counts[tidemill.ShardOf(id, shards)]--
 		}
 	}
@@ -208,10 +208,10 @@ func (t *Table) ShardRows(shards int, mem Memory) []int64 {
 	return counts
 }
 
-// NonFinite returns an id whose row has a NaN or an infinite weight. Each layer is scanned once.
-func (t *Table) NonFinite(mem Memory) (id uint64, found bool) {
+// FindNonFiniteRow returns an id whose row has a NaN or an infinite weight. Each layer is scanned once.
+func (t *Table) FindNonFiniteRow(mem ThrottlingAllocator) (id uint64, found bool) {
 	for _, l := range t.Layers() {
-		l.scanned.Do(func() { l.scan(mem) })
+		l.scanned.Do(func() { l.scanForNonFinite(mem) })
 		for _, id := range l.nonFinite {
 			if t.layerHolding(id) == l {
 				return id, true
@@ -221,11 +221,11 @@ func (t *Table) NonFinite(mem Memory) (id uint64, found bool) {
 	return 0, false
 }
 
-func (l *layer) scan(mem Memory) {
+func (l *layer) scanForNonFinite(mem ThrottlingAllocator) {
 	r := &l.rows
 	unpacked, restEvery := make([]float32, r.Dim), max(1, 4*restRows/max(1, r.Dim))
 	for i, id := range r.IDs {
-		weights := r.packed(i)
+		weights := r.packedRow(i)
 		if r.Format != quant.Float32 {
 			r.Format.Unpack(unpacked, weights)
 			weights = unpacked
@@ -242,15 +242,15 @@ func (l *layer) scan(mem Memory) {
 	}
 }
 
-// TopBytes returns the memory of the newest layer, with its index.
-func (t *Table) TopBytes() int64 {
+// TopLayerBytes returns the memory of the newest layer, with its index.
+func (t *Table) TopLayerBytes() int64 {
 	return t.rows.Bytes() + 4*int64(len(t.ids.begin)+len(t.gone.begin))
 }
 
 // Bytes returns the memory of all layers.
 func (t *Table) Bytes() (n int64) {
 	for ; t != nil; t = t.below {
-		n += t.TopBytes()
+		n += t.TopLayerBytes()
 	}
 	return n
 }

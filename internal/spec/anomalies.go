@@ -95,15 +95,15 @@ func anomalyDefaults(s *tidemill.Spec) {
 	setIfZero(&s.Train.MaxRows, autoRows)
 }
 
-// anomalies checks a job without a label. Its time column is required only if withTopic is set, because a submit may still
+// checkAnomalies checks a job without a label. Its time column is required only if withTopic is set, because a submit may still
 // infer it.
-func (c *checker) anomalies(withTopic bool) {
+func (c *checker) checkAnomalies(withTopic bool) {
 	s, a := c.s, c.s.Anomalies
 	if !edition.Anomalies.In(s.Rules) {
 		c.requireEdition("anomalies", edition.Anomalies)
 	}
 	if !reflect.DeepEqual(s.Label, tidemill.LabelSpec{Type: tidemill.Regression}) {
-		c.add("label", "keep one of them", "a job has either a label or anomalies")
+		c.addProblem("label", "keep one of them", "a job has either a label or anomalies")
 	}
 	for _, p := range []struct {
 		path string
@@ -113,20 +113,20 @@ func (c *checker) anomalies(withTopic bool) {
 		{"architecture.kind", s.Architecture.Kind != tidemill.Auto}, {"architecture.loss", s.Architecture.Loss != ""},
 	} {
 		if p.set {
-			c.add(p.path, "leave it out", "%s has no meaning for a job with anomalies", p.path)
+			c.addProblem(p.path, "leave it out", "%s has no meaning for a job with anomalies", p.path)
 		}
 	}
 	if s.Gate.Mode != tidemill.GateOff {
-		c.add("gate.mode", "leave it out", "a job with anomalies has no loss by which a gate could compare its versions")
+		c.addProblem("gate.mode", "leave it out", "a job with anomalies has no loss by which a gate could compare its versions")
 	}
 	if a.Alerts < 2 || a.Alerts > maxAlertBudget {
-		c.add("anomalies.alerts", alertsForm, "a budget of %s is out of range", a.Alerts)
+		c.addProblem("anomalies.alerts", alertsForm, "a budget of %s is out of range", a.Alerts)
 	}
 	switch m := a.Memory; {
 	case m.Time == 0 && m.Rows < anomaly.MinHalfLife, m.Time != 0 && (m.Rows != 0 || m.Time < time.Second):
-		c.add("anomalies.memory", fmt.Sprintf("write at least 1s or %d rows", anomaly.MinHalfLife), "a memory of %s is too short", m)
+		c.addProblem("anomalies.memory", fmt.Sprintf("write at least 1s or %d rows", anomaly.MinHalfLife), "a memory of %s is too short", m)
 	case m.Time > 0 && s.Time.Column == "" && withTopic:
-		c.add("anomalies.memory", "name the column in time.column, or state the memory in rows, such as 100000 rows",
+		c.addProblem("anomalies.memory", "name the column in time.column, or state the memory in rows, such as 100000 rows",
 			"a memory of %s needs a column with the rows' event time", m)
 	}
 }

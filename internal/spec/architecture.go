@@ -50,7 +50,7 @@ func architectureDefaults(s *tidemill.Spec) {
 		setIfZero(&a.HuberDelta, 1)
 	}
 	if s.Engine == "" {
-		s.Engine = engine.DefaultFor(a.Kind)
+		s.Engine = engine.DefaultForArchitecture(a.Kind)
 	}
 	if !slices.Contains(kinds, a.Kind) || isLinear(a.Kind) || a.Kind == tidemill.Graph || a.Kind == tidemill.Auto {
 		return
@@ -78,21 +78,21 @@ func rejectArchitectureZeros(a *tidemill.Architecture, refuse rejectZeroFunc) {
 	refuse("architecture.init_scale", a.InitScale == 0, 0.01, "")
 }
 
-func (c *checker) architecture() {
+func (c *checker) checkArchitecture() {
 	a, label := &c.s.Architecture, c.s.Label.Type
 	switch {
 	case a.Kind == "":
-		c.add("architecture.kind", "add architecture: {kind: logistic}; kinds are "+strings.Join(kinds, ", "), "the spec names no architecture")
+		c.addProblem("architecture.kind", "add architecture: {kind: logistic}; kinds are "+strings.Join(kinds, ", "), "the spec names no architecture")
 	case !slices.Contains(kinds, a.Kind):
-		c.add("architecture.kind", suggestValidName(a.Kind, kinds), "unknown architecture %q", a.Kind)
+		c.addProblem("architecture.kind", suggestValidName(a.Kind, kinds), "unknown architecture %q", a.Kind)
 	case a.Kind == tidemill.Graph:
 		c.checkGraphArchitecture()
-	case a.Kind == tidemill.Auto: // architecture auto is checked by checker.keysChosenByAuto
+	case a.Kind == tidemill.Auto: // architecture auto is checked by checker.rejectKeysChosenByAuto
 	default:
 		if a.File != "" {
-			c.add("architecture.file", "leave it out, or set kind: graph", "file has no meaning for kind %s", a.Kind)
+			c.addProblem("architecture.file", "leave it out, or set kind: graph", "file has no meaning for kind %s", a.Kind)
 		}
-		c.sizesAndInit()
+		c.checkSizeAndInitKeys()
 	}
 	fits := map[string][]string{
 		tidemill.Binary:     {lossLogistic, lossSquared, lossHuber},
@@ -101,22 +101,22 @@ func (c *checker) architecture() {
 	}
 	ok, known := fits[label]
 	if !known {
-		return // feature.Problems reports an unknown label type
+		return // feature.FindSpecProblems reports an unknown label type
 	}
 	switch {
 	case !slices.Contains(losses, a.Loss):
-		c.add("architecture.loss", suggestValidName(a.Loss, losses), "unknown loss %q", a.Loss)
+		c.addProblem("architecture.loss", suggestValidName(a.Loss, losses), "unknown loss %q", a.Loss)
 	case !slices.Contains(ok, a.Loss):
-		c.add("architecture.loss", "leave it out, or use "+strings.Join(ok, " or "), "loss %s does not fit a %s label", a.Loss, label)
+		c.addProblem("architecture.loss", "leave it out, or use "+strings.Join(ok, " or "), "loss %s does not fit a %s label", a.Loss, label)
 	case a.Kind == tidemill.Logistic && a.Loss != lossLogistic:
-		c.add("architecture.kind", "use kind: linear, or a binary label", "kind logistic needs loss logistic, not %s", a.Loss)
+		c.addProblem("architecture.kind", "use kind: linear, or a binary label", "kind logistic needs loss logistic, not %s", a.Loss)
 	case a.Kind == tidemill.Softmax && a.Loss != lossSoftmax:
-		c.add("architecture.kind", "use kind: logistic or linear, or label type: multiclass", "kind softmax needs loss softmax, not %s", a.Loss)
+		c.addProblem("architecture.kind", "use kind: logistic or linear, or label type: multiclass", "kind softmax needs loss softmax, not %s", a.Loss)
 	}
 	if a.Loss == lossHuber {
-		c.positive("architecture.huber_delta", a.HuberDelta)
+		c.requirePositive("architecture.huber_delta", a.HuberDelta)
 	} else if a.HuberDelta != 0 {
-		c.add("architecture.huber_delta", "leave it out, or set loss: huber", "huber_delta has no meaning for loss %s", a.Loss)
+		c.addProblem("architecture.huber_delta", "leave it out, or set loss: huber", "huber_delta has no meaning for loss %s", a.Loss)
 	}
 }
 
@@ -124,10 +124,10 @@ func (c *checker) architecture() {
 func (c *checker) checkGraphArchitecture() {
 	a := &c.s.Architecture
 	if a.File == "" {
-		c.add("architecture.file", "add file: PATH, naming the file that tidemill.keras.export wrote", "kind graph needs a graph file")
+		c.addProblem("architecture.file", "add file: PATH, naming the file that tidemill.keras.export wrote", "kind graph needs a graph file")
 	}
 	if e, known := engine.CapabilitiesOf(c.s.Engine); c.s.Engine != "" && known && !slices.Contains(e.Kinds, tidemill.Graph) {
-		c.add("engine", "leave it out, or use engine: "+engine.DefaultFor(tidemill.Graph), "engine %s does not support graphs", c.s.Engine)
+		c.addProblem("engine", "leave it out, or use engine: "+engine.DefaultForArchitecture(tidemill.Graph), "engine %s does not support graphs", c.s.Engine)
 	}
 	for _, p := range []struct {
 		key string
@@ -138,13 +138,13 @@ func (c *checker) checkGraphArchitecture() {
 		{"precision", a.Precision != ""},
 	} {
 		if p.set {
-			c.add("architecture."+p.key, "leave it out: the graph has its own layers", "%s has no meaning for kind graph", p.key)
+			c.addProblem("architecture."+p.key, "leave it out: the graph has its own layers", "%s has no meaning for kind graph", p.key)
 		}
 	}
 }
 
-// sizesAndInit validates the keys dim, hidden, init and init_scale of an architecture whose kind is known.
-func (c *checker) sizesAndInit() {
+// checkSizeAndInitKeys validates the keys dim, hidden, init and init_scale of an architecture whose kind is known.
+func (c *checker) checkSizeAndInitKeys() {
 	a := &c.s.Architecture
 	if isLinear(a.Kind) {
 		for _, p := range []struct {
@@ -152,22 +152,22 @@ func (c *checker) sizesAndInit() {
 			set bool
 		}{{"dim", a.Dim != 0}, {"init", a.Init != ""}, {"init_scale", a.InitScale != 0}} {
 			if p.set {
-				c.add("architecture."+p.key, "leave it out", "%s has no meaning for kind %s", p.key, a.Kind)
+				c.addProblem("architecture."+p.key, "leave it out", "%s has no meaning for kind %s", p.key, a.Kind)
 			}
 		}
 	} else {
 		c.requireInRange("architecture.dim", a.Dim, 1, 4096)
 		if distributions := []string{tidemill.Normal, tidemill.Uniform}; a.Init != "" && !slices.Contains(distributions, a.Init) {
-			c.add("architecture.init", suggestValidName(a.Init, distributions), "unknown distribution %q", a.Init)
+			c.addProblem("architecture.init", suggestValidName(a.Init, distributions), "unknown distribution %q", a.Init)
 		}
 		if !(a.InitScale > 0 && a.InitScale <= 1000) {
-			c.add("architecture.init_scale", "give a small number such as 0.01", "init_scale must be above 0 and at most 1000, not %v", a.InitScale)
+			c.addProblem("architecture.init_scale", "give a small number such as 0.01", "init_scale must be above 0 and at most 1000, not %v", a.InitScale)
 		}
 	}
-	c.deepModelKeys()
+	c.checkDeepModelKeys()
 	if !hasHiddenLayers(a.Kind) {
 		if a.Hidden != nil {
-			c.add("architecture.hidden", "leave it out", "hidden has no meaning for kind %s", a.Kind)
+			c.addProblem("architecture.hidden", "leave it out", "hidden has no meaning for kind %s", a.Kind)
 		}
 		return
 	}
@@ -177,17 +177,17 @@ func (c *checker) sizesAndInit() {
 // checkLayerWidths checks a list of layer widths.
 func (c *checker) checkLayerWidths(key string, widths []int) {
 	if len(widths) == 0 || len(widths) > 32 {
-		c.add("architecture."+key, "list the width of each layer, e.g. [64, 32]", "%s needs 1 to 32 layers, not %d", key, len(widths))
+		c.addProblem("architecture."+key, "list the width of each layer, e.g. [64, 32]", "%s needs 1 to 32 layers, not %d", key, len(widths))
 	}
 	for i, h := range widths {
 		if h < 1 || h > 1<<16 {
-			c.add(fmt.Sprintf("architecture.%s[%d]", key, i), "", "a %s layer must have 1 to %d units, not %d", key, 1<<16, h)
+			c.addProblem(fmt.Sprintf("architecture.%s[%d]", key, i), "", "a %s layer must have 1 to %d units, not %d", key, 1<<16, h)
 		}
 	}
 }
 
-// deepModelKeys validates the spec keys that only some of the architectures with hidden layers accept.
-func (c *checker) deepModelKeys() {
+// checkDeepModelKeys validates the spec keys that only some of the architectures with hidden layers accept.
+func (c *checker) checkDeepModelKeys() {
 	a := &c.s.Architecture
 	for _, p := range []struct {
 		key  string
@@ -202,7 +202,7 @@ func (c *checker) deepModelKeys() {
 		{"precision", a.Precision != "", ""},
 	} {
 		if p.set && (p.kind != "" && a.Kind != p.kind || p.kind == "" && !hasHiddenLayers(a.Kind)) {
-			c.add("architecture."+p.key, "leave it out", "%s has no meaning for kind %s", p.key, a.Kind)
+			c.addProblem("architecture."+p.key, "leave it out", "%s has no meaning for kind %s", p.key, a.Kind)
 		}
 	}
 	if a.Kind == tidemill.DLRM {
@@ -216,12 +216,12 @@ func (c *checker) deepModelKeys() {
 	e, known := engine.CapabilitiesOf(c.s.Engine)
 	switch {
 	case a.Precision != "" && !slices.Contains(precisions, a.Precision):
-		c.add("architecture.precision", suggestValidName(a.Precision, precisions), "unknown precision %q", a.Precision)
+		c.addProblem("architecture.precision", suggestValidName(a.Precision, precisions), "unknown precision %q", a.Precision)
 	case a.Precision != "" && known && !slices.Contains(e.Precisions, a.Precision):
-		c.add("architecture.precision", "leave it out, or use engine: native", "engine %s computes in %s", e.Name, strings.Join(e.Precisions, " or "))
+		c.addProblem("architecture.precision", "leave it out, or use engine: native", "engine %s computes in %s", e.Name, strings.Join(e.Precisions, " or "))
 	}
 	if !(a.Dropout >= 0 && a.Dropout < 1) {
-		c.add("architecture.dropout", "give a share such as 0.1", "dropout must be at least 0 and below 1, not %v", a.Dropout)
+		c.addProblem("architecture.dropout", "give a share such as 0.1", "dropout must be at least 0 and below 1, not %v", a.Dropout)
 	}
 }
 

@@ -31,8 +31,8 @@ const (
 	autoExpiry = 1 << 20
 )
 
-// autoDefaults fills in the defaults that are specific to architecture auto.
-func autoDefaults(s *tidemill.Spec) {
+// autoArchitectureDefaults fills in the defaults that are specific to architecture auto.
+func autoArchitectureDefaults(s *tidemill.Spec) {
 	setIfZero(&s.Train.Batch, autoBatch)
 	setIfZero(&s.Train.FirstBatch, 1)
 	setIfZero(&s.Train.Growth, autoGrowth)
@@ -44,8 +44,8 @@ func autoDefaults(s *tidemill.Spec) {
 	}
 }
 
-// keysChosenByAuto reports a problem for each key that the spec sets although the architecture "auto" chooses its value.
-func (c *checker) keysChosenByAuto() {
+// rejectKeysChosenByAuto reports a problem for each key that the spec sets although the architecture "auto" chooses its value.
+func (c *checker) rejectKeysChosenByAuto() {
 	s := c.s
 	for _, p := range []struct {
 		path string
@@ -61,27 +61,27 @@ func (c *checker) keysChosenByAuto() {
 		{"train.reduction", s.Train.Reduction != ""}, {"train.hot_rows", s.Train.HotRows != 0},
 	} {
 		if p.set {
-			c.add(p.path, "leave it out, or choose another architecture", "architecture auto has no %s: it chooses by itself", p.path)
+			c.addProblem(p.path, "leave it out, or choose another architecture", "architecture auto has no %s: it chooses by itself", p.path)
 		}
 	}
 	if e, known := engine.CapabilitiesOf(s.Engine); known && !slices.Contains(e.Kinds, tidemill.Auto) {
-		c.add("engine", "leave it out, or choose another architecture", "engine %s does not support architecture auto", e.Name)
+		c.addProblem("engine", "leave it out, or choose another architecture", "engine %s does not support architecture auto", e.Name)
 	}
 	for name, t := range s.Tables {
 		if t.Values != "" && t.Values != tidemill.ValuesFloat32 {
-			c.add("tables."+name+".values", "leave it out", "architecture auto stores counts in its tables, so their values must be float32")
+			c.addProblem("tables."+name+".values", "leave it out", "architecture auto stores counts in its tables, so their values must be float32")
 		}
 	}
 	for i, f := range s.Features {
 		at := fmt.Sprintf("features[%d].", i)
 		if f.Standardize != nil {
-			c.add(at+"standardize", "leave it out", "architecture auto standardizes numbers by itself")
+			c.addProblem(at+"standardize", "leave it out", "architecture auto standardizes numbers by itself")
 		}
 		if f.Bucketize != nil && f.Bucketize.Quantiles != 0 {
-			c.add(at+"bucketize", "leave it out, or give edges", "architecture auto learns quantiles by itself")
+			c.addProblem(at+"bucketize", "leave it out, or give edges", "architecture auto learns quantiles by itself")
 		}
 		if f.Vocabulary != nil && f.Vocabulary.LearnRows != 0 {
-			c.add(at+"vocabulary", "write hash: {}, or give values", "architecture auto needs no learned vocabulary, because it already gives rare values little weight")
+			c.addProblem(at+"vocabulary", "write hash: {}, or give values", "architecture auto needs no learned vocabulary, because it already gives rare values little weight")
 		}
 	}
 }

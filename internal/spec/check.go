@@ -19,7 +19,7 @@ import (
 var modelNames = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,128}$`)
 
 // problem is one error in a spec, with the path of the key that it concerns.
-type problem = feature.Problem
+type problem = feature.SpecProblem
 
 // suggestValidName returns the remedy for a name that is not in valid.
 func suggestValidName(name string, valid []string) string {
@@ -38,61 +38,61 @@ func itoa(i int) string { return strconv.Itoa(i) }
 func findProblems(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	c := checker{s: s}
 	if s.Model == "" {
-		c.add("model", "add model: NAME", "the spec names no model")
+		c.addProblem("model", "add model: NAME", "the spec names no model")
 	} else if !modelNames.MatchString(s.Model) || s.Model == "." || s.Model == ".." {
-		c.add("model", "use 1 to 128 of A-Z a-z 0-9 _ . -", "invalid model name %q", s.Model)
+		c.addProblem("model", "use 1 to 128 of A-Z a-z 0-9 _ . -", "invalid model name %q", s.Model)
 	}
-	c.engine()
-	c.stream()
+	c.checkEngine()
+	c.checkStreamSection()
 	if s.Time.MaxOutOfOrder < 0 {
-		c.add("time.max_out_of_order", "", "max_out_of_order is negative")
+		c.addProblem("time.max_out_of_order", "", "max_out_of_order is negative")
 	}
 	if s.Time.MaxOutOfOrder > 0 && s.Time.Column == "" {
-		c.add("time.max_out_of_order", "add column: to time", "max_out_of_order has no meaning without a time column")
+		c.addProblem("time.max_out_of_order", "add column: to time", "max_out_of_order has no meaning without a time column")
 	}
 	c.checkLabelDelay(schema != nil)
-	c.eventTime(schema != nil)
-	c.series(schema != nil)
+	c.checkEventTime(schema != nil)
+	c.checkSeriesSection(schema != nil)
 	if s.HasLabel() {
-		c.architecture()
+		c.checkArchitecture()
 	} else {
-		c.anomalies(schema != nil)
+		c.checkAnomalies(schema != nil)
 	}
 	if s.Architecture.Kind == tidemill.Auto {
-		c.keysChosenByAuto()
+		c.rejectKeysChosenByAuto()
 	} else {
-		c.optimizers()
+		c.checkOptimizers()
 	}
-	c.tables()
-	c.train()
-	c.gate()
-	c.serve()
+	c.checkTables()
+	c.checkTrainSection()
+	c.checkGateSection()
+	c.checkServeSection()
 	c.requireInRange("shards", s.Shards, 1, 1<<14)
-	if !edition.Exists(s.Rules) {
-		c.add("rules", "", "rules must be %d to %d, not %d", tidemill.RulesBare, tidemill.RulesNow, s.Rules)
+	if !edition.IsKnown(s.Rules) {
+		c.addProblem("rules", "", "rules must be %d to %d, not %d", tidemill.RulesBare, tidemill.RulesNow, s.Rules)
 	}
 	if len(s.Ignore) > 0 && len(s.Features) > 0 {
-		c.add("ignore", "remove ignore or features", "ignore cannot be combined with features, which already lists every column that is used")
+		c.addProblem("ignore", "remove ignore or features", "ignore cannot be combined with features, which already lists every column that is used")
 	}
-	c.problems = append(c.problems, windowed.Problems(s, schema)...)
+	c.problems = append(c.problems, windowed.FindSpecProblems(s, schema)...)
 	schema = windowed.ExtendSchema(s, schema)
 	if schema != nil {
-		c.timesUsedAsNumbers(feature.ExtendSchema(s, schema))
+		c.rejectRawTimeFeatures(feature.SchemaWithComputedColumns(s, schema))
 	}
-	return append(c.problems, feature.Problems(s, schema)...)
+	return append(c.problems, feature.FindSpecProblems(s, schema)...)
 }
 
-// timesUsedAsNumbers reports a problem for each feature that would use a time column as a plain number. Unix milliseconds are so
+// rejectRawTimeFeatures reports a problem for each feature that would use a time column as a plain number. Unix milliseconds are so
 // much larger than other inputs that the model could not learn.
-func (c *checker) timesUsedAsNumbers(schema *arrow.Schema) {
+func (c *checker) rejectRawTimeFeatures(schema *arrow.Schema) {
 	for i, f := range c.s.Features {
 		at := schema.FieldIndices(f.Column)
-		if len(at) != 1 || c.s.Architecture.Kind == tidemill.Graph || feature.HasNumericSteps(&f) || f.Standardize != nil || f.Bucketize != nil || f.Hash != nil || f.Vocabulary != nil || f.Part != "" {
+		if len(at) != 1 || c.s.Architecture.Kind == tidemill.Graph || feature.HasFixedTransforms(&f) || f.Standardize != nil || f.Bucketize != nil || f.Hash != nil || f.Vocabulary != nil || f.Part != "" {
 			continue
 		}
 		switch schema.Field(at[0]).Type.ID() {
 		case arrow.TIMESTAMP, arrow.DATE32, arrow.DATE64:
-			c.add(fmt.Sprintf("features[%d].column", i), "add standardize: {}, bucketize: {…} or hash: {}", "column %q is a time and cannot be used as a plain number", f.Column)
+			c.addProblem(fmt.Sprintf("features[%d].column", i), "add standardize: {}, bucketize: {…} or hash: {}", "column %q is a time and cannot be used as a plain number", f.Column)
 		}
 	}
 }
@@ -102,7 +102,7 @@ type checker struct {
 	problems []problem
 }
 
-func (c *checker) add(path, remedy, what string, args ...any) {
+func (c *checker) addProblem(path, remedy, what string, args ...any) {
 	if len(c.problems) >= expr.MaxProblems {
 		return
 	}
@@ -111,24 +111,24 @@ func (c *checker) add(path, remedy, what string, args ...any) {
 
 func (c *checker) requireInRange(path string, v, lo, hi int) {
 	if v < lo || v > hi {
-		c.add(path, "", "%s must be %d to %d, not %d", path, lo, hi, v)
+		c.addProblem(path, "", "%s must be %d to %d, not %d", path, lo, hi, v)
 	}
 }
 
 // requireEdition reports a key that the job's edition lacks.
 func (c *checker) requireEdition(path string, what edition.Capability) {
-	c.add(path, what.Remedy(), "%s needs rules: %d, and the job has rules: %d", path, what.Since(), c.s.Rules)
+	c.addProblem(path, what.RulesKeyAdvice(), "%s needs rules: %d, and the job has rules: %d", path, what.Since(), c.s.Rules)
 }
 
-func (c *checker) atLeast(path string, v, lo int64) {
+func (c *checker) requireAtLeast(path string, v, lo int64) {
 	if v < lo {
-		c.add(path, "", "%s must be at least %d, not %d", path, lo, v)
+		c.addProblem(path, "", "%s must be at least %d, not %d", path, lo, v)
 	}
 }
 
-// positive checks that v is finite and above 0.
-func (c *checker) positive(path string, v float64) {
+// requirePositive checks that v is finite and above 0.
+func (c *checker) requirePositive(path string, v float64) {
 	if !(v > 0) || math.IsInf(v, 0) {
-		c.add(path, "", "%s must be above 0, not %v", path, v)
+		c.addProblem(path, "", "%s must be above 0, not %v", path, v)
 	}
 }

@@ -23,7 +23,7 @@ type decoder struct {
 	errs    []*tidemill.InputError
 	failed  []string // paths whose value could not be read
 	anchors map[string]ast.Node
-	left    expansionBudget
+	left    aliasBudget
 	raw     map[string]bool // paths at which the file has standardize: false
 }
 
@@ -42,10 +42,10 @@ var (
 
 func (d *decoder) spec(root ast.Node) {
 	if isNull(root) {
-		d.fail("", d.doc.Place(""), "the file is empty", "start with model: NAME")
+		d.fail("", d.doc.PositionOf(""), "the file is empty", "start with model: NAME")
 		return
 	}
-	d.value("", root, reflect.ValueOf(d.doc.Spec).Elem())
+	d.decodeValue("", root, reflect.ValueOf(d.doc.Spec).Elem())
 }
 
 // fail records a problem and suppresses later problems at path.
@@ -54,11 +54,13 @@ func (d *decoder) fail(path string, at tidemill.Place, what, remedy string) {
 	d.failed = append(d.failed, path)
 }
 
-// stopped reports whether reading has ended early, because of too many problems or aliases.
-func (d *decoder) stopped() bool { return d.left.isExhausted() || len(d.errs) >= expr.MaxProblems }
+// hasStoppedEarly reports whether reading has ended early, because of too many problems or aliases.
+func (d *decoder) hasStoppedEarly() bool {
+	return d.left.isExhausted() || len(d.errs) >= expr.MaxProblems
+}
 
-// chargeExpansion counts the value n against the file's expansion limit, and reports whether decoding may continue.
-func (d *decoder) chargeExpansion(path string, n ast.Node) bool {
+// chargeAliasBudget counts the value n against the file's expansion limit, and reports whether decoding may continue.
+func (d *decoder) chargeAliasBudget(path string, n ast.Node) bool {
 	s, _ := scalarOf(n)
 	d.left.nodes--
 	d.left.text -= len(s.text)
@@ -66,13 +68,13 @@ func (d *decoder) chargeExpansion(path string, n ast.Node) bool {
 		d.left.columns -= len(s.text)
 	}
 	if d.left.isExhausted() {
-		d.fail("", d.doc.Place(path), "aliases expand without end", "use fewer aliases of long lists and texts")
+		d.fail("", d.doc.PositionOf(path), "aliases expand without end", "use fewer aliases of long lists and texts")
 	}
-	return !d.stopped()
+	return !d.hasStoppedEarly()
 }
 
-// failedAt reports whether decoding failed at path, below it or above it. A further problem there would only be noise.
-func (d *decoder) failedAt(path string) bool {
+// hasProblemAlongPath reports whether decoding failed at path, below it or above it. A further problem there would only be noise.
+func (d *decoder) hasProblemAlongPath(path string) bool {
 	for _, f := range d.failed {
 		if isWithinPath(path, f) || isWithinPath(f, path) {
 			return true
@@ -93,7 +95,7 @@ func (d *decoder) positionOf(n ast.Node) tidemill.Place {
 
 // failWrongType records the problem that the YAML value at path has the wrong type.
 func (d *decoder) failWrongType(path string, n ast.Node, want, remedy string) {
-	d.fail(path, d.doc.Place(path), fmt.Sprintf("%s must be %s, not %s", keyDisplayName(path), want, describeNodeKind(n)), remedy)
+	d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("%s must be %s, not %s", keyDisplayName(path), want, describeNodeKind(n)), remedy)
 }
 
 // keyDisplayName returns the text by which an error message refers to the key at path.
@@ -130,17 +132,17 @@ func (d *decoder) resolveAliases(path string, n ast.Node) (out ast.Node, ok bool
 			return n, true
 		}
 	}
-	d.fail(path, d.doc.Place(path), "aliases are nested too deeply", "")
+	d.fail(path, d.doc.PositionOf(path), "aliases are nested too deeply", "")
 	return nil, false
 }
 
-// value decodes n into v. The caller must have recorded the position of path.
-func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
-	if d.stopped() {
+// decodeValue decodes n into v. The caller must have recorded the position of path.
+func (d *decoder) decodeValue(path string, n ast.Node, v reflect.Value) {
+	if d.hasStoppedEarly() {
 		return
 	}
 	n, ok := d.resolveAliases(path, n)
-	if !ok || !d.chargeExpansion(path, n) {
+	if !ok || !d.chargeAliasBudget(path, n) {
 		return
 	}
 	if v.Type() == typeStandardize {
@@ -165,14 +167,14 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 		}
 	}
 	if isNull(n) {
-		d.fail(path, d.doc.Place(path), keyDisplayName(path)+" has no value", "give one, or leave the key out")
+		d.fail(path, d.doc.PositionOf(path), keyDisplayName(path)+" has no value", "give one, or leave the key out")
 		return
 	}
 	switch {
 	case v.Type() == typeDuration:
 		d.duration(path, n, v)
 	case v.Type() == typeInterval:
-		d.interval(path, n, v.Addr().Interface().(*tidemill.Interval))
+		d.decodeInterval(path, n, v.Addr().Interface().(*tidemill.Interval))
 	case v.Type() == typeDelay:
 		d.decodeLabelDelay(path, n, v.Addr().Interface().(*tidemill.Delay))
 	case v.Type() == typeAlerts:
@@ -180,7 +182,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	case v.Type() == typeHalfLife:
 		d.halfLife(path, n, v)
 	case v.Type() == typeSpan:
-		d.span(path, n, v)
+		d.decodeTimeSpan(path, n, v)
 	case v.Type() == typeSeries:
 		d.series(path, n, v)
 	case v.Type() == typeBudget:
@@ -216,8 +218,8 @@ func boolToGateMode(g *tidemill.GateSpec) {
 	}
 }
 
-// yamlKey returns the YAML key of a struct field, or "" if a file cannot set the field.
-func yamlKey(f reflect.StructField) string {
+// yamlKeyOfField returns the YAML key of a struct field, or "" if a file cannot set the field.
+func yamlKeyOfField(f reflect.StructField) string {
 	k := f.Tag.Get("yaml")
 	if k == "-" && f.Type == typeInterval {
 		return strings.ToLower(f.Name)
@@ -238,7 +240,7 @@ func (d *decoder) mapping(path string, n ast.Node, v reflect.Value, only []strin
 	fields := make(map[string]int)
 	keys := []string{} // must not be nil, because nil allows every key
 	for i := range v.NumField() {
-		if k := yamlKey(v.Type().Field(i)); k != "" {
+		if k := yamlKeyOfField(v.Type().Field(i)); k != "" {
 			fields[k] = i
 			if only == nil {
 				keys = append(keys, k)
@@ -248,14 +250,14 @@ func (d *decoder) mapping(path string, n ast.Node, v reflect.Value, only []strin
 	if only != nil {
 		keys = only
 	}
-	d.forEachPair(path, pairs, keys, func(k, at string, n ast.Node) { d.value(at, n, v.Field(fields[k])) })
+	d.forEachPair(path, pairs, keys, func(k, at string, n ast.Node) { d.decodeValue(at, n, v.Field(fields[k])) })
 }
 
 // forEachPair records the position of each pair with an allowed key and calls read for it. It reports all other keys. If keys
 // is nil, every key is allowed. The parser has already rejected duplicate keys.
 func (d *decoder) forEachPair(path string, pairs []*ast.MappingValueNode, keys []string, read func(k, path string, n ast.Node)) {
 	for _, pair := range pairs {
-		if d.stopped() {
+		if d.hasStoppedEarly() {
 			return
 		}
 		s, ok := scalarOf(pair.Key)
@@ -288,14 +290,14 @@ func (d *decoder) forEachPair(path string, pairs []*ast.MappingValueNode, keys [
 			d.fail(instead, d.positionOf(pair.Key), fmt.Sprintf("unknown key %q%s", s.text, where), remedy)
 			continue
 		}
-		d.doc.places[at] = d.valuePlace(pair)
+		d.doc.places[at] = d.pairValuePosition(pair)
 		read(s.text, at, pair.Value)
 	}
 }
 
-// valuePlace returns the position at which to report a problem with a pair's value. That is the value if it is on the
+// pairValuePosition returns the position at which to report a problem with a pair's value. That is the value if it is on the
 // key's line, and otherwise the key.
-func (d *decoder) valuePlace(pair *ast.MappingValueNode) tidemill.Place {
+func (d *decoder) pairValuePosition(pair *ast.MappingValueNode) tidemill.Place {
 	at := d.positionOf(pair.Key)
 	if isNull(pair.Value) {
 		return at
@@ -327,20 +329,20 @@ func (d *decoder) list(path string, n ast.Node, v reflect.Value) {
 	v.Set(reflect.MakeSlice(v.Type(), 0, min(len(seq.Values), 1024)))
 	for i, item := range seq.Values {
 		at := fmt.Sprintf("%s[%d]", path, i)
-		d.doc.places[at] = d.itemPlace(path, item)
+		d.doc.places[at] = d.listItemPosition(path, item)
 		e := reflect.New(elem).Elem()
-		d.value(at, item, e)
+		d.decodeValue(at, item, e)
 		v.Set(reflect.Append(v, e))
-		if d.stopped() {
+		if d.hasStoppedEarly() {
 			return
 		}
 	}
 }
 
-// itemPlace returns the position of a list item. For a mapping, that is the position of its first key.
-func (d *decoder) itemPlace(path string, item ast.Node) tidemill.Place {
+// listItemPosition returns the position of a list item. For a mapping, that is the position of its first key.
+func (d *decoder) listItemPosition(path string, item ast.Node) tidemill.Place {
 	if item == nil {
-		return d.doc.Place(path)
+		return d.doc.PositionOf(path)
 	}
 	if pairs, ok := mappingPairs(item); ok && len(pairs) > 0 {
 		return d.positionOf(pairs[0].Key)
@@ -402,7 +404,7 @@ func (d *decoder) scalar(path string, n ast.Node, v reflect.Value) {
 
 // saveExpressionSource saves the YAML source of the expression at path, including its quotes, if it is written on one line.
 func (d *decoder) saveExpressionSource(path string, n ast.Node) {
-	if !allowsExpression(path) || d.positionOf(n).Line != d.doc.Place(path).Line {
+	if !keyAllowsExpression(path) || d.positionOf(n).Line != d.doc.PositionOf(path).Line {
 		return
 	}
 	raw := strings.TrimSpace(n.GetToken().Origin)
@@ -415,8 +417,8 @@ func (d *decoder) saveExpressionSource(path string, n ast.Node) {
 	d.doc.texts[path] = raw
 }
 
-// allowsExpression reports whether the value at path may be an expression.
-func allowsExpression(path string) bool {
+// keyAllowsExpression reports whether the value at path may be an expression.
+func keyAllowsExpression(path string) bool {
 	key := path[strings.LastIndexByte(path, '.')+1:]
 	return path == "where" || key == "expr" || strings.HasPrefix(path, "columns[") && (key == "count" || key == "sum" || key == "mean")
 }
@@ -474,15 +476,15 @@ func Duration(text string) (time.Duration, error) {
 
 var rowsPattern = regexp.MustCompile(`^([0-9][0-9_]*)\s*rows?$`)
 
-// interval decodes {every: 2s} or {every: 500 rows}, with an optional keep: N.
-func (d *decoder) interval(path string, n ast.Node, v *tidemill.Interval) {
+// decodeInterval decodes {every: 2s} or {every: 500 rows}, with an optional keep: N.
+func (d *decoder) decodeInterval(path string, n ast.Node, v *tidemill.Interval) {
 	pairs, ok := mappingPairs(n)
 	if !ok {
 		d.failWrongType(path, n, "a mapping", "write {every: 2s} or {every: 500 rows}")
 		return
 	}
 	if len(pairs) == 0 {
-		d.fail(path, d.doc.Place(path), path+" is empty", "write {every: 2s} or {every: 500 rows}")
+		d.fail(path, d.doc.PositionOf(path), path+" is empty", "write {every: 2s} or {every: 500 rows}")
 		return
 	}
 	d.forEachPair(path, pairs, []string{"every", "keep"}, func(key, at string, n ast.Node) {
@@ -557,7 +559,7 @@ func (d *decoder) tableSettings(path string, n ast.Node, v *map[string]tidemill.
 	*v = map[string]tidemill.TableChoice{}
 	d.forEachPair(path, pairs, nil, func(table, at string, n ast.Node) {
 		var c tidemill.TableChoice
-		d.value(at, n, reflect.ValueOf(&c).Elem())
+		d.decodeValue(at, n, reflect.ValueOf(&c).Elem())
 		(*v)[table] = c
 	})
 }
@@ -567,7 +569,7 @@ func (d *decoder) optimizer(path string, n ast.Node, v *tidemill.OptimizerChoice
 	kinds := optim.Kinds()
 	if s, ok := scalarOf(n); ok {
 		if _, known := optim.Keys(s.text); !known {
-			d.fail(path, d.doc.Place(path), fmt.Sprintf("unknown optimizer %q", s.text), suggestValidName(s.text, kinds))
+			d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("unknown optimizer %q", s.text), suggestValidName(s.text, kinds))
 			return
 		}
 		v.Kind = s.text
@@ -579,7 +581,7 @@ func (d *decoder) optimizer(path string, n ast.Node, v *tidemill.OptimizerChoice
 		return
 	}
 	if len(pairs) != 1 {
-		d.fail(path, d.doc.Place(path), fmt.Sprintf("%s must name exactly one optimizer, not %d", path, len(pairs)), "write {adam: {lr: 0.001}}")
+		d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("%s must name exactly one optimizer, not %d", path, len(pairs)), "write {adam: {lr: 0.001}}")
 		return
 	}
 	d.forEachPair(path, pairs, kinds, func(kind, at string, n ast.Node) {

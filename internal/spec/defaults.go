@@ -11,9 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/series"
 )
 
-// Defaults fills in every default that s omits. If s names no edition of the learning rules (Spec.Rules), it gets the
-// current one. Calling Defaults again changes nothing.
-func Defaults(s *tidemill.Spec) {
+// ApplyDefaults fills in every default that s omits. If s names no edition of the learning rules (Spec.Rules), it gets the
+// current one. Calling ApplyDefaults again changes nothing.
+func ApplyDefaults(s *tidemill.Spec) {
 	setIfZero(&s.Rules, tidemill.RulesNow)
 	fillDefaults(s)
 }
@@ -53,7 +53,7 @@ func fillDefaults(s *tidemill.Spec) {
 	case !s.HasLabel():
 	case s.Architecture.Kind == tidemill.Auto:
 		architectureDefaults(s)
-		autoDefaults(s)
+		autoArchitectureDefaults(s)
 	default:
 		architectureDefaults(s)
 		optimizerDefaults(s)
@@ -76,8 +76,8 @@ func setTextIfEmpty(v *string, def string) {
 	}
 }
 
-// clone copies s deeply enough that Defaults on the copy does not change the original.
-func clone(s *tidemill.Spec) *tidemill.Spec {
+// cloneSpec copies s deeply enough that ApplyDefaults on the copy does not change the original.
+func cloneSpec(s *tidemill.Spec) *tidemill.Spec {
 	c := *s
 	if s.Anomalies != nil {
 		c.Anomalies = new(*s.Anomalies)
@@ -110,7 +110,7 @@ func reportExplicitZeros(d *Document) []problem {
 	c := checker{s: s}
 	refuse := func(path string, zero bool, def any, remedy string) {
 		if _, written := d.places[path]; written && zero {
-			c.add(path, remedy, "%s cannot be 0; left out it is %v", path, def)
+			c.addProblem(path, remedy, "%s cannot be 0; left out it is %v", path, def)
 		}
 	}
 	refuse("shards", s.Shards == 0, tidemill.DefaultShards, "")

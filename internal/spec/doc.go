@@ -3,7 +3,7 @@
 //
 // Parse reads the file, fills in the defaults that model.go documents, and runs the checks that do not need the stream.
 // Document.Check then checks the columns against the topic's schema. For a spec that was built in Go or stored as JSON,
-// use Defaults and Check instead.
+// use ApplyDefaults and Check instead.
 //
 // The keys are the yaml tags of tidemill.Spec. Three kinds of value have a special syntax. An optimizer is a mapping
 // with its kind as the only key, as in {ftrl: {alpha: 0.1}}. A snapshot interval is every: 2s or every: 500 rows. A

@@ -21,12 +21,12 @@ import (
 // resolves them again.
 func Write(s *tidemill.Spec) []byte { return formatYAML(s, false) }
 
-// WriteWithZeroLabelDelay formats s as a job file, as Write does, and adds an explicit "label.delay: 0". Use it for a job that
+// WriteYAMLWithZeroLabelDelay formats s as a job file, as Write does, and adds an explicit "label.delay: 0". Use it for a job that
 // has no label delay although its topic would imply one.
-func WriteWithZeroLabelDelay(s *tidemill.Spec) []byte { return formatYAML(s, true) }
+func WriteYAMLWithZeroLabelDelay(s *tidemill.Spec) []byte { return formatYAML(s, true) }
 
 func formatYAML(s *tidemill.Spec, zeroDelay bool) []byte {
-	c := withoutImpliedAnomalyKeys(clone(s))
+	c := withoutImpliedAnomalyKeys(cloneSpec(s))
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}
@@ -43,16 +43,16 @@ func formatYAML(s *tidemill.Spec, zeroDelay bool) []byte {
 			c.Gate.Margin, c.Gate.MaxExamples = 0, 0
 		}
 	}
-	if c.Engine == engine.DefaultFor(c.Architecture.Kind) {
+	if c.Engine == engine.DefaultForArchitecture(c.Architecture.Kind) {
 		c.Engine = "" // omit the default engine
 	}
 	var b bytes.Buffer
 	v := reflect.ValueOf(c).Elem()
 	for i := range v.NumField() {
-		k := yamlKey(v.Type().Field(i))
+		k := yamlKeyOfField(v.Type().Field(i))
 		if k == "" || k == "features" || v.Field(i).IsZero() && k != "rules" {
 			if k == "features" {
-				writeFeatures(&b, c)
+				writeFeaturesYAML(&b, c)
 			}
 			continue
 		}
@@ -68,9 +68,9 @@ func formatYAML(s *tidemill.Spec, zeroDelay bool) []byte {
 	return b.Bytes()
 }
 
-// writeFeatures writes one line per feature. A comment before a column's first feature gives the reason for its inferred
+// writeFeaturesYAML writes one line per feature. A comment before a column's first feature gives the reason for its inferred
 // type.
-func writeFeatures(b *bytes.Buffer, s *tidemill.Spec) {
+func writeFeaturesYAML(b *bytes.Buffer, s *tidemill.Spec) {
 	if s.Features == nil {
 		return
 	}
@@ -142,11 +142,11 @@ func formatFlowStyle(v reflect.Value) string {
 	case tidemill.OptimizerChoice:
 		kind := x.Kind
 		x.Kind = ""
-		return fmt.Sprintf("{%s: %s}", kind, formatFields(reflect.ValueOf(x)))
+		return fmt.Sprintf("{%s: %s}", kind, formatNonZeroFields(reflect.ValueOf(x)))
 	}
 	switch v.Kind() {
 	case reflect.Struct:
-		return formatFields(v)
+		return formatNonZeroFields(v)
 	case reflect.Slice:
 		var items []string
 		for i := range v.Len() {
@@ -168,11 +168,11 @@ func formatFlowStyle(v reflect.Value) string {
 	return fmt.Sprint(v.Interface())
 }
 
-// formatFields formats the non-zero fields of a struct. A pointer to a zero value counts as set.
-func formatFields(v reflect.Value) string {
+// formatNonZeroFields formats the non-zero fields of a struct. A pointer to a zero value counts as set.
+func formatNonZeroFields(v reflect.Value) string {
 	var items []string
 	for i := range v.NumField() {
-		if k := yamlKey(v.Type().Field(i)); k != "" && !v.Field(i).IsZero() {
+		if k := yamlKeyOfField(v.Type().Field(i)); k != "" && !v.Field(i).IsZero() {
 			items = append(items, k+": "+formatFlowStyle(v.Field(i)))
 		}
 	}
@@ -203,37 +203,37 @@ func Quote(s string) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// KeyValue is one key of a job file, with its value.
-type KeyValue struct {
+// Setting is one key of a job file, with its value.
+type Setting struct {
 	Path  []string // components of the key, such as gate and margin
 	Value string   // the value in one-line YAML; a string has no quotes
 	Text  bool     // whether the value is a string
 }
 
-// JobKeyValues returns one KeyValue for each key that s sets, except the model, the topic, columns, where and features.
-func JobKeyValues(s *tidemill.Spec) []KeyValue {
-	var out []KeyValue
+// JobSettings returns one Setting for each key that s sets, except the model, the topic, columns, where and features.
+func JobSettings(s *tidemill.Spec) []Setting {
+	var out []Setting
 	v := reflect.ValueOf(withoutImpliedAnomalyKeys(s)).Elem()
 	for i := range v.NumField() {
-		k := yamlKey(v.Type().Field(i))
+		k := yamlKeyOfField(v.Type().Field(i))
 		if k == "" || slices.Contains([]string{"model", "columns", "where", "features"}, k) {
 			continue
 		}
-		out = append(out, flattenKeyValues([]string{k}, v.Field(i), k == "rules")...)
+		out = append(out, flattenSettings([]string{k}, v.Field(i), k == "rules")...)
 	}
-	return slices.DeleteFunc(out, func(p KeyValue) bool { return slices.Equal(p.Path, []string{"stream", "topic"}) })
+	return slices.DeleteFunc(out, func(p Setting) bool { return slices.Equal(p.Path, []string{"stream", "topic"}) })
 }
 
-// FeatureKeyValues returns one KeyValue for each key that a feature sets, except its column and its name.
-func FeatureKeyValues(f *tidemill.FeatureSpec) []KeyValue {
+// FeatureSettings returns one Setting for each key that a feature sets, except its column and its name.
+func FeatureSettings(f *tidemill.FeatureSpec) []Setting {
 	c := *f
 	c.Name, c.Column = "", ""
-	return flattenKeyValues(nil, reflect.ValueOf(c), false)
+	return flattenSettings(nil, reflect.ValueOf(c), false)
 }
 
-// flattenKeyValues flattens v, the value at path, into one KeyValue per key, descending into structs. A zero value yields no KeyValue
+// flattenSettings flattens v, the value at path, into one Setting per key, descending into structs. A zero value yields no Setting
 // unless the argument zero is true.
-func flattenKeyValues(path []string, v reflect.Value, zero bool) []KeyValue {
+func flattenSettings(path []string, v reflect.Value, zero bool) []Setting {
 	if v.IsZero() && !zero {
 		return nil
 	}
@@ -242,22 +242,22 @@ func flattenKeyValues(path []string, v reflect.Value, zero bool) []KeyValue {
 	}
 	whole := []reflect.Type{typeInterval, typeBudget, typeDelay, typeOptimizer, typeDuration, typeSpan, typeHalfLife}
 	if s, ok := v.Interface().(tidemill.SeriesSpec); ok && s.Off {
-		return []KeyValue{{Path: path, Value: seriesOff, Text: true}}
+		return []Setting{{Path: path, Value: seriesOff, Text: true}}
 	}
 	if v.Kind() != reflect.Struct || slices.Contains(whole, v.Type()) {
-		p := KeyValue{Path: path, Value: formatFlowStyle(v)}
+		p := Setting{Path: path, Value: formatFlowStyle(v)}
 		switch {
 		case v.Kind() == reflect.String:
 			p.Text, p.Value = true, v.String()
 		case v.Type() == typeBudget, v.Type() == typeDelay, v.Type() == typeDuration, v.Type() == typeSpan, v.Type() == typeAlerts, v.Type() == typeHalfLife:
 			p.Text = true
 		}
-		return []KeyValue{p}
+		return []Setting{p}
 	}
-	var out []KeyValue
+	var out []Setting
 	for i := range v.NumField() {
-		if k := yamlKey(v.Type().Field(i)); k != "" {
-			out = append(out, flattenKeyValues(append(slices.Clone(path), k), v.Field(i), false)...)
+		if k := yamlKeyOfField(v.Type().Field(i)); k != "" {
+			out = append(out, flattenSettings(append(slices.Clone(path), k), v.Field(i), false)...)
 		}
 	}
 	return out

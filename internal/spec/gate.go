@@ -27,24 +27,24 @@ func rejectGateZeros(g *tidemill.GateSpec, refuse rejectZeroFunc) {
 	refuse("gate.max_examples", g.MaxExamples == 0, "20×min_examples", "")
 }
 
-func (c *checker) gate() {
+func (c *checker) checkGateSection() {
 	g := &c.s.Gate
 	if modes := []string{tidemill.GateOn, tidemill.GateOff}; !slices.Contains(modes, g.Mode) {
-		c.add("gate.mode", suggestValidName(g.Mode, modes), "unknown gate mode %q", g.Mode)
+		c.addProblem("gate.mode", suggestValidName(g.Mode, modes), "unknown gate mode %q", g.Mode)
 	}
 	if proofs := []string{tidemill.ProveLine, tidemill.ProveNotWorse, tidemill.ProveHarm}; !slices.Contains(proofs, g.Prove) {
-		c.add("gate.prove", suggestValidName(g.Prove, proofs), "unknown value %q for gate.prove", g.Prove)
+		c.addProblem("gate.prove", suggestValidName(g.Prove, proofs), "unknown value %q for gate.prove", g.Prove)
 	}
-	c.positive("gate.margin", g.Margin)
+	c.requirePositive("gate.margin", g.Margin)
 	if !(g.Alpha > 0 && g.Alpha < 1) {
-		c.add("gate.alpha", "write an error probability such as 0.01", "gate.alpha must lie between 0 and 1, not %v", g.Alpha)
+		c.addProblem("gate.alpha", "write an error probability such as 0.01", "gate.alpha must lie between 0 and 1, not %v", g.Alpha)
 	}
-	c.positive("gate.clip", g.Clip)
-	c.atLeast("gate.min_examples", g.MinExamples, 1)
+	c.requirePositive("gate.clip", g.Clip)
+	c.requireAtLeast("gate.min_examples", g.MinExamples, 1)
 	if g.Every < 0 {
-		c.add("gate.every", "write a duration such as 10m", "gate.every cannot be negative")
+		c.addProblem("gate.every", "write a duration such as 10m", "gate.every cannot be negative")
 	}
 	if g.MinExamples >= 1 && g.MaxExamples < g.MinExamples {
-		c.add("gate.max_examples", "", "gate.max_examples %d is below min_examples %d", g.MaxExamples, g.MinExamples)
+		c.addProblem("gate.max_examples", "", "gate.max_examples %d is below min_examples %d", g.MaxExamples, g.MinExamples)
 	}
 }

@@ -14,27 +14,27 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// kafka validates the spec's Kafka settings, which say where and how a topic is read. The driver checks an Avro or
+// checkKafka validates the spec's Kafka settings, which say where and how a topic is read. The driver checks an Avro or
 // Protobuf schema when the job is submitted.
-func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
+func (c *checker) checkKafka(path string, k *tidemill.KafkaSpec) {
 	formats := []string{tidemill.KafkaArrow, tidemill.KafkaJSON, tidemill.KafkaCSV, tidemill.KafkaAvro, tidemill.KafkaProtobuf}
 	if len(k.Brokers) == 0 {
-		c.add(path+".brokers", "add brokers: [HOST:PORT]", "no Kafka broker is named")
+		c.addProblem(path+".brokers", "add brokers: [HOST:PORT]", "no Kafka broker is named")
 	}
 	for i, b := range k.Brokers {
 		host, port, err := net.SplitHostPort(b)
 		if n, perr := strconv.Atoi(port); err != nil || host == "" || perr != nil || n < 1 || n > 65535 {
-			c.add(fmt.Sprintf("%s.brokers[%d]", path, i), "write HOST:PORT", "%q is not a broker address", b)
+			c.addProblem(fmt.Sprintf("%s.brokers[%d]", path, i), "write HOST:PORT", "%q is not a broker address", b)
 		}
 	}
 	format := cmp.Or(k.Format, tidemill.KafkaArrow)
 	if !slices.Contains(formats, format) {
-		c.add(path+".format", suggestValidName(format, formats), "unknown record format %q", format)
+		c.addProblem(path+".format", suggestValidName(format, formats), "unknown record format %q", format)
 		return
 	}
 	only := func(key string, set bool, of ...string) {
 		if set && !slices.Contains(of, format) {
-			c.add(path+"."+key, "leave it out", "%s has no meaning for format %s", key, format)
+			c.addProblem(path+"."+key, "leave it out", "%s has no meaning for format %s", key, format)
 		}
 	}
 	structured := []string{tidemill.KafkaJSON, tidemill.KafkaAvro, tidemill.KafkaProtobuf}
@@ -48,7 +48,7 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 		key, value := setting[0], setting[1]
 		only(key, value != "", structured...)
 		if value != "" && value != tidemill.ChangeKeep && value != tidemill.ChangeSkip {
-			c.add(path+"."+key, "use keep or skip", "unknown value %q of %s", value, key)
+			c.addProblem(path+"."+key, "use keep or skip", "unknown value %q of %s", value, key)
 		}
 	}
 	only("message", k.Message != "", tidemill.KafkaAvro, tidemill.KafkaProtobuf)
@@ -56,61 +56,61 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 		c.requireEdition(path+".message", edition.RecordSchemas)
 	}
 	if u, err := url.Parse(k.Registry); k.Registry != "" && (err != nil || u.Host == "" || u.User != nil) {
-		c.add(path+".registry", "write http://HOST:8081, and put credentials in registry_user and registry_password_file", "this is not a valid schema registry URL")
+		c.addProblem(path+".registry", "write http://HOST:8081, and put credentials in registry_user and registry_password_file", "this is not a valid schema registry URL")
 	}
 	switch registered := k.Registry != "" || k.Confluent; {
 	case format == tidemill.KafkaAvro && k.Avro == "" && !registered:
-		c.add(path+".avro", "add registry: URL, or avro: with the record schema that the producers use, as JSON", "format avro needs its schema")
+		c.addProblem(path+".avro", "add registry: URL, or avro: with the record schema that the producers use, as JSON", "format avro needs its schema")
 	case format == tidemill.KafkaProtobuf && k.Proto == "" && !registered:
-		c.add(path+".proto", "add registry: URL, or proto: with the text of the producers' .proto file", "format protobuf needs its schema")
+		c.addProblem(path+".proto", "add registry: URL, or proto: with the text of the producers' .proto file", "format protobuf needs its schema")
 	case format == tidemill.KafkaCSV && len(k.Schema) == 0:
-		c.add(path+".schema", "add schema: [{name: NAME, type: TYPE}, …]", "format %s needs the columns' names and types", format)
+		c.addProblem(path+".schema", "add schema: [{name: NAME, type: TYPE}, …]", "format %s needs the columns' names and types", format)
 	}
-	c.kafkaColumns(path+".schema", k.Schema)
+	c.checkKafkaColumns(path+".schema", k.Schema)
 	if t := k.TLS; t != nil && (t.Cert == "") != (t.Key == "") {
-		c.add(path+".tls", "give both files, or neither", "cert and key belong together")
+		c.addProblem(path+".tls", "give both files, or neither", "cert and key belong together")
 	}
 	if s := k.SASL; s != nil {
 		mechanisms := []string{tidemill.SASLPlain, tidemill.SASLScram256, tidemill.SASLScram512}
 		if !slices.Contains(mechanisms, s.Mechanism) {
-			c.add(path+".sasl.mechanism", suggestValidName(s.Mechanism, mechanisms), "unknown SASL mechanism %q", s.Mechanism)
+			c.addProblem(path+".sasl.mechanism", suggestValidName(s.Mechanism, mechanisms), "unknown SASL mechanism %q", s.Mechanism)
 		}
 		if s.User == "" {
-			c.add(path+".sasl.user", "", "sasl names no user")
+			c.addProblem(path+".sasl.user", "", "sasl names no user")
 		}
 		if s.PasswordFile == "" {
-			c.add(path+".sasl.password_file", "name a file that holds the password", "sasl has no password")
+			c.addProblem(path+".sasl.password_file", "name a file that holds the password", "sasl has no password")
 		}
 	}
 }
 
-func (c *checker) kafkaColumns(path string, columns []tidemill.ColumnSpec) {
+func (c *checker) checkKafkaColumns(path string, columns []tidemill.ColumnSpec) {
 	seen := map[string]bool{}
 	for i, col := range columns {
 		at := fmt.Sprintf("%s[%d]", path, i)
 		switch {
 		case col.Name == "":
-			c.add(at+".name", "add name: NAME", "the column has no name")
+			c.addProblem(at+".name", "add name: NAME", "the column has no name")
 		case seen[col.Name]:
-			c.add(at+".name", "rename or remove one", "column %q is listed twice", col.Name)
+			c.addProblem(at+".name", "rename or remove one", "column %q is listed twice", col.Name)
 		}
 		seen[col.Name] = true
 		if rows.KafkaColumnTypeOf(col.Type) == nil {
-			c.add(at+".type", suggestValidName(col.Type, rows.KafkaColumnTypeNames()), "unknown column type %q", col.Type)
+			c.addProblem(at+".type", suggestValidName(col.Type, rows.KafkaColumnTypeNames()), "unknown column type %q", col.Type)
 		}
 		switch {
 		case col.Unit == "":
 		case col.Type != "timestamp":
-			c.add(at+".unit", "leave it out", "unit has no meaning for type %s", col.Type)
+			c.addProblem(at+".unit", "leave it out", "unit has no meaning for type %s", col.Type)
 		case rows.UnixTimeUnit(col.Unit) == 0:
-			c.add(at+".unit", "use days, s, ms, us or ns", "unknown unit %q", col.Unit)
+			c.addProblem(at+".unit", "use days, s, ms, us or ns", "unknown unit %q", col.Unit)
 		}
 		switch _, err := zone.New(col.Zone); {
 		case col.Zone == "":
 		case col.Type != "timestamp":
-			c.add(at+".zone", "leave it out", "zone has no meaning for type %s", col.Type)
+			c.addProblem(at+".zone", "leave it out", "zone has no meaning for type %s", col.Type)
 		case err != nil:
-			c.add(at+".zone", "write one such as Europe/Berlin, America/New_York or UTC", "there is no time zone %q", col.Zone)
+			c.addProblem(at+".zone", "write one such as Europe/Berlin, America/New_York or UTC", "there is no time zone %q", col.Zone)
 		case !edition.LocalTimes.In(c.s.Rules):
 			c.requireEdition(at+".zone", edition.LocalTimes)
 		}
@@ -120,7 +120,7 @@ func (c *checker) kafkaColumns(path string, columns []tidemill.ColumnSpec) {
 // CheckKafka checks Kafka settings that do not come from a spec file, as Check does for a whole spec.
 func CheckKafka(k *tidemill.KafkaSpec) error {
 	c := checker{s: &tidemill.Spec{Rules: tidemill.RulesNow}}
-	c.kafka("kafka", k)
+	c.checkKafka("kafka", k)
 	var errs []*tidemill.InputError
 	for _, p := range c.problems {
 		errs = append(errs, &tidemill.InputError{What: p.What, Remedy: p.Remedy})

@@ -18,8 +18,8 @@ func ParseLabelDelay(text string) (tidemill.Delay, error) {
 	if text == "forever" {
 		return tidemill.Delay{Forever: true}, nil
 	}
-	if span, ok := parseSpan(text); ok && span.Months > 0 { // a label is that many months old, however short they are
-		return tidemill.Delay{Time: series.MinMonthsDuration(span.Months)}, nil
+	if span, ok := parseTimeSpan(text); ok && span.Months > 0 { // a label is that many months old, however short they are
+		return tidemill.Delay{Time: series.MinDurationOfMonths(span.Months)}, nil
 	}
 	if m := rowsPattern.FindStringSubmatch(text); m != nil {
 		if rows, ok := parseInteger(m[1]); ok {
@@ -48,12 +48,12 @@ func (c *checker) checkLabelDelay(withTopic bool) {
 	switch d := c.s.Label.Delay; {
 	case d.IsZero():
 	case d.Time < 0 || d.Rows < 0 || d.Time != 0 && d.Rows != 0 || d.Forever && (d.Time != 0 || d.Rows != 0):
-		c.add(path, delayForms, "label.delay is negative, or has more than one value")
+		c.addProblem(path, delayForms, "label.delay is negative, or has more than one value")
 	case !edition.LabelDelay.In(c.s.Rules):
 		c.requireEdition(path, edition.LabelDelay)
 	case d.Time > 0 && d.Time < time.Millisecond:
-		c.add(path, "write 1ms or more, or 0", "label.delay is %s, and event times are in milliseconds", d)
+		c.addProblem(path, "write 1ms or more, or 0", "label.delay is %s, and event times are in milliseconds", d)
 	case d.Time > 0 && c.s.Time.Column == "" && withTopic:
-		c.add(path, "name the column in time.column, or state the delay in rows, such as 50 rows", "a label.delay of %s needs a column with the rows' event time", d)
+		c.addProblem(path, "name the column in time.column, or state the delay in rows, such as 50 rows", "a label.delay of %s needs a column with the rows' event time", d)
 	}
 }

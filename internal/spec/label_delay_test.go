@@ -62,8 +62,8 @@ func TestWriteZeroDelay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := Parse(WriteWithZeroLabelDelay(doc.Spec), "job.yaml")
-	if err != nil || !again.Says("label.delay") || !again.Spec.Label.Delay.IsZero() {
-		t.Errorf("%v in\n%s", err, WriteWithZeroLabelDelay(doc.Spec))
+	again, err := Parse(WriteYAMLWithZeroLabelDelay(doc.Spec), "job.yaml")
+	if err != nil || !again.SetsKey("label.delay") || !again.Spec.Label.Delay.IsZero() {
+		t.Errorf("%v in\n%s", err, WriteYAMLWithZeroLabelDelay(doc.Spec))
 	}
 }

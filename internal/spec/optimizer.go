@@ -60,27 +60,27 @@ func rejectOptimizerZeros(o *tidemill.OptimizerSpec, refuse rejectZeroFunc) {
 	}
 }
 
-func (c *checker) optimizers() {
+func (c *checker) checkOptimizers() {
 	o := &c.s.Optimizer
-	c.optimizer("optimizer.sparse", &o.Sparse)
-	c.optimizer("optimizer.dense", &o.Dense)
+	c.checkOptimizer("optimizer.sparse", &o.Sparse)
+	c.checkOptimizer("optimizer.dense", &o.Dense)
 	for _, table := range slices.Sorted(maps.Keys(o.Tables)) {
 		choice, path := o.Tables[table], "optimizer.tables."+table
 		c.tableExists(path, table)
-		c.optimizer(path, &choice)
+		c.checkOptimizer(path, &choice)
 	}
 	if n := o.ClipNorm; !(n >= 0 && n <= 1e12) {
-		c.add("optimizer.clip_norm", "give a positive number such as 10, or leave it out", "clip_norm must not be %v", n)
+		c.addProblem("optimizer.clip_norm", "give a positive number such as 10, or leave it out", "clip_norm must not be %v", n)
 	}
 	if a := o.Average; a != nil && !(a.Decay > 0 && a.Decay < 1) {
-		c.add("optimizer.average.decay", "write a number such as 0.999", "decay must lie between 0 and 1, not %v", a.Decay)
+		c.addProblem("optimizer.average.decay", "write a number such as 0.999", "decay must lie between 0 and 1, not %v", a.Decay)
 	}
 }
 
-func (c *checker) optimizer(path string, o *tidemill.OptimizerChoice) {
+func (c *checker) checkOptimizer(path string, o *tidemill.OptimizerChoice) {
 	keys, known := optim.Keys(o.Kind)
 	if !known {
-		c.add(path, suggestValidName(o.Kind, optim.Kinds()), "unknown optimizer %q", o.Kind)
+		c.addProblem(path, suggestValidName(o.Kind, optim.Kinds()), "unknown optimizer %q", o.Kind)
 		return
 	}
 	path += "." + o.Kind
@@ -89,13 +89,13 @@ func (c *checker) optimizer(path string, o *tidemill.OptimizerChoice) {
 		switch {
 		case p.Value == 0:
 		case !slices.Contains(keys, p.Key):
-			c.add(at, "its parameters are "+strings.Join(keys, ", "), "%s has no %s", o.Kind, p.Key)
+			c.addProblem(at, "its parameters are "+strings.Join(keys, ", "), "%s has no %s", o.Kind, p.Key)
 		case !(p.Value >= p.Lo && p.Value <= p.Hi):
-			c.add(at, "the default is "+p.Default, "%s must be %g to %g, not %v", p.Key, p.Lo, p.Hi, p.Value)
+			c.addProblem(at, "the default is "+p.Default, "%s must be %g to %g, not %v", p.Key, p.Lo, p.Hi, p.Value)
 		}
 	}
 	if o.Kind == tidemill.FTRL && o.LR != 0 && o.Alpha != 0 && o.LR != o.Alpha {
-		c.add(path+".lr", "give alpha alone", "lr and alpha are the same thing for ftrl")
+		c.addProblem(path+".lr", "give alpha alone", "lr and alpha are the same thing for ftrl")
 	}
 	if o.Schedule != nil {
 		c.checkLearningRateSchedule(path+".schedule", o.Schedule)
@@ -105,29 +105,29 @@ func (c *checker) optimizer(path string, o *tidemill.OptimizerChoice) {
 func (c *checker) checkLearningRateSchedule(path string, s *tidemill.Schedule) {
 	names := optim.Schedules()
 	if s.Kind == "" {
-		c.add(path+".kind", "use one of "+strings.Join(names, ", "), "the schedule has no kind")
+		c.addProblem(path+".kind", "use one of "+strings.Join(names, ", "), "the schedule has no kind")
 		return
 	}
 	if !slices.Contains(names, s.Kind) {
-		c.add(path+".kind", suggestValidName(s.Kind, names), "unknown schedule %q", s.Kind)
+		c.addProblem(path+".kind", suggestValidName(s.Kind, names), "unknown schedule %q", s.Kind)
 		return
 	}
-	c.atLeast(path+".warmup", s.Warmup, 0)
+	c.requireAtLeast(path+".warmup", s.Warmup, 0)
 	if s.Kind == optim.Warmup && s.Warmup == 0 {
-		c.add(path+".warmup", "give a number of examples", "a warmup schedule needs warmup")
+		c.addProblem(path+".warmup", "give a number of examples", "a warmup schedule needs warmup")
 	}
 	decays := s.Kind != optim.Constant && s.Kind != optim.Warmup
 	if decays {
-		c.atLeast(path+".over", s.Over, 1)
+		c.requireAtLeast(path+".over", s.Over, 1)
 	} else if s.Over != 0 {
-		c.add(path+".over", "leave it out", "over has no meaning for schedule %s", s.Kind)
+		c.addProblem(path+".over", "leave it out", "over has no meaning for schedule %s", s.Kind)
 	}
 	switch {
 	case s.Kind == optim.Exponential && !(s.Factor > 0 && s.Factor <= 1):
-		c.add(path+".factor", "give the factor per period, e.g. 0.5", "factor must be above 0 and at most 1, not %v", s.Factor)
+		c.addProblem(path+".factor", "give the factor per period, e.g. 0.5", "factor must be above 0 and at most 1, not %v", s.Factor)
 	case s.Kind == optim.Cosine && !(s.Factor >= 0 && s.Factor <= 1):
-		c.add(path+".factor", "give the final fraction, e.g. 0.1", "factor must be 0 to 1, not %v", s.Factor)
+		c.addProblem(path+".factor", "give the final fraction, e.g. 0.1", "factor must be 0 to 1, not %v", s.Factor)
 	case s.Kind != optim.Exponential && s.Kind != optim.Cosine && s.Factor != 0:
-		c.add(path+".factor", "leave it out", "factor has no meaning for schedule %s", s.Kind)
+		c.addProblem(path+".factor", "leave it out", "factor has no meaning for schedule %s", s.Kind)
 	}
 }

@@ -148,22 +148,22 @@ func (s *nestingTracker) enter(column, key int) *nestingLevel {
 	return top
 }
 
-// expansionBudget is the remaining budget for expanding a file's aliases.
-type expansionBudget struct {
+// aliasBudget is the remaining budget for expanding a file's aliases.
+type aliasBudget struct {
 	nodes   int
 	text    int // remaining bytes of text
 	columns int // remaining bytes of text under the key "columns"; its limit is lower because that text is compiled
 }
 
-func newExpansionBudget(size int) expansionBudget {
+func newAliasBudget(size int) aliasBudget {
 	grown := maxGrowth * (size + 1)
-	return expansionBudget{nodes: min(maxNodes, grown), text: min(maxText, 8*grown), columns: min(MaxBytes, grown)}
+	return aliasBudget{nodes: min(maxNodes, grown), text: min(maxText, 8*grown), columns: min(MaxBytes, grown)}
 }
 
-func (a *expansionBudget) isExhausted() bool { return a.nodes < 0 || a.text < 0 || a.columns < 0 }
+func (a *aliasBudget) isExhausted() bool { return a.nodes < 0 || a.text < 0 || a.columns < 0 }
 
-// checkFeatureCost returns a problem if checking the features of s would be far too expensive for a file of size bytes.
-func checkFeatureCost(s *tidemill.Spec, size int) *problem {
+// limitFeatureValidationCost returns a problem if checking the features of s would be far too expensive for a file of size bytes.
+func limitFeatureValidationCost(s *tidemill.Spec, size int) *problem {
 	lengths := map[string]int{}
 	for i := range s.Columns {
 		m := &s.Columns[i]

@@ -40,26 +40,26 @@ func (d *Document) Change(f func(s *tidemill.Spec)) {
 	}
 }
 
-// By reinterprets the file under the given edition of the learning rules (Spec.Rules), with that edition's defaults. It
+// ApplyEdition reinterprets the file under the given edition of the learning rules (Spec.Rules), with that edition's defaults. It
 // does nothing if the file names its own edition, and reports whether the edition has changed. Call it before Fill,
 // because it keeps only what the file, Change and Label have set.
-func (d *Document) By(rules int) bool {
-	if d.written == nil || d.Says("rules") || edition.Same(d.Spec.Rules, rules) {
+func (d *Document) ApplyEdition(rules int) bool {
+	if d.written == nil || d.SetsKey("rules") || edition.Same(d.Spec.Rules, rules) {
 		return false
 	}
 	d.written.Rules = rules
 	if d.pending != nil {
 		d.pending.Rules = rules
 	}
-	s := clone(d.written)
+	s := cloneSpec(d.written)
 	fillDefaults(s)
 	d.Spec = s
 	return true
 }
 
-// Within calls By if the spec's edition is newer than the given one. It reports whether it lowered the edition.
-func (d *Document) Within(rules int) bool {
-	return !edition.CanRun(rules, d.Spec.Rules) && d.By(rules)
+// LowerEditionTo calls By if the spec's edition is newer than the given one. It reports whether it lowered the edition.
+func (d *Document) LowerEditionTo(rules int) bool {
+	return !edition.ProgramCanRun(rules, d.Spec.Rules) && d.ApplyEdition(rules)
 }
 
 // Label replaces the label spec as if the file had contained l, and updates the defaults that depend on it. It keeps
@@ -73,10 +73,10 @@ func (d *Document) Label(l tidemill.LabelSpec) {
 		d.Spec.Label = l
 		return
 	}
-	before := clone(d.written)
+	before := cloneSpec(d.written)
 	fillDefaults(before)
 	d.written.Label = l
-	after := clone(d.written)
+	after := cloneSpec(d.written)
 	fillDefaults(after)
 	was, is, out := reflect.ValueOf(before).Elem(), reflect.ValueOf(after).Elem(), reflect.ValueOf(d.Spec).Elem()
 	for i := range is.NumField() {
@@ -89,7 +89,7 @@ func (d *Document) Label(l tidemill.LabelSpec) {
 // Fill completes a spec that names no features, or that has no label. It calls choose on the spec as written, then fills in the defaults and
 // checks the result. It returns the error of choose, or an error like that of Parse.
 func (d *Document) Fill(choose func(s *tidemill.Spec) error) error {
-	s := clone(cmp.Or(d.pending, d.written))
+	s := cloneSpec(cmp.Or(d.pending, d.written))
 	if err := choose(s); err != nil {
 		return err
 	}
@@ -103,8 +103,8 @@ func needsInferredFeatures(s *tidemill.Spec) bool {
 	return s.Features == nil && s.Architecture.Kind != tidemill.Graph
 }
 
-// resolvedByFill reports whether p concerns a setting that Fill will choose. s must be a spec without features.
-func resolvedByFill(s *tidemill.Spec, p problem) bool {
+// isResolvedByInference reports whether p concerns a setting that Fill will choose. s must be a spec without features.
+func isResolvedByInference(s *tidemill.Spec, p problem) bool {
 	if k := s.Architecture.Kind; p.Path == "architecture.kind" && k != "" && !slices.Contains(kinds, k) {
 		return false
 	}
@@ -122,26 +122,26 @@ func Parse(data []byte, file string) (*Document, error) {
 		return nil, err
 	}
 	doc := &Document{Spec: &tidemill.Spec{}, File: file, places: map[string]tidemill.Place{"": {File: file, Line: 1, Column: 1}}}
-	d := decoder{doc: doc, left: newExpansionBudget(len(data)), raw: map[string]bool{}}
+	d := decoder{doc: doc, left: newAliasBudget(len(data)), raw: map[string]bool{}}
 	d.spec(root)
-	if d.stopped() {
+	if d.hasStoppedEarly() {
 		return nil, joinSortedErrors(d.errs)
 	}
-	problems := append(reportExplicitZeros(doc), rewriteScoreColumns(doc)...)
-	if p := checkFeatureCost(doc.Spec, len(data)); p != nil {
+	problems := append(reportExplicitZeros(doc), scoreKeysToExpressions(doc)...)
+	if p := limitFeatureValidationCost(doc.Spec, len(data)); p != nil {
 		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
 	}
-	if !doc.Says("rules") {
+	if !doc.SetsKey("rules") {
 		doc.Spec.Rules = tidemill.RulesNow
 	}
-	doc.written = clone(doc.Spec)
+	doc.written = cloneSpec(doc.Spec)
 	if needsInferredFeatures(doc.Spec) {
-		doc.pending = clone(doc.Spec)
+		doc.pending = cloneSpec(doc.Spec)
 	}
 	fillDefaults(doc.Spec)
 	problems = append(problems, findProblems(doc.Spec, nil)...)
 	for _, p := range problems {
-		if !d.stopped() && !d.failedAt(p.Path) && !(doc.Open() && resolvedByFill(doc.Spec, p)) {
+		if !d.hasStoppedEarly() && !d.hasProblemAlongPath(p.Path) && !(doc.Open() && isResolvedByInference(doc.Spec, p)) {
 			d.errs = append(d.errs, doc.toInputError(p))
 		}
 	}
@@ -156,7 +156,7 @@ func Parse(data []byte, file string) (*Document, error) {
 // that of Parse.
 func (d *Document) Check(schema *arrow.Schema) error {
 	var errs []*tidemill.InputError
-	feature.SetTypeDefaults(d.Spec, windowed.ExtendSchema(d.Spec, schema))
+	feature.SetDefaultsByColumnType(d.Spec, windowed.ExtendSchema(d.Spec, schema))
 	for _, p := range findProblems(d.Spec, schema) {
 		errs = append(errs, d.toInputError(p))
 	}
@@ -167,15 +167,15 @@ func (d *Document) Check(schema *arrow.Schema) error {
 // is like that of Parse.
 func (d *Document) CheckColumns(schema *arrow.Schema) error {
 	var errs []*tidemill.InputError
-	for _, p := range feature.Problems(d.Spec, windowed.ExtendSchema(d.Spec, schema)) {
+	for _, p := range feature.FindSpecProblems(d.Spec, windowed.ExtendSchema(d.Spec, schema)) {
 		errs = append(errs, d.toInputError(p))
 	}
 	return joinSortedErrors(errs)
 }
 
-// Place returns the file position of the part of the spec at path, such as "features[2].clip". If the file omits that
+// PositionOf returns the file position of the part of the spec at path, such as "features[2].clip". If the file omits that
 // part, Place returns the position of the nearest enclosing part.
-func (d *Document) Place(path string) tidemill.Place {
+func (d *Document) PositionOf(path string) tidemill.Place {
 	for {
 		if at, ok := d.places[path]; ok {
 			return at
@@ -184,8 +184,8 @@ func (d *Document) Place(path string) tidemill.Place {
 	}
 }
 
-// Says reports whether the file explicitly sets the key at path. Defaults do not count.
-func (d *Document) Says(path string) bool {
+// SetsKey reports whether the file explicitly sets the key at path. Defaults do not count.
+func (d *Document) SetsKey(path string) bool {
 	_, ok := d.places[path]
 	return ok
 }
@@ -196,15 +196,15 @@ func parentPath(path string) string {
 }
 
 func (d *Document) toInputError(p problem) *tidemill.InputError {
-	at := d.Place(p.Path)
+	at := d.PositionOf(p.Path)
 	if raw := d.texts[p.Path]; raw != "" && p.Line == 1 && at.Column > 0 {
-		at.Column += sourceOffset(raw, p.Column-1)
+		at.Column += indexInRawYAML(raw, p.Column-1)
 	}
 	return &tidemill.InputError{Place: at, What: p.What, Remedy: p.Remedy}
 }
 
-// sourceOffset converts character index n in a string to the index in raw, its YAML source with quotes and escapes.
-func sourceOffset(raw string, n int) int {
+// indexInRawYAML converts character index n in a string to the index in raw, its YAML source with quotes and escapes.
+func indexInRawYAML(raw string, n int) int {
 	letters := []rune(raw)
 	quote := letters[0]
 	if quote != '"' && quote != '\'' {
@@ -236,7 +236,7 @@ func (d *Document) Columns(schema *arrow.Schema) (*expr.Columns, error) {
 // defaults of the spec's rules edition; s is not changed. The error joins one *tidemill.InputError per problem, each
 // naming the part of the spec.
 func Check(s *tidemill.Spec, schema *arrow.Schema) error {
-	s = clone(s)
+	s = cloneSpec(s)
 	fillDefaults(s)
 	var errs []*tidemill.InputError
 	for _, p := range findProblems(s, schema) {

@@ -97,10 +97,10 @@ func TestParse(t *testing.T) {
 	if err := spec.Check(doc.Spec, schema()); err != nil {
 		t.Errorf("without positions: %v", err)
 	}
-	if at := doc.Place("features[1].bucketize.uniform[2]").String(); at != "job.yaml:8:64" {
+	if at := doc.PositionOf("features[1].bucketize.uniform[2]").String(); at != "job.yaml:8:64" {
 		t.Errorf("place is %s", at)
 	}
-	if at := doc.Place("features[3].hash.buckets").String(); at != "job.yaml:10:6" {
+	if at := doc.PositionOf("features[3].hash.buckets").String(); at != "job.yaml:10:6" {
 		t.Errorf("place of an absent part is %s", at)
 	}
 }
@@ -116,7 +116,7 @@ func TestDefaultsAreStable(t *testing.T) {
 	if err := json.Unmarshal(b, &again); err != nil {
 		t.Fatal(err)
 	}
-	spec.Defaults(&again)
+	spec.ApplyDefaults(&again)
 	if again.Hash() != s.Hash() {
 		t.Errorf("hash %s became %s", s.Hash(), again.Hash())
 	}

@@ -7,25 +7,25 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-func (c *checker) stream() {
+func (c *checker) checkStreamSection() {
 	s := &c.s.Stream
 	if s.Topic == "" {
-		c.add("stream.topic", "add stream: {topic: NAME}", "the spec names no topic")
+		c.addProblem("stream.topic", "add stream: {topic: NAME}", "the spec names no topic")
 	}
 	for i, o := range s.Offsets {
 		if o < 0 {
-			c.add(fmt.Sprintf("stream.offsets[%d]", i), "", "an offset is negative: %d", o)
+			c.addProblem(fmt.Sprintf("stream.offsets[%d]", i), "", "an offset is negative: %d", o)
 		}
 	}
 	if s.Kafka != nil {
-		c.kafka("stream.kafka", s.Kafka)
+		c.checkKafka("stream.kafka", s.Kafka)
 	}
 	if s.Follow != "" && !c.s.Remembers() {
-		c.add("stream.follow", "leave it out", "follow has no meaning without windowed aggregates")
+		c.addProblem("stream.follow", "leave it out", "follow has no meaning without windowed aggregates")
 	}
 	if s.Offsets != nil {
 		if len(s.Offsets) == 0 {
-			c.add("stream.offsets", "give one offset per partition, or leave it out", "offsets is empty")
+			c.addProblem("stream.offsets", "give one offset per partition, or leave it out", "offsets is empty")
 		}
 	}
 	switch s.From {
@@ -37,7 +37,7 @@ func (c *checker) stream() {
 			if near := tidemill.Nearest(s.From, []string{"earliest", "latest"}); near != "" {
 				remedy = "did you mean " + near + "?"
 			}
-			c.add("stream.from", remedy, "unknown start %q", s.From)
+			c.addProblem("stream.from", remedy, "unknown start %q", s.From)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func trainDefaults(s *tidemill.Spec) {
 	// The architectures auto and graph are excluded, because their own learning rates assume their usual batch sizes.
 	if k := s.Architecture.Kind; edition.SmallFirstBatch.In(s.Rules) && k != tidemill.Auto && k != tidemill.Graph {
 		setIfZero(&t.FirstBatch, 1)
-		setTextIfEmpty(&t.Reduction, defaultReduction(s))
+		setTextIfEmpty(&t.Reduction, defaultGradientReduction(s))
 	}
 	setIfZero(&t.Linger, 200*time.Millisecond)
 	if t.Snapshot.Rows == 0 && t.Snapshot.Time == 0 {
@@ -39,9 +39,9 @@ func rejectTrainZeros(t *tidemill.TrainSpec, refuse rejectZeroFunc) {
 	refuse("train.linger", t.Linger == 0, "200ms", "give a short time such as 1ms")
 }
 
-// defaultReduction returns the default of train.reduction. It is sum if all optimizers normalize their gradients, because a
+// defaultGradientReduction returns the default of train.reduction. It is sum if all optimizers normalize their gradients, because a
 // row then has the same effect in a large batch as on its own. Other optimizers and clip_norm assume the mean.
-func defaultReduction(s *tidemill.Spec) string {
+func defaultGradientReduction(s *tidemill.Spec) string {
 	o := &s.Optimizer
 	all := o.ClipNorm == 0 && optim.Scales(o.Sparse.Kind) && optim.Scales(o.Dense.Kind)
 	for _, t := range o.Tables {
@@ -53,7 +53,7 @@ func defaultReduction(s *tidemill.Spec) string {
 	return tidemill.ReduceMean
 }
 
-func (c *checker) train() {
+func (c *checker) checkTrainSection() {
 	t := &c.s.Train
 	c.requireInRange("train.batch", t.Batch, 1, 1<<20)
 	// The default round depends on the topic's partitions, so submit checks first_batch against it.
@@ -63,24 +63,24 @@ func (c *checker) train() {
 		if t.Round > t.Batch {
 			key = "train.round"
 		}
-		c.add("train.first_batch", "", "train.first_batch must be 1 to %s, which is %d, not %d", key, max(t.Batch, t.Round), t.FirstBatch)
+		c.addProblem("train.first_batch", "", "train.first_batch must be 1 to %s, which is %d, not %d", key, max(t.Batch, t.Round), t.FirstBatch)
 	}
 	c.checkOrderAndLanes()
 	if t.Linger < 0 {
-		c.add("train.linger", "", "train.linger is negative: %v", t.Linger)
+		c.addProblem("train.linger", "", "train.linger is negative: %v", t.Linger)
 	}
 	if all := []string{tidemill.ReduceMean, tidemill.ReduceSum}; t.Reduction != "" && !slices.Contains(all, t.Reduction) {
-		c.add("train.reduction", suggestValidName(t.Reduction, all), "unknown reduction %q", t.Reduction)
+		c.addProblem("train.reduction", suggestValidName(t.Reduction, all), "unknown reduction %q", t.Reduction)
 	}
-	c.atLeast("train.staleness", int64(t.Staleness), -1)
+	c.requireAtLeast("train.staleness", int64(t.Staleness), -1)
 	c.checkHotRows()
 	if t.Snapshot.Rows < 0 || t.Snapshot.Time < 0 || t.Snapshot.Rows > 0 && t.Snapshot.Time > 0 {
-		c.add("train.snapshot", "give either a number of rows or a duration, above 0", "train.snapshot has an invalid interval")
+		c.addProblem("train.snapshot", "give either a number of rows or a duration, above 0", "train.snapshot has an invalid interval")
 	}
 	c.requireInRange("train.snapshot.keep", t.Snapshot.Keep, 0, 100_000) // 0 selects the default
-	c.atLeast("train.max_rows", t.MaxRows, 0)
-	c.atLeast("train.parallelism", int64(t.Parallelism), 0)
-	c.atLeast("train.ps", int64(t.PS), 0)
+	c.requireAtLeast("train.max_rows", t.MaxRows, 0)
+	c.requireAtLeast("train.parallelism", int64(t.Parallelism), 0)
+	c.requireAtLeast("train.ps", int64(t.PS), 0)
 }
 
 // maxLanes is the upper limit of train.lanes, the number of batches that workers can train in parallel.
@@ -93,7 +93,7 @@ func (c *checker) checkOrderAndLanes() {
 	c.requireInRange("train.lanes", t.Lanes, 0, maxLanes)
 	c.requireInRange("train.round", t.Round, 0, 1<<20)
 	if all := []string{tidemill.OrderTime, tidemill.OrderOff}; t.Order != "" && !slices.Contains(all, t.Order) {
-		c.add("train.order", suggestValidName(t.Order, all), "unknown order %q", t.Order)
+		c.addProblem("train.order", suggestValidName(t.Order, all), "unknown order %q", t.Order)
 	}
 	for _, k := range []struct {
 		path string
@@ -104,15 +104,15 @@ func (c *checker) checkOrderAndLanes() {
 		case !edition.TimeOrder.In(c.s.Rules):
 			c.requireEdition(k.path, edition.TimeOrder)
 		case t.Order == tidemill.OrderOff && k.path != "train.order":
-			c.add(k.path, "leave it out", "%s has no meaning with train.order: off, where a round has a batch of each partition", k.path)
+			c.addProblem(k.path, "leave it out", "%s has no meaning with train.order: off, where a round has a batch of each partition", k.path)
 		}
 	}
 	switch {
 	case t.Lanes <= 1 || !windowed.NeedsOneLane(c.s):
 	case edition.SharedPages.In(c.s.Rules):
-		c.add("train.lanes", "leave it out, or leave train.staleness out", "a job with windowed columns or dedup has one lane unless train.staleness is 0")
+		c.addProblem("train.lanes", "leave it out, or leave train.staleness out", "a job with windowed columns or dedup has one lane unless train.staleness is 0")
 	default:
-		c.add("train.lanes", edition.SharedPages.Remedy(), "a job with windowed columns or dedup has one lane before edition %d", edition.SharedPages.Since())
+		c.addProblem("train.lanes", edition.SharedPages.RulesKeyAdvice(), "a job with windowed columns or dedup has one lane before edition %d", edition.SharedPages.Since())
 	}
 }
 
@@ -123,13 +123,13 @@ func (c *checker) checkHotRows() {
 	c.requireInRange("train.hot_batches", t.HotBatches, 0, 1_000_000)
 	switch {
 	case t.HotRows == 0 && t.HotBatches != 0:
-		c.add("train.hot_batches", "set train.hot_rows, or leave it out", "train.hot_batches has no meaning without train.hot_rows")
+		c.addProblem("train.hot_batches", "set train.hot_rows, or leave it out", "train.hot_batches has no meaning without train.hot_rows")
 	case t.HotRows == 0:
 	case t.Staleness == 0:
-		c.add("train.hot_rows", "set train.staleness, or leave it out", "train.hot_rows keeps rows from batch to batch, which train.staleness 0 does not allow")
+		c.addProblem("train.hot_rows", "set train.staleness, or leave it out", "train.hot_rows keeps rows from batch to batch, which train.staleness 0 does not allow")
 	case t.Staleness < 0 && t.HotBatches == 0:
-		c.add("train.hot_rows", "set train.hot_batches to the number of batches for which a cached row may be used, e.g. 4", "train.hot_rows has no bound at train.staleness -1")
+		c.addProblem("train.hot_rows", "set train.hot_batches to the number of batches for which a cached row may be used, e.g. 4", "train.hot_rows has no bound at train.staleness -1")
 	case t.Staleness > 0 && t.HotBatches > t.Staleness:
-		c.add("train.hot_batches", "", "train.hot_batches must be at most train.staleness %d, not %d", t.Staleness, t.HotBatches)
+		c.addProblem("train.hot_batches", "", "train.hot_batches must be at most train.staleness %d, not %d", t.Staleness, t.HotBatches)
 	}
 }

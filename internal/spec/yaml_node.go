@@ -90,31 +90,31 @@ func tokenPosition(t *token.Token, file string) tidemill.Place {
 	return tidemill.Place{File: file, Line: max(t.Position.Line, 1), Column: max(t.Position.Column, 1)}
 }
 
-// scalar is a scalar node: its text, and whether it was written without quotes.
-type scalar struct {
+// yamlScalar is a scalar node: its text, and whether it was written without quotes.
+type yamlScalar struct {
 	text  string
 	plain bool
 }
 
 // scalarOf returns n as a scalar; ok is false for mappings, sequences and nulls.
-func scalarOf(n ast.Node) (s scalar, ok bool) {
+func scalarOf(n ast.Node) (s yamlScalar, ok bool) {
 	switch n := n.(type) {
 	case *ast.StringNode:
-		return scalar{n.Value, n.Token.Type == token.StringType}, true
+		return yamlScalar{n.Value, n.Token.Type == token.StringType}, true
 	case *ast.LiteralNode:
-		return scalar{strings.TrimSuffix(n.Value.Value, "\n"), false}, true
+		return yamlScalar{strings.TrimSuffix(n.Value.Value, "\n"), false}, true
 	case *ast.IntegerNode:
-		return scalar{fmt.Sprint(n.Value), true}, true // always in decimal, even if the file uses another base
+		return yamlScalar{fmt.Sprint(n.Value), true}, true // always in decimal, even if the file uses another base
 	case *ast.FloatNode:
-		return scalar{strings.ReplaceAll(n.Token.Value, "_", ""), true}, true
+		return yamlScalar{strings.ReplaceAll(n.Token.Value, "_", ""), true}, true
 	case *ast.BoolNode:
-		return scalar{fmt.Sprint(n.Value), true}, true
+		return yamlScalar{fmt.Sprint(n.Value), true}, true
 	case *ast.InfinityNode:
-		return scalar{fmt.Sprint(n.Value), true}, true
+		return yamlScalar{fmt.Sprint(n.Value), true}, true
 	case *ast.NanNode:
-		return scalar{"NaN", true}, true
+		return yamlScalar{"NaN", true}, true
 	}
-	return scalar{}, false
+	return yamlScalar{}, false
 }
 
 // describeNodeKind describes a node for an error message.

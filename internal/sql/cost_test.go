@@ -154,12 +154,12 @@ func submit(yaml []byte, rows arrow.RecordBatch, pipe bool) error {
 			return err
 		}
 	}
-	if _, err := windowed.Compile(doc.Spec, rows.Schema(), doc.Place); err != nil {
+	if _, err := windowed.Compile(doc.Spec, rows.Schema(), doc.PositionOf); err != nil {
 		return err
 	}
 	columns, err := doc.Columns(rows.Schema())
 	if err == nil {
-		_, err = columns.NewMaker().View(rows)
+		_, err = columns.NewColumnEvaluator().ViewWithComputedColumns(rows)
 	}
 	return err
 }
@@ -172,13 +172,13 @@ func readAny(text string, rows arrow.RecordBatch) error {
 		if err != nil {
 			return err
 		}
-		return p.RemapError(submit(p.YAML, rows, true))
+		return p.RemapErrorPositions(submit(p.YAML, rows, true))
 	case sql.LooksLikeStatement(data):
 		t, err := sql.Translate(data, "job")
 		if err != nil {
 			return err
 		}
-		return t.RemapError(submit(t.YAML, rows, false))
+		return t.RemapErrorPositions(submit(t.YAML, rows, false))
 	case isJobFile(text):
 		return submit(data, rows, false)
 	}

@@ -34,7 +34,7 @@ type qualifiedColumn struct {
 const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY), 0) AS label"
 
 // laterFunctions maps the aggregate functions that a label subquery may use to their join functions.
-var laterFunctions = map[string]join.Function{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
+var laterFunctions = map[string]join.LabelAggregate{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
 
 // atDelayedLabelSubquery reports whether the next tokens begin a subquery that takes a delayed label from another topic.
 func (r *parser) atDelayedLabelSubquery() bool {
@@ -84,8 +84,8 @@ func (r *parser) parseDelayedLabel() *DelayedLabel {
 	return l
 }
 
-// labelSelectList parses the SELECT list of a subquery that returns the value of a delayed label.
-func (r *parser) labelSelectList() (q join.Query) {
+// parseLabelSelectList parses the SELECT list of a subquery that returns the value of a delayed label.
+func (r *parser) parseLabelSelectList() (q join.Query) {
 	tables := r.Tables
 	defer func() { r.Tables = tables }()
 	own := r.lookAheadTableNames()
@@ -138,20 +138,20 @@ func (r *parser) findOtherTopicColumn(own []string) (t expr.Token, found bool) {
 	}
 }
 
-// labelCondition parses a condition on the columns of the label topic.
-func (r *parser) labelCondition(own string) string {
+// parseLabelTopicCondition parses a condition on the columns of the label topic.
+func (r *parser) parseLabelTopicCondition(own string) string {
 	tables := r.Tables
 	defer func() { r.Tables = tables }()
 	r.Tables = []string{own}
-	n := r.Conjunct()
+	n := r.ParseUntilAndOr()
 	if n.Op == expr.OpOr {
 		return "(" + n.String() + ")"
 	}
 	return n.String()
 }
 
-// labelOrderBy parses the clause ORDER BY c.ts [ASC | DESC] LIMIT 1, which selects one label if a row has several.
-func (r *parser) labelOrderBy(l *DelayedLabel, own string) {
+// parseLabelOrderBy parses the clause ORDER BY c.ts [ASC | DESC] LIMIT 1, which selects one label if a row has several.
+func (r *parser) parseLabelOrderBy(l *DelayedLabel, own string) {
 	form := "write ORDER BY " + own + "." + expr.QuoteIdentifier(l.Time) + " LIMIT 1, with DESC for the latest label"
 	if by := r.parseQualifiedColumn(own); !by.label || !strings.EqualFold(by.column, l.Time) {
 		r.Fail(by.at, form, "labels can be ordered only by their time")
@@ -172,18 +172,18 @@ func (r *parser) subquery() *DelayedLabel {
 	r.Expect("SELECT", "write "+laterForm)
 	var q join.Query
 	if valued {
-		q = r.labelSelectList()
+		q = r.parseLabelSelectList()
 	} else if !r.Accept("*") {
 		if t := r.Next(); t.Kind != expr.Number {
 			r.Fail(t.At, "write SELECT 1; for a value of the label, leave out the word EXISTS", "EXISTS does not return a value")
 		}
 	}
 	r.Expect("FROM", "write "+laterForm)
-	n := r.name("the topic", "write "+laterForm)
+	n := r.parseName("the topic", "write "+laterForm)
 	l := &DelayedLabel{Topic: n.text, Query: q, at: n.at}
 	own := n.text // an alias, if present, replaces the topic's name
 	if r.Accept("AS") || r.Peek().Kind == expr.Word && !r.Is("WHERE") && !canFollowTopicName(r.Peek()) {
-		own = r.name("the topic", "write "+laterForm).text
+		own = r.parseName("the topic", "write "+laterForm).text
 	}
 	if t := r.Peek(); t.Kind == expr.Word && joins[strings.ToUpper(t.Text)] || r.Is(",") {
 		r.Fail(t.At, "name one topic", "only one topic can be read here")
@@ -192,9 +192,9 @@ func (r *parser) subquery() *DelayedLabel {
 	var conditions []string
 	for more := true; more; more = r.Accept("AND") {
 		if _, found := r.findOtherTopicColumn([]string{own}); found {
-			r.labelJoinCondition(l, own)
+			r.parseLabelJoinCondition(l, own)
 		} else {
-			conditions = append(conditions, r.labelCondition(own))
+			conditions = append(conditions, r.parseLabelTopicCondition(own))
 		}
 	}
 	l.Query.Where = strings.Join(conditions, " AND ")
@@ -202,7 +202,7 @@ func (r *parser) subquery() *DelayedLabel {
 		r.Fail(r.Peek().At, "write AND, or put the OR of conditions on the label in brackets", "OR cannot be used here, because a label is matched by key and time")
 	}
 	if q.Function == join.First && l.Time != "" && r.Accept("ORDER", "BY") {
-		r.labelOrderBy(l, own)
+		r.parseLabelOrderBy(l, own)
 	}
 	r.Expect(")", "write "+laterForm)
 	switch {
@@ -215,8 +215,8 @@ func (r *parser) subquery() *DelayedLabel {
 	return l
 }
 
-// labelJoinCondition parses a condition that joins the label topic to the row's topic by comparing their keys or their times.
-func (r *parser) labelJoinCondition(l *DelayedLabel, own string) {
+// parseLabelJoinCondition parses a condition that joins the label topic to the row's topic by comparing their keys or their times.
+func (r *parser) parseLabelJoinCondition(l *DelayedLabel, own string) {
 	const remedy = "compare only the key and the time with the row, and write other conditions on the label alone: " + laterForm
 	if r.Is("(") || r.Is("NOT") || isKeywordOrSymbol(r.PeekAt(1), "(") {
 		r.Fail(r.Peek().At, remedy, "this condition reads the row")
@@ -239,15 +239,15 @@ func (r *parser) labelJoinCondition(l *DelayedLabel, own string) {
 		}
 		l.Key, l.RowKey = first.column, second.column
 	case r.Accept("BETWEEN"):
-		r.labelTimeBetween(l, first, own)
+		r.parseLabelTimeBetween(l, first, own)
 	default:
 		r.Fail(r.Peek().At, remedy, "%s is not expected here", r.Peek())
 	}
 }
 
-// labelTimeBetween parses a BETWEEN condition on the label's time, whose first column has been read already. An example is c.ts
+// parseLabelTimeBetween parses a BETWEEN condition on the label's time, whose first column has been read already. An example is c.ts
 // BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY.
-func (r *parser) labelTimeBetween(l *DelayedLabel, first qualifiedColumn, own string) {
+func (r *parser) parseLabelTimeBetween(l *DelayedLabel, first qualifiedColumn, own string) {
 	const form = "write c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY"
 	from := r.parseQualifiedColumn(own)
 	r.Expect("AND", form)

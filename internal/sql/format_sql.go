@@ -16,29 +16,29 @@ import (
 // Write formats s as a statement that translates to the same job. It omits settings that have their default. The
 // features may be reordered as the statement requires.
 func Write(s *tidemill.Spec) (string, error) {
-	w := writer{s: s, made: map[string]bool{}, columns: map[string]*tidemill.MemorySpec{}, numbers: map[string]int{}}
+	w := statementBuilder{s: s, made: map[string]bool{}, columns: map[string]*tidemill.MemorySpec{}, numbers: map[string]int{}}
 	for i := range slices.Backward(s.Columns) {
 		w.columns[s.Columns[i].Name] = &s.Columns[i]
 	}
 	features := w.buildSelectList()
-	for _, p := range spec.JobKeyValues(s) {
+	for _, p := range spec.JobSettings(s) {
 		switch path := strings.Join(p.Path, "."); {
 		case path == "stream.offsets" && s.Stream.From != "": // another submit resolves the offsets again
 		case path == "gate.clip": // this key has no effect
 		case path == "label.column" && w.label, path == "time.column" && w.order != "":
 		default:
-			w.options = append(w.options, withOption{p.Path, formatValue(p)})
+			w.options = append(w.options, formattedWithOption{p.Path, formatValue(p)})
 		}
 	}
 	w.options = append(w.options, features...)
-	want := semanticHash(s)
+	want := jobSemanticHash(s)
 	same := func() bool {
-		t, err := Translate([]byte(w.text()), "job.sql")
+		t, err := Translate([]byte(w.sqlText()), "job.sql")
 		if err != nil {
 			return false
 		}
 		doc, err := spec.Parse(t.YAML, "job.sql")
-		return err == nil && semanticHash(doc.Spec) == want
+		return err == nil && jobSemanticHash(doc.Spec) == want
 	}
 	if !same() {
 		return "", tidemill.Invalid("the job cannot be expressed in SQL", "print it by `tidemill job "+s.Model+" --yaml`")
@@ -50,16 +50,16 @@ func Write(s *tidemill.Spec) (string, error) {
 			w.options = all
 		}
 	}
-	return w.text(), nil
+	return w.sqlText(), nil
 }
 
 // maxTried is the number of options that Write tries to omit. Each try parses the whole statement again, so further
 // options are written even if they state a default.
 const maxTried = 100
 
-// semanticHash returns a hash of a job's meaning. It ignores the spelling of expressions and the order of columns and
+// jobSemanticHash returns a hash of a job's meaning. It ignores the spelling of expressions and the order of columns and
 // features.
-func semanticHash(s *tidemill.Spec) string {
+func jobSemanticHash(s *tidemill.Spec) string {
 	c := *s
 	c.Choice, c.Ignore, c.Stream.Events, c.Stream.Pipes, c.CPUReason = nil, nil, "", nil, ""
 	if c.Stream.From != "" {
@@ -105,14 +105,14 @@ func canonicalExpression(text, topic string) string {
 	return text
 }
 
-// withOption is an option of WITH.
-type withOption struct {
+// formattedWithOption is an option of WITH.
+type formattedWithOption struct {
 	path  []string
 	value string
 }
 
 // formatValue formats the value of a job key as SQL.
-func formatValue(p spec.KeyValue) string {
+func formatValue(p spec.Setting) string {
 	switch {
 	case p.Value == "true" && !p.Text || p.Value == "false" && !p.Text:
 		return strings.ToUpper(p.Value)
@@ -122,8 +122,8 @@ func formatValue(p spec.KeyValue) string {
 	return p.Value
 }
 
-// writer collects the parts of a statement.
-type writer struct {
+// statementBuilder collects the parts of a statement.
+type statementBuilder struct {
 	s       *tidemill.Spec
 	made    map[string]bool                 // names of the computed columns that are already in the SELECT list
 	list    []string                        // items of the SELECT list
@@ -132,13 +132,13 @@ type writer struct {
 	numbers map[string]int // index in windows of each window definition
 	order   string         // name of the time column; "" if there are no windows
 	label   bool           // whether the SELECT list has an item named label
-	options []withOption
+	options []formattedWithOption
 }
 
 // buildSelectList builds the SELECT list from the features, the other columns of the job, and the label. It returns the features'
 // options.
-func (w *writer) buildSelectList() (options []withOption) {
-	var renamed []withOption // renames come last, after the options that use the old name
+func (w *statementBuilder) buildSelectList() (options []formattedWithOption) {
+	var renamed []formattedWithOption // renames come last, after the options that use the old name
 	for i := range w.s.Features {
 		f := &w.s.Features[i]
 		own := f.Name
@@ -148,7 +148,7 @@ func (w *writer) buildSelectList() (options []withOption) {
 			w.addSelectItem(m)
 			own = m.Name
 			if f.Name != m.Name {
-				renamed = append(renamed, withOption{[]string{"features", m.Name, "name"}, expr.QuoteText(f.Name)})
+				renamed = append(renamed, formattedWithOption{[]string{"features", m.Name, "name"}, expr.QuoteText(f.Name)})
 			}
 		case f.Name == f.Column:
 			w.list = append(w.list, expr.QuoteIdentifier(f.Column))
@@ -159,8 +159,8 @@ func (w *writer) buildSelectList() (options []withOption) {
 		if hasDefaultStandardize(w.s, f) {
 			explicit.Standardize = nil
 		}
-		for _, p := range spec.FeatureKeyValues(&explicit) {
-			options = append(options, withOption{append([]string{"features", own}, p.Path...), formatValue(p)})
+		for _, p := range spec.FeatureSettings(&explicit) {
+			options = append(options, formattedWithOption{append([]string{"features", own}, p.Path...), formatValue(p)})
 		}
 	}
 	label := w.s.Label.Column
@@ -177,7 +177,7 @@ func (w *writer) buildSelectList() (options []withOption) {
 }
 
 // addSelectItem appends a computed column or windowed aggregate to the SELECT list.
-func (w *writer) addSelectItem(m *tidemill.MemorySpec) {
+func (w *statementBuilder) addSelectItem(m *tidemill.MemorySpec) {
 	w.made[m.Name] = true
 	name := " AS " + expr.QuoteIdentifier(m.Name)
 	if m.Expr != "" {
@@ -229,10 +229,10 @@ func (w *writer) addSelectItem(m *tidemill.MemorySpec) {
 	}
 	w.list = append(w.list, item+name)
 	if m.MaxBytes > 0 {
-		w.options = append(w.options, withOption{[]string{"columns", m.Name, "max_bytes"}, fmt.Sprint(m.MaxBytes)})
+		w.options = append(w.options, formattedWithOption{[]string{"columns", m.Name, "max_bytes"}, fmt.Sprint(m.MaxBytes)})
 	}
 	if m.Tile > 0 {
-		w.options = append(w.options, withOption{[]string{"columns", m.Name, "tile"}, expr.QuoteText(m.Tile.String())})
+		w.options = append(w.options, formattedWithOption{[]string{"columns", m.Name, "tile"}, expr.QuoteText(m.Tile.String())})
 	}
 }
 
@@ -252,8 +252,8 @@ func formatInterval(d time.Duration) string {
 	return fmt.Sprintf("INTERVAL '%d' SECOND", d/time.Second)
 }
 
-// text returns the complete SQL statement.
-func (w *writer) text() string {
+// sqlText returns the complete SQL statement.
+func (w *statementBuilder) sqlText() string {
 	var b strings.Builder
 	b.WriteString("CREATE MODEL " + expr.QuoteIdentifier(w.s.Model))
 	for i, o := range w.options {

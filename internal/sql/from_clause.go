@@ -24,7 +24,7 @@ func (r *parser) from(s *statement) {
 	if r.Is("(") {
 		r.Fail(r.Peek().At, "name the topic, and filter by WHERE", "FROM cannot contain a query")
 	}
-	s.topic = r.name("the topic", form)
+	s.topic = r.parseName("the topic", form)
 	if r.Is("(") {
 		remedy := "name a topic; files are put into one by tidemill produce"
 		switch up := strings.ToUpper(s.topic.text); up {
@@ -36,7 +36,7 @@ func (r *parser) from(s *statement) {
 		r.Fail(s.topic.at, remedy, "there is no function %s", s.topic.text)
 	}
 	if r.Accept("AS") || r.Peek().Kind == expr.Word && len(r.Tables) > 1 && r.Peek().Text == r.Tables[1] {
-		r.name("the topic", form)
+		r.parseName("the topic", form)
 	}
 	t = r.Peek()
 	switch up := strings.ToUpper(t.Text); {

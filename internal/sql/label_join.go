@@ -28,17 +28,17 @@ type Rows struct {
 	Label string // name of the label column
 	SQL   string // the pipe's statement
 
-	Within   time.Duration // how long after its row a label may come
-	Time     string        // name of the column with a row's event time
-	Function join.Function // join function, which determines the label's type
+	Within   time.Duration       // how long after its row a label may come
+	Time     string              // name of the column with a row's event time
+	Function join.LabelAggregate // join function, which determines the label's type
 
 	t     *Translation
-	parts []copiedRange
+	parts []copiedStatementRange
 }
 
-// copiedRange records that the bytes [from, to) of Rows.SQL were copied from the original statement, where they begin at
+// copiedStatementRange records that the bytes [from, to) of Rows.SQL were copied from the original statement, where they begin at
 // offset at.
-type copiedRange struct{ from, to, at int }
+type copiedStatementRange struct{ from, to, at int }
 
 // Rows describes the pipe that fills the job's training topic. It returns nil if the job has no delayed label.
 func (t *Translation) Rows() *Rows {
@@ -54,28 +54,28 @@ func HasDelayedLabels(data []byte, file string) bool {
 	return err == nil && t.rows != nil
 }
 
-// delayedLabelItem returns the item of the SELECT list that is a delayed label, or nil if there is none.
-func (r *parser) delayedLabelItem(s *statement) *selectItem {
+// findDelayedLabelItem returns the item of the SELECT list that is a delayed label, or nil if there is none.
+func (r *parser) findDelayedLabelItem(s *statement) *selectItem {
 	if i := slices.IndexFunc(s.items, func(it selectItem) bool { return it.late != nil }); i >= 0 {
 		return &s.items[i]
 	}
 	return nil
 }
 
-// isLabelJoinOption reports whether an option belongs to the pipe that joins rows with their labels. isJobAndJoinOption reports whether the
+// isLabelJoinOption reports whether an option belongs to the pipe that joins rows with their labels. appliesToJobAndLabelJoin reports whether the
 // job needs it too.
-func isLabelJoinOption(o *option) bool {
+func isLabelJoinOption(o *parsedWithOption) bool {
 	path := strings.Join(o.path, ".")
-	return path == AtSilence || path == "stream.from" || path == "stream.offsets" || strings.HasPrefix(path+".", "stream.kafka.") || isJobAndJoinOption(o)
+	return path == AtSilence || path == "stream.from" || path == "stream.offsets" || strings.HasPrefix(path+".", "stream.kafka.") || appliesToJobAndLabelJoin(o)
 }
 
-func isJobAndJoinOption(o *option) bool {
+func appliesToJobAndLabelJoin(o *parsedWithOption) bool {
 	return slices.Contains([]string{"time.max_out_of_order", "time.zone", "rules"}, strings.Join(o.path, "."))
 }
 
 // generateLabelJoin generates the pipe for a model with a delayed label. It returns nil for other models.
 func (r *parser) generateLabelJoin(s *statement) *Rows {
-	it := r.delayedLabelItem(s)
+	it := r.findDelayedLabelItem(s)
 	if it == nil {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (r *parser) generateLabelJoin(s *statement) *Rows {
 	var b strings.Builder
 	add := func(from, to int) {
 		text := strings.TrimSpace(r.text[from:to])
-		rows.parts = append(rows.parts, copiedRange{b.Len(), b.Len() + len(text), from})
+		rows.parts = append(rows.parts, copiedStatementRange{b.Len(), b.Len() + len(text), from})
 		b.WriteString(text)
 	}
 	b.WriteString("INSERT INTO " + expr.QuoteIdentifier(rows.Name))
@@ -106,46 +106,46 @@ func (r *parser) generateLabelJoin(s *statement) *Rows {
 	return rows
 }
 
-// Input returns the part of the pipe's settings that describes how it reads the events.
-func (w *Rows) Input() (*tidemill.Spec, error) {
+// EventInputSpec returns the part of the pipe's settings that describes how it reads the events.
+func (w *Rows) EventInputSpec() (*tidemill.Spec, error) {
 	pipe, err := TranslatePipe([]byte(w.SQL), w.t.file)
 	if err != nil {
-		return nil, w.Located(err)
+		return nil, w.RemapErrorPositions(err)
 	}
 	doc, err := spec.Parse(pipe.YAML, w.t.file)
 	if err != nil {
-		return nil, w.Located(pipe.RemapError(err))
+		return nil, w.RemapErrorPositions(pipe.RemapErrorPositions(err))
 	}
 	return doc.Spec, nil
 }
 
-// Text rewrites the positions in a message about the pipe to positions in the original statement.
-func (w *Rows) Text(text string) string {
+// RemapMessagePositions rewrites the positions in a message about the pipe to positions in the original statement.
+func (w *Rows) RemapMessagePositions(text string) string {
 	places := regexp.MustCompile(regexp.QuoteMeta(w.t.file) + `:(\d+):(\d+)`)
 	return places.ReplaceAllStringFunc(text, func(s string) string {
 		m := places.FindStringSubmatch(s)
 		line, _ := strconv.Atoi(m[1])
 		column, _ := strconv.Atoi(m[2])
-		at := byteOffset(w.SQL, line, column)
+		at := lineColumnToOffset(w.SQL, line, column)
 		for _, p := range w.parts {
 			if at >= p.from && at < p.to {
-				return positionAt(w.t.file, w.t.text, p.at+at-p.from).String()
+				return offsetToPosition(w.t.file, w.t.text, p.at+at-p.from).String()
 			}
 		}
-		return positionAt(w.t.file, w.t.text, 0).String()
+		return offsetToPosition(w.t.file, w.t.text, 0).String()
 	})
 }
 
-// Located returns err with its positions rewritten to refer to the original statement.
-func (w *Rows) Located(err error) error {
+// RemapErrorPositions returns err with its positions rewritten to refer to the original statement.
+func (w *Rows) RemapErrorPositions(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &remappedError{w.Text(err.Error()), err}
+	return &remappedError{w.RemapMessagePositions(err.Error()), err}
 }
 
-// byteOffset converts a line and column in text to a byte offset. It is the inverse of expr.Position.
-func byteOffset(text string, line, column int) int {
+// lineColumnToOffset converts a line and column in text to a byte offset. It is the inverse of expr.LineAndColumn.
+func lineColumnToOffset(text string, line, column int) int {
 	at := 0
 	for ; line > 1; line-- {
 		next := strings.IndexByte(text[at:], '\n')

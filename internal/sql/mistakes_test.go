@@ -31,10 +31,10 @@ func readFor(text string, topic *arrow.Schema) (*spec.Document, error) {
 	}
 	doc, err := spec.Parse(t.YAML, "job.sql")
 	if err != nil {
-		return nil, t.RemapError(err)
+		return nil, t.RemapErrorPositions(err)
 	}
-	doc.Moments(topic)
-	return doc, t.RemapError(doc.Check(topic))
+	doc.AddWeekdayToRawTimes(topic)
+	return doc, t.RemapErrorPositions(doc.Check(topic))
 }
 
 // window is a valid window definition, for tests of the surrounding syntax.

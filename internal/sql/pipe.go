@@ -83,28 +83,28 @@ func TranslatePipe(data []byte, file string) (p *Pipe, err error) {
 	text := strings.ReplaceAll(string(data), "\r\n", "\n")
 	defer func() {
 		if e := (*expr.Error)(nil); errors.As(err, &e) {
-			p, err = nil, &tidemill.InputError{Place: positionAt(file, text, e.At), What: e.What, Remedy: e.Remedy}
+			p, err = nil, &tidemill.InputError{Place: offsetToPosition(file, text, e.At), What: e.What, Remedy: e.Remedy}
 		}
 	}()
-	defer expr.RecoverError(&err)
+	defer expr.RecoverParseError(&err)
 	r := &parser{Parser: expr.NewParser(text), text: text}
 	s := r.statement()
 	if !s.into {
 		r.Fail(0, intoForm, "the statement fills no topic")
 	}
 	p = &Pipe{Translation: &Translation{file: file, text: text}, Name: s.model.text, Into: s.model.text, at: map[string]int{AtName: s.model.at, AtInto: s.model.at}}
-	p.write(r, r.buildPipeTree(s, p))
+	p.writeYAML(r, r.buildPipeYAMLTree(s, p))
 	return p, nil
 }
 
-// buildPipeTree returns the YAML tree for the pipe's input and computed columns, and records its options and items in p.
-func (r *parser) buildPipeTree(s *statement, p *Pipe) *yamlNode {
+// buildPipeYAMLTree returns the YAML tree for the pipe's input and computed columns, and records its options and items in p.
+func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 	root := &yamlNode{}
 	reads := r.storePipeOptions(s, p)
 	root.add("model", spec.Quote(p.Name), p.at[AtName])
 	root.add("stream", "", s.topic.at).add("topic", spec.Quote(s.topic.text), s.topic.at)
 	root.add("label", "", s.model.at).add("column", spec.Quote(noLabel), s.model.at)
-	columns := &yamlNode{key: "columns", origin: lineOrigin{at: s.items[0].at}}
+	columns := &yamlNode{key: "columns", origin: yamlLineOrigin{at: s.items[0].at}}
 	for i := range s.items {
 		it := &s.items[i]
 		item := PipeSelectItem{Name: it.name.text, at: it.at}
@@ -131,20 +131,20 @@ func (r *parser) buildPipeTree(s *statement, p *Pipe) *yamlNode {
 			break
 		}
 	}
-	if l := r.delayedLabelItem(s); l != nil && root.find("time") == nil {
+	if l := r.findDelayedLabelItem(s); l != nil && root.childByKey("time") == nil {
 		root.add("time", "", l.at).add("column", spec.Quote(l.late.RowTime), l.at)
 	}
 	if len(columns.parts) > 0 {
 		root.parts = append(root.parts, columns)
 	}
 	if s.where != nil {
-		r.addExpression(root, "where", s.where)
+		r.addExpressionToYAML(root, "where", s.where)
 	}
 	if s.qualify != nil {
 		p.Qualify, p.at[AtQualify] = s.qualify.node.String(), s.qualify.from
 	}
 	for i := range reads {
-		if t := root.find("time"); t != nil && strings.Join(reads[i].path, ".") == "time.column" && t.find("column") != nil && strings.Trim(t.find("column").value, `"`) == strings.Trim(reads[i].value, `"`) {
+		if t := root.childByKey("time"); t != nil && strings.Join(reads[i].path, ".") == "time.column" && t.childByKey("column") != nil && strings.Trim(t.childByKey("column").value, `"`) == strings.Trim(reads[i].value, `"`) {
 			continue // the option repeats the column that OVER or the label join has named
 		}
 		r.addOption(root, &reads[i])
@@ -158,7 +158,7 @@ var pipeOptions = []string{"stream.", "time.column", "time.max_out_of_order", "t
 
 // storePipeOptions stores in p the options of the pipe itself, such as its output's key. It returns the remaining options, which
 // are keys of a job file.
-func (r *parser) storePipeOptions(s *statement, p *Pipe) (reads []option) {
+func (r *parser) storePipeOptions(s *statement, p *Pipe) (reads []parsedWithOption) {
 	for _, o := range s.options {
 		full := strings.Join(o.path, ".")
 		if _, twice := p.at[full]; twice && p.at[full] != s.model.at {
@@ -206,7 +206,7 @@ func (r *parser) storePipeOptions(s *statement, p *Pipe) (reads []option) {
 }
 
 // optionDuration returns the positive duration of an option.
-func (r *parser) optionDuration(o *option, remedy string) time.Duration {
+func (r *parser) optionDuration(o *parsedWithOption, remedy string) time.Duration {
 	text := ""
 	_ = json.Unmarshal([]byte(o.value), &text)
 	d, err := spec.Duration(text)
@@ -217,7 +217,7 @@ func (r *parser) optionDuration(o *option, remedy string) time.Duration {
 }
 
 // optionText returns the text of an option.
-func (r *parser) optionText(o *option, remedy string) (s string) {
+func (r *parser) optionText(o *parsedWithOption, remedy string) (s string) {
 	if !strings.HasPrefix(o.value, `"`) || json.Unmarshal([]byte(o.value), &s) != nil || s == "" {
 		r.Fail(o.from, remedy, "%s takes one name", strings.Join(o.path, "."))
 	}
@@ -240,5 +240,5 @@ func (p *Pipe) ErrorAtSelectItem(i int, what, remedy string) error {
 }
 
 func (p *Pipe) errorAtOffset(at int, what, remedy string) error {
-	return &tidemill.InputError{Place: positionAt(p.file, p.text, at), What: what, Remedy: remedy}
+	return &tidemill.InputError{Place: offsetToPosition(p.file, p.text, at), What: what, Remedy: remedy}
 }

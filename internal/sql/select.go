@@ -11,11 +11,11 @@ import (
 )
 
 // parseExpression parses an expression and records its byte range.
-func (r *parser) parseExpression() locatedExpr {
+func (r *parser) parseExpression() exprWithByteRange {
 	from := r.Peek().At
 	n := r.Expr()
 	r.RejectDialectOperator()
-	return locatedExpr{n, from, r.Peek().At}
+	return exprWithByteRange{n, from, r.Peek().At}
 }
 
 // parseSelectItem reads an element of the SELECT list.
@@ -29,20 +29,20 @@ func (r *parser) parseSelectItem(s *statement) {
 	case r.Is("*"):
 		r.Fail(t.At, "name the columns that the model is to learn from", "there is no SELECT *")
 	case r.Is("PREDICT", "(") && s.into:
-		it.model, it.quantile = r.predict()
+		it.model, it.quantile = r.parsePredictCall()
 	case r.Is("PREDICT", "("):
 		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
 	case r.atDelayedLabelSubquery():
 		it.late = r.parseDelayedLabel()
 		it.to = r.Peek().At
 	case r.Is("EXTRACT", "(", "EPOCH", "FROM") && strings.EqualFold(r.PeekAt(6).Text, "LAG") && r.PeekAt(5).Text == "-":
-		it = r.timeSincePrevious(s)
+		it = r.parseTimeSincePreviousRow(s)
 	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(" && remedy != "":
 		r.Fail(t.At, remedy, "there is no %s", strings.ToUpper(t.Text))
 	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(":
 		it = r.aggregate(s)
 	default:
-		it.locatedExpr = r.parseExpression()
+		it.exprWithByteRange = r.parseExpression()
 		if r.Is("OVER") {
 			r.Fail(r.Peek().At, "use COUNT, SUM or AVG", "%s is not computed over a window", strings.TrimSpace(r.text[t.At:it.to]))
 		}
@@ -66,15 +66,15 @@ func (r *parser) parseSelectItem(s *statement) {
 	s.items = append(s.items, it)
 }
 
-// predict parses a call such as PREDICT(fraud) or PREDICT(sales, 0.9). It returns the model's name, and the level of
+// parsePredictCall parses a call such as PREDICT(fraud) or PREDICT(sales, 0.9). It returns the model's name, and the level of
 // the quantile or 0.
-func (r *parser) predict() (identifier, float64) {
+func (r *parser) parsePredictCall() (identifier, float64) {
 	r.Next()
 	r.Next()
 	if r.Is("MODEL") && r.PeekAt(1).Text != ")" { // other dialects write PREDICT(MODEL fraud, …)
 		r.Fail(r.Peek().At, "write PREDICT(fraud)", "PREDICT takes only the name of a model")
 	}
-	n := r.name("the model", "write PREDICT(fraud) AS risk")
+	n := r.parseName("the model", "write PREDICT(fraud) AS risk")
 	var level float64
 	if r.Is(",") && r.PeekAt(1).Kind == expr.Number {
 		r.Next()
@@ -94,7 +94,7 @@ func (r *parser) predict() (identifier, float64) {
 // aliasClause parses the AS clause that names an item of the SELECT list. A plain column needs no AS and keeps its own name.
 func (r *parser) aliasClause(it *selectItem, first expr.Token) identifier {
 	if r.Accept("AS") {
-		return r.name("the column", "write LN(1 + amount) AS amount")
+		return r.parseName("the column", "write LN(1 + amount) AS amount")
 	}
 	t := r.Peek()
 	if (t.Kind == expr.Word || t.Kind == expr.Name) && !isClauseKeyword(t.Text) {
@@ -164,7 +164,7 @@ func (r *parser) aggregate(s *statement) selectItem {
 	if r.Is("IGNORE") || r.Is("RESPECT") {
 		r.Fail(r.Peek().At, "leave it out: aggregates skip nulls", "there is no %s NULLS", strings.ToUpper(r.Peek().Text))
 	}
-	r.over(s, fn, &it)
+	r.parseOverClause(s, fn, &it)
 	return it
 }
 
@@ -195,7 +195,7 @@ func (r *parser) historyArguments(it *selectItem) {
 // OVER h).
 const since = "SINCE"
 
-func (r *parser) timeSincePrevious(s *statement) selectItem {
+func (r *parser) parseTimeSincePreviousRow(s *statement) selectItem {
 	const form = "write EXTRACT(EPOCH FROM ts - LAG(ts) OVER h) for the seconds since the row before"
 	fn := r.Peek()
 	r.Accept("EXTRACT", "(", "EPOCH", "FROM")
@@ -206,7 +206,7 @@ func (r *parser) timeSincePrevious(s *statement) selectItem {
 	}
 	r.Expect(")", form)
 	it := selectItem{fn: since, of: identifier{"*", fn.At}}
-	r.over(s, fn, &it)
+	r.parseOverClause(s, fn, &it)
 	r.Expect(")", form)
 	return it
 }

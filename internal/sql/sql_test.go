@@ -156,12 +156,12 @@ func TestLocated(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = spec.Parse(tr.YAML, "fraud.sql")
-	if got := tr.RemapError(err); got == nil || !strings.HasPrefix(got.Error(), "fraud.sql:3:18: train.linger must be a duration") || !errors.Is(got, tidemill.ErrInvalid) {
+	if got := tr.RemapErrorPositions(err); got == nil || !strings.HasPrefix(got.Error(), "fraud.sql:3:18: train.linger must be a duration") || !errors.Is(got, tidemill.ErrInvalid) {
 		t.Errorf("%v", got)
 	}
 	for i, line := range strings.Split(string(tr.YAML), "\n") {
 		if strings.Contains(line, `column: "merchant"`) {
-			if got := tr.RemapMessage(fmt.Sprintf("fraud.sql:%d:%d: no", i+1, 20)); got != "fraud.sql:4:16: no" {
+			if got := tr.RemapMessagePositions(fmt.Sprintf("fraud.sql:%d:%d: no", i+1, 20)); got != "fraud.sql:4:16: no" {
 				t.Error(got)
 			}
 		}
@@ -250,7 +250,7 @@ func FuzzTranslate(f *testing.F) {
 		if p, err := sql.TranslatePipe([]byte(text), "pipe.sql"); err != nil {
 			placed(err)
 		} else if _, err := spec.Parse(p.YAML, "pipe.sql"); err != nil {
-			_ = p.RemapError(err).Error()
+			_ = p.RemapErrorPositions(err).Error()
 		}
 		tr, err := sql.Translate([]byte(text), "job.sql")
 		if err != nil {
@@ -259,7 +259,7 @@ func FuzzTranslate(f *testing.F) {
 		}
 		doc, err := spec.Parse(tr.YAML, "job.sql")
 		if err != nil {
-			_ = tr.RemapError(err).Error()
+			_ = tr.RemapErrorPositions(err).Error()
 			return
 		}
 		if text, err := sql.Write(doc.Spec); err == nil {

@@ -12,13 +12,13 @@ import (
 type statement struct {
 	into    bool // whether the statement is an INSERT INTO; the field model then names the output topic
 	model   identifier
-	options []option
+	options []parsedWithOption
 	items   []selectItem
 	names   map[string]bool // set of the items' names
 	topic   identifier
 	source  [2]int // start and end offsets of the FROM clause
-	where   *locatedExpr
-	qualify *locatedExpr
+	where   *exprWithByteRange
+	qualify *exprWithByteRange
 	windows map[string]*window
 }
 
@@ -28,8 +28,8 @@ type identifier struct {
 	at   int
 }
 
-// option is a job key and its value, from the WITH clause.
-type option struct {
+// parsedWithOption is a job key and its value, from the WITH clause.
+type parsedWithOption struct {
 	path  []string
 	at    int
 	value string // the value, formatted as YAML
@@ -37,28 +37,28 @@ type option struct {
 	to    int    // byte offset of the token after the value
 }
 
-// locatedExpr is an expression with its byte range in the statement.
-type locatedExpr struct {
+// exprWithByteRange is an expression with its byte range in the statement.
+type exprWithByteRange struct {
 	node     *expr.Node
 	from, to int
 }
 
 // selectItem is an element of the SELECT list.
 type selectItem struct {
-	name        identifier
-	at          int           // byte offset of the item's start
-	locatedExpr               // the item's expression; its node is nil for other items, such as aggregates
-	fn          string        // aggregate function, such as COUNT, SUM or AVG
-	of          identifier    // the aggregate's column, or *
-	arg         locatedExpr   // the aggregate's argument, if it is an expression instead of a column
-	over        *window       // the aggregate's window; nil if fn is empty
-	ignoreNulls bool          // whether the aggregate has IGNORE NULLS
-	n           identifier    // number of values in a history
-	newest      identifier    // the column that orders a history's values
-	all         bool          // whether the item is *
-	model       identifier    // name of the model, for a PREDICT item
-	quantile    float64       // level of the quantile that a PREDICT item asks for; 0 for the prediction
-	late        *DelayedLabel // the subquery, if the item is a label from another topic
+	name              identifier
+	at                int               // byte offset of the item's start
+	exprWithByteRange                   // the item's expression; its node is nil for other items, such as aggregates
+	fn                string            // aggregate function, such as COUNT, SUM or AVG
+	of                identifier        // the aggregate's column, or *
+	arg               exprWithByteRange // the aggregate's argument, if it is an expression instead of a column
+	over              *window           // the aggregate's window; nil if fn is empty
+	ignoreNulls       bool              // whether the aggregate has IGNORE NULLS
+	n                 identifier        // number of values in a history
+	newest            identifier        // the column that orders a history's values
+	all               bool              // whether the item is *
+	model             identifier        // name of the model, for a PREDICT item
+	quantile          float64           // level of the quantile that a PREDICT item asks for; 0 for the prediction
+	late              *DelayedLabel     // the subquery, if the item is a label from another topic
 }
 
 // window is the window definition of an aggregate.
@@ -91,7 +91,7 @@ type windowReference struct {
 
 func (r *parser) statement() *statement {
 	s := &statement{names: map[string]bool{}, windows: map[string]*window{}}
-	r.statementHead(s)
+	r.parseCreateOrInsertHead(s)
 	if r.Accept("WITH") {
 		r.options(s)
 	}
@@ -140,12 +140,12 @@ func (r *parser) statement() *statement {
 		p := r.parseExpression()
 		s.where = &p
 	}
-	r.qualify(s) // BigQuery has QUALIFY before WINDOW, and DuckDB after it
+	r.parseQualifyClause(s) // BigQuery has QUALIFY before WINDOW, and DuckDB after it
 	r.rejectUnknownClause()
 	if r.Accept("WINDOW") {
 		r.namedWindows(s)
 	}
-	r.qualify(s)
+	r.parseQualifyClause(s)
 	r.rejectUnknownClause()
 	if r.Accept(";") && r.Peek().Kind != expr.End {
 		r.Fail(r.Peek().At, "put one job in each file", "the file has a second statement")
@@ -157,8 +157,8 @@ func (r *parser) statement() *statement {
 	return s
 }
 
-// qualify parses the QUALIFY clause of a pipe, if it comes next.
-func (r *parser) qualify(s *statement) {
+// parseQualifyClause parses the QUALIFY clause of a pipe, if it comes next.
+func (r *parser) parseQualifyClause(s *statement) {
 	at := r.Peek().At
 	if !s.into || !r.Accept("QUALIFY") {
 		return
@@ -169,8 +169,8 @@ func (r *parser) qualify(s *statement) {
 	s.qualify = new(r.parseExpression())
 }
 
-// statementHead parses CREATE MODEL or INSERT INTO, and the name that follows.
-func (r *parser) statementHead(s *statement) {
+// parseCreateOrInsertHead parses CREATE MODEL or INSERT INTO, and the name that follows.
+func (r *parser) parseCreateOrInsertHead(s *statement) {
 	const form = "write CREATE MODEL fraud AS SELECT …"
 	t := r.Next()
 	up := strings.ToUpper(t.Text)
@@ -205,7 +205,7 @@ func (r *parser) statementHead(s *statement) {
 	if r.Is("IF", "NOT") {
 		r.Fail(r.Peek().At, "leave it out", "there is no IF NOT EXISTS")
 	}
-	s.model = r.name("the model", form)
+	s.model = r.parseName("the model", form)
 }
 
 // commands maps unsupported statements to advice on what to use instead.
@@ -230,7 +230,7 @@ func (r *parser) insertTarget(s *statement) {
 	if r.Is("TABLE") {
 		r.Fail(r.Peek().At, "leave it out", "TABLE has no meaning here")
 	}
-	s.into, s.model = true, r.name("the topic", intoForm)
+	s.into, s.model = true, r.parseName("the topic", intoForm)
 	if r.Is("(") {
 		r.Fail(r.Peek().At, "leave it out: the columns are those of the SELECT list, by their names", "INSERT INTO takes no list of columns")
 	}
@@ -249,8 +249,8 @@ func (r *parser) rejectInsertKeywords() {
 	}
 }
 
-// name parses a name, which may be quoted. Names of models and topics may contain dots and dashes.
-func (r *parser) name(what, remedy string) identifier {
+// parseName parses a name, which may be quoted. Names of models and topics may contain dots and dashes.
+func (r *parser) parseName(what, remedy string) identifier {
 	t := r.Next()
 	if t.Kind == expr.Text {
 		r.Fail(t.At, "write "+expr.QuoteIdentifier(t.Text), "a name must be unquoted or in double quotes")

@@ -43,12 +43,12 @@ type Translation struct {
 
 // yamlLine is a line of the YAML.
 type yamlLine struct {
-	lineOrigin
+	yamlLineOrigin
 	begin int // byte offset in the YAML
 }
 
-// lineOrigin records which part of the statement a line of YAML comes from.
-type lineOrigin struct {
+// yamlLineOrigin records which part of the statement a line of YAML comes from.
+type yamlLineOrigin struct {
 	at int // byte offset in the statement
 	// column is the YAML column at which text copied from the statement begins, or 0 if nothing was copied. The field
 	// copied is that text's byte offset in the statement.
@@ -57,28 +57,28 @@ type lineOrigin struct {
 }
 
 // Translate parses one statement and generates its YAML. The error is a *tidemill.InputError with a position; file is
-// used only in positions. The columns are checked later, when the YAML is parsed. Use RemapError to map those errors back
+// used only in positions. The columns are checked later, when the YAML is parsed. Use RemapErrorPositions to map those errors back
 // to the statement.
 func Translate(data []byte, file string) (t *Translation, err error) {
 	text := strings.ReplaceAll(string(data), "\r\n", "\n")
 	defer func() {
 		if e := (*expr.Error)(nil); errors.As(err, &e) {
-			t, err = nil, &tidemill.InputError{Place: positionAt(file, text, e.At), What: e.What, Remedy: e.Remedy}
+			t, err = nil, &tidemill.InputError{Place: offsetToPosition(file, text, e.At), What: e.What, Remedy: e.Remedy}
 		}
 	}()
-	defer expr.RecoverError(&err)
+	defer expr.RecoverParseError(&err)
 	r := &parser{Parser: expr.NewParser(text), text: text}
 	s := r.statement()
 	if s.into {
 		r.Fail(s.model.at, "write CREATE MODEL fraud AS SELECT …, fraud AS label FROM payments", "the statement fills a topic, and a model is needed here")
 	}
 	t = &Translation{file: file, text: text, rows: r.generateLabelJoin(s)}
-	t.write(r, r.buildJobTree(s))
+	t.writeYAML(r, r.buildJobYAMLTree(s))
 	return t, nil
 }
 
-func positionAt(file, text string, at int) tidemill.Place {
-	line, column := expr.Position(text, at)
+func offsetToPosition(file, text string, at int) tidemill.Place {
+	line, column := expr.LineAndColumn(text, at)
 	return tidemill.Place{File: file, Line: line, Column: column}
 }
 
@@ -87,7 +87,7 @@ type yamlNode struct {
 	key    string // key in the parent mapping; "" for a list item
 	value  string // scalar value, formatted as YAML; "" if the node has parts
 	parts  []*yamlNode
-	origin lineOrigin
+	origin yamlLineOrigin
 	// index finds the first child with a given key or, in a list, with a given name. Only the children in
 	// parts[:indexed] have been added to it.
 	index   map[string]*yamlNode
@@ -96,15 +96,15 @@ type yamlNode struct {
 
 // add appends a child node. at is the byte offset in the statement that it comes from.
 func (n *yamlNode) add(key, value string, at int) *yamlNode {
-	p := &yamlNode{key: key, value: value, origin: lineOrigin{at: at}}
+	p := &yamlNode{key: key, value: value, origin: yamlLineOrigin{at: at}}
 	n.parts = append(n.parts, p)
 	return p
 }
 
-// find returns the child node with the given key, or nil.
-func (n *yamlNode) find(key string) *yamlNode {
+// childByKey returns the child node with the given key, or nil.
+func (n *yamlNode) childByKey(key string) *yamlNode {
 	if len(n.parts) > 16 {
-		return n.lookUp(key, func(p *yamlNode) string { return p.key })
+		return n.lookUpInChildIndex(key, func(p *yamlNode) string { return p.key })
 	}
 	for _, p := range n.parts {
 		if p.key == key {
@@ -116,16 +116,16 @@ func (n *yamlNode) find(key string) *yamlNode {
 
 // findItemByName returns the item of a YAML list whose "name" key has the given value, or nil.
 func (n *yamlNode) findItemByName(name string) *yamlNode {
-	return n.lookUp(spec.Quote(name), func(p *yamlNode) string {
-		if own := cmp.Or(p.find("name"), p.find("column")); own != nil {
+	return n.lookUpInChildIndex(spec.Quote(name), func(p *yamlNode) string {
+		if own := cmp.Or(p.childByKey("name"), p.childByKey("column")); own != nil {
 			return own.value
 		}
 		return ""
 	})
 }
 
-// lookUp returns the first part for which keyOf returns key. It first indexes the parts that were added since the last call.
-func (n *yamlNode) lookUp(key string, keyOf func(*yamlNode) string) *yamlNode {
+// lookUpInChildIndex returns the first part for which keyOf returns key. It first indexes the parts that were added since the last call.
+func (n *yamlNode) lookUpInChildIndex(key string, keyOf func(*yamlNode) string) *yamlNode {
 	if n.index == nil {
 		n.index = map[string]*yamlNode{}
 	}
@@ -138,17 +138,17 @@ func (n *yamlNode) lookUp(key string, keyOf func(*yamlNode) string) *yamlNode {
 	return n.index[key]
 }
 
-// buildJobTree builds the YAML tree of the job.
-func (r *parser) buildJobTree(s *statement) *yamlNode {
+// buildJobYAMLTree builds the YAML tree of the job.
+func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 	root := &yamlNode{}
 	root.add("model", spec.Quote(s.model.text), s.model.at)
 	topic := s.topic.text
-	if r.delayedLabelItem(s) != nil {
+	if r.findDelayedLabelItem(s) != nil {
 		topic = s.model.text + rowsEnd
 	}
 	root.add("stream", "", s.topic.at).add("topic", spec.Quote(topic), s.topic.at)
 	label := root.add("label", "", s.items[0].name.at)
-	columns := &yamlNode{key: "columns", origin: lineOrigin{at: s.items[0].name.at}}
+	columns := &yamlNode{key: "columns", origin: yamlLineOrigin{at: s.items[0].name.at}}
 	features := &yamlNode{key: "features", origin: columns.origin}
 	histories := map[string]bool{}
 	for i := range s.items {
@@ -167,35 +167,35 @@ func (r *parser) buildJobTree(s *statement) *yamlNode {
 		root.parts = append(root.parts, columns)
 	}
 	if s.where != nil {
-		r.addExpression(root, "where", s.where)
+		r.addExpressionToYAML(root, "where", s.where)
 	}
 	root.parts = append(root.parts, features)
-	listed := label.find("column") != nil
+	listed := label.childByKey("column") != nil
 	for _, renames := range []bool{false, true} { // apply renames last, because other options refer to a column by its old name
 		for i := range s.options {
-			if o := &s.options[i]; isLabelJoinOption(o) && topic != s.topic.text && !isJobAndJoinOption(o) {
+			if o := &s.options[i]; isLabelJoinOption(o) && topic != s.topic.text && !appliesToJobAndLabelJoin(o) {
 				continue
 			} else if (len(o.path) == 3 && o.path[2] == "name") == renames {
 				r.addOption(root, o)
 			}
 		}
 	}
-	if root.find("anomalies") != nil && len(label.parts) == 0 {
+	if root.childByKey("anomalies") != nil && len(label.parts) == 0 {
 		root.parts = slices.DeleteFunc(root.parts, func(p *yamlNode) bool { return p == label })
 		root.index, root.indexed = nil, 0
-	} else if label.find("column") == nil {
+	} else if label.childByKey("column") == nil {
 		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict, or WITH (anomalies = TRUE) to find unusual rows", "no column is the label")
 	}
 	// The label's type cannot be inferred from the rows, because the job may start before the pipe that joins rows with
 	// their delayed labels has written any.
-	if it := r.delayedLabelItem(s); it != nil && it.late.Query.Function != join.Exists && label.find("type") == nil && label.find("positive") == nil && label.find("classes") == nil {
+	if it := r.findDelayedLabelItem(s); it != nil && it.late.Query.Function != join.Exists && label.childByKey("type") == nil && label.childByKey("positive") == nil && label.childByKey("classes") == nil {
 		label.add("type", tidemill.Regression, it.at)
 	}
-	if root.find("architecture") == nil {
+	if root.childByKey("architecture") == nil {
 		root.add("architecture", "", s.model.at).add("kind", tidemill.Auto, s.model.at)
 	}
 	for _, f := range features.parts { // a column of a key's last n values is a list, and multi_hot is the only transform that reads lists
-		if c := f.find("column"); c != nil && histories[c.value] && f.find("multi_hot") == nil {
+		if c := f.childByKey("column"); c != nil && histories[c.value] && f.childByKey("multi_hot") == nil {
 			f.add("multi_hot", "{}", f.origin.at)
 		}
 	}
@@ -225,7 +225,7 @@ func (r *parser) addSelectItem(s *statement, it *selectItem, columns, features, 
 		c := columns.add("", "", it.name.at)
 		c.add("name", spec.Quote(it.name.text), it.name.at)
 		if it.over == nil {
-			r.addExpression(c, "expr", &it.locatedExpr)
+			r.addExpressionToYAML(c, "expr", &it.exprWithByteRange)
 		} else {
 			r.addAggregateArgument(c, measures[it.fn], it)
 			if it.n.text != "" {
@@ -275,9 +275,9 @@ func (w *window) keyAsYAML() string {
 	return w.key
 }
 
-// addExpression adds an expression to the tree. It copies the original text, so that error positions can be mapped back.
+// addExpressionToYAML adds an expression to the tree. It copies the original text, so that error positions can be mapped back.
 // If that text has comments or topic qualifiers, it formats the expression instead.
-func (r *parser) addExpression(to *yamlNode, key string, p *locatedExpr) {
+func (r *parser) addExpressionToYAML(to *yamlNode, key string, p *exprWithByteRange) {
 	text := strings.TrimSpace(r.text[p.from:p.to])
 	again, err := expr.Parse(strings.Map(newlineOrTabToSpace, text))
 	exact := err == nil && again.String() == p.node.String() && !strings.Contains(text, "--")
@@ -307,7 +307,7 @@ func (r *parser) addAggregateArgument(to *yamlNode, key string, it *selectItem) 
 		return
 	}
 	if text := strings.TrimSpace(r.text[it.arg.from:it.arg.to]); strings.ContainsAny(text, " (") {
-		r.addExpression(to, key, &it.arg)
+		r.addExpressionToYAML(to, key, &it.arg)
 	} else {
 		to.add(key, spec.Quote("("+it.arg.node.String()+")"), it.arg.from)
 	}
@@ -334,7 +334,7 @@ func newlineOrTabToSpace(r rune) rune {
 }
 
 // addOption adds an option's value to the tree. In its key, features and columns are addressed by name.
-func (r *parser) addOption(root *yamlNode, o *option) {
+func (r *parser) addOption(root *yamlNode, o *parsedWithOption) {
 	full := strings.Join(o.path, ".")
 	for key, instead := range map[string]string{
 		"model": "the name after CREATE MODEL is the model's", "stream.topic": "FROM names the topic", "where": "write WHERE", "columns": "write columns into the SELECT list",
@@ -348,7 +348,7 @@ func (r *parser) addOption(root *yamlNode, o *option) {
 	for i, key := range o.path {
 		last := i == len(o.path)-1
 		var next *yamlNode
-		if at == root.find("features") || at == root.find("columns") {
+		if at == root.childByKey("features") || at == root.childByKey("columns") {
 			if next = at.findItemByName(key); next == nil && at.key == "features" && !last && o.path[i+1] == "cross" {
 				next = at.add("", "", o.at)
 				next.add("name", spec.Quote(key), o.at)
@@ -357,7 +357,7 @@ func (r *parser) addOption(root *yamlNode, o *option) {
 				var names []string
 				for _, p := range at.parts {
 					for _, k := range []string{"name", "column"} {
-						if n := p.find(k); n != nil {
+						if n := p.childByKey(k); n != nil {
 							names = append(names, strings.Trim(n.value, `"`))
 							break
 						}
@@ -375,7 +375,7 @@ func (r *parser) addOption(root *yamlNode, o *option) {
 			at = next
 			continue
 		}
-		next = at.find(key)
+		next = at.childByKey(key)
 		if next != nil && (last || next.value != "") {
 			remedy := "keep one of them"
 			if full == "label.column" {
@@ -388,7 +388,7 @@ func (r *parser) addOption(root *yamlNode, o *option) {
 		}
 		at = next
 	}
-	at.value, at.origin = o.value, lineOrigin{at: o.from}
+	at.value, at.origin = o.value, yamlLineOrigin{at: o.from}
 }
 
 // dropNonInputFeatures deletes the features whose columns an option names as the weight or the label, because these columns are not
@@ -397,7 +397,7 @@ func (r *parser) dropNonInputFeatures(root, features *yamlNode, listed bool) {
 	value := func(path ...string) string {
 		n := root
 		for _, key := range path {
-			if n = n.find(key); n == nil {
+			if n = n.childByKey(key); n == nil {
 				return ""
 			}
 		}
@@ -408,16 +408,16 @@ func (r *parser) dropNonInputFeatures(root, features *yamlNode, listed bool) {
 		not = append(not, value("label", "column"))
 	}
 	features.parts = slices.DeleteFunc(features.parts, func(p *yamlNode) bool {
-		c := p.find("column")
+		c := p.childByKey("column")
 		return c != nil && len(p.parts) == 1 && slices.Contains(not, c.value)
 	})
 }
 
-// write formats the tree as YAML, one value per line, and records the origin of each line.
-func (t *Translation) write(r *parser, root *yamlNode) {
+// writeYAML formats the tree as YAML, one value per line, and records the origin of each line.
+func (t *Translation) writeYAML(r *parser, root *yamlNode) {
 	var b strings.Builder
 	most := min(spec.MaxBytes, 1<<16+24*len(t.text)) // limit the YAML's size, because every item repeats the key columns of its window
-	line := func(o lineOrigin, format string, args ...any) {
+	line := func(o yamlLineOrigin, format string, args ...any) {
 		t.lines = append(t.lines, yamlLine{o, b.Len()})
 		fmt.Fprintf(&b, format+"\n", args...)
 		if b.Len() > most {
@@ -455,7 +455,7 @@ func (t *Translation) write(r *parser, root *yamlNode) {
 
 // withYAMLColumn returns a copy of o that records the YAML column at which the text copied from the statement begins. On its
 // line, that text is preceded by head, which holds the key, and then by a space and a quote.
-func (o lineOrigin) withYAMLColumn(head string) lineOrigin {
+func (o yamlLineOrigin) withYAMLColumn(head string) yamlLineOrigin {
 	if o.column > 0 {
 		o.column = len([]rune(head)) + 3
 	}
@@ -474,7 +474,7 @@ func formatYAMLKey(key string) string {
 // statementPosition returns the position in the statement that a line and column of the YAML comes from.
 func (t *Translation) statementPosition(line, column int) tidemill.Place {
 	if line < 1 || line > len(t.lines) {
-		return positionAt(t.file, t.text, 0)
+		return offsetToPosition(t.file, t.text, 0)
 	}
 	o := t.lines[line-1]
 	at := o.at
@@ -495,12 +495,12 @@ func (t *Translation) statementPosition(line, column int) tidemill.Place {
 			escaped = !escaped && r == '\\'
 		}
 	}
-	return positionAt(t.file, t.text, at)
+	return offsetToPosition(t.file, t.text, at)
 }
 
-// RemapMessage rewrites the YAML positions in a message to positions in the statement. The message may come from a server that
+// RemapMessagePositions rewrites the YAML positions in a message to positions in the statement. The message may come from a server that
 // received the YAML under the statement's file name.
-func (t *Translation) RemapMessage(text string) string {
+func (t *Translation) RemapMessagePositions(text string) string {
 	places := regexp.MustCompile(regexp.QuoteMeta(t.file) + `:(\d+):(\d+)`)
 	return places.ReplaceAllStringFunc(text, func(s string) string {
 		m := places.FindStringSubmatch(s)
@@ -510,12 +510,12 @@ func (t *Translation) RemapMessage(text string) string {
 	})
 }
 
-// RemapError returns err with its positions rewritten to refer to the statement.
-func (t *Translation) RemapError(err error) error {
+// RemapErrorPositions returns err with its positions rewritten to refer to the statement.
+func (t *Translation) RemapErrorPositions(err error) error {
 	if err == nil {
 		return nil
 	}
-	if text := t.RemapMessage(err.Error()); text != err.Error() {
+	if text := t.RemapMessagePositions(err.Error()); text != err.Error() {
 		return &remappedError{text, err}
 	}
 	return err

@@ -10,22 +10,22 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
-// over parses the OVER clause of an aggregate in the SELECT list.
-func (r *parser) over(s *statement, fn expr.Token, it *selectItem) {
+// parseOverClause parses the OVER clause of an aggregate in the SELECT list.
+func (r *parser) parseOverClause(s *statement, fn expr.Token, it *selectItem) {
 	if !r.Accept("OVER") {
 		r.Fail(fn.At, "write "+it.fn+"("+it.of.text+") OVER ("+example+")", "%s has no window: an aggregate needs an OVER clause", it.fn)
 	}
 	if r.Accept("(") {
-		it.over = r.window(fn.At)
+		it.over = r.parseWindowDefinition(fn.At)
 		return
 	}
 	t := r.Peek()
-	r.named = append(r.named, windowReference{len(s.items), r.name("the window", "write OVER h, and WINDOW h AS ("+example+") at the end")})
+	r.named = append(r.named, windowReference{len(s.items), r.parseName("the window", "write OVER h, and WINDOW h AS ("+example+") at the end")})
 	it.over = &window{at: t.At}
 }
 
-// window parses a window definition, up to and including its closing parenthesis.
-func (r *parser) window(at int) *window {
+// parseWindowDefinition parses a window definition, up to and including its closing parenthesis.
+func (r *parser) parseWindowDefinition(at int) *window {
 	w := &window{at: r.Peek().At}
 	if r.Is(")") {
 		r.Fail(at, "write OVER ("+example+")", "the window is empty")
@@ -63,12 +63,12 @@ func (r *parser) window(at int) *window {
 	case r.Is("NULLS"):
 		r.Fail(t.At, "leave it out: rows without a time are in no window", "there is no NULLS FIRST or LAST")
 	}
-	r.frame(w, at)
+	r.parseWindowFrame(w, at)
 	return w
 }
 
-// frame parses a window's frame, which sets how far it looks back.
-func (r *parser) frame(w *window, at int) {
+// parseWindowFrame parses a window's frame, which sets how far it looks back.
+func (r *parser) parseWindowFrame(w *window, at int) {
 	const form = "RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW"
 	t := r.Peek()
 	switch {
@@ -100,7 +100,7 @@ func (r *parser) frame(w *window, at int) {
 	r.Expect("PRECEDING", "write "+form)
 	if between {
 		r.Expect("AND", "write "+form)
-		r.frameEnd(w)
+		r.parseWindowFrameEnd(w)
 	}
 	t = r.Peek()
 	if r.Accept("EXCLUDE", "CURRENT", "ROW") {
@@ -111,8 +111,8 @@ func (r *parser) frame(w *window, at int) {
 	r.Expect(")", "write "+form+")")
 }
 
-// frameEnd parses the end of a frame. A frame that ends where it begins holds the rows of that time.
-func (r *parser) frameEnd(w *window) {
+// parseWindowFrameEnd parses the end of a frame. A frame that ends where it begins holds the rows of that time.
+func (r *parser) parseWindowFrameEnd(w *window) {
 	t := r.Peek()
 	if r.Accept("CURRENT", "ROW") {
 		return
@@ -179,13 +179,13 @@ func (r *parser) interval() time.Duration {
 // namedWindows parses the list of named windows after WINDOW.
 func (r *parser) namedWindows(s *statement) {
 	for {
-		n := r.name("the window", "write WINDOW h AS ("+example+")")
+		n := r.parseName("the window", "write WINDOW h AS ("+example+")")
 		if s.windows[n.text] != nil {
 			r.Fail(n.at, "give one of them another name", "window %s is already defined", n.text)
 		}
 		r.Expect("AS", "write WINDOW h AS ("+example+")")
 		r.Expect("(", "write WINDOW h AS ("+example+")")
-		s.windows[n.text] = r.window(n.at)
+		s.windows[n.text] = r.parseWindowDefinition(n.at)
 		if !r.Accept(",") {
 			return
 		}

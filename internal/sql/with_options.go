@@ -16,7 +16,7 @@ func (r *parser) options(s *statement) {
 	r.Expect("(", form)
 	for {
 		t := r.Next()
-		o := option{at: t.At}
+		o := parsedWithOption{at: t.At}
 		for {
 			if t.Kind == expr.Text {
 				r.Fail(t.At, "write it without quotes: architecture.kind = 'deepfm'", "a key cannot be in single quotes")
@@ -53,7 +53,7 @@ func (r *parser) options(s *statement) {
 }
 
 // optionValue parses the value of an option. A string that begins with { or [ is passed on as a YAML mapping or list.
-func (r *parser) optionValue(o *option) {
+func (r *parser) optionValue(o *parsedWithOption) {
 	t := r.Next()
 	o.from = t.At
 	up := strings.ToUpper(t.Text)

@@ -38,7 +38,7 @@ func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) 
 	switch {
 	case info.Partitions != 1 || info.First.Rows() > 0 || have > t.rows:
 		return 0, false, nil
-	case rows.CheckCompatible(info.Schema, t.schema) != nil, !t.SameTypes(info.Schema):
+	case rows.CheckSchemaFitsTopic(info.Schema, t.schema) != nil, !t.HasSameColumnTypes(info.Schema):
 		return 0, false, nil
 	case have == 0:
 		return 0, true, nil
@@ -84,9 +84,9 @@ func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) 
 	return have, true, nil
 }
 
-// SameTypes reports whether the columns that the table shares with schema have the same types. Whole numbers and decimals count as the
+// HasSameColumnTypes reports whether the columns that the table shares with schema have the same types. Whole numbers and decimals count as the
 // same, since further rows may turn one into the other, unless the configuration sets the column's type.
-func (t *Table) SameTypes(schema *arrow.Schema) bool {
+func (t *Table) HasSameColumnTypes(schema *arrow.Schema) bool {
 	for _, f := range t.schema.Fields() {
 		at := schema.FieldIndices(f.Name)
 		if len(at) == 0 {

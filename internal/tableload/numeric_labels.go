@@ -30,7 +30,7 @@ func (t *Table) BaselinePrediction(label *tidemill.LabelSpec) []float64 {
 		labels = append(labels, Numbers(label, rec)...)
 		return nil
 	})
-	return predict.NewConstantBaseline(label, labels).Means()
+	return predict.NewConstantBaseline(label, labels).UnsmoothedMeans()
 }
 
 // WriteNumericLabelCSV writes the labelled rows to a CSV file, in order. The column "label" holds the result of Numbers, and

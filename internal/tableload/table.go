@@ -59,7 +59,7 @@ type Table struct {
 
 	// Order is the result of checking the files' row order. If that order should not be kept, the rows are sorted by
 	// their time column, or else shuffled, which sets Shuffled. TooLarge is set if the table is too large to reorder.
-	Order              autospec.ReorderDecision
+	Order              autospec.RowReorderDecision
 	Shuffled, TooLarge bool
 	// Counting lists the columns of a reordered table that increase with every row. They would reveal a row's original
 	// position.
@@ -106,11 +106,11 @@ func (t *Table) release() {
 	t.sample, t.reordered = nil, nil
 }
 
-// Open reads all files once. Later passes read their parsed rows from a temporary file; see file.Spool.
+// Open reads all files once. Later passes read their parsed rows from a temporary file; see file.ParsedRowSpool.
 // The caller closes the table.
 func Open(ctx context.Context, cfg Config) (*Table, error) {
 	t := &Table{cfg: cfg, labels: autospec.NewLabelCounts(cfg.Label), order: autospec.NewSortDetector(cfg.Label)}
-	t.cfg.Read.Spool = new(file.Spool)
+	t.cfg.Read.Spool = new(file.ParsedRowSpool)
 	if t.cfg.Read.InferRows == 0 {
 		t.cfg.Read.InferRows = inferRows
 	}
@@ -149,10 +149,10 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	}
 	if err == nil && !cfg.KeepOrder {
 		if cfg.Label != "" {
-			t.Order = t.order.DecideReorder(t.labels, t.labelType())
+			t.Order = t.order.DecideRowReorder(t.labels, t.labelType())
 		}
 		if cfg.InTime && t.Order.Time == "" {
-			t.Order = cmp.Or(t.order.DecideTimeReorder(), t.Order)
+			t.Order = cmp.Or(t.order.DecideRowReorderByTime(), t.Order)
 		}
 		if t.Order.By != "" {
 			if t.TooLarge = size > maxShuffled; !t.TooLarge {
@@ -167,8 +167,8 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	return t, nil
 }
 
-// CheckColumn returns an error if name is not a column of the table.
-func (t *Table) CheckColumn(name string) error {
+// CheckColumnExists returns an error if name is not a column of the table.
+func (t *Table) CheckColumnExists(name string) error {
 	if t.schema.HasField(name) {
 		return nil
 	}
@@ -236,7 +236,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		return err
 	}
 	defer rs.Close()
-	for _, w := range file.DetectionOf(rs).Warnings {
+	for _, w := range file.DetectedLayoutOf(rs).Warnings {
 		if !slices.ContainsFunc(t.Warnings, func(earlier string) bool { return strings.HasSuffix(earlier, ": "+w) }) {
 			t.Warnings = append(t.Warnings, name+": "+w)
 		}
@@ -252,7 +252,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		}
 	}
 	merged := arrow.NewSchema(fields, nil)
-	if err := rows.CheckCompatible(merged, rs.Schema()); err != nil {
+	if err := rows.CheckSchemaFitsTopic(merged, rs.Schema()); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	t.schema = merged
@@ -265,7 +265,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		if err != nil {
 			return err
 		}
-		if wider := checkNeedsFloatColumns(merged, c.Rows.Schema()); wider != nil {
+		if wider := checkNoColumnNeedsWidening(merged, c.Rows.Schema()); wider != nil {
 			c.Rows.Release()
 			return wider
 		}
@@ -288,7 +288,7 @@ type needsFloatColumnsError struct{ types map[string]arrow.DataType }
 
 func (e *needsFloatColumnsError) Error() string { return "later rows have decimals" }
 
-func checkNeedsFloatColumns(schema, rec *arrow.Schema) error {
+func checkNoColumnNeedsWidening(schema, rec *arrow.Schema) error {
 	types := map[string]arrow.DataType{}
 	for _, f := range rec.Fields() {
 		if at := schema.FieldIndices(f.Name); len(at) > 0 && rows.CanWiden(schema.Field(at[0]).Type, f.Type) {
@@ -336,11 +336,11 @@ func (t *Table) sortOrShuffle(ctx context.Context) error {
 	defer whole.Release()
 	order := rand.New(rand.NewPCG(t.cfg.Seed, 0x7469_6465)).Perm(int(whole.NumRows()))
 	if at := t.schema.FieldIndices(t.Order.Time); len(at) > 0 { // rows with equal times stay shuffled
-		times := feature.ColumnTimes(nil, whole.Column(at[0]))
+		times := feature.ColumnToUnixMillis(nil, whole.Column(at[0]))
 		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
 	}
 	t.places = order
-	t.reordered, err = rows.Take(whole, order, nil)
+	t.reordered, err = rows.TakeByIndex(whole, order, nil)
 	t.Shuffled = err == nil && t.Order.Time == ""
 	return err
 }
@@ -382,8 +382,8 @@ func (t *Table) ForEachInFileOrder(ctx context.Context, f func(rec arrow.RecordB
 	return t.forEachBatch(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return f(rec) })
 }
 
-// ExampleValues returns an example value of each column, as text. It leaves out columns that have no value in the first rows.
-func (t *Table) ExampleValues() map[string]string {
+// SampleValuePerColumn returns an example value of each column, as text. It leaves out columns that have no value in the first rows.
+func (t *Table) SampleValuePerColumn() map[string]string {
 	out := map[string]string{}
 	for _, rec := range t.sample {
 		for c, f := range rec.Schema().Fields() {

@@ -17,7 +17,7 @@ import (
 // Decode builds a column from n elements written by Encode and the null positions written by FormatNullPositions. The caller releases
 // the column. Malformed input yields an error that wraps tidemill.ErrCorrupt.
 func Decode(datatype string, raw []byte, nulls string, n int) (arrow.Array, error) {
-	valid, err := parseValidity(nulls, n)
+	valid, err := parseNullPositions(nulls, n)
 	if err != nil {
 		return nil, err
 	}
@@ -55,15 +55,15 @@ func Decode(datatype string, raw []byte, nulls string, n int) (arrow.Array, erro
 	return nil, fmt.Errorf("datatype %q: %w", datatype, tidemill.ErrCorrupt)
 }
 
-// builder is the part of an Arrow array builder that buildColumn uses.
-type builder[T any] interface {
+// arrayBuilder is the part of an Arrow array builder that buildColumn uses.
+type arrayBuilder[T any] interface {
 	array.Builder
 	Append(T)
 }
 
 // buildColumn builds a column with value(i) at each valid position and nulls elsewhere, and releases b. If err is not
 // nil, it returns err instead.
-func buildColumn[T any, B builder[T]](b B, valid []bool, err error, value func(i int) T) (arrow.Array, error) {
+func buildColumn[T any, B arrayBuilder[T]](b B, valid []bool, err error, value func(i int) T) (arrow.Array, error) {
 	defer b.Release()
 	if err != nil {
 		return nil, err
@@ -79,8 +79,8 @@ func buildColumn[T any, B builder[T]](b B, valid []bool, err error, value func(i
 	return b.NewArray(), nil
 }
 
-// parseValidity parses a list of null positions and returns, for each of n elements, whether it has a value.
-func parseValidity(nulls string, n int) ([]bool, error) {
+// parseNullPositions parses a list of null positions and returns, for each of n elements, whether it has a value.
+func parseNullPositions(nulls string, n int) ([]bool, error) {
 	valid := make([]bool, n)
 	for i := range valid {
 		valid[i] = true

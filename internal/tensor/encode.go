@@ -67,18 +67,18 @@ func Encode(col arrow.Array) (datatype string, raw []byte, err error) {
 		}
 		return "BOOL", b, nil
 	}
-	text := textReader(col)
+	text := valueAsTextFunc(col)
 	if text == nil {
 		return "", nil, tidemill.Invalid("values of type %s cannot be sent", "send numbers, text or booleans", col.DataType())
 	}
 	return "BYTES", encodeTexts(col, text), nil
 }
 
-// EncodeField is like Encode, for a column that is described by f. It writes local times without a zone, so that the
+// EncodeColumnWithField is like Encode, for a column that is described by f. It writes local times without a zone, so that the
 // receiver applies the model's.
-func EncodeField(f arrow.Field, col arrow.Array) (datatype string, raw []byte, err error) {
+func EncodeColumnWithField(f arrow.Field, col arrow.Array) (datatype string, raw []byte, err error) {
 	a, ok := col.(*array.Timestamp)
-	if !ok || !zone.IsLocal(f) {
+	if !ok || !zone.IsLocalTimeColumn(f) {
 		return Encode(col)
 	}
 	unit := a.DataType().(*arrow.TimestampType).Unit //nolint:forcetypeassert // the array has this type
@@ -118,9 +118,9 @@ func encodeFloat32s(n int, value func(i int) float32) []byte {
 	return b
 }
 
-// textReader returns a function that reads a column's values as text, or nil if the type has no text form. Times are
+// valueAsTextFunc returns a function that reads a column's values as text, or nil if the type has no text form. Times are
 // converted to text, because a number would be interpreted in the unit of the model's column, which is unknown here.
-func textReader(col arrow.Array) func(i int) string {
+func valueAsTextFunc(col arrow.Array) func(i int) string {
 	when := func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 	switch a := col.(type) {
 	case interface{ Value(i int) string }:
@@ -135,7 +135,7 @@ func textReader(col arrow.Array) func(i int) string {
 	case *array.Date64:
 		return func(i int) string { return a.Value(i).ToTime().Format(time.DateOnly) }
 	case *array.Dictionary:
-		if word := textReader(a.Dictionary()); word != nil {
+		if word := valueAsTextFunc(a.Dictionary()); word != nil {
 			return func(i int) string { return word(a.GetValueIndex(i)) }
 		}
 	}

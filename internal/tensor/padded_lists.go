@@ -7,9 +7,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// Pad flattens lists row by row, padding each row with nulls to the length of the longest. The caller releases the
+// FlattenAndPadLists flattens lists row by row, padding each row with nulls to the length of the longest. The caller releases the
 // elements.
-func Pad(lists array.ListLike) (elements arrow.Array, width int64, err error) {
+func FlattenAndPadLists(lists array.ListLike) (elements arrow.Array, width int64, err error) {
 	bounds := func(i int) (from, to int64) {
 		if lists.IsNull(i) {
 			return 0, 0
@@ -28,13 +28,13 @@ func Pad(lists array.ListLike) (elements arrow.Array, width int64, err error) {
 		from, to := bounds(i)
 		parts = append(parts, array.NewSlice(values, from, to), array.NewSlice(nulls, to-from, width))
 	}
-	elements, err = concatenate(parts)
+	elements, err = concatAndReleaseArrays(parts)
 	return elements, width, err
 }
 
-// Unpad is the inverse of Pad: it divides the flattened, null-padded elements into n lists, one per row. A row without
+// UnflattenPaddedLists is the inverse of FlattenAndPadLists: it divides the flattened, null-padded elements into n lists, one per row. A row without
 // elements is null. The caller releases the result.
-func Unpad(elements arrow.Array, n int) (arrow.Array, error) {
+func UnflattenPaddedLists(elements arrow.Array, n int) (arrow.Array, error) {
 	var (
 		parts   = []arrow.Array{array.NewSlice(elements, 0, 0)}
 		offsets = make([]int32, n+1)
@@ -49,7 +49,7 @@ func Unpad(elements arrow.Array, n int) (arrow.Array, error) {
 		parts, offsets[i+1] = append(parts, array.NewSlice(elements, int64(i*width), int64(i*width+length))), offsets[i]+int32(length)
 		bitutil.SetBitTo(valid, i, length > 0)
 	}
-	values, err := concatenate(parts)
+	values, err := concatAndReleaseArrays(parts)
 	if err != nil {
 		return nil, err
 	}
@@ -60,8 +60,8 @@ func Unpad(elements arrow.Array, n int) (arrow.Array, error) {
 	return array.MakeFromData(data), nil
 }
 
-// concatenate joins arrays and releases them.
-func concatenate(parts []arrow.Array) (arrow.Array, error) {
+// concatAndReleaseArrays joins arrays and releases them.
+func concatAndReleaseArrays(parts []arrow.Array) (arrow.Array, error) {
 	all, err := array.Concatenate(parts, memory.DefaultAllocator)
 	for _, part := range parts {
 		part.Release()

@@ -19,7 +19,7 @@ func (s TopicChanges) Apply(ctx context.Context, stream source.Stream, topic str
 	if err := source.CheckName("topic", topic); err != nil {
 		return err
 	}
-	keeper, ok := stream.(source.RetentionStream)
+	keeper, ok := stream.(source.StreamWithRetention)
 	switch {
 	case s.Keep == nil:
 	case !ok:

@@ -39,7 +39,7 @@ func (s *grpcService) List(ctx context.Context, _ *topicspb.ListRequest) (*topic
 
 // Describe implements topicspb.TopicsServer.
 func (s *grpcService) Describe(ctx context.Context, m *topicspb.TopicRequest) (*topicspb.Topic, error) {
-	t, err := s.open(ctx, m.GetTopic())
+	t, err := s.openTopic(ctx, m.GetTopic())
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (s *grpcService) Produce(stream grpc.BidiStreamingServer[topicspb.Rows, top
 	if in == nil || len(m.GetRows()) > 0 {
 		return tidemill.Invalid("the first message names no input, or has rows", "name topic and id first, then send rows")
 	}
-	feed, err := produce.NewFeed(s.stream, produce.Config{Topic: in.GetTopic(), Partitions: int(in.GetPartitions()), KeyColumn: in.GetKey()}, in.GetId(), in.GetFormer())
+	feed, err := produce.NewIncrementalAppender(s.stream, produce.Config{Topic: in.GetTopic(), Partitions: int(in.GetPartitions()), KeyColumn: in.GetKey()}, in.GetId(), in.GetFormer())
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (s *grpcService) Produce(stream grpc.BidiStreamingServer[topicspb.Rows, top
 }
 
 // decodeAndAppend decodes the Arrow IPC stream in one message, and appends its rows to the topic through feed.
-func decodeAndAppend(ctx context.Context, feed *produce.Feed, data []byte) error {
+func decodeAndAppend(ctx context.Context, feed *produce.IncrementalAppender, data []byte) error {
 	r, err := rows.NewStreamReader(bytes.NewReader(data), maxBytes, nil)
 	if err != nil {
 		return tidemill.Invalid("the rows are not an Arrow IPC stream: %v", "write a schema and record batches", err)

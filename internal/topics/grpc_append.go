@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/topics/topicspb"
 )
 
-// open opens the topic that a message names.
-func (s *grpcService) open(ctx context.Context, name string) (source.Topic, error) {
+// openTopic opens the topic that a message names.
+func (s *grpcService) openTopic(ctx context.Context, name string) (source.Topic, error) {
 	if err := source.CheckName("topic", name); err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (s *grpcService) Evolve(ctx context.Context, m *topicspb.Shape) (*topicspb.
 	if err != nil {
 		return nil, invalidArrowStreamError(err)
 	}
-	t, err := s.open(ctx, m.GetTopic())
+	t, err := s.openTopic(ctx, m.GetTopic())
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (s *grpcService) Append(ctx context.Context, m *topicspb.Batch) (*topicspb.
 	case err != io.EOF: // compare directly, because a wrapped EOF means a truncated batch
 		return nil, invalidArrowStreamError(err)
 	}
-	t, err := s.open(ctx, m.GetTopic())
+	t, err := s.openTopic(ctx, m.GetTopic())
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (s *grpcService) Append(ctx context.Context, m *topicspb.Batch) (*topicspb.
 
 // LastKey implements topicspb.TopicsServer.
 func (s *grpcService) LastKey(ctx context.Context, m *topicspb.KeyRequest) (*topicspb.Key, error) {
-	t, err := s.open(ctx, m.GetTopic())
+	t, err := s.openTopic(ctx, m.GetTopic())
 	if err != nil {
 		return nil, err
 	}

@@ -206,7 +206,7 @@ func TestClientSendsWrites(t *testing.T) {
 	must(t, err)
 	top, err := s.Open(ctx, "t")
 	must(t, err)
-	if got := sourcetest.ReadStamps(ctx, t, top, 1, 0, 10); !slices.Equal(got, sourcetest.ExpectedStamps(w)) {
+	if got := sourcetest.ReadWriteStamps(ctx, t, top, 1, 0, 10); !slices.Equal(got, sourcetest.ExpectedWriteStamps(w)) {
 		t.Errorf("got %v", got)
 	}
 }

@@ -32,13 +32,13 @@ const (
 // HTTPAppender appends the rows of HTTP requests to topics. It is safe for concurrent use.
 type HTTPAppender struct {
 	stream   source.Stream
-	bodies   *rpc.Bodies
+	bodies   *rpc.RequestMemoryLimiter
 	handling chan struct{} // semaphore with one element per request being handled
 	decoding chan struct{} // semaphore with one element per large body being decoded
 }
 
 // NewHTTPAppender returns an HTTPAppender that counts the memory of its requests in bodies.
-func NewHTTPAppender(stream source.Stream, bodies *rpc.Bodies) *HTTPAppender {
+func NewHTTPAppender(stream source.Stream, bodies *rpc.RequestMemoryLimiter) *HTTPAppender {
 	n := runtime.GOMAXPROCS(0)
 	return &HTTPAppender{stream: stream, bodies: bodies, handling: make(chan struct{}, appendsPerProcessor*n), decoding: make(chan struct{}, n)}
 }
@@ -57,10 +57,10 @@ func (a *HTTPAppender) Append(w http.ResponseWriter, r *http.Request, topic stri
 	out := AppendResponse{Topic: topic}
 	cfg := produce.Config{Topic: topic, Timeout: streamTimeout, Warn: func(_, what string) { out.Notices = append(out.Notices, what) }}
 	key, err := idempotencyKey(r.Header)
-	if err := cmp.Or(err, source.CheckName("topic", topic), readParameters(r.URL.RawQuery, &cfg)); err != nil {
+	if err := cmp.Or(err, source.CheckName("topic", topic), parseURLQueryOptions(r.URL.RawQuery, &cfg)); err != nil {
 		return out, err
 	}
-	held := httpbody.NewMemoryAccount(a.bodies)
+	held := httpbody.NewRequestMemoryTracker(a.bodies)
 	defer held.Release()
 	body, err := httpbody.Read(w, r, httpbody.DefaultMax, &held)
 	if err != nil {
@@ -69,7 +69,7 @@ func (a *HTTPAppender) Append(w http.ResponseWriter, r *http.Request, topic stri
 	if err := readContentType(r.Header, body, &cfg.Read); err != nil {
 		return out, err
 	}
-	if cfg.Read.Format == file.JSONL && isEmptyList(body) {
+	if cfg.Read.Format == file.JSONL && isEmptyJSONArray(body) {
 		return out, nil
 	}
 	select { // take a slot only after the body has arrived, so that slow clients cannot occupy all slots
@@ -113,9 +113,9 @@ func idempotencyKey(h http.Header) (string, error) {
 	return key, nil
 }
 
-// readParameters sets the options given in a URL's query. The parameters have the same names as the flags of tidemill
+// parseURLQueryOptions sets the options given in a URL's query. The parameters have the same names as the flags of tidemill
 // produce.
-func readParameters(query string, cfg *produce.Config) error {
+func parseURLQueryOptions(query string, cfg *produce.Config) error {
 	const remedy = "the parameters are key (a column), partitions, dates (dmy or mdy) and decimal (a point or a comma)"
 	all, err := url.ParseQuery(query)
 	if err != nil {
@@ -131,7 +131,7 @@ func readParameters(query string, cfg *produce.Config) error {
 			cfg.Partitions, err = strconv.Atoi(v)
 			ok = ok && err == nil && cfg.Partitions > 0
 		case "dates":
-			cfg.Read.Dates = file.Order(v)
+			cfg.Read.Dates = file.DateOrder(v)
 		case "decimal":
 			if ok = ok && len(v) == 1; ok {
 				cfg.Read.Decimal = v[0]
@@ -194,8 +194,8 @@ func readContentType(h http.Header, body []byte, opts *file.Options) error {
 	return nil
 }
 
-// isEmptyList reports whether a JSON text is [].
-func isEmptyList(body []byte) bool {
+// isEmptyJSONArray reports whether a JSON text is [].
+func isEmptyJSONArray(body []byte) bool {
 	rest, ok := bytes.CutPrefix(bytes.TrimSpace(body), []byte("["))
 	return ok && string(bytes.TrimSpace(rest)) == "]"
 }

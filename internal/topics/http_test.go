@@ -53,14 +53,14 @@ func TestFormatsOfABody(t *testing.T) {
 		{"", "city\tx\tat\nKöln\t1.5\t2026-04-03\n", []string{contentType, "text/tab-separated-values"}},
 	} {
 		s := mem.New(mem.Config{})
-		res, err := post(NewHTTPAppender(s, rpc.NewRequestMemory(1<<20)), c.query, c.body, c.header...)
+		res, err := post(NewHTTPAppender(s, rpc.NewRequestMemoryLimiter(1<<20)), c.query, c.body, c.header...)
 		if err != nil || res.Rows != 1 || len(res.Notices) != 3 {
 			t.Fatalf("%q: %+v, %v", c.body, res, err)
 		}
 		top, _ := s.Open(t.Context(), "t")
 		info, _ := top.Info(t.Context())
 		got := ""
-		if err := source.Sample(t.Context(), top, info, 10, func(_ int, rec arrow.RecordBatch) { got += string(rows.AppendJSON(nil, rec, 0)) }); err != nil || got != want {
+		if err := source.SampleRows(t.Context(), top, info, 10, func(_ int, rec arrow.RecordBatch) { got += string(rows.AppendJSON(nil, rec, 0)) }); err != nil || got != want {
 			t.Errorf("%q is stored as %s, %v", c.body, got, err)
 		}
 		s.Close()
@@ -68,7 +68,7 @@ func TestFormatsOfABody(t *testing.T) {
 }
 
 func TestRefusedBodies(t *testing.T) {
-	s, bodies := mem.New(mem.Config{}), rpc.NewRequestMemory(1<<20)
+	s, bodies := mem.New(mem.Config{}), rpc.NewRequestMemoryLimiter(1<<20)
 	defer s.Close()
 	a := NewHTTPAppender(s, bodies)
 	const row = `{"a":1}`
@@ -108,7 +108,7 @@ func TestRefusedBodies(t *testing.T) {
 	if res, err := post(a, "", "[ ]"); err != nil || res.Rows != 0 {
 		t.Errorf("an empty list: %+v, %v", res, err)
 	}
-	if all, _ := s.Topics(t.Context()); len(all) > 0 || bodies.Held() != 0 {
-		t.Errorf("topics %v, and %d bytes are held", all, bodies.Held())
+	if all, _ := s.Topics(t.Context()); len(all) > 0 || bodies.BytesInUse() != 0 {
+		t.Errorf("topics %v, and %d bytes are held", all, bodies.BytesInUse())
 	}
 }

@@ -37,11 +37,11 @@ type SampleFunc func(most int64, f func(arrow.RecordBatch)) error
 func TopicSampler(ctx context.Context, topic source.Topic, info source.Info) SampleFunc {
 	return func(most int64, f func(arrow.RecordBatch)) error {
 		if most <= glanceRows {
-			return source.Sample(ctx, topic, info, most, func(_ int, rows arrow.RecordBatch) { f(rows) })
+			return source.SampleRows(ctx, topic, info, most, func(_ int, rows arrow.RecordBatch) { f(rows) })
 		}
 		partitions := min(info.Partitions, samplePartitions)
 		for p := range partitions {
-			for b, err := range source.ScanHead(ctx, topic, p, tidemill.Range{First: info.First[p], Next: info.Next[p]}, most/int64(partitions), 4096) {
+			for b, err := range source.ScanFirstRows(ctx, topic, p, tidemill.Range{First: info.First[p], Next: info.Next[p]}, most/int64(partitions), 4096) {
 				if err != nil {
 					return err
 				}
@@ -63,15 +63,15 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample SampleFunc) (t
 	if err := t.resample(sample, glanceRows); err != nil {
 		return none, "", err
 	}
-	if !t.changes && 10*t.count(func(r *sampledRow) bool { return !r.labelled }) <= len(t.records) {
+	if !t.changes && 10*t.countRowsWhere(func(r *sampledRow) bool { return !r.labelled }) <= len(t.records) {
 		return none, "", nil
 	}
 	if err := t.resample(sample, int64(min(sampleRows, max(2*glanceRows, sampleCells/schema.NumFields())))); err != nil {
 		return none, "", err
 	}
 	id, pairs := t.findIDColumn()
-	kept := t.firstRecordConditions(pairs)
-	unlabelled := s.Label.Missing == tidemill.MissingSkip && (len(t.records) < minEvidence || t.count(func(r *sampledRow) bool { return !r.labelled }) >= minEvidence)
+	kept := t.conditionsOnFirstRecords(pairs)
+	unlabelled := s.Label.Missing == tidemill.MissingSkip && (len(t.records) < minEvidence || t.countRowsWhere(func(r *sampledRow) bool { return !r.labelled }) >= minEvidence)
 	switch {
 	case len(pairs) < minEvidence && !t.changes, len(kept) == len(t.conditions) && !unlabelled && len(pairs) < minEvidence:
 		return none, "", nil
@@ -91,17 +91,17 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample SampleFunc) (t
 type topicSample struct {
 	spec       *tidemill.Spec
 	changes    bool // whether the records are known to be change records
-	conditions []whereOperand
+	conditions []whereConjunct
 	candidates []string // columns that may identify a row
 	inputs     []string // columns that an update must leave unchanged, unless the records are change records
-	label      *expr.Maker
+	label      *expr.ColumnEvaluator
 	records    []sampledRow
 }
 
-// whereOperand is one operand of the ANDs in the job's where.
-type whereOperand struct {
+// whereConjunct is one operand of the ANDs in the job's where.
+type whereConjunct struct {
 	text     string
-	maker    *expr.Maker
+	maker    *expr.ColumnEvaluator
 	ofUpdate bool // whether it reads the label or the envelope of a change record
 }
 
@@ -124,10 +124,10 @@ func newTopicSample(s *tidemill.Spec, schema *arrow.Schema) *topicSample {
 	if err != nil || !all.Schema(schema).HasField(s.Label.Column) {
 		return nil
 	}
-	t := &topicSample{spec: s, label: all.NewMaker(), changes: s.Stream.Kafka != nil && s.Stream.Kafka.Updates == tidemill.ChangeKeep}
-	labels := windowed.LabelSources(s)
-	for _, n := range whereOperands(s) {
-		c := whereOperand{text: n.String()}
+	t := &topicSample{spec: s, label: all.NewColumnEvaluator(), changes: s.Stream.Kafka != nil && s.Stream.Kafka.Updates == tidemill.ChangeKeep}
+	labels := windowed.LabelSourceColumns(s)
+	for _, n := range whereConjuncts(s) {
+		c := whereConjunct{text: n.String()}
 		if n.Op == expr.OpOr {
 			c.text = "(" + c.text + ")"
 		}
@@ -136,7 +136,7 @@ func newTopicSample(s *tidemill.Spec, schema *arrow.Schema) *topicSample {
 			t.changes = t.changes || envelope
 			c.ofUpdate = c.ofUpdate || envelope || slices.Contains(labels, name)
 		}
-		c.maker = expr.CompileValid(&tidemill.Spec{Stream: s.Stream, Where: c.text, Rules: s.Rules}, schema).NewMaker()
+		c.maker = expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Where: c.text, Rules: s.Rules}, schema).NewColumnEvaluator()
 		t.conditions = append(t.conditions, c)
 	}
 	if len(t.conditions) > maxConditions {
@@ -160,13 +160,13 @@ func newTopicSample(s *tidemill.Spec, schema *arrow.Schema) *topicSample {
 			t.candidates = append(t.candidates, f.Name)
 		}
 	}
-	slices.SortStableFunc(t.candidates, func(a, b string) int { return idNameScore(b) - idNameScore(a) })
+	slices.SortStableFunc(t.candidates, func(a, b string) int { return scoreNameAsIDColumn(b) - scoreNameAsIDColumn(a) })
 	t.candidates = t.candidates[:min(len(t.candidates), maxCandidates)]
 	return t
 }
 
-// whereOperands returns the operands of the ANDs at the top of the job's where.
-func whereOperands(s *tidemill.Spec) (all []*expr.Node) {
+// whereConjuncts returns the operands of the ANDs at the top of the job's where.
+func whereConjuncts(s *tidemill.Spec) (all []*expr.Node) {
 	n, err := expr.Parse(s.Where, s.Stream.Topic)
 	if s.Where == "" || err != nil {
 		return nil
@@ -181,8 +181,8 @@ func whereOperands(s *tidemill.Spec) (all []*expr.Node) {
 	return all
 }
 
-// idNameScore returns 2 for a column that is named id, 1 for a name such as order_id, and otherwise 0.
-func idNameScore(name string) int {
+// scoreNameAsIDColumn returns 2 for a column that is named id, 1 for a name such as order_id, and otherwise 0.
+func scoreNameAsIDColumn(name string) int {
 	name = strings.TrimPrefix(name, "after.")
 	switch lower := strings.ToLower(name); {
 	case lower == "id":
@@ -202,7 +202,7 @@ func (t *topicSample) resample(sample SampleFunc, most int64) error {
 }
 
 func (t *topicSample) add(batch arrow.RecordBatch) error {
-	view, err := t.label.View(batch)
+	view, err := t.label.ViewWithComputedColumns(batch)
 	if err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func (t *topicSample) add(batch arrow.RecordBatch) error {
 	return nil
 }
 
-func (t *topicSample) count(f func(*sampledRow) bool) (n int) {
+func (t *topicSample) countRowsWhere(f func(*sampledRow) bool) (n int) {
 	for i := range t.records {
 		if f(&t.records[i]) {
 			n++
@@ -254,7 +254,7 @@ func (t *topicSample) count(f func(*sampledRow) bool) (n int) {
 func (t *topicSample) findIDColumn() (id string, firsts []*sampledRow) {
 	for k, name := range t.candidates {
 		pairs, unique := t.findUpdatedRows(k)
-		named := t.changes && id == "" && idNameScore(name) > 0
+		named := t.changes && id == "" && scoreNameAsIDColumn(name) > 0
 		if unique && (named || len(pairs) >= minEvidence && len(pairs) > 2*len(firsts)) {
 			id, firsts = name, pairs
 		}
@@ -288,10 +288,10 @@ func (t *topicSample) findUpdatedRows(k int) (firsts []*sampledRow, unique bool)
 	return firsts, 10*repeated <= len(trained) && (t.changes || 4*len(firsts) >= len(trained))
 }
 
-// firstRecordConditions returns the conditions that say which rows count, as opposed to those that select a row's update.
+// conditionsOnFirstRecords returns the conditions that say which rows count, as opposed to those that select a row's update.
 // firsts are the first records of rows that were trained on later.
-func (t *topicSample) firstRecordConditions(firsts []*sampledRow) (kept []string) {
-	unlabelled := t.count(func(r *sampledRow) bool { return !r.labelled })
+func (t *topicSample) conditionsOnFirstRecords(firsts []*sampledRow) (kept []string) {
+	unlabelled := t.countRowsWhere(func(r *sampledRow) bool { return !r.labelled })
 	for k, c := range t.conditions {
 		fails := func(r *sampledRow) bool { return r.fails>>k&1 == 1 }
 		failed := 0
@@ -300,7 +300,7 @@ func (t *topicSample) firstRecordConditions(firsts []*sampledRow) (kept []string
 				failed++
 			}
 		}
-		needsLabel := unlabelled >= minEvidence && t.count(func(r *sampledRow) bool { return !r.labelled && fails(r) }) == unlabelled
+		needsLabel := unlabelled >= minEvidence && t.countRowsWhere(func(r *sampledRow) bool { return !r.labelled && fails(r) }) == unlabelled
 		if !c.ofUpdate && !needsLabel && 2*failed <= len(firsts) {
 			kept = append(kept, c.text)
 		}

@@ -33,7 +33,7 @@ const (
 	maxRecent  = 64
 )
 
-// Config configures a Desk, the receiver of uploaded files.
+// Config configures a Receiver, the receiver of uploaded files.
 type Config struct {
 	Bucket *blob.Bucket
 	Logger *slog.Logger
@@ -45,8 +45,8 @@ type Config struct {
 	TryModel func(ctx context.Context, file []byte) error
 }
 
-// Desk receives and stores uploaded files. Create one with New; it is safe for concurrent use.
-type Desk struct {
+// Receiver receives and stores uploaded files. Create one with New; it is safe for concurrent use.
+type Receiver struct {
 	cfg     Config
 	slots   chan struct{} // semaphore that limits concurrent streaming uploads
 	partial partialUploads
@@ -57,11 +57,11 @@ type Desk struct {
 	recent []string
 }
 
-// New returns a Desk with no uploads in progress.
-func New(cfg Config) *Desk { return &Desk{cfg: cfg, slots: make(chan struct{}, maxUploads)} }
+// New returns a Receiver with no uploads in progress.
+func New(cfg Config) *Receiver { return &Receiver{cfg: cfg, slots: make(chan struct{}, maxUploads)} }
 
-// Note protects a graph from collection while a job that refers to it is being submitted.
-func (d *Desk) Note(graph string) {
+// ProtectGraphFromGC protects a graph from collection while a job that refers to it is being submitted.
+func (d *Receiver) ProtectGraphFromGC(graph string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.recent = append(slices.DeleteFunc(d.recent, func(g string) bool { return g == graph }), graph)
@@ -70,17 +70,17 @@ func (d *Desk) Note(graph string) {
 	}
 }
 
-// Has reports whether the store has a graph, and protects the graph from collection for a while.
-func (d *Desk) Has(ctx context.Context, graph string) (bool, error) {
-	d.Note(graph) // protect the graph first, so that a concurrent collection keeps it
-	return snapshot.HasGraph(ctx, d.cfg.Bucket, graph)
+// HasGraph reports whether the store has a graph, and protects the graph from collection for a while.
+func (d *Receiver) HasGraph(ctx context.Context, graph string) (bool, error) {
+	d.ProtectGraphFromGC(graph) // protect the graph first, so that a concurrent collection keeps it
+	return snapshot.HasGraphFile(ctx, d.cfg.Bucket, graph)
 }
 
 // Take receives and stores a graph file of the given size in bytes. It reads the file in chunks by calling the function
 // next until that returns io.EOF. If the store already has the file, next is not called. file is the name to use in
 // error messages.
-func (d *Desk) Take(ctx context.Context, graph, file string, size int64, next func() ([]byte, error)) error {
-	if has, err := d.Has(ctx, graph); has || err != nil {
+func (d *Receiver) Take(ctx context.Context, graph, file string, size int64, next func() ([]byte, error)) error {
+	if has, err := d.HasGraph(ctx, graph); has || err != nil {
 		return err
 	}
 	if size < 1 || size > graphfile.MaxBytes {
@@ -110,13 +110,13 @@ func (d *Desk) Take(ctx context.Context, graph, file string, size int64, next fu
 }
 
 // verifyAndStore verifies a file and writes it to the object store.
-func (d *Desk) verifyAndStore(ctx context.Context, graph, file string, whole []byte) error {
+func (d *Receiver) verifyAndStore(ctx context.Context, graph, file string, whole []byte) error {
 	if sum := sha256.Sum256(whole); hex.EncodeToString(sum[:]) != graph {
 		return tidemill.Invalid("the data uploaded for graph %s has a different SHA-256, %x", "send the file again", graph, sum)
 	}
 	check := d.validateFile
 	if modelkind.Of(whole) == modelkind.Exported {
-		check = d.checkExported
+		check = d.checkExportedModel
 	}
 	if err := check(ctx, whole, graph, file); err != nil {
 		return err
@@ -129,7 +129,7 @@ func (d *Desk) verifyAndStore(ctx context.Context, graph, file string, whole []b
 }
 
 // validateFile validates a graph file, or a model file from another library. The latter stays loaded in this process.
-func (d *Desk) validateFile(ctx context.Context, whole []byte, sum, file string) error {
+func (d *Receiver) validateFile(ctx context.Context, whole []byte, sum, file string) error {
 	if modelkind.Of(whole) == modelkind.Foreign {
 		_, err := foreign.LoadCached(sum, func() ([]byte, error) {
 			if d.cfg.TryModel == nil {
@@ -143,15 +143,15 @@ func (d *Desk) validateFile(ctx context.Context, whole []byte, sum, file string)
 	return err
 }
 
-// checkExported verifies an exported model, and checks each graph or model file in it.
-func (d *Desk) checkExported(ctx context.Context, whole []byte, _, file string) error {
+// checkExportedModel verifies an exported model, and checks each graph or model file in it.
+func (d *Receiver) checkExportedModel(ctx context.Context, whole []byte, _, file string) error {
 	f, err := exported.Decode(ctx, whole)
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	defer f.Close()
 	for _, sum := range f.Spec.Stored() {
-		data, err := snapshot.ReadGraph(ctx, f.Store, sum)
+		data, err := snapshot.ReadGraphFile(ctx, f.Store, sum)
 		if err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
@@ -164,8 +164,8 @@ func (d *Desk) checkExported(ctx context.Context, whole []byte, _, file string) 
 
 // deleteUnusedGraphs deletes unused graph files. It runs after each upload, because only uploads add files. After a failure, the
 // next upload tries again.
-func (d *Desk) deleteUnusedGraphs(ctx context.Context) {
-	n, err := snapshot.DeleteUnusedGraphs(ctx, d.cfg.Bucket, d.graphsInUse, func(ctx context.Context) (map[string]bool, error) { return registry.GraphsInUse(ctx, d.cfg.Bucket) }, d.cfg.Member, time.Now())
+func (d *Receiver) deleteUnusedGraphs(ctx context.Context) {
+	n, err := snapshot.DeleteUnusedGraphs(ctx, d.cfg.Bucket, d.graphsInUse, func(ctx context.Context) (map[string]bool, error) { return registry.GraphFilesInUse(ctx, d.cfg.Bucket) }, d.cfg.Member, time.Now())
 	if err != nil && ctx.Err() == nil {
 		d.cfg.Logger.Warn("unused graph files could not be removed", "err", err)
 	} else if n > 0 {
@@ -174,7 +174,7 @@ func (d *Desk) deleteUnusedGraphs(ctx context.Context) {
 }
 
 // graphsInUse returns the graphs that jobs refer to, and the recent ones that a job may be about to use.
-func (d *Desk) graphsInUse(ctx context.Context) (map[string]bool, error) {
+func (d *Receiver) graphsInUse(ctx context.Context) (map[string]bool, error) {
 	d.mu.Lock()
 	recent := slices.Clone(d.recent)
 	d.mu.Unlock()

@@ -19,16 +19,16 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// newDesk returns a Desk with an in-memory store and no jobs.
-func newDesk(t *testing.T) *Desk {
+// newDesk returns a Receiver with an in-memory store and no jobs.
+func newDesk(t *testing.T) *Receiver {
 	b := memblob.OpenBucket(nil)
 	t.Cleanup(func() { b.Close() })
 	return New(Config{Bucket: b, Logger: slog.New(slog.DiscardHandler), Named: func(context.Context) (map[string]bool, error) { return map[string]bool{}, nil }})
 }
 
-// sending returns a Caller that passes parts to d, as a client would. If broken returns an error, that error replaces
+// sending returns a SendCommandFunc that passes parts to d, as a client would. If broken returns an error, that error replaces
 // the response.
-func sending(d *Desk, broken func(args map[string]string) error) Caller {
+func sending(d *Receiver, broken func(args map[string]string) error) SendCommandFunc {
 	return func(ctx context.Context, verb string, args map[string]string, answer any) error {
 		if verb != Verb {
 			return fmt.Errorf("verb %q", verb)
@@ -59,7 +59,7 @@ func TestUploadGraph(t *testing.T) {
 	if err != nil || calls != 2 {
 		t.Fatalf("uploaded in %d calls: %v", calls, err)
 	}
-	if got, err := snapshot.ReadGraph(ctx, tr.cfg.Bucket, graph); err != nil || string(got) != string(data) {
+	if got, err := snapshot.ReadGraphFile(ctx, tr.cfg.Bucket, graph); err != nil || string(got) != string(data) {
 		t.Fatalf("the store has %d bytes: %v", len(got), err)
 	}
 	calls = 0
@@ -90,7 +90,7 @@ func TestUploadCollects(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, want := range []bool{false, true} {
-		if has, err := snapshot.HasGraph(ctx, tr.cfg.Bucket, old[i]); has != want || err != nil {
+		if has, err := snapshot.HasGraphFile(ctx, tr.cfg.Bucket, old[i]); has != want || err != nil {
 			t.Errorf("graph %d is there: %t, error %v", i, has, err)
 		}
 	}
@@ -233,7 +233,7 @@ func TestTake(t *testing.T) {
 			t.Errorf("in %d pieces: %v", pieces, err)
 		}
 	}
-	if got, err := snapshot.ReadGraph(ctx, d.cfg.Bucket, graph); err != nil || string(got) != string(data) {
+	if got, err := snapshot.ReadGraphFile(ctx, d.cfg.Bucket, graph); err != nil || string(got) != string(data) {
 		t.Errorf("the store has %d bytes: %v", len(got), err)
 	}
 }

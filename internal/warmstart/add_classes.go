@@ -20,7 +20,7 @@ import (
 // AddClasses converts snapshot m for a new model, the argument to, whose spec differs only by additional label classes.
 // It writes the converted parts and returns their manifest. The new snapshot has the number name.Number, and the same
 // lineage and stream offsets as m.
-func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *model.Model, name snapshot.PartName) (*snapshot.Manifest, error) {
+func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *model.Model, name snapshot.PartBlobNaming) (*snapshot.Manifest, error) {
 	from, err := Compile(ctx, b, m)
 	if err != nil {
 		return nil, err
@@ -31,7 +31,7 @@ func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *m
 		return nil, err
 	}
 	out := *m
-	out.Ancestor = &snapshot.Ancestor{Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples}
+	out.Ancestor = &snapshot.WarmStartSource{Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples}
 	if m.Ancestor != nil {
 		out.Ancestor.Retired, out.Ancestor.Lines = m.Ancestor.Retired, m.Ancestor.Lines
 	}
@@ -47,26 +47,26 @@ func (p *Plan) addClasses() {
 	added := b.Label.Classes[len(a.Label.Classes):]
 	switch {
 	case !edition.GrowingClasses.In(b.Rules):
-		p.add(Refused, "label", "the classes %q are new, and edition %d cannot add classes; write rules: %d", added, b.Rules, edition.GrowingClasses.Since())
+		p.addDecision(Refused, "label", "the classes %q are new, and edition %d cannot add classes; write rules: %d", added, b.Rules, edition.GrowingClasses.Since())
 	case a.Architecture.Kind == tidemill.Graph || b.Architecture.Kind == tidemill.Graph:
-		p.add(Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
-	case p.from.Solves() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():
-		p.add(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay; change one, and then the other")
+		p.addDecision(Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
+	case p.from.EngineOwnsLearnedState() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():
+		p.addDecision(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay; change one, and then the other")
 	default:
 		p.oldClasses = len(a.Label.Classes)
-		p.add(Initialised, "new classes", "%q are appended to the %d existing classes, which keep their positions", added, p.oldClasses)
+		p.addDecision(Initialised, "new classes", "%q are appended to the %d existing classes, which keep their positions", added, p.oldClasses)
 	}
 }
 
-// scalesWithClasses reports whether a size has grown in exact proportion to the number of classes. The arguments are the old and
+// sizeGrewWithClassCount reports whether a size has grown in exact proportion to the number of classes. The arguments are the old and
 // the new size. It returns false if no classes were added.
-func (p *Plan) scalesWithClasses(was, now int) bool {
+func (p *Plan) sizeGrewWithClassCount(was, now int) bool {
 	return p.oldClasses > 0 && was*len(p.to.Spec.Label.Classes) == now*p.oldClasses
 }
 
-// rowPositionMap maps each position in a row of an old table to its position in a row of the new table. It returns nil if the
+// oldToNewPositionsInRow maps each position in a row of an old table to its position in a row of the new table. It returns nil if the
 // rows do not grow with the classes, or if they also differ in another way.
-func (p *Plan) rowPositionMap(table int) []int {
+func (p *Plan) oldToNewPositionsInRow(table int) []int {
 	old, now := &p.from.Layout.Tables[table], &p.to.Layout.Tables[p.tables[table]]
 	if p.oldClasses == 0 || old.Lasts > 0 {
 		return nil
@@ -75,7 +75,7 @@ func (p *Plan) rowPositionMap(table int) []int {
 		return adder.Places(p.tables[table], p.oldClasses)
 	}
 	plan, err := engine.NewPlan(p.to.Spec, p.to.Plan.Shape())
-	if err != nil || !p.scalesWithClasses(old.Dim, now.Dim) {
+	if err != nil || !p.sizeGrewWithClassCount(old.Dim, now.Dim) {
 		return nil
 	}
 	places := identityMap(old.Dim, old.Dim)
@@ -99,8 +99,8 @@ func (p *Plan) grewOnlyByClasses(t int, old []int) bool {
 	if p.oldClasses == 0 || len(old) != len(now) {
 		return false
 	}
-	if p.to.Solves() {
-		return p.scalesWithClasses(old[0], now[0]) && slices.Equal(old[1:], now[1:])
+	if p.to.EngineOwnsLearnedState() {
+		return p.sizeGrewWithClassCount(old[0], now[0]) && slices.Equal(old[1:], now[1:])
 	}
 	plan, err := engine.NewPlan(p.to.Spec, p.to.Plan.Shape())
 	if err != nil {
@@ -114,7 +114,7 @@ func (p *Plan) grewOnlyByClasses(t int, old []int) bool {
 		byInput = t == plan.FM.Dense || t == plan.FM.DenseFactors
 	}
 	byInput = byInput || plan.Cross != nil && t == plan.Cross.Head
-	return p.scalesWithClasses(old[len(old)-1], now[len(now)-1]) && (byInput || t == plan.Bias || plan.Deep != nil && t == plan.Deep.Head && old[0] == now[0])
+	return p.sizeGrewWithClassCount(old[len(old)-1], now[len(now)-1]) && (byInput || t == plan.Bias || plan.Deep != nil && t == plan.Deep.Head && old[0] == now[0])
 }
 
 // identityMap returns a slice of length n with out[i] = i for i < known, and -1 in the remaining positions.
@@ -140,7 +140,7 @@ func (c *converter) widenForNewClasses(table int, id uint64, row []float32) (sna
 			dst[at] = src[i]
 		}
 	}
-	w, state, was := wide.Weight(out), wide.StateOf(out), old.StateOf(row)
+	w, state, was := wide.Weight(out), wide.OptimizerStateOf(out), old.OptimizerStateOf(row)
 	now.Init.Fill(w, c.p.to.Spec.Seed, tidemill.Hash(now.Name), id, 0)
 	spread(w, old.Weight(row))
 	rule.Init(state, w)
@@ -150,19 +150,19 @@ func (c *converter) widenForNewClasses(table int, id uint64, row []float32) (sna
 	}
 	copy(state[groups*wide.Dim:], was[groups*old.Dim:])
 	if old.Average {
-		copy(wide.AverageOf(out), w)
-		spread(wide.AverageOf(out), old.AverageOf(row))
-		wide.PutAt(out, old.At(row))
+		copy(wide.AveragedWeightsOf(out), w)
+		spread(wide.AveragedWeightsOf(out), old.AveragedWeightsOf(row))
+		wide.PutAveragedAtExample(out, old.AveragedAtExample(row))
 	}
 	if old.Uses {
-		wide.PutUses(out, old.UsesOf(row))
+		wide.PutUsageBits(out, old.UsageBitsOf(row))
 	}
 	return wide, out
 }
 
 // learnedStateForNewClasses returns the engine's learned state, extended for the new classes. If the snapshot has the engine's
 // short-term state (snapshot.AuxRecent), it stores the converted form of that state in aux.
-func (c *converter) learnedStateForNewClasses(adder engine.ClassAdder, aux map[string][]byte) (engine.Learned, error) {
+func (c *converter) learnedStateForNewClasses(adder engine.ClassAdder, aux map[string][]byte) (engine.LearnedState, error) {
 	recent := c.aux[snapshot.AuxRecent]
 	state, err := adder.AddClasses(c.aux[snapshot.AuxTransforms], recent, c.p.oldClasses)
 	if err == nil && len(recent) > 0 {

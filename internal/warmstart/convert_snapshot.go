@@ -27,11 +27,11 @@ const groupBytes = 512 << 20
 // derived from name, with a different Attempt for each part. Write holds one group of shards and all dense tensors in
 // memory at a time. It returns p.Err() if the plan has refused items, and tidemill.ErrCorrupt, with the blob's name, if
 // m is damaged.
-func (p *Plan) Write(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, name snapshot.PartName) ([]snapshot.Part, error) {
+func (p *Plan) Write(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, name snapshot.PartBlobNaming) ([]snapshot.Part, error) {
 	return p.writeSnapshotParts(ctx, b, m, name, groupBytes)
 }
 
-func (p *Plan) writeSnapshotParts(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, name snapshot.PartName, limit int64) ([]snapshot.Part, error) {
+func (p *Plan) writeSnapshotParts(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, name snapshot.PartBlobNaming, limit int64) ([]snapshot.Part, error) {
 	if err := p.Err(); err != nil {
 		return nil, err
 	}
@@ -41,9 +41,9 @@ func (p *Plan) writeSnapshotParts(ctx context.Context, b *blob.Bucket, m *snapsh
 			total += info.Bytes
 		}
 	}
-	v := p.shards(p.to)
+	v := p.shardCount(p.to)
 	groups := int(min(int64(v), max(1, (total+limit-1)/limit)))
-	c := &converter{p: p, oldShards: p.shards(p.from), newShards: v, examples: uint64(m.Examples), seen: map[blockKey]snapshot.Block{}, aux: map[string][]byte{}}
+	c := &converter{p: p, oldShards: p.shardCount(p.from), newShards: v, examples: uint64(m.Examples), seen: map[blockKey]snapshot.Block{}, aux: map[string][]byte{}}
 	var parts []snapshot.Part
 	for g := range groups {
 		c.beginShardRange(g*v/groups, (g+1)*v/groups)
@@ -53,7 +53,7 @@ func (p *Plan) writeSnapshotParts(ctx context.Context, b *blob.Bucket, m *snapsh
 			return nil, err
 		}
 		c.pass++
-		images, err := c.shardImages()
+		images, err := c.newShardContents()
 		if err != nil {
 			return nil, err
 		}
@@ -71,14 +71,14 @@ func (p *Plan) writeSnapshotParts(ctx context.Context, b *blob.Bucket, m *snapsh
 	return parts, nil
 }
 
-// converter is a snapshot.Sink that converts old shards to new ones. Each pass produces the new shards in [lo, hi).
+// converter is a snapshot.StateSink that converts old shards to new ones. Each pass produces the new shards in [lo, hi).
 type converter struct {
 	p                    *Plan
 	oldShards, newShards int // old and new number of shards
 	examples             uint64
 	lo, hi               int
 	pass                 int
-	shards               []shardRows // rows of the new shards, indexed by shard number minus lo
+	shards               []convertedShardRows // rows of the new shards, indexed by shard number minus lo
 	row                  []float32
 	wide                 []float32                   // reusable buffer for a row that was extended for new classes
 	seen                 map[blockKey]snapshot.Block // dense blocks of the old snapshot; complete after the first pass
@@ -88,20 +88,20 @@ type converter struct {
 
 type blockKey struct{ tensor, block int }
 
-// shardRows holds the ids and rows of a new shard, indexed by table.
-type shardRows struct {
+// convertedShardRows holds the ids and rows of a new shard, indexed by table.
+type convertedShardRows struct {
 	ids  [][]uint64
 	rows [][]float32
 }
 
 func (c *converter) beginShardRange(lo, hi int) {
 	c.lo, c.hi = lo, hi
-	c.shards = make([]shardRows, hi-lo)
+	c.shards = make([]convertedShardRows, hi-lo)
 	for i := range c.shards {
 		n := len(c.p.to.Layout.Tables)
-		c.shards[i] = shardRows{make([][]uint64, n), make([][]float32, n)}
+		c.shards[i] = convertedShardRows{make([][]uint64, n), make([][]float32, n)}
 	}
-	c.addBackfilled()
+	c.addBackfilledPages()
 }
 
 // needsOldShard reports whether an old shard has ids that belong to the new shards in [lo, hi). For any number of shards, each
@@ -110,7 +110,7 @@ func (c *converter) needsOldShard(shard int) bool {
 	return shard*c.newShards < c.hi*c.oldShards && (shard+1)*c.newShards > c.lo*c.oldShards
 }
 
-// Rows implements snapshot.Sink.
+// Rows implements snapshot.StateSink.
 func (c *converter) Rows(shard, table int, ids []uint64, rows []float32) error {
 	to := c.p.tables[table]
 	if to < 0 {
@@ -158,37 +158,39 @@ func (c *converter) convert(table int, id uint64, row []float32) []float32 {
 		f.Nearest(w) // round to the table's precision, as the parameter server expects for packing
 	}
 	if c.p.keepSparse[table] {
-		copy(now.StateOf(out), old.StateOf(row))
+		copy(now.OptimizerStateOf(out), old.OptimizerStateOf(row))
 	} else {
-		c.p.to.Sparse[to].Init(now.StateOf(out), w)
+		c.p.to.Sparse[to].Init(now.OptimizerStateOf(out), w)
 	}
 	switch {
 	case !now.Uses:
 	case old.Uses:
-		now.PutUses(out, old.UsesOf(row))
+		now.PutUsageBits(out, old.UsageBitsOf(row))
 	default:
-		now.PutUses(out, 0)
+		now.PutUsageBits(out, 0)
 	}
 	if !now.Average {
 		return out
 	}
-	avg, at := now.AverageOf(out), c.examples
+	avg, at := now.AveragedWeightsOf(out), c.examples
 	switch {
 	case !old.Average:
 		copy(avg, w)
 	case c.p.hasSameAveragingDecay():
-		copy(avg, old.AverageOf(row))
-		at = old.At(row)
+		copy(avg, old.AveragedWeightsOf(row))
+		at = old.AveragedAtExample(row)
 	default:
-		snapshot.AdvanceMovingAverage(avg, w, old.AverageOf(row), c.p.from.Decay(), c.examples-min(c.examples, old.At(row)))
+		snapshot.AdvanceMovingAverage(avg, w, old.AveragedWeightsOf(row), c.p.from.WeightAverageDecay(), c.examples-min(c.examples, old.AveragedAtExample(row)))
 	}
-	now.PutAt(out, at)
+	now.PutAveragedAtExample(out, at)
 	return out
 }
 
-func (p *Plan) hasSameAveragingDecay() bool { return p.from.Decay() == p.to.Decay() }
+func (p *Plan) hasSameAveragingDecay() bool {
+	return p.from.WeightAverageDecay() == p.to.WeightAverageDecay()
+}
 
-// Block implements snapshot.Sink.
+// Block implements snapshot.StateSink.
 func (c *converter) Block(_ int, b snapshot.Block) error {
 	if c.pass == 0 {
 		b.Weight, b.State, b.Average = slices.Clone(b.Weight), slices.Clone(b.State), slices.Clone(b.Average)
@@ -197,7 +199,7 @@ func (c *converter) Block(_ int, b snapshot.Block) error {
 	return nil
 }
 
-// Aux implements snapshot.Sink.
+// Aux implements snapshot.StateSink.
 func (c *converter) Aux(shard int, name string, data []byte) error {
 	// Per-shard counters and admission counts refer to the old tables, so each new shard starts them at zero.
 	counted := name == snapshot.AuxCounts || strings.HasPrefix(name, snapshot.AuxAdmission)
@@ -207,9 +209,9 @@ func (c *converter) Aux(shard int, name string, data []byte) error {
 	return nil
 }
 
-// shardImages returns the contents of the new shards in [lo, hi), in the form in which they are written to a snapshot.
-func (c *converter) shardImages() ([]snapshot.ShardImage, error) {
-	var images []snapshot.ShardImage
+// newShardContents returns the contents of the new shards in [lo, hi), in the form in which they are written to a snapshot.
+func (c *converter) newShardContents() ([]snapshot.FrozenShard, error) {
+	var images []snapshot.FrozenShard
 	blocks := map[int][]snapshot.Block{}
 	for t, l := range c.p.to.Layout.Tensors {
 		var whole *tensorValues
@@ -221,14 +223,14 @@ func (c *converter) shardImages() ([]snapshot.ShardImage, error) {
 			if c.p.tensors[t].rows != nil && whole == nil {
 				whole = c.remapTensor(t)
 			}
-			blocks[s] = append(blocks[s], c.tensorBlock(t, b, whole))
+			blocks[s] = append(blocks[s], c.newTensorBlock(t, b, whole))
 		}
 	}
 	for i, rows := range c.shards {
-		img := snapshot.ShardImage{Shard: c.lo + i, Tables: make([]snapshot.TableImage, len(rows.ids)), Blocks: blocks[c.lo+i]}
+		img := snapshot.FrozenShard{Shard: c.lo + i, Tables: make([]snapshot.FrozenShardTable, len(rows.ids)), Blocks: blocks[c.lo+i]}
 		for t, ids := range rows.ids {
 			if len(ids) > 0 {
-				img.Tables[t].Rows = &tableRows{ids: ids, rows: rows.rows[t], width: c.p.to.Layout.Tables[t].Width()}
+				img.Tables[t].Rows = &convertedTableRows{ids: ids, rows: rows.rows[t], width: c.p.to.Layout.Tables[t].Width()}
 			}
 		}
 		if img.Shard == tidemill.HomeShard(c.newShards) {
@@ -242,19 +244,19 @@ func (c *converter) shardImages() ([]snapshot.ShardImage, error) {
 	return images, nil
 }
 
-// tableRows implements snapshot.Rows for one table of a new shard. All its rows count as changed.
-type tableRows struct {
+// convertedTableRows implements snapshot.Rows for one table of a new shard. All its rows count as changed.
+type convertedTableRows struct {
 	ids   []uint64
 	rows  []float32
 	width int
 }
 
-func (r *tableRows) Len() int             { return len(r.ids) }
-func (r *tableRows) Changed(uint32) bool  { return true }
-func (r *tableRows) CountChanged() int    { return len(r.ids) }
-func (r *tableRows) Done(snapshot.Digest) {}
+func (r *convertedTableRows) Len() int             { return len(r.ids) }
+func (r *convertedTableRows) Changed(uint32) bool  { return true }
+func (r *convertedTableRows) CountChanged() int    { return len(r.ids) }
+func (r *convertedTableRows) Done(snapshot.Digest) {}
 
-func (r *tableRows) List(bool) iter.Seq2[uint32, uint64] {
+func (r *convertedTableRows) List(bool) iter.Seq2[uint32, uint64] {
 	return func(yield func(uint32, uint64) bool) {
 		for i, id := range r.ids {
 			if !yield(uint32(i), id) {
@@ -264,15 +266,15 @@ func (r *tableRows) List(bool) iter.Seq2[uint32, uint64] {
 	}
 }
 
-func (r *tableRows) Copy(dst []float32, rows []uint32) {
+func (r *convertedTableRows) Copy(dst []float32, rows []uint32) {
 	for i, row := range rows {
 		copy(dst[i*r.width:(i+1)*r.width], r.rows[int(row)*r.width:])
 	}
 }
 
-// tensorBlock returns block b of new tensor t. whole is the result of remap if the tensor is converted row by row, and
+// newTensorBlock returns block b of new tensor t. whole is the result of remap if the tensor is converted row by row, and
 // otherwise nil.
-func (c *converter) tensorBlock(t, b int, whole *tensorValues) snapshot.Block {
+func (c *converter) newTensorBlock(t, b int, whole *tensorValues) snapshot.Block {
 	l := c.p.to.Layout.Tensors[t]
 	n := l.BlockLen(b)
 	rule := c.p.to.Dense
@@ -310,13 +312,13 @@ func (c *converter) tensorBlock(t, b int, whole *tensorValues) snapshot.Block {
 		copy(out.Average, old.Average)
 		out.At = old.At
 	default:
-		c.advanceMovingAverage(out.Average, old)
+		c.catchUpAveragedWeights(out.Average, old)
 	}
 	return out
 }
 
-func (c *converter) advanceMovingAverage(dst []float32, old snapshot.Block) {
-	snapshot.AdvanceMovingAverage(dst, old.Weight, old.Average, c.p.from.Decay(), c.examples-min(c.examples, old.At))
+func (c *converter) catchUpAveragedWeights(dst []float32, old snapshot.Block) {
+	snapshot.AdvanceMovingAverage(dst, old.Weight, old.Average, c.p.from.WeightAverageDecay(), c.examples-min(c.examples, old.At))
 }
 
 // tensorValues is a complete new tensor, assembled from rows of an old tensor and initial values.
@@ -364,7 +366,7 @@ func (c *converter) remapTensor(t int) *tensorValues {
 			averages[b] = o.Weight
 		default:
 			averages[b] = make([]float32, len(o.Weight))
-			c.advanceMovingAverage(averages[b], o)
+			c.catchUpAveragedWeights(averages[b], o)
 		}
 	}
 	width, oldWidth := now.Len()/now.Shape[0], old.Len()/old.Shape[0] // new classes make rows longer
@@ -414,12 +416,12 @@ func (c *converter) homeShardState() (map[string][]byte, error) {
 		if recent, ok := c.aux[snapshot.AuxRecent]; ok && !leaky {
 			out[snapshot.AuxRecent] = recent
 		}
-	} else if ok && !c.p.from.Solves() && !c.p.to.Solves() {
+	} else if ok && !c.p.from.EngineOwnsLearnedState() && !c.p.to.EngineOwnsLearnedState() {
 		old, err := c.p.from.Plan.LoadState(data)
 		if err != nil {
 			return nil, err
 		}
-		if state, _, err = c.p.to.Plan.CarryState(old, func(name string) bool { return c.p.same[name] }); err != nil {
+		if state, _, err = c.p.to.Plan.WarmStartState(old, func(name string) bool { return c.p.same[name] }); err != nil {
 			return nil, err
 		}
 	}
@@ -430,13 +432,13 @@ func (c *converter) homeShardState() (map[string][]byte, error) {
 	if c.p.sameStream {
 		maps.Copy(out, copyWithoutKey(copyWithoutKey(c.aux, snapshot.AuxTransforms), snapshot.AuxRecent))
 		if notes, ok := out[auxNotes]; ok && c.p.from.Spec.Time.Column != c.p.to.Spec.Time.Column {
-			if out[auxNotes], err = withoutMember(notes, "event_max"); err != nil {
+			if out[auxNotes], err = withoutJSONMember(notes, "event_max"); err != nil {
 				return nil, err
 			}
 		}
 	}
 	if _, ok := out[snapshot.AuxProgress]; !ok {
-		if out[snapshot.AuxProgress], err = progress.New(progress.LabelKind(c.p.to.Spec)).AppendBinary(nil); err != nil {
+		if out[snapshot.AuxProgress], err = progress.New(progress.LabelTypeOrAnomalies(c.p.to.Spec)).AppendBinary(nil); err != nil {
 			return nil, err
 		}
 	}
@@ -449,8 +451,8 @@ func copyWithoutKey(m map[string][]byte, name string) map[string][]byte {
 	return m
 }
 
-// withoutMember returns a JSON object without one of its members.
-func withoutMember(data []byte, name string) ([]byte, error) {
+// withoutJSONMember returns a JSON object without one of its members.
+func withoutJSONMember(data []byte, name string) ([]byte, error) {
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(data, &members); err != nil {
 		return nil, fmt.Errorf("notes of the home shard: %w: %w", tidemill.ErrCorrupt, err)
@@ -464,8 +466,8 @@ func withoutMember(data []byte, name string) ([]byte, error) {
 func (p *Plan) Manifest(m *snapshot.Manifest, parts []snapshot.Part) *snapshot.Manifest {
 	out := &snapshot.Manifest{
 		Format: snapshot.Format, Model: p.to.Spec.Model,
-		Ancestor: &snapshot.Ancestor{
-			Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples, Retired: p.RetiredFeatures(),
+		Ancestor: &snapshot.WarmStartSource{
+			Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples, Retired: p.RemovedFeatures(),
 		},
 		StreamTopic: p.topic, StreamIdentity: p.identity, Cut: p.Begin(), Round: m.Round, Examples: m.Examples,
 		SpecHash: p.to.Spec.Hash(), Spec: *p.to.Spec, Profile: m.Profile,
@@ -480,7 +482,7 @@ func (p *Plan) Manifest(m *snapshot.Manifest, parts []snapshot.Part) *snapshot.M
 	return out
 }
 
-var _ snapshot.Sink = (*converter)(nil)
+var _ snapshot.StateSink = (*converter)(nil)
 
 // Compile compiles the spec of a snapshot in a store.
 func Compile(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (*model.Model, error) {

@@ -90,11 +90,11 @@ func trained(t testing.TB, b *blob.Bucket, m *model.Model, seed uint64) *snapsho
 		}
 	}
 	v := m.Spec.Shards
-	images := make([]snapshot.ShardImage, v)
+	images := make([]snapshot.FrozenShard, v)
 	tables := make([][][]uint64, v)
 	rows := make([][][]float32, v)
 	for s := range v {
-		images[s] = snapshot.ShardImage{Shard: s}
+		images[s] = snapshot.FrozenShard{Shard: s}
 		tables[s], rows[s] = make([][]uint64, len(m.Layout.Tables)), make([][]float32, len(m.Layout.Tables))
 	}
 	add := func(s, table int, id uint64) {
@@ -102,7 +102,7 @@ func trained(t testing.TB, b *blob.Bucket, m *model.Model, seed uint64) *snapsho
 		row := make([]float32, l.Width())
 		fill(row)
 		if l.Average {
-			l.PutAt(row, uint64(rnd.IntN(examples+1)))
+			l.PutAveragedAtExample(row, uint64(rnd.IntN(examples+1)))
 		}
 		tables[s][table], rows[s][table] = append(tables[s][table], id), append(rows[s][table], row...)
 	}
@@ -130,7 +130,7 @@ func trained(t testing.TB, b *blob.Bucket, m *model.Model, seed uint64) *snapsho
 	transforms, err := m.Plan.NewState().AppendBinary(nil)
 	must(t, err)
 	prog := progress.New(m.Spec.Label.Type)
-	must(t, prog.Add(0, 0, progress.AppendOutcomes(nil, []progress.Outcome{{Score: 0.5, Label: 1, Loss: 0.7}}), nil))
+	must(t, prog.Add(0, 0, progress.AppendEncodedOutcomes(nil, []progress.Outcome{{Score: 0.5, Label: 1, Loss: 0.7}}), nil))
 	metrics, err := prog.AppendBinary(nil)
 	must(t, err)
 	images[tidemill.HomeShard(v)].Aux = map[string][]byte{
@@ -138,14 +138,14 @@ func trained(t testing.TB, b *blob.Bucket, m *model.Model, seed uint64) *snapsho
 		snapshot.AuxCounts: []byte(`{"overflow":[5,6]}`),
 	}
 	for s := range v {
-		images[s].Tables = make([]snapshot.TableImage, len(m.Layout.Tables))
+		images[s].Tables = make([]snapshot.FrozenShardTable, len(m.Layout.Tables))
 		for table, l := range m.Layout.Tables {
 			if len(tables[s][table]) > 0 {
-				images[s].Tables[table].Rows = &tableRows{ids: tables[s][table], rows: rows[s][table], width: l.Width()}
+				images[s].Tables[table].Rows = &convertedTableRows{ids: tables[s][table], rows: rows[s][table], width: l.Width()}
 			}
 		}
 	}
-	prefix, err := snapshot.PartName{Job: "old", Number: 3, Generation: 1, Member: "n"}.Prefix()
+	prefix, err := snapshot.PartBlobNaming{Job: "old", Number: 3, Generation: 1, Member: "n"}.Prefix()
 	must(t, err)
 	part, err := snapshot.WritePart(ctx, b, prefix, m.Layout, images)
 	must(t, err)
@@ -166,7 +166,7 @@ func read(t testing.TB, b *blob.Bucket, m *snapshot.Manifest) *state {
 // carried converts m with plan p and reads the result back.
 func carried(t testing.TB, b *blob.Bucket, p *Plan, m *snapshot.Manifest, limit int64) (*snapshot.Manifest, *state) {
 	t.Helper()
-	parts, err := p.writeSnapshotParts(ctx, b, m, snapshot.PartName{Job: "new", Number: 1, Generation: 1, Member: "n"}, limit)
+	parts, err := p.writeSnapshotParts(ctx, b, m, snapshot.PartBlobNaming{Job: "new", Number: 1, Generation: 1, Member: "n"}, limit)
 	must(t, err)
 	out := p.Manifest(m, parts)
 	out.Job, out.Lineage, out.Number = "new", "other", 1
@@ -270,7 +270,7 @@ func TestWriteOptimizers(t *testing.T) {
 					got := is.rows[l.Name][id]
 					want := make([]float32, l.State)
 					now.Sparse[i].Init(want, o.Weight(row))
-					if !sameBits(l.Weight(got), o.Weight(row)) || !sameBits(l.StateOf(got), want) || !sameBits(l.AverageOf(got), o.AverageOf(row)) || l.At(got) != o.At(row) {
+					if !sameBits(l.Weight(got), o.Weight(row)) || !sameBits(l.OptimizerStateOf(got), want) || !sameBits(l.AveragedWeightsOf(got), o.AveragedWeightsOf(row)) || l.AveragedAtExample(got) != o.AveragedAtExample(row) {
 						t.Fatalf("table %s, id %d: %v of %v", l.Name, id, got, row)
 					}
 					// FTRL derives the weight from its state, so a near-zero gradient must leave the weight unchanged.
@@ -279,7 +279,7 @@ func TestWriteOptimizers(t *testing.T) {
 						for k := range g {
 							g[k] = 1e-12
 						}
-						now.Sparse[i].Apply(w, slices.Clone(l.StateOf(got)), g, 1)
+						now.Sparse[i].Apply(w, slices.Clone(l.OptimizerStateOf(got)), g, 1)
 						for k := range w {
 							if d := math.Abs(float64(w[k] - l.Weight(got)[k])); d > 1e-5*math.Abs(float64(w[k])) {
 								t.Fatalf("weight %v becomes %v by itself", l.Weight(got)[k], w[k])
@@ -328,7 +328,7 @@ func TestWriteAverages(t *testing.T) {
 		l := now.Layout.Tables[0]
 		for id, row := range was.rows[l.Name] {
 			got := is.rows[l.Name][id]
-			if want := catchUp(l.Weight(row), l.AverageOf(row), l.At(row)); !sameBits(l.AverageOf(got), want) || l.At(got) != examples || !sameBits(l.StateOf(got), l.StateOf(row)) {
+			if want := catchUp(l.Weight(row), l.AveragedWeightsOf(row), l.AveragedAtExample(row)); !sameBits(l.AveragedWeightsOf(got), want) || l.AveragedAtExample(got) != examples || !sameBits(l.OptimizerStateOf(got), l.OptimizerStateOf(row)) {
 				t.Fatalf("%v of %v", got, row)
 			}
 		}
@@ -347,7 +347,7 @@ func TestWriteAverages(t *testing.T) {
 		_, is := carried(t, b, New(source(old), target(now)), m, 1<<30)
 		l := now.Layout.Tables[0]
 		for id, row := range is.rows[l.Name] {
-			if !sameBits(l.AverageOf(row), l.Weight(row)) || l.At(row) != examples {
+			if !sameBits(l.AveragedWeightsOf(row), l.Weight(row)) || l.AveragedAtExample(row) != examples {
 				t.Fatalf("id %d: %v", id, row)
 			}
 		}
@@ -369,7 +369,7 @@ func TestWriteInputRows(t *testing.T) {
 	}
 	for _, tensor := range []string{"dense", "hidden1"} {
 		o, n := find(old, tensor), find(now, tensor)
-		before, after := inputNamesByRow(old)[o], inputNamesByRow(now)[n]
+		before, after := tensorRowInputNames(old)[o], tensorRowInputNames(now)[n]
 		w, g := was.blocks[tensor][0], is.blocks[tensor][0]
 		l := now.Layout.Tensors[n]
 		width := l.Len() / l.Shape[0]
@@ -421,7 +421,7 @@ func TestWriteAux(t *testing.T) {
 	_, now, _, is, out = write(t, func(s *tidemill.Spec, to *TargetJob) { to.Topic = "u" })
 	prog, err := progress.Load(is.aux[snapshot.AuxProgress])
 	must(t, err)
-	if is.aux[auxNotes] != nil || prog.Total().Examples != 0 || len(out.Metrics) != 0 || out.WatermarkMS != 0 || out.StreamTopic != "u" || !slices.Equal(out.Cut, tidemill.Cut{5, 5}) {
+	if is.aux[auxNotes] != nil || prog.OverallReport().Examples != 0 || len(out.Metrics) != 0 || out.WatermarkMS != 0 || out.StreamTopic != "u" || !slices.Equal(out.Cut, tidemill.Cut{5, 5}) {
 		t.Errorf("another stream: %q, manifest %+v", is.aux, out)
 	}
 	if _, err := now.Plan.LoadState(is.aux[snapshot.AuxTransforms]); err != nil {
@@ -437,7 +437,7 @@ func TestWriteRefuses(t *testing.T) {
 	m := trained(t, b, old, 1)
 	s := base()
 	s.Architecture.Dim = 5
-	name := snapshot.PartName{Job: "new", Number: 1, Generation: 1, Member: "n"}
+	name := snapshot.PartBlobNaming{Job: "new", Number: 1, Generation: 1, Member: "n"}
 	if _, err := New(source(old), target(compile(t, s))).Write(ctx, b, m, name); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("refused: %v", err)
 	}

@@ -27,7 +27,7 @@ func TestLabelWidened(t *testing.T) {
 		{"others become negative", label(yes, no), label(both, nil), false},
 		{"a threshold", label(yes, no), tidemill.LabelSpec{Column: "y", Positive: both, Negative: no, AtLeast: &half}, false},
 	} {
-		if got := acceptsMoreLabels(c.a, c.b); got != c.want {
+		if got := acceptsMoreLabelValues(c.a, c.b); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}

@@ -16,16 +16,16 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Values of Item.Action.
+// Values of StatePartDecision.Action.
 const (
 	Carried     = "carried"
 	Initialised = "initialised" // the item starts with initial values, as in a new job
 	Dropped     = "dropped"
-	Refused     = "refused" // the specs are incompatible; Item.Why gives the reason and a remedy
+	Refused     = "refused" // the specs are incompatible; StatePartDecision.Why gives the reason and a remedy
 )
 
-// Item describes how a warm start treats one part of the job's state.
-type Item struct {
+// StatePartDecision describes how a warm start treats one part of the job's state.
+type StatePartDecision struct {
 	What   string `json:"what"` // name of the part, such as "feature price", "tensor dense" or "sparse optimizer"
 	Action string `json:"action"`
 	// Trained is set if the action discards learned state.
@@ -33,7 +33,7 @@ type Item struct {
 	Why     string `json:"why,omitempty"`
 }
 
-func (i Item) String() string {
+func (i StatePartDecision) String() string {
 	action := i.Action
 	if action == Carried {
 		action = "carried over"
@@ -71,7 +71,7 @@ type TargetJob struct {
 // Plan describes how each part of the snapshot is treated. It depends only on the arguments of New.
 type Plan struct {
 	// Items is sorted by action: refused, dropped, initialised, carried.
-	Items []Item `json:"items"`
+	Items []StatePartDecision `json:"items"`
 
 	from, to     *model.Model
 	topic        string
@@ -88,7 +88,7 @@ type Plan struct {
 	oldClasses   int             // old number of classes if classes are added, and otherwise 0
 	places       map[int][]int   // new position of each weight in a row, for each old table whose rows grow with the classes
 	retired      []snapshot.RetiredFeature
-	windowPlan
+	windowCarryOverPlan
 }
 
 // tensorValueSource describes where a new tensor's values come from.
@@ -105,28 +105,28 @@ func New(from Source, to TargetJob) *Plan {
 	p.planFeatures(from.Retired)
 	p.planEngineState()
 	p.planWindows(from, to)
-	p.layoutTables()
-	p.layoutTensors()
+	p.planTableCarryOver()
+	p.planTensorCarryOver()
 	p.planOptimizerState()
 	p.planAveragedWeights()
 	p.planMetrics()
 	order := map[string]int{Refused: 0, Dropped: 1, Initialised: 2, Carried: 3}
-	slices.SortStableFunc(p.Items, func(a, b Item) int { return order[a.Action] - order[b.Action] })
+	slices.SortStableFunc(p.Items, func(a, b StatePartDecision) int { return order[a.Action] - order[b.Action] })
 	return p
 }
 
 // Begin returns the cut from which the new job reads.
 func (p *Plan) Begin() tidemill.Cut { return p.begin.Clone() }
 
-// SameStream reports whether the new job continues reading the old job's stream.
-func (p *Plan) SameStream() bool { return p.sameStream }
+// ContinuesSameStream reports whether the new job continues reading the old job's stream.
+func (p *Plan) ContinuesSameStream() bool { return p.sameStream }
 
-// RetiredFeatures returns the features that the new spec lacks, but whose rows may remain in the tables.
-func (p *Plan) RetiredFeatures() []snapshot.RetiredFeature { return slices.Clone(p.retired) }
+// RemovedFeatures returns the features that the new spec lacks, but whose rows may remain in the tables.
+func (p *Plan) RemovedFeatures() []snapshot.RetiredFeature { return slices.Clone(p.retired) }
 
-// ItemsWithAction returns the items that have the given action.
-func (p *Plan) ItemsWithAction(action string) []Item {
-	var out []Item
+// DecisionsWithAction returns the items that have the given action.
+func (p *Plan) DecisionsWithAction(action string) []StatePartDecision {
+	var out []StatePartDecision
 	for _, i := range p.Items {
 		if i.Action == action {
 			out = append(out, i)
@@ -136,12 +136,12 @@ func (p *Plan) ItemsWithAction(action string) []Item {
 }
 
 // Losses returns the items that the user must confirm: discarded learned state, and rows that will never be trained on.
-func (p *Plan) Losses() []Item { return p.ItemsWithAction(Dropped) }
+func (p *Plan) Losses() []StatePartDecision { return p.DecisionsWithAction(Dropped) }
 
 // Err returns an error that wraps tidemill.ErrInvalid and lists the refused items, or nil if there are none.
 func (p *Plan) Err() error {
 	var lines []string
-	for _, i := range p.ItemsWithAction(Refused) {
+	for _, i := range p.DecisionsWithAction(Refused) {
 		lines = append(lines, i.What+": "+i.Why)
 	}
 	if len(lines) == 0 {
@@ -150,13 +150,13 @@ func (p *Plan) Err() error {
 	return tidemill.Invalid("the job cannot start from this snapshot:\n%s", "", strings.Join(lines, "\n"))
 }
 
-func (p *Plan) add(action, what, why string, args ...any) {
-	p.Items = append(p.Items, Item{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
+func (p *Plan) addDecision(action, what, why string, args ...any) {
+	p.Items = append(p.Items, StatePartDecision{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
 }
 
-// addDiscardedItem adds an item to the plan that tells the user that some learned state is discarded.
-func (p *Plan) addDiscardedItem(what, why string, args ...any) {
-	p.Items = append(p.Items, Item{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
+// addDiscardDecision adds an item to the plan that tells the user that some learned state is discarded.
+func (p *Plan) addDiscardDecision(what, why string, args ...any) {
+	p.Items = append(p.Items, StatePartDecision{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
 }
 
 // planStartPosition decides where the new job begins to read.
@@ -170,10 +170,10 @@ func (p *Plan) planStartPosition(from Source, to TargetJob) {
 			why = fmt.Sprintf("topic %s was recreated after the snapshot", to.Topic)
 		}
 		if !to.Says {
-			p.add(Refused, what, "%s; say with stream.from where to begin, earliest or latest", why)
+			p.addDecision(Refused, what, "%s; say with stream.from where to begin, earliest or latest", why)
 			return
 		}
-		p.add(Initialised, what, "%s; training begins at offsets %v", why, []int64(p.begin))
+		p.addDecision(Initialised, what, "%s; training begins at offsets %v", why, []int64(p.begin))
 		return
 	}
 	p.begin = from.Cut.Clone()
@@ -181,12 +181,12 @@ func (p *Plan) planStartPosition(from Source, to TargetJob) {
 		p.begin = append(p.begin, to.First[i]) // partitions added after the snapshot start at their first row
 	}
 	if len(p.begin) > len(to.First) {
-		p.add(Refused, what, "the snapshot has %d partitions and the topic %d", len(from.Cut), len(to.First))
+		p.addDecision(Refused, what, "the snapshot has %d partitions and the topic %d", len(from.Cut), len(to.First))
 		return
 	}
 	for i, o := range p.begin {
 		if o > to.Next[i] {
-			p.add(Refused, what, "partition %d ends at %d, before the snapshot's %d: rows were lost", i, to.Next[i], o)
+			p.addDecision(Refused, what, "partition %d ends at %d, before the snapshot's %d: rows were lost", i, to.Next[i], o)
 			return
 		}
 		at, why := max(o, to.First[i]), "the stream no longer holds them"
@@ -197,15 +197,15 @@ func (p *Plan) planStartPosition(from Source, to TargetJob) {
 			}
 		}
 		if at < o {
-			p.add(Refused, what, "stream.offsets begins partition %d at %d, but the snapshot includes the rows before %d: rows would be trained twice; leave stream.offsets out", i, at, o)
+			p.addDecision(Refused, what, "stream.offsets begins partition %d at %d, but the snapshot includes the rows before %d: rows would be trained twice; leave stream.offsets out", i, at, o)
 			return
 		}
 		if at > o {
-			p.add(Dropped, fmt.Sprintf("rows of partition %d", i), "offsets %d to %d follow the snapshot and are never trained: %s", o, at-1, why)
+			p.addDecision(Dropped, fmt.Sprintf("rows of partition %d", i), "offsets %d to %d follow the snapshot and are never trained: %s", o, at-1, why)
 		}
 		p.begin[i] = at
 	}
-	p.add(Carried, what, "training resumes at offsets %v", []int64(p.begin))
+	p.addDecision(Carried, what, "training resumes at offsets %v", []int64(p.begin))
 }
 
 // checkSameLabel compares the labels of the old and the new job, to check that both predict the same target.
@@ -228,35 +228,35 @@ func (p *Plan) checkSameLabel() {
 		return s.Architecture.Loss
 	}
 	if a.Label.Delay != b.Label.Delay {
-		p.add(Carried, "label.delay", "it was %s and is %s", a.Label.Delay, b.Label.Delay)
+		p.addDecision(Carried, "label.delay", "it was %s and is %s", a.Label.Delay, b.Label.Delay)
 	}
 	switch {
 	case a.HasLabel() != b.HasLabel():
-		p.add(Refused, what, "only one of the two jobs has a label; %s", remedy)
+		p.addDecision(Refused, what, "only one of the two jobs has a label; %s", remedy)
 	case !a.HasLabel() && a.Seed != b.Seed:
-		p.add(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
+		p.addDecision(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
 	case a.Label.Type != b.Label.Type:
-		p.add(Refused, what, "its type was %s and is %s; %s", a.Label.Type, b.Label.Type, remedy)
+		p.addDecision(Refused, what, "its type was %s and is %s; %s", a.Label.Type, b.Label.Type, remedy)
 	case a.Label.Column != b.Label.Column:
-		p.add(Refused, what, "its column was %s and is %s; %s", a.Label.Column, b.Label.Column, remedy)
+		p.addDecision(Refused, what, "its column was %s and is %s; %s", a.Label.Column, b.Label.Column, remedy)
 	case a.Label.Offset != b.Label.Offset:
-		p.add(Refused, what, "its offset was %v and is %v; keep label.offset as it was", a.Label.Offset, b.Label.Offset)
-	case acceptsMoreLabels(a.Label, b.Label):
-		p.add(Carried, what, "it now accepts values that were bad rows before")
+		p.addDecision(Refused, what, "its offset was %v and is %v; keep label.offset as it was", a.Label.Offset, b.Label.Offset)
+	case acceptsMoreLabelValues(a.Label, b.Label):
+		p.addDecision(Carried, what, "it now accepts values that were bad rows before")
 	case classOf(a.Label) != classOf(b.Label):
-		p.add(Refused, what, "other values are positive; %s", remedy)
+		p.addDecision(Refused, what, "other values are positive; %s", remedy)
 	case classes.ExtendsClassList(b.Label.Classes, a.Label.Classes):
 		p.addClasses()
 	case !slices.Equal(a.Label.Classes, b.Label.Classes):
-		p.add(Refused, what, "its classes were %v and are %v; list the old classes first, in their order, or train from the start", a.Label.Classes, b.Label.Classes)
+		p.addDecision(Refused, what, "its classes were %v and are %v; list the old classes first, in their order, or train from the start", a.Label.Classes, b.Label.Classes)
 	case loss(a) != loss(b):
-		p.add(Refused, what, "the loss was %s and is %s, which changes the meaning of the scores; %s", a.Architecture.Loss, b.Architecture.Loss, remedy)
+		p.addDecision(Refused, what, "the loss was %s and is %s, which changes the meaning of the scores; %s", a.Architecture.Loss, b.Architecture.Loss, remedy)
 	}
 }
 
-// acceptsMoreLabels reports whether the label spec b accepts values that the spec a rejected as bad rows, while all other values
+// acceptsMoreLabelValues reports whether the label spec b accepts values that the spec a rejected as bad rows, while all other values
 // keep their meaning.
-func acceptsMoreLabels(a, b tidemill.LabelSpec) bool {
+func acceptsMoreLabelValues(a, b tidemill.LabelSpec) bool {
 	holds := func(all, some []string) bool {
 		return !slices.ContainsFunc(some, func(v string) bool { return !slices.Contains(all, v) })
 	}
@@ -269,16 +269,16 @@ func acceptsMoreLabels(a, b tidemill.LabelSpec) bool {
 // planFeatures decides whether each feature's learned state is carried over, by comparing the feature's meaning in the two
 // specs.
 func (p *Plan) planFeatures(retired []snapshot.RetiredFeature) {
-	was, err := feature.Meanings(p.from.Spec, windowed.ExtendSchema(p.from.Spec, p.from.Schema))
+	was, err := feature.Definitions(p.from.Spec, windowed.ExtendSchema(p.from.Spec, p.from.Schema))
 	if err == nil {
-		var now []feature.Meaning
-		if now, err = feature.Meanings(p.to.Spec, windowed.ExtendSchema(p.to.Spec, p.to.Schema)); err == nil {
+		var now []feature.Definition
+		if now, err = feature.Definitions(p.to.Spec, windowed.ExtendSchema(p.to.Spec, p.to.Schema)); err == nil {
 			p.compareFeatures(was, now, retired)
 			p.planScoreColumns()
 		}
 	}
 	if err != nil { // not expected, because both specs have already compiled
-		p.add(Refused, "features", "%v", err)
+		p.addDecision(Refused, "features", "%v", err)
 	}
 }
 
@@ -289,13 +289,13 @@ func (p *Plan) planScoreColumns() {
 	now := expr.FileHashesByColumn(p.to.Spec)
 	for _, name := range slices.Sorted(maps.Keys(now)) {
 		if old, ok := was[name]; ok && !slices.Equal(old, now[name]) {
-			p.add(Carried, "column "+name, "its scores now come from a different model file")
+			p.addDecision(Carried, "column "+name, "its scores now come from a different model file")
 		}
 	}
 }
 
-func (p *Plan) compareFeatures(was, now []feature.Meaning, retired []snapshot.RetiredFeature) {
-	find := func(list []feature.Meaning, name string) *feature.Meaning {
+func (p *Plan) compareFeatures(was, now []feature.Definition, retired []snapshot.RetiredFeature) {
+	find := func(list []feature.Definition, name string) *feature.Definition {
 		for i := range list {
 			if list[i].Name == name {
 				return &list[i]
@@ -311,24 +311,24 @@ func (p *Plan) compareFeatures(was, now []feature.Meaning, retired []snapshot.Re
 		if old == nil {
 			k := slices.IndexFunc(retired, func(r snapshot.RetiredFeature) bool { return r.Name == f.Name })
 			if k < 0 || f.Dense {
-				p.add(Initialised, what, "the snapshot lacks it")
+				p.addDecision(Initialised, what, "the snapshot lacks it")
 				continue
 			}
-			if d := feature.MeaningFromEarlierSpec(f.Name, retired[k].Means).DescribeDifference(*f); d != "" {
-				p.add(Refused, what, "an earlier spec had a feature of this name, whose rows are still in the tables: %s; %s", d, rename)
+			if d := feature.DefinitionFromStored(f.Name, retired[k].Means).DescribeDifference(*f); d != "" {
+				p.addDecision(Refused, what, "an earlier spec had a feature of this name, whose rows are still in the tables: %s; %s", d, rename)
 				continue
 			}
-			p.add(Carried, what, "an earlier spec had it, and its rows are still there")
+			p.addDecision(Carried, what, "an earlier spec had it, and its rows are still there")
 			continue
 		}
 		if d := old.DescribeDifference(*f); d != "" {
-			p.add(Refused, what, "%s; %s", d, rename)
+			p.addDecision(Refused, what, "%s; %s", d, rename)
 			continue
 		}
 		if old.Window != f.Window {
-			p.add(Carried, what, "it was a %s and is a %s; its weights are kept", old.Window, f.Window)
-			if f.Learns != "" && !p.from.Solves() {
-				p.add(Initialised, "transform of "+f.Name, "%s", f.Learns)
+			p.addDecision(Carried, what, "it was a %s and is a %s; its weights are kept", old.Window, f.Window)
+			if f.Learns != "" && !p.from.EngineOwnsLearnedState() {
+				p.addDecision(Initialised, "transform of "+f.Name, "%s", f.Learns)
 			}
 			continue
 		}
@@ -336,18 +336,18 @@ func (p *Plan) compareFeatures(was, now []feature.Meaning, retired []snapshot.Re
 		if old.Merges != f.Merges {
 			why = "its values keep their ids, but different values are now merged or left out"
 		}
-		p.add(Carried, what, "%s", why)
+		p.addDecision(Carried, what, "%s", why)
 		switch {
 		case old.Learns == "" && f.Learns == "":
 		case old.Learns == f.Learns && old.Merges == f.Merges:
 			p.same[f.Name] = true
-			p.add(Carried, "transform of "+f.Name, "%s", f.Learns)
+			p.addDecision(Carried, "transform of "+f.Name, "%s", f.Learns)
 		default:
 			if old.Learns != "" {
-				p.addDiscardedItem("transform of "+f.Name, "it learned %s", old.Learns)
+				p.addDiscardDecision("transform of "+f.Name, "it learned %s", old.Learns)
 			}
 			if f.Learns != "" {
-				p.add(Initialised, "transform of "+f.Name, "%s", f.Learns)
+				p.addDecision(Initialised, "transform of "+f.Name, "%s", f.Learns)
 			}
 		}
 	}
@@ -356,10 +356,10 @@ func (p *Plan) compareFeatures(was, now []feature.Meaning, retired []snapshot.Re
 			continue
 		}
 		if f.Dense {
-			p.addDiscardedItem("feature "+f.Name, "it is not in the new spec, so its weights are discarded")
+			p.addDiscardDecision("feature "+f.Name, "it is not in the new spec, so its weights are discarded")
 			continue
 		}
-		p.addDiscardedItem("feature "+f.Name, "it is not in the new spec; its rows stay in the tables, unused")
+		p.addDiscardDecision("feature "+f.Name, "it is not in the new spec; its rows stay in the tables, unused")
 		p.retired = append(p.retired, snapshot.RetiredFeature{Name: f.Name, Means: slices.Clone(f.Means)})
 	}
 	for _, r := range retired {
@@ -371,7 +371,7 @@ func (p *Plan) compareFeatures(was, now []feature.Meaning, retired []snapshot.Re
 
 // planEngineState decides whether the engine's learned state other than parameters is carried over.
 func (p *Plan) planEngineState() {
-	if !p.from.Solves() || !p.to.Solves() {
+	if !p.from.EngineOwnsLearnedState() || !p.to.EngineOwnsLearnedState() {
 		return
 	}
 	const what = "learned column state"
@@ -388,16 +388,16 @@ func (p *Plan) planEngineState() {
 		if differ == nil {
 			differ = append(differ, "has them in another order")
 		}
-		p.add(Refused, what, "architecture %s fits all columns together, and this job %s; train it from the start, or use the snapshot's features: %s",
+		p.addDecision(Refused, what, "architecture %s fits all columns together, and this job %s; train it from the start, or use the snapshot's features: %s",
 			p.to.Spec.Architecture.Kind, strings.Join(differ, " and "), strings.Join(was, ", "))
 		return
 	}
 	if edition.Trees.In(p.from.Spec.Rules) && !edition.Trees.In(p.to.Spec.Rules) {
-		p.add(Refused, what, "the snapshot has trees, but the edition in this job's rules key does not; remove that key")
+		p.addDecision(Refused, what, "the snapshot has trees, but the edition in this job's rules key does not; remove that key")
 		return
 	}
 	p.keepLearned = true
-	p.add(Carried, what, "")
+	p.addDecision(Carried, what, "")
 	p.delayChanged = p.from.Spec.Label.Delay.IsZero() != p.to.Spec.Label.Delay.IsZero()
 }
 
@@ -412,8 +412,8 @@ func setDifference(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) })
 }
 
-// layoutTables decides how the warm start treats each sparse table.
-func (p *Plan) layoutTables() {
+// planTableCarryOver decides how the warm start treats each sparse table.
+func (p *Plan) planTableCarryOver() {
 	p.tables = make([]int, len(p.from.Layout.Tables))
 	for i, old := range p.from.Layout.Tables {
 		p.tables[i] = slices.IndexFunc(p.to.Layout.Tables, func(t snapshot.TableLayout) bool { return t.Name == old.Name })
@@ -423,12 +423,12 @@ func (p *Plan) layoutTables() {
 			continue
 		}
 		if p.tables[i] < 0 {
-			p.addDiscardedItem(what, "architecture %s has no such table", p.to.Spec.Architecture.Kind)
+			p.addDiscardDecision(what, "architecture %s has no such table", p.to.Spec.Architecture.Kind)
 			continue
 		}
 		t := p.to.Layout.Tables[p.tables[i]]
-		if p.places[i] = p.rowPositionMap(i); t.Dim != old.Dim && !p.needsRowConversion(i) && p.places[i] == nil {
-			p.add(Refused, what, "its rows had %d values and would have %d; keep architecture.dim and the classes, or train from the start", old.Dim, t.Dim)
+		if p.places[i] = p.oldToNewPositionsInRow(i); t.Dim != old.Dim && !p.needsRowConversion(i) && p.places[i] == nil {
+			p.addDecision(Refused, what, "its rows had %d values and would have %d; keep architecture.dim and the classes, or train from the start", old.Dim, t.Dim)
 			continue
 		}
 		var notes []string
@@ -447,19 +447,19 @@ func (p *Plan) layoutTables() {
 		if t.MaxRows != old.MaxRows && t.MaxRows > 0 {
 			notes = append(notes, fmt.Sprintf("no row is admitted while it holds more than %d", t.MaxRows))
 		}
-		if p.shards(p.from) != p.shards(p.to) && old.MaxRows > 0 {
+		if p.shardCount(p.from) != p.shardCount(p.to) && old.MaxRows > 0 {
 			notes = append(notes, "the overflow row of each full shard is dropped with the shard")
 		}
-		p.add(Carried, what, "%s", strings.Join(notes, "; "))
+		p.addDecision(Carried, what, "%s", strings.Join(notes, "; "))
 	}
 	for _, t := range p.to.Layout.Tables {
 		if t.Lasts == 0 && !slices.ContainsFunc(p.from.Layout.Tables, func(o snapshot.TableLayout) bool { return o.Name == t.Name }) {
-			p.add(Initialised, "table "+t.Name, "the snapshot lacks it")
+			p.addDecision(Initialised, "table "+t.Name, "the snapshot lacks it")
 		}
 	}
 }
 
-func (p *Plan) shards(m *model.Model) int {
+func (p *Plan) shardCount(m *model.Model) int {
 	if m.Spec.Shards == 0 {
 		return tidemill.DefaultShards
 	}
@@ -475,19 +475,19 @@ func (p *Plan) planOptimizerState() {
 			if oldRule != newRule {
 				why = "its state is kept; the new parameters apply from now on"
 			}
-			p.add(Carried, what, "%s", why)
+			p.addDecision(Carried, what, "%s", why)
 			return true
 		case a.Kind == b.Kind:
 			if a.Kind != tidemill.FTRL {
-				p.addDiscardedItem(what+" state", "it depends on the optimizer's memory setting, which was %v and is %v; the weights are kept", a.Memory, b.Memory)
+				p.addDiscardDecision(what+" state", "it depends on the optimizer's memory setting, which was %v and is %v; the weights are kept", a.Memory, b.Memory)
 				return false
 			}
 			// FTRL derives each weight from its state and its parameters.
-			p.addDiscardedItem(what+" state", "it does not match the new FTRL parameters; the weights are kept, and the state is recomputed from them")
+			p.addDiscardDecision(what+" state", "it does not match the new FTRL parameters; the weights are kept, and the state is recomputed from them")
 		case state > 0:
-			p.addDiscardedItem(what+" state", "the optimizer was %s and is %s; the weights are kept", a.Kind, b.Kind)
+			p.addDiscardDecision(what+" state", "the optimizer was %s and is %s; the weights are kept", a.Kind, b.Kind)
 		default:
-			p.add(Initialised, what, "it was %s, which keeps no state, and is %s", a.Kind, b.Kind)
+			p.addDecision(Initialised, what, "it was %s, which keeps no state, and is %s", a.Kind, b.Kind)
 		}
 		return false
 	}
@@ -531,24 +531,24 @@ func (p *Plan) planAveragedWeights() {
 	switch {
 	case a == nil && b == nil:
 	case a == nil:
-		p.add(Initialised, what, "they start equal to the current weights")
+		p.addDecision(Initialised, what, "they start equal to the current weights")
 	case b == nil:
-		p.addDiscardedItem(what, "the new spec has no averaging, so the plain weights are served")
+		p.addDiscardDecision(what, "the new spec has no averaging, so the plain weights are served")
 	case *a == *b:
-		p.add(Carried, what, "")
+		p.addDecision(Carried, what, "")
 	default:
-		p.add(Carried, what, "averaged up to the snapshot with decay %v, then %v", a.Decay, b.Decay)
+		p.addDecision(Carried, what, "averaged up to the snapshot with decay %v, then %v", a.Decay, b.Decay)
 	}
 }
 
 // planMetrics decides whether the progressive validation metrics and the watermark are carried over.
 func (p *Plan) planMetrics() {
 	if !p.sameStream {
-		p.add(Initialised, "progressive metrics", "they were measured on a different stream")
+		p.addDecision(Initialised, "progressive metrics", "they were measured on a different stream")
 		return
 	}
-	p.add(Carried, "progressive metrics", "")
+	p.addDecision(Carried, "progressive metrics", "")
 	if p.from.Spec.Time.Column != p.to.Spec.Time.Column {
-		p.add(Initialised, "watermark", "the time column has changed")
+		p.addDecision(Initialised, "watermark", "the time column has changed")
 	}
 }

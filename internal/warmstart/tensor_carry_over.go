@@ -10,10 +10,10 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// layoutTensors decides, for each dense tensor, which values are carried over from the old job.
-func (p *Plan) layoutTensors() {
-	was, now := inputNamesByRow(p.from), inputNamesByRow(p.to)
-	wasColumns, nowColumns := inputNamesByColumn(p.from), inputNamesByColumn(p.to)
+// planTensorCarryOver decides, for each dense tensor, which values are carried over from the old job.
+func (p *Plan) planTensorCarryOver() {
+	was, now := tensorRowInputNames(p.from), tensorRowInputNames(p.to)
+	wasColumns, nowColumns := tensorColumnInputNames(p.from), tensorColumnInputNames(p.to)
 	for i, t := range p.to.Layout.Tensors {
 		what := "tensor " + t.Name
 		k := slices.IndexFunc(p.from.Layout.Tensors, func(o snapshot.TensorLayout) bool { return o.Name == t.Name })
@@ -21,10 +21,10 @@ func (p *Plan) layoutTensors() {
 		wider := k >= 0 && p.grewOnlyByClasses(i, p.from.Layout.Tensors[k].Shape)
 		switch {
 		case k < 0:
-			p.add(Initialised, what, "the snapshot lacks it")
+			p.addDecision(Initialised, what, "the snapshot lacks it")
 		case now[i] != nil && was[k] != nil && (wider || slices.Equal(t.Shape[1:], p.from.Layout.Tensors[k].Shape[1:])):
 			if slices.Equal(now[i], was[k]) && !wider {
-				p.add(Carried, what, "")
+				p.addDecision(Carried, what, "")
 				break
 			}
 			fresh := 0
@@ -35,33 +35,33 @@ func (p *Plan) layoutTensors() {
 				}
 				move.rows = append(move.rows, row)
 			}
-			p.add(Carried, what, "row by row: %d carried, %d initialised, %d gone with their features", len(now[i])-fresh, fresh, len(was[k])-(len(now[i])-fresh))
+			p.addDecision(Carried, what, "row by row: %d carried, %d initialised, %d gone with their features", len(now[i])-fresh, fresh, len(was[k])-(len(now[i])-fresh))
 		case wider:
 			move.rows = identityMap(min(p.from.Layout.Tensors[k].Shape[0], t.Shape[0]), t.Shape[0])
-			p.add(Carried, what, "with initial values for the new classes")
+			p.addDecision(Carried, what, "with initial values for the new classes")
 		case wasColumns[k] != nowColumns[i]:
-			p.addDiscardedItem(what, "its columns correspond to the model's inputs, which have changed")
-			p.add(Initialised, what, "for the new inputs")
+			p.addDiscardDecision(what, "its columns correspond to the model's inputs, which have changed")
+			p.addDecision(Initialised, what, "for the new inputs")
 			move.from = -1
 		case !slices.Equal(t.Shape, p.from.Layout.Tensors[k].Shape):
-			p.addDiscardedItem(what, "its shape was %v and is %v", p.from.Layout.Tensors[k].Shape, t.Shape)
-			p.add(Initialised, what, "in its new shape")
+			p.addDiscardDecision(what, "its shape was %v and is %v", p.from.Layout.Tensors[k].Shape, t.Shape)
+			p.addDecision(Initialised, what, "in its new shape")
 			move.from = -1
 		default:
-			p.add(Carried, what, "")
+			p.addDecision(Carried, what, "")
 		}
 		p.tensors = append(p.tensors, move)
 	}
 	for _, o := range p.from.Layout.Tensors {
 		if !slices.ContainsFunc(p.to.Layout.Tensors, func(t snapshot.TensorLayout) bool { return t.Name == o.Name }) {
-			p.addDiscardedItem("tensor "+o.Name, "the new spec has no tensor of this name")
+			p.addDiscardDecision("tensor "+o.Name, "the new spec has no tensor of this name")
 		}
 	}
 }
 
-// inputNamesByRow returns, for each tensor whose rows correspond to model inputs, the name of each row's input. The entry is
+// tensorRowInputNames returns, for each tensor whose rows correspond to model inputs, the name of each row's input. The entry is
 // nil for other tensors.
-func inputNamesByRow(m *model.Model) [][]string {
+func tensorRowInputNames(m *model.Model) [][]string {
 	out := make([][]string, len(m.Layout.Tensors))
 	shape := m.Plan.Shape()
 	plan, err := engine.NewPlan(m.Spec, shape)
@@ -135,9 +135,9 @@ func mlpInputNames(d *engine.Deep, shape engine.Shape, dense []string) []string 
 	return append(rows, dense...)
 }
 
-// inputNamesByColumn returns, for each tensor whose columns correspond to model inputs, the joined names of those inputs. The
+// tensorColumnInputNames returns, for each tensor whose columns correspond to model inputs, the joined names of those inputs. The
 // entry is "" for other tensors. Such a tensor is carried over whole or not at all.
-func inputNamesByColumn(m *model.Model) []string {
+func tensorColumnInputNames(m *model.Model) []string {
 	out := make([]string, len(m.Layout.Tensors))
 	shape := m.Plan.Shape()
 	plan, err := engine.NewPlan(m.Spec, shape)

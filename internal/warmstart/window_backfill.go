@@ -9,10 +9,10 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// windowPlan is the part of a Plan that covers windowed aggregates. Aggregates with the same key and time bucket form a
+// windowCarryOverPlan is the part of a Plan that covers windowed aggregates. Aggregates with the same key and time bucket form a
 // group, whose state is stored in pages (package windowed). The pages of a group that both jobs have are carried over.
 // Other groups are backfilled from the rows before the snapshot, which the caller reads (see WindowsToBackfill and AddBackfilledPages).
-type windowPlan struct {
+type windowCarryOverPlan struct {
 	dropPages bool           // whether all of the snapshot's state for windowed aggregates is dropped
 	backfill  *windowed.Plan // plan of the aggregates that must be backfilled; nil if there are none
 	pages     map[int]*windowed.Pages
@@ -23,30 +23,30 @@ func (p *Plan) planWindows(from Source, to TargetJob) {
 	if p.dropPages = !p.sameStream || p.to.Memory == nil; p.dropPages {
 		return // on a different stream, the job fills its aggregates by starting one window earlier
 	}
-	names, all := p.to.Memory.Lacks(p.from.Memory)
+	names, all := p.to.Memory.ColumnsNeedingBackfill(p.from.Memory)
 	// A job that merges its partitions into one log (train.lanes > 0) has one state of the windowed aggregates for all
 	// partitions. Any other job has one per partition.
 	if len(from.Cut) > 1 && (p.from.Spec.Train.Lanes > 0) != (p.to.Spec.Train.Lanes > 0) {
-		names, all = p.to.Memory.Made(), true
+		names, all = p.to.Memory.ComputedColumnNames(), true
 	}
 	for i, was := range from.Cut {
 		if to.Offsets && p.begin[i] > was { // the snapshot's aggregates do not include the rows that the new job skips
-			names, all = p.to.Memory.Made(), true
+			names, all = p.to.Memory.ComputedColumnNames(), true
 		}
 	}
 	p.dropPages = all
 	if len(names) == 0 {
-		p.add(Carried, "windowed aggregates", "")
+		p.addDecision(Carried, "windowed aggregates", "")
 		return
 	}
 	s := *p.to.Spec
 	s = *windowed.FilterAggregates(&s, func(m *tidemill.MemorySpec) bool { return slices.Contains(names, m.Name) })
 	var err error
 	if p.backfill, err = windowed.Compile(&s, p.to.Schema, nil); err != nil { // not expected, because the full spec has already compiled
-		p.add(Refused, "windowed aggregates", "%v", err)
+		p.addDecision(Refused, "windowed aggregates", "%v", err)
 		return
 	}
-	p.add(Initialised, "windowed aggregates "+strings.Join(names, ", "), "computed from the rows of the last %s before the snapshot", p.backfill.Reach())
+	p.addDecision(Initialised, "windowed aggregates "+strings.Join(names, ", "), "computed from the rows of the last %s before the snapshot", p.backfill.DescribeLookback())
 }
 
 // WindowsToBackfill returns the plan of the windowed aggregates that the snapshot lacks, or nil if it has them all. The caller
@@ -62,9 +62,9 @@ func (p *Plan) AddBackfilledPages(partition int, pages *windowed.Pages) {
 	p.pages[partition] = pages
 }
 
-// addBackfilled adds the backfilled pages to the shards being converted. They replace the snapshot's pages with the
+// addBackfilledPages adds the backfilled pages to the shards being converted. They replace the snapshot's pages with the
 // same ids.
-func (c *converter) addBackfilled() {
+func (c *converter) addBackfilledPages() {
 	if c.p.backfill == nil {
 		return
 	}
@@ -83,7 +83,7 @@ func (c *converter) addBackfilled() {
 			l := c.p.to.Layout.Tables[to]
 			row := make([]float32, l.Width())
 			copy(l.Weight(row), page)
-			c.p.to.Sparse[to].Init(l.StateOf(row), page)
+			c.p.to.Sparse[to].Init(l.OptimizerStateOf(row), page)
 			out := &c.shards[s-c.lo]
 			out.ids[to], out.rows[to] = append(out.ids[to], id), append(out.rows[to], row...)
 			c.backfilled[id] = true

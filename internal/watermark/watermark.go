@@ -8,9 +8,9 @@ import "time"
 // correct.
 const tolerance = 10 * time.Minute
 
-// A Unconfirmed holds the state needed to retract an unconfirmed newest time. The zero value means that the newest time is
+// A UnconfirmedNewestTime holds the state needed to retract an unconfirmed newest time. The zero value means that the newest time is
 // confirmed.
-type Unconfirmed struct {
+type UnconfirmedNewestTime struct {
 	// Left is the number of further timestamps that may still confirm the newest time. If none of them confirms it, the
 	// newest time is reset to Fallback.
 	Left     int   `json:"left,omitempty"`
@@ -20,24 +20,24 @@ type Unconfirmed struct {
 // Add takes the newest time so far and the next timestamp t, and returns the new newest time. All are in Unix
 // milliseconds; a t that is not positive is ignored. A new maximum takes effect at once, but is retracted if the next
 // two timestamps are both far earlier.
-func (r *Unconfirmed) Add(newest, t int64, outOfOrder time.Duration) int64 {
+func (r *UnconfirmedNewestTime) Add(newest, t int64, outOfOrder time.Duration) int64 {
 	switch {
 	case t <= 0:
 	case t > newest:
-		*r, newest = Unconfirmed{Left: 2, Fallback: newest}, t
+		*r, newest = UnconfirmedNewestTime{Left: 2, Fallback: newest}, t
 	case t >= newest-(tolerance+outOfOrder).Milliseconds():
-		*r = Unconfirmed{}
+		*r = UnconfirmedNewestTime{}
 	case r.Left == 1:
-		*r, newest = Unconfirmed{}, max(r.Fallback, t)
+		*r, newest = UnconfirmedNewestTime{}, max(r.Fallback, t)
 	case r.Left > 1:
-		*r = Unconfirmed{Left: r.Left - 1, Fallback: max(r.Fallback, t)}
+		*r = UnconfirmedNewestTime{Left: r.Left - 1, Fallback: max(r.Fallback, t)}
 	}
 	return newest
 }
 
 // NewestPlausibleTime returns the newest of the given times by the rule of Add, or 0 if there is none.
 func NewestPlausibleTime(times []int64, outOfOrder time.Duration) (newest int64) {
-	var r Unconfirmed
+	var r UnconfirmedNewestTime
 	for _, t := range times {
 		newest = r.Add(newest, t, outOfOrder)
 	}

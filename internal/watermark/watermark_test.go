@@ -17,7 +17,7 @@ func TestOneWrongTime(t *testing.T) {
 		wrong := rapid.SampledFrom([]int64{-1, 1, want + time.Hour.Milliseconds(), 1 << 62}).Draw(t, "wrong")
 		times = slices.Insert(times, rapid.IntRange(0, len(times)-3*size).Draw(t, "at"), wrong)
 		var (
-			trial Unconfirmed
+			trial UnconfirmedNewestTime
 			got   int64
 		)
 		for batch := range slices.Chunk(times, size) {

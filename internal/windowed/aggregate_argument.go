@@ -39,13 +39,13 @@ func InputColumns(s *tidemill.Spec, m *tidemill.MemorySpec, schema *arrow.Schema
 }
 
 // compileArgument compiles the argument expression of an aggregate, or returns its problem.
-func compileArgument(n *expr.Node, path, text string, schema *arrow.Schema, rules int) (*expr.Program, *feature.Problem) {
+func compileArgument(n *expr.Node, path, text string, schema *arrow.Schema, rules int) (*expr.Program, *feature.SpecProblem) {
 	p, err := expr.Compile(n, schema, rules)
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
-		line, column := expr.Position(text, e.At)
-		return nil, &feature.Problem{Path: path, What: e.What, Remedy: e.Remedy, Line: line, Column: column}
+		line, column := expr.LineAndColumn(text, e.At)
+		return nil, &feature.SpecProblem{Path: path, What: e.What, Remedy: e.Remedy, Line: line, Column: column}
 	} else if err != nil {
-		return nil, &feature.Problem{Path: path, What: err.Error()}
+		return nil, &feature.SpecProblem{Path: path, What: err.Error()}
 	}
 	return p, nil
 }
@@ -54,7 +54,7 @@ func compileArgument(n *expr.Node, path, text string, schema *arrow.Schema, rule
 func argumentType(of, topic string, schema *arrow.Schema) arrow.DataType {
 	if n := ParseArgument(of, topic, schema); n != nil {
 		if p, err := expr.Compile(n, schema, tidemill.RulesNow); err == nil { // types do not depend on the edition
-			return p.Type.Arrow()
+			return p.Type.ArrowType()
 		}
 		return nil
 	}

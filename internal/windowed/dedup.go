@@ -17,12 +17,12 @@ import (
 // idTable is the name of the parameter table that counts the occurrences of each row id, for dedup.
 const idTable = "dedup"
 
-// KeepsKeyState reports whether a job keeps state per key, for windowed aggregates or for dedup.
-func KeepsKeyState(s *tidemill.Spec) bool { return s.Remembers() || s.Dedup.Column != "" }
+// KeepsStatePerKey reports whether a job keeps state per key, for windowed aggregates or for dedup.
+func KeepsStatePerKey(s *tidemill.Spec) bool { return s.Remembers() || s.Dedup.Column != "" }
 
 // NeedsOneLane reports whether a job keeps state per key that several lanes cannot share.
 func NeedsOneLane(s *tidemill.Spec) bool {
-	return KeepsKeyState(s) && (!edition.SharedPages.In(s.Rules) || s.Train.Staleness != 0)
+	return KeepsStatePerKey(s) && (!edition.SharedPages.In(s.Rules) || s.Train.Staleness != 0)
 }
 
 // columnsWithDedup returns the columns that Columns returns, preceded by the id count if the job has dedup.
@@ -59,14 +59,14 @@ func CompileDedupPlan(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schem
 // hasDedup reports whether the first group counts ids.
 func (p *Plan) hasDedup() bool { return len(p.groups) > 0 && p.groups[0].ids }
 
-// Aggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
+// HasAggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
 // be nil.
-func (p *Plan) Aggregates() bool {
+func (p *Plan) HasAggregates() bool {
 	return p != nil && slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.hasAggregates() })
 }
 
-// ReadsEvents reports whether the plan has aggregates that are not over the label. p may be nil.
-func (p *Plan) ReadsEvents() bool {
+// HasNonLabelAggregates reports whether the plan has aggregates that are not over the label. p may be nil.
+func (p *Plan) HasNonLabelAggregates() bool {
 	return p != nil && slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.hasAggregates() && !g.label })
 }
 
@@ -75,8 +75,8 @@ func (r *groupInput) isDuplicateOrUpdate(i int) bool {
 	return r.copies != nil && r.copies.valid[i] && r.copies.whole[i] > 1 || r.omitted != nil && r.omitted[i]
 }
 
-// setNullIDs fills in the dedup group for n rows that lack the id column, treating their ids as null.
-func (r *groupInput) setNullIDs(n int) {
+// setNullDedupIDs fills in the dedup group for n rows that lack the id column, treating their ids as null.
+func (r *groupInput) setNullDedupIDs(n int) {
 	r.keys, r.values = make([]uint64, n), [][]float64{slices.Repeat([]float64{missingValue}, n)}
 }
 
@@ -84,18 +84,18 @@ func (r *groupInput) setNullIDs(n int) {
 // waited for a full table would keep a page for every row.
 const expireIDsEvery = 1 << 16
 
-// dedup checks the job's dedup settings.
-func (c *checker) dedup() {
+// checkDedupSettings checks the job's dedup settings.
+func (c *checker) checkDedupSettings() {
 	d := c.s.Dedup
 	if d.Column == "" {
 		return
 	}
-	if t := c.inputType("dedup.column", d.Column); t != nil && !feature.Keyed(t) {
-		c.add("dedup.column", "use a number, a text or a time", "column %q is %s and cannot be an id", d.Column, feature.DescribeType(t))
+	if t := c.inputColumnType("dedup.column", d.Column); t != nil && !feature.Keyed(t) {
+		c.addProblem("dedup.column", "use a number, a text or a time", "column %q is %s and cannot be an id", d.Column, feature.DescribeType(t))
 	}
 	if d.Within <= 0 {
-		c.add("dedup.within", "write a duration such as 1h", "the window must be longer than 0, not %v", d.Within)
+		c.addProblem("dedup.within", "write a duration such as 1h", "the window must be longer than 0, not %v", d.Within)
 	} else if tile, near := DefaultTileLength(d.Within); tile == 0 {
-		c.add("dedup.within", "write "+Span(near), "a window of %s cannot be divided into tiles", Span(d.Within))
+		c.addProblem("dedup.within", "write "+Span(near), "a window of %s cannot be divided into tiles", Span(d.Within))
 	}
 }

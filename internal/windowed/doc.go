@@ -21,5 +21,5 @@
 // (last_labels_ring.go). Histories, and the lag, first and last of a text column, store values with their times instead of tiles
 // (history.go). A job with dedup counts only the first row of each id (dedup.go). In a job with updates.id, a
 // later record of a row gets the aggregates of its first record (row_updates.go). The lanes of a job share its pages
-// (earlier_lanes.go).
+// (earlier_lane_rows.go).
 package windowed

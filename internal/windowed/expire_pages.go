@@ -7,13 +7,13 @@ import "time"
 // skips a table until enough time has passed since its last scan.
 func (m *Pages) Expire(now int64) {
 	for i := range m.tables {
-		m.tables[i].expire(now)
+		m.tables[i].evictExpiredIfDue(now)
 	}
 }
 
-// expire implements Expire for one table. It also scans if the time has jumped back, which means that an earlier call
+// evictExpiredIfDue implements Expire for one table. It also scans if the time has jumped back, which means that an earlier call
 // had a wrong time.
-func (t *pageTable) expire(now int64) {
+func (t *pageTable) evictExpiredIfDue(now int64) {
 	if now >= t.swept+t.horizon/4 || now < t.swept-t.horizon {
 		t.dropPagesIf(func(until int64) bool { return until < now })
 		t.swept = now

@@ -81,10 +81,10 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 		h.of.column = "(" + n.String() + ")"
 	}
 	t := argumentType(x.Of, topic, schema)
-	h.of.whole = feature.IsIntegral(t)
+	h.of.whole = feature.IsIntegerOrBool(t)
 	if isText(t) {
 		h.bytes = cmp.Or(m.MaxBytes, DefaultBytes)
-		h.width = timeWords + textWords(h.bytes)
+		h.width = timeWords + wordsNeededForText(h.bytes)
 	}
 	if label {
 		h.age, h.of.nulls = p.labels.age, false
@@ -139,17 +139,17 @@ func (h *historyLayout) pageRangeAt(g *aggregateGroup, ms int64) labelPageSpan {
 	return labelPageSpan{own: own, slot: ms - own*period, first: floorDiv(from, period), last: floorDiv(to, period)}
 }
 
-// slot returns slot k of a page.
-func (h *historyLayout) slot(page []float32, k int) []float32 {
+// slotInPage returns slot k of a page.
+func (h *historyLayout) slotInPage(page []float32, k int) []float32 {
 	return page[historyHead+k*h.width:][:h.width]
 }
 
-// slotTime returns the time of a slot, counted from its page's start.
-func slotTime(slot []float32) int64 { return int64(slot[0]) + int64(slot[1])*high }
+// slotTimeSincePageStart returns the time of a slot, counted from its page's start.
+func slotTimeSincePageStart(slot []float32) int64 { return int64(slot[0]) + int64(slot[1])*high }
 
 // countNewerValues returns the number of values in a page that are newer than ms.
 func (h *historyLayout) countNewerValues(page []float32, ms int64) (k int) {
-	for k < int(page[0]) && slotTime(h.slot(page, k)) > ms {
+	for k < int(page[0]) && slotTimeSincePageStart(h.slotInPage(page, k)) > ms {
 		k++
 	}
 	return k
@@ -162,7 +162,7 @@ func (h *historyLayout) add(page []float32, ms int64, v *historyValues, i int) {
 	}
 	used, at := int(page[0]), h.countNewerValues(page, ms)
 	if h.of.keep == keepFirst {
-		if k := h.countNewerValues(page, (ms/h.tile+1)*h.tile-1); k < used && slotTime(h.slot(page, k))/h.tile == ms/h.tile {
+		if k := h.countNewerValues(page, (ms/h.tile+1)*h.tile-1); k < used && slotTimeSincePageStart(h.slotInPage(page, k))/h.tile == ms/h.tile {
 			return
 		}
 	}
@@ -176,7 +176,7 @@ func (h *historyLayout) add(page []float32, ms int64, v *historyValues, i int) {
 		return
 	}
 	copy(page[historyHead+(at+1)*h.width:], page[historyHead+at*h.width:historyHead+gone*h.width])
-	slot := h.slot(page, at)
+	slot := h.slotInPage(page, at)
 	slot[0], slot[1] = float32(ms%high), float32(ms/high)
 	v.put(slot[timeWords:], i)
 }
@@ -208,8 +208,8 @@ scan:
 			continue
 		}
 		for k := h.countNewerValues(page, newest-start); k < int(page[0]); k++ {
-			slot := h.slot(page, k)
-			if slotTime(slot) < from-start {
+			slot := h.slotInPage(page, k)
+			if slotTimeSincePageStart(slot) < from-start {
 				break scan
 			}
 			found = slot[timeWords:]

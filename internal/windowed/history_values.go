@@ -13,14 +13,14 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// This file moves the values of a history from Arrow to a page and back. A number takes three words, as putKept writes them. A text takes
+// This file moves the values of a history from Arrow to a page and back. A number takes three words, as writeStoredValue writes them. A text takes
 // one word for its length, and one for every three bytes.
 
 // nullText is the stored length that marks a null text.
 const nullText = -1
 
-// textWords returns the number of words needed for a text of the given length in bytes.
-func textWords(bytes int) int { return 1 + (bytes+2)/3 }
+// wordsNeededForText returns the number of words needed for a text of the given length in bytes.
+func wordsNeededForText(bytes int) int { return 1 + (bytes+2)/3 }
 
 // historyValueType returns the type that values of type t have in a history. t may be nil.
 func historyValueType(t arrow.DataType) arrow.DataType {
@@ -32,7 +32,7 @@ func historyValueType(t arrow.DataType) arrow.DataType {
 		return arrow.BinaryTypes.Binary
 	case t.ID() == arrow.UINT64:
 		return t
-	case feature.IsSummable(t) && !feature.IsIntegral(t):
+	case feature.IsSummable(t) && !feature.IsIntegerOrBool(t):
 		return arrow.PrimitiveTypes.Float64
 	}
 	return arrow.PrimitiveTypes.Int64
@@ -94,14 +94,14 @@ func (r *groupInput) readHistoryValues(h *historyLayout, rows arrow.RecordBatch,
 	return nil
 }
 
-// KeepsText reports whether a column of the plan keeps text, whose length is limited.
-func (p *Plan) KeepsText() bool {
+// StoresTextValues reports whether a column of the plan keeps text, whose length is limited.
+func (p *Plan) StoresTextValues() bool {
 	return slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.history != nil && g.history.bytes > 0 })
 }
 
-// CheckTexts returns an error if one of the job's rows has a text that is too long for the column that keeps it.
-func (p *Plan) CheckTexts(rows arrow.RecordBatch) error {
-	excluded := p.Excluded(rows)
+// CheckTextLengths returns an error if one of the job's rows has a text that is too long for the column that keeps it.
+func (p *Plan) CheckTextLengths(rows arrow.RecordBatch) error {
+	excluded := p.RowsFailingCondition(rows)
 	for k := range p.groups {
 		h := p.groups[k].history
 		if h == nil || h.bytes == 0 {
@@ -137,7 +137,7 @@ func (p *Plan) CheckTexts(rows arrow.RecordBatch) error {
 // put writes the value of row i into the words of a slot.
 func (v *historyValues) put(w []float32, i int) {
 	if v.texts == nil {
-		writeKeptValue(w, v.bits[i], false)
+		writeStoredValue(w, v.bits[i], false)
 		return
 	}
 	if v.null[i] {
@@ -145,11 +145,11 @@ func (v *historyValues) put(w []float32, i int) {
 		w[0] = nullText
 		return
 	}
-	putText(w, v.texts[i])
+	writeTextToSlot(w, v.texts[i])
 }
 
-// putText writes a text into the words of a slot.
-func putText(w []float32, text []byte) {
+// writeTextToSlot writes a text into the words of a slot.
+func writeTextToSlot(w []float32, text []byte) {
 	clear(w)
 	w[0] = float32(len(text))
 	for k, b := range text {
@@ -179,13 +179,13 @@ func (l *historyBuilder) reset(n int) {
 // add appends the value in the words of a slot to the current row.
 func (l *historyBuilder) add(w []float32, text bool) {
 	if !text {
-		bits, _ := readKeptValue(w)
+		bits, _ := readStoredValue(w)
 		l.bits = append(l.bits, bits)
 		return
 	}
 	n := int(w[0])
 	end := len(l.text) + n
-	for _, word := range w[1:textWords(n)] {
+	for _, word := range w[1:wordsNeededForText(n)] {
 		x := int32(word)
 		l.text = append(l.text, byte(x), byte(x>>8), byte(x>>16))
 	}
@@ -218,8 +218,8 @@ func (l *historyBuilder) copyRow(other *historyBuilder, i int, text bool) {
 	l.endRow()
 }
 
-// data returns the column as type t, given its validity bitmap and its number of nulls.
-func (l *historyBuilder) data(t arrow.DataType, valid *memory.Buffer, nulls int) *array.Data {
+// buildArrayData returns the column as type t, given its validity bitmap and its number of nulls.
+func (l *historyBuilder) buildArrayData(t arrow.DataType, valid *memory.Buffer, nulls int) *array.Data {
 	offsets := func(all []int32) *memory.Buffer { return memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(all)) }
 	n := len(l.rows) - 1
 	list, ok := t.(*arrow.ListType)

@@ -44,10 +44,10 @@ type batchState struct {
 	groups  []groupInput
 	outputs []outputColumn
 	totals  []windowTotal // current row's total for each window of the current group
-	kepts   []keptResult
-	records recordRoles
+	kepts   []storedValueResult
+	records firstOrUpdateRoles
 	spans   []pageRange // cached page range of the most recent row, indexed by group
-	// LabelledAreFresh keeps rows that have a label from counting as stale (stale_rows.go). Such rows are then history, and
+	// LabelledAreFresh keeps rows that have a label from counting as stale (stale_series_rows.go). Such rows are then history, and
 	// only the others are requests.
 	LabelledAreFresh bool
 	// Stale counts the stale rows of the last batch.
@@ -72,13 +72,13 @@ type pageRange struct {
 	later             int64 // number of pages after last
 }
 
-// otherPageCount returns the number of pages that a row reads besides its own.
-func (x *pageRange) otherPageCount() int { return int(x.last - x.first + x.later) }
+// readOnlyPageCount returns the number of pages that a row reads besides its own.
+func (x *pageRange) readOnlyPageCount() int { return int(x.last - x.first + x.later) }
 
 // page returns the number of the k-th page that a row reads, where its own page comes after all others.
 func (x *pageRange) page(k int) int64 {
 	switch n := x.first + int64(k); {
-	case k == x.otherPageCount():
+	case k == x.readOnlyPageCount():
 		return x.last
 	case n >= x.last:
 		return n + 1
@@ -111,7 +111,7 @@ type groupInput struct {
 	zone       *zone.Converter // the job's time zone, if the group's tiles are in local time
 	forecaster *forecaster     // nil unless the group holds the job's series
 	pages      [][]float32     // buffer for the pages that a row reads
-	scratch    []float32       // a copy of a page, from group.withoutTies
+	scratch    []float32       // a copy of a page, from group.pageWithoutTiedRows
 
 	history historyValues
 	text    []byte // backing memory for the texts in groupInput.history
@@ -132,16 +132,16 @@ type outputColumn struct {
 // and each must have a time. A row's aggregates include earlier rows and the row itself. The caller releases the
 // result; rows is not changed.
 func (p *Plan) Batch(m *Pages, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
-	if err := p.ingest(m, rows); err != nil {
+	if err := p.addRowsAndAggregate(m, rows); err != nil {
 		return nil, err
 	}
 	return p.appendOutputColumns(&m.batchState, rows)
 }
 
-// Columns adds the rows to m, as Batch does, and returns only their aggregate columns, in the order that Plan.Made
+// Columns adds the rows to m, as Batch does, and returns only their aggregate columns, in the order that Plan.ComputedColumnNames
 // lists. rows needs only its time column and the columns that Plan.Needs returns. The caller releases the result.
 func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) {
-	if err := p.ingest(m, rows); err != nil {
+	if err := p.addRowsAndAggregate(m, rows); err != nil {
 		return nil, err
 	}
 	if err := p.checkHistorySize(&m.batchState); err != nil {
@@ -154,8 +154,8 @@ func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) 
 	return all, nil
 }
 
-// ingest adds rows to m and computes the values of their aggregates.
-func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
+// addRowsAndAggregate adds rows to m and computes the values of their aggregates.
+func (p *Plan) addRowsAndAggregate(m *Pages, rows arrow.RecordBatch) error {
 	if err := p.extractInputs(&m.batchState, rows); err != nil {
 		return err
 	}
@@ -168,11 +168,11 @@ func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
 			p.expireIDPages(m)
 		}
 		if updates {
-			p.classifyRecord(m, i)
+			p.classifyFirstOrUpdate(m, i)
 		}
 		for k := range p.windowGroupCount() {
 			g := &p.groups[k]
-			if g.readsBeforeAdding() {
+			if g.readsPagesBeforeAddingRow() {
 				p.ingestLabelWindowRow(m, k, i)
 				continue
 			}
@@ -184,18 +184,18 @@ func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
 				if (tile-g.tiles)*g.tile < t.swept-g.horizon {
 					m.Late++
 				}
-				for k := range x.otherPageCount() {
+				for k := range x.readOnlyPageCount() {
 					n := x.page(k)
 					pages[n-first] = t.find(pageID(key, n))
 				}
 			}
 			pages[last-first] = own
-			p.processRow(&m.batchState, k, i, pages[:x.otherPageCount()+1], first, tile)
+			p.addRowAndComputeColumns(&m.batchState, k, i, pages[:x.readOnlyPageCount()+1], first, tile)
 		}
 	}
 	if updates {
 		k := len(p.groups) - 1
-		p.reuseFirstAggregates(&m.batchState, func(i int) []float32 { return m.tables[p.groups[k].table].find(pageID(m.groups[k].keys[i], 0)) })
+		p.reuseFirstRecordAggregates(&m.batchState, func(i int) []float32 { return m.tables[p.groups[k].table].find(pageID(m.groups[k].keys[i], 0)) })
 	}
 	return nil
 }
@@ -204,7 +204,7 @@ func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
 func (p *Plan) expireIDPages(m *Pages) {
 	for k := range p.groups {
 		if g := &p.groups[k]; !g.hasAggregates() {
-			m.tables[g.table].expire(m.clock.now())
+			m.tables[g.table].evictExpiredIfDue(m.clock.now())
 		}
 	}
 }
@@ -225,7 +225,7 @@ func (p *Plan) extractInputs(m *batchState, rows arrow.RecordBatch) error {
 		m.times = resize(m.times, n)
 		clear(m.times)
 	} else if len(p.columns) > 0 {
-		if m.times = p.Times(m.times, rows); len(m.times) != n {
+		if m.times = p.EventTimes(m.times, rows); len(m.times) != n {
 			return tidemill.Invalid("the rows lack the time column %q", "send every column of the topic", p.time.Column())
 		}
 	}
@@ -244,7 +244,7 @@ func (p *Plan) extractKeysAndValues(m *batchState, rows arrow.RecordBatch) error
 		m.outputs, m.groups, m.spans = make([]outputColumn, len(p.columns)), make([]groupInput, len(p.groups)), make([]pageRange, len(p.groups))
 		for i := range m.groups {
 			m.groups[i].reader.rules = p.spec.Rules
-			if g := &p.groups[i]; g.series || g.seasonal() {
+			if g := &p.groups[i]; g.series || g.isSeasonal() {
 				m.groups[i].zone, _ = zone.New(p.spec.Time.Zone) // Compile has checked the zone
 			}
 		}
@@ -276,13 +276,13 @@ func (p *Plan) extractKeysAndValues(m *batchState, rows arrow.RecordBatch) error
 			r.copies = &m.outputs[0]
 		}
 		if g.ids && !rows.Schema().HasField(g.by[0]) {
-			r.setNullIDs(n)
+			r.setNullDedupIDs(n)
 			continue
 		}
 		if r.keys, err = r.reader.hashKeys(g, g.seed, rows); err != nil {
 			return err
 		}
-		if g.seasonal() {
+		if g.isSeasonal() {
 			r.mixSeasonPhaseIntoKeys(g, m.times)
 		}
 		if g.history != nil {
@@ -292,9 +292,9 @@ func (p *Plan) extractKeysAndValues(m *batchState, rows arrow.RecordBatch) error
 			continue
 		}
 		if g.label {
-			err = r.readLabelMeasureInputs(g, m, rows, labels)
-		} else if !m.readOnly || !g.seasonal() { // a request adds nothing to a seasonal window, and need not have its column
-			err = r.readMeasureInputs(g, rows, m.times)
+			err = r.readLabelAggregateInputs(g, m, rows, labels)
+		} else if !m.readOnly || !g.isSeasonal() { // a request adds nothing to a seasonal window, and need not have its column
+			err = r.readAggregateInputs(g, rows, m.times)
 		}
 		if err != nil {
 			return err
@@ -315,8 +315,8 @@ func (p *Plan) extractKeysAndValues(m *batchState, rows arrow.RecordBatch) error
 	return nil
 }
 
-// readMeasureInputs reads each row's values for the measures of g, apart from those that aggregate the label itself.
-func (r *groupInput) readMeasureInputs(g *aggregateGroup, rows arrow.RecordBatch, times []int64) (err error) {
+// readAggregateInputs reads each row's values for the measures of g, apart from those that aggregate the label itself.
+func (r *groupInput) readAggregateInputs(g *aggregateGroup, rows arrow.RecordBatch, times []int64) (err error) {
 	if r.values, err = r.reader.scaledValues(g.measures, rows); err != nil {
 		return err
 	}
@@ -363,10 +363,10 @@ func (g *aggregateGroup) pageExpiry(page int64) int64 {
 	return (page+1)*pageTiles*g.tile + g.horizon
 }
 
-// processRow adds row i to its own page, and computes the group's columns for it. pages holds consecutive pages,
+// addRowAndComputeColumns adds row i to its own page, and computes the group's columns for it. pages holds consecutive pages,
 // starting at page number first and including the row's own. Any other page is nil if it is empty. The own page is
 // nil if the table has no space for it.
-func (p *Plan) processRow(m *batchState, group, i int, pages [][]float32, first, tile int64) {
+func (p *Plan) addRowAndComputeColumns(m *batchState, group, i int, pages [][]float32, first, tile int64) {
 	g := &p.groups[group]
 	own := pages[floorDiv(tile, pageTiles)-first]
 	if own == nil {
@@ -377,9 +377,9 @@ func (p *Plan) processRow(m *batchState, group, i int, pages [][]float32, first,
 		return
 	}
 	m.totals, m.kepts = resize(m.totals, len(g.windows)), resize(m.kepts, len(g.windows))
-	g.evalKeptValueWindows(m.kepts, pages, first, tile, m.times[i], true)
+	g.evalStoredValueWindows(m.kepts, pages, first, tile, m.times[i], true)
 	m.Beyond += g.add(own, int(tile-floorDiv(tile, pageTiles)*pageTiles), &m.groups[group], i)
-	g.evalKeptValueWindows(m.kepts, pages, first, tile, m.times[i], false)
+	g.evalStoredValueWindows(m.kepts, pages, first, tile, m.times[i], false)
 	for k := range g.windows {
 		if g.measures[g.windows[k].measure].keep == keepNone {
 			m.totals[k] = g.sumWindow(&g.windows[k], pages, first, tile)
@@ -388,9 +388,9 @@ func (p *Plan) processRow(m *batchState, group, i int, pages [][]float32, first,
 	p.fillOutputRow(m, g, i)
 }
 
-// evalKeptValueWindows evaluates the windows of the measures that keep values. With before set, it evaluates those that exclude the
+// evalStoredValueWindows evaluates the windows of the measures that keep values. With before set, it evaluates those that exclude the
 // current row, and must run before the row is added. Otherwise it evaluates the others.
-func (g *aggregateGroup) evalKeptValueWindows(all []keptResult, pages [][]float32, first, tile, ms int64, before bool) {
+func (g *aggregateGroup) evalStoredValueWindows(all []storedValueResult, pages [][]float32, first, tile, ms int64, before bool) {
 	for k := range g.windows {
 		if m := &g.measures[g.windows[k].measure]; m.keep != keepNone && m.keep.excludesCurrentRow() == before {
 			all[k] = m.readWindow(&g.windows[k], pages, first, tile, ms)
@@ -402,7 +402,7 @@ func (g *aggregateGroup) evalKeptValueWindows(all []keptResult, pages [][]float3
 func (p *Plan) fillOutputRow(m *batchState, g *aggregateGroup, i int) {
 	for _, c := range g.columns {
 		if of := &p.columns[c]; of.kind == kindKept {
-			m.outputs[c].setFromKept(i, &g.measures[of.measure], m.kepts[of.window], m.times[i])
+			m.outputs[c].setFromStoredValue(i, &g.measures[of.measure], m.kepts[of.window], m.times[i])
 		} else {
 			m.outputs[c].setFromTotal(i, of, m.totals[of.window])
 		}
@@ -418,7 +418,7 @@ func (g *aggregateGroup) add(page []float32, tile int, r *groupInput, i int) (be
 	for k := range g.measures {
 		m, x := &g.measures[k], 0.0
 		if m.keep != keepNone {
-			m.keepValue(page[m.at:], tile, &r.raws[k], i)
+			m.storeValueInTile(page[m.at:], tile, &r.raws[k], i)
 			continue
 		}
 		if r.values[k] != nil {
@@ -617,7 +617,7 @@ func (p *Plan) outputArray(m *batchState, column int, n int64) arrow.Array {
 		buffers[1] = memory.NewBufferBytes(arrow.Float64Traits.CastToBytes(c.real[:n]))
 		c.real = nil
 	default:
-		data := c.list.data(t, buffers[0], nulls)
+		data := c.list.buildArrayData(t, buffers[0], nulls)
 		defer data.Release()
 		return array.MakeFromData(data)
 	}

@@ -139,7 +139,7 @@ func (r *inputReader) keyColumn(g *aggregateGroup, k int, rows arrow.RecordBatch
 type SeriesKeyReader struct {
 	key    aggregateGroup
 	reader inputReader
-	clock  *feature.Clock // nil if the job has no time column
+	clock  *feature.EventTimeReader // nil if the job has no time column
 	zone   *zone.Converter
 }
 
@@ -167,7 +167,7 @@ func NewSeriesKeyReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesKeyReade
 		}
 	}
 	r := &SeriesKeyReader{key: aggregateGroup{by: by}, reader: inputReader{rules: s.Rules}}
-	if feature.ExtendSchema(s, schema).HasField(s.Time.Column) {
+	if feature.SchemaWithComputedColumns(s, schema).HasField(s.Time.Column) {
 		r.clock = feature.NewEventTimeReader(s, schema)
 	}
 	r.zone, _ = zone.New(s.Time.Zone) // submit has checked the zone
@@ -178,7 +178,7 @@ func NewSeriesKeyReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesKeyReade
 // if the rows have none. The keys are valid until the next call.
 func (r *SeriesKeyReader) Read(rows arrow.RecordBatch) (keys []uint64, local []int64, err error) {
 	if r.clock != nil {
-		local = r.clock.Times(nil, rows)
+		local = r.clock.RowTimesMillis(nil, rows)
 	}
 	for i, ms := range local {
 		local[i] = series.ToLocalMillis(r.zone, ms)
@@ -206,23 +206,23 @@ func (r *inputReader) describeKey(g *aggregateGroup, batch arrow.RecordBatch, i 
 	return strings.Join(values, ", ")
 }
 
-// key checks the key of a window or of the job's series.
-func (c *checker) key(path string, by []string) {
+// checkKeyColumns checks the key of a window or of the job's series.
+func (c *checker) checkKeyColumns(path string, by []string) {
 	if len(by) > MaxBy {
-		c.add(path, fmt.Sprintf("name %d columns or fewer", MaxBy), "a key of %d columns is too long", len(by))
+		c.addProblem(path, fmt.Sprintf("name %d columns or fewer", MaxBy), "a key of %d columns is too long", len(by))
 	}
 	for k, name := range by[:min(len(by), MaxBy)] {
 		at := fmt.Sprintf("%s[%d]", path, k)
 		if slices.Contains(by[:k], name) {
-			c.add(at, "name it once", "column %q is in the key twice", name)
-		} else if t := c.keyType(at, name); t != nil && !feature.Keyed(t) {
-			c.add(at, "use a number, a text or a time", "column %q is %s and cannot be a key", name, feature.DescribeType(t))
+			c.addProblem(at, "name it once", "column %q is in the key twice", name)
+		} else if t := c.keyPartType(at, name); t != nil && !feature.Keyed(t) {
+			c.addProblem(at, "use a number, a text or a time", "column %q is %s and cannot be a key", name, feature.DescribeType(t))
 		}
 	}
 }
 
-// keyType returns the type of one part of a key. It returns nil if the schema is unknown, or after reporting a problem.
-func (c *checker) keyType(path, name string) arrow.DataType {
+// keyPartType returns the type of one part of a key. It returns nil if the schema is unknown, or after reporting a problem.
+func (c *checker) keyPartType(path, name string) arrow.DataType {
 	const leak = "leave it out: it would leak the label"
 	n := keyExpression(c.s, name, c.schema)
 	if name == c.s.Label.Column {
@@ -232,23 +232,23 @@ func (c *checker) keyType(path, name string) arrow.DataType {
 		switch {
 		case name == c.s.Label.Column:
 		case edition.LabelSources.In(c.s.Rules) && isSoleLabelSource(c.s, column):
-			c.add(path, leak, "the label is computed from column %q, which is not known when predicting", column)
+			c.addProblem(path, leak, "the label is computed from column %q, which is not known when predicting", column)
 			return nil
 		case n != nil && strings.EqualFold(column, c.s.Label.Column):
-			c.add(path, leak, "column %q is the label, which is not known when predicting", column)
+			c.addProblem(path, leak, "column %q is the label, which is not known when predicting", column)
 			return nil
 		}
 	}
 	switch {
 	case n == nil:
-		return c.inputType(path, name)
+		return c.inputColumnType(path, name)
 	case c.schema == nil:
 		return nil
 	}
 	p, bad := compileArgument(n, path, name, c.schema, c.s.Rules)
 	if bad != nil {
-		c.add(path, bad.Remedy, "%s", bad.What)
+		c.addProblem(path, bad.Remedy, "%s", bad.What)
 		return nil
 	}
-	return p.Type.Arrow()
+	return p.Type.ArrowType()
 }

@@ -15,17 +15,17 @@ import (
 // sample chosen by hash.
 const maxKeys = 1 << 18
 
-// Spread detects keys whose rows are spread over several partitions. Aggregates are computed per partition, so they
+// KeySpreadDetector detects keys whose rows are spread over several partitions. Aggregates are computed per partition, so they
 // would miss the rows in the others.
-type Spread struct {
+type KeySpreadDetector struct {
 	topic  string
 	reader inputReader
-	sets   []*groupKeySpread
+	sets   []*groupKeyPartitionTracker
 	// Grown indicates that partitions were added to the topic, so that keys have moved.
 	Grown bool
 }
 
-type groupKeySpread struct {
+type groupKeyPartitionTracker struct {
 	*aggregateGroup
 	column   string // name of an aggregate that uses this key, for error messages
 	mask     uint64 // sampling mask: a key is not tracked if its hash has any of these bits set
@@ -34,24 +34,24 @@ type groupKeySpread struct {
 	strays   int64 // number of rows in a different partition than their key's first row
 }
 
-// Spread returns a Spread that has seen no rows.
-func (p *Plan) Spread(topic string) *Spread {
-	s := &Spread{topic: topic, reader: inputReader{rules: p.spec.Rules}}
+// NewKeySpreadDetector returns a Spread that has seen no rows.
+func (p *Plan) NewKeySpreadDetector(topic string) *KeySpreadDetector {
+	s := &KeySpreadDetector{topic: topic, reader: inputReader{rules: p.spec.Rules}}
 	for i := range p.groups {
 		g, column := &p.groups[i], p.columns[0].name
 		if len(g.columns) > 0 {
 			column = p.columns[g.columns[0]].name
 		}
-		if !slices.ContainsFunc(s.sets, func(x *groupKeySpread) bool { return slices.Equal(x.by, g.by) }) {
-			s.sets = append(s.sets, &groupKeySpread{aggregateGroup: g, column: column, home: map[uint64]int{}})
+		if !slices.ContainsFunc(s.sets, func(x *groupKeyPartitionTracker) bool { return slices.Equal(x.by, g.by) }) {
+			s.sets = append(s.sets, &groupKeyPartitionTracker{aggregateGroup: g, column: column, home: map[uint64]int{}})
 		}
 	}
 	return s
 }
 
-// See records which keys occur in a batch of a partition. It returns an error if more than 5 % of the rows with a known
+// ObserveBatch records which keys occur in a batch of a partition. It returns an error if more than 5 % of the rows with a known
 // key are in a different partition than the key's first row. A smaller share is tolerated as a producer's stray rows.
-func (s *Spread) See(partition int, batch arrow.RecordBatch) error {
+func (s *KeySpreadDetector) ObserveBatch(partition int, batch arrow.RecordBatch) error {
 	for _, x := range s.sets {
 		keys, err := s.reader.hashKeys(x.aggregateGroup, 0, batch)
 		if err != nil {
@@ -75,14 +75,14 @@ func (s *Spread) See(partition int, batch arrow.RecordBatch) error {
 			}
 		}
 		if example >= 0 && !s.Grown && 20*x.strays > x.repeated {
-			return s.spreadKeyError(x, partition, batch, example)
+			return s.keySpansPartitionsError(x, partition, batch, example)
 		}
 	}
 	return nil
 }
 
 // downsampleKeys repeatedly discards about half of the tracked keys, until at most maxKeys remain.
-func (x *groupKeySpread) downsampleKeys() {
+func (x *groupKeyPartitionTracker) downsampleKeys() {
 	for len(x.home) > maxKeys {
 		x.mask = x.mask<<1 | 1
 		for k := range x.home {
@@ -93,7 +93,7 @@ func (x *groupKeySpread) downsampleKeys() {
 	}
 }
 
-func (s *Spread) spreadKeyError(x *groupKeySpread, partition int, batch arrow.RecordBatch, i int) error {
+func (s *KeySpreadDetector) keySpansPartitionsError(x *groupKeyPartitionTracker, partition int, batch arrow.RecordBatch, i int) error {
 	if len(x.by) == 0 {
 		return tidemill.Invalid("column %q aggregates all rows, but topic %q has several partitions, and aggregates are computed per partition",
 			"add by: [COLUMN], or produce the rows into a topic with one partition", x.column, s.topic)
@@ -113,8 +113,8 @@ func (s *Spread) spreadKeyError(x *groupKeySpread, partition int, batch arrow.Re
 		x.column, strings.Join(x.by, " and "), s.topic, s.reader.describeKey(x.aggregateGroup, batch, i), partition)
 }
 
-// Strays estimates how many rows per thousand are in a different partition than their key's first row.
-func (s *Spread) Strays() (perMille int64) {
+// MisplacedRowsPerThousand estimates how many rows per thousand are in a different partition than their key's first row.
+func (s *KeySpreadDetector) MisplacedRowsPerThousand() (perMille int64) {
 	for _, x := range s.sets {
 		if x.strays > 0 {
 			perMille = max(perMille, 1, 1000*x.strays/x.repeated)

@@ -23,7 +23,7 @@ import (
 // A window in event time uses tiles, and ends with the newest tile that is entirely older than the delay. All windows
 // in rows share one page, a ring of the last labels (last_labels_ring.go).
 //
-// Without a delay, a row must not read the labels of rows with its own time (tied_times.go).
+// Without a delay, a row must not read the labels of rows with its own time (equal_timestamps.go).
 //
 // A history (history.go) is also read before the current row is added to it. All histories therefore use the functions
 // in this file, whether or not they read the label.
@@ -49,8 +49,8 @@ func ReadsLabelSource(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
 	return m.Recent == "" && !aggregatesLabelItself(s, m) && slices.ContainsFunc(m.Measures(), func(x tidemill.Measure) bool { return x.Of != AllRows && readsLabel(s, x.Of) })
 }
 
-// LabelSources returns the label's column and, if the job computes the label, the columns that it is computed from.
-func LabelSources(s *tidemill.Spec) []string {
+// LabelSourceColumns returns the label's column and, if the job computes the label, the columns that it is computed from.
+func LabelSourceColumns(s *tidemill.Spec) []string {
 	sources := []string{s.Label.Column}
 	for i := range s.Columns {
 		if m := &s.Columns[i]; m.Expr != "" && m.Name == s.Label.Column {
@@ -62,7 +62,7 @@ func LabelSources(s *tidemill.Spec) []string {
 
 // isSoleLabelSource reports whether the label is computed from the named column alone.
 func isSoleLabelSource(s *tidemill.Spec, column string) bool {
-	sources := LabelSources(s)
+	sources := LabelSourceColumns(s)
 	return len(sources) == 2 && strings.EqualFold(sources[1], column)
 }
 
@@ -72,7 +72,7 @@ func readsLabel(s *tidemill.Spec, of string) bool {
 	if n := ParseArgument(of, s.Stream.Topic, nil); n != nil {
 		names = append(names, n.Columns()...)
 	}
-	sources := LabelSources(s)
+	sources := LabelSourceColumns(s)
 	if len(sources) > 1 && edition.LabelSources.In(s.Rules) { // an expression may spell a column in another case
 		columns := colname.NewSet(sources[1:]...)
 		if slices.ContainsFunc(names, func(name string) bool { _, found := columns.Find(name); return found }) {
@@ -128,13 +128,13 @@ func (l *labelReader) read(rows arrow.RecordBatch) ([]float64, error) {
 	return values, err
 }
 
-// readLabelMeasureInputs reads the values of the measures in group g, which is over the label. A row without a label has no values.
-func (r *groupInput) readLabelMeasureInputs(g *aggregateGroup, m *batchState, rows arrow.RecordBatch, labels []float64) error {
+// readLabelAggregateInputs reads the values of the measures in group g, which is over the label. A row without a label has no values.
+func (r *groupInput) readLabelAggregateInputs(g *aggregateGroup, m *batchState, rows arrow.RecordBatch, labels []float64) error {
 	r.labels = labels
 	// Rows that add nothing may lack the measures' columns, as requests do.
 	known := !m.readOnly && slices.ContainsFunc(g.measures, func(x pageSection) bool { return !x.label }) && slices.ContainsFunc(labels, isNumber)
 	if known {
-		if err := r.readMeasureInputs(g, rows, m.times); err != nil {
+		if err := r.readAggregateInputs(g, rows, m.times); err != nil {
 			return err
 		}
 	}
@@ -168,31 +168,31 @@ type labelPageSpan struct {
 	listed []int64
 }
 
-// count returns the number of pages that the row reads.
-func (x *labelPageSpan) count() int {
+// pageCount returns the number of pages that the row reads.
+func (x *labelPageSpan) pageCount() int {
 	if x.listed != nil {
 		return len(x.listed)
 	}
 	return int(x.last - x.first + 1)
 }
 
-// page returns the number of the j-th page that the row reads.
-func (x *labelPageSpan) page(j int) int64 {
+// pageNumberAt returns the number of the j-th page that the row reads.
+func (x *labelPageSpan) pageNumberAt(j int) int64 {
 	if x.listed != nil {
 		return x.listed[j]
 	}
 	return x.first + int64(j)
 }
 
-// ownTile returns the number of the tile that the row is added to.
-func (x *labelPageSpan) ownTile() int64 { return x.own*pageTiles + x.slot }
+// currentRowTile returns the number of the tile that the row is added to.
+func (x *labelPageSpan) currentRowTile() int64 { return x.own*pageTiles + x.slot }
 
 // findPages returns the pages of table t that a row with the given key reads, and reports whether any exists. The result is
 // valid until the next call.
 func (r *groupInput) findPages(t *pageTable, key uint64, x *labelPageSpan) (pages [][]float32, found bool) {
-	r.pages = resize(r.pages, x.count())
+	r.pages = resize(r.pages, x.pageCount())
 	for j := range r.pages {
-		r.pages[j] = t.find(pageID(key, x.page(j)))
+		r.pages[j] = t.find(pageID(key, x.pageNumberAt(j)))
 		found = found || r.pages[j] != nil
 	}
 	return r.pages, found
@@ -214,7 +214,7 @@ func (p *Plan) labelPageSpan(m *batchState, k int, ms int64) (x labelPageSpan) {
 	x.own = floorDiv(tile, pageTiles)
 	x.slot = tile - x.own*pageTiles
 	switch {
-	case g.seasonal():
+	case g.isSeasonal():
 		tile -= g.skipped
 	case p.series != nil && p.series.StepMillis() >= g.tile: // a tile holds no later step, so a label that is exactly one delay old counts
 		tile = floorDiv(ms-p.labels.age, g.tile)
@@ -251,7 +251,7 @@ func (p *Plan) computeLabelWindows(m *batchState, k, i int, x labelPageSpan, pag
 			evalLabelRing(to, i, col, pages[0], g.ring, skip)
 		case col.kind == kindKept:
 			of := &g.measures[col.measure]
-			to.setFromKept(i, of, of.readWindow(&g.windows[col.window], pages, x.first, x.tile, 0), m.times[i])
+			to.setFromStoredValue(i, of, of.readWindow(&g.windows[col.window], pages, x.first, x.tile, 0), m.times[i])
 		default:
 			to.setFromTotal(i, col, g.sumWindow(&g.windows[col.window], pages, x.first, x.tile))
 		}
@@ -273,7 +273,7 @@ func (g *aggregateGroup) addLabel(page []float32, x labelPageSpan, r *groupInput
 		return 0
 	}
 	if g.series {
-		writeKeptValue(pageNumberField(page), uint64(x.own), false) //nolint:gosec // the bits are converted back when they are read
+		writeStoredValue(pageNumberField(page), uint64(x.own), false) //nolint:gosec // the bits are converted back when they are read
 	}
 	return g.add(page, int(x.slot), r, i)
 }
@@ -305,7 +305,7 @@ func (p *Plan) ingestLabelWindowRow(m *Pages, k, i int) {
 
 // queryLabelWindows computes the columns of group k for row i without changing any page. The group must be a history or
 // aggregate the label. queryLabelWindows reads the first partition that has the row's key.
-func (p *Plan) queryLabelWindows(l *Looker, of []*Pages, k, i int) {
+func (p *Plan) queryLabelWindows(l *QueryBuffers, of []*Pages, k, i int) {
 	if p.reusePreviousRowHistory(&l.batchState, k, i) {
 		return
 	}
@@ -317,7 +317,7 @@ func (p *Plan) queryLabelWindows(l *Looker, of []*Pages, k, i int) {
 		skip = max(0, min(len(l.times), skip+1)-1-i)
 	}
 	r := &l.groups[k]
-	r.pages = resize(r.pages, x.count())
+	r.pages = resize(r.pages, x.pageCount())
 	clear(r.pages)
 	for _, m := range of {
 		if _, found := r.findPages(&m.tables[g.table], r.keys[i], &x); found {
@@ -340,24 +340,24 @@ func (p *Plan) queryLabelWindows(l *Looker, of []*Pages, k, i int) {
 
 // listLabelPages lists in a all pages of group k that each row reads. The group must be a history or aggregate the
 // label.
-func (p *Plan) listLabelPages(a *Asked, k int, mix uint64) {
+func (p *Plan) listLabelPages(a *PageRequest, k int, mix uint64) {
 	g := &p.groups[k]
 	for i, ms := range a.times {
 		x := p.labelPageSpan(&a.batchState, k, ms)
-		for j := range x.count() {
-			a.before = append(a.before, a.sets[k].findOrAdd(&a.IDs[g.table], pageID(a.groups[k].keys[i], x.page(j))^mix))
+		for j := range x.pageCount() {
+			a.before = append(a.before, a.sets[k].findOrAdd(&a.IDs[g.table], pageID(a.groups[k].keys[i], x.pageNumberAt(j))^mix))
 		}
 	}
 }
 
 // labelWindowsFromPulledPages computes the columns of a group over the label or a history, from the pulled pages.
-func (p *Plan) labelWindowsFromPulledPages(a *Asked, w *answerScratch, k int, all []float32) {
+func (p *Plan) labelWindowsFromPulledPages(a *PageRequest, w *tileComputeScratch, k int, all []float32) {
 	g := &p.groups[k]
 	dim, places := p.tables[g.table].Dim, a.before[a.begin[k]:a.begin[k+1]]
 	at := func(place int32) []float32 { return all[int(place)*dim:][:dim] }
 	for i, ms := range a.times {
 		x := p.labelPageSpan(&a.batchState, k, ms)
-		n := x.count()
+		n := x.pageCount()
 		pages := resize(a.groups[k].pages, n)
 		a.groups[k].pages = pages
 		clear(pages)
@@ -386,11 +386,11 @@ func (p *Plan) LabelColumns() []string {
 	for i := range p.groups {
 		g := &p.groups[i]
 		if g.label && g.history != nil {
-			names = append(names, g.history.of.columns()...)
+			names = append(names, g.history.of.inputColumns()...)
 		}
 		for _, m := range g.measures {
 			if g.label && !m.label {
-				names = append(names, m.columns()...)
+				names = append(names, m.inputColumns()...)
 			}
 		}
 	}
@@ -404,7 +404,7 @@ func (p *Plan) Split() (overLabel, others *Plan, err error) {
 	part := func(label bool) (*Plan, error) {
 		s := FilterAggregates(p.spec, func(m *tidemill.MemorySpec) bool { return DependsOnLabel(p.spec, m) == label })
 		plan, err := Compile(s, arrow.NewSchema(p.schema.Fields()[:p.base], nil), nil)
-		if err != nil || !plan.Aggregates() {
+		if err != nil || !plan.HasAggregates() {
 			return nil, err
 		}
 		return plan, nil
@@ -418,9 +418,9 @@ func (p *Plan) Split() (overLabel, others *Plan, err error) {
 // labelTable is the name prefix of the tables for windows over the label.
 const labelTable = "labels."
 
-// TakeLabels replaces m's pages for windows over the label with the pages of the argument from, which must not be used
+// AdoptLabelWindowPages replaces m's pages for windows over the label with the pages of the argument from, which must not be used
 // afterwards.
-func (p *Plan) TakeLabels(m, from *Pages) {
+func (p *Plan) AdoptLabelWindowPages(m, from *Pages) {
 	for i, t := range p.tables {
 		if strings.HasPrefix(t.Name, labelTable) {
 			m.tables[i] = from.tables[i]

@@ -31,13 +31,13 @@ func indexOfLatestRowUpTo(held []float32, n int, ms int64) (at int) {
 	return at
 }
 
-// addToLatestRows adds a row to a tile.
-func addToLatestRows(page []float32, tile int, bits uint64, null bool, ms int64) {
+// addToLatestRowsOfTile adds a row to a tile.
+func addToLatestRowsOfTile(page []float32, tile int, bits uint64, null bool, ms int64) {
 	held, n := latestRowsOfTile(page, tile), int(page[tile])
 	if at := indexOfLatestRowUpTo(held, min(n, latestRows), ms); at < latestRows {
 		w := held[at*latestRow:]
 		copy(w[latestRow:], w)
-		writeKeptValue(w, bits, null)
+		writeStoredValue(w, bits, null)
 		w[3], w[4] = float32(ms&(nullWord-1)), float32(ms&timeMask>>wordBits)
 	}
 	page[tile] = float32(min(n+1, latestRows+1))
@@ -45,7 +45,7 @@ func addToLatestRows(page []float32, tile int, bits uint64, null bool, ms int64)
 
 // latestRowUpTo implements readWindow for an ordered measure: it returns the newest row that is not later than ms. The
 // result is empty if the row's own tile holds only later rows and has dropped earlier ones.
-func (m *pageSection) latestRowUpTo(w *window, pages [][]float32, first, tile, ms int64) keptResult {
+func (m *pageSection) latestRowUpTo(w *window, pages [][]float32, first, tile, ms int64) storedValueResult {
 	for p := len(pages) - 1; p >= 0; p-- {
 		if pages[p] == nil {
 			continue
@@ -58,13 +58,13 @@ func (m *pageSection) latestRowUpTo(w *window, pages [][]float32, first, tile, m
 				upTo = ms
 			}
 			if at := indexOfLatestRowUpTo(held, min(n, latestRows), upTo); at < min(n, latestRows) {
-				bits, null := readKeptValue(held[at*latestRow:])
-				return keptResult{bits: bits, null: null, has: true}
+				bits, null := readStoredValue(held[at*latestRow:])
+				return storedValueResult{bits: bits, null: null, has: true}
 			}
 			if n > latestRows {
-				return keptResult{}
+				return storedValueResult{}
 			}
 		}
 	}
-	return keptResult{}
+	return storedValueResult{}
 }

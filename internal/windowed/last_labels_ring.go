@@ -5,7 +5,7 @@ import "math"
 // A ring is a ring buffer in one page, shared by all windows whose length is a number of rows. It holds the labels of
 // the most recent rows, enough for label.delay plus the longest window:
 //
-//	the slot that is written next | the number of slots in use | three words for each slot, as putKept writes them
+//	the slot that is written next | the number of slots in use | three words for each slot, as writeStoredValue writes them
 //
 // A row without a label also takes a slot, because the delay counts rows.
 
@@ -23,7 +23,7 @@ const (
 
 func addToLabelRing(page []float32, size int, label float64) {
 	slot := int(page[0]) % size
-	writeKeptValue(page[ringHead+3*slot:], math.Float64bits(label), math.IsNaN(label))
+	writeStoredValue(page[ringHead+3*slot:], math.Float64bits(label), math.IsNaN(label))
 	page[0], page[1] = float32((slot+1)%size), min(page[1]+1, float32(size))
 }
 
@@ -31,7 +31,7 @@ func addToLabelRing(page []float32, size int, label float64) {
 func evalLabelRing(to *outputColumn, i int, c *aggregateColumn, page []float32, size, skip int) {
 	count, value := 0, 0.0
 	for back := skip; page != nil && back < min(skip+c.rows, int(page[1])); back++ { // visit the newest label first
-		bits, null := readKeptValue(page[ringHead+3*((int(page[0])+size-1-back)%size):])
+		bits, null := readStoredValue(page[ringHead+3*((int(page[0])+size-1-back)%size):])
 		if null {
 			continue
 		}
@@ -57,9 +57,9 @@ func evalLabelRing(to *outputColumn, i int, c *aggregateColumn, page []float32, 
 	}
 }
 
-// RowsBack returns how many rows back the plan looks, including the label delay. Only windows whose length is a number
+// MaxLookbackRows returns how many rows back the plan looks, including the label delay. Only windows whose length is a number
 // of rows count.
-func (p *Plan) RowsBack() int64 {
+func (p *Plan) MaxLookbackRows() int64 {
 	most := 0
 	for i := range p.groups {
 		most = max(most, p.groups[i].ring)

@@ -26,7 +26,7 @@ const (
 type Pages struct {
 	batchState
 	tables []pageTable // page storage, one entry per table of the plan
-	clock  medianClock
+	clock  medianEventTimeClock
 
 	labelled labelledTiles // the newest labels of the plan's horizon group
 	series   int           // index of the table of the job's series; -1 if there is none
@@ -43,12 +43,12 @@ func Limit(s *tidemill.Spec) int {
 	return mostPages
 }
 
-// Pages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
+// NewPages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
 // are evicted.
-func (p *Plan) Pages() *Pages { return p.PagesUpTo(Limit(p.spec)) }
+func (p *Plan) NewPages() *Pages { return p.NewPagesWithLimit(Limit(p.spec)) }
 
-// PagesUpTo is like Pages, but with another limit. The aggregates may then differ from the job's.
-func (p *Plan) PagesUpTo(most int) *Pages {
+// NewPagesWithLimit is like Pages, but with another limit. The aggregates may then differ from the job's.
+func (p *Plan) NewPagesWithLimit(most int) *Pages {
 	m := &Pages{series: slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == seriesTable })}
 	for i := range p.tables {
 		limit := most
@@ -62,20 +62,20 @@ func (p *Plan) PagesUpTo(most int) *Pages {
 
 const minTime = -1 << 62
 
-// medianClock estimates a log's current event time as the median time of its latest rows, so a few wrong timestamps do not
+// medianEventTimeClock estimates a log's current event time as the median time of its latest rows, so a few wrong timestamps do not
 // move it.
-type medianClock struct {
+type medianEventTimeClock struct {
 	recent [256]int64
 	rows   int64 // number of rows seen so far
 }
 
 // observe records a row's time.
-func (c *medianClock) observe(ms int64) {
+func (c *medianEventTimeClock) observe(ms int64) {
 	c.recent[c.rows%int64(len(c.recent))] = ms
 	c.rows++
 }
 
-func (c *medianClock) now() int64 {
+func (c *medianEventTimeClock) now() int64 {
 	recent := slices.Clone(c.recent[:min(c.rows, int64(len(c.recent)))])
 	slices.Sort(recent)
 	return recent[len(recent)/2]
@@ -113,7 +113,7 @@ func (t *pageTable) page(at uint32) []float32 {
 }
 
 // findOrCreate returns the page with the given id, creating it if needed. It returns nil if the table is full.
-func (t *pageTable) findOrCreate(id uint64, until int64, c *medianClock) []float32 {
+func (t *pageTable) findOrCreate(id uint64, until int64, c *medianEventTimeClock) []float32 {
 	if p := t.find(id); p != nil {
 		return p
 	}
@@ -137,7 +137,7 @@ func (t *pageTable) findOrCreate(id uint64, until int64, c *medianClock) []float
 
 // evictExpired evicts expired pages, and reports whether the table now has space. It depends only on the rows seen, so a
 // replay evicts at the same row.
-func (t *pageTable) evictExpired(c *medianClock) bool {
+func (t *pageTable) evictExpired(c *medianEventTimeClock) bool {
 	if c.rows == 0 || c.rows < t.next {
 		return false
 	}

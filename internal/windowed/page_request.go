@@ -9,12 +9,12 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Asked holds the state of a batch whose pages are on parameter servers. Ask lists the pages that it needs, and Answer
+// PageRequest holds the state of a batch whose pages are on parameter servers. Ask lists the pages that it needs, and Answer
 // computes the columns from them. The buffers are reused for the next batch.
-type Asked struct {
+type PageRequest struct {
 	batchState
 	// Cores provides extra CPU cores for Answer. If it is nil, Answer runs only on the calling goroutine.
-	Cores *engine.Cores
+	Cores *engine.CoreBudget
 	// IDs lists, for each table, the distinct ids of the pages that the rows read. The pages that rows are added to
 	// come first.
 	IDs [][]uint64
@@ -23,31 +23,31 @@ type Asked struct {
 	Written [][]int32
 	// Clock is the median event time of the rows in Unix milliseconds, or 0 if there are no rows.
 	Clock int64
-	// Earlier is set by the caller before Ask. It holds the rows that precede the batch in its round, and that the pages
-	// do not include yet. It needs only the columns that Plan.Sources lists, and is nil if there are no such rows.
+	// Earlier is set by the caller before BuildPageRequest. It holds the rows that precede the batch in its round, and that the pages
+	// do not include yet. It needs only the columns that Plan.SourceColumnNames lists, and is nil if there are no such rows.
 	Earlier arrow.RecordBatch
 
 	earlier    earlierLaneRows
-	hasEarlier bool // whether Earlier was set in the last call of Ask
+	hasEarlier bool // whether Earlier was set in the last call of BuildPageRequest
 	partition  int
 	sets       []pageIDSet
-	last       []int32 // index in Asked.IDs of the page that each row is added to, by group and row
-	before     []int32 // indexes in Asked.IDs of the earlier pages that each row reads, by group, row and page
-	begin      []int   // start of each group's entries in Asked.before
+	last       []int32 // index in PageRequest.IDs of the page that each row is added to, by group and row
+	before     []int32 // indexes in PageRequest.IDs of the earlier pages that each row reads, by group, row and page
+	begin      []int   // start of each group's entries in PageRequest.before
 	moved      [][]int32
 	ordered    []uint64
 	own        []int // for each table, the number of leading entries in IDs that rows are added to
 	sample     []int64
-	// known holds, for each page that rows are added to, 1 plus the position in Asked.before at which its earlier pages
+	// known holds, for each page that rows are added to, 1 plus the position in PageRequest.before at which its earlier pages
 	// are listed. It is 0 if they are not listed yet.
 	known   []int32
-	scratch []answerScratch // scratch space, one entry per goroutine
+	scratch []tileComputeScratch // scratch space, one entry per goroutine
 }
 
-// Ask reads rows from a partition's log, and lists in a.IDs the pages that they need. Every row must have a time. The
+// BuildPageRequest reads rows from a partition's log, and lists in a.IDs the pages that they need. Every row must have a time. The
 // pages to update and the pages that are only read are each sorted by shard, which is the fastest order for a parameter
 // server.
-func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) error {
+func (p *Plan) BuildPageRequest(a *PageRequest, partition int, rows arrow.RecordBatch, shards int) error {
 	if err := p.extractInputs(&a.batchState, rows); err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 	for t := range a.IDs {
 		a.IDs[t] = a.IDs[t][:0]
 	}
-	mix := partitionSalt(partition)
+	mix := pageIDSaltForPartition(partition)
 	for k := range p.groups {
 		g, keys := &p.groups[k], a.groups[k].keys
 		a.sets[k].reset(len(a.times))
@@ -72,27 +72,27 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 	}
 	for k := range p.groups {
 		a.begin[k] = len(a.before)
-		if p.groups[k].readsBeforeAdding() {
+		if p.groups[k].readsPagesBeforeAddingRow() {
 			p.listLabelPages(a, k, mix)
 		} else {
-			p.listOlderPages(a, k, mix)
+			p.listReadOnlyPages(a, k, mix)
 		}
 	}
 	a.begin[len(p.groups)] = len(a.before)
 	a.hasEarlier = a.Earlier != nil
 	if a.hasEarlier {
-		if err := p.listPagesForEarlierRows(a, a.Earlier); err != nil {
+		if err := p.listPagesForEarlierLaneRows(a, a.Earlier); err != nil {
 			return err
 		}
 	}
 	p.sortPagesByShard(a, shards)
-	a.setClock()
+	a.setClockToMedianTime()
 	return nil
 }
 
-// listOlderPages lists, for each row, the pages of group k that the row's windows cover besides the page that it is
+// listReadOnlyPages lists, for each row, the pages of group k that the row's windows cover besides the page that it is
 // added to. Rows that are added to the same tile of the same page share these pages.
-func (p *Plan) listOlderPages(a *Asked, k int, mix uint64) {
+func (p *Plan) listReadOnlyPages(a *PageRequest, k int, mix uint64) {
 	g, keys, own := &p.groups[k], a.groups[k].keys, a.last[k*len(a.times):]
 	a.known = resize(a.known, a.own[g.table])
 	clear(a.known)
@@ -102,26 +102,26 @@ func (p *Plan) listOlderPages(a *Asked, k int, mix uint64) {
 		if x.tile != tile || i == 0 {
 			tile, since = x.tile, len(a.before)+1
 		}
-		if x.otherPageCount() == 0 {
+		if x.readOnlyPageCount() == 0 {
 			continue
 		}
 		if at := int(a.known[own[i]]); at >= since {
-			a.before = append(a.before, a.before[at-1:][:x.otherPageCount()]...)
+			a.before = append(a.before, a.before[at-1:][:x.readOnlyPageCount()]...)
 			continue
 		}
 		a.known[own[i]] = int32(len(a.before) + 1)
-		for n := range x.otherPageCount() {
+		for n := range x.readOnlyPageCount() {
 			a.before = append(a.before, a.sets[k].findOrAdd(&a.IDs[g.table], pageID(keys[i], x.page(n))^mix))
 		}
 	}
 }
 
 // sortPagesByShard sorts the page ids by shard, and updates the indexes that refer to them.
-func (p *Plan) sortPagesByShard(a *Asked, shards int) {
+func (p *Plan) sortPagesByShard(a *PageRequest, shards int) {
 	for t, ids := range a.IDs {
 		a.moved[t] = resize(a.moved[t], len(ids))
-		a.sort(a.moved[t], ids, 0, a.own[t], shards)
-		a.sort(a.moved[t], ids, a.own[t], len(ids), shards)
+		a.sortIDsByShard(a.moved[t], ids, 0, a.own[t], shards)
+		a.sortIDsByShard(a.moved[t], ids, a.own[t], len(ids), shards)
 	}
 	n := len(a.times)
 	for k := range p.groups {
@@ -137,8 +137,8 @@ func (p *Plan) sortPagesByShard(a *Asked, shards int) {
 	}
 }
 
-// sort sorts ids[from:to] by shard, and records each id's new index in the slice moved.
-func (a *Asked) sort(moved []int32, ids []uint64, from, to, shards int) {
+// sortIDsByShard sorts ids[from:to] by shard, and records each id's new index in the slice moved.
+func (a *PageRequest) sortIDsByShard(moved []int32, ids []uint64, from, to, shards int) {
 	var few [tidemill.DefaultShards + 1]int32
 	next := few[:]
 	if shards > len(few)-1 {
@@ -161,8 +161,8 @@ func (a *Asked) sort(moved []int32, ids []uint64, from, to, shards int) {
 	}
 }
 
-// setClock sets a.Clock to the median of a sample of the rows' times.
-func (a *Asked) setClock() {
+// setClockToMedianTime sets a.Clock to the median of a sample of the rows' times.
+func (a *PageRequest) setClockToMedianTime() {
 	const most = 255
 	a.sample, a.Clock = a.sample[:0], 0
 	step := len(a.times)/most + 1

@@ -45,13 +45,15 @@ func initPage(page []float32, until int64, partition int) {
 	page[len(page)-1] = float32(partition + 1)
 }
 
-// partitionSalt returns the value that is mixed into the ids of a partition's pages.
-func partitionSalt(partition int) uint64 { return tidemill.Mix(uint64(partition) + 0x9e3779b97f4a7c15) }
+// pageIDSaltForPartition returns the value that is mixed into the ids of a partition's pages.
+func pageIDSaltForPartition(partition int) uint64 {
+	return tidemill.Mix(uint64(partition) + 0x9e3779b97f4a7c15)
+}
 
 // Restore loads a row from one of the plan's parameter tables into m. m must belong to the partition that owns the row.
 func (m *Pages) Restore(table int, id uint64, row []float32) {
 	if isPageInitialized(row) {
-		if page := m.tables[table].findOrCreate(id^partitionSalt(OwnerPartition(row)), Until(row)*hour, &m.clock); page != nil {
+		if page := m.tables[table].findOrCreate(id^pageIDSaltForPartition(OwnerPartition(row)), Until(row)*hour, &m.clock); page != nil {
 			copy(page, row)
 		}
 		if table == m.series {
@@ -63,7 +65,7 @@ func (m *Pages) Restore(table int, id uint64, row []float32) {
 // Export calls yield with each page of m, encoded as the parameter row that the given partition's owner would write.
 // The row is valid until yield returns.
 func (m *Pages) Export(partition int, yield func(table int, id uint64, row []float32)) {
-	mix := partitionSalt(partition)
+	mix := pageIDSaltForPartition(partition)
 	for i := range m.tables {
 		t := &m.tables[i]
 		row := make([]float32, t.words)

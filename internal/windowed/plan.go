@@ -19,16 +19,16 @@ import (
 // Plan is a job's windowed aggregates, compiled against a topic's schema. It is immutable and safe for concurrent use.
 type Plan struct {
 	spec    *tidemill.Spec
-	schema  *arrow.Schema          // the topic's schema, followed by the aggregate columns
-	base    int                    // number of leading fields in schema that belong to the topic
-	time    *feature.Clock         // reads the event times; nil if no window is in event time
-	labels  *labelReader           // reads the labels; nil if no window is over the label
-	slack   time.Duration          // how late a row may arrive (time.max_out_of_order)
-	counts  string                 // describes which rows are counted and by which time column, for comparing plans
-	counted *condition             // selects the rows that windows read
-	trained *condition             // selects the rows that the job trains on; it differs from counted only with updates.id
-	series  *series.ForecastLayout // nil if the job has no series
-	horizon int                    // index of the group that decides whether a row is beyond the label delay (stale_rows.go); -1 if there is none
+	schema  *arrow.Schema            // the topic's schema, followed by the aggregate columns
+	base    int                      // number of leading fields in schema that belong to the topic
+	time    *feature.EventTimeReader // reads the event times; nil if no window is in event time
+	labels  *labelReader             // reads the labels; nil if no window is over the label
+	slack   time.Duration            // how late a row may arrive (time.max_out_of_order)
+	counts  string                   // describes which rows are counted and by which time column, for comparing plans
+	counted *rowFilter               // selects the rows that windows read
+	trained *rowFilter               // selects the rows that the job trains on; it differs from counted only with updates.id
+	series  *series.SimpleForecasts  // nil if the job has no series
+	horizon int                      // index of the group that decides whether a row is beyond the label delay (stale_series_rows.go); -1 if there is none
 	columns []aggregateColumn
 	groups  []aggregateGroup
 	tables  []Table
@@ -48,13 +48,13 @@ type aggregateColumn struct {
 	name     string
 	kind     aggregateKind
 	group    int
-	measure  int           // index into the group's measures
-	tiles    int64         // number of tiles that the window covers before the row's own
-	whole    bool          // whether the column's sum is an integer
-	window   int           // index into the group's windows
-	rows     int           // window length, if it is measured in rows; the fields measure and window are then unused
-	keep     keptValueKind // which value to keep, if the window is measured in rows
-	forecast int           // index of the column in seriesColumns, in the group of a job's series
+	measure  int             // index into the group's measures
+	tiles    int64           // number of tiles that the window covers before the row's own
+	whole    bool            // whether the column's sum is an integer
+	window   int             // index into the group's windows
+	rows     int             // window length, if it is measured in rows; the fields measure and window are then unused
+	keep     storedValueKind // which value to keep, if the window is measured in rows
+	forecast int             // index of the column in seriesColumns, in the group of a job's series
 }
 
 // window is a measure over a given number of tiles. Columns share it if they differ only in kind, such as the sum and
@@ -84,15 +84,15 @@ type aggregateGroup struct {
 	label    bool           // whether the group's windows aggregate the label
 	ring     int            // number of ring slots if the windows are in rows, in which case there are no tiles
 	history  *historyLayout // layout of a history group; nil for other groups
-	ties     int            // offset of the words that hide rows with equal times (tied_times.go); 0 if there are none
+	ties     int            // offset of the words that hide rows with equal times (equal_timestamps.go); 0 if there are none
 	series   bool           // whether the group holds the labels of the job's series (series_forecasts.go)
 	skipped  int64          // number of periods before the row at which a seasonal group's windows end (seasonal_aggregates.go); 0 for other groups
 	wait     int64          // how long a first record is remembered, in milliseconds (row_updates.go); 0 for other groups
 }
 
-// readsBeforeAdding reports whether a row reads the group's pages before it is added to one. label_aggregates.go has the steps for such groups.
-func (g *aggregateGroup) readsBeforeAdding() bool {
-	return g.label || g.history != nil || g.wait > 0 || g.seasonal()
+// readsPagesBeforeAddingRow reports whether a row reads the group's pages before it is added to one. label_aggregates.go has the steps for such groups.
+func (g *aggregateGroup) readsPagesBeforeAddingRow() bool {
+	return g.label || g.history != nil || g.wait > 0 || g.isSeasonal()
 }
 
 // pageSection is the part of a page for one input column. For each tile it holds the number of values and, if a column
@@ -103,7 +103,7 @@ type pageSection struct {
 	summed bool
 	whole  bool
 	at     int // offset of the measure's first word in a page
-	keep   keptValueKind
+	keep   storedValueKind
 	label  bool // whether the input is the label itself
 	nulls  bool // whether null values are kept instead of skipped
 
@@ -124,22 +124,22 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	if errs != nil {
 		return nil, errors.Join(errs...)
 	}
-	p := &Plan{spec: s, schema: ExtendSchema(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder, series: series.LayoutOf(s)}
+	p := &Plan{spec: s, schema: ExtendSchema(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder, series: series.SimpleForecastsOf(s)}
 	if NeedsEventTime(s) {
 		p.time = feature.NewEventTimeReader(s, schema)
 	}
-	if KeepsKeyState(s) {
-		p.counts = fmt.Sprintf("%q %q %q %q %v", s.Time.Column, feature.Expressions(s)[s.Time.Column], s.Time.Zone, s.Where, s.Dedup)
+	if KeepsStatePerKey(s) {
+		p.counts = fmt.Sprintf("%q %q %q %q %v", s.Time.Column, feature.ComputedColumnExprs(s)[s.Time.Column], s.Time.Zone, s.Where, s.Dedup)
 	}
-	p.trained = newCondition(s, s.Where, schema)
+	p.trained = newRowFilter(s, s.Where, schema)
 	p.counted = p.trained
 	if CountsFirstRecordOnly(s) {
-		p.counted = newCondition(s, s.Updates.Where, schema)
+		p.counted = newRowFilter(s, s.Updates.Where, schema)
 	}
-	found, columns := indexByDescription{}, columnsWithDedup(s)
+	found, columns := planPartIndex{}, columnsWithDedup(s)
 	for i := range columns {
 		if m := &columns[i]; m.Expr == "" && !schema.HasField(m.Name) {
-			if err := p.add(m, s.Stream.Topic, schema, found); err != nil {
+			if err := p.addAggregateColumn(m, s.Stream.Topic, schema, found); err != nil {
 				return nil, err
 			}
 		}
@@ -163,7 +163,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		}
 		p.layOutGroupPage(&p.groups[i])
 	}
-	if CountsFirstRecordOnly(s) && p.Aggregates() {
+	if CountsFirstRecordOnly(s) && p.HasAggregates() {
 		p.addFirstRecordGroup()
 	}
 	p.assignTables()
@@ -180,12 +180,12 @@ func anyNeedsEventTime(columns []tidemill.MemorySpec) bool {
 	return slices.ContainsFunc(columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && m.Rows == 0 })
 }
 
-// indexByDescription maps the description of each group, measure and window to its index while a plan is compiled.
-type indexByDescription map[string]int
+// planPartIndex maps the description of each group, measure and window to its index while a plan is compiled.
+type planPartIndex map[string]int
 
 // indexOf returns the index for the formatted description. A description that is not yet in the map gets the index
 // given as the first argument.
-func (p indexByDescription) indexOf(next int, format string, args ...any) int {
+func (p planPartIndex) indexOf(next int, format string, args ...any) int {
 	key := fmt.Sprintf(format, args...)
 	if _, ok := p[key]; !ok {
 		p[key] = next
@@ -230,8 +230,8 @@ func (p *Plan) assignTables() {
 // Tables returns the parameter tables that hold the plan's pages.
 func (p *Plan) Tables() []Table { return p.tables }
 
-// add adds an aggregate column to the plan, creating its group and measure if needed.
-func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found indexByDescription) error {
+// addAggregateColumn adds an aggregate column to the plan, creating its group and measure if needed.
+func (p *Plan) addAggregateColumn(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found planPartIndex) error {
 	c := aggregateColumn{name: m.Name}
 	x := m.Measures()[0]
 	of, keeps := x.Of, keeps[x.Kind]
@@ -286,9 +286,9 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 			return err
 		}
 		of = "(" + n.String() + ")" // name the expression canonically: the same for all spellings, and unlike any column name
-		c.whole = feature.IsIntegral(computed.Type.Arrow())
+		c.whole = feature.IsIntegerOrBool(computed.Type.ArrowType())
 	default:
-		c.whole = of == AllRows || feature.IsIntegral(schema.Field(schema.FieldIndices(of)[0]).Type)
+		c.whole = of == AllRows || feature.IsIntegerOrBool(schema.Field(schema.FieldIndices(of)[0]).Type)
 	}
 	ids := m.Name == feature.CopiesColumn && p.spec.Dedup.Column != ""
 	if c.group = found.indexOf(len(p.groups), "group %d %q %v %v %d", tile.Milliseconds(), m.By, label, ids, skipped); c.group == len(p.groups) {
@@ -316,7 +316,7 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 	if g.computed != nil {
 		what = fmt.Appendf(what, " computed %q", p.canonicalKeyExpressions(g))
 	}
-	if g.series || g.seasonal() {
+	if g.series || g.isSeasonal() {
 		what = fmt.Appendf(what, " local %q %v", p.spec.Time.Zone, g.series)
 	}
 	if g.label {
@@ -331,7 +331,7 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 	}
 	for i := range g.measures {
 		m := &g.measures[i]
-		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.readsBeforeAdding() && edition.OrderedLag.In(p.spec.Rules)
+		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.readsPagesBeforeAddingRow() && edition.OrderedLag.In(p.spec.Rules)
 		g.words += pageTiles
 		if m.summed {
 			g.words += 2 * pageTiles
@@ -348,8 +348,8 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 	if g.series {
 		g.words += pageNumberWords
 	}
-	if g.label && g.history == nil && !g.seasonal() && excludesTiedTimes(p.spec) {
-		g.layOutTiedTimeWords()
+	if g.label && g.history == nil && !g.isSeasonal() && excludesTiedTimes(p.spec) {
+		g.reserveWordsForTiedTimes()
 		what = append(what, " ties"...)
 	}
 	g.seed = xxh3.Hash(what)
@@ -358,8 +358,8 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 // Schema returns the topic's schema, extended by the aggregate columns.
 func (p *Plan) Schema() *arrow.Schema { return p.schema }
 
-// Made returns the names of the aggregate columns that the plan computes. It omits columns that the topic already has.
-func (p *Plan) Made() []string {
+// ComputedColumnNames returns the names of the aggregate columns that the plan computes. It omits columns that the topic already has.
+func (p *Plan) ComputedColumnNames() []string {
 	var names []string
 	for i := range p.columns {
 		names = append(names, p.columns[i].name)
@@ -373,9 +373,9 @@ func (p *Plan) lookbackMillis(g *aggregateGroup) int64 {
 		return g.wait
 	}
 	if g.series {
-		return p.series.Lookback().Milliseconds()
+		return p.series.MaxLookback().Milliseconds()
 	}
-	if g.seasonal() { // local time is less than a day from UTC
+	if g.isSeasonal() { // local time is less than a day from UTC
 		return (g.tiles+g.skipped)*g.tile + day.Milliseconds()
 	}
 	if h := g.history; h != nil {
@@ -387,22 +387,22 @@ func (p *Plan) lookbackMillis(g *aggregateGroup) int64 {
 	return g.tiles * g.tile
 }
 
-// Reach returns how far the plan looks back, as text such as "7d" or "50 rows".
-func (p *Plan) Reach() string {
-	if p.Longest() == 0 {
-		return fmt.Sprintf("%d rows", p.RowsBack())
+// DescribeLookback returns how far the plan looks back, as text such as "7d" or "50 rows".
+func (p *Plan) DescribeLookback() string {
+	if p.MaxLookbackTime() == 0 {
+		return fmt.Sprintf("%d rows", p.MaxLookbackRows())
 	}
-	return Span(p.Longest())
+	return Span(p.MaxLookbackTime())
 }
 
-// Clock returns the reader of the rows' event times, or nil if the plan needs none.
-func (p *Plan) Clock() *feature.Clock { return p.time }
+// EventTimeReader returns the reader of the rows' event times, or nil if the plan needs none.
+func (p *Plan) EventTimeReader() *feature.EventTimeReader { return p.time }
 
-// Timed reports whether the plan needs the rows' event time. It does not if all windows are in rows.
-func (p *Plan) Timed() bool { return p.time != nil }
+// NeedsEventTime reports whether the plan needs the rows' event time. It does not if all windows are in rows.
+func (p *Plan) NeedsEventTime() bool { return p.time != nil }
 
-// Longest returns how far the plan looks back in event time.
-func (p *Plan) Longest() time.Duration {
+// MaxLookbackTime returns how far the plan looks back in event time.
+func (p *Plan) MaxLookbackTime() time.Duration {
 	var ms int64
 	for i := range p.groups {
 		ms = max(ms, p.lookbackMillis(&p.groups[i]))
@@ -416,7 +416,7 @@ func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
 		return nil
 	}
 	var bad []feature.BadRow
-	for i, t := range p.Times(nil, rows) {
+	for i, t := range p.EventTimes(nil, rows) {
 		if t == feature.NoTime {
 			bad = append(bad, feature.BadRow{Row: i, Column: p.time.Column(), Reason: "its time is missing or invalid", Cause: tidemill.BadTime})
 		}
@@ -424,10 +424,10 @@ func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
 	return bad
 }
 
-// Times returns each row's time in Unix milliseconds, or feature.NoTime for a row without a time.
-func (p *Plan) Times(dst []int64, rows arrow.RecordBatch) []int64 {
+// EventTimes returns each row's time in Unix milliseconds, or feature.NoTime for a row without a time.
+func (p *Plan) EventTimes(dst []int64, rows arrow.RecordBatch) []int64 {
 	if p.time == nil {
 		return dst[:0]
 	}
-	return p.time.Times(dst, rows)
+	return p.time.RowTimesMillis(dst, rows)
 }

@@ -7,12 +7,12 @@ import (
 )
 
 // This file computes the aggregates of a whole batch from pages that were pulled from parameter servers. It gives the
-// same result as processRow, but works on one input column (measure) at a time instead of one row at a time. A short
+// same result as addRowAndComputeColumns, but works on one input column (measure) at a time instead of one row at a time. A short
 // loop body lets the CPU prefetch the pages of the next rows. Groups share no state, so they can be computed in
 // parallel.
 
-// answerScratch is one goroutine's scratch space in Answer. It covers consecutive rows of one tile.
-type answerScratch struct {
+// tileComputeScratch is one goroutine's scratch space in Answer. It covers consecutive rows of one tile.
+type tileComputeScratch struct {
 	Counts
 	// at holds offsets into the buffer of pulled pages. For each row it lists the earlier pages that the row reads, and
 	// then the page that the row is added to. The constant absent marks a missing page.
@@ -35,33 +35,33 @@ type tileRange struct {
 const shareRows = 1024
 
 // Answer returns rows with their windowed aggregates, and adds the rows to pages. The argument a must come from a call
-// to Ask with the same rows. For each table, pages holds the pages of a.IDs, concatenated. The caller releases the
+// to BuildPageRequest with the same rows. For each table, pages holds the pages of a.IDs, concatenated. The caller releases the
 // result; rows is not changed.
-func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (p *Plan) Answer(a *PageRequest, pages [][]float32, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if a.scratch == nil {
-		a.scratch = make([]answerScratch, a.Cores.N())
+		a.scratch = make([]tileComputeScratch, a.Cores.N())
 	}
 	if a.hasEarlier {
-		p.addEarlierRowsToPages(a, pages)
+		p.addEarlierLaneRowsToPages(a, pages)
 	}
 	var next atomic.Int32
 	if p.hasDedup() { // the dedup group runs first, because the other groups need its result
-		p.computeGroup(a, &a.scratch[0], 0, pages[0])
+		p.computeGroupColumns(a, &a.scratch[0], 0, pages[0])
 		next.Store(1)
 	}
 	var pageOf func(i int) []float32
 	if p.hasFirstRecordGroup() {
-		pageOf = p.classifyByPulledPages(a, pages[p.groups[len(p.groups)-1].table])
+		pageOf = p.classifyBatchFirstOrUpdate(a, pages[p.groups[len(p.groups)-1].table])
 	}
-	workers := a.Cores.Spread(min(len(a.scratch), len(p.groups)*len(a.times)/shareRows), func(hand int) {
+	workers := a.Cores.RunOnIdleCores(min(len(a.scratch), len(p.groups)*len(a.times)/shareRows), func(hand int) {
 		w := &a.scratch[hand]
 		w.Counts = Counts{}
 		for k := int(next.Add(1)) - 1; k < p.windowGroupCount(); k = int(next.Add(1)) - 1 {
-			p.computeGroup(a, w, k, pages[p.groups[k].table])
+			p.computeGroupColumns(a, w, k, pages[p.groups[k].table])
 		}
 	})
 	if pageOf != nil {
-		p.reuseFirstAggregates(&a.batchState, pageOf)
+		p.reuseFirstRecordAggregates(&a.batchState, pageOf)
 	}
 	a.Counts = Counts{Long: a.countOverlongTexts()}
 	for i := range workers {
@@ -79,10 +79,10 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 	return p.appendOutputColumns(&a.batchState, rows)
 }
 
-// computeGroup computes the output columns of the plan's k-th group of aggregates.
-func (p *Plan) computeGroup(a *Asked, w *answerScratch, k int, pages []float32) {
+// computeGroupColumns computes the output columns of the plan's k-th group of aggregates.
+func (p *Plan) computeGroupColumns(a *PageRequest, w *tileComputeScratch, k int, pages []float32) {
 	g, n := &p.groups[k], len(a.times)
-	if g.readsBeforeAdding() {
+	if g.readsPagesBeforeAddingRow() {
 		p.labelWindowsFromPulledPages(a, w, k, pages)
 		return
 	}
@@ -93,11 +93,11 @@ func (p *Plan) computeGroup(a *Asked, w *answerScratch, k int, pages []float32) 
 		for to < n && a.times[to] >= x.from && a.times[to] < x.to {
 			to++
 		}
-		earlier := x.otherPageCount() * (to - from)
+		earlier := x.readOnlyPageCount() * (to - from)
 		w.resolvePageOffsets(g, x, own[from:to], before[:earlier], pages, p.tables[g.table].Dim, a.partition)
 		for m := range g.measures {
 			if g.measures[m].keep != keepNone {
-				w.computeFromKeptValues(p, a, k, m, x, from, to, pages)
+				w.computeFromStoredValues(p, a, k, m, x, from, to, pages)
 				continue
 			}
 			w.computeWindowTotals(g, m, x, &a.groups[k], from, to, pages)
@@ -109,8 +109,8 @@ func (p *Plan) computeGroup(a *Asked, w *answerScratch, k int, pages []float32) 
 
 // resolvePageOffsets converts page indexes to offsets in the pages buffer. The slice own has the page that each row is added to, and
 // the slice before has the earlier pages that each row reads. find also initializes each page that gets its first row.
-func (w *answerScratch) resolvePageOffsets(g *aggregateGroup, x *pageRange, own, before []int32, pages []float32, wide, partition int) {
-	dim, each := int32(wide), x.otherPageCount()
+func (w *tileComputeScratch) resolvePageOffsets(g *aggregateGroup, x *pageRange, own, before []int32, pages []float32, wide, partition int) {
+	dim, each := int32(wide), x.readOnlyPageCount()
 	w.at = resize(w.at, len(own)*(each+1))
 	to := w.at
 	for i, place := range own {
@@ -136,8 +136,8 @@ func (w *answerScratch) resolvePageOffsets(g *aggregateGroup, x *pageRange, own,
 
 // computeWindowTotals adds the rows' values of the group's k-th input column to their pages, and computes each row's count and sum
 // for every window over that column.
-func (w *answerScratch) computeWindowTotals(g *aggregateGroup, k int, x *pageRange, r *groupInput, from, to int, pages []float32) {
-	m, own, values := &g.measures[k], x.otherPageCount(), r.values[k]
+func (w *tileComputeScratch) computeWindowTotals(g *aggregateGroup, k int, x *pageRange, r *groupInput, from, to int, pages []float32) {
+	m, own, values := &g.measures[k], x.readOnlyPageCount(), r.values[k]
 	tile, windows := int(x.tile-x.last*pageTiles), 0
 	w.cover = w.cover[:0]
 	for i := range g.windows {
@@ -177,10 +177,10 @@ func (w *answerScratch) computeWindowTotals(g *aggregateGroup, k int, x *pageRan
 	}
 }
 
-// computeFromKeptValues adds the rows to their pages and computes the output columns for measure k, if that measure stores values, such
+// computeFromStoredValues adds the rows to their pages and computes the output columns for measure k, if that measure stores values, such
 // as a minimum, instead of sums.
-func (w *answerScratch) computeFromKeptValues(p *Plan, a *Asked, group, k int, x *pageRange, from, to int, all []float32) {
-	g, own := &p.groups[group], x.otherPageCount()
+func (w *tileComputeScratch) computeFromStoredValues(p *Plan, a *PageRequest, group, k int, x *pageRange, from, to int, all []float32) {
+	g, own := &p.groups[group], x.readOnlyPageCount()
 	m, tile := &g.measures[k], int(x.tile-x.last*pageTiles)
 	var pages [maxPages][]float32
 	for i := from; i < to; i++ {
@@ -193,7 +193,7 @@ func (w *answerScratch) computeFromKeptValues(p *Plan, a *Asked, group, k int, x
 		}
 		add := func() {
 			if r := &a.groups[group]; !r.isDuplicateOrUpdate(i) {
-				m.keepValue(pages[own][m.at:], tile, &r.raws[k], i)
+				m.storeValueInTile(pages[own][m.at:], tile, &r.raws[k], i)
 			}
 		}
 		if at[own] != absent && !m.keep.excludesCurrentRow() {
@@ -206,7 +206,7 @@ func (w *answerScratch) computeFromKeptValues(p *Plan, a *Asked, group, k int, x
 			}
 			a.outputs[c].valid[i] = false
 			if at[own] != absent {
-				a.outputs[c].setFromKept(i, m, m.readWindow(&g.windows[of.window], pages[:own+1], x.first, x.tile, a.times[i]), a.times[i])
+				a.outputs[c].setFromStoredValue(i, m, m.readWindow(&g.windows[of.window], pages[:own+1], x.first, x.tile, a.times[i]), a.times[i])
 			}
 		}
 		if at[own] != absent && m.keep.excludesCurrentRow() {
@@ -217,7 +217,7 @@ func (w *answerScratch) computeFromKeptValues(p *Plan, a *Asked, group, k int, x
 
 // fillOutputColumns computes the output columns that aggregate the group's k-th input column, from the counts and sums of their
 // windows.
-func (w *answerScratch) fillOutputColumns(p *Plan, all []outputColumn, g *aggregateGroup, k, from, to int) {
+func (w *tileComputeScratch) fillOutputColumns(p *Plan, all []outputColumn, g *aggregateGroup, k, from, to int) {
 	windows := len(w.found) / (to - from)
 	each := len(w.at) / (to - from)
 	window := -1

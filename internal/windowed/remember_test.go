@@ -192,7 +192,7 @@ func TestLaw(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, uint64(run)))
 		log := random(r, 700)
 		p := compile(t, job(columns...))
-		m := p.Pages()
+		m := p.NewPages()
 		got := remembered(t, p, m, r, log)
 		if m.Forgotten+m.Late+m.Beyond > 0 {
 			t.Errorf("%d forgotten, %d late, %d beyond", m.Forgotten, m.Late, m.Beyond)
@@ -245,9 +245,9 @@ func TestRoom(t *testing.T) {
 	}
 	s := job(tidemill.MemorySpec{Name: "n", Count: "*", By: []string{"card"}, Within: time.Hour})
 	p := compile(t, s)
-	want := remembered(t, p, p.Pages(), r, log).Column(schema.NumFields()).(*array.Int64)
+	want := remembered(t, p, p.NewPages(), r, log).Column(schema.NumFields()).(*array.Int64)
 	for _, most := range []int{4000, 100} {
-		m := p.PagesUpTo(most)
+		m := p.NewPagesWithLimit(most)
 		got := remembered(t, p, m, r, log).Column(schema.NumFields()).(*array.Int64)
 		missing := int64(0)
 		for i := range log {
@@ -267,7 +267,7 @@ func TestRoom(t *testing.T) {
 func TestBeyond(t *testing.T) {
 	p := compile(t, job(tidemill.MemorySpec{Name: "s", Sum: "amount", By: []string{"card"}, Within: time.Hour}, tidemill.MemorySpec{Name: "c", Sum: "cents", By: []string{"card"}, Within: time.Hour}))
 	log := []payment{{card: "a", cents: 1 << 47, amount: 3e9}, {card: "a", cents: 1 << 47, amount: 3e9}, {card: "a", cents: 5, amount: math.Inf(-1)}, {card: "a", cents: math.MaxInt64, amount: -4e9}, {card: "a", cents: 0, amount: -0.25}}
-	m := p.PagesUpTo(10)
+	m := p.NewPagesWithLimit(10)
 	got := remembered(t, p, m, rand.New(rand.NewPCG(1, 1)), log)
 	if text := fmt.Sprint(got.Column(6), got.Column(7)); text != "[3e+09 6e+09 6e+09 2e+09 1.99999999975e+09] [140737488355328 281474976710656 281474976710661 281474976710661 281474976710661]" || m.Beyond != 2 {
 		t.Errorf("%s, %d beyond", text, m.Beyond)
@@ -284,7 +284,7 @@ func TestUnits(t *testing.T) {
 	))
 	log := make([]payment, 3000)
 	sums, counts, wholes := map[string]*big.Float{}, map[string]float64{}, map[string]int64{}
-	m, look := p.PagesUpTo(1000), windowed.Looker{}
+	m, look := p.NewPagesWithLimit(1000), windowed.QueryBuffers{}
 	for i := range log {
 		unit := r.IntN(22) - 9
 		card := fmt.Sprint("c", unit)
@@ -296,7 +296,7 @@ func TestUnits(t *testing.T) {
 		counts[card]++
 		wholes[card] += log[i].cents
 		rows := record(log[i : i+1])
-		asked, err := p.Look(&look, []*windowed.Pages{m, p.PagesUpTo(1)}, rows, 0)
+		asked, err := p.QueryAggregates(&look, []*windowed.Pages{m, p.NewPagesWithLimit(1)}, rows, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -378,9 +378,9 @@ func TestSpread(t *testing.T) {
 			k := home(i, card)
 			logs[k] = append(logs[k], payment{card: fmt.Sprint("c", card)})
 		}
-		s := p.Spread("payments")
+		s := p.NewKeySpreadDetector("payments")
 		for k, log := range logs {
-			if err := s.See(k, record(log)); err != nil {
+			if err := s.ObserveBatch(k, record(log)); err != nil {
 				return err
 			}
 		}
@@ -403,8 +403,8 @@ func TestSpread(t *testing.T) {
 func TestBrought(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "shop", Count: "*", By: []string{"card"}, Within: time.Hour})
 	p := compile(t, s)
-	out, err := p.Batch(p.PagesUpTo(10), record([]payment{{card: "a", shop: 7}}))
-	if err != nil || len(p.Made()) > 0 || !out.Schema().Equal(schema) || out.Column(1).(*array.Int64).Value(0) != 7 {
+	out, err := p.Batch(p.NewPagesWithLimit(10), record([]payment{{card: "a", shop: 7}}))
+	if err != nil || len(p.ComputedColumnNames()) > 0 || !out.Schema().Equal(schema) || out.Column(1).(*array.Int64).Value(0) != 7 {
 		t.Errorf("%v %v", out, err)
 	}
 }
@@ -415,7 +415,7 @@ func TestCheck(t *testing.T) {
 	if bad := p.Check(record(log)); len(bad) != 1 || bad[0].Row != 1 || bad[0].Cause != tidemill.BadTime {
 		t.Errorf("%v", bad)
 	}
-	if _, err := p.Batch(p.PagesUpTo(10), feature.DropRows(record(log), p.Check(record(log)))); err != nil {
+	if _, err := p.Batch(p.NewPagesWithLimit(10), feature.DropRows(record(log), p.Check(record(log)))); err != nil {
 		t.Error(err)
 	}
 }
@@ -430,7 +430,7 @@ func TestDuckDB(t *testing.T) {
 	log := random(r, 3000)
 	p := compile(t, job(columns...))
 	got := byLanes(t, p, r, log)
-	same(t, "eight lanes", p, 0, got, remembered(t, p, p.Pages(), r, log), 0)
+	same(t, "eight lanes", p, 0, got, remembered(t, p, p.NewPages(), r, log), 0)
 	var in bytes.Buffer
 	w := csv.NewWriter(&in)
 	_ = w.Write([]string{"pos", "card", "shop", "ms", "cents", "card_1h", "card_2h", "cents_1h", "known_1h", "mean_1d"})

@@ -11,64 +11,64 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// condition is a compiled condition on rows. A nil condition is true for all rows.
-type condition struct {
+// rowFilter is a compiled condition on rows. A nil condition is true for all rows.
+type rowFilter struct {
 	reads  []string
 	makers sync.Pool
 }
 
-func newCondition(s *tidemill.Spec, where string, schema *arrow.Schema) *condition {
-	compiled := expr.CompileValid(&tidemill.Spec{Stream: s.Stream, Where: where, Rules: s.Rules}, schema)
+func newRowFilter(s *tidemill.Spec, where string, schema *arrow.Schema) *rowFilter {
+	compiled := expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Where: where, Rules: s.Rules}, schema)
 	if compiled == nil {
 		return nil
 	}
-	return &condition{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewMaker() }}}
+	return &rowFilter{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewColumnEvaluator() }}}
 }
 
 // columns returns the topic's columns that the condition reads.
-func (c *condition) columns() []string {
+func (c *rowFilter) columns() []string {
 	if c == nil {
 		return nil
 	}
 	return c.reads
 }
 
-// excluded returns the rows for which the condition is not true, in ascending order. If rows lacks a column of the
+// excludedRows returns the rows for which the condition is not true, in ascending order. If rows lacks a column of the
 // condition, none is excluded.
-func (c *condition) excluded(rows arrow.RecordBatch) (bad []feature.BadRow) {
+func (c *rowFilter) excludedRows(rows arrow.RecordBatch) (bad []feature.BadRow) {
 	if c == nil {
 		return nil
 	}
-	m := c.makers.Get().(*expr.Maker) //nolint:forcetypeassert // the pool holds nothing else
+	m := c.makers.Get().(*expr.ColumnEvaluator) //nolint:forcetypeassert // the pool holds nothing else
 	defer c.makers.Put(m)
 	return feature.AppendExcludedRows(m, nil, rows)
 }
 
-// RowCondition returns the condition that selects the rows which a job's windows read.
-func RowCondition(s *tidemill.Spec) string {
+// InputRowCondition returns the condition that selects the rows which a job's windows read.
+func InputRowCondition(s *tidemill.Spec) string {
 	if CountsFirstRecordOnly(s) {
 		return s.Updates.Where
 	}
 	return s.Where
 }
 
-// Excluded returns the rows that windows do not read because of a condition, in ascending order. As in SQL, WHERE
+// RowsFailingCondition returns the rows that windows do not read because of a condition, in ascending order. As in SQL, WHERE
 // applies before window functions.
-func (p *Plan) Excluded(rows arrow.RecordBatch) []feature.BadRow {
-	return p.counted.excluded(rows)
+func (p *Plan) RowsFailingCondition(rows arrow.RecordBatch) []feature.BadRow {
+	return p.counted.excludedRows(rows)
 }
 
-// Ignored returns the rows that windows do not read, in ascending order: those that Excluded or Check returns.
-func (p *Plan) Ignored(rows arrow.RecordBatch) []feature.BadRow {
-	return sortAndDedupRows(append(p.Excluded(rows), p.Check(rows)...))
+// RowsSkippedByWindows returns the rows that windows do not read, in ascending order: those that RowsFailingCondition or Check returns.
+func (p *Plan) RowsSkippedByWindows(rows arrow.RecordBatch) []feature.BadRow {
+	return sortAndDedupRows(append(p.RowsFailingCondition(rows), p.Check(rows)...))
 }
 
-// Untrained returns the rows that windows have read and that the job skips all the same, in ascending order. These are
+// RowsSkippedByTraining returns the rows that windows have read and that the job skips all the same, in ascending order. These are
 // repeats and, with updates.id, the records that fail the job's condition. rows must have its windowed aggregates.
-func (p *Plan) Untrained(rows arrow.RecordBatch) []feature.BadRow {
+func (p *Plan) RowsSkippedByTraining(rows arrow.RecordBatch) []feature.BadRow {
 	bad := feature.DuplicateRows(rows)
 	if p.counted != p.trained {
-		bad = sortAndDedupRows(append(bad, p.trained.excluded(rows)...))
+		bad = sortAndDedupRows(append(bad, p.trained.excludedRows(rows)...))
 	}
 	return bad
 }
@@ -84,7 +84,7 @@ func sortAndDedupRows(bad []feature.BadRow) []feature.BadRow {
 func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	rows := b.Rows
 	defer func() { rows.Release() }()
-	if bad := p.Ignored(rows); len(bad) > 0 {
+	if bad := p.RowsSkippedByWindows(rows); len(bad) > 0 {
 		offsets, next := make([]int64, 0, rows.NumRows()), 0
 		for i := range int(rows.NumRows()) {
 			if next < len(bad) && bad[next].Row == i {
@@ -102,9 +102,9 @@ func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	return b, err
 }
 
-// Note adds rows from the log to m without returning their aggregates. It skips the rows that Ignored returns.
-func (p *Plan) Note(m *Pages, rows arrow.RecordBatch) error {
-	good := feature.DropRows(rows, p.Ignored(rows))
+// AddRowsToPages adds rows from the log to m without returning their aggregates. It skips the rows that Ignored returns.
+func (p *Plan) AddRowsToPages(m *Pages, rows arrow.RecordBatch) error {
+	good := feature.DropRows(rows, p.RowsSkippedByWindows(rows))
 	defer good.Release()
-	return p.ingest(m, good)
+	return p.addRowsAndAggregate(m, good)
 }

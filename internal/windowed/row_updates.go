@@ -31,7 +31,7 @@ const (
 
 const (
 	updatesHead = 2
-	// numberWords is the size of a stored number: three words as putKept writes them, and 1 if the number is a float.
+	// numberWords is the size of a stored number: three words as writeStoredValue writes them, and 1 if the number is a float.
 	numberWords = 4
 )
 
@@ -54,7 +54,7 @@ func firstRecordRetention(s *tidemill.Spec) time.Duration {
 
 // addFirstRecordGroup adds the group that remembers first records. The other groups must have been laid out.
 func (p *Plan) addFirstRecordGroup() {
-	g := aggregateGroup{by: p.spec.Updates.ID, tile: 1, words: updatesHead, wait: (firstRecordRetention(p.spec) + p.Longest()).Milliseconds()}
+	g := aggregateGroup{by: p.spec.Updates.ID, tile: 1, words: updatesHead, wait: (firstRecordRetention(p.spec) + p.MaxLookbackTime()).Milliseconds()}
 	what := fmt.Appendf(nil, "updates %q", g.by)
 	for _, c := range p.columnsStoredForUpdates() {
 		of := &p.columns[c]
@@ -91,8 +91,8 @@ func (p *Plan) wordsPerStoredValue(c int) int {
 	return numberWords
 }
 
-// recordRoles holds the roles of a batch's records in a job with updates.
-type recordRoles struct {
+// firstOrUpdateRoles holds the roles of a batch's records in a job with updates.
+type firstOrUpdateRoles struct {
 	anonymous   []bool // whether each record lacks an id, and is therefore a row of its own
 	labelled    []bool // whether each record has a label and satisfies the job's condition
 	later       []bool // whether each record follows the first record of its row
@@ -103,12 +103,12 @@ type recordRoles struct {
 func (p *Plan) readRecordIDs(m *batchState, rows arrow.RecordBatch, labels []float64) (err error) {
 	k, n, u := len(p.groups)-1, int(rows.NumRows()), &m.records
 	g, r := &p.groups[k], &m.groups[k]
-	*u = recordRoles{make([]bool, n), make([]bool, n), make([]bool, n), make([]bool, n)}
+	*u = firstOrUpdateRoles{make([]bool, n), make([]bool, n), make([]bool, n), make([]bool, n)}
 	for i, y := range labels {
 		u.labelled[i] = isNumber(y)
 	}
 	if labels != nil && !m.readOnly {
-		for _, bad := range p.trained.excluded(rows) {
+		for _, bad := range p.trained.excludedRows(rows) {
 			u.labelled[bad.Row] = false
 		}
 	}
@@ -126,7 +126,7 @@ func (p *Plan) readRecordIDs(m *batchState, rows arrow.RecordBatch, labels []flo
 }
 
 // classifyFirstOrUpdate decides whether record i is the first of its row. page is the row's page, or nil if it has none.
-func (u *recordRoles) classifyFirstOrUpdate(i int, page []float32) {
+func (u *firstOrUpdateRoles) classifyFirstOrUpdate(i int, page []float32) {
 	u.addsNoLabel[i] = !u.labelled[i]
 	if page == nil || u.anonymous[i] {
 		return
@@ -139,8 +139,8 @@ func (u *recordRoles) classifyFirstOrUpdate(i int, page []float32) {
 	}
 }
 
-// classifyRecord classifies record i by the pages in m.
-func (p *Plan) classifyRecord(m *Pages, i int) {
+// classifyFirstOrUpdate classifies record i by the pages in m.
+func (p *Plan) classifyFirstOrUpdate(m *Pages, i int) {
 	k := len(p.groups) - 1
 	g := &p.groups[k]
 	var page []float32
@@ -152,9 +152,9 @@ func (p *Plan) classifyRecord(m *Pages, i int) {
 	m.records.classifyFirstOrUpdate(i, page)
 }
 
-// classifyByPulledPages classifies all records of a batch by the pulled pages of the last group. It returns the function that
+// classifyBatchFirstOrUpdate classifies all records of a batch by the pulled pages of the last group. It returns the function that
 // finds a record's page.
-func (p *Plan) classifyByPulledPages(a *Asked, pages []float32) func(i int) []float32 {
+func (p *Plan) classifyBatchFirstOrUpdate(a *PageRequest, pages []float32) func(i int) []float32 {
 	k := len(p.groups) - 1
 	g := &p.groups[k]
 	dim := p.tables[g.table].Dim
@@ -166,9 +166,9 @@ func (p *Plan) classifyByPulledPages(a *Asked, pages []float32) func(i int) []fl
 	return func(i int) []float32 { return own[i] }
 }
 
-// reuseFirstAggregates stores the aggregates of the batch's first records, and gives later records those of their first. pageOf
+// reuseFirstRecordAggregates stores the aggregates of the batch's first records, and gives later records those of their first. pageOf
 // returns a record's page, or nil.
-func (p *Plan) reuseFirstAggregates(m *batchState, pageOf func(i int) []float32) {
+func (p *Plan) reuseFirstRecordAggregates(m *batchState, pageOf func(i int) []float32) {
 	columns := p.columnsStoredForUpdates()
 	computed := make([]historyBuilder, len(p.columns)) // a list cannot be changed in place, so histories are built again
 	for _, c := range columns {
@@ -210,17 +210,17 @@ func (p *Plan) reuseFirstAggregates(m *batchState, pageOf func(i int) []float32)
 func (to *outputColumn) storeNumber(i int, w []float32) {
 	switch {
 	case !to.valid[i]:
-		writeKeptValue(w, 0, true)
+		writeStoredValue(w, 0, true)
 	case to.typ.ID() == arrow.INT64:
-		writeKeptValue(w, uint64(to.whole[i]), false) //nolint:gosec // the bits are converted back when they are loaded
+		writeStoredValue(w, uint64(to.whole[i]), false) //nolint:gosec // the bits are converted back when they are loaded
 	default:
-		writeKeptValue(w, math.Float64bits(to.real[i]), false)
+		writeStoredValue(w, math.Float64bits(to.real[i]), false)
 		w[3] = 1
 	}
 }
 
 func (to *outputColumn) loadNumber(i int, w []float32) {
-	bits, null := readKeptValue(w)
+	bits, null := readStoredValue(w)
 	to.valid[i] = !null
 	whole := int64(bits) //nolint:gosec // storeNumber has converted these bits from an int64
 	switch float := w[3] != 0; {
@@ -243,9 +243,9 @@ func (to *outputColumn) storeList(i int, h *historyLayout, w []float32) {
 	for k := range int(w[0]) {
 		slot := w[1+k*width:][:width]
 		if h.bytes > 0 {
-			putText(slot, l.text[l.ends[first+k]:l.ends[first+k+1]])
+			writeTextToSlot(slot, l.text[l.ends[first+k]:l.ends[first+k+1]])
 		} else {
-			writeKeptValue(slot, l.bits[first+k], false)
+			writeStoredValue(slot, l.bits[first+k], false)
 		}
 	}
 }
@@ -258,22 +258,22 @@ func (to *outputColumn) loadList(i int, h *historyLayout, w []float32) {
 	to.list.endRow()
 }
 
-// updates checks the job's updates settings.
-func (c *checker) updates() {
+// checkUpdatesSettings checks the job's updates settings.
+func (c *checker) checkUpdatesSettings() {
 	u := &c.s.Updates
 	for k, name := range u.ID {
 		path := fmt.Sprintf("updates.id[%d]", k)
-		if t := c.inputType(path, name); t != nil && !feature.Keyed(t) {
-			c.add(path, "use a number, a text or a time", "column %q is %s and cannot be an id", name, feature.DescribeType(t))
+		if t := c.inputColumnType(path, name); t != nil && !feature.Keyed(t) {
+			c.addProblem(path, "use a number, a text or a time", "column %q is %s and cannot be an id", name, feature.DescribeType(t))
 		}
 	}
 	if len(u.ID) == 1 && u.ID[0] == c.s.Dedup.Column {
-		c.add("dedup.column", "name a column that identifies the record, or leave dedup out", "dedup would skip each update, because %q is also updates.id", u.ID[0])
+		c.addProblem("dedup.column", "name a column that identifies the record, or leave dedup out", "dedup would skip each update, because %q is also updates.id", u.ID[0])
 	}
 	if len(u.ID) > 0 && c.s.Time.Column == "" && c.schema != nil {
-		c.add("updates.id", "name the column in time.column", "updates.id needs a column with the rows' event time")
+		c.addProblem("updates.id", "name the column in time.column", "updates.id needs a column with the rows' event time")
 	}
 	for _, p := range expr.Problems(&tidemill.Spec{Stream: c.s.Stream, Where: u.Where, Rules: c.s.Rules}, c.schema) {
-		c.problems = append(c.problems, feature.Problem{Path: "updates.where", What: p.What, Remedy: p.Remedy, Line: p.Line, Column: p.Column})
+		c.problems = append(c.problems, feature.SpecProblem{Path: "updates.where", What: p.What, Remedy: p.Remedy, Line: p.Line, Column: p.Column})
 	}
 }

@@ -11,8 +11,8 @@ import (
 // A seasonal window holds the rows that lie a whole number of periods before the current row, in local time. Its tiles
 // are periods, and a row's position within its period is part of its key. A row never reads its own tile.
 
-// seasonal reports whether the group's windows have a period.
-func (g *aggregateGroup) seasonal() bool { return g.skipped > 0 }
+// isSeasonal reports whether the group's windows have a period.
+func (g *aggregateGroup) isSeasonal() bool { return g.skipped > 0 }
 
 // seasonalLagPeriods returns the number of periods between a row and the newest row in its seasonal window m.
 func seasonalLagPeriods(s *tidemill.Spec, m *tidemill.MemorySpec) int64 {
@@ -35,17 +35,17 @@ func (c *checker) seasonalWindow(path string, m *tidemill.MemorySpec) {
 	at := path + ".period"
 	switch measures := m.Measures(); {
 	case !edition.SeasonalWindows.In(c.s.Rules):
-		c.add(at, edition.SeasonalWindows.Remedy(), "window %q has a period, which needs rules: %d", m.Name, edition.SeasonalWindows.Since())
+		c.addProblem(at, edition.SeasonalWindows.RulesKeyAdvice(), "window %q has a period, which needs rules: %d", m.Name, edition.SeasonalWindows.Since())
 	case m.Period < time.Second || m.Period%time.Millisecond != 0:
-		c.add(at, "write a duration such as 1d or 7d", "a period of %v is invalid", m.Period)
+		c.addProblem(at, "write a duration such as 1d or 7d", "a period of %v is invalid", m.Period)
 	case m.Rows != 0 || m.Tile != 0:
-		c.add(at, "leave out rows and tile", "a window with a period holds the rows of exact times")
+		c.addProblem(at, "leave out rows and tile", "a window with a period holds the rows of exact times")
 	case len(measures) == 1 && (m.Since != "" || historyType(c.s, m, measures[0], c.schema) != nil):
-		c.add(at, "use count, distinct, or sum, mean, min, max, first, last or lag of numbers", "column %q cannot have a period", m.Name)
+		c.addProblem(at, "use count, distinct, or sum, mean, min, max, first, last or lag of numbers", "column %q cannot have a period", m.Name)
 	case m.Within < m.Period || m.Within%m.Period != 0 || m.Within/m.Period > maxTiles:
-		c.add(path+".within", "write 1 to 100 periods, such as "+Span(4*m.Period), "a window of %s does not fit a period of %s", Span(m.Within), Span(m.Period))
+		c.addProblem(path+".within", "write 1 to 100 periods, such as "+Span(4*m.Period), "a window of %s does not fit a period of %s", Span(m.Within), Span(m.Period))
 	case int64(m.Within/m.Period) < seasonalLagPeriods(c.s, m):
-		c.add(at, "write within: "+Span(time.Duration(seasonalLagPeriods(c.s, m))*m.Period),
+		c.addProblem(at, "write within: "+Span(time.Duration(seasonalLagPeriods(c.s, m))*m.Period),
 			"the label of %s earlier has not arrived, because label.delay is %s", Span(m.Within), c.s.Label.Delay)
 	}
 }

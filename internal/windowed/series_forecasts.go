@@ -11,7 +11,7 @@ import (
 
 // The labels of a job's series are a group over the label whose tiles are steps. A step with several rows has their mean
 // label. The group's columns are the simple forecasts of package series, which read scattered pages. A page ends with
-// its own number, from which a restored state learns its newest label (stale_rows.go).
+// its own number, from which a restored state learns its newest label (stale_series_rows.go).
 
 const (
 	seriesTable     = labelTable + "series"
@@ -21,16 +21,16 @@ const (
 // Columns returns the job's computed columns, followed by those of its series: one for each simple forecast, and
 // StaleStepsColumnName. They are described as means of the label by the series' key.
 func Columns(s *tidemill.Spec) []tidemill.MemorySpec {
-	layout := series.LayoutOf(s)
+	layout := series.SimpleForecastsOf(s)
 	all := slices.Clip(s.Columns)
 	for _, name := range seriesColumns(s, layout) {
-		all = append(all, tidemill.MemorySpec{Name: name, Mean: s.Label.Column, By: s.Series.By, Within: layout.Lookback()})
+		all = append(all, tidemill.MemorySpec{Name: name, Mean: s.Label.Column, By: s.Series.By, Within: layout.MaxLookback()})
 	}
 	return all
 }
 
 // seriesColumns returns the names of the columns that the job's series add.
-func seriesColumns(s *tidemill.Spec, layout *series.ForecastLayout) []string {
+func seriesColumns(s *tidemill.Spec, layout *series.SimpleForecasts) []string {
 	if layout == nil {
 		return nil
 	}
@@ -49,7 +49,7 @@ func FilterAggregates(s *tidemill.Spec, keep func(m *tidemill.MemorySpec) bool) 
 }
 
 // addForecast adds the column with the given index in seriesColumns.
-func (p *Plan) addForecast(m *tidemill.MemorySpec, forecast int, found indexByDescription) {
+func (p *Plan) addForecast(m *tidemill.MemorySpec, forecast int, found planPartIndex) {
 	k := found.indexOf(len(p.groups), "series")
 	if k == len(p.groups) {
 		label := pageSection{column: m.Mean, summed: true, label: true}
@@ -78,8 +78,8 @@ func (p *Plan) seriesPageSpan(r *groupInput, ms int64) labelPageSpan {
 		return f.span
 	}
 
-	at, listed := p.series.PositionAt(r.zone, ms), f.span.listed[:0]
-	p.series.ForEachInputRange(at, func(first, last int64) {
+	at, listed := p.series.StepAndOriginAt(r.zone, ms), f.span.listed[:0]
+	p.series.ForEachInputStepRange(at, func(first, last int64) {
 		for n := floorDiv(first, pageTiles); n <= floorDiv(last, pageTiles); n++ {
 			listed = append(listed, n)
 		}
@@ -95,7 +95,7 @@ func (p *Plan) seriesPageSpan(r *groupInput, ms int64) labelPageSpan {
 func (p *Plan) computeForecasts(m *batchState, k, i int, x labelPageSpan, pages [][]float32) {
 	f := m.groups[k].forecaster
 	f.pages = pages
-	p.series.Forecast(f.forecasts, &f.scratch, series.Position{Step: x.ownTile(), Origin: x.tile}, f)
+	p.series.Forecast(f.forecasts, &f.scratch, series.StepAndOrigin{Step: x.currentRowTile(), Origin: x.tile}, f)
 	for _, c := range p.groups[k].columns {
 		value := f.forecasts[p.columns[c].forecast]
 		m.outputs[c].valid[i], m.outputs[c].real[i] = isNumber(value), 0
@@ -126,18 +126,18 @@ func pageNumberField(page []float32) []float32 {
 	return page[len(page)-tail-pageNumberWords:][:pageNumberWords]
 }
 
-// series checks the columns that identify the job's series.
-func (c *checker) series() {
+// checkSeriesColumns checks the columns that identify the job's series.
+func (c *checker) checkSeriesColumns() {
 	if c.s.Series.On() {
-		c.key("series.by", c.s.Series.By)
+		c.checkKeyColumns("series.by", c.s.Series.By)
 	}
-	added := seriesColumns(c.s, series.LayoutOf(c.s))
+	added := seriesColumns(c.s, series.SimpleForecastsOf(c.s))
 	for i := range c.s.Columns {
 		if name := c.s.Columns[i].Name; slices.Contains(added, name) {
-			c.add(fmt.Sprintf("columns[%d].name", i), "give it another name", "column %q is one of the forecasts that series adds", name)
+			c.addProblem(fmt.Sprintf("columns[%d].name", i), "give it another name", "column %q is one of the forecasts that series adds", name)
 		}
 	}
 }
 
-// Forecasts reports whether the plan computes the forecasts of series. p may be nil.
-func (p *Plan) Forecasts() bool { return p != nil && p.horizon >= 0 && p.groups[p.horizon].series }
+// HasForecasts reports whether the plan computes the forecasts of series. p may be nil.
+func (p *Plan) HasForecasts() bool { return p != nil && p.horizon >= 0 && p.groups[p.horizon].series }

@@ -71,20 +71,20 @@ func TestSeriesColumns(t *testing.T) {
 		tidemill.MemorySpec{Name: "cents_4w", Sum: "cents", By: card, Period: 7 * oneDay, Within: 28 * oneDay},
 		tidemill.MemorySpec{Name: "by_name", Mean: "amount", By: []string{"card", "weekday"}, Within: 21 * oneDay},
 		tidemill.MemorySpec{Name: "by_text", Mean: "amount", By: []string{"card", "EXTRACT(DOW FROM ts)"}, Within: 21 * oneDay})
-	p, layout := compile(t, s), series.LayoutOf(s)
+	p, layout := compile(t, s), series.SimpleForecastsOf(s)
 	const asked = 15 // the last rows, which lie within one delay
-	pages := p.Pages()
+	pages := p.NewPages()
 	remembered(t, p, pages, r, log[:len(log)-asked])
-	restored := p.Pages()
+	restored := p.NewPages()
 	pages.Export(0, restored.Restore)
-	request, err := p.Look(new(windowed.Looker), []*windowed.Pages{restored}, asRequest(log[len(log)-asked:]), 0)
+	request, err := p.QueryAggregates(new(windowed.QueryBuffers), []*windowed.Pages{restored}, asRequest(log[len(log)-asked:]), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.Refusal(request, "m", 0); err != nil {
+	if err := p.StaleRowError(request, "m", 0); err != nil {
 		t.Error(err)
 	}
-	read, trained := remembered(t, p, p.Pages(), r, log), byLanes(t, p, r, log)
+	read, trained := remembered(t, p, p.NewPages(), r, log), byLanes(t, p, r, log)
 
 	for i, row := range log {
 		var cents, amounts []float64
@@ -106,7 +106,7 @@ func TestSeriesColumns(t *testing.T) {
 			want["cents_4w"] = centsSum
 		}
 		forecasts := make([]float64, len(layout.ColumnNames()))
-		layout.Forecast(forecasts, new(series.Scratch), layout.PositionAt(nil, row.ms), labelsOfCard{log, row.card})
+		layout.Forecast(forecasts, new(series.Scratch), layout.StepAndOriginAt(nil, row.ms), labelsOfCard{log, row.card})
 		for k, name := range layout.ColumnNames() {
 			want[name] = forecasts[k]
 		}
@@ -140,16 +140,16 @@ func TestHorizon(t *testing.T) {
 		"working days": {dailySeries(r, 61, func(day int) bool { return day%7 < 5 }), oneDay, 63, "up to 2024-03-04"},
 	} {
 		p := compile(t, seriesJob(c.delay))
-		pages, restored := p.Pages(), p.Pages()
+		pages, restored := p.NewPages(), p.NewPages()
 		remembered(t, p, pages, r, c.log)
 		pages.Export(0, restored.Restore)
 		for _, m := range []*windowed.Pages{pages, restored} {
 			for _, day := range []int{c.last - 20, c.last, c.last + 1, c.last + 400} {
-				rows, err := p.Look(new(windowed.Looker), []*windowed.Pages{m}, asRequest([]payment{{card: "new", ms: int64(aMonday+day) * dayMillis}}), 0)
+				rows, err := p.QueryAggregates(new(windowed.QueryBuffers), []*windowed.Pages{m}, asRequest([]payment{{card: "new", ms: int64(aMonday+day) * dayMillis}}), 0)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := p.Refusal(rows, "m", 0); (err != nil) != (day > c.last) || err != nil && !strings.Contains(err.Error(), c.says) {
+				if err := p.StaleRowError(rows, "m", 0); (err != nil) != (day > c.last) || err != nil && !strings.Contains(err.Error(), c.says) {
 					t.Errorf("%s, day %d: %v", name, day, err)
 				}
 			}
@@ -162,7 +162,7 @@ func TestStaleAfterGap(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 10))
 	log, s := dailySeries(r, 100, func(day int) bool { return day < 50 || day >= 70 }), seriesJob(3*oneDay)
 	p := compile(t, s)
-	for i, stale := range windowed.StaleRows(s, remembered(t, p, p.Pages(), r, log)) {
+	for i, stale := range windowed.StaleSeriesRowMask(s, remembered(t, p, p.NewPages(), r, log)) {
 		if day := log[i].ms/dayMillis - aMonday; stale != (day < 3 || day >= 70 && day < 73) {
 			t.Errorf("row %d of day %d: stale is %v", i, day, stale)
 		}

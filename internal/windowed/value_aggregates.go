@@ -12,11 +12,11 @@ import (
 
 // This file implements the measures that keep a value or a set of values per tile, instead of a sum.
 
-// keptValueKind is the kind of value, such as the minimum, that an aggregate stores for each time bucket (tile).
-type keptValueKind uint8
+// storedValueKind is the kind of value, such as the minimum, that an aggregate stores for each time bucket (tile).
+type storedValueKind uint8
 
 const (
-	keepNone keptValueKind = iota
+	keepNone storedValueKind = iota
 	keepMin
 	keepMax
 	keepFirst
@@ -28,13 +28,13 @@ const (
 )
 
 // keeps maps the keys in a job file to their keep kinds.
-var keeps = map[string]keptValueKind{
+var keeps = map[string]storedValueKind{
 	tidemill.MeasureMin: keepMin, tidemill.MeasureMax: keepMax, tidemill.MeasureFirst: keepFirst, tidemill.MeasureLast: keepLast,
 	tidemill.MeasureLag: keepLag, tidemill.MeasureSince: keepSince, tidemill.MeasureDistinct: keepDistinct, tidemill.MeasureRecent: keepRecent,
 }
 
 // excludesCurrentRow reports whether the aggregate omits the current row.
-func (k keptValueKind) excludesCurrentRow() bool {
+func (k storedValueKind) excludesCurrentRow() bool {
 	return k == keepLag || k == keepSince || k == keepRecent
 }
 
@@ -58,14 +58,14 @@ const (
 	nullWord = 1 << wordBits // flag that is added to a stored value's first word to mark it as null
 )
 
-func writeKeptValue(w []float32, bits uint64, null bool) {
+func writeStoredValue(w []float32, bits uint64, null bool) {
 	w[0], w[1], w[2] = float32(bits&(nullWord-1)), float32(bits>>wordBits&(nullWord-1)), float32(bits>>(2*wordBits))
 	if null {
 		w[0] += nullWord
 	}
 }
 
-func readKeptValue(w []float32) (bits uint64, null bool) {
+func readStoredValue(w []float32) (bits uint64, null bool) {
 	low := uint64(w[0])
 	return low&(nullWord-1) | uint64(w[1])<<wordBits | uint64(w[2])<<(2*wordBits), low >= nullWord
 }
@@ -118,41 +118,41 @@ func (r *rawValues) read(m *pageSection, reader *feature.Reader, col arrow.Array
 	return nil
 }
 
-// less orders two kept values.
-func (m *pageSection) less(a, b uint64) bool {
+// storedValueLess orders two kept values.
+func (m *pageSection) storedValueLess(a, b uint64) bool {
 	if m.whole || m.keep == keepSince {
 		return int64(a) < int64(b)
 	}
 	return math.Float64frombits(a) < math.Float64frombits(b)
 }
 
-// keepValue adds row i to a tile in the measure's part of a page.
-func (m *pageSection) keepValue(page []float32, tile int, r *rawValues, i int) {
+// storeValueInTile adds row i to a tile in the measure's part of a page.
+func (m *pageSection) storeValueInTile(page []float32, tile int, r *rawValues, i int) {
 	if r.null[i] && !m.nulls {
 		return
 	}
 	if m.ordered {
-		addToLatestRows(page, tile, r.bits[i], r.null[i], r.times[i])
+		addToLatestRowsOfTile(page, tile, r.bits[i], r.null[i], r.times[i])
 		return
 	}
 	count := &page[tile]
 	if m.keep == keepDistinct {
-		insertDistinct(page[pageTiles+setWords*tile:][:setWords], r.bits[i])
+		addToDistinctSet(page[pageTiles+setWords*tile:][:setWords], r.bits[i])
 		*count = 1
 		return
 	}
 	w := page[pageTiles+3*tile:][:3]
-	was, _ := readKeptValue(w)
+	was, _ := readStoredValue(w)
 	bits := r.bits[i]
-	if *count == 0 || m.keep == keepLast || m.keep == keepLag || m.keep == keepMin && m.less(bits, was) || (m.keep == keepMax || m.keep == keepSince) && m.less(was, bits) {
-		writeKeptValue(w, bits, r.null[i])
+	if *count == 0 || m.keep == keepLast || m.keep == keepLag || m.keep == keepMin && m.storedValueLess(bits, was) || (m.keep == keepMax || m.keep == keepSince) && m.storedValueLess(was, bits) {
+		writeStoredValue(w, bits, r.null[i])
 	}
 	*count = 1
 }
 
-// keptResult is the result of one window for an aggregate that stores values instead of summing them, such as a minimum or a
+// storedValueResult is the result of one window for an aggregate that stores values instead of summing them, such as a minimum or a
 // distinct count.
-type keptResult struct {
+type storedValueResult struct {
 	bits     uint64
 	has      bool
 	null     bool
@@ -160,7 +160,7 @@ type keptResult struct {
 }
 
 // readWindow evaluates window w for a row with the given tile and time. pages starts at page number first.
-func (m *pageSection) readWindow(w *window, pages [][]float32, first, tile, ms int64) (k keptResult) {
+func (m *pageSection) readWindow(w *window, pages [][]float32, first, tile, ms int64) (k storedValueResult) {
 	if m.ordered {
 		return m.latestRowUpTo(w, pages, first, tile, ms)
 	}
@@ -188,9 +188,9 @@ func (m *pageSection) readWindow(w *window, pages [][]float32, first, tile, ms i
 				sets = append(sets, page[pageTiles+setWords*t:][:setWords])
 				continue
 			}
-			bits, null := readKeptValue(page[pageTiles+3*t:][:3])
+			bits, null := readStoredValue(page[pageTiles+3*t:][:3])
 			switch {
-			case !k.has, m.keep == keepMin && m.less(bits, k.bits), (m.keep == keepMax || m.keep == keepSince) && m.less(k.bits, bits):
+			case !k.has, m.keep == keepMin && m.storedValueLess(bits, k.bits), (m.keep == keepMax || m.keep == keepSince) && m.storedValueLess(k.bits, bits):
 				k.bits, k.null, k.has = bits, null, true
 			}
 			if newest || m.keep == keepFirst {
@@ -205,16 +205,16 @@ func (m *pageSection) readWindow(w *window, pages [][]float32, first, tile, ms i
 }
 
 // merge merges the result from another partition, where a producer may have put stray rows of the key.
-func (k *keptResult) merge(m *pageSection, o keptResult) {
+func (k *storedValueResult) merge(m *pageSection, o storedValueResult) {
 	k.distinct += o.distinct
-	if o.has && (!k.has || m.keep == keepMin && m.less(o.bits, k.bits) || m.keep != keepMin && m.keep != keepFirst && m.less(k.bits, o.bits)) {
+	if o.has && (!k.has || m.keep == keepMin && m.storedValueLess(o.bits, k.bits) || m.keep != keepMin && m.keep != keepFirst && m.storedValueLess(k.bits, o.bits)) {
 		k.bits, k.null, k.has = o.bits, o.null, true
 	}
 }
 
-// setFromKept sets row i of an output column from the result of its window, for an aggregate that stores values instead of
+// setFromStoredValue sets row i of an output column from the result of its window, for an aggregate that stores values instead of
 // summing them. ms is the row's time.
-func (to *outputColumn) setFromKept(i int, m *pageSection, of keptResult, ms int64) {
+func (to *outputColumn) setFromStoredValue(i int, m *pageSection, of storedValueResult, ms int64) {
 	to.valid[i] = m.keep == keepDistinct || of.has && !of.null
 	switch {
 	case m.keep == keepDistinct:
@@ -239,10 +239,10 @@ const (
 // distinctHash returns the 22-bit hash under which a set stores a value.
 func distinctHash(bits uint64) uint32 { return uint32(tidemill.Mix(bits) >> (64 - wordBits)) }
 
-func insertDistinct(set []float32, bits uint64) {
+func addToDistinctSet(set []float32, bits uint64) {
 	h := distinctHash(bits)
 	if set[0] < 0 {
-		updateRegister(set, h)
+		updateHyperLogLogRegister(set, h)
 		return
 	}
 	n := int(set[0])
@@ -257,13 +257,13 @@ func insertDistinct(set []float32, bits uint64) {
 	clear(set)
 	set[0] = -1
 	for _, x := range all {
-		updateRegister(set, uint32(x))
+		updateHyperLogLogRegister(set, uint32(x))
 	}
-	updateRegister(set, h)
+	updateHyperLogLogRegister(set, h)
 }
 
-// registerAndRank returns the register for a hash, and the position of the hash's first 1 bit.
-func registerAndRank(h uint32) (int, uint32) {
+// hyperLogLogRegisterAndRank returns the register for a hash, and the position of the hash's first 1 bit.
+func hyperLogLogRegisterAndRank(h uint32) (int, uint32) {
 	rest, rank := h/registers, uint32(1)
 	for ; rest&1 == 0 && rank < 16; rank++ {
 		rest >>= 1
@@ -271,8 +271,8 @@ func registerAndRank(h uint32) (int, uint32) {
 	return int(h % registers), rank
 }
 
-func updateRegister(set []float32, h uint32) {
-	at, rank := registerAndRank(h)
+func updateHyperLogLogRegister(set []float32, h uint32) {
+	at, rank := hyperLogLogRegisterAndRank(h)
 	word, shift := &set[1+at/4], 5*(at%4)
 	bits := uint32(*word)
 	if bits>>shift&31 < rank {
@@ -304,7 +304,7 @@ func countDistinct(sets [][]float32) int64 {
 		return int64(len(listed))
 	}
 	for _, h := range listed {
-		at, rank := registerAndRank(h)
+		at, rank := hyperLogLogRegisterAndRank(h)
 		top[at] = max(top[at], rank)
 	}
 	sum, empty := 0.0, 0

@@ -95,11 +95,11 @@ func TestKept(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	log := random(r, 900)
 	p := compile(t, job(kept...))
-	got := remembered(t, p, p.Pages(), r, log)
-	asks, look := p.Pages(), windowed.Looker{}
+	got := remembered(t, p, p.NewPages(), r, log)
+	asks, look := p.NewPages(), windowed.QueryBuffers{}
 	for i := range log {
 		rows := record(log[i : i+1])
-		asked, err := p.Look(&look, []*windowed.Pages{asks}, rows, 0)
+		asked, err := p.QueryAggregates(&look, []*windowed.Pages{asks}, rows, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,7 +120,7 @@ func TestKept(t *testing.T) {
 func TestManyDifferent(t *testing.T) {
 	seed := testrun.Seed(t)
 	p := compile(t, job(tidemill.MemorySpec{Name: "n", Distinct: "cents", By: []string{"card"}, Within: time.Hour}))
-	m, r := p.PagesUpTo(1000), rand.New(rand.NewPCG(seed, 0))
+	m, r := p.NewPagesWithLimit(1000), rand.New(rand.NewPCG(seed, 0))
 	off, n := 0.0, 0
 	for _, size := range []int{10, 31, 100, 1000, testrun.SlowSize(t, 4000, 20_000)} {
 		for run := range 8 {

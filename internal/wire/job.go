@@ -38,8 +38,8 @@ func (s *Session) MayTakeOver() bool {
 	return slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, StoreNode)
 }
 
-// Lease is a Session with the fields that only other nodes read.
-type Lease struct {
+// SessionLeaseValue is a Session with the fields that only other nodes read.
+type SessionLeaseValue struct {
 	Session
 
 	// VersionFormat is the newest version format that the process can read; 0 means 2.
@@ -56,11 +56,11 @@ type ServerMemory struct {
 	Tables map[string]int64 `json:"tables,omitempty"` // current memory size of each job's tables; small jobs are omitted
 }
 
-// Knows returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
+// NewestSupportedEdition returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
 // Older releases report their protocols but no edition, and support at most tidemill.RulesStart. Every released node
 // reports its protocols, so a lease with neither comes from a program that embeds these packages and writes its own
 // Session. It is assumed to be of this release.
-func (s *Session) Knows() int {
+func (s *Session) NewestSupportedEdition() int {
 	switch {
 	case edition.IsSpecified(s.Rules):
 		return s.Rules
@@ -98,8 +98,8 @@ type EndJob struct {
 	Reason string
 }
 
-// JobLive is the live status of a running job, which only the leading trainer has.
-type JobLive struct {
+// LiveJobStatus is the live status of a running job, which only the leading trainer has.
+type LiveJobStatus struct {
 	// Notices describe how the newest rows differ from the job's expectations.
 	Notices []Notice
 	Lag     []Lag // lag of each partition, measured within the last few seconds
@@ -108,14 +108,14 @@ type JobLive struct {
 	Offsets   func(tidemill.Cut) tidemill.Cut
 	OffsetsOf uint64
 	// Blocked lists pairs of nodes that cannot connect to each other, and therefore do not share the job's work.
-	Blocked []Blocked
+	Blocked []BlockedConnection
 	// Waits describes why the job is stalled: a missing kind of node, or a response that is several seconds overdue.
 	Waits string
 	// Failures describes the steps of the job that keep failing.
 	Failures []string
 	// Workers is the number of workers that could train the job. Spent has the last report of each partition or lane.
 	Workers int
-	Spent   []Spent
+	Spent   []WorkerTimeBreakdown
 	// OneNode is true if the job gets one server and one worker. MostWorkers is train.parallelism.
 	OneNode     bool
 	MostWorkers int
@@ -161,15 +161,15 @@ type Notice struct {
 	Share float64 `json:"share,omitempty"`
 }
 
-// Bound names something that limits the rate at which a job trains.
-type Bound struct {
+// Bottleneck names something that limits the rate at which a job trains.
+type Bottleneck struct {
 	Kind string `json:"kind"` // see package bound
 	What string `json:"what"` // the cause, and the setting to change
 }
 
-// WindowCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica
+// WindowParityCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica
 // computes for the same rows.
-type WindowCheck struct {
+type WindowParityCheck struct {
 	Rows   int64   `json:"rows"`   // number of rows compared
 	Column string  `json:"column"` // the column that differs most often; "" if none differs
 	Share  float64 `json:"share"`  // share of the rows in which that column differs
@@ -208,8 +208,8 @@ type ShardRate struct {
 // StoreNode is used in place of a member id to denote the node that hosts the object store. No member has this id.
 const StoreNode = "store"
 
-// Blocked identifies a node that cannot connect to another node of the same job.
-type Blocked struct {
+// BlockedConnection identifies a node that cannot connect to another node of the same job.
+type BlockedConnection struct {
 	From     string `json:"from"`
 	To       string `json:"to"`
 	FromAddr string `json:"from_addr"`
@@ -217,16 +217,16 @@ type Blocked struct {
 }
 
 // String describes the problem and its remedy.
-func (b Blocked) String() string {
+func (b BlockedConnection) String() string {
 	if b.To == StoreNode {
 		return fmt.Sprintf("node %s (%s) cannot connect to the node that hosts the object store: open its RPC port between the two machines", b.From, b.FromAddr)
 	}
 	return fmt.Sprintf("node %s (%s) cannot connect to node %s at %s: open that port between the two machines", b.From, b.FromAddr, b.To, b.ToAddr)
 }
 
-// Trained returns the cut that a parameter server has reached, as offsets in the job's partitions, or nil if it is
+// TrainedCut returns the cut that a parameter server has reached, as offsets in the job's partitions, or nil if it is
 // unknown. l may be nil.
-func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
+func (l *LiveJobStatus) TrainedCut(a *tidemill.Assignment, s *Status) tidemill.Cut {
 	switch {
 	case len(a.Lanes) == 0:
 		return s.Cut
@@ -242,7 +242,7 @@ func (n *Notice) OfInputs() bool {
 }
 
 // String describes the result.
-func (c *WindowCheck) String() string {
+func (c *WindowParityCheck) String() string {
 	if c.Column == "" {
 		return fmt.Sprintf("requests get the values of training, on the newest %d rows", c.Rows)
 	}

@@ -57,7 +57,7 @@ type JudgeStatus struct {
 	// Awaited describes the columns that requests lack, and without which another model does not take over.
 	Awaited []Notice `json:"awaited,omitempty"`
 	// Distributions has the reference and recent distributions of the first alarms in Drift.
-	Distributions []DriftDistribution `json:"distributions,omitempty"`
+	Distributions []DriftBeforeAndAfter `json:"distributions,omitempty"`
 	// Contenders lists what is being scored on the newest rows: imported and labelled versions, rival jobs that compete
 	// for the model, and the model's own job for comparison.
 	Contenders []Contender `json:"contenders,omitempty"`

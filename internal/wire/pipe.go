@@ -11,12 +11,12 @@ import (
 )
 
 // PipePrefix is the key prefix of pipes, which are jobs without a model. The records store holds each pipe's definition
-// (package pipe). The sessions store holds the lease of the process that runs it, with a PipeLease as its value.
+// (package pipe). The sessions store holds the lease of the process that runs it, with a PipeLeaseValue as its value.
 const PipePrefix = "pipes."
 
-// PipeLease is the value of the lease held by the process that runs a pipe. It publishes the pipe's status to other
+// PipeLeaseValue is the value of the lease held by the process that runs a pipe. It publishes the pipe's status to other
 // processes.
-type PipeLease struct {
+type PipeLeaseValue struct {
 	Member tidemill.Member `json:"member"`
 	// Lineage identifies the pipe record that the process is running.
 	Lineage string `json:"lineage"`
@@ -43,7 +43,7 @@ type PipeLease struct {
 // PlaceholderRemedy is the advice for records with the cause tidemill.Unavailable.
 const PlaceholderRemedy = "in PostgreSQL, run ALTER TABLE … REPLICA IDENTITY FULL"
 
-// leftOutReasons describes the keys of PipeLease.LeftOut.
+// leftOutReasons describes the keys of PipeLeaseValue.LeftOut.
 var leftOutReasons = map[string]string{
 	"outage":  "whose labels may have been lost in an outage of the label topic (if such gaps are normal, set labels.silence)",
 	"young":   "whose label window ends after the newest event of both topics",
@@ -56,7 +56,7 @@ var leftOutReasons = map[string]string{
 	tidemill.Unavailable: "with Debezium's placeholder for an unchanged value (" + PlaceholderRemedy + ")",
 }
 
-// DescribeOmittedRows returns a phrase for each count of PipeLease.LeftOut, such as "3 rows without a time".
+// DescribeOmittedRows returns a phrase for each count of PipeLeaseValue.LeftOut, such as "3 rows without a time".
 func DescribeOmittedRows(counts map[string]int64) (phrases []string) {
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
 		rows := "rows"
@@ -74,8 +74,8 @@ type Lag struct {
 	Seconds float64 `json:"seconds"` // approximate age of the oldest unread row
 }
 
-// PipeOrder is a request to start a pipe.
-type PipeOrder struct {
+// StartPipeRequest is a request to start a pipe.
+type StartPipeRequest struct {
 	SQL      []byte
 	File     string // name of the SQL file, for error messages
 	UntilEnd bool   // whether to finish at the current end of the topic
@@ -95,9 +95,9 @@ type PipeStatus struct {
 	Lag           []Lag        // lag of each partition; set only while the pipe runs
 	Versions      map[string]int64
 	Waiting       int64            // number of rows whose labels may still arrive
-	Odd           map[string]int64 // labels that had no effect, by reason; see PipeLease.Odd
-	NotNumbers    map[string]int64 // missing computed values, by column; see PipeLease.NotNumbers
-	LeftOut       map[string]int64 // rows that were not written, by reason; see PipeLease.LeftOut
+	Odd           map[string]int64 // labels that had no effect, by reason; see PipeLeaseValue.Odd
+	NotNumbers    map[string]int64 // missing computed values, by column; see PipeLeaseValue.NotNumbers
+	LeftOut       map[string]int64 // rows that were not written, by reason; see PipeLeaseValue.LeftOut
 	Member        string           // member that runs the pipe; empty if none does
 	Trouble       string
 	Submitted     time.Time

@@ -79,8 +79,8 @@ type PushRequest struct {
 // shard of the job, the home shard, holds that state.
 type Tag struct {
 	Transforms []byte // update to the learned transforms; empty if there is none
-	Outcomes   []byte // prediction outcomes, encoded by progress.AppendOutcomes
-	Weights    []byte // example weights, encoded by progress.AppendWeights
+	Outcomes   []byte // prediction outcomes, encoded by progress.AppendEncodedOutcomes
+	Weights    []byte // example weights, encoded by progress.AppendExampleWeights
 	EventMax   int64  // newest event time in Unix milliseconds; 0 if unknown
 	Bad        []snapshot.BadRow
 }
@@ -94,8 +94,8 @@ type FenceRequest struct {
 	Routes     uint64
 }
 
-// Held is a parameter server's progress on one partition, which the partition's new owner needs in order to resume.
-type Held struct {
+// PartitionProgress is a parameter server's progress on one partition, which the partition's new owner needs in order to resume.
+type PartitionProgress struct {
 	Round   int64 // last round applied
 	Applied int64 // offset below which all rows are applied
 	// Buffered is the range of the batch that is buffered for round Round+1, or empty if there is none.
@@ -118,9 +118,9 @@ type SnapshotRequest struct {
 	Routes  uint64
 }
 
-// ChangesRequest requests a server's part of the delta with the given Number: the served parameters that have changed
+// DeltaPartRequest requests a server's part of the delta with the given Number: the served parameters that have changed
 // up to Cut, which is reached after Round.
-type ChangesRequest struct {
+type DeltaPartRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
@@ -133,8 +133,8 @@ type ChangesRequest struct {
 	Cut   tidemill.Cut
 }
 
-// Written describes the data that a parameter server has stored for a snapshot.
-type Written struct {
+// WrittenSnapshotPart describes the data that a parameter server has stored for a snapshot.
+type WrittenSnapshotPart struct {
 	Part     snapshot.Part
 	Examples int64 // number of examples that the state includes
 	// Home is set by the owner of the home shard.
@@ -186,23 +186,23 @@ type ShardLoad struct {
 type PS interface {
 	Pull(ctx context.Context, req *PullRequest, into *PullReply) error
 	Push(ctx context.Context, req *PushRequest) error
-	Fence(ctx context.Context, req *FenceRequest) (Held, error)
+	Fence(ctx context.Context, req *FenceRequest) (PartitionProgress, error)
 	// Snapshot waits for the cut and captures the state. It then calls marked, after which training may continue,
 	// writes the state, and returns a description of the written data.
-	Snapshot(ctx context.Context, req *SnapshotRequest, marked func()) (Written, error)
+	Snapshot(ctx context.Context, req *SnapshotRequest, marked func()) (WrittenSnapshotPart, error)
 	// Changes waits for the cut, calls marked once the state is captured, and returns this server's part of a delta. It
 	// returns tidemill.ErrConflict if the changes since req.Base are no longer available. A request with Base 0 then
 	// succeeds, at the latest after the next snapshot.
-	Changes(ctx context.Context, req *ChangesRequest, marked func()) (*delta.Delta, error)
+	Changes(ctx context.Context, req *DeltaPartRequest, marked func()) (*delta.Delta, error)
 	Status(ctx context.Context, job string) (Status, error)
 	// Counts is a cheaper form of Status, for callers that poll. It may leave out Status.Progress, which is most of the
 	// bytes.
 	Counts(ctx context.Context, job string) (Status, error)
-	Handover
+	ShardHandover
 }
 
-// A GroupPusher is a PS in another process that takes several pushes of a synchronous round in one call.
-type GroupPusher interface {
+// A MultiPushServer is a PS in another process that takes several pushes of a synchronous round in one call.
+type MultiPushServer interface {
 	// PushAll has the effect of a Push for each request, up to the first that fails. It returns errors.ErrUnsupported
 	// if the requests are too large for one message, or if the server is of an earlier release.
 	PushAll(ctx context.Context, all []*PushRequest) error

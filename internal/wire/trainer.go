@@ -37,11 +37,11 @@ type Report struct {
 	Fault string `json:"fault,omitempty"`
 
 	// Spent describes the worker's last few seconds on the job. It affects only the job's status.
-	Spent Spent `json:"-"`
+	Spent WorkerTimeBreakdown `json:"-"`
 }
 
-// Spent holds the time that a worker has spent computing, waiting for the parameter servers, and waiting for rows.
-type Spent struct{ Computing, OnServers, OnRows time.Duration }
+// WorkerTimeBreakdown holds the time that a worker has spent computing, waiting for the parameter servers, and waiting for rows.
+type WorkerTimeBreakdown struct{ Computing, OnServers, OnRows time.Duration }
 
 // Grant is the trainer's message to a partition's owner that permits it to train the consecutive batches in Run. The
 // trainer answers every Report that has Joined set with at least one Grant, whose Run is empty if nothing is granted.
@@ -63,14 +63,14 @@ type Grant struct {
 
 	// Pack, if set, reads the grant's rows from the trainer's memory. The link to a worker in another process calls it,
 	// and delivers the result in Rows and Earlier.
-	Pack func(yield func(Parcel) bool) `json:"-"`
+	Pack func(yield func(GrantBatch) bool) `json:"-"`
 	// Rows holds the lane's rows of Run, and Earlier the rows that precede them in each round. Their offsets count
 	// from 0. They need no release. Either may be incomplete or empty, and the worker then reads the stream.
 	Rows, Earlier []tidemill.Batch `json:"-"`
 }
 
-// A Parcel is a batch for Grant.Rows or Grant.Earlier.
-type Parcel struct {
+// A GrantBatch is a batch for Grant.Rows or Grant.Earlier.
+type GrantBatch struct {
 	tidemill.Batch
 	Earlier bool
 }

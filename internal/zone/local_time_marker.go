@@ -9,13 +9,13 @@ const key = "tidemill.zone"
 
 var without, moments = arrow.NewMetadata([]string{key}, []string{"none"}), arrow.NewMetadata([]string{key}, []string{"UTC"})
 
-// MarkAsLocal returns f with metadata that marks its values as local times, written with no time zone.
-func MarkAsLocal(f arrow.Field) arrow.Field { f.Metadata = without; return f }
+// MarkColumnAsLocalTime returns f with metadata that marks its values as local times, written with no time zone.
+func MarkColumnAsLocalTime(f arrow.Field) arrow.Field { f.Metadata = without; return f }
 
-// MarkAsInstants marks a column as holding instants, even if its type has no time zone.
-func MarkAsInstants(f arrow.Field) arrow.Field { f.Metadata = moments; return f }
+// MarkColumnAsInstants marks a column as holding instants, even if its type has no time zone.
+func MarkColumnAsInstants(f arrow.Field) arrow.Field { f.Metadata = moments; return f }
 
-// Keep returns only the zone marker in a column's metadata, as set by MarkAsLocal or MarkAsInstants. The result is empty if there
+// Keep returns only the zone marker in a column's metadata, as set by MarkColumnAsLocalTime or MarkColumnAsInstants. The result is empty if there
 // is none.
 func Keep(f arrow.Field) (md arrow.Metadata) {
 	for _, md := range []arrow.Metadata{without, moments} {
@@ -26,8 +26,8 @@ func Keep(f arrow.Field) (md arrow.Metadata) {
 	return md
 }
 
-// IsLocal reports whether a column holds wall-clock times without a zone.
-func IsLocal(f arrow.Field) bool {
+// IsLocalTimeColumn reports whether a column holds wall-clock times without a zone.
+func IsLocalTimeColumn(f arrow.Field) bool {
 	t, ok := f.Type.(*arrow.TimestampType)
 	if v, marked := f.Metadata.GetValue(key); ok && marked {
 		return v == "none"

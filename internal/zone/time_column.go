@@ -16,9 +16,9 @@ type Column struct {
 // Again returns a copy for use by another goroutine.
 func (c Column) Again() Column { return Column{c.Clock.Again(), c.Local} }
 
-// Convert returns the value that the column holds for a time in the given unit. The argument instant is set if the time
+// ToStoredTime returns the value that the column holds for a time in the given unit. The argument instant is set if the time
 // was written with an offset from UTC; otherwise t is a local time, read as if in UTC.
-func (c Column) Convert(t int64, unit arrow.TimeUnit, instant bool) int64 {
+func (c Column) ToStoredTime(t int64, unit arrow.TimeUnit, instant bool) int64 {
 	if c.Clock == nil || c.Local != instant {
 		return t
 	}

@@ -44,19 +44,19 @@ func NewClient(conn grpc.ClientConnInterface, by string) *Client {
 	return &Client{trainerpb.NewJobsClient(conn), link.NewCommander(conn), by}
 }
 
-// fallbackCommand is the Trainer.Command equivalent of a call, used as a fallback for nodes of the first release.
-type fallbackCommand struct {
+// legacyCommand is the Trainer.Command equivalent of a call, used as a fallback for nodes of the first release.
+type legacyCommand struct {
 	job, verb string
 	args      map[string]string
 	answer    any
 }
 
-// call invokes the RPC f and passes its response to the callback read. If the node lacks that RPC, call falls back to
+// callWithLegacyFallback invokes the RPC f and passes its response to the callback read. If the node lacks that RPC, call falls back to
 // Trainer.Command, with the equivalent command in the argument old.
-func call[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*A, error), m *Q, read func(*A) error, old fallbackCommand) error {
+func callWithLegacyFallback[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*A, error), m *Q, read func(*A) error, old legacyCommand) error {
 	a, err := f(ctx, m)
-	if rpc.Unimplemented(err) {
-		return c.sendFallbackCommand(ctx, old)
+	if rpc.IsUnimplemented(err) {
+		return c.sendLegacyCommand(ctx, old)
 	}
 	if err != nil {
 		return rpc.Failed(old.verb, err)
@@ -64,7 +64,7 @@ func call[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, 
 	return read(a)
 }
 
-func (c *Client) sendFallbackCommand(ctx context.Context, o fallbackCommand) error {
+func (c *Client) sendLegacyCommand(ctx context.Context, o legacyCommand) error {
 	args := map[string]string{"by": c.by}
 	maps.Copy(args, o.args)
 	data, err := c.old.Command(ctx, o.job, o.verb, args)
@@ -80,9 +80,9 @@ func (c *Client) sendFallbackCommand(ctx context.Context, o fallbackCommand) err
 // Submit validates a job file against its topic and starts the job. The job has the same name as its model.
 func (c *Client) Submit(ctx context.Context, s *jobs.Submission) (st jobs.SubmitStatus, err error) {
 	m := &trainerpb.SubmitRequest{Yaml: s.YAML, File: s.File, UntilEnd: s.UntilEnd, From: s.From.Name, Yes: s.From.Yes, Graph: s.Graph, Files: s.Files, RivalOf: s.RivalOf, By: c.by}
-	err = call(ctx, c, c.jobs.Submit, m, func(a *trainerpb.Submitted) error {
-		return errors.Join(protomap.CopyFromMessage(a, &st, "job"), protomap.CopyFromMessage(a.GetJob(), &st.Status))
-	}, fallbackCommand{"", jobs.VerbSubmit, map[string]string{
+	err = callWithLegacyFallback(ctx, c, c.jobs.Submit, m, func(a *trainerpb.Submitted) error {
+		return errors.Join(protomap.CopyMessageToStruct(a, &st, "job"), protomap.CopyMessageToStruct(a.GetJob(), &st.Status))
+	}, legacyCommand{"", jobs.VerbSubmit, map[string]string{
 		"yaml": string(s.YAML), "file": s.File, "until_end": strconv.FormatBool(s.UntilEnd), "from": s.From.Name, "yes": strconv.FormatBool(s.From.Yes), "graph": s.Graph,
 		"rival_of": s.RivalOf,
 	}, &st})
@@ -108,9 +108,9 @@ func (c *Client) Upload(ctx context.Context, data []byte, file string) (graph st
 		rest = rest[n:]
 	}
 	_, err = stream.CloseAndRecv()
-	if rpc.Unimplemented(err) {
+	if rpc.IsUnimplemented(err) {
 		return upload.Send(ctx, func(ctx context.Context, verb string, args map[string]string, answer any) error {
-			return c.sendFallbackCommand(ctx, fallbackCommand{"", verb, args, answer})
+			return c.sendLegacyCommand(ctx, legacyCommand{"", verb, args, answer})
 		}, data, file)
 	}
 	if err != nil {
@@ -127,31 +127,31 @@ func (c *Client) Import(ctx context.Context, o *jobs.Import) (out jobs.Imported,
 			return out, err
 		}
 	}
-	a, err := c.jobs.Import(ctx, c.importRequest(o))
-	if rpc.Unimplemented(err) {
+	a, err := c.jobs.Import(ctx, c.newImportRequest(o))
+	if rpc.IsUnimplemented(err) {
 		return out, fmt.Errorf("the leading node is of an older release, which imports no models: upgrade it: %w", tidemill.ErrInvalid)
 	}
 	if err != nil {
 		return out, rpc.Failed(jobs.VerbImport, err)
 	}
-	return out, protomap.CopyFromMessage(a, &out)
+	return out, protomap.CopyMessageToStruct(a, &out)
 }
 
 // PreviewImport calls jobs.Service.PreviewImport on the leader.
 func (c *Client) PreviewImport(ctx context.Context, o *jobs.Import, rowsOf string) (out jobs.ImportPreview, err error) {
-	m := c.importRequest(o)
+	m := c.newImportRequest(o)
 	m.RowsOf, m.Check = rowsOf, nil
 	a, err := c.jobs.PreviewImport(ctx, m)
-	if rpc.Unimplemented(err) {
+	if rpc.IsUnimplemented(err) {
 		return out, fmt.Errorf("the leading node is of an older release, which does not know these options of import: upgrade it: %w", tidemill.ErrInvalid)
 	}
 	if err != nil {
 		return out, rpc.Failed(jobs.VerbImport, err)
 	}
-	return out, protomap.CopyFromMessage(a, &out)
+	return out, protomap.CopyMessageToStruct(a, &out)
 }
 
-func (c *Client) importRequest(o *jobs.Import) *trainerpb.ImportRequest {
+func (c *Client) newImportRequest(o *jobs.Import) *trainerpb.ImportRequest {
 	return &trainerpb.ImportRequest{
 		Model: o.Model, File: o.File, Sum: o.Sum, Columns: o.Columns, Positive: o.Positive, Topic: o.Topic, Label: o.Label, UnseenFrom: o.UnseenFrom, By: c.by,
 		Classes: o.Classes, Scale: o.Scale, Categorical: o.Categorical, Codes: o.Codes, Missing: o.Missing, Check: o.Check, NoCheck: o.NoCheck,
@@ -161,19 +161,19 @@ func (c *Client) importRequest(o *jobs.Import) *trainerpb.ImportRequest {
 // List returns the status of all jobs, sorted by name.
 func (c *Client) List(ctx context.Context) ([]jobs.Status, error) {
 	var l listResponse
-	err := call(ctx, c, c.jobs.List, &trainerpb.ListRequest{}, func(a *trainerpb.JobList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{"", jobs.VerbJobs, nil, &l.Jobs})
+	err := callWithLegacyFallback(ctx, c, c.jobs.List, &trainerpb.ListRequest{}, func(a *trainerpb.JobList) error { return protomap.CopyMessageToStruct(a, &l) }, legacyCommand{"", jobs.VerbJobs, nil, &l.Jobs})
 	return l.Jobs, err
 }
 
 // Get returns a job's status.
 func (c *Client) Get(ctx context.Context, job string) (jobs.Status, error) {
-	return callForStatus(ctx, c, c.jobs.Get, &trainerpb.JobRequest{Job: job}, fallbackCommand{job: job, verb: jobs.VerbJob})
+	return callReturningJobStatus(ctx, c, c.jobs.Get, &trainerpb.JobRequest{Job: job}, legacyCommand{job: job, verb: jobs.VerbJob})
 }
 
-// callForStatus makes a call whose response is a job's status.
-func callForStatus[Q any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*trainerpb.Job, error), m *Q, old fallbackCommand) (st jobs.Status, err error) {
+// callReturningJobStatus makes a call whose response is a job's status.
+func callReturningJobStatus[Q any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*trainerpb.Job, error), m *Q, old legacyCommand) (st jobs.Status, err error) {
 	old.answer = &st
-	err = call(ctx, c, f, m, func(a *trainerpb.Job) error { return protomap.CopyFromMessage(a, &st) }, old)
+	err = callWithLegacyFallback(ctx, c, f, m, func(a *trainerpb.Job) error { return protomap.CopyMessageToStruct(a, &st) }, old)
 	return st, err
 }
 
@@ -199,7 +199,7 @@ func (c *Client) Watch(ctx context.Context, job string, f func(jobs.Status) (eno
 			lastUpdate = time.Now()
 			wait.Reset()
 			var st jobs.Status
-			if err := protomap.CopyFromMessage(m, &st); err != nil {
+			if err := protomap.CopyMessageToStruct(m, &st); err != nil {
 				return err
 			}
 			if enough, err := f(st); enough || err != nil {
@@ -209,8 +209,8 @@ func (c *Client) Watch(ctx context.Context, job string, f func(jobs.Status) (eno
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case rpc.Unimplemented(err):
-			return c.poll(ctx, job, f)
+		case rpc.IsUnimplemented(err):
+			return c.watchByPolling(ctx, job, f)
 		case errors.Is(err, io.EOF):
 			err = fmt.Errorf("the node closed the stream: %w", tidemill.ErrUnavailable)
 		}
@@ -222,11 +222,11 @@ func (c *Client) Watch(ctx context.Context, job string, f func(jobs.Status) (eno
 	}
 }
 
-// poll implements Watch by polling, for a node that lacks the Watch RPC.
-func (c *Client) poll(ctx context.Context, job string, f func(jobs.Status) (bool, error)) error {
+// watchByPolling implements Watch by polling, for a node that lacks the Watch RPC.
+func (c *Client) watchByPolling(ctx context.Context, job string, f func(jobs.Status) (bool, error)) error {
 	for lastUpdate := time.Now(); ctx.Err() == nil; retry.Sleep(ctx, pollInterval) {
 		var st jobs.Status
-		err := c.sendFallbackCommand(ctx, fallbackCommand{job, jobs.VerbJob, nil, &st})
+		err := c.sendLegacyCommand(ctx, legacyCommand{job, jobs.VerbJob, nil, &st})
 		if errors.Is(err, tidemill.ErrNotReady) && time.Since(lastUpdate) < electionTimeout {
 			continue
 		}
@@ -244,46 +244,46 @@ func (c *Client) poll(ctx context.Context, job string, f func(jobs.Status) (bool
 
 // Spec returns a job's file with every choice and default written out.
 func (c *Client) Spec(ctx context.Context, job string) (yaml string, err error) {
-	err = call(ctx, c, c.jobs.Spec, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.JobSpec) error {
+	err = callWithLegacyFallback(ctx, c, c.jobs.Spec, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.JobSpec) error {
 		yaml = a.GetYaml()
 		return nil
-	}, fallbackCommand{job, jobs.VerbSpec, nil, &yaml})
+	}, legacyCommand{job, jobs.VerbSpec, nil, &yaml})
 	return yaml, err
 }
 
 // Events returns a job's event history, oldest first.
 func (c *Client) Events(ctx context.Context, job string) ([]jobrecord.Event, error) {
 	var l listResponse
-	err := call(ctx, c, c.jobs.Events, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.EventList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{job, jobs.VerbEvents, nil, &l.Events})
+	err := callWithLegacyFallback(ctx, c, c.jobs.Events, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.EventList) error { return protomap.CopyMessageToStruct(a, &l) }, legacyCommand{job, jobs.VerbEvents, nil, &l.Events})
 	return l.Events, err
 }
 
 // Pause stops training and keeps the job's state.
 func (c *Client) Pause(ctx context.Context, job string) (jobs.Status, error) {
-	return callForStatus(ctx, c, c.jobs.Pause, &trainerpb.Order{Job: job, By: c.by}, fallbackCommand{job: job, verb: jobs.VerbPause})
+	return callReturningJobStatus(ctx, c, c.jobs.Pause, &trainerpb.Order{Job: job, By: c.by}, legacyCommand{job: job, verb: jobs.VerbPause})
 }
 
 // Resume continues a paused job. budget is the new bad-row budget, such as 1000 or 1%; "" keeps the current one.
 func (c *Client) Resume(ctx context.Context, job, budget string) (jobs.Status, error) {
-	return callForStatus(ctx, c, c.jobs.Resume, &trainerpb.ResumeOrder{Job: job, By: c.by, MaxBadRows: budget},
-		fallbackCommand{job: job, verb: jobs.VerbResume, args: map[string]string{"max_bad_rows": budget}})
+	return callReturningJobStatus(ctx, c, c.jobs.Resume, &trainerpb.ResumeOrder{Job: job, By: c.by, MaxBadRows: budget},
+		legacyCommand{job: job, verb: jobs.VerbResume, args: map[string]string{"max_bad_rows": budget}})
 }
 
 // Finish ends a job after a last snapshot.
 func (c *Client) Finish(ctx context.Context, job string) (jobs.Status, error) {
-	return callForStatus(ctx, c, c.jobs.Stop, &trainerpb.StopOrder{Job: job, By: c.by}, fallbackCommand{job: job, verb: jobs.VerbFinish})
+	return callReturningJobStatus(ctx, c, c.jobs.Stop, &trainerpb.StopOrder{Job: job, By: c.by}, legacyCommand{job: job, verb: jobs.VerbFinish})
 }
 
 // Cancel ends a job without a last snapshot.
 func (c *Client) Cancel(ctx context.Context, job string) (jobs.Status, error) {
-	return callForStatus(ctx, c, c.jobs.Stop, &trainerpb.StopOrder{Job: job, By: c.by, Cancel: true}, fallbackCommand{job: job, verb: jobs.VerbCancel})
+	return callReturningJobStatus(ctx, c, c.jobs.Stop, &trainerpb.StopOrder{Job: job, By: c.by, Cancel: true}, legacyCommand{job: job, verb: jobs.VerbCancel})
 }
 
 // Delete permanently removes an ended job, or a model with its versions. kind is jobs.DeletesJob or jobs.DeletesModel.
 // With dry, it only reports the data that it would remove.
 func (c *Client) Delete(ctx context.Context, kind, name string, dry bool) (d jobs.Deletion, err error) {
-	err = call(ctx, c, c.jobs.Delete, &trainerpb.DeleteOrder{Kind: kind, Name: name, Dry: dry, By: c.by}, func(a *trainerpb.Deletion) error { return protomap.CopyFromMessage(a, &d) },
-		fallbackCommand{name, jobs.VerbDelete, map[string]string{"kind": kind, "dry": strconv.FormatBool(dry)}, &d})
+	err = callWithLegacyFallback(ctx, c, c.jobs.Delete, &trainerpb.DeleteOrder{Kind: kind, Name: name, Dry: dry, By: c.by}, func(a *trainerpb.Deletion) error { return protomap.CopyMessageToStruct(a, &d) },
+		legacyCommand{name, jobs.VerbDelete, map[string]string{"kind": kind, "dry": strconv.FormatBool(dry)}, &d})
 	return d, err
 }
 
@@ -294,37 +294,37 @@ func (c *Client) Replay(ctx context.Context, job, reason string, most int) (st j
 	if most > 0 {
 		args["limit"] = strconv.Itoa(most)
 	}
-	err = call(ctx, c, c.jobs.Replay, &trainerpb.ReplayOrder{Job: job, By: c.by, Reason: reason, Limit: int64(most)}, func(a *trainerpb.Replayed) error {
-		return errors.Join(protomap.CopyFromMessage(a, &st, "job"), protomap.CopyFromMessage(a.GetJob(), &st.Status))
-	}, fallbackCommand{job, jobs.VerbReplayDead, args, &st})
+	err = callWithLegacyFallback(ctx, c, c.jobs.Replay, &trainerpb.ReplayOrder{Job: job, By: c.by, Reason: reason, Limit: int64(most)}, func(a *trainerpb.Replayed) error {
+		return errors.Join(protomap.CopyMessageToStruct(a, &st, "job"), protomap.CopyMessageToStruct(a.GetJob(), &st.Status))
+	}, legacyCommand{job, jobs.VerbReplayDead, args, &st})
 	return st, err
 }
 
 // Savepoint takes a snapshot now and keeps it under label until it is deleted. If label is "", the name is snapshot-N.
 func (c *Client) Savepoint(ctx context.Context, job, label, why string) (st jobs.SavepointStatus, err error) {
-	err = call(ctx, c, c.jobs.Savepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label, Why: why}, func(a *trainerpb.Savepointed) error {
-		return errors.Join(protomap.CopyFromMessage(a, &st, "job"), protomap.CopyFromMessage(a.GetJob(), &st.Status))
-	}, fallbackCommand{job, jobs.VerbSavepoint, map[string]string{"label": label, "why": why}, &st})
+	err = callWithLegacyFallback(ctx, c, c.jobs.Savepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label, Why: why}, func(a *trainerpb.Savepointed) error {
+		return errors.Join(protomap.CopyMessageToStruct(a, &st, "job"), protomap.CopyMessageToStruct(a.GetJob(), &st.Status))
+	}, legacyCommand{job, jobs.VerbSavepoint, map[string]string{"label": label, "why": why}, &st})
 	return st, err
 }
 
 // Savepoints lists a job's savepoints, oldest snapshot first.
 func (c *Client) Savepoints(ctx context.Context, job string) ([]snapshot.Savepoint, error) {
 	var l listResponse
-	err := call(ctx, c, c.jobs.Savepoints, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.SavepointList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{job, jobs.VerbSavepoints, nil, &l.Savepoints})
+	err := callWithLegacyFallback(ctx, c, c.jobs.Savepoints, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.SavepointList) error { return protomap.CopyMessageToStruct(a, &l) }, legacyCommand{job, jobs.VerbSavepoints, nil, &l.Savepoints})
 	return l.Savepoints, err
 }
 
 // DeleteSavepoint deletes the savepoint with the given label, and returns it.
 func (c *Client) DeleteSavepoint(ctx context.Context, job, label string) (s snapshot.Savepoint, err error) {
-	err = call(ctx, c, c.jobs.DeleteSavepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label}, func(a *trainerpb.SavepointRecord) error { return protomap.CopyFromMessage(a, &s) },
-		fallbackCommand{job, jobs.VerbDeleteSavepoint, map[string]string{"label": label}, &s})
+	err = callWithLegacyFallback(ctx, c, c.jobs.DeleteSavepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label}, func(a *trainerpb.SavepointRecord) error { return protomap.CopyMessageToStruct(a, &s) },
+		legacyCommand{job, jobs.VerbDeleteSavepoint, map[string]string{"label": label}, &s})
 	return s, err
 }
 
 // Members lists the processes of the cluster, sorted by id.
 func (c *Client) Members(ctx context.Context) ([]wire.Session, error) {
 	var l listResponse
-	err := call(ctx, c, c.jobs.Members, &trainerpb.MembersRequest{}, func(a *trainerpb.MemberList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{"", jobs.VerbMembers, nil, &l.Members})
+	err := callWithLegacyFallback(ctx, c, c.jobs.Members, &trainerpb.MembersRequest{}, func(a *trainerpb.MemberList) error { return protomap.CopyMessageToStruct(a, &l) }, legacyCommand{"", jobs.VerbMembers, nil, &l.Members})
 	return l.Members, err
 }

@@ -49,7 +49,7 @@ func newMixedCluster(t *testing.T) *mixedCluster {
 
 // join adds the member "old", whose newest edition is knows. Releases of edition 1 do not report it.
 func (c *mixedCluster) join(knows int) {
-	l := wire.Lease{Session: wire.Session{Member: tidemill.Member{ID: "old"}, Protocols: tidemill.Protocols{Min: 1, Max: 1}}}
+	l := wire.SessionLeaseValue{Session: wire.Session{Member: tidemill.Member{ID: "old"}, Protocols: tidemill.Protocols{Min: 1, Max: 1}}}
 	if knows > tidemill.RulesStart {
 		l.Rules = knows
 	}

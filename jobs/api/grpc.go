@@ -70,7 +70,7 @@ func (s *grpcService) leader(ctx context.Context) (context.Context, *jobs.Servic
 	case rpc.IsForwarded(ctx):
 		return ctx, nil, nil, fmt.Errorf("the leader has just changed: %w", tidemill.ErrNotReady)
 	}
-	return rpc.WithForwarded(ctx), nil, trainerpb.NewJobsClient(conn), nil
+	return rpc.WithForwardedFlag(ctx), nil, trainerpb.NewJobsClient(conn), nil
 }
 
 // queryLeader runs a read-only call on the leading trainer. If this process leads, queryLeader calls the function `here`; otherwise
@@ -85,7 +85,7 @@ func queryLeader[Q, A any](ctx context.Context, s *grpcService, m *Q, there func
 		return here(t)
 	}
 	a, err := there(to, out, m)
-	if rpc.Unimplemented(err) {
+	if rpc.IsUnimplemented(err) {
 		return nil, errOlder
 	}
 	if errors.Is(err, tidemill.ErrUnavailable) && ctx.Err() == nil {
@@ -104,9 +104,9 @@ func errLeaderUnreachable(err error) error {
 	return fmt.Errorf("the leading trainer has not answered (%v): %w", err, tidemill.ErrNotReady)
 }
 
-// changeOnLeader runs a call that changes state on the leading trainer, either in this process or by forwarding it. Its errors
+// runMutationOnLeader runs a call that changes state on the leading trainer, either in this process or by forwarding it. Its errors
 // are not marked as retryable. The node that first received the call reports it to Server.Done.
-func changeOnLeader[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (a *A, err error) {
+func runMutationOnLeader[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (a *A, err error) {
 	if len(o.By) > maxTextBytes || len(o.Why) > maxTextBytes {
 		return nil, tidemill.Invalid("the user name has %d bytes, and the reason has %d", "use at most 16384 for each", len(o.By), len(o.Why))
 	}
@@ -123,7 +123,7 @@ func changeOnLeader[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q
 	if t != nil {
 		return here(t)
 	}
-	if a, err = there(to, out, m); rpc.Unimplemented(err) {
+	if a, err = there(to, out, m); rpc.IsUnimplemented(err) {
 		err = errOlder
 	}
 	return a, err
@@ -136,7 +136,7 @@ func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*
 	if err := upload.CheckJobFileSize(m.GetYaml()); err != nil { // check before forwarding the request to the leader
 		return nil, err
 	}
-	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbSubmit, By: m.GetBy()}, m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
+	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbSubmit, By: m.GetBy()}, m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
 		st, err := t.Accept(ctx, &jobs.Submission{
 			YAML: m.GetYaml(), File: m.GetFile(), UntilEnd: m.GetUntilEnd(), Graph: m.GetGraph(), Files: m.GetFiles(), From: jobs.From{Name: m.GetFrom(), Yes: m.GetYes()},
 			RivalOf: m.GetRivalOf(),
@@ -144,13 +144,13 @@ func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*
 		if err != nil {
 			return nil, err
 		}
-		return fillWithStatus(&trainerpb.Submitted{Job: new(trainerpb.Job)}, st, st.Status)
+		return fillResponseWithJobStatus(&trainerpb.Submitted{Job: new(trainerpb.Job)}, st, st.Status)
 	})
 }
 
-// fillWithStatus fills a response message that embeds a job's status. It copies st to the message's job field, and
+// fillResponseWithJobStatus fills a response message that embeds a job's status. It copies st to the message's job field, and
 // takes the other fields from the Go response struct in the second argument.
-func fillWithStatus[M interface {
+func fillResponseWithJobStatus[M interface {
 	proto.Message
 	GetJob() *trainerpb.Job
 }](m M, all any, st jobs.Status) (M, error) {
@@ -162,7 +162,7 @@ func fillWithStatus[M interface {
 
 // Import implements trainerpb.JobsServer.
 func (s *grpcService) Import(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.Imported, error) {
-	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbImport, Name: m.GetModel(), By: m.GetBy()}, m, trainerpb.JobsClient.Import, func(svc *jobs.Service) (*trainerpb.Imported, error) {
+	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbImport, Name: m.GetModel(), By: m.GetBy()}, m, trainerpb.JobsClient.Import, func(svc *jobs.Service) (*trainerpb.Imported, error) {
 		return protomap.Message[trainerpb.Imported](svc.Import(ctx, decodeImport(m)))
 	})
 }
@@ -239,7 +239,7 @@ func forwardUpload(ctx context.Context, to trainerpb.JobsClient, first *trainerp
 		m = &trainerpb.GraphPiece{Data: data}
 	}
 	done, err := up.CloseAndRecv()
-	if rpc.Unimplemented(err) {
+	if rpc.IsUnimplemented(err) {
 		return errOlder
 	}
 	if err != nil {
@@ -300,7 +300,7 @@ func (s *grpcService) Watch(m *trainerpb.JobRequest, stream grpc.ServerStreaming
 		}
 	}
 	switch {
-	case rpc.Unimplemented(err):
+	case rpc.IsUnimplemented(err):
 		err = errOlder
 	case (errors.Is(err, io.EOF) || errors.Is(err, tidemill.ErrUnavailable)) && ctx.Err() == nil:
 		err = errLeaderUnreachable(err)
@@ -342,7 +342,7 @@ func (s *grpcService) Pause(ctx context.Context, m *trainerpb.Order) (*trainerpb
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbPause, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Pause, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbPause, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Pause, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.Pause(ctx, m.GetJob(), m.GetBy()))
 	})
 }
@@ -352,7 +352,7 @@ func (s *grpcService) Resume(ctx context.Context, m *trainerpb.ResumeOrder) (*tr
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbResume, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Resume, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbResume, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Resume, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.Resume(ctx, m.GetJob(), m.GetMaxBadRows()))
 	})
 }
@@ -366,7 +366,7 @@ func (s *grpcService) Stop(ctx context.Context, m *trainerpb.StopOrder) (*traine
 	if m.GetCancel() {
 		verb = jobs.VerbCancel
 	}
-	return changeOnLeader(ctx, s, Order{Verb: verb, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Stop, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return runMutationOnLeader(ctx, s, Order{Verb: verb, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Stop, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.End(ctx, m.GetJob(), m.GetBy(), m.GetCancel()))
 	})
 }
@@ -376,7 +376,7 @@ func (s *grpcService) Delete(ctx context.Context, m *trainerpb.DeleteOrder) (*tr
 	if err := checkJobName(m.GetName()); err != nil {
 		return nil, err
 	}
-	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbDelete, Name: m.GetName(), By: m.GetBy()}, m, trainerpb.JobsClient.Delete, func(t *jobs.Service) (*trainerpb.Deletion, error) {
+	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbDelete, Name: m.GetName(), By: m.GetBy()}, m, trainerpb.JobsClient.Delete, func(t *jobs.Service) (*trainerpb.Deletion, error) {
 		return protomap.Message[trainerpb.Deletion](t.Delete(ctx, m.GetKind(), m.GetName(), m.GetDry(), m.GetBy()))
 	})
 }
@@ -386,7 +386,7 @@ func (s *grpcService) Replay(ctx context.Context, m *trainerpb.ReplayOrder) (*tr
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbReplayDead, Name: m.GetJob(), By: m.GetBy(), Why: m.GetReason()}, m, trainerpb.JobsClient.Replay, func(t *jobs.Service) (*trainerpb.Replayed, error) {
+	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbReplayDead, Name: m.GetJob(), By: m.GetBy(), Why: m.GetReason()}, m, trainerpb.JobsClient.Replay, func(t *jobs.Service) (*trainerpb.Replayed, error) {
 		limit := ""
 		if m.GetLimit() != 0 {
 			limit = strconv.FormatInt(m.GetLimit(), 10)
@@ -395,7 +395,7 @@ func (s *grpcService) Replay(ctx context.Context, m *trainerpb.ReplayOrder) (*tr
 		if err != nil {
 			return nil, err
 		}
-		return fillWithStatus(&trainerpb.Replayed{Job: new(trainerpb.Job)}, st, st.Status)
+		return fillResponseWithJobStatus(&trainerpb.Replayed{Job: new(trainerpb.Job)}, st, st.Status)
 	})
 }
 
@@ -404,12 +404,12 @@ func (s *grpcService) Savepoint(ctx context.Context, m *trainerpb.SavepointOrder
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.Savepoint, func(t *jobs.Service) (*trainerpb.Savepointed, error) {
+	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.Savepoint, func(t *jobs.Service) (*trainerpb.Savepointed, error) {
 		st, err := t.Savepoint(ctx, m.GetJob(), m.GetLabel(), m.GetBy(), m.GetWhy())
 		if err != nil {
 			return nil, err
 		}
-		return fillWithStatus(&trainerpb.Savepointed{Job: new(trainerpb.Job)}, st, st.Status)
+		return fillResponseWithJobStatus(&trainerpb.Savepointed{Job: new(trainerpb.Job)}, st, st.Status)
 	})
 }
 
@@ -429,7 +429,7 @@ func (s *grpcService) DeleteSavepoint(ctx context.Context, m *trainerpb.Savepoin
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbDeleteSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.DeleteSavepoint, func(t *jobs.Service) (*trainerpb.SavepointRecord, error) {
+	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbDeleteSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.DeleteSavepoint, func(t *jobs.Service) (*trainerpb.SavepointRecord, error) {
 		return protomap.Message[trainerpb.SavepointRecord](t.DeleteSavepoint(ctx, m.GetJob(), m.GetLabel()))
 	})
 }

@@ -136,7 +136,7 @@ func TestClientOfAnyNode(t *testing.T) {
 			for range 2 {
 				name, err := c.Upload(ctx, graph, "ratings.graph")
 				must(t, err)
-				if got, err := snapshot.ReadGraph(ctx, cfg.Bucket, name); err != nil || string(got) != string(graph) {
+				if got, err := snapshot.ReadGraphFile(ctx, cfg.Bucket, name); err != nil || string(got) != string(graph) {
 					t.Errorf("the store has %d bytes: %v", len(got), err)
 				}
 			}

@@ -94,9 +94,9 @@ func TestMessagesSayAll(t *testing.T) {
 	}{
 		{&jobs.Status{}, &trainerpb.Job{}},
 		{&struct {
-			From    *snapshot.Ancestor `json:"from"`
-			Carried []warmstart.Item   `json:"carried"`
-			Notes   []string           `json:"notes"`
+			From    *snapshot.WarmStartSource     `json:"from"`
+			Carried []warmstart.StatePartDecision `json:"carried"`
+			Notes   []string                      `json:"notes"`
 		}{}, &trainerpb.Submitted{}},
 		{&snapshot.Savepoint{}, &trainerpb.SavepointRecord{}},
 		{&jobs.Deletion{}, &trainerpb.Deletion{}},
@@ -139,7 +139,7 @@ func TestMessagesSayAll(t *testing.T) {
 			t.Fatal(err)
 		}
 		back := reflect.New(v.Type())
-		if err := protomap.CopyFromMessage(there, back.Interface()); err != nil {
+		if err := protomap.CopyMessageToStruct(there, back.Interface()); err != nil {
 			t.Errorf("%T: %v", c.v, err)
 		}
 		if !reflect.DeepEqual(back.Interface(), c.v) {
@@ -156,7 +156,7 @@ func TestEmptyAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	var back jobs.Status
-	if err := protomap.CopyFromMessage(m, &back); err != nil || !reflect.DeepEqual(st, back) {
+	if err := protomap.CopyMessageToStruct(m, &back); err != nil || !reflect.DeepEqual(st, back) {
 		t.Errorf("%+v, %v", back, err)
 	}
 }

@@ -62,12 +62,12 @@ func (l *Line) handleBackfill(e History) {
 	}
 	l.setAnchor(s.Newest)
 	l.switchChampion(byKept)
-	l.emitTakeover(s.Kept, tidemill.Check{Name: CheckHistory, Status: Passed, Detail: l.backfillReason()})
+	l.emitChampionTakeover(s.Kept, tidemill.Check{Name: CheckHistory, Status: Passed, Detail: l.describeBackfillHold()})
 }
 
-func (l *Line) backfillReason() string {
+func (l *Line) describeBackfillHold() string {
 	return fmt.Sprintf("history was appended to the topic: at least %s rows are more than a day older than the rows before them. "+
 		"The job trains on them, but %s serves until the newest versions prove themselves on current rows. "+
 		"To serve the newest versions now, run `tidemill promote %s --newest`; to always serve them, set gate.history: serve",
-		formatThousands(l.s.History.Rows), l.predictorName(l.s.Serves), l.cfg.Model)
+		formatThousands(l.s.History.Rows), l.predictorDisplayName(l.s.Serves), l.cfg.Model)
 }

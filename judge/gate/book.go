@@ -118,7 +118,7 @@ func (b *Book) Step(e Event) ([]Outcome, error) {
 	var err error
 	switch e := e.(type) {
 	case Offer:
-		err = b.offer(e)
+		err = b.addCandidate(e)
 	case Rows:
 		err = b.addRows(e)
 	case ByHand:
@@ -126,7 +126,7 @@ func (b *Book) Step(e Event) ([]Outcome, error) {
 	case Fallback:
 		err = b.forceChampion(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
 	case End:
-		b.decideRemaining()
+		b.decideRemainingCandidates()
 	default:
 		err = tidemill.Invalid("unknown event %T", "", e)
 	}
@@ -144,13 +144,13 @@ func (b *Book) Champion() Serving { return b.champion }
 // Anchor returns the version against which gradual degradation is measured. Its Version is 0 if no version serves.
 func (b *Book) Anchor() Serving { return b.anchor }
 
-func (b *Book) offer(e Offer) error {
+func (b *Book) addCandidate(e Offer) error {
 	switch {
 	case e.Version <= 0:
 		return tidemill.Invalid("version %d was offered", "versions count from 1", e.Version)
 	case len(e.Cut) != b.cfg.Partitions:
 		return tidemill.Invalid("version %d has a cut of %d partitions, the stream has %d", "", e.Version, len(e.Cut), b.cfg.Partitions)
-	case e.Version == b.champion.Version || b.find(e.Version) != nil || b.waiting != nil && b.waiting.version == e.Version:
+	case e.Version == b.champion.Version || b.findCandidate(e.Version) != nil || b.waiting != nil && b.waiting.version == e.Version:
 		return tidemill.Invalid("version %d was offered twice", "a version is offered once", e.Version)
 	}
 	if e.Places > 0 {
@@ -159,17 +159,17 @@ func (b *Book) offer(e Offer) error {
 	c := &candidate{version: e.Version, cut: e.Cut.Clone(), mech: e.Mechanics}
 	b.restartTest(c)
 	if e.Version < b.champion.Version {
-		b.supersede(c, fmt.Sprintf("version %d serves already", b.champion.Version))
+		b.supersedeCandidate(c, fmt.Sprintf("version %d serves already", b.champion.Version))
 		return nil
 	}
 	if e.Version <= b.floor {
-		b.supersede(c, fmt.Sprintf("version %d has served since, and was withdrawn", b.floor))
+		b.supersedeCandidate(c, fmt.Sprintf("version %d has served since, and was withdrawn", b.floor))
 		return nil
 	}
 	f := b.evidenceFor(c)
 	switch v := f.verdict(b.cfg.Gate); {
 	case v.Decision == tidemill.Published && b.cfg.NoLabel && b.monitor.byHand: // nothing else would keep a spoilt job from serving again
-		b.supersede(c, fmt.Sprintf("version %d serves, because an operator chose it", b.champion.Version))
+		b.supersedeCandidate(c, fmt.Sprintf("version %d serves, because an operator chose it", b.champion.Version))
 		return nil
 	case v.Decision == tidemill.Published:
 		b.publish(c, v)
@@ -189,9 +189,9 @@ func (b *Book) offer(e Offer) error {
 	}
 	b.waiting = c
 	if older != nil {
-		b.supersede(older, fmt.Sprintf("%s being tested, and version %d arrived before a test slot was free", formatCount(b.slots, "another version was", "other versions were"), c.version))
+		b.supersedeCandidate(older, fmt.Sprintf("%s being tested, and version %d arrived before a test slot was free", formatCount(b.slots, "another version was", "other versions were"), c.version))
 	}
-	b.freeTestSlotForWaiting()
+	b.evictWeakestForWaiting()
 	return nil
 }
 
@@ -202,7 +202,7 @@ func (b *Book) startTest(c *candidate) {
 	b.candidates = slices.Insert(b.candidates, i, c)
 }
 
-func (b *Book) find(version int64) *candidate {
+func (b *Book) findCandidate(version int64) *candidate {
 	for _, c := range b.candidates {
 		if c.version == version {
 			return c
@@ -221,7 +221,7 @@ func (b *Book) restartAllTests() {
 	for _, c := range b.candidates {
 		b.restartTest(c)
 	}
-	b.fillTestSlot()
+	b.startWaitingCandidateTest()
 }
 
 // oldestCursor returns a cursor at the oldest row in the window. The method last returns one at the next row to arrive.
@@ -233,10 +233,10 @@ func (b *Book) oldestCursor() windowCursor {
 	return w
 }
 
-func (b *Book) endCursor() windowCursor {
-	w := windowCursor{seq: b.win.end(), idx: make([]int64, b.cfg.Partitions)}
+func (b *Book) cursorAtWindowEnd() windowCursor {
+	w := windowCursor{seq: b.win.endSequence(), idx: make([]int64, b.cfg.Partitions)}
 	for p := range w.idx {
-		w.idx[p] = b.win.parts[p].end()
+		w.idx[p] = b.win.parts[p].endIndex()
 	}
 	return w
 }
@@ -259,14 +259,14 @@ func (b *Book) cursorOffsets(w *windowCursor) tidemill.Cut {
 		if at := p.positionOf(max(w.idx[i], p.base)); at < len(p.offsets) {
 			out[i] = p.offsets[at]
 		} else {
-			out[i] = max(p.next, offsetAt(b.cfg.From, i), offsetAt(b.champion.Cut, i))
+			out[i] = max(p.next, cutOffsetOrZero(b.cfg.From, i), cutOffsetOrZero(b.champion.Cut, i))
 		}
 	}
 	return out
 }
 
 func (b *Book) addRows(e Rows) error {
-	if err := b.checkRows(e); err != nil {
+	if err := b.validateRowsEvent(e); err != nil {
 		return err
 	}
 	p := &b.win.parts[e.Partition]
@@ -290,7 +290,7 @@ func (b *Book) addRows(e Rows) error {
 			}
 			row = b.win.append(e.Partition, offset, canonicalizeNaN(e.Prior[i]), weight, event)
 			p.next = offset + 1
-		} else if row = p.find(offset); row == len(p.offsets) || p.offsets[row] != offset {
+		} else if row = p.firstPositionFromOffset(offset); row == len(p.offsets) || p.offsets[row] != offset {
 			continue // the row has been dropped from the window
 		}
 		for version, losses := range e.Losses {
@@ -305,7 +305,7 @@ func (b *Book) addRows(e Rows) error {
 	return nil
 }
 
-func (b *Book) checkRows(e Rows) error {
+func (b *Book) validateRowsEvent(e Rows) error {
 	if e.Partition < 0 || e.Partition >= b.cfg.Partitions {
 		return tidemill.Invalid("got rows of partition %d, but the topic has %d partitions", "", e.Partition, b.cfg.Partitions)
 	}
@@ -357,7 +357,7 @@ func (b *Book) processScoredRows() {
 			if r.seq < b.win.first {
 				r.windowCursor = b.oldestCursor()
 			}
-			if b.isNextRowScored(&r.windowCursor, max(b.champion.Cut[b.nextRowPartition(&r.windowCursor)], offsetAt(b.cfg.From, b.nextRowPartition(&r.windowCursor))), b.champion.Version) {
+			if b.isNextRowScored(&r.windowCursor, max(b.champion.Cut[b.nextRowPartition(&r.windowCursor)], cutOffsetOrZero(b.cfg.From, b.nextRowPartition(&r.windowCursor))), b.champion.Version) {
 				b.addMonitorRow()
 				continue
 			}
@@ -382,7 +382,7 @@ func (b *Book) processScoredRows() {
 
 // nextRowPartition returns the partition of w's next row, or 0 if that row has not arrived yet.
 func (b *Book) nextRowPartition(w *windowCursor) int {
-	if w.seq >= b.win.end() {
+	if w.seq >= b.win.endSequence() {
 		return 0
 	}
 	return b.win.partitionAt(w.seq)
@@ -391,7 +391,7 @@ func (b *Book) nextRowPartition(w *windowCursor) int {
 // isNextRowScored reports whether w's next row has arrived and either lies before offset from or has been scored by all the
 // given versions.
 func (b *Book) isNextRowScored(w *windowCursor, from int64, versions ...int64) bool {
-	if w.seq >= b.win.end() {
+	if w.seq >= b.win.endSequence() {
 		return false
 	}
 	part := b.win.partitionAt(w.seq)
@@ -411,7 +411,7 @@ func (b *Book) isNextRowScored(w *windowCursor, from int64, versions ...int64) b
 // firstTestOffset returns the first offset of a partition that counts in the test of candidate c. Neither c, the champion nor the
 // anchor was trained on the rows from there on.
 func (b *Book) firstTestOffset(c *candidate, part int) int64 {
-	return max(c.cut[part], offsetAt(b.champion.Cut, part), offsetAt(b.anchor.Cut, part))
+	return max(c.cut[part], cutOffsetOrZero(b.champion.Cut, part), cutOffsetOrZero(b.anchor.Cut, part))
 }
 
 // addRowToTest advances c by one row, and reports whether c should now be tested for a decision.
@@ -421,16 +421,16 @@ func (b *Book) addRowToTest(c *candidate) bool {
 	if p.offsets[at] < b.firstTestOffset(c, part) {
 		return false
 	}
-	r, ok := p.rowValues(at)
+	r, ok := p.weightEventAndBaselineLoss(at)
 	if !ok {
 		return false
 	}
 	r.own = float64(p.losses[c.version].loss[at])
-	if !finite(r.own) {
+	if !isFinite(r.own) {
 		c.nonFinite = true
 		return true
 	}
-	r.champion, r.anchor = p.lossOr(r.prior, b.champion.Version, at), p.lossOr(r.prior, b.anchor.Version, at)
+	r.champion, r.anchor = p.versionLossOrDefault(r.prior, b.champion.Version, at), p.versionLossOrDefault(r.prior, b.anchor.Version, at)
 	c.add(r, b.cfg.Gate.Margin)
 	return c.isBlockComplete()
 }
@@ -460,16 +460,16 @@ func (b *Book) decideIfReady(c *candidate) {
 		b.publish(c, v)
 	case tidemill.Rejected:
 		b.decide(c, v.Decision, "")
-		b.drop(c)
-		b.fillTestSlot()
+		b.dropCandidate(c)
+		b.startWaitingCandidateTest()
 	default:
-		b.freeTestSlotForWaiting()
+		b.evictWeakestForWaiting()
 	}
 }
 
-// freeTestSlotForWaiting gives a test slot to the waiting candidate. It supersedes the candidate with the smallest lead,
+// evictWeakestForWaiting gives a test slot to the waiting candidate. It supersedes the candidate with the smallest lead,
 // provided that this one has had its minimum number of rows and its lead is below evictionLead.
-func (b *Book) freeTestSlotForWaiting() {
+func (b *Book) evictWeakestForWaiting() {
 	if b.waiting == nil || len(b.candidates) < b.slots {
 		return
 	}
@@ -480,9 +480,9 @@ func (b *Book) freeTestSlotForWaiting() {
 		if !f.hasEnoughRows(b.cfg.Gate) {
 			continue
 		}
-		lead := f.Prior.reliableLead()
+		lead := f.Prior.lossLeadIfReliable()
 		if f.Champion.There {
-			lead = min(lead, f.Champion.reliableLead())
+			lead = min(lead, f.Champion.lossLeadIfReliable())
 		}
 		if lead < least {
 			worst, least = c, lead
@@ -491,10 +491,10 @@ func (b *Book) freeTestSlotForWaiting() {
 	if worst == nil {
 		return
 	}
-	b.supersede(worst, fmt.Sprintf("undecided after %s unseen rows, with a lead of %.1f standard errors, the smallest of %s; version %d takes its test slot",
+	b.supersedeCandidate(worst, fmt.Sprintf("undecided after %s unseen rows, with a lead of %.1f standard errors, the smallest of %s; version %d takes its test slot",
 		formatThousands(worst.rows), least, formatCount(len(b.candidates), "one candidate", "candidates"), b.waiting.version))
-	b.drop(worst)
-	b.fillTestSlot()
+	b.dropCandidate(worst)
+	b.startWaitingCandidateTest()
 }
 
 // formatCount formats a count. It returns the given singular text if n is 1, and otherwise n followed by the given plural
@@ -523,7 +523,7 @@ func (b *Book) decide(c *candidate, decision, why string) {
 	}})
 }
 
-func (b *Book) supersede(c *candidate, why string) { b.decide(c, tidemill.Superseded, why) }
+func (b *Book) supersedeCandidate(c *candidate, why string) { b.decide(c, tidemill.Superseded, why) }
 
 func (b *Book) publish(c *candidate, v Verdict) {
 	anchor := b.anchor
@@ -548,7 +548,7 @@ func (b *Book) setChampion(champion, anchor Serving) {
 	for _, c := range b.candidates {
 		switch {
 		case c.version < champion.Version:
-			b.supersede(c, fmt.Sprintf("version %d was published first", champion.Version))
+			b.supersedeCandidate(c, fmt.Sprintf("version %d was published first", champion.Version))
 		case c.version > champion.Version:
 			keep = append(keep, c)
 		}
@@ -557,7 +557,7 @@ func (b *Book) setChampion(champion, anchor Serving) {
 	if w := b.waiting; w != nil && w.version <= champion.Version {
 		b.waiting = nil
 		if w.version < champion.Version {
-			b.supersede(w, fmt.Sprintf("version %d was published first", champion.Version))
+			b.supersedeCandidate(w, fmt.Sprintf("version %d was published first", champion.Version))
 		}
 	}
 	b.champion, b.anchor = champion, anchor
@@ -584,13 +584,13 @@ func (b *Book) syncLossColumns() {
 	}
 }
 
-func (b *Book) drop(c *candidate) {
+func (b *Book) dropCandidate(c *candidate) {
 	b.candidates = slices.DeleteFunc(b.candidates, func(x *candidate) bool { return x == c })
 	b.syncLossColumns()
 }
 
-// fillTestSlot gives a free test slot to the waiting candidate.
-func (b *Book) fillTestSlot() {
+// startWaitingCandidateTest gives a free test slot to the waiting candidate.
+func (b *Book) startWaitingCandidateTest() {
 	if b.waiting != nil && len(b.candidates) < b.slots {
 		c := b.waiting
 		b.waiting = nil
@@ -601,20 +601,20 @@ func (b *Book) fillTestSlot() {
 // forceChampion makes a version the champion without a test. The last argument explains why the test was skipped, and is
 // stored as evidence.
 func (b *Book) forceChampion(e ByHand, instead string) error {
-	o, err := untestedOutcome(&b.cfg, e, instead)
+	o, err := forcedChampionOutcome(&b.cfg, e, instead)
 	if err != nil {
 		return err
 	}
 	b.out = append(b.out, o)
 	s := Serving{e.Version, e.Cut.Clone()}
 	b.setChampion(s, s)
-	b.startMonitor(b.endCursor(), false, e.By != byGate)
+	b.startMonitor(b.cursorAtWindowEnd(), false, e.By != byGate)
 	return nil
 }
 
-// untestedOutcome returns the outcome of making a version the champion without a test. It returns an error if the order
+// forcedChampionOutcome returns the outcome of making a version the champion without a test. It returns an error if the order
 // is invalid or the version fails a mechanical check.
-func untestedOutcome(cfg *Config, e ByHand, instead string) (Outcome, error) {
+func forcedChampionOutcome(cfg *Config, e ByHand, instead string) (Outcome, error) {
 	switch {
 	case e.Version <= 0 || len(e.Cut) != cfg.Partitions:
 		return Outcome{}, tidemill.Invalid("version %d with a cut of %d partitions cannot be made champion", "name a stored version", e.Version, len(e.Cut))

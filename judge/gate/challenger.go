@@ -70,9 +70,9 @@ func (a *Margin) Proven(limit float64) int {
 // time. A further one supersedes the oldest.
 const mostChallengers = 4
 
-// versionChallengers returns the challengers that are individual versions, such as imports, and not rival jobs. The oldest comes
+// nonRivalChallengers returns the challengers that are individual versions, such as imports, and not rival jobs. The oldest comes
 // first.
-func (s *LineState) versionChallengers() []Challenger {
+func (s *LineState) nonRivalChallengers() []Challenger {
 	return slices.DeleteFunc(slices.Clone(s.Challengers), func(c Challenger) bool { return c.Rival != "" })
 }
 
@@ -83,7 +83,7 @@ func (l *Line) dropChallenger(version int64) {
 
 // addChallenger starts to compare the champion with a version that the model's own job did not make, such as an import.
 func (l *Line) addChallenger(e *Offer) {
-	single := l.s.versionChallengers()
+	single := l.s.nonRivalChallengers()
 	if slices.ContainsFunc(single, func(c Challenger) bool { return c.Version == e.Version }) {
 		return // the version is being compared already
 	}
@@ -99,7 +99,7 @@ func (l *Line) addChallenger(e *Offer) {
 // It omits rival jobs.
 func (l *Line) Challengers() []Serving {
 	var out []Serving
-	for _, c := range l.s.versionChallengers() {
+	for _, c := range l.s.nonRivalChallengers() {
 		out = append(out, Serving{Version: c.Version, Cut: c.Cut})
 	}
 	return out
@@ -150,7 +150,7 @@ func (l *Line) decideChallengers() {
 			*c = Challenger{Rival: c.Rival, Version: c.Version, Lacks: c.Lacks}
 		}
 	}
-	for _, c := range l.s.versionChallengers() {
+	for _, c := range l.s.nonRivalChallengers() {
 		switch {
 		case l.challengerWins(&c):
 			l.dropChallenger(c.Version)
@@ -197,12 +197,12 @@ func (l *Line) describeChallengerLoss(c *Challenger) string {
 		}
 	}
 	u := l.cfg.lossUnit()
-	return fmt.Sprintf("on %s unseen rows its %s is %.4g; the champion (%s) has %.4g", formatThousands(c.Rows), u.Mean(), u.ConvertLoss(c.Means.Own), who, u.ConvertLoss(c.Means.Served)) + l.describeAwaitedColumns(c)
+	return fmt.Sprintf("on %s unseen rows its %s is %.4g; the champion (%s) has %.4g", formatThousands(c.Rows), u.Mean(), u.LossForDisplay(c.Means.Own), who, u.LossForDisplay(c.Means.Served)) + l.describeAwaitedColumns(c)
 }
 
 func (c *Challenger) comparisonEvidence(status string, u numtext.LossUnit) tidemill.Check {
 	return tidemill.Check{
-		Name: CheckServed, Status: status, Detail: fmt.Sprintf("%s %.4g over %s rows; the champion has %.4g", u.Mean(), u.ConvertLoss(c.Means.Own), formatThousands(c.Rows), u.ConvertLoss(c.Means.Served)),
+		Name: CheckServed, Status: status, Detail: fmt.Sprintf("%s %.4g over %s rows; the champion has %.4g", u.Mean(), u.LossForDisplay(c.Means.Own), formatThousands(c.Rows), u.LossForDisplay(c.Means.Served)),
 		Values: map[string]float64{"rows": float64(c.Rows), "loss": c.Means.Own, "served_loss": c.Means.Served},
 	}
 }

@@ -52,18 +52,18 @@ func (b *Book) addMonitorRow() {
 	r := &b.monitor
 	part, at := b.advanceCursor(&r.windowCursor)
 	p := &b.win.parts[part]
-	if p.offsets[at] < max(b.champion.Cut[part], offsetAt(b.cfg.From, part)) {
+	if p.offsets[at] < max(b.champion.Cut[part], cutOffsetOrZero(b.cfg.From, part)) {
 		return
 	}
-	x, ok := p.rowValues(at)
+	x, ok := p.weightEventAndBaselineLoss(at)
 	if !ok {
 		return
 	}
-	x.own = p.lossOr(x.prior, b.champion.Version, at)
+	x.own = p.versionLossOrDefault(x.prior, b.champion.Version, at)
 	b.tally.add(float64(x.weight), float64(x.own), float64(x.prior))
 	if r.provisional {
 		r.proof.add(x, 0)
-		if b.isChampionProven() {
+		if b.confirmProvisionalChampion() {
 			return
 		}
 	}
@@ -86,8 +86,8 @@ func (b *Book) addMonitorRow() {
 	}
 }
 
-// isChampionProven reports whether a provisional champion has now been proven. If so, it emits that decision.
-func (b *Book) isChampionProven() bool {
+// confirmProvisionalChampion reports whether a provisional champion has now been proven. If so, it emits that decision.
+func (b *Book) confirmProvisionalChampion() bool {
 	r := &b.monitor
 	if !r.proof.isBlockComplete() {
 		return false
@@ -123,7 +123,7 @@ func (b *Book) replaceChampionWithBaseline() {
 	check := f.comparisonCheck(b.cfg.Gate, CheckPrior, f.Prior)
 	check.Status = Failed
 	check.Detail = fmt.Sprintf("over the last %s rows its %s is %.4g and the constant baseline's is %.4g: it is worse by %.1f standard errors (limit %d)",
-		formatThousands(w.rows), u.Name(), u.ConvertLoss(f.Loss), u.ConvertLoss(f.Prior.Loss), -r.lead, -withdrawn)
+		formatThousands(w.rows), u.Name(), u.LossForDisplay(f.Loss), u.LossForDisplay(f.Prior.Loss), -r.lead, -withdrawn)
 	version := b.champion.Version
 	o := Outcome{
 		Decision: tidemill.Decision{
@@ -133,7 +133,7 @@ func (b *Book) replaceChampionWithBaseline() {
 		Champion: &tidemill.Champion{
 			Model: b.cfg.Model, Version: version, Kind: KindWithdraw, By: byGate,
 			Why: fmt.Sprintf("over the last %s rows the %s of version %d is %.4g and the constant baseline's is %.4g, so the baseline serves until a version does better",
-				formatThousands(w.rows), u.Name(), version, u.ConvertLoss(f.Loss), u.ConvertLoss(f.Prior.Loss)),
+				formatThousands(w.rows), u.Name(), version, u.LossForDisplay(f.Loss), u.LossForDisplay(f.Prior.Loss)),
 		},
 	}
 	for p, next := range b.cursorOffsets(&r.windowCursor) {
@@ -153,7 +153,7 @@ func (b *Book) Watch() string {
 	}
 	u := b.cfg.lossUnit()
 	return fmt.Sprintf("version %d serves, but may be worse than the constant baseline: over the last %s rows its %s is %.4g and the baseline's is %.4g",
-		b.champion.Version, formatThousands(w.rows), u.Name(), u.ConvertLoss(w.own/w.weight), u.ConvertLoss(w.prior/w.weight))
+		b.champion.Version, formatThousands(w.rows), u.Name(), u.LossForDisplay(w.own/w.weight), u.LossForDisplay(w.prior/w.weight))
 }
 
 // Reign holds the mean losses of the serving version and of the constant baseline on the newest rows.

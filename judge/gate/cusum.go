@@ -22,14 +22,14 @@ func (a *Account) Add(d float64) {
 // Owed returns the sum without its largest row, so that no single row can decide.
 func (a *Account) Owed() float64 { return a.Sum - a.Top }
 
-// recentExcessLoss returns a version's excess loss over its predecessor on the newest rows. It sums the suffix of the rows on
+// worstSuffixExcessLoss returns a version's excess loss over its predecessor on the newest rows. It sums the suffix of the rows on
 // which the version does worst, and leaves out the three largest differences. A difference that is not finite counts as
 // maxExcess.
-func recentExcessLoss(worse []float64) float64 {
+func worstSuffixExcessLoss(worse []float64) float64 {
 	var a Account
 	var heavy [3]float64
 	for _, d := range worse {
-		if !finite(d) {
+		if !isFinite(d) {
 			d = maxExcess
 		}
 		a.Add(d)
@@ -46,11 +46,11 @@ func recentExcessLoss(worse []float64) float64 {
 	return a.Sum - heavy[0] - heavy[1] - heavy[2]
 }
 
-// maxRecentGain returns the most that a version gains on its predecessor from some row to the last.
-func maxRecentGain(worse []float64) (most float64) {
+// maxSuffixGainOnPredecessor returns the most that a version gains on its predecessor from some row to the last.
+func maxSuffixGainOnPredecessor(worse []float64) (most float64) {
 	var gain float64
 	for _, d := range slices.Backward(worse) {
-		if !finite(d) {
+		if !isFinite(d) {
 			d = maxExcess
 		}
 		gain -= d

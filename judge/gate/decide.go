@@ -63,8 +63,8 @@ type Rival struct {
 	Swings  int     // how often the loss difference per block of rows rose above its mean; see Lead.Errors
 }
 
-// reliableLead returns r.Lead, or 0 if r.Swings is so low that one or two bursts of rows dominate the result.
-func (r *Rival) reliableLead() float64 {
+// lossLeadIfReliable returns r.Lead, or 0 if r.Swings is so low that one or two bursts of rows dominate the result.
+func (r *Rival) lossLeadIfReliable() float64 {
 	if r.Swings < leastSwings {
 		return 0
 	}
@@ -122,10 +122,10 @@ func Decide(spec tidemill.GateSpec, f Facts) (v Verdict, reason string, checks [
 	spec = withDefaults(spec)
 	v = f.verdict(spec)
 	checks = []tidemill.Check{
-		findingCheck(CheckIntegrity, "every file matches its checksum", f.Integrity),
-		findingCheck(CheckFinite, "all values are finite", f.Finite),
-		findingCheck(CheckLoads, "the version loads and makes predictions", f.Loads),
-		f.parityCheck(),
+		checkFromFinding(CheckIntegrity, "every file matches its checksum", f.Integrity),
+		checkFromFinding(CheckFinite, "all values are finite", f.Finite),
+		checkFromFinding(CheckLoads, "the version loads and makes predictions", f.Loads),
+		f.probeParityCheck(),
 	}
 	if spec.Mode == tidemill.GateOff {
 		checks = append(checks, tidemill.Check{Name: CheckRows, Status: Skipped, Detail: "gate.mode is off"})
@@ -133,7 +133,7 @@ func Decide(spec tidemill.GateSpec, f Facts) (v Verdict, reason string, checks [
 		checks = append(checks, f.rowCountCheck(spec), f.comparisonCheck(spec, CheckPrior, f.Prior),
 			f.comparisonCheck(spec, CheckChampion, f.Champion), f.comparisonCheck(spec, CheckAnchor, f.Anchor))
 	}
-	return v, f.reason(spec, v, checks), checks
+	return v, f.explainVerdict(spec, v, checks), checks
 }
 
 // verdict is Decide without the texts. It is cheap enough to call after every block of rows.
@@ -167,7 +167,7 @@ func (f *Facts) verdict(spec tidemill.GateSpec) Verdict {
 	}
 	enough := f.hasEnoughRows(spec)
 	open := ""
-	for _, r := range f.opponents() {
+	for _, r := range f.comparisonOpponents() {
 		switch f.comparisonStatus(spec, r.name, r.Rival) {
 		case Failed:
 			return Verdict{Decision: tidemill.Rejected, at: r.name}
@@ -195,17 +195,17 @@ type namedOpponent struct {
 	*Rival
 }
 
-func (f *Facts) opponents() [3]namedOpponent {
+func (f *Facts) comparisonOpponents() [3]namedOpponent {
 	return [3]namedOpponent{{CheckPrior, &f.Prior}, {CheckChampion, &f.Champion}, {CheckAnchor, &f.Anchor}}
 }
 
 // hasEnoughRows reports whether there are enough rows for a final decision.
 func (f *Facts) hasEnoughRows(spec tidemill.GateSpec) bool {
-	return f.Rows >= minRows(spec) && (f.Events >= leastEvents || spec.Prove == tidemill.ProveHarm)
+	return f.Rows >= minTestRows(spec) && (f.Events >= leastEvents || spec.Prove == tidemill.ProveHarm)
 }
 
-// minRows returns the minimum number of rows on which a candidate is tested. A proof needs at least provisionalRows.
-func minRows(spec tidemill.GateSpec) int64 {
+// minTestRows returns the minimum number of rows on which a candidate is tested. A proof needs at least provisionalRows.
+func minTestRows(spec tidemill.GateSpec) int64 {
 	if spec.Prove == tidemill.ProveHarm {
 		return spec.MinExamples
 	}
@@ -215,13 +215,13 @@ func minRows(spec tidemill.GateSpec) int64 {
 // canServeProvisionally reports whether a candidate may serve before it is proven. It may only if there is no champion, or the
 // champion has fallen behind the baseline.
 func (f *Facts) canServeProvisionally(spec tidemill.GateSpec) bool {
-	return (!f.Champion.There || f.Lagging || f.Doubted) && f.Rows >= rowsForProvisional(spec) && f.Events >= leastEvents &&
-		f.Prior.reliableLead() > provisionalLead && (!f.Champion.There || f.Loss < f.Champion.Loss)
+	return (!f.Champion.There || f.Lagging || f.Doubted) && f.Rows >= minRowsToServeProvisionally(spec) && f.Events >= leastEvents &&
+		f.Prior.lossLeadIfReliable() > provisionalLead && (!f.Champion.There || f.Loss < f.Champion.Loss)
 }
 
-// rowsForProvisional returns the minimum number of rows for a provisional publication. A min_examples above the default
+// minRowsToServeProvisionally returns the minimum number of rows for a provisional publication. A min_examples above the default
 // raises it, because that setting declares smaller samples unrepresentative.
-func rowsForProvisional(spec tidemill.GateSpec) int64 {
+func minRowsToServeProvisionally(spec tidemill.GateSpec) int64 {
 	if spec.MinExamples > defaultRows {
 		return spec.MinExamples
 	}
@@ -236,14 +236,14 @@ func (f *Facts) comparisonStatus(spec tidemill.GateSpec, name string, r *Rival) 
 		return Missing
 	case !r.There:
 		return Skipped
-	case f.hasEnoughRows(spec) && r.reliableLead() <= -requiredLead(spec.Alpha, spec.MinExamples):
+	case f.hasEnoughRows(spec) && r.lossLeadIfReliable() <= -requiredLead(spec.Alpha, spec.MinExamples):
 		return Failed
 	case spec.Prove == tidemill.ProveHarm:
 		if f.Rows == 0 || name == CheckPrior && !(f.Loss < r.Loss) {
 			return Missing
 		}
 		return Passed
-	case r.reliableLead() >= requiredLead(spec.Alpha, spec.MinExamples):
+	case r.lossLeadIfReliable() >= requiredLead(spec.Alpha, spec.MinExamples):
 		return Passed
 	}
 	return Missing

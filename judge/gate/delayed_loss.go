@@ -8,7 +8,7 @@ import (
 )
 
 // This file measures a job's loss at its label delay: each row is also scored by a version that is about one delay
-// older than the row (a marked version, see delayed_versions.go). If these versions fall behind the baseline, a veto stops the
+// older than the row (a marked version, see label_delay_scorers.go). If these versions fall behind the baseline, a veto stops the
 // job's versions from serving. This test reacts only one delay later, so it supplements the tests on the newest
 // version, which catch a broken version at once.
 
@@ -70,8 +70,8 @@ func (d *delayedLossState) setVeto(veto bool) {
 	d.Veto, d.Lost, d.Stretch, d.High, d.Record = veto, Account{}, meanLossesSinceReset{}, 0, 0
 }
 
-// dropScoringVersionsAfter stops using the versions after the given one to score rows at the label delay. They have been discarded.
-func (d *delayedLossState) dropScoringVersionsAfter(version int64) {
+// dropScorersAfterVersion stops using the versions after the given one to score rows at the label delay. They have been discarded.
+func (d *delayedLossState) dropScorersAfterVersion(version int64) {
 	d.Marks = slices.DeleteFunc(slices.Clone(d.Marks), func(m Mark) bool { return m.Version > version })
 }
 
@@ -91,7 +91,7 @@ func (l *Line) delayedLossVetoThreshold() float64 {
 	return max(l.leastLimit, updatedLimit, min(mostLimit, l.leastLimit+d.Record))
 }
 
-func (l *Line) addDelayedLosses(e *Delayed) error {
+func (l *Line) addLossesAtLabelDelay(e *Delayed) error {
 	n := len(e.Loss)
 	switch {
 	case l.cfg.Delay.IsZero():
@@ -106,14 +106,14 @@ func (l *Line) addDelayedLosses(e *Delayed) error {
 		s.Delayed.By, window = e.By, &s.Figures.Delayed
 	}
 	for i, loss := range e.Loss {
-		weight, prior := weightOf(e.Weights, i), float64(e.Prior[i])
-		if !(weight > 0) || !finite(weight) || !finite(prior) {
+		weight, prior := rowWeight(e.Weights, i), float64(e.Prior[i])
+		if !(weight > 0) || !isFinite(weight) || !isFinite(prior) {
 			continue
 		}
 		unit := l.Unit(weight)
 		window.add(weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
 		if !e.Early && unit > 0 {
-			l.addDelayedRowLosses(inNats(loss, prior, unit), unit*prior, weight, unit, e.Live)
+			l.addDelayedRowLosses(cappedLossInNats(loss, prior, unit), unit*prior, weight, unit, e.Live)
 		}
 	}
 	return nil
@@ -154,7 +154,7 @@ func (l *Line) addDelayedRowLosses(marked, constant, weight, unit float64, live 
 	}
 	l.switchChampion(byConstant)
 	if live {
-		l.emitTakeover(was, evidence)
+		l.emitChampionTakeover(was, evidence)
 	} else {
 		l.pending = &evidence
 	}
@@ -181,8 +181,8 @@ func (l *Line) delayedLossVetoEvidence() tidemill.Check {
 	}
 }
 
-// vetoReason returns the reason why the newest version does not serve during a veto.
-func (l *Line) vetoReason() string {
+// delayedLossVetoReason returns the reason why the newest version does not serve during a veto.
+func (l *Line) delayedLossVetoReason() string {
 	m := l.s.Figures.Delayed.means()
 	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind the constant baseline (%s over %s rows); they have regained %.1f nats, and need %.1f to serve again",
 		l.cfg.Delay, l.describeLosses(m.Newest, m.Constant), formatThousands(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLossVetoThreshold())

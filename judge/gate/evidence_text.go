@@ -12,7 +12,7 @@ import (
 // This file builds the evidence texts of the checks. Each text states the measurement and, if evidence is missing, how
 // much is needed.
 
-func findingCheck(name, good string, f Finding) tidemill.Check {
+func checkFromFinding(name, good string, f Finding) tidemill.Check {
 	switch {
 	case !f.Made:
 		return tidemill.Check{Name: name, Status: Missing, Detail: "not checked yet"}
@@ -22,14 +22,14 @@ func findingCheck(name, good string, f Finding) tidemill.Check {
 	return tidemill.Check{Name: name, Status: Passed, Detail: good}
 }
 
-func (f *Facts) parityCheck() tidemill.Check {
+func (f *Facts) probeParityCheck() tidemill.Check {
 	c := tidemill.Check{Name: CheckParity}
 	if f.ParityRows <= 0 {
 		c.Status, c.Detail = Missing, "no probe rows were available to compare its predictions with the trainer's; usually the topic had no usable rows yet when the version was made"
 		return c
 	}
 	c.Values = map[string]float64{"rows": float64(f.ParityRows), "tolerance": f.ParityTolerance}
-	if finite(f.ParityDiff) {
+	if isFinite(f.ParityDiff) {
 		c.Values["max_difference"] = f.ParityDiff
 	}
 	if f.ParityDiff <= f.ParityTolerance {
@@ -50,12 +50,12 @@ func (f *Facts) rowCountCheck(spec tidemill.GateSpec) tidemill.Check {
 	switch {
 	case f.Wild:
 		c.Status, c.Detail = Failed, fmt.Sprintf("its loss is not finite on one of %s unseen rows: the prediction was invalid or infinite", formatThousands(f.Rows+1))
-	case f.Rows < minRows(spec):
-		c.Status, c.Detail = Missing, fmt.Sprintf("%s of at least %s unseen rows", formatThousands(f.Rows), formatThousands(minRows(spec)))
+	case f.Rows < minTestRows(spec):
+		c.Status, c.Detail = Missing, fmt.Sprintf("%s of at least %s unseen rows", formatThousands(f.Rows), formatThousands(minTestRows(spec)))
 	case !f.hasEnoughRows(spec):
 		c.Status, c.Detail = Missing, fmt.Sprintf("%s unseen rows, but only %d have a minority label, and the test needs %d", formatThousands(f.Rows), f.Events, leastEvents)
 	default:
-		c.Detail = fmt.Sprintf("%s; at least %s are needed", f.describeSampleSize(), formatThousands(minRows(spec)))
+		c.Detail = fmt.Sprintf("%s; at least %s are needed", f.describeSampleSize(), formatThousands(minTestRows(spec)))
 	}
 	return c
 }
@@ -79,10 +79,10 @@ func (f *Facts) comparisonCheck(spec tidemill.GateSpec, name string, r Rival) ti
 	}
 	z := requiredLead(spec.Alpha, spec.MinExamples)
 	c.Values = map[string]float64{
-		"rows": float64(f.Rows), "loss": f.Loss, "rival_loss": r.Loss, "margin": margin, "lead": r.reliableLead(), "lead_needed": z,
+		"rows": float64(f.Rows), "loss": f.Loss, "rival_loss": r.Loss, "margin": margin, "lead": r.lossLeadIfReliable(), "lead_needed": z,
 	}
 	for k, v := range c.Values {
-		if !finite(v) { // evidence is stored as JSON, which cannot hold NaN or Inf
+		if !isFinite(v) { // evidence is stored as JSON, which cannot hold NaN or Inf
 			delete(c.Values, k)
 		}
 	}
@@ -92,7 +92,7 @@ func (f *Facts) comparisonCheck(spec tidemill.GateSpec, name string, r Rival) ti
 	c.Detail = f.describeDifference(name, &r) + "; "
 	switch {
 	case c.Status == Failed:
-		c.Detail += fmt.Sprintf("worse by %.1f standard errors (threshold %.1f)", -r.reliableLead(), z)
+		c.Detail += fmt.Sprintf("worse by %.1f standard errors (threshold %.1f)", -r.lossLeadIfReliable(), z)
 		if name == CheckPrior && f.Loss > 2*r.Loss {
 			c.Detail += "; a loss this high is often caused by numbers far from 0 (standardize features, scale a label) or too few steps (lower train.batch)"
 		}
@@ -101,9 +101,9 @@ func (f *Facts) comparisonCheck(spec tidemill.GateSpec, name string, r Rival) ti
 	case spec.Prove == tidemill.ProveHarm:
 		c.Detail += "its mean loss is not below the baseline's"
 	case c.Status == Passed && margin > 0:
-		c.Detail += fmt.Sprintf("%.1f standard errors beyond the %g %% margin, %.1f needed", r.reliableLead(), trimFloatNoise(100*margin), z)
+		c.Detail += fmt.Sprintf("%.1f standard errors beyond the %g %% margin, %.1f needed", r.lossLeadIfReliable(), trimFloatNoise(100*margin), z)
 	case c.Status == Passed:
-		c.Detail += fmt.Sprintf("%.1f standard errors, %.1f needed", r.reliableLead(), z)
+		c.Detail += fmt.Sprintf("%.1f standard errors, %.1f needed", r.lossLeadIfReliable(), z)
 	default:
 		c.Detail += f.describeProgress(&r, z)
 	}
@@ -114,10 +114,10 @@ func (f *Facts) comparisonCheck(spec tidemill.GateSpec, name string, r Rival) ti
 // on 14,200 unseen rows, 142 of them …".
 func (f *Facts) describeDifference(name string, r *Rival) string {
 	u := numtext.LossUnit{Regression: f.Regression}
-	own, other := u.ConvertLoss(f.Loss), u.ConvertLoss(r.Loss)
+	own, other := u.LossForDisplay(f.Loss), u.LossForDisplay(r.Loss)
 	how := "the same " + u.Name() + " as"
 	switch by := 100 * math.Abs(own-other) / math.Abs(other); {
-	case !finite(by):
+	case !isFinite(by):
 		how = "a loss that cannot be expressed as a percentage of"
 	case by >= 0.05 && own < other:
 		how = percent(by) + " lower " + u.Name() + " than"
@@ -134,18 +134,18 @@ func (f *Facts) describeProgress(r *Rival, z float64) string {
 	switch {
 	case r.Swings < leastSwings && math.Abs(r.Lead) >= 1:
 		return fmt.Sprintf("the lead comes from only %d bursts of rows, and at least %d are needed", max(1, r.Swings), leastSwings)
-	case r.reliableLead() < 0.3:
-		return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed: no clear difference yet", r.reliableLead(), z)
+	case r.lossLeadIfReliable() < 0.3:
+		return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed: no clear difference yet", r.lossLeadIfReliable(), z)
 	}
-	more := float64(f.Rows) * (z*z/(r.reliableLead()*r.reliableLead()) - 1)
+	more := float64(f.Rows) * (z*z/(r.lossLeadIfReliable()*r.lossLeadIfReliable()) - 1)
 	if more <= 0 {
-		return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed", r.reliableLead(), z)
+		return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed", r.lossLeadIfReliable(), z)
 	}
-	return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed; at this rate that takes about %s more rows", r.reliableLead(), z, formatThousands(roundUpTwoDigits(more)))
+	return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed; at this rate that takes about %s more rows", r.lossLeadIfReliable(), z, formatThousands(roundUpTwoDigits(more)))
 }
 
-// reason returns a one-sentence explanation of a verdict.
-func (f *Facts) reason(spec tidemill.GateSpec, v Verdict, checks []tidemill.Check) string {
+// explainVerdict returns a one-sentence explanation of a verdict.
+func (f *Facts) explainVerdict(spec tidemill.GateSpec, v Verdict, checks []tidemill.Check) string {
 	detail := func(name string) string {
 		for _, c := range checks {
 			if c.Name == name {

@@ -98,15 +98,15 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	var err error
 	switch e := e.(type) {
 	case Offer:
-		if err = l.offer(&e); err == nil {
+		if err = l.addCandidate(&e); err == nil {
 			l.recordPendingTakeover()
 		}
 	case Answered:
-		err = l.addAnsweredRows(&e)
+		err = l.addScoredRows(&e)
 	case Delayed:
-		err = l.addDelayedLosses(&e)
+		err = l.addLossesAtLabelDelay(&e)
 	case LabelRuns:
-		l.setEqualLabelRuns(e)
+		l.setEqualLabelRunLengths(e)
 	case History:
 		l.handleBackfill(e)
 	case Rivals:
@@ -118,9 +118,9 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	case Fallback:
 		err = l.forceChampion(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
 	case Release:
-		err = l.endOperatorChoice(e)
+		err = l.endOperatorOverride(e)
 	case End:
-		l.decideRemaining()
+		l.decideRemainingCandidates()
 	default:
 		err = tidemill.Invalid("unknown event %T", "", e)
 	}
@@ -206,7 +206,7 @@ func (l *Line) versionWithCut(version int64) Serving {
 	return Serving{Version: version, Cut: l.cuts[version]}
 }
 
-func (l *Line) offer(e *Offer) error {
+func (l *Line) addCandidate(e *Offer) error {
 	switch {
 	case e.Version <= 0:
 		return tidemill.Invalid("version %d was offered", "versions count from 1", e.Version)
@@ -232,7 +232,7 @@ func (l *Line) offer(e *Offer) error {
 		}
 		return nil
 	case e.Elsewhere && e.Rival != "":
-		l.decideRivalCopy(e, checks)
+		l.decideOnCopiedRivalVersion(e, checks)
 		return nil
 	case e.Elsewhere:
 		l.addChallenger(e)
@@ -242,11 +242,11 @@ func (l *Line) offer(e *Offer) error {
 		return nil
 	case e.Version > l.s.Newest:
 
-		l.s.Parts.finishVersion()
+		l.s.Parts.tallyVersionWinOrLoss()
 		l.s.Present = e.Present
 		l.s.History.noteOfferedVersion(e)
 		if l.s.Label.Stands {
-			l.decide(e.Version, tidemill.Rejected, l.stuckReason(), checks)
+			l.decide(e.Version, tidemill.Rejected, l.stuckLabelsReason(), checks)
 			return nil
 		}
 		if l.Trails(e) {
@@ -258,7 +258,7 @@ func (l *Line) offer(e *Offer) error {
 			l.supersede(e.Version)
 		}
 		l.s.Newest, l.s.Held = e.Version, 0
-		l.addDelayedVersion(e)
+		l.addLabelDelayScorer(e)
 	}
 	l.cuts[e.Version] = e.Cut
 	l.open = e
@@ -278,7 +278,7 @@ func (l *Line) offer(e *Offer) error {
 // Trails reports whether a version fails the check against its predecessor. On the newest rows it must be far behind
 // the predecessor, and no better than the baseline. A version that wins on the very last rows has followed a change.
 func (l *Line) Trails(e *Offer) bool {
-	return l.s.Newest != 0 && recentExcessLoss(e.Worse) >= trailLimit && !(e.Loss < e.Baseline) && maxRecentGain(e.Worse) < lostLimit
+	return l.s.Newest != 0 && worstSuffixExcessLoss(e.Worse) >= trailLimit && !(e.Loss < e.Baseline) && maxSuffixGainOnPredecessor(e.Worse) < lostLimit
 }
 
 // allowsLiveUpdates reports whether the newest champion record names the job's newest version, so that it may have live updates.
@@ -301,9 +301,9 @@ func (l *Line) recordPendingTakeover() {
 	switch {
 	case l.last == l.servingVersion() || l.s.ByHand:
 	case l.pending != nil:
-		l.emitTakeover(l.last, *l.pending)
+		l.emitChampionTakeover(l.last, *l.pending)
 	default: // after a restart, the champion record is older than the state
-		l.emitTakeover(l.last, tidemill.Check{Name: CheckLine, Status: Passed, Detail: l.routinePublishReason()})
+		l.emitChampionTakeover(l.last, tidemill.Check{Name: CheckLine, Status: Passed, Detail: l.routinePublishReason()})
 	}
 	l.pending = nil
 }
@@ -322,7 +322,7 @@ func (l *Line) judgeOnWholeBacklog() {
 		return
 	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false
-	p.finishVersion()
+	p.tallyVersionWinOrLoss()
 	if lead < l.leastLimit && s.Serves == byConstant && p.Won > p.Lost && l.open.Loss < l.open.Baseline {
 		lead, without = lead-p.Worst[0]-p.Worst[1], true
 	}
@@ -331,24 +331,24 @@ func (l *Line) judgeOnWholeBacklog() {
 		l.pending = &check
 		l.switchChampion(byNewest)
 	} else if l.cfg.Delay.Forever && s.Serves == byConstant {
-		l.judgeWithInfiniteDelay()
+		l.judgeWithInfiniteLabelDelay()
 	}
 }
 
-// judgeWithInfiniteDelay handles a job with label.delay: forever, whose clients get a model that sees no new labels. It lets the
+// judgeWithInfiniteLabelDelay handles a job with label.delay: forever, whose clients get a model that sees no new labels. It lets the
 // newest version serve if the served loss shows that the versions beat the baseline. The CUSUM tests are too strict for
 // such a job: their baseline learns from each row, while the baseline that clients would get could not.
-func (l *Line) judgeWithInfiniteDelay() {
+func (l *Line) judgeWithInfiniteLabelDelay() {
 	m := l.s.Figures.Fresh.means()
 	if lead := l.Unit(m.Weight) * (m.Constant - m.Newest); lead >= l.leastLimit {
-		check := l.infiniteDelayEvidence(lead, m)
+		check := l.infiniteLabelDelayEvidence(lead, m)
 		l.pending = &check
 		l.switchChampion(byNewest)
 	}
 }
 
-// emitTakeover emits the decision and the champion record for a takeover. was is the version that served before.
-func (l *Line) emitTakeover(was int64, evidence tidemill.Check) {
+// emitChampionTakeover emits the decision and the champion record for a takeover. was is the version that served before.
+func (l *Line) emitChampionTakeover(was int64, evidence tidemill.Check) {
 	switch why := evidence.Detail; l.s.Serves {
 	case byConstant:
 		l.decide(was, tidemill.Rejected, "withdrawn: "+why, []tidemill.Check{evidence})
@@ -424,7 +424,7 @@ func (l *Line) dropUnusedCuts() {
 
 // forceChampion makes a version serve without a test. If an operator chose it, it serves until Release.
 func (l *Line) forceChampion(e ByHand, instead string) error {
-	o, err := untestedOutcome(&l.cfg, e, instead)
+	o, err := forcedChampionOutcome(&l.cfg, e, instead)
 	if err != nil {
 		return err
 	}
@@ -442,10 +442,10 @@ func (l *Line) forceChampion(e ByHand, instead string) error {
 	return nil
 }
 
-// endOperatorChoice ends an operator's choice of champion, and lets the newest version serve. It drops an anchor that the model's
+// endOperatorOverride ends an operator's choice of champion, and lets the newest version serve. It drops an anchor that the model's
 // own job did not make, and restarts the challengers' comparisons, because either could otherwise take over again at
 // once.
-func (l *Line) endOperatorChoice(e Release) error {
+func (l *Line) endOperatorOverride(e Release) error {
 	s := &l.s
 	switch {
 	case e.By == "" || e.Why == "":
@@ -477,14 +477,14 @@ func (l *Line) endOperatorChoice(e Release) error {
 	return nil
 }
 
-// decideRemaining decides on the waiting versions when no more rows will come.
-func (l *Line) decideRemaining() {
+// decideRemainingCandidates decides on the waiting versions when no more rows will come.
+func (l *Line) decideRemainingCandidates() {
 	if !l.s.Caught {
 		l.judgeOnWholeBacklog()
 		l.recordPendingTakeover()
 	}
 	l.s.Caught = true
-	for _, c := range l.s.versionChallengers() {
+	for _, c := range l.s.nonRivalChallengers() {
 		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.describeChallengerLoss(&c)+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.comparisonEvidence(Missing, l.cfg.lossUnit())})
 	}
 	if l.open != nil {
@@ -497,7 +497,7 @@ func (l *Line) decideRemaining() {
 // undecided.
 func (l *Line) Standings() []Standing {
 	var out []Standing
-	for _, c := range l.s.versionChallengers() {
+	for _, c := range l.s.nonRivalChallengers() {
 		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.describeChallengerLoss(&c), Checks: []tidemill.Check{c.comparisonEvidence(Missing, l.cfg.lossUnit())}})
 	}
 	if l.open != nil {
@@ -519,10 +519,10 @@ func (l *Line) Pending() (version int64, reason string) {
 // Watch implements Rule.
 func (l *Line) Watch() string {
 	if l.s.Label.Stands {
-		return l.stuckReason()
+		return l.stuckLabelsReason()
 	}
 	if l.s.History.Rows > 0 && !l.s.ByHand {
-		return l.backfillReason()
+		return l.describeBackfillHold()
 	}
 	return ""
 }

@@ -5,7 +5,7 @@ import "github.com/tidemill/tidemill"
 // This file sums the champion's excess loss over each alternative in a CUSUM (Account), and decides when an alternative
 // takes over.
 
-func (l *Line) addAnsweredRows(e *Answered) error {
+func (l *Line) addScoredRows(e *Answered) error {
 	n := len(e.Labels)
 	if e.Partition < 0 || e.Partition >= l.cfg.Partitions || e.By == 0 || len(e.Prior) != n || len(e.Newest) != n ||
 		e.Weights != nil && len(e.Weights) != n || e.Kept != nil && len(e.Kept) != n || e.Before != nil && len(e.Before) != n ||
@@ -28,14 +28,14 @@ func (l *Line) addAnsweredRows(e *Answered) error {
 		l.s.Updated = e.Updated
 	}
 	for i := range n {
-		l.addUnscoredLabels(e, i)
-		weight, prior := weightOf(e.Weights, i), float64(e.Prior[i])
-		if !(weight > 0) || !finite(weight) || !finite(prior) {
+		l.trackUnscoredLabelsForStuck(e, i)
+		weight, prior := rowWeight(e.Weights, i), float64(e.Prior[i])
+		if !(weight > 0) || !isFinite(weight) || !isFinite(prior) {
 			continue
 		}
 		unit := l.s.Units.natsPerLoss(weight, l.logs)
 		l.s.Units.addRow(weight, prior)
-		nats := func(loss float32) float64 { return inNats(loss, prior, unit) }
+		nats := func(loss float32) float64 { return cappedLossInNats(loss, prior, unit) }
 		loss := [numPredictors]float64{byConstant: unit * prior, byNewest: nats(e.Newest[i])}
 		if e.Kept != nil {
 			loss[byKept] = nats(e.Kept[i])
@@ -58,32 +58,32 @@ func (l *Line) addAnsweredRows(e *Answered) error {
 		}
 		l.addRowLosses(loss, weight, unit, e)
 	}
-	l.addUnscoredLabels(e, n)
+	l.trackUnscoredLabelsForStuck(e, n)
 	l.decideChallengers()
 	return nil
 }
 
-// weightOf returns the weight of a row, which is 1 if weights is nil.
-func weightOf(weights []float32, row int) float64 {
+// rowWeight returns the weight of a row, which is 1 if weights is nil.
+func rowWeight(weights []float32, row int) float64 {
 	if weights == nil {
 		return 1
 	}
 	return float64(weights[row])
 }
 
-// inNats converts a row's loss to nats. The result is at most maxExcess above prior, the baseline's loss.
-func inNats(loss float32, prior, unit float64) float64 {
-	if x := float64(loss); finite(x) {
+// cappedLossInNats converts a row's loss to nats. The result is at most maxExcess above prior, the baseline's loss.
+func cappedLossInNats(loss float32, prior, unit float64) float64 {
+	if x := float64(loss); isFinite(x) {
 		return min(unit*x, unit*prior+maxExcess)
 	}
 	return unit*prior + maxExcess
 }
 
-// takeoverThreshold returns the summed excess loss of the champion at which the given predictor replaces it. If a version serves,
+// excessLossForTakeover returns the summed excess loss of the champion at which the given predictor replaces it. If a version serves,
 // the sum must exceed its own earlier peak, because a sum that chance has produced on this stream before is no
 // evidence. A version with live updates gets a higher limit: it learns from the rows that count against it, and has
 // usually recovered before a replacement could help.
-func (l *Line) takeoverThreshold(a int) float64 {
+func (l *Line) excessLossForTakeover(a int) float64 {
 	s := &l.s
 	record := min(mostLimit, l.leastLimit+s.Record[a])
 	least := l.leastLimit
@@ -133,8 +133,8 @@ func (l *Line) addRowLosses(loss [numPredictors]float64, weight, unit float64, e
 		if a == s.Serves || a == byKept && !compared || a == byNewest && s.History.versionLacksBackfill(e.By) {
 			continue
 		}
-		l.addExcessLoss(a, &loss, weight, unit)
-		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.takeoverThreshold(a) && s.Judged >= l.minScoredRowsToServe() && !s.isVetoedByDelayedLoss(a) && !l.isBlockedByMissingColumns(a) {
+		l.addExcessLossToCUSUM(a, &loss, weight, unit)
+		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.excessLossForTakeover(a) && s.Judged >= l.minScoredRowsToServe() && !s.isVetoedByDelayedLoss(a) && !l.isBlockedByMissingColumns(a) {
 			next, most = a, lost.Sum
 		}
 	}
@@ -143,7 +143,7 @@ func (l *Line) addRowLosses(loss [numPredictors]float64, weight, unit float64, e
 		was, evidence := l.servingVersion(), l.takeoverEvidence(next)
 		l.switchChampion(next)
 		if e.Live {
-			l.emitTakeover(was, evidence)
+			l.emitChampionTakeover(was, evidence)
 		} else {
 			l.pending = &evidence
 		}
@@ -161,8 +161,8 @@ func (l *Line) addRowLosses(loss [numPredictors]float64, weight, unit float64, e
 	}
 }
 
-// addExcessLoss adds one row to the CUSUM of the champion's excess loss over the given predictor.
-func (l *Line) addExcessLoss(a int, loss *[numPredictors]float64, weight, unit float64) {
+// addExcessLossToCUSUM adds one row to the CUSUM of the champion's excess loss over the given predictor.
+func (l *Line) addExcessLossToCUSUM(a int, loss *[numPredictors]float64, weight, unit float64) {
 	s := &l.s
 	excess := loss[s.Serves] - loss[a]
 	// Two versions of a converged model are about equal. Without slack, the sum of their loss differences would be a

@@ -23,7 +23,7 @@ func (l *Line) lossSummary() string {
 	}
 	u := l.cfg.lossUnit()
 	return fmt.Sprintf("%s %.4g over %s rows, each scored before the job trained on it%s; the baseline's constant prediction had %.4g",
-		u.Mean(), u.ConvertLoss(m.Newest), formatThousands(m.Rows), l.labelDelayCaveat(), u.ConvertLoss(m.Constant))
+		u.Mean(), u.LossForDisplay(m.Newest), formatThousands(m.Rows), l.labelDelayCaveat(), u.LossForDisplay(m.Constant))
 }
 
 // labelDelayCaveat returns a clause that marks a loss as measured without the job's label delay, or "" if the job has none.
@@ -43,8 +43,8 @@ func (l *Line) routinePublishReason() string {
 // champion fell behind, and the losses on them. It is called before the takeover.
 func (l *Line) takeoverEvidence(next int) tidemill.Check {
 	s := &l.s
-	r, lead, limit := s.Stretch[next], s.Lost[next].Owed(), l.takeoverThreshold(next)
-	champion, other := l.predictorName(s.Serves), l.predictorName(next)
+	r, lead, limit := s.Stretch[next], s.Lost[next].Owed(), l.excessLossForTakeover(next)
+	champion, other := l.predictorDisplayName(s.Serves), l.predictorDisplayName(next)
 	c := tidemill.Check{Status: Passed, Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit}}
 	detail := func(first, verb, second string, loss, against float64) string {
 		return fmt.Sprintf("over the last %s rows %s %s %s: %s, a total difference of %.1f nats (threshold %.1f)", formatThousands(r.Rows), first, verb, second, l.describeLosses(loss, against), lead, limit)
@@ -76,19 +76,19 @@ func (l *Line) takeoverEvidence(next int) tidemill.Check {
 // describeLosses describes two mean losses.
 func (l *Line) describeLosses(loss, other float64) string {
 	u := l.cfg.lossUnit()
-	return fmt.Sprintf("%s %.4g against %.4g", u.Mean(), u.ConvertLoss(loss), u.ConvertLoss(other))
+	return fmt.Sprintf("%s %.4g against %.4g", u.Mean(), u.LossForDisplay(loss), u.LossForDisplay(other))
 }
 
-// predictorName returns the name of a predictor, for messages.
-func (l *Line) predictorName(who int) string {
+// predictorDisplayName returns the name of a predictor, for messages.
+func (l *Line) predictorDisplayName(who int) string {
 	return [numPredictors]string{"the constant baseline", "version " + formatThousands(l.s.Kept), "the newest versions"}[who]
 }
 
 // wholeBacklogEvidence returns the evidence that the job's versions won in total over the initial backlog (see judgeOnWholeBacklog).
 func (l *Line) wholeBacklogEvidence(lead float64, withoutWorst bool, p backlogLeads) tidemill.Check {
-	than := l.predictorName(byConstant)
+	than := l.predictorDisplayName(byConstant)
 	if l.s.Serves == byKept {
-		than += " and " + l.predictorName(byKept)
+		than += " and " + l.predictorDisplayName(byKept)
 	}
 	detail := fmt.Sprintf("over %s rows, each scored before the job trained on it, the job's versions did better than %s by a total of %.1f nats (threshold %.1f)",
 		formatThousands(l.s.Judged), than, lead, l.leastLimit)
@@ -98,9 +98,9 @@ func (l *Line) wholeBacklogEvidence(lead float64, withoutWorst bool, p backlogLe
 	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.leastLimit}}
 }
 
-// infiniteDelayEvidence returns the evidence that the versions of a job with label.delay: forever beat the baseline (see
-// judgeWithInfiniteDelay).
-func (l *Line) infiniteDelayEvidence(lead float64, m lossVersusBaseline) tidemill.Check {
+// infiniteLabelDelayEvidence returns the evidence that the versions of a job with label.delay: forever beat the baseline (see
+// judgeWithInfiniteLabelDelay).
+func (l *Line) infiniteLabelDelayEvidence(lead float64, m lossVersusBaseline) tidemill.Check {
 	return tidemill.Check{
 		Name: CheckLine, Status: Passed,
 		Detail: fmt.Sprintf("over the last %s scored rows, the job's versions did better than a constant baseline computed from the same training rows: %s, a total difference of %.1f nats (threshold %.1f)",
@@ -116,17 +116,17 @@ func (l *Line) notServingReason() string {
 	case s.ByHand:
 		return fmt.Sprintf("version %d serves because an operator chose it; `tidemill promote %s --newest` returns to the newest version", s.Kept, l.cfg.Model)
 	case s.Label.Stands:
-		return l.stuckReason()
+		return l.stuckLabelsReason()
 	case l.isBlockedByMissingColumns(byNewest):
 		return missingColumnsReason(s.Lacks, l.cfg.Model+" --newest")
 	case s.isVetoedByDelayedLoss(byNewest):
-		return l.vetoReason()
+		return l.delayedLossVetoReason()
 	case s.Serves == byKept && l.incomparable:
 		return fmt.Sprintf("the serving version %d predicts another label or reads other columns, so the two cannot be compared", s.Kept)
 	case s.Judged < l.minScoredRowsToServe():
 		return fmt.Sprintf("%s labelled rows have been scored, and %s are needed", formatThousands(s.Judged), formatThousands(l.minScoredRowsToServe()))
 	}
-	limit, than := l.takeoverThreshold(byNewest), l.predictorName(s.Serves)
+	limit, than := l.excessLossForTakeover(byNewest), l.predictorDisplayName(s.Serves)
 	if s.Serves == byKept {
 		than += ", which serves"
 	}
@@ -145,7 +145,7 @@ func (l *Line) notServingReason() string {
 func (l *Line) trailsPredecessorReason(e *Offer) string {
 	u := l.cfg.lossUnit()
 	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its %s is %.4g, while version %d has %.4g and the baseline %.4g, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
-		formatThousands(int64(len(e.Worse))), u.Mean(), u.ConvertLoss(e.Loss), l.s.Newest, u.ConvertLoss(e.Before), u.ConvertLoss(e.Baseline), recentExcessLoss(e.Worse), trailLimit)
+		formatThousands(int64(len(e.Worse))), u.Mean(), u.LossForDisplay(e.Loss), l.s.Newest, u.LossForDisplay(e.Before), u.LossForDisplay(e.Baseline), worstSuffixExcessLoss(e.Worse), trailLimit)
 }
 
 // lineLossEvidence returns the losses of the job's versions since the last takeover, as evidence.
@@ -164,10 +164,10 @@ func (l *Line) predecessorEvidence(e *Offer, status string) tidemill.Check {
 	c := tidemill.Check{
 		Name: CheckPredecessor, Status: status, Values: map[string]float64{"rows": float64(len(e.Worse))},
 		Detail: fmt.Sprintf("sanity check on the newest %s rows (which it may have been trained on): it trails the previous version by %.1f nats (limit %d)",
-			formatThousands(int64(len(e.Worse))), max(0, recentExcessLoss(e.Worse)), trailLimit),
+			formatThousands(int64(len(e.Worse))), max(0, worstSuffixExcessLoss(e.Worse)), trailLimit),
 	}
 	for name, x := range map[string]float64{"loss": e.Loss, "predecessor_loss": e.Before} {
-		if finite(x) { // evidence is stored as JSON, which cannot hold NaN or Inf
+		if isFinite(x) { // evidence is stored as JSON, which cannot hold NaN or Inf
 			c.Values[name] = x
 		}
 	}

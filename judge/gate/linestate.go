@@ -99,9 +99,9 @@ type backlogLeads struct {
 	Worst [2]float64 `json:"worst,omitzero"` // the two worst results against the baseline, in nats, ascending; neither is above 0
 }
 
-// finishVersion adds the newest version's result against the baseline to the summary, and starts a new sum for the next
+// tallyVersionWinOrLoss adds the newest version's result against the baseline to the summary, and starts a new sum for the next
 // version.
-func (p *backlogLeads) finishVersion() {
+func (p *backlogLeads) tallyVersionWinOrLoss() {
 	switch {
 	case p.Open > 0:
 		p.Won++

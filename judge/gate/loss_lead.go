@@ -140,4 +140,4 @@ func requiredLead(alpha float64, least int64) float64 {
 	return math.Ceil(high*10-1e-6) / 10
 }
 
-func finite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
+func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }

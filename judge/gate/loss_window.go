@@ -19,14 +19,14 @@ func isUnscored(x float32) bool { return math.Float32bits(x) == unscoredBits }
 // row has an absolute index within its partition, and a sequence number over all partitions. Both only grow.
 type lossWindow struct {
 	size  int // maximum number of rows to keep
-	parts []partitionRows
+	parts []partitionLossWindow
 	order []int32 // partition of each kept row, in arrival order
 	head  int     // number of dropped entries at the front of window.order
 	first int64   // sequence number of the oldest kept row
 }
 
-// partitionRows holds the window's rows of one partition, in offset order.
-type partitionRows struct {
+// partitionLossWindow holds the window's rows of one partition, in offset order.
+type partitionLossWindow struct {
 	offsets []int64
 	prior   []float32
 	weight  []float32
@@ -45,15 +45,15 @@ type lossColumn struct {
 }
 
 func newLossWindow(partitions, size int) *lossWindow {
-	w := &lossWindow{size: size, parts: make([]partitionRows, partitions)}
+	w := &lossWindow{size: size, parts: make([]partitionLossWindow, partitions)}
 	for i := range w.parts {
-		w.parts[i] = partitionRows{losses: map[int64]*lossColumn{}, next: -1}
+		w.parts[i] = partitionLossWindow{losses: map[int64]*lossColumn{}, next: -1}
 	}
 	return w
 }
 
-// end is the sequence number after the last row.
-func (w *lossWindow) end() int64 { return w.first + int64(len(w.order)-w.head) }
+// endSequence is the sequence number after the last row.
+func (w *lossWindow) endSequence() int64 { return w.first + int64(len(w.order)-w.head) }
 
 // partitionAt returns the partition of the row with sequence number seq, which must be kept.
 func (w *lossWindow) partitionAt(seq int64) int { return int(w.order[w.head+int(seq-w.first)]) }
@@ -65,7 +65,7 @@ func (w *lossWindow) addModelColumn(version int64, cut tidemill.Cut) {
 		if p.losses[version] != nil {
 			continue
 		}
-		c := &lossColumn{loss: make([]float32, len(p.offsets)), scored: p.base, cut: offsetAt(cut, i)}
+		c := &lossColumn{loss: make([]float32, len(p.offsets)), scored: p.base, cut: cutOffsetOrZero(cut, i)}
 		for j := range c.loss {
 			c.loss[j] = unscored
 		}
@@ -80,21 +80,21 @@ func (w *lossWindow) dropModelColumn(version int64) {
 	}
 }
 
-// end is the absolute index after the last row.
-func (p *partitionRows) end() int64 { return p.base + int64(len(p.offsets)-p.head) }
+// endIndex is the absolute index after the last row.
+func (p *partitionLossWindow) endIndex() int64 { return p.base + int64(len(p.offsets)-p.head) }
 
-// rowValues returns the weight, event flag and baseline loss of the row at a position. It returns false if the row does not
+// weightEventAndBaselineLoss returns the weight, event flag and baseline loss of the row at a position. It returns false if the row does not
 // count.
-func (p *partitionRows) rowValues(at int) (r rowLosses, ok bool) {
+func (p *partitionLossWindow) weightEventAndBaselineLoss(at int) (r rowLosses, ok bool) {
 	r = rowLosses{weight: float64(p.weight[at]), event: p.event[at], prior: float64(p.prior[at])}
-	return r, r.weight > 0 && finite(r.weight) && finite(r.prior)
+	return r, r.weight > 0 && isFinite(r.weight) && isFinite(r.prior)
 }
 
-// lossOr returns a version's loss on the row at a position. It returns constant if the window lacks that version or the
+// versionLossOrDefault returns a version's loss on the row at a position. It returns constant if the window lacks that version or the
 // loss is not finite.
-func (p *partitionRows) lossOr(constant float64, version int64, at int) float64 {
+func (p *partitionLossWindow) versionLossOrDefault(constant float64, version int64, at int) float64 {
 	if c := p.losses[version]; c != nil {
-		if x := float64(c.loss[at]); finite(x) {
+		if x := float64(c.loss[at]); isFinite(x) {
 			return x
 		}
 	}
@@ -102,22 +102,22 @@ func (p *partitionRows) lossOr(constant float64, version int64, at int) float64 
 }
 
 // positionOf converts the absolute index i to a position in p's slices.
-func (p *partitionRows) positionOf(i int64) int { return p.head + int(i-p.base) }
+func (p *partitionLossWindow) positionOf(i int64) int { return p.head + int(i-p.base) }
 
-// find returns the position of the first kept row with an offset ≥ offset.
-func (p *partitionRows) find(offset int64) int {
+// firstPositionFromOffset returns the position of the first kept row with an offset ≥ offset.
+func (p *partitionLossWindow) firstPositionFromOffset(offset int64) int {
 	return p.head + sort.Search(len(p.offsets)-p.head, func(i int) bool { return p.offsets[p.head+i] >= offset })
 }
 
 // firstUnscoredOffset returns the first offset at which a version still has to be scored. It ignores the rows before the given
 // offset.
-func (p *partitionRows) firstUnscoredOffset(version, from int64) int64 {
+func (p *partitionLossWindow) firstUnscoredOffset(version, from int64) int64 {
 	c := p.losses[version]
 	if c == nil {
 		return from
 	}
 	p.skipScored(c)
-	i := max(p.positionOf(c.scored), p.find(max(from, c.cut)))
+	i := max(p.positionOf(c.scored), p.firstPositionFromOffset(max(from, c.cut)))
 	for i < len(p.offsets) && !isUnscored(c.loss[i]) {
 		i++
 	}
@@ -128,7 +128,7 @@ func (p *partitionRows) firstUnscoredOffset(version, from int64) int64 {
 }
 
 // skipScored advances c.scored past the rows that need no more scoring.
-func (p *partitionRows) skipScored(c *lossColumn) {
+func (p *partitionLossWindow) skipScored(c *lossColumn) {
 	c.scored = max(c.scored, p.base)
 	for i := p.positionOf(c.scored); i < len(c.loss) && (p.offsets[i] < c.cut || !isUnscored(c.loss[i])); i++ {
 		c.scored++
@@ -167,7 +167,7 @@ func (w *lossWindow) trim() {
 	}
 }
 
-func (p *partitionRows) compact() {
+func (p *partitionLossWindow) compact() {
 	p.offsets = append(p.offsets[:0], p.offsets[p.head:]...)
 	p.prior = append(p.prior[:0], p.prior[p.head:]...)
 	p.weight = append(p.weight[:0], p.weight[p.head:]...)
@@ -186,8 +186,8 @@ func canonicalizeNaN(x float32) float32 {
 	return x
 }
 
-// offsetAt returns the offset of c in partition p, or 0 if c is shorter.
-func offsetAt(c tidemill.Cut, p int) int64 {
+// cutOffsetOrZero returns the offset of c in partition p, or 0 if c is shorter.
+func cutOffsetOrZero(c tidemill.Cut, p int) int64 {
 	if p < len(c) {
 		return c[p]
 	}

@@ -22,14 +22,14 @@ func (l *Line) setRivals(names []string) {
 		return left
 	})
 	for _, name := range names {
-		if l.rival(name) == nil {
+		if l.findRivalChallenger(name) == nil {
 			l.s.Challengers = append(l.s.Challengers, Challenger{Rival: name})
 		}
 	}
 }
 
-// rival returns the challenger for the named rival job, or nil.
-func (l *Line) rival(name string) *Challenger {
+// findRivalChallenger returns the challenger for the named rival job, or nil.
+func (l *Line) findRivalChallenger(name string) *Challenger {
 	if at := slices.IndexFunc(l.s.Challengers, func(c Challenger) bool { return c.Rival == name }); at >= 0 {
 		return &l.s.Challengers[at]
 	}
@@ -43,17 +43,17 @@ func (l *Line) isRivalChampion(c *Challenger) bool {
 
 // Due reports whether a copy of a rival's newest version would serve: the rival is proven better, or serves already.
 func (l *Line) Due(rival string) bool {
-	c := l.rival(rival)
+	c := l.findRivalChallenger(rival)
 	return c != nil && (l.isRivalChampion(c) || l.challengerWins(c))
 }
 
-// decideRivalCopy decides on a copy of a rival's newest version that has passed the mechanical checks.
-func (l *Line) decideRivalCopy(e *Offer, checks []tidemill.Check) {
+// decideOnCopiedRivalVersion decides on a copy of a rival's newest version that has passed the mechanical checks.
+func (l *Line) decideOnCopiedRivalVersion(e *Offer, checks []tidemill.Check) {
 	if !l.Due(e.Rival) {
 		l.decide(e.Version, tidemill.Superseded, "rival "+e.Rival+" is no longer proven better than the champion", checks)
 		return
 	}
-	c := l.rival(e.Rival)
+	c := l.findRivalChallenger(e.Rival)
 	first := !l.isRivalChampion(c)
 	c.Version, c.Cut = e.Version, e.Cut
 	if first {
@@ -71,7 +71,7 @@ func (l *Line) decideRivalCopy(e *Offer, checks []tidemill.Check) {
 
 // RivalStanding reports whether a rival serves, and describes its state for users.
 func (l *Line) RivalStanding(rival string) (serves bool, state string) {
-	switch c := l.rival(rival); {
+	switch c := l.findRivalChallenger(rival); {
 	case c == nil:
 		return false, ""
 	case l.isRivalChampion(c):

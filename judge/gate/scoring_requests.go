@@ -36,7 +36,7 @@ func (b *Book) Wants() []Want {
 	}
 	if b.hasChampionToMonitor() {
 		for p, from := range b.cursorOffsets(&b.monitor.windowCursor) {
-			least[p] = min(least[p], max(from, offsetAt(b.champion.Cut, p), offsetAt(b.cfg.From, p)))
+			least[p] = min(least[p], max(from, cutOffsetOrZero(b.champion.Cut, p), cutOffsetOrZero(b.cfg.From, p)))
 		}
 	}
 	var wants []Want

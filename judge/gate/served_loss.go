@@ -70,7 +70,7 @@ func (w *recentMeanLosses) means() lossVersusBaseline {
 // servedRowLoss returns a row's loss as it counts in the served loss. It is not clipped, but a non-finite loss is replaced.
 func servedRowLoss(loss float32, prior, unit float64) float64 {
 	switch {
-	case finite(float64(loss)):
+	case isFinite(float64(loss)):
 		return float64(loss)
 	case unit > 0:
 		return prior + maxExcess/unit
@@ -122,7 +122,7 @@ func (b *Book) Served() *tidemill.ServedLoss {
 	if proof := &b.monitor.proof; proof.weight > 0 && (!watched || r.Rows < min(watchRows, proof.rows) && b.monitor.past.Rows == 0) {
 		r = proof.championLosses(b.champion.Version)
 	}
-	if r.Version == 0 || !finite(r.Loss) || !finite(r.Constant) {
+	if r.Version == 0 || !isFinite(r.Loss) || !isFinite(r.Constant) {
 		return nil
 	}
 	return &tidemill.ServedLoss{

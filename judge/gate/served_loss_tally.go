@@ -5,19 +5,19 @@ package gate
 type servedLossTally struct{ sum lossVersusBaseline }
 
 func (t *servedLossTally) add(weight, own, constant float64) {
-	if weight > 0 && finite(own) && finite(constant) {
+	if weight > 0 && isFinite(own) && isFinite(constant) {
 		t.sum.add(weight, own, constant)
 	}
 }
 
-func (t *servedLossTally) take(version int64) (Reign, bool) {
+func (t *servedLossTally) takeSumAndReset(version int64) (Reign, bool) {
 	m := t.sum
 	t.sum = lossVersusBaseline{}
 	return Reign{Version: version, Rows: m.Rows, Loss: m.Newest, Constant: m.Constant}, m.Rows > 0
 }
 
 // Tell implements Rule.
-func (b *Book) Tell() (Reign, bool) { return b.tally.take(b.champion.Version) }
+func (b *Book) Tell() (Reign, bool) { return b.tally.takeSumAndReset(b.champion.Version) }
 
 // Tell implements Rule.
-func (l *Line) Tell() (Reign, bool) { return l.tally.take(l.servingVersion()) }
+func (l *Line) Tell() (Reign, bool) { return l.tally.takeSumAndReset(l.servingVersion()) }

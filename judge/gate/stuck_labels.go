@@ -70,12 +70,12 @@ func (b *stuckLabelDetector) justBecameStuck() bool {
 	return !b.Stands && b.Changes >= leastChanges && b.Run >= leastRun && b.unexpectedRunLength() > float64(runFactor*b.Longest)
 }
 
-// otherLabelsProbability returns the probability that a predictor with the given loss gave to the other labels. For a regression it
+// wrongLabelProbability returns the probability that a predictor with the given loss gave to the other labels. For a regression it
 // returns the loss.
-func (l *Line) otherLabelsProbability(loss float32) float64 {
+func (l *Line) wrongLabelProbability(loss float32) float64 {
 	x := max(0, float64(loss))
 	switch {
-	case !finite(x):
+	case !isFinite(x):
 		return 1
 	case l.logs:
 		return -math.Expm1(-x)
@@ -91,16 +91,16 @@ func (l *Line) detectStuckLabels(e *Answered, row int) bool {
 		loss = e.Before[row]
 	}
 	if b.Scored == 0 {
-		b.Usual = l.otherLabelsProbability(e.Prior[row])
+		b.Usual = l.wrongLabelProbability(e.Prior[row])
 	}
 	b.Scored++
-	b.Surprise += (l.otherLabelsProbability(loss) - b.Surprise) / float64(b.Scored)
+	b.Surprise += (l.wrongLabelProbability(loss) - b.Surprise) / float64(b.Scored)
 	l.rollBackIfLabelsStuck(e.Live)
 	return b.Stands
 }
 
-// addUnscoredLabels gives the detector the labels that precede scored row i and were not scored.
-func (l *Line) addUnscoredLabels(e *Answered, i int) {
+// trackUnscoredLabelsForStuck gives the detector the labels that precede scored row i and were not scored.
+func (l *Line) trackUnscoredLabelsForStuck(e *Answered, i int) {
 	if e.Unscored == nil {
 		return
 	}
@@ -123,7 +123,7 @@ func (l *Line) BeforeRun() int64 {
 // event.
 func (l *Line) NeedsRuns() bool { return l.s.Label.Gaps && l.s.Label.justBecameStuck() }
 
-func (l *Line) setEqualLabelRuns(e LabelRuns) {
+func (l *Line) setEqualLabelRunLengths(e LabelRuns) {
 	b := &l.s.Label
 	if e.Run > 0 {
 		b.Run, b.Longest = e.Run, max(b.Longest, e.Longest)
@@ -142,11 +142,11 @@ func (l *Line) rollBackIfLabelsStuck(live bool) {
 	was := l.servingVersion()
 	if b.Before != 0 && b.Before != s.Newest {
 		if l.open != nil {
-			l.decide(l.open.Version, tidemill.Rejected, l.stuckReason(), l.evidence(Missing))
+			l.decide(l.open.Version, tidemill.Rejected, l.stuckLabelsReason(), l.evidence(Missing))
 			l.open = nil
 		}
 		s.Newest = b.Before
-		s.Delayed.dropScoringVersionsAfter(s.Newest)
+		s.Delayed.dropScorersAfterVersion(s.Newest)
 	}
 	if s.Kept > s.Newest && !s.ByHand {
 		l.setAnchor(s.Newest)
@@ -154,14 +154,14 @@ func (l *Line) rollBackIfLabelsStuck(live bool) {
 	s.Lost, s.Stretch, s.Saved, s.High = [numPredictors]Account{}, [numPredictors]meanLossesSinceReset{}, Account{}, s.Record
 	// If the same version keeps serving, it still needs a new champion record, which removes its live updates.
 	if now := l.servingVersion(); now != 0 && (now != was || live && l.allowsLiveUpdates()) {
-		l.publish(l.stuckReason())
+		l.publish(l.stuckLabelsReason())
 	}
 }
 
 // Stuck reports whether the labels seem stuck at one value, as in an outage of their source.
 func (l *Line) Stuck() bool { return l.s.Label.Stands }
 
-func (l *Line) stuckReason() string {
+func (l *Line) stuckLabelsReason() string {
 	b := &l.s.Label
 	who := "the constant baseline"
 	if v := l.servingVersion(); v != 0 {

@@ -97,7 +97,7 @@ func (c *Core) Step(ev Event) (Effect, error) {
 		}
 		c.chunk, c.parts, c.at = ev.Range, ev.Parts, 0
 	case ev.Kind == Appended && busy:
-		c.last[c.parts[c.at].Target] = c.appendKeyOffset()
+		c.last[c.parts[c.at].Target] = c.offsetForIdempotencyKey()
 		c.at++
 	case ev.Kind == Refused && busy:
 		to := c.parts[c.at].Target
@@ -117,7 +117,7 @@ func (c *Core) nextAppend() Effect {
 	for ; c.at < len(c.parts); c.at++ {
 		p := &c.parts[c.at]
 		if there, _ := slices.BinarySearch(p.Offsets, c.last[p.Target]); there < len(p.Offsets) {
-			return Effect{Kind: Append, Part: c.at, Skip: there, Target: p.Target, After: c.last[p.Target], Next: c.appendKeyOffset()}
+			return Effect{Kind: Append, Part: c.at, Skip: there, Target: p.Target, After: c.last[p.Target], Next: c.offsetForIdempotencyKey()}
 		}
 	}
 	c.pos = max(c.pos, c.chunk.Next)
@@ -132,10 +132,10 @@ func (c *Core) nextAppend() Effect {
 	return e
 }
 
-// appendKeyOffset returns the source offset to record in the key of the current append: the offset after its last row. The last
+// offsetForIdempotencyKey returns the source offset to record in the key of the current append: the offset after its last row. The last
 // append of a chunk to each target partition records the offset after the whole chunk, so that a resuming process need
 // not reread rows that the pipe leaves out.
-func (c *Core) appendKeyOffset() int64 {
+func (c *Core) offsetForIdempotencyKey() int64 {
 	p := &c.parts[c.at]
 	for _, later := range c.parts[c.at+1:] {
 		if later.Target == p.Target {

@@ -15,7 +15,7 @@ type Labels struct {
 	Within, Slack, Silence int64
 	Odd                    Odd
 
-	byKey  map[uint64][]label
+	byKey  map[uint64][]labelEvent
 	clock  int64 // event time at which the label topic was last read to its end; 0 before the first read
 	newest int64 // time of the newest label; 0 if there is none
 	all    bool  // true once no more rows will arrive, so that all rows are settled
@@ -30,7 +30,7 @@ type Odd struct {
 	Lone    int64 // labels without a matching row
 }
 
-type label struct {
+type labelEvent struct {
 	at                   int64
 	used, early, outside bool
 }
@@ -43,9 +43,9 @@ func (l *Labels) Add(key uint64, at int64) {
 		return
 	}
 	if l.byKey == nil {
-		l.byKey = map[uint64][]label{}
+		l.byKey = map[uint64][]labelEvent{}
 	}
-	l.byKey[key] = append(l.byKey[key], label{at: at})
+	l.byKey[key] = append(l.byKey[key], labelEvent{at: at})
 }
 
 // Read records that the label topic has been read up to the end that it had at event time clock.
@@ -86,7 +86,7 @@ func (l *Labels) Forget(t int64) {
 	}
 	l.swept = t
 	for key, all := range l.byKey {
-		left := slices.DeleteFunc(all, func(x label) bool {
+		left := slices.DeleteFunc(all, func(x labelEvent) bool {
 			if x.at >= t {
 				return false
 			}

@@ -33,7 +33,7 @@ type Core struct {
 	gathered        []pendingPush // buffered pushes of the incomplete round, by ascending partition
 	waiting         []waitingPull // pulls that cannot be served yet
 	pendingSnapshot *Event        // snapshot request that waits for its round or cut; nil if none
-	basis           snapshotBases // possible bases of the next snapshot
+	basis           baseSnapshots // possible bases of the next snapshot
 	deltas          deltaState
 	out             []Effect
 }
@@ -189,7 +189,7 @@ type Effect struct {
 	Range      tidemill.Range
 	Before     int64
 	Payload    any
-	Held       wire.Held
+	Held       wire.PartitionProgress
 	Err        error
 	Base       Base
 	Attempt    int64
@@ -342,9 +342,9 @@ func (c *Core) growLedger(p int) {
 	}
 }
 
-// isCurrent reports whether the event has the current generation and shard map, and the state is restored. If not, it
+// isRequestCurrent reports whether the event has the current generation and shard map, and the state is restored. If not, it
 // refuses the event.
-func (c *Core) isCurrent(ev *Event) bool {
+func (c *Core) isRequestCurrent(ev *Event) bool {
 	if !c.checkRouting(ev) {
 		return false
 	}
@@ -377,7 +377,7 @@ func (c *Core) checkRouting(ev *Event) bool {
 // admitRequest reports whether a pull or push has the current generation, shard map and partition epoch. If not, it refuses
 // the event.
 func (c *Core) admitRequest(ev *Event) bool {
-	if !c.isCurrent(ev) {
+	if !c.isRequestCurrent(ev) {
 		return false
 	}
 	if !c.hasPartition(ev) {
@@ -431,9 +431,9 @@ func (c *Core) canServePull(w waitingPull) bool {
 	return c.ledger[w.partition].next >= w.after
 }
 
-// afterPushesApplied is called after pushes have been applied. It answers the snapshot request, the delta request and the pulls
+// answerWaitingRequests is called after pushes have been applied. It answers the snapshot request, the delta request and the pulls
 // that were waiting for these pushes.
-func (c *Core) afterPushesApplied() {
+func (c *Core) answerWaitingRequests() {
 	c.captureSnapshotIfDue()
 	c.captureDeltaIfDue()
 	keep := c.waiting[:0]
@@ -462,9 +462,9 @@ func (c *Core) push(ev *Event) {
 	}
 	e := pendingPush{ev.Partition, ev.Range, ev.Examples, ev.Payload}
 	if c.staleness != 0 {
-		c.apply(e, ev.Floor, false)
+		c.applyPush(e, ev.Floor, false)
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
-		c.afterPushesApplied()
+		c.answerWaitingRequests()
 		return
 	}
 	if ev.Round != c.round+1 {
@@ -494,7 +494,7 @@ func (c *Core) push(ev *Event) {
 	c.gathered = slices.Insert(c.gathered, at, e)
 	if len(c.gathered) == len(c.members) {
 		for i, e := range c.gathered {
-			c.apply(e, c.ledger[e.partition].floor, i+1 < len(c.gathered))
+			c.applyPush(e, c.ledger[e.partition].floor, i+1 < len(c.gathered))
 		}
 		clear(c.gathered)
 		c.gathered = c.gathered[:0]
@@ -502,7 +502,7 @@ func (c *Core) push(ev *Event) {
 	}
 	c.emit(Effect{Kind: Accept, ID: ev.ID})
 	if len(c.gathered) == 0 {
-		c.afterPushesApplied()
+		c.answerWaitingRequests()
 	}
 }
 
@@ -525,7 +525,7 @@ func (m *ledgerEntry) raiseFloor(floor int64) {
 	}
 }
 
-func (c *Core) apply(e pendingPush, floor int64, more bool) {
+func (c *Core) applyPush(e pendingPush, floor int64, more bool) {
 	m := &c.ledger[e.partition]
 	m.raiseFloor(floor)
 	m.last = append(m.last, e.rng)
@@ -535,7 +535,7 @@ func (c *Core) apply(e pendingPush, floor int64, more bool) {
 }
 
 func (c *Core) fence(ev *Event) {
-	if !c.isCurrent(ev) || !c.hasPartition(ev) {
+	if !c.isRequestCurrent(ev) || !c.hasPartition(ev) {
 		return
 	}
 	if ev.Epoch < c.epochs[ev.Partition] {
@@ -543,7 +543,7 @@ func (c *Core) fence(ev *Event) {
 		return
 	}
 	c.epochs[ev.Partition] = ev.Epoch
-	h := wire.Held{Round: c.round, Applied: c.ledger[ev.Partition].next}
+	h := wire.PartitionProgress{Round: c.round, Applied: c.ledger[ev.Partition].next}
 	for _, e := range c.gathered {
 		if e.partition == ev.Partition {
 			h.Buffered = e.rng
@@ -553,7 +553,7 @@ func (c *Core) fence(ev *Event) {
 }
 
 func (c *Core) handleSnapshotRequest(ev *Event) {
-	if !c.isCurrent(ev) {
+	if !c.isRequestCurrent(ev) {
 		return
 	}
 	if c.pendingSnapshot != nil && c.pendingSnapshot.ID != ev.ID {
@@ -581,7 +581,7 @@ func (c *Core) captureSnapshotIfDue() {
 	c.pendingSnapshot = nil
 	base, attempt := c.basis.beginCapture(ev.Number, ev.Base)
 	c.emit(Effect{Kind: Capture, ID: ev.ID, Base: base, Attempt: attempt})
-	c.snapshotTaken()
+	c.stopDeltaTrackingIfIdle()
 }
 
 // hasReachedCut reports whether this server has applied the round and reached the cut that the request ev names. If training

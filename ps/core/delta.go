@@ -20,7 +20,7 @@ const maxIdleSnapshots = 10
 
 // handleDeltaRequest handles a delta request.
 func (c *Core) handleDeltaRequest(ev *Event) {
-	if !c.isCurrent(ev) {
+	if !c.isRequestCurrent(ev) {
 		return
 	}
 	if w := c.deltas.pending; w != nil {
@@ -47,7 +47,7 @@ func (c *Core) captureDeltaIfDue() {
 		return
 	}
 	c.deltas.pending = nil
-	switch last := c.basis.last(); {
+	switch last := c.basis.lastSnapshotNumber(); {
 	case ev.Base != 0 && ev.Base != c.deltas.last:
 		c.refuse(ev.ID, tidemill.ErrConflict, "delta %d is based on delta %d, but this server's last delta was %d", ev.Number, ev.Base, c.deltas.last)
 		return
@@ -59,8 +59,8 @@ func (c *Core) captureDeltaIfDue() {
 	c.emit(Effect{Kind: GiveChanges, ID: ev.ID, Whole: ev.Base == 0})
 }
 
-// snapshotTaken counts a snapshot, and stops tracking changes if deltas are no longer being requested.
-func (c *Core) snapshotTaken() {
+// stopDeltaTrackingIfIdle counts a snapshot, and stops tracking changes if deltas are no longer being requested.
+func (c *Core) stopDeltaTrackingIfIdle() {
 	if c.deltas.idle++; c.deltas.tracking && c.deltas.idle >= maxIdleSnapshots {
 		c.deltas.last, c.deltas.tracking = 0, false
 		c.emit(Effect{Kind: ForgetChanges})

@@ -22,7 +22,7 @@ type incomingShard struct {
 
 // startShardCopy begins to copy a shard from its owner.
 func (c *Core) startShardCopy(ev *Event) {
-	if !c.canAdopt(ev) {
+	if !c.canAdoptShard(ev) {
 		return
 	}
 	if c.shards[ev.Shard] {
@@ -56,7 +56,7 @@ func (c *Core) handleShardFetched(ev *Event) {
 // fetchFinalChanges fetches the changes that the owner has applied to a shard since it was copied. Every server must be at the
 // event's cut.
 func (c *Core) fetchFinalChanges(ev *Event) {
-	if !c.canAdopt(ev) {
+	if !c.canAdoptShard(ev) {
 		return
 	}
 	in := c.in[ev.Shard]
@@ -64,7 +64,7 @@ func (c *Core) fetchFinalChanges(ev *Event) {
 	case in == nil || in.copy == 0:
 		c.refuse(ev.ID, tidemill.ErrConflict, "shard %d has not been copied", ev.Shard)
 		return
-	case in.ledger != nil && ledgerIsAt(in.ledger, ev):
+	case in.ledger != nil && isLedgerAtRoundAndCut(in.ledger, ev):
 		c.emit(Effect{Kind: Accept, ID: ev.ID}) // repeated request
 		return
 	case c.ready && !c.isExactlyAtCut(ev):
@@ -100,10 +100,10 @@ func (c *Core) handleFinalChanges(ev *Event) {
 // serveShardCopy answers a server that copies a shard. It sends the entire shard if ev.Copy is 0, and otherwise the changes since
 // the previous reply.
 func (c *Core) serveShardCopy(ev *Event) {
-	if !c.isCurrent(ev) || !c.owns(ev) {
+	if !c.isRequestCurrent(ev) || !c.ownsShard(ev) {
 		return
 	}
-	if ev.Copy != 0 && !c.continuesLastCopy(ev) {
+	if ev.Copy != 0 && !c.continuesLastShardCopy(ev) {
 		return
 	}
 	c.copies++
@@ -113,10 +113,10 @@ func (c *Core) serveShardCopy(ev *Event) {
 
 // sendFinalShardChanges answers a server that needs only the final changes and the ledger to take over a shard.
 func (c *Core) sendFinalShardChanges(ev *Event) {
-	if !c.isCurrent(ev) || !c.owns(ev) {
+	if !c.isRequestCurrent(ev) || !c.ownsShard(ev) {
 		return
 	}
-	if !c.continuesLastCopy(ev) {
+	if !c.continuesLastShardCopy(ev) {
 		return
 	}
 	if !c.isExactlyAtCut(ev) {
@@ -127,15 +127,15 @@ func (c *Core) sendFinalShardChanges(ev *Event) {
 	c.outgoing[ev.Shard] = c.copies
 	l := &wire.Ledger{Round: c.round, Examples: c.examples, Epochs: slices.Clone(c.epochs), Committed: c.basis.committed, Tried: c.basis.tried}
 	for _, m := range c.ledger {
-		l.Marks = append(l.Marks, wire.Mark{Floor: m.floor, Next: m.next, Applied: slices.Clone(m.last)})
+		l.Marks = append(l.Marks, wire.LedgerEntry{Floor: m.floor, Next: m.next, Applied: slices.Clone(m.last)})
 	}
 	c.emit(Effect{Kind: GiveRest, ID: ev.ID, Shard: ev.Shard, Copy: c.copies, Ledger: l})
 }
 
-// continuesLastCopy reports whether a request for a shard's changes continues from this server's newest reply for that shard. If
+// continuesLastShardCopy reports whether a request for a shard's changes continues from this server's newest reply for that shard. If
 // not, it refuses the request. Each reply has its own number, and the changes that it carried are no longer tracked. A
 // server that missed a reply, because the request was duplicated or the reply was lost, must therefore start again.
-func (c *Core) continuesLastCopy(ev *Event) bool {
+func (c *Core) continuesLastShardCopy(ev *Event) bool {
 	if ev.Copy != 0 && c.outgoing[ev.Shard] == ev.Copy {
 		return true
 	}
@@ -143,8 +143,8 @@ func (c *Core) continuesLastCopy(ev *Event) bool {
 	return false
 }
 
-// owns reports whether this server owns the event's shard. If not, it refuses the event.
-func (c *Core) owns(ev *Event) bool {
+// ownsShard reports whether this server owns the event's shard. If not, it refuses the event.
+func (c *Core) ownsShard(ev *Event) bool {
 	if ev.Shard < 0 || ev.Shard >= len(c.shards) || !c.shards[ev.Shard] {
 		c.refuse(ev.ID, tidemill.ErrInvalid, "this server does not own shard %d", ev.Shard)
 		return false
@@ -152,10 +152,10 @@ func (c *Core) owns(ev *Event) bool {
 	return true
 }
 
-// canAdopt reports whether this server can take over the event's shard, and refuses the event if not. The generation
+// canAdoptShard reports whether this server can take over the event's shard, and refuses the event if not. The generation
 // and shard map must be current, and the shard number valid. The state must be restored, unless this server owns no
 // shard and so has nothing to restore.
-func (c *Core) canAdopt(ev *Event) bool {
+func (c *Core) canAdoptShard(ev *Event) bool {
 	if !c.checkRouting(ev) {
 		return false
 	}
@@ -175,8 +175,8 @@ func (c *Core) isExactlyAtCut(ev *Event) bool {
 	return len(c.gathered) == 0 && c.round == ev.Round && slices.Equal(c.Cut(), ev.Cut)
 }
 
-// ledgerIsAt reports whether l is at the event's round and cut.
-func ledgerIsAt(l *wire.Ledger, ev *Event) bool {
+// isLedgerAtRoundAndCut reports whether l is at the event's round and cut.
+func isLedgerAtRoundAndCut(l *wire.Ledger, ev *Event) bool {
 	if l.Round != ev.Round || len(l.Marks) != len(ev.Cut) {
 		return false
 	}
@@ -210,7 +210,7 @@ func (c *Core) applyShardMap(ev *Event) {
 			c.emit(Effect{Kind: Drop, Shard: s})
 		case mine && !have:
 			in := c.in[s]
-			if restoring || in == nil || in.ledger == nil || c.ready && !c.matchesLedger(in.ledger) {
+			if restoring || in == nil || in.ledger == nil || c.ready && !c.isAtLedgerPosition(in.ledger) {
 				// The shard was never handed over, or training has continued since the handover. Only a rewind can
 				// repair this, so all further requests are refused.
 				c.broken = true
@@ -237,10 +237,10 @@ func (c *Core) applyShardMap(ev *Event) {
 	}
 }
 
-// matchesLedger reports whether this server is at the same round, example count and cut as l, with no push buffered.
-func (c *Core) matchesLedger(l *wire.Ledger) bool {
+// isAtLedgerPosition reports whether this server is at the same round, example count and cut as l, with no push buffered.
+func (c *Core) isAtLedgerPosition(l *wire.Ledger) bool {
 	return len(c.gathered) == 0 && c.round == l.Round && c.examples == l.Examples &&
-		slices.EqualFunc(c.ledger, l.Marks, func(a ledgerEntry, b wire.Mark) bool { return a.next == b.Next })
+		slices.EqualFunc(c.ledger, l.Marks, func(a ledgerEntry, b wire.LedgerEntry) bool { return a.next == b.Next })
 }
 
 // adoptLedger adopts the ledger that arrived with this server's first shard.

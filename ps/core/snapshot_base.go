@@ -15,8 +15,8 @@ const (
 	SameBase
 )
 
-// snapshotBases records the snapshots on which the next incremental snapshot can be based.
-type snapshotBases struct {
+// baseSnapshots records the snapshots on which the next incremental snapshot can be based.
+type baseSnapshots struct {
 	committed int64 // number of the snapshot that the last capture was based on; 0 if none
 	tried     int64 // snapshot number of the last capture; 0 if none since the state was loaded
 	captures  int64 // number of captures so far
@@ -25,7 +25,7 @@ type snapshotBases struct {
 // beginCapture starts the capture of a snapshot, and returns its base and attempt number. The argument committed is the
 // number of the last committed snapshot, according to the request. That snapshot is usable as a base if it is this
 // server's last capture, or was the base of that capture. Otherwise the result is NoBase.
-func (b *snapshotBases) beginCapture(number, committed int64) (base Base, attempt int64) {
+func (b *baseSnapshots) beginCapture(number, committed int64) (base Base, attempt int64) {
 	switch committed {
 	case 0:
 	case b.tried:
@@ -40,17 +40,17 @@ func (b *snapshotBases) beginCapture(number, committed int64) (base Base, attemp
 
 // matchesLedger reports whether this server and the server that sent the ledger l track their changed rows relative to the same
 // snapshots.
-func (b *snapshotBases) matchesLedger(l *wire.Ledger) bool {
+func (b *baseSnapshots) matchesLedger(l *wire.Ledger) bool {
 	return b.committed == l.Committed && b.tried == l.Tried
 }
 
 // resetTo records that the state equals the committed snapshot with the given number. 0 means that it equals no
 // snapshot.
-func (b *snapshotBases) resetTo(at int64) { b.committed, b.tried = at, 0 }
+func (b *baseSnapshots) resetTo(at int64) { b.committed, b.tried = at, 0 }
 
-// last returns the number of the last captured snapshot or, if there is none, of the snapshot that the state was
+// lastSnapshotNumber returns the number of the last captured snapshot or, if there is none, of the snapshot that the state was
 // restored from.
-func (b *snapshotBases) last() int64 {
+func (b *baseSnapshots) lastSnapshotNumber() int64 {
 	if b.tried != 0 {
 		return b.tried
 	}

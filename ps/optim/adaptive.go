@@ -24,8 +24,8 @@ type Adagrad struct {
 
 var adagrad = optimizerKind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
 	return Adagrad{
-		LR: p.learningRate(DefaultAdagradRate), Initial: p.valueInRange("initial", p.c.Initial, DefaultInitial, 1e-20, 1e20),
-		Epsilon: p.epsilon(DefaultAdagradEpsilon), L2: p.penalty("l2", p.c.L2), Memory: p.memory(),
+		LR: p.checkLearningRate(DefaultAdagradRate), Initial: p.valueInRange("initial", p.c.Initial, DefaultInitial, 1e-20, 1e20),
+		Epsilon: p.checkEpsilon(DefaultAdagradEpsilon), L2: p.checkPenalty("l2", p.c.L2), Memory: p.checkMemoryLength(),
 	}
 }}
 
@@ -51,11 +51,11 @@ func (r Adagrad) Apply(w, state, g []float32, scale float32) {
 	r.apply(kernel.Best(), w, state, g, scale)
 }
 
-func (r Adagrad) update(scale float32) (kernel.Update, kernel.Hyper) {
+func (r Adagrad) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
 	if r.Memory > 0 {
 		return r.asRMSProp().update(scale)
 	}
-	return kernel.AdagradUpdate, kernel.Hyper{clipToFinite(r.LR * scale), r.L2, r.Epsilon}
+	return kernel.AdagradUpdate, kernel.OptimizerHyperparams{clipToFinite(r.LR * scale), r.L2, r.Epsilon}
 }
 
 func (r Adagrad) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -88,7 +88,7 @@ type RMSProp struct {
 }
 
 var rmsprop = optimizerKind{name: tidemill.RMSProp, keys: []string{"lr", "rho", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
-	return RMSProp{LR: p.learningRate(DefaultRMSPropRate), Rho: p.fraction("rho", p.c.Rho, DefaultRho), Epsilon: p.epsilon(DefaultEpsilon), L2: p.penalty("l2", p.c.L2)}
+	return RMSProp{LR: p.checkLearningRate(DefaultRMSPropRate), Rho: p.checkFraction("rho", p.c.Rho, DefaultRho), Epsilon: p.checkEpsilon(DefaultEpsilon), L2: p.checkPenalty("l2", p.c.L2)}
 }}
 
 func (r RMSProp) StateLen(dim int) int    { return dim }
@@ -98,8 +98,8 @@ func (r RMSProp) Apply(w, state, g []float32, scale float32) {
 	r.apply(kernel.Best(), w, state, g, scale)
 }
 
-func (r RMSProp) update(scale float32) (kernel.Update, kernel.Hyper) {
-	return kernel.RMSPropUpdate, kernel.Hyper{clipToFinite(r.LR * scale), r.L2, r.Epsilon, r.Rho, 1 - r.Rho}
+func (r RMSProp) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
+	return kernel.RMSPropUpdate, kernel.OptimizerHyperparams{clipToFinite(r.LR * scale), r.L2, r.Epsilon, r.Rho, 1 - r.Rho}
 }
 
 func (r RMSProp) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -133,8 +133,8 @@ type Adam struct {
 
 var adam = optimizerKind{name: tidemill.Adam, keys: []string{"lr", "beta1", "beta2", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
 	return Adam{
-		LR: p.learningRate(DefaultAdamRate), Beta1: p.fraction("beta1", p.c.Beta1, DefaultBeta1), Beta2: p.fraction("beta2", p.c.Beta2, DefaultBeta2),
-		Epsilon: p.epsilon(DefaultEpsilon), L2: p.penalty("l2", p.c.L2),
+		LR: p.checkLearningRate(DefaultAdamRate), Beta1: p.checkFraction("beta1", p.c.Beta1, DefaultBeta1), Beta2: p.checkFraction("beta2", p.c.Beta2, DefaultBeta2),
+		Epsilon: p.checkEpsilon(DefaultEpsilon), L2: p.checkPenalty("l2", p.c.L2),
 	}
 }}
 
@@ -157,7 +157,7 @@ func (r Adam) apply(level kernel.Level, w, state, g []float32, scale float32) {
 	c2 := float32(1 / oneMinusPower(float64(r.Beta2), uint32(t)))
 	eta := clipToFinite(r.LR * scale)
 	rest1, rest2 := 1-r.Beta1, 1-r.Beta2
-	for i := level.Update(kernel.AdamUpdate, w, m, v, g, &kernel.Hyper{eta, r.L2, r.Epsilon, r.Beta1, rest1, r.Beta2, rest2, c1, c2}); i < len(w); i++ {
+	for i := level.Update(kernel.AdamUpdate, w, m, v, g, &kernel.OptimizerHyperparams{eta, r.L2, r.Epsilon, r.Beta1, rest1, r.Beta2, rest2, c1, c2}); i < len(w); i++ {
 		x := w[i]
 		d := clipToFinite(g[i] + float32(r.L2*x))
 		mi := clipAndFlushDenormal(float32(r.Beta1*m[i]) + float32(rest1*d))

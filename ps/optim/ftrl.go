@@ -31,7 +31,7 @@ var ftrl = optimizerKind{name: tidemill.FTRL, keys: []string{"alpha", "lr", "bet
 	}
 	return FTRL{
 		Alpha: p.valueInRange("alpha", alpha, DefaultAlpha, 1e-12, 1e6), Beta: p.valueInRange("beta", p.c.Beta, DefaultBeta, 1e-12, 1e6),
-		L1: p.penalty("l1", p.c.L1), L2: p.penalty("l2", p.c.L2),
+		L1: p.checkPenalty("l1", p.c.L1), L2: p.checkPenalty("l2", p.c.L2),
 	}
 }}
 
@@ -57,8 +57,8 @@ func (r FTRL) Init(state, w []float32) {
 
 func (r FTRL) Apply(w, state, g []float32, scale float32) { r.apply(kernel.Best(), w, state, g, scale) }
 
-func (r FTRL) update(scale float32) (kernel.Update, kernel.Hyper) {
-	return kernel.FTRLUpdate, kernel.Hyper{scale, r.Alpha, r.Beta, r.L1, r.L2, -r.L1}
+func (r FTRL) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
+	return kernel.FTRLUpdate, kernel.OptimizerHyperparams{scale, r.Alpha, r.Beta, r.L1, r.L2, -r.L1}
 }
 
 func (r FTRL) apply(level kernel.Level, w, state, g []float32, scale float32) {

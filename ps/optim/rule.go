@@ -21,9 +21,9 @@ type Rule interface {
 	Apply(w, state, g []float32, scale float32)
 }
 
-// uniformRule is a rule whose hyper-parameters are the same for all rows, so that one kernel call can update many rows.
-type uniformRule interface {
-	update(scale float32) (kernel.Update, kernel.Hyper)
+// multiRowRule is a rule whose hyper-parameters are the same for all rows, so that one kernel call can update many rows.
+type multiRowRule interface {
+	update(scale float32) (kernel.Update, kernel.OptimizerHyperparams)
 }
 
 // ApplyRows calls r.Apply on each row in order. rows[i] points to dim weights followed by their state, and grads[i]
@@ -33,7 +33,7 @@ func ApplyRows(r Rule, rows, grads []*float32, dim int, scale float32) {
 }
 
 func applyRows(level kernel.Level, r Rule, rows, grads []*float32, dim int, scale float32) {
-	if a, ok := r.(uniformRule); ok {
+	if a, ok := r.(multiRowRule); ok {
 		if u, h := a.update(scale); level.UpdateRows(u, rows, grads, dim, &h) {
 			return
 		}
@@ -44,8 +44,8 @@ func applyRows(level kernel.Level, r Rule, rows, grads []*float32, dim int, scal
 	}
 	end := dim + r.StateLen(dim)
 	for i := range rows {
-		row := kernel.SliceAt(rows[i], end)
-		r.Apply(row[:dim], row[dim:], kernel.SliceAt(grads[i], dim), scale)
+		row := kernel.SliceFromPointer(rows[i], end)
+		r.Apply(row[:dim], row[dim:], kernel.SliceFromPointer(grads[i], dim), scale)
 	}
 }
 
@@ -82,24 +82,26 @@ type optimizerKind struct {
 	rule func(p *paramValidator) Rule
 }
 
-// kinds returns all optimizers. Each is defined next to its Rule type.
-func kinds() []optimizerKind { return []optimizerKind{sgd, momentum, adagrad, rmsprop, adam, ftrl} }
+// optimizerKinds returns all optimizers. Each is defined next to its Rule type.
+func optimizerKinds() []optimizerKind {
+	return []optimizerKind{sgd, momentum, adagrad, rmsprop, adam, ftrl}
+}
 
 // Kinds returns the names of all optimizers.
 func Kinds() []string {
 	var names []string
-	for _, k := range kinds() {
+	for _, k := range optimizerKinds() {
 		names = append(names, k.name)
 	}
 	return names
 }
 
 func kindOf(name string) (optimizerKind, bool) {
-	at := slices.IndexFunc(kinds(), func(k optimizerKind) bool { return k.name == name })
+	at := slices.IndexFunc(optimizerKinds(), func(k optimizerKind) bool { return k.name == name })
 	if at < 0 {
 		return optimizerKind{}, false
 	}
-	return kinds()[at], true
+	return optimizerKinds()[at], true
 }
 
 // Keys returns the spec keys that the named optimizer accepts. The boolean is false if there is no such optimizer.
@@ -176,12 +178,12 @@ type paramValidator struct {
 
 func (p *paramValidator) refuse(name, remedy string) {
 	if p.err == nil {
-		p.err = tidemill.Invalid("optimizer %s: %s is %v", remedy, p.kind, name, p.value(name))
+		p.err = tidemill.Invalid("optimizer %s: %s is %v", remedy, p.kind, name, p.valueByName(name))
 	}
 }
 
-// value returns a hyper-parameter by its name in a spec.
-func (p *paramValidator) value(name string) float64 {
+// valueByName returns a hyper-parameter by its name in a spec.
+func (p *paramValidator) valueByName(name string) float64 {
 	for _, f := range Parameters(&p.c) {
 		if f.Key == name {
 			return f.Value
@@ -210,16 +212,16 @@ func (p *paramValidator) valueInRange(name string, v, def, lo, hi float64) float
 	return float32(v)
 }
 
-func (p *paramValidator) learningRate(def float64) float32 {
+func (p *paramValidator) checkLearningRate(def float64) float32 {
 	return p.valueInRange("lr", p.c.LR, def, 1e-12, 1e6)
 }
 
-func (p *paramValidator) epsilon(def float64) float32 {
+func (p *paramValidator) checkEpsilon(def float64) float32 {
 	return p.valueInRange("epsilon", p.c.Epsilon, def, 1e-20, 1)
 }
 
-// fraction returns v, or def if v is 0. It records an error unless the result, as a float32, is in (0, 1).
-func (p *paramValidator) fraction(name string, v, def float64) float32 {
+// checkFraction returns v, or def if v is 0. It records an error unless the result, as a float32, is in (0, 1).
+func (p *paramValidator) checkFraction(name string, v, def float64) float32 {
 	if v == 0 {
 		v = def
 	}
@@ -229,15 +231,15 @@ func (p *paramValidator) fraction(name string, v, def float64) float32 {
 	return float32(v)
 }
 
-// memory returns the hyper-parameter "memory": the number of recent updates that count, or 0 if all do.
-func (p *paramValidator) memory() float32 {
+// checkMemoryLength returns the hyper-parameter "memory": the number of recent updates that count, or 0 if all do.
+func (p *paramValidator) checkMemoryLength() float32 {
 	if p.c.Memory == 0 {
 		return 0
 	}
 	return p.valueInRange("memory", p.c.Memory, 0, 2, 1e6)
 }
 
-func (p *paramValidator) penalty(name string, v float64) float32 {
+func (p *paramValidator) checkPenalty(name string, v float64) float32 {
 	if !(v >= 0 && v <= 1e6) {
 		p.refuse(name, "give 0 to 1e+06; the default is 0")
 	}

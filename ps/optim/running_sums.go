@@ -28,24 +28,24 @@ func (r Tally) Apply(w, state, g []float32, _ float32) {
 	for i, x := range g {
 		w[i] = clipToFinite(w[i] + x)
 	}
-	r.rescaleOverLimit(w)
+	r.rescaleGroupsOverLimit(w)
 }
 
 // applyRows implements ApplyRows.
 func (r Tally) applyRows(rows, grads []*float32, dim int) {
 	for k, row := range rows {
-		w := kernel.SliceAt(row, dim)
-		for i, x := range kernel.SliceAt(grads[k], dim) {
+		w := kernel.SliceFromPointer(row, dim)
+		for i, x := range kernel.SliceFromPointer(grads[k], dim) {
 			w[i] = clipToFinite(w[i] + x)
 		}
 		if dim > r.Size || !(w[0] <= r.Memory) {
-			r.rescaleOverLimit(w)
+			r.rescaleGroupsOverLimit(w)
 		}
 	}
 }
 
-// rescaleOverLimit rescales the groups whose count exceeds its limit.
-func (r Tally) rescaleOverLimit(w []float32) {
+// rescaleGroupsOverLimit rescales the groups whose count exceeds its limit.
+func (r Tally) rescaleGroupsOverLimit(w []float32) {
 	for i := 0; i+r.Size <= len(w); i += r.Size {
 		n, most := float64(w[i]), float64(r.Memory)
 		if n <= most {

@@ -17,7 +17,7 @@ type SGD struct {
 }
 
 var sgd = optimizerKind{name: tidemill.SGD, keys: []string{"lr", "l2"}, rule: func(p *paramValidator) Rule {
-	return SGD{LR: p.learningRate(DefaultSGDRate), L2: p.penalty("l2", p.c.L2)}
+	return SGD{LR: p.checkLearningRate(DefaultSGDRate), L2: p.checkPenalty("l2", p.c.L2)}
 }}
 
 func (r SGD) StateLen(int) int        { return 0 }
@@ -25,8 +25,8 @@ func (r SGD) Init(state, w []float32) {}
 
 func (r SGD) Apply(w, state, g []float32, scale float32) { r.apply(kernel.Best(), w, state, g, scale) }
 
-func (r SGD) update(scale float32) (kernel.Update, kernel.Hyper) {
-	return kernel.SGDUpdate, kernel.Hyper{clipToFinite(r.LR * scale), r.L2}
+func (r SGD) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
+	return kernel.SGDUpdate, kernel.OptimizerHyperparams{clipToFinite(r.LR * scale), r.L2}
 }
 
 func (r SGD) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -51,7 +51,7 @@ type Momentum struct {
 }
 
 var momentum = optimizerKind{name: tidemill.Momentum, keys: []string{"lr", "momentum", "l2"}, rule: func(p *paramValidator) Rule {
-	return Momentum{LR: p.learningRate(DefaultMomentumRate), Momentum: p.fraction("momentum", p.c.Momentum, DefaultMomentum), L2: p.penalty("l2", p.c.L2)}
+	return Momentum{LR: p.checkLearningRate(DefaultMomentumRate), Momentum: p.checkFraction("momentum", p.c.Momentum, DefaultMomentum), L2: p.checkPenalty("l2", p.c.L2)}
 }}
 
 func (r Momentum) StateLen(dim int) int    { return dim }
@@ -61,8 +61,8 @@ func (r Momentum) Apply(w, state, g []float32, scale float32) {
 	r.apply(kernel.Best(), w, state, g, scale)
 }
 
-func (r Momentum) update(scale float32) (kernel.Update, kernel.Hyper) {
-	return kernel.MomentumUpdate, kernel.Hyper{clipToFinite(r.LR * scale), r.L2, r.Momentum}
+func (r Momentum) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
+	return kernel.MomentumUpdate, kernel.OptimizerHyperparams{clipToFinite(r.LR * scale), r.L2, r.Momentum}
 }
 
 func (r Momentum) apply(level kernel.Level, w, state, g []float32, scale float32) {

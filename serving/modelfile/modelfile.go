@@ -111,7 +111,7 @@ func (m *Model) Quantiles(ctx context.Context, levels []float64, rows ...Row) ([
 	if len(names) == 0 {
 		return nil, tidemill.Invalid("no quantile is given", "give levels such as 0.1 and 0.9")
 	}
-	return m.replay(ctx, rows, names)
+	return m.replayThroughWindows(ctx, rows, names)
 }
 
 // rowsToColumns converts rows to one slice of values per column, keyed by the model's spelling of the column's name.
@@ -154,7 +154,7 @@ func (m *Model) predict(ctx context.Context, columns map[string][]any, rows int,
 	}
 	out := make([][]float64, 0, rows)
 	for from := 0; from < rows; from += m.about.MaxRows {
-		a, err := m.predictRange(ctx, columns, from, min(rows, from+m.about.MaxRows), quantiles)
+		a, err := m.predictRowRange(ctx, columns, from, min(rows, from+m.about.MaxRows), quantiles)
 		if err != nil && from > 0 {
 			return nil, fmt.Errorf("counting from row %d: %w", from, err)
 		} else if err != nil {
@@ -195,8 +195,8 @@ func appendQuantiles(out [][]float64, a *serving.Answer) ([][]float64, error) {
 	return append(out, rows...), nil
 }
 
-// predictRange predicts the rows [from, to), with the given named outputs.
-func (m *Model) predictRange(ctx context.Context, columns map[string][]any, from, to int, named []string) (*serving.Answer, error) {
+// predictRowRange predicts the rows [from, to), with the given named outputs.
+func (m *Model) predictRowRange(ctx context.Context, columns map[string][]any, from, to int, named []string) (*serving.Answer, error) {
 	c := serving.Call{Protocol: "go", Model: m.about.Model, Made: named}
 	for _, f := range m.about.Takes() {
 		values, ok := columns[f.Name]

@@ -19,11 +19,11 @@ import (
 // lack, each from the rows before it. The windows start empty in each call: begin one window before the first row of
 // interest.
 func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
-	return m.replay(ctx, rows, nil)
+	return m.replayThroughWindows(ctx, rows, nil)
 }
 
-// replay implements Replay and Quantiles.
-func (m *Model) replay(ctx context.Context, rows []Row, quantiles []string) ([][]float64, error) {
+// replayThroughWindows implements Replay and Quantiles.
+func (m *Model) replayThroughWindows(ctx context.Context, rows []Row, quantiles []string) ([][]float64, error) {
 	columns, err := m.rowsToColumns(rows)
 	if err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func (m *Model) replay(ctx context.Context, rows []Row, quantiles []string) ([][
 		return nil, err
 	}
 	defer batch.Release()
-	table := evaluator.Table{Name: "the input", Schema: batch.Schema(), Scan: func(_ context.Context, f evaluator.Visitor) error { return f(batch) }}
+	table := evaluator.Table{Name: "the input", Schema: batch.Schema(), Scan: func(_ context.Context, f evaluator.RowVisitor) error { return f(batch) }}
 	r := evaluator.Replay{Spec: m.spec, Schema: m.schema}
 	err = r.ReplayAllTableRows(ctx, table, func(with arrow.RecordBatch) error {
 		for c, f := range with.Schema().Fields() {
@@ -66,7 +66,7 @@ func (m *Model) buildTopicBatch(columns map[string][]any, rows int) (arrow.Recor
 	}
 	defer records.Release()
 	for i, f := range fields {
-		records.SetTimestampZone(i, feature.TimeConversion(m.spec, f))
+		records.SetTimestampZone(i, feature.TimeConversionForColumn(m.spec, f))
 	}
 	for i := range rows {
 		row := map[string]any{}

@@ -22,7 +22,7 @@ func FuzzJSON(f *testing.F) {
 		if header != "" {
 			h = []string{header}
 		}
-		req, err := parseInfer(body, h)
+		req, err := parseInferRequest(body, h)
 		if err != nil {
 			if !errors.Is(err, tidemill.ErrInvalid) {
 				t.Fatal(err)

@@ -24,8 +24,8 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-func register(g *grpc.Server, e *adapter) {
-	g.RegisterService(rpc.MeteredService(serviceDesc()), &grpcService{adapter: e})
+func registerGRPCService(g *grpc.Server, e *adapter) {
+	g.RegisterService(rpc.MemoryMeteredService(serviceDesc()), &grpcService{adapter: e})
 }
 
 // serviceDesc returns the service description, with ModelInfer replaced by a handler that has a fast path for common
@@ -35,16 +35,16 @@ func serviceDesc() *grpc.ServiceDesc {
 	d.Methods = slices.Clone(d.Methods)
 	for i := range d.Methods {
 		if d.Methods[i].MethodName == "ModelInfer" {
-			d.Methods[i].Handler = infer
+			d.Methods[i].Handler = handleModelInfer
 		}
 	}
 	return &d
 }
 
-// infer is the handler of ModelInfer.
-func infer(srv any, ctx context.Context, dec func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+// handleModelInfer is the handler of ModelInfer.
+func handleModelInfer(srv any, ctx context.Context, dec func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 	g := srv.(*grpcService)
-	in := rpc.RawIncoming{As: (*pb.ModelInferRequest)(nil).ProtoReflect().Descriptor()}
+	in := rpc.RawIncomingMessage{As: (*pb.ModelInferRequest)(nil).ProtoReflect().Descriptor()}
 	defer in.Free()
 	if err := dec(&in); err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func infer(srv any, ctx context.Context, dec func(any) error, interceptor grpc.U
 		q = new(fastRequestDecoder)
 	}
 	defer g.fastRequests.Put(q)
-	handle := func(ctx context.Context, _ any) (any, error) { return g.answerFast(ctx, &q.req) }
+	handle := func(ctx context.Context, _ any) (any, error) { return g.inferFastPath(ctx, &q.req) }
 	if !q.read(in.Data) {
 		message := new(pb.ModelInferRequest)
 		if err := proto.Unmarshal(in.Data, message); err != nil {
@@ -68,7 +68,7 @@ func infer(srv any, ctx context.Context, dec func(any) error, interceptor grpc.U
 	return interceptor(ctx, &in, &grpc.UnaryServerInfo{Server: srv, FullMethod: pb.GRPCInferenceService_ModelInfer_FullMethodName}, handle)
 }
 
-func (g *grpcService) answerFast(ctx context.Context, r *request) (any, error) {
+func (g *grpcService) inferFastPath(ctx context.Context, r *request) (any, error) {
 	a, err := g.runInference(ctx, "grpc", r)
 	if err != nil {
 		return nil, err
@@ -79,8 +79,8 @@ func (g *grpcService) answerFast(ctx context.Context, r *request) (any, error) {
 	return rpc.EncodedMessage(a.encodeResponse(r.call.ID)), nil
 }
 
-// methodVerbs returns the verb of each method of the service.
-func methodVerbs() map[string]serving.Verb {
+// accessVerbsByMethod returns the verb of each method of the service.
+func accessVerbsByMethod() map[string]serving.Verb {
 	const service = "/inference.GRPCInferenceService/"
 	all := serving.Methods(&pb.GRPCInferenceService_ServiceDesc, serving.Describe)
 	all[service+"ServerLive"], all[service+"ServerReady"] = serving.Probe, serving.Probe

@@ -54,11 +54,11 @@ func (u *fastRequestDecoder) read(b []byte) bool {
 		var ok bool
 		switch field {
 		case fieldModel:
-			c.Model, ok = reuseString(old.Model, v)
+			c.Model, ok = toStringReusingOld(old.Model, v)
 		case fieldVersion:
-			c.Version, ok = reuseString(old.Version, v)
+			c.Version, ok = toStringReusingOld(old.Version, v)
 		case fieldID:
-			c.ID, ok = reuseString("", v)
+			c.ID, ok = toStringReusingOld("", v)
 		case fieldTensors:
 			if raw > 0 || len(inputs) == maxInputs {
 				return false
@@ -103,9 +103,9 @@ func (u *fastRequestDecoder) decodeInput(in *serving.Input, b []byte) bool {
 		ok := true
 		switch field {
 		case fieldName:
-			in.Name, ok = reuseString(name, v)
+			in.Name, ok = toStringReusingOld(name, v)
 		case fieldDatatype:
-			in.Datatype, ok = reuseString(datatype, v)
+			in.Datatype, ok = toStringReusingOld(datatype, v)
 		case fieldShape:
 			for len(v) > 0 && ok {
 				d, n := protowire.ConsumeVarint(v)
@@ -125,8 +125,8 @@ func (u *fastRequestDecoder) decodeInput(in *serving.Input, b []byte) bool {
 	return in.Datatype != ""
 }
 
-// reuseString converts v to a string, reusing old if it is equal. It also reports whether the string is valid UTF-8.
-func reuseString(old string, v []byte) (string, bool) {
+// toStringReusingOld converts v to a string, reusing old if it is equal. It also reports whether the string is valid UTF-8.
+func toStringReusingOld(old string, v []byte) (string, bool) {
 	if old == string(v) {
 		return old, true
 	}

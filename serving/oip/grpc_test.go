@@ -346,7 +346,7 @@ func TestSwapUnderLoad(t *testing.T) {
 	want := map[string][]float32{}
 	for v := int64(1); v <= versions; v++ {
 		want[fmt.Sprint(v)] = offline(t, "m", v, rows)
-		w.write(predicttest.VersionFiles(t, "m", v))
+		w.write(predicttest.RandomVersionFiles(t, "m", v))
 	}
 	w.crown("m", 1)
 	w.await(1)

@@ -15,12 +15,12 @@ const headerLength = "Inference-Header-Content-Length"
 
 func (e *adapter) handleLive(w http.ResponseWriter, _ *http.Request) {
 	live := e.s.Alive()
-	serving.Respond(w, readyCode(live), map[string]bool{"live": live})
+	serving.Respond(w, readinessStatusCode(live), map[string]bool{"live": live})
 }
 
 func (e *adapter) handleReady(w http.ResponseWriter, _ *http.Request) {
 	ready := e.s.Ready()
-	serving.Respond(w, readyCode(ready), map[string]bool{"ready": ready})
+	serving.Respond(w, readinessStatusCode(ready), map[string]bool{"ready": ready})
 }
 
 func (e *adapter) handleServerMetadata(w http.ResponseWriter, _ *http.Request) {
@@ -36,22 +36,22 @@ func (e *adapter) handleRepositoryIndex(w http.ResponseWriter, r *http.Request) 
 			err = tidemill.Invalid("the body is not a valid index request", `send nothing, or {"ready": true}`)
 		}
 	}
-	respond(w, e.repositoryIndex(r.Context(), want.Ready), err)
+	writeResultOrError(w, e.repositoryIndex(r.Context(), want.Ready), err)
 }
 
 func (e *adapter) handleModelMetadata(w http.ResponseWriter, r *http.Request) {
 	v, err := e.modelMetadata(r.Context(), r.PathValue("model"), r.PathValue("version"))
-	respond(w, v, err)
+	writeResultOrError(w, v, err)
 }
 
 func (e *adapter) handleModelConfig(w http.ResponseWriter, r *http.Request) {
 	v, err := e.modelConfig(r.Context(), r.PathValue("model"), r.PathValue("version"))
-	respond(w, v, err)
+	writeResultOrError(w, v, err)
 }
 
 func (e *adapter) handleStatistics(w http.ResponseWriter, r *http.Request) {
 	v, err := e.statistics(r.Context(), r.PathValue("model"), r.PathValue("version"))
-	respond(w, map[string]any{"model_stats": v}, err)
+	writeResultOrError(w, map[string]any{"model_stats": v}, err)
 }
 
 func (e *adapter) modelReady(w http.ResponseWriter, r *http.Request) {
@@ -61,20 +61,20 @@ func (e *adapter) modelReady(w http.ResponseWriter, r *http.Request) {
 		serving.Refuse(w, err)
 		return
 	}
-	serving.Respond(w, readyCode(ready), struct {
+	serving.Respond(w, readinessStatusCode(ready), struct {
 		Name  string `json:"name"`
 		Ready bool   `json:"ready"`
 	}{name, ready})
 }
 
-func readyCode(ready bool) int {
+func readinessStatusCode(ready bool) int {
 	if ready {
 		return http.StatusOK
 	}
 	return http.StatusServiceUnavailable
 }
 
-func respond(w http.ResponseWriter, v any, err error) {
+func writeResultOrError(w http.ResponseWriter, v any, err error) {
 	if err != nil {
 		serving.Refuse(w, err)
 		return
@@ -122,7 +122,7 @@ func (e *adapter) inferHTTP(w http.ResponseWriter, r *http.Request) (head, tail 
 		return refuse(err)
 	}
 	defer func() { read(err == nil) }()
-	req, err := parseInfer(body, r.Header.Values(headerLength))
+	req, err := parseInferRequest(body, r.Header.Values(headerLength))
 	if err != nil {
 		return refuse(err)
 	}
@@ -132,5 +132,5 @@ func (e *adapter) inferHTTP(w http.ResponseWriter, r *http.Request) (head, tail 
 	if err != nil {
 		return nil, nil, err
 	}
-	return encodeInfer(req, a)
+	return encodeInferResponse(req, a)
 }

@@ -34,9 +34,9 @@ func (r *httpRequest) isBinaryOutput(i int) bool {
 	return r.binaryOutput
 }
 
-// parseInfer parses the body of an inference request. If the header Inference-Header-Content-Length is set, it gives
+// parseInferRequest parses the body of an inference request. If the header Inference-Header-Content-Length is set, it gives
 // the length of the JSON, which is followed by binary tensors in input order.
-func parseInfer(body []byte, header []string) (*httpRequest, error) {
+func parseInferRequest(body []byte, header []string) (*httpRequest, error) {
 	text, rest := body, []byte(nil)
 	switch len(header) {
 	case 0:
@@ -57,7 +57,7 @@ func parseInfer(body []byte, header []string) (*httpRequest, error) {
 	if p.Next() != '{' {
 		return nil, p.ErrorAtOffset("the body is an object with inputs")
 	}
-	if err := p.Object(p.topLevelField); err != nil {
+	if err := p.Object(p.parseTopLevelField); err != nil {
 		return nil, err
 	}
 	if err := p.End(); err != nil {
@@ -90,7 +90,7 @@ type parser struct {
 	sizes  []int64 // size of each input's binary data; -1 if it has none
 }
 
-func (p *parser) topLevelField(key string) (err error) {
+func (p *parser) parseTopLevelField(key string) (err error) {
 	switch key { // some clients send null for omitted fields
 	case "id", "parameters", "outputs":
 		if p.ConsumeLiteral("null") {
@@ -102,7 +102,7 @@ func (p *parser) topLevelField(key string) (err error) {
 		p.req.id, err = p.Text()
 	case "parameters":
 		err = p.Object(func(name string) error {
-			value, err := p.parameter()
+			value, err := p.parseParameter()
 			if err != nil {
 				return err
 			}
@@ -117,14 +117,14 @@ func (p *parser) topLevelField(key string) (err error) {
 			if i >= maxInputs {
 				return p.ErrorAtOffset("more than 4096 inputs")
 			}
-			return p.input()
+			return p.parseInputTensor()
 		})
 	case "outputs":
 		err = p.Array(func(i int) error {
 			if i >= maxInputs {
 				return p.ErrorAtOffset("more than 4096 outputs")
 			}
-			return p.output()
+			return p.parseRequestedOutput()
 		})
 	default:
 		_, err = p.Skip()
@@ -132,7 +132,7 @@ func (p *parser) topLevelField(key string) (err error) {
 	return err
 }
 
-func (p *parser) input() error {
+func (p *parser) parseInputTensor() error {
 	t, size := serving.Input{}, int64(-1)
 	err := p.Object(func(key string) (err error) {
 		switch key {
@@ -157,7 +157,7 @@ func (p *parser) input() error {
 				return nil
 			}
 			err = p.Object(func(name string) error {
-				value, err := p.parameter()
+				value, err := p.parseParameter()
 				if name == "shared_memory_region" {
 					return errShared
 				}
@@ -201,7 +201,7 @@ func (p *parser) input() error {
 	return nil
 }
 
-func (p *parser) output() error {
+func (p *parser) parseRequestedOutput() error {
 	name, binary := "", -1
 	err := p.Object(func(key string) (err error) {
 		switch key {
@@ -212,7 +212,7 @@ func (p *parser) output() error {
 				return nil
 			}
 			err = p.Object(func(key string) error {
-				value, err := p.parameter()
+				value, err := p.parseParameter()
 				if err != nil || key != "binary_data" {
 					return cmp.Or(err, p.req.applyOutputParameter(key, value))
 				}
@@ -235,8 +235,8 @@ func (p *parser) output() error {
 	return err
 }
 
-// parameter reads the value of a parameter. A value of a type that the protocol does not define gets kind 0.
-func (p *parser) parameter() (parameter, error) {
+// parseParameter reads the value of a parameter. A value of a type that the protocol does not define gets kind 0.
+func (p *parser) parseParameter() (parameter, error) {
 	switch c := p.Next(); {
 	case c == 't' || c == 'f':
 		b, err := p.Bool()
@@ -255,8 +255,8 @@ func (p *parser) parameter() (parameter, error) {
 	return parameter{s: string(text)}, err
 }
 
-// encodeInfer encodes a response as JSON, followed by the outputs that were requested in binary form.
-func encodeInfer(req *httpRequest, a *inferResult) (head, tail []byte, err error) {
+// encodeInferResponse encodes a response as JSON, followed by the outputs that were requested in binary form.
+func encodeInferResponse(req *httpRequest, a *inferResult) (head, tail []byte, err error) {
 	b := append([]byte(`{"model_name":`), quoteJSON(a.Model)...)
 	b = append(b, `,"model_version":"`...)
 	b = strconv.AppendInt(b, a.Version, 10)
@@ -341,8 +341,8 @@ func appendShape(b []byte, shape []int64) []byte {
 	return b
 }
 
-// jsonList returns names as a JSON array.
-func jsonList(names []string) string {
+// namesAsJSONArray returns names as a JSON array.
+func namesAsJSONArray(names []string) string {
 	b, err := json.Marshal(names)
 	if err != nil { // cannot happen, because strings always marshal
 		panic(err)
@@ -355,13 +355,13 @@ func jsonList(names []string) string {
 func (r *inferResult) outputParameters(m *serving.Made) [][2]string {
 	switch {
 	case m == nil && r.Outputs > 1 && r.labels == nil:
-		return [][2]string{{paramClassNames, jsonList(r.Classes)}}
+		return [][2]string{{paramClassNames, namesAsJSONArray(r.Classes)}}
 	case m == nil || m.Columns == nil:
 		return nil
 	}
-	all := [][2]string{{paramColumns, jsonList(m.Columns)}}
+	all := [][2]string{{paramColumns, namesAsJSONArray(m.Columns)}}
 	if m.Classes != nil {
-		all = append(all, [2]string{paramClassNames, jsonList(m.Classes)})
+		all = append(all, [2]string{paramClassNames, namesAsJSONArray(m.Classes)})
 	}
 	if m.Background != "" {
 		all = append(all, [2]string{paramBackground, m.Background})

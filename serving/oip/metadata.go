@@ -52,20 +52,20 @@ func (e *adapter) modelMetadata(ctx context.Context, name, version string) (*mod
 		meta.Versions = append(meta.Versions, strconv.FormatInt(n, 10))
 	}
 	for _, f := range d.Listed() {
-		meta.Inputs = append(meta.Inputs, tensorOf(f))
+		meta.Inputs = append(meta.Inputs, tensorMetadataOf(f))
 	}
 	for _, f := range d.Optional {
-		meta.Optional = append(meta.Optional, tensorOf(f))
+		meta.Optional = append(meta.Optional, tensorMetadataOf(f))
 	}
-	meta.Outputs = []tensorMetadata{tensorOf(d.Output)}
+	meta.Outputs = []tensorMetadata{tensorMetadataOf(d.Output)}
 	if len(d.Output.Shape) > 1 {
-		meta.Outputs[0].Parameters = map[string]string{paramClassNames: jsonList(d.Classes)}
+		meta.Outputs[0].Parameters = map[string]string{paramClassNames: namesAsJSONArray(d.Classes)}
 	}
 	for _, f := range d.Further {
-		meta.Outputs = append(meta.Outputs, tensorOf(f))
+		meta.Outputs = append(meta.Outputs, tensorMetadataOf(f))
 	}
 	for _, f := range d.Made {
-		meta.Made = append(meta.Made, tensorOf(f))
+		meta.Made = append(meta.Made, tensorMetadataOf(f))
 	}
 	meta.Parameters = map[string]int64{}
 	addFreshnessParameters(meta.Parameters, d.Created, d.Watermark)
@@ -75,7 +75,7 @@ func (e *adapter) modelMetadata(ctx context.Context, name, version string) (*mod
 	return meta, nil
 }
 
-func tensorOf(f serving.Field) tensorMetadata {
+func tensorMetadataOf(f serving.Field) tensorMetadata {
 	t := tensorMetadata{Name: f.Name, Datatype: f.Datatype, Shape: f.Shape}
 	if f.Unit != "" {
 		t.Parameters = map[string]string{paramUnit: f.Unit}

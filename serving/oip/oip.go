@@ -22,8 +22,8 @@ type adapter struct{ s *serving.Server }
 func New(s *serving.Server) serving.Protocol {
 	e := &adapter{s}
 	p := serving.Protocol{
-		Register: func(g *grpc.Server) { register(g, e) },
-		Methods:  methodVerbs(),
+		Register: func(g *grpc.Server) { registerGRPCService(g, e) },
+		Methods:  accessVerbsByMethod(),
 		Routes: []serving.Route{
 			{Method: http.MethodGet, Path: "/v2/health/live", Verb: serving.Probe, Handle: e.handleLive},
 			{Method: http.MethodGet, Path: "/v2/health/ready", Verb: serving.Probe, Handle: e.handleReady},

@@ -123,7 +123,7 @@ func (w *world) crown(model string, version int64) {
 // publish writes version n of a model and waits until it is live.
 func (w *world) publish(model string, n int64) {
 	w.t.Helper()
-	w.write(predicttest.VersionFiles(w.t, model, n))
+	w.write(predicttest.RandomVersionFiles(w.t, model, n))
 	w.crown(model, n)
 	w.await(n)
 }
@@ -147,7 +147,7 @@ func (w *world) await(n int64) {
 // offline predicts rows with version n of model as loaded from its files.
 func offline(t testing.TB, model string, n int64, rows arrow.RecordBatch) []float32 {
 	t.Helper()
-	m, err := predict.Load(predicttest.VersionFiles(t, model, n))
+	m, err := predict.Load(predicttest.RandomVersionFiles(t, model, n))
 	if err != nil {
 		t.Fatal(err)
 	}

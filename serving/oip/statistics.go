@@ -58,15 +58,15 @@ func (e *adapter) statistics(ctx context.Context, name, version string) ([]model
 
 // modelConfig describes a model in Triton's configuration format. Triton's tools request it before they send traffic.
 type modelConfig struct {
-	Name     string         `json:"name"`
-	Platform string         `json:"platform"`
-	Backend  string         `json:"backend"`
-	MaxBatch int            `json:"max_batch_size"`
-	Inputs   []configTensor `json:"input"`
-	Outputs  []configTensor `json:"output"`
+	Name     string               `json:"name"`
+	Platform string               `json:"platform"`
+	Backend  string               `json:"backend"`
+	MaxBatch int                  `json:"max_batch_size"`
+	Inputs   []tritonTensorConfig `json:"input"`
+	Outputs  []tritonTensorConfig `json:"output"`
 }
 
-type configTensor struct {
+type tritonTensorConfig struct {
 	Name string  `json:"name"`
 	Type string  `json:"data_type"` // Triton's type name, such as TYPE_FP32
 	Dims []int64 `json:"dims"`      // dimensions of one row
@@ -81,22 +81,22 @@ func (e *adapter) modelConfig(ctx context.Context, name, version string) (*model
 	}
 	c := &modelConfig{Name: d.Model, Platform: "tidemill", Backend: "tidemill", MaxBatch: d.MaxRows}
 	for _, f := range d.Inputs {
-		c.Inputs = append(c.Inputs, configTensorOf(f))
+		c.Inputs = append(c.Inputs, tritonTensorConfigOf(f))
 	}
 	for _, f := range d.Optional {
-		t := configTensorOf(f)
+		t := tritonTensorConfigOf(f)
 		t.Optional = true
 		c.Inputs = append(c.Inputs, t)
 	}
-	c.Outputs = []configTensor{configTensorOf(d.Output)}
+	c.Outputs = []tritonTensorConfig{tritonTensorConfigOf(d.Output)}
 	for _, f := range d.Further {
-		c.Outputs = append(c.Outputs, configTensorOf(f))
+		c.Outputs = append(c.Outputs, tritonTensorConfigOf(f))
 	}
 	return c, nil
 }
 
-func configTensorOf(f serving.Field) configTensor {
-	t := configTensor{Name: f.Name, Type: "TYPE_" + f.Datatype, Dims: f.Shape[1:]}
+func tritonTensorConfigOf(f serving.Field) tritonTensorConfig {
+	t := tritonTensorConfig{Name: f.Name, Type: "TYPE_" + f.Datatype, Dims: f.Shape[1:]}
 	if f.Datatype == "BYTES" {
 		t.Type = "TYPE_STRING"
 	}

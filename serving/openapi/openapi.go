@@ -22,94 +22,96 @@ func New(s *serving.Server) serving.Protocol {
 	}}}
 }
 
-type object = map[string]any
+type jsonObject = map[string]any
 
 // maxModels limits the number of models in the document. Further models are called in the same way.
 const maxModels = 200
 
-func buildDocument(ctx context.Context, s *serving.Server) object {
+func buildDocument(ctx context.Context, s *serving.Server) jsonObject {
 	version := cmp.Or(s.Version(), "devel")
-	paths, schemas := object{
-		"/v1/models":              object{"get": operation("models", "The models that are served", nil, object{"type": "object", "properties": object{"models": arraySchema(object{"type": "string"})}})},
-		"/v1/topics/{topic}/rows": object{"post": appendOperation()},
-		"/v2/health/ready":        object{"get": operation("ready", "Whether the server is ready", nil, object{"type": "object", "properties": object{"ready": object{"type": "boolean"}}})},
-	}, object{"Error": object{"type": "object", "properties": object{"error": object{"type": "string"}}, "required": []string{"error"}}}
+	paths, schemas := jsonObject{
+		"/v1/models":              jsonObject{"get": describeOperation("models", "The models that are served", nil, jsonObject{"type": "object", "properties": jsonObject{"models": arraySchema(jsonObject{"type": "string"})}})},
+		"/v1/topics/{topic}/rows": jsonObject{"post": appendOperation()},
+		"/v2/health/ready":        jsonObject{"get": describeOperation("ready", "Whether the server is ready", nil, jsonObject{"type": "object", "properties": jsonObject{"ready": jsonObject{"type": "boolean"}}})},
+	}, jsonObject{"Error": jsonObject{"type": "object", "properties": jsonObject{"error": jsonObject{"type": "string"}}, "required": []string{"error"}}}
 	for i, name := range s.Models(ctx) {
 		d, err := s.Describe(ctx, name, "")
 		if err != nil || i >= maxModels {
 			continue // the model has no version yet, or the document is full
 		}
-		id := identifier(name)
-		columns, needs := object{}, []string{}
+		id := modelNameToIdentifier(name)
+		columns, needs := jsonObject{}, []string{}
 		for _, f := range d.Takes() {
 			columns[f.Name] = columnSchema(f)
 		}
 		for _, f := range d.Inputs {
 			needs = append(needs, f.Name)
 		}
-		schemas[id+"_row"] = object{"type": "object", "properties": columns, "required": needs, "description": "A row of the model " + name + ". A missing value is null."}
-		row, prediction := object{"$ref": "#/components/schemas/" + id + "_row"}, object{"type": "number"}
+		schemas[id+"_row"] = jsonObject{"type": "object", "properties": columns, "required": needs, "description": "A row of the model " + name + ". A missing value is null."}
+		row, prediction := jsonObject{"$ref": "#/components/schemas/" + id + "_row"}, jsonObject{"type": "number"}
 		if len(d.Output.Shape) > 1 {
 			prediction = arraySchema(prediction)
 		}
-		paths["/v1/models/"+url.PathEscape(name)+":predict"] = object{"post": operation("predict_"+id, "Predictions of "+name,
-			object{"type": "object", "properties": object{"instances": object{"type": "array", "items": row, "minItems": 1, "maxItems": d.MaxRows}}, "required": []string{"instances"}},
-			object{"type": "object", "properties": object{"predictions": arraySchema(prediction)}, "required": []string{"predictions"}})}
-		paths["/v2/models/"+url.PathEscape(name)] = object{"get": operation("metadata_"+id, "The columns of "+name+", in the Open Inference Protocol", nil, object{"type": "object"})}
+		paths["/v1/models/"+url.PathEscape(name)+":predict"] = jsonObject{"post": describeOperation("predict_"+id, "Predictions of "+name,
+			jsonObject{"type": "object", "properties": jsonObject{"instances": jsonObject{"type": "array", "items": row, "minItems": 1, "maxItems": d.MaxRows}}, "required": []string{"instances"}},
+			jsonObject{"type": "object", "properties": jsonObject{"predictions": arraySchema(prediction)}, "required": []string{"predictions"}})}
+		paths["/v2/models/"+url.PathEscape(name)] = jsonObject{"get": describeOperation("metadata_"+id, "The columns of "+name+", in the Open Inference Protocol", nil, jsonObject{"type": "object"})}
 	}
-	return object{
-		"openapi": "3.1.0", "info": object{"title": "Tidemill", "version": version}, "servers": []object{{"url": "."}}, "paths": paths,
-		"components": object{"schemas": schemas, "securitySchemes": object{"token": object{"type": "http", "scheme": "bearer"}}},
-		"security":   []object{{}, {"token": []string{}}},
+	return jsonObject{
+		"openapi": "3.1.0", "info": jsonObject{"title": "Tidemill", "version": version}, "servers": []jsonObject{{"url": "."}}, "paths": paths,
+		"components": jsonObject{"schemas": schemas, "securitySchemes": jsonObject{"token": jsonObject{"type": "http", "scheme": "bearer"}}},
+		"security":   []jsonObject{{}, {"token": []string{}}},
 	}
 }
 
-// operation describes an operation by the schemas of its request body (nil if it has none) and its response.
-func operation(id, summary string, body, answer object) object {
-	as := func(schema object) object { return object{"application/json": object{"schema": schema}} }
-	refused := object{"description": "The request was refused; the body gives the reason", "content": as(object{"$ref": "#/components/schemas/Error"})}
-	o := object{"operationId": id, "summary": summary, "responses": object{"200": object{"description": "The answer", "content": as(answer)}, "default": refused}}
+// describeOperation describes an operation by the schemas of its request body (nil if it has none) and its response.
+func describeOperation(id, summary string, body, answer jsonObject) jsonObject {
+	as := func(schema jsonObject) jsonObject {
+		return jsonObject{"application/json": jsonObject{"schema": schema}}
+	}
+	refused := jsonObject{"description": "The request was refused; the body gives the reason", "content": as(jsonObject{"$ref": "#/components/schemas/Error"})}
+	o := jsonObject{"operationId": id, "summary": summary, "responses": jsonObject{"200": jsonObject{"description": "The answer", "content": as(answer)}, "default": refused}}
 	if body != nil {
-		o["requestBody"] = object{"required": true, "content": as(body)}
+		o["requestBody"] = jsonObject{"required": true, "content": as(body)}
 	}
 	return o
 }
 
 // appendOperation describes the route that appends rows to a topic.
-func appendOperation() object {
-	text, count := object{"type": "string"}, object{"type": "integer"}
-	o := operation("append", "Append rows to a topic, which is created if necessary", nil, object{
+func appendOperation() jsonObject {
+	text, count := jsonObject{"type": "string"}, jsonObject{"type": "integer"}
+	o := describeOperation("append", "Append rows to a topic, which is created if necessary", nil, jsonObject{
 		"type": "object", "required": []string{"topic", "rows", "skipped"},
-		"properties": object{"topic": text, "rows": count, "skipped": count, "notices": arraySchema(text)},
+		"properties": jsonObject{"topic": text, "rows": count, "skipped": count, "notices": arraySchema(text)},
 	})
-	parameter := func(in, name, description string, schema object) object {
-		return object{"in": in, "name": name, "description": description, "schema": schema, "required": in == "path"}
+	parameter := func(in, name, description string, schema jsonObject) jsonObject {
+		return jsonObject{"in": in, "name": name, "description": description, "schema": schema, "required": in == "path"}
 	}
-	o["parameters"] = []object{
+	o["parameters"] = []jsonObject{
 		parameter("path", "topic", "The name of the topic", text),
-		parameter("header", "Idempotency-Key", "A repeated request with the same key adds nothing", object{"type": "string", "minLength": 1, "maxLength": 512}),
+		parameter("header", "Idempotency-Key", "A repeated request with the same key adds nothing", jsonObject{"type": "string", "minLength": 1, "maxLength": 512}),
 		parameter("query", "key", "Rows with equal values in this column go to the same partition", text),
-		parameter("query", "partitions", "The number of partitions of a new topic", object{"type": "integer", "minimum": 1}),
-		parameter("query", "dates", "The order of dates such as 03/04/2026", object{"type": "string", "enum": []string{"dmy", "mdy"}}),
-		parameter("query", "decimal", "The decimal mark of numbers in CSV", object{"type": "string", "enum": []string{".", ","}}),
+		parameter("query", "partitions", "The number of partitions of a new topic", jsonObject{"type": "integer", "minimum": 1}),
+		parameter("query", "dates", "The order of dates such as 03/04/2026", jsonObject{"type": "string", "enum": []string{"dmy", "mdy"}}),
+		parameter("query", "decimal", "The decimal mark of numbers in CSV", jsonObject{"type": "string", "enum": []string{".", ","}}),
 	}
-	o["requestBody"] = object{"required": true, "content": object{
-		"application/json":          object{"schema": arraySchema(object{"type": "object", "additionalProperties": true})},
-		"application/x-ndjson":      object{"schema": text},
-		"text/csv":                  object{"schema": text},
-		"text/tab-separated-values": object{"schema": text},
+	o["requestBody"] = jsonObject{"required": true, "content": jsonObject{
+		"application/json":          jsonObject{"schema": arraySchema(jsonObject{"type": "object", "additionalProperties": true})},
+		"application/x-ndjson":      jsonObject{"schema": text},
+		"text/csv":                  jsonObject{"schema": text},
+		"text/tab-separated-values": jsonObject{"schema": text},
 	}}
 	return o
 }
 
-func arraySchema(of object) object { return object{"type": "array", "items": of} }
+func arraySchema(of jsonObject) jsonObject { return jsonObject{"type": "array", "items": of} }
 
 // columnSchema returns the JSON schema of a column's values.
-func columnSchema(f serving.Field) object {
+func columnSchema(f serving.Field) jsonObject {
 	kind := "number"
 	switch {
 	case f.Unit != "":
-		return object{"type": []string{"string", "null"}, "description": "a time, such as 2026-03-03T10:00:00Z"}
+		return jsonObject{"type": []string{"string", "null"}, "description": "a time, such as 2026-03-03T10:00:00Z"}
 	case f.Datatype == "BYTES":
 		kind = "string"
 	case f.Datatype == "BOOL":
@@ -118,13 +120,13 @@ func columnSchema(f serving.Field) object {
 		kind = "integer"
 	}
 	if len(f.Shape) > 1 {
-		return object{"type": []string{"array", "null"}, "items": object{"type": kind}}
+		return jsonObject{"type": []string{"array", "null"}, "items": jsonObject{"type": kind}}
 	}
-	return object{"type": []string{kind, "null"}}
+	return jsonObject{"type": []string{kind, "null"}}
 }
 
-// identifier converts a model's name to an identifier for schemas and generated code. It escapes dots, dashes and
+// modelNameToIdentifier converts a model's name to an identifier for schemas and generated code. It escapes dots, dashes and
 // underscores, so that different names give different identifiers.
-func identifier(name string) string {
+func modelNameToIdentifier(name string) string {
 	return strings.NewReplacer("_", "__", "-", "_d", ".", "_p").Replace(name)
 }

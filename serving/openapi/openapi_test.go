@@ -23,7 +23,7 @@ import (
 func TestDocument(t *testing.T) {
 	store := memblob.OpenBucket(nil)
 	defer store.Close()
-	if err := snapshot.WriteVersion(t.Context(), store, predicttest.VersionFiles(t, "m", 3)); err != nil {
+	if err := snapshot.WriteVersion(t.Context(), store, predicttest.RandomVersionFiles(t, "m", 3)); err != nil {
 		t.Fatal(err)
 	}
 	chain, err := registry.ChampionChain(store, "m")
@@ -88,7 +88,7 @@ func TestDocument(t *testing.T) {
 	if len(answer.Predictions) != 1 {
 		t.Errorf("%v", answer)
 	}
-	if a, b := identifier("a_d"), identifier("a-"); a == b {
+	if a, b := modelNameToIdentifier("a_d"), modelNameToIdentifier("a-"); a == b {
 		t.Error("two names have one identifier:", a)
 	}
 }

@@ -22,7 +22,7 @@ func TestListsKeepTheirLengths(t *testing.T) {
 		{`{"instances":[{"n":1}]}`, `[null]`, []int64{1, 0}},
 		{`{"inputs":{"tags":[["a"],null,["b","c"]]}}`, `[["a"],null,["b","c"]]`, []int64{3, 2}},
 	} {
-		b, err := parse([]byte(c.body), 10)
+		b, err := parseRequestBody([]byte(c.body), 10)
 		if err != nil {
 			t.Fatal(err)
 		}

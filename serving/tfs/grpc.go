@@ -32,8 +32,8 @@ func New(s *serving.Server) serving.Protocol {
 	p.Methods["/tensorflow.serving.PredictionService/GetModelMetadata"] = serving.Consult
 	maps.Copy(p.Methods, serving.Methods(&pb.ModelService_ServiceDesc, serving.Describe))
 	p.Register = func(g *grpc.Server) {
-		g.RegisterService(rpc.MeteredService(&pb.PredictionService_ServiceDesc), &predictionService{s: s})
-		g.RegisterService(rpc.MeteredService(&pb.ModelService_ServiceDesc), &modelService{s: s})
+		g.RegisterService(rpc.MemoryMeteredService(&pb.PredictionService_ServiceDesc), &predictionService{s: s})
+		g.RegisterService(rpc.MemoryMeteredService(&pb.ModelService_ServiceDesc), &modelService{s: s})
 	}
 	return p
 }
@@ -64,9 +64,9 @@ func responseModelSpec(model string, version int64) *pb.ModelSpec {
 	return &pb.ModelSpec{Name: model, VersionChoice: &pb.ModelSpec_Version{Version: wrapperspb.Int64(version)}, SignatureName: signature}
 }
 
-// answer looks up the requested version, builds the inputs with the given callback, and predicts. The callback's second
+// runPrediction looks up the requested version, builds the inputs with the given callback, and predicts. The callback's second
 // argument is a function to which it reports the memory that the inputs need in addition to the message.
-func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method string, filter []string, make func(*serving.Description, func(int64) error) ([]serving.Input, error)) (d *serving.Description, a *serving.Answer, err error) {
+func (p *predictionService) runPrediction(ctx context.Context, m *pb.ModelSpec, method string, filter []string, make func(*serving.Description, func(int64) error) ([]serving.Input, error)) (d *serving.Description, a *serving.Answer, err error) {
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {
 		if err != nil && !made {
@@ -88,7 +88,7 @@ func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method 
 	if d, err = p.s.Consult(ctx, model, version); err != nil {
 		return nil, nil, err
 	}
-	if err := checkMethod(d, method); err != nil {
+	if err := checkMethodFitsModel(d, method); err != nil {
 		return nil, nil, err
 	}
 	grown := p.s.Growth()
@@ -103,7 +103,7 @@ func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method 
 }
 
 func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) (*pb.PredictResponse, error) {
-	d, a, err := p.answer(ctx, in.GetModelSpec(), "predict", in.GetOutputFilter(), func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
+	d, a, err := p.runPrediction(ctx, in.GetModelSpec(), "predict", in.GetOutputFilter(), func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
 		if len(in.GetInputs()) > maxNames {
 			return nil, errTooManyColumns()
 		}
@@ -117,7 +117,7 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 			if dims := t.GetTensorShape().GetDim(); len(dims) > 0 && dims[0].GetSize() > int64(d.MaxRows) {
 				return nil, errTooManyRows(d.MaxRows)
 			}
-			x, err := readTensorValues(t).input(name, grow)
+			x, err := readTensorValues(t).toInputColumn(name, grow)
 			if err != nil {
 				return nil, err
 			}
@@ -155,11 +155,11 @@ func readTensorValues(t *pb.TensorProto) *tensorValues {
 	}
 	switch t.GetDtype() {
 	case pb.DataType_DT_FLOAT:
-		v.bits = convertElements(t.GetFloatVal(), floatBits)
+		v.bits = convertElements(t.GetFloatVal(), float32Bits)
 	case pb.DataType_DT_DOUBLE:
-		v.bits = convertElements(t.GetDoubleVal(), doubleBits)
+		v.bits = convertElements(t.GetDoubleVal(), float64Bits)
 	case pb.DataType_DT_INT64:
-		v.bits = convertElements(t.GetInt64Val(), longBits)
+		v.bits = convertElements(t.GetInt64Val(), int64Bits)
 	case pb.DataType_DT_BOOL:
 		v.bits = convertElements(t.GetBoolVal(), boolBits)
 	case pb.DataType_DT_UINT32:
@@ -177,20 +177,20 @@ func readTensorValues(t *pb.TensorProto) *tensorValues {
 	case pb.DataType_DT_UINT16:
 		v.bits, v.wide = narrowInt32s(t.GetIntVal(), 0, math.MaxUint16)
 	case pb.DataType_DT_INT32:
-		v.bits = convertElements(t.GetIntVal(), intBits)
+		v.bits = convertElements(t.GetIntVal(), int32Bits)
 	}
 	return v
 }
 
 func (p *predictionService) Classify(ctx context.Context, in *pb.ClassificationRequest) (*pb.ClassificationResponse, error) {
-	d, a, err := p.answer(ctx, in.GetModelSpec(), "classify", nil, exampleInputBuilder(in.GetInput()))
+	d, a, err := p.runPrediction(ctx, in.GetModelSpec(), "classify", nil, exampleInputBuilder(in.GetInput()))
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ClassificationResponse{Result: classifications(d, a), ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
+	return &pb.ClassificationResponse{Result: classificationResult(d, a), ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
 }
 
-func classifications(d *serving.Description, a *serving.Answer) *pb.ClassificationResult {
+func classificationResult(d *serving.Description, a *serving.Answer) *pb.ClassificationResult {
 	r := &pb.ClassificationResult{}
 	for i := range a.Rows {
 		row := &pb.Classifications{}
@@ -203,14 +203,14 @@ func classifications(d *serving.Description, a *serving.Answer) *pb.Classificati
 }
 
 func (p *predictionService) Regress(ctx context.Context, in *pb.RegressionRequest) (*pb.RegressionResponse, error) {
-	d, a, err := p.answer(ctx, in.GetModelSpec(), "regress", nil, exampleInputBuilder(in.GetInput()))
+	d, a, err := p.runPrediction(ctx, in.GetModelSpec(), "regress", nil, exampleInputBuilder(in.GetInput()))
 	if err != nil {
 		return nil, err
 	}
-	return &pb.RegressionResponse{Result: regressions(a), ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
+	return &pb.RegressionResponse{Result: regressionResult(a), ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
 }
 
-func regressions(a *serving.Answer) *pb.RegressionResult {
+func regressionResult(a *serving.Answer) *pb.RegressionResult {
 	r := &pb.RegressionResult{}
 	for _, x := range a.Values {
 		r.Regressions = append(r.Regressions, &pb.Regression{Value: float32(a.Offset + float64(x))}) // the message has no float64 field
@@ -266,11 +266,11 @@ func exampleInputBuilder(in *pb.Input) func(*serving.Description, func(int64) er
 		rows := make([]map[string]any, len(list))
 		for i, e := range list {
 			var err error
-			if rows[i], err = fromFeatures(e.GetFeatures().GetFeature()); err != nil {
+			if rows[i], err = exampleFeaturesToMap(e.GetFeatures().GetFeature()); err != nil {
 				return nil, fmt.Errorf("example %d, %w", i, err)
 			}
 		}
-		context, err := fromFeatures(shared)
+		context, err := exampleFeaturesToMap(shared)
 		if err != nil {
 			return nil, fmt.Errorf("the context, %w", err)
 		}
@@ -278,10 +278,10 @@ func exampleInputBuilder(in *pb.Input) func(*serving.Description, func(int64) er
 	}
 }
 
-func fromFeatures(features map[string]*pb.Feature) (map[string]any, error) {
+func exampleFeaturesToMap(features map[string]*pb.Feature) (map[string]any, error) {
 	all := make(map[string]any, len(features))
 	for name, f := range features {
-		v, err := fromFeature(f)
+		v, err := exampleFeatureValues(f)
 		if err != nil {
 			return nil, fmt.Errorf("feature %s: %w", strconv.Quote(truncateForError(name)), err)
 		}
@@ -290,8 +290,8 @@ func fromFeatures(features map[string]*pb.Feature) (map[string]any, error) {
 	return all, nil
 }
 
-// fromFeature returns the values of a feature as []string, []float64 or []int64, or nil if it has none.
-func fromFeature(f *pb.Feature) (any, error) {
+// exampleFeatureValues returns the values of a feature as []string, []float64 or []int64, or nil if it has none.
+func exampleFeatureValues(f *pb.Feature) (any, error) {
 	switch k := f.GetKind().(type) {
 	case *pb.Feature_BytesList:
 		all := make([]string, len(k.BytesList.GetValue()))

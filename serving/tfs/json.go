@@ -20,9 +20,9 @@ import (
 // maxWidth is the maximum number of elements in one row of a list column.
 const maxWidth = 1 << 16
 
-// body is the parsed JSON of a predict, classify or regress request. Its parts are validated: they have no duplicate
+// restRequestBody is the parsed JSON of a predict, classify or regress request. Its parts are validated: they have no duplicate
 // keys, and strings are UTF-8.
-type body struct {
+type restRequestBody struct {
 	signature string
 	instances []json.RawMessage // one element per row: an object of values, or a single value
 	inputs    json.RawMessage   // an object of columns, or a single column
@@ -33,9 +33,9 @@ type body struct {
 	rows      int               // maximum number of rows in a request
 }
 
-// parse parses a request body. It stops with an error after the given maximum number of rows.
-func parse(data []byte, rows int) (*body, error) {
-	b := &body{rows: rows}
+// parseRequestBody parses a request body. It stops with an error after the given maximum number of rows.
+func parseRequestBody(data []byte, rows int) (*restRequestBody, error) {
+	b := &restRequestBody{rows: rows}
 	r := jsonread.New(data)
 	err := r.Object(func(key string) (err error) {
 		switch key {
@@ -128,8 +128,8 @@ func (g *columnCollector) columnIndex(name string) (at int, ok bool) {
 	return at, ok
 }
 
-// set stores the value of the named column in a row.
-func (g *columnCollector) set(row int, name string, v json.RawMessage) error {
+// setCell stores the value of the named column in a row.
+func (g *columnCollector) setCell(row int, name string, v json.RawMessage) error {
 	at, ok := g.columnIndex(name)
 	switch {
 	case !ok && len(g.names) >= maxNames:
@@ -171,7 +171,7 @@ func (g *columnCollector) addObjectMembers(row int, within string, text []byte, 
 		}
 		name := within + key
 		if _, own := g.at[name]; own || !isJSONObject(v) || isBase64(v) {
-			return g.set(row, name, v)
+			return g.setCell(row, name, v)
 		}
 		if depth == maxDepth {
 			return tidemill.Invalid("objects are nested more than %d deep", "send the columns of the model", maxDepth)
@@ -230,7 +230,7 @@ func parseArrayElements(text []byte, most int) ([]json.RawMessage, error) {
 }
 
 // predictInputs returns the inputs of a predict request, and reports whether the request uses the row format.
-func (b *body) predictInputs(d *serving.Description) (inputs []serving.Input, rows bool, err error) {
+func (b *restRequestBody) predictInputs(d *serving.Description) (inputs []serving.Input, rows bool, err error) {
 	switch {
 	case b.instances != nil && b.inputs != nil:
 		return nil, false, tidemill.Invalid("the request has instances and inputs", "send one of them")
@@ -248,9 +248,9 @@ func (b *body) predictInputs(d *serving.Description) (inputs []serving.Input, ro
 			}
 			continue
 		}
-		name, err := soleInput(d)
+		name, err := soleInputName(d)
 		if err == nil {
-			err = g.set(i, name, row)
+			err = g.setCell(i, name, row)
 		}
 		if err != nil {
 			return nil, true, err
@@ -261,7 +261,7 @@ func (b *body) predictInputs(d *serving.Description) (inputs []serving.Input, ro
 }
 
 // exampleInputs returns the inputs of a classify or regress request.
-func (b *body) exampleInputs(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
+func (b *restRequestBody) exampleInputs(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
 	if len(b.examples) == 0 {
 		return nil, tidemill.Invalid("the request has no examples", `send {"examples": [{"COLUMN": VALUE, …}, …]}`)
 	}
@@ -297,7 +297,7 @@ func (g *columnCollector) addContextToRows(context map[string]json.RawMessage, g
 			}
 		}
 		for i := range g.rows {
-			if err := g.set(i, name, context[name]); err != nil {
+			if err := g.setCell(i, name, context[name]); err != nil {
 				return err
 			}
 		}
@@ -306,7 +306,7 @@ func (g *columnCollector) addContextToRows(context map[string]json.RawMessage, g
 }
 
 // columnarInputs returns the inputs of a request in the columnar format.
-func (b *body) columnarInputs(d *serving.Description) ([]serving.Input, error) {
+func (b *restRequestBody) columnarInputs(d *serving.Description) ([]serving.Input, error) {
 	named := map[string]json.RawMessage{}
 	if isJSONObject(b.inputs) {
 		var err error
@@ -314,7 +314,7 @@ func (b *body) columnarInputs(d *serving.Description) ([]serving.Input, error) {
 			return nil, err
 		}
 	} else {
-		name, err := soleInput(d)
+		name, err := soleInputName(d)
 		if err != nil {
 			return nil, err
 		}
@@ -344,8 +344,8 @@ func (b *body) columnarInputs(d *serving.Description) ([]serving.Input, error) {
 	return inputs, nil
 }
 
-// listColumn builds an input from one list or null per row. The lists may differ in length.
-func listColumn(in serving.Input, values []json.RawMessage) (serving.Input, error) {
+// buildListInput builds an input from one list or null per row. The lists may differ in length.
+func buildListInput(in serving.Input, values []json.RawMessage) (serving.Input, error) {
 	width := 0
 	in.JSON = []byte{'['}
 	for i, v := range values {
@@ -371,7 +371,7 @@ func listColumn(in serving.Input, values []json.RawMessage) (serving.Input, erro
 func buildInput(name string, values []json.RawMessage, ofLists bool) (serving.Input, error) {
 	in := serving.Input{Name: name, Shape: []int64{int64(len(values))}}
 	if ofLists {
-		return listColumn(in, values)
+		return buildListInput(in, values)
 	}
 	encoded := slices.ContainsFunc(values, func(v json.RawMessage) bool { return isJSONObject(v) })
 	if encoded {

@@ -32,7 +32,7 @@ func namedOutputs(filter []string) (names []string, err error) {
 }
 
 // readOutputOptions reads the value of the keys quantiles and stale of a REST request.
-func (b *body) readOutputOptions(r *jsonread.Reader, key string) error {
+func (b *restRequestBody) readOutputOptions(r *jsonread.Reader, key string) error {
 	if key == predict.StaleOutput {
 		var err error
 		b.stale, err = r.Bool()
@@ -43,8 +43,8 @@ func (b *body) readOutputOptions(r *jsonread.Reader, key string) error {
 	return err
 }
 
-// outputs returns the named outputs that a REST request asks for.
-func (b *body) outputs() (names []string, err error) {
+// requestedOutputs returns the named outputs that a REST request asks for.
+func (b *restRequestBody) requestedOutputs() (names []string, err error) {
 	if b.quantiles != nil {
 		var text string
 		if json.Unmarshal(b.quantiles, &text) != nil {
@@ -58,9 +58,9 @@ func (b *body) outputs() (names []string, err error) {
 	return names, err
 }
 
-// predictionsWithOutputs returns the predictions and the named outputs of an answer: as one object per row if byRow is set, and
+// predictionsAndNamedOutputs returns the predictions and the named outputs of an answer: as one object per row if byRow is set, and
 // otherwise as an object of columns.
-func predictionsWithOutputs(a *serving.Answer, byRow bool) (any, error) {
+func predictionsAndNamedOutputs(a *serving.Answer, byRow bool) (any, error) {
 	var values []json.RawMessage
 	if err := json.Unmarshal(encodePredictions(a), &values); err != nil {
 		return nil, err

@@ -21,10 +21,10 @@ func (e *adapter) routes() []serving.Route {
 		all = append(all,
 			serving.Route{Method: http.MethodPost, Path: of + ":{verb}", Verb: serving.Predict, Handle: e.predict},
 			serving.Route{Method: http.MethodGet, Path: of, Verb: serving.Describe, Handle: func(w http.ResponseWriter, r *http.Request) {
-				e.handleGet(w, r, (*restTarget).status)
+				e.handleGet(w, r, (*restModelVersion).status)
 			}},
 			serving.Route{Method: http.MethodGet, Path: of + "/metadata", Verb: serving.Consult, Handle: func(w http.ResponseWriter, r *http.Request) {
-				e.handleGet(w, r, (*restTarget).metadata)
+				e.handleGet(w, r, (*restModelVersion).metadata)
 			}},
 		)
 	}
@@ -37,12 +37,14 @@ func (e *adapter) predict(w http.ResponseWriter, r *http.Request) {
 		serving.Refuse(w, tidemill.Invalid("%s of a model", "predict, classify or regress", serving.Quote(verb)))
 		return
 	}
-	e.handleGet(w, r, func(c *restTarget, ctx context.Context) (any, error) { return c.answer(w, r.WithContext(ctx), verb) })
+	e.handleGet(w, r, func(c *restModelVersion, ctx context.Context) (any, error) {
+		return c.handleInference(w, r.WithContext(ctx), verb)
+	})
 }
 
 // handleGet calls the given function for a REST request, and responds with its result.
-func (e *adapter) handleGet(w http.ResponseWriter, r *http.Request, do func(*restTarget, context.Context) (any, error)) {
-	c := &restTarget{s: e.s, model: r.PathValue("model"), version: r.PathValue("version")}
+func (e *adapter) handleGet(w http.ResponseWriter, r *http.Request, do func(*restModelVersion, context.Context) (any, error)) {
+	c := &restModelVersion{s: e.s, model: r.PathValue("model"), version: r.PathValue("version")}
 	var err error
 	if label := r.PathValue("label"); label != "" {
 		c.version, err = versionNameForLabel(label)
@@ -58,14 +60,14 @@ func (e *adapter) handleGet(w http.ResponseWriter, r *http.Request, do func(*res
 	serving.Respond(w, http.StatusOK, v)
 }
 
-// restTarget identifies the model and version that a REST request addresses.
-type restTarget struct {
+// restModelVersion identifies the model and version that a REST request addresses.
+type restModelVersion struct {
 	s              *serving.Server
 	model, version string
 }
 
-// answer predicts, classifies or regresses.
-func (c *restTarget) answer(w http.ResponseWriter, r *http.Request, verb string) (answer any, err error) {
+// handleInference predicts, classifies or regresses.
+func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Request, verb string) (answer any, err error) {
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {
 		if err != nil && !made {
@@ -86,17 +88,17 @@ func (c *restTarget) answer(w http.ResponseWriter, r *http.Request, verb string)
 		return nil, err
 	}
 	defer func() { read(err == nil) }()
-	b, err := parse(data, d.MaxRows)
+	b, err := parseRequestBody(data, d.MaxRows)
 	if err != nil {
 		return nil, err
 	}
 	if err := checkSignature(b.signature); err != nil {
 		return nil, err
 	}
-	if err := checkMethod(d, verb); err != nil {
+	if err := checkMethodFitsModel(d, verb); err != nil {
 		return nil, err
 	}
-	outputs, err := b.outputs()
+	outputs, err := b.requestedOutputs()
 	if err != nil {
 		return nil, err
 	}
@@ -126,10 +128,10 @@ func (c *restTarget) answer(w http.ResponseWriter, r *http.Request, verb string)
 	case verb == "regress":
 		return map[string]any{"results": encodePredictions(a)}, nil
 	case a.Made != nil && rows:
-		all, err := predictionsWithOutputs(a, true)
+		all, err := predictionsAndNamedOutputs(a, true)
 		return map[string]any{"predictions": all}, err
 	case a.Made != nil:
-		all, err := predictionsWithOutputs(a, false)
+		all, err := predictionsAndNamedOutputs(a, false)
 		return map[string]any{"outputs": all}, err
 	case rows:
 		return map[string]any{"predictions": encodePredictions(a)}, nil
@@ -149,7 +151,7 @@ func classScorePairs(d *serving.Description, a *serving.Answer) [][][2]any {
 }
 
 // status returns the status of a model's versions in TensorFlow Serving's format, with KServe's fields added.
-func (c *restTarget) status(ctx context.Context) (any, error) {
+func (c *restModelVersion) status(ctx context.Context) (any, error) {
 	type reason struct {
 		Code    string `json:"error_code"`
 		Message string `json:"error_message"`
@@ -183,7 +185,7 @@ func versionsForStatus(d *serving.Description, asked string) []int64 {
 }
 
 // metadata describes a version by its signature.
-func (c *restTarget) metadata(ctx context.Context) (any, error) {
+func (c *restModelVersion) metadata(ctx context.Context) (any, error) {
 	d, err := c.s.Consult(ctx, c.model, c.version)
 	if err != nil {
 		return nil, err

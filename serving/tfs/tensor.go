@@ -53,9 +53,9 @@ type tensorValues struct {
 // maxElements is the maximum number of elements in a tensor.
 const maxElements = 1 << 24
 
-// input converts a tensor to an input column. If the tensor has fewer elements than its shape, the last one is
+// toInputColumn converts a tensor to an input column. If the tensor has fewer elements than its shape, the last one is
 // repeated. grow is called with the size of the repeats, and may reject it.
-func (v *tensorValues) input(name string, grow func(int64) error) (serving.Input, error) {
+func (v *tensorValues) toInputColumn(name string, grow func(int64) error) (serving.Input, error) {
 	in := serving.Input{Name: name, Shape: v.shape}
 	var t dtype
 	for _, known := range dtypes {
@@ -130,13 +130,13 @@ func narrowInt32s(elements []int32, lo, hi int32) (out []uint64, wide bool) {
 	for _, x := range elements {
 		wide = wide || x < lo || x > hi
 	}
-	return convertElements(elements, intBits), wide
+	return convertElements(elements, int32Bits), wide
 }
 
-func floatBits(x float32) uint64  { return uint64(math.Float32bits(x)) }
-func doubleBits(x float64) uint64 { return math.Float64bits(x) }
-func intBits(x int32) uint64      { return uint64(uint32(x)) }
-func longBits(x int64) uint64     { return uint64(x) }
+func float32Bits(x float32) uint64 { return uint64(math.Float32bits(x)) }
+func float64Bits(x float64) uint64 { return math.Float64bits(x) }
+func int32Bits(x int32) uint64     { return uint64(uint32(x)) }
+func int64Bits(x int64) uint64     { return uint64(x) }
 func boolBits(x bool) uint64 {
 	if x {
 		return 1

@@ -27,7 +27,7 @@ func inputsFromExamples(d *serving.Description, rows []map[string]any, context m
 				err = grow(int64(len(text)))
 			}
 			if err == nil {
-				err = g.set(i, name, text)
+				err = g.setCell(i, name, text)
 			}
 			if err != nil {
 				return nil, fmt.Errorf("example %d: %w", i, err)

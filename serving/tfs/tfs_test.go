@@ -41,7 +41,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func start(t *testing.T, rows arrow.RecordBatch) (url string, conn *grpc.ClientConn, want []float32) {
 	t.Helper()
 	store := memblob.OpenBucket(nil)
-	files := predicttest.VersionFiles(t, "m", 3)
+	files := predicttest.RandomVersionFiles(t, "m", 3)
 	if err := snapshot.WriteVersion(t.Context(), store, files); err != nil {
 		t.Fatal(err)
 	}
@@ -414,8 +414,8 @@ func TestGRPCRefuses(t *testing.T) {
 // A tensor may have fewer elements than its shape requires. The last element is then repeated.
 func TestShortTensors(t *testing.T) {
 	for _, n := range []int{1, 2, 5} {
-		v := &tensorValues{number: 1, shape: []int64{5}, bits: convertElements([]float32{1, 2, 3, 4, 5}[:n], floatBits)}
-		in, err := v.input("x", anything)
+		v := &tensorValues{number: 1, shape: []int64{5}, bits: convertElements([]float32{1, 2, 3, 4, 5}[:n], float32Bits)}
+		in, err := v.toInputColumn("x", anything)
 		if err != nil || in.Datatype != "FP32" || len(in.Raw) != 20 {
 			t.Fatalf("%v: %+v", err, in)
 		}
@@ -435,7 +435,7 @@ func FuzzPredicted(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		b, err := parse(data, 1024)
+		b, err := parseRequestBody(data, 1024)
 		if err != nil {
 			return
 		}

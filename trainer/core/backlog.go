@@ -12,9 +12,9 @@ const (
 	lastStep  = 250
 )
 
-// backlog tracks how far the job is behind its stream. A position is a sum of offsets over all of the job's partitions
+// backlogTracker tracks how far the job is behind its stream. A position is a sum of offsets over all of the job's partitions
 // or lanes.
-type backlog struct {
+type backlogTracker struct {
 	active bool  // the job is in a backlog, and cuts are planned for it
 	began  int64 // the last position at which the job was caught up, before the current backlog began
 	end    int64 // the position of the last planned cut; 0 while that is unknown
@@ -44,8 +44,8 @@ func (c *Core) ungrantedRows() (rows int64, all bool) {
 	return rows, all
 }
 
-// endBacklogInterval ends a snapshot interval.
-func (c *Core) endBacklogInterval() {
+// endBacklogSnapshotInterval ends a snapshot interval.
+func (c *Core) endBacklogSnapshotInterval() {
 	if b, at := &c.backlog, c.grantedOffsetSum(); b.tick > 0 {
 		b.usual, b.tick = max(0, at-b.tick), at
 	}
@@ -61,7 +61,7 @@ func (c *Core) updateBacklog() {
 		return
 	}
 	if b.tick == 0 {
-		*b = backlog{began: at, tick: at}
+		*b = backlogTracker{began: at, tick: at}
 	}
 	if b.active && b.end > 0 && at-c.rows >= b.end {
 		b.active, b.began = false, at
@@ -81,8 +81,8 @@ func (c *Core) updateBacklog() {
 	}
 }
 
-// untilBacklogCut returns how many rows may be granted at a position before the next planned cut, or false if none is planned.
-func (c *Core) untilBacklogCut(at int64) (int64, bool) {
+// rowsUntilBacklogCut returns how many rows may be granted at a position before the next planned cut, or false if none is planned.
+func (c *Core) rowsUntilBacklogCut(at int64) (int64, bool) {
 	b, last := &c.backlog, at-c.rows
 	if !b.active || b.end > 0 && last >= b.end {
 		return 0, false

@@ -35,12 +35,12 @@ func (c *Core) recordCommittedRowCounts(ev *Event) {
 	accept := c.badCounts.accept
 	c.badCounts = committedRowCounts{bad: ev.Bad, read: ev.Read, known: true, marks: appendRowCountSample(c.badCounts.marks, badRowCounts{ev.Bad, ev.Read})}
 	if accept {
-		c.exemptBadRows()
+		c.exemptBadRowsFromBudget()
 	}
 }
 
-// exemptBadRows excludes all bad rows so far from the budget, if they exceed it.
-func (c *Core) exemptBadRows() {
+// exemptBadRowsFromBudget excludes all bad rows so far from the budget, if they exceed it.
+func (c *Core) exemptBadRowsFromBudget() {
 	if !c.badCounts.known {
 		c.badCounts.accept = true
 	} else if !c.withinBadRowBudget() {
@@ -61,16 +61,16 @@ func (c *Core) withinBadRowBudget() bool {
 	if budget.Fraction > 0 {
 		if c.cfg.End != nil {
 			read = max(read, c.cfg.Rows-p.Read)
-		} else if since := c.budgetStartCounts(); since.read > p.Read {
+		} else if since := c.countsAtBadRowWindowStart(); since.read > p.Read {
 			bad, read = c.badCounts.bad-since.bad, c.badCounts.read-since.read
 		}
 	}
 	return budget.Allows(bad, read)
 }
 
-// budgetStartCounts returns the counts at the start of an unbounded job's recent rows. They are zero until the job has read
+// countsAtBadRowWindowStart returns the counts at the start of an unbounded job's recent rows. They are zero until the job has read
 // recentRows rows.
-func (c *Core) budgetStartCounts() badRowCounts {
+func (c *Core) countsAtBadRowWindowStart() badRowCounts {
 	if m := c.badCounts.marks; len(m) > 0 && c.badCounts.read-m[0].read >= recentRows {
 		return m[0]
 	}
@@ -101,7 +101,7 @@ func (c *Core) resume(ev *Event) {
 		c.asg.Pardon.MaxBadRows = ev.MaxBadRows
 	}
 	if c.paused {
-		c.exemptBadRows()
+		c.exemptBadRowsFromBudget()
 		c.paused = false
 		c.asg.State, c.asg.Reason = tidemill.JobRunning, ""
 	}

@@ -15,7 +15,7 @@ import (
 type Core struct {
 	cfg Config
 
-	phase   phase
+	phase   jobPhase
 	asg     tidemill.Assignment // the job's record as last written, or as being written
 	writing bool                // a write of the assignment is in progress
 	dirty   bool                // the assignment has changed since the current write began, so another write is needed
@@ -28,7 +28,7 @@ type Core struct {
 	routes  uint64          // version of the shard map (Assignment.Routes) under which the workers have joined the job
 	plan    plannedChanges  // changes to make without a rewind
 
-	parts     []workUnit // state of each unit of work: first the lanes (shares of the merged log), then the directly read partitions; see order.PartMap
+	parts     []workUnit // state of each unit of work: first the lanes (shares of the merged log), then the directly read partitions; see order.PartitionLaneMap
 	log       mergedLogState
 	partsOf   uint64 // the generation that Core.parts describes
 	round     int64  // next round to grant
@@ -46,19 +46,19 @@ type Core struct {
 	resting   bool // no work is granted after the next cut
 	deposed   bool
 	deltas    deltaState
-	backlog   backlog
+	backlog   backlogTracker
 	ending    string // terminal state to enter once a snapshot covers the cut Core.until; empty if no end was requested
 	until     tidemill.Cut
 
 	out []Effect
 }
 
-type phase uint8
+type jobPhase uint8
 
 const (
-	phaseIdle      phase = iota // this trainer does not lead the job yet
-	phaseFencing                // a fence record is being appended
-	phaseAssigning              // waiting for members, or for the record to be written
+	phaseIdle      jobPhase = iota // this trainer does not lead the job yet
+	phaseFencing                   // a fence record is being appended
+	phaseAssigning                 // waiting for members, or for the record to be written
 	phaseRunning
 	phaseOver
 )
@@ -200,10 +200,10 @@ type Event struct {
 	Bad, Read  int64
 	NoExamples string // for Committed: the reason why a bounded job fails if it ends with this snapshot; empty if it succeeds
 	MaxBadRows tidemill.BadBudget
-	Written    *wire.Written // for Written: the server's result, which only the caller of Step uses
+	Written    *wire.WrittenSnapshotPart // for Written: the server's result, which only the caller of Step uses
 	Routes     uint64
 	Loads      []int64
-	Picks      order.Picks
+	Picks      order.PartitionSequence
 	Due        int64
 	CaughtUp   bool
 }
@@ -308,7 +308,7 @@ func (c *Core) Step(ev *Event) []Effect {
 		c.paused = c.asg.State == tidemill.JobPaused
 		c.rewind()
 	case Recovered:
-		c.handleRecovered(ev)
+		c.handleJobRecovered(ev)
 	case Members:
 		c.handleMembers(ev)
 	case Assigned:
@@ -336,9 +336,9 @@ func (c *Core) Step(ev *Event) []Effect {
 			c.bar.marked[ev.Member] = true
 		}
 	case Written:
-		c.handlePartWritten(ev)
+		c.handleSnapshotPartWritten(ev)
 	case Committed:
-		c.handleCommitted(ev)
+		c.handleSnapshotCommitted(ev)
 	case Lost:
 		if c.bar != nil && c.bar.number == ev.Number {
 			c.rewind()
@@ -350,7 +350,7 @@ func (c *Core) Step(ev *Event) []Effect {
 			c.rewind()
 		}
 	case Due:
-		c.endBacklogInterval()
+		c.endBacklogSnapshotInterval()
 		c.wanted = c.wanted || c.rows > 0
 	case Pause:
 		if !c.paused {
@@ -364,7 +364,7 @@ func (c *Core) Step(ev *Event) []Effect {
 		c.asg.Reason = ev.Reason
 		c.stop(ev.Final)
 	case Copied, Settled, Unmoved:
-		c.handleMoveProgress(ev)
+		c.handleShardMoveProgress(ev)
 	case Loaded:
 		c.handleShardLoads(ev)
 	case Rest:
@@ -381,7 +381,7 @@ func (c *Core) Step(ev *Event) []Effect {
 		c.plan.grow = append(c.plan.grow, ev.Origins...)
 	}
 	if c.phase == phaseRunning && c.partsOf == c.asg.Generation { // schedule nothing while the generation is still waiting for members
-		c.schedule()
+		c.grantWorkAndCutIfDue()
 		c.requestDeltaIfDue()
 	}
 	return c.out
@@ -403,11 +403,11 @@ func (c *Core) rewind() {
 	c.phase = phaseFencing
 	c.bar, c.tail, c.sched, c.rows, c.wanted = nil, nil, nil, 0, false
 	c.plan.move, c.plan.inARow = nil, 0
-	c.deltas, c.backlog = deltaState{due: c.deltas.due}, backlog{}
+	c.deltas, c.backlog = deltaState{due: c.deltas.due}, backlogTracker{}
 	c.emit(Effect{Kind: AppendFence})
 }
 
-func (c *Core) handleRecovered(ev *Event) {
+func (c *Core) handleJobRecovered(ev *Event) {
 	if c.phase != phaseFencing {
 		return
 	}
@@ -438,7 +438,7 @@ func (c *Core) handleRecovered(ev *Event) {
 }
 
 func (c *Core) handleMembers(ev *Event) {
-	was := c.targetServers()
+	was := c.desiredShardServers()
 	c.all = liveMembers{ev.Workers, ev.PS, ev.Profiles}
 	c.setEligibleMembers()
 	c.leaving = ev.Leaving
@@ -457,7 +457,7 @@ func (c *Core) handleMembers(ev *Event) {
 			return
 		}
 	}
-	if !slices.Equal(was, c.targetServers()) {
+	if !slices.Equal(was, c.desiredShardServers()) {
 		c.planShardOwners()
 	}
 	c.assignOwners(false)
@@ -486,15 +486,15 @@ func (c *Core) workUnitCount() int {
 	return n
 }
 
-// partitionOf returns the job's partition for an index into Core.parts, or -1 if the index is that of a lane.
-func (c *Core) partitionOf(part int) int {
+// partitionOfWorkUnit returns the job's partition for an index into Core.parts, or -1 if the index is that of a lane.
+func (c *Core) partitionOfWorkUnit(part int) int {
 	switch {
 	case c.laneCount() == 0:
 		return part
 	case part < c.laneCount():
 		return -1
 	}
-	return order.NewPartMap(&c.asg).Partition(part)
+	return order.NewPartitionLaneMap(&c.asg).Partition(part)
 }
 
 // assignOwners assigns the shards and partitions that have no live owner. If fresh is true, the job is being restored, and all
@@ -505,7 +505,7 @@ func (c *Core) assignOwners(fresh bool) {
 		c.pinProfile()
 	}
 	if len(c.workers) == 0 || a.Shards == nil && len(c.ps) == 0 {
-		c.unassignDead()
+		c.unassignDeadWorkers()
 		return
 	}
 	changed := fresh
@@ -538,9 +538,9 @@ func (c *Core) assignOwners(fresh bool) {
 	}
 }
 
-// unassignDead removes dead workers as owners of partitions, so that a returning worker with the same name gets a new
+// unassignDeadWorkers removes dead workers as owners of partitions, so that a returning worker with the same name gets a new
 // epoch.
-func (c *Core) unassignDead() {
+func (c *Core) unassignDeadWorkers() {
 	for i, o := range c.asg.Partitions {
 		if o.Member != "" && !c.isWorkerAlive(o.Member) {
 			c.asg.Partitions[i] = tidemill.Owner{}
@@ -568,7 +568,7 @@ func (c *Core) writeAssignment() {
 			owners[i].Epoch = min(owners[i].Epoch, c.asg.Seq)
 		}
 	}
-	c.syncWorkUnits()
+	c.syncWorkUnitsToAssignment()
 	c.psIDs = c.asg.PSes()
 	a := c.asg
 	a.Partitions, a.Shards, a.Cut, a.Origins = slices.Clone(a.Partitions), slices.Clone(a.Shards), a.Cut.Clone(), slices.Clone(a.Origins)
@@ -576,9 +576,9 @@ func (c *Core) writeAssignment() {
 	c.emit(Effect{Kind: WriteAssignment, Assignment: a})
 }
 
-// syncWorkUnits updates Core.parts from the assignment. A new generation starts from its cut, and a new owner must report that
+// syncWorkUnitsToAssignment updates Core.parts from the assignment. A new generation starts from its cut, and a new owner must report that
 // it has joined before it gets work.
-func (c *Core) syncWorkUnits() {
+func (c *Core) syncWorkUnitsToAssignment() {
 	if c.partsOf != c.asg.Generation {
 		c.partsOf = c.asg.Generation
 		c.parts = nil
@@ -647,13 +647,13 @@ func (c *Core) handleReport(r *wire.Report) {
 		if !p.joined {
 			p.joined, p.offers, p.atEnd = true, nil, false
 		}
-		c.ack(p, r.Next)
+		c.advanceAckedOffset(p, r.Next)
 		c.regrant(r.Partition, r.Next)
 	}
 	if !p.joined {
 		return
 	}
-	c.ack(p, r.Acked)
+	c.advanceAckedOffset(p, r.Acked)
 	if r.Partition < c.laneCount() {
 		return
 	}
@@ -684,7 +684,7 @@ func (c *Core) handleReport(r *wire.Report) {
 	p.atEnd = r.AtEnd && r.End == known
 }
 
-func (c *Core) ack(p *workUnit, below int64) {
+func (c *Core) advanceAckedOffset(p *workUnit, below int64) {
 	if below > p.acked {
 		p.acked = below
 	}

@@ -49,7 +49,7 @@ func (c *Core) beginMergedLog() {
 	c.log = mergedLogState{sequencer: c.log.sequencer}
 	if c.laneCount() > 0 {
 		at := order.ToTopicOffsets(&c.asg, c.asg.Cut)
-		c.log.first, c.log.end = order.FirstRank(&c.asg), order.EndRank(&c.asg)
+		c.log.first, c.log.end = order.JobFirstRank(&c.asg), order.JobEndRank(&c.asg)
 		c.log.since = order.Span{Rank: c.asg.Lanes.Rows(), From: at}
 		c.startSequencer(c.asg.Lanes.Rows(), at)
 	}
@@ -82,8 +82,8 @@ func (c *Core) WantsOrder() bool {
 	return c.log.queue != nil && c.log.queue.Rows() < orderedAhead+order.MaxRoundRows(&c.asg.Spec.Train)
 }
 
-// nextRounds returns the rounds that the lanes can be granted next.
-func (c *Core) nextRounds() order.EqualSizeRounds {
+// nextGrantableRounds returns the rounds that the lanes can be granted next.
+func (c *Core) nextGrantableRounds() order.EqualSizeRounds {
 	q := c.log.queue
 	last := c.cfg.End != nil && q.Rank()+q.Rows() >= c.log.end
 	return order.Next(&c.asg.Spec, q.Rank()-c.log.first, q.Rows(), last || q.Rank() < c.log.due)
@@ -94,7 +94,7 @@ func (c *Core) updateLaneOffers() {
 	if c.laneCount() == 0 {
 		return
 	}
-	r := c.nextRounds()
+	r := c.nextGrantableRounds()
 	for lane := range c.laneCount() {
 		q := &c.parts[lane]
 		q.offers, q.atEnd = q.offers[:0], r.Count > 0 || c.log.caughtUp
@@ -116,13 +116,13 @@ func (c *Core) grantLanesAsync() bool {
 		}
 		for _, o := range q.offers {
 			run.Parts = append(run.Parts, tidemill.PartRun{Partition: lane, First: o.First, Step: o.Step})
-			run.Count, rows = min(run.Count, o.Count, c.grantable(q)/o.Step), rows+o.Step
+			run.Count, rows = min(run.Count, o.Count, c.grantableRowCount(q)/o.Step), rows+o.Step
 		}
 	}
 	if rows == 0 {
 		return false
 	}
-	run.Count = min(run.Count, (c.untilCut()+rows-1)/rows)
+	run.Count = min(run.Count, (c.rowsUntilNextCut()+rows-1)/rows)
 	if c.cfg.Staleness > 0 {
 		run.Count = min(run.Count, int64(c.cfg.Staleness)+1-c.unfinishedRounds())
 	}
@@ -133,7 +133,7 @@ func (c *Core) grantLanesAsync() bool {
 		c.takeOfferedBatches(p.Partition, run.Count)
 	}
 	c.rows += rows * run.Count
-	c.grant(run)
+	c.grantRun(run)
 	return true
 }
 
@@ -200,7 +200,7 @@ func (c *Core) grantedOffsets() tidemill.Cut {
 	if c.laneCount() == 0 {
 		return c.grantedCut()
 	}
-	return order.NewPartMap(&c.asg).Offsets(c.grantedCut(), c.log.queue.Cut())
+	return order.NewPartitionLaneMap(&c.asg).Offsets(c.grantedCut(), c.log.queue.Cut())
 }
 
 // Trained returns a cut of the topic before which the lanes need no more rows in this generation. The caller must not
@@ -222,7 +222,7 @@ func (c *Core) Offsets() func(tidemill.Cut) tidemill.Cut {
 	if c.log.queue == nil {
 		return tidemill.Cut.Clone
 	}
-	parts, tail, granted := order.NewPartMap(&c.asg), slices.Clone(c.log.tail), c.log.queue.Cut()
+	parts, tail, granted := order.NewPartitionLaneMap(&c.asg), slices.Clone(c.log.tail), c.log.queue.Cut()
 	return func(cut tidemill.Cut) tidemill.Cut {
 		rank := cut[:min(len(cut), parts.Lanes)].Rows()
 		if i := slices.IndexFunc(tail, func(s order.Span) bool { return rank < s.End() }); i >= 0 {

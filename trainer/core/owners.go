@@ -10,8 +10,8 @@ import (
 
 // This file is the part of Core that chooses the owners of partitions and shards.
 
-// targetServers returns the parameter servers that should own shards, sorted.
-func (c *Core) targetServers() []string {
+// desiredShardServers returns the parameter servers that should own shards, sorted.
+func (c *Core) desiredShardServers() []string {
 	if !c.cfg.OneNode || len(c.ps) < 2 {
 		return c.ps
 	}
@@ -41,7 +41,7 @@ func (c *Core) partitionOwners() []string {
 	}
 	names := slices.Sorted(maps.Keys(c.workers))
 	if c.cfg.OneNode && len(names) > 1 {
-		if server := c.targetServers(); len(server) == 1 && slices.Contains(names, server[0]) {
+		if server := c.desiredShardServers(); len(server) == 1 && slices.Contains(names, server[0]) {
 			names = server
 		} else {
 			names = []string{c.mostFrequentOwner(names, c.asg.Partitions)}
@@ -52,7 +52,7 @@ func (c *Core) partitionOwners() []string {
 
 // shardOwners returns the parameter server that should own each shard, given the present owners.
 func (c *Core) shardOwners(now []string) []string {
-	owners := Place(c.cfg.Job, len(now), c.targetServers(), nil, now)
+	owners := Place(c.cfg.Job, len(now), c.desiredShardServers(), nil, now)
 	if len(c.cfg.Dense) == len(owners) {
 		balanceDenseParameters(owners, c.cfg.Dense)
 	}

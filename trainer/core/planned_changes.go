@@ -63,13 +63,13 @@ func (c *Core) advancePlannedChanges() bool {
 	c.startNextShardMove()
 	// Training continues while a change waits for a snapshot to be written (PROTOCOL 16). A job that has granted all
 	// its rows needs no more changes, except to add partitions for replayed rows.
-	if !c.isChangeReady() || c.bar != nil || c.ending != "" || c.hasGrantedAllRows() && len(c.plan.grow) == 0 {
+	if !c.isPlannedChangeReady() || c.bar != nil || c.ending != "" || c.hasGrantedAllRows() && len(c.plan.grow) == 0 {
 		return false
 	}
 	if c.isAtQuietPoint() {
 		c.writePlannedChanges()
 	}
-	return c.writing || c.isChangeReady() || c.phase != phaseRunning
+	return c.writing || c.isPlannedChangeReady() || c.phase != phaseRunning
 }
 
 // allOwnersReported reports whether the owner of every lane and partition has joined, and has since offered batches or
@@ -83,9 +83,9 @@ func (c *Core) allOwnersReported() bool {
 	return true
 }
 
-// isChangeReady reports whether a planned change waits only for the batches in flight to finish, or is being made while
+// isPlannedChangeReady reports whether a planned change waits only for the batches in flight to finish, or is being made while
 // training is paused.
-func (c *Core) isChangeReady() bool {
+func (c *Core) isPlannedChangeReady() bool {
 	p := &c.plan
 	return len(p.grow) > 0 || p.partitions || p.move != nil && (p.move.copied || p.move.settling)
 }
@@ -167,8 +167,8 @@ func (c *Core) startNextShardMove() {
 	}
 }
 
-// handleMoveProgress handles the events that report a handover's progress.
-func (c *Core) handleMoveProgress(ev *Event) {
+// handleShardMoveProgress handles the events that report a handover's progress.
+func (c *Core) handleShardMoveProgress(ev *Event) {
 	m := c.plan.move
 	if m == nil || ev.Number < m.number || ev.Number >= m.number+int64(len(m.shards)) {
 		return
@@ -198,7 +198,7 @@ func (c *Core) addPlannedPartitions() bool {
 	raised := false
 	n, was := c.partitionCount(), c.partitionCount()
 	for _, o := range c.plan.grow {
-		if i := slices.IndexFunc(c.partitionOrigins(), o.SameLog); i >= 0 {
+		if i := slices.IndexFunc(c.partitionSources(), o.SameLog); i >= 0 {
 			if i < len(a.Origins) && a.Origins[i].Topic != "" && o.End > a.Origins[i].End {
 				a.Origins[i].End, raised = o.End, true
 			}
@@ -225,8 +225,8 @@ func (c *Core) addPlannedPartitions() bool {
 	return n > was || raised
 }
 
-// partitionOrigins returns the log that each of the job's partitions reads.
-func (c *Core) partitionOrigins() []tidemill.Origin {
+// partitionSources returns the log that each of the job's partitions reads.
+func (c *Core) partitionSources() []tidemill.Origin {
 	all := make([]tidemill.Origin, c.partitionCount())
 	for p := range all {
 		all[p] = c.asg.Origin(p)

@@ -47,8 +47,8 @@ func dropFirstBatches(run tidemill.Run, k int64) tidemill.Run {
 	return tidemill.Run{Round: run.Round + k, Count: run.Count - k, Parts: parts}
 }
 
-// schedule grants as much work as the limits allow, and takes a cut when one is due.
-func (c *Core) schedule() {
+// grantWorkAndCutIfDue grants as much work as the limits allow, and takes a cut when one is due.
+func (c *Core) grantWorkAndCutIfDue() {
 	if c.writing {
 		return
 	}
@@ -62,7 +62,7 @@ func (c *Core) schedule() {
 	if !turn && c.advancePlannedChanges() {
 		return
 	}
-	if c.cutDue() {
+	if c.isSnapshotCutDue() {
 		if c.bar == nil {
 			c.takeCut()
 		}
@@ -87,7 +87,7 @@ func (c *Core) schedule() {
 	if still {
 		return
 	}
-	if c.bar == nil && c.cutDue() {
+	if c.bar == nil && c.isSnapshotCutDue() {
 		c.takeCut()
 	}
 }
@@ -101,7 +101,7 @@ func (c *Core) hasGrantedAllRows() bool {
 		return false
 	}
 	for i := c.laneCount(); i < len(c.parts); i++ {
-		p := c.partitionOf(i)
+		p := c.partitionOfWorkUnit(i)
 		end := c.asg.Origin(p).End
 		if p < len(c.cfg.End) {
 			end = c.cfg.End[p]
@@ -138,7 +138,7 @@ func (c *Core) hasReachedFinishPoint() bool {
 	return true
 }
 
-func (c *Core) cutDue() bool {
+func (c *Core) isSnapshotCutDue() bool {
 	switch {
 	case c.ending != "" && c.hasReachedFinishPoint():
 		return true
@@ -147,17 +147,17 @@ func (c *Core) cutDue() bool {
 	case c.rows == 0:
 		return c.renew && c.wanted
 	}
-	return c.wanted || c.untilCut() <= 0
+	return c.wanted || c.rowsUntilNextCut() <= 0
 }
 
-// untilCut returns how many rows may be granted before the next scheduled cut.
-func (c *Core) untilCut() int64 {
+// rowsUntilNextCut returns how many rows may be granted before the next scheduled cut.
+func (c *Core) rowsUntilNextCut() int64 {
 	left := int64(1) << 40
 	if c.cfg.Every > 0 {
 		left = c.cfg.Every - c.rows
 	}
 	at := c.grantedOffsetSum()
-	if rows, planned := c.untilBacklogCut(at); planned {
+	if rows, planned := c.rowsUntilBacklogCut(at); planned {
 		left = min(left, rows)
 	}
 	for _, proof := range c.cfg.Proofs {
@@ -199,7 +199,7 @@ func (c *Core) handleDamagedSnapshot(number int64) {
 	}
 }
 
-func (c *Core) handlePartWritten(ev *Event) {
+func (c *Core) handleSnapshotPartWritten(ev *Event) {
 	b := c.bar
 	if b == nil || b.number != ev.Number {
 		return
@@ -211,7 +211,7 @@ func (c *Core) handlePartWritten(ev *Event) {
 	}
 }
 
-func (c *Core) handleCommitted(ev *Event) {
+func (c *Core) handleSnapshotCommitted(ev *Event) {
 	b := c.bar
 	if b == nil || b.number != ev.Number {
 		return
@@ -256,7 +256,7 @@ func (c *Core) grantNextRun(early bool) bool {
 	c.updateLaneOffers()
 	for p := range c.parts {
 		q := &c.parts[p]
-		if first := c.firstRound(p); first > c.round && !early {
+		if first := c.firstRoundOfWorkUnit(p); first > c.round && !early {
 			run.Count = min(run.Count, first-c.round)
 			continue
 		}
@@ -271,13 +271,13 @@ func (c *Core) grantNextRun(early bool) bool {
 		}
 		o := q.offers[0]
 		run.Parts = append(run.Parts, tidemill.PartRun{Partition: p, First: o.First, Step: o.Step})
-		run.Count = min(run.Count, o.Count, c.grantable(q)/o.Step)
+		run.Count = min(run.Count, o.Count, c.grantableRowCount(q)/o.Step)
 		perRound += o.Step
 	}
 	if len(run.Parts) == 0 || run.Count <= 0 {
 		return false
 	}
-	left := c.untilCut()
+	left := c.rowsUntilNextCut()
 	if left <= 0 {
 		return false
 	}
@@ -290,25 +290,25 @@ func (c *Core) grantNextRun(early bool) bool {
 	}
 	c.round += run.Count
 	c.rows += perRound * run.Count
-	c.grant(run)
+	c.grantRun(run)
 	return true
 }
 
-// firstRound returns the first round in which a lane or partition is trained.
-func (c *Core) firstRound(part int) int64 {
+// firstRoundOfWorkUnit returns the first round in which a lane or partition is trained.
+func (c *Core) firstRoundOfWorkUnit(part int) int64 {
 	if part < c.laneCount() {
 		return 0
 	}
-	return c.asg.Origin(c.partitionOf(part)).Round
+	return c.asg.Origin(c.partitionOfWorkUnit(part)).Round
 }
 
 // whileMoving is the maximum number of outstanding batches per partition while a shard moves. The move can finish only
 // when no batch is in flight, and the limit keeps that wait short.
 const whileMoving = 16
 
-// grantable returns how many more rows may be granted to a lane or partition. It is at least one batch if none is
+// grantableRowCount returns how many more rows may be granted to a lane or partition. It is at least one batch if none is
 // outstanding.
-func (c *Core) grantable(q *workUnit) int64 {
+func (c *Core) grantableRowCount(q *workUnit) int64 {
 	window := c.cfg.Window
 	if c.plan.move != nil && len(q.offers) > 0 {
 		window = min(window, whileMoving*q.offers[0].Step)
@@ -323,7 +323,7 @@ func (c *Core) grantable(q *workUnit) int64 {
 // grantPartitionsAsync grants batches to each partition independently, at most Staleness batches ahead of the slowest active
 // partition (Ho et al., NIPS 2013). A negative staleness removes that bound.
 func (c *Core) grantPartitionsAsync() {
-	left := c.untilCut()
+	left := c.rowsUntilNextCut()
 	for progress := true; progress; {
 		progress = false
 		slowest := int64(1) << 62
@@ -342,7 +342,7 @@ func (c *Core) grantPartitionsAsync() {
 				q.issued, q.done = slowest, slowest
 			}
 			o := q.offers[0]
-			n := min(o.Count, c.grantable(q)/o.Step)
+			n := min(o.Count, c.grantableRowCount(q)/o.Step)
 			if c.cfg.Staleness > 0 {
 				n = min(n, slowest+int64(c.cfg.Staleness)+1-q.issued)
 			}
@@ -354,7 +354,7 @@ func (c *Core) grantPartitionsAsync() {
 			q.issued += n
 			c.rows += n * o.Step
 			left -= n * o.Step
-			c.grant(tidemill.Run{Count: n, Parts: []tidemill.PartRun{{Partition: p, First: o.First, Step: o.Step}}})
+			c.grantRun(tidemill.Run{Count: n, Parts: []tidemill.PartRun{{Partition: p, First: o.First, Step: o.Step}}})
 			progress = true
 		}
 	}
@@ -372,7 +372,7 @@ func (c *Core) takeOfferedBatches(partition int, n int64) {
 	}
 }
 
-func (c *Core) grant(run tidemill.Run) {
+func (c *Core) grantRun(run tidemill.Run) {
 	c.plan.inARow = 0
 	c.tail = append(c.tail, run)
 	if c.cfg.Staleness == 0 { // only at staleness 0 are there rounds that can be replayed

@@ -89,7 +89,7 @@ func (l *remoteLink) Send(job string, r *wire.Report) error {
 
 // Recv implements wire.Link.
 func (l *remoteLink) Recv() (wire.Grant, error) {
-	var sent [2][]tidemill.Batch // the rows that have arrived for the next grant, by rowsKind
+	var sent [2][]tidemill.Batch // the rows that have arrived for the next grant, by earlierRowsFlagToIndex
 	for {
 		m, err := l.stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -111,7 +111,7 @@ func (l *remoteLink) Recv() (wire.Grant, error) {
 			l.cancel()
 			return wire.Grant{}, err
 		}
-		kind := rowsKind(m.GetParcel().GetEarlier())
+		kind := earlierRowsFlagToIndex(m.GetParcel().GetEarlier())
 		sent[kind] = append(sent[kind], b)
 	}
 }

@@ -87,7 +87,7 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 	for {
 		g, err := link.Recv()
 		if err == nil && g.Pack != nil && up.GetHello().GetTakesRows() {
-			err = sendRows(stream, &parcels, &g)
+			err = sendGrantRows(stream, &parcels, &g)
 		}
 		if err == nil {
 			err = stream.Send(&trainerpb.Down{Grant: encodeGrant(&g)})
@@ -104,8 +104,8 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 	}
 }
 
-// sendRows sends the rows of a grant, up to the first parcel that cannot be sent.
-func sendRows(stream grpc.ServerStream, parcels *rowsEncoder, g *wire.Grant) error {
+// sendGrantRows sends the rows of a grant, up to the first parcel that cannot be sent.
+func sendGrantRows(stream grpc.ServerStream, parcels *rowsEncoder, g *wire.Grant) error {
 	for p := range g.Pack {
 		m := parcels.encode(p)
 		if m == nil {
@@ -159,7 +159,7 @@ func decodeReport(m *trainerpb.Report) (job string, r *wire.Report, err error) {
 		Joined: m.GetJoined(), Next: m.GetNext(), Acked: m.GetAcked(),
 		AtEnd: m.GetAtEnd(), End: m.GetEnd(), Torn: m.GetTorn(), Fault: m.GetFault(),
 		Routes: m.GetRoutes(),
-		Spent:  wire.Spent{Computing: time.Duration(m.GetComputingNs()), OnServers: time.Duration(m.GetOnServersNs()), OnRows: time.Duration(m.GetOnRowsNs())},
+		Spent:  wire.WorkerTimeBreakdown{Computing: time.Duration(m.GetComputingNs()), OnServers: time.Duration(m.GetOnServersNs()), OnRows: time.Duration(m.GetOnRowsNs())},
 	}
 	for _, o := range m.GetOffers() {
 		f := wire.Offer{First: o.GetFirst(), Step: o.GetStep(), Count: o.GetCount()}

@@ -18,8 +18,8 @@ import (
 // maxParcel is the size in bytes above which rows are not sent with their grant.
 const maxParcel = rpc.DefaultMaxMessage / 2
 
-// rowsKind returns 1 for a parcel of earlier rows, and 0 for one of the lane's own.
-func rowsKind(earlier bool) int {
+// earlierRowsFlagToIndex returns 1 for a parcel of earlier rows, and 0 for one of the lane's own.
+func earlierRowsFlagToIndex(earlier bool) int {
 	if earlier {
 		return 1
 	}
@@ -28,12 +28,12 @@ func rowsKind(earlier bool) int {
 
 // rowsEncoder encodes the parcels of one link.
 type rowsEncoder struct {
-	schemas [2]*arrow.Schema // the last schema that was sent, by rowsKind
+	schemas [2]*arrow.Schema // the last schema that was sent, by earlierRowsFlagToIndex
 }
 
 // encode returns the message for a parcel, or nil if the parcel is too large or cannot be encoded. The caller must send
 // the message.
-func (k *rowsEncoder) encode(p wire.Parcel) *rpc.ZeroCopyOutgoing {
+func (k *rowsEncoder) encode(p wire.GrantBatch) *rpc.ZeroCopyOutgoingMessage {
 	m := &trainerpb.Parcel{Earlier: p.Earlier, First: p.Range.First, Next: p.Range.Next, AppendedNs: rows.UnixNano(p.Appended)}
 	size := rows.Size(p.Rows)
 	if p.Offsets != nil {
@@ -55,28 +55,28 @@ func (k *rowsEncoder) encode(p wire.Parcel) *rpc.ZeroCopyOutgoing {
 		return nil
 	}
 	var err error
-	last := &k.schemas[rowsKind(p.Earlier)]
+	last := &k.schemas[earlierRowsFlagToIndex(p.Earlier)]
 	if *last == nil || !rows.Same(*last, p.Rows.Schema()) {
 		if m.Schema, err = rows.EncodeSchema(p.Rows.Schema()); err != nil {
 			return nil
 		}
 	}
 	buffer := rows.Reused.Allocate(size)
-	if m.Rows, err = rows.AppendEncoded(buffer[:0], p.Rows, nil); err != nil {
+	if m.Rows, err = rows.AppendIPCMessage(buffer[:0], p.Rows, nil); err != nil {
 		return nil
 	}
 	*last = p.Rows.Schema()
-	return &rpc.ZeroCopyOutgoing{Message: &trainerpb.Down{Parcel: m}, Done: func() { rows.Reused.Free(buffer) }}
+	return &rpc.ZeroCopyOutgoingMessage{Message: &trainerpb.Down{Parcel: m}, Done: func() { rows.Reused.Free(buffer) }}
 }
 
 // rowsDecoder decodes the parcels of one link.
 type rowsDecoder struct {
-	decoders [2]*rows.Decoder // by rowsKind
+	decoders [2]*rows.Decoder // by earlierRowsFlagToIndex
 }
 
 // decode returns the rows of a parcel. They share memory with m.
 func (u *rowsDecoder) decode(m *trainerpb.Parcel) (b tidemill.Batch, err error) {
-	d := &u.decoders[rowsKind(m.GetEarlier())]
+	d := &u.decoders[earlierRowsFlagToIndex(m.GetEarlier())]
 	if len(m.GetSchema()) > 0 {
 		schema, err := rows.DecodeSchema(m.GetSchema())
 		if err != nil {

@@ -55,13 +55,13 @@ func TestGrantsCarryTheirRows(t *testing.T) {
 	trainerSide := <-d.links
 	rapid.Check(t, func(r *rapid.T) {
 		var (
-			parcels []wire.Parcel
+			parcels []wire.GrantBatch
 			want    [2][]tidemill.Batch
 		)
 		for i := range rapid.Int64Range(0, 4).Draw(r, "parcels") {
 			kinds := rapid.SliceOfN(rapid.SampledFrom([]int{0, 0, 0, 1, 2}), 1, 8).Draw(r, "kinds")
-			p := wire.Parcel{Batch: batchOf(rapid.SampledFrom([]string{"a", "b"}).Draw(r, "column"), 8*i, kinds), Earlier: rapid.Bool().Draw(r, "earlier")}
-			parcels, want[rowsKind(p.Earlier)] = append(parcels, p), append(want[rowsKind(p.Earlier)], p.Batch)
+			p := wire.GrantBatch{Batch: batchOf(rapid.SampledFrom([]string{"a", "b"}).Draw(r, "column"), 8*i, kinds), Earlier: rapid.Bool().Draw(r, "earlier")}
+			parcels, want[earlierRowsFlagToIndex(p.Earlier)] = append(parcels, p), append(want[earlierRowsFlagToIndex(p.Earlier)], p.Batch)
 		}
 		g := anyGrant(r)
 		g.Pack = slices.Values(parcels)
@@ -80,14 +80,14 @@ func TestEarlierWorkersGetNoRows(t *testing.T) {
 	stream, err := trainerpb.NewTrainerClient(conn).Link(t.Context())
 	check(t, err)
 	check(t, stream.Send(&trainerpb.Up{Kind: &trainerpb.Up_Hello{Hello: &trainerpb.Hello{Member: "w1"}}}))
-	(<-d.links).grants <- wire.Grant{Job: "job", Pack: slices.Values([]wire.Parcel{{Batch: batchOf("a", 0, []int{0})}})}
+	(<-d.links).grants <- wire.Grant{Job: "job", Pack: slices.Values([]wire.GrantBatch{{Batch: batchOf("a", 0, []int{0})}})}
 	if m, err := stream.Recv(); err != nil || m.GetGrant().GetJob() != "job" {
 		t.Errorf("the first message is %v, %v", m, err)
 	}
 }
 
 func FuzzParcel(f *testing.F) {
-	seed, err := proto.Marshal(new(rowsEncoder).encode(wire.Parcel{Batch: batchOf("a", 5, []int{0, 1, 0, 2})}).Message)
+	seed, err := proto.Marshal(new(rowsEncoder).encode(wire.GrantBatch{Batch: batchOf("a", 5, []int{0, 1, 0, 2})}).Message)
 	check(f, err)
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, data []byte) {

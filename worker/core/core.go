@@ -17,10 +17,10 @@ import (
 // assignment creates a new Core.
 type Core struct {
 	cfg    Config
-	phase  phase
-	held   []wire.Held
-	asked  serverRequests // the fence requests, and later the pulls of the current batch
-	pushes serverRequests // the pushes of the last computed batch
+	phase  loopPhase
+	held   []wire.PartitionProgress
+	asked  perServerRequests // the fence requests, and later the pulls of the current batch
+	pushes perServerRequests // the pushes of the last computed batch
 	queue  []tidemill.Run
 	keep   rowReuseState
 	cur    Batch // the most recently started batch
@@ -28,8 +28,8 @@ type Core struct {
 	out    []Effect
 }
 
-// serverRequests tracks one request to each parameter server.
-type serverRequests struct {
+// perServerRequests tracks one request to each parameter server.
+type perServerRequests struct {
 	kind    EffectKind
 	batch   Batch
 	pending []bool // whether a server has yet to reply with success, indexed by server
@@ -62,10 +62,10 @@ type Batch struct {
 	Number, Oldest int64
 }
 
-type phase uint8
+type loopPhase uint8
 
 const (
-	phaseNew phase = iota
+	phaseNew loopPhase = iota
 	phaseFencing
 	phaseIdle    // the current batch is computed; its push may still be in progress
 	phasePulling // the current batch waits for its pulls, or for the pushes of the previous batch
@@ -96,7 +96,7 @@ const (
 type Event struct {
 	Kind EventKind
 	PS   int
-	Held wire.Held
+	Held wire.PartitionProgress
 	Err  error
 	Run  tidemill.Run
 }
@@ -138,7 +138,7 @@ type Effect struct {
 
 // New returns a core that waits for Begin.
 func New(cfg Config) *Core {
-	c := &Core{cfg: cfg, held: make([]wire.Held, cfg.PS)}
+	c := &Core{cfg: cfg, held: make([]wire.PartitionProgress, cfg.PS)}
 	c.asked.pending, c.pushes.pending = make([]bool, cfg.PS), make([]bool, cfg.PS)
 	return c
 }
@@ -156,7 +156,7 @@ func (c *Core) Step(ev *Event) []Effect {
 	case Begin:
 		if c.phase == phaseNew {
 			c.phase = phaseFencing
-			c.sendAll(&c.asked, SendFence)
+			c.sendToAllServers(&c.asked, SendFence)
 		}
 	case Fenced:
 		if c.handleReply(&c.asked, SendFence, ev) {
@@ -173,10 +173,10 @@ func (c *Core) Step(ev *Event) []Effect {
 		switch {
 		case c.phase != phaseComputing:
 		case ev.Err != nil:
-			c.abort(c.cur.Range, ev.Err)
+			c.stopAfterFatalError(c.cur.Range, ev.Err)
 		default:
 			c.phase = phaseIdle
-			c.sendAll(&c.pushes, SendPush)
+			c.sendToAllServers(&c.pushes, SendPush)
 		}
 	case Pushed:
 		if c.handleReply(&c.pushes, SendPush, ev) && c.pushes.wait == 0 {
@@ -216,8 +216,8 @@ func (c *Core) Ahead() (tidemill.Range, bool) {
 
 func (c *Core) emit(e Effect) { c.out = append(c.out, e) }
 
-// sendAll sends a request for the current batch to every parameter server.
-func (c *Core) sendAll(r *serverRequests, kind EffectKind) {
+// sendToAllServers sends a request for the current batch to every parameter server.
+func (c *Core) sendToAllServers(r *perServerRequests, kind EffectKind) {
 	r.kind, r.batch, r.wait = kind, c.cur, c.cfg.PS
 	for i := range r.pending {
 		r.pending[i] = true
@@ -227,7 +227,7 @@ func (c *Core) sendAll(r *serverRequests, kind EffectKind) {
 
 // handleReply handles the reply to a request of the given kind, and reports whether it is that server's first success.
 // After an error it retries the request or aborts.
-func (c *Core) handleReply(r *serverRequests, kind EffectKind, ev *Event) bool {
+func (c *Core) handleReply(r *perServerRequests, kind EffectKind, ev *Event) bool {
 	if r.kind != kind || !r.pending[ev.PS] {
 		return false
 	}
@@ -239,7 +239,7 @@ func (c *Core) handleReply(r *serverRequests, kind EffectKind, ev *Event) bool {
 	case Repeats(err):
 		c.emit(Effect{Kind: kind, PS: ev.PS, Again: true, Batch: r.batch})
 	default:
-		c.abort(r.batch.Range, err)
+		c.stopAfterFatalError(r.batch.Range, err)
 	}
 	return false
 }
@@ -249,8 +249,8 @@ func Repeats(err error) bool {
 	return wire.IsTransient(err) && !errors.Is(err, tidemill.ErrFenced) && !errors.Is(err, tidemill.ErrConflict)
 }
 
-// abort ends the core after an error that a retry cannot fix. Only a permanent error fails the job.
-func (c *Core) abort(rng tidemill.Range, err error) {
+// stopAfterFatalError ends the core after an error that a retry cannot fix. Only a permanent error fails the job.
+func (c *Core) stopAfterFatalError(rng tidemill.Range, err error) {
 	c.phase = phaseOver
 	switch {
 	case errors.Is(err, tidemill.ErrFenced):
@@ -268,7 +268,7 @@ func (c *Core) abort(rng tidemill.Range, err error) {
 // applied nor buffered. At staleness 0, or with windowed aggregates, the state from which that batch was computed is
 // then gone, and the job must rewind (PROTOCOL 9). Otherwise the batch is computed again for the servers that lack it.
 func (c *Core) findResumePoint() {
-	below := func(h wire.Held) int64 {
+	below := func(h wire.PartitionProgress) int64 {
 		if !h.Buffered.Empty() {
 			return h.Buffered.Next
 		}
@@ -341,7 +341,7 @@ func (c *Core) startNextBatch() {
 		}
 	}
 	c.cur.Round, c.cur.Range = run.Round, p.Batch(0)
-	c.setBatchNumbers()
+	c.numberCurrentBatch()
 	run.Round++
 	run.Count--
 	for i := range run.Parts {
@@ -349,10 +349,10 @@ func (c *Core) startNextBatch() {
 	}
 	if run.Count == 0 {
 		c.queue = slices.Delete(c.queue, 0, 1)
-		c.dropGrantArrival()
+		c.forgetOldestGrantArrival()
 	}
 	c.phase = phasePulling
-	c.sendAll(&c.asked, SendPull)
+	c.sendToAllServers(&c.asked, SendPull)
 }
 
 func samePartitions(m []int, parts []tidemill.PartRun) bool {

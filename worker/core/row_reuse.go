@@ -22,11 +22,11 @@ type rowReuseState struct {
 // recordGrantArrival records when the newest grant in the queue arrived, as the number of the next batch to start.
 func (c *Core) recordGrantArrival() { c.keep.since = append(c.keep.since, c.keep.begun+1) }
 
-// dropGrantArrival forgets when the oldest grant in the queue arrived.
-func (c *Core) dropGrantArrival() { c.keep.since = slices.Delete(c.keep.since, 0, 1) }
+// forgetOldestGrantArrival forgets when the oldest grant in the queue arrived.
+func (c *Core) forgetOldestGrantArrival() { c.keep.since = slices.Delete(c.keep.since, 0, 1) }
 
-// setBatchNumbers sets Batch.Number and Batch.Oldest for the current batch, which belongs to the oldest grant in the queue.
-func (c *Core) setBatchNumbers() {
+// numberCurrentBatch sets Batch.Number and Batch.Oldest for the current batch, which belongs to the oldest grant in the queue.
+func (c *Core) numberCurrentBatch() {
 	k := &c.keep
 	k.begun++
 	c.cur.Number, c.cur.Oldest = k.begun, k.begun+1

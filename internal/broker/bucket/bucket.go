@@ -29,9 +29,9 @@ const (
 	minLimit = 256 << 10
 )
 
-// CreateWithFallback calls create with a replica count and a size limit in bytes (0 for none), and adjusts both until the server
-// accepts them. If replicas is 0, CreateWithFallback uses InCluster, or 1 if there are not enough servers.
-func CreateWithFallback(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *slog.Logger, create func(replicas int, maxBytes int64) error) error {
+// CreateWithinServerLimits calls create with a replica count and a size limit in bytes (0 for none), and adjusts both until the server
+// accepts them. If replicas is 0, CreateWithinServerLimits uses InCluster, or 1 if there are not enough servers.
+func CreateWithinServerLimits(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *slog.Logger, create func(replicas int, maxBytes int64) error) error {
 	own := replicas == 0
 	if own {
 		replicas = 1
@@ -89,8 +89,8 @@ func sizeLimit(ctx context.Context, nc *nats.Conn, memory bool) (int64, error) {
 	return min(maxLimit, max(minLimit, limit/16)), nil
 }
 
-// RaiseReplicas increases a stream's replica count to replicas, if it is lower.
-func RaiseReplicas(ctx context.Context, js jetstream.JetStream, stream jetstream.Stream, replicas int) error {
+// RaiseReplicationFactor increases a stream's replica count to replicas, if it is lower.
+func RaiseReplicationFactor(ctx context.Context, js jetstream.JetStream, stream jetstream.Stream, replicas int) error {
 	cfg := stream.CachedInfo().Config
 	if cfg.Replicas >= replicas {
 		return nil

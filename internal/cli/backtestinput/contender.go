@@ -38,7 +38,7 @@ func (in *resolver) fetchJobFile(ctx context.Context, job string) ([]byte, error
 // contender returns the job or model file that an argument names.
 func (in *resolver) contender(ctx context.Context, name string) (*backtest.Contender, error) {
 	if !input.IsFileArgument(name) {
-		return in.clusterJob(ctx, name)
+		return in.contenderFromClusterJob(ctx, name)
 	}
 	if !isJobFile(name) {
 		data, err := input.ReadForeignModel(name)
@@ -74,7 +74,7 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 
 // attachGraphAndModelFiles reads the graph file and the model files that a job file refers to, and attaches them to c.
 func attachGraphAndModelFiles(c *backtest.Contender, text []byte, name string) error {
-	yaml, located, err := jobfile.AsYAML(text, name)
+	yaml, located, err := jobfile.TranslateToYAMLIfSQL(text, name)
 	if err != nil {
 		return err
 	}
@@ -89,15 +89,15 @@ func attachGraphAndModelFiles(c *backtest.Contender, text []byte, name string) e
 	if graph != nil {
 		c.AttachModelFile("", graph)
 	}
-	models, err := jobfile.ReadModels(doc, name)
+	models, err := jobfile.ReadReferencedModelFiles(doc, name)
 	for _, m := range models {
 		c.AttachModelFile(m.Name, m.Data)
 	}
 	return located(err)
 }
 
-// clusterJob returns a job of the cluster. Its graph file and model files come from the object store.
-func (in *resolver) clusterJob(ctx context.Context, name string) (*backtest.Contender, error) {
+// contenderFromClusterJob returns a job of the cluster. Its graph file and model files come from the object store.
+func (in *resolver) contenderFromClusterJob(ctx context.Context, name string) (*backtest.Contender, error) {
 	text, err := in.fetchJobFile(ctx, name)
 	if err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (in *resolver) clusterJob(ctx context.Context, name string) (*backtest.Cont
 		return nil, err
 	}
 	doc, err := spec.Parse(text, "job "+name)
-	if err != nil || doc.Spec.Architecture.Kind != tidemill.Graph && len(expr.ScoredFileNames(doc.Spec)) == 0 {
+	if err != nil || doc.Spec.Architecture.Kind != tidemill.Graph && len(expr.ReferencedModelFiles(doc.Spec)) == 0 {
 		return c, err
 	}
 	stored, err := in.newestVersionSpec(ctx, name)
@@ -127,7 +127,7 @@ func (in *resolver) clusterJob(ctx context.Context, name string) (*backtest.Cont
 		if sum == "" {
 			continue
 		}
-		data, err := snapshot.ReadGraph(ctx, store, sum)
+		data, err := snapshot.ReadGraphFile(ctx, store, sum)
 		if err != nil {
 			return nil, err
 		}

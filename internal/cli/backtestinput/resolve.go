@@ -110,12 +110,12 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 	case rows == "":
 		cfg.Rows, err = in.streamTopicSource(ctx, first.Stream)
 	default:
-		cfg.Rows, err = in.source(ctx, rows, file.Format(in.Format))
+		cfg.Rows, err = in.fileOrTopicRowSource(ctx, rows, file.Format(in.Format))
 	}
 	switch {
 	case err != nil || joined == nil:
 	case in.Labels != "":
-		cfg.Labels, err = in.source(ctx, in.Labels, "")
+		cfg.Labels, err = in.fileOrTopicRowSource(ctx, in.Labels, "")
 	default:
 		if cfg.Labels, err = in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: joined.Join.Labels}); err != nil {
 			err = fmt.Errorf("the labels of %s (--labels names a file with them): %w", joined.Name, err)
@@ -139,7 +139,7 @@ func (in *resolver) lastArgIsRowSource(ctx context.Context, name string) (bool, 
 		}
 		return sql.IsInsert(text), err // a pipe is named after the topic that it fills
 	}
-	if _, unknown := file.FormatOf(name); isJobFile(name) || unknown != nil && in.Format == "" {
+	if _, unknown := file.FormatFromExtension(name); isJobFile(name) || unknown != nil && in.Format == "" {
 		return false, nil
 	}
 	if ext := strings.ToLower(filepath.Ext(name)); ext != ".json" && ext != ".txt" && in.Format == "" {
@@ -152,8 +152,8 @@ func (in *resolver) lastArgIsRowSource(ctx context.Context, name string) (bool, 
 	return err != nil, nil
 }
 
-// source returns the rows of a file, or of a topic of the cluster.
-func (in *resolver) source(ctx context.Context, name string, format file.Format) (*backtest.Source, error) {
+// fileOrTopicRowSource returns the rows of a file, or of a topic of the cluster.
+func (in *resolver) fileOrTopicRowSource(ctx context.Context, name string, format file.Format) (*backtest.Source, error) {
 	if !input.IsFileArgument(name) {
 		return in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: name})
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/timetext"
 )
 
-// openLocation opens a directory, or a bucket by its URL.
-func openLocation(ctx context.Context, place string, access snapshot.Access) (*blob.Bucket, error) {
+// openDirOrBucket opens a directory, or a bucket by its URL.
+func openDirOrBucket(ctx context.Context, place string, access snapshot.Access) (*blob.Bucket, error) {
 	if !strings.Contains(place, "://") {
 		dir, err := filepath.Abs(place)
 		if err != nil {
@@ -25,12 +25,12 @@ func openLocation(ctx context.Context, place string, access snapshot.Access) (*b
 		}
 		place = (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String()
 	}
-	return snapshot.OpenBucketForAccess(ctx, place, access)
+	return snapshot.OpenBucketWithAccess(ctx, place, access)
 }
 
 // openDestination opens a backup location for writing, and locks it if it is a directory.
 func openDestination(ctx context.Context, place string, access snapshot.Access) (*blob.Bucket, error) {
-	b, err := openLocation(ctx, place, access)
+	b, err := openDirOrBucket(ctx, place, access)
 	if errors.Is(err, tidemill.ErrExists) {
 		return nil, fmt.Errorf("another backup is writing to %s; try again once it has ended: %w", place, tidemill.ErrConflict)
 	}
@@ -39,7 +39,7 @@ func openDestination(ctx context.Context, place string, access snapshot.Access) 
 
 // Open opens a backup location for reading. The location may be read-only, and a running backup may be writing to it.
 func Open(ctx context.Context, place string) (*blob.Bucket, error) {
-	b, err := openLocation(ctx, place, snapshot.ReadAccess)
+	b, err := openDirOrBucket(ctx, place, snapshot.ReadAccess)
 	if errors.Is(err, tidemill.ErrNotFound) && !strings.Contains(place, "://") {
 		return nil, fmt.Errorf("there is no backup in %s: %w", place, tidemill.ErrNotFound)
 	}

@@ -9,15 +9,15 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// RecoverRows copies rows from the stream in the data directory dir to the cluster's active stream at url. It appends only
-// the rows that the active stream lacks, and returns their number. If url is empty, RecoverRows uses the address that was
+// RecoverRowsFromDataDir copies rows from the stream in the data directory dir to the cluster's active stream at url. It appends only
+// the rows that the active stream lacks, and returns their number. If url is empty, RecoverRowsFromDataDir uses the address that was
 // recorded in dir when the cluster refused that directory in favour of another copy of the stream.
-func RecoverRows(ctx context.Context, p *connect.Target, url, dir string) (int64, error) {
+func RecoverRowsFromDataDir(ctx context.Context, p *connect.Target, url, dir string) (int64, error) {
 	rival, _, err := node.ReadOtherStreamHost(dir)
 	if err != nil {
 		return 0, err
 	}
-	own, done, err := node.OpenOfflineStream(ctx, dir)
+	own, done, err := node.OpenStoppedNodeStream(ctx, dir)
 	if err != nil {
 		return 0, err
 	}

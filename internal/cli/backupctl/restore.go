@@ -35,7 +35,7 @@ type RestoreOptions struct {
 
 // Restore creates a data directory from a backup.
 func Restore(ctx context.Context, o RestoreOptions) (*RestoreResult, error) {
-	dir, target := connect.DataDir(o.DataDir), backup.Target{Records: node.RecordsBucket, Replicas: o.Replicas, AllowMissingRows: o.AllowMissingRows}
+	dir, target := connect.DataDir(o.DataDir), backup.RestoreTarget{Records: node.RecordsBucket, Replicas: o.Replicas, AllowMissingRows: o.AllowMissingRows}
 	if err := node.CheckRestorable(dir); err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*RestoreResult, error) {
 		return nil, err
 	}
 	defer func() { _ = unlock() }()
-	if target.Store, err = openLocation(ctx, cmp.Or(o.StoreURL, filepath.Join(dir, "store")), snapshot.FullAccess); err != nil {
+	if target.Store, err = openDirOrBucket(ctx, cmp.Or(o.StoreURL, filepath.Join(dir, "store")), snapshot.FullAccess); err != nil {
 		return nil, err
 	}
 	defer target.Store.Close()

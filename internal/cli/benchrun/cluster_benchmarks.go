@@ -11,9 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
-// Chaos runs one fault-injection test in a subdirectory of dir, or in a temporary directory if dir is empty. It removes that directory
+// RunChaosTest runs one fault-injection test in a subdirectory of dir, or in a temporary directory if dir is empty. It removes that directory
 // if the run passes, unless keep is set.
-func Chaos(ctx context.Context, con display.Console, cfg bench.ChaosConfig, dir string, keep bool) (res *bench.ChaosResult, err error) {
+func RunChaosTest(ctx context.Context, con display.Console, cfg bench.ChaosConfig, dir string, keep bool) (res *bench.ChaosResult, err error) {
 	if dir != "" {
 		dir = filepath.Join(dir, fmt.Sprint(cfg.Seed))
 	}
@@ -30,8 +30,8 @@ func Chaos(ctx context.Context, con display.Console, cfg bench.ChaosConfig, dir 
 	return res, err
 }
 
-// Recovery measures recovery times in dir. If dir is empty, it uses a temporary directory, which it removes unless the run had problems.
-func Recovery(ctx context.Context, con display.Console, cfg bench.RecoveryConfig, dir string) (res *bench.RecoveryResult, err error) {
+// MeasureRecoveryTimes measures recovery times in dir. If dir is empty, it uses a temporary directory, which it removes unless the run had problems.
+func MeasureRecoveryTimes(ctx context.Context, con display.Console, cfg bench.RecoveryConfig, dir string) (res *bench.RecoveryResult, err error) {
 	if cfg.Dir, cfg.Binary, err = prepareRunDir(dir, "recovery"); err != nil {
 		return nil, err
 	}
@@ -44,9 +44,9 @@ func Recovery(ctx context.Context, con display.Console, cfg bench.RecoveryConfig
 	return res, err
 }
 
-// SmallDisk tests a node on a nearly full disk in cfg.Dir, or in a temporary directory if that is empty. It removes the directory if the
+// RunSmallDiskTest tests a node on a nearly full disk in cfg.Dir, or in a temporary directory if that is empty. It removes the directory if the
 // run passes, unless keep is set.
-func SmallDisk(ctx context.Context, con display.Console, cfg bench.SmallDiskConfig, keep bool) (res *bench.SmallDiskResult, err error) {
+func RunSmallDiskTest(ctx context.Context, con display.Console, cfg bench.SmallDiskConfig, keep bool) (res *bench.SmallDiskResult, err error) {
 	if cfg.Dir, cfg.Binary, err = prepareRunDir(cfg.Dir, "disk"); err != nil {
 		return nil, err
 	}
@@ -60,8 +60,8 @@ func SmallDisk(ctx context.Context, con display.Console, cfg bench.SmallDiskConf
 	return res, err
 }
 
-// ManyJobs measures a cluster with many jobs in dir. If dir is empty, it uses a temporary directory, which it removes unless the run fails.
-func ManyJobs(ctx context.Context, con display.Console, cfg bench.ManyJobsConfig, dir string) (res *bench.ManyJobsResult, err error) {
+// MeasureManyJobs measures a cluster with many jobs in dir. If dir is empty, it uses a temporary directory, which it removes unless the run fails.
+func MeasureManyJobs(ctx context.Context, con display.Console, cfg bench.ManyJobsConfig, dir string) (res *bench.ManyJobsResult, err error) {
 	if cfg.Dir, cfg.Binary, err = prepareRunDir(dir, "jobs"); err != nil {
 		return nil, err
 	}
@@ -74,8 +74,8 @@ func ManyJobs(ctx context.Context, con display.Console, cfg bench.ManyJobsConfig
 	return res, nil
 }
 
-// Backup measures the cost of backups in dir. If dir is empty, it uses a temporary directory, which it removes unless the run fails.
-func Backup(ctx context.Context, con display.Console, cfg bench.BackupConfig, dir string) (res *bench.BackupResult, err error) {
+// MeasureBackups measures the cost of backups in dir. If dir is empty, it uses a temporary directory, which it removes unless the run fails.
+func MeasureBackups(ctx context.Context, con display.Console, cfg bench.BackupConfig, dir string) (res *bench.BackupResult, err error) {
 	if cfg.Dir, cfg.Binary, err = prepareRunDir(dir, "backup"); err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ func ReadJob(cfg *bench.TrainConfig, file string) (err error) {
 	if err != nil {
 		return err
 	}
-	files, err := jobfile.ReadModels(doc, file)
+	files, err := jobfile.ReadReferencedModelFiles(doc, file)
 	cfg.Models = map[string][]byte{}
 	for _, f := range files {
 		cfg.Models[f.Name] = f.Data

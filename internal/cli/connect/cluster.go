@@ -53,7 +53,7 @@ func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string
 	args["by"] = UserName()
 	data, err := RetryWhileNotReady(ctx, ReadyTimeout, func() ([]byte, error) { return c.cmd.Command(ctx, job, verb, args) })
 	if err != nil {
-		return c.AddUnreachableRemedy(ctx, err)
+		return c.AddHintIfUnreachable(ctx, err)
 	}
 	if v == nil {
 		return nil
@@ -70,7 +70,7 @@ func CallWithRetry[T any](ctx context.Context, c *Cluster, f func(ctx context.Co
 	defer cancel()
 	v, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
 	if err != nil {
-		err = c.AddUnreachableRemedy(ctx, err)
+		err = c.AddHintIfUnreachable(ctx, err)
 	}
 	return v, err
 }
@@ -88,15 +88,15 @@ func CallJudgeService[T any](ctx context.Context, c *Cluster, verb string, args 
 	defer cancel()
 	v, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
 	switch {
-	case rpc.Unimplemented(err):
+	case rpc.IsUnimplemented(err):
 		err = c.Command(ctx, "", verb, args, &v)
 	case err != nil:
-		err = c.AddUnreachableRemedy(ctx, err)
+		err = c.AddHintIfUnreachable(ctx, err)
 	}
 	return v, err
 }
 
-// AddUnreachableRemedy adds a remedy to err if the node could not be reached.
-func (c *Cluster) AddUnreachableRemedy(ctx context.Context, err error) error {
+// AddHintIfUnreachable adds a remedy to err if the node could not be reached.
+func (c *Cluster) AddHintIfUnreachable(ctx context.Context, err error) error {
 	return ExplainUnreachable(ctx, err, "node", c.Addr, "--server")
 }

@@ -24,7 +24,7 @@ func (c *Cluster) Follow(ctx context.Context, job string, f func(jobs.Status) (e
 		})
 		// Keep retrying while the node reports that the stream is unavailable, but fail at once if the node itself is
 		// unreachable.
-		failure, wire := c.AddUnreachableRemedy(ctx, err), (*rpc.Error)(nil)
+		failure, wire := c.AddHintIfUnreachable(ctx, err), (*rpc.Error)(nil)
 		if !errors.Is(failure, tidemill.ErrUnavailable) || !errors.As(failure, &wire) || time.Since(lastUpdate) > CallTimeout || !retry.Sleep(ctx, time.Second) {
 			return failure
 		}
@@ -36,7 +36,7 @@ func (c *Cluster) Follow(ctx context.Context, job string, f func(jobs.Status) (e
 func (c *Cluster) Submit(ctx context.Context, job *jobs.Submission) (jobs.SubmitStatus, error) {
 	st, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
 	if err != nil {
-		err = c.AddUnreachableRemedy(ctx, err)
+		err = c.AddHintIfUnreachable(ctx, err)
 	}
 	return st, err
 }

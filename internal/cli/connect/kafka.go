@@ -15,16 +15,16 @@ func (p *Target) DefaultSchemaRegistry() string {
 	return info.Registry
 }
 
-// WrapStreamWithKafka wraps the cluster's own stream, so that it also opens the Kafka topics of jobs. The argument may be nil
+// AddKafkaTopicSupport wraps the cluster's own stream, so that it also opens the Kafka topics of jobs. The argument may be nil
 // if only Kafka topics will be opened.
-func (p *Target) WrapStreamWithKafka(own source.Stream) *kafka.Router {
-	return kafka.NewRouter(own, kafka.Config{Registry: p.DefaultSchemaRegistry()})
+func (p *Target) AddKafkaTopicSupport(own source.Stream) *kafka.ExternalTopicRouter {
+	return kafka.NewExternalTopicRouter(own, kafka.Config{Registry: p.DefaultSchemaRegistry()})
 }
 
 // OpenKafkaTopic opens a job's topic in Kafka, with the columns that the command submit would infer. It passes any
 // notes about the topic's records to the console. The caller calls disconnect to close the connections.
 func (p *Target) OpenKafkaTopic(ctx context.Context, con display.Console, job *tidemill.Spec) (t source.Topic, disconnect func(), err error) {
-	router, stream := p.WrapStreamWithKafka(nil), job.Stream
+	router, stream := p.AddKafkaTopicSupport(nil), job.Stream
 	var notes []string
 	if stream.Kafka, notes, err = router.Complete(ctx, job); err == nil {
 		t, err = router.OpenSpec(ctx, &stream)

@@ -16,7 +16,7 @@ import (
 // to close it.
 func (p *Target) OpenStore(ctx context.Context, url string) (*blob.Bucket, func(), error) {
 	if url != "" {
-		b, err := snapshot.OpenBucketForAccess(ctx, url, snapshot.ReadAccess)
+		b, err := snapshot.OpenBucketWithAccess(ctx, url, snapshot.ReadAccess)
 		return b, func() { _ = b.Close() }, err
 	}
 	addr, err := p.address()

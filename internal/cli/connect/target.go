@@ -54,7 +54,7 @@ func DataDir(dir string) string {
 type Target struct {
 	Server   string
 	DataDir  string
-	Security rpc.Security
+	Security rpc.TransportSecurity
 	Access   broker.Access // credentials for the stream
 	// StreamWait is how long to wait for a stream that does not answer. Zero selects the short limits of read-only
 	// commands.
@@ -64,7 +64,7 @@ type Target struct {
 // Info returns the addresses of the node in the data directory. If no node has run in the default data directory, it
 // returns a zero Info.
 func (p *Target) Info() (node.Info, error) {
-	info, err := node.ReadInfo(DataDir(p.DataDir))
+	info, err := node.ReadInfoFile(DataDir(p.DataDir))
 	if errors.Is(err, tidemill.ErrNotFound) && p.DataDir == "" {
 		return node.Info{}, nil
 	}

@@ -38,9 +38,9 @@ func (p *Target) OpenStreamForWriting(ctx context.Context, url string) (stream s
 	return topics.NewClient(c.Conn), c.Close, nil
 }
 
-// changeTopic changes a topic of stream through the node, which records that in its audit log. It calls direct instead if the node cannot
+// changeTopicViaNodeOrDirectly changes a topic of stream through the node, which records that in its audit log. It calls direct instead if the node cannot
 // make the change: it is down, uses another stream, has no role that may change topics, or is of an earlier release.
-func (p *Target) changeTopic(ctx context.Context, stream source.Stream, topic source.Info, byNode func(*topics.Client) error, direct func() error) error {
+func (p *Target) changeTopicViaNodeOrDirectly(ctx context.Context, stream source.Stream, topic source.Info, byNode func(*topics.Client) error, direct func() error) error {
 	if node, ok := stream.(*topics.Client); ok {
 		return byNode(node)
 	}
@@ -74,7 +74,7 @@ func nodeHasSameTopic(ctx context.Context, node *topics.Client, topic source.Inf
 
 // DeleteTopic deletes a topic of stream, through the node if possible so that the audit log records it.
 func (p *Target) DeleteTopic(ctx context.Context, stream source.Stream, topic source.Info) error {
-	return p.changeTopic(ctx, stream, topic,
+	return p.changeTopicViaNodeOrDirectly(ctx, stream, topic,
 		func(node *topics.Client) error { return node.Delete(ctx, topic.Name) },
 		func() error { return stream.Delete(ctx, topic.Name) })
 }
@@ -85,7 +85,7 @@ func (p *Target) ConfigureTopic(ctx context.Context, stream source.Stream, t sou
 	if err != nil {
 		return err
 	}
-	return p.changeTopic(ctx, stream, topic,
+	return p.changeTopicViaNodeOrDirectly(ctx, stream, topic,
 		func(node *topics.Client) error { return node.Configure(ctx, topic.Name, s) },
 		func() error { return s.Apply(ctx, stream, topic.Name) })
 }

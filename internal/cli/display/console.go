@@ -47,7 +47,7 @@ func (b *ProgressBar) Show(part float64, text string) {
 		full := int(min(part, 1) * cells)
 		text = strings.Repeat("█", full) + strings.Repeat("░", cells-full) + fmt.Sprintf(" %3.0f%%  ", 100*min(part, 1)) + text
 	}
-	fmt.Fprint(b.w, "\r\x1b[2K", Clip(text, b.width-1))
+	fmt.Fprint(b.w, "\r\x1b[2K", TruncateWithEllipsis(text, b.width-1))
 }
 
 // Done removes the line.

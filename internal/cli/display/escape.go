@@ -11,8 +11,8 @@ import (
 // screen, set its title or hide text. The escapes have the form \u001b, so JSON output still decodes to the same value.
 type ControlCharEscaper struct{ W io.Writer }
 
-// UnescapedWriter returns the underlying writer of an ControlCharEscaper, or w itself. It is for binary output and for drawing on a terminal.
-func UnescapedWriter(w io.Writer) io.Writer {
+// UnwrapEscaper returns the underlying writer of an ControlCharEscaper, or w itself. It is for binary output and for drawing on a terminal.
+func UnwrapEscaper(w io.Writer) io.Writer {
 	if p, ok := w.(ControlCharEscaper); ok {
 		return p.W
 	}

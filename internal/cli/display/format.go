@@ -70,8 +70,8 @@ func Time(t time.Time) string {
 	return timetext.Format(t)
 }
 
-// Clip shortens s to at most n characters, ending in an ellipsis if it was cut.
-func Clip(s string, n int) string {
+// TruncateWithEllipsis shortens s to at most n characters, ending in an ellipsis if it was cut.
+func TruncateWithEllipsis(s string, n int) string {
 	if r := []rune(s); len(r) > n {
 		return string(r[:max(0, n-1)]) + "…"
 	}

@@ -75,7 +75,7 @@ func PrintTable(w io.Writer, header []string, rows [][]string) {
 			}
 		}
 	}
-	parts := splitColumns(widths)
+	parts := groupColumnsToFitWidth(widths)
 	for p, columns := range parts {
 		if p > 0 {
 			fmt.Fprintln(w)
@@ -92,9 +92,9 @@ func PrintTable(w io.Writer, header []string, rows [][]string) {
 	}
 }
 
-// splitColumns divides the columns into parts that fit Width, and returns the indices of each part's columns. It reduces the width of a column
+// groupColumnsToFitWidth divides the columns into parts that fit Width, and returns the indices of each part's columns. It reduces the width of a column
 // that does not fit even in a part of its own.
-func splitColumns(widths []int) [][]int {
+func groupColumnsToFitWidth(widths []int) [][]int {
 	var key []int
 	start := 0
 	if widths[0] <= maxKey {

@@ -34,8 +34,8 @@ func Wrap(text string, width int) []string {
 	return lines
 }
 
-// Paragraph prints prefix and text, wrapped to Width. Continuation lines are indented by the width of prefix.
-func Paragraph(w io.Writer, prefix, text string) {
+// PrintParagraph prints prefix and text, wrapped to Width. Continuation lines are indented by the width of prefix.
+func PrintParagraph(w io.Writer, prefix, text string) {
 	if r, ok := w.(RewritingWriter); ok {
 		w, text = r.W, r.Rewrite(text)
 	}
@@ -47,7 +47,7 @@ func Paragraph(w io.Writer, prefix, text string) {
 	}
 }
 
-// RewritingWriter is a writer that passes the text of each write through Rewrite. Table, PrintTable and Paragraph apply Rewrite before they
+// RewritingWriter is a writer that passes the text of each write through Rewrite. Table, PrintTable and PrintParagraph apply Rewrite before they
 // break lines.
 type RewritingWriter struct {
 	W       io.Writer

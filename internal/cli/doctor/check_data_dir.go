@@ -35,7 +35,7 @@ func (e *checker) checkDataDir() {
 		e.checkNewDataDir(check)
 		return
 	case err != nil:
-		e.addFinding(check, Fail, "it cannot be read: %v", "check its owner and permissions, or choose another with --data-dir", patherr.Cause(err))
+		e.addFinding(check, Fail, "it cannot be read: %v", "check its owner and permissions, or choose another with --data-dir", patherr.WithoutPath(err))
 		return
 	case !st.IsDir():
 		e.addFinding(check, Fail, "it is a file", "choose another with --data-dir")
@@ -45,14 +45,14 @@ func (e *checker) checkDataDir() {
 		e.addFinding(check, Fail, "it holds an incomplete restore", "wait for `tidemill restore` if it is running, and otherwise run it again")
 		return
 	}
-	if i, err := node.ReadInfo(dir); err == nil {
+	if i, err := node.ReadInfoFile(dir); err == nil {
 		e.info, e.known = i, true
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
 		e.addFinding(check, Warn, "node.json cannot be read", "the next start rewrites it; until then, give --server")
 	}
 	f, err := os.CreateTemp(dir, ".doctor-")
 	if err != nil {
-		e.addFinding(check, Fail, "files cannot be created in it: %v", "check its owner, permissions and the disk", patherr.Cause(err))
+		e.addFinding(check, Fail, "files cannot be created in it: %v", "check its owner, permissions and the disk", patherr.WithoutPath(err))
 		return
 	}
 	f.Close()
@@ -100,7 +100,7 @@ func (e *checker) checkNewDataDir(check string) {
 	}
 	probe, err := os.MkdirTemp(parent, ".doctor-")
 	if err != nil {
-		e.addFinding(check, Fail, "it does not exist and cannot be created: %v", "choose another with --data-dir", patherr.Cause(err))
+		e.addFinding(check, Fail, "it does not exist and cannot be created: %v", "choose another with --data-dir", patherr.WithoutPath(err))
 		return
 	}
 	os.Remove(probe)
@@ -156,7 +156,7 @@ func (e *checker) checkDisk(ctx context.Context) {
 	const remedy = "use a local SSD: every acknowledged append waits for a flush"
 	switch {
 	case err != nil:
-		e.addFinding("disk flush", Fail, "a file cannot be flushed: %v", "check the disk", patherr.Cause(err))
+		e.addFinding("disk flush", Fail, "a file cannot be flushed: %v", "check the disk", patherr.WithoutPath(err))
 	case took > verySlowSync:
 		e.addFinding("disk flush", Fail, "%v each", remedy, took.Round(time.Millisecond))
 	case took > slowSync:

@@ -15,9 +15,9 @@ import (
 // compareTimeout is the time limit for comparing two copies of a stream.
 const compareTimeout = 2 * time.Minute
 
-// checkStreamCopy adds a finding about the rows that exist only in this data directory's stream. It applies if the cluster
+// checkDuplicateStreamHost adds a finding about the rows that exist only in this data directory's stream. It applies if the cluster
 // refused the directory because another node hosts a copy of the same stream.
-func (e *checker) checkStreamCopy(ctx context.Context) {
+func (e *checker) checkDuplicateStreamHost(ctx context.Context) {
 	const check = "copy of the stream"
 	rival, ok, err := node.ReadOtherStreamHost(e.cfg.DataDir)
 	if err != nil || !ok || e.running {
@@ -25,7 +25,7 @@ func (e *checker) checkStreamCopy(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	all, err := e.findLocalOnlyRows(ctx, rival)
+	all, err := e.findRowsOnlyInDataDir(ctx, rival)
 	bring := fmt.Sprintf("tidemill recover %s", e.cfg.DataDir)
 	switch {
 	case err != nil:
@@ -44,8 +44,8 @@ func (e *checker) checkStreamCopy(ctx context.Context) {
 	}
 }
 
-func (e *checker) findLocalOnlyRows(ctx context.Context, rival node.OtherStreamHost) ([]natsource.PartitionDiff, error) {
-	own, done, err := node.OpenOfflineStream(ctx, e.cfg.DataDir)
+func (e *checker) findRowsOnlyInDataDir(ctx context.Context, rival node.OtherStreamHost) ([]natsource.PartitionDiff, error) {
+	own, done, err := node.OpenStoppedNodeStream(ctx, e.cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}

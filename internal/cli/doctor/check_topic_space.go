@@ -16,7 +16,7 @@ func (e *checker) checkTopicSpace(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := e.requestMetrics(ctx, http.MethodGet)
+	resp, err := e.fetchNodeMetrics(ctx, http.MethodGet)
 	if err != nil {
 		return // a node that does not answer is reported by the cluster check instead
 	}

@@ -76,11 +76,11 @@ func (e *checker) checkCluster(ctx context.Context) {
 		}
 		e.checkJob(&j)
 	}
-	e.reportEditions(all)
+	e.reportJobsByRulesEdition(all)
 }
 
-// reportEditions lists the jobs by their edition of the rules.
-func (e *checker) reportEditions(all []jobs.Status) {
+// reportJobsByRulesEdition lists the jobs by their edition of the rules.
+func (e *checker) reportJobsByRulesEdition(all []jobs.Status) {
 	const mostNamed = 5
 	by := map[string][]string{}
 	for i := range all {
@@ -102,8 +102,8 @@ func (e *checker) reportEditions(all []jobs.Status) {
 	}
 }
 
-// requestMetrics requests /metrics from the node in the data directory. The response's Date header has the node's time.
-func (e *checker) requestMetrics(ctx context.Context, method string) (*http.Response, error) {
+// fetchNodeMetrics requests /metrics from the node in the data directory. The response's Date header has the node's time.
+func (e *checker) fetchNodeMetrics(ctx context.Context, method string) (*http.Response, error) {
 	transport, scheme := &http.Transport{DisableKeepAlives: true}, "http"
 	if e.cfg.Security.TLS() {
 		config, err := e.cfg.Security.ClientTLS()
@@ -157,7 +157,7 @@ func (e *checker) checkRoles(members []wire.Session) {
 
 // checkConnectivity adds a finding for the pairs of members that cannot connect to each other.
 func (e *checker) checkConnectivity(members []wire.Session) {
-	for _, b := range jobrecord.UnreachablePairs(members) {
+	for _, b := range jobrecord.UnreachableMemberPairs(members) {
 		if b.To == wire.StoreNode {
 			e.addFinding("network", Warn, "node %s (%s) cannot connect to the node that hosts the object store", "open its RPC port between the two machines; the first node's log has the address", b.From, b.FromAddr)
 			continue
@@ -195,7 +195,7 @@ func (e *checker) checkClock(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := e.requestMetrics(ctx, http.MethodHead)
+	resp, err := e.fetchNodeMetrics(ctx, http.MethodHead)
 	if err != nil {
 		e.addFinding("clock", OK, "%s; the node's clock could not be read", "", timetext.Format(now))
 		return

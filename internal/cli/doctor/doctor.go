@@ -39,7 +39,7 @@ type Config struct {
 	// Dial connects to a node.
 	Dial func(addr string) (*grpc.ClientConn, error)
 	// Security holds the TLS files that Dial uses. Its certificate is checked.
-	Security rpc.Security
+	Security rpc.TransportSecurity
 	// Now is the clock to check. If it is nil, time.Now is used.
 	Now func() time.Time
 }
@@ -59,7 +59,7 @@ func Examine(ctx context.Context, cfg Config) []Finding {
 	e.checkDisk(ctx)
 	e.checkPorts()
 	e.checkCertificate()
-	e.checkStreamCopy(ctx)
+	e.checkDuplicateStreamHost(ctx)
 	e.checkTopicSpace(ctx)
 	e.checkCluster(ctx)
 	e.checkClock(ctx)

@@ -142,7 +142,7 @@ func openTopicRows(ctx context.Context, con display.Console, p *connect.Target, 
 	l := &partitionedRows{
 		name: name, schema: info.Schema, partitions: info.Partitions, grown: len(info.Former) > 0, first: updates.TopicSampler(ctx, t, info),
 		sample: func(most int64, f func(arrow.RecordBatch)) error {
-			return source.Sample(ctx, t, info, most, func(_ int, rows arrow.RecordBatch) { f(rows) })
+			return source.SampleRows(ctx, t, info, most, func(_ int, rows arrow.RecordBatch) { f(rows) })
 		},
 		read: func(ctx context.Context, p int, most int64, f func(int64, arrow.RecordBatch) error) error {
 			return readPartition(ctx, t, p, tidemill.Range{First: info.First[p], Next: info.Next[p]}, most, f)
@@ -156,7 +156,7 @@ func openTopicRows(ctx context.Context, con display.Console, p *connect.Target, 
 	if disorder, err := merged.TimeDisorderNote(ctx, doc.Spec, t, info); err == nil && disorder != "" { // reading the rows reports an error
 		con.Notef("%s", disorder)
 	}
-	if s := doc.Spec; info.Partitions > 1 && windowed.KeepsKeyState(s) && merged.UsesTimeOrder(s) {
+	if s := doc.Spec; info.Partitions > 1 && windowed.KeepsStatePerKey(s) && merged.UsesTimeOrder(s) {
 		l.mergePartitions(t, info, *s)
 	}
 	return l, nil

@@ -20,7 +20,7 @@ import (
 type tableWriter struct {
 	plan     *windowed.Plan
 	made     *expr.Columns
-	maker    *expr.Maker
+	maker    *expr.ColumnEvaluator
 	w        file.Writer
 	log      *partitionedRows
 	maxPages int
@@ -33,11 +33,11 @@ type tableWriter struct {
 
 // add writes a batch of partition p whose first row has the offset first.
 func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
-	excluded := t.plan.Excluded(rows)
+	excluded := t.plan.RowsFailingCondition(rows)
 	t.out.Excluded += int64(len(excluded))
 	rows = feature.DropRows(rows, excluded)
 	defer rows.Release()
-	t.times = t.plan.Times(t.times, rows)
+	t.times = t.plan.EventTimes(t.times, rows)
 	soon, earliest := t.now.Add(time.Minute).UnixMilli(), int64(feature.NoTime)
 	for i, ms := range t.times {
 		if earliest == feature.NoTime {
@@ -46,20 +46,20 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 		if ms > soon {
 			t.out.Future++
 			if t.future == "" {
-				t.future = t.log.place(p, first+originalIndex(excluded, i))
+				t.future = t.log.place(p, first+rowIndexBeforeRemoval(excluded, i))
 			}
 		}
 	}
 	if t.log.truncated[p] && earliest != feature.NoTime {
 		t.log.truncated[p] = false
-		whole := time.UnixMilli(earliest).Add(t.plan.Longest()).UTC()
+		whole := time.UnixMilli(earliest).Add(t.plan.MaxLookbackTime()).UTC()
 		if t.out.WholeFrom == nil || whole.After(*t.out.WholeFrom) {
 			t.out.WholeFrom = &whole
 		}
 	}
 	bad := t.plan.Check(rows)
 	if len(bad) > 0 && t.untimed == "" {
-		t.untimed = t.log.place(p, first+originalIndex(excluded, bad[0].Row))
+		t.untimed = t.log.place(p, first+rowIndexBeforeRemoval(excluded, bad[0].Row))
 	}
 	t.out.Untimed += int64(len(bad))
 	timed := feature.DropRows(rows, bad)
@@ -72,7 +72,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 		return err
 	}
 	defer aggregated.Release()
-	skipped := t.plan.Untrained(aggregated)
+	skipped := t.plan.RowsSkippedByTraining(aggregated)
 	for _, row := range skipped {
 		if row.Cause == tidemill.Repeated {
 			t.out.Repeated++
@@ -84,7 +84,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	defer trained.Release()
 	own := feature.DropRows(timed, skipped)
 	defer own.Release()
-	columns, none, err := t.maker.Made(own)
+	columns, none, err := t.maker.EvaluateAll(own)
 	if err != nil {
 		return err
 	}
@@ -104,9 +104,9 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	return t.w.Write(out)
 }
 
-// originalIndex converts an index among the remaining rows to an index in the original batch. without lists the removed
+// rowIndexBeforeRemoval converts an index among the remaining rows to an index in the original batch. without lists the removed
 // rows in ascending order.
-func originalIndex(without []feature.BadRow, i int) int64 {
+func rowIndexBeforeRemoval(without []feature.BadRow, i int) int64 {
 	for _, row := range without {
 		if row.Row > i {
 			break
@@ -116,8 +116,8 @@ func originalIndex(without []feature.BadRow, i int) int64 {
 	return int64(i)
 }
 
-// addOmissionNotes adds a note to the result for each kind of row or value that was left out.
-func (t *tableWriter) addOmissionNotes(strays int64) {
+// noteOmittedRowsAndValues adds a note to the result for each kind of row or value that was left out.
+func (t *tableWriter) noteOmittedRowsAndValues(strays int64) {
 	o := &t.out
 	add := func(some bool, text string, args ...any) {
 		if some {

@@ -60,7 +60,7 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 	defer f.Close()
 	opts := cfg.Read
 	if base != nil {
-		opts.Continue(base)
+		opts.AddTopicTypes(base)
 	}
 	if cfg.DeadLetter != nil {
 		opts.Bad = func(file.BadRow) error { return nil }
@@ -97,7 +97,7 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 			return nil, err
 		}
 		n += c.Rows.NumRows()
-		err = file.SplitAroundOversized(name, c, rows.MaxAppend, func(file.Chunk) error { return nil }, func(b file.BadRow) error {
+		err = file.SplitAroundOversizedRows(name, c, rows.MaxAppend, func(file.Chunk) error { return nil }, func(b file.BadRow) error {
 			if cfg.DeadLetter != nil {
 				return nil
 			}
@@ -129,5 +129,5 @@ func mergeSchemas(base, schema *arrow.Schema) (*arrow.Schema, error) {
 		}
 	}
 	merged := arrow.NewSchema(fields, nil)
-	return merged, rows.CheckCompatible(merged, schema)
+	return merged, rows.CheckSchemaFitsTopic(merged, schema)
 }

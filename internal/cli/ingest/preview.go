@@ -16,7 +16,7 @@ import (
 // ParseReport describes how a file would be parsed.
 type ParseReport struct {
 	File string `json:"file"`
-	file.Detection
+	file.DetectedLayout
 	Rows int64 `json:"rows"` // number of rows that would be appended
 	Bad  int64 `json:"bad"`  // number of rows that would be refused
 	// Refused describes the first five rows that would be refused.
@@ -54,7 +54,7 @@ func Preview(ctx context.Context, con display.Console, name string, opts file.Op
 		return nil, err
 	}
 	defer rs.Close()
-	l.Detection = file.DetectionOf(rs)
+	l.DetectedLayout = file.DetectedLayoutOf(rs)
 	l.Sure = len(l.Warnings) == 0
 	b := con.NewBar()
 	defer b.Done()
@@ -71,7 +71,7 @@ func Preview(ctx context.Context, con display.Console, name string, opts file.Op
 				l.Columns[k].Samples = append(l.Columns[k].Samples, string(rows.AppendJSONValue(nil, c.Rows.Column(k), i)))
 			}
 		}
-		err = file.SplitAroundOversized(name, c, rows.MaxAppend, func(c file.Chunk) error {
+		err = file.SplitAroundOversizedRows(name, c, rows.MaxAppend, func(c file.Chunk) error {
 			l.Rows += c.Rows.NumRows()
 			return nil
 		}, opts.Bad)

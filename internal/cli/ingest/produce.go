@@ -73,7 +73,7 @@ func Produce(ctx context.Context, o Options) (_ *Result, err error) {
 // appendRows runs cfg against the stream. If check is set, it validates all files first.
 func appendRows(ctx context.Context, con display.Console, stream source.Stream, cfg produce.Config, check bool) (*Result, error) {
 	if check && cfg.Stdin == nil {
-		cfg.Read.Spool = new(file.Spool)
+		cfg.Read.Spool = new(file.ParsedRowSpool)
 		defer cfg.Read.Spool.Close()
 		if err := checkFiles(ctx, con, stream, cfg); err != nil {
 			return nil, err
@@ -96,7 +96,7 @@ func appendRows(ctx context.Context, con display.Console, stream source.Stream, 
 			con.Notef("the stream does not answer; waiting")
 		}
 	}
-	res, err := runWithStopGrace(ctx, func() (produce.Result, error) { return produce.Run(ctx, stream, cfg) })
+	res, err := runOrAbandonAfterCancel(ctx, func() (produce.Result, error) { return produce.Run(ctx, stream, cfg) })
 	b.Done()
 	if err != nil {
 		if res.Rows > 0 {
@@ -130,9 +130,9 @@ func openStream(ctx context.Context, o *Options) (stream source.Stream, closeStr
 	return p.OpenStreamForWriting(ctx, url)
 }
 
-// runWithStopGrace returns the result of run, or ctx's error two seconds after ctx ends. A read from an idle pipe cannot be
+// runOrAbandonAfterCancel returns the result of run, or ctx's error two seconds after ctx ends. A read from an idle pipe cannot be
 // interrupted, so run may be left running; the process is then about to exit.
-func runWithStopGrace(ctx context.Context, run func() (produce.Result, error)) (produce.Result, error) {
+func runOrAbandonAfterCancel(ctx context.Context, run func() (produce.Result, error)) (produce.Result, error) {
 	type outcome struct {
 		res produce.Result
 		err error
@@ -156,9 +156,9 @@ func runWithStopGrace(ctx context.Context, run func() (produce.Result, error)) (
 	}
 }
 
-// UsedValueParsingFlags returns the names of the flags set in o that change how values are parsed. They do not affect the
+// GivenValueParsingFlagNames returns the names of the flags set in o that change how values are parsed. They do not affect the
 // detection of an input that was already appended, so they have no effect on the rows that are skipped as repeats.
-func UsedValueParsingFlags(o *file.Options) (flags []string) {
+func GivenValueParsingFlagNames(o *file.Options) (flags []string) {
 	for name, set := range map[string]bool{
 		"--dates": o.Dates != "", "--decimal": o.Decimal != 0, "--encoding": o.Encoding != "", "--missing": len(o.Missing) > 0, "--schema": len(o.Columns) > 0,
 	} {

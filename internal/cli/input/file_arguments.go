@@ -63,7 +63,7 @@ func tableFilesIn(dir string) (all []string, err error) {
 		case d.IsDir() || own:
 			return nil
 		}
-		if _, err := file.FormatOf(path); err != nil {
+		if _, err := file.FormatFromExtension(path); err != nil {
 			return nil //nolint:nilerr // a README, say
 		}
 		if st, err := os.Stat(path); err != nil || st.Size() == 0 {
@@ -97,7 +97,7 @@ func Check(files []string) error {
 
 // WrapFileError converts an error from opening or reading a named file to an InputError.
 func WrapFileError(name string, err error) error {
-	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: patherr.Cause(err).Error(), Remedy: "check the name"}
+	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: patherr.WithoutPath(err).Error(), Remedy: "check the name"}
 }
 
 // IsFileArgument reports whether an argument names a file rather than a job or topic. That is the case if the file exists, the name
@@ -106,7 +106,7 @@ func IsFileArgument(name string) bool {
 	if info, err := os.Stat(name); err == nil && !info.IsDir() {
 		return true
 	}
-	_, unknown := file.FormatOf(name)
+	_, unknown := file.FormatFromExtension(name)
 	return unknown == nil || source.CheckName("topic", name) != nil ||
 		slices.Contains([]string{".yaml", ".yml", ".sql", ".onnx", ".txt", ".ubj"}, strings.ToLower(filepath.Ext(name)))
 }

@@ -21,8 +21,8 @@ type OutputTable struct {
 	schema     *arrow.Schema
 }
 
-// CreateTable creates an output table. The extension of name selects the format.
-func CreateTable(name string, newParquet NewParquetWriterFunc) (*OutputTable, error) {
+// CreateOutputTable creates an output table. The extension of name selects the format.
+func CreateOutputTable(name string, newParquet NewParquetWriterFunc) (*OutputTable, error) {
 	format, err := OutputFormat(name)
 	if err != nil {
 		return nil, err

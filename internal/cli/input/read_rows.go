@@ -24,14 +24,14 @@ func OpenRows(con display.Console, name string, in io.Reader, opts file.Options)
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range file.DetectionOf(rows).Warnings {
+	for _, d := range file.DetectedLayoutOf(rows).Warnings {
 		con.Notef("%s: %s", name, d)
 	}
 	return rows, nil
 }
 
-// EachChunk calls f with all rows, at most n at a time. f does not release them.
-func EachChunk(ctx context.Context, rows file.Rows, n int, f func(file.Chunk) error) error {
+// ForEachRowChunk calls f with all rows, at most n at a time. f does not release them.
+func ForEachRowChunk(ctx context.Context, rows file.Rows, n int, f func(file.Chunk) error) error {
 	for ctx.Err() == nil {
 		c, err := rows.Next(n)
 		if errors.Is(err, io.EOF) {
@@ -52,7 +52,7 @@ func EachChunk(ctx context.Context, rows file.Rows, n int, f func(file.Chunk) er
 // OutputFormat returns the format that the name of an output table implies: CSV, Arrow or Parquet. Compressed files and
 // workbooks cannot be written.
 func OutputFormat(name string) (file.Format, error) {
-	format, err := file.FormatOf(name)
+	format, err := file.FormatFromExtension(name)
 	plain := !slices.Contains([]string{".gz", ".zst", ".zip", ".xlsx", ".xlsm"}, strings.ToLower(filepath.Ext(name)))
 	if err != nil || !plain || !slices.Contains([]file.Format{file.CSV, file.Arrow, file.Parquet}, format) {
 		return "", tidemill.Invalid("--output %q has no known extension", "use .parquet, .arrow or .csv", name)

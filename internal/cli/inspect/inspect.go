@@ -133,7 +133,7 @@ func ScanStore(ctx context.Context, b *blob.Bucket, opts Options) (*Report, erro
 			return nil, err
 		}
 	}
-	if err := l.verifyOtherFiles(ctx, files); err != nil {
+	if err := l.verifyRemainingFiles(ctx, files); err != nil {
 		return nil, err
 	}
 	r.Checked = len(files) - len(r.LeftOver)
@@ -160,7 +160,7 @@ func listFolders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, 
 
 // storeScan holds the state of one call of ScanStore.
 type storeScan struct {
-	tables snapshot.Cache
+	tables snapshot.VersionTableCache
 	// lastVersion holds the files of the last verified version. It keeps their table layers cached, so that layers
 	// shared with the next version are verified only once.
 	lastVersion *snapshot.VersionFiles
@@ -197,7 +197,7 @@ func (l *storeScan) inspectJob(ctx context.Context, name string) error {
 	if err == nil {
 		numbers, err = chain.List(ctx, 0)
 	}
-	if _, terr := snapshot.CollectedSnapshots(ctx, l.b, name); terr != nil {
+	if _, terr := snapshot.ReadGarbageCollectedSet(ctx, l.b, name); terr != nil {
 		err = errors.Join(err, terr)
 	}
 	if err != nil {
@@ -224,7 +224,7 @@ func (l *storeScan) inspectJob(ctx context.Context, name string) error {
 		j.Model, j.Topic, j.Digest, j.Examples = m.Model, m.StreamTopic, m.Digest.String(), m.Examples
 		j.Snapshot, j.Generation, j.Cut, j.Lineage = m.Number, m.Generation, m.Cut, m.Lineage
 		j.SpecHash, j.WatermarkMS = m.SpecHash, m.WatermarkMS
-		if end := m.Spec.Train.End; len(end) > 0 && cutReaches(m.Cut, end) {
+		if end := m.Spec.Train.End; len(end) > 0 && isCutAtOrBeyond(m.Cut, end) {
 			j.State = tidemill.JobFinished
 		}
 	}
@@ -239,8 +239,8 @@ func (l *storeScan) inspectJob(ctx context.Context, name string) error {
 	return nil
 }
 
-// cutReaches reports whether the offsets in cut are at or beyond those in end, in every partition.
-func cutReaches(cut, end tidemill.Cut) bool {
+// isCutAtOrBeyond reports whether the offsets in cut are at or beyond those in end, in every partition.
+func isCutAtOrBeyond(cut, end tidemill.Cut) bool {
 	for p, o := range end {
 		if o > 0 && !cut.Covers(p, o-1) {
 			return false

@@ -11,7 +11,7 @@ import (
 
 // AddJobStates sets the states of the report's jobs from the node that uses the data directory dir, if one is running.
 func AddJobStates(ctx context.Context, dir string, r *inspect.Report) {
-	if info, err := node.ReadInfo(dir); err != nil || info.RPC == "" || len(r.Jobs) == 0 {
+	if info, err := node.ReadInfoFile(dir); err != nil || info.RPC == "" || len(r.Jobs) == 0 {
 		return
 	}
 	p := connect.Target{DataDir: dir}

@@ -19,7 +19,7 @@ type SubmitOptions struct {
 	// File is the path of a job file in YAML or SQL, or "-" for Stdin. If it is empty, Job describes the job.
 	File  string
 	Stdin io.Reader
-	Job   jobfile.MinimalJob
+	Job   jobfile.JobFromFlags
 
 	UntilEnd bool      // whether the job finishes at the current end of the stream
 	From     jobs.From // source of a warm start; zero for none
@@ -56,7 +56,7 @@ func PrepareSubmission(o SubmitOptions) (*Submission, error) {
 		return s, err
 	}
 	s.Job.From, s.Job.RivalOf = o.From, o.RivalOf
-	yaml, located, err := jobfile.AsYAML(text, file)
+	yaml, located, err := jobfile.TranslateToYAMLIfSQL(text, file)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func PrepareSubmission(o SubmitOptions) (*Submission, error) {
 	if s.graph, err = jobfile.ReadGraph(doc, file); err != nil {
 		return nil, located(err)
 	}
-	if s.models, err = jobfile.ReadModels(doc, file); err != nil {
+	if s.models, err = jobfile.ReadReferencedModelFiles(doc, file); err != nil {
 		return nil, located(err)
 	}
 	s.graphName = doc.Spec.Architecture.File

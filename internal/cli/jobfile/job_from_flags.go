@@ -10,15 +10,15 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// MinimalJob describes a job by its topic and label. The trainer infers all other settings.
-type MinimalJob struct {
+// JobFromFlags describes a job by its topic and label. The trainer infers all other settings.
+type JobFromFlags struct {
 	Topic  string
 	Label  string
 	Model  string
 	Task   string
 	Ignore []string
 	From   string // value of stream.from; empty for the default
-	Delay  DelayFlag
+	Delay  LabelDelayFlag
 
 	// Anomalies takes the place of Label. By and Alerts are the values of the keys below anomalies.
 	Anomalies bool
@@ -26,32 +26,31 @@ type MinimalJob struct {
 	Alerts    string
 }
 
-// DelayFlag is the value of a flag that sets label.delay.
-type DelayFlag struct {
+// LabelDelayFlag is the value of a flag that sets label.delay.
+type LabelDelayFlag struct {
 	tidemill.Delay
 	Given bool
 }
 
 // Set implements pflag.Value.
-func (f *DelayFlag) Set(text string) (err error) {
+func (f *LabelDelayFlag) Set(text string) (err error) {
 	f.Delay, err = spec.ParseLabelDelay(text)
 	f.Given = true
 	return err
 }
 
 // Type implements pflag.Value.
-func (*DelayFlag) Type() string { return "delay" }
+func (*LabelDelayFlag) Type() string { return "delay" }
 
 // AnyFlagSet reports whether any field that has a flag is set.
-func (j *MinimalJob) AnyFlagSet() bool {
+func (j *JobFromFlags) AnyFlagSet() bool {
 	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || j.Anomalies || len(j.By) > 0 || j.Alerts != ""
 }
 
-// Check returns an error unless the job has either a label or anomalies, and only the settings that go with that.
-func (j *MinimalJob) Check() (err error) {
+// Check returns an error if the job has both a label and anomalies, or a setting that goes with the one that it lacks.
+func (j *JobFromFlags) Check() (err error) {
 	switch {
-	case j.Label == "" && !j.Anomalies:
-		return tidemill.Invalid("--label is missing", "name the column to predict with --label COLUMN, or find unusual rows without a label with --anomalies")
+
 	case !j.Anomalies && (len(j.By) > 0 || j.Alerts != ""):
 		return tidemill.Invalid("--by and --alerts need --anomalies", "leave them out, or write --anomalies in place of --label")
 	case !j.Anomalies:
@@ -66,17 +65,17 @@ func (j *MinimalJob) Check() (err error) {
 }
 
 // AlertBudget returns the budget of alerts of a job that has passed Check.
-func (j *MinimalJob) AlertBudget() tidemill.AlertBudget {
+func (j *JobFromFlags) AlertBudget() tidemill.AlertBudget {
 	budget, _ := spec.ParseAlertBudget(j.Alerts)
 	return cmp.Or(budget, tidemill.DefaultAlerts)
 }
 
 // YAML returns the job as a job file. The file omits the key "rules", so that the trainer picks the newest edition that
 // all nodes support.
-func (j *MinimalJob) YAML() []byte {
+func (j *JobFromFlags) YAML() []byte {
 	write := spec.Write
 	if j.Delay.Given && j.Delay.IsZero() {
-		write = spec.WriteWithZeroLabelDelay
+		write = spec.WriteYAMLWithZeroLabelDelay
 	}
 	s := &tidemill.Spec{
 		Model: j.Model, Stream: tidemill.StreamSpec{Topic: j.Topic, From: j.From}, Ignore: j.Ignore,

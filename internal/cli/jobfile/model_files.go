@@ -21,21 +21,21 @@ type Model struct {
 	Data []byte
 }
 
-// ReadModels reads and validates the model files that a job names. Relative paths start at the job file's folder.
-func ReadModels(doc *spec.Document, specFile string) ([]Model, error) {
+// ReadReferencedModelFiles reads and validates the model files that a job names. Relative paths start at the job file's folder.
+func ReadReferencedModelFiles(doc *spec.Document, specFile string) ([]Model, error) {
 	var out []Model
-	for _, name := range expr.ScoredFileNames(doc.Spec) {
+	for _, name := range expr.ReferencedModelFiles(doc.Spec) {
 		path := name
 		if specFile != "-" && !filepath.IsAbs(name) {
 			path = filepath.Join(filepath.Dir(specFile), name)
 		}
 		bad := func(what, remedy string) error {
-			return &tidemill.InputError{Place: doc.Place("columns"), What: what, Remedy: remedy}
+			return &tidemill.InputError{Place: doc.PositionOf("columns"), What: what, Remedy: remedy}
 		}
 		info, err := os.Stat(path)
 		switch {
 		case err != nil:
-			return nil, bad(fmt.Sprintf("model file %s: %v", path, patherr.Cause(err)), "give its path relative to the job's file")
+			return nil, bad(fmt.Sprintf("model file %s: %v", path, patherr.WithoutPath(err)), "give its path relative to the job's file")
 		case !info.Mode().IsRegular() || info.Size() > foreign.MaxBytes:
 			return nil, bad(fmt.Sprintf("%s is not a regular file of at most %d MiB", path, foreign.MaxBytes>>20), "")
 		}
@@ -51,10 +51,10 @@ func ReadModels(doc *spec.Document, specFile string) ([]Model, error) {
 	return out, nil
 }
 
-// LoadScoreModels loads a job's model files into this process, so that it can compute the job's score columns. It records their
+// LoadModelsForScoreColumns loads a job's model files into this process, so that it can compute the job's score columns. It records their
 // checksums in doc.
-func LoadScoreModels(doc *spec.Document, specFile string) error {
-	files, err := ReadModels(doc, specFile)
+func LoadModelsForScoreColumns(doc *spec.Document, specFile string) error {
+	files, err := ReadReferencedModelFiles(doc, specFile)
 	if err != nil {
 		return err
 	}

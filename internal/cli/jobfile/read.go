@@ -18,9 +18,9 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// AsYAML returns a job file as YAML, translating it if it is SQL. The returned function converts the positions in an
+// TranslateToYAMLIfSQL returns a job file as YAML, translating it if it is SQL. The returned function converts the positions in an
 // error from the YAML to the original file.
-func AsYAML(data []byte, file string) (yaml []byte, located func(error) error, err error) {
+func TranslateToYAMLIfSQL(data []byte, file string) (yaml []byte, located func(error) error, err error) {
 	if !sql.Is(file, data) {
 		return data, func(err error) error { return err }, nil
 	}
@@ -31,10 +31,10 @@ func AsYAML(data []byte, file string) (yaml []byte, located func(error) error, e
 	return t.YAML, func(err error) error {
 		if wire := (*rpc.Error)(nil); errors.As(err, &wire) {
 			moved := *wire
-			moved.Message = t.RemapMessage(wire.Message)
+			moved.Message = t.RemapMessagePositions(wire.Message)
 			return &moved
 		}
-		return t.RemapError(err)
+		return t.RemapErrorPositions(err)
 	}, nil
 }
 
@@ -49,12 +49,12 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 		name = filepath.Join(filepath.Dir(specFile), name)
 	}
 	bad := func(what, remedy string) error {
-		return &tidemill.InputError{Place: doc.Place("architecture.file"), What: what, Remedy: remedy}
+		return &tidemill.InputError{Place: doc.PositionOf("architecture.file"), What: what, Remedy: remedy}
 	}
 	info, err := os.Stat(name)
 	switch {
 	case err != nil:
-		return nil, bad(fmt.Sprintf("graph file %s: %v", name, patherr.Cause(err)), "give its path relative to the spec, or make it with tidemill.keras.export")
+		return nil, bad(fmt.Sprintf("graph file %s: %v", name, patherr.WithoutPath(err)), "give its path relative to the spec, or make it with tidemill.keras.export")
 	case info.IsDir():
 		return nil, bad(fmt.Sprintf("%s is a folder, such as a SavedModel", name), "make a graph file with tidemill.keras.export")
 	case !info.Mode().IsRegular():
@@ -73,7 +73,7 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 // Columns lists the input columns that a job reads. File readers use the list to match column names that differ in case.
 func Columns(s *tidemill.Spec) []string {
 	names := append([]string{s.Label.Column, s.Time.Column, s.Weight, s.Dedup.Column}, s.Updates.ID...)
-	for _, f := range feature.WithImpliedFeatures(s) {
+	for _, f := range feature.WithSeriesFeatures(s) {
 		names = append(names, f.Column)
 	}
 	made := map[string]bool{"": true, "*": true}

@@ -14,13 +14,13 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// nodeRunning reports whether a node answers. It waits for a node that holds the data directory but is slow.
-func (l *learnRun) nodeRunning(ctx context.Context) bool {
+// isNodeRunning reports whether a node answers. It waits for a node that holds the data directory but is slow.
+func (l *learnRun) isNodeRunning(ctx context.Context) bool {
 	if l.Target.Server != "" || l.StreamURL != "" {
 		return true
 	}
 	if l.Target.DataDir != "" || os.Getenv("TIDEMILL_DATA_DIR") != "" {
-		if info, err := node.ReadInfo(connect.DataDir(l.Target.DataDir)); err != nil || info.RPC == "" {
+		if info, err := node.ReadInfoFile(connect.DataDir(l.Target.DataDir)); err != nil || info.RPC == "" {
 			return false // a node at the default address would belong to another data directory
 		}
 	}

@@ -35,7 +35,7 @@ func (l *learnRun) exampleCommands(ctx context.Context, model string) (predict, 
 	if err != nil {
 		return "", "", err
 	}
-	inputs, row := about.Wants, l.table.ExampleValues()
+	inputs, row := about.Wants, l.table.SampleValuePerColumn()
 	if about.IsForecaster() && about.Time != "" { // without a time the request would be for the present, which may be beyond the horizon
 		at := time.UnixMilli(about.Watermark).Add(l.Job.Delay.Time).UTC().Format(time.RFC3339)
 		inputs, row[about.Time] = append(inputs, oipclient.Input{Name: about.Time, Datatype: "BYTES"}), strings.TrimSuffix(at, "T00:00:00Z")
@@ -54,7 +54,7 @@ func (l *learnRun) exampleCommands(ctx context.Context, model string) (predict, 
 			continue
 		}
 		fields = append(fields, in.Name+"="+v)
-		if datatype, x, ok := jsonValue(in.Datatype, v); ok {
+		if datatype, x, ok := toOIPValueAndDatatype(in.Datatype, v); ok {
 			tensors = append(tensors, tensor{in.Name, datatype, []int{1}, []any{x}})
 		}
 	}
@@ -80,12 +80,12 @@ func (l *learnRun) exampleCommands(ctx context.Context, model string) (predict, 
 	if err != nil {
 		return predict, "", nil
 	}
-	return predict, fmt.Sprintf("%s/v2/models/%s/infer -d %s", curlPrefix(&l.Target, http), model, display.ShellQuote(string(body))), nil
+	return predict, fmt.Sprintf("%s/v2/models/%s/infer -d %s", curlCommandPrefix(&l.Target, http), model, display.ShellQuote(string(body))), nil
 }
 
-// jsonValue converts a value from text to its JSON form in the Open Inference Protocol, and returns the datatype to send it
+// toOIPValueAndDatatype converts a value from text to its JSON form in the Open Inference Protocol, and returns the datatype to send it
 // as.
-func jsonValue(datatype, v string) (as string, x any, ok bool) {
+func toOIPValueAndDatatype(datatype, v string) (as string, x any, ok bool) {
 	switch datatype {
 	case "BYTES":
 		return datatype, v, true
@@ -104,8 +104,8 @@ func jsonValue(datatype, v string) (as string, x any, ok bool) {
 	return "BYTES", v, err == nil
 }
 
-// curlPrefix returns the start of a curl command for url, with the target's TLS files.
-func curlPrefix(p *connect.Target, url string) string {
+// curlCommandPrefix returns the start of a curl command for url, with the target's TLS files.
+func curlCommandPrefix(p *connect.Target, url string) string {
 	if !p.Security.TLS() {
 		return "curl http://" + url
 	}

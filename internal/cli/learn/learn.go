@@ -28,7 +28,7 @@ type Options struct {
 	// Table holds the files and the settings for reading them. Run sets its label and its task from Job.
 	Table tableload.Config
 	// Job holds the label and the optional settings. Run chooses its topic, and its model name if that is empty.
-	Job jobfile.MinimalJob
+	Job jobfile.JobFromFlags
 	// NoJobFile suppresses the job file that is otherwise written next to the first input file.
 	NoJobFile bool
 	// Output names the table to which a job without a label writes the rows with their scores; "" for none.
@@ -69,7 +69,7 @@ func Run(ctx context.Context, o Options, report func(*Result) error) error {
 	o.Table.Label, o.Table.Task = o.Job.Label, o.Job.Task
 	o.Table.Read.Names = slices.Concat([]string{o.Job.Label}, o.Job.Ignore, o.Job.By)
 	if o.Job.Anomalies {
-		o.Table.Read.Names, o.Job.Delay = o.Table.Read.Names[1:], jobfile.DelayFlag{}
+		o.Table.Read.Names, o.Job.Delay = o.Table.Read.Names[1:], jobfile.LabelDelayFlag{}
 	}
 	l := &learnRun{Options: o, report: report, watch: newStopwatch()}
 	if err := l.createScoreTable(); err != nil {
@@ -94,7 +94,7 @@ func (l *learnRun) run(ctx context.Context) error {
 		return err
 	}
 	l.watch.end(stageRead)
-	if l.nodeRunning(ctx) {
+	if l.isNodeRunning(ctx) {
 		return l.loadAndTrain(ctx)
 	}
 	return l.trainOnEmbeddedNode(ctx)
@@ -235,7 +235,7 @@ func progressLine(st jobs.Status) string {
 		return fmt.Sprintf("%s rows: alerts %s", display.Count(st.Examples), st.Alerts)
 	}
 	p, u := st.Progress, numtext.LossUnit{Regression: st.Regression}
-	s := fmt.Sprintf("%s rows: progressive %s %s, baseline %s", display.Count(st.Examples), u.Name(), display.Number(u.ConvertLoss(p.Loss)), display.Number(u.ConvertLoss(p.PriorLoss)))
+	s := fmt.Sprintf("%s rows: progressive %s %s, baseline %s", display.Count(st.Examples), u.Name(), display.Number(u.LossForDisplay(p.Loss)), display.Number(u.LossForDisplay(p.PriorLoss)))
 	if p.Accuracy > 0 {
 		s += fmt.Sprintf("; accuracy %.1f %%, repeating the last label %.1f %%", 100*p.Accuracy, 100*p.NoChangeAccuracy)
 	}

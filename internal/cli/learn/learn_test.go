@@ -20,7 +20,7 @@ func options(t *testing.T, target connect.Target, dir, table string) Options {
 	return Options{
 		Target: target, Node: clitest.NodeOptions(t), Exit: true,
 		Table: tableload.Config{Files: []string{clitest.WriteFile(t, dir, "rows.csv", table)}, Seed: 1},
-		Job:   jobfile.MinimalJob{Label: "y", Delay: jobfile.DelayFlag{Delay: tidemill.Delay{Forever: true}}},
+		Job:   jobfile.JobFromFlags{Label: "y", Delay: jobfile.LabelDelayFlag{Delay: tidemill.Delay{Forever: true}}},
 	}
 }
 
@@ -86,7 +86,7 @@ func TestReusesAnEarlierJob(t *testing.T) {
 }
 
 func TestRefusesBadOptionsBeforeStartingANode(t *testing.T) {
-	for want, job := range map[string]jobfile.MinimalJob{
+	for want, job := range map[string]jobfile.JobFromFlags{
 		"price":        {Label: "price"},
 		"unknown task": {Label: "y", Task: "ranking"},
 		"town":         {Label: "y", Ignore: []string{"town"}},
@@ -120,7 +120,7 @@ func TestVerdict(t *testing.T) {
 }
 
 func TestLeakWarningKeepsIgnoredColumns(t *testing.T) {
-	l := &learnRun{Options: Options{Table: tableload.Config{Files: []string{"my rows.csv"}}, Job: jobfile.MinimalJob{Label: "y", Ignore: []string{"id"}}}}
+	l := &learnRun{Options: Options{Table: tableload.Config{Files: []string{"my rows.csv"}}, Job: jobfile.JobFromFlags{Label: "y", Ignore: []string{"id"}}}}
 	choice := &tidemill.Choice{Columns: []tidemill.ColumnUse{{Name: "x"}}}
 	if got := l.leakWarning(choice); got != "" {
 		t.Errorf("warning without a leak: %s", got)

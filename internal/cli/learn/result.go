@@ -48,9 +48,9 @@ type Result struct {
 	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
 
 	// Alerts and Unusual are set for a job without a label, and cover the whole table. Output names the table of scores.
-	Alerts  *progress.Alerts      `json:"alerts,omitempty"`
-	Unusual []backtest.UnusualRow `json:"unusual,omitempty"`
-	Output  string                `json:"output,omitempty"`
+	Alerts  *progress.AnomalyAlertStats `json:"alerts,omitempty"`
+	Unusual []backtest.UnusualRow       `json:"unusual,omitempty"`
+	Output  string                      `json:"output,omitempty"`
 
 	Status jobs.Status `json:"-"` // final status of the job
 	// Version is the champion, or the newest version if none serves. It is nil if the job made no version.
@@ -78,7 +78,7 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 	if err != nil {
 		return nil, err
 	}
-	task := progress.LabelKind(doc.Spec)
+	task := progress.LabelTypeOrAnomalies(doc.Spec)
 	r.Task, r.Classes = task, classNames(doc.Spec.Label)
 	switch task {
 	case progress.Anomalies:
@@ -129,7 +129,7 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 	if !l.NoJobFile {
 		file = jobFileName(l.Table.Files[0], st.Model)
 		if werr := os.WriteFile(file, []byte(jobFileHead+text), 0o644); werr != nil {
-			r.Notes = append(r.Notes, fmt.Sprintf("the job file could not be written: %v; tidemill job %s --yaml prints it", patherr.Cause(werr), st.Job))
+			r.Notes = append(r.Notes, fmt.Sprintf("the job file could not be written: %v; tidemill job %s --yaml prints it", patherr.WithoutPath(werr), st.Job))
 			file = ""
 		}
 	}

@@ -40,7 +40,7 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 		if err != nil {
 			return st, 0, err
 		}
-		predicts, err := l.hasSameLabelOrKey(ctx, c, was)
+		predicts, err := l.jobHasRequestedLabelOrKey(ctx, c, was)
 		if err != nil {
 			return st, 0, err
 		}
@@ -62,7 +62,7 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 				break
 			}
 			l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the rows or columns have changed; its version numbers continue", name))
-			reads, err := l.sameColumns(ctx, stream, was)
+			reads, err := l.hasSameColumnsAsJob(ctx, stream, was)
 			if err != nil {
 				return st, 0, err
 			}
@@ -111,7 +111,7 @@ func (l *learnRun) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.
 	if l.Job.Delay.Given || !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "delay") {
 		return sub.Status, err
 	}
-	l.Job.Delay = jobfile.DelayFlag{}
+	l.Job.Delay = jobfile.LabelDelayFlag{}
 	job.YAML = l.Job.YAML()
 	if sub, err = c.Submit(ctx, job); err == nil {
 		l.notes = append(l.notes, "the job uses an older edition of the rules, which assumes no label delay: the model may do worse on later rows than its loss suggests")
@@ -142,9 +142,9 @@ func submittedSpec(ctx context.Context, c *connect.Cluster, job string) (*tidemi
 	return doc.Spec, nil
 }
 
-// hasSameLabelOrKey reports whether a job has the requested label and task, or the requested key. Without --task, a job with an inferred task matches
+// jobHasRequestedLabelOrKey reports whether a job has the requested label and task, or the requested key. Without --task, a job with an inferred task matches
 // even if the table now suggests another task.
-func (l *learnRun) hasSameLabelOrKey(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
+func (l *learnRun) jobHasRequestedLabelOrKey(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
 	if l.Job.Anomalies && st.Choice != nil && st.Alerts != nil {
 		s, err := submittedSpec(ctx, c, st.Job)
 		return err == nil && slices.Equal(s.Anomalies.By, l.Job.By), err
@@ -172,8 +172,8 @@ func (l *learnRun) hasSameIgnoredColumns(c *tidemill.Choice) bool {
 	})
 }
 
-// sameColumns reports whether the table has exactly the columns that a job learned from, with the same types and the same ones ignored.
-func (l *learnRun) sameColumns(ctx context.Context, stream source.Stream, st jobs.Status) (bool, error) {
+// hasSameColumnsAsJob reports whether the table has exactly the columns that a job learned from, with the same types and the same ones ignored.
+func (l *learnRun) hasSameColumnsAsJob(ctx context.Context, stream source.Stream, st jobs.Status) (bool, error) {
 	columns := slices.DeleteFunc(slices.Clone(st.Choice.Columns), func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsCount || u.As == tidemill.AsEarlier })
 	schema := l.table.Schema()
 	if !l.hasSameIgnoredColumns(st.Choice) || len(columns) != schema.NumFields() || slices.ContainsFunc(columns, func(u tidemill.ColumnUse) bool { return !schema.HasField(u.Name) }) {
@@ -188,5 +188,5 @@ func (l *learnRun) sameColumns(ctx context.Context, stream source.Stream, st job
 	}
 	defer topic.Close()
 	info, err := topic.Info(ctx)
-	return err == nil && l.table.SameTypes(info.Schema), err
+	return err == nil && l.table.HasSameColumnTypes(info.Schema), err
 }

@@ -33,7 +33,7 @@ func (l *learnRun) createScoreTable() (err error) {
 			return tidemill.Invalid("--output would replace the input %s", "name another file", name)
 		}
 	}
-	l.output, err = input.CreateTable(l.Output, l.NewParquet)
+	l.output, err = input.CreateOutputTable(l.Output, l.NewParquet)
 	return err
 }
 

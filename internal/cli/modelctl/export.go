@@ -49,7 +49,7 @@ func Export(ctx context.Context, o ExportOptions) (*Exported, error) {
 	if wire := (*rpc.Error)(nil); errors.As(err, &wire) && wire.Code == codes.Unimplemented {
 		return nil, tidemill.Invalid("the node at %s does not host the object store", "name the node that does with --server, or the bucket with --store", c.Addr)
 	}
-	return out, c.AddUnreachableRemedy(ctx, err)
+	return out, c.AddHintIfUnreachable(ctx, err)
 }
 
 func export(ctx context.Context, c *connect.Cluster, f *ExportOptions) (*Exported, error) {
@@ -60,7 +60,7 @@ func export(ctx context.Context, c *connect.Cluster, f *ExportOptions) (*Exporte
 	var store *blob.Bucket
 	if f.Store == "" {
 		store = remoteblob.Open(c.Conn)
-	} else if store, err = snapshot.OpenBucketForAccess(ctx, f.Store, snapshot.ReadAccess); err != nil {
+	} else if store, err = snapshot.OpenBucketWithAccess(ctx, f.Store, snapshot.ReadAccess); err != nil {
 		return nil, err
 	}
 	defer store.Close()

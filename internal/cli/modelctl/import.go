@@ -30,7 +30,7 @@ type ImportOptions struct {
 	// CheckPath names a file of rows together with the predictions that the model's own library made for them. If it is
 	// empty, the import is not checked against such predictions.
 	CheckPath string
-	Parquet   file.Opener
+	Parquet   file.RandomAccessOpener
 	Console   display.Console
 }
 
@@ -77,7 +77,7 @@ func encodeImportCheckRows(ctx context.Context, c *connect.Cluster, imp *ImportO
 		return nil, err
 	}
 	defer topic.Release()
-	opts := file.Options{Parquet: imp.Parquet, Names: colname.FromSchema(topic.Schema()), Types: map[string]arrow.DataType{}}
+	opts := file.Options{Parquet: imp.Parquet, Names: colname.ListFromSchema(topic.Schema()), Types: map[string]arrow.DataType{}}
 	for _, j := range preview.Joins {
 		// The types of integer columns are left to inference, because pandas writes 7 as 7.0 in a column with missing
 		// values.

@@ -55,7 +55,7 @@ func Rebuild(ctx context.Context, o RebuildOptions) (*rebuild.Result, error) {
 		return nil, err
 	}
 	defer stream.Close()
-	router := kafka.NewRouter(stream, kafka.Config{Logger: cfg.Logger, Registry: p.DefaultSchemaRegistry()})
+	router := kafka.NewExternalTopicRouter(stream, kafka.Config{Logger: cfg.Logger, Registry: p.DefaultSchemaRegistry()})
 	defer router.Close()
 	cfg.Source = router
 	dir, err := os.MkdirTemp("", "tidemill-rebuild-")

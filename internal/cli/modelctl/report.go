@@ -65,11 +65,11 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 
 // modelQualityOverTime returns a model's history, and a sentence that names its champion.
 func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string) (*history.Model, string, error) {
-	judged, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (*history.Judged, error) { return c.History.Judged(ctx, model, 0, 0) })
+	judged, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (*history.GateRecords, error) { return c.History.Judged(ctx, model, 0, 0) })
 	if err != nil {
 		return nil, "", err
 	}
-	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
+	m := &history.Model{GateRecords: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
 	var list []jobs.Status
 	if err := c.Command(ctx, "", jobs.VerbJobs, nil, &list); err != nil {
 		return nil, "", err
@@ -87,7 +87,7 @@ func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string)
 			serves = fmt.Sprintf("Version %d serves", j.Champion)
 		}
 		m.Now = jobs.Now(j)
-		m.Learned, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (progress.Curve, error) {
+		m.Learned, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (progress.LearningCurve, error) {
 			return history.FetchLearningCurve(ctx, c.History, j.Job)
 		})
 		return m, serves, err
@@ -102,9 +102,9 @@ func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string)
 func (r *Report) page(rows string) *chart.Report {
 	page := &chart.Report{Model: r.History, Serves: r.Serves, Zone: time.Local}
 	if e := r.Evaluation; e != nil {
-		page.Evaluation = &chart.Evaluation{
+		page.Evaluation = &chart.VersionMetrics{
 			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
-			By: e.By, Slices: e.Slices[:min(len(e.Slices), maxGroups)], Importance: e.Importance, Remarks: e.Remarks(display.Count),
+			By: e.By, Slices: e.Slices[:min(len(e.Slices), maxGroups)], Importance: e.Importance, Remarks: e.SkipMessagesAndNotes(display.Count),
 			Diagnostics: e.Diagnostics, Reasons: e.Reasons,
 		}
 		if e.Budgets != nil {

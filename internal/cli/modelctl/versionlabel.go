@@ -56,7 +56,7 @@ func SetVersionLabel(ctx context.Context, p *connect.Target, l judge.Label) (map
 		return nil, tidemill.Invalid("the node at %s is older than this program and does not support labels", "upgrade the node", c.Addr)
 	}
 	if err != nil {
-		return nil, c.AddUnreachableRemedy(ctx, err)
+		return nil, c.AddHintIfUnreachable(ctx, err)
 	}
 	if l.Version != 0 {
 		awaitVersionLabelServed(ctx, p, l.Model, l.Name)

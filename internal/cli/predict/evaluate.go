@@ -15,7 +15,7 @@ import (
 
 // Evaluate measures a version on the labelled rows of the file o.Path, or of the topic with that name if there is no such file.
 func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evaluator.Evaluation, error) {
-	requests, q, err := newSession(ctx, &o)
+	requests, q, err := newModelSession(ctx, &o)
 	if err != nil {
 		return nil, err
 	}
@@ -40,17 +40,17 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 		Replay: r, Options: metrics, Version: v, Constant: q.pinned.Version == 0, Inputs: q.signature.Columns, Format: display.Value,
 		Predict: func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error) {
 			ans, err := q.pinned.Predict(ctx, rows)
-			return ans.Less(r.Spec.Label.Offset), q.addRemedy(ctx, err)
+			return ans.Less(r.Spec.Label.Offset), q.explainUnreachable(ctx, err)
 		},
 		Named: func(ctx context.Context, rows arrow.RecordBatch, names []string) ([]float32, []arrow.Array, error) {
 			ans, err := q.pinned.Predict(ctx, rows, names...)
-			return ans.Less(r.Spec.Label.Offset), ans.Named, q.addRemedy(ctx, err)
+			return ans.Less(r.Spec.Label.Offset), ans.Named, q.explainUnreachable(ctx, err)
 		},
 	}
 	if onTopic {
 		return e.EvaluateTopic(requests, o.Path)
 	}
-	t, done, err := openTable(o.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsKeyState(r.Spec))
+	t, done, err := openInputAsTable(o.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsStatePerKey(r.Spec))
 	if err != nil {
 		return nil, err
 	}

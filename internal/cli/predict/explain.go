@@ -69,7 +69,7 @@ func Explain(ctx context.Context, o Options, each func(*Explanation) error) erro
 	defer q.close()
 	q.explains = true
 	var explain func([]string, file.Chunk) error
-	return q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
+	return q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
 		if explain == nil { // The explainer is created here, because the version's signature is not known before the first chunk.
 			explain = q.newExplainFunc(ctx, each)
 		}
@@ -78,7 +78,7 @@ func Explain(ctx context.Context, o Options, each func(*Explanation) error) erro
 }
 
 // newExplainFunc returns a function that explains a chunk of rows. If the node refuses a request, the function retries with less detail.
-func (q *session) newExplainFunc(ctx context.Context, each func(*Explanation) error) func([]string, file.Chunk) error {
+func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanation) error) func([]string, file.Chunk) error {
 	var made []string
 	for _, c := range q.signature.Makes {
 		made = append(made, c.Name)
@@ -99,7 +99,7 @@ func (q *session) newExplainFunc(ctx context.Context, each func(*Explanation) er
 			return q.client.Explain(ctx, q.model, version, columns, part, made, detail)
 		})
 		if err == nil && q.pins {
-			err = q.pinned.CheckAnswerVersion(e.Version)
+			err = q.pinned.CheckResponseVersion(e.Version)
 		}
 		return e, err
 	}
@@ -124,7 +124,7 @@ func (q *session) newExplainFunc(ctx context.Context, each func(*Explanation) er
 			if err == nil {
 				err = forEachExplanation(e, part, each)
 			} else {
-				err = q.addRemedy(ctx, err)
+				err = q.explainUnreachable(ctx, err)
 			}
 			part.Rows.Release()
 			if err != nil {
@@ -135,8 +135,8 @@ func (q *session) newExplainFunc(ctx context.Context, each func(*Explanation) er
 	}
 }
 
-// likeliestOutput returns the output of row i with the highest prediction.
-func likeliestOutput(e *oipclient.ExplainedPredictions, i int) int {
+// likeliestClassIndex returns the output of row i with the highest prediction.
+func likeliestClassIndex(e *oipclient.ExplainedPredictions, i int) int {
 	row := e.Predictions[i*e.Outputs : (i+1)*e.Outputs]
 	return slices.Index(row, slices.Max(row))
 }
@@ -150,11 +150,11 @@ func explainedClass(e *oipclient.ExplainedPredictions, i int) string {
 	case e.Outputs == 1:
 		return e.Contributions.Classes[1]
 	}
-	return e.Contributions.Classes[likeliestOutput(e, i)]
+	return e.Contributions.Classes[likeliestClassIndex(e, i)]
 }
 
-// contributionsOf returns the contributions to the prediction of row i, the largest first, and the base value.
-func contributionsOf(e *oipclient.ExplainedPredictions, i int) (all []Contribution, base any) {
+// rowScoreContributions returns the contributions to the prediction of row i, the largest first, and the base value.
+func rowScoreContributions(e *oipclient.ExplainedPredictions, i int) (all []Contribution, base any) {
 	if e.Contributions == nil {
 		return nil, nil
 	}
@@ -184,7 +184,7 @@ func contributionsOf(e *oipclient.ExplainedPredictions, i int) (all []Contributi
 // forEachExplanation calls the function each once per row of a chunk, with the row's explanation. It then releases e.
 func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, each func(*Explanation) error) error {
 	defer e.Made.Release()
-	if err := checkPredictionCount(e.Answer, c); err != nil {
+	if err := checkPredictionCount(e.PredictionResponse, c); err != nil {
 		return err
 	}
 	for i := range int(c.Rows.NumRows()) {
@@ -197,12 +197,12 @@ func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, each fu
 
 // explainRow returns the explanation of row i of a chunk.
 func explainRow(e *oipclient.ExplainedPredictions, c file.Chunk, i int) *Explanation {
-	out := Explanation{Row: c.First + int64(i), Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: predictionAsJSON(e.Answer, i)}
+	out := Explanation{Row: c.First + int64(i), Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: predictionAsJSON(e.PredictionResponse, i)}
 	if !e.MemoryThrough.IsZero() {
 		at := e.MemoryThrough.UTC()
 		out.MemoryThrough = &at
 	}
-	out.Contributions, out.Base = contributionsOf(e, i)
+	out.Contributions, out.Base = rowScoreContributions(e, i)
 	out.Class = explainedClass(e, i)
 	if e.Contributions != nil {
 		out.Background = e.Contributions.Background

@@ -35,12 +35,12 @@ type ScoreContribution struct {
 
 // summarizeExplanation returns the summary of row i of a chunk.
 func summarizeExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, i int) ExplanationSummary {
-	best := likeliestOutput(e, i)
-	s := ExplanationSummary{Prediction: formatPrediction(e.Answer, i), Probability: e.Predictions[i*e.Outputs+best], Words: wordContributions(e, i)}
+	best := likeliestClassIndex(e, i)
+	s := ExplanationSummary{Prediction: formatPrediction(e.PredictionResponse, i), Probability: e.Predictions[i*e.Outputs+best], Words: wordContributions(e, i)}
 	for k, col := range e.Made.Columns() {
 		s.Computed = append(s.Computed, ScoreContribution{Column: e.Made.ColumnName(k), Value: string(rows.AppendJSONValue(nil, col, i))})
 	}
-	all, base := contributionsOf(e, i)
+	all, base := rowScoreContributions(e, i)
 	if all == nil {
 		return s
 	}
@@ -79,7 +79,7 @@ func wordContributions(e *oipclient.ExplainedPredictions, i int) (terms []ScoreC
 	}
 	for _, w := range e.Words[i] {
 		if byClass, ok := w.Value.([]any); ok && len(byClass) == e.Outputs {
-			w.Value = byClass[likeliestOutput(e, i)]
+			w.Value = byClass[likeliestClassIndex(e, i)]
 		}
 		if x, _ := w.Value.(float64); math.Abs(x) >= 1e-5 {
 			terms = append(terms, ScoreContribution{Column: w.Column, Value: w.Word, Contribution: x})
@@ -101,7 +101,7 @@ func scoreScaleName(prediction []float32, sum float64, class string) string {
 	p := float64(prediction[0])
 	switch {
 	case len(prediction) > 1 && class != "":
-		return "score of class " + display.Clip(class, 40)
+		return "score of class " + display.TruncateWithEllipsis(class, 40)
 	case len(prediction) > 1:
 		return "score of the likeliest class"
 	case math.Abs(1/(1+math.Exp(-sum))-p) < 1e-5 && math.Abs(sum-p) > 1e-5:

@@ -15,7 +15,7 @@ import (
 )
 
 // openInput opens the rows that the options name, and sets their format in q.opts.
-func (q *session) openInput() (err error) {
+func (q *modelSession) openInput() (err error) {
 	switch {
 	case len(q.Rows) > 0:
 		q.name = "--row"
@@ -41,8 +41,8 @@ func (q *session) openInput() (err error) {
 
 // encodeRowFlagValues converts the values of --row to CSV, or to JSON lines if they are JSON objects.
 func encodeRowFlagValues(typed []string) (io.Reader, file.Format, error) {
-	if objects := slices.IndexFunc(typed, isObject); objects >= 0 {
-		if other := slices.IndexFunc(typed, func(t string) bool { return !isObject(t) }); other >= 0 {
+	if objects := slices.IndexFunc(typed, looksLikeJSONObject); objects >= 0 {
+		if other := slices.IndexFunc(typed, func(t string) bool { return !looksLikeJSONObject(t) }); other >= 0 {
 			return nil, "", tidemill.Invalid("--row %d is a JSON object, and --row %d is not", "write all rows in the same way", objects+1, other+1)
 		}
 		var lines strings.Builder
@@ -93,4 +93,4 @@ func encodeRowFlagValues(typed []string) (io.Reader, file.Format, error) {
 	return strings.NewReader(b.String()), file.CSV, nil
 }
 
-func isObject(row string) bool { return strings.HasPrefix(strings.TrimSpace(row), "{") }
+func looksLikeJSONObject(row string) bool { return strings.HasPrefix(strings.TrimSpace(row), "{") }

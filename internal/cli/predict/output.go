@@ -16,29 +16,29 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// WriteResult describes the table that Write wrote.
-type WriteResult struct {
+// WrittenTableSummary describes the table that Write wrote.
+type WrittenTableSummary struct {
 	Output string `json:"output"`
 	Rows   int64  `json:"rows"`
 }
 
 // Write writes the rows with their predictions to the table at path, whose extension selects the format. The table appears only once
 // it is complete.
-func Write(ctx context.Context, o Options, path string, newParquet input.NewParquetWriterFunc) (WriteResult, error) {
+func Write(ctx context.Context, o Options, path string, newParquet input.NewParquetWriterFunc) (WrittenTableSummary, error) {
 	ctx, q, err := openSessionAndInput(ctx, &o)
 	if err != nil {
-		return WriteResult{}, err
+		return WrittenTableSummary{}, err
 	}
 	defer q.close()
-	out, err := input.CreateTable(path, newParquet)
+	out, err := input.CreateOutputTable(path, newParquet)
 	if err != nil {
-		return WriteResult{}, err
+		return WrittenTableSummary{}, err
 	}
-	written := WriteResult{Output: path}
-	err = out.Close(q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
+	written := WrittenTableSummary{Output: path}
+	err = out.Close(q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
 		ans, err := q.predictChunk(ctx, columns, c)
 		if err == nil && out.Schema() == nil {
-			err = out.Begin(c.Rows.Schema(), predictionFields(ans, q.named))
+			err = out.Begin(c.Rows.Schema(), predictionSchemaFields(ans, q.named))
 		}
 		if err != nil {
 			return err
@@ -49,8 +49,8 @@ func Write(ctx context.Context, o Options, path string, newParquet input.NewParq
 	return written, err
 }
 
-// writeRowsWithPredictions writes rows with the columns of predictionFields.
-func writeRowsWithPredictions(out *input.OutputTable, batch arrow.RecordBatch, ans oipclient.Answer) error {
+// writeRowsWithPredictions writes rows with the columns of predictionSchemaFields.
+func writeRowsWithPredictions(out *input.OutputTable, batch arrow.RecordBatch, ans oipclient.PredictionResponse) error {
 	var added []arrow.Array
 	for k := range ans.Outputs {
 		added = append(added, predictionColumn(ans, k))
@@ -67,7 +67,7 @@ func writeRowsWithPredictions(out *input.OutputTable, batch arrow.RecordBatch, a
 }
 
 // predictionColumn returns output k of each row. The caller releases it.
-func predictionColumn(ans oipclient.Answer, k int) arrow.Array {
+func predictionColumn(ans oipclient.PredictionResponse, k int) arrow.Array {
 	if ans.Wide != nil {
 		b := array.NewFloat64Builder(memory.DefaultAllocator)
 		defer b.Release()
@@ -82,9 +82,9 @@ func predictionColumn(ans oipclient.Answer, k int) arrow.Array {
 	return b.NewArray()
 }
 
-// predictionFields returns the columns that follow those of the rows: prediction, the named outputs, and version. A multiclass
+// predictionSchemaFields returns the columns that follow those of the rows: prediction, the named outputs, and version. A multiclass
 // model has prediction_0, prediction_1 and so on instead of prediction.
-func predictionFields(ans oipclient.Answer, named []string) (fields []arrow.Field) {
+func predictionSchemaFields(ans oipclient.PredictionResponse, named []string) (fields []arrow.Field) {
 	switch {
 	case ans.Wide != nil:
 		fields = append(fields, arrow.Field{Name: "prediction", Type: arrow.PrimitiveTypes.Float64})

@@ -31,21 +31,21 @@ func TestOutput(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name string
-		ans  oipclient.Answer
+		ans  oipclient.PredictionResponse
 		want string
 	}{
-		{"one.csv", oipclient.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, "id,prediction,prediction_,version\na,1,0.25,7\nb,2,0.5,7\n"},
-		{"two.csv", oipclient.Answer{Version: 7, Outputs: 2, Predictions: []float32{.25, .75, .5, .5}}, "id,prediction,prediction_0,prediction_1,version\na,1,0.25,0.75,7\nb,2,0.5,0.5,7\n"},
-		{"one.parquet", oipclient.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, ""},
-		{"one.arrow", oipclient.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, ""},
+		{"one.csv", oipclient.PredictionResponse{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, "id,prediction,prediction_,version\na,1,0.25,7\nb,2,0.5,7\n"},
+		{"two.csv", oipclient.PredictionResponse{Version: 7, Outputs: 2, Predictions: []float32{.25, .75, .5, .5}}, "id,prediction,prediction_0,prediction_1,version\na,1,0.25,0.75,7\nb,2,0.5,0.5,7\n"},
+		{"one.parquet", oipclient.PredictionResponse{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, ""},
+		{"one.arrow", oipclient.PredictionResponse{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, ""},
 	} {
 		name := filepath.Join(dir, c.name)
-		s, err := input.CreateTable(name, parquet.NewWriter)
+		s, err := input.CreateOutputTable(name, parquet.NewWriter)
 		if err != nil {
 			t.Fatal(err)
 		}
 		chunk := rows()
-		err = errors.Join(s.Begin(chunk.Rows.Schema(), predictionFields(c.ans, nil)), writeRowsWithPredictions(s, chunk.Rows, c.ans))
+		err = errors.Join(s.Begin(chunk.Rows.Schema(), predictionSchemaFields(c.ans, nil)), writeRowsWithPredictions(s, chunk.Rows, c.ans))
 		chunk.Rows.Release()
 		if err := s.Close(err); err != nil {
 			t.Fatal(err)
@@ -69,7 +69,7 @@ func TestOutput(t *testing.T) {
 		rs.Close()
 		f.Close()
 	}
-	s, err := input.CreateTable(filepath.Join(dir, "broken.csv"), parquet.NewWriter)
+	s, err := input.CreateOutputTable(filepath.Join(dir, "broken.csv"), parquet.NewWriter)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestOutput(t *testing.T) {
 		t.Errorf("%v is left", left)
 	}
 	for _, odd := range []string{"x", "x.csv.gz", "x.xlsx", "x.jsonl"} {
-		if _, err := input.CreateTable(filepath.Join(dir, odd), parquet.NewWriter); err == nil {
+		if _, err := input.CreateOutputTable(filepath.Join(dir, odd), parquet.NewWriter); err == nil {
 			t.Errorf("%s is written", odd)
 		}
 	}

@@ -61,13 +61,14 @@ type Prediction struct {
 	// Text is Prediction formatted for people.
 	Text string `json:"-"`
 	// Named holds the further outputs that were requested. Each is a field of the JSON object.
-	Named []NamedOutput `json:"-"`
+	Named []NamedOutputValue `json:"-"`
 }
 
-// NamedOutput is the value of a named output, such as a quantile, for one row.
-type NamedOutput struct {
+// NamedOutputValue is the value of a named output, such as a quantile, for one row.
+type NamedOutputValue struct {
 	Name, Text string
 	JSON       []byte
+	Sentence   bool // Text is a sentence, so it belongs in the last column of a table
 }
 
 // MarshalJSON implements json.Marshaler.
@@ -84,15 +85,16 @@ func (p Prediction) MarshalJSON() ([]byte, error) {
 }
 
 // namedOutputs returns the named outputs of row i.
-func (q *session) namedOutputs(ans oipclient.Answer, i int) (all []NamedOutput) {
+func (q *modelSession) namedOutputs(ans oipclient.PredictionResponse, i int) (all []NamedOutputValue) {
 	for k, col := range ans.Named {
-		n := NamedOutput{Name: q.named[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
+		n := NamedOutputValue{Name: q.named[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
 		if numbers, ok := col.(*array.Float64); ok && ans.Wide == nil && col.IsValid(i) {
 			n.Text = fmt.Sprintf("%.4g", numbers.Value(i))
 		}
 		if texts, ok := col.(*array.String); ok && n.Name == predict.WhyOutput {
 			n.JSON = []byte(texts.Value(i))
 			n.Text = anomaly.DescribeReasons(n.JSON, "")
+			n.Sentence = true
 		}
 		all = append(all, n)
 	}
@@ -106,7 +108,7 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 		return err
 	}
 	defer q.close()
-	return q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
+	return q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
 		ans, err := q.predictChunk(ctx, columns, c)
 		if err != nil {
 			return err
@@ -122,7 +124,7 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 }
 
 // openSessionAndInput connects to the model and opens the input. It returns the context for requests. The caller closes the session.
-func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *session, error) {
+func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *modelSession, error) {
 	if len(o.Rows) > 0 && o.Path != "" {
 		return ctx, nil, tidemill.Invalid("--row and --file cannot be combined", "give one or the other")
 	}
@@ -133,7 +135,7 @@ func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *ses
 	if o.Stale {
 		named = append(named, predict.StaleOutput)
 	}
-	ctx, q, err := newSession(ctx, o)
+	ctx, q, err := newModelSession(ctx, o)
 	if err != nil {
 		return ctx, nil, err
 	}
@@ -146,8 +148,8 @@ func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *ses
 	return ctx, q, nil
 }
 
-// eachChunk reads the input, and calls send with each chunk of rows and the names of the columns that the model takes.
-func (q *session) eachChunk(ctx context.Context, send func(columns []string, c file.Chunk) error) error {
+// forEachInputChunk reads the input, and calls send with each chunk of rows and the names of the columns that the model takes.
+func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns []string, c file.Chunk) error) error {
 	if err := q.loadColumnTypes(ctx); err != nil {
 		return err
 	}
@@ -163,17 +165,17 @@ func (q *session) eachChunk(ctx context.Context, send func(columns []string, c f
 		return err
 	}
 	defer rows.Close()
-	if windows := q.signature.ServerFilledWindows(rows.Schema()); len(windows) > 0 && !q.signature.IsForecaster() && name != "--row" && !q.explains && q.file == nil {
-		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.Clip(strings.Join(windows, ", "), 80))
+	if windows := q.signature.ServerComputedAggregates(rows.Schema()); len(windows) > 0 && !q.signature.IsForecaster() && name != "--row" && !q.explains && q.file == nil {
+		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.TruncateWithEllipsis(strings.Join(windows, ", "), 80))
 	}
 	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {
 		con.Notef("%s has no column %s, so its rows get the current time", name, at)
 	}
-	return input.EachChunk(ctx, rows, q.signature.RowsPerRequest(), each)
+	return input.ForEachRowChunk(ctx, rows, q.signature.RowsPerRequest(), each)
 }
 
 // predictionAsJSON returns the prediction of row i as a JSON value.
-func predictionAsJSON(ans oipclient.Answer, i int) any {
+func predictionAsJSON(ans oipclient.PredictionResponse, i int) any {
 	if ans.Wide != nil {
 		return ans.Wide[i]
 	}
@@ -184,7 +186,7 @@ func predictionAsJSON(ans oipclient.Answer, i int) any {
 }
 
 // formatPrediction formats the prediction of row i as text.
-func formatPrediction(ans oipclient.Answer, i int) string {
+func formatPrediction(ans oipclient.PredictionResponse, i int) string {
 	if ans.Wide != nil {
 		return fmt.Sprintf("%.15g", ans.Wide[i])
 	}

@@ -54,7 +54,7 @@ func TestReportsThatItWaits(t *testing.T) {
 	ctx, giveUp := context.WithCancel(t.Context())
 	var errs strings.Builder
 	o := &Options{Console: display.Console{Note: func(text string) { errs.WriteString(text + "\n") }}}
-	q := &session{Options: o, client: oipclient.New(unready{giveUp: giveUp}), model: "stars"}
+	q := &modelSession{Options: o, client: oipclient.New(unready{giveUp: giveUp}), model: "stars"}
 	err := q.loadColumnTypes(ctx)
 	if err == nil || errs.String() != "model stars has no published version yet: not ready; waiting for at most 20s\n" {
 		t.Errorf("predict says %q, %v", errs.String(), err)

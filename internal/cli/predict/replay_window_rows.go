@@ -28,9 +28,9 @@ import (
 // replayRows is the number of a file's rows that are read at a time.
 const replayRows = 4096
 
-// pinnedVersion returns the record and the spec of the pinned version. If the baseline serves, it returns those of the
+// pinnedVersionAndSpec returns the record and the spec of the pinned version. If the baseline serves, it returns those of the
 // newest version.
-func pinnedVersion(ctx context.Context, c *connect.Cluster, q *session) (judge.Explanation, error) {
+func pinnedVersionAndSpec(ctx context.Context, c *connect.Cluster, q *modelSession) (judge.Explanation, error) {
 	number, err := q.pinned.Version, error(nil)
 	switch number {
 	case 0:
@@ -50,25 +50,25 @@ func pinnedVersion(ctx context.Context, c *connect.Cluster, q *session) (judge.E
 
 // resolveVersion finds and pins the session's version. It is needed for replicas of an earlier release, which do not
 // report version numbers. If the baseline serves, it returns the newest version.
-func resolveVersion(ctx context.Context, c *connect.Cluster, q *session) (int64, error) {
+func resolveVersion(ctx context.Context, c *connect.Cluster, q *modelSession) (int64, error) {
 	versions, err := c.Versions(ctx, q.model, false)
 	if err != nil {
 		return 0, err
 	}
 	for _, v := range versions {
 		if q.version == "" && v.Serves || q.version == strconv.FormatInt(v.Number, 10) || slices.Contains(v.Labels, q.version) {
-			return v.Number, q.pinned.CheckAnswerVersion(v.Number)
+			return v.Number, q.pinned.CheckResponseVersion(v.Number)
 		}
 	}
 	if q.version != "" || len(versions) == 0 {
 		return 0, tidemill.Invalid("the serving node is older than this program, and does not report the number of %s@%s",
 			"give the version's number, which `tidemill versions "+q.model+"` lists", q.model, q.version)
 	}
-	return versions[len(versions)-1].Number, q.pinned.CheckAnswerVersion(0)
+	return versions[len(versions)-1].Number, q.pinned.CheckResponseVersion(0)
 }
 
 // openReplay returns the pinned version, a Replay for its job, and the function that closes the Replay's connections.
-func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.Version, r evaluator.Replay, disconnect func(), err error) {
+func (q *modelSession) openReplay(ctx context.Context, needsStream bool) (v tidemill.Version, r evaluator.Replay, disconnect func(), err error) {
 	if q.file != nil {
 		return q.file.Version, evaluator.Replay{Spec: &q.file.Spec, Schema: q.file.Schema, NoStream: errors.New("the model is an exported file")}, func() {}, nil
 	}
@@ -77,7 +77,7 @@ func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.
 		return v, r, nil, err
 	}
 	var done func()
-	e, err := pinnedVersion(ctx, c, q)
+	e, err := pinnedVersionAndSpec(ctx, c, q)
 	if err == nil {
 		r, done, err = newReplay(ctx, &q.Target, c, q.StreamURL, e, needsStream)
 	}
@@ -92,7 +92,7 @@ func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.
 // an unreachable stream is not an error: the Replay then works without the topic.
 func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url string, v judge.Explanation, needsStream bool) (evaluator.Replay, func(), error) {
 	r := evaluator.Replay{Spec: v.Spec, Job: v.Job}
-	if !needsStream && !windowed.KeepsKeyState(v.Spec) && v.Spec.Where == "" {
+	if !needsStream && !windowed.KeepsStatePerKey(v.Spec) && v.Spec.Where == "" {
 		return r, func() {}, nil
 	}
 	var err error
@@ -103,7 +103,7 @@ func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url s
 	if err == nil {
 		stream, disconnect, dialErr := p.OpenStream(ctx, url)
 		if err = dialErr; err == nil {
-			router := p.WrapStreamWithKafka(stream)
+			router := p.AddKafkaTopicSupport(stream)
 			r.Stream, r.Store = router, remoteblob.Open(c.Conn)
 			return r, func() { _ = r.Store.Close(); _ = router.Close(); disconnect() }, nil
 		}
@@ -117,7 +117,7 @@ func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url s
 
 // replayOptions returns q.opts with the job's column names added. The columns in the job's where condition get the topic's
 // types, so that a text column of digits is not read as numbers.
-func (q *session) replayOptions(ctx context.Context, r *evaluator.Replay) file.Options {
+func (q *modelSession) replayOptions(ctx context.Context, r *evaluator.Replay) file.Options {
 	opts := q.opts
 	opts.Names = append(slices.Clone(opts.Names), jobfile.Columns(r.Spec)...)
 	var fields []arrow.Field
@@ -137,9 +137,9 @@ func (q *session) replayOptions(ctx context.Context, r *evaluator.Replay) file.O
 	return opts
 }
 
-// openTable returns an input as a table, and the function that closes it. If the table will be read twice and the input is a pipe, it
+// openInputAsTable returns an input as a table, and the function that closes it. If the table will be read twice and the input is a pipe, it
 // is first copied to a temporary file.
-func openTable(con display.Console, name string, in io.Reader, opts file.Options, twice bool) (_ evaluator.Table, done func(), err error) {
+func openInputAsTable(con display.Console, name string, in io.Reader, opts file.Options, twice bool) (_ evaluator.Table, done func(), err error) {
 	var (
 		spool *os.File
 		rows  file.Rows
@@ -180,7 +180,7 @@ func openTable(con display.Console, name string, in io.Reader, opts file.Options
 		return evaluator.Table{}, nil, err
 	}
 	scanned := false
-	return evaluator.Table{Name: name, Schema: rows.Schema(), Scan: func(ctx context.Context, f evaluator.Visitor) (err error) {
+	return evaluator.Table{Name: name, Schema: rows.Schema(), Scan: func(ctx context.Context, f evaluator.RowVisitor) (err error) {
 		if scanned {
 			_ = rows.Close()
 			rows = nil
@@ -192,19 +192,19 @@ func openTable(con display.Console, name string, in io.Reader, opts file.Options
 			}
 		}
 		scanned = true
-		return input.EachChunk(ctx, rows, replayRows, func(c file.Chunk) error { return f(c.Rows) })
+		return input.ForEachRowChunk(ctx, rows, replayRows, func(c file.Chunk) error { return f(c.Rows) })
 	}}, closeAll, nil
 }
 
 // replayInputThroughWindows computes the windowed aggregates of each input row from the input itself, and calls send with each chunk
 // of rows and their aggregates.
-func (q *session) replayInputThroughWindows(ctx context.Context, send func(file.Chunk) error) error {
+func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(file.Chunk) error) error {
 	_, r, disconnect, err := q.openReplay(ctx, false)
 	if err != nil {
 		return err
 	}
 	defer disconnect()
-	t, done, err := openTable(q.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsKeyState(r.Spec))
+	t, done, err := openInputAsTable(q.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsStatePerKey(r.Spec))
 	if err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// AddToken creates a token, and appends a rule with its hash to the access file that nodes read. It creates the file if necessary.
-func AddToken(file string, rule access.Rule) (string, error) {
+// CreateAccessToken creates a token, and appends a rule with its hash to the access file that nodes read. It creates the file if necessary.
+func CreateAccessToken(file string, rule access.Rule) (string, error) {
 	var token string
 	token, rule.Token = access.NewToken()
 	line, err := json.Marshal(rule)
@@ -30,7 +30,7 @@ func AddToken(file string, rule access.Rule) (string, error) {
 		}
 	}
 	if err != nil {
-		return "", tidemill.Invalid("the file %q cannot be written: %v", "give another one with --access", filepath.Base(file), patherr.Cause(err))
+		return "", tidemill.Invalid("the file %q cannot be written: %v", "give another one with --access", filepath.Base(file), patherr.WithoutPath(err))
 	}
 	return token, nil
 }

@@ -16,8 +16,8 @@ const ScorerCommand = "scorer"
 // TrialCommand is the hidden subcommand that a trainer starts to test-run a graph in a separate process.
 const TrialCommand = "graph-trial"
 
-// compile compiles a model with the engine that its spec names.
-func compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
+// compileModel compiles a model with the engine that its spec names.
+func compileModel(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
 	d, err := model.Driver(s)
 	if err != nil {
 		return nil, err
@@ -34,9 +34,9 @@ func testGraphInSubprocess(ctx context.Context, s *tidemill.Spec, schema, graph 
 	return scorer.TryGraph(ctx, program, []string{TrialCommand}, s, schema, graph)
 }
 
-// ServeScorer runs the scoring subprocess of a node. lanes is the number of connections that it inherits, and memory is
+// RunScorerSubprocess runs the scoring subprocess of a node. lanes is the number of connections that it inherits, and memory is
 // its memory limit in bytes.
-func ServeScorer(lanes int, memory int64) error {
+func RunScorerSubprocess(lanes int, memory int64) error {
 	if lanes < 1 || lanes > 1024 {
 		return tidemill.Invalid("--lanes %d", "a node starts this command by itself", lanes)
 	}
@@ -47,5 +47,5 @@ func ServeScorer(lanes int, memory int64) error {
 	if err := scorer.Limit(memory); err != nil {
 		return err
 	}
-	return scorer.ServeParent(conns, compile)
+	return scorer.ServeParentRequests(conns, compileModel)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 )
 
-// Deletion describes a deleted topic.
-type Deletion struct {
+// DeletedTopic describes a deleted topic.
+type DeletedTopic struct {
 	Topic   string `json:"topic"`
 	Rows    int64  `json:"rows"`
 	Deleted bool   `json:"deleted"`
@@ -21,7 +21,7 @@ type Deletion struct {
 // Delete deletes a topic that no job needs any more. url, if set, replaces the target's stream URL. If confirm is not
 // nil, Delete first calls it with the size of the topic; if it returns false, nothing is deleted and the result's
 // Deleted is false.
-func Delete(ctx context.Context, p *connect.Target, url, name string, confirm func(rows int64, partitions int) (bool, error)) (*Deletion, error) {
+func Delete(ctx context.Context, p *connect.Target, url, name string, confirm func(rows int64, partitions int) (bool, error)) (*DeletedTopic, error) {
 	stream, disconnect, err := p.OpenStreamForWriting(ctx, url)
 	if err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func Delete(ctx context.Context, p *connect.Target, url, name string, confirm fu
 	if err != nil {
 		return nil, err
 	}
-	gone := Deletion{Topic: name, Rows: info.Next.Rows() - info.First.Rows()}
+	gone := DeletedTopic{Topic: name, Rows: info.Next.Rows() - info.First.Rows()}
 	if gone.Jobs, err = jobsTrainedOnTopic(ctx, p, name); err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatc
 	info := t.Info
 	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
 	defer cancel()
-	parts := make([]cursor, info.Partitions)
+	parts := make([]partitionCursor, info.Partitions)
 	for p := range parts {
 		pull, stop := iter.Pull2(source.Scan(ctx, t.topic, p, tidemill.Range{First: info.First[p], Next: info.Next[p]}, n))
 		defer stop()
@@ -32,7 +32,7 @@ func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatc
 			if left == 0 {
 				break
 			}
-			rec, i, err := parts[p].next()
+			rec, i, err := parts[p].nextRow()
 			if err != nil {
 				return err
 			}
@@ -48,15 +48,15 @@ func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatc
 	return nil
 }
 
-// cursor reads a partition row by row.
-type cursor struct {
+// partitionCursor reads a partition row by row.
+type partitionCursor struct {
 	pull func() (tidemill.Batch, error, bool)
 	rec  arrow.RecordBatch
 	at   int
 }
 
-// next returns the batch that holds the next row, and the row's index in it. The batch is nil at the end of the partition.
-func (p *cursor) next() (arrow.RecordBatch, int, error) {
+// nextRow returns the batch that holds the next row, and the row's index in it. The batch is nil at the end of the partition.
+func (p *partitionCursor) nextRow() (arrow.RecordBatch, int, error) {
 	for p.rec == nil || p.at >= int(p.rec.NumRows()) {
 		b, err, ok := p.pull()
 		if !ok || err != nil {
@@ -89,7 +89,7 @@ func (t *Topic) Tail(ctx context.Context, n int, each func(rows arrow.RecordBatc
 		slices.SortStableFunc(all, func(a, b tailRow) int {
 			return cmp.Or(cmp.Compare(b.fromEnd, a.fromEnd), cmp.Compare(a.offset, b.offset))
 		})
-		all = keepLast(all, n)
+		all = keepLastRows(all, n)
 	}
 	for _, row := range all {
 		if err := each(row.batch, row.index); err != nil {
@@ -106,8 +106,8 @@ type tailRow struct {
 	offset         int64
 }
 
-// keepLast returns the last n rows, and releases the others.
-func keepLast(rows []tailRow, n int) []tailRow {
+// keepLastRows returns the last n rows, and releases the others.
+func keepLastRows(rows []tailRow, n int) []tailRow {
 	surplus := max(0, len(rows)-n)
 	for _, row := range rows[:surplus] {
 		row.batch.Release()
@@ -129,7 +129,7 @@ func (t *Topic) lastRows(ctx context.Context, partition, n int) (last []tailRow,
 				b.Rows.Retain()
 				earlier = append(earlier, tailRow{batch: b.Rows, index: i, offset: b.Offset(i)})
 			}
-			earlier = keepLast(earlier, n-len(last))
+			earlier = keepLastRows(earlier, n-len(last))
 		}
 		last, next = append(earlier, last...), from
 	}

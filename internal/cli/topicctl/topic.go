@@ -30,30 +30,30 @@ func Columns(s *arrow.Schema) []Column {
 	return out
 }
 
-// Description is the JSON output of the command topic.
-type Description struct {
-	Topic      string       `json:"topic"`
-	Partitions int          `json:"partitions"`
-	Former     []int        `json:"former,omitempty"` // partition counts that the topic had earlier, oldest first
-	Identity   string       `json:"identity"`
-	First      tidemill.Cut `json:"first"`
-	Next       tidemill.Cut `json:"next"`
-	Schema     []Column     `json:"schema"`
-	Keep       *Retention   `json:"keep,omitempty"`
+// TopicDescription is the JSON output of the command topic.
+type TopicDescription struct {
+	Topic      string         `json:"topic"`
+	Partitions int            `json:"partitions"`
+	Former     []int          `json:"former,omitempty"` // partition counts that the topic had earlier, oldest first
+	Identity   string         `json:"identity"`
+	First      tidemill.Cut   `json:"first"`
+	Next       tidemill.Cut   `json:"next"`
+	Schema     []Column       `json:"schema"`
+	Keep       *RetentionJSON `json:"keep,omitempty"`
 }
 
-// Retention is the JSON form of source.Keep.
-type Retention struct {
+// RetentionJSON is the JSON form of source.Keep.
+type RetentionJSON struct {
 	Age   string `json:"age,omitempty"`
 	Bytes int64  `json:"bytes,omitempty"`
 	Room  bool   `json:"room,omitempty"`
 }
 
-func retentionOf(k source.Keep) *Retention {
+func toRetentionJSON(k source.Keep) *RetentionJSON {
 	if k == (source.Keep{}) {
 		return nil
 	}
-	out := &Retention{Bytes: k.Bytes, Room: k.Room}
+	out := &RetentionJSON{Bytes: k.Bytes, Room: k.Room}
 	if k.Age > 0 {
 		out.Age = k.Age.String()
 	}
@@ -131,7 +131,7 @@ func configureAndOpenTopic(ctx context.Context, o *Options) (*Topic, error) {
 	if o.Change != (topics.TopicChanges{}) {
 		err = o.Target.ConfigureTopic(ctx, stream, topic, o.Change)
 	}
-	if k, ok := stream.(source.RetentionStream); ok && err == nil {
+	if k, ok := stream.(source.StreamWithRetention); ok && err == nil {
 		t.Keep, err = k.Keep(ctx, o.Name)
 	}
 	if err == nil {
@@ -148,10 +148,10 @@ func configureAndOpenTopic(ctx context.Context, o *Options) (*Topic, error) {
 func (t *Topic) Close() { t.close() }
 
 // Describe returns the topic's partitions, offsets, columns and retention.
-func (t *Topic) Describe() Description {
+func (t *Topic) Describe() TopicDescription {
 	info := &t.Info
-	return Description{
+	return TopicDescription{
 		Topic: info.Name, Partitions: info.Partitions, Former: info.Former, Identity: info.Identity,
-		First: info.First, Next: info.Next, Schema: Columns(info.Schema), Keep: retentionOf(t.Keep),
+		First: info.First, Next: info.Next, Schema: Columns(info.Schema), Keep: toRetentionJSON(t.Keep),
 	}
 }

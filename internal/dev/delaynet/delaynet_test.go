@@ -115,7 +115,7 @@ func TestHoldAndRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	for step := range int64(2) {
-		await(t, func() bool { held, moving := n.InFlight(); return held == 3 && moving == 0 })
+		await(t, func() bool { held, moving := n.BytesInFlight(); return held == 3 && moving == 0 })
 		if up, down := p.Bytes(); up != 3 || down != 3*step {
 			t.Fatalf("step %d: %d bytes up and %d down", step, up, down)
 		}

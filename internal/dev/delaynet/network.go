@@ -59,8 +59,8 @@ func (n *Network) Release() {
 	}
 }
 
-// InFlight returns the number of bytes that wait for Release, and the number of other bytes that are not delivered yet.
-func (n *Network) InFlight() (held, moving int64) {
+// BytesInFlight returns the number of bytes that wait for Release, and the number of other bytes that are not delivered yet.
+func (n *Network) BytesInFlight() (held, moving int64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.held, n.moving.Load()
@@ -117,14 +117,14 @@ func (n *Network) Listen(target string) (*Proxy, error) {
 			if err != nil {
 				return
 			}
-			n.wg.Go(func() { n.forward(p, client, to) })
+			n.wg.Go(func() { n.forwardConn(p, client, to) })
 		}
 	})
 	return p, nil
 }
 
-// forward connects a client to the target and returns when both directions have ended.
-func (n *Network) forward(p *Proxy, client *net.TCPConn, to netip.AddrPort) {
+// forwardConn connects a client to the target and returns when both directions have ended.
+func (n *Network) forwardConn(p *Proxy, client *net.TCPConn, to netip.AddrPort) {
 	defer client.Close()
 	server, err := net.DialTCP("tcp", nil, net.TCPAddrFromAddrPort(to))
 	if err != nil {
@@ -133,7 +133,7 @@ func (n *Network) forward(p *Proxy, client *net.TCPConn, to netip.AddrPort) {
 	defer server.Close()
 	defer n.atClose(func() { client.Close(); server.Close() })()
 	var both sync.WaitGroup
-	both.Go(func() { n.relay(server, client, &p.up) })
-	n.relay(client, server, &p.down)
+	both.Go(func() { n.relayOneDirection(server, client, &p.up) })
+	n.relayOneDirection(client, server, &p.down)
 	both.Wait()
 }

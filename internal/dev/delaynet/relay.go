@@ -18,9 +18,9 @@ const (
 	maxPieces = 4096
 )
 
-type buffer [bufferBytes]byte
+type readBuffer [bufferBytes]byte
 
-var buffers = sync.Pool{New: func() any { return new(buffer) }}
+var buffers = sync.Pool{New: func() any { return new(readBuffer) }}
 
 // delayedChunk is the result of one read.
 type delayedChunk struct {
@@ -28,12 +28,12 @@ type delayedChunk struct {
 	err  error // error of the read; a piece with an error is the last
 	due  time.Time
 	gate <-chan struct{} // closed when the piece may be delivered; nil if the piece is not held
-	free *buffer         // buffer to return to the pool after delivery; set only in the last piece that uses the buffer
+	free *readBuffer     // buffer to return to the pool after delivery; set only in the last piece that uses the buffer
 }
 
-// relay copies one direction of a connection until it ends. An end of file is passed on after the delay, and leaves the
+// relayOneDirection copies one direction of a connection until it ends. An end of file is passed on after the delay, and leaves the
 // other direction open. Any other error closes both.
-func (n *Network) relay(to, from *net.TCPConn, count *atomic.Int64) {
+func (n *Network) relayOneDirection(to, from *net.TCPConn, count *atomic.Int64) {
 	pieces := make(chan delayedChunk, maxPieces)
 	go n.readChunks(pieces, from, count)
 	clock, err := newSleeper()
@@ -68,7 +68,7 @@ func (n *Network) relay(to, from *net.TCPConn, count *atomic.Int64) {
 func (n *Network) readChunks(pieces chan<- delayedChunk, from *net.TCPConn, count *atomic.Int64) {
 	defer close(pieces)
 	for {
-		buf := buffers.Get().(*buffer)
+		buf := buffers.Get().(*readBuffer)
 		for rest := buf[:]; len(rest) >= minRead; {
 			size, err := from.Read(rest)
 			count.Add(int64(size))

@@ -31,8 +31,8 @@ func Parse(t *testing.T, yaml []byte, change func(*tidemill.Spec)) *spec.Documen
 	return doc
 }
 
-// MakeUnbounded is a change for Parse that makes a job wait for new rows at the end of its topic.
-func MakeUnbounded(s *tidemill.Spec) { s.Train.UntilEnd = false }
+// MakeJobUnbounded is a change for Parse that makes a job wait for new rows at the end of its topic.
+func MakeJobUnbounded(s *tidemill.Spec) { s.Train.UntilEnd = false }
 
 // OnlyFirstAndLastVersions is a change for Parse that makes versions only of a job's first and last snapshots. The job also takes no
 // extra snapshots for the gate. That saves most of the work of a small job whose test reads only its final state.

@@ -13,7 +13,7 @@ import (
 
 // System is a node under test. Its methods fail the test on an error.
 type System struct {
-	*launch.LocalNode
+	*launch.InProcessNode
 	T      *testing.T
 	Ctx    context.Context // ends when Stop is called or the test ends
 	cancel context.CancelFunc
@@ -32,7 +32,7 @@ func StartWithoutWaiting(t *testing.T, dir string, cfg node.Config) *System {
 	t.Helper()
 	cfg.DataDir = dir
 	cfg.HTTP = cmp.Or(cfg.HTTP, "-")
-	s := &System{LocalNode: launchtest.Start(t, cfg), T: t}
+	s := &System{InProcessNode: launchtest.Start(t, cfg), T: t}
 	s.Ctx, s.cancel = context.WithCancel(t.Context())
 	return s
 }
@@ -51,7 +51,7 @@ func (s *System) AwaitLeadership() {
 // fails when it ends.
 func (s *System) Stop() {
 	s.cancel()
-	_ = s.LocalNode.Stop() // launchtest reports the error
+	_ = s.InProcessNode.Stop() // launchtest reports the error
 }
 
 // StartExpectingError starts a node that must not run, and returns the error with which it ends.
@@ -59,7 +59,7 @@ func StartExpectingError(t *testing.T, cfg node.Config) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), WaitTimeout)
 	defer cancel()
-	return launch.WithNode(ctx, cfg, func(ctx context.Context, _ *launch.LocalNode) error {
+	return launch.WithRunningNode(ctx, cfg, func(ctx context.Context, _ *launch.InProcessNode) error {
 		<-ctx.Done()
 		return nil
 	})

@@ -18,8 +18,8 @@ import (
 // PowerRows is the usual number of rows for the power example in a test.
 const PowerRows = 3000
 
-// PowerExample returns the power example's job and the first n rows of its data.
-func PowerExample(t *testing.T, n int) (yaml, csv []byte) {
+// PowerExampleJobAndRows returns the power example's job and the first n rows of its data.
+func PowerExampleJobAndRows(t *testing.T, n int) (yaml, csv []byte) {
 	t.Helper()
 	yaml, err := examples.FS.ReadFile("power/job.yaml")
 	if err != nil {

@@ -16,7 +16,7 @@ const patience = time.Minute
 
 func newNetwork(t *testing.T) *Network {
 	t.Helper()
-	if !Available() {
+	if !IsSupported() {
 		t.Skip("this system cannot identify the process that opened a connection")
 	}
 	n, err := New(1)
@@ -265,11 +265,11 @@ func TestBlock(t *testing.T) {
 	}
 }
 
-// After MovePort, the new outside address leads to the same process.
+// After ChangeOutsideAddress, the new outside address leads to the same process.
 func TestMove(t *testing.T) {
 	n := newNetwork(t)
 	was, _ := dial(t, n)
-	now, err := n.MovePort("far", false, was)
+	now, err := n.ChangeOutsideAddress("far", false, was)
 	if err != nil || now.Inside != was.Inside || now.Outside == was.Outside {
 		t.Fatalf("%+v has become %+v: %v", was, now, err)
 	}
@@ -280,7 +280,7 @@ func TestMove(t *testing.T) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(patience))
 	roundTrip(t, c)
-	if _, err := n.MovePort("far", false, was); err == nil {
+	if _, err := n.ChangeOutsideAddress("far", false, was); err == nil {
 		t.Error("the old port is still there")
 	}
 }

@@ -45,8 +45,8 @@ type Link struct {
 	Again time.Duration
 }
 
-// Available reports whether New can succeed on this system.
-func Available() bool { return canFindOwners }
+// IsSupported reports whether New can succeed on this system.
+func IsSupported() bool { return canFindOwners }
 
 // New returns a network without faults. seed determines its random packet losses. The caller must close it.
 func New(seed uint64) (*Network, error) {
@@ -84,7 +84,7 @@ type ForwardedPort struct {
 
 // insideIP is the IP address on which processes listen. Their peers dial the proxy at another IP address, so a process
 // and its proxy can use the same port number. Only this package uses insideIP, so the proxy's number is free there,
-// unless a process kept that number when MovePort gave it a new proxy port.
+// unless a process kept that number when ChangeOutsideAddress gave it a new proxy port.
 var insideIP = net.IPv4(127, 0, 77, 1)
 
 // checkInsidePortFree returns an error if a process listens on a port number at insideIP.
@@ -101,8 +101,8 @@ func (n *Network) Listen(host string, udp bool) (ForwardedPort, error) {
 	return n.listen(host, udp, nil)
 }
 
-// MovePort gives port p of a host another outside address. The old one refuses new connections from now on, and the inside address stays.
-func (n *Network) MovePort(host string, udp bool, p ForwardedPort) (ForwardedPort, error) {
+// ChangeOutsideAddress gives port p of a host another outside address. The old one refuses new connections from now on, and the inside address stays.
+func (n *Network) ChangeOutsideAddress(host string, udp bool, p ForwardedPort) (ForwardedPort, error) {
 	n.mu.Lock()
 	closeOld := n.closers[p.Outside]
 	delete(n.closers, p.Outside)
@@ -275,7 +275,7 @@ func (n *Network) forwardPackets(conn *net.UDPConn, host string, to *net.UDPAddr
 		default:
 			late := append([]byte(nil), buf[:size]...)
 			n.wg.Go(func() {
-				if n.wait(delay) {
+				if n.sleepUnlessClosed(delay) {
 					_, _ = conn.WriteToUDP(late, to)
 				}
 			})
@@ -283,8 +283,8 @@ func (n *Network) forwardPackets(conn *net.UDPConn, host string, to *net.UDPAddr
 	}
 }
 
-// wait sleeps for d. It returns false if the network is closed first.
-func (n *Network) wait(d time.Duration) bool {
+// sleepUnlessClosed sleeps for d. It returns false if the network is closed first.
+func (n *Network) sleepUnlessClosed(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -315,11 +315,11 @@ func (n *Network) accept(l *net.TCPListener, host, to string) {
 
 // forwardConn forwards a TCP connection's bytes in both directions, and holds them back while a cut separates its ends.
 func (n *Network) forwardConn(in *net.TCPConn, host, to string) {
-	w := &hostConn{n: n, host: host, opener: sync.OnceValue(func() string { return n.dialingHost(in) })}
-	if !n.track(in, w) {
+	w := &hostConn{n: n, host: host, opener: sync.OnceValue(func() string { return n.findDialingHost(in) })}
+	if !n.trackConn(in, w) {
 		return
 	}
-	defer n.drop(in)
+	defer n.closeAndUntrackConn(in)
 	// The TCP handshake needs both directions to work.
 	if !w.awaitUnblocked(true, true) {
 		return
@@ -329,18 +329,18 @@ func (n *Network) forwardConn(in *net.TCPConn, host, to string) {
 		return
 	}
 	out := d.(*net.TCPConn)
-	if !n.track(out, w) {
+	if !n.trackConn(out, w) {
 		return
 	}
-	defer n.drop(out)
+	defer n.closeAndUntrackConn(out)
 	var both sync.WaitGroup
-	both.Go(func() { w.copy(out, in, true) })
-	both.Go(func() { w.copy(in, out, false) })
+	both.Go(func() { w.forwardOneDirection(out, in, true) })
+	both.Go(func() { w.forwardOneDirection(in, out, false) })
 	both.Wait()
 }
 
-// track registers a connection so that Close closes it. It returns false if the network is already closed.
-func (n *Network) track(c net.Conn, w *hostConn) bool {
+// trackConn registers a connection so that Close closes it. It returns false if the network is already closed.
+func (n *Network) trackConn(c net.Conn, w *hostConn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -351,7 +351,7 @@ func (n *Network) track(c net.Conn, w *hostConn) bool {
 	return true
 }
 
-func (n *Network) drop(c net.Conn) {
+func (n *Network) closeAndUntrackConn(c net.Conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.conns, c)
@@ -366,8 +366,8 @@ type hostConn struct {
 	opener func() string
 }
 
-// dialingHost returns the host that opened a connection. The lookup reads /proc and is slow, so it runs without mu.
-func (n *Network) dialingHost(conn *net.TCPConn) string {
+// findDialingHost returns the host that opened a connection. The lookup reads /proc and is slow, so it runs without mu.
+func (n *Network) findDialingHost(conn *net.TCPConn) string {
 	n.mu.Lock()
 	pids := maps.Clone(n.pids)
 	n.mu.Unlock()
@@ -378,7 +378,7 @@ func (n *Network) dialingHost(conn *net.TCPConn) string {
 func (n *Network) hasNoFaults() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.hasNoCuts() && len(n.links) == 0
+	return n.isFullyConnected() && len(n.links) == 0
 }
 
 // nextDelay returns the delay for the next chunk of bytes on this connection.
@@ -412,7 +412,7 @@ func (w *hostConn) awaitUnblocked(there, back bool) bool {
 	}
 	for opener := w.opener(); ; {
 		n.mu.Lock()
-		pass := n.hasNoCuts() || (!there || n.canReach(opener, w.host)) && (!back || n.canReach(w.host, opener))
+		pass := n.isFullyConnected() || (!there || n.canReach(opener, w.host)) && (!back || n.canReach(w.host, opener))
 		changed := n.changed
 		n.mu.Unlock()
 		if pass {
@@ -426,13 +426,13 @@ func (w *hostConn) awaitUnblocked(there, back bool) bool {
 	}
 }
 
-// copy forwards bytes in one direction. If its last argument is true, that is from the connection's opener to the host,
+// forwardOneDirection forwards bytes in one direction. If its last argument is true, that is from the connection's opener to the host,
 // and otherwise the reverse.
-func (w *hostConn) copy(to, from *net.TCPConn, there bool) {
+func (w *hostConn) forwardOneDirection(to, from *net.TCPConn, there bool) {
 	buf := make([]byte, 1<<16)
 	for {
 		size, err := from.Read(buf)
-		if d := w.nextDelay(); d > 0 && !w.n.wait(d) || !w.awaitUnblocked(there, !there) {
+		if d := w.nextDelay(); d > 0 && !w.n.sleepUnlessClosed(d) || !w.awaitUnblocked(there, !there) {
 			return
 		}
 		if size > 0 {

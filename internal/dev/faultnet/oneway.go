@@ -35,8 +35,8 @@ func hostSet(hosts []string) map[string]struct{} {
 	return m
 }
 
-// hasNoCuts reports whether the network has no cut of any kind. The caller must hold mu.
-func (n *Network) hasNoCuts() bool {
+// isFullyConnected reports whether the network has no cut of any kind. The caller must hold mu.
+func (n *Network) isFullyConnected() bool {
 	return n.apart == nil && len(n.ways.mute)+len(n.ways.deaf)+len(n.blocked) == 0
 }
 
@@ -44,7 +44,7 @@ func (n *Network) hasNoCuts() bool {
 // caller must hold mu.
 func (n *Network) canReach(from, to string) bool {
 	switch {
-	case n.hasNoCuts():
+	case n.isFullyConnected():
 		return true
 	case n.apart != nil && !n.onSameSideOfSplit(from, to):
 		return false

@@ -52,7 +52,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		fmt.Fprintln(out, "fuzz:", err)
 		return 1
 	}
-	goCache, err := goTool(ctx, "env", "GOCACHE")
+	goCache, err := runGoCommand(ctx, "env", "GOCACHE")
 	if err != nil {
 		fmt.Fprintln(out, "fuzz:", err)
 		return 1
@@ -82,7 +82,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 			fmt.Fprintln(out, "interrupted")
 			return 1
 		}
-		fmt.Fprintf(out, "%-6s %-24s %-36s %12d tried %6d interesting %6.0f s\n", r.verdict(), t.name, t.pkg, r.tried, r.interesting, r.took.Seconds())
+		fmt.Fprintf(out, "%-6s %-24s %-36s %12d tried %6d interesting %6.0f s\n", r.statusText(), t.name, t.pkg, r.tried, r.interesting, r.took.Seconds())
 		if r.failed {
 			bad++
 			fmt.Fprintln(out, indent(r.output))
@@ -124,7 +124,7 @@ func listFuzzTargets(ctx context.Context, packages []string) ([]target, error) {
 		packages = []string{"./..."}
 	}
 	files := `{{$d := .Dir}}{{range .TestGoFiles}}{{$.ImportPath}} {{$d}}/{{.}}{{"\n"}}{{end}}{{range .XTestGoFiles}}{{$.ImportPath}} {{$d}}/{{.}}{{"\n"}}{{end}}`
-	output, err := goTool(ctx, append([]string{"list", "-f", files}, packages...)...)
+	output, err := runGoCommand(ctx, append([]string{"list", "-f", files}, packages...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func listFuzzTargets(ctx context.Context, packages []string) ([]target, error) {
 	}
 	var all []target
 	for _, pkg := range with {
-		output, err := goTool(ctx, "test", "-list", "^Fuzz", pkg)
+		output, err := runGoCommand(ctx, "test", "-list", "^Fuzz", pkg)
 		if err != nil {
 			return nil, err
 		}
@@ -159,8 +159,8 @@ func listFuzzTargets(ctx context.Context, packages []string) ([]target, error) {
 	return all, nil
 }
 
-// goTool runs the go command and returns its standard output.
-func goTool(ctx context.Context, args ...string) (string, error) {
+// runGoCommand runs the go command and returns its standard output.
+func runGoCommand(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", args...)
 	var output bytes.Buffer
 	cmd.Stderr = &output

@@ -40,7 +40,7 @@ type runner struct {
 func (r *runner) fuzz(ctx context.Context, t target) result {
 	if r.built != t.pkg {
 		r.built = ""
-		if _, err := goTool(ctx, "test", "-c", "-fuzz", "^"+t.name+"$", "-o", r.binary, t.pkg); err != nil {
+		if _, err := runGoCommand(ctx, "test", "-c", "-fuzz", "^"+t.name+"$", "-o", r.binary, t.pkg); err != nil {
 			return result{failed: true, output: err.Error()}
 		}
 		r.built = t.pkg
@@ -54,7 +54,7 @@ func (r *runner) fuzz(ctx context.Context, t target) result {
 	}
 	ctx, interrupt := context.WithCancel(ctx)
 	defer interrupt()
-	out := &outputWatcher{timer: time.AfterFunc(r.baselineTime, interrupt), fuzzTime: r.fuzzTime}
+	out := &fuzzOutputWatcher{timer: time.AfterFunc(r.baselineTime, interrupt), fuzzTime: r.fuzzTime}
 	defer out.timer.Stop()
 	cmd := exec.CommandContext(ctx, r.binary, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = t.dir, out, out
@@ -77,15 +77,15 @@ var (
 	counted      = regexp.MustCompile(`execs: (\d+) \(.*?\)(?:, new interesting: (\d+))?`)
 )
 
-// outputWatcher collects the output of a test binary, and resets the timer to fuzzTime when the baseline is complete.
-type outputWatcher struct {
+// fuzzOutputWatcher collects the output of a test binary, and resets the timer to fuzzTime when the baseline is complete.
+type fuzzOutputWatcher struct {
 	timer    *time.Timer
 	fuzzTime time.Duration
 	text     bytes.Buffer
 	fuzzing  bool
 }
 
-func (p *outputWatcher) Write(b []byte) (int, error) {
+func (p *fuzzOutputWatcher) Write(b []byte) (int, error) {
 	p.text.Write(b)
 	if !p.fuzzing && baselineDone.Match(p.text.Bytes()) {
 		p.fuzzing = true
@@ -102,7 +102,7 @@ type result struct {
 	took               time.Duration // excludes the build
 }
 
-func (r result) verdict() string {
+func (r result) statusText() string {
 	if r.failed {
 		return "FAILED"
 	}

@@ -112,14 +112,14 @@ func (t *linearTrainingPass) backtest(spec tidemill.GateSpec, lag int) (Backtest
 	d := newGateDriver(spec, tidemill.Delay{}, !t.regression)
 	var (
 		served, baseline float64
-		harm             maxRunSum
+		harm             maxSubarraySum
 		offered          int64
 	)
 	first := t.every + lag // first row on which versions may be compared
 	for row := 0; row < len(t.labels) && d.err == nil; row++ {
 		if v := t.newestReadyVersion(row, lag); v > offered {
 			e := gate.Offer{Version: v, Last: true}
-			t.compareWithNewest(d, &e, first, row)
+			t.fillLossesVersusNewest(d, &e, first, row)
 			d.offerVersion(e)
 			offered = v
 		}
@@ -130,7 +130,7 @@ func (t *linearTrainingPass) backtest(spec tidemill.GateSpec, lag int) (Backtest
 			continue
 		}
 		t.bufferRow(d, row, t.versionLoss(d.Newest().Version, row))
-		d.flush()
+		d.flushRowsToGate()
 		if d.Stuck() {
 			first = row + 1
 		}

@@ -60,8 +60,8 @@ func (d *gateDriver) bufferRow(label, baseline, newest, anchor float64) {
 	r.Newest, r.Kept = append(r.Newest, float32(newest)), append(r.Kept, float32(anchor))
 }
 
-// flush passes the buffered rows to the gate.
-func (d *gateDriver) flush() {
+// flushRowsToGate passes the buffered rows to the gate.
+func (d *gateDriver) flushRowsToGate() {
 	e, at := d.rows, d.Counted()[0]
 	e.Range, e.By, e.Live = tidemill.Range{First: at, Next: at + int64(len(e.Labels))}, d.Newest().Version, true
 	if d.Anchor().Version == 0 {
@@ -72,10 +72,10 @@ func (d *gateDriver) flush() {
 	*r = gate.Answered{Labels: r.Labels[:0], Prior: r.Prior[:0], Newest: r.Newest[:0], Kept: r.Kept[:0]}
 }
 
-// maxRunSum tracks the largest sum of any consecutive run of values in a sequence.
-type maxRunSum struct{ sum, most float64 }
+// maxSubarraySum tracks the largest sum of any consecutive run of values in a sequence.
+type maxSubarraySum struct{ sum, most float64 }
 
-func (e *maxRunSum) add(x float64) {
+func (e *maxSubarraySum) add(x float64) {
 	e.sum = max(0, e.sum+x)
 	e.most = max(e.most, e.sum)
 }

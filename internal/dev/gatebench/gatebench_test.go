@@ -36,7 +36,7 @@ func TestReplay(t *testing.T) {
 
 // The gate helps where something goes wrong, and costs little elsewhere. Only outages are taken for stuck labels.
 func TestSituations(t *testing.T) {
-	all, err := RunSituations(t.Context(), tidemill.GateSpec{}, "")
+	all, err := RunScenarios(t.Context(), tidemill.GateSpec{}, "")
 	if err != nil {
 		t.Fatal(err)
 	}

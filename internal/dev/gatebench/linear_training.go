@@ -52,7 +52,7 @@ func newLinearTrainingPass(s *sparseInputStream, opt optimizer, every int) *line
 func trainLinearModel(s *sparseInputStream, opt optimizer, every int) *linearTrainingPass {
 	t := newLinearTrainingPass(s, opt, every)
 	for i := range s.labels {
-		t.learn(i)
+		t.trainOnRow(i)
 		if (i+1)%every == 0 {
 			t.makeVersion()
 		}
@@ -66,20 +66,20 @@ func (t *linearTrainingPass) makeVersion() int64 {
 	return int64(len(t.versions))
 }
 
-// learn trains on one row.
-func (t *linearTrainingPass) learn(row int) {
+// trainOnRow trains on one row.
+func (t *linearTrainingPass) trainOnRow(row int) {
 	p, y := t.predict(t.weights, row), t.labels[row]
 	t.progressive += t.predictionLoss(p, y)
 	if t.classes == 0 {
-		t.update(row, 0, max(-5, min(5, (y-p)/t.scale)))
+		t.applyGradient(row, 0, max(-5, min(5, (y-p)/t.scale)))
 		return
 	}
 	for class, p := range t.softmax(t.weights, row) {
-		t.update(row, class, indicator(class == int(y))-p)
+		t.applyGradient(row, class, boolToFloat(class == int(y))-p)
 	}
 }
 
-func (t *linearTrainingPass) update(row, class int, gradient float64) {
+func (t *linearTrainingPass) applyGradient(row, class int, gradient float64) {
 	for _, in := range t.row(row) {
 		at, d := class*len(t.ids)+int(in.id), gradient*float64(in.value)
 		if t.opt.adagrad {
@@ -90,7 +90,7 @@ func (t *linearTrainingPass) update(row, class int, gradient float64) {
 	}
 }
 
-func (t *linearTrainingPass) dot(weights []float32, row int) float64 {
+func (t *linearTrainingPass) dotWithRow(weights []float32, row int) float64 {
 	var sum float32
 	for _, in := range t.row(row) {
 		sum += weights[in.id] * in.value
@@ -101,7 +101,7 @@ func (t *linearTrainingPass) dot(weights []float32, row int) float64 {
 func (t *linearTrainingPass) softmax(weights []float32, row int) []float64 {
 	out, sum := make([]float64, t.classes), 0.0
 	for class := range out {
-		out[class] = math.Exp(max(-12, min(12, t.dot(weights[class*len(t.ids):], row))))
+		out[class] = math.Exp(max(-12, min(12, t.dotWithRow(weights[class*len(t.ids):], row))))
 		sum += out[class]
 	}
 	for class := range out {
@@ -115,9 +115,9 @@ func (t *linearTrainingPass) predict(weights []float32, row int) float64 {
 	case t.classes > 0:
 		return t.softmax(weights, row)[int(t.labels[row])]
 	case t.regression:
-		return t.mean + t.scale*t.dot(weights, row)
+		return t.mean + t.scale*t.dotWithRow(weights, row)
 	}
-	return 1 / (1 + math.Exp(-max(-12, min(12, t.dot(weights, row)))))
+	return 1 / (1 + math.Exp(-max(-12, min(12, t.dotWithRow(weights, row)))))
 }
 
 func (t *linearTrainingPass) predictionLoss(p, y float64) float64 {
@@ -147,9 +147,9 @@ func (t *linearTrainingPass) bufferRow(d *gateDriver, row int, newest float64) {
 	}
 }
 
-// compareWithNewest fills in the losses of a version and of the gate's newest one, as the judge computes them. It uses up to 5,000
+// fillLossesVersusNewest fills in the losses of a version and of the gate's newest one, as the judge computes them. It uses up to 5,000
 // rows from the end of the range [first, next).
-func (t *linearTrainingPass) compareWithNewest(d *gateDriver, e *gate.Offer, first, next int) {
+func (t *linearTrainingPass) fillLossesVersusNewest(d *gateDriver, e *gate.Offer, first, next int) {
 	from := next
 	for events := 0; from > first && next-from < 5000 && (next-from < 500 || events < 20); {
 		from--

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// SteadyResult describes the gate's behaviour on one stationary stream.
-type SteadyResult struct {
+// SteadyStreamResult describes the gate's behaviour on one stationary stream.
+type SteadyStreamResult struct {
 	Stream string `json:"stream"`
 	Rows   int    `json:"rows"`
 	// Withdrawals counts how often the baseline replaced the champion, and Rollbacks counts how often an older version
@@ -54,13 +54,13 @@ type steadyStream struct {
 	// signal is the size of the true effects, and spread is the size of the versions' errors. Both are tuned to produce
 	// the configured gain and noise.
 	signal, spread  float64
-	truth, baseline lossTable
+	truth, baseline lossByKindAndClass
 	variance        float64 // variance of a regression's labels, divided by their squared mean
 }
 
-// lossTable holds a predictor's loss for each kind of row and each class. For a regression, the first column holds the
+// lossByKindAndClass holds a predictor's loss for each kind of row and each class. For a regression, the first column holds the
 // prediction instead.
-type lossTable [cells][5]float64
+type lossByKindAndClass [cells][5]float64
 
 func steadyStreams() []steadyStream {
 	two := []float64{.7, .3}
@@ -78,15 +78,15 @@ func steadyStreams() []steadyStream {
 }
 
 // RunSteadyStreams runs the gate on the given number of rows of each stationary stream.
-func RunSteadyStreams(ctx context.Context, spec tidemill.GateSpec, rows int, seed uint64) ([]SteadyResult, error) {
+func RunSteadyStreams(ctx context.Context, spec tidemill.GateSpec, rows int, seed uint64) ([]SteadyStreamResult, error) {
 	streams := steadyStreams()
-	results := make([]SteadyResult, len(streams))
+	results := make([]SteadyStreamResult, len(streams))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range streams {
 		g.Go(func() (err error) {
 			streams[i].calibrateSignalAndSpread()
-			results[i], err = streams[i].run(ctx, spec, rows, rand.New(rand.NewPCG(seed, uint64(i))))
+			results[i], err = streams[i].runGate(ctx, spec, rows, rand.New(rand.NewPCG(seed, uint64(i))))
 			return err
 		})
 	}
@@ -97,9 +97,9 @@ func RunSteadyStreams(ctx context.Context, spec tidemill.GateSpec, rows int, see
 // median of interval k.
 func normalQuantile(k int) float64 { return math.Sqrt2 * math.Erfinv(2*(float64(k%cells)+0.5)/cells-1) }
 
-// predictorLosses returns the table of a model that predicts the true values plus the given errors.
-func (s *steadyStream) predictorLosses(errors *lossTable) *lossTable {
-	var out lossTable
+// lossTableForErrors returns the table of a model that predicts the true values plus the given errors.
+func (s *steadyStream) lossTableForErrors(errors *lossByKindAndClass) *lossByKindAndClass {
+	var out lossByKindAndClass
 	for k := range out {
 		if s.shares == nil {
 			out[k][0] = math.Exp(s.signal*normalQuantile(k)) + s.spread*errors[k][0]
@@ -121,7 +121,7 @@ func (s *steadyStream) predictorLosses(errors *lossTable) *lossTable {
 }
 
 // meanLoss returns the expected loss of a predictor.
-func (s *steadyStream) meanLoss(p *lossTable) (sum float64) {
+func (s *steadyStream) meanLoss(p *lossByKindAndClass) (sum float64) {
 	for k, t := range s.truth {
 		if s.shares == nil {
 			sum += (t[0]*t[0]*s.variance + (t[0]-p[k][0])*(t[0]-p[k][0])) / 2 / cells
@@ -134,7 +134,7 @@ func (s *steadyStream) meanLoss(p *lossTable) (sum float64) {
 }
 
 // redrawCorrelatedErrors gives standard normal errors their next values, whose correlation with the last ones is rho.
-func (t *lossTable) redrawCorrelatedErrors(rho float64, rng *rand.Rand) *lossTable {
+func (t *lossByKindAndClass) redrawCorrelatedErrors(rho float64, rng *rand.Rand) *lossByKindAndClass {
 	for k := range t {
 		for c := range t[k] {
 			t[k][c] = rho*t[k][c] + math.Sqrt(1-rho*rho)*rng.NormFloat64()
@@ -143,8 +143,8 @@ func (t *lossTable) redrawCorrelatedErrors(rho float64, rng *rand.Rand) *lossTab
 	return t
 }
 
-// bisect sets *x to the value between 0 and 4 at which f reaches want. f must increase with *x.
-func bisect(x *float64, want float64, f func() float64) {
+// solveByBisection sets *x to the value between 0 and 4 at which f reaches want. f must increase with *x.
+func solveByBisection(x *float64, want float64, f func() float64) {
 	lo, hi := 0.0, 4.0
 	for range 22 {
 		*x = (lo + hi) / 2
@@ -162,8 +162,8 @@ func (s *steadyStream) calibrateSignalAndSpread() {
 	if s.tail < 0 {
 		s.variance = 1 / (s.tail * (s.tail + 2))
 	}
-	bisect(&s.signal, s.gain+s.noise, func() float64 {
-		s.truth = *s.predictorLosses(&lossTable{})
+	solveByBisection(&s.signal, s.gain+s.noise, func() float64 {
+		s.truth = *s.lossTableForErrors(&lossByKindAndClass{})
 		for c := range max(1, len(s.shares)) {
 			mean := 0.0
 			for _, t := range s.truth {
@@ -185,18 +185,18 @@ func (s *steadyStream) calibrateSignalAndSpread() {
 	if s.noise == 0 {
 		return
 	}
-	bisect(&s.spread, s.noise, func() (sum float64) {
+	solveByBisection(&s.spread, s.noise, func() (sum float64) {
 		rng := rand.New(rand.NewPCG(1, 1))
 		for range 100 {
-			sum += s.meanLoss(s.predictorLosses(new(lossTable).redrawCorrelatedErrors(0, rng))) / 100
+			sum += s.meanLoss(s.lossTableForErrors(new(lossByKindAndClass).redrawCorrelatedErrors(0, rng))) / 100
 		}
 		return (sum - s.meanLoss(&s.truth)) / s.meanLoss(&s.baseline)
 	})
 }
 
-// draw returns the kind and the label of a random row. If inverted is set, the classes are reversed, and a regression's
+// drawRandomRow returns the kind and the label of a random row. If inverted is set, the classes are reversed, and a regression's
 // label is drawn as for the opposite kind of row.
-func (s *steadyStream) draw(rng *rand.Rand, inverted bool) (kind int, label float64) {
+func (s *steadyStream) drawRandomRow(rng *rand.Rand, inverted bool) (kind int, label float64) {
 	kind = rng.IntN(cells)
 	t := &s.truth[kind]
 	if s.shares != nil {
@@ -222,7 +222,7 @@ func (s *steadyStream) draw(rng *rand.Rand, inverted bool) (kind int, label floa
 	return kind, label
 }
 
-func (s *steadyStream) loss(p *lossTable, kind int, label float64) float64 {
+func (s *steadyStream) rowLoss(p *lossByKindAndClass, kind int, label float64) float64 {
 	if s.shares != nil {
 		return p[kind][int(label)]
 	}
@@ -232,24 +232,24 @@ func (s *steadyStream) loss(p *lossTable, kind int, label float64) float64 {
 // maxRowNats caps the amount by which one row's loss can exceed the baseline's, as in the gate.
 const maxRowNats = 50
 
-func (s *steadyStream) run(ctx context.Context, spec tidemill.GateSpec, rows int, rng *rand.Rand) (SteadyResult, error) {
-	d, errors := newGateDriver(spec, tidemill.Delay{}, s.shares != nil), new(lossTable).redrawCorrelatedErrors(0, rng)
-	versions := map[int64]*lossTable{0: &s.baseline}
-	var harm maxRunSum
+func (s *steadyStream) runGate(ctx context.Context, spec tidemill.GateSpec, rows int, rng *rand.Rand) (SteadyStreamResult, error) {
+	d, errors := newGateDriver(spec, tidemill.Delay{}, s.shares != nil), new(lossByKindAndClass).redrawCorrelatedErrors(0, rng)
+	versions := map[int64]*lossByKindAndClass{0: &s.baseline}
+	var harm maxSubarraySum
 	batch := func(n int, inverted bool) {
 		newest, anchor, champion, unit := versions[d.Newest().Version], versions[d.Anchor().Version], versions[d.Champion().Version], d.Unit(1)
 		for range n {
-			kind, y := s.draw(rng, inverted)
-			baseline := s.loss(&s.baseline, kind, y)
-			d.bufferRow(y, baseline, s.loss(newest, kind, y), s.loss(anchor, kind, y))
-			harm.add(min(maxRowNats, unit*(s.loss(champion, kind, y)-baseline)))
+			kind, y := s.drawRandomRow(rng, inverted)
+			baseline := s.rowLoss(&s.baseline, kind, y)
+			d.bufferRow(y, baseline, s.rowLoss(newest, kind, y), s.rowLoss(anchor, kind, y))
+			harm.add(min(maxRowNats, unit*(s.rowLoss(champion, kind, y)-baseline)))
 		}
-		d.flush()
+		d.flushRowsToGate()
 	}
 	served, byNewest := 0, 0
 	for at := 0; at < rows && d.err == nil && ctx.Err() == nil; at += steadyBatch {
 		if at%steadyEvery == 0 && (at == 0 || !s.frozen) {
-			next := map[int64]*lossTable{0: &s.baseline, int64(at/steadyEvery + 1): s.predictorLosses(errors.redrawCorrelatedErrors(0.7, rng))}
+			next := map[int64]*lossByKindAndClass{0: &s.baseline, int64(at/steadyEvery + 1): s.lossTableForErrors(errors.redrawCorrelatedErrors(0.7, rng))}
 			d.offerVersion(gate.Offer{Version: int64(at/steadyEvery + 1), Last: true})
 			for _, v := range d.Answering() {
 				if next[v] == nil {
@@ -266,7 +266,7 @@ func (s *steadyStream) run(ctx context.Context, spec tidemill.GateSpec, rows int
 		}
 		batch(steadyBatch, false)
 	}
-	r := SteadyResult{Stream: s.name, Rows: rows, Withdrawals: d.withdrawals, Rollbacks: d.rollbacks, Newest: float64(byNewest) / float64(max(1, served))}
+	r := SteadyStreamResult{Stream: s.name, Rows: rows, Withdrawals: d.withdrawals, Rollbacks: d.rollbacks, Newest: float64(byNewest) / float64(max(1, served))}
 	if err := cmp.Or(d.err, ctx.Err()); err != nil {
 		return r, err
 	}

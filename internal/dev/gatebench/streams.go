@@ -26,11 +26,11 @@ type sparseInputStream struct {
 	inputs           []sparseInput
 	ends             []int // for each row, the index at which its entries in the inputs slice end
 	labels           []float64
-	ids              map[inputKey]int32
+	ids              map[columnCategoryKey]int32
 }
 
-// inputKey names an input: a column's numeric value if value is empty, and otherwise one of its categories.
-type inputKey struct {
+// columnCategoryKey names an input: a column's numeric value if value is empty, and otherwise one of its categories.
+type columnCategoryKey struct {
 	column int
 	value  string
 }
@@ -41,7 +41,7 @@ type sparseInput struct {
 }
 
 func newSparseInputStream(name string) *sparseInputStream {
-	return &sparseInputStream{name: name, ids: map[inputKey]int32{}}
+	return &sparseInputStream{name: name, ids: map[columnCategoryKey]int32{}}
 }
 
 func (s *sparseInputStream) row(i int) []sparseInput {
@@ -51,7 +51,7 @@ func (s *sparseInputStream) row(i int) []sparseInput {
 	return s.inputs[s.ends[i-1]:s.ends[i]]
 }
 
-func (s *sparseInputStream) addInput(k inputKey, x float64) {
+func (s *sparseInputStream) addInput(k columnCategoryKey, x float64) {
 	id, known := s.ids[k]
 	if !known {
 		id = int32(len(s.ids))
@@ -60,9 +60,11 @@ func (s *sparseInputStream) addInput(k inputKey, x float64) {
 	s.inputs = append(s.inputs, sparseInput{id, float32(x)})
 }
 
-func (s *sparseInputStream) addNumber(column int, x float64) { s.addInput(inputKey{column, ""}, x) }
+func (s *sparseInputStream) addNumber(column int, x float64) {
+	s.addInput(columnCategoryKey{column, ""}, x)
+}
 func (s *sparseInputStream) addCategory(column int, value string) {
-	s.addInput(inputKey{column, "=" + value}, 1)
+	s.addInput(columnCategoryKey{column, "=" + value}, 1)
 }
 
 // endRow adds the intercept and the label.
@@ -71,7 +73,7 @@ func (s *sparseInputStream) endRow(label float64) {
 	s.ends, s.labels = append(s.ends, len(s.inputs)), append(s.labels, label)
 }
 
-func indicator(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}
@@ -92,12 +94,12 @@ func backtestStreams(ratings string) ([]*sparseInputStream, error) {
 	attack := func(r []string) bool { return r[attackColumn] != "normal" }
 	streams := []*sparseInputStream{
 		encodeElec2(power), fast,
-		encodeStream("kdd-bursts", reorderIntoAttackBursts(traffic), attack, attackColumn, attackColumn+1), encodeStream("kdd", traffic, attack, attackColumn, attackColumn+1),
-		plantedEffects{name: "clicks", rows: 100_000, seed: 21, rate: 0.01, signal: 1}.stream(),
-		plantedEffects{name: "steady", rows: 60_000, seed: 23, rate: 0.3, signal: 1}.stream(),
-		plantedEffects{name: "nothing", rows: 60_000, seed: 24, rate: 0.3}.stream(),
-		plantedEffects{name: "turn", rows: 60_000, seed: 26, rate: 0.3, signal: 1.5, turn: 15_000}.stream(),
-		plantedEffects{name: "cycle", rows: 60_000, seed: 27, rate: 0.3, signal: 1.5, turn: 3000}.stream(),
+		encodeColumnsAsStream("kdd-bursts", reorderIntoAttackBursts(traffic), attack, attackColumn, attackColumn+1), encodeColumnsAsStream("kdd", traffic, attack, attackColumn, attackColumn+1),
+		knownEffectsConfig{name: "clicks", rows: 100_000, seed: 21, rate: 0.01, signal: 1}.generateStream(),
+		knownEffectsConfig{name: "steady", rows: 60_000, seed: 23, rate: 0.3, signal: 1}.generateStream(),
+		knownEffectsConfig{name: "nothing", rows: 60_000, seed: 24, rate: 0.3}.generateStream(),
+		knownEffectsConfig{name: "turn", rows: 60_000, seed: 26, rate: 0.3, signal: 1.5, turn: 15_000}.generateStream(),
+		knownEffectsConfig{name: "cycle", rows: 60_000, seed: 27, rate: 0.3, signal: 1.5, turn: 3000}.generateStream(),
 		revenueStream(100_000, 28),
 	}
 	if ratings == "" {
@@ -115,7 +117,7 @@ func backtestStreams(ratings string) ([]*sparseInputStream, error) {
 	if len(rows) < 1000 || len(rows[0]) < 4 {
 		return nil, tidemill.Invalid("%s is not the table of ratings", "examples/ratings/README.md says how to make it", ratings)
 	}
-	return append(streams, encodeStream("movies", rows, func(r []string) bool { return parseCell(r[3]) >= 4 }, 0, 3)), nil
+	return append(streams, encodeColumnsAsStream("movies", rows, func(r []string) bool { return parseCell(r[3]) >= 4 }, 0, 3)), nil
 }
 
 func readExampleCSV(name string) ([][]string, error) {
@@ -184,8 +186,8 @@ func reorderIntoAttackBursts(rows [][]string) (out [][]string) {
 	return out
 }
 
-// encodeStream builds a stream whose inputs are all columns except those in skip.
-func encodeStream(name string, rows [][]string, positive func([]string) bool, skip ...int) *sparseInputStream {
+// encodeColumnsAsStream builds a stream whose inputs are all columns except those in skip.
+func encodeColumnsAsStream(name string, rows [][]string, positive func([]string) bool, skip ...int) *sparseInputStream {
 	s := newSparseInputStream(name)
 	var encoders []func(row []string)
 	for c := range rows[0] {
@@ -197,7 +199,7 @@ func encodeStream(name string, rows [][]string, positive func([]string) bool, sk
 		for _, add := range encoders {
 			add(r)
 		}
-		s.endRow(indicator(positive(r)))
+		s.endRow(boolToFloat(positive(r)))
 	}
 	return s
 }
@@ -237,8 +239,8 @@ func (s *sparseInputStream) columnEncoder(column int, sample [][]string) func(ro
 	}
 }
 
-// plantedEffects describes a binary stream with known effects of eight numbers, a shop and a user.
-type plantedEffects struct {
+// knownEffectsConfig describes a binary stream with known effects of eight numbers, a shop and a user.
+type knownEffectsConfig struct {
 	name         string
 	rows         int
 	seed         uint64
@@ -246,7 +248,7 @@ type plantedEffects struct {
 	turn         int     // number of rows after which half of the numeric effects change their sign; 0 means never
 }
 
-func (p plantedEffects) stream() *sparseInputStream {
+func (p knownEffectsConfig) generateStream() *sparseInputStream {
 	s, rng := newSparseInputStream(p.name), rand.New(rand.NewPCG(p.seed, 1))
 	effects := make([]float64, 500)
 	for i := range effects {
@@ -271,7 +273,7 @@ func (p plantedEffects) stream() *sparseInputStream {
 		s.addCategory(8, strconv.Itoa(shop))
 		s.addCategory(9, strconv.Itoa(user))
 		score += 0.4*effects[shop] + 0.5*effects[20+user]
-		s.endRow(indicator(rng.Float64() < 1/(1+math.Exp(-base-p.signal*score))))
+		s.endRow(boolToFloat(rng.Float64() < 1/(1+math.Exp(-base-p.signal*score))))
 	}
 	return s
 }

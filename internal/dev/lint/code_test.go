@@ -84,14 +84,14 @@ func TestCodeAvoids(t *testing.T) {
 // ownLoops lists the files that may open a reader of a partition and compare its position, each with its reason.
 var ownLoops = map[string]string{
 	"internal/source/scan.go":                "implements source.Scan",
-	"internal/source/row_picker.go":          "keeps one reader between requests for single rows",
+	"internal/source/single_row_reader.go":   "keeps one reader between requests for single rows",
 	"internal/source/merged/span_fetcher.go": "keeps one reader between requests for ranges",
 	"internal/source/merged/sequencer.go":    "may have no end, and needs the reader's stamps",
 	"internal/tableload/append_to_topic.go":  "sizes each read to match a batch of the file that it compares",
 }
 
 // followers lists the files that may open a reader because they follow a partition that is still growing.
-var followers = []string{"judge/internal/rows/follow.go", "pipe/lane.go", "worker/partition_reader.go"}
+var followers = []string{"judge/internal/rows/follow_topic.go", "pipe/lane.go", "worker/partition_reader.go"}
 
 // A loop that reads until a reader's position passes an offset overshoots where offsets have gaps. source.Scan clips the
 // last batch, so other code uses it. Tests and the drivers' conformance suite are exempt.

@@ -16,7 +16,7 @@ var places = []struct {
 }{
 	{"optimizer", "RMSProp", []string{"ps/optim/adaptive.go"}}, // a new optimizer also needs an entry in the list in rule.go
 	{"transform of numbers", "Subtract", []string{
-		"internal/feature/number_steps.go",
+		"internal/feature/fixed_transforms.go",
 		"internal/feature/number_transform.go", // this file defines the value that replaces a null
 		"internal/feature/plan.go",             // this file computes a fingerprint that predates the list of steps
 	}},

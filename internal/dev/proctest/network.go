@@ -6,13 +6,13 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/faultnet"
 )
 
-// Network is a faultnet.Network that is closed when its test ends.
-type Network struct{ *faultnet.Network }
+// FaultNetwork is a faultnet.Network that is closed when its test ends.
+type FaultNetwork struct{ *faultnet.Network }
 
-// NewNetwork returns a network without faults. It skips the test on systems that do not support faultnet.
-func NewNetwork(t testing.TB) *Network {
+// NewFaultNetwork returns a network without faults. It skips the test on systems that do not support faultnet.
+func NewFaultNetwork(t testing.TB) *FaultNetwork {
 	t.Helper()
-	if !faultnet.Available() {
+	if !faultnet.IsSupported() {
 		t.Skip("this system cannot identify the process that opened a connection")
 	}
 	n, err := faultnet.New(1)
@@ -20,11 +20,11 @@ func NewNetwork(t testing.TB) *Network {
 		t.Fatal(err)
 	}
 	t.Cleanup(n.Close)
-	return &Network{n}
+	return &FaultNetwork{n}
 }
 
 // Listen calls faultnet.Network.Listen, and fails the test on an error.
-func (n *Network) Listen(t testing.TB, host string, udp bool) faultnet.ForwardedPort {
+func (n *FaultNetwork) Listen(t testing.TB, host string, udp bool) faultnet.ForwardedPort {
 	t.Helper()
 	p, err := n.Network.Listen(host, udp)
 	if err != nil {

@@ -81,7 +81,7 @@ func TestRunReportsFailure(t *testing.T) {
 
 // TCP bytes that cross a cut wait until it ends. TCP bytes and UDP packets that do not cross it are delivered.
 func TestCut(t *testing.T) {
-	n := NewNetwork(t)
+	n := NewFaultNetwork(t)
 	far, near := n.Listen(t, "far", true), n.Listen(t, "near", true)
 	got := make(chan string, 10)
 	for _, p := range []faultnet.ForwardedPort{far, near} {

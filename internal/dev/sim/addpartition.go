@@ -51,11 +51,11 @@ func (w *World) requestAddPartitions(origins []tidemill.Origin) {
 		return
 	}
 	w.clients.sendToLeader(w, trainercore.Event{Kind: trainercore.Grow, Origins: origins})
-	w.after(rpcLimit, func() { w.requestAddPartitions(origins) })
+	w.scheduleAfter(rpcLimit, func() { w.requestAddPartitions(origins) })
 }
 
-// topicEnd returns the end of each partition of the job's topic.
-func (w *World) topicEnd() tidemill.Cut {
+// topicEndOffsets returns the end of each partition of the job's topic.
+func (w *World) topicEndOffsets() tidemill.Cut {
 	end := make(tidemill.Cut, len(w.topic))
 	for p, log := range w.topic {
 		end[p] = int64(len(w.log[log]))
@@ -63,8 +63,8 @@ func (w *World) topicEnd() tidemill.Cut {
 	return end
 }
 
-// logIndex returns the number of the log that one of the job's partitions reads.
-func (w *World) logIndex(partition int) int {
+// logIndexOfPartition returns the number of the log that one of the job's partitions reads.
+func (w *World) logIndexOfPartition(partition int) int {
 	if partition < w.cfg.Partitions {
 		return partition
 	}
@@ -76,29 +76,29 @@ func (w *World) logIndex(partition int) int {
 }
 
 // partitionLog returns the log of one of the job's partitions.
-func (w *World) partitionLog(partition int) []uint64 { return w.log[w.logIndex(partition)] }
+func (w *World) partitionLog(partition int) []uint64 { return w.log[w.logIndexOfPartition(partition)] }
 
-// startOffset returns the offset at which the job starts reading one of its partitions.
-func (w *World) startOffset(partition int) int64 {
+// partitionStartOffset returns the offset at which the job starts reading one of its partitions.
+func (w *World) partitionStartOffset(partition int) int64 {
 	if partition < w.cfg.Partitions {
 		return 0
 	}
 	return w.records.asg.Origin(partition).First
 }
 
-// firstOffsetOfPart returns the first offset of a unit of work in an assignment (see order.PartMap). That is the start offset
+// partitionOrLaneStart returns the first offset of a unit of work in an assignment (see order.PartitionLaneMap). That is the start offset
 // for a partition, and 0 for a lane, which is a share of the merged partitions.
-func firstOffsetOfPart(a *tidemill.Assignment, part int) int64 {
-	if p := order.NewPartMap(a).Partition(part); p >= 0 {
+func partitionOrLaneStart(a *tidemill.Assignment, part int) int64 {
+	if p := order.NewPartitionLaneMap(a).Partition(part); p >= 0 {
 		return a.Origin(p).First
 	}
 	return 0
 }
 
-// examplesBelow returns how many of the job's rows lie below the given offsets.
-func (w *World) examplesBelow(cut tidemill.Cut) (n int64) {
+// countRowsBelowOffsets returns how many of the job's rows lie below the given offsets.
+func (w *World) countRowsBelowOffsets(cut tidemill.Cut) (n int64) {
 	for p, next := range cut {
-		n += next - w.startOffset(p)
+		n += next - w.partitionStartOffset(p)
 	}
 	return n
 }

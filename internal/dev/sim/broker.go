@@ -11,20 +11,20 @@ import (
 // workers read by offset. An append is acknowledged once it is durable. An append with a known key adds no rows.
 type broker struct {
 	w    *World
-	keys map[string]appendRecord
+	keys map[string]appendedRange
 	lied bool
 	// durable holds, for each partition, the offset below which rows survive a crash. Later rows were acknowledged
 	// while fsync falsely reported success.
 	durable []int64
 }
 
-type appendRecord struct {
+type appendedRange struct {
 	partition int
 	rng       tidemill.Range
 }
 
 func newBroker(w *World) *broker {
-	b := &broker{w: w, keys: map[string]appendRecord{}}
+	b := &broker{w: w, keys: map[string]appendedRange{}}
 	for p := range w.log {
 		b.durable = append(b.durable, int64(len(w.log[p])))
 	}
@@ -55,7 +55,7 @@ func (b *broker) append(p int, key string, rows []uint64, lying bool) tidemill.R
 	first := int64(len(b.w.log[p]))
 	b.w.log[p] = append(b.w.log[p], rows...)
 	r := tidemill.Range{First: first, Next: int64(len(b.w.log[p]))}
-	b.keys[key] = appendRecord{p, r}
+	b.keys[key] = appendedRange{p, r}
 	if !lying && b.durable[p] == first {
 		b.durable[p] = r.Next
 	}
@@ -74,7 +74,7 @@ func (b *broker) sendEndOffsets(n *node) {
 	}
 	b.w.send(log, n.id(), "watch", func(n *node) {
 		if n.worker != nil {
-			n.worker.setLogEnds(ends)
+			n.worker.setEndOffsets(ends)
 		}
 	})
 }
@@ -87,7 +87,7 @@ func (b *broker) read(n *node, p int, r tidemill.Range, active func() bool, done
 	var fetchNext func()
 	fetchNext = func() {
 		from := pos
-		b.w.call(n, "log", "log", func(_ *node, answer func(any, error)) {
+		b.w.sendRequest(n, "log", "log", func(_ *node, answer func(any, error)) {
 			end := int64(len(b.w.log[p]))
 			if r.Next > end {
 				answer(nil, fmt.Errorf("the log of partition %d ends at %d: %w", p, end, tidemill.ErrCorrupt))

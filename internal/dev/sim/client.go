@@ -39,10 +39,10 @@ func (c *clients) submit(w *World) {
 		a.Spec.Rules = tidemill.RulesLanes
 	}
 	if order.NeedsMergedLog(&a.Spec.Train, len(w.topic)) {
-		a.Spec.Train.Backlog = w.topicEnd()
+		a.Spec.Train.Backlog = w.topicEndOffsets()
 	}
 	if w.cfg.Bounded {
-		a.Spec.Train.End = w.topicEnd()
+		a.Spec.Train.End = w.topicEndOffsets()
 		if !w.cfg.Steady {
 			a.Proof = a.Spec.Train.End.Rows() * 4 / 5
 		}
@@ -57,7 +57,7 @@ func (c *clients) submit(w *World) {
 
 // retryRequest repeats a call until it succeeds, at most tries times.
 func (c *clients) retryRequest(w *World, n *node, tries int, to string, serve func(n *node, answer func(any, error)), done func(any)) {
-	w.call(n, to, "client", serve, func(v any, err error) {
+	w.sendRequest(n, to, "client", serve, func(v any, err error) {
 		if err == nil {
 			done(v)
 			return
@@ -155,9 +155,9 @@ func (c *clients) sendToLeader(w *World, ev trainercore.Event) {
 	}, func(any) {})
 }
 
-// finish drives the job to its end. It periodically resumes a paused job, requests snapshots, and stops an unbounded
+// driveJobToEnd drives the job to its end. It periodically resumes a paused job, requests snapshots, and stops an unbounded
 // job once all rows are committed.
-func (c *clients) finish(w *World) {
+func (c *clients) driveJobToEnd(w *World) {
 	a := &w.records.asg
 	if w.records.rev > 0 && !tidemill.JobOver(a.State) {
 		whole := w.checks.cut != nil && len(w.checks.cut) == len(a.Cut)
@@ -174,5 +174,5 @@ func (c *clients) finish(w *World) {
 			c.sendToLeader(w, trainercore.Event{Kind: trainercore.Due})
 		}
 	}
-	w.runOnNode(w.nodes["client"], w.nodes["client"].incarnation, watchEvery, func() { c.finish(w) })
+	w.runOnNode(w.nodes["client"], w.nodes["client"].incarnation, watchEvery, func() { c.driveJobToEnd(w) })
 }

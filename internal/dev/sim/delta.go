@@ -61,18 +61,18 @@ func (t *trainerNode) onDeltaDone(core *trainercore.Core, ev trainercore.Event) 
 	})
 }
 
-// takeDelta requests each parameter server's part of a delta, like the real trainer's run.takeDelta, and checks the result.
-func (t *trainerNode) takeDelta(core *trainercore.Core, e trainercore.Effect) {
+// collectDeltaParts requests each parameter server's part of a delta, like the real trainer's jobRunner.fetchAndForwardDelta, and checks the result.
+func (t *trainerNode) collectDeltaParts(core *trainercore.Core, e trainercore.Effect) {
 	a := core.Assignment()
 	ev := pscore.Event{Kind: pscore.Changes, Generation: a.Generation, Routes: a.Routes(), Number: e.Number, Base: e.Base, Since: e.Since, Round: e.Round, Cut: e.Cut}
 	parts, over := []deltaPart{}, false
 	for _, id := range e.PS {
-		t.w.call(t.n, id, "delta", func(n *node, answer func(any, error)) {
+		t.w.sendRequest(t.n, id, "delta", func(n *node, answer func(any, error)) {
 			if n.ps == nil {
 				answer(nil, tidemill.ErrUnavailable)
 				return
 			}
-			n.ps.handle(ev, nil, answer)
+			n.ps.handleRequest(ev, nil, answer)
 		}, func(v any, err error) {
 			if t.core != core || over {
 				return
@@ -83,7 +83,7 @@ func (t *trainerNode) takeDelta(core *trainercore.Core, e trainercore.Effect) {
 				return
 			}
 			if parts = append(parts, v.(deltaPart)); len(parts) == len(e.PS) {
-				t.w.checks.applyDelta(t.w, a.Generation, &e, parts)
+				t.w.checks.applyAndCheckDelta(t.w, a.Generation, &e, parts)
 				t.onDeltaDone(core, trainercore.Event{Kind: trainercore.DeltaTaken, Number: e.Number})
 			}
 		})
@@ -97,10 +97,10 @@ type replicaState struct {
 	shards     []shard
 }
 
-// applyDelta applies a delta to the replica's state and to the last snapshot, skipping either if the delta does not continue
+// applyAndCheckDelta applies a delta to the replica's state and to the last snapshot, skipping either if the delta does not continue
 // from its offsets. Each result must count every row below the delta's end offsets exactly once.
-func (c *invariants) applyDelta(w *World, generation uint64, e *trainercore.Effect, parts []deltaPart) {
-	if w.lostDurableData() || w.broker.lied {
+func (c *invariants) applyAndCheckDelta(w *World, generation uint64, e *trainercore.Effect, parts []deltaPart) {
+	if w.hasLostDurableData() || w.broker.lied {
 		return
 	}
 	states := []replicaState{c.view}

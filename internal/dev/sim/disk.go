@@ -38,19 +38,19 @@ type disk struct {
 	lied    bool // true once data that was acknowledged as durable has been lost
 
 	mu      sync.Mutex // guards the fields below, because package snapshot writes blobs from several goroutines
-	objects map[string]object
+	objects map[string]storedBlob
 	tries   map[string]uint64
 	created []string // names of the objects created since the last call of take
 	deleted []string
 }
 
-type object struct {
+type storedBlob struct {
 	data    []byte
 	durable bool
 }
 
 func newDisk(w *World) *disk {
-	d := &disk{w: w, objects: map[string]object{}, tries: map[string]uint64{}, slow: 1}
+	d := &disk{w: w, objects: map[string]storedBlob{}, tries: map[string]uint64{}, slow: 1}
 	d.bucket = blob.NewBucket(d)
 	return d
 }
@@ -72,9 +72,9 @@ func (d *disk) simulatePowerCut() {
 			delete(d.objects, name)
 		case 1:
 			d.w.tracef("the store has torn %s", name)
-			d.objects[name] = object{o.data[:len(o.data)/2], true}
+			d.objects[name] = storedBlob{o.data[:len(o.data)/2], true}
 		default:
-			d.objects[name] = object{o.data, true}
+			d.objects[name] = storedBlob{o.data, true}
 		}
 	}
 }
@@ -89,11 +89,11 @@ func (d *disk) latency() int64 {
 	return (ms/2 + d.w.rng.Int64N(8*ms)) * d.slow
 }
 
-// accessStore runs f on the store on behalf of n, and then calls done on n. If the error wraps ErrUnavailable, f may still have
+// runOnStore runs f on the store on behalf of n, and then calls done on n. If the error wraps ErrUnavailable, f may still have
 // run, completely or in part.
-func (w *World) accessStore(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
+func (w *World) runOnStore(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
 	by, d := n.id(), w.disk
-	w.call(n, "store", "store", func(s *node, answer func(any, error)) {
+	w.sendRequest(n, "store", "store", func(s *node, answer func(any, error)) {
 		w.runOnNode(s, s.incarnation, d.latency(), func() {
 			err := f(context.Background(), d.bucket)
 			w.checks.checkStoreChanges(w, by)
@@ -102,12 +102,12 @@ func (w *World) accessStore(n *node, f func(ctx context.Context, b *blob.Bucket)
 	}, func(_ any, err error) { done(err) })
 }
 
-// storeRunner is a function that runs f against the simulated store: either World.accessStore or World.startStoreProcess.
-type storeRunner func(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error))
+// storeAccessFunc is a function that runs f against the simulated store: either World.runOnStore or World.startStoreProcess.
+type storeAccessFunc func(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error))
 
-// retryStore runs f through the given storeRunner. It retries until f succeeds or fails permanently, or until the
+// retryOnStore runs f through the given storeAccessFunc. It retries until f succeeds or fails permanently, or until the
 // function active returns false. It treats the same errors as permanent as the real trainer does.
-func (w *World) retryStore(n *node, active func() bool, how storeRunner, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
+func (w *World) retryOnStore(n *node, active func() bool, how storeAccessFunc, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
 	wait := int64(20 * ms)
 	var try func()
 	try = func() {
@@ -155,7 +155,7 @@ func (d *disk) put(name string, data []byte, create bool) error {
 	}
 	fails := d.failing > 0 && luck%2 == 0
 	if !fails || luck%4 == 0 {
-		d.objects[name] = object{slices.Clone(data), d.lying == 0}
+		d.objects[name] = storedBlob{slices.Clone(data), d.lying == 0}
 		d.created = append(d.created, name)
 	}
 	if fails {
@@ -166,8 +166,8 @@ func (d *disk) put(name string, data []byte, create bool) error {
 
 var errExists = errors.New("an object with that name exists")
 
-// takeChangedNames returns the names created and deleted since the last call.
-func (d *disk) takeChangedNames() (created, deleted []string) {
+// takeChangedBlobNames returns the names created and deleted since the last call.
+func (d *disk) takeChangedBlobNames() (created, deleted []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	created, deleted = d.created, d.deleted
@@ -204,10 +204,10 @@ func (d *disk) Attributes(_ context.Context, name string) (*driver.Attributes, e
 	if !ok {
 		return nil, errNotFound
 	}
-	return &driver.Attributes{Size: int64(len(o.data)), ModTime: d.time()}, nil
+	return &driver.Attributes{Size: int64(len(o.data)), ModTime: d.now()}, nil
 }
 
-func (d *disk) time() time.Time { return time.UnixMicro(d.w.now) }
+func (d *disk) now() time.Time { return time.UnixMicro(d.w.now) }
 
 // ListPaged implements driver.Bucket. It returns all objects in one page.
 func (d *disk) ListPaged(_ context.Context, opts *driver.ListOptions) (*driver.ListPage, error) {
@@ -224,7 +224,7 @@ func (d *disk) ListPaged(_ context.Context, opts *driver.ListOptions) (*driver.L
 			folders[opts.Prefix+rest[:i+len(opts.Delimiter)]] = true
 			continue
 		}
-		page.Objects = append(page.Objects, &driver.ListObject{Key: name, Size: int64(len(o.data)), ModTime: d.time()})
+		page.Objects = append(page.Objects, &driver.ListObject{Key: name, Size: int64(len(o.data)), ModTime: d.now()})
 	}
 	for f := range folders {
 		page.Objects = append(page.Objects, &driver.ListObject{Key: f, IsDir: true})
@@ -254,7 +254,7 @@ func (d *disk) NewRangeReader(_ context.Context, name string, offset, length int
 	if length >= 0 {
 		data = data[:min(length, int64(len(data)))]
 	}
-	return &diskReader{bytes.NewReader(data), driver.ReaderAttributes{Size: int64(len(o.data)), ModTime: d.time()}}, nil
+	return &diskReader{bytes.NewReader(data), driver.ReaderAttributes{Size: int64(len(o.data)), ModTime: d.now()}}, nil
 }
 
 type diskWriter struct {

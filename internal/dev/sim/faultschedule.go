@@ -14,12 +14,12 @@ import (
 //   - One seed in eight has disks whose fsync lies. The other disks keep all acknowledged data.
 //   - Four seeds in seven have a job of edition 3, with 1 to 4 lanes.
 func RandomConfig(seed uint64, staleness, events int) Config {
-	return RoleFaultConfig(seed, staleness, events, "")
+	return RandomConfigForRole(seed, staleness, events, "")
 }
 
-// RoleFaultConfig is like RandomConfig, but concentrates the faults on one role: "w" (workers), "p" (parameter servers) or "t"
+// RandomConfigForRole is like RandomConfig, but concentrates the faults on one role: "w" (workers), "p" (parameter servers) or "t"
 // (trainers). If role is empty, the focus is chosen at random.
-func RoleFaultConfig(seed uint64, staleness, events int, role string) Config {
+func RandomConfigForRole(seed uint64, staleness, events int, role string) Config {
 	r := rand.New(rand.NewPCG(seed, 0x736368656475))
 	c := Config{
 		Seed: seed, Staleness: staleness, Partitions: 1 + int(seed%4), Batch: [...]int64{1, 8, 3, 12, 5}[seed%5], Every: 20 + r.Int64N(60),
@@ -116,7 +116,7 @@ func randomOps(r *rand.Rand, c *Config, events int, lies bool, closer string) []
 		at += r.Int64N(gap)
 		o := Op{At: at}
 		if r.IntN(100) < compoundPercent && len(ops)+maxCompoundOps <= events {
-			ops = append(ops, compoundFault(r, c, at, name)...)
+			ops = append(ops, randomCompoundFault(r, c, at, name)...)
 			at += r.Int64N(300 * ms)
 			continue
 		}
@@ -184,8 +184,8 @@ func randomOps(r *rand.Rand, c *Config, events int, lies bool, closer string) []
 // maxCompoundOps is the maximum number of operations in a compound fault.
 const maxCompoundOps = 9
 
-// compoundFault draws a harmful combination of operations that independent draws would rarely produce.
-func compoundFault(r *rand.Rand, c *Config, at int64, name func(string, int) string) []Op {
+// randomCompoundFault draws a harmful combination of operations that independent draws would rarely produce.
+func randomCompoundFault(r *rand.Rand, c *Config, at int64, name func(string, int) string) []Op {
 	w, p, t := name("w", c.Workers), name("p", c.PS), name("t", c.Trainers)
 	soon := at + ms + r.Int64N(60*ms)
 	long := (1000 + r.Int64N(800)) * ms
@@ -230,9 +230,9 @@ func compoundFault(r *rand.Rand, c *Config, at int64, name func(string, int) str
 	return ops
 }
 
-// MutationSchedule returns schedule i of the sequence that the mutation tests use. It has seed i, and the staleness cycles
+// MutationTestSchedule returns schedule i of the sequence that the mutation tests use. It has seed i, and the staleness cycles
 // through 0, 2 and −1.
-func MutationSchedule(i uint64, events int) Config {
+func MutationTestSchedule(i uint64, events int) Config {
 	return RandomConfig(i, [...]int{0, 2, -1}[i/3%3], events)
 }
 

@@ -20,8 +20,8 @@ type shardTransfer struct {
 	since  *changeTracker // the shard's changes since its last snapshot; set only in the final copy, like the field ledger
 }
 
-// merge copies the rows of h into s.
-func (s shard) merge(h shardTransfer) {
+// copyRowsFrom copies the rows of h into s.
+func (s shard) copyRowsFrom(h shardTransfer) {
 	maps.Copy(s.count, h.shard.count)
 	maps.Copy(s.value, h.shard.value)
 }
@@ -60,16 +60,16 @@ func (p *psNode) fetchShard(e pscore.Effect) {
 	passes := 1 + p.w.rng.IntN(3)
 	var pass func()
 	pass = func() {
-		p.w.call(p.n, a.Shards[e.Shard].Member, "copy", func(n *node, answer func(any, error)) {
+		p.w.sendRequest(p.n, a.Shards[e.Shard].Member, "copy", func(n *node, answer func(any, error)) {
 			if n.ps == nil {
 				answer(nil, tidemill.ErrUnavailable)
 				return
 			}
-			n.ps.handle(req, nil, answer)
+			n.ps.handleRequest(req, nil, answer)
 		}, func(v any, err error) {
 			done.Err = err
 			if h, ok := v.(shardTransfer); ok && err == nil {
-				into.merge(h)
+				into.copyRowsFrom(h)
 				p.stored[e.Shard] = h.since
 				done.Copy, done.Ledger, req.Copy = h.copy, h.ledger, h.copy
 				if passes--; passes > 0 && req.Kind == pscore.Copy {
@@ -95,12 +95,12 @@ func (t *trainerNode) requestShardMove(core *trainercore.Core, e trainercore.Eff
 	tries := 3
 	var try func()
 	try = func() {
-		t.w.call(t.n, e.Member, "adopt", func(n *node, answer func(any, error)) {
+		t.w.sendRequest(t.n, e.Member, "adopt", func(n *node, answer func(any, error)) {
 			if n.ps == nil {
 				answer(nil, tidemill.ErrUnavailable)
 				return
 			}
-			n.ps.handle(ev, nil, answer)
+			n.ps.handleRequest(ev, nil, answer)
 		}, func(_ any, err error) {
 			if t.core != core {
 				return
@@ -143,9 +143,9 @@ func (p *psNode) installShard(e pscore.Effect) {
 // drainPolls is the maximum number of times that drain checks whether a node still owns work.
 const drainPolls = 20
 
-// drain shuts a node down gracefully. The node marks its session as leaving, and stops once it owns nothing or the
+// drainNode shuts a node down gracefully. The node marks its session as leaving, and stops once it owns nothing or the
 // polls are used up.
-func (w *World) drain(n *node, polls int, back func()) {
+func (w *World) drainNode(n *node, polls int, back func()) {
 	s := n.session
 	if s == nil || !n.up || s.over {
 		return
@@ -162,12 +162,12 @@ func (w *World) drain(n *node, polls int, back func()) {
 	if owns && polls > 0 && !tidemill.JobOver(w.records.asg.State) {
 		w.runOnNode(n, n.incarnation, leaseRenew/3, func() {
 			if n.session == s {
-				w.drain(n, polls-1, back)
+				w.drainNode(n, polls-1, back)
 			}
 		})
 		return
 	}
-	if t := n.trainer; t != nil && polls > 0 && t.requestFinalSnapshot(s, func() { w.drain(n, polls-1, back) }) {
+	if t := n.trainer; t != nil && polls > 0 && t.requestFinalSnapshot(s, func() { w.drainNode(n, polls-1, back) }) {
 		return
 	}
 	w.tracef("%s goes, drained %v", n.id(), !owns)
@@ -176,12 +176,12 @@ func (w *World) drain(n *node, polls int, back func()) {
 	} else {
 		w.drained++
 	}
-	w.releaseAndStop(n)
+	w.releaseLeasesAndStopNode(n)
 	back()
 }
 
-// releaseAndStop releases a node's leases and stops it.
-func (w *World) releaseAndStop(n *node) {
+// releaseLeasesAndStopNode releases a node's leases and stops it.
+func (w *World) releaseLeasesAndStopNode(n *node) {
 	if n.session != nil && n.pausedUntil <= w.now {
 		if n.trainer != nil {
 			n.trainer.election.release()

@@ -23,13 +23,13 @@ type invariants struct {
 	owners           map[string]string // the member that owns a shard or partition in an epoch, keyed by both
 	names            map[string]bool   // names of all objects ever created in the store
 	manifests        int
-	fence            uint64             // highest job generation that a fence record or an assignment has started
-	healedGeneration uint64             // generation in which the faults ended
-	term             uint64             // leadership term of the last writer of the assignment
-	floors           map[floorKey]int64 // offset below which every parameter server has acknowledged all rows
-	last             *committedSnapshot // newest committed snapshot
-	cut              tidemill.Cut       // offsets up to which the newest snapshot has trained
-	refs             map[int64][]shard  // reference state of each snapshot, from a serial computation of its schedule
+	fence            uint64                           // highest job generation that a fence record or an assignment has started
+	healedGeneration uint64                           // generation in which the faults ended
+	term             uint64                           // leadership term of the last writer of the assignment
+	floors           map[partitionGenerationKey]int64 // offset below which every parameter server has acknowledged all rows
+	last             *committedSnapshot               // newest committed snapshot
+	cut              tidemill.Cut                     // offsets up to which the newest snapshot has trained
+	refs             map[int64][]shard                // reference state of each snapshot, from a serial computation of its schedule
 	rounds           map[int64]int64
 	newest           []*snapshot.Manifest          // the newest snapshots that collectors must retain, oldest first
 	kept             map[string]*snapshot.Manifest // snapshot of each acknowledged savepoint, by savepoint name
@@ -52,7 +52,7 @@ type invariants struct {
 
 func newInvariants(w *World) invariants {
 	return invariants{
-		owners: map[string]string{}, names: map[string]bool{}, floors: map[floorKey]int64{}, refs: map[int64][]shard{0: emptyShards(w.cfg.Shards)}, rounds: map[int64]int64{},
+		owners: map[string]string{}, names: map[string]bool{}, floors: map[partitionGenerationKey]int64{}, refs: map[int64][]shard{0: emptyShards(w.cfg.Shards)}, rounds: map[int64]int64{},
 		champions: map[int64]string{}, published: map[int64]bool{}, why: map[string]bool{}, kept: map[string]*snapshot.Manifest{},
 		mergedLogInvariants: newMergedLogInvariants(),
 	}
@@ -80,7 +80,7 @@ func (c *invariants) checkAssignment(w *World, a tidemill.Assignment) {
 	if a.Generation < w.records.asg.Generation {
 		_ = w.fail("generation goes back from %d to %d", w.records.asg.Generation, a.Generation)
 	}
-	if w.closing && !w.lostDurableData() && a.Generation > c.healedGeneration+maxRewinds {
+	if w.closing && !w.hasLostDurableData() && a.Generation > c.healedGeneration+maxRewinds {
 		_ = w.fail("the job keeps rewinding to its last cut: it is in generation %d, and was in %d when the faults ended", a.Generation, c.healedGeneration)
 	}
 }
@@ -100,7 +100,7 @@ func (c *invariants) checkAssignmentWriter(w *World, by string, term uint64) {
 
 // checkStoreChanges checks the objects that a member has just created or deleted in the store.
 func (c *invariants) checkStoreChanges(w *World, by string) {
-	created, deleted := w.disk.takeChangedNames()
+	created, deleted := w.disk.takeChangedBlobNames()
 	ctx, b := context.Background(), w.disk.bucket
 	for _, name := range created {
 		if c.names[name] && isCommitRecord(name) && !w.disk.lied {
@@ -153,11 +153,11 @@ func (c *invariants) checkSnapshotRecord(w *World, m *snapshot.Manifest, by stri
 	c.manifests++
 	w.tracef("snapshot %d at %v round %d", m.Number, m.Cut, m.Round)
 	for p := range c.cut {
-		if p < len(m.Cut) && m.Cut[p] < c.cut[p] && !w.lostDurableData() {
+		if p < len(m.Cut) && m.Cut[p] < c.cut[p] && !w.hasLostDurableData() {
 			_ = w.fail("cut of partition %d goes back from %d to %d", p, c.cut[p], m.Cut[p])
 		}
 	}
-	shards, err := readSnapshotParts(context.Background(), w.disk.bucket, m.Parts, w.cfg.Shards, allShards)
+	shards, err := readSnapshotParts(context.Background(), w.disk.bucket, m.Parts, w.cfg.Shards, acceptAllShards)
 	// A commit does not verify the blobs that a snapshot reuses from its predecessor. The damage is found when a
 	// version is made, and the next snapshot is then written in full.
 	torn := w.disk.lied && errors.Is(err, tidemill.ErrCorrupt)
@@ -165,7 +165,7 @@ func (c *invariants) checkSnapshotRecord(w *World, m *snapshot.Manifest, by stri
 		_ = w.fail("snapshot %d is committed, but one of its blobs is missing: %v", m.Number, err)
 		return
 	}
-	c.retainSnapshot(w, m)
+	c.expectSnapshotRetained(w, m)
 	merged := c.checkRowOrder(w, m)
 	if w.err != nil {
 		return
@@ -192,7 +192,7 @@ func (c *invariants) checkSnapshotRecord(w *World, m *snapshot.Manifest, by stri
 
 // checkExactlyOnce checks that a snapshot's counts include every row below its offsets exactly once.
 func (c *invariants) checkExactlyOnce(w *World, m *snapshot.Manifest, shards []shard) {
-	if m.Examples != w.examplesBelow(m.Cut) {
+	if m.Examples != w.countRowsBelowOffsets(m.Cut) {
 		_ = w.fail("snapshot %d at %v has %d examples", m.Number, m.Cut, m.Examples)
 	}
 	want := map[uint64]int64{}
@@ -201,7 +201,7 @@ func (c *invariants) checkExactlyOnce(w *World, m *snapshot.Manifest, shards []s
 			_ = w.fail("snapshot %d cuts partition %d at %d, after its end", m.Number, p, m.Cut[p])
 			return
 		}
-		for _, id := range w.partitionLog(p)[w.startOffset(p):m.Cut[p]] {
+		for _, id := range w.partitionLog(p)[w.partitionStartOffset(p):m.Cut[p]] {
 			want[id]++
 		}
 	}
@@ -230,7 +230,7 @@ func (c *invariants) checkExactlyOnce(w *World, m *snapshot.Manifest, shards []s
 // recomputeRounds recomputes the training rounds that a manifest lists, one after the other, starting from the parent snapshot's
 // state. It compares the results with the values in shards, if any are given. For a job that merges its partitions into
 // one log, the argument merged holds the rows of that log.
-func (c *invariants) recomputeRounds(w *World, m *snapshot.Manifest, merged mergedRows, shards []shard) {
+func (c *invariants) recomputeRounds(w *World, m *snapshot.Manifest, merged mergedLogRows, shards []shard) {
 	parent, ok := c.refs[m.Parent]
 	if !ok {
 		_ = w.fail("snapshot %d has the parent %d, which is not a snapshot", m.Number, m.Parent)
@@ -241,7 +241,7 @@ func (c *invariants) recomputeRounds(w *World, m *snapshot.Manifest, merged merg
 		ref[i] = parent[i].clone()
 	}
 	of := func(id uint64) shard { return ref[tidemill.ShardOf(id, len(ref))] }
-	round, parts := c.rounds[m.Parent], order.NewPartMap(assignmentAtSnapshot(m))
+	round, parts := c.rounds[m.Parent], order.NewPartitionLaneMap(assignmentAtSnapshot(m))
 	for _, run := range m.Schedule {
 		if run.Round != round+1 {
 			_ = w.fail("the schedule of snapshot %d goes from round %d to %d", m.Number, round, run.Round)
@@ -255,7 +255,7 @@ func (c *invariants) recomputeRounds(w *World, m *snapshot.Manifest, merged merg
 					ids = w.partitionLog(p)[first : first+s.Rows]
 				} else {
 					p, first = 0, merged.rank
-					ids = merged.take(s.Rows)
+					ids = merged.takeFirst(s.Rows)
 				}
 				if int64(len(ids)) < s.Rows {
 					_ = w.fail("the schedule of snapshot %d has more rows than its order", m.Number)
@@ -309,7 +309,7 @@ func (c *invariants) checkVersion(w *World, n int64) {
 	}
 	want := map[uint64]float32{}
 	for p, next := range files.Version.Cut {
-		for _, id := range w.partitionLog(p)[w.startOffset(p):next] {
+		for _, id := range w.partitionLog(p)[w.partitionStartOffset(p):next] {
 			want[id]++
 		}
 	}
@@ -443,15 +443,15 @@ func (c *invariants) checkEndOfRun(w *World) {
 	}
 }
 
-// floorKey is the key of checks.floors: one partition in one generation of the job.
-type floorKey struct {
+// partitionGenerationKey is the key of checks.floors: one partition in one generation of the job.
+type partitionGenerationKey struct {
 	generation uint64
 	partition  int
 }
 
 // checkAckedBatch checks that every parameter server holds a batch that a worker considers acknowledged.
 func (c *invariants) checkAckedBatch(w *World, l *workerLoop, p int, next int64) {
-	at := floorKey{l.generation, p}
+	at := partitionGenerationKey{l.generation, p}
 	c.floors[at] = max(c.floors[at], next)
 	for _, id := range l.pss {
 		n, incarnation := w.lookupMember(id)
@@ -478,7 +478,7 @@ func (w *World) sendOverlappingPush(n *node, partition, tries int) {
 		return
 	}
 	all := n.ps.watch.ranges[partition]
-	if len(all) == 0 || all[len(all)-1].Next <= w.checks.floors[floorKey{n.ps.watch.generation, partition}] {
+	if len(all) == 0 || all[len(all)-1].Next <= w.checks.floors[partitionGenerationKey{n.ps.watch.generation, partition}] {
 		if tries > 1 {
 			w.runOnNode(n, n.incarnation, ms, func() { w.sendOverlappingPush(n, partition, tries-1) })
 		}
@@ -496,7 +496,7 @@ func (w *World) sendOverlappingPush(n *node, partition, tries int) {
 	if r.Empty() || r.First < 0 {
 		return
 	}
-	n.ps.handle(pscore.Event{
+	n.ps.handleRequest(pscore.Event{
 		Kind: pscore.Push, Generation: n.ps.asg.Generation, Partition: partition, Routes: n.ps.asg.Routes(), Epoch: n.ps.asg.Partitions[partition].Epoch,
 		Round: n.ps.core.Round() + 1, Range: r, Floor: r.First, Examples: r.Next - r.First,
 		Payload: gradient{generation: n.ps.asg.Generation},
@@ -552,7 +552,7 @@ func (x *psBatchTracker) onPushAccepted(p *psNode, ev *pscore.Event) {
 	}
 	// A push that is acknowledged as already applied must match an applied range exactly, unless every server has moved
 	// past it.
-	if r := ev.Range; r.First < x.next[ev.Partition] && !slices.Contains(x.ranges[ev.Partition], r) && r.Next > p.w.checks.floors[floorKey{x.generation, ev.Partition}] {
+	if r := ev.Range; r.First < x.next[ev.Partition] && !slices.Contains(x.ranges[ev.Partition], r) && r.Next > p.w.checks.floors[partitionGenerationKey{x.generation, ev.Partition}] {
 		_ = p.w.fail("%s acknowledges %v of partition %d, and has applied %v", p.n.id(), r, ev.Partition, x.ranges[ev.Partition])
 	}
 	x.held[ev.Partition] = max(x.held[ev.Partition], ev.Range.Next)
@@ -563,7 +563,7 @@ func (x *psBatchTracker) onPushApplied(p *psNode, e *pscore.Effect, g gradient) 
 		_ = p.w.fail("%s applies a push of generation %d in generation %d", p.n.id(), g.generation, x.generation)
 	}
 	if _, known := x.next[e.Partition]; !known { // the partition was added after the generation began
-		x.next[e.Partition] = firstOffsetOfPart(&p.asg, e.Partition)
+		x.next[e.Partition] = partitionOrLaneStart(&p.asg, e.Partition)
 	}
 	if rows := e.Range.Next - e.Range.First; rows > p.w.cfg.Batch {
 		_ = p.w.fail("%s applies a push of %d rows, and train.batch is %d", p.n.id(), rows, p.w.cfg.Batch)
@@ -575,12 +575,12 @@ func (x *psBatchTracker) onPushApplied(p *psNode, e *pscore.Effect, g gradient) 
 	x.ranges[e.Partition] = append(x.ranges[e.Partition], e.Range)
 }
 
-func (x *psBatchTracker) onCapture(p *psNode, ev *pscore.Event) {
+func (x *psBatchTracker) onSnapshotCapture(p *psNode, ev *pscore.Event) {
 	if ev.Generation != x.generation {
 		_ = p.w.fail("%s captures a snapshot of generation %d in generation %d", p.n.id(), ev.Generation, x.generation)
 	}
 	for i, next := range ev.Cut {
-		if have, known := x.next[i]; known && have != next || !known && next != firstOffsetOfPart(&p.asg, i) {
+		if have, known := x.next[i]; known && have != next || !known && next != partitionOrLaneStart(&p.asg, i) {
 			_ = p.w.fail("%s captures a snapshot at %v, and has applied partition %d below %d", p.n.id(), ev.Cut, i, x.next[i])
 		}
 	}

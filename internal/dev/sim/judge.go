@@ -35,26 +35,26 @@ type simJudge struct {
 
 func newSimJudge(t *trainerNode) *simJudge {
 	v := &simJudge{t: t, next: 1, offered: map[int64]bool{}, examples: map[int64]int64{}}
-	v.enqueue(v.recoverGateState)
+	v.enqueueTask(v.recoverGateState)
 	left := t.left
 	t.left = nil
 	for _, m := range left {
-		v.queueSnapshot(m)
+		v.queueSnapshotForGate(m)
 	}
 	return v
 }
 
 func (v *simJudge) isCurrentJudge() bool { return v.t.val == v }
 
-// enqueue runs f after all previously queued functions.
-func (v *simJudge) enqueue(f func(done func())) {
+// enqueueTask runs f after all previously queued functions.
+func (v *simJudge) enqueueTask(f func(done func())) {
 	v.queue = append(v.queue, f)
 	if !v.busy {
-		v.runNext()
+		v.runNextTask()
 	}
 }
 
-func (v *simJudge) runNext() {
+func (v *simJudge) runNextTask() {
 	if len(v.queue) == 0 {
 		v.busy = false
 		v.scheduleEvaluation()
@@ -64,13 +64,13 @@ func (v *simJudge) runNext() {
 	v.queue, v.busy = v.queue[1:], true
 	f(func() {
 		if v.isCurrentJudge() {
-			v.runNext()
+			v.runNextTask()
 		}
 	})
 }
 
-func (v *simJudge) accessStore(f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
-	v.t.w.retryStore(v.t.n, v.isCurrentJudge, v.t.w.accessStore, f, done)
+func (v *simJudge) runOnStoreWithRetry(f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
+	v.t.w.retryOnStore(v.t.n, v.isCurrentJudge, v.t.w.runOnStore, f, done)
 }
 
 // restart abandons this validator after an error. A new validator later recovers its state from the store.
@@ -83,8 +83,8 @@ func (v *simJudge) restart(err error) {
 		if t.val == nil && t.leads && (t.core != nil || final) {
 			t.val = newSimJudge(t)
 			if final {
-				t.val.offerFinalSnapshot()
-				t.val.endSnapshots()
+				t.val.submitFinalSnapshotToGate()
+				t.val.markNoMoreSnapshots()
 			}
 		}
 	})
@@ -95,7 +95,7 @@ func (v *simJudge) restart(err error) {
 func (v *simJudge) appendFenceRecord(then func(rec *tidemill.Champion)) {
 	var last int64
 	var rec *tidemill.Champion
-	v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
+	v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
 		chain, err := registry.ChampionChain(b, modelName)
 		if err == nil {
 			last, rec, err = registry.LastChampionRecord(ctx, chain)
@@ -106,7 +106,7 @@ func (v *simJudge) appendFenceRecord(then func(rec *tidemill.Champion)) {
 			v.restart(err)
 			return
 		}
-		v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
+		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
 			chain, err := registry.ChampionChain(b, modelName)
 			if err != nil {
 				return err
@@ -139,7 +139,7 @@ func (v *simJudge) recoverGateState(done func()) {
 			err     error
 		}
 		var all []found
-		v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
+		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
 			all = nil
 			numbers, err := registry.ListVersions(ctx, b, modelName)
 			for _, n := range numbers {
@@ -170,7 +170,7 @@ func (v *simJudge) recoverGateState(done func()) {
 					continue
 				}
 				v.examples[f.number] = f.version.Examples
-				s := gate.Serving{Version: f.number, Cut: v.initialPartitionsCut(f.version.Cut)}
+				s := gate.Serving{Version: f.number, Cut: v.cutOfInitialPartitions(f.version.Cut)}
 				if rec != nil && rec.Version == f.number {
 					cfg.Champion = s
 				}
@@ -189,7 +189,7 @@ func (v *simJudge) recoverGateState(done func()) {
 					if f.err != nil || f.decided || f.number <= champion && (f.known || f.number == champion) {
 						continue
 					}
-					v.enqueue(func(done func()) { v.submitCandidate(f.version, nil, done) })
+					v.enqueueTask(func(done func()) { v.submitCandidate(f.version, nil, done) })
 				}
 				done()
 			}
@@ -206,7 +206,7 @@ func (v *simJudge) recoverGateState(done func()) {
 // that served earlier.
 func (v *simJudge) replaceDamagedChampion(rec *tidemill.Champion, then func()) {
 	var found *tidemill.Version
-	v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
+	v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
 		found = nil
 		chain, err := registry.ChampionChain(b, modelName)
 		for n, below := rec.Seq-1, rec.Version; err == nil && n > 0 && found == nil; n-- {
@@ -230,29 +230,29 @@ func (v *simJudge) replaceDamagedChampion(rec *tidemill.Champion, then func()) {
 			fine := gate.FindingOf(nil)
 			v.examples[found.Number] = found.Examples
 			v.stepGate(gate.Fallback{
-				Version: found.Number, Cut: v.initialPartitionsCut(found.Cut), Why: fmt.Sprintf("version %d is damaged", rec.Version),
+				Version: found.Number, Cut: v.cutOfInitialPartitions(found.Cut), Why: fmt.Sprintf("version %d is damaged", rec.Version),
 				Mechanics: gate.Mechanics{Integrity: fine, Loads: fine, Finite: fine, ParityRows: 1},
 			}, func([]gate.Outcome, error) { then() })
 		}
 	})
 }
 
-// queueSnapshot queues a committed snapshot to be offered to the gate.
-func (v *simJudge) queueSnapshot(m *snapshot.Manifest) {
+// queueSnapshotForGate queues a committed snapshot to be offered to the gate.
+func (v *simJudge) queueSnapshotForGate(m *snapshot.Manifest) {
 	v.t.left = append(v.t.left, m)
-	v.enqueue(func(done func()) {
-		v.offerSnapshot(m, func() {
+	v.enqueueTask(func(done func()) {
+		v.submitSnapshotToGate(m, func() {
 			v.t.left = slices.DeleteFunc(v.t.left, func(x *snapshot.Manifest) bool { return x == m })
 			done()
 		})
 	})
 }
 
-// offerFinalSnapshot offers the last snapshot of a finished job, unless a previous trainer offered it before it died.
-func (v *simJudge) offerFinalSnapshot() {
-	v.enqueue(func(done func()) {
+// submitFinalSnapshotToGate offers the last snapshot of a finished job, unless a previous trainer offered it before it died.
+func (v *simJudge) submitFinalSnapshotToGate() {
+	v.enqueueTask(func(done func()) {
 		var m *snapshot.Manifest
-		v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
+		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
 			chain, err := snapshot.ManifestChain(b, jobName)
 			if err == nil {
 				_, m, err = snapshot.LatestRecordNumber(ctx, chain)
@@ -265,20 +265,20 @@ func (v *simJudge) offerFinalSnapshot() {
 			case m == nil:
 				done()
 			default:
-				v.offerSnapshot(m, done)
+				v.submitSnapshotToGate(m, done)
 			}
 		})
 	})
 }
 
-// endSnapshots signals that no further snapshot will arrive.
-func (v *simJudge) endSnapshots() {
+// markNoMoreSnapshots signals that no further snapshot will arrive.
+func (v *simJudge) markNoMoreSnapshots() {
 	v.final = true
-	v.enqueue(func(done func()) { done() })
+	v.enqueueTask(func(done func()) { done() })
 }
 
-// offerSnapshot makes a version from a snapshot and submits it to the gate.
-func (v *simJudge) offerSnapshot(m *snapshot.Manifest, done func()) {
+// submitSnapshotToGate makes a version from a snapshot and submits it to the gate.
+func (v *simJudge) submitSnapshotToGate(m *snapshot.Manifest, done func()) {
 	if v.offered[m.Number] || m.Examples == 0 {
 		done()
 		return
@@ -286,8 +286,8 @@ func (v *simJudge) offerSnapshot(m *snapshot.Manifest, done func()) {
 	number, taken := v.next, false
 	var read *snapshot.VersionFiles
 	var rerr error
-	v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
-		shards, err := readSnapshotParts(ctx, b, m.Parts, v.t.w.cfg.Shards, allShards)
+	v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
+		shards, err := readSnapshotParts(ctx, b, m.Parts, v.t.w.cfg.Shards, acceptAllShards)
 		if err != nil {
 			return err
 		}
@@ -297,7 +297,7 @@ func (v *simJudge) offerSnapshot(m *snapshot.Manifest, done func()) {
 				Examples: m.Examples, Digest: m.Digest.String(), Parent: v.book.Champion().Version,
 			},
 			Spec:   m.Spec,
-			Tables: []snapshot.Frozen{{TableSpec: tidemill.TableSpec{Name: "counts", Dim: 1}}},
+			Tables: []snapshot.VersionTable{{TableSpec: tidemill.TableSpec{Name: "counts", Dim: 1}}},
 		}
 		t := &files.Tables[0]
 		for _, s := range shards {
@@ -340,8 +340,8 @@ func (v *simJudge) offerSnapshot(m *snapshot.Manifest, done func()) {
 	})
 }
 
-// initialPartitionsCut returns the offsets of the partitions that the job started with, which are the only ones that the gate uses.
-func (v *simJudge) initialPartitionsCut(cut tidemill.Cut) tidemill.Cut {
+// cutOfInitialPartitions returns the offsets of the partitions that the job started with, which are the only ones that the gate uses.
+func (v *simJudge) cutOfInitialPartitions(cut tidemill.Cut) tidemill.Cut {
 	return cut[:v.t.w.cfg.Partitions]
 }
 
@@ -350,7 +350,7 @@ func (v *simJudge) submitCandidate(version tidemill.Version, damage error, done 
 	v.examples[version.Number] = version.Examples
 	fine := gate.FindingOf(nil)
 	mech := gate.Mechanics{Integrity: gate.FindingOf(damage), Loads: fine, Finite: fine, ParityRows: 1}
-	v.stepGate(gate.Offer{Version: version.Number, Cut: v.initialPartitionsCut(version.Cut), Mechanics: mech}, func([]gate.Outcome, error) { done() })
+	v.stepGate(gate.Offer{Version: version.Number, Cut: v.cutOfInitialPartitions(version.Cut), Mechanics: mech}, func([]gate.Outcome, error) { done() })
 }
 
 // stepGate passes an event to the gate and stores the resulting decisions. It writes each decision with its evidence
@@ -364,7 +364,7 @@ func (v *simJudge) stepGate(e gate.Event, then func([]gate.Outcome, error)) {
 			return
 		}
 		o := outs[i]
-		v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
+		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
 			_, err := registry.WriteDecision(ctx, b, o.Decision)
 			return err
 		}, func(err error) {
@@ -386,7 +386,7 @@ func (v *simJudge) stepGate(e gate.Event, then func([]gate.Outcome, error)) {
 func (v *simJudge) appendChampion(rec *tidemill.Champion, then func()) {
 	rec.Seq = v.last + 1
 	fenced := false
-	v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
+	v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
 		chain, err := registry.ChampionChain(b, modelName)
 		if err != nil {
 			return err
@@ -414,10 +414,10 @@ func (v *simJudge) appendChampion(rec *tidemill.Champion, then func()) {
 
 // promote makes a version serve at an operator's request.
 func (v *simJudge) promote(by, why string, answer func(any, error)) {
-	v.enqueue(func(done func()) {
+	v.enqueueTask(func(done func()) {
 		var version int64
 		var files *snapshot.VersionFiles
-		v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
+		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
 			numbers, err := registry.ListVersions(ctx, b, modelName)
 			if err != nil {
 				return err
@@ -437,7 +437,7 @@ func (v *simJudge) promote(by, why string, answer func(any, error)) {
 			fine := gate.FindingOf(nil)
 			mech := gate.Mechanics{Integrity: fine, Loads: fine, Finite: fine, ParityRows: 1}
 			v.examples[version] = files.Version.Examples
-			v.stepGate(gate.ByHand{Version: version, Cut: v.initialPartitionsCut(files.Version.Cut), Kind: gate.KindPromote, By: by, Why: why, Mechanics: mech},
+			v.stepGate(gate.ByHand{Version: version, Cut: v.cutOfInitialPartitions(files.Version.Cut), Kind: gate.KindPromote, By: by, Why: why, Mechanics: mech},
 				func(_ []gate.Outcome, err error) {
 					answer(version, err)
 					done()
@@ -460,13 +460,13 @@ func (v *simJudge) scheduleEvaluation() {
 		if !v.isCurrentJudge() || v.busy {
 			return
 		}
-		v.enqueue(func(done func()) { v.scoreSome(done) })
+		v.enqueueTask(func(done func()) { v.scoreNextRows(done) })
 	})
 }
 
-func (v *simJudge) scoreSome(done func()) {
+func (v *simJudge) scoreNextRows(done func()) {
 	w := v.t.w
-	if w.nodes["log"].up && w.messageArrives("log", v.t.n.name, "log") {
+	if w.nodes["log"].up && w.decideMessageDelivery("log", v.t.n.name, "log") {
 		for p := range w.cfg.Partitions {
 			wants := v.book.Wants()
 			from := int64(len(w.log[p]))
@@ -508,14 +508,14 @@ func (v *simJudge) scoreSome(done func()) {
 		})
 		return
 	}
-	v.endIdleStep()
+	v.waitBeforeScoringAgain()
 }
 
-// endIdleStep ends a step that found no rows to score. It waits before trying again, because calling score at once would spin.
-func (v *simJudge) endIdleStep() {
+// waitBeforeScoringAgain ends a step that found no rows to score. It waits before trying again, because calling score at once would spin.
+func (v *simJudge) waitBeforeScoringAgain() {
 	v.busy = false
 	if len(v.queue) > 0 {
-		v.runNext()
+		v.runNextTask()
 		return
 	}
 	if len(v.book.Wants()) > 0 {

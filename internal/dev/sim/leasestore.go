@@ -27,9 +27,9 @@ func newLeaseStore(w *World) *leaseStore {
 	return &leaseStore{w: w, leases: map[string]lease{}, other: map[string]string{}}
 }
 
-// discardLeases discards the leases, which are kept in memory. Revisions keep increasing, because the real store derives its
+// discardAllLeases discards the leases, which are kept in memory. Revisions keep increasing, because the real store derives its
 // first revision from the time.
-func (k *leaseStore) discardLeases() { clear(k.leases) }
+func (k *leaseStore) discardAllLeases() { clear(k.leases) }
 
 // expire removes the leases that were not renewed in time.
 func (k *leaseStore) expire() {
@@ -69,8 +69,8 @@ func (k *leaseStore) remove(key string, rev uint64) {
 	}
 }
 
-// evict deletes a session's lease, as other nodes do when they consider its holder dead.
-func (k *leaseStore) evict(s *session) {
+// evictSession deletes a session's lease, as other nodes do when they consider its holder dead.
+func (k *leaseStore) evictSession(s *session) {
 	if l, ok := k.leases[s.key]; ok && l.value == s.value {
 		delete(k.leases, s.key)
 	}
@@ -120,8 +120,10 @@ type session struct {
 	confirms []func() // callbacks that wait for the next renewal to start and succeed
 }
 
-// valid reports whether the lease is still held according to the holder's own clock.
-func (s *session) valid() bool { return s.deadline > 0 && s.n.localTime(s.w) < s.deadline && !s.over }
+// isLeaseValid reports whether the lease is still held according to the holder's own clock.
+func (s *session) isLeaseValid() bool {
+	return s.deadline > 0 && s.n.localTime(s.w) < s.deadline && !s.over
+}
 
 func (s *session) runAfter(d int64, f func()) {
 	s.w.runOnNode(s.n, s.n.incarnation, d, func() {
@@ -133,7 +135,7 @@ func (s *session) runAfter(d int64, f func()) {
 
 func (s *session) acquire() {
 	start := s.n.localTime(s.w)
-	s.w.call(s.n, "kv", "kv", func(_ *node, answer func(any, error)) {
+	s.w.sendRequest(s.n, "kv", "kv", func(_ *node, answer func(any, error)) {
 		rev, err := s.w.kv.create(s.key, s.value)
 		answer(rev, err)
 	}, func(v any, err error) {
@@ -152,8 +154,8 @@ func (s *session) acquire() {
 	})
 }
 
-// confirm calls f once a renewal that started after this call has confirmed the lease.
-func (s *session) confirm(f func()) {
+// confirmLease calls f once a renewal that started after this call has confirmed the lease.
+func (s *session) confirmLease(f func()) {
 	s.confirms = append(s.confirms, f)
 	if !s.renewing {
 		s.renew(0)
@@ -169,7 +171,7 @@ func (s *session) renew(d int64) {
 		if turn != s.turn {
 			return
 		}
-		if !s.valid() {
+		if !s.isLeaseValid() {
 			s.end()
 			return
 		}
@@ -177,7 +179,7 @@ func (s *session) renew(d int64) {
 		waiting := s.confirms
 		s.confirms, s.renewing = nil, true
 		at := s.rev
-		s.w.call(s.n, "kv", "kv", func(_ *node, answer func(any, error)) {
+		s.w.sendRequest(s.n, "kv", "kv", func(_ *node, answer func(any, error)) {
 			rev, err := s.w.kv.update(s.key, s.value, at)
 			answer(rev, err)
 		}, func(v any, err error) {
@@ -244,7 +246,7 @@ func (w *World) notifyWatchers() {
 	for _, n := range w.runningNodes("w") {
 		w.broker.sendEndOffsets(n)
 	}
-	w.after(watchEvery, w.notifyWatchers)
+	w.scheduleAfter(watchEvery, w.notifyWatchers)
 }
 
 // sendAssignment sends the current assignment to a node. The message may be delayed or lost.

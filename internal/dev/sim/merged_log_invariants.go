@@ -33,15 +33,15 @@ func newMergedLogInvariants() mergedLogInvariants {
 	return mergedLogInvariants{parents: map[int64]*snapshot.Manifest{}, orders: map[string]order.Span{}, grants: map[uint64][]grantedRound{}}
 }
 
-// mergedRows holds the ids of consecutive rows of the log that results from merging a topic's partitions. rank is the
+// mergedLogRows holds the ids of consecutive rows of the log that results from merging a topic's partitions. rank is the
 // position of the first of them.
-type mergedRows struct {
+type mergedLogRows struct {
 	rank int64
 	ids  []uint64
 }
 
-// take removes and returns the first n rows, or all rows if there are fewer.
-func (r *mergedRows) take(n int64) []uint64 {
+// takeFirst removes and returns the first n rows, or all rows if there are fewer.
+func (r *mergedLogRows) takeFirst(n int64) []uint64 {
 	ids := r.ids[:min(n, int64(len(r.ids)))]
 	r.rank, r.ids = r.rank+n, r.ids[len(ids):]
 	return ids
@@ -54,7 +54,7 @@ func assignmentAtSnapshot(m *snapshot.Manifest) *tidemill.Assignment {
 
 // checkRowOrder checks that the row order recorded with a new snapshot starts at its parent's offsets and ends at its own. It
 // returns the rows in between.
-func (c *invariants) checkRowOrder(w *World, m *snapshot.Manifest) mergedRows {
+func (c *invariants) checkRowOrder(w *World, m *snapshot.Manifest) mergedLogRows {
 	c.parents[m.Number] = m
 	a := assignmentAtSnapshot(m)
 	to := order.ToTopicOffsets(a, m.Cut)
@@ -62,7 +62,7 @@ func (c *invariants) checkRowOrder(w *World, m *snapshot.Manifest) mergedRows {
 		_ = w.fail("snapshot %d of a job with %d lanes and %d partitions has the lanes %v", m.Number, w.cfg.Lanes, len(to), m.Lanes)
 	}
 	if len(m.Lanes) == 0 || w.broker.lied {
-		return mergedRows{}
+		return mergedLogRows{}
 	}
 	var before tidemill.Cut
 	if parent := c.parents[m.Parent]; parent != nil {
@@ -78,7 +78,7 @@ func (c *invariants) checkRowOrder(w *World, m *snapshot.Manifest) mergedRows {
 		}
 	}
 	for p := len(before); p < len(m.Cut); p++ {
-		before = append(before, w.startOffset(p))
+		before = append(before, w.partitionStartOffset(p))
 	}
 	from := order.ToTopicOffsets(a, before)
 	span := order.Span{Rank: m.Lanes.Rows(), From: from}
@@ -93,16 +93,16 @@ func (c *invariants) checkRowOrder(w *World, m *snapshot.Manifest) mergedRows {
 	if end := span.CutAt(span.End()); !slices.Equal(span.From, from) || !slices.Equal(end, to) || span.End() != m.Lanes.Rows() {
 		_ = w.fail("the order of snapshot %d leads from %v to %v at rank %d, and should lead from %v to %v at rank %d",
 			m.Number, span.From, end, span.End(), from, to, m.Lanes.Rows())
-		return mergedRows{}
+		return mergedLogRows{}
 	}
-	return c.snapshotRows(w, m, span)
+	return c.rowsAddedBySnapshot(w, m, span)
 }
 
-// snapshotRows returns the rows that a snapshot added, in their recorded training order. It checks that the backlog (the rows
+// rowsAddedBySnapshot returns the rows that a snapshot added, in their recorded training order. It checks that the backlog (the rows
 // that existed at submission) comes first, sorted by time.
-func (c *invariants) snapshotRows(w *World, m *snapshot.Manifest, span order.Span) mergedRows {
-	rows, at, backlog := mergedRows{rank: span.Rank}, span.From.Clone(), m.Spec.Train.Backlog
-	for p, n := range span.Picks.All() {
+func (c *invariants) rowsAddedBySnapshot(w *World, m *snapshot.Manifest, span order.Span) mergedLogRows {
+	rows, at, backlog := mergedLogRows{rank: span.Rank}, span.From.Clone(), m.Spec.Train.Backlog
+	for p, n := range span.Picks.Entries() {
 		for range n {
 			if at[p] >= int64(len(w.log[w.topic[p]])) {
 				_ = w.fail("the order of snapshot %d takes offset %d of partition %d, after its end", m.Number, at[p], p)
@@ -110,7 +110,7 @@ func (c *invariants) snapshotRows(w *World, m *snapshot.Manifest, span order.Spa
 			}
 			live := p >= len(backlog) || at[p] >= backlog[p]
 			for q, end := range backlog {
-				if at[q] < end && (live || w.timeOf(q, at[q]) < w.timeOf(p, at[p])) {
+				if at[q] < end && (live || w.rowTime(q, at[q]) < w.rowTime(p, at[p])) {
 					_ = w.fail("the order of snapshot %d takes offset %d of partition %d before the older offset %d of partition %d", m.Number, at[p], p, at[q], q)
 				}
 			}
@@ -130,7 +130,7 @@ func (c *invariants) checkGrant(w *World, a *tidemill.Assignment, e *trainercore
 	}
 	held := func(r grantedRound) bool {
 		for lane, next := range r.next {
-			if c.floors[floorKey{a.Generation, lane}] < next {
+			if c.floors[partitionGenerationKey{a.Generation, lane}] < next {
 				return false
 			}
 		}

@@ -10,49 +10,49 @@ import (
 // network determines which messages arrive. It loses and duplicates messages, and reorders them through random delays.
 // Links can be cut in one direction.
 type network struct {
-	cuts map[link]int // number of active faults that block each link
+	cuts map[networkLink]int // number of active faults that block each link
 	// loss is added to the configured probability of losing a message, while a fault makes the network lossy.
 	loss float64
 }
 
-// link is one direction between two nodes, for one kind of message. An empty kind stands for all messages.
-type link struct{ from, to, kind string }
+// networkLink is one direction between two nodes, for one kind of message. An empty kind stands for all messages.
+type networkLink struct{ from, to, kind string }
 
 // setLinkBlocked blocks or unblocks messages of one kind from one node to another. Passing by = 1 adds a block, and by = −1
 // removes one.
 func (w *World) setLinkBlocked(from, to, kind string, by int) {
-	l := link{from, to, kind}
+	l := networkLink{from, to, kind}
 	if w.net.cuts[l] += by; w.net.cuts[l] <= 0 {
 		delete(w.net.cuts, l)
 	}
 }
 
-// messageArrives decides whether a message gets through.
-func (w *World) messageArrives(from, to, kind string) bool {
-	if w.net.cuts[link{from, to, ""}] > 0 || w.net.cuts[link{from, to, kind}] > 0 {
+// decideMessageDelivery decides whether a message gets through.
+func (w *World) decideMessageDelivery(from, to, kind string) bool {
+	if w.net.cuts[networkLink{from, to, ""}] > 0 || w.net.cuts[networkLink{from, to, kind}] > 0 {
 		return false
 	}
 	if w.closing {
 		return true
 	}
-	return !w.chance(w.cfg.Loss + w.net.loss)
+	return !w.randomBool(w.cfg.Loss + w.net.loss)
 }
 
-func (w *World) chance(p float64) bool { return p > 0 && w.rng.Float64() < p }
+func (w *World) randomBool(p float64) bool { return p > 0 && w.rng.Float64() < p }
 
 // send delivers a message to the given incarnation of a member. The message may be lost.
 func (w *World) send(from *node, to, kind string, f func(n *node)) {
 	dst, incarnation := w.lookupMember(to)
-	if dst == nil || !w.messageArrives(from.name, dst.name, kind) {
+	if dst == nil || !w.decideMessageDelivery(from.name, dst.name, kind) {
 		return
 	}
 	w.runOnNode(dst, incarnation, w.messageDelay(), func() { f(dst) })
 }
 
-// call sends a request from one node to another and delivers the reply. The request may be lost or duplicated, and the
+// sendRequest sends a request from one node to another and delivers the reply. The request may be lost or duplicated, and the
 // reply may be lost. After a loss the caller times out with ErrUnavailable, and cannot tell whether the request was
 // carried out. serve may reply later, or never.
-func (w *World) call(from *node, to, kind string, serve func(n *node, answer func(any, error)), done func(any, error)) {
+func (w *World) sendRequest(from *node, to, kind string, serve func(n *node, answer func(any, error)), done func(any, error)) {
 	incarnation := from.incarnation
 	answered := false
 	finish := func(v any, err error) {
@@ -63,26 +63,26 @@ func (w *World) call(from *node, to, kind string, serve func(n *node, answer fun
 			}
 		})
 	}
-	w.after(w.replyTimeout(kind), func() { finish(nil, fmt.Errorf("no answer: %w", tidemill.ErrUnavailable)) })
+	w.scheduleAfter(w.replyTimeout(kind), func() { finish(nil, fmt.Errorf("no answer: %w", tidemill.ErrUnavailable)) })
 	dst, dstIncarnation := w.lookupMember(to)
 	if dst == nil {
 		return
 	}
 	copies := 1
 	// A snapshot request uses its own stream, so it is never duplicated.
-	if len(dst.role) == 1 && kind != "snapshot" && !w.closing && w.chance(w.cfg.Duplicate) {
+	if len(dst.role) == 1 && kind != "snapshot" && !w.closing && w.randomBool(w.cfg.Duplicate) {
 		copies = 2
 	}
 	for range copies {
-		if !w.messageArrives(from.name, dst.name, kind) {
+		if !w.decideMessageDelivery(from.name, dst.name, kind) {
 			continue
 		}
 		w.runOnNode(dst, dstIncarnation, w.messageDelay(), func() {
 			serve(dst, func(v any, err error) {
-				if !w.messageArrives(dst.name, from.name, kind) {
+				if !w.decideMessageDelivery(dst.name, from.name, kind) {
 					return
 				}
-				w.after(w.messageDelay(), func() { finish(v, err) })
+				w.scheduleAfter(w.messageDelay(), func() { finish(v, err) })
 			})
 		})
 	}

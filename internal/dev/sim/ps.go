@@ -44,7 +44,7 @@ type psCall struct {
 }
 
 type psSnapshotCapture struct {
-	shards   map[int]shardCapture
+	shards   map[int]capturedShard
 	examples int64
 	attempt  int64
 }
@@ -146,11 +146,11 @@ func (p *psNode) step(ev *pscore.Event) {
 				p.watch.onPullAnswered(p, &c.ev)
 				var sum uint64
 				for _, id := range c.ids {
-					if s, ok := p.shardOf(id); ok {
+					if s, ok := p.ownedShardOfID(id); ok {
 						sum += s.paramHash(id)
 					}
 				}
-				c.answer(pullReply{sum, windowPagesOfRows(c.ids, p.shardOf)}, nil)
+				c.answer(pullReply{sum, windowPagesOfRows(c.ids, p.ownedShardOfID)}, nil)
 			case pscore.Accept:
 				if c.ev.Kind == pscore.Push {
 					p.watch.onPushAccepted(p, &c.ev)
@@ -169,11 +169,11 @@ func (p *psNode) step(ev *pscore.Event) {
 				}
 				c.answer(d, nil)
 			case pscore.Capture:
-				p.watch.onCapture(p, &c.ev)
-				m := psSnapshotCapture{map[int]shardCapture{}, p.core.Examples(), e.Attempt}
+				p.watch.onSnapshotCapture(p, &c.ev)
+				m := psSnapshotCapture{map[int]capturedShard{}, p.core.Examples(), e.Attempt}
 				for i, s := range p.shards {
-					p.since[i].resolveCapture(e.Base)
-					m.shards[i] = p.since[i].capture(s)
+					p.since[i].applySnapshotOutcome(e.Base)
+					m.shards[i] = p.since[i].captureForSnapshot(s)
 				}
 				c.answer(m, nil)
 			}
@@ -181,8 +181,8 @@ func (p *psNode) step(ev *pscore.Event) {
 	}
 }
 
-// shardOf returns the shard of an id, if this server has it.
-func (p *psNode) shardOf(id uint64) (shard, bool) {
+// ownedShardOfID returns the shard of an id, if this server has it.
+func (p *psNode) ownedShardOfID(id uint64) (shard, bool) {
 	s, ok := p.shards[tidemill.ShardOf(id, p.w.cfg.Shards)]
 	return s, ok
 }
@@ -219,7 +219,7 @@ func (p *psNode) restoreShards(a tidemill.Assignment) {
 	mine := func(i int) bool { return i < len(a.Shards) && a.Shards[i].Member == p.n.id() }
 	var shards []shard
 	var parts []snapshot.Part
-	p.w.retryStore(p.n, active, p.w.startStoreProcess, func(ctx context.Context, b *blob.Bucket) error {
+	p.w.retryOnStore(p.n, active, p.w.startStoreProcess, func(ctx context.Context, b *blob.Bucket) error {
 		shards = emptyShards(len(a.Shards))
 		if a.Snapshot == 0 {
 			return nil
@@ -259,9 +259,9 @@ func (p *psNode) restoreShards(a tidemill.Assignment) {
 	})
 }
 
-// handle passes a request to the core, which calls answer with the reply. It refuses the request if this process has
+// handleRequest passes a request to the core, which calls answer with the reply. It refuses the request if this process has
 // lost its session lease.
-func (p *psNode) handle(ev pscore.Event, ids []uint64, answer func(any, error)) {
+func (p *psNode) handleRequest(ev pscore.Event, ids []uint64, answer func(any, error)) {
 	if !p.n.holdsLease() {
 		answer(nil, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced))
 		return
@@ -276,10 +276,10 @@ func (p *psNode) handle(ev pscore.Event, ids []uint64, answer func(any, error)) 
 	p.step(&ev)
 }
 
-// captureShards captures the shards, and reports that by calling the function marked. It then writes the captured state to
+// captureAndWriteShards captures the shards, and reports that by calling the function marked. It then writes the captured state to
 // the store, and replies with a description of the written blobs.
-func (p *psNode) captureShards(ev pscore.Event, number int64, marked func(), answer func(any, error)) {
-	p.handle(ev, nil, func(v any, err error) {
+func (p *psNode) captureAndWriteShards(ev pscore.Event, number int64, marked func(), answer func(any, error)) {
+	p.handleRequest(ev, nil, func(v any, err error) {
 		if err != nil {
 			answer(nil, err)
 			return
@@ -290,7 +290,7 @@ func (p *psNode) captureShards(ev pscore.Event, number int64, marked func(), ans
 			answer(nil, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced))
 			return
 		}
-		prefix, err := snapshot.PartName{
+		prefix, err := snapshot.PartBlobNaming{
 			Job: jobName, Number: number, Generation: ev.Generation, Epoch: p.asg.Seq, Attempt: m.attempt, Member: p.n.id(),
 		}.Prefix()
 		if err != nil {
@@ -298,7 +298,7 @@ func (p *psNode) captureShards(ev pscore.Event, number int64, marked func(), ans
 			return
 		}
 		var part snapshot.Part
-		p.w.accessStore(p.n, func(ctx context.Context, b *blob.Bucket) (err error) {
+		p.w.runOnStore(p.n, func(ctx context.Context, b *blob.Bucket) (err error) {
 			part, err = writeSnapshotPart(ctx, b, prefix, m.shards)
 			return err
 		}, func(err error) {

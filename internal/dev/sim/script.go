@@ -40,7 +40,7 @@ func (s *Script) RunLine(line string) (transcript []string, err error) {
 	}
 	s.transcript = nil
 	if words[0] == "world" {
-		return nil, s.begin(words[1:])
+		return nil, s.createWorld(words[1:])
 	}
 	if s.world == nil {
 		return nil, tidemill.Invalid("a scenario must begin with a world line", "")
@@ -53,7 +53,7 @@ func (s *Script) RunLine(line string) (transcript []string, err error) {
 			return nil, tidemill.Invalid("run %q", "give milliseconds", words[1])
 		}
 		until := w.now + d*ms
-		w.after(d*ms, func() {})
+		w.scheduleAfter(d*ms, func() {})
 		w.run(func() bool { return w.now >= until })
 	case "until":
 		cond, err := s.parseCondition(words[1:])
@@ -81,7 +81,7 @@ func (s *Script) RunLine(line string) (transcript []string, err error) {
 	return s.transcript, w.err
 }
 
-func (s *Script) begin(args []string) error {
+func (s *Script) createWorld(args []string) error {
 	c := Config{
 		Partitions: 2, Rows: 24, Exactly: true, Batch: 4, Every: 16, Shards: 4, Workers: 2, PS: 2, Trainers: 2, Servings: 1,
 		Bounded: true, Steady: true, MaxSteps: 1_000_000, Seed: 1,

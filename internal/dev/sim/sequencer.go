@@ -9,9 +9,9 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// timeOf returns the time of a row of the job's topic. Times ascend within a partition, at a rate that differs between partitions.
+// rowTime returns the time of a row of the job's topic. Times ascend within a partition, at a rate that differs between partitions.
 // No two rows have the same time.
-func (w *World) timeOf(partition int, offset int64) int64 {
+func (w *World) rowTime(partition int, offset int64) int64 {
 	key := tidemill.Mix(w.cfg.Seed<<8 + uint64(partition))
 	stride := 1 + key%7
 	return (offset*int64(stride)+int64(tidemill.Mix(key+uint64(offset))%stride))<<8 + int64(partition)
@@ -26,7 +26,7 @@ func (w *World) sortedByTime() []uint64 {
 	var rows []row
 	for p, log := range w.topic {
 		for offset, id := range w.log[log] {
-			rows = append(rows, row{w.timeOf(p, int64(offset)), id})
+			rows = append(rows, row{w.rowTime(p, int64(offset)), id})
 		}
 	}
 	slices.SortFunc(rows, func(a, b row) int { return cmp.Compare(a.time, b.time) })
@@ -60,7 +60,7 @@ type sequencer struct {
 // previous sequencer stops a little later, so the trainer may still get its results.
 func (t *trainerNode) startSequencer(core *trainercore.Core, e *trainercore.Effect) {
 	if old := t.seq; old != nil {
-		old.after(40*t.w.messageDelay(), func() { old.stopped = true })
+		old.runAfter(40*t.w.messageDelay(), func() { old.stopped = true })
 	}
 	a := core.Assignment()
 	t.seq = &sequencer{
@@ -71,8 +71,8 @@ func (t *trainerNode) startSequencer(core *trainercore.Core, e *trainercore.Effe
 
 func (s *sequencer) isRunning() bool { return !s.stopped && s.t.core == s.core }
 
-// after calls f after the delay d, if the sequencer is still running.
-func (s *sequencer) after(d int64, f func()) {
+// runAfter calls f after the delay d, if the sequencer is still running.
+func (s *sequencer) runAfter(d int64, f func()) {
 	s.t.w.runOnNode(s.t.n, s.t.n.incarnation, d, func() {
 		if s.isRunning() {
 			f()
@@ -83,12 +83,12 @@ func (s *sequencer) after(d int64, f func()) {
 // pollEndOffsets requests the topic's end offsets. It repeats the request periodically unless the job is bounded.
 func (s *sequencer) pollEndOffsets() {
 	w := s.t.w
-	w.call(s.t.n, "log", "log", func(_ *node, answer func(any, error)) { answer(w.topicEnd(), nil) }, func(v any, err error) {
+	w.sendRequest(s.t.n, "log", "log", func(_ *node, answer func(any, error)) { answer(w.topicEndOffsets(), nil) }, func(v any, err error) {
 		if !s.isRunning() {
 			return
 		}
 		if err != nil || !s.cfg.Bounded {
-			s.after(watchEvery, s.pollEndOffsets)
+			s.runAfter(watchEvery, s.pollEndOffsets)
 		}
 		if err != nil {
 			return
@@ -98,14 +98,14 @@ func (s *sequencer) pollEndOffsets() {
 			s.merge = order.NewMerge(s.cfg, s.end)
 		}
 		for p := range s.read {
-			s.fetch(p)
+			s.fetchPartitionRows(p)
 		}
 		s.reportToCore()
 	})
 }
 
-// fetch adds the next piece of a partition to the merge. Rows after the backlog are held back for a random time.
-func (s *sequencer) fetch(p int) {
+// fetchPartitionRows adds the next piece of a partition to the merge. Rows after the backlog are held back for a random time.
+func (s *sequencer) fetchPartitionRows(p int) {
 	w, end := s.t.w, s.end[p]
 	if s.reading[p] || s.read[p] >= end {
 		return
@@ -119,7 +119,7 @@ func (s *sequencer) fetch(p int) {
 		}
 		var rows []order.Row
 		for offset := piece.First; offset < piece.Next; offset++ {
-			t := w.timeOf(p, offset)
+			t := w.rowTime(p, offset)
 			// coarsen the event times so that many are equal; the write times break the ties
 			rows = append(rows, order.Row{Offset: offset, Time: t >> 10, Written: t})
 		}
@@ -132,9 +132,9 @@ func (s *sequencer) fetch(p int) {
 		if p < len(s.cfg.Backlog) && piece.Next <= s.cfg.Backlog[p] {
 			release()
 		} else {
-			s.after(w.rng.Int64N(linger/2), release)
+			s.runAfter(w.rng.Int64N(linger/2), release)
 		}
-		s.fetch(p)
+		s.fetchPartitionRows(p)
 	})
 }
 
@@ -155,13 +155,13 @@ func (s *sequencer) reportToCore() {
 	s.rank += rows
 	if rows > 0 {
 		rank := s.rank
-		s.after(linger, func() {
+		s.runAfter(linger, func() {
 			s.due = max(s.due, rank)
 			s.reportToCore()
 		})
 	}
 	s.sent, s.sending = ev, true
-	s.after(s.t.w.messageDelay(), func() {
+	s.runAfter(s.t.w.messageDelay(), func() {
 		s.t.step(&ev)
 		s.sending = false
 		s.reportToCore()

@@ -30,7 +30,7 @@ func (s *servingNode) pollChampion() {
 	}
 	s.busy = true
 	var rec *tidemill.Champion
-	s.w.accessStore(s.n, func(ctx context.Context, b *blob.Bucket) error {
+	s.w.runOnStore(s.n, func(ctx context.Context, b *blob.Bucket) error {
 		chain, err := registry.ChampionChain(b, modelName)
 		if err == nil {
 			_, rec, err = registry.LastChampionRecord(ctx, chain)
@@ -42,7 +42,7 @@ func (s *servingNode) pollChampion() {
 			s.busy = false
 			return
 		}
-		s.w.accessStore(s.n, func(ctx context.Context, b *blob.Bucket) error {
+		s.w.runOnStore(s.n, func(ctx context.Context, b *blob.Bucket) error {
 			_, err := snapshot.ReadVersion(ctx, b, modelName, version)
 			return err
 		}, func(err error) {

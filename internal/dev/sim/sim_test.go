@@ -44,7 +44,7 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 			layers, collected = layers+w.checks.layers, collected+w.checks.collected
 			moved, based = moved+w.moved, based+w.based
 			resumed, widened, begun = resumed+w.checks.resumed, widened+w.checks.widened, begun+w.checks.begun
-			steps, cuts, published = steps+w.Steps(), cuts+w.SnapshotCount(), published+len(w.checks.published)
+			steps, cuts, published = steps+w.EventCount(), cuts+w.SnapshotCount(), published+len(w.checks.published)
 			for _, o := range c.Ops {
 				if o.At <= w.now {
 					done++
@@ -89,14 +89,14 @@ func TestASeedReplaysExactly(t *testing.T) {
 	for _, seed := range testrun.SlowSize(t, []uint64{12}, []uint64{7, 12, 27, 31}) {
 		var first []string
 		for range testrun.Size(2, 3) {
-			w := New(MutationSchedule(seed, *perSchedule))
+			w := New(MutationTestSchedule(seed, *perSchedule))
 			var lines []string
 			w.SetTracer(func(format string, args ...any) {
 				lines = append(lines, fmt.Sprintf("%d ", w.now)+fmt.Sprintf(format, args...))
 			})
 			_ = w.Run()
 			w.Close()
-			lines = append(lines, fmt.Sprint(w.Steps(), " steps"))
+			lines = append(lines, fmt.Sprint(w.EventCount(), " steps"))
 			if first == nil {
 				first = lines
 			}

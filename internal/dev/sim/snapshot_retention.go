@@ -120,7 +120,7 @@ func (c *invariants) onSavepointAcked(w *World, name string, m *snapshot.Manifes
 
 // checkSnapshotIntact checks that a snapshot is readable and has the correct counts.
 func (c *invariants) checkSnapshotIntact(w *World, m *snapshot.Manifest, why string) {
-	shards, err := readSnapshotParts(context.Background(), w.disk.bucket, m.Parts, w.cfg.Shards, allShards)
+	shards, err := readSnapshotParts(context.Background(), w.disk.bucket, m.Parts, w.cfg.Shards, acceptAllShards)
 	if err != nil {
 		_ = w.fail("%s, and snapshot %d cannot be read: %v", why, m.Number, err)
 		return
@@ -148,8 +148,8 @@ func (c *invariants) checkDeletedBlobs(w *World, name string) {
 	}
 }
 
-// retainSnapshot adds a new snapshot to the list of those that collectors must retain.
-func (c *invariants) retainSnapshot(w *World, m *snapshot.Manifest) {
+// expectSnapshotRetained adds a new snapshot to the list of those that collectors must retain.
+func (c *invariants) expectSnapshotRetained(w *World, m *snapshot.Manifest) {
 	c.newest = append(c.newest, m)
 	if n := len(c.newest) - w.retainedSnapshotCount(); n > 0 {
 		c.newest = c.newest[n:]

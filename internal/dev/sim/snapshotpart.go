@@ -25,11 +25,11 @@ type changeTracker struct {
 	rows  map[uint64]bool // ids of the rows changed since the last capture
 	base  []snapshot.Blob // blobs of the last committed snapshot, oldest first
 	known bool            // true if the list of base blobs is valid; otherwise the whole shard must be written
-	tried *unconfirmedCapture
+	tried *unconfirmedShardCapture
 }
 
-// unconfirmedCapture is the record of a shard that was captured for a snapshot whose commit is not confirmed yet.
-type unconfirmedCapture struct {
+// unconfirmedShardCapture is the record of a shard that was captured for a snapshot whose commit is not confirmed yet.
+type unconfirmedShardCapture struct {
 	rows  map[uint64]bool // ids of the rows that differ from the last committed snapshot
 	wrote []snapshot.Blob
 	done  bool // true once the capture has been written
@@ -54,8 +54,8 @@ func (s *changeTracker) clone() *changeTracker {
 	return &out
 }
 
-// resolveCapture updates a shard's change tracking once it is known whether its previous capture was committed in a snapshot.
-func (s *changeTracker) resolveCapture(base pscore.Base) {
+// applySnapshotOutcome updates a shard's change tracking once it is known whether its previous capture was committed in a snapshot.
+func (s *changeTracker) applySnapshotOutcome(base pscore.Base) {
 	t := s.tried
 	s.tried = nil
 	switch {
@@ -69,19 +69,19 @@ func (s *changeTracker) resolveCapture(base pscore.Base) {
 	}
 }
 
-// A shardCapture is the state of one shard, captured for a snapshot.
-type shardCapture struct {
+// A capturedShard is the state of one shard, captured for a snapshot.
+type capturedShard struct {
 	shard shard
-	tried *unconfirmedCapture
+	tried *unconfirmedShardCapture
 	base  []snapshot.Blob
 	known bool
 }
 
-// capture captures the shard for a snapshot. The method settle must have been called for the previous capture.
-func (s *changeTracker) capture(state shard) shardCapture {
-	s.tried = &unconfirmedCapture{rows: s.rows}
+// captureForSnapshot captures the shard for a snapshot. The method settle must have been called for the previous capture.
+func (s *changeTracker) captureForSnapshot(state shard) capturedShard {
+	s.tried = &unconfirmedShardCapture{rows: s.rows}
 	s.rows = map[uint64]bool{}
-	return shardCapture{state.clone(), s.tried, s.base, s.known}
+	return capturedShard{state.clone(), s.tried, s.base, s.known}
 }
 
 // limits holds the simulation's compaction thresholds. They make the small simulated shards be rewritten in full about
@@ -91,9 +91,9 @@ var limits = snapshot.CompactionLimits{Layers: 5, Spread: 3, Slack: 100}
 // rowCost is the approximate size of a row in a part's blob, in bytes.
 const rowCost = 10
 
-// encodePart serializes rows of shards as a part's blob. The blob starts with the number of shards. Each shard has its
+// encodeSnapshotPart serializes rows of shards as a part's blob. The blob starts with the number of shards. Each shard has its
 // number, its row count, and the id, count and value of each row in ascending order.
-func encodePart(shards map[int]shardCapture, rows map[int][]uint64) []byte {
+func encodeSnapshotPart(shards map[int]capturedShard, rows map[int][]uint64) []byte {
 	b := binary.AppendUvarint(nil, uint64(len(rows)))
 	for _, i := range sortedKeys(rows) {
 		s := shards[i].shard
@@ -108,8 +108,8 @@ func encodePart(shards map[int]shardCapture, rows map[int][]uint64) []byte {
 	return b
 }
 
-// decodePart parses the output of encode into out. It skips the shards for which want returns false.
-func decodePart(b []byte, out []shard, want func(int) bool) error {
+// decodeSnapshotPart parses the output of encode into out. It skips the shards for which want returns false.
+func decodeSnapshotPart(b []byte, out []shard, want func(int) bool) error {
 	bad := fmt.Errorf("a part's blob ends early: %w", tidemill.ErrCorrupt)
 	num := func() uint64 {
 		v, n := binary.Uvarint(b)
@@ -139,7 +139,7 @@ func decodePart(b []byte, out []shard, want func(int) bool) error {
 // writeSnapshotPart models snapshot.WritePart. It stores the changed rows of shards under prefix, as a layer on top of the
 // earlier blobs. The production code decides which shards are written in full. An existing blob with the same name and
 // bytes counts as written.
-func writeSnapshotPart(ctx context.Context, b *blob.Bucket, prefix string, shards map[int]shardCapture) (snapshot.Part, error) {
+func writeSnapshotPart(ctx context.Context, b *blob.Bucket, prefix string, shards map[int]capturedShard) (snapshot.Part, error) {
 	p := snapshot.Part{Shards: sortedKeys(shards)}
 	var in []snapshot.CompactionStats
 	for _, i := range p.Shards {
@@ -149,7 +149,7 @@ func writeSnapshotPart(ctx context.Context, b *blob.Bucket, prefix string, shard
 			c.Base = m.base
 		}
 		in = append(in, c)
-		d := digestOf(m.shard)
+		d := shardDigest(m.shard)
 		p.Digests = append(p.Digests, d)
 		p.Digest.Add(d)
 	}
@@ -171,7 +171,7 @@ func writeSnapshotPart(ctx context.Context, b *blob.Bucket, prefix string, shard
 		}
 	}
 	if own.Rows > 0 {
-		data := encodePart(shards, rows)
+		data := encodeSnapshotPart(shards, rows)
 		sum := sha256.Sum256(data)
 		own.Bytes, own.SHA256 = int64(len(data)), hex.EncodeToString(sum[:])
 		if err := createBlobOnce(ctx, b, own.Name, data); err != nil {
@@ -204,7 +204,7 @@ func createBlobOnce(ctx context.Context, b *blob.Bucket, name string, data []byt
 	return fmt.Errorf("write %s: %w: %w", name, tidemill.ErrUnavailable, err)
 }
 
-func digestOf(s shard) (d snapshot.Digest) {
+func shardDigest(s shard) (d snapshot.Digest) {
 	for id, v := range s.value {
 		d.AddAux("", binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, id), v))
 	}
@@ -230,13 +230,13 @@ func readSnapshotParts(ctx context.Context, b *blob.Bucket, parts []snapshot.Par
 			if sum := sha256.Sum256(data); hex.EncodeToString(sum[:]) != info.SHA256 {
 				return nil, fmt.Errorf("blob %s is %w", info.Name, tidemill.ErrCorrupt)
 			}
-			err = decodePart(data, out, func(i int) bool { return want(i) && slices.Contains(info.Shards, i) })
+			err = decodeSnapshotPart(data, out, func(i int) bool { return want(i) && slices.Contains(info.Shards, i) })
 			if err != nil {
 				return nil, err
 			}
 		}
 		for k, i := range p.Shards {
-			if d := digestOf(out[i]); want(i) && d != p.Digests[k] {
+			if d := shardDigest(out[i]); want(i) && d != p.Digests[k] {
 				return nil, fmt.Errorf("shard %d is %w: its layers have digest %s, but the manifest has %s", i, tidemill.ErrCorrupt, d, p.Digests[k])
 			}
 		}

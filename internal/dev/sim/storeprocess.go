@@ -42,7 +42,7 @@ func (w *World) startStoreProcess(n *node, f func(ctx context.Context, b *blob.B
 			done(result)
 			return
 		}
-		w.call(n, "store", "store", func(s *node, answer func(any, error)) {
+		w.sendRequest(n, "store", "store", func(s *node, answer func(any, error)) {
 			w.runOnNode(s, s.incarnation, w.disk.latency()/4, func() { // use a quarter of the latency, because real accesses partly overlap
 				access()
 				w.checks.checkStoreChanges(w, by)
@@ -56,8 +56,8 @@ func (w *World) startStoreProcess(n *node, f func(ctx context.Context, b *blob.B
 	w.runOnNode(n, incarnation, 0, step)
 }
 
-// access suspends the process until the simulator carries out f, and returns the result.
-func (p *storeProcess) access(f func() error) error {
+// awaitStoreAccess suspends the process until the simulator carries out f, and returns the result.
+func (p *storeProcess) awaitStoreAccess(f func() error) error {
 	if p.gone {
 		return errGone
 	}
@@ -77,19 +77,19 @@ func (p *storeProcess) ErrorCode(err error) gcerrors.ErrorCode { return p.disk.E
 
 // Attributes implements driver.Bucket.
 func (p *storeProcess) Attributes(ctx context.Context, name string) (a *driver.Attributes, err error) {
-	err = p.access(func() (err error) { a, err = p.disk.Attributes(ctx, name); return err })
+	err = p.awaitStoreAccess(func() (err error) { a, err = p.disk.Attributes(ctx, name); return err })
 	return a, err
 }
 
 // ListPaged implements driver.Bucket.
 func (p *storeProcess) ListPaged(ctx context.Context, opts *driver.ListOptions) (page *driver.ListPage, err error) {
-	err = p.access(func() (err error) { page, err = p.disk.ListPaged(ctx, opts); return err })
+	err = p.awaitStoreAccess(func() (err error) { page, err = p.disk.ListPaged(ctx, opts); return err })
 	return page, err
 }
 
 // NewRangeReader implements driver.Bucket.
 func (p *storeProcess) NewRangeReader(ctx context.Context, name string, offset, length int64, opts *driver.ReaderOptions) (r driver.Reader, err error) {
-	err = p.access(func() (err error) { r, err = p.disk.NewRangeReader(ctx, name, offset, length, opts); return err })
+	err = p.awaitStoreAccess(func() (err error) { r, err = p.disk.NewRangeReader(ctx, name, offset, length, opts); return err })
 	return r, err
 }
 
@@ -103,9 +103,9 @@ type storeProcessWriter struct {
 	p *storeProcess
 }
 
-func (w *storeProcessWriter) Close() error { return w.p.access(w.diskWriter.Close) }
+func (w *storeProcessWriter) Close() error { return w.p.awaitStoreAccess(w.diskWriter.Close) }
 
 // Delete implements driver.Bucket.
 func (p *storeProcess) Delete(ctx context.Context, name string, opts *driver.DeleteOptions) error {
-	return p.access(func() error { return p.disk.Delete(ctx, name, opts) })
+	return p.awaitStoreAccess(func() error { return p.disk.Delete(ctx, name, opts) })
 }

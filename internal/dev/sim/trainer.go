@@ -86,7 +86,7 @@ func (t *trainerNode) onWatchUpdate(workers map[string]int, pss []string, leavin
 		switch {
 		case t.seen.rev == 0:
 		case !tidemill.JobOver(t.seen.asg.State) || t.val == nil:
-			t.takeOver()
+			t.takeOverJob()
 		}
 		return
 	}
@@ -99,15 +99,15 @@ func (t *trainerNode) onWatchUpdate(workers map[string]int, pss []string, leavin
 	t.requestDelta()
 }
 
-// takeOver starts running the job from its record once the store has confirmed the lease. Any later leader then writes
+// takeOverJob starts running the job from its record once the store has confirmed the lease. Any later leader then writes
 // after that record was read, so a compare-and-set on its revision cannot overwrite the later leader's record.
-func (t *trainerNode) takeOver() {
+func (t *trainerNode) takeOverJob() {
 	if t.takingOver {
 		return
 	}
 	t.takingOver = true
 	rec, lease := t.seen, t.election
-	lease.confirm(func() {
+	lease.confirmLease(func() {
 		if t.election != lease || !t.takingOver {
 			return
 		}
@@ -118,8 +118,8 @@ func (t *trainerNode) takeOver() {
 			t.lead(rec)
 		case t.val == nil:
 			t.val = newSimJudge(t)
-			t.val.offerFinalSnapshot()
-			t.val.endSnapshots()
+			t.val.submitFinalSnapshotToGate()
+			t.val.markNoMoreSnapshots()
 		}
 	})
 }
@@ -157,16 +157,16 @@ func (t *trainerNode) postEventToCore(core *trainercore.Core, ev trainercore.Eve
 	})
 }
 
-// enqueue runs f after all previously enqueued functions. All accesses to the store and the records go through this
+// enqueueTask runs f after all previously enqueued functions. All accesses to the store and the records go through this
 // queue, in order. f must call done when it has finished.
-func (t *trainerNode) enqueue(f func(done func())) {
+func (t *trainerNode) enqueueTask(f func(done func())) {
 	t.queue = append(t.queue, f)
 	if !t.busy {
-		t.runNextQueued()
+		t.runNextTask()
 	}
 }
 
-func (t *trainerNode) runNextQueued() {
+func (t *trainerNode) runNextTask() {
 	if len(t.queue) == 0 {
 		t.busy = false
 		return
@@ -177,14 +177,14 @@ func (t *trainerNode) runNextQueued() {
 	f(func() {
 		if t.core == core && !once {
 			once = true
-			t.runNextQueued()
+			t.runNextTask()
 		}
 	})
 }
 
-// accessStore runs f on the object store. It retries f for as long as this trainer runs the job with the given state machine.
-func (t *trainerNode) accessStore(core *trainercore.Core, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
-	t.w.retryStore(t.n, func() bool { return t.core == core }, t.w.accessStore, f, func(err error) {
+// runOnStoreWithRetry runs f on the object store. It retries f for as long as this trainer runs the job with the given state machine.
+func (t *trainerNode) runOnStoreWithRetry(core *trainercore.Core, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
+	t.w.retryOnStore(t.n, func() bool { return t.core == core }, t.w.runOnStore, f, func(err error) {
 		if t.core == core {
 			done(err)
 		}
@@ -200,9 +200,9 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 		switch e.Kind {
 		case trainercore.AppendFence:
 			gen := core.Assignment().Generation
-			t.enqueue(func(done func()) { t.appendFenceRecord(core, gen, done) })
+			t.enqueueTask(func(done func()) { t.appendFenceRecord(core, gen, done) })
 		case trainercore.WriteAssignment:
-			t.enqueue(func(done func()) { t.writeAssignment(core, e.Assignment, done) })
+			t.enqueueTask(func(done func()) { t.writeAssignment(core, e.Assignment, done) })
 		case trainercore.Sequence:
 			t.startSequencer(core, &e)
 		case trainercore.Grant:
@@ -220,16 +220,16 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 				t.requestSnapshotPart(core, id, e)
 			}
 		case trainercore.TakeDelta:
-			t.takeDelta(core, e)
+			t.collectDeltaParts(core, e)
 		case trainercore.Commit:
 			m := t.buildManifest(core, &e)
-			t.enqueue(func(done func()) { t.commitSnapshot(core, m, e.Order, done) })
+			t.enqueueTask(func(done func()) { t.commitSnapshot(core, m, e.Order, done) })
 		case trainercore.Depose:
 			t.w.tracef("%s is deposed", t.n.id())
 			t.resign()
 			// The run has ended, but the trainer may still lead. It takes the job over again when it next sees the
 			// job's record.
-			t.leads = t.election.valid()
+			t.leads = t.election.isLeaseValid()
 		}
 		if t.core != core {
 			return
@@ -239,7 +239,7 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 		// Training is over; the last candidates still wait for their decision.
 		t.core, t.queue, t.busy = nil, nil, false
 		if t.val != nil {
-			t.val.endSnapshots()
+			t.val.markNoMoreSnapshots()
 		}
 	}
 }
@@ -250,7 +250,7 @@ func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint6
 	var f snapshot.Manifest
 	var last *snapshot.Manifest
 	var chain *snapshot.Chain
-	t.accessStore(core, func(ctx context.Context, b *blob.Bucket) (err error) {
+	t.runOnStoreWithRetry(core, func(ctx context.Context, b *blob.Bucket) (err error) {
 		if chain, err = snapshot.ManifestChain(b, jobName); err != nil {
 			return err
 		}
@@ -270,7 +270,7 @@ func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint6
 				f.Generation = max(f.Generation, top.Fence.Generation)
 			}
 		}
-		f.Fence = &snapshot.Fence{Generation: f.Generation + 1, Holder: t.n.id(), Since: snapshot.FirstFenceAfter(m)}
+		f.Fence = &snapshot.FenceRecord{Generation: f.Generation + 1, Holder: t.n.id(), Since: snapshot.FirstFenceAfter(m)}
 		return nil
 	}, func(err error) {
 		if err != nil {
@@ -278,8 +278,8 @@ func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint6
 			done()
 			return
 		}
-		t.accessStore(core, func(ctx context.Context, b *blob.Bucket) error {
-			return snapshot.Commit(ctx, chain, &f)
+		t.runOnStoreWithRetry(core, func(ctx context.Context, b *blob.Bucket) error {
+			return snapshot.CommitManifest(ctx, chain, &f)
 		}, func(err error) {
 			if errors.Is(err, tidemill.ErrExists) {
 				t.appendFenceRecord(core, f.Generation, done) // another trainer appended first, so read the last manifest again
@@ -300,7 +300,7 @@ func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint6
 				from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = last.Number, last.Cut, last.Lanes, last.Round, last.Examples
 				t.parent = last.Number
 				if t.val != nil {
-					t.val.queueSnapshot(last)
+					t.val.queueSnapshotForGate(last)
 				}
 			}
 			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Recovered, Number: f.Number + 1, Assignment: from})
@@ -314,7 +314,7 @@ func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint6
 func (t *trainerNode) writeAssignment(core *trainercore.Core, a tidemill.Assignment, done func()) {
 	w := t.w
 	rev, term := t.rev, t.election.epoch
-	w.call(t.n, "kv", "kv", func(_ *node, answer func(any, error)) {
+	w.sendRequest(t.n, "kv", "kv", func(_ *node, answer func(any, error)) {
 		if w.records.rev != rev {
 			answer(nil, tidemill.ErrConflict)
 			return
@@ -357,7 +357,7 @@ func (t *trainerNode) sendGrant(member string, g wire.Grant) {
 	if dst == nil {
 		return
 	}
-	if !t.w.messageArrives(t.n.name, dst.name, "grant") {
+	if !t.w.decideMessageDelivery(t.n.name, dst.name, "grant") {
 		// A lost grant breaks the link. The worker reconnects only once, however many messages were in flight.
 		if dst.worker == nil {
 			return
@@ -370,7 +370,7 @@ func (t *trainerNode) sendGrant(member string, g wire.Grant) {
 		t.w.runOnNode(dst, incarnation, rpcLimit/2, func() {
 			l.relinks = false
 			if dst.worker != nil && dst.worker.loops[g.Partition] == l && l.joined {
-				dst.worker.reportToTrainer(g.Partition, l, true)
+				dst.worker.reportPositionAndOffer(g.Partition, l, true)
 			}
 		})
 		return
@@ -389,12 +389,12 @@ func (t *trainerNode) requestSnapshotPart(core *trainercore.Core, id string, e t
 	gen := a.Generation
 	ev := pscore.Event{Kind: pscore.Snapshot, Generation: gen, Routes: a.Routes(), Number: e.Number, Base: e.Base, Round: e.Round, Cut: e.Cut}
 	me := t.n.id()
-	t.w.call(t.n, id, "snapshot", func(n *node, answer func(any, error)) {
+	t.w.sendRequest(t.n, id, "snapshot", func(n *node, answer func(any, error)) {
 		if n.ps == nil {
 			answer(nil, tidemill.ErrUnavailable)
 			return
 		}
-		n.ps.captureShards(ev, e.Number, func() {
+		n.ps.captureAndWriteShards(ev, e.Number, func() {
 			t.w.send(n, me, "snapshot", func(*node) {
 				t.postEventToCore(core, trainercore.Event{Kind: trainercore.Marked, Number: e.Number, Member: id})
 			})
@@ -453,7 +453,7 @@ func (t *trainerNode) buildManifest(core *trainercore.Core, e *trainercore.Effec
 func (t *trainerNode) commitSnapshot(core *trainercore.Core, m *snapshot.Manifest, span order.Span, done func()) {
 	m.Parent = t.parent
 	taken := false
-	t.accessStore(core, func(ctx context.Context, b *blob.Bucket) error {
+	t.runOnStoreWithRetry(core, func(ctx context.Context, b *blob.Bucket) error {
 		chain, err := snapshot.ManifestChain(b, jobName)
 		if err != nil {
 			return err
@@ -464,7 +464,7 @@ func (t *trainerNode) commitSnapshot(core *trainercore.Core, m *snapshot.Manifes
 			}
 			t.w.checks.orders[m.Order.Name] = span
 		}
-		err = snapshot.Commit(ctx, chain, m)
+		err = snapshot.CommitManifest(ctx, chain, m)
 		if errors.Is(err, tidemill.ErrExists) {
 			// An earlier attempt may have succeeded although its reply was lost.
 			was, rerr := snapshot.ReadManifest(ctx, chain, m.Number)
@@ -485,7 +485,7 @@ func (t *trainerNode) commitSnapshot(core *trainercore.Core, m *snapshot.Manifes
 		default:
 			t.parent = m.Number
 			if t.val != nil {
-				t.val.queueSnapshot(m)
+				t.val.queueSnapshotForGate(m)
 			} else {
 				t.left = append(t.left, m)
 			}

@@ -50,8 +50,8 @@ func (s shard) storeWindowPage(id, value uint64) { s.count[id], s.value[id] = 0,
 
 // earlierRowsInRound returns the rows that precede a lane's batch in its round. They come with the grant, so no read is simulated.
 func (w *World) earlierRowsInRound(l *lane, batch tidemill.Range) (rows []uint64) {
-	run := l.runAt(batch.First)
-	share, round := run.share.Earlier(), (batch.First-run.First)/run.share.Rows
+	run := l.grantedRunAtOffset(batch.First)
+	share, round := run.share.ShareOfEarlierLanes(), (batch.First-run.First)/run.share.Rows
 	var ranks []int64
 	for i := range share.Rows {
 		ranks = append(ranks, run.span.Rank+share.Rank(round*share.Rows+i))

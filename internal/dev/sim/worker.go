@@ -55,8 +55,8 @@ func newWorkerNode(w *World, n *node) *workerNode {
 	return &workerNode{w: w, n: n, loops: map[int]*workerLoop{}}
 }
 
-// sortedLoops returns the loops, ordered by partition.
-func (k *workerNode) sortedLoops() []*workerLoop {
+// loopsInPartitionOrder returns the loops, ordered by partition.
+func (k *workerNode) loopsInPartitionOrder() []*workerLoop {
 	var out []*workerLoop
 	for _, p := range sortedKeys(k.loops) {
 		out = append(out, k.loops[p])
@@ -90,8 +90,8 @@ func (k *workerNode) onAssignment(a tidemill.Assignment) {
 				Core:  *workercore.New(workercore.Config{Partition: p, Staleness: k.w.cfg.Staleness, PS: len(pss), Overlap: true}),
 				epoch: o.Epoch, generation: a.Generation, routes: a.Routes(), pss: pss, end: -1,
 			}
-			parts := order.NewPartMap(&a)
-			if l.source, l.first = parts.Partition(p), firstOffsetOfPart(&a, p); l.source < 0 {
+			parts := order.NewPartitionLaneMap(&a)
+			if l.source, l.first = parts.Partition(p), partitionOrLaneStart(&a, p); l.source < 0 {
 				l.lane = &lane{number: p, parts: parts}
 			} else if end := a.Origin(l.source).End; end != 0 {
 				l.end = end
@@ -99,26 +99,26 @@ func (k *workerNode) onAssignment(a tidemill.Assignment) {
 			k.loops[p] = l
 			k.step(p, l, &workercore.Event{Kind: workercore.Begin})
 		} else if l.joined && leader != a.Leader.ID {
-			k.reportToTrainer(p, l, true)
+			k.reportPositionAndOffer(p, l, true)
 		}
 	}
 }
 
-// hasLogEnd reports whether the worker has received the end offset of the partition that a training loop reads. A loop
+// knowsEndOffset reports whether the worker has received the end offset of the partition that a training loop reads. A loop
 // over merged partitions has no single end offset.
-func (k *workerNode) hasLogEnd(l *workerLoop) bool {
-	return l.lane == nil && k.w.logIndex(l.source) < len(k.ends)
+func (k *workerNode) knowsEndOffset(l *workerLoop) bool {
+	return l.lane == nil && k.w.logIndexOfPartition(l.source) < len(k.ends)
 }
 
-// setLogEnds records the current end offsets of the logs.
-func (k *workerNode) setLogEnds(ends []int64) {
+// setEndOffsets records the current end offsets of the logs.
+func (k *workerNode) setEndOffsets(ends []int64) {
 	before := len(k.ends)
 	k.ends = ends
 	for _, p := range sortedKeys(k.loops) {
 		// Also report a partition whose end offset has just become known, even if it has no new rows: the trainer must
 		// learn that the partition has reached its end.
-		if l := k.loops[p]; l.joined && l.lane == nil && (k.extendOffer(p, l) || k.w.logIndex(l.source) >= before) {
-			k.reportToTrainer(p, l, false)
+		if l := k.loops[p]; l.joined && l.lane == nil && (k.addNewRowsToOffer(p, l) || k.w.logIndexOfPartition(l.source) >= before) {
+			k.reportPositionAndOffer(p, l, false)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func (k *workerNode) step(p int, l *workerLoop, ev *workercore.Event) {
 			}
 			l.joined = true
 			k.w.checks.checkAckedBatch(k.w, l, p, e.Next)
-			k.reportToTrainer(p, l, true)
+			k.reportPositionAndOffer(p, l, true)
 		case workercore.Compute:
 			l.written, l.pages = l.pages, nil
 			if l.written != nil {
@@ -153,7 +153,7 @@ func (k *workerNode) step(p int, l *workerLoop, ev *workercore.Event) {
 			}
 			first := e.Batch.Range.First
 			if l.lane != nil {
-				l.grad = gradientOf(l.pulled, l.lane.rank(first), 0)
+				l.grad = gradientOf(l.pulled, l.lane.rankOfOffset(first), 0)
 			} else {
 				l.grad = gradientOf(l.pulled, first, l.source)
 			}
@@ -161,13 +161,13 @@ func (k *workerNode) step(p int, l *workerLoop, ev *workercore.Event) {
 			k.w.runOnNode(k.n, k.n.incarnation, 100+k.w.messageDelay()/4, func() { k.step(p, l, &workercore.Event{Kind: workercore.Computed}) })
 		case workercore.Acked:
 			k.w.checks.checkAckedBatch(k.w, l, p, e.Next)
-			k.extendOffer(p, l)
-			k.reportToTrainer(p, l, false)
+			k.addNewRowsToOffer(p, l)
+			k.reportPositionAndOffer(p, l, false)
 		case workercore.Torn:
 			k.w.tracef("%s finds partition %d torn", k.n.id(), p)
-			k.sendReport(p, l, wire.Report{Torn: true})
+			k.sendReportToLeader(p, l, wire.Report{Torn: true})
 		case workercore.Fault:
-			k.sendReport(p, l, wire.Report{Fault: e.Err.Error()})
+			k.sendReportToLeader(p, l, wire.Report{Fault: e.Err.Error()})
 		case workercore.Over:
 			delete(k.loops, p)
 		}
@@ -218,16 +218,16 @@ func (k *workerNode) sendToServer(p int, l *workerLoop, e workercore.Effect) {
 		k.step(p, l, &workercore.Event{Kind: kind, PS: e.PS, Err: fmt.Errorf("the session lease is lost: %w", tidemill.ErrFenced)})
 		return
 	}
-	k.w.call(k.n, l.pss[e.PS], name, func(n *node, answer func(any, error)) {
+	k.w.sendRequest(k.n, l.pss[e.PS], name, func(n *node, answer func(any, error)) {
 		if n.ps == nil {
 			answer(nil, tidemill.ErrUnavailable)
 			return
 		}
-		n.ps.handle(hdr, ids, answer)
+		n.ps.handleRequest(hdr, ids, answer)
 	}, func(v any, err error) {
 		ev := workercore.Event{Kind: kind, PS: e.PS, Err: err}
 		switch x := v.(type) {
-		case wire.Held:
+		case wire.PartitionProgress:
 			ev.Held = x
 		case pullReply:
 			l.pulled += x.sum
@@ -262,16 +262,16 @@ func (k *workerNode) onGrant(g wire.Grant) {
 		}
 		l.offers = l.offers[1:]
 	}
-	fresh := k.extendOffer(g.Partition, l)
+	fresh := k.addNewRowsToOffer(g.Partition, l)
 	if g.Run.Count == 0 || fresh {
-		k.reportToTrainer(g.Partition, l, false)
+		k.reportPositionAndOffer(g.Partition, l, false)
 	}
 	if g.Run.Count == 0 {
 		return
 	}
 	if l.lane != nil {
 		if err := l.lane.addGrantedRows(&g, l.Next()); err != nil {
-			k.sendReport(g.Partition, l, wire.Report{Fault: err.Error()})
+			k.sendReportToLeader(g.Partition, l, wire.Report{Fault: err.Error()})
 			return
 		}
 	}
@@ -281,10 +281,10 @@ func (k *workerNode) onGrant(g wire.Grant) {
 // linger is how long a partial batch at the log's end waits for more rows.
 const linger = 50 * ms
 
-// extendOffer adds the newly readable rows to the batches that the worker offers to train. It reports whether there is a
+// addNewRowsToOffer adds the newly readable rows to the batches that the worker offers to train. It reports whether there is a
 // change to report to the trainer.
-func (k *workerNode) extendOffer(p int, l *workerLoop) (fresh bool) {
-	if !l.welcome || !k.hasLogEnd(l) {
+func (k *workerNode) addNewRowsToOffer(p int, l *workerLoop) (fresh bool) {
+	if !l.welcome || !k.knowsEndOffset(l) {
 		return false
 	}
 	extend := func(f wire.Offer) {
@@ -292,7 +292,7 @@ func (k *workerNode) extendOffer(p int, l *workerLoop) (fresh bool) {
 		l.offers = append(l.offers, f)
 		l.upTo = f.First + f.Step*f.Count
 	}
-	end := k.ends[k.w.logIndex(l.source)]
+	end := k.ends[k.w.logIndexOfPartition(l.source)]
 	bounded := l.end >= 0
 	if bounded {
 		end = min(end, l.end)
@@ -311,8 +311,8 @@ func (k *workerNode) extendOffer(p int, l *workerLoop) (fresh bool) {
 		l.pending = k.w.now
 		fresh = true
 		k.w.runOnNode(k.n, k.n.incarnation, linger, func() {
-			if k.loops[p] == l && k.extendOffer(p, l) {
-				k.reportToTrainer(p, l, false)
+			if k.loops[p] == l && k.addNewRowsToOffer(p, l) {
+				k.reportPositionAndOffer(p, l, false)
 			}
 		})
 	case k.w.now-l.pending >= linger:
@@ -322,18 +322,18 @@ func (k *workerNode) extendOffer(p int, l *workerLoop) (fresh bool) {
 	return fresh
 }
 
-// reportToTrainer sends the leading trainer a partition's position, and all batches that the worker offers to train.
-func (k *workerNode) reportToTrainer(p int, l *workerLoop, joined bool) {
-	k.sendReport(p, l, wire.Report{
-		Joined: joined, Next: l.Next(), Acked: l.Next(), Offers: slices.Clone(l.offers), AtEnd: l.welcome && k.hasLogEnd(l), End: l.upTo,
+// reportPositionAndOffer sends the leading trainer a partition's position, and all batches that the worker offers to train.
+func (k *workerNode) reportPositionAndOffer(p int, l *workerLoop, joined bool) {
+	k.sendReportToLeader(p, l, wire.Report{
+		Joined: joined, Next: l.Next(), Acked: l.Next(), Offers: slices.Clone(l.offers), AtEnd: l.welcome && k.knowsEndOffset(l), End: l.upTo,
 	})
 }
 
-// sendReport sends a report over the link to the leader. If the link breaks, the full state is sent again over the next
+// sendReportToLeader sends a report over the link to the leader. If the link breaks, the full state is sent again over the next
 // link.
-func (k *workerNode) sendReport(p int, l *workerLoop, r wire.Report) {
+func (k *workerNode) sendReportToLeader(p int, l *workerLoop, r wire.Report) {
 	r.Partition, r.Generation, r.Epoch, r.Routes = p, l.generation, l.epoch, l.routes
-	k.w.call(k.n, k.asg.Leader.ID, "report", func(n *node, answer func(any, error)) {
+	k.w.sendRequest(k.n, k.asg.Leader.ID, "report", func(n *node, answer func(any, error)) {
 		if n.trainer == nil || n.trainer.core == nil {
 			answer(nil, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrUnavailable))
 			return
@@ -353,10 +353,10 @@ func (k *workerNode) sendReport(p int, l *workerLoop, r wire.Report) {
 			switch {
 			case k.loops[p] != l:
 			case last:
-				k.sendReport(p, l, r)
+				k.sendReportToLeader(p, l, r)
 			case l.joined:
 				l.relinks = false
-				k.reportToTrainer(p, l, true)
+				k.reportPositionAndOffer(p, l, true)
 			}
 		})
 	})

@@ -132,7 +132,7 @@ func (n *node) id() string { return fmt.Sprintf("%s.%d", n.name, n.incarnation) 
 func (n *node) localTime(w *World) int64 { return w.now + n.offset }
 
 // holdsLease reports whether the node still holds its session lease according to its own clock.
-func (n *node) holdsLease() bool { return n.session != nil && n.session.valid() }
+func (n *node) holdsLease() bool { return n.session != nil && n.session.isLeaseValid() }
 
 // lookupMember returns the node and the incarnation that a member id refers to.
 func (w *World) lookupMember(id string) (n *node, incarnation int) {
@@ -173,7 +173,7 @@ func New(cfg Config) *World {
 		w.log, w.topic = append(w.log, w.generateRows(n)), append(w.topic, p)
 	}
 	w.broker, w.kv, w.disk = newBroker(w), newLeaseStore(w), newDisk(w)
-	w.net = network{cuts: map[link]int{}}
+	w.net = network{cuts: map[networkLink]int{}}
 	w.checks = newInvariants(w)
 	add := func(role string, n int) {
 		for i := range n {
@@ -230,8 +230,8 @@ func (w *World) Final() (uint64, bool) {
 // SnapshotCount returns the number of committed snapshot manifests.
 func (w *World) SnapshotCount() int { return w.checks.manifests }
 
-// Steps returns how many events were simulated.
-func (w *World) Steps() int { return w.steps }
+// EventCount returns how many events were simulated.
+func (w *World) EventCount() int { return w.steps }
 
 // startCluster starts every node and plans the schedule.
 func (w *World) startCluster() {
@@ -241,12 +241,12 @@ func (w *World) startCluster() {
 		if !w.cfg.Steady && len(n.role) == 1 {
 			d = w.rng.Int64N(200 * ms)
 		}
-		w.after(d, func() { w.start(n) })
+		w.scheduleAfter(d, func() { w.startNode(n) })
 	}
-	w.after(0, func() { w.clients.submit(w) })
+	w.scheduleAfter(0, func() { w.clients.submit(w) })
 	var end int64
 	for _, op := range w.cfg.Ops {
-		w.after(op.At-w.now, func() {
+		w.scheduleAfter(op.At-w.now, func() {
 			if w.err == nil {
 				w.applyOp(op)
 			}
@@ -254,7 +254,7 @@ func (w *World) startCluster() {
 		end = max(end, op.At+op.For)
 	}
 	if !w.cfg.Steady {
-		w.after(end+ms, w.healAllFaults)
+		w.scheduleAfter(end+ms, w.healAllFaults)
 	}
 	w.notifyWatchers()
 }
@@ -289,7 +289,7 @@ func (w *World) run(done func() bool) {
 func (w *World) healAllFaults() {
 	w.closing, w.closed, w.checks.healedGeneration = true, w.now, w.records.asg.Generation
 	w.tracef("all faults are healed")
-	w.net.cuts = map[link]int{}
+	w.net.cuts = map[networkLink]int{}
 	w.disk.heal()
 	for _, name := range w.names {
 		n := w.nodes[name]
@@ -299,10 +299,10 @@ func (w *World) healAllFaults() {
 			w.resumeNode(n)
 		}
 		if !n.gone {
-			w.start(n)
+			w.startNode(n)
 		}
 	}
-	w.clients.finish(w)
+	w.clients.driveJobToEnd(w)
 }
 
 func (w *World) describeStall() string {
@@ -315,7 +315,7 @@ func (w *World) describeStall() string {
 		case n.trainer != nil && n.trainer.core != nil:
 			s += " " + n.id() + "(" + n.trainer.core.String() + ")"
 		case n.worker != nil:
-			for _, l := range n.worker.sortedLoops() {
+			for _, l := range n.worker.loopsInPartitionOrder() {
 				s += fmt.Sprintf(" %s(%s)", n.id(), l.String())
 			}
 		case n.ps != nil:
@@ -329,14 +329,14 @@ func (w *World) describeStall() string {
 // hasEnded reports whether the run has ended. It flags a failed job as a violation, unless acknowledged data was lost.
 func (w *World) hasEnded() bool {
 	// If acknowledged data was lost, the job may wait for it forever, so end the run after a timeout.
-	if w.lostDurableData() && w.closing && w.now > w.closed+10*leaseTTL {
+	if w.hasLostDurableData() && w.closing && w.now > w.closed+10*leaseTTL {
 		return true
 	}
 	switch w.records.asg.State {
 	case tidemill.JobFinished:
 		return w.final != nil || w.checks.recordFinalSnapshot(w)
 	case tidemill.JobFailed:
-		if !w.lostDurableData() {
+		if !w.hasLostDurableData() {
 			_ = w.fail("the job failed: %s", w.records.asg.Reason)
 		}
 		return true
@@ -344,8 +344,8 @@ func (w *World) hasEnded() bool {
 	return false
 }
 
-// lostDurableData reports whether any data that was acknowledged as durable has been lost.
-func (w *World) lostDurableData() bool { return w.disk.lied || w.broker.lied }
+// hasLostDurableData reports whether any data that was acknowledged as durable has been lost.
+func (w *World) hasLostDurableData() bool { return w.disk.lied || w.broker.lied }
 
 // fail ends the run with an invariant violation.
 func (w *World) fail(format string, args ...any) error {
@@ -355,7 +355,7 @@ func (w *World) fail(format string, args ...any) error {
 	return w.err
 }
 
-func (w *World) after(d int64, f func()) {
+func (w *World) scheduleAfter(d int64, f func()) {
 	w.seq++
 	heap.Push(&w.queue, event{w.now + max(0, d), w.seq, f})
 }
@@ -366,7 +366,7 @@ func (w *World) runOnNode(n *node, incarnation int, d int64, f func()) {
 	if n.slow > 1 {
 		d *= n.slow
 	}
-	w.after(d, func() { w.deliver(n, incarnation, f) })
+	w.scheduleAfter(d, func() { w.deliver(n, incarnation, f) })
 }
 
 func (w *World) deliver(n *node, incarnation int, f func()) {
@@ -380,8 +380,8 @@ func (w *World) deliver(n *node, incarnation int, f func()) {
 	f()
 }
 
-// start starts a node that is down.
-func (w *World) start(n *node) {
+// startNode starts a node that is down.
+func (w *World) startNode(n *node) {
 	if n.up {
 		return
 	}
@@ -392,7 +392,7 @@ func (w *World) start(n *node) {
 	n.pausedUntil, n.backlog = 0, nil
 	switch n.role {
 	case "w", "p", "t":
-		w.runSession(n)
+		w.runRoleUnderLease(n)
 	case "s":
 		n.serving = newServingNode(w, n)
 	case "store":
@@ -411,7 +411,7 @@ func (w *World) crash(n *node) {
 	n.session, n.worker, n.ps, n.trainer, n.serving = nil, nil, nil, nil, nil
 	switch n.role {
 	case "kv":
-		w.kv.discardLeases()
+		w.kv.discardAllLeases()
 	case "log":
 		w.broker.simulatePowerCut()
 	case "store":
@@ -431,14 +431,14 @@ func (w *World) resumeNode(n *node) {
 		if w.cfg.Steady {
 			f()
 		} else {
-			w.after(w.rng.Int64N(20*ms), f)
+			w.scheduleAfter(w.rng.Int64N(20*ms), f)
 		}
 	}
 }
 
-// runSession acquires a session lease and runs the node's role while the lease is held. If the lease is lost, the role
+// runRoleUnderLease acquires a session lease and runs the node's role while the lease is held. If the lease is lost, the role
 // restarts as a new member.
-func (w *World) runSession(n *node) {
+func (w *World) runRoleUnderLease(n *node) {
 	s := &session{w: w, n: n, key: "members." + n.id(), value: n.id()}
 	s.held = func() {
 		switch n.role {
@@ -457,7 +457,7 @@ func (w *World) runSession(n *node) {
 		n.incarnation++
 		n.backlog = nil
 		n.worker, n.ps, n.trainer = nil, nil, nil
-		w.runSession(n)
+		w.runRoleUnderLease(n)
 	}
 	n.session = s
 	s.acquire()

@@ -24,7 +24,7 @@ func main() {
 
 func run(in io.Reader, out io.Writer, slowFile string) error {
 	r := newReport(out)
-	if err := r.read(in); err != nil {
+	if err := r.readEvents(in); err != nil {
 		return err
 	}
 	r.summarize()
@@ -36,5 +36,5 @@ func run(in io.Reader, out io.Writer, slowFile string) error {
 	case slowFile == "":
 		return nil
 	}
-	return os.WriteFile(slowFile, []byte(r.slowTierSelection()), 0o644)
+	return os.WriteFile(slowFile, []byte(r.slowTestPatternAndPackages()), 0o644)
 }

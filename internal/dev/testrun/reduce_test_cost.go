@@ -20,7 +20,7 @@ const (
 //
 // GOTMPDIR, -parallel and GOGC take precedence. The long run keeps the real disk and Go's defaults.
 func ReduceTestCost() {
-	if IsLong() {
+	if IsLongTier() {
 		return
 	}
 	if dir := memoryDir(); dir != "" && os.Getenv("GOTMPDIR") == "" {

@@ -18,13 +18,13 @@ import (
 	"testing"
 )
 
-// IsLong reports whether this is the long run.
-func IsLong() bool { return os.Getenv("TIDEMILL_TEST_LONG") == "1" }
+// IsLongTier reports whether this is the long run.
+func IsLongTier() bool { return os.Getenv("TIDEMILL_TEST_LONG") == "1" }
 
 // SkipUnlessLong skips a test in the default run. why is the reason that the test is slow.
 func SkipUnlessLong(t testing.TB, why string) {
 	t.Helper()
-	if !IsLong() {
+	if !IsLongTier() {
 		t.Skip(why + "; TIDEMILL_TEST_LONG=1 runs it")
 	}
 }
@@ -36,7 +36,7 @@ const SlowAttribute = "slow"
 // markSlowAndCheckTier marks t with SlowAttribute, and reports whether this run includes the slow tier.
 func markSlowAndCheckTier(t testing.TB) bool {
 	t.Attr(SlowAttribute, "TIDEMILL_TEST_SLOW=1")
-	return IsLong() || os.Getenv("TIDEMILL_TEST_SLOW") == "1"
+	return IsLongTier() || os.Getenv("TIDEMILL_TEST_SLOW") == "1"
 }
 
 // SkipUnlessSlow skips a test unless the run includes the slow tier. why is the reason that the test is slow.
@@ -57,7 +57,7 @@ func SlowSize[T any](t testing.TB, short, slow T) T {
 
 // Size returns long in the long run, and short otherwise.
 func Size[T any](short, long T) T {
-	if IsLong() {
+	if IsLongTier() {
 		return long
 	}
 	return short
@@ -82,7 +82,7 @@ func Seed(t testing.TB) uint64 {
 // flags take precedence. t must not be parallel, because the flags are global to the process.
 func LimitPropertyChecks(t *testing.T, n int) {
 	t.Helper()
-	if IsLong() {
+	if IsLongTier() {
 		return
 	}
 	for name, value := range map[string]string{"rapid.checks": strconv.Itoa(n), "rapid.seed": strconv.FormatUint(Seed(t), 10)} {

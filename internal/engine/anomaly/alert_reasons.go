@@ -37,31 +37,31 @@ type FeatureContribution struct {
 	Kind  Kind
 }
 
-// Cause is a column with the kind of reason that it gives.
-type Cause struct {
+// AlertCause is a column with the kind of reason that it gives.
+type AlertCause struct {
 	Column string `json:"column"`
 	Part   string `json:"part,omitempty"` // the part of a time, such as half_hour
 	Reason string `json:"reason"`
 }
 
-// DecodeCause decodes engine.Finding.Reason. ok is false if the job has no such feature.
-func DecodeCause(s *tidemill.Spec, reason int) (c Cause, ok bool) {
+// DecodeAlertCause decodes engine.Finding.Reason. ok is false if the job has no such feature.
+func DecodeAlertCause(s *tidemill.Spec, reason int) (c AlertCause, ok bool) {
 	j := reason / len(kindNames)
 	if reason < 0 || j >= len(s.Features) {
 		return c, false
 	}
-	return featureCause(&s.Features[j], Kind(reason%len(kindNames))), true
+	return alertCauseOfFeature(&s.Features[j], Kind(reason%len(kindNames))), true
 }
 
-func featureCause(f *tidemill.FeatureSpec, k Kind) Cause {
-	return Cause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
+func alertCauseOfFeature(f *tidemill.FeatureSpec, k Kind) AlertCause {
+	return AlertCause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
 }
 
 // ReasonColumn returns the name under which a feature appears in reasons: that of its column, or its own for a cross.
 func ReasonColumn(f *tidemill.FeatureSpec) string { return cmp.Or(f.Column, f.Name) }
 
 // displayName names the column, or its part of a time.
-func (c Cause) displayName() string {
+func (c AlertCause) displayName() string {
 	switch c.Part {
 	case "":
 		return c.Column
@@ -72,11 +72,11 @@ func (c Cause) displayName() string {
 }
 
 // String returns a phrase such as "country: unusual for key".
-func (c Cause) String() string { return c.displayName() + ": " + c.Reason }
+func (c AlertCause) String() string { return c.displayName() + ": " + c.Reason }
 
-// Reason is one entry of the output why.
-type Reason struct {
-	Cause
+// AlertReason is one entry of the output why.
+type AlertReason struct {
+	AlertCause
 	Value        json.RawMessage `json:"value"`
 	Contribution float64         `json:"contribution"`
 }
@@ -84,24 +84,24 @@ type Reason struct {
 // maxReasons is the number of reasons that a row gets at most.
 const maxReasons = 3
 
-// Explainer gives the reasons for the batch that a Stepper has last scored.
-type Explainer struct {
+// AlertExplainer gives the reasons for the batch that a Stepper has last scored.
+type AlertExplainer struct {
 	step    *Stepper
 	columns []arrow.Array // the values of each feature, and then of each column of the key; nil for a cross
 	order   []int
 }
 
-// Explain returns the Explainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller
+// Explain returns the AlertExplainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller
 // releases the result.
-func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*Explainer, error) {
-	e, computed := &Explainer{step: s}, plan.Computed()
-	for _, f := range feature.WithImpliedFeatures(s.m.spec) {
+func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*AlertExplainer, error) {
+	e, computed := &AlertExplainer{step: s}, plan.ComputedInputColumns()
+	for _, f := range feature.WithSeriesFeatures(s.m.spec) {
 		var column arrow.Array
 		at := rows.Schema().FieldIndices(f.Column)
 		switch {
 		case slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == f.Column }):
 			var err error
-			if column, err = plan.Compute(rows, f.Column); err != nil {
+			if column, err = plan.EvaluateComputedColumn(rows, f.Column); err != nil {
 				e.Release()
 				return nil, err
 			}
@@ -114,8 +114,8 @@ func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*Explaine
 	return e, nil
 }
 
-// Release frees the Explainer's columns.
-func (e *Explainer) Release() {
+// Release frees the AlertExplainer's columns.
+func (e *AlertExplainer) Release() {
 	for _, c := range e.columns {
 		if c != nil {
 			c.Release()
@@ -124,7 +124,7 @@ func (e *Explainer) Release() {
 }
 
 // appendColumnJSON appends the JSON of one of e.columns in row i.
-func (e *Explainer) appendColumnJSON(dst []byte, column, i int) []byte {
+func (e *AlertExplainer) appendColumnJSON(dst []byte, column, i int) []byte {
 	if e.columns[column] == nil {
 		return append(dst, "null"...)
 	}
@@ -132,7 +132,7 @@ func (e *Explainer) appendColumnJSON(dst []byte, column, i int) []byte {
 }
 
 // topContributors returns the features with the largest positive contributions to the score of row i, the largest first.
-func (e *Explainer) topContributors(i int) []int {
+func (e *AlertExplainer) topContributors(i int) []int {
 	const least = 0.0005 // smaller contributions would be written as 0
 	terms := e.step.FeatureContributions(i)
 	e.order = e.order[:0]
@@ -146,7 +146,7 @@ func (e *Explainer) topContributors(i int) []int {
 }
 
 // AppendReasonsJSON appends the reasons of row i as a JSON list. It is several times as fast as package json.
-func (e *Explainer) AppendReasonsJSON(dst []byte, i int) []byte {
+func (e *AlertExplainer) AppendReasonsJSON(dst []byte, i int) []byte {
 	dst = append(dst, '[')
 	for k, j := range e.topContributors(i) {
 		if k > 0 {
@@ -171,7 +171,7 @@ func reasonJSONPrefix(f *tidemill.FeatureSpec) []byte {
 }
 
 // Key describes the key of row i, such as: user "u114". It is empty in a job without a key.
-func (e *Explainer) Key(i int) string {
+func (e *AlertExplainer) Key(i int) string {
 	var key []string
 	for k, name := range e.step.m.spec.Anomalies.By {
 		key = append(key, name+" "+formatJSONValue(e.appendColumnJSON(nil, len(e.step.m.inputs)+k, i)))
@@ -183,7 +183,7 @@ func (e *Explainer) Key(i int) string {
 // describes the row's key, or is empty.
 func DescribeReasons(why []byte, key string) string {
 	const minor = 0.25 // reasons below this share of the largest are left out
-	var reasons []Reason
+	var reasons []AlertReason
 	if json.Unmarshal(why, &reasons) != nil {
 		return string(why)
 	}
@@ -213,7 +213,7 @@ func DescribeReasons(why []byte, key string) string {
 	return cmp.Or(strings.Join(clauses, "; "), "nothing is unusual")
 }
 
-func distinctReasonKinds(reasons []Reason) (kinds []string) {
+func distinctReasonKinds(reasons []AlertReason) (kinds []string) {
 	for _, r := range reasons {
 		if !slices.Contains(kinds, r.Reason) {
 			kinds = append(kinds, r.Reason)

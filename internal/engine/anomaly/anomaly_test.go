@@ -32,7 +32,7 @@ const (
 type trainer struct {
 	m       *Model
 	step    *Stepper
-	learned engine.Learned
+	learned engine.LearnedState
 	tables  []map[uint64][]float32
 	most    int // number of rows at which a table is full; 0 for no limit
 }
@@ -87,7 +87,7 @@ func (r *trainer) pull(rows []login, counted bool) (*engine.Inputs, []engine.Loo
 					row := make([]float32, r.m.tableRowLen(t))
 					copy(row, r.tables[t][id])
 					if r.noRoom(t, id) {
-						engine.WriteTableFullRow(row)
+						engine.WriteRowForUnadmittedID(row)
 					}
 					places[id] = int32(len(places))
 					look[t].Unique, p.Rows[t] = append(look[t].Unique, id), append(p.Rows[t], row...)

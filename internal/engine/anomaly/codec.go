@@ -54,13 +54,13 @@ func readFloats(dst []float64, data []byte) []byte {
 	return data[8*len(dst):]
 }
 
-func validTime(ms int64) bool { return ms == engine.NoTime || -maxTime <= ms && ms <= maxTime }
+func isValidTime(ms int64) bool { return ms == engine.NoTime || -maxTime <= ms && ms <= maxTime }
 
-func corrupt(what string) error {
+func corruptError(what string) error {
 	return fmt.Errorf("anomalies: %s: %w", what, tidemill.ErrCorrupt)
 }
 
-func (d *stateUpdate) append(dst []byte) []byte {
+func (d *stateUpdate) appendEncoded(dst []byte) []byte {
 	dst = order.AppendUint64(dst, uint64(d.event))
 	dst = appendFloats(appendFloats(dst, d.squares), d.shapes...)
 	for _, n := range d.novel {
@@ -76,13 +76,13 @@ func (d *stateUpdate) append(dst []byte) []byte {
 func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 	head, perRow := 16+8*len(m.inputs)+4*len(m.parts), 2+m.numbers
 	if len(data) < head || (len(data)-head)%perRow != 0 {
-		return nil, corrupt(fmt.Sprintf("an update has %d bytes", len(data)))
+		return nil, corruptError(fmt.Sprintf("an update has %d bytes", len(data)))
 	}
 	d := &stateUpdate{event: int64(order.Uint64(data)), novel: make([]uint32, len(m.parts)), bins: make([]uint16, (len(data)-head)/perRow)}
 	sums := make([]float64, 1+len(m.inputs))
 	data = readFloats(sums, data[8:])
-	if data == nil || !validTime(d.event) {
-		return nil, corrupt("an update has an invalid sum or time")
+	if data == nil || !isValidTime(d.event) {
+		return nil, corruptError("an update has an invalid sum or time")
 	}
 	d.squares, d.shapes = sums[0], sums[1:]
 	for p := range d.novel {
@@ -94,12 +94,12 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 	d.steps = data
 	if slices.ContainsFunc(d.bins, func(bin uint16) bool { return bin >= bins }) ||
 		slices.ContainsFunc(d.steps, func(step byte) bool { return step >= feature.Steps && step != missingStep }) {
-		return nil, corrupt("an update has an invalid score or step")
+		return nil, corruptError("an update has an invalid score or step")
 	}
 	return d, nil
 }
 
-// AppendBinary implements engine.Learned.
+// AppendBinary implements engine.LearnedState.
 func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	dst = append(slices.Grow(dst, s.encodedSize()), stateFormat)
 	for _, n := range []int64{s.tick, s.event, s.span, s.seen, int64(s.last)} {
@@ -112,7 +112,7 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// AppendPublic implements engine.Learned. Steppers need nearly all of the state.
+// AppendPublic implements engine.LearnedState. Steppers need nearly all of the state.
 func (s *state) AppendPublic(dst []byte) ([]byte, error) { return s.AppendBinary(dst) }
 
 func (s *state) floatSlices() [5][]float64 {
@@ -131,7 +131,7 @@ func (s *state) encodedSize() int {
 // decode reads the output of AppendBinary.
 func (s *state) decode(data []byte) error {
 	if len(data) != s.encodedSize() || data[0] != stateFormat {
-		return corrupt(fmt.Sprintf("the state has %d bytes instead of %d, or an unknown format", len(data), s.encodedSize()))
+		return corruptError(fmt.Sprintf("the state has %d bytes instead of %d, or an unknown format", len(data), s.encodedSize()))
 	}
 	var whole [5]int64
 	for i := range whole {
@@ -144,12 +144,12 @@ func (s *state) decode(data []byte) error {
 	for _, list := range s.floatSlices() {
 		data = readFloats(list, data)
 	}
-	if data == nil || !validTime(s.event) || min(s.tick, s.span, s.seen, whole[4]) < 0 || max(s.tick, s.span, s.seen) > maxTime || whole[4] >= bins || s.rest >= 1 {
-		return corrupt("the state has an invalid count or time")
+	if data == nil || !isValidTime(s.event) || min(s.tick, s.span, s.seen, whole[4]) < 0 || max(s.tick, s.span, s.seen) > maxTime || whole[4] >= bins || s.rest >= 1 {
+		return corruptError("the state has an invalid count or time")
 	}
 	for bin := 1; bin < bins; bin++ {
 		if s.above[bin] > s.above[bin-1] {
-			return corrupt("the state has an invalid histogram")
+			return corruptError("the state has an invalid histogram")
 		}
 	}
 	return nil

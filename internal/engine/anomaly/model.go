@@ -50,8 +50,8 @@ type featureInput struct {
 	opening  []byte // the result of reasonJSONPrefix
 }
 
-// featurePart is a category, or a number on one grid.
-type featurePart struct {
+// featureGrid is a category, or a number on one grid.
+type featureGrid struct {
 	input        int
 	width, shift int
 	prior        float64 // probability that a new value falls into a certain cell
@@ -63,7 +63,7 @@ type Model struct {
 	spec    *tidemill.Spec
 	profile string
 	inputs  []featureInput
-	parts   []featurePart
+	parts   []featureGrid
 	numbers int
 	keys    []int // fields of the key
 	noKey   []uint64
@@ -88,9 +88,9 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 		m.keys = append(m.keys, f)
 		m.noKey = append(m.noKey, feature.NullID(shape.FieldNames[f]))
 	}
-	m.chooseViews(s.Seed)
+	m.chooseFeatureSubsets(s.Seed)
 	m.ends = []int{len(m.parts), len(m.parts) + len(m.views)/m.depth*(m.depth-1)}
-	if m.keyed() {
+	if m.hasKey() {
 		m.ends = append(m.ends, m.ends[viewTable]+1, m.ends[viewTable]+1+len(m.parts))
 	}
 	return m, nil
@@ -112,10 +112,10 @@ func (m *Model) addFeature(in featureInput) {
 	in.first, in.opening = len(m.parts), reasonJSONPrefix(&in.FeatureSpec)
 	if in.number >= 0 || in.halfHour != nil {
 		for _, g := range grids {
-			m.parts = append(m.parts, featurePart{width: g.width, shift: g.shift, prior: float64(g.width) / feature.Steps})
+			m.parts = append(m.parts, featureGrid{width: g.width, shift: g.shift, prior: float64(g.width) / feature.Steps})
 		}
 	} else {
-		m.parts = append(m.parts, featurePart{prior: categoryPrior})
+		m.parts = append(m.parts, featureGrid{prior: categoryPrior})
 	}
 	in.parts = len(m.parts) - in.first
 	for p := in.first; p < len(m.parts); p++ {
@@ -124,8 +124,8 @@ func (m *Model) addFeature(in featureInput) {
 	m.inputs = append(m.inputs, in)
 }
 
-// chooseViews chooses the views. Features are dealt from a shuffled deck, so that all are used equally often.
-func (m *Model) chooseViews(seed uint64) {
+// chooseFeatureSubsets chooses the views. Features are dealt from a shuffled deck, so that all are used equally often.
+func (m *Model) chooseFeatureSubsets(seed uint64) {
 	draws := tidemill.Mix(seed)
 	draw := func(n int) int {
 		draws++
@@ -156,7 +156,7 @@ func (m *Model) chooseViews(seed uint64) {
 	}
 }
 
-func (m *Model) keyed() bool { return len(m.keys) > 0 }
+func (m *Model) hasKey() bool { return len(m.keys) > 0 }
 
 // idsPerExample returns the number of ids of one example.
 func (m *Model) idsPerExample() int { return m.ends[len(m.ends)-1] }
@@ -171,7 +171,7 @@ func (m *Model) tableRowLen(table int) int {
 
 // Tables implements engine.Model.
 func (m *Model) Tables() (all []tidemill.TableSpec) {
-	for t, name := range TableNames(m.keyed()) {
+	for t, name := range TableNames(m.hasKey()) {
 		all = append(all, tidemill.TableSpec{Name: name, Dim: m.tableRowLen(t)})
 	}
 	return all
@@ -193,10 +193,10 @@ func (m *Model) Profile() string { return m.profile }
 func (m *Model) NewStepper() engine.Stepper { return newStepper(m) }
 
 // NewLearned implements engine.StatefulModel.
-func (m *Model) NewLearned() engine.Learned { return newState(m) }
+func (m *Model) NewLearned() engine.LearnedState { return newState(m) }
 
 // LoadLearned implements engine.StatefulModel.
-func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
+func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
 	s := newState(m)
 	return s, s.decode(data)
 }

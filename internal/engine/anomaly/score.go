@@ -38,7 +38,7 @@ type scoreNormalizers struct {
 	medians     []int     // the step of each number's median
 }
 
-func (n *scoreNormalizers) set(s *state) {
+func (n *scoreNormalizers) computeFromState(s *state) {
 	n.means, n.shapeWeight = engine.Sized(n.means, len(s.shapes)), 0
 	mean := 0.0
 	for j, sum := range s.shapes {
@@ -48,7 +48,7 @@ func (n *scoreNormalizers) set(s *state) {
 	if s.weight > 1 {
 		n.shapeWeight = 1 / math.Sqrt(max(s.squares/s.weight-mean*mean, minDeviation*minDeviation))
 	}
-	if s.m.keyed() {
+	if s.m.hasKey() {
 		n.shapeWeight *= keyedShape
 	}
 
@@ -113,8 +113,8 @@ func (r *exampleScratch) countWithoutSelf(count float64) float64 {
 	return count - r.own
 }
 
-// score computes the terms, the score and the finding of example i.
-func (s *Stepper) score(i int, look []engine.Lookup, p *engine.Params) {
+// scoreExample computes the terms, the score and the finding of example i.
+func (s *Stepper) scoreExample(i int, look []engine.Lookup, p *engine.Params) {
 	m, r := s.m, &s.row
 	r.uncounted, r.own = false, 0
 	if i < len(s.source.Counted) && s.source.Counted[i] {
@@ -125,7 +125,7 @@ func (s *Stepper) score(i int, look []engine.Lookup, p *engine.Params) {
 		r.cells[k] = r.countWithoutSelf(s.counts[cellTable][at])
 		r.shares[k] = (max(r.cells[k], 0) + novel*m.parts[k].prior) / (s.state.total + novel)
 	}
-	s.computeViewSurprise(s.pulledRowIndexes(i, viewTable, look))
+	s.computeSubsetSurprise(s.pulledRowIndexes(i, viewTable, look))
 	key := s.lookupKeyCounts(i, look, p)
 
 	terms, score, largest := s.FeatureContributions(i), 0.0, 0
@@ -141,14 +141,14 @@ func (s *Stepper) score(i int, look []engine.Lookup, p *engine.Params) {
 	if IsAlert(m.spec, s.Tail(float32(score))) {
 		out.Losses[i] = 1
 	}
-	out.Findings[i] = engine.Finding{Reason: largest*len(kindNames) + int(terms[largest].Kind), Uncounted: r.uncounted}
+	out.Findings[i] = engine.AnomalyFinding{Reason: largest*len(kindNames) + int(terms[largest].Kind), Uncounted: r.uncounted}
 }
 
 // IsAlert reports whether a row with the given tail is within the job's budget of alerts.
 func IsAlert(s *tidemill.Spec, tail float64) bool { return tail <= s.Anomalies.Alerts.Share() }
 
-// computeViewSurprise computes each feature's mean surprise in the views. joint holds the positions of the views' rows.
-func (s *Stepper) computeViewSurprise(joint []int32) {
+// computeSubsetSurprise computes each feature's mean surprise in the views. joint holds the positions of the views' rows.
+func (s *Stepper) computeSubsetSurprise(joint []int32) {
 	const smallest = 1e-200 // further factors cannot make a product underflow from here
 	m, r := s.m, &s.row
 	for j := range r.product {
@@ -183,33 +183,33 @@ func (s *Stepper) computeViewSurprise(joint []int32) {
 	}
 }
 
-// keyCounts holds the past of an example's key.
-type keyCounts struct {
+// pastCountsOfKey holds the past of an example's key.
+type pastCountsOfKey struct {
 	rows  float64   // not above 0 if the key has no past
 	novel []float32 // for each part, the rows whose cell was new for the key, before fading
 	fade  float64
 	cells []int32 // positions of the key's cells among the pulled rows
 }
 
-func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup, p *engine.Params) keyCounts {
+func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup, p *engine.Params) pastCountsOfKey {
 	m := s.m
-	if !m.keyed() {
-		return keyCounts{}
+	if !m.hasKey() {
+		return pastCountsOfKey{}
 	}
 	from, to := s.source.Span(i)
 	if slices.Equal(s.source.IDs[from:to][m.keys[0]:], m.noKey) { // rows without a key have nothing in common
-		return keyCounts{}
+		return pastCountsOfKey{}
 	}
 	at := int(s.pulledRowIndexes(i, keyTable, look)[0])
 	row := p.Rows[keyTable][at*m.tableRowLen(keyTable):]
-	return keyCounts{
+	return pastCountsOfKey{
 		rows: s.row.countWithoutSelf(s.counts[keyTable][at]), novel: row[engine.FadingHead+1:],
 		fade: engine.DecayFactor(s.state.tick - engine.DecayTickOf(row)), cells: s.pulledRowIndexes(i, keyCellTable, look),
 	}
 }
 
 // featureContribution returns the contribution of feature j to the example's score. It completes the feature's shape term.
-func (s *Stepper) featureContribution(j int, steps []byte, key *keyCounts) FeatureContribution {
+func (s *Stepper) featureContribution(j int, steps []byte, key *pastCountsOfKey) FeatureContribution {
 	in, r := &s.m.inputs[j], &s.row
 	if slices.Min(r.cells[in.first:in.first+in.parts]) < 0 { // nothing is known about a value that could not be counted
 		r.shape[j] = s.means[j]
@@ -230,7 +230,7 @@ func (s *Stepper) featureContribution(j int, steps []byte, key *keyCounts) Featu
 		return FeatureContribution{}
 	}
 
-	shape, fresh, own := s.shapeWeight*(r.shape[j]-s.means[j]), s.noveltyTerm(in, distance), s.unusualForKeyTerm(in, key)
+	shape, fresh, own := s.shapeWeight*(r.shape[j]-s.means[j]), s.rareValueScoreTerm(in, distance), s.unusualForKeyTerm(in, key)
 	t := FeatureContribution{Score: shape + fresh + own, Kind: RareCombination}
 	switch {
 	case own > max(shape, fresh, 0):
@@ -243,8 +243,8 @@ func (s *Stepper) featureContribution(j int, steps []byte, key *keyCounts) Featu
 	return t
 }
 
-// noveltyTerm returns the term for a value that was hardly ever seen. distance is a number's distance from its centre, in steps.
-func (s *Stepper) noveltyTerm(in *featureInput, distance int) float64 {
+// rareValueScoreTerm returns the term for a value that was hardly ever seen. distance is a number's distance from its centre, in steps.
+func (s *Stepper) rareValueScoreTerm(in *featureInput, distance int) float64 {
 	odds, rarity := 1.0, 0.0
 	for p := in.first; p < in.first+in.parts; p++ {
 		novel, count := s.state.novel[p]+1, s.row.cells[p]
@@ -256,7 +256,7 @@ func (s *Stepper) noveltyTerm(in *featureInput, distance int) float64 {
 }
 
 // unusualForKeyTerm returns the term for a value that is less likely for the example's key than for all rows.
-func (s *Stepper) unusualForKeyTerm(in *featureInput, key *keyCounts) float64 {
+func (s *Stepper) unusualForKeyTerm(in *featureInput, key *pastCountsOfKey) float64 {
 	if key.rows <= 0 {
 		return 0
 	}

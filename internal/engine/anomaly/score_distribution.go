@@ -32,14 +32,14 @@ type scoreDistribution struct {
 	slope float64       // rise of the score in which the tail falls by the factor e beyond last; 0 before the first block ends
 }
 
-// binOf returns the bin of a score.
-func binOf(score float32) uint16 {
+// binOfScore returns the bin of a score.
+func binOfScore(score float32) uint16 {
 	return uint16(min(max((score-lowestScore)*binsPerUnit, 0), bins-1))
 }
 
 // decayAndAddScores fades the distribution and adds the scores of a batch. seen is the number of the job's rows.
 func (t *scoreDistribution) decayAndAddScores(scores []uint16, factor float64, seen int64) {
-	scale(t.above[:], factor)
+	scaleCounts(t.above[:], factor)
 	for _, bin := range scores {
 		t.block[bin]++
 	}
@@ -48,18 +48,18 @@ func (t *scoreDistribution) decayAndAddScores(scores []uint16, factor float64, s
 		rows += n
 	}
 	if rows >= float64(min(max(seen/8, minBlock), maxBlock)) {
-		t.endBlock(rows)
+		t.mergeBlock(rows)
 	}
 }
 
-// endBlock moves the block, which has so many rows, into the distribution.
-func (t *scoreDistribution) endBlock(rows float64) {
+// mergeBlock moves the block, which has so many rows, into the distribution.
+func (t *scoreDistribution) mergeBlock(rows float64) {
 	higher := 0.0
 	for bin := bins - 1; bin >= 0; bin-- {
 		higher += t.block[bin]
 		t.block[bin] = higher
 		if higher > floodLimit && t.slope > 0 {
-			t.block[bin] = min(higher, floodLimit*(1+float64(rows*t.tailAtBin(float64(bin)))))
+			t.block[bin] = min(higher, floodLimit*(1+float64(rows*t.tailProbabilityAtBin(float64(bin)))))
 		}
 	}
 	top, beyond := 0, 0.0
@@ -79,11 +79,11 @@ func (t *scoreDistribution) endBlock(rows float64) {
 
 // tailProbability returns the share of recent rows that scored at least as high. It is 1 before the first block has ended.
 func (t *scoreDistribution) tailProbability(score float32) float64 {
-	return t.tailAtBin((float64(score) - lowestScore) * binsPerUnit)
+	return t.tailProbabilityAtBin((float64(score) - lowestScore) * binsPerUnit)
 }
 
-// tailAtBin returns the tail at a position that is given in bins.
-func (t *scoreDistribution) tailAtBin(at float64) float64 {
+// tailProbabilityAtBin returns the tail at a position that is given in bins.
+func (t *scoreDistribution) tailProbabilityAtBin(at float64) float64 {
 	switch {
 	case t.slope == 0 || !(at > 0) || t.above[t.last] == 0:
 		return 1

@@ -59,7 +59,7 @@ func (c decayClock) advance(memory tidemill.HalfLife, rows int, event int64) (ne
 // maxTime bounds event times, so that their differences cannot overflow.
 const maxTime = 1 << 60
 
-// state is what a job has learned besides its tables. It implements engine.Learned.
+// state is what a job has learned besides its tables. It implements engine.LearnedState.
 type state struct {
 	m *Model
 	decayClock
@@ -85,7 +85,7 @@ func newState(m *Model) *state {
 	}
 }
 
-// Merge implements engine.Learned.
+// Merge implements engine.LearnedState.
 func (s *state) Merge(data []byte) error {
 	d, err := decodeStateUpdate(s.m, data)
 	if err != nil || len(d.bins) == 0 {
@@ -95,8 +95,8 @@ func (s *state) Merge(data []byte) error {
 	next, halvings := s.advance(s.m.spec.Anomalies.Memory, rows, d.event)
 	if factor := engine.DecayFactor(next.tick - s.tick); factor < 1 {
 		s.total *= factor
-		scale(s.novel, factor)
-		scale(s.byStep, factor)
+		scaleCounts(s.novel, factor)
+		scaleCounts(s.byStep, factor)
 	}
 	s.decayClock = next
 	s.seen += int64(rows)
@@ -126,8 +126,8 @@ func (s *state) Merge(data []byte) error {
 	return nil
 }
 
-// scale multiplies counts by a factor. It drops those that become tiny, because arithmetic on denormal numbers is slow.
-func scale(counts []float64, factor float64) {
+// scaleCounts multiplies counts by a factor. It drops those that become tiny, because arithmetic on denormal numbers is slow.
+func scaleCounts(counts []float64, factor float64) {
 	for i, n := range counts {
 		counts[i] = n * factor
 		if counts[i] < 1e-30 {

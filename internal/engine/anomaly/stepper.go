@@ -30,7 +30,7 @@ func newStepper(m *Model) *Stepper {
 	s := &Stepper{m: m, state: newState(m), row: newExampleScratch(m)}
 	s.delta.shapes, s.delta.novel = make([]float64, len(m.inputs)), make([]uint32, len(m.parts))
 	s.result.RowGrads = make([][]float32, len(m.ends))
-	s.scoreNormalizers.set(s.state)
+	s.scoreNormalizers.computeFromState(s.state)
 	return s
 }
 
@@ -39,7 +39,7 @@ func (s *Stepper) Use(data []byte) error {
 	if err := s.state.decode(data); err != nil {
 		return err
 	}
-	s.scoreNormalizers.set(s.state)
+	s.scoreNormalizers.computeFromState(s.state)
 	return nil
 }
 
@@ -80,7 +80,7 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	for j := range m.inputs {
 		in := &m.inputs[j]
 		for p := in.first; p < in.first+in.parts; p++ {
-			ids[p] = tidemill.Mix(in.cell(&m.parts[p], fields, steps) + m.parts[p].salt)
+			ids[p] = tidemill.Mix(in.gridCellOfExample(&m.parts[p], fields, steps) + m.parts[p].salt)
 		}
 	}
 	at := m.ends[cellTable]
@@ -92,7 +92,7 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 			at++
 		}
 	}
-	if !m.keyed() {
+	if !m.hasKey() {
 		return
 	}
 	var key uint64
@@ -105,8 +105,8 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	}
 }
 
-// cell returns the cell of an example in one part of a feature.
-func (in *featureInput) cell(p *featurePart, fields []uint64, steps []byte) uint64 {
+// gridCellOfExample returns the cell of an example in one part of a feature.
+func (in *featureInput) gridCellOfExample(p *featureGrid, fields []uint64, steps []byte) uint64 {
 	if in.number >= 0 {
 		return uint64((uint32(steps[in.number]) + uint32(p.shift)) / uint32(p.width))
 	}
@@ -125,9 +125,9 @@ func (s *Stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 
 // Evaluate implements engine.Stepper.
 func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	s.begin(in.N, p)
+	s.beginBatch(in.N, p)
 	for i := range in.N {
-		s.score(i, look, p)
+		s.scoreExample(i, look, p)
 	}
 	return &s.result
 }
@@ -148,19 +148,19 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 		s.result.RowGrads[t] = grads
 	}
 
-	s.begin(in.N, p)
+	s.beginBatch(in.N, p)
 	for i := range in.N {
-		s.score(i, look, p)
+		s.scoreExample(i, look, p)
 		s.learnExample(i, look)
 	}
-	s.result.Delta = d.append(s.result.Delta[:0])
+	s.result.Delta = d.appendEncoded(s.result.Delta[:0])
 	return &s.result
 }
 
 // medianEventTime returns the median event time of the batch, which a few wrong clocks do not move, or engine.NoTime.
 func (s *Stepper) medianEventTime() int64 {
 	s.times = append(s.times[:0], s.source.Times...)
-	s.times = slices.DeleteFunc(s.times, func(ms int64) bool { return ms == engine.NoTime || !validTime(ms) })
+	s.times = slices.DeleteFunc(s.times, func(ms int64) bool { return ms == engine.NoTime || !isValidTime(ms) })
 	if len(s.times) == 0 {
 		return engine.NoTime
 	}
@@ -168,8 +168,8 @@ func (s *Stepper) medianEventTime() int64 {
 	return s.times[len(s.times)/2]
 }
 
-// begin fades the pulled rows to the present, and sizes the results for n examples.
-func (s *Stepper) begin(n int, p *engine.Params) {
+// beginBatch fades the pulled rows to the present, and sizes the results for n examples.
+func (s *Stepper) beginBatch(n int, p *engine.Params) {
 	for t := range s.m.ends {
 		s.counts[t] = s.counts[t][:0]
 		for row := range slices.Chunk(p.Rows[t], s.m.tableRowLen(t)) {
@@ -201,7 +201,7 @@ func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 			d.novel[p]++
 		}
 	}
-	if m.keyed() {
+	if m.hasKey() {
 		novel := s.result.RowGrads[keyTable][int(s.pulledRowIndexes(i, keyTable, look)[0])*m.tableRowLen(keyTable)+engine.FadingHead+1:]
 		for p, at := range s.pulledRowIndexes(i, keyCellTable, look) {
 			if s.counts[keyCellTable][at] < unseen {
@@ -215,7 +215,7 @@ func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 		total += shape
 	}
 	d.squares += total * total
-	d.bins = append(d.bins, binOf(s.result.Predictions[i]))
+	d.bins = append(d.bins, binOfScore(s.result.Predictions[i]))
 }
 
 // Tail returns the share of recent rows that scored at least as high.
@@ -230,7 +230,7 @@ func (s *Stepper) FeatureContributions(i int) []FeatureContribution {
 }
 
 // LargestCause returns the largest reason of example i of the last batch.
-func (s *Stepper) LargestCause(i int) Cause {
-	cause, _ := DecodeCause(s.m.spec, s.result.Findings[i].Reason)
+func (s *Stepper) LargestCause(i int) AlertCause {
+	cause, _ := DecodeAlertCause(s.m.spec, s.result.Findings[i].Reason)
 	return cause
 }

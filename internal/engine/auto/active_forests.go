@@ -38,25 +38,25 @@ func (g *activeForests) encodeOrDecode(p *paramLayout, c *codec, known uint64) {
 		size = 0
 	}
 	c.word(&number)
-	c.count(&size, mostForests)
+	c.boundedCount(&size, mostForests)
 	if c.writing {
 		c.data = append(c.data, g.data[:size]...)
 		return
 	}
-	data := c.next(size)
+	data := c.nextBytes(size)
 	switch {
 	case c.err != nil || number == g.number:
 	case number == 0:
 		*g = activeForests{}
 	case number != tidemill.Hash(string(data)):
-		c.err = corrupt("the trees do not match their fingerprint")
+		c.err = corruptError("the trees do not match their fingerprint")
 	default:
 		forests := make([]forest, p.classes)
 		from := codec{data: data}
 		for k := range forests {
 			forests[k].encodeOrDecode(p, &from)
 		}
-		if c.err = from.end(); c.err == nil {
+		if c.err = from.finishDecoding(); c.err == nil {
 			*g = activeForests{number, forests, append([]byte(nil), data...)}
 		}
 	}

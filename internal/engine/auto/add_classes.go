@@ -25,7 +25,7 @@ func (m *Model) Places(table, was int) []int {
 	if !m.plan.hasLabelDelay() {
 		return places
 	}
-	// map the second part of an engine.EpochSumRule row, the sums from the start of its epoch; the stamp is mapped after the
+	// map the second part of an engine.EpochSumUpdateRule row, the sums from the start of its epoch; the stamp is mapped after the
 	// loop
 	for i := range old {
 		places = append(places, now+i)
@@ -34,7 +34,7 @@ func (m *Model) Places(table, was int) []int {
 }
 
 // AddClasses implements engine.ClassAdder.
-func (m *Model) AddClasses(state, recent []byte, was int) (engine.TrainingDataKeeper, error) {
+func (m *Model) AddClasses(state, recent []byte, was int) (engine.StateWithTrainingData, error) {
 	p := m.plan
 	l, err := decodeLearnedState(p.withClassCount(was), state)
 	if err == nil && len(recent) > 0 {

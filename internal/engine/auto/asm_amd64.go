@@ -14,12 +14,12 @@ func oneDotAVX2(dst *float64, rows *float64, x *float64, groups int, n int)
 //go:noescape
 func fourDotsAVX2(dst *float64, rows *float64, x *float64, groups int, n int)
 
-// addOuterAVX2 is addOuter for n > 0 values.
+// addOuterAVX2 is addOuterProduct for n > 0 values.
 //
 //go:noescape
 func addOuterAVX2(rows *float64, x *float64, sign float64, n int)
 
-// addMomentsAVX2 is addMoments for n values.
+// addMomentsAVX2 is addToSumsAndSquares for n values.
 //
 //go:noescape
 func addMomentsAVX2(sums *float64, squares *float64, x *float64, f float64, w float64, n int)
@@ -29,12 +29,12 @@ func addMomentsAVX2(sums *float64, squares *float64, x *float64, f float64, w fl
 //go:noescape
 func narrowAVX2(dst *float32, src *float64, n int)
 
-// countEdgesAVX2 is countEdges for n > 0 numbers.
+// countEdgesAVX2 is countEdgesBelow for n > 0 numbers.
 //
 //go:noescape
 func countEdgesAVX2(dst *uint8, edges *float32, x *float32, n int)
 
-// backUnitsAVX2 is backUnits.
+// backUnitsAVX2 is backpropOutputLayer.
 //
 //go:noescape
 func backUnitsAVX2(back *float32, dOut *float32, hid *float32, out *float32, down float32)
@@ -44,7 +44,7 @@ func backUnitsAVX2(back *float32, dOut *float32, hid *float32, out *float32, dow
 //go:noescape
 func gradientsAVX2(dst *float32, scores *float32, targets *float32, weights *float32, constants *float32, n int)
 
-// toCellsAMD64 is toCells for m > 0 rows.
+// toCellsAMD64 is fillHistogramCells for m > 0 rows.
 //
 //go:noescape
 func toCellsAMD64(dst *uint16, rows *int32, m int, bins *uint8, columns int, tried *int, k int)
@@ -59,7 +59,7 @@ func histogramAVX2(sums *float32, rows *int32, m int, cells *uint16, k int, grad
 //go:noescape
 func findLeavesAMD64(dst *uint8, trees *int32, v *int32, groups int)
 
-// addLeavesAMD64 is addLeaves for n rows, a positive multiple of 4.
+// addLeavesAMD64 is addLeafValuesToScores for n rows, a positive multiple of 4.
 //
 //go:noescape
 func addLeavesAMD64(scores *float32, rows *int32, n int, bins *uint8, columns int, cuts *uint16, leaf *float32)

@@ -2,10 +2,10 @@ package auto
 
 import "github.com/tidemill/tidemill/internal/kernel"
 
-// ensembleLogOdds is the log odds in favour of an ensemble over the constant baseline, given their likelihoods on the rows so
+// ensembleVsBaselineLogOdds is the log odds in favour of an ensemble over the constant baseline, given their likelihoods on the rows so
 // far. Blending the two by these odds ensures that the loss is barely above the baseline's, even if the columns carry
 // no signal.
-type ensembleLogOdds float64
+type ensembleVsBaselineLogOdds float64
 
 const (
 	firstTrust = 2
@@ -14,7 +14,7 @@ const (
 )
 
 // blendWithBaseline returns a score between the ensemble's score and that of the constant baseline.
-func (t ensembleLogOdds) blendWithBaseline(p *paramLayout, prior, score float64) float64 {
+func (t ensembleVsBaselineLogOdds) blendWithBaseline(p *paramLayout, prior, score float64) float64 {
 	if p.plain || t >= mostTrust {
 		return score
 	}
@@ -26,8 +26,8 @@ func (t ensembleLogOdds) blendWithBaseline(p *paramLayout, prior, score float64)
 	return logit(min(max(q, 1e-9), 1-1e-9))
 }
 
-// afterLabel returns the log odds after observing label y with the given weight.
-func (t ensembleLogOdds) afterLabel(p *paramLayout, rows int64, prior, sd, score, y, weight float64) ensembleLogOdds {
+// updatedWithLabel returns the log odds after observing label y with the given weight.
+func (t ensembleVsBaselineLogOdds) updatedWithLabel(p *paramLayout, rows int64, prior, sd, score, y, weight float64) ensembleVsBaselineLogOdds {
 	var gain float64
 	switch {
 	case p.regression:
@@ -38,5 +38,5 @@ func (t ensembleLogOdds) afterLabel(p *paramLayout, rows int64, prior, sd, score
 	default:
 		gain = kernel.Log(max(1-sigmoid(score), 1e-9) / (1 - prior))
 	}
-	return min(max(t+ensembleLogOdds(weight*gain), leastTrust), mostTrust)
+	return min(max(t+ensembleVsBaselineLogOdds(weight*gain), leastTrust), mostTrust)
 }

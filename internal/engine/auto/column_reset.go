@@ -27,7 +27,7 @@ func (l *learnedState) resetHarmfulColumns() {
 	for j, gain := range l.gains {
 		fails := gain < -restartLoss && !slices.Contains(l.plan.texts, j-l.plan.numbers) && (l.restarts == nil || l.restarts[j] <= l.born)
 		if fails {
-			l.resetFieldIDs(j)
+			l.assignNewFieldIDs(j)
 		}
 		// A negative gain shows that the column mattered before the change. It is likely to matter again, so the choice
 		// of pairs ranks it by the gain's magnitude.
@@ -37,9 +37,9 @@ func (l *learnedState) resetHarmfulColumns() {
 	}
 }
 
-// resetFieldIDs gives new ids, and thus empty table rows, to a column or a column pair. field is its index in the derived
+// assignNewFieldIDs gives new ids, and thus empty table rows, to a column or a column pair. field is its index in the derived
 // inputs.
-func (l *learnedState) resetFieldIDs(field int) {
+func (l *learnedState) assignNewFieldIDs(field int) {
 	if l.restarts == nil {
 		l.restarts = make([]int64, l.plan.columns+mostPairs)
 	}
@@ -48,16 +48,16 @@ func (l *learnedState) resetFieldIDs(field int) {
 
 // idSalt returns the value by which the ids of a field are changed. It is 0 for a field that has never restarted. It
 // depends on the field, so that the salts of a pair and of its column cannot cancel each other.
-func (v *publicState) idSalt(field int) uint64 {
+func (v *stateForSteppers) idSalt(field int) uint64 {
 	if v.restarts == nil || v.restarts[field] == 0 {
 		return 0
 	}
 	return tidemill.Mix(uint64(v.restarts[field]) + uint64(field)*golden)
 }
 
-// encodeOrDecodeResets reads or writes the row counts at which each column and column pair was last reset, if the format has
+// encodeOrDecodeColumnResets reads or writes the row counts at which each column and column pair was last reset, if the format has
 // them.
-func (v *publicState) encodeOrDecodeResets(c *codec) {
+func (v *stateForSteppers) encodeOrDecodeColumnResets(c *codec) {
 	switch {
 	case c.writing:
 	case c.restarted:

@@ -19,19 +19,19 @@
 // according to their past losses (baseline_blend.go).
 //
 // Counts are stored in tables, and the network in tensors. The solvers' weights and the bucket edges are an
-// engine.Learned in the job's home shard, to which every batch sends a delta. A Stepper uses the public part of that
+// engine.LearnedState in the job's home shard, to which every batch sends a delta. A Stepper uses the public part of that
 // state. The home shard also keeps the most recent rows (recent_row_buffer.go), periodically grows trees from them (tree_schedule.go,
 // tree_budget.go, forest_builder.go, gradient_boosting.go), and identifies the active trees by a fingerprint (active_forests.go). A job that ends grows its
-// trees once more (final_trees.go), and a long job drops pairs that do not help (prune_column_pairs.go).
+// trees once more (final_version_trees.go), and a long job drops pairs that do not help (prune_column_pairs.go).
 //
-// From edition 3 on, a rise of the loss makes a job adapt as quickly as a young one (age_reset.go, column_reset.go), and the
+// From edition 3 on, a rise of the loss makes a job adapt as quickly as a young one (job_age_reset.go, column_reset.go), and the
 // ensembles also take earlier labels as inputs (earlier_labels.go). A job with a label delay has no fast weights and only the
 // served ensemble, and its table rows hold back their newest labels (label_delay.go, label_delay_epochs.go).
 //
 // From edition 4 on, a regression keeps histograms of its errors (error_quantiles.go), and a job with series learns the
 // difference from a blend of simple forecasts (forecast.go).
 //
-// param_layout.go lays out a model. public_state.go defines the public part of the state, and learned_state.go the whole state. learner_inputs.go
-// builds x, stepper.go computes a batch, and state_update.go defines the update that a batch sends. loops.go holds the
+// param_layout.go lays out a model. state_for_steppers.go defines the public part of the state, and learned_state.go the whole state. learner_inputs.go
+// builds x, stepper.go computes a batch, and state_update.go defines the update that a batch sends. numeric_kernels.go holds the
 // inner loops that have an assembly version.
 package auto

@@ -83,7 +83,7 @@ func (e *errorHistograms) add(prediction, label, weight float64) {
 	bin := errorBins / 2
 	if e.unit > 0 {
 		bin, _ = slices.BinarySearch(errorEdges[1:errorBins], miss/e.unit)
-		z := clip(miss/e.unit, maxDeviations)
+		z := clipMagnitude(miss/e.unit, maxDeviations)
 		e.square += share * (z*z - e.square)
 		e.cross += share * (z*e.last - e.cross)
 		e.last = z
@@ -128,7 +128,7 @@ func (e *errorHistograms) quantile(size int, level float64) float64 {
 
 // Quantiles implements engine.QuantileStepper.
 func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float64) {
-	e, floor := s.view.errors, s.plan.minPrediction(s.view.leastLabel())
+	e, floor := s.view.errors, s.plan.minPrediction(s.view.minLabelSeen())
 	var known [len(sizeEdges) + 1][]float64 // the errors at the levels, for each histogram that has been needed
 	for i, p := range predictions {
 		out := dst[i*len(levels):][:len(levels)]
@@ -148,8 +148,8 @@ func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float
 	}
 }
 
-// leastLabel returns the smallest label that a regression has seen.
-func (v *publicState) leastLabel() float64 {
+// minLabelSeen returns the smallest label that a regression has seen.
+func (v *stateForSteppers) minLabelSeen() float64 {
 	if v.plan.forecasts > 0 {
 		return v.blend.labels.least
 	}
@@ -165,7 +165,7 @@ func (l *learnedState) addToErrorHistograms(d *stateUpdate) {
 		prediction, label := min(max(prediction, h.least), h.greatest), float64(d.labels[i])
 		if p.forecasts > 0 {
 			base := float64(d.bases[i])
-			prediction, label = max(base+l.errors.learnerScoreFactor()*prediction, p.minPrediction(l.leastLabel())), label+base
+			prediction, label = max(base+l.errors.learnerScoreShrinkage()*prediction, p.minPrediction(l.minLabelSeen())), label+base
 		}
 		l.errors.add(prediction, label, d.weights[i])
 	}
@@ -173,14 +173,14 @@ func (l *learnedState) addToErrorHistograms(d *stateUpdate) {
 
 // encodeOrDecodeErrorHistograms reads or writes the histograms and the blend, which precede the rest of a state if the job has them. A
 // state that a warm start has brought from another job may lack them, or have them in vain.
-func (v *publicState) encodeOrDecodeErrorHistograms(c *codec) {
+func (v *stateForSteppers) encodeOrDecodeErrorHistograms(c *codec) {
 	format := uint64(formatErrors)
 	if c.writing && v.errors == nil || !c.writing && (len(c.data) < 8 || binary.LittleEndian.Uint64(c.data) != format) {
 		return
 	}
 	c.word(&format)
 	errors, blend, n := v.errors, &v.blend, v.plan.forecasts
-	c.count(&n, mostInputs)
+	c.boundedCount(&n, mostInputs)
 	if errors == nil {
 		errors = new(errorHistograms)
 	}
@@ -190,7 +190,7 @@ func (v *publicState) encodeOrDecodeErrorHistograms(c *codec) {
 	errors.encodeOrDecode(c)
 	blend.encodeOrDecode(c, n)
 	if c.err != nil && !c.writing {
-		v.blend.errors = make(series.Blend, series.BlendSize(v.plan.forecasts))
+		v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(v.plan.forecasts))
 	}
 }
 
@@ -199,9 +199,9 @@ func (v *publicState) encodeOrDecodeErrorHistograms(c *codec) {
 // carried them would make the intervals too narrow as it falls.
 func (e *errorHistograms) halfLife() float64 { return min(errorHalfLife, agedEvery+float64(e.rows)/16) }
 
-// effectiveSampleShare returns the share of an independent error that each error is worth, given its correlation with the
+// effectiveSampleSizeRatio returns the share of an independent error that each error is worth, given its correlation with the
 // previous one.
-func (e *errorHistograms) effectiveSampleShare() float64 {
+func (e *errorHistograms) effectiveSampleSizeRatio() float64 {
 	if !(e.cross > 0) {
 		return 1
 	}
@@ -212,5 +212,5 @@ func (e *errorHistograms) effectiveSampleShare() float64 {
 // smallSampleFactor returns the factor by which quantiles allow for the few independent errors behind the histograms, as Student's
 // distribution does for a small sample.
 func (e *errorHistograms) smallSampleFactor() float64 {
-	return min(1+2/(e.effectiveSampleShare()*e.weight), 1.5)
+	return min(1+2/(e.effectiveSampleSizeRatio()*e.weight), 1.5)
 }

@@ -10,7 +10,7 @@ import (
 // prediction, are skewed, and were ten times as large at first.
 func TestQuantilesAreCalibrated(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	s := &stepper{plan: &paramLayout{}, view: &publicState{plan: &paramLayout{}, errors: new(errorHistograms), heads: []classWeights{{least: -1}}}}
+	s := &stepper{plan: &paramLayout{}, view: &stateForSteppers{plan: &paramLayout{}, errors: new(errorHistograms), heads: []classFittedWeights{{least: -1}}}}
 	levels, quantiles := []float64{0.025, 0.1, 0.5, 0.9, 0.975}, make([]float64, 5)
 	var below [2][5]float64
 	var rows [2]float64

@@ -13,7 +13,7 @@ import (
 
 // forecastBlendState is the part of the learned state from which the base is computed.
 type forecastBlendState struct {
-	errors series.Blend
+	errors series.BlendErrorSums
 	time   int64 // event time to which errors has been aged; 0 before the first row
 	labels labelSums
 }
@@ -42,7 +42,7 @@ func (s *labelSums) mean() float64 {
 
 // encodeOrDecode reads or writes a state of n forecasts.
 func (b *forecastBlendState) encodeOrDecode(c *codec, n int) {
-	c.resizedFloats((*[]float64)(&b.errors), series.BlendSize(n))
+	c.resizedFloats((*[]float64)(&b.errors), series.BlendErrorSumsLen(n))
 	c.int64(&b.time)
 	c.float(&b.labels.weight)
 	c.float(&b.labels.sum)
@@ -101,7 +101,7 @@ func (f *forecastStepper) Derive(in *engine.Inputs) *engine.Inputs {
 	for i := range in.N {
 		forecasts := p.simpleForecastsOfRow(in.Dense, i)
 		f.bases[i] = series.Base(forecasts, f.blend, state.labels.mean())
-		if series.IsTrainable(forecasts) {
+		if series.IsRowTrainable(forecasts) {
 			f.addRow(in, i)
 		}
 	}
@@ -141,7 +141,7 @@ func (f *forecastStepper) addRow(in *engine.Inputs, i int) {
 func (f *forecastStepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
 	p, inner, d := f.plan, &f.inner, &f.delta
 	inner.Labels, inner.Weights, inner.Times, d.bases = inner.Labels[:0], inner.Weights[:0], inner.Times[:0], d.bases[:0]
-	d.blend = forecastBlendState{errors: resizeSlice(d.blend.errors, series.BlendSize(p.forecasts)), time: f.medianTime(in.Times)}
+	d.blend = forecastBlendState{errors: resizeSlice(d.blend.errors, series.BlendErrorSumsLen(p.forecasts)), time: f.medianEventTime(in.Times)}
 	clear(d.blend.errors)
 	weightOf := func(i int) float32 {
 		if len(in.Weights) == 0 {
@@ -186,7 +186,7 @@ func (f *forecastStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, para
 func (f *forecastStepper) addBaseForecasts(labels []float32) *engine.Result {
 	res, floor := &f.result, f.plan.minPrediction(f.view.blend.labels.least)
 	res.Predictions, res.Losses = resizeSlice(res.Predictions, len(f.bases)), resizeSlice(res.Losses, len(labels))
-	next, share := 0, f.view.errors.learnerScoreFactor()
+	next, share := 0, f.view.errors.learnerScoreShrinkage()
 	for i, value := range f.bases {
 		if next < len(f.trained) && f.trained[next] == i {
 			value += share * f.mixed[next]
@@ -205,10 +205,10 @@ func (f *forecastStepper) addBaseForecasts(labels []float32) *engine.Result {
 // halfShareRows is the number of independent errors after which half of the learner's score is added to the base.
 const halfShareRows = 20
 
-// learnerScoreFactor returns the factor of the learner's score. It is well below 1 for a short series whose errors come in
+// learnerScoreShrinkage returns the factor of the learner's score. It is well below 1 for a short series whose errors come in
 // long runs, because the learner fits single runs.
-func (e *errorHistograms) learnerScoreFactor() float64 {
-	rows := float64(e.rows) * e.effectiveSampleShare()
+func (e *errorHistograms) learnerScoreShrinkage() float64 {
+	rows := float64(e.rows) * e.effectiveSampleSizeRatio()
 	return rows / (rows + halfShareRows)
 }
 

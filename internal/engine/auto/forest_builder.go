@@ -21,18 +21,18 @@ type forestBuilder struct {
 	old             []forest
 	anew            bool // true to grow new trees, false to refit only the leaves
 	unseen          int  // number of rows at the end that arrived after the old trees were built
-	effort          treeBudget
+	effort          treeWorkBudget
 	places          []int32 // position of each training row in the ring buffer
 
 	forests []forest
 	done    chan struct{}
 }
 
-// run builds the forests. A class with too few positive or negative rows keeps its old forest.
-func (g *forestBuilder) run() {
+// buildForests builds the forests. A class with too few positive or negative rows keeps its old forest.
+func (g *forestBuilder) buildForests() {
 	n := int(g.next - g.first)
 	rows := boostingData{
-		n: n, targets: make([]float32, n), weights: make([]float32, n), scores: make([]float32, n), regression: g.plan.regression, treeBudget: g.effort,
+		n: n, targets: make([]float32, n), weights: make([]float32, n), scores: make([]float32, n), regression: g.plan.regression, treeWorkBudget: g.effort,
 	}
 	g.places = make([]int32, n)
 	for i := range g.places {
@@ -105,7 +105,7 @@ func (g *forestBuilder) totalLearningRate(k int, old *forest) float64 {
 	gains, squares := make([]float64, trees), 0.0
 	for i := len(g.places) - g.unseen; i < len(g.places); i += 1 + g.unseen/maxValidationRows {
 		at := int(g.places[i])
-		old.fillInputs(v, g.row(at, k))
+		old.fillTreeInputs(v, g.row(at, k))
 		old.findLeaves(fallen, v)
 		y, w, score := p.trainingTarget(g.labels[at], k)-g.offs[k], float64(g.weights[at]), old.base
 		for t, leaf := range fallen {
@@ -138,7 +138,7 @@ func (g *forestBuilder) refit(k int, rows *boostingData, f *forest) forest {
 	fallen, one := make([]uint8, f.trees()*rows.n), make([]uint8, f.trees())
 	v := make([]sortableFloat, g.plan.treeInputCount())
 	for i := range rows.n {
-		f.fillInputs(v, g.row(int(g.places[i]), k))
+		f.fillTreeInputs(v, g.row(int(g.places[i]), k))
 		f.findLeaves(one, v)
 		for t, leaf := range one {
 			fallen[t*rows.n+i] = leaf
@@ -153,10 +153,10 @@ func (g *forestBuilder) refit(k int, rows *boostingData, f *forest) forest {
 }
 
 // row returns the inputs for the trees of class k, read from the given position in the ring buffer.
-func (r *recentRowBuffer) row(at, k int) treeInput {
+func (r *recentRowBuffer) row(at, k int) treeInputRow {
 	groups := len(r.plan.treeGroups)
 	from := (at*r.plan.classes + k) * groups
-	return treeInput{r.numbers[at*r.plan.numbers : (at+1)*r.plan.numbers], r.codes[at*groups : (at+1)*groups], r.averages[from : from+groups]}
+	return treeInputRow{r.numbers[at*r.plan.numbers : (at+1)*r.plan.numbers], r.codes[at*groups : (at+1)*groups], r.averages[from : from+groups]}
 }
 
 // grow returns a new forest for class k, including the category ranks that its trees use.
@@ -164,7 +164,7 @@ func (g *forestBuilder) grow(k int, rows *boostingData, mean, reach float64) for
 	p := g.plan
 	trees, rate := g.effort.divideLearningRate(reach)
 	rows.rate = rate
-	f := forest{rate: rate, splits: make([]split, trees*splits), leaves: make([]float32, trees*leaves), ranks: make([]categoryRanks, len(p.treeGroups))}
+	f := forest{rate: rate, splits: make([]splitNode, trees*splits), leaves: make([]float32, trees*leaves), ranks: make([]categoryRanksByLabel, len(p.treeGroups))}
 	column := make([]float32, rows.n)
 	if rows.columns == 0 { // the numbers' bins are the same for every class, so compute them once
 		rows.columns = p.numbers + len(p.treeGroups)
@@ -181,9 +181,9 @@ func (g *forestBuilder) grow(k int, rows *boostingData, mean, reach float64) for
 	for c := range p.treeGroups {
 		var edges []float32
 		if codes := g.rankCategories(c, rows, mean); codes != nil {
-			f.ranks[c] = newCategoryRanks(codes)
+			f.ranks[c] = newCategoryRanksByLabel(codes)
 			for i, at := range g.places {
-				column[i] = f.ranks[c].of(g.codes[int(at)*len(p.treeGroups)+c])
+				column[i] = f.ranks[c].rankOf(g.codes[int(at)*len(p.treeGroups)+c])
 			}
 			for rank := range len(codes) - 1 {
 				edges = append(edges, float32(rank))
@@ -208,7 +208,7 @@ func (g *forestBuilder) rankCategories(c int, rows *boostingData, mean float64) 
 		sum, rows float64
 	}
 	var all []category
-	var known categoryRanks
+	var known categoryRanksByLabel
 	for i := range rows.n {
 		code := g.codes[int(g.places[i])*len(g.plan.treeGroups)+c]
 		at := firstHashSlot(code)

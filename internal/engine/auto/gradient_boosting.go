@@ -22,11 +22,11 @@ type boostingData struct {
 	edges      [][]float32 // bin edges, indexed by column
 	targets    []float32   // labels; regression labels are divided by their standard deviation
 	weights    []float32
-	scores     []float32  // each row's score under the trees grown so far
-	all        []gradPair // buffer of boosting.gradients
+	scores     []float32            // each row's score under the trees grown so far
+	all        []gradientHessianSum // buffer of boosting.gradients
 	regression bool
 	rate       float64 // learning rate: the fraction of a leaf's Newton step that is applied
-	treeBudget
+	treeWorkBudget
 }
 
 // binColumn computes the bins of column j. A value's bin is the number of edges below it, or noValue if the value is
@@ -53,10 +53,10 @@ func (b *boostingData) binColumn(j int, column, edges []float32) {
 		v0, v1, v2, v3 := toSortableFloat(column[at[0]]), toSortableFloat(column[at[1]]), toSortableFloat(column[at[2]]), toSortableFloat(column[at[3]])
 		var l0, l1, l2, l3 int // all edges before these indexes are less than the values
 		for half := first; half > 0; half >>= 1 {
-			l0 += half & -sortableGreaterBit(v0, all[uint8(l0+half-1)])
-			l1 += half & -sortableGreaterBit(v1, all[uint8(l1+half-1)])
-			l2 += half & -sortableGreaterBit(v2, all[uint8(l2+half-1)])
-			l3 += half & -sortableGreaterBit(v3, all[uint8(l3+half-1)])
+			l0 += half & -oneIfSortableGreater(v0, all[uint8(l0+half-1)])
+			l1 += half & -oneIfSortableGreater(v1, all[uint8(l1+half-1)])
+			l2 += half & -oneIfSortableGreater(v2, all[uint8(l2+half-1)])
+			l3 += half & -oneIfSortableGreater(v3, all[uint8(l3+half-1)])
 		}
 		for k, low := range [4]int{l0, l1, l2, l3} {
 			if math.Float32bits(column[at[k]]) == missingOrder {
@@ -89,7 +89,7 @@ func fastSigmoid(x float32) float32 {
 // the index of each row's leaf.
 func (b *boostingData) refitLeaves(leaf []float32, fallen []uint8) {
 	var sums, infos [leaves]float64
-	all := b.gradients()
+	all := b.residualsAndHessians()
 	for i, at := range fallen {
 		sums[at%leaves] += float64(all[i][0])
 		infos[at%leaves] += float64(all[i][1])
@@ -102,13 +102,13 @@ func (b *boostingData) refitLeaves(leaf []float32, fallen []uint8) {
 	}
 }
 
-// gradPair holds a sum of gradients and a sum of Hessians.
-type gradPair [2]float32
+// gradientHessianSum holds a sum of gradients and a sum of Hessians.
+type gradientHessianSum [2]float32
 
-// treeColumn is a column as used by one tree. Neighbouring bins are merged into cells, so that a node has few splits to
+// treeHistogramColumn is a column as used by one tree. Neighbouring bins are merged into cells, so that a node has few splits to
 // compare. Each tree shifts the cell boundaries randomly and puts missing values at a random end, so the trees together
 // can split at any bin.
-type treeColumn struct {
+type treeHistogramColumn struct {
 	column       int
 	first, cells int // range of this column's cells among the cells of all the tree's columns
 	// join is the number of bins per cell, and shift offsets the boundaries: bin b belongs to cell (b + shift) / join,
@@ -120,7 +120,7 @@ type treeColumn struct {
 
 // mergeBinsIntoCells merges the bins of a column into cells. Its arguments are the column's number of bin edges, the
 // approximate number of cells wanted, and random bits.
-func (c *treeColumn) mergeBinsIntoCells(edges, most int, random uint64) {
+func (c *treeHistogramColumn) mergeBinsIntoCells(edges, most int, random uint64) {
 	c.join = edges/most + 1
 	c.shift, c.low = int(random>>33)%c.join, int(random>>32&1)
 	c.cells = (edges+c.shift)/c.join + 2
@@ -134,9 +134,9 @@ func (c *treeColumn) mergeBinsIntoCells(edges, most int, random uint64) {
 	c.cell[noValue] = uint16(c.first + (1-c.low)*(c.cells-1))
 }
 
-// binSplit is a split in terms of bins. A row goes right if its bin + cut.low > cut.last. If cut.low is 1, the bin of a
+// splitOnBins is a split in terms of bins. A row goes right if its bin + cut.low > cut.last. If cut.low is 1, the bin of a
 // missing value (noValue) wraps to 0, so missing values go left.
-type binSplit struct {
+type splitOnBins struct {
 	column    uint16
 	low, last uint8
 }
@@ -146,15 +146,15 @@ type treeBuilder struct {
 	*boostingData
 	random     xorshift
 	places     []uint16 // permutation of all columns; the current tree's columns come first
-	tried      []treeColumn
-	width      int        // total number of cells in the current tree's columns
-	cells      []uint16   // cell of each sampled value, [sampled rows × sampled columns]
-	grads      []gradPair // gradient and Hessian of each sampled row
-	rows       []int32    // indexes of the sampled rows, grouped by node
+	tried      []treeHistogramColumn
+	width      int                  // total number of cells in the current tree's columns
+	cells      []uint16             // cell of each sampled value, [sampled rows × sampled columns]
+	grads      []gradientHessianSum // gradient and Hessian of each sampled row
+	rows       []int32              // indexes of the sampled rows, grouped by node
 	aside      []int32
-	drawn      []int32       // indexes of all rows: first the sampled rows, then the others
-	histograms [2][]gradPair // histograms of the current and the previous level, [nodes × width]
-	cuts       [splits]binSplit
+	drawn      []int32                 // indexes of all rows: first the sampled rows, then the others
+	histograms [2][]gradientHessianSum // histograms of the current and the previous level, [nodes × width]
+	cuts       [splits]splitOnBins
 }
 
 // xorshift is the state of a random number generator (xorshift64*). It is a value, so that a loop can keep it in a
@@ -177,10 +177,10 @@ func (s *treeBuilder) randomBits() (bits uint64) {
 // growForest grows the trees of f one after another, each on a random sample of rows and columns. seed determines the
 // samples.
 func (b *boostingData) growForest(f *forest, seed uint64) {
-	k := b.treeBudget.tried
+	k := b.treeWorkBudget.tried
 	s := &treeBuilder{
-		boostingData: b, random: xorshift(seed*2 + 88172645463325252), places: make([]uint16, b.columns), tried: make([]treeColumn, k),
-		cells: make([]uint16, b.n*k), grads: make([]gradPair, b.n), rows: make([]int32, b.n), aside: make([]int32, b.n), drawn: make([]int32, b.n),
+		boostingData: b, random: xorshift(seed*2 + 88172645463325252), places: make([]uint16, b.columns), tried: make([]treeHistogramColumn, k),
+		cells: make([]uint16, b.n*k), grads: make([]gradientHessianSum, b.n), rows: make([]int32, b.n), aside: make([]int32, b.n), drawn: make([]int32, b.n),
 	}
 	for j := range s.places {
 		s.places[j] = uint16(j)
@@ -228,12 +228,12 @@ func (s *treeBuilder) chooseRows() int {
 	for i := range s.n {
 		var bits uint64
 		random, bits = random.next()
-		out := sortableGreaterBit(sortableFloat(bits>>56), most)
+		out := oneIfSortableGreater(sortableFloat(bits>>56), most)
 		drawn[m], drawn[others-1] = int32(i), int32(i)
 		m, others = m+1-out, others-out
 	}
 	s.random = random
-	all := s.gradients()
+	all := s.residualsAndHessians()
 	for r, i := range drawn[:m] {
 		s.grads[r], s.rows[r] = all[i], int32(r)
 	}
@@ -243,7 +243,7 @@ func (s *treeBuilder) chooseRows() int {
 
 // findSplits finds the splits of a tree over m sampled rows, level by level. Afterwards, leaf o holds
 // rows[ends[o]:ends[o+1]].
-func (s *treeBuilder) findSplits(tree []split, m int) (ends [leaves + 1]int) {
+func (s *treeBuilder) findSplits(tree []splitNode, m int) (ends [leaves + 1]int) {
 	ends[1] = m
 	least, w := float32(leastInfo), s.width
 	if s.regression {
@@ -256,7 +256,7 @@ func (s *treeBuilder) findSplits(tree []split, m int) (ends [leaves + 1]int) {
 		var after [leaves + 1]int
 		for o := range nodes {
 			node, lot, own := nodes-1+o, s.rows[ends[o]:ends[o+1]], now[o*w:][:w]
-			tree[node], s.cuts[node] = split{at: math.MaxInt32}, binSplit{last: noValue} // by default, all rows go left
+			tree[node], s.cuts[node] = splitNode{at: math.MaxInt32}, splitOnBins{last: noValue} // by default, all rows go left
 			after[2*o+1], after[2*o+2] = ends[o+1], ends[o+1]
 			switch {
 			case level == 0:
@@ -264,7 +264,7 @@ func (s *treeBuilder) findSplits(tree []split, m int) (ends [leaves + 1]int) {
 			case s.cuts[(node-1)/2].last == noValue:
 				continue
 			case o&1 == 0: // Compute the histogram only for the smaller sibling. The other sibling's is the parent's minus that histogram.
-				less := o + sortableGreaterBit(sortableFloat(len(lot)), sortableFloat(ends[o+2]-ends[o+1]))
+				less := o + oneIfSortableGreater(sortableFloat(len(lot)), sortableFloat(ends[o+2]-ends[o+1]))
 				s.fillHistogram(now[less*w:][:w], s.rows[ends[less]:ends[less+1]])
 				subtractHistogram(now[(less^1)*w:][:w], before[o/2*w:][:w], now[less*w:][:w])
 			}
@@ -272,16 +272,16 @@ func (s *treeBuilder) findSplits(tree []split, m int) (ends [leaves + 1]int) {
 			if a < 0 {
 				continue
 			}
-			tree[node], s.cuts[node] = s.splitAt(&s.tried[a], last)
-			after[2*o+1] = ends[o] + partitionRows(lot, s.aside, s.cells[a:], len(s.tried), uint16(s.tried[a].first+last))
+			tree[node], s.cuts[node] = s.splitAfterCell(&s.tried[a], last)
+			after[2*o+1] = ends[o] + splitRowsLeftRight(lot, s.aside, s.cells[a:], len(s.tried), uint16(s.tried[a].first+last))
 		}
 		ends = after
 	}
 	return ends
 }
 
-// splitAt returns the split that follows a given cell of a column, both in terms of values and in terms of bins.
-func (s *treeBuilder) splitAt(c *treeColumn, last int) (split, binSplit) {
+// splitAfterCell returns the split that follows a given cell of a column, both in terms of values and in terms of bins.
+func (s *treeBuilder) splitAfterCell(c *treeHistogramColumn, last int) (splitNode, splitOnBins) {
 	edges := s.edges[c.column]
 	bin := max(-1, min((last-c.low+1)*c.join-c.shift-1, len(edges))) // last bin that goes left
 	at := toSortableFloat(math.MaxFloat32)
@@ -291,17 +291,17 @@ func (s *treeBuilder) splitAt(c *treeColumn, last int) (split, binSplit) {
 	case bin < len(edges):
 		at = toSortableFloat(edges[bin])
 	}
-	return split{at, uint16(c.column + c.low*s.columns)}, binSplit{uint16(c.column), uint8(c.low), uint8(bin + c.low)}
+	return splitNode{at, uint16(c.column + c.low*s.columns)}, splitOnBins{uint16(c.column), uint8(c.low), uint8(bin + c.low)}
 }
 
 // fillHistogram computes the gradient histogram of some of the sampled rows.
-func (s *treeBuilder) fillHistogram(dst []gradPair, rows []int32) {
+func (s *treeBuilder) fillHistogram(dst []gradientHessianSum, rows []int32) {
 	clear(dst)
 	addToHistogram(dst, rows, s.cells, len(s.tried), s.grads)
 }
 
 // subtractHistogram computes a child node's histogram as the parent's histogram minus the sibling's.
-func subtractHistogram(own, parent, other []gradPair) {
+func subtractHistogram(own, parent, other []gradientHessianSum) {
 	parent, other = parent[:len(own)], other[:len(own)]
 	for i := range own {
 		own[i][0], own[i][1] = parent[i][0]-other[i][0], parent[i][1]-other[i][1]
@@ -310,7 +310,7 @@ func subtractHistogram(own, parent, other []gradPair) {
 
 // bestSplit returns the split of a node that has the largest gain: an index into columns, and the last cell that goes
 // left. The index is -1 if no split helps. The argument least is the minimum Hessian sum on each side of the split.
-func bestSplit(own []gradPair, columns []treeColumn, least, ridge float32) (column, last int) {
+func bestSplit(own []gradientHessianSum, columns []treeHistogramColumn, least, ridge float32) (column, last int) {
 	var sum, info float32
 	for _, at := range own[:columns[0].cells] {
 		sum += at[0]
@@ -357,18 +357,18 @@ func bestSplit(own []gradPair, columns []treeColumn, least, ridge float32) (colu
 // emptyHessian is the Hessian sum below which a cell counts as empty. It is less than the Hessian of one row.
 const emptyHessian = 5e-5
 
-// greaterBit returns 1 if a > b, and 0 otherwise.
-func greaterBit(a, b uint16) int { return int(uint(int(b)-int(a)) >> 63) }
+// oneIfGreater returns 1 if a > b, and 0 otherwise.
+func oneIfGreater(a, b uint16) int { return int(uint(int(b)-int(a)) >> 63) }
 
-// partitionRows moves the rows that go left to the front and returns their number. Both sides keep their order. Row m's
+// splitRowsLeftRight moves the rows that go left to the front and returns their number. Both sides keep their order. Row m's
 // cell in the split column is cells[m*k]. Inlined, the loop would run out of registers.
 //
 //go:noinline
-func partitionRows(rows, aside []int32, cells []uint16, k int, last uint16) int {
+func splitRowsLeftRight(rows, aside []int32, cells []uint16, k int, last uint16) int {
 	stay, gone := 0, 0
 	for _, m := range rows {
 		rows[stay], aside[gone] = m, m
-		right := greaterBit(cells[int(m)*k], last)
+		right := oneIfGreater(cells[int(m)*k], last)
 		stay, gone = stay+1-right, gone+right
 	}
 	copy(rows[stay:], aside[:gone])

@@ -6,13 +6,13 @@ import "github.com/tidemill/tidemill/internal/engine"
 // read them from the tables, every base learner would come to rely on an input that is missing in serving. For example,
 // during a burst of fraud, the card's label average reveals the next label.
 //
-// Such a job therefore has an embargo. Its table rows are engine.EpochSumRule, and both training and serving read them as they
+// Such a job therefore has an embargo. Its table rows are engine.EpochSumUpdateRule, and both training and serving read them as they
 // were when the current epoch began (label_delay_epochs.go). The job has no fast weights, and the served ensemble makes its
 // progressive predictions.
 
-// hideNewestLabels returns params with table rows that exclude the newest labels, those of the current epoch. The result is valid
-// until the next call. If the job has no label delay, hideNewestLabels returns params itself.
-func (s *stepper) hideNewestLabels(params *engine.Params) *engine.Params {
+// paramsWithoutNewestLabels returns params with table rows that exclude the newest labels, those of the current epoch. The result is valid
+// until the next call. If the job has no label delay, paramsWithoutNewestLabels returns params itself.
+func (s *stepper) paramsWithoutNewestLabels(params *engine.Params) *engine.Params {
 	if !s.plan.hasLabelDelay() {
 		return params
 	}
@@ -67,7 +67,7 @@ func (s *stepper) stepWithLabelDelay(k int, in *engine.Inputs, look []engine.Loo
 	}
 }
 
-// toEpochSumGradients converts the gradients of plain rows to the layout of engine.EpochSumRule rows.
+// toEpochSumGradients converts the gradients of plain rows to the layout of engine.EpochSumUpdateRule rows.
 func (s *stepper) toEpochSumGradients() {
 	stamp := engine.EpochStamp(s.view.epoch)
 	for t, grads := range s.res.RowGrads {
@@ -86,9 +86,9 @@ func (s *stepper) toEpochSumGradients() {
 	}
 }
 
-// switchLabelDelay converts the state to plan p, which adds a label delay to the current plan or removes it.
-func (l *learnedState) switchLabelDelay(p *paramLayout) {
-	l.plan, l.epoch, l.epochs = p, 0, labelDelayEpochs{began: l.rows}
+// addOrRemoveLabelDelay converts the state to plan p, which adds a label delay to the current plan or removes it.
+func (l *learnedState) addOrRemoveLabelDelay(p *paramLayout) {
+	l.plan, l.epoch, l.epochs = p, 0, labelDelayEpochProgress{began: l.rows}
 	l.schedule = newTreeSchedule(p)
 	l.postponeTrees()
 	if !p.hasLabelDelay() {

@@ -20,30 +20,30 @@ const (
 	mostClocks = 1 << 20
 )
 
-// labelDelayEpochs is the progress of the current epoch.
-type labelDelayEpochs struct {
-	began  int64               // number of rows that the job had learned when the epoch began
-	clocks []partitionProgress // progress of each partition, in ascending order; used only if the delay is a duration
+// labelDelayEpochProgress is the progress of the current epoch.
+type labelDelayEpochProgress struct {
+	began  int64                    // number of rows that the job had learned when the epoch began
+	clocks []partitionEpochProgress // progress of each partition, in ascending order; used only if the delay is a duration
 }
 
-// partitionProgress is the progress of one partition in the current epoch. A job that reads its topic as one log has a single partition.
-type partitionProgress struct {
+// partitionEpochProgress is the progress of one partition in the current epoch. A job that reads its topic as one log has a single partition.
+type partitionEpochProgress struct {
 	partition int
 	from      int64 // event time of the partition's first batch in the epoch, in Unix milliseconds
 	rows      int64 // number of the partition's rows in the epoch, counting only batches with an event time
 	passed    bool  // true if the partition's last batch was at least one delay away from its first
 }
 
-func (e *labelDelayEpochs) encodeOrDecode(c *codec) {
+func (e *labelDelayEpochProgress) encodeOrDecode(c *codec) {
 	c.int64(&e.began)
 	n := len(e.clocks)
-	c.count(&n, mostClocks)
+	c.boundedCount(&n, mostClocks)
 	for i := 0; i < n && c.err == nil; i++ {
 		if i == len(e.clocks) {
-			e.clocks = append(e.clocks, partitionProgress{})
+			e.clocks = append(e.clocks, partitionEpochProgress{})
 		}
 		k := &e.clocks[i]
-		c.count(&k.partition, mostClocks)
+		c.boundedCount(&k.partition, mostClocks)
 		c.int64(&k.from)
 		c.int64(&k.rows)
 		c.flag(&k.passed)
@@ -55,10 +55,10 @@ func (e *labelDelayEpochs) encodeOrDecode(c *codec) {
 // Partitions that are read independently can be at different times, so each is measured from its own first batch. The epoch has lasted
 // once the partitions with more than half of its rows have passed the delay: an idle partition cannot hold it open, and a sparse one cannot
 // cut it short. A step back in time counts like a step forward, so one wrong time in the future does not stop the epochs.
-func (e *labelDelayEpochs) recordBatchTime(d *stateUpdate, delay int64) bool {
-	at, found := slices.BinarySearchFunc(e.clocks, d.partition, func(k partitionProgress, p int) int { return cmp.Compare(k.partition, p) })
+func (e *labelDelayEpochProgress) recordBatchTime(d *stateUpdate, delay int64) bool {
+	at, found := slices.BinarySearchFunc(e.clocks, d.partition, func(k partitionEpochProgress, p int) int { return cmp.Compare(k.partition, p) })
 	if !found {
-		e.clocks = slices.Insert(e.clocks, at, partitionProgress{partition: d.partition, from: d.time})
+		e.clocks = slices.Insert(e.clocks, at, partitionEpochProgress{partition: d.partition, from: d.time})
 	}
 	k := &e.clocks[at]
 	k.rows += int64(d.rows)
@@ -90,7 +90,7 @@ func (l *learnedState) advanceEpoch(d *stateUpdate) {
 	if timed && e.recordBatchTime(d, delay.Time.Milliseconds()) || l.rows-e.began >= longest {
 		l.advanceLabelDelayEpoch()
 		if timed {
-			e.clocks = append(e.clocks, partitionProgress{partition: d.partition, from: d.time})
+			e.clocks = append(e.clocks, partitionEpochProgress{partition: d.partition, from: d.time})
 		}
 	}
 }
@@ -101,12 +101,12 @@ func (l *learnedState) advanceLabelDelayEpoch() {
 		l.past = append(append(l.past[:0], l.heads[0].slow...), l.heads[0].pairs...)
 	}
 	l.epoch++
-	l.epochs = labelDelayEpochs{began: l.rows, clocks: l.epochs.clocks[:0]}
+	l.epochs = labelDelayEpochProgress{began: l.rows, clocks: l.epochs.clocks[:0]}
 }
 
-// medianTime returns the median of the batch's event times, or engine.NoTime if it has none. The median is robust
+// medianEventTime returns the median of the batch's event times, or engine.NoTime if it has none. The median is robust
 // against a few wrong times.
-func (s *stepper) medianTime(times []int64) int64 {
+func (s *stepper) medianEventTime(times []int64) int64 {
 	s.times = slices.DeleteFunc(append(s.times[:0], times...), func(t int64) bool { return t == engine.NoTime })
 	if len(s.times) == 0 {
 		return engine.NoTime

@@ -145,7 +145,7 @@ func TestEmbargoKeepsLastingWords(t *testing.T) {
 
 // epochsOf returns the number of epochs that begin in 1,000 batches of 10 rows, in a job that has learned age rows.
 func epochsOf(delay tidemill.Delay, age int64, batch func(i int) (partition int, ms int64)) int64 {
-	l := &learnedState{publicState: &publicState{plan: &paramLayout{delay: delay}, rows: age}, epochs: labelDelayEpochs{began: age}}
+	l := &learnedState{stateForSteppers: &stateForSteppers{plan: &paramLayout{delay: delay}, rows: age}, epochs: labelDelayEpochProgress{began: age}}
 	for i := range 1000 {
 		d := stateUpdate{rows: 10}
 		d.partition, d.time = batch(i)
@@ -196,7 +196,7 @@ func TestEpochs(t *testing.T) {
 		}
 	}
 	var s stepper
-	if got := s.medianTime([]int64{7, engine.NoTime, math.MaxInt64, engine.NoTime, 5, engine.NoTime}); got != 7 {
+	if got := s.medianEventTime([]int64{7, engine.NoTime, math.MaxInt64, engine.NoTime, 5, engine.NoTime}); got != 7 {
 		t.Errorf("median time %d", got)
 	}
 }
@@ -226,7 +226,7 @@ func TestLastVersionEndsTheEmbargo(t *testing.T) {
 
 func TestRestoredUnderAnEmbargo(t *testing.T) {
 	r, delay := bursts(1, 6000, tidemill.Binary, true), tidemill.Delay{Time: 5 * time.Minute}
-	state := func(l engine.Learned) (whole, recent []byte) {
+	state := func(l engine.LearnedState) (whole, recent []byte) {
 		whole, err := l.AppendBinary(nil)
 		if err == nil {
 			recent, err = l.(*learnedState).AppendRecent(nil)

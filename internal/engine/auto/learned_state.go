@@ -10,18 +10,18 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// learnedState is the complete learned state. It implements engine.Learned.
+// learnedState is the complete learned state. It implements engine.LearnedState.
 type learnedState struct {
-	*publicState
+	*stateForSteppers
 	total    float64  // total weight of all rows
 	columns  []column // statistics of each dense number
-	classes  []classState
-	gains    []float64        // loss saved by each column since pairs were last chosen
-	next     int64            // row count at which pairs are chosen next; 0 means never
-	skipped  int64            // number of batches that were computed with outdated pairs
-	schedule treeSchedule     // schedule and rows for growing trees; used only if the job has trees
-	epochs   labelDelayEpochs // progress of the current epoch; used only with a label delay
-	born     int64            // row count from which the job's age is measured
+	classes  []classTrainingState
+	gains    []float64               // loss saved by each column since pairs were last chosen
+	next     int64                   // row count at which pairs are chosen next; 0 means never
+	skipped  int64                   // number of batches that were computed with outdated pairs
+	schedule treeSchedule            // schedule and rows for growing trees; used only if the job has trees
+	epochs   labelDelayEpochProgress // progress of the current epoch; used only with a label delay
+	born     int64                   // row count from which the job's age is measured
 
 	delta   stateUpdate
 	scratch []float64
@@ -38,18 +38,18 @@ type column struct {
 }
 
 // The type class holds the part of one class's state that is not sent to steppers. The type head holds the rest.
-type classState struct {
+type classTrainingState struct {
 	weight, sum float64 // total row weight, and weighted label sum (the mean label for regression)
 	m2          float64 // sum of squared deviations from the mean label; regression only
-	slow, pairs solver
-	served      solver
+	slow, pairs newtonSolver
+	served      newtonSolver
 	lean        float64 // fraction of the served ensemble's weight that moves to the trees; 0 except at the end of a job
 }
 
 func newLearnedState(p *paramLayout) *learnedState {
-	l := &learnedState{publicState: newPublicState(p), columns: make([]column, p.numbers), classes: make([]classState, p.classes), gains: make([]float64, p.columns), next: firstChoice}
+	l := &learnedState{stateForSteppers: newStateForSteppers(p), columns: make([]column, p.numbers), classes: make([]classTrainingState, p.classes), gains: make([]float64, p.columns), next: firstChoice}
 	for j := range l.columns {
-		l.columns[j] = column{next: p.valuesForFirstBucketEdges(), ring: make([]float32, recent)}
+		l.columns[j] = column{next: p.firstBucketingSampleSize(), ring: make([]float32, recent)}
 	}
 	spread := 8.0
 	if p.regression {
@@ -57,8 +57,8 @@ func newLearnedState(p *paramLayout) *learnedState {
 	}
 	for k := range l.classes {
 		c := &l.classes[k]
-		c.slow = newSolver(p.inputs, 10, spread/float64(p.inputs))
-		c.pairs = newSolver(headSize, 0.1, 0.1)
+		c.slow = newNewtonSolver(p.inputs, 10, spread/float64(p.inputs))
+		c.pairs = newNewtonSolver(headSize, 0.1, 0.1)
 		c.served = newEnsemble(p.servedSize)
 		l.updateClassWeights(k)
 	}
@@ -75,7 +75,7 @@ const (
 )
 
 func (l *learnedState) encodeOrDecode(c *codec) {
-	l.publicState.encodeOrDecode(c, 0)
+	l.stateForSteppers.encodeOrDecode(c, 0)
 	c.float(&l.total)
 	for j := range l.columns {
 		col := &l.columns[j]
@@ -109,7 +109,7 @@ func (l *learnedState) encodeOrDecode(c *codec) {
 
 // Every encoded state and delta begins with one of these format numbers. Their names show what they add. "Grown"
 // formats are for jobs with trees, and "Dated" formats for jobs with a label delay. A job that can reset its age after
-// drift (age_reset.go) writes the "Aged" formats, and also reads the others. Once it has reset the statistics of a column
+// drift (job_age_reset.go) writes the "Aged" formats, and also reads the others. Once it has reset the statistics of a column
 // or a column pair (column_reset.go), it writes the "Restarted" formats.
 const (
 	formatState       = 1
@@ -130,9 +130,9 @@ const (
 	formatErrors = 13 // begins the histograms of a regression's errors, which a state of another format follows
 )
 
-// formatWithAge returns the variant of a format number that also stores the job's age (age_reset.go), or the same number if there is
+// formatNumberWithJobAge returns the variant of a format number that also stores the job's age (job_age_reset.go), or the same number if there is
 // no such variant.
-func formatWithAge(format uint64) uint64 {
+func formatNumberWithJobAge(format uint64) uint64 {
 	switch format {
 	case formatGrownState:
 		return formatAgedState
@@ -144,9 +144,9 @@ func formatWithAge(format uint64) uint64 {
 	return format
 }
 
-// formatWithRestarts returns the variant of an "Aged" format number that also stores when columns were reset (column_reset.go), or
+// formatNumberWithResets returns the variant of an "Aged" format number that also stores when columns were reset (column_reset.go), or
 // the same number if there is no such variant.
-func formatWithRestarts(format uint64) uint64 {
+func formatNumberWithResets(format uint64) uint64 {
 	switch format {
 	case formatAgedState:
 		return formatRestartedState
@@ -167,20 +167,20 @@ func (p *paramLayout) encodeOrDecodeFormat(c *codec, format uint64) {
 	}
 	newest := format
 	if p.renews {
-		newest = formatWithAge(format)
+		newest = formatNumberWithJobAge(format)
 	}
 	is := newest
 	if c.restarted {
-		is = formatWithRestarts(newest)
+		is = formatNumberWithResets(newest)
 	}
 	c.word(&is)
 	c.aged, c.restarted = is != format, is != format && is != newest
-	if c.err == nil && c.restarted && is != formatWithRestarts(newest) {
-		c.err = corrupt("the state has an unexpected format")
+	if c.err == nil && c.restarted && is != formatNumberWithResets(newest) {
+		c.err = corruptError("the state has an unexpected format")
 	}
 }
 
-// AppendBinary implements engine.Learned.
+// AppendBinary implements engine.LearnedState.
 func (l *learnedState) AppendBinary(dst []byte) ([]byte, error) {
 	c := codec{data: dst, writing: true, restarted: l.restarts != nil}
 	l.encodeOrDecodeErrorHistograms(&c)
@@ -189,7 +189,7 @@ func (l *learnedState) AppendBinary(dst []byte) ([]byte, error) {
 	return c.data, c.err
 }
 
-// AppendPublic implements engine.Learned.
+// AppendPublic implements engine.LearnedState.
 func (l *learnedState) AppendPublic(dst []byte) ([]byte, error) { return l.AppendPublicSince(dst, 0) }
 
 // Frozen implements engine.PartlyFrozenState. It returns the fingerprint of the trees.
@@ -200,11 +200,11 @@ func (l *learnedState) AppendPublicSince(dst []byte, known uint64) ([]byte, erro
 	c := codec{data: dst, writing: true, restarted: l.restarts != nil}
 	l.encodeOrDecodeErrorHistograms(&c)
 	l.plan.encodeOrDecodeFormat(&c, formatState)
-	l.publicState.encodeOrDecode(&c, known)
+	l.stateForSteppers.encodeOrDecode(&c, known)
 	return c.data, c.err
 }
 
-// AppendRecent implements engine.TrainingDataKeeper.
+// AppendRecent implements engine.StateWithTrainingData.
 func (l *learnedState) AppendRecent(dst []byte) ([]byte, error) {
 	if l.plan.parts == boosted {
 		return dst, nil
@@ -215,7 +215,7 @@ func (l *learnedState) AppendRecent(dst []byte) ([]byte, error) {
 	return c.data, c.err
 }
 
-// LoadRecent implements engine.TrainingDataKeeper.
+// LoadRecent implements engine.StateWithTrainingData.
 func (l *learnedState) LoadRecent(data []byte) error {
 	if l.plan.parts == boosted && len(data) == 0 {
 		return nil
@@ -224,7 +224,7 @@ func (l *learnedState) LoadRecent(data []byte) error {
 	c := codec{data: data}
 	l.plan.encodeOrDecodeFormat(&c, formatGrownRecent)
 	s.encodeOrDecode(&c)
-	if err := c.end(); err != nil {
+	if err := c.finishDecoding(); err != nil {
 		return err
 	}
 	l.schedule = s
@@ -234,7 +234,7 @@ func (l *learnedState) LoadRecent(data []byte) error {
 // decodeLearnedState decodes a state for plan p. It also converts the state of a job without trees, and that of a job that
 // differs in whether it has a label delay.
 func decodeLearnedState(p *paramLayout, data []byte) (*learnedState, error) {
-	c, first := codec{data: data}, newPublicState(p)
+	c, first := codec{data: data}, newStateForSteppers(p)
 	first.encodeOrDecodeErrorHistograms(&c)
 	if c.err != nil {
 		return nil, c.err
@@ -253,14 +253,14 @@ func decodeLearners(p *paramLayout, data []byte) (*learnedState, error) {
 	if len(data) >= 8 {
 		format = binary.LittleEndian.Uint64(data)
 	}
-	newest := formatWithRestarts(formatWithAge(format))
+	newest := formatNumberWithResets(formatNumberWithJobAge(format))
 	undated, dated := format == formatState || newest == formatRestartedState, newest == formatRestartedDatedState
 	if p.hasLabelDelay() && undated || !p.hasLabelDelay() && p.parts > boosted && dated {
 		was := *p
 		was.delay = tidemill.Delay{Forever: !p.hasLabelDelay()}
 		l, err := decodeLearners(&was, data)
 		if err == nil {
-			l.switchLabelDelay(p)
+			l.addOrRemoveLabelDelay(p)
 		}
 		return l, err
 	}
@@ -275,7 +275,7 @@ func decodeLearners(p *paramLayout, data []byte) (*learnedState, error) {
 	c := codec{data: data}
 	l.plan.encodeOrDecodeFormat(&c, formatState)
 	l.encodeOrDecode(&c)
-	if err := c.end(); err != nil {
+	if err := c.finishDecoding(); err != nil {
 		return nil, err
 	}
 	for k := range l.classes { // make each class's public weights alias those of its solvers again
@@ -306,9 +306,9 @@ func (l *learnedState) enableTrees(p *paramLayout) {
 }
 
 // addInput adds an input to an ensemble's solver.
-func (s *solver) addInput() {
+func (s *newtonSolver) addInput() {
 	n := len(s.w)
-	wide := newSolver(n+1, mixVariance, mixVariance)
+	wide := newNewtonSolver(n+1, mixVariance, mixVariance)
 	copy(wide.w, s.w)
 	for i := range n {
 		copy(wide.p[i*(n+1):], s.p[i*n:(i+1)*n])
@@ -316,7 +316,7 @@ func (s *solver) addInput() {
 	*s = wide
 }
 
-// Merge implements engine.Learned.
+// Merge implements engine.LearnedState.
 func (l *learnedState) Merge(data []byte) error {
 	if len(data) == 0 {
 		return nil
@@ -325,7 +325,7 @@ func (l *learnedState) Merge(data []byte) error {
 	c := codec{data: data}
 	l.plan.encodeOrDecodeFormat(&c, formatDelta)
 	d.encodeOrDecode(l.plan, &c)
-	if err := c.end(); err != nil {
+	if err := c.finishDecoding(); err != nil {
 		return err
 	}
 	if l.plan.forecasts > 0 {
@@ -391,7 +391,7 @@ func (l *learnedState) Merge(data []byte) error {
 	if l.plan.parts > boosted && !d.unset {
 		l.schedule.add(d)
 		if l.plan.renews && l.schedule.rise.endBatch(d.rows) {
-			l.resetAge()
+			l.resetJobAge()
 		}
 	}
 	if d.final {
@@ -416,7 +416,7 @@ func (l *learnedState) updateColumnStats(j int, x float32) {
 	// Clip outliers to ten standard deviations before updating the moments. A value within nine needs no square root.
 	if c.count > 20 && !(d*d*n < 81*c.m2 && c.m2 > 1e-200) {
 		if sd := math.Sqrt(c.m2 / n); sd > 0 {
-			d = clip(d, 10*sd)
+			d = clipMagnitude(d, 10*sd)
 		}
 	}
 	by := d / n
@@ -515,16 +515,16 @@ const (
 // updateClassSolvers updates the solvers of class k from a batch's delta.
 func (l *learnedState) updateClassSolvers(k int, d *stateUpdate) {
 	c, h, update, p := &l.classes[k], &l.heads[k], &d.heads[k], l.plan
-	reach := p.maxScore()
+	reach := p.maxAbsScore()
 	at := func(i, part int) float64 { return float64(update.scores[i*p.parts+part]) }
 	y := func(i int) float64 { return p.trainingTarget(d.labels[i], k) - h.off }
 	l.updateSolver(&c.slow, &update.slow, d, update.info, func(i int, x []float64) (g, info float64) {
-		g, info = p.residualAndHessian(clip(dot(c.slow.w, x), reach), y(i))
+		g, info = p.residualAndHessian(clipMagnitude(dot(c.slow.w, x), reach), y(i))
 		return p.clipResidual(g, h.sd, l.rows, 10*len(x)), info
 	})
 	if d.choice == l.choice {
 		l.updateSolver(&c.pairs, &update.pairs, d, update.info, func(i int, x []float64) (g, info float64) {
-			g, info = p.residualAndHessian(clip(at(i, slow)+dot(c.pairs.w, x), reach), y(i))
+			g, info = p.residualAndHessian(clipMagnitude(at(i, slow)+dot(c.pairs.w, x), reach), y(i))
 			return p.clipResidual(g, h.sd, l.rows, 10*len(x)), info
 		})
 	}
@@ -538,29 +538,29 @@ func (l *learnedState) updateClassSolvers(k int, d *stateUpdate) {
 		copy(now[1+boosted:], served[boosted:p.servedSize])
 		if l.grown.forClass(k) != nil {
 			g, _ := p.residualAndHessian(at(i, boosted), y(i))
-			l.schedule.correlations[k].add(clip(g/update.sd, 3))
+			l.schedule.correlations[k].add(clipMagnitude(g/update.sd, 3))
 		}
 		w := d.weights[i] * unit
 		if !p.hasLabelDelay() {
 			score := dot(h.now.w, now[:p.nowSize])
-			h.trusts[0] = h.trusts[0].afterLabel(p, l.rows, update.prior, update.sd, score, y(i), d.weights[i])
+			h.trusts[0] = h.trusts[0].updatedWithLabel(p, l.rows, update.prior, update.sd, score, y(i), d.weights[i])
 			g, info := p.residualAndHessian(score, y(i))
 			g = p.clipResidual(g, update.sd, l.rows, mixClipRows)
-			h.now.step(now[:p.nowSize], w*g, w*info, forgetMix, update.info*unit, l.scratch[:p.nowSize])
+			h.now.updateWithRow(now[:p.nowSize], w*g, w*info, forgetMix, update.info*unit, l.scratch[:p.nowSize])
 		}
 		score := dot(c.served.w, served[:p.servedSize])
-		h.trusts[1] = h.trusts[1].afterLabel(p, l.rows, update.prior, update.sd, score, y(i), d.weights[i])
+		h.trusts[1] = h.trusts[1].updatedWithLabel(p, l.rows, update.prior, update.sd, score, y(i), d.weights[i])
 		g, info := p.residualAndHessian(score, y(i))
 		g = p.clipResidual(g, update.sd, l.rows, mixClipRows)
 		if p.renews {
 			l.schedule.rise.sum += w * g * g
 		}
-		c.served.step(served[:p.servedSize], w*g, w*info, forgets, update.info*unit, l.scratch[:p.servedSize])
+		c.served.updateWithRow(served[:p.servedSize], w*g, w*info, forgets, update.info*unit, l.scratch[:p.servedSize])
 	}
 }
 
 // servedEnsembleInputs returns the inputs of the served ensemble for row i of a batch.
-func (p *paramLayout) servedEnsembleInputs(d *stateUpdate, update *classUpdate, i int, off float64) [mostMixed]float64 {
+func (p *paramLayout) servedEnsembleInputs(d *stateUpdate, update *classStateUpdate, i int, off float64) [mostMixed]float64 {
 	scores := update.scores[i*p.parts:][:p.parts]
 	mix := [mostMixed]float64{update.sd, float64(scores[slow]), float64(scores[paired]), float64(scores[network])}
 	for part := boosted; part < p.parts; part++ {
@@ -583,7 +583,7 @@ func (l *learnedState) requestPerRowUpdates(rows int64) {
 }
 
 // updateSolver applies a batch's sums to a solver. miss returns the solver's residual and Hessian for one row.
-func (l *learnedState) updateSolver(s *solver, from *sums, d *stateUpdate, unit float64, miss func(i int, x []float64) (g, info float64)) {
+func (l *learnedState) updateSolver(s *newtonSolver, from *sums, d *stateUpdate, unit float64, miss func(i int, x []float64) (g, info float64)) {
 	n := len(s.w)
 	if !from.every {
 		// If a batch carries more information than all earlier rows, as when a column begins to vary, one summed step
@@ -596,14 +596,14 @@ func (l *learnedState) updateSolver(s *solver, from *sums, d *stateUpdate, unit 
 			l.requestPerRowUpdates(20 * inBatch)
 			return
 		}
-		s.step(from.x[n:2*n], 0, from.info, forget, unit, l.scratch[:n])
+		s.updateWithRow(from.x[n:2*n], 0, from.info, forget, unit, l.scratch[:n])
 		s.applyGradient(from.x[:n], l.scratch[:n])
 		return
 	}
 	for i := range d.rows {
 		x := from.x[i*n : (i+1)*n]
 		g, info := miss(i, x)
-		s.step(x, d.weights[i]*g, d.weights[i]*info, forget, unit, l.scratch[:n])
+		s.updateWithRow(x, d.weights[i]*g, d.weights[i]*info, forget, unit, l.scratch[:n])
 	}
 }
 
@@ -650,7 +650,7 @@ func (l *learnedState) chooseColumnPairs() {
 		}
 		l.pairs[at], kept[at] = w, true
 		if l.gather > 0 {
-			l.resetFieldIDs(l.plan.columns + at)
+			l.assignNewFieldIDs(l.plan.columns + at)
 		}
 		for k := range l.classes {
 			l.classes[k].pairs.resetInput(2+at, 0.1)
@@ -661,7 +661,7 @@ func (l *learnedState) chooseColumnPairs() {
 }
 
 // resetInput sets the weight of input i to 0, with the given variance and no correlation with other inputs.
-func (s *solver) resetInput(i int, variance float64) {
+func (s *newtonSolver) resetInput(i int, variance float64) {
 	n := len(s.w)
 	s.w[i] = 0
 	for j := range n {
@@ -670,4 +670,4 @@ func (s *solver) resetInput(i int, variance float64) {
 	s.p[i*n+i] = variance
 }
 
-var _ engine.Learned = (*learnedState)(nil)
+var _ engine.LearnedState = (*learnedState)(nil)

@@ -20,8 +20,8 @@ var logSteps = func() (steps [256][2]float64) {
 	return steps
 }()
 
-// quickLog returns ln x with an error below 10⁻¹¹. x must be a positive normal number.
-func quickLog(x float64) float64 {
+// fastLog returns ln x with an error below 10⁻¹¹. x must be a positive normal number.
+func fastLog(x float64) float64 {
 	bits := math.Float64bits(x)
 	step := &logSteps[uint8(bits>>44)]
 	r := math.Float64frombits(bits&(1<<52-1)|1023<<52)*step[0] - 1
@@ -58,9 +58,9 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	offsets[0] = 0
 	for i := range in.N {
 		ends, row, places := offsets[1+i*fields:][:fields], in.Dense[i*p.numbers:][:p.numbers], s.places[i*p.numbers:][:p.numbers]
-		countBucketEdges(s.counts, v.edges, row)
+		countEdgesBelow(s.counts, v.edges, row)
 		for j, x := range row {
-			places[j] = v.positionInColumn(j, x, s.counts[j])
+			places[j] = v.positionInDistribution(j, x, s.counts[j])
 			code := places[j].code
 			rowCodes[j], ids[n] = uint64(code), p.bucketIDs[j*codes+code]^salts[j]
 			n++
@@ -117,9 +117,9 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	return out
 }
 
-// clampPositive limits x to the range from least to most, which are positive. Branches are faster here than min and max,
+// clampToPositiveRange limits x to the range from least to most, which are positive. Branches are faster here than min and max,
 // because the limits almost never apply.
-func clampPositive(x, least, most float64) float64 {
+func clampToPositiveRange(x, least, most float64) float64 {
 	if x < least {
 		return least
 	}
@@ -129,10 +129,10 @@ func clampPositive(x, least, most float64) float64 {
 	return x
 }
 
-// labelAverageInputs computes the model input for each of len(dst) table rows, which are stride values apart and begin with the
+// fillLabelAverageInputs computes the model input for each of len(dst) table rows, which are stride values apart and begin with the
 // total weight n and the label sum. The input is the label average, smoothed towards the prior and expressed relative
 // to it. It is 0 for an unseen value.
-func (h *classWeights) labelAverageInputs(dst []float64, p *paramLayout, rows []float32, stride int) {
+func (h *classFittedWeights) fillLabelAverageInputs(dst []float64, p *paramLayout, rows []float32, stride int) {
 	shrink, prior, odds := 1/h.info, h.prior, h.odds
 	for u := range dst {
 		n, sum := float64(rows[u*stride]), float64(rows[u*stride+1])
@@ -142,7 +142,7 @@ func (h *classWeights) labelAverageInputs(dst []float64, p *paramLayout, rows []
 			a = (sum - n*prior) / ((n + 1) * h.sd)
 		case p.parts > boosted: // jobs with trees use this shortcut, which equals the formula below within 10⁻¹⁰ and takes a third of the time
 			yes := sum + shrink*prior
-			a = quickLog(clampPositive(yes/clampPositive(n+shrink-yes, 1e-9, math.Inf(1)), 1e-9, 1e9)) - odds
+			a = fastLog(clampToPositiveRange(yes/clampToPositiveRange(n+shrink-yes, 1e-9, math.Inf(1)), 1e-9, 1e9)) - odds
 		default:
 			q := (sum + shrink*prior) / (n + shrink)
 			a = logit(min(max(q, 1e-9), 1-1e-9)) - odds
@@ -163,7 +163,7 @@ func (s *stepper) fillLearnerInputs(k int, in *engine.Inputs, look []engine.Look
 	stride := dim * p.classes
 	s.averages = resizeSlice(s.averages, len(look[values].Unique))
 	averages, rows := s.averages, params.Rows[values]
-	h.labelAverageInputs(averages, p, rows[min(len(rows), k*dim):], stride)
+	h.fillLabelAverageInputs(averages, p, rows[min(len(rows), k*dim):], stride)
 	s.x, s.alone = resizeSlice(s.x, in.N*p.inputs), resizeSlice(s.alone, in.N*p.columns)
 	index := look[values].Index
 	for i := range in.N {

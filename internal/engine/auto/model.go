@@ -42,10 +42,10 @@ func (m *Model) Outputs() int { return m.plan.classes }
 func (m *Model) Profile() string { return m.profile }
 
 // NewLearned implements engine.StatefulModel.
-func (m *Model) NewLearned() engine.Learned { return newLearnedState(m.plan) }
+func (m *Model) NewLearned() engine.LearnedState { return newLearnedState(m.plan) }
 
 // LoadLearned implements engine.StatefulModel.
-func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
+func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
 	return decodeLearnedState(m.plan, data)
 }
 
@@ -63,7 +63,7 @@ func (m *Model) TableRule(table int) optim.Rule {
 		rule = optim.Tally{Size: 1 + m.plan.classes, Memory: float32(math.Inf(1))}
 	}
 	if m.plan.hasLabelDelay() {
-		return engine.EpochSumRule{Tally: rule}
+		return engine.EpochSumUpdateRule{Tally: rule}
 	}
 	return rule
 }
@@ -75,7 +75,7 @@ func (m *Model) TensorRule(int) optim.Rule {
 
 // NewStepper implements engine.Model.
 func (m *Model) NewStepper() engine.Stepper {
-	s := &stepper{plan: m.plan, view: newPublicState(m.plan), level: m.level, gemm: kernel.NewGemm(m.level)}
+	s := &stepper{plan: m.plan, view: newStateForSteppers(m.plan), level: m.level, gemm: kernel.NewGemm(m.level)}
 	s.res.RowGrads, s.res.DenseGrads = make([][]float32, len(m.plan.tables())), make([][]float32, 2)
 	if len(m.plan.texts) > 0 {
 		s.isText = make([]bool, m.plan.groups)

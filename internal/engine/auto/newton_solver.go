@@ -6,16 +6,16 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// solver fits the weights w [n] of a logistic or least-squares regression by recursive Newton steps, one row at a time.
+// newtonSolver fits the weights w [n] of a logistic or least-squares regression by recursive Newton steps, one row at a time.
 // p [n × n] is the inverse of the accumulated Hessian, that is, the covariance of the weights. p is exactly symmetric.
-type solver struct {
+type newtonSolver struct {
 	w, p []float64
 }
 
-// newSolver returns a solver for n inputs. The other arguments are the prior variance of the first weight and that of
+// newNewtonSolver returns a solver for n inputs. The other arguments are the prior variance of the first weight and that of
 // the remaining weights.
-func newSolver(n int, first, others float64) solver {
-	s := solver{make([]float64, n), make([]float64, n*n)}
+func newNewtonSolver(n int, first, others float64) newtonSolver {
+	s := newtonSolver{make([]float64, n), make([]float64, n*n)}
 	for i := range n {
 		s.p[i*n+i] = others
 	}
@@ -23,7 +23,7 @@ func newSolver(n int, first, others float64) solver {
 	return s
 }
 
-func (s *solver) encodeOrDecode(c *codec) {
+func (s *newtonSolver) encodeOrDecode(c *codec) {
 	c.floats(s.w)
 	n := len(s.w)
 	for i := range n { // p is symmetric, so only its upper triangle is stored
@@ -40,7 +40,7 @@ func (s *solver) encodeOrDecode(c *codec) {
 
 // inflateVariance multiplies the variance of each weight by a factor. It raises no variance above the given maximum,
 // and lowers none. Correlations are unchanged.
-func (s *solver) inflateVariance(by, most float64) {
+func (s *newtonSolver) inflateVariance(by, most float64) {
 	n := len(s.w)
 	roots := make([]float64, n)
 	for i := range roots {
@@ -53,12 +53,12 @@ func (s *solver) inflateVariance(by, most float64) {
 	}
 }
 
-// step updates the solver with one row x that has the gradient g and the Hessian h, both multiplied by the row's
+// updateWithRow updates the solver with one row x that has the gradient g and the Hessian h, both multiplied by the row's
 // weight. px [n] is scratch memory. forget keeps the variance from vanishing: a row always corrects at least about that
 // fraction of its own residual. unit is the Hessian of a typical row. A forget of 0 disables forgetting.
 //
 //	u = P·x;  s = x·u;  k = 1/(1+h·s);  w += u·g·k;  P -= h·k·u·uᵀ, or less if forgetting requires it
-func (s *solver) step(x []float64, g, h, forget, unit float64, px []float64) {
+func (s *newtonSolver) updateWithRow(x []float64, g, h, forget, unit float64, px []float64) {
 	n := len(x)
 	var sure float64
 	dotEachRow(px[:n], s.p, x)
@@ -87,7 +87,7 @@ func (s *solver) step(x []float64, g, h, forget, unit float64, px []float64) {
 }
 
 // applyGradient moves the weights by the sum of a batch's gradients: w += P·g. pg [n] is scratch memory.
-func (s *solver) applyGradient(g, pg []float64) {
+func (s *newtonSolver) applyGradient(g, pg []float64) {
 	dotEachRow(pg, s.p, g)
 	for i, by := range pg {
 		s.w[i] += by
@@ -128,7 +128,7 @@ func addScaled(dst []float64, f float64, x []float64) {
 }
 
 // sigmoid returns 1/(1+e⁻ᵃ), with a clipped to ±30.
-func sigmoid(a float64) float64 { return 1 / (1 + kernel.Exp(-clip(a, 30))) }
+func sigmoid(a float64) float64 { return 1 / (1 + kernel.Exp(-clipMagnitude(a, 30))) }
 
-// clip limits the magnitude of a to the given maximum.
-func clip(a, most float64) float64 { return min(max(a, -most), most) }
+// clipMagnitude limits the magnitude of a to the given maximum.
+func clipMagnitude(a, most float64) float64 { return min(max(a, -most), most) }

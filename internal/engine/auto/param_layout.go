@@ -61,7 +61,7 @@ type paramLayout struct {
 	plain bool
 	delay tidemill.Delay // the job's label.delay
 	// renews is true from edition 3 of the training rules on. A rise of the loss then makes the job adapt as quickly as
-	// a young one (age_reset.go), and the total learning rate of its final trees is limited (final_trees.go).
+	// a young one (job_age_reset.go), and the total learning rate of its final trees is limited (final_version_trees.go).
 	renews    bool
 	forecasts int                   // number of simple forecasts among the dense numbers (forecast.go); 0 without series
 	halfLife  int64                 // half-life of the forecasts' errors, in milliseconds
@@ -73,8 +73,8 @@ type paramLayout struct {
 // hasLabelDelay reports whether the job has a label delay, so that its table rows hide their newest labels (label_delay.go).
 func (p *paramLayout) hasLabelDelay() bool { return !p.delay.IsZero() }
 
-// valuesForFirstBucketEdges returns the number of values from which a dense number's first bucket edges are computed.
-func (p *paramLayout) valuesForFirstBucketEdges() int64 {
+// firstBucketingSampleSize returns the number of values from which a dense number's first bucket edges are computed.
+func (p *paramLayout) firstBucketingSampleSize() int64 {
 	if p.plain {
 		return buckets
 	}
@@ -133,10 +133,10 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 	if edition.LabelWindows.In(s.Rules) {
 		p.earlier = earlierLabelFeatures(s, shape)
 	}
-	if layout := series.LayoutOf(s); layout != nil {
+	if layout := series.SimpleForecastsOf(s); layout != nil {
 		p.forecasts, p.halfLife = len(layout.ColumnNames()), layout.BlendHalfLife()
 	}
-	p.quantiles, p.offset = engine.HasQuantiles(s), s.Label.Offset
+	p.quantiles, p.offset = engine.CanPredictQuantiles(s), s.Label.Offset
 	p.renews = edition.Renewal.In(s.Rules)
 	p.nowSize, p.servedSize = p.parts+1+len(p.earlier), p.parts+len(p.earlier)
 	for _, name := range append(append([]string(nil), shape.DenseNames...), shape.FieldNames...) {

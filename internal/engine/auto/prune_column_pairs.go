@@ -51,7 +51,7 @@ func (l *learnedState) pruneColumnPairs() {
 }
 
 // removeInput permanently sets weight i to 0, and refits the other weights. px [n] is scratch memory.
-func (s *solver) removeInput(i int, px []float64) {
+func (s *newtonSolver) removeInput(i int, px []float64) {
 	n := len(s.w)
 	root := math.Sqrt(s.p[i*n+i])
 	for j := range px {

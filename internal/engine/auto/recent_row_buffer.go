@@ -71,13 +71,13 @@ func (r *recentRowBuffer) add(d *stateUpdate) {
 func (r *recentRowBuffer) encodeOrDecode(c *codec) {
 	c.int64(&r.seen)
 	n := int(min(r.seen, int64(r.capacity)))
-	c.count(&n, r.capacity)
+	c.boundedCount(&n, r.capacity)
 	if c.err != nil {
 		return
 	}
 	if !c.writing {
 		if r.seen < int64(n) || len(c.data) < 8*n {
-			c.err = corrupt("the row count exceeds the stored rows")
+			c.err = corruptError("the row count exceeds the stored rows")
 			return
 		}
 		r.reserve(int64(n))
@@ -92,7 +92,7 @@ func (r *recentRowBuffer) encodeOrDecode(c *codec) {
 	for i := r.seen - int64(n); i < r.seen; i++ {
 		at := int(i % int64(r.capacity))
 		c.floats32(r.numbers[at*p.numbers : (at+1)*p.numbers])
-		c.words32(r.codes[at*groups : (at+1)*groups])
+		c.uint32s(r.codes[at*groups : (at+1)*groups])
 		c.floats32(r.averages[at*p.classes*groups : (at+1)*p.classes*groups])
 		c.float32(&r.labels[at])
 		c.float32(&r.weights[at])

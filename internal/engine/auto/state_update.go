@@ -6,13 +6,13 @@ type stateUpdate struct {
 	unset   bool // true if a regression had seen no label yet; the delta then carries only the rows' data, and no scores
 	final   bool // true for a partition's last batch, in a job that has trees and an end
 	choice  int64
-	total   float64       // sum of the rows' original weights
-	numbers []float32     // dense numbers, [rows × numbers]
-	labels  []float32     // label of each row
-	weights []float64     // weight of each row, relative to the average row
-	gains   []float64     // loss that each column's label average saves on its own; empty once the column pairs are final
-	codes   []uint32      // category codes of the fields that the trees use, [rows × treeGroups]
-	heads   []classUpdate // the update for each class; not encoded if the regression had seen no label yet
+	total   float64            // sum of the rows' original weights
+	numbers []float32          // dense numbers, [rows × numbers]
+	labels  []float32          // label of each row
+	weights []float64          // weight of each row, relative to the average row
+	gains   []float64          // loss that each column's label average saves on its own; empty once the column pairs are final
+	codes   []uint32           // category codes of the fields that the trees use, [rows × treeGroups]
+	heads   []classStateUpdate // the update for each class; not encoded if the regression had seen no label yet
 
 	// time is the median event time of the rows, or engine.NoTime. partition is engine.Inputs.Partition. Both are used
 	// only with a label delay.
@@ -25,9 +25,9 @@ type stateUpdate struct {
 	past  []float32 // scores of the base learners named slow and pairs with their past weights, [rows × 2]
 }
 
-// classUpdate is the part of a delta that belongs to one class.
-type classUpdate struct {
-	info, sd, prior float64   // label statistics with which the batch was computed (see classWeights)
+// classStateUpdate is the part of a delta that belongs to one class.
+type classStateUpdate struct {
+	info, sd, prior float64   // label statistics with which the batch was computed (see classFittedWeights)
 	scores          []float32 // scores of the base learners, [rows × parts]
 	averages        []float32 // label averages of the fields that the trees use, [rows × treeGroups]
 	slow            sums
@@ -57,7 +57,7 @@ func (s *sums) encodeOrDecode(c *codec, rows, n int) {
 const mostRows = 1 << 20
 
 func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
-	c.count(&d.rows, mostRows)
+	c.boundedCount(&d.rows, mostRows)
 	c.flag(&d.unset)
 	c.int64(&d.choice)
 	c.float(&d.total)
@@ -65,18 +65,18 @@ func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
 	c.resizedFloats32(&d.labels, d.rows)
 	c.resizedFloats(&d.weights, d.rows)
 	n := len(d.gains)
-	c.count(&n, p.columns)
+	c.boundedCount(&n, p.columns)
 	if n != 0 && n != p.columns && c.err == nil {
-		c.err = corrupt("the number of gains does not match the number of columns")
+		c.err = corruptError("the number of gains does not match the number of columns")
 	}
 	c.resizedFloats(&d.gains, n)
-	c.resizedWords32(&d.codes, d.rows*len(p.treeGroups))
+	c.resizedUint32s(&d.codes, d.rows*len(p.treeGroups))
 	if p.parts > boosted {
 		c.flag(&d.final)
 	}
 	if p.hasLabelDelay() {
 		c.int64(&d.time)
-		c.count(&d.partition, mostClocks)
+		c.boundedCount(&d.partition, mostClocks)
 	}
 	if p.forecasts > 0 {
 		d.blend.encodeOrDecode(c, p.forecasts)
@@ -87,7 +87,7 @@ func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
 		return
 	}
 	for len(d.heads) < p.classes {
-		d.heads = append(d.heads, classUpdate{})
+		d.heads = append(d.heads, classStateUpdate{})
 	}
 	for k := range d.heads {
 		h := &d.heads[k]

@@ -18,8 +18,8 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 		clear(s.res.DenseGrads[k])
 	}
 	pulled := params
-	params = s.hideNewestLabels(pulled)
-	s.begin(in)
+	params = s.paramsWithoutNewestLabels(pulled)
+	s.beginStateUpdate(in)
 	s.mixed = resizeSlice(s.mixed, in.N*p.classes)
 	for k := range p.classes {
 		s.scoreBaseLearners(k, in, look, params)
@@ -34,7 +34,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 		if d.unset {
 			continue
 		}
-		s.addColumnLossGains(k, in)
+		s.addLossSavedPerColumn(k, in)
 		s.accumulateSolverSums(k, in)
 		s.addPairResiduals(k, in, look)
 		if p.forecasts == 0 {
@@ -57,13 +57,13 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 // pairs have been chosen.
 const gainRows = lastChoice + inBatch
 
-// begin starts the batch's delta.
-func (s *stepper) begin(in *engine.Inputs) {
+// beginStateUpdate starts the batch's delta.
+func (s *stepper) beginStateUpdate(in *engine.Inputs) {
 	p, v, d := s.plan, s.view, &s.delta
 	d.rows, d.choice, d.unset, d.total = in.N, v.choice, p.regression && v.rows == 0, 0
 	d.numbers, d.labels, d.codes, d.final = in.Dense, in.Labels, s.treeCodes, s.final
 	if p.hasLabelDelay() {
-		d.time, d.partition = s.medianTime(in.Times), in.Partition
+		d.time, d.partition = s.medianEventTime(in.Times), in.Partition
 	}
 	s.weights = resizeSlice(s.weights, in.N)
 	for i := range s.weights {
@@ -87,12 +87,12 @@ func (s *stepper) begin(in *engine.Inputs) {
 		clear(d.gains)
 	}
 	for len(d.heads) < p.classes {
-		d.heads = append(d.heads, classUpdate{})
+		d.heads = append(d.heads, classStateUpdate{})
 	}
 }
 
 // startClassUpdate initializes the part of the delta for class k, with space for the scores of n rows.
-func (s *stepper) startClassUpdate(k, n int) *classUpdate {
+func (s *stepper) startClassUpdate(k, n int) *classStateUpdate {
 	h, update := &s.view.heads[k], &s.delta.heads[k]
 	update.info, update.sd, update.prior = h.info, h.sd, h.prior
 	update.scores, update.averages = resizeSlice(update.scores, n*s.plan.parts), append(update.averages[:0], s.averaged...)
@@ -122,7 +122,7 @@ func (s *stepper) stepRowByRow(k int, in *engine.Inputs, look []engine.Lookup, p
 			sum += s.fastWeights[u]
 		}
 		at := &s.scores[i]
-		at[fast] = float64(float32(clip(sum, p.maxScore())))
+		at[fast] = float64(float32(clipMagnitude(sum, p.maxAbsScore())))
 		every := [mostMixed]float64{h.sd, at[slow], at[paired], at[fast], at[network], at[boosted], at[worded]}
 		p.fillEarlierLabelInputs(every[1+p.parts:], in.Dense, i, h.off, at[paired])
 		mix := every[:p.nowSize]
@@ -135,10 +135,10 @@ func (s *stepper) stepRowByRow(k int, in *engine.Inputs, look []engine.Lookup, p
 			continue
 		}
 		w, y := s.weights[i], p.trainingTarget(in.Labels[i], k)-h.off
-		trust = trust.afterLabel(p, s.view.rows, h.prior, h.sd, score, y, w)
+		trust = trust.updatedWithLabel(p, s.view.rows, h.prior, h.sd, score, y, w)
 		g, _ := p.residualAndHessian(sum, y)
 		if p.regression {
-			g = clip(g/h.sd, 5)
+			g = clipMagnitude(g/h.sd, 5)
 		}
 		weights, own, count, label := s.fastWeights, grads[min(len(grads), k*valueDim):], float32(w), float32(w*y)
 		for _, u := range ids {
@@ -148,15 +148,15 @@ func (s *stepper) stepRowByRow(k int, in *engine.Inputs, look []engine.Lookup, p
 		}
 		g, info := p.residualAndHessian(score, y)
 		g = p.clipResidual(g, h.sd, s.view.rows, mixClipRows)
-		s.mix.step(mix, w*g*unit, w*info*unit, forgetMix, h.info*unit, s.px)
+		s.mix.updateWithRow(mix, w*g*unit, w*info*unit, forgetMix, h.info*unit, s.px)
 	}
 	for u, c := range s.fastWeights {
 		grads[u*dim+k*valueDim+2] = float32(c - float64(params.Rows[values][u*dim+k*valueDim+2]))
 	}
 }
 
-// addColumnLossGains accumulates the loss that each column saves by its label average alone.
-func (s *stepper) addColumnLossGains(k int, in *engine.Inputs) {
+// addLossSavedPerColumn accumulates the loss that each column saves by its label average alone.
+func (s *stepper) addLossSavedPerColumn(k int, in *engine.Inputs) {
 	p, h, gains := s.plan, &s.view.heads[k], s.delta.gains
 	if len(gains) == 0 {
 		return
@@ -208,7 +208,7 @@ func (s *stepper) accumulateSolverSums(k int, in *engine.Inputs) {
 		for i := range in.N {
 			g, info := p.residualAndHessian(s.scores[i][part], p.trainingTarget(in.Labels[i], k)-h.off)
 			g = p.clipResidual(g, h.sd, rows, 10*n)
-			addMoments(to.x[:n], to.x[2*n:], s.weights[i]*g, s.weights[i], all[i*n:(i+1)*n])
+			addToSumsAndSquares(to.x[:n], to.x[2*n:], s.weights[i]*g, s.weights[i], all[i*n:(i+1)*n])
 			total += s.weights[i]
 			if i == one {
 				to.info = info
@@ -230,7 +230,7 @@ func (s *stepper) networkGradients(k int, in *engine.Inputs, params *engine.Para
 		y := p.trainingTarget(in.Labels[i], k) - h.off
 		g, _ := p.residualAndHessian(s.scores[i][network], y)
 		if p.regression {
-			g = clip(g/h.sd, 5)
+			g = clipMagnitude(g/h.sd, 5)
 		}
 		down := -float32(s.weights[i] * g) // gradient of the row's weighted loss with respect to the network's score
 		dOut[units] += down

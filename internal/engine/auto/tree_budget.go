@@ -2,8 +2,8 @@ package auto
 
 import "math"
 
-// treeBudget limits the work spent on the trees of one class.
-type treeBudget struct {
+// treeWorkBudget limits the work spent on the trees of one class.
+type treeWorkBudget struct {
 	trees     int     // maximum number of trees
 	totalRate float64 // maximum sum of the learning rates of all trees
 	leastRate float64 // minimum learning rate of a tree; a smaller total rate results in fewer trees
@@ -34,24 +34,24 @@ const (
 	finalTried     = 20
 )
 
-// periodicTreeEffort returns the effort for growing trees from n rows while the job is running.
-func (p *paramLayout) periodicTreeEffort(n int) treeBudget {
+// periodicTreeBudget returns the effort for growing trees from n rows while the job is running.
+func (p *paramLayout) periodicTreeBudget(n int) treeWorkBudget {
 	columns := p.treeInputCount() / 2
 	tried := min((columns+1)/2, mostTried)
 	trees := max(fewTrees, 2*min(max(periodicWork/columns, minPeriodicTrees), maxPeriodicTrees)/(p.classes+1))
-	return treeBudget{
+	return treeWorkBudget{
 		trees: trees, totalRate: min(periodicTotalRate, mostRate*float64(trees)), leastRate: min(mostRate, periodicTotalRate/float64(trees)),
 		share: 128, tried: tried, mostCells: clampHistogramCells(min(n/32, periodicCells/tried)),
 	}
 }
 
-// finalTreeEffort returns the effort for a job's final trees. They are grown only once, so they get more work.
-func (p *paramLayout) finalTreeEffort(n int) treeBudget {
-	e, columns := p.periodicTreeEffort(n), p.treeInputCount()/2
+// finalTreeBudget returns the effort for a job's final trees. They are grown only once, so they get more work.
+func (p *paramLayout) finalTreeBudget(n int) treeWorkBudget {
+	e, columns := p.periodicTreeBudget(n), p.treeInputCount()/2
 	tried := max(e.tried, min(columns-columns/8, finalTried))
 	// Count at least 4096 rows, because with fewer rows the cost of a tree depends mostly on its nodes.
 	trees := max(e.trees, min(finalTrees, finalWork/(max(n, 4096)*tried*p.classes)))
-	return treeBudget{
+	return treeWorkBudget{
 		trees: trees, totalRate: min(finalTotalRate, mostRate*float64(trees)), leastRate: finalRate,
 		share: 192, tried: tried, mostCells: clampHistogramCells(n / 8),
 	}
@@ -61,7 +61,7 @@ func (p *paramLayout) finalTreeEffort(n int) treeBudget {
 func clampHistogramCells(n int) int { return min(max(n, 16), mostEdges+1) }
 
 // divideLearningRate divides a total learning rate among trees. It returns their number and the rate of each.
-func (e treeBudget) divideLearningRate(reach float64) (trees int, rate float64) {
+func (e treeWorkBudget) divideLearningRate(reach float64) (trees int, rate float64) {
 	reach = min(max(reach, minTotalRate), e.totalRate)
 	trees = min(e.trees, int(math.Ceil(reach/e.leastRate)))
 	return trees, reach / float64(trees)

@@ -17,16 +17,16 @@ const mostSeen = 1 << 56
 // versions do not.
 type treeSchedule struct {
 	recentRowBuffer
-	due   int64 // row count (lastRows.seen) at which the next build starts
+	due   int64 // row count (recentRowBuffer.seen) at which the next build starts
 	steps int64 // number of builds so far
 	begun int64 // row count at which the pending build started; 0 if no build is pending
 	made  int64 // row count at which the build of the active trees started; 0 if unknown
 	ended int64 // number of partitions whose last batch was merged
 
-	// born is the row count (lastRows.seen) from which the job's age is measured. After a warm start it differs from
-	// learned.born, because lastRows.seen then differs from the number of rows learned.
+	// born is the row count (recentRowBuffer.seen) from which the job's age is measured. After a warm start it differs from
+	// learned.born, because recentRowBuffer.seen then differs from the number of rows learned.
 	born int64
-	paid int64 // row count up to which the budget for resetting the job's age is spent (age_reset.go)
+	paid int64 // row count up to which the budget for resetting the job's age is spent (job_age_reset.go)
 	rise lossRiseDetector
 
 	correlations []residualAutocorrelation // autocorrelation of the trees' residuals, indexed by class
@@ -53,13 +53,13 @@ func (s *treeSchedule) encodeOrDecode(c *codec) {
 	}
 	s.recentRowBuffer.encodeOrDecode(c)
 	if c.err == nil && (s.due > mostSeen || s.seen > mostSeen) {
-		c.err = corrupt("the row count is out of range")
+		c.err = corruptError("the row count is out of range")
 	}
 	if c.err == nil && (s.born < 0 || s.born > s.seen || s.due <= s.born || s.begun > 0 && s.begun <= s.born || s.paid > 2*mostSeen || s.rise.rows < 0 || s.rise.blocks < 0) {
-		c.err = corrupt("the job's age is out of range")
+		c.err = corruptError("the job's age is out of range")
 	}
 	if c.err == nil && (s.begun < 0 || s.begun > s.seen || s.begun > 0 && s.seen-s.begun > int64(s.activationDelayRows()) || s.made < 0 || s.made > s.seen || s.steps < 0 || s.due <= 0) {
-		c.err = corrupt("the tree schedule refers to rows that are not stored")
+		c.err = corruptError("the tree schedule refers to rows that are not stored")
 	}
 }
 
@@ -78,18 +78,18 @@ func (l *learnedState) startDueTrees() {
 	if s.begun == 0 || s.growth != nil {
 		return
 	}
-	g := l.prepareForestBuild(s.begun, s.trainingRowCount(), l.plan.periodicTreeEffort)
+	g := l.prepareForestBuild(s.begun, s.trainingRowCount(), l.plan.periodicTreeBudget)
 	g.anew, g.done = s.steps%2 == 0, make(chan struct{})
 	s.growth = g
 	go func() {
 		defer close(g.done)
-		g.run()
+		g.buildForests()
 	}()
 }
 
 // prepareForestBuild prepares a build of new trees. It trains on the rows just before the position next, and the argument most
 // limits their number.
-func (l *learnedState) prepareForestBuild(next int64, most int, by func(rows int) treeBudget) *forestBuilder {
+func (l *learnedState) prepareForestBuild(next int64, most int, by func(rows int) treeWorkBudget) *forestBuilder {
 	n := min(next-l.schedule.born, int64(most))
 	g := &forestBuilder{recentRowBuffer: l.schedule.recentRowBuffer, first: next - n, next: next, anew: true, effort: by(int(n)), old: l.grown.forests}
 	if made := l.schedule.made; made > 0 {
@@ -153,7 +153,7 @@ func (s *treeSchedule) scheduleNextBuild() {
 // prepareForTrees prepares an ensemble for new trees. The argument at is the index of the trees' score among the
 // ensemble's inputs. The first trees get half of the total weight. The covariance is multiplied by up to 4, so that the
 // weights adapt quickly to the new trees.
-func (s *solver) prepareForTrees(first bool, at int) {
+func (s *newtonSolver) prepareForTrees(first bool, at int) {
 	n, most := len(s.w), 0.0
 	if first {
 		for i := range s.w[1:] {

@@ -81,11 +81,11 @@ func TestTreesSeeInteractions(t *testing.T) {
 }
 
 // store encodes a job's state as a snapshot does.
-func store(t testing.TB, l engine.Learned) (state, recent []byte) {
+func store(t testing.TB, l engine.LearnedState) (state, recent []byte) {
 	t.Helper()
 	state, err := l.AppendBinary(nil)
 	if err == nil {
-		recent, err = l.(engine.TrainingDataKeeper).AppendRecent(nil)
+		recent, err = l.(engine.StateWithTrainingData).AppendRecent(nil)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -94,11 +94,11 @@ func store(t testing.TB, l engine.Learned) (state, recent []byte) {
 }
 
 // restore loads a stored state, as a restarted process does.
-func restore(t testing.TB, m *Model, state, recent []byte) engine.Learned {
+func restore(t testing.TB, m *Model, state, recent []byte) engine.LearnedState {
 	t.Helper()
 	l, err := m.LoadLearned(state)
 	if err == nil {
-		err = l.(engine.TrainingDataKeeper).LoadRecent(recent)
+		err = l.(engine.StateWithTrainingData).LoadRecent(recent)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -245,7 +245,7 @@ func FuzzState(f *testing.F) {
 		if read, err := g.m.LoadLearned(state); !refused(err) {
 			l = read
 		}
-		refused(l.(engine.TrainingDataKeeper).LoadRecent(recent))
+		refused(l.(engine.StateWithTrainingData).LoadRecent(recent))
 		refused(l.Merge(delta))
 		refused(g.steps[0].Use(state))
 		state, recent = store(t, l)
@@ -261,7 +261,7 @@ func BenchmarkGrow(b *testing.B) {
 		p.treeGroups = append(p.treeGroups, g)
 	}
 	l := newRecentRowBuffer(p)
-	d := stateUpdate{rows: n, numbers: r.numbers, labels: r.labels, heads: []classUpdate{{}}}
+	d := stateUpdate{rows: n, numbers: r.numbers, labels: r.labels, heads: []classStateUpdate{{}}}
 	for range n {
 		d.weights = append(d.weights, 1)
 	}
@@ -270,16 +270,16 @@ func BenchmarkGrow(b *testing.B) {
 		d.heads[0].averages = append(d.heads[0].averages, float32(id%7)+float32(id)/1e6)
 	}
 	l.add(&d)
-	g := forestBuilder{recentRowBuffer: *l, next: n, anew: true, effort: p.periodicTreeEffort(n), old: make([]forest, 1), offs: make([]float64, 1)}
+	g := forestBuilder{recentRowBuffer: *l, next: n, anew: true, effort: p.periodicTreeBudget(n), old: make([]forest, 1), offs: make([]float64, 1)}
 	b.Run("anew", func(b *testing.B) {
 		for b.Loop() {
-			g.run()
+			g.buildForests()
 		}
 	})
 	g.old, g.anew = g.forests, false
 	b.Run("leaves", func(b *testing.B) {
 		for b.Loop() {
-			g.run()
+			g.buildForests()
 		}
 	})
 }

@@ -58,13 +58,13 @@ func (s *stepper) scoreWords(k int, in *engine.Inputs, look []engine.Lookup, tab
 		}
 		length = math.Sqrt(length)
 		sum /= length
-		*at = float64(float32(clip(from+sum*h.sd, p.maxScore())))
+		*at = float64(float32(clipMagnitude(from+sum*h.sd, p.maxAbsScore())))
 		if !learn {
 			continue
 		}
 		g, y, w := 0.0, p.trainingTarget(in.Labels[i], k)-h.off, s.weights[i]
 		if p.regression {
-			g = clip(w*((y-from)/h.sd-sum)/(1+w), 5)
+			g = clipMagnitude(w*((y-from)/h.sd-sum)/(1+w), 5)
 		} else {
 			for range 4 {
 				q := sigmoid(from + sum + g)

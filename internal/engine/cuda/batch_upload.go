@@ -30,8 +30,8 @@ type table struct {
 	counts                            struct{ parts, wholes, partial int }
 }
 
-// idRange is a range of ids that share a row. Its layout matches the struct in kernels.cu.
-type idRange struct{ row, from, to, part int32 }
+// idRangeOfRow is a range of ids that share a row. Its layout matches the struct in kernels.cu.
+type idRangeOfRow struct{ row, from, to, part int32 }
 
 // longest is the maximum number of ids in a part. The gradients of a very frequent row are thus summed by several
 // thread blocks.
@@ -41,7 +41,7 @@ const longest = 256
 // float nor a valid index, because no kernel may read it.
 const gap = 256
 
-func (b *batch) section(bytes int) uploadSection {
+func (b *batch) reserveUploadSection(bytes int) uploadSection {
 	s := uploadSection{b.end, int64(bytes)}
 	b.end = (b.end + s.bytes + 2*gap - 1) / gap * gap
 	return s
@@ -57,31 +57,31 @@ func (b *batch) layOutUploadSections(s *stepper, in *engine.Inputs, look []engin
 			break
 		}
 	}
-	b.numbers = b.section(4 * len(in.Dense))
-	b.values = b.section(4 * len(in.Values))
+	b.numbers = b.reserveUploadSection(4 * len(in.Dense))
+	b.values = b.reserveUploadSection(4 * len(in.Values))
 	if !b.single {
-		b.offsets = b.section(4 * len(in.Offsets))
+		b.offsets = b.reserveUploadSection(4 * len(in.Offsets))
 		if learn {
-			b.owner = b.section(4 * len(in.IDs))
+			b.owner = b.reserveUploadSection(4 * len(in.IDs))
 		}
 	}
 	if evaluate {
-		b.labels, b.weights = b.section(4*in.N), b.section(4*len(in.Weights))
+		b.labels, b.weights = b.reserveUploadSection(4*in.N), b.reserveUploadSection(4*len(in.Weights))
 	}
 	if learn && s.usesDropout() {
-		b.keys = b.section(8 * in.N)
+		b.keys = b.reserveUploadSection(8 * in.N)
 	}
-	b.slots, b.fields = b.section(4*in.Fields), b.section(4*in.Fields)
+	b.slots, b.fields = b.reserveUploadSection(4*in.Fields), b.reserveUploadSection(4*in.Fields)
 	for len(s.starts) < len(look) {
 		s.starts = append(s.starts, nil)
 	}
 	for t := range look {
-		x := table{rows: b.section(4 * len(p.Rows[t])), index: b.section(4 * len(in.IDs))}
+		x := table{rows: b.reserveUploadSection(4 * len(p.Rows[t])), index: b.reserveUploadSection(4 * len(in.IDs))}
 		if learn {
 			x.starts = x.countIDsPerRow(s.starts[t], look[t].Index, len(look[t].Unique))
 			s.starts[t] = x.starts
-			x.order = b.section(4 * len(in.IDs))
-			x.parts, x.wholes = b.section(16*x.counts.parts), b.section(16*x.counts.wholes)
+			x.order = b.reserveUploadSection(4 * len(in.IDs))
+			x.parts, x.wholes = b.reserveUploadSection(16*x.counts.parts), b.reserveUploadSection(16*x.counts.wholes)
 		}
 		b.tables = append(b.tables, x)
 	}
@@ -123,22 +123,22 @@ func (x *table) groupIDsByRow(memory []byte, index []int32) {
 			next[r]++
 		}
 	}
-	parts, wholes := castBytes[idRange](x.parts.of(memory))[:0], castBytes[idRange](x.wholes.of(memory))[:0]
+	parts, wholes := castBytes[idRangeOfRow](x.parts.of(memory))[:0], castBytes[idRangeOfRow](x.wholes.of(memory))[:0]
 	partial := int32(0)
 	for r := range len(x.starts) - 2 {
 		from, to := x.starts[r], x.starts[r+1]
 		if to-from <= longest {
 			if to > from {
-				parts = append(parts, idRange{int32(r), from, to, -1})
+				parts = append(parts, idRangeOfRow{int32(r), from, to, -1})
 			}
 			continue
 		}
 		first := partial
 		for ; from < to; from += longest {
-			parts = append(parts, idRange{int32(r), from, min(to, from+longest), partial})
+			parts = append(parts, idRangeOfRow{int32(r), from, min(to, from+longest), partial})
 			partial++
 		}
-		wholes = append(wholes, idRange{int32(r), first, partial, -1})
+		wholes = append(wholes, idRangeOfRow{int32(r), first, partial, -1})
 	}
 }
 

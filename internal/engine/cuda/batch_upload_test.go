@@ -24,10 +24,10 @@ func TestGroups(t *testing.T) {
 		var x table
 		var b batch
 		x.starts = x.countIDsPerRow(nil, index, rows)
-		x.order, x.parts, x.wholes = b.section(4*len(index)), b.section(16*x.counts.parts), b.section(16*x.counts.wholes)
+		x.order, x.parts, x.wholes = b.reserveUploadSection(4*len(index)), b.reserveUploadSection(16*x.counts.parts), b.reserveUploadSection(16*x.counts.wholes)
 		memory := make([]byte, b.end)
 		x.groupIDsByRow(memory, index)
-		order, parts, wholes := castBytes[int32](x.order.of(memory)), castBytes[idRange](x.parts.of(memory)), castBytes[idRange](x.wholes.of(memory))
+		order, parts, wholes := castBytes[int32](x.order.of(memory)), castBytes[idRangeOfRow](x.parts.of(memory)), castBytes[idRangeOfRow](x.wholes.of(memory))
 		seen, last, partial := make([]int, rows), int32(-1), 0
 		for _, p := range parts {
 			if p.to <= p.from || p.to-p.from > longest {

@@ -62,9 +62,9 @@ func numericProfile(device int) string {
 	return strings.Join([]string{Name, runtime.GOARCH, runtime.Version(), fmt.Sprintf("sm_%d%d", g.Major, g.Minor), fmt.Sprint(d.Version), kernels.Version()}, "/")
 }
 
-// matchingGPUs returns the numbers of the GPUs that match a spec's device setting and the profile want, or any profile if
+// gpusMatchingSpec returns the numbers of the GPUs that match a spec's device setting and the profile want, or any profile if
 // want is "". It returns an error if there are none. The error wraps tidemill.ErrInvalid if the spec is at fault.
-func matchingGPUs(key, want string) ([]int, error) {
+func gpusMatchingSpec(key, want string) ([]int, error) {
 	d, err := local.openDriver()
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Mod
 	m := &model{plan: p, device: s.Device, profile: o.Profile, multiply: multiplyFloat32}
 	if m.profile == "" {
 		m.profile = Name + "/any"
-		if numbers, err := matchingGPUs(s.Device, ""); err == nil {
+		if numbers, err := gpusMatchingSpec(s.Device, ""); err == nil {
 			m.profile = numericProfile(numbers[0])
 		}
 	}

@@ -121,8 +121,8 @@ func Restart() {
 	local.tried, local.driver, local.err, local.gpus = false, nil, nil, nil
 }
 
-// gpu returns the device with the given number, and loads the kernels on first use.
-func (m *machine) gpu(number int) (*gpu, error) {
+// openGPU returns the device with the given number, and loads the kernels on first use.
+func (m *machine) openGPU(number int) (*gpu, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	d, err := m.openDriverLocked()
@@ -147,7 +147,7 @@ func (m *machine) gpu(number int) (*gpu, error) {
 
 // checkGPUSupported returns an error if the kernels do not run on a device.
 func checkGPUSupported(d driver.Device) error {
-	if d.Capability() >= kernels.Oldest {
+	if d.ComputeCapability() >= kernels.Oldest {
 		return nil
 	}
 	return fmt.Errorf("%w: %s has compute capability %d.%d, and %d.%d is needed", driver.ErrOld, d.Name, d.Major, d.Minor, kernels.Oldest/10, kernels.Oldest%10)
@@ -159,12 +159,12 @@ func (g *gpu) load() error {
 	if err := checkGPUSupported(g.device); err != nil {
 		return err
 	}
-	ptx, err := kernels.PTXFor(g.device.Capability())
+	ptx, err := kernels.PTXFor(g.device.ComputeCapability())
 	if err != nil {
 		return err
 	}
 	wanted := names
-	if g.device.Capability() < kernels.TensorCores {
+	if g.device.ComputeCapability() < kernels.TensorCores {
 		wanted[multiplyTF32], wanted[multiplyBFloat16] = names[multiplyFloat32], names[multiplyFloat32]
 	}
 	l, err := g.acquireThread()
@@ -224,7 +224,7 @@ func driverErrorRemedy(err error) string {
 
 // FreeMemory returns the number of free bytes on a device, or 0 if the query fails.
 func FreeMemory(device int) int64 {
-	g, err := local.gpu(device)
+	g, err := local.openGPU(device)
 	if err != nil {
 		return 0
 	}

@@ -39,8 +39,8 @@ func (l *launcher) launch(k kernel, g driver.Grid, words ...uint64) {
 	l.lane.Launch(l.gpu.functions[k], l.stream, g, words...)
 }
 
-// sectionAddress returns the device address of a section of the batch, or 0 if the section is optional and empty.
-func (l *launcher) sectionAddress(s uploadSection, optional bool) uint64 {
+// uploadSectionAddress returns the device address of a section of the batch, or 0 if the section is optional and empty.
+func (l *launcher) uploadSectionAddress(s uploadSection, optional bool) uint64 {
 	if optional && s.bytes == 0 {
 		return 0
 	}
@@ -70,8 +70,8 @@ func rowMajorMatrix(at driver.DevicePointer, width int) matrix { return matrix{u
 // transposed returns the transpose of m, without copying.
 func (m matrix) transposed() matrix { return matrix{m.at, m.column, m.row} }
 
-// epilogue describes the operations applied to a matrix product before it is stored.
-type epilogue struct {
+// matMulEpilogue describes the operations applied to a matrix product before it is stored.
+type matMulEpilogue struct {
 	bias, base uint64 // addresses of a bias vector and a matrix that are added to the product
 	rectify    bool
 	mask       matrix // the result is set to 0 wherever mask is not positive
@@ -79,12 +79,12 @@ type epilogue struct {
 	layer      int
 }
 
-// multiply writes a [m × k] · b [k × n] to c.
-func (l *launcher) multiply(with kernel, c, a, b matrix, m, n, k int, t epilogue) {
+// matMul writes a [m × k] · b [k × n] to c.
+func (l *launcher) matMul(with kernel, c, a, b matrix, m, n, k int, t matMulEpilogue) {
 	l.launchMatMulKernel(with, c, a, b, m, n, k, k, 0, t)
 }
 
-func (l *launcher) launchMatMulKernel(with kernel, c, a, b matrix, m, n, k, chunk, apart int, t epilogue) {
+func (l *launcher) launchMatMulKernel(with kernel, c, a, b matrix, m, n, k, chunk, apart int, t matMulEpilogue) {
 	if m == 0 || n == 0 {
 		return
 	}
@@ -98,11 +98,11 @@ func (l *launcher) launchMatMulKernel(with kernel, c, a, b matrix, m, n, k, chun
 		drop, scale = float64(d.Dropout), 1/(1-float64(d.Dropout))
 	}
 	l.launch(with, g, a.at, b.at, c.at, uint64(m), uint64(n), uint64(k), uint64(a.row), uint64(a.column), uint64(b.row), uint64(b.column),
-		uint64(c.row), uint64(chunk), uint64(apart), t.bias, t.base, t.mask.at, t.keys, uint64(t.mask.row), boolToWord(t.rectify), uint64(max(0, t.layer-1)),
+		uint64(c.row), uint64(chunk), uint64(apart), t.bias, t.base, t.mask.at, t.keys, uint64(t.mask.row), boolToUint64(t.rectify), uint64(max(0, t.layer-1)),
 		math.Float64bits(drop), math.Float64bits(scale))
 }
 
-func boolToWord(set bool) uint64 {
+func boolToUint64(set bool) uint64 {
 	if set {
 		return 1
 	}
@@ -115,11 +115,11 @@ func (l *launcher) weightGradient(with kernel, tensor int, x, g matrix, m, n int
 	if s := splitKCount(m, n, l.n); s > 1 {
 		parts := c
 		parts.at = uint64(l.parts.at)
-		l.launchMatMulKernel(with, parts, x.transposed(), g, m, n, l.n, splitKLength(m, n, l.n, 264), m*n, epilogue{})
+		l.launchMatMulKernel(with, parts, x.transposed(), g, m, n, l.n, splitKLength(m, n, l.n, 264), m*n, matMulEpilogue{})
 		l.total(c.at, m*n, s, m*n)
 		return
 	}
-	l.multiply(with, c, x.transposed(), g, m, n, l.n, epilogue{})
+	l.matMul(with, c, x.transposed(), g, m, n, l.n, matMulEpilogue{})
 }
 
 // total adds up the partial sums in l.parts and writes the result to out.
@@ -141,12 +141,12 @@ func (l *launcher) sum(tensor int, g matrix, x uint64, width int) {
 	}
 }
 
-// idsKernelArgs returns the members of the CUDA struct Ids, which locate a batch's ids and their rows in table t.
-func (l *launcher) idsKernelArgs(t int) (offsets, values, index, fields uint64) {
+// idLookupKernelArgs returns the members of the CUDA struct Ids, which locate a batch's ids and their rows in table t.
+func (l *launcher) idLookupKernelArgs(t int) (offsets, values, index, fields uint64) {
 	fields = uint64(l.m.plan.Shape.Fields)
-	offsets, values = l.sectionAddress(l.b.offsets, l.b.single), l.sectionAddress(l.b.values, true)
+	offsets, values = l.uploadSectionAddress(l.b.offsets, l.b.single), l.uploadSectionAddress(l.b.values, true)
 	if t >= 0 {
-		index = l.sectionAddress(l.b.tables[t].index, false)
+		index = l.uploadSectionAddress(l.b.tables[t].index, false)
 	}
 	return offsets, values, index, fields
 }
@@ -155,7 +155,7 @@ func (l *launcher) tableRowsAddress(t int) uint64 {
 	if t < 0 {
 		return 0
 	}
-	return l.sectionAddress(l.b.tables[t].rows, false)
+	return l.uploadSectionAddress(l.b.tables[t].rows, false)
 }
 
 // isGatherFused reports whether the gather kernel also writes the perceptron's input. That is the case in DeepFM, whose
@@ -179,13 +179,13 @@ func (l *launcher) forward(dropping bool) {
 	l.forwardLayers(&l.deep, d.Layers, rowMajorMatrix(l.deep.acts[0].at, d.In), matrix{}, dropping)
 	last := len(d.Layers)
 	units := d.Layers[last-1].Out
-	l.multiply(multiplyFloat32, rowMajorMatrix(l.scores.at, p.Outputs), rowMajorMatrix(l.deep.acts[last].at, units), matrix{l.tensor(d.Head), p.Outputs, 1},
-		l.n, p.Outputs, units, epilogue{base: uint64(l.base.at)})
+	l.matMul(multiplyFloat32, rowMajorMatrix(l.scores.at, p.Outputs), rowMajorMatrix(l.deep.acts[last].at, units), matrix{l.tensor(d.Head), p.Outputs, 1},
+		l.n, p.Outputs, units, matMulEpilogue{base: uint64(l.base.at)})
 }
 
-// finalScores returns the device address of the complete scores, including the hidden layers' contribution if there is
+// finalScoresAddress returns the device address of the complete scores, including the hidden layers' contribution if there is
 // one. The predictions are computed from these scores.
-func (l *launcher) finalScores() driver.DevicePointer {
+func (l *launcher) finalScoresAddress() driver.DevicePointer {
 	if l.m.plan.Deep == nil {
 		return l.base.at
 	}
@@ -208,8 +208,8 @@ func (l *launcher) forwardWithoutHiddenLayers() {
 	if l.isGatherFused() {
 		hidden, in = l.deep.acts[0].at, p.Deep.In
 	}
-	offsets, values, index, fields := l.idsKernelArgs(t)
-	numbers := l.sectionAddress(l.b.numbers, false)
+	offsets, values, index, fields := l.idLookupKernelArgs(t)
+	numbers := l.uploadSectionAddress(l.b.numbers, false)
 	l.launch(gather, driver.Grid{X: l.n, Threads: 64, Shared: 4 * 128}, offsets, values, index, fields,
 		l.tableRowsAddress(t), numbers, l.tensor(linear), l.tensor(factors), l.tensor(p.Bias), uint64(l.base.at), uint64(l.sums.at), uint64(hidden),
 		uint64(k), uint64(dim), uint64(stride), uint64(w), uint64(in))
@@ -238,16 +238,16 @@ func (l *launcher) forwardWithoutHiddenLayers() {
 
 // embed writes the fields' embeddings to out.
 func (l *launcher) embed(t, slots, dim, skip int, out matrix, first int, withNumbers bool) {
-	offsets, values, index, fields := l.idsKernelArgs(t)
+	offsets, values, index, fields := l.idLookupKernelArgs(t)
 	stride, numbers := 0, uint64(0)
 	if t >= 0 {
 		stride = l.m.plan.Tables[t].Dim
 	}
 	if withNumbers {
-		numbers = l.sectionAddress(l.b.numbers, false)
+		numbers = l.uploadSectionAddress(l.b.numbers, false)
 	}
 	l.launch(embed, driver.Grid{X: l.n, Threads: 128}, offsets, values, index, fields,
-		l.tableRowsAddress(t), numbers, l.sectionAddress(l.b.fields, false), out.at, uint64(slots), uint64(dim), uint64(stride), uint64(skip),
+		l.tableRowsAddress(t), numbers, l.uploadSectionAddress(l.b.fields, false), out.at, uint64(slots), uint64(dim), uint64(stride), uint64(skip),
 		uint64(l.m.plan.Shape.Width), uint64(out.row), uint64(first))
 }
 
@@ -258,15 +258,15 @@ func (l *launcher) forwardLayers(x *layerBuffers, all []engine.Layer, in, out ma
 		if k == len(all)-1 && out.at != 0 {
 			to = out
 		}
-		t := epilogue{bias: l.tensor(layer.Bias), rectify: layer.Gain < 0}
+		t := matMulEpilogue{bias: l.tensor(layer.Bias), rectify: layer.Gain < 0}
 		keys := uint64(0)
 		if dropping {
-			keys = l.sectionAddress(l.b.keys, false)
+			keys = l.uploadSectionAddress(l.b.keys, false)
 		}
 		if layer.Gain < 0 && dropping {
 			t.keys, t.layer = keys, k+1
 		}
-		l.multiply(l.m.multiply, to, in, matrix{l.tensor(layer.Weight), layer.Out, 1}, l.n, layer.Out, layer.In, t)
+		l.matMul(l.m.multiply, to, in, matrix{l.tensor(layer.Weight), layer.Out, 1}, l.n, layer.Out, layer.In, t)
 		if layer.Gain >= 0 {
 			drop := float64(l.m.plan.Deep.Dropout)
 			l.launch(normalise, driver.Grid{X: ceilDiv(l.n, 4), Threads: 128}, to.at, uint64(x.norms[k].at), uint64(x.invs[k].at),
@@ -283,26 +283,26 @@ func (l *launcher) cross(c *engine.Cross, in int) {
 	x := x0
 	for k, layer := range c.Layers {
 		t, next := rowMajorMatrix(l.crossT[k].at, in), rowMajorMatrix(l.crossX[k].at, in)
-		bias := epilogue{bias: l.tensor(layer.Bias)}
+		bias := matMulEpilogue{bias: l.tensor(layer.Bias)}
 		if layer.Rank == 0 {
-			l.multiply(l.m.multiply, t, x, matrix{l.tensor(layer.Weight), in, 1}, l.n, in, in, bias)
+			l.matMul(l.m.multiply, t, x, matrix{l.tensor(layer.Weight), in, 1}, l.n, in, in, bias)
 		} else {
 			u := rowMajorMatrix(l.crossU[k].at, layer.Rank)
-			l.multiply(l.m.multiply, u, x, matrix{l.tensor(layer.Left), layer.Rank, 1}, l.n, layer.Rank, in, epilogue{})
-			l.multiply(l.m.multiply, t, u, matrix{l.tensor(layer.Right), in, 1}, l.n, in, layer.Rank, bias)
+			l.matMul(l.m.multiply, u, x, matrix{l.tensor(layer.Left), layer.Rank, 1}, l.n, layer.Rank, in, matMulEpilogue{})
+			l.matMul(l.m.multiply, t, u, matrix{l.tensor(layer.Right), in, 1}, l.n, in, layer.Rank, bias)
 		}
 		l.launch(cross, driver.Grid{X: ceilDiv(l.n*in, 128), Threads: 128}, x0.at, t.at, x.at, next.at, uint64(l.n*in))
 		x = next
 	}
 	k := l.m.plan.Outputs
-	l.multiply(multiplyFloat32, rowMajorMatrix(l.base.at, k), x, matrix{l.tensor(c.Head), k, 1}, l.n, k, in, epilogue{base: uint64(l.base.at)})
+	l.matMul(multiplyFloat32, rowMajorMatrix(l.base.at, k), x, matrix{l.tensor(c.Head), k, 1}, l.n, k, in, matMulEpilogue{base: uint64(l.base.at)})
 }
 
 // losses lists the loss functions in the order that kernels.cu numbers them.
 var losses = []string{engine.LossLogistic, engine.LossSquared, engine.LossHuber, engine.LossSoftmax}
 
 // judge converts the scores to predictions. If evaluate is true, it also computes the losses and the scores' gradients.
-func (l *launcher) judge(predictions, loss buffer, delta float32, evaluate bool) {
+func (l *launcher) judge(predictions, loss deviceBuffer, delta float32, evaluate bool) {
 	kind := 0
 	for i, name := range losses {
 		if name == l.m.plan.Loss {
@@ -311,9 +311,9 @@ func (l *launcher) judge(predictions, loss buffer, delta float32, evaluate bool)
 	}
 	labels, weights := uint64(0), uint64(0)
 	if evaluate {
-		labels, weights = l.sectionAddress(l.b.labels, false), l.sectionAddress(l.b.weights, true)
+		labels, weights = l.uploadSectionAddress(l.b.labels, false), l.uploadSectionAddress(l.b.weights, true)
 	}
-	l.launch(judge, driver.Grid{X: ceilDiv(l.n, 128), Threads: 128}, uint64(l.finalScores()), labels, weights,
+	l.launch(judge, driver.Grid{X: ceilDiv(l.n, 128), Threads: 128}, uint64(l.finalScoresAddress()), labels, weights,
 		uint64(predictions.at), uint64(loss.at), uint64(l.dscores.at), uint64(l.n), uint64(l.m.plan.Outputs), uint64(kind), math.Float64bits(float64(delta)))
 }
 
@@ -322,7 +322,7 @@ func (l *launcher) backward() {
 	p := l.m.plan
 	k, w := p.Outputs, p.Shape.Width
 	dz := rowMajorMatrix(l.dscores.at, k)
-	numbersAt := matrix{l.sectionAddress(l.b.numbers, false), w, 1}
+	numbersAt := matrix{l.uploadSectionAddress(l.b.numbers, false), w, 1}
 	l.sum(p.Bias, dz, 0, k)
 	linear := -1
 	if p.Wide != nil {
@@ -360,7 +360,7 @@ func (l *launcher) deepBackward(dz, numbersAt matrix) {
 	units := d.Layers[last-1].Out
 	out := rowMajorMatrix(l.deep.acts[last].at, units)
 	l.weightGradient(multiplyFloat32, d.Head, out, dz, units, k)
-	l.multiply(multiplyFloat32, rowMajorMatrix(l.deep.grads[last].at, units), dz, matrix{l.tensor(d.Head), k, 1}.transposed(), l.n, units, k, l.backwardMaskEpilogue(out))
+	l.matMul(multiplyFloat32, rowMajorMatrix(l.deep.grads[last].at, units), dz, matrix{l.tensor(d.Head), k, 1}.transposed(), l.n, units, k, l.backwardMaskEpilogue(out))
 	input := rowMajorMatrix(l.deep.acts[0].at, d.In)
 	asked := d.Table >= 0 || p.Interaction != nil
 	l.backwardLayers(&l.deep, d.Layers, input, rowMajorMatrix(l.deep.grads[last].at, units), asked, true)
@@ -382,7 +382,9 @@ func (l *launcher) deepBackward(dz, numbersAt matrix) {
 
 // backwardMaskEpilogue returns the epilogue that backpropagates through ReLU and dropout. It passes a gradient only where out is
 // positive, and applies the dropout scale.
-func (l *launcher) backwardMaskEpilogue(out matrix) epilogue { return epilogue{mask: out, layer: 1} }
+func (l *launcher) backwardMaskEpilogue(out matrix) matMulEpilogue {
+	return matMulEpilogue{mask: out, layer: 1}
+}
 
 // backwardLayers computes the gradients of a stack of ReLU layers. g is the gradient of the last layer's output, with
 // the ReLU mask already applied. If the argument asked is true, the gradient of the stack's input is computed too. If
@@ -407,7 +409,7 @@ func (l *launcher) backwardLayers(x *layerBuffers, all []engine.Layer, input, g 
 		if k == 0 && !asked {
 			return
 		}
-		t := epilogue{}
+		t := matMulEpilogue{}
 		if k > 0 {
 			t = l.backwardMaskEpilogue(in)
 			if !dropping {
@@ -415,7 +417,7 @@ func (l *launcher) backwardLayers(x *layerBuffers, all []engine.Layer, input, g 
 			}
 		}
 		dx := rowMajorMatrix(x.grads[k].at, layer.In)
-		l.multiply(l.m.multiply, dx, g, matrix{l.tensor(layer.Weight), layer.Out, 1}.transposed(), l.n, layer.In, layer.Out, t)
+		l.matMul(l.m.multiply, dx, g, matrix{l.tensor(layer.Weight), layer.Out, 1}.transposed(), l.n, layer.In, layer.Out, t)
 		g = dx
 	}
 }
@@ -431,7 +433,7 @@ func (l *launcher) crossBackward(c *engine.Cross, dz matrix, in int, asked bool)
 	}
 	grid := driver.Grid{X: ceilDiv(l.n*in, 128), Threads: 128}
 	l.weightGradient(multiplyFloat32, c.Head, rowMajorMatrix(l.crossX[n-1].at, in), dz, in, k)
-	l.multiply(multiplyFloat32, dx, dz, matrix{l.tensor(c.Head), k, 1}.transposed(), l.n, in, k, epilogue{})
+	l.matMul(multiplyFloat32, dx, dz, matrix{l.tensor(c.Head), k, 1}.transposed(), l.n, in, k, matMulEpilogue{})
 	for i := n - 1; i >= 0; i-- {
 		layer, x := c.Layers[i], x0
 		if i > 0 {
@@ -439,17 +441,17 @@ func (l *launcher) crossBackward(c *engine.Cross, dz matrix, in int, asked bool)
 		}
 		l.launch(crossBack, grid, dx.at, x0.at, uint64(l.crossT[i].at), dt.at, dx0, uint64(l.n*in))
 		l.sum(layer.Bias, dt, 0, in)
-		onto := epilogue{base: dx.at}
+		onto := matMulEpilogue{base: dx.at}
 		if layer.Rank == 0 {
 			l.weightGradient(l.m.multiply, layer.Weight, x, dt, in, in)
-			l.multiply(l.m.multiply, dx, dt, matrix{l.tensor(layer.Weight), in, 1}.transposed(), l.n, in, in, onto)
+			l.matMul(l.m.multiply, dx, dt, matrix{l.tensor(layer.Weight), in, 1}.transposed(), l.n, in, in, onto)
 			continue
 		}
 		u, du := rowMajorMatrix(l.crossU[i].at, layer.Rank), rowMajorMatrix(l.crossDU.at, layer.Rank)
 		l.weightGradient(l.m.multiply, layer.Right, u, dt, layer.Rank, in)
-		l.multiply(l.m.multiply, du, dt, matrix{l.tensor(layer.Right), in, 1}.transposed(), l.n, layer.Rank, in, epilogue{})
+		l.matMul(l.m.multiply, du, dt, matrix{l.tensor(layer.Right), in, 1}.transposed(), l.n, layer.Rank, in, matMulEpilogue{})
 		l.weightGradient(l.m.multiply, layer.Left, x, du, in, layer.Rank)
-		l.multiply(l.m.multiply, dx, du, matrix{l.tensor(layer.Left), layer.Rank, 1}.transposed(), l.n, in, layer.Rank, onto)
+		l.matMul(l.m.multiply, dx, du, matrix{l.tensor(layer.Left), layer.Rank, 1}.transposed(), l.n, in, layer.Rank, onto)
 	}
 	if asked {
 		l.launch(crossBack, grid, dx.at, x0.at, 0, 0, dx0, uint64(l.n*in))
@@ -488,11 +490,11 @@ func (l *launcher) table(t, k, dim, linear int, sums driver.DevicePointer, hidde
 		return
 	}
 	stride, out := uint64(l.m.plan.Tables[t].Dim), uint64(l.rows[t].at)
-	offsets, values, index, fields := l.idsKernelArgs(t)
+	offsets, values, index, fields := l.idLookupKernelArgs(t)
 	l.launch(rows, driver.Grid{X: x.counts.parts, Threads: 64, Shared: 4 * 64}, offsets, values, index, fields,
 		uint64(l.dscores.at), uint64(sums), hidden.at, uint64(k), uint64(dim), uint64(linear), uint64(hidden.row), uint64(first),
-		l.sectionAddress(x.order, false), l.sectionAddress(l.b.owner, l.b.single), l.sectionAddress(l.b.slots, false), l.sectionAddress(x.parts, false), l.tableRowsAddress(t), out, uint64(l.parts.at), stride)
+		l.uploadSectionAddress(x.order, false), l.uploadSectionAddress(l.b.owner, l.b.single), l.uploadSectionAddress(l.b.slots, false), l.uploadSectionAddress(x.parts, false), l.tableRowsAddress(t), out, uint64(l.parts.at), stride)
 	if x.counts.wholes > 0 {
-		l.launch(wholeRows, driver.Grid{X: x.counts.wholes, Threads: 64}, l.sectionAddress(x.wholes, false), uint64(l.parts.at), out, stride)
+		l.launch(wholeRows, driver.Grid{X: x.counts.wholes, Threads: 64}, l.uploadSectionAddress(x.wholes, false), uint64(l.parts.at), out, stride)
 	}
 }

@@ -17,7 +17,7 @@ type multiGPUStepper struct {
 // NewStepper opens the GPUs that the model may use. It skips any GPU that cannot be opened, for example because another
 // process has reserved it.
 func (m *model) NewStepper() engine.Stepper {
-	numbers, err := matchingGPUs(m.device, m.want)
+	numbers, err := gpusMatchingSpec(m.device, m.want)
 	var open []*stepper
 	for _, number := range numbers {
 		s := newStepper(m)

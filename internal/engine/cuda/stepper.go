@@ -44,7 +44,7 @@ func newStepper(m *model) *stepper {
 	for k, t := range p.Tensors {
 		s.res.DenseGrads[k] = s.dense[s.at[k] : int(s.at[k])+t.Len() : int(s.at[k])+t.Len()]
 	}
-	s.workspace.rows = make([]buffer, len(p.Tables))
+	s.workspace.rows = make([]deviceBuffer, len(p.Tables))
 	s.slots = make([]int32, p.Shape.Fields)
 	for f := range s.slots {
 		s.slots[f] = -1
@@ -64,7 +64,7 @@ func newStepper(m *model) *stepper {
 	}
 	if p.Cross != nil {
 		n := len(p.Cross.Layers)
-		s.crossX, s.crossT, s.crossU = make([]buffer, n), make([]buffer, n), make([]buffer, n)
+		s.crossX, s.crossT, s.crossU = make([]deviceBuffer, n), make([]deviceBuffer, n), make([]deviceBuffer, n)
 	}
 	runtime.AddCleanup(s, func(d *workspace) { d.free() }, s.workspace)
 	return s
@@ -196,7 +196,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params,
 
 	s.recordTimingEvent(2)
 	at := int64(0)
-	fetch := func(r *buffer, floats int) {
+	fetch := func(r *deviceBuffer, floats int) {
 		s.lane.Download(s.down, at, r.at, 4*int64(floats), s.stream)
 		at += 4 * int64(floats)
 	}
@@ -283,7 +283,7 @@ func (s *stepper) reserveBuffers(n int, look []engine.Lookup, learn bool, result
 	}
 	d.requestCapacity(&d.in, int(s.b.end/4))
 	d.requestCapacity(&d.params, len(s.dense))
-	for _, r := range []*buffer{&d.base, &d.scores, &d.dscores, &d.predictions} {
+	for _, r := range []*deviceBuffer{&d.base, &d.scores, &d.dscores, &d.predictions} {
 		d.requestCapacity(r, n*k)
 	}
 	d.requestCapacity(&d.losses, n)

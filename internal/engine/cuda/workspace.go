@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/driver"
 )
 
-// buffer is a growable allocation of device memory.
-type buffer struct {
+// deviceBuffer is a growable allocation of device memory.
+type deviceBuffer struct {
 	at   driver.DevicePointer
 	size int64
 }
@@ -23,45 +23,45 @@ type workspace struct {
 	lane   *driver.Thread
 	stream driver.Stream
 
-	all     []*buffer
-	growing []resizeRequest
+	all     []*deviceBuffer
+	growing []bufferResizeRequest
 
-	in, params, grads buffer // device buffers for the uploaded batch, the dense parameters, and their gradients
+	in, params, grads deviceBuffer // device buffers for the uploaded batch, the dense parameters, and their gradients
 	// base holds the scores without the hidden layers' contribution, scores the complete scores, and dscores their
 	// gradients.
-	base, scores, dscores     buffer
-	sums                      buffer // FM's per-example sums of factors
-	predictions, losses       buffer
-	dropped, unused           buffer // predictions and losses of the pass with dropout, which are not reported
-	parts                     buffer // partial sums written by several thread blocks
-	rows                      []buffer
+	base, scores, dscores     deviceBuffer
+	sums                      deviceBuffer // FM's per-example sums of factors
+	predictions, losses       deviceBuffer
+	dropped, unused           deviceBuffer // predictions and losses of the pass with dropout, which are not reported
+	parts                     deviceBuffer // partial sums written by several thread blocks
+	rows                      []deviceBuffer
 	deep, bottom              layerBuffers
-	vectors, dvectors         buffer
-	crossX, crossT, crossU    []buffer
-	crossDT, crossDU, crossDX buffer
+	vectors, dvectors         deviceBuffer
+	crossX, crossT, crossU    []deviceBuffer
+	crossDT, crossDU, crossDX deviceBuffer
 	up, down, staged          *driver.PinnedMemory
 	marks                     []driver.Event // timing events for EnableTiming: before upload, before computation, before download, and at the end
 }
 
-type resizeRequest struct {
-	buffer *buffer
+type bufferResizeRequest struct {
+	buffer *deviceBuffer
 	bytes  int64
 }
 
 // layerBuffers holds the device buffers of a stack of ReLU layers.
 type layerBuffers struct {
-	acts, grads []buffer // acts holds the input and then each layer's output; grads holds their gradients
-	norms, invs []buffer // layer norm's normalized values and inverse standard deviations
-	before      []buffer // gradients with respect to layer norm's input
+	acts, grads []deviceBuffer // acts holds the input and then each layer's output; grads holds their gradients
+	norms, invs []deviceBuffer // layer norm's normalized values and inverse standard deviations
+	before      []deviceBuffer // gradients with respect to layer norm's input
 }
 
 func newLayerBuffers(n int) layerBuffers {
-	return layerBuffers{make([]buffer, n+1), make([]buffer, n+1), make([]buffer, n), make([]buffer, n), make([]buffer, n)}
+	return layerBuffers{make([]deviceBuffer, n+1), make([]deviceBuffer, n+1), make([]deviceBuffer, n), make([]deviceBuffer, n), make([]deviceBuffer, n)}
 }
 
 // acquireThreadAndStream acquires a driver thread and a CUDA stream on the GPU with the given number.
 func (d *workspace) acquireThreadAndStream(number int) error {
-	g, err := local.gpu(number)
+	g, err := local.openGPU(number)
 	if err != nil {
 		return err
 	}
@@ -80,9 +80,9 @@ func (d *workspace) acquireThreadAndStream(number int) error {
 
 // requestCapacity records that buffer r must have room for the given number of floats. The next call of workspace.growDeviceBuffers allocates
 // the memory.
-func (d *workspace) requestCapacity(r *buffer, floats int) {
+func (d *workspace) requestCapacity(r *deviceBuffer, floats int) {
 	if bytes := 4 * int64(max(1, floats)); bytes > r.size {
-		d.growing = append(d.growing, resizeRequest{r, bytes + bytes/4})
+		d.growing = append(d.growing, bufferResizeRequest{r, bytes + bytes/4})
 	}
 }
 

@@ -16,21 +16,21 @@ type modelUnderTest struct {
 	m engine.Model
 }
 
-// batch is everything a step needs.
-type batch struct {
+// stepInputs is everything a step needs.
+type stepInputs struct {
 	in   *engine.Inputs
 	look []engine.Lookup
 	p    *engine.Params
 }
 
 // randomBatch returns n random examples and random parameters for them.
-func (x *modelUnderTest) randomBatch(t *testing.T, seed uint64, n int) batch {
+func (x *modelUnderTest) randomBatch(t *testing.T, seed uint64, n int) stepInputs {
 	r := rand.New(rand.NewPCG(seed, 1))
 	in := x.randomInputs(r, n)
 	if err := in.Check(true); err != nil {
 		t.Fatalf("enginetest made a bad batch: %v", err)
 	}
-	b := batch{in: in, look: engine.Lookups(nil, new(engine.Scratch), in, x.m)}
+	b := stepInputs{in: in, look: engine.Lookups(nil, new(engine.Scratch), in, x.m)}
 	b.p = x.randomParams(r, b.look)
 	return b
 }
@@ -47,7 +47,7 @@ func (x *modelUnderTest) randomInputs(r *rand.Rand, n int) *engine.Inputs {
 			if x.shared {
 				space = 0
 			}
-			if slices.ContainsFunc(x.shape.Attended, func(a engine.Attended) bool { return f == a.Target || f == a.Strength }) {
+			if slices.ContainsFunc(x.shape.Attended, func(a engine.AttentionField) bool { return f == a.Target || f == a.Strength }) {
 				ids = 1
 			}
 			for range ids {
@@ -106,7 +106,7 @@ func randomNormals(r *rand.Rand, n int) []float32 {
 
 // sliceBatch returns examples [lo, hi) of b as a separate batch. For each table, it also returns the mapping from the part's
 // rows to the rows of b.
-func (x *modelUnderTest) sliceBatch(b batch, lo, hi int) (batch, [][]int32) {
+func (x *modelUnderTest) sliceBatch(b stepInputs, lo, hi int) (stepInputs, [][]int32) {
 	in, fields, width := b.in, b.in.Fields, b.in.Width
 	first, last := in.Offsets[lo*fields], in.Offsets[hi*fields]
 	sub := &engine.Inputs{
@@ -117,7 +117,7 @@ func (x *modelUnderTest) sliceBatch(b batch, lo, hi int) (batch, [][]int32) {
 	for _, off := range in.Offsets[lo*fields : hi*fields+1] {
 		sub.Offsets = append(sub.Offsets, off-first)
 	}
-	part := batch{in: sub, look: engine.Lookups(nil, new(engine.Scratch), sub, x.m), p: &engine.Params{Dense: b.p.Dense}}
+	part := stepInputs{in: sub, look: engine.Lookups(nil, new(engine.Scratch), sub, x.m), p: &engine.Params{Dense: b.p.Dense}}
 	from := make([][]int32, len(part.look))
 	for t, spec := range x.m.Tables() {
 		at := make(map[uint64]int32)
@@ -135,27 +135,27 @@ func (x *modelUnderTest) sliceBatch(b batch, lo, hi int) (batch, [][]int32) {
 	return part, from
 }
 
-// result is a deep copy of an engine.Result.
-type result struct {
+// stepResultCopy is a deep copy of an engine.Result.
+type stepResultCopy struct {
 	predictions, losses  []float32
 	rowGrads, denseGrads [][]float32
 }
 
 // step runs a batch on st, or on a new stepper if st is nil.
-func (x *modelUnderTest) step(st engine.Stepper, b batch) result {
+func (x *modelUnderTest) step(st engine.Stepper, b stepInputs) stepResultCopy {
 	if st == nil {
 		st = x.m.NewStepper()
 	}
 	r := st.Step(b.in, b.look, b.p)
-	return result{clone(r.Predictions), clone(r.Losses), cloneAll(r.RowGrads), cloneAll(r.DenseGrads)}
+	return stepResultCopy{cloneFloats(r.Predictions), cloneFloats(r.Losses), cloneFloatSlices(r.RowGrads), cloneFloatSlices(r.DenseGrads)}
 }
 
-func clone(s []float32) []float32 { return append([]float32{}, s...) }
+func cloneFloats(s []float32) []float32 { return append([]float32{}, s...) }
 
-func cloneAll(s [][]float32) [][]float32 {
+func cloneFloatSlices(s [][]float32) [][]float32 {
 	c := make([][]float32, len(s))
 	for i := range s {
-		c[i] = clone(s[i])
+		c[i] = cloneFloats(s[i])
 	}
 	return c
 }

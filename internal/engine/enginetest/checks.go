@@ -48,7 +48,7 @@ func (x *modelUnderTest) checkAgainstReference(t *testing.T, seed uint64) {
 		b.in.Values = b.in.Values[:0]
 	}
 	got := x.step(nil, b)
-	ref := x.reference(b)
+	ref := x.newReferenceModel(b)
 	k := x.m.Outputs()
 	if len(got.predictions) != b.in.N*k || len(got.losses) != b.in.N {
 		t.Fatalf("%d predictions and %d losses for %d examples", len(got.predictions), len(got.losses), b.in.N)
@@ -69,8 +69,8 @@ func (x *modelUnderTest) checkAgainstReference(t *testing.T, seed uint64) {
 	}
 }
 
-// checkSplitBatch checks that a batch's gradient is the sum of the gradients of its parts, weighted by their sizes.
-func (x *modelUnderTest) checkSplitBatch(t *testing.T, seed uint64) {
+// checkGradientIsSumOfParts checks that a batch's gradient is the sum of the gradients of its parts, weighted by their sizes.
+func (x *modelUnderTest) checkGradientIsSumOfParts(t *testing.T, seed uint64) {
 	const n = 17
 	b := x.randomBatch(t, seed+100, n)
 	whole := x.step(nil, b)
@@ -162,8 +162,8 @@ func (x *modelUnderTest) checkStepperReuse(t *testing.T) {
 // checkConcurrentSteppers checks that steppers of one model do not disturb one another.
 func (x *modelUnderTest) checkConcurrentSteppers(t *testing.T) {
 	const workers = 4
-	var batches [workers]batch
-	var want, got [workers]result
+	var batches [workers]stepInputs
+	var want, got [workers]stepResultCopy
 	for i := range batches {
 		batches[i] = x.randomBatch(t, uint64(i), 5+3*i)
 		want[i] = x.step(nil, batches[i])

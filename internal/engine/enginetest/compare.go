@@ -60,7 +60,7 @@ func assertSameValues(t *testing.T, what string, got, want []float32) {
 	}
 }
 
-func assertSameResult(t *testing.T, got, want result) {
+func assertSameResult(t *testing.T, got, want stepResultCopy) {
 	t.Helper()
 	assertSameBits(t, "predictions", got.predictions, want.predictions)
 	assertSameBits(t, "losses", got.losses, want.losses)

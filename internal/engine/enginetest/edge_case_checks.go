@@ -12,7 +12,7 @@ import (
 )
 
 // biasOf returns the values of the bias tensor of b.
-func (x *modelUnderTest) biasOf(b batch) []float32 {
+func (x *modelUnderTest) biasOf(b stepInputs) []float32 {
 	for k, spec := range x.m.Tensors() {
 		if spec.Name == "bias" {
 			return b.p.Dense[k]

@@ -23,7 +23,7 @@ type referenceModel struct {
 	dropping bool
 }
 
-func (x *modelUnderTest) reference(b batch) *referenceModel {
+func (x *modelUnderTest) newReferenceModel(b stepInputs) *referenceModel {
 	r := &referenceModel{modelUnderTest: x, in: b.in, look: b.look, tables: x.m.Tables(), tensors: x.m.Tensors()}
 	for _, v := range b.p.Rows {
 		r.rows = append(r.rows, toFloat64s(v))
@@ -208,8 +208,8 @@ func (r *referenceModel) poolField(i, f int, table string, skip, dim int) []floa
 	return sum
 }
 
-// denseNumbers returns the dense numbers of example i.
-func (r *referenceModel) denseNumbers(i int) []float64 {
+// denseInputsOfExample returns the dense numbers of example i.
+func (r *referenceModel) denseInputsOfExample(i int) []float64 {
 	return toFloat64s(r.in.Dense[i*r.in.Width : (i+1)*r.in.Width])
 }
 
@@ -222,7 +222,7 @@ func (r *referenceModel) perceptronInput(i int, table string, skip, dim int, use
 			h = append(h, r.poolField(i, f, table, skip, dim)...)
 		}
 	}
-	return append(h, r.denseNumbers(i)...)
+	return append(h, r.denseInputsOfExample(i)...)
 }
 
 // applyDenseLayer returns h·W + b for the named tensors. If bias is "", no bias is added.
@@ -245,7 +245,7 @@ func (r *referenceModel) dlrmInteractions(i int) []float64 {
 	var vectors [][]float64
 	var h []float64
 	if r.in.Width > 0 {
-		v := r.denseNumbers(i)
+		v := r.denseInputsOfExample(i)
 		for n := range len(r.spec.Architecture.Bottom) + 1 {
 			name := fmt.Sprintf("bottom%d", n+1)
 			v = r.applyDenseLayer(v, name, name+"_bias")

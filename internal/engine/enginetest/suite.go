@@ -61,7 +61,7 @@ func (s Suite) checkModel(t *testing.T, c testCase) {
 	t.Run("layout", x.checkLayout)
 	for seed := uint64(1); seed <= testrun.Size[uint64](1, 3); seed++ {
 		t.Run(fmt.Sprintf("reference/seed=%d", seed), func(t *testing.T) { x.checkAgainstReference(t, seed) })
-		t.Run(fmt.Sprintf("split/seed=%d", seed), func(t *testing.T) { x.checkSplitBatch(t, seed) })
+		t.Run(fmt.Sprintf("split/seed=%d", seed), func(t *testing.T) { x.checkGradientIsSumOfParts(t, seed) })
 	}
 	t.Run("predict", x.checkPredictMatchesStep)
 	t.Run("repeat", x.checkStepperReuse)
@@ -129,7 +129,7 @@ func architectureCases() []testCase {
 		for i, h := range k.heads {
 			for j, sh := range shapes {
 				// by default each loss is tested with only one feature shape, in rotation
-				if !testrun.IsLong() && i%len(shapes) != j {
+				if !testrun.IsLongTier() && i%len(shapes) != j {
 					continue
 				}
 				shape := sh.Shape
@@ -168,7 +168,7 @@ func rankingCases() []testCase {
 			Label:        tidemill.LabelSpec{Type: tidemill.Binary},
 			Architecture: tidemill.Architecture{Kind: kind, Loss: engine.LossLogistic, Dim: 3, Hidden: []int{5, 4}, Bottom: []int{4}, CrossLayers: 2},
 		}
-		if testrun.IsLong() || kind == tidemill.Logistic || kind == tidemill.DeepFM || kind == tidemill.DLRM {
+		if testrun.IsLongTier() || kind == tidemill.Logistic || kind == tidemill.DeepFM || kind == tidemill.DLRM {
 			all = append(all, c)
 		}
 		if !engine.HasEmbeddings(kind) {
@@ -176,7 +176,7 @@ func rankingCases() []testCase {
 		}
 		c.name = kind + "/binary-logistic/attention"
 		c.shape = engine.Shape{Fields: 6, Width: 1, IsCross: []bool{false, false, true, false, false, false}, Outputs: 1}
-		c.shape.Attended = []engine.Attended{{Field: 0, Target: 1, Strength: 4, Max: 3}, {Field: 3, Target: 1, Strength: 5, Max: 4}}
+		c.shape.Attended = []engine.AttentionField{{Field: 0, Target: 1, Strength: 4, Max: 3}, {Field: 3, Target: 1, Strength: 5, Max: 4}}
 		all = append(all, c)
 		if kind == tidemill.DeepFM {
 			classes := *c.spec

@@ -10,8 +10,8 @@ import (
 // layer these inactive units are skipped, which changes no sum. The forward pass of a block determines the active
 // units, and the backward pass computes gradients only for them.
 
-// activeUnits lists the units of a layer that are not skipped, and holds their compacted outputs.
-type activeUnits struct {
+// activeLayerUnits lists the units of a layer that are not skipped, and holds their compacted outputs.
+type activeLayerUnits struct {
 	units []int32        // indexes of the active units, in ascending order
 	of    kernel.Columns // the active units in the form that the kernels use to select matrix columns
 	acts  []float32      // outputs of the active units, [B × units]
@@ -42,7 +42,7 @@ func (s *layerStack) selectActiveUnits(l, n int) {
 		}
 		v.units = append(v.units, int32(u))
 	}
-	v.of.Choose(v.units, len(v.sums))
+	v.of.SelectIndexes(v.units, len(v.sums))
 	if s.pruned {
 		v.acts = engine.Sized(v.acts, n*len(v.units))
 	}
@@ -58,9 +58,9 @@ func (s *layerStack) skipsInactiveUnits() bool {
 	return s.foldedForward
 }
 
-// backwardWidth returns the width of activation l in the backward pass, which is also the width of its gradient. If inactive
+// gradientWidth returns the width of activation l in the backward pass, which is also the width of its gradient. If inactive
 // units are skipped, only the active ones count.
-func (s *layerStack) backwardWidth(l int) int {
+func (s *layerStack) gradientWidth(l int) int {
 	switch {
 	case l == 0:
 		return s.layers[0].In
@@ -96,20 +96,20 @@ func (s *layerStack) selectFirstLayerUnits(n int) {
 	s.selectActiveUnits(1, n)
 	s.strips = engine.Sized(s.strips, (len(v.units)+stripUnits-1)/stripUnits)
 	for i := range s.strips {
-		s.strips[i].Choose(v.units[i*stripUnits:min((i+1)*stripUnits, len(v.units))], len(v.sums))
+		s.strips[i].SelectIndexes(v.units[i*stripUnits:min((i+1)*stripUnits, len(v.units))], len(v.sums))
 	}
 }
 
-// packForFirstLayerUnits is a task that runs once the first layer's active units are known. There is one task per embedded field,
+// packWeightsForActiveUnits is a task that runs once the first layer's active units are known. There is one task per embedded field,
 // which prepares that field's backward pass, and a last task that packs the second layer's weight.
-func (s *stepper) packForFirstLayerUnits(ln *goroutineScratch, d *engine.Deep, task int) {
+func (s *stepper) packWeightsForActiveUnits(ln *goroutineScratch, d *engine.Deep, task int) {
 	first, layer := &s.deep.active[1], d.Layers[0]
 	if task == len(s.folded) {
 		if s.deep.pruned && len(d.Layers) > 1 {
 			next := d.Layers[1]
 			w := &s.deep.weights[1]
 			w.Reset(s.level, s.plan.Precision, next.Out, len(first.units))
-			w.Pack(ln.copyUnitRows(s.p.Dense[next.Weight], first.units, next.Out))
+			w.Pack(ln.copyRowsOfUnits(s.p.Dense[next.Weight], first.units, next.Out))
 		}
 		return
 	}
@@ -126,9 +126,9 @@ func (s *stepper) packForFirstLayerUnits(ln *goroutineScratch, d *engine.Deep, t
 	f.weight = engine.Sized(f.weight, d.Dim*len(first.units))
 }
 
-// copyUnitRows returns a copy of the rows of v that units lists, each with width values. The result is valid until the next
+// copyRowsOfUnits returns a copy of the rows of v that units lists, each with width values. The result is valid until the next
 // call.
-func (ln *goroutineScratch) copyUnitRows(v []float32, units []int32, width int) []float32 {
+func (ln *goroutineScratch) copyRowsOfUnits(v []float32, units []int32, width int) []float32 {
 	ln.picked = engine.Sized(ln.picked, len(units)*width)
 	for i, u := range units {
 		copy(ln.picked[i*width:(i+1)*width], v[int(u)*width:])
@@ -139,15 +139,15 @@ func (ln *goroutineScratch) copyUnitRows(v []float32, units []int32, width int) 
 // backwardOverActiveUnits runs after a block's forward pass. It selects the active units of the remaining layers, and computes
 // the gradients of the layers' products.
 func (s *stepper) backwardOverActiveUnits(alone bool) {
-	n, d, last := s.block.n(), s.deep, len(s.deep.layers)
+	n, d, last := s.block.count(), s.deep, len(s.deep.layers)
 	for l := 2; l <= last; l++ {
 		sums := d.active[l].sums
 		clear(sums)
-		addRows(s.level, sums, d.acts[l][:n*len(sums)])
+		addRowsToSums(s.level, sums, d.acts[l][:n*len(sums)])
 		d.selectActiveUnits(l, n)
 	}
-	s.runner.run(last, alone, s.doPackRest)
-	s.runner.run((n+chunkRows-1)/chunkRows, alone, s.doBackward)
+	s.runner.runAllAndWait(last, alone, s.doPackRest)
+	s.runner.runAllAndWait((n+chunkRows-1)/chunkRows, alone, s.doBackward)
 }
 
 // packBackwardWeights packs the weights that the backward pass of layer l needs, restricted to the active units. Task 0 does this
@@ -156,15 +156,15 @@ func (s *stepper) packBackwardWeights(ln *goroutineScratch, l int) {
 	d, k := s.deep, s.plan.Outputs
 	if l == 0 {
 		units := d.active[len(d.layers)].units
-		d.head = append(d.head[:0], ln.copyUnitRows(s.p.Dense[s.plan.Deep.Head], units, k)...)
+		d.head = append(d.head[:0], ln.copyRowsOfUnits(s.p.Dense[s.plan.Deep.Head], units, k)...)
 		return
 	}
 	from, to := d.active[l].units, &d.active[l+1].of
 	d.dense[l] = engine.Sized(d.dense[l], len(from)*to.Len())
-	s.level.PickColumns(d.dense[l], ln.copyUnitRows(s.p.Dense[d.layers[l].Weight], from, d.layers[l].Out), to)
+	s.level.PickColumns(d.dense[l], ln.copyRowsOfUnits(s.p.Dense[d.layers[l].Weight], from, d.layers[l].Out), to)
 	d.transposed[l].Reset(s.level, d.precision, len(from), to.Len())
 	d.transposed[l].PackTransposed(d.dense[l])
-	d.packed[l].Reset(s.level, d.precision, to.Len(), s.block.n())
+	d.packed[l].Reset(s.level, d.precision, to.Len(), s.block.count())
 }
 
 // addActiveUnitWeightGrad adds the gradient of layer l's weight for up to weightRows active input units, starting at the given unit.
@@ -176,8 +176,8 @@ func (s *layerStack) addActiveUnitWeightGrad(st *stepper, ln *goroutineScratch, 
 	to, n, dw := min(from+weightRows, len(rows)), columns.Len(), st.res.DenseGrads[layer.Weight]
 	part := s.dense[l][from*n : to*n]
 	clear(part)
-	ln.gemm.WeightGrad(s.dense[l], s.active[l].acts[:st.block.n()*len(rows)], &s.packed[l], len(rows), from, to)
+	ln.gemm.WeightGrad(s.dense[l], s.active[l].acts[:st.block.count()*len(rows)], &s.packed[l], len(rows), from, to)
 	for i, u := range rows[from:to] {
-		s.level.SpreadColumns(dw[int(u)*layer.Out:(int(u)+1)*layer.Out], part[i*n:(i+1)*n], columns)
+		s.level.AddToSelectedColumns(dw[int(u)*layer.Out:(int(u)+1)*layer.Out], part[i*n:(i+1)*n], columns)
 	}
 }

@@ -31,8 +31,8 @@ func newCrossLayerActivations(c *engine.Cross, level kernel.Level, precision ker
 	}
 }
 
-// reserve sizes the buffers for blocks of n examples with the input width in.
-func (st *crossLayerActivations) reserve(c *engine.Cross, n, in int) {
+// reserveBuffers sizes the buffers for blocks of n examples with the input width in.
+func (st *crossLayerActivations) reserveBuffers(c *engine.Cross, n, in int) {
 	for l, layer := range c.Layers {
 		st.x[l+1] = engine.Sized(st.x[l+1], n*in)
 		st.t[l], st.dt[l] = engine.Sized(st.t[l], n*in), engine.Sized(st.dt[l], n*in)
@@ -41,8 +41,8 @@ func (st *crossLayerActivations) reserve(c *engine.Cross, n, in int) {
 	st.dx = engine.Sized(st.dx, n*in)
 }
 
-// prepareGradients prepares the gradient buffers for a block of n examples.
-func (st *crossLayerActivations) prepareGradients(c *engine.Cross, n, in int) {
+// prepareGradientBuffers prepares the gradient buffers for a block of n examples.
+func (st *crossLayerActivations) prepareGradientBuffers(c *engine.Cross, n, in int) {
 	for l, layer := range c.Layers {
 		st.layers[l].rightGrad.Reset(st.level, st.precision, in, n)
 		if layer.Rank > 0 {
@@ -79,14 +79,14 @@ func (s *stepper) planCrossLayerTasks(c *engine.Cross, in int) {
 			s.planWeightGradientTasks(layer.Left, in, layer.Rank, &p.leftGrad, func() (x, g []float32) { return s.crossInput(l), st.du[l] })
 		}
 		s.grads = append(s.grads, func(*goroutineScratch) {
-			for i := range s.block.n() {
+			for i := range s.block.count() {
 				s.level.Add(s.res.DenseGrads[layer.Bias], st.dt[l][i*in:(i+1)*in])
 			}
 		})
 	}
 	s.grads = append(s.grads, func(ln *goroutineScratch) {
 		b, k := s.block, s.plan.Outputs
-		ln.gemm.AddProductTransA(s.res.DenseGrads[c.Head], st.x[len(c.Layers)][:b.n()*in], b.sliceBatchBuffer(s.dscores, k), in, k, b.n())
+		ln.gemm.AddProductTransA(s.res.DenseGrads[c.Head], st.x[len(c.Layers)][:b.count()*in], b.sliceBatchBuffer(s.dscores, k), in, k, b.count())
 	})
 }
 
@@ -98,8 +98,8 @@ func (s *stepper) crossInput(l int) []float32 {
 	return s.cross.x[l]
 }
 
-// multiply writes a·W + bias to c; bias may be nil. weight is the index of tensor W, and p its packed form.
-func (s *stepper) multiply(ln *goroutineScratch, c, a []float32, p *kernel.Panels, weight int, bias []float32, m, n, k int) {
+// multiplyByWeights writes a·W + bias to c; bias may be nil. weight is the index of tensor W, and p its packed form.
+func (s *stepper) multiplyByWeights(ln *goroutineScratch, c, a []float32, p *kernel.Panels, weight int, bias []float32, m, n, k int) {
 	if !s.direct {
 		ln.gemm.Dense(c, a, p, bias, m, false)
 		return
@@ -110,11 +110,11 @@ func (s *stepper) multiply(ln *goroutineScratch, c, a []float32, p *kernel.Panel
 			copy(c[i*n:(i+1)*n], bias)
 		}
 	}
-	ln.addProduct(c, a, s.p.Dense[weight], m, n, k)
+	ln.addMatrixProduct(c, a, s.p.Dense[weight], m, n, k)
 }
 
-// multiplyTransposed writes a·Wᵀ to c.
-func (s *stepper) multiplyTransposed(ln *goroutineScratch, c, a []float32, p *kernel.Panels, weight, m, n, k int) {
+// multiplyByWeightsTransposed writes a·Wᵀ to c.
+func (s *stepper) multiplyByWeightsTransposed(ln *goroutineScratch, c, a []float32, p *kernel.Panels, weight, m, n, k int) {
 	if !s.direct {
 		ln.gemm.InputGradient(c, a, p, m, nil)
 		return
@@ -126,17 +126,17 @@ func (s *stepper) multiplyTransposed(ln *goroutineScratch, c, a []float32, p *ke
 // crossForward applies the cross layers to the deep part's input and adds the result to the scores: xₗ₊₁ = x₀ ⊙ t + xₗ;
 // z += x_last·head.
 func (s *stepper) crossForward(ln *goroutineScratch, sp exampleRange, c *engine.Cross, in int) {
-	st, n := s.cross, sp.n()
+	st, n := s.cross, sp.count()
 	x0 := sp.sliceBlockBuffer(s.deep.acts[0], in)
 	for l, layer := range c.Layers {
 		x, t, next := sp.sliceBlockBuffer(s.crossInput(l), in), sp.sliceBlockBuffer(st.t[l], in), sp.sliceBlockBuffer(st.x[l+1], in)
 		p, bias := &st.layers[l], s.p.Dense[layer.Bias]
 		if layer.Rank == 0 {
-			s.multiply(ln, t, x, &p.right, layer.Weight, bias, n, in, in)
+			s.multiplyByWeights(ln, t, x, &p.right, layer.Weight, bias, n, in, in)
 		} else {
 			u := sp.sliceBlockBuffer(st.u[l], layer.Rank)
-			s.multiply(ln, u, x, &p.left, layer.Left, nil, n, layer.Rank, in)
-			s.multiply(ln, t, u, &p.right, layer.Right, bias, n, in, layer.Rank)
+			s.multiplyByWeights(ln, u, x, &p.left, layer.Left, nil, n, layer.Rank, in)
+			s.multiplyByWeights(ln, t, u, &p.right, layer.Right, bias, n, in, layer.Rank)
 		}
 		for i, v := range t {
 			next[i] = float32(x0[i]*v) + x[i]
@@ -150,7 +150,7 @@ func (s *stepper) crossForward(ln *goroutineScratch, sp exampleRange, c *engine.
 // part's input. With g the gradient of xₗ₊₁: dt = g ⊙ x₀, dx₀ += g ⊙ t, dxₗ = g + dt·Wᵀ, and likewise through U and V.
 // The tasks of planCrossLayerTasks add dW += xₗᵀ·dt and db += Σᵢ dtᵢ.
 func (s *stepper) crossBackward(ln *goroutineScratch, sp exampleRange, c *engine.Cross, in int, input bool) {
-	st, n, k := s.cross, sp.n(), s.plan.Outputs
+	st, n, k := s.cross, sp.count(), s.plan.Outputs
 	dx, x0 := sp.sliceBlockBuffer(st.dx, in), sp.sliceBlockBuffer(s.deep.acts[0], in)
 	dinput := sp.sliceBlockBuffer(s.deep.grads[0], in)
 	clear(dx)
@@ -167,20 +167,20 @@ func (s *stepper) crossBackward(ln *goroutineScratch, sp exampleRange, c *engine
 			}
 		}
 		if !s.direct {
-			p.rightGrad.PutRows(sp.at, dt)
+			p.rightGrad.PackRowsAt(sp.at, dt)
 		}
 		// The product is summed separately and then added to dx, so that packed and unpacked weights give the same
 		// bits.
 		ln.part = engine.Sized(ln.part, n*in)
 		if layer.Rank == 0 {
-			s.multiplyTransposed(ln, ln.part, dt, &p.rightT, layer.Weight, n, in, in)
+			s.multiplyByWeightsTransposed(ln, ln.part, dt, &p.rightT, layer.Weight, n, in, in)
 		} else {
 			du := sp.sliceBlockBuffer(st.du[l], layer.Rank)
-			s.multiplyTransposed(ln, du, dt, &p.rightT, layer.Right, n, layer.Rank, in)
+			s.multiplyByWeightsTransposed(ln, du, dt, &p.rightT, layer.Right, n, layer.Rank, in)
 			if !s.direct {
-				p.leftGrad.PutRows(sp.at, du)
+				p.leftGrad.PackRowsAt(sp.at, du)
 			}
-			s.multiplyTransposed(ln, ln.part, du, &p.leftT, layer.Left, n, in, layer.Rank)
+			s.multiplyByWeightsTransposed(ln, ln.part, du, &p.leftT, layer.Left, n, in, layer.Rank)
 		}
 		s.level.Add(dx, ln.part)
 	}

@@ -14,7 +14,7 @@ func (s *stepper) deepForward(ln *goroutineScratch, sp exampleRange, d *engine.D
 	}
 	s.deep.forward(s, ln, sp, drop)
 	units := d.Layers[len(d.Layers)-1].Out
-	ln.gemm.AddProduct(sp.sliceBatchBuffer(s.scores, s.plan.Outputs), sp.sliceBlockBuffer(s.deep.lastOutput(), units), s.p.Dense[d.Head], sp.n(), s.plan.Outputs, units)
+	ln.gemm.AddProduct(sp.sliceBatchBuffer(s.scores, s.plan.Outputs), sp.sliceBlockBuffer(s.deep.lastOutput(), units), s.p.Dense[d.Head], sp.count(), s.plan.Outputs, units)
 }
 
 // deepBackward computes the gradients of the layers' outputs. If the gradient of the input is needed, it is left in
@@ -22,7 +22,7 @@ func (s *stepper) deepForward(ln *goroutineScratch, sp exampleRange, d *engine.D
 func (s *stepper) deepBackward(ln *goroutineScratch, sp exampleRange, d *engine.Deep) {
 	last := len(d.Layers)
 	k := s.plan.Outputs
-	units, head := s.deep.backwardWidth(last), s.p.Dense[d.Head]
+	units, head := s.deep.gradientWidth(last), s.p.Dense[d.Head]
 	if s.deep.pruned {
 		head = s.deep.head
 		for l := 2; l <= last; l++ { // layer 1 is omitted, because the forward pass has already removed its inactive units
@@ -31,7 +31,7 @@ func (s *stepper) deepBackward(ln *goroutineScratch, sp exampleRange, d *engine.
 	}
 	g := sp.sliceBlockBuffer(s.deep.grads[last], units)
 	clear(g)
-	ln.gemm.AddProductTransB(g, sp.sliceBatchBuffer(s.dscores, k), head, sp.n(), units, k)
+	ln.gemm.AddProductTransB(g, sp.sliceBatchBuffer(s.dscores, k), head, sp.count(), units, k)
 	s.deep.backward(s, ln, sp, d.Dropout, d.Table >= 0 && !s.deep.folding || s.plan.Interaction != nil)
 }
 
@@ -43,17 +43,17 @@ func (s *stepper) fillDeepInput(sp exampleRange, d *engine.Deep) {
 	}
 	h := sp.sliceBlockBuffer(s.deep.acts[0], d.In)
 	at, w := len(d.Fields)*d.Dim, s.in.Width
-	for i := range sp.n() {
+	for i := range sp.count() {
 		copy(h[i*d.In+at:(i+1)*d.In], s.in.Dense[(sp.lo+i)*w:(sp.lo+i+1)*w])
 	}
 	// Gather the embeddings, unless fmForward has already written them.
 	if f := s.plan.FM; d.Table >= 0 && !(f != nil && f.Table == d.Table && s.deepInputStartsWithFactors()) {
-		s.gatherFieldEmbeddings(sp, h, d.In, 0, embeddingColumns{d.Table, d.Fields, d.Skip, d.Dim})
+		s.gatherFieldEmbeddings(sp, h, d.In, 0, embeddingColumnRange{d.Table, d.Fields, d.Skip, d.Dim})
 	}
 }
 
-// embeddingColumns identifies the part of a table's rows that holds the embeddings of some fields.
-type embeddingColumns struct {
+// embeddingColumnRange identifies the part of a table's rows that holds the embeddings of some fields.
+type embeddingColumnRange struct {
 	table     int
 	fields    []int
 	skip, dim int
@@ -61,13 +61,13 @@ type embeddingColumns struct {
 
 // gatherFieldEmbeddings writes each field's Σⱼ xⱼ·r[skip:skip+dim] to dst. The fields of the span's i-th example are stored
 // consecutively from dst[i·stride+from].
-func (s *stepper) gatherFieldEmbeddings(sp exampleRange, dst []float32, stride, from int, c embeddingColumns) {
+func (s *stepper) gatherFieldEmbeddings(sp exampleRange, dst []float32, stride, from int, c embeddingColumnRange) {
 	in := s.in
 	dim := s.plan.Tables[c.table].Dim
 	rows, index := s.p.Rows[c.table], s.look[c.table].Index
-	for i := range sp.n() {
+	for i := range sp.count() {
 		h := dst[i*stride+from:][:len(c.fields)*c.dim]
-		if r, ok := s.fieldRows(sp.lo+i, c, rows); ok {
+		if r, ok := s.embeddingRowsOfExample(sp.lo+i, c, rows); ok {
 			s.level.GatherRows(h, r)
 			continue
 		}
@@ -82,25 +82,25 @@ func (s *stepper) gatherFieldEmbeddings(sp exampleRange, dst []float32, stride, 
 	}
 }
 
-// fieldRows returns the table rows that example e's ids select in v, restricted to the columns c. ok is false unless
+// embeddingRowsOfExample returns the table rows that example e's ids select in v, restricted to the columns c. ok is false unless
 // every field has exactly one id and c covers all fields.
-func (s *stepper) fieldRows(e int, c embeddingColumns, v []float32) (r kernel.Rows, ok bool) {
+func (s *stepper) embeddingRowsOfExample(e int, c embeddingColumnRange, v []float32) (r kernel.Rows, ok bool) {
 	if !s.single || len(c.fields) != s.in.Fields || len(v) == 0 {
 		return r, false
 	}
 	lo, hi := s.in.Span(e)
-	return kernel.Rows{V: v[c.skip:], Index: s.look[c.table].Index[lo:hi], X: s.idValues(lo, hi), Stride: s.plan.Tables[c.table].Dim, Dim: c.dim}, true
+	return kernel.Rows{V: v[c.skip:], Index: s.look[c.table].Index[lo:hi], X: s.valuesOfIDRange(lo, hi), Stride: s.plan.Tables[c.table].Dim, Dim: c.dim}, true
 }
 
 // scatterFieldGradients is the backward pass of gather. It adds grad to the gradients of the table rows, for all examples of the
 // block.
-func (s *stepper) scatterFieldGradients(grad []float32, stride, from int, c embeddingColumns) {
+func (s *stepper) scatterFieldGradients(grad []float32, stride, from int, c embeddingColumnRange) {
 	in := s.in
 	dim := s.plan.Tables[c.table].Dim
 	rows, index := s.res.RowGrads[c.table], s.look[c.table].Index
-	for i := range s.block.n() {
+	for i := range s.block.count() {
 		h := grad[i*stride+from:][:len(c.fields)*c.dim]
-		if r, ok := s.fieldRows(s.block.lo+i, c, rows); ok {
+		if r, ok := s.embeddingRowsOfExample(s.block.lo+i, c, rows); ok {
 			s.level.ScatterRows(r.V, r, h, c.dim)
 			continue
 		}

@@ -30,7 +30,7 @@ type distinctIDBuffers struct {
 	transposed kernel.Panels // the field's rows of the weight, transposed and packed, [units × Dim]
 	// ids groups the current block's examples by their id in this field. The next fields hold data for each distinct
 	// id.
-	ids        kernel.Groups
+	ids        kernel.RowGroups
 	rows       []int32   // table row of each distinct id
 	embeddings []float32 // embedding of each distinct id, [distinct × Dim]
 	grads      []float32 // embedding gradients [distinct × Dim], followed by those from the factorisation machine, if any
@@ -40,10 +40,10 @@ type distinctIDBuffers struct {
 	terms, slopes []float32 // both have one value per distinct id and model output
 }
 
-// canFoldFirstLayer reports whether the first layer is folded for this batch, that is, computed once per distinct id. That requires
+// canComputeFirstLayerPerID reports whether the first layer is folded for this batch, that is, computed once per distinct id. That requires
 // ids that repeat often enough for folding to pay off, and embeddings that are plain table rows. A folded layer
 // multiplies in float32, regardless of the model's precision.
-func (s *stepper) canFoldFirstLayer() bool {
+func (s *stepper) canComputeFirstLayerPerID() bool {
 	d := s.plan.Deep
 	if d == nil || d.Table < 0 || s.plan.Cross != nil {
 		return false
@@ -58,14 +58,14 @@ func (s *stepper) canFoldFirstLayer() bool {
 func (s *stepper) planPerIDFirstLayer(d *engine.Deep) {
 	layer, width := d.Layers[0], s.plan.Shape.Width
 	s.folded = make([]distinctIDBuffers, len(d.Fields))
-	s.doPackFirst = func(ln *goroutineScratch, task int) { s.packForFirstLayerUnits(ln, d, task) }
+	s.doPackFirst = func(ln *goroutineScratch, task int) { s.packWeightsForActiveUnits(ln, d, task) }
 	s.doUnfold = func(_ *goroutineScratch, at int) { s.addPerIDGradients(d, at) }
 	s.doDistinct = func(ln *goroutineScratch, at int) { s.findDistinctIDs(ln, d, at) }
 	if fm := s.plan.FM; fm != nil {
-		s.products = append(s.products, func(ln *goroutineScratch) { s.sumFactors(ln, fm) })
+		s.products = append(s.products, func(ln *goroutineScratch) { s.sumFMFactors(ln, fm) })
 	}
 	for unit := 0; unit < layer.Out; unit += stripUnits {
-		s.products = append(s.products, func(ln *goroutineScratch) { s.forwardFirstLayerStrip(ln, d, unit) })
+		s.products = append(s.products, func(ln *goroutineScratch) { s.forwardFirstLayerUnitGroup(ln, d, unit) })
 	}
 	each := (len(d.Fields) + s.runner.cores.N() - 1) / s.runner.cores.N() // number of fields per task
 	for first := 0; first < len(d.Fields); first += each {
@@ -73,7 +73,7 @@ func (s *stepper) planPerIDFirstLayer(d *engine.Deep) {
 		s.grads = append(s.grads, func(ln *goroutineScratch) {
 			for unit := 0; s.deep.folding && unit < len(s.deep.active[1].units); unit += stripUnits {
 				for at := first; at < last; at++ {
-					s.backwardFirstLayerStrip(ln, d, at, unit)
+					s.backwardFirstLayerUnitGroup(ln, d, at, unit)
 				}
 			}
 		})
@@ -95,24 +95,24 @@ func (s *stepper) planPerIDFirstLayer(d *engine.Deep) {
 	}
 	s.grads = append(s.grads, func(ln *goroutineScratch) {
 		if s.deep.folding && width > 0 {
-			units, n := &s.deep.active[1].of, s.block.n()
+			units, n := &s.deep.active[1].of, s.block.count()
 			ln.picked = engine.Sized(ln.picked, width*units.Len())
 			clear(ln.picked)
 			ln.gemm.AddProductTransA(ln.picked, s.block.sliceBatchBuffer(s.in.Dense, width), s.deep.grads[1][:n*units.Len()], width, units.Len(), n)
-			s.level.SpreadColumns(s.res.DenseGrads[layer.Weight][len(d.Fields)*d.Dim*layer.Out:], ln.picked, units)
+			s.level.AddToSelectedColumns(s.res.DenseGrads[layer.Weight][len(d.Fields)*d.Dim*layer.Out:], ln.picked, units)
 		}
 	})
 }
 
-// foldFirstLayer finds the current block's distinct ids and the first layer's active units, and packs the weights for them. If
-// the forward pass is computed per distinct id too, foldFirstLayer also computes the first layer's matrix product.
-func (s *stepper) foldFirstLayer(alone bool) {
-	s.runner.run(len(s.folded), alone, s.doDistinct)
+// preparePerIDFirstLayer finds the current block's distinct ids and the first layer's active units, and packs the weights for them. If
+// the forward pass is computed per distinct id too, preparePerIDFirstLayer also computes the first layer's matrix product.
+func (s *stepper) preparePerIDFirstLayer(alone bool) {
+	s.runner.runAllAndWait(len(s.folded), alone, s.doDistinct)
 	if s.deep.foldedForward {
-		s.runner.run(len(s.products), alone, s.doProducts)
+		s.runner.runAllAndWait(len(s.products), alone, s.doProducts)
 	}
-	s.deep.selectFirstLayerUnits(s.block.n())
-	s.runner.run(len(s.folded)+1, alone, s.doPackFirst)
+	s.deep.selectFirstLayerUnits(s.block.count())
+	s.runner.runAllAndWait(len(s.folded)+1, alone, s.doPackFirst)
 }
 
 // findDistinctIDs finds the distinct ids of an embedded field in the block, in order of first occurrence.
@@ -123,7 +123,7 @@ func (s *stepper) findDistinctIDs(ln *goroutineScratch, d *engine.Deep, at int) 
 	if n := len(s.look[d.Table].Unique); len(ln.places) < n {
 		ln.places = make([]int32, n+n/4)
 	}
-	n, places := s.block.n(), ln.places
+	n, places := s.block.count(), ln.places
 	of := f.ids.Reset(n)
 	rows := engine.Sized(f.rows, n)
 	found, step := int32(0), s.in.Fields
@@ -148,18 +148,18 @@ func (s *stepper) findDistinctIDs(ln *goroutineScratch, d *engine.Deep, at int) 
 	f.embeddings = engine.Sized(f.embeddings, len(f.rows)*d.Dim)
 	s.level.GatherRows(f.embeddings, kernel.Rows{V: table[d.Skip:], Index: f.rows, X: s.ones[:len(f.rows)], Stride: stride, Dim: d.Dim})
 	if s.plan.FM != nil && s.deep.foldedForward {
-		s.computeIDTerms(f, s.plan.FM)
+		s.computePerIDLogitTerms(f, s.plan.FM)
 	}
 }
 
-// forwardFirstLayerStrip computes one strip of the first layer's product and bias for the block. It multiplies dense numbers per
+// forwardFirstLayerUnitGroup computes one strip of the first layer's product and bias for the block. It multiplies dense numbers per
 // example and embeddings per id. Each sum starts with the numbers and continues in field order.
-func (s *stepper) forwardFirstLayerStrip(ln *goroutineScratch, d *engine.Deep, unit int) {
+func (s *stepper) forwardFirstLayerUnitGroup(ln *goroutineScratch, d *engine.Deep, unit int) {
 	layer, weight := d.Layers[0], &s.deep.weights[0]
 	n := min(stripUnits, layer.Out-unit)
 	out := s.deep.acts[1][unit:]
 	numbers := kernel.Part{Row: len(d.Fields) * d.Dim, Rows: s.in.Width, Column: unit, Columns: n}
-	ln.gemm.MultiplySubmatrix(out, layer.Out, s.block.sliceBatchBuffer(s.in.Dense, s.in.Width), weight, s.block.n(), numbers, s.p.Dense[layer.Bias][unit:unit+n])
+	ln.gemm.MultiplySubmatrix(out, layer.Out, s.block.sliceBatchBuffer(s.in.Dense, s.in.Width), weight, s.block.count(), numbers, s.p.Dense[layer.Bias][unit:unit+n])
 	for from := 0; from < len(s.folded); from += sharedFields {
 		some := s.folded[from:min(from+sharedFields, len(s.folded))]
 		ids := 0
@@ -176,31 +176,31 @@ func (s *stepper) forwardFirstLayerStrip(ln *goroutineScratch, d *engine.Deep, u
 			ln.gemm.MultiplySubmatrix(own, n, f.embeddings, weight, len(f.rows), part, nil)
 			ln.shared = append(ln.shared, kernel.Shared{V: own, Of: &f.ids})
 		}
-		s.level.AddShared(out, layer.Out, n, ln.shared)
+		s.level.AddGroupRows(out, layer.Out, n, ln.shared)
 	}
 	if !s.deep.pruned {
 		return
 	}
 	sums := s.deep.active[1].sums[unit : unit+n]
 	clear(sums)
-	for i := range s.block.n() {
+	for i := range s.block.count() {
 		h := out[i*layer.Out:][:n]
 		s.level.ReLU(h, h)
 		s.level.Add(sums, h)
 	}
 }
 
-// backwardFirstLayerStrip backpropagates through the first layer for one field and one strip (a group of adjacent active units). It
+// backwardFirstLayerUnitGroup backpropagates through the first layer for one field and one strip (a group of adjacent active units). It
 // computes the weight's gradient, and the strip's contribution to the embedding gradients. Sums run in order of
 // examples, then of distinct ids.
-func (s *stepper) backwardFirstLayerStrip(ln *goroutineScratch, d *engine.Deep, at, unit int) {
+func (s *stepper) backwardFirstLayerUnitGroup(ln *goroutineScratch, d *engine.Deep, at, unit int) {
 	f, n := &s.folded[at], s.deep.strips[unit/stripUnits].Len()
 	ids, weight := len(f.rows), f.weight[d.Dim*unit:][:d.Dim*n]
 	clear(weight)
 	for from := 0; from < ids; from += stripIDs {
 		to := min(from+stripIDs, ids)
 		ln.sums = engine.Sized(ln.sums, (to-from)*n)
-		s.level.SumGroups(ln.sums, s.stripGradients(unit), &f.ids, from, to, n)
+		s.level.SumGroups(ln.sums, s.unitGroupGradients(unit), &f.ids, from, to, n)
 		ln.gemm.AddProductTransAToColumns(weight, n, f.embeddings[from*d.Dim:to*d.Dim], ln.sums, d.Dim, n, to-from)
 		grads := f.grads[from*d.Dim : to*d.Dim]
 		part := grads
@@ -215,36 +215,36 @@ func (s *stepper) backwardFirstLayerStrip(ln *goroutineScratch, d *engine.Deep, 
 	}
 }
 
-// stripGradients returns the block's gradients of the first layer's product for the strip that starts at the given active unit,
+// unitGroupGradients returns the block's gradients of the first layer's product for the strip that starts at the given active unit,
 // [B × units in the strip].
-func (s *stepper) stripGradients(unit int) []float32 {
-	n := s.block.n()
+func (s *stepper) unitGroupGradients(unit int) []float32 {
+	n := s.block.count()
 	return s.strips[unit*n:][:min(stripUnits, len(s.deep.active[1].units)-unit)*n]
 }
 
-// copyGradientsToStrips copies g, the gradients of the first layer's product for the examples in sp, to a buffer that is laid out
+// copyGradientsByUnitGroup copies g, the gradients of the first layer's product for the examples in sp, to a buffer that is laid out
 // in strips of stripUnits columns.
-func (s *stepper) copyGradientsToStrips(sp exampleRange, g []float32) {
+func (s *stepper) copyGradientsByUnitGroup(sp exampleRange, g []float32) {
 	units := len(s.deep.active[1].units)
 	for unit := 0; unit < units; unit += stripUnits {
 		n := min(stripUnits, units-unit)
-		dst := sp.sliceBlockBuffer(s.stripGradients(unit), n)
-		for i := range sp.n() {
+		dst := sp.sliceBlockBuffer(s.unitGroupGradients(unit), n)
+		for i := range sp.count() {
 			copy(dst[i*n:(i+1)*n], g[i*units+unit:])
 		}
 	}
 }
 
-// addFoldedGradients adds the first layer's gradients, which were computed per distinct id, to the gradients of the layer's weight
+// addPerIDFirstLayerGradients adds the first layer's gradients, which were computed per distinct id, to the gradients of the layer's weight
 // and of the embedding table's rows.
-func (s *stepper) addFoldedGradients(d *engine.Deep, alone bool) {
+func (s *stepper) addPerIDFirstLayerGradients(d *engine.Deep, alone bool) {
 	rows := 0
 	for i := range s.folded {
 		rows += len(s.folded[i].rows)
 	}
 	// Fields can run in parallel if they share no id, that is, if their distinct ids add up to those of the batch.
-	apart := s.block.n() == s.in.N && len(s.folded) == s.in.Fields && rows == len(s.look[d.Table].Unique)
-	s.runner.run(len(s.folded), alone || !apart, s.doUnfold)
+	apart := s.block.count() == s.in.N && len(s.folded) == s.in.Fields && rows == len(s.look[d.Table].Unique)
+	s.runner.runAllAndWait(len(s.folded), alone || !apart, s.doUnfold)
 }
 
 // addPerIDGradients adds one field's per-id gradients to the gradients of the weight and of the table's rows. One goroutine
@@ -255,7 +255,7 @@ func (s *stepper) addPerIDGradients(d *engine.Deep, at int) {
 	weight := s.res.DenseGrads[layer.Weight][at*d.Dim*layer.Out : (at+1)*d.Dim*layer.Out]
 	for k := range s.deep.strips {
 		units := &s.deep.strips[k]
-		s.level.SpreadColumns(weight, f.weight[k*stripUnits*d.Dim:][:units.Len()*d.Dim], units)
+		s.level.AddToSelectedColumns(weight, f.weight[k*stripUnits*d.Dim:][:units.Len()*d.Dim], units)
 	}
 	grads, stride := s.res.RowGrads[d.Table], s.plan.Tables[d.Table].Dim
 	n := len(f.rows) * d.Dim

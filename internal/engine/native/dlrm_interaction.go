@@ -4,9 +4,9 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// interactForward fills the deep part's input for DLRM: the bottom layers' output, then the pairwise dot products of
+// dlrmInteractionForward fills the deep part's input for DLRM: the bottom layers' output, then the pairwise dot products of
 // that output and the embeddings.
-func (s *stepper) interactForward(ln *goroutineScratch, sp exampleRange, x *engine.DotInteractionLayer) {
+func (s *stepper) dlrmInteractionForward(ln *goroutineScratch, sp exampleRange, x *engine.DotInteractionLayer) {
 	width := x.Vectors * x.Dim
 	vectors := sp.sliceBlockBuffer(s.vectors, width)
 	first := 0
@@ -14,16 +14,16 @@ func (s *stepper) interactForward(ln *goroutineScratch, sp exampleRange, x *engi
 		copy(sp.sliceBlockBuffer(s.bottom.acts[0], s.in.Width), sp.sliceBatchBuffer(s.in.Dense, s.in.Width))
 		s.bottom.forward(s, ln, sp, 0)
 		out := sp.sliceBlockBuffer(s.bottom.lastOutput(), x.Dim)
-		for i := range sp.n() {
+		for i := range sp.count() {
 			copy(vectors[i*width:][:x.Dim], out[i*x.Dim:(i+1)*x.Dim])
 		}
 		first = x.Dim
 	}
 	if x.Table >= 0 {
-		s.gatherFieldEmbeddings(sp, vectors, width, first, embeddingColumns{x.Table, x.Fields, 0, x.Dim})
+		s.gatherFieldEmbeddings(sp, vectors, width, first, embeddingColumnRange{x.Table, x.Fields, 0, x.Dim})
 	}
 	input := sp.sliceBlockBuffer(s.deep.acts[0], x.Out)
-	for i := range sp.n() {
+	for i := range sp.count() {
 		v := vectors[i*width : (i+1)*width]
 		h := input[i*x.Out : (i+1)*x.Out]
 		at := copy(h, v[:first])
@@ -36,8 +36,8 @@ func (s *stepper) interactForward(ln *goroutineScratch, sp exampleRange, x *engi
 	}
 }
 
-// interactBackward backpropagates s.deep.grads[0] to the interacting vectors, and through the bottom layers.
-func (s *stepper) interactBackward(ln *goroutineScratch, sp exampleRange, x *engine.DotInteractionLayer) {
+// dlrmInteractionBackward backpropagates s.deep.grads[0] to the interacting vectors, and through the bottom layers.
+func (s *stepper) dlrmInteractionBackward(ln *goroutineScratch, sp exampleRange, x *engine.DotInteractionLayer) {
 	width := x.Vectors * x.Dim
 	vectors, dvectors, input := sp.sliceBlockBuffer(s.vectors, width), sp.sliceBlockBuffer(s.dvectors, width), sp.sliceBlockBuffer(s.deep.grads[0], x.Out)
 	clear(dvectors)
@@ -45,7 +45,7 @@ func (s *stepper) interactBackward(ln *goroutineScratch, sp exampleRange, x *eng
 	if len(x.Bottom) > 0 {
 		first = x.Dim
 	}
-	for i := range sp.n() {
+	for i := range sp.count() {
 		v, dv := vectors[i*width:(i+1)*width], dvectors[i*width:(i+1)*width]
 		g := input[i*x.Out : (i+1)*x.Out]
 		copy(dv, g[:first])
@@ -60,7 +60,7 @@ func (s *stepper) interactBackward(ln *goroutineScratch, sp exampleRange, x *eng
 	}
 	if first > 0 {
 		g := sp.sliceBlockBuffer(s.bottom.grads[len(x.Bottom)], x.Dim)
-		for i := range sp.n() {
+		for i := range sp.count() {
 			copy(g[i*x.Dim:(i+1)*x.Dim], dvectors[i*width:])
 		}
 		s.bottom.backward(s, ln, sp, 0, false)

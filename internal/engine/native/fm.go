@@ -15,7 +15,7 @@ func (s *stepper) fmForward(ln *goroutineScratch, sp exampleRange, fm *engine.FM
 	sums := sp.sliceBlockBuffer(s.sums, width)
 	ln.squares = engine.Sized(ln.squares, width)
 	clear(sums)
-	for i := range sp.n() {
+	for i := range sp.count() {
 		e := sp.lo + i
 		sum, sq := sums[i*width:(i+1)*width], ln.squares
 		clear(sq)
@@ -24,10 +24,10 @@ func (s *stepper) fmForward(ln *goroutineScratch, sp exampleRange, fm *engine.FM
 			if s.deepInputStartsWithFactors() {
 				embedded = s.deep.acts[0][(sp.at+i)*s.plan.Deep.In:][:in.Fields*width]
 			}
-			s.level.SumFactors(sum, sq, embedded, s.factors(fm, e, s.p.Rows[fm.Table]))
+			s.level.SumFactors(sum, sq, embedded, s.fmFactorsOfIDs(fm, e, s.p.Rows[fm.Table]))
 		}
 		if fm.DenseFactors >= 0 {
-			s.level.SumFactors(sum, sq, nil, s.denseFactors(fm, e))
+			s.level.SumFactors(sum, sq, nil, s.fmFactorsOfDenseInputs(fm, e))
 		}
 		for c := range k {
 			var z float32
@@ -45,19 +45,19 @@ func (s *stepper) deepInputStartsWithFactors() bool {
 	return s.single && s.deep != nil && !s.deep.foldedForward
 }
 
-// factors returns the factors of example e's ids in v, which has the layout of the table's rows.
-func (s *stepper) factors(fm *engine.FM, e int, v []float32) kernel.Rows {
+// fmFactorsOfIDs returns the factors of example e's ids in v, which has the layout of the table's rows.
+func (s *stepper) fmFactorsOfIDs(fm *engine.FM, e int, v []float32) kernel.Rows {
 	k := s.plan.Outputs
 	lo, hi := s.in.Span(e)
-	r := kernel.Rows{Index: s.look[fm.Table].Index[lo:hi], X: s.idValues(lo, hi), Stride: k * (1 + fm.Dim), Dim: k * fm.Dim}
+	r := kernel.Rows{Index: s.look[fm.Table].Index[lo:hi], X: s.valuesOfIDRange(lo, hi), Stride: k * (1 + fm.Dim), Dim: k * fm.Dim}
 	if len(v) > 0 {
 		r.V = v[k:]
 	}
 	return r
 }
 
-// denseFactors returns the factors of example e's dense numbers.
-func (s *stepper) denseFactors(fm *engine.FM, e int) kernel.Rows {
+// fmFactorsOfDenseInputs returns the factors of example e's dense numbers.
+func (s *stepper) fmFactorsOfDenseInputs(fm *engine.FM, e int) kernel.Rows {
 	w, width := s.in.Width, s.plan.Outputs*fm.Dim
 	return kernel.Rows{V: s.p.Dense[fm.DenseFactors], Index: s.counting[:w], X: s.in.Dense[e*w : (e+1)*w], Stride: width, Dim: width}
 }
@@ -69,14 +69,14 @@ func (s *stepper) fmGrad(ln *goroutineScratch, fm *engine.FM) {
 	in, k := s.in, s.plan.Outputs
 	width := k * fm.Dim
 	deep := s.plan.Deep
-	for i := range s.block.n() {
+	for i := range s.block.count() {
 		e := s.block.lo + i
 		sum := s.sums[i*width : (i+1)*width]
 		dz := s.dscores[e*k : (e+1)*k]
 		if fm.Table >= 0 {
 			grads := s.res.RowGrads[fm.Table]
 			s.linearGrad(e, grads, s.look[fm.Table].Index, k+width)
-			r := s.factors(fm, e, s.p.Rows[fm.Table])
+			r := s.fmFactorsOfIDs(fm, e, s.p.Rows[fm.Table])
 			var dh []float32
 			stride := 0
 			if deep != nil && !s.deep.folding {
@@ -98,7 +98,7 @@ func (s *stepper) fmGrad(ln *goroutineScratch, fm *engine.FM) {
 			}
 		}
 		if fm.DenseFactors >= 0 {
-			r, grads := s.denseFactors(fm, e), s.res.DenseGrads[fm.DenseFactors]
+			r, grads := s.fmFactorsOfDenseInputs(fm, e), s.res.DenseGrads[fm.DenseFactors]
 			for c, d := range dz {
 				part := r
 				part.V, part.Dim = r.V[c*fm.Dim:], fm.Dim

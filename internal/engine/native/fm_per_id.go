@@ -13,10 +13,10 @@ import (
 // numbers x differ per example, so they use matrix products: they add Σ x·v to S, and Σ x·w - ½ Σ_f (x·v[f])² to the
 // logit.
 
-// sumFactors computes each example's sum of FM factors, S, for the current block. It also computes the terms of the
+// sumFMFactors computes each example's sum of FM factors, S, for the current block. It also computes the terms of the
 // logits that depend on a single id or dense number.
-func (s *stepper) sumFactors(ln *goroutineScratch, fm *engine.FM) {
-	n, k, w := s.block.n(), s.plan.Outputs, s.in.Width
+func (s *stepper) sumFMFactors(ln *goroutineScratch, fm *engine.FM) {
+	n, k, w := s.block.count(), s.plan.Outputs, s.in.Width
 	width := k * fm.Dim
 	sums := s.sums[:n*width]
 	s.linear = engine.Sized(s.linear, n*k)
@@ -44,7 +44,7 @@ func (s *stepper) sumFactors(ln *goroutineScratch, fm *engine.FM) {
 			f := &s.folded[i]
 			ln.shared = append(ln.shared, kernel.Shared{V: of(f), Of: &f.ids})
 		}
-		s.level.AddShared(dst, width, width, ln.shared)
+		s.level.AddGroupRows(dst, width, width, ln.shared)
 	}
 	add(sums, width, func(f *distinctIDBuffers) []float32 { return f.embeddings })
 	add(s.linear, k, func(f *distinctIDBuffers) []float32 { return f.terms })
@@ -69,12 +69,12 @@ func (s *stepper) scaleFactorSumsByGradient(sp exampleRange, fm *engine.FM) {
 	}
 }
 
-// computeIDTerms computes the term t that each distinct id of a field adds to a logit.
-func (s *stepper) computeIDTerms(f *distinctIDBuffers, fm *engine.FM) {
+// computePerIDLogitTerms computes the term t that each distinct id of a field adds to a logit.
+func (s *stepper) computePerIDLogitTerms(f *distinctIDBuffers, fm *engine.FM) {
 	k := s.plan.Outputs
 	table, stride := s.p.Rows[fm.Table], s.plan.Tables[fm.Table].Dim
 	f.terms, f.slopes = engine.Sized(f.terms, len(f.rows)*k), engine.Sized(f.slopes, len(f.rows)*k)
-	s.level.Squares(f.terms, f.embeddings)
+	s.level.RowSquaredNorms(f.terms, f.embeddings)
 	for i, row := range f.rows {
 		w := table[int(row)*stride:][:k]
 		for c, squares := range f.terms[i*k : (i+1)*k] {
@@ -88,7 +88,7 @@ func (s *stepper) fmGradientsPerID(f *distinctIDBuffers, fm *engine.FM) {
 	k, ids := s.plan.Outputs, len(f.rows)
 	width := k * fm.Dim
 	grads := f.grads[len(f.grads)-ids*width:]
-	s.level.SumGroups(grads, s.sums[:s.block.n()*width], &f.ids, 0, ids, width)
+	s.level.SumGroups(grads, s.sums[:s.block.count()*width], &f.ids, 0, ids, width)
 	s.level.SumGroups(f.slopes, s.block.sliceBatchBuffer(s.dscores, k), &f.ids, 0, ids, k)
 	s.level.Scale(f.slopes, -1)
 	rows := kernel.Rows{Index: s.counting[:len(f.slopes)], X: f.slopes, Stride: fm.Dim, Dim: fm.Dim}
@@ -108,7 +108,7 @@ func (s *stepper) addLinearWeightGradients(grads []float32, stride int, f *disti
 
 // addDenseNumberGradients adds the gradients of the dense numbers' factors and linear weights.
 func (s *stepper) addDenseNumberGradients(ln *goroutineScratch, fm *engine.FM) {
-	n, k, w := s.block.n(), s.plan.Outputs, s.in.Width
+	n, k, w := s.block.count(), s.plan.Outputs, s.in.Width
 	if w == 0 {
 		return
 	}

@@ -31,10 +31,10 @@ type layerStack struct {
 	packed []kernel.Panels
 
 	// The following fields are used only if the first layer is computed per distinct id; see active_units.go.
-	active []activeUnits    // active units, indexed like acts; entry 0 is unused
-	strips []kernel.Columns // the first layer's active units, in strips of stripUnits
-	head   []float32        // rows of the output layer's weight for the last hidden layer's active units, [units × K]
-	dense  [][]float32      // gradient of each layer's W, restricted to the active units
+	active []activeLayerUnits // active units, indexed like acts; entry 0 is unused
+	strips []kernel.Columns   // the first layer's active units, in strips of stripUnits
+	head   []float32          // rows of the output layer's weight for the last hidden layer's active units, [units × K]
+	dense  [][]float32        // gradient of each layer's W, restricted to the active units
 }
 
 func newLayerStack(layers []engine.Layer, level kernel.Level, precision kernel.Precision) *layerStack {
@@ -44,7 +44,7 @@ func newLayerStack(layers []engine.Layer, level kernel.Level, precision kernel.P
 		acts: make([][]float32, n+1), grads: make([][]float32, n+1),
 		norms: make([][]float32, n), invs: make([][]float32, n), outs: make([][]float32, n),
 		weights: make([]kernel.Panels, n), transposed: make([]kernel.Panels, n), packed: make([]kernel.Panels, n),
-		active: make([]activeUnits, n+1), dense: make([][]float32, n),
+		active: make([]activeLayerUnits, n+1), dense: make([][]float32, n),
 	}
 	for l, layer := range layers {
 		s.active[l+1].sums = make([]float32, layer.Out)
@@ -55,8 +55,8 @@ func newLayerStack(layers []engine.Layer, level kernel.Level, precision kernel.P
 // lastOutput returns the last layer's output.
 func (s *layerStack) lastOutput() []float32 { return s.acts[len(s.layers)] }
 
-// reserve sizes the buffers for blocks of n examples.
-func (s *layerStack) reserve(n int) {
+// reserveBuffers sizes the buffers for blocks of n examples.
+func (s *layerStack) reserveBuffers(n int) {
 	for l, layer := range s.layers {
 		if l == 0 && !s.foldedForward {
 			s.acts[0] = engine.Sized(s.acts[0], n*layer.In)
@@ -71,8 +71,8 @@ func (s *layerStack) reserve(n int) {
 	}
 }
 
-// prepareGradients prepares the gradient buffers for a block of n examples.
-func (s *layerStack) prepareGradients(n int) {
+// prepareGradientBuffers prepares the gradient buffers for a block of n examples.
+func (s *layerStack) prepareGradientBuffers(n int) {
 	for l, layer := range s.layers {
 		s.packed[l].Reset(s.level, s.precision, layer.Out, n)
 	}
@@ -121,7 +121,7 @@ func (s *layerStack) planTasks(st *stepper, input bool) {
 func (s *stepper) planWeightGradientTasks(weight, in, out int, packed *kernel.Panels, operands func() (x, g []float32)) {
 	for from := 0; from < in; from += weightRows {
 		s.grads = append(s.grads, func(ln *goroutineScratch) {
-			n := s.block.n()
+			n := s.block.count()
 			x, g := operands()
 			dw := s.res.DenseGrads[weight]
 			switch {
@@ -135,8 +135,8 @@ func (s *stepper) planWeightGradientTasks(weight, in, out int, packed *kernel.Pa
 	}
 }
 
-// addRows adds rows of len(sums) values to sums, one after the other.
-func addRows(level kernel.Level, sums, rows []float32) {
+// addRowsToSums adds rows of len(sums) values to sums, one after the other.
+func addRowsToSums(level kernel.Level, sums, rows []float32) {
 	for n := len(sums); len(rows) > 0; rows = rows[n:] {
 		level.Add(sums, rows[:n])
 	}
@@ -144,17 +144,17 @@ func addRows(level kernel.Level, sums, rows []float32) {
 
 // addBiasAndNormGradients adds the gradients of a layer's bias, gain and shift.
 func (s *layerStack) addBiasAndNormGradients(st *stepper, l int) {
-	layer, n, dense := s.layers[l], st.block.n(), st.res.DenseGrads
-	g := s.grads[l+1][:n*s.backwardWidth(l+1)]
+	layer, n, dense := s.layers[l], st.block.count(), st.res.DenseGrads
+	g := s.grads[l+1][:n*s.gradientWidth(l+1)]
 	if s.pruned {
 		v := &s.active[l+1]
 		sums := v.sums[:len(v.units)]
 		clear(sums)
-		addRows(s.level, sums, g)
-		s.level.SpreadColumns(dense[layer.Bias], sums, &v.of)
+		addRowsToSums(s.level, sums, g)
+		s.level.AddToSelectedColumns(dense[layer.Bias], sums, &v.of)
 		return
 	}
-	addRows(s.level, dense[layer.Bias], g)
+	addRowsToSums(s.level, dense[layer.Bias], g)
 	if layer.Gain < 0 {
 		return
 	}
@@ -170,7 +170,7 @@ func (s *layerStack) addBiasAndNormGradients(st *stepper, l int) {
 
 // forward computes the outputs of all layers from acts[0], with the dropout rate drop.
 func (s *layerStack) forward(st *stepper, ln *goroutineScratch, sp exampleRange, drop float32) {
-	n := sp.n()
+	n := sp.count()
 	for l, layer := range s.layers {
 		h := sp.sliceBlockBuffer(s.acts[l+1], layer.Out)
 		bias := st.p.Dense[layer.Bias]
@@ -185,7 +185,7 @@ func (s *layerStack) forward(st *stepper, ln *goroutineScratch, sp exampleRange,
 			for i := range n {
 				copy(h[i*layer.Out:(i+1)*layer.Out], bias)
 			}
-			ln.addProduct(h, sp.sliceBlockBuffer(s.acts[l], layer.In), st.p.Dense[layer.Weight], n, layer.Out, layer.In)
+			ln.addMatrixProduct(h, sp.sliceBlockBuffer(s.acts[l], layer.In), st.p.Dense[layer.Weight], n, layer.Out, layer.In)
 		default:
 			x := sp.sliceBlockBuffer(s.acts[l], layer.In)
 			if l == 1 && s.pruned {
@@ -205,8 +205,8 @@ func (s *layerStack) forward(st *stepper, ln *goroutineScratch, sp exampleRange,
 	}
 }
 
-// addProduct adds a·W to c for an unpacked W [k × n]. It sums in the same order as Gemm.Dense.
-func (ln *goroutineScratch) addProduct(c, a, w []float32, m, n, k int) {
+// addMatrixProduct adds a·W to c for an unpacked W [k × n]. It sums in the same order as Gemm.Dense.
+func (ln *goroutineScratch) addMatrixProduct(c, a, w []float32, m, n, k int) {
 	if n == 1 { // for a single column, Gemm.NN would sum in a different order than Gemm.Dense
 		ln.gemm.AddProductTransB(c, a, w, m, n, k)
 		return
@@ -256,13 +256,13 @@ func applyLayerNorm(h, norm, inv, gain, shift []float32) {
 // tasks of planTasks add dW += xᵀ·g and db += Σᵢ gᵢ. The gradient of the stack's input is computed only if input is
 // true.
 func (s *layerStack) backward(st *stepper, ln *goroutineScratch, sp exampleRange, drop float32, input bool) {
-	n := sp.n()
+	n := sp.count()
 	last := len(s.layers) - 1
 	for l := last; l >= 0; l-- {
 		layer := s.layers[l]
-		g := sp.sliceBlockBuffer(s.grads[l+1], s.backwardWidth(l+1))
+		g := sp.sliceBlockBuffer(s.grads[l+1], s.gradientWidth(l+1))
 		if l == last || st.direct {
-			s.level.ReLUGrad(g, sp.sliceBlockBuffer(s.backwardActivations(l+1), s.backwardWidth(l+1)))
+			s.level.ReLUGrad(g, sp.sliceBlockBuffer(s.backwardActivations(l+1), s.gradientWidth(l+1)))
 		}
 		if drop > 0 {
 			scale := 1 / (1 - drop)
@@ -276,14 +276,14 @@ func (s *layerStack) backward(st *stepper, ln *goroutineScratch, sp exampleRange
 		}
 		switch {
 		case l == 0 && s.folding:
-			st.copyGradientsToStrips(sp, g)
+			st.copyGradientsByUnitGroup(sp, g)
 		case !st.direct:
-			s.packed[l].PutRows(sp.at, g)
+			s.packed[l].PackRowsAt(sp.at, g)
 		}
 		if l == 0 && !input {
 			return
 		}
-		dx := sp.sliceBlockBuffer(s.grads[l], s.backwardWidth(l))
+		dx := sp.sliceBlockBuffer(s.grads[l], s.gradientWidth(l))
 		if st.direct {
 			clear(dx)
 			ln.gemm.AddProductTransB(dx, g, st.p.Dense[layer.Weight], n, layer.In, layer.Out)
@@ -291,7 +291,7 @@ func (s *layerStack) backward(st *stepper, ln *goroutineScratch, sp exampleRange
 		}
 		var y []float32
 		if l > 0 {
-			y = sp.sliceBlockBuffer(s.backwardActivations(l), s.backwardWidth(l))
+			y = sp.sliceBlockBuffer(s.backwardActivations(l), s.gradientWidth(l))
 		}
 		ln.gemm.InputGradient(dx, g, &s.transposed[l], n, y)
 	}

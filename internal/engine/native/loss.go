@@ -7,9 +7,9 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// predictions turns a span's scores into predictions, in dst [N × K]: probabilities under
+// scoresToPredictions turns a span's scores into predictions, in dst [N × K]: probabilities under
 // logistic and softmax loss, the scores themselves otherwise.
-func (s *stepper) predictions(dst []float32, sp exampleRange) {
+func (s *stepper) scoresToPredictions(dst []float32, sp exampleRange) {
 	k := s.plan.Outputs
 	dst, scores := sp.sliceBatchBuffer(dst, k), sp.sliceBatchBuffer(s.scores, k)
 	switch s.plan.Loss {
@@ -24,9 +24,9 @@ func (s *stepper) predictions(dst []float32, sp exampleRange) {
 	}
 }
 
-// losses computes a span's losses from s.scores and the predictions. It also fills s.dscores, the gradient of Σ
+// computeLossesAndScoreGrads computes a span's losses from s.scores and the predictions. It also fills s.dscores, the gradient of Σ
 // wᵢ·lossᵢ / N with respect to the scores.
-func (s *stepper) losses(sp exampleRange, pred, loss []float32) {
+func (s *stepper) computeLossesAndScoreGrads(sp exampleRange, pred, loss []float32) {
 	in, k := s.in, s.plan.Outputs
 	n := float32(in.N)
 	delta := s.plan.HuberDelta

@@ -14,9 +14,11 @@ import (
 // Profile returns this engine's numeric profile at an instruction level: native/GOARCH/Go version/level. Two processes
 // with equal profiles compute equal bits. The way sums are split into blocks is fixed by the engine's version, and does
 // not depend on the number of threads.
-func Profile(level kernel.Level) string { return profilePrefix() + level.String() }
+func Profile(level kernel.Level) string { return numericProfilePrefix() + level.String() }
 
-func profilePrefix() string { return Name + "/" + runtime.GOARCH + "/" + runtime.Version() + "/" }
+func numericProfilePrefix() string {
+	return Name + "/" + runtime.GOARCH + "/" + runtime.Version() + "/"
+}
 
 // Name is the engine's name in a spec, and the prefix of its numeric profiles.
 const Name = "native"
@@ -29,7 +31,7 @@ func Driver() engine.Driver {
 			level := kernel.Best()
 			if o.Profile != "" {
 				var err error
-				if level, err = InstructionLevelOf(o.Profile); err != nil {
+				if level, err = InstructionSetOfProfile(o.Profile); err != nil {
 					return nil, err
 				}
 			}
@@ -54,10 +56,10 @@ func Profiles() []string {
 	return out
 }
 
-// InstructionLevelOf returns the instruction level of a profile. It returns tidemill.ErrInvalid if this process does not offer the
+// InstructionSetOfProfile returns the instruction level of a profile. It returns tidemill.ErrInvalid if this process does not offer the
 // profile.
-func InstructionLevelOf(profile string) (kernel.Level, error) {
-	if name, ok := strings.CutPrefix(profile, profilePrefix()); ok {
+func InstructionSetOfProfile(profile string) (kernel.Level, error) {
+	if name, ok := strings.CutPrefix(profile, numericProfilePrefix()); ok {
 		if l, ok := kernel.ParseLevel(name); ok && l <= kernel.Best() {
 			return l, nil
 		}

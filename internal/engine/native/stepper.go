@@ -29,11 +29,11 @@ const (
 // exampleRange is the range of examples [lo, hi) of the batch. at is the position of example lo within its block.
 type exampleRange struct{ lo, hi, at int }
 
-func (sp exampleRange) n() int { return sp.hi - sp.lo }
+func (sp exampleRange) count() int { return sp.hi - sp.lo }
 
 // sliceBlockBuffer returns the span's part of a per-block buffer that has width values per example.
 func (sp exampleRange) sliceBlockBuffer(v []float32, width int) []float32 {
-	return v[sp.at*width : (sp.at+sp.n())*width]
+	return v[sp.at*width : (sp.at+sp.count())*width]
 }
 
 // sliceBatchBuffer returns the span's part of a per-batch buffer that has width values per example.
@@ -154,7 +154,7 @@ func (s *stepper) runBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 		s.single = s.single && int(at) == i
 	}
 	if s.deep != nil {
-		s.deep.folding = s.canFoldFirstLayer()
+		s.deep.folding = s.canComputeFirstLayerPerID()
 		s.deep.foldedForward = s.deep.folding && s.plan.Deep.Dropout == 0 // with dropout, a batch needs two forward passes
 		s.deep.pruned = s.deep.skipsInactiveUnits()
 	}
@@ -178,23 +178,23 @@ func (s *stepper) runBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 	s.reserveBuffers(rows)
 	alone := in.N < parallelRows
 	cores := s.runner.cores
-	cores.Enter()
-	defer cores.Leave()
-	s.runner.run(len(s.layouts), alone, s.doLayout)
+	cores.ClaimOwnCore()
+	defer cores.ReleaseCore()
+	s.runner.runAllAndWait(len(s.layouts), alone, s.doLayout)
 	for lo := 0; lo < in.N; lo += rows {
 		s.block = exampleRange{lo: lo, hi: min(lo+rows, in.N)}
-		s.prepareGradients(s.block.n())
+		s.prepareGradientBuffers(s.block.count())
 		if s.deep != nil && s.deep.folding {
-			s.foldFirstLayer(alone)
+			s.preparePerIDFirstLayer(alone)
 		}
-		s.runner.run((s.block.n()+chunkRows-1)/chunkRows, alone, s.doChunk)
+		s.runner.runAllAndWait((s.block.count()+chunkRows-1)/chunkRows, alone, s.doChunk)
 		if s.deep != nil && s.deep.pruned {
 			s.backwardOverActiveUnits(alone)
 		}
 		if s.learn {
-			s.runner.run(len(s.grads), alone, s.doGrad)
+			s.runner.runAllAndWait(len(s.grads), alone, s.doGrad)
 			if s.deep != nil && s.deep.folding {
-				s.addFoldedGradients(s.plan.Deep, alone)
+				s.addPerIDFirstLayerGradients(s.plan.Deep, alone)
 			}
 		}
 	}
@@ -207,15 +207,15 @@ func (s *stepper) reserveBuffers(n int) {
 		s.sums = engine.Sized(s.sums, n*s.plan.Outputs*f.Dim)
 	}
 	if s.bottom != nil {
-		s.bottom.reserve(n)
+		s.bottom.reserveBuffers(n)
 	}
 	if x := s.plan.Interaction; x != nil {
 		s.vectors, s.dvectors = engine.Sized(s.vectors, n*x.Vectors*x.Dim), engine.Sized(s.dvectors, n*x.Vectors*x.Dim)
 	}
 	if d := s.plan.Deep; d != nil {
-		s.deep.reserve(n)
+		s.deep.reserveBuffers(n)
 		if s.plan.Cross != nil {
-			s.cross.reserve(s.plan.Cross, n, d.In)
+			s.cross.reserveBuffers(s.plan.Cross, n, d.In)
 		}
 		if s.deep.folding {
 			s.strips = engine.Sized(s.strips, n*d.Layers[0].Out)
@@ -223,24 +223,24 @@ func (s *stepper) reserveBuffers(n int) {
 	}
 }
 
-// prepareGradients prepares the gradient buffers for a block of n examples.
-func (s *stepper) prepareGradients(n int) {
+// prepareGradientBuffers prepares the gradient buffers for a block of n examples.
+func (s *stepper) prepareGradientBuffers(n int) {
 	if !s.learn || s.direct {
 		return
 	}
 	if s.bottom != nil {
-		s.bottom.prepareGradients(n)
+		s.bottom.prepareGradientBuffers(n)
 	}
 	if s.deep != nil {
-		s.deep.prepareGradients(n)
+		s.deep.prepareGradientBuffers(n)
 	}
 	if s.plan.Cross != nil {
-		s.cross.prepareGradients(s.plan.Cross, n, s.plan.Deep.In)
+		s.cross.prepareGradientBuffers(s.plan.Cross, n, s.plan.Deep.In)
 	}
 }
 
-// chunkAt returns the span of the block's chunk with the given task number.
-func (s *stepper) chunkAt(task int) exampleRange {
+// exampleRangeOfTask returns the span of the block's chunk with the given task number.
+func (s *stepper) exampleRangeOfTask(task int) exampleRange {
 	at := task * chunkRows
 	return exampleRange{lo: s.block.lo + at, hi: min(s.block.lo+at+chunkRows, s.block.hi), at: at}
 }
@@ -248,11 +248,11 @@ func (s *stepper) chunkAt(task int) exampleRange {
 // runChunk runs the forward and backward pass of one chunk. If inactive units are skipped, it stops at the scores'
 // gradients, because the rest needs the whole block's active units.
 func (s *stepper) runChunk(ln *goroutineScratch, task int) {
-	sp := s.chunkAt(task)
+	sp := s.exampleRangeOfTask(task)
 	s.forward(ln, sp, false)
-	s.predictions(s.dst, sp)
+	s.scoresToPredictions(s.dst, sp)
 	if s.evaluate {
-		s.losses(sp, s.dst, s.res.Losses)
+		s.computeLossesAndScoreGrads(sp, s.dst, s.res.Losses)
 	}
 	if !s.learn || s.deep != nil && s.deep.pruned {
 		return
@@ -260,8 +260,8 @@ func (s *stepper) runChunk(ln *goroutineScratch, task int) {
 	if d := s.plan.Deep; d != nil && d.Dropout > 0 {
 		// Predictions and losses come from the whole model, but gradients from a second pass with dropout.
 		s.forward(ln, sp, true)
-		s.predictions(s.dropped, sp)
-		s.losses(sp, s.dropped, s.unused)
+		s.scoresToPredictions(s.dropped, sp)
+		s.computeLossesAndScoreGrads(sp, s.dropped, s.unused)
 	}
 	s.backward(ln, sp)
 }
@@ -286,7 +286,7 @@ func (s *stepper) forward(ln *goroutineScratch, sp exampleRange, dropping bool) 
 	}
 	if d := plan.Deep; d != nil {
 		if x := plan.Interaction; x != nil {
-			s.interactForward(ln, sp, x)
+			s.dlrmInteractionForward(ln, sp, x)
 		} else {
 			s.fillDeepInput(sp, d)
 		}
@@ -312,7 +312,7 @@ func (s *stepper) backward(ln *goroutineScratch, sp exampleRange) {
 		s.crossBackward(ln, sp, plan.Cross, d.In, d.Table >= 0)
 	}
 	if x := plan.Interaction; x != nil {
-		s.interactBackward(ln, sp, x)
+		s.dlrmInteractionBackward(ln, sp, x)
 	}
 }
 
@@ -352,12 +352,12 @@ func (s *stepper) planTasks() {
 				if len(x.Bottom) > 0 {
 					first = x.Dim
 				}
-				s.scatterFieldGradients(s.dvectors, width, first, embeddingColumns{x.Table, x.Fields, 0, x.Dim})
+				s.scatterFieldGradients(s.dvectors, width, first, embeddingColumnRange{x.Table, x.Fields, 0, x.Dim})
 			})
 		case x == nil && d.Table >= 0 && plan.FM == nil:
 			s.grads = append(s.grads, func(*goroutineScratch) {
 				if !s.deep.folding {
-					s.scatterFieldGradients(s.deep.grads[0], d.In, 0, embeddingColumns{d.Table, d.Fields, d.Skip, d.Dim})
+					s.scatterFieldGradients(s.deep.grads[0], d.In, 0, embeddingColumnRange{d.Table, d.Fields, d.Skip, d.Dim})
 				}
 			})
 		}
@@ -374,7 +374,7 @@ func (s *stepper) planTasks() {
 		s.grads = append(s.grads, func(ln *goroutineScratch) {
 			b := s.block
 			units := d.Layers[len(d.Layers)-1].Out
-			ln.gemm.AddProductTransA(s.res.DenseGrads[d.Head], s.deep.lastOutput()[:b.n()*units], b.sliceBatchBuffer(s.dscores, plan.Outputs), units, plan.Outputs, b.n())
+			ln.gemm.AddProductTransA(s.res.DenseGrads[d.Head], s.deep.lastOutput()[:b.count()*units], b.sliceBatchBuffer(s.dscores, plan.Outputs), units, plan.Outputs, b.count())
 		})
 	}
 	s.grads = append(s.grads, func(*goroutineScratch) { s.biasGrad() })
@@ -383,7 +383,7 @@ func (s *stepper) planTasks() {
 	s.doGrad = func(ln *goroutineScratch, task int) { s.grads[task](ln) }
 	s.doChunk = s.runChunk
 	s.doPackRest = s.packBackwardWeights
-	s.doBackward = func(ln *goroutineScratch, task int) { s.backward(ln, s.chunkAt(task)) }
+	s.doBackward = func(ln *goroutineScratch, task int) { s.backward(ln, s.exampleRangeOfTask(task)) }
 }
 
 // biasGrad adds the block's gradient of the output bias.
@@ -391,7 +391,7 @@ func (s *stepper) biasGrad() {
 	k := s.plan.Outputs
 	bias, d := s.res.DenseGrads[s.plan.Bias], s.block.sliceBatchBuffer(s.dscores, k)
 	if k > 1 {
-		addRows(s.level, bias, d)
+		addRowsToSums(s.level, bias, d)
 		return
 	}
 	sum := bias[0]
@@ -401,8 +401,8 @@ func (s *stepper) biasGrad() {
 	bias[0] = sum
 }
 
-// idValues returns the values of ids [lo, hi).
-func (s *stepper) idValues(lo, hi int32) []float32 {
+// valuesOfIDRange returns the values of ids [lo, hi).
+func (s *stepper) valuesOfIDRange(lo, hi int32) []float32 {
 	if len(s.in.Values) > 0 {
 		return s.in.Values[lo:hi]
 	}

@@ -28,7 +28,7 @@ type goroutineScratch struct {
 // taskRunner runs tasks on the stepper's goroutine and on idle cores. It checks for idle cores each time the stepper's
 // goroutine starts a task. The tasks of one run may execute in any order and concurrently.
 type taskRunner struct {
-	cores   *engine.Cores
+	cores   *engine.CoreBudget
 	lanes   []*goroutineScratch // one lane per core; the first belongs to the stepper's goroutine
 	helpers []func()            // goroutine functions for the other lanes
 
@@ -39,7 +39,7 @@ type taskRunner struct {
 	failed  atomic.Pointer[any] // panic value of a helper goroutine
 }
 
-func newTaskRunner(level kernel.Level, cores *engine.Cores) *taskRunner {
+func newTaskRunner(level kernel.Level, cores *engine.CoreBudget) *taskRunner {
 	c := &taskRunner{cores: cores}
 	for i := range cores.N() {
 		ln := &goroutineScratch{gemm: kernel.NewGemm(level)}
@@ -51,8 +51,8 @@ func newTaskRunner(level kernel.Level, cores *engine.Cores) *taskRunner {
 	return c
 }
 
-// run executes tasks 0 to tasks-1 and returns when all are done. If alone is true, it uses only the caller's goroutine.
-func (c *taskRunner) run(tasks int, alone bool, do func(ln *goroutineScratch, task int)) {
+// runAllAndWait executes tasks 0 to tasks-1 and returns when all are done. If alone is true, it uses only the caller's goroutine.
+func (c *taskRunner) runAllAndWait(tasks int, alone bool, do func(ln *goroutineScratch, task int)) {
 	c.do, c.tasks = do, int32(tasks)
 	c.next.Store(0)
 	idle := c.helpers
@@ -78,7 +78,7 @@ func (c *taskRunner) run(tasks int, alone bool, do func(ln *goroutineScratch, ta
 	}
 }
 
-func (c *taskRunner) work(ln *goroutineScratch) {
+func (c *taskRunner) runTasksUntilNoneLeft(ln *goroutineScratch) {
 	for {
 		task := c.next.Add(1) - 1
 		if task >= c.tasks {
@@ -90,11 +90,11 @@ func (c *taskRunner) work(ln *goroutineScratch) {
 
 func (c *taskRunner) runHelper(ln *goroutineScratch) {
 	defer c.running.Done()
-	defer c.cores.Leave()
+	defer c.cores.ReleaseCore()
 	defer func() {
 		if p := recover(); p != nil {
 			c.failed.Store(&p)
 		}
 	}()
-	c.work(ln)
+	c.runTasksUntilNoneLeft(ln)
 }

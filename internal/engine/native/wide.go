@@ -27,7 +27,7 @@ func (s *stepper) wideForward(ln *goroutineScratch, sp exampleRange, table, dens
 		}
 	}
 	if dense >= 0 {
-		ln.gemm.AddProduct(sp.sliceBatchBuffer(s.scores, k), sp.sliceBatchBuffer(in.Dense, in.Width), s.p.Dense[dense], sp.n(), k, in.Width)
+		ln.gemm.AddProduct(sp.sliceBatchBuffer(s.scores, k), sp.sliceBatchBuffer(in.Dense, in.Width), s.p.Dense[dense], sp.count(), k, in.Width)
 	}
 }
 
@@ -82,5 +82,5 @@ func addToIndexedRows(rows []float32, index []int32, dim int, dz float32) {
 // denseLinearGrad adds the block's gradient of the dense numbers' linear weights.
 func (s *stepper) denseLinearGrad(ln *goroutineScratch, dense int) {
 	in, k, b := s.in, s.plan.Outputs, s.block
-	ln.gemm.AddProductTransA(s.res.DenseGrads[dense], b.sliceBatchBuffer(in.Dense, in.Width), b.sliceBatchBuffer(s.dscores, k), in.Width, k, b.n())
+	ln.gemm.AddProductTransA(s.res.DenseGrads[dense], b.sliceBatchBuffer(in.Dense, in.Width), b.sliceBatchBuffer(s.dscores, k), in.Width, k, b.count())
 }

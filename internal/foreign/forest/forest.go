@@ -8,7 +8,7 @@ type Forest struct {
 	base    []float64
 	narrow  bool
 	trees   []tree
-	nodes   []node
+	nodes   []traversalNode
 	weights []Weight
 	spans   [][2]int32 // range of each leaf's entries in weights, indexed by node
 	words   []uint64   // bitmaps of the category sets, each followed by a zero word
@@ -24,27 +24,27 @@ type tree struct {
 	single int32
 }
 
-// A node leads to next[0] if its test is true, to next[1] if it is false, and to next[2] or next[3] if the value is
+// A traversalNode leads to next[0] if its test is true, to next[1] if it is false, and to next[2] or next[3] if the value is
 // missing. A leaf always leads to itself.
 //
 // A node whose kind is the constant quick is evaluated without branching. It normally tests x ≤ node.split. If
 // node.among is 1, node.split is infinite, and the node tests whether the integer part of x is in the bitmap
 // Forest.words[set:set+words]. Other values of node.kind select other tests.
-type node struct {
+type traversalNode struct {
 	split  float64
 	column int32
 	next   [4]int32
 	set    int32
 	words  int32
 	among  uint8
-	kind   kind
+	kind   splitKind
 }
 
-type kind uint8
+type splitKind uint8
 
 const (
-	quick          kind = iota
-	bySizeZeroMiss      // tests x ≤ split, and treats 0 as missing
+	quick          splitKind = iota
+	bySizeZeroMiss           // tests x ≤ split, and treats 0 as missing
 	equal
 )
 
@@ -54,7 +54,7 @@ func New(t *Trees) (*Forest, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &Forest{width: width, base: t.Base, narrow: t.Narrow, weights: t.Weights, words: []uint64{0}, nodes: make([]node, len(t.Nodes)), spans: make([][2]int32, len(t.Nodes))}
+	f := &Forest{width: width, base: t.Base, narrow: t.Narrow, weights: t.Weights, words: []uint64{0}, nodes: make([]traversalNode, len(t.Nodes)), spans: make([][2]int32, len(t.Nodes))}
 	sets := make([]int32, len(t.Sets))
 	for i, words := range t.Sets {
 		sets[i] = int32(len(f.words))
@@ -72,22 +72,22 @@ func New(t *Trees) (*Forest, error) {
 		}
 	}
 	for _, root := range t.Roots {
-		f.trees = append(f.trees, f.inspectTree(root))
+		f.trees = append(f.trees, f.detectFastPaths(root))
 	}
 	return f, nil
 }
 
 // toTraversalNode converts a Node to a node, reducing all order comparisons to x ≤ s. The test x < s becomes x ≤ the float just
 // below s, and x > s becomes x ≤ s with the children swapped.
-func toTraversalNode(n *Node, at int32) node {
+func toTraversalNode(n *Node, at int32) traversalNode {
 	left, right, missing := n.Left, n.Right, n.Right
 	if n.MissingLeft {
 		missing = n.Left
 	}
-	out := node{split: n.Split, column: n.Column}
+	out := traversalNode{split: n.Split, column: n.Column}
 	switch n.Test {
 	case Leaf:
-		return node{next: [4]int32{at, at, at}}
+		return traversalNode{next: [4]int32{at, at, at}}
 	case Less, AtLeast:
 		out.split = math.Nextafter(n.Split, math.Inf(-1))
 		if math.IsInf(n.Split, -1) { // no value is less than -Inf, and comparing with NaN is always false
@@ -105,8 +105,8 @@ func toTraversalNode(n *Node, at int32) node {
 	return out
 }
 
-// inspectTree inspects the tree at root to find which fast paths apply to it.
-func (f *Forest) inspectTree(root int32) tree {
+// detectFastPaths inspects the tree at root to find which fast paths apply to it.
+func (f *Forest) detectFastPaths(root int32) tree {
 	t := tree{root: root, quick: true, single: -1}
 	seen, path, leaves := map[int32]bool{}, []int32{root}, []int32(nil)
 	for len(path) > 0 {
@@ -208,7 +208,7 @@ func (f *Forest) findLeavesOfFourRows(root int32, x []float64, width int) [4]int
 
 // nextNode returns the index of the node that row x visits after n. It does not branch on the row's value, and requires
 // n.kind == quick.
-func (n *node) nextNode(x []float64, words []uint64) int32 {
+func (n *traversalNode) nextNode(x []float64, words []uint64) int32 {
 	v := x[n.column]
 	more, missing := uint8(0), uint8(0)
 	if !(v <= n.split) {
@@ -230,7 +230,7 @@ func (f *Forest) findLeaf(at int32, x []float64) int32 {
 		if n.kind == quick {
 			next = n.nextNode(x, f.words)
 		} else {
-			next = n.next[f.slowPathBranch(n, x[n.column])]
+			next = n.next[f.chooseChildSlow(n, x[n.column])]
 		}
 		if next == at {
 			return at
@@ -239,8 +239,8 @@ func (f *Forest) findLeaf(at int32, x []float64) int32 {
 	}
 }
 
-// slowPathBranch returns the index in n.next that value v selects, for the tests that the branch-free path does not handle.
-func (f *Forest) slowPathBranch(n *node, v float64) int {
+// chooseChildSlow returns the index in n.next that value v selects, for the tests that the branch-free path does not handle.
+func (f *Forest) chooseChildSlow(n *traversalNode, v float64) int {
 	yes := false
 	switch {
 	case v != v, n.kind == bySizeZeroMiss && math.Abs(v) <= 1e-35:

@@ -5,20 +5,20 @@ import (
 	"math"
 )
 
-// SplitTest is the comparison that a node applies to the value of its column. If it is true, the row goes left.
-type SplitTest uint8
+// SplitComparison is the comparison that a node applies to the value of its column. If it is true, the row goes left.
+type SplitComparison uint8
 
 // Values of Test. For every test, Node.MissingLeft decides where a missing value (NaN) goes.
 const (
-	Leaf     SplitTest = iota
-	AtMost             // x ≤ Split
-	Less               // x < Split
-	AtLeast            // x ≥ Split
-	More               // x > Split
-	Equal              // x = Split
-	Unequal            // x ≠ Split
-	OneOf              // the integer part of x is in Sets[Split]
-	ZeroMiss           // x ≤ Split, and 0 counts as missing
+	Leaf     SplitComparison = iota
+	AtMost                   // x ≤ Split
+	Less                     // x < Split
+	AtLeast                  // x ≥ Split
+	More                     // x > Split
+	Equal                    // x = Split
+	Unequal                  // x ≠ Split
+	OneOf                    // the integer part of x is in Sets[Split]
+	ZeroMiss                 // x ≤ Split, and 0 counts as missing
 )
 
 // A Node is a split or a leaf of a tree.
@@ -26,7 +26,7 @@ type Node struct {
 	Split       float64
 	Column      int32
 	Left, Right int32 // indexes of the children in Trees.Nodes; a leaf's weights are Trees.Weights[Left:Right]
-	Test        SplitTest
+	Test        SplitComparison
 	MissingLeft bool
 }
 

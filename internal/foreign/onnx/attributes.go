@@ -28,7 +28,7 @@ var attributes = map[string]string{
 }
 
 // checkSupported returns an error if a step has an attribute or a mode that is not implemented.
-func (c *compiler) checkSupported(s *step) error {
+func (c *compiler) checkSupported(s *compiledNode) error {
 	n := s.node
 	known := strings.Fields(attributes[n.op])
 	if strings.HasPrefix(n.op, "Reduce") {

@@ -24,10 +24,10 @@ func TestAttributes(t *testing.T) {
 		{"Relu", map[string]attr{"slope": {f: 1}}, []*tensor{x}, nil},
 	} {
 		n, graph := &node{op: c.op, attrs: c.attrs, out: []string{"y"}}, &compiler{slot: map[string]int{}, m: newRunContext()}
-		graph.m.begin(foldBudget)
+		graph.m.resetForRun(foldBudget)
 		for i, in := range c.in {
 			n.in = append(n.in, "abc"[i:i+1])
-			graph.assignSlot(n.in[i], in)
+			graph.assignTensorSlot(n.in[i], in)
 		}
 		if err := graph.compileNode(n, supportedOps()[""][c.op], mostOps); (err != nil) != (c.want == nil) {
 			t.Errorf("%s %v: %v", c.op, c.attrs, err)

@@ -10,14 +10,14 @@ import (
 
 // A program is a validated graph: each op is supported, and each tensor is produced before it is used.
 type program struct {
-	steps   []step
+	steps   []compiledNode
 	fixed   []*tensor // constant tensors, indexed by slot; nil for slots that depend on the rows
 	inputs  []int     // slots of the graph's inputs
 	out     int       // slot of the predictions
 	ignored error     // error for the first attribute or mode that is not implemented
 }
 
-type step struct {
+type compiledNode struct {
 	node    *node
 	do      op
 	in, out []int // slots of the inputs and outputs; -1 for an omitted one
@@ -59,13 +59,13 @@ func compile(m *model) (*program, error) {
 		return nil, fmt.Errorf("it has ops that are not built in: %s. Use trees, a linear model or a dense network, or append the model's score to the rows as a column", strings.Join(unknown, ", "))
 	}
 	c := &compiler{slot: map[string]int{"": -1}, m: newRunContext(), lenient: true}
-	c.m.begin(foldBudget)
+	c.m.resetForRun(foldBudget)
 	for name, t := range m.fixed {
-		c.assignSlot(name, t)
+		c.assignTensorSlot(name, t)
 	}
 	for _, in := range m.inputs {
 		if m.fixed[in.name] == nil {
-			c.inputs = append(c.inputs, c.assignSlot(in.name, nil))
+			c.inputs = append(c.inputs, c.assignTensorSlot(in.name, nil))
 		}
 	}
 	for i := range m.nodes {
@@ -92,7 +92,7 @@ func unknownOps(m *model, known map[string]map[string]opBuilder) []string {
 	return unknown
 }
 
-func (c *compiler) assignSlot(name string, t *tensor) int {
+func (c *compiler) assignTensorSlot(name string, t *tensor) int {
 	if name == "" { // an empty name marks an unused output
 		return -1
 	}
@@ -102,7 +102,7 @@ func (c *compiler) assignSlot(name string, t *tensor) int {
 }
 
 func (c *compiler) compileNode(n *node, mk opBuilder, version int64) error {
-	s := step{node: n}
+	s := compiledNode{node: n}
 	all := true
 	for i, name := range n.in {
 		k, ok := c.slot[name]
@@ -132,25 +132,25 @@ func (c *compiler) compileNode(n *node, mk opBuilder, version int64) error {
 	}
 	if !all {
 		for _, o := range n.out {
-			s.out = append(s.out, c.assignSlot(o, nil))
+			s.out = append(s.out, c.assignTensorSlot(o, nil))
 		}
 		c.steps = append(c.steps, s)
 		return nil
 	}
-	got, err := callOpRecoveringPanic(s.do, c.m, c.appendTensors(c.fixed, s.in, nil)) // all inputs are constant, so compute the result once
+	got, err := callOpRecoveringPanic(s.do, c.m, c.appendSlotTensors(c.fixed, s.in, nil)) // all inputs are constant, so compute the result once
 	if err != nil {
 		return err
 	}
 	for i, o := range n.out {
 		if i < len(got) {
-			c.assignSlot(o, got[i])
+			c.assignTensorSlot(o, got[i])
 		}
 	}
 	return nil
 }
 
-// appendTensors appends the tensors in the given slots to dst.
-func (p *program) appendTensors(all []*tensor, slots []int, dst []*tensor) []*tensor {
+// appendSlotTensors appends the tensors in the given slots to dst.
+func (p *program) appendSlotTensors(all []*tensor, slots []int, dst []*tensor) []*tensor {
 	for _, k := range slots {
 		if k < 0 {
 			dst = append(dst, nil)
@@ -178,7 +178,7 @@ func (c *compiler) choosePredictionOutput(m *model) error {
 		return errors.New("it outputs a class but no probability: export a model that has predict_proba")
 	}
 	need := map[int]bool{c.out: true}
-	var kept []step
+	var kept []compiledNode
 	for _, s := range slices.Backward(c.steps) {
 		if !slices.ContainsFunc(s.out, func(k int) bool { return need[k] }) {
 			continue
@@ -203,7 +203,7 @@ func (p *program) run(m *runContext, inputs []*tensor) (*tensor, error) {
 	var in []*tensor
 	for i := range p.steps {
 		s := &p.steps[i]
-		in = p.appendTensors(all, s.in, in[:0])
+		in = p.appendSlotTensors(all, s.in, in[:0])
 		if m.trace != nil {
 			m.trace(s.node, in)
 		}

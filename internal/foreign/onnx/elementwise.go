@@ -31,7 +31,7 @@ func broadcastShape(m *runContext, a, b []int) ([]int, error) {
 			return nil, fmt.Errorf("shapes %v and %v are incompatible", a, b)
 		}
 	}
-	m.chargeBudgetForShape(out)
+	m.chargeElementBudgetForShape(out)
 	return out, nil
 }
 
@@ -98,8 +98,8 @@ func mul[T numeric](x, y T) T { return x * y }
 func div[T float32 | float64](x, y T) T {
 	return x / y
 }
-func larger[T numeric](x, y T) T  { return max(x, y) }
-func smaller[T numeric](x, y T) T { return min(x, y) }
+func maxOf[T numeric](x, y T) T { return max(x, y) }
+func minOf[T numeric](x, y T) T { return min(x, y) }
 func leakyReLU[T float32 | float64](x, slope T) T {
 	if x < 0 {
 		return x * slope
@@ -156,7 +156,7 @@ func variadicOp(two opBuilder) func(n *node, version int64) (op, error) {
 	}
 }
 
-func power(m *runContext, in []*tensor) (*tensor, error) {
+func powOp(m *runContext, in []*tensor) (*tensor, error) {
 	x, err := in[0].convertTo(double)
 	if err != nil {
 		return nil, err
@@ -195,17 +195,17 @@ func makeMod(n *node, _ int64) (op, error) {
 	}).make(n, 0)
 }
 
-// A comparisonSet is a bit set of the comparison results less, equal and greater.
-type comparisonSet uint8
+// A comparisonResultMask is a bit set of the comparison results less, equal and greater.
+type comparisonResultMask uint8
 
 const (
-	less comparisonSet = 1 << iota
+	less comparisonResultMask = 1 << iota
 	equal
 	greater
 )
 
 // compareValues compares two values. It returns the empty set if either is NaN.
-func compareValues[T float32 | float64 | int64 | string](x, y T) comparisonSet {
+func compareValues[T float32 | float64 | int64 | string](x, y T) comparisonResultMask {
 	switch {
 	case x < y:
 		return less
@@ -217,7 +217,7 @@ func compareValues[T float32 | float64 | int64 | string](x, y T) comparisonSet {
 	return 0
 }
 
-func comparisonOp(want comparisonSet) opBuilder {
+func comparisonOp(want comparisonResultMask) opBuilder {
 	return opWithoutAttrs(2, func(m *runContext, in []*tensor) (*tensor, error) {
 		a, b := in[0], in[1]
 		if a.kind != b.kind {

@@ -8,14 +8,14 @@ import (
 
 // fuseDenseLayers merges a multiplication by constant weights, a bias addition and a ReLU into one step, which the kernels compute
 // as a dense layer.
-func fuseDenseLayers(p *program) []step {
+func fuseDenseLayers(p *program) []compiledNode {
 	uses := map[int]int{p.out: 1}
 	for _, s := range p.steps {
 		for _, k := range s.in {
 			uses[k]++
 		}
 	}
-	var out []step
+	var out []compiledNode
 	layers := map[int]*fusedDenseLayer{} // fused layers, keyed by their output slot
 	for _, s := range p.steps {
 		if l := p.denseLayerOf(&s); l != nil {
@@ -24,10 +24,10 @@ func fuseDenseLayers(p *program) []step {
 			out = append(out, s)
 			continue
 		}
-		if at, l := p.fuseIntoLayer(&s, layers, uses); l != nil {
+		if at, l := p.fuseBiasOrReLU(&s, layers, uses); l != nil {
 			delete(layers, at)
 			layers[s.out[0]] = l
-			last := slices.IndexFunc(out, func(o step) bool { return o.out[0] == at })
+			last := slices.IndexFunc(out, func(o compiledNode) bool { return o.out[0] == at })
 			out[last].out = s.out[:1]
 			continue
 		}
@@ -45,7 +45,7 @@ type fusedDenseLayer struct {
 }
 
 // denseLayerOf returns a layer for a step that multiplies by constant weights, and nil for any other step.
-func (p *program) denseLayerOf(s *step) *fusedDenseLayer {
+func (p *program) denseLayerOf(s *compiledNode) *fusedDenseLayer {
 	if s.node.domain != "" || s.node.op != "MatMul" && s.node.op != "Gemm" {
 		return nil
 	}
@@ -54,7 +54,7 @@ func (p *program) denseLayerOf(s *step) *fusedDenseLayer {
 		return nil
 	}
 	if s.node.op == "Gemm" {
-		g := gemmOf(s.node)
+		g := gemmFromAttrs(s.node)
 		if g.alpha != 1 || g.beta != 1 || g.transposeA {
 			return nil
 		}
@@ -94,9 +94,9 @@ func (p *program) constantBiasInput(slots []int, i, n int) []float32 {
 	return t.f
 }
 
-// fuseIntoLayer merges step s into the preceding layer if s adds a bias or applies a ReLU, and is the only user of the
+// fuseBiasOrReLU merges step s into the preceding layer if s adds a bias or applies a ReLU, and is the only user of the
 // layer's output. It returns the layer and its output slot. l is nil if s cannot be merged.
-func (p *program) fuseIntoLayer(s *step, layers map[int]*fusedDenseLayer, uses map[int]int) (at int, l *fusedDenseLayer) {
+func (p *program) fuseBiasOrReLU(s *compiledNode, layers map[int]*fusedDenseLayer, uses map[int]int) (at int, l *fusedDenseLayer) {
 	if s.node.domain != "" {
 		return 0, nil
 	}
@@ -121,11 +121,11 @@ func (p *program) fuseIntoLayer(s *step, layers map[int]*fusedDenseLayer, uses m
 
 func (l *fusedDenseLayer) run(m *runContext, in []*tensor) ([]*tensor, error) {
 	x := in[0]
-	width, rows := x.widthAndRows()
+	width, rows := x.matrixDims()
 	if x.kind != float || width != l.in || len(x.shape) < 2 {
 		return nil, tensorMismatchError(x, intTensor(int64s, []int{l.in, l.out}, nil))
 	}
-	m.chargeBudget(rows * l.out / 100 * l.in)
+	m.chargeElementBudget(rows * l.out / 100 * l.in)
 	out := m.allocFloats(rows * l.out)
 	m.gemm.Dense(out, x.f, &l.weights, l.bias, rows, l.relu)
 	return []*tensor{floatTensor(append(slices.Clone(x.shape[:len(x.shape)-1]), l.out), out)}, nil

@@ -73,11 +73,11 @@ func Read(data []byte) (*Graph, error) {
 	if len(g.Inputs) == 0 {
 		return nil, errors.New("it has no inputs")
 	}
-	if err := g.checkWithTrialRows(); err != nil {
+	if err := g.checkWithSyntheticRows(); err != nil {
 		return nil, err
 	}
-	g.findClasses(m)
-	g.findCategories()
+	g.findOutputClasses(m)
+	g.findInputCategories()
 	g.Unsupported, g.Metadata = g.program.ignored, m.meta
 	g.Network = m.producer != "skl2onnx" && !slices.ContainsFunc(m.nodes, func(n node) bool {
 		return strings.HasSuffix(n.op, "Regressor") || strings.HasSuffix(n.op, "Classifier")
@@ -159,7 +159,7 @@ func (g *Graph) Run(dst []float64, in Columns, n int) error {
 
 // run computes the rows in [from, from+rows). The result is valid until m runs again.
 func (g *Graph) run(m *runContext, in Columns, from, rows int) (*tensor, error) {
-	m.begin(rows * rowBudget)
+	m.resetForRun(rows * rowBudget)
 	tensors, at := make([]*tensor, len(g.ports)), 0
 	for i, p := range g.ports {
 		width := 1
@@ -223,13 +223,13 @@ func (t *tensor) copyInputColumn(in Columns, i, from, c, width int) {
 	}
 }
 
-// trialRows provides synthetic rows for testing a graph: numbers of different sizes, a missing value, and texts.
-type trialRows struct {
+// syntheticRows provides synthetic rows for testing a graph: numbers of different sizes, a missing value, and texts.
+type syntheticRows struct {
 	inputs, rows int
 	only         int // index of the only row to provide, or -1 for all rows
 }
 
-func (t trialRows) forEachProvidedRow(i int, f func(r int)) {
+func (t syntheticRows) forEachSelectedRow(i int, f func(r int)) {
 	for r := range t.rows {
 		if t.only < 0 || t.only == r {
 			f(i + r)
@@ -237,22 +237,22 @@ func (t trialRows) forEachProvidedRow(i int, f func(r int)) {
 	}
 }
 
-func (t trialRows) Numbers(i int) (out []float64) {
-	t.forEachProvidedRow(i, func(k int) { out = append(out, []float64{0, 1, 2.5, -1, math.NaN(), 40}[k%6]) })
+func (t syntheticRows) Numbers(i int) (out []float64) {
+	t.forEachSelectedRow(i, func(k int) { out = append(out, []float64{0, 1, 2.5, -1, math.NaN(), 40}[k%6]) })
 	return out
 }
 
-func (t trialRows) Texts(i int) (out []string) {
-	t.forEachProvidedRow(i, func(k int) { out = append(out, []string{"", "a", "b", "1"}[k%4]) })
+func (t syntheticRows) Texts(i int) (out []string) {
+	t.forEachSelectedRow(i, func(k int) { out = append(out, []string{"", "a", "b", "1"}[k%4]) })
 	return out
 }
 
-// checkWithTrialRows runs a few trial rows as a batch and one by one, and checks that the results agree. It also determines the number
+// checkWithSyntheticRows runs a few trial rows as a batch and one by one, and checks that the results agree. It also determines the number
 // of outputs and the number of rows per run.
-func (g *Graph) checkWithTrialRows() error {
+func (g *Graph) checkWithSyntheticRows() error {
 	const rows = 3
 	m := newRunContext()
-	all, err := g.run(m, trialRows{len(g.Inputs), rows, -1}, 0, rows)
+	all, err := g.run(m, syntheticRows{len(g.Inputs), rows, -1}, 0, rows)
 	if err != nil {
 		return err
 	}
@@ -262,7 +262,7 @@ func (g *Graph) checkWithTrialRows() error {
 	g.Outputs = all.len() / rows
 	g.block = max(1, min(512, (1<<20)/(1+(rows*rowBudget-m.left)/rows)))
 	for r := range rows {
-		one, err := g.run(newRunContext(), trialRows{len(g.Inputs), rows, r}, 0, 1)
+		one, err := g.run(newRunContext(), syntheticRows{len(g.Inputs), rows, r}, 0, 1)
 		if err != nil {
 			return fmt.Errorf("for one row: %w", err)
 		}
@@ -282,8 +282,8 @@ func (g *Graph) checkWithTrialRows() error {
 	return nil
 }
 
-// findClasses determines whether the outputs are class probabilities, and the names of the classes.
-func (g *Graph) findClasses(m *model) {
+// findOutputClasses determines whether the outputs are class probabilities, and the names of the classes.
+func (g *Graph) findOutputClasses(m *model) {
 	makers := map[string]*node{}
 	for i := range m.nodes {
 		for _, o := range m.nodes[i].out {
@@ -296,19 +296,19 @@ func (g *Graph) findClasses(m *model) {
 		case int64s, int32s, texts: // an integer or text output is the predicted label
 			labelled = true
 			if len(g.Classes) != g.Outputs {
-				g.Classes = classesOf(makers, m.fixed, o.name, g.Outputs)
+				g.Classes = labelOutputClassNames(makers, m.fixed, o.name, g.Outputs)
 			}
 		default:
-			maker := sourceNode(makers, o.name)
+			maker := findProducerNode(makers, o.name)
 			if maker == nil {
 				continue
 			}
 			labelled = labelled || maker.op == "ZipMap" // ZipMap outputs a map from class to probability
 			if maker.op == "ZipMap" {
-				if names := formatElements(classLabelsOf(maker, "classlabels_int64s")); len(names) == g.Outputs {
+				if names := formatElements(classLabelsFromAttrs(maker, "classlabels_int64s")); len(names) == g.Outputs {
 					g.Classes = names
 				}
-				maker = sourceNode(makers, maker.in[0])
+				maker = findProducerNode(makers, maker.in[0])
 			}
 			g.Probabilities = maker != nil && (maker.op == "Sigmoid" || maker.op == "Softmax")
 			if maker != nil && maker.op == "LinearClassifier" && maker.attrs["post_transform"].s == "NONE" {
@@ -322,8 +322,8 @@ func (g *Graph) findClasses(m *model) {
 	}
 }
 
-// sourceNode returns the node that computes a tensor's values, skipping nodes that only reshape, cast or copy them.
-func sourceNode(makers map[string]*node, name string) *node {
+// findProducerNode returns the node that computes a tensor's values, skipping nodes that only reshape, cast or copy them.
+func findProducerNode(makers map[string]*node, name string) *node {
 	for range 100 {
 		n := makers[name]
 		if n == nil || !slices.Contains([]string{"Identity", "Reshape", "Squeeze", "Unsqueeze", "Flatten", "Cast", "Dropout"}, n.op) || len(n.in) == 0 {
@@ -334,10 +334,10 @@ func sourceNode(makers map[string]*node, name string) *node {
 	return nil
 }
 
-// classesOf returns the class names from which the label output is chosen. They come from a classifier's attributes or
+// labelOutputClassNames returns the class names from which the label output is chosen. They come from a classifier's attributes or
 // from a constant list that the graph indexes.
-func classesOf(makers map[string]*node, fixed map[string]*tensor, label string, count int) []string {
-	n := sourceNode(makers, label)
+func labelOutputClassNames(makers map[string]*node, fixed map[string]*tensor, label string, count int) []string {
+	n := findProducerNode(makers, label)
 	if n == nil {
 		return nil
 	}
@@ -357,9 +357,9 @@ func classesOf(makers map[string]*node, fixed map[string]*tensor, label string, 
 	case "LabelEncoder":
 		return of(n.labelEncoderAttr("value"))
 	case "TreeEnsembleClassifier":
-		return of(classLabelsOf(n, "classlabels_int64s"))
+		return of(classLabelsFromAttrs(n, "classlabels_int64s"))
 	case "LinearClassifier":
-		return of(classLabelsOf(n, "classlabels_ints"))
+		return of(classLabelsFromAttrs(n, "classlabels_ints"))
 	}
 	return nil
 }

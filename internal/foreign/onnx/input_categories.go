@@ -5,17 +5,17 @@ import (
 	"strconv"
 )
 
-// markerRow is a single row in which each input has a unique value, so that the input can be recognized inside the graph.
-type markerRow struct{}
+// inputTracingRow is a single row in which each input has a unique value, so that the input can be recognized inside the graph.
+type inputTracingRow struct{}
 
 const firstMarker = 1 << 23 // marker values are small enough to be exact in float32
 
-func (markerRow) Numbers(i int) []float64 { return []float64{float64(firstMarker + i)} }
-func (markerRow) Texts(i int) []string    { return []string{strconv.Itoa(firstMarker + i)} }
+func (inputTracingRow) Numbers(i int) []float64 { return []float64{float64(firstMarker + i)} }
+func (inputTracingRow) Texts(i int) []string    { return []string{strconv.Itoa(firstMarker + i)} }
 
-// findCategories finds the inputs that the graph passes unchanged to a OneHotEncoder or LabelEncoder, and sets their
+// findInputCategories finds the inputs that the graph passes unchanged to a OneHotEncoder or LabelEncoder, and sets their
 // Categories to the values that the encoder knows.
-func (g *Graph) findCategories() {
+func (g *Graph) findInputCategories() {
 	m := newRunContext()
 	m.trace = func(n *node, in []*tensor) {
 		var known []string
@@ -37,5 +37,5 @@ func (g *Graph) findCategories() {
 			}
 		}
 	}
-	_, _ = g.run(m, markerRow{}, 0, 1) // errors are ignored, because a later op may fail on the marker values
+	_, _ = g.run(m, inputTracingRow{}, 0, 1) // errors are ignored, because a later op may fail on the marker values
 }

@@ -15,12 +15,12 @@ type linearModelOp struct {
 	post   func([]float64)
 }
 
-func makeLinear(n *node, _ int64) (op, error) {
+func makeLinearModel(n *node, _ int64) (op, error) {
 	weights, bias := n.attrs["coefficients"].floats, n.attrs["intercepts"].floats
 	l := &linearModelOp{}
 	outputs := max(1, int(n.attrs["targets"].i))
 	if n.op == "LinearClassifier" {
-		l.labels = classLabelsOf(n, "classlabels_ints")
+		l.labels = classLabelsFromAttrs(n, "classlabels_ints")
 		outputs = max(1, len(bias))
 		if len(bias) == 0 && l.labels.len() > 2 {
 			outputs = l.labels.len()
@@ -40,7 +40,7 @@ func makeLinear(n *node, _ int64) (op, error) {
 	l.weights.Reset(kernel.Best(), kernel.Float32, l.out, l.in)
 	l.weights.PackTransposed(weights)
 	var err error
-	l.post, err = postTransform(n)
+	l.post, err = scorePostTransform(n)
 	return l.run, err
 }
 
@@ -59,11 +59,11 @@ func (l *linearModelOp) run(m *runContext, in []*tensor) ([]*tensor, error) {
 	if l.labels == nil && l.post == nil {
 		return scores, nil
 	}
-	_, rows := scores[0].widthAndRows()
+	_, rows := scores[0].matrixDims()
 	s := mapSlice(scores[0].f, func(v float32) float64 { return float64(v) })
 	outputs := l.out
 	if l.both {
-		s, outputs = expandToBothClasses(s, false), 2
+		s, outputs = expandBinaryScores(s, false), 2
 	}
-	return modelOutputs(m, s, rows, outputs, l.post, l.labels), nil
+	return buildLabelsAndScores(m, s, rows, outputs, l.post, l.labels), nil
 }

@@ -16,12 +16,12 @@ func matMul(m *runContext, in []*tensor) (*tensor, error) {
 		}
 		return out.reshaped(out.shape[:len(out.shape)-1]), nil
 	}
-	width, rows := a.widthAndRows()
+	width, rows := a.matrixDims()
 	if a.kind != b.kind || a.kind != float && a.kind != double || len(a.shape) < 2 || len(b.shape) != 2 || width != b.shape[0] {
 		return nil, tensorMismatchError(a, b)
 	}
 	columns := b.shape[1]
-	m.chargeBudget(rows * columns / 100 * width)
+	m.chargeElementBudget(rows * columns / 100 * width)
 	shape := append(slices.Clone(a.shape[:len(a.shape)-1]), columns)
 	if a.kind == float {
 		out := m.allocFloats(rows * columns)
@@ -29,7 +29,7 @@ func matMul(m *runContext, in []*tensor) (*tensor, error) {
 		m.gemm.AddProduct(out, a.f, b.f, rows, columns, width)
 		return floatTensor(shape, out), nil
 	}
-	m.chargeBudget(rows * columns)
+	m.chargeElementBudget(rows * columns)
 	out := make([]float64, rows*columns)
 	for i := range rows {
 		to := out[i*columns : (i+1)*columns]
@@ -48,12 +48,12 @@ type gemm struct {
 	transposeA, transposeB bool
 }
 
-func gemmOf(n *node) gemm {
+func gemmFromAttrs(n *node) gemm {
 	return gemm{n.floatAttr("alpha", 1), n.floatAttr("beta", 1), n.intAttr("transA", 0) != 0, n.intAttr("transB", 0) != 0}
 }
 
 func makeGemm(n *node, _ int64) (op, error) {
-	g := gemmOf(n)
+	g := gemmFromAttrs(n)
 	plus, _ := arithmeticOp(add[float32], add[float64], nil).make(nil, 0)
 	return singleOutputOp(func(m *runContext, in []*tensor) (_ *tensor, err error) {
 		a, b := in[0], in[1]

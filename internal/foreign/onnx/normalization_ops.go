@@ -15,7 +15,7 @@ func makeBatchNorm(n *node, _ int64) (op, error) {
 		if len(x.shape) != 2 || x.kind != float {
 			return nil, fmt.Errorf("it takes rows of float, not %v %v", x.kind, x.shape)
 		}
-		width, rows := x.widthAndRows()
+		width, rows := x.matrixDims()
 		var by [4][]float32 // the op's constant inputs: scale, bias, mean and variance
 		for i := range by {
 			if by[i] = in[i+1].f; len(by[i]) != width {
@@ -41,7 +41,7 @@ func makeLayerNorm(n *node, _ int64) (op, error) {
 	epsilon, axis := n.floatAttr("epsilon", 1e-5), n.intAttr("axis", -1)
 	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		x, scale := in[0], in[1]
-		width, _ := x.widthAndRows()
+		width, _ := x.matrixDims()
 		if k, err := resolveAxis(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || x.kind != float || len(scale.f) != width || width == 0 {
 			return nil, tensorMismatchError(x, scale)
 		}
@@ -92,7 +92,7 @@ func normalizeRows(m *runContext, x *tensor, norm string) (*tensor, error) {
 	if err != nil {
 		return nil, err
 	}
-	width, _ := f.widthAndRows()
+	width, _ := f.matrixDims()
 	out := m.allocFloats(len(f.f))
 	copy(out, f.f)
 	for i := 0; width > 0 && i < len(out); i += width {

@@ -33,8 +33,8 @@ func supportedOps() map[string]map[string]opBuilder {
 
 			"Add": arithmeticOp(add[float32], add[float64], add[int64]), "Sub": arithmeticOp(sub[float32], sub[float64], sub[int64]),
 			"Mul": arithmeticOp(mul[float32], mul[float64], mul[int64]), "Div": arithmeticOp(div[float32], div[float64], divInts),
-			"Max": {1, variadicOp(arithmeticOp(larger[float32], larger[float64], larger[int64]))}, "Min": {1, variadicOp(arithmeticOp(smaller[float32], smaller[float64], smaller[int64]))},
-			"Sum": {1, variadicOp(arithmeticOp(add[float32], add[float64], add[int64]))}, "Pow": opWithoutAttrs(2, power), "Mod": {2, makeMod}, "PRelu": arithmeticOp(leakyReLU[float32], leakyReLU[float64], nil),
+			"Max": {1, variadicOp(arithmeticOp(maxOf[float32], maxOf[float64], maxOf[int64]))}, "Min": {1, variadicOp(arithmeticOp(minOf[float32], minOf[float64], minOf[int64]))},
+			"Sum": {1, variadicOp(arithmeticOp(add[float32], add[float64], add[int64]))}, "Pow": opWithoutAttrs(2, powOp), "Mod": {2, makeMod}, "PRelu": arithmeticOp(leakyReLU[float32], leakyReLU[float64], nil),
 			"Less": comparisonOp(less), "LessOrEqual": comparisonOp(less | equal), "Greater": comparisonOp(greater), "GreaterOrEqual": comparisonOp(greater | equal), "Equal": comparisonOp(equal),
 			"And": logicalOp(func(x, y int64) int64 { return x & y }), "Or": logicalOp(func(x, y int64) int64 { return x | y }), "Xor": logicalOp(func(x, y int64) int64 { return x ^ y }),
 			"Not": opWithoutAttrs(1, not), "Where": opWithoutAttrs(3, where), "IsNaN": opWithoutAttrs(1, isNaN), "IsInf": {1, makeIsInf}, "Clip": {1, makeClip},
@@ -53,7 +53,7 @@ func supportedOps() map[string]map[string]opBuilder {
 			"BatchNormalization": {5, makeBatchNorm}, "LayerNormalization": {2, makeLayerNorm}, "LpNormalization": {1, makeLpNorm},
 		},
 		mlDomain: {
-			"TreeEnsembleClassifier": {1, makeTreeEnsemble}, "TreeEnsembleRegressor": {1, makeTreeEnsemble}, "LinearClassifier": {1, makeLinear}, "LinearRegressor": {1, makeLinear},
+			"TreeEnsembleClassifier": {1, makeTreeEnsemble}, "TreeEnsembleRegressor": {1, makeTreeEnsemble}, "LinearClassifier": {1, makeLinearModel}, "LinearRegressor": {1, makeLinearModel},
 			"Scaler": {1, makeScaler}, "Normalizer": {1, makeNormalizer}, "Imputer": {1, makeImputer}, "Binarizer": {1, makeBinarizer}, "OneHotEncoder": {1, makeOneHot},
 			"LabelEncoder": {1, makeLabelEncoder}, "ArrayFeatureExtractor": opWithoutAttrs(2, arrayFeatureExtractor), "FeatureVectorizer": opWithoutAttrs(1, featureVectorizer), "ZipMap": opWithoutAttrs(1, identityOp),
 		},
@@ -95,14 +95,14 @@ func makeConstantOfShape(n *node, _ int64) (op, error) {
 		return nil, fmt.Errorf("its value has shape %v, but must be a single element", v.shape)
 	}
 	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
-		to := ints(in[0])
-		m.chargeBudgetForShape(to)
+		to := tensorToInts(in[0])
+		m.chargeElementBudgetForShape(to)
 		return v.gather(to, make([]int, elementCount(to))), nil
 	}), nil
 }
 
-// chargeBudgetForShape calls spend for a tensor whose shape comes from the file, guarding against overflow.
-func (m *runContext) chargeBudgetForShape(shape []int) {
+// chargeElementBudgetForShape calls spend for a tensor whose shape comes from the file, guarding against overflow.
+func (m *runContext) chargeElementBudgetForShape(shape []int) {
 	n := 1
 	for _, d := range shape {
 		if d < 0 || d > 0 && n > m.left/d {
@@ -110,7 +110,7 @@ func (m *runContext) chargeBudgetForShape(shape []int) {
 		}
 		n *= d
 	}
-	m.chargeBudget(n)
+	m.chargeElementBudget(n)
 }
 
 func makeCast(n *node, _ int64) (op, error) {

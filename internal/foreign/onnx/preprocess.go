@@ -19,7 +19,7 @@ func makeScaler(n *node, _ int64) (op, error) {
 		if err != nil {
 			return nil, err
 		}
-		width, rows := x.widthAndRows()
+		width, rows := x.matrixDims()
 		if width != len(offset) && len(offset) != 1 {
 			return nil, fmt.Errorf("the input has %d columns, but it scales %d", width, len(offset))
 		}
@@ -54,7 +54,7 @@ func makeImputer(n *node, _ int64) (op, error) {
 		if err != nil {
 			return nil, err
 		}
-		if width, _ := x.widthAndRows(); len(by) != 1 && width != len(by) {
+		if width, _ := x.matrixDims(); len(by) != 1 && width != len(by) {
 			return nil, fmt.Errorf("the input has %d columns, but it imputes %d", width, len(by))
 		}
 		out := m.allocFloats(len(x.f))
@@ -121,7 +121,7 @@ func makeLabelEncoder(n *node, _ int64) (op, error) {
 	if keys.len() == 0 || keys.len() != values.len() {
 		return nil, fmt.Errorf("%d keys and %d values", keys.len(), values.len())
 	}
-	all, err := concatTensors([]*tensor{values, n.defaultValue(values.kind)}, 0)
+	all, err := concatTensors([]*tensor{values, n.labelEncoderDefault(values.kind)}, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -176,8 +176,8 @@ func (n *node) labelEncoderAttr(name string) *tensor {
 	return intTensor(int64s, []int{len(i)}, i)
 }
 
-// defaultValue returns the value that a LabelEncoder outputs for an unknown key.
-func (n *node) defaultValue(k elementType) *tensor {
+// labelEncoderDefault returns the value that a LabelEncoder outputs for an unknown key.
+func (n *node) labelEncoderDefault(k elementType) *tensor {
 	if t := n.attrs["default_tensor"].t; t != nil {
 		return t.reshaped([]int{t.len()})
 	}

@@ -48,12 +48,12 @@ type attr struct {
 	graph   bool
 }
 
-// field is one field of a protobuf message.
-type field struct{ protofields.Field }
+// protoField is one field of a protobuf message.
+type protoField struct{ protofields.Field }
 
-// forEachField calls f for each field of a protobuf message.
-func forEachField(b []byte, f func(field) error) error {
-	err := protofields.Each(b, func(v protofields.Field) error { return f(field{v}) })
+// forEachProtoField calls f for each field of a protobuf message.
+func forEachProtoField(b []byte, f func(protoField) error) error {
+	err := protofields.Each(b, func(v protofields.Field) error { return f(protoField{v}) })
 	if errors.Is(err, protofields.ErrCut) {
 		return errCut
 	}
@@ -64,7 +64,7 @@ var errCut = errors.New("this is not an ONNX model, or it is cut off")
 
 func readModel(b []byte) (*model, error) {
 	m := &model{opsets: map[string]int64{}, meta: map[string]string{}, fixed: map[string]*tensor{}}
-	err := forEachField(b, func(f field) error {
+	err := forEachProtoField(b, func(f protoField) error {
 		switch f.Number {
 		case 2:
 			m.producer = string(f.Bytes)
@@ -75,7 +75,7 @@ func readModel(b []byte) (*model, error) {
 		case 8:
 			var domain string
 			var version int64
-			err := forEachField(f.Bytes, func(f field) error {
+			err := forEachProtoField(f.Bytes, func(f protoField) error {
 				switch f.Number {
 				case 1:
 					domain = string(f.Bytes)
@@ -88,7 +88,7 @@ func readModel(b []byte) (*model, error) {
 			return err
 		case 14:
 			var pair [3]string
-			err := forEachField(f.Bytes, func(f field) error {
+			err := forEachProtoField(f.Bytes, func(f protoField) error {
 				if f.Number == 1 || f.Number == 2 {
 					pair[f.Number] = string(f.Bytes)
 				}
@@ -115,7 +115,7 @@ func normalizeDomain(domain string) string {
 }
 
 func (m *model) readGraph(b []byte) error {
-	return forEachField(b, func(f field) error {
+	return forEachProtoField(b, func(f protoField) error {
 		switch f.Number {
 		case 1:
 			n, err := readNode(f.Bytes)
@@ -142,7 +142,7 @@ func (m *model) readGraph(b []byte) error {
 
 func readNode(b []byte) (node, error) {
 	n := node{attrs: map[string]attr{}}
-	err := forEachField(b, func(f field) error {
+	err := forEachProtoField(b, func(f protoField) error {
 		switch f.Number {
 		case 1:
 			n.in = append(n.in, string(f.Bytes))
@@ -163,7 +163,7 @@ func readNode(b []byte) (node, error) {
 func (n *node) readAttr(b []byte) error {
 	var a attr
 	var name string
-	err := forEachField(b, func(f field) (err error) {
+	err := forEachProtoField(b, func(f protoField) (err error) {
 		switch f.Number {
 		case 1:
 			name = string(f.Bytes)
@@ -191,7 +191,7 @@ func (n *node) readAttr(b []byte) error {
 }
 
 // floats appends the field's value, which is a single float or a packed list of floats.
-func (f *field) floats(to []float32) []float32 {
+func (f *protoField) floats(to []float32) []float32 {
 	if f.Kind == protowire.Fixed32Type {
 		return append(to, math.Float32frombits(uint32(f.Bits)))
 	}
@@ -201,7 +201,7 @@ func (f *field) floats(to []float32) []float32 {
 	return to
 }
 
-func (f *field) doubles(to []float64) []float64 {
+func (f *protoField) doubles(to []float64) []float64 {
 	if f.Kind == protowire.Fixed64Type {
 		return append(to, math.Float64frombits(f.Bits))
 	}
@@ -211,7 +211,7 @@ func (f *field) doubles(to []float64) []float64 {
 	return to
 }
 
-func (f *field) varints(to []int64) ([]int64, error) {
+func (f *protoField) varints(to []int64) ([]int64, error) {
 	if f.Kind == protowire.VarintType {
 		return append(to, int64(f.Bits)), nil
 	}
@@ -230,7 +230,7 @@ func readTensor(b []byte) (name string, t *tensor, err error) {
 	var dims []int64
 	var raw []byte
 	external, isRaw := false, false
-	err = forEachField(b, func(f field) (err error) {
+	err = forEachProtoField(b, func(f protoField) (err error) {
 		switch f.Number {
 		case 1:
 			dims, err = f.varints(dims)
@@ -288,7 +288,7 @@ func (t *tensor) decodeRawData(raw []byte, count int) error {
 	if width == 0 || len(raw) != width*count {
 		return fmt.Errorf("%d bytes", len(raw))
 	}
-	all := field{protofields.Field{Bytes: raw}}
+	all := protoField{protofields.Field{Bytes: raw}}
 	switch t.kind {
 	case float:
 		t.f = all.floats(make([]float32, 0, count))
@@ -312,34 +312,34 @@ func (t *tensor) decodeRawData(raw []byte, count int) error {
 
 func readGraphInputOrOutput(b []byte) (graphInputOrOutput, error) {
 	var p graphInputOrOutput
-	err := forEachField(b, func(f field) error {
+	err := forEachProtoField(b, func(f protoField) error {
 		if f.Number == 1 {
 			p.name = string(f.Bytes)
 		}
 		if f.Number != 2 {
 			return nil
 		}
-		return forEachField(f.Bytes, func(f field) error { // field 2 is a TypeProto message
+		return forEachProtoField(f.Bytes, func(f protoField) error { // field 2 is a TypeProto message
 			if f.Number != 1 { // not a tensor but a sequence or a map, such as the output of ZipMap
 				return nil
 			}
-			return forEachField(f.Bytes, p.readType)
+			return forEachProtoField(f.Bytes, p.readType)
 		})
 	})
 	return p, err
 }
 
 // readType reads one field of a tensor type: the element type or the shape. A dimension of -1 means any size.
-func (p *graphInputOrOutput) readType(f field) error {
+func (p *graphInputOrOutput) readType(f protoField) error {
 	if f.Number == 1 {
 		p.kind = elementType(f.Bits)
 	}
 	if f.Number != 2 {
 		return nil
 	}
-	return forEachField(f.Bytes, func(f field) error {
+	return forEachProtoField(f.Bytes, func(f protoField) error {
 		d := int64(-1)
-		err := forEachField(f.Bytes, func(f field) error {
+		err := forEachProtoField(f.Bytes, func(f protoField) error {
 			if f.Number == 1 {
 				d = int64(f.Bits)
 			}

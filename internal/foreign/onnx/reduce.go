@@ -75,7 +75,7 @@ func (r reduction) apply(m *runContext, x *tensor, axes []int64, keep bool) (*te
 			shape = append(shape, single[i])
 		}
 	}
-	m.chargeBudget(x.len() + elementCount(single))
+	m.chargeElementBudget(x.len() + elementCount(single))
 	out := make([]float64, elementCount(single))
 	for i := range out {
 		out[i] = r.start
@@ -100,11 +100,11 @@ func makeArgMax(sign float64) func(n *node, _ int64) (op, error) {
 		axis, keep, last := n.intAttr("axis", 0), n.intAttr("keepdims", 1) != 0, n.intAttr("select_last_index", 0) != 0
 		return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 			x := in[0]
-			width, rows := x.widthAndRows()
+			width, rows := x.matrixDims()
 			if k, err := resolveAxis(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
 				return nil, fmt.Errorf("axis %d of shape %v is not supported: only a non-empty last axis is", axis, x.shape)
 			}
-			m.chargeBudget(rows)
+			m.chargeElementBudget(rows)
 			at, out := x.floatReader(), make([]int64, rows)
 			for r := range out {
 				best := r * width
@@ -135,7 +135,7 @@ func makeSoftmax(log bool) func(n *node, version int64) (op, error) {
 		axis := n.intAttr("axis", otherwise)
 		return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 			x := in[0]
-			width, _ := x.widthAndRows()
+			width, _ := x.matrixDims()
 			if k, err := resolveAxis(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
 				return nil, fmt.Errorf("axis %d of shape %v is not supported: only a non-empty last axis is", axis, x.shape)
 			}
@@ -143,7 +143,7 @@ func makeSoftmax(log bool) func(n *node, version int64) (op, error) {
 			if err != nil {
 				return nil, err
 			}
-			m.chargeBudget(x.len())
+			m.chargeElementBudget(x.len())
 			out := make([]float64, len(f.d))
 			for i := 0; i < len(out); i += width {
 				softmax(out[i:i+width], f.d[i:i+width], log)

@@ -30,12 +30,12 @@ const (
 
 var errBudget = errors.New("it computes too many values: the limit is a million a row")
 
-// begin prepares m for a new run with the given budget. The new run overwrites the results of the previous one.
-func (m *runContext) begin(budget int) { m.left, m.used = budget, 0 }
+// resetForRun prepares m for a new run with the given budget. The new run overwrites the results of the previous one.
+func (m *runContext) resetForRun(budget int) { m.left, m.used = budget, 0 }
 
-// chargeBudget deducts elements from the run's budget, and panics if that exceeds it. Ops call it before any allocation whose
+// chargeElementBudget deducts elements from the run's budget, and panics if that exceeds it. Ops call it before any allocation whose
 // size depends on the file. callOpRecoveringPanic turns the panic into an error.
-func (m *runContext) chargeBudget(elements int) {
+func (m *runContext) chargeElementBudget(elements int) {
 	if elements < 0 || elements > m.left {
 		panic(errBudget)
 	}
@@ -44,7 +44,7 @@ func (m *runContext) chargeBudget(elements int) {
 
 // allocFloats returns a slice of n elements, which may contain stale values from an earlier run.
 func (m *runContext) allocFloats(n int) []float32 {
-	m.chargeBudget(n)
+	m.chargeElementBudget(n)
 	if m.space == nil {
 		return make([]float32, n)
 	}

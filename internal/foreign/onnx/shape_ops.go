@@ -40,7 +40,7 @@ func makeConcat(n *node, _ int64) (op, error) {
 		for _, t := range in {
 			total += t.len()
 		}
-		m.chargeBudget(total)
+		m.chargeElementBudget(total)
 		return concatTensors(in, axis)
 	}), nil
 }
@@ -103,7 +103,7 @@ func concatElements[T any](in []*tensor, outer, total int, of func(*tensor) []T)
 // reshape implements the Reshape op. In the new shape, 0 keeps a dimension, and -1 is inferred from the number of
 // elements.
 func reshape(_ *runContext, in []*tensor) (*tensor, error) {
-	to := ints(in[1])
+	to := tensorToInts(in[1])
 	n, free := 1, -1
 	for i, d := range to {
 		switch {
@@ -145,7 +145,7 @@ func makeFlatten(n *node, _ int64) (op, error) {
 }
 
 func expand(m *runContext, in []*tensor) (*tensor, error) {
-	to, err := broadcastShape(m, in[0].shape, ints(in[1]))
+	to, err := broadcastShape(m, in[0].shape, tensorToInts(in[1]))
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func makeGather(n *node, _ int64) (op, error) {
 		}
 		outer, d, inner := elementCount(x.shape[:k]), x.shape[k], elementCount(x.shape[k+1:])
 		shape := slices.Concat(x.shape[:k], index.shape, x.shape[k+1:])
-		m.chargeBudgetForShape(shape)
+		m.chargeElementBudgetForShape(shape)
 		at := make([]int, 0, elementCount(shape))
 		for o := range outer {
 			for _, i := range index.i {
@@ -244,7 +244,7 @@ func transpose(m *runContext, x *tensor, order []int64) (*tensor, error) {
 	if sorted := slices.Sorted(slices.Values(by)); len(by) != len(x.shape) || len(by) > 0 && (sorted[0] != 0 || sorted[len(by)-1] != len(by)-1 || len(slices.Compact(sorted)) != len(by)) {
 		return nil, fmt.Errorf("shape %v cannot be transposed to the order %v", x.shape, by)
 	}
-	m.chargeBudget(x.len())
+	m.chargeElementBudget(x.len())
 	stride, s := make([]int, len(x.shape)), 1
 	for i := len(x.shape) - 1; i >= 0; i-- {
 		stride[i], s = s, s*x.shape[i]
@@ -314,7 +314,7 @@ func sliceDimension(m *runContext, x *tensor, k int, from, to, step int64) (*ten
 	outer, inner := elementCount(x.shape[:k]), elementCount(x.shape[k+1:])
 	shape := slices.Clone(x.shape)
 	shape[k] = int(max(0, (to-from+step-1)/step))
-	m.chargeBudgetForShape(shape)
+	m.chargeElementBudgetForShape(shape)
 	at := make([]int, 0, elementCount(shape))
 	for o := range outer {
 		for i := from; i < to; i += step {
@@ -361,8 +361,8 @@ func makeSplit(n *node, _ int64) (op, error) {
 // arrayFeatureExtractor implements ArrayFeatureExtractor, which selects columns from each row.
 func arrayFeatureExtractor(m *runContext, in []*tensor) (*tensor, error) {
 	x, index := in[0], in[1].i
-	width, rows := x.widthAndRows()
-	m.chargeBudget(rows * len(index))
+	width, rows := x.matrixDims()
+	m.chargeElementBudget(rows * len(index))
 	at := make([]int, 0, rows*len(index))
 	for r := range rows {
 		for _, i := range index {
@@ -391,7 +391,7 @@ func featureVectorizer(m *runContext, in []*tensor) (*tensor, error) {
 			f = f.reshaped([]int{f.shape[0], 1})
 		}
 		all[i] = f
-		m.chargeBudget(f.len())
+		m.chargeElementBudget(f.len())
 	}
 	return concatTensors(all, 1)
 }

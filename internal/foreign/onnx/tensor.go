@@ -63,8 +63,8 @@ func elementCount(shape []int) int {
 	return n
 }
 
-// widthAndRows returns the length of the tensor's last dimension (width), and the product of its other dimensions (rows).
-func (t *tensor) widthAndRows() (width, rows int) {
+// matrixDims returns the length of the tensor's last dimension (width), and the product of its other dimensions (rows).
+func (t *tensor) matrixDims() (width, rows int) {
 	if len(t.shape) == 0 {
 		return 1, 1
 	}
@@ -163,8 +163,8 @@ func boolToInt(b bool) int64 {
 	return 0
 }
 
-// setMissing makes element i a missing value.
-func (t *tensor) setMissing(i int) {
+// setElementMissing makes element i a missing value.
+func (t *tensor) setElementMissing(i int) {
 	switch t.kind {
 	case float:
 		t.f[i] = float32(math.NaN())
@@ -192,7 +192,7 @@ func (t *tensor) gather(shape []int, at []int) *tensor {
 	}
 	for i, k := range at {
 		if k < 0 {
-			out.setMissing(i)
+			out.setElementMissing(i)
 		}
 	}
 	return out
@@ -216,7 +216,7 @@ func mapSlice[T, R any](in []T, f func(T) R) []R {
 	return out
 }
 
-func ints(t *tensor) []int { return mapSlice(t.i, func(x int64) int { return int(x) }) }
+func tensorToInts(t *tensor) []int { return mapSlice(t.i, func(x int64) int { return int(x) }) }
 
 // resolveAxis resolves axis a of a tensor with n dimensions. A negative axis counts from the end.
 func resolveAxis(a int64, n int) (int, error) {

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/foreign/forest"
 )
 
-var tests = map[string]forest.SplitTest{
+var tests = map[string]forest.SplitComparison{
 	"LEAF": forest.Leaf, "BRANCH_LEQ": forest.AtMost, "BRANCH_LT": forest.Less, "BRANCH_GTE": forest.AtLeast, "BRANCH_GT": forest.More, "BRANCH_EQ": forest.Equal, "BRANCH_NEQ": forest.Unequal,
 }
 
@@ -43,7 +43,7 @@ func makeTreeEnsemble(n *node, _ int64) (op, error) {
 	outputs, prefix := int(n.attrs["n_targets"].i), "target"
 	if n.op == "TreeEnsembleClassifier" {
 		prefix = "class"
-		e.labels = classLabelsOf(n, "classlabels_int64s")
+		e.labels = classLabelsFromAttrs(n, "classlabels_int64s")
 		outputs = e.labels.len()
 	}
 	if outputs < 1 || outputs > forest.MaxOutputs {
@@ -79,14 +79,14 @@ func makeTreeEnsemble(n *node, _ int64) (op, error) {
 	default:
 		return nil, fmt.Errorf("aggregate_function %.40q", how)
 	}
-	e.post, err = postTransform(n)
+	e.post, err = scorePostTransform(n)
 	return e.run, err
 }
 
-type nodeKey struct{ tree, node int64 }
+type treeNodeKey struct{ tree, node int64 }
 
 // fillTreeNodes fills t.Nodes and t.Roots, and returns the index of each node by its tree id and node id.
-func fillTreeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
+func fillTreeNodes(n *node, t *forest.Trees) (map[treeNodeKey]int32, error) {
 	list := func(name string) []int64 { return n.attrs["nodes_"+name].ints }
 	trees, ids, columns, kinds, splits := list("treeids"), list("nodeids"), list("featureids"), n.attrs["nodes_modes"].strings, n.floatListAttr("nodes_values")
 	yes, no, missing := list("truenodeids"), list("falsenodeids"), list("missing_value_tracks_true")
@@ -94,9 +94,9 @@ func fillTreeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 	if count == 0 || len(trees) != count || len(columns) != count || len(kinds) != count || len(splits) != count || len(yes) != count || len(no) != count || len(missing) != 0 && len(missing) != count {
 		return nil, errors.New("the lists of its nodes have different lengths")
 	}
-	place := make(map[nodeKey]int32, count)
+	place := make(map[treeNodeKey]int32, count)
 	for i := range ids {
-		k := nodeKey{trees[i], ids[i]}
+		k := treeNodeKey{trees[i], ids[i]}
 		if _, ok := place[k]; ok {
 			return nil, fmt.Errorf("node %d of tree %d is defined twice", k.node, k.tree)
 		}
@@ -112,8 +112,8 @@ func fillTreeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 		d := forest.Node{Split: splits[i], Column: int32(columns[i]), Test: test, MissingLeft: len(missing) > 0 && missing[i] != 0}
 		if test != forest.Leaf {
 			var a, b bool
-			d.Left, a = place[nodeKey{trees[i], yes[i]}]
-			d.Right, b = place[nodeKey{trees[i], no[i]}]
+			d.Left, a = place[treeNodeKey{trees[i], yes[i]}]
+			d.Right, b = place[treeNodeKey{trees[i], no[i]}]
 			if !a || !b {
 				return nil, fmt.Errorf("node %d of tree %d refers to a child that does not exist", ids[i], trees[i])
 			}
@@ -130,7 +130,7 @@ func fillTreeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 }
 
 // fillLeafWeights fills t.Weights. Its boolean result reports whether all weights belong to the same output.
-func (e *treeEnsembleOp) fillLeafWeights(n *node, prefix string, t *forest.Trees, place map[nodeKey]int32) (only bool, err error) {
+func (e *treeEnsembleOp) fillLeafWeights(n *node, prefix string, t *forest.Trees, place map[treeNodeKey]int32) (only bool, err error) {
 	trees, nodes, outputs, values := n.attrs[prefix+"_treeids"].ints, n.attrs[prefix+"_nodeids"].ints, n.attrs[prefix+"_ids"].ints, n.floatListAttr(prefix+"_weights")
 	if len(nodes) != len(trees) || len(outputs) != len(trees) || len(values) != len(trees) {
 		return false, errors.New("the lists of its leaves have different lengths")
@@ -138,7 +138,7 @@ func (e *treeEnsembleOp) fillLeafWeights(n *node, prefix string, t *forest.Trees
 	order, at := make([]int, len(trees)), make([]int32, len(trees))
 	only, e.positive = true, true
 	for i := range trees {
-		k, ok := place[nodeKey{trees[i], nodes[i]}]
+		k, ok := place[treeNodeKey{trees[i], nodes[i]}]
 		if !ok || t.Nodes[k].Test != forest.Leaf || outputs[i] < 0 || outputs[i] >= forest.MaxOutputs {
 			return false, fmt.Errorf("a weight of output %d belongs to node %d of tree %d, which is not a leaf", outputs[i], nodes[i], trees[i])
 		}
@@ -163,12 +163,12 @@ func (e *treeEnsembleOp) run(m *runContext, in []*tensor) ([]*tensor, error) {
 	if err != nil {
 		return nil, err
 	}
-	width, rows := x.widthAndRows()
+	width, rows := x.matrixDims()
 	if len(x.shape) != 2 || width < e.forest.Width() {
 		return nil, fmt.Errorf("the input has shape %v, but its trees read %d columns", x.shape, e.forest.Width())
 	}
 	outputs := e.forest.Outputs()
-	m.chargeBudget(x.len() + 2*rows*outputs)
+	m.chargeElementBudget(x.len() + 2*rows*outputs)
 	sums := make([]float64, rows*outputs)
 	e.forest.Sum(sums, x.d, rows, width)
 	if e.average != 1 {
@@ -178,14 +178,14 @@ func (e *treeEnsembleOp) run(m *runContext, in []*tensor) ([]*tensor, error) {
 	}
 	if e.binary {
 		outputs = 2
-		sums = expandToBothClasses(sums, e.positive && e.post == nil)
+		sums = expandBinaryScores(sums, e.positive && e.post == nil)
 	}
-	return modelOutputs(m, sums, rows, outputs, e.post, e.labels), nil
+	return buildLabelsAndScores(m, sums, rows, outputs, e.post, e.labels), nil
 }
 
-// expandToBothClasses expands each value v for the second class into values for both classes: 1-v and v for a probability, or
+// expandBinaryScores expands each value v for the second class into values for both classes: 1-v and v for a probability, or
 // -v and v for a score.
-func expandToBothClasses(s []float64, probability bool) []float64 {
+func expandBinaryScores(s []float64, probability bool) []float64 {
 	out := make([]float64, 2*len(s))
 	for i, v := range s {
 		out[2*i], out[2*i+1] = -v, v
@@ -196,9 +196,9 @@ func expandToBothClasses(s []float64, probability bool) []float64 {
 	return out
 }
 
-// modelOutputs applies the post-transform and builds the op's outputs: labels and scores for a classifier, or only
+// buildLabelsAndScores applies the post-transform and builds the op's outputs: labels and scores for a classifier, or only
 // scores for a regressor.
-func modelOutputs(m *runContext, s []float64, rows, outputs int, post func([]float64), labels *tensor) []*tensor {
+func buildLabelsAndScores(m *runContext, s []float64, rows, outputs int, post func([]float64), labels *tensor) []*tensor {
 	if post != nil {
 		for i := 0; i < len(s); i += outputs {
 			post(s[i : i+outputs])
@@ -223,9 +223,9 @@ func modelOutputs(m *runContext, s []float64, rows, outputs int, post func([]flo
 	return []*tensor{labels.gather([]int{rows}, at), out}
 }
 
-// classLabelsOf returns a classifier's class labels. They come from the attribute classlabels_strings or, if that is empty,
+// classLabelsFromAttrs returns a classifier's class labels. They come from the attribute classlabels_strings or, if that is empty,
 // from the integer attribute whose name is the second argument.
-func classLabelsOf(n *node, numbers string) *tensor {
+func classLabelsFromAttrs(n *node, numbers string) *tensor {
 	if s := n.attrs["classlabels_strings"].strings; len(s) > 0 {
 		return &tensor{kind: texts, shape: []int{len(s)}, s: s}
 	}
@@ -233,9 +233,9 @@ func classLabelsOf(n *node, numbers string) *tensor {
 	return intTensor(int64s, []int{len(i)}, i)
 }
 
-// postTransform returns the node's post_transform, which converts a row's scores to probabilities. It returns nil if
+// scorePostTransform returns the node's post_transform, which converts a row's scores to probabilities. It returns nil if
 // there is none.
-func postTransform(n *node) (func([]float64), error) {
+func scorePostTransform(n *node) (func([]float64), error) {
 	switch how := n.attrs["post_transform"].s; how {
 	case "", "NONE":
 		return nil, nil

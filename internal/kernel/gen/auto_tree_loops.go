@@ -71,7 +71,7 @@ func treeGradients() {
 	RET()
 }
 
-// Layout of auto.treeColumn, in bytes. Its first field is the column's index.
+// Layout of auto.treeHistogramColumn, in bytes. Its first field is the column's index.
 const (
 	treeColumnCells = 48
 	treeColumnBytes = treeColumnCells + 2*256

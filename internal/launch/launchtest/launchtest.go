@@ -16,7 +16,7 @@ const readyTimeout = 2 * time.Minute
 
 // Start runs a node in this process, and waits until it is ready. Unless cfg has a logger, the node's warnings go to
 // the test's output. The test may stop the node early. It fails if the node ends with an error.
-func Start(t testing.TB, cfg node.Config) *launch.LocalNode {
+func Start(t testing.TB, cfg node.Config) *launch.InProcessNode {
 	t.Helper()
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))

@@ -36,7 +36,7 @@ func Run(t *testing.T, open Open, in func(*testing.T, func(*testing.T))) {
 		run  func(*testing.T, Open)
 	}{
 		{"CompareAndSet", testCompareAndSet},
-		{"Refusals", testRefusals},
+		{"Refusals", testRejectsInvalidInput},
 		{"OneWinner", testOneCreateWins},
 		{"OneUpdater", testOneUpdateWins},
 		{"WatchOrder", testWatchOrder},
@@ -45,13 +45,13 @@ func Run(t *testing.T, open Open, in func(*testing.T, func(*testing.T))) {
 		{"UpdateKeepsAlive", testUpdateKeepsAlive},
 		{"Lasting", testLongerTTL},
 		{"Fencing", testFencing},
-		{"Incarnation", testIncarnation},
+		{"Incarnation", testStoreIncarnationID},
 	} {
 		t.Run(c.name, func(t *testing.T) { in(t, func(t *testing.T) { c.run(t, open) }) })
 	}
 	// The model test runs outside the wrapper. It needs no clock, and rapid reads the test's deadline, which a synctest
 	// bubble forbids.
-	t.Run("Model", func(t *testing.T) { testAgainstMap(t, open) })
+	t.Run("Model", func(t *testing.T) { testRandomOpsMatchMap(t, open) })
 }
 
 func testCompareAndSet(t *testing.T, open Open) {
@@ -102,7 +102,7 @@ func testCompareAndSet(t *testing.T, open Open) {
 	}
 }
 
-func testRefusals(t *testing.T, open Open) {
+func testRejectsInvalidInput(t *testing.T, open Open) {
 	ctx, s := testContext(t), open(t, lease.Options{})
 	for _, key := range []string{"", "_x", ".a", "a.", "a..b", "a b", "a*", ">", "ü", string(make([]byte, 257))} {
 		_, err := s.Create(ctx, key, nil)
@@ -343,7 +343,7 @@ func testFencing(t *testing.T, open Open) {
 	}
 }
 
-func testIncarnation(t *testing.T, open Open) {
+func testStoreIncarnationID(t *testing.T, open Open) {
 	ctx, a, b := testContext(t), open(t, lease.Options{}), open(t, lease.Options{})
 	first, err := a.Incarnation(ctx)
 	must(t, err)
@@ -361,9 +361,9 @@ func testIncarnation(t *testing.T, open Open) {
 	}
 }
 
-// testAgainstMap applies random operations to the store and to a map. It compares their results, and the state that a watcher
+// testRandomOpsMatchMap applies random operations to the store and to a map. It compares their results, and the state that a watcher
 // ends up with.
-func testAgainstMap(t *testing.T, open Open) {
+func testRandomOpsMatchMap(t *testing.T, open Open) {
 	ctx, s := testContext(t), open(t, lease.Options{})
 	round := 0
 	rapid.Check(t, func(t *rapid.T) {

@@ -39,7 +39,7 @@ func (s *Store) ensureBucket(ctx context.Context) error {
 func (s *Store) tryEnsureBucket(ctx context.Context) error {
 	stream, err := s.js.Stream(ctx, s.streamName())
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		err = bucket.CreateWithFallback(ctx, s.nc, s.opts.Replicas, s.opts.Memory, s.opts.Logger, func(replicas int, maxBytes int64) error {
+		err = bucket.CreateWithinServerLimits(ctx, s.nc, s.opts.Replicas, s.opts.Memory, s.opts.Logger, func(replicas int, maxBytes int64) error {
 			cfg := s.streamConfig()
 			cfg.Replicas = replicas
 			if maxBytes > 0 {
@@ -59,7 +59,7 @@ func (s *Store) tryEnsureBucket(ctx context.Context) error {
 	if err := s.checkStreamConfig(stream.CachedInfo().Config); err != nil {
 		return err
 	}
-	return bucket.RaiseReplicas(ctx, s.js, stream, s.opts.Replicas)
+	return bucket.RaiseReplicationFactor(ctx, s.js, stream, s.opts.Replicas)
 }
 
 // checkStreamConfig verifies that an existing stream has the settings on which the store's guarantees depend.

@@ -272,23 +272,23 @@ func (s *Store) Incarnation(ctx context.Context) (string, error) {
 func (s *Store) TTL() time.Duration { return s.opts.TTL }
 
 // Lasting implements lease.Store.
-func (s *Store) Lasting(ttl time.Duration) lease.Store { return ttlView{s, ttl} }
+func (s *Store) Lasting(ttl time.Duration) lease.Store { return storeViewWithTTL{s, ttl} }
 
-// ttlView is a view of a Store that writes entries with a different TTL.
-type ttlView struct {
+// storeViewWithTTL is a view of a Store that writes entries with a different TTL.
+type storeViewWithTTL struct {
 	*Store
 	ttl time.Duration
 }
 
-func (l ttlView) Create(ctx context.Context, key string, value []byte) (uint64, error) {
+func (l storeViewWithTTL) Create(ctx context.Context, key string, value []byte) (uint64, error) {
 	return l.create(ctx, key, value, l.ttl)
 }
 
-func (l ttlView) Update(ctx context.Context, key string, value []byte, rev uint64) (uint64, error) {
+func (l storeViewWithTTL) Update(ctx context.Context, key string, value []byte, rev uint64) (uint64, error) {
 	return l.update(ctx, key, value, rev, l.ttl)
 }
 
-func (l ttlView) TTL() time.Duration { return l.ttl }
+func (l storeViewWithTTL) TTL() time.Duration { return l.ttl }
 
 // Close implements lease.Store. The connection stays open.
 func (s *Store) Close() error {
@@ -349,7 +349,7 @@ func (s *Store) publishWithRetry(ctx context.Context, m *nats.Msg) (uint64, erro
 			return ack.Sequence, nil
 		case errors.As(err, &api) && isRevisionConflict(api):
 			if unclear {
-				return s.resolveConflict(ctx, m)
+				return s.resolveRetryConflict(ctx, m)
 			}
 			return 0, tidemill.ErrConflict
 		case errors.As(err, &api):
@@ -373,10 +373,10 @@ func (s *Store) publishWithRetry(ctx context.Context, m *nats.Msg) (uint64, erro
 	}
 }
 
-// resolveConflict handles a conflict that follows an attempt without a response. That attempt may itself have advanced
+// resolveRetryConflict handles a conflict that follows an attempt without a response. That attempt may itself have advanced
 // the sequence number, which is the case if the subject's last message has m's id. If a later write has replaced that
 // message, the result is an ordinary conflict.
-func (s *Store) resolveConflict(ctx context.Context, m *nats.Msg) (uint64, error) {
+func (s *Store) resolveRetryConflict(ctx context.Context, m *nats.Msg) (uint64, error) {
 	last, err := s.lastMessageOfSubject(ctx, m.Subject)
 	if err == nil && last.Header.Get(jetstream.MsgIDHeader) == m.Header.Get(jetstream.MsgIDHeader) {
 		return last.Sequence, nil

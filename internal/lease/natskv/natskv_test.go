@@ -268,7 +268,7 @@ func TestLostAnswer(t *testing.T) {
 	if _, err := s.publishWithRetry(ctx, m); !errors.Is(err, tidemill.ErrConflict) {
 		t.Fatalf("a repeat without an unclear attempt: %v", err)
 	}
-	rev, err := s.resolveConflict(ctx, m)
+	rev, err := s.resolveRetryConflict(ctx, m)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -276,7 +276,7 @@ func TestLostAnswer(t *testing.T) {
 	if err != nil || e.Revision != rev {
 		t.Fatalf("settled at %d, stored %+v, %v", rev, e, err)
 	}
-	if _, err := s.resolveConflict(ctx, s.conditionalWriteMsg("a", []byte("2"), 0)); !errors.Is(err, tidemill.ErrConflict) {
+	if _, err := s.resolveRetryConflict(ctx, s.conditionalWriteMsg("a", []byte("2"), 0)); !errors.Is(err, tidemill.ErrConflict) {
 		t.Fatalf("another's write settled as ours: %v", err)
 	}
 }

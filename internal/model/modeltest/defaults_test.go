@@ -18,7 +18,7 @@ func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
 	t.Run("3000 rows", func(t *testing.T) { compareWithConstant(t, 3000, 1.05, false) })
 	t.Run("50000 rows", func(t *testing.T) {
 		testrun.SkipUnlessSlow(t, "trains each model on 50,000 rows")
-		compareWithConstant(t, 50_000, 1.02, testrun.IsLong())
+		compareWithConstant(t, 50_000, 1.02, testrun.IsLongTier())
 	})
 }
 
@@ -43,7 +43,7 @@ func compareWithConstant(t *testing.T, n int64, bound float64, deep bool) {
 			t.Run(s.Name+"/"+kind, func(t *testing.T) {
 				t.Parallel()
 				p := New(t, s.JobYAML(kind), s.Rows.Schema())
-				p.TrainOnce(s.Rows.NewSlice(0, n))
+				p.TrainOnePass(s.Rows.NewSlice(0, n))
 				labels := p.Labels(s.Rows)
 				got := loss(p.Predict(s.Rows.NewSlice(n, n+ahead)), labels[n:], number)
 				constant := loss(predict.NewConstantBaseline(&p.Model.Spec.Label, labels[:n]).Values(), labels[n:], number)

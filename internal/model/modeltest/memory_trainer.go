@@ -53,8 +53,8 @@ func New(tb testing.TB, yaml string, schema *arrow.Schema) *MemoryTrainer {
 	return p
 }
 
-// TrainOnce trains once on rows, with the job's batch sizes.
-func (p *MemoryTrainer) TrainOnce(rows arrow.RecordBatch) {
+// TrainOnePass trains once on rows, with the job's batch sizes.
+func (p *MemoryTrainer) TrainOnePass(rows arrow.RecordBatch) {
 	p.tb.Helper()
 	at := p.worker.Added()
 	p.worker.Add(rows)

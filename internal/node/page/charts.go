@@ -56,7 +56,7 @@ func (p *Page) serveQualityCharts(w http.ResponseWriter, r *http.Request) {
 	offset, _ := strconv.Atoi(r.FormValue("offset")) // the default is UTC
 	zone := time.FixedZone("", 60*min(max(offset, -14*60), 14*60))
 	if timeRange == "" {
-		writeFigures(w, r, "", chart.QualityFigures(m, zone))
+		writeChartsHTML(w, r, "", chart.QualityFigures(m, zone))
 		return
 	}
 	figures, note := chart.FiguresOverTime(m, zone, since), ""
@@ -67,7 +67,7 @@ func (p *Page) serveQualityCharts(w http.ResponseWriter, r *http.Request) {
 	default:
 		note = emptyStateHTML("No version was trained in this time range.")
 	}
-	writeFigures(w, r, note, figures)
+	writeChartsHTML(w, r, note, figures)
 }
 
 // serveDrift responds with the reference and recent distributions of each drifting column.
@@ -84,12 +84,12 @@ func (p *Page) serveDrift(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		writeUnavailable(w, err)
 	case judging == nil || len(judging.Distributions) == 0:
-		writeFigures(w, r, emptyStateHTML("No distributions are available yet. They appear when the drift detector has seen enough rows."), nil)
+		writeChartsHTML(w, r, emptyStateHTML("No distributions are available yet. They appear when the drift detector has seen enough rows."), nil)
 	case len(judging.Distributions) < len(judging.Drift):
 		note := fmt.Sprintf("The first %d of %d drifting columns.", len(judging.Distributions), len(judging.Drift))
-		writeFigures(w, r, noteHTML(note), chart.DriftFigures(judging.Distributions))
+		writeChartsHTML(w, r, noteParagraphHTML(note), chart.DriftFigures(judging.Distributions))
 	default:
-		writeFigures(w, r, "", chart.DriftFigures(judging.Distributions))
+		writeChartsHTML(w, r, "", chart.DriftFigures(judging.Distributions))
 	}
 }
 
@@ -105,25 +105,25 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 	if a := m.Now.Alerts; a != nil {
 		advice := "To measure the model with labels, run: tidemill evaluate " + model + " FILE --label COLUMN"
 		if f := chart.RecentAlertReasonsFigure(a); f != nil {
-			writeFigures(w, r, noteHTML(advice), []chart.Figure{*f})
+			writeChartsHTML(w, r, noteParagraphHTML(advice), []chart.Figure{*f})
 		} else {
-			writeFigures(w, r, emptyStateHTML("There are no alerts yet. "+advice), nil)
+			writeChartsHTML(w, r, emptyStateHTML("There are no alerts yet. "+advice), nil)
 		}
 		return
 	}
-	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*history.Evaluation, error) {
+	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*history.VersionEvaluation, error) {
 		p.evaluating.Lock()
 		defer p.evaluating.Unlock()
 		ctx, cancel := detachContext(r.Context(), evaluationTimeout)
 		defer cancel()
 		return p.cfg.History.Curves(ctx, model)
 	})
-	if reason := unmeasurableReason(err); reason != "" {
+	if reason := whyModelNotMeasurable(err); reason != "" {
 		var figures []chart.Figure
 		if f := chart.TrainingCalibrationFigure(m); f != nil {
 			figures = append(figures, *f)
 		}
-		writeFigures(w, r, emptyStateHTML(reason+" To evaluate the model on a file, run: tidemill evaluate "+model+" FILE"), figures)
+		writeChartsHTML(w, r, emptyStateHTML(reason+" To evaluate the model on a file, run: tidemill evaluate "+model+" FILE"), figures)
 		return
 	}
 	if err != nil {
@@ -143,7 +143,7 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 	for _, text := range e.Notes {
 		note += " Note: " + text + "."
 	}
-	writeFigures(w, r, noteHTML(note), chart.EvaluationFigures(e))
+	writeChartsHTML(w, r, noteParagraphHTML(note), chart.EvaluationFigures(e))
 }
 
 // serveImportance responds with the permutation importance of a model's columns. It is measured only on request.
@@ -154,13 +154,13 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*history.Matters, error) {
+	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*history.ColumnImportance, error) {
 		ctx, cancel := detachContext(r.Context(), fetchTimeout)
 		defer cancel()
 		return p.cfg.History.Matters(ctx, model)
 	})
-	if reason := unmeasurableReason(err); reason != "" {
-		writeFigures(w, r, emptyStateHTML(reason), nil)
+	if reason := whyModelNotMeasurable(err); reason != "" {
+		writeChartsHTML(w, r, emptyStateHTML(reason), nil)
 		return
 	}
 	if err != nil {
@@ -172,11 +172,11 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		f.Says += fmt.Sprintf(" Measured with version %d, on rows that it was not trained on.", measured.Version)
 		figures = append(figures, *f)
 	}
-	writeFigures(w, r, "", figures)
+	writeChartsHTML(w, r, "", figures)
 }
 
-// unmeasurableReason returns a sentence if err means that the model or its rows are unsuitable for a measurement, and otherwise "".
-func unmeasurableReason(err error) string {
+// whyModelNotMeasurable returns a sentence if err means that the model or its rows are unsuitable for a measurement, and otherwise "".
+func whyModelNotMeasurable(err error) string {
 	switch {
 	case errors.Is(err, tidemill.ErrNotFound):
 		return "Not measured: the topic has too few rows that the model was not trained on."
@@ -186,13 +186,15 @@ func unmeasurableReason(err error) string {
 	return ""
 }
 
-func noteHTML(text string) string { return `<p class="note">` + html.EscapeString(text) + "</p>" }
+func noteParagraphHTML(text string) string {
+	return `<p class="note">` + html.EscapeString(text) + "</p>"
+}
 func emptyStateHTML(text string) string {
 	return `<p class="empty">` + html.EscapeString(text) + "</p>"
 }
 
-// writeFigures responds with an HTML fragment: note, which is HTML, followed by the figures at ?width= pixels.
-func writeFigures(w http.ResponseWriter, r *http.Request, note string, figures []chart.Figure) {
+// writeChartsHTML responds with an HTML fragment: note, which is HTML, followed by the figures at ?width= pixels.
+func writeChartsHTML(w http.ResponseWriter, r *http.Request, note string, figures []chart.Figure) {
 	width, err := strconv.Atoi(r.FormValue("width"))
 	if err != nil {
 		width = 800
@@ -217,9 +219,9 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*history.Model,
 	}
 	c := p.histories.forModel(model)
 	return c.get("", historyTTL, func() (*history.Model, error) {
-		var known *history.Judged
+		var known *history.GateRecords
 		if c.value != nil {
-			known = &c.value.Judged
+			known = &c.value.GateRecords
 		}
 		return fetchQualityChartData(ctx, p.cfg.History, model, job, known)
 	})
@@ -227,14 +229,14 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*history.Model,
 
 // fetchQualityChartData fetches the entries of a model's history that are newer than those in the argument known, and adds the
 // job's current state. Both job and known may be nil.
-func fetchQualityChartData(ctx context.Context, c history.Service, model string, job *jobs.Status, known *history.Judged) (*history.Model, error) {
+func fetchQualityChartData(ctx context.Context, c history.Service, model string, job *jobs.Status, known *history.GateRecords) (*history.Model, error) {
 	ctx, cancel := detachContext(ctx, fetchTimeout)
 	defer cancel()
 	judged, err := history.FetchGateRecords(ctx, c, model, known)
 	if err != nil {
 		return nil, err
 	}
-	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
+	m := &history.Model{GateRecords: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
 	if job == nil {
 		return m, nil
 	}

@@ -54,7 +54,7 @@ type Model struct {
 	// Served is the mean loss of the served predictions, next to that of the constant baseline.
 	Served *ServedLoss `json:"served,omitempty"`
 	// Alerts takes the place of the losses for a job without a label.
-	Alerts *progress.Alerts `json:"alerts,omitempty"`
+	Alerts *progress.AnomalyAlertStats `json:"alerts,omitempty"`
 	// The field Live is the champion's loss on the newest rows. The field Learns is the progressive validation loss of
 	// the model in training.
 	Live     *Losses `json:"live,omitempty"`
@@ -131,11 +131,11 @@ const stateTTL = time.Second
 func (p *Page) serveState(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	wantsForm := func(model string) bool { return !query.Has("form") || query.Get("form") == model }
-	writeJSON(w, p.state(r.Context(), p.cfg.Sees(r), wantsForm))
+	writeJSON(w, p.buildState(r.Context(), p.cfg.Sees(r), wantsForm))
 }
 
-// state assembles the parts of the State that rights allow.
-func (p *Page) state(ctx context.Context, rights ViewerRights, wantsForm func(model string) bool) *State {
+// buildState assembles the parts of the State that rights allow.
+func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm func(model string) bool) *State {
 	st := &State{Node: p.cfg.Node, Wrong: []Alert{}, Models: []Model{}, Members: []Member{}}
 	var all []jobs.Status
 	if rights.Jobs {
@@ -160,7 +160,7 @@ func (p *Page) state(ctx context.Context, rights ViewerRights, wantsForm func(mo
 			continue
 		}
 		shown[m.Name] = true
-		m.CatchesUp = p.trafficMeterOf(m.Name).catchUpTime(time.Now(), m.Examples, m.Behind)
+		m.CatchesUp = p.trafficMeterOf(m.Name).secondsToClearBacklog(time.Now(), m.Examples, m.Behind)
 		st.Models = append(st.Models, m)
 		st.Wrong = append(st.Wrong, jobAlerts(&all[i], m.Name)...)
 	}
@@ -176,7 +176,7 @@ func (p *Page) state(ctx context.Context, rights ViewerRights, wantsForm func(mo
 		if rights.isOutOfScope(name) {
 			continue
 		}
-		m := st.model(name)
+		m := st.findOrAddModel(name)
 		p.addServingStats(ctx, m, rights, wantsForm(name))
 		loadError := s.Trouble(name)
 		if slices.ContainsFunc(st.Wrong, func(t Alert) bool { return t.Model == name && strings.HasSuffix(t.What, loadError) }) {
@@ -187,8 +187,8 @@ func (p *Page) state(ctx context.Context, rights ViewerRights, wantsForm func(mo
 	return st
 }
 
-// model returns the entry with the given name. It adds an entry if there is none, as for a model without a job.
-func (st *State) model(name string) *Model {
+// findOrAddModel returns the entry with the given name. It adds an entry if there is none, as for a model without a job.
+func (st *State) findOrAddModel(name string) *Model {
 	at := slices.IndexFunc(st.Models, func(m Model) bool { return m.Name == name })
 	if at < 0 {
 		at = len(st.Models)
@@ -208,7 +208,7 @@ func (p *Page) addContenders(ctx context.Context, st *State, rights ViewerRights
 		if rights.isOutOfScope(c.Model) {
 			continue
 		}
-		m := st.model(c.Model)
+		m := st.findOrAddModel(c.Model)
 		m.Contenders = append(m.Contenders, c)
 		if c.Serves && m.State == "" {
 			m.Serves, m.Version = fmt.Sprintf("version %d", c.Version), c.Version
@@ -282,7 +282,7 @@ func modelFromJobStatus(j *jobs.Status) Model {
 		m.Name, m.Serves = j.Job, "no model: it fills topic "+j.Pipe.Into
 		m.Pipe = &PipeOutput{Into: j.Pipe.Into, Written: j.Pipe.Written}
 	case len(j.Constant) > 0:
-		m.Serves = "the constant " + formatNumbers(j.Constant)
+		m.Serves = "the constant " + formatFloatList(j.Constant)
 	case j.Champion > 0 && j.Provisional:
 		m.Serves = fmt.Sprintf("version %d, provisionally", j.Champion)
 	case j.Champion > 0:
@@ -310,7 +310,7 @@ func modelFromJobStatus(j *jobs.Status) Model {
 	return m
 }
 
-func formatNumbers(values []float32) string {
+func formatFloatList(values []float32) string {
 	words := make([]string, len(values))
 	for i, v := range values {
 		words[i] = strconv.FormatFloat(float64(v), 'g', 4, 32)

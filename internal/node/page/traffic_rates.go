@@ -24,11 +24,11 @@ type TrafficRates struct {
 // most one per second.
 type trafficMeter struct {
 	mu      sync.Mutex // guards the other fields
-	traffic []timedSample[serving.Traffic]
-	trained []timedSample[[2]int64] // each sample is the number of trained rows and the backlog
+	traffic []timestampedValue[serving.Traffic]
+	trained []timestampedValue[[2]int64] // each sample is the number of trained rows and the backlog
 }
 
-type timedSample[T any] struct {
+type timestampedValue[T any] struct {
 	at time.Time
 	v  T
 }
@@ -40,12 +40,12 @@ const (
 	normalBacklog = 10
 )
 
-// addSample appends v and drops expired samples. It returns the new list and its oldest sample, which is v on the first call.
-func addSample[T any](all []timedSample[T], at time.Time, v T) ([]timedSample[T], timedSample[T]) {
+// addSampleAndExpireOld appends v and drops expired samples. It returns the new list and its oldest sample, which is v on the first call.
+func addSampleAndExpireOld[T any](all []timestampedValue[T], at time.Time, v T) ([]timestampedValue[T], timestampedValue[T]) {
 	for len(all) > 1 && at.Sub(all[1].at) >= window {
 		all = all[1:]
 	}
-	now := timedSample[T]{at, v}
+	now := timestampedValue[T]{at, v}
 	if len(all) == 0 || at.Sub(all[len(all)-1].at) >= sampleEvery {
 		all = append(all, now)
 	}
@@ -55,8 +55,8 @@ func addSample[T any](all []timedSample[T], at time.Time, v T) ([]timedSample[T]
 func (m *trafficMeter) rates(at time.Time, t serving.Traffic) *TrafficRates {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var first timedSample[serving.Traffic]
-	m.traffic, first = addSample(m.traffic, at, t)
+	var first timestampedValue[serving.Traffic]
+	m.traffic, first = addSampleAndExpireOld(m.traffic, at, t)
 	r := &TrafficRates{Seconds: at.Sub(first.at).Seconds(), Altogether: t.Answered}
 	if r.Seconds <= 0 {
 		r.Seconds = 0
@@ -91,13 +91,13 @@ func latencyQuantile(t *serving.Traffic, q float64) float64 {
 	return 0
 }
 
-// catchUpTime estimates the seconds until the backlog is trained, at the rate of the last minute. It returns -1 if the backlog is
+// secondsToClearBacklog estimates the seconds until the backlog is trained, at the rate of the last minute. It returns -1 if the backlog is
 // growing, and 0 if there is no estimate.
-func (m *trafficMeter) catchUpTime(at time.Time, examples, behind int64) float64 {
+func (m *trafficMeter) secondsToClearBacklog(at time.Time, examples, behind int64) float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var first timedSample[[2]int64]
-	m.trained, first = addSample(m.trained, at, [2]int64{examples, behind})
+	var first timestampedValue[[2]int64]
+	m.trained, first = addSampleAndExpireOld(m.trained, at, [2]int64{examples, behind})
 	took, shrunk := at.Sub(first.at).Seconds(), first.v[1]-behind
 	switch {
 	case behind == 0 || took < 10 || examples < first.v[0]:

@@ -65,8 +65,8 @@ func Rows(n int, seed uint64) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// VersionFiles returns the files of a model version, including probe rows. The version number seeds its random weights.
-func VersionFiles(tb testing.TB, name string, number int64) *snapshot.VersionFiles {
+// RandomVersionFiles returns the files of a model version, including probe rows. The version number seeds its random weights.
+func RandomVersionFiles(tb testing.TB, name string, number int64) *snapshot.VersionFiles {
 	tb.Helper()
 	spec := Spec(name)
 	return RandomVersion(tb, spec, number)
@@ -78,12 +78,12 @@ func RandomVersion(tb testing.TB, spec tidemill.Spec, number int64) *snapshot.Ve
 	rows, probes := Rows(200, 3), Rows(16, 5)
 	defer rows.Release()
 	defer probes.Release()
-	return RandomVersionFor(tb, spec, number, rows, probes)
+	return RandomVersionForSpec(tb, spec, number, rows, probes)
 }
 
-// RandomVersionFor returns a version with random weights for any spec and schema. Its tables have entries for most of the values
+// RandomVersionForSpec returns a version with random weights for any spec and schema. Its tables have entries for most of the values
 // in rows.
-func RandomVersionFor(tb testing.TB, spec tidemill.Spec, number int64, rows, probes arrow.RecordBatch) *snapshot.VersionFiles {
+func RandomVersionForSpec(tb testing.TB, spec tidemill.Spec, number int64, rows, probes arrow.RecordBatch) *snapshot.VersionFiles {
 	tb.Helper()
 	m, err := model.Compile(&spec, rows.Schema())
 	if err != nil {
@@ -100,7 +100,7 @@ func RandomVersionFor(tb testing.TB, spec tidemill.Spec, number int64, rows, pro
 		},
 		Spec: spec, SchemaIPC: schema,
 	}
-	if m.Plan.Learns() {
+	if m.Plan.HasLearnedState() {
 		if f.Transforms, err = m.Plan.NewState().AppendBinary(nil); err != nil {
 			tb.Fatal(err)
 		}
@@ -108,7 +108,7 @@ func RandomVersionFor(tb testing.TB, spec tidemill.Spec, number int64, rows, pro
 	r := rand.New(rand.NewPCG(uint64(number), 2))
 	var in engine.Inputs
 	state, err := m.Plan.LoadState(f.Transforms)
-	if !m.Plan.Learns() {
+	if !m.Plan.HasLearnedState() {
 		state, err = nil, nil
 	}
 	if err != nil {
@@ -118,7 +118,7 @@ func RandomVersionFor(tb testing.TB, spec tidemill.Spec, number int64, rows, pro
 		tb.Fatal(err)
 	}
 	for t, look := range engine.Lookups(nil, &engine.Scratch{}, &in, m.Engine) {
-		table := snapshot.Frozen{TableSpec: m.Layout.Tables[t].TableSpec}
+		table := snapshot.VersionTable{TableSpec: m.Layout.Tables[t].TableSpec}
 		for _, id := range look.Unique {
 			if id%4 != 0 { // leave out a quarter of the ids, to test unknown ones
 				table.IDs = append(table.IDs, id)
@@ -130,7 +130,7 @@ func RandomVersionFor(tb testing.TB, spec tidemill.Spec, number int64, rows, pro
 		f.Tables = append(f.Tables, table)
 	}
 	for _, t := range m.Layout.Tensors {
-		v := snapshot.FrozenTensor{TensorSpec: t.TensorSpec}
+		v := snapshot.VersionTensor{TensorSpec: t.TensorSpec}
 		for range t.Len() {
 			v.Values = append(v.Values, float32(r.NormFloat64()))
 		}

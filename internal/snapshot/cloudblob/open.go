@@ -57,11 +57,11 @@ func Schemes() []string { return []string{"s3", "gs"} }
 // readable and writable, and rejects a create-only write of an existing blob. Credentials are located in the same way
 // as by the service's own tools. An error includes a remedy and never contains secrets from the URL.
 func Open(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
-	return OpenForAccess(ctx, u, FullAccess)
+	return OpenWithAccess(ctx, u, FullAccess)
 }
 
-// OpenForAccess is like Open, but tests only the permissions that access requires.
-func OpenForAccess(ctx context.Context, u *url.URL, access Access) (*blob.Bucket, error) {
+// OpenWithAccess is like Open, but tests only the permissions that access requires.
+func OpenWithAccess(ctx context.Context, u *url.URL, access Access) (*blob.Bucket, error) {
 	k, ok := kinds()[u.Scheme]
 	if !ok {
 		return nil, tidemill.Invalid("this program was built without %s stores", "use a release binary, or build with go build -tags cloud ./cmd/tidemill", u.Scheme)

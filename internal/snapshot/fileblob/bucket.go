@@ -31,7 +31,7 @@ type bucket struct {
 	crowded diskspace.NearlyFullFunc // reports whether the disk is nearly full; nil if unknown
 
 	temps  atomic.Uint64 // counter for the names of temporary files
-	recent recentFiles
+	recent pageCacheEvictor
 
 	// folders is read-locked while a write creates directories and publishes its file. It is write-locked while a
 	// delete removes empty directories.
@@ -52,8 +52,8 @@ func newBucket(root string, f fileSystem, unlock func() error) *bucket {
 // path returns the file path of a blob. name must have passed checkName.
 func (b *bucket) path(name string) string { return filepath.Join(b.root, filepath.FromSlash(name)) }
 
-// waitPending waits until any write of name that is in progress has become durable or has failed.
-func (b *bucket) waitPending(ctx context.Context, name string) error {
+// waitForPendingWrite waits until any write of name that is in progress has become durable or has failed.
+func (b *bucket) waitForPendingWrite(ctx context.Context, name string) error {
 	for {
 		b.mu.Lock()
 		wait := b.pending[name]
@@ -100,7 +100,7 @@ func (b *bucket) stat(ctx context.Context, name string) (fs.FileInfo, error) {
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
-	if err := b.waitPending(ctx, name); err != nil {
+	if err := b.waitForPendingWrite(ctx, name); err != nil {
 		return nil, err
 	}
 	info, err := os.Stat(b.path(name))
@@ -297,7 +297,7 @@ func (l *lister) walk(folder string) error {
 		return errorKind(err)
 	}
 	// Sort each directory by its name with a trailing slash, as blob names sort: "a-b" comes before "a/b".
-	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(entryListName(a), entryListName(b)) })
+	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(nameWithSlashIfDir(a), nameWithSlashIfDir(b)) })
 	for _, e := range entries {
 		if len(l.objects) >= l.limit {
 			return errEnough
@@ -310,7 +310,7 @@ func (l *lister) walk(folder string) error {
 			continue // skip reserved names, and files that this package cannot have written
 		}
 		if !e.IsDir() {
-			l.add(name)
+			l.addIfMatching(name)
 			continue
 		}
 		below := name + "/"
@@ -332,7 +332,7 @@ func (l *lister) walk(folder string) error {
 	return nil
 }
 
-func entryListName(e fs.DirEntry) string {
+func nameWithSlashIfDir(e fs.DirEntry) string {
 	if e.IsDir() {
 		return e.Name() + "/"
 	}
@@ -357,7 +357,7 @@ func (l *lister) containsAnyFile(folder string) bool {
 	return found
 }
 
-func (l *lister) add(name string) {
+func (l *lister) addIfMatching(name string) {
 	rest, ok := strings.CutPrefix(name, l.opts.Prefix)
 	if !ok {
 		return

@@ -144,7 +144,7 @@ func TestOpenRefuses(t *testing.T) {
 
 // faulty is an implementation of files that makes one kind of operation fail with an error.
 type faulty struct {
-	osFiles
+	osFileSystem
 	step string // operation to fail: create, write, sync, close, mkdir, link, rename or syncDir
 	err  error
 	on   func(path string) bool // selects the paths on which to fail; nil selects all
@@ -157,11 +157,11 @@ func (f *faulty) fail(step, path string) error {
 	return nil
 }
 
-func (f *faulty) create(path string) (file, error) {
+func (f *faulty) create(path string) (writableFile, error) {
 	if err := f.fail("create", path); err != nil {
 		return nil, err
 	}
-	file, err := f.osFiles.create(path)
+	file, err := f.osFileSystem.create(path)
 	return &faultyFile{file, f, path}, err
 }
 
@@ -169,53 +169,53 @@ func (f *faulty) mkdir(path string) error {
 	if err := f.fail("mkdir", path); err != nil {
 		return err
 	}
-	return f.osFiles.mkdir(path)
+	return f.osFileSystem.mkdir(path)
 }
 
 func (f *faulty) link(from, to string) error {
 	if err := f.fail("link", to); err != nil {
 		return err
 	}
-	return f.osFiles.link(from, to)
+	return f.osFileSystem.link(from, to)
 }
 
 func (f *faulty) rename(from, to string) error {
 	if err := f.fail("rename", to); err != nil {
 		return err
 	}
-	return f.osFiles.rename(from, to)
+	return f.osFileSystem.rename(from, to)
 }
 
 func (f *faulty) syncDir(path string) error {
 	if err := f.fail("syncDir", path); err != nil {
 		return err
 	}
-	return f.osFiles.syncDir(path)
+	return f.osFileSystem.syncDir(path)
 }
 
 type faultyFile struct {
-	file
+	writableFile
 	f    *faulty
 	path string
 }
 
 func (f *faultyFile) Write(p []byte) (int, error) {
 	if err := f.f.fail("write", f.path); err != nil {
-		n, _ := f.file.Write(p[:len(p)/2])
+		n, _ := f.writableFile.Write(p[:len(p)/2])
 		return n, err
 	}
-	return f.file.Write(p)
+	return f.writableFile.Write(p)
 }
 
 func (f *faultyFile) Sync() error {
 	if err := f.f.fail("sync", f.path); err != nil {
 		return err
 	}
-	return f.file.Sync()
+	return f.writableFile.Sync()
 }
 
 func (f *faultyFile) Close() error {
-	return errors.Join(f.file.Close(), f.f.fail("close", f.path))
+	return errors.Join(f.writableFile.Close(), f.f.fail("close", f.path))
 }
 
 // TestFaults fails each step of a write in turn. The new blob must not be visible, any previous blob must remain, no
@@ -334,7 +334,7 @@ func TestTwoProcesses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	two := newBucket(one.root, osFiles{}, func() error { return nil })
+	two := newBucket(one.root, osFileSystem{}, func() error { return nil })
 	two.temps.Store(1 << 32)
 	buckets := []*blob.Bucket{blob.NewBucket(one), blob.NewBucket(two)}
 	for round := range 50 {

@@ -13,7 +13,7 @@ import (
 // fileSystem abstracts the file system operations of a write, so that tests can make each of them fail.
 type fileSystem interface {
 	// create creates a new file. It fails if the file exists.
-	create(path string) (file, error)
+	create(path string) (writableFile, error)
 	// mkdir creates one directory. It fails if the directory exists.
 	mkdir(path string) error
 	// link creates a hard link. It fails if the new name exists.
@@ -24,15 +24,15 @@ type fileSystem interface {
 	syncDir(path string) error
 }
 
-type file interface {
+type writableFile interface {
 	Write(p []byte) (int, error)
 	Sync() error
 	Close() error
 }
 
-type osFiles struct{}
+type osFileSystem struct{}
 
-func (osFiles) create(path string) (file, error) {
+func (osFileSystem) create(path string) (writableFile, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
@@ -58,10 +58,10 @@ func (f *osFile) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (osFiles) mkdir(path string) error      { return os.Mkdir(path, 0o700) }
-func (osFiles) link(from, to string) error   { return os.Link(from, to) }
-func (osFiles) rename(from, to string) error { return os.Rename(from, to) }
-func (osFiles) syncDir(path string) error    { return syncDir(path) }
+func (osFileSystem) mkdir(path string) error      { return os.Mkdir(path, 0o700) }
+func (osFileSystem) link(from, to string) error   { return os.Link(from, to) }
+func (osFileSystem) rename(from, to string) error { return os.Rename(from, to) }
+func (osFileSystem) syncDir(path string) error    { return syncDir(path) }
 
 // errorKind converts an operating system error to a tidemill error kind. It removes the file path, because errors should
 // show blob names and not reveal the location on disk.

@@ -60,10 +60,10 @@ func open(dir string, opts Options) (*bucket, error) {
 		case !found:
 			return nil, fmt.Errorf("store directory %q holds no store: %w", filepath.Base(root), tidemill.ErrNotFound)
 		}
-		return newBucket(root, osFiles{}, nil), nil
+		return newBucket(root, osFileSystem{}, nil), nil
 	}
 	// Check before locking too, so that no lock file is created in an unrelated directory.
-	if err := checkEmptyOrStore(root); err != nil {
+	if err := checkDirIsEmptyOrStore(root); err != nil {
 		return nil, err
 	}
 	unlock, err := LockDir(root)
@@ -73,14 +73,14 @@ func open(dir string, opts Options) (*bucket, error) {
 	if err := prepareDirForWriting(root); err != nil {
 		return nil, errors.Join(err, unlock())
 	}
-	b := newBucket(root, osFiles{}, unlock)
+	b := newBucket(root, osFileSystem{}, unlock)
 	b.crowded = opts.Crowded
 	return b, nil
 }
 
 // prepareDirForWriting makes a locked directory ready for writing.
 func prepareDirForWriting(root string) error {
-	if err := checkEmptyOrStore(root); err != nil {
+	if err := checkDirIsEmptyOrStore(root); err != nil {
 		return err
 	}
 	found, err := containsStore(root)
@@ -142,9 +142,9 @@ func containsStore(root string) (found bool, err error) {
 	return true, nil
 }
 
-// checkEmptyOrStore rejects a directory that is neither empty nor a store of a known format. This prevents a store from being
+// checkDirIsEmptyOrStore rejects a directory that is neither empty nor a store of a known format. This prevents a store from being
 // created by accident in, say, a home directory.
-func checkEmptyOrStore(root string) error {
+func checkDirIsEmptyOrStore(root string) error {
 	if found, err := containsStore(root); found || err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 // TestRecent adds files until they exceed recentBytes. The oldest are evicted first, a file larger than the limit is
 // evicted at once, and small files are never evicted.
 func TestRecent(t *testing.T) {
-	var r recentFiles
+	var r pageCacheEvictor
 	var old []string
 	add := func(name string, bytes int64) {
 		for _, f := range r.add(name, bytes) {

@@ -44,7 +44,7 @@ type writer struct {
 	ctx        context.Context // context of the write; cancelling it aborts the write, as driver.Bucket requires
 	b          *bucket
 	name, temp string
-	f          file
+	f          writableFile
 	createOnly bool
 	bytes      int64
 	err        error // first error; once it is set, the blob is not published
@@ -91,7 +91,7 @@ func (w *writer) Close() error {
 		w.discard(errorKind(err))
 		return w.err
 	}
-	w.err = w.publish()
+	w.err = w.commitBlob()
 	_ = os.Remove(w.temp)
 	if w.err == nil {
 		for _, old := range w.b.recent.add(w.b.path(w.name), w.bytes) {
@@ -101,7 +101,7 @@ func (w *writer) Close() error {
 	return w.err
 }
 
-func (w *writer) publish() error {
+func (w *writer) commitBlob() error {
 	release, err := w.b.lockBlobName(w.ctx, w.name)
 	if err != nil {
 		return err

@@ -48,7 +48,7 @@ func modTime(in *storepb.Info) time.Time { return time.Unix(0, in.GetModTimeNs()
 
 func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driver.ListPage, error) {
 	if opts.BeforeList != nil {
-		if err := opts.BeforeList(asUnsupported); err != nil {
+		if err := opts.BeforeList(noAsConversion); err != nil {
 			return nil, err
 		}
 	}
@@ -69,7 +69,7 @@ func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driv
 	return page, nil
 }
 
-func asUnsupported(any) bool { return false }
+func noAsConversion(any) bool { return false }
 
 func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length int64, opts *driver.ReaderOptions) (driver.Reader, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -82,7 +82,7 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 		err = fmt.Errorf("%w: the store's response does not start with the blob's size", tidemill.ErrUnavailable)
 	}
 	if err == nil && opts.BeforeRead != nil {
-		err = opts.BeforeRead(asUnsupported)
+		err = opts.BeforeRead(noAsConversion)
 	}
 	if err != nil {
 		cancel()
@@ -93,16 +93,16 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 	if length >= 0 {
 		left = min(left, length)
 	}
-	return &reader{stream: stream, cancel: cancel, left: left, in: rpc.ZeroCopyIncoming{Message: new(storepb.GetReply)},
+	return &reader{stream: stream, cancel: cancel, left: left, in: rpc.ZeroCopyIncomingMessage{Message: new(storepb.GetReply)},
 		attrs: driver.ReaderAttributes{ContentType: contentType, Size: size, ModTime: modTime(first.GetInfo())}}, nil
 }
 
 type reader struct {
 	stream grpc.ServerStreamingClient[storepb.GetReply]
 	cancel context.CancelFunc
-	in     rpc.ZeroCopyIncoming // most recently received message
-	chunk  []byte               // unread bytes of the current message
-	left   int64                // number of bytes that Read has not returned yet, including the rest of the current message
+	in     rpc.ZeroCopyIncomingMessage // most recently received message
+	chunk  []byte                      // unread bytes of the current message
+	left   int64                       // number of bytes that Read has not returned yet, including the rest of the current message
 	attrs  driver.ReaderAttributes
 }
 
@@ -143,7 +143,7 @@ func (b *bucket) NewTypedWriter(ctx context.Context, name, _ string, opts *drive
 		return nil, errUnsupported
 	}
 	if opts.BeforeWrite != nil {
-		if err := opts.BeforeWrite(asUnsupported); err != nil {
+		if err := opts.BeforeWrite(noAsConversion); err != nil {
 			return nil, err
 		}
 	}
@@ -202,7 +202,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	written := 0
 	for len(p) > 0 {
 		if w.buf == nil {
-			w.buf = newChunk(w.size + int64(len(p)))
+			w.buf = newChunkBuffer(w.size + int64(len(p)))
 		}
 		n := copy((*w.buf)[w.n:], p)
 		w.n += n
@@ -248,7 +248,7 @@ func (w *writer) Close() error {
 
 func (b *bucket) Delete(ctx context.Context, name string, opts *driver.DeleteOptions) error {
 	if opts.BeforeDelete != nil {
-		if err := opts.BeforeDelete(asUnsupported); err != nil {
+		if err := opts.BeforeDelete(noAsConversion); err != nil {
 			return err
 		}
 	}
@@ -264,7 +264,7 @@ func (b *bucket) Copy(ctx context.Context, dst, src string, opts *driver.CopyOpt
 	}
 	defer r.Close()
 	if opts.BeforeCopy != nil {
-		if err := opts.BeforeCopy(asUnsupported); err != nil {
+		if err := opts.BeforeCopy(noAsConversion); err != nil {
 			return err
 		}
 	}

@@ -29,11 +29,11 @@ func chunkPoolForSize(size int64) *sync.Pool {
 	return &chunks
 }
 
-// newChunk returns a buffer for one message: a small one if size bytes fit into it, and a full-size one otherwise.
-func newChunk(size int64) *[]byte { return chunkPoolForSize(size).Get().(*[]byte) }
+// newChunkBuffer returns a buffer for one message: a small one if size bytes fit into it, and a full-size one otherwise.
+func newChunkBuffer(size int64) *[]byte { return chunkPoolForSize(size).Get().(*[]byte) }
 
 // zeroCopyMessage wraps a message whose chunk points into a pooled buffer. The buffer returns to its pool once the message is
 // sent.
-func zeroCopyMessage(m proto.Message, memory *[]byte) *rpc.ZeroCopyOutgoing {
-	return &rpc.ZeroCopyOutgoing{Message: m, Done: func() { chunkPoolForSize(int64(len(*memory))).Put(memory) }}
+func zeroCopyMessage(m proto.Message, memory *[]byte) *rpc.ZeroCopyOutgoingMessage {
+	return &rpc.ZeroCopyOutgoingMessage{Message: m, Done: func() { chunkPoolForSize(int64(len(*memory))).Put(memory) }}
 }

@@ -316,7 +316,7 @@ func (p *puts) Recv() (*storepb.PutRequest, error) {
 func (p *puts) RecvMsg(m any) error {
 	next, err := p.Recv()
 	if err == nil {
-		into := m.(*rpc.ZeroCopyIncoming).Message
+		into := m.(*rpc.ZeroCopyIncomingMessage).Message
 		proto.Reset(into)
 		proto.Merge(into, next)
 	}

@@ -52,7 +52,7 @@ func NewServer(b *blob.Bucket, guards BlobAuthorizers) *Server {
 func (s *Server) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutReply]) error {
 	req, err := stream.Recv()
 	if err != nil {
-		return prematureEnd(err)
+		return explainPrematureEOF(err)
 	}
 	head := req.GetHead()
 	if head == nil {
@@ -85,11 +85,11 @@ func copyPutStream(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb
 	var sum hash.Hash = xxh3.New128()
 	size := int64(0)
 	req := new(storepb.PutRequest)
-	in := rpc.ZeroCopyIncoming{Message: req}
+	in := rpc.ZeroCopyIncomingMessage{Message: req}
 	defer in.Free()
 	for {
 		if err := stream.RecvMsg(&in); err != nil {
-			return prematureEnd(err)
+			return explainPrematureEOF(err)
 		}
 		switch part := req.GetPart().(type) {
 		case *storepb.PutRequest_Chunk:
@@ -109,9 +109,9 @@ func copyPutStream(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb
 	}
 }
 
-// prematureEnd converts io.EOF on a Put stream into an error about the missing final message. It returns other errors
+// explainPrematureEOF converts io.EOF on a Put stream into an error about the missing final message. It returns other errors
 // unchanged.
-func prematureEnd(err error) error {
+func explainPrematureEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return tidemill.Invalid("a put ended without its tail", "send size and xxh3 last")
 	}
@@ -138,7 +138,7 @@ func (s *Server) Get(req *storepb.GetRequest, stream grpc.ServerStreamingServer[
 		return err
 	}
 	for {
-		buf := newChunk(r.Size())
+		buf := newChunkBuffer(r.Size())
 		n, err := io.ReadFull(r, *buf)
 		if n > 0 {
 			if err := stream.SendMsg(zeroCopyMessage(&storepb.GetReply{Part: &storepb.GetReply_Chunk{Chunk: (*buf)[:n]}}, buf)); err != nil {

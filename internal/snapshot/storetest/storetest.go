@@ -50,7 +50,7 @@ func Run(t *testing.T, opts Options, open func(t *testing.T) *blob.Bucket) {
 		tests = append(tests, struct {
 			name string
 			f    func(t *testing.T, b *blob.Bucket)
-		}{"Names", testNames})
+		}{"Names", testBlobNames})
 	}
 	for _, c := range tests {
 		t.Run(c.name, func(t *testing.T) {
@@ -74,7 +74,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func wantCode(t testing.TB, err error, code gcerrors.ErrorCode) {
+func wantErrorCode(t testing.TB, err error, code gcerrors.ErrorCode) {
 	t.Helper()
 	if gcerrors.Code(err) != code {
 		t.Fatalf("error is %v (code %v), want code %v", err, gcerrors.Code(err), code)
@@ -134,10 +134,10 @@ func testRangeReads(t *testing.T, b *blob.Bucket, atEnd bool) {
 
 func (s suite) testMissingBlob(t *testing.T, b *blob.Bucket) {
 	_, err := b.ReadAll(ctx, "no/such")
-	wantCode(t, err, gcerrors.NotFound)
+	wantErrorCode(t, err, gcerrors.NotFound)
 	_, err = b.Attributes(ctx, "no/such")
-	wantCode(t, err, gcerrors.NotFound)
-	wantCode(t, b.Delete(ctx, "no/such"), gcerrors.NotFound)
+	wantErrorCode(t, err, gcerrors.NotFound)
+	wantErrorCode(t, b.Delete(ctx, "no/such"), gcerrors.NotFound)
 	ok, err := b.Exists(ctx, "no/such")
 	must(t, err)
 	if ok {
@@ -145,14 +145,14 @@ func (s suite) testMissingBlob(t *testing.T, b *blob.Bucket) {
 	}
 	must(t, b.WriteAll(ctx, "x/y", nil, nil))
 	if got, err := b.ReadAll(ctx, "x"); !s.Tree || err != nil || len(got) > 0 {
-		wantCode(t, err, gcerrors.NotFound)
+		wantErrorCode(t, err, gcerrors.NotFound)
 	}
 }
 
 func testCreateOnly(t *testing.T, b *blob.Bucket) {
 	only := &blob.WriterOptions{IfNotExist: true}
 	must(t, b.WriteAll(ctx, "c/1", []byte("first"), only))
-	wantCode(t, b.WriteAll(ctx, "c/1", []byte("second"), only), gcerrors.FailedPrecondition)
+	wantErrorCode(t, b.WriteAll(ctx, "c/1", []byte("second"), only), gcerrors.FailedPrecondition)
 	got, err := b.ReadAll(ctx, "c/1")
 	must(t, err)
 	if string(got) != "first" {
@@ -191,7 +191,7 @@ func testCreateOnlyRace(t *testing.T, b *blob.Bucket) {
 				winner = i
 				continue
 			}
-			wantCode(t, err, gcerrors.FailedPrecondition)
+			wantErrorCode(t, err, gcerrors.FailedPrecondition)
 		}
 		for i, s := range seen {
 			if want := fmt.Sprintf("writer %d <nil>", winner); s != want {
@@ -327,14 +327,14 @@ func (s suite) testCopy(t *testing.T, b *blob.Bucket) {
 		t.Error("the copy differs")
 	}
 	if err := b.Copy(ctx, "x", "missing", nil); !s.Tree || err == nil {
-		wantCode(t, err, gcerrors.NotFound)
+		wantErrorCode(t, err, gcerrors.NotFound)
 	}
 }
 
-func testNames(t *testing.T, b *blob.Bucket) {
+func testBlobNames(t *testing.T, b *blob.Bucket) {
 	for _, bad := range []string{"..", "../x", "a/../../x", "a/..", "/etc/x", "a//b", "a/", ".", "./a", `a\b`, "C:x", "a\x00b", "a\nb",
 		"FORMAT", "LOCK", "format", ".tmp/1", strings.Repeat("n", 256)} {
-		wantCode(t, b.WriteAll(ctx, bad, []byte("x"), nil), gcerrors.InvalidArgument)
+		wantErrorCode(t, b.WriteAll(ctx, bad, []byte("x"), nil), gcerrors.InvalidArgument)
 		if _, err := b.ReadAll(ctx, bad); err == nil {
 			t.Errorf("%q can be read", bad)
 		}

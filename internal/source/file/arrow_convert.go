@@ -15,22 +15,22 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// topicType returns the type that a topic uses to store values of type t, or nil if there is none. Dictionaries, views,
+// topicStorageType returns the type that a topic uses to store values of type t, or nil if there is none. Dictionaries, views,
 // decimals and extension types are converted to plain types.
-func topicType(t arrow.DataType) arrow.DataType {
+func topicStorageType(t arrow.DataType) arrow.DataType {
 	switch t := t.(type) {
 	case *arrow.DictionaryType:
 		if t.ValueType.ID() == arrow.LARGE_STRING {
 			return arrow.BinaryTypes.String // category names are short, so they do not need 64-bit offsets
 		}
-		return topicType(t.ValueType)
+		return topicStorageType(t.ValueType)
 	case *arrow.RunEndEncodedType:
-		return topicType(t.Encoded())
+		return topicStorageType(t.Encoded())
 	case arrow.ExtensionType:
 		if t.ExtensionName() == "arrow.uuid" {
 			return arrow.BinaryTypes.String
 		}
-		return topicType(t.StorageType())
+		return topicStorageType(t.StorageType())
 	case *arrow.StringViewType, *arrow.NullType:
 		return arrow.BinaryTypes.String
 	case *arrow.BinaryViewType:
@@ -40,25 +40,25 @@ func topicType(t arrow.DataType) arrow.DataType {
 	case *arrow.Float16Type:
 		return arrow.PrimitiveTypes.Float32
 	case *arrow.MapType:
-		return topicListType(arrow.StructOf(t.KeyField(), t.ItemField()), nil)
+		return topicStorageListType(arrow.StructOf(t.KeyField(), t.ItemField()), nil)
 	case *arrow.ListType:
-		return topicListType(t.Elem(), t)
+		return topicStorageListType(t.Elem(), t)
 	case *arrow.LargeListType:
-		return topicListType(t.Elem(), t)
+		return topicStorageListType(t.Elem(), t)
 	case *arrow.ListViewType:
-		return topicListType(t.Elem(), nil)
+		return topicStorageListType(t.Elem(), nil)
 	case *arrow.LargeListViewType:
-		return topicListType(t.Elem(), nil)
+		return topicStorageListType(t.Elem(), nil)
 	case *arrow.FixedSizeListType:
-		return topicListType(t.Elem(), t)
+		return topicStorageListType(t.Elem(), t)
 	case *arrow.StructType:
 		if inner := unwrapLegacyParquetList(t); inner != nil {
-			return topicType(inner)
+			return topicStorageType(inner)
 		}
 		fields := t.Fields()
 		same := true
 		for i, f := range fields {
-			p := topicType(f.Type)
+			p := topicStorageType(f.Type)
 			if p == nil {
 				return nil
 			}
@@ -66,10 +66,10 @@ func topicType(t arrow.DataType) arrow.DataType {
 			fields[i].Type = p
 		}
 		if !same {
-			return storableType(arrow.StructOf(fields...))
+			return typeIfTopicSupports(arrow.StructOf(fields...))
 		}
 	}
-	return storableType(t)
+	return typeIfTopicSupports(t)
 }
 
 // unwrapLegacyParquetList returns the list that t wraps, or nil. Old Parquet files wrap each nested list in a struct with one field
@@ -83,36 +83,36 @@ func unwrapLegacyParquetList(t *arrow.StructType) arrow.DataType {
 	return nil
 }
 
-// topicListType returns a list type whose element is topicType(elem). The second argument is the original list type, or
-// nil. If it is given and the element type does not change, topicListType returns it.
-func topicListType(elem, was arrow.DataType) arrow.DataType {
-	p := topicType(elem)
+// topicStorageListType returns a list type whose element is topicStorageType(elem). The second argument is the original list type, or
+// nil. If it is given and the element type does not change, topicStorageListType returns it.
+func topicStorageListType(elem, was arrow.DataType) arrow.DataType {
+	p := topicStorageType(elem)
 	switch {
 	case p == nil:
 		return nil
 	case was != nil && p == elem:
-		return storableType(was)
+		return typeIfTopicSupports(was)
 	}
-	return storableType(arrow.ListOf(p))
+	return typeIfTopicSupports(arrow.ListOf(p))
 }
 
-// storableType returns t if a topic can have a column of that type, and nil otherwise.
-func storableType(t arrow.DataType) arrow.DataType {
+// typeIfTopicSupports returns t if a topic can have a column of that type, and nil otherwise.
+func typeIfTopicSupports(t arrow.DataType) arrow.DataType {
 	if _, err := rows.Check(arrow.NewSchema([]arrow.Field{{Name: "c", Type: t}}, nil)); err != nil {
 		return nil
 	}
 	return t
 }
 
-// sourceColumn maps a column of a typed file, such as Arrow or Parquet, to its output field.
-type sourceColumn struct {
+// typedFileColumn maps a column of a typed file, such as Arrow or Parquet, to its output field.
+type typedFileColumn struct {
 	at    int // index of the column in the file
 	field arrow.Field
 }
 
 // chooseOutputColumns chooses the output name and type of each column in schema. The warnings report renamed and omitted
 // columns.
-func chooseOutputColumns(name string, schema *arrow.Schema, opts *Options) (cols []sourceColumn, warnings []string, err error) {
+func chooseOutputColumns(name string, schema *arrow.Schema, opts *Options) (cols []typedFileColumn, warnings []string, err error) {
 	described := map[string]ColumnType{}
 	names := make([]string, schema.NumFields())
 	for i, f := range schema.Fields() {
@@ -132,15 +132,15 @@ func chooseOutputColumns(name string, schema *arrow.Schema, opts *Options) (cols
 		if isDescribed && d.Type == nil {
 			continue
 		}
-		c := sourceColumn{at: i, field: arrow.Field{Name: f.Name, Type: topicType(f.Type), Nullable: f.Nullable}}
-		given := opts.specifiedType(f.Name)
+		c := typedFileColumn{at: i, field: arrow.Field{Name: f.Name, Type: topicStorageType(f.Type), Nullable: f.Nullable}}
+		given := opts.specifiedColumnType(f.Name)
 		switch {
-		case given != nil && (arrow.TypeEqual(given, f.Type) || convertible(c.field.Type, given, isDescribed)):
+		case given != nil && (arrow.TypeEqual(given, f.Type) || canConvertType(c.field.Type, given, isDescribed)):
 			c.field.Type, c.field.Nullable = given, f.Nullable || isDescribed
 		case isDescribed:
 			return nil, nil, &tidemill.InputError{Place: d.Place, What: fmt.Sprintf("column %q of %s holds %s, which cannot be read as %s", f.Name, name, f.Type, rows.TypeName(given)), Remedy: "leave the line out, or write skip"}
 		case c.field.Type == nil:
-			warnings = append(warnings, fmt.Sprintf("column %q is left out: topics do not support %s", f.Name, shorten(f.Type.String())))
+			warnings = append(warnings, fmt.Sprintf("column %q is left out: topics do not support %s", f.Name, truncateText(f.Type.String())))
 			continue
 		}
 		cols = append(cols, c)
@@ -151,11 +151,11 @@ func chooseOutputColumns(name string, schema *arrow.Schema, opts *Options) (cols
 	return cols, warnings, nil
 }
 
-// convertible reports whether values of type from may be converted to type to. If the user declared the type, any
+// canConvertType reports whether values of type from may be converted to type to. If the user declared the type, any
 // conversion between simple types is allowed. Otherwise only conversions within one class of types, and from integers
 // to floats, are allowed.
-func convertible(from, to arrow.DataType, declared bool) bool {
-	if from == nil || parserOf(to, parseSettings{}) == nil || to.ID() == arrow.LIST {
+func canConvertType(from, to arrow.DataType, declared bool) bool {
+	if from == nil || parserForType(to, parseSettings{}) == nil || to.ID() == arrow.LIST {
 		return false
 	}
 	class := func(t arrow.DataType) int {
@@ -178,16 +178,16 @@ func convertible(from, to arrow.DataType, declared bool) bool {
 }
 
 func unknownColumnError(name string, c ColumnType, names []string) error {
-	remedy := "the columns are " + shorten(strings.Join(names, ", "))
+	remedy := "the columns are " + truncateText(strings.Join(names, ", "))
 	if near := tidemill.Nearest(c.Name, names); near != "" {
 		remedy = fmt.Sprintf("did you mean %q?", near)
 	}
 	return &tidemill.InputError{Place: c.Place, What: fmt.Sprintf("%s has no column %q", name, c.Name), Remedy: remedy}
 }
 
-// convert returns the array converted to type to, or the array itself if it already has that type. The caller releases
+// convertArray returns the array converted to type to, or the array itself if it already has that type. The caller releases
 // the result.
-func convert(a arrow.Array, to arrow.DataType, mem memory.Allocator) (arrow.Array, error) {
+func convertArray(a arrow.Array, to arrow.DataType, mem memory.Allocator) (arrow.Array, error) {
 	if arrow.TypeEqual(a.DataType(), to) {
 		a.Retain()
 		return a, nil
@@ -321,7 +321,7 @@ func scalarAppender(a arrow.Array, b array.Builder) func(i int) error {
 			}
 		}
 	}
-	parse := parserOf(b.Type(), parseSettings{mark: '.'})
+	parse := parserForType(b.Type(), parseSettings{mark: '.'})
 	if parse == nil {
 		return func(i int) error { return b.AppendValueFromString(a.ValueStr(i)) }
 	}

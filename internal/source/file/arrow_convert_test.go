@@ -81,7 +81,7 @@ func TestForeignTypes(t *testing.T) {
 	if got, err := all(rs, 10); err != nil || fmt.Sprintf("%q", got) != fmt.Sprintf("%q", rows) {
 		t.Errorf("rows\n%q, %v, want\n%q", got, err, rows)
 	}
-	if d := DetectionOf(rs); len(d.Warnings) != 1 || !strings.Contains(d.Warnings[0], `column "either" is left out`) {
+	if d := DetectedLayoutOf(rs); len(d.Warnings) != 1 || !strings.Contains(d.Warnings[0], `column "either" is left out`) {
 		t.Errorf("said %q", d.Warnings)
 	}
 }

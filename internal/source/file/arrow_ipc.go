@@ -21,10 +21,10 @@ type BatchReader interface {
 	Close() error
 }
 
-// FromBatches adapts a source of record batches to Rows. If opts.Schema is set, the batches are fitted to it. Types
+// RowsFromBatches adapts a source of record batches to Rows. If opts.Schema is set, the batches are fitted to it. Types
 // that topics do not support are converted: for example, dictionaries to their values and decimals to floats. A column
-// that cannot be converted is omitted, and DetectionOf reports that.
-func FromBatches(name string, src BatchReader, opts Options) (Rows, error) {
+// that cannot be converted is omitted, and DetectedLayoutOf reports that.
+func RowsFromBatches(name string, src BatchReader, opts Options) (Rows, error) {
 	cols, warnings, err := chooseOutputColumns(name, src.Schema(), &opts)
 	if err != nil {
 		return nil, err
@@ -37,12 +37,12 @@ func FromBatches(name string, src BatchReader, opts Options) (Rows, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	b := &batchRows{name: name, format: opts.Format, src: src, cols: cols, plain: schema, schema: schema, warnings: warnings, mem: opts.Mem}
+	b := &typedFileRows{name: name, format: opts.Format, src: src, cols: cols, plain: schema, schema: schema, warnings: warnings, mem: opts.Mem}
 	if opts.Schema != nil {
 		if b.schema, err = rows.Check(opts.Schema); err != nil {
 			return nil, err
 		}
-		if err := rows.CheckCompatible(b.schema, schema); err != nil {
+		if err := rows.CheckSchemaFitsTopic(b.schema, schema); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -50,12 +50,12 @@ func FromBatches(name string, src BatchReader, opts Options) (Rows, error) {
 	return b, nil
 }
 
-type batchRows struct {
+type typedFileRows struct {
 	name     string
 	format   Format
 	warnings []string // columns that were left out or changed, and why
 	src      BatchReader
-	cols     []sourceColumn
+	cols     []typedFileColumn
 	plain    *arrow.Schema // the file's schema after conversion to types that topics support
 	schema   *arrow.Schema
 	fit      *rows.SchemaConverter
@@ -63,15 +63,17 @@ type batchRows struct {
 	cur      arrow.RecordBatch
 	at       int64 // index of the next row in the current batch
 	index    int64 // index of the next row in the file
-	spooling spoolSession
+	spooling readerSpoolState
 }
 
-func (b *batchRows) Schema() *arrow.Schema { return b.schema }
+func (b *typedFileRows) Schema() *arrow.Schema { return b.schema }
 
-func (b *batchRows) Next(limit int) (Chunk, error) { return b.spooling.next(limit, b.read, &b.index) }
+func (b *typedFileRows) Next(limit int) (Chunk, error) {
+	return b.spooling.next(limit, b.read, &b.index)
+}
 
 // read returns the next rows of the source.
-func (b *batchRows) read(limit int) (c Chunk, err error) {
+func (b *typedFileRows) read(limit int) (c Chunk, err error) {
 	for b.cur == nil || b.at >= b.cur.NumRows() {
 		if b.cur != nil {
 			b.cur.Release()
@@ -106,7 +108,7 @@ func (b *batchRows) read(limit int) (c Chunk, err error) {
 	return c, nil
 }
 
-func (b *batchRows) Close() error {
+func (b *typedFileRows) Close() error {
 	b.spooling.queue.close()
 	if b.cur != nil {
 		b.cur.Release()
@@ -116,13 +118,13 @@ func (b *batchRows) Close() error {
 }
 
 // convertBatch converts rec to the selected columns and their target types. It releases rec.
-func (b *batchRows) convertBatch(rec arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (b *typedFileRows) convertBatch(rec arrow.RecordBatch) (arrow.RecordBatch, error) {
 	defer rec.Release()
 	cols := make([]arrow.Array, len(b.cols))
 	defer rows.ReleaseAll(cols)
 	for k, c := range b.cols {
 		var err error
-		if cols[k], err = convert(rec.Column(c.at), c.field.Type, b.mem); err != nil {
+		if cols[k], err = convertArray(rec.Column(c.at), c.field.Type, b.mem); err != nil {
 			return nil, fmt.Errorf("column %q: %w", c.field.Name, err)
 		}
 	}
@@ -156,12 +158,12 @@ func openArrow(name string, r io.Reader, opts Options) (Rows, error) {
 	isFile := string(magic) == "ARROW1"
 	s, err := rows.NewFileReader(br, opts.MaxMemory, opts.Mem)
 	if err == nil {
-		return FromBatches(name, s, opts)
+		return RowsFromBatches(name, s, opts)
 	}
 	// Some programs write the schema in the footer only.
 	if at, size, serr := randomAccessReader(name, r, &opts); isFile && serr == nil {
 		if f, ferr := openArrowFileReader(at, size, opts.Mem); ferr == nil {
-			return FromBatches(name, f, opts)
+			return RowsFromBatches(name, f, opts)
 		}
 	}
 	return nil, damagedFileError(name, 0, err)
@@ -174,7 +176,7 @@ type arrowFileReader struct {
 }
 
 func openArrowFileReader(r io.ReaderAt, size int64, mem memory.Allocator) (*arrowFileReader, error) {
-	if err := rows.VerifyFooter(r, size); err != nil {
+	if err := rows.VerifyArrowFooter(r, size); err != nil {
 		return nil, err
 	}
 	return recoverAsError(func() (*arrowFileReader, error) {

@@ -59,19 +59,19 @@ func (b *batchBuilder) reserve(n int) {
 		case c.other != nil:
 			continue
 		case c.id == arrow.FLOAT64:
-			c.floats = zeroPadded(c.floats, n)
+			c.floats = padWithZeros(c.floats, n)
 		case c.id == arrow.STRING:
-			c.ends = zeroPadded(c.ends, n+1)
+			c.ends = padWithZeros(c.ends, n+1)
 			c.text = slices.Grow(c.text, max(0, c.lastBytes+c.lastBytes/8-len(c.text)))
 		default:
-			c.ints = zeroPadded(c.ints, n)
+			c.ints = padWithZeros(c.ints, n)
 		}
-		c.valid = zeroPadded(c.valid, (n+7)/8)
+		c.valid = padWithZeros(c.valid, (n+7)/8)
 	}
 }
 
-// zeroPadded returns a copy of s that is filled up with zeros to length n.
-func zeroPadded[T any](s []T, n int) []T {
+// padWithZeros returns a copy of s that is filled up with zeros to length n.
+func padWithZeros[T any](s []T, n int) []T {
 	out := make([]T, n)
 	copy(out, s)
 	return out
@@ -112,22 +112,22 @@ func (b *batchBuilder) append(cells []cell) {
 // appendEmpty adds a row whose values are all missing.
 func (b *batchBuilder) appendEmpty() { b.append(slices.Repeat([]cell{{null: true}}, len(b.cols))) }
 
-// take returns the rows, and empties the builder. The caller releases them.
-func (b *batchBuilder) take() arrow.RecordBatch {
+// takeBatch returns the rows, and empties the builder. The caller releases them.
+func (b *batchBuilder) takeBatch() arrow.RecordBatch {
 	if b.capacity == 0 {
 		b.reserve(1)
 	}
 	n, arrays := b.n, make([]arrow.Array, len(b.cols))
 	defer rows.ReleaseAll(arrays)
 	for i := range b.cols {
-		arrays[i] = b.cols[i].take(b.schema.Field(i).Type, n)
+		arrays[i] = b.cols[i].takeArray(b.schema.Field(i).Type, n)
 	}
 	b.n, b.capacity, b.lastRows = 0, 0, n
 	return array.NewRecordBatch(b.schema, arrays, int64(n))
 }
 
-// take returns the column's n values as an array of type t, which takes over the buffers.
-func (c *columnBuilder) take(t arrow.DataType, n int) arrow.Array {
+// takeArray returns the column's n values as an array of type t, which takes over the buffers.
+func (c *columnBuilder) takeArray(t arrow.DataType, n int) arrow.Array {
 	if c.other != nil {
 		return c.other.NewArray()
 	}

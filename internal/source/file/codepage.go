@@ -41,7 +41,7 @@ var codePageList = []codePage{
 // codePages returns the legacy encodings that sample may be in. It returns a single one if the letters are unambiguous.
 // The caller has already ruled out Western European text.
 func codePages(sample []byte) (pages []codePage) {
-	words := wordsBeyondASCII(sample)
+	words := nonASCIIWords(sample)
 	if len(words) == 0 {
 		return nil
 	}
@@ -85,8 +85,8 @@ func codePages(sample []byte) (pages []codePage) {
 	return pages
 }
 
-// wordsBeyondASCII returns up to a thousand distinct words of b that contain non-ASCII bytes.
-func wordsBeyondASCII(b []byte) (words [][]byte) {
+// nonASCIIWords returns up to a thousand distinct words of b that contain non-ASCII bytes.
+func nonASCIIWords(b []byte) (words [][]byte) {
 	seen := map[string]bool{}
 	for _, w := range bytes.FieldsFunc(b, func(r rune) bool {
 		return r < 0x80 && !unicode.IsLetter(r) && r != '@' && r != '[' && r != '\\' && r != ']' && r != '^' && r != '_' && r != '`' && r != '{' && r != '|' && r != '}' && r != '~'

@@ -45,7 +45,7 @@ func makeNamesUnique(names []string, out func(i int) bool) (renamed, warnings []
 func (o *Options) knownColumnNames() colname.Set {
 	names := slices.AppendSeq(slices.Clone(o.Names), maps.Keys(o.Types))
 	if o.Schema != nil {
-		names = append(names, colname.FromSchema(o.Schema)...)
+		names = append(names, colname.ListFromSchema(o.Schema)...)
 	}
 	return colname.NewSet(names...)
 }
@@ -69,7 +69,7 @@ func matchKnownNames(names []string, opts *Options) (warnings []string) {
 
 // renameMembersToKnownColumns renames the JSON members whose names are other spellings of known columns. It records their original
 // names, by which they are still looked up in the file. A member that Options.Columns declares keeps its name.
-func (d *Detection) renameMembersToKnownColumns(names []string, opts *Options) {
+func (d *DetectedLayout) renameMembersToKnownColumns(names []string, opts *Options) {
 	with := *opts
 	with.Names = slices.Clone(opts.Names)
 	for _, c := range opts.Columns {

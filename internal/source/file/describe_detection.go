@@ -6,19 +6,19 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// DetectionOf returns the Detection by which rs reads its file. For formats that store types, Samples is empty; the caller
+// DetectedLayoutOf returns the DetectedLayout by which rs reads its file. For formats that store types, Samples is empty; the caller
 // can take samples from the typed rows.
-func DetectionOf(rs Rows) Detection {
+func DetectedLayoutOf(rs Rows) DetectedLayout {
 	switch t := rs.(type) {
-	case *textRows:
+	case *textFileRows:
 		return *t.decision
-	case *batchRows:
-		return Detection{Format: t.format, Columns: columnsOf(t.schema), Warnings: t.warnings}
+	case *typedFileRows:
+		return DetectedLayout{Format: t.format, Columns: columnsOfSchema(t.schema), Warnings: t.warnings}
 	}
-	return Detection{Columns: columnsOf(rs.Schema())}
+	return DetectedLayout{Columns: columnsOfSchema(rs.Schema())}
 }
 
-func columnsOf(schema *arrow.Schema) []Column {
+func columnsOfSchema(schema *arrow.Schema) []Column {
 	out := make([]Column, schema.NumFields())
 	for i, f := range schema.Fields() {
 		out[i] = Column{Name: f.Name, Type: rows.TypeName(f.Type), Samples: []string{}}

@@ -17,9 +17,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Detection describes how a file is read: its detected format, encoding, dialect and columns. A field is zero if it does
+// DetectedLayout describes how a file is read: its detected format, encoding, dialect and columns. A field is zero if it does
 // not apply to the format.
-type Detection struct {
+type DetectedLayout struct {
 	Format    Format   `json:"format"`
 	Sheet     string   `json:"sheet,omitempty"` // name of the sheet, if the file is a workbook
 	Encoding  string   `json:"encoding,omitempty"`
@@ -60,7 +60,7 @@ type ColumnType struct {
 
 // DetectFormat detects the encoding, dialect and columns of a text file from a sample of its beginning. whole is true if the
 // sample is the entire file. The result depends only on the arguments.
-func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detection, error) {
+func DetectFormat(name string, sample []byte, whole bool, opts Options) (*DetectedLayout, error) {
 	if err := opts.validate(name); err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 		return nil, err
 	}
 	text := cs.decode(sample)
-	d := &Detection{Format: opts.Format, Encoding: cs.name, charset: cs, list: opts.Format == JSONL && isNotJSONLines(text), part: !whole}
+	d := &DetectedLayout{Format: opts.Format, Encoding: cs.name, charset: cs, list: opts.Format == JSONL && isNotJSONLines(text), part: !whole}
 	if !whole && !d.list {
 		text = text[:bytes.LastIndexByte(text, '\n')+1]
 	}
@@ -96,7 +96,7 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 }
 
 // begin returns a hash of the file's first lines, up to and including its first row.
-func (d *Detection) begin(text []byte) uint64 {
+func (d *DetectedLayout) begin(text []byte) uint64 {
 	lines := 1
 	if d.Dialect != nil {
 		lines += d.Dialect.Skip + boolToInt(d.Dialect.Header) + boolToInt(d.Dialect.Units)
@@ -126,7 +126,7 @@ func (e *sampleTooShortError) Error() string { return e.err.Error() }
 func (e *sampleTooShortError) Unwrap() error { return e.err }
 
 // detectDialectAndHeader detects the dialect and the header of a CSV or TSV file.
-func (d *Detection) detectDialectAndHeader(name string, text []byte, whole bool, opts *Options) error {
+func (d *DetectedLayout) detectDialectAndHeader(name string, text []byte, whole bool, opts *Options) error {
 	f := chooseDialect(text, whole, opts.Format, opts.MaxLine)
 	if len(f.recs) == 0 {
 		return emptyFileError(name)
@@ -173,7 +173,7 @@ func tooManyColumnsError(name string, n int) error {
 }
 
 // readHeader reads the names of the columns.
-func (d *Detection) readHeader(name string, text []byte, body []sampledRecord, opts *Options) ([]string, error) {
+func (d *DetectedLayout) readHeader(name string, text []byte, body []sampledRecord, opts *Options) ([]string, error) {
 	s := d.newCSVScanner(name, lineReaderForText(text, opts.MaxLine), opts)
 	if err := s.skipPreamble(); err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (d *Detection) readHeader(name string, text []byte, body []sampledRecord, o
 	for i, f := range s.fields {
 		names[i] = string(trimSpaces(f))
 	}
-	names, warnings := makeNamesUnique(names, func(i int) bool { return emptyColumn(body, i) })
+	names, warnings := makeNamesUnique(names, func(i int) bool { return isColumnEmpty(body, i) })
 	d.Warnings = append(append(d.Warnings, warnings...), matchKnownNames(names, opts)...)
 	for len(names) > 1 && names[len(names)-1] == "" {
 		names = names[:len(names)-1]
@@ -220,24 +220,24 @@ func hasUnitsRow(body []sampledRecord) bool {
 		case strings.Trim(cell, "-–—") == "":
 			dashes++
 			continue
-		case isUnit([]byte(plain)) || plain == "%" || slices.Contains(currencies, plain):
+		case isMeasurementUnit([]byte(plain)) || plain == "%" || slices.Contains(currencies, plain):
 			units++
 		}
-		var e typeEvidence
+		var e columnTypeEvidence
 		for _, r := range body[1:] {
 			if i < len(r.fields) {
 				e.addText(bytes.TrimSpace([]byte(r.fields[i])))
 			}
 		}
-		if t, _ := e.chooseType(); isTypedValue(cell) || t.ID() == arrow.STRING && e.codes == 0 && plain == cell {
+		if t, _ := e.chooseType(); isNumberTimeOrBool(cell) || t.ID() == arrow.STRING && e.codes == 0 && plain == cell {
 			return false
 		}
 	}
 	return units > 0 || dashes > 0 && units+dashes == body[0].filled
 }
 
-// emptyColumn reports whether column i has no values in the records.
-func emptyColumn(body []sampledRecord, i int) bool {
+// isColumnEmpty reports whether column i has no values in the records.
+func isColumnEmpty(body []sampledRecord, i int) bool {
 	for _, r := range body {
 		if i < len(r.fields) && strings.TrimSpace(r.fields[i]) != "" {
 			return false
@@ -274,13 +274,13 @@ func whyNotHeader(head sampledRecord, body []sampledRecord) (why string, sure bo
 			steps[v-last]++
 		}
 		last, before = v, err == nil
-		var col typeEvidence
+		var col columnTypeEvidence
 		for _, r := range body {
 			if i < len(r.fields) {
 				col.addText(bytes.TrimSpace([]byte(r.fields[i])))
 			}
 		}
-		var own typeEvidence
+		var own columnTypeEvidence
 		own.addText(bytes.TrimSpace([]byte(cell)))
 		t, _ := col.chooseType()
 		fits := own.numbers
@@ -300,14 +300,14 @@ func whyNotHeader(head sampledRecord, body []sampledRecord) (why string, sure bo
 		equal = max(equal, n)
 	}
 	switch {
-	case len(body) == 0 && slices.ContainsFunc(head.fields, isTypedValue):
+	case len(body) == 0 && slices.ContainsFunc(head.fields, isNumberTimeOrBool):
 		return "it is the only line, and has numbers or times", true
 	case len(body) == 0 || plain > 0 || numbers && len(head.fields) > 1:
 		return "", true
 	case values > 0 && len(steps) == 1 && equal > 1 && len(head.fields) > 3:
 		return "its numbers increase in equal steps, as years in a header do", false
 	case values > 0:
-		return fmt.Sprintf("it has numbers or times where the rows have them (%s)", shorten(strings.Join(head.fields, ", "))), true
+		return fmt.Sprintf("it has numbers or times where the rows have them (%s)", truncateText(strings.Join(head.fields, ", "))), true
 	}
 	again := 0
 	for i, cell := range head.fields {
@@ -319,12 +319,12 @@ func whyNotHeader(head sampledRecord, body []sampledRecord) (why string, sure bo
 		}
 	}
 	if 2*again > len(head.fields) {
-		return fmt.Sprintf("its values recur in later rows (%s)", shorten(strings.Join(head.fields, ", "))), len(body) > 9
+		return fmt.Sprintf("its values recur in later rows (%s)", truncateText(strings.Join(head.fields, ", "))), len(body) > 9
 	}
 	return "", true
 }
 
-func shorten(s string) string {
+func truncateText(s string) string {
 	const most = 60
 	if r := []rune(s); len(r) > most {
 		return string(r[:most]) + "…"
@@ -333,15 +333,15 @@ func shorten(s string) string {
 }
 
 // newCSVScanner returns a CSV scanner for the detected dialect.
-func (d *Detection) newCSVScanner(name string, l *lineReader, opts *Options) *csvScanner {
+func (d *DetectedLayout) newCSVScanner(name string, l *lineReader, opts *Options) *csvScanner {
 	return &csvScanner{
 		name: name, l: l, comma: d.Dialect.Separator, quotes: d.Dialect.Quotes, backslash: d.Dialect.Backslash, spaces: d.Dialect.Spaces,
 		above: d.Dialect.Skip, header: d.Dialect.Header, units: d.Dialect.Units, names: d.names, trim: true, until: d.Dialect.Until, short: opts.FillShort || d.Dialect.Short, missing: opts.Missing,
 	}
 }
 
-// scanner returns a scanner for the file's format.
-func (d *Detection) scanner(name string, l *lineReader, opts *Options) scanner {
+// newRecordScanner returns a scanner for the file's format.
+func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Options) recordScanner {
 	switch d.Format {
 	case JSONL:
 		s := &jsonScanner{name: name, l: l, skip: map[string]bool{}, list: d.list, part: d.part}
@@ -361,15 +361,15 @@ func (d *Detection) scanner(name string, l *lineReader, opts *Options) scanner {
 }
 
 // inferColumnTypes infers the columns and their parsing settings from the sample.
-func (d *Detection) inferColumnTypes(name string, text []byte, opts *Options) error {
-	sc := d.scanner(name, lineReaderForText(text, opts.MaxLine), opts)
+func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Options) error {
+	sc := d.newRecordScanner(name, lineReaderForText(text, opts.MaxLine), opts)
 	if err := sc.begin(); err != nil {
 		return errorBeforeFirstRow(name, sc, err)
 	}
 	in := newTypeInference(sc.columns(), opts.Types)
 	if d.Dialect != nil {
 		for i, n := range in.names {
-			given := opts.specifiedType(n)
+			given := opts.specifiedColumnType(n)
 			in.cols[i].mayBeText = given == nil || given.ID() == arrow.STRING
 		}
 	}
@@ -381,7 +381,7 @@ func (d *Detection) inferColumnTypes(name string, text []byte, opts *Options) er
 		}
 		var f *recordError
 		if err != nil && !errors.As(err, &f) {
-			return readError(name, err)
+			return wrapReadError(name, err)
 		}
 		if f == nil {
 			f = sc.observe(in)
@@ -404,7 +404,7 @@ func (d *Detection) inferColumnTypes(name string, text []byte, opts *Options) er
 			d.Warnings = append(d.Warnings, "lines that are null are skipped")
 		}
 		in.dropNullObjectColumns(d.part || in.rows >= opts.InferRows)
-		d.dropUnsupportedMembers(in, opts)
+		d.dropUnsupportedJSONMembers(in, opts)
 	}
 	if d.Format == JSONL {
 		d.renameMembersToKnownColumns(in.names, opts)
@@ -432,7 +432,7 @@ func (d *Detection) inferColumnTypes(name string, text []byte, opts *Options) er
 	return nil
 }
 
-func (d *Detection) columns(name string, in *typeInference, opts *Options) error {
+func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) error {
 	described := map[string]ColumnType{}
 	for _, c := range opts.Columns {
 		described[c.Name] = c
@@ -441,7 +441,7 @@ func (d *Detection) columns(name string, in *typeInference, opts *Options) error
 				if c.Type == nil {
 					continue
 				}
-				in.column(c.Name) // add the declared column, because its JSON member may first appear after the sample
+				in.findOrAddColumn(c.Name) // add the declared column, because its JSON member may first appear after the sample
 				continue
 			}
 			return unknownColumnError(name, c, in.names)
@@ -463,7 +463,7 @@ func (d *Detection) columns(name string, in *typeInference, opts *Options) error
 		e := &in.cols[i]
 		t, why := e.chooseType()
 		_, isDescribed := described[n]
-		switch given := opts.specifiedType(n); {
+		switch given := opts.specifiedColumnType(n); {
 		case n == "" || isDescribed && described[n].Type == nil:
 			if i < len(d.names) {
 				d.names[i] = ""
@@ -476,9 +476,9 @@ func (d *Detection) columns(name string, in *typeInference, opts *Options) error
 		if ambiguity != nil {
 			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q: %s", n, ambiguity.what), Remedy: ambiguity.remedy}
 		}
-		r.lossless = !opts.hasDeclaredType(n)
-		if opts.specifiedType(n) == nil {
-			if t.ID() == arrow.STRING && e.base64.LooksLikeDecimals() {
+		r.lossless = !opts.hasUserDeclaredType(n)
+		if opts.specifiedColumnType(n) == nil {
+			if t.ID() == arrow.STRING && e.base64.LooksLikeEncodedDecimals() {
 				d.Warnings = append(d.Warnings, numtext.Base64Notice(n))
 			}
 			if e.numbers > 0 && e.typ == nil && (t.ID() == arrow.INT64 || t.ID() == arrow.FLOAT64) {
@@ -501,7 +501,7 @@ func (d *Detection) columns(name string, in *typeInference, opts *Options) error
 }
 
 // interpretationNote returns a remark on how a column's values are interpreted, if they are not in a standard machine format.
-func (e *typeEvidence) interpretationNote(t arrow.DataType, r parseSettings, why string) string {
+func (e *columnTypeEvidence) interpretationNote(t arrow.DataType, r parseSettings, why string) string {
 	if why != "" {
 		return "text, since " + why
 	}

@@ -79,8 +79,8 @@ func sampleRecords(text []byte, whole bool, d Dialect, maxLine int) []sampledRec
 	return out
 }
 
-// A dialectFit describes how well a CSV dialect parses a text.
-type dialectFit struct {
+// A csvDialectFit describes how well a CSV dialect parses a text.
+type csvDialectFit struct {
 	d     Dialect
 	recs  []sampledRecord
 	width int // number of fields in the table
@@ -88,7 +88,7 @@ type dialectFit struct {
 	top   int // index of the record that is the header or the first row
 }
 
-func (f dialectFit) better(than dialectFit) bool {
+func (f csvDialectFit) isBetterThan(than csvDialectFit) bool {
 	const good = 900 // threshold in thousandths, which tolerates a few malformed rows
 	if a, b := f.even >= good && f.width > 1, than.even >= good && than.width > 1; a != b {
 		return a
@@ -102,8 +102,8 @@ func (f dialectFit) better(than dialectFit) bool {
 	return f.width > 1 && f.even > than.even+50
 }
 
-func measureDialectFit(text []byte, whole bool, d Dialect, maxLine int) dialectFit {
-	f := dialectFit{d: d, recs: sampleRecords(text, whole, d, maxLine), width: 1}
+func measureDialectFit(text []byte, whole bool, d Dialect, maxLine int) csvDialectFit {
+	f := csvDialectFit{d: d, recs: sampleRecords(text, whole, d, maxLine), width: 1}
 	counts := map[int]int{}
 	for _, r := range f.recs {
 		if r.filled > 0 {
@@ -147,11 +147,11 @@ func (r sampledRecord) fieldCount() int {
 
 // firstTableRecord returns the index of the record that is the header or the first row. It skips comments, a title, or a block of
 // lines that ends with a blank line.
-func (f *dialectFit) firstTableRecord() int {
+func (f *csvDialectFit) firstTableRecord() int {
 	if f.width < 2 {
 		for i, r := range f.recs { // skip comments above a single column
 			if !r.comment {
-				if i > 0 && isTypedValue(firstField(r)) && !strings.HasPrefix(firstField(f.recs[i-1]), "# ") {
+				if i > 0 && isNumberTimeOrBool(firstField(r)) && !strings.HasPrefix(firstField(f.recs[i-1]), "# ") {
 					return i - 1 // a line such as #id is a column name, not a comment
 				}
 				return i
@@ -165,11 +165,11 @@ func (f *dialectFit) firstTableRecord() int {
 			break
 		}
 		switch {
-		case r.filled == 0 || r.comment && (len(r.fields) != f.width || f.headerAt(i+1)) || r.filled == 1 && firstField(r) != "":
+		case r.filled == 0 || r.comment && (len(r.fields) != f.width || f.hasHeaderAt(i+1)) || r.filled == 1 && firstField(r) != "":
 			continue // a blank line, a comment or a title; it is skipped only if a header follows
 		case i+1 < len(f.recs) && r.filled < f.width && len(r.fields) != f.width && f.isFollowedByBlankLine(i):
 			continue
-		case f.isGroupHeader(i):
+		case f.isColumnGroupHeader(i):
 			continue
 		}
 		top = i
@@ -184,7 +184,7 @@ func (f *dialectFit) firstTableRecord() int {
 		}
 	}
 	for _, cell := range f.recs[top].fields {
-		if isTypedValue(cell) {
+		if isNumberTimeOrBool(cell) {
 			return 0 // this record is not a header, so the lines above it are short rows, not a title
 		}
 	}
@@ -192,30 +192,30 @@ func (f *dialectFit) firstTableRecord() int {
 }
 
 // hasMostlyTypedValues reports whether at least half of record i's fields are numbers, times or booleans.
-func (f *dialectFit) hasMostlyTypedValues(i int) bool {
+func (f *csvDialectFit) hasMostlyTypedValues(i int) bool {
 	n := 0
 	for _, cell := range f.recs[i].fields {
-		n += boolToInt(isTypedValue(cell))
+		n += boolToInt(isNumberTimeOrBool(cell))
 	}
 	return 2*n >= len(f.recs[i].fields)
 }
 
-// isGroupHeader reports whether record i names groups of columns, and the next record names the columns themselves.
-func (f *dialectFit) isGroupHeader(i int) bool {
-	if i+2 >= len(f.recs) || f.recs[i].filled == f.width || f.recs[i+1].filled != f.width || !f.headerAt(i+1) {
+// isColumnGroupHeader reports whether record i names groups of columns, and the next record names the columns themselves.
+func (f *csvDialectFit) isColumnGroupHeader(i int) bool {
+	if i+2 >= len(f.recs) || f.recs[i].filled == f.width || f.recs[i+1].filled != f.width || !f.hasHeaderAt(i+1) {
 		return false
 	}
 	for k, cell := range f.recs[i+1].fields {
-		if isTypedValue(cell) || isMissingValueMarker([]byte(cell)) || k < len(f.recs[i].fields) && isTypedValue(f.recs[i].fields[k]) {
+		if isNumberTimeOrBool(cell) || isMissingValueMarker([]byte(cell)) || k < len(f.recs[i].fields) && isNumberTimeOrBool(f.recs[i].fields[k]) {
 			return false
 		}
 	}
 	return true
 }
 
-// headerAt reports whether the first non-comment record from index i on is a header. It is if it has text in a column
+// hasHeaderAt reports whether the first non-comment record from index i on is a header. It is if it has text in a column
 // where the next record has a number, time or boolean.
-func (f *dialectFit) headerAt(i int) bool {
+func (f *csvDialectFit) hasHeaderAt(i int) bool {
 	var head []string
 	for _, r := range f.recs[i:] {
 		switch {
@@ -224,7 +224,7 @@ func (f *dialectFit) headerAt(i int) bool {
 			head = r.fields
 		default:
 			for k := range min(len(head), len(r.fields)) {
-				if isTypedValue(r.fields[k]) && !isTypedValue(head[k]) {
+				if isNumberTimeOrBool(r.fields[k]) && !isNumberTimeOrBool(head[k]) {
 					return true
 				}
 			}
@@ -235,7 +235,7 @@ func (f *dialectFit) headerAt(i int) bool {
 }
 
 // isFollowedByBlankLine reports whether a blank line or an empty record occurs shortly after record i, before the table begins.
-func (f *dialectFit) isFollowedByBlankLine(i int) bool {
+func (f *csvDialectFit) isFollowedByBlankLine(i int) bool {
 	for k := i + 1; k < len(f.recs) && k < i+20; k++ {
 		if len(f.recs[k].fields) == f.width && f.recs[k].filled > 1 && !f.recs[k].gap {
 			return false
@@ -254,9 +254,9 @@ func firstField(r sampledRecord) string {
 	return r.fields[0]
 }
 
-// isTypedValue reports whether cell is a number, a time or a boolean. Headers contain none of these.
-func isTypedValue(cell string) bool {
-	var e typeEvidence
+// isNumberTimeOrBool reports whether cell is a number, a time or a boolean. Headers contain none of these.
+func isNumberTimeOrBool(cell string) bool {
+	var e columnTypeEvidence
 	e.addText(bytes.TrimSpace([]byte(cell)))
 	return e.numbers+e.times+e.bools > 0
 }
@@ -266,7 +266,7 @@ const separators = ",;\t|"
 
 // chooseDialect returns the dialect that parses text best. It prefers a separator that gives the header and the rows
 // the same number of fields, and among those the one with the most fields.
-func chooseDialect(text []byte, whole bool, format Format, maxLine int) dialectFit {
+func chooseDialect(text []byte, whole bool, format Format, maxLine int) csvDialectFit {
 	standard := Dialect{Separator: ',', Quotes: true}
 	if format == TSV {
 		standard = Dialect{Separator: '\t'}
@@ -281,7 +281,7 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) dialectF
 		if sep == standard.Separator {
 			continue
 		}
-		if f := measureDialectFit(text, whole, Dialect{Separator: sep, Quotes: true}, maxLine); f.better(best) {
+		if f := measureDialectFit(text, whole, Dialect{Separator: sep, Quotes: true}, maxLine); f.isBetterThan(best) {
 			best = f
 		}
 	}
@@ -289,7 +289,7 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) dialectF
 		return refineDialect(text, whole, best, maxLine)
 	}
 	// Try space-aligned columns, as some databases print them.
-	if f := measureDialectFit(text, whole, Dialect{Separator: ' '}, maxLine); f.even == 1000 && f.width > 2 && len(f.recs) > f.top+1 && f.headerAt(f.top) && (bytes.Contains(text, []byte("  ")) || f.hasMostlyTypedValues(f.top+1)) {
+	if f := measureDialectFit(text, whole, Dialect{Separator: ' '}, maxLine); f.even == 1000 && f.width > 2 && len(f.recs) > f.top+1 && f.hasHeaderAt(f.top) && (bytes.Contains(text, []byte("  ")) || f.hasMostlyTypedValues(f.top+1)) {
 		return f
 	}
 	for _, sep := range []byte(separators) {
@@ -308,7 +308,7 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) dialectF
 
 // isPaddedSingleColumn reports whether the text has one column, followed in every record by the same number of empty fields. Spreadsheets export
 // unused columns that way.
-func (f *dialectFit) isPaddedSingleColumn() bool {
+func (f *csvDialectFit) isPaddedSingleColumn() bool {
 	return len(f.recs) > 1 && len(f.recs[0].fields) > 1 && !slices.ContainsFunc(f.recs, func(r sampledRecord) bool {
 		return r.bad || len(r.fields) != len(f.recs[0].fields) || r.filled > 0 && r.fieldCount() > 1
 	})
@@ -316,7 +316,7 @@ func (f *dialectFit) isPaddedSingleColumn() bool {
 
 // refineDialect detects the remaining options for the chosen separator: quotes in a TSV file, spaces after separators, and
 // backslashes before quotes.
-func refineDialect(text []byte, whole bool, f dialectFit, maxLine int) dialectFit {
+func refineDialect(text []byte, whole bool, f csvDialectFit, maxLine int) csvDialectFit {
 	if !f.d.Quotes && bytes.IndexByte(text, '"') >= 0 {
 		d := f.d
 		d.Quotes = true
@@ -343,7 +343,7 @@ func refineDialect(text []byte, whole bool, f dialectFit, maxLine int) dialectFi
 
 // hasShortRows reports whether rows regularly omit their trailing fields. It returns false if two adjacent short rows add up
 // to one full row, which indicates a line break inside a field.
-func (f *dialectFit) hasShortRows() bool {
+func (f *csvDialectFit) hasShortRows() bool {
 	all, short, before := 0, 0, 0
 	for _, r := range f.recs[f.top:] {
 		n := len(r.fields)

@@ -5,8 +5,8 @@ import "github.com/apache/arrow-go/v18/arrow"
 // This file has fast paths for the most common machine formats of values. They give the same results as the general
 // parsers.
 
-// quickInt parses an integer of up to 18 digits without leading zeros.
-func quickInt(b []byte) (v int64, ok bool) {
+// parseIntFast parses an integer of up to 18 digits without leading zeros.
+func parseIntFast(b []byte) (v int64, ok bool) {
 	minus := len(b) > 0 && b[0] == '-'
 	if minus {
 		b = b[1:]
@@ -28,9 +28,9 @@ func quickInt(b []byte) (v int64, ok bool) {
 
 var tens = [...]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15}
 
-// quickFloat parses a number of up to 15 digits with an optional decimal point. Both the digits and the power of ten
+// parseFloatFast parses a number of up to 15 digits with an optional decimal point. Both the digits and the power of ten
 // are exact in a float64, so their quotient is correctly rounded.
-func quickFloat(b []byte) (v float64, ok bool) {
+func parseFloatFast(b []byte) (v float64, ok bool) {
 	minus := len(b) > 0 && b[0] == '-'
 	if minus {
 		b = b[1:]
@@ -59,8 +59,8 @@ func quickFloat(b []byte) (v float64, ok bool) {
 	return v, true
 }
 
-// quickTimestamp parses 2006-01-02T15:04:05Z as Unix seconds. It also accepts a space for the T, and a missing Z.
-func quickTimestamp(b []byte) (seconds int64, ok bool) {
+// parseTimestampFast parses 2006-01-02T15:04:05Z as Unix seconds. It also accepts a space for the T, and a missing Z.
+func parseTimestampFast(b []byte) (seconds int64, ok bool) {
 	if n := len(b); n != 20 && n != 19 || n == 20 && b[19] != 'Z' || b[4] != '-' || b[7] != '-' || b[10] != 'T' && b[10] != ' ' || b[13] != ':' || b[16] != ':' {
 		return 0, false
 	}

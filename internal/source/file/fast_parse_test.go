@@ -20,12 +20,12 @@ func TestQuick(t *testing.T) {
 		for i := range text {
 			text[i] = "0123456789012345678901234567890.-"[r.IntN(33)]
 		}
-		if v, ok := quickInt(text); ok {
+		if v, ok := parseIntFast(text); ok {
 			if want, err := strconv.ParseInt(string(text), 10, 64); err != nil || v != want {
 				t.Fatalf("seed %d: %q is %d, want %d (%v)", seed, text, v, want, err)
 			}
 		}
-		if v, ok := quickFloat(text); ok {
+		if v, ok := parseFloatFast(text); ok {
 			if want, err := strconv.ParseFloat(string(text), 64); err != nil || math.Float64bits(v) != math.Float64bits(want) {
 				t.Fatalf("seed %d: %q is %v, want %v (%v)", seed, text, v, want, err)
 			}
@@ -37,12 +37,12 @@ func TestQuick(t *testing.T) {
 			text = strconv.Itoa(r.IntN(10000)) + text[4:]
 		}
 		want, err := time.Parse(time.RFC3339, text)
-		if v, ok := quickTimestamp([]byte(text)); ok != (err == nil) || ok && v != want.Unix() {
+		if v, ok := parseTimestampFast([]byte(text)); ok != (err == nil) || ok && v != want.Unix() {
 			t.Fatalf("seed %d: %s is %d, %v, want %d (%v)", seed, text, v, ok, want.Unix(), err)
 		}
 	}
 	for text, want := range map[string]float64{"12.5": 12.5, ".5": .5, "5.": 5, "-0": math.Copysign(0, -1), "123456789012345": 123456789012345, "0.00000000000001": 1e-14} {
-		if v, ok := quickFloat([]byte(text)); !ok || v != want {
+		if v, ok := parseFloatFast([]byte(text)); !ok || v != want {
 			t.Errorf("%s is %v, %v", text, v, ok)
 		}
 	}

@@ -23,7 +23,7 @@ func appendPlainNumber(dst, b []byte, mark byte) (out []byte, fig numberNotation
 	b = trimSpaces(b)
 	if bytes.IndexByte(b, 0xEF) >= 0 {
 		var wide [48]byte
-		b = appendHalfWidth(wide[:0], b)
+		b = appendFullWidthAsASCII(wide[:0], b)
 	}
 	negative := false
 	if n := len(b); n > 2 && b[0] == '(' && b[n-1] == ')' {
@@ -115,8 +115,8 @@ func appendPlainNumber(dst, b []byte, mark byte) (out []byte, fig numberNotation
 	return dst, fig, i == len(b)
 }
 
-// appendHalfWidth appends b to dst, with full-width characters replaced by their ASCII equivalents.
-func appendHalfWidth(dst, b []byte) []byte {
+// appendFullWidthAsASCII appends b to dst, with full-width characters replaced by their ASCII equivalents.
+func appendFullWidthAsASCII(dst, b []byte) []byte {
 	for i := 0; i < len(b); i++ {
 		if b[i] == 0xEF && i+2 < len(b) {
 			if r := rune(b[i]&0x0F)<<12 | rune(b[i+1]&0x3F)<<6 | rune(b[i+2]&0x3F); r >= 0xFF01 && r <= 0xFF5E {
@@ -201,9 +201,9 @@ func isDigitIdentifier(b []byte) bool {
 	return digits > 1 && b[0] == '0' || plus && digits >= 7
 }
 
-// preservesDigits reports whether v, a float64, preserves every digit of the integer b. It returns true if b is not an integer,
+// floatPreservesDigits reports whether v, a float64, preserves every digit of the integer b. It returns true if b is not an integer,
 // because rounding is acceptable for measurements.
-func preservesDigits(b []byte, v float64) bool {
+func floatPreservesDigits(b []byte, v float64) bool {
 	if math.Abs(v) < 1<<53 || !isIntegerText(b) {
 		return true
 	}

@@ -22,7 +22,7 @@ var timestampType = &arrow.TimestampType{Unit: arrow.Microsecond, TimeZone: "UTC
 type typeInference struct {
 	names []string
 	at    map[string]int
-	cols  []typeEvidence
+	cols  []columnTypeEvidence
 	given map[string]arrow.DataType
 	rows  int
 
@@ -31,8 +31,8 @@ type typeInference struct {
 
 // A parseSettings holds the settings for parsing a column's text values.
 type parseSettings struct {
-	mark  byte  // decimal mark; 0 means a point
-	order Order // order of day and month in dates
+	mark  byte      // decimal mark; 0 means a point
+	order DateOrder // order of day and month in dates
 	// lossless rejects values that the numeric type would alter, such as 007, or 9007199254740993 as a float64. It is
 	// set if the type was inferred, not declared.
 	lossless bool
@@ -41,8 +41,8 @@ type parseSettings struct {
 	exact    bool   // accept only unambiguous machine formats; see OpenWithKnownSchema
 }
 
-// typeEvidence counts how many of a column's values fit each candidate type.
-type typeEvidence struct {
+// columnTypeEvidence counts how many of a column's values fit each candidate type.
+type columnTypeEvidence struct {
 	values  int // number of non-empty values
 	missing int // number of missing-value markers, such as NaN and NA
 	faults  int // number of infinities and spreadsheet errors, such as #DIV/0!
@@ -69,9 +69,9 @@ type typeEvidence struct {
 	samples   []string
 	ambiguous string // the first value that can be read in two ways
 
-	unit     string        // unit that follows the numbers, such as kg
-	amounts  *typeEvidence // evidence for the numbers without their unit; nil if no value has a unit
-	withUnit int           // number of values that are followed by the column's unit
+	unit     string              // unit that follows the numbers, such as kg
+	amounts  *columnTypeEvidence // evidence for the numbers without their unit; nil if no value has a unit
+	withUnit int                 // number of values that are followed by the column's unit
 
 	typ   arrow.DataType // type that the format itself states, as JSON does; nil otherwise
 	empty bool           // whether an empty list was seen, whose element type is unknown
@@ -85,35 +85,35 @@ type typeEvidence struct {
 // newTypeInference returns an inference with one column for each of names, in order. Several names may be "", for fields
 // that are ignored.
 func newTypeInference(names []string, given map[string]arrow.DataType) *typeInference {
-	in := &typeInference{at: make(map[string]int), given: given, names: slices.Clone(names), cols: make([]typeEvidence, len(names))}
+	in := &typeInference{at: make(map[string]int), given: given, names: slices.Clone(names), cols: make([]columnTypeEvidence, len(names))}
 	for i, n := range names {
 		in.at[n] = i
 	}
 	return in
 }
 
-// column returns the index of the named column, and adds the column if it is new.
-func (in *typeInference) column(name string) int {
+// findOrAddColumn returns the index of the named column, and adds the column if it is new.
+func (in *typeInference) findOrAddColumn(name string) int {
 	i, ok := in.at[name]
 	if !ok {
 		i = len(in.names)
 		in.at[name] = i
 		in.nameBytes += len(name)
 		in.names = append(in.names, name)
-		in.cols = append(in.cols, typeEvidence{})
+		in.cols = append(in.cols, columnTypeEvidence{})
 	}
 	return i
 }
 
 // addText adds a text value to the evidence. Empty values are ignored.
-func (e *typeEvidence) addText(b []byte) {
+func (e *columnTypeEvidence) addText(b []byte) {
 	if len(b) == 0 {
 		return
 	}
 	e.values++
-	e.addExample(b)
+	e.addSampleValue(b)
 	if e.mayBeText && e.oddCodes > 0 && e.odd > e.withUnit {
-		return // the column is text, whatever follows; see mostly and typeEvidence.resolveUnit
+		return // the column is text, whatever follows; see mostly and columnTypeEvidence.resolveUnit
 	}
 	if e.addIfPlainNumber(b) {
 		return
@@ -132,7 +132,7 @@ func (e *typeEvidence) addText(b []byte) {
 	if e.odd == e.withUnit {
 		e.addNumberWithUnit(b)
 	}
-	switch lowerShortWord(b) {
+	switch lowercaseShortWord(b) {
 	case "true", "false":
 		e.bools++
 		return
@@ -149,7 +149,7 @@ func (e *typeEvidence) addText(b []byte) {
 	case isDay && isMonth:
 		e.times++
 		e.eitherOrder++
-		e.noteAmbiguous(b)
+		e.recordAmbiguousValue(b)
 	case isDay:
 		e.times++
 		e.dayFirst++
@@ -164,14 +164,14 @@ func (e *typeEvidence) addText(b []byte) {
 	}
 }
 
-// addIfPlainNumber is a fast path of typeEvidence.addIfNumber for forms such as -12 and 0.25. It returns false for all others.
-func (e *typeEvidence) addIfPlainNumber(b []byte) bool {
-	if _, ok := quickInt(b); ok && len(b) <= 15 {
+// addIfPlainNumber is a fast path of columnTypeEvidence.addIfNumber for forms such as -12 and 0.25. It returns false for all others.
+func (e *columnTypeEvidence) addIfPlainNumber(b []byte) bool {
+	if _, ok := parseIntFast(b); ok && len(b) <= 15 {
 		e.numbers++
 		return true
 	}
 	whole, fraction, _ := bytes.Cut(b, []byte{'.'})
-	if _, ok := quickInt(whole); !ok || len(fraction) == 0 || len(fraction) == 3 { // three digits may be a group of thousands
+	if _, ok := parseIntFast(whole); !ok || len(fraction) == 0 || len(fraction) == 3 { // three digits may be a group of thousands
 		return false
 	}
 	for _, c := range fraction {
@@ -187,13 +187,13 @@ func (e *typeEvidence) addIfPlainNumber(b []byte) bool {
 
 // addNumberWithUnit counts b as evidence for a numeric column if it is a number with a unit, such as 5 kg, and earlier values had
 // no other unit.
-func (e *typeEvidence) addNumberWithUnit(b []byte) {
+func (e *columnTypeEvidence) addNumberWithUnit(b []byte) {
 	rest, unit := cutUnit(b)
 	if unit == "" || e.unit != "" && e.unit != unit {
 		return
 	}
 	if e.amounts == nil {
-		e.amounts, e.unit = &typeEvidence{}, unit
+		e.amounts, e.unit = &columnTypeEvidence{}, unit
 	}
 	if e.amounts.addIfNumber(rest) {
 		e.amounts.values++
@@ -202,7 +202,7 @@ func (e *typeEvidence) addNumberWithUnit(b []byte) {
 }
 
 // resolveUnit treats the column as numeric if all its values are numbers with the same unit.
-func (e *typeEvidence) resolveUnit() {
+func (e *columnTypeEvidence) resolveUnit() {
 	if e.words > 0 || e.withUnit < 2 || e.withUnit != e.values-e.missing || e.typ != nil {
 		return
 	}
@@ -211,8 +211,8 @@ func (e *typeEvidence) resolveUnit() {
 	*e = *a
 }
 
-// addExample records b if it is among the column's first few distinct values.
-func (e *typeEvidence) addExample(b []byte) {
+// addSampleValue records b if it is among the column's first few distinct values.
+func (e *columnTypeEvidence) addSampleValue(b []byte) {
 	const most = 3
 	if len(e.samples) == most {
 		return
@@ -225,14 +225,14 @@ func (e *typeEvidence) addExample(b []byte) {
 	e.samples = append(e.samples, string(b))
 }
 
-func (e *typeEvidence) noteAmbiguous(b []byte) {
+func (e *columnTypeEvidence) recordAmbiguousValue(b []byte) {
 	if e.ambiguous == "" {
 		e.ambiguous = string(b)
 	}
 }
 
 // addIfNumber reports whether b is a number in any notation, and if so adds it to the evidence for the column's type.
-func (e *typeEvidence) addIfNumber(b []byte) bool {
+func (e *columnTypeEvidence) addIfNumber(b []byte) bool {
 	if !slices.ContainsFunc(b, func(c byte) bool { return isDigit(c) || c == 0xEF }) { // full-width digits begin with 0xEF
 		return false
 	}
@@ -248,7 +248,7 @@ func (e *typeEvidence) addIfNumber(b []byte) bool {
 		} else {
 			e.eitherPoint++
 		}
-		e.noteAmbiguous(b)
+		e.recordAmbiguousValue(b)
 	case !isPoint:
 		e.comma++
 		p, fig = c, figC
@@ -299,7 +299,7 @@ func IsInfinity(b []byte) bool {
 	if len(b) >= len("+100000-01-01") && (b[0] == '+' || b[0] == '-') {
 		return farTime.Match(b)
 	}
-	word := lowerShortWord(bytes.TrimLeft(b, "+-"))
+	word := lowercaseShortWord(bytes.TrimLeft(b, "+-"))
 	return word == "inf" || word == "infinity" || string(b) == "POSITIVE_INFINITY" || string(b) == "NEGATIVE_INFINITY"
 }
 
@@ -317,7 +317,7 @@ func isIntegerText(b []byte) bool {
 // type is kept.
 func (in *typeInference) addTypedValue(i int, t arrow.DataType) {
 	e := &in.cols[i]
-	if e.typ == nil || canWiden(e.typ, t) {
+	if e.typ == nil || canWidenType(e.typ, t) {
 		e.typ = t
 	}
 }
@@ -337,7 +337,7 @@ func (in *typeInference) addString(i int, b []byte) {
 // typeOfQuotedColumn returns the type of a column that has quoted string values, as in JSON. Many programs quote numbers and
 // booleans, but a string may also be intentional. A wrong guess would lose rows, so the column gets a type other than
 // text only if all values fit that type in one notation.
-func (e *typeEvidence) typeOfQuotedColumn() (t arrow.DataType, why string) {
+func (e *columnTypeEvidence) typeOfQuotedColumn() (t arrow.DataType, why string) {
 	text := arrow.BinaryTypes.String
 	plain := e.values - e.missing
 	number := e.typ == nil || e.typ.ID() == arrow.INT64 || e.typ.ID() == arrow.FLOAT64
@@ -365,7 +365,7 @@ func (e *typeEvidence) typeOfQuotedColumn() (t arrow.DataType, why string) {
 		case e.eitherComma > 0 || e.comma > 0 && (e.point+e.eitherPoint > 0 || e.typ != nil):
 			return text, "a comma could be a decimal mark or a thousands separator"
 		}
-		return numberType(!fraction), ""
+		return int64OrFloat64Type(!fraction), ""
 	case e.bools == plain && (e.typ == nil || e.typ.ID() == arrow.BOOL):
 		return arrow.FixedWidthTypes.Boolean, ""
 	case e.times > 0 && e.times == plain-e.faults && e.typ == nil: // an infinite time is a missing value
@@ -377,19 +377,19 @@ func (e *typeEvidence) typeOfQuotedColumn() (t arrow.DataType, why string) {
 	return text, ""
 }
 
-func canWiden(from, to arrow.DataType) bool {
+func canWidenType(from, to arrow.DataType) bool {
 	if from.ID() == arrow.INT64 && to.ID() == arrow.FLOAT64 {
 		return true
 	}
 	l, ok := from.(*arrow.ListType)
 	m, ok2 := to.(*arrow.ListType)
-	return ok && ok2 && canWiden(l.Elem(), m.Elem())
+	return ok && ok2 && canWidenType(l.Elem(), m.Elem())
 }
 
-// enoughValuesFit reports whether enough of a column's values fit a type to give the column that type. The arguments n and all
+// enoughValuesFitType reports whether enough of a column's values fit a type to give the column that type. The arguments n and all
 // count the values that fit and all values. If n is atLeast or more, one outlier or 2 % of the values are tolerated. No
 // outlier is tolerated if some values look like codes, because codes often begin as plain integers.
-func enoughValuesFit(n, all int, e *typeEvidence, atLeast int) bool {
+func enoughValuesFitType(n, all int, e *columnTypeEvidence, atLeast int) bool {
 	if n == all {
 		return n > 0
 	}
@@ -398,7 +398,7 @@ func enoughValuesFit(n, all int, e *typeEvidence, atLeast int) bool {
 
 // chooseType returns the column's type. If the values look like numbers or times but the type is text, why gives the
 // reason.
-func (e *typeEvidence) chooseType() (t arrow.DataType, why string) {
+func (e *columnTypeEvidence) chooseType() (t arrow.DataType, why string) {
 	text := arrow.BinaryTypes.String
 	plain := e.values - e.missing - e.faults
 	fraction := e.floats+e.money+e.percent > 0
@@ -415,7 +415,7 @@ func (e *typeEvidence) chooseType() (t arrow.DataType, why string) {
 		return arrow.ListOf(arrow.PrimitiveTypes.Int64), ""
 	case plain == 0:
 		return text, ""
-	case enoughValuesFit(e.numbers, plain, e, few):
+	case enoughValuesFitType(e.numbers, plain, e, few):
 		switch {
 		case e.codes > 0:
 			return text, "leading zeros or a leading plus would be lost in numbers"
@@ -425,15 +425,15 @@ func (e *typeEvidence) chooseType() (t arrow.DataType, why string) {
 			return text, "values such as 10e1 may be codes"
 		case e.spaced == e.numbers && e.floats == 0:
 			return text, "digits in groups may be telephone numbers"
-		case e.point > 0 && e.comma > 0 && !enoughValuesFit(max(e.point, e.comma), e.point+e.comma, e, 2):
+		case e.point > 0 && e.comma > 0 && !enoughValuesFitType(max(e.point, e.comma), e.point+e.comma, e, 2):
 			return text, "some values have a decimal point, others a comma"
 		case fraction:
 			return arrow.PrimitiveTypes.Float64, ""
 		}
 		return arrow.PrimitiveTypes.Int64, ""
-	case enoughValuesFit(e.bools, plain, e, 5):
+	case enoughValuesFitType(e.bools, plain, e, 5):
 		return arrow.FixedWidthTypes.Boolean, ""
-	case enoughValuesFit(e.times, plain, e, 2):
+	case enoughValuesFitType(e.times, plain, e, 2):
 		if e.dayFirst > 0 && e.monthFirst > 0 {
 			return text, "some dates have the day first, others the month"
 		}
@@ -442,16 +442,16 @@ func (e *typeEvidence) chooseType() (t arrow.DataType, why string) {
 	return text, ""
 }
 
-// notationHints holds the notation of numbers and dates as implied by the options and the other columns.
-type notationHints struct {
+// numberAndDateHints holds the notation of numbers and dates as implied by the options and the other columns.
+type numberAndDateHints struct {
 	mark      byte // decimal mark; 0 if it is unknown
-	order     Order
+	order     DateOrder
 	separator byte
 }
 
 // inferNotation derives the decimal mark and the date order from the unambiguous columns, for use in the ambiguous ones.
-func (in *typeInference) inferNotation(opts *Options, separator byte) notationHints {
-	h := notationHints{mark: opts.Decimal, order: opts.Dates, separator: separator}
+func (in *typeInference) inferNotation(opts *Options, separator byte) numberAndDateHints {
+	h := numberAndDateHints{mark: opts.Decimal, order: opts.Dates, separator: separator}
 	var point, comma, day, month int
 	for i := range in.cols {
 		e := &in.cols[i]
@@ -480,7 +480,7 @@ func (in *typeInference) inferNotation(opts *Options, separator byte) notationHi
 
 // parseSettingsFor returns the settings for parsing the column's text as type t. If the notation of numbers or dates cannot be
 // determined, the second result describes the ambiguity.
-func (e *typeEvidence) parseSettingsFor(t arrow.DataType, h notationHints) (r parseSettings, ambiguity *recordError) {
+func (e *columnTypeEvidence) parseSettingsFor(t arrow.DataType, h numberAndDateHints) (r parseSettings, ambiguity *recordError) {
 	r = parseSettings{mark: '.', order: h.order}
 	isNumber := arrow.IsInteger(t.ID()) || arrow.IsFloating(t.ID())
 	if isNumber {
@@ -513,12 +513,12 @@ func (e *typeEvidence) parseSettingsFor(t arrow.DataType, h notationHints) (r pa
 }
 
 // numberType returns the type of a numeric column, given its decimal mark.
-func (e *typeEvidence) numberType(mark byte) arrow.DataType {
+func (e *columnTypeEvidence) numberType(mark byte) arrow.DataType {
 	fractions := e.floats + e.money + e.percent
 	if mark == ',' {
 		fractions += e.eitherComma - e.eitherPoint
 	}
-	return numberType(fractions == 0)
+	return int64OrFloat64Type(fractions == 0)
 }
 
 // schema returns the schema of the columns with the given types. local[i] is true if the times in column i have no time
@@ -531,7 +531,7 @@ func (in *typeInference) schema(types []arrow.DataType, local []bool) (*arrow.Sc
 	for i, n := range in.names {
 		fields[i] = (arrow.Field{Name: n, Type: types[i], Nullable: true})
 		if local[i] {
-			fields[i] = zone.MarkAsLocal(fields[i])
+			fields[i] = zone.MarkColumnAsLocalTime(fields[i])
 		}
 	}
 	return arrow.NewSchema(fields, nil), nil

@@ -17,9 +17,9 @@ func FuzzInferenceShortcuts(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, values string) {
-		all, stopping := typeEvidence{}, typeEvidence{mayBeText: true}
+		all, stopping := columnTypeEvidence{}, columnTypeEvidence{mayBeText: true}
 		for v := range strings.SplitSeq(values, "|") {
-			var quick, general typeEvidence
+			var quick, general columnTypeEvidence
 			if quick.addIfPlainNumber([]byte(v)) && (!general.addIfNumber([]byte(v)) || !reflect.DeepEqual(quick, general)) {
 				t.Fatalf("%q counts as %+v, want %+v", v, quick, general)
 			}

@@ -25,9 +25,9 @@ func decompress(name string, r io.Reader, opts *Options) (io.Reader, error) {
 	}
 	if len(head) < 2 || head[0] != 0x1f || head[1] != 0x8b {
 		switch {
-		case startsWith(br, "\x28\xb5\x2f\xfd"):
+		case readerHasPrefix(br, "\x28\xb5\x2f\xfd"):
 			return unzstd(name, br)
-		case startsWith(br, "PK\x03\x04"), startsWith(br, "PK\x05\x06"):
+		case readerHasPrefix(br, "PK\x03\x04"), readerHasPrefix(br, "PK\x05\x06"):
 			return unzip(name, br, opts)
 		}
 		if err := rejectUnsupportedFormat(name, br); err != nil {
@@ -54,16 +54,16 @@ var unsupportedFormats = []struct{ magic, what, remedy string }{
 // rejectUnsupportedFormat returns an error if br begins with the signature of an unsupported format.
 func rejectUnsupportedFormat(name string, br *bufio.Reader) error {
 	for _, p := range unsupportedFormats {
-		if startsWith(br, p.magic) {
+		if readerHasPrefix(br, p.magic) {
 			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is " + p.what, Remedy: p.remedy + "; gzip, zstd and zip are read directly"}
 		}
 	}
 	return nil
 }
 
-// startsWith reports whether br starts with the given bytes. It reads no more bytes than needed, because a pipe may deliver
+// readerHasPrefix reports whether br starts with the given bytes. It reads no more bytes than needed, because a pipe may deliver
 // the rest much later.
-func startsWith(br *bufio.Reader, with string) bool {
+func readerHasPrefix(br *bufio.Reader, with string) bool {
 	for n := 2; n <= len(with); n++ {
 		if head, err := br.Peek(n); err != nil || string(head) != with[:n] {
 			return false
@@ -174,8 +174,8 @@ func (l *lineReader) unread(text io.Reader, line int) {
 	l.line = line - 1
 }
 
-// regularFile returns the properties of the file that r reads, or nil unless r reads a regular file.
-func regularFile(r io.Reader) fs.FileInfo {
+// statIfRegularFile returns the properties of the file that r reads, or nil unless r reads a regular file.
+func statIfRegularFile(r io.Reader) fs.FileInfo {
 	f, ok := r.(interface{ Stat() (fs.FileInfo, error) })
 	if !ok {
 		return nil

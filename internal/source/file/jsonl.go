@@ -20,7 +20,7 @@ type jsonScanner struct {
 	l           *lineReader
 	raw         []byte
 	line        int
-	cols        []column
+	cols        []columnWithParser
 	at          map[string]int
 	set         []bool           // whether the current record has a member for each column
 	next        int              // predicted column of the next member, assuming that members are in column order
@@ -28,7 +28,7 @@ type jsonScanner struct {
 	text        []byte           // buffer for unescaped strings
 	path        []byte           // dotted name of the current member, if it is in a nested object
 	items       [][]byte         // buffer for the items of a list
-	rules       *JSONRecordRules // nil unless Records.SetRules was called
+	rules       *JSONRecordRules // nil unless Records.SetJSONRecordRules was called
 	skip        map[string]bool  // names of members that are skipped, regardless of their value
 	inner       map[string]bool  // names of objects that contain columns, such as a for the column a.b
 	layer       Layer            // the nested object that is being read, if the record wraps its columns in an envelope
@@ -70,13 +70,13 @@ func (s *jsonScanner) scan() error {
 		}
 		if string(bytes.TrimSpace(s.raw)) == "null" {
 			s.nulls++
-		} else if !isCommentOrFence(bytes.TrimLeft(s.raw, " \t")) {
+		} else if !isCommentOrCodeFence(bytes.TrimLeft(s.raw, " \t")) {
 			return nil
 		}
 	}
 }
 
-func (s *jsonScanner) bind(cols []column) error {
+func (s *jsonScanner) bind(cols []columnWithParser) error {
 	s.cols, s.at, s.set = cols, make(map[string]int, len(cols)), make([]bool, len(cols))
 	s.inner = make(map[string]bool)
 	for i, c := range cols {
@@ -105,7 +105,7 @@ func (s *jsonScanner) observe(in *typeInference) *recordError {
 		}
 		columns, nameBytes = columns+1, nameBytes+len(name)
 		all = append(all, seen{-1, string(name), v})
-		return checkMemberCount(columns, nameBytes, at)
+		return checkJSONMemberCount(columns, nameBytes, at)
 	})
 	if f != nil {
 		return f
@@ -114,14 +114,14 @@ func (s *jsonScanner) observe(in *typeInference) *recordError {
 	for _, o := range all {
 		i := o.column
 		if i < 0 {
-			i = in.column(o.name)
+			i = in.findOrAddColumn(o.name)
 		}
 		if o.value.kind == jsonNumber || o.value.kind == jsonBool {
-			in.cols[i].addExample(o.value.text)
+			in.cols[i].addSampleValue(o.value.text)
 		}
 		switch o.value.kind {
 		case jsonNumber:
-			in.addTypedValue(i, numberType(o.value.whole))
+			in.addTypedValue(i, int64OrFloat64Type(o.value.whole))
 		case jsonBool:
 			in.addTypedValue(i, arrow.FixedWidthTypes.Boolean)
 		case jsonString:
@@ -131,7 +131,7 @@ func (s *jsonScanner) observe(in *typeInference) *recordError {
 				in.cols[i].empty = true
 				continue
 			}
-			in.addTypedValue(i, arrow.ListOf(numberType(o.value.whole)))
+			in.addTypedValue(i, arrow.ListOf(int64OrFloat64Type(o.value.whole)))
 		case jsonStrings:
 			in.addTypedValue(i, arrow.ListOf(arrow.BinaryTypes.String))
 		case jsonOther:
@@ -147,8 +147,8 @@ const (
 	maxNames = 512 << 10 // all different names together, so that a topic's schema fits into one message
 )
 
-// checkMemberCount returns a fault if the members that were seen so far cannot all be columns.
-func checkMemberCount(n, nameBytes, at int) *recordError {
+// checkJSONMemberCount returns a fault if the members that were seen so far cannot all be columns.
+func checkJSONMemberCount(n, nameBytes, at int) *recordError {
 	switch {
 	case n > rows.MaxColumns:
 		return &recordError{at: at, fatal: true, what: fmt.Sprintf("the rows have more than %d different fields", rows.MaxColumns), remedy: "put wide features into lists"}
@@ -158,7 +158,7 @@ func checkMemberCount(n, nameBytes, at int) *recordError {
 	return nil
 }
 
-func numberType(whole bool) arrow.DataType {
+func int64OrFloat64Type(whole bool) arrow.DataType {
 	if whole {
 		return arrow.PrimitiveTypes.Int64
 	}
@@ -170,11 +170,11 @@ func (s *jsonScanner) fill(cells []cell) *recordError {
 		cells[i].reset()
 		cells[i].null = true
 	}
-	return s.parseIntoNullCells(cells)
+	return s.parseIntoUnsetCells(cells)
 }
 
-// parseIntoNullCells parses the current JSON object, and stores its values in those cells that are still null.
-func (s *jsonScanner) parseIntoNullCells(cells []cell) *recordError {
+// parseIntoUnsetCells parses the current JSON object, and stores its values in those cells that are still null.
+func (s *jsonScanner) parseIntoUnsetCells(cells []cell) *recordError {
 	clear(s.set)
 	s.next = 0
 	return s.forEachRecordMember(func(name []byte, at int, v jsonValue) *recordError {
@@ -204,10 +204,10 @@ func (s *jsonScanner) parseIntoNullCells(cells []cell) *recordError {
 			return &recordError{at: at, what: fmt.Sprintf("field %s appears twice", quoteTruncated(name))}
 		}
 		s.set[i] = true
-		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && s.isMissingValue(&s.cols[i], v.text) || s.rules.isMarker(i, v.text) {
+		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && s.isMissingValue(&s.cols[i], v.text) || s.rules.isPlaceholder(i, v.text) {
 			return nil
 		}
-		switch what := s.value(&s.cols[i], v, &cells[i]); {
+		switch what := s.convertValue(&s.cols[i], v, &cells[i]); {
 		case what == "":
 			cells[i].null = false
 		case s.rules.isColumnUnused(i):
@@ -222,16 +222,16 @@ func (s *jsonScanner) parseIntoNullCells(cells []cell) *recordError {
 
 // isMissingValue reports whether a string stands for a missing value. As in CSV, these are the empty string, and words such as
 // NA in a column that is not text.
-func (s *jsonScanner) isMissingValue(col *column, text []byte) bool {
-	if s.skipUnknown && (s.rules == nil || isText(col.typ)) {
+func (s *jsonScanner) isMissingValue(col *columnWithParser, text []byte) bool {
+	if s.skipUnknown && (s.rules == nil || isStringType(col.typ)) {
 		return false
 	}
-	return len(text) == 0 || !isText(col.typ) && IsMissingValue(col.typ, text)
+	return len(text) == 0 || !isStringType(col.typ) && IsMissingValue(col.typ, text)
 }
 
 // adviceForValue returns advice for a value that its column cannot hold, or "".
-func (s *jsonScanner) adviceForValue(col *column, v jsonValue) string {
-	if v.kind != jsonString || isText(col.typ) || !hasOnlyNumberChars(bytes.ReplaceAll(v.text, []byte(" "), nil)) {
+func (s *jsonScanner) adviceForValue(col *columnWithParser, v jsonValue) string {
+	if v.kind != jsonString || isStringType(col.typ) || !hasOnlyNumberChars(bytes.ReplaceAll(v.text, []byte(" "), nil)) {
 		return ""
 	}
 	if s.skipUnknown {
@@ -240,13 +240,13 @@ func (s *jsonScanner) adviceForValue(col *column, v jsonValue) string {
 	return fmt.Sprintf("if the field holds codes, make the topic with `tidemill produce --schema` and the line %s: text", col.name)
 }
 
-// value converts v to the type of col. It returns a description of the problem, or "" on success.
-func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
+// convertValue converts v to the type of col. It returns a description of the problem, or "" on success.
+func (s *jsonScanner) convertValue(col *columnWithParser, v jsonValue, c *cell) string {
 	if l, ok := col.typ.(*arrow.ListType); ok {
 		if v.kind != jsonNumbers && v.kind != jsonStrings {
 			return "list expected, found " + v.kind.String()
 		}
-		elem := parserOf(l.Elem(), parseSettings{lossless: !s.skipUnknown})
+		elem := parserForType(l.Elem(), parseSettings{lossless: !s.skipUnknown})
 		c.form = bareValue
 		if slices.ContainsFunc(v.items, func(item []byte) bool { return item != nil }) && (v.kind == jsonStrings) != (l.Elem().ID() == arrow.STRING) {
 			return fmt.Sprintf("list of %s expected, found %s", l.Elem(), v.kind)
@@ -283,7 +283,7 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 	case arrow.BOOL:
 		want = jsonBool
 	}
-	if isText(col.typ) && (v.kind == jsonNumber || v.kind == jsonBool) {
+	if isStringType(col.typ) && (v.kind == jsonNumber || v.kind == jsonBool) {
 		return col.parse(v.text, c) // a text column accepts an unquoted value, such as a numeric id
 	}
 	if v.kind == jsonString && want != jsonString && (!s.skipUnknown || s.rules != nil || want == jsonBool || hasOnlyNumberChars(v.text)) {
@@ -293,7 +293,7 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 		if s.skipUnknown {
 			return col.parse(v.text, c) // the column's parser applies the column's time unit
 		}
-		return parseUnix(v.text, 0, t.Unit, c)
+		return parseUnixTime(v.text, 0, t.Unit, c)
 	}
 	if v.kind == jsonOther {
 		return fmt.Sprintf("%s expected, found %s", want, map[byte]string{'{': "an object", '[': "a list"}[v.text[0]])
@@ -304,7 +304,9 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 	return col.parse(v.text, c)
 }
 
-func isText(t arrow.DataType) bool { return t.ID() == arrow.STRING || t.ID() == arrow.LARGE_STRING }
+func isStringType(t arrow.DataType) bool {
+	return t.ID() == arrow.STRING || t.ID() == arrow.LARGE_STRING
+}
 
 type jsonKind uint8
 
@@ -338,19 +340,19 @@ func (s *jsonScanner) forEachRecordMember(f func(name []byte, at int, v jsonValu
 		s.text = make([]byte, 0, 2*len(s.raw)) // allocate up front, because parsed values keep slices of this buffer
 	}
 	p := jsonParser{b: s.raw, text: &s.text, items: &s.items, loose: !s.skipUnknown, nullItems: s.rules != nil}
-	bad := s.parse(&p, f)
+	bad := s.parseObject(&p, f)
 	if bad != nil {
 		bad.before = s.before
 	}
 	return bad
 }
 
-func (s *jsonScanner) parse(p *jsonParser, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
+func (s *jsonScanner) parseObject(p *jsonParser, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
 	p.skipSpace()
-	if !p.accept('{') {
+	if !p.acceptByte('{') {
 		return p.expectedError("an object: {")
 	}
-	if bad := s.members(p, 0, f); bad != nil {
+	if bad := s.forEachFlattenedMember(p, 0, f); bad != nil {
 		return bad
 	}
 	p.skipSpace()
@@ -360,23 +362,23 @@ func (s *jsonScanner) parse(p *jsonParser, f func(name []byte, at int, v jsonVal
 	return nil
 }
 
-// members calls f with each member of the object that p is inside. Members of a nested object get dotted names, such as
+// forEachFlattenedMember calls f with each member of the object that p is inside. Members of a nested object get dotted names, such as
 // a.b. The first within bytes of s.path are the object's name and a dot. A name is valid only during the call of f.
-func (s *jsonScanner) members(p *jsonParser, within int, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
+func (s *jsonScanner) forEachFlattenedMember(p *jsonParser, within int, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
 	p.skipSpace()
-	if p.accept('}') {
+	if p.acceptByte('}') {
 		return nil
 	}
 	for {
 		p.skipSpace()
 		at := p.i
-		if p.loose && p.accept('}') {
+		if p.loose && p.acceptByte('}') {
 			return nil
 		}
 		if p.i >= len(p.b) || p.b[p.i] != '"' {
 			return p.expectedError("a field's name in quotes")
 		}
-		name, bad := p.str()
+		name, bad := p.readString()
 		if bad != nil {
 			return bad
 		}
@@ -388,24 +390,24 @@ func (s *jsonScanner) members(p *jsonParser, within int, f func(name []byte, at 
 			name = s.path
 		}
 		p.skipSpace()
-		if !p.accept(':') {
+		if !p.acceptByte(':') {
 			return p.expectedError("':'")
 		}
 		p.skipSpace()
 		switch object := p.i < len(p.b) && p.b[p.i] == '{'; {
 		case len(s.skip) > 0 && s.skip[unsafeString(name)] || s.skipUnknown && !s.isKnownColumn(name) && !s.inner[unsafeString(name)]:
-			bad = p.skip()
+			bad = p.skipValue()
 		case !s.skipUnknown && unsafeString(name) == "schema.fields" && s.atKafkaConnectFields(p):
-			bad = p.skip()
+			bad = p.skipValue()
 		case s.layer.Convert[unsafeString(name)] != nil:
 			bad = s.parseAndConvert(p, name, at, f)
 		case object && s.outer && !s.inner[unsafeString(name)]:
-			bad = p.skip() // skip the object, because another object of the envelope supplies the column of this name
+			bad = p.skipValue() // skip the object, because another object of the envelope supplies the column of this name
 		case object && (!s.isKnownColumn(name) || s.inner[unsafeString(name)]):
 			p.i++
 			if bad = s.enterObject(p); bad == nil {
 				s.path = append(append(s.path[:0], name...), '.')
-				bad = s.members(p, len(s.path), f)
+				bad = s.forEachFlattenedMember(p, len(s.path), f)
 				p.depth--
 			}
 		default:
@@ -418,10 +420,10 @@ func (s *jsonScanner) members(p *jsonParser, within int, f func(name []byte, at 
 			return bad
 		}
 		p.skipSpace()
-		if p.accept('}') {
+		if p.acceptByte('}') {
 			return nil
 		}
-		if !p.accept(',') {
+		if !p.acceptByte(',') {
 			return p.expectedError("',' or '}'")
 		}
 	}

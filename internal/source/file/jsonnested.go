@@ -24,28 +24,28 @@ func ForEachJSONMember(object []byte, f func(name, value []byte)) bool {
 	var unescaped []byte
 	p := jsonParser{b: object, text: &unescaped}
 	p.skipSpace()
-	if !p.accept('{') {
+	if !p.acceptByte('{') {
 		return false
 	}
 	p.skipSpace()
-	for more := !p.accept('}'); more; {
+	for more := !p.acceptByte('}'); more; {
 		p.skipSpace()
 		if p.i >= len(p.b) || p.b[p.i] != '"' {
 			return false
 		}
-		name, bad := p.str()
+		name, bad := p.readString()
 		p.skipSpace()
-		if bad != nil || !p.accept(':') {
+		if bad != nil || !p.acceptByte(':') {
 			return false
 		}
 		p.skipSpace()
 		from := p.i
-		if p.skip() != nil {
+		if p.skipValue() != nil {
 			return false
 		}
 		f(name, bytes.TrimSpace(p.b[from:p.i]))
 		p.skipSpace()
-		if more = p.accept(','); !more && !p.accept('}') {
+		if more = p.acceptByte(','); !more && !p.acceptByte('}') {
 			return false
 		}
 	}
@@ -57,7 +57,7 @@ func ForEachJSONMember(object []byte, f func(name, value []byte)) bool {
 // to f.
 func (s *jsonScanner) parseAndConvert(p *jsonParser, name []byte, at int, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
 	from := p.i
-	if bad := p.skip(); bad != nil {
+	if bad := p.skipValue(); bad != nil {
 		return bad
 	}
 	text := bytes.TrimSpace(p.b[from:p.i])
@@ -81,9 +81,9 @@ func (s *jsonScanner) parseAndConvert(p *jsonParser, name []byte, at int, f func
 // atKafkaConnectFields reports whether p is at the list of field descriptions that Kafka Connect writes with each payload.
 func (s *jsonScanner) atKafkaConnectFields(p *jsonParser) bool {
 	ahead := *p
-	list := ahead.accept('[')
+	list := ahead.acceptByte('[')
 	ahead.skipSpace()
-	return list && ahead.accept('{') && bytes.Contains(s.raw, []byte(`"payload"`))
+	return list && ahead.acceptByte('{') && bytes.Contains(s.raw, []byte(`"payload"`))
 }
 
 // dropNullObjectColumns removes the columns that were null in some rows and are objects in the others.
@@ -104,7 +104,7 @@ func (in *typeInference) dropNullObjectColumns(rowsFollow bool) {
 		return ok && in.cols[i].typ == nil && in.cols[i].values == 0 && !in.cols[i].empty && !in.cols[i].other
 	}
 	var names []string
-	var cols []typeEvidence
+	var cols []columnTypeEvidence
 	for i, name := range in.names {
 		if !objects[name] || !onlyNull(name) {
 			names, cols = append(names, name), append(cols, in.cols[i])
@@ -129,13 +129,13 @@ func (in *typeInference) dropNullObjectColumns(rowsFollow bool) {
 	}
 }
 
-// dropUnsupportedMembers removes the members that cannot be columns from the inference, unless they were given a type. The scanner
+// dropUnsupportedJSONMembers removes the members that cannot be columns from the inference, unless they were given a type. The scanner
 // then skips them.
-func (d *Detection) dropUnsupportedMembers(in *typeInference, opts *Options) {
+func (d *DetectedLayout) dropUnsupportedJSONMembers(in *typeInference, opts *Options) {
 	var names []string
-	var cols []typeEvidence
+	var cols []columnTypeEvidence
 	for i, name := range in.names {
-		if e := &in.cols[i]; name == "" || e.other && e.typ == nil && e.words == 0 && opts.specifiedType(name) == nil {
+		if e := &in.cols[i]; name == "" || e.other && e.typ == nil && e.words == 0 && opts.specifiedColumnType(name) == nil {
 			d.leftOut = append(d.leftOut, name)
 			d.Warnings = append(d.Warnings, fmt.Sprintf("field %q is left out: a column has a name, and holds numbers, texts, times, or lists of numbers or texts", name))
 			continue

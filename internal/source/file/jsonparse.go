@@ -24,7 +24,7 @@ func (p *jsonParser) skipSpace() {
 	}
 }
 
-func (p *jsonParser) accept(c byte) bool {
+func (p *jsonParser) acceptByte(c byte) bool {
 	if p.i < len(p.b) && p.b[p.i] == c {
 		p.i++
 		return true
@@ -48,7 +48,7 @@ func (p *jsonParser) value() (jsonValue, *recordError) {
 	case c == '"':
 		v.kind = jsonString
 		var f *recordError
-		v.text, f = p.str()
+		v.text, f = p.readString()
 		return v, f
 	case c == '-' || (c >= '0' && c <= '9'):
 		return p.number()
@@ -74,13 +74,13 @@ func (p *jsonParser) value() (jsonValue, *recordError) {
 	return v, p.expectedError("a value")
 }
 
-// skip skips a JSON value of any kind.
-func (p *jsonParser) skip() *recordError {
+// skipValue skips a JSON value of any kind.
+func (p *jsonParser) skipValue() *recordError {
 	from, depth := p.i, 0
 	for p.i < len(p.b) {
 		switch p.b[p.i] {
 		case '"':
-			if _, f := p.str(); f != nil {
+			if _, f := p.readString(); f != nil {
 				return f
 			}
 		case '{', '[':
@@ -115,7 +115,7 @@ func (p *jsonParser) skip() *recordError {
 // number parses a number according to JSON's grammar, which forbids a leading zero, a plus sign and a bare point.
 func (p *jsonParser) number() (jsonValue, *recordError) {
 	v := jsonValue{kind: jsonNumber, at: p.i, whole: true}
-	p.accept('-')
+	p.acceptByte('-')
 	digits := func() bool {
 		from := p.i
 		for p.i < len(p.b) && p.b[p.i] >= '0' && p.b[p.i] <= '9' {
@@ -128,7 +128,7 @@ func (p *jsonParser) number() (jsonValue, *recordError) {
 	if !digits() || (zero && p.i-from > 1) {
 		return v, &recordError{at: v.at, what: "not a JSON number"}
 	}
-	if p.accept('.') {
+	if p.acceptByte('.') {
 		v.whole = false
 		if !digits() {
 			return v, &recordError{at: v.at, what: "not a JSON number"}
@@ -137,8 +137,8 @@ func (p *jsonParser) number() (jsonValue, *recordError) {
 	if p.i < len(p.b) && (p.b[p.i] == 'e' || p.b[p.i] == 'E') {
 		p.i++
 		v.whole = false
-		if !p.accept('+') {
-			p.accept('-')
+		if !p.acceptByte('+') {
+			p.acceptByte('-')
 		}
 		if !digits() {
 			return v, &recordError{at: v.at, what: "not a JSON number"}
@@ -151,7 +151,7 @@ func (p *jsonParser) number() (jsonValue, *recordError) {
 // unsupportedValue parses a value that no column can hold.
 func (p *jsonParser) unsupportedValue() (jsonValue, *recordError) {
 	v := jsonValue{kind: jsonOther, at: p.i}
-	bad := p.skip()
+	bad := p.skipValue()
 	v.text = p.b[v.at:p.i]
 	return v, bad
 }
@@ -161,7 +161,7 @@ func (p *jsonParser) list() (jsonValue, *recordError) {
 	v := jsonValue{kind: jsonNumbers, at: p.i, whole: true, items: (*p.items)[:0]}
 	p.i++
 	p.skipSpace()
-	for typed, more := false, !p.accept(']'); more; {
+	for typed, more := false, !p.acceptByte(']'); more; {
 		p.skipSpace()
 		item := jsonValue{kind: jsonOther}
 		if p.i == len(p.b) || p.b[p.i] != '[' && p.b[p.i] != '{' {
@@ -183,7 +183,7 @@ func (p *jsonParser) list() (jsonValue, *recordError) {
 		}
 		v.items = append(v.items, item.text)
 		p.skipSpace()
-		if more = p.accept(','); !more && !p.accept(']') {
+		if more = p.acceptByte(','); !more && !p.acceptByte(']') {
 			return v, p.expectedError("',' or ']'")
 		}
 	}
@@ -191,8 +191,8 @@ func (p *jsonParser) list() (jsonValue, *recordError) {
 	return v, nil
 }
 
-// str reads a string; the result is valid until the next record.
-func (p *jsonParser) str() ([]byte, *recordError) {
+// readString reads a string; the result is valid until the next record.
+func (p *jsonParser) readString() ([]byte, *recordError) {
 	from := p.i
 	p.i++
 	escaped := false

@@ -17,7 +17,7 @@ func OpenWithKnownSchema(name string, text []byte, format Format, schema *arrow.
 	if err := opts.validate(name); err != nil {
 		return nil, err
 	}
-	d := &Detection{Format: format, Columns: columnsOf(opts.Schema), schema: opts.Schema}
+	d := &DetectedLayout{Format: format, Columns: columnsOfSchema(opts.Schema), schema: opts.Schema}
 	for range d.Columns {
 		d.readings = append(d.readings, parseSettings{mark: '.', exact: true, lossless: true})
 	}
@@ -33,7 +33,7 @@ func OpenWithKnownSchema(name string, text []byte, format Format, schema *arrow.
 			return nil, err
 		}
 	}
-	t := &textRows{name: name, opts: opts, decision: d, lines: lineReaderForText(text, opts.MaxLine)}
+	t := &textFileRows{name: name, opts: opts, decision: d, lines: lineReaderForText(text, opts.MaxLine)}
 	if err := t.begin(); err != nil {
 		return nil, err
 	}
@@ -49,10 +49,10 @@ func isPlainCSV(text []byte) bool {
 		len(bytes.Trim(first, "-–—, \t\r")) > 0
 }
 
-// strictParserForType is like parserOf, but accepts only numbers and times that are unambiguous without looking at other rows.
+// strictParserForType is like parserForType, but accepts only numbers and times that are unambiguous without looking at other rows.
 func strictParserForType(t arrow.DataType, r parseSettings) parseFunc {
 	r.exact = false
-	parse, plain := parserOf(t, r), hasOnlyNumberChars
+	parse, plain := parserForType(t, r), hasOnlyNumberChars
 	switch id := t.ID(); {
 	case id == arrow.TIMESTAMP || id == arrow.DATE32:
 		plain = func(b []byte) bool { return len(b) >= len("2006-01-02") && b[4] == '-' && b[7] == '-' }

@@ -66,12 +66,12 @@ func scanNonCommentLine(l *lineReader, raw *[]byte, line *int, comment byte) err
 func (s *svmScanner) observe(in *typeInference) *recordError {
 	in.rows++
 	for _, f := range svmSchema.Fields() {
-		in.addTypedValue(in.column(f.Name), f.Type)
+		in.addTypedValue(in.findOrAddColumn(f.Name), f.Type)
 	}
 	return nil
 }
 
-func (s *svmScanner) bind(cols []column) error {
+func (s *svmScanner) bind(cols []columnWithParser) error {
 	for i, c := range cols {
 		if i >= svmSchema.NumFields() || c.name != svmSchema.Field(i).Name || !arrow.TypeEqual(c.typ, svmSchema.Field(i).Type) {
 			return &tidemill.InputError{Place: tidemill.Place{File: s.name}, What: "libsvm files have the columns label float64, indices list<int64>, values list<float64>", Remedy: "leave the schema out"}

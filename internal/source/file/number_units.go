@@ -12,7 +12,7 @@ const units = ` kg g mg µg t lb lbs oz km m cm mm µm mi ft in yd s sec ms µs 
 	` W kW MW GW Wh kWh MWh V mV kV A mA Hz kHz MHz GHz B kB KB MB GB TB kbps Mbps °C °F ° K Pa hPa kPa bar mbar psi mmHg bpm rpm` +
 	` km/h kmh mph m/s kn m² km² m³ ha px pt dB ppm ppb mg/L mg/l mg/dL µg/m³ g/L J kJ kcal cal N Nm lx lm pcs pcs. Stk Stk. st `
 
-func isUnit(b []byte) bool {
+func isMeasurementUnit(b []byte) bool {
 	return len(b) > 0 && bytes.IndexByte(b, ' ') < 0 && strings.Contains(units, " "+string(b)+" ")
 }
 
@@ -28,7 +28,7 @@ func cutUnit(b []byte) (rest []byte, unit string) {
 	if b[end] == 0xC2 { // the first byte of a non-breaking space in UTF-8
 		from++
 	}
-	if u := b[from:]; isUnit(u) && (apart || len(u) > 1) {
+	if u := b[from:]; isMeasurementUnit(u) && (apart || len(u) > 1) {
 		return trimSpaces(b[:from]), string(u)
 	}
 	return b, ""

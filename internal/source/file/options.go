@@ -38,9 +38,9 @@ var extensions = map[string]Format{
 	".arrow": Arrow, ".arrows": Arrow, ".ipc": Arrow, ".feather": Arrow, ".parquet": Parquet, ".pq": Parquet,
 }
 
-// FormatOf infers the format from a file's extension, ignoring a final .gz, .zst or .zip. For a zip archive without an
+// FormatFromExtension infers the format from a file's extension, ignoring a final .gz, .zst or .zip. For a zip archive without an
 // inner extension, it uses the name of the file in the archive.
-func FormatOf(name string) (Format, error) {
+func FormatFromExtension(name string) (Format, error) {
 	base := strings.ToLower(path.Base(strings.ReplaceAll(name, "\\", "/")))
 	packed := path.Ext(base)
 	if packed == ".gz" || packed == ".zst" || packed == ".zip" {
@@ -71,7 +71,7 @@ type Options struct {
 	// Decimal is the decimal mark in CSV and TSV files, a point or a comma; 0 infers it for each column.
 	Decimal byte
 	// Dates is the order of day and month in CSV and TSV files; "" infers it for each column.
-	Dates Order
+	Dates DateOrder
 	// FillShort fills the missing trailing fields of a CSV or TSV row with nulls, because some programs drop trailing
 	// separators. Without it, such a row is malformed.
 	FillShort bool
@@ -118,21 +118,21 @@ type Options struct {
 	MaxMemory int64
 	// Parquet opens Parquet files; nil means that this program does not read them. See
 	// package file/parquet.
-	Parquet Opener
+	Parquet RandomAccessOpener
 	// Workbook reads Excel workbooks; nil means that this program does not support them. Sheet names the sheet to read;
 	// "" selects the first one that contains a table.
 	Workbook WorkbookReader
 	Sheet    string
 	// Spool, if set, keeps the rows of a text or Parquet file, so that opening the file again does not parse it again.
-	Spool *Spool
+	Spool *ParsedRowSpool
 	// Mem allocates the arrays that Arrow builds; nil means the Go heap.
 	Mem memory.Allocator
 
-	stored map[string]bool // the columns in Types that have their type from Continue
+	stored map[string]bool // the columns in Types that have their type from AddTopicTypes
 }
 
-// Opener opens a file in a format that needs random access. name is used in messages.
-type Opener func(name string, r io.ReaderAt, size int64, opts Options) (Rows, error)
+// RandomAccessOpener opens a file in a format that needs random access. name is used in messages.
+type RandomAccessOpener func(name string, r io.ReaderAt, size int64, opts Options) (Rows, error)
 
 // BadRow is a malformed row that was skipped.
 type BadRow struct {
@@ -161,9 +161,9 @@ type Rows interface {
 	Close() error
 }
 
-// Continue adds the types of a topic's columns to Types. These may have been inferred from other rows, so a value that
+// AddTopicTypes adds the types of a topic's columns to Types. These may have been inferred from other rows, so a value that
 // they would alter is refused.
-func (o *Options) Continue(topic *arrow.Schema) {
+func (o *Options) AddTopicTypes(topic *arrow.Schema) {
 	types := make(map[string]arrow.DataType, topic.NumFields())
 	o.stored = make(map[string]bool, topic.NumFields())
 	for _, f := range topic.Fields() {
@@ -173,16 +173,16 @@ func (o *Options) Continue(topic *arrow.Schema) {
 	o.Types = types
 }
 
-// hasDeclaredType reports whether the user has chosen the type of a column.
-func (o *Options) hasDeclaredType(name string) bool {
+// hasUserDeclaredType reports whether the user has chosen the type of a column.
+func (o *Options) hasUserDeclaredType(name string) bool {
 	if o.stored[name] {
 		return slices.ContainsFunc(o.Columns, func(c ColumnType) bool { return c.Name == name && c.Type != nil })
 	}
-	return o.specifiedType(name) != nil
+	return o.specifiedColumnType(name) != nil
 }
 
-// specifiedType returns the type that the options specify for the named column, or nil.
-func (o *Options) specifiedType(name string) arrow.DataType {
+// specifiedColumnType returns the type that the options specify for the named column, or nil.
+func (o *Options) specifiedColumnType(name string) arrow.DataType {
 	for _, c := range o.Columns {
 		if c.Name == name && c.Type != nil {
 			return c.Type
@@ -198,7 +198,7 @@ func (o *Options) specifiedType(name string) arrow.DataType {
 
 func (o *Options) validate(name string) error {
 	if o.Format == "" {
-		f, err := FormatOf(name)
+		f, err := FormatFromExtension(name)
 		if err != nil {
 			return err
 		}
@@ -251,8 +251,8 @@ func OpenRows(name string, r io.Reader, opts Options) (Rows, error) {
 			return nil, err
 		}
 		rs, err := opts.Parquet(name, at, size, opts)
-		if b, ok := rs.(*batchRows); ok {
-			b.spooling = opts.Spool.openSession(name, regularFile(r), b.settings(), opts.Mem)
+		if b, ok := rs.(*typedFileRows); ok {
+			b.spooling = opts.Spool.newReaderState(name, statIfRegularFile(r), b.spoolCacheKey(), opts.Mem)
 		}
 		return rs, err
 	}

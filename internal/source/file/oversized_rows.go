@@ -9,10 +9,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// SplitAroundOversized splits c around the rows that are too large to append. It passes each row whose encoded size exceeds limit
+// SplitAroundOversizedRows splits c around the rows that are too large to append. It passes each row whose encoded size exceeds limit
 // bytes to the callback refuse, and each run of consecutive other rows to the callback fits, in order. It stops at the
 // first error from either callback. A chunk is valid only during its callback.
-func SplitAroundOversized(name string, c Chunk, limit int, fits func(Chunk) error, refuse func(BadRow) error) error {
+func SplitAroundOversizedRows(name string, c Chunk, limit int, fits func(Chunk) error, refuse func(BadRow) error) error {
 	n := c.Rows.NumRows()
 	if n == 0 || rows.Size(c.Rows) <= limit {
 		return fits(c)
@@ -62,7 +62,7 @@ func nextOversizedRow(c Chunk, lo, hi int64, limit int) (row int64, size int, er
 	if size = rows.Size(part); size > 64*limit { // rows.Size may overestimate, but never by a factor of 64
 		return lo, size, nil
 	}
-	b, err := rows.AppendEncoded(nil, part, memory.DefaultAllocator)
+	b, err := rows.AppendIPCMessage(nil, part, memory.DefaultAllocator)
 	if err != nil || len(b) <= limit {
 		return hi, 0, err
 	}

@@ -23,7 +23,7 @@ func TestWithin(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			err = SplitAroundOversized("t.csv", c, limit, func(c Chunk) error {
+			err = SplitAroundOversizedRows("t.csv", c, limit, func(c Chunk) error {
 				if c.First != next || int64(len(c.Sums)) != c.Rows.NumRows() {
 					t.Errorf("a piece begins at %d, want %d", c.First, next)
 				}
@@ -33,7 +33,7 @@ func TestWithin(t *testing.T) {
 					}
 				}
 				if c.Rows.NumRows() == 1 {
-					if b, err := rows.AppendEncoded(nil, c.Rows, nil); err == nil && len(b) > limit {
+					if b, err := rows.AppendIPCMessage(nil, c.Rows, nil); err == nil && len(b) > limit {
 						t.Errorf("a piece takes %d bytes", len(b))
 					}
 				}

@@ -23,7 +23,7 @@ const (
 
 // parallelParser cuts the text of a file into blocks, and returns their rows in order.
 type parallelParser struct {
-	t       *textRows
+	t       *textFileRows
 	parsers int          // number of blocks that are parsed at once
 	lines   int          // number of lines per block
 	running []*lineBlock // blocks that were cut and not yet returned, oldest first
@@ -36,13 +36,13 @@ type lineBlock struct {
 	text   []byte
 	after  int  // number of the line before the block
 	broken bool // whether the text ends within a line that is too long, or at a read error
-	parser *textRows
+	parser *textFileRows
 	done   chan struct{}
 	chunk  Chunk // the block's rows; Rows is nil if it has none
 	usable bool  // whether all records are valid, and the rows do not depend on the text that follows
 }
 
-func newParallelParser(t *textRows) *parallelParser {
+func newParallelParser(t *textFileRows) *parallelParser {
 	return &parallelParser{t: t, parsers: min(runtime.GOMAXPROCS(0), maxParsers), lines: blockLines}
 }
 
@@ -64,13 +64,13 @@ func (s *parallelParser) next() (Chunk, error) {
 		}
 		s.running, s.free = s.running[1:], append(s.free, b)
 		if b.chunk.Rows != nil {
-			return s.numberRows(b), nil
+			return s.setRowIndexAndHashes(b), nil
 		}
 	}
 }
 
-// numberRows completes a block's chunk with the index of its first row and with the running hashes.
-func (s *parallelParser) numberRows(b *lineBlock) Chunk {
+// setRowIndexAndHashes completes a block's chunk with the index of its first row and with the running hashes.
+func (s *parallelParser) setRowIndexAndHashes(b *lineBlock) Chunk {
 	t, c := s.t, b.chunk
 	c.First = t.index
 	t.index += c.Rows.NumRows()
@@ -143,7 +143,7 @@ func (b *lineBlock) parse() {
 		p.kept.text, p.kept.ends = p.kept.text[:0], p.kept.ends[:0]
 	}
 	var err error
-	b.chunk, err = p.parse(math.MaxInt)
+	b.chunk, err = p.parseNextRows(math.MaxInt)
 	// A record of empty fields counts as a row only if another row follows, perhaps in the next block.
 	b.usable = (err == nil || err == io.EOF) && !p.ready && p.emptyRows == 0
 }
@@ -156,15 +156,15 @@ func (s *parallelParser) fallBackToSequential() {
 		texts = append(texts, bytes.NewReader(b.text))
 	}
 	if s.end != nil && !errors.Is(s.end, bufio.ErrBufferFull) {
-		texts = append(texts, failingReader{s.end})
+		texts = append(texts, stickyErrorReader{s.end})
 	}
 	l.unread(io.MultiReader(texts...), s.running[0].after+1)
 }
 
-// failingReader repeats the error that a read has returned.
-type failingReader struct{ err error }
+// stickyErrorReader repeats the error that a read has returned.
+type stickyErrorReader struct{ err error }
 
-func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
+func (r stickyErrorReader) Read([]byte) (int, error) { return 0, r.err }
 
 // close waits for the running blocks, and frees them.
 func (s *parallelParser) close() {
@@ -180,21 +180,21 @@ func (s *parallelParser) close() {
 	s.running, s.free = nil, nil
 }
 
-// recordsToHash holds the raw records of a block, which are hashed later in the order of the file.
-type recordsToHash struct {
+// rawRecordsToHash holds the raw records of a block, which are hashed later in the order of the file.
+type rawRecordsToHash struct {
 	text []byte
 	ends []int
 }
 
 // newBlockParser returns a parser for blocks of t's file. It stops at a malformed record, and widens no column.
-func (t *textRows) newBlockParser() *textRows {
-	p := &textRows{name: t.name, opts: t.opts, decision: t.decision, schema: t.schema, cols: t.cols, cells: make([]cell, len(t.cols))}
+func (t *textFileRows) newBlockParser() *textFileRows {
+	p := &textFileRows{name: t.name, opts: t.opts, decision: t.decision, schema: t.schema, cols: t.cols, cells: make([]cell, len(t.cols))}
 	p.opts.Bad, p.opts.Widen, p.opts.Sums = nil, false, false
 	if t.opts.Sums {
-		p.kept = &recordsToHash{}
+		p.kept = &rawRecordsToHash{}
 	}
 	p.lines = &lineReader{r: bufio.NewReaderSize(nil, 64<<10), max: t.lines.max}
-	p.sc = t.decision.scanner(t.name, p.lines, &p.opts)
+	p.sc = t.decision.newRecordScanner(t.name, p.lines, &p.opts)
 	if csv, ok := t.sc.(*csvScanner); ok {
 		own := p.sc.(*csvScanner)
 		own.head, own.top = csv.head, csv.top

@@ -55,7 +55,7 @@ func parseBothWays(t interface{ Fatalf(string, ...any) }, open func() io.Reader,
 		if err != nil {
 			return
 		}
-		text := rs.(*textRows)
+		text := rs.(*textFileRows)
 		if b, ok := text.ahead.from.(*parallelParser); ok && way == 1 {
 			b.lines, b.parsers = lines, 3
 		} else {
@@ -126,7 +126,7 @@ func TestBlocksParseARegularFileToItsEnd(t *testing.T) {
 		}
 		c.Rows.Release()
 	}
-	if _, line := rs.(*textRows).sc.record(); line > 1 && line <= 3*n+1 {
+	if _, line := rs.(*textFileRows).sc.record(); line > 1 && line <= 3*n+1 {
 		t.Errorf("the sequential parser has read line %d", line)
 	}
 }

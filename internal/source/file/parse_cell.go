@@ -74,7 +74,7 @@ func isMissingValueMarker(b []byte) bool {
 	if len(b) >= 10 && string(b[:10]) == "0000-00-00" { // MySQL's zero date
 		return true
 	}
-	switch lowerShortWord(b) {
+	switch lowercaseShortWord(b) {
 	case "na", "n/a", "#n/a", "nan", "-nan", "null", "none", "nil", `\n`, "?", "-", "--", ".", "nat", "<na>", "(null)", "#n/a n/a":
 		return true
 	}
@@ -87,13 +87,13 @@ func IsMissingValue(t arrow.DataType, b []byte) bool {
 	return isMissingValueMarker(b) || (t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32) && IsInfinity(b)
 }
 
-// decimalComma reports whether b is a number with a decimal comma, such as 12,5.
-func decimalComma(b []byte) bool {
+// hasDecimalComma reports whether b is a number with a decimal comma, such as 12,5.
+func hasDecimalComma(b []byte) bool {
 	_, _, ok := appendPlainNumber(nil, b, ',')
 	return ok && bytes.IndexByte(b, ',') >= 0
 }
 
-func lowerShortWord(b []byte) string {
+func lowercaseShortWord(b []byte) string {
 	var out [9]byte
 	if len(b) > len(out) {
 		return ""
@@ -135,7 +135,7 @@ func (r parseSettings) describeNumericLoss(b []byte, c *cell) string {
 
 func parseInt(bits int, r parseSettings) parseFunc {
 	return func(b []byte, c *cell) string {
-		if v, ok := quickInt(b); ok && bits == 64 {
+		if v, ok := parseIntFast(b); ok && bits == 64 {
 			c.i = v
 			return ""
 		}
@@ -182,7 +182,7 @@ func parseFloat(bits int, r parseSettings) parseFunc {
 			return what
 		}
 		if bits == 64 && r.mark != ',' {
-			if v, ok := quickFloat(b); ok {
+			if v, ok := parseFloatFast(b); ok {
 				c.f = v
 				return ""
 			}
@@ -210,7 +210,7 @@ func parseFloat(bits int, r parseSettings) parseFunc {
 			}
 			return fmt.Sprintf("number expected, found %s", quoteTruncated(b))
 		}
-		if r.lossless && !preservesDigits(text, v) {
+		if r.lossless && !floatPreservesDigits(text, v) {
 			return fmt.Sprintf("%s would lose digits as a number with a fraction", quoteTruncated(b))
 		}
 		c.f = v
@@ -219,7 +219,7 @@ func parseFloat(bits int, r parseSettings) parseFunc {
 }
 
 func parseBool(b []byte, c *cell) string {
-	switch lowerShortWord(b) {
+	switch lowercaseShortWord(b) {
 	case "true", "1":
 		c.i = 1
 	case "false", "0":
@@ -230,15 +230,15 @@ func parseBool(b []byte, c *cell) string {
 	return ""
 }
 
-func parseText(b []byte, c *cell) string {
+func parseStringCell(b []byte, c *cell) string {
 	c.s = b
 	return ""
 }
 
-func parseTimestamp(unit arrow.TimeUnit, order Order) parseFunc {
+func parseTimestamp(unit arrow.TimeUnit, order DateOrder) parseFunc {
 	per := unitsPerSecond(unit)
 	return func(b []byte, c *cell) string {
-		if s, ok := quickTimestamp(b); ok && per > 0 {
+		if s, ok := parseTimestampFast(b); ok && per > 0 {
 			c.i = s * per
 			return ""
 		}
@@ -269,17 +269,17 @@ func parseDate(r parseSettings) parseFunc {
 	}
 }
 
-func rejectNonList([]byte, *cell) string { return "list expected" }
+func failListExpected([]byte, *cell) string { return "list expected" }
 
-// parserOf returns the function that parses text as type t, or nil if t is not supported. The parser for a list type
+// parserForType returns the function that parses text as type t, or nil if t is not supported. The parser for a list type
 // always fails, because formats with lists fill those cells themselves.
-func parserOf(t arrow.DataType, r parseSettings) parseFunc {
+func parserForType(t arrow.DataType, r parseSettings) parseFunc {
 	if r.exact {
 		return strictParserForType(t, r)
 	}
 	if unit := r.unit; unit != "" {
 		r.unit = ""
-		return numberWithUnitParser(unit, parserOf(t, r))
+		return numberWithUnitParser(unit, parserForType(t, r))
 	}
 	switch t := t.(type) {
 	case *arrow.Int8Type, *arrow.Int16Type, *arrow.Int32Type, *arrow.Int64Type:
@@ -293,7 +293,7 @@ func parserOf(t arrow.DataType, r parseSettings) parseFunc {
 	case *arrow.BooleanType:
 		return parseBool
 	case *arrow.StringType, *arrow.LargeStringType:
-		return parseText
+		return parseStringCell
 	case *arrow.TimestampType:
 		return parseTimestamp(t.Unit, r.order)
 	case *arrow.Date32Type:
@@ -301,13 +301,13 @@ func parserOf(t arrow.DataType, r parseSettings) parseFunc {
 	case *arrow.ListType:
 		switch t.Elem().ID() {
 		case arrow.INT64, arrow.FLOAT64, arrow.FLOAT32, arrow.STRING:
-			return rejectNonList
+			return failListExpected
 		}
 	}
 	return nil
 }
 
-// cellAppender returns a function that appends a cell to b. b's type must be one that parserOf supports.
+// cellAppender returns a function that appends a cell to b. b's type must be one that parserForType supports.
 func cellAppender(b array.Builder) func(*cell) {
 	var add func(*cell)
 	switch b := b.(type) {

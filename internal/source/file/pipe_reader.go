@@ -8,21 +8,21 @@ import (
 // A pipeReader reads ahead from a pipe in its own goroutine, so that a read can time out. The goroutine ends at the end of
 // the pipe, or after its first read following Close.
 type pipeReader struct {
-	parts  chan readResult
+	parts  chan pipeReadResult
 	closed chan struct{}
-	rest   readResult // unread remainder of the last part received
+	rest   pipeReadResult // unread remainder of the last part received
 }
 
-type readResult struct {
+type pipeReadResult struct {
 	b   []byte
 	err error
 }
 
 func newPipeReader(r io.Reader) *pipeReader {
-	f := &pipeReader{parts: make(chan readResult), closed: make(chan struct{})}
+	f := &pipeReader{parts: make(chan pipeReadResult), closed: make(chan struct{})}
 	go func() {
 		for {
-			p := readResult{b: make([]byte, 64<<10)}
+			p := pipeReadResult{b: make([]byte, 64<<10)}
 			n, err := r.Read(p.b)
 			p.b, p.err = p.b[:n], err
 			select {
@@ -38,9 +38,9 @@ func newPipeReader(r io.Reader) *pipeReader {
 	return f
 }
 
-// readUntil reads from the pipe with a timeout. If the timer channel fires before data arrives, it reads nothing and
+// readWithTimeout reads from the pipe with a timeout. If the timer channel fires before data arrives, it reads nothing and
 // sets the result late to true.
-func (f *pipeReader) readUntil(p []byte, fires <-chan time.Time) (n int, err error, late bool) {
+func (f *pipeReader) readWithTimeout(p []byte, fires <-chan time.Time) (n int, err error, late bool) {
 	if len(f.rest.b) == 0 && f.rest.err == nil {
 		select {
 		case f.rest = <-f.parts:
@@ -56,7 +56,7 @@ func (f *pipeReader) readUntil(p []byte, fires <-chan time.Time) (n int, err err
 }
 
 func (f *pipeReader) Read(p []byte) (int, error) {
-	n, err, _ := f.readUntil(p, nil)
+	n, err, _ := f.readWithTimeout(p, nil)
 	return n, err
 }
 

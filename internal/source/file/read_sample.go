@@ -38,7 +38,7 @@ func readSample(r io.Reader, sample []byte, format Format, minLines, lines int, 
 		var n int
 		if live != nil {
 			var late bool
-			if n, err, late = live.readUntil(free, fires); late {
+			if n, err, late = live.readWithTimeout(free, fires); late {
 				return sample, false, nil
 			}
 		} else {

@@ -35,7 +35,7 @@ func (q *chunkResizer) next(limit int64, mem memory.Allocator) (Chunk, error) {
 	)
 	defer func() { rows.ReleaseAll(parts) }()
 	for size := 0; limit > 0 && size < maxChunkBytes; {
-		c, err := q.take(limit)
+		c, err := q.takeRows(limit)
 		if errors.Is(err, io.EOF) && len(parts) > 0 {
 			break
 		}
@@ -54,8 +54,8 @@ func (q *chunkResizer) next(limit int64, mem memory.Allocator) (Chunk, error) {
 	return out, err
 }
 
-// take returns at most limit rows of one chunk of the source.
-func (q *chunkResizer) take(limit int64) (c Chunk, err error) {
+// takeRows returns at most limit rows of one chunk of the source.
+func (q *chunkResizer) takeRows(limit int64) (c Chunk, err error) {
 	switch {
 	case q.rest.Rows != nil:
 		c, q.rest = q.rest, Chunk{}

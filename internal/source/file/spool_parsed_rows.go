@@ -17,13 +17,13 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A Spool keeps the parsed rows of text and Parquet files in a temporary file, for commands that check a file before they use it.
+// A ParsedRowSpool keeps the parsed rows of text and Parquet files in a temporary file, for commands that check a file before they use it.
 // OpenRows returns the kept rows instead of parsing a file again, if the file is unchanged and is read with the same
 // settings. The rows are the same either way.
 //
 // A Spool takes at most an eighth of the free space in the directory for temporary files. It keeps no file that exceeds
 // this, has a malformed row or widens a column. The zero value is ready to use, and safe for concurrent use.
-type Spool struct {
+type ParsedRowSpool struct {
 	mu    sync.Mutex
 	file  *os.File // nil before the first write
 	size  int64
@@ -34,7 +34,7 @@ type Spool struct {
 // spooledFile describes the rows of one file in a Spool.
 type spooledFile struct {
 	info     fs.FileInfo
-	settings spoolSettings
+	settings spoolCacheKey
 	chunks   []spooledChunk
 	rows     int64
 }
@@ -42,14 +42,14 @@ type spooledFile struct {
 // spooledChunk locates a chunk in a Spool's file, where its running hashes precede its encoded rows.
 type spooledChunk struct{ at, sumBytes, bytes int64 }
 
-// spoolSettings holds everything apart from a file's bytes that determines its rows.
-type spoolSettings struct {
+// spoolCacheKey holds everything apart from a file's bytes that determines its rows.
+type spoolCacheKey struct {
 	schema   *arrow.Schema
 	readings []parseSettings
 	others   []any
 }
 
-func (t *textRows) settings() spoolSettings {
+func (t *textFileRows) spoolCacheKey() spoolCacheKey {
 	d, o := t.decision, &t.opts
 	var skipped []string
 	for _, c := range o.Columns {
@@ -57,21 +57,21 @@ func (t *textRows) settings() spoolSettings {
 			skipped = append(skipped, c.Name)
 		}
 	}
-	return spoolSettings{t.schema, d.readings, []any{
+	return spoolCacheKey{t.schema, d.readings, []any{
 		d.Format, d.Sheet, d.charset.name, d.charset.cr, d.Dialect, d.names, d.members, d.list, o.FillShort, o.Missing, o.MaxLine, skipped, d.leftOut,
 	}}
 }
 
-func (b *batchRows) settings() spoolSettings {
+func (b *typedFileRows) spoolCacheKey() spoolCacheKey {
 	var columns []int
 	for _, c := range b.cols {
 		columns = append(columns, c.at)
 	}
-	return spoolSettings{schema: b.schema, others: []any{b.format, columns, b.plain.Fingerprint()}}
+	return spoolCacheKey{schema: b.schema, others: []any{b.format, columns, b.plain.Fingerprint()}}
 }
 
 // givesSameRows reports whether a file that has no malformed row under s has the same rows under other.
-func (s spoolSettings) givesSameRows(other spoolSettings) bool {
+func (s spoolCacheKey) givesSameRows(other spoolCacheKey) bool {
 	same := func(a, b parseSettings) bool {
 		b.lossless = b.lossless || a.lossless // this setting only rejects values
 		return a == b
@@ -80,7 +80,7 @@ func (s spoolSettings) givesSameRows(other spoolSettings) bool {
 }
 
 // Close deletes the temporary file. Rows that were opened with the Spool must be closed first.
-func (s *Spool) Close() {
+func (s *ParsedRowSpool) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.file != nil {
@@ -89,38 +89,38 @@ func (s *Spool) Close() {
 	s.file, s.kept, s.limit = nil, nil, -1
 }
 
-// spoolSession is the use of a Spool by one reader of a file. The zero value uses none.
-type spoolSession struct {
+// readerSpoolState is the use of a Spool by one reader of a file. The zero value uses none.
+type readerSpoolState struct {
 	replay   *spoolReader // source of all rows; nil if the file has to be parsed
 	queue    chunkResizer // holds the rows of replay
 	recorder *spoolWriter // writes the parsed rows; nil if they are not kept
 	mem      memory.Allocator
 }
 
-// openSession returns the use of s by a reader of the named file. s may be nil, and info is nil unless the file is regular.
-func (s *Spool) openSession(name string, info fs.FileInfo, now spoolSettings, mem memory.Allocator) spoolSession {
+// newReaderState returns the use of s by a reader of the named file. s may be nil, and info is nil unless the file is regular.
+func (s *ParsedRowSpool) newReaderState(name string, info fs.FileInfo, now spoolCacheKey, mem memory.Allocator) readerSpoolState {
 	if s == nil || info == nil {
-		return spoolSession{}
+		return readerSpoolState{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r := s.kept[name]; r != nil && isFileUnchanged(r.info, info) && r.settings.givesSameRows(now) {
 		from := &spoolReader{spooledFile: r, name: name, file: s.file, decoder: rows.NewDecoder(now.schema, mem)}
-		return spoolSession{replay: from, queue: chunkResizer{from: from}, mem: mem}
+		return readerSpoolState{replay: from, queue: chunkResizer{from: from}, mem: mem}
 	}
 	if s.limit == 0 {
 		free, _, _ := diskspace.Disk(os.TempDir())
 		s.limit = free / 8
 	}
 	if s.size+info.Size() > s.limit {
-		return spoolSession{}
+		return readerSpoolState{}
 	}
-	return spoolSession{recorder: &spoolWriter{spool: s, name: name, spooledFile: spooledFile{info: info, settings: now}}}
+	return readerSpoolState{recorder: &spoolWriter{spool: s, name: name, spooledFile: spooledFile{info: info, settings: now}}}
 }
 
 // next implements Rows.Next. Unless the Spool has the rows, it gets them from parse, which counts the file's good and
 // bad rows in index.
-func (s *spoolSession) next(limit int, parse func(limit int) (Chunk, error), index *int64) (Chunk, error) {
+func (s *readerSpoolState) next(limit int, parse func(limit int) (Chunk, error), index *int64) (Chunk, error) {
 	limit = max(1, limit)
 	if s.replay != nil {
 		return s.queue.next(int64(limit), s.mem)
@@ -140,7 +140,7 @@ func isFileUnchanged(before, now fs.FileInfo) bool {
 }
 
 // write appends data to the temporary file, and returns its offset. After a failure the Spool keeps nothing more.
-func (s *Spool) write(data []byte) (at int64, ok bool) {
+func (s *ParsedRowSpool) write(data []byte) (at int64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.size+int64(len(data)) > s.limit || s.create() != nil {
@@ -157,7 +157,7 @@ func (s *Spool) write(data []byte) (at int64, ok bool) {
 }
 
 // create creates the temporary file unless it exists. The file has no name, so that it ends with the process.
-func (s *Spool) create() error {
+func (s *ParsedRowSpool) create() error {
 	if s.file != nil {
 		return nil
 	}
@@ -175,7 +175,7 @@ func (s *Spool) create() error {
 // spoolWriter writes the chunks of one file to a Spool.
 type spoolWriter struct {
 	spooledFile
-	spool *Spool
+	spool *ParsedRowSpool
 	name  string
 	buf   []byte
 }
@@ -186,7 +186,7 @@ func (r *spoolWriter) add(c Chunk) bool {
 		return false
 	}
 	var err error
-	if r.buf, err = rows.AppendEncoded(append(r.buf[:0], arrow.GetBytes(c.Sums)...), c.Rows, nil); err != nil {
+	if r.buf, err = rows.AppendIPCMessage(append(r.buf[:0], arrow.GetBytes(c.Sums)...), c.Rows, nil); err != nil {
 		return false
 	}
 	at, ok := r.spool.write(r.buf)
@@ -236,10 +236,10 @@ func (r *spoolReader) next() (Chunk, error) {
 
 func (r *spoolReader) close() { r.decoder.Release() }
 
-// SpoolProgress returns the share of a text file's rows that rs has returned, if they come from a Spool. The file itself is then
+// SpoolReadFraction returns the share of a text file's rows that rs has returned, if they come from a Spool. The file itself is then
 // read only at its beginning.
-func SpoolProgress(rs Rows) (share float64, ok bool) {
-	t, ok := rs.(*textRows)
+func SpoolReadFraction(rs Rows) (share float64, ok bool) {
+	t, ok := rs.(*textFileRows)
 	if !ok || t.spooling.replay == nil {
 		return 0, false
 	}

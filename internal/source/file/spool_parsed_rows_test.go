@@ -31,7 +31,7 @@ func pass(t *testing.T, name string, opts Options, limit int) (events []string, 
 	}
 	defer rs.Close()
 	events = transcript(rs, limit, &events)
-	share, replayed := SpoolProgress(rs)
+	share, replayed := SpoolReadFraction(rs)
 	if replayed && share != 1 {
 		t.Errorf("a share of %v is replayed at the end", share)
 	}
@@ -84,7 +84,7 @@ func TestSpool(t *testing.T) {
 			if c.noDirectory {
 				t.Setenv("TMPDIR", filepath.Join(temporary, "absent"))
 			}
-			spool := &Spool{limit: c.limit}
+			spool := &ParsedRowSpool{limit: c.limit}
 			defer spool.Close()
 			c.first.Spool, c.first.Mem, c.second.Mem = spool, checked(t), checked(t)
 			pass(t, path, c.first, 300)

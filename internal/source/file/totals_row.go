@@ -17,7 +17,7 @@ const totalWords = "|total|totals|grand total|sum|sums|summe|gesamt|gesamtsumme|
 
 // excludeTotalsRow excludes the last row of a table if it is a row of totals. Such a row begins with one of totalWords, is empty
 // in the other text and time columns, and holds the sum of at least one column. text must be the whole file.
-func (d *Detection) excludeTotalsRow(name string, text []byte, opts *Options) {
+func (d *DetectedLayout) excludeTotalsRow(name string, text []byte, opts *Options) {
 	body := bytes.TrimRight(text, "\r\n\t ,;|")
 	last := body[bytes.LastIndexByte(body, '\n')+1:]
 	word := strings.Trim(strings.ToLower(string(bytes.TrimLeft(last, ",;|\t \""))), " ")

@@ -9,10 +9,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// UnixMicros converts a Unix time of whole+fraction units to microseconds. If unit is 0, the magnitude selects seconds,
+// UnixTimeToMicros converts a Unix time of whole+fraction units to microseconds. If unit is 0, the magnitude selects seconds,
 // milliseconds, microseconds or nanoseconds. The time must then be 0 or lie between 1973 and 2286, because other
 // numbers could be a count of days or a date such as 20260131.
-func UnixMicros(whole int64, fraction float64, unit time.Duration) (int64, error) {
+func UnixTimeToMicros(whole int64, fraction float64, unit time.Duration) (int64, error) {
 	if unit == 0 {
 		switch {
 		case whole >= 1e8 && whole < 1e10, whole == 0 && fraction == 0:
@@ -37,13 +37,13 @@ func UnixMicros(whole int64, fraction float64, unit time.Duration) (int64, error
 	return whole*per + int64(math.Round(fraction*float64(per))), nil
 }
 
-// UnixFloatMicros is UnixMicros for a floating-point number.
-func UnixFloatMicros(x float64, unit time.Duration) (int64, error) {
+// FloatUnixTimeToMicros is UnixTimeToMicros for a floating-point number.
+func FloatUnixTimeToMicros(x float64, unit time.Duration) (int64, error) {
 	if !(math.Abs(x) < 9e18) {
 		return 0, fmt.Errorf("%g is out of the range of times", x)
 	}
 	whole, fraction := math.Modf(x)
-	return UnixMicros(int64(whole), fraction, unit)
+	return UnixTimeToMicros(int64(whole), fraction, unit)
 }
 
 // isPlainNumber reports whether b is a decimal number without any formatting.
@@ -52,16 +52,16 @@ func isPlainNumber(b []byte) bool {
 	return err == nil && hasOnlyNumberChars(b)
 }
 
-// parseUnix parses a number as a Unix time, converts it to the given Arrow time unit, and stores it in c. It returns a
+// parseUnixTime parses a number as a Unix time, converts it to the given Arrow time unit, and stores it in c. It returns a
 // description of the problem, or "" on success.
-func parseUnix(b []byte, unit time.Duration, to arrow.TimeUnit, c *cell) string {
+func parseUnixTime(b []byte, unit time.Duration, to arrow.TimeUnit, c *cell) string {
 	var micros int64
 	whole, err := strconv.ParseInt(unsafeString(b), 10, 64)
 	if err == nil {
-		micros, err = UnixMicros(whole, 0, unit)
+		micros, err = UnixTimeToMicros(whole, 0, unit)
 	} else {
-		x, _ := strconv.ParseFloat(unsafeString(b), 64) // an overflow gives an infinity, which UnixFloatMicros refuses
-		micros, err = UnixFloatMicros(x, unit)
+		x, _ := strconv.ParseFloat(unsafeString(b), 64) // an overflow gives an infinity, which FloatUnixTimeToMicros refuses
+		micros, err = FloatUnixTimeToMicros(x, unit)
 	}
 	if err != nil {
 		return err.Error()

@@ -26,7 +26,7 @@ type vwScanner struct {
 	raw  []byte
 	line int
 
-	cols    []column
+	cols    []columnWithParser
 	numbers map[string]int // indexes of the numeric columns, by name
 	lists   map[string]int // indexes of the columns with feature lists, by namespace
 	values  map[string]int // indexes of the columns with feature values, by namespace
@@ -165,12 +165,12 @@ func (s *vwScanner) observe(in *typeInference) *recordError {
 		return bad
 	}
 	in.rows++
-	in.addTypedValue(in.column("label"), arrow.PrimitiveTypes.Float64)
+	in.addTypedValue(in.findOrAddColumn("label"), arrow.PrimitiveTypes.Float64)
 	if e.weighed {
-		in.addTypedValue(in.column("importance"), arrow.PrimitiveTypes.Float64)
+		in.addTypedValue(in.findOrAddColumn("importance"), arrow.PrimitiveTypes.Float64)
 	}
 	if len(e.tag) > 0 {
-		in.addTypedValue(in.column("tag"), arrow.BinaryTypes.String)
+		in.addTypedValue(in.findOrAddColumn("tag"), arrow.BinaryTypes.String)
 	}
 	return nil
 }
@@ -183,7 +183,7 @@ func (s *vwScanner) addFeatureColumns(in *typeInference) {
 		c := s.seen[name]
 		_, feature, _ := strings.Cut(name, "|")
 		if c.valued == c.rows && 2*c.rows >= s.spaces[c.space] && feature != "" {
-			in.addTypedValue(in.column(vwColumnName(c.space, feature)), arrow.PrimitiveTypes.Float64)
+			in.addTypedValue(in.findOrAddColumn(vwColumnName(c.space, feature)), arrow.PrimitiveTypes.Float64)
 			continue
 		}
 		if _, there := lists[c.space]; !there {
@@ -192,9 +192,9 @@ func (s *vwScanner) addFeatureColumns(in *typeInference) {
 		lists[c.space] = lists[c.space] || c.valued > 0
 	}
 	for _, space := range spaces {
-		in.addTypedValue(in.column(vwColumnName(space, "")), arrow.ListOf(arrow.BinaryTypes.String))
+		in.addTypedValue(in.findOrAddColumn(vwColumnName(space, "")), arrow.ListOf(arrow.BinaryTypes.String))
 		if lists[space] {
-			in.addTypedValue(in.column(vwColumnName(space, "")+".values"), arrow.ListOf(arrow.PrimitiveTypes.Float64))
+			in.addTypedValue(in.findOrAddColumn(vwColumnName(space, "")+".values"), arrow.ListOf(arrow.PrimitiveTypes.Float64))
 		}
 	}
 }
@@ -212,7 +212,7 @@ func vwColumnName(space, feature string) string {
 	return space + "." + feature
 }
 
-func (s *vwScanner) bind(cols []column) error {
+func (s *vwScanner) bind(cols []columnWithParser) error {
 	s.cols, s.numbers, s.lists, s.values = cols, map[string]int{}, map[string]int{}, map[string]int{}
 	for i, c := range cols {
 		list, ok := c.typ.(*arrow.ListType)

@@ -27,9 +27,9 @@ type Sheet interface {
 	Cell(line, field int) (row int, name string)
 }
 
-// withSheetPosition rewrites err so that it names the sheet and the cell. f describes the error, raw is the CSV record that
+// errorWithSheetAndCell rewrites err so that it names the sheet and the cell. f describes the error, raw is the CSV record that
 // contains it, and line is the number of the record's first line.
-func withSheetPosition(err *tidemill.InputError, s Sheet, f *recordError, raw []byte, line int) {
+func errorWithSheetAndCell(err *tidemill.InputError, s Sheet, f *recordError, raw []byte, line int) {
 	field, quoted := 1, false
 	for _, c := range raw[:min(f.at, len(raw))] {
 		quoted = quoted != (c == '"')
@@ -77,7 +77,7 @@ func unzip(name string, r io.Reader, opts *Options) (io.Reader, error) {
 	}
 	file, names := singleFileInZip(z.File)
 	if file == nil {
-		return nil, refuse("unpack it, and name the files or their folder", "the archive has %d files%s", len(names), shorten(" "+strings.Join(names, ", ")))
+		return nil, refuse("unpack it, and name the files or their folder", "the archive has %d files%s", len(names), truncateText(" "+strings.Join(names, ", ")))
 	}
 	in, err := file.Open()
 	if err != nil {

@@ -77,7 +77,7 @@ func TestPackedFiles(t *testing.T) {
 	if err := os.WriteFile(name, archived(t, "events.jsonl", "{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if f, err := FormatOf(name); f != JSONL || err != nil {
+	if f, err := FormatFromExtension(name); f != JSONL || err != nil {
 		t.Errorf("an archive of JSON lines is %q, %v", f, err)
 	}
 }

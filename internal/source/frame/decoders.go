@@ -11,23 +11,23 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Decoders decodes the frames of one topic, with one decoder for each of its schemas. It is not safe for concurrent
+// TopicDecoder decodes the frames of one topic, with one decoder for each of its schemas. It is not safe for concurrent
 // use.
-type Decoders struct {
+type TopicDecoder struct {
 	schema        func(ctx context.Context, fingerprint uint64) (*arrow.Schema, error)
 	mem           memory.Allocator
 	byFingerprint map[uint64]*rows.Decoder // decoders, keyed by schema fingerprint
 }
 
-// NewDecoders returns the Decoders for a topic. It calls schema when it first sees a frame with a new fingerprint. If
+// NewTopicDecoder returns the TopicDecoder for a topic. It calls schema when it first sees a frame with a new fingerprint. If
 // mem is nil, arrays are allocated on the Go heap.
-func NewDecoders(schema func(ctx context.Context, fingerprint uint64) (*arrow.Schema, error), mem memory.Allocator) Decoders {
-	return Decoders{schema: schema, mem: mem, byFingerprint: map[uint64]*rows.Decoder{}}
+func NewTopicDecoder(schema func(ctx context.Context, fingerprint uint64) (*arrow.Schema, error), mem memory.Allocator) TopicDecoder {
+	return TopicDecoder{schema: schema, mem: mem, byFingerprint: map[uint64]*rows.Decoder{}}
 }
 
 // Rows decodes the rows of f, which the caller releases. The error tidemill.ErrCorrupt is permanent: the rows can never
 // be read.
-func (d Decoders) Rows(ctx context.Context, f Frame) (arrow.RecordBatch, error) {
+func (d TopicDecoder) Rows(ctx context.Context, f Frame) (arrow.RecordBatch, error) {
 	dec := d.byFingerprint[f.Fingerprint]
 	if dec == nil {
 		schema, err := d.schema(ctx, f.Fingerprint)
@@ -46,7 +46,7 @@ func (d Decoders) Rows(ctx context.Context, f Frame) (arrow.RecordBatch, error) 
 }
 
 // Release frees the memory that the decoders hold.
-func (d Decoders) Release() {
+func (d TopicDecoder) Release() {
 	for _, dec := range d.byFingerprint {
 		dec.Release()
 	}

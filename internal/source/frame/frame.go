@@ -105,10 +105,10 @@ func parse(b []byte) (f Frame, err error) {
 	return f, nil
 }
 
-// CorruptFrameRange returns the offset range stated in the header of a frame whose checksum does not match. ok is false if the
+// OffsetsOfCorruptFrame returns the offset range stated in the header of a frame whose checksum does not match. ok is false if the
 // header is implausible. The range may itself be damaged, so callers should prefer the first offset of the next frame,
 // if there is one.
-func CorruptFrameRange(b []byte) (first, next int64, ok bool) {
+func OffsetsOfCorruptFrame(b []byte) (first, next int64, ok bool) {
 	if len(b) < headerSize || b[0] != magic || b[1] != version {
 		return 0, 0, false
 	}

@@ -161,7 +161,7 @@ func isFenced(err error) bool {
 
 // withLock calls f while holding the index's lock, without refreshing the index. The caller must be the partition's
 // only writer (see the method partition.runAsSoleWriter), so the index is already current.
-func (x *partitionIndex) withLock(ctx context.Context, f func() error) error {
+func (x *appendIndexCache) withLock(ctx context.Context, f func() error) error {
 	select {
 	case <-x.busy:
 		defer func() { x.busy <- struct{}{} }()
@@ -236,14 +236,14 @@ type pendingAppend struct {
 
 func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	t := a.p.t
-	fitter, print := t.currentFitter()
+	fitter, print := t.currentSchemaConverter()
 	fit, err := fitter.Fit(rs)
 	if errors.Is(err, tidemill.ErrInvalid) {
 		// Another process may have added the columns.
-		if rerr := t.refresh(ctx); rerr != nil {
+		if rerr := t.reloadMetadata(ctx); rerr != nil {
 			return rerr
 		}
-		fitter, print = t.currentFitter()
+		fitter, print = t.currentSchemaConverter()
 		fit, err = fitter.Fit(rs)
 	}
 	if err != nil {
@@ -251,8 +251,8 @@ func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error 
 	}
 	defer fit.Release()
 	a.rows = fit.NumRows()
-	header := frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.StoredForm()})
-	a.data, err = rows.AppendEncodedWithLimit(header, MaxAppendBytes, fit, t.s.cfg.Mem)
+	header := frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.StoredString()})
+	a.data, err = rows.AppendIPCMessageWithLimit(header, MaxAppendBytes, fit, t.s.cfg.Mem)
 	if err != nil {
 		return fmt.Errorf("append to %v: %w", a.p, err)
 	}
@@ -278,7 +278,7 @@ func (a *pendingAppend) tryStore(ctx context.Context, prod *kgo.Client) (tidemil
 		last.Number = -1
 	}
 	if a.key.Number >= 0 && a.key.Number <= last.Number {
-		r, err := a.p.offsetsForKey(ctx, last, a.key)
+		r, err := a.p.offsetsOfEarlierAppend(ctx, last, a.key)
 		if err != nil {
 			err = errors.Join(err, errUntouched)
 		}
@@ -287,7 +287,7 @@ func (a *pendingAppend) tryStore(ctx context.Context, prod *kgo.Client) (tidemil
 	if r, ok, err := a.findCommittedAttempt(ctx, next); ok || err != nil {
 		return r, err
 	}
-	if err := a.key.CheckFollows(a.p.t.name, a.p.p, last.Number); err != nil {
+	if err := a.key.CheckFollowsLastKey(a.p.t.name, a.p.p, last.Number); err != nil {
 		return tidemill.Range{}, errors.Join(err, errUntouched)
 	}
 	r := tidemill.Range{First: next, Next: next + a.rows}
@@ -297,7 +297,7 @@ func (a *pendingAppend) tryStore(ctx context.Context, prod *kgo.Client) (tidemil
 	// Each try gets its own copy, because the client of an earlier try may still use its bytes.
 	data := slices.Clone(a.data)
 	frame.SetOffsetAndChecksum(data, r.First)
-	entry, err := x.appendRecordFor(a.key.Prefix, a.key.Number, r)
+	entry, err := x.recordForAppend(a.key.Prefix, a.key.Number, r)
 	if err != nil {
 		return r, err
 	}
@@ -311,7 +311,7 @@ func (a *pendingAppend) tryStore(ctx context.Context, prod *kgo.Client) (tidemil
 		}
 		return r, err
 	}
-	return r, x.withLock(context.WithoutCancel(ctx), func() error { return x.apply(entry) })
+	return r, x.withLock(context.WithoutCancel(ctx), func() error { return x.applyRecord(entry) })
 }
 
 // findCommittedAttempt checks whether an unacknowledged try of this append was committed. The transactional id has been taken
@@ -345,10 +345,10 @@ func (a *pendingAppend) findCommittedAttempt(ctx context.Context, next int64) (t
 	return tidemill.Range{}, false, nil
 }
 
-// offsetsForKey returns the offsets at which an earlier append with this key stored its rows. The argument last describes the
-// newest append with the same key prefix, and the key's number must not exceed its number. For an older key, offsetsForKey
+// offsetsOfEarlierAppend returns the offsets at which an earlier append with this key stored its rows. The argument last describes the
+// newest append with the same key prefix, and the key's number must not exceed its number. For an older key, offsetsOfEarlierAppend
 // scans the log from the beginning.
-func (p *partition) offsetsForKey(ctx context.Context, last lastKeyedAppend, key source.Key) (tidemill.Range, error) {
+func (p *partition) offsetsOfEarlierAppend(ctx context.Context, last lastKeyedAppend, key source.Key) (tidemill.Range, error) {
 	if key.Number == last.Number {
 		return last.Rows, nil
 	}
@@ -358,7 +358,7 @@ func (p *partition) offsetsForKey(ctx context.Context, last lastKeyedAppend, key
 	}
 	var got tidemill.Range
 	first, older, found := int64(-1), false, false
-	err = p.scan(ctx, start, end, 1<<20, func(_ *kgo.Record, f frame.Frame) bool {
+	err = p.scanCommittedFrames(ctx, start, end, 1<<20, func(_ *kgo.Record, f frame.Frame) bool {
 		if first < 0 {
 			first = f.First
 		}
@@ -379,17 +379,17 @@ func (p *partition) offsetsForKey(ctx context.Context, last lastKeyedAppend, key
 	case err != nil || found:
 		return got, err
 	case first != 0 && !older:
-		return got, fmt.Errorf("%v: key %q was appended before %q, and the older rows have been dropped: %w", p, key.StoredForm(), source.FormatAppendKey(key.Prefix, last.Number), tidemill.ErrExists)
+		return got, fmt.Errorf("%v: key %q was appended before %q, and the older rows have been dropped: %w", p, key.StoredString(), source.FormatAppendKey(key.Prefix, last.Number), tidemill.ErrExists)
 	}
 	return got, key.OutOfOrderError(p.t.name, p.p, last.Number)
 }
 
 // updateMetadata replaces the topic's metadata record in the index with the result of f. It acts as the only writer of partition
 // 0 while it does so. f may be called several times.
-func (t *arrowTopic) updateMetadata(ctx context.Context, f func(old *topicRecord) (*topicRecord, error)) error {
+func (t *arrowTopic) updateMetadata(ctx context.Context, f func(old *topicMetadataRecord) (*topicMetadataRecord, error)) error {
 	p, x := t.zero, t.zero.index
 	return p.runAsSoleWriter(ctx, func(prod *kgo.Client) error {
-		var old *topicRecord
+		var old *topicMetadataRecord
 		if err := x.withLock(ctx, func() error { old = x.topicRec; return nil }); err != nil {
 			return errors.Join(err, errUntouched)
 		}
@@ -406,28 +406,28 @@ func (t *arrowTopic) updateMetadata(ctx context.Context, f func(old *topicRecord
 			if err := p.writeTransaction(ctx, prod, r); err != nil {
 				return wrapError(err, "write the record of topic %q", t.name)
 			}
-			if err := x.withLock(context.WithoutCancel(ctx), func() error { return x.apply(r) }); err != nil {
+			if err := x.withLock(context.WithoutCancel(ctx), func() error { return x.applyRecord(r) }); err != nil {
 				return err
 			}
 		}
-		if !t.isOwnRecord(next) {
+		if !t.isOwnMetadataRecord(next) {
 			return nil
 		}
-		return t.applyRecord(next)
+		return t.applyMetadata(next)
 	})
 }
 
 // initMetadata writes the metadata record of a new topic to its index, unless there already is one. The result stale is true
 // if the index belongs to an earlier topic of the same name.
-func (t *arrowTopic) initMetadata(ctx context.Context, data, ix topicMetadata, schema schemaVersion) (stale bool, err error) {
-	err = t.updateMetadata(ctx, func(old *topicRecord) (*topicRecord, error) {
+func (t *arrowTopic) initMetadata(ctx context.Context, data, ix topicMetadata, schema storedArrowSchema) (stale bool, err error) {
+	err = t.updateMetadata(ctx, func(old *topicMetadataRecord) (*topicMetadataRecord, error) {
 		switch {
 		case old == nil && len(data.leaders) == len(ix.leaders):
-			return &topicRecord{Topic: t.newIncarnationID(), Partitions: len(data.leaders), Schemas: []schemaVersion{schema}}, nil
+			return &topicMetadataRecord{Topic: t.newIncarnationID(), Partitions: len(data.leaders), Schemas: []storedArrowSchema{schema}}, nil
 		case old == nil:
 			stale = true
-			return &topicRecord{}, errStale
-		case !t.isOwnRecord(old):
+			return &topicMetadataRecord{}, errStale
+		case !t.isOwnMetadataRecord(old):
 			stale = true
 		}
 		return old, nil
@@ -437,19 +437,19 @@ func (t *arrowTopic) initMetadata(ctx context.Context, data, ix topicMetadata, s
 
 var errStale = fmt.Errorf("the index belongs to an earlier topic: %w", tidemill.ErrConflict)
 
-// adoptRecord updates the handle's partitions and schemas from the metadata record r. It returns tidemill.ErrNotFound
+// checkAndApplyMetadata updates the handle's partitions and schemas from the metadata record r. It returns tidemill.ErrNotFound
 // if r belongs to another topic.
-func (t *arrowTopic) adoptRecord(r *topicRecord) error {
-	if !t.isOwnRecord(r) {
+func (t *arrowTopic) checkAndApplyMetadata(r *topicMetadataRecord) error {
+	if !t.isOwnMetadataRecord(r) {
 		return topicDeletedError(t.name)
 	}
-	return t.applyRecord(r)
+	return t.applyMetadata(r)
 }
 
 // Evolve implements source.Topic.
 func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
-	return t.updateMetadata(ctx, func(old *topicRecord) (*topicRecord, error) {
-		if err := t.adoptRecord(old); err != nil {
+	return t.updateMetadata(ctx, func(old *topicMetadataRecord) (*topicMetadataRecord, error) {
+		if err := t.checkAndApplyMetadata(old); err != nil {
 			return nil, err
 		}
 		current := t.schema()
@@ -460,7 +460,7 @@ func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 		if next == current {
 			return old, nil
 		}
-		edit, err := newSchemaVersion(next)
+		edit, err := newStoredArrowSchema(next)
 		if err != nil {
 			return nil, err
 		}
@@ -473,8 +473,8 @@ func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 // Grow implements source.Topic. It updates the topic's record last. Partitions added before a crash therefore stay
 // unused, and the next call completes the operation.
 func (t *arrowTopic) Grow(ctx context.Context, partitions int) error {
-	return t.updateMetadata(ctx, func(old *topicRecord) (*topicRecord, error) {
-		if err := t.adoptRecord(old); err != nil {
+	return t.updateMetadata(ctx, func(old *topicMetadataRecord) (*topicMetadataRecord, error) {
+		if err := t.checkAndApplyMetadata(old); err != nil {
 			return nil, err
 		}
 		if err := source.CheckPartitionGrowth(t.name, old.Partitions, partitions); err != nil || partitions == old.Partitions {

@@ -47,7 +47,7 @@ type arrowTopic struct {
 type partition struct {
 	t     *arrowTopic
 	p     int
-	index *partitionIndex
+	index *appendIndexCache
 	turn  chan struct{} // append lock; holds one token, which a goroutine takes before it appends
 
 	mu    sync.Mutex
@@ -64,7 +64,7 @@ func newArrowTopic(s *Stream, name string, data, ix topicMetadata) *arrowTopic {
 }
 
 func (t *arrowTopic) newPartition(p int) *partition {
-	part := &partition{t: t, p: p, index: newPartitionIndex(t.s.c, t.name+indexSuffix, t.index, p), turn: make(chan struct{}, 1), start: -1}
+	part := &partition{t: t, p: p, index: newAppendIndexCache(t.s.c, t.name+indexSuffix, t.index, p), turn: make(chan struct{}, 1), start: -1}
 	part.turn <- struct{}{}
 	return part
 }
@@ -85,13 +85,13 @@ func (t *arrowTopic) closeProducers() {
 
 func (p *partition) String() string { return fmt.Sprintf("topic %q partition %d", p.t.name, p.p) }
 
-func newSchemaVersion(s *arrow.Schema) (schemaVersion, error) {
+func newStoredArrowSchema(s *arrow.Schema) (storedArrowSchema, error) {
 	b, err := rows.EncodeSchema(s)
-	return schemaVersion{Fingerprint: fmt.Sprintf("%016x", rows.SchemaFingerprint(s)), Schema: b}, err
+	return storedArrowSchema{Fingerprint: fmt.Sprintf("%016x", rows.SchemaFingerprint(s)), Schema: b}, err
 }
 
-// applyRecord updates the handle's partitions and schemas from the topic's record.
-func (t *arrowTopic) applyRecord(r *topicRecord) error {
+// applyMetadata updates the handle's partitions and schemas from the topic's record.
+func (t *arrowTopic) applyMetadata(r *topicMetadataRecord) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r.Partitions > len(t.parts) {
@@ -125,14 +125,14 @@ func (t *arrowTopic) schema() *arrow.Schema {
 	return t.current
 }
 
-func (t *arrowTopic) currentFitter() (*rows.SchemaConverter, uint64) {
+func (t *arrowTopic) currentSchemaConverter() (*rows.SchemaConverter, uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.fitter, t.print
 }
 
-// schemaOf returns the schema with a fingerprint. It reloads the index if the fingerprint is unknown.
-func (t *arrowTopic) schemaOf(ctx context.Context, print uint64) (*arrow.Schema, error) {
+// schemaByFingerprint returns the schema with a fingerprint. It reloads the index if the fingerprint is unknown.
+func (t *arrowTopic) schemaByFingerprint(ctx context.Context, print uint64) (*arrow.Schema, error) {
 	for again := false; ; again = true {
 		t.mu.Lock()
 		s := t.known[print]
@@ -143,26 +143,26 @@ func (t *arrowTopic) schemaOf(ctx context.Context, print uint64) (*arrow.Schema,
 		if again {
 			return nil, fmt.Errorf("topic %q has no schema %016x: %w", t.name, print, tidemill.ErrCorrupt)
 		}
-		if err := t.refresh(ctx); err != nil {
+		if err := t.reloadMetadata(ctx); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// refresh reloads the topic's record. It returns tidemill.ErrNotFound if the topic is still being created, or was
+// reloadMetadata reloads the topic's record. It returns tidemill.ErrNotFound if the topic is still being created, or was
 // deleted or recreated.
-func (t *arrowTopic) refresh(ctx context.Context) error {
+func (t *arrowTopic) reloadMetadata(ctx context.Context) error {
 	if err := t.checkExists(ctx); err != nil {
 		return err
 	}
-	var found *topicRecord
+	var found *topicMetadataRecord
 	if err := t.zero.index.read(ctx, func() { found = t.zero.index.topicRec }); err != nil {
 		return err
 	}
-	if !t.isOwnRecord(found) {
+	if !t.isOwnMetadataRecord(found) {
 		return fmt.Errorf("topic %q is still being created: %w", t.name, tidemill.ErrNotFound)
 	}
-	return t.applyRecord(found)
+	return t.applyMetadata(found)
 }
 
 // checkExists returns tidemill.ErrNotFound if the topic was deleted or recreated.
@@ -203,8 +203,8 @@ func (t *arrowTopic) newIncarnationID() string {
 	return fmt.Sprintf("%016x%016x", t.s.cfg.Rand(), t.s.cfg.Rand())
 }
 
-// isOwnRecord reports whether r is this topic's record. If the topic has no id, the first record seen is accepted.
-func (t *arrowTopic) isOwnRecord(r *topicRecord) bool {
+// isOwnMetadataRecord reports whether r is this topic's record. If the topic has no id, the first record seen is accepted.
+func (t *arrowTopic) isOwnMetadataRecord(r *topicMetadataRecord) bool {
 	if r == nil {
 		return false
 	}
@@ -260,7 +260,7 @@ func (t *arrowTopic) hasOrphanedIndex(ctx context.Context) (bool, error) {
 
 // Info implements source.Topic.
 func (t *arrowTopic) Info(ctx context.Context) (source.Info, error) {
-	if err := t.refresh(ctx); err != nil {
+	if err := t.reloadMetadata(ctx); err != nil {
 		return source.Info{}, err
 	}
 	t.mu.Lock()
@@ -274,7 +274,7 @@ func (t *arrowTopic) Info(ctx context.Context) (source.Info, error) {
 	g.SetLimit(8)
 	for i, p := range parts {
 		g.Go(func() (err error) {
-			in.First[i], in.Next[i], err = p.bounds(gctx)
+			in.First[i], in.Next[i], err = p.offsetBounds(gctx)
 			return err
 		})
 	}
@@ -284,8 +284,8 @@ func (t *arrowTopic) Info(ctx context.Context) (source.Info, error) {
 	return in, nil
 }
 
-// bounds returns the offsets that the partition holds: [first, next).
-func (p *partition) bounds(ctx context.Context) (first, next int64, err error) {
+// offsetBounds returns the offsets that the partition holds: [first, next).
+func (p *partition) offsetBounds(ctx context.Context) (first, next int64, err error) {
 	// Read the index first: every append that it lists has been committed by the time the log is read.
 	if err := p.index.read(ctx, func() { next = p.index.next }); err != nil {
 		return 0, 0, err
@@ -310,9 +310,9 @@ func (p *partition) bounds(ctx context.Context) (first, next int64, err error) {
 	return f.First, max(next, f.Next()), nil
 }
 
-// scan calls f for each committed frame at the Kafka offsets [at, end), until f returns false. It skips messages that
+// scanCommittedFrames calls f for each committed frame at the Kafka offsets [at, end), until f returns false. It skips messages that
 // are not frames.
-func (p *partition) scan(ctx context.Context, at, end int64, maxBytes int32, f func(r *kgo.Record, m frame.Frame) bool) error {
+func (p *partition) scanCommittedFrames(ctx context.Context, at, end int64, maxBytes int32, f func(r *kgo.Record, m frame.Frame) bool) error {
 	fetch := newFetcher(p.t.s.c, p.t.name, p.t.id, p.p, false)
 	fetch.maxBytes = maxBytes
 	deadline := time.Now().Add(p.t.s.cfg.AttemptTimeout)
@@ -343,7 +343,7 @@ func (p *partition) scan(ctx context.Context, at, end int64, maxBytes int32, f f
 
 // firstFrameIn returns the first committed frame at the Kafka offsets [at, end).
 func (p *partition) firstFrameIn(ctx context.Context, at, end int64) (r *kgo.Record, f frame.Frame, found bool, err error) {
-	err = p.scan(ctx, at, end, 1, func(got *kgo.Record, m frame.Frame) bool {
+	err = p.scanCommittedFrames(ctx, at, end, 1, func(got *kgo.Record, m frame.Frame) bool {
 		r, f, found = got, m, true
 		return false
 	})
@@ -407,7 +407,7 @@ func (t *arrowTopic) OffsetAt(ctx context.Context, p int, at time.Time) (int64, 
 	if err := t.checkExists(ctx); err != nil {
 		return 0, err
 	}
-	_, next, err := part.bounds(ctx)
+	_, next, err := part.offsetBounds(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -444,7 +444,7 @@ func (t *arrowTopic) Reader(ctx context.Context, p int, offset int64) (source.Re
 	if err := t.checkExists(ctx); err != nil {
 		return nil, err
 	}
-	first, next, err := part.bounds(ctx)
+	first, next, err := part.offsetBounds(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -480,12 +480,12 @@ func (t *arrowTopic) Retain(ctx context.Context, holder string, cut tidemill.Cut
 	}
 	at := make([]int64, len(cut))
 	for i, p := range parts[:len(cut)] {
-		first, _, err := p.bounds(ctx)
+		first, _, err := p.offsetBounds(ctx)
 		if err != nil {
 			return err
 		}
 		if cut[i] < first {
-			return source.DroppedRowError(t.name, i, cut[i], first)
+			return source.DeletedByRetentionError(t.name, i, cut[i], first)
 		}
 		if t.s.cfg.Spec.Group != "" {
 			if at[i], err = p.findKafkaOffset(ctx, cut[i]); err != nil {

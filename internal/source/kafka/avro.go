@@ -36,20 +36,20 @@ type avroField struct {
 	source  map[string]any // the field's definition in the schema
 }
 
-// avroSchema implements writerSchema and recordType for an Avro record, or for a union that has records.
+// avroSchema implements writerSchema and avroOrProtoType for an Avro record, or for a union that has records.
 type avroSchema struct {
 	root     *avroType
 	branches []*avroSchema // the alternatives, if root is a union
 	current  bool          // whether records are read with edition.RecordSchemas
 }
 
-func (s *avroSchema) pick([]byte) (recordType, int, error) { return s, 0, nil }
-func (s *avroSchema) describe() *dataType                  { return s.root.shape }
-func (s *avroSchema) fullName() string                     { return s.root.name }
-func (s *avroSchema) name() string                         { return s.root.name[strings.LastIndexByte(s.root.name, '.')+1:] }
+func (s *avroSchema) pick([]byte) (avroOrProtoType, int, error) { return s, 0, nil }
+func (s *avroSchema) describe() *dataType                       { return s.root.shape }
+func (s *avroSchema) fullName() string                          { return s.root.name }
+func (s *avroSchema) name() string                              { return s.root.name[strings.LastIndexByte(s.root.name, '.')+1:] }
 
-// unionBranch returns the type that a value of a union has, and the rest of its bytes. A null is skipped like a tombstone.
-func (s *avroSchema) unionBranch(value []byte) (recordType, []byte, error) {
+// readUnionBranch returns the type that a value of a union has, and the rest of its bytes. A null is skipped like a tombstone.
+func (s *avroSchema) readUnionBranch(value []byte) (avroOrProtoType, []byte, error) {
 	i, n := binary.Varint(value)
 	if n <= 0 || i < 0 || i >= int64(len(s.branches)) {
 		return nil, nil, fmt.Errorf("it does not begin with the index of one of the union's %d branches", len(s.branches))
@@ -58,14 +58,14 @@ func (s *avroSchema) unionBranch(value []byte) (recordType, []byte, error) {
 	case "record":
 		return t, value[n:], nil
 	case "null":
-		return nil, nil, skippedError(tidemill.Deleted)
+		return nil, nil, skippedRecordError(tidemill.Deleted)
 	}
-	return nil, nil, skippedError(tidemill.OtherType)
+	return nil, nil, skippedRecordError(tidemill.OtherType)
 }
 
 // record returns the schema's record type. Of a union, it returns the one with the given name, or the first one if name
 // is "".
-func (s *avroSchema) record(name string) (recordType, error) {
+func (s *avroSchema) record(name string) (avroOrProtoType, error) {
 	if s.branches == nil {
 		return s, nil
 	}
@@ -79,7 +79,7 @@ func (s *avroSchema) record(name string) (recordType, error) {
 		}
 		names = append(names, t.fullName())
 	}
-	return nil, tidemill.Invalid("the Avro schema has no record %q", "it has "+joinFirstNames(names), name)
+	return nil, tidemill.Invalid("the Avro schema has no record %q", "it has "+joinNamesTruncated(names), name)
 }
 
 // Limits on the size of a schema, far above those of any realistic schema.
@@ -191,18 +191,18 @@ func (p *avroParser) parse(v any, space string, depth int) (*avroType, error) {
 	return nil, fmt.Errorf("%v is not a type", v)
 }
 
-func stringMember(m map[string]any, key string) string {
+func jsonStringMember(m map[string]any, key string) string {
 	s, _ := m[key].(string)
 	return s
 }
 
-func numberMember(m map[string]any, key string) (float64, bool) {
+func jsonNumberMember(m map[string]any, key string) (float64, bool) {
 	n, _ := m[key].(json.Number)
 	x, err := n.Float64()
 	return x, err == nil
 }
 
-func aliasesOf(m map[string]any) (names []string) {
+func avroAliases(m map[string]any) (names []string) {
 	list, _ := m["aliases"].([]any)
 	for _, alias := range list {
 		if s, ok := alias.(string); ok {
@@ -220,17 +220,17 @@ func (p *avroParser) parseComplexType(m map[string]any, space string, depth int)
 		}
 		return p.parse(m["type"], space, depth+1)
 	}
-	t := &avroType{kind: kind, logical: stringMember(m, "logicalType"), connect: stringMember(m, "connect.name"), source: m}
-	if scale, ok := numberMember(m, "scale"); ok {
+	t := &avroType{kind: kind, logical: jsonStringMember(m, "logicalType"), connect: jsonStringMember(m, "connect.name"), source: m}
+	if scale, ok := jsonNumberMember(m, "scale"); ok {
 		t.scale = int(max(-maxDecimal-1, min(scale, maxDecimal+1)))
 	}
 	full := ""
 	if kind == "record" || kind == "error" || kind == "enum" || kind == "fixed" {
-		name := stringMember(m, "name")
+		name := jsonStringMember(m, "name")
 		if name == "" {
 			return nil, fmt.Errorf("a %s has no name", kind)
 		}
-		if ns := stringMember(m, "namespace"); ns != "" {
+		if ns := jsonStringMember(m, "namespace"); ns != "" {
 			space = ns
 		}
 		full = name
@@ -242,7 +242,7 @@ func (p *avroParser) parseComplexType(m map[string]any, space string, depth int)
 		if p.names[full] != nil {
 			return nil, fmt.Errorf("type %q is defined twice", full)
 		}
-		p.names[full], t.name, t.aliases = t, full, aliasesOf(m)
+		p.names[full], t.name, t.aliases = t, full, avroAliases(m)
 		if full == variableDecimal {
 			t.connect = full
 		}
@@ -254,7 +254,7 @@ func (p *avroParser) parseComplexType(m map[string]any, space string, depth int)
 		seen := map[string]bool{}
 		for _, f := range list {
 			fm, _ := f.(map[string]any)
-			name := stringMember(fm, "name")
+			name := jsonStringMember(fm, "name")
 			if name == "" || seen[name] {
 				return nil, fmt.Errorf("record %q has a field with a missing or duplicate name", full)
 			}
@@ -266,7 +266,7 @@ func (p *avroParser) parseComplexType(m map[string]any, space string, depth int)
 			if ft == t {
 				return nil, fmt.Errorf("type %q contains itself", full)
 			}
-			t.fields = append(t.fields, avroField{name: name, aliases: aliasesOf(fm), t: ft, source: fm})
+			t.fields = append(t.fields, avroField{name: name, aliases: avroAliases(fm), t: ft, source: fm})
 		}
 	case "enum":
 		list, _ := m["symbols"].([]any)
@@ -281,7 +281,7 @@ func (p *avroParser) parseComplexType(m map[string]any, space string, depth int)
 			return nil, fmt.Errorf("enum %q has no symbols", full)
 		}
 	case "fixed":
-		size, ok := numberMember(m, "size")
+		size, ok := jsonNumberMember(m, "size")
 		if !ok || size < 0 || size > maxAvroBytes || size != float64(int64(size)) {
 			return nil, fmt.Errorf("fixed %q has no size", full)
 		}
@@ -345,14 +345,14 @@ func (t *avroType) describe() *dataType {
 		if t.elem.kind == "int" || t.elem.kind == "long" { // this includes Avro's time types, which are read as plain integers in an array
 			s.kind = kindInts
 		}
-	case t.isVariableDecimal() || t.kind == "bytes" && t.logical == "big-decimal":
+	case t.isVariableScaleDecimal() || t.kind == "bytes" && t.logical == "big-decimal":
 		s.kind, s.scale = kindDecimal, anyScale
 	case s.kind == kindRecord:
 		for _, f := range t.fields {
-			s.fields = append(s.fields, field{name: f.name, aliases: f.aliases, shape: f.t.describe(), fill: f.defaultValueFunc()})
+			s.fields = append(s.fields, schemaField{name: f.name, aliases: f.aliases, shape: f.t.describe(), fill: f.defaultValueFunc()})
 		}
 	case s.kind == kindBytes && t.logical == "decimal":
-		precision, _ := numberMember(t.source, "precision")
+		precision, _ := jsonNumberMember(t.source, "precision")
 		s.kind, s.scale, s.wide = kindDecimal, t.scale, mayOverflowInt64(t.scale, int64(precision))
 	case t.kind == "fixed" && t.logical == "uuid" && t.size == 16:
 		s.kind = kindText
@@ -366,7 +366,7 @@ func (t *avroType) describe() *dataType {
 	return s
 }
 
-func (t *avroType) isVariableDecimal() bool {
+func (t *avroType) isVariableScaleDecimal() bool {
 	return t.connect == variableDecimal && len(t.fields) == 2 && t.fields[0].t.kind == "int" && t.fields[1].t.kind == "bytes"
 }
 

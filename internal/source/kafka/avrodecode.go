@@ -8,13 +8,13 @@ import (
 	"unicode/utf8"
 )
 
-func (s *avroSchema) read(record []byte, b *fieldBinding, values []fieldValue) error {
+func (s *avroSchema) read(record []byte, b *fieldSlotBinding, values []fieldValue) error {
 	r := avroReader{b: record, slots: values, current: s.current}
 	if err := r.applyDefaults(b); err != nil {
 		return err
 	}
 	for i, f := range s.root.fields {
-		if err := r.field(f.t, b.field(i), 0); err != nil {
+		if err := r.decodeField(f.t, b.subfieldBinding(i), 0); err != nil {
 			return fmt.Errorf("field %q, byte %d: %w", f.name, r.at, err)
 		}
 	}
@@ -48,7 +48,7 @@ func (r *avroReader) long() (int64, error) {
 	return v, nil
 }
 
-func (r *avroReader) take(n int64) ([]byte, error) {
+func (r *avroReader) takeBytes(n int64) ([]byte, error) {
 	if n < 0 || n > int64(len(r.b)-r.at) {
 		return nil, errShort
 	}
@@ -62,11 +62,11 @@ func (r *avroReader) bytes() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.take(n)
+	return r.takeBytes(n)
 }
 
 // applyDefaults stores the defaults of the fields that a record's schema lacks. b may be nil.
-func (r *avroReader) applyDefaults(b *fieldBinding) error {
+func (r *avroReader) applyDefaults(b *fieldSlotBinding) error {
 	for i := 0; b != nil && i < len(b.defaults); i++ {
 		if err := b.defaults[i](r.slots); err != nil {
 			return err
@@ -75,9 +75,9 @@ func (r *avroReader) applyDefaults(b *fieldBinding) error {
 	return nil
 }
 
-// field decodes one field of a record, and stores its value in the decoder slots that b lists. If b is nil, the field
+// decodeField decodes one field of a record, and stores its value in the decoder slots that b lists. If b is nil, the field
 // is skipped.
-func (r *avroReader) field(t *avroType, b *fieldBinding, depth int) error {
+func (r *avroReader) decodeField(t *avroType, b *fieldSlotBinding, depth int) error {
 	if b == nil || len(b.slots) == 0 {
 		return r.value(t, nil, b, depth)
 	}
@@ -88,7 +88,7 @@ func (r *avroReader) field(t *avroType, b *fieldBinding, depth int) error {
 
 // value decodes one Avro value into c, or skips it if c is nil. If the value is a record, the argument within says
 // which decoder slots receive its fields; it may be nil.
-func (r *avroReader) value(t *avroType, c *fieldValue, within *fieldBinding, depth int) error {
+func (r *avroReader) value(t *avroType, c *fieldValue, within *fieldSlotBinding, depth int) error {
 	if depth > 2*maxAvroDepth {
 		return errors.New("it nests too deeply")
 	}
@@ -108,7 +108,7 @@ func (r *avroReader) value(t *avroType, c *fieldValue, within *fieldBinding, dep
 		c.kind = kindNone
 	case "boolean":
 		var b []byte
-		if b, err = r.take(1); err == nil {
+		if b, err = r.takeBytes(1); err == nil {
 			c.i = int64(b[0])
 			if b[0] > 1 {
 				err = fmt.Errorf("%d is not a boolean", b[0])
@@ -120,12 +120,12 @@ func (r *avroReader) value(t *avroType, c *fieldValue, within *fieldBinding, dep
 		}
 	case "float":
 		var b []byte
-		if b, err = r.take(4); err == nil {
+		if b, err = r.takeBytes(4); err == nil {
 			c.f = float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))
 		}
 	case "double":
 		var b []byte
-		if b, err = r.take(8); err == nil {
+		if b, err = r.takeBytes(8); err == nil {
 			c.f = math.Float64frombits(binary.LittleEndian.Uint64(b))
 		}
 	case "bytes":
@@ -144,7 +144,7 @@ func (r *avroReader) value(t *avroType, c *fieldValue, within *fieldBinding, dep
 			err = errNotUTF8
 		}
 	case "fixed":
-		if c.b, err = r.take(t.size); err == nil && c.kind == kindText {
+		if c.b, err = r.takeBytes(t.size); err == nil && c.kind == kindText {
 			c.b = fmt.Appendf(nil, "%x-%x-%x-%x-%x", c.b[:4], c.b[4:6], c.b[6:8], c.b[8:10], c.b[10:])
 		}
 	case "enum":
@@ -171,7 +171,7 @@ func (r *avroReader) value(t *avroType, c *fieldValue, within *fieldBinding, dep
 			return err
 		}
 		for i := range t.fields {
-			if err := r.field(t.fields[i].t, within.field(i), depth+1); err != nil {
+			if err := r.decodeField(t.fields[i].t, within.subfieldBinding(i), depth+1); err != nil {
 				return err
 			}
 		}

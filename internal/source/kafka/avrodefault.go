@@ -12,7 +12,7 @@ import (
 // This file applies the defaults of a job's Avro schema to records that were written without these fields.
 
 // defaultValueFunc returns the function for field.fill. It decodes the default as if a record held it.
-func (f *avroField) defaultValueFunc() func(*fieldBinding, []fieldValue) error {
+func (f *avroField) defaultValueFunc() func(*fieldSlotBinding, []fieldValue) error {
 	given := f.source["default"]
 	if given == nil {
 		return nil
@@ -22,9 +22,9 @@ func (f *avroField) defaultValueFunc() func(*fieldBinding, []fieldValue) error {
 		return nil
 	}
 	t := f.t
-	return func(b *fieldBinding, values []fieldValue) error {
+	return func(b *fieldSlotBinding, values []fieldValue) error {
 		r := avroReader{b: e.b, slots: values, current: true}
-		return r.field(t, b, 0)
+		return r.decodeField(t, b, 0)
 	}
 }
 
@@ -125,16 +125,16 @@ func (e *avroDefaultEncoder) text(t *avroType, text string) bool {
 	return len(e.b) <= maxAvroBytes && (t.kind != "fixed" || int64(len(b)) == t.size)
 }
 
-// standaloneJSON returns the JSON value that defines t without references to other schemas, and without documentation.
+// selfContainedSchemaJSON returns the JSON value that defines t without references to other schemas, and without documentation.
 // written holds the named types that are defined already.
-func (t *avroType) standaloneJSON(written map[*avroType]bool) any {
+func (t *avroType) selfContainedSchemaJSON(written map[*avroType]bool) any {
 	switch {
 	case written[t]:
 		return t.name
 	case t.kind == "union":
 		of := make([]any, len(t.of))
 		for i, branch := range t.of {
-			of[i] = branch.standaloneJSON(written)
+			of[i] = branch.selfContainedSchemaJSON(written)
 		}
 		return of
 	case t.source == nil:
@@ -148,14 +148,14 @@ func (t *avroType) standaloneJSON(written map[*avroType]bool) any {
 	}
 	switch t.kind {
 	case "array":
-		m["items"] = t.elem.standaloneJSON(written)
+		m["items"] = t.elem.selfContainedSchemaJSON(written)
 	case "map":
-		m["values"] = t.elem.standaloneJSON(written)
+		m["values"] = t.elem.selfContainedSchemaJSON(written)
 	case "record":
 		fields := make([]map[string]any, len(t.fields))
 		for i, f := range t.fields {
 			fields[i] = maps.Clone(f.source)
-			fields[i]["type"] = f.t.standaloneJSON(written)
+			fields[i]["type"] = f.t.selfContainedSchemaJSON(written)
 			delete(fields[i], "doc")
 		}
 		m["fields"] = fields

@@ -36,7 +36,7 @@ type specCompleter struct {
 	notes   []string
 }
 
-func (c *specCompleter) note(format string, args ...any) {
+func (c *specCompleter) addNote(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }
 
@@ -78,7 +78,7 @@ func (c *specCompleter) inferColumns(of *dataType) error {
 		of.inferKindsOfQuotedValues()
 	}
 	if own, ok := c.f.ownType.(*avroSchema); ok && !edition.KafkaColumns.In(c.job.Rules) {
-		c.notes = append(c.notes, omittedFieldNotes(of.leaves(), own.defaultTopLevelColumns())...)
+		c.notes = append(c.notes, omittedFieldNotes(of.leafFields(), own.defaultTopLevelColumns())...)
 		if c.f.current {
 			c.k.Schema = own.defaultTopLevelColumns()
 		}
@@ -106,33 +106,33 @@ func usedColumnsInOldEditions(job *tidemill.Spec) []string {
 	return used.Columns(&part)
 }
 
-// typeCount is the number of sampled records whose type has a name.
-type typeCount struct {
+// recordTypeCount is the number of sampled records whose type has a name.
+type recordTypeCount struct {
 	name    string
 	records int
 }
 
-// countTypes counts the records by the name of their type, the most frequent first.
-func (f *recordFormat) countTypes(records []*kgo.Record) (counts []typeCount) {
+// countRecordsByType counts the records by the name of their type, the most frequent first.
+func (f *recordFormat) countRecordsByType(records []*kgo.Record) (counts []recordTypeCount) {
 	for _, r := range records {
 		if t, _, _ := f.resolveRecordType(r); t != nil {
-			i := slices.IndexFunc(counts, func(n typeCount) bool { return n.name == t.name() })
+			i := slices.IndexFunc(counts, func(n recordTypeCount) bool { return n.name == t.name() })
 			if i < 0 {
-				i, counts = len(counts), append(counts, typeCount{name: t.name()})
+				i, counts = len(counts), append(counts, recordTypeCount{name: t.name()})
 			}
 			counts[i].records++
 		}
 	}
-	slices.SortStableFunc(counts, func(a, b typeCount) int { return b.records - a.records })
+	slices.SortStableFunc(counts, func(a, b recordTypeCount) int { return b.records - a.records })
 	return counts
 }
 
-func describeTypes(counts []typeCount) string {
+func describeTypes(counts []recordTypeCount) string {
 	names := make([]string, len(counts))
 	for i, n := range counts {
 		names[i] = fmt.Sprintf("%s (%d)", n.name, n.records)
 	}
-	return joinFirstNames(names)
+	return joinNamesTruncated(names)
 }
 
 // selectRecordType sets k.Message, if the records name their types. The default is the type of the spec's own schema, or else
@@ -142,7 +142,7 @@ func (c *specCompleter) selectRecordType() {
 	if own, ok := f.own.(*avroSchema); f.own == nil && f.registry == nil || !f.prefixed && (!ok || own.branches == nil) {
 		return
 	}
-	counts := f.countTypes(c.records)
+	counts := f.countRecordsByType(c.records)
 	switch {
 	case f.message != "":
 	case f.ownType != nil:
@@ -155,14 +155,14 @@ func (c *specCompleter) selectRecordType() {
 	}
 	switch c.k.Message = f.message; {
 	case f.message == "" && len(counts) > 1:
-		c.note("the sampled records have the types %s, and all are read as rows; stream.kafka.message selects one", describeTypes(counts))
+		c.addNote("the sampled records have the types %s, and all are read as rows; stream.kafka.message selects one", describeTypes(counts))
 	case len(counts) > 1 || len(counts) == 1 && len(c.sampledTypes()) == 0:
-		c.note("the sampled records have the types %s. Only %s is read, and the others are counted; stream.kafka.message selects another", describeTypes(counts), f.message)
+		c.addNote("the sampled records have the types %s. Only %s is read, and the others are counted; stream.kafka.message selects another", describeTypes(counts), f.message)
 	}
 }
 
 // sampledTypes returns the different types of the sampled records that are rows, the newest first.
-func (c *specCompleter) sampledTypes() (types []recordType) {
+func (c *specCompleter) sampledTypes() (types []avroOrProtoType) {
 	if c.f.own == nil && c.f.registry == nil {
 		return nil
 	}
@@ -181,7 +181,7 @@ func (c *specCompleter) setProtoFieldNumbers(of *dataType) {
 		return
 	}
 	types := c.sampledTypes()
-	if len(types) > 0 && c.f.message == "" || slices.ContainsFunc(types, func(t recordType) bool { return t.(*protoType).hasPositionalNumbers() }) {
+	if len(types) > 0 && c.f.message == "" || slices.ContainsFunc(types, func(t avroOrProtoType) bool { return t.(*protoType).numbersFieldsByPosition() }) {
 		return
 	}
 	var shapes []*dataType
@@ -219,13 +219,13 @@ func (c *specCompleter) storeAvroDefaults() {
 			hasDefault, s = hasDefault || s.fields[path[k]].fill != nil, s.fields[path[k]].shape
 		}
 	}
-	text, err := json.Marshal(newest.root.standaloneJSON(map[*avroType]bool{}))
+	text, err := json.Marshal(newest.root.selfContainedSchemaJSON(map[*avroType]bool{}))
 	if !hasDefault || err != nil {
 		return
 	}
 	own, err := parseAvro(string(text), true)
 	if err != nil {
-		c.note("the defaults of the records' schema are not applied to older records: %v", err)
+		c.addNote("the defaults of the records' schema are not applied to older records: %v", err)
 		return
 	}
 	c.k.Avro, c.f.own, c.f.ownType = string(text), own, own
@@ -257,7 +257,7 @@ func (c *specCompleter) refineColumnTypes(of *dataType) error {
 		if !ok || field == nil {
 			continue
 		}
-		var values file.QuotedTypeInference
+		var values file.JSONFieldTypeInference
 		plain, small := true, true
 		for row := range texts.Len() {
 			if text := texts.Value(row); text != "" {
@@ -272,7 +272,7 @@ func (c *specCompleter) refineColumnTypes(of *dataType) error {
 		case field.kind == kindText && plain && values.Type().ID() == arrow.FLOAT64:
 			column.Type, column.Inferred = "float64", true
 		case field.kind == kindText && field.name != "string" && values.LooksLikeBase64() && !slices.Contains(c.job.Ignore, column.Name):
-			c.note("%s", numtext.Base64Notice(column.Name))
+			c.addNote("%s", numtext.Base64Notice(column.Name))
 		}
 	}
 	return nil
@@ -311,7 +311,7 @@ func (c *specCompleter) addMetadataColumns(ctx context.Context, of *dataType) er
 			return err
 		}
 	}
-	w, objects := newMetadataWriter(c.f.keys, added), make([][]byte, len(c.records))
+	w, objects := newMetadataJSONWriter(c.f.keys, added), make([][]byte, len(c.records))
 	for i, r := range c.records {
 		object, _ := w.encodeMetadata(r) // the trial reports keys that cannot be read
 		objects[i] = bytes.Clone(object)
@@ -342,7 +342,7 @@ func (c *specCompleter) suggestHeaderColumns() {
 		}
 	}
 	if len(names) > 0 {
-		c.note("the records' key and headers are columns only if the job names them: %s, %s", keyColumn, joinFirstNames(slices.Sorted(maps.Keys(names))))
+		c.addNote("the records' key and headers are columns only if the job names them: %s, %s", keyColumn, joinNamesTruncated(slices.Sorted(maps.Keys(names))))
 	}
 }
 
@@ -355,14 +355,14 @@ func (c *specCompleter) findKeySchemas(ctx context.Context) error {
 	if err := keys.fetchSchemas(ctx, newest); err != nil {
 		return err
 	}
-	w, read := newMetadataWriter(keys, nil), 0
+	w, read := newMetadataJSONWriter(keys, nil), 0
 	for _, key := range newest {
 		if _, err := w.decodeKeyWithSchema(key); err == nil {
 			read++
 		}
 	}
 	if len(all) == 0 {
-		_, err := keys.registry.latest(ctx, c.job.Stream.Topic)
+		_, err := keys.registry.latestSchema(ctx, c.job.Stream.Topic)
 		if errors.Is(err, tidemill.ErrUnavailable) {
 			return err
 		}

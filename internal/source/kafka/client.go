@@ -27,16 +27,16 @@ type client struct {
 	opts []kgo.Opt
 
 	mu     sync.Mutex
-	legacy *kgo.Client // guarded by mu; client for topics without ids, created on demand by forTopic
+	legacy *kgo.Client // guarded by mu; client for topics without ids, created on demand by clientForTopicID
 }
 
 // protocolsWithoutTopicIDs limits a client to the protocol versions of Kafka 2.7, which has no topic ids.
 func protocolsWithoutTopicIDs() kgo.Opt { return kgo.MaxVersions(kversion.V2_7_0()) }
 
-// forTopic returns the client to use for a topic with this id. A topic without an id needs a client that sends old
+// clientForTopicID returns the client to use for a topic with this id. A topic without an id needs a client that sends old
 // request versions, which identify topics by name. A newer broker with an old inter.broker.protocol.version advertises
 // requests that need ids, but cannot serve them.
-func (c *client) forTopic(id topicID) (*kgo.Client, error) {
+func (c *client) clientForTopicID(id topicID) (*kgo.Client, error) {
 	if id != (topicID{}) {
 		return c.Client, nil
 	}
@@ -95,23 +95,23 @@ type topicID [16]byte
 
 func (id topicID) String() string { return hex.EncodeToString(id[:]) }
 
-// leader identifies the broker that leads a partition, and its leader epoch.
-type leader struct{ node, epoch int32 }
+// partitionLeader identifies the broker that leads a partition, and its leader epoch.
+type partitionLeader struct{ node, epoch int32 }
 
 // topicMetadata is the brokers' metadata for a topic.
 type topicMetadata struct {
 	cluster string
 	id      topicID
-	leaders []leader // leader of each partition; node is -1 while a partition has none
+	leaders []partitionLeader // leader of each partition; node is -1 while a partition has none
 }
 
 // hasAllLeaders reports whether every partition has a leader.
 func (m topicMetadata) hasAllLeaders() bool {
-	return len(m.leaders) > 0 && !slices.ContainsFunc(m.leaders, func(l leader) bool { return l.node < 0 })
+	return len(m.leaders) > 0 && !slices.ContainsFunc(m.leaders, func(l partitionLeader) bool { return l.node < 0 })
 }
 
-// request sends req to the appropriate broker and returns the response.
-func request[R kmsg.Response](ctx context.Context, c *client, req kmsg.Request) (R, error) {
+// sendBrokerRequest sends req to the appropriate broker and returns the response.
+func sendBrokerRequest[R kmsg.Response](ctx context.Context, c *client, req kmsg.Request) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.AttemptTimeout)
 	defer cancel()
 	var none R
@@ -131,7 +131,7 @@ func (c *client) fetchMetadata(ctx context.Context, names ...string) (cluster st
 		t.Topic = kmsg.StringPtr(n)
 		req.Topics = append(req.Topics, t)
 	}
-	resp, err := request[*kmsg.MetadataResponse](ctx, c, req)
+	resp, err := sendBrokerRequest[*kmsg.MetadataResponse](ctx, c, req)
 	if err != nil {
 		return "", nil, wrapError(err, "list Kafka's topics")
 	}
@@ -149,13 +149,13 @@ func (c *client) fetchMetadata(ctx context.Context, names ...string) (cluster st
 		case err != nil && !errors.Is(err, kerr.LeaderNotAvailable):
 			return "", nil, wrapError(err, "read the metadata of Kafka topic %q", *t.Topic)
 		}
-		m := topicMetadata{cluster: cluster, id: t.TopicID, leaders: make([]leader, len(t.Partitions))}
+		m := topicMetadata{cluster: cluster, id: t.TopicID, leaders: make([]partitionLeader, len(t.Partitions))}
 		for i := range m.leaders {
 			m.leaders[i].node = -1
 		}
 		for _, p := range t.Partitions {
 			if int(p.Partition) < len(m.leaders) {
-				m.leaders[p.Partition] = leader{p.Leader, p.LeaderEpoch}
+				m.leaders[p.Partition] = partitionLeader{p.Leader, p.LeaderEpoch}
 			}
 		}
 		topics[*t.Topic] = m
@@ -208,16 +208,16 @@ func (c *client) listOffsets(ctx context.Context, topic string, partitions []int
 		if err == nil {
 			return out, nil
 		}
-		again := isTransient(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && c.hasPartitions(ctx, topic, partitions)
+		again := isTransient(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && c.metadataListsPartitions(ctx, topic, partitions)
 		if !again || time.Now().After(deadline) || !wait.Wait(ctx) {
 			return nil, wrapError(err, "read the offsets of topic %q", topic)
 		}
 	}
 }
 
-// hasPartitions reports whether the cluster's metadata lists the partitions. A new partition can be listed before its leader hosts it, and
+// metadataListsPartitions reports whether the cluster's metadata lists the partitions. A new partition can be listed before its leader hosts it, and
 // before the client library has dropped its cached metadata. Both then report it as unknown.
-func (c *client) hasPartitions(ctx context.Context, topic string, partitions []int) bool {
+func (c *client) metadataListsPartitions(ctx context.Context, topic string, partitions []int) bool {
 	m, err := c.fetchTopicMetadata(ctx, topic)
 	return err == nil && !slices.ContainsFunc(partitions, func(p int) bool { return p >= len(m.leaders) })
 }
@@ -248,8 +248,8 @@ func (c *client) tryListOffsets(ctx context.Context, req *kmsg.ListOffsetsReques
 	return nil
 }
 
-// committedRange returns the range [start, end) of a partition's committed records, in Kafka offsets.
-func (c *client) committedRange(ctx context.Context, topic string, p int) (start, end int64, err error) {
+// committedOffsetRange returns the range [start, end) of a partition's committed records, in Kafka offsets.
+func (c *client) committedOffsetRange(ctx context.Context, topic string, p int) (start, end int64, err error) {
 	s, err := c.listOffsets(ctx, topic, []int{p}, earliest, true)
 	if err != nil {
 		return 0, 0, err
@@ -271,7 +271,7 @@ func (c *client) awaitCommittedRange(ctx context.Context, topic string, p int) (
 	}
 	deadline := time.Now().Add(c.cfg.AttemptTimeout + c.cfg.TransactionTimeout)
 	for wait := (retry.Backoff{First: time.Millisecond, Most: 200 * time.Millisecond}); ; {
-		if start, end, err = c.committedRange(ctx, topic, p); err != nil || end >= written[0] {
+		if start, end, err = c.committedOffsetRange(ctx, topic, p); err != nil || end >= written[0] {
 			return start, end, err
 		}
 		if time.Now().After(deadline) || !wait.Wait(ctx) {
@@ -288,7 +288,7 @@ func (c *client) readTopicConfigs(ctx context.Context, topic string, names ...st
 	r.ResourceName = topic
 	r.ConfigNames = names
 	req.Resources = append(req.Resources, r)
-	resp, err := request[*kmsg.DescribeConfigsResponse](ctx, c, req)
+	resp, err := sendBrokerRequest[*kmsg.DescribeConfigsResponse](ctx, c, req)
 	if err != nil {
 		return nil, wrapError(err, "read the settings of topic %q", topic)
 	}
@@ -306,9 +306,9 @@ func (c *client) readTopicConfigs(ctx context.Context, topic string, names ...st
 	return out, nil
 }
 
-// compacted reports whether a topic's cleanup.policy includes compaction. If access to the setting is denied, it
+// isTopicCompacted reports whether a topic's cleanup.policy includes compaction. If access to the setting is denied, it
 // returns false, and readers detect compaction by the gaps.
-func (c *client) compacted(ctx context.Context, topic string) (bool, error) {
+func (c *client) isTopicCompacted(ctx context.Context, topic string) (bool, error) {
 	got, err := c.readTopicConfigs(ctx, topic, "cleanup.policy")
 	if errors.Is(err, tidemill.ErrDenied) {
 		return false, nil
@@ -343,7 +343,7 @@ func (c *client) tryCreateTopic(ctx context.Context, topic string, partitions in
 	}
 	req.Topics = append(req.Topics, t)
 	req.TimeoutMillis = int32(c.cfg.AttemptTimeout.Milliseconds())
-	resp, err := request[*kmsg.CreateTopicsResponse](ctx, c, req)
+	resp, err := sendBrokerRequest[*kmsg.CreateTopicsResponse](ctx, c, req)
 	if err == nil && len(resp.Topics) == 1 {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 		if err != nil && resp.Topics[0].ErrorMessage != nil {
@@ -368,7 +368,7 @@ func (c *client) growPartitions(ctx context.Context, topic string, n int) error 
 		t.Topic, t.Count = topic, int32(n)
 		req.Topics = append(req.Topics, t)
 		req.TimeoutMillis = int32(c.cfg.AttemptTimeout.Milliseconds())
-		resp, err := request[*kmsg.CreatePartitionsResponse](ctx, c, req)
+		resp, err := sendBrokerRequest[*kmsg.CreatePartitionsResponse](ctx, c, req)
 		if err == nil && len(resp.Topics) == 1 {
 			err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 		}
@@ -388,7 +388,7 @@ func (c *client) deleteTopic(ctx context.Context, topic string) error {
 	t.Topic = kmsg.StringPtr(topic)
 	req.Topics = append(req.Topics, t)
 	req.TimeoutMillis = int32(c.cfg.AttemptTimeout.Milliseconds())
-	resp, err := request[*kmsg.DeleteTopicsResponse](ctx, c, req)
+	resp, err := sendBrokerRequest[*kmsg.DeleteTopicsResponse](ctx, c, req)
 	if err == nil && len(resp.Topics) == 1 {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	}
@@ -427,7 +427,7 @@ func (c *client) commitGroupOffsets(ctx context.Context, group, topic string, id
 		t.Partitions = append(t.Partitions, rp)
 	}
 	req.Topics = append(req.Topics, t)
-	cl, err := c.forTopic(id)
+	cl, err := c.clientForTopicID(id)
 	if err != nil {
 		return err
 	}

@@ -67,8 +67,8 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// format returns the message format of the topics, which defaults to arrow.
-func (c *Config) format() string {
+// messageFormat returns the message format of the topics, which defaults to arrow.
+func (c *Config) messageFormat() string {
 	if c.Spec.Format == "" {
 		return tidemill.KafkaArrow
 	}

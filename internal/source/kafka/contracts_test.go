@@ -217,7 +217,7 @@ func (c *contract) read(t *testing.T, rules int) (got, notes string) {
 	write(c.records)
 	doc, err := spec.Parse(fmt.Appendf(nil, "model: m\nstream: {topic: t, kafka: {brokers: [%s], %s}}\nlabel: {column: y}\narchitecture: {kind: auto}\nrules: %d\n%s", brokers.ListenAddrs()[0], settings, rules, c.job), "job.yaml")
 	check(t, err)
-	router := kafka.NewRouter(nil, kafka.Config{})
+	router := kafka.NewExternalTopicRouter(nil, kafka.Config{})
 	defer router.Close()
 	k, said, err := router.Complete(within(t), doc.Spec)
 	check(t, err)
@@ -276,10 +276,10 @@ func TestSampleCountsRows(t *testing.T) {
 		check(t, err)
 		var ids []int64
 		add := func(_ int, rec arrow.RecordBatch) { ids = append(ids, rec.Column(0).(*array.Int64).Int64Values()...) }
-		check(t, source.Sample(within(t), topic, info, 160, add))
+		check(t, source.SampleRows(within(t), topic, info, 160, add))
 		plain := len(slices.Compact(slices.Sorted(slices.Values(ids))))
 		ids = nil
-		check(t, merged.Sample(within(t), topic, info, &tidemill.Spec{}, 160, add))
+		check(t, merged.SampleRows(within(t), topic, info, &tidemill.Spec{}, 160, add))
 		if plain != 160 || len(ids) != 160 {
 			t.Errorf("%s: samples of %d and %d rows, want 160", name, plain, len(ids))
 		}

@@ -40,25 +40,25 @@ const (
 // shape does not change once its schema is parsed.
 type dataType struct {
 	kind   valueKind
-	name   string                    // the schema's own word for the type, for messages
-	unit   time.Duration             // the unit of a time that is written as a number; 0 if it is written as text
-	local  bool                      // whether a time that is written as a number is a local time without a zone
-	scale  int                       // number of digits after the point in a decimal, or anyScale
-	values *file.QuotedTypeInference // the sampled values of an inferred JSON field; nil for other shapes
-	wide   bool                      // whether a whole number may not fit into an int64
-	marked bool                      // whether an inferred JSON field had a marker for a missing value
-	fields []field                   // a record's fields, in the schema's order
+	name   string                       // the schema's own word for the type, for messages
+	unit   time.Duration                // the unit of a time that is written as a number; 0 if it is written as text
+	local  bool                         // whether a time that is written as a number is a local time without a zone
+	scale  int                          // number of digits after the point in a decimal, or anyScale
+	values *file.JSONFieldTypeInference // the sampled values of an inferred JSON field; nil for other shapes
+	wide   bool                         // whether a whole number may not fit into an int64
+	marked bool                         // whether an inferred JSON field had a marker for a missing value
+	fields []schemaField                // a record's fields, in the schema's order
 }
 
 // anyScale marks a decimal type in which each value carries its own scale.
 const anyScale = -1 << 30
 
-type field struct {
+type schemaField struct {
 	name    string
 	aliases []string // former names of the field
 	shape   *dataType
-	number  int                                              // Protobuf field number
-	fill    func(b *fieldBinding, values []fieldValue) error // stores the parts of the field's Avro default that b selects; nil if it is null or absent
+	number  int                                                  // Protobuf field number
+	fill    func(b *fieldSlotBinding, values []fieldValue) error // stores the parts of the field's Avro default that b selects; nil if it is null or absent
 }
 
 // maxFields limits the number of fields of a shape that are considered for columns, at all levels together.
@@ -145,14 +145,14 @@ func (s *dataType) fieldIndex(name string, reader *dataType) int {
 	if s == nil {
 		return -1
 	}
-	if i := slices.IndexFunc(s.fields, func(f field) bool { return f.name == name }); i >= 0 {
+	if i := slices.IndexFunc(s.fields, func(f schemaField) bool { return f.name == name }); i >= 0 {
 		return i
 	}
 	var former []string
 	if i := reader.fieldIndex(name, nil); i >= 0 {
 		former = reader.fields[i].aliases
 	}
-	return slices.IndexFunc(s.fields, func(f field) bool { return slices.Contains(f.aliases, name) || slices.Contains(former, f.name) })
+	return slices.IndexFunc(s.fields, func(f schemaField) bool { return slices.Contains(f.aliases, name) || slices.Contains(former, f.name) })
 }
 
 // fieldType returns the type of the record's field with the given name, or nil if there is no such field.
@@ -189,7 +189,7 @@ func (s *dataType) protoFieldNumbers(path []int) string {
 // findByFieldNumbers is like find, for the Protobuf field numbers in ColumnSpec.Numbers.
 func (s *dataType) findByFieldNumbers(numbers string) (path []int, found *dataType) {
 	for number := range strings.SplitSeq(numbers, ".") {
-		i := slices.IndexFunc(s.fields, func(f field) bool { return strconv.Itoa(f.number) == number })
+		i := slices.IndexFunc(s.fields, func(f schemaField) bool { return strconv.Itoa(f.number) == number })
 		if i < 0 {
 			return nil, nil
 		}
@@ -198,16 +198,16 @@ func (s *dataType) findByFieldNumbers(numbers string) (path []int, found *dataTy
 	return path, s
 }
 
-// A leaf is a field that is not a record, with its full name.
-type leaf struct {
+// A leafField is a field that is not a record, with its full name.
+type leafField struct {
 	name  string
 	shape *dataType
 }
 
-// leaves lists the fields of s and of the records within it, depth first. It stops after maxFields fields.
-func (s *dataType) leaves() []leaf {
+// leafFields lists the fields of s and of the records within it, depth first. It stops after maxFields fields.
+func (s *dataType) leafFields() []leafField {
 	var (
-		out     []leaf
+		out     []leafField
 		visited int
 		walk    func(prefix string, open []*dataType)
 	)
@@ -217,11 +217,11 @@ func (s *dataType) leaves() []leaf {
 			case visited > maxFields:
 				return
 			case len(prefix)+len(f.name) > file.MaxName:
-				out = append(out, leaf{fmt.Sprintf("%.40s…", cmp.Or(prefix, f.name)), &dataType{name: "its name is too long"}})
+				out = append(out, leafField{fmt.Sprintf("%.40s…", cmp.Or(prefix, f.name)), &dataType{name: "its name is too long"}})
 			case f.shape.kind != kindRecord:
-				out = append(out, leaf{prefix + f.name, f.shape})
+				out = append(out, leafField{prefix + f.name, f.shape})
 			case slices.Contains(open, f.shape):
-				out = append(out, leaf{prefix + f.name, &dataType{name: "a record that contains itself"}})
+				out = append(out, leafField{prefix + f.name, &dataType{name: "a record that contains itself"}})
 			default:
 				walk(prefix+f.name+".", append(open, f.shape))
 			}
@@ -234,25 +234,25 @@ func (s *dataType) leaves() []leaf {
 // missingColumnAdvice returns a remedy for a column that s lacks.
 func (s *dataType) missingColumnAdvice(column string) string {
 	var names []string
-	for _, l := range s.leaves() {
+	for _, l := range s.leafFields() {
 		if strings.HasSuffix(strings.ToLower("."+l.name), strings.ToLower("."+column)) && l.name != column {
 			return fmt.Sprintf("did you mean %q?", l.name)
 		}
 		names = append(names, l.name)
 	}
 	if s.isDebeziumEnvelope() {
-		for _, l := range s.fieldType("after").leaves() {
+		for _, l := range s.fieldType("after").leafFields() {
 			names = append(names, l.name)
 		}
 	}
 	if near := tidemill.Nearest(column, names); near != "" && near != column {
 		return fmt.Sprintf("did you mean %q?", near)
 	}
-	return "the fields are " + joinFirstNames(names)
+	return "the fields are " + joinNamesTruncated(names)
 }
 
-// joinFirstNames joins the first few names with commas, and appends the number of remaining names.
-func joinFirstNames(names []string) string {
+// joinNamesTruncated joins the first few names with commas, and appends the number of remaining names.
+func joinNamesTruncated(names []string) string {
 	const most = 12
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)

@@ -11,11 +11,11 @@ import (
 // operation on a table row, and "before" and "after" hold that row. Debezium can also flatten the envelope, and then
 // adds "__op" and "__deleted" to the row.
 
-// skippedError is returned for a record that is deliberately not turned into a row. Its text is the cause,
+// skippedRecordError is returned for a record that is deliberately not turned into a row. Its text is the cause,
 // such as tidemill.Deleted.
-type skippedError string
+type skippedRecordError string
 
-func (e skippedError) Error() string { return string(e) }
+func (e skippedRecordError) Error() string { return string(e) }
 
 // updateDeletePolicy holds KafkaSpec.Updates and KafkaSpec.Deletes.
 type updateDeletePolicy struct {
@@ -23,7 +23,7 @@ type updateDeletePolicy struct {
 	seen             func(op string) // is called with the operation of each record, or ""; may be nil
 }
 
-// checkOperation returns a skippedError if the policy skips records with this operation. readsRow is true if the job reads a
+// checkOperation returns a skippedRecordError if the policy skips records with this operation. readsRow is true if the job reads a
 // column from "after".
 func (p updateDeletePolicy) checkOperation(op []byte, readsRow bool) error {
 	if p.seen != nil {
@@ -33,22 +33,22 @@ func (p updateDeletePolicy) checkOperation(op []byte, readsRow bool) error {
 	switch string(op) {
 	case "u":
 		if p.updates == tidemill.ChangeSkip {
-			return skippedError(tidemill.Updated)
+			return skippedRecordError(tidemill.Updated)
 		}
 	case "d":
 		if applies && p.deletes != tidemill.ChangeKeep {
-			return skippedError(tidemill.Deleted)
+			return skippedRecordError(tidemill.Deleted)
 		}
 	case "t", "m": // truncate and message events contain no row
 		if applies {
-			return skippedError(tidemill.Deleted)
+			return skippedRecordError(tidemill.Deleted)
 		}
 	}
 	return nil
 }
 
-// flattenedChangeOperation returns the operation of a flattened change record.
-func flattenedChangeOperation(op []byte, deleted bool) []byte {
+// flattenedDebeziumOperation returns the operation of a flattened change record.
+func flattenedDebeziumOperation(op []byte, deleted bool) []byte {
 	if deleted {
 		return []byte("d")
 	}
@@ -58,8 +58,8 @@ func flattenedChangeOperation(op []byte, deleted bool) []byte {
 // envelopeFields are the members of Debezium's envelope.
 var envelopeFields = []string{"before", "after", "op", "source", "transaction", "ts_ms", "ts_us", "ts_ns"}
 
-// isEnvelopeColumn reports whether a column is part of the envelope and not of the changed row.
-func isEnvelopeColumn(column string) bool {
+// isDebeziumEnvelopeColumn reports whether a column is part of the envelope and not of the changed row.
+func isDebeziumEnvelopeColumn(column string) bool {
 	head, _, _ := strings.Cut(column, ".")
 	return head != "after" && slices.Contains(envelopeFields, head)
 }

@@ -13,7 +13,7 @@
 // removes from the middle of the log are an error unless the configuration allows that.
 //
 // Each Avro, Protobuf or Kafka Connect schema is reduced to a shape (datatype.go), in which columns are found by name. The
-// rules for Debezium's change records are in debezium_changes.go. Router.Complete fills in a spec's columns and tests them on a
+// rules for Debezium's change records are in debezium_changes.go. ExternalTopicRouter.Complete fills in a spec's columns and tests them on a
 // sample of the topic.
 //
 // Readers track their own positions. Partitions are assigned manually and read with read-committed isolation. An offset

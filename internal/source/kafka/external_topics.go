@@ -10,29 +10,29 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Router wraps a stream and also opens the Kafka topics that job specs name. It caches one Stream for each distinct
+// ExternalTopicRouter wraps a stream and also opens the Kafka topics that job specs name. It caches one Stream for each distinct
 // KafkaSpec. All other methods go to the wrapped stream.
-type Router struct {
+type ExternalTopicRouter struct {
 	source.Stream
 	cfg Config
 
 	mu     sync.Mutex
 	open   map[string]*Stream // guarded by mu; open Kafka streams, keyed by their KafkaSpec as JSON
-	closed bool               // guarded by mu; whether the Router has been closed
+	closed bool               // guarded by mu; whether the ExternalTopicRouter has been closed
 }
 
 var (
-	_ source.ExternalTopicOpener = (*Router)(nil)
-	_ source.SpecCompleter       = (*Router)(nil)
+	_ source.ExternalTopicOpener = (*ExternalTopicRouter)(nil)
+	_ source.KafkaSpecCompleter  = (*ExternalTopicRouter)(nil)
 )
 
-// NewRouter returns a Router that wraps the given stream. The caller still owns that stream. cfg.Spec is not used.
-func NewRouter(own source.Stream, cfg Config) *Router {
-	return &Router{Stream: own, cfg: cfg, open: map[string]*Stream{}}
+// NewExternalTopicRouter returns a ExternalTopicRouter that wraps the given stream. The caller still owns that stream. cfg.Spec is not used.
+func NewExternalTopicRouter(own source.Stream, cfg Config) *ExternalTopicRouter {
+	return &ExternalTopicRouter{Stream: own, cfg: cfg, open: map[string]*Stream{}}
 }
 
 // OpenSpec implements source.ExternalTopicOpener.
-func (r *Router) OpenSpec(ctx context.Context, spec *tidemill.StreamSpec) (source.Topic, error) {
+func (r *ExternalTopicRouter) OpenSpec(ctx context.Context, spec *tidemill.StreamSpec) (source.Topic, error) {
 	if spec.Kafka == nil {
 		return r.Open(ctx, spec.Topic)
 	}
@@ -43,7 +43,7 @@ func (r *Router) OpenSpec(ctx context.Context, spec *tidemill.StreamSpec) (sourc
 	return s.Open(ctx, spec.Topic)
 }
 
-func (r *Router) streamForSpec(spec *tidemill.KafkaSpec) (*Stream, error) {
+func (r *ExternalTopicRouter) streamForSpec(spec *tidemill.KafkaSpec) (*Stream, error) {
 	key, err := json.Marshal(spec)
 	if err != nil {
 		return nil, fmt.Errorf("stream.kafka: %w", err)
@@ -68,7 +68,7 @@ func (r *Router) streamForSpec(spec *tidemill.KafkaSpec) (*Stream, error) {
 }
 
 // Close closes the connections to Kafka, but not the wrapped stream.
-func (r *Router) Close() error {
+func (r *ExternalTopicRouter) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.closed = true

@@ -25,10 +25,10 @@ type fetcher struct {
 	id           topicID
 	p            int
 	holes        bool // whether rows may be missing from the middle of the log, as after compaction
-	leader       leader
+	leader       partitionLeader
 	leaderKnown  bool // whether the partition's leader is known
 	hidesOffsets bool // whether the brokers are Redpanda, which hides the offset of a transaction's start from clients; see the type gaps
-	gaps         gapDetector
+	gaps         endOfLogGapDetector
 	maxBytes     int32
 	wait         time.Duration
 	unpack       kgo.Decompressor
@@ -100,7 +100,7 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetchResult, error) 
 
 	rctx, cancel := context.WithTimeout(ctx, f.wait+f.c.cfg.AttemptTimeout)
 	defer cancel()
-	cl, err := f.c.forTopic(f.id)
+	cl, err := f.c.clientForTopicID(f.id)
 	if err != nil {
 		return fetchResult{}, err
 	}
@@ -162,9 +162,9 @@ func (f *fetcher) read(part *kmsg.FetchResponseTopicPartition, offset int64) (fe
 // redpanda is the prefix of Redpanda's cluster ids.
 const redpanda = "redpanda."
 
-// gapDetector detects offsets at the end of a log that no fetch will ever return. Redpanda assigns an offset to the start of a
+// endOfLogGapDetector detects offsets at the end of a log that no fetch will ever return. Redpanda assigns an offset to the start of a
 // transaction but hides it from clients, so a reader would wait for it forever.
-type gapDetector struct {
+type endOfLogGapDetector struct {
 	at, end int64 // at is the offset at which fetches return nothing. end is the log's end at the first such fetch.
 	seen    int
 }
@@ -178,13 +178,13 @@ const (
 
 // resumeOffset returns the offset at which to continue after a fetch from offset that returned records up to next. end is the
 // end of the log's committed records.
-func (g *gapDetector) resumeOffset(offset, next, end int64) int64 {
+func (g *endOfLogGapDetector) resumeOffset(offset, next, end int64) int64 {
 	if next > offset || end <= offset {
 		g.seen = 0
 		return next
 	}
 	if g.seen == 0 || g.at != offset {
-		*g = gapDetector{at: offset, end: end}
+		*g = endOfLogGapDetector{at: offset, end: end}
 	}
 	// Skip only up to the end of the log as the first empty fetch saw it. All later fetches were able to return the
 	// offsets below that end, and none did.

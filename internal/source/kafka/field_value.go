@@ -39,16 +39,16 @@ func (v *fieldValue) reset() {
 	*v = fieldValue{ints: v.ints[:0], floats: v.floats[:0], texts: v.texts[:0]}
 }
 
-// set makes v a copy of another value. The lists are copied, not shared.
-func (v *fieldValue) set(from *fieldValue) {
+// copyFrom makes v a copy of another value. The lists are copied, not shared.
+func (v *fieldValue) copyFrom(from *fieldValue) {
 	ints, floats, texts := append(v.ints[:0], from.ints...), append(v.floats[:0], from.floats...), append(v.texts[:0], from.texts...)
 	*v = *from
 	v.ints, v.floats, v.texts = ints, floats, texts
 }
 
-// convert converts v to the column type t, in preparation for appendTo. v's shape must fit t. unit is the unit of the
+// convertToColumnType converts v to the column type t, in preparation for appendTo. v's shape must fit t. unit is the unit of the
 // column's Unix times, or 0.
-func (v *fieldValue) convert(t arrow.DataType, unit time.Duration) (err error) {
+func (v *fieldValue) convertToColumnType(t arrow.DataType, unit time.Duration) (err error) {
 	if v.kind == kindNone || v.fault != nil {
 		return v.fault
 	}
@@ -101,16 +101,16 @@ func (v *fieldValue) toFloat() (err error) {
 func (v *fieldValue) toMicros(unit time.Duration) (err error) {
 	switch {
 	case v.kind == kindTime && v.unit > 0:
-		v.i, err = file.UnixMicros(v.i, 0, v.unit)
+		v.i, err = file.UnixTimeToMicros(v.i, 0, v.unit)
 	case v.kind == kindInt32 || v.kind == kindInt64:
-		v.i, err = file.UnixMicros(v.i, 0, unit)
+		v.i, err = file.UnixTimeToMicros(v.i, 0, unit)
 	case v.kind == kindFloat64:
-		v.i, err = file.UnixFloatMicros(v.f, unit)
+		v.i, err = file.FloatUnixTimeToMicros(v.f, unit)
 	case len(v.b) == 0:
 		v.kind = kindNone
 	default:
 		if n, notWhole := strconv.ParseInt(string(v.b), 10, 64); notWhole == nil {
-			v.i, err = file.UnixMicros(n, 0, unit)
+			v.i, err = file.UnixTimeToMicros(n, 0, unit)
 			return err
 		}
 		t, zoned, err := tidemill.ParseClock(string(v.b))

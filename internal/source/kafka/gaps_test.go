@@ -27,7 +27,7 @@ func TestFences(t *testing.T) {
 	if from, to, found := firstOffsetGap(log, 0, true); found {
 		t.Errorf("a fence is a hole [%d,%d)", from, to)
 	}
-	var g gapDetector
+	var g endOfLogGapDetector
 	for range gapFetches {
 		if next := g.resumeOffset(6, 6, 7); next != 6 {
 			t.Fatalf("passed over to %d at once", next)

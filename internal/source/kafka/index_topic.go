@@ -31,22 +31,22 @@ type lastKeyedAppend struct {
 	Rows   tidemill.Range `json:"rows"`
 }
 
-// topicRecord describes a topic: its partitions and all versions of its schema. It is stored in the index under keyTopic.
-type topicRecord struct {
-	Topic      string          `json:"topic"` // the topic's id, which detects an index that has outlived its topic
-	Partitions int             `json:"partitions"`
-	Former     []int           `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
-	Schemas    []schemaVersion `json:"schemas"`          // all schema versions, oldest first; the last one is current
+// topicMetadataRecord describes a topic: its partitions and all versions of its schema. It is stored in the index under keyTopic.
+type topicMetadataRecord struct {
+	Topic      string              `json:"topic"` // the topic's id, which detects an index that has outlived its topic
+	Partitions int                 `json:"partitions"`
+	Former     []int               `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
+	Schemas    []storedArrowSchema `json:"schemas"`          // all schema versions, oldest first; the last one is current
 }
 
-type schemaVersion struct {
+type storedArrowSchema struct {
 	Fingerprint string `json:"fingerprint"` // the schema's rows.SchemaFingerprint, in hexadecimal
 	Schema      []byte `json:"schema"`      // an Arrow IPC schema message
 }
 
-// partitionIndex caches the contents of one partition of a topic's index: the next row offset and the last append under each key
+// appendIndexCache caches the contents of one partition of a topic's index: the next row offset and the last append under each key
 // prefix.
-type partitionIndex struct {
+type appendIndexCache struct {
 	c     *client
 	topic string // name of the index topic
 	id    topicID
@@ -57,11 +57,11 @@ type partitionIndex struct {
 	pos      int64
 	next     int64 // the offset that the next row gets
 	keys     map[string]lastKeyedAppend
-	topicRec *topicRecord // the topic's record; nil if none has been written yet
+	topicRec *topicMetadataRecord // the topic's record; nil if none has been written yet
 }
 
-func newPartitionIndex(c *client, topic string, id topicID, p int) *partitionIndex {
-	x := &partitionIndex{c: c, topic: topic, id: id, p: p, busy: make(chan struct{}, 1), keys: map[string]lastKeyedAppend{}}
+func newAppendIndexCache(c *client, topic string, id topicID, p int) *appendIndexCache {
+	x := &appendIndexCache{c: c, topic: topic, id: id, p: p, busy: make(chan struct{}, 1), keys: map[string]lastKeyedAppend{}}
 	x.fetch = newFetcher(c, topic, id, p, true)
 	x.fetch.wait = 100 * time.Millisecond
 	x.busy <- struct{}{}
@@ -70,7 +70,7 @@ func newPartitionIndex(c *client, topic string, id topicID, p int) *partitionInd
 
 // read brings the index up to date and calls f while holding its lock. The index then includes everything that was
 // committed before the call. read waits for open transactions, because they may still commit.
-func (x *partitionIndex) read(ctx context.Context, f func()) error {
+func (x *appendIndexCache) read(ctx context.Context, f func()) error {
 	select {
 	case <-x.busy:
 		defer func() { x.busy <- struct{}{} }()
@@ -85,7 +85,7 @@ func (x *partitionIndex) read(ctx context.Context, f func()) error {
 }
 
 // refresh reads the index topic up to its current end. The caller holds the index's lock, x.busy.
-func (x *partitionIndex) refresh(ctx context.Context) error {
+func (x *appendIndexCache) refresh(ctx context.Context) error {
 	end, err := x.c.listOffsets(ctx, x.topic, []int{x.p}, latest, false)
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (x *partitionIndex) refresh(ctx context.Context) error {
 		}
 		wait.Reset()
 		for _, r := range got.records {
-			if err := x.apply(r); err != nil {
+			if err := x.applyRecord(r); err != nil {
 				return fmt.Errorf("index of topic %q partition %d offset %d: %w: %w", strings.TrimSuffix(x.topic, indexSuffix), x.p, r.Offset, tidemill.ErrCorrupt, err)
 			}
 		}
@@ -122,11 +122,11 @@ func (x *partitionIndex) refresh(ctx context.Context) error {
 	return nil
 }
 
-// apply updates the index with one record. It is idempotent. The caller holds the index's lock, x.busy.
-func (x *partitionIndex) apply(r *kgo.Record) error {
+// applyRecord updates the index with one record. It is idempotent. The caller holds the index's lock, x.busy.
+func (x *appendIndexCache) applyRecord(r *kgo.Record) error {
 	switch key := string(r.Key); {
 	case key == keyTopic:
-		var s topicRecord
+		var s topicMetadataRecord
 		if err := json.Unmarshal(r.Value, &s); err != nil {
 			return err
 		}
@@ -152,9 +152,9 @@ func (x *partitionIndex) apply(r *kgo.Record) error {
 	return nil
 }
 
-// appendRecordFor returns the index record for an append of rows with the given key prefix and number. number is -1 for an append
+// recordForAppend returns the index record for an append of rows with the given key prefix and number. number is -1 for an append
 // without a key.
-func (x *partitionIndex) appendRecordFor(prefix string, number int64, rows tidemill.Range) (*kgo.Record, error) {
+func (x *appendIndexCache) recordForAppend(prefix string, number int64, rows tidemill.Range) (*kgo.Record, error) {
 	key := noKey
 	if number >= 0 {
 		key = keyAppend + prefix

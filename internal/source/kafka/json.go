@@ -26,8 +26,8 @@ func recordJSONText(r *kgo.Record) []byte {
 	return r.Value
 }
 
-func isObject(value []byte) bool { return len(value) > 0 && value[0] == '{' }
-func isNull(value []byte) bool   { return string(bytes.TrimSpace(value)) == "null" }
+func isJSONObject(value []byte) bool { return len(value) > 0 && value[0] == '{' }
+func isNull(value []byte) bool       { return string(bytes.TrimSpace(value)) == "null" }
 
 // splitConnectEnvelope returns the members of Kafka Connect's envelope, an object with only "schema" and "payload". ok is false
 // for other records.
@@ -44,7 +44,7 @@ func splitConnectEnvelope(record []byte) (schema, payload []byte, ok bool) {
 			payload = value
 		}
 	})
-	return schema, payload, ok && members == 2 && (isObject(schema) || isNull(schema)) && (isObject(payload) || isNull(payload))
+	return schema, payload, ok && members == 2 && (isJSONObject(schema) || isNull(schema)) && (isJSONObject(payload) || isNull(payload))
 }
 
 // debeziumJSONChange holds the Debezium parts of a JSON record. The zero value stands for an ordinary record.
@@ -73,10 +73,10 @@ func parseJSONChange(record []byte) debeziumJSONChange {
 		case "__deleted":
 			deleted = string(bytes.Trim(value, `"`)) == "true"
 		case "source":
-			sourced = isObject(value)
+			sourced = isJSONObject(value)
 		case "before", "after":
 			switch {
-			case !isObject(value):
+			case !isJSONObject(value):
 				scalar = scalar || !isNull(value)
 			case name[0] == 'b':
 				c.before = value
@@ -92,14 +92,14 @@ func parseJSONChange(record []byte) debeziumJSONChange {
 	}
 	c.enveloped = len(c.op) == 1 && bytes.ContainsAny(c.op, "crudtm") && !scalar && (c.before != nil || c.after != nil || sourced && !c.extended)
 	if !c.enveloped {
-		return debeziumJSONChange{op: flattenedChangeOperation(flat, deleted)}
+		return debeziumJSONChange{op: flattenedDebeziumOperation(flat, deleted)}
 	}
 	return c
 }
 
-// connectConverters holds the functions that decode the logical types, such as decimals and times, of one Kafka Connect
+// connectLogicalTypeDecoders holds the functions that decode the logical types, such as decimals and times, of one Kafka Connect
 // schema. There is one map each for the whole record, its payload, and the row before and after a change.
-type connectConverters struct {
+type connectLogicalTypeDecoders struct {
 	whole, payload, before, after map[string]func([]byte) ([]byte, error)
 }
 
@@ -116,26 +116,26 @@ type jsonDecoder struct {
 	namesAfter   bool // whether a column name is a path in Debezium's envelope, such as after.amount
 	namesOther   bool // whether any column could be a field of the changed row
 
-	schemas     map[string]*connectConverters // cached converters, keyed by the text of the Connect schema
+	schemas     map[string]*connectLogicalTypeDecoders // cached converters, keyed by the text of the Connect schema
 	layers      []file.Layer
 	unavailable bool // whether a used column of the current record holds the placeholder
 }
 
 func newJSONDecoder(f *recordFormat, mem memory.Allocator) (_ *jsonDecoder, err error) {
-	d := &jsonDecoder{f: f, schemas: map[string]*connectConverters{}}
+	d := &jsonDecoder{f: f, schemas: map[string]*connectLogicalTypeDecoders{}}
 	for _, c := range f.schema.Fields() {
 		head, _, _ := strings.Cut(c.Name, ".")
 		name := strings.TrimPrefix(c.Name, "payload.")
 		d.namesPayload = d.namesPayload || head == "payload" || head == "schema"
 		d.namesAfter = d.namesAfter || strings.HasPrefix(name, "after.")
-		d.namesOther = d.namesOther || !isEnvelopeColumn(name)
+		d.namesOther = d.namesOther || !isDebeziumEnvelopeColumn(name)
 	}
-	d.Records, err = f.newTextParser(file.JSONL, mem, d.isMarker)
+	d.Records, err = f.newTextParser(file.JSONL, mem, d.isPlaceholder)
 	return d, err
 }
 
-// isMarker implements file.RecordRules.Marker.
-func (d *jsonDecoder) isMarker(column int, text []byte) bool {
+// isPlaceholder implements file.JSONRecordRules.Marker.
+func (d *jsonDecoder) isPlaceholder(column int, text []byte) bool {
 	if c := &d.f.columns[column]; (text[0] == '-' || text[0] == '9' || text[0] == '2') && c.Type != "text" {
 		if len(text) < len("9223372036825200000") && !bytes.HasPrefix(bytes.TrimPrefix(text, []byte("-")), []byte("214")) {
 			return false
@@ -153,14 +153,14 @@ func (d *jsonDecoder) Parse(r *kgo.Record) error {
 	d.unavailable = false
 	err := d.parse(r)
 	if err == nil && d.unavailable {
-		return skippedError(tidemill.Unavailable)
+		return skippedRecordError(tidemill.Unavailable)
 	}
 	return err
 }
 
 func (d *jsonDecoder) parse(r *kgo.Record) error {
 	record := recordJSONText(r)
-	row, convert := record, &connectConverters{}
+	row, convert := record, &connectLogicalTypeDecoders{}
 	d.layers = d.layers[:0]
 	if schema, payload, ok := splitConnectEnvelope(record); ok {
 		row, convert = payload, d.connectConvertersFor(schema)
@@ -169,7 +169,7 @@ func (d *jsonDecoder) parse(r *kgo.Record) error {
 		}
 	}
 	if isNull(row) {
-		return skippedError(tidemill.Deleted)
+		return skippedRecordError(tidemill.Deleted)
 	}
 	c := parseJSONChange(row)
 	if err := d.f.changes.checkOperation(c.op, c.enveloped && (d.namesAfter || d.namesOther && !c.extended)); err != nil {
@@ -187,7 +187,7 @@ func (d *jsonDecoder) parse(r *kgo.Record) error {
 	return d.Records.Parse(record, d.layers...)
 }
 
-func (d *jsonDecoder) connectConvertersFor(schema []byte) *connectConverters {
+func (d *jsonDecoder) connectConvertersFor(schema []byte) *connectLogicalTypeDecoders {
 	if c := d.schemas[string(schema)]; c != nil {
 		return c
 	}
@@ -208,8 +208,8 @@ func (d *jsonDecoder) connectConvertersFor(schema []byte) *connectConverters {
 		}
 		return out
 	}
-	c := &connectConverters{
-		whole: of(&dataType{fields: []field{{name: "payload", shape: s}}}), payload: of(s), before: of(s.fieldType("before")), after: of(s.fieldType("after")),
+	c := &connectLogicalTypeDecoders{
+		whole: of(&dataType{fields: []schemaField{{name: "payload", shape: s}}}), payload: of(s), before: of(s.fieldType("before")), after: of(s.fieldType("after")),
 	}
 	d.schemas[string(schema)] = c
 	return c
@@ -223,7 +223,7 @@ func (s *dataType) connectDecimalToJSON(text []byte) ([]byte, error) {
 	}{Scale: s.scale}
 	var into any
 	switch {
-	case isObject(text):
+	case isJSONObject(text):
 		into = &d
 	case text[0] == '"':
 		into = &d.Value
@@ -246,7 +246,7 @@ func (s *dataType) connectTimeToJSON(text []byte, current bool) ([]byte, error) 
 	if current && isInfiniteTime(n, s.unit) {
 		return []byte("null"), nil
 	}
-	micros, err := file.UnixMicros(n, 0, s.unit)
+	micros, err := file.UnixTimeToMicros(n, 0, s.unit)
 	layout := time.RFC3339Nano
 	if s.local {
 		layout = strings.TrimSuffix(layout, "Z07:00")

@@ -58,7 +58,7 @@ func (c *connectSchema) toDataType() *dataType {
 		s.kind, s.name = listKindOf(c.Items.toDataType().kind), "array of "+c.Items.Type
 	case s.kind == kindRecord:
 		for i := range c.Fields {
-			s.fields = append(s.fields, field{name: c.Fields[i].Field, shape: c.Fields[i].toDataType()})
+			s.fields = append(s.fields, schemaField{name: c.Fields[i].Field, shape: c.Fields[i].toDataType()})
 		}
 	}
 	return s
@@ -68,7 +68,7 @@ func (c *connectSchema) toDataType() *dataType {
 // has one, and otherwise infers the shape from the values of all records. If current is true, the markers
 // for missing values do not count.
 func inferJSONDataType(records [][]byte, current bool) *dataType {
-	inferred, o := &dataType{kind: kindRecord, name: "object"}, jsonTypeInference{current: current, members: map[memberKey]*dataType{}}
+	inferred, o := &dataType{kind: kindRecord, name: "object"}, jsonTypeInference{current: current, members: map[typeAndFieldName]*dataType{}}
 	for i := range records {
 		if schema, _, ok := splitConnectEnvelope(records[len(records)-1-i]); ok {
 			if s := dataTypeOfConnectSchema(schema); len(s.fields) > 0 {
@@ -80,7 +80,7 @@ func inferJSONDataType(records [][]byte, current bool) *dataType {
 		if _, payload, ok := splitConnectEnvelope(record); ok {
 			record = payload
 		}
-		if record = bytes.TrimSpace(record); isObject(record) {
+		if record = bytes.TrimSpace(record); isJSONObject(record) {
 			o.widenForValue(inferred, record, 0)
 		}
 	}
@@ -93,23 +93,23 @@ const alwaysEmpty = "always null or empty"
 // jsonTypeInference infers a shape from JSON values.
 type jsonTypeInference struct {
 	current bool
-	members map[memberKey]*dataType // the fields of all inferred objects
+	members map[typeAndFieldName]*dataType // the fields of all inferred objects
 }
 
-type memberKey struct {
+type typeAndFieldName struct {
 	of   *dataType
 	name string
 }
 
-// isMarker reports whether a JSON value stands for no value, or fits a column of any type.
-func (o *jsonTypeInference) isMarker(text []byte) bool {
+// isPlaceholder reports whether a JSON value stands for no value, or fits a column of any type.
+func (o *jsonTypeInference) isPlaceholder(text []byte) bool {
 	text = bytes.Trim(text, `"`)
 	return o.current && len(text) > 0 && (isDebeziumPlaceholder(text) || file.IsInfinity(text) || bytes.EqualFold(text, []byte("NaN")))
 }
 
 // widenForValue widens an inferred shape so that it holds a JSON value.
 func (o *jsonTypeInference) widenForValue(s *dataType, text []byte, depth int) {
-	if o.isMarker(text) {
+	if o.isPlaceholder(text) {
 		s.marked = true
 		return
 	}
@@ -130,18 +130,18 @@ func (o *jsonTypeInference) widenForValue(s *dataType, text []byte, depth int) {
 		*s = dataType{name: "values of different types"}
 	}
 	if seen != kindNone && seen <= kindTime {
-		s.values = cmp.Or(s.values, new(file.QuotedTypeInference))
+		s.values = cmp.Or(s.values, new(file.JSONFieldTypeInference))
 		s.values.Add(bytes.Trim(text, `"`))
 	}
 	if s.kind != kindRecord || depth == maxAvroDepth {
 		return
 	}
 	file.ForEachJSONMember(text, func(name, value []byte) {
-		key := memberKey{s, string(name)}
+		key := typeAndFieldName{s, string(name)}
 		inner := o.members[key]
 		if inner == nil && len(name) > 0 && len(s.fields) <= maxAvroTypes && len(o.members) < maxFields {
 			inner = &dataType{name: alwaysEmpty}
-			s.fields, o.members[key] = append(s.fields, field{name: key.name, shape: inner}), inner
+			s.fields, o.members[key] = append(s.fields, schemaField{name: key.name, shape: inner}), inner
 		}
 		if inner != nil {
 			o.widenForValue(inner, value, depth+1)
@@ -151,7 +151,7 @@ func (o *jsonTypeInference) widenForValue(s *dataType, text []byte, depth int) {
 
 // inferKindsOfQuotedValues gives the inferred fields whose texts are all numbers, or all booleans, the kind that they have in a file.
 func (s *dataType) inferKindsOfQuotedValues() {
-	for _, l := range s.leaves() {
+	for _, l := range s.leafFields() {
 		if of := l.shape; of.marked && of.name == alwaysEmpty {
 			of.kind, of.name = kindText, "value"
 		} else if of.values != nil && of.kind == kindText {

@@ -46,7 +46,7 @@ func (f *recordFormat) keyFormat() *recordFormat {
 	g := f.registry
 	return &recordFormat{prefixed: true, current: true, registry: &schemaRegistry{
 		url: g.url, user: g.user, passwordFile: g.passwordFile, format: g.format, http: g.http, maxWait: g.maxWait,
-		current: true, keys: true, known: map[schemaKey]schemaLookup{},
+		current: true, keys: true, known: map[topicSchemaKey]schemaLookupResult{},
 	}}
 }
 
@@ -71,17 +71,17 @@ func recordsWithKeyAsValue(records []*kgo.Record) (keys []*kgo.Record) {
 	return keys
 }
 
-// metadataWriter writes the metadata of records as JSON objects. It is not safe for concurrent use.
-type metadataWriter struct {
+// metadataJSONWriter writes the metadata of records as JSON objects. It is not safe for concurrent use.
+type metadataJSONWriter struct {
 	keys     *recordFormat // as in recordFormat
 	wanted   map[string]bool
 	wantsKey bool
-	layouts  map[recordType]*keyLayout
+	layouts  map[avroOrProtoType]*keyFieldSlotLayout
 	text     []byte
 }
 
-func newMetadataWriter(keys *recordFormat, names []string) *metadataWriter {
-	w := &metadataWriter{keys: keys, wanted: map[string]bool{}, wantsKey: slices.ContainsFunc(names, isKeyColumn), layouts: map[recordType]*keyLayout{}}
+func newMetadataJSONWriter(keys *recordFormat, names []string) *metadataJSONWriter {
+	w := &metadataJSONWriter{keys: keys, wanted: map[string]bool{}, wantsKey: slices.ContainsFunc(names, isKeyColumn), layouts: map[avroOrProtoType]*keyFieldSlotLayout{}}
 	for _, name := range names {
 		w.wanted[name] = true
 	}
@@ -90,22 +90,22 @@ func newMetadataWriter(keys *recordFormat, names []string) *metadataWriter {
 
 // encodeMetadata returns the wanted metadata of r. The result is valid until the next call. If the key cannot be read, the
 // object lacks it, and the error is not nil.
-func (w *metadataWriter) encodeMetadata(r *kgo.Record) (_ []byte, err error) {
+func (w *metadataJSONWriter) encodeMetadata(r *kgo.Record) (_ []byte, err error) {
 	w.text = append(w.text[:0], '{')
 	if ms := r.Timestamp.UnixMilli(); ms >= 0 && w.wanted[timestampColumn] {
-		w.writeIfSelected(timestampColumn, strconv.AppendInt(nil, ms, 10))
+		w.writeMemberIfSelected(timestampColumn, strconv.AppendInt(nil, ms, 10))
 	}
 	var written []string
 	for _, h := range slices.Backward(r.Headers) { // of several headers with one name, the last one counts
 		if name := headerPrefix + h.Key; w.wanted[name] && !slices.Contains(written, name) {
-			w.writeIfSelected(name, bytesAsJSON(h.Value))
+			w.writeMemberIfSelected(name, bytesAsJSON(h.Value))
 			written = append(written, name)
 		}
 	}
 	if w.wantsKey && len(r.Key) > 0 {
 		var key []byte
 		if key, err = w.keyAsJSON(r); err == nil {
-			w.writeIfSelected(keyColumn, keyAsSingleValue(key))
+			w.writeMemberIfSelected(keyColumn, keyAsSingleValue(key))
 			w.writeSelectedMembers(keyColumn, key)
 		}
 	}
@@ -113,20 +113,20 @@ func (w *metadataWriter) encodeMetadata(r *kgo.Record) (_ []byte, err error) {
 	return w.text, err
 }
 
-// writeIfSelected writes a JSON value if its name is wanted.
-func (w *metadataWriter) writeIfSelected(name string, value []byte) {
+// writeMemberIfSelected writes a JSON value if its name is wanted.
+func (w *metadataJSONWriter) writeMemberIfSelected(name string, value []byte) {
 	if w.wanted[name] {
 		w.text = append(append(append(appendString(w.text, []byte(name)), ':'), value...), ',')
 	}
 }
 
 // writeSelectedMembers writes the wanted members of a JSON value, if it is an object.
-func (w *metadataWriter) writeSelectedMembers(within string, object []byte) {
+func (w *metadataJSONWriter) writeSelectedMembers(within string, object []byte) {
 	for name := range w.wanted {
 		if strings.HasPrefix(name, within+".") {
 			file.ForEachJSONMember(object, func(field, value []byte) {
 				name := within + "." + string(field)
-				w.writeIfSelected(name, value)
+				w.writeMemberIfSelected(name, value)
 				w.writeSelectedMembers(name, value)
 			})
 			return
@@ -135,7 +135,7 @@ func (w *metadataWriter) writeSelectedMembers(within string, object []byte) {
 }
 
 // keyAsJSON returns the key of r as a JSON value, without Kafka Connect's envelope.
-func (w *metadataWriter) keyAsJSON(r *kgo.Record) ([]byte, error) {
+func (w *metadataJSONWriter) keyAsJSON(r *kgo.Record) ([]byte, error) {
 	if w.keys != nil {
 		return w.decodeKeyWithSchema(recordWithKeyAsValue(r))
 	}
@@ -159,32 +159,32 @@ func keyAsSingleValue(key []byte) []byte {
 	if len(values) == 1 {
 		key = values[0]
 	}
-	if isObject(key) || key[0] == '[' {
+	if isJSONObject(key) || key[0] == '[' {
 		return appendString(nil, key)
 	}
 	return key
 }
 
-// keyLayout binds each field of a key's type to the slot with its index.
-type keyLayout struct {
-	root   fieldBinding
-	leaves []leaf
+// keyFieldSlotLayout binds each field of a key's type to the slot with its index.
+type keyFieldSlotLayout struct {
+	root   fieldSlotBinding
+	leaves []leafField
 }
 
 // decodeKeyWithSchema decodes a key with its schema, and returns its fields as a JSON object.
-func (w *metadataWriter) decodeKeyWithSchema(key *kgo.Record) ([]byte, error) {
+func (w *metadataJSONWriter) decodeKeyWithSchema(key *kgo.Record) ([]byte, error) {
 	t, record, err := w.keys.resolveRecordType(key)
-	if errors.As(err, new(skippedError)) { // a branch of a union that is not a record
+	if errors.As(err, new(skippedRecordError)) { // a branch of a union that is not a record
 		return []byte("null"), nil
 	} else if err != nil {
 		return nil, err
 	}
 	l := w.layouts[t]
 	if l == nil {
-		l = &keyLayout{leaves: slices.DeleteFunc(t.describe().leaves(), func(l leaf) bool { return l.shape.kind == kindNone || l.shape.kind > kindTime })}
+		l = &keyFieldSlotLayout{leaves: slices.DeleteFunc(t.describe().leafFields(), func(l leafField) bool { return l.shape.kind == kindNone || l.shape.kind > kindTime })}
 		for i, leaf := range l.leaves {
 			if path, found := t.describe().findNestedField(leaf.name, nil); found != nil {
-				l.root.add(path, i)
+				l.root.bindSlot(path, i)
 			}
 		}
 		w.layouts[t] = l
@@ -258,28 +258,28 @@ func appendString(dst, text []byte) []byte {
 	return append(dst, '"')
 }
 
-// metadataDecoder implements valueDecoder for the metadata columns.
-type metadataDecoder struct {
+// metadataColumnDecoder implements valueDecoder for the metadata columns.
+type metadataColumnDecoder struct {
 	*file.Records
-	w        *metadataWriter
+	w        *metadataJSONWriter
 	needsKey bool // whether the job uses a column of the key
 }
 
-func newMetadataDecoder(f *recordFormat, mem memory.Allocator) (_ *metadataDecoder, err error) {
-	d, names := &metadataDecoder{}, []string(nil)
+func newMetadataColumnDecoder(f *recordFormat, mem memory.Allocator) (_ *metadataColumnDecoder, err error) {
+	d, names := &metadataColumnDecoder{}, []string(nil)
 	for i, c := range f.columns {
 		names, d.needsKey = append(names, c.Name), d.needsKey || isKeyColumn(c.Name) && !c.Unused
 		if c.Name == timestampColumn {
 			f.units[i] = time.Millisecond
 		}
 	}
-	d.w = newMetadataWriter(f.keys, names)
+	d.w = newMetadataJSONWriter(f.keys, names)
 	d.Records, err = f.newTextParser(file.JSONL, mem, nil)
 	return d, err
 }
 
 // Parse implements valueDecoder.
-func (d *metadataDecoder) Parse(r *kgo.Record) error {
+func (d *metadataColumnDecoder) Parse(r *kgo.Record) error {
 	object, err := d.w.encodeMetadata(r)
 	if err != nil && d.needsKey {
 		return fmt.Errorf("its key cannot be read: %w", err)

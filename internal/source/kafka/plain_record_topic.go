@@ -104,7 +104,7 @@ func (t *plainRecordTopic) Reader(ctx context.Context, p int, offset int64) (sou
 	if err := t.checkPartition(ctx, p); err != nil {
 		return nil, err
 	}
-	start, end, err := t.s.c.committedRange(ctx, t.name, p)
+	start, end, err := t.s.c.committedOffsetRange(ctx, t.name, p)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (t *plainRecordTopic) OffsetAt(ctx context.Context, p int, at time.Time) (i
 	if err != nil {
 		return 0, err
 	}
-	_, end, err := t.s.c.committedRange(ctx, t.name, p)
+	_, end, err := t.s.c.committedOffsetRange(ctx, t.name, p)
 	if got[0] < 0 || got[0] > end {
 		return end, err
 	}
@@ -155,7 +155,7 @@ func (t *plainRecordTopic) Retain(ctx context.Context, holder string, cut tidemi
 	}
 	for p := range cut {
 		if cut[p] < first[p] {
-			return source.DroppedRowError(t.name, p, cut[p], first[p])
+			return source.DeletedByRetentionError(t.name, p, cut[p], first[p])
 		}
 	}
 	t.s.commitConsumerOffsets(ctx, t.name, t.id, cut)

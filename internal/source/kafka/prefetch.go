@@ -20,7 +20,7 @@ type prefetcher struct {
 	cfg    *Config
 	fetch  *fetcher
 	polls  *sharedFetcher
-	sub    *subscription
+	sub    *fetchSubscription
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the goroutine has ended
 
@@ -55,7 +55,7 @@ func (s *Stream) newPrefetcher(topic string, id topicID, p int, holes bool, at, 
 	return &prefetcher{
 		name: fmt.Sprintf("topic %q partition %d", topic, p), cfg: &s.cfg, at: at, end: end,
 		fetch: newFetcher(s.c, topic, id, p, holes), done: make(chan struct{}),
-		polls: s.polls, sub: &subscription{topic: topic, id: id, p: int32(p), wake: make(chan struct{}, 1)},
+		polls: s.polls, sub: &fetchSubscription{topic: topic, id: id, p: int32(p), wake: make(chan struct{}, 1)},
 		wake: make(chan struct{}, 1), consumed: make(chan struct{}, 1),
 	}
 }
@@ -68,7 +68,7 @@ func (a *prefetcher) start() {
 	go a.run(ctx)
 }
 
-func signal(ch chan struct{}) {
+func notifyNonBlocking(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
 	default:
@@ -94,7 +94,7 @@ func (a *prefetcher) run(ctx context.Context) {
 			a.mu.Lock()
 			a.err = err
 			a.mu.Unlock()
-			signal(a.wake)
+			notifyNonBlocking(a.wake)
 			return
 		}
 		a.cfg.Logger.Debug("reader starts over", "of", a.name, "offset", a.at, "err", err)
@@ -107,11 +107,11 @@ func (a *prefetcher) run(ctx context.Context) {
 	}
 }
 
-// next returns the records from the prefetcher's current offset on. An empty result means that the caller should try
+// nextRecords returns the records from the prefetcher's current offset on. An empty result means that the caller should try
 // again.
-func (a *prefetcher) next(ctx context.Context) (fetchResult, error) {
+func (a *prefetcher) nextRecords(ctx context.Context) (fetchResult, error) {
 	none := fetchResult{next: a.at}
-	ans, ok, on := a.polls.take(a.sub)
+	ans, ok, on := a.polls.takeResponse(a.sub)
 	switch {
 	case ok && ans.from == a.at:
 		if got, err := a.fetch.read(ans.part, a.at); err == nil && got.next > a.at {
@@ -130,7 +130,7 @@ func (a *prefetcher) next(ctx context.Context) (fetchResult, error) {
 			return none, ctx.Err()
 		case <-t.C:
 		}
-		if !a.polls.leaveIfUnrequested(a.sub) {
+		if !a.polls.unsubscribeIfUnrequested(a.sub) {
 			select {
 			case <-a.sub.wake:
 				return none, nil
@@ -170,7 +170,7 @@ func (a *prefetcher) fetchAndQueue(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	got, err := a.next(ctx)
+	got, err := a.nextRecords(ctx)
 	if err != nil || got.next == a.at {
 		return err
 	}
@@ -198,12 +198,12 @@ func (a *prefetcher) fetchAndQueue(ctx context.Context) error {
 		a.end = max(a.end, b.Range.Next)
 	}
 	a.mu.Unlock()
-	signal(a.wake)
+	notifyNonBlocking(a.wake)
 	return nil
 }
 
-// take removes the queue's first batch.
-func (a *prefetcher) take() (decodedBatch, bool) {
+// dequeueBatch removes the queue's first batch.
+func (a *prefetcher) dequeueBatch() (decodedBatch, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.queue) == 0 {
@@ -214,7 +214,7 @@ func (a *prefetcher) take() (decodedBatch, bool) {
 	a.bytes -= a.sizes[0]
 	a.nrows -= int(b.Rows.NumRows())
 	a.queue, a.sizes = a.queue[1:], a.sizes[1:]
-	signal(a.consumed)
+	notifyNonBlocking(a.consumed)
 	return b, true
 }
 
@@ -238,8 +238,8 @@ func (a *prefetcher) wait(ctx context.Context) error {
 	}
 }
 
-// buffered returns the number of queued rows and the last known end of the log.
-func (a *prefetcher) buffered() (rows int, end int64) {
+// queuedRowsAndLogEnd returns the number of queued rows and the last known end of the log.
+func (a *prefetcher) queuedRowsAndLogEnd() (rows int, end int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.nrows, a.end

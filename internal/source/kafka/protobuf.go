@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// protoType implements recordType for a Protobuf message.
+// protoType implements avroOrProtoType for a Protobuf message.
 type protoType struct {
 	message protoreflect.MessageDescriptor
 	shape   *dataType
@@ -30,9 +30,9 @@ func (t *protoType) name() string {
 	return strings.TrimPrefix(t.fullName(), string(t.message.ParentFile().Package())+".")
 }
 
-// hasPositionalNumbers reports whether Kafka Connect's converter has made the message. It numbers the fields by their position,
+// numbersFieldsByPosition reports whether Kafka Connect's converter has made the message. It numbers the fields by their position,
 // so a table's columns get other numbers when one is dropped.
-func (t *protoType) hasPositionalNumbers() bool {
+func (t *protoType) numbersFieldsByPosition() bool {
 	return t.shape.isDebeziumEnvelope() || t.name() == "Value" || strings.HasPrefix(t.name(), "ConnectDefault")
 }
 
@@ -53,7 +53,7 @@ func messageDataType(m protoreflect.MessageDescriptor, known map[protoreflect.Fu
 		case fd.IsList():
 			inner = &dataType{kind: listKindOf(inner.kind), name: "repeated " + inner.name}
 		}
-		s.fields = append(s.fields, field{name: string(fd.Name()), shape: inner, number: int(fd.Number())})
+		s.fields = append(s.fields, schemaField{name: string(fd.Name()), shape: inner, number: int(fd.Number())})
 	}
 	return s
 }
@@ -145,7 +145,7 @@ func classifyWellKnownType(m protoreflect.MessageDescriptor) int {
 	return protoOrdinary
 }
 
-func (t *protoType) read(record []byte, b *fieldBinding, values []fieldValue) error {
+func (t *protoType) read(record []byte, b *fieldSlotBinding, values []fieldValue) error {
 	m := dynamicpb.NewMessage(t.message)
 	selected, err := appendSelectedFields(make([]byte, 0, min(len(record), 1<<10)), record, t.message, b, values)
 	if err == nil {
@@ -159,7 +159,7 @@ func (t *protoType) read(record []byte, b *fieldBinding, values []fieldValue) er
 
 // appendSelectedFields appends the fields of an encoded message that b selects to dst. The library would decode all fields, and needs
 // hundreds of bytes for each nested message. A text that is not UTF-8 is left out, and marked as faulty in values.
-func appendSelectedFields(dst, message []byte, md protoreflect.MessageDescriptor, b *fieldBinding, values []fieldValue) ([]byte, error) {
+func appendSelectedFields(dst, message []byte, md protoreflect.MessageDescriptor, b *fieldSlotBinding, values []fieldValue) ([]byte, error) {
 	var required []protowire.Number
 	for len(message) > 0 {
 		number, wire, tag := protowire.ConsumeTag(message)
@@ -185,7 +185,7 @@ func appendSelectedFields(dst, message []byte, md protoreflect.MessageDescriptor
 		if wire == protowire.BytesType {
 			content, _ = protowire.ConsumeBytes(whole[tag:])
 		}
-		switch inner := b.field(fd.Index()); {
+		switch inner := b.subfieldBinding(fd.Index()); {
 		case inner == nil && fd.ContainingOneof() == nil:
 		case inner == nil && wire == protowire.BytesType: // keep it without content, because it clears the oneof's other fields
 			dst = append(append(dst, whole[:tag]...), 0)
@@ -230,7 +230,7 @@ func errWireType(fd protoreflect.FieldDescriptor) error {
 }
 
 // readProtoFields copies the fields of the Protobuf message m that b selects into their elements of values.
-func readProtoFields(m protoreflect.Message, s *dataType, b *fieldBinding, values []fieldValue) error {
+func readProtoFields(m protoreflect.Message, s *dataType, b *fieldSlotBinding, values []fieldValue) error {
 	if err := checkWireTypes(m); err != nil {
 		return err
 	}

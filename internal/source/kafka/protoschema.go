@@ -68,7 +68,7 @@ type protoSchema struct {
 }
 
 // parseProto compiles the .proto file of a spec. It also returns the message with that name, or the first one if name is "".
-func parseProto(text, name string, current bool) (*protoSchema, recordType, error) {
+func parseProto(text, name string, current bool) (*protoSchema, avroOrProtoType, error) {
 	s, err := compileProto(context.Background(), text, nil, current)
 	if err != nil {
 		return nil, nil, tidemill.Invalid("the Protobuf schema cannot be used: %v", "give the text of the producers' .proto file, with the messages that it imports copied into it", err)
@@ -78,17 +78,17 @@ func parseProto(text, name string, current bool) (*protoSchema, recordType, erro
 }
 
 // record implements writerSchema.
-func (s *protoSchema) record(name string) (recordType, error) {
+func (s *protoSchema) record(name string) (avroOrProtoType, error) {
 	var names []string
 	for queue := []protoreflect.MessageDescriptors{s.file.Messages()}; len(queue) > 0; queue = queue[1:] {
-		for _, m := range declaredMessages(queue[0]) {
+		for _, m := range declaredProtoMessages(queue[0]) {
 			if full := string(m.FullName()); name == "" || strings.HasSuffix("."+full, "."+name) {
 				return s.typeOf(m), nil
 			}
 			names, queue = append(names, string(m.FullName())), append(queue, m.Messages())
 		}
 	}
-	return nil, tidemill.Invalid("the Protobuf schema has no message %q", "it has "+joinFirstNames(names), name)
+	return nil, tidemill.Invalid("the Protobuf schema has no message %q", "it has "+joinNamesTruncated(names), name)
 }
 
 // compileProto compiles a .proto file. imports holds the text of other files by their paths. No file is read from disk.
@@ -202,8 +202,8 @@ func optionAffectsDecoding(o *descriptorpb.UninterpretedOption) bool {
 	}, strings.Join(parts, "."))
 }
 
-// declaredMessages returns the messages that the file's text declares, without the entries of maps.
-func declaredMessages(list protoreflect.MessageDescriptors) []protoreflect.MessageDescriptor {
+// declaredProtoMessages returns the messages that the file's text declares, without the entries of maps.
+func declaredProtoMessages(list protoreflect.MessageDescriptors) []protoreflect.MessageDescriptor {
 	out := make([]protoreflect.MessageDescriptor, list.Len())
 	for i := range out {
 		out[i] = list.Get(i)
@@ -213,7 +213,7 @@ func declaredMessages(list protoreflect.MessageDescriptors) []protoreflect.Messa
 
 // pick implements writerSchema. b begins with a count and that many indexes of nested messages, as zigzag varints. A count of 0 stands
 // for the first message.
-func (s *protoSchema) pick(b []byte) (recordType, int, error) {
+func (s *protoSchema) pick(b []byte) (avroOrProtoType, int, error) {
 	errIndex := errors.New("its prefix names a message that the schema lacks")
 	m := s.file.Messages().Get(0)
 	count, at := binary.Varint(b)
@@ -222,7 +222,7 @@ func (s *protoSchema) pick(b []byte) (recordType, int, error) {
 	}
 	for list := s.file.Messages(); count > 0; count-- {
 		i, n := binary.Varint(b[at:])
-		messages := declaredMessages(list)
+		messages := declaredProtoMessages(list)
 		if n <= 0 || i < 0 || i >= int64(len(messages)) {
 			return nil, 0, errIndex
 		}

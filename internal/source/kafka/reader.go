@@ -23,14 +23,14 @@ type arrowReader struct {
 
 	// The following fields are used only by the prefetcher's goroutine.
 	expect   int64 // next row offset to queue; the next frame must contain it
-	decoders frame.Decoders
+	decoders frame.TopicDecoder
 }
 
 // newArrowReader returns a reader that starts at the given row offset. It looks for that row from a Kafka offset on,
 // which is the argument at. end is the last known end of the partition.
 func newArrowReader(p *partition, offset, at, end int64) *arrowReader {
 	a := p.t.s.newPrefetcher(p.t.name, p.t.id, p.p, false, at, max(offset, end))
-	r := &arrowReader{part: p, a: a, cur: rows.NewBatchCursor(p.p, offset, p.t.s.cfg.Mem), expect: offset, decoders: frame.NewDecoders(p.t.schemaOf, p.t.s.cfg.Mem)}
+	r := &arrowReader{part: p, a: a, cur: rows.NewBatchCursor(p.p, offset, p.t.s.cfg.Mem), expect: offset, decoders: frame.NewTopicDecoder(p.t.schemaByFingerprint, p.t.s.cfg.Mem)}
 	a.decode = r.decode
 	a.free = r.decoders.Release
 	a.start()
@@ -66,15 +66,15 @@ func (r *arrowReader) decode(ctx context.Context, got fetchResult, _ int64) (out
 			return releaseBatches(out, err)
 		default:
 			batch := tidemill.Batch{Partition: r.part.p, Range: tidemill.Range{First: f.First, Next: expect}, Rows: b, Appended: rec.Timestamp}
-			out = append(out, decodedBatch{Batch: batch, write: writeHeaderValue(rec)})
+			out = append(out, decodedBatch{Batch: batch, write: valueOfWriteHeader(rec)})
 		}
 	}
 	r.expect = expect
 	return out, nil
 }
 
-// writeHeaderValue returns the value of a record's source.WriteHeader, or "" if it has none.
-func writeHeaderValue(rec *kgo.Record) string {
+// valueOfWriteHeader returns the value of a record's source.WriteHeader, or "" if it has none.
+func valueOfWriteHeader(rec *kgo.Record) string {
 	for _, h := range rec.Headers {
 		if h.Key == source.WriteHeader {
 			return string(h.Value)
@@ -96,7 +96,7 @@ func (r *arrowReader) handleMissingRows(first, next int64, why string) decodedBa
 
 // checkRetained returns an error if retention has deleted the row at offset.
 func (r *arrowReader) checkRetained(ctx context.Context, offset int64) error {
-	first, _, err := r.part.bounds(ctx)
+	first, _, err := r.part.offsetBounds(ctx)
 	if err == nil && first > offset {
 		err = expiredOffsetError(r.part.t.name, r.part.p, offset, first)
 	}
@@ -105,13 +105,13 @@ func (r *arrowReader) checkRetained(ctx context.Context, offset int64) error {
 
 // Next implements source.Reader.
 func (r *arrowReader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
-	fetch := func(int64) (rows.AppendedPiece, bool) {
-		b, ok := r.a.take()
+	fetch := func(int64) (rows.RowsOfOneAppend, bool) {
+		b, ok := r.a.dequeueBatch()
 		if len(b.Bad) > 0 {
 			b.Rows.Release()
-			return rows.AppendedPiece{First: b.Range.First, Lost: b.Range.Next - b.Range.First, Why: b.Bad[0].Reason}, ok
+			return rows.RowsOfOneAppend{First: b.Range.First, Lost: b.Range.Next - b.Range.First, Why: b.Bad[0].Reason}, ok
 		}
-		return rows.AppendedPiece{First: b.Range.First, Rows: b.Rows, Appended: b.Appended, Write: b.write}, ok
+		return rows.RowsOfOneAppend{First: b.Range.First, Rows: b.Rows, Appended: b.Appended, Write: b.write}, ok
 	}
 	for {
 		b, ok, err := r.cur.Next(limit, fetch, r.part.t.schema)
@@ -127,14 +127,14 @@ func (r *arrowReader) Next(ctx context.Context, limit int) (tidemill.Batch, erro
 	}
 }
 
-// AppendStamps implements source.StampReader.
+// AppendStamps implements source.WriteStampReader.
 func (r *arrowReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	return r.cur.AppendStamps(dst)
 }
 
 // Buffered implements source.Reader.
 func (r *arrowReader) Buffered() (int, int64) {
-	n, end := r.a.buffered()
+	n, end := r.a.queuedRowsAndLogEnd()
 	return r.cur.Rest() + n, max(end, r.cur.Position())
 }
 
@@ -186,13 +186,13 @@ func (r *plainRecordReader) decode(ctx context.Context, got fetchResult, from in
 	times := make([]int64, 0, len(got.records))
 	for _, rec := range got.records {
 		b.Appended = rec.Timestamp
-		var err error = skippedError(tidemill.Deleted)
+		var err error = skippedRecordError(tidemill.Deleted)
 		if !isTombstone(rec) {
 			err = r.dec.Add(rec)
 		} else if r.quiet {
 			continue
 		}
-		if cause, ok := errors.AsType[skippedError](err); ok {
+		if cause, ok := errors.AsType[skippedRecordError](err); ok {
 			b.Bad = append(b.Bad, tidemill.BadRecord{Offset: rec.Offset, Cause: string(cause)})
 			continue
 		}
@@ -214,7 +214,7 @@ func (r *plainRecordReader) decode(ctx context.Context, got fetchResult, from in
 // Next implements source.Reader.
 func (r *plainRecordReader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 	for r.cur.Rows == nil {
-		b, ok := r.a.take()
+		b, ok := r.a.dequeueBatch()
 		if ok {
 			r.cur = b
 			break
@@ -239,7 +239,7 @@ func (r *plainRecordReader) Next(ctx context.Context, limit int) (tidemill.Batch
 	return out, nil
 }
 
-// AppendStamps implements source.StampReader.
+// AppendStamps implements source.WriteStampReader.
 func (r *plainRecordReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	for _, t := range r.last {
 		dst = append(dst, source.WriteStamp{Time: t, Of: source.OwnTime})
@@ -249,7 +249,7 @@ func (r *plainRecordReader) AppendStamps(dst []source.WriteStamp) []source.Write
 
 // Buffered implements source.Reader.
 func (r *plainRecordReader) Buffered() (int, int64) {
-	n, end := r.a.buffered()
+	n, end := r.a.queuedRowsAndLogEnd()
 	if r.cur.Rows != nil {
 		n += int(r.cur.Rows.NumRows())
 	}

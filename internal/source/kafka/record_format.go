@@ -32,7 +32,7 @@ type recordFormat struct {
 
 	// The following fields are used only for Avro and Protobuf.
 	own      writerSchema    // the schema given in the job's spec; nil if the spec has none
-	ownType  recordType      // the records' type within the spec's schema
+	ownType  avroOrProtoType // the records' type within the spec's schema
 	prefixed bool            // whether each record carries a schema id, as clients of a schema registry write it
 	registry *schemaRegistry // schema registry; nil if all records use the spec's own schema
 	message  string          // name of the type whose records are rows; "" selects all types
@@ -110,14 +110,14 @@ func (f *recordFormat) setColumns(columns []tidemill.ColumnSpec) (err error) {
 			return err
 		}
 		if c.Zone != "" {
-			fields[i] = zone.MarkAsLocal(fields[i])
+			fields[i] = zone.MarkColumnAsLocalTime(fields[i])
 		}
 	}
 	if f.schema, err = rows.Check(arrow.NewSchema(fields, nil)); err != nil || f.ownType == nil {
 		return err
 	}
 	s := f.ownType.describe()
-	l := f.metadataOrValueFormat(false).newFieldSlotLayout(s, nil)
+	l := f.metadataOrValueSubset(false).newFieldSlotLayout(s, nil)
 	if len(l.missing) > 0 {
 		return tidemill.Invalid("the records' schema has no field %q", s.missingColumnAdvice(l.missing[0]), l.missing[0])
 	}
@@ -127,7 +127,7 @@ func (f *recordFormat) setColumns(columns []tidemill.ColumnSpec) (err error) {
 // recordDecoder turns records into rows of one schema. It is not safe for concurrent use.
 type recordDecoder interface {
 	// Add decodes a record, which must not be a tombstone, and adds its row. If it returns an error, which may be a
-	// skippedError, no row is added.
+	// skippedRecordError, no row is added.
 	Add(r *kgo.Record) error
 	// Take returns the rows added since the last call; the caller releases them.
 	Take() arrow.RecordBatch
@@ -143,8 +143,8 @@ type valueDecoder interface {
 	Release()
 }
 
-// metadataOrValueFormat returns the format of the columns that are metadata, or of the others.
-func (f *recordFormat) metadataOrValueFormat(metadata bool) *recordFormat {
+// metadataOrValueSubset returns the format of the columns that are metadata, or of the others.
+func (f *recordFormat) metadataOrValueSubset(metadata bool) *recordFormat {
 	part, fields := *f, []arrow.Field(nil)
 	part.columns, part.units, part.zones = nil, nil, nil
 	for i, c := range f.columns {
@@ -158,13 +158,13 @@ func (f *recordFormat) metadataOrValueFormat(metadata bool) *recordFormat {
 }
 
 func (f *recordFormat) decoder(mem memory.Allocator) (recordDecoder, error) {
-	value, err := f.metadataOrValueFormat(false).valueDecoder(mem)
+	value, err := f.metadataOrValueSubset(false).valueDecoder(mem)
 	if err != nil {
 		return nil, err
 	}
 	d := &rowDecoder{f: f, parts: []valueDecoder{value}}
-	if part := f.metadataOrValueFormat(true); len(part.columns) > 0 {
-		metadata, err := newMetadataDecoder(part, mem)
+	if part := f.metadataOrValueSubset(true); len(part.columns) > 0 {
+		metadata, err := newMetadataColumnDecoder(part, mem)
 		if err != nil {
 			d.Release()
 			return nil, err
@@ -177,7 +177,7 @@ func (f *recordFormat) decoder(mem memory.Allocator) (recordDecoder, error) {
 func (f *recordFormat) valueDecoder(mem memory.Allocator) (valueDecoder, error) {
 	switch f.name {
 	case tidemill.KafkaAvro, tidemill.KafkaProtobuf:
-		return newSchemaDecoder(f, mem), nil
+		return newAvroOrProtoDecoder(f, mem), nil
 	case tidemill.KafkaCSV:
 		records, err := f.newTextParser(file.CSV, mem, nil)
 		return csvDecoder{records}, err
@@ -198,7 +198,7 @@ func (f *recordFormat) newTextParser(format file.Format, mem memory.Allocator, m
 		rules.Inferred, rules.Unused = append(rules.Inferred, c.Inferred), append(rules.Unused, c.Unused)
 	}
 	if f.current {
-		records.SetRules(rules)
+		records.SetJSONRecordRules(rules)
 	}
 	return records, nil
 }

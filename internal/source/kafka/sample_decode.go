@@ -36,9 +36,9 @@ func (f *recordFormat) decodeSample(records []*kgo.Record) (tr decodedSample, er
 	}
 	defer d.Release()
 	for _, r := range records {
-		if err := d.Add(r); errors.Is(err, skippedError(tidemill.Unavailable)) {
+		if err := d.Add(r); errors.Is(err, skippedRecordError(tidemill.Unavailable)) {
 			tr.unavailable++
-		} else if err != nil && !errors.As(err, new(skippedError)) {
+		} else if err != nil && !errors.As(err, new(skippedRecordError)) {
 			tr.bad++
 			if tr.firstBad == nil {
 				tr.firstBad = fmt.Errorf("offset %d of partition %d: %w", r.Offset, r.Partition, err)
@@ -86,7 +86,7 @@ func (tr *decodedSample) notes(f *recordFormat, records []*kgo.Record) (notes []
 		for i := range min(len(names), 3) {
 			names[i] = f.describeEmptyColumn(names[i], records)
 		}
-		notes = append(notes, fmt.Sprintf("these columns have no value in any of %d sampled records: %s", tr.rows, joinFirstNames(names)))
+		notes = append(notes, fmt.Sprintf("these columns have no value in any of %d sampled records: %s", tr.rows, joinNamesTruncated(names)))
 	}
 	if n := tr.operations["u"]; n > 0 && f.changes.updates == "" {
 		notes = append(notes, fmt.Sprintf("%d of %d sampled records are updates. Each counts as a new row; stream.kafka.updates: skip leaves them out", n, len(records)))

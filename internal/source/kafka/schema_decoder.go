@@ -21,54 +21,54 @@ type writerSchema interface {
 	// pick returns the type with which to decode a record. b holds the bytes after the record's schema id, and is empty
 	// if the record has no schema registry prefix. n is the number of leading bytes of b that select the type and are
 	// not part of the record.
-	pick(b []byte) (t recordType, n int, err error)
+	pick(b []byte) (t avroOrProtoType, n int, err error)
 	// record returns the type with the given name, or the first one if name is "".
-	record(name string) (recordType, error)
+	record(name string) (avroOrProtoType, error)
 }
 
-// A recordType reads records of one Avro record type or Protobuf message type. Implementations must be comparable,
+// A avroOrProtoType reads records of one Avro record type or Protobuf message type. Implementations must be comparable,
 // because they are used as map keys.
-type recordType interface {
+type avroOrProtoType interface {
 	describe() *dataType
 	// name returns the type's name without its package or namespace, and fullName with it.
 	name() string
 	fullName() string
 	// read decodes a record. It stores each field that b selects in the elements of values that b assigns to that
 	// field.
-	read(record []byte, b *fieldBinding, values []fieldValue) error
+	read(record []byte, b *fieldSlotBinding, values []fieldValue) error
 }
 
-// A fieldBinding says where the decoder stores the value of a record's field: in one or more slots, which are elements of
+// A fieldSlotBinding says where the decoder stores the value of a record's field: in one or more slots, which are elements of
 // its slice of values. The binding is nil for a field that is not read.
-type fieldBinding struct {
-	slots  []int           // indexes of the decoder slots that receive the field's value
-	fields []*fieldBinding // the bindings of a record's fields, by position; trailing nils are omitted
+type fieldSlotBinding struct {
+	slots  []int               // indexes of the decoder slots that receive the field's value
+	fields []*fieldSlotBinding // the bindings of a record's fields, by position; trailing nils are omitted
 	// defaults store the default values of the fields that a record's schema lacks. They run if the record is not null.
 	defaults []func(values []fieldValue) error
 }
 
-// ensurePath returns the binding of the field at a path of positions, and creates it if needed.
-func (b *fieldBinding) ensurePath(path []int) *fieldBinding {
+// findOrCreateAtPath returns the binding of the field at a path of positions, and creates it if needed.
+func (b *fieldSlotBinding) findOrCreateAtPath(path []int) *fieldSlotBinding {
 	for _, i := range path {
 		for len(b.fields) <= i {
 			b.fields = append(b.fields, nil)
 		}
 		if b.fields[i] == nil {
-			b.fields[i] = &fieldBinding{}
+			b.fields[i] = &fieldSlotBinding{}
 		}
 		b = b.fields[i]
 	}
 	return b
 }
 
-func (b *fieldBinding) add(path []int, slot int) {
-	b = b.ensurePath(path)
+func (b *fieldSlotBinding) bindSlot(path []int, slot int) {
+	b = b.findOrCreateAtPath(path)
 	b.slots = append(b.slots, slot)
 }
 
 // addDefault binds a slot to the default that the reader's schema gives for a field that s lacks, if there is one. path
 // is the field's position in reader.
-func (b *fieldBinding) addDefault(s, reader *dataType, path []int, slot int) {
+func (b *fieldSlotBinding) addDefault(s, reader *dataType, path []int, slot int) {
 	var within []int
 	for k, at := range path {
 		f := &reader.fields[at]
@@ -78,15 +78,15 @@ func (b *fieldBinding) addDefault(s, reader *dataType, path []int, slot int) {
 			continue
 		}
 		if f.fill != nil && s.kind == kindRecord {
-			part, record := &fieldBinding{}, b.ensurePath(within)
-			part.add(path[k+1:], slot)
+			part, record := &fieldSlotBinding{}, b.findOrCreateAtPath(within)
+			part.bindSlot(path[k+1:], slot)
 			record.defaults = append(record.defaults, func(values []fieldValue) error { return f.fill(part, values) })
 		}
 		return
 	}
 }
 
-func (b *fieldBinding) field(i int) *fieldBinding {
+func (b *fieldSlotBinding) subfieldBinding(i int) *fieldSlotBinding {
 	if b == nil || i >= len(b.fields) {
 		return nil
 	}
@@ -94,16 +94,16 @@ func (b *fieldBinding) field(i int) *fieldBinding {
 }
 
 // copyToOtherSlots copies a decoded field from the first element of values that b lists to the other elements that b lists.
-func (b *fieldBinding) copyToOtherSlots(values []fieldValue) {
+func (b *fieldSlotBinding) copyToOtherSlots(values []fieldValue) {
 	for _, slot := range b.slots[1:] {
-		values[slot].set(&values[b.slots[0]])
+		values[slot].copyFrom(&values[b.slots[0]])
 	}
 }
 
 // A fieldSlotLayout maps the fields of one record type to the slots of a decoder. With n columns, slot i is column i, slot n+i is its value
 // before a change, slot 2n is the operation, and slot 2n+1 is the field __deleted.
 type fieldSlotLayout struct {
-	root     fieldBinding
+	root     fieldSlotBinding
 	before   []int    // indexes of the columns that are read from "before" in a delete record
 	local    []int    // indexes of the columns whose fields are numbers that stand for local times
 	readsRow bool     // whether any column is a field of "after"
@@ -119,7 +119,7 @@ func (f *recordFormat) newFieldSlotLayout(s, reader *dataType) *fieldSlotLayout 
 		if numbers := f.columns[i].Numbers; numbers != "" {
 			path, found = s.findByFieldNumbers(numbers)
 		}
-		bind := func(path []int, slot int) { l.root.add(path, slot) }
+		bind := func(path []int, slot int) { l.root.bindSlot(path, slot) }
 		in := s
 		if found == nil {
 			l.missing = append(l.missing, c.Name)
@@ -159,7 +159,7 @@ func (f *recordFormat) newFieldSlotLayout(s, reader *dataType) *fieldSlotLayout 
 	}
 	for k, name := range marks {
 		if path, found := s.findNestedField(name, nil); found != nil && found.kind != kindNone && found.kind != kindRecord {
-			l.root.add(path, 2*n+k)
+			l.root.bindSlot(path, 2*n+k)
 		}
 	}
 	return l
@@ -177,8 +177,8 @@ func typeMismatch(c arrow.Field, found *dataType) error {
 }
 
 // resolveRecordType returns the type of an Avro or Protobuf record, and its bytes without those that select the type. For a record
-// of a type that the job does not read, it returns a skippedError, along with the type if that is a record type.
-func (f *recordFormat) resolveRecordType(r *kgo.Record) (t recordType, record []byte, err error) {
+// of a type that the job does not read, it returns a skippedRecordError, along with the type if that is a record type.
+func (f *recordFormat) resolveRecordType(r *kgo.Record) (t avroOrProtoType, record []byte, err error) {
 	t, record = f.ownType, r.Value
 	if own, ok := f.own.(*avroSchema); ok {
 		t = own
@@ -189,20 +189,20 @@ func (f *recordFormat) resolveRecordType(r *kgo.Record) (t recordType, record []
 		}
 	}
 	if s, ok := t.(*avroSchema); ok && s.branches != nil {
-		if t, record, err = s.unionBranch(record); err != nil {
+		if t, record, err = s.readUnionBranch(record); err != nil {
 			return nil, nil, err
 		}
 	} else if !f.prefixed {
 		return t, record, nil
 	}
-	if !f.isRowType(t) {
-		return t, nil, skippedError(tidemill.OtherType)
+	if !f.isTypeReadAsRows(t) {
+		return t, nil, skippedRecordError(tidemill.OtherType)
 	}
 	return t, record, nil
 }
 
-// isRowType reports whether records of type t are rows.
-func (f *recordFormat) isRowType(t recordType) bool {
+// isTypeReadAsRows reports whether records of type t are rows.
+func (f *recordFormat) isTypeReadAsRows(t avroOrProtoType) bool {
 	if f.message == "" || matchesTypeName(t, f.message) {
 		return true
 	}
@@ -211,13 +211,13 @@ func (f *recordFormat) isRowType(t recordType) bool {
 }
 
 // matchesTypeName reports whether name is the full name of t, or its last parts.
-func matchesTypeName(t recordType, name string) bool {
+func matchesTypeName(t avroOrProtoType, name string) bool {
 	rest, ok := strings.CutSuffix(t.fullName(), name)
 	return ok && (rest == "" || rest[len(rest)-1] == '.')
 }
 
 // typeFromPrefixOrHeader returns the type that a record's prefix or header names, and the record's bytes without that prefix.
-func (f *recordFormat) typeFromPrefixOrHeader(r *kgo.Record) (recordType, []byte, error) {
+func (f *recordFormat) typeFromPrefixOrHeader(r *kgo.Record) (avroOrProtoType, []byte, error) {
 	name, rest, inHeader, ok := schemaIDOfRecord(r)
 	if !ok {
 		return nil, nil, errors.New("it does not begin with a schema registry's header; write confluent: false, and no registry")
@@ -236,18 +236,18 @@ func (f *recordFormat) typeFromPrefixOrHeader(r *kgo.Record) (recordType, []byte
 	return t, rest[n:], err
 }
 
-// schemaDecoder implements valueDecoder for Avro and Protobuf.
-type schemaDecoder struct {
+// avroOrProtoDecoder implements valueDecoder for Avro and Protobuf.
+type avroOrProtoDecoder struct {
 	f       *recordFormat
 	build   *array.RecordBuilder
 	types   []arrow.DataType  // data type of each column
 	zones   []*zone.Converter // time zone of each column that holds local times; nil for other columns
-	layouts map[recordType]*fieldSlotLayout
+	layouts map[avroOrProtoType]*fieldSlotLayout
 	values  []fieldValue // values of the current record, indexed by slot; see layout
 }
 
-func newSchemaDecoder(f *recordFormat, mem memory.Allocator) *schemaDecoder {
-	d := &schemaDecoder{f: f, build: array.NewRecordBuilder(mem, f.schema), layouts: map[recordType]*fieldSlotLayout{}, values: make([]fieldValue, 2*f.schema.NumFields()+2)}
+func newAvroOrProtoDecoder(f *recordFormat, mem memory.Allocator) *avroOrProtoDecoder {
+	d := &avroOrProtoDecoder{f: f, build: array.NewRecordBuilder(mem, f.schema), layouts: map[avroOrProtoType]*fieldSlotLayout{}, values: make([]fieldValue, 2*f.schema.NumFields()+2)}
 	for i, c := range f.schema.Fields() {
 		d.types, d.zones = append(d.types, c.Type), append(d.zones, f.zones[i].Again())
 	}
@@ -255,13 +255,13 @@ func newSchemaDecoder(f *recordFormat, mem memory.Allocator) *schemaDecoder {
 }
 
 // Take implements valueDecoder.
-func (d *schemaDecoder) Take() arrow.RecordBatch { return d.build.NewRecordBatch() }
+func (d *avroOrProtoDecoder) Take() arrow.RecordBatch { return d.build.NewRecordBatch() }
 
 // Release implements valueDecoder.
-func (d *schemaDecoder) Release() { d.build.Release() }
+func (d *avroOrProtoDecoder) Release() { d.build.Release() }
 
 // Parse implements valueDecoder.
-func (d *schemaDecoder) Parse(r *kgo.Record) error {
+func (d *avroOrProtoDecoder) Parse(r *kgo.Record) error {
 	t, record, err := d.f.resolveRecordType(r)
 	if err != nil {
 		return err
@@ -289,21 +289,21 @@ func (d *schemaDecoder) Parse(r *kgo.Record) error {
 	}
 	n := len(d.types)
 	deleted := &d.values[2*n+1]
-	op := flattenedChangeOperation(d.values[2*n].b, deleted.kind == kindBool && deleted.i != 0 || string(deleted.b) == "true")
+	op := flattenedDebeziumOperation(d.values[2*n].b, deleted.kind == kindBool && deleted.i != 0 || string(deleted.b) == "true")
 	if err := d.f.changes.checkOperation(op, l.readsRow); err != nil {
 		return err
 	}
 	if string(op) == "d" {
 		for _, i := range l.before {
-			d.values[i].set(&d.values[n+i])
+			d.values[i].copyFrom(&d.values[n+i])
 		}
 	}
 	for i := range d.types {
 		v, c := &d.values[i], &d.f.columns[i]
-		switch err := d.convert(i); {
+		switch err := d.convertColumnValue(i); {
 		case err != nil && c.Unused:
 			v.reset()
-		case errors.Is(err, skippedError(tidemill.Unavailable)):
+		case errors.Is(err, skippedRecordError(tidemill.Unavailable)):
 			return err
 		case err != nil:
 			return fmt.Errorf("field %q: %w", c.Name, err)
@@ -315,25 +315,25 @@ func (d *schemaDecoder) Parse(r *kgo.Record) error {
 	return nil
 }
 
-// convert converts the value of a column to its type.
-func (d *schemaDecoder) convert(i int) error {
+// convertColumnValue converts the value of a column to its type.
+func (d *avroOrProtoDecoder) convertColumnValue(i int) error {
 	v, t, unit := &d.values[i], d.types[i], d.f.units[i]
 	switch {
 	case !d.f.current && v.holes:
 		return errListItem
 	case !d.f.current || v.fault != nil:
 	case v.isDebeziumPlaceholder():
-		return skippedError(tidemill.Unavailable)
+		return skippedRecordError(tidemill.Unavailable)
 	case v.isMissing(t, unit):
 		v.reset()
 	case v.kind == kindFloats && len(v.floats) == 0 && d.f.name == tidemill.KafkaProtobuf: // a repeated field cannot be null
 		v.reset()
 	}
-	return v.convert(t, unit)
+	return v.convertToColumnType(t, unit)
 }
 
 // Append implements valueDecoder.
-func (d *schemaDecoder) Append() {
+func (d *avroOrProtoDecoder) Append() {
 	for i := range d.types {
 		d.values[i].appendTo(d.build.Field(i))
 	}

@@ -68,7 +68,7 @@ func expect(t *testing.T, k tidemill.KafkaSpec, record []byte, want string) {
 	rec := d.Take()
 	defer rec.Release()
 	var got []string
-	switch cause, skipped := errors.AsType[skippedError](err); {
+	switch cause, skipped := errors.AsType[skippedRecordError](err); {
 	case (err == nil) != (rec.NumRows() == 1):
 		t.Fatalf("%d rows after the error %v", rec.NumRows(), err)
 	case skipped:

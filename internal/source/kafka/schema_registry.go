@@ -37,17 +37,17 @@ type schemaRegistry struct {
 	maxWait time.Duration // how long to wait for a schema that the registry does not have yet
 
 	mu    sync.Mutex
-	known map[schemaKey]schemaLookup // guarded by mu; cached results of schema lookups
+	known map[topicSchemaKey]schemaLookupResult // guarded by mu; cached results of schema lookups
 }
 
-// schemaPath identifies the schema of a record, in the form of its URL path in the registry.
-type schemaPath string
+// schemaURLPath identifies the schema of a record, in the form of its URL path in the registry.
+type schemaURLPath string
 
-// schemaKey identifies a schema for the records of one topic. In a registry with contexts, an id may stand for
+// topicSchemaKey identifies a schema for the records of one topic. In a registry with contexts, an id may stand for
 // different schemas in different topics.
-type schemaKey struct {
+type topicSchemaKey struct {
 	topic string
-	name  schemaPath
+	name  schemaURLPath
 }
 
 // maxLookups is the number of cached results above which those for unknown schemas are dropped.
@@ -57,9 +57,9 @@ const maxLookups = 1 << 16
 // A registry's replicas catch up with its leader within seconds.
 const registryLag = 10 * time.Second
 
-// schemaLookup is the result of fetching a record's schema: the schema, or the reason why its records cannot be
+// schemaLookupResult is the result of fetching a record's schema: the schema, or the reason why its records cannot be
 // decoded.
-type schemaLookup struct {
+type schemaLookupResult struct {
 	schema   writerSchema
 	format   string // format of the schema; "" if the schema was not found
 	why      error
@@ -83,7 +83,7 @@ func newRegistry(spec *tidemill.KafkaSpec, address string) (*schemaRegistry, err
 	}
 	g := &schemaRegistry{
 		url: strings.TrimRight(u.String(), "/"), user: spec.RegistryUser, passwordFile: spec.RegistryPasswordFile, format: spec.Format,
-		http: &http.Client{Transport: t, Timeout: 10 * time.Second}, known: map[schemaKey]schemaLookup{}, maxWait: registryLag,
+		http: &http.Client{Transport: t, Timeout: 10 * time.Second}, known: map[topicSchemaKey]schemaLookupResult{}, maxWait: registryLag,
 		current: edition.RecordSchemas.In(spec.Rules),
 	}
 	if g.passwordFile != "" {
@@ -105,7 +105,7 @@ const registryHeader = 5
 
 // schemaIDOfRecord returns the id of the schema that a record refers to, and the bytes that follow the id. They are taken from a
 // record header if inHeader is true, and from the record's value otherwise.
-func schemaIDOfRecord(r *kgo.Record) (name schemaPath, rest []byte, inHeader, ok bool) {
+func schemaIDOfRecord(r *kgo.Record) (name schemaURLPath, rest []byte, inHeader, ok bool) {
 	rest = r.Value
 	for _, h := range r.Headers {
 		if h.Key == valueSchemaHeader {
@@ -118,33 +118,33 @@ func schemaIDOfRecord(r *kgo.Record) (name schemaPath, rest []byte, inHeader, ok
 }
 
 // parseSchemaID parses the schema id at the start of b: a zero byte and a 32-bit number, or a one byte and a GUID.
-func parseSchemaID(b []byte) (name schemaPath, size int, ok bool) {
+func parseSchemaID(b []byte) (name schemaURLPath, size int, ok bool) {
 	switch {
 	case len(b) >= registryHeader && b[0] == 0:
-		return schemaPath("/schemas/ids/" + strconv.FormatUint(uint64(binary.BigEndian.Uint32(b[1:])), 10)), registryHeader, true
+		return schemaURLPath("/schemas/ids/" + strconv.FormatUint(uint64(binary.BigEndian.Uint32(b[1:])), 10)), registryHeader, true
 	case len(b) >= 1+16 && b[0] == 1:
 		g := b[1:17]
-		return schemaPath(fmt.Sprintf("/schemas/guids/%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])), 17, true
+		return schemaURLPath(fmt.Sprintf("/schemas/guids/%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])), 17, true
 	}
 	return "", 0, false
 }
 
-func (n schemaPath) String() string {
+func (n schemaURLPath) String() string {
 	return "schema " + string(n[strings.LastIndexByte(string(n), '/')+1:])
 }
 
 // fetchSchemas fetches the records' schemas that are not cached yet. It waits up to maxWait in all for those that the
 // registry does not have. The error tidemill.ErrUnavailable is transient.
 func (g *schemaRegistry) fetchSchemas(ctx context.Context, records []*kgo.Record) error {
-	var pending []schemaKey
-	waited := map[schemaKey]bool{} // whether earlier records have waited for each schema
+	var pending []topicSchemaKey
+	waited := map[topicSchemaKey]bool{} // whether earlier records have waited for each schema
 	g.mu.Lock()
 	if len(g.known) > maxLookups {
-		maps.DeleteFunc(g.known, func(_ schemaKey, w schemaLookup) bool { return w.notFound })
+		maps.DeleteFunc(g.known, func(_ topicSchemaKey, w schemaLookupResult) bool { return w.notFound })
 	}
 	for _, r := range records {
 		name, _, _, ok := schemaIDOfRecord(r)
-		key := schemaKey{r.Topic, name}
+		key := topicSchemaKey{r.Topic, name}
 		if _, listed := waited[key]; !ok || listed {
 			continue
 		}
@@ -180,14 +180,14 @@ func (g *schemaRegistry) fetchSchemas(ctx context.Context, records []*kgo.Record
 
 // lookUp requests a schema once. It names the topic's subject, by which a registry finds the context of the id. If the
 // schema is registered under another subject, it asks again without one.
-func (g *schemaRegistry) lookUp(ctx context.Context, key schemaKey) (w schemaLookup, err error) {
+func (g *schemaRegistry) lookUp(ctx context.Context, key topicSchemaKey) (w schemaLookupResult, err error) {
 	var text registeredSchema
 	err = tidemill.ErrNotFound
 	if g.current && strings.HasPrefix(string(key.name), "/schemas/ids/") {
-		text, err = g.get(ctx, string(key.name)+"?subject="+url.QueryEscape(g.subject(key.topic)))
+		text, err = g.getSchemaAtPath(ctx, string(key.name)+"?subject="+url.QueryEscape(g.subjectForTopic(key.topic)))
 	}
 	if errors.Is(err, tidemill.ErrNotFound) {
-		text, err = g.get(ctx, string(key.name))
+		text, err = g.getSchemaAtPath(ctx, string(key.name))
 	}
 	if err == nil {
 		w.format = text.format()
@@ -201,17 +201,17 @@ func (g *schemaRegistry) lookUp(ctx context.Context, key schemaKey) (w schemaLoo
 	case errors.Is(err, tidemill.ErrUnavailable), errors.Is(err, tidemill.ErrDenied):
 		return w, err
 	case errors.Is(err, tidemill.ErrNotFound):
-		w.why, w.notFound = key.name.notFound(), true
+		w.why, w.notFound = key.name.notFoundError(), true
 	case w.why == nil:
 		return w, err // if there is an error, the response did not come from a schema registry
 	}
 	return w, nil
 }
 
-func (n schemaPath) notFound() error { return fmt.Errorf("%s is not in the registry", n) }
+func (n schemaURLPath) notFoundError() error { return fmt.Errorf("%s is not in the registry", n) }
 
-// subject returns the subject under which producers register a topic's schemas by default.
-func (g *schemaRegistry) subject(topic string) string {
+// subjectForTopic returns the subject under which producers register a topic's schemas by default.
+func (g *schemaRegistry) subjectForTopic(topic string) string {
 	if g.keys {
 		return topic + "-key"
 	}
@@ -219,26 +219,26 @@ func (g *schemaRegistry) subject(topic string) string {
 }
 
 // cachedSchema returns a schema that fetchSchemas has cached, or the reason why it cannot be used.
-func (g *schemaRegistry) cachedSchema(topic string, name schemaPath) (writerSchema, error) {
+func (g *schemaRegistry) cachedSchema(topic string, name schemaURLPath) (writerSchema, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	w, ok := g.known[schemaKey{topic, name}]
+	w, ok := g.known[topicSchemaKey{topic, name}]
 	if !ok {
-		return nil, name.notFound()
+		return nil, name.notFoundError()
 	}
 	return w.schema, w.why
 }
 
 // formatOf returns the format of a cached schema, or "".
-func (g *schemaRegistry) formatOf(topic string, name schemaPath) string {
+func (g *schemaRegistry) formatOf(topic string, name schemaURLPath) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.known[schemaKey{topic, name}].format
+	return g.known[topicSchemaKey{topic, name}].format
 }
 
-// latest returns the newest schema of a topic's subject.
-func (g *schemaRegistry) latest(ctx context.Context, topic string) (writerSchema, error) {
-	r, err := g.get(ctx, "/subjects/"+url.PathEscape(g.subject(topic))+"/versions/latest")
+// latestSchema returns the newest schema of a topic's subject.
+func (g *schemaRegistry) latestSchema(ctx context.Context, topic string) (writerSchema, error) {
+	r, err := g.getSchemaAtPath(ctx, "/subjects/"+url.PathEscape(g.subjectForTopic(topic))+"/versions/latest")
 	if err != nil {
 		return nil, err
 	}
@@ -262,7 +262,7 @@ func (r *registeredSchema) format() string {
 	return cmp.Or(strings.ToLower(r.Type), tidemill.KafkaAvro)
 }
 
-func (g *schemaRegistry) get(ctx context.Context, path string) (out registeredSchema, err error) {
+func (g *schemaRegistry) getSchemaAtPath(ctx context.Context, path string) (out registeredSchema, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, g.url+path, nil)
 	if err != nil {
 		return out, fmt.Errorf("query the schema registry: %w: %w", tidemill.ErrInvalid, err)
@@ -340,7 +340,7 @@ func (g *schemaRegistry) visitReferences(ctx context.Context, r registeredSchema
 			continue
 		}
 		seen[path], seen[ref.Name] = true, true
-		other, err := g.get(ctx, path)
+		other, err := g.getSchemaAtPath(ctx, path)
 		if err != nil {
 			return err
 		}

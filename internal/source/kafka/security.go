@@ -45,7 +45,7 @@ func readFile(what, name string) ([]byte, error) {
 	if err == nil {
 		return b, nil
 	}
-	return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("stream.kafka.%s cannot be read: %v", what, patherr.Cause(err)), Remedy: "every node that reads the topic needs the file"}
+	return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("stream.kafka.%s cannot be read: %v", what, patherr.WithoutPath(err)), Remedy: "every node that reads the topic needs the file"}
 }
 
 func tlsConfig(spec *tidemill.KafkaTLS) (*tls.Config, error) {

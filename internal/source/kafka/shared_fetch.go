@@ -26,35 +26,35 @@ type sharedFetcher struct {
 	cfg *Config
 
 	mu      sync.Mutex
-	pollers map[pollerKey]*poller // guarded by mu; running pollers, by broker and protocol version
-	readers int                   // guarded by mu; number of readers that share the prefetch budget
-	closed  bool                  // guarded by mu; whether the stream has been closed
-	done    sync.WaitGroup        // counts the goroutines of the pollers
+	pollers map[brokerPollerKey]*brokerPoller // guarded by mu; running pollers, by broker and protocol version
+	readers int                               // guarded by mu; number of readers that share the prefetch budget
+	closed  bool                              // guarded by mu; whether the stream has been closed
+	done    sync.WaitGroup                    // counts the goroutines of the pollers
 }
 
-// pollerKey identifies the partitions that can share a request: those with the same broker and protocol version.
-type pollerKey struct {
+// brokerPollerKey identifies the partitions that can share a request: those with the same broker and protocol version.
+type brokerPollerKey struct {
 	node   int32
-	legacy bool // whether the topics have no ids; see client.forTopic
+	legacy bool // whether the topics have no ids; see client.clientForTopicID
 }
 
-// poller fetches the subscribed partitions of one broker. Its goroutine runs as long as it has subscriptions.
-type poller struct {
+// brokerPoller fetches the subscribed partitions of one broker. Its goroutine runs as long as it has subscriptions.
+type brokerPoller struct {
 	polls *sharedFetcher
-	key   pollerKey
-	wake  chan struct{}   // signaled when a subscription is added or removed, or has buffer space again; capacity 1
-	subs  []*subscription // guarded by polls.mu; the poller's subscriptions, ordered by when they last got records, most recent last
+	key   brokerPollerKey
+	wake  chan struct{}        // signaled when a subscription is added or removed, or has buffer space again; capacity 1
+	subs  []*fetchSubscription // guarded by polls.mu; the poller's subscriptions, ordered by when they last got records, most recent last
 }
 
-// subscription is the state of one reader in the shared fetch requests.
-type subscription struct {
+// fetchSubscription is the state of one reader in the shared fetch requests.
+type fetchSubscription struct {
 	topic string
 	id    topicID
 	p     int32
 	wake  chan struct{} // signaled when a response arrives or the subscription is dropped; capacity 1
 
 	hidesOffsets bool                // whether the brokers are Redpanda, which hides the offset of a transaction's start from clients; see the type gaps
-	poller       *poller             // poller that fetches this partition, or nil; this and the following fields are guarded by polls.mu
+	poller       *brokerPoller       // poller that fetches this partition, or nil; this and the following fields are guarded by polls.mu
 	epoch        int32               // leader epoch of the partition
 	at           int64               // next offset to request
 	requested    bool                // whether a request has included this subscription since it joined the poller
@@ -81,7 +81,7 @@ const (
 )
 
 func newSharedFetcher(cfg *Config, c *client) *sharedFetcher {
-	return &sharedFetcher{c: c, cfg: cfg, pollers: map[pollerKey]*poller{}}
+	return &sharedFetcher{c: c, cfg: cfg, pollers: map[brokerPollerKey]*brokerPoller{}}
 }
 
 // addReaderCount adds n to the number of open readers; n is negative when a reader closes.
@@ -106,44 +106,44 @@ func (s *sharedFetcher) prefetchLimitsLocked() (ahead, answer int) {
 }
 
 // subscribe subscribes a partition to the shared requests to its leader, starting at offset at.
-func (s *sharedFetcher) subscribe(pl *subscription, to leader, at int64) {
+func (s *sharedFetcher) subscribe(pl *fetchSubscription, to partitionLeader, at int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return
 	}
-	key := pollerKey{to.node, pl.id == (topicID{})}
+	key := brokerPollerKey{to.node, pl.id == (topicID{})}
 	l := s.pollers[key]
 	if l == nil {
-		l = &poller{polls: s, key: key, wake: make(chan struct{}, 1)}
+		l = &brokerPoller{polls: s, key: key, wake: make(chan struct{}, 1)}
 		s.pollers[key] = l
 		s.done.Add(1)
 		go l.run()
 	}
 	pl.poller, pl.epoch, pl.at, pl.requested, pl.unread, pl.size = l, to.epoch, at, false, nil, 0
 	l.subs = append(l.subs, pl)
-	signal(l.wake)
+	notifyNonBlocking(l.wake)
 }
 
 // unsubscribe removes a partition from the shared requests, and discards its unread and in-flight responses.
-func (s *sharedFetcher) unsubscribe(pl *subscription) {
+func (s *sharedFetcher) unsubscribe(pl *fetchSubscription) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unsubscribeLocked(pl)
 	pl.unread, pl.size = nil, 0
 }
 
-func (s *sharedFetcher) unsubscribeLocked(pl *subscription) {
+func (s *sharedFetcher) unsubscribeLocked(pl *fetchSubscription) {
 	if l := pl.poller; l != nil {
-		l.subs = slices.DeleteFunc(l.subs, func(other *subscription) bool { return other == pl })
-		signal(l.wake)
+		l.subs = slices.DeleteFunc(l.subs, func(other *fetchSubscription) bool { return other == pl })
+		notifyNonBlocking(l.wake)
 	}
 	pl.poller = nil
 }
 
-// take removes and returns the subscription's next unread fetch response. If there is none, ok is false. The third
+// takeResponse removes and returns the subscription's next unread fetch response. If there is none, ok is false. The third
 // result reports whether the subscription is still active.
-func (s *sharedFetcher) take(pl *subscription) (a partitionResponse, ok, on bool) {
+func (s *sharedFetcher) takeResponse(pl *fetchSubscription) (a partitionResponse, ok, on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(pl.unread) == 0 {
@@ -154,14 +154,14 @@ func (s *sharedFetcher) take(pl *subscription) (a partitionResponse, ok, on bool
 	pl.unread = pl.unread[1:]
 	pl.size -= len(a.part.RecordBatches)
 	if pl.poller != nil {
-		signal(pl.poller.wake)
+		notifyNonBlocking(pl.poller.wake)
 	}
 	return a, true, true
 }
 
-// leaveIfUnrequested removes a subscription that no request has included yet, and reports whether it did so. This
+// unsubscribeIfUnrequested removes a subscription that no request has included yet, and reports whether it did so. This
 // happens if the request in flight was sent before the subscription joined.
-func (s *sharedFetcher) leaveIfUnrequested(pl *subscription) bool {
+func (s *sharedFetcher) unsubscribeIfUnrequested(pl *fetchSubscription) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if pl.poller == nil || pl.requested {
@@ -177,13 +177,13 @@ func (s *sharedFetcher) close() {
 	s.mu.Lock()
 	s.closed = true
 	for _, l := range s.pollers {
-		signal(l.wake)
+		notifyNonBlocking(l.wake)
 	}
 	s.mu.Unlock()
 	s.done.Wait()
 }
 
-func (l *poller) run() {
+func (l *brokerPoller) run() {
 	defer l.polls.done.Done()
 	for {
 		parts, req, over := l.buildRequest()
@@ -205,12 +205,12 @@ type requestedPartition struct {
 	id    topicID
 	p     int32
 	from  int64
-	subs  []*subscription
+	subs  []*fetchSubscription
 }
 
 // buildRequest builds a request for all partitions that have buffer space. The result over is true if the poller should stop,
 // because it has no subscriptions or the stream is closed.
-func (l *poller) buildRequest() (out []requestedPartition, req *kmsg.FetchRequest, over bool) {
+func (l *brokerPoller) buildRequest() (out []requestedPartition, req *kmsg.FetchRequest, over bool) {
 	s := l.polls
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -218,7 +218,7 @@ func (l *poller) buildRequest() (out []requestedPartition, req *kmsg.FetchReques
 		delete(s.pollers, l.key)
 		for _, pl := range l.subs {
 			pl.poller = nil
-			signal(pl.wake)
+			notifyNonBlocking(pl.wake)
 		}
 		return nil, nil, true
 	}
@@ -227,7 +227,7 @@ func (l *poller) buildRequest() (out []requestedPartition, req *kmsg.FetchReques
 	req.MaxBytes = maxResponseBytes
 	wait := longPoll
 	_, most := s.prefetchLimitsLocked()
-	deferred := map[*subscription]bool{}
+	deferred := map[*fetchSubscription]bool{}
 	for _, pl := range l.subs {
 		i := slices.IndexFunc(out, func(a requestedPartition) bool { return a.topic == pl.topic && a.id == pl.id && a.p == pl.p })
 		switch {
@@ -242,7 +242,7 @@ func (l *poller) buildRequest() (out []requestedPartition, req *kmsg.FetchReques
 			pl.requested = true
 			continue
 		}
-		out = append(out, requestedPartition{pl.topic, pl.id, pl.p, pl.at, []*subscription{pl}})
+		out = append(out, requestedPartition{pl.topic, pl.id, pl.p, pl.at, []*fetchSubscription{pl}})
 		pl.requested = true
 		t := slices.IndexFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return t.Topic == pl.topic && t.TopicID == pl.id })
 		if t < 0 {
@@ -256,13 +256,13 @@ func (l *poller) buildRequest() (out []requestedPartition, req *kmsg.FetchReques
 		req.Topics[t].Partitions = append(req.Topics[t].Partitions, rp)
 	}
 	// The deferred subscriptions go first next time. One at the end of the log gets no records, and would keep its place.
-	first := slices.DeleteFunc(slices.Clone(l.subs), func(pl *subscription) bool { return !deferred[pl] })
-	l.subs = append(first, slices.DeleteFunc(l.subs, func(pl *subscription) bool { return deferred[pl] })...)
+	first := slices.DeleteFunc(slices.Clone(l.subs), func(pl *fetchSubscription) bool { return !deferred[pl] })
+	l.subs = append(first, slices.DeleteFunc(l.subs, func(pl *fetchSubscription) bool { return deferred[pl] })...)
 	req.MaxWaitMillis = int32(wait.Milliseconds())
 	return out, req, false
 }
 
-func (l *poller) fetch(req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
+func (l *brokerPoller) fetch(req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 	// The request ends when it times out or the client is closed.
 	ctx, cancel := context.WithTimeout(context.Background(), longPoll+l.polls.cfg.AttemptTimeout)
 	defer cancel()
@@ -270,7 +270,7 @@ func (l *poller) fetch(req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 	if l.key.legacy {
 		id = topicID{}
 	}
-	cl, err := l.polls.c.forTopic(id)
+	cl, err := l.polls.c.clientForTopicID(id)
 	if err != nil {
 		return nil, err
 	}
@@ -287,7 +287,7 @@ func (l *poller) fetch(req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 
 // deliver passes each partition's response to its readers. A partition with an error is unsubscribed, and its reader
 // then fetches directly.
-func (l *poller) deliver(all []requestedPartition, resp *kmsg.FetchResponse, err error) {
+func (l *brokerPoller) deliver(all []requestedPartition, resp *kmsg.FetchResponse, err error) {
 	s := l.polls
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -317,7 +317,7 @@ func (l *poller) deliver(all []requestedPartition, resp *kmsg.FetchResponse, err
 			}
 			if part == nil || err != nil || part.ErrorCode != 0 {
 				s.unsubscribeLocked(pl)
-				signal(pl.wake)
+				notifyNonBlocking(pl.wake)
 				continue
 			}
 			if len(part.RecordBatches) == 0 && (part.LastStableOffset <= a.from || !pl.hidesOffsets) {
@@ -325,13 +325,13 @@ func (l *poller) deliver(all []requestedPartition, resp *kmsg.FetchResponse, err
 			}
 			pl.unread = append(pl.unread, partitionResponse{a.from, part})
 			pl.size += len(part.RecordBatches)
-			signal(pl.wake)
+			notifyNonBlocking(pl.wake)
 			if !known || next == a.from {
 				s.unsubscribeLocked(pl)
 				continue
 			}
 			pl.at = next
-			l.subs = append(slices.DeleteFunc(l.subs, func(other *subscription) bool { return other == pl }), pl)
+			l.subs = append(slices.DeleteFunc(l.subs, func(other *fetchSubscription) bool { return other == pl }), pl)
 		}
 	}
 }

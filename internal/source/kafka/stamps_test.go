@@ -42,7 +42,7 @@ func TestPlainStamps(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, limit := range []int{1, 2, 100} {
-			if got := sourcetest.ReadStamps(ctx, t, top, 0, 1, limit); !slices.Equal(got, want[1:]) {
+			if got := sourcetest.ReadWriteStamps(ctx, t, top, 0, 1, limit); !slices.Equal(got, want[1:]) {
 				t.Errorf("%s in batches of %d: got %v, want %v", format, limit, got, want[1:])
 			}
 		}
@@ -74,7 +74,7 @@ func TestWriteTooLargeForTheBroker(t *testing.T) {
 	if _, err := source.AppendWithWriteHeader(ctx, top, 0, rec, "", source.Write{Time: 1, Of: 2, Index: []int32{0, 1}}); err != nil || !refused.Load() {
 		t.Fatalf("refused: %v, error: %v", refused.Load(), err)
 	}
-	if got := sourcetest.ReadStamps(ctx, t, top, 0, 0, 10); len(got) != 2 || got[0].Of != source.AppendTime {
+	if got := sourcetest.ReadWriteStamps(ctx, t, top, 0, 0, 10); len(got) != 2 || got[0].Of != source.AppendTime {
 		t.Errorf("got %v", got)
 	}
 }

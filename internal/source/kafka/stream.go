@@ -51,7 +51,7 @@ func newStream(cfg Config) (*Stream, error) {
 	}
 	s := &Stream{cfg: cfg, topics: make(map[string]*arrowTopic)}
 	var err error
-	if cfg.format() != tidemill.KafkaArrow {
+	if cfg.messageFormat() != tidemill.KafkaArrow {
 		if s.plain, err = newRecordFormat(cfg.Spec, cfg.Registry); err != nil {
 			return nil, err
 		}
@@ -95,7 +95,7 @@ func (s *Stream) checkName(name string) error {
 // readOnlyError returns the error for a write operation on a topic of plain records.
 func (s *Stream) readOnlyError(what string) error {
 	return tidemill.Invalid("%s: a Kafka topic of %s records is read-only, because duplicate writes cannot be detected in it",
-		"produce with the program that owns the topic; or use format: arrow, into which `tidemill produce --kafka` writes each row once", what, s.cfg.format())
+		"produce with the program that owns the topic; or use format: arrow, into which `tidemill produce --kafka` writes each row once", what, s.cfg.messageFormat())
 }
 
 // Create implements source.Stream. For format arrow it creates the topic and its index, and adopts an existing Kafka
@@ -120,7 +120,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			return nil, err
 		}
 		if schema != nil {
-			if err := rows.CheckCompatible(s.plain.schema, schema); err != nil {
+			if err := rows.CheckSchemaFitsTopic(s.plain.schema, schema); err != nil {
 				return nil, fmt.Errorf("topic %q: %w", name, err)
 			}
 		}
@@ -134,7 +134,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 	}
 	t, err := s.openArrowTopic(ctx, name)
 	if errors.Is(err, tidemill.ErrNotFound) && schema != nil {
-		t, err = s.createWithIndex(ctx, name, partitions, schema)
+		t, err = s.createTopicAndIndex(ctx, name, partitions, schema)
 	}
 	if err != nil {
 		return nil, err
@@ -143,16 +143,16 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		return nil, err
 	}
 	if schema != nil {
-		if err := rows.CheckCompatible(t.schema(), schema); err != nil {
+		if err := rows.CheckSchemaFitsTopic(t.schema(), schema); err != nil {
 			return nil, fmt.Errorf("topic %q: %w", name, err)
 		}
 	}
 	return t, nil
 }
 
-// createWithIndex creates a topic and its index, or completes a creation that was interrupted.
-func (s *Stream) createWithIndex(ctx context.Context, name string, partitions int, schema *arrow.Schema) (*arrowTopic, error) {
-	edit, err := newSchemaVersion(schema)
+// createTopicAndIndex creates a topic and its index, or completes a creation that was interrupted.
+func (s *Stream) createTopicAndIndex(ctx context.Context, name string, partitions int, schema *arrow.Schema) (*arrowTopic, error) {
+	edit, err := newStoredArrowSchema(schema)
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (s *Stream) createWithIndex(ctx context.Context, name string, partitions in
 		return nil, err
 	}
 	for p := range data.leaders {
-		switch _, end, err := s.c.committedRange(ctx, name, p); {
+		switch _, end, err := s.c.committedOffsetRange(ctx, name, p); {
 		case err != nil:
 			return nil, err
 		case end > 0:
@@ -198,7 +198,7 @@ func (s *Stream) createWithIndex(ctx context.Context, name string, partitions in
 				t.closeProducers()
 				return nil, err
 			}
-			return s.sharedHandle(t), nil
+			return s.findOrRegisterTopic(t), nil
 		}
 		// The index was left behind by an unfinished deletion of an earlier topic with this name.
 		t.closeProducers()
@@ -208,8 +208,8 @@ func (s *Stream) createWithIndex(ctx context.Context, name string, partitions in
 	}
 }
 
-// sharedHandle returns the existing handle for t's topic if there is one. Otherwise it registers and returns t.
-func (s *Stream) sharedHandle(t *arrowTopic) *arrowTopic {
+// findOrRegisterTopic returns the existing handle for t's topic if there is one. Otherwise it registers and returns t.
+func (s *Stream) findOrRegisterTopic(t *arrowTopic) *arrowTopic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if other := s.topics[t.name]; other != nil && other.id == t.id {
@@ -245,7 +245,7 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 	if s.cfg.Spec.Compacted {
 		return t, nil
 	}
-	holes, err := s.c.compacted(ctx, name)
+	holes, err := s.c.isTopicCompacted(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -274,7 +274,7 @@ func (s *Stream) openArrowTopic(ctx context.Context, name string) (*arrowTopic, 
 	t := s.topics[name]
 	s.mu.Unlock()
 	if t != nil && t.id == data.id {
-		if err := t.refresh(ctx); t.id != (topicID{}) || !errors.Is(err, tidemill.ErrNotFound) {
+		if err := t.reloadMetadata(ctx); t.id != (topicID{}) || !errors.Is(err, tidemill.ErrNotFound) {
 			return t, err
 		}
 		s.mu.Lock()
@@ -285,7 +285,7 @@ func (s *Stream) openArrowTopic(ctx context.Context, name string) (*arrowTopic, 
 		t.closeProducers()
 	}
 	t = newArrowTopic(s, name, data, ix)
-	err = t.refresh(ctx)
+	err = t.reloadMetadata(ctx)
 	if err == nil {
 		var stale bool
 		if stale, err = t.hasOrphanedIndex(ctx); stale {
@@ -296,7 +296,7 @@ func (s *Stream) openArrowTopic(ctx context.Context, name string) (*arrowTopic, 
 		t.closeProducers()
 		return nil, err
 	}
-	return s.sharedHandle(t), nil
+	return s.findOrRegisterTopic(t), nil
 }
 
 func (s *Stream) topicNotFoundError(ctx context.Context, name string) error {

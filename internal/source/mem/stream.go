@@ -73,7 +73,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			return nil, err
 		}
 		if schema != nil {
-			if err := rows.CheckCompatible(t.schema, schema); err != nil {
+			if err := rows.CheckSchemaFitsTopic(t.schema, schema); err != nil {
 				return nil, fmt.Errorf("topic %q: %w", name, err)
 			}
 		}
@@ -140,7 +140,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 		return source.NotFound(name, s.topicNames())
 	}
 	delete(s.topics, name)
-	t.failWith(fmt.Errorf("topic %q was deleted: %w", name, tidemill.ErrNotFound))
+	t.closeWithError(fmt.Errorf("topic %q was deleted: %w", name, tidemill.ErrNotFound))
 	return nil
 }
 
@@ -153,7 +153,7 @@ func (s *Stream) Close() error {
 	}
 	s.closed = true
 	for _, t := range s.topics {
-		t.failWith(errClosed)
+		t.closeWithError(errClosed)
 	}
 	return nil
 }

@@ -30,13 +30,13 @@ type topic struct {
 }
 
 type partition struct {
-	pieces      []storedPiece
+	pieces      []storedAppend
 	first, next int64
 	keys        map[string]*idempotencyKeyLog
 }
 
-type storedPiece struct {
-	rows.AppendedPiece
+type storedAppend struct {
+	rows.RowsOfOneAppend
 	size int64
 }
 
@@ -46,7 +46,7 @@ type idempotencyKeyLog struct {
 	ranges  []tidemill.Range
 }
 
-func (t *topic) failWith(err error) {
+func (t *topic) closeWithError(err error) {
 	t.dead = err
 	for _, p := range t.parts {
 		for _, e := range p.pieces {
@@ -156,7 +156,7 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 		if k.Number <= last {
 			return tidemill.Range{}, k.OutOfOrderError(t.name, p, last)
 		}
-		if err := k.CheckFollows(t.name, p, last); err != nil {
+		if err := k.CheckFollowsLastKey(t.name, p, last); err != nil {
 			return tidemill.Range{}, err
 		}
 	}
@@ -180,7 +180,7 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 		}
 	}
 	r := tidemill.Range{First: part.next, Next: part.next + fit.NumRows()}
-	part.pieces = append(part.pieces, storedPiece{rows.AppendedPiece{First: r.First, Rows: fit, Appended: t.s.cfg.Now(), Write: write}, size})
+	part.pieces = append(part.pieces, storedAppend{rows.RowsOfOneAppend{First: r.First, Rows: fit, Appended: t.s.cfg.Now(), Write: write}, size})
 	part.next = r.Next
 	t.s.bytes += size
 	if key != "" {
@@ -288,7 +288,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 			from = cut[i]
 		}
 		if from < p.first {
-			return source.DroppedRowError(t.name, i, from, p.first)
+			return source.DeletedByRetentionError(t.name, i, from, p.first)
 		}
 	}
 	t.holders[holder] = cut.Clone()
@@ -310,7 +310,7 @@ type reader struct {
 // Next implements source.Reader.
 func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 	for {
-		b, wake, err := r.try(limit)
+		b, wake, err := r.tryRead(limit)
 		if err != nil || wake == nil {
 			return b, err
 		}
@@ -326,8 +326,8 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 
 var errReaderClosed = fmt.Errorf("the reader is closed: %w", tidemill.ErrUnavailable)
 
-// try returns the available rows without blocking. If there are none, it returns a channel to wait on.
-func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
+// tryRead returns the available rows without blocking. If there are none, it returns a channel to wait on.
+func (r *reader) tryRead(limit int) (tidemill.Batch, <-chan struct{}, error) {
 	r.t.s.mu.Lock()
 	defer r.t.s.mu.Unlock()
 	select {
@@ -340,10 +340,10 @@ func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
 	}
 	part := r.t.parts[r.p]
 	if pos := r.cur.Position(); pos < part.first && r.cur.Rest() == 0 {
-		return tidemill.Batch{}, nil, source.DroppedRowError(r.t.name, r.p, pos, part.first)
+		return tidemill.Batch{}, nil, source.DeletedByRetentionError(r.t.name, r.p, pos, part.first)
 	}
-	fetch := func(pos int64) (rows.AppendedPiece, bool) {
-		i, found := slices.BinarySearchFunc(part.pieces, pos, func(e storedPiece, pos int64) int {
+	fetch := func(pos int64) (rows.RowsOfOneAppend, bool) {
+		i, found := slices.BinarySearchFunc(part.pieces, pos, func(e storedAppend, pos int64) int {
 			switch {
 			case e.Next() <= pos:
 				return -1
@@ -353,10 +353,10 @@ func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
 			return 0
 		})
 		if !found {
-			return rows.AppendedPiece{}, false
+			return rows.RowsOfOneAppend{}, false
 		}
 		part.pieces[i].Rows.Retain()
-		return part.pieces[i].AppendedPiece, true
+		return part.pieces[i].RowsOfOneAppend, true
 	}
 	b, ok, err := r.cur.Next(limit, fetch, func() *arrow.Schema { return r.t.schema })
 	if err != nil {
@@ -368,7 +368,7 @@ func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
 	return b, nil, nil
 }
 
-// AppendStamps implements source.StampReader.
+// AppendStamps implements source.WriteStampReader.
 func (r *reader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	return r.cur.AppendStamps(dst)
 }

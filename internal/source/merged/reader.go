@@ -16,7 +16,7 @@ import (
 // safe for concurrent use.
 type Reader struct {
 	seq   *Sequencer
-	cache *Cache
+	cache *RowCache
 	fetch *SpanFetcher
 	queue *order.SpanQueue
 }
@@ -24,7 +24,7 @@ type Reader struct {
 // NewReader starts reading the partitions at the offsets in cfg.From. info is the current state of the topic. The
 // caller closes the Reader, and then the topic.
 func NewReader(ctx context.Context, topic source.Topic, info source.Info, cfg Config) (*Reader, error) {
-	cfg.Cache = new(Cache)
+	cfg.Cache = new(RowCache)
 	seq, err := NewSequencer(ctx, topic, info, cfg)
 	if err != nil {
 		return nil, err
@@ -60,13 +60,13 @@ func (r *Reader) Next(ctx context.Context, most int64) (b tidemill.Batch, span o
 	}
 	r.queue.Add(next.Picks)
 	span = r.queue.Take(next.Rows)
-	v, err := r.fetch.Open(ctx, r.cache, span, order.Share{Rows: span.Rows, Every: span.Rows})
+	v, err := r.fetch.Open(ctx, r.cache, span, order.LaneShare{Rows: span.Rows, Every: span.Rows})
 	if err != nil {
 		return b, span, err
 	}
 	defer v.Close()
 	r.fetch.DropBeforeRank(span.Rank)
-	r.cache.Drop(r.queue.Cut())
+	r.cache.DropBelowOffsets(r.queue.Cut())
 	b, err = v.Next(span.Rank, span.Rows, nil)
 	return b, span, err
 }
@@ -92,7 +92,7 @@ func Split(b tidemill.Batch, span order.Span) (out []tidemill.Batch, err error) 
 		}
 		if len(index[p]) == 0 {
 			part.Rows = b.Rows.NewSlice(0, 0)
-		} else if part.Rows, err = rows.Take(b.Rows, index[p], nil); err != nil {
+		} else if part.Rows, err = rows.TakeByIndex(b.Rows, index[p], nil); err != nil {
 			for _, part := range out {
 				part.Rows.Release()
 			}

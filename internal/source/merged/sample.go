@@ -15,7 +15,7 @@ import (
 // Scan calls f with the rows between two cuts in the job's merged order, until f returns false or an error. f releases
 // the rows.
 func Scan(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, from, to tidemill.Cut, f func(tidemill.Batch, order.Span) (bool, error)) error {
-	r, err := NewReader(ctx, topic, info, ReproducingConfig(s, info.Schema, from, to))
+	r, err := NewReader(ctx, topic, info, ConfigToReproduceOrder(s, info.Schema, from, to))
 	if err != nil {
 		return err
 	}
@@ -35,17 +35,17 @@ func Scan(ctx context.Context, topic source.Topic, info source.Info, s *tidemill
 }
 
 const (
-	// samplePlaces is the number of places at which Sample takes rows.
+	// samplePlaces is the number of places at which SampleRows takes rows.
 	samplePlaces = 8
-	// scannedRows is the largest number of rows for which Sample scans the whole topic.
+	// scannedRows is the largest number of rows for which SampleRows scans the whole topic.
 	scannedRows = 1 << 18
 )
 
-// Sample calls f with rows from several places in the merged log, in the order of that log and as partition 0. The
-// argument most is the maximum number of rows. For a small topic, Sample picks the same rows as source.Sample would if
-// they were all in one partition. If most of the places lack rows, it calls source.Sample instead. f does not release
+// SampleRows calls f with rows from several places in the merged log, in the order of that log and as partition 0. The
+// argument most is the maximum number of rows. For a small topic, SampleRows picks the same rows as source.SampleRows would if
+// they were all in one partition. If most of the places lack rows, it calls source.SampleRows instead. f does not release
 // the rows.
-func Sample(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, most int64, f func(partition int, rec arrow.RecordBatch)) error {
+func SampleRows(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, most int64, f func(partition int, rec arrow.RecordBatch)) error {
 	var sample []arrow.RecordBatch
 	defer func() {
 		for _, rec := range sample {
@@ -101,7 +101,7 @@ func Sample(ctx context.Context, topic source.Topic, info source.Info, s *tidemi
 		return err
 	}
 	if total > most && 4*sampled < 3*most {
-		return source.Sample(ctx, topic, info, most, f)
+		return source.SampleRows(ctx, topic, info, most, f)
 	}
 	for _, rec := range sample {
 		f(0, rec)

@@ -42,19 +42,19 @@ const (
 type Config struct {
 	order.MergeConfig
 	// Clock reads the rows' event times; nil orders the rows only by the time at which they were written.
-	Clock *feature.Clock
+	Clock *feature.EventTimeReader
 	// Hold is how long a new row that belongs to no source.Write waits for earlier rows to arrive in other partitions.
 	// The rows of a Write wait until all of them have arrived.
 	Hold time.Duration
 	// Cache receives the rows that the Sequencer reads; it may be nil.
-	Cache *Cache
+	Cache *RowCache
 }
 
 // ConfigForJob returns the Config by which a job merges a topic of this schema.
 func ConfigForJob(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) Config {
 	cfg := Config{MergeConfig: merge, Hold: min(s.Train.Linger/2, 100*time.Millisecond)}
 	cfg.CheckStamps = s.Stream.Kafka != nil && edition.CheckedStamps.In(s.Rules) // any producer may set a record's timestamp
-	if s.Train.OrderBy != "" && feature.ExtendSchema(s, schema).HasField(s.Train.OrderBy) {
+	if s.Train.OrderBy != "" && feature.SchemaWithComputedColumns(s, schema).HasField(s.Train.OrderBy) {
 		by := *s
 		by.Time.Column = s.Train.OrderBy
 		cfg.Clock = feature.NewEventTimeReader(&by, schema)
@@ -62,9 +62,9 @@ func ConfigForJob(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfi
 	return cfg
 }
 
-// ReproducingConfig returns the Config for a Reader that reproduces a job's order between the cuts from and to. If to is nil,
+// ConfigToReproduceOrder returns the Config for a Reader that reproduces a job's order between the cuts from and to. If to is nil,
 // the Reader has no end.
-func ReproducingConfig(s *tidemill.Spec, schema *arrow.Schema, from, to tidemill.Cut) Config {
+func ConfigToReproduceOrder(s *tidemill.Spec, schema *arrow.Schema, from, to tidemill.Cut) Config {
 	backlog := s.Train.Backlog.Clone()
 	merge := order.MergeConfig{From: from, Stops: []tidemill.Cut{backlog}, Begin: s.Stream.Offsets, Backlog: s.Train.Backlog}
 	if to != nil {
@@ -84,18 +84,18 @@ type Sequencer struct {
 	cancel     context.CancelFunc
 	readers    sync.WaitGroup
 
-	arrivals chan arrivedBatch // batches from the reading goroutines; buffered for one batch per partition
-	turns    []chan struct{}   // one channel per partition; a send lets its goroutine read one more batch
-	waiting  []int             // partitions whose goroutine is waiting for permission to read
+	arrivals chan partitionReadResult // batches from the reading goroutines; buffered for one batch per partition
+	turns    []chan struct{}          // one channel per partition; a send lets its goroutine read one more batch
+	waiting  []int                    // partitions whose goroutine is waiting for permission to read
 
-	held   []heldOffsets
-	writes map[int64]*writeProgress // writes whose rows have not all arrived, keyed by source.Write.Time
-	oldest time.Time                // arrival time of the oldest row that is released but not yet returned; zero if there is none
-	last   time.Time                // time at which Next last returned rows
+	held   []offsetsAwaitingMerge
+	writes map[int64]*writeArrivalCount // writes whose rows have not all arrived, keyed by source.Write.Time
+	oldest time.Time                    // arrival time of the oldest row that is released but not yet returned; zero if there is none
+	last   time.Time                    // time at which Next last returned rows
 }
 
-// arrivedBatch is one batch of a partition, or the error that ended its reader.
-type arrivedBatch struct {
+// partitionReadResult is one batch of a partition, or the error that ended its reader.
+type partitionReadResult struct {
 	tidemill.Batch
 	rows   []order.Row
 	writes []rowsOfOneWrite
@@ -110,8 +110,8 @@ type rowsOfOneWrite struct {
 	next int64 // offset after the last of these rows
 }
 
-// writeProgress counts the rows of a source.Write that have arrived.
-type writeProgress struct {
+// writeArrivalCount counts the rows of a source.Write that have arrived.
+type writeArrivalCount struct {
 	time    int64 // source.Write.Time, which identifies the write
 	missing int32
 	last    time.Time // time at which rows of this write last arrived
@@ -120,13 +120,13 @@ type writeProgress struct {
 	old bool
 }
 
-// heldOffsets describes offsets of a partition that have arrived but are not yet released to the merge. Its field next is the
+// offsetsAwaitingMerge describes offsets of a partition that have arrived but are not yet released to the merge. Its field next is the
 // offset after the last of them.
-type heldOffsets struct {
+type offsetsAwaitingMerge struct {
 	partition int
 	next      int64
 	since     time.Time
-	write     *writeProgress // write that the rows belong to; nil if there is none
+	write     *writeArrivalCount // write that the rows belong to; nil if there is none
 }
 
 // NewSequencer starts reading the partitions at the offsets in cfg.From. info is the current state of the topic. The
@@ -143,7 +143,7 @@ func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 	ctx, cancel := context.WithCancel(ctx)
 	s := &Sequencer{
 		cfg: cfg, merge: order.NewMerge(cfg.MergeConfig, info.Next), initialEnd: info.Next, cancel: cancel,
-		arrivals: make(chan arrivedBatch, len(cfg.From)), writes: map[int64]*writeProgress{},
+		arrivals: make(chan partitionReadResult, len(cfg.From)), writes: map[int64]*writeArrivalCount{},
 	}
 	slots := make(chan struct{}, maxConcurrentOpens)
 	for p := range cfg.From {
@@ -151,7 +151,7 @@ func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 		s.turns = append(s.turns, turn)
 		s.readers.Go(func() {
 			if err := s.read(ctx, topic, p, slots, turn); err != nil {
-				s.arrivals <- arrivedBatch{err: err}
+				s.arrivals <- partitionReadResult{err: err}
 			}
 		})
 	}
@@ -168,7 +168,7 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 	}
 	defer r.Close()
 	var (
-		a      arrivedBatch
+		a      partitionReadResult
 		times  []int64
 		stamps []source.WriteStamp
 	)
@@ -179,12 +179,12 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 		_, a.end = r.Buffered()
 		stamps = stamps[:0]
 		if s.cfg.Clock != nil {
-			times = s.cfg.Clock.Times(times, a.Rows)
+			times = s.cfg.Clock.RowTimesMillis(times, a.Rows)
 		}
-		if from, ok := r.(source.StampReader); ok {
+		if from, ok := r.(source.WriteStampReader); ok {
 			stamps = from.AppendStamps(stamps)
 		}
-		a.computeKeysAndWrites(times, stamps)
+		a.computeSortKeysAndWrites(times, stamps)
 		s.arrivals <- a
 		select {
 		case <-turn: // the Sequencer is done with this arrival's slices, so they can be reused
@@ -195,9 +195,9 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 	return nil
 }
 
-// computeKeysAndWrites computes the sort key of each row (a.rows), and groups the rows by the write that they belong to (a.writes).
+// computeSortKeysAndWrites computes the sort key of each row (a.rows), and groups the rows by the write that they belong to (a.writes).
 // The slices times and stamps have an entry for each row, or are empty.
-func (a *arrivedBatch) computeKeysAndWrites(times []int64, stamps []source.WriteStamp) {
+func (a *partitionReadResult) computeSortKeysAndWrites(times []int64, stamps []source.WriteStamp) {
 	a.rows, a.writes = a.rows[:0], a.writes[:0]
 	for i := range int(a.Rows.NumRows()) {
 		row, stamp := order.Row{Offset: a.Offset(i), Time: order.NoTime}, source.WriteStamp{Of: source.AppendTime}
@@ -240,7 +240,7 @@ func (s *Sequencer) Close() {
 
 // SequencerResult is a result of Sequencer.Next.
 type SequencerResult struct {
-	Picks order.Picks
+	Picks order.PartitionSequence
 	Rows  int64 // number of offsets in Picks
 	// Arrived is the time at which the Sequencer received the oldest of the rows.
 	Arrived time.Time
@@ -257,12 +257,12 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Sequ
 	defer timer.Stop()
 	for {
 		for len(s.arrivals) > 0 {
-			if err := s.add(<-s.arrivals); err != nil {
+			if err := s.addBatch(<-s.arrivals); err != nil {
 				return SequencerResult{}, err
 			}
 		}
 		now := time.Now()
-		wake := s.releaseHeldOffsets(now)
+		wake := s.releaseDueOffsets(now)
 		var n int64
 		out.Picks, n = s.merge.Take(out.Picks, most-out.Rows)
 		out.Rows, out.CaughtUp = out.Rows+n, s.merge.CaughtUp()
@@ -288,7 +288,7 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Sequ
 		}
 		select {
 		case a := <-arrivals:
-			if err := s.add(a); err != nil {
+			if err := s.addBatch(a); err != nil {
 				return SequencerResult{}, err
 			}
 		case <-due:
@@ -309,18 +309,18 @@ func earlierDeadline(a, b time.Time) time.Time {
 	return a
 }
 
-// add passes a batch to the merge, and holds its offsets back.
-func (s *Sequencer) add(a arrivedBatch) error {
+// addBatch passes a batch to the merge, and holds its offsets back.
+func (s *Sequencer) addBatch(a partitionReadResult) error {
 	if a.err != nil {
 		return a.err
 	}
 	p, now := a.Partition, time.Now()
 	s.merge.Add(p, a.rows, a.Range.Next, a.end)
 	for _, part := range a.writes {
-		h := heldOffsets{partition: p, next: part.next, since: now}
+		h := offsetsAwaitingMerge{partition: p, next: part.next, since: now}
 		if part.Of > 0 {
 			if h.write = s.writes[part.Time]; h.write == nil {
-				h.write = &writeProgress{time: part.Time, missing: part.Of}
+				h.write = &writeArrivalCount{time: part.Time, missing: part.Of}
 				s.writes[part.Time] = h.write
 			}
 			h.write.missing, h.write.last = h.write.missing-part.rows, now
@@ -343,9 +343,9 @@ func (s *Sequencer) add(a arrivedBatch) error {
 	return nil
 }
 
-// releaseHeldOffsets releases the offsets that have been held long enough. It returns the time at which the next held offsets are
+// releaseDueOffsets releases the offsets that have been held long enough. It returns the time at which the next held offsets are
 // due, or zero if there are none.
-func (s *Sequencer) releaseHeldOffsets(now time.Time) (next time.Time) {
+func (s *Sequencer) releaseDueOffsets(now time.Time) (next time.Time) {
 	full := s.merge.Buffered() >= maxAheadRows // if the read-ahead buffer is full, the awaited rows might never be read, so pass all held rows to the merge
 	// The partitions' readers lag by different amounts, so all rows of a source.Write can arrive before those of an
 	// earlier Write have. The later Write then waits for the earlier one.
@@ -357,7 +357,7 @@ func (s *Sequencer) releaseHeldOffsets(now time.Time) (next time.Time) {
 			firstIncomplete = id
 		}
 	}
-	s.held = slices.DeleteFunc(s.held, func(h heldOffsets) bool {
+	s.held = slices.DeleteFunc(s.held, func(h offsetsAwaitingMerge) bool {
 		due := h.since.Add(s.cfg.Hold)
 		if h.write != nil && h.write.time >= firstIncomplete {
 			due = h.write.last.Add(writeTimeout)

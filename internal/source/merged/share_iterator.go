@@ -11,23 +11,23 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A ShareIterator iterates over the rows that an order.Share selects from a span of the merged log, in the order of that log. It
+// A LaneShareIterator iterates over the rows that an order.LaneShare selects from a span of the merged log, in the order of that log. It
 // is not safe for concurrent use.
-type ShareIterator struct {
+type LaneShareIterator struct {
 	// Slices lets Next end a batch early, if it can then return rows of one partition without copying them.
 	Slices bool
 	// Columns selects the columns that the caller reads. A batch that is not copied has all columns.
 	Columns rows.Columns
 
-	share order.Share
+	share order.LaneShare
 	parts []partitionCursor
 	left  int64 // number of offsets in the share that Next has not yet returned
-	// These fields hold the ShareIterator's position in the span:
+	// These fields hold the LaneShareIterator's position in the span:
 	//   - picks: the entries that are not yet started
 	//   - partition: the partition of the current entry
 	//   - pending: the number of offsets left in the current entry
 	//   - inRound: the number of ranks passed in the current round
-	picks            order.Picks
+	picks            order.PartitionSequence
 	partition        int
 	pending, inRound int64
 
@@ -36,31 +36,31 @@ type ShareIterator struct {
 	refs  []rows.RowRef
 }
 
-// newShareIterator returns a ShareIterator that has no batches yet.
-func newShareIterator(span order.Span, share order.Share) *ShareIterator {
-	v := &ShareIterator{share: share, picks: span.Picks, parts: make([]partitionCursor, len(span.From)), left: share.Of(span)}
+// newLaneShareIterator returns a LaneShareIterator that has no batches yet.
+func newLaneShareIterator(span order.Span, share order.LaneShare) *LaneShareIterator {
+	v := &LaneShareIterator{share: share, picks: span.Picks, parts: make([]partitionCursor, len(span.From)), left: share.RowCountInSpan(span)}
 	for p, first := range span.From {
 		v.parts[p].next = first
 	}
 	return v
 }
 
-// partitionCursor is the position of a ShareIterator in one partition.
+// partitionCursor is the position of a LaneShareIterator in one partition.
 type partitionCursor struct {
 	batches []tidemill.Batch
 	at      int   // index of the batch that held the last offset read
 	next    int64 // next offset to read in the partition
-	// source is the index of the current batch's rows in ShareIterator.from. It is valid only during one call of ShareIterator.Next, and
+	// source is the index of the current batch's rows in LaneShareIterator.from. It is valid only during one call of LaneShareIterator.Next, and
 	// the field call holds the number of that call.
 	call   int
 	source int32
 }
 
 // Left returns the number of offsets that Next has yet to yield.
-func (v *ShareIterator) Left() int64 { return v.left }
+func (v *LaneShareIterator) Left() int64 { return v.left }
 
 // Close releases the rows.
-func (v *ShareIterator) Close() {
+func (v *LaneShareIterator) Close() {
 	for _, q := range v.parts {
 		for _, b := range q.batches {
 			b.Rows.Release()
@@ -69,16 +69,16 @@ func (v *ShareIterator) Close() {
 	v.parts = nil
 }
 
-// Next returns the next offsets of the ShareIterator's share as a batch. The argument first is the start of the batch's range,
+// Next returns the next offsets of the LaneShareIterator's share as a batch. The argument first is the start of the batch's range,
 // and most is the maximum number of offsets. Next returns at least one offset. Offsets that hold no row are gaps in the
 // batch. mem allocates the rows; nil means the Go heap.
-func (v *ShareIterator) Next(first, most int64, mem memory.Allocator) (out tidemill.Batch, err error) {
+func (v *LaneShareIterator) Next(first, most int64, mem memory.Allocator) (out tidemill.Batch, err error) {
 	out.Range = tidemill.Range{First: first, Next: first}
 	v.calls, v.from, v.refs = v.calls+1, v.from[:0], v.refs[:0]
 	end := first + min(most, v.left)
 	for s := v.share; out.Range.Next < end; {
 		if v.pending == 0 {
-			v.partition, v.pending, v.picks = v.picks.First()
+			v.partition, v.pending, v.picks = v.picks.SplitFirstEntry()
 		}
 		var n int64
 		switch q := &v.parts[v.partition]; {
@@ -137,7 +137,7 @@ func (q *partitionCursor) current() *tidemill.Batch {
 
 // appendFromPartition adds the next n offsets of a partition to out, or fewer if the current batch ends sooner. It returns the number
 // added.
-func (v *ShareIterator) appendFromPartition(out *tidemill.Batch, q *partitionCursor, n int64) int64 {
+func (v *LaneShareIterator) appendFromPartition(out *tidemill.Batch, q *partitionCursor, n int64) int64 {
 	b := q.current()
 	if q.call != v.calls {
 		q.call, q.source, v.from = v.calls, int32(len(v.from)), append(v.from, b.Rows)

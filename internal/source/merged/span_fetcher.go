@@ -72,8 +72,8 @@ func (q *partitionBuffer) reset() {
 	q.reader, q.batches = nil, nil
 }
 
-// drop releases the batches below an offset.
-func (q *partitionBuffer) drop(below int64) {
+// dropBelowOffset releases the batches below an offset.
+func (q *partitionBuffer) dropBelowOffset(below int64) {
 	n := 0
 	for ; n < len(q.batches) && q.batches[n].Range.Next <= below; n++ {
 		q.batches[n].Rows.Release()
@@ -93,7 +93,7 @@ func (f *SpanFetcher) DropBeforeRank(rank int64) {
 	for p, offset := range below {
 		select {
 		case f.parts[p].turn <- struct{}{}:
-			f.parts[p].drop(offset)
+			f.parts[p].dropBelowOffset(offset)
 			<-f.parts[p].turn
 		default: // the partition is in use; a later call to DropBeforeRank drops these batches
 		}
@@ -140,15 +140,15 @@ func (f *SpanFetcher) readRange(ctx context.Context, p int, rng tidemill.Range) 
 	}
 }
 
-// Open waits for the rows of a span of the merged log, and returns a ShareIterator of the subset that share selects, such as one
-// worker's batches. Rows found in cache are not read from the topic. The caller closes the ShareIterator.
-func (f *SpanFetcher) Open(ctx context.Context, cache *Cache, span order.Span, share order.Share) (*ShareIterator, error) {
+// Open waits for the rows of a span of the merged log, and returns a LaneShareIterator of the subset that share selects, such as one
+// worker's batches. Rows found in cache are not read from the topic. The caller closes the LaneShareIterator.
+func (f *SpanFetcher) Open(ctx context.Context, cache *RowCache, span order.Span, share order.LaneShare) (*LaneShareIterator, error) {
 	f.mu.Lock()
 	if n := len(f.marks); n == 0 || f.marks[n-1].Rank < span.Rank {
 		f.marks = append(f.marks, order.Span{Rank: span.Rank, From: span.From})
 	}
 	f.mu.Unlock()
-	v := newShareIterator(span, share)
+	v := newLaneShareIterator(span, share)
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(maxConcurrentOpens)
 	for p, next := range span.CutAt(span.End()) {

@@ -69,7 +69,7 @@ func TimeDisorderNote(ctx context.Context, s *tidemill.Spec, topic source.Topic,
 func countOutOfOrderPairs(ctx context.Context, s *tidemill.Spec, column string, topic source.Topic, info source.Info) (pairs, falls int, err error) {
 	by := *s
 	by.Time.Column = column
-	if !feature.ExtendSchema(&by, info.Schema).HasField(column) {
+	if !feature.SchemaWithComputedColumns(&by, info.Schema).HasField(column) {
 		return 0, 0, nil // spec validation reports the missing column
 	}
 	clock, longest := feature.NewEventTimeReader(&by, info.Schema), make([]int, info.Partitions)
@@ -80,14 +80,14 @@ func countOutOfOrderPairs(ctx context.Context, s *tidemill.Spec, column string, 
 	for _, p := range longest[:min(len(longest), comparedPartitions)] {
 		var all []int64
 		rng := tidemill.Range{First: info.First[p], Next: info.Next[p]}
-		for b, err := range source.ScanHead(ctx, topic, p, rng, comparedRows, math.MaxInt) {
+		for b, err := range source.ScanFirstRows(ctx, topic, p, rng, comparedRows, math.MaxInt) {
 			if errors.Is(err, tidemill.ErrNotFound) { // retention has deleted the rows meanwhile
 				break
 			}
 			if err != nil {
 				return 0, 0, err
 			}
-			all = append(all, clock.Times(nil, b.Rows)...)
+			all = append(all, clock.RowTimesMillis(nil, b.Rows)...)
 		}
 		for i, later := range all[(len(all)+1)/2:] {
 			if all[i] != feature.NoTime && later != feature.NoTime {

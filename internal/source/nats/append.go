@@ -51,7 +51,7 @@ func (t *topic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, wr
 		return tidemill.Range{}, err
 	}
 	if key != "" {
-		a.token = subjectTokenForPrefix(a.key.Prefix)
+		a.token = subjectTokenForKeyPrefix(a.key.Prefix)
 	}
 	if rs.NumRows() > 0 {
 		if err := a.encode(ctx, rs); err != nil {
@@ -108,14 +108,14 @@ func (a *pendingAppend) waitForSpace(ctx context.Context) bool {
 
 func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	t := a.p.t
-	fitter, print := t.currentFitter()
+	fitter, print := t.currentSchemaConverter()
 	fit, err := fitter.Fit(rs)
 	if errors.Is(err, tidemill.ErrInvalid) {
 		// Another process may have added the columns.
 		if rerr := t.refresh(ctx); rerr != nil {
 			return rerr
 		}
-		fitter, print = t.currentFitter()
+		fitter, print = t.currentSchemaConverter()
 		fit, err = fitter.Fit(rs)
 	}
 	if err != nil {
@@ -123,8 +123,8 @@ func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error 
 	}
 	defer fit.Release()
 	a.rows = fit.NumRows()
-	header := frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.StoredForm()})
-	a.data, err = rows.AppendEncodedWithLimit(header, MaxAppendBytes, fit, t.s.cfg.Mem)
+	header := frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.StoredString()})
+	a.data, err = rows.AppendIPCMessageWithLimit(header, MaxAppendBytes, fit, t.s.cfg.Mem)
 	if err != nil {
 		return fmt.Errorf("append to %v: %w", a.p, err)
 	}
@@ -156,31 +156,31 @@ func (a *pendingAppend) publishWithRetry(ctx context.Context) (tidemill.Range, e
 				return tidemill.Range{}, err
 			}
 			if a.key.Number <= k.number {
-				return p.offsetsForKey(ctx, k, a.key)
+				return p.offsetsForAppendKey(ctx, k, a.key)
 			}
-			if err := a.key.CheckFollows(p.t.name, p.p, k.number); err != nil {
+			if err := a.key.CheckFollowsLastKey(p.t.name, p.p, k.number); err != nil {
 				return tidemill.Range{}, err
 			}
 		}
 		if a.data == nil {
 			return tidemill.Range{First: p.tail.next, Next: p.tail.next}, nil
 		}
-		if p.t.s.connectionNumber() != link {
+		if p.t.s.connectionGeneration() != link {
 			continue
 		}
 		seq, err := a.publish(ctx)
 		if err == nil {
 			r := tidemill.Range{First: p.tail.next, Next: p.tail.next + a.rows}
-			p.tail = &logTail{seq: seq, next: r.Next}
+			p.tail = &logEndPosition{seq: seq, next: r.Next}
 			p.recordLogEnd(seq, r.Next)
 			k := lastKeyedAppend{number: a.key.Number, rows: r, seq: seq}
 			if a.key.Number >= 0 {
-				p.cacheLastKey(a.key.Prefix, k)
+				p.cacheLastAppendKey(a.key.Prefix, k)
 			}
 			if isRequestKeyPrefix(a.key.Prefix) {
-				p.indexOwnAppend(link, a.key.Prefix, k)
+				p.indexJustAppendedKey(link, a.key.Prefix, k)
 			}
-			p.scheduleLogEndSave(link, logEnd{seq, r.Next}, a.key.Prefix, k)
+			p.scheduleLogEndSave(link, logEndRecord{seq, r.Next}, a.key.Prefix, k)
 			return r, nil
 		}
 		exp := p.tail.seq
@@ -198,7 +198,7 @@ func (a *pendingAppend) publishWithRetry(ctx context.Context) (tidemill.Range, e
 				return tidemill.Range{}, fmt.Errorf("append to %v: %w: %w (%w)", p, tidemill.ErrUnavailable, ctx.Err(), err)
 			}
 		case isOutOfSpace(err):
-			freed, rerr := p.growOrPurge(ctx, err)
+			freed, rerr := p.growOrPurgeWhenFull(ctx, err)
 			if rerr != nil {
 				return tidemill.Range{}, rerr
 			}
@@ -217,7 +217,7 @@ func (a *pendingAppend) publishWithRetry(ctx context.Context) (tidemill.Range, e
 			}
 			if errors.Is(err, nats.ErrNoResponders) || errors.Is(err, jetstream.ErrNoStreamResponse) {
 				// No stream listens on this subject. Either the topic was deleted or the server is starting.
-				if _, _, err := p.t.readRecord(ctx); errors.Is(err, tidemill.ErrNotFound) {
+				if _, _, err := p.t.readTopicRecord(ctx); errors.Is(err, tidemill.ErrNotFound) {
 					return tidemill.Range{}, err
 				}
 			}
@@ -248,7 +248,7 @@ func (a *pendingAppend) publish(ctx context.Context) (uint64, error) {
 	actx, cancel := context.WithTimeout(ctx, p.t.s.cfg.AttemptTimeout)
 	defer cancel()
 	ack, err := p.t.s.js.PublishMsg(actx, &nats.Msg{
-		Subject: subject(p.t.name, p.t.identity, p.p, a.token),
+		Subject: partitionSubject(p.t.name, p.t.identity, p.p, a.token),
 		Header:  publishHeaders(p.tail.seq, a.write),
 		Data:    a.data,
 	}, jetstream.WithRetryAttempts(0))
@@ -265,7 +265,7 @@ func (a *pendingAppend) findStoredAttempt(ctx context.Context) (tidemill.Range, 
 		if a.p.tail.seq <= exp {
 			continue // the log has not grown since that try; the retry has the same condition, so only one of the two can succeed
 		}
-		m, err := a.p.messageFrom(ctx, exp+1)
+		m, err := a.p.firstMessageFromSeq(ctx, exp+1)
 		if errors.Is(err, errNone) || errors.Is(err, tidemill.ErrCorrupt) {
 			continue // the message at that sequence is not from this append
 		}

@@ -59,7 +59,7 @@ func (p *partition) heldByBackup(ctx context.Context) (bool, error) {
 	for key := range holds {
 		var m *jetstream.RawStreamMsg
 		err := s.retryBriefly(ctx, func(ctx context.Context) (err error) {
-			m, err = s.readMessageFromLeader(ctx, bucketStream, msgRequest{LastFor: bucketSubjects + key})
+			m, err = s.readMessageFromLeader(ctx, bucketStream, getMessageRequest{LastFor: bucketSubjects + key})
 			return err
 		})
 		if errors.Is(err, jetstream.ErrMsgNotFound) {
@@ -76,11 +76,11 @@ func (p *partition) heldByBackup(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// TopicEntries is a copy of the keys and values in TopicsBucket, the key-value bucket with the topics' metadata.
-type TopicEntries map[string][]byte
+// TopicsBucketCopy is a copy of the keys and values in TopicsBucket, the key-value bucket with the topics' metadata.
+type TopicsBucketCopy map[string][]byte
 
 // Identity returns the identity of a topic, or "" if there is no such topic.
-func (e TopicEntries) Identity(topic string) string {
+func (e TopicsBucketCopy) Identity(topic string) string {
 	var r topicRecord
 	if json.Unmarshal(e[topicRecordKey(topic)], &r) != nil {
 		return ""
@@ -89,14 +89,14 @@ func (e TopicEntries) Identity(topic string) string {
 }
 
 // IsTopicStream reports whether a stream is a partition of one of the topics.
-func (e TopicEntries) IsTopicStream(stream *jetstream.StreamConfig) bool {
+func (e TopicsBucketCopy) IsTopicStream(stream *jetstream.StreamConfig) bool {
 	identity := e.Identity(stream.Metadata[metaTopic])
 	return identity != "" && identity == stream.Metadata[metaIdentity]
 }
 
-// HolderOffsets returns the offsets from which a retention holder needs a topic's rows, or nil if it is not a holder of the
+// RetentionHolderOffsets returns the offsets from which a retention holder needs a topic's rows, or nil if it is not a holder of the
 // topic.
-func (e TopicEntries) HolderOffsets(topic, holder string) tidemill.Cut {
+func (e TopicsBucketCopy) RetentionHolderOffsets(topic, holder string) tidemill.Cut {
 	var cut tidemill.Cut
 	if json.Unmarshal(e[retentionHolderKey(topic, e.Identity(topic), holder)], &cut) != nil {
 		return nil
@@ -107,11 +107,11 @@ func (e TopicEntries) HolderOffsets(topic, holder string) tidemill.Cut {
 // WithRetentionHoldsOf returns e with the retention holders' positions taken from an earlier copy. A restored job goes back to
 // an earlier position, and retention must not drop its rows before it has started. The result omits backup holds, and
 // newer holders for which known returns false.
-func (e TopicEntries) WithRetentionHoldsOf(earlier TopicEntries, known func(holder string) bool) TopicEntries {
+func (e TopicsBucketCopy) WithRetentionHoldsOf(earlier TopicsBucketCopy, known func(holder string) bool) TopicsBucketCopy {
 	out := maps.Clone(e)
 	maps.DeleteFunc(out, func(key string, _ []byte) bool {
 		return strings.HasPrefix(key, backupPrefix) || strings.HasPrefix(key, donePrefix) ||
-			strings.HasPrefix(key, holderPrefix) && !known(unescape(key[strings.LastIndexByte(key, '.')+1:]))
+			strings.HasPrefix(key, holderPrefix) && !known(unescapeDots(key[strings.LastIndexByte(key, '.')+1:]))
 	})
 	for key, value := range earlier {
 		if out != nil && (strings.HasPrefix(key, holderPrefix) || strings.HasPrefix(key, donePrefix)) {

@@ -33,7 +33,7 @@ func TestBackupHold(t *testing.T) {
 			if err := errors.Join(s.SuspendRetention(ctx, "b", time.Hour, nil), old.Retain(ctx, "job", tidemill.Cut{next}), old.Retain(ctx, "job", nil)); err != nil {
 				t.Fatal(err)
 			}
-			if n, err := s.FreeSpace(ctx, 1<<20, false); n != 0 || err != nil {
+			if n, err := s.DropRowsToFreeSpace(ctx, 1<<20, false); n != 0 || err != nil {
 				t.Fatalf("%d bytes were dropped during the hold: %v", n, err)
 			}
 			if in, err := old.Info(ctx); err != nil || in.First[0] != 0 {
@@ -42,7 +42,7 @@ func TestBackupHold(t *testing.T) {
 			if err := end(ctx, s); err != nil {
 				t.Fatal(err)
 			}
-			if n, err := s.FreeSpace(ctx, 1<<20, false); n < 1<<20 || err != nil {
+			if n, err := s.DropRowsToFreeSpace(ctx, 1<<20, false); n < 1<<20 || err != nil {
 				t.Fatalf("%d bytes were dropped after the hold: %v", n, err)
 			}
 		})

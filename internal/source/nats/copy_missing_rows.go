@@ -32,7 +32,7 @@ type PartitionDiff struct {
 // them.
 func (s *Stream) RowsMissingFrom(ctx context.Context, other *Stream) ([]PartitionDiff, error) {
 	var all []PartitionDiff
-	err := s.forEachMissingMessage(ctx, other, func(p *partition, _ *topic, m message) error {
+	err := s.forEachMissingMessage(ctx, other, func(p *partition, _ *topic, m storedMessage) error {
 		if n := len(all); n == 0 || all[n-1].Topic != p.t.name || all[n-1].Partition != p.p {
 			all = append(all, PartitionDiff{Topic: p.t.name, Partition: p.p, From: m.time})
 		}
@@ -54,16 +54,16 @@ func (s *Stream) RowsMissingFrom(ctx context.Context, other *Stream) ([]Partitio
 // CopyMissingRows copies the rows that s has and the other stream lacks, as listed by Stream.RowsMissingFrom, to the other stream. It
 // returns their number. It is idempotent: repeated calls copy each row only once.
 func (s *Stream) CopyMissingRows(ctx context.Context, other *Stream) (n int64, err error) {
-	decoders := map[string]frame.Decoders{}
+	decoders := map[string]frame.TopicDecoder{}
 	defer func() {
 		for _, d := range decoders {
 			d.Release()
 		}
 	}()
-	err = s.forEachMissingMessage(ctx, other, func(p *partition, to *topic, m message) error {
+	err = s.forEachMissingMessage(ctx, other, func(p *partition, to *topic, m storedMessage) error {
 		d, ok := decoders[p.t.name]
 		if !ok {
-			d = frame.NewDecoders(p.t.schemaOf, s.cfg.Mem)
+			d = frame.NewTopicDecoder(p.t.schemaByFingerprint, s.cfg.Mem)
 			decoders[p.t.name] = d
 		}
 		rs, err := d.Rows(ctx, m.Frame)
@@ -94,7 +94,7 @@ func (s *Stream) CopyMissingRows(ctx context.Context, other *Stream) (n int64, e
 
 // appendKeyForCopy returns the append key for copying the message to another stream. It is the message's own key, or a key
 // derived from its position if it has none.
-func (m message) appendKeyForCopy(p *partition) string {
+func (m storedMessage) appendKeyForCopy(p *partition) string {
 	if m.Key != "" {
 		return m.Key
 	}
@@ -103,7 +103,7 @@ func (m message) appendKeyForCopy(p *partition) string {
 
 // forEachMissingMessage calls f, in order, with each message that the other stream lacks. It also passes that stream's topic of the
 // same name, or nil if there is none.
-func (s *Stream) forEachMissingMessage(ctx context.Context, other *Stream, f func(p *partition, to *topic, m message) error) error {
+func (s *Stream) forEachMissingMessage(ctx context.Context, other *Stream, f func(p *partition, to *topic, m storedMessage) error) error {
 	names, err := s.Topics(ctx)
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func (s *Stream) forEachMissingMessage(ctx context.Context, other *Stream, f fun
 			if to != nil && i < len(to.partitions()) {
 				q = to.partitions()[i]
 			}
-			if err := p.forEachMissingMessage(ctx, q, func(m message) error { return f(p, to, m) }); err != nil {
+			if err := p.forEachMissingMessage(ctx, q, func(m storedMessage) error { return f(p, to, m) }); err != nil {
 				return err
 			}
 		}
@@ -140,19 +140,19 @@ func (s *Stream) forEachMissingMessage(ctx context.Context, other *Stream, f fun
 
 // forEachMissingMessage calls f with each message of p that q lacks. q is the same partition in the other stream, or nil if it does not
 // exist.
-func (p *partition) forEachMissingMessage(ctx context.Context, q *partition, f func(message) error) error {
-	st, err := p.state(ctx)
+func (p *partition) forEachMissingMessage(ctx context.Context, q *partition, f func(storedMessage) error) error {
+	st, err := p.fetchStreamState(ctx)
 	if err != nil {
 		return err
 	}
 	from := st.FirstSeq
 	if q != nil && p.t.identity == q.t.identity {
-		if from, err = p.divergesAt(ctx, q, st); err != nil {
+		if from, err = p.firstDifferingSeq(ctx, q, st); err != nil {
 			return err
 		}
 	}
 	for seq := from; seq <= st.LastSeq; {
-		m, err := p.messageFrom(ctx, seq)
+		m, err := p.firstMessageFromSeq(ctx, seq)
 		if errors.Is(err, errNone) {
 			return nil
 		}
@@ -192,10 +192,10 @@ func (p *partition) hasAppendKey(ctx context.Context, key string) (bool, error) 
 	return err == nil && last.number >= number, err
 }
 
-// divergesAt returns the first sequence at which q has a different message from p, or no message. st is the state of p.
+// firstDifferingSeq returns the first sequence at which q has a different message from p, or no message. st is the state of p.
 // Messages that q has purged from its beginning count as equal.
-func (p *partition) divergesAt(ctx context.Context, q *partition, st jetstream.StreamState) (uint64, error) {
-	there, err := q.state(ctx)
+func (p *partition) firstDifferingSeq(ctx context.Context, q *partition, st jetstream.StreamState) (uint64, error) {
+	there, err := q.fetchStreamState(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -208,8 +208,8 @@ func (p *partition) divergesAt(ctx context.Context, q *partition, st jetstream.S
 	}
 	for low < high { // invariant: the logs are equal below low and differ at high
 		mid := low + (high-low)/2
-		a, aerr := p.messageFrom(ctx, mid)
-		b, berr := q.messageFrom(ctx, mid)
+		a, aerr := p.firstMessageFromSeq(ctx, mid)
+		b, berr := q.firstMessageFromSeq(ctx, mid)
 		for _, err := range []error{aerr, berr} {
 			if err != nil && !errors.Is(err, tidemill.ErrCorrupt) && !errors.Is(err, errNone) {
 				return 0, err

@@ -37,7 +37,7 @@ func (s *Stream) ensureBucket(ctx context.Context) (jetstream.KeyValue, error) {
 		return err
 	})
 	if err == nil {
-		err = bucket.RaiseReplicas(ctx, s.js, st, s.cfg.Replicas)
+		err = bucket.RaiseReplicationFactor(ctx, s.js, st, s.cfg.Replicas)
 	}
 	if err != nil {
 		return nil, wrapError(err, "open the bucket of topics")
@@ -53,7 +53,7 @@ func (s *Stream) ensureBucket(ctx context.Context) (jetstream.KeyValue, error) {
 
 // createKVBucket creates the bucket with the same number of replicas as the topics will have.
 func (s *Stream) createKVBucket(ctx context.Context) (kv jetstream.KeyValue, err error) {
-	err = bucket.CreateWithFallback(ctx, s.nc, s.cfg.Replicas, false, s.cfg.Logger, func(replicas int, maxBytes int64) (err error) {
+	err = bucket.CreateWithinServerLimits(ctx, s.nc, s.cfg.Replicas, false, s.cfg.Logger, func(replicas int, maxBytes int64) (err error) {
 		kv, err = s.js.CreateKeyValue(ctx, jetstream.KeyValueConfig{
 			Bucket:      TopicsBucket,
 			Description: "Tidemill's topics and what their readers still need",

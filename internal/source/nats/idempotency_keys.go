@@ -29,8 +29,8 @@ type purgedAppendKey struct {
 // maxKeys limits the number of prefixes whose last key is cached between appends. A cache miss only costs a request.
 const maxKeys = 1024
 
-// cacheLastKey caches the last key of a prefix. The caller holds the partition's append lock, p.turn.
-func (p *partition) cacheLastKey(prefix string, k lastKeyedAppend) {
+// cacheLastAppendKey caches the last key of a prefix. The caller holds the partition's append lock, p.turn.
+func (p *partition) cacheLastAppendKey(prefix string, k lastKeyedAppend) {
 	if p.keys == nil || len(p.keys) >= maxKeys {
 		p.keys = make(map[string]lastKeyedAppend)
 	}
@@ -47,24 +47,24 @@ func (p *partition) lastAppendKey(ctx context.Context, prefix string) (lastKeyed
 	if err != nil {
 		return k, err
 	}
-	p.cacheLastKey(prefix, k)
+	p.cacheLastAppendKey(prefix, k)
 	return k, nil
 }
 
 // readLastAppendKey reads a prefix's last key from the log, or from the bucket if all its messages were purged.
 func (p *partition) readLastAppendKey(ctx context.Context, prefix string) (lastKeyedAppend, error) {
 	if isRequestKeyPrefix(prefix) {
-		return p.readRequestKey(ctx, prefix)
+		return p.readLastRequestAppendKey(ctx, prefix)
 	}
-	token := subjectTokenForPrefix(prefix)
+	token := subjectTokenForKeyPrefix(prefix)
 	m, err := p.lastMessage(ctx, token)
 	if errors.Is(err, errNone) {
-		subj := subject(p.t.name, p.t.identity, p.p, token)
-		switch st, err := p.state(ctx, jetstream.WithSubjectFilter(subj)); {
+		subj := partitionSubject(p.t.name, p.t.identity, p.p, token)
+		switch st, err := p.fetchStreamState(ctx, jetstream.WithSubjectFilter(subj)); {
 		case err != nil:
 			return lastKeyedAppend{}, err
 		case st.Subjects[subj] == 0:
-			return p.newerOfLogAndPurgedKey(ctx, prefix, token, lastKeyedAppend{number: -1})
+			return p.lastAppendKeyEvenIfPurged(ctx, prefix, token, lastKeyedAppend{number: -1})
 		}
 		// The subject has a message that the first read did not find. It is either new or damaged, so read again.
 		// Treating a damaged message as absent would append its rows twice.
@@ -79,20 +79,20 @@ func (p *partition) readLastAppendKey(ctx context.Context, prefix string) (lastK
 	if err != nil || got != prefix {
 		return lastKeyedAppend{}, fmt.Errorf("%v sequence %d has key %q where one under %q was expected: %w", p, m.seq, m.Key, prefix, tidemill.ErrCorrupt)
 	}
-	return p.newerOfLogAndPurgedKey(ctx, prefix, token, lastKeyedAppend{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
+	return p.lastAppendKeyEvenIfPurged(ctx, prefix, token, lastKeyedAppend{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
 }
 
-// newerOfLogAndPurgedKey returns the last append key with a prefix. That is the argument held, which was found in the log, unless the
+// lastAppendKeyEvenIfPurged returns the last append key with a prefix. That is the argument held, which was found in the log, unless the
 // key-value bucket has a later key whose message was purged or deleted manually.
 //
 // The bucket's key is ignored if the log cannot have lost that message. A producer of an earlier release may have
 // written the key to a stream that was restored from a backup. Trusting it would skip its rows as duplicates.
-func (p *partition) newerOfLogAndPurgedKey(ctx context.Context, prefix, token string, held lastKeyedAppend) (lastKeyedAppend, error) {
-	gone, err := p.readPurgedKey(ctx, prefix, token)
+func (p *partition) lastAppendKeyEvenIfPurged(ctx context.Context, prefix, token string, held lastKeyedAppend) (lastKeyedAppend, error) {
+	gone, err := p.readPurgedAppendKey(ctx, prefix, token)
 	if err != nil || gone.number <= held.number {
 		return held, err
 	}
-	st, err := p.state(ctx)
+	st, err := p.fetchStreamState(ctx)
 	if err != nil {
 		return lastKeyedAppend{}, err
 	}
@@ -109,8 +109,8 @@ func (p *partition) newerOfLogAndPurgedKey(ctx context.Context, prefix, token st
 	return gone, nil
 }
 
-func (p *partition) readPurgedKey(ctx context.Context, prefix, token string) (lastKeyedAppend, error) {
-	value, _, err := p.t.s.bucketValue(ctx, lastAppendEntryKey(p.t.name, p.t.identity, p.p, token))
+func (p *partition) readPurgedAppendKey(ctx context.Context, prefix, token string) (lastKeyedAppend, error) {
+	value, _, err := p.t.s.bucketValue(ctx, lastAppendBucketKey(p.t.name, p.t.identity, p.p, token))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return lastKeyedAppend{number: -1}, nil
 	}
@@ -125,7 +125,7 @@ func (p *partition) readPurgedKey(ctx context.Context, prefix, token string) (la
 }
 
 // saveKeyBeforePurge saves the key of m in the bucket before m is purged.
-func (p *partition) saveKeyBeforePurge(ctx context.Context, m message) error {
+func (p *partition) saveKeyBeforePurge(ctx context.Context, m storedMessage) error {
 	prefix, number, err := source.SplitAppendKey(m.Key)
 	if err != nil {
 		return fmt.Errorf("%v sequence %d: %w: %w", p, m.seq, tidemill.ErrCorrupt, err)
@@ -139,15 +139,15 @@ func (p *partition) saveKeyBeforePurge(ctx context.Context, m message) error {
 		return fmt.Errorf("encode key %q: %w", m.Key, err)
 	}
 	err = p.t.s.retryBriefly(ctx, func(ctx context.Context) error {
-		_, err := kv.Put(ctx, lastAppendEntryKey(p.t.name, p.t.identity, p.p, subjectTokenForPrefix(prefix)), b)
+		_, err := kv.Put(ctx, lastAppendBucketKey(p.t.name, p.t.identity, p.p, subjectTokenForKeyPrefix(prefix)), b)
 		return err
 	})
 	return wrapError(err, "save key %q of %v", m.Key, p)
 }
 
-// offsetsForKey returns the offsets of the earlier append with this key. The key's number must not exceed that of last, the
+// offsetsForAppendKey returns the offsets of the earlier append with this key. The key's number must not exceed that of last, the
 // prefix's last key.
-func (p *partition) offsetsForKey(ctx context.Context, last lastKeyedAppend, key source.Key) (tidemill.Range, error) {
+func (p *partition) offsetsForAppendKey(ctx context.Context, last lastKeyedAppend, key source.Key) (tidemill.Range, error) {
 	if key.Number == last.number {
 		return last.rows, nil
 	}
@@ -156,11 +156,11 @@ func (p *partition) offsetsForKey(ctx context.Context, last lastKeyedAppend, key
 	}
 	// Key numbers increase with sequences, so binary-search the prefix's messages for the first number at or above the
 	// wanted one.
-	token := subjectTokenForPrefix(key.Prefix)
-	var first message
+	token := subjectTokenForKeyPrefix(key.Prefix)
+	var first storedMessage
 	for lo, hi := uint64(1), last.seq; lo <= hi; {
 		mid := lo + (hi-lo)/2
-		m, err := p.messageWithToken(ctx, mid, token)
+		m, err := p.firstMessageOnSubject(ctx, mid, token)
 		if errors.Is(err, errNone) {
 			hi = mid - 1
 			continue
@@ -187,13 +187,13 @@ func (p *partition) offsetsForKey(ctx context.Context, last lastKeyedAppend, key
 	}
 	if b.firstOffset > 0 && (first.seq == 0 || p.isOldestOnSubject(ctx, first, token)) {
 		return tidemill.Range{}, fmt.Errorf("%v: key %q was appended before %q, and the older rows have been dropped: %w",
-			p, key.StoredForm(), source.FormatAppendKey(key.Prefix, last.number), tidemill.ErrExists)
+			p, key.StoredString(), source.FormatAppendKey(key.Prefix, last.number), tidemill.ErrExists)
 	}
 	return tidemill.Range{}, key.OutOfOrderError(p.t.name, p.p, last.number)
 }
 
 // isOldestOnSubject reports whether m is the oldest stored message with this subject token.
-func (p *partition) isOldestOnSubject(ctx context.Context, m message, token string) bool {
-	f, err := p.messageWithToken(ctx, 1, token)
+func (p *partition) isOldestOnSubject(ctx context.Context, m storedMessage, token string) bool {
+	f, err := p.firstMessageOnSubject(ctx, 1, token)
 	return err == nil && f.seq == m.seq
 }

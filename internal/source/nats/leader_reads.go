@@ -19,16 +19,16 @@ import (
 // allows it, and replicas lag. A process that missed the newest schema would treat later rows as corrupt, and one that
 // missed a retention holder would drop rows that the holder needs.
 
-// msgRequest requests one message: the last one of the subject LastFor, or the first one of the subject NextFor at or
+// getMessageRequest requests one message: the last one of the subject LastFor, or the first one of the subject NextFor at or
 // after Seq.
-type msgRequest struct {
+type getMessageRequest struct {
 	Seq     uint64 `json:"seq,omitempty"`
 	LastFor string `json:"last_by_subj,omitempty"`
 	NextFor string `json:"next_by_subj,omitempty"`
 }
 
 // readMessageFromLeader reads a message from the stream's leader. It returns jetstream.ErrMsgNotFound if there is none.
-func (s *Stream) readMessageFromLeader(ctx context.Context, stream string, request msgRequest) (*jetstream.RawStreamMsg, error) {
+func (s *Stream) readMessageFromLeader(ctx context.Context, stream string, request getMessageRequest) (*jetstream.RawStreamMsg, error) {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return nil, fmt.Errorf("encode a request: %w", err)
@@ -86,7 +86,7 @@ func (s *Stream) bucketValue(ctx context.Context, key string) ([]byte, uint64, e
 	defer cancel()
 	var m *jetstream.RawStreamMsg
 	err := s.retryUntilDone(ctx, func(ctx context.Context) (err error) {
-		m, err = s.readMessageFromLeader(ctx, bucketStream, msgRequest{LastFor: bucketSubjects + key})
+		m, err = s.readMessageFromLeader(ctx, bucketStream, getMessageRequest{LastFor: bucketSubjects + key})
 		return err
 	})
 	switch {

@@ -14,10 +14,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// logEnd records the end of a log: after the message with sequence Seq, the next row gets the offset Next. Normally the
+// logEndRecord records the end of a log: after the message with sequence Seq, the next row gets the offset Next. Normally the
 // last message provides this information. An age limit or an operator may delete that message, but offsets must still
 // continue from it. The bucket therefore stores each partition's end, slightly behind the log.
-type logEnd struct {
+type logEndRecord struct {
 	Seq  uint64 `json:"seq"`
 	Next int64  `json:"next"`
 }
@@ -32,9 +32,9 @@ const (
 	maxMessageRows = 8 * MaxAppendBytes
 )
 
-// unsavedEndAndKeys holds the end and the last keys of a partition that have yet to be written to the bucket.
-type unsavedEndAndKeys struct {
-	end     logEnd
+// unsavedLogEndAndAppendKeys holds the end and the last keys of a partition that have yet to be written to the bucket.
+type unsavedLogEndAndAppendKeys struct {
+	end     logEndRecord
 	keys    map[string]lastKeyedAppend // last keys, by key prefix
 	writing bool                       // whether a goroutine is writing to the bucket
 }
@@ -44,14 +44,14 @@ func (p *partition) recordLogEnd(seq uint64, next int64) {
 	p.raiseKnownEndOffset(next)
 	p.mu.Lock()
 	if seq > p.known.Seq {
-		p.known = logEnd{seq, next}
+		p.known = logEndRecord{seq, next}
 	}
 	p.mu.Unlock()
 }
 
 // scheduleLogEndSave schedules a background write of the log's end and a prefix's last key to the bucket. link is the
 // connection on which the append was acknowledged.
-func (p *partition) scheduleLogEndSave(link uint64, at logEnd, prefix string, k lastKeyedAppend) {
+func (p *partition) scheduleLogEndSave(link uint64, at logEndRecord, prefix string, k lastKeyedAppend) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if link != p.cacheLink || at.Seq <= p.pending.end.Seq {
@@ -66,19 +66,19 @@ func (p *partition) scheduleLogEndSave(link uint64, at logEnd, prefix string, k 
 	}
 	if !p.pending.writing && p.t.s.trackBackgroundWriter() {
 		p.pending.writing = true
-		go p.flushEndAndKeys()
+		go p.flushLogEndAndAppendKeys()
 	}
 }
 
-// flushEndAndKeys writes the pending end and keys to the bucket until there are no more changes.
-func (p *partition) flushEndAndKeys() {
+// flushLogEndAndAppendKeys writes the pending end and keys to the bucket until there are no more changes.
+func (p *partition) flushLogEndAndAppendKeys() {
 	s := p.t.s
 	defer s.writers.Done()
-	for written := (logEnd{}); ; {
+	for written := (logEndRecord{}); ; {
 		p.mu.Lock()
 		link, at, keys := p.cacheLink, p.pending.end, p.pending.keys
 		p.pending.keys = nil
-		if at == written || at == (logEnd{}) {
+		if at == written || at == (logEndRecord{}) {
 			p.pending.writing = false
 			p.mu.Unlock()
 			return
@@ -86,7 +86,7 @@ func (p *partition) flushEndAndKeys() {
 		p.mu.Unlock()
 		// This write runs in the background, so it does not delay appends.
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		err := p.storeEndAndKeys(ctx, link, at, keys)
+		err := p.storeLogEndAndAppendKeys(ctx, link, at, keys)
 		cancel()
 		if err != nil {
 			s.cfg.Logger.Debug("could not record the end offset of a partition", "partition", p.String(), "err", err)
@@ -99,20 +99,20 @@ func (p *partition) flushEndAndKeys() {
 	}
 }
 
-func (p *partition) storeEndAndKeys(ctx context.Context, link uint64, at logEnd, keys map[string]lastKeyedAppend) error {
+func (p *partition) storeLogEndAndAppendKeys(ctx context.Context, link uint64, at logEndRecord, keys map[string]lastKeyedAppend) error {
 	for prefix, k := range keys {
-		err := putIfNewer(ctx, p.t.s, link, lastAppendEntryKey(p.t.name, p.t.identity, p.p, subjectTokenForPrefix(prefix)), purgedAppendKey{prefix, k.number, k.rows},
+		err := putInBucketIfNewer(ctx, p.t.s, link, lastAppendBucketKey(p.t.name, p.t.identity, p.p, subjectTokenForKeyPrefix(prefix)), purgedAppendKey{prefix, k.number, k.rows},
 			func(old purgedAppendKey) bool { return old.Number >= k.number })
 		if err != nil {
 			return err
 		}
 	}
-	return putIfNewer(ctx, p.t.s, link, logEndKey(p.t.name, p.t.identity, p.p), at, func(old logEnd) bool { return old.Seq >= at.Seq })
+	return putInBucketIfNewer(ctx, p.t.s, link, logEndKey(p.t.name, p.t.identity, p.p), at, func(old logEndRecord) bool { return old.Seq >= at.Seq })
 }
 
-// putIfNewer writes v under key in the key-value bucket, unless the stored value is at least as new, which the callback
+// putInBucketIfNewer writes v under key in the key-value bucket, unless the stored value is at least as new, which the callback
 // decides. It fails if the client has reconnected, that is, if link is no longer the number of the current connection.
-func putIfNewer[T any](ctx context.Context, s *Stream, link uint64, key string, v T, enough func(old T) bool) error {
+func putInBucketIfNewer[T any](ctx context.Context, s *Stream, link uint64, key string, v T, enough func(old T) bool) error {
 	kv, err := s.ensureBucket(ctx)
 	if err != nil {
 		return err
@@ -124,7 +124,7 @@ func putIfNewer[T any](ctx context.Context, s *Stream, link uint64, key string, 
 	for ctx.Err() == nil && s.nc.IsConnected() {
 		data, rev, err := s.bucketValue(ctx, key)
 		switch {
-		case s.connectionNumber() != link:
+		case s.connectionGeneration() != link:
 			return fmt.Errorf("write %s: the connection was lost meanwhile: %w", key, tidemill.ErrUnavailable)
 		case errors.Is(err, jetstream.ErrKeyNotFound):
 			_, err = kv.Create(ctx, key, b)
@@ -145,29 +145,29 @@ func putIfNewer[T any](ctx context.Context, s *Stream, link uint64, key string, 
 }
 
 // storedLogEnd returns the partition's end as stored in the bucket, or the zero end if there is none.
-func (p *partition) storedLogEnd(ctx context.Context) (e logEnd, err error) {
+func (p *partition) storedLogEnd(ctx context.Context) (e logEndRecord, err error) {
 	data, _, err := p.t.s.bucketValue(ctx, logEndKey(p.t.name, p.t.identity, p.p))
 	switch {
 	case errors.Is(err, jetstream.ErrKeyNotFound):
-		return logEnd{}, nil
+		return logEndRecord{}, nil
 	case err != nil:
-		return logEnd{}, wrapError(err, "read the end offset of %v", p)
+		return logEndRecord{}, wrapError(err, "read the end offset of %v", p)
 	case json.Unmarshal(data, &e) != nil:
-		return logEnd{}, nil
+		return logEndRecord{}, nil
 	}
 	return e, nil
 }
 
 // newestKnownLogEnd returns the newest known end of the log, from the cache or the bucket, whose sequence is not above the given
 // one. It waits briefly for the end at exactly that sequence, which its producer may be about to store.
-func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (logEnd, error) {
+func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (logEndRecord, error) {
 	p.mu.Lock()
 	best := p.known
 	p.mu.Unlock()
 	for until := time.Now().Add(noteWait); best.Seq != last; {
 		e, err := p.storedLogEnd(ctx)
 		if err != nil {
-			return logEnd{}, err
+			return logEndRecord{}, err
 		}
 		if e.Seq > best.Seq && e.Seq <= last {
 			best = e
@@ -176,7 +176,7 @@ func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (logEnd,
 			break
 		}
 		if !retry.Sleep(ctx, noteEvery/5) {
-			return logEnd{}, wrapError(ctx.Err(), "read the end offset of %v", p)
+			return logEndRecord{}, wrapError(ctx.Err(), "read the end offset of %v", p)
 		}
 	}
 	return best, nil
@@ -209,5 +209,5 @@ func (s *Stream) trackBackgroundWriter() bool {
 
 // droppedRowsError returns the error for rows that were deleted before they were read.
 func (p *partition) droppedRowsError(from, first int64) error {
-	return source.DroppedRowError(p.t.name, p.p, from, first)
+	return source.DeletedByRetentionError(p.t.name, p.p, from, first)
 }

@@ -31,7 +31,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	}
 	key := retentionHolderKey(t.name, t.identity, holder)
 	if cut == nil {
-		if err := t.saveFormerHolderOffsets(ctx, key); err != nil {
+		if err := t.saveFormerRetentionOffsets(ctx, key); err != nil {
 			return err
 		}
 		if err := t.s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Delete(ctx, key) }); err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
@@ -46,7 +46,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	if err != nil {
 		return fmt.Errorf("encode the cut of holder %q: %w", holder, err)
 	}
-	if err := t.checkRetainedFromCut(ctx, cut); err != nil {
+	if err := t.checkNoRowsDroppedSince(ctx, cut); err != nil {
 		return err
 	}
 	if err := t.s.retryBriefly(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, key, b); return err }); err != nil {
@@ -54,7 +54,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	}
 	// A purge records the new lowest offset (the floor) and then rechecks the retention holders. Retain writes the
 	// holder and then rechecks the floor. In a race, at least one of the two sees the other's write.
-	if err := t.checkRetainedFromCut(ctx, cut); err != nil {
+	if err := t.checkNoRowsDroppedSince(ctx, cut); err != nil {
 		if derr := kv.Delete(ctx, key); derr != nil {
 			return errors.Join(err, wrapError(derr, "release holder %q of topic %q", holder, t.name))
 		}
@@ -70,14 +70,14 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 		if err != nil {
 			return err
 		}
-		p.scheduleLogEndSave(link, logEnd{b.lastSeq, b.next}, "", lastKeyedAppend{number: -1})
+		p.scheduleLogEndSave(link, logEndRecord{b.lastSeq, b.next}, "", lastKeyedAppend{number: -1})
 	}
 	return nil
 }
 
-// checkRetainedFromCut returns tidemill.ErrNotFound if any row at or after cut has been dropped.
-func (t *topic) checkRetainedFromCut(ctx context.Context, cut tidemill.Cut) error {
-	r, _, err := t.readRecord(ctx)
+// checkNoRowsDroppedSince returns tidemill.ErrNotFound if any row at or after cut has been dropped.
+func (t *topic) checkNoRowsDroppedSince(ctx context.Context, cut tidemill.Cut) error {
+	r, _, err := t.readTopicRecord(ctx)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (t *topic) checkRetainedFromCut(ctx context.Context, cut tidemill.Cut) erro
 			return err
 		}
 		if from < b.firstOffset {
-			return source.DroppedRowError(t.name, p, from, b.firstOffset)
+			return source.DeletedByRetentionError(t.name, p, from, b.firstOffset)
 		}
 	}
 	return nil
@@ -104,9 +104,9 @@ func (t *topic) checkRetainedFromCut(ctx context.Context, cut tidemill.Cut) erro
 // purgeIfNearLimit purges old rows if the partition has a fixed size limit and is above 80 % of it.
 func (p *partition) purgeIfNearLimit(ctx context.Context) error {
 	if p.t.s.cfg.MaxPartitionBytes == 0 {
-		return nil // the partition can grow; growOrPurge purges only when growing fails
+		return nil // the partition can grow; growOrPurgeWhenFull purges only when growing fails
 	}
-	info, err := p.info(ctx)
+	info, err := p.fetchStreamInfo(ctx)
 	if err != nil {
 		return wrapError(err, "measure %v", p)
 	}
@@ -117,9 +117,9 @@ func (p *partition) purgeIfNearLimit(ctx context.Context) error {
 	return err
 }
 
-// growOrPurge grows a full partition, or else drops rows that no holder needs. It reports whether the append should be
+// growOrPurgeWhenFull grows a full partition, or else drops rows that no holder needs. It reports whether the append should be
 // retried.
-func (p *partition) growOrPurge(ctx context.Context, cause error) (bool, error) {
+func (p *partition) growOrPurgeWhenFull(ctx context.Context, cause error) (bool, error) {
 	if jetStreamErrorCode(cause) == codeStoreFailed { // the partition has reached its own limit, or the disk is full
 		grown, err := p.growReservation(ctx)
 		if grown || err != nil {
@@ -135,7 +135,7 @@ func (p *partition) growReservation(ctx context.Context) (bool, error) {
 	if p.t.s.cfg.MaxPartitionBytes != 0 {
 		return false, nil
 	}
-	info, err := p.info(ctx)
+	info, err := p.fetchStreamInfo(ctx)
 	if err != nil {
 		return false, wrapError(err, "measure %v", p)
 	}
@@ -164,7 +164,7 @@ func (p *partition) growReservation(ctx context.Context) (bool, error) {
 // messageTooLargeError returns the error for a message that exceeds the server's message size limit.
 func (p *partition) messageTooLargeError(ctx context.Context, size int, cause error) error {
 	limit, what := p.t.s.nc.MaxPayload(), "the server's max_payload"
-	if info, err := p.info(ctx); err == nil && info.Config.MaxMsgSize > 0 && int64(info.Config.MaxMsgSize) < limit {
+	if info, err := p.fetchStreamInfo(ctx); err == nil && info.Config.MaxMsgSize > 0 && int64(info.Config.MaxMsgSize) < limit {
 		limit, what = int64(info.Config.MaxMsgSize), "the maximum message size of stream "+streamName(p.t.name, p.p)
 	}
 	return fmt.Errorf("append to %v: %w: %w", p,
@@ -174,7 +174,7 @@ func (p *partition) messageTooLargeError(ctx context.Context, size int, cause er
 // noSpaceError returns the error for an append that failed for lack of space.
 func (p *partition) noSpaceError(ctx context.Context, size int, cause error) error {
 	limit := "the server's store limit"
-	if info, err := p.info(ctx); err == nil && info.Config.MaxBytes > 0 {
+	if info, err := p.fetchStreamInfo(ctx); err == nil && info.Config.MaxBytes > 0 {
 		limit = fmt.Sprintf("its limit of %d bytes (it holds %d)", info.Config.MaxBytes, info.State.Bytes)
 		if p.t.s.cfg.MaxPartitionBytes == 0 && p.growErr != nil {
 			limit += ", and the stream has no space left"
@@ -193,11 +193,11 @@ func (p *partition) noSpaceError(ctx context.Context, size int, cause error) err
 // purgeOldestRows drops up to an eighth of the partition, limited to rows that no holder needs. It keeps the remaining history,
 // from which versions can be rebuilt. It reports whether any rows were dropped.
 func (p *partition) purgeOldestRows(ctx context.Context) (bool, error) {
-	st, err := p.state(ctx)
+	st, err := p.fetchStreamState(ctx)
 	if err != nil {
 		return false, err
 	}
-	n, err := p.purgeUnneeded(ctx, dropOptions{bytes: int64(st.Bytes/8) + 1})
+	n, err := p.purgeUnneededRows(ctx, dropRowsOptions{bytes: int64(st.Bytes/8) + 1})
 	if errors.Is(err, errHeld) {
 		return false, nil // a new holder needs the rows; purge again the next time space is short
 	}
@@ -207,7 +207,7 @@ func (p *partition) purgeOldestRows(ctx context.Context) (bool, error) {
 // raiseRetentionFloor announces a purge by raising the partition's lowest retained offset in the topic's record.
 func (p *partition) raiseRetentionFloor(ctx context.Context, floor int64) error {
 	for {
-		r, rev, err := p.t.readRecord(ctx)
+		r, rev, err := p.t.readTopicRecord(ctx)
 		if err != nil {
 			return err
 		}
@@ -224,13 +224,13 @@ func (p *partition) raiseRetentionFloor(ctx context.Context, floor int64) error 
 	}
 }
 
-// lastKeyMessagesBefore returns the messages before the given sequence that hold the last key of their prefix.
-func (p *partition) lastKeyMessagesBefore(ctx context.Context, keep uint64) ([]message, error) {
-	info, err := p.info(ctx, jetstream.WithSubjectFilter(p.subjectWildcard()))
+// messagesWithLastAppendKeys returns the messages before the given sequence that hold the last key of their prefix.
+func (p *partition) messagesWithLastAppendKeys(ctx context.Context, keep uint64) ([]storedMessage, error) {
+	info, err := p.fetchStreamInfo(ctx, jetstream.WithSubjectFilter(p.subjectWildcard()))
 	if err != nil {
 		return nil, wrapError(err, "list the key prefixes of %v", p)
 	}
-	var out []message
+	var out []storedMessage
 	for subj := range info.State.Subjects {
 		token := subj[strings.LastIndexByte(subj, '.')+1:]
 		if token == noPrefix || strings.HasPrefix(token, requestToken) {
@@ -238,7 +238,7 @@ func (p *partition) lastKeyMessagesBefore(ctx context.Context, keep uint64) ([]m
 		}
 		m, err := p.lastMessage(ctx, token)
 		if errors.Is(err, errNone) {
-			st, serr := p.state(ctx, jetstream.WithSubjectFilter(subj))
+			st, serr := p.fetchStreamState(ctx, jetstream.WithSubjectFilter(subj))
 			if serr == nil && st.Subjects[subj] == 0 {
 				continue // another process has just purged the message and saved its key
 			}

@@ -28,25 +28,25 @@ type partition struct {
 	highestNext atomic.Int64  // highest end offset of the log that this process has seen
 
 	// The following fields are guarded by the append lock, the channel turn.
-	tail    *logTail
+	tail    *logEndPosition
 	link    uint64                     // number of the connection on which the cached tail was read
 	keys    map[string]lastKeyedAppend // last key of each prefix, valid as of the cached tail
 	growErr error                      // error from the last failed attempt to grow the partition
 
 	mu        sync.Mutex
-	cacheLink uint64            // guarded by mu; number of the connection on which the fields below were read
-	firstSeq  uint64            // guarded by mu; first stored sequence when last read; 0 if never read
-	cached    cachedBounds      // guarded by mu; the partition's bounds when they were last read
-	known     logEnd            // guarded by mu; newest end of the log that this process has seen
-	pending   unsavedEndAndKeys // guarded by mu; the end and the keys that have yet to be written to the bucket
+	cacheLink uint64                     // guarded by mu; number of the connection on which the fields below were read
+	firstSeq  uint64                     // guarded by mu; first stored sequence when last read; 0 if never read
+	cached    cachedPartitionBounds      // guarded by mu; the partition's bounds when they were last read
+	known     logEndRecord               // guarded by mu; newest end of the log that this process has seen
+	pending   unsavedLogEndAndAppendKeys // guarded by mu; the end and the keys that have yet to be written to the bucket
 
 	requests map[string]*requestKeyIndex // guarded by mu; indexes of request keys, by subject token
 }
 
-// cachedBounds holds a partition's bounds together with the stream state for which they are valid.
-type cachedBounds struct {
+// cachedPartitionBounds holds a partition's bounds together with the stream state for which they are valid.
+type cachedPartitionBounds struct {
 	streamFingerprint
-	bounds
+	partitionBounds
 }
 
 // streamFingerprint identifies a state of a stream without reading any of its messages.
@@ -55,30 +55,30 @@ type streamFingerprint struct {
 	written            time.Time // time at which the last message was stored
 }
 
-// logTail is the end of the log: the last sequence and the offset that the next row gets.
-type logTail struct {
+// logEndPosition is the end of the log: the last sequence and the offset that the next row gets.
+type logEndPosition struct {
 	seq  uint64
 	next int64
 }
 
 func newPartition(t *topic, p int, st jetstream.Stream) *partition {
-	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), cacheLink: t.s.connectionNumber()}
+	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), cacheLink: t.s.connectionGeneration()}
 	part.turn <- struct{}{}
 	return part
 }
 
-// connectionNumber returns the number of the current connection to the server. After a reconnect, the server may have a stream that
+// connectionGeneration returns the number of the current connection to the server. After a reconnect, the server may have a stream that
 // was restored from a backup. State cached from an earlier connection must therefore not be trusted, and must never be
 // written to the server.
-func (s *Stream) connectionNumber() uint64 { return s.nc.Stats().Reconnects }
+func (s *Stream) connectionGeneration() uint64 { return s.nc.Stats().Reconnects }
 
 // dropStaleCache discards state cached from an earlier connection, and returns the number of the current connection.
 func (p *partition) dropStaleCache() (link uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if link = p.t.s.connectionNumber(); link != p.cacheLink {
-		p.cacheLink, p.firstSeq, p.cached, p.known = link, 0, cachedBounds{}, logEnd{}
-		p.pending = unsavedEndAndKeys{writing: p.pending.writing}
+	if link = p.t.s.connectionGeneration(); link != p.cacheLink {
+		p.cacheLink, p.firstSeq, p.cached, p.known = link, 0, cachedPartitionBounds{}, logEndRecord{}
+		p.pending = unsavedLogEndAndAppendKeys{writing: p.pending.writing}
 		p.requests = nil
 		p.highestNext.Store(0)
 	}
@@ -97,26 +97,26 @@ func (p *partition) raiseKnownEndOffset(next int64) {
 
 func (p *partition) String() string { return fmt.Sprintf("topic %q partition %d", p.t.name, p.p) }
 
-// message is the frame of a stored message, with its sequence and append time.
-type message struct {
+// storedMessage is the frame of a stored message, with its sequence and append time.
+type storedMessage struct {
 	frame.Frame
 	seq   uint64
 	time  time.Time
 	write string // value of source.WriteHeader, or "" if it has none
 }
 
-// parse decodes a stored message. If the error is tidemill.ErrCorrupt, the result still has the sequence, and the
+// parseMessage decodes a stored message. If the error is tidemill.ErrCorrupt, the result still has the sequence, and the
 // offset range if the header is plausible.
-func (p *partition) parse(m *jetstream.RawStreamMsg) (message, error) {
+func (p *partition) parseMessage(m *jetstream.RawStreamMsg) (storedMessage, error) {
 	f, err := frame.Parse(m.Data)
 	if err != nil {
-		torn := message{seq: m.Sequence, time: FirstAppendTime(m.Header, m.Time)}
-		if first, next, ok := frame.CorruptFrameRange(m.Data); ok {
+		torn := storedMessage{seq: m.Sequence, time: FirstAppendTime(m.Header, m.Time)}
+		if first, next, ok := frame.OffsetsOfCorruptFrame(m.Data); ok {
 			torn.First, torn.Rows = first, next-first
 		}
 		return torn, fmt.Errorf("%v sequence %d: %w", p, m.Sequence, err)
 	}
-	return message{Frame: f, seq: m.Sequence, time: FirstAppendTime(m.Header, m.Time), write: m.Header.Get(source.WriteHeader)}, nil
+	return storedMessage{Frame: f, seq: m.Sequence, time: FirstAppendTime(m.Header, m.Time), write: m.Header.Get(source.WriteHeader)}, nil
 }
 
 // AppendedHeader is set on messages restored from a backup. It holds the original append time, in Unix nanoseconds.
@@ -136,32 +136,34 @@ func FirstAppendTime(h nats.Header, at time.Time) time.Time {
 // errNone is returned if the requested message does not exist.
 var errNone = errors.New("no such message")
 
-// messageFrom reads the first stored message whose sequence number is seq or higher.
-func (p *partition) messageFrom(ctx context.Context, seq uint64) (message, error) {
-	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
-		return p.fetchMessage(ctx, msgRequest{Seq: seq, NextFor: p.subjectWildcard()})
+// firstMessageFromSeq reads the first stored message whose sequence number is seq or higher.
+func (p *partition) firstMessageFromSeq(ctx context.Context, seq uint64) (storedMessage, error) {
+	return p.getMessageWithRetry(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
+		return p.fetchMessage(ctx, getMessageRequest{Seq: seq, NextFor: p.subjectWildcard()})
 	})
 }
 
-// messageWithToken reads the first stored message whose subject ends in token and whose sequence number is seq or higher.
-func (p *partition) messageWithToken(ctx context.Context, seq uint64, token string) (message, error) {
-	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
-		return p.fetchMessage(ctx, msgRequest{Seq: seq, NextFor: subject(p.t.name, p.t.identity, p.p, token)})
+// firstMessageOnSubject reads the first stored message whose subject ends in token and whose sequence number is seq or higher.
+func (p *partition) firstMessageOnSubject(ctx context.Context, seq uint64, token string) (storedMessage, error) {
+	return p.getMessageWithRetry(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
+		return p.fetchMessage(ctx, getMessageRequest{Seq: seq, NextFor: partitionSubject(p.t.name, p.t.identity, p.p, token)})
 	})
 }
 
 // lastMessage returns the last message with the given subject token. The token "*" matches all messages.
-func (p *partition) lastMessage(ctx context.Context, token string) (message, error) {
-	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
-		return p.fetchMessage(ctx, msgRequest{LastFor: subject(p.t.name, p.t.identity, p.p, token)})
+func (p *partition) lastMessage(ctx context.Context, token string) (storedMessage, error) {
+	return p.getMessageWithRetry(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
+		return p.fetchMessage(ctx, getMessageRequest{LastFor: partitionSubject(p.t.name, p.t.identity, p.p, token)})
 	})
 }
 
-func (p *partition) subjectWildcard() string { return subject(p.t.name, p.t.identity, p.p, "*") }
+func (p *partition) subjectWildcard() string {
+	return partitionSubject(p.t.name, p.t.identity, p.p, "*")
+}
 
 // fetchMessage reads one message from the stream's leader, because a lagging replica would return a stale tail. A
 // stream with a single replica is read with a direct get, which avoids encoding up to a megabyte as text.
-func (p *partition) fetchMessage(ctx context.Context, m msgRequest) (*jetstream.RawStreamMsg, error) {
+func (p *partition) fetchMessage(ctx context.Context, m getMessageRequest) (*jetstream.RawStreamMsg, error) {
 	cfg := &p.st.CachedInfo().Config
 	switch {
 	case cfg.AllowDirect && cfg.Replicas > 1:
@@ -172,11 +174,11 @@ func (p *partition) fetchMessage(ctx context.Context, m msgRequest) (*jetstream.
 	return p.st.GetMsg(ctx, m.Seq, jetstream.WithGetMsgSubject(m.NextFor))
 }
 
-// get calls fetch and parses the message. Reads are safe to repeat, so it retries transient errors until ctx ends.
-func (p *partition) get(ctx context.Context, fetch func(context.Context) (*jetstream.RawStreamMsg, error)) (message, error) {
+// getMessageWithRetry calls fetch and parses the message. Reads are safe to repeat, so it retries transient errors until ctx ends.
+func (p *partition) getMessageWithRetry(ctx context.Context, fetch func(context.Context) (*jetstream.RawStreamMsg, error)) (storedMessage, error) {
 	done, err := p.t.s.loads.acquire(ctx)
 	if err != nil {
-		return message{}, wrapError(err, "read %v", p)
+		return storedMessage{}, wrapError(err, "read %v", p)
 	}
 	var m *jetstream.RawStreamMsg
 	err = p.t.s.retryUntilDone(ctx, func(ctx context.Context) (err error) {
@@ -186,13 +188,13 @@ func (p *partition) get(ctx context.Context, fetch func(context.Context) (*jetst
 	done()
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound):
-		return message{}, errNone
+		return storedMessage{}, errNone
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		return message{}, p.t.deletedError()
+		return storedMessage{}, p.t.deletedError()
 	case err != nil:
-		return message{}, wrapError(err, "read %v", p)
+		return storedMessage{}, wrapError(err, "read %v", p)
 	}
-	return p.parse(m)
+	return p.parseMessage(m)
 }
 
 // retryUntilDone calls f and retries it after transient failures until ctx ends. Each call is limited to AttemptTimeout.
@@ -200,7 +202,7 @@ func (s *Stream) retryUntilDone(ctx context.Context, f func(context.Context) err
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
 	for {
 		actx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
-		reconnects := s.connectionNumber()
+		reconnects := s.connectionGeneration()
 		err := f(actx)
 		cancel()
 		if err == nil || !isTransient(err) && !s.isShutdownRefusal(ctx, err, reconnects) {
@@ -228,7 +230,7 @@ func (s *Stream) isShutdownRefusal(ctx context.Context, refusal error, reconnect
 	if err != nil {
 		return isTransient(err)
 	}
-	return s.connectionNumber() != reconnects || info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
+	return s.connectionGeneration() != reconnects || info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
 }
 
 // retryBriefly calls f and retries it after transient failures, but gives up after a few attempts even if ctx has no deadline. A
@@ -259,8 +261,8 @@ func (s *Stream) deleteJetStream(ctx context.Context, name string) error {
 	})
 }
 
-// info fetches the configuration and state of the partition's stream from the server.
-func (p *partition) info(ctx context.Context, opts ...jetstream.StreamInfoOpt) (info *jetstream.StreamInfo, err error) {
+// fetchStreamInfo fetches the configuration and state of the partition's stream from the server.
+func (p *partition) fetchStreamInfo(ctx context.Context, opts ...jetstream.StreamInfoOpt) (info *jetstream.StreamInfo, err error) {
 	err = p.t.s.retryBriefly(ctx, func(ctx context.Context) error {
 		info, err = p.st.Info(ctx, opts...)
 		return err
@@ -269,9 +271,9 @@ func (p *partition) info(ctx context.Context, opts ...jetstream.StreamInfoOpt) (
 }
 
 // nextValidFrame returns the first valid frame at or after sequence seq, skipping corrupt and foreign messages.
-func (p *partition) nextValidFrame(ctx context.Context, seq uint64) (message, error) {
+func (p *partition) nextValidFrame(ctx context.Context, seq uint64) (storedMessage, error) {
 	for {
-		m, err := p.messageFrom(ctx, seq)
+		m, err := p.firstMessageFromSeq(ctx, seq)
 		if !errors.Is(err, tidemill.ErrCorrupt) {
 			return m, err
 		}
@@ -279,8 +281,8 @@ func (p *partition) nextValidFrame(ctx context.Context, seq uint64) (message, er
 	}
 }
 
-// state fetches the state of the partition's stream, including its first and last sequence.
-func (p *partition) state(ctx context.Context, opts ...jetstream.StreamInfoOpt) (jetstream.StreamState, error) {
+// fetchStreamState fetches the state of the partition's stream, including its first and last sequence.
+func (p *partition) fetchStreamState(ctx context.Context, opts ...jetstream.StreamInfoOpt) (jetstream.StreamState, error) {
 	var info *jetstream.StreamInfo
 	err := p.t.s.retryUntilDone(ctx, func(ctx context.Context) (err error) {
 		info, err = p.st.Info(ctx, opts...)
@@ -299,22 +301,22 @@ func (p *partition) state(ctx context.Context, opts ...jetstream.StreamInfoOpt) 
 }
 
 // readTail reads the end of the log.
-func (p *partition) readTail(ctx context.Context) (logTail, error) {
-	st, err := p.state(ctx)
+func (p *partition) readTail(ctx context.Context) (logEndPosition, error) {
+	st, err := p.fetchStreamState(ctx)
 	if err != nil || st.LastSeq == 0 {
-		return logTail{}, err
+		return logEndPosition{}, err
 	}
-	t := logTail{}
+	t := logEndPosition{}
 	m, err := p.lastMessage(ctx, "*")
 	switch {
 	case err == nil && m.seq >= st.LastSeq:
-		t = logTail{seq: m.seq, next: m.Next()}
+		t = logEndPosition{seq: m.seq, next: m.Next()}
 	case err == nil, errors.Is(err, errNone), errors.Is(err, tidemill.ErrCorrupt):
 		if t, err = p.findLastValidTail(ctx); err != nil {
-			return logTail{}, err
+			return logEndPosition{}, err
 		}
 	default:
-		return logTail{}, err
+		return logEndPosition{}, err
 	}
 	p.recordLogEnd(t.seq, t.next)
 	return t, nil
@@ -322,12 +324,12 @@ func (p *partition) readTail(ctx context.Context) (logTail, error) {
 
 // findLastValidTail finds the end of a log whose newest message is missing or is not a valid frame. Messages from other
 // programs hold no rows and are skipped. Offsets of rows that an operator or an age limit has deleted are not reused.
-func (p *partition) findLastValidTail(ctx context.Context) (logTail, error) {
-	st, err := p.state(ctx, jetstream.WithDeletedDetails(true))
+func (p *partition) findLastValidTail(ctx context.Context) (logEndPosition, error) {
+	st, err := p.fetchStreamState(ctx, jetstream.WithDeletedDetails(true))
 	if err != nil {
-		return logTail{}, err
+		return logEndPosition{}, err
 	}
-	t := logTail{seq: st.LastSeq}
+	t := logEndPosition{seq: st.LastSeq}
 	if st.Msgs == 0 {
 		t.next, err = p.nextOffsetOfEmptiedLog(ctx, st.LastSeq)
 		return t, err
@@ -337,10 +339,10 @@ func (p *partition) findLastValidTail(ctx context.Context) (logTail, error) {
 		if slices.Contains(st.Deleted, seq) {
 			continue
 		}
-		m, err := p.messageFrom(ctx, seq)
+		m, err := p.firstMessageFromSeq(ctx, seq)
 		switch {
 		case errors.Is(err, errNone), m.seq > seq:
-			return logTail{}, fmt.Errorf("%v: its newest message, sequence %d of stream %s, is damaged on the server's disk, so the next offset is unknown "+
+			return logEndPosition{}, fmt.Errorf("%v: its newest message, sequence %d of stream %s, is damaged on the server's disk, so the next offset is unknown "+
 				"(continue in a new topic: set it and its stream.from in the job's spec, then run \"tidemill submit --from JOB\"): %w", p, seq, streamName(p.t.name, p.p), tidemill.ErrCorrupt)
 		case errors.Is(err, tidemill.ErrCorrupt):
 			if m.Rows > 0 {
@@ -348,7 +350,7 @@ func (p *partition) findLastValidTail(ctx context.Context) (logTail, error) {
 			}
 			continue
 		case err != nil:
-			return logTail{}, err
+			return logEndPosition{}, err
 		}
 		t.next = m.Next()
 		break
@@ -366,45 +368,45 @@ func (p *partition) findLastValidTail(ctx context.Context) (logTail, error) {
 	return t, nil
 }
 
-// bounds describes the contents of a partition: the messages [firstSeq, lastSeq] and the offsets [firstOffset, next).
-type bounds struct {
+// partitionBounds describes the contents of a partition: the messages [firstSeq, lastSeq] and the offsets [firstOffset, next).
+type partitionBounds struct {
 	firstSeq, lastSeq uint64
 	firstOffset, next int64
 }
 
-func (b bounds) empty() bool { return b.lastSeq == 0 }
+func (b partitionBounds) empty() bool { return b.lastSeq == 0 }
 
 // bounds returns the partition's current bounds. It reads the first and the last message, which may be large, only if
 // the bounds are neither cached nor stored in the bucket.
-func (p *partition) bounds(ctx context.Context) (bounds, error) {
-	st, err := p.state(ctx)
+func (p *partition) bounds(ctx context.Context) (partitionBounds, error) {
+	st, err := p.fetchStreamState(ctx)
 	if err != nil {
-		return bounds{}, err
+		return partitionBounds{}, err
 	}
 	now := streamFingerprint{st.FirstSeq, st.LastSeq, st.Msgs, st.LastTime}
 	p.mu.Lock()
 	known := p.cached
 	p.mu.Unlock()
 	if known.streamFingerprint == now && !known.empty() {
-		return known.bounds, nil
+		return known.partitionBounds, nil
 	}
-	b, ok := p.boundsWithoutReading(ctx, st, known.bounds)
+	b, ok := p.boundsFromStreamState(ctx, st, known.partitionBounds)
 	if !ok {
 		if b, err = p.readBounds(ctx); err != nil {
-			return bounds{}, err
+			return partitionBounds{}, err
 		}
 	}
 	// If the log changed after its state was read, the next call sees a different extent and ignores this cache entry.
 	p.mu.Lock()
-	p.cached = cachedBounds{now, b}
+	p.cached = cachedPartitionBounds{now, b}
 	p.mu.Unlock()
 	return b, nil
 }
 
-// boundsWithoutReading derives the bounds of a log in state st without reading messages. The first offset is 0 for sequence 1,
+// boundsFromStreamState derives the bounds of a log in state st without reading messages. The first offset is 0 for sequence 1,
 // or is taken from the previously known bounds (before). The end comes from the cache or the bucket. ok is false if
 // either is unknown.
-func (p *partition) boundsWithoutReading(ctx context.Context, st jetstream.StreamState, before bounds) (b bounds, ok bool) {
+func (p *partition) boundsFromStreamState(ctx context.Context, st jetstream.StreamState, before partitionBounds) (b partitionBounds, ok bool) {
 	if st.Msgs == 0 {
 		return b, false
 	}
@@ -430,10 +432,10 @@ func (p *partition) boundsWithoutReading(ctx context.Context, st jetstream.Strea
 	return b, true
 }
 
-func (p *partition) readBounds(ctx context.Context) (bounds, error) {
+func (p *partition) readBounds(ctx context.Context) (partitionBounds, error) {
 	t, err := p.readTail(ctx)
 	if err != nil || t.seq == 0 {
-		return bounds{}, err
+		return partitionBounds{}, err
 	}
 	p.mu.Lock()
 	from := p.firstSeq
@@ -441,27 +443,27 @@ func (p *partition) readBounds(ctx context.Context) (bounds, error) {
 	// A purge only moves the first message forward, so the search can start at the previous first sequence.
 	seq, offset, err := p.firstSeqAndOffset(ctx, max(1, from), t)
 	if err != nil {
-		return bounds{}, err
+		return partitionBounds{}, err
 	}
-	return bounds{firstSeq: seq, lastSeq: t.seq, firstOffset: offset, next: t.next}, nil
+	return partitionBounds{firstSeq: seq, lastSeq: t.seq, firstOffset: offset, next: t.next}, nil
 }
 
 // firstSeqAndOffset returns the first stored sequence at or after seq, and the offset of its first row.
-func (p *partition) firstSeqAndOffset(ctx context.Context, seq uint64, end logTail) (uint64, int64, error) {
+func (p *partition) firstSeqAndOffset(ctx context.Context, seq uint64, end logEndPosition) (uint64, int64, error) {
 	m, err := p.nextValidFrame(ctx, seq)
 	if errors.Is(err, errNone) {
-		m, err = message{seq: end.seq + 1, Frame: frame.Frame{First: end.next}}, nil
+		m, err = storedMessage{seq: end.seq + 1, Frame: frame.Frame{First: end.next}}, nil
 	}
 	if err != nil {
 		return 0, 0, err
 	}
 	if m.seq > seq {
-		st, err := p.state(ctx)
+		st, err := p.fetchStreamState(ctx)
 		if err != nil {
 			return 0, 0, err
 		}
 		if st.FirstSeq < m.seq { // only a purge advances FirstSeq, so the messages from FirstSeq up to the one that was found are damaged
-			r, _, err := p.t.readRecord(ctx)
+			r, _, err := p.t.readTopicRecord(ctx)
 			if err != nil {
 				return 0, 0, err
 			}
@@ -484,7 +486,7 @@ func (p *partition) firstSeqAndOffset(ctx context.Context, seq uint64, end logTa
 //
 // Messages of a bulk load have similar sizes, so interpolation search usually succeeds at once. Binary search takes
 // over after a few tries.
-func (p *partition) seqForOffset(ctx context.Context, b bounds, offset int64) (uint64, error) {
+func (p *partition) seqForOffset(ctx context.Context, b partitionBounds, offset int64) (uint64, error) {
 	if offset >= b.next {
 		return b.lastSeq + 1, nil
 	}

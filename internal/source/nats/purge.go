@@ -31,12 +31,12 @@ func (s *Stream) openPartition(ctx context.Context, topicName string, number int
 	return parts[number], nil
 }
 
-// FreeSpace drops the oldest rows that no job needs, until the given number of bytes is free or no such rows are left. It
-// returns the bytes freed. diskspace.Claims defines which rows may be dropped.
+// DropRowsToFreeSpace drops the oldest rows that no job needs, until the given number of bytes is free or no such rows are left. It
+// returns the bytes freed. diskspace.RetentionClaims defines which rows may be dropped.
 //
 // The argument exclusive means that no other process uses the server, which may be completely full. Rows are then
 // purged before the purge is recorded in the bucket.
-func (s *Stream) FreeSpace(ctx context.Context, bytes int64, exclusive bool) (int64, error) {
+func (s *Stream) DropRowsToFreeSpace(ctx context.Context, bytes int64, exclusive bool) (int64, error) {
 	parts, err := s.Use(ctx, 0)
 	if err != nil {
 		return 0, err
@@ -45,7 +45,7 @@ func (s *Stream) FreeSpace(ctx context.Context, bytes int64, exclusive bool) (in
 	var failed error
 	// The sizes in parts are estimates. If a plan frees less than expected, continue with other partitions.
 	for freed < bytes {
-		plan := diskspace.ChooseDeletions(parts, bytes-freed)
+		plan := diskspace.ChooseRowsToDelete(parts, bytes-freed)
 		if len(plan) == 0 {
 			break
 		}
@@ -59,7 +59,7 @@ func (s *Stream) FreeSpace(ctx context.Context, bytes int64, exclusive bool) (in
 			p, err := s.openPartition(ctx, g.Topic, g.Partition)
 			if p != nil {
 				var n int64
-				n, err = p.purgeUnneeded(ctx, dropOptions{bytes: g.Bytes, exclusive: exclusive})
+				n, err = p.purgeUnneededRows(ctx, dropRowsOptions{bytes: g.Bytes, exclusive: exclusive})
 				freed += n
 			}
 			if err != nil && !errors.Is(err, errHeld) && failed == nil { // continue, because other partitions may free enough
@@ -71,17 +71,17 @@ func (s *Stream) FreeSpace(ctx context.Context, bytes int64, exclusive bool) (in
 	return freed, failed
 }
 
-// dropOptions specifies which rows of a partition may be dropped.
-type dropOptions struct {
+// dropRowsOptions specifies which rows of a partition may be dropped.
+type dropRowsOptions struct {
 	bytes     int64 // approximate number of bytes to drop; 0 means all that may be dropped
 	before    int64 // drop only rows below this offset; 0 means no limit
 	unread    bool  // also drop rows that no job has read
-	exclusive bool  // no other process uses the server; see FreeSpace
+	exclusive bool  // no other process uses the server; see DropRowsToFreeSpace
 }
 
-// purgeUnneeded purges messages that lie entirely below the offset from which each retention holder needs rows, but never the
+// purgeUnneededRows purges messages that lie entirely below the offset from which each retention holder needs rows, but never the
 // last message. It returns their approximate size in bytes.
-func (p *partition) purgeUnneeded(ctx context.Context, d dropOptions) (int64, error) {
+func (p *partition) purgeUnneededRows(ctx context.Context, d dropRowsOptions) (int64, error) {
 	floor, err := p.retentionFloor(ctx, d.unread)
 	if err != nil || floor == 0 {
 		return 0, err
@@ -101,7 +101,7 @@ func (p *partition) purgeUnneeded(ctx context.Context, d dropOptions) (int64, er
 	if err != nil || keep <= b.firstSeq {
 		return 0, err
 	}
-	st, err := p.state(ctx)
+	st, err := p.fetchStreamState(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -130,7 +130,7 @@ var errHeld = errors.New("held")
 // purgeBelow drops the messages before the sequence number in the argument keep. floor is the offset of that message's
 // first row. purgeBelow first records floor as the partition's lowest offset, and then checks again that no retention
 // holder needs the rows; see Retain.
-func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d dropOptions) error {
+func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d dropRowsOptions) error {
 	if !d.exclusive {
 		if held, err := p.heldByBackup(ctx); err != nil {
 			return err
@@ -138,7 +138,7 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 			return errHeld
 		}
 	}
-	keys, err := p.lastKeyMessagesBefore(ctx, keep)
+	keys, err := p.messagesWithLastAppendKeys(ctx, keep)
 	if err != nil {
 		return err
 	}
@@ -180,13 +180,13 @@ func (p *partition) retentionFloor(ctx context.Context, unread bool) (int64, err
 	}
 	c := r.retentionClaims(p.p)
 	c.Yields = c.Yields || unread
-	return c.Floor(), nil
+	return c.FirstOffsetToKeep(), nil
 }
 
-// formerHoldersCut returns the highest offsets that a topic's former retention holders, such as finished jobs, had reached, or nil
+// formerRetentionHoldersCut returns the highest offsets that a topic's former retention holders, such as finished jobs, had reached, or nil
 // if there were none. It also returns the revision of the bucket entry that stores them.
-func (s *Stream) formerHoldersCut(ctx context.Context, name, identity string) (tidemill.Cut, uint64, error) {
-	data, rev, err := s.bucketValue(ctx, formerHoldersKey(name, identity))
+func (s *Stream) formerRetentionHoldersCut(ctx context.Context, name, identity string) (tidemill.Cut, uint64, error) {
+	data, rev, err := s.bucketValue(ctx, formerRetentionHoldersKey(name, identity))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil, 0, nil
 	}
@@ -200,9 +200,9 @@ func (s *Stream) formerHoldersCut(ctx context.Context, name, identity string) (t
 	return cut, rev, nil
 }
 
-// saveFormerHolderOffsets saves the offsets of a retention holder that is about to be removed. It merges them into the highest
+// saveFormerRetentionOffsets saves the offsets of a retention holder that is about to be removed. It merges them into the highest
 // offsets that the topic's former holders reached.
-func (t *topic) saveFormerHolderOffsets(ctx context.Context, key string) error {
+func (t *topic) saveFormerRetentionOffsets(ctx context.Context, key string) error {
 	data, _, err := t.s.bucketValue(ctx, key)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil
@@ -219,7 +219,7 @@ func (t *topic) saveFormerHolderOffsets(ctx context.Context, key string) error {
 		return err
 	}
 	for {
-		old, rev, err := t.s.formerHoldersCut(ctx, t.name, t.identity)
+		old, rev, err := t.s.formerRetentionHoldersCut(ctx, t.name, t.identity)
 		if err != nil {
 			return err
 		}
@@ -235,9 +235,9 @@ func (t *topic) saveFormerHolderOffsets(ctx context.Context, key string) error {
 			return fmt.Errorf("encode a cut: %w", err)
 		}
 		if rev == 0 {
-			_, err = kv.Create(ctx, formerHoldersKey(t.name, t.identity), b)
+			_, err = kv.Create(ctx, formerRetentionHoldersKey(t.name, t.identity), b)
 		} else {
-			_, err = kv.Update(ctx, formerHoldersKey(t.name, t.identity), b, rev)
+			_, err = kv.Update(ctx, formerRetentionHoldersKey(t.name, t.identity), b, rev)
 		}
 		if !errors.Is(err, jetstream.ErrKeyExists) && !errors.Is(err, jetstream.ErrKeyRevisionMismatch) && !isConflict(err) {
 			return wrapError(err, "record how far topic %q was read", t.name)
@@ -252,7 +252,7 @@ type storedRetentionPolicy struct {
 	Room    bool    `json:"room,omitempty"`
 }
 
-// SetKeep implements source.RetentionStream.
+// SetKeep implements source.StreamWithRetention.
 func (s *Stream) SetKeep(ctx context.Context, name string, k source.Keep) error {
 	if k.Age < 0 || k.Bytes < 0 {
 		return tidemill.Invalid("the retention limit is negative", "use 0 for no limit")
@@ -279,7 +279,7 @@ func (s *Stream) SetKeep(ctx context.Context, name string, k source.Keep) error 
 	return wrapError(err, "store the retention policy of topic %q", name)
 }
 
-// Keep implements source.RetentionStream.
+// Keep implements source.StreamWithRetention.
 func (s *Stream) Keep(ctx context.Context, name string) (source.Keep, error) {
 	r, _, err := s.loadTopicRecord(ctx, name)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
@@ -310,8 +310,8 @@ func parseRetentionPolicy(name string, data []byte) (source.Keep, error) {
 	return source.Keep{Age: time.Duration(k.Seconds * float64(time.Second)), Bytes: k.Bytes, Room: k.Room}, nil
 }
 
-// Expire drops the rows that exceed their topic's retention policy, except rows that a live job has yet to train on.
-func (s *Stream) Expire(ctx context.Context, now time.Time) error {
+// DropExpiredRows drops the rows that exceed their topic's retention policy, except rows that a live job has yet to train on.
+func (s *Stream) DropExpiredRows(ctx context.Context, now time.Time) error {
 	keeps, err := s.bucketEntries(ctx, "p.>")
 	if err != nil || len(keeps) == 0 {
 		return err
@@ -325,7 +325,7 @@ func (s *Stream) Expire(ctx context.Context, now time.Time) error {
 		t, err := s.Open(ctx, name)
 		if err == nil {
 			if data := keeps[retentionPolicyKey(name, t.(*topic).identity)]; data != nil {
-				err = t.(*topic).expire(ctx, data, now)
+				err = t.(*topic).dropExpiredRows(ctx, data, now)
 			}
 		}
 		if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
@@ -335,14 +335,14 @@ func (s *Stream) Expire(ctx context.Context, now time.Time) error {
 	return failed
 }
 
-func (t *topic) expire(ctx context.Context, data []byte, now time.Time) error {
+func (t *topic) dropExpiredRows(ctx context.Context, data []byte, now time.Time) error {
 	k, err := parseRetentionPolicy(t.name, data)
 	if err != nil {
 		return err
 	}
 	parts := t.partitions()
 	for i, p := range parts {
-		st, err := p.state(ctx)
+		st, err := p.fetchStreamState(ctx)
 		if err != nil {
 			return err
 		}
@@ -354,13 +354,13 @@ func (t *topic) expire(ctx context.Context, data []byte, now time.Time) error {
 			if err != nil {
 				return err
 			}
-			if _, err := p.purgeUnneeded(ctx, dropOptions{before: before, unread: true}); err != nil && !errors.Is(err, errHeld) {
+			if _, err := p.purgeUnneededRows(ctx, dropRowsOptions{before: before, unread: true}); err != nil && !errors.Is(err, errHeld) {
 				return err
 			}
 		}
 		share := k.Bytes / int64(len(parts))
 		if over := int64(st.Bytes) - share; k.Bytes > 0 && over > 0 {
-			if _, err := p.purgeUnneeded(ctx, dropOptions{bytes: over, unread: true}); err != nil && !errors.Is(err, errHeld) {
+			if _, err := p.purgeUnneededRows(ctx, dropRowsOptions{bytes: over, unread: true}); err != nil && !errors.Is(err, errHeld) {
 				return err
 			}
 		}

@@ -43,7 +43,7 @@ func TestRelieve(t *testing.T) {
 	b := start(t, broker.Config{MaxStore: 4 << 20})
 	s := stream(t, connect(t, b), nats.Config{})
 	next := fill(t, s, "old")
-	if n, err := s.FreeSpace(t.Context(), 2<<20, false); n != 0 || err != nil {
+	if n, err := s.DropRowsToFreeSpace(t.Context(), 2<<20, false); n != 0 || err != nil {
 		t.Fatalf("%d bytes went that no job had read: %v", n, err)
 	}
 	if _, err := s.Create(t.Context(), "new", 1, ids(0).Schema()); !errors.Is(err, tidemill.ErrFull) {
@@ -56,11 +56,11 @@ func TestRelieve(t *testing.T) {
 	if err := errors.Join(old.Retain(t.Context(), "job", tidemill.Cut{next / 2}), old.Retain(t.Context(), "job", nil)); err != nil {
 		t.Fatal(err)
 	}
-	n, err := s.FreeSpace(t.Context(), 1<<20, false)
+	n, err := s.DropRowsToFreeSpace(t.Context(), 1<<20, false)
 	if err != nil || n < 1<<20 || n > 3<<20/2 {
 		t.Fatalf("%d bytes went: %v", n, err)
 	}
-	if n, err = s.FreeSpace(t.Context(), 4<<20, false); err != nil || n == 0 {
+	if n, err = s.DropRowsToFreeSpace(t.Context(), 4<<20, false); err != nil || n == 0 {
 		t.Fatalf("%d bytes went: %v", n, err)
 	}
 	in, err := old.Info(t.Context())
@@ -112,7 +112,7 @@ func TestUnreadRows(t *testing.T) {
 	if err := s.SetKeep(t.Context(), "old", source.Keep{Room: true}); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.FreeSpace(t.Context(), 1<<20, false); err != nil || n < 1<<20 || n > 3<<20/2 {
+	if n, err := s.DropRowsToFreeSpace(t.Context(), 1<<20, false); err != nil || n < 1<<20 || n > 3<<20/2 {
 		t.Fatalf("%d bytes went: %v", n, err)
 	}
 	// The topic's own producer frees space as it appends, and a new job holds the remaining rows.
@@ -128,7 +128,7 @@ func TestUnreadRows(t *testing.T) {
 	if err := old.Retain(t.Context(), "job", in.First); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.FreeSpace(t.Context(), 1<<20, false); err != nil || n != 0 {
+	if n, err := s.DropRowsToFreeSpace(t.Context(), 1<<20, false); err != nil || n != 0 {
 		t.Fatalf("%d bytes went that a job needs: %v", n, err)
 	}
 }
@@ -154,7 +154,7 @@ func TestSmallerLimit(t *testing.T) {
 	if err := top.Retain(t.Context(), "job", tidemill.Cut{next}); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.FreeSpace(t.Context(), 7<<20, false); err != nil || n < 6<<20 {
+	if n, err := s.DropRowsToFreeSpace(t.Context(), 7<<20, false); err != nil || n < 6<<20 {
 		t.Fatalf("%d bytes went: %v", n, err)
 	}
 	if _, err := top.Append(t.Context(), 0, ids(1, 2, 3), ""); err != nil {
@@ -175,7 +175,7 @@ func TestKeep(t *testing.T) {
 	}
 	first := func() tidemill.Cut {
 		t.Helper()
-		if err := s.Expire(t.Context(), time.Now()); err != nil {
+		if err := s.DropExpiredRows(t.Context(), time.Now()); err != nil {
 			t.Fatal(err)
 		}
 		in, err := top.Info(t.Context())

@@ -29,22 +29,22 @@ type reader struct {
 	consumed chan struct{} // signaled when the caller has consumed rows; capacity 1
 
 	mu    sync.Mutex
-	queue []fetchedPiece // guarded by mu; decoded messages that the caller has not taken yet
-	bytes int            // guarded by mu; total size of queue, in bytes
-	nrows int            // guarded by mu; number of rows in queue
-	rest  int            // guarded by mu; size of the cursor's unread rows, in bytes
-	end   int64          // guarded by mu; last known end offset of the log
-	err   error          // guarded by mu; the error that stopped the reader
+	queue []fetchedAppend // guarded by mu; decoded messages that the caller has not taken yet
+	bytes int             // guarded by mu; total size of queue, in bytes
+	nrows int             // guarded by mu; number of rows in queue
+	rest  int             // guarded by mu; size of the cursor's unread rows, in bytes
+	end   int64           // guarded by mu; last known end offset of the log
+	err   error           // guarded by mu; the error that stopped the reader
 
 	// The following fields are used only by the fetching goroutine.
 	nextSeq          uint64
 	expect           int64 // next offset to queue; the next message must contain it
 	meanMessageBytes int   // moving average of the message size, in bytes; 0 before the first message
-	decoders         frame.Decoders
+	decoders         frame.TopicDecoder
 }
 
-type fetchedPiece struct {
-	rows.AppendedPiece
+type fetchedAppend struct {
+	rows.RowsOfOneAppend
 	size int
 }
 
@@ -59,14 +59,14 @@ func newReader(p *partition, offset int64, seq uint64) *reader {
 		cur:  rows.NewBatchCursor(p.p, offset, p.t.s.cfg.Mem),
 		wake: make(chan struct{}, 1), consumed: make(chan struct{}, 1),
 		end: max(offset, p.highestNext.Load()), nextSeq: seq, expect: offset,
-		decoders: frame.NewDecoders(p.t.schemaOf, p.t.s.cfg.Mem),
+		decoders: frame.NewTopicDecoder(p.t.schemaByFingerprint, p.t.s.cfg.Mem),
 	}
 	p.t.s.reading.Add(1)
 	go r.run(ctx)
 	return r
 }
 
-func signal(ch chan struct{}) {
+func notifyNonBlocking(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
 	default:
@@ -76,12 +76,12 @@ func signal(ch chan struct{}) {
 // Next implements source.Reader.
 func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 	for {
-		b, ok, err := r.cur.Next(limit, r.take, r.p.t.schema)
+		b, ok, err := r.cur.Next(limit, r.dequeuePiece, r.p.t.schema)
 		if err != nil {
 			return b, fmt.Errorf("%v: %w", r.p, err)
 		}
 		if ok {
-			return r.trackUnreadAndReturn(b)
+			return r.trackUnreadBytes(b)
 		}
 		r.mu.Lock()
 		err, empty := r.err, len(r.queue) == 0
@@ -100,15 +100,15 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 	}
 }
 
-// trackUnreadAndReturn records how much of the current message is still unread, and returns b. With many readers, one message can
+// trackUnreadBytes records how much of the current message is still unread, and returns b. With many readers, one message can
 // exceed a reader's prefetch share. The last rows of such a message are copied, because the caller still holds them
 // when the next message arrives. Without the copy, both messages would stay in memory.
-func (r *reader) trackUnreadAndReturn(b tidemill.Batch) (tidemill.Batch, error) {
+func (r *reader) trackUnreadBytes(b tidemill.Batch) (tidemill.Batch, error) {
 	rest := int(int64(r.current.bytes) * int64(r.cur.Rest()) / int64(r.current.rows))
 	r.mu.Lock()
 	r.rest = rest
 	r.mu.Unlock()
-	signal(r.consumed)
+	notifyNonBlocking(r.consumed)
 	if r.current.bytes <= r.p.t.s.prefetchBytesPerReader() || 2*rest >= r.current.bytes || 4*b.Rows.NumRows() > int64(r.current.rows) {
 		return b, nil
 	}
@@ -121,23 +121,23 @@ func (r *reader) trackUnreadAndReturn(b tidemill.Batch) (tidemill.Batch, error) 
 	return b, nil
 }
 
-// take removes and returns the first piece in the queue, which contains the offset pos.
-func (r *reader) take(pos int64) (rows.AppendedPiece, bool) {
+// dequeuePiece removes and returns the first piece in the queue, which contains the offset pos.
+func (r *reader) dequeuePiece(pos int64) (rows.RowsOfOneAppend, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.queue) == 0 {
-		return rows.AppendedPiece{}, false
+		return rows.RowsOfOneAppend{}, false
 	}
 	f := r.queue[0]
-	r.queue[0] = fetchedPiece{}
+	r.queue[0] = fetchedAppend{}
 	r.queue = r.queue[1:]
 	r.bytes -= f.size
 	r.rest, r.current = f.size, messageSize{f.size, int(max(1, f.Next()-f.First))}
 	r.nrows -= int(f.Next() - max(pos, f.First))
-	return f.AppendedPiece, true
+	return f.RowsOfOneAppend, true
 }
 
-// AppendStamps implements source.StampReader.
+// AppendStamps implements source.WriteStampReader.
 func (r *reader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	return r.cur.AppendStamps(dst)
 }
@@ -199,7 +199,7 @@ func (r *reader) run(ctx context.Context) {
 			r.mu.Lock()
 			r.err = err
 			r.mu.Unlock()
-			signal(r.wake)
+			notifyNonBlocking(r.wake)
 			return
 		}
 		if r.nextSeq != before {
@@ -238,7 +238,7 @@ func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, wr
 	f, err := frame.Parse(data)
 	if err != nil {
 		r.nextSeq = seq + 1
-		if first, next, ok := frame.CorruptFrameRange(data); ok && first == r.expect {
+		if first, next, ok := frame.OffsetsOfCorruptFrame(data); ok && first == r.expect {
 			r.queueLostRows(next, fmt.Sprintf("%v sequence %d: %v", r.p, seq, err))
 		} else {
 			r.p.t.s.cfg.Logger.Warn("skipped a message that is not in Tidemill's format", "partition", r.p.String(), "sequence", seq, "err", err)
@@ -263,29 +263,29 @@ func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, wr
 		r.nextSeq = seq
 		return err
 	}
-	r.queueRows(rows.AppendedPiece{First: f.First, Rows: rec, Appended: at, Write: write}, size)
+	r.queueRows(rows.RowsOfOneAppend{First: f.First, Rows: rec, Appended: at, Write: write}, size)
 	return nil
 }
 
 // queueRows queues the rows of one message for the caller. They must include the next expected offset, r.expect.
-func (r *reader) queueRows(p rows.AppendedPiece, size int) {
+func (r *reader) queueRows(p rows.RowsOfOneAppend, size int) {
 	next := p.Next()
 	r.p.recordLogEnd(r.nextSeq-1, next)
 	r.mu.Lock()
-	r.queue = append(r.queue, fetchedPiece{p, size})
+	r.queue = append(r.queue, fetchedAppend{p, size})
 	r.bytes += size
 	r.nrows += int(next - max(r.expect, p.First))
 	r.end = max(r.end, next)
 	r.mu.Unlock()
 	r.expect = next
-	signal(r.wake)
+	notifyNonBlocking(r.wake)
 }
 
 // queueLostRows queues a piece that marks the rows from r.expect up to next as lost. The caller receives them as bad records and
 // continues after them.
 func (r *reader) queueLostRows(next int64, why string) {
 	r.p.t.s.cfg.Logger.Warn("rows of the stream are lost", "partition", r.p.String(), "first", r.expect, "next", next, "why", why)
-	r.queueRows(rows.AppendedPiece{First: r.expect, Lost: next - r.expect, Why: why}, 0)
+	r.queueRows(rows.RowsOfOneAppend{First: r.expect, Lost: next - r.expect, Why: why}, 0)
 }
 
 // checkPurgedRows checks for purged rows. It returns an error if the rows that the reader expects next were purged. The server
@@ -313,7 +313,7 @@ func (r *reader) handleOffsetGap(ctx context.Context, seq uint64, offset int64) 
 	}
 	// The server never returns a message whose checksum does not match. If a second request returns the missing
 	// message, it was only lost in transit.
-	m, err := r.p.messageFrom(ctx, r.nextSeq)
+	m, err := r.p.firstMessageFromSeq(ctx, r.nextSeq)
 	switch {
 	case err != nil && !errors.Is(err, tidemill.ErrCorrupt):
 		return err

@@ -70,8 +70,8 @@ func (s *requestKeyIndex) find(prefix string) lastKeyedAppend {
 	return lastKeyedAppend{number: -1}
 }
 
-// requestSlotFor returns the index for a token. p.mu guards its fields. After a reconnect, the partition starts with new slots.
-func (p *partition) requestSlotFor(token string) *requestKeyIndex {
+// requestKeyIndexFor returns the index for a token. p.mu guards its fields. After a reconnect, the partition starts with new slots.
+func (p *partition) requestKeyIndexFor(token string) *requestKeyIndex {
 	p.dropStaleCache()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,9 +84,9 @@ func (p *partition) requestSlotFor(token string) *requestKeyIndex {
 	return p.requests[token]
 }
 
-// indexOwnAppend indexes a message that this process has just appended on the connection with the number link. The append has
+// indexJustAppendedKey indexes a message that this process has just appended on the connection with the number link. The append has
 // already indexed the subject up to the previous message, so no message is skipped.
-func (p *partition) indexOwnAppend(link uint64, prefix string, k lastKeyedAppend) {
+func (p *partition) indexJustAppendedKey(link uint64, prefix string, k lastKeyedAppend) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if s := p.requests[requestSubjectToken(prefix)]; s != nil && link == p.cacheLink {
@@ -94,15 +94,15 @@ func (p *partition) indexOwnAppend(link uint64, prefix string, k lastKeyedAppend
 	}
 }
 
-// readRequestKey returns the last key of a request's prefix among the recent messages.
-func (p *partition) readRequestKey(ctx context.Context, prefix string) (lastKeyedAppend, error) {
+// readLastRequestAppendKey returns the last key of a request's prefix among the recent messages.
+func (p *partition) readLastRequestAppendKey(ctx context.Context, prefix string) (lastKeyedAppend, error) {
 	token := requestSubjectToken(prefix)
 	for {
-		s := p.requestSlotFor(token)
+		s := p.requestKeyIndexFor(token)
 		if err := p.updateRequestKeyIndex(ctx, token, s); err != nil {
 			return lastKeyedAppend{}, err
 		}
-		if p.requestSlotFor(token) == s { // if the slot was replaced, the client has reconnected and the log may differ, so the loop reads again
+		if p.requestKeyIndexFor(token) == s { // if the slot was replaced, the client has reconnected and the log may differ, so the loop reads again
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			return s.find(prefix), nil
@@ -116,7 +116,7 @@ func (p *partition) updateRequestKeyIndex(ctx context.Context, token string, s *
 	next := s.next
 	p.mu.Unlock()
 	if next == 0 {
-		st, err := p.state(ctx)
+		st, err := p.fetchStreamState(ctx)
 		if err != nil {
 			return err
 		}
@@ -128,7 +128,7 @@ func (p *partition) updateRequestKeyIndex(ctx context.Context, token string, s *
 		s.next = max(s.next, next)
 		next = s.next
 		p.mu.Unlock()
-		m, err := p.messageWithToken(ctx, next, token)
+		m, err := p.firstMessageOnSubject(ctx, next, token)
 		switch {
 		case errors.Is(err, errNone):
 			return nil

@@ -63,7 +63,7 @@ func TestRequestKeys(t *testing.T) {
 
 	info, err := top.Info(t.Context())
 	if err == nil {
-		err = errors.Join(s.SetKeep(t.Context(), info.Name, source.Keep{Age: time.Hour}), s.Expire(t.Context(), time.Now().Add(2*time.Hour)))
+		err = errors.Join(s.SetKeep(t.Context(), info.Name, source.Keep{Age: time.Hour}), s.DropExpiredRows(t.Context(), time.Now().Add(2*time.Hour)))
 	}
 	if err != nil {
 		t.Fatal(err)

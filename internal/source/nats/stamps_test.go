@@ -40,7 +40,7 @@ func TestStampsWithoutAWrite(t *testing.T) {
 	if _, err := js.PublishMsg(ctx, &natsgo.Msg{Subject: m.Subject, Data: m.Data, Header: natsgo.Header{source.WriteHeader: {"damaged"}}}); err != nil {
 		t.Fatal(err)
 	}
-	got := sourcetest.ReadStamps(ctx, t, top, 0, 0, 300)
+	got := sourcetest.ReadWriteStamps(ctx, t, top, 0, 0, 300)
 	if len(got) != 2*n || got[0].Time != m.Time.UnixNano() || slices.ContainsFunc(got, func(s source.WriteStamp) bool { return s.Of != source.AppendTime }) {
 		t.Errorf("%d stamps, from %v to %v", len(got), got[0], got[len(got)-1])
 	}
@@ -57,7 +57,7 @@ func TestBringKeepsWrites(t *testing.T) {
 	if _, err := from.CopyMissingRows(ctx, to); err != nil {
 		t.Fatal(err)
 	}
-	if got := sourcetest.ReadStamps(ctx, t, make1(t, to), 0, 0, 10); !slices.Equal(got, sourcetest.ExpectedStamps(w)) {
+	if got := sourcetest.ReadWriteStamps(ctx, t, make1(t, to), 0, 0, 10); !slices.Equal(got, sourcetest.ExpectedWriteStamps(w)) {
 		t.Errorf("got %v", got)
 	}
 }

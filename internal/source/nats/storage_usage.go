@@ -87,7 +87,7 @@ func (s *Stream) fillRetentionClaims(ctx context.Context, name string, parts []*
 		return err
 	}
 	for _, p := range parts {
-		p.Claims = who.retentionClaims(p.Partition)
+		p.RetentionClaims = who.retentionClaims(p.Partition)
 		if p.Partition < len(r.Floor) {
 			p.First = r.Floor[p.Partition]
 		}
@@ -95,7 +95,7 @@ func (s *Stream) fillRetentionClaims(ctx context.Context, name string, parts []*
 		if err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
 			return wrapError(err, "read where partition %d of topic %q ends", p.Partition, name)
 		}
-		var e logEnd
+		var e logEndRecord
 		if err == nil && json.Unmarshal(data, &e) == nil {
 			p.Next = e.Next
 		}
@@ -118,7 +118,7 @@ func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string
 		return r, err
 	}
 	for key, value := range all {
-		holder := unescape(key[strings.LastIndexByte(key, '.')+1:])
+		holder := unescapeDots(key[strings.LastIndexByte(key, '.')+1:])
 		var cut tidemill.Cut
 		if err := json.Unmarshal(value, &cut); err != nil {
 			return r, fmt.Errorf("the cut of holder %q cannot be read: %w", holder, tidemill.ErrCorrupt)
@@ -128,7 +128,7 @@ func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string
 	if len(all) > 0 {
 		return r, nil
 	}
-	if r.done, _, err = s.formerHoldersCut(ctx, name, identity); err != nil {
+	if r.done, _, err = s.formerRetentionHoldersCut(ctx, name, identity); err != nil {
 		return r, err
 	}
 	k, err := s.readRetentionPolicy(ctx, name, identity)
@@ -137,8 +137,8 @@ func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string
 }
 
 // retentionClaims returns the constraints that retention holders and the retention policy put on dropping rows of partition p.
-func (r retentionHolders) retentionClaims(p int) diskspace.Claims {
-	c := diskspace.Claims{Yields: r.yields}
+func (r retentionHolders) retentionClaims(p int) diskspace.RetentionClaims {
+	c := diskspace.RetentionClaims{Yields: r.yields}
 	if p < len(r.done) {
 		c.Read = r.done[p]
 	}
@@ -181,7 +181,7 @@ func (s *Stream) diagnoseOutOfSpace(ctx context.Context) outOfSpaceDiagnosis {
 	if parts, err := s.Use(ctx, 0); err == nil {
 		free := int64(0)
 		for _, p := range parts {
-			free += p.Free()
+			free += p.DeletableBytes()
 		}
 		now.canFree = free > maxMessageBytes
 		if all := diskspace.UsageByTopic(parts); len(all) > 0 && all[0].Stay > 0 {

@@ -45,8 +45,8 @@ type Stream struct {
 }
 
 var (
-	_ source.Stream          = (*Stream)(nil)
-	_ source.RetentionStream = (*Stream)(nil)
+	_ source.Stream              = (*Stream)(nil)
+	_ source.StreamWithRetention = (*Stream)(nil)
 )
 
 // New returns a Stream that uses nc. The caller still owns the connection. New does no I/O.
@@ -106,7 +106,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		case err != nil:
 			return nil, err
 		case r.State == stateDeleting:
-			if err := s.deleteMarkedTopic(ctx, name, r, rev); err != nil && !errors.Is(err, tidemill.ErrConflict) {
+			if err := s.finishTopicDeletion(ctx, name, r, rev); err != nil && !errors.Is(err, tidemill.ErrConflict) {
 				return nil, err
 			}
 			continue
@@ -119,7 +119,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			if err != nil {
 				return nil, err
 			}
-			if err := rows.CheckCompatible(current, schema); err != nil {
+			if err := rows.CheckSchemaFitsTopic(current, schema); err != nil {
 				return nil, fmt.Errorf("topic %q: %w", name, err)
 			}
 		}
@@ -128,7 +128,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		} else if err != nil {
 			return nil, err
 		}
-		return s.sharedHandle(ctx, name, r)
+		return s.sharedTopicHandle(ctx, name, r)
 	}
 }
 
@@ -141,7 +141,7 @@ func (s *Stream) finishTopicCreation(ctx context.Context, name string, r topicRe
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxParallelRequests)
 	for p := range r.Partitions {
-		g.Go(func() error { return s.makePartition(gctx, name, r.Identity, p, reserve) })
+		g.Go(func() error { return s.createPartitionStream(gctx, name, r.Identity, p, reserve) })
 	}
 	if err := g.Wait(); err != nil {
 		return r, err
@@ -151,7 +151,7 @@ func (s *Stream) finishTopicCreation(ctx context.Context, name string, r topicRe
 	return r, err
 }
 
-func (s *Stream) makePartition(ctx context.Context, name, identity string, p int, reserve int64) error {
+func (s *Stream) createPartitionStream(ctx context.Context, name, identity string, p int, reserve int64) error {
 	replicas, err := s.ReplicationFactor(ctx)
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func (s *Stream) makePartition(ctx context.Context, name, identity string, p int
 	cfg := jetstream.StreamConfig{
 		Name:        streamName(name, p),
 		Description: fmt.Sprintf("Tidemill topic %s, partition %d", name, p),
-		Subjects:    []string{subject(name, identity, p, "*")},
+		Subjects:    []string{partitionSubject(name, identity, p, "*")},
 		Retention:   jetstream.LimitsPolicy,
 		Discard:     jetstream.DiscardNew,
 		Storage:     jetstream.FileStorage,
@@ -213,12 +213,12 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		return s.sharedHandle(ctx, name, r)
+		return s.sharedTopicHandle(ctx, name, r)
 	}
 }
 
-// sharedHandle returns the shared handle of a topic, and creates it if there is none with this identity.
-func (s *Stream) sharedHandle(ctx context.Context, name string, r topicRecord) (*topic, error) {
+// sharedTopicHandle returns the shared handle of a topic, and creates it if there is none with this identity.
+func (s *Stream) sharedTopicHandle(ctx context.Context, name string, r topicRecord) (*topic, error) {
 	byPrint, current, err := r.schemas()
 	if err != nil {
 		return nil, fmt.Errorf("topic %q: %w", name, err)
@@ -256,7 +256,7 @@ func (s *Stream) Topics(ctx context.Context) ([]string, error) {
 	for key, value := range all {
 		var r topicRecord
 		if json.Unmarshal(value, &r) == nil && (r.State == stateReady || r.State == stateGrowing) {
-			names = append(names, unescape(strings.TrimPrefix(key, "t.")))
+			names = append(names, unescapeDots(strings.TrimPrefix(key, "t.")))
 		}
 	}
 	slices.Sort(names)
@@ -290,15 +290,15 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 				return err
 			}
 		}
-		if err := s.deleteMarkedTopic(ctx, name, r, rev); !errors.Is(err, tidemill.ErrConflict) {
+		if err := s.finishTopicDeletion(ctx, name, r, rev); !errors.Is(err, tidemill.ErrConflict) {
 			return err
 		}
 	}
 }
 
-// deleteMarkedTopic deletes the partitions and bucket entries of a topic that is marked for deletion. It deletes the topic's record
+// finishTopicDeletion deletes the partitions and bucket entries of a topic that is marked for deletion. It deletes the topic's record
 // last.
-func (s *Stream) deleteMarkedTopic(ctx context.Context, name string, r topicRecord, rev uint64) error {
+func (s *Stream) finishTopicDeletion(ctx context.Context, name string, r topicRecord, rev uint64) error {
 	for p := range r.Partitions {
 		if err := s.deleteJetStream(ctx, streamName(name, p)); err != nil {
 			return wrapError(err, "delete partition %d of topic %q", p, name)
@@ -308,7 +308,7 @@ func (s *Stream) deleteMarkedTopic(ctx context.Context, name string, r topicReco
 	if err != nil {
 		return err
 	}
-	for _, pattern := range []string{retentionHolderPattern(name, r.Identity), lastAppendEntryPattern(name, r.Identity), logEndPattern(name, r.Identity), formerHoldersKey(name, r.Identity), retentionPolicyKey(name, r.Identity)} {
+	for _, pattern := range []string{retentionHolderPattern(name, r.Identity), lastAppendBucketPattern(name, r.Identity), logEndPattern(name, r.Identity), formerRetentionHoldersKey(name, r.Identity), retentionPolicyKey(name, r.Identity)} {
 		all, err := s.bucketEntries(ctx, pattern)
 		if err != nil {
 			return err

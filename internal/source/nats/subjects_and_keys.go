@@ -31,23 +31,23 @@ const (
 	metaPartition = "tidemill-partition"
 )
 
-func escape(name string) string { return strings.ReplaceAll(name, ".", "=") }
+func escapeDots(name string) string { return strings.ReplaceAll(name, ".", "=") }
 
-func unescape(name string) string { return strings.ReplaceAll(name, "=", ".") }
+func unescapeDots(name string) string { return strings.ReplaceAll(name, "=", ".") }
 
 func streamName(topic string, p int) string {
-	return fmt.Sprintf("%s%s_%d", streamPrefix, escape(topic), p)
+	return fmt.Sprintf("%s%s_%d", streamPrefix, escapeDots(topic), p)
 }
 
-// subject returns the subject for a partition's messages with one key prefix. It includes the topic's identity, so a
+// partitionSubject returns the subject for a partition's messages with one key prefix. It includes the topic's identity, so a
 // late publish to a deleted topic cannot reach a new topic of the same name.
-func subject(topic, identity string, p int, token string) string {
-	return fmt.Sprintf("%s.%s.%s.%d.%s", subjectPrefix, escape(topic), identity, p, token)
+func partitionSubject(topic, identity string, p int, token string) string {
+	return fmt.Sprintf("%s.%s.%s.%d.%s", subjectPrefix, escapeDots(topic), identity, p, token)
 }
 
-// subjectTokenForPrefix returns the subject token for a key prefix. The token has only 11 characters, because it is stored with
+// subjectTokenForKeyPrefix returns the subject token for a key prefix. The token has only 11 characters, because it is stored with
 // each message.
-func subjectTokenForPrefix(prefix string) string {
+func subjectTokenForKeyPrefix(prefix string) string {
 	if isRequestKeyPrefix(prefix) {
 		return requestSubjectToken(prefix)
 	}
@@ -64,36 +64,38 @@ const (
 )
 
 // topicRecordKey returns the bucket key of a topic's record.
-func topicRecordKey(topic string) string { return "t." + escape(topic) }
+func topicRecordKey(topic string) string { return "t." + escapeDots(topic) }
 
 func retentionHolderKey(topic, identity, holder string) string {
-	return holderPrefix + escape(topic) + "." + identity + "." + escape(holder)
+	return holderPrefix + escapeDots(topic) + "." + identity + "." + escapeDots(holder)
 }
 
 func retentionHolderPattern(topic, identity string) string {
-	return holderPrefix + escape(topic) + "." + identity + ".*"
+	return holderPrefix + escapeDots(topic) + "." + identity + ".*"
 }
 
-// formerHoldersKey returns the bucket key for the progress of a topic's former holders. keepKey returns the key of its retention
+// formerRetentionHoldersKey returns the bucket key for the progress of a topic's former holders. retentionPolicyKey returns the key of its retention
 // policy.
-func formerHoldersKey(topic, identity string) string {
-	return donePrefix + escape(topic) + "." + identity
+func formerRetentionHoldersKey(topic, identity string) string {
+	return donePrefix + escapeDots(topic) + "." + identity
 }
 
-func retentionPolicyKey(topic, identity string) string { return "p." + escape(topic) + "." + identity }
+func retentionPolicyKey(topic, identity string) string {
+	return "p." + escapeDots(topic) + "." + identity
+}
 
 func logEndKey(topic, identity string, p int) string {
-	return fmt.Sprintf("e.%s.%s.%d", escape(topic), identity, p)
+	return fmt.Sprintf("e.%s.%s.%d", escapeDots(topic), identity, p)
 }
 
 func logEndPattern(topic, identity string) string {
-	return "e." + escape(topic) + "." + identity + ".*"
+	return "e." + escapeDots(topic) + "." + identity + ".*"
 }
 
-func lastAppendEntryKey(topic, identity string, p int, token string) string {
-	return fmt.Sprintf("k.%s.%s.%d.%s", escape(topic), identity, p, token)
+func lastAppendBucketKey(topic, identity string, p int, token string) string {
+	return fmt.Sprintf("k.%s.%s.%d.%s", escapeDots(topic), identity, p, token)
 }
 
-func lastAppendEntryPattern(topic, identity string) string {
-	return "k." + escape(topic) + "." + identity + ".>"
+func lastAppendBucketPattern(topic, identity string) string {
+	return "k." + escapeDots(topic) + "." + identity + ".>"
 }

@@ -55,7 +55,7 @@ func (t *topic) schema() *arrow.Schema {
 	return t.current
 }
 
-func (t *topic) currentFitter() (*rows.SchemaConverter, uint64) {
+func (t *topic) currentSchemaConverter() (*rows.SchemaConverter, uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.fitter, t.print
@@ -131,7 +131,7 @@ func (t *topic) openPartitionStream(ctx context.Context, p int) (*partition, err
 	if got := st.CachedInfo().Config.Metadata[metaIdentity]; got != t.identity {
 		return nil, fmt.Errorf("partition %d of topic %q belongs to another topic of that name: %w", p, t.name, tidemill.ErrCorrupt)
 	}
-	if err := bucket.RaiseReplicas(ctx, t.s.js, st, t.s.cfg.Replicas); err != nil {
+	if err := bucket.RaiseReplicationFactor(ctx, t.s.js, st, t.s.cfg.Replicas); err != nil {
 		// The partition is still usable with fewer replicas.
 		t.s.cfg.Logger.Warn("a partition has fewer replicas than requested", "topic", t.name, "partition", p, "why", err)
 	}
@@ -142,7 +142,7 @@ func (t *topic) openPartitionStream(ctx context.Context, p int) (*partition, err
 // operation after a crash.
 func (t *topic) Grow(ctx context.Context, partitions int) error {
 	for {
-		r, rev, err := t.readRecord(ctx)
+		r, rev, err := t.readTopicRecord(ctx)
 		if err != nil {
 			return err
 		}
@@ -169,8 +169,8 @@ func (t *topic) Grow(ctx context.Context, partitions int) error {
 	}
 }
 
-// schemaOf returns the schema with a fingerprint. It reloads the topic's record if the fingerprint is unknown.
-func (t *topic) schemaOf(ctx context.Context, print uint64) (*arrow.Schema, error) {
+// schemaByFingerprint returns the schema with a fingerprint. It reloads the topic's record if the fingerprint is unknown.
+func (t *topic) schemaByFingerprint(ctx context.Context, print uint64) (*arrow.Schema, error) {
 	known := func() *arrow.Schema {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -190,7 +190,7 @@ func (t *topic) schemaOf(ctx context.Context, print uint64) (*arrow.Schema, erro
 
 // refresh reloads the topic's record and picks up new schemas and partitions.
 func (t *topic) refresh(ctx context.Context) error {
-	r, _, err := t.readRecord(ctx)
+	r, _, err := t.readTopicRecord(ctx)
 	if err != nil {
 		return err
 	}
@@ -202,8 +202,8 @@ func (t *topic) refresh(ctx context.Context) error {
 	return t.openNewPartitions(ctx, r)
 }
 
-// readRecord reads the topic's record. It returns tidemill.ErrNotFound if the topic was deleted or recreated.
-func (t *topic) readRecord(ctx context.Context) (topicRecord, uint64, error) {
+// readTopicRecord reads the topic's record. It returns tidemill.ErrNotFound if the topic was deleted or recreated.
+func (t *topic) readTopicRecord(ctx context.Context) (topicRecord, uint64, error) {
 	if err := t.s.checkOpen(); err != nil {
 		return topicRecord{}, 0, err
 	}
@@ -251,7 +251,7 @@ func (t *topic) Info(ctx context.Context) (source.Info, error) {
 // Evolve implements source.Topic.
 func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 	for {
-		r, rev, err := t.readRecord(ctx)
+		r, rev, err := t.readTopicRecord(ctx)
 		if err != nil {
 			return err
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// AppendedPiece holds the contiguous rows that one append stored in a partition. If Rows is nil, it stands for rows that the
+// RowsOfOneAppend holds the contiguous rows that one append stored in a partition. If Rows is nil, it stands for rows that the
 // log has lost.
-type AppendedPiece struct {
+type RowsOfOneAppend struct {
 	First    int64             // offset of row 0
 	Rows     arrow.RecordBatch // the rows, at least one; nil if they are lost
 	Lost     int64             // number of lost rows, if Rows is nil
@@ -22,7 +22,7 @@ type AppendedPiece struct {
 }
 
 // Next is the offset after the piece.
-func (p AppendedPiece) Next() int64 {
+func (p RowsOfOneAppend) Next() int64 {
 	if p.Rows == nil {
 		return p.First + p.Lost
 	}
@@ -35,10 +35,10 @@ type BatchCursor struct {
 	partition int
 	pos       int64
 	mem       memory.Allocator
-	cur       AppendedPiece // the piece being read; it may end before the cursor's position
+	cur       RowsOfOneAppend // the piece being read; it may end before the cursor's position
 	fitter    *SchemaConverter
 	parts     []arrow.RecordBatch
-	stamps    stampTracker // records which pieces the rows of the last batch came from
+	stamps    writeStampTracker // records which pieces the rows of the last batch came from
 }
 
 // NewBatchCursor returns a BatchCursor at offset pos. If mem is nil, arrays are allocated on the Go heap.
@@ -59,7 +59,7 @@ func (c *BatchCursor) Rest() int { return int(max(0, c.cur.Next()-c.pos)) }
 //
 // Small pieces are concatenated, which copies them. Once the batch has half of limit rows, it ends with the current
 // piece. Lost rows come in separate batches, which list them as bad records.
-func (c *BatchCursor) Next(limit int, fetch func(pos int64) (AppendedPiece, bool), schema func() *arrow.Schema) (b tidemill.Batch, ok bool, err error) {
+func (c *BatchCursor) Next(limit int, fetch func(pos int64) (RowsOfOneAppend, bool), schema func() *arrow.Schema) (b tidemill.Batch, ok bool, err error) {
 	limit = max(1, limit)
 	c.parts = c.parts[:0]
 	defer func() {
@@ -136,7 +136,7 @@ func (c *BatchCursor) Next(limit int, fetch func(pos int64) (AppendedPiece, bool
 	}, true, nil
 }
 
-// lostRowsBatch returns a batch that lists the offsets in rng as bad records. The cursor's current AppendedPiece must stand for rows
+// lostRowsBatch returns a batch that lists the offsets in rng as bad records. The cursor's current RowsOfOneAppend must stand for rows
 // that the log has lost.
 func (c *BatchCursor) lostRowsBatch(rng tidemill.Range, schema *arrow.Schema) tidemill.Batch {
 	none := array.NewRecordBuilder(memory.DefaultAllocator, schema)
@@ -152,7 +152,7 @@ func (c *BatchCursor) releaseCurrent() {
 	if c.cur.Rows != nil {
 		c.cur.Rows.Release()
 	}
-	c.cur = AppendedPiece{}
+	c.cur = RowsOfOneAppend{}
 }
 
 // Close releases the current piece.

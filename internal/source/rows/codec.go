@@ -16,9 +16,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// AppendEncoded appends rows to dst as one encapsulated Arrow IPC message: a record batch
+// AppendIPCMessage appends rows to dst as one encapsulated Arrow IPC message: a record batch
 // without its schema. len(dst) must be a multiple of 8.
-func AppendEncoded(dst []byte, rows arrow.RecordBatch, mem memory.Allocator) ([]byte, error) {
+func AppendIPCMessage(dst []byte, rows arrow.RecordBatch, mem memory.Allocator) ([]byte, error) {
 	if mem == nil {
 		mem = memory.DefaultAllocator
 	}
@@ -34,7 +34,7 @@ func AppendEncoded(dst []byte, rows arrow.RecordBatch, mem memory.Allocator) ([]
 	return w.Bytes(), nil
 }
 
-// Decoder decodes the output of AppendEncoded into record batches of one schema. It is not safe for concurrent use.
+// Decoder decodes the output of AppendIPCMessage into record batches of one schema. It is not safe for concurrent use.
 type Decoder struct {
 	schema *arrow.Schema
 	mem    memory.Allocator
@@ -68,7 +68,7 @@ func (d *Decoder) Decode(msg []byte) (rec arrow.RecordBatch, err error) {
 	}()
 	if d.r == nil {
 		d.feed = &singleMessageReader{}
-		if err := d.feed.put(schemaMessage(d.schema, d.mem)); err != nil {
+		if err := d.feed.setNextMessage(schemaToIPCMessage(d.schema, d.mem)); err != nil {
 			return nil, err
 		}
 		r, err := ipc.NewReaderFromMessageReader(d.feed, ipc.WithAllocator(d.mem))
@@ -77,7 +77,7 @@ func (d *Decoder) Decode(msg []byte) (rec arrow.RecordBatch, err error) {
 		}
 		d.r = r
 	}
-	if err := d.feed.put(m, nil); err != nil {
+	if err := d.feed.setNextMessage(m, nil); err != nil {
 		return nil, err
 	}
 	got, err := d.r.Read()
@@ -136,7 +136,7 @@ func splitIPCMessage(msg []byte) (*ipc.Message, error) {
 	return ipc.NewMessage(memory.NewBufferBytes(meta), memory.NewBufferBytes(body)), nil
 }
 
-func schemaMessage(schema *arrow.Schema, mem memory.Allocator) (*ipc.Message, error) {
+func schemaToIPCMessage(schema *arrow.Schema, mem memory.Allocator) (*ipc.Message, error) {
 	p := ipc.GetSchemaPayload(schema, mem)
 	defer p.Release()
 	meta := p.Meta()
@@ -149,7 +149,7 @@ func schemaMessage(schema *arrow.Schema, mem memory.Allocator) (*ipc.Message, er
 // singleMessageReader is an ipc.MessageReader that hands one message at a time to an ipc.Reader.
 type singleMessageReader struct{ next, cur *ipc.Message }
 
-func (f *singleMessageReader) put(m *ipc.Message, err error) error {
+func (f *singleMessageReader) setNextMessage(m *ipc.Message, err error) error {
 	if f.next != nil {
 		f.next.Release()
 	}
@@ -206,7 +206,7 @@ func DecodeSchema(b []byte) (*arrow.Schema, error) {
 	// whatever body length its metadata states.
 	f := &singleMessageReader{}
 	defer f.clear()
-	if err := f.put(ipc.NewMessage(memory.NewBufferBytes(bytes.Clone(meta)), memory.NewBufferBytes(nil)), nil); err != nil {
+	if err := f.setNextMessage(ipc.NewMessage(memory.NewBufferBytes(bytes.Clone(meta)), memory.NewBufferBytes(nil)), nil); err != nil {
 		return nil, err
 	}
 	r, err := ipc.NewReaderFromMessageReader(f, ipc.WithAllocator(memory.DefaultAllocator))
@@ -225,9 +225,9 @@ func DecodeSchema(b []byte) (*arrow.Schema, error) {
 // limits of NATS and Kafka. A row cannot span appends, so this also limits the size of a row.
 const MaxAppend = 900 << 10
 
-// AppendEncodedWithLimit is like AppendEncoded, for one append of at most limit bytes. Rows that take more, or that
+// AppendIPCMessageWithLimit is like AppendIPCMessage, for one append of at most limit bytes. Rows that take more, or that
 // have text which is not UTF-8, are refused with tidemill.ErrInvalid.
-func AppendEncodedWithLimit(dst []byte, limit int, rec arrow.RecordBatch, mem memory.Allocator) ([]byte, error) {
+func AppendIPCMessageWithLimit(dst []byte, limit int, rec arrow.RecordBatch, mem memory.Allocator) ([]byte, error) {
 	if err := CheckUTF8(rec); err != nil {
 		return nil, err
 	}
@@ -239,7 +239,7 @@ func AppendEncodedWithLimit(dst []byte, limit int, rec arrow.RecordBatch, mem me
 	if size > 64*limit {
 		return nil, tooLarge(size)
 	}
-	out, err := AppendEncoded(slices.Grow(dst, min(size, limit)), rec, mem)
+	out, err := AppendIPCMessage(slices.Grow(dst, min(size, limit)), rec, mem)
 	if n := len(out) - len(dst); err == nil && n > limit {
 		return nil, tooLarge(n)
 	}

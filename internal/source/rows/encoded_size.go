@@ -5,20 +5,20 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 )
 
-// Size returns an upper bound on the number of bytes that AppendEncoded produces for rows.
+// Size returns an upper bound on the number of bytes that AppendIPCMessage produces for rows.
 func Size(rows arrow.RecordBatch) int {
 	n := 256
 	for _, c := range rows.Columns() {
-		n += arraySize(c)
+		n += encodedArraySize(c)
 	}
 	return n
 }
 
 func pad8(n int) int { return (n + 7) &^ 7 }
 
-// arraySize returns the size of an array's buffers, padded to 8 bytes, plus their metadata. It adds 64 bytes per
+// encodedArraySize returns the size of an array's buffers, padded to 8 bytes, plus their metadata. It adds 64 bytes per
 // buffer, which the Arrow writer may leave untrimmed.
-func arraySize(a arrow.Array) int {
+func encodedArraySize(a arrow.Array) int {
 	const perBuffer = 16 + 64
 	n := a.Len()
 	size := 16 + 2*perBuffer
@@ -47,11 +47,11 @@ func arraySize(a arrow.Array) int {
 		}
 		size += pad8((n + 1) * 8)
 		child := array.NewSlice(values, lo, hi)
-		size += arraySize(child)
+		size += encodedArraySize(child)
 		child.Release()
 	case *array.Struct:
 		for i := range a.NumField() {
-			size += arraySize(a.Field(i))
+			size += encodedArraySize(a.Field(i))
 		}
 	default:
 		if w, ok := a.DataType().(arrow.FixedWidthDataType); ok {

@@ -61,12 +61,12 @@ func TestGatherEqualsConcatAndTake(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, err := Take(all, index, nil)
+		want, err := TakeByIndex(all, index, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, mem := range []memory.Allocator{nil, Reused} {
-			got, err := Gather(from, refs, mem)
+			got, err := GatherFromBatches(from, refs, mem)
 			if err != nil || !array.RecordEqual(got, want) {
 				t.Fatalf("got %v, want %v: %v", got, want, err)
 			}

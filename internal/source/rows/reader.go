@@ -115,7 +115,7 @@ func (m *messageReader) Message() (*ipc.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	meta, err := m.bytes(n)
+	meta, err := m.readBytes(n)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (m *messageReader) Message() (*ipc.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	body, err := m.bytes(length)
+	body, err := m.readBytes(length)
 	if err != nil {
 		return nil, err
 	}
@@ -192,8 +192,8 @@ func (m *messageReader) checkEndOfStream() error {
 	return io.EOF
 }
 
-// bytes reads n bytes. For large n the buffer grows as data arrives, so a false length cannot force a large allocation.
-func (m *messageReader) bytes(n int64) ([]byte, error) {
+// readBytes reads n bytes. For large n the buffer grows as data arrives, so a false length cannot force a large allocation.
+func (m *messageReader) readBytes(n int64) ([]byte, error) {
 	if n > m.maxBytes {
 		return nil, fmt.Errorf("a message of more than %d bytes", m.maxBytes)
 	}

@@ -139,7 +139,7 @@ func TestRows(t *testing.T) {
 		}
 
 		prefix := make([]byte, rapid.IntRange(0, 3).Draw(rt, "prefix")*8)
-		b, err := AppendEncoded(prefix, rec, mem)
+		b, err := AppendIPCMessage(prefix, rec, mem)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -177,7 +177,7 @@ func TestRows(t *testing.T) {
 		}
 
 		idx := rapid.SliceOfN(rapid.IntRange(0, int(rec.NumRows())-1), 0, 12).Draw(rt, "indices")
-		took, err := Take(rec, idx, mem)
+		took, err := TakeByIndex(rec, idx, mem)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -278,7 +278,7 @@ func reference(t testing.TB) (*arrow.Schema, []byte) {
 			}
 		}
 	}
-	msg, err := AppendEncoded(nil, b.NewRecordBatch(), nil)
+	msg, err := AppendIPCMessage(nil, b.NewRecordBatch(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -110,10 +110,10 @@ func Same(a, b *arrow.Schema) bool {
 	return true
 }
 
-// CheckCompatible returns nil if rows with schema may be appended to a topic whose schema is topic. Each column must exist
+// CheckSchemaFitsTopic returns nil if rows with schema may be appended to a topic whose schema is topic. Each column must exist
 // in the topic with the same or a wider type, and omitted columns must be nullable.
-func CheckCompatible(topic, schema *arrow.Schema) error {
-	_, err := matchColumns(topic, schema)
+func CheckSchemaFitsTopic(topic, schema *arrow.Schema) error {
+	_, err := mapTopicColumnsToSchema(topic, schema)
 	return err
 }
 
@@ -163,8 +163,8 @@ func typeError(column string, topic, got arrow.DataType) error {
 	return tidemill.Invalid("column %q is %s in the topic and %s here", "cast it, or use another column name", column, topic, got)
 }
 
-// matchColumns returns, for each column of topic, its index in schema or -1.
-func matchColumns(topic, schema *arrow.Schema) ([]int, error) {
+// mapTopicColumnsToSchema returns, for each column of topic, its index in schema or -1.
+func mapTopicColumnsToSchema(topic, schema *arrow.Schema) ([]int, error) {
 	for _, f := range schema.Fields() {
 		at := topic.FieldIndices(f.Name)
 		if len(at) == 0 {

@@ -45,7 +45,7 @@ func (f *SchemaConverter) columnMapping(s *arrow.Schema) (idx []int, same bool, 
 		f.last, f.idx = s, nil
 		return nil, true, nil
 	}
-	idx, err = matchColumns(f.target, s)
+	idx, err = mapTopicColumnsToSchema(f.target, s)
 	if err != nil {
 		return nil, false, err
 	}

@@ -5,17 +5,17 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// Take returns the rows with the indices in idx, in that order. Each index must lie in [0, rows.NumRows()). If the
+// TakeByIndex returns the rows with the indices in idx, in that order. Each index must lie in [0, rows.NumRows()). If the
 // indices are consecutive, the result is a slice of rows instead of a copy. The caller releases the result.
-func Take(rows arrow.RecordBatch, idx []int, mem memory.Allocator) (arrow.RecordBatch, error) {
-	if len(idx) > 0 && idx[len(idx)-1]-idx[0] == len(idx)-1 && contiguous(idx) {
+func TakeByIndex(rows arrow.RecordBatch, idx []int, mem memory.Allocator) (arrow.RecordBatch, error) {
+	if len(idx) > 0 && idx[len(idx)-1]-idx[0] == len(idx)-1 && areConsecutive(idx) {
 		return rows.NewSlice(int64(idx[0]), int64(idx[0]+len(idx))), nil
 	}
 	refs := make([]RowRef, len(idx))
 	for k, i := range idx {
 		refs[k].Row = int32(i)
 	}
-	return Gather([]arrow.RecordBatch{rows}, refs, mem)
+	return GatherFromBatches([]arrow.RecordBatch{rows}, refs, mem)
 }
 
 // ReleaseAll releases the arrays or record batches that are not nil.
@@ -27,7 +27,7 @@ func ReleaseAll[T interface{ Release() }](all []T) {
 	}
 }
 
-func contiguous(idx []int) bool {
+func areConsecutive(idx []int) bool {
 	for i := 1; i < len(idx); i++ {
 		if idx[i] != idx[i-1]+1 {
 			return false

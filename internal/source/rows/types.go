@@ -6,8 +6,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// namedTypes lists the type names that users write in schema files and specs, with their Arrow types.
-func namedTypes() []struct {
+// arrowTypesByName lists the type names that users write in schema files and specs, with their Arrow types.
+func arrowTypesByName() []struct {
 	name string
 	t    arrow.DataType
 } {
@@ -28,7 +28,7 @@ func namedTypes() []struct {
 // TypeNames lists the names that TypeOf accepts.
 func TypeNames() []string {
 	var names []string
-	for _, k := range namedTypes() {
+	for _, k := range arrowTypesByName() {
 		names = append(names, k.name)
 	}
 	return names
@@ -37,7 +37,7 @@ func TypeNames() []string {
 // TypeOf returns the Arrow type for a user-facing type name, or nil if the name is unknown. "timestamp" means
 // microseconds in UTC.
 func TypeOf(name string) arrow.DataType {
-	for _, k := range namedTypes() {
+	for _, k := range arrowTypesByName() {
 		if k.name == name {
 			return k.t
 		}
@@ -48,7 +48,7 @@ func TypeOf(name string) arrow.DataType {
 // TypeName returns the user-facing name of t. Timestamps of any unit are "timestamp". Other types that TypeOf does not
 // support get their Arrow name.
 func TypeName(t arrow.DataType) string {
-	for _, k := range namedTypes() {
+	for _, k := range arrowTypesByName() {
 		if arrow.TypeEqual(k.t, t) {
 			return k.name
 		}

@@ -9,9 +9,9 @@ import (
 	flatbuffers "github.com/google/flatbuffers/go"
 )
 
-// VerifyFooter checks that the batches listed in an Arrow file's footer lie within the file. The Arrow reader allocates
+// VerifyArrowFooter checks that the batches listed in an Arrow file's footer lie within the file. The Arrow reader allocates
 // memory for their stated lengths without checking them.
-func VerifyFooter(r io.ReaderAt, size int64) (err error) {
+func VerifyArrowFooter(r io.ReaderAt, size int64) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("malformed footer: %v", p)

@@ -41,7 +41,7 @@ func verifySchema(meta []byte) (err error) {
 	if _, _, err := v.vectorAt(schema, slotSchemaMeta, 4); err != nil {
 		return err
 	}
-	return v.fields(schema, slotFields, slotChildren, slotFieldMeta, 0)
+	return v.verifyFields(schema, slotFields, slotChildren, slotFieldMeta, 0)
 }
 
 // verifyBatch checks a record batch message before the Arrow reader sees it. Its lists must lie within the metadata,
@@ -173,9 +173,9 @@ func (v *verifier) vectorAt(t flatbuffers.Table, slot flatbuffers.VOffsetT, size
 	return at, n, nil
 }
 
-// fields checks a list of fields and their children recursively. It limits the number of visits, because FlatBuffers
+// verifyFields checks a list of fields and their children recursively. It limits the number of visits, because FlatBuffers
 // tables can be shared.
-func (v *verifier) fields(t flatbuffers.Table, slot, children, meta flatbuffers.VOffsetT, depth int) error {
+func (v *verifier) verifyFields(t flatbuffers.Table, slot, children, meta flatbuffers.VOffsetT, depth int) error {
 	at, n, err := v.vectorAt(t, slot, 4)
 	if err != nil {
 		return err
@@ -188,7 +188,7 @@ func (v *verifier) fields(t flatbuffers.Table, slot, children, meta flatbuffers.
 		if _, _, err := v.vectorAt(f, meta, 4); err != nil {
 			return err
 		}
-		if err := v.fields(f, children, children, meta, depth+1); err != nil {
+		if err := v.verifyFields(f, children, children, meta, depth+1); err != nil {
 			return err
 		}
 	}

@@ -27,7 +27,7 @@ func widenArray(a arrow.Array, to arrow.DataType, mem memory.Allocator) arrow.Ar
 	b := array.NewBuilder(mem, to)
 	defer b.Release()
 	b.Reserve(n)
-	whole := intReader(a)
+	whole := int64ValueFunc(a)
 	for i := range n {
 		if a.IsNull(i) {
 			b.AppendNull()
@@ -52,9 +52,9 @@ func widenArray(a arrow.Array, to arrow.DataType, mem memory.Allocator) arrow.Ar
 	return b.NewArray()
 }
 
-// intReader returns a function that reads the values of an integer array as int64, or nil for other arrays and for
+// int64ValueFunc returns a function that reads the values of an integer array as int64, or nil for other arrays and for
 // uint64.
-func intReader(a arrow.Array) func(i int) int64 {
+func int64ValueFunc(a arrow.Array) func(i int) int64 {
 	switch a := a.(type) {
 	case *array.Int64:
 		return a.Value

@@ -6,10 +6,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// stampTracker records which appends (Piece values) the rows of a batch came from, so that each row's source.WriteStamp can be
+// writeStampTracker records which appends (Piece values) the rows of a batch came from, so that each row's source.WriteStamp can be
 // computed. An append's source.Write is decoded only when AppendStamps is called.
-type stampTracker struct {
-	spans []appendedRange
+type writeStampTracker struct {
+	spans []rangeWithinAppend
 
 	// decoded caches the most recently decoded Write, because many small batches may come from one piece. decodedNext
 	// is the offset at which that piece ends, or 0 if nothing has been decoded yet.
@@ -17,23 +17,23 @@ type stampTracker struct {
 	decodedNext int64
 }
 
-// appendedRange identifies a range of rows, [from, to), within one piece. The piece holds the offsets [first, next).
-type appendedRange struct {
+// rangeWithinAppend identifies a range of rows, [from, to), within one piece. The piece holds the offsets [first, next).
+type rangeWithinAppend struct {
 	first, next int64
 	from, to    int64
 	appended    time.Time
 	write       string
 }
 
-func (s *stampTracker) reset() {
+func (s *writeStampTracker) reset() {
 	clear(s.spans)
 	s.spans = s.spans[:0]
 }
 
 // add records that the batch continues with the n rows of p from offset pos on.
-func (s *stampTracker) add(p AppendedPiece, pos, n int64) {
+func (s *writeStampTracker) add(p RowsOfOneAppend, pos, n int64) {
 	from := pos - p.First
-	s.spans = append(s.spans, appendedRange{first: p.First, next: p.Next(), from: from, to: from + n, appended: p.Appended, write: p.Write})
+	s.spans = append(s.spans, rangeWithinAppend{first: p.First, next: p.Next(), from: from, to: from + n, appended: p.Appended, write: p.Write})
 }
 
 // AppendStamps appends one stamp for each row of the batch that Next returned last.

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// growOrSkip adds partitions, or skips the test for a driver whose topics cannot grow.
-func (e *env) growOrSkip(t source.Topic, n int) {
+// addPartitionsOrSkip adds partitions, or skips the test for a driver whose topics cannot grow.
+func (e *env) addPartitionsOrSkip(t source.Topic, n int) {
 	e.Helper()
 	err := t.Grow(e.ctx, n)
 	if errors.Is(err, tidemill.ErrDenied) {
@@ -24,7 +24,7 @@ func (e *env) growOrSkip(t source.Topic, n int) {
 }
 
 func testAddPartitions(e *env) {
-	t := e.topic("t", 2)
+	t := e.createTopic("t", 2)
 	other, err := e.s.Open(e.ctx, "t")
 	e.must(err)
 	e.append(t, 0, 0, 4, "p/4")
@@ -34,7 +34,7 @@ func testAddPartitions(e *env) {
 	e.must(err)
 	r := e.reader(t, 1, 0)
 
-	e.growOrSkip(t, 2) // growing to the current number of partitions has no effect
+	e.addPartitionsOrSkip(t, 2) // growing to the current number of partitions has no effect
 	for _, n := range []int{-1, 1, source.MaxPartitions + 1} {
 		e.assertErrorIs(t.Grow(e.ctx, n), tidemill.ErrInvalid)
 	}
@@ -91,7 +91,7 @@ func testAddPartitions(e *env) {
 		e.Fatalf("a reader at the end returned %v", err)
 	}
 	e.must(e.s.Delete(e.ctx, "t"))
-	again := e.topic("t", 1)
+	again := e.createTopic("t", 1)
 	in, err = again.Info(e.ctx)
 	e.must(err)
 	if in.Partitions != 1 || len(in.Former) != 0 {
@@ -101,9 +101,9 @@ func testAddPartitions(e *env) {
 }
 
 func testReopenAddedPartitions(e *env, reopen func(*testing.T, source.Stream, memory.Allocator) source.Stream) {
-	t := e.topic("keep", 1)
+	t := e.createTopic("keep", 1)
 	e.append(t, 0, 0, 4, "p/4")
-	e.growOrSkip(t, 3)
+	e.addPartitionsOrSkip(t, 3)
 	e.append(t, 2, 10, 4, "p/4")
 	e.s = reopen(e.T, e.s, e.mem)
 	t, err := e.s.Open(e.ctx, "keep")

@@ -35,7 +35,7 @@ func testCreate(e *env) {
 	}
 	_, err = e.s.Create(e.ctx, "clicks", 0, nil)
 	e.must(err)
-	e.topic("a.b-c_D9", 1)
+	e.createTopic("a.b-c_D9", 1)
 	_, err = e.s.Open(e.ctx, "clcks")
 	e.assertErrorIs(err, tidemill.ErrNotFound)
 	if !strings.Contains(err.Error(), `"clicks"`) {
@@ -50,7 +50,7 @@ func testCreate(e *env) {
 	e.assertErrorIs(e.s.Delete(e.ctx, "clicks"), tidemill.ErrNotFound)
 	_, err = e.s.Open(e.ctx, "clicks")
 	e.assertErrorIs(err, tidemill.ErrNotFound)
-	again := e.topic("clicks", 1)
+	again := e.createTopic("clicks", 1)
 	in2, err := again.Info(e.ctx)
 	e.must(err)
 	if in2.Identity == in.Identity || in2.Partitions != 1 {
@@ -78,7 +78,7 @@ func testInvalidArguments(e *env) {
 		_, err := e.s.Create(e.ctx, "t", 1, arrow.NewSchema(fields, nil))
 		e.assertErrorIs(err, tidemill.ErrInvalid)
 	}
-	t := e.topic("t", 2)
+	t := e.createTopic("t", 2)
 	_, err := e.s.Create(e.ctx, "t", 5, baseSchema)
 	e.assertErrorIs(err, tidemill.ErrInvalid)
 	other := arrow.NewSchema([]arrow.Field{{Name: "id", Type: arrow.BinaryTypes.String}}, nil)
@@ -128,7 +128,7 @@ func testInvalidArguments(e *env) {
 }
 
 func testAppendRead(e *env) {
-	t := e.topic("t", 2)
+	t := e.createTopic("t", 2)
 	if r := e.append(t, 1, 0, 10, ""); r != (tidemill.Range{First: 0, Next: 10}) {
 		e.Fatalf("first append at %v", r)
 	}
@@ -168,7 +168,7 @@ func testAppendRead(e *env) {
 	}
 }
 
-func testConcurrent(e *env) {
+func testConcurrentAppends(e *env) {
 	const producers, appends = 6, 25
 	topics := make([]source.Topic, producers)
 	for i := range topics {
@@ -219,7 +219,7 @@ func testConcurrent(e *env) {
 }
 
 func testIdempotencyKeys(e *env) {
-	t := e.topic("t", 2)
+	t := e.createTopic("t", 2)
 	last, err := t.LastKey(e.ctx, 0, "job/1")
 	e.must(err)
 	if last != "" {
@@ -267,7 +267,7 @@ func testRandomIdempotencyKeys(e *env) {
 	n := 0
 	rapid.Check(e.T, func(rt *rapid.T) {
 		n++
-		t := e.topic(fmt.Sprintf("t%d", n), 1)
+		t := e.createTopic(fmt.Sprintf("t%d", n), 1)
 		type call struct {
 			key  string
 			rows tidemill.Range

@@ -64,7 +64,7 @@ func testEveryType(e *env) {
 
 func testAnyBatchBoundary(e *env) {
 	const n = 60
-	t := e.topic("t", 1)
+	t := e.createTopic("t", 1)
 	for at, i := 0, 1; at < n; i++ {
 		k := min(i*3%11+1, n-at)
 		e.append(t, 0, int64(at), k, "")
@@ -83,15 +83,15 @@ func testAnyBatchBoundary(e *env) {
 			if b.Rows.NumRows() > int64(limits[i%len(limits)]) {
 				rt.Fatalf("%d rows, limit %d", b.Rows.NumRows(), limits[i%len(limits)])
 			}
-			ids = append(ids, e.verify(b.Rows)...)
+			ids = append(ids, e.verifyRowValues(b.Rows)...)
 			b.Rows.Release()
 		}
 		e.assertConsecutive(ids, int64(start))
 	})
 }
 
-func testAnyOffset(e *env) {
-	t := e.topic("t", 1)
+func testReadFromAnyOffset(e *env) {
+	t := e.createTopic("t", 1)
 	at := int64(0)
 	for _, k := range []int{1, 1, 200, 1, 3, 50, 1, 1, 1, 7} {
 		e.append(t, 0, at, k, "")
@@ -108,7 +108,7 @@ func testAnyOffset(e *env) {
 }
 
 func testSchemaEvolution(e *env) {
-	t := e.topic("t", 1)
+	t := e.createTopic("t", 1)
 	e.append(t, 0, 0, 3, "")
 	refuse := func(fields ...arrow.Field) {
 		e.Helper()
@@ -154,7 +154,7 @@ func (e *env) checkAddedColumn(t source.Topic, n, known int) {
 		if !b.Rows.Schema().Equal(wideSchema) {
 			e.Fatalf("rows of schema %v", b.Rows.Schema())
 		}
-		e.assertConsecutive(e.verify(b.Rows), int64(seen))
+		e.assertConsecutive(e.verifyRowValues(b.Rows), int64(seen))
 		for i := range int(b.Rows.NumRows()) {
 			if null := b.Rows.Column(5).IsNull(i); null != (seen < known) {
 				e.Fatalf("row %d: extra is %s", seen, b.Rows.Column(5).ValueStr(i))
@@ -166,7 +166,7 @@ func (e *env) checkAddedColumn(t source.Topic, n, known int) {
 }
 
 func testEvolveWhileReading(e *env) {
-	t := e.topic("t", 1)
+	t := e.createTopic("t", 1)
 	e.append(t, 0, 0, 5, "")
 	r := e.reader(t, 0, 0)
 	e.assertConsecutive(e.readIDs(r, 2, 2), 0)
@@ -185,7 +185,7 @@ func testEvolveWhileReading(e *env) {
 }
 
 func testReaderWaitsForRows(e *env) {
-	t := e.topic("t", 1)
+	t := e.createTopic("t", 1)
 	r := e.reader(t, 0, 0)
 	ctx, cancel := context.WithTimeout(e.ctx, 20*time.Millisecond)
 	_, err := r.Next(ctx, 1)
@@ -202,7 +202,7 @@ func testReaderWaitsForRows(e *env) {
 				got <- nil
 				return
 			}
-			ids := e.verify(b.Rows)
+			ids := e.verifyRowValues(b.Rows)
 			b.Rows.Release()
 			got <- ids
 		}()
@@ -218,9 +218,9 @@ func testReaderWaitsForRows(e *env) {
 	}
 }
 
-func testPosition(e *env) {
+func testReaderPosition(e *env) {
 	const n = 40
-	t := e.topic("t", 1)
+	t := e.createTopic("t", 1)
 	for at := range n / 8 {
 		e.append(t, 0, int64(8*at), 8, "")
 	}
@@ -260,8 +260,8 @@ func testPosition(e *env) {
 	}
 }
 
-func testOffsetAt(e *env) {
-	t := e.topic("t", 1)
+func testOffsetAtTime(e *env) {
+	t := e.createTopic("t", 1)
 	if off, err := t.OffsetAt(e.ctx, 0, time.Now()); err != nil || off != 0 {
 		e.Fatalf("OffsetAt in an empty partition: %d %v", off, err)
 	}
@@ -300,8 +300,8 @@ func testOffsetAt(e *env) {
 	}
 }
 
-func testDeleted(e *env) {
-	t := e.topic("t", 1)
+func testDeletedTopic(e *env) {
+	t := e.createTopic("t", 1)
 	e.append(t, 0, 0, 3, "")
 	e.must(e.s.Delete(e.ctx, "t"))
 	_, err := t.Info(e.ctx)
@@ -312,7 +312,7 @@ func testDeleted(e *env) {
 	e.assertErrorIs(err, tidemill.ErrNotFound)
 	_, err = t.Reader(e.ctx, 0, 0)
 	e.assertErrorIs(err, tidemill.ErrNotFound)
-	e.topic("t", 1)
+	e.createTopic("t", 1)
 	_, err = t.Append(e.ctx, 0, rec, "")
 	e.assertErrorIs(err, tidemill.ErrNotFound) // a handle of the deleted topic cannot append to the new topic of the same name
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-func testRetain(e *env) {
-	t := e.topic("t", 2)
+func testRetentionHolds(e *env) {
+	t := e.createTopic("t", 2)
 	e.append(t, 0, 0, 10, "")
 	e.must(t.Retain(e.ctx, "job.a", tidemill.Cut{5, 0}))
 	e.must(t.Retain(e.ctx, "job.b", tidemill.Cut{7, 0}))
@@ -24,7 +24,7 @@ func testRetain(e *env) {
 }
 
 func testReopen(e *env, reopen func(*testing.T, source.Stream, memory.Allocator) source.Stream) {
-	t := e.topic("keep", 2)
+	t := e.createTopic("keep", 2)
 	for i := range int64(5) {
 		e.append(t, int(i%2), 4*i, 4, fmt.Sprintf("p/%d", i+1))
 	}
@@ -75,7 +75,7 @@ func (e *env) appendUntilFull(t source.Topic, from int64) int64 {
 }
 
 func testFullStream(e *env) {
-	t := e.topic("t", 1)
+	t := e.createTopic("t", 1)
 	held := e.appendUntilFull(t, 0)
 	if held == 0 {
 		e.Fatal("not one append fits")
@@ -96,7 +96,7 @@ func testFullStream(e *env) {
 }
 
 func testFullStreamWithRetention(e *env) {
-	t := e.topic("t", 1)
+	t := e.createTopic("t", 1)
 	e.append(t, 0, 0, 8, "other/8")
 	held := 8 + e.appendUntilFull(t, 8)
 	cut := held / 2

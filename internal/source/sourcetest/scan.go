@@ -54,9 +54,9 @@ func (r *offsetGapReader) Close() error {
 	return r.Reader.Close()
 }
 
-// newSpacedTopic returns a topic with the ids 0 to 19 in partition 1, appended in two halves.
-func (e *env) newSpacedTopic(name string, stride int64) *offsetGapTopic {
-	t := &offsetGapTopic{Topic: e.topic(name, 2), stride: stride}
+// newOffsetGapTopic returns a topic with the ids 0 to 19 in partition 1, appended in two halves.
+func (e *env) newOffsetGapTopic(name string, stride int64) *offsetGapTopic {
+	t := &offsetGapTopic{Topic: e.createTopic(name, 2), stride: stride}
 	e.append(t, 1, 0, 10, "")
 	e.append(t, 1, 10, 10, "")
 	e.Cleanup(func() {
@@ -77,7 +77,7 @@ func (e *env) scanIDs(t *offsetGapTopic, batches iter.Seq2[tidemill.Batch, error
 		if b.Range.First != next || b.Range.Empty() || b.Rows.NumRows() > int64(most) {
 			e.Fatalf("batch %v of %d rows at offset %d, limit %d", b.Range, b.Rows.NumRows(), next, most)
 		}
-		for i, id := range e.verify(b.Rows) {
+		for i, id := range e.verifyRowValues(b.Rows) {
 			if b.Offset(i) != id*t.stride {
 				e.Fatalf("id %d is at offset %d", id, b.Offset(i))
 			}
@@ -90,7 +90,7 @@ func (e *env) scanIDs(t *offsetGapTopic, batches iter.Seq2[tidemill.Batch, error
 
 // testScan checks that a scan covers exactly its range, with and without gaps.
 func testScan(e *env) {
-	dense, sparse := e.newSpacedTopic("dense", 1), e.newSpacedTopic("sparse", 10)
+	dense, sparse := e.newOffsetGapTopic("dense", 1), e.newOffsetGapTopic("sparse", 10)
 	for _, c := range []struct {
 		name        string
 		t           *offsetGapTopic
@@ -119,7 +119,7 @@ func testScan(e *env) {
 
 // testScanHead checks that a sample may pass its first offsets, but not the end of its range.
 func testScanHead(e *env) {
-	dense, sparse := e.newSpacedTopic("dense", 1), e.newSpacedTopic("sparse", 10)
+	dense, sparse := e.newOffsetGapTopic("dense", 1), e.newOffsetGapTopic("sparse", 10)
 	for _, c := range []struct {
 		t           *offsetGapTopic
 		first, next int64
@@ -132,7 +132,7 @@ func testScanHead(e *env) {
 		{sparse, 11, 35, []int64{2, 3}},
 	} {
 		rng := tidemill.Range{First: c.first, Next: c.next}
-		ids, _ := e.scanIDs(c.t, source.ScanHead(e.ctx, c.t, 1, rng, 4, 100), c.first, 4)
+		ids, _ := e.scanIDs(c.t, source.ScanFirstRows(e.ctx, c.t, 1, rng, 4, 100), c.first, 4)
 		if !slices.Equal(ids, c.want) {
 			e.Fatalf("the head of %v with stride %d has the ids %v, want %v", rng, c.t.stride, ids, c.want)
 		}
@@ -141,7 +141,7 @@ func testScanHead(e *env) {
 
 // testScanEndsEarly checks that a scan releases its batch and closes its reader however it ends.
 func testScanEndsEarly(e *env) {
-	t := e.newSpacedTopic("t", 10)
+	t := e.newOffsetGapTopic("t", 10)
 	var kept tidemill.Batch
 	for b, err := range source.Scan(e.ctx, t, 1, tidemill.Range{Next: 200}, 4) {
 		e.must(err)
@@ -149,7 +149,7 @@ func testScanEndsEarly(e *env) {
 		kept = b
 		break
 	}
-	if ids := e.verify(kept.Rows); !slices.Equal(ids, []int64{0, 1, 2, 3}) {
+	if ids := e.verifyRowValues(kept.Rows); !slices.Equal(ids, []int64{0, 1, 2, 3}) {
 		e.Fatalf("the retained batch has the ids %v", ids)
 	}
 	kept.Rows.Release()

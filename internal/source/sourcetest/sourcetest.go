@@ -41,25 +41,25 @@ func Run(t *testing.T, open Open, opts Options) {
 		{"EveryType", testEveryType},
 		{"BadText", testInvalidUTF8},
 		{"CutAnywhere", testAnyBatchBoundary},
-		{"AnyOffset", testAnyOffset},
-		{"ConcurrentProducers", testConcurrent},
+		{"AnyOffset", testReadFromAnyOffset},
+		{"ConcurrentProducers", testConcurrentAppends},
 		{"Keys", testIdempotencyKeys},
 		{"KeysProperty", testRandomIdempotencyKeys},
-		{"KeysFollow", testChainedKeys},
+		{"KeysFollow", testChainedIdempotencyKeys},
 		{"OverlappingProducers", testOverlappingProducers},
 		{"Evolve", testSchemaEvolution},
 		{"EvolveWhileReading", testEvolveWhileReading},
 		{"WaitsAtTail", testReaderWaitsForRows},
-		{"PositionAndBuffered", testPosition},
+		{"PositionAndBuffered", testReaderPosition},
 		{"Scan", testScan},
 		{"ScanHead", testScanHead},
 		{"ScanEndsEarly", testScanEndsEarly},
-		{"OffsetAt", testOffsetAt},
+		{"OffsetAt", testOffsetAtTime},
 		{"Stamps", testWriteStamps},
 		{"LargeWrites", testLargeAppendWithHeader},
-		{"Retain", testRetain},
+		{"Retain", testRetentionHolds},
 		{"Grow", testAddPartitions},
-		{"Deleted", testDeleted},
+		{"Deleted", testDeletedTopic},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.f(newEnv(t, open)) })
 	}
@@ -154,7 +154,7 @@ func (e *env) makeRows(schema *arrow.Schema, first int64, n, pad int) arrow.Reco
 	return b.NewRecordBatch()
 }
 
-func (e *env) topic(name string, partitions int) source.Topic {
+func (e *env) createTopic(name string, partitions int) source.Topic {
 	e.Helper()
 	t, err := e.s.Create(e.ctx, name, partitions, baseSchema)
 	e.must(err)
@@ -200,14 +200,14 @@ func (e *env) readIDs(r source.Reader, n, limit int) []int64 {
 		if b.Appended.IsZero() {
 			e.Fatal("batch without a time")
 		}
-		ids = append(ids, e.verify(b.Rows)...)
+		ids = append(ids, e.verifyRowValues(b.Rows)...)
 		b.Rows.Release()
 	}
 	return ids
 }
 
-// verify checks every value in rec against its row's id, and returns the ids.
-func (e *env) verify(rec arrow.RecordBatch) []int64 {
+// verifyRowValues checks every value in rec against its row's id, and returns the ids.
+func (e *env) verifyRowValues(rec arrow.RecordBatch) []int64 {
 	e.Helper()
 	ids := rec.Column(0).(*array.Int64)
 	x := rec.Column(1).(*array.Float64)

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// ReadStamps returns the stamps of a partition's rows from an offset to the end, read in batches of at most limit rows.
-func ReadStamps(ctx context.Context, t testing.TB, topic source.Topic, p int, offset int64, limit int) []source.WriteStamp {
+// ReadWriteStamps returns the stamps of a partition's rows from an offset to the end, read in batches of at most limit rows.
+func ReadWriteStamps(ctx context.Context, t testing.TB, topic source.Topic, p int, offset int64, limit int) []source.WriteStamp {
 	t.Helper()
 	info, err := topic.Info(ctx)
 	if err != nil {
@@ -24,7 +24,7 @@ func ReadStamps(ctx context.Context, t testing.TB, topic source.Topic, p int, of
 		t.Fatal(err)
 	}
 	defer r.Close()
-	stamper, ok := r.(source.StampReader)
+	stamper, ok := r.(source.WriteStampReader)
 	if !ok {
 		t.Fatalf("%T is not a source.Stamper", r)
 	}
@@ -44,8 +44,8 @@ func ReadStamps(ctx context.Context, t testing.TB, topic source.Topic, p int, of
 	return stamps
 }
 
-// ExpectedStamps returns the stamps of rows that were appended with w.
-func ExpectedStamps(w source.Write) []source.WriteStamp {
+// ExpectedWriteStamps returns the stamps of rows that were appended with w.
+func ExpectedWriteStamps(w source.Write) []source.WriteStamp {
 	var stamps []source.WriteStamp
 	for _, index := range w.Index {
 		stamps = append(stamps, source.WriteStamp{Time: w.Time, Index: index, Of: w.Of})
@@ -65,7 +65,7 @@ func (e *env) appendWithWriteHeader(t source.Topic, rec arrow.RecordBatch, key s
 
 // testWriteStamps checks that a row has the same stamp wherever the reader begins and however batches are cut.
 func testWriteStamps(e *env) {
-	t := e.topic("t", 2)
+	t := e.createTopic("t", 2)
 	var want []source.WriteStamp
 	for i, index := range [][]int32{{1, 5, 9, 13, 17}, {999}, nil, {0, 3, 4, 300, 301, 998}, {2, 7}, nil} {
 		first, key := int64(len(want)), source.FormatAppendKey("in", int64(i+1))
@@ -78,7 +78,7 @@ func testWriteStamps(e *env) {
 			continue
 		}
 		w := source.Write{Time: int64(100 + i), Of: 1000, Index: index}
-		want = append(want, ExpectedStamps(w)...)
+		want = append(want, ExpectedWriteStamps(w)...)
 		for range 2 { // the second append repeats the key, so the rows keep the source.Write of the first
 			r, err := e.appendWithWriteHeader(t, e.makeRows(baseSchema, first, len(index), 0), key, w)
 			e.must(err)
@@ -93,7 +93,7 @@ func testWriteStamps(e *env) {
 	e.assertConsecutive(e.readIDs(e.reader(t, 0, 0), len(want), 4), 0)
 	for _, offset := range []int64{0, 3, 7, 11} {
 		for _, limit := range []int{1, 4, 100} {
-			if got := ReadStamps(e.ctx, e, t, 0, offset, limit); !slices.Equal(got, want[offset:]) {
+			if got := ReadWriteStamps(e.ctx, e, t, 0, offset, limit); !slices.Equal(got, want[offset:]) {
 				e.Fatalf("from offset %d in batches of %d: got %v, want %v", offset, limit, got, want[offset:])
 			}
 		}
@@ -123,8 +123,8 @@ func testLargeAppendWithHeader(e *env) {
 		_, err = e.appendWithWriteHeader(t, b.NewRecordBatch(), "", w)
 		b.Release()
 		e.must(err)
-		got := ReadStamps(e.ctx, e, t, 0, 0, 50_000)
-		if len(got) != n || c.stored && !slices.Equal(got, ExpectedStamps(w)) || !c.stored && got[0].Of != source.AppendTime {
+		got := ReadWriteStamps(e.ctx, e, t, 0, 0, 50_000)
+		if len(got) != n || c.stored && !slices.Equal(got, ExpectedWriteStamps(w)) || !c.stored && got[0].Of != source.AppendTime {
 			e.Fatalf("%s: %d stamps, the first of them %v", c.topic, len(got), got[0])
 		}
 	}

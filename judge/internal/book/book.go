@@ -76,12 +76,12 @@ func (p *Driver) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 
 // Offer makes a version a candidate. isNew is false if it was in the store when judging began.
 func (p *Driver) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool) error {
-	if isNew && len(p.scoringRequests()) == 0 { // the reader was idle, so the baseline has not seen the recent rows
+	if isNew && len(p.scoringWantedByGate()) == 0 { // the reader was idle, so the baseline has not seen the recent rows
 		if err := p.rows.ResetBaseline(ctx, v); err != nil {
 			return err
 		}
 	}
-	n, checks := v.Version.Number, p.cfg.Models.CheckAndAdd(v)
+	n, checks := v.Version.Number, p.cfg.Models.CheckAndAddVersion(v)
 	cut, err := p.rows.VersionCutCappedAtEnd(ctx, v)
 	if err == nil && !v.Version.Outside() {
 		if err := p.rows.AdvanceCurrentEventTime(ctx, &v.Version, cut); err != nil && ctx.Err() == nil {
@@ -89,14 +89,14 @@ func (p *Driver) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool
 		}
 	}
 	if err == nil {
-		_, err = p.Step(ctx, gate.Offer{Version: n, Cut: cut.Max(p.rows.First), Mechanics: checks, Places: p.testSlots(p.cfg.Models.Scorer(n))})
+		_, err = p.Step(ctx, gate.Offer{Version: n, Cut: cut.Max(p.rows.First), Mechanics: checks, Places: p.maxVersionsUnderTest(p.cfg.Models.Scorer(n))})
 	}
 	return err
 }
 
-// testSlots returns how many versions fit into memory for testing, if all are as large as the newest. If that version is
+// maxVersionsUnderTest returns how many versions fit into memory for testing, if all are as large as the newest. If that version is
 // not loaded it returns 0, which keeps the previous number.
-func (p *Driver) testSlots(newest *predict.Scorer) int {
+func (p *Driver) maxVersionsUnderTest(newest *predict.Scorer) int {
 	if newest == nil {
 		return 0
 	}
@@ -106,7 +106,7 @@ func (p *Driver) testSlots(newest *predict.Scorer) int {
 			tested++
 		}
 	}
-	free, enough := ram.Enough(need*int64(gate.MaxUnderTest-tested), p.cfg.Free)
+	free, enough := ram.HasEnoughFree(need*int64(gate.MaxUnderTest-tested), p.cfg.Free)
 	if enough {
 		return gate.MaxUnderTest
 	}
@@ -140,7 +140,7 @@ func (p *Driver) Contenders() []wire.Contender { return nil }
 // Advance scores the buffered rows, and seeks replacements for withdrawn champions. It never stores a version.
 func (p *Driver) Advance(ctx context.Context) (stored bool, err error) {
 	for {
-		if err := p.score(ctx); err != nil || len(p.withdrawn) == 0 {
+		if err := p.scoreBufferedRows(ctx); err != nil || len(p.withdrawn) == 0 {
 			return false, err
 		}
 		o := p.withdrawn[0]
@@ -154,10 +154,10 @@ func (p *Driver) Advance(ctx context.Context) (stored bool, err error) {
 // Demand returns the rows that the gate needs. While the job makes versions, the champion is monitored on all rows.
 // After that, the last candidates are tested on the existing rows. moreRows is true if many rows have arrived since the
 // model was last judged.
-func (p *Driver) Demand(moreRows bool) rows.NeededRows {
+func (p *Driver) Demand(moreRows bool) rows.RowsNeededByGate {
 	r, from := p.rows, p.oldestNeededCut()
-	return rows.NeededRows{
-		Wanted: r.Readable() && len(p.scoringRequests()) > 0 && (r.End == nil || moreRows || len(p.book.Standings()) > 0),
+	return rows.RowsNeededByGate{
+		Wanted: r.IsTopicUsable() && len(p.scoringWantedByGate()) > 0 && (r.End == nil || moreRows || len(p.book.Standings()) > 0),
 		From:   from, Retain: from,
 		Full: r.End == nil && p.buffered >= int(max(MinBuffered, 2*r.Spec.Gate.MaxExamples)),
 	}
@@ -171,7 +171,7 @@ func (p *Driver) Close() {
 	p.buffer = nil
 }
 
-func (p *Driver) scoringRequests() []gate.Want {
+func (p *Driver) scoringWantedByGate() []gate.Want {
 	if !p.wantsKnown {
 		p.wants, p.wantsKnown = p.book.Wants(), true
 	}
@@ -189,7 +189,7 @@ func (p *Driver) oldestNeededCut() tidemill.Cut {
 			out[i] = min(out[i], cut[i])
 		}
 	}
-	for _, w := range p.scoringRequests() {
+	for _, w := range p.scoringWantedByGate() {
 		lower(w.From)
 	}
 	if w, ok := p.book.Waiting(); ok { // the waiting candidate will need all rows after its cut once it has a test slot
@@ -209,13 +209,13 @@ func (p *Driver) releaseUnneededRows() {
 	}
 }
 
-// score scores buffered rows until the gate wants none of them.
-func (p *Driver) score(ctx context.Context) error {
+// scoreBufferedRows scores buffered rows until the gate wants none of them.
+func (p *Driver) scoreBufferedRows(ctx context.Context) error {
 	for again := true; again && ctx.Err() == nil; p.releaseUnneededRows() {
 		again = false
 		for _, batches := range p.buffer {
 			for _, b := range batches {
-				wants, first := p.scoringRequests(), b.Range.Next
+				wants, first := p.scoringWantedByGate(), b.Range.Next
 				for _, w := range wants {
 					first = min(first, max(w.From[b.Partition], b.Range.First))
 				}
@@ -225,7 +225,7 @@ func (p *Driver) score(ctx context.Context) error {
 				if err := p.scoreBatch(ctx, b.Slice(tidemill.Range{First: first, Next: b.Range.Next}), wants); err != nil {
 					return err
 				}
-				if now := p.scoringRequests(); len(now) > 0 && slices.EqualFunc(wants, now, sameScoringRequest) {
+				if now := p.scoringWantedByGate(); len(now) > 0 && slices.EqualFunc(wants, now, sameScoringRequest) {
 					return fmt.Errorf("rows before offset %d of partition %d are needed but no longer buffered: %w", first, b.Partition, tidemill.ErrCorrupt)
 				}
 				again = true
@@ -241,7 +241,7 @@ func sameScoringRequest(a, b gate.Want) bool {
 
 // scoreBatch scores a batch with every version for which the gate wants it, and releases the batch.
 func (p *Driver) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.Want) error {
-	sample := rows.Sample(b, p.rows.SampleRate(b))
+	sample := rows.SampleBatch(b, p.rows.SampleRate(b))
 	b.Rows.Release()
 	p.rows.MonitorInputDrift(sample)
 	b = p.rows.KeepUsableRows(sample)
@@ -258,7 +258,7 @@ func (p *Driver) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.
 		}
 		losses, err := p.rows.Losses(s, b.Rows)
 		if err == nil && e.Prior == nil {
-			err = p.addLabels(s, b, &e)
+			err = p.fillLabelsAndBaseline(s, b, &e)
 		}
 		if err != nil {
 			return err
@@ -270,8 +270,8 @@ func (p *Driver) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.
 	return err
 }
 
-// addLabels fills in the labels, the weights and the baseline's losses of a batch.
-func (p *Driver) addLabels(s *predict.Scorer, b tidemill.Batch, e *gate.Rows) error {
+// fillLabelsAndBaseline fills in the labels, the weights and the baseline's losses of a batch.
+func (p *Driver) fillLabelsAndBaseline(s *predict.Scorer, b tidemill.Batch, e *gate.Rows) error {
 	labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
 	if err != nil {
 		return err

@@ -37,7 +37,7 @@ func (p *Driver) findFallbackChampion(ctx context.Context, rec tidemill.Champion
 	cache, was := p.cfg.Models, &rec
 	defer cache.Retain(p.book)
 	for range maxFormer {
-		if was, err = registry.FormerChampion(ctx, p.cfg.Records.Champions(), was); err != nil || was == nil {
+		if was, err = registry.FallbackChampion(ctx, p.cfg.Records.Champions(), was); err != nil || was == nil {
 			return err
 		}
 		files, err := cache.Read(ctx, was.Version)
@@ -47,7 +47,7 @@ func (p *Driver) findFallbackChampion(ctx context.Context, rec tidemill.Champion
 			return err
 		}
 		cache.Retain(p.book) // free the version that was tried before
-		checks := cache.CheckAndAdd(files)
+		checks := cache.CheckAndAddVersion(files)
 		s := cache.Scorer(was.Version)
 		if s == nil {
 			continue

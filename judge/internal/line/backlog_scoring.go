@@ -33,13 +33,13 @@ const (
 	mostWait  = 30 * time.Second
 )
 
-// waitingRows is the state of rows that wait for the next version.
-type waitingRows struct {
+// rowsAwaitingNextVersion is the state of rows that wait for the next version.
+type rowsAwaitingNextVersion struct {
 	batch *tidemill.Batch // the first waiting batch; nil if no rows wait
 	since time.Time       // when rows began to wait for the next version; zero if none have
 	// backlogEnd is the sum of the offsets at which the present backlog ends; 0 if there is none.
 	backlogEnd int64
-	passed     tidemill.Cut // catchUpBeforeOffer has scored or skipped the rows before this cut
+	passed     tidemill.Cut // scoreRowsBeforeCandidate has scored or skipped the rows before this cut
 	pace       int64        // number of rows between the last two versions
 	paceAt     time.Time    // when the last version arrived
 }
@@ -47,13 +47,13 @@ type waitingRows struct {
 // countUntrainedRows returns the number of rows that lie before cut but not before trained.
 func countUntrainedRows(cut, trained tidemill.Cut) (n int64) {
 	for p, next := range cut {
-		n += max(0, next-rows.OffsetAt(trained, p))
+		n += max(0, next-rows.PartitionOffsetInCut(trained, p))
 	}
 	return n
 }
 
-// backlogWait returns how long rows of a backlog wait for the next version.
-func (p *Driver) backlogWait() time.Duration {
+// maxWaitForNextVersion returns how long rows of a backlog wait for the next version.
+func (p *Driver) maxWaitForNextVersion() time.Duration {
 	return min(mostWait, max(leastWait, p.rows.Spec.Train.Snapshot.Time))
 }
 
@@ -69,12 +69,12 @@ func (p *Driver) usualRowsPerVersion() int64 {
 // mustWaitForNextVersion reports whether a batch has to wait for the next version.
 func (p *Driver) mustWaitForNextVersion(ctx context.Context, b *tidemill.Batch) (bool, error) {
 	r, h, cut := p.rows, &p.hold, p.heads[len(p.heads)-1].cut
-	if r.End != nil || r.Spec.Gate.Every > 0 || b.Range.Next <= rows.OffsetAt(cut, b.Partition) {
+	if r.End != nil || r.Spec.Gate.Every > 0 || b.Range.Next <= rows.PartitionOffsetInCut(cut, b.Partition) {
 		return false, nil
 	}
-	wait := p.backlogWait()
+	wait := p.maxWaitForNextVersion()
 	if h.backlogEnd == 0 {
-		trained, read := cut.Max(p.cfg.Relay.TrainedCut()), r.PadCut(p.line.Counted())
+		trained, read := cut.Max(p.cfg.Relay.TrainedCut()), r.PadCutToPartitionCount(p.line.Counted())
 		read[b.Partition] = max(read[b.Partition], b.Range.Next)
 		ahead, known := countUntrainedRows(read, trained), trained.Rows()-tidemill.Cut(r.Spec.Stream.Offsets).Rows()
 		switch {
@@ -118,24 +118,24 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	ranges := make([]tidemill.Range, p.rows.Parts)
 	for i := range ranges {
 		// Rows that arrived after the first version count as they are read.
-		ranges[i] = tidemill.Range{First: by.Cut[i], Next: min(next[i], by.Cut[i]+int64(max(1, existingRows/len(ranges))), rows.OffsetAt(p.line.Began(), i))}
+		ranges[i] = tidemill.Range{First: by.Cut[i], Next: min(next[i], by.Cut[i]+int64(max(1, existingRows/len(ranges))), rows.PartitionOffsetInCut(p.line.Began(), i))}
 	}
-	if err := p.read(ctx, ranges, func(b tidemill.Batch) error {
-		return p.scoreAndFeedGate(ctx, b, scoringVersion{version: by.Version}, false)
+	if err := p.readRowRanges(ctx, ranges, func(b tidemill.Batch) error {
+		return p.scoreAndFeedGate(ctx, b, versionScoringTurn{version: by.Version}, false)
 	}); err != nil {
 		return err
 	}
-	end := p.rows.PadCut(by.Cut)
+	end := p.rows.PadCutToPartitionCount(by.Cut)
 	for i, r := range ranges {
 		end[i] = max(end[i], r.Next)
 	}
 	return p.reportEqualLabelRuns(ctx, end)
 }
 
-// catchUpBeforeOffer is called before the job's next version is offered. If the job or the judge is behind, it scores the
+// scoreRowsBeforeCandidate is called before the job's next version is offered. If the job or the judge is behind, it scores the
 // outstanding rows that this version was trained on, so that the gate gets the rows of all partitions roughly in
 // training order. It reports whether it skipped some rows.
-func (p *Driver) catchUpBeforeOffer(ctx context.Context, next *gate.Offer) (skipped bool, err error) {
+func (p *Driver) scoreRowsBeforeCandidate(ctx context.Context, next *gate.Offer) (skipped bool, err error) {
 	h, newest := &p.hold, p.heads[len(p.heads)-1]
 	h.pace, h.paceAt = countUntrainedRows(next.Cut, newest.cut), time.Now()
 	if countUntrainedRows(next.Ready, next.Cut) > max(minBacklog, h.pace) && p.rows.Spec.Gate.Every == 0 {
@@ -143,25 +143,25 @@ func (p *Driver) catchUpBeforeOffer(ctx context.Context, next *gate.Offer) (skip
 	}
 	behind := countUntrainedRows(next.Cut, p.line.Counted())
 	// In a live topic, score even a few rows before the version is offered, because they may be old events.
-	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog && (p.rows.Present.Time == 0 || behind < p.minBackfillRows()) {
+	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog && (p.rows.Present.Time == 0 || behind < p.backfillRowThreshold()) {
 		return false, nil
 	}
 	ranges := make([]tidemill.Range, p.rows.Parts)
 	for i := range ranges {
-		from := rows.OffsetAt(p.line.Counted(), i)
+		from := rows.PartitionOffsetInCut(p.line.Counted(), i)
 		n := max(0, next.Cut[i]-from)
 		if behind > maxCaughtUp { // each partition contributes in proportion to its untrained rows
 			n = int64(float64(n) * maxCaughtUp / float64(behind))
 		}
 		ranges[i] = tidemill.Range{First: from, Next: from + n}
 	}
-	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.scoreNewRows(ctx, b) }); err != nil {
+	if err := p.readRowRanges(ctx, ranges, func(b tidemill.Batch) error { return p.scoreNewRows(ctx, b) }); err != nil {
 		return false, err
 	}
 	for i := range ranges {
-		if from := rows.OffsetAt(p.line.Counted(), i); from < next.Cut[i] {
+		if from := rows.PartitionOffsetInCut(p.line.Counted(), i); from < next.Cut[i] {
 			skipped = true
-			if err := p.stepIgnoringOutcomes(ctx, gate.Answered{Partition: i, Range: tidemill.Range{First: from, Next: next.Cut[i]}, By: newest.version, Live: true, Gap: true}); err != nil {
+			if err := p.stepGateIgnoringOutcomes(ctx, gate.Answered{Partition: i, Range: tidemill.Range{First: from, Next: next.Cut[i]}, By: newest.version, Live: true, Gap: true}); err != nil {
 				return true, err
 			}
 		}
@@ -170,9 +170,9 @@ func (p *Driver) catchUpBeforeOffer(ctx context.Context, next *gate.Offer) (skip
 	return skipped, nil
 }
 
-// read passes the rows of one range per partition to f, which takes ownership of them.
-func (p *Driver) read(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
-	if !p.rows.Readable() {
+// readRowRanges passes the rows of one range per partition to f, which takes ownership of them.
+func (p *Driver) readRowRanges(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
+	if !p.rows.IsTopicUsable() {
 		return nil
 	}
 	batches, err := p.rows.Read(ctx, ranges)
@@ -186,7 +186,7 @@ func (p *Driver) read(ctx context.Context, ranges []tidemill.Range, f func(tidem
 			b.Rows.Release()
 			b.Rows = own
 		}
-		if err := cmp.Or(f(b), p.rows.Yield(ctx)); err != nil {
+		if err := cmp.Or(f(b), p.rows.YieldToUrgentWork(ctx)); err != nil {
 			rows.Release(batches[i+1:])
 			return err
 		}

@@ -59,7 +59,7 @@ const (
 // hasContenders reports whether the model has rivals, imports or labelled versions to measure. All rows are then read, even
 // without a job.
 func (p *Driver) hasContenders() bool {
-	return p.rows.Readable() && len(p.heads) > 0 && len(p.quality.followed)+len(p.rivals) > 0
+	return p.rows.IsTopicUsable() && len(p.heads) > 0 && len(p.quality.followed)+len(p.rivals) > 0
 }
 
 // hasChallengers reports whether the model's job has rivals or imports, and is therefore measured too.
@@ -73,9 +73,9 @@ func (q *contenderMetrics) addImport(version int64) {
 	q.imports = all[max(0, len(all)-registry.FollowedImports):]
 }
 
-// refreshFollowed reads the model's version labels, and loads the imported and labelled versions whose quality is
+// refreshFollowedVersions reads the model's version labels, and loads the imported and labelled versions whose quality is
 // measured.
-func (p *Driver) refreshFollowed(ctx context.Context) error {
+func (p *Driver) refreshFollowedVersions(ctx context.Context) error {
 	var names map[int64][]string
 	err := retry.Do(ctx, p.cfg.Logger, "read the model's labels", func() (err error) {
 		names, err = record.Labels(ctx, p.cfg.Records.Bucket, p.cfg.Gate.Model)
@@ -92,7 +92,7 @@ func (p *Driver) refreshFollowed(ctx context.Context) error {
 		var f followedVersion
 		if at := slices.IndexFunc(q.followed, func(f followedVersion) bool { return f.version == n }); at >= 0 {
 			f = q.followed[at]
-		} else if f, err = p.loadFollowed(ctx, n); err != nil {
+		} else if f, err = p.loadFollowedVersion(ctx, n); err != nil {
 			return err
 		}
 		if f.kind == wire.ContenderLabelled {
@@ -105,8 +105,8 @@ func (p *Driver) refreshFollowed(ctx context.Context) error {
 	return nil
 }
 
-// loadFollowed prepares a version for scoring.
-func (p *Driver) loadFollowed(ctx context.Context, n int64) (followedVersion, error) {
+// loadFollowedVersion prepares a version for scoring.
+func (p *Driver) loadFollowedVersion(ctx context.Context, n int64) (followedVersion, error) {
 	f := followedVersion{version: n, kind: wire.ContenderLabelled}
 	files, err := p.models.Read(ctx, n)
 	if retry.IsDataLoss(err) {
@@ -150,8 +150,8 @@ func hasAllWindowsOf(s, other *tidemill.Spec) bool {
 // must not change the result.
 func (p *Driver) Contenders() []wire.Contender { return p.quality.contenders }
 
-// refreshQuality updates the contenders' figures if they are stale and the pause has passed.
-func (p *Driver) refreshQuality() {
+// refreshContenderQuality updates the contenders' figures if they are stale and the pause has passed.
+func (p *Driver) refreshContenderQuality() {
 	q, began := &p.quality, time.Now()
 	if !q.stale || began.Before(q.next) {
 		return
@@ -171,7 +171,7 @@ func (p *Driver) refreshQuality() {
 		all = append(all, c)
 	}
 	for _, f := range q.followed {
-		p.predictRecent(f)
+		p.predictRecentRows(f)
 		c := wire.Contender{Kind: f.kind, Name: f.name, Version: f.version, Serves: f.version == champion, Recent: p.evaluateContender(contender{version: f.version})}
 		for _, s := range p.line.Standings() {
 			if s.Version == f.version {
@@ -186,24 +186,24 @@ func (p *Driver) refreshQuality() {
 	q.contenders, q.stale, q.next = all, false, time.Now().Add(max(measureEvery, measureShare*time.Since(began)))
 }
 
-// predictRecent makes a followed version predict the recent rows that it was not trained on and has not predicted yet.
-func (p *Driver) predictRecent(f followedVersion) {
+// predictRecentRows makes a followed version predict the recent rows that it was not trained on and has not predicted yet.
+func (p *Driver) predictRecentRows(f followedVersion) {
 	s, key := p.models.Scorer(f.version), contender{version: f.version}
 	for _, b := range p.recent.batches {
 		if _, done := b.answers[key]; done || s == nil || f.cut == nil {
 			continue
 		}
-		trained := sort.Search(len(b.labels), func(i int) bool { return b.Offset(i) >= rows.OffsetAt(f.cut, b.Partition) })
+		trained := sort.Search(len(b.labels), func(i int) bool { return b.Offset(i) >= rows.PartitionOffsetInCut(f.cut, b.Partition) })
 		if trained < len(b.labels) {
 			rec := b.Rows.NewSlice(int64(trained), b.Rows.NumRows())
-			b.answers[key] = predictions(p.rows, s, rec)
+			b.answers[key] = finitePredictionsOrNil(p.rows, s, rec)
 			rec.Release()
 		}
 	}
 }
 
-// predictions returns the predictions of s, or nil if it refuses the rows or a prediction is not finite.
-func predictions(r *rows.Reader, s *predict.Scorer, rec arrow.RecordBatch) []float32 {
+// finitePredictionsOrNil returns the predictions of s, or nil if it refuses the rows or a prediction is not finite.
+func finitePredictionsOrNil(r *rows.Reader, s *predict.Scorer, rec arrow.RecordBatch) []float32 {
 	answers, err := r.Predict(s, rec)
 	if err != nil || slices.ContainsFunc(answers, func(a float32) bool { return a-a != 0 }) {
 		return nil
@@ -219,7 +219,7 @@ func (p *Driver) evaluateContender(c contender) *wire.Quality {
 	for _, b := range p.recent.batches {
 		answers := b.answers[c]
 		for i := len(b.labels) - len(answers)/outputs; i < len(b.labels); i, answers = i+1, answers[outputs:] {
-			if sheet.Add(float64(b.labels[i]), b.weight(i), answers[:outputs]) != nil {
+			if sheet.Add(float64(b.labels[i]), b.rowWeight(i), answers[:outputs]) != nil {
 				return nil
 			}
 		}

@@ -31,9 +31,9 @@ const (
 	earlyShare = 0.55
 )
 
-// delayedScoring is the state of scoring at the label delay.
-type delayedScoring struct {
-	loaded []loadedDelayedVersion // the versions loaded to score rows at the label delay; the most recently used is last
+// labelDelayScoring is the state of scoring at the label delay.
+type labelDelayScoring struct {
+	loaded []labelDelayCacheEntry // the versions loaded to score rows at the label delay; the most recently used is last
 	rows   int64                  // number of rows scored so far
 	lost   []int64                // versions that should score rows at the label delay but cannot be read
 	// tenth is the version that scores backlog rows for which no version is a label delay older. It is replaced after
@@ -43,13 +43,13 @@ type delayedScoring struct {
 	newest, time int64
 }
 
-type loadedDelayedVersion struct {
+type labelDelayCacheEntry struct {
 	version int64
 	usedAt  int64 // number of rows that had been scored when the version was last used
 }
 
-// versions returns the versions that have to stay loaded.
-func (d *delayedScoring) versions() []int64 {
+// versionsToKeepLoaded returns the versions that have to stay loaded.
+func (d *labelDelayScoring) versionsToKeepLoaded() []int64 {
 	out := []int64{d.tenth.Version}
 	for _, m := range d.loaded {
 		out = append(out, m.version)
@@ -57,14 +57,14 @@ func (d *delayedScoring) versions() []int64 {
 	return out
 }
 
-// delayedVersionScorer returns the scorer of a marked version, and loads it if necessary. It returns nil if the version's files are lost.
-func (p *Driver) delayedVersionScorer(ctx context.Context, version int64) (*predict.Scorer, error) {
+// scorerForLabelDelay returns the scorer of a marked version, and loads it if necessary. It returns nil if the version's files are lost.
+func (p *Driver) scorerForLabelDelay(ctx context.Context, version int64) (*predict.Scorer, error) {
 	d := &p.delayed
 	if slices.Contains(d.lost, version) {
 		return nil, nil
 	}
-	d.loaded = slices.DeleteFunc(d.loaded, func(m loadedDelayedVersion) bool { return m.version == version || d.rows-m.usedAt > idleRows })
-	d.loaded = append(d.loaded[max(0, len(d.loaded)+1-maxLoaded):], loadedDelayedVersion{version, d.rows})
+	d.loaded = slices.DeleteFunc(d.loaded, func(m labelDelayCacheEntry) bool { return m.version == version || d.rows-m.usedAt > idleRows })
+	d.loaded = append(d.loaded[max(0, len(d.loaded)+1-maxLoaded):], labelDelayCacheEntry{version, d.rows})
 	if s := p.models.Scorer(version); s != nil {
 		return s, nil
 	}
@@ -89,7 +89,7 @@ func (p *Driver) newestTrainedEventTime(ctx context.Context, v *tidemill.Version
 	if cut.Rows() <= before.Rows() {
 		before = nil
 	}
-	gained := func(i int) int64 { return cut[i] - rows.OffsetAt(before, i) }
+	gained := func(i int) int64 { return cut[i] - rows.PartitionOffsetInCut(before, i) }
 	busiest := make([]int, len(cut))
 	for i := range busiest {
 		busiest[i] = i
@@ -101,7 +101,7 @@ func (p *Driver) newestTrainedEventTime(ctx context.Context, v *tidemill.Version
 			ranges[i] = tidemill.Range{First: max(0, cut[i]-timeRows), Next: cut[i]}
 		}
 	}
-	times, err := p.rows.ReadTimes(ctx, ranges)
+	times, err := p.rows.ReadEventTimes(ctx, ranges)
 	if err = p.keepOnlyTransientError(ctx, err, "the time of a version's last rows cannot be read"); err != nil {
 		return 0, err
 	}
@@ -119,7 +119,7 @@ func (p *Driver) scoreAtLabelDelay(ctx context.Context, b tidemill.Batch, positi
 	n := int(b.Rows.NumRows())
 	var at []int64
 	if p.cfg.Gate.Delay.Time > 0 {
-		at = p.rows.EventTimes(b)
+		at = p.rows.EventTimesOfBatch(b)
 	} else {
 		for i := range n {
 			at = append(at, position(b.Offset(i)))
@@ -138,13 +138,13 @@ func (p *Driver) scoreAtLabelDelay(ctx context.Context, b tidemill.Batch, positi
 		)
 		if e.By, e.Early = version, version == 0; e.Early {
 			e.By, s = fallback, p.models.Scorer(fallback)
-		} else if s, err = p.delayedVersionScorer(ctx, version); err != nil {
+		} else if s, err = p.scorerForLabelDelay(ctx, version); err != nil {
 			return nil, err
 		}
 		if s == nil {
 			continue
 		}
-		if err := p.fillVersionLosses(s, rows.Select(b, func(i int) bool { return marked[i] == version }), &e); err != nil {
+		if err := p.fillVersionLosses(s, rows.FilterBatch(b, func(i int) bool { return marked[i] == version }), &e); err != nil {
 			return nil, err
 		}
 		out = append(out, e)
@@ -178,14 +178,14 @@ func (p *Driver) scoreNewRowsAtLabelDelay(ctx context.Context, b tidemill.Batch)
 		return nil, nil
 	}
 	counted := p.line.Counted()
-	others := counted.Rows() - rows.OffsetAt(counted, b.Partition)
+	others := counted.Rows() - rows.PartitionOffsetInCut(counted, b.Partition)
 	return p.scoreAtLabelDelay(ctx, b, func(offset int64) int64 { return others + offset }, gate.Delayed{Live: true}, 0)
 }
 
 // sendDelayedLossEvents passes events to the gate.
 func (p *Driver) sendDelayedLossEvents(ctx context.Context, events []gate.Delayed) error {
 	for _, e := range events {
-		if err := p.stepIgnoringOutcomes(ctx, e); err != nil {
+		if err := p.stepGateIgnoringOutcomes(ctx, e); err != nil {
 			return err
 		}
 	}
@@ -196,7 +196,7 @@ func (p *Driver) sendDelayedLossEvents(ctx context.Context, events []gate.Delaye
 // spread over all these rows, or over those that are close enough to the cut for the delay.
 func (p *Driver) scoreBacklogSample(ctx context.Context, by gate.Serving, next *gate.Offer) error {
 	d, delay, began := &p.delayed, p.cfg.Gate.Delay, p.line.Began()
-	if delay.IsZero() || by.Cut == nil || !p.rows.Readable() {
+	if delay.IsZero() || by.Cut == nil || !p.rows.IsTopicUsable() {
 		return nil
 	}
 	first, end := tidemill.Cut(p.rows.Spec.Stream.Offsets).Rows(), began.Rows()
@@ -210,7 +210,7 @@ func (p *Driver) scoreBacklogSample(ctx context.Context, by gate.Serving, next *
 	}
 	ranges, span := make([]tidemill.Range, p.rows.Parts), int64(0)
 	for i := range ranges {
-		ranges[i] = tidemill.Range{First: by.Cut[i], Next: max(by.Cut[i], min(next.Cut[i], rows.OffsetAt(began, i)))}
+		ranges[i] = tidemill.Range{First: by.Cut[i], Next: max(by.Cut[i], min(next.Cut[i], rows.PartitionOffsetInCut(began, i)))}
 		span += ranges[i].Next - ranges[i].First
 	}
 	if span == 0 {
@@ -236,7 +236,7 @@ func (p *Driver) scoreBacklogSample(ctx context.Context, by gate.Serving, next *
 	var failed error // holds a scoring error, to tell it apart from a read error
 	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
 		defer b.Rows.Release()
-		sample := p.rows.KeepUsableRows(rows.Sample(b, rate))
+		sample := p.rows.KeepUsableRows(rows.SampleBatch(b, rate))
 		defer sample.Rows.Release()
 		r, fallback := whole[b.Partition], d.tenth.Version
 		if s := p.line.Served(); s != nil && s.AtDelay && !delay.Forever {

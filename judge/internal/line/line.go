@@ -31,8 +31,8 @@ type Config struct {
 	// Rivals returns the lineage of each rival job, by its name.
 	Rivals func() map[string]string
 	// Requests returns the counts of the model's requests, or nil if it has none. Presence reads those of its topic.
-	Requests func(context.Context) *skew.Requests
-	Presence func(context.Context) (*skew.Presence, error)
+	Requests func(context.Context) *skew.RequestColumnStats
+	Presence func(context.Context) (*skew.ColumnPresence, error)
 }
 
 // Driver feeds a gate.Line. It belongs to one goroutine.
@@ -42,24 +42,24 @@ type Driver struct {
 	models *models.Cache
 	line   *gate.Line
 
-	heads       []scoringVersion // the versions that score the rows which the gate has not counted yet, oldest first
-	joining     int64            // the version that is being offered; 0 outside Offer
-	resumed     bool             // whether the gate continued from a stored state
-	shadowed    bool             // whether, at its last update, the relay was told to apply live updates to a version that does not serve
-	wantedUntil time.Time        // the judge requests deltas until this time
+	heads       []versionScoringTurn // the versions that score the rows which the gate has not counted yet, oldest first
+	joining     int64                // the version that is being offered; 0 outside Offer
+	resumed     bool                 // whether the gate continued from a stored state
+	shadowed    bool                 // whether, at its last update, the relay was told to apply live updates to a version that does not serve
+	wantedUntil time.Time            // the judge requests deltas until this time
 	recent      recentRows
-	hold        waitingRows
-	delayed     delayedScoring
+	hold        rowsAwaitingNextVersion
+	delayed     labelDelayScoring
 
 	rivals   []*rival                         // the model's rivals, sorted by name
 	windows  map[string]*rows.OtherJobWindows // window state of the rivals, by the hash of their spec
 	quality  contenderMetrics
-	requests requestColumnState
+	requests requestColumnPresence
 }
 
-// scoringVersion is a version that was once the job's newest. It scores the rows from the offsets in its field from up to the
+// versionScoringTurn is a version that was once the job's newest. It scores the rows from the offsets in its field from up to the
 // offsets at which the next head starts.
-type scoringVersion struct {
+type versionScoringTurn struct {
 	version int64
 	from    tidemill.Cut
 	cut     tidemill.Cut // the version was trained on the rows before this cut
@@ -78,31 +78,31 @@ func (p *Driver) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 	outs, refused := p.line.Step(e)
 	switch e.(type) {
 	case gate.ByHand, gate.Fallback:
-		p.reportAnchorSource()
+		p.tellGateIfAnchorIsForeign()
 	}
-	if len(outs) > 0 && p.shadowVersion() != 0 { // update the relay before the replicas stop following, so that the deltas continue without a gap
-		p.updateRelay()
+	if len(outs) > 0 && p.shadowScoredVersion() != 0 { // update the relay before the replicas stop following, so that the deltas continue without a gap
+		p.tellRelayNeededDeltas()
 	}
 	if err := p.cfg.Records.Store(ctx, p.line, outs, p.rows.Baseline); err != nil {
 		return outs, err
 	}
 	if len(outs) > 0 {
-		p.updateRelay()
+		p.tellRelayNeededDeltas()
 	}
 	p.freeModels()
 	return outs, refused
 }
 
-// reportAnchorSource tells the gate whether its anchor comes from another source than the model's current job.
-func (p *Driver) reportAnchorSource() {
+// tellGateIfAnchorIsForeign tells the gate whether its anchor comes from another source than the model's current job.
+func (p *Driver) tellGateIfAnchorIsForeign() {
 	if s := p.models.Scorer(p.line.Anchor().Version); s != nil {
 		v := s.Model().Version()
 		p.line.SetAnchorOutside(v.Outside() || v.Lineage != p.cfg.Lineage)
 	}
 }
 
-// shadowVersion returns the newest version if its live updates have to be scored although it does not serve, and otherwise 0.
-func (p *Driver) shadowVersion() int64 {
+// shadowScoredVersion returns the newest version if its live updates have to be scored although it does not serve, and otherwise 0.
+func (p *Driver) shadowScoredVersion() int64 {
 	if !p.line.Frozen() || !p.line.Caught() || p.line.ByHand() || p.rows.End != nil {
 		return 0
 	}
@@ -113,9 +113,9 @@ func (p *Driver) shadowVersion() int64 {
 // replicas time to subscribe.
 const wantLinger = 5 * time.Second
 
-// updateRelay informs the relay of the deltas that the judge needs.
-func (p *Driver) updateRelay() {
-	j := relay.LocalJudge{Counted: p.line.Counted(), Shadow: p.shadowVersion()}
+// tellRelayNeededDeltas informs the relay of the deltas that the judge needs.
+func (p *Driver) tellRelayNeededDeltas() {
+	j := relay.LocalJudge{Counted: p.line.Counted(), Shadow: p.shadowScoredVersion()}
 	if j.Shadow != 0 || p.shadowed {
 		p.wantedUntil = time.Now().Add(wantLinger)
 	}
@@ -123,8 +123,8 @@ func (p *Driver) updateRelay() {
 	p.cfg.Relay.SetLocalJudge(j)
 }
 
-// stepIgnoringOutcomes is like Step, but does not return the outcomes.
-func (p *Driver) stepIgnoringOutcomes(ctx context.Context, e gate.Event) error {
+// stepGateIgnoringOutcomes is like Step, but does not return the outcomes.
+func (p *Driver) stepGateIgnoringOutcomes(ctx context.Context, e gate.Event) error {
 	_, err := p.Step(ctx, e)
 	return err
 }
@@ -134,7 +134,7 @@ func (p *Driver) freeModels() {
 	if p.line.Caught() {
 		p.delayed.tenth = gate.Serving{}
 	}
-	needed := slices.Concat(p.line.Answering(), p.delayed.versions(), []int64{p.joining})
+	needed := slices.Concat(p.line.Answering(), p.delayed.versionsToKeepLoaded(), []int64{p.joining})
 	for _, h := range p.heads {
 		needed = append(needed, h.version)
 	}
@@ -152,7 +152,7 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	}
 	p.joining = v.Number
 	defer func() { p.joining = 0 }()
-	e, err := p.prepareOffer(ctx, files)
+	e, err := p.loadCandidateForGate(ctx, files)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 				err = p.scoreBacklogSample(ctx, before, &e)
 			}
 		} else {
-			skipped, err = p.catchUpBeforeOffer(ctx, &e)
+			skipped, err = p.scoreRowsBeforeCandidate(ctx, &e)
 		}
 		if err != nil {
 			return err
@@ -174,8 +174,8 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	}
 	switch existing := !p.line.Caught() && !e.Elsewhere; {
 	case existing && !e.Last:
-		err = p.rows.RewindBaseline(ctx, files)
-	case existing || !p.rows.Following() && v.CopyOf == 0 || skipped: // in these cases the baseline has not seen all rows so far
+		err = p.rows.ResetBaselineFromVersion(ctx, files)
+	case existing || !p.rows.IsFollowingTopic() && v.CopyOf == 0 || skipped: // in these cases the baseline has not seen all rows so far
 		err = p.rows.ResetBaseline(ctx, files)
 	}
 	if err != nil {
@@ -187,7 +187,7 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 		}
 	}
 	e.Present = p.rows.Present
-	if err := p.stepIgnoringOutcomes(ctx, e); err != nil || e.Elsewhere {
+	if err := p.stepGateIgnoringOutcomes(ctx, e); err != nil || e.Elsewhere {
 		return err
 	}
 	p.delayed.newest, p.delayed.time = e.Version, e.Time
@@ -199,14 +199,14 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	if e.Cut.Rows() >= p.hold.backlogEnd {
 		p.hold.backlogEnd = 0
 	}
-	p.addScoringVersion(e.Ready)
+	p.scoreWithNewestVersionFrom(e.Ready)
 	return nil
 }
 
-// prepareOffer loads and checks a version, and describes it for the gate.
-func (p *Driver) prepareOffer(ctx context.Context, files *snapshot.VersionFiles) (e gate.Offer, err error) {
+// loadCandidateForGate loads and checks a version, and describes it for the gate.
+func (p *Driver) loadCandidateForGate(ctx context.Context, files *snapshot.VersionFiles) (e gate.Offer, err error) {
 	v := &files.Version
-	e.Version, e.Mechanics = v.Number, p.models.CheckAndAdd(files)
+	e.Version, e.Mechanics = v.Number, p.models.CheckAndAddVersion(files)
 	if e.Cut, err = p.rows.VersionCutCappedAtEnd(ctx, files); err != nil {
 		return e, err
 	}
@@ -217,11 +217,11 @@ func (p *Driver) prepareOffer(ctx context.Context, files *snapshot.VersionFiles)
 	if p.rows.Spec.Train.End == nil { // rows that arrived before the first version belong to the backlog too
 		began := p.line.Began()
 		if began == nil {
-			began = p.rows.PadCut(v.Ready)
+			began = p.rows.PadCutToPartitionCount(v.Ready)
 		}
 		backlog = max(backlog, began.Rows())
 	}
-	e.Ready, e.Last = p.rows.PadCut(v.Ready).Max(e.Cut), e.Cut.Rows() >= backlog
+	e.Ready, e.Last = p.rows.PadCutToPartitionCount(v.Ready).Max(e.Cut), e.Cut.Rows() >= backlog
 	switch {
 	case v.CopyOf != 0:
 		e.Elsewhere, e.Rival = true, v.Job
@@ -239,23 +239,23 @@ func (p *Driver) prepareOffer(ctx context.Context, files *snapshot.VersionFiles)
 	return e, err
 }
 
-// addScoringVersion makes the job's newest version score the rows from the given offsets on, unless it is already the last entry
+// scoreWithNewestVersionFrom makes the job's newest version score the rows from the given offsets on, unless it is already the last entry
 // of p.heads.
-func (p *Driver) addScoringVersion(from tidemill.Cut) {
+func (p *Driver) scoreWithNewestVersionFrom(from tidemill.Cut) {
 	newest := p.line.Newest().Version
 	if newest == 0 || len(p.heads) > 0 && p.heads[len(p.heads)-1].version == newest {
 		return
 	}
-	p.dropFinishedScoringVersions()
+	p.dropFinishedScoringTurns()
 	if len(p.heads) == maxHeads {
 		p.heads = slices.Delete(p.heads, 1, 2)
 	}
-	p.heads = append(p.heads, scoringVersion{newest, from, p.cutOf(newest)})
+	p.heads = append(p.heads, versionScoringTurn{newest, from, p.cutOfLoadedVersion(newest)})
 	p.freeModels()
 }
 
-// cutOf returns the cut of a loaded version, or nil.
-func (p *Driver) cutOf(version int64) tidemill.Cut {
+// cutOfLoadedVersion returns the cut of a loaded version, or nil.
+func (p *Driver) cutOfLoadedVersion(version int64) tidemill.Cut {
 	s := p.models.Scorer(version)
 	if s == nil {
 		return nil
@@ -264,8 +264,8 @@ func (p *Driver) cutOf(version int64) tidemill.Cut {
 	return p.rows.PaddedVersionCut(&v, s.Model().Spec())
 }
 
-// dropFinishedScoringVersions removes the oldest versions from p.heads once the gate has counted all rows that they had to score.
-func (p *Driver) dropFinishedScoringVersions() {
+// dropFinishedScoringTurns removes the oldest versions from p.heads once the gate has counted all rows that they had to score.
+func (p *Driver) dropFinishedScoringTurns() {
 	for len(p.heads) > 1 && rows.CutCovers(p.line.Counted(), p.heads[1].from) {
 		p.heads = p.heads[1:]
 		p.freeModels()
@@ -275,13 +275,13 @@ func (p *Driver) dropFinishedScoringVersions() {
 // Refresh updates the list of rival jobs. If thorough is true, it also updates the imported and labelled versions whose
 // quality is measured.
 func (p *Driver) Refresh(ctx context.Context, thorough bool) error {
-	if !p.rows.Readable() {
+	if !p.rows.IsTopicUsable() {
 		return nil
 	}
 	if err := p.refreshRivals(ctx); err != nil || !thorough {
 		return err
 	}
-	return p.refreshFollowed(ctx)
+	return p.refreshFollowedVersions(ctx)
 }
 
 // Advance does the work that needs no new row. If it has stored a rival's version in this model, it returns true at once. The caller
@@ -294,38 +294,38 @@ func (p *Driver) Advance(ctx context.Context) (stored bool, err error) {
 	if stored, err := p.loadDueRivalVersions(ctx); stored || err != nil {
 		return stored, err
 	}
-	p.updateRelay()
-	p.refreshQuality()
+	p.tellRelayNeededDeltas()
+	p.refreshContenderQuality()
 	return false, nil
 }
 
 // Demand returns the rows that the gate needs. It needs all rows while versions are made or contenders exist. After
 // that it needs the existing rows if the newest version is undecided. moreRows is true if many rows have arrived since
 // the model was last judged.
-func (p *Driver) Demand(moreRows bool) rows.NeededRows {
+func (p *Driver) Demand(moreRows bool) rows.RowsNeededByGate {
 	r, counted := p.rows, p.line.Counted()
-	d := rows.NeededRows{Retain: r.Floor.Clone(), Full: p.hold.batch != nil, Soon: p.hold.batch != nil || p.quality.stale || p.line.Lacks()}
+	d := rows.RowsNeededByGate{Retain: r.Floor.Clone(), Full: p.hold.batch != nil, Soon: p.hold.batch != nil || p.quality.stale || p.line.Lacks()}
 	if p.hasContenders() {
 		d.Watched = p.line.Newest().Version
 	}
 	if counted == nil {
 		return d
 	}
-	d.Retain = r.PadCut(counted)
+	d.Retain = r.PadCutToPartitionCount(counted)
 	// the rows after the newest version's cut are scored when the next version arrives
 	if newest := p.line.Newest(); !p.line.Caught() && newest.Cut != nil {
 		for i := range d.Retain {
-			d.Retain[i] = min(d.Retain[i], rows.OffsetAt(newest.Cut, i))
+			d.Retain[i] = min(d.Retain[i], rows.PartitionOffsetInCut(newest.Cut, i))
 		}
 	}
-	d.Retain, d.From = d.Retain.Max(r.First), r.PadCut(counted)
+	d.Retain, d.From = d.Retain.Max(r.First), r.PadCutToPartitionCount(counted)
 	d.Lenient = true
 	if p.resumed { // read the recent rows again, so that the next version can be compared with its predecessor on them
 		for i := range d.From {
 			d.From[i] = max(0, d.From[i]-int64(maxRecent/r.Parts))
 		}
 	}
-	d.Wanted = r.Readable() && len(p.heads) > 0 &&
+	d.Wanted = r.IsTopicUsable() && len(p.heads) > 0 &&
 		(r.End == nil || p.hasContenders() || (moreRows || len(p.line.Standings()) > 0) && !rows.CutCovers(counted, r.End))
 	return d
 }

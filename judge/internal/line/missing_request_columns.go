@@ -14,12 +14,12 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// requestColumnState holds what the policy knows about the columns of the model's requests.
-type requestColumnState struct {
+// requestColumnPresence holds what the policy knows about the columns of the model's requests.
+type requestColumnPresence struct {
 	began    time.Time // when the policy started
-	counts   *skew.Requests
+	counts   *skew.RequestColumnStats
 	counted  time.Time // when counts was read
-	topic    *skew.Presence
+	topic    *skew.ColumnPresence
 	measured time.Time // when topic was read
 	notices  []wire.Notice
 }
@@ -52,11 +52,11 @@ func (p *Driver) reportMissingRequestColumns(ctx context.Context) {
 	r.notices = nil
 	e := gate.Lacking{Challengers: map[int64][]string{}, Rivals: map[string][]string{}}
 	for _, c := range challengers {
-		e.Challengers[c.Version] = p.missingColumns(ctx, fmt.Sprintf("version %d", c.Version), requiredColumns(p.models.Scorer(c.Version)))
+		e.Challengers[c.Version] = p.columnsMissingFromRequests(ctx, fmt.Sprintf("version %d", c.Version), requiredColumns(p.models.Scorer(c.Version)))
 	}
 	for _, rv := range p.rivals {
 		if serves, _ := p.line.RivalStanding(rv.name); !serves && !rv.promoted {
-			e.Rivals[rv.name] = p.missingColumns(ctx, "rival "+rv.name, requiredColumns(rv.scorer))
+			e.Rivals[rv.name] = p.columnsMissingFromRequests(ctx, "rival "+rv.name, requiredColumns(rv.scorer))
 		}
 	}
 	if p.line.Replaces() {
@@ -65,7 +65,7 @@ func (p *Driver) reportMissingRequestColumns(ctx context.Context) {
 		if own == nil || own.Model().Version().Lineage != p.cfg.Lineage {
 			own = p.models.Scorer(p.line.Newest().Version)
 		}
-		e.Newest = p.missingColumns(ctx, "the job's newest version", slices.DeleteFunc(requiredColumns(own), func(name string) bool { return slices.Contains(old, name) }))
+		e.Newest = p.columnsMissingFromRequests(ctx, "the job's newest version", slices.DeleteFunc(requiredColumns(own), func(name string) bool { return slices.Contains(old, name) }))
 	}
 	_, _ = p.line.Step(e) // this event has no outcomes and no errors
 }
@@ -78,8 +78,8 @@ func requiredColumns(s *predict.Scorer) []string {
 	return s.Model().RequiredColumns()
 }
 
-// missingColumns returns those columns of a contender that requests lack, and adds their notices.
-func (p *Driver) missingColumns(ctx context.Context, contender string, columns []string) (names []string) {
+// columnsMissingFromRequests returns those columns of a contender that requests lack, and adds their notices.
+func (p *Driver) columnsMissingFromRequests(ctx context.Context, contender string, columns []string) (names []string) {
 	r := &p.requests
 	if r.counts.Complete(columns) {
 		return nil

@@ -39,7 +39,7 @@ type labelledBatch struct {
 	answers map[contender][]float32
 }
 
-func (s *labelledBatch) weight(row int) float64 {
+func (s *labelledBatch) rowWeight(row int) float64 {
 	if len(s.weights) == 0 {
 		return 1
 	}
@@ -84,10 +84,10 @@ func (p *Driver) compareWithPredecessor(ctx context.Context, version *predict.Sc
 	var last recentRows
 	defer last.trim(0)
 	ranges := make([]tidemill.Range, p.rows.Parts)
-	for i, first := range follow.OffsetsRowsEarlier(p.rows.PadCut(nil), e.Cut, compareRows) {
+	for i, first := range follow.MoveOffsetsBack(p.rows.PadCutToPartitionCount(nil), e.Cut, compareRows) {
 		ranges[i] = tidemill.Range{First: first, Next: e.Cut[i]}
 	}
-	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.refillRecentRows(&last, b) }); err != nil || last.rows == 0 {
+	if err := p.readRowRanges(ctx, ranges, func(b tidemill.Batch) error { return p.refillRecentRows(&last, b) }); err != nil || last.rows == 0 {
 		return err
 	}
 	e.Worse, e.Loss, e.Before, e.Baseline = nil, 0, 0, 0
@@ -114,7 +114,7 @@ func (r *recentRows) compareWithPredecessor(line *gate.Line, reader *judged.Read
 			return err
 		}
 		for i := range now {
-			w := b.weight(i)
+			w := b.rowWeight(i)
 			if !(w > 0) {
 				continue
 			}

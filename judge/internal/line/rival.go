@@ -46,12 +46,12 @@ func (p *Driver) refreshRivals(ctx context.Context) error {
 	p.quality.stale = p.quality.stale || len(left) > 0
 	closeRivals(left)
 	for _, rv := range p.rivals {
-		err := retry.Read(ctx, p.cfg.Logger, "read a rival's champion", func() error { return p.updateRivalChampion(ctx, rv, lineages[rv.name]) })
+		err := retry.DoRead(ctx, p.cfg.Logger, "read a rival's champion", func() error { return p.updateRivalChampion(ctx, rv, lineages[rv.name]) })
 		if err != nil && !retry.IsDataLoss(err) {
 			return err
 		}
 	}
-	return p.stepIgnoringOutcomes(ctx, gate.Rivals{Names: names})
+	return p.stepGateIgnoringOutcomes(ctx, gate.Rivals{Names: names})
 }
 
 // updateRivalChampion records a rival's champion if it is new and was made by the rival's current job.
@@ -70,7 +70,7 @@ func (p *Driver) updateRivalChampion(ctx context.Context, rv *rival, lineage str
 	}
 	rv.next = rec.Version
 	if m.Version.Lineage == lineage && m.Spec.SameTask(&p.rows.Spec) {
-		rv.from = p.rows.PadCut(m.Version.Ready).Max(p.rows.PaddedVersionCut(&m.Version, &m.Spec))
+		rv.from = p.rows.PadCutToPartitionCount(m.Version.Ready).Max(p.rows.PaddedVersionCut(&m.Version, &m.Spec))
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (p *Driver) loadDueRivalVersions(ctx context.Context) (copied bool, err err
 	}
 	for _, rv := range p.rivals {
 		if rv.from != nil && rows.CutCovers(p.line.Counted(), rv.from) {
-			if err := p.loadRival(ctx, rv); err != nil {
+			if err := p.loadNextRivalVersion(ctx, rv); err != nil {
 				return false, err
 			}
 			p.reportMissingRequestColumns(ctx)
@@ -99,8 +99,8 @@ func (p *Driver) loadDueRivalVersions(ctx context.Context) (copied bool, err err
 	return false, nil
 }
 
-// readRival reads a version of a rival. It returns nil without an error if the version is damaged or gone.
-func (p *Driver) readRival(ctx context.Context, rv *rival, version int64) (*snapshot.VersionFiles, error) {
+// readRivalVersionFiles reads a version of a rival. It returns nil without an error if the version is damaged or gone.
+func (p *Driver) readRivalVersionFiles(ctx context.Context, rv *rival, version int64) (*snapshot.VersionFiles, error) {
 	files, err := p.models.ReadModelVersion(ctx, rv.name, version)
 	if retry.IsDataLoss(err) {
 		p.cfg.Logger.Warn("a rival's version cannot be read", "rival", rv.name, "version", version, "err", err)
@@ -109,9 +109,9 @@ func (p *Driver) readRival(ctx context.Context, rv *rival, version int64) (*snap
 	return files, err
 }
 
-func (p *Driver) loadRival(ctx context.Context, rv *rival) error {
+func (p *Driver) loadNextRivalVersion(ctx context.Context, rv *rival) error {
 	rv.from = nil
-	files, err := p.readRival(ctx, rv, rv.next)
+	files, err := p.readRivalVersionFiles(ctx, rv, rv.next)
 	if files == nil {
 		return err
 	}
@@ -134,11 +134,11 @@ func (p *Driver) storeRivalAsNextVersion(ctx context.Context, rv *rival) (bool, 
 	if s := p.models.Scorer(champion); s != nil && s.Model().Version().Job == rv.name && s.Model().Version().CopyOf == number {
 		return false, nil // a copy of this version already serves, for example after a restart
 	}
-	files, err := p.readRival(ctx, rv, number)
+	files, err := p.readRivalVersionFiles(ctx, rv, number)
 	if files == nil {
 		return false, err
 	}
-	files = files.Flat() // the copy must outlive the rival's files
+	files = files.WithLayersMerged() // the copy must outlive the rival's files
 	v := &files.Version
 	v.Model, v.CopyOf, v.Parent, files.Over = p.cfg.Gate.Model, number, champion, champion
 	err = registry.AddVersion(ctx, p.cfg.Records.Bucket, files)

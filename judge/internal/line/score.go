@@ -16,7 +16,7 @@ func (p *Driver) Rows(ctx context.Context, b tidemill.Batch) error {
 	if err != nil {
 		return err
 	}
-	p.cfg.Relay.SetReadOffset(b.Partition, b.Range.Next)
+	p.cfg.Relay.SetJudgeReadOffset(b.Partition, b.Range.Next)
 	p.hold.batch = &b
 	if err := p.reportBackfill(ctx, b); err != nil { // detect old events before the batch is held, so that live updates stop at once
 		return err
@@ -24,14 +24,16 @@ func (p *Driver) Rows(ctx context.Context, b tidemill.Batch) error {
 	return p.scoreWaitingBatch(ctx)
 }
 
-// minBackfillRows returns the number of old rows that make the gate hold versions back. It grows with the job's age, so that a device which
+// backfillRowThreshold returns the number of old rows that make the gate hold versions back. It grows with the job's age, so that a device which
 // delivers a few old events does not stop the updates of a large job.
-func (p *Driver) minBackfillRows() int64 { return min(2000, max(100, p.rows.Present.Cut.Rows()/1000)) }
+func (p *Driver) backfillRowThreshold() int64 {
+	return min(2000, max(100, p.rows.Present.Cut.Rows()/1000))
+}
 
 // reportBackfill sends the gate a History event if a batch shows that old events are being appended.
 func (p *Driver) reportBackfill(ctx context.Context, b tidemill.Batch) error {
-	if e, found := p.rows.DetectBackfill(b, p.line.Counted(), p.minBackfillRows()); found {
-		return p.stepIgnoringOutcomes(ctx, e)
+	if e, found := p.rows.DetectBackfill(b, p.line.Counted(), p.backfillRowThreshold()); found {
+		return p.stepGateIgnoringOutcomes(ctx, e)
 	}
 	return nil
 }
@@ -44,7 +46,7 @@ func (p *Driver) scoreNewRows(ctx context.Context, b tidemill.Batch) error {
 		return err
 	}
 	counted := p.line.Counted()[b.Partition]
-	if again := (tidemill.Range{First: max(b.Range.First, rows.OffsetAt(p.hold.passed, b.Partition)), Next: min(counted, b.Range.Next)}); again.First < again.Next {
+	if again := (tidemill.Range{First: max(b.Range.First, rows.PartitionOffsetInCut(p.hold.passed, b.Partition)), Next: min(counted, b.Range.Next)}); again.First < again.Next {
 		if err := p.refillRecentRows(&p.recent, b.Slice(again)); err != nil { // these rows were counted before a restart
 			return err
 		}
@@ -58,13 +60,13 @@ func (p *Driver) scoreNewRows(ctx context.Context, b tidemill.Batch) error {
 				rng.Next = min(rng.Next, from)
 			}
 		}
-		rng.Next = p.cfg.Relay.SameStateUntil(b.Partition, rng)
+		rng.Next = p.cfg.Relay.EndOfRowsWithSameModel(b.Partition, rng)
 		if err := p.scoreAndFeedGate(ctx, b.Slice(rng), h, true); err != nil {
 			return err
 		}
 		rest.First = rng.Next
 	}
-	p.dropFinishedScoringVersions()
+	p.dropFinishedScoringTurns()
 	return nil
 }
 
@@ -91,7 +93,7 @@ func (p *Driver) keepRecentBatch(to *recentRows, s labelledBatch) {
 
 // batchLosses returns the losses on a batch for the gate. The argument by is the version of the job that answers these rows,
 // and live is false for rows that existed before the first version.
-func (p *Driver) batchLosses(in *scoringInputs, by scoringVersion, live bool) (e gate.Answered, err error) {
+func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool) (e gate.Answered, err error) {
 	b := in.Batch
 	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live, Gap: !live}
 	stored := p.models.Scorer(by.version)
@@ -143,25 +145,25 @@ func (p *Driver) batchLosses(in *scoringInputs, by scoringVersion, live bool) (e
 }
 
 // scoreAndFeedGate scores a batch, passes the losses to the gate, and releases the batch.
-func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by scoringVersion, live bool) error {
+func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by versionScoringTurn, live bool) error {
 	newest := p.line.Newest().Version
 	defer b.Rows.Release()
 	share := 1.0
 	if live {
 		share = p.rows.SampleRate(b)
 	}
-	sample := rows.Sample(b, share)
+	sample := rows.SampleBatch(b, share)
 	if live {
 		p.rows.MonitorInputDrift(sample)
 	}
-	in, err := p.inputsOf(ctx, b, sample, live)
+	in, err := p.scoringInputsForSample(ctx, b, sample, live)
 	defer in.release()
 	if err != nil {
 		return err
 	}
 	e, err := p.batchLosses(in, by, live)
 	if err == nil && share < 1 && len(e.Labels) == int(in.Rows.NumRows()) {
-		e.Unscored, err = p.rows.UnsampledLabels(b, in.Batch)
+		e.Unscored, err = p.rows.LabelsOutsideSample(b, in.Batch)
 	}
 	if err != nil {
 		return err
@@ -172,7 +174,7 @@ func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by scor
 			return err
 		}
 	}
-	if err := p.stepIgnoringOutcomes(ctx, e); err != nil {
+	if err := p.stepGateIgnoringOutcomes(ctx, e); err != nil {
 		return err
 	}
 	// Pass the losses at the label delay after the ordinary losses, so that a restart cannot count the rows twice.
@@ -199,7 +201,7 @@ func (p *Driver) reportEqualLabelRuns(ctx context.Context, end tidemill.Cut) err
 	}
 	newest := p.line.Newest().Version
 	defer p.handleStuckLabels(newest)
-	return p.stepIgnoringOutcomes(ctx, runs)
+	return p.stepGateIgnoringOutcomes(ctx, runs)
 }
 
 // handleStuckLabels updates the policy if the gate has found the labels stuck. newest is the job's newest version before that.
@@ -208,7 +210,7 @@ func (p *Driver) handleStuckLabels(newest int64) {
 		p.recent.trim(0)
 	}
 	if p.line.Newest().Version != newest { // the gate has gone back to the version from before the labels got stuck
-		p.addScoringVersion(p.line.Counted().Clone())
+		p.scoreWithNewestVersionFrom(p.line.Counted().Clone())
 	}
 }
 
@@ -216,7 +218,7 @@ func (p *Driver) handleStuckLabels(newest int64) {
 func (p *Driver) scoreAnchor(in *scoringInputs, e *gate.Answered) (err error) {
 	anchor := p.line.Anchor()
 	s := p.models.Scorer(anchor.Version)
-	if s == nil || in.Range.First < rows.OffsetAt(anchor.Cut, in.Partition) {
+	if s == nil || in.Range.First < rows.PartitionOffsetInCut(anchor.Cut, in.Partition) {
 		return nil
 	}
 	if was, is := &s.Model().Spec().Label, &p.rows.Spec.Label; was.Column == is.Column && cmp.Or(was.Type, tidemill.Binary) == cmp.Or(is.Type, tidemill.Binary) {
@@ -230,16 +232,16 @@ func (p *Driver) scoreAnchor(in *scoringInputs, e *gate.Answered) (err error) {
 func (p *Driver) scoreChallengers(in *scoringInputs, e *gate.Answered, answers map[contender][]float32) (err error) {
 	e.Challengers, e.Rivals = map[int64][]float32{}, map[string][]float32{}
 	for _, c := range p.line.Challengers() {
-		if s := p.models.Scorer(c.Version); s != nil && in.Range.First >= rows.OffsetAt(c.Cut, in.Partition) {
+		if s := p.models.Scorer(c.Version); s != nil && in.Range.First >= rows.PartitionOffsetInCut(c.Cut, in.Partition) {
 			if e.Challengers[c.Version], err = in.losses(s); err != nil {
 				return err
 			}
 		}
 	}
-	// Predict with these imports now. predictRecent cannot do it later, because the recent rows lack the imports'
+	// Predict with these imports now. predictRecentRows cannot do it later, because the recent rows lack the imports'
 	// windowed columns.
-	for _, s := range p.windowedImports() {
-		if v := s.Model().Version(); in.Range.First >= rows.OffsetAt(v.Cut, in.Partition) {
+	for _, s := range p.importsWithOwnWindows() {
+		if v := s.Model().Version(); in.Range.First >= rows.PartitionOffsetInCut(v.Cut, in.Partition) {
 			answers[contender{version: v.Number}] = in.predict(s)
 		}
 	}

@@ -22,11 +22,11 @@ type scoringInputs struct {
 	reader *rows.Reader
 }
 
-// inputsOf returns the inputs for a sample of the batch b, and takes ownership of the sample's rows. The rivals' windows
+// scoringInputsForSample returns the inputs for a sample of the batch b, and takes ownership of the sample's rows. The rivals' windows
 // count all rows of b. The caller releases the result, also after an error.
-func (p *Driver) inputsOf(ctx context.Context, b, sample tidemill.Batch, live bool) (*scoringInputs, error) {
+func (p *Driver) scoringInputsForSample(ctx context.Context, b, sample tidemill.Batch, live bool) (*scoringInputs, error) {
 	in := &scoringInputs{Batch: p.rows.KeepUsableRows(sample), rivals: map[string]arrow.RecordBatch{}, reader: p.rows}
-	for _, m := range p.windowedRivals() {
+	for _, m := range p.rivalsWithWindows() {
 		hash := m.Version().SpecHash
 		if _, done := in.rivals[hash]; done {
 			continue
@@ -42,7 +42,7 @@ func (p *Driver) inputsOf(ctx context.Context, b, sample tidemill.Batch, live bo
 		if err != nil {
 			return in, err
 		}
-		in.rivals[hash] = selectMatchingRows(own, in.Batch)
+		in.rivals[hash] = selectRowsInBothBatches(own, in.Batch)
 	}
 	maps.DeleteFunc(p.windows, func(hash string, w *rows.OtherJobWindows) bool {
 		_, used := in.rivals[hash]
@@ -54,11 +54,11 @@ func (p *Driver) inputsOf(ctx context.Context, b, sample tidemill.Batch, live bo
 	return in, nil
 }
 
-// windowedRivals returns the scored models from other jobs that have windowed aggregates: the rivals, the anchor if it
-// is a rival's copy, and the results of windowedImports.
-func (p *Driver) windowedRivals() []*predict.Model {
+// rivalsWithWindows returns the scored models from other jobs that have windowed aggregates: the rivals, the anchor if it
+// is a rival's copy, and the results of importsWithOwnWindows.
+func (p *Driver) rivalsWithWindows() []*predict.Model {
 	var out []*predict.Model
-	for _, s := range p.windowedImports() {
+	for _, s := range p.importsWithOwnWindows() {
 		out = append(out, s.Model())
 	}
 	if s := p.models.Scorer(p.line.Anchor().Version); s != nil && s.Model().Version().CopyOf != 0 {
@@ -72,8 +72,8 @@ func (p *Driver) windowedRivals() []*predict.Model {
 	return slices.DeleteFunc(out, func(m *predict.Model) bool { return m.WindowPlan() == nil })
 }
 
-// windowedImports returns the scored imports that have windows which the model's own job lacks. Only exported models have windows.
-func (p *Driver) windowedImports() []*predict.Scorer {
+// importsWithOwnWindows returns the scored imports that have windows which the model's own job lacks. Only exported models have windows.
+func (p *Driver) importsWithOwnWindows() []*predict.Scorer {
 	versions := append(slices.Clone(p.quality.imports), p.line.Anchor().Version)
 	for _, c := range p.line.Challengers() {
 		versions = append(versions, c.Version)
@@ -90,9 +90,9 @@ func (p *Driver) windowedImports() []*predict.Scorer {
 	return out
 }
 
-// selectMatchingRows returns the rows of b that are also in the second batch, or nil if b lacks some rows of that batch. It takes
+// selectRowsInBothBatches returns the rows of b that are also in the second batch, or nil if b lacks some rows of that batch. It takes
 // ownership of the rows of b.
-func selectMatchingRows(b, want tidemill.Batch) arrow.RecordBatch {
+func selectRowsInBothBatches(b, want tidemill.Batch) arrow.RecordBatch {
 	var extra []feature.BadRow
 	found := 0
 	for i := range int(b.Rows.NumRows()) {
@@ -109,8 +109,8 @@ func selectMatchingRows(b, want tidemill.Batch) arrow.RecordBatch {
 	return feature.DropRows(b.Rows, extra)
 }
 
-// rowsFor returns the rows with the columns that s reads, or nil.
-func (in *scoringInputs) rowsFor(s *predict.Scorer) arrow.RecordBatch {
+// rowsForScorer returns the rows with the columns that s reads, or nil.
+func (in *scoringInputs) rowsForScorer(s *predict.Scorer) arrow.RecordBatch {
 	if rec, own := in.rivals[s.Model().Version().SpecHash]; own {
 		return rec
 	}
@@ -119,7 +119,7 @@ func (in *scoringInputs) rowsFor(s *predict.Scorer) arrow.RecordBatch {
 
 // losses returns the loss of s on each row. It returns nil if s cannot use the rows, as may happen with a version of another job.
 func (in *scoringInputs) losses(s *predict.Scorer) ([]float32, error) {
-	rec := in.rowsFor(s)
+	rec := in.rowsForScorer(s)
 	if rec == nil {
 		return nil, nil
 	}
@@ -132,8 +132,8 @@ func (in *scoringInputs) losses(s *predict.Scorer) ([]float32, error) {
 
 // predict returns the predictions of s, or nil if it cannot use the rows.
 func (in *scoringInputs) predict(s *predict.Scorer) []float32 {
-	if rec := in.rowsFor(s); rec != nil {
-		return predictions(in.reader, s, rec)
+	if rec := in.rowsForScorer(s); rec != nil {
+		return finitePredictionsOrNil(in.reader, s, rec)
 	}
 	return nil
 }

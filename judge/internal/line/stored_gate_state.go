@@ -15,7 +15,7 @@ import (
 
 // New returns a policy that continues from the model's stored decisions.
 func New(ctx context.Context, cfg Config) (*Driver, error) {
-	p := &Driver{cfg: cfg, rows: cfg.Rows, models: cfg.Models, windows: map[string]*rows.OtherJobWindows{}, quality: contenderMetrics{stale: true}, requests: requestColumnState{began: time.Now()}}
+	p := &Driver{cfg: cfg, rows: cfg.Rows, models: cfg.Models, windows: map[string]*rows.OtherJobWindows{}, quality: contenderMetrics{stale: true}, requests: requestColumnPresence{began: time.Now()}}
 	state, err := p.readStoredGateState(ctx)
 	if err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func New(ctx context.Context, cfg Config) (*Driver, error) {
 	if p.quality.imports, err = registry.ImportedVersions(ctx, cfg.Records.Bucket, cfg.Gate.Model); err != nil {
 		return nil, err
 	}
-	defer p.reportAnchorSource()
+	defer p.tellGateIfAnchorIsForeign()
 	if state == nil || state.Newest == 0 {
 		return p, nil
 	}
@@ -49,7 +49,7 @@ func New(ctx context.Context, cfg Config) (*Driver, error) {
 			cfg.Logger.Warn("a version of the line cannot be read", "version", n, "err", err)
 		}
 	}
-	p.heads = []scoringVersion{{state.Newest, p.line.Counted().Clone(), p.cutOf(state.Newest)}}
+	p.heads = []versionScoringTurn{{state.Newest, p.line.Counted().Clone(), p.cutOfLoadedVersion(state.Newest)}}
 	return p, nil
 }
 

@@ -21,15 +21,15 @@ var ErrOtherJob = errors.New("a new version belongs to another job")
 // Cache holds the loaded versions of a model. It belongs to one goroutine.
 type Cache struct {
 	bucket   *blob.Bucket
-	tables   *snapshot.Cache
+	tables   *snapshot.VersionTableCache
 	model    string
-	isolator engine.Isolator
+	isolator engine.SubprocessCompiler
 	log      *slog.Logger
 	scorers  map[int64]*predict.Scorer
 }
 
 // New returns an empty cache. tables and isolator may be nil.
-func New(b *blob.Bucket, tables *snapshot.Cache, model string, isolator engine.Isolator, log *slog.Logger) *Cache {
+func New(b *blob.Bucket, tables *snapshot.VersionTableCache, model string, isolator engine.SubprocessCompiler, log *slog.Logger) *Cache {
 	return &Cache{bucket: b, tables: tables, model: model, isolator: isolator, log: log, scorers: map[int64]*predict.Scorer{}}
 }
 
@@ -41,7 +41,7 @@ func (c *Cache) Read(ctx context.Context, version int64) (*snapshot.VersionFiles
 // ReadModelVersion reads a version of the named model from the store, and retries transient errors. The model need not be the one
 // that the cache belongs to.
 func (c *Cache) ReadModelVersion(ctx context.Context, model string, version int64) (files *snapshot.VersionFiles, err error) {
-	err = retry.Read(ctx, c.log, "read a version", func() (err error) {
+	err = retry.DoRead(ctx, c.log, "read a version", func() (err error) {
 		files, err = c.tables.Read(ctx, c.bucket, model, version)
 		return err
 	})
@@ -50,7 +50,7 @@ func (c *Cache) ReadModelVersion(ctx context.Context, model string, version int6
 
 // Open loads a version without caching it. The caller closes the result.
 func (c *Cache) Open(files *snapshot.VersionFiles) (*predict.Model, error) {
-	return predict.LoadIsolated(files, c.isolator)
+	return predict.LoadWithCrashIsolation(files, c.isolator)
 }
 
 // Load caches a version without checking it.
@@ -62,9 +62,9 @@ func (c *Cache) Load(files *snapshot.VersionFiles) error {
 	return err
 }
 
-// CheckAndAdd checks a version, and caches it if it loads.
-func (c *Cache) CheckAndAdd(files *snapshot.VersionFiles) gate.Mechanics {
-	checks, m := LoadAndCheck(files, c.isolator)
+// CheckAndAddVersion checks a version, and caches it if it loads.
+func (c *Cache) CheckAndAddVersion(files *snapshot.VersionFiles) gate.Mechanics {
+	checks, m := LoadAndCheckVersion(files, c.isolator)
 	if m != nil {
 		c.put(files.Version.Number, m)
 	}
@@ -107,11 +107,11 @@ func (c *Cache) Clear() {
 	clear(c.scorers)
 }
 
-// LoadAndCheck loads a version as serving does, and makes the checks that need no rows. The model is nil if the version does not load;
+// LoadAndCheckVersion loads a version as serving does, and makes the checks that need no rows. The model is nil if the version does not load;
 // otherwise the caller closes it.
-func LoadAndCheck(files *snapshot.VersionFiles, isolator engine.Isolator) (gate.Mechanics, *predict.Model) {
+func LoadAndCheckVersion(files *snapshot.VersionFiles, isolator engine.SubprocessCompiler) (gate.Mechanics, *predict.Model) {
 	checks := gate.Mechanics{Integrity: gate.FindingOf(nil)}
-	m, err := predict.LoadIsolated(files, isolator)
+	m, err := predict.LoadWithCrashIsolation(files, isolator)
 	if err == nil {
 		if err = m.WarmUp(); err != nil {
 			m.Close()

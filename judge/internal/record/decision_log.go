@@ -73,7 +73,7 @@ func (l *DecisionLog) Store(ctx context.Context, rule gate.Rule, outs []gate.Out
 // storeDecision completes the decision of o and writes it.
 func (l *DecisionLog) storeDecision(ctx context.Context, rule gate.Rule, o *gate.Outcome) (err error) {
 	d := &o.Decision
-	d.At, d.Evidence, d.Served = time.Now().UTC(), withServedLoss(rule, d.Evidence), gate.Served(rule)
+	d.At, d.Evidence, d.Served = time.Now().UTC(), addServedLossToEvidence(rule, d.Evidence), gate.Served(rule)
 	if o.State != nil {
 		if d.Line, err = json.Marshal(o.State); err != nil {
 			return err
@@ -101,7 +101,7 @@ func (l *DecisionLog) BaselineForVersion(ctx context.Context, version int64, bas
 		return values
 	}
 	var m *snapshot.VersionManifest
-	err := retry.Read(ctx, l.Logger, "read a withdrawn version", func() (err error) {
+	err := retry.DoRead(ctx, l.Logger, "read a withdrawn version", func() (err error) {
 		m, err = snapshot.ReadVersionManifest(ctx, l.Bucket, l.Model, version)
 		return err
 	})
@@ -118,8 +118,8 @@ func (l *DecisionLog) BaselineForVersion(ctx context.Context, version int64, bas
 	return values
 }
 
-// withServedLoss adds the served loss since the previous decision to the evidence. A model's history is made of these entries.
-func withServedLoss(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check {
+// addServedLossToEvidence adds the served loss since the previous decision to the evidence. A model's history is made of these entries.
+func addServedLossToEvidence(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check {
 	l, some := rule.Tell()
 	if !some {
 		return evidence
@@ -128,7 +128,7 @@ func withServedLoss(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check 
 	u := numtext.LossUnit{Regression: served != nil && served.Regression}
 	return append(slices.Clip(evidence), tidemill.Check{
 		Name: history.CheckServed, Status: gate.Passed,
-		Detail: fmt.Sprintf("since the previous decision, the %s of served predictions was %.4g over %d rows; the constant baseline had %.4g", u.Mean(), u.ConvertLoss(l.Loss), l.Rows, u.ConvertLoss(l.Constant)),
+		Detail: fmt.Sprintf("since the previous decision, the %s of served predictions was %.4g over %d rows; the constant baseline had %.4g", u.Mean(), u.LossForDisplay(l.Loss), l.Rows, u.LossForDisplay(l.Constant)),
 		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
 	})
 }
@@ -167,7 +167,7 @@ func (l *DecisionLog) Fence(ctx context.Context) (*tidemill.Champion, error) {
 		next := tidemill.Champion{Fence: last, Since: registry.FirstFenceAfterChampion(rec), Kind: registry.ChampionFence}
 		if err != nil {
 			l.Logger.Error("a champion record is damaged; the serving version is taken from the decisions", "err", err)
-			version, derr := l.lastPublished(ctx, rec)
+			version, derr := l.lastPublishedVersion(ctx, rec)
 			if derr != nil {
 				return nil, derr
 			}
@@ -187,9 +187,9 @@ func (l *DecisionLog) Fence(ctx context.Context) (*tidemill.Champion, error) {
 	}
 }
 
-// lastPublished returns the most recently published version, according to the decisions made after the champion record
+// lastPublishedVersion returns the most recently published version, according to the decisions made after the champion record
 // rec. If none of them publishes a version, it returns the version of rec, or 0 if rec is nil.
-func (l *DecisionLog) lastPublished(ctx context.Context, rec *tidemill.Champion) (version int64, err error) {
+func (l *DecisionLog) lastPublishedVersion(ctx context.Context, rec *tidemill.Champion) (version int64, err error) {
 	var at time.Time
 	if rec != nil {
 		version, at = rec.Version, rec.At
@@ -212,11 +212,11 @@ func (l *DecisionLog) lastPublished(ctx context.Context, rec *tidemill.Champion)
 
 // RemoveOldVersions removes the files of old versions, as the model's job does while it runs. keep is the job's serve.keep.
 func (l *DecisionLog) RemoveOldVersions(ctx context.Context, keep int) {
-	gone, err := registry.Retirable(ctx, l.Bucket, l.Model, tidemill.KeepVersions, max(2, keep))
+	gone, err := registry.RetirableVersions(ctx, l.Bucket, l.Model, tidemill.KeepVersions, max(2, keep))
 	for _, n := range gone {
 		err = errors.Join(err, registry.RetireVersion(ctx, l.Bucket, l.Model, n, l.Member, time.Now()))
 	}
-	err = errors.Join(err, registry.NewVersionFileCache(l.Bucket, l.Model).DeleteUnusedLayers(ctx))
+	err = errors.Join(err, registry.NewFileListCache(l.Bucket, l.Model).DeleteUnusedLayers(ctx))
 	if err = errors.Join(err, registry.Compact(ctx, l.Bucket, l.Model, l.Member, time.Now())); err != nil && ctx.Err() == nil {
 		l.Logger.Warn("cannot delete the files of old versions", "err", err)
 	}

@@ -13,20 +13,20 @@ import (
 // followCheck is how often Follow checks that the job still trains, and that the deltas it has sent are still current.
 const followCheck = time.Second
 
-// signal wakes Wanted and Follow. The caller holds mu.
-func (r *Relay) signal() {
+// wakeWaiters wakes Wanted and Follow. The caller holds mu.
+func (r *Relay) wakeWaiters() {
 	close(r.wakeup)
 	r.wakeup = make(chan struct{})
 }
 
-// hasReceiver reports whether deltas have a receiver. The caller holds r.mu.
-func (r *Relay) hasReceiver() bool { return r.followers > 0 || r.judging.Wanted }
+// hasDeltaReceiver reports whether deltas have a receiver. The caller holds r.mu.
+func (r *Relay) hasDeltaReceiver() bool { return r.followers > 0 || r.judging.Wanted }
 
-// WaitForReceiver waits until deltas have a receiver, or ctx ends.
-func (r *Relay) WaitForReceiver(ctx context.Context) error {
+// WaitForDeltaReceiver waits until deltas have a receiver, or ctx ends.
+func (r *Relay) WaitForDeltaReceiver(ctx context.Context) error {
 	for {
 		r.mu.Lock()
-		wanted, news := r.hasReceiver(), r.wakeup
+		wanted, news := r.hasDeltaReceiver(), r.wakeup
 		r.mu.Unlock()
 		if wanted {
 			return nil
@@ -45,7 +45,7 @@ func (r *Relay) WaitForReceiver(ctx context.Context) error {
 func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.Delta) error) error {
 	r.mu.Lock()
 	r.followers++
-	r.signal()
+	r.wakeWaiters()
 	r.mu.Unlock()
 	defer r.removeFollower()
 	check := time.NewTicker(followCheck)
@@ -93,7 +93,7 @@ func (r *Relay) removeFollower() {
 	r.mu.Lock()
 	r.followers--
 	r.mu.Unlock()
-	r.freeStatesIfNoReceiver()
+	r.dropLiveModelsIfNoReceiver()
 }
 
 // mergedDeltasSince merges the deltas that may serve and are newer than the given delta number. It returns nil if there are none.
@@ -109,7 +109,7 @@ func (r *Relay) mergedDeltasSince(sent int64) (*delta.Delta, error) {
 			continue
 		}
 		var err error
-		if all, err = p.Then(all); err != nil {
+		if all, err = p.CombineWithNext(all); err != nil {
 			return nil, err
 		}
 	}

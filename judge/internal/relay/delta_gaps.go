@@ -39,8 +39,8 @@ func (r *Relay) Gap() string {
 	return r.gap
 }
 
-// setGap records err as the reason for a gap, or clears the gap if err is nil. The caller holds r.work.
-func (r *Relay) setGap(err error) error {
+// setDeltaGapReason records err as the reason for a gap, or clears the gap if err is nil. The caller holds r.work.
+func (r *Relay) setDeltaGapReason(err error) error {
 	r.mu.Lock()
 	began := err != nil && r.gap == ""
 	r.gap = ""
@@ -63,45 +63,45 @@ func (r *Relay) alignDeltasWithBase(ctx context.Context, d *delta.Delta) error {
 	r.mu.Unlock()
 	b := &r.base
 	switch {
-	case !d.Fits(b.lineage, b.classes) || !b.serves && !b.shadow:
-		return r.setGap(nil)
+	case !d.CanUpdateVersion(b.lineage, b.classes) || !b.serves && !b.shadow:
+		return r.setDeltaGapReason(nil)
 	case len(pieces) == 0: // the newest delta alone exceeded the size limit
-		return r.setGap(b.errTooManyChanges())
+		return r.setDeltaGapReason(b.errTooManyChanges())
 	case delta.IsCutBetween(pieces[0].From, b.cut, b.cut):
-		return r.setGap(nil)
+		return r.setDeltaGapReason(nil)
 	}
 	if r.Gap() == "" {
-		_ = r.setGap(errors.New("the missing rows are being read from a snapshot"))
+		_ = r.setDeltaGapReason(errors.New("the missing rows are being read from a snapshot"))
 	}
 	m, at, err := r.newestSnapshotInBuffer(ctx, pieces)
 	if err != nil {
-		return r.setGap(err)
+		return r.setDeltaGapReason(err)
 	}
-	if m.ChangedBytes(b.snapshot) > b.limit {
-		return r.setGap(b.errTooManyChanges())
+	if m.MaxChangedRowBytes(b.snapshot) > b.limit {
+		return r.setDeltaGapReason(b.errTooManyChanges())
 	}
-	stored, err := r.loadBase(ctx)
+	stored, err := r.loadBaseVersion(ctx)
 	if errors.Is(err, errIsolated) {
-		return r.setGap(nil) // a version that runs in a child process takes no deltas
+		return r.setDeltaGapReason(nil) // a version that runs in a child process takes no deltas
 	} else if err != nil {
-		return r.setGap(err)
+		return r.setDeltaGapReason(err)
 	}
-	changes, err := snapshot.ChangesSince(ctx, r.cfg.Bucket, m, b.snapshot, stored.Tables())
+	changes, err := snapshot.RowChangesSince(ctx, r.cfg.Bucket, m, b.snapshot, stored.Tables())
 	if err != nil {
-		return r.setGap(err)
+		return r.setDeltaGapReason(err)
 	}
-	bridge := &delta.Delta{Facts: delta.Facts{Generation: pieces[at].Generation, From: b.cut, Cut: m.Cut}}
+	bridge := &delta.Delta{Metadata: delta.Metadata{Generation: pieces[at].Generation, From: b.cut, Cut: m.Cut}}
 	for _, c := range changes {
 		bridge.Tables = append(bridge.Tables, delta.Table{Dim: c.Dim, IDs: c.IDs, Weights: c.Values, Gone: c.Gone})
 	}
-	joined, err := bridge.Then(pieces[at].Delta)
+	joined, err := bridge.CombineWithNext(pieces[at].Delta)
 	if err != nil {
-		return r.setGap(err)
+		return r.setDeltaGapReason(err)
 	}
 	r.mu.Lock()
 	r.pieces = append([]mergedDelta{{joined, pieces[at].last, b.version}}, pieces[at+1:]...)
 	r.mu.Unlock()
-	return r.setGap(nil)
+	return r.setDeltaGapReason(nil)
 }
 
 // newestSnapshotInBuffer returns the newest snapshot at which one of the buffered deltas (pieces) starts, and the index of that
@@ -118,7 +118,7 @@ func (r *Relay) newestSnapshotInBuffer(ctx context.Context, pieces []mergedDelta
 		if m, err = snapshot.ReadManifest(ctx, chain, n); err != nil || m.Fence != nil || m.Lineage != newest.Lineage {
 			continue
 		}
-		if at := slices.IndexFunc(pieces, func(p mergedDelta) bool { return p.Follows(0, m.Cut) }); at >= 0 {
+		if at := slices.IndexFunc(pieces, func(p mergedDelta) bool { return p.CanApplyAtCut(0, m.Cut) }); at >= 0 {
 			return m, at, nil
 		}
 		if delta.IsCutBetween(nil, m.Cut, newest.Cut) { // this snapshot and all older ones lie before all pieces

@@ -45,30 +45,30 @@ func (r *Relay) SetLocalJudge(j LocalJudge) {
 		r.changed.Store(true)
 	}
 	if j.Wanted != was.Wanted || j.Shadow != was.Shadow {
-		r.signal()
+		r.wakeWaiters()
 	}
 	r.mu.Unlock()
 	if was.Wanted && !j.Wanted {
-		r.freeStatesIfNoReceiver()
+		r.dropLiveModelsIfNoReceiver()
 	}
 }
 
-// freeStatesIfNoReceiver frees the states if deltas no longer have a receiver.
-func (r *Relay) freeStatesIfNoReceiver() {
+// dropLiveModelsIfNoReceiver frees the states if deltas no longer have a receiver.
+func (r *Relay) dropLiveModelsIfNoReceiver() {
 	r.work.Lock()
 	defer r.work.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.hasReceiver() {
-		r.dropStates()
-		r.closeBase()
+	if !r.hasDeltaReceiver() {
+		r.dropAllLiveModels()
+		r.closeBaseVersion()
 		r.gap = ""
 	}
 }
 
-// SetReadOffset records that the judge has read a partition up to an offset. Live updates that arrive later are not
+// SetJudgeReadOffset records that the judge has read a partition up to an offset. Live updates that arrive later are not
 // used to score the rows before that offset.
-func (r *Relay) SetReadOffset(partition int, next int64) {
+func (r *Relay) SetJudgeReadOffset(partition int, next int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for len(r.read) <= partition {
@@ -77,17 +77,17 @@ func (r *Relay) SetReadOffset(partition int, next int64) {
 	r.read[partition] = max(r.read[partition], next)
 }
 
-// pushState appends r.state to the states, and frees the states that will answer no more rows. The caller holds r.work
+// appendLiveModel appends r.state to the states, and frees the states that will answer no more rows. The caller holds r.work
 // and r.mu.
-func (r *Relay) pushState() {
+func (r *Relay) appendLiveModel() {
 	v, topic := r.state.Version(), r.state.Spec().Stream.Topic
 	r.trained = v.Cut.OfTopic(topic, topic, v.Origins)
 	if n := len(r.states); n > 0 && (r.states[n-1].from == nil || r.judging.Counted == nil) {
-		r.dropState(n - 1)
+		r.dropLiveModel(n - 1)
 	}
 	r.states = append(r.states, liveUpdatedModel{scorer: r.state.NewScorer(), cut: r.trained})
 	for len(r.states) > 2 && (r.judging.Counted == nil || rows.CutCovers(r.judging.Counted, r.states[1].from)) {
-		r.dropState(0)
+		r.dropLiveModel(0)
 	}
 	if len(r.states) > maxStates { // drop a state such that the remaining ones stay about evenly spaced
 		gap := func(i int) int64 { return r.states[i+1].cut.Rows() - r.states[i-1].cut.Rows() }
@@ -97,19 +97,19 @@ func (r *Relay) pushState() {
 				least = i
 			}
 		}
-		r.dropState(least)
+		r.dropLiveModel(least)
 	}
 }
 
-func (r *Relay) dropState(i int) {
+func (r *Relay) dropLiveModel(i int) {
 	r.states[i].scorer.Model().Close()
 	r.states = slices.Delete(r.states, i, i+1)
 }
 
-// dropStates frees all states. The caller holds r.work and r.mu.
-func (r *Relay) dropStates() {
+// dropAllLiveModels frees all states. The caller holds r.work and r.mu.
+func (r *Relay) dropAllLiveModels() {
 	for len(r.states) > 0 { // this also frees r.state, which is the last entry
-		r.dropState(0)
+		r.dropLiveModel(0)
 	}
 	r.state, r.generation, r.trained = nil, 0, nil
 }
@@ -121,12 +121,12 @@ func (r *Relay) TrainedCut() tidemill.Cut {
 	return r.trained
 }
 
-// SameStateUntil returns the end of the longest prefix of rng whose rows were all answered by the same state.
-func (r *Relay) SameStateUntil(partition int, rng tidemill.Range) int64 {
+// EndOfRowsWithSameModel returns the end of the longest prefix of rng whose rows were all answered by the same state.
+func (r *Relay) EndOfRowsWithSameModel(partition int, rng tidemill.Range) int64 {
 	r.work.Lock()
 	defer r.work.Unlock()
 	for _, s := range r.states {
-		if from := rows.OffsetAt(s.from, partition); from > rng.First {
+		if from := rows.PartitionOffsetInCut(s.from, partition); from > rng.First {
 			return min(from, rng.Next)
 		}
 	}
@@ -141,7 +141,7 @@ func (r *Relay) WithModelAtOffset(lineage string, partition int, offset int64, f
 	r.work.Lock()
 	defer r.work.Unlock()
 	for _, s := range slices.Backward(r.states) {
-		if s.from != nil && rows.OffsetAt(s.from, partition) <= offset && s.scorer.Model().Version().Lineage == lineage {
+		if s.from != nil && rows.PartitionOffsetInCut(s.from, partition) <= offset && s.scorer.Model().Version().Lineage == lineage {
 			f(s.scorer, s.cut)
 			return true
 		}

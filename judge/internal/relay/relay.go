@@ -23,8 +23,8 @@ import (
 type Config struct {
 	Bucket   *blob.Bucket
 	Model    string
-	Tables   *snapshot.Cache // cache of tables shared within the process; may be nil
-	Isolator engine.Isolator // runs engines that may crash in a child process; may be nil
+	Tables   *snapshot.VersionTableCache // cache of tables shared within the process; may be nil
+	Isolator engine.SubprocessCompiler   // runs engines that may crash in a child process; may be nil
 	Logger   *slog.Logger
 	GapBegan func() // called when the deltas no longer reach back to the base version; may be nil
 }
@@ -42,7 +42,7 @@ type Relay struct {
 	generation uint64             // the job generation that Relay.state belongs to
 	answers    []float32          // the predictions of Relay.state for its probe rows
 	states     []liveUpdatedModel // the model's recent live states, oldest first
-	unreadable int64              // the last version that newerBase could not load
+	unreadable int64              // the last version that versionToRebaseOnto could not load
 	lastErr    string             // the last error that was logged
 
 	mu        sync.Mutex // guards the remaining fields
@@ -95,15 +95,15 @@ func (r *Relay) ChampionChanged() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.gap = "" // the next delta detects the gap again if the new version has not closed it
-	r.signal()
+	r.wakeWaiters()
 }
 
 // Add receives a delta from the trainer, checks it, and forwards it if it may serve.
 func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	r.work.Lock()
 	defer r.work.Unlock()
-	err := r.refreshBase(ctx)
-	r.buffer(d)
+	err := r.refreshChampionRecord(ctx)
+	r.bufferDelta(d)
 	err = errors.Join(err, r.alignDeltasWithBase(ctx, d), r.applyNewestDelta(ctx, d))
 	trouble := ""
 	if err != nil && ctx.Err() == nil {
@@ -114,8 +114,8 @@ func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	r.lastErr = trouble
 }
 
-// refreshBase reads the champion record if it may have changed. The caller holds r.work.
-func (r *Relay) refreshBase(ctx context.Context) error {
+// refreshChampionRecord reads the champion record if it may have changed. The caller holds r.work.
+func (r *Relay) refreshChampionRecord(ctx context.Context) error {
 	b := &r.base
 	if !r.changed.Swap(false) && time.Since(b.read) < baseLasts {
 		return nil
@@ -133,7 +133,7 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 		if rec != nil {
 			if rec.Frozen && rec.Seq != b.record { // the replicas drop their live updates, so no live state may score further rows
 				r.mu.Lock()
-				r.dropStates()
+				r.dropAllLiveModels()
 				r.mu.Unlock()
 			}
 			b.record, version = rec.Seq, rec.Version
@@ -161,13 +161,13 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 	return nil
 }
 
-// buffer appends a delta to the buffered pieces. It drops the earlier pieces after a gap, or if they are too large. The
+// bufferDelta appends a delta to the buffered pieces. It drops the earlier pieces after a gap, or if they are too large. The
 // caller holds r.work.
-func (r *Relay) buffer(d *delta.Delta) {
+func (r *Relay) bufferDelta(d *delta.Delta) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seq++
-	if n := len(r.pieces); n > 0 && (d.Lineage != r.pieces[n-1].Lineage || !d.Follows(r.pieces[n-1].Generation, r.pieces[n-1].Cut)) {
+	if n := len(r.pieces); n > 0 && (d.Lineage != r.pieces[n-1].Lineage || !d.CanApplyAtCut(r.pieces[n-1].Generation, r.pieces[n-1].Cut)) {
 		r.pieces = nil
 	}
 	// A replica may still have the previous base, and needs the deltas after it.
@@ -181,7 +181,7 @@ func (r *Relay) buffer(d *delta.Delta) {
 			continue
 		}
 		r.pieces = nil
-		r.dropStates()
+		r.dropAllLiveModels()
 	}
 	r.pieces = slices.Clone(r.pieces) // the copy lets the garbage collector free the dropped pieces
 }
@@ -196,15 +196,15 @@ func deltaRowBytes(pieces []mergedDelta) (n int64) {
 	return n
 }
 
-// merge joins buffered deltas of similar size, so that each is copied only a few times. Deltas for different base
+// mergeBufferedDeltas joins buffered deltas of similar size, so that each is copied only a few times. Deltas for different base
 // versions stay separate, because the older ones are dropped sooner. The caller holds mu.
-func (r *Relay) merge() {
+func (r *Relay) mergeBufferedDeltas() {
 	for n := len(r.pieces); n > 2; n-- {
 		a, b := r.pieces[n-3], r.pieces[n-2]
 		if a.over != b.over || (a.last > r.passed) != (b.last > r.passed) || a.Rows() > 2*b.Rows() {
 			return
 		}
-		both, err := a.Then(b.Delta)
+		both, err := a.CombineWithNext(b.Delta)
 		if err != nil {
 			return
 		}
@@ -216,10 +216,10 @@ func (r *Relay) merge() {
 // caller holds r.work.
 func (r *Relay) applyNewestDelta(ctx context.Context, d *delta.Delta) (err error) {
 	var next *predict.Model
-	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.Follows(r.generation, r.state.Version().Cut)
+	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.CanApplyAtCut(r.generation, r.state.Version().Cut)
 	if continues {
-		next, err = r.state.WithDelta(d, r.newerBase(ctx))
-	} else if d.Fits(r.base.lineage, r.base.classes) {
+		next, err = r.state.WithDelta(d, r.versionToRebaseOnto(ctx))
+	} else if d.CanUpdateVersion(r.base.lineage, r.base.classes) {
 		next, err = r.loadWithDeltas(ctx)
 	}
 	if next != nil {
@@ -231,14 +231,14 @@ func (r *Relay) applyNewestDelta(ctx context.Context, d *delta.Delta) (err error
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !continues || next == nil {
-		r.dropStates()
+		r.dropAllLiveModels()
 	}
 	if next != nil {
 		r.state, r.generation = next, d.Generation
-		r.pushState()
+		r.appendLiveModel()
 		r.publishNewestDelta()
 	}
-	r.merge()
+	r.mergeBufferedDeltas()
 	return err
 }
 
@@ -253,7 +253,7 @@ func (r *Relay) publishNewestDelta() {
 	}
 	if r.base.serves && r.passed < r.seq {
 		r.passed, r.expected = r.seq, r.answers
-		r.signal()
+		r.wakeWaiters()
 	}
 }
 
@@ -265,7 +265,7 @@ func (r *Relay) forwardWithheldDeltas(ctx context.Context) {
 	}
 	r.work.Lock()
 	defer r.work.Unlock()
-	if r.refreshBase(ctx) == nil { // after an error, the next delta tries again
+	if r.refreshChampionRecord(ctx) == nil { // after an error, the next delta tries again
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.publishNewestDelta()
@@ -275,8 +275,8 @@ func (r *Relay) forwardWithheldDeltas(ctx context.Context) {
 // errIsolated means that a version cannot take deltas, because it runs in a child process.
 var errIsolated = fmt.Errorf("its engine runs in a child process, which takes no live updates: %w", tidemill.ErrInvalid)
 
-// loadBase returns the base version. The relay keeps it loaded, and closes it. The caller holds r.work.
-func (r *Relay) loadBase(ctx context.Context) (*predict.Model, error) {
+// loadBaseVersion returns the base version. The relay keeps it loaded, and closes it. The caller holds r.work.
+func (r *Relay) loadBaseVersion(ctx context.Context) (*predict.Model, error) {
 	if r.stored != nil && r.stored.Version().Number == r.base.version {
 		return r.stored, nil
 	}
@@ -284,7 +284,7 @@ func (r *Relay) loadBase(ctx context.Context) (*predict.Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := predict.LoadIsolated(files, r.cfg.Isolator)
+	m, err := predict.LoadWithCrashIsolation(files, r.cfg.Isolator)
 	if err != nil {
 		return nil, err
 	}
@@ -292,13 +292,13 @@ func (r *Relay) loadBase(ctx context.Context) (*predict.Model, error) {
 		m.Close()
 		return nil, fmt.Errorf("version %d: %w", r.base.version, errIsolated)
 	}
-	r.closeBase()
+	r.closeBaseVersion()
 	r.stored = m
 	return m, nil
 }
 
-// closeBase frees the loaded base version. The caller holds r.work.
-func (r *Relay) closeBase() {
+// closeBaseVersion frees the loaded base version. The caller holds r.work.
+func (r *Relay) closeBaseVersion() {
 	if r.stored != nil {
 		r.stored.Close()
 		r.stored = nil
@@ -309,8 +309,8 @@ func (r *Relay) closeBase() {
 // loaded. That avoids loading each later version.
 const smallTables = 1 << 20
 
-// newerBase returns the base version onto which r.state should be rebased, or nil. The caller holds r.work.
-func (r *Relay) newerBase(ctx context.Context) *predict.Model {
+// versionToRebaseOnto returns the base version onto which r.state should be rebased, or nil. The caller holds r.work.
+func (r *Relay) versionToRebaseOnto(ctx context.Context) *predict.Model {
 	var bytes int64
 	for _, t := range r.state.Tables() {
 		bytes += t.Bytes()
@@ -318,7 +318,7 @@ func (r *Relay) newerBase(ctx context.Context) *predict.Model {
 	if bytes <= smallTables || r.base.lineage != r.state.Version().Lineage || r.base.version == r.unreadable {
 		return nil
 	}
-	m, err := r.loadBase(ctx)
+	m, err := r.loadBaseVersion(ctx)
 	if err != nil { // the current state works without the newer base version, so only record the failure
 		r.unreadable = r.base.version
 	}
@@ -334,10 +334,10 @@ func (r *Relay) loadWithDeltas(ctx context.Context) (*predict.Model, error) {
 	for len(pieces) > 0 && delta.IsCutBetween(nil, pieces[0].Cut, r.base.cut) { // the base version already includes this piece
 		pieces = pieces[1:]
 	}
-	if len(pieces) == 0 || !pieces[0].Follows(0, r.base.cut) {
+	if len(pieces) == 0 || !pieces[0].CanApplyAtCut(0, r.base.cut) {
 		return nil, nil
 	}
-	stored, err := r.loadBase(ctx)
+	stored, err := r.loadBaseVersion(ctx)
 	state := stored
 	for _, p := range pieces {
 		if err != nil {

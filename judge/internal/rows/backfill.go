@@ -35,8 +35,8 @@ type backfillDetector struct {
 	excess   int64        // number of old events minus number of current rows; never below 0
 }
 
-// excludesBackfill reports whether a job's gate excludes old events from its evidence.
-func excludesBackfill(s *tidemill.Spec) bool {
+// gateIgnoresBackfill reports whether a job's gate excludes old events from its evidence.
+func gateIgnoresBackfill(s *tidemill.Spec) bool {
 	return edition.HeldHistory.In(s.Rules) && s.Train.End == nil && s.Gate.Mode != tidemill.GateOff && s.Gate.History != tidemill.HistoryServe
 }
 
@@ -44,10 +44,10 @@ func excludesBackfill(s *tidemill.Spec) bool {
 // on, if these rows are recent.
 func (r *Reader) AdvanceCurrentEventTime(ctx context.Context, v *tidemill.Version, cut tidemill.Cut) error {
 	h := &r.history
-	before := r.PadCut(h.previous)
+	before := r.PadCutToPartitionCount(h.previous)
 	h.previous = cut.Clone()
 	oldest := v.Created.Add(-liveAge - r.Spec.Label.Delay.Time - 2*r.Spec.Time.MaxOutOfOrder).UnixMilli()
-	if r.clock == nil || !excludesBackfill(&r.Spec) || !r.Readable() || v.Created.Sub(h.measured) < presentEvery || v.Watermark > 0 && v.Watermark < oldest {
+	if r.clock == nil || !gateIgnoresBackfill(&r.Spec) || !r.IsTopicUsable() || v.Created.Sub(h.measured) < presentEvery || v.Watermark > 0 && v.Watermark < oldest {
 		return nil
 	}
 	busiest, ranges := 0, make([]tidemill.Range, len(cut))
@@ -57,7 +57,7 @@ func (r *Reader) AdvanceCurrentEventTime(ctx context.Context, v *tidemill.Versio
 		}
 	}
 	ranges[busiest] = tidemill.Range{First: max(0, cut[busiest]-presentRows), Next: cut[busiest]}
-	times, err := r.readTimes(ctx, ranges)
+	times, err := r.readEventTimes(ctx, ranges)
 	times = slices.DeleteFunc(times, func(ms int64) bool { return ms == feature.NoTime })
 	if err != nil || len(times) < presentRows/4 {
 		return err
@@ -77,8 +77,8 @@ func (r *Reader) backfilledRows(b tidemill.Batch) (old []bool) {
 		return nil
 	}
 	limit := r.Present.Time - (historyAge + r.Spec.Time.MaxOutOfOrder).Milliseconds()
-	for i, ms := range r.clock.Times(nil, b.Rows) {
-		if ms != feature.NoTime && ms < limit && b.Offset(i) >= OffsetAt(r.Present.Cut, b.Partition) {
+	for i, ms := range r.clock.RowTimesMillis(nil, b.Rows) {
+		if ms != feature.NoTime && ms < limit && b.Offset(i) >= PartitionOffsetInCut(r.Present.Cut, b.Partition) {
 			if old == nil {
 				old = make([]bool, b.Rows.NumRows())
 			}
@@ -96,14 +96,14 @@ func (r *Reader) DetectBackfill(b tidemill.Batch, after tidemill.Cut, least int6
 	}
 	h, old := &r.history, r.backfilledRows(b)
 	if len(h.seen) != r.Parts {
-		h.seen = r.PadCut(h.seen)
+		h.seen = r.PadCutToPartitionCount(h.seen)
 	}
 	if old != nil {
 		for _, bad := range r.plan.Check(b.Rows, true) { // the job does not train on bad rows
 			old[bad.Row] = false
 		}
 	}
-	from := max(h.seen[b.Partition], OffsetAt(after, b.Partition))
+	from := max(h.seen[b.Partition], PartitionOffsetInCut(after, b.Partition))
 	for i := range int(b.Rows.NumRows()) {
 		switch {
 		case b.Offset(i) < from:

@@ -28,7 +28,7 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 	}
 	r.learned = r.Floor.Clone()
 	if m != nil {
-		r.learned = r.PadCut(m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins))
+		r.learned = r.PadCutToPartitionCount(m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins))
 	}
 	if m != nil && len(m.Metrics) > 0 {
 		values, weight := m.BaselinePrediction(outputs)
@@ -59,10 +59,10 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 	return nil
 }
 
-// RewindBaseline is like ResetBaseline, for a version whose following rows are scored in hindsight. It uses the
+// ResetBaselineFromVersion is like ResetBaseline, for a version whose following rows are scored in hindsight. It uses the
 // baseline stored in the version. The newest snapshot's baseline would be unfair, because it has already learned a
 // varying number of these rows.
-func (r *Reader) RewindBaseline(ctx context.Context, v *snapshot.VersionFiles) error {
+func (r *Reader) ResetBaselineFromVersion(ctx context.Context, v *snapshot.VersionFiles) error {
 	if err := r.ResetBaseline(ctx, v); err != nil {
 		return err
 	}

@@ -21,13 +21,13 @@ import (
 // driftDetectors holds the drift detectors. Inputs are monitored on all rows, with or without a label. If labels are joined to the rows later,
 // inputs are monitored on the topic of events, so that an alarm does not wait for the labels.
 type driftDetectors struct {
-	inputs, labels, events lockedDetector
+	inputs, labels, events lockedDriftDetector
 	// The input and label monitors have processed the rows of the job's topic before these cuts.
 	inputsSeen, labelsSeen tidemill.Cut
 }
 
-// lockedDetector is a drift detector that is safe for concurrent use.
-type lockedDetector struct {
+// lockedDriftDetector is a drift detector that is safe for concurrent use.
+type lockedDriftDetector struct {
 	mu      sync.Mutex
 	watch   *detector.Watch // the detector; nil before the first rows
 	columns []string
@@ -35,7 +35,7 @@ type lockedDetector struct {
 }
 
 // add passes rows to the detector. It starts a new one if the columns have changed.
-func (m *lockedDetector) add(r *Reader, columns []string, label string, partitions int, rows arrow.RecordBatch, losses []float32) {
+func (m *lockedDriftDetector) add(r *Reader, columns []string, label string, partitions int, rows arrow.RecordBatch, losses []float32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.watch == nil || !slices.Equal(columns, m.columns) || label != m.label {
@@ -49,7 +49,7 @@ func (m *lockedDetector) add(r *Reader, columns []string, label string, partitio
 }
 
 // state returns the monitored columns and the current alarms.
-func (m *lockedDetector) state() ([]string, []detector.Alarm) {
+func (m *lockedDriftDetector) state() ([]string, []detector.Alarm) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.watch == nil {
@@ -71,10 +71,10 @@ func (r *Reader) inputColumns() (columns []string) {
 	return columns
 }
 
-// markSeen moves the offsets in *seen past the batch b, and reports whether b is new. A batch can repeat because rows
+// markBatchSeen moves the offsets in *seen past the batch b, and reports whether b is new. A batch can repeat because rows
 // are read again when judging restarts.
-func (r *Reader) markSeen(seen *tidemill.Cut, b tidemill.Batch) bool {
-	if *seen = r.PadCut(*seen); b.Range.First < (*seen)[b.Partition] {
+func (r *Reader) markBatchSeen(seen *tidemill.Cut, b tidemill.Batch) bool {
+	if *seen = r.PadCutToPartitionCount(*seen); b.Range.First < (*seen)[b.Partition] {
 		return false
 	}
 	(*seen)[b.Partition] = b.Range.Next
@@ -84,14 +84,14 @@ func (r *Reader) markSeen(seen *tidemill.Cut, b tidemill.Batch) bool {
 // MonitorInputDrift monitors the model's inputs for drift. b holds rows of the job's topic, before unusable ones are removed.
 func (r *Reader) MonitorInputDrift(b tidemill.Batch) {
 	d := &r.drift
-	if !r.markSeen(&d.inputsSeen, b) {
+	if !r.markBatchSeen(&d.inputsSeen, b) {
 		return
 	}
 	if old := r.backfilledRows(b); old != nil {
-		b = Select(b, func(i int) bool { return !old[i] })
+		b = FilterBatch(b, func(i int) bool { return !old[i] })
 		defer b.Rows.Release()
 	}
-	rows := feature.DropRows(b.Rows, r.plan.Excluded(b.Rows))
+	rows := feature.DropRows(b.Rows, r.plan.ExcludedRows(b.Rows))
 	defer rows.Release()
 	columns := r.inputColumns()
 	early, _ := d.events.state()
@@ -103,7 +103,7 @@ func (r *Reader) MonitorInputDrift(b tidemill.Batch) {
 
 // MonitorLabelDrift monitors the labels of new usable rows for drift, along with the newest version's loss on each row.
 func (r *Reader) MonitorLabelDrift(b tidemill.Batch, losses []float32) {
-	if d := &r.drift; r.markSeen(&d.labelsSeen, b) {
+	if d := &r.drift; r.markBatchSeen(&d.labelsSeen, b) {
 		d.labels.add(r, nil, r.Spec.Label.Column, r.Parts, b.Rows, losses)
 	}
 }
@@ -118,8 +118,8 @@ func (r *Reader) labelJoinInputTopic() string {
 	return cmp.Or(s.Events, s.Follow)
 }
 
-// startEventDriftMonitor starts a goroutine that monitors the topic of not yet labelled events for input drift, until ctx ends.
-func (r *Reader) startEventDriftMonitor(ctx context.Context, readers *sync.WaitGroup) {
+// startUnlabelledDriftMonitor starts a goroutine that monitors the topic of not yet labelled events for input drift, until ctx ends.
+func (r *Reader) startUnlabelledDriftMonitor(ctx context.Context, readers *sync.WaitGroup) {
 	if r.labelJoinInputTopic() == "" || r.End != nil {
 		return
 	}
@@ -127,7 +127,7 @@ func (r *Reader) startEventDriftMonitor(ctx context.Context, readers *sync.WaitG
 	stream.Topic = r.labelJoinInputTopic()
 	readers.Go(func() {
 		for wait := (retry.Backoff{First: time.Second, Most: 10 * time.Minute}); ctx.Err() == nil; wait.Wait(ctx) {
-			err := r.monitorEventDrift(ctx, &stream, plan, columns)
+			err := r.monitorUnlabelledTopicDrift(ctx, &stream, plan, columns)
 			if ctx.Err() == nil {
 				r.cfg.Logger.Warn("events cannot be monitored for drift", "topic", stream.Topic, "err", err)
 			}
@@ -135,10 +135,10 @@ func (r *Reader) startEventDriftMonitor(ctx context.Context, readers *sync.WaitG
 	})
 }
 
-// monitorEventDrift monitors a topic from its current end until reading fails. It runs concurrently with the Reader's own
+// monitorUnlabelledTopicDrift monitors a topic from its current end until reading fails. It runs concurrently with the Reader's own
 // goroutine.
-func (r *Reader) monitorEventDrift(ctx context.Context, stream *tidemill.StreamSpec, plan *feature.Plan, columns []string) error {
-	topic, err := source.OpenSpec(ctx, r.cfg.Source, stream)
+func (r *Reader) monitorUnlabelledTopicDrift(ctx context.Context, stream *tidemill.StreamSpec, plan *feature.Plan, columns []string) error {
+	topic, err := source.OpenSpecTopic(ctx, r.cfg.Source, stream)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (r *Reader) monitorEventDrift(ctx context.Context, stream *tidemill.StreamS
 	if err != nil {
 		return err
 	}
-	reader, err := merged.NewReader(ctx, topic, info, merged.ReproducingConfig(&tidemill.Spec{}, info.Schema, info.Next.Clone(), nil))
+	reader, err := merged.NewReader(ctx, topic, info, merged.ConfigToReproduceOrder(&tidemill.Spec{}, info.Schema, info.Next.Clone(), nil))
 	if err != nil {
 		return err
 	}
@@ -159,9 +159,9 @@ func (r *Reader) monitorEventDrift(ctx context.Context, stream *tidemill.StreamS
 		if err != nil {
 			return err
 		}
-		b := Sample(all, sampler.nextSampleRate(all.Rows.NumRows(), time.Now()))
+		b := SampleBatch(all, sampler.nextSampleRate(all.Rows.NumRows(), time.Now()))
 		all.Rows.Release()
-		rows := feature.DropRows(b.Rows, plan.Excluded(b.Rows))
+		rows := feature.DropRows(b.Rows, plan.ExcludedRows(b.Rows))
 		r.drift.events.add(r, columns, "", info.Partitions, rows, nil)
 		rows.Release()
 		b.Rows.Release()
@@ -170,7 +170,7 @@ func (r *Reader) monitorEventDrift(ctx context.Context, stream *tidemill.StreamS
 
 // Notices returns the current drift alarms. Any goroutine may call it.
 func (r *Reader) Notices() (notices []wire.Notice) {
-	for _, m := range []*lockedDetector{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
+	for _, m := range []*lockedDriftDetector{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
 		_, alarms := m.state()
 		for _, a := range alarms {
 			notices = append(notices, wire.Notice{Kind: wire.NoticeDrift, Column: a.Column, What: a.What})

@@ -6,11 +6,11 @@ import "github.com/tidemill/tidemill/internal/wire"
 const maxDistributions = 24
 
 // DriftDistributions returns the distributions behind the current drift alarms, in the order of Notices. Any goroutine may call it.
-func (r *Reader) DriftDistributions() (out []wire.DriftDistribution) {
-	for _, m := range []*lockedDetector{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
+func (r *Reader) DriftDistributions() (out []wire.DriftBeforeAndAfter) {
+	for _, m := range []*lockedDriftDetector{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
 		_, alarms := m.state()
 		for _, a := range alarms[:min(len(alarms), maxDistributions-len(out))] {
-			out = append(out, wire.DriftDistribution(*a.Distribution))
+			out = append(out, wire.DriftBeforeAndAfter(*a.Distribution))
 		}
 	}
 	return out

@@ -22,8 +22,8 @@ func (r *Reader) MeasureEqualLabelRuns(ctx context.Context, end tidemill.Cut) (g
 		in  engine.Inputs
 	)
 	ranges := make([]tidemill.Range, r.Parts)
-	for p, first := range follow.OffsetsRowsEarlier(r.PadCut(nil), r.PadCut(end), runRows) {
-		ranges[p] = tidemill.Range{First: first, Next: OffsetAt(end, p)}
+	for p, first := range follow.MoveOffsetsBack(r.PadCutToPartitionCount(nil), r.PadCutToPartitionCount(end), runRows) {
+		ranges[p] = tidemill.Range{First: first, Next: PartitionOffsetInCut(end, p)}
 	}
 	err := r.Scan(ctx, ranges, func(b tidemill.Batch) error {
 		b = r.KeepUsableRows(b)

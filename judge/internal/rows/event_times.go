@@ -7,32 +7,34 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// EventTimes returns the event time of each row of b in Unix milliseconds, or feature.NoTime. It is empty if the job has no time column.
-func (r *Reader) EventTimes(b tidemill.Batch) []int64 { return r.plan.Times(nil, b.Rows) }
+// EventTimesOfBatch returns the event time of each row of b in Unix milliseconds, or feature.NoTime. It is empty if the job has no time column.
+func (r *Reader) EventTimesOfBatch(b tidemill.Batch) []int64 {
+	return r.plan.RowTimesMillis(nil, b.Rows)
+}
 
-// ReadTimes returns the event times of the rows in one range per partition, as far as the topic still has them. It computes no windows.
-func (r *Reader) ReadTimes(ctx context.Context, ranges []tidemill.Range) ([]int64, error) {
+// ReadEventTimes returns the event times of the rows in one range per partition, as far as the topic still has them. It computes no windows.
+func (r *Reader) ReadEventTimes(ctx context.Context, ranges []tidemill.Range) ([]int64, error) {
 	if r.plan == nil || r.Spec.Time.Column == "" {
 		return nil, nil
 	}
-	return r.readTimes(ctx, ranges)
+	return r.readEventTimes(ctx, ranges)
 }
 
-// readTimes returns the event times of the rows in one range per partition. r.clock must be set; its time column may be
+// readEventTimes returns the event times of the rows in one range per partition. r.clock must be set; its time column may be
 // named by the job or inferred.
-func (r *Reader) readTimes(ctx context.Context, ranges []tidemill.Range) (times []int64, err error) {
-	topic, info, err := r.open(ctx)
+func (r *Reader) readEventTimes(ctx context.Context, ranges []tidemill.Range) (times []int64, err error) {
+	topic, info, err := r.openTopic(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer topic.Close()
 	for p, rng := range ranges {
-		held := tidemill.Range{First: max(rng.First, OffsetAt(info.First, p)), Next: min(rng.Next, OffsetAt(info.Next, p))}
+		held := tidemill.Range{First: max(rng.First, PartitionOffsetInCut(info.First, p)), Next: min(rng.Next, PartitionOffsetInCut(info.Next, p))}
 		for b, err := range source.Scan(ctx, topic, p, held, r.cfg.Batch) {
 			if err != nil {
 				return nil, err
 			}
-			times = append(times, r.clock.Times(nil, b.Rows)...)
+			times = append(times, r.clock.RowTimesMillis(nil, b.Rows)...)
 		}
 	}
 	return times, nil

@@ -24,7 +24,7 @@ type mergedReader struct {
 	topic    source.Topic
 	windows  *windowed.Plan
 	follower *follow.WindowFollower
-	pull     func() (follow.LogBatch, error, bool) // returns the follower's next piece
+	pull     func() (follow.TopicBatch, error, bool) // returns the follower's next piece
 	stop     func()
 	from     tidemill.Cut // rows before this cut only fill the windows, and are not returned
 	// waiting holds, by partition, the rows that the method take has read but not yet returned.
@@ -42,7 +42,7 @@ func (r *Reader) needsMergedLog(s *tidemill.Spec, windows *windowed.Plan) bool {
 func (r *Reader) openMerged(ctx context.Context, job string, s *tidemill.Spec, windows *windowed.Plan, from tidemill.Cut, bounded bool) (_ *mergedReader, err error) {
 	w := &mergedReader{windows: windows, from: from, waiting: make([][]tidemill.Batch, len(from))}
 	var info source.Info
-	if w.topic, info, err = r.open(ctx); err != nil {
+	if w.topic, info, err = r.openTopic(ctx); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -50,12 +50,12 @@ func (r *Reader) openMerged(ctx context.Context, job string, s *tidemill.Spec, w
 			w.topic.Close()
 		}
 	}()
-	if w.follower, err = r.restoreWindows(ctx, follow.NewLog(w.topic, info, s), job, windows, from); err != nil {
+	if w.follower, err = r.restoreWindows(ctx, follow.NewJobTopic(w.topic, info, s), job, windows, from); err != nil {
 		return nil, err
 	}
 	var end tidemill.Cut
 	if bounded {
-		end = r.PadCut(info.Next)
+		end = r.PadCutToPartitionCount(info.Next)
 	}
 	w.pull, w.stop = iter.Pull2(w.follower.Read(ctx, end, mergedRows))
 	return w, nil
@@ -97,9 +97,9 @@ func (w *mergedReader) next() (out []tidemill.Batch, err error) {
 	return out, err
 }
 
-// take returns the rows in rng of a partition. The range must not lie before that of an earlier call. At the end of a
+// readPartitionRange returns the rows in rng of a partition. The range must not lie before that of an earlier call. At the end of a
 // bounded log, take returns only the rows that exist. The caller releases them.
-func (w *mergedReader) take(p int, rng tidemill.Range) (out []tidemill.Batch, err error) {
+func (w *mergedReader) readPartitionRange(p int, rng tidemill.Range) (out []tidemill.Batch, err error) {
 	for w.follower.Next[p] < rng.Next {
 		more, err := w.next()
 		if errors.Is(err, io.EOF) {

@@ -57,12 +57,12 @@ type Reader struct {
 	Unreadable error
 
 	cfg     Config
-	plan    *feature.Plan  // the job's feature plan; nil if the topic cannot be read
-	windows *windowed.Plan // the job's windowed columns; nil if it has none
-	length  tidemill.Cut   // lower bound on the topic's end offsets
-	learned tidemill.Cut   // Baseline has learned the rows before this cut
-	tail    *followState   // state of Follow; nil unless the reader is following
-	clock   *feature.Clock // reads the job's time column, named or inferred; nil if the job has none
+	plan    *feature.Plan            // the job's feature plan; nil if the topic cannot be read
+	windows *windowed.Plan           // the job's windowed columns; nil if it has none
+	length  tidemill.Cut             // lower bound on the topic's end offsets
+	learned tidemill.Cut             // Baseline has learned the rows before this cut
+	tail    *followState             // state of Follow; nil unless the reader is following
+	clock   *feature.EventTimeReader // reads the job's time column, named or inferred; nil if the job has none
 	drift   driftDetectors
 	history backfillDetector
 	sampler sampler
@@ -77,7 +77,7 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	r.Spec, r.Job, r.plan, r.Unreadable = v.Spec, v.Version.Job, nil, nil
 	r.Present, r.history, r.clock = gate.Present{}, backfillDetector{}, nil
 	r.Parts = max(1, len(r.CutInJudgedTopic(&v.Version, &v.Spec)))
-	info, err := r.info(ctx)
+	info, err := r.topicInfo(ctx)
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
 		r.cfg.Logger.Warn("versions cannot be judged without their topic", "topic", r.Spec.Stream.Topic, "err", err)
 		r.Unreadable = err
@@ -87,9 +87,9 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 		return err
 	}
 	r.Parts = max(r.Parts, len(info.Next))
-	r.length = r.PadCut(info.Next)
-	err = foreign.CacheSpecModels(ctx, &r.Spec, func(ctx context.Context, sum string) ([]byte, error) {
-		return snapshot.ReadGraph(ctx, r.cfg.Bucket, sum)
+	r.length = r.PadCutToPartitionCount(info.Next)
+	err = foreign.CacheModelsUsedBySpec(ctx, &r.Spec, func(ctx context.Context, sum string) ([]byte, error) {
+		return snapshot.ReadGraphFile(ctx, r.cfg.Bucket, sum)
 	})
 	if err != nil && !retry.IsDataLoss(err) {
 		return err
@@ -99,16 +99,16 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 		r.plan, r.Unreadable = nil, err
 		return nil
 	}
-	r.clock = eventtime.NewClock(&r.Spec, info.Schema)
+	r.clock = eventtime.NewReaderForJob(&r.Spec, info.Schema)
 	return nil
 }
 
-// Readable reports whether the topic exists and fits the spec.
-func (r *Reader) Readable() bool { return r.plan != nil }
+// IsTopicUsable reports whether the topic exists and fits the spec.
+func (r *Reader) IsTopicUsable() bool { return r.plan != nil }
 
-// open opens the topic and describes it. The caller closes it unless there is an error.
-func (r *Reader) open(ctx context.Context) (source.Topic, source.Info, error) {
-	topic, err := source.OpenSpec(ctx, r.cfg.Source, &r.Spec.Stream)
+// openTopic opens the topic and describes it. The caller closes it unless there is an error.
+func (r *Reader) openTopic(ctx context.Context) (source.Topic, source.Info, error) {
+	topic, err := source.OpenSpecTopic(ctx, r.cfg.Source, &r.Spec.Stream)
 	if err != nil {
 		return nil, source.Info{}, err
 	}
@@ -119,39 +119,39 @@ func (r *Reader) open(ctx context.Context) (source.Topic, source.Info, error) {
 	return topic, info, err
 }
 
-func (r *Reader) info(ctx context.Context) (source.Info, error) {
-	topic, info, err := r.open(ctx)
+func (r *Reader) topicInfo(ctx context.Context) (source.Info, error) {
+	topic, info, err := r.openTopic(ctx)
 	if err == nil {
 		topic.Close()
 	}
 	return info, err
 }
 
-// TopicEnd returns the topic's present end. If the topic is gone, that is the zero cut, and the reader is no longer Readable.
+// TopicEnd returns the topic's present end. If the topic is gone, that is the zero cut, and the reader is no longer IsTopicUsable.
 func (r *Reader) TopicEnd(ctx context.Context) (tidemill.Cut, error) {
 	if r.plan == nil {
-		return r.PadCut(nil), nil
+		return r.PadCutToPartitionCount(nil), nil
 	}
 	var info source.Info
-	err := retry.Read(ctx, r.cfg.Logger, "read the topic's end offsets", func() (err error) {
-		info, err = r.info(ctx)
+	err := retry.DoRead(ctx, r.cfg.Logger, "read the topic's end offsets", func() (err error) {
+		info, err = r.topicInfo(ctx)
 		return err
 	})
 	if errors.Is(err, tidemill.ErrNotFound) {
 		r.plan, err = nil, nil
 	}
-	return r.PadCut(info.Next), err
+	return r.PadCutToPartitionCount(info.Next), err
 }
 
 // HasNewPartitions reports whether the topic has gained partitions beyond the r.Parts that the reader knows.
 func (r *Reader) HasNewPartitions(ctx context.Context) bool {
-	info, err := r.info(ctx)
+	info, err := r.topicInfo(ctx)
 	return err == nil && len(info.Next) > r.Parts
 }
 
-// PadCut returns a copy of cut with one offset for each of the topic's r.Parts partitions. It appends zeros or truncates
+// PadCutToPartitionCount returns a copy of cut with one offset for each of the topic's r.Parts partitions. It appends zeros or truncates
 // as needed.
-func (r *Reader) PadCut(cut tidemill.Cut) tidemill.Cut {
+func (r *Reader) PadCutToPartitionCount(cut tidemill.Cut) tidemill.Cut {
 	out := make(tidemill.Cut, r.Parts)
 	copy(out, cut)
 	return out
@@ -165,7 +165,7 @@ func (r *Reader) CutInJudgedTopic(v *tidemill.Version, s *tidemill.Spec) tidemil
 // PaddedVersionCut returns the offsets in the judged topic up to which a version was trained, padded or truncated to the topic's
 // r.Parts partitions.
 func (r *Reader) PaddedVersionCut(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
-	return r.PadCut(r.CutInJudgedTopic(v, s))
+	return r.PadCutToPartitionCount(r.CutInJudgedTopic(v, s))
 }
 
 // VersionCutCappedAtEnd returns the offsets up to which a version was trained, capped at the topic's end. A version may have been
@@ -191,7 +191,7 @@ func (r *Reader) VersionCutCappedAtEnd(ctx context.Context, v *snapshot.VersionF
 func (r *Reader) KeepUsableRows(b tidemill.Batch) tidemill.Batch {
 	if old := r.backfilledRows(b); old != nil {
 		defer b.Rows.Release()
-		b = Select(b, func(i int) bool { return !old[i] })
+		b = FilterBatch(b, func(i int) bool { return !old[i] })
 	}
 	bad := r.plan.Check(b.Rows, true)
 	if len(bad) == 0 {
@@ -210,8 +210,8 @@ func (r *Reader) KeepUsableRows(b tidemill.Batch) tidemill.Batch {
 	return out
 }
 
-// Select returns the rows of b whose index satisfies keep. The caller releases the result, and still owns b.
-func Select(b tidemill.Batch, keep func(row int) bool) tidemill.Batch {
+// FilterBatch returns the rows of b whose index satisfies keep. The caller releases the result, and still owns b.
+func FilterBatch(b tidemill.Batch, keep func(row int) bool) tidemill.Batch {
 	out := b
 	out.Offsets = []int64{}
 	var kept []int
@@ -224,8 +224,8 @@ func Select(b tidemill.Batch, keep func(row int) bool) tidemill.Batch {
 	return out
 }
 
-// Yield lets urgent work go ahead. The caller must hold no model that the gate could discard.
-func (r *Reader) Yield(ctx context.Context) error {
+// YieldToUrgentWork lets urgent work go ahead. The caller must hold no model that the gate could discard.
+func (r *Reader) YieldToUrgentWork(ctx context.Context) error {
 	if r.cfg.Yield == nil {
 		return nil
 	}
@@ -245,7 +245,7 @@ func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidem
 		})
 		return out, err
 	}
-	topic, info, err := r.open(ctx)
+	topic, info, err := r.openTopic(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -264,7 +264,7 @@ func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidem
 			}
 			return nil
 		})
-		if err = r.Yield(ctx); err != nil {
+		if err = r.YieldToUrgentWork(ctx); err != nil {
 			break
 		}
 	}
@@ -284,18 +284,18 @@ func clipToRetained(ranges []tidemill.Range, info *source.Info) []tidemill.Range
 // Scan reads one range of any length per partition, without keeping the rows in memory. It passes each batch to f,
 // which takes ownership of it.
 func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
-	topic, info, err := r.open(ctx)
+	topic, info, err := r.openTopic(ctx)
 	if err != nil {
 		return err
 	}
 	defer topic.Close()
 	ranges = clipToRetained(ranges, &info)
-	from := r.PadCut(nil)
+	from := r.PadCutToPartitionCount(nil)
 	for p := range min(len(ranges), len(from)) {
 		from[p] = ranges[p].First
 	}
 	each := f
-	f = func(b tidemill.Batch) error { return cmp.Or(each(b), r.Yield(ctx)) }
+	f = func(b tidemill.Batch) error { return cmp.Or(each(b), r.YieldToUrgentWork(ctx)) }
 	if r.needsMergedLog(&r.Spec, r.windows) {
 		return r.scanMerged(ctx, ranges, from, f)
 	}
@@ -336,8 +336,8 @@ func Release(batches []tidemill.Batch) {
 	}
 }
 
-// OffsetAt returns the offset of c in partition p, or 0 if c is shorter.
-func OffsetAt(c tidemill.Cut, p int) int64 {
+// PartitionOffsetInCut returns the offset of c in partition p, or 0 if c is shorter.
+func PartitionOffsetInCut(c tidemill.Cut, p int) int64 {
 	if p < len(c) {
 		return c[p]
 	}
@@ -347,7 +347,7 @@ func OffsetAt(c tidemill.Cut, p int) int64 {
 // CutCovers reports whether c is at or after other in every partition.
 func CutCovers(c, other tidemill.Cut) bool {
 	for p, next := range other {
-		if OffsetAt(c, p) < next {
+		if PartitionOffsetInCut(c, p) < next {
 			return false
 		}
 	}

@@ -73,18 +73,18 @@ func (r *Reader) SampleRate(b tidemill.Batch) float64 {
 // DescribeSampling returns a sentence about the judge's sample, or "" if it has recently scored all rows.
 func (r *Reader) DescribeSampling() string { return r.sampler.describe(time.Now()) }
 
-// Sample returns the given share of the rows of b. The caller releases the result, and still owns b.
-func Sample(b tidemill.Batch, share float64) tidemill.Batch {
+// SampleBatch returns the given share of the rows of b. The caller releases the result, and still owns b.
+func SampleBatch(b tidemill.Batch, share float64) tidemill.Batch {
 	if share >= 1 {
 		b.Rows.Retain()
 		return b
 	}
-	return Select(b, func(i int) bool { return InSample(b.Offset(i), share) })
+	return FilterBatch(b, func(i int) bool { return InSample(b.Offset(i), share) })
 }
 
-// UnsampledLabels returns the labels of those usable rows of b that are not in its sample, grouped by the number of sampled
+// LabelsOutsideSample returns the labels of those usable rows of b that are not in its sample, grouped by the number of sampled
 // rows that precede them.
-func (r *Reader) UnsampledLabels(b, sample tidemill.Batch) ([][]float32, error) {
+func (r *Reader) LabelsOutsideSample(b, sample tidemill.Batch) ([][]float32, error) {
 	b.Rows.Retain()
 	b = r.KeepUsableRows(b)
 	defer b.Rows.Release()

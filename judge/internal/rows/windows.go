@@ -23,7 +23,7 @@ func (r *Reader) restoreOwnJobWindows(ctx context.Context, topic source.Topic, i
 	if r.windows == nil {
 		return from, nil, nil
 	}
-	f, err := r.restoreWindows(ctx, follow.NewLog(topic, info, &r.Spec), r.Job, r.windows, from)
+	f, err := r.restoreWindows(ctx, follow.NewJobTopic(topic, info, &r.Spec), r.Job, r.windows, from)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -31,7 +31,7 @@ func (r *Reader) restoreOwnJobWindows(ctx context.Context, topic source.Topic, i
 }
 
 // restoreWindows prepares to compute a job's windowed aggregates for the rows that start at the given offsets.
-func (r *Reader) restoreWindows(ctx context.Context, l *follow.Log, job string, plan *windowed.Plan, from tidemill.Cut) (*follow.WindowFollower, error) {
+func (r *Reader) restoreWindows(ctx context.Context, l *follow.JobTopic, job string, plan *windowed.Plan, from tidemill.Cut) (*follow.WindowFollower, error) {
 	f, err := l.RestoreFollower(ctx, plan, follow.Start{Store: r.cfg.Bucket, Job: job, At: from})
 	if err == nil && f.Incomplete {
 		r.cfg.Logger.Warn("retention has dropped rows that windowed aggregates may need", "topic", l.Info.Name)
@@ -59,7 +59,7 @@ func (w *OtherJobWindows) Close() {
 func (w *OtherJobWindows) Apply(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (tidemill.Batch, error) {
 	p := b.Partition
 	if r.needsMergedLog(m.Spec(), m.WindowPlan()) {
-		return w.applyMerged(ctx, r, m, from, b)
+		return w.applyInMergedOrder(ctx, r, m, from, b)
 	}
 	if w.follower == nil || w.follower.Next[p] != b.Range.First {
 		if err := w.catchUp(ctx, r, m, from, p, b.Range.First); err != nil {
@@ -78,16 +78,16 @@ func (w *OtherJobWindows) Apply(ctx context.Context, r *Reader, m *predict.Model
 	return m.WindowPlan().Follow(w.follower.Pages[p], b)
 }
 
-func (w *OtherJobWindows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (_ tidemill.Batch, err error) {
+func (w *OtherJobWindows) applyInMergedOrder(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (_ tidemill.Batch, err error) {
 	if w.merged == nil || w.merged.from[b.Partition] > b.Range.First {
 		w.Close()
-		from = r.PadCut(from)
+		from = r.PadCutToPartitionCount(from)
 		from[b.Partition] = min(from[b.Partition], b.Range.First)
 		if w.merged, err = r.openMerged(ctx, m.Version().Job, m.Spec(), m.WindowPlan(), from, false); err != nil {
 			return b, err
 		}
 	}
-	pieces, err := w.merged.take(b.Partition, b.Range)
+	pieces, err := w.merged.readPartitionRange(b.Partition, b.Range)
 	if err != nil {
 		return b, err
 	}
@@ -107,23 +107,23 @@ func (w *OtherJobWindows) applyMerged(ctx context.Context, r *Reader, m *predict
 			b.Offsets, refs = append(b.Offsets, piece.Offset(i)), append(refs, rows.RowRef{Batch: int32(k), Row: int32(i)})
 		}
 	}
-	b.Rows, err = rows.Gather(records, refs, nil)
+	b.Rows, err = rows.GatherFromBatches(records, refs, nil)
 	return b, err
 }
 
 // catchUp adds the rows of partition p to the windows, up to the offset given by to. If necessary, it first restores
 // the windows from a snapshot of the job.
 func (w *OtherJobWindows) catchUp(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, p int, to int64) error {
-	topic, info, err := r.open(ctx)
+	topic, info, err := r.openTopic(ctx)
 	if err != nil {
 		return err
 	}
 	defer topic.Close()
-	l := follow.NewLog(topic, info, m.Spec())
+	l := follow.NewJobTopic(topic, info, m.Spec())
 	if w.follower == nil || w.follower.Next[p] > to {
-		w.follower, err = r.restoreWindows(ctx, l, m.Version().Job, m.WindowPlan(), r.PadCut(from))
+		w.follower, err = r.restoreWindows(ctx, l, m.Version().Job, m.WindowPlan(), r.PadCutToPartitionCount(from))
 	} else {
-		err = w.follower.Resume(ctx, l, follow.Start{At: r.PadCut(from)})
+		err = w.follower.Resume(ctx, l, follow.Start{At: r.PadCutToPartitionCount(from)})
 	}
 	if err != nil {
 		return err

@@ -43,7 +43,7 @@ type fleet struct {
 	t           *testing.T
 	bin         proctest.Binary
 	dir         string
-	net         *proctest.Network // fault-injecting network between the nodes; nil if they dial each other directly
+	net         *proctest.FaultNetwork // fault-injecting network between the nodes; nil if they dial each other directly
 	nodes       map[string]*member
 	ports       map[string]*ports   // addresses of each node; used only with the fault-injecting network
 	names       []string            // node names, in the order of their first start
@@ -282,9 +282,9 @@ func (f *fleet) scrape(ctx context.Context, name string) (process.Metrics, error
 	return process.ScrapeWithClient(ctx, client, "https://"+f.nodes[name].Info().HTTP+"/metrics")
 }
 
-func (f *fleet) security(name string) rpc.Security {
+func (f *fleet) security(name string) rpc.TransportSecurity {
 	file := func(s string) string { return filepath.Join(f.certs, s) }
-	return rpc.Security{Cert: file(name + ".pem"), Key: file(name + "-key.pem"), CA: file("ca.pem")}
+	return rpc.TransportSecurity{Cert: file(name + ".pem"), Key: file(name + "-key.pem"), CA: file("ca.pem")}
 }
 
 // certFlags returns the command-line flags that select the named certificate.

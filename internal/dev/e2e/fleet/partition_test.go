@@ -16,22 +16,22 @@ import (
 var cuts = []struct {
 	name string
 	far  []string
-	how  func(n *proctest.Network, far ...string)
+	how  func(n *proctest.FaultNetwork, far ...string)
 	long bool // true if the case runs only in the long run
 }{
 	// The job continues on the remaining nodes, and uses the others again once the network has healed.
-	{"half", []string{"ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, false},
+	{"half", []string{"ps2", "worker2", "serving"}, func(n *proctest.FaultNetwork, far ...string) { n.Cut(far...) }, false},
 	// With the trainer cut off, the job has no leader until the network is healed.
-	{"half with the trainer", []string{"trainer", "ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, true},
+	{"half with the trainer", []string{"trainer", "ps2", "worker2", "serving"}, func(n *proctest.FaultNetwork, far ...string) { n.Cut(far...) }, true},
 	// One-way cuts: the nodes can receive but not send, or the reverse.
-	{"those who are not heard", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.BlockOutgoing(far...) }, true},
-	{"those who do not hear", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.BlockIncoming(far...) }, true},
+	{"those who are not heard", []string{"ps2", "worker2"}, func(n *proctest.FaultNetwork, far ...string) { n.BlockOutgoing(far...) }, true},
+	{"those who do not hear", []string{"ps2", "worker2"}, func(n *proctest.FaultNetwork, far ...string) { n.BlockIncoming(far...) }, true},
 }
 
 // testCut temporarily cuts the network between two groups of a seven-process cluster. Connections stay open but carry
 // no data, and only one group reaches the stream. After the cut heals, the nodes must form one cluster, each shard must
 // have one owner, and the job must end with the same bits as without the cut.
-func testCut(t *testing.T, far []string, how func(n *proctest.Network, far ...string)) {
+func testCut(t *testing.T, far []string, how func(n *proctest.FaultNetwork, far ...string)) {
 	lasts := testrun.Size(8*time.Second, 40*time.Second)
 	const topic, partitions, job = "power", 4, "power"
 	file, rows := powerRows(t, 0, 5000)
@@ -44,7 +44,7 @@ func testCut(t *testing.T, far []string, how func(n *proctest.Network, far ...st
 	whole.stop()
 
 	f := newFleet(t)
-	f.net = proctest.NewNetwork(t)
+	f.net = proctest.NewFaultNetwork(t)
 	f.startSeven(2)
 	f.commandNode = "trainer"
 	f.produce(topic, file, partitions)
@@ -72,7 +72,7 @@ func testCut(t *testing.T, far []string, how func(n *proctest.Network, far ...st
 	// On a busy machine any process can fail to renew its lease, so only the long run checks that no other node has
 	// lost one.
 	for _, name := range f.names {
-		if testrun.IsLong() && !slices.Contains(far, name) && f.metrics(name).Sum("tidemill_lease_losses_total") > 0 {
+		if testrun.IsLongTier() && !slices.Contains(far, name) && f.metrics(name).Sum("tidemill_lease_losses_total") > 0 {
 			t.Errorf("%s lost its lease, although it reaches the stream", name)
 		}
 	}

@@ -98,5 +98,5 @@ func TestSharedPages(t *testing.T) {
 
 // hasBound reports whether a job has a bound of one of the given kinds.
 func hasBound(st jobs.Status, kinds ...string) bool {
-	return slices.ContainsFunc(st.Bounds, func(b wire.Bound) bool { return slices.Contains(kinds, b.Kind) })
+	return slices.ContainsFunc(st.Bounds, func(b wire.Bottleneck) bool { return slices.Contains(kinds, b.Kind) })
 }

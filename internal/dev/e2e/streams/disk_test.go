@@ -67,7 +67,7 @@ func TestAPartOfTheDisk(t *testing.T) {
 		}
 	}
 	refused("no job has read them", "tidemill topic clicks --keep room")
-	if err := s.Stream().(source.RetentionStream).SetKeep(t.Context(), "clicks", source.Keep{Room: true}); err != nil {
+	if err := s.Stream().(source.StreamWithRetention).SetKeep(t.Context(), "clicks", source.Keep{Room: true}); err != nil {
 		t.Fatal(err)
 	}
 	goesOn()

@@ -146,7 +146,7 @@ func TestStartByEventTime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cut, strays, err := eventtime.Split(s.Ctx, topic, info, eventtime.NewClock(&s.Manifest("from").Spec, info.Schema), at)
+	cut, strays, err := eventtime.Split(s.Ctx, topic, info, eventtime.NewReaderForJob(&s.Manifest("from").Spec, info.Schema), at)
 	if err != nil || !slices.Equal(cut, tidemill.Cut{500, 500, 500, 500}) || strays != 1 {
 		t.Errorf("unseen rows begin at %v, with %d older ones: %v", cut, strays, err)
 	}

@@ -24,7 +24,7 @@ func TestEmptyStreamAtTheOldAddress(t *testing.T) {
 	others := e2e.Start(t, t.TempDir(), node.Config{
 		Roles: []string{node.RoleTrainer, node.RolePS, node.RoleWorker}, Gossip: "127.0.0.1:0", Join: []string{cfg.Gossip},
 	})
-	yaml, csv := e2e.PowerExample(t, 400)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 400)
 	others.Produce("power", 1, csv)
 	others.Submit(e2e.Parse(t, yaml, func(s *tidemill.Spec) { s.Train.UntilEnd = false }))
 	others.Until("the rows are trained", func() bool { return others.Status("power").Examples == 400 })

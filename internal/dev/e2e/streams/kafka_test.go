@@ -33,7 +33,7 @@ func kafkaColumns() []tidemill.ColumnSpec {
 // every bad record is skipped.
 func TestKafka(t *testing.T) {
 	const rows, partitions = 600, 2
-	yaml, text := e2e.PowerExample(t, rows)
+	yaml, text := e2e.PowerExampleJobAndRows(t, rows)
 	c, err := kfake.NewCluster(kfake.NumBrokers(3))
 	if err != nil {
 		t.Fatal(err)

@@ -16,5 +16,5 @@ func TestMain(m *testing.M) {
 	if served, code := brokertest.RunIfServerProcess(); served {
 		os.Exit(code)
 	}
-	goleak.VerifyTestMain(proctest.GoroutineWaiter{M: m})
+	goleak.VerifyTestMain(proctest.GoroutineExitWaiter{M: m})
 }

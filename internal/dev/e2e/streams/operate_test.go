@@ -51,7 +51,7 @@ func (j *journal) logger() *slog.Logger { return slog.New(slog.NewTextHandler(j,
 func TestTheLogTellsAJobsLife(t *testing.T) {
 	log := &journal{}
 	s := e2e.Start(t, t.TempDir(), node.Config{Logger: log.logger()})
-	yaml, csv := e2e.PowerExample(t, 400)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 400)
 	s.Produce("power", 1, csv)
 	s.Submit(e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
 		sp.Train.Snapshot.Time, sp.Train.Snapshot.Rows, sp.Gate.Mode, sp.Train.UntilEnd = 0, 100, tidemill.GateOff, false

@@ -11,7 +11,7 @@ import (
 // TestOutsideStream checks that an external stream gives the same digest as the embedded one. The node with the role
 // stream then hosts only the object store.
 func TestOutsideStream(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 600)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 600)
 	var digests []string
 	for _, outside := range []bool{false, true} {
 		var cfg node.Config

@@ -54,7 +54,7 @@ func TestNATSCluster(t *testing.T) {
 		t.Skip("starts a cluster of processes")
 	}
 	const rows, partitions = 600, 2
-	yaml, text := e2e.PowerExample(t, rows)
+	yaml, text := e2e.PowerExampleJobAndRows(t, rows)
 	own := e2e.Start(t, t.TempDir(), node.Config{})
 	own.Produce("power", partitions, text)
 	own.Submit(e2e.Parse(t, yaml, e2e.OnlyFirstAndLastVersions))
@@ -119,7 +119,7 @@ system_account: SYS`, public))
 
 	s.Submit(e2e.Parse(t, yaml, func(s *tidemill.Spec) { s.Model = "again" }))
 	s.Until("a third of the rows", func() bool { return s.Status("again").Examples >= rows/3 })
-	if testrun.IsLong() {
+	if testrun.IsLongTier() {
 		killed = leader(1)
 		c.Kill(killed)
 		defer c.Start(killed)
@@ -134,7 +134,7 @@ system_account: SYS`, public))
 // back. Later rows are trained exactly once, even by a restarted node.
 func TestPurgedFromOutside(t *testing.T) {
 	const partitions, part = 2, 100
-	yaml, text := e2e.PowerExample(t, 4*part)
+	yaml, text := e2e.PowerExampleJobAndRows(t, 4*part)
 	b, err := broker.Start(broker.Config{Dir: t.TempDir(), Listen: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
@@ -212,7 +212,7 @@ func TestPurgedFromOutside(t *testing.T) {
 func TestKafkaVersions(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "a job runs on each version of the broker")
 	const rows, partitions = 400, 4
-	yaml, text := e2e.PowerExample(t, rows)
+	yaml, text := e2e.PowerExampleJobAndRows(t, rows)
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Produce("power", partitions, text)
 	s.Submit(e2e.Parse(t, yaml, e2e.OnlyFirstAndLastVersions))

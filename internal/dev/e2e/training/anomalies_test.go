@@ -165,7 +165,7 @@ func TestFullTableOfAnomalies(t *testing.T) {
 		a := s.Status("odd").Alerts
 		return a != nil && s.Status("odd").Progress.Examples == 6000
 	})
-	if a := s.Status("odd").Alerts; !hasNotice(s, "odd", wire.NoticeFull) || a.Rate() > 0.02 {
+	if a := s.Status("odd").Alerts; !hasNotice(s, "odd", wire.NoticeFull) || a.ShareOfRows() > 0.02 {
 		t.Errorf("%v, with the problems %v", a, s.Status("odd").Problems)
 	}
 }

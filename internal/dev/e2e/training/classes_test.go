@@ -60,7 +60,7 @@ func addDevices(s *e2e.System, partitions int, id, rows string) {
 }
 
 func deviceJob(t *testing.T, name, label, rest string) *spec.Document {
-	return e2e.Parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: devices}\nlabel: {column: device%s}\n%s\n", name, label, rest), e2e.MakeUnbounded)
+	return e2e.Parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: devices}\nlabel: {column: device%s}\n%s\n", name, label, rest), e2e.MakeJobUnbounded)
 }
 
 func someDevices(t *testing.T, rows string) arrow.RecordBatch {
@@ -94,11 +94,11 @@ func saved(s *e2e.System, job string, examples, bad int64) []string {
 // predictAt returns the predictions of a snapshot.
 func predictAt(s *e2e.System, m *snapshot.Manifest, rows arrow.RecordBatch) []float32 {
 	s.T.Helper()
-	files, err := snapshot.ExportVersion(s.Ctx, s.Bucket(), m)
+	files, err := snapshot.BuildVersion(s.Ctx, s.Bucket(), m)
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	loaded, err := predict.LoadIsolated(files, nil)
+	loaded, err := predict.LoadWithCrashIsolation(files, nil)
 	if err != nil {
 		s.T.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func trainToSavepoint(s *e2e.System, doc *spec.Document, label string) snapshot.
 // and learned transforms.
 func TestFromSavepointSameDigest(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "each job is trained three times")
-	yaml, csv := e2e.PowerExample(t, e2e.PowerRows)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, e2e.PowerRows)
 	learned := func(sp *tidemill.Spec) {
 		sp.Optimizer.Sparse = tidemill.OptimizerChoice{Kind: tidemill.FTRL}
 		sp.Optimizer.Dense = tidemill.OptimizerChoice{Kind: tidemill.Adam}
@@ -97,7 +97,7 @@ func TestFromSavepointSameDigest(t *testing.T) {
 // A warm start with a changed spec is refused, with the reason, if the state cannot carry over. State that would be
 // lost is listed and needs confirmation. The new job then continues training.
 func TestFromIntoAChangedSpec(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 1000)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 1000)
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})
 	s.Produce("power", 1, csv)
 	base := func(sp *tidemill.Spec) {
@@ -194,7 +194,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 
 // A job whose tables are full, so that its shards count refused ids, can be continued with other tables.
 func TestFromFullTables(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 400)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 400)
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Produce("power", 1, csv)
 	full := func(sp *tidemill.Spec) { sp.Shards, sp.Train.MaxRows, sp.Train.Batch = 1, 10, 4 }

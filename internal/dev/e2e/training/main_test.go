@@ -11,5 +11,5 @@ import (
 
 func TestMain(m *testing.M) {
 	testrun.ReduceTestCost()
-	goleak.VerifyTestMain(proctest.GoroutineWaiter{M: m})
+	goleak.VerifyTestMain(proctest.GoroutineExitWaiter{M: m})
 }

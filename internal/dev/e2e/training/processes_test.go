@@ -19,7 +19,7 @@ import (
 // one node leaves and another joins during training.
 func TestSameDigestOnSeveralNodes(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "each job runs on several clusters")
-	yaml, csv := e2e.PowerExample(t, e2e.PowerRows)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, e2e.PowerRows)
 	t.Run("power", func(t *testing.T) { sameOnSeveralNodes(t, "power", yaml, csv, e2e.PowerRows) })
 	// Repeat the test with the architecture "auto". It keeps learned state besides its parameters in one shard, and
 	// that state must also move between servers.

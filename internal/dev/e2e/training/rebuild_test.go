@@ -30,7 +30,7 @@ func chain(s *e2e.System, job string) *snapshot.Chain {
 // first row. The test covers learned transforms, parameter rows with admission, expiry and reduced precision, and a
 // start from a savepoint.
 func TestRebuildVersions(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, testrun.SlowSize(t, 1100, 1500))
+	yaml, csv := e2e.PowerExampleJobAndRows(t, testrun.SlowSize(t, 1100, 1500))
 	dir := t.TempDir()
 	doc := e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
 		sp.Train.Snapshot.Rows, sp.Train.Snapshot.Keep, sp.Train.Batch = 200, 1000, 3
@@ -83,7 +83,7 @@ func TestRebuildVersions(t *testing.T) {
 
 // If a version cannot be rebuilt, the result gives the reason.
 func TestRebuildImpossible(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 900)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 900)
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Produce("power", 1, csv)
 	s.Submit(e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
@@ -186,7 +186,7 @@ func TestRebuildImpossible(t *testing.T) {
 // For a job that keeps only one snapshot, old versions are rebuilt where the remaining data allows it. For the others,
 // the result names the missing data.
 func TestRebuildAfterCollection(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 1200)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 1200)
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Produce("power", 1, csv)
 	s.Submit(e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
@@ -208,7 +208,7 @@ func TestRebuildAfterCollection(t *testing.T) {
 // A job is pinned to a numeric profile. A rebuild reproduces that profile's bits, even on a machine that supports
 // faster profiles.
 func TestRebuildOfAProfile(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 600)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 600)
 	profiles := model.Profiles()
 	s := e2e.Start(t, t.TempDir(), node.Config{Profiles: profiles[len(profiles)-1:]})
 	s.Produce("power", 1, csv)

@@ -19,7 +19,7 @@ import (
 // times, or restarts.
 func TestSameDigest(t *testing.T) {
 	rows := testrun.SlowSize[int64](t, 900, e2e.PowerRows)
-	yaml, csv := e2e.PowerExample(t, int(rows))
+	yaml, csv := e2e.PowerExampleJobAndRows(t, int(rows))
 	for _, partitions := range testrun.Size([]int{4}, []int{1, 4}) {
 		t.Run(fmt.Sprintf("%d partitions", partitions), func(t *testing.T) {
 			job := func(every int64) *spec.Document {
@@ -54,7 +54,7 @@ func TestSameDigest(t *testing.T) {
 // A worker with many partitions per training loop shares buffers between them. That must not change the model.
 func TestSameDigestWithManyPartitions(t *testing.T) {
 	const partitions = 64
-	yaml, csv := e2e.PowerExample(t, testrun.SlowSize(t, 10*partitions, e2e.PowerRows))
+	yaml, csv := e2e.PowerExampleJobAndRows(t, testrun.SlowSize(t, 10*partitions, e2e.PowerRows))
 	digest := func(slots int) string {
 		s := e2e.Start(t, t.TempDir(), node.Config{Slots: slots})
 		defer s.Stop()
@@ -120,7 +120,7 @@ func stoppedIn(t *testing.T, dir string, partitions int, csv []byte, topic strin
 
 // At a staleness other than 0 the order of updates may vary, but every row must still count once.
 func TestStaleCounts(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, e2e.PowerRows)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, e2e.PowerRows)
 	for _, staleness := range []int{-1, 2} {
 		t.Run(fmt.Sprintf("staleness %d", staleness), func(t *testing.T) {
 			if staleness < 0 {

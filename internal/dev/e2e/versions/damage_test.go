@@ -41,7 +41,7 @@ func flip(t *testing.T, path string) {
 // command that continues from there to the digest of an undamaged job. Status requests report the damage, and the job
 // list still includes the other jobs.
 func TestDamagedSnapshotIsNotTrainedOn(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, testrun.SlowSize(t, 500, e2e.PowerRows))
+	yaml, csv := e2e.PowerExampleJobAndRows(t, testrun.SlowSize(t, 500, e2e.PowerRows))
 	every := testrun.SlowSize[int64](t, 100, 300)
 	job := func(model string, bounded bool) *spec.Document {
 		return e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
@@ -144,7 +144,7 @@ func serves(s *e2e.System, job string, above, rows int64) tidemill.Champion {
 // that the gate compares new ones with, the champion becomes the anchor. If no champion is intact, a new version
 // serves.
 func TestDamagedChampion(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, e2e.PowerRows)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, e2e.PowerRows)
 	dir := t.TempDir()
 	hurt := func(version int64) {
 		t.Helper()
@@ -262,7 +262,7 @@ gate: {mode: off}
 
 // A savepoint whose record is damaged is listed as such, and can be deleted.
 func TestDamagedSavepointIsDeleted(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 300)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 300)
 	dir := t.TempDir()
 	s := e2e.Start(t, dir, node.Config{})
 	s.Produce("power", 1, csv)

@@ -15,7 +15,7 @@ import (
 // Data that a running job needs cannot be deleted. After the job and the model are deleted, nothing serves. A new job
 // of the same name continues the version numbers.
 func TestDeleteJobAndModel(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 600)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 600)
 	// A replica is not notified when a model is deleted, and by default polls only every ten seconds.
 	s := e2e.Start(t, t.TempDir(), node.Config{ServePoll: 50 * time.Millisecond})
 	s.Produce("power", 2, csv)

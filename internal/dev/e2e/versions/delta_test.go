@@ -99,7 +99,7 @@ func follow(ctx context.Context, s *e2e.System, model string, rows arrow.RecordB
 		}
 		for _, n := range slices.Backward(numbers) {
 			files, err := snapshot.ReadVersion(ctx, s.Bucket(), model, n)
-			if err != nil || !d.Follows(0, files.Version.Cut) {
+			if err != nil || !d.CanApplyAtCut(0, files.Version.Cut) {
 				continue
 			}
 			if m, err := predict.Load(files); err == nil {
@@ -111,7 +111,7 @@ func follow(ctx context.Context, s *e2e.System, model string, rows arrow.RecordB
 	for ctx.Err() == nil {
 		if j := s.Judge(); j != nil {
 			_ = j.Follow(ctx, model, func(d *delta.Delta) error {
-				if now == nil || !d.Follows(generation, now.Version().Cut) {
+				if now == nil || !d.CanApplyAtCut(generation, now.Version().Cut) {
 					if now = versions(d); now == nil {
 						return tidemill.ErrConflict
 					}
@@ -305,7 +305,7 @@ func compare(s *e2e.System, model string, rows arrow.RecordBatch, f *followed) (
 // so their timing does not affect the batches.
 func TestDeltasChangeNoBit(t *testing.T) {
 	const burst, bursts, enough = 200, 200, 5
-	yaml, csv := e2e.PowerExample(t, burst*bursts)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, burst*bursts)
 	lines := bytes.SplitAfter(csv, []byte("\n"))
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})
 	var rows int64
@@ -321,7 +321,7 @@ func TestDeltasChangeNoBit(t *testing.T) {
 		}))
 	}
 	add()
-	job("followed", e2e.MakeUnbounded)
+	job("followed", e2e.MakeJobUnbounded)
 
 	var laid atomic.Int64
 	ctx, stop := context.WithCancel(t.Context())

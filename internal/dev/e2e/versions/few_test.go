@@ -13,7 +13,7 @@ import (
 // Even if a whole stream is trained before the first snapshot is due, the job makes a version that the last rows can
 // evaluate.
 func TestRowsAreLeftToJudgeBy(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 3000)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 3000)
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})
 	s.Produce("power", 1, csv)
 	s.Submit(e2e.Parse(t, yaml, func(j *tidemill.Spec) {
@@ -31,7 +31,7 @@ func TestRowsAreLeftToJudgeBy(t *testing.T) {
 // If a topic is filled before the job starts, a version trained on all its rows ends up serving, whether or not the job
 // is bounded.
 func TestAFullTopicIsServedWhole(t *testing.T) {
-	yaml, csv := e2e.PowerExample(t, 3000)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 3000)
 	for _, end := range []bool{true, false} {
 		s := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})
 		s.Produce("power", 1, csv)

@@ -17,13 +17,13 @@ import (
 // a node that forwards it.
 func TestHistoryCallsEqualTheirVerbs(t *testing.T) {
 	s := e2e.Start(t, t.TempDir(), node.Config{Gossip: "127.0.0.1:0", Stream: "127.0.0.1:0"})
-	yaml, csv := e2e.PowerExample(t, 3000)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 3000)
 	doc := e2e.Parse(t, yaml, nil)
 	model := doc.Spec.Model
 	s.Produce(doc.Spec.Stream.Topic, 1, csv)
 	s.Submit(doc)
 	s.Finish(model)
-	_, longer := e2e.PowerExample(t, 4500) // the first 3000 rows are already in the topic, and the others stay unseen
+	_, longer := e2e.PowerExampleJobAndRows(t, 4500) // the first 3000 rows are already in the topic, and the others stay unseen
 	s.Produce(doc.Spec.Stream.Topic, 1, longer)
 	worker := e2e.StartWithoutWaiting(t, t.TempDir(), node.Config{Gossip: "127.0.0.1:0", Join: []string{s.Info().Gossip}, Roles: []string{node.RoleWorker}})
 

@@ -122,7 +122,7 @@ func TestImport(t *testing.T) {
 	rng := rand.New(rand.NewPCG(41, 1))
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Add("rows", customers(rng, 2000, false))
-	s.Submit(e2e.Parse(t, []byte(`{model: trained, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}, train: {snapshot: {every: 1s}}}`), e2e.MakeUnbounded))
+	s.Submit(e2e.Parse(t, []byte(`{model: trained, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}, train: {snapshot: {every: 1s}}}`), e2e.MakeJobUnbounded))
 	s.Until("the job's model serves", func() bool { return s.Status("trained").Champion > 0 })
 	numbers := []string{"amount", "age", "score"}
 	files := map[string]jobs.Import{
@@ -253,7 +253,7 @@ func TestFollowed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]float64{"tidemill_judge_loss": loss, "tidemill_judge_accuracy": right, "tidemill_judge_auc": ordered / pairs} {
-		if !slices.ContainsFunc(metrics, func(m process.Sample) bool {
+		if !slices.ContainsFunc(metrics, func(m process.MetricSample) bool {
 			return m.Name == name && m.Label("version") == fmt.Sprint(made.Version) && math.Abs(m.Value-want) < 1e-5
 		}) {
 			t.Errorf("no metric %s of %v", name, want)
@@ -362,7 +362,7 @@ func TestImportBesideADelay(t *testing.T) {
 	rng := rand.New(rand.NewPCG(41, 1))
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Add("rows", customers(rng, 2000, false))
-	s.Submit(e2e.Parse(t, []byte("{model: m, stream: {topic: rows}, label: {column: y, delay: 50 rows}, features: [{column: score}], architecture: {kind: auto}}"), e2e.MakeUnbounded))
+	s.Submit(e2e.Parse(t, []byte("{model: m, stream: {topic: rows}, label: {column: y, delay: 50 rows}, features: [{column: score}], architecture: {kind: auto}}"), e2e.MakeJobUnbounded))
 	s.Until("the job's model serves", func() bool { return s.Status("m").Champion > 0 })
 	file := imports(s, "m", "lightgbm_binary.txt", jobs.Import{})
 	s.Until("the file is under test", func() bool { return len(contenders(s, "m")) == 2 })

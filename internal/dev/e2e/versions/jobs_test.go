@@ -19,7 +19,7 @@ import (
 // TestJobByCalls controls and observes a job's whole life cycle through typed calls only.
 func TestJobByCalls(t *testing.T) {
 	s := e2e.Start(t, t.TempDir(), node.Config{})
-	yaml, csv := e2e.PowerExample(t, 3000)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 3000)
 	doc := e2e.Parse(t, yaml, nil)
 	s.Produce(doc.Spec.Stream.Topic, 1, csv)
 	conn, err := rpc.Dial(s.Info().RPC, rpc.ClientConfig{Protocols: node.SupportedProtocolVersions()})
@@ -83,7 +83,7 @@ func TestJobByCalls(t *testing.T) {
 // for a damaged manifest.
 func TestListingEqualsStatus(t *testing.T) {
 	s := e2e.Start(t, t.TempDir(), node.Config{})
-	yaml, csv := e2e.PowerExample(t, 1000)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 1000)
 	doc := e2e.Parse(t, yaml, func(s *tidemill.Spec) { s.Train.UntilEnd = false })
 	job := doc.Spec.Model
 	s.Produce(doc.Spec.Stream.Topic, 1, csv)

@@ -27,7 +27,7 @@ func TestLastSnapshotIsOfferedByTheSuccessor(t *testing.T) {
 }
 
 func lastOffered(t *testing.T, every time.Duration) {
-	yaml, csv := e2e.PowerExample(t, 1000)
+	yaml, csv := e2e.PowerExampleJobAndRows(t, 1000)
 	dir := t.TempDir()
 	s := e2e.Start(t, dir, node.Config{Slots: 2})
 	s.Produce("power", 2, csv)

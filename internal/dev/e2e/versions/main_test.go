@@ -18,7 +18,7 @@ var rpcAddress, httpAddress string
 
 func TestMain(m *testing.M) {
 	testrun.ReduceTestCost()
-	goleak.VerifyTestMain(proctest.GoroutineWaiter{M: withExampleNode{m}})
+	goleak.VerifyTestMain(proctest.GoroutineExitWaiter{M: withExampleNode{m}})
 }
 
 // withExampleNode runs the tests beside a node for the examples, which cannot start one themselves.
@@ -31,7 +31,7 @@ func (w withExampleNode) Run() (code int) {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	err = launch.WithNode(context.Background(), node.Config{DataDir: dir, GRPC: "-"}, func(ctx context.Context, n *launch.LocalNode) error {
+	err = launch.WithRunningNode(context.Background(), node.Config{DataDir: dir, GRPC: "-"}, func(ctx context.Context, n *launch.InProcessNode) error {
 		if _, err := n.Leader(ctx); err != nil {
 			return err
 		}

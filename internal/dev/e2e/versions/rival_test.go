@@ -80,7 +80,7 @@ func rivalTakesOver(t *testing.T, partitions int) {
 		}
 		part := rows.NewSlice(at, at+step)
 		defer part.Release()
-		feed, err := produce.NewFeed(s.Stream(), produce.Config{Topic: "payments"}, "", "")
+		feed, err := produce.NewIncrementalAppender(s.Stream(), produce.Config{Topic: "payments"}, "", "")
 		if err == nil {
 			defer feed.Close()
 			err = feed.Begin(s.Ctx, e2e.Payments)
@@ -113,7 +113,7 @@ func rivalTakesOver(t *testing.T, partitions int) {
 	for range 4 {
 		add()
 	}
-	s.Submit(e2e.Parse(t, fmt.Appendf(nil, countingJob, "shop"), e2e.MakeUnbounded))
+	s.Submit(e2e.Parse(t, fmt.Appendf(nil, countingJob, "shop"), e2e.MakeJobUnbounded))
 	rival := func(yaml, of string) (jobs.SubmitStatus, error) {
 		return s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte(yaml), File: "rival.yaml", RivalOf: of})
 	}

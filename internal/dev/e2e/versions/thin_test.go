@@ -72,7 +72,7 @@ func startWide(t *testing.T, dir, every string, cfg node.Config) *wideRun {
 	t.Cleanup(batch.Rows.Release)
 	w.probeRows = batch.Rows
 	w.Add("wide", text)
-	w.Submit(e2e.Parse(t, fmt.Appendf(nil, wideJob, every), e2e.MakeUnbounded))
+	w.Submit(e2e.Parse(t, fmt.Appendf(nil, wideJob, every), e2e.MakeJobUnbounded))
 	return w
 }
 
@@ -118,8 +118,8 @@ func (w *wideRun) nextVersion() *snapshot.VersionManifest {
 		}
 		return v != nil && v.Version.Examples == w.total
 	})
-	whole := w.answers(snapshot.ExportVersion(w.Ctx, w.Bucket(), m))
-	if v.Format != snapshot.ThinFormat || !sameAnswers(w.answers(new(snapshot.Cache).ReadFiles(w.Ctx, w.Bucket(), v, nil)), whole) {
+	whole := w.answers(snapshot.BuildVersion(w.Ctx, w.Bucket(), m))
+	if v.Format != snapshot.ThinFormat || !sameAnswers(w.answers(new(snapshot.VersionTableCache).ReadVersionFiles(w.Ctx, w.Bucket(), v, nil)), whole) {
 		w.T.Fatalf("version %d has format %d, or predicts other bits than its snapshot", v.Version.Number, v.Format)
 	}
 	return v
@@ -136,7 +136,7 @@ func TestThinVersions(t *testing.T) {
 	var v *snapshot.VersionManifest
 	thin := 0
 	for range 6 {
-		if v = w.nextVersion(); v.Written() < v.Weights()/8 {
+		if v = w.nextVersion(); v.UnsharedBytes() < v.Weights()/8 {
 			thin++
 		}
 	}
@@ -161,7 +161,7 @@ func TestThinVersions(t *testing.T) {
 	w.Until("a version has intact files", func() bool {
 		w.train(100)
 		numbers, _ := registry.ListVersions(w.Ctx, w.Bucket(), "wide")
-		return snapshot.CheckVersion(w.Ctx, w.Bucket(), "wide", slices.Max(numbers)) == nil
+		return snapshot.VerifyVersionFiles(w.Ctx, w.Bucket(), "wide", slices.Max(numbers)) == nil
 	})
 	w.nextVersion()
 }
@@ -174,7 +174,7 @@ func TestGapIsClosedFromSnapshots(t *testing.T) {
 	w := startWide(t, dir, "1h", cfg)
 	for range 2 {
 		m := w.train(1500) // train long enough for some parameter rows to expire
-		want := w.answers(snapshot.ExportVersion(w.Ctx, w.Bucket(), m))
+		want := w.answers(snapshot.BuildVersion(w.Ctx, w.Bucket(), m))
 		f := &followed{}
 		ctx, stop := context.WithCancel(t.Context())
 		var follower sync.WaitGroup

@@ -26,7 +26,7 @@ func main() {
 	flag.Parse()
 	var err error
 	if *one != "" {
-		err = printCase(*one)
+		err = runCaseAndPrintJSON(*one)
 	} else {
 		err = compareAllRules(os.Stdout)
 	}
@@ -59,8 +59,8 @@ func describeRegression(with, without caseMetrics) string {
 	return ""
 }
 
-// runCase runs a situation, a steady stream, or a replay that is named as stream/every/lag.
-func runCase(ctx context.Context, name string) (caseMetrics, error) {
+// runBenchmarkCase runs a situation, a steady stream, or a replay that is named as stream/every/lag.
+func runBenchmarkCase(ctx context.Context, name string) (caseMetrics, error) {
 	var spec tidemill.GateSpec
 	if stream, _, isReplay := strings.Cut(name, "/"); isReplay {
 		cases, err := gatebench.RunBacktests(ctx, spec, "", stream)
@@ -70,7 +70,7 @@ func runCase(ctx context.Context, name string) (caseMetrics, error) {
 			}
 		}
 	}
-	situations, err := gatebench.RunSituations(ctx, spec, name)
+	situations, err := gatebench.RunScenarios(ctx, spec, name)
 	if err != nil {
 		return caseMetrics{}, err
 	}
@@ -87,8 +87,8 @@ func runCase(ctx context.Context, name string) (caseMetrics, error) {
 	return caseMetrics{}, cmp.Or(err, fmt.Errorf("there is no case %q", name))
 }
 
-func printCase(name string) error {
-	f, err := runCase(context.Background(), name)
+func runCaseAndPrintJSON(name string) error {
+	f, err := runBenchmarkCase(context.Background(), name)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func compareAllRules(w io.Writer) error {
 	var failures []error
 	for i := range rules {
 		r := &rules[i]
-		with, err := runCase(context.Background(), r.needs)
+		with, err := runBenchmarkCase(context.Background(), r.needs)
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}

@@ -21,7 +21,7 @@ var rules = []rule{
 	{"First rows", "small-table", "line.go", "leastJudged = 100", "leastJudged = 0"},
 	{"Predecessor", "nightly-damage", "line.go", "trailLimit   = 30", "trailLimit = 1 << 60"},
 	{"Predecessor and baseline", "late-classes", "line.go", " && !(e.Loss < e.Baseline)", ""},
-	{"Predecessor and last rows", "live-levels", "line.go", " && maxRecentGain(e.Worse) < lostLimit", ""},
+	{"Predecessor and last rows", "live-levels", "line.go", " && maxSuffixGainOnPredecessor(e.Worse) < lostLimit", ""},
 	{"No updates after a rejection", "nightly-damage", "line.go", "l.s.Held++", ""},
 	{"Totals of the backlog", "new-classes", "line.go", "if lead >= l.leastLimit {", "if false {"},
 	{"Worst two versions", "new-classes", "line.go", "p.Won > p.Lost &&", "false &&"},

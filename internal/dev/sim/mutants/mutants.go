@@ -4,33 +4,33 @@ package main
 // the test that must detect them.
 type mutant struct {
 	name  string
-	edits []edit
+	edits []sourceEdit
 	args  []string // flags that select the schedules to run; for a variant tested by package roles, they select the test
 	// roles is true if the broken code is outside the protocol state machines, so that only the tests of package roles
 	// can detect it.
 	roles bool
 }
 
-// edit replaces old with new in file. old must occur there exactly once.
-type edit struct {
+// sourceEdit replaces old with new in file. old must occur there exactly once.
+type sourceEdit struct {
 	file, old, new string
 }
 
 // mutants are the broken variants.
 var mutants = []mutant{
-	{"acknowledge before apply", []edit{{"ps/core/core.go",
-		`		c.apply(e, ev.Floor, false)
+	{"acknowledge before apply", []sourceEdit{{"ps/core/core.go",
+		`		c.applyPush(e, ev.Floor, false)
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
-		c.afterPushesApplied()
+		c.answerWaitingRequests()
 `, `		n := len(c.out)
-		c.apply(e, ev.Floor, false)
+		c.applyPush(e, ev.Floor, false)
 		late := slices.Clone(c.out[n:])
 		c.out = c.out[:n]
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
-		c.afterPushesApplied()
+		c.answerWaitingRequests()
 		c.out = append(c.out, late...)
 `}}, nil, false},
-	{"no epoch check", []edit{{"ps/core/core.go",
+	{"no epoch check", []sourceEdit{{"ps/core/core.go",
 		`	if !c.hasPartition(ev) {
 		return false
 	}
@@ -39,19 +39,19 @@ var mutants = []mutant{
 		return false
 	}
 	if false {`}}, nil, false},
-	{"no generation check", []edit{
+	{"no generation check", []sourceEdit{
 		{"ps/core/core.go", `	case ev.Generation < c.generation:`, `	case false:`},
 		{"ps/core/core.go", `	case ev.Generation > c.generation:`, `	case false && ev.ID > 0:`},
 		// Also disable the check of the shard routes. Routes belong to a generation, so that check would mask the
 		// missing one.
 		{"ps/core/core.go", `	case ev.Routes < c.routes:`, `	case false && ev.ID > 1:`},
 		{"ps/core/core.go", `	case ev.Routes > c.routes:`, `	case false && ev.ID > 2:`}}, nil, false},
-	{"manifest before blobs", []edit{{"trainer/core/core.go",
+	{"manifest before blobs", []sourceEdit{{"trainer/core/core.go",
 		`			c.bar.marked[ev.Member] = true
 `, `			c.bar.marked[ev.Member] = true
-			c.handlePartWritten(ev)
+			c.handleSnapshotPartWritten(ev)
 `}}, nil, false},
-	{"version before blobs", []edit{{"internal/snapshot/versionwrite.go",
+	{"version before blobs", []sourceEdit{{"internal/snapshot/version_write.go",
 		`	if err := g.Wait(); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ var mutants = []mutant{
 		`	_ = g.Wait()
 	to.sums.finish()
 	for i, info := range blobs {`}}, nil, false},
-	{"marks outside the snapshot", []edit{
+	{"marks outside the snapshot", []sourceEdit{
 		{"ps/core/core.go", `	c.ledger = make([]ledgerEntry, len(ev.Epochs))
 `, `	c.growLedger(len(ev.Epochs) - 1)
 `},
@@ -69,7 +69,7 @@ var mutants = []mutant{
 			c.ledger[p] = ledgerEntry{floor: next, next: next}
 		}
 `}}, nil, false},
-	{"successor without fence", []edit{{"worker/core/core.go",
+	{"successor without fence", []sourceEdit{{"worker/core/core.go",
 		`			if c.asked.wait == 0 {
 				c.findResumePoint()`,
 		`			if c.asked.wait == c.cfg.PS-1 {
@@ -79,7 +79,7 @@ var mutants = []mutant{
 				c.findResumePoint()`}}, []string{"-closer", "w"}, false},
 	// Catching this variant needs a commit that is delayed past a rewind. Only about one schedule in a hundred has
 	// that.
-	{"rewind without fence record", []edit{
+	{"rewind without fence record", []sourceEdit{
 		{"internal/snapshot/manifest.go", `	return c.Append(ctx, m.Number, data)`,
 			`	if m.Fence != nil {
 		return nil
@@ -87,55 +87,55 @@ var mutants = []mutant{
 	return c.Append(ctx, m.Number, data)`},
 		{"trainer/core/core.go", `	c.number, c.base = ev.Number, r.Snapshot`, `	c.number, c.base = ev.Number-1, r.Snapshot`}},
 		[]string{"-n", "400"}, false},
-	{"floor advanced too early", []edit{{"ps/core/core.go",
+	{"floor advanced too early", []sourceEdit{{"ps/core/core.go",
 		`	m.next = e.rng.Next
 `, `	m.next = e.rng.Next
 	m.raiseFloor(m.next)
 `}}, nil, false},
-	{"overlapping range skipped silently", []edit{{"ps/core/core.go",
+	{"overlapping range skipped silently", []sourceEdit{{"ps/core/core.go",
 		`	return false, true
 }`, `	return true, false
 }`}}, nil, false},
-	{"GC by age alone", []edit{{"internal/snapshot/deletion_plan.go",
+	{"GC by age alone", []sourceEdit{{"internal/snapshot/deletion_plan.go",
 		`		if ok && number <= last && !needed[name] {`, `		if ok && number < last-2 {`}}, nil, false},
-	{"commit without all parts", []edit{{"trainer/core/rounds.go",
+	{"commit without all parts", []sourceEdit{{"trainer/core/rounds.go",
 		`len(b.written) == len(c.psIDs) && !b.commits`, `len(b.written) > 0 && !b.commits`}}, nil, false},
-	{"serving an unpublished version", []edit{{"serving/core.go",
+	{"serving an unpublished version", []sourceEdit{{"serving/core.go",
 		`	return rec.Version, true`, `	return rec.Version + 1, true`}}, nil, false},
-	{"duplicate push applied twice", []edit{{"ps/core/core.go",
+	{"duplicate push applied twice", []sourceEdit{{"ps/core/core.go",
 		`m.isApplied(ev.Range); applied {`, `m.isApplied(ev.Range); applied && ev.ID == 0 {`}}, nil, false},
-	{"torn round not noticed", []edit{
+	{"torn round not noticed", []sourceEdit{
 		{"worker/core/core.go", `			if h.Applied > least {`, `			if h.Applied > least && c.phase == phaseNew {`},
 		{"ps/core/core.go", `	if c.staleness == 0 && ev.Round <= c.round {
 		// The pull`, `	if c.staleness == 0 && ev.Round <= c.round {
 		c.emit(Effect{Kind: Serve, ID: ev.ID})
 		return
 		// The pull`}}, []string{"-staleness", "0"}, false},
-	{"pull served before its round", []edit{{"ps/core/core.go",
+	{"pull served before its round", []sourceEdit{{"ps/core/core.go",
 		`		return w.round == c.round+1`, `		return w.round >= c.round+1`}}, nil, false},
-	{"pull served before its own push", []edit{{"ps/core/core.go",
+	{"pull served before its own push", []sourceEdit{{"ps/core/core.go",
 		`	return c.ledger[w.partition].next >= w.after`, `	return true`}}, []string{"-staleness", "2"}, false},
-	{"computed before the last push is acknowledged", []edit{{"worker/core/core.go",
+	{"computed before the last push is acknowledged", []sourceEdit{{"worker/core/core.go",
 		`c.asked.wait == 0 && c.pushes.wait == 0:`, `c.asked.wait == 0:`}}, nil, false},
-	{"round applied in order of arrival", []edit{{"ps/core/core.go",
+	{"round applied in order of arrival", []sourceEdit{{"ps/core/core.go",
 		`	c.gathered = slices.Insert(c.gathered, at, e)`, `	c.gathered = append(c.gathered, e)`}}, nil, false},
-	{"rewind keeps the schedule", []edit{{"trainer/core/core.go",
+	{"rewind keeps the schedule", []sourceEdit{{"trainer/core/core.go",
 		`	c.bar, c.tail, c.sched, c.rows, c.wanted = nil, nil, nil, 0, false`, `	c.bar, c.tail, c.rows, c.wanted = nil, nil, 0, false`}}, nil, false},
-	{"rewind within the generation", []edit{{"trainer/core/core.go",
+	{"rewind within the generation", []sourceEdit{{"trainer/core/core.go",
 		`	c.asg.Generation = max(c.asg.Generation, r.Generation) + 1`, `	c.asg.Generation = max(c.asg.Generation, r.Generation, 1)`}}, nil, false},
-	{"capture before the cut", []edit{{"ps/core/core.go",
+	{"capture before the cut", []sourceEdit{{"ps/core/core.go",
 		`		if p >= len(c.ledger) || c.ledger[p].next < next {
 			return false, nil
 		}`, `		if p >= len(c.ledger) {
 			return false, nil
 		}`}}, nil, false},
-	{"partition moves within its epoch", []edit{{"trainer/core/core.go",
+	{"partition moves within its epoch", []sourceEdit{{"trainer/core/core.go",
 		`			*o = tidemill.Owner{Member: m, Epoch: seq}
 			changed = true`, `			*o = tidemill.Owner{Member: m, Epoch: max(1, o.Epoch)}
 			changed = true`}}, nil, false},
-	{"records can be replaced", []edit{{"internal/snapshot/chain.go",
+	{"records can be replaced", []sourceEdit{{"internal/snapshot/chain.go",
 		`IfNotExist: true}`, `IfNotExist: false}`}}, nil, false},
-	{"GC keeps a snapshot's own blobs only", []edit{{"internal/snapshot/deletion_plan.go",
+	{"GC keeps a snapshot's own blobs only", []sourceEdit{{"internal/snapshot/deletion_plan.go",
 		`		for _, b := range r.Blobs {
 			needed[b] = true
 		}
@@ -147,64 +147,64 @@ var mutants = []mutant{
 		}
 	}
 	taken.Below`}}, nil, false},
-	{"savepoint of what was collected", []edit{{"internal/snapshot/savepoint.go",
+	{"savepoint of what was collected", []sourceEdit{{"internal/snapshot/savepoint.go",
 		`	if err := checkSnapshotStillExists(ctx, b, m); err != nil {`, `	if err := checkSnapshotStillExists(ctx, b, m); err != nil && false {`}}, nil, false},
-	{"base of the newest layer alone", []edit{{"internal/snapshot/table_writer.go",
+	{"base of the newest layer alone", []sourceEdit{{"internal/snapshot/table_writer.go",
 		`	for _, b := range base {`, `	for _, b := range base[max(0, len(base)-1):] {`}}, nil, false},
-	{"job taken up unconfirmed", []edit{{"internal/dev/sim/trainer.go",
-		`	lease.confirm(func() {`, `	func(f func()) { f() }(func() {`}}, []string{"-closer", "t"}, false},
-	{"insert on pull", []edit{{"ps/table.go",
+	{"job taken up unconfirmed", []sourceEdit{{"internal/dev/sim/trainer.go",
+		`	lease.confirmLease(func() {`, `	func(f func()) { f() }(func() {`}}, []string{"-closer", "t"}, false},
+	{"insert on pull", []sourceEdit{{"ps/table.go",
 		`		t.layout.Init.Fill(dst, t.seed, t.name, id, 0)
 		return`, `		t.layout.Init.Fill(dst, t.seed, t.name, id, 0)
 		t.add(id, t.initialRow(id, 0))
 		return`}}, nil, true},
-	{"deposed run stays deposed", []edit{{"trainer/leadership.go",
+	{"deposed run stays deposed", []sourceEdit{{"trainer/leadership.go",
 		`	if !r.deposed && l.seen`, `	if r.deposed || l.seen`}}, nil, true},
-	{"decision without evidence", []edit{{"judge/gate/book.go",
+	{"decision without evidence", []sourceEdit{{"judge/gate/book.go",
 		`By: byGate, Evidence: checks,`, `By: byGate, Evidence: checks[:0],`}}, nil, false},
-	{"optimizer step per push", []edit{{"ps/core/core.go",
+	{"optimizer step per push", []sourceEdit{{"ps/core/core.go",
 		`c.ledger[e.partition].floor, i+1 < len(c.gathered))`, `c.ledger[e.partition].floor, i < 0)`}}, []string{"-staleness", "0"}, false},
-	{"sequencer restarts at the generation's cut", []edit{{"trainer/core/lanes.go",
+	{"sequencer restarts at the generation's cut", []sourceEdit{{"trainer/core/lanes.go",
 		`	c.startSequencer(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))`, `	c.startSequencer(c.log.queue.Rank(), all)`}}, nil, false},
-	{"results of a former sequencer", []edit{{"trainer/core/lanes.go",
+	{"results of a former sequencer", []sourceEdit{{"trainer/core/lanes.go",
 		`ev.Number == m.sequencer {`, `ev.Number <= m.sequencer {`}}, nil, false},
-	{"regrant with the first run's span", []edit{{"trainer/core/rounds.go",
+	{"regrant with the first run's span", []sourceEdit{{"trainer/core/rounds.go",
 		`			span, spans = spans[0], spans[1:]`, `			span = spans[0]`}}, nil, false},
-	{"merge ignores a starved partition", []edit{{"internal/order/merge.go",
+	{"merge ignores a starved partition", []sourceEdit{{"internal/order/merge.go",
 		`		if q.needsMoreRows() {
 			return
 		}
 `, ``}}, nil, false},
-	{"short rounds in a backlog", []edit{{"trainer/core/lanes.go",
+	{"short rounds in a backlog", []sourceEdit{{"trainer/core/lanes.go",
 		`last || q.Rank() < c.log.due)`, `last || q.Rows() > 0)`}}, []string{"-staleness", "0"}, false},
-	{"pages stored in descending order of lanes", []edit{{"ps/core/core.go",
+	{"pages stored in descending order of lanes", []sourceEdit{{"ps/core/core.go",
 		`		for i, e := range c.gathered {`, `		slices.Reverse(c.gathered)
 		for i, e := range c.gathered {`}}, nil, false},
-	{"a lane misses the round's first row", []edit{{"internal/order/rounds.go",
-		`Share{Rows: s.Skip, Every: s.Every}`, `Share{Skip: 1, Rows: max(0, s.Skip-1), Every: s.Every}`}}, nil, false},
-	{"lanes one round too stale", []edit{{"trainer/core/lanes.go",
+	{"a lane misses the round's first row", []sourceEdit{{"internal/order/rounds.go",
+		`LaneShare{Rows: s.Skip, Every: s.Every}`, `LaneShare{Skip: 1, Rows: max(0, s.Skip-1), Every: s.Every}`}}, nil, false},
+	{"lanes one round too stale", []sourceEdit{{"trainer/core/lanes.go",
 		`int64(c.cfg.Staleness)+1-c.unfinishedRounds()`, `int64(c.cfg.Staleness)+2-c.unfinishedRounds()`}}, []string{"-staleness", "2"}, false},
-	{"lanes keep their epochs when the topic grows", []edit{{"trainer/core/lanes.go",
+	{"lanes keep their epochs when the topic grows", []sourceEdit{{"trainer/core/lanes.go",
 		`		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1`, `		_ = lane`}}, nil, false},
-	{"second partition is not merged", []edit{{"trainer/core/planned_changes.go",
+	{"second partition is not merged", []sourceEdit{{"trainer/core/planned_changes.go",
 		`order.InitialLaneOffsets(&c.asg) != nil {`, `len(order.InitialLaneOffsets(&c.asg)) < 0 {`}}, nil, false},
-	{"gate: publishes without evidence", []edit{
+	{"gate: publishes without evidence", []sourceEdit{
 		{"judge/gate/line.go", `tidemill.Published, why, l.evidence(Passed))`, `tidemill.Published, why, nil)`},
 		// A takeover replaces one check of the evidence, and would panic on an empty list.
 		{"judge/gate/line.go", `checks[slices.IndexFunc(checks, func(c tidemill.Check) bool { return c.Name == CheckLine })] = evidence`, `_ = slices.Clone(checks)`},
 	}, gateTest, true},
-	{"gate: a restart loses the count of rows", []edit{{"judge/gate/line.go",
+	{"gate: a restart loses the count of rows", []sourceEdit{{"judge/gate/line.go",
 		`		l.s = *s
 `, `		l.s = *s
 		l.s.Judged /= 2
 `}}, gateTest, true},
-	{"gate: the baseline never gives way again", []edit{{"judge/gate/line_losses.go",
+	{"gate: the baseline never gives way again", []sourceEdit{{"judge/gate/line_losses.go",
 		`debtShare*s.Debt`, `1e9*s.Debt`}}, gateTest, true},
-	{"gate: a worse challenger takes over", []edit{{"judge/gate/challenger.go",
+	{"gate: a worse challenger takes over", []sourceEdit{{"judge/gate/challenger.go",
 		`		own := nats(losses[row])`, `		own := natConverter(losses[row]) / 4`}}, gateTest, true},
-	{"gate: rows are scored by the first version for good", []edit{{"judge/internal/line/line.go",
-		`	p.heads = append(p.heads, scoringVersion{newest, from, p.cutOf(newest)})`, `	if len(p.heads) == 0 {
-		p.heads = append(p.heads, scoringVersion{newest, from, p.cutOf(newest)})
+	{"gate: rows are scored by the first version for good", []sourceEdit{{"judge/internal/line/line.go",
+		`	p.heads = append(p.heads, versionScoringTurn{newest, from, p.cutOfLoadedVersion(newest)})`, `	if len(p.heads) == 0 {
+		p.heads = append(p.heads, versionScoringTurn{newest, from, p.cutOfLoadedVersion(newest)})
 	}`}}, gateTest, true},
 }
 

@@ -207,7 +207,7 @@ func (c *cluster) audit(log []arrow.RecordBatch) *snapshot.Manifest {
 	if c.excused(err) {
 		return nil
 	}
-	taken, err := snapshot.CollectedSnapshots(ctx, c.store.in, jobName)
+	taken, err := snapshot.ReadGarbageCollectedSet(ctx, c.store.in, jobName)
 	if c.excused(err) {
 		return nil
 	}

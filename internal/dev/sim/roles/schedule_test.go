@@ -140,9 +140,9 @@ func (c *cluster) lateFence(ctx context.Context) error {
 	if top.Fence != nil {
 		gen = max(gen, top.Fence.Generation)
 	}
-	return snapshot.Commit(ctx, chain, &snapshot.Manifest{
+	return snapshot.CommitManifest(ctx, chain, &snapshot.Manifest{
 		Format: snapshot.Format, Job: jobName, Number: n + 1, Generation: gen, Created: time.Now().UTC(),
-		Fence: &snapshot.Fence{Generation: gen, Holder: "paused"},
+		Fence: &snapshot.FenceRecord{Generation: gen, Holder: "paused"},
 	})
 }
 

@@ -29,17 +29,17 @@ func run(args []string, out io.Writer) int {
 	}
 	var steps, cuts int
 	for i := *from; i < *from+*n; i++ {
-		c := sim.MutationSchedule(i, *events)
+		c := sim.MutationTestSchedule(i, *events)
 		if *stale != 99 {
 			c.Staleness = *stale
 		}
-		c = sim.RoleFaultConfig(i, c.Staleness, *events, *closer)
+		c = sim.RandomConfigForRole(i, c.Staleness, *events, *closer)
 		w, err := sim.Check(c, nil)
 		if err != nil {
 			fmt.Fprintf(out, "schedule %d, staleness %d: %v\n", i, c.Staleness, err)
 			return 1
 		}
-		steps, cuts = steps+w.Steps(), cuts+w.SnapshotCount()
+		steps, cuts = steps+w.EventCount(), cuts+w.SnapshotCount()
 	}
 	fmt.Fprintf(out, "%d schedules of %d operations passed: %d steps, %d snapshots\n", *n, *events, steps, cuts)
 	return 0

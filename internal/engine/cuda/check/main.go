@@ -39,8 +39,8 @@ type checkResult struct {
 	Output  string  `json:"output,omitempty"` // end of the check's output, if it failed
 }
 
-// result is the content of the output file.
-type result struct {
+// outputReport is the content of the output file.
+type outputReport struct {
 	Devices []string             `json:"devices"`
 	CUDA    string               `json:"cuda"` // CUDA version that the driver supports
 	Numeric []string             `json:"profiles"`
@@ -72,7 +72,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if d.Err != nil {
 		return d.Err
 	}
-	res := &result{Devices: d.Devices, CUDA: d.Version, Numeric: d.Profiles, Machine: report.ThisMachine()}
+	res := &outputReport{Devices: d.Devices, CUDA: d.Version, Numeric: d.Profiles, Machine: report.ThisMachine()}
 	fmt.Fprintf(out, "%s\n", strings.Join(d.Devices, "\n"))
 	do := func(name string, f func() error) {
 		began := time.Now()
@@ -141,7 +141,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 }
 
 // compareDeepFMAUC trains DeepFM on the GPU and on the CPU, and checks that the AUCs differ by at most 0.001.
-func compareDeepFMAUC(ctx context.Context, res *result, dir string, rows int64) error {
+func compareDeepFMAUC(ctx context.Context, res *outputReport, dir string, rows int64) error {
 	for _, device := range []string{"cuda", "cpu"} {
 		job, err := bench.ClicksJob(bench.ClicksJobConfig{Model: "deepfm", Batch: 2048, Device: device})
 		if err != nil {

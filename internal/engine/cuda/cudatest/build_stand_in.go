@@ -60,7 +60,7 @@ func buildStandInFromSource() (b standInPaths, err error) {
 			args = append(args, "-fsanitize=address", "--param", "asan-stack=0")
 		}
 	}
-	b.library, err = compile(".so", "", append(args, "-x", "c++", "kernels.cu", "standin.cpp", "-ldl")...)
+	b.library, err = compileCPPCached(".so", "", append(args, "-x", "c++", "kernels.cu", "standin.cpp", "-ldl")...)
 	return b, err
 }
 
@@ -72,7 +72,7 @@ func buildStandInFromPTX(ptx []byte) (standInPaths, error) {
 	var g errgroup.Group
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	g.Go(func() (err error) {
-		objects[len(parts)], err = compile(".o", "", "-O2", "-c", "standin.cpp")
+		objects[len(parts)], err = compileCPPCached(".o", "", "-O2", "-c", "standin.cpp")
 		return err
 	})
 	next := 1
@@ -82,7 +82,7 @@ func buildStandInFromPTX(ptx []byte) (standInPaths, error) {
 		g.Go(func() error {
 			text, err := translatePTXToCPP(string(part), line)
 			if err == nil {
-				objects[i], err = compile(".o", text, "-O1", "-march=native", "-ffp-contract=off", "-c", "-x", "c++", "-")
+				objects[i], err = compileCPPCached(".o", text, "-O1", "-march=native", "-ffp-contract=off", "-c", "-x", "c++", "-")
 			}
 			return err
 		})
@@ -90,13 +90,13 @@ func buildStandInFromPTX(ptx []byte) (standInPaths, error) {
 	if err := g.Wait(); err != nil {
 		return standInPaths{}, err
 	}
-	library, err := compile(".so", "", slices.Concat([]string{"-shared"}, objects, []string{"-ldl"})...)
+	library, err := compileCPPCached(".so", "", slices.Concat([]string{"-shared"}, objects, []string{"-ldl"})...)
 	return standInPaths{library: library}, err
 }
 
-// compile runs g++ in a folder with all sources, and returns its output file. Outputs are kept in the temporary folder under a hash of
+// compileCPPCached runs g++ in a folder with all sources, and returns its output file. Outputs are kept in the temporary folder under a hash of
 // all inputs, so later runs reuse them.
-func compile(extension, stdin string, args ...string) (string, error) {
+func compileCPPCached(extension, stdin string, args ...string) (string, error) {
 	args = slices.Concat([]string{"-std=c++17", "-fPIC", "-fno-strict-aliasing", "-w", "-include", "standin.h"}, args)
 	dir, err := os.MkdirTemp("", "tidemill-standin-")
 	if err != nil {

@@ -110,17 +110,17 @@ func translateInstruction(opcode string, o []string, line int) (string, error) {
 		return "__syncthreads();", nil
 	case "mma.sync.aligned.m16n8k8.row.col.f32.tf32.tf32.f32", "mma.sync.aligned.m16n8k16.row.col.f32.bf16.bf16.f32":
 		s := fmt.Sprintf("u64 words[] = {%s}; f32 v[] = {%s}; mma(%t, v, words);", readOperands(o[4:10], "u32"), readOperands(o[10:], "f32"), strings.Contains(opcode, "bf16"))
-		return s + assignRegisters(o[:4], "f32"), nil
+		return s + registerAssignmentsCode(o[:4], "f32"), nil
 	}
 	parts := strings.Split(opcode, ".")
 	typ := parts[len(parts)-1]
 	if m := memoryOpcode.FindStringSubmatch(opcode); m != nil {
 		if m[1] == "st" && len(o) == 2 {
-			return fmt.Sprintf("*%s = %s;", checkedAddress(o[0], m[2], typ, 1, line), readOperand(o[1], typ)), nil
+			return fmt.Sprintf("*%s = %s;", checkedAddressExpr(o[0], m[2], typ, 1, line), readOperand(o[1], typ)), nil
 		} else {
 			n := len(o) - 1
 			if m[1] == "ld" {
-				return fmt.Sprintf("%s *v = %s;%s", typ, checkedAddress(o[n], m[2], typ, n, line), assignRegisters(o[:n], typ)), nil
+				return fmt.Sprintf("%s *v = %s;%s", typ, checkedAddressExpr(o[n], m[2], typ, n, line), registerAssignmentsCode(o[:n], typ)), nil
 			}
 		}
 	}
@@ -139,13 +139,13 @@ func translateInstruction(opcode string, o []string, line int) (string, error) {
 		typ = typ[:1] + "64"
 	}
 	if to, inRange, ok := strings.Cut(o[0], "|"); ok { // a shuffle has a second result, a predicate
-		return assignRegister(to, typ, expression) + assignRegister(inRange, "pred", "true"), nil
+		return registerAssignmentCode(to, typ, expression) + registerAssignmentCode(inRange, "pred", "true"), nil
 	}
-	return assignRegister(o[0], typ, expression), nil
+	return registerAssignmentCode(o[0], typ, expression), nil
 }
 
-// checkedAddress returns the checked address of n values, for an operand such as [%rd1+8].
-func checkedAddress(operand, space, typ string, n, line int) string {
+// checkedAddressExpr returns the checked address of n values, for an operand such as [%rd1+8].
+func checkedAddressExpr(operand, space, typ string, n, line int) string {
 	base, offset, _ := strings.Cut(strings.Trim(operand, "[]"), "+")
 	if space == "param" {
 		space = "global"
@@ -170,8 +170,8 @@ func readOperand(operand, typ string) string {
 	return "(" + typ + ")" + operand + "ull"
 }
 
-// assignRegister assigns an expression of a type to a register.
-func assignRegister(register, typ, expression string) string {
+// registerAssignmentCode assigns an expression of a type to a register.
+func registerAssignmentCode(register, typ, expression string) string {
 	return fmt.Sprintf(" _%s = %s;", register[1:], translateConversion("("+typ+")("+expression+")", typ, registerType(register)))
 }
 
@@ -183,11 +183,11 @@ func readOperands(operands []string, typ string) string {
 	return strings.Join(values, ", ")
 }
 
-// assignRegisters assigns the elements of the array v to registers.
-func assignRegisters(registers []string, typ string) string {
+// registerAssignmentsCode assigns the elements of the array v to registers.
+func registerAssignmentsCode(registers []string, typ string) string {
 	var b strings.Builder
 	for i, r := range registers {
-		b.WriteString(assignRegister(r, typ, fmt.Sprintf("v[%d]", i)))
+		b.WriteString(registerAssignmentCode(r, typ, fmt.Sprintf("v[%d]", i)))
 	}
 	return b.String()
 }

@@ -64,7 +64,7 @@ func (b *bridge) startProcess() (err error) {
 	}
 	program, remove, err := writeBridgeExecutable()
 	if err != nil {
-		return fmt.Errorf("%w: cannot write the GPU driver's helper program: %w", ErrSetup, patherr.Cause(err))
+		return fmt.Errorf("%w: cannot write the GPU driver's helper program: %w", ErrSetup, patherr.WithoutPath(err))
 	}
 	defer remove()
 	b.cmd = exec.Command(program)
@@ -82,7 +82,7 @@ func (b *bridge) startProcess() (err error) {
 		return err
 	}
 	if err := b.cmd.Start(); err != nil {
-		return fmt.Errorf("%w: cannot start the GPU driver's helper program, which needs glibc: %w", ErrMissing, patherr.Cause(err))
+		return fmt.Errorf("%w: cannot start the GPU driver's helper program, which needs glibc: %w", ErrMissing, patherr.WithoutPath(err))
 	}
 	var hello [40]byte
 	_, err = io.ReadFull(stdout, hello[:])

@@ -24,8 +24,8 @@ type Device struct {
 	Processors   int // number of streaming multiprocessors
 }
 
-// Capability returns the compute capability as one number, 75 for 7.5.
-func (d Device) Capability() int { return 10*d.Major + d.Minor }
+// ComputeCapability returns the compute capability as one number, 75 for 7.5.
+func (d Device) ComputeCapability() int { return 10*d.Major + d.Minor }
 
 // Driver is a connection to a process that has loaded the driver library.
 type Driver struct {
@@ -94,15 +94,15 @@ func (d *Driver) markUnusable(err error) error {
 
 // loadLibrary opens the library, resolves its functions and lists the devices.
 func (d *Driver) loadLibrary(library string) error {
-	l, err := d.newThreadAt(0)
+	l, err := d.newThreadAtMemoryOffset(0)
 	if err != nil {
 		return err
 	}
 	d.control = l
-	if d.addresses[strncpy], err = l.callLibc(d.bridge.dlsym, 0, l.writeText(names[strncpy])); err != nil {
+	if d.addresses[strncpy], err = l.callLibc(d.bridge.dlsym, 0, l.writeTextBuffer(names[strncpy])); err != nil {
 		return err
 	}
-	text := l.writeText(library)
+	text := l.writeTextBuffer(library)
 	const now = 2 // the dlopen flag RTLD_NOW
 	handle, err := l.callLibc(d.bridge.dlopen, text, now)
 	if err != nil {
@@ -112,7 +112,7 @@ func (d *Driver) loadLibrary(library string) error {
 		return fmt.Errorf("%w: the driver's library does not load: %s", ErrMissing, d.loaderError())
 	}
 	for f, name := range names {
-		if d.addresses[f], err = l.callLibc(d.bridge.dlsym, handle, l.writeText(name)); err != nil {
+		if d.addresses[f], err = l.callLibc(d.bridge.dlsym, handle, l.writeTextBuffer(name)); err != nil {
 			return err
 		}
 		if d.addresses[f] == 0 {
@@ -150,11 +150,11 @@ func (d *Driver) loaderError() string {
 	if err != nil || at == 0 {
 		return "no reason is given"
 	}
-	l.clearText()
+	l.clearTextBuffer()
 	if _, err := l.callLibc(d.addresses[strncpy], l.textBufferAddress(), at, textSize-1); err != nil {
 		return err.Error()
 	}
-	return l.readText()
+	return l.readTextBuffer()
 }
 
 // queryDevice queries the properties of device i.
@@ -166,7 +166,7 @@ func (l *Thread) queryDevice(i int) (Device, error) {
 		return Device{}, err
 	}
 	of := uint64(uint32(handle.value()))
-	l.clearText()
+	l.clearTextBuffer()
 	l.queueCall(cuDeviceGetName, l.textBufferAddress(), textSize-1, of)
 	memory := l.newResultSlot()
 	l.queueCall(cuDeviceTotalMem, memory.at, of)
@@ -179,7 +179,7 @@ func (l *Thread) queryDevice(i int) (Device, error) {
 		return Device{}, err
 	}
 	whole := func(s resultSlot) int { return int(int32(s.value())) }
-	return Device{Name: l.readText(), Memory: int64(memory.value()), Processors: whole(values[0]), Major: whole(values[1]), Minor: whole(values[2])}, nil
+	return Device{Name: l.readTextBuffer(), Memory: int64(memory.value()), Processors: whole(values[0]), Major: whole(values[1]), Minor: whole(values[2])}, nil
 }
 
 // NewDeviceThread starts a thread with the context of a device. device is an index into Devices.
@@ -217,13 +217,13 @@ func (d *Driver) primaryContext(device int) (uint64, error) {
 	var context resultSlot
 	handle := l.newResultSlot()
 	l.queueCall(cuDeviceGet, handle.at, uint64(device))
-	code, err := l.executeAndDeliver()
+	code, err := l.executeAndDeliverResults()
 	if err == nil && code == nil {
 		of := uint64(uint32(handle.value()))
 		context = l.newResultSlot()
 		l.queueCall(cuDevicePrimaryCtxSetFlags, of, blocking)
 		l.queueCall(cuDevicePrimaryCtxRetain, context.at, of)
-		code, err = l.executeAndDeliver()
+		code, err = l.executeAndDeliverResults()
 	}
 	if err == nil && code == nil {
 		c = context.value()
@@ -239,7 +239,7 @@ func (d *Driver) startBridgeThread() (*Thread, error) {
 	if err != nil {
 		return nil, err
 	}
-	l, err := d.newThreadAt(at)
+	l, err := d.newThreadAtMemoryOffset(at)
 	if err != nil {
 		return nil, err
 	}

@@ -17,14 +17,14 @@ const (
 	laneSize   = 512 << 10
 )
 
-// sharedCall is the memory layout of a call, as bridge.c reads it.
-type sharedCall struct {
+// sharedMemoryCall is the memory layout of a call, as bridge.c reads it.
+type sharedMemoryCall struct {
 	function, check, result uint64
 	argument                [13]uint64
 }
 
-// threadHeader is the shared header through which the program and the lane's thread synchronize.
-type threadHeader struct {
+// threadSyncHeader is the shared header through which the program and the lane's thread synchronize.
+type threadSyncHeader struct {
 	requested, done      uint32
 	count, failed, calls uint64
 }
@@ -34,14 +34,14 @@ type threadHeader struct {
 type Thread struct {
 	d     *Driver
 	at    int64 // offset of the lane's region in the shared memory
-	head  *threadHeader
-	calls []sharedCall
+	head  *threadSyncHeader
+	calls []sharedMemoryCall
 	words []uint64
 	chars []byte
 	base  uint64 // address of the argument words in the bridge process
 
-	queued  []functionIndex // function of each queued call
-	used    int             // number of argument words in use
+	queued  []cudaFunctionIndex // function of each queued call
+	used    int                 // number of argument words in use
 	results []pendingResult
 	// A full queue is executed early, before Do is called. The next two fields keep an error from such a run for Do to
 	// return. No further calls are queued after an error.
@@ -66,14 +66,14 @@ type (
 	Function uint64
 )
 
-func (d *Driver) newThreadAt(at int64) (*Thread, error) {
+func (d *Driver) newThreadAtMemoryOffset(at int64) (*Thread, error) {
 	memory := d.bridge.memory[at : at+laneSize]
 	clear(memory[:headerSize])
 	const wordsAt = headerSize + mostCalls*callSize
 	const textAt = wordsAt + 8*words
 	l := &Thread{
-		d: d, at: at, head: (*threadHeader)(unsafe.Pointer(&memory[0])),
-		calls: unsafe.Slice((*sharedCall)(unsafe.Pointer(&memory[headerSize])), mostCalls),
+		d: d, at: at, head: (*threadSyncHeader)(unsafe.Pointer(&memory[0])),
+		calls: unsafe.Slice((*sharedMemoryCall)(unsafe.Pointer(&memory[headerSize])), mostCalls),
 		words: unsafe.Slice((*uint64)(unsafe.Pointer(&memory[wordsAt])), words),
 		chars: memory[textAt : textAt+textSize],
 		base:  d.bridge.base + uint64(at) + wordsAt,
@@ -108,7 +108,7 @@ func (l *Thread) newResultSlot() resultSlot {
 }
 
 // queueCall queues a call of the driver function f. Any result other than 0 (CUDA_SUCCESS) counts as an error.
-func (l *Thread) queueCall(f functionIndex, arguments ...uint64) {
+func (l *Thread) queueCall(f cudaFunctionIndex, arguments ...uint64) {
 	if len(l.queued) == mostCalls {
 		l.executeQueued()
 	}
@@ -122,11 +122,11 @@ func (l *Thread) queueCall(f functionIndex, arguments ...uint64) {
 }
 
 // Do executes the queued calls, and stops at the first that fails.
-func (l *Thread) Do() error { return l.classifyError(l.executeAndDeliver()) }
+func (l *Thread) Do() error { return l.classifyError(l.executeAndDeliverResults()) }
 
-// executeAndDeliver executes the queued calls and delivers their results. It returns the driver library's error, not yet classified,
+// executeAndDeliverResults executes the queued calls and delivers their results. It returns the driver library's error, not yet classified,
 // and any error in communicating with the bridge process.
-func (l *Thread) executeAndDeliver() (*Error, error) {
+func (l *Thread) executeAndDeliverResults() (*Error, error) {
 	l.executeQueued()
 	l.deliverResults()
 	failed, broken := l.failed, l.broken
@@ -171,9 +171,9 @@ func (l *Thread) classifyError(e *Error, err error) error {
 	e.Name = "an unknown error"
 	slot := l.newResultSlot()
 	if code, err := l.callByAddress(l.d.addresses[cuGetErrorName], uint64(e.Code), slot.at); err == nil && int32(code) == 0 && slot.value() != 0 {
-		l.clearText()
+		l.clearTextBuffer()
 		if _, err := l.callByAddress(l.d.addresses[strncpy], l.textBufferAddress(), slot.value(), textSize-1); err == nil {
-			e.Name = l.readText()
+			e.Name = l.readTextBuffer()
 		}
 	}
 	l.used = 0
@@ -216,16 +216,16 @@ func (l *Thread) executeCallsAndWait(n int) error {
 // textBufferAddress returns the bridge's address of the lane's text buffer, which holds one string at a time.
 func (l *Thread) textBufferAddress() uint64 { return l.base + 8*words }
 
-func (l *Thread) clearText() { clear(l.chars) }
+func (l *Thread) clearTextBuffer() { clear(l.chars) }
 
-// writeText writes s to the text buffer and returns its address in the bridge process.
-func (l *Thread) writeText(s string) uint64 {
-	l.clearText()
+// writeTextBuffer writes s to the text buffer and returns its address in the bridge process.
+func (l *Thread) writeTextBuffer(s string) uint64 {
+	l.clearTextBuffer()
 	copy(l.chars[:textSize-1], s)
 	return l.textBufferAddress()
 }
 
-func (l *Thread) readText() string {
+func (l *Thread) readTextBuffer() string {
 	for i, c := range l.chars {
 		if c == 0 {
 			return string(l.chars[:i])
@@ -234,9 +234,9 @@ func (l *Thread) readText() string {
 	return string(l.chars)
 }
 
-// reserveResult reserves a word of shared memory for a call's result, and returns its address. The next Do copies the word's
+// reserveResultAddress reserves a word of shared memory for a call's result, and returns its address. The next Do copies the word's
 // value to *to.
-func (l *Thread) reserveResult(to *uint64) uint64 {
+func (l *Thread) reserveResultAddress(to *uint64) uint64 {
 	s := l.newResultSlot()
 	l.results = append(l.results, pendingResult{to, s})
 	return s.at
@@ -244,7 +244,7 @@ func (l *Thread) reserveResult(to *uint64) uint64 {
 
 // Alloc allocates device memory. After Do, *to holds its address, or 0 if this or an earlier call failed.
 func (l *Thread) Alloc(to *DevicePointer, bytes int64) {
-	l.queueCall(cuMemAlloc, l.reserveResult((*uint64)(to)), uint64(bytes))
+	l.queueCall(cuMemAlloc, l.reserveResultAddress((*uint64)(to)), uint64(bytes))
 }
 
 // Free releases device memory. It ignores the address 0.
@@ -257,12 +257,12 @@ func (l *Thread) Free(m DevicePointer) {
 // Stream creates a stream. Operations on one stream run in order, and concurrently with those on other streams.
 func (l *Thread) Stream(to *Stream) {
 	const nonBlocking = 1
-	l.queueCall(cuStreamCreate, l.reserveResult((*uint64)(to)), nonBlocking)
+	l.queueCall(cuStreamCreate, l.reserveResultAddress((*uint64)(to)), nonBlocking)
 }
 
 // CreateTimingEvent creates an event with timing enabled.
 func (l *Thread) CreateTimingEvent(to *Event) {
-	l.queueCall(cuEventCreate, l.reserveResult((*uint64)(to)), 0)
+	l.queueCall(cuEventCreate, l.reserveResultAddress((*uint64)(to)), 0)
 }
 
 // DestroyStream destroys a stream. It ignores the handle 0.
@@ -329,7 +329,7 @@ func (l *Thread) Launch(f Function, s Stream, g Grid, words ...uint64) {
 // Elapsed returns the time between two completed events, in milliseconds.
 func (l *Thread) Elapsed(from, to Event) (float32, error) {
 	var bits uint64
-	l.queueCall(cuEventElapsedTime, l.reserveResult(&bits), uint64(from), uint64(to))
+	l.queueCall(cuEventElapsedTime, l.reserveResultAddress(&bits), uint64(from), uint64(to))
 	if err := l.Do(); err != nil {
 		return 0, err
 	}
@@ -340,7 +340,7 @@ func (l *Thread) Elapsed(from, to Event) (float32, error) {
 // FreeMemory returns the number of free bytes on the device.
 func (l *Thread) FreeMemory() (int64, error) {
 	var free, total uint64
-	l.queueCall(cuMemGetInfo, l.reserveResult(&free), l.reserveResult(&total))
+	l.queueCall(cuMemGetInfo, l.reserveResultAddress(&free), l.reserveResultAddress(&total))
 	err := l.Do()
 	return int64(free), err
 }
@@ -355,14 +355,14 @@ func (l *Thread) Load(ptx []byte, names []string) (map[string]Function, error) {
 	defer l.d.bridge.give(at, room)
 	l.d.bridge.memory[at+int64(copy(l.d.bridge.memory[at:], ptx))] = 0
 	var module uint64
-	l.queueCall(cuModuleLoadData, l.reserveResult(&module), l.d.bridge.base+uint64(at))
+	l.queueCall(cuModuleLoadData, l.reserveResultAddress(&module), l.d.bridge.base+uint64(at))
 	if err := l.Do(); err != nil {
 		return nil, err
 	}
 	all := make(map[string]Function, len(names))
 	for _, name := range names {
 		var f uint64
-		l.queueCall(cuModuleGetFunction, l.reserveResult(&f), module, l.writeText(name))
+		l.queueCall(cuModuleGetFunction, l.reserveResultAddress(&f), module, l.writeTextBuffer(name))
 		if err := l.Do(); err != nil {
 			return nil, fmt.Errorf("kernel %s: %w", name, err)
 		}

@@ -34,12 +34,12 @@ const binding = "github.com/tensorflow/tensorflow"
 // oldest is the first minor version of TensorFlow 2 with a compatible C API and tensor layout.
 const oldest = 4
 
-type setup struct {
+type installer struct {
 	cache string
 }
 
 func run() error {
-	s := &setup{cache: os.Getenv("TIDEMILL_CACHE")}
+	s := &installer{cache: os.Getenv("TIDEMILL_CACHE")}
 	if s.cache == "" {
 		dir, err := os.UserCacheDir()
 		if err != nil {
@@ -114,7 +114,7 @@ func jsonStringField(text, name string) (string, error) {
 }
 
 // commandOutput runs a program and returns its standard output. If the program fails, the error contains its standard error.
-func (s *setup) commandOutput(name string, args ...string) (string, error) {
+func (s *installer) commandOutput(name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...)
 	var out, problems bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &problems
@@ -127,6 +127,6 @@ func (s *setup) commandOutput(name string, args ...string) (string, error) {
 	return out.String(), nil
 }
 
-func (s *setup) logDuration(what string, began time.Time) {
+func (s *installer) logDuration(what string, began time.Time) {
 	fmt.Fprintf(os.Stderr, "tensorflow: %s: %.1f s\n", what, time.Since(began).Seconds())
 }

@@ -41,7 +41,7 @@ func shimSource(dir string) string {
 }
 
 // buildShim writes libtensorflow.a to dir, for the library in lib. It returns the library's version.
-func (s *setup) buildShim(dir, lib string) (version string, err error) {
+func (s *installer) buildShim(dir, lib string) (version string, err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}

@@ -30,7 +30,7 @@ var libraries = []string{"libtensorflow_cc.so.2", "libtensorflow_framework.so.2"
 
 // libraryDir returns the directory with TensorFlow's libraries: LIBTENSORFLOW if it is set, or else the cache. It
 // fills an empty cache from the wheel of the pinned release.
-func (s *setup) libraryDir() (string, error) {
+func (s *installer) libraryDir() (string, error) {
 	if dir := os.Getenv("LIBTENSORFLOW"); dir != "" {
 		return filepath.Abs(dir)
 	}
@@ -77,7 +77,7 @@ func hasAllLibraries(dir string) bool {
 }
 
 // downloadWheel downloads the wheel with pip, using pip's configuration, and verifies its checksum.
-func (s *setup) downloadWheel(dir, platform, sum string) (string, error) {
+func (s *installer) downloadWheel(dir, platform, sum string) (string, error) {
 	began := time.Now()
 	python := cmp.Or(os.Getenv("TIDEMILL_PYTHON"), "python3")
 	// The Python version is arbitrary, because only the libraries are needed, and they are the same in all wheels.

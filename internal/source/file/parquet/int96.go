@@ -15,7 +15,7 @@ import (
 var int96Type = &arrow.TimestampType{Unit: arrow.Microsecond}
 
 // readInt96 returns the next n values of a column of INT96 times.
-func (m *directColumn) readInt96(n int, mem memory.Allocator) (arrow.Array, error) {
+func (m *customColumnReader) readInt96(n int, mem memory.Allocator) (arrow.Array, error) {
 	b := array.NewTimestampBuilder(mem, int96Type)
 	defer b.Release()
 	b.Reserve(n)

@@ -20,15 +20,15 @@ var registerCodecs = sync.OnceFunc(func() {
 		compress.RegisterCodec(compress.Codecs.Lz4, lz4Codec{raw})
 	}
 	if snappy, err := compress.GetCodec(compress.Codecs.Snappy); err == nil {
-		compress.RegisterCodec(compress.Codecs.Snappy, emptyPageCodec{snappy})
+		compress.RegisterCodec(compress.Codecs.Snappy, emptyPageTolerantCodec{snappy})
 	}
 })
 
-// emptyPageCodec decodes a zero-length page as a page without values. Some programs write such pages.
-type emptyPageCodec struct{ compress.Codec }
+// emptyPageTolerantCodec decodes a zero-length page as a page without values. Some programs write such pages.
+type emptyPageTolerantCodec struct{ compress.Codec }
 
 // DecodeWithError implements compress.ErrorCodec.
-func (c emptyPageCodec) DecodeWithError(dst, src []byte) ([]byte, error) {
+func (c emptyPageTolerantCodec) DecodeWithError(dst, src []byte) ([]byte, error) {
 	if len(src) == 0 {
 		return dst[:0], nil
 	}

@@ -16,8 +16,8 @@ import (
 // The library turns pages into Arrow arrays with a builder call per value, and for a column of categories it builds a
 // dictionary again. This file writes the commonest columns straight into Arrow buffers instead.
 
-// directColumnType returns the type in which this file reads a top-level column, or nil if the library has to read it.
-func directColumnType(physical parquet.Type, t arrow.DataType) arrow.DataType {
+// customReadType returns the type in which this file reads a top-level column, or nil if the library has to read it.
+func customReadType(physical parquet.Type, t arrow.DataType) arrow.DataType {
 	isText := func(t arrow.DataType) bool {
 		return physical == parquet.Types.ByteArray && (t.ID() == arrow.STRING || t.ID() == arrow.LARGE_STRING)
 	}
@@ -30,8 +30,8 @@ func directColumnType(physical parquet.Type, t arrow.DataType) arrow.DataType {
 	return nil
 }
 
-// directColumnScratch is the scratch memory that the columns of one file share.
-type directColumnScratch struct {
+// customReaderScratch is the scratch memory that the columns of one file share.
+type customReaderScratch struct {
 	levels []int16
 	texts  []parquet.ByteArray
 	ends   []int64
@@ -41,7 +41,7 @@ type directColumnScratch struct {
 //
 // fetch reads at most n rows that begin at row at, fills in their levels, and returns the numbers of rows and of
 // values. place then moves the values to their rows, given the level 1 for each row that has a value and 0 for the others.
-func (m *directColumn) readPages(n int, fetch func(at, n int, levels []int16) (int64, int, error), place func(at int, levels []int16, values int)) (valid []byte, nulls int, err error) {
+func (m *customColumnReader) readPages(n int, fetch func(at, n int, levels []int16) (int64, int, error), place func(at int, levels []int16, values int)) (valid []byte, nulls int, err error) {
 	m.scratch.levels = slices.Grow(m.scratch.levels[:0], n)[:n]
 	valid = make([]byte, (n+7)/8)
 	for at := 0; at < n; {
@@ -74,7 +74,7 @@ func (m *directColumn) readPages(n int, fetch func(at, n int, levels []int16) (i
 }
 
 // readNumbers returns the next n values of a column of 64-bit integers or floats.
-func (m *directColumn) readNumbers(n int) (arrow.Array, error) {
+func (m *customColumnReader) readNumbers(n int) (arrow.Array, error) {
 	words := make([]int64, n)
 	fetch := func(at, n int, levels []int16) (int64, int, error) {
 		if c, ok := m.chunk.(*pq.Int64ColumnChunkReader); ok {
@@ -96,11 +96,11 @@ func (m *directColumn) readNumbers(n int) (arrow.Array, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m.array(n, nulls, valid, arrow.GetBytes(words)), nil
+	return m.newArray(n, nulls, valid, arrow.GetBytes(words)), nil
 }
 
 // readTexts returns the next n values of a column of texts or categories.
-func (m *directColumn) readTexts(n int) (arrow.Array, error) {
+func (m *customColumnReader) readTexts(n int) (arrow.Array, error) {
 	s := m.scratch
 	s.texts, s.ends = slices.Grow(s.texts[:0], n)[:n], append(s.ends[:0], 0)
 	text := make([]byte, 0, m.lastBytes+m.lastBytes/8)
@@ -122,7 +122,7 @@ func (m *directColumn) readTexts(n int) (arrow.Array, error) {
 	}
 	m.lastBytes = len(text)
 	if m.field.Type.ID() == arrow.LARGE_STRING {
-		return m.array(n, nulls, valid, arrow.GetBytes(slices.Clone(s.ends)), text), nil
+		return m.newArray(n, nulls, valid, arrow.GetBytes(slices.Clone(s.ends)), text), nil
 	}
 	if len(text) > math.MaxInt32 {
 		return nil, fmt.Errorf("column %q has more than 2 GiB of text in %d rows", m.field.Name, n)
@@ -131,11 +131,11 @@ func (m *directColumn) readTexts(n int) (arrow.Array, error) {
 	for i, end := range s.ends {
 		ends[i] = int32(end)
 	}
-	return m.array(n, nulls, valid, arrow.GetBytes(ends), text), nil
+	return m.newArray(n, nulls, valid, arrow.GetBytes(ends), text), nil
 }
 
-// array returns an array of the column's type with the given buffers.
-func (m *directColumn) array(n, nulls int, buffers ...[]byte) arrow.Array {
+// newArray returns an array of the column's type with the given buffers.
+func (m *customColumnReader) newArray(n, nulls int, buffers ...[]byte) arrow.Array {
 	wrapped := make([]*memory.Buffer, len(buffers))
 	for i, b := range buffers {
 		wrapped[i] = memory.NewBufferBytes(b)

@@ -116,7 +116,7 @@ func TestSecondPassComesFromTheSpool(t *testing.T) {
 	if err := os.WriteFile(name, written(t, n), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	spool := new(file.Spool)
+	spool := new(file.ParsedRowSpool)
 	defer spool.Close()
 	pass := func(columns ...file.ColumnType) (rows string, bytesAfterOpen int64) {
 		f, err := os.Open(name)

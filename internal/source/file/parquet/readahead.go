@@ -8,19 +8,19 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// readAhead decodes the next batch in a goroutine while the caller processes the previous one.
-type readAhead struct {
+// batchPrefetcher decodes the next batch in a goroutine while the caller processes the previous one.
+type batchPrefetcher struct {
 	file.BatchReader
-	next chan readResult // receives the result of the running read; nil if no read is running
+	next chan batchReadResult // receives the result of the running read; nil if no read is running
 }
 
-// readResult is the result of one read.
-type readResult struct {
+// batchReadResult is the result of one read.
+type batchReadResult struct {
 	rows arrow.RecordBatch
 	err  error
 }
 
-func (r *readAhead) Read() (arrow.RecordBatch, error) {
+func (r *batchPrefetcher) Read() (arrow.RecordBatch, error) {
 	if r.next == nil {
 		r.start()
 	}
@@ -33,11 +33,11 @@ func (r *readAhead) Read() (arrow.RecordBatch, error) {
 }
 
 // start begins a read. The Parquet library panics on some damaged files, and only this goroutine can recover from that.
-func (r *readAhead) start() {
-	next := make(chan readResult, 1)
+func (r *batchPrefetcher) start() {
+	next := make(chan batchReadResult, 1)
 	r.next = next
 	go func() {
-		var got readResult
+		var got batchReadResult
 		defer func() {
 			if p := recover(); p != nil {
 				got.err = fmt.Errorf("malformed data: %v", p)
@@ -49,7 +49,7 @@ func (r *readAhead) start() {
 }
 
 // Close waits for the running read, and closes the file.
-func (r *readAhead) Close() error {
+func (r *batchPrefetcher) Close() error {
 	if r.next != nil {
 		if got := <-r.next; got.err == nil {
 			got.rows.Release()

@@ -14,14 +14,14 @@ import (
 
 // This file converts the cells of a sheet to text.
 
-// formatKind is the kind of value that a number format shows.
-type formatKind int
+// numberFormatKind is the kind of value that a number format shows.
+type numberFormatKind int
 
 const (
-	plain    formatKind = iota
-	date                // a date, with or without a time of day
-	clock               // hours, minutes or seconds without a date
-	duration            // elapsed time that can exceed a day, such as [h]:mm
+	plain    numberFormatKind = iota
+	date                      // a date, with or without a time of day
+	clock                     // hours, minutes or seconds without a date
+	duration                  // elapsed time that can exceed a day, such as [h]:mm
 	percent
 )
 
@@ -30,20 +30,20 @@ type cellReader struct {
 	f         *excelize.File
 	sheet     string
 	since1904 bool
-	formats   map[int]formatKind // cached formats, by style id
+	formats   map[int]numberFormatKind // cached formats, by style id
 	notices   []string
 	noticed   map[string]bool // notices already recorded, keyed by their text without the cell name
 }
 
-// notice records a remark about a cell or range. Each remark is recorded only for the first cell that has it.
-func (c *cellReader) notice(cell, remark string) {
+// addNoticeOnce records a remark about a cell or range. Each remark is recorded only for the first cell that has it.
+func (c *cellReader) addNoticeOnce(cell, remark string) {
 	if !c.noticed[remark] {
 		c.noticed[remark], c.notices = true, append(c.notices, fmt.Sprintf(remark, cell))
 	}
 }
 
-// cellName returns a name such as C7. Column and row count from 0.
-func cellName(column, row int) string {
+// cellAddress returns a name such as C7. Column and row count from 0.
+func cellAddress(column, row int) string {
 	name, _ := excelize.CoordinatesToCellName(column+1, row+1) // cannot fail, because the coordinates come from a sheet
 	return name
 }
@@ -66,9 +66,9 @@ func (c *cellReader) convertToText(rows [][]string, top int) error {
 			var err error
 			if text == "" {
 				// The title, the header and a final row of totals do not count as data.
-				err = c.checkUncomputedFormula(cellName(k, i), i > top && (i < len(rows)-1 || i == top+1))
+				err = c.checkUncomputedFormula(cellAddress(k, i), i > top && (i < len(rows)-1 || i == top+1))
 			} else {
-				row[k], err = c.value(k, i, text)
+				row[k], err = c.plainValue(k, i, text)
 			}
 			if err != nil {
 				return err
@@ -96,17 +96,17 @@ func (c *cellReader) checkUncomputedFormula(cell string, data bool) error {
 	if err == nil && data && kind != excelize.CellTypeFormula { // with CellTypeFormula, the stored result may be an empty string
 		return &missingFormulaResultError{cell}
 	}
-	c.notice(cell, "formulas with an empty or no stored result, as in cell %s, are missing values")
+	c.addNoticeOnce(cell, "formulas with an empty or no stored result, as in cell %s, are missing values")
 	return err
 }
 
-// value returns a cell's value in a plain, machine-readable form.
-func (c *cellReader) value(column, row int, text string) (string, error) {
+// plainValue returns a cell's value in a plain, machine-readable form.
+func (c *cellReader) plainValue(column, row int, text string) (string, error) {
 	number, err := strconv.ParseFloat(text, 64)
 	if err != nil {
 		return strings.TrimSpace(text), nil // the cell is not a number, so keep its text
 	}
-	cell := cellName(column, row)
+	cell := cellAddress(column, row)
 	kind, err := c.f.GetCellType(c.sheet, cell)
 	if err != nil {
 		return "", err
@@ -124,9 +124,9 @@ func (c *cellReader) value(column, row int, text string) (string, error) {
 	const year = 366 // days in a year; a larger number with a time-of-day format is treated as a date
 	switch {
 	case shown == percent:
-		c.notice(cell, "percentages, as in cell %s, are read as fractions: 20%% is 0.2")
+		c.addNoticeOnce(cell, "percentages, as in cell %s, are read as fractions: 20%% is 0.2")
 	case shown == duration, shown == clock && number < year:
-		c.notice(cell, "durations and times of day, as in cell %s, are read in days: 36:00 is 1.5")
+		c.addNoticeOnce(cell, "durations and times of day, as in cell %s, are read in days: 36:00 is 1.5")
 	case shown != plain && number >= 1:
 		at, err := excelize.ExcelDateToTime(number, c.since1904)
 		if err != nil {
@@ -141,7 +141,7 @@ func (c *cellReader) value(column, row int, text string) (string, error) {
 }
 
 // formatKindAt returns the kind of a cell's number format.
-func (c *cellReader) formatKindAt(cell string) (formatKind, error) {
+func (c *cellReader) formatKindAt(cell string) (numberFormatKind, error) {
 	style, err := c.f.GetCellStyle(c.sheet, cell)
 	if err != nil {
 		return plain, err
@@ -149,7 +149,7 @@ func (c *cellReader) formatKindAt(cell string) (formatKind, error) {
 	shown, ok := c.formats[style]
 	if !ok {
 		if s, err := c.f.GetStyle(style); err == nil {
-			shown = classifyFormat(s.NumFmt, s.CustomNumFmt)
+			shown = classifyNumberFormat(s.NumFmt, s.CustomNumFmt)
 		} else if style != 0 { // a workbook without styles also lacks the default style 0, which is not an error
 			return plain, err
 		}
@@ -167,8 +167,8 @@ var (
 	bracketed = regexp.MustCompile(`\[[^\]]*\]`)
 )
 
-// classifyFormat classifies a number format, given as Excel's built-in format id or as a custom format string.
-func classifyFormat(number int, custom *string) formatKind {
+// classifyNumberFormat classifies a number format, given as Excel's built-in format id or as a custom format string.
+func classifyNumberFormat(number int, custom *string) numberFormatKind {
 	if custom != nil && *custom != "" {
 		code := strings.ToLower(literal.ReplaceAllString(*custom, ""))
 		first, _, _ := strings.Cut(bracketed.ReplaceAllString(code, ""), ";")
@@ -232,7 +232,7 @@ func (c *cellReader) fillMergedRanges(rows [][]string, top, width int) error {
 			for k := left; k < right; k++ {
 				if row[k] != value {
 					row[k] = value
-					c.notice(m.GetStartAxis()+":"+m.GetEndAxis(), "merged cells, such as %s, have their value in each of their rows and columns")
+					c.addNoticeOnce(m.GetStartAxis()+":"+m.GetEndAxis(), "merged cells, such as %s, have their value in each of their rows and columns")
 				}
 			}
 			rows[i] = row

@@ -18,7 +18,7 @@ func newWorkbook(t *testing.T, rows [][]any, edit func(f *excelize.File) error) 
 	f := excelize.NewFile()
 	defer f.Close()
 	for i := range rows {
-		if err := f.SetSheetRow("Sheet1", cellName(0, i), &rows[i]); err != nil {
+		if err := f.SetSheetRow("Sheet1", cellAddress(0, i), &rows[i]); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -120,7 +120,7 @@ func TestErrorsNameTheCell(t *testing.T) {
 			c.Rows.Release()
 		}
 	}
-	if !strings.HasPrefix(err.Error(), `t.xlsx:4:3: sheet "Sheet1", cell C4: `) || file.DetectionOf(rs).Sheet != "Sheet1" {
+	if !strings.HasPrefix(err.Error(), `t.xlsx:4:3: sheet "Sheet1", cell C4: `) || file.DetectedLayoutOf(rs).Sheet != "Sheet1" {
 		t.Error(err)
 	}
 }

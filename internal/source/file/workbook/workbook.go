@@ -35,7 +35,7 @@ func (s *Sheet) Notices() []string { return s.notices }
 // name. Lines, fields and rows count from 1.
 func (s *Sheet) Cell(line, field int) (row int, name string) {
 	row, _ = slices.BinarySearch(s.lines, line+1)
-	return row, cellName(field-1, row-1)
+	return row, cellAddress(field-1, row-1)
 }
 
 // CSV converts a sheet to UTF-8 CSV and returns it as a *Sheet. It reads the named sheet, or else the first visible one
@@ -93,7 +93,7 @@ func chooseSheet(f *excelize.File, names []string) (sheet string, rows [][]strin
 			continue
 		}
 		cells, err := f.GetRows(s)
-		if err != nil || isTable(cells) {
+		if err != nil || looksLikeTable(cells) {
 			return s, cells, err
 		}
 		if rows == nil && slices.ContainsFunc(cells, func(row []string) bool { return len(row) > 0 }) {
@@ -103,8 +103,8 @@ func chooseSheet(f *excelize.File, names []string) (sheet string, rows [][]strin
 	return sheet, rows, nil
 }
 
-// isTable reports whether rows form a table rather than a cover sheet, which has a few rows of one cell each.
-func isTable(rows [][]string) bool {
+// looksLikeTable reports whether rows form a table rather than a cover sheet, which has a few rows of one cell each.
+func looksLikeTable(rows [][]string) bool {
 	const leastWide, mostOnCover = 3, 20
 	wide := 0
 	for _, row := range rows {
@@ -126,7 +126,7 @@ func writeCSV(f *excelize.File, name string, rows [][]string) (*Sheet, error) {
 		width = max(width, len(row))
 	}
 	top := max(0, slices.IndexFunc(rows, func(row []string) bool { return countNonEmpty(row) > 1 }))
-	c := cellReader{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]formatKind{}, noticed: map[string]bool{}}
+	c := cellReader{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]numberFormatKind{}, noticed: map[string]bool{}}
 	if err := c.convertToText(rows, top); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,89 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/link"
+)
+
+// qualityServiceProxy implements history.Service for gRPC callers and for the web page. Any judge can answer the calls about a
+// model, but only the leader has a job's learning curve. Calls that this node cannot answer are forwarded to the leader.
+// The web page bypasses the gRPC server, so the proxy applies runUnlessStorageOutage itself.
+type qualityServiceProxy struct{ n *Node }
+
+var errLeaderChanged = fmt.Errorf("the leader has just changed: %w", tidemill.ErrNotReady)
+
+// callLocalJudgeOrLeader runs a call on this node's judge through local. If the node has no judge, it runs remote on the leader.
+func callLocalJudgeOrLeader[T any](ctx context.Context, n *Node, local func(context.Context, *judge.Judge) (T, error), remote func(context.Context, history.Service) (T, error)) (T, error) {
+	return runUnlessStorageOutage(ctx, n, func(ctx context.Context) (zero T, _ error) {
+		if j := n.local.judge.Load(); j != nil {
+			return local(ctx, j)
+		}
+		own, conn, err := n.leaderJobService(ctx)
+		switch {
+		case err != nil:
+			return zero, err
+		case own != nil || rpc.IsForwarded(ctx): // a leader lacks its judge only while its session begins or ends
+			return zero, errLeaderChanged
+		}
+		return remote(rpc.WithForwardedFlag(ctx), history.NewClient(conn, link.NewCommander(conn)))
+	})
+}
+
+func (s qualityServiceProxy) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*history.GateRecords, error) {
+	return callLocalJudgeOrLeader(ctx, s.n,
+		func(ctx context.Context, j *judge.Judge) (*history.GateRecords, error) {
+			return j.History(ctx, model, versionsAfter, changesAfter)
+		},
+		func(ctx context.Context, h history.Service) (*history.GateRecords, error) {
+			return h.Judged(ctx, model, versionsAfter, changesAfter)
+		})
+}
+
+func (s qualityServiceProxy) Matters(ctx context.Context, model string) (*history.ColumnImportance, error) {
+	return callLocalJudgeOrLeader(ctx, s.n,
+		func(ctx context.Context, j *judge.Judge) (*history.ColumnImportance, error) {
+			return j.Importance(ctx, model)
+		},
+		func(ctx context.Context, h history.Service) (*history.ColumnImportance, error) {
+			return h.Matters(ctx, model)
+		})
+}
+
+func (s qualityServiceProxy) Curves(ctx context.Context, model string) (*history.VersionEvaluation, error) {
+	return callLocalJudgeOrLeader(ctx, s.n,
+		func(ctx context.Context, j *judge.Judge) (*history.VersionEvaluation, error) {
+			return j.Curves(ctx, model)
+		},
+		func(ctx context.Context, h history.Service) (*history.VersionEvaluation, error) {
+			return h.Curves(ctx, model)
+		})
+}
+
+func (s qualityServiceProxy) Rivals(ctx context.Context, model string) ([]wire.Contender, error) {
+	return callLocalJudgeOrLeader(ctx, s.n,
+		func(ctx context.Context, j *judge.Judge) ([]wire.Contender, error) { return j.Contenders(ctx, model) },
+		func(ctx context.Context, h history.Service) ([]wire.Contender, error) { return h.Rivals(ctx, model) })
+}
+
+func (s qualityServiceProxy) Learned(ctx context.Context, job string) (progress.LearningCurve, error) {
+	return runUnlessStorageOutage(ctx, s.n, func(ctx context.Context) (progress.LearningCurve, error) {
+		own, conn, err := s.n.leaderJobService(ctx)
+		switch {
+		case err != nil:
+			return progress.LearningCurve{}, err
+		case own != nil:
+			return own.LearningCurve(ctx, job)
+		case rpc.IsForwarded(ctx):
+			return progress.LearningCurve{}, errLeaderChanged
+		}
+		return history.NewClient(conn, link.NewCommander(conn)).Learned(rpc.WithForwardedFlag(ctx), job)
+	})
+}

@@ -1,0 +1,106 @@
+package ram
+
+import (
+	"bufio"
+	"bytes"
+	"io/fs"
+	"math"
+	"os"
+	"path"
+	"runtime/debug"
+	"runtime/metrics"
+	"strconv"
+	"strings"
+)
+
+// AvailableBytes returns the number of bytes of memory still available to this process. It returns false if the system does not
+// report it.
+func AvailableBytes() (int64, bool) { return availableBytesOnLinux(os.DirFS("/")) }
+
+// availableBytesOnLinux implements AvailableBytes for Linux. It reads /proc/meminfo and the limits of the process's cgroup and its ancestors.
+func availableBytesOnLinux(root fs.FS) (int64, bool) {
+	machine := readKeyValueFile(root, "proc/meminfo")
+	available, known := machine["MemAvailable:"]
+	if !known {
+		return 0, false
+	}
+	left := (available + machine["SwapFree:"]) << 10
+	for group := cgroupPath(root); ; group = path.Dir(group) {
+		dir := path.Join("sys/fs/cgroup", group)
+		most, limited := readIntFile(root, dir+"/memory.max")
+		used, _ := readIntFile(root, dir+"/memory.current")
+		if limited {
+			// Inactive page cache counts as used, but the kernel reclaims it when memory is needed.
+			left = min(left, max(0, most-used+readKeyValueFile(root, dir+"/memory.stat")["inactive_file"]))
+		}
+		if group == "." || group == "/" {
+			return left, true
+		}
+	}
+}
+
+// cgroupPath returns the path of the process's cgroup, without a leading slash.
+func cgroupPath(root fs.FS) string {
+	text, err := fs.ReadFile(root, "proc/self/cgroup")
+	if err != nil {
+		return "."
+	}
+	for line := range strings.Lines(string(text)) {
+		if group, ok := strings.CutPrefix(strings.TrimSpace(line), "0::/"); ok {
+			return path.Clean(group)
+		}
+	}
+	return "."
+}
+
+// readIntFile reads a file that holds one integer. It returns false if the file is missing or holds something else, such as
+// "max".
+func readIntFile(root fs.FS, name string) (int64, bool) {
+	text, err := fs.ReadFile(root, name)
+	if err != nil {
+		return 0, false
+	}
+	n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	return n, err == nil
+}
+
+// readKeyValueFile reads a file in which each line has a name and a number.
+func readKeyValueFile(root fs.FS, name string) map[string]int64 {
+	all := map[string]int64{}
+	text, err := fs.ReadFile(root, name)
+	if err != nil {
+		return all
+	}
+	for s := bufio.NewScanner(bytes.NewReader(text)); s.Scan(); {
+		if words := strings.Fields(s.Text()); len(words) > 1 {
+			if n, err := strconv.ParseInt(words[1], 10, 64); err == nil {
+				all[words[0]] = n
+			}
+		}
+	}
+	return all
+}
+
+// HasEnoughFree reports whether need bytes are available according to free, and how many are. Before it reports a shortage, it
+// collects garbage and measures again. If free memory is unknown, it reports that there is enough.
+func HasEnoughFree(need int64, free func() (int64, bool)) (left int64, enough bool) {
+	left, known := free()
+	if known && need > left {
+		debug.FreeOSMemory()
+		left, known = free()
+	}
+	return left, !known || need <= left
+}
+
+// AvailableForHeap returns by how many bytes the live heap of this process can grow, taking GOMEMLIMIT into account. It returns
+// false if no limit is known.
+func AvailableForHeap() (int64, bool) {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/free:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(samples)
+	live, idle, limit := int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64()), int64(samples[2].Value.Uint64())
+	room := max(0, limit-live)
+	if free, known := AvailableBytes(); known {
+		return min(room, free+idle), true
+	}
+	return room, limit < math.MaxInt64
+}

@@ -1,0 +1,34 @@
+package ram
+
+import (
+	"runtime"
+	"testing"
+	"testing/fstest"
+)
+
+func TestFree(t *testing.T) {
+	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
+	machine := file("MemTotal: 900 kB\nMemAvailable: 600 kB\nSwapFree: 100 kB\n")
+	for name, c := range map[string]struct {
+		root fstest.MapFS
+		want int64
+	}{
+		"nothing is said": {fstest.MapFS{}, -1},
+		"no limit":        {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("max\n")}, 700 << 10},
+		"a container": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("300000\n"),
+			"sys/fs/cgroup/memory.current": file("250000\n"), "sys/fs/cgroup/memory.stat": file("anon 1\ninactive_file 20000\n")}, 70000},
+		"a group in a group": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("4:memory:/x\n0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("max\n"),
+			"sys/fs/cgroup/a/memory.max": file("1000"), "sys/fs/cgroup/a/memory.current": file("4000")}, 0},
+	} {
+		got, known := availableBytesOnLinux(c.root)
+		if !known {
+			got = -1
+		}
+		if got != c.want {
+			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+	if n, known := AvailableBytes(); runtime.GOOS == "linux" && (!known || n <= 0) {
+		t.Errorf("here: %d, %v", n, known)
+	}
+}

@@ -1,0 +1,186 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"gocloud.dev/blob"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+)
+
+// VersionBlobs returns the files that a version's manifest lists, with their checksums.
+func VersionBlobs(ctx context.Context, b *blob.Bucket, model string, version int64) ([]Blob, error) {
+	m, err := ReadVersionManifest(ctx, b, model, version)
+	if err != nil {
+		return nil, err
+	}
+	return m.Files(), nil
+}
+
+// ReadBlob returns the verified bytes of one of a version's files.
+func ReadBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
+	return readVerifiedBlob(ctx, b, info)
+}
+
+// ReadVersion loads a version and verifies all its bytes. It merges the layers of a thin version. It returns
+// tidemill.ErrNotFound if the version does not exist, and tidemill.ErrCorrupt, with the blob's name, if a blob is
+// missing or damaged.
+func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
+	m, err := ReadVersionManifest(ctx, b, model, version)
+	if err != nil {
+		return nil, err
+	}
+	return ReadVersionInBackground(ctx, b, m, nil)
+}
+
+// ReadVersionInBackground loads and verifies the version that manifest m describes. The given Beside supplies the memory and
+// makes the load pause regularly; it is ignored if the version's tables are stored as layers. The result must not be
+// used after BackgroundLoad.ReleaseMemory is called.
+func ReadVersionInBackground(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
+	if m.Format == ThinFormat {
+		v, err := (*VersionTableCache)(nil).ReadVersionFiles(ctx, b, m, nil)
+		if err != nil {
+			return nil, err
+		}
+		return v.WithLayersMerged(), nil
+	}
+	v, err := readVersion(ctx, b, m, how)
+	return v, explainIfRetired(ctx, b, m, err)
+}
+
+// ReadVersionManifest returns a version's manifest, or tidemill.ErrNotFound if the version does not exist.
+func ReadVersionManifest(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionManifest, error) {
+	dir, err := VersionPrefix(model, version)
+	if err != nil {
+		return nil, err
+	}
+	name := dir + "manifest.json"
+	record, err := readBlobWithLimit(ctx, b, name, maxRecord)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return nil, fmt.Errorf("version %d of model %s: %w", version, model, tidemill.ErrNotFound)
+	}
+	if err != nil {
+		return nil, err
+	}
+	m, err := decodeVersionManifest(record)
+	if err != nil {
+		return nil, fmt.Errorf("blob %s: %w", name, err)
+	}
+	if m.Version.Model != model || m.Version.Number != version {
+		return nil, CorruptError(name, "it contains version %d of model %q", m.Version.Number, TruncateText(m.Version.Model))
+	}
+	return m, nil
+}
+
+// decodeVersionManifest reads the manifest of a version.
+func decodeVersionManifest(record []byte) (*VersionManifest, error) {
+	m := new(VersionManifest)
+	if err := DecodeChecksummed(record, m); err != nil {
+		return nil, err
+	}
+	if m.Format < versionFormat || m.Format > ThinFormat {
+		return nil, tidemill.Invalid("version has format %d, but this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, ThinFormat)
+	}
+	if err := m.layout().Validate(); err != nil {
+		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)
+	}
+	if m.Delta != nil {
+		if err := m.Delta.check(); err != nil {
+			return nil, err
+		}
+	}
+	for _, info := range m.Blobs {
+		// Every row takes at least 4 bytes, so this check limits the allocation for rows by the stored size.
+		if info.Bytes < 0 || info.Rows < 0 || info.Rows > info.Bytes/4 {
+			return nil, fmt.Errorf("manifest is %w: %d rows in %d bytes", tidemill.ErrCorrupt, info.Rows, info.Bytes)
+		}
+	}
+	if err := m.checkLayers(); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// RetiredName is the name of the record, next to a version's manifest, that marks the version's files as deleted or
+// being deleted.
+const RetiredName = "retired.json"
+
+// CheckNotRetired returns an error that wraps tidemill.ErrNotFound if the version is retired, which means that its
+// files are deleted or being deleted.
+func CheckNotRetired(ctx context.Context, b *blob.Bucket, model string, n int64) error {
+	dir, err := VersionPrefix(model, n)
+	if err != nil {
+		return err
+	}
+	retired, err := b.Exists(ctx, dir+RetiredName)
+	if err == nil && retired {
+		return fmt.Errorf("version %d of model %s is retired: its files were deleted, and only its record and decisions are kept: %w", n, model, tidemill.ErrNotFound)
+	}
+	return WrapStoreError("look for", dir+RetiredName, err)
+}
+
+// readVersion fetches, verifies and decodes the blobs of a version.
+func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
+	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Beside: how, Tables: make([]VersionTable, len(m.Tables)), Tensors: make([]VersionTensor, len(m.Tensors))}
+	for i, t := range m.Tables {
+		v.Tables[i].TableSpec = t
+	}
+	for i, t := range m.Tensors {
+		v.Tensors[i].TensorSpec = t
+	}
+	begin, err := v.allocateTablesAndTensors(m.Blobs)
+	if err != nil {
+		return nil, err
+	}
+	if err := forEachVerifiedBlob(ctx, b, m.Blobs, how, func(i int, data []byte) error { return v.decode(m.Blobs[i], data, begin[i]) }); err != nil {
+		return nil, err
+	}
+	for i, at := range begin {
+		info := m.Blobs[i]
+		if at > 0 {
+			if ids := v.Tables[v.tableIndex(info.Table)].IDs; ids[at-1] >= ids[at] {
+				return nil, CorruptError(info.Name, "its ids do not follow those of the previous blob")
+			}
+		}
+	}
+	for _, t := range v.Tensors {
+		if len(t.Values) != t.Len() {
+			return nil, fmt.Errorf("version %d of model %s is %w: tensor %q has %d of %d values", m.Version.Number, m.Version.Model, tidemill.ErrCorrupt, t.Name, len(t.Values), t.Len())
+		}
+	}
+	return v, v.readGraph(ctx, b)
+}
+
+// forEachVerifiedBlob verifies each blob and calls decode with its index and bytes. An error from decode is reported as corruption
+// of the blob. Blobs are read concurrently, or one at a time if the Beside has a Pause function.
+func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *BackgroundLoad, decode func(i int, data []byte) error) error {
+	use := func(i int, data []byte) error {
+		if err := decode(i, data); err != nil {
+			return CorruptError(blobs[i].Name, "%v", err)
+		}
+		return nil
+	}
+	if how != nil && how.Pause != nil {
+		for i, info := range blobs {
+			if err := how.withVerifiedBlob(ctx, b, info, func(data []byte) error { return use(i, data) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(readers)
+	for i, info := range blobs {
+		g.Go(func() error {
+			data, err := readVerifiedBlob(ctx, b, info)
+			if err != nil {
+				return err
+			}
+			return use(i, data)
+		})
+	}
+	return g.Wait()
+}

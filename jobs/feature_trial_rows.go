@@ -1,0 +1,119 @@
+package jobs
+
+import (
+	"context"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// trialBatch is the number of rows in each batch of a trialRowCollector except the last.
+const trialBatch = 512
+
+// trialRowCollector collects the rows for a trial training in batches of equal length. The batches that a reader returns depend
+// on how the producer split its writes. Without rebatching, so would the trial's training steps and the point at which
+// it reaches its byte limit.
+type trialRowCollector struct {
+	batches []arrow.RecordBatch
+	size    int // bytes in batches
+	err     error
+
+	sources []arrow.RecordBatch // records that pending refers to
+	pending []rows.RowRef       // rows of the next batch
+}
+
+// add appends the rows of rec, and reports whether the log has room for more. The caller still owns rec.
+func (l *trialRowCollector) add(rec arrow.RecordBatch) bool {
+	for row := 0; row < int(rec.NumRows()) && l.hasCapacity(); row++ {
+		if row == 0 || len(l.pending) == 0 {
+			rec.Retain()
+			l.sources = append(l.sources, rec)
+		}
+		l.pending = append(l.pending, rows.RowRef{Batch: int32(len(l.sources) - 1), Row: int32(row)})
+		if len(l.pending) == trialBatch {
+			l.flush()
+		}
+	}
+	return l.hasCapacity()
+}
+
+func (l *trialRowCollector) hasCapacity() bool { return l.err == nil && l.size < trialBytes }
+
+// flush makes a batch of the pending rows.
+func (l *trialRowCollector) flush() {
+	if len(l.pending) == 0 {
+		return
+	}
+	var batch arrow.RecordBatch
+	if batch, l.err = rows.GatherFromBatches(l.sources, l.pending, nil); l.err == nil {
+		l.batches, l.size = append(l.batches, batch), l.size+rows.Size(batch)
+	}
+	rows.ReleaseAll(l.sources)
+	l.sources, l.pending = l.sources[:0], l.pending[:0]
+}
+
+// finishBatches returns the batches. The caller releases them, also if there is an error. readErr is the error with which reading
+// ended, and takes precedence over the log's own.
+func (l *trialRowCollector) finishBatches(readErr error) ([]arrow.RecordBatch, error) {
+	l.flush()
+	if readErr != nil {
+		return l.batches, readErr
+	}
+	return l.batches, l.err
+}
+
+// sampleRowsForFeatureTrial returns rows for a trial from across the job's topic. If the rows are wide, it takes fewer from each place.
+func (j *pendingJob) sampleRowsForFeatureTrial(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error) {
+	var probe, log trialRowCollector
+	batches, err := probe.finishBatches(j.sampleTopicRows(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probe.add(rec) }))
+	var probed int64
+	for _, b := range batches {
+		probed += b.NumRows()
+	}
+	rows.ReleaseAll(batches)
+	if err != nil || probed == 0 {
+		return nil, err
+	}
+	n := min(maxTrialRows(s), trialBytes*probed/int64(probe.size))
+	return log.finishBatches(j.sampleTopicRows(ctx, s, n, func(_ int, rec arrow.RecordBatch) { log.add(rec) }))
+}
+
+// readFirstTopicRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest
+// partition.
+func readFirstTopicRows(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info, n int64) ([]arrow.RecordBatch, error) {
+	if merged.UsesTimeOrder(s) && info.Partitions > 1 {
+		return readFirstMergedLogRows(ctx, *s, topic, info, n)
+	}
+	most := 0
+	for p := range info.Partitions {
+		if info.Next[p]-info.First[p] > info.Next[most]-info.First[most] {
+			most = p
+		}
+	}
+	var log trialRowCollector
+	for b, err := range source.ScanFirstRows(ctx, topic, most, tidemill.Range{First: info.First[most], Next: info.Next[most]}, n, 4096) {
+		if err != nil || !log.add(b.Rows) {
+			return log.finishBatches(err)
+		}
+	}
+	return log.finishBatches(nil)
+}
+
+// readFirstMergedLogRows returns the first n rows of a job's merged log.
+func readFirstMergedLogRows(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info, n int64) (_ []arrow.RecordBatch, err error) {
+	if s.Train.OrderBy, err = merged.Column(ctx, &s, topic, info); err != nil {
+		return nil, err
+	}
+	var log trialRowCollector
+	return log.finishBatches(merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
+		defer b.Rows.Release()
+		part := b.Slice(tidemill.Range{First: b.Range.First, Next: min(b.Range.Next, n)})
+		defer part.Rows.Release()
+		return log.add(part.Rows) && b.Range.Next < n, nil
+	}))
+}

@@ -1,0 +1,89 @@
+package jobs
+
+import (
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/internal/upload"
+)
+
+// Uses lists the names that a submission touches, so that its sender's rights can be checked.
+type Uses struct {
+	Jobs   []string // jobs, pipes and models that the submission creates, starts from or competes with
+	Reads  []string // topics that the submission reads
+	Fills  []string // topics that the submission writes to
+	Scores []string // models whose predictions the submission stores
+	Kafka  bool     // whether the submission makes nodes read files and dial Kafka brokers of its choice
+}
+
+// UsesOf returns the names that a submission touches. It parses the submission as Accept does, and returns the same
+// errors for a malformed one. It does no I/O.
+func UsesOf(s *Submission) (Uses, error) {
+	var u Uses
+	if err := upload.CheckJobFileSize(s.YAML); err != nil {
+		return u, err
+	}
+	if sql.IsInsert(s.YAML) {
+		err := u.addNamesFromPipeSQL(s.YAML, s.File)
+		return u, err
+	}
+	doc, rows, _, err := parseJobFile(s.YAML, s.File)
+	if err != nil {
+		return u, err
+	}
+	if rows != nil && s.RivalOf != "" {
+		doc.Spec.Stream.Topic = joinedTopicOfModel(doc, rows, s.RivalOf)
+	}
+	u.Jobs = append(u.Jobs, doc.Spec.Model)
+	u.addTopicsFromStreamSpec(&doc.Spec.Stream)
+	if s.RivalOf == doc.Spec.Model {
+		u.Jobs = append(u.Jobs, s.RivalOf+rivalSuffix)
+	} else if s.RivalOf != "" {
+		u.Jobs = append(u.Jobs, s.RivalOf)
+	}
+	// The name is split as Service.warmStartManifest splits it. A bare name is a savepoint of the new job itself.
+	if model, _, ok := strings.Cut(s.From.Name, "@"); ok {
+		u.Jobs = append(u.Jobs, model)
+	} else if job, _, ok := strings.Cut(s.From.Name, "/"); ok {
+		u.Jobs = append(u.Jobs, job)
+	}
+	if rows != nil {
+		own := u
+		err = rows.RemapErrorPositions(u.addNamesFromPipeSQL([]byte(rows.SQL), s.File))
+		if s.RivalOf != "" { // a rival does not start a pipe of its own
+			u.Jobs, u.Fills = own.Jobs, own.Fills
+		}
+	}
+	return u, err
+}
+
+func (u *Uses) addTopicsFromStreamSpec(s *tidemill.StreamSpec) {
+	u.Reads, u.Kafka = append(u.Reads, s.Topic), u.Kafka || s.Kafka != nil
+	if s.Follow != "" {
+		u.Reads = append(u.Reads, s.Follow)
+	}
+}
+
+func (u *Uses) addNamesFromPipeSQL(text []byte, file string) error {
+	stmt, err := sql.TranslatePipe(text, file)
+	if err != nil {
+		return err
+	}
+	doc, err := spec.Parse(stmt.YAML, file)
+	if err != nil {
+		return stmt.RemapErrorPositions(err)
+	}
+	u.Jobs, u.Fills = append(u.Jobs, stmt.Name), append(u.Fills, stmt.Into)
+	u.addTopicsFromStreamSpec(&doc.Spec.Stream)
+	for _, item := range stmt.Items {
+		if item.Model != "" {
+			u.Scores = append(u.Scores, item.Model)
+		}
+		if item.Later != nil {
+			u.Reads = append(u.Reads, item.Later.Topic)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,47 @@
+package pipe
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/sql"
+)
+
+// lowerEditionForCluster lowers the pipe's edition of the rules to the newest one that all members know. Members without
+// edition.PipeEditions run no new pipe, so an edition below that would only make the pipe's windows worse.
+func (s *submission) lowerEditionForCluster(ctx context.Context) (err error) {
+	if s.oldest, err = jobrecord.FindOldestRelease(ctx, s.t.cfg.Sessions); err != nil {
+		return err
+	}
+	if s.oldest.LacksCapability(edition.PipeEditions) {
+		s.oldest.Rules = edition.PipeEditions.Since()
+	}
+	s.doc.LowerEditionTo(s.oldest.Rules)
+	if !edition.PipeEditions.In(s.doc.Spec.Rules) { // the pipe of a model with an earlier edition
+		s.doc.Spec.Rules = edition.PipeEditions.Since()
+	}
+	return nil
+}
+
+// noteLoweredEdition adds a note if a new pipe has a lowered edition. A pipe that continues an earlier one keeps that pipe's
+// edition, and is refused if a member does not know it.
+func (s *submission) noteLoweredEdition() error {
+	rules, older := s.rec.Reads.Rules, strings.Join(s.oldest.Members, ", ")
+	switch {
+	case !s.oldest.KnowsEdition(rules):
+		return tidemill.Invalid("pipe %s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first, or fill another topic", s.rec.Name, rules, older)
+	case s.rec.Qualify != "" && !edition.Anomalies.In(rules):
+		return s.stmt.ErrorAt(sql.AtQualify, fmt.Sprintf("QUALIFY needs rules: %d, and the pipe has rules: %d", edition.Anomalies.Since(), rules),
+			"upgrade all nodes, and fill a new topic without the option rules")
+	case !s.continues && !s.doc.SetsKey("rules") && !s.oldest.KnowsEdition(tidemill.RulesNow):
+		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
+	}
+	if r := &s.rec.Reads; r.Labels != nil && r.Time.Zone != "" && !edition.LocalTimes.In(rules) {
+		s.notes = append(s.notes, fmt.Sprintf("with rules: %d the label join reads local times as UTC, whatever time.zone says", rules))
+	}
+	return nil
+}

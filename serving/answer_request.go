@@ -1,0 +1,282 @@
+package serving
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jsonread"
+	source "github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// Limits on a request that apply to every model.
+const (
+	maxInputs = 4096
+	maxName   = 256 // longest unknown name, in bytes, for which a similar name is suggested
+)
+
+// answerRequest runs the request on v, which the caller has pinned. added is as for version.topicColumn.
+func (v *version) answerRequest(ctx context.Context, model string, client any, c *Call, q *computeQueue, grown *Growth, added func(string) (string, bool)) (*Answer, error) {
+	if err := v.checkDerivedOutputNames(c.Made); err != nil {
+		return nil, err
+	}
+	place, rows, err := v.matchInputsToColumns(c, added)
+	if err == nil {
+		err = v.reserveListMemory(c.Inputs, place, grown)
+	}
+	if err == nil {
+		err = chargeBroadcastMemory(c.Inputs, place, rows, grown)
+	}
+	work := rows
+	if err == nil && (c.explains || c.words) {
+		work, err = v.maxContributionPredictions(c, rows)
+	}
+	if err != nil {
+		return nil, err
+	}
+	a := &Answer{Model: model, Version: v.number, Cut: v.learned, Rows: rows, Outputs: v.model.Outputs(), Classes: v.classes, Offset: v.model.Spec().Label.Offset}
+	start := q.now()
+	t, err := q.waitForSlot(ctx, client, model, work)
+	if err != nil {
+		return nil, err
+	}
+	t.long = c.explains || c.words
+	began := q.now()
+	if a.Values, err = v.decodeAndPredict(ctx, c, place, rows, t); err != nil {
+		return nil, err
+	}
+	for i := range c.made {
+		if err := grown.Add(int64(len(c.made[i].Raw))); err != nil {
+			return nil, err
+		}
+	}
+	a.Made = c.made
+	if v.windows != nil {
+		a.MemoryThrough, a.Stale = v.windows.newestAppendTime(), v.windows.isBehindTopic()
+	}
+	a.Stale = a.Stale || c.stale > 0 && v.model.WindowPlan().HasForecasts()
+	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
+	for i, p := range a.Values {
+		if p-p != 0 {
+			return nil, tidemill.Invalid("the prediction of row %d is not finite", "its input values are too large for the model", i/a.Outputs)
+		}
+	}
+	return a, nil
+}
+
+// decodeAndPredict decodes the inputs and predicts, which is the expensive part of a request. It always removes the request's
+// entry t from the queue.
+func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, rows int, t *queuedRequest) (values []float32, err error) {
+	whole, now := false, time.Now()
+	defer func() { t.leave(whole) }()
+	c.Inputs = v.addEventTime(c.Inputs, place, rows, now)
+	h := v.workspaces.Get().(*requestBuffers)
+	defer v.workspaces.Put(h)
+	batch := h.batchFor(v, rows).fill(c.Inputs, place)
+	if batch == nil {
+		if batch, err = v.decodeInputs(c.Inputs, place, int64(rows), now); err != nil {
+			return nil, err
+		}
+		defer batch.Release()
+	}
+	if c.tally.model != nil {
+		h.values = c.tally.addToCounters(v, c, batch, place, h.values)
+	}
+	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.suppliesAllAggregates(place) {
+		if batch, c.stale, err = v.windows.addAggregates(batch, now, v.model.Version().Watermark); err != nil {
+			return nil, err
+		}
+		defer batch.Release()
+	}
+	if err := v.checkRowsWithinLabelDelay(c, batch, now); err != nil {
+		return nil, err
+	}
+	if c.sampled {
+		for i := range rows {
+			c.features = append(c.features, string(source.AppendJSON(nil, batch, i)))
+		}
+	}
+	if v.constant != nil {
+		values = slices.Repeat(v.constant, rows)
+	} else {
+		values, err = h.scorer.PredictInChunks(make([]float32, 0, rows*v.model.Outputs()), batch, func(done int) error { return t.yieldBetweenParts(ctx, done) })
+	}
+	if err == nil && len(c.Made) > 0 {
+		c.made, err = v.computeDerivedOutputs(batch, c.Made, h.scorer, values)
+	}
+	if err == nil && c.explains {
+		var m *Made
+		if m, err = v.computeContributions(ctx, batch, c.background, h.scorer, t); err == nil {
+			c.made = append(c.made, *m)
+		}
+	}
+	if err == nil && c.words {
+		var m *Made
+		if m, err = v.computeWordContributions(ctx, batch, h.scorer, t); err == nil {
+			c.made = append(c.made, *m)
+		}
+	}
+	whole = err == nil && v.constant == nil
+	return values, err
+}
+
+// matchInputsToColumns matches a request's inputs to the version's columns. It returns a slice that holds, for each column, 1 plus
+// the index of its input, or 0 if it has no input. It also returns the number of rows n; each input must have either n
+// rows or a single row.
+func (v *version) matchInputsToColumns(call *Call, added func(string) (string, bool)) (place []int, n int, err error) {
+	inputs := call.Inputs
+	if len(inputs) > maxInputs {
+		return nil, 0, tidemill.Invalid("%d inputs", "at most 4096", len(inputs))
+	}
+	place = make([]int, len(v.columns))
+	next := 0
+	for i := range inputs {
+		name, c := inputs[i].Name, next // try the next column first, because most clients use the order of the metadata
+		if c >= len(v.columns) || v.columns[c].name != name {
+			name, _ = v.model.ColumnNames().Find(name)
+			c = v.columnIndex(name)
+		}
+		if c < 0 {
+			column, ok := v.topicColumn(inputs[i].Name, added)
+			if !ok {
+				return nil, 0, v.errUnknownInput(inputs[i].Name)
+			}
+			// Clients may send a column of the topic for another version.
+			call.tally.unread = append(call.tally.unread, inputUnusedByVersion{column, i})
+			continue
+		}
+		if place[c] != 0 {
+			return nil, 0, tidemill.Invalid("input %s is given twice", "", Quote(inputs[i].Name))
+		}
+		place[c], next = i+1, c+1
+	}
+	made := v.suppliesAllAggregates(place)
+	if !made && v.windows == nil && v.constant == nil {
+		return nil, 0, v.errMissingAggregates(place)
+	}
+	var missing []string
+	for c, p := range place {
+		if role := v.columns[c].role; p == 0 && (role == roleAlways || role == roleSource && !made) {
+			missing = append(missing, v.columns[c].name)
+		}
+	}
+	if len(missing) > 0 {
+		return nil, 0, tidemill.Invalid("inputs are missing: %s", "send one tensor per column that the model needs", jsonread.TruncateForMessage(strings.Join(missing, ", ")))
+	}
+	if len(inputs) == 0 {
+		return nil, 0, tidemill.Invalid("the request has no input", "")
+	}
+	rows := int64(1)
+	for c, p := range place {
+		if p == 0 {
+			continue
+		}
+		t := &inputs[p-1]
+		if err := t.checkShape(v.rows); err != nil {
+			return nil, 0, err
+		}
+		if v.columns[c].list && len(t.Shape) == 2 {
+			if err := t.measureRowLengths(); err != nil {
+				return nil, 0, fmt.Errorf("input %s: %w", Quote(t.Name), err)
+			}
+		} else if t.Lengths != "" {
+			return nil, 0, tidemill.Invalid("input %s has the parameter lengths, but is not a two-dimensional list column", "leave the parameter out", Quote(t.Name))
+		}
+		if rows > 1 && t.Shape[0] > 1 && t.Shape[0] != rows {
+			return nil, 0, tidemill.Invalid("input %s has %d rows, but another input has %d", "give all inputs the same number of rows, or one row that is used for all", Quote(t.Name), t.Shape[0], rows)
+		}
+		rows = max(rows, t.Shape[0])
+	}
+	return place, int(rows), nil
+}
+
+// reserveListMemory accounts for the growth of numbers in list columns when they are decoded to 8 bytes each. The size of other
+// columns is already bounded by the model's row limit.
+func (v *version) reserveListMemory(inputs []Input, place []int, grown *Growth) error {
+	for c, p := range place {
+		if p == 0 || !v.columns[c].list || v.columns[c].datatype == "BYTES" || inputs[p-1].Values != nil {
+			continue
+		}
+		t := &inputs[p-1]
+		if err := grown.Add(max(0, 8*int64(t.elementCount())-int64(len(t.Raw)+len(t.JSON)))); err != nil {
+			return fmt.Errorf("input %s: %w", Quote(t.Name), err)
+		}
+	}
+	return nil
+}
+
+// columnIndex returns the index of the named column, or -1.
+func (v *version) columnIndex(name string) int {
+	for i := range v.columns {
+		if v.columns[i].name == name {
+			return i
+		}
+	}
+	return -1
+}
+
+// decodeInputs turns the inputs into one batch with the columns of the version.
+func (v *version) decodeInputs(inputs []Input, place []int, rows int64, now time.Time) (arrow.RecordBatch, error) {
+	columns, schema := make([]arrow.Array, 0, len(place)), v.schema
+	defer func() {
+		for _, c := range columns {
+			c.Release()
+		}
+	}()
+	if slices.Contains(place, 0) {
+		var fields []arrow.Field
+		for c, p := range place {
+			if p > 0 {
+				fields = append(fields, v.schema.Field(c))
+			}
+		}
+		schema = arrow.NewSchema(fields, nil)
+	}
+	for c, p := range place {
+		if p == 0 {
+			continue
+		}
+		arr, err := v.columns[c].decodeToArrow(&inputs[p-1])
+		if err == nil && int64(arr.Len()) < rows {
+			arr, err = broadcastRow(arr, int(rows))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("input %s: %w", Quote(inputs[p-1].Name), err)
+		}
+		if v.columns[c].role == roleNow {
+			arr = v.columns[c].fillEventTimes(arr, now)
+		}
+		columns = append(columns, arr)
+	}
+	return array.NewRecordBatch(schema, columns, rows), nil
+}
+
+// suppliesAllAggregates reports whether a request supplies all windowed aggregates itself, so that the server need not compute
+// any.
+func (v *version) suppliesAllAggregates(place []int) bool {
+	for c, p := range place {
+		if p == 0 && v.columns[c].role == roleMade {
+			return false
+		}
+	}
+	return true
+}
+
+func (v *version) errUnknownInput(name string) error {
+	names := make([]string, len(v.columns))
+	for i, c := range v.columns {
+		names[i] = c.name
+	}
+	if len(name) <= maxName {
+		if near := tidemill.Nearest(name, names); near != "" {
+			return tidemill.Invalid("the model has no input %s", "did you mean "+Quote(near)+"?", Quote(name))
+		}
+	}
+	return tidemill.Invalid("the model has no input %s", "it needs "+jsonread.TruncateForMessage(strings.Join(names, ", ")), Quote(name))
+}

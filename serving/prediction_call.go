@@ -1,0 +1,299 @@
+package serving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/peer"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+)
+
+// Call is a prediction request, independent of the protocol. It has one tensor for each column of the stream.
+type Call struct {
+	Protocol string // name of the protocol in metrics
+	Model    string
+	Version  string // requested version: "", "champion", "previous", a label or a number, optionally prefixed with "hold:"
+	Client   string // identifies the client's connection; not needed for gRPC
+	ID       string // request ID given by the client; may be empty
+	Inputs   []Input
+	Made     []string // extra outputs to return: columns of Description.Made, ContributionsName, "stale", or a quantile such as "quantile_0.9"
+	// AllOutputs is true if the request names no output. It then also gets those of Description.Further.
+	AllOutputs bool
+	// Others names columns that the client has, and would send if the version read them.
+	Others []string
+
+	explains   bool               // the request asks for column contributions
+	words      bool               // the request asks for word contributions
+	background *shapleyBackground // background rows for contributions; nil if the constant baseline answers
+	made       []Made
+	tally      requestColumnPresence // its field model is nil if the request is not counted
+	stale      int                   // number of rows beyond the label delay, if the replica has computed their aggregates
+	sampled    bool
+	features   []string // for a sampled request, each row as a JSON object
+}
+
+// Sampled is an answered request that is recorded, so that its outcome can be joined to it later.
+type Sampled struct {
+	At       time.Time
+	ID       string
+	Features []string // each row as a JSON object of the columns that the version uses
+	*Answer
+}
+
+// Answer holds Rows × Outputs predictions of one version.
+type Answer struct {
+	Model   string
+	Version int64 // number of the answering version; 0 if the constant baseline answered
+	// Cut is set if live updates have advanced the model beyond the stored version. It lists the offset up to which
+	// each of the job's partitions was trained, as in "1200,980". Otherwise it is empty.
+	Cut     string
+	Rows    int
+	Outputs int
+	Values  []float32 // predictions, to which Offset has not been added
+	Offset  float64   // constant to add to each prediction; if it is not 0, clients get the result of Answer.Wide instead of Values
+	Classes []string  // class labels; see Description.Classes
+	Made    []Made    // the extra outputs that Call.Made requested
+	// MemoryThrough is the append time of the newest row that the windowed aggregates include. It is zero if the model
+	// has no windowed aggregates or they include no row.
+	MemoryThrough time.Time
+	// Created and Watermark describe the version; see Description. Stale is true if the version is older than
+	// Config.MaxStaleness, or if its windowed aggregates are no longer being updated, or if a row is beyond a forecast's horizon.
+	Created, Watermark time.Time
+	Stale              bool
+
+	queued, computed time.Duration
+}
+
+// Wide returns the predictions with the label's offset added, or nil for a model without one.
+func (a *Answer) Wide() []float64 {
+	if a.Offset == 0 {
+		return nil
+	}
+	wide := make([]float64, len(a.Values))
+	for i, x := range a.Values {
+		wide[i] = a.Offset + float64(x)
+	}
+	return wide
+}
+
+// Datatype returns the datatype in which clients receive the predictions.
+func (a *Answer) Datatype() string { return outputDatatype(a.Offset) }
+
+func outputDatatype(offset float64) string {
+	if offset != 0 {
+		return "FP64"
+	}
+	return "FP32"
+}
+
+// Constant reports whether the constant baseline answered, with the same prediction for all rows. This happens if the
+// serving version has become worse than the baseline and no better version exists yet.
+func (a *Answer) Constant() bool { return a.Version == 0 }
+
+// Call answers a request. It may change the inputs.
+func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
+	start := s.cfg.Now()
+	var m *servedModel
+	defer func() {
+		rows, label, end := 0, "", s.cfg.Now()
+		if a != nil {
+			rows = a.Rows
+		}
+		if m != nil {
+			label = m.name
+			m.traffic.countRequest(a, err, end.Sub(start), end)
+		}
+		s.metrics.countRequest(label, c.Protocol, err, rows, end.Sub(start))
+	}()
+	from := clientIdentity(ctx, c.Client)
+	defer func() { err = s.withRetryAfter(err) }()
+	if a, ok := ctx.Value(requestAdmission{}).(*requestAdmission); ok {
+		from = a.client
+		s.queue.recordRequestReadDuration(start.Sub(a.at))
+		defer func() {
+			if errors.Is(err, errLate) || errors.Is(err, errOverloaded) {
+				s.recordRefusalLatency(a.at)
+			}
+		}()
+	}
+	if m, err = s.authorizedModelFor(ctx, Predict, c.Model, c.Version); err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	default:
+		return nil, s.overloadedError()
+	}
+	v, err := s.acquireVersion(ctx, m, c.Version)
+	if err != nil {
+		return nil, err
+	}
+	defer v.release()
+	c.sampled = s.cfg.OnSampled != nil && rand.Float64() < s.cfg.Sample
+	created, watermark := v.freshness()
+	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(watermarkOrCreationTime(created, watermark)) > s.cfg.MaxStaleness+expectedWatermarkLag(v.model.Spec())
+	if stale && s.cfg.RefuseStale {
+		return nil, fmt.Errorf("version %d of model %s is stale: it was trained on events up to %s: %w", v.number, m.name, watermarkOrCreationTime(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
+	}
+	if c.AllOutputs {
+		for _, f := range v.defaultOutputs() {
+			c.Made = append(c.Made, f.Name)
+		}
+	}
+	c.explains, c.words = v.removeOutputIfRequested(c, ContributionsName), v.removeOutputIfRequested(c, wordsName)
+	if c.explains && v.constant == nil && v.model.Spec().HasLabel() {
+		if c.background, err = s.shapleyBackgroundFor(ctx, m, v); err != nil {
+			return nil, err
+		}
+	}
+	// Commands that evaluate a version hold it, and send rows that are not those of clients.
+	if !c.explains && !c.words && !strings.HasPrefix(c.Version, holdPrefix) {
+		c.tally = requestColumnPresence{server: s, model: m}
+	}
+	grown := s.Growth()
+	defer grown.Release()
+	added := func(name string) (string, bool) { return s.lookUpTopicColumn(ctx, m, v, name) }
+	a, err = v.answerRetryingStaleRows(ctx, c, func() (*Answer, error) { return v.answerRequest(ctx, m.name, from, c, s.queue, &grown, added) })
+	if err == nil {
+		a.Created, a.Watermark, a.Stale = created, watermark, stale || a.Stale
+		if c.sampled {
+			s.cfg.OnSampled(Sampled{At: s.cfg.Now(), ID: c.ID, Features: c.features, Answer: a})
+		}
+	}
+	return a, err
+}
+
+// freshness returns the version's creation time and its watermark, the time up to which it has seen every event. The
+// watermark is zero if it is unknown.
+func (v *version) freshness() (created, watermark time.Time) {
+	made := v.model.Version()
+	if made.Watermark > 0 {
+		watermark = time.UnixMilli(made.Watermark)
+	}
+	return made.Created, watermark
+}
+
+// expectedWatermarkLag returns how far a job's watermark trails the present even if the job is caught up, that is, has trained
+// on every row whose label can have arrived.
+func expectedWatermarkLag(s *tidemill.Spec) time.Duration {
+	switch {
+	case !edition.ExpectedLag.In(s.Rules):
+		return 0
+	case s.Label.Delay.Time > 0: // a label join waits for late rows too
+		return s.Label.Delay.Time + 2*s.Time.MaxOutOfOrder
+	}
+	return s.Time.MaxOutOfOrder
+}
+
+// watermarkOrCreationTime returns the time up to which a version reflects events: its watermark if that is known, and otherwise its
+// creation time.
+func watermarkOrCreationTime(created, watermark time.Time) time.Time {
+	if watermark.IsZero() {
+		return created
+	}
+	return watermark
+}
+
+// errOverloaded is wrapped by the error that Server.overloadedError returns.
+var errOverloaded = fmt.Errorf("try again: %w", tidemill.ErrUnavailable)
+
+func (s *Server) overloadedError() error {
+	return fmt.Errorf("%d requests are being answered already, %w", cap(s.slots), errOverloaded)
+}
+
+// Admit is the admission control for prediction requests. It refuses a request that cannot be answered in time, before
+// its body is read. client identifies the connection; for gRPC it is taken from ctx. The caller must use the returned
+// context for the request.
+func (s *Server) Admit(ctx context.Context, protocol, client string) (context.Context, error) {
+	start, from := s.cfg.Now(), clientIdentity(ctx, client)
+	var err error
+	switch {
+	case len(s.slots) == cap(s.slots):
+		err = s.overloadedError()
+	case s.queue.wouldMissDeadline(ctx, from, protocol == "http", s.readings.hasWaiters()):
+		err = errLate
+	default:
+		return context.WithValue(ctx, requestAdmission{}, &requestAdmission{start, from}), nil
+	}
+	s.Refused("", protocol, start, err)
+	s.recordRefusalLatency(start)
+	return ctx, s.withRetryAfter(err)
+}
+
+// recordRefusalLatency records how long it took to refuse a request because of overload.
+func (s *Server) recordRefusalLatency(start time.Time) {
+	took := s.cfg.Now().Sub(start)
+	s.metrics.refused.Observe(took.Seconds())
+	if s.cfg.OnRefused != nil {
+		s.cfg.OnRefused(took)
+	}
+}
+
+// requestAdmission holds the admission time and the client of a request. Its zero value is the context key.
+type requestAdmission struct {
+	at     time.Time
+	client any
+}
+
+// clientIdentity returns a comparable value that identifies the client. The value is the given name if that is not empty.
+// Otherwise it identifies the gRPC connection of ctx, which has a single address value.
+func clientIdentity(ctx context.Context, named string) any {
+	p, ok := peer.FromContext(ctx)
+	if named != "" || !ok {
+		return named
+	}
+	switch a := p.Addr.(type) {
+	case interface{ Connection() any }: // rpc.RequestMemoryLimiter has wrapped the peer's address
+		return a.Connection()
+	case *net.TCPAddr, *net.UnixAddr:
+		return p.Addr
+	}
+	return p.Addr.String()
+}
+
+// authorizedModel returns the served model with the given name, if the caller is authorized for the verb v.
+func (s *Server) authorizedModel(ctx context.Context, v Verb, name string) (*servedModel, error) {
+	if name == "" {
+		return nil, tidemill.Invalid("the request names no model", "give its name")
+	}
+	if err := s.authorize(ctx, v, name); err != nil {
+		return nil, err
+	}
+	m := s.model(name)
+	if m == nil && !s.isModelListKnown() {
+		return nil, fmt.Errorf("model %s: this replica has just started, and does not know its models yet: %w", Quote(name), tidemill.ErrNotReady)
+	}
+	if m == nil {
+		return nil, fmt.Errorf("model %s: %w (GET /v1/models lists those that are served)", Quote(name), tidemill.ErrNotFound)
+	}
+	return m, nil
+}
+
+// Known returns an error if the model is not served or the caller is not authorized. Protocols call it before they read
+// a body.
+func (s *Server) Known(ctx context.Context, v Verb, model string) error {
+	_, err := s.authorizedModel(ctx, v, model)
+	return err
+}
+
+// Refused records in the metrics a request that failed before its protocol could convert it to a Call.
+func (s *Server) Refused(model, protocol string, start time.Time, err error) {
+	end := s.cfg.Now()
+	if m := s.model(model); m != nil {
+		m.traffic.countRequest(nil, err, end.Sub(start), end)
+	} else {
+		model = "" // only existing models may become metric labels
+	}
+	s.metrics.countRequest(model, protocol, err, 0, end.Sub(start))
+}

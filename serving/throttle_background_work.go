@@ -1,0 +1,82 @@
+package serving
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/retry"
+)
+
+// Background work runs in slices of the duration workSlice. After each slice it sleeps for the slice's duration
+// multiplied by restFor. A request that arrives in the meantime waits for one slice at most.
+//
+// A low-priority thread would be simpler but worse. The Go runtime waits for every thread when a garbage collection
+// starts or ends, however long other processes keep that thread from running.
+const (
+	workSlice = 500 * time.Microsecond
+	restFor   = 1.5
+)
+
+// newBackgroundWorkThrottle returns a function that background work calls frequently. It sleeps after each workSlice, which leaves
+// processor time for requests.
+func newBackgroundWorkThrottle(ctx context.Context) func() {
+	began := time.Now()
+	return func() {
+		worked := time.Since(began)
+		if worked < workSlice {
+			return
+		}
+		// the pause is capped, because the measured work may include time spent waiting
+		retry.Sleep(ctx, time.Duration(restFor*float64(min(worked, 4*workSlice))))
+		began = time.Now()
+	}
+}
+
+// acquireLoadSlot waits until a version may be loaded. At most one version per processor is loaded at a time. waited
+// reports whether all slots were busy. The caller calls done after the load.
+func (s *Server) acquireLoadSlot(ctx context.Context) (waited bool, done func(), err error) {
+	done = func() { <-s.loading }
+	select {
+	case s.loading <- struct{}{}:
+		return false, done, nil
+	default:
+	}
+	select {
+	case s.loading <- struct{}{}:
+		return true, done, nil
+	case <-ctx.Done():
+		return true, nil, ctx.Err()
+	}
+}
+
+// listeners counts the running servers. While at least one runs, GOMAXPROCS is raised by one.
+var listeners struct {
+	sync.Mutex
+	n int
+}
+
+// computeProcessorCount returns the number of processors available for computing, excluding the extra network thread.
+func computeProcessorCount() int {
+	listeners.Lock()
+	defer listeners.Unlock()
+	return runtime.GOMAXPROCS(0) - min(1, listeners.n)
+}
+
+// addThreadForNetworkPoll raises GOMAXPROCS by one until stop is called. The Go runtime polls the network only when a thread
+// is idle. If all threads are computing, it polls only every 10 ms, and a request incurs that delay several times. The
+// operating system schedules the extra thread as soon as data arrives.
+func addThreadForNetworkPoll() (stop func()) {
+	change := func(n int) {
+		listeners.Lock()
+		defer listeners.Unlock()
+		was := min(1, listeners.n)
+		listeners.n += n
+		if is := min(1, listeners.n); is != was {
+			runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + is - was)
+		}
+	}
+	change(1)
+	return func() { change(-1) }
+}
