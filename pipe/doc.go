@@ -13,8 +13,8 @@
 //	pipe_record.go               the cluster's record of a pipe
 //	pipe_runner.go          runs one pipe
 //	lane.go                 one partition: read, transform, append
-//	query.go                the transformation of rows
-//	windowed.go             windowed aggregates as of the lane's position in the log
+//	compiled_query.go                the transformation of rows
+//	windowed_aggregates.go             windowed aggregates as of the lane's position in the log
 //	champion_cache.go       predictions by the serving version
 //	dedup.go                drops rows whose id has come before
 //	label_join.go           delayed labels from another topic

@@ -16,8 +16,8 @@
 // gradients of a round are summed and the optimizer takes one step (round_sum.go). A pull inserts
 // nothing: an unknown id reads as its initial values, and only a push creates its row.
 //
-// job.go carries out the Core's effects, under one lock per job. table.go and dense_block.go hold the
-// parameters; row_store.go stores a table's rows, row_index.go finds them, and lookup.go finds many at
+// job_state.go carries out the Core's effects, under one lock per job. table.go and dense_block.go hold the
+// parameters; row_store.go stores a table's rows, row_index.go finds them, and row_lookup.go finds many at
 // once. server.go follows assignments and restores snapshots. Server implements wire.PS in process.
 // Register exposes one over gRPC (grpc.go) and NewClient connects to it (client.go);
 // docs/format/rpc.md describes the messages.

@@ -40,7 +40,7 @@ type jobRunner struct {
 	dead      *deadLetterWriter
 	offer     *versionMaker
 	cleaner   *garbageCollector
-	activity  jobActivityCounter
+	activity  jobPollTimer
 	failures  failingJobSteps
 	infoCache *topicInfoCache
 

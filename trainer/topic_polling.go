@@ -10,16 +10,16 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// jobActivityCounter counts the events of a job, so that its pollers run often while it is busy and rarely otherwise. A node may
+// jobPollTimer counts the events of a job, so that its pollers run often while it is busy and rarely otherwise. A node may
 // have very many jobs that wait for rows.
-type jobActivityCounter struct {
+type jobPollTimer struct {
 	mu   sync.Mutex
 	n    int64         // number of events so far; guarded by mu
 	next chan struct{} // closed at the next event; nil if no goroutine waits; guarded by mu
 }
 
 // increment counts one event.
-func (s *jobActivityCounter) increment() {
+func (s *jobPollTimer) increment() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.n++
@@ -30,7 +30,7 @@ func (s *jobActivityCounter) increment() {
 }
 
 // count returns the number of events so far.
-func (s *jobActivityCounter) count() int64 {
+func (s *jobPollTimer) count() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.n
@@ -38,7 +38,7 @@ func (s *jobActivityCounter) count() int64 {
 
 // sleepUntilNextPoll sleeps for at least the busy interval. If the job's event count still equals the argument seen, it sleeps on
 // until the next event, but no longer than the idle interval in total. It returns early if ctx ends.
-func (s *jobActivityCounter) sleepUntilNextPoll(ctx context.Context, seen int64, busy, idle time.Duration) {
+func (s *jobPollTimer) sleepUntilNextPoll(ctx context.Context, seen int64, busy, idle time.Duration) {
 	timer := time.NewTimer(busy)
 	defer timer.Stop()
 	select {

@@ -21,7 +21,7 @@ import (
 // activity.pause returns at the next event, and after the idle interval if there is none.
 func TestPauseEndsAtActivity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s jobActivityCounter
+		var s jobPollTimer
 		rested := func(seen int64, active time.Duration) time.Duration {
 			began := time.Now()
 			if active > 0 {

@@ -42,7 +42,7 @@ type UnusualRow struct {
 	Why   string  `json:"why"` // the main reasons, as a sentence
 }
 
-// A AnomalyScanner scores the rows of a history in their order.
+// An AnomalyScanner scores the rows of a history in their order.
 type AnomalyScanner struct {
 	// Alerts and Top describe the rows so far. Top has the highest score first.
 	Alerts progress.AnomalyAlertStats

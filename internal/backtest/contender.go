@@ -89,7 +89,7 @@ func sha256Hex(data []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// An preparedContender is a contender that is ready to be replayed.
+// A preparedContender is a contender that is ready to be replayed.
 type preparedContender struct {
 	name  string
 	spec  *tidemill.Spec

@@ -6,7 +6,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A updateBatchSizer chooses the step: the number of labels that are collected for one round of training and one update of the
+// A labelBatchSizer chooses the step: the number of labels that are collected for one round of training and one update of the
 // served model.
 //
 // On a slow stream a node trains on each label as it arrives, and clients get the update before the next row. Doing the
@@ -21,7 +21,7 @@ import (
 // round hardly changes the predictions for those later rows, so probing them would let the step grow. But the step
 // still matters: a model that is trained label by label learns to rely on the labels just before a row, and so becomes
 // a different model.
-type updateBatchSizer struct {
+type labelBatchSizer struct {
 	step  int64
 	fixed bool // true if the user has chosen the step
 	exact bool // true if the number of labels per update must not exceed the number that a running node would use
@@ -56,7 +56,7 @@ const (
 
 // labelCountForNextUpdate returns the number of labels to collect for the next update. The argument round is the size of the job's largest
 // possible training round at this point.
-func (p *updateBatchSizer) labelCountForNextUpdate(round int64) int64 {
+func (p *labelBatchSizer) labelCountForNextUpdate(round int64) int64 {
 	if p.fixed {
 		return p.step
 	}
@@ -65,7 +65,7 @@ func (p *updateBatchSizer) labelCountForNextUpdate(round int64) int64 {
 
 // rowsToMeasureUpdateEffect returns how many rows to predict before and after an update to measure its effect, or 0 for none. The
 // argument step is the number of labels in the update, and most is the size of the job's largest training round.
-func (p *updateBatchSizer) rowsToMeasureUpdateEffect(step, most int64) int64 {
+func (p *labelBatchSizer) rowsToMeasureUpdateEffect(step, most int64) int64 {
 	if p.fixed || p.exact || p.least >= most || p.losses == 0 || p.updates%3 != 0 {
 		return 0
 	}
@@ -73,7 +73,7 @@ func (p *updateBatchSizer) rowsToMeasureUpdateEffect(step, most int64) int64 {
 }
 
 // updateMeanLoss adds the losses of a round to the moving mean p.loss.
-func (p *updateBatchSizer) updateMeanLoss(l *tidemill.LabelSpec, losses []float32) {
+func (p *labelBatchSizer) updateMeanLoss(l *tidemill.LabelSpec, losses []float32) {
 	unit := 1.0
 	if l.Type == tidemill.Regression {
 		unit = 2 // the engines' squared loss is half the squared error
@@ -94,7 +94,7 @@ type predictionsAroundUpdate struct {
 // recordUpdateEffect records the measured effect of one update, once the labels of the probed rows have arrived. It adjusts the
 // number of labels per update if the probes so far allow a decision. The argument most is the size of the job's largest
 // training round.
-func (p *updateBatchSizer) recordUpdateEffect(l *tidemill.LabelSpec, o *predictionsAroundUpdate, labels []float32, most int64) {
+func (p *labelBatchSizer) recordUpdateEffect(l *tidemill.LabelSpec, o *predictionsAroundUpdate, labels []float32, most int64) {
 	var change, gain float64
 	for i, label := range labels {
 		change += extraLossOfStalePrediction(l, o.fresh.predictionsAt(i), o.stale.predictionsAt(i))

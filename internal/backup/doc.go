@@ -8,6 +8,6 @@
 // Invariant: data that is copied later is at least as recent as data copied earlier. The order is
 // records, versions, the versions' snapshots, then rows. So the backup has every row that a
 // snapshot has yet to train on, and a restored job trains on it. Retention is suspended while
-// rows are copied (retentionhold.go), and both directions check the result (check_resume_rows.go). Nodes refuse the
-// target of a restore until it is complete (restoremarker.go).
+// rows are copied (retention_hold.go), and both directions check the result (check_resume_rows.go). Nodes refuse the
+// target of a restore until it is complete (restore_marker.go).
 package backup

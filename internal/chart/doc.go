@@ -3,6 +3,6 @@
 // it.
 //
 // figures.go turns a history.Model into Figures over time, and evaluation_figures.go turns an evaluation into
-// curves. plot.go, bars.go and histogram.go draw Figures, and html.go writes them with their
+// curves. line_plot.go, bars.go and histogram.go draw Figures, and figure_grid_html.go writes them with their
 // tables. Colours are classes of chart.css, so one chart works in light and dark themes.
 package chart

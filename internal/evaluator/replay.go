@@ -67,7 +67,7 @@ func (r *Replay) compileWindows(schema *arrow.Schema) (*windowed.Plan, error) {
 	return plan, nil
 }
 
-// A excludedRowFinder finds the rows that the job does not train on.
+// An excludedRowFinder finds the rows that the job does not train on.
 type excludedRowFinder struct {
 	where *expr.ColumnEvaluator
 	plan  *windowed.Plan // plan of the windowed aggregates; nil if rows need no event time

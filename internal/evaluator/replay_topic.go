@@ -13,7 +13,7 @@ import (
 // batchRows is the number of rows that are processed together.
 const batchRows = 4096
 
-// A OpenedTopic is an open topic, with its bounds and schema at one moment.
+// An OpenedTopic is an open topic, with its bounds and schema at one moment.
 type OpenedTopic struct{ *follow.JobTopic }
 
 // OpenTopic opens a topic by name: the job's own, which may be in Kafka, or another one of the stream. The caller closes Log.Topic.

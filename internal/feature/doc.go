@@ -21,7 +21,7 @@
 // A null, a value outside the vocabulary, and a value whose buckets are not learned yet each have their own id. All
 // sparse values are 1, so Inputs.Values stays empty.
 //
-// The transforms subtract, clip and log1p are in fixed_transforms.go, and hash is in category.go. The transforms
+// The transforms subtract, clip and log1p are in fixed_transforms.go, and hash is in category_encoder.go. The transforms
 // standardize, bucketize, vocabulary, multihot, attend, vector, cross and part each have a file of that name.
 //
 // # Learned state

@@ -37,7 +37,7 @@ func (e TooLargeError) Error() string {
 // Unwrap returns tidemill.ErrInvalid.
 func (TooLargeError) Unwrap() error { return tidemill.ErrInvalid }
 
-// An RequestMemoryTracker tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
+// A RequestMemoryTracker tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
 // charged, so that large requests cannot block small ones.
 type RequestMemoryTracker struct {
 	all     *rpc.RequestMemoryLimiter

@@ -18,9 +18,9 @@
 // The files:
 //
 //	label_query.go    the definition of a label; reads labels from rows and builds the label column
-//	label_set.go      the labels that are held in memory, by key
+//	labels_by_key.go      the labels that are held in memory, by key
 //	label_outages.go  gaps between labels, and which of them are outages
-//	event_times.go    estimates of event time that wrong times do not move
+//	event_time_outliers.go    estimates of event time that wrong times do not move
 //	join.go           the verdict on each event
 //
 // docs/design/pipes.md#delayed-labels gives the reasons for the rules.

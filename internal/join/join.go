@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// A EventVerdict determines whether an event waits, is written or is left out.
+// An EventVerdict determines whether an event waits, is written or is left out.
 type EventVerdict uint8
 
 // The verdicts. With any verdict other than Wait and Write, the event is left out.
@@ -59,7 +59,7 @@ type Join struct {
 	resumed bool
 }
 
-// A eventPartition is a partition of the event topic.
+// An eventPartition is a partition of the event topic.
 type eventPartition struct {
 	added  []int64 // times from AddLatestEventTimes that Advance has not processed yet
 	tail   int64   // median time of the partition's last rows
@@ -240,7 +240,7 @@ func (j *Join) dropUnneededLabels() {
 		uncounted = j.started
 	}
 	j.Labels.dropLabelsBefore(t, uncounted)
-	j.line.dropTicksBefore(t)
+	j.line.dropCountsBefore(t)
 }
 
 // VerdictForEventTime returns the verdict on an event with time t. It does not compare t with the times of neighbouring events, so

@@ -100,8 +100,8 @@ func (l *labelTimeline) mergeTicksAndSetNow(begin, end int64) {
 	}
 }
 
-// dropTicksBefore drops the history that no event from time t on needs. The caller must call advance afterwards.
-func (l *labelTimeline) dropTicksBefore(t int64) {
+// dropCountsBefore drops the history that no event from time t on needs. The caller must call advance afterwards.
+func (l *labelTimeline) dropCountsBefore(t int64) {
 	at, _ := slices.BinarySearch(l.ticks, l.tickOf(t))
 	old, _ := slices.BinarySearch(l.ticks, l.tickOf(t-history))
 	l.ticks = l.ticks[max(0, at-maxKept, min(old, at-minKept)):]

@@ -113,7 +113,7 @@ func (c *Client) Describe(ctx context.Context, model, version string) (ModelMeta
 	return d, nil
 }
 
-// An PredictionResponse holds predictions and the version that made them.
+// A PredictionResponse holds predictions and the version that made them.
 type PredictionResponse struct {
 	Version int64
 	// Cut holds the offset in each partition up to which live updates have trained the version. It is "" if the version

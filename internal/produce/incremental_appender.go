@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// A IncrementalAppender appends the rows of one input as the caller supplies them, in order, just as Run does for a file. It is not
+// An IncrementalAppender appends the rows of one input as the caller supplies them, in order, just as Run does for a file. It is not
 // safe for concurrent use.
 type IncrementalAppender struct {
 	r          *runner

@@ -8,7 +8,7 @@ import "time"
 // correct.
 const tolerance = 10 * time.Minute
 
-// A UnconfirmedNewestTime holds the state needed to retract an unconfirmed newest time. The zero value means that the newest time is
+// An UnconfirmedNewestTime holds the state needed to retract an unconfirmed newest time. The zero value means that the newest time is
 // confirmed.
 type UnconfirmedNewestTime struct {
 	// Left is the number of further timestamps that may still confirm the newest time. If none of them confirms it, the

@@ -20,6 +20,6 @@
 // Windows over the label hold only labels that have arrived (label_aggregates.go), and may be measured in rows instead of time
 // (last_labels_ring.go). Histories, and the lag, first and last of a text column, store values with their times instead of tiles
 // (history.go). A job with dedup counts only the first row of each id (dedup.go). In a job with updates.id, a
-// later record of a row gets the aggregates of its first record (row_updates.go). The lanes of a job share its pages
+// later record of a row gets the aggregates of its first record (count_first_record_only.go). The lanes of a job share its pages
 // (earlier_lane_rows.go).
 package windowed

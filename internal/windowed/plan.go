@@ -87,7 +87,7 @@ type aggregateGroup struct {
 	ties     int            // offset of the words that hide rows with equal times (equal_timestamps.go); 0 if there are none
 	series   bool           // whether the group holds the labels of the job's series (series_forecasts.go)
 	skipped  int64          // number of periods before the row at which a seasonal group's windows end (seasonal_aggregates.go); 0 for other groups
-	wait     int64          // how long a first record is remembered, in milliseconds (row_updates.go); 0 for other groups
+	wait     int64          // how long a first record is remembered, in milliseconds (count_first_record_only.go); 0 for other groups
 }
 
 // readsPagesBeforeAddingRow reports whether a row reads the group's pages before it is added to one. label_aggregates.go has the steps for such groups.

@@ -4,6 +4,6 @@
 // A version has one signature, serving_default. Its inputs are the stream's columns, one tensor each, and its output is
 // prediction. Classify and Regress take examples whose features are columns.
 //
-// rest.go and grpc.go handle the two transports, and request_checks.go has the code that they share. tensor.go and json.go read
+// rest.go and grpc.go handle the two transports, and request_checks.go has the code that they share. tensor.go and rest_json.go read
 // the elements.
 package tfs

@@ -70,7 +70,7 @@ func heavyTailStream(name string) *sparseInputStream {
 	s.regression = true
 	for range 4000 {
 		for k := range 3 {
-			s.addNumber(k, rng.NormFloat64())
+			s.addNumberToRow(k, rng.NormFloat64())
 		}
 		s.endRow(math.Exp(rng.NormFloat64()))
 	}
@@ -107,8 +107,8 @@ func rareWrongLabelStream(name string, rows int) *sparseInputStream {
 	s, rng := newSparseInputStream(name), rand.New(rand.NewPCG(36, 1))
 	for range rows {
 		kind := rng.IntN(4)
-		s.addNumber(0, 4*float64(2*(kind%2)-1))
-		s.addCategory(1, strconv.Itoa(kind))
+		s.addNumberToRow(0, 4*float64(2*(kind%2)-1))
+		s.addCategoryToRow(1, strconv.Itoa(kind))
 		s.endRow(boolToFloat(kind%2 == 1 != (rng.IntN(2000) == 0)))
 	}
 	return s
@@ -120,7 +120,7 @@ func burstyLabelStream(name string, rows int) *sparseInputStream {
 	s, rng, on := newSparseInputStream(name), rand.New(rand.NewPCG(32, 1)), false
 	for range rows {
 		on = on != (rng.IntN(100) == 0)
-		s.addCategory(0, strconv.Itoa(rng.IntN(5)))
+		s.addCategoryToRow(0, strconv.Itoa(rng.IntN(5)))
 		s.endRow(boolToFloat(on != (rng.IntN(20) == 0)))
 	}
 	return s
@@ -136,7 +136,7 @@ func levelShiftStream(name string, rows int) *sparseInputStream {
 			level = 2 * rng.NormFloat64()
 		}
 		x := rng.NormFloat64()
-		s.addNumber(0, x)
+		s.addNumberToRow(0, x)
 		s.endRow(level + 0.3*x + 0.1*rng.NormFloat64())
 	}
 	return s
@@ -158,7 +158,7 @@ func eightClassTextStream(name string, ranges ...classesUntilRow) *sparseInputSt
 			if rng.IntN(3) == 0 {
 				word = strconv.Itoa(10*class + rng.IntN(10))
 			}
-			s.addCategory(0, word)
+			s.addCategoryToRow(0, word)
 		}
 		s.endRow(float64(class))
 	}
@@ -173,8 +173,8 @@ func roomOccupancyStream(name string, days int) *sparseInputStream {
 		day, hour := minute/1440%7, float64(minute%1440)/60
 		busy := boolToFloat(day < 5 && 8 <= hour && hour < 18 && (minute%60 < 50 && rng.IntN(10) > 0))
 		sun := max(0, math.Sin((hour-6)*math.Pi/12)) * (1 + 5*boolToFloat(day == 6))
-		s.addNumber(0, sun+4*busy+0.2*rng.NormFloat64()-2)
-		s.addNumber(1, busy+0.7*rng.NormFloat64())
+		s.addNumberToRow(0, sun+4*busy+0.2*rng.NormFloat64()-2)
+		s.addNumberToRow(1, busy+0.7*rng.NormFloat64())
 		s.endRow(busy)
 	}
 	return s

@@ -14,7 +14,7 @@ var places = []struct {
 	what, name string // name is a field or a constant of the root package
 	files      []string
 }{
-	{"optimizer", "RMSProp", []string{"ps/optim/adaptive.go"}}, // a new optimizer also needs an entry in the list in rule.go
+	{"optimizer", "RMSProp", []string{"ps/optim/adagrad_rmsprop_adam.go"}}, // a new optimizer also needs an entry in the list in rule.go
 	{"transform of numbers", "Subtract", []string{
 		"internal/feature/fixed_transforms.go",
 		"internal/feature/number_transform.go", // this file defines the value that replaces a null

@@ -4,12 +4,12 @@
 
 package auto
 
-// oneDotAVX2 is dots for groups > 0 groups of 1 rows, each of n values.
+// oneDotAVX2 is dotEachRow for groups > 0 groups of 1 rows, each of n values.
 //
 //go:noescape
 func oneDotAVX2(dst *float64, rows *float64, x *float64, groups int, n int)
 
-// fourDotsAVX2 is dots for groups > 0 groups of 4 rows, each of n values.
+// fourDotsAVX2 is dotEachRow for groups > 0 groups of 4 rows, each of n values.
 //
 //go:noescape
 func fourDotsAVX2(dst *float64, rows *float64, x *float64, groups int, n int)
@@ -24,7 +24,7 @@ func addOuterAVX2(rows *float64, x *float64, sign float64, n int)
 //go:noescape
 func addMomentsAVX2(sums *float64, squares *float64, x *float64, f float64, w float64, n int)
 
-// narrowAVX2 is narrow for n ≥ 4 values.
+// narrowAVX2 is toFloat32s for n ≥ 4 values.
 //
 //go:noescape
 func narrowAVX2(dst *float32, src *float64, n int)

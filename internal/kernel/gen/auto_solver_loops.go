@@ -11,33 +11,33 @@ import (
 // This file and auto_tree_loops.go emit the inner loops of package internal/engine/auto. Unlike the kernel's, these loops give the
 // same bits as their plain Go versions: they round each product before adding it, and keep the order of every sum.
 
-// autoLoops emits all loops of package auto.
-func autoLoops() {
+// emitAutoLoops emits all loops of package auto.
+func emitAutoLoops() {
 	// With GOAMD64=v3 the compiler fuses the plain loops, so the assembly would change the results of such a build.
 	ConstraintExpr("!noasm,!amd64.v3")
-	solverDots("oneDotAVX2", 1)
-	solverDots("fourDotsAVX2", 4)
-	solverOuter()
-	solverMoments()
-	narrowing()
-	edgeCounts()
-	unitGradients()
-	treeGradients()
-	treeCells()
-	treeHistogram()
-	treeLeaves()
-	treeScores()
+	emitSolverDotProducts("oneDotAVX2", 1)
+	emitSolverDotProducts("fourDotsAVX2", 4)
+	emitAddOuterProduct()
+	emitSolverMoments()
+	emitNarrowToFloat32()
+	emitCountEdgesBelow()
+	emitUnitGradients()
+	emitTreeGradients()
+	emitHistogramCells()
+	emitTreeHistogram()
+	emitFindTreeLeaves()
+	emitAddLeafValues()
 }
 
-// declare begins a function that retains none of its pointers.
-func declare(name, signature, doc string) {
+// declareFunc begins a function that retains none of its pointers.
+func declareFunc(name, signature, doc string) {
 	TEXT(name, NOSPLIT, signature)
 	Pragma("noescape")
 	Doc(name + " " + doc)
 }
 
-// param loads an integer or pointer parameter.
-func param(name string) Register { return Load(Param(name), GP64()) }
+// loadParam loads an integer or pointer parameter.
+func loadParam(name string) Register { return Load(Param(name), GP64()) }
 
 // broadcast loads a floating-point parameter into all lanes of a vector. op is VBROADCASTSS or VBROADCASTSD.
 func broadcast(op func(...Op), name string) VecVirtual {
@@ -49,9 +49,9 @@ func broadcast(op func(...Op), name string) VecVirtual {
 // element returns the address of element i of an array whose elements have the given size in bytes.
 func element(array, i Register, size uint8) Mem { return Mem{Base: array, Index: i, Scale: size} }
 
-// byFours emits a loop over the indexes below n. It runs four for each whole group of four indexes, then between, which
+// loopByFours emits a loop over the indexes below n. It runs four for each whole group of four indexes, then between, which
 // may be nil, and then one for each remaining index.
-func byFours(n Register, four func(i Register), between func(), one func(i Register)) {
+func loopByFours(n Register, four func(i Register), between func(), one func(i Register)) {
 	i, whole := GP64(), GP64()
 	XORQ(i, i)
 	MOVQ(n, whole)
@@ -87,11 +87,11 @@ func addTo(at Mem, x Register) {
 	VMOVSD(x, at)
 }
 
-// solverDots emits a function that computes the given number of dot products at once. One product alone would wait for
+// emitSolverDotProducts emits a function that computes the given number of dot products at once. One product alone would wait for
 // each of its additions.
-func solverDots(name string, atOnce int) {
-	declare(name, "func(dst, rows, x *float64, groups, n int)", fmt.Sprintf("is dots for groups > 0 groups of %d rows, each of n values.", atOnce))
-	dst, next, x, groups, n := param("dst"), param("rows"), param("x"), param("groups"), param("n")
+func emitSolverDotProducts(name string, atOnce int) {
+	declareFunc(name, "func(dst, rows, x *float64, groups, n int)", fmt.Sprintf("is dotEachRow for groups > 0 groups of %d rows, each of n values.", atOnce))
+	dst, next, x, groups, n := loadParam("dst"), loadParam("rows"), loadParam("x"), loadParam("groups"), loadParam("n")
 	Label("group")
 	rows := make([]Register, atOnce)
 	sums, lows, highs := make([]VecVirtual, atOnce), make([]VecVirtual, atOnce), make([]VecVirtual, atOnce)
@@ -101,7 +101,7 @@ func solverDots(name string, atOnce int) {
 		LEAQ(element(next, n, 8), next)
 		VXORPD(sums[r], sums[r], sums[r])
 	}
-	byFours(n, func(i Register) {
+	loopByFours(n, func(i Register) {
 		value := YMM()
 		VMOVUPD(element(x, i, 8), value)
 		for r, row := range rows {
@@ -138,9 +138,9 @@ func solverDots(name string, atOnce int) {
 	RET()
 }
 
-func solverOuter() {
-	declare("addOuterAVX2", "func(rows, x *float64, sign float64, n int)", "is addOuter for n > 0 values.")
-	rows, x, n := param("rows"), param("x"), param("n")
+func emitAddOuterProduct() {
+	declareFunc("addOuterAVX2", "func(rows, x *float64, sign float64, n int)", "is addOuterProduct for n > 0 values.")
+	rows, x, n := loadParam("rows"), loadParam("x"), loadParam("n")
 	sign := broadcast(VBROADCASTSD, "sign")
 	row := GP64()
 	XORQ(row, row)
@@ -148,7 +148,7 @@ func solverOuter() {
 	factor := YMM()
 	VBROADCASTSD(element(x, row, 8), factor)
 	VMULPD(sign, factor, factor)
-	byFours(n, func(i Register) {
+	loopByFours(n, func(i Register) {
 		t := YMM()
 		VMULPD(element(x, i, 8), factor, t)
 		addTo(element(rows, i, 8), t)
@@ -165,11 +165,11 @@ func solverOuter() {
 	RET()
 }
 
-func solverMoments() {
-	declare("addMomentsAVX2", "func(sums, squares, x *float64, f, w float64, n int)", "is addMoments for n values.")
-	sums, squares, x, n := param("sums"), param("squares"), param("x"), param("n")
+func emitSolverMoments() {
+	declareFunc("addMomentsAVX2", "func(sums, squares, x *float64, f, w float64, n int)", "is addToSumsAndSquares for n values.")
+	sums, squares, x, n := loadParam("sums"), loadParam("squares"), loadParam("x"), loadParam("n")
 	f, w := broadcast(VBROADCASTSD, "f"), broadcast(VBROADCASTSD, "w")
-	byFours(n, func(i Register) {
+	loopByFours(n, func(i Register) {
 		value, t := YMM(), YMM()
 		VMOVUPD(element(x, i, 8), value)
 		VMULPD(value, f, t)
@@ -190,9 +190,9 @@ func solverMoments() {
 	RET()
 }
 
-func narrowing() {
-	declare("narrowAVX2", "func(dst *float32, src *float64, n int)", "is narrow for n ≥ 4 values.")
-	dst, src, last := param("dst"), param("src"), param("n")
+func emitNarrowToFloat32() {
+	declareFunc("narrowAVX2", "func(dst *float32, src *float64, n int)", "is toFloat32s for n ≥ 4 values.")
+	dst, src, last := loadParam("dst"), loadParam("src"), loadParam("n")
 	convert := func(i Register) {
 		t := XMM()
 		VCVTPD2PSY(element(src, i, 8), t)
@@ -220,9 +220,9 @@ const (
 // bucketEdges is the number of bucket edges of a column: two vectors and one value.
 const bucketEdges = 17
 
-func edgeCounts() {
-	declare("countEdgesAVX2", "func(dst *uint8, edges, x *float32, n int)", "is countEdges for n > 0 numbers.")
-	dst, edges, x, n := param("dst"), param("edges"), param("x"), param("n")
+func emitCountEdgesBelow() {
+	declareFunc("countEdgesAVX2", "func(dst *uint8, edges, x *float32, n int)", "is countEdgesBelow for n > 0 numbers.")
+	dst, edges, x, n := loadParam("dst"), loadParam("edges"), loadParam("x"), loadParam("n")
 	Label("column")
 	value, first, second, last := YMM(), YMM(), YMM(), XMM()
 	VBROADCASTSS(Mem{Base: x}, value)
@@ -255,9 +255,9 @@ func edgeCounts() {
 // hiddenUnits is the number of units in the hidden layer of auto's network.
 const hiddenUnits = 32
 
-func unitGradients() {
-	declare("backUnitsAVX2", "func(back, dOut, hid, out *float32, down float32)", "is backUnits.")
-	back, dOut, hid, out := param("back"), param("dOut"), param("hid"), param("out")
+func emitUnitGradients() {
+	declareFunc("backUnitsAVX2", "func(back, dOut, hid, out *float32, down float32)", "is backpropOutputLayer.")
+	back, dOut, hid, out := loadParam("back"), loadParam("dOut"), loadParam("hid"), loadParam("out")
 	down, zero := broadcast(VBROADCASTSS, "down"), YMM()
 	VXORPS(zero, zero, zero)
 	for at := 0; at < 4*hiddenUnits; at += 32 {

@@ -17,11 +17,11 @@ const (
 	rowsAtOnce  = 4
 )
 
-func treeGradients() {
-	declare("gradientsAVX2", "func(dst, scores, targets, weights, constants *float32, n int)",
+func emitTreeGradients() {
+	declareFunc("gradientsAVX2", "func(dst, scores, targets, weights, constants *float32, n int)",
 		"computes logisticGradient for n rows, a positive multiple of 8. constants points to logisticConstants.")
-	dst, scores, targets, weights := param("dst"), param("scores"), param("targets"), param("weights")
-	constants, n := param("constants"), param("n")
+	dst, scores, targets, weights := loadParam("dst"), loadParam("scores"), loadParam("targets"), loadParam("weights")
+	constants, n := loadParam("constants"), loadParam("n")
 	var k [11]VecVirtual
 	for j := range k {
 		k[j] = YMM()
@@ -77,14 +77,14 @@ const (
 	treeColumnBytes = treeColumnCells + 2*256
 )
 
-func treeCells() {
-	declare("toCellsAMD64", "func(dst *uint16, rows *int32, m int, bins *uint8, columns int, tried *int, k int)", "is toCells for m > 0 rows.")
-	dst, rows, m, tried, k := param("dst"), param("rows"), param("m"), param("tried"), param("k")
+func emitHistogramCells() {
+	declareFunc("toCellsAMD64", "func(dst *uint16, rows *int32, m int, bins *uint8, columns int, tried *int, k int)", "is fillHistogramCells for m > 0 rows.")
+	dst, rows, m, tried, k := loadParam("dst"), loadParam("rows"), loadParam("m"), loadParam("tried"), loadParam("k")
 	Label("row")
 	bins, column := GP64(), GP64()
 	MOVLQSX(Mem{Base: rows}, bins)
-	IMULQ(param("columns"), bins)
-	ADDQ(param("bins"), bins)
+	IMULQ(loadParam("columns"), bins)
+	ADDQ(loadParam("bins"), bins)
 	MOVQ(tried, column)
 	convert := func(i Register, n int) {
 		for j := range n {
@@ -96,7 +96,7 @@ func treeCells() {
 		}
 		ADDQ(U32(n*treeColumnBytes), column)
 	}
-	byFours(k, func(i Register) { convert(i, 4) }, nil, func(i Register) { convert(i, 1) })
+	loopByFours(k, func(i Register) { convert(i, 4) }, nil, func(i Register) { convert(i, 1) })
 	LEAQ(element(dst, k, 2), dst)
 	ADDQ(Imm(4), rows)
 	DECQ(m)
@@ -104,9 +104,9 @@ func treeCells() {
 	RET()
 }
 
-func treeHistogram() {
-	declare("histogramAVX2", "func(sums *float32, rows *int32, m int, cells *uint16, k int, grads *float32)", "is addToHistogram for m > 0 rows.")
-	sums, rows, m, cells, k, grads := param("sums"), param("rows"), param("m"), param("cells"), param("k"), param("grads")
+func emitTreeHistogram() {
+	declareFunc("histogramAVX2", "func(sums *float32, rows *int32, m int, cells *uint16, k int, grads *float32)", "is addToHistogram for m > 0 rows.")
+	sums, rows, m, cells, k, grads := loadParam("sums"), loadParam("rows"), loadParam("m"), loadParam("cells"), loadParam("k"), loadParam("grads")
 	Label("row")
 	row, pair := GP64(), XMM()
 	MOVLQSX(Mem{Base: rows}, row)
@@ -120,7 +120,7 @@ func treeHistogram() {
 		VADDPS(pair, t, t)
 		VMOVQ(t, element(sums, cell, 8))
 	}
-	byFours(k, func(i Register) {
+	loopByFours(k, func(i Register) {
 		for j := range 4 {
 			add(element(row, i, 2).Offset(2 * j))
 		}
@@ -131,8 +131,8 @@ func treeHistogram() {
 	RET()
 }
 
-// roots returns n registers that each hold the number of a tree's root.
-func roots(n int) []GPVirtual {
+// treeRootRegisters returns n registers that each hold the number of a tree's root.
+func treeRootRegisters(n int) []GPVirtual {
 	nodes := make([]GPVirtual, n)
 	for i := range nodes {
 		nodes[i] = GP64()
@@ -141,11 +141,11 @@ func roots(n int) []GPVirtual {
 	return nodes
 }
 
-func treeLeaves() {
-	declare("findLeavesAMD64", "func(dst *uint8, trees, v *int32, groups int)", "is findLeaves for groups > 0 groups of five trees.")
-	dst, trees, v, groups := param("dst"), param("trees"), param("v"), param("groups")
+func emitFindTreeLeaves() {
+	declareFunc("findLeavesAMD64", "func(dst *uint8, trees, v *int32, groups int)", "is findLeaves for groups > 0 groups of five trees.")
+	dst, trees, v, groups := loadParam("dst"), loadParam("trees"), loadParam("v"), loadParam("groups")
 	Label("group")
-	nodes := roots(treesAtOnce)
+	nodes := treeRootRegisters(treesAtOnce)
 	for range treeDepth {
 		for t, node := range nodes {
 			split := element(trees, node, splitBytes).Offset(t*treeBytes - splitBytes)
@@ -169,19 +169,19 @@ func treeLeaves() {
 	RET()
 }
 
-func treeScores() {
-	declare("addLeavesAMD64", "func(scores *float32, rows *int32, n int, bins *uint8, columns int, cuts *uint16, leaf *float32)",
-		"is addLeaves for n rows, a positive multiple of 4.")
-	rows, n, cuts := param("rows"), param("n"), param("cuts")
+func emitAddLeafValues() {
+	declareFunc("addLeavesAMD64", "func(scores *float32, rows *int32, n int, bins *uint8, columns int, cuts *uint16, leaf *float32)",
+		"is addLeafValuesToScores for n rows, a positive multiple of 4.")
+	rows, n, cuts := loadParam("rows"), loadParam("n"), loadParam("cuts")
 	Label("group")
 	bins := make([]GPVirtual, rowsAtOnce)
 	for r := range bins {
 		bins[r] = GP64()
 		MOVLQSX(Mem{Base: rows, Disp: 4 * r}, bins[r])
-		IMULQ(param("columns"), bins[r])
-		ADDQ(param("bins"), bins[r])
+		IMULQ(loadParam("columns"), bins[r])
+		ADDQ(loadParam("bins"), bins[r])
 	}
-	nodes := roots(rowsAtOnce)
+	nodes := treeRootRegisters(rowsAtOnce)
 	for range treeDepth {
 		for r, node := range nodes {
 			cut, bin := element(cuts, node, cutBytes).Offset(-cutBytes), GP64()
@@ -192,7 +192,7 @@ func treeScores() {
 			ADCQ(node, node)
 		}
 	}
-	scores, leaf := param("scores"), param("leaf")
+	scores, leaf := loadParam("scores"), loadParam("leaf")
 	for r, node := range nodes {
 		row, t := GP64(), XMM()
 		MOVLQSX(Mem{Base: rows, Disp: 4 * r}, row)

@@ -237,8 +237,8 @@ func (op rowsOp) emit(bytes int) {
 	RET()
 }
 
-// dotRows emits the loop that adds the dot product of each indexed row with q to dst.
-func dotRows(bytes int) {
+// emitDotRows emits the loop that adds the dot product of each indexed row with q to dst.
+func emitDotRows(bytes int) {
 	name, maskType := "dotRows256", "*int32"
 	if bytes == 64 {
 		name, maskType = "dotRows512", "uint32"
@@ -296,9 +296,9 @@ func dotRows(bytes int) {
 	RET()
 }
 
-func rowLoops() {
-	dotRows(64)
-	dotRows(32)
+func emitRowLoops() {
+	emitDotRows(64)
+	emitDotRows(32)
 	for _, op := range rowsOps {
 		op.emit(64)
 		op.emit(32)

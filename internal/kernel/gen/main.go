@@ -15,12 +15,12 @@ import (
 
 func main() {
 	if flagValue("pkg") == "auto" {
-		autoLoops()
+		emitAutoLoops()
 	} else {
-		kernelLoops()
+		emitKernelLoops()
 	}
 	Generate()
-	if err := spell(); err != nil {
+	if err := encodeBFloat16Placeholders(); err != nil {
 		panic(err)
 	}
 }
@@ -35,63 +35,63 @@ func flagValue(name string) string {
 	return set.Lookup(name).Value.String()
 }
 
-// kernelLoops emits all loops of package kernel.
-func kernelLoops() {
+// emitKernelLoops emits all loops of package kernel.
+func emitKernelLoops() {
 	ConstraintExpr("!noasm")
 	for mr := 1; mr <= 12; mr++ {
 		for _, half := range []bool{false, true} {
-			gemm512(mr, 1, half)
-			gemm512(mr, 2, half)
+			emitGemm512(mr, 1, half)
+			emitGemm512(mr, 2, half)
 			if mr <= 3 {
-				gemm512(mr, 8, half)
+				emitGemm512(mr, 8, half)
 			}
 		}
 	}
 	for mr := 1; mr <= 6; mr++ {
 		for _, masked := range []bool{false, true} {
-			gemm256(mr, 1, masked)
-			gemm256(mr, 2, masked)
+			emitGemm256(mr, 1, masked)
+			emitGemm256(mr, 2, masked)
 		}
 		if mr <= 2 {
-			gemm256(mr, 4, false)
+			emitGemm256(mr, 4, false)
 		}
 	}
 	for mr := 1; mr <= tileRows; mr++ {
 		for _, of := range operands256 {
-			tiles256(mr, of)
+			emitMatmulTiles256(mr, of)
 		}
 	}
 	for mr := 1; mr <= tileRows512; mr++ {
 		for _, of := range operands512 {
-			tiles512(mr, of)
+			emitMatmulTiles512(mr, of)
 		}
 	}
 	strip(32)
 	strip(64)
-	interleave256()
-	interleave512()
-	prefetches()
-	probes()
-	pack512()
-	pack256()
-	transpose8()
-	turnedDot(1)
-	turnedDot(2)
-	turnedDot256()
-	pairRows512()
-	halve512()
-	swapHalves256()
-	swapRows256()
-	vectors512()
-	vectors256()
-	rowLoops()
-	sumGroups(64)
-	sumGroups(32)
-	addShared(64)
-	addShared(32)
-	rowUpdates()
+	emitPackTile256()
+	emitPackTile512()
+	emitPrefetchLoop()
+	emitHashLookupSteps()
+	emitPackPanel512()
+	emitPackPanel256()
+	emitTranspose8()
+	emitTransposedDot512(1)
+	emitTransposedDot512(2)
+	emitTransposedDot256()
+	emitPairRows512()
+	emitToBFloat16AVX512()
+	emitSwapPairs256()
+	emitSwapRows256()
+	emitVectorLoops512()
+	emitVectorLoops256()
+	emitRowLoops()
+	emitSumRowGroups(64)
+	emitSumRowGroups(32)
+	emitAddShared(64)
+	emitAddShared(32)
+	emitOptimizerRowUpdates()
 	columns()
-	normals(false)
-	normals(true)
+	emitRandomNormals(false)
+	emitRandomNormals(true)
 	sha256x8()
 }

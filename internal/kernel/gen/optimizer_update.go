@@ -328,7 +328,7 @@ func (op update) emitRows(bytes int) {
 // laneTable holds lane masks. The mask at byte offset 4·(8-n) selects the first n of 8 lanes.
 var laneTable Mem
 
-func rowUpdates() {
+func emitOptimizerRowUpdates() {
 	laneTable = GLOBL("lanes", RODATA|NOPTR)
 	for i := range 16 {
 		ones := uint32(0)

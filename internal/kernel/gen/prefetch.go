@@ -5,8 +5,8 @@ import (
 	. "github.com/mmcloughlin/avo/operand"
 )
 
-// prefetches emits a loop that prefetches consecutive cache lines from each of a list of addresses.
-func prefetches() {
+// emitPrefetchLoop emits a loop that prefetches consecutive cache lines from each of a list of addresses.
+func emitPrefetchLoop() {
 	TEXT("prefetchLines", NOSPLIT, "func(at **byte, n, lines int)")
 	Pragma("noescape")
 	Doc("prefetchLines prefetches the given number of consecutive cache lines at each of n addresses.")

@@ -15,9 +15,9 @@ const (
 	otherTerms = 21
 )
 
-// normals emits the loop of Level.Normals, with each operation rounded as in the plain Go loop. It processes two
+// emitRandomNormals emits the loop of Level.Normals, with each operation rounded as in the plain Go loop. It processes two
 // vectors at a time. Every step depends on the previous one, so two take little longer than one.
-func normals(wide bool) {
+func emitRandomNormals(wide bool) {
 	name, count := "normals256", 8
 	vector, half32 := YMM, XMM
 	or, load := func(ops ...Op) { VPOR(ops[0], ops[1], ops[2]) }, VMOVDQU

@@ -391,7 +391,7 @@ func dot(bytes int, name string) {
 	RET()
 }
 
-func vectors512() {
+func emitVectorLoops512() {
 	for _, op := range vectorOps {
 		op.emit(64)
 	}
@@ -400,7 +400,7 @@ func vectors512() {
 	}
 }
 
-func vectors256() {
+func emitVectorLoops256() {
 	for _, op := range vectorOps {
 		op.emit(32)
 	}

@@ -12,7 +12,7 @@
 // transaction markers. A record that cannot be decoded is listed as a bad record of its batch. Rows that compaction
 // removes from the middle of the log are an error unless the configuration allows that.
 //
-// Each Avro, Protobuf or Kafka Connect schema is reduced to a shape (datatype.go), in which columns are found by name. The
+// Each Avro, Protobuf or Kafka Connect schema is reduced to a shape (data_type.go), in which columns are found by name. The
 // rules for Debezium's change records are in debezium_changes.go. ExternalTopicRouter.Complete fills in a spec's columns and tests them on a
 // sample of the topic.
 //

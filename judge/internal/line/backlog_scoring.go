@@ -12,7 +12,7 @@ import (
 )
 
 // This file scores backlogs in hindsight. When many rows arrive at once, the version that was newest then is too old to
-// represent the job. The trainer makes versions within such a backlog (trainer/core/backlog.go). The rows wait for
+// represent the job. The trainer makes versions within such a backlog (trainer/core/backlog_cuts.go). The rows wait for
 // these versions, and each row is scored by the newest one that was not trained on it.
 
 const (

@@ -100,7 +100,7 @@ var mutants = []mutant{
 		`		if ok && number <= last && !needed[name] {`, `		if ok && number < last-2 {`}}, nil, false},
 	{"commit without all parts", []sourceEdit{{"trainer/core/rounds.go",
 		`len(b.written) == len(c.psIDs) && !b.commits`, `len(b.written) > 0 && !b.commits`}}, nil, false},
-	{"serving an unpublished version", []sourceEdit{{"serving/core.go",
+	{"serving an unpublished version", []sourceEdit{{"serving/choose_served_version.go",
 		`	return rec.Version, true`, `	return rec.Version + 1, true`}}, nil, false},
 	{"duplicate push applied twice", []sourceEdit{{"ps/core/core.go",
 		`m.isApplied(ev.Range); applied {`, `m.isApplied(ev.Range); applied && ev.ID == 0 {`}}, nil, false},
@@ -160,7 +160,7 @@ var mutants = []mutant{
 		return`}}, nil, true},
 	{"deposed run stays deposed", []sourceEdit{{"trainer/leadership.go",
 		`	if !r.deposed && l.seen`, `	if r.deposed || l.seen`}}, nil, true},
-	{"decision without evidence", []sourceEdit{{"judge/gate/book.go",
+	{"decision without evidence", []sourceEdit{{"judge/gate/not_worse_and_harm.go",
 		`By: byGate, Evidence: checks,`, `By: byGate, Evidence: checks[:0],`}}, nil, false},
 	{"optimizer step per push", []sourceEdit{{"ps/core/core.go",
 		`c.ledger[e.partition].floor, i+1 < len(c.gathered))`, `c.ledger[e.partition].floor, i < 0)`}}, []string{"-staleness", "0"}, false},
@@ -180,7 +180,7 @@ var mutants = []mutant{
 	{"pages stored in descending order of lanes", []sourceEdit{{"ps/core/core.go",
 		`		for i, e := range c.gathered {`, `		slices.Reverse(c.gathered)
 		for i, e := range c.gathered {`}}, nil, false},
-	{"a lane misses the round's first row", []sourceEdit{{"internal/order/rounds.go",
+	{"a lane misses the round's first row", []sourceEdit{{"internal/order/round_sizes.go",
 		`LaneShare{Rows: s.Skip, Every: s.Every}`, `LaneShare{Skip: 1, Rows: max(0, s.Skip-1), Every: s.Every}`}}, nil, false},
 	{"lanes one round too stale", []sourceEdit{{"trainer/core/lanes.go",
 		`int64(c.cfg.Staleness)+1-c.unfinishedRounds()`, `int64(c.cfg.Staleness)+2-c.unfinishedRounds()`}}, []string{"-staleness", "2"}, false},
@@ -202,7 +202,7 @@ var mutants = []mutant{
 		`debtShare*s.Debt`, `1e9*s.Debt`}}, gateTest, true},
 	{"gate: a worse challenger takes over", []sourceEdit{{"judge/gate/challenger.go",
 		`		own := nats(losses[row])`, `		own := natConverter(losses[row]) / 4`}}, gateTest, true},
-	{"gate: rows are scored by the first version for good", []sourceEdit{{"judge/internal/line/line.go",
+	{"gate: rows are scored by the first version for good", []sourceEdit{{"judge/internal/line/gate_driver.go",
 		`	p.heads = append(p.heads, versionScoringTurn{newest, from, p.cutOfLoadedVersion(newest)})`, `	if len(p.heads) == 0 {
 		p.heads = append(p.heads, versionScoringTurn{newest, from, p.cutOfLoadedVersion(newest)})
 	}`}}, gateTest, true},

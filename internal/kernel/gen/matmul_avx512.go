@@ -89,8 +89,8 @@ type vectors struct {
 	advance func(n int)
 }
 
-// tiles512 is the form of tiles256 for vectors of 16 values, and panels two vectors wide.
-func tiles512(mr int, of operands) {
+// emitMatmulTiles512 is the form of emitMatmulTiles256 for vectors of 16 values, and panels two vectors wide.
+func emitMatmulTiles512(mr int, of operands) {
 	name := fmt.Sprintf("%sx%d", of.name, mr)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, k, "+of.parameters()+"ldc, panels, step int, start, y *float32, mask, how uint32)")
 	Pragma("noescape")
@@ -99,7 +99,7 @@ func tiles512(mr int, of operands) {
 		"If start is not nil, it replaces the initial values of each row of C.",
 		"If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.",
 		"If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.")
-	restore := flushing(name)
+	restore := flushDenormals(name)
 	c := Load(Param("c"), GP64())
 	b := Load(Param("b"), GP64())
 	ldc := Load(Param("ldc"), GP64())
@@ -177,10 +177,10 @@ func tiles512(mr int, of operands) {
 	SHRL(Imm(16), bits)
 	JZ(LabelRef("narrow"))
 	Label("wide")
-	products512(acc, nv, mr, a, columns, k, "wide")
+	emitMultiplyAdds512(acc, nv, mr, a, columns, k, "wide")
 	JMP(LabelRef("summed"))
 	Label("narrow") // the last panel has one vector
-	products512(acc, 1, mr, a, columns, k, "narrow")
+	emitMultiplyAdds512(acc, 1, mr, a, columns, k, "narrow")
 
 	Label("summed")
 	how := GP32()
@@ -217,10 +217,10 @@ func tiles512(mr int, of operands) {
 	RET()
 }
 
-// flushing emits code that makes the processor treat denormal operands and results as zero, as the bfloat16
+// flushDenormals emits code that makes the processor treat denormal operands and results as zero, as the bfloat16
 // instructions do. The code does so only if bit 16 of the parameter "how" is set. The returned function emits the code
 // that restores the previous mode.
-func flushing(name string) (restore func()) {
+func flushDenormals(name string) (restore func()) {
 	was, now := AllocLocal(8), AllocLocal(8)
 	bits := GP32()
 	Load(Param("how"), bits)
@@ -243,9 +243,9 @@ func flushing(name string) (restore func()) {
 	}
 }
 
-// products512 emits k multiply-add steps on the first nv of each row's two sums. k must be positive. Every second row
+// emitMultiplyAdds512 emits k multiply-add steps on the first nv of each row's two sums. k must be positive. Every second row
 // of A uses an embedded broadcast, because the load ports have spare capacity and the CPU's front end does not.
-func products512(acc []VecVirtual, nv, mr int, a factor, b vectors, k Register, label string) {
+func emitMultiplyAdds512(acc []VecVirtual, nv, mr int, a factor, b vectors, k Register, label string) {
 	steps := func(n int) {
 		for l := range n {
 			col := make([]VecVirtual, nv)
@@ -294,8 +294,8 @@ func products512(acc []VecVirtual, nv, mr int, a factor, b vectors, k Register, 
 	JNZ(LabelRef(label + "one"))
 }
 
-// interleave512 emits a function that packs contiguous rows of A into a tile.
-func interleave512() {
+// emitPackTile512 emits a function that packs contiguous rows of A into a tile.
+func emitPackTile512() {
 	TEXT("interleave512", NOSPLIT, "func(dst, src *float32, k, stride, rows int)")
 	Pragma("noescape")
 	Doc("interleave512 packs up to 12 rows of src into a tile. The rows have k values and are stride bytes apart.",
@@ -337,7 +337,7 @@ func interleave512() {
 		r[i] = ZMM()
 		VMOVUPS_Z(Mem{Base: row, Index: done, Scale: 1}, there, r[i])
 	}
-	for l, column := range turn16(r) {
+	for l, column := range transpose16x16(r) {
 		VMOVUPS(column, tile, Mem{Base: dst, Disp: 4 * tileRows512 * l})
 	}
 	ADDQ(Imm(64), done)

@@ -44,9 +44,9 @@ func (r rows) advance(by Register) {
 	}
 }
 
-// gemm512 emits an AVX-512 micro-kernel. If half is true, the values of A and B are pairs of bfloat16 (bfloat.go), and
+// emitGemm512 emits an AVX-512 micro-kernel. If half is true, the values of A and B are pairs of bfloat16 (bfloat16.go), and
 // k counts pairs.
-func gemm512(mr, nv int, half bool) {
+func emitGemm512(mr, nv int, half bool) {
 	name, of := fmt.Sprintf("gemm512x%dx%d", mr, nv), ""
 	madd := func(x, y, acc VecVirtual) { VFMADD231PS(x, y, acc) }
 	if half {
@@ -148,7 +148,7 @@ func gemm512(mr, nv int, half bool) {
 	RET()
 }
 
-func gemm256(mr, nv int, masked bool) {
+func emitGemm256(mr, nv int, masked bool) {
 	suffix := ""
 	if masked {
 		suffix = "m"
@@ -227,8 +227,8 @@ func gemm256(mr, nv int, masked bool) {
 	RET()
 }
 
-// pack512 emits a function that copies rows of up to 32 values into a panel, padded with zeros.
-func pack512() {
+// emitPackPanel512 emits a function that copies rows of up to 32 values into a panel, padded with zeros.
+func emitPackPanel512() {
 	TEXT("pack512", NOSPLIT, "func(dst, src *float32, rows, dstStride, srcStride int, mask0, mask1 uint32)")
 	Pragma("noescape")
 	Doc("pack512 copies rows of up to 32 values from src to dst. The masks select the columns, and the others become zero.",
@@ -269,8 +269,8 @@ func pack512() {
 	RET()
 }
 
-// pack256 emits a function that copies rows of 8 values.
-func pack256() {
+// emitPackPanel256 emits a function that copies rows of 8 values.
+func emitPackPanel256() {
 	TEXT("pack256", NOSPLIT, "func(dst, src *float32, rows, dstStride, srcStride int)")
 	Pragma("noescape")
 	Doc("pack256 copies rows of 8 values from src to dst. Strides are in bytes.")
@@ -291,8 +291,8 @@ func pack256() {
 	RET()
 }
 
-// transpose8 emits a function that transposes 8 rows of 8·blocks values into 8·blocks rows of 8.
-func transpose8() {
+// emitTranspose8 emits a function that transposes 8 rows of 8·blocks values into 8·blocks rows of 8.
+func emitTranspose8() {
 	TEXT("transpose8", NOSPLIT, "func(dst, src *float32, blocks, dstStride, srcStride int)")
 	Pragma("noescape")
 	Doc("transpose8 writes dst[l][i] = src[i][l] for 8 rows i and 8·blocks columns l. Strides are in bytes.")
@@ -306,7 +306,7 @@ func transpose8() {
 	MOVQ(U32(32), step)
 	Label("block")
 	for l := 0; l < 8; l += 4 {
-		for _, row := range turn8x4(in, l) {
+		for _, row := range transpose8x4(in, l) {
 			VMOVUPS(row, Mem{Base: dst})
 			ADDQ(ds, dst)
 		}
@@ -318,9 +318,9 @@ func transpose8() {
 	RET()
 }
 
-// turn8x4 loads values l to l+3 of 8 rows and returns them transposed, as four columns. It loads rows directly into
+// transpose8x4 loads values l to l+3 of 8 rows and returns them transposed, as four columns. It loads rows directly into
 // vector halves, because only one execution port can shuffle.
-func turn8x4(in rows, l int) (columns [4]VecVirtual) {
+func transpose8x4(in rows, l int) (columns [4]VecVirtual) {
 	var r [4]VecVirtual // r[i] holds rows i and i+4
 	for i := range r {
 		low := XMM()
@@ -340,8 +340,8 @@ func turn8x4(in rows, l int) (columns [4]VecVirtual) {
 	return columns
 }
 
-// turnedDot256 is the form of turnedDot for vectors of 8 values. It processes two independent 8 × 8 blocks at a time.
-func turnedDot256() {
+// emitTransposedDot256 is the form of emitTransposedDot512 for vectors of 8 values. It processes two independent 8 × 8 blocks at a time.
+func emitTransposedDot256() {
 	TEXT("turnedDot256", NOSPLIT, "func(c, a, b *float32, blocks, ldb int)")
 	Pragma("noescape")
 	Doc("turnedDot256 adds the dot product of a and row j of b to c[j], for 16 rows of 8·blocks values each.",
@@ -363,7 +363,7 @@ func turnedDot256() {
 	Label("block")
 	for l := 0; l < 8; l += 4 {
 		for i, sum := range acc { // alternate between the sums to hide the latency of addition
-			for at, column := range turn8x4(in[i], l) {
+			for at, column := range transpose8x4(in[i], l) {
 				x := YMM()
 				VBROADCASTSS(Mem{Base: a, Disp: 4 * (l + at)}, x)
 				VFMADD231PS(column, x, sum)
@@ -383,9 +383,9 @@ func turnedDot256() {
 	RET()
 }
 
-// turnedDot emits a function that adds to c the dot products of a with 16·blocks rows of b. It sums in ascending order
+// emitTransposedDot512 emits a function that adds to c the dot products of a with 16·blocks rows of b. It sums in ascending order
 // of l, like the micro-kernels, by transposing 16 × 16 blocks in registers.
-func turnedDot(blocks int) {
+func emitTransposedDot512(blocks int) {
 	name := fmt.Sprintf("turnedDot512x%d", 16*blocks)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, blocks, ldb int)")
 	Pragma("noescape")
@@ -407,7 +407,7 @@ func turnedDot(blocks int) {
 	Label("block")
 	for l := 0; l < 16; l += 8 {
 		for i, sum := range acc { // alternate between the sums to hide the latency of addition
-			for at, column := range turnHalf(in, 16*i, l) {
+			for at, column := range transposeHalfBlock(in, 16*i, l) {
 				VFMADD231PS_BCST(Mem{Base: a, Disp: 4 * (l + at)}, column, sum)
 			}
 		}
@@ -424,9 +424,9 @@ func turnedDot(blocks int) {
 	RET()
 }
 
-// turnHalf loads values l to l+7 of 16 rows, starting at row first, and returns them transposed, as eight columns. It
+// transposeHalfBlock loads values l to l+7 of 16 rows, starting at row first, and returns them transposed, as eight columns. It
 // loads rows directly into vector halves, because only one execution port can shuffle.
-func turnHalf(in rows, first, l int) (columns [8]VecVirtual) {
+func transposeHalfBlock(in rows, first, l int) (columns [8]VecVirtual) {
 	r := make([]VecVirtual, 8) // r[i] holds rows i and i+4 if i < 4, and rows i+4 and i+8 otherwise
 	for i := range r {
 		row := first + i + i&4
@@ -447,21 +447,21 @@ func turnHalf(in rows, first, l int) (columns [8]VecVirtual) {
 	}
 	pairs(VUNPCKLPS, VUNPCKHPS, 1)
 	pairs(VUNPCKLPD, VUNPCKHPD, 2)
-	pairs(quarters(0x88), quarters(0xdd), 4)
+	pairs(shuffleQuarters(0x88), shuffleQuarters(0xdd), 4)
 	for l := range columns {
 		columns[l] = r[l&4|l&1<<1|l>>1&1]
 	}
 	return columns
 }
 
-// quarters returns an emitter that shuffles the 128-bit quarters of two vectors according to the immediate how.
-func quarters(how uint8) func(...Op) {
+// shuffleQuarters returns an emitter that shuffles the 128-bit quarters of two vectors according to the immediate how.
+func shuffleQuarters(how uint8) func(...Op) {
 	return func(ops ...Op) { VSHUFF32X4(append([]Op{U8(how)}, ops...)...) }
 }
 
-// turn16 transposes 16 or 12 vectors of 16 values, and returns the columns in order. With 12 vectors, the last four
+// transpose16x16 transposes 16 or 12 vectors of 16 values, and returns the columns in order. With 12 vectors, the last four
 // values of each column are unspecified.
-func turn16(r []VecVirtual) (columns [16]VecVirtual) {
+func transpose16x16(r []VecVirtual) (columns [16]VecVirtual) {
 	rows := len(r)
 	for i := rows; i < 16; i++ {
 		r = append(r, r[i-4])
@@ -485,8 +485,8 @@ func turn16(r []VecVirtual) (columns [16]VecVirtual) {
 	// First transpose 4 × 4 blocks within each 128-bit quarter, then transpose the quarters.
 	pairs(VUNPCKLPS, VUNPCKHPS, 1)
 	pairs(VUNPCKLPD, VUNPCKHPD, 2)
-	pairs(quarters(0x88), quarters(0xdd), 4)
-	pairs(quarters(0x88), quarters(0xdd), 8)
+	pairs(shuffleQuarters(0x88), shuffleQuarters(0xdd), 4)
+	pairs(shuffleQuarters(0x88), shuffleQuarters(0xdd), 8)
 	for l := range columns {
 		columns[l] = r[l&12|l&1<<1|l>>1&1] // swap the low two bits of the index
 	}

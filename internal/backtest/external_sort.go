@@ -22,7 +22,7 @@ const (
 	sortBytes, sortedRows = 32 << 20, 512
 )
 
-// A externalSorter sorts rows by time in a temporary file: an external merge sort. Rows of equal time keep their order. Input that is sorted
+// An externalSorter sorts rows by time in a temporary file: an external merge sort. Rows of equal time keep their order. Input that is sorted
 // already makes a single run. Call add for all rows, then flush, then any other method.
 type externalSorter struct {
 	file   *os.File

@@ -6,17 +6,17 @@ import (
 	"github.com/mmcloughlin/avo/reg"
 )
 
-// probes emits the steps by which a hash table looks up a block of ids. They need only SSE2.
-func probes() {
-	probeLines()
-	probeRows()
-	probeCells()
-	probeWeights()
-	probeMarked()
+// emitHashLookupSteps emits the steps by which a hash table looks up a block of ids. They need only SSE2.
+func emitHashLookupSteps() {
+	emitProbeLines()
+	emitProbeRows()
+	emitProbeCells()
+	emitProbeWeights()
+	emitProbeMarked()
 }
 
-// each emits a loop over i in [0, n). n must be at least 1.
-func each(n reg.GPVirtual, body func(i reg.GPVirtual)) {
+// emitIndexLoop emits a loop over i in [0, n). n must be at least 1.
+func emitIndexLoop(n reg.GPVirtual, body func(i reg.GPVirtual)) {
 	i := GP64()
 	XORQ(i, i)
 	Label("each")
@@ -27,14 +27,14 @@ func each(n reg.GPVirtual, body func(i reg.GPVirtual)) {
 	JLT(LabelRef("each"))
 }
 
-func probeLines() {
+func emitProbeLines() {
 	TEXT("probeLinesSSE", NOSPLIT, "func(lines **byte, dir *byte, mask int, hashes *uint64, n int)")
 	Pragma("noescape")
 	Doc("probeLinesSSE is the SSE implementation of ProbeLines.")
 	lines, dir, mask := Load(Param("lines"), GP64()), Load(Param("dir"), GP64()), Load(Param("mask"), GP64())
 	hashes, n := Load(Param("hashes"), GP64()), Load(Param("n"), GP64()).(reg.GPVirtual)
 	hash, at, many := GP64(), GP64(), GP64()
-	each(n, func(i reg.GPVirtual) {
+	emitIndexLoop(n, func(i reg.GPVirtual) {
 		MOVQ(Mem{Base: hashes, Index: i, Scale: 8}, at)
 		MOVL(at.As32(), hash.As32())
 		ANDQ(mask, at)
@@ -51,7 +51,7 @@ func probeLines() {
 	RET()
 }
 
-func probeRows() {
+func emitProbeRows() {
 	TEXT("probeRowsSSE", NOSPLIT, "func(rows *int32, lines **byte, hashes *uint64, n int)")
 	Pragma("noescape")
 	Doc("probeRowsSSE is the SSE implementation of ProbeRows.")
@@ -60,7 +60,7 @@ func probeRows() {
 	every, line, tag, found := GP64(), GP64(), GP64(), GP64()
 	tags, want := XMM(), XMM()
 	MOVQ(U64(0x0101010101010101), every)
-	each(n, func(i reg.GPVirtual) {
+	emitIndexLoop(n, func(i reg.GPVirtual) {
 		MOVQ(Mem{Base: lines, Index: i, Scale: 8}, line)
 		MOVOU(Mem{Base: line}, tags)
 		MOVBLZX(Mem{Base: hashes, Index: i, Scale: 8, Disp: 4}, tag.As32())
@@ -82,7 +82,7 @@ func probeRows() {
 	RET()
 }
 
-func probeCells() {
+func emitProbeCells() {
 	TEXT("probeCellsSSE", NOSPLIT, "func(cells **float32, chunks **byte, shift int, stride int, rows *int32, n int, size int)")
 	Pragma("noescape")
 	Doc("probeCellsSSE is the SSE implementation of ProbeCells.")
@@ -94,7 +94,7 @@ func probeCells() {
 	MOVQ(I32(-1), mask)
 	SHLQ(reg.CL, mask)
 	NOTQ(mask)
-	each(n, func(i reg.GPVirtual) {
+	emitIndexLoop(n, func(i reg.GPVirtual) {
 		XORQ(cell, cell)
 		MOVLQSX(Mem{Base: rows, Index: i, Scale: 4}, row)
 		TESTQ(row, row)
@@ -119,7 +119,7 @@ func probeCells() {
 	RET()
 }
 
-func probeWeights() {
+func emitProbeWeights() {
 	TEXT("probeWeightsSSE", NOSPLIT, "func(dst *float32, dim int, cells **float32, ids *uint64, n int) int")
 	Pragma("noescape")
 	Doc("probeWeightsSSE is the SSE implementation of ProbeWeights.")
@@ -169,7 +169,7 @@ func probeWeights() {
 	RET()
 }
 
-func probeMarked() {
+func emitProbeMarked() {
 	TEXT("probeMarkedSSE", NOSPLIT, "func(cells **float32, ids *uint64, rows *int32, marks *uint64, words int, n int) int")
 	Pragma("noescape")
 	Doc("probeMarkedSSE is the SSE implementation of ProbeMarked.")

@@ -6,13 +6,13 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// sumGroups emits the loop of SumGroups. It passes over all rows for 64 columns at a time, and keeps their sums in
+// emitSumRowGroups emits the loop of SumGroups. It passes over all rows for 64 columns at a time, and keeps their sums in
 // registers until the group ends.
 //
 // Group ends are unpredictable, so the loop has no branch for them. It stores every partial sum at the group's
 // destination. After a group's last row, the destination advances and the sum restarts from -0, which does not affect
 // its bits.
-func sumGroups(bytes int) {
+func emitSumRowGroups(bytes int) {
 	const columns = 64
 	name, maskType := "sumGroups256", "*int32"
 	if bytes == 64 {
@@ -80,16 +80,16 @@ func sumGroups(bytes int) {
 		DECQ(n)
 		JNZ(LabelRef(label))
 	}
-	byColumns(bytes, columns, left, pass, func(values int) {
+	loopOverColumnBlocks(bytes, columns, left, pass, func(values int) {
 		ADDQ(U32(uint32(4*values)), dst)
 		ADDQ(U32(uint32(4*values)), src)
 	})
 }
 
-// byColumns emits passes over the rows until the register that counts the remaining columns is used up. The passes
+// loopOverColumnBlocks emits passes over the rows until the register that counts the remaining columns is used up. The passes
 // process blocks of columns first, then pairs of vectors, then single vectors, and finally the lanes that the
-// function's mask parameter selects. byColumns also emits the function's return.
-func byColumns(bytes, columns int, left Register, pass func(label string, vectors int, w width, lanes VecVirtual), advance func(values int)) {
+// function's mask parameter selects. loopOverColumnBlocks also emits the function's return.
+func loopOverColumnBlocks(bytes, columns int, left Register, pass func(label string, vectors int, w width, lanes VecVirtual), advance func(values int)) {
 	w := width{bytes: bytes}
 	Label("blocks")
 	CMPQ(left, U32(uint32(columns)))
@@ -131,9 +131,9 @@ func byColumns(bytes, columns int, left Register, pass func(label string, vector
 	RET()
 }
 
-// addShared emits the loop of AddShared. It keeps 64 columns of a row of dst in registers while it adds the rows of all
+// emitAddShared emits the loop of AddShared. It keeps 64 columns of a row of dst in registers while it adds the rows of all
 // matrices.
-func addShared(bytes int) {
+func emitAddShared(bytes int) {
 	const columns = 64
 	name, maskType := "addShared256", "*int32"
 	if bytes == 64 {
@@ -191,7 +191,7 @@ func addShared(bytes int) {
 		CMPQ(row, n)
 		JL(LabelRef(label))
 	}
-	byColumns(bytes, columns, left, pass, func(values int) {
+	loopOverColumnBlocks(bytes, columns, left, pass, func(values int) {
 		ADDQ(U32(uint32(4*values)), dst)
 		ADDQ(U32(uint32(4*values)), column)
 	})

@@ -55,9 +55,9 @@ func (s nextRows) advance(n int) {
 	LEAQ(Mem{Base: s.at, Index: s.stride, Scale: uint8(n)}, s.at)
 }
 
-// tiles256 emits the micro-kernel of gemm256 for a whole row of tiles. Unrolling four steps of l and using constant
+// emitMatmulTiles256 emits the micro-kernel of emitGemm256 for a whole row of tiles. Unrolling four steps of l and using constant
 // strides leaves few instructions besides the multiplications. That matters if another hardware thread shares the core.
-func tiles256(mr int, of operands) {
+func emitMatmulTiles256(mr int, of operands) {
 	name := fmt.Sprintf("%sx%d", of.name, mr)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, k, "+of.parameters()+"ldc, panels, step int, mask *int32, start, y *float32, relu int)")
 	Pragma("noescape")
@@ -148,7 +148,7 @@ func tiles256(mr int, of operands) {
 			advance: r.advance,
 		}
 	}
-	products256(acc, mr, a, columns, k)
+	emitMultiplyAdds256(acc, mr, a, columns, k)
 
 	Label("summed")
 	relu := Load(Param("relu"), GP64())
@@ -208,8 +208,8 @@ func tiles256(mr int, of operands) {
 	RET()
 }
 
-// products256 emits k multiply-add steps on the sums of a tile with mr rows. k must be positive.
-func products256(acc []VecVirtual, mr int, a factor, b vectors, k Register) {
+// emitMultiplyAdds256 emits k multiply-add steps on the sums of a tile with mr rows. k must be positive.
+func emitMultiplyAdds256(acc []VecVirtual, mr int, a factor, b vectors, k Register) {
 	steps := func(n int) {
 		for l := range n {
 			col := []VecVirtual{YMM(), YMM()}
@@ -243,8 +243,8 @@ func products256(acc []VecVirtual, mr int, a factor, b vectors, k Register) {
 	JNZ(LabelRef("one"))
 }
 
-// interleave256 emits a function that packs contiguous rows of A into a tile.
-func interleave256() {
+// emitPackTile256 emits a function that packs contiguous rows of A into a tile.
+func emitPackTile256() {
 	TEXT("interleave256", NOSPLIT, "func(dst, src *float32, blocks, stride, rows int)")
 	Pragma("noescape")
 	Doc("interleave256 packs up to 6 rows of src into a tile. The rows have 8·blocks values and are stride bytes apart.",

@@ -19,13 +19,13 @@ import (
 // of the even ones, each by a fused multiply-add.
 func dotPairs(x, y, acc VecVirtual) { VFNMSUB231PS(x, y, acc) }
 
-// toHalf emits VCVTNE2PS2BF16, which rounds low into the lower 16 lanes of dst, and high into the upper 16.
-func toHalf(low, high, dst VecVirtual) { VSCALEFPS(low, high, dst) }
+// roundToBFloat16 emits VCVTNE2PS2BF16, which rounds low into the lower 16 lanes of dst, and high into the upper 16.
+func roundToBFloat16(low, high, dst VecVirtual) { VSCALEFPS(low, high, dst) }
 
 var stands = regexp.MustCompile(`(?m)^\t(VFNMSUB231PS|VSCALEFPS) +Z(\d+), Z(\d+), Z(\d+)$`)
 
-// spell replaces the placeholders of bfloat16 instructions in the file that the flag -out names.
-func spell() error {
+// encodeBFloat16Placeholders replaces the placeholders of bfloat16 instructions in the file that the flag -out names.
+func encodeBFloat16Placeholders() error {
 	path := flagValue("out")
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -48,7 +48,7 @@ func spell() error {
 		}
 		var b strings.Builder
 		fmt.Fprintf(&b, "\t// %s Z%d, Z%d, Z%d\n\t", name, r[0], r[1], r[2])
-		for i, v := range evex(opcode, prefix, r[2], r[1], r[0]) {
+		for i, v := range encodeEVEX(opcode, prefix, r[2], r[1], r[0]) {
 			if i > 0 {
 				b.WriteString("; ")
 			}
@@ -59,9 +59,9 @@ func spell() error {
 	return os.WriteFile(path, []byte(out), 0o644)
 }
 
-// evex encodes an instruction of opcode map 0F38 on 512-bit registers, W 0, unmasked: reg is the
+// encodeEVEX encodes an instruction of opcode map 0F38 on 512-bit registers, W 0, unmasked: reg is the
 // destination, vvvv the first source, rm the second.
-func evex(opcode, prefix, reg, vvvv, rm int) []int {
+func encodeEVEX(opcode, prefix, reg, vvvv, rm int) []int {
 	not := func(v, bit int) int { return 1 - v>>bit&1 }
 	return []int{
 		0x62,
@@ -73,9 +73,9 @@ func evex(opcode, prefix, reg, vvvv, rm int) []int {
 	}
 }
 
-// pairRows512 emits a function that rounds two rows to bfloat16 and interleaves them, with the first row's value in the
+// emitPairRows512 emits a function that rounds two rows to bfloat16 and interleaves them, with the first row's value in the
 // lower half of each 32 bits. The masks select up to 32 columns, and the rest become zero.
-func pairRows512() {
+func emitPairRows512() {
 	TEXT("pairRows512", NOSPLIT, "func(dst, src *float32, pairs, dstStride, srcStride int, mask0, mask1 uint32)")
 	Pragma("noescape")
 	Doc("pairRows512 rounds rows of up to 32 values to bfloat16, and interleaves each two rows of src into one row of dst.",
@@ -91,12 +91,12 @@ func pairRows512() {
 	KMOVW(m0, k0)
 	KMOVW(m1, k1)
 	order := ZMM()
-	VMOVDQU16(zipped(), order)
+	VMOVDQU16(interleavePermutation(), order)
 	half := func(disp int, mask Register) {
 		x, y := ZMM(), ZMM()
 		VMOVUPS_Z(Mem{Base: src, Disp: disp}, mask, x)
 		VMOVUPS_Z(Mem{Base: src, Disp: disp, Index: ss, Scale: 1}, mask, y)
-		toHalf(x, y, x)
+		roundToBFloat16(x, y, x)
 		VPERMW(x, order, x)
 		VMOVUPS(x, Mem{Base: dst, Disp: disp})
 	}
@@ -121,8 +121,8 @@ func pairRows512() {
 	}
 }
 
-// zipped returns the permutation that interleaves lanes 0…15 with lanes 16…31.
-func zipped() Mem {
+// interleavePermutation returns the permutation that interleaves lanes 0…15 with lanes 16…31.
+func interleavePermutation() Mem {
 	m := GLOBL("zipped", RODATA|NOPTR)
 	for i := range 16 {
 		DATA(4*i, U32(uint32(i)|uint32(i+16)<<16))
@@ -130,8 +130,8 @@ func zipped() Mem {
 	return m
 }
 
-// halve512 emits a function that rounds values to bfloat16 and stores two per 32-bit word.
-func halve512() {
+// emitToBFloat16AVX512 emits a function that rounds values to bfloat16 and stores two per 32-bit word.
+func emitToBFloat16AVX512() {
 	TEXT("halve512", NOSPLIT, "func(dst, src *float32, n int)")
 	Pragma("noescape")
 	Doc("halve512 rounds n values to bfloat16 and stores them contiguously. If n is odd, it appends one zero.")
@@ -144,7 +144,7 @@ func halve512() {
 	x, y := ZMM(), ZMM()
 	VMOVUPS(Mem{Base: src}, x)
 	VMOVUPS(Mem{Base: src, Disp: 64}, y)
-	toHalf(x, y, x)
+	roundToBFloat16(x, y, x)
 	VMOVUPS(x, Mem{Base: dst})
 	ADDQ(U32(128), src)
 	ADDQ(U32(64), dst)
@@ -167,15 +167,15 @@ func halve512() {
 	KMOVW(low.As32(), k2)
 	VMOVUPS_Z(Mem{Base: src}, k0, x)
 	VMOVUPS_Z(Mem{Base: src, Disp: 64}, k1, y)
-	toHalf(x, y, x)
+	roundToBFloat16(x, y, x)
 	VMOVUPS(x, k2, Mem{Base: dst})
 	Label("done")
 	VZEROUPPER()
 	RET()
 }
 
-// rounding returns an emitter of code that rounds 8 values like toBFloat16. The values stay in float32 format.
-func rounding() func(x VecVirtual) {
+// bfloat16Rounder returns an emitter of code that rounds 8 values like toBFloat16. The values stay in float32 format.
+func bfloat16Rounder() func(x VecVirtual) {
 	ones := YMM()
 	VPCMPEQD(ones, ones, ones)
 	constant := func(right, left uint8) VecVirtual { // constant builds a bit mask by shifting an all-ones vector right and then left.
@@ -210,15 +210,15 @@ func rounding() func(x VecVirtual) {
 	}
 }
 
-// swapHalves256 emits the vectorized form of swapPairs.
-func swapHalves256() {
+// emitSwapPairs256 emits the vectorized form of swapPairs.
+func emitSwapPairs256() {
 	TEXT("swapHalves256", NOSPLIT, "func(dst, src *float32, blocks int)")
 	Pragma("noescape")
 	Doc("swapHalves256 rounds 8·blocks values to bfloat16 and swaps the two values of each adjacent pair.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	n := Load(Param("blocks"), GP64())
-	round := rounding()
+	round := bfloat16Rounder()
 	Label("block")
 	x := YMM()
 	VMOVUPS(Mem{Base: src}, x)
@@ -233,8 +233,8 @@ func swapHalves256() {
 	RET()
 }
 
-// swapRows256 emits the vectorized form of swapRows, for eight columns.
-func swapRows256() {
+// emitSwapRows256 emits the vectorized form of swapRows, for eight columns.
+func emitSwapRows256() {
 	TEXT("swapRows256", NOSPLIT, "func(dst, src *float32, pairs, dstStride, srcStride int)")
 	Pragma("noescape")
 	Doc("swapRows256 rounds 8 values in each of 2·pairs rows to bfloat16, and swaps the two rows of each adjacent pair.",
@@ -244,7 +244,7 @@ func swapRows256() {
 	n := Load(Param("pairs"), GP64())
 	ds := Load(Param("dstStride"), GP64())
 	ss := Load(Param("srcStride"), GP64())
-	round := rounding()
+	round := bfloat16Rounder()
 	Label("pair")
 	x, y := YMM(), YMM()
 	VMOVUPS(Mem{Base: src, Index: ss, Scale: 1}, x)

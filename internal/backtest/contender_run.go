@@ -31,7 +31,7 @@ type contenderRun struct {
 	updates bool           // true if the job's replicas would get live updates
 	q       rowQueue
 	judge   judge
-	pace    updateBatchSizer
+	pace    labelBatchSizer
 
 	caughtUp  bool  // true once the whole backlog is learned
 	stuck     bool  // true from when the gate finds that the labels have stopped changing, until a version is made after they change again
@@ -60,7 +60,7 @@ type chunkLosses struct {
 	scored          []rowLosses // losses of the chunk's last rows, those in the scored range
 }
 
-// An rowLosses holds the losses on one row, in the unit of the result.
+// A rowLosses holds the losses on one row, in the unit of the result.
 type rowLosses struct {
 	served, ungated float64
 	by              int // predictor that served: byConstant, byAnchor or byNewest
@@ -87,7 +87,7 @@ const (
 )
 
 func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, store *blob.Bucket) (_ *contenderRun, err error) {
-	p := &contenderRun{preparedContender: e, r: r, skipped: map[string]int64{}, pace: updateBatchSizer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
+	p := &contenderRun{preparedContender: e, r: r, skipped: map[string]int64{}, pace: labelBatchSizer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
 	if p.plan, p.windows, err = model.CompileFeaturesAndWindows(e.spec, r.schema); err != nil {
 		return nil, err
 	}

@@ -28,7 +28,7 @@ type node struct {
 	outputs []uint64 // TensorFlow DataType of each output
 }
 
-// An nodeInput is an input of a node. It refers to an output of another node, or has output -1 for a control dependency.
+// A nodeInput is an input of a node. It refers to an output of another node, or has output -1 for a control dependency.
 type nodeInput struct {
 	node   int
 	output int

@@ -50,9 +50,9 @@ func strip(bytes int) {
 		advance: func(n int) { ADDQ(U32(uint32(panel*n)), row) },
 	}
 	if bytes == 64 {
-		products512(acc, nv, mr, a, columns, k, "")
+		emitMultiplyAdds512(acc, nv, mr, a, columns, k, "")
 	} else {
-		products256(acc, mr, a, columns, k)
+		emitMultiplyAdds256(acc, mr, a, columns, k)
 	}
 	Label("summed")
 	to, ldc := GP64(), Load(Param("ldc"), GP64())

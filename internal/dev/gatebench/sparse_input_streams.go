@@ -60,16 +60,16 @@ func (s *sparseInputStream) addInput(k columnCategoryKey, x float64) {
 	s.inputs = append(s.inputs, sparseInput{id, float32(x)})
 }
 
-func (s *sparseInputStream) addNumber(column int, x float64) {
+func (s *sparseInputStream) addNumberToRow(column int, x float64) {
 	s.addInput(columnCategoryKey{column, ""}, x)
 }
-func (s *sparseInputStream) addCategory(column int, value string) {
+func (s *sparseInputStream) addCategoryToRow(column int, value string) {
 	s.addInput(columnCategoryKey{column, "=" + value}, 1)
 }
 
 // endRow adds the intercept and the label.
 func (s *sparseInputStream) endRow(label float64) {
-	s.addNumber(-1, 1)
+	s.addNumberToRow(-1, 1)
 	s.ends, s.labels = append(s.ends, len(s.inputs)), append(s.labels, label)
 }
 
@@ -152,10 +152,10 @@ func parseCell(cell string) float64 {
 func encodeElec2(rows [][]string) *sparseInputStream {
 	s := newSparseInputStream("elec2")
 	for _, r := range rows {
-		s.addCategory(0, fmt.Sprint(math.Round(parseCell(r[0])*47)))
-		s.addCategory(1, fmt.Sprint(max(0, min(19, 1+math.Floor(18*math.Log(parseCell(r[1])/0.01+1e-9)/math.Log(30))))))
+		s.addCategoryToRow(0, fmt.Sprint(math.Round(parseCell(r[0])*47)))
+		s.addCategoryToRow(1, fmt.Sprint(max(0, min(19, 1+math.Floor(18*math.Log(parseCell(r[1])/0.01+1e-9)/math.Log(30))))))
 		for c := 1; c < 6; c++ {
-			s.addNumber(c, parseCell(r[c]))
+			s.addNumberToRow(c, parseCell(r[c]))
 		}
 		s.endRow(parseCell(r[6]))
 	}
@@ -215,7 +215,7 @@ func (s *sparseInputStream) columnEncoder(column int, sample [][]string) func(ro
 		if err != nil {
 			return func(row []string) {
 				for word := range strings.FieldsSeq(row[column]) {
-					s.addCategory(column, word)
+					s.addCategoryToRow(column, word)
 				}
 			}
 		}
@@ -230,11 +230,11 @@ func (s *sparseInputStream) columnEncoder(column int, sample [][]string) func(ro
 	}
 	return func(row []string) {
 		x := squash(parseCell(row[column]))
-		s.addNumber(column, max(-5, min(5, (x-mean)/(math.Sqrt(variance)+1e-3))))
+		s.addNumberToRow(column, max(-5, min(5, (x-mean)/(math.Sqrt(variance)+1e-3))))
 		if len(distinct) <= 50 {
-			s.addCategory(column, row[column])
+			s.addCategoryToRow(column, row[column])
 		} else {
-			s.addCategory(column, strconv.Itoa(sort.SearchFloat64s(edges, x)))
+			s.addCategoryToRow(column, strconv.Itoa(sort.SearchFloat64s(edges, x)))
 		}
 	}
 }
@@ -262,7 +262,7 @@ func (p knownEffectsConfig) generateStream() *sparseInputStream {
 		score := 0.0
 		for c := range 8 {
 			x := rng.NormFloat64()
-			s.addNumber(c, x)
+			s.addNumberToRow(c, x)
 			if c%2 == 0 && p.turn > 0 && i/p.turn%2 == 1 {
 				x = -x
 			}
@@ -270,8 +270,8 @@ func (p knownEffectsConfig) generateStream() *sparseInputStream {
 		}
 		shop, u := rng.IntN(20), rng.Float64()
 		user := int(400 * u * u)
-		s.addCategory(8, strconv.Itoa(shop))
-		s.addCategory(9, strconv.Itoa(user))
+		s.addCategoryToRow(8, strconv.Itoa(shop))
+		s.addCategoryToRow(9, strconv.Itoa(user))
 		score += 0.4*effects[shop] + 0.5*effects[20+user]
 		s.endRow(boolToFloat(rng.Float64() < 1/(1+math.Exp(-base-p.signal*score))))
 	}
@@ -286,11 +286,11 @@ func revenueStream(rows int, seed uint64) *sparseInputStream {
 		score := 0.0
 		for c := range 6 {
 			x := rng.NormFloat64()
-			s.addNumber(c, x)
+			s.addNumberToRow(c, x)
 			score += 0.4 * x
 		}
 		shop := rng.IntN(20)
-		s.addCategory(8, strconv.Itoa(shop))
+		s.addCategoryToRow(8, strconv.Itoa(shop))
 		score += 0.1 * float64(shop-10)
 		amount := 0.0
 		if rng.Float64() < 1/(1+math.Exp(2.5-score)) {

@@ -26,7 +26,7 @@ type writerSchema interface {
 	record(name string) (avroOrProtoType, error)
 }
 
-// A avroOrProtoType reads records of one Avro record type or Protobuf message type. Implementations must be comparable,
+// An avroOrProtoType reads records of one Avro record type or Protobuf message type. Implementations must be comparable,
 // because they are used as map keys.
 type avroOrProtoType interface {
 	describe() *dataType
