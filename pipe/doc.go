@@ -8,7 +8,7 @@
 //
 // A lease per pipe only avoids duplicate work. Its holder runs one lane per source partition:
 //
-//	pipes.go                the pipes that run in this process, and commands to them
+//	pipe_manager.go                the pipes that run in this process, and commands to them
 //	submit.go               checks a statement against its topics and creates a Record
 //	pipe_record.go               the cluster's record of a pipe
 //	pipe_runner.go          runs one pipe

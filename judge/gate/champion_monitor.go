@@ -8,7 +8,7 @@ import (
 
 // championMonitor is the state of the continuous comparison of the champion with the constant baseline.
 type championMonitor struct {
-	windowCursor
+	lossWindowCursor
 	provisional   bool // whether the champion is still unproven
 	byHand        bool // an operator chose the champion, so it is monitored but never withdrawn
 	publishedHere bool // whether this Book published the champion
@@ -42,15 +42,15 @@ func (b *Book) hasChampionToMonitor() bool {
 }
 
 // startMonitor starts to monitor the champion at the row that w points to.
-func (b *Book) startMonitor(w windowCursor, provisional, byHand bool) {
-	b.monitor = championMonitor{windowCursor: w, provisional: provisional, byHand: byHand}
-	b.monitor.since = b.cursorOffsets(&b.monitor.windowCursor)
+func (b *Book) startMonitor(w lossWindowCursor, provisional, byHand bool) {
+	b.monitor = championMonitor{lossWindowCursor: w, provisional: provisional, byHand: byHand}
+	b.monitor.since = b.cursorOffsets(&b.monitor.lossWindowCursor)
 }
 
 // addMonitorRow adds the next row to the champion's monitor, and withdraws the champion if it has fallen behind the baseline.
 func (b *Book) addMonitorRow() {
 	r := &b.monitor
-	part, at := b.advanceCursor(&r.windowCursor)
+	part, at := b.advanceCursor(&r.lossWindowCursor)
 	p := &b.win.parts[part]
 	if p.offsets[at] < max(b.champion.Cut[part], cutOffsetOrZero(b.cfg.From, part)) {
 		return
@@ -69,7 +69,7 @@ func (b *Book) addMonitorRow() {
 	}
 	if r.watch.rows >= watchRows && r.watch.events >= watchEvents && r.lead >= lagging {
 		r.past = r.watch.championLosses(b.champion.Version)
-		r.watch, r.since = comparisonSample{}, b.cursorOffsets(&r.windowCursor)
+		r.watch, r.since = comparisonSample{}, b.cursorOffsets(&r.lossWindowCursor)
 		r.since[part] = p.offsets[at]
 	}
 	r.watch.add(x, 0)
@@ -136,7 +136,7 @@ func (b *Book) replaceChampionWithBaseline() {
 				formatThousands(w.rows), u.Name(), version, u.LossForDisplay(f.Loss), u.LossForDisplay(f.Prior.Loss)),
 		},
 	}
-	for p, next := range b.cursorOffsets(&r.windowCursor) {
+	for p, next := range b.cursorOffsets(&r.lossWindowCursor) {
 		o.Over = append(o.Over, tidemill.Range{First: min(r.since[p], next), Next: next})
 	}
 	b.out = append(b.out, o)

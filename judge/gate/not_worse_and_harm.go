@@ -74,13 +74,13 @@ type candidate struct {
 	version int64
 	cut     tidemill.Cut
 	mech    Mechanics
-	windowCursor
+	lossWindowCursor
 	comparisonSample
 	nonFinite bool // the candidate's loss was not finite on some row
 }
 
-// windowCursor is a cursor into the window: it points to the next row to process.
-type windowCursor struct {
+// lossWindowCursor is a cursor into the window: it points to the next row to process.
+type lossWindowCursor struct {
 	seq int64   // sequence number of the next row
 	idx []int64 // for each partition, the absolute index of its next row to process
 }
@@ -213,7 +213,7 @@ func (b *Book) findCandidate(version int64) *candidate {
 
 // restartTest restarts c's test against the current champion and anchor, from the oldest row in the window.
 func (b *Book) restartTest(c *candidate) {
-	c.comparisonSample, c.nonFinite, c.windowCursor = comparisonSample{}, false, b.oldestCursor()
+	c.comparisonSample, c.nonFinite, c.lossWindowCursor = comparisonSample{}, false, b.oldestCursor()
 }
 
 func (b *Book) restartAllTests() {
@@ -225,16 +225,16 @@ func (b *Book) restartAllTests() {
 }
 
 // oldestCursor returns a cursor at the oldest row in the window. The method last returns one at the next row to arrive.
-func (b *Book) oldestCursor() windowCursor {
-	w := windowCursor{seq: b.win.first, idx: make([]int64, b.cfg.Partitions)}
+func (b *Book) oldestCursor() lossWindowCursor {
+	w := lossWindowCursor{seq: b.win.first, idx: make([]int64, b.cfg.Partitions)}
 	for p := range w.idx {
 		w.idx[p] = b.win.parts[p].base
 	}
 	return w
 }
 
-func (b *Book) cursorAtWindowEnd() windowCursor {
-	w := windowCursor{seq: b.win.endSequence(), idx: make([]int64, b.cfg.Partitions)}
+func (b *Book) cursorAtWindowEnd() lossWindowCursor {
+	w := lossWindowCursor{seq: b.win.endSequence(), idx: make([]int64, b.cfg.Partitions)}
 	for p := range w.idx {
 		w.idx[p] = b.win.parts[p].endIndex()
 	}
@@ -242,7 +242,7 @@ func (b *Book) cursorAtWindowEnd() windowCursor {
 }
 
 // advanceCursor advances w by one row, and returns that row's partition and its position in the partition's slices.
-func (b *Book) advanceCursor(w *windowCursor) (part, at int) {
+func (b *Book) advanceCursor(w *lossWindowCursor) (part, at int) {
 	part = b.win.partitionAt(w.seq)
 	at = b.win.parts[part].positionOf(w.idx[part])
 	w.seq++
@@ -252,7 +252,7 @@ func (b *Book) advanceCursor(w *windowCursor) (part, at int) {
 
 // cursorOffsets returns the offset of w's next row in each partition. If that row has not arrived yet, it returns the offset
 // after the last row seen.
-func (b *Book) cursorOffsets(w *windowCursor) tidemill.Cut {
+func (b *Book) cursorOffsets(w *lossWindowCursor) tidemill.Cut {
 	out := make(tidemill.Cut, len(w.idx))
 	for i := range out {
 		p := &b.win.parts[i]
@@ -355,9 +355,9 @@ func (b *Book) processScoredRows() {
 		r := &b.monitor
 		if b.hasChampionToMonitor() {
 			if r.seq < b.win.first {
-				r.windowCursor = b.oldestCursor()
+				r.lossWindowCursor = b.oldestCursor()
 			}
-			if b.isNextRowScored(&r.windowCursor, max(b.champion.Cut[b.nextRowPartition(&r.windowCursor)], cutOffsetOrZero(b.cfg.From, b.nextRowPartition(&r.windowCursor))), b.champion.Version) {
+			if b.isNextRowScored(&r.lossWindowCursor, max(b.champion.Cut[b.nextRowPartition(&r.lossWindowCursor)], cutOffsetOrZero(b.cfg.From, b.nextRowPartition(&r.lossWindowCursor))), b.champion.Version) {
 				b.addMonitorRow()
 				continue
 			}
@@ -365,9 +365,9 @@ func (b *Book) processScoredRows() {
 		var next *candidate
 		for _, c := range b.candidates {
 			if c.seq < b.win.first {
-				c.windowCursor = b.oldestCursor()
+				c.lossWindowCursor = b.oldestCursor()
 			}
-			if (next == nil || c.seq < next.seq) && b.isNextRowScored(&c.windowCursor, b.firstTestOffset(c, b.nextRowPartition(&c.windowCursor)), c.version, b.champion.Version, b.anchor.Version) {
+			if (next == nil || c.seq < next.seq) && b.isNextRowScored(&c.lossWindowCursor, b.firstTestOffset(c, b.nextRowPartition(&c.lossWindowCursor)), c.version, b.champion.Version, b.anchor.Version) {
 				next = c
 			}
 		}
@@ -381,7 +381,7 @@ func (b *Book) processScoredRows() {
 }
 
 // nextRowPartition returns the partition of w's next row, or 0 if that row has not arrived yet.
-func (b *Book) nextRowPartition(w *windowCursor) int {
+func (b *Book) nextRowPartition(w *lossWindowCursor) int {
 	if w.seq >= b.win.endSequence() {
 		return 0
 	}
@@ -390,7 +390,7 @@ func (b *Book) nextRowPartition(w *windowCursor) int {
 
 // isNextRowScored reports whether w's next row has arrived and either lies before offset from or has been scored by all the
 // given versions.
-func (b *Book) isNextRowScored(w *windowCursor, from int64, versions ...int64) bool {
+func (b *Book) isNextRowScored(w *lossWindowCursor, from int64, versions ...int64) bool {
 	if w.seq >= b.win.endSequence() {
 		return false
 	}
@@ -416,7 +416,7 @@ func (b *Book) firstTestOffset(c *candidate, part int) int64 {
 
 // addRowToTest advances c by one row, and reports whether c should now be tested for a decision.
 func (b *Book) addRowToTest(c *candidate) bool {
-	part, at := b.advanceCursor(&c.windowCursor)
+	part, at := b.advanceCursor(&c.lossWindowCursor)
 	p := &b.win.parts[part]
 	if p.offsets[at] < b.firstTestOffset(c, part) {
 		return false
@@ -537,7 +537,7 @@ func (b *Book) publish(c *candidate, v Verdict) {
 		Model: b.cfg.Model, Version: c.version, Anchor: anchor.Version, Kind: KindGate, Provisional: v.Provisional, By: byGate, Why: o.Decision.Reason,
 	}
 	b.setChampion(Serving{c.version, c.cut}, anchor)
-	b.startMonitor(c.windowCursor, v.Provisional, false)
+	b.startMonitor(c.lossWindowCursor, v.Provisional, false)
 	b.monitor.proof, b.monitor.publishedHere = c.comparisonSample, true
 }
 

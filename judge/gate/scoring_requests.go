@@ -35,7 +35,7 @@ func (b *Book) Wants() []Want {
 		}
 	}
 	if b.hasChampionToMonitor() {
-		for p, from := range b.cursorOffsets(&b.monitor.windowCursor) {
+		for p, from := range b.cursorOffsets(&b.monitor.lossWindowCursor) {
 			least[p] = min(least[p], max(from, cutOffsetOrZero(b.champion.Cut, p), cutOffsetOrZero(b.cfg.From, p)))
 		}
 	}

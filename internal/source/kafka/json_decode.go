@@ -130,12 +130,12 @@ func newJSONDecoder(f *recordFormat, mem memory.Allocator) (_ *jsonDecoder, err 
 		d.namesAfter = d.namesAfter || strings.HasPrefix(name, "after.")
 		d.namesOther = d.namesOther || !isDebeziumEnvelopeColumn(name)
 	}
-	d.Records, err = f.newTextParser(file.JSONL, mem, d.isPlaceholder)
+	d.Records, err = f.newTextParser(file.JSONL, mem, d.isUnchangedValueMarker)
 	return d, err
 }
 
-// isPlaceholder implements file.JSONRecordRules.Marker.
-func (d *jsonDecoder) isPlaceholder(column int, text []byte) bool {
+// isUnchangedValueMarker implements file.JSONRecordRules.Marker.
+func (d *jsonDecoder) isUnchangedValueMarker(column int, text []byte) bool {
 	if c := &d.f.columns[column]; (text[0] == '-' || text[0] == '9' || text[0] == '2') && c.Type != "text" {
 		if len(text) < len("9223372036825200000") && !bytes.HasPrefix(bytes.TrimPrefix(text, []byte("-")), []byte("214")) {
 			return false

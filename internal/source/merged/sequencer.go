@@ -262,7 +262,7 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Sequ
 			}
 		}
 		now := time.Now()
-		wake := s.releaseDueOffsets(now)
+		wake := s.releaseExpiredHolds(now)
 		var n int64
 		out.Picks, n = s.merge.Take(out.Picks, most-out.Rows)
 		out.Rows, out.CaughtUp = out.Rows+n, s.merge.CaughtUp()
@@ -343,9 +343,9 @@ func (s *Sequencer) addBatch(a partitionReadResult) error {
 	return nil
 }
 
-// releaseDueOffsets releases the offsets that have been held long enough. It returns the time at which the next held offsets are
+// releaseExpiredHolds releases the offsets that have been held long enough. It returns the time at which the next held offsets are
 // due, or zero if there are none.
-func (s *Sequencer) releaseDueOffsets(now time.Time) (next time.Time) {
+func (s *Sequencer) releaseExpiredHolds(now time.Time) (next time.Time) {
 	full := s.merge.Buffered() >= maxAheadRows // if the read-ahead buffer is full, the awaited rows might never be read, so pass all held rows to the merge
 	// The partitions' readers lag by different amounts, so all rows of a source.Write can arrive before those of an
 	// earlier Write have. The later Write then waits for the earlier one.
