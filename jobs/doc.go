@@ -6,11 +6,11 @@
 //
 // The files:
 //
-//	parse_submission.go           the job file as submitted; submit.go turns it into the job's record
-//	infer_features.go    infers the columns and label that the file leaves open (infer_label.go, infer_windowed_counts.go, score_column_model_files.go, graph_file.go)
-//	submit_warm_start.go         warm start; submit_windowed.go carries over windowed aggregates, evaluation_cuts.go sets the cuts at which versions are judged
-//	pause_resume_end.go  pause, resume, finish, cancel; savepoint.go, delete_job_or_model.go, deadletter_replay.go
-//	status.go            a job's status; list_job_events.go has its history, watch_job_status.go streams changes
-//	pipe.go              the same for jobs without a model
-//	dispatch_commands.go          the same commands by name, for clients that predate package api
+//	parse_submission.go   the job file as submitted; submit.go turns it into the job's record
+//	infer_features.go     infers the columns and label that the file leaves open (infer_label.go, infer_windowed_counts.go, score_column_model_files.go, graph_file.go)
+//	submit_warm_start.go  warm start; submit_windowed.go carries over windowed aggregates, evaluation_cuts.go sets the cuts at which versions are judged
+//	pause_resume_end.go   pause, resume, finish, cancel; savepoint.go, delete_job_or_model.go, deadletter_replay.go
+//	status.go             a job's status; list_job_events.go has its history, watch_job_status.go streams changes
+//	pipe.go               the same for jobs without a model
+//	dispatch_commands.go  the same commands by name, for clients that predate package api
 package jobs

@@ -9,12 +9,12 @@
 // (wire.JudgeStatus) reports what the candidates wait for and the first row that the stream must
 // retain. A process that takes over a model needs only the store.
 //
-//	judge.go            follows jobs and members, and starts runs; unclaimed_models.go finds models without a judge
-//	model_judge.go      the loop for one model, and the interface of the two policies
-//	skip_versions.go    skips versions if too many wait
-//	restore_model_judge.go          restores a run's state from the store
-//	operator_orders.go  promote and rollback; version_label.go has version labels
-//	list_and_explain_versions.go           lists and explains versions; publish_judge_status.go publishes a run's status
+//	judge.go                      follows jobs and members, and starts runs; unclaimed_models.go finds models without a judge
+//	model_judge.go                the loop for one model, and the interface of the two policies
+//	skip_versions.go              skips versions if too many wait
+//	restore_model_judge.go        restores a run's state from the store
+//	operator_orders.go            promote and rollback; version_label.go has version labels
+//	list_and_explain_versions.go  lists and explains versions; publish_judge_status.go publishes a run's status
 //
 //	internal/line    the policy of the default gate
 //	internal/book    the policy that tests each version separately

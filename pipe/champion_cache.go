@@ -54,7 +54,7 @@ type championCacheEntry struct {
 	current   *loadedModelVersion
 	seq       int64 // sequence number of the loaded champion record
 	checkedAt time.Time
-	users     int // number of registered users of the model; guarded by champions.mu
+	users     int // number of registered users of the model; guarded by championCache.mu
 	labels    labelWindowState
 }
 

@@ -8,13 +8,13 @@
 //
 // A lease per pipe only avoids duplicate work. Its holder runs one lane per source partition:
 //
-//	pipe_manager.go                the pipes that run in this process, and commands to them
+//	pipe_manager.go         the pipes that run in this process, and commands to them
 //	submit.go               checks a statement against its topics and creates a Record
-//	pipe_record.go               the cluster's record of a pipe
+//	pipe_record.go          the cluster's record of a pipe
 //	pipe_runner.go          runs one pipe
 //	lane.go                 one partition: read, transform, append
-//	compiled_query.go                the transformation of rows
-//	windowed_aggregates.go             windowed aggregates as of the lane's position in the log
+//	compiled_query.go       the transformation of rows
+//	windowed_aggregates.go  windowed aggregates as of the lane's position in the log
 //	champion_cache.go       predictions by the serving version
 //	dedup.go                drops rows whose id has come before
 //	label_join.go           delayed labels from another topic

@@ -38,7 +38,7 @@ func specWithInputWindowsOnly(model *tidemill.Spec, input *tidemill.StreamSpec) 
 // labelWindowState holds the windows over the label of one model, for all pipes of a process.
 type labelWindowState struct {
 	mu       sync.Mutex
-	key      string // version.windowsKey and the topic's identity
+	key      string // loadedModelVersion.windowsKey and the topic's identity
 	plan     *windowed.Plan
 	follower *follow.WindowFollower
 	looker   windowed.QueryBuffers

@@ -19,17 +19,17 @@ type frozenTable struct {
 	rowStore
 	dead rowSet // cells that had no row at the time of the capture
 	t    *table
-	mu   *sync.RWMutex // guards the table, and image.touched, image.at and image.kept
+	mu   *sync.RWMutex // guards the table, and frozenTable.touched, frozenTable.at and frozenTable.kept
 
 	touched rowSet           // rows that have changed since the capture
-	at      map[uint32]int32 // maps the number of a changed row to the position of its old values in image.kept
+	at      map[uint32]int32 // maps the number of a changed row to the position of its old values in frozenTable.kept
 	// kept holds the old values of changed rows, in chunks of keptRows rows. Adding a chunk copies nothing, so the cost
 	// of an update does not depend on earlier updates.
 	kept  [][]float32
-	keeps int // number of rows whose old values are saved in image.kept
+	keeps int // number of rows whose old values are saved in frozenTable.kept
 }
 
-// keptRows is the number of rows in each chunk of image.kept.
+// keptRows is the number of rows in each chunk of frozenTable.kept.
 const keptRows = 128
 
 // freezeRows freezes the current rows. mu is the lock that guards the table, and the caller holds it. The caller must
@@ -123,7 +123,7 @@ func (m *frozenTable) Copy(dst []float32, rows []uint32) {
 type snapshotTracker struct {
 	rows rowSet // rows changed since the last capture
 	// was is the sum of the old digests of the changed rows. It omits the rows that are also part of the snapshot that
-	// is not yet committed (since.tried).
+	// is not yet committed (snapshotTracker.tried).
 	was snapshot.Digest
 	// again is the sum of the digests, as of the last capture, of the changed rows that this capture (field tried) also
 	// lists. The sum is added to the field was if the capture is committed, and dropped if it fails.

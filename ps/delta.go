@@ -206,7 +206,7 @@ func (c *deltaCapture) delta() *delta.Delta {
 		}
 	}
 	for _, b := range c.blocks {
-		values := b.Weight // safe to share: block.apply copies the slice before changing it
+		values := b.Weight // safe to share: denseBlock.apply copies the slice before changing it
 		if len(b.Average) > 0 {
 			values = make([]float32, len(b.Weight))
 			snapshot.AdvanceMovingAverage(values, b.Weight, b.Average, c.decay, at-b.At)

@@ -38,10 +38,10 @@ type gradientBuffer struct {
 	g    [blockRows * narrowDim]float32
 }
 
-// takenWords is the size of the bit set updates.taken. It is large enough that the rows of a block rarely share a slot.
+// takenWords is the size of the bit set gradientBuffer.taken. It is large enough that the rows of a block rarely share a slot.
 const takenWords = 64
 
-// bufferedGradientBit returns the position of a row in the bit set of rows with buffered gradients (updates.taken), as a word index
+// bufferedGradientBit returns the position of a row in the bit set of rows with buffered gradients (gradientBuffer.taken), as a word index
 // and a bit mask.
 func (t *table) bufferedGradientBit(row int) (word int, bit uint64) {
 	// the fallback id differs by shard, so equal row numbers of different shards are spread over the slots
@@ -107,7 +107,7 @@ func (u *gradientBuffer) add(t *table, id uint64, row int, grad []float32) {
 	u.n++
 }
 
-// addFastPath is a fast path of updates.add. It buffers the gradients of the leading ids whose rows exist, have not moved
+// addFastPath is a fast path of gradientBuffer.add. It buffers the gradients of the leading ids whose rows exist, have not moved
 // since the lookup, and are already marked as changed. t.plain() must be true. It returns the number of ids handled.
 func (u *gradientBuffer) addFastPath(t *table, ids []uint64, rows []int32, weights []*float32, grads []float32) int {
 	n := kernel.ProbeMarked(weights, ids, rows, t.since.rows.words)

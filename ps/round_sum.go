@@ -292,7 +292,7 @@ type gradientAccumulator struct {
 	hints     []int32 // row number that a pull found for each distinct id; see rowHints
 	positions []int32 // index into the field ids for each inserted id, including duplicates
 	sums      []float32
-	products  []float32 // buffer for the result of accumulator.scaled
+	products  []float32 // buffer for the result of gradientAccumulator.scaleByWeight
 	ones      []float32
 }
 

@@ -13,7 +13,7 @@ const blockRows = 64
 // rowLookupResult is the result of looking up at most blockRows ids of one table, in any shards.
 type rowLookupResult struct {
 	runs   [blockRows]shardIDRange
-	n      int // number of elements of found.runs that are in use
+	n      int // number of elements of rowLookupResult.runs that are in use
 	hashes [blockRows]uint64
 	// rows holds a candidate row number for each id. The user must verify it by comparing the id. -1 means that the id
 	// has no row, or that no hint was available.
@@ -64,7 +64,7 @@ func (j *job) splitByShard(f *rowLookupResult, t int, ids []uint64, push bool) b
 	return true
 }
 
-// prefetchCandidates finds the candidate rows of ids, and prefetches the given number of bytes from the start of each. found.route
+// prefetchCandidates finds the candidate rows of ids, and prefetches the given number of bytes from the start of each. job.splitByShard
 // must have been called for ids.
 func (f *rowLookupResult) prefetchCandidates(ids []uint64, size int) {
 	var lines [blockRows]*kernel.Line

@@ -71,7 +71,7 @@ func (c *rowStore) rowCell(row int) []float32 {
 }
 
 // row returns the values of a row, valid until the next call. If the row is not packed, the result aliases its cell. A
-// caller that changes the values must write them back with cells.store.
+// caller that changes the values must write them back with rowStore.setRowValues.
 func (c *rowStore) row(row int) []float32 {
 	if c.format == quant.Float32 {
 		return c.rowCell(row)[idFloats:]
@@ -88,7 +88,7 @@ func (c *rowStore) copyRowTo(dst []float32, row int) {
 }
 
 // setRowValues sets the values of a row. The weights must be representable in the table's format. The argument values may be
-// the slice that cells.row returned.
+// the slice that rowStore.row returned.
 func (c *rowStore) setRowValues(row int, values []float32) {
 	cell := c.rowCell(row)[idFloats:]
 	if c.format != quant.Float32 {

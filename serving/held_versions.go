@@ -197,7 +197,7 @@ func (m *servedModel) endVersionHold(h *temporarilyHeldVersion) {
 	}
 }
 
-// release gives up the reference of a hold that was removed from served.held.
+// release gives up the reference of a hold that was removed from servedModel.held.
 func (h *temporarilyHeldVersion) release() {
 	h.timer.Stop()
 	h.v.release()

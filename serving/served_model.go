@@ -272,7 +272,7 @@ func (m *servedModel) errNoChampion() error {
 // startWait is how long a request waits for a version that a starting replica may be about to load.
 const startWait = time.Second
 
-// acquireVersionAfterStartup pins the version that a request names. Unlike served.acquire, it waits while the model is still starting,
+// acquireVersionAfterStartup pins the version that a request names. Unlike servedModel.acquireVersion, it waits while the model is still starting,
 // instead of reporting that a version or label does not exist.
 func (m *servedModel) acquireVersionAfterStartup(ctx context.Context, name string) (*version, error) {
 	v, err := m.acquireVersion(name)

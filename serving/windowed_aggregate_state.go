@@ -55,8 +55,8 @@ type windowState struct {
 	grown        chan struct{} // signals that the job has more partitions; capacity 1
 	lookers      sync.Pool     // pool of *windowed.QueryBuffers
 
-	users      int // number of versions that use this state; guarded by served.mu
-	partitions int // largest number of partitions in any version's cut; guarded by served.mu
+	users      int // number of versions that use this state; guarded by servedModel.mu
+	partitions int // largest number of partitions in any version's cut; guarded by servedModel.mu
 	stop       context.CancelFunc
 }
 

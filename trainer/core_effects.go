@@ -146,7 +146,7 @@ func (r *jobRunner) appendFenceRecord(ctx context.Context, generation uint64) {
 	}
 }
 
-// tryAppendFenceRecord makes one attempt to append a fence record; see run.appendFenceRecord. If it returns nil, it has replied to the core.
+// tryAppendFenceRecord makes one attempt to append a fence record; see jobRunner.appendFenceRecord. If it returns nil, it has replied to the core.
 func (r *jobRunner) tryAppendFenceRecord(ctx context.Context, generation uint64) error {
 	var last int64
 	var m, top *snapshot.Manifest

@@ -20,7 +20,7 @@ import (
 )
 
 // garbageCollector deletes a job's snapshots and its model's versions once they are no longer needed. snapshot.PlanGarbageCollection and
-// registry.ChooseVersionsToRetire hold the retention rules; the cleaner adds the items that this process is using.
+// registry.ChooseVersionsToRetire hold the retention rules; the collector adds the items that this process is using.
 type garbageCollector struct {
 	r    *jobRunner
 	log  *slog.Logger
@@ -34,7 +34,7 @@ type garbageCollector struct {
 	large  atomic.Bool  // the job has had a version of at least snapshot.LargeTables bytes
 	shared atomic.Int64 // number of the version whose table files the next version will reuse; 0 if there is none
 
-	// The following fields belong to the goroutine that executes cleaner.run.
+	// The following fields belong to the goroutine that executes garbageCollector.run.
 	files      *registry.FileListCache
 	collector  *snapshot.GarbageCollector
 	trouble    string          // the warning of the collector's last run, so that it is logged only once

@@ -26,7 +26,7 @@ import (
 // jobRunner drives one job's Core and carries out its effects. Only the goroutine of main steps the core; other goroutines
 // post events to it. All accesses to the store and the job's record go through one queue, in order.
 type jobRunner struct {
-	// These fields are set before run.main starts, or by run.main before any other goroutine reads them.
+	// These fields are set before jobRunner.main starts, or by jobRunner.main before any other goroutine reads them.
 
 	t         *Trainer
 	log       *slog.Logger
@@ -53,14 +53,14 @@ type jobRunner struct {
 	// replies carries events from the queue's goroutine. Its buffer holds the replies of a full queue, so that this
 	// goroutine and main never wait for each other.
 	replies chan *core.Event
-	// This channel carries the order in which the sequencer has merged the topic's rows. run.main receives from it only
+	// This channel carries the order in which the sequencer has merged the topic's rows. jobRunner.main receives from it only
 	// while Core.WantsOrder is true.
 	ordered chan *core.Event
 	advice  chan string      // carries the recovery advice for a damaged snapshot; capacity 1
 	deltas  chan deltaResult // carries the outcome of the last delta
 	rewound chan struct{}    // wakes replayNewClassDeadLetters; capacity 1
 	rested  chan struct{}    // closed once Core.Rested is true, or the job has ended
-	done    chan struct{}    // closed when run.main returns
+	done    chan struct{}    // closed when jobRunner.main returns
 
 	// These fields belong to the run's main goroutine. Other goroutines may read the fields deposed and unsupported
 	// once the channel done is closed.
@@ -73,7 +73,7 @@ type jobRunner struct {
 	written     map[int64]map[string]wire.WrittenSnapshotPart
 	notLearning bool         // the last snapshot showed that the model is not learning
 	damaged     []core.Event // reports of damage that wait for recovery advice
-	resting     bool         // the channel run.rested has been closed
+	resting     bool         // the channel jobRunner.rested has been closed
 	deposed     bool         // the run has ended because another trainer leads the job
 	unsupported bool         // this release does not support the job, and does not change it
 

@@ -111,7 +111,7 @@ func (r *jobRunner) releaseAllTopicRetention(ctx context.Context) {
 	}
 }
 
-// releaseTopicRetention does the work of run.releaseRetention for one topic. last is the job's last snapshot, or nil.
+// releaseTopicRetention does the work of jobRunner.releaseAllTopicRetention for one topic. last is the job's last snapshot, or nil.
 func (r *jobRunner) releaseTopicRetention(ctx context.Context, topic string, last *snapshot.Manifest) error {
 	t, err := source.OpenJobTopic(ctx, r.t.cfg.Source, &r.spec.Stream, topic)
 	if err != nil {

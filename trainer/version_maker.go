@@ -17,9 +17,9 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// versionMaker turns a job's committed snapshots into versions, in order and at the times that offerer.due returns. A judge
-// needs only the stored version, so the trainer does not wait for its decision. The offerer's state belongs to the
-// goroutine that executes offerer.run.
+// versionMaker turns a job's committed snapshots into versions, in order and at the times that versionMaker.versionDueTime returns. A judge
+// needs only the stored version, so the trainer does not wait for its decision. The version maker's state belongs to the
+// goroutine that executes versionMaker.run.
 type versionMaker struct {
 	r     *jobRunner
 	log   *slog.Logger
@@ -60,7 +60,7 @@ type unevaluatedVersion struct {
 	cut     tidemill.Cut // the version's cut, indexed by the topic's partitions
 }
 
-// Bounds of the back-off with which the offerer restarts after repeated failures.
+// Bounds of the back-off with which the version maker restarts after repeated failures.
 const (
 	offerFirst = time.Second
 	offerMost  = time.Minute

@@ -23,7 +23,7 @@ import (
 // batchProcessor computes one batch at a time. It converts rows to inputs, computes the gradient from the parameters, and
 // builds the pushes. While one batch is being pushed, the next one is prepared and pulled.
 //
-// The batcher reuses its buffers, but a parameter server references a push's buffers until the round is applied. The
+// The batchProcessor reuses its buffers, but a parameter server references a push's buffers until the round is applied. The
 // gradient buffers are therefore not overwritten until the next batch's parameters have been pulled. The ids are needed
 // for that pull, so they alternate between two sets of buffers.
 type batchProcessor struct {
@@ -63,8 +63,8 @@ type preparedBatch struct {
 	from  *readAhead
 	parts []rowBlockSlice // the batch's rows, as ranges of blocks that were read ahead
 	// The field made is true if the batch's inputs were completely precomputed when its rows were read. Otherwise the
-	// inputs are computed from the rows: first the ids (in batcher.computeAndRouteIDs), then the numbers and labels (in
-	// batcher.compute).
+	// inputs are computed from the rows: first the ids (in batchProcessor.computeAndRouteIDs), then the numbers and labels (in
+	// batchProcessor.computeGradient).
 	made bool
 	// the batch's rows without the bad ones; with precomputed inputs, they are assembled only on demand or for windowed
 	// aggregates
@@ -73,9 +73,9 @@ type preparedBatch struct {
 	arrived   time.Time // time at which the newest row was appended to the stream
 	rowOf     []int64   // offset of each row; nil while the offsets are consecutive from rng.First
 	bad       []snapshot.BadRow
-	in        *engine.Inputs // the batch's inputs; points to either prepared.own or prepared.shared
+	in        *engine.Inputs // the batch's inputs; points to either preparedBatch.own or preparedBatch.shared
 	derived   *engine.Inputs // inputs that the engine receives; they differ from the batch's inputs only if an engine.StatefulStepper computes the ids
-	own       engine.Inputs  // inputs whose buffers all belong to the batcher
+	own       engine.Inputs  // inputs whose buffers all belong to the batchProcessor
 	shared    engine.Inputs  // inputs that alias a block's buffers, except for keys and offsets
 	offsets   []int32        // buffer for shared.Offsets
 	lookups   []engine.Lookup
@@ -192,9 +192,9 @@ func (b *batchProcessor) prepareInputsBeforePull(ctx context.Context, rng tidemi
 	return b.buildParameterIDs(false)
 }
 
-// buildParameterIDs computes the ids of the parameter rows that the batch needs. batcher.prepare calls it for every batch before
+// buildParameterIDs computes the ids of the parameter rows that the batch needs. batchProcessor.prepareInputsBeforePull calls it for every batch before
 // the pull, when it can do only the work that does not need the round's learned state. If ids are still missing or must
-// be recomputed after the pull, batcher.compute calls it again with the argument true.
+// be recomputed after the pull, batchProcessor.computeGradient calls it again with the argument true.
 func (b *batchProcessor) buildParameterIDs(pulled bool) error {
 	if b.needsWindows() {
 		if !pulled {

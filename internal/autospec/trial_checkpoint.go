@@ -9,7 +9,7 @@ import (
 // trialCheckpoint is a copy of a learner after some batches of its log.
 type trialCheckpoint struct {
 	batches       int    // number of batches learned
-	done          int    // value of learner.done
+	done          int    // value of trialLearner.done
 	state, recent []byte // the learned state and its recent rows, encoded
 	tables        []paramTable
 	dense, states [][]float32

@@ -53,7 +53,7 @@ type contenderRun struct {
 	probe         predictionsAroundUpdate // the latest predictions before and after an update, kept until the labels of their rows arrive
 }
 
-// chunkLosses holds the rows of one chunk that a player can use, and their losses.
+// chunkLosses holds the rows of one chunk that a contenderRun can use, and their losses.
 type chunkLosses struct {
 	ranks           []int64
 	labels, weights []float32

@@ -7,19 +7,19 @@
 // predicted by the gate's champion, and its label reaches the gate and the trainer one delay later. The package has no learning code of
 // its own: it drives worker.Inline, ps.Inline, windowed, predict and gate.Line.
 //
-//	row_source.go          reads a file or a topic
+//	row_source.go           reads a file or a topic
 //	external_sort.go        sorts rows by time on disk
 //	past_rows.go            the sorted rows, their time column, and positions in them
-//	label_join.go          adds labels from another topic
-//	contender.go           completes jobs and model files as submit and import do
-//	backtest.go            the replay
+//	label_join.go           adds labels from another topic
+//	contender.go            completes jobs and model files as submit and import do
+//	backtest.go             the replay
 //	contender_run.go        replays one contender; row_queue.go holds its rows until their labels arrive
-//	served_predictions.go  its answers
-//	learner.go             its worker and parameter server
-//	judge.go               its gate; version_schedule.go decides when it makes versions
-//	update_batch_size.go         how often its served model is updated
-//	loss_sums_by_period.go          sums the losses of all contenders; baseline.go and series_baselines.go add the baselines
-//	result.go              the result; render_result.go draws it
+//	served_predictions.go   its answers
+//	learner.go              its worker and parameter server
+//	judge.go                its gate; version_schedule.go decides when it makes versions
+//	update_batch_size.go    how often its served model is updated
+//	loss_sums_by_period.go  sums the losses of all contenders; baseline.go and series_baselines.go add the baselines
+//	result.go               the result; render_result.go draws it
 //
 // Memory holds the models, their windows, and the rows of one delay. It does not grow with the length of the history.
 package backtest

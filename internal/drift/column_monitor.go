@@ -51,7 +51,7 @@ func newColumnMonitor(block, learn, partitions int, priorVariance float64) *colu
 	return m
 }
 
-// add adds a row's value to the column's statistics, and returns the result of series.add. If the column again
+// add adds a row's value to the column's statistics, and returns the result of columnBlockStats.add. If the column again
 // resembles its state before an alarm, add restores that state instead and returns nil.
 func (m *columnMonitor) add(v columnValue) *rowFractionChange {
 	for i, r := range m.references {

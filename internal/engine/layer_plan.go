@@ -90,7 +90,7 @@ type Deep struct {
 	Fields []int // indexes of the embedded fields, in ascending order
 	Skip   int   // position of the embedding in a row
 	Dim    int   // length of the embedding
-	In     int   // input width: len(Fields)·Dim + Width, or Interaction.Out for DLRM
+	In     int   // input width: len(Fields)·Dim + Width, or DotInteractionLayer.Out for DLRM
 	Layers []Layer
 	Head   int // output weight tensor, [Layers[last].Out × K]
 	// Dropout is the fraction of each layer's outputs that is set to 0 in training.

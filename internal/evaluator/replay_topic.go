@@ -16,7 +16,7 @@ const batchRows = 4096
 // An OpenedTopic is an open topic, with its bounds and schema at one moment.
 type OpenedTopic struct{ *follow.JobTopic }
 
-// OpenTopic opens a topic by name: the job's own, which may be in Kafka, or another one of the stream. The caller closes Log.Topic.
+// OpenTopic opens a topic by name: the job's own, which may be in Kafka, or another one of the stream. The caller closes OpenedTopic.Topic.
 func (r *Replay) OpenTopic(ctx context.Context, name string) (*OpenedTopic, error) {
 	l, err := follow.OpenTopicByName(ctx, r.Stream, r.Spec, name)
 	if err != nil {

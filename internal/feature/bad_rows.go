@@ -199,7 +199,7 @@ func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []
 			} else if p.label.usesNumericValues() {
 				reason = fmt.Sprintf("label %s is not a finite 32-bit number", formatValue(arr, i))
 			} else if p.label.open != nil {
-				// w.elems still holds the hashes of the labels, from the call to label.read
+				// w.elems still holds the hashes of the labels, from the call to labelEncoder.read
 				if v, ok := p.label.newClassCandidate(arr, i, w.elems[i]); ok {
 					reason = classes.BadRowReasonForNewClass(p.label.open, v)
 				}

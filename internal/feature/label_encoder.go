@@ -18,7 +18,7 @@ import (
 const noColumn = -1
 
 // labelEncoder turns the label column into numbers. Values are compared by their raw ids under
-// category.seed, so numbers compare by value and text by its bytes.
+// categoryEncoder.seed, so numbers compare by value and text by its bytes.
 type labelEncoder struct {
 	col     int
 	kind    string
@@ -30,8 +30,8 @@ type labelEncoder struct {
 	rest   float32       // numeric label of all unlisted values; NaN if they are invalid
 	other  string        // description of an unlisted value, for error messages
 	skip   bool          // true if rows without a label are skipped
-	// If the job can add classes while it runs, label.open is the label's spec and label.typ is the type of its column.
-	// Otherwise label.open is nil.
+	// If the job can add classes while it runs, labelEncoder.open is the label's spec and labelEncoder.typ is the type of its column.
+	// Otherwise labelEncoder.open is nil.
 	open *tidemill.LabelSpec
 	typ  arrow.DataType
 }

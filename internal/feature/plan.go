@@ -48,7 +48,7 @@ type Plan struct {
 	dedup  bool            // true if the job skips duplicate rows
 
 	// The transforms that learn from rows, in feature order.
-	standardized []numberTransform // standardized numbers, indexed by number.moments
+	standardized []numberTransform // standardized numbers, indexed by numberTransform.moments
 	quantiles    []quantileSettings
 	vocabs       []vocabSettings
 	fingerprint  uint64
@@ -88,7 +88,7 @@ type sparseField struct {
 	ids             []uint64
 	learn           int // index of the field's learned quantiles in the state; -1 if it has none
 
-	multiHotEncoder // settings that turn values into ids; a field with one category per row uses only multi.category
+	multiHotEncoder // settings that turn values into ids; a field with one category per row uses only multiHotEncoder.category
 	part            string
 	clock           *zone.Converter // time zone in which the part of a time, such as its hour, is extracted
 

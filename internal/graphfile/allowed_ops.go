@@ -28,8 +28,8 @@ type opSignature struct {
 
 // An opArg describes an input or output of an op. Its type is either fixed or read from an attribute of the op.
 //
-// The three string fields name attributes of the op, or are empty. arg.attr names the attribute that holds the type.
-// arg.list names one that holds a list of types, one per tensor. arg.number names one that holds the number of tensors.
+// The three string fields name attributes of the op, or are empty. opArg.attr names the attribute that holds the type.
+// opArg.list names one that holds a list of types, one per tensor. opArg.number names one that holds the number of tensors.
 type opArg struct {
 	fixed  uint64
 	attr   string

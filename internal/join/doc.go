@@ -17,11 +17,11 @@
 //
 // The files:
 //
-//	label_query.go    the definition of a label; reads labels from rows and builds the label column
-//	labels_by_key.go      the labels that are held in memory, by key
-//	label_outages.go  gaps between labels, and which of them are outages
-//	event_time_outliers.go    estimates of event time that wrong times do not move
-//	join.go           the verdict on each event
+//	label_query.go          the definition of a label; reads labels from rows and builds the label column
+//	labels_by_key.go        the labels that are held in memory, by key
+//	label_outages.go        gaps between labels, and which of them are outages
+//	event_time_outliers.go  estimates of event time that wrong times do not move
+//	join.go                 the verdict on each event
 //
 // docs/design/pipes.md#delayed-labels gives the reasons for the rules.
 package join

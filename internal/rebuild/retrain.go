@@ -312,7 +312,7 @@ func (c *standInTrainer) signalDone(err error) {
 	}
 }
 
-// inProcessWorkerLink is the worker's in-process connection to the replayer. Grants wait in a queue, whose length grantNext limits.
+// inProcessWorkerLink is the worker's in-process connection to the standInTrainer. Grants wait in a queue, whose length grantNext limits.
 type inProcessWorkerLink struct {
 	c      *standInTrainer
 	job    string

@@ -90,7 +90,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 			defer in.Free()
 			data = mem.BufferSlice{in}
 			if d := messageDescriptorOf(v); d != nil && !s.reserveBytes(estimateDecodedSize(d, in.ReadOnlyData(), 0)) {
-				return nil // the memory limit is exceeded, so skip decoding; reading.receive returns the error that is recorded in s
+				return nil // the memory limit is exceeded, so skip decoding; memoryMeteredCall.receive returns the error that is recorded in s
 			}
 		}
 	}

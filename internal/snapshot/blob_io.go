@@ -42,7 +42,7 @@ type arrowBlobWriter struct {
 }
 
 // newArrowBlobWriter starts an Arrow file in the store. The returned writer fills in info as it writes, except for
-// info.SHA256, which is set by the time the target's sums.finish returns.
+// info.SHA256, which is set by the time the target's parallelHasher.finish returns.
 func newArrowBlobWriter(ctx context.Context, to bucketAndHasher, s *arrow.Schema, info *Blob) *arrowBlobWriter {
 	ctx, cancel := context.WithCancel(ctx)
 	return &arrowBlobWriter{ctx: ctx, cancel: cancel, bucket: to.bucket, schema: s, info: info, sum: to.sums.startFile(), quick: xxh3.New128()}

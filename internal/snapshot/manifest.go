@@ -80,7 +80,7 @@ type FenceRecord struct {
 	Since int64 `json:"since,omitempty"`
 }
 
-// FirstFenceAfter returns the value of Fence.Since for the next fence. m is the manifest that LatestRecordNumber returned, and may be
+// FirstFenceAfter returns the value of FenceRecord.Since for the next fence. m is the manifest that LatestRecordNumber returned, and may be
 // nil.
 func FirstFenceAfter(m *Manifest) int64 {
 	if m == nil {

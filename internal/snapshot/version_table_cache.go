@@ -102,7 +102,7 @@ func (c *VersionTableCache) Read(ctx context.Context, b *blob.Bucket, model stri
 }
 
 // ReadVersionFiles loads the version that manifest m describes, sharing cached layers as Read does. The function pause, if
-// set, is called regularly during the load; see Beside.Pause.
+// set, is called regularly during the load; see BackgroundLoad.Pause.
 func (c *VersionTableCache) ReadVersionFiles(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause func()) (*VersionFiles, error) {
 	if m.Format != ThinFormat && (c == nil || m.TableBytes() < LargeTables) {
 		return ReadVersionInBackground(ctx, b, m, nil)

@@ -80,7 +80,7 @@ func (x *prefixIndex) find(id uint64) int {
 // cachedIDs is the number of ids up to which an index fits in the CPU caches and needs no prefetching.
 const cachedIDs = 1 << 12
 
-// prefetch loads into the CPU cache the memory that index.find will read for several ids, so that the cache misses
+// prefetch loads into the CPU cache the memory that prefixIndex.find will read for several ids, so that the cache misses
 // overlap. ids[i] is included if bit i of the argument open is set.
 func (x *prefixIndex) prefetch(ids []uint64, open uint64) {
 	if len(x.ids) <= cachedIDs {

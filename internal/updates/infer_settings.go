@@ -115,7 +115,7 @@ type sampledRow struct {
 
 func (r *sampledRow) isTrainable() bool { return r.labelled && r.fails == 0 }
 
-// maxConditions is the number of bits in record.fails.
+// maxConditions is the number of bits in sampledRow.fails.
 const maxConditions = 64
 
 // newTopicSample returns an empty sample, or nil if the job's columns do not fit the schema.

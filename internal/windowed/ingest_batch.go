@@ -111,7 +111,7 @@ type groupInput struct {
 	zone       *zone.Converter // the job's time zone, if the group's tiles are in local time
 	forecaster *forecaster     // nil unless the group holds the job's series
 	pages      [][]float32     // buffer for the pages that a row reads
-	scratch    []float32       // a copy of a page, from group.pageWithoutTiedRows
+	scratch    []float32       // a copy of a page, from aggregateGroup.pageWithoutTiedRows
 
 	history historyValues
 	text    []byte // backing memory for the texts in groupInput.history

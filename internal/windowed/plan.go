@@ -40,7 +40,7 @@ const (
 	kindCount aggregateKind = iota
 	kindSum
 	kindMean
-	kindKept // a stored value, such as a minimum; measure.keep selects the value
+	kindKept // a stored value, such as a minimum; pageSection.keep selects the value
 )
 
 // aggregateColumn is one aggregate column of a plan.

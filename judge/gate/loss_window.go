@@ -21,7 +21,7 @@ type lossWindow struct {
 	size  int // maximum number of rows to keep
 	parts []partitionLossWindow
 	order []int32 // partition of each kept row, in arrival order
-	head  int     // number of dropped entries at the front of window.order
+	head  int     // number of dropped entries at the front of lossWindow.order
 	first int64   // sequence number of the oldest kept row
 }
 
@@ -37,7 +37,7 @@ type partitionLossWindow struct {
 	next    int64 // offset after the last row seen; -1 before the first
 }
 
-// lossColumn is one model's losses, aligned with partition.offsets.
+// lossColumn is one model's losses, aligned with partitionLossWindow.offsets.
 type lossColumn struct {
 	loss   []float32
 	cut    int64 // rows below this offset never count for this model

@@ -38,8 +38,8 @@ type Core struct {
 	out             []Effect
 }
 
-// ledgerEntry records which offsets of one partition have been applied. This server has applied all offsets below mark.next,
-// and every shard has applied all offsets below mark.floor. mark.last lists the ranges between these two offsets as
+// ledgerEntry records which offsets of one partition have been applied. This server has applied all offsets below ledgerEntry.next,
+// and every shard has applied all offsets below ledgerEntry.floor. ledgerEntry.last lists the ranges between these two offsets as
 // they were pushed.
 type ledgerEntry struct {
 	floor, next int64
@@ -54,7 +54,7 @@ type pendingPush struct {
 }
 
 // waitingPull is a pull that cannot be served yet. At staleness 0 it waits until the previous round is applied. Otherwise it
-// waits until the partition's offsets below waiter.after are applied.
+// waits until the partition's offsets below waitingPull.after are applied.
 type waitingPull struct {
 	id        uint64
 	round     int64

@@ -19,7 +19,7 @@ type deltaState struct {
 	cut    tidemill.Cut // cut of the last requested delta
 	open   bool         // the last delta is still being fetched
 	holds  bool         // no work is granted until the servers have captured the open delta
-	// The field since is the number of the last requested snapshot, or 0 if there is none. deltas.from holds that
+	// The field since is the number of the last requested snapshot, or 0 if there is none. deltaState.from holds that
 	// snapshot's cut.
 	since int64
 	from  tidemill.Cut

@@ -11,5 +11,5 @@
 //	planned_changes.go  changes to shards and partitions during training
 //	numeric_profile.go  the members whose numeric profile matches the job's
 //	placement.go        placement of shards and partitions; choose_shard_moves.go moves shards off busy servers
-//	bad_row_budget.go    the limit on bad rows
+//	bad_row_budget.go   the limit on bad rows
 package core

@@ -443,7 +443,7 @@ func (c *invariants) checkEndOfRun(w *World) {
 	}
 }
 
-// partitionGenerationKey is the key of checks.floors: one partition in one generation of the job.
+// partitionGenerationKey is the key of invariants.floors: one partition in one generation of the job.
 type partitionGenerationKey struct {
 	generation uint64
 	partition  int

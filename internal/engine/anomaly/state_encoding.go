@@ -72,7 +72,7 @@ func (d *stateUpdate) appendEncoded(dst []byte) []byte {
 	return append(dst, d.steps...)
 }
 
-// decodeStateUpdate reads the output of delta.append. The result refers to data.
+// decodeStateUpdate reads the output of stateUpdate.appendEncoded. The result refers to data.
 func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 	head, perRow := 16+8*len(m.inputs)+4*len(m.parts), 2+m.numbers
 	if len(data) < head || (len(data)-head)%perRow != 0 {

@@ -50,7 +50,7 @@ func (s *treeSchedule) finalLearningRateLimit() float64 {
 	return finalTotalRate * (1 - lean) / (1 - leastLean)
 }
 
-// Bounds on the fraction of the final ensemble weight that moves to the trees (see autocorrelation.weightFractionForTrees).
+// Bounds on the fraction of the final ensemble weight that moves to the trees (see residualAutocorrelation.weightFractionForTrees).
 const leastLean, mostLean = 0.1, 0.8
 
 // residualAutocorrelation estimates the autocorrelation of the trees' residuals. It is 0 if rows are independent. If similar

@@ -23,7 +23,7 @@ type boostingData struct {
 	targets    []float32   // labels; regression labels are divided by their standard deviation
 	weights    []float32
 	scores     []float32            // each row's score under the trees grown so far
-	all        []gradientHessianSum // buffer of boosting.gradients
+	all        []gradientHessianSum // buffer of boostingData.residualsAndHessians
 	regression bool
 	rate       float64 // learning rate: the fraction of a leaf's Newton step that is applied
 	treeWorkBudget
@@ -134,7 +134,7 @@ func (c *treeHistogramColumn) mergeBinsIntoCells(edges, most int, random uint64)
 	c.cell[noValue] = uint16(c.first + (1-c.low)*(c.cells-1))
 }
 
-// splitOnBins is a split in terms of bins. A row goes right if its bin + cut.low > cut.last. If cut.low is 1, the bin of a
+// splitOnBins is a split in terms of bins. A row goes right if its bin + splitOnBins.low > splitOnBins.last. If splitOnBins.low is 1, the bin of a
 // missing value (noValue) wraps to 0, so missing values go left.
 type splitOnBins struct {
 	column    uint16

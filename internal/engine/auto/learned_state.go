@@ -34,7 +34,7 @@ type column struct {
 	m2    float64 // sum of squared deviations from the mean
 	next  int64   // number of values seen at which the bucket edges are checked next
 	ring  []float32
-	moved bool // the batch that is being merged has changed the moments, so view.invert must be computed again
+	moved bool // the batch that is being merged has changed the moments, so stateForSteppers.invert must be computed again
 }
 
 // The type class holds the part of one class's state that is not sent to steppers. The type head holds the rest.

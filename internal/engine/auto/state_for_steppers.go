@@ -41,8 +41,8 @@ type classFittedWeights struct {
 	least, greatest            float64 // smallest and largest label seen; regression only
 	slow                       []float64
 	pairs                      []float64                    // weights of the pairs learner, [headSize]
-	now                        newtonSolver                 // online ensemble, with plan.nowSize inputs
-	served                     []float64                    // weights of the served ensemble, [plan.servedSize]
+	now                        newtonSolver                 // online ensemble, with paramLayout.nowSize inputs
+	served                     []float64                    // weights of the served ensemble, [paramLayout.servedSize]
 	trusts                     [2]ensembleVsBaselineLogOdds // log odds of the online and the served ensemble against the baseline
 }
 
@@ -178,7 +178,7 @@ func (p *paramLayout) residualAndHessian(score, y float64) (g, h float64) {
 	return y - q, max(q*(1-q), 1e-4)
 }
 
-// trainingTarget returns the training target of learner k for a label, before head.off is subtracted.
+// trainingTarget returns the training target of learner k for a label, before classFittedWeights.off is subtracted.
 func (p *paramLayout) trainingTarget(label float32, k int) float64 {
 	if p.classes == 1 {
 		return float64(label)

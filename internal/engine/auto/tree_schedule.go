@@ -24,7 +24,7 @@ type treeSchedule struct {
 	ended int64 // number of partitions whose last batch was merged
 
 	// born is the row count (recentRowBuffer.seen) from which the job's age is measured. After a warm start it differs from
-	// learned.born, because recentRowBuffer.seen then differs from the number of rows learned.
+	// learnedState.born, because recentRowBuffer.seen then differs from the number of rows learned.
 	born int64
 	paid int64 // row count up to which the budget for resetting the job's age is spent (job_age_reset.go)
 	rise lossRiseDetector

@@ -20,16 +20,16 @@ type tree struct {
 	// rows at a time.
 	quick bool
 	// tree.single is the index of the only output to which the tree adds, if every leaf has one weight for that same
-	// output. Each leaf then stores its weight in node.split. Otherwise tree.single is -1.
+	// output. Each leaf then stores its weight in traversalNode.split. Otherwise tree.single is -1.
 	single int32
 }
 
 // A traversalNode leads to next[0] if its test is true, to next[1] if it is false, and to next[2] or next[3] if the value is
 // missing. A leaf always leads to itself.
 //
-// A node whose kind is the constant quick is evaluated without branching. It normally tests x ≤ node.split. If
-// node.among is 1, node.split is infinite, and the node tests whether the integer part of x is in the bitmap
-// Forest.words[set:set+words]. Other values of node.kind select other tests.
+// A node whose kind is the constant quick is evaluated without branching. It normally tests x ≤ traversalNode.split. If
+// traversalNode.among is 1, traversalNode.split is infinite, and the node tests whether the integer part of x is in the bitmap
+// Forest.words[set:set+words]. Other values of traversalNode.kind select other tests.
 type traversalNode struct {
 	split  float64
 	column int32

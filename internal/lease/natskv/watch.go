@@ -197,7 +197,7 @@ func (s *Store) subscribe(ctx context.Context, prefix string) (*subscription, er
 }
 
 // keyFilter returns the server-side key filter for a prefix. The server matches only whole dot-separated tokens, so
-// replay.entry checks the rest of the prefix.
+// subscription.toLeaseEntry checks the rest of the prefix.
 func keyFilter(prefix string) string {
 	if i := strings.LastIndexByte(prefix, '.'); i > 0 {
 		return prefix[:i+1] + jetstream.AllKeys

@@ -34,7 +34,7 @@ type arrowTopic struct {
 	parts   []*partition // guarded by mu; the slice is replaced when the topic grows, and never modified
 	former  []int        // guarded by mu; earlier partition counts of the topic, oldest first
 	deleted bool         // guarded by mu; whether the topic was deleted
-	// guarded by mu; the topic's identifier (record.Topic) if the brokers assign no ids; "" until it is known
+	// guarded by mu; the topic's identifier (topicMetadataRecord.Topic) if the brokers assign no ids; "" until it is known
 	recordName string
 	known      map[uint64]*arrow.Schema // guarded by mu; all known schema versions, by fingerprint
 	current    *arrow.Schema            // guarded by mu; newest known schema
@@ -194,7 +194,7 @@ func (t *arrowTopic) markDeleted() {
 
 func formatTopicIdentity(cluster, id string) string { return "kafka/" + cluster + "/" + id }
 
-// newIncarnationID returns the value of record.Topic for a new topic. It is the topic's id, or a random number if the brokers
+// newIncarnationID returns the value of topicMetadataRecord.Topic for a new topic. It is the topic's id, or a random number if the brokers
 // assign no ids.
 func (t *arrowTopic) newIncarnationID() string {
 	if t.id != (topicID{}) {

@@ -30,7 +30,7 @@ type avroReader struct {
 	at      int
 	values  int          // number of values read so far
 	unused  fieldValue   // receives the values that are skipped; its kind stays kindNone
-	slots   []fieldValue // destination values, indexed by binding.slots
+	slots   []fieldValue // destination values, indexed by fieldSlotBinding.slots
 	current bool         // whether records are read with edition.RecordSchemas
 }
 

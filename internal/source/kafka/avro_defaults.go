@@ -11,7 +11,7 @@ import (
 
 // This file applies the defaults of a job's Avro schema to records that were written without these fields.
 
-// defaultValueFunc returns the function for field.fill. It decodes the default as if a record held it.
+// defaultValueFunc returns the function for schemaField.fill. It decodes the default as if a record held it.
 func (f *avroField) defaultValueFunc() func(*fieldSlotBinding, []fieldValue) error {
 	given := f.source["default"]
 	if given == nil {

@@ -43,7 +43,7 @@ type brokerPoller struct {
 	polls *sharedFetcher
 	key   brokerPollerKey
 	wake  chan struct{}        // signaled when a subscription is added or removed, or has buffer space again; capacity 1
-	subs  []*fetchSubscription // guarded by polls.mu; the poller's subscriptions, ordered by when they last got records, most recent last
+	subs  []*fetchSubscription // guarded by sharedFetcher.mu; the poller's subscriptions, ordered by when they last got records, most recent last
 }
 
 // fetchSubscription is the state of one reader in the shared fetch requests.
@@ -54,7 +54,7 @@ type fetchSubscription struct {
 	wake  chan struct{} // signaled when a response arrives or the subscription is dropped; capacity 1
 
 	hidesOffsets bool                // whether the brokers are Redpanda, which hides the offset of a transaction's start from clients; see the type gaps
-	poller       *brokerPoller       // poller that fetches this partition, or nil; this and the following fields are guarded by polls.mu
+	poller       *brokerPoller       // poller that fetches this partition, or nil; this and the following fields are guarded by sharedFetcher.mu
 	epoch        int32               // leader epoch of the partition
 	at           int64               // next offset to request
 	requested    bool                // whether a request has included this subscription since it joined the poller

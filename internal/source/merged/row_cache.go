@@ -99,7 +99,7 @@ func (c *RowCache) get(p int, rng tidemill.Range) []tidemill.Batch {
 	return batchesCovering(c.parts[p], rng)
 }
 
-// parcelBytes is the desired size of a batch from Cache.Read.
+// parcelBytes is the desired size of a batch from RowCache.Read.
 const parcelBytes = 1 << 20
 
 // Read yields the rows that share selects from a span, at offsets that count from 0. A batch is valid until the next

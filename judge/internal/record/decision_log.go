@@ -134,7 +134,7 @@ func addServedLossToEvidence(rule gate.Rule, evidence []tidemill.Check) []tidemi
 }
 
 // appendChampion fills in the number and time of a champion record and appends it. The number is one more than that of
-// this process's last record (Log.Last) and is never read from the store, so the append fails if another judge has
+// this process's last record (DecisionLog.Last) and is never read from the store, so the append fails if another judge has
 // written since.
 func (l *DecisionLog) appendChampion(ctx context.Context, rec *tidemill.Champion) error {
 	chain := l.Champions()
