@@ -92,7 +92,7 @@ func (r *modelJudge) supersedeUnreadVersion(ctx context.Context, n int64, waitin
 	r.report.amendLastStatus(func(s *wire.JudgeStatus) { s.Behind = r.backlog.describe(time.Now()) })
 	d := tidemill.Decision{
 		Model: r.model, Version: n, Decision: tidemill.Superseded, By: "gate",
-		Reason: fmt.Sprintf("skipped, because the judge was behind: %d newer versions were waiting", waiting-1),
+		Reason: fmt.Sprintf("skipped, because the judge was behind, with %d versions waiting", waiting),
 	}
 	return true, r.records.Store(ctx, r.policy.Rule(), []gate.Outcome{{Decision: d, Routine: true}}, r.rows.Baseline)
 }

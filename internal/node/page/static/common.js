@@ -61,6 +61,7 @@ async function request(path, options) {
 const whole = (n) => String(Math.round(n)).replace(/\B(?=(\d{3})+$)/g, ",");
 const short = (x) => (Math.abs(x) >= 1000 ? whole(x) : String(Number(x.toPrecision(3))));
 const formatLoss = (x) => (x >= 999.5 ? whole(x) : x.toPrecision(3));
+const formatBytes = (n) => (n < 2 ** 20 ? `${short(n / 2 ** 10)} KiB` : n < 2 ** 30 ? `${short(n / 2 ** 20)} MiB` : `${short(n / 2 ** 30)} GiB`);
 const plural = (n, noun) => `${whole(n)} ${noun}${n === 1 ? "" : "s"}`;
 const capitalize = (s) => s.charAt(0).toUpperCase() + s.slice(1);
 const formatTime = (ms) => new Date(ms).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });

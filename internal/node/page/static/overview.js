@@ -66,7 +66,7 @@ function showTopics(topics, jobs) {
   const names = (test) => jobs.filter(test).map((m) => m.name).join(", ") || "–";
   syncRows($("topics").querySelector("table"), topics, (t) => t.topic, (cells, t) => {
     const [writers, readers] = [names((m) => m.pipe?.into === t.topic), names((m) => m.topic === t.topic)];
-    [t.topic, writers, readers, whole(t.partitions), whole(t.rows), `${short(t.bytes / 2 ** 20)} MiB`].forEach((s, i) => setText(cells[i], s));
+    [t.topic, writers, readers, whole(t.partitions), whole(t.rows), formatBytes(t.bytes)].forEach((s, i) => setText(cells[i], s));
   });
 }
 
