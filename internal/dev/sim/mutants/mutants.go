@@ -156,7 +156,7 @@ var mutants = []mutant{
 	{"insert on pull", []sourceEdit{{"ps/table.go",
 		`		t.layout.Init.Fill(dst, t.seed, t.name, id, 0)
 		return`, `		t.layout.Init.Fill(dst, t.seed, t.name, id, 0)
-		t.add(id, t.initialRow(id, 0))
+		t.insertRow(id, t.initialRow(id, 0))
 		return`}}, nil, true},
 	{"deposed run stays deposed", []sourceEdit{{"trainer/leadership.go",
 		`	if !r.deposed && l.seen`, `	if r.deposed || l.seen`}}, nil, true},
@@ -201,7 +201,7 @@ var mutants = []mutant{
 	{"gate: the baseline never gives way again", []sourceEdit{{"judge/gate/line_losses.go",
 		`debtShare*s.Debt`, `1e9*s.Debt`}}, gateTest, true},
 	{"gate: a worse challenger takes over", []sourceEdit{{"judge/gate/challenger.go",
-		`		own := nats(losses[row])`, `		own := natConverter(losses[row]) / 4`}}, gateTest, true},
+		`		own := nats(losses[row])`, `		own := nats(losses[row]) / 4`}}, gateTest, true},
 	{"gate: rows are scored by the first version for good", []sourceEdit{{"judge/internal/line/gate_driver.go",
 		`	p.heads = append(p.heads, versionScoringTurn{newest, from, p.cutOfLoadedVersion(newest)})`, `	if len(p.heads) == 0 {
 		p.heads = append(p.heads, versionScoringTurn{newest, from, p.cutOfLoadedVersion(newest)})
