@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -160,6 +161,9 @@ func (c *cluster) auditGate() {
 			c.excused(err)
 		}
 		for _, d := range decisions[n] {
+			if d.Decision == tidemill.Superseded && strings.Contains(d.Reason, "the judge was behind") {
+				continue // the gate never saw this version, so the decision has no state
+			}
 			var s gate.LineState
 			if !c.excused(json.Unmarshal(d.Line, &s)) && s.Caught {
 				uncounted[s.Counted.Rows()-s.Judged] = true
