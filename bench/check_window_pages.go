@@ -79,7 +79,7 @@ func (c *chaosRun) verifyWindowCountsAndSums(ctx context.Context, bucket *blob.B
 		return key
 	})
 	defer requests.Release()
-	got, err := plan.QueryAggregates(new(windowed.QueryBuffers), past.Pages, requests, time.Date(2026, 1, 1, 0, 0, c.rows, 0, time.UTC).UnixMilli())
+	got, err := plan.Look(new(windowed.Looker), past.Pages, requests, time.Date(2026, 1, 1, 0, 0, c.rows, 0, time.UTC).UnixMilli())
 	if err != nil {
 		return err
 	}

@@ -165,7 +165,7 @@ func (l *largeModelRun) measureVersionBuild(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var cache snapshot.VersionTableCache
+	var cache snapshot.Cache
 	prev, err := cache.Read(ctx, b, topicName, numbers[len(numbers)-2])
 	if err == nil {
 		err = checkVersionLoads(prev)
@@ -188,9 +188,9 @@ func (l *largeModelRun) measureVersionBuild(ctx context.Context) error {
 		if err = errors.Join(err, scratch.Close()); err != nil {
 			return err
 		}
-		l.report.Add("version/"+l.name, 1, map[string]float64{"cpu-ms": 1e3 * took, "written-MB": megabytes(newest.UnsharedBytes()), "size-MB": megabytes(newest.Weights())})
+		l.report.Add("version/"+l.name, 1, map[string]float64{"cpu-ms": 1e3 * took, "written-MB": megabytes(newest.Written()), "size-MB": megabytes(newest.Weights())})
 	}
-	thin, err := cache.ReadVersionFiles(ctx, b, newest, nil)
+	thin, err := cache.ReadFiles(ctx, b, newest, nil)
 	if err != nil {
 		return err
 	}
@@ -213,7 +213,7 @@ func compareVersionWithSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot
 	if err != nil {
 		return err
 	}
-	for i, t := range v.WithLayersMerged().Tables {
+	for i, t := range v.Flat().Tables {
 		want := &whole.Tables[i]
 		if !slices.Equal(t.IDs, want.IDs) || !slices.EqualFunc(t.Weights, want.Weights, func(a, b float32) bool { return math.Float32bits(a) == math.Float32bits(b) }) {
 			return fmt.Errorf("table %s of version %d differs from snapshot %d: %w", t.Name, v.Version.Number, m.Number, tidemill.ErrCorrupt)

@@ -165,7 +165,7 @@ func (w *peerDataWriter) writeInferenceData(files *snapshot.VersionFiles, m *pre
 		var in engine.Inputs
 		err := plan.Sparse(work, &in, rows, state)
 		if err == nil {
-			err = plan.FillDense(work, &in, rows, state)
+			err = plan.Numeric(work, &in, rows, state)
 		}
 		if err == nil {
 			want, err = scorer.Predict(want, rows)

@@ -155,7 +155,7 @@ func (w *peerDataWriter) write(ctx context.Context, rows int64, progress func(in
 		rec := w.clicks.Batch(first, n)
 		err := w.model.Plan.Sparse(ws, &in, rec, nil)
 		if err == nil {
-			err = w.model.Plan.FillDense(ws, &in, rec, nil)
+			err = w.model.Plan.Numeric(ws, &in, rec, nil)
 		}
 		if err == nil {
 			err = w.model.Plan.Labels(&in, rec)

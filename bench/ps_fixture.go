@@ -229,7 +229,7 @@ func (t *psFixture) workerOffsets() tidemill.Cut { return append(tidemill.Cut{},
 
 // snapshot writes the snapshot with the given number. It holds the changes since snapshot base, or all rows if base is
 // 0.
-func (t *psFixture) snapshot(ctx context.Context, number, base int64, marked func()) (wire.WrittenSnapshotPart, error) {
+func (t *psFixture) snapshot(ctx context.Context, number, base int64, marked func()) (wire.Written, error) {
 	return t.ps.Snapshot(ctx, &wire.SnapshotRequest{
 		Job: psJob, Generation: 1, Number: number, Cut: t.workerOffsets(), Base: base, Routes: t.asg.Routes(),
 	}, marked)

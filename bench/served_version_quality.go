@@ -108,7 +108,7 @@ func (l *learnProcess) newVersionLossEvaluator(table *tableload.Table, label *ti
 func (s *versionLossEvaluator) meanLoss(ctx context.Context, table *tableload.Table, periods []versionServingPeriod) (float64, error) {
 	s.row, s.sum, s.n = 0, 0, 0
 	if s.windows != nil {
-		s.pages = s.windows.NewPages()
+		s.pages = s.windows.Pages()
 	}
 	err := table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
 		if s.windows != nil {

@@ -82,7 +82,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 		number++
 		var stall time.Duration
 		var applied []float64
-		var written wire.WrittenSnapshotPart
+		var written wire.Written
 		// Training resumes once the state is captured. Measure its push latency and the heap size.
 		marked, done := make(chan struct{}), make(chan struct{})
 		var trained sync.WaitGroup

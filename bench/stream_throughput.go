@@ -289,7 +289,7 @@ func measureTransforms(r *report.Report, clicks *workload.Clicks, n int64, runs 
 			do   func(rec arrow.RecordBatch) error
 		}{
 			{"transform", func(rec arrow.RecordBatch) error {
-				return errors.Join(m.Plan.Sparse(ws, &in, rec, nil), m.Plan.FillDense(ws, &in, rec, nil), m.Plan.Labels(&in, rec))
+				return errors.Join(m.Plan.Sparse(ws, &in, rec, nil), m.Plan.Numeric(ws, &in, rec, nil), m.Plan.Labels(&in, rec))
 			}},
 			{"lookup", func(rec arrow.RecordBatch) error {
 				err := m.Plan.Sparse(ws, &in, rec, nil)

@@ -55,7 +55,7 @@ func syntheticVersionFiles(clicks *workload.Clicks, name string, job ClicksJobCo
 		return nil, err
 	}
 	state := m.Plan.NewState()
-	if m.Plan.HasLearnedState() {
+	if m.Plan.Learns() {
 		if f.Transforms, err = state.AppendBinary(nil); err != nil {
 			return nil, err
 		}
@@ -72,7 +72,7 @@ func syntheticVersionFiles(clicks *workload.Clicks, name string, job ClicksJobCo
 		widths += int64(8 + 4*t.Dim)
 	}
 	for t, lookups := range engine.Lookups(nil, &engine.Scratch{}, &in, m.Engine) {
-		table := snapshot.VersionTable{TableSpec: m.Layout.Tables[t].TableSpec, IDs: append([]uint64(nil), lookups.Unique...)}
+		table := snapshot.Frozen{TableSpec: m.Layout.Tables[t].TableSpec, IDs: append([]uint64(nil), lookups.Unique...)}
 		for int64(len(table.IDs)) < bytes/widths {
 			table.IDs = append(table.IDs, tidemill.Mix(uint64(len(table.IDs)))>>1) // duplicates are very unlikely
 		}
@@ -83,7 +83,7 @@ func syntheticVersionFiles(clicks *workload.Clicks, name string, job ClicksJobCo
 		f.Tables = append(f.Tables, table)
 	}
 	for _, t := range m.Layout.Tensors {
-		v := snapshot.VersionTensor{TensorSpec: t.TensorSpec, Values: make([]float32, t.Len())}
+		v := snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: make([]float32, t.Len())}
 		for i := range v.Values {
 			v.Values[i] = (r.Float32() - 0.5) / 16
 		}
@@ -97,7 +97,7 @@ func syntheticVersionFiles(clicks *workload.Clicks, name string, job ClicksJobCo
 func perturbVersion(f *snapshot.VersionFiles, number int64) *snapshot.VersionFiles {
 	v := *f
 	v.Version.Number, v.Version.Cut = number, tidemill.Cut{number}
-	v.Tables = append([]snapshot.VersionTable(nil), f.Tables...)
+	v.Tables = append([]snapshot.Frozen(nil), f.Tables...)
 	for i := range v.Tables {
 		t := &v.Tables[i]
 		t.Weights = append([]float32(nil), t.Weights...)

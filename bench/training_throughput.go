@@ -46,7 +46,7 @@ type TrainConfig struct {
 	// the file to an empty topic, like `tidemill produce --no-check`, and the measured time includes that. If it is a
 	// Parquet file, the function in the field Parquet opens it.
 	File    string
-	Parquet file.RandomAccessOpener
+	Parquet file.Opener
 	// Models are the files that the job's score columns read, by their names in the job.
 	Models map[string][]byte
 	// Snapshot is the time between snapshots; 0 uses the job's setting.

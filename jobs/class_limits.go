@@ -31,7 +31,7 @@ func (j *pendingJob) setDefaultMaxClasses(context.Context) error {
 		other = &j.origin.Spec.Label
 	}
 	switch {
-	case written.MaxClasses != 0 || j.doc.SetsKey("label.max_classes"):
+	case written.MaxClasses != 0 || j.doc.Says("label.max_classes"):
 		l.MaxClasses = written.MaxClasses
 	case len(written.Classes) > 0 || l.Type != tidemill.Multiclass || !edition.GrowingClasses.In(s.Rules) || s.Architecture.Kind == tidemill.Graph:
 		l.MaxClasses = 0
@@ -56,10 +56,10 @@ func (j *pendingJob) capClassesForArchitecture(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
-	most := len(l.Classes) + sort.Search(l.MaxClasses-len(l.Classes), func(i int) bool { return m.CheckClassCount(len(l.Classes)+i+1) != nil })
+	most := len(l.Classes) + sort.Search(l.MaxClasses-len(l.Classes), func(i int) bool { return m.CheckClasses(len(l.Classes)+i+1) != nil })
 	if most < j.writtenLabel.MaxClasses {
 		return &tidemill.InputError{
-			Place:  j.doc.PositionOf("label.max_classes"),
+			Place:  j.doc.Place("label.max_classes"),
 			What:   fmt.Sprintf("architecture %s takes up to %d classes with these features", s.Architecture.Kind, most),
 			Remedy: "lower label.max_classes, or choose another architecture",
 		}

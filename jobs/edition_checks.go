@@ -27,7 +27,7 @@ func (j *pendingJob) lowerEditionForCluster(ctx context.Context) (err error) {
 		return nil
 	}
 	was := j.doc.Spec.Rules
-	if j.doc.LowerEditionTo(j.oldest.Rules) {
+	if j.doc.Within(j.oldest.Rules) {
 		j.addUserNote(fmt.Sprintf("the job gets rules: %d instead of %d, because older programs run on %s; submit it again after their upgrade to get the newer rules",
 			j.doc.Spec.Rules, was, strings.Join(j.oldest.Members, ", ")))
 	}
@@ -38,7 +38,7 @@ func (j *pendingJob) lowerEditionForCluster(ctx context.Context) (err error) {
 // step that infers a setting, because inference depends on the edition.
 func (j *pendingJob) inheritSnapshotEdition(context.Context) error {
 	if j.origin != nil {
-		j.doc.ApplyEdition(j.origin.Spec.Rules)
+		j.doc.By(j.origin.Spec.Rules)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func findRankingKeyInSpec(s *tidemill.Spec) string {
 // errUnsupportedSpecKey returns the error for a job key that the oldest members do not support.
 func (j *pendingJob) errUnsupportedSpecKey(key string) error {
 	return &tidemill.InputError{
-		Place:  j.doc.PositionOf(key),
+		Place:  j.doc.Place(key),
 		What:   fmt.Sprintf("the job needs %s, which the older programs on %s do not know", key, strings.Join(j.oldest.Members, ", ")),
 		Remedy: "upgrade these nodes first",
 	}
@@ -107,7 +107,7 @@ func (j *pendingJob) checkEditionSupported(context.Context) error {
 	}
 	if rules := j.doc.Spec.Rules; !j.oldest.KnowsEdition(rules) {
 		return &tidemill.InputError{
-			Place:  j.doc.PositionOf("rules"),
+			Place:  j.doc.Place("rules"),
 			What:   fmt.Sprintf("the job has rules: %d, and the older programs on %s could not read its snapshots and versions", rules, strings.Join(j.oldest.Members, ", ")),
 			Remedy: fmt.Sprintf("upgrade these nodes first, or write rules: %d", j.oldest.Rules),
 		}

@@ -115,7 +115,7 @@ func (j *pendingJob) timeSpanOfBacklogTail(ctx context.Context) (float64, error)
 			if err != nil {
 				return 0, err
 			}
-			times = append(times, clock.RowTimesMillis(nil, b.Rows)...)
+			times = append(times, clock.Times(nil, b.Rows)...)
 		}
 		times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
 		if len(times) == 0 {

@@ -17,7 +17,7 @@ import (
 )
 
 // Uploads returns the receiver of the graph and model files that clients upload before a submit.
-func (svc *Service) Uploads() *upload.Receiver { return svc.uploads }
+func (svc *Service) Uploads() *upload.Desk { return svc.uploads }
 
 // referencedChecksums returns the checksums of the graph and model files that job records refer to.
 func (svc *Service) referencedChecksums(ctx context.Context) (map[string]bool, error) {
@@ -47,11 +47,11 @@ func (svc *Service) readAndCheckGraph(ctx context.Context, doc *spec.Document, s
 	if s.Architecture.Kind != tidemill.Graph {
 		return nil, nil
 	}
-	place := doc.PositionOf("architecture.file")
+	place := doc.Place("architecture.file")
 	if s.Architecture.Graph == "" {
 		return nil, &tidemill.InputError{Place: place, What: "the graph file was not sent along", Remedy: "submit with a client that supports graph files"}
 	}
-	svc.uploads.ProtectGraphFromGC(s.Architecture.Graph)
+	svc.uploads.Note(s.Architecture.Graph)
 	data, err := snapshot.ReadGraphFile(ctx, svc.cfg.Bucket, s.Architecture.Graph)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again to upload the file again"}
@@ -87,7 +87,7 @@ func (svc *Service) testGraphInChildProcess(ctx context.Context, doc *spec.Docum
 	err = svc.cfg.TryGraph(ctx, doc.Spec, encoded, data)
 	var in *tidemill.InputError
 	if errors.As(err, &in) {
-		return &tidemill.InputError{Place: doc.PositionOf("architecture.file"), What: in.What, Remedy: in.Remedy}
+		return &tidemill.InputError{Place: doc.Place("architecture.file"), What: in.What, Remedy: in.Remedy}
 	}
 	return err
 }

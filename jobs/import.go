@@ -352,7 +352,7 @@ func identityParamsForImport(m *model.Model) (*snapshot.VersionFiles, error) {
 	}
 	v := &snapshot.VersionFiles{Spec: *s, SchemaIPC: schema}
 	for _, t := range m.Layout.Tables {
-		v.Tables = append(v.Tables, snapshot.VersionTable{TableSpec: t.TableSpec})
+		v.Tables = append(v.Tables, snapshot.Frozen{TableSpec: t.TableSpec})
 	}
 	for _, t := range m.Layout.Tensors {
 		values := make([]float32, t.Len())
@@ -361,7 +361,7 @@ func identityParamsForImport(m *model.Model) (*snapshot.VersionFiles, error) {
 				values[k*len(s.Features)+k] = 1
 			}
 		}
-		v.Tensors = append(v.Tensors, snapshot.VersionTensor{TensorSpec: t.TensorSpec, Values: values})
+		v.Tensors = append(v.Tensors, snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: values})
 	}
 	return v, nil
 }

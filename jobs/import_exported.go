@@ -28,7 +28,7 @@ import (
 // importExported imports a model file that `tidemill export` wrote. If the uploaded file is of another kind, it does
 // nothing and returns false for handled. The caller holds svc.submits.
 func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported, handled bool, err error) {
-	svc.uploads.ProtectGraphFromGC(o.Sum)
+	svc.uploads.Note(o.Sum)
 	data, err := snapshot.ReadGraphFile(ctx, svc.cfg.Bucket, o.Sum)
 	if modelkind.Of(data) != modelkind.Exported {
 		return out, err != nil && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrInvalid), err
@@ -236,7 +236,7 @@ func checkTopicHasTrainedColumns(s *tidemill.Spec, trained, topic *arrow.Schema)
 // copyExportedFilesToStore copies the graph and model files of f to the cluster's store.
 func (svc *Service) copyExportedFilesToStore(ctx context.Context, f *exported.File) error {
 	for _, sum := range f.Spec.Stored() {
-		svc.uploads.ProtectGraphFromGC(sum)
+		svc.uploads.Note(sum)
 		data, err := snapshot.ReadGraphFile(ctx, f.Store, sum)
 		if err != nil {
 			return err

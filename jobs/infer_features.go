@@ -40,7 +40,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 		if was := &j.origin.Spec; was.Choice != nil && was.Label.Column == doc.Spec.Label.Column {
 			if hasWindowOverLabel(was) && !was.Label.Delay.IsZero() && !j.isLabelDelayKnown() {
 				return &tidemill.InputError{
-					Place:  doc.PositionOf("label"),
+					Place:  doc.Place("label"),
 					What:   "the job would inherit inputs that hold earlier labels, and it does not state how late labels arrive",
 					Remedy: "add label.delay; the job that it starts from had " + was.Label.Delay.String(),
 				}
@@ -54,11 +54,11 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 				if needsEventTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
-				if !doc.SetsKey("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
+				if !doc.Says("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
 					s.Rules = was.Rules
 				}
 				inheritDerivedColumns(s, was)
-				if !doc.SetsKey("series") && s.Label.Delay.Time > 0 {
+				if !doc.Says("series") && s.Label.Delay.Time > 0 {
 					s.Series = was.Series
 				}
 				if s.Train.Batch == 0 && merged.UsesTimeOrder(s) == merged.UsesTimeOrder(was) {
@@ -114,7 +114,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 			}
 		}
 		updates := s.Updates
-		if s.Time.Column == "" && !doc.SetsKey("updates") { // the inferred setting applies only once the job has a time column
+		if s.Time.Column == "" && !doc.Says("updates") { // the inferred setting applies only once the job has a time column
 			s.Updates = tidemill.UpdateSpec{}
 		}
 		err := j.tryDerivedColumns(ctx, s)

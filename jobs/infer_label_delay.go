@@ -63,7 +63,7 @@ func (j *pendingJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 		column = j.topicColumn(implied.column)
 	}
 	switch {
-	case doc.SetsKey("label.delay") || !delay.IsZero() || implied.delay.IsZero():
+	case doc.Says("label.delay") || !delay.IsZero() || implied.delay.IsZero():
 	case !edition.LabelDelay.In(j.effectiveEdition()):
 		j.addUserNote(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its reported losses may be lower than clients will see", implied.delay, j.effectiveEdition()))
 	case implied.delay.Time > 0 && column == "":

@@ -11,7 +11,7 @@ import (
 // inferLabelUpdates sets the key updates if a later record brings a row's label, unless the job file sets it.
 func (j *pendingJob) inferLabelUpdates(ctx context.Context) error {
 	s := j.doc.Spec
-	if !edition.UpdatedRows.In(j.effectiveEdition()) || j.doc.SetsKey("updates") || !s.Remembers() && !j.doc.Open() {
+	if !edition.UpdatedRows.In(j.effectiveEdition()) || j.doc.Says("updates") || !s.Remembers() && !j.doc.Open() {
 		return nil
 	}
 	u, note, err := updates.InferSettings(s, j.info.Schema, updates.TopicSampler(ctx, j.topic, j.info))
@@ -23,7 +23,7 @@ func (j *pendingJob) inferLabelUpdates(ctx context.Context) error {
 // reportOrDropLabelUpdates reports the inferred updates settings, or removes them if the job has got no windows.
 func (j *pendingJob) reportOrDropLabelUpdates(context.Context) error {
 	switch s := j.doc.Spec; {
-	case j.doc.SetsKey("updates"):
+	case j.doc.Says("updates"):
 	case s.Remembers() && (s.Time.Column != "" || s.Updates.ID == nil):
 		j.addUserNote(j.updatesNote)
 	default:

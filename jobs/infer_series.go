@@ -17,7 +17,7 @@ const seriesRows, wideSeriesRows = 50_000, 200_000
 // inferTimeSeries completes s.Series from the topic's rows, for a job whose features have been inferred. If the job has no
 // label delay, it only notes that one would make it a forecast.
 func (j *pendingJob) inferTimeSeries(ctx context.Context, s *tidemill.Spec) error {
-	if !autospec.ShouldDetectSeries(s) || j.info.Partitions > 1 && !merged.UsesTimeOrder(s) && !j.doc.SetsKey("series") {
+	if !autospec.ShouldDetectSeries(s) || j.info.Partitions > 1 && !merged.UsesTimeOrder(s) && !j.doc.Says("series") {
 		return nil
 	}
 	if s.Label.Delay.Time <= 0 || s.Time.Column == "" {
@@ -81,7 +81,7 @@ func (j *pendingJob) addMissedSeriesKeyColumns(ctx context.Context, s *tidemill.
 
 // suggestForecast adds a note if a job that states no label delay has regular series.
 func (j *pendingJob) suggestForecast(ctx context.Context, s *tidemill.Spec) (err error) {
-	if j.isLabelDelayKnown() || j.doc.SetsKey("series") || !hasTimeColumn(s) {
+	if j.isLabelDelayKnown() || j.doc.Says("series") || !hasTimeColumn(s) {
 		return nil
 	}
 	timed := *s

@@ -119,11 +119,11 @@ func dropKeysSpanningPartitions(ctx context.Context, s *tidemill.Spec, keys *aut
 		if err != nil {
 			return err
 		}
-		seen, apart := plan.NewKeySpreadDetector(info.Name), error(nil)
+		seen, apart := plan.Spread(info.Name), error(nil)
 		seen.Grown = len(info.Former) > 0
 		if err := source.SampleRows(ctx, topic, info, partitionSampleRows, func(p int, rec arrow.RecordBatch) {
 			if apart == nil {
-				apart = seen.ObserveBatch(p, rec)
+				apart = seen.See(p, rec)
 			}
 		}); err != nil {
 			return err

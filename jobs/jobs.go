@@ -41,7 +41,7 @@ type Leader interface {
 	Wrote(job string, revision uint64) (a tidemill.Assignment, ok bool)
 	// Live returns the job state that exists only in the leader's memory, or nil if the leader does not run the job. If
 	// the leader cannot run the job, unknown gives the reason.
-	Live(job string) (live *wire.LiveJobStatus, unknown string)
+	Live(job string) (live *wire.JobLive, unknown string)
 }
 
 // Judge handles the commands and queries on model versions.
@@ -78,7 +78,7 @@ type Config struct {
 type Service struct {
 	cfg     Config
 	log     *slog.Logger
-	uploads *upload.Receiver
+	uploads *upload.Desk
 	inputs  *skew.Monitor
 
 	submits sync.Mutex // held while a job is created or deleted

@@ -10,12 +10,12 @@ import (
 )
 
 // LearningCurve returns the job's progressive validation curve so far.
-func (svc *Service) LearningCurve(ctx context.Context, job string) (progress.LearningCurve, error) {
+func (svc *Service) LearningCurve(ctx context.Context, job string) (progress.Curve, error) {
 	st, err := svc.Status(ctx, job)
 	if err != nil || st.Validation == nil {
-		return progress.LearningCurve{Windows: []progress.LossWindow{}}, err
+		return progress.Curve{Windows: []progress.Window{}}, err
 	}
-	return st.Validation.LearningCurve(), nil
+	return st.Validation.Curve(), nil
 }
 
 // Now converts a job's status into a sample for the model's history.
@@ -29,7 +29,7 @@ func Now(j *Status) history.Now {
 	}
 	for _, d := range j.Notices {
 		if d.Kind == wire.NoticeDrift || d.Column != "" && d.Kind != wire.NoticeNumber && !d.OfInputs() {
-			n.Drift = append(n.Drift, history.DriftAlarm{Column: d.Column, What: d.What})
+			n.Drift = append(n.Drift, history.Drift{Column: d.Column, What: d.What})
 		}
 	}
 	return n

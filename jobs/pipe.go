@@ -26,7 +26,7 @@ import (
 type Pipes interface {
 	// Submit validates a statement and starts the pipe. It returns the pipe's status and notes for the user. The
 	// callback free must return an error if the pipe's name is taken.
-	Submit(ctx context.Context, o *wire.StartPipeRequest, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error)
+	Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error)
 	List(ctx context.Context) ([]wire.PipeStatus, error)
 	// Get returns a pipe's status. Like the other methods, it returns tidemill.ErrNotFound if the pipe does not exist.
 	Get(ctx context.Context, name string) (wire.PipeStatus, error)
@@ -145,7 +145,7 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 	}
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	st, notes, err := svc.cfg.Pipes.Submit(ctx, &wire.StartPipeRequest{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd}, func(ctx context.Context, name string) error {
+	st, notes, err := svc.cfg.Pipes.Submit(ctx, &wire.PipeOrder{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd}, func(ctx context.Context, name string) error {
 		a, err := jobrecord.Read(ctx, svc.cfg.Records, name)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return nil

@@ -26,7 +26,7 @@ func TestProblems(t *testing.T) {
 		{wire.ProblemDamaged, "checksum", func(s *Status, _ *problemListInputs) { s.Trouble = "wrong checksum" }},
 		{wire.ProblemWaits, "role ps", func(s *Status, f *problemListInputs) { s.Waits, f.server = "a node with role ps", "node p" }},
 		{wire.ProblemWaits, "node p", func(_ *Status, f *problemListInputs) { f.server = "node p" }},
-		{wire.ProblemBlocked, "cannot connect", func(s *Status, _ *problemListInputs) { s.Blocked = []wire.BlockedConnection{{From: "a", To: "b"}} }},
+		{wire.ProblemBlocked, "cannot connect", func(s *Status, _ *problemListInputs) { s.Blocked = []wire.Blocked{{From: "a", To: "b"}} }},
 		{wire.ProblemTopic, "no broker", func(_ *Status, f *problemListInputs) { f.topic = errors.New("no broker") }},
 		{wire.ProblemRetries, "disk", func(_ *Status, f *problemListInputs) { f.failures = []string{"the disk is full"} }},
 		{wire.ProblemPipe, "pipe first", func(_ *Status, f *problemListInputs) {

@@ -14,7 +14,7 @@ import (
 func (j *pendingJob) loadScoreModelFiles(ctx context.Context) error {
 	svc, doc := j.svc, j.doc
 	names := expr.ReferencedModelFiles(doc.Spec)
-	place := doc.PositionOf("columns")
+	place := doc.Place("columns")
 	if len(names) > 0 && doc.Spec.Architecture.Kind == tidemill.Graph {
 		return &tidemill.InputError{Place: place, What: "a job of kind graph cannot have SCORE columns", Remedy: "use architecture auto, or another kind"}
 	}
@@ -35,7 +35,7 @@ func (j *pendingJob) loadScoreModelFiles(ctx context.Context) error {
 // loadUploadedModelFile reads a previously uploaded model file of another library, and loads it into this process. place is the
 // location that errors refer to.
 func (svc *Service) loadUploadedModelFile(ctx context.Context, sum string, place tidemill.Place) ([]byte, error) {
-	svc.uploads.ProtectGraphFromGC(sum)
+	svc.uploads.Note(sum)
 	data, err := snapshot.ReadGraphFile(ctx, svc.cfg.Bucket, sum)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again to upload the file again"}

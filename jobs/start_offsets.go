@@ -28,7 +28,7 @@ func needsEventTime(s *tidemill.Spec) bool {
 func (j *pendingJob) findStartOffsets(ctx context.Context) error {
 	s := &j.doc.Spec.Stream
 	j.offsets = len(s.Offsets) > 0
-	cut, err := source.Begin(ctx, j.topic, j.info, s, j.doc.PositionOf)
+	cut, err := source.Begin(ctx, j.topic, j.info, s, j.doc.Place)
 	if err != nil {
 		return err
 	}

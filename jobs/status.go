@@ -95,7 +95,7 @@ type Status struct {
 	// Windows compares the windowed aggregates of training with those of requests. It is nil until there are enough rows.
 	Windows *wire.WindowParityCheck `json:"windows,omitempty"`
 	// Blocked lists the nodes that cannot reach each other, and therefore do not share the job's work.
-	Blocked []wire.BlockedConnection `json:"blocked,omitempty"`
+	Blocked []wire.Blocked `json:"blocked,omitempty"`
 	// Waits describes why the job cannot proceed: a role has no node, or a response is several seconds overdue.
 	Waits string `json:"waits,omitempty"`
 	// Bounds describes what limits the rate of a running job.
@@ -305,8 +305,8 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		}
 	}
 	if st.Validation != nil {
-		st.Progress = st.Validation.OverallReport()
-		st.Recent = st.Validation.RecentReport(progress.RecentExamples)
+		st.Progress = st.Validation.Total()
+		st.Recent = st.Validation.Recent(progress.RecentExamples)
 		if why := progress.ModelQualityWarning(&a.Spec, st.Recent, st.Bad.Counts); why != "" {
 			st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeLoss, What: why})
 		}
@@ -338,7 +338,7 @@ func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tide
 	// Read the leader's state after the parameter server has responded. The leader can then convert every position in
 	// that response from the merged log to partition offsets.
 	now, _ := svc.cfg.Leader.Live(a.Job)
-	if cut := now.TrainedCut(a, &s); cut != nil {
+	if cut := now.Trained(a, &s); cut != nil {
 		behind(cut)
 	}
 	st.Examples, st.Bounds = s.Examples, bound.FindJobBottlenecks(a, now, s.Cut, st.Behind)

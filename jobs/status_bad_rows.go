@@ -29,7 +29,7 @@ type BadStatus struct {
 
 // fillBadRowStatus fills in st.Bad, except for the counts. If the stream is unreachable, it reports that in Trouble instead of
 // failing.
-func (svc *Service) fillBadRowStatus(ctx context.Context, st *Status, a *tidemill.Assignment, live *wire.LiveJobStatus) {
+func (svc *Service) fillBadRowStatus(ctx context.Context, st *Status, a *tidemill.Assignment, live *wire.JobLive) {
 	b := &st.Bad
 	b.Max, b.Accepted = a.Spec.Train.MaxBadRows, a.Pardon.Bad
 	if !a.Pardon.MaxBadRows.IsZero() {

@@ -51,7 +51,7 @@ func UsesOf(s *Submission) (Uses, error) {
 	}
 	if rows != nil {
 		own := u
-		err = rows.RemapErrorPositions(u.addNamesFromPipeSQL([]byte(rows.SQL), s.File))
+		err = rows.Located(u.addNamesFromPipeSQL([]byte(rows.SQL), s.File))
 		if s.RivalOf != "" { // a rival does not start a pipe of its own
 			u.Jobs, u.Fills = own.Jobs, own.Fills
 		}

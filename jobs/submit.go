@@ -46,7 +46,7 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 	svc.awaitEndedJobCleanup(ctx, doc.Spec.Model)
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	j := &pendingJob{svc: svc, doc: doc, from: from, rivalOf: rivalOf, out: SubmitStatus{Notes: doc.ObsoleteKeyNotes()}}
+	j := &pendingJob{svc: svc, doc: doc, from: from, rivalOf: rivalOf, out: SubmitStatus{Notes: doc.Outdated()}}
 	defer j.close()
 	if err := j.validate(ctx); err != nil {
 		return j.out, err
@@ -207,7 +207,7 @@ func (j *pendingJob) readWarmStartOrigin(ctx context.Context) (err error) {
 // compileSpec compiles the spec, including its graph and model files, against the topic's schema.
 func (j *pendingJob) compileSpec(ctx context.Context) (err error) {
 	doc, schema := j.doc, j.info.Schema
-	j.out.Notes = append(j.out.Notes, doc.AddWeekdayToRawTimes(schema)...)
+	j.out.Notes = append(j.out.Notes, doc.Moments(schema)...)
 	if err := doc.Check(schema); err != nil {
 		return err
 	}
@@ -226,10 +226,10 @@ func (j *pendingJob) compileSpec(ctx context.Context) (err error) {
 	}
 	j.shape = m.Plan.Shape()
 	if err := deadletter.CheckReservedColumns(schema); err != nil {
-		return &tidemill.InputError{Place: doc.PositionOf("stream.topic"), What: err.Error()}
+		return &tidemill.InputError{Place: doc.Place("stream.topic"), What: err.Error()}
 	}
 	if n := len(doc.Spec.Model); n > deadletter.MaxJobLength {
-		return &tidemill.InputError{Place: doc.PositionOf("model"), What: fmt.Sprintf("the name has %d bytes", n),
+		return &tidemill.InputError{Place: doc.Place("model"), What: fmt.Sprintf("the name has %d bytes", n),
 			Remedy: fmt.Sprintf("use up to %d, so that its dead-letter topic can be named", deadletter.MaxJobLength)}
 	}
 	return nil
@@ -298,14 +298,14 @@ func (j *pendingJob) setTrainingDefaults(context.Context) error {
 	case j.plan == nil:
 	case j.continuesSnapshotStream() && j.origin.Spec.Train.FirstBatch > 0:
 		s.Train.Begun = startOffsets(j.origin)
-	case !j.doc.SetsKey("train.first_batch"):
+	case !j.doc.Says("train.first_batch"):
 		s.Train.FirstBatch = 0 // a warm-started model needs no small first batches, because it has already had them
 	}
-	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.SetsKey("train.batch") && !merged.UsesTimeOrder(s) {
+	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.Says("train.batch") && !merged.UsesTimeOrder(s) {
 		spec.DivideBatchAmongPartitions(&s.Train, len(j.info.Next))
 	}
 	j.recordInitialBacklog()
-	if s.Train.End != nil && !j.doc.SetsKey("train.snapshot") {
+	if s.Train.End != nil && !j.doc.Says("train.snapshot") {
 		if n := snapshotIntervalForShortJob(s, s.Train.End.Rows()-tidemill.Cut(s.Stream.Offsets).Rows()); n > 0 {
 			s.Train.Snapshot.Time, s.Train.Snapshot.Rows = 0, n
 		}
@@ -459,11 +459,11 @@ func errNameTaken(job, state string) error {
 
 // openTopicError adds the location in the spec, and a remedy, to an error from opening the job's topic.
 func openTopicError(doc *spec.Document, err error) error {
-	place, remedy := doc.PositionOf("stream.topic"), ""
+	place, remedy := doc.Place("stream.topic"), ""
 	if errors.Is(err, tidemill.ErrNotFound) {
 		remedy = "produce rows into the topic first"
 	} else if doc.Spec.Stream.Kafka != nil {
-		place = doc.PositionOf("stream.kafka")
+		place = doc.Place("stream.kafka")
 	}
 	return &tidemill.InputError{Place: place, What: err.Error(), Remedy: remedy}
 }
@@ -472,7 +472,7 @@ func openTopicError(doc *spec.Document, err error) error {
 func locateErrorAtEngineKey(doc *spec.Document, err error) error {
 	var in *tidemill.InputError
 	if errors.As(err, &in) {
-		return &tidemill.InputError{Place: doc.PositionOf("engine"), What: in.What, Remedy: in.Remedy}
+		return &tidemill.InputError{Place: doc.Place("engine"), What: in.What, Remedy: in.Remedy}
 	}
 	return err
 }

@@ -54,7 +54,7 @@ func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc 
 	}
 	started, err := svc.submitPipe(ctx, &Submission{YAML: []byte(rows.SQL), File: s.File, UntilEnd: untilEnd})
 	if err != nil {
-		return SubmitStatus{}, rows.RemapErrorPositions(err)
+		return SubmitStatus{}, rows.Located(err)
 	}
 	var st SubmitStatus
 	if untilEnd {
@@ -223,7 +223,7 @@ type labelJoinSpec struct {
 // requestedAndExistingLabelJoin returns the join that a statement requests, and the join of an existing pipe.
 func requestedAndExistingLabelJoin(rows *sql.Rows, pipe *wire.PipeStatus, file string) (own, theirs labelJoinSpec, err error) {
 	if own, err = parseLabelJoin(rows.SQL, file); err != nil {
-		return own, theirs, rows.RemapErrorPositions(err)
+		return own, theirs, rows.Located(err)
 	}
 	theirs, err = parseLabelJoin(pipe.SQL, "pipe "+pipe.Name)
 	return own, theirs, err

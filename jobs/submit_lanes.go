@@ -37,18 +37,18 @@ func (j *pendingJob) setLanes(ctx context.Context) (err error) {
 		t.Lanes = min(j.info.Partitions, defaultLanes)
 	}
 	switch share := (t.Round + t.Lanes - 1) / t.Lanes; {
-	case share > t.Batch && j.doc.SetsKey("train.batch"):
+	case share > t.Batch && j.doc.Says("train.batch"):
 		return &tidemill.InputError{
-			Place:  j.doc.PositionOf("train.round"),
+			Place:  j.doc.Place("train.round"),
 			What:   fmt.Sprintf("train.round is %d, and %d lanes with a train.batch of %d hold only %d rows", t.Round, t.Lanes, t.Batch, t.Lanes*t.Batch),
 			Remedy: "raise train.lanes or train.batch, or leave train.batch out",
 		}
 	case share > t.Batch, share > 0 && t.Lanes == 1:
 		t.Batch = share
 	}
-	if round := int(order.MaxRoundRows(t)); t.FirstBatch > max(round, t.Batch) && j.doc.SetsKey("train.first_batch") {
+	if round := int(order.MaxRoundRows(t)); t.FirstBatch > max(round, t.Batch) && j.doc.Says("train.first_batch") {
 		return &tidemill.InputError{
-			Place:  j.doc.PositionOf("train.first_batch"),
+			Place:  j.doc.Place("train.first_batch"),
 			What:   fmt.Sprintf("train.first_batch must be 1 to train.round, which is %d, not %d", round, t.FirstBatch),
 			Remedy: "lower it, or raise train.round",
 		}

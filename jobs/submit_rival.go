@@ -77,7 +77,7 @@ func (j *pendingJob) findModelToCompeteWith(ctx context.Context) error {
 func labelSettingsMatch(doc *spec.Document, l *tidemill.LabelSpec) bool {
 	own := &doc.Spec.Label
 	fits := func(said, of []string) bool { return len(said) == 0 || slices.Equal(said, of) }
-	return own.Column == l.Column && (own.Type == l.Type || !doc.SetsKey("label.type")) && (own.AtLeast == nil || reflect.DeepEqual(own.AtLeast, l.AtLeast)) &&
+	return own.Column == l.Column && (own.Type == l.Type || !doc.Says("label.type")) && (own.AtLeast == nil || reflect.DeepEqual(own.AtLeast, l.AtLeast)) &&
 		fits(own.Positive, l.Positive) && fits(own.Negative, l.Negative) && fits(own.Classes, l.Classes) && (own.Missing == "" || own.Missing == l.Missing)
 }
 
@@ -94,7 +94,7 @@ func (j *pendingJob) checkRivalComparable(ctx context.Context) error {
 	}
 	if !s.SameTask(host) {
 		return &tidemill.InputError{
-			Place:  j.doc.PositionOf("label"),
+			Place:  j.doc.Place("label"),
 			What:   fmt.Sprintf("a rival predicts the same label on the same rows as model %q: column %s of topic %s", name, host.Label.Column, host.Stream.Topic),
 			Remedy: "give it the same stream.topic, label, weight and where; `tidemill job " + name + " --yaml` prints them",
 		}

@@ -25,9 +25,9 @@ import (
 // carried over or dropped.
 type SubmitStatus struct {
 	Status
-	From    *snapshot.WarmStartSource     `json:"from,omitempty"`
-	Carried []warmstart.StatePartDecision `json:"carried,omitempty"` // outcome of the warm start for each item; dropped items come first
-	Notes   []string                      `json:"notes,omitempty"`   // notes for the user, for example about obsolete keys
+	From    *snapshot.Ancestor `json:"from,omitempty"`
+	Carried []warmstart.Item   `json:"carried,omitempty"` // outcome of the warm start for each item; dropped items come first
+	Notes   []string           `json:"notes,omitempty"`   // notes for the user, for example about obsolete keys
 }
 
 // From specifies the snapshot from which a new job is warm-started.
@@ -129,7 +129,7 @@ func (svc *Service) planWarmStartFrom(ctx context.Context, doc *spec.Document, i
 	}
 	p := warmstart.New(source, warmstart.TargetJob{
 		Model: to, Topic: doc.Spec.Stream.Topic, Identity: info.Identity, First: info.First, Next: info.Next,
-		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: offsets || doc.SetsKey("stream.from") || doc.SetsKey("stream.from_event_time"), Offsets: offsets,
+		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: offsets || doc.Says("stream.from") || doc.Says("stream.from_event_time"), Offsets: offsets,
 	})
 	return p, p.Err()
 }

@@ -30,20 +30,20 @@ func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec
 	if !windowed.KeepsStatePerKey(s) {
 		return nil, nil
 	}
-	plan, err := windowed.Compile(s, info.Schema, doc.PositionOf)
-	if err != nil || len(plan.ComputedColumnNames()) == 0 {
+	plan, err := windowed.Compile(s, info.Schema, doc.Place)
+	if err != nil || len(plan.Made()) == 0 {
 		return nil, err
 	}
-	if spread := info.Partitions > 1 && !merged.UsesTimeOrder(s); spread || plan.StoresTextValues() {
-		seen := plan.NewKeySpreadDetector(info.Name)
+	if spread := info.Partitions > 1 && !merged.UsesTimeOrder(s); spread || plan.KeepsText() {
+		seen := plan.Spread(info.Name)
 		seen.Grown = len(info.Former) > 0
 		var bad error
 		if err := source.SampleRows(ctx, topic, info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
 			if bad == nil && spread {
-				bad = seen.ObserveBatch(p, rows)
+				bad = seen.See(p, rows)
 			}
-			if bad == nil && plan.StoresTextValues() {
-				bad = plan.CheckTextLengths(rows)
+			if bad == nil && plan.KeepsText() {
+				bad = plan.CheckTexts(rows)
 			}
 		}); err != nil {
 			return nil, err
@@ -86,7 +86,7 @@ func checkFollowedTopicColumns(ctx context.Context, stream source.Stream, doc *s
 		return err
 	}
 	wrong := func(remedy, what string, args ...any) error {
-		return &tidemill.InputError{Place: doc.PositionOf("stream.follow"), What: fmt.Sprintf(what, args...), Remedy: remedy}
+		return &tidemill.InputError{Place: doc.Place("stream.follow"), What: fmt.Sprintf(what, args...), Remedy: remedy}
 	}
 	l, err := follow.OpenEventTopic(ctx, stream, doc.Spec)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -96,7 +96,7 @@ func checkFollowedTopicColumns(ctx context.Context, stream source.Stream, doc *s
 		return err
 	}
 	defer l.Topic.Close()
-	for _, f := range append(plan.Needs(), plan.EventTimeColumns()...) {
+	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
 		found, _ := l.Schema().FieldsByName(f.Name)
 		if len(found) == 0 || !arrow.TypeEqual(found[0].Type, f.Type) && !rows.CanWiden(found[0].Type, f.Type) && !rows.CanWiden(f.Type, found[0].Type) {
 			return wrong("name a topic with the same events", "topic %s has no column %q of type %s, which the windowed aggregates need", l.Info.Name, f.Name, f.Type)
@@ -132,7 +132,7 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 }
 
 func incompleteWindowsNote(plan *windowed.Plan) string {
-	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.DescribeLookback())
+	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.Reach())
 }
 
 // locateErrorAtSpecKey sets the location of an input error that has none to the spec key at path.
@@ -140,7 +140,7 @@ func locateErrorAtSpecKey(doc *spec.Document, path string, err error) error {
 	var in *tidemill.InputError
 	if errors.As(err, &in) && in.Place == (tidemill.Place{}) {
 		e := *in
-		e.Place = doc.PositionOf(path)
+		e.Place = doc.Place(path)
 		return &e
 	}
 	return err

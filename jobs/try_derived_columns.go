@@ -92,7 +92,7 @@ func hasWindowOverLabel(s *tidemill.Spec) bool {
 
 // isLabelDelayKnown reports whether the job has an explicit label delay (even 0) or an implied one.
 func (j *pendingJob) isLabelDelayKnown() bool {
-	return j.doc.SetsKey("label.delay") || !j.doc.Spec.Label.Delay.IsZero()
+	return j.doc.Says("label.delay") || !j.doc.Spec.Label.Delay.IsZero()
 }
 
 // tryWindowsOverLabel adds windowed aggregates over the label if they lower the loss and the job's label delay is known. Without

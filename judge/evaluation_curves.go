@@ -31,26 +31,26 @@ const (
 
 // Curves evaluates the champion on rows that it was not trained on. A job that keeps training has few
 // such rows, so an earlier version with more of them usually takes the champion's place.
-func (j *Judge) Curves(ctx context.Context, model string) (*history.VersionEvaluation, error) {
+func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, error) {
 	ctx, cancel := context.WithTimeout(ctx, curvesTimeout)
 	defer cancel()
 	e, s, err := j.evaluateOnRecentRows(ctx, model, false)
 	if err != nil {
 		return nil, err
 	}
-	return &history.VersionEvaluation{
+	return &history.Evaluation{
 		Version: e.Version, Label: history.Label{Column: e.Label, Type: s.Label.Type, Positive: e.Positive},
 		Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics, Notes: e.Notes,
 	}, nil
 }
 
 // Importance measures the permutation importance of a recent version's columns, on rows that it was not trained on.
-func (j *Judge) Importance(ctx context.Context, model string) (*history.ColumnImportance, error) {
+func (j *Judge) Importance(ctx context.Context, model string) (*history.Matters, error) {
 	e, _, err := j.evaluateOnRecentRows(ctx, model, true)
 	if err != nil {
 		return nil, err
 	}
-	return &history.ColumnImportance{Version: e.Version, Importance: e.Importance}, nil
+	return &history.Matters{Version: e.Version, Importance: e.Importance}, nil
 }
 
 // evaluateOnRecentRows evaluates the champion or an earlier version on rows that it was not trained on. It also returns that
@@ -119,7 +119,7 @@ func (j *Judge) findVersionWithEnoughTestRows(ctx context.Context, log *evaluato
 }
 
 func (j *Judge) evaluateOnUnseenRows(ctx context.Context, log *evaluator.OpenedTopic, v *snapshot.VersionManifest, importance bool) (*evaluator.Evaluation, error) {
-	files, err := j.cfg.Tables.ReadVersionFiles(ctx, j.cfg.Bucket, v, nil)
+	files, err := j.cfg.Tables.ReadFiles(ctx, j.cfg.Bucket, v, nil)
 	if err != nil {
 		return nil, err
 	}

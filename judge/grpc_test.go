@@ -186,8 +186,8 @@ func TestRemote(t *testing.T) {
 		t.Errorf("a watch ends with %v", err)
 	}
 	same("a state", states, k.states)
-	large := &delta.Delta{Metadata: delta.Metadata{Generation: 2, Cut: tidemill.Cut{9}}, Tables: []delta.Table{}, Blocks: []delta.Block{}, Transforms: make([]byte, 3*deltaPart)}
-	k.deltas = []*delta.Delta{{Metadata: delta.Metadata{Generation: 1, Cut: tidemill.Cut{8}}, Tables: []delta.Table{}, Blocks: []delta.Block{}, Transforms: []byte("x")}, large}
+	large := &delta.Delta{Facts: delta.Facts{Generation: 2, Cut: tidemill.Cut{9}}, Tables: []delta.Table{}, Blocks: []delta.Block{}, Transforms: make([]byte, 3*deltaPart)}
+	k.deltas = []*delta.Delta{{Facts: delta.Facts{Generation: 1, Cut: tidemill.Cut{8}}, Tables: []delta.Table{}, Blocks: []delta.Block{}, Transforms: []byte("x")}, large}
 	var deltas []*delta.Delta
 	err = c.Follow(t.Context(), "m", func(d *delta.Delta) error { deltas = append(deltas, d); return nil })
 	if !errors.Is(err, tidemill.ErrNotFound) {

@@ -39,9 +39,9 @@ type Config struct {
 	Logger *slog.Logger
 	Events Events
 	// Isolator runs engines that may crash in a child process. If it is nil, all engines run in this process.
-	Isolator engine.SubprocessCompiler
+	Isolator engine.Isolator
 	// Tables shares large tables with the other roles of the process; nil shares them only within the judge.
-	Tables *snapshot.VersionTableCache
+	Tables *snapshot.Cache
 	// ScoreBatch is how many rows are scored at a time; default 256.
 	ScoreBatch int
 
@@ -136,7 +136,7 @@ const (
 // New returns a Judge. Call Run to start it.
 func New(cfg Config) *Judge {
 	if cfg.Tables == nil {
-		cfg.Tables = new(snapshot.VersionTableCache)
+		cfg.Tables = new(snapshot.Cache)
 	}
 	if cfg.ScoreBatch <= 0 {
 		cfg.ScoreBatch = 256

@@ -35,7 +35,7 @@ func (s *script) expect(kind string, version int64) {
 // update sends the judge a live update that covers the rows from the given offsets to the topic's end, and that sets
 // the weights to those of s.scaled(factor). It returns the topic's end offsets.
 func (s *script) update(from tidemill.Cut, factor float32) tidemill.Cut {
-	d := &delta.Delta{Metadata: delta.Metadata{Job: "m", Lineage: "1", Generation: 1, From: from, Cut: s.cut.Clone()}}
+	d := &delta.Delta{Facts: delta.Facts{Job: "m", Lineage: "1", Generation: 1, From: from, Cut: s.cut.Clone()}}
 	f := s.scaled(factor)
 	for _, table := range f.Tables {
 		d.Tables = append(d.Tables, delta.Table{Dim: table.Dim, IDs: table.IDs, Weights: table.Weights})

@@ -17,7 +17,7 @@ import (
 
 // History returns a model's versions, served losses and changes of champion. For incremental fetching, it omits the
 // versions with numbers ≤ after, except for the newest one, and the champion records with numbers ≤ since.
-func (j *Judge) History(ctx context.Context, model string, after, since int64) (*history.GateRecords, error) {
+func (j *Judge) History(ctx context.Context, model string, after, since int64) (*history.Judged, error) {
 	numbers, err := j.versionsAfter(ctx, model, after)
 	if err != nil {
 		return nil, err
@@ -26,7 +26,7 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 	if err != nil {
 		return nil, err
 	}
-	h := &history.GateRecords{Model: model, Versions: []history.Version{}, Served: []history.ChampionLosses{}, Changes: nonRoutineChampionRecords(records, first)}
+	h := &history.Judged{Model: model, Versions: []history.Version{}, Served: []history.Served{}, Changes: nonRoutineChampionRecords(records, first)}
 	if len(records) > 0 {
 		h.Seq = records[len(records)-1].Seq
 	}
@@ -67,7 +67,7 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 			}
 		}
 	}
-	slices.SortFunc(h.Served, func(a, b history.ChampionLosses) int { return cmp.Compare(a.At, b.At) })
+	slices.SortFunc(h.Served, func(a, b history.Served) int { return cmp.Compare(a.At, b.At) })
 	return h, nil
 }
 
@@ -82,11 +82,11 @@ func qualityPointOf(m *snapshot.VersionManifest) history.Version {
 	return out
 }
 
-func servedLossesOf(d *tidemill.Decision) []history.ChampionLosses {
+func servedLossesOf(d *tidemill.Decision) []history.Served {
 	for _, c := range d.Evidence {
 		v := c.Values
 		if c.Name == history.CheckServed {
-			return []history.ChampionLosses{{At: d.At.UnixMicro(), Losses: history.Losses{Version: int64(v["version"]), Rows: int64(v["rows"]), Loss: v["loss"], Constant: v["constant_loss"]}}}
+			return []history.Served{{At: d.At.UnixMicro(), Losses: history.Losses{Version: int64(v["version"]), Rows: int64(v["rows"]), Loss: v["loss"], Constant: v["constant_loss"]}}}
 		}
 	}
 	return nil
@@ -158,8 +158,8 @@ func (j *Judge) championRecords(ctx context.Context, model string, after int64) 
 }
 
 // nonRoutineChampionRecords returns the champion records other than those in which a version simply succeeds its predecessor.
-func nonRoutineChampionRecords(records []tidemill.Champion, first bool) []history.ChampionChange {
-	out := []history.ChampionChange{}
+func nonRoutineChampionRecords(records []tidemill.Champion, first bool) []history.Change {
+	out := []history.Change{}
 	for i, c := range records {
 		if i == 0 && !first {
 			continue
@@ -173,7 +173,7 @@ func nonRoutineChampionRecords(records []tidemill.Champion, first bool) []histor
 		if next || gate.ContinuesRival(&c) {
 			continue
 		}
-		t := history.ChampionChange{Seq: c.Seq, At: c.At.UnixMilli(), Version: c.Version, By: c.By, Why: c.Why}
+		t := history.Change{Seq: c.Seq, At: c.At.UnixMilli(), Version: c.Version, By: c.By, Why: c.Why}
 		if constant {
 			t.Version = 0
 		}

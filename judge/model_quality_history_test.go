@@ -23,7 +23,7 @@ type asked struct {
 	j *Judge
 }
 
-func (a asked) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*history.GateRecords, error) {
+func (a asked) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*history.Judged, error) {
 	return a.j.History(ctx, model, versionsAfter, changesAfter)
 }
 
@@ -36,7 +36,7 @@ func TestHistory(t *testing.T) {
 		truth := opinion(t, 1)
 		j, stop := w.judges("a", nil)
 		defer stop()
-		var known *history.GateRecords
+		var known *history.Judged
 		cut := tidemill.Cut{0}
 		for n := int64(1); n <= 30; n++ {
 			w.append(0, labelled(t, predicttest.Rows(300, uint64(n)), truth))
@@ -100,7 +100,7 @@ func TestMatters(t *testing.T) {
 	}
 	j, stop := w.judges("a", nil)
 	defer stop()
-	ask := func() (*history.ColumnImportance, error) { return j.Importance(t.Context(), "m") }
+	ask := func() (*history.Matters, error) { return j.Importance(t.Context(), "m") }
 	must(t, snapshot.WriteVersion(t.Context(), w.b, lined(t, 2, tidemill.Cut{800, 800}, tidemill.Cut{900, 900})))
 	if _, err := ask(); !errors.Is(err, tidemill.ErrNotFound) {
 		t.Errorf("with 200 rows after the only version: %v", err)

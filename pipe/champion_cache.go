@@ -40,8 +40,8 @@ const refreshEvery = time.Second
 type championCache struct {
 	store    *blob.Bucket
 	source   source.Stream
-	tables   *snapshot.VersionTableCache
-	isolator engine.SubprocessCompiler
+	tables   *snapshot.Cache
+	isolator engine.Isolator
 	log      *slog.Logger
 
 	mu    sync.Mutex

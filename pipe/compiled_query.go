@@ -84,7 +84,7 @@ type transformer struct {
 	first          func(ctx context.Context) (int64, error) // returns the oldest offset that the partition still holds
 	score          *championCache
 	snapshots      *snapshotWindowCache
-	where, qualify *expr.ColumnEvaluator
+	where, qualify *expr.Maker
 	own            *windowState                    // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
 	models         map[string]*partitionModelState // state of each scoring model, by name
 }
@@ -101,7 +101,7 @@ type partitionModelState struct {
 }
 
 func newTransformer(q *compiledQuery, p, of int, topic source.Topic, score *championCache, past *snapshotWindowCache) *transformer {
-	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewColumnEvaluator(), qualify: q.qualify.NewColumnEvaluator(), models: map[string]*partitionModelState{}}
+	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewMaker(), qualify: q.qualify.NewMaker(), models: map[string]*partitionModelState{}}
 	h.first = func(ctx context.Context) (int64, error) {
 		info, err := topic.Info(ctx)
 		if err != nil || p >= len(info.First) {
@@ -165,7 +165,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 			return transformedBatch{}, err
 		}
 	}
-	out, err := h.where.FilteredOutRows(b.Rows)
+	out, err := h.where.Excluded(b.Rows)
 	if err != nil {
 		return transformedBatch{}, err
 	}
@@ -208,7 +208,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 
 // windowedColumns returns the statement's windowed columns for all rows of b, and the indices of the rows that are repeats.
 func (h *transformer) windowedColumns(ctx context.Context, b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
-	plan, without := h.q.windows, h.where.FilteredOutRows
+	plan, without := h.q.windows, h.where.Excluded
 	if plan == nil {
 		plan, without = h.q.ids, excludeNoRows
 	}
@@ -251,7 +251,7 @@ func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *l
 		x.v, x.plan, x.scorer, x.times = v, plan, v.model.NewScorer(), evaluator.NewTimeConverter(v.model.Spec(), v.model.Schema(), h.q.input)
 	}
 	plan := x.plan
-	if !plan.HasAggregates() {
+	if !plan.Aggregates() {
 		x.windows, x.windowsKey = nil, ""
 		return nil
 	}
@@ -280,7 +280,7 @@ func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *l
 func (h *transformer) longestWindowPlan() (w *windowed.Plan) {
 	w = h.q.windows
 	for _, x := range h.models {
-		if x.windows != nil && (w == nil || x.windows.plan.MaxLookbackTime() > w.MaxLookbackTime()) {
+		if x.windows != nil && (w == nil || x.windows.plan.Longest() > w.Longest()) {
 			w = x.windows.plan
 		}
 	}
@@ -301,7 +301,7 @@ func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, 
 		}
 	}
 	if m.pages == nil || m.next < first {
-		m.pages = plan.NewPages()
+		m.pages = plan.Pages()
 		if m.next, err = follow.NewJobTopic(h.topic, source.Info{}, h.q.spec).WindowBackfillOffset(ctx, plan, h.p, first, offset); err != nil {
 			return nil, err
 		}
@@ -320,14 +320,14 @@ func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, 
 func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []arrow.Array, kept []int, offsets []int64, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
 	if h.q.windows != nil {
-		remembered = h.q.windows.ComputedColumnNames()
+		remembered = h.q.windows.Made()
 	}
 	few, err := rows.TakeByIndex(all, kept, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer few.Release()
-	computed, odd, err := h.where.EvaluateAll(few)
+	computed, odd, err := h.where.Made(few)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -481,7 +481,7 @@ func (h *transformer) predict(ctx context.Context, x *partitionModelState, few a
 	input := few
 	if x.windows != nil {
 		fields, columns := few.Schema().Fields(), slices.Clone(few.Columns())
-		for i, name := range x.windows.plan.ComputedColumnNames() {
+		for i, name := range x.windows.plan.Made() {
 			if few.Schema().HasField(name) { // if the rows already have this column, their own values are used
 				continue
 			}

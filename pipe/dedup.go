@@ -69,7 +69,7 @@ func (m *windowState) findDuplicates(b tidemill.Batch) (repeats []int, err error
 	}
 	// Most ids occur only once, so expire old pages now instead of waiting for the table to fill up.
 	if m.recent += int(b.Rows.NumRows()); m.recent >= chunkRows {
-		m.pages.ExpireBefore(m.plan.MaxLookbackTime())
+		m.pages.ExpireBefore(m.plan.Longest())
 		m.recent = 0
 	}
 	return repeats, nil

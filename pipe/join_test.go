@@ -54,7 +54,7 @@ func TestConditionsAndValuesOfLabels(t *testing.T) {
 		"INSERT INTO a WITH (dedup.column = 'id', time.column = 'tss') SELECT * FROM events":                             "tss",
 		"INSERT INTO a WITH (dedup.within = '1h') SELECT * FROM events":                                                  "add dedup.column",
 	} {
-		if _, _, err := New(w.cfg).Submit(t.Context(), &wire.StartPipeRequest{SQL: []byte(statement), File: "a.sql"}, nameIsFree); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := New(w.cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "a.sql"}, nameIsFree); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", statement, err, want)
 		}
 	}

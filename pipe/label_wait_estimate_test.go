@@ -56,7 +56,7 @@ func TestWaitingTakesDisk(t *testing.T) {
 		{"few", "'7' DAY", "keeps 7d of topic few"},
 	} {
 		statement := "INSERT INTO a WITH (name = '" + c.topic + strings.Trim(c.within[:3], "' ") + "') SELECT n, EXISTS (SELECT 1 FROM chargebacks c WHERE c.n = r.n AND c.ts BETWEEN r.ts AND r.ts + INTERVAL " + c.within + ") AS label FROM " + c.topic + " r"
-		_, notes, err := New(cfg).Submit(t.Context(), &wire.StartPipeRequest{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
+		_, notes, err := New(cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -191,7 +191,7 @@ func (l *lane) awaitLabels(ctx context.Context) (out joinResult, err error) {
 	}
 	n := len(out.verdicts)
 	if l.joiner.bounded && l.remainder == nil && slices.ContainsFunc(out.verdicts, func(v join.EventVerdict) bool { return v != join.Write }) {
-		r, err := l.joiner.findTailTooRecentToLabel(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.transformer.where.FilteredOutRows)
+		r, err := l.joiner.findTailTooRecentToLabel(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.transformer.where.Excluded)
 		if err != nil {
 			return out, err
 		}

@@ -20,7 +20,7 @@ func (s *submission) lowerEditionForCluster(ctx context.Context) (err error) {
 	if s.oldest.LacksCapability(edition.PipeEditions) {
 		s.oldest.Rules = edition.PipeEditions.Since()
 	}
-	s.doc.LowerEditionTo(s.oldest.Rules)
+	s.doc.Within(s.oldest.Rules)
 	if !edition.PipeEditions.In(s.doc.Spec.Rules) { // the pipe of a model with an earlier edition
 		s.doc.Spec.Rules = edition.PipeEditions.Since()
 	}
@@ -37,7 +37,7 @@ func (s *submission) noteLoweredEdition() error {
 	case s.rec.Qualify != "" && !edition.Anomalies.In(rules):
 		return s.stmt.ErrorAt(sql.AtQualify, fmt.Sprintf("QUALIFY needs rules: %d, and the pipe has rules: %d", edition.Anomalies.Since(), rules),
 			"upgrade all nodes, and fill a new topic without the option rules")
-	case !s.continues && !s.doc.SetsKey("rules") && !s.oldest.KnowsEdition(tidemill.RulesNow):
+	case !s.continues && !s.doc.Says("rules") && !s.oldest.KnowsEdition(tidemill.RulesNow):
 		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
 	}
 	if r := &s.rec.Reads; r.Labels != nil && r.Time.Zone != "" && !edition.LocalTimes.In(rules) {

@@ -78,7 +78,7 @@ func nameIsFree(context.Context, string) error { return nil }
 func (w *world) submit(statement string) *Record {
 	w.Helper()
 	p := New(w.cfg)
-	st, _, err := p.Submit(w.Context(), &wire.StartPipeRequest{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
+	st, _, err := p.Submit(w.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -307,7 +307,7 @@ func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, fi
 	}
 	for p, log := range logs {
 		all[p] = map[int64]row{}
-		pages := plan.NewPages()
+		pages := plan.Pages()
 		for _, b := range log {
 			for i := range int(b.NumRows()) {
 				price, city := b.Column(0).(*array.Float64).Value(i), b.Column(2).(*array.String).Value(i)

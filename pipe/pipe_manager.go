@@ -36,9 +36,9 @@ type Config struct {
 	Logger *slog.Logger
 	Events Events
 	// Isolator runs engines that may crash their process. If it is nil, all engines run in this process.
-	Isolator engine.SubprocessCompiler
+	Isolator engine.Isolator
 	// Tables shares large tables with the other roles of the process; nil shares them only among the pipes.
-	Tables *snapshot.VersionTableCache
+	Tables *snapshot.Cache
 	// Note stores an event in a pipe's history, which users can list. If it is nil, events are only logged.
 	Note func(ctx context.Context, pipe, kind, what string) error
 }
@@ -77,7 +77,7 @@ type pipeState struct {
 // New returns a Pipes. No pipe runs until Run is called.
 func New(cfg Config) *Pipes {
 	return &Pipes{
-		cfg: cfg, log: cfg.Logger, score: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.VersionTableCache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championCacheEntry{}},
+		cfg: cfg, log: cfg.Logger, score: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championCacheEntry{}},
 		pipes: map[string]*pipeState{}, members: jobrecord.Roster{}, ended: make(chan string),
 	}
 }

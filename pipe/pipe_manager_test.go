@@ -118,7 +118,7 @@ func TestUntilEndAndAgain(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 	w.fill(2, 10, 10)
-	st, notes, err := p.Submit(t.Context(), &wire.StartPipeRequest{SQL: []byte("INSERT INTO even SELECT * FROM m WHERE n % 2 = 0"), UntilEnd: true}, nameIsFree)
+	st, notes, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO even SELECT * FROM m WHERE n % 2 = 0"), UntilEnd: true}, nameIsFree)
 	if err != nil || len(notes) != 2 || !strings.Contains(notes[1], "continues where pipe even ended") {
 		t.Fatal(st, notes, err)
 	}
@@ -248,12 +248,12 @@ func TestSubmitRefuses(t *testing.T) {
 		{"INSERT INTO a SELECT n, EXISTS (SELECT 1 FROM ¦m c WHERE c.city = m.n AND c.ts BETWEEN m.ts AND m.ts + INTERVAL '1' DAY) AS label FROM m", "no label would be found"},
 	} {
 		at := strings.Index(c.text, "¦")
-		_, _, err := p.Submit(t.Context(), &wire.StartPipeRequest{SQL: []byte(strings.Replace(c.text, "¦", "", 1)), File: "a.sql"}, nameIsFree)
+		_, _, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte(strings.Replace(c.text, "¦", "", 1)), File: "a.sql"}, nameIsFree)
 		if err == nil || !errors.Is(err, tidemill.ErrInvalid) || !strings.HasPrefix(err.Error(), fmt.Sprintf("a.sql:1:%d: ", at+1)) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s\n   says %v\n   want %d: … %s", c.text, err, at+1, c.want)
 		}
 	}
-	if _, _, err := p.Submit(t.Context(), &wire.StartPipeRequest{SQL: []byte("INSERT INTO second SELECT n FROM m")}, nameIsFree); !errors.Is(err, tidemill.ErrExists) || !strings.Contains(err.Error(), "WITH (name = 'second-2')") {
+	if _, _, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO second SELECT n FROM m")}, nameIsFree); !errors.Is(err, tidemill.ErrExists) || !strings.Contains(err.Error(), "WITH (name = 'second-2')") {
 		t.Error(err)
 	}
 }
@@ -332,7 +332,7 @@ func TestLabelsThatComeLater(t *testing.T) {
 	if err := b.Set(t.Context(), "settled", tidemill.JobCancelled, ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := b.Submit(t.Context(), &wire.StartPipeRequest{SQL: []byte(statement), UntilEnd: true}, nameIsFree); err != nil {
+	if _, _, err := b.Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), UntilEnd: true}, nameIsFree); err != nil {
 		t.Fatal(err)
 	}
 	st := w.reach(b, "settled", tidemill.JobFinished)

@@ -110,7 +110,7 @@ type Labels struct {
 // labelJoinQuery returns the query of the pipe's label join.
 func (r *Reads) labelJoinQuery() join.Query {
 	l := r.Labels
-	q := join.Query{Rules: r.Rules, Where: l.Where, Function: join.LabelAggregate(l.Function), Value: l.Value}
+	q := join.Query{Rules: r.Rules, Where: l.Where, Function: join.Function(l.Function), Value: l.Value}
 	if l.Default != nil {
 		q.Default, q.HasDefault = *l.Default, true
 	}

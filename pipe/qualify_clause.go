@@ -54,7 +54,7 @@ func (h *transformer) applyQualify(m *transformedBatch, source arrow.RecordBatch
 	}
 	all := array.NewRecordBatch(schema, columns, selected.NumRows())
 	defer all.Release()
-	out, err := h.qualify.FilteredOutRows(all)
+	out, err := h.qualify.Excluded(all)
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ type labelWindowState struct {
 	key      string // loadedModelVersion.windowsKey and the topic's identity
 	plan     *windowed.Plan
 	follower *follow.WindowFollower
-	looker   windowed.QueryBuffers
+	looker   windowed.Looker
 }
 
 // addLabelAggregates returns rows with the windows over the label of version v. It first reads the model's topic to its end. The
@@ -62,14 +62,14 @@ func (c *championCache) addLabelAggregates(ctx context.Context, v *loadedModelVe
 		f.key = ""
 		return nil, err
 	}
-	return f.plan.QueryAggregates(&f.looker, slices.Clone(f.follower.Pages), rows, time.Now().UnixMilli())
+	return f.plan.Look(&f.looker, slices.Clone(f.follower.Pages), rows, time.Now().UnixMilli())
 }
 
 func (f *labelWindowState) catchUp(ctx context.Context, l *follow.JobTopic, m *predict.Model, key string, start follow.Start) (err error) {
 	if f.key == key {
 		err = f.follower.Resume(ctx, l, start)
 	} else {
-		f.key, f.looker = key, windowed.QueryBuffers{Request: true}
+		f.key, f.looker = key, windowed.Looker{Request: true}
 		if f.plan, _, err = m.WindowPlan().Split(); err == nil {
 			f.follower, err = l.RestoreFollower(ctx, f.plan, start)
 		}

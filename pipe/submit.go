@@ -59,7 +59,7 @@ type submission struct {
 // Submit validates a statement against its topics and models, and starts the pipe. It creates the target topic if
 // necessary, and returns the pipe's status and notes for the user. Errors point to the faulty part of the statement.
 // The callback free must return an error if a job has the pipe's name. Calls must not be concurrent.
-func (t *Pipes) Submit(ctx context.Context, o *wire.StartPipeRequest, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error) {
+func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error) {
 	s := submission{t: t}
 	var err error
 	if s.stmt, err = sql.TranslatePipe(o.SQL, o.File); err != nil {
@@ -72,7 +72,7 @@ func (t *Pipes) Submit(ctx context.Context, o *wire.StartPipeRequest, free func(
 	return statusOf(s.rec, nil), s.notes, nil
 }
 
-func (s *submission) check(ctx context.Context, o *wire.StartPipeRequest, free func(ctx context.Context, name string) error) (err error) {
+func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (err error) {
 	if s.doc, err = spec.Parse(s.stmt.YAML, o.File); err != nil {
 		return s.stmt.RemapErrorPositions(err)
 	}
@@ -234,7 +234,7 @@ func (s *submission) writePipeRecord(ctx context.Context, was *Record, revision 
 
 // errorInStatement returns an input error for the spec key at path, located in the SQL statement.
 func (s *submission) errorInStatement(path, what, remedy string) error {
-	return s.stmt.RemapErrorPositions(&tidemill.InputError{Place: s.doc.PositionOf(path), What: what, Remedy: remedy})
+	return s.stmt.RemapErrorPositions(&tidemill.InputError{Place: s.doc.Place(path), What: what, Remedy: remedy})
 }
 
 // checkSource validates the source topic and the columns computed from it, and sets the pipe's start and end offsets.
@@ -247,7 +247,7 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 	if _, err := s.doc.Columns(s.info.Schema); err != nil {
 		return s.stmt.RemapErrorPositions(err)
 	}
-	if s.rec.Cut, err = source.Begin(ctx, s.from, s.info, &s.spec.Stream, s.doc.PositionOf); err != nil {
+	if s.rec.Cut, err = source.Begin(ctx, s.from, s.info, &s.spec.Stream, s.doc.Place); err != nil {
 		return s.stmt.RemapErrorPositions(err)
 	}
 	if note := source.StartOffsetsNote(s.info, &s.spec.Stream, s.rec.Cut); note != "" {
@@ -264,7 +264,7 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 	if !s.spec.Remembers() {
 		return nil
 	}
-	plan, err := windowed.Compile(s.spec, s.info.Schema, s.doc.PositionOf)
+	plan, err := windowed.Compile(s.spec, s.info.Schema, s.doc.Place)
 	if err != nil {
 		return s.stmt.RemapErrorPositions(err)
 	}
@@ -282,18 +282,18 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 // checkPartitioning rejects a topic whose partitioning splits the keys of the windowed aggregates, or whose texts are
 // too long for them. locate adds the position in the statement to the error.
 func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
-	if s.info.Partitions == 1 && !plan.StoresTextValues() {
+	if s.info.Partitions == 1 && !plan.KeepsText() {
 		return nil
 	}
-	seen := plan.NewKeySpreadDetector(s.info.Name)
+	seen := plan.Spread(s.info.Name)
 	seen.Grown = len(s.info.Former) > 0
 	var bad error
 	err := source.SampleRows(ctx, s.from, s.info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
 		if bad == nil {
-			bad = seen.ObserveBatch(p, rows)
+			bad = seen.See(p, rows)
 		}
-		if bad == nil && plan.StoresTextValues() {
-			bad = plan.CheckTextLengths(rows)
+		if bad == nil && plan.KeepsText() {
+			bad = plan.CheckTexts(rows)
 		}
 	})
 	if in := (*tidemill.InputError)(nil); errors.As(bad, &in) {

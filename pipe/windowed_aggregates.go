@@ -29,7 +29,7 @@ type windowState struct {
 	times   *evaluator.TimeConverter // converts the times before the plan reads them; may be nil
 	pages   *windowed.Pages
 	next    int64 // offset of the next row to read
-	looker  windowed.QueryBuffers
+	looker  windowed.Looker
 
 	ids     *windowState // detects repeats, which are excluded from the aggregates; nil if the pipe keeps repeats
 	repeats []int        // indices of the repeats in the last batch
@@ -64,7 +64,7 @@ func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
 	}
 	slices.Sort(out)
 	out = slices.Compact(out)
-	names := m.plan.ComputedColumnNames()
+	names := m.plan.Made()
 	parts := make([][]arrow.Array, len(names))
 	defer func() {
 		for _, p := range parts {
@@ -78,7 +78,7 @@ func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
 		defer rows.Release()
 		var some []arrow.Array
 		if looks {
-			seen, err := m.plan.QueryAggregates(&m.looker, []*windowed.Pages{m.pages}, rows, b.Appended.UnixMilli())
+			seen, err := m.plan.Look(&m.looker, []*windowed.Pages{m.pages}, rows, b.Appended.UnixMilli())
 			if err != nil {
 				return err
 			}

@@ -198,19 +198,19 @@ func encodePushRequest(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest
 }
 
 // Fence implements wire.PS.
-func (c *client) Fence(ctx context.Context, req *wire.FenceRequest) (wire.PartitionProgress, error) {
+func (c *client) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, error) {
 	m, err := c.ps.Fence(ctx, &pspb.FenceRequest{Job: req.Job, Generation: req.Generation, Partition: int32(req.Partition), Epoch: req.Epoch, Routes: req.Routes})
 	if err != nil {
-		return wire.PartitionProgress{}, convertRPCError("fence", err)
+		return wire.Held{}, convertRPCError("fence", err)
 	}
-	return wire.PartitionProgress{
+	return wire.Held{
 		Round: m.GetRound(), Applied: m.GetApplied(),
 		Buffered: tidemill.Range{First: m.GetBufferedFirst(), Next: m.GetBufferedNext()},
 	}, nil
 }
 
 // Snapshot implements wire.PS.
-func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.WrittenSnapshotPart, error) {
+func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
 	callCtx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Snapshot(callCtx, &pspb.SnapshotRequest{
@@ -218,7 +218,7 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 		Settled: req.Settled,
 	})
 	if err != nil {
-		return wire.WrittenSnapshotPart{}, convertRPCError("snapshot", err)
+		return wire.Written{}, convertRPCError("snapshot", err)
 	}
 	next := func() (*pspb.SnapshotReply, error) {
 		m, err := stream.Recv()
@@ -232,22 +232,22 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 	}
 	m, err := next()
 	if err != nil {
-		return wire.WrittenSnapshotPart{}, err
+		return wire.Written{}, err
 	}
 	if len(m.GetWritten()) > 0 {
-		return wire.WrittenSnapshotPart{}, corruptReplyError("snapshot", "reports the written files before it confirms the capture")
+		return wire.Written{}, corruptReplyError("snapshot", "reports the written files before it confirms the capture")
 	}
 	marked()
 	if m, err = next(); err != nil {
-		return wire.WrittenSnapshotPart{}, err
+		return wire.Written{}, err
 	}
 	return decodeSnapshotReply(m)
 }
 
-func decodeSnapshotReply(m *pspb.SnapshotReply) (wire.WrittenSnapshotPart, error) {
-	var w wire.WrittenSnapshotPart
+func decodeSnapshotReply(m *pspb.SnapshotReply) (wire.Written, error) {
+	var w wire.Written
 	if err := json.Unmarshal(m.GetWritten(), &w); err != nil {
-		return wire.WrittenSnapshotPart{}, corruptReplyError("snapshot", "has invalid JSON (%v)", err)
+		return wire.Written{}, corruptReplyError("snapshot", "has invalid JSON (%v)", err)
 	}
 	return w, nil
 }

@@ -260,7 +260,7 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 	v := len(c.asg.Shards)
 	owner := func(shard int) int { return slices.Index(c.ids, c.asg.Shards[shard].Member) }
 	owns := c.owns()
-	if m.Plan.HasLearnedState() {
+	if m.Plan.Learns() {
 		home := owner(tidemill.HomeShard(v))
 		if err := c.ps[home].Pull(ctx, &wire.PullRequest{Header: h, Bare: true}, &tr.replies[home]); err != nil {
 			return err
@@ -312,7 +312,7 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 			copy(params.Dense[b.Tensor][b.Index*tidemill.BlockSize:], b.Values)
 		}
 	}
-	if err := m.Plan.FillDense(ws, &tr.in, rec, state); err != nil {
+	if err := m.Plan.Numeric(ws, &tr.in, rec, state); err != nil {
 		return err
 	}
 	if err := m.Plan.Labels(&tr.in, rec); err != nil {
@@ -339,9 +339,9 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 		outs = append(outs, progress.NewOutcome(m.Spec.Label.Type, res.Predictions[i:i+1], tr.in.Labels[i], res.Losses[i]))
 	}
 	tag.Outcomes = progress.AppendEncodedOutcomes(nil, outs)
-	if m.Plan.HasLearnedState() {
+	if m.Plan.Learns() {
 		var err error
-		if tag.Transforms, err = m.Plan.AppendStateDelta(nil, ws, rec); err != nil {
+		if tag.Transforms, err = m.Plan.AppendDelta(nil, ws, rec); err != nil {
 			return err
 		}
 	}
@@ -400,7 +400,7 @@ func (w *work) train(ctx context.Context, c *cluster, from, to int64, remote boo
 
 // snapshot takes snapshot number n of the state after round and returns its parts and home.
 func (w *work) snapshot(ctx context.Context, c *cluster, n, round int64) (parts []snapshot.Part, home *wire.Home, examples int64, err error) {
-	written := make([]wire.WrittenSnapshotPart, len(c.ps))
+	written := make([]wire.Written, len(c.ps))
 	g, ctx := errgroup.WithContext(ctx)
 	for i, p := range c.ps {
 		if !c.owns()[i] {

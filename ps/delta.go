@@ -19,7 +19,7 @@ import (
 const maxAveragedRows = 1 << 12
 
 // Changes implements wire.PS.
-func (s *Server) Changes(ctx context.Context, req *wire.DeltaPartRequest, marked func()) (*delta.Delta, error) {
+func (s *Server) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (j *job) captureDelta(whole bool) (*deltaCapture, error) {
 			}
 		}
 	}
-	c := &deltaCapture{decay: j.model.WeightAverageDecay()}
+	c := &deltaCapture{decay: j.model.Decay()}
 	c.out.Generation, _ = j.core.Generation()
 	c.out.Cut, c.out.Examples, c.out.Made = j.core.Cut(), j.core.Examples(), time.Now().UnixMilli()
 	for _, l := range j.model.Layout.Tables {
@@ -200,7 +200,7 @@ func (c *deltaCapture) delta() *delta.Delta {
 				from := len(t.Weights)
 				t.Weights = append(t.Weights, l.Weight(r)...)
 				if l.Average {
-					snapshot.AdvanceMovingAverage(t.Weights[from:], l.Weight(r), l.AveragedWeightsOf(r), c.decay, at-l.AveragedAtExample(r))
+					snapshot.AdvanceMovingAverage(t.Weights[from:], l.Weight(r), l.AverageOf(r), c.decay, at-l.At(r))
 				}
 			}
 		}

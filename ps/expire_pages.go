@@ -89,11 +89,11 @@ func (t *table) expirePages(partition int, clock int64, rng tidemill.Range) {
 			if until := windowed.Until(page); windowed.OwnerPartition(page) != partition || until >= now && until <= now+2*t.layout.Lasts {
 				return false
 			}
-			if t.layout.OptimizerStateOf(t.row(row))[0] == unusedMark {
+			if t.layout.StateOf(t.row(row))[0] == unusedMark {
 				return true
 			}
 			r := t.rowForWriting(row)
-			t.layout.OptimizerStateOf(r)[0] = unusedMark
+			t.layout.StateOf(r)[0] = unusedMark
 			t.setRowValues(row, r)
 			return false
 		})

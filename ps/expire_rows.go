@@ -54,11 +54,11 @@ func (t *table) removeRarelyUsedRows(before, k int64) {
 
 // isExpired reports whether a scanned row has expired. If it has not, its use count is reset.
 func (t *table) isExpired(row int, least uint32) bool {
-	if uses := t.layout.UsageBitsOf(t.row(row)); uses&1 == 1 && uses>>1 < least {
+	if uses := t.layout.UsesOf(t.row(row)); uses&1 == 1 && uses>>1 < least {
 		return true
 	}
 	r := t.rowForWriting(row)
-	t.layout.PutUsageBits(r, 1)
+	t.layout.PutUses(r, 1)
 	t.setRowValues(row, r)
 	return false
 }

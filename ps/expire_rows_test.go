@@ -202,7 +202,7 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 			if e.Kind == core.Give {
 				change() // change the table while the copy is being sent
 			}
-			if err := g.send(func() int64 { return 0 }, func(p *wire.ShardStateChunk) error {
+			if err := g.send(func() int64 { return 0 }, func(p *wire.Piece) error {
 				message, err := encodeShardPiece(p)
 				if err != nil {
 					return err

@@ -99,7 +99,7 @@ func (u *gradientBuffer) add(t *table, id uint64, row int, grad []float32) {
 		t.countRowUse(r)
 	}
 	if t.layout.Average {
-		advanceIdleWeightAverage(t.layout.AveragedWeightsOf(r), t.layout.Weight(r), t.decay, u.before-int64(t.layout.AveragedAtExample(r)))
+		advanceIdleWeightAverage(t.layout.AverageOf(r), t.layout.Weight(r), t.decay, u.before-int64(t.layout.At(r)))
 	}
 	word, bit := t.bufferedGradientBit(row)
 	u.taken[word] |= bit

@@ -25,7 +25,7 @@ func (s *service) Changes(m *pspb.ChangesRequest, stream grpc.ServerStreamingSer
 			m.GetNumber(), m.GetRound(), len(m.GetCut()))
 	}
 	var unsent error
-	d, err := s.ps.Changes(stream.Context(), &wire.DeltaPartRequest{
+	d, err := s.ps.Changes(stream.Context(), &wire.ChangesRequest{
 		Job: m.GetJob(), Generation: m.GetGeneration(), Routes: m.GetRoutes(), Number: m.GetNumber(), Base: m.GetBase(), Since: m.GetSince(), Round: m.GetRound(), Cut: m.GetCut(),
 	}, func() { unsent = stream.Send(&pspb.Part{}) })
 	if err == nil {
@@ -42,7 +42,7 @@ func (s *service) Changes(m *pspb.ChangesRequest, stream grpc.ServerStreamingSer
 }
 
 // Changes implements wire.PS.
-func (c *client) Changes(ctx context.Context, req *wire.DeltaPartRequest, marked func()) (*delta.Delta, error) {
+func (c *client) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Changes(ctx, &pspb.ChangesRequest{

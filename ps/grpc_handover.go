@@ -24,7 +24,7 @@ const (
 
 // Adopt implements pspb.PSServer.
 func (s *service) Adopt(ctx context.Context, m *pspb.AdoptRequest) (*pspb.AdoptReply, error) {
-	req := &wire.AdoptShardRequest{
+	req := &wire.AdoptRequest{
 		Job: m.GetJob(), Generation: m.GetGeneration(), Routes: m.GetRoutes(), Shard: int(m.GetShard()),
 		Rest: m.GetRest(), Round: m.GetRound(), Cut: m.GetCut(),
 	}
@@ -50,14 +50,14 @@ func checkShard(job string, shard int, round int64, cut tidemill.Cut) error {
 
 // Copy implements pspb.PSServer.
 func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[pspb.Piece]) error {
-	req := &wire.CopyShardRequest{
+	req := &wire.CopyRequest{
 		Job: m.GetJob(), Generation: m.GetGeneration(), Routes: m.GetRoutes(), Shard: int(m.GetShard()), Copy: m.GetCopy(),
 		Rest: m.GetRest(), Round: m.GetRound(), Cut: m.GetCut(),
 	}
 	if err := checkShard(req.Job, req.Shard, req.Round, req.Cut); err != nil {
 		return err
 	}
-	return s.ps.Copy(stream.Context(), req, func(p *wire.ShardStateChunk) error {
+	return s.ps.Copy(stream.Context(), req, func(p *wire.Piece) error {
 		out, err := encodeShardPiece(p)
 		if err != nil {
 			return err
@@ -67,7 +67,7 @@ func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[ps
 }
 
 // encodeShardPiece converts p to a message that shares memory with p. The sender must not change p afterwards.
-func encodeShardPiece(p *wire.ShardStateChunk) (*pspb.Piece, error) {
+func encodeShardPiece(p *wire.Piece) (*pspb.Piece, error) {
 	m := &pspb.Piece{
 		Copy: p.Copy, Table: int32(p.Table), Ids: toRawBytes(p.IDs), Rows: toRawBytes(p.Rows), Aux: p.Aux, Overflow: p.Overflow, Left: p.Left,
 		Removed: toRawBytes(p.Removed),
@@ -93,7 +93,7 @@ func encodeShardPiece(p *wire.ShardStateChunk) (*pspb.Piece, error) {
 }
 
 // Adopt implements wire.PS.
-func (c *client) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
+func (c *client) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	if _, err := c.ps.Adopt(ctx, &pspb.AdoptRequest{
 		Job: req.Job, Generation: req.Generation, Routes: req.Routes, Shard: int32(req.Shard), Rest: req.Rest, Round: req.Round, Cut: req.Cut,
 	}); err != nil {
@@ -103,7 +103,7 @@ func (c *client) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
 }
 
 // Copy implements wire.PS.
-func (c *client) Copy(ctx context.Context, req *wire.CopyShardRequest, piece func(*wire.ShardStateChunk) error) error {
+func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Copy(ctx, &pspb.CopyRequest{
@@ -132,14 +132,14 @@ func (c *client) Copy(ctx context.Context, req *wire.CopyShardRequest, piece fun
 }
 
 // decodeShardPiece validates and decodes m. The result takes ownership of m's byte slices.
-func decodeShardPiece(m *pspb.Piece) (*wire.ShardStateChunk, error) {
+func decodeShardPiece(m *pspb.Piece) (*wire.Piece, error) {
 	if !isMultipleOfElementSize[uint64](m.GetIds()) || !isMultipleOfElementSize[float32](m.GetRows()) || !isMultipleOfElementSize[uint64](m.GetRemoved()) || len(m.GetIds())/8 > maxIDs || len(m.GetRemoved())/8 > maxIDs || m.GetTable() < 0 || m.GetTable() >= maxTables {
 		return nil, corruptReplyError("copy", "has %d bytes of ids and %d of rows for table %d", len(m.GetIds()), len(m.GetRows()), m.GetTable())
 	}
 	if len(m.GetBlocks()) > maxBlocks || len(m.GetAux()) > maxAux || len(m.GetOverflow()) > maxTables || len(m.GetLedger()) > maxLedger || m.GetLeft() < 0 {
 		return nil, corruptReplyError("copy", "has %d blocks, %d auxiliary entries and a ledger of %d bytes", len(m.GetBlocks()), len(m.GetAux()), len(m.GetLedger()))
 	}
-	p := &wire.ShardStateChunk{
+	p := &wire.Piece{
 		Copy: m.GetCopy(), Table: int(m.GetTable()), IDs: fromRawBytes[uint64](m.GetIds()), Rows: fromRawBytes[float32](m.GetRows()),
 		Aux: m.GetAux(), Overflow: m.GetOverflow(), Left: m.GetLeft(),
 		Removed: fromRawBytes[uint64](m.GetRemoved()),

@@ -55,7 +55,7 @@ const (
 const pieceValues = 1 << 16
 
 // Adopt implements wire.PS.
-func (s *Server) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
+func (s *Server) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (s *Server) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
 }
 
 // Copy implements wire.PS.
-func (s *Server) Copy(ctx context.Context, req *wire.CopyShardRequest, piece func(*wire.ShardStateChunk) error) error {
+func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
@@ -166,12 +166,12 @@ func (j *job) untrackOutgoingShard(shard int) {
 }
 
 // send passes the frozen state to the callback in pieces. The pieces do not share buffers with each other.
-func (g *frozenShard) send(left func() int64, piece func(*wire.ShardStateChunk) error) error {
+func (g *frozenShard) send(left func() int64, piece func(*wire.Piece) error) error {
 	for t, m := range g.images {
 		most := max(1, pieceValues/m.width)
 		rows := make([]uint32, 0, most)
 		flush := func() error {
-			p := &wire.ShardStateChunk{Copy: g.copy, Table: t, Rows: make([]float32, len(rows)*m.width)}
+			p := &wire.Piece{Copy: g.copy, Table: t, Rows: make([]float32, len(rows)*m.width)}
 			for _, row := range rows {
 				p.IDs = append(p.IDs, m.id(int(row)))
 			}
@@ -182,7 +182,7 @@ func (g *frozenShard) send(left func() int64, piece func(*wire.ShardStateChunk) 
 		if g.only != nil {
 			// Send removals before rows, because some removed ids may have been inserted again.
 			for gone := range slices.Chunk(g.only[t].gone, pieceValues/2) {
-				if err := piece(&wire.ShardStateChunk{Copy: g.copy, Table: t, Removed: gone}); err != nil {
+				if err := piece(&wire.Piece{Copy: g.copy, Table: t, Removed: gone}); err != nil {
 					return err
 				}
 			}
@@ -201,22 +201,22 @@ func (g *frozenShard) send(left func() int64, piece func(*wire.ShardStateChunk) 
 		}
 	}
 	if g.ledger == nil {
-		return piece(&wire.ShardStateChunk{Copy: g.copy, Left: left()})
+		return piece(&wire.Piece{Copy: g.copy, Left: left()})
 	}
 	for t, s := range g.stored {
 		if s != nil {
-			if err := piece(&wire.ShardStateChunk{Copy: g.copy, Table: t, Since: s}); err != nil {
+			if err := piece(&wire.Piece{Copy: g.copy, Table: t, Since: s}); err != nil {
 				return err
 			}
 		}
 	}
 	const some = 16
 	for blocks := range slices.Chunk(g.blocks, some) {
-		if err := piece(&wire.ShardStateChunk{Copy: g.copy, Blocks: blocks}); err != nil {
+		if err := piece(&wire.Piece{Copy: g.copy, Blocks: blocks}); err != nil {
 			return err
 		}
 	}
-	return piece(&wire.ShardStateChunk{Copy: g.copy, Aux: g.aux, Overflow: g.overflow, Ledger: g.ledger})
+	return piece(&wire.Piece{Copy: g.copy, Aux: g.aux, Overflow: g.overflow, Ledger: g.ledger})
 }
 
 // rowNumbers yields the numbers of the rows to send for a table.
@@ -293,14 +293,14 @@ func (s *Server) fetchShardFromOwner(ctx context.Context, r *incomingShard, m *m
 		}
 		r.model, r.shard, r.since = m, newShard(m, e.Shard, len(a.Shards)), make([]*wire.Since, len(m.Layout.Tables))
 	}
-	req := &wire.CopyShardRequest{
+	req := &wire.CopyRequest{
 		Job: a.Job, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard, Copy: e.Copy,
 		Rest: e.Kind == core.FetchRest, Round: e.Round, Cut: e.Cut,
 	}
 	before := int64(-1)
 	for pass := 1; ; pass++ {
 		var left int64
-		err := peer.Copy(ctx, req, func(p *wire.ShardStateChunk) error {
+		err := peer.Copy(ctx, req, func(p *wire.Piece) error {
 			ev.Copy, left, ev.Ledger = p.Copy, p.Left, p.Ledger
 			return r.addPiece(p)
 		})
@@ -322,7 +322,7 @@ func (s *Server) fetchShardFromOwner(ctx context.Context, r *incomingShard, m *m
 }
 
 // addPiece adds a received chunk of data to the shard that is being copied to this server.
-func (r *incomingShard) addPiece(p *wire.ShardStateChunk) error {
+func (r *incomingShard) addPiece(p *wire.Piece) error {
 	if p.Table < 0 || p.Table > len(r.shard.tables) || p.Table == len(r.shard.tables) && (len(p.IDs)+len(p.Removed) > 0 || p.Since != nil) {
 		return fmt.Errorf("ps: handover: rows for table %d, but the model has %d tables: %w", p.Table, len(r.shard.tables), tidemill.ErrCorrupt)
 	}

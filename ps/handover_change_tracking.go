@@ -29,7 +29,7 @@ func (t *table) exportChanges() *wire.Since {
 	}
 	out := &wire.Since{Rows: t.idsOf(&s.rows), Gone: append([]uint64(nil), s.gone...), Was: s.was, Again: s.again, Base: s.base.toWire()}
 	if s.tried != nil {
-		out.Tried = &wire.UnconfirmedSnapshot{Was: s.tried.was, Sum: s.tried.sum, Wrote: s.tried.wrote.toWire()}
+		out.Tried = &wire.Tried{Was: s.tried.was, Sum: s.tried.sum, Wrote: s.tried.wrote.toWire()}
 	}
 	if again {
 		out.Tried.Rows, out.Tried.Gone = t.idsOf(s.tried.rows), append([]uint64(nil), s.tried.gone...)
@@ -48,14 +48,14 @@ func (t *table) idsOf(rows *rowSet) []uint64 {
 	return ids
 }
 
-func (b *baseSnapshot) toWire() *wire.StoredShardBlobs {
+func (b *baseSnapshot) toWire() *wire.Stored {
 	if b == nil {
 		return nil
 	}
-	return &wire.StoredShardBlobs{Blobs: b.blobs, Digest: b.digest}
+	return &wire.Stored{Blobs: b.blobs, Digest: b.digest}
 }
 
-func baseSnapshotFromWire(s *wire.StoredShardBlobs) *baseSnapshot {
+func baseSnapshotFromWire(s *wire.Stored) *baseSnapshot {
 	if s == nil {
 		return nil
 	}

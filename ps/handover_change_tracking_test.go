@@ -60,7 +60,7 @@ func TestWhatDoesNotFitIsForgotten(t *testing.T) {
 	h := newHistory(t, rand.New(rand.NewPCG(5, 6)))
 	defer h.bucket.Close()
 	h.apply(50)
-	for _, s := range []*wire.Since{{Rows: []uint64{1 << 40}}, {Tried: &wire.UnconfirmedSnapshot{Rows: []uint64{1 << 40}}}} {
+	for _, s := range []*wire.Since{{Rows: []uint64{1 << 40}}, {Tried: &wire.Tried{Rows: []uint64{1 << 40}}}} {
 		before := h.tab.since
 		if h.tab.importChanges(s) || h.tab.since.base != before.base || h.tab.since.tried != before.tried || h.tab.since.rows.len() != before.rows.len() {
 			t.Errorf("%+v was taken", s)

@@ -20,11 +20,11 @@ func FuzzPiece(f *testing.F) {
 	seed := start(f, w.assignment(1), store(f), false)
 	must(f, w.train(context.Background(), seed, 0, 2, false))
 	for _, rest := range []bool{false, true} {
-		req := &wire.CopyShardRequest{Job: seed.asg.Job, Generation: 1, Routes: seed.asg.Routes(), Rest: rest, Round: 2, Cut: w.cut(2)}
+		req := &wire.CopyRequest{Job: seed.asg.Job, Generation: 1, Routes: seed.asg.Routes(), Rest: rest, Round: 2, Cut: w.cut(2)}
 		if rest {
 			req.Copy = 1
 		}
-		must(f, seed.ps[0].Copy(context.Background(), req, func(p *wire.ShardStateChunk) error {
+		must(f, seed.ps[0].Copy(context.Background(), req, func(p *wire.Piece) error {
 			m, err := encodeShardPiece(p)
 			must(f, err)
 			f.Add(marshal(f, m))

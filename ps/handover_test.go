@@ -22,7 +22,7 @@ func (w *work) move(ctx context.Context, c *cluster, shard int, member string, f
 			at = i
 		}
 	}
-	req := &wire.AdoptShardRequest{Job: c.asg.Job, Generation: c.asg.Generation, Routes: c.asg.Routes(), Shard: shard}
+	req := &wire.AdoptRequest{Job: c.asg.Job, Generation: c.asg.Generation, Routes: c.asg.Routes(), Shard: shard}
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return c.ps[at].Adopt(gctx, req) })
 	g.Go(func() error { return w.train(gctx, c, from, to, remote) })

@@ -55,7 +55,7 @@ func (s *Inline) Rows(table int, dst []float32, ids []uint64) {
 		}
 		if row >= 0 {
 			r, weights := t.row(row), dst[i*l.Dim:(i+1)*l.Dim]
-			snapshot.AdvanceMovingAverage(weights, weights, l.AveragedWeightsOf(r), t.decay, uint64(j.core.Examples())-l.AveragedAtExample(r))
+			snapshot.AdvanceMovingAverage(weights, weights, l.AverageOf(r), t.decay, uint64(j.core.Examples())-l.At(r))
 		}
 	}
 }
@@ -71,7 +71,7 @@ func (s *Inline) Dense(dst [][]float32) {
 		case b.At == examples:
 			copy(to, b.Average)
 		default:
-			snapshot.AdvanceMovingAverage(to, b.Weight, b.Average, s.j.model.WeightAverageDecay(), examples-b.At)
+			snapshot.AdvanceMovingAverage(to, b.Weight, b.Average, s.j.model.Decay(), examples-b.At)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func (s *Inline) Version() (f *snapshot.VersionFiles, err error) {
 	f = &snapshot.VersionFiles{Spec: j.assigned.Spec, SchemaIPC: j.assigned.Schema}
 	for i, spec := range j.model.Layout.Tables[:len(j.model.Engine.Tables())] {
 		t := j.owned[0].tables[i]
-		frozen := snapshot.VersionTable{TableSpec: spec.TableSpec, IDs: make([]uint64, 0, t.rowCount()), Weights: make([]float32, t.rowCount()*spec.Dim)}
+		frozen := snapshot.Frozen{TableSpec: spec.TableSpec, IDs: make([]uint64, 0, t.rowCount()), Weights: make([]float32, t.rowCount()*spec.Dim)}
 		for row := range t.n {
 			if !t.dead.has(row) {
 				frozen.IDs = append(frozen.IDs, t.id(row))
@@ -104,7 +104,7 @@ func (s *Inline) Version() (f *snapshot.VersionFiles, err error) {
 	var dense [][]float32
 	for _, t := range j.model.Layout.Tensors {
 		dense = append(dense, make([]float32, t.Len()))
-		f.Tensors = append(f.Tensors, snapshot.VersionTensor{TensorSpec: t.TensorSpec, Values: dense[len(dense)-1]})
+		f.Tensors = append(f.Tensors, snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: dense[len(dense)-1]})
 	}
 	s.Dense(dense)
 	f.Transforms, err = j.homeShard().stateForServing()

@@ -72,7 +72,7 @@ type shard struct {
 
 // homeState is the state other than parameters that the home shard holds.
 type homeState struct {
-	learned  engine.LearnedState
+	learned  engine.Learned
 	public   []byte // cached encoding of the part of the learned state that workers need; nil if not yet computed
 	moving   []byte // cached encoding for workers that already have the frozen part of the learned state; nil if not yet computed
 	stale    bool   // the learned state has changed, so its cached encodings are outdated
@@ -142,7 +142,7 @@ type waitingCall struct {
 	ids   []parallelIDRanges // division of the pull's ids among goroutines, indexed by table
 	snap  *wire.SnapshotRequest
 	reply *wire.PullReply
-	held  wire.PartitionProgress
+	held  wire.Held
 	image *snapshotCapture
 	// frozen is the result of a Copy request, and changed is the result of a Changes request.
 	frozen  *frozenShard
@@ -158,7 +158,7 @@ type Pushed struct {
 func newShard(m *model.Model, number, v int) *shard {
 	s := &shard{number: number}
 	for t, l := range m.Layout.Tables {
-		s.tables = append(s.tables, newTable(l, m.Sparse[t].Rule, m.WeightAverageDecay(), m.Spec.Seed, number, v))
+		s.tables = append(s.tables, newTable(l, m.Sparse[t].Rule, m.Decay(), m.Spec.Seed, number, v))
 	}
 	for t, l := range m.Layout.Tensors {
 		for b := range l.Blocks() {
@@ -325,7 +325,7 @@ func (j *job) runRequestAndWait(ctx context.Context, ev *core.Event, c *waitingC
 // servePull serves a pull from the current state. The caller holds mu.
 func (j *job) servePull(req *wire.PullRequest, parts []parallelIDRanges, into *wire.PullReply) error {
 	into.Home = nil
-	if h := j.homeShard(); h != nil && j.model.HasLearnedState() {
+	if h := j.homeShard(); h != nil && j.model.Learns() {
 		var err error
 		if into.Home, err = h.encodeForWorkers(req.Known); err != nil {
 			return err
@@ -474,7 +474,7 @@ func (j *job) applyRound(round []core.Effect) {
 // holds mu.
 func (j *job) applyPush(req *Pushed, before int64, summed bool) {
 	k := req.Examples
-	dense, decay := optim.Scale(j.model.Dense.Schedule, before), j.model.WeightAverageDecayAt(before)
+	dense, decay := optim.Scale(j.model.Dense.Schedule, before), j.model.DecayAt(before)
 	// Besides the table updates, there is one task for each dense block, and one for the push's updates to state other
 	// than parameters (wire.Tag).
 	others := len(req.Blocks) + 1

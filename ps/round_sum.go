@@ -244,7 +244,7 @@ func (s *roundSum) updateBlock(a *gradientAccumulator, b *blockGradients) {
 		}
 		level.Add(a.sums, grad)
 	}
-	scale, decay := optim.Scale(s.model.Dense.Schedule, s.before), s.model.WeightAverageDecayAt(s.before)
+	scale, decay := optim.Scale(s.model.Dense.Schedule, s.before), s.model.DecayAt(s.before)
 	s.job.findDenseBlock(b.tensor, b.index).apply(rule, a.sums, scale, decay, s.before, s.examples)
 }
 

@@ -257,7 +257,7 @@ func gradientOf(t *testing.T, j *job, partition int, rec arrow.RecordBatch) *wir
 	var in engine.Inputs
 	state, ws := m.Plan.NewState(), m.Plan.NewWorkspace()
 	must(t, m.Plan.Sparse(ws, &in, rec, state))
-	must(t, m.Plan.FillDense(ws, &in, rec, state))
+	must(t, m.Plan.Numeric(ws, &in, rec, state))
 	must(t, m.Plan.Labels(&in, rec))
 	look := engine.Lookups(nil, new(engine.Scratch), &in, m.Engine)
 	req := &wire.PushRequest{Header: wire.Header{Partition: partition}, Examples: int64(in.N)}
@@ -300,7 +300,7 @@ func TestRoundEqualsOneBatch(t *testing.T) {
 			for _, tab := range s.tables {
 				for row := range tab.n {
 					r := tab.row(row)
-					all[fmt.Sprint(tab.layout.Name, tab.id(row))] = slices.Concat(tab.layout.Weight(r), tab.layout.OptimizerStateOf(r), tab.layout.AveragedWeightsOf(r))
+					all[fmt.Sprint(tab.layout.Name, tab.id(row))] = slices.Concat(tab.layout.Weight(r), tab.layout.StateOf(r), tab.layout.AverageOf(r))
 				}
 			}
 		}

@@ -295,10 +295,10 @@ func (s *Server) Push(ctx context.Context, req *wire.PushRequest) error {
 }
 
 // Fence implements wire.PS.
-func (s *Server) Fence(ctx context.Context, req *wire.FenceRequest) (wire.PartitionProgress, error) {
+func (s *Server) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, error) {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
-		return wire.PartitionProgress{}, err
+		return wire.Held{}, err
 	}
 	c := calls.Get().(*waitingCall)
 	err = j.runRequestAndWait(ctx, &core.Event{Kind: core.Fence, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch}, c)
@@ -308,16 +308,16 @@ func (s *Server) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Partit
 }
 
 // Snapshot implements wire.PS.
-func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.WrittenSnapshotPart, error) {
+func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
-		return wire.WrittenSnapshotPart{}, err
+		return wire.Written{}, err
 	}
 	c := &waitingCall{done: make(chan error, 1), snap: req}
 	if err := j.runRequestAndWait(ctx, &core.Event{
 		Kind: core.Snapshot, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Round: req.Round, Cut: req.Cut,
 	}, c); err != nil {
-		return wire.WrittenSnapshotPart{}, err
+		return wire.Written{}, err
 	}
 	defer j.releaseSnapshotCapture(c.image)
 	marked()
@@ -328,17 +328,17 @@ func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 		Job: req.Job, Number: req.Number, Generation: req.Generation, Epoch: epoch, Attempt: c.image.attempt, Member: s.cfg.Member,
 	}.Prefix()
 	if err != nil {
-		return wire.WrittenSnapshotPart{}, err
+		return wire.Written{}, err
 	}
 	if !s.cfg.Alive() {
-		return wire.WrittenSnapshotPart{}, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced)
+		return wire.Written{}, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced)
 	}
 	part, err := snapshot.WritePart(ctx, s.cfg.Bucket, prefix, c.image.layout, c.image.shards)
 	if err != nil {
-		return wire.WrittenSnapshotPart{}, err
+		return wire.Written{}, err
 	}
 	j.recordWrittenBlobs(c.image, &part)
-	return wire.WrittenSnapshotPart{Part: part, Examples: c.image.examples, Home: c.image.home}, nil
+	return wire.Written{Part: part, Examples: c.image.examples, Home: c.image.home}, nil
 }
 
 // Status implements wire.PS.

@@ -150,13 +150,13 @@ func TestKinds(t *testing.T) {
 			}
 		}
 		held, err := c.ps[0].Fence(ctx, &wire.FenceRequest{Job: "job", Routes: 1, Generation: 5, Partition: 1, Epoch: 7})
-		if want := (wire.PartitionProgress{Round: 1, Applied: 4}); err != nil || held != want {
+		if want := (wire.Held{Round: 1, Applied: 4}); err != nil || held != want {
 			t.Errorf("fence: %+v, %v, want %+v", held, err, want)
 		}
 		req := w.empty(c, 0, 2, tidemill.Range{First: 4, Next: 9})
 		must(t, p.Push(ctx, req))
 		held, err = p.Fence(ctx, &wire.FenceRequest{Job: "job", Routes: 1, Generation: 5, Partition: 0, Epoch: 7})
-		if want := (wire.PartitionProgress{Round: 1, Applied: 4, Buffered: req.Range}); err != nil || held != want {
+		if want := (wire.Held{Round: 1, Applied: 4, Buffered: req.Range}); err != nil || held != want {
 			t.Errorf("fence: %+v, %v, want %+v", held, err, want)
 		}
 	})
@@ -245,7 +245,7 @@ func TestMarkedThenWritten(t *testing.T) {
 		// Both servers must mark the snapshot before training continues on either.
 		marks := make(chan int, len(c.ps))
 		goOn := make(chan struct{})
-		got := make([]wire.WrittenSnapshotPart, len(c.ps))
+		got := make([]wire.Written, len(c.ps))
 		done := make(chan error, len(c.ps))
 		for i, p := range c.ps {
 			go func() {
@@ -310,8 +310,8 @@ func TestReplyIsReused(t *testing.T) {
 		for i, p := range c.ps {
 			into.Home = []byte("left over")
 			must(t, p.Pull(ctx, &wire.PullRequest{Header: c.header(0, 1), Bare: true}, &into))
-			if (into.Home != nil) != (i == home && w.model.Plan.HasLearnedState()) {
-				t.Errorf("ps %d of home %d (learns: %v) sent %d bytes of state", i, home, w.model.Plan.HasLearnedState(), len(into.Home))
+			if (into.Home != nil) != (i == home && w.model.Plan.Learns()) {
+				t.Errorf("ps %d of home %d (learns: %v) sent %d bytes of state", i, home, w.model.Plan.Learns(), len(into.Home))
 			}
 		}
 	})

@@ -136,9 +136,9 @@ func (t *table) applyRowGradient(id uint64, row int, grad []float32, scale float
 	if t.layout.Uses {
 		t.countRowUse(r)
 	}
-	w, state := t.layout.Weight(r), t.layout.OptimizerStateOf(r)
+	w, state := t.layout.Weight(r), t.layout.StateOf(r)
 	if t.layout.Average {
-		advanceIdleWeightAverage(t.layout.AveragedWeightsOf(r), w, t.decay, before-int64(t.layout.AveragedAtExample(r)))
+		advanceIdleWeightAverage(t.layout.AverageOf(r), w, t.decay, before-int64(t.layout.At(r)))
 	}
 	t.rule.Apply(w, state, grad, scale)
 	if t.format != quant.Float32 {
@@ -159,8 +159,8 @@ func (t *table) applyRowGradient(id uint64, row int, grad []float32, scale float
 // examples are counted only once.
 func (t *table) advanceWeightAverage(r []float32, before, k int64) {
 	now := before + k
-	advanceIdleWeightAverage(t.layout.AveragedWeightsOf(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.AveragedAtExample(r))))
-	t.layout.PutAveragedAtExample(r, uint64(now))
+	advanceIdleWeightAverage(t.layout.AverageOf(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.At(r))))
+	t.layout.PutAt(r, uint64(now))
 }
 
 // advanceIdleWeightAverage advances the average avg by n examples during which the weights stayed at w.
@@ -177,10 +177,10 @@ func (t *table) initialRow(id uint64, examples int64) []float32 {
 	clear(r)
 	w := t.layout.Weight(r)
 	t.layout.Init.Fill(w, t.seed, t.name, id, 0)
-	t.rule.Init(t.layout.OptimizerStateOf(r), w)
+	t.rule.Init(t.layout.StateOf(r), w)
 	if t.layout.Average {
-		copy(t.layout.AveragedWeightsOf(r), w)
-		t.layout.PutAveragedAtExample(r, uint64(examples))
+		copy(t.layout.AverageOf(r), w)
+		t.layout.PutAt(r, uint64(examples))
 	}
 	return r
 }

@@ -56,23 +56,23 @@ func (m *naive) apply(seed, id uint64, grad []float32, before, k int64) {
 	if r == nil {
 		r = make([]float32, m.layout.Width())
 		m.layout.Init.Fill(m.layout.Weight(r), seed, tidemill.Hash(m.layout.Name), id, 0)
-		m.rule.Init(m.layout.OptimizerStateOf(r), m.layout.Weight(r))
+		m.rule.Init(m.layout.StateOf(r), m.layout.Weight(r))
 		if m.layout.Average {
-			copy(m.layout.AveragedWeightsOf(r), m.layout.Weight(r))
-			m.layout.PutAveragedAtExample(r, uint64(before))
+			copy(m.layout.AverageOf(r), m.layout.Weight(r))
+			m.layout.PutAt(r, uint64(before))
 		}
 	}
-	w, avg := m.layout.Weight(r), m.layout.AveragedWeightsOf(r)
-	if m.layout.Average && before > int64(m.layout.AveragedAtExample(r)) {
-		snapshot.AdvanceMovingAverage(avg, w, avg, m.decay, uint64(before)-m.layout.AveragedAtExample(r))
+	w, avg := m.layout.Weight(r), m.layout.AverageOf(r)
+	if m.layout.Average && before > int64(m.layout.At(r)) {
+		snapshot.AdvanceMovingAverage(avg, w, avg, m.decay, uint64(before)-m.layout.At(r))
 	}
-	m.rule.Apply(w, m.layout.OptimizerStateOf(r), grad, 1)
+	m.rule.Apply(w, m.layout.StateOf(r), grad, 1)
 	format, _ := quant.Parse(m.layout.Values)
 	format.Round(w, tidemill.Mix(seed^0xa54ff53a5f1d36f1)^tidemill.Hash(m.layout.Name)^tidemill.Mix(id+uint64(before)*0x9e3779b97f4a7c15))
 	if m.layout.Average {
 		now := uint64(before + k)
-		snapshot.AdvanceMovingAverage(avg, w, avg, m.decay, now-max(uint64(before), m.layout.AveragedAtExample(r)))
-		m.layout.PutAveragedAtExample(r, now)
+		snapshot.AdvanceMovingAverage(avg, w, avg, m.decay, now-max(uint64(before), m.layout.At(r)))
+		m.layout.PutAt(r, now)
 	}
 	m.rows[id] = r
 }
@@ -304,10 +304,10 @@ func TestAverageOfTheSharedRow(t *testing.T) {
 	j.updateRows(0, []uint64{1}, []float32{1}, nil, 1, 0, k)
 	j.updateRows(0, []uint64{2}, []float32{0}, nil, 1, k, k)
 	row := tab.row(tab.find(tab.fallback))
-	begin := l.AveragedWeightsOf(row)[0]
+	begin := l.AverageOf(row)[0]
 	j.updateRows(0, []uint64{2, 3, 4, 5, 6, 7, 8, 9}, []float32{1, 0, 0, 0, 0, 0, 0, 0}, nil, 1, 2*k, k)
 	kept := float32(math.Pow(decay, k))
-	if got, want := l.AveragedWeightsOf(row)[0], kept*begin+(1-kept)*l.Weight(row)[0]; math.Abs(float64(got-want)) > 1e-6 {
+	if got, want := l.AverageOf(row)[0], kept*begin+(1-kept)*l.Weight(row)[0]; math.Abs(float64(got-want)) > 1e-6 {
 		t.Errorf("the average went from %v to %v, want %v", begin, got, want)
 	}
 }
@@ -408,7 +408,7 @@ func TestAverages(t *testing.T) {
 		if known {
 			row := tab.row(tab.find(id))
 			got := make([]float32, 2)
-			snapshot.AdvanceMovingAverage(got, l.Weight(row), l.AveragedWeightsOf(row), decay, uint64(examples)-l.AveragedAtExample(row))
+			snapshot.AdvanceMovingAverage(got, l.Weight(row), l.AverageOf(row), decay, uint64(examples)-l.At(row))
 			for i := range got {
 				if math.Abs(float64(got[i])-rowAvg[i]) > 1e-6 {
 					rt.Fatalf("row average %v, want %v", got, rowAvg)

@@ -45,7 +45,7 @@ func (m *Made) Elements(rows int) int {
 // derivedColumnsOf returns the derived columns that a model reads, in the order of the job's spec.
 func derivedColumnsOf(m *predict.Model) ([]Field, error) {
 	of := map[string]arrow.DataType{}
-	for _, c := range m.Features().ComputedInputColumns() {
+	for _, c := range m.Features().Computed() {
 		of[c.Name] = c.Type
 	}
 	for _, in := range acceptedInputs(m) {
@@ -123,7 +123,7 @@ func (v *version) checkDerivedOutputNames(names []string) error {
 // The Scorer s has computed their predictions; it is nil for the constant baseline.
 func (v *version) computeDerivedOutputs(rows arrow.RecordBatch, names []string, s *predict.Scorer, predictions []float32) ([]Made, error) {
 	plan, out := v.model.Features(), make([]Made, len(names))
-	computed := plan.ComputedInputColumns()
+	computed := plan.Computed()
 	for i, name := range names {
 		var col arrow.Array
 		switch {
@@ -135,7 +135,7 @@ func (v *version) computeDerivedOutputs(rows arrow.RecordBatch, names []string, 
 			defer col.Release()
 		case slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == name }):
 			var err error
-			if col, err = plan.EvaluateComputedColumn(rows, name); err != nil {
+			if col, err = plan.Compute(rows, name); err != nil {
 				return nil, err
 			}
 			defer col.Release()

@@ -137,7 +137,7 @@ func (s *Server) followChampions(ctx context.Context, m *servedModel) {
 				wait = 0
 			}
 			if time.Since(m.loaded) > memoryLasts {
-				m.memory.Clear()
+				m.memory.Drop()
 			}
 		}
 		if wait > 0 && !errors.Is(err, tidemill.ErrUnavailable) {

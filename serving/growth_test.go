@@ -100,7 +100,7 @@ func TestFewBytesDoNotBecomeMany(t *testing.T) {
 			if v, _, err := ways["oip grpc"]("", row); err != nil || v != want {
 				t.Errorf("a neighbour gets %v, %v; want %v", v, err, want)
 			}
-			if held := e.server.Bodies().BytesInUse(); held != 0 {
+			if held := e.server.Bodies().Held(); held != 0 {
 				t.Errorf("%d bytes are held without a request", held)
 			}
 		})

@@ -64,7 +64,7 @@ func TestBodiesTogether(t *testing.T) {
 			}
 		}
 	}
-	if n := w.server.bodies.BytesInUse(); n != 0 {
+	if n := w.server.bodies.Held(); n != 0 {
 		t.Errorf("%d bytes are held without a request", n)
 	}
 }

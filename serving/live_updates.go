@@ -133,17 +133,17 @@ func (s *Server) applyDelta(ctx context.Context, m *servedModel, d *delta.Delta)
 	if m.unfollow == nil || now == nil || now.constant != nil {
 		return nil // live updates no longer apply to this model
 	}
-	if d.CanApplyAtCut(now.generation, now.cut()) && d.Cut.Rows() == now.cut().Rows() {
+	if d.Follows(now.generation, now.cut()) && d.Cut.Rows() == now.cut().Rows() {
 		return nil // the delta has no new rows
 	}
 	over := now
-	if !d.CanApplyAtCut(over.generation, over.cut()) {
+	if !d.Follows(over.generation, over.cut()) {
 		over = m.base // the job was rewound, so start from the stored version
 	}
 	// A rewound job may reach the same cut with different weights. They replace the loaded ones, because newly started
 	// replicas get them too.
 	retrained := now.generation != 0 && d.Generation > now.generation && d.Cut.Rows() == now.cut().Rows()
-	if over == nil || !d.CanApplyAtCut(over.generation, over.cut()) || d.Cut.Rows() <= now.cut().Rows() && !retrained {
+	if over == nil || !d.Follows(over.generation, over.cut()) || d.Cut.Rows() <= now.cut().Rows() && !retrained {
 		return errGap
 	}
 	start := s.cfg.Now()

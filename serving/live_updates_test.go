@@ -28,10 +28,10 @@ func followedFiles(t testing.TB, n int64) *snapshot.VersionFiles {
 // deltaTo returns a delta that leads to version n. It applies to the version given first, and to any later state.
 func deltaTo(t testing.TB, from, n int64) *delta.Delta {
 	f := followedFiles(t, n)
-	d := &delta.Delta{Metadata: delta.Metadata{Lineage: "1", Generation: 1, From: tidemill.Cut{100 * from}, Cut: f.Version.Cut, Made: time.Now().UnixMilli()}, Transforms: f.Transforms, Expected: f.Probes.Expected}
+	d := &delta.Delta{Facts: delta.Facts{Lineage: "1", Generation: 1, From: tidemill.Cut{100 * from}, Cut: f.Version.Cut, Made: time.Now().UnixMilli()}, Transforms: f.Transforms, Expected: f.Probes.Expected}
 	for _, x := range f.Tables {
 		d.Tables = append(d.Tables, delta.Table{Dim: x.Dim, IDs: x.IDs, Weights: x.Weights})
-		sorted, err := x.SortedByID()
+		sorted, err := x.Ascending()
 		if err != nil {
 			t.Fatal(err)
 		}

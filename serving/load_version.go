@@ -32,7 +32,7 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 	if m.champion.Load() != nil {
 		pause = newBackgroundWorkThrottle(ctx)
 	}
-	beside := func() *snapshot.BackgroundLoad { return &snapshot.BackgroundLoad{Memory: &m.memory, Pause: pause} }
+	beside := func() *snapshot.Beside { return &snapshot.Beside{Memory: &m.memory, Pause: pause} }
 	m.loaded = time.Now()
 	manifest, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, m.name, number)
 	if err != nil {
@@ -48,7 +48,7 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 		}
 		var files *snapshot.VersionFiles
 		if manifest.Format == snapshot.ThinFormat {
-			files, err = s.cfg.Tables.ReadVersionFiles(ctx, s.cfg.Store, manifest, pause)
+			files, err = s.cfg.Tables.ReadFiles(ctx, s.cfg.Store, manifest, pause)
 		} else {
 			files, err = snapshot.ReadVersionInBackground(ctx, s.cfg.Store, manifest, beside())
 		}
@@ -89,9 +89,9 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 // checkFreeMemory returns an error if the version's weights alone exceed the free memory. Loading such a version would crash the
 // process and stop the serving version too.
 func (s *Server) checkFreeMemory(m *servedModel, manifest *snapshot.VersionManifest) error {
-	need, reused := manifest.Weights(), m.memory.IdleBytes()
+	need, reused := manifest.Weights(), m.memory.Kept()
 	if manifest.Format == snapshot.ThinFormat {
-		reused = need - s.cfg.Tables.UncachedBytes(manifest)
+		reused = need - s.cfg.Tables.Missing(manifest)
 	}
 	if free, enough := ram.HasEnoughFree(need-reused, s.cfg.free); !enough {
 		return fmt.Errorf("version %d of model %s has %d MiB of weights, and %d MiB of memory are free (give the process more, or train a smaller model): %w", manifest.Version.Number, m.name, need>>20, free>>20, tidemill.ErrFull)
@@ -100,7 +100,7 @@ func (s *Server) checkFreeMemory(m *servedModel, manifest *snapshot.VersionManif
 }
 
 // loadIncrementally loads a version incrementally on top of a version in memory. It returns nil if no suitable base is loaded.
-func (s *Server) loadIncrementally(ctx context.Context, m *servedModel, manifest *snapshot.VersionManifest, beside *snapshot.BackgroundLoad) (*predict.Model, error) {
+func (s *Server) loadIncrementally(ctx context.Context, m *servedModel, manifest *snapshot.VersionManifest, beside *snapshot.Beside) (*predict.Model, error) {
 	if manifest.Delta == nil {
 		return nil, nil
 	}
@@ -159,7 +159,7 @@ func (f *modelMemoryUsage) addOrRemoveVersion(m *predict.Model, by int) float64 
 			delete(f.users, layer)
 		}
 		if before == 0 || before+by == 0 {
-			bytes += layer.TopLayerBytes()
+			bytes += layer.TopBytes()
 		}
 	}
 	return float64(int64(by) * bytes)

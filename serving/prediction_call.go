@@ -254,7 +254,7 @@ func clientIdentity(ctx context.Context, named string) any {
 		return named
 	}
 	switch a := p.Addr.(type) {
-	case interface{ Connection() any }: // rpc.RequestMemoryLimiter has wrapped the peer's address
+	case interface{ Connection() any }: // rpc.Bodies has wrapped the peer's address
 		return a.Connection()
 	case *net.TCPAddr, *net.UnixAddr:
 		return p.Addr

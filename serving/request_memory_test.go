@@ -35,7 +35,7 @@ func TestListsOfShortNumbers(t *testing.T) {
 		}
 		grown.Release()
 	}
-	if n := s.bodies.BytesInUse(); n != 0 {
+	if n := s.bodies.Held(); n != 0 {
 		t.Errorf("%d bytes are held", n)
 	}
 }

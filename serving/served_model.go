@@ -50,7 +50,7 @@ type servedModel struct {
 
 	following sync.WaitGroup // goroutines that follow topics and deltas
 
-	memory    snapshot.VersionMemoryPool // buffers of unloaded versions, for reuse by later ones
+	memory    snapshot.Memory // buffers of unloaded versions, for reuse by later ones
 	footprint modelMemoryUsage
 	loaded    time.Time // time of the last load of a version; owned by the goroutine that follows the model
 
@@ -99,7 +99,7 @@ func newConstantVersion(v *version, values []float32) *version {
 
 // newVersion wraps a loaded model. The caller holds the first reference, and free runs when the last one is released.
 func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err error) {
-	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().ComputedInputColumns()) > 0, free: free}
+	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().Computed()) > 0, free: free}
 	if v.rows <= 0 {
 		v.rows = 1024
 	}
@@ -157,7 +157,7 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 		if c.Name == now {
 			in.role = roleNow
 		}
-		if plan != nil && slices.Contains(plan.ComputedColumnNames(), c.Name) {
+		if plan != nil && slices.Contains(plan.Made(), c.Name) {
 			in.role = roleMade
 		}
 		all = append(all, in)
@@ -167,11 +167,11 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 			all = append(all, inputWithRequirement{feature.Column{Name: f.Name, Type: f.Type}, r})
 		}
 	}
-	if plan.HasAggregates() {
+	if plan.Aggregates() {
 		for _, f := range plan.QueryInputColumns() {
 			add(f, roleSource)
 		}
-		for _, f := range plan.EventTimeColumns() {
+		for _, f := range plan.TimeFields() {
 			add(f, roleTime)
 		}
 	}

@@ -62,10 +62,10 @@ type Config struct {
 	// and a negative value means no limit.
 	QueueTimeout time.Duration
 	// Isolator runs engines that could crash the process. If it is nil, all engines run in this process.
-	Isolator engine.SubprocessCompiler
+	Isolator engine.Isolator
 	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
 	// process can use the same copy. If it is nil, these tables are shared only within the server.
-	Tables *snapshot.VersionTableCache
+	Tables *snapshot.Cache
 	// Version is the version of the build, for server metadata.
 	Version string
 	// May returns an error unless the caller identified by ctx is authorized for the verb v on a model. The empty model
@@ -120,7 +120,7 @@ type Server struct {
 	readings *computeQueue
 	retries  *retryPacer
 	loading  chan struct{} // semaphore with one token for each version that is being loaded
-	bodies   *rpc.RequestMemoryLimiter
+	bodies   *rpc.Bodies
 	running  atomic.Bool
 	leaving  atomic.Bool
 	// standalone is set by NewStandalone: the server has one version, and follows neither store nor topic.
@@ -141,7 +141,7 @@ type Server struct {
 // New returns a Server, which does nothing until Run is called. It returns ErrInvalid for an invalid configuration.
 func New(cfg Config) (*Server, error) {
 	if cfg.Tables == nil {
-		cfg.Tables = new(snapshot.VersionTableCache)
+		cfg.Tables = new(snapshot.Cache)
 	}
 	if cfg.Store == nil {
 		return nil, tidemill.Invalid("serving without a store", "give one")
@@ -218,7 +218,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 // Bodies returns the memory budget for requests, which the gRPC listener shares.
-func (s *Server) Bodies() *rpc.RequestMemoryLimiter { return s.bodies }
+func (s *Server) Bodies() *rpc.Bodies { return s.bodies }
 
 // Live returns the number of the version that answers requests that name no version, or 0 if there is none.
 func (s *Server) Live(model string) int64 {

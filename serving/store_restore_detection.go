@@ -59,6 +59,6 @@ func (s *Server) unloadAfterStoreRestore(ctx context.Context, m *servedModel) {
 	s.log.Warn("the store was restored from a backup; reloading the model", "model", m.name)
 	s.updateDeltaSubscription(ctx, m, nil)
 	m.clear()
-	m.memory.Clear()
+	m.memory.Drop()
 	m.applied = nil
 }

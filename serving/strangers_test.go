@@ -331,9 +331,9 @@ func TestOneBoundForAllBodies(t *testing.T) {
 // client has the response.
 func allGivenBack(t *testing.T, s *serving.Server) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); s.Bodies().BytesInUse() != 0; retry.Sleep(t.Context(), time.Millisecond) {
+	for end := time.Now().Add(time.Minute); s.Bodies().Held() != 0; retry.Sleep(t.Context(), time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("%d bytes are held without a request", s.Bodies().BytesInUse())
+			t.Fatalf("%d bytes are held without a request", s.Bodies().Held())
 		}
 	}
 }

@@ -53,7 +53,7 @@ type windowState struct {
 	next         atomic.Pointer[tidemill.Cut]    // position up to which the topic has been read; set before opened
 	ready        chan struct{}
 	grown        chan struct{} // signals that the job has more partitions; capacity 1
-	lookers      sync.Pool     // pool of *windowed.QueryBuffers
+	lookers      sync.Pool     // pool of *windowed.Looker
 
 	users      int // number of versions that use this state; guarded by servedModel.mu
 	partitions int // largest number of partitions in any version's cut; guarded by servedModel.mu
@@ -70,7 +70,7 @@ const (
 // aggregates. The caller must pass it to releaseWindows later.
 func (s *Server) acquireWindows(ctx context.Context, m *servedModel, p *predict.Model) (*windowState, error) {
 	plan := p.WindowPlan()
-	if !plan.HasAggregates() || s.standalone {
+	if !plan.Aggregates() || s.standalone {
 		return nil, nil
 	}
 	spec, err := s.specWithPipes(ctx, p)
@@ -139,7 +139,7 @@ func (s *Server) newWindowState(name string, p *predict.Model, spec *tidemill.Sp
 			spec: spec, job: p.Version().Job, part: part, labels: f, log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source,
 			ready: make(chan struct{}), grown: make(chan struct{}, 1),
 		}
-		f.lookers.New = func() any { return &windowed.QueryBuffers{Request: true} }
+		f.lookers.New = func() any { return &windowed.Looker{Request: true} }
 	}
 	return f, err
 }
@@ -339,12 +339,12 @@ func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time, water
 		defer rows.Release()
 	}
 
-	l := f.lookers.Get().(*windowed.QueryBuffers)
+	l := f.lookers.Get().(*windowed.Looker)
 	defer f.lookers.Put(l)
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	l.LabelsUpTo = watermark
-	with, err := f.part.Plan.QueryAggregates(l, f.pages, rows, now.UnixMilli())
+	with, err := f.part.Plan.Look(l, f.pages, rows, now.UnixMilli())
 	return with, stale + l.Stale, err
 }
 

@@ -21,7 +21,7 @@ import (
 // have captured it, so a repeated request gives the same state.
 func (r *jobRunner) requestSnapshotPart(ctx context.Context, m tidemill.Member, req *wire.SnapshotRequest) {
 	ps, err := r.t.cfg.PS(ctx, m)
-	var w wire.WrittenSnapshotPart
+	var w wire.Written
 	began := time.Now()
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); err == nil; {
 		w, err = ps.Snapshot(ctx, req, func() { r.postEvent(ctx.Done(), core.Event{Kind: core.Marked, Number: req.Number, Member: m.ID}) })
@@ -103,12 +103,12 @@ func (r *jobRunner) buildManifest(e *core.Effect) (*snapshot.Manifest, []snapsho
 	}
 	m.WatermarkMS = r.watermark(&a, home.EventMax, e.Offsets)
 	if s, err := progress.Load(home.Progress); err == nil {
-		rep := s.OverallReport()
+		rep := s.Total()
 		m.Metrics = map[string]float64{
 			"loss": rep.Loss, "prior_loss": rep.PriorLoss, "auc": rep.AUC, "accuracy": rep.Accuracy,
 			"no_change_accuracy": rep.NoChangeAccuracy, "normalized_entropy": rep.NE, "bad_rows": float64(m.Bad()),
 		}
-		m.SetBaselinePrediction(s.BaselinePrediction(compiled.Engine.Outputs()), s.Weight())
+		m.SetBaselinePrediction(s.Prior(compiled.Engine.Outputs()), s.Weight())
 		r.warnIfNotLearning(s, m.BadCounts)
 	}
 	return m, home.Bad

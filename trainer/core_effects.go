@@ -52,7 +52,7 @@ func (r *jobRunner) step(ctx context.Context, ev *core.Event) {
 		r.shareLaneOffsetMapping()
 	}
 	if trained := r.core.Trained(); trained != nil {
-		r.sequenced.DropBelowOffsets(trained)
+		r.sequenced.Drop(trained)
 	}
 	for _, e := range effects {
 		switch e.Kind {
@@ -79,7 +79,7 @@ func (r *jobRunner) step(ctx context.Context, ev *core.Event) {
 			clear(r.stall)
 			clear(r.written)
 			r.began[e.Number] = time.Now()
-			r.written[e.Number] = map[string]wire.WrittenSnapshotPart{}
+			r.written[e.Number] = map[string]wire.Written{}
 			asg := r.core.Assignment()
 			r.t.mu.Lock()
 			members := r.asg.Members

@@ -157,7 +157,7 @@ func (r *jobRunner) newColumnStats() *columnstats.PresenceCounts {
 		names = append(names, c.Name)
 	}
 	if memory := r.model.Load().Memory; memory != nil { // windowed aggregates are not in the topic, so check their source columns instead
-		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(memory.ComputedColumnNames(), name) })
+		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(memory.Made(), name) })
 		for _, f := range memory.Needs() {
 			if !slices.Contains(names, f.Name) {
 				names = append(names, f.Name)
@@ -168,7 +168,7 @@ func (r *jobRunner) newColumnStats() *columnstats.PresenceCounts {
 		if name == "" {
 			continue
 		}
-		for _, name := range r.model.Load().Plan.SourceColumnNames(name) {
+		for _, name := range r.model.Load().Plan.Sources(name) {
 			if !slices.Contains(names, name) {
 				names = append(names, name)
 			}
@@ -177,10 +177,10 @@ func (r *jobRunner) newColumnStats() *columnstats.PresenceCounts {
 	c := columnstats.New(names, r.spec.Time.Column)
 	c.Expected = r.spec.Label.Delay.Time + r.spec.Time.MaxOutOfOrder
 	// A window is exact only to a twelfth of its length. An update that brings a label has the time of its first record.
-	if memory := r.model.Load().Memory; memory != nil && memory.NeedsEventTime() && !windowed.CountsFirstRecordOnly(&r.spec) {
-		c.Tolerated = max(r.spec.Time.MaxOutOfOrder, memory.MaxLookbackTime()/12)
+	if memory := r.model.Load().Memory; memory != nil && memory.Timed() && !windowed.CountsFirstRecordOnly(&r.spec) {
+		c.Tolerated = max(r.spec.Time.MaxOutOfOrder, memory.Longest()/12)
 	}
-	if r.spec.Time.Zone == "" && r.model.Load().Plan.EventTimesMayLackZone() {
+	if r.spec.Time.Zone == "" && r.model.Load().Plan.TimeIsLocal() {
 		c.Near = func(ahead time.Duration) string { return zone.NameForOffset(ahead, time.Now()) }
 	}
 	return c
@@ -216,10 +216,10 @@ func (r *jobRunner) addRowsToColumnStats(ctx context.Context, topic source.Topic
 			}
 		}
 		odd.rows += int(b.Rows.NumRows())
-		for name, n := range r.model.Load().Plan.CountInvalidComputedValues(b.Rows) {
+		for name, n := range r.model.Load().Plan.NotNumbers(b.Rows) {
 			odd.columns[name] += n
 		}
-		times = r.model.Load().Plan.RowTimesMillis(times, b.Rows)
+		times = r.model.Load().Plan.Times(times, b.Rows)
 		for _, ms := range times {
 			if ms == feature.NoTime {
 				continue
@@ -236,7 +236,7 @@ func (r *jobRunner) addRowsToColumnStats(ctx context.Context, topic source.Topic
 // warnIfNotLearning warns if a snapshot's progressive validation shows that the model has stopped learning, and updates the
 // metric for that notice.
 func (r *jobRunner) warnIfNotLearning(s *progress.State, bad map[string]int64) {
-	why := progress.ModelQualityWarning(&r.spec, s.RecentReport(progress.RecentExamples), bad)
+	why := progress.ModelQualityWarning(&r.spec, s.Recent(progress.RecentExamples), bad)
 	if why != "" && !r.notLearning {
 		r.log.Warn("the model is not learning", "why", why)
 	}

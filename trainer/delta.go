@@ -160,7 +160,7 @@ func (r *jobRunner) fetchDelta(ctx context.Context, a *tidemill.Assignment, memb
 			if err != nil {
 				return err
 			}
-			parts[i], err = ps.Changes(gctx, &wire.DeltaPartRequest{
+			parts[i], err = ps.Changes(gctx, &wire.ChangesRequest{
 				Job: r.job, Generation: a.Generation, Routes: a.Routes(), Number: e.Number, Base: e.Base, Since: e.Since, Round: e.Round, Cut: e.Cut,
 			}, func() {
 				captured <- time.Now()

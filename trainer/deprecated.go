@@ -92,9 +92,9 @@ type (
 // the embedded field has another name in package jobs.
 type SubmitStatus struct {
 	JobStatus
-	From    *snapshot.WarmStartSource     `json:"from,omitempty"`
-	Carried []warmstart.StatePartDecision `json:"carried,omitempty"`
-	Notes   []string                      `json:"notes,omitempty"`
+	From    *snapshot.Ancestor `json:"from,omitempty"`
+	Carried []warmstart.Item   `json:"carried,omitempty"`
+	Notes   []string           `json:"notes,omitempty"`
 }
 
 // SavepointStatus is the answer to VerbSavepoint.
@@ -125,7 +125,7 @@ type ReplayStatus struct {
 type (
 	Happening    = jobrecord.Event
 	UploadStatus = upload.Status
-	Uploader     = upload.SendCommandFunc
+	Uploader     = upload.Caller
 	Lag          = wire.Lag
 	Notice       = wire.Notice
 	Session      = wire.Session
@@ -249,6 +249,6 @@ func Register(r grpc.ServiceRegistrar, c wire.Coordinator, cmd link.Commander) {
 // UploadGraph sends a graph file in parts and returns its SHA-256.
 //
 // Deprecated: Use Client.Upload of package jobs/api.
-func UploadGraph(ctx context.Context, do upload.SendCommandFunc, data []byte, file string) (graph string, err error) {
+func UploadGraph(ctx context.Context, do upload.Caller, data []byte, file string) (graph string, err error) {
 	return upload.Send(ctx, do, data, file)
 }

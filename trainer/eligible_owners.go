@@ -69,7 +69,7 @@ func jobUsesOneNode(s *tidemill.Spec) bool {
 }
 
 // fillNodeCountLimits fills in the limits that a job's spec puts on its nodes.
-func fillNodeCountLimits(s *tidemill.Spec, live *wire.LiveJobStatus) {
+func fillNodeCountLimits(s *tidemill.Spec, live *wire.JobLive) {
 	live.OneNode, live.MostWorkers = jobUsesOneNode(s), s.Train.Parallelism
 }
 

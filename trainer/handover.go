@@ -22,7 +22,7 @@ const copyLimit = 15 * time.Second
 // requestShardCopy asks a parameter server to copy a shard or, while training is paused, to fetch the shard's last changes. It
 // posts the result to the core.
 func (r *jobRunner) requestShardCopy(ctx context.Context, e core.Effect, a tidemill.Assignment) {
-	req := &wire.AdoptShardRequest{
+	req := &wire.AdoptRequest{
 		Job: r.job, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard,
 		Rest: e.Kind == core.SettleShard, Round: e.Round, Cut: e.Cut,
 	}
@@ -41,7 +41,7 @@ func (r *jobRunner) requestShardCopy(ctx context.Context, e core.Effect, a tidem
 	r.postEvent(over, done)
 }
 
-func (r *jobRunner) retryUntilShardAdopted(ctx context.Context, member string, req *wire.AdoptShardRequest) error {
+func (r *jobRunner) retryUntilShardAdopted(ctx context.Context, member string, req *wire.AdoptRequest) error {
 	began := time.Now()
 	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: 200 * time.Millisecond}); ; {
 		m, ok := r.t.members.get(member)

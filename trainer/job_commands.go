@@ -116,14 +116,14 @@ func (t *Trainer) Between(ctx context.Context, job string, f func(context.Contex
 
 // Live returns the in-memory status of a job that this trainer runs, or nil if it does not run the job. If this release
 // does not support the job, unknown gives the reason.
-func (t *Trainer) Live(job string) (live *wire.LiveJobStatus, unknown string) {
+func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	t.mu.Lock()
 	r, unknown := t.runs[job], t.unsupported[job]
 	if r == nil {
 		t.mu.Unlock()
 		return nil, unknown
 	}
-	live = &wire.LiveJobStatus{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary, Offsets: r.offsets, OffsetsOf: r.offsetsOf}
+	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary, Offsets: r.offsets, OffsetsOf: r.offsetsOf}
 	links, load := r.links, r.load
 	live.Spent = slices.Collect(maps.Values(r.spent))
 	t.mu.Unlock()

@@ -70,7 +70,7 @@ type jobRunner struct {
 	cause       string              // the cause of the last rewind
 	began       map[int64]time.Time // when each snapshot was requested, by snapshot number
 	stall       map[int64]time.Duration
-	written     map[int64]map[string]wire.WrittenSnapshotPart
+	written     map[int64]map[string]wire.Written
 	notLearning bool         // the last snapshot showed that the model is not learning
 	damaged     []core.Event // reports of damage that wait for recovery advice
 	resting     bool         // the channel jobRunner.rested has been closed
@@ -78,7 +78,7 @@ type jobRunner struct {
 	unsupported bool         // this release does not support the job, and does not change it
 
 	stopSequencer context.CancelFunc
-	sequenced     *merged.RowCache // the rows that the sequencer has read; may be nil
+	sequenced     *merged.Cache // the rows that the sequencer has read; may be nil
 	// Grants carry these columns of a lane's own rows, and of the earlier rows of its rounds.
 	ownColumns, earlierColumns rows.Columns
 	sequencers                 sync.WaitGroup
@@ -91,9 +91,9 @@ type jobRunner struct {
 	wholeKept bool                           // jobrecord.StoreDowngradeBackup has stored a full copy of the job's record
 	// value of Assignment.Program for the next write of the job's record; it decides the format of snapshots
 	program int
-	parent  atomic.Int64              // number of the newest snapshot
-	from    int64                     // number of the snapshot that the job's record named when the run began; 0 if there was none
-	origin  *snapshot.WarmStartSource // the snapshot from which the lineage was warm-started, if any
+	parent  atomic.Int64       // number of the newest snapshot
+	from    int64              // number of the snapshot that the job's record named when the run began; 0 if there was none
+	origin  *snapshot.Ancestor // the snapshot from which the lineage was warm-started, if any
 
 	parentCut     tidemill.Cut     // the cut of the newest snapshot
 	waitingLabels map[string]int64 // the newest snapshot's label values that are not yet classes
@@ -124,7 +124,7 @@ func newJobRunner(t *Trainer, a tidemill.Assignment, rev uint64) *jobRunner {
 		inbox: make(chan *core.Event, 1024), membersChanged: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
 		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaResult, 1), rested: make(chan struct{}),
 		ordered: make(chan *core.Event), stopSequencer: func() {}, rewound: make(chan struct{}, 1),
-		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.WrittenSnapshotPart{},
+		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.Written{},
 	}
 	r.wrote.Store(rev)
 	r.dead, r.infoCache = newDeadLetterWriter(r), newTopicInfoCache()

@@ -122,7 +122,7 @@ func (r *jobRunner) trainedCut(ctx context.Context, a *tidemill.Assignment) (cut
 	st, err := r.homeServerStatus(ctx, a)
 	live, _ := r.t.Live(r.job)
 	if err == nil && st.Ready {
-		cut = live.TrainedCut(a, &st)
+		cut = live.Trained(a, &st)
 	}
 	switch {
 	case live == nil:

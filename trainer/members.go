@@ -73,7 +73,7 @@ func (m *members) applyLeaseChange(e lease.Entry) bool {
 	if m.rules == nil {
 		m.rules, m.leases = map[string]int{}, map[string]wire.SessionLeaseValue{}
 	}
-	m.all[id], m.rules[id], m.leases[id], m.pools = s, l.NewestSupportedEdition(), l, nil
+	m.all[id], m.rules[id], m.leases[id], m.pools = s, l.Knows(), l, nil
 	return true
 }
 
@@ -225,12 +225,12 @@ func (m *members) psAddresses() map[string]string {
 }
 
 // blockedConnections returns the given pairs of members that cannot reach each other, with their addresses added.
-func (m *members) blockedConnections(links []core.Link) []wire.BlockedConnection {
+func (m *members) blockedConnections(links []core.Link) []wire.Blocked {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var out []wire.BlockedConnection
+	var out []wire.Blocked
 	for _, l := range links {
-		out = append(out, wire.BlockedConnection{From: l.From, To: l.To, FromAddr: m.all[l.From].Addr, ToAddr: m.all[l.To].Addr})
+		out = append(out, wire.Blocked{From: l.From, To: l.To, FromAddr: m.all[l.From].Addr, ToAddr: m.all[l.To].Addr})
 	}
 	return out
 }

@@ -28,7 +28,7 @@ type sequencer struct {
 	r      *jobRunner
 	a      tidemill.Assignment // the job's record; only its spec, origins and identity are used
 	number int64
-	cache  *merged.RowCache
+	cache  *merged.Cache
 	rank   int64
 	at     tidemill.Cut // the topic's offsets that correspond to the current position in the merged log
 	// waiting holds the deadlines of merged rows that may still be waiting for enough rows to fill a round, oldest
@@ -51,7 +51,7 @@ func (r *jobRunner) startSequencer(ctx context.Context, e *core.Effect) {
 	ctx, r.stopSequencer = context.WithCancel(ctx)
 	cache, remove := r.t.cfg.Sequenced.Open(r.line)
 	s.cache, r.sequenced = cache, cache
-	cache.DropBelowOffsets(s.at)
+	cache.Drop(s.at)
 	m := r.model.Load()
 	r.ownColumns = rows.Columns{Unread: m.UnreadColumns()}
 	if m.Memory != nil {
@@ -181,7 +181,7 @@ func (s *sequencer) read(ctx context.Context) error {
 // mergedRowsEvent returns the event that passes newly merged rows to the core. It releases rows for an incomplete round only
 // when the topic has no further rows, so that the rounds of a backlog do not depend on timing.
 func (s *sequencer) mergedRowsEvent(next merged.SequencerResult) *core.Event {
-	for p, n := range next.Picks.Entries() {
+	for p, n := range next.Picks.All() {
 		s.at[p] += n
 	}
 	s.rank += next.Rows

@@ -72,7 +72,7 @@ func (o *versionMaker) recordNewestVersion(ctx context.Context, files *snapshot.
 		return
 	}
 	o.setBaseForThinVersions(files)
-	o.cost = versionCost{size: m.Weights(), written: m.UnsharedBytes(), thin: files.Thin && o.r.spec.Optimizer.Average == nil}
+	o.cost = versionCost{size: m.Weights(), written: m.Written(), thin: files.Thin && o.r.spec.Optimizer.Average == nil}
 	if o.cost.size >= snapshot.LargeTables {
 		o.r.cleaner.large.Store(true)
 	}

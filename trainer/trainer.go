@@ -48,13 +48,13 @@ type Config struct {
 	Deltas Deltas
 	// Isolator runs engines that may crash in a child process, when the probe rows of a version are predicted. If it is
 	// nil, all engines run in this process.
-	Isolator engine.SubprocessCompiler
+	Isolator engine.Isolator
 	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
 	// process can use the same copy. It may be nil.
-	Tables *snapshot.VersionTableCache
+	Tables *snapshot.Cache
 	// Sequenced caches the rows that sequencers read, for a worker in this process and for the grants to others. It may
 	// be nil.
-	Sequenced *merged.RowCachesByJob
+	Sequenced *merged.Caches
 	// ReplayClasses makes a job train its dead letters whose label is now in label.Classes. If it is nil, these rows
 	// stay dead letters.
 	ReplayClasses func(ctx context.Context, job string, label tidemill.LabelSpec) error

@@ -239,7 +239,7 @@ func (b *batchProcessor) pullAgainIfIDsChanged(ctx context.Context) error {
 
 // idsNeedNoLearnedState reports whether a batch's ids can be computed without the learned state of its round.
 func (b *batchProcessor) idsNeedNoLearnedState() bool {
-	return b.deriver == nil && (!b.m.Plan.HasLearnedState() || b.m.Plan.IsIDMappingFrozen(b.state))
+	return b.deriver == nil && (!b.m.Plan.Learns() || b.m.Plan.SparseFrozen(b.state))
 }
 
 // computeGradient computes the predictions, outcomes and gradient from the pulled parameters.
@@ -317,7 +317,7 @@ func (b *batchProcessor) fallBackToCPU(err error) bool {
 	if f := b.o.w.cfg.Events.Device; f != nil {
 		f(b.o.job, err)
 	}
-	m, compile := b.m.CPUFallback()
+	m, compile := b.m.Spare()
 	if m == nil || compile != nil {
 		return false
 	}

@@ -119,7 +119,7 @@ func (b *batchProcessor) computeAndRouteIDs() error {
 
 // fillNumbersAndLabels fills in the numeric inputs and the labels.
 func (b *batchProcessor) fillNumbersAndLabels() error {
-	if err := b.m.Plan.FillDense(b.ws, b.in, b.rec, b.state); err != nil {
+	if err := b.m.Plan.Numeric(b.ws, b.in, b.rec, b.state); err != nil {
 		return err
 	}
 	return b.m.Plan.Labels(b.in, b.rec)

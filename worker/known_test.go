@@ -59,11 +59,11 @@ architecture: {kind: logistic}
 	rows := b.NewRecordBatch()
 	defer rows.Release()
 	home := m.Plan.NewState()
-	delta, err := m.Plan.AppendStateDelta(nil, m.Plan.NewWorkspace(), rows)
+	delta, err := m.Plan.AppendDelta(nil, m.Plan.NewWorkspace(), rows)
 	if err == nil {
 		err = home.Merge(delta)
 	}
-	if err != nil || !m.Plan.IsIDMappingFrozen(home) {
+	if err != nil || !m.Plan.SparseFrozen(home) {
 		t.Fatalf("nothing was learned: %v", err)
 	}
 	a := &tidemill.Assignment{Job: "m", Spec: *doc.Spec, Shards: []tidemill.Owner{{Member: "p"}}, Members: map[string]tidemill.Member{"p": {ID: "p"}}}

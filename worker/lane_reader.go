@@ -106,7 +106,7 @@ type laneReader struct {
 type laneRun struct {
 	tidemill.Range
 	span  order.Span
-	share order.LaneShare
+	share order.Share
 	floor int64 // all rows before this position of the merged log have been trained; copied from wire.Grant.Floor
 
 	sent []tidemill.Batch // the run's rows, at offsets that count from 0; nil if they did not come with the grant
@@ -311,9 +311,9 @@ func (l *laneReader) readEarlierRowsInRounds(ctx context.Context, run *laneRun) 
 }
 
 // fetchRowShare waits for a share of the rows of a span, from the trainer in this process or from the stream.
-func (l *laneReader) fetchRowShare(ctx context.Context, span order.Span, share order.LaneShare) (*merged.LaneShareIterator, error) {
+func (l *laneReader) fetchRowShare(ctx context.Context, span order.Span, share order.Share) (*merged.LaneShareIterator, error) {
 	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); ; {
-		view, err := l.fetcher.Open(ctx, l.log.w.cfg.Sequenced.ForJob(l.log.lineage), span, share)
+		view, err := l.fetcher.Open(ctx, l.log.w.cfg.Sequenced.Of(l.log.lineage), span, share)
 		if err == nil || !wire.IsTransient(err) || !wait.Wait(ctx) {
 			return view, err
 		}

@@ -100,7 +100,7 @@ func (b *batchProcessor) isFiniteOnRows(idx []int, pulled []map[uint64]int) (boo
 	defer rec.Release()
 	var in engine.Inputs
 	var scratch engine.Scratch
-	err = errors.Join(b.m.Plan.Sparse(b.ws, &in, rec, b.state), b.m.Plan.FillDense(b.ws, &in, rec, b.state), b.m.Plan.Labels(&in, rec))
+	err = errors.Join(b.m.Plan.Sparse(b.ws, &in, rec, b.state), b.m.Plan.Numeric(b.ws, &in, rec, b.state), b.m.Plan.Labels(&in, rec))
 	if err != nil {
 		return false, err
 	}

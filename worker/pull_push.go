@@ -113,7 +113,7 @@ func (b *batchProcessor) pullRetrying(ctx context.Context, i int) error {
 // loadLearnedState loads the learned state other than parameters, such as feature statistics, from the reply of the server
 // that holds it in the home shard.
 func (b *batchProcessor) loadLearnedState() error {
-	if !b.m.HasLearnedState() {
+	if !b.m.Learns() {
 		return nil
 	}
 	home := b.peers[b.home].reply.Home
@@ -223,9 +223,9 @@ func (b *batchProcessor) buildPushTag() error {
 	b.tag.Outcomes = progress.AppendEncodedOutcomes(b.tag.Outcomes[:0], b.outs)
 	b.tag.Weights = progress.AppendExampleWeights(b.tag.Weights[:0], b.in.Weights)
 	b.tag.Transforms = append(b.tag.Transforms[:0], b.result.Delta...)
-	if b.m.Plan.HasLearnedState() {
+	if b.m.Plan.Learns() {
 		var err error
-		if b.tag.Transforms, err = b.m.Plan.AppendStateDeltaFromInputs(b.tag.Transforms, b.ws, b.rec, b.in); err != nil {
+		if b.tag.Transforms, err = b.m.Plan.AppendDeltaOf(b.tag.Transforms, b.ws, b.rec, b.in); err != nil {
 			return err
 		}
 	}
@@ -233,7 +233,7 @@ func (b *batchProcessor) buildPushTag() error {
 	if b.made {
 		b.tag.EventMax = b.newest
 	} else if b.in.N > 0 {
-		b.times = clearFutureTimes(b.m.Plan.RowTimesMillis(b.times, b.rec), b.arrived)
+		b.times = clearFutureTimes(b.m.Plan.Times(b.times, b.rec), b.arrived)
 		b.tag.EventMax = newestEventTime(b.m.Spec, b.times)
 	}
 	b.tag.Bad = append([]snapshot.BadRow(nil), b.bad...)

@@ -37,7 +37,7 @@ type rowBlock struct {
 type precomputePlan struct {
 	plan   *feature.Plan  // feature plan; nil if no inputs can be precomputed
 	memory *windowed.Plan // plan of the windowed aggregates; nil if the job has none
-	late   []int          // numeric inputs that are filled in later; see feature.Plan.DeferredDenseIndexes
+	late   []int          // numeric inputs that are filled in later; see feature.Plan.LateNumbers
 }
 
 // newPrecomputePlan determines which inputs of a model can be precomputed. None can if windowed aggregates feed anything other
@@ -46,7 +46,7 @@ func newPrecomputePlan(m *model.Model) precomputePlan {
 	e := precomputePlan{plan: m.Plan, memory: m.Memory}
 	if m.Memory != nil {
 		var ok bool
-		if e.late, ok = m.Plan.DeferredDenseIndexes(m.Memory.ComputedColumnNames()); !ok {
+		if e.late, ok = m.Plan.LateNumbers(m.Memory.Made()); !ok {
 			e.plan = nil
 		}
 	}
@@ -57,18 +57,18 @@ func newPrecomputePlan(m *model.Model) precomputePlan {
 func (k *rowBlock) precomputeInputs(e precomputePlan, ws *feature.Workspace) {
 	plan := e.plan
 	k.plan = nil
-	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.HasLearnedTransforms() {
+	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.Transforms() {
 		return
 	}
 	// Errors are ignored here. They occur again, and are reported, when a batch is built from the rows.
 	if len(plan.Check(k.Rows, true)) > 0 ||
-		plan.Sparse(ws, &k.in, k.Rows, nil) != nil || plan.FillDenseExceptDeferred(ws, &k.in, k.Rows, nil, e.late) != nil || plan.Labels(&k.in, k.Rows) != nil {
+		plan.Sparse(ws, &k.in, k.Rows, nil) != nil || plan.NumericBut(ws, &k.in, k.Rows, nil, e.late) != nil || plan.Labels(&k.in, k.Rows) != nil {
 		return
 	}
 	if e.memory != nil && len(e.memory.Check(k.Rows)) > 0 {
 		return
 	}
-	k.times = clearFutureTimes(plan.RowTimesMillis(k.times, k.Rows), k.Appended)
+	k.times = clearFutureTimes(plan.Times(k.times, k.Rows), k.Appended)
 	k.plain = !slices.Contains(plan.Shape().IsMulti, true)
 	k.plan = plan
 }

@@ -117,7 +117,7 @@ architecture: {kind: logistic}
 				}
 			}
 			if !b.made {
-				if err := m.Plan.FillDense(b.ws, b.in, b.rec, state); err != nil {
+				if err := m.Plan.Numeric(b.ws, b.in, b.rec, state); err != nil {
 					t.Fatal(err)
 				}
 				if err := m.Plan.Labels(b.in, b.rec); err != nil {
@@ -132,7 +132,7 @@ architecture: {kind: logistic}
 			if len(checked) == 0 {
 				var want engine.Inputs
 				ws := m.Plan.NewWorkspace()
-				if m.Plan.Sparse(ws, &want, part, state) != nil || m.Plan.FillDense(ws, &want, part, state) != nil || m.Plan.Labels(&want, part) != nil {
+				if m.Plan.Sparse(ws, &want, part, state) != nil || m.Plan.Numeric(ws, &want, part, state) != nil || m.Plan.Labels(&want, part) != nil {
 					t.Fatal("the rows cannot be used")
 				}
 				got := b.in
@@ -144,7 +144,7 @@ architecture: {kind: logistic}
 				if err := got.Check(true); err != nil {
 					t.Fatal(err)
 				}
-				if _, newest, _ := m.Plan.EventTimeRange(part); b.made && b.newest != newest {
+				if _, newest, _ := m.Plan.EventTimes(part); b.made && b.newest != newest {
 					t.Fatalf("%v: newest event time %d, want %d", rng, b.newest, newest)
 				}
 			}

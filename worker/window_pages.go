@@ -21,7 +21,7 @@ import (
 
 // batchWindowPages is the part of a prepared batch that concerns pages, the table rows that hold the state of windowed aggregates.
 type batchWindowPages struct {
-	asked  windowed.PageRequest
+	asked  windowed.Asked
 	reads  []rowIDsForServer // ids of the aggregates' state rows (pages) to pull, indexed by parameter server
 	writes []rowIDsForServer // ids of the aggregates' state rows (pages) to push, indexed by parameter server
 	ids    [][]uint64
@@ -54,7 +54,7 @@ func (b *batchProcessor) listNeededWindowPages() (err error) {
 	if b.asked.Earlier != nil {
 		defer b.asked.Earlier.Release()
 	}
-	if err := b.m.Memory.BuildPageRequest(&b.asked, owner, b.rec, len(b.shards)); err != nil {
+	if err := b.m.Memory.Ask(&b.asked, owner, b.rec, len(b.shards)); err != nil {
 		return err
 	}
 	for k, ids := range b.asked.IDs {
@@ -180,13 +180,13 @@ func (b *batchProcessor) fillWindowedNumericInputs() error {
 	}
 	errs := make([]error, parts)
 	var next atomic.Int32
-	b.o.w.cores.RunOnIdleCores(parts, func(hand int) {
+	b.o.w.cores.Spread(parts, func(hand int) {
 		w := b.ws
 		if hand > 0 {
 			w = b.others[hand-1]
 		}
 		for i := int(next.Add(1)) - 1; i < parts; i = int(next.Add(1)) - 1 {
-			errs[i] = b.m.Plan.FillDeferredDense(w, b.in, b.rec, b.state, all[i*len(all)/parts:(i+1)*len(all)/parts])
+			errs[i] = b.m.Plan.Late(w, b.in, b.rec, b.state, all[i*len(all)/parts:(i+1)*len(all)/parts])
 		}
 	})
 	return errors.Join(errs...)

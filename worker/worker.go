@@ -34,7 +34,7 @@ type Config struct {
 	Graph func(ctx context.Context, sum string) ([]byte, error)
 	// Sequenced caches the rows that a trainer in this process has read for its jobs. It is nil if the process has no
 	// trainer.
-	Sequenced *merged.RowCachesByJob
+	Sequenced *merged.Caches
 	// Alive reports whether this process still holds its session lease, according to its own clock.
 	Alive  func() bool
 	Logger *slog.Logger
@@ -64,8 +64,8 @@ type Events struct {
 type Worker struct {
 	cfg   Config
 	slots chan struct{}
-	gpus  chan struct{}      // semaphore that limits the number of batches computed on GPUs at a time
-	cores *engine.CoreBudget // processor cores shared by all slots
+	gpus  chan struct{} // semaphore that limits the number of batches computed on GPUs at a time
+	cores *engine.Cores // processor cores shared by all slots
 }
 
 // gpuSlots is the number of batches in flight on each GPU. While one batch is computed, the next is copied to the GPU

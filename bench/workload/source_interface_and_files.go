@@ -56,7 +56,7 @@ const fileChunk = 16384
 
 // OpenFile reads up to limit rows of a file into memory, or all rows if limit is 0. The file's name determines its
 // format. parquet opens Parquet files; if it is nil, they are refused. The caller must close the result.
-func OpenFile(path string, limit int64, parquet file.RandomAccessOpener) (*File, error) {
+func OpenFile(path string, limit int64, parquet file.Opener) (*File, error) {
 	in, err := os.Open(path)
 	if err != nil {
 		return nil, tidemill.Invalid("the file %q cannot be opened", "check its name and permissions", filepath.Base(path))

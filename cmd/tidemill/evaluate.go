@@ -59,7 +59,7 @@ func (f *evaluateFlags) check(cmd *cobra.Command) error {
 			if !(wanted > 0 && wanted <= 1) {
 				return tidemill.Invalid("--%s %v is out of range", "give a number above 0 and at most 1, such as 0.05 for 5 %", metric, wanted)
 			}
-			f.Goals = append(f.Goals, evalmetrics.MetricTarget{Metric: metric, Wanted: wanted})
+			f.Goals = append(f.Goals, evalmetrics.Goal{Metric: metric, Wanted: wanted})
 		}
 	}
 	return nil

@@ -60,7 +60,7 @@ train: {batch: 50, snapshot: {every: 500 rows}}
 	n.add("shifting", "after", overviewRows(r, 1000, 5))
 	n.until("drift is detected and all models have a served loss", func() bool {
 		st, err := n.Jobs().Status(n.ctx, "shifted")
-		if err != nil || !slices.ContainsFunc(jobs.Now(&st).Drift, func(d history.DriftAlarm) bool { return d.Column == "x" }) {
+		if err != nil || !slices.ContainsFunc(jobs.Now(&st).Drift, func(d history.Drift) bool { return d.Column == "x" }) {
 			return false
 		}
 		all, err := n.Jobs().Statuses(n.ctx)

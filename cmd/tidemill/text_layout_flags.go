@@ -53,7 +53,7 @@ func (f decimalSeparatorFlag) Set(s string) error {
 }
 
 // dateOrderFlag is the value of --dates: dmy or mdy.
-type dateOrderFlag struct{ order *file.DateOrder }
+type dateOrderFlag struct{ order *file.Order }
 
 func (dateOrderFlag) Type() string { return "string" }
 
@@ -65,7 +65,7 @@ func (f dateOrderFlag) String() string {
 }
 
 func (f dateOrderFlag) Set(s string) error {
-	switch o := file.DateOrder(strings.ToLower(s)); o {
+	switch o := file.Order(strings.ToLower(s)); o {
 	case file.DayFirst, file.MonthFirst:
 		*f.order = o
 		return nil

@@ -57,14 +57,14 @@ type Column struct {
 	Name string `json:"column"`
 	// Importance is the mean increase in loss when the column's values are shuffled among the rows. Spread is the
 	// standard deviation of that increase over the repeats.
-	Importance float64                  `json:"importance"`
-	Spread     float64                  `json:"spread"`
-	Dependence []PartialDependencePoint `json:"dependence,omitempty"` // partial dependence, one point per value; set only for the most important columns
+	Importance float64 `json:"importance"`
+	Spread     float64 `json:"spread"`
+	Dependence []Point `json:"dependence,omitempty"` // partial dependence, one point per value; set only for the most important columns
 }
 
-// PartialDependencePoint is one point of a partial dependence curve: the model's mean prediction if all rows had the same value in a
+// Point is one point of a partial dependence curve: the model's mean prediction if all rows had the same value in a
 // column.
-type PartialDependencePoint struct {
+type Point struct {
 	Value json.RawMessage `json:"value"`
 	Mean  []float64       `json:"mean_prediction"` // mean prediction, indexed by model output
 }
@@ -204,15 +204,15 @@ func (m *permutationTester) loss(of []int, got []float32) (float64, error) {
 }
 
 // partialDependence computes the partial dependence on a column: the mean prediction at each of its representative values.
-func (m *permutationTester) partialDependence(ctx context.Context, of []int, column string) ([]PartialDependencePoint, error) {
+func (m *permutationTester) partialDependence(ctx context.Context, of []int, column string) ([]Point, error) {
 	col := m.rows.Column(m.rows.Schema().FieldIndices(column)[0])
-	var out []PartialDependencePoint
+	var out []Point
 	for _, at := range representativeRows(col, dependencePoints) {
 		got, err := m.predictPermuted(ctx, of, column, slices.Repeat([]int{at}, len(of)))
 		if err != nil {
 			return nil, err
 		}
-		p := PartialDependencePoint{Value: rows.AppendJSONValue(nil, col, at), Mean: make([]float64, len(got)/len(of))}
+		p := Point{Value: rows.AppendJSONValue(nil, col, at), Mean: make([]float64, len(got)/len(of))}
 		for i, x := range got {
 			p.Mean[i%len(p.Mean)] += float64(x) / float64(len(of))
 		}

@@ -54,7 +54,7 @@ func NewSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordB
 		}
 		labels, _, err := truth.Read(rows)
 		if err == nil {
-			err = sample.add(rows, labels, clock.RowTimesMillis(nil, rows))
+			err = sample.add(rows, labels, clock.Times(nil, rows))
 		}
 		rows.Release()
 		if err != nil {

@@ -16,7 +16,7 @@ const taskRows = 20_000
 // NeedsLabelInference reports whether a job file gives only the label's column, and leaves its type to be inferred.
 func NeedsLabelInference(doc *spec.Document) bool {
 	l := &doc.Spec.Label
-	return !doc.SetsKey("label.type") && len(l.Positive)+len(l.Negative)+len(l.Classes) == 0 && l.AtLeast == nil && doc.Spec.Architecture.Kind != tidemill.Graph
+	return !doc.Says("label.type") && len(l.Positive)+len(l.Negative)+len(l.Classes) == 0 && l.AtLeast == nil && doc.Spec.Architecture.Kind != tidemill.Graph
 }
 
 // InferLabelType infers the label's type and classes from a sample of the job's rows, and sets them in doc. It returns a
@@ -43,7 +43,7 @@ func InferLabelType(doc *spec.Document, topic *arrow.Schema, sample func(most in
 	what, _, err := InferTask(&completed, schema.Field(at[0]), labels)
 	if err != nil {
 		if in := (*tidemill.InputError)(nil); errors.As(err, &in) {
-			in.Place = doc.PositionOf("label")
+			in.Place = doc.Place("label")
 		}
 		return "", err
 	}

@@ -99,7 +99,7 @@ func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log [
 // trialLearner trains a model in this process, without a cluster.
 type trialLearner struct {
 	m       *model.Model
-	learned engine.LearnedState
+	learned engine.Learned
 	step    engine.StatefulStepper
 	tables  []paramTable
 	dense   [][]float32
@@ -198,7 +198,7 @@ func (l *trialLearner) transform(rows arrow.RecordBatch) error {
 	if err := plan.Sparse(l.work, &l.all, rows, nil); err != nil {
 		return err
 	}
-	if err := plan.FillDense(l.work, &l.all, rows, nil); err != nil {
+	if err := plan.Numeric(l.work, &l.all, rows, nil); err != nil {
 		return err
 	}
 	return plan.Labels(&l.all, rows)

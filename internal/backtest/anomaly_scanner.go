@@ -76,7 +76,7 @@ func NewAnomalyScanner(ctx context.Context, s *tidemill.Spec, schema *arrow.Sche
 		return nil, err
 	}
 	if c.windows != nil {
-		schema, c.pages = c.windows.Schema(), c.windows.NewPages()
+		schema, c.pages = c.windows.Schema(), c.windows.Pages()
 	}
 	c.learner, err = newLearner(ctx, s, schema, nil)
 	return c, err
@@ -147,7 +147,7 @@ func (c *AnomalyScanner) computeWindowsAndFilter(rows arrow.RecordBatch) (*scann
 			return nil, err
 		}
 		replace(with)
-		c.pages.ExpireBefore(c.windows.MaxLookbackTime())
+		c.pages.ExpireBefore(c.windows.Longest())
 	}
 	drop(c.learner.model.Plan.Check(b.usable, true))
 	rows.Retain()

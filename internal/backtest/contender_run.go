@@ -93,7 +93,7 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 	}
 	schema := r.schema
 	if p.windows != nil {
-		schema, p.pages = p.windows.Schema(), p.windows.NewPages()
+		schema, p.pages = p.windows.Schema(), p.windows.Pages()
 	}
 	if e.file != nil {
 		p.fixed, err = predict.Load(e.file)

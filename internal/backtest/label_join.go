@@ -32,7 +32,7 @@ type Join struct {
 func labelJoinOf(rows *sql.Rows, file string) (*Join, error) {
 	pipe, err := sql.TranslatePipe([]byte(rows.SQL), file)
 	if err != nil {
-		return nil, rows.RemapErrorPositions(err)
+		return nil, rows.Located(err)
 	}
 	l := pipe.Items[slices.IndexFunc(pipe.Items, func(it sql.PipeSelectItem) bool { return it.Later != nil })].Later
 	return &Join{Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime, within: l.Within, query: l.Query}, nil

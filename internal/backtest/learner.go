@@ -82,7 +82,7 @@ func (l *learner) trainRound(ctx context.Context, q *rowQueue, first, next int64
 // before that round.
 func (l *learner) trainingLossEqualsServedLoss() bool {
 	s := l.model.Spec
-	if l.model.EngineOwnsLearnedState() {
+	if l.model.Solves() {
 		return !s.Label.Delay.IsZero()
 	}
 	return s.Optimizer.Average == nil && s.Architecture.Dropout == 0 && s.Architecture.Kind != tidemill.Graph

@@ -38,7 +38,7 @@ func readPastRows(ctx context.Context, src *Source, clock tidemill.Spec, needed 
 		return nil, err
 	}
 	var (
-		reader *feature.EventTimeReader
+		reader *feature.Clock
 		times  []int64
 		last   = int64(feature.NoTime)
 	)
@@ -57,7 +57,7 @@ func readPastRows(ctx context.Context, src *Source, clock tidemill.Spec, needed 
 				times = append(times, h.rows+i)
 			}
 		} else {
-			times = reader.RowTimesMillis(times, rec)
+			times = reader.Times(times, rec)
 			if last == feature.NoTime {
 				at := slices.IndexFunc(times, func(t int64) bool { return t != feature.NoTime })
 				if at < 0 {
@@ -90,7 +90,7 @@ func readPastRows(ctx context.Context, src *Source, clock tidemill.Spec, needed 
 func (h *pastRows) timeColumn() string { return h.clock.Time.Column }
 
 // eventTimeReader returns a reader of event times for batches with the schema of rec, or nil if they have no time column.
-func (h *pastRows) eventTimeReader(rec arrow.RecordBatch, needed bool) (*feature.EventTimeReader, error) {
+func (h *pastRows) eventTimeReader(rec arrow.RecordBatch, needed bool) (*feature.Clock, error) {
 	schema := rec.Schema()
 	if _, err := rows.Check(schema); err != nil {
 		return nil, fmt.Errorf("%s: %w", h.source.Name, err)

@@ -27,7 +27,7 @@ const keepsUpRounds = 4
 
 // FindJobBottlenecks returns the bounds of a running job. trained has the offset of each lane or partition, and behind the untrained
 // rows of each partition, or nil if they are unknown. live may be nil.
-func FindJobBottlenecks(a *tidemill.Assignment, live *wire.LiveJobStatus, trained tidemill.Cut, behind []int64) (all []wire.Bottleneck) {
+func FindJobBottlenecks(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind []int64) (all []wire.Bottleneck) {
 	if a.State != tidemill.JobRunning || live == nil {
 		return nil
 	}
@@ -112,7 +112,7 @@ func describeSmallRounds(a *tidemill.Assignment, trained tidemill.Cut) string {
 
 // bottleneck names the part of the cluster that takes the most time, for a job that is behind its topic. It goes by the
 // worker that computes the most, because the others also wait for that one.
-func bottleneck(a *tidemill.Assignment, live *wire.LiveJobStatus) (kind, what string) {
+func bottleneck(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) {
 	var busiest wire.WorkerTimeBreakdown
 	for _, s := range live.Spent {
 		if percentOfTotal(s, s.Computing) > percentOfTotal(busiest, busiest.Computing) || computeAndWaitTime(busiest) == 0 {
@@ -131,7 +131,7 @@ func bottleneck(a *tidemill.Assignment, live *wire.LiveJobStatus) (kind, what st
 	return Workers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percentOfTotal(busiest, busiest.Computing), adviseMoreWorkers(a, live))
 }
 
-func adviseMoreServers(a *tidemill.Assignment, live *wire.LiveJobStatus) string {
+func adviseMoreServers(a *tidemill.Assignment, live *wire.JobLive) string {
 	switch n := a.Spec.Train.PS; {
 	case live.OneNode:
 		return "Run the roles worker and ps in one process, on a faster machine"
@@ -141,7 +141,7 @@ func adviseMoreServers(a *tidemill.Assignment, live *wire.LiveJobStatus) string 
 	return "Raise train.batch, or add nodes with the role ps"
 }
 
-func adviseMoreWorkers(a *tidemill.Assignment, live *wire.LiveJobStatus) string {
+func adviseMoreWorkers(a *tidemill.Assignment, live *wire.JobLive) string {
 	switch n := countActiveWorkers(a); {
 	case live.OneNode:
 		return "Use a faster machine"

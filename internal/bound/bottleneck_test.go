@@ -53,7 +53,7 @@ func TestBounds(t *testing.T) {
 			}
 			trained := make(tidemill.Cut, c.lanes)
 			trained[0] = c.rows
-			got := FindJobBottlenecks(a, &wire.LiveJobStatus{Workers: c.workers, Spent: c.spent, OneNode: a.Spec.Architecture.Kind == tidemill.Auto, MostWorkers: a.Spec.Train.Parallelism}, trained, []int64{c.behind})
+			got := FindJobBottlenecks(a, &wire.JobLive{Workers: c.workers, Spent: c.spent, OneNode: a.Spec.Architecture.Kind == tidemill.Auto, MostWorkers: a.Spec.Train.Parallelism}, trained, []int64{c.behind})
 			if len(got) != len(c.want) {
 				t.Fatalf("got %+v, want %q", got, c.want)
 			}

@@ -21,18 +21,18 @@ import (
 
 // model returns a history with the given number of versions, 1,000 rows and one minute apart.
 func model(versions int) *history.Model {
-	m := &history.Model{GateRecords: history.GateRecords{Model: "m", Label: history.Label{Column: "<b>bought</b>", Type: tidemill.Binary, Positive: `"yes" & no`}}}
+	m := &history.Model{Judged: history.Judged{Model: "m", Label: history.Label{Column: "<b>bought</b>", Type: tidemill.Binary, Positive: `"yes" & no`}}}
 	for n := int64(1); n <= int64(versions); n++ {
 		at := 1_800_000_000_000 + 60_000*n
 		m.Versions = append(m.Versions, history.Version{Number: n, Examples: 1000 * n, Made: at, Watermark: at - 5000, Missed: n % 7})
-		m.Served = append(m.Served, history.ChampionLosses{At: 1000 * at, Losses: history.Losses{Version: n, Rows: 1000, Loss: 0.2 + 0.1*math.Sin(float64(n)), Constant: 0.69}})
+		m.Served = append(m.Served, history.Served{At: 1000 * at, Losses: history.Losses{Version: n, Rows: 1000, Loss: 0.2 + 0.1*math.Sin(float64(n)), Constant: 0.69}})
 	}
 	for n := int64(1); n <= 60; n++ {
-		m.Learned.Windows = append(m.Learned.Windows, progress.LossWindow{Until: n * int64(versions) * 1000 / 60, Loss: 0.3, Constant: 0.68})
+		m.Learned.Windows = append(m.Learned.Windows, progress.Window{Until: n * int64(versions) * 1000 / 60, Loss: 0.3, Constant: 0.68})
 	}
-	m.Learned.Calibration = []progress.CalibrationBin{{From: 0, To: 0.1, Rows: 30, Mean: 0.05, True: 0.1}, {From: 0.9, To: 1, Rows: 10, Mean: 0.95, True: 0.75}}
+	m.Learned.Calibration = []progress.Bin{{From: 0, To: 0.1, Rows: 30, Mean: 0.05, True: 0.1}, {From: 0.9, To: 1, Rows: 10, Mean: 0.95, True: 0.75}}
 	last := m.Versions[versions-1]
-	m.Changes = []history.ChampionChange{{Seq: 4, At: last.Made - 100_000, Why: "it was better"}}
+	m.Changes = []history.Change{{Seq: 4, At: last.Made - 100_000, Why: "it was better"}}
 	m.Now = history.Now{At: last.Made + 1000, Examples: last.Examples + 123, Behind: 4567, Live: &history.Losses{Version: last.Number, Rows: 900, Loss: 0.2345, Constant: 0.7}}
 	return m
 }
@@ -80,19 +80,19 @@ func TestFigures(t *testing.T) {
 // A model with a short or partial history gets only the charts that it has data for.
 func TestFiguresOfShortHistories(t *testing.T) {
 	one := model(1)
-	one.Served, one.Now, one.Learned, one.Label.Type = nil, history.Now{}, progress.LearningCurve{}, tidemill.Regression
+	one.Served, one.Now, one.Learned, one.Label.Type = nil, history.Now{}, progress.Curve{}, tidemill.Regression
 	numbers := model(3)
 	numbers.Label = history.Label{Column: "rent", Type: tidemill.Regression}
 	numbers.Now.Live.Loss, numbers.Learned.Calibration = 72, nil
 	drifts := model(3)
-	drifts.Now.Drift = []history.DriftAlarm{{Column: "<i>", What: "column <i> is missing in 40 % of the rows, before in 1 %"}, {What: "the loss has risen"}}
+	drifts.Now.Drift = []history.Drift{{Column: "<i>", What: "column <i> is missing in 40 % of the rows, before in 1 %"}, {What: "the loss has risen"}}
 	for name, c := range map[string]struct {
 		m    *history.Model
 		want string
 	}{
 		"nothing": {&history.Model{}, ""},
 		"one":     {one, "lag age "},
-		"learned": {&history.Model{Learned: progress.LearningCurve{Windows: []progress.LossWindow{{Until: 40, Loss: 0.5, Constant: 0.6}}}}, "loss "},
+		"learned": {&history.Model{Learned: progress.Curve{Windows: []progress.Window{{Until: 40, Loss: 0.5, Constant: 0.6}}}}, "loss "},
 		"numbers": {numbers, "loss lag age "},
 		"drifts":  {drifts, "loss calibration lag age drift "},
 	} {
@@ -142,7 +142,7 @@ func TestReport(t *testing.T) {
 		Of: evil, Version: 30, By: evil,
 		Result: evalmetrics.Result{
 			Rows: 40, LogLoss: &half, AUC: &half, Precision: &half, Labels: []string{"not " + evil, evil}, Confusion: [][]float64{{1, 2}, {3, 4}},
-			Calibration: []evalmetrics.CalibrationBin{{From: 0, To: 0.1, Rows: 40, Mean: 0.05, True: 0.07}},
+			Calibration: []evalmetrics.Bin{{From: 0, To: 0.1, Rows: 40, Mean: 0.05, True: 0.07}},
 		},
 		Slices:     []evalmetrics.GroupMetrics{{Value: evil, Result: evalmetrics.Result{Rows: 3}}},
 		Importance: &attribution.Importance{Loss: "log_loss", Value: 0.5, Rows: 40, Columns: []attribution.Column{{Name: evil, Importance: 0.2, Spread: 0.1}, {Name: "none", Importance: -0.01}}},

@@ -14,7 +14,7 @@ import (
 // EvaluationFigures returns the charts of an evaluation. A classifier gets ROC, precision-recall and calibration curves. A
 // regression gets a chart of actual against predicted values, a histogram of errors and the coverage of its
 // intervals, and series get their forecasts over time.
-func EvaluationFigures(e *history.VersionEvaluation) []Figure {
+func EvaluationFigures(e *history.Evaluation) []Figure {
 	d := &e.Diagnostics
 	if len(d.Fit) > 0 {
 		return append(ForecastFigures(e.Label.Column, d.Tracks, d.TrackShare), nonNilFigures(regressionFitFigure(e), errorHistogram(e), intervalCoverage(e.Quantiles))...)
@@ -37,7 +37,7 @@ func newROCAndPRFigures() (roc, pr *Figure) {
 }
 
 // addROCAndPRCurve adds one line to both charts, and its points to their tables. cells are appended to each table row.
-func addROCAndPRCurve(roc, pr *Figure, c evalmetrics.ThresholdCurve, name, class string, cells ...string) {
+func addROCAndPRCurve(roc, pr *Figure, c evalmetrics.Curve, name, class string, cells ...string) {
 	recall, precision := Line{Name: name, Class: class, X: []float64{0}, Y: []float64{0}}, Line{Name: name, Class: class}
 	for _, p := range c {
 		recall.X, recall.Y = append(recall.X, p.FalsePositiveRate), append(recall.Y, p.Recall)
@@ -49,7 +49,7 @@ func addROCAndPRCurve(roc, pr *Figure, c evalmetrics.ThresholdCurve, name, class
 	pr.Plot.Lines, pr.Key = append(pr.Plot.Lines, precision), append(pr.Key, precision)
 }
 
-func binaryROCAndPRFigures(e *history.VersionEvaluation) (roc, pr *Figure) {
+func binaryROCAndPRFigures(e *history.Evaluation) (roc, pr *Figure) {
 	if len(e.Curve) == 0 {
 		return nil, nil
 	}
@@ -63,7 +63,7 @@ func binaryROCAndPRFigures(e *history.VersionEvaluation) (roc, pr *Figure) {
 	return roc, pr
 }
 
-func perClassROCAndPRFigures(e *history.VersionEvaluation) (roc, pr *Figure) {
+func perClassROCAndPRFigures(e *history.Evaluation) (roc, pr *Figure) {
 	curves := e.Diagnostics.ClassCurves
 	if len(curves) == 0 {
 		return nil, nil
@@ -94,16 +94,16 @@ func positiveRateCaption(l history.Label) string {
 }
 
 // convertCalibrationBins converts an evaluation's calibration bins to the bin type of progressive validation.
-func convertCalibrationBins(bins []evalmetrics.CalibrationBin) (out []progress.CalibrationBin) {
+func convertCalibrationBins(bins []evalmetrics.Bin) (out []progress.Bin) {
 	for _, b := range bins {
-		out = append(out, progress.CalibrationBin{From: b.From, To: b.To, Rows: float64(b.Rows), Mean: b.Mean, True: b.True})
+		out = append(out, progress.Bin{From: b.From, To: b.To, Rows: float64(b.Rows), Mean: b.Mean, True: b.True})
 	}
 	return out
 }
 
 // calibrationFigure returns a chart of the observed rate against the predicted probability. The argument caption becomes the
 // first sentence of the chart's caption.
-func calibrationFigure(bins []progress.CalibrationBin, caption string) *Figure {
+func calibrationFigure(bins []progress.Bin, caption string) *Figure {
 	if len(bins) == 0 {
 		return nil
 	}
@@ -124,7 +124,7 @@ func calibrationFigure(bins []progress.CalibrationBin, caption string) *Figure {
 }
 
 // regressionFitFigure returns a chart of a regression's mean label against its mean prediction.
-func regressionFitFigure(e *history.VersionEvaluation) *Figure {
+func regressionFitFigure(e *history.Evaluation) *Figure {
 	fig := &Figure{ID: "fit", Title: "Actual by predicted " + e.Label.Column, Head: []string{"Mean prediction", "Mean actual value", "Rows"}}
 	line := Line{Name: "groups of rows", Class: served, Dotted: true}
 	low, high := math.Inf(1), math.Inf(-1)
@@ -143,7 +143,7 @@ func regressionFitFigure(e *history.VersionEvaluation) *Figure {
 	return fig
 }
 
-func errorHistogram(e *history.VersionEvaluation) *Figure {
+func errorHistogram(e *history.Evaluation) *Figure {
 	bins := e.Diagnostics.Errors
 	if len(bins) == 0 {
 		return nil

@@ -37,7 +37,7 @@ func TestCurves(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		figures, got := EvaluationFigures(&history.VersionEvaluation{Result: s.Result(), Curve: s.ThresholdCurve(), Diagnostics: s.ChartData()}), ""
+		figures, got := EvaluationFigures(&history.Evaluation{Result: s.Result(), Curve: s.ThresholdCurve(), Diagnostics: s.ChartData()}), ""
 		for _, f := range figures {
 			got += f.ID + " "
 		}

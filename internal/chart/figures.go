@@ -54,7 +54,7 @@ func FiguresOverTime(m *history.Model, zone *time.Location, since time.Time) []F
 			return nil
 		}
 		b.versions, b.restarted = b.versions[first:], b.restarted && first == 0
-		b.windows = slices.DeleteFunc(slices.Clone(b.windows), func(w progress.LossWindow) bool { return w.Until < b.versions[0].Examples })
+		b.windows = slices.DeleteFunc(slices.Clone(b.windows), func(w progress.Window) bool { return w.Until < b.versions[0].Examples })
 	}
 	return nonNilFigures(b.lossFigure(), b.lagFigure(), b.freshnessFigure())
 }
@@ -75,8 +75,8 @@ type figureBuilder struct {
 	zone       *time.Location
 	regression bool
 	versions   timeline
-	restarted  bool                  // true if the charts leave out an earlier training run
-	windows    []progress.LossWindow // windows of progressive validation that lie within the time range
+	restarted  bool              // true if the charts leave out an earlier training run
+	windows    []progress.Window // windows of progressive validation that lie within the time range
 }
 
 func newFigureBuilder(m *history.Model, zone *time.Location) *figureBuilder {

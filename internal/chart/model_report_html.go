@@ -31,10 +31,10 @@ type VersionMetrics struct {
 	Of      string // name of the file or topic with the rows
 	Version int64  // number of the evaluated version; 0 for the constant baseline
 	evalmetrics.Result
-	LowThresholds []evalmetrics.MetricsAtThreshold
-	Curve         evalmetrics.ThresholdCurve
-	Diagnostics   evalmetrics.ChartData
-	Choices       []evalmetrics.ThresholdChoice
+	LowThresholds []evalmetrics.Threshold
+	Curve         evalmetrics.Curve
+	Diagnostics   evalmetrics.Diagnostics
+	Choices       []evalmetrics.Choice
 	By            string // the column by which Slices are grouped
 	Slices        []evalmetrics.GroupMetrics
 	Importance    *attribution.Importance
@@ -88,7 +88,7 @@ func (r *Report) Figures() (rows, past []Figure) {
 	if e == nil {
 		return nil, append(slices.Clip(r.Forecasts), past...)
 	}
-	rows = EvaluationFigures(&history.VersionEvaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
+	rows = EvaluationFigures(&history.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
 	if e.Budgets != nil {
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "reasons" })
 	}

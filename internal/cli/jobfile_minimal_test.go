@@ -15,7 +15,7 @@ func TestJobOfFlagsNamesNoRules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if doc.SetsKey("rules") || doc.Spec.Rules != tidemill.RulesNow {
+	if doc.Says("rules") || doc.Spec.Rules != tidemill.RulesNow {
 		t.Errorf("rules %d in\n%s", doc.Spec.Rules, j.YAML())
 	}
 }

@@ -11,15 +11,15 @@ import (
 // Delta holds the model parameters that changed while a job trained from one set of partition offsets (a cut) to a
 // later one. It is immutable once Join has returned it.
 type Delta struct {
-	Metadata
+	Facts
 	Tables     []Table   // changes of each served table, in layout order
 	Blocks     []Block   // all blocks of all dense tensors
 	Transforms []byte    // complete learned state of the feature transforms or the engine
 	Expected   []float32 // predictions for the version's probe rows; added by the judge
 }
 
-// Metadata is the metadata of a Delta: its job and the range of rows that it covers.
-type Metadata struct {
+// Facts is the metadata of a Delta: its job and the range of rows that it covers.
+type Facts struct {
 	Job     string `json:"job,omitempty"`
 	Lineage string `json:"lineage,omitempty"`
 	// Classes is the number of classes if the job can add classes, and otherwise 0.
@@ -39,9 +39,9 @@ type Metadata struct {
 	Newest []int64 `json:"newest_ms,omitempty"`
 }
 
-// CanUpdateVersion reports whether the delta can update a version. The version must have the same lineage, which identifies the job
+// Fits reports whether the delta can update a version. The version must have the same lineage, which identifies the job
 // that trained it, and the same number of classes.
-func (f *Metadata) CanUpdateVersion(lineage string, classes int) bool {
+func (f *Facts) Fits(lineage string, classes int) bool {
 	return f.Lineage == lineage && (f.Classes == 0 || f.Classes == classes)
 }
 
@@ -87,7 +87,7 @@ func Join(parts []*Delta) (*Delta, error) {
 	if len(parts) == 0 {
 		return nil, tidemill.Invalid("a delta without parts", "")
 	}
-	out := &Delta{Metadata: parts[0].Metadata, Tables: make([]Table, len(parts[0].Tables))}
+	out := &Delta{Facts: parts[0].Facts, Tables: make([]Table, len(parts[0].Tables))}
 	for _, p := range parts {
 		if len(p.Tables) != len(out.Tables) || !slices.Equal(p.Cut, out.Cut) || p.Generation != out.Generation || p.Examples != out.Examples {
 			return nil, fmt.Errorf("delta: one part is at cut %v after %d examples, but another at cut %v after %d: %w", out.Cut, out.Examples, p.Cut, p.Examples, tidemill.ErrConflict)
@@ -145,9 +145,9 @@ func (t *Table) sortByID() {
 	t.IDs, t.Weights = ids, weights
 }
 
-// CanApplyAtCut reports whether d can be applied to a model that was trained up to the offsets in cut, in the given
+// Follows reports whether d can be applied to a model that was trained up to the offsets in cut, in the given
 // generation of the job. Generation 0 stands for the state of a committed snapshot.
-func (d *Delta) CanApplyAtCut(generation uint64, cut tidemill.Cut) bool {
+func (d *Delta) Follows(generation uint64, cut tidemill.Cut) bool {
 	return (generation == 0 || generation == d.Generation) && IsCutBetween(d.From, cut, d.Cut)
 }
 
@@ -164,9 +164,9 @@ func IsCutBetween(from, cut, to tidemill.Cut) bool {
 	return true
 }
 
-// CombineWithNext returns a delta that combines d with next, which must follow d.
-func (d *Delta) CombineWithNext(next *Delta) (*Delta, error) {
-	if !next.CanApplyAtCut(d.Generation, d.Cut) || len(next.Tables) != len(d.Tables) {
+// Then returns a delta that combines d with next, which must follow d.
+func (d *Delta) Then(next *Delta) (*Delta, error) {
+	if !next.Follows(d.Generation, d.Cut) || len(next.Tables) != len(d.Tables) {
 		return nil, fmt.Errorf("delta: the changes from %v to %v do not continue cut %v: %w", next.From, next.Cut, d.Cut, tidemill.ErrConflict)
 	}
 	out := *next

@@ -35,7 +35,7 @@ func (w world) random(r *rand.Rand, from, to int64) *Delta {
 			t.Gone = append(t.Gone, id)
 		}
 	}
-	return &Delta{Metadata: Metadata{Generation: 1, From: tidemill.Cut{from}, Cut: tidemill.Cut{to}, Examples: to}, Tables: []Table{t}}
+	return &Delta{Facts: Facts{Generation: 1, From: tidemill.Cut{from}, Cut: tidemill.Cut{to}, Examples: to}, Tables: []Table{t}}
 }
 
 func (w world) lay(d *Delta) {
@@ -65,7 +65,7 @@ func TestThen(t *testing.T) {
 		}
 		for len(all) > 1 {
 			i := r.IntN(len(all) - 1)
-			both, err := all[i].CombineWithNext(all[i+1])
+			both, err := all[i].Then(all[i+1])
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -74,7 +74,7 @@ func TestThen(t *testing.T) {
 			}
 			all = slices.Replace(all, i, i+2, both)
 			for at := both.From[0]; at <= both.Cut[0]; at++ {
-				if !both.CanApplyAtCut(0, tidemill.Cut{at}) {
+				if !both.Follows(0, tidemill.Cut{at}) {
 					t.Fatalf("what changed from %v to %v does not follow %d", both.From, both.Cut, at)
 				}
 				w := maps.Clone(states[at])
@@ -88,7 +88,7 @@ func TestThen(t *testing.T) {
 }
 
 func TestFollows(t *testing.T) {
-	d := &Delta{Metadata: Metadata{Generation: 3, From: tidemill.Cut{10, 20}, Cut: tidemill.Cut{15, 20, 5}}}
+	d := &Delta{Facts: Facts{Generation: 3, From: tidemill.Cut{10, 20}, Cut: tidemill.Cut{15, 20, 5}}}
 	for _, c := range []struct {
 		generation uint64
 		cut        tidemill.Cut
@@ -97,7 +97,7 @@ func TestFollows(t *testing.T) {
 		{3, tidemill.Cut{10, 20}, true}, {0, tidemill.Cut{12, 20}, true}, {0, tidemill.Cut{15, 20, 5}, true},
 		{2, tidemill.Cut{10, 20}, false}, {0, tidemill.Cut{9, 20}, false}, {0, tidemill.Cut{16, 20}, false}, {0, tidemill.Cut{10}, false},
 	} {
-		if got := d.CanApplyAtCut(c.generation, c.cut); got != c.want {
+		if got := d.Follows(c.generation, c.cut); got != c.want {
 			t.Errorf("generation %d at %v: %v", c.generation, c.cut, got)
 		}
 	}
@@ -106,7 +106,7 @@ func TestFollows(t *testing.T) {
 // A delta survives encoding and decoding unchanged, and malformed input is rejected.
 func TestBytes(t *testing.T) {
 	d := &Delta{
-		Metadata:   Metadata{Job: "j", Lineage: "l", Generation: 2, From: tidemill.Cut{1}, Cut: tidemill.Cut{9}, Examples: 8, Watermark: 3, Made: 4, Newest: []int64{5}},
+		Facts:      Facts{Job: "j", Lineage: "l", Generation: 2, From: tidemill.Cut{1}, Cut: tidemill.Cut{9}, Examples: 8, Watermark: 3, Made: 4, Newest: []int64{5}},
 		Tables:     []Table{{Dim: 2, IDs: []uint64{1, 1 << 63}, Weights: []float32{1, 2, 3, 4}, Gone: []uint64{7}, Held: []int64{0, 2}}, {Dim: 1}},
 		Blocks:     []Block{{0, 1, []float32{5, 6}}},
 		Transforms: []byte("learned"), Expected: []float32{0.5},
@@ -130,7 +130,7 @@ func TestBytes(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	b, _ := (&Delta{Metadata: Metadata{Cut: tidemill.Cut{9}}, Tables: []Table{{Dim: 1, IDs: []uint64{1}, Weights: []float32{1}}}}).AppendBinary(nil)
+	b, _ := (&Delta{Facts: Facts{Cut: tidemill.Cut{9}}, Tables: []Table{{Dim: 1, IDs: []uint64{1}, Weights: []float32{1}}}}).AppendBinary(nil)
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		d, err := Decode(b)

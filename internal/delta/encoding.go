@@ -11,7 +11,7 @@ import (
 
 // encodingHeader is the JSON at the start of an encoded Delta. It holds the metadata and the lengths of the arrays that follow.
 type encodingHeader struct {
-	Metadata
+	Facts
 	Tables     []tableHeader       `json:"tables,omitempty"`
 	Blocks     []tensorBlockHeader `json:"blocks,omitempty"`
 	Transforms int                 `json:"transforms,omitempty"` // length of Delta.Transforms, in bytes
@@ -33,7 +33,7 @@ type tensorBlockHeader struct {
 
 // AppendBinary appends the encoding of d to b. The format is in docs/format/delta.md.
 func (d *Delta) AppendBinary(b []byte) ([]byte, error) {
-	h := encodingHeader{Metadata: d.Metadata, Transforms: len(d.Transforms), Expected: len(d.Expected)}
+	h := encodingHeader{Facts: d.Facts, Transforms: len(d.Transforms), Expected: len(d.Expected)}
 	for _, t := range d.Tables {
 		h.Tables = append(h.Tables, tableHeader{t.Dim, len(t.IDs), len(t.Gone), t.Held})
 	}
@@ -87,7 +87,7 @@ func Decode(b []byte) (*Delta, error) {
 		return bad("its header: %v", err)
 	}
 	r := arrayDecoder{left: b[4+n:]}
-	d := &Delta{Metadata: h.Metadata, Tables: make([]Table, len(h.Tables)), Blocks: make([]Block, len(h.Blocks))}
+	d := &Delta{Facts: h.Facts, Tables: make([]Table, len(h.Tables)), Blocks: make([]Block, len(h.Blocks))}
 	for i, t := range h.Tables {
 		if t.Dim < 1 || t.Dim > maxDim {
 			return bad("table %d has rows of %d values", i, t.Dim)

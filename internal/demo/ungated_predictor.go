@@ -34,7 +34,7 @@ const pollInterval = 50 * time.Millisecond
 func newUngatedPredictor(store *blob.Bucket, name string, memory *windowed.Plan) *ungatedPredictor {
 	n := &ungatedPredictor{store: store, model: name, windows: memory}
 	if memory != nil {
-		n.pages = memory.NewPages()
+		n.pages = memory.Pages()
 	}
 	return n
 }

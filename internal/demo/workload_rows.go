@@ -61,7 +61,7 @@ func requestColumns(m *model.Model, schema *arrow.Schema) []string {
 		add(c.Name)
 	}
 	if m.Memory != nil {
-		for _, f := range append(m.Memory.Needs(), m.Memory.EventTimeColumns()...) {
+		for _, f := range append(m.Memory.Needs(), m.Memory.TimeFields()...) {
 			add(f.Name)
 		}
 	}

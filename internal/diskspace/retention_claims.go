@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// RetentionClaims describes which rows of a partition are still needed, and by which job.
-type RetentionClaims struct {
+// Claims describes which rows of a partition are still needed, and by which job.
+type Claims struct {
 	// Job is the live job that needs the oldest row, and Needs is that row's offset. Job is empty if no live job reads
 	// the partition.
 	Job   string
@@ -20,9 +20,9 @@ type RetentionClaims struct {
 	Yields bool
 }
 
-// FirstOffsetToKeep returns the offset below which rows may be deleted when space is needed. Rows that a live job has yet to train
+// Floor returns the offset below which rows may be deleted when space is needed. Rows that a live job has yet to train
 // on are always kept. Rows that no job has read are deleted only if the operator allows it.
-func (c RetentionClaims) FirstOffsetToKeep() int64 {
+func (c Claims) Floor() int64 {
 	switch {
 	case c.Job != "":
 		return c.Needs
@@ -41,12 +41,12 @@ type Part struct {
 	Oldest, Newest time.Time
 	// First and Next give the approximate range of stored offsets, [First, Next). Next is 0 if it is unknown.
 	First, Next int64
-	RetentionClaims
+	Claims
 }
 
-// DeletableBytes returns the approximate number of the partition's bytes that may be deleted.
-func (p Part) DeletableBytes() int64 {
-	floor := p.FirstOffsetToKeep()
+// Free returns the approximate number of the partition's bytes that may be deleted.
+func (p Part) Free() int64 {
+	floor := p.Floor()
 	switch {
 	case floor <= p.First:
 		return 0
@@ -64,9 +64,9 @@ func (p Part) deletableBytesBefore(t int64) int64 {
 	case t <= first:
 		return 0
 	case t > last:
-		return p.DeletableBytes()
+		return p.Free()
 	}
-	return min(p.DeletableBytes(), int64(float64(p.Bytes)*float64(t-first)/float64(last-first+1)))
+	return min(p.Free(), int64(float64(p.Bytes)*float64(t-first)/float64(last-first+1)))
 }
 
 // A PlannedDeletion is a planned deletion: the approximate number of bytes to delete from the oldest end of a partition.
@@ -81,7 +81,7 @@ type PlannedDeletion struct {
 func ChooseRowsToDelete(parts []Part, bytes int64) []PlannedDeletion {
 	first, last, free := int64(math.MaxInt64), int64(math.MinInt64), int64(0)
 	for _, p := range parts {
-		if n := p.DeletableBytes(); n > 0 {
+		if n := p.Free(); n > 0 {
 			free += n
 			first, last = min(first, p.Oldest.UnixNano()), max(last, p.Newest.UnixNano())
 		}
@@ -142,7 +142,7 @@ func UsageByTopic(parts []Part) []TopicUsage {
 		t.Partitions++
 		t.Bytes += p.Bytes
 		t.Rows += max(0, p.Next-p.First)
-		stays := p.Bytes - p.DeletableBytes()
+		stays := p.Bytes - p.Free()
 		t.Stay += stays
 		if stays > most[p.Topic] {
 			most[p.Topic], t.Job = stays, p.Job

@@ -45,9 +45,9 @@ func TestChoose(t *testing.T) {
 		}
 		latest := time.Time{} // latest cut-off time of any partition
 		for i, p := range parts {
-			free += p.DeletableBytes()
+			free += p.Free()
 			switch {
-			case gone[i] > p.DeletableBytes():
+			case gone[i] > p.Free():
 				t.Fatalf("%d bytes go of %+v", gone[i], p)
 			case gone[i] > 0 && p.Job == "" && !p.Yields && p.Read <= p.First:
 				t.Fatalf("rows go that nobody has read: %+v", p)
@@ -65,7 +65,7 @@ func TestChoose(t *testing.T) {
 		}
 		for i, p := range parts {
 			// Allow two bytes for rounding errors.
-			if gone[i]+2 < p.DeletableBytes() && reached(p, gone[i]+2).Before(latest.Add(-time.Millisecond)) && p.Bytes > 1<<30 {
+			if gone[i]+2 < p.Free() && reached(p, gone[i]+2).Before(latest.Add(-time.Millisecond)) && p.Bytes > 1<<30 {
 				t.Fatalf("rows until %v go, and older ones stay in %+v, of which %d bytes go", latest, p, gone[i])
 			}
 		}
@@ -80,14 +80,14 @@ func reached(p Part, n int64) time.Time {
 // An additional reader never makes more rows deletable, and unread rows are deletable only if the operator allows it.
 func TestClaims(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := RetentionClaims{Read: rapid.Int64Range(0, 100).Draw(t, "read"), Yields: rapid.Bool().Draw(t, "yields")}
+		c := Claims{Read: rapid.Int64Range(0, 100).Draw(t, "read"), Yields: rapid.Bool().Draw(t, "yields")}
 		held := c
 		held.Job, held.Needs = "job", rapid.Int64Range(0, 100).Draw(t, "needs")
-		if held.FirstOffsetToKeep() != held.Needs {
-			t.Fatalf("%+v: rows below %d may go", held, held.FirstOffsetToKeep())
+		if held.Floor() != held.Needs {
+			t.Fatalf("%+v: rows below %d may go", held, held.Floor())
 		}
-		if !c.Yields && c.FirstOffsetToKeep() != c.Read {
-			t.Fatalf("%+v: rows below %d may go", c, c.FirstOffsetToKeep())
+		if !c.Yields && c.Floor() != c.Read {
+			t.Fatalf("%+v: rows below %d may go", c, c.Floor())
 		}
 	})
 }
@@ -95,11 +95,11 @@ func TestClaims(t *testing.T) {
 func TestTopics(t *testing.T) {
 	const mb = 1 << 20
 	all := UsageByTopic([]Part{
-		{Topic: "read", Bytes: 90 * mb, Next: 100, Oldest: day, RetentionClaims: RetentionClaims{Job: "j", Needs: 100}},
-		{Topic: "lagging", Bytes: 20 * mb, Next: 100, Oldest: day, RetentionClaims: RetentionClaims{Job: "slow", Needs: 50}},
+		{Topic: "read", Bytes: 90 * mb, Next: 100, Oldest: day, Claims: Claims{Job: "j", Needs: 100}},
+		{Topic: "lagging", Bytes: 20 * mb, Next: 100, Oldest: day, Claims: Claims{Job: "slow", Needs: 50}},
 		{Topic: "unread", Bytes: 20 * mb, Next: 100, Oldest: day.Add(time.Hour)},
 		{Topic: "unread", Partition: 1, Bytes: 30 * mb, Next: 100, Oldest: day},
-		{Topic: "yields", Bytes: 70 * mb, Next: 100, Oldest: day, RetentionClaims: RetentionClaims{Yields: true}},
+		{Topic: "yields", Bytes: 70 * mb, Next: 100, Oldest: day, Claims: Claims{Yields: true}},
 	})
 	var got []string
 	for _, u := range all {

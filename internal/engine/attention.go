@@ -6,9 +6,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// AttentionField describes a field whose ids are weighted by their relevance to the id of another field. Field, Target and
+// Attended describes a field whose ids are weighted by their relevance to the id of another field. Field, Target and
 // Strength are field indexes.
-type AttentionField struct {
+type Attended struct {
 	Field    int // index of the history field, which has up to Max ids, including repeats
 	Target   int // index of the candidate's field, which has exactly one id
 	Strength int // index of a field with one constant id, whose row is multiplied by the strength of the match

@@ -5,34 +5,34 @@ import (
 	"sync/atomic"
 )
 
-// CoreBudget is a budget of processor cores shared by the steppers of a process, so that together they do not use more
+// Cores is a budget of processor cores shared by the steppers of a process, so that together they do not use more
 // goroutines than there are cores. A stepper counts its own core while it computes, and borrows idle ones. Results do
 // not depend on how many cores it gets. A nil *Cores has no cores to lend.
-type CoreBudget struct {
+type Cores struct {
 	n    int32
 	busy atomic.Int32
 }
 
 // NewCoreBudget returns a budget of n cores, or of 1 if n is smaller.
-func NewCoreBudget(n int) *CoreBudget { return &CoreBudget{n: int32(max(1, n))} }
+func NewCoreBudget(n int) *Cores { return &Cores{n: int32(max(1, n))} }
 
 // N returns the number of cores. It returns 1 if c is nil.
-func (c *CoreBudget) N() int {
+func (c *Cores) N() int {
 	if c == nil {
 		return 1
 	}
 	return int(c.n)
 }
 
-// ClaimOwnCore marks the caller's own core as busy, even if no core is idle. Leave releases it.
-func (c *CoreBudget) ClaimOwnCore() {
+// Enter marks the caller's own core as busy, even if no core is idle. Leave releases it.
+func (c *Cores) Enter() {
 	if c != nil {
 		c.busy.Add(1)
 	}
 }
 
 // Take borrows an idle core and reports whether there was one. Leave releases it.
-func (c *CoreBudget) Take() bool {
+func (c *Cores) Take() bool {
 	if c == nil {
 		return false
 	}
@@ -47,28 +47,28 @@ func (c *CoreBudget) Take() bool {
 	}
 }
 
-// ReleaseCore releases one core.
-func (c *CoreBudget) ReleaseCore() {
+// Leave releases one core.
+func (c *Cores) Leave() {
 	if c != nil {
 		c.busy.Add(-1)
 	}
 }
 
-// RunOnIdleCores calls work(0) on the caller's goroutine. For each idle core it makes one more call concurrently, with the
+// Spread calls work(0) on the caller's goroutine. For each idle core it makes one more call concurrently, with the
 // arguments 1, 2 and so on. The argument most limits the total number of calls. Spread waits for all calls and returns
 // their number. The calls must divide the work among themselves.
-func (c *CoreBudget) RunOnIdleCores(most int, work func(hand int)) (hands int) {
-	c.ClaimOwnCore()
+func (c *Cores) Spread(most int, work func(hand int)) (hands int) {
+	c.Enter()
 	var others sync.WaitGroup
 	for hands = 1; hands < most && c.Take(); hands++ {
 		hand := hands
 		others.Go(func() {
-			defer c.ReleaseCore()
+			defer c.Leave()
 			work(hand)
 		})
 	}
 	work(0)
-	c.ReleaseCore()
+	c.Leave()
 	others.Wait()
 	return hands
 }

@@ -42,7 +42,7 @@ type Options struct {
 	Threads int
 	// Cores is the budget from which a Stepper of the native engine borrows idle cores. If it is nil, the Stepper uses
 	// only the calling goroutine.
-	Cores *CoreBudget
+	Cores *Cores
 	// Graph holds the contents of the graph file, if the spec's architecture is a graph.
 	Graph []byte
 	// Gradients is true if the model is used for training, which may run on GPUs if the spec allows it. Models that
@@ -50,12 +50,12 @@ type Options struct {
 	Gradients bool
 	// Isolator, if set, compiles the models of engines that may crash their process. Such models can only predict and
 	// evaluate.
-	Isolator SubprocessCompiler
+	Isolator Isolator
 }
 
-// SubprocessCompiler compiles models that compute in a separate process. Such a model implements io.Closer, and the dense
+// Isolator compiles models that compute in a separate process. Such a model implements io.Closer, and the dense
 // parameters passed to it must not change. Its Stepper's Step always fails.
-type SubprocessCompiler interface {
+type Isolator interface {
 	Compile(s *tidemill.Spec, shape Shape, o Options) (Model, error)
 }
 

@@ -143,5 +143,5 @@ type Shape struct {
 	IsCross    []bool   // true for each field that is a feature cross; wide_deep uses crosses only in its wide part
 	IsMulti    []bool   // true for each field that can have several ids per example, such as a text; nil if no field can
 	Outputs    int      // number of classes for a multiclass label, otherwise 1
-	Attended   []AttentionField
+	Attended   []Attended
 }

@@ -12,9 +12,9 @@ import (
 type StatefulModel interface {
 	Model
 	// NewLearned returns the initial state.
-	NewLearned() LearnedState
-	// LoadLearned decodes the output of LearnedState.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
-	LoadLearned(data []byte) (LearnedState, error)
+	NewLearned() Learned
+	// LoadLearned decodes the output of Learned.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
+	LoadLearned(data []byte) (Learned, error)
 	// TableRule and TensorRule return the rules with which a parameter server applies the updates that Step computes.
 	TableRule(table int) optim.Rule
 	TensorRule(tensor int) optim.Rule
@@ -23,9 +23,9 @@ type StatefulModel interface {
 	ConvertRow(table int, dst, src []float32)
 }
 
-// LearnedState is the state that a StatefulModel keeps in addition to its parameters. It lives in one parameter shard, the home
+// Learned is the state that a StatefulModel keeps in addition to its parameters. It lives in one parameter shard, the home
 // shard, and has one writer at a time.
-type LearnedState interface {
+type Learned interface {
 	// Merge applies one batch's update. The same deltas in the same order give the same bits. Merge rejects a malformed
 	// delta with tidemill.ErrCorrupt and leaves the state unchanged.
 	Merge(delta []byte) error
@@ -34,9 +34,9 @@ type LearnedState interface {
 	AppendPublic(dst []byte) ([]byte, error)
 }
 
-// PartlyFrozenState is a LearnedState with parts that stop changing once they are learned, such as vocabularies.
+// PartlyFrozenState is a Learned with parts that stop changing once they are learned, such as vocabularies.
 type PartlyFrozenState interface {
-	LearnedState
+	Learned
 	// Frozen returns a fingerprint of the frozen parts, or 0 if there are none yet. Equal parts have equal
 	// fingerprints.
 	Frozen() uint64
@@ -45,10 +45,10 @@ type PartlyFrozenState interface {
 	AppendPublicSince(dst []byte, known uint64) ([]byte, error)
 }
 
-// StateWithTrainingData is a LearnedState that also keeps data needed only for further training, such as recent rows. Snapshots
+// StateWithTrainingData is a Learned that also keeps data needed only for further training, such as recent rows. Snapshots
 // include that data; versions do not.
 type StateWithTrainingData interface {
-	LearnedState
+	Learned
 	// AppendRecent appends the training-only data to dst. It appends nothing if there is none.
 	AppendRecent(dst []byte) ([]byte, error)
 	// LoadRecent decodes the output of AppendRecent for the same state, or returns an error that wraps

@@ -8,15 +8,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// ChartData holds the data for the charts of multiclass and regression models. It is empty for a binary model, whose charts are
+// Diagnostics holds the data for the charts of multiclass and regression models. It is empty for a binary model, whose charts are
 // drawn from Curve and Result.Calibration.
-type ChartData struct {
+type Diagnostics struct {
 	// ClassCurves has the one-vs-rest curves of the most frequent classes, in order of frequency.
-	ClassCurves []OneVsRestCurve `json:"class_curves,omitempty"`
+	ClassCurves []ClassCurve `json:"class_curves,omitempty"`
 	// Confidence is the calibration of the most probable class: True is the share of rows in which that class was correct.
-	Confidence []CalibrationBin `json:"confidence,omitempty"`
+	Confidence []Bin `json:"confidence,omitempty"`
 	// Fit groups the rows of a regression by their prediction, in rising order.
-	Fit []PredictedVsActualBin `json:"fit,omitempty"`
+	Fit []FitBin `json:"fit,omitempty"`
 	// Errors is the histogram of prediction minus label. The first and the last bin also count the rows beyond their bounds.
 	Errors []ErrorBin `json:"errors,omitempty"`
 	// Tracks is set by the caller, for a job with series. TrackShare is the share of the labels that their intervals are
@@ -25,14 +25,14 @@ type ChartData struct {
 	TrackShare float64           `json:"track_share,omitempty"`
 }
 
-// A OneVsRestCurve is the curve of one class against all others.
-type OneVsRestCurve struct {
-	Class string         `json:"class"`
-	Curve ThresholdCurve `json:"curve"`
+// A ClassCurve is the curve of one class against all others.
+type ClassCurve struct {
+	Class string `json:"class"`
+	Curve Curve  `json:"curve"`
 }
 
-// A PredictedVsActualBin is a group of rows with similar predictions.
-type PredictedVsActualBin struct {
+// A FitBin is a group of rows with similar predictions.
+type FitBin struct {
 	Rows      int64   `json:"rows"`
 	Predicted float64 `json:"predicted"` // mean prediction
 	Actual    float64 `json:"actual"`    // mean label
@@ -53,16 +53,16 @@ const (
 )
 
 // ChartData computes the chart data of a multiclass or regression model.
-func (s *PredictionSet) ChartData() ChartData {
+func (s *PredictionSet) ChartData() Diagnostics {
 	switch {
 	case s.Rows() == 0:
 	case s.label.Type == tidemill.Regression:
-		return ChartData{Fit: s.predictedVsActualBins(), Errors: s.errorHistogram()}
+		return Diagnostics{Fit: s.predictedVsActualBins(), Errors: s.errorHistogram()}
 	case s.outputs > 1:
 		confidence := s.toBinary(func(p []float32) int { return slices.Index(p, slices.Max(p)) })
-		return ChartData{ClassCurves: s.oneVsRestCurves(), Confidence: confidence.Result().Calibration}
+		return Diagnostics{ClassCurves: s.oneVsRestCurves(), Confidence: confidence.Result().Calibration}
 	}
-	return ChartData{}
+	return Diagnostics{}
 }
 
 // toBinary reduces a multiclass PredictionSet to a binary one. class picks the positive class of a row, given the row's probabilities.
@@ -79,7 +79,7 @@ func (s *PredictionSet) toBinary(class func(probabilities []float32) int) *Predi
 	return out
 }
 
-func (s *PredictionSet) oneVsRestCurves() (out []OneVsRestCurve) {
+func (s *PredictionSet) oneVsRestCurves() (out []ClassCurve) {
 	rows, classes := make([]int, s.outputs), make([]int, s.outputs)
 	for _, y := range s.labels {
 		rows[int(y)]++
@@ -90,18 +90,18 @@ func (s *PredictionSet) oneVsRestCurves() (out []OneVsRestCurve) {
 	slices.SortStableFunc(classes, func(a, b int) int { return rows[b] - rows[a] })
 	for _, k := range classes[:min(len(classes), maxClassCurves)] {
 		if c := s.toBinary(func([]float32) int { return k }).ThresholdCurve(); c != nil {
-			out = append(out, OneVsRestCurve{s.label.Classes[k], c.Downsample(classCurvePoints)})
+			out = append(out, ClassCurve{s.label.Classes[k], c.Thin(classCurvePoints)})
 		}
 	}
 	return out
 }
 
 // predictedVsActualBins splits the rows into at most fitBins groups of similar size. Rows with equal predictions stay in one group.
-func (s *PredictionSet) predictedVsActualBins() (out []PredictedVsActualBin) {
+func (s *PredictionSet) predictedVsActualBins() (out []FitBin) {
 	order := s.rowsByProbability(0)
 	slices.Reverse(order)
 	size := int64((len(order) + fitBins - 1) / fitBins)
-	var bin PredictedVsActualBin
+	var bin FitBin
 	var weight float64
 	for at, row := range order {
 		w := s.weight(int(row))
@@ -112,9 +112,9 @@ func (s *PredictionSet) predictedVsActualBins() (out []PredictedVsActualBin) {
 			continue
 		}
 		if weight > 0 {
-			out = append(out, PredictedVsActualBin{bin.Rows, bin.Predicted / weight, bin.Actual / weight})
+			out = append(out, FitBin{bin.Rows, bin.Predicted / weight, bin.Actual / weight})
 		}
-		bin, weight = PredictedVsActualBin{}, 0
+		bin, weight = FitBin{}, 0
 	}
 	return out
 }

@@ -20,7 +20,7 @@ func TestDiagnosticsOfRegression(t *testing.T) {
 		}
 	}
 	d := s.ChartData()
-	if len(d.Fit) != fitBins || d.Fit[0] != (PredictedVsActualBin{Rows: 20, Predicted: 1012.5, Actual: 1009.5}) {
+	if len(d.Fit) != fitBins || d.Fit[0] != (FitBin{Rows: 20, Predicted: 1012.5, Actual: 1009.5}) {
 		t.Errorf("fit: %+v", d.Fit)
 	}
 	if e := d.Errors; len(e) != 1 || e[0].From > 3+1e-9 || e[0].To < 3 || math.Abs(e[0].Share-1) > 1e-9 {

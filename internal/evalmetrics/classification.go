@@ -17,7 +17,7 @@ func (s *PredictionSet) computeBinaryMetrics(r *Result) {
 	var of [2]float64
 	var positives int64
 	confusion := [][]float64{{0, 0}, {0, 0}}
-	bins := make([]CalibrationBin, 10)
+	bins := make([]Bin, 10)
 	weighed := make([]float64, len(bins))
 	for i, y := range s.labels {
 		w, p, class := s.weight(i), float64(s.predictions[i]), int(y)
@@ -101,7 +101,7 @@ func (s *PredictionSet) computeMulticlassMetrics(r *Result) {
 	r.LogLoss, r.ConstantLogLoss, r.Accuracy = ratioOrNil(loss, total), &constant, ratioOrNil(right, total)
 	sum, allDefined := 0.0, true
 	for k, name := range r.Labels {
-		c := ClassMetrics{Class: name, Rows: rows[k]}
+		c := Class{Class: name, Rows: rows[k]}
 		c.Precision, c.Recall, c.F1 = classMetrics(r.Confusion, k)
 		if c.AUC, _ = s.aucAndAvgPrecision(s.rowsByProbability(k), k, float64(k)); c.AUC != nil {
 			sum += *c.AUC
@@ -171,12 +171,12 @@ func (s *PredictionSet) aucAndAvgPrecision(order []int32, output int, class floa
 }
 
 // metricsAtThresholds returns the precision, recall and flagged share at the thresholds 0.1, 0.2, … 0.9.
-func (s *PredictionSet) metricsAtThresholds(order []int32, positive, total float64) []MetricsAtThreshold {
-	var out []MetricsAtThreshold
+func (s *PredictionSet) metricsAtThresholds(order []int32, positive, total float64) []Threshold {
+	var out []Threshold
 	var hits, reach float64
 	i := 0
 	for k := 9; k > 0; k-- {
-		t := MetricsAtThreshold{At: float64(k) / 10}
+		t := Threshold{At: float64(k) / 10}
 		for ; i < len(order) && float64(s.predictions[order[i]]) >= t.At; i++ {
 			w := s.weight(int(order[i]))
 			reach += w

@@ -106,11 +106,11 @@ type Result struct {
 	Recall    *float64 `json:"recall,omitempty"`
 	F1        *float64 `json:"f1,omitempty"`
 	// Confusion has a row for each true class and a column for each predicted class, in the order of Labels.
-	Labels      []string             `json:"labels,omitempty"`
-	Confusion   [][]float64          `json:"confusion_matrix,omitempty"`
-	Thresholds  []MetricsAtThreshold `json:"thresholds,omitempty"`
-	Calibration []CalibrationBin     `json:"calibration,omitempty"`
-	Classes     []ClassMetrics       `json:"classes,omitempty"`
+	Labels      []string    `json:"labels,omitempty"`
+	Confusion   [][]float64 `json:"confusion_matrix,omitempty"`
+	Thresholds  []Threshold `json:"thresholds,omitempty"`
+	Calibration []Bin       `json:"calibration,omitempty"`
+	Classes     []Class     `json:"classes,omitempty"`
 
 	// Regression metrics, in the label's unit. ConstantRMSE is the RMSE of the constant baseline that predicts the mean
 	// label of these rows.
@@ -123,17 +123,17 @@ type Result struct {
 	Quantiles *QuantileMetrics `json:"quantiles,omitempty"`
 }
 
-// A MetricsAtThreshold holds the metrics when rows with a probability of at least At are predicted as positive.
-type MetricsAtThreshold struct {
+// A Threshold holds the metrics when rows with a probability of at least At are predicted as positive.
+type Threshold struct {
 	At        float64  `json:"at"`
 	Precision *float64 `json:"precision"`
 	Recall    *float64 `json:"recall"`
 	Share     float64  `json:"share"` // fraction of rows whose probability reaches the threshold
 }
 
-// A CalibrationBin is one point of the calibration curve. It summarizes the rows whose probability lies in one tenth of the range
+// A Bin is one point of the calibration curve. It summarizes the rows whose probability lies in one tenth of the range
 // from 0 to 1.
-type CalibrationBin struct {
+type Bin struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
 	Rows int64   `json:"rows"`
@@ -141,8 +141,8 @@ type CalibrationBin struct {
 	True float64 `json:"true_share"`
 }
 
-// ClassMetrics holds the one-versus-rest metrics of one class of a multiclass label.
-type ClassMetrics struct {
+// Class holds the one-versus-rest metrics of one class of a multiclass label.
+type Class struct {
 	Class     string   `json:"class"`
 	Rows      int64    `json:"rows"`
 	Precision *float64 `json:"precision"`

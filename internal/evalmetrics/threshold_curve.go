@@ -8,9 +8,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A ThresholdCurvePoint is the result of flagging the rows whose probability is At or more. The points of a Curve make up both the precision-recall
+// A Point is the result of flagging the rows whose probability is At or more. The points of a Curve make up both the precision-recall
 // curve and the ROC curve.
-type ThresholdCurvePoint struct {
+type Point struct {
 	At                float64 `json:"at"`
 	Precision         float64 `json:"precision"`
 	Recall            float64 `json:"recall"` // recall, also called the true positive rate
@@ -18,17 +18,17 @@ type ThresholdCurvePoint struct {
 	Share             float64 `json:"share"` // flagged rows as a share of all rows
 }
 
-// A ThresholdCurve has one ThresholdCurvePoint for each distinct probability, from the highest to the lowest.
-type ThresholdCurve []ThresholdCurvePoint
+// A Curve has one Point for each distinct probability, from the highest to the lowest.
+type Curve []Point
 
 // ThresholdCurve returns the curve of a binary model. It returns nil for other models, and if the rows do not contain both
 // classes.
-func (s *PredictionSet) ThresholdCurve() ThresholdCurve {
+func (s *PredictionSet) ThresholdCurve() Curve {
 	if s.label.Type == tidemill.Regression || s.outputs > 1 {
 		return nil
 	}
 	var (
-		c            ThresholdCurve
+		c            Curve
 		hits, misses float64
 	)
 	order := s.rowsByProbability(0)
@@ -42,7 +42,7 @@ func (s *PredictionSet) ThresholdCurve() ThresholdCurve {
 			}
 		}
 		if hits+misses > before {
-			c = append(c, ThresholdCurvePoint{At: float64(p), Precision: hits / (hits + misses), Recall: hits, FalsePositiveRate: misses, Share: hits + misses})
+			c = append(c, Point{At: float64(p), Precision: hits / (hits + misses), Recall: hits, FalsePositiveRate: misses, Share: hits + misses})
 		}
 	}
 	if hits == 0 || misses == 0 {
@@ -56,16 +56,16 @@ func (s *PredictionSet) ThresholdCurve() ThresholdCurve {
 	return c
 }
 
-// Downsample reduces c to roughly the given number of points, including the first and the last. It keeps a point whenever the
+// Thin reduces c to roughly the given number of points, including the first and the last. It keeps a point whenever the
 // sum of recall, false positive rate and scaled logarithm of the flagged share has grown enough. The logarithm
 // preserves detail at the few highest probabilities of a rare class.
-func (c ThresholdCurve) Downsample(most int) ThresholdCurve {
+func (c Curve) Thin(most int) Curve {
 	if len(c) <= most {
 		return c
 	}
 	logSpan := -math.Log(c[0].Share)
-	length := func(p ThresholdCurvePoint) float64 { return p.Recall + p.FalsePositiveRate + math.Log(p.Share)/logSpan }
-	out := ThresholdCurve{c[0]}
+	length := func(p Point) float64 { return p.Recall + p.FalsePositiveRate + math.Log(p.Share)/logSpan }
+	out := Curve{c[0]}
 	for _, p := range c[1 : len(c)-1] {
 		if length(p)-length(out[len(out)-1]) >= 3/float64(most) {
 			out = append(out, p)
@@ -74,31 +74,31 @@ func (c ThresholdCurve) Downsample(most int) ThresholdCurve {
 	return append(out, c[len(c)-1])
 }
 
-// Metrics that a MetricTarget can name.
+// Metrics that a Goal can name.
 const (
 	Precision = "precision"
 	Recall    = "recall"
 	Share     = "share"
 )
 
-// A MetricTarget is a target value for a metric, above 0 and at most 1.
-type MetricTarget struct {
+// A Goal is a target value for a metric, above 0 and at most 1.
+type Goal struct {
 	Metric string  `json:"metric"`
 	Wanted float64 `json:"wanted"`
 }
 
-// A ThresholdChoice is the threshold for a MetricTarget.
-type ThresholdChoice struct {
-	MetricTarget
-	Threshold *ThresholdCurvePoint `json:"threshold"` // nil if no threshold meets the goal
+// A Choice is the threshold for a Goal.
+type Choice struct {
+	Goal
+	Threshold *Point `json:"threshold"` // nil if no threshold meets the goal
 }
 
-// ChooseForGoal returns the best threshold for a goal:
+// Choose returns the best threshold for a goal:
 //
 //   - Precision: the one with the highest recall among those with at least that precision.
 //   - Recall: the highest one with at least that recall.
 //   - Share: the lowest one that flags at most that share of the rows.
-func (c ThresholdCurve) ChooseForGoal(g MetricTarget) ThresholdChoice {
+func (c Curve) Choose(g Goal) Choice {
 	const rounding = 1e-12
 	best := -1
 	for i, p := range c {
@@ -110,14 +110,14 @@ func (c ThresholdCurve) ChooseForGoal(g MetricTarget) ThresholdChoice {
 		}
 	}
 	if best < 0 {
-		return ThresholdChoice{MetricTarget: g}
+		return Choice{Goal: g}
 	}
 	p, below := c[best], math.Inf(-1)
 	if best+1 < len(c) {
 		below = c[best+1].At
 	}
 	p.At = shortDecimalBetween(below, p.At)
-	return ThresholdChoice{g, &p}
+	return Choice{g, &p}
 }
 
 // shortDecimalBetween returns a short decimal just under hi and above lo, which are float32 values. A client that uses it as
@@ -137,11 +137,11 @@ func shortDecimalBetween(lo, hi float64) float64 {
 	return hi
 }
 
-// AtLowThresholds returns the results at the thresholds 0.05, 0.02, 0.01, 0.005 and so on, in rising order. It leaves out a threshold that flags
+// Low returns the results at the thresholds 0.05, 0.02, 0.01, 0.005 and so on, in rising order. It leaves out a threshold that flags
 // no more rows than the next higher one, and ends with the first that finds all positives.
-func (c ThresholdCurve) AtLowThresholds() []MetricsAtThreshold {
+func (c Curve) Low() []Threshold {
 	var (
-		out []MetricsAtThreshold
+		out []Threshold
 		n   int // the number of points that reach the threshold
 	)
 	for exponent := 1; exponent <= 8; exponent++ {
@@ -155,7 +155,7 @@ func (c ThresholdCurve) AtLowThresholds() []MetricsAtThreshold {
 			}
 			p := n - 1
 			if at < 0.1 && n > before {
-				out = append(out, MetricsAtThreshold{At: at, Precision: &c[p].Precision, Recall: &c[p].Recall, Share: c[p].Share})
+				out = append(out, Threshold{At: at, Precision: &c[p].Precision, Recall: &c[p].Recall, Share: c[p].Share})
 			}
 		}
 	}

@@ -25,7 +25,7 @@ func sheetOf(t *testing.T, labels, weights []float64, guesses []float32) *Predic
 // The values are those of scikit-learn's precision_recall_curve and roc_curve with sample_weight.
 func TestCurveOfScikitLearn(t *testing.T) {
 	c := sheetOf(t, []float64{0, 1, 1, 0, 1, 0, 0, 1}, []float64{1, 2, 1, 1, .5, 1, 3, 1}, []float32{.125, .75, .5, .5, .875, .25, .25, .25}).ThresholdCurve()
-	want := ThresholdCurve{
+	want := Curve{
 		{.875, 1, 0.1111111111111111, 0, .5 / 10.5},
 		{.75, 1, 0.5555555555555556, 0, 2.5 / 10.5},
 		{.5, 0.7777777777777778, 0.7777777777777778, 0.16666666666666666, 4.5 / 10.5},
@@ -35,17 +35,17 @@ func TestCurveOfScikitLearn(t *testing.T) {
 	if !slices.Equal(c, want) {
 		t.Fatalf("curve %v, want %v", c, want)
 	}
-	for g, at := range map[MetricTarget]float64{
+	for g, at := range map[Goal]float64{
 		{Precision, 1}: .75, {Precision, .7}: .5, {Precision, .1}: .25, {Recall, .5}: .75, {Recall, 1}: .25, {Share, .5}: .5, {Share, 1}: .125,
 	} {
-		if got := c.ChooseForGoal(g).Threshold; got == nil || got.At != at {
+		if got := c.Choose(g).Threshold; got == nil || got.At != at {
 			t.Errorf("%v: %+v, want the threshold %v", g, got, at)
 		}
 	}
-	if got := c.ChooseForGoal(MetricTarget{Share, .01}).Threshold; got != nil {
+	if got := c.Choose(Goal{Share, .01}).Threshold; got != nil {
 		t.Errorf("a share that the highest threshold exceeds: %+v", got)
 	}
-	if c := sheetOf(t, []float64{0, 0}, []float64{1, 1}, []float32{.1, .2}).ThresholdCurve(); c != nil || c.AtLowThresholds() != nil || c.ChooseForGoal(MetricTarget{Recall, 1}).Threshold != nil {
+	if c := sheetOf(t, []float64{0, 0}, []float64{1, 1}, []float32{.1, .2}).ThresholdCurve(); c != nil || c.Low() != nil || c.Choose(Goal{Recall, 1}).Threshold != nil {
 		t.Errorf("without positives: %v", c)
 	}
 }
@@ -73,19 +73,19 @@ func TestThresholdsOfRareEvents(t *testing.T) {
 			t.Errorf("at %v: precision %v and share %v, want %v and %v", at, precision, share, hits/flagged, flagged/n)
 		}
 	}
-	low := c.AtLowThresholds()
+	low := c.Low()
 	if len(low) < 6 || *low[0].Recall != 1 || *low[1].Recall == 1 || low[len(low)-1].At != 0.05 {
 		t.Fatalf("low thresholds %+v", low)
 	}
 	for _, l := range low {
 		check(l.At, *l.Precision, l.Share)
 	}
-	for _, g := range []MetricTarget{{Share, .001}, {Share, .3}, {Recall, .8}, {Precision, .01}} {
-		p := c.ChooseForGoal(g).Threshold
+	for _, g := range []Goal{{Share, .001}, {Share, .3}, {Recall, .8}, {Precision, .01}} {
+		p := c.Choose(g).Threshold
 		check(p.At, p.Precision, p.Share)
 	}
-	thin := c.Downsample(200)
-	top := slices.IndexFunc(thin, func(p ThresholdCurvePoint) bool { return p.Share > 0.01 })
+	thin := c.Thin(200)
+	top := slices.IndexFunc(thin, func(p Point) bool { return p.Share > 0.01 })
 	if len(thin) > 202 || top < 25 || thin[0] != c[0] || thin[len(thin)-1] != c[len(c)-1] {
 		t.Errorf("%d points, of which %d flag at most 1 %% of the rows", len(thin), top)
 	}

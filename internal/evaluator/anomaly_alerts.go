@@ -88,7 +88,7 @@ func (e *Evaluator) scoreAndRecordAlerts(ctx context.Context, batch arrow.Record
 	a := &e.alerts
 	counted := slices.Repeat([]bool{a.counted}, len(labels))
 	if e.clock != nil {
-		for i, ms := range e.clock.RowTimesMillis(nil, batch) {
+		for i, ms := range e.clock.Times(nil, batch) {
 			counted[i] = ms != feature.NoTime && ms <= e.Version.Watermark
 		}
 	}

@@ -28,7 +28,7 @@ type Options struct {
 	Label      string // name of the label column; "" means the job's label column
 	By         string // column whose values group the rows; "" means no grouping
 	Bins       int    // number of bins for a By column of numbers or times; see evalmetrics.Grouping.MetricsByGroup
-	Goals      []evalmetrics.MetricTarget
+	Goals      []evalmetrics.Goal
 	Importance bool
 	Quantiles  []float64 // levels of the quantiles to measure; nil means evalmetrics.DefaultQuantileLevels, if the model has quantiles
 	All        bool      // if set, rows of the job's topic that the version was trained on are counted too
@@ -43,10 +43,10 @@ type Evaluation struct {
 	evalmetrics.Result
 	// LowThresholds extends Result.Thresholds to thresholds below 0.1. Curve is reduced to about curvePoints points,
 	// but the thresholds in Choices are computed on the full curve.
-	LowThresholds []evalmetrics.MetricsAtThreshold `json:"low_thresholds,omitempty"`
-	Curve         evalmetrics.ThresholdCurve       `json:"curve,omitempty"`
-	Choices       []evalmetrics.ThresholdChoice    `json:"chosen_thresholds,omitempty"`
-	Diagnostics   evalmetrics.ChartData            `json:"-"` // data for the charts of multiclass and regression models
+	LowThresholds []evalmetrics.Threshold `json:"low_thresholds,omitempty"`
+	Curve         evalmetrics.Curve       `json:"curve,omitempty"`
+	Choices       []evalmetrics.Choice    `json:"chosen_thresholds,omitempty"`
+	Diagnostics   evalmetrics.Diagnostics `json:"-"` // data for the charts of multiclass and regression models
 
 	// Budgets and Reasons are set for a model without a label. Reasons counts the alerts at the job's own budget.
 	Budgets []AlertsAtBudget            `json:"budgets,omitempty"`
@@ -112,13 +112,13 @@ type Evaluator struct {
 	lenient   bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
 	truth     *feature.LabelReader
 	sheet     *evalmetrics.PredictionSet
-	computed  *expr.ColumnEvaluator
+	computed  *expr.Maker
 	grouping  evalmetrics.GroupingColumn
 	byTime    bool
 	items     []candidateItemColumn
 	inputs    []string
 	sample    *attribution.Sample
-	clock     *feature.EventTimeReader // reads event times; set only if rows may be from the version's training period
+	clock     *feature.Clock // reads event times; set only if rows may be from the version's training period
 	forecasts forecastCollector
 	alerts    alertCounter
 	old       int64 // number of rows from the period that the version was trained on
@@ -254,7 +254,7 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 		return tidemill.Invalid("the rows have no column %q, which the model predicts", "name the label's column with --label", s.Label.Column)
 	}
 	if e.By != "" && !schema.HasField(e.By) {
-		e.computed = computed.NewColumnEvaluator()
+		e.computed = computed.NewMaker()
 		if !all.HasField(e.By) {
 			return tidemill.Invalid("the rows have no column %q for --by", columnNameHint(e.By, all), e.By)
 		}
@@ -368,7 +368,7 @@ func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBat
 		}
 	}
 	if e.clock != nil {
-		for _, ms := range e.clock.RowTimesMillis(nil, batch) {
+		for _, ms := range e.clock.Times(nil, batch) {
 			if ms != feature.NoTime && ms < e.Version.Watermark {
 				e.old++
 			}
@@ -393,7 +393,7 @@ func (e *Evaluator) recordGroupValues(batch arrow.RecordBatch) (err error) {
 	if e.computed == nil {
 		column = batch.Column(batch.Schema().FieldIndices(e.By)[0])
 	} else {
-		if column, err = e.computed.EvaluateColumn(batch, e.By); err != nil {
+		if column, err = e.computed.One(batch, e.By); err != nil {
 			return err
 		}
 		defer column.Release()
@@ -451,9 +451,9 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 	out.Quantiles, out.Diagnostics = e.forecasts.sheet.Result(), e.sheet.ChartData()
 	out.Diagnostics.Tracks, out.Diagnostics.TrackShare = e.forecasts.tracks.Result(), e.forecasts.share
 	curve := e.sheet.ThresholdCurve()
-	out.LowThresholds, out.Curve = curve.AtLowThresholds(), curve.Downsample(curvePoints)
+	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)
 	for _, g := range e.Goals {
-		out.Choices = append(out.Choices, curve.ChooseForGoal(g))
+		out.Choices = append(out.Choices, curve.Choose(g))
 	}
 	if len(e.Goals) > 0 && curve == nil {
 		e.addNote("no threshold can be chosen, because all rows have the same label")

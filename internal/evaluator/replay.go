@@ -61,7 +61,7 @@ func (r *Replay) compileWindows(schema *arrow.Schema) (*windowed.Plan, error) {
 		return nil, nil
 	}
 	plan, err := windowed.Compile(r.Spec, schema, nil)
-	if err != nil || len(plan.ComputedColumnNames()) == 0 {
+	if err != nil || len(plan.Made()) == 0 {
 		return nil, err
 	}
 	return plan, nil
@@ -69,7 +69,7 @@ func (r *Replay) compileWindows(schema *arrow.Schema) (*windowed.Plan, error) {
 
 // An excludedRowFinder finds the rows that the job does not train on.
 type excludedRowFinder struct {
-	where *expr.ColumnEvaluator
+	where *expr.Maker
 	plan  *windowed.Plan // plan of the windowed aggregates; nil if rows need no event time
 }
 
@@ -87,12 +87,12 @@ func (r *Replay) newExcludedRowFinder(name string, schema *arrow.Schema, plan *w
 		}
 		r.addNote("the job's condition (%s) was not applied to %s: %v", text, name, err)
 	}
-	return excludedRowFinder{where.NewColumnEvaluator(), plan}
+	return excludedRowFinder{where.NewMaker(), plan}
 }
 
 // rowsToSkip returns the rows to leave out, in rising order, and adds them to counts.
 func (f excludedRowFinder) rowsToSkip(rows arrow.RecordBatch, counts *SkipCounts) ([]feature.BadRow, error) {
-	excluded, err := f.where.FilteredOutRows(rows)
+	excluded, err := f.where.Excluded(rows)
 	if err != nil {
 		return nil, err
 	}

@@ -375,7 +375,7 @@ func TestOtherLabels(t *testing.T) {
 	if *out.RMSE != 0.5 || len(out.Slices) != 4 || !strings.HasPrefix(out.Slices[0].Value, "2023-03-28 ") {
 		t.Errorf("regression: %+v", out)
 	}
-	e.Goals = []evalmetrics.MetricTarget{{Metric: evalmetrics.Recall, Wanted: 1}}
+	e.Goals = []evalmetrics.Goal{{Metric: evalmetrics.Recall, Wanted: 1}}
 	if _, err := e.EvaluateTable(t.Context(), tableOf(all)); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a threshold for regression: %v", err)
 	}

@@ -72,7 +72,7 @@ func (r *Replay) SampleRecentRows(ctx context.Context, features *feature.Plan, c
 			if len(chosen) == 0 {
 				return nil
 			}
-			needed := features.SelectPredictionColumns(good, nil)
+			needed := features.Only(good, nil)
 			defer needed.Release()
 			part, err := rows.GatherFromBatches([]arrow.RecordBatch{needed}, chosen, nil)
 			if err == nil {

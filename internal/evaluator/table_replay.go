@@ -90,7 +90,7 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 		defer l.Topic.Close()
 		events = &OpenedTopic{l}
 	}
-	if plan.MaxLookbackTime() == 0 { // without times there is no way to find the topic rows that precede the table
+	if plan.Longest() == 0 { // without times there is no way to find the topic rows that precede the table
 		r.addNote("windows that are measured in rows start empty at the first row of %s", t.Name)
 		events, own = nil, nil
 	}
@@ -105,7 +105,7 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 	if w.sortIfShuffled(r.Spec.Time.MaxOutOfOrder.Milliseconds()) {
 		r.addNote("the rows of %s are not in time order, so their windows were computed after sorting them by time", t.Name)
 	}
-	pages := plan.NewPages()
+	pages := plan.Pages()
 	if first := slices.IndexFunc(w.events, func(e tableRow) bool { return !e.skipped }); first >= 0 {
 		if pages, err = w.aggregatesBefore(ctx, w.events[first].time); err != nil {
 			return err
@@ -196,7 +196,7 @@ func (w *tableWindows) aggregatesBefore(ctx context.Context, begin int64) (*wind
 	}
 	labels, err := w.labelled.aggregatesBefore(ctx, begin)
 	if err == nil {
-		w.plan.AdoptLabelWindowPages(pages, labels)
+		w.plan.TakeLabels(pages, labels)
 	}
 	return pages, err
 }
@@ -214,7 +214,7 @@ func (w *tableWindows) collectEvents(batch arrow.RecordBatch, keep excludedRowFi
 	if err != nil {
 		return err
 	}
-	reads := slices.Concat(w.plan.Needs(), w.plan.EventTimeColumns())
+	reads := slices.Concat(w.plan.Needs(), w.plan.TimeFields())
 	others := slices.Concat(w.plan.LabelColumns(), w.plan.IDColumns(), expr.ReferencedColumns(w.history.r.Spec.Where))
 	narrow := selectColumns(batch, func(name string) bool {
 		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name }) || slices.Contains(others, name)
@@ -225,12 +225,12 @@ func (w *tableWindows) collectEvents(batch arrow.RecordBatch, keep excludedRowFi
 		return err
 	}
 	w.inputs = append(w.inputs, input)
-	times := w.plan.EventTimes(nil, batch)
-	if !w.plan.NeedsEventTime() {
+	times := w.plan.Times(nil, batch)
+	if !w.plan.Timed() {
 		times = make([]int64, batch.NumRows())
 	}
 	if len(times) != int(batch.NumRows()) {
-		return tidemill.Invalid("column %q holds no times", "write them as 2026-01-31T12:00:00Z", w.plan.EventTimeColumns()[0].Name)
+		return tidemill.Invalid("column %q holds no times", "write them as 2026-01-31T12:00:00Z", w.plan.TimeFields()[0].Name)
 	}
 	for i, ms := range times {
 		e := tableRow{row: len(w.events), input: rows.RowRef{Batch: int32(len(w.inputs) - 1), Row: int32(i)}, time: ms} //nolint:gosec // counts of rows in memory fit an int32
@@ -311,11 +311,11 @@ func (w *tableWindows) computeAggregates(ctx context.Context, pages *windowed.Pa
 func (w *tableWindows) aggregateColumns(pages *windowed.Pages, input arrow.RecordBatch, events []tableRow) (arrow.RecordBatch, error) {
 	var (
 		runs   []arrow.RecordBatch
-		looker windowed.QueryBuffers
+		looker windowed.Looker
 	)
 	defer func() { releaseBatches(runs) }()
 	fields := w.plan.Schema().Fields()
-	schema := arrow.NewSchema(fields[len(fields)-len(w.plan.ComputedColumnNames()):], nil)
+	schema := arrow.NewSchema(fields[len(fields)-len(w.plan.Made()):], nil)
 	for from, to := 0, 0; from < len(events); from = to {
 		for to < len(events) && events[to].skipped == events[from].skipped {
 			to++
@@ -342,8 +342,8 @@ func (w *tableWindows) aggregateColumns(pages *windowed.Pages, input arrow.Recor
 
 // aggregatesForRequests returns the windowed columns that requests with these rows would get. A row without a time is given
 // the table's newest time.
-func (w *tableWindows) aggregatesForRequests(l *windowed.QueryBuffers, pages *windowed.Pages, run arrow.RecordBatch) ([]arrow.Array, error) {
-	out, err := w.plan.QueryAggregates(l, []*windowed.Pages{pages}, run, max(0, w.history.newest))
+func (w *tableWindows) aggregatesForRequests(l *windowed.Looker, pages *windowed.Pages, run arrow.RecordBatch) ([]arrow.Array, error) {
+	out, err := w.plan.Look(l, []*windowed.Pages{pages}, run, max(0, w.history.newest))
 	if err != nil {
 		return nil, err
 	}

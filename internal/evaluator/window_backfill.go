@@ -89,12 +89,12 @@ func (h *windowBackfill) excludeTableRow(batch arrow.RecordBatch, i int, ms int6
 // table's first row.
 func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*windowed.Pages, error) {
 	r, l := h.r, h.log
-	pages := h.plan.NewPages()
+	pages := h.plan.Pages()
 	if l == nil {
 		return pages, nil
 	}
 	// A window can reach back by its length plus one time bucket, and a bucket is no longer than the window.
-	since := begin - (2*h.plan.MaxLookbackTime() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
+	since := begin - (2*h.plan.Longest() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
 	start, err := h.cutBeforeTime(ctx, since-2*l.UpstreamPipeLookback().Milliseconds())
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 		if err != nil {
 			return nil, err
 		}
-		if oldest > begin-h.plan.MaxLookbackTime().Milliseconds() { // a snapshot may hold the rows that the topic has dropped
+		if oldest > begin-h.plan.Longest().Milliseconds() { // a snapshot may hold the rows that the topic has dropped
 			f, err := r.restoreWindowFollower(ctx, l, h.plan, until, 0)
 			if err != nil {
 				return nil, err
@@ -115,7 +115,7 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 	return pages, r.scanBetweenCuts(ctx, l, start, l.Info.Next, func(batch arrow.RecordBatch) error {
 		return visitExceptBadRows(batch, h.plan.RowsSkippedByWindows(batch), func(batch arrow.RecordBatch) error {
 			var bad []feature.BadRow
-			for i, ms := range h.plan.EventTimes(nil, batch) {
+			for i, ms := range h.plan.Times(nil, batch) {
 				if ms < since || ms > begin {
 					bad = append(bad, feature.BadRow{Row: i})
 				} else if id := h.rowFingerprint(batch, i, ms); h.inTable[id] > 0 {
@@ -123,7 +123,7 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 					bad = append(bad, feature.BadRow{Row: i})
 				}
 			}
-			return visitExceptBadRows(batch, bad, func(batch arrow.RecordBatch) error { return h.plan.AddRowsToPages(pages, batch) })
+			return visitExceptBadRows(batch, bad, func(batch arrow.RecordBatch) error { return h.plan.Note(pages, batch) })
 		})
 	})
 }
@@ -139,7 +139,7 @@ func (h *windowBackfill) forEachEventTime(ctx context.Context, p int, rng tidemi
 			f(rng.First, math.MaxInt64)
 			return nil
 		}
-		for i, ms := range clock.RowTimesMillis(nil, b.Rows) {
+		for i, ms := range clock.Times(nil, b.Rows) {
 			if !f(b.Offset(i), ms) {
 				return nil
 			}

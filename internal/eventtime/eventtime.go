@@ -16,7 +16,7 @@ import (
 
 // NewReaderForJob returns the reader of a job's event times: its time.column, or else the first column that was inferred to hold times. It returns
 // nil if the job has neither.
-func NewReaderForJob(s *tidemill.Spec, schema *arrow.Schema) *feature.EventTimeReader {
+func NewReaderForJob(s *tidemill.Spec, schema *arrow.Schema) *feature.Clock {
 	names := []string{s.Time.Column, s.Train.OrderBy}
 	if s.Choice != nil {
 		for _, u := range s.Choice.Columns {
@@ -37,7 +37,7 @@ func NewReaderForJob(s *tidemill.Spec, schema *arrow.Schema) *feature.EventTimeR
 
 // FirstOffsetsAt returns, for each partition, the offset of the first row whose event time is at or after the given time. If
 // there is no such row, it uses the partition's end.
-func FirstOffsetsAt(ctx context.Context, topic source.Topic, info source.Info, clock *feature.EventTimeReader, at time.Time) (tidemill.Cut, error) {
+func FirstOffsetsAt(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (tidemill.Cut, error) {
 	cut := info.Next.Clone()
 	for p := range cut {
 		_, err := scanEventTimes(ctx, topic, info, p, clock, at, func(offset int64, older bool) bool {
@@ -60,7 +60,7 @@ const newerPerOlder = 100
 // Split returns a cut, that is, an offset for each partition, after which the rows have an event time at or after the
 // given time. Up to 1 % of these rows may be older, so that one wrong timestamp cannot move the cut to the topic's end.
 // strays is the number of such older rows.
-func Split(ctx context.Context, topic source.Topic, info source.Info, clock *feature.EventTimeReader, at time.Time) (cut tidemill.Cut, strays int64, err error) {
+func Split(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (cut tidemill.Cut, strays int64, err error) {
 	cut = info.First.Clone()
 	for p := range cut {
 		var newer, old int64 // numbers of newer and older rows after the partition's current cut
@@ -83,7 +83,7 @@ func Split(ctx context.Context, topic source.Topic, info source.Info, clock *fea
 // scanEventTimes calls f for each row of a partition that has an event time, until f returns false. It tells f whether the row is
 // older than the given time. scanEventTimes returns the offset at which it began. It skips rows that were appended more than a
 // day before the given time, because they are older in any time zone.
-func scanEventTimes(ctx context.Context, topic source.Topic, info source.Info, p int, clock *feature.EventTimeReader, at time.Time, f func(offset int64, older bool) bool) (int64, error) {
+func scanEventTimes(ctx context.Context, topic source.Topic, info source.Info, p int, clock *feature.Clock, at time.Time, f func(offset int64, older bool) bool) (int64, error) {
 	begin, end := info.First[p], info.Next[p]
 	if since := at.Add(-24 * time.Hour); since.Unix() > 0 {
 		offset, err := topic.OffsetAt(ctx, p, since)
@@ -101,7 +101,7 @@ func scanEventTimes(ctx context.Context, topic source.Topic, info source.Info, p
 		if err != nil {
 			return 0, err
 		}
-		times = clock.RowTimesMillis(times, b.Rows)
+		times = clock.Times(times, b.Rows)
 		for i, ms := range times {
 			if ms != feature.NoTime && !f(b.Offset(i), ms < at.UnixMilli()) {
 				return begin, nil

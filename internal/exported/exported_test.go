@@ -61,7 +61,7 @@ func TestThinVersionWithoutProbes(t *testing.T) {
 	thin := *flat
 	thin.Thin, thin.Tables, thin.Version.Number, thin.Spec.Stream.Kafka = true, nil, 99, &tidemill.KafkaSpec{}
 	for i, rows := range loaded.Tables() {
-		thin.Tables = append(thin.Tables, snapshot.VersionTable{TableSpec: flat.Tables[i].TableSpec, Stack: rows})
+		thin.Tables = append(thin.Tables, snapshot.Frozen{TableSpec: flat.Tables[i].TableSpec, Stack: rows})
 	}
 	if err := snapshot.WriteVersion(ctx, f.Store, &thin); err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 )
 
 // columnCache caches the computed columns of the most recent batches for all Makers of a job. The same batch is checked,
-// turned into inputs and read for its labels in turn, each time by a different ColumnEvaluator.
+// turned into inputs and read for its labels in turn, each time by a different Maker.
 type columnCache struct {
 	sync.Mutex
 	views [8]*recordBatchView

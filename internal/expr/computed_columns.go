@@ -28,7 +28,7 @@ type Columns struct {
 	computed []computedColumn
 	index    map[string]int // for each name, the index of the first computed column that has it
 	// shared caches the computed columns of recent batches for all of the job's Makers. It is set only if an expression
-	// is slow; if it is nil, each ColumnEvaluator computes its own results.
+	// is slow; if it is nil, each Maker computes its own results.
 	shared *columnCache
 }
 
@@ -205,9 +205,9 @@ func (c *Columns) Names() []string {
 	return names
 }
 
-// SourceColumnsOf returns the topic's columns from which the named column is computed. It also reports whether the job computes
+// Reads returns the topic's columns from which the named column is computed. It also reports whether the job computes
 // that column at all.
-func (c *Columns) SourceColumnsOf(name string) (columns []string, made bool) {
+func (c *Columns) Reads(name string) (columns []string, made bool) {
 	if c == nil {
 		return nil, false
 	}
@@ -244,8 +244,8 @@ func (c *Columns) Needs(schema *arrow.Schema) error {
 	return nil
 }
 
-// ColumnEvaluator evaluates a job's computed columns and filter. It is not safe for concurrent use.
-type ColumnEvaluator struct {
+// Maker evaluates a job's computed columns and filter. It is not safe for concurrent use.
+type Maker struct {
 	c     *Columns
 	evals []*Evaluator // one evaluator per computed column
 	where *Evaluator
@@ -254,13 +254,13 @@ type ColumnEvaluator struct {
 	rows     arrow.RecordBatch // the batch for which the cached view was computed
 	view     *recordBatchView
 	from, to *arrow.Schema
-	part     *Columns // the subset of the computed columns that can be computed from the cached batch schema, ColumnEvaluator.from
-	places   []int    // for each column of ColumnEvaluator.part, the index of its evaluator
+	part     *Columns // the subset of the computed columns that can be computed from the cached batch schema, Maker.from
+	places   []int    // for each column of Maker.part, the index of its evaluator
 }
 
-// NewColumnEvaluator returns a ColumnEvaluator for c. c may be nil.
-func (c *Columns) NewColumnEvaluator() *ColumnEvaluator {
-	m := &ColumnEvaluator{c: c}
+// NewMaker returns a Maker for c. c may be nil.
+func (c *Columns) NewMaker() *Maker {
+	m := &Maker{c: c}
 	if c != nil {
 		registers := 0 // all columns share one memory budget
 		for _, col := range c.computed {
@@ -276,9 +276,9 @@ func (c *Columns) NewColumnEvaluator() *ColumnEvaluator {
 	return m
 }
 
-// FilteredOutRows returns the indexes of the rows for which the filter is false or null, in ascending order. The slice is
+// Excluded returns the indexes of the rows for which the filter is false or null, in ascending order. The slice is
 // valid until the next call.
-func (m *ColumnEvaluator) FilteredOutRows(rows arrow.RecordBatch) ([]int, error) {
+func (m *Maker) Excluded(rows arrow.RecordBatch) ([]int, error) {
 	if m.where == nil {
 		return nil, nil
 	}
@@ -287,9 +287,9 @@ func (m *ColumnEvaluator) FilteredOutRows(rows arrow.RecordBatch) ([]int, error)
 	return m.dst, err
 }
 
-// EvaluateAll evaluates the computed columns for rows, in the order of Names. The second result counts, for each column, the
+// Made evaluates the computed columns for rows, in the order of Names. The second result counts, for each column, the
 // values that are null because the result was invalid or the input could not be parsed.
-func (m *ColumnEvaluator) EvaluateAll(rows arrow.RecordBatch) (columns []arrow.Array, none []int, err error) {
+func (m *Maker) Made(rows arrow.RecordBatch) (columns []arrow.Array, none []int, err error) {
 	for i, e := range m.evals {
 		col, odd, err := e.Column(rows)
 		if err != nil {
@@ -300,8 +300,8 @@ func (m *ColumnEvaluator) EvaluateAll(rows arrow.RecordBatch) (columns []arrow.A
 	return columns, none, nil
 }
 
-// EvaluateColumn evaluates the named column, which must be one that the job computes.
-func (m *ColumnEvaluator) EvaluateColumn(rows arrow.RecordBatch, name string) (arrow.Array, error) {
+// One evaluates the named column, which must be one that the job computes.
+func (m *Maker) One(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	col, _, err := m.evals[m.c.index[name]].Column(rows)
 	if err != nil {
 		return nil, fmt.Errorf("column %q: %w", name, err)
@@ -309,7 +309,7 @@ func (m *ColumnEvaluator) EvaluateColumn(rows arrow.RecordBatch, name string) (a
 	return col, nil
 }
 
-// Join returns rows extended by columns, which EvaluateAll must have returned for the same rows. The caller releases the
+// Join returns rows extended by columns, which Made must have returned for the same rows. The caller releases the
 // result, and still owns rows and columns.
 func (c *Columns) Join(rows arrow.RecordBatch, columns []arrow.Array) arrow.RecordBatch {
 	if len(columns) == 0 {
@@ -328,10 +328,10 @@ func (c *Columns) mergeWithRowColumns(schema *arrow.Schema, rows arrow.RecordBat
 	return all
 }
 
-// ViewWithComputedColumns returns a read-only view of rows with the computed columns added. The view retains nothing, and is valid as long
+// View returns a read-only view of rows with the computed columns added. The view retains nothing, and is valid as long
 // as rows is, until the next call. A column is omitted if rows lacks one of its inputs, as a request lacks the label.
 // Results are cached by batch, so the memory of rows must not be modified.
-func (m *ColumnEvaluator) ViewWithComputedColumns(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (m *Maker) View(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if len(m.evals) == 0 {
 		return rows, nil
 	}

@@ -323,15 +323,15 @@ func TestColumns(t *testing.T) {
 		t.Fatal(err)
 	}
 	rec := batch([]row{{"x": 1.0, "i": int64(1), "b": true}, {"x": 2.0, "i": int64(2)}, {"x": 3.0, "i": int64(3), "b": false}})
-	m := c.NewColumnEvaluator()
-	if out, err := m.FilteredOutRows(rec); err != nil || !slices.Equal(out, []int{1, 2}) {
+	m := c.NewMaker()
+	if out, err := m.Excluded(rec); err != nil || !slices.Equal(out, []int{1, 2}) {
 		t.Errorf("excluded: %v %v", out, err)
 	}
-	view, err := m.ViewWithComputedColumns(rec)
+	view, err := m.View(rec)
 	if err != nil {
 		t.Fatal(err)
 	}
-	columns, _, err := m.EvaluateAll(rec)
+	columns, _, err := m.Made(rec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -340,10 +340,10 @@ func TestColumns(t *testing.T) {
 			t.Errorf("%s", text)
 		}
 	}
-	if again, _ := m.ViewWithComputedColumns(rec); again != view {
+	if again, _ := m.View(rec); again != view {
 		t.Error("the same rows were computed twice")
 	}
-	if reads, made := c.SourceColumnsOf("n"); !made || !slices.Equal(reads, []string{"x", "i"}) {
+	if reads, made := c.Reads("n"); !made || !slices.Equal(reads, []string{"x", "i"}) {
 		t.Errorf("n is made of %v", reads)
 	}
 	for _, bad := range []struct {

@@ -70,7 +70,7 @@ func TestScoresOfTypes(t *testing.T) {
 			if err != nil {
 				t.Fatal(e, err)
 			}
-			got, _, err := c.NewColumnEvaluator().EvaluateAll(rows)
+			got, _, err := c.NewMaker().Made(rows)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -79,7 +79,7 @@ func TestScoresOfTypes(t *testing.T) {
 					t.Errorf("%s, plan %v, row %d: %v, want %v", e, plan, i, v, w)
 				}
 			}
-			if reads, _ := c.SourceColumnsOf("base"); len(reads) != 5 {
+			if reads, _ := c.Reads("base"); len(reads) != 5 {
 				t.Errorf("it reads %v", reads)
 			}
 			got[0].Release()
@@ -100,9 +100,9 @@ func TestScoresAreComputedOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first, second := c.NewColumnEvaluator(), c.NewColumnEvaluator()
-	column := func(m *expr.ColumnEvaluator, rows arrow.RecordBatch) *array.Float64 {
-		v, err := m.ViewWithComputedColumns(rows)
+	first, second := c.NewMaker(), c.NewMaker()
+	column := func(m *expr.Maker, rows arrow.RecordBatch) *array.Float64 {
+		v, err := m.View(rows)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -34,7 +34,7 @@ func tenFeatures(t testing.TB, n int) (*Plan, arrow.RecordBatch, *State) {
 	for range (1000 + n - 1) / n {
 		learn(t, p, st, rows)
 	}
-	if !p.IsIDMappingFrozen(st) {
+	if !p.SparseFrozen(st) {
 		t.Fatal("not frozen")
 	}
 	return p, rows, st
@@ -53,13 +53,13 @@ func step(t testing.TB, p *Plan, w *Workspace, in *engine.Inputs, rows arrow.Rec
 		err = p.Sparse(w, in, rows, worker)
 	}
 	if err == nil {
-		err = p.FillDense(w, in, rows, worker)
+		err = p.Numeric(w, in, rows, worker)
 	}
 	if err == nil {
 		err = p.Labels(in, rows)
 	}
 	if err == nil {
-		buf, err = p.AppendStateDelta(buf[:0], w, rows)
+		buf, err = p.AppendDelta(buf[:0], w, rows)
 	}
 	if err == nil {
 		err = home.Merge(buf)

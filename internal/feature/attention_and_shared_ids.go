@@ -35,7 +35,7 @@ func (p *Plan) addAttentionFields(s *tidemill.Spec, byName map[string]int) {
 		name := cmp.Or(f.Name, f.Column)
 		at := byName[name]
 		p.fields[at].repeats = true
-		p.shape.Attended = append(p.shape.Attended, engine.AttentionField{Field: at, Target: byName[f.MultiHot.Attend], Strength: len(p.fields), Max: p.fields[at].max})
+		p.shape.Attended = append(p.shape.Attended, engine.Attended{Field: at, Target: byName[f.MultiHot.Attend], Strength: len(p.fields), Max: p.fields[at].max})
 		p.fields = append(p.fields, sparseField{name: name + strengthSuffix, role: roleConstant, col: -1, seed: specialValueID(featureHashSeed(name), tagStrength)})
 	}
 }

@@ -15,7 +15,7 @@ import (
 // largest batch seen and keeps no reference to a batch's rows.
 type Workspace struct {
 	plan   *Plan
-	maker  *expr.ColumnEvaluator
+	maker  *expr.Maker
 	schema *arrow.Schema // batch schema for which index was computed
 	index  []int         // index in the batch of each plan column, or -1
 
@@ -34,7 +34,7 @@ type Workspace struct {
 	vocabFrozen    []bool
 	moments        []moments // moments of the state last used; only set if the plan tracks label statistics
 
-	labelled engine.Inputs // labels of the rows passed to AppendStateDelta
+	labelled engine.Inputs // labels of the rows passed to AppendDelta
 	weights  []float32     // row weights for the current delta; empty if all weights are 1
 	kept     []float32
 	counts   []float64 // total weight of each class in the current batch
@@ -44,7 +44,7 @@ type Workspace struct {
 func (p *Plan) NewWorkspace() *Workspace {
 	return &Workspace{
 		plan:           p,
-		maker:          p.computed.NewColumnEvaluator(),
+		maker:          p.computed.NewMaker(),
 		index:          make([]int, len(p.columns)),
 		fields:         make([]sparseFieldIDs, len(p.fields)),
 		quantileFrozen: make([]bool, len(p.quantiles)),
@@ -57,7 +57,7 @@ func (w *Workspace) computeAndLocateColumns(p *Plan, rows arrow.RecordBatch) (ar
 	if w.plan != p {
 		return nil, tidemill.Invalid("a workspace of another plan", "make one with this plan's NewWorkspace")
 	}
-	rows, err := w.maker.ViewWithComputedColumns(rows)
+	rows, err := w.maker.View(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (w *Workspace) columnArray(rows arrow.RecordBatch, col int) (arrow.Array, e
 
 // noteFrozenTransforms records which transforms are frozen in st. st may be nil if no transform learns.
 func (w *Workspace) noteFrozenTransforms(p *Plan, st *State) error {
-	if !p.HasLearnedTransforms() {
+	if !p.Transforms() {
 		return nil
 	}
 	if st == nil || st.plan.fingerprint != p.fingerprint {
@@ -262,16 +262,16 @@ func (w *Workspace) packIDsWithOffsets(in *engine.Inputs) error {
 	return nil
 }
 
-// FillDense fills in.Dense with the dense numbers of rows, [N × Width]. Call it after Sparse, which resets the Inputs. st
+// Numeric fills in.Dense with the dense numbers of rows, [N × Width]. Call it after Sparse, which resets the Inputs. st
 // may be newer than the state that Sparse used, because a worker receives a new state when it pulls parameters. st is
 // only read, and may be nil if the plan learns nothing.
-func (p *Plan) FillDense(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State) error {
-	return p.FillDenseExceptDeferred(w, in, rows, st, nil)
+func (p *Plan) Numeric(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State) error {
+	return p.NumericBut(w, in, rows, st, nil)
 }
 
-// FillDenseExceptDeferred fills in.Dense as Numeric does, but skips the dense numbers whose indexes are in the last argument, a
-// result of DeferredDenseIndexes. The batch may lack their columns.
-func (p *Plan) FillDenseExceptDeferred(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
+// NumericBut fills in.Dense as Numeric does, but skips the dense numbers whose indexes are in the last argument, a
+// result of LateNumbers. The batch may lack their columns.
+func (p *Plan) NumericBut(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
 	rows, err := w.computeAndLocateColumns(p, rows)
 	if err != nil {
 		return err
@@ -292,8 +292,8 @@ func (p *Plan) FillDenseExceptDeferred(w *Workspace, in *engine.Inputs, rows arr
 	return nil
 }
 
-// FillDeferredDense computes the dense numbers that an earlier call to FillDenseExceptDeferred skipped, and writes them to in.Dense.
-func (p *Plan) FillDeferredDense(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
+// Late computes the dense numbers that an earlier call to NumericBut skipped, and writes them to in.Dense.
+func (p *Plan) Late(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
 	rows, err := w.computeAndLocateColumns(p, rows)
 	if err != nil {
 		return err
@@ -322,9 +322,9 @@ func (p *Plan) fillDenseColumn(w *Workspace, in *engine.Inputs, rows arrow.Recor
 	return nil
 }
 
-// DeferredDenseIndexes returns the indexes of the dense numbers that read the given columns, in ascending order. ok is false if
+// LateNumbers returns the indexes of the dense numbers that read the given columns, in ascending order. ok is false if
 // any other input also reads one of those columns. All inputs must then wait for the columns.
-func (p *Plan) DeferredDenseIndexes(columns []string) (late []int, ok bool) {
+func (p *Plan) LateNumbers(columns []string) (late []int, ok bool) {
 	of := func(col int) bool { return col >= 0 && slices.Contains(columns, p.columns[col].Name) }
 	for j := range p.dense {
 		if of(p.dense[j].col) {

@@ -40,11 +40,11 @@ func (c *specChecker) checkExpressions() {
 // isComputedFromLabel reports whether column is computed from the label column. It returns false if the label is itself a
 // computed column.
 func (c *specChecker) isComputedFromLabel(column string) bool {
-	reads, made := c.computed.SourceColumnsOf(column)
+	reads, made := c.computed.Reads(column)
 	if !made {
 		return false
 	}
-	_, too := c.computed.SourceColumnsOf(c.s.Label.Column)
+	_, too := c.computed.Reads(c.s.Label.Column)
 	return !too && slices.Contains(reads, c.s.Label.Column)
 }
 
@@ -54,8 +54,8 @@ func (w *Workspace) appendExcludedRows(bad []BadRow, rows arrow.RecordBatch) []B
 }
 
 // AppendExcludedRows appends to bad the rows that do not satisfy the condition of m.
-func AppendExcludedRows(m *expr.ColumnEvaluator, bad []BadRow, rows arrow.RecordBatch) []BadRow {
-	out, err := m.FilteredOutRows(rows)
+func AppendExcludedRows(m *expr.Maker, bad []BadRow, rows arrow.RecordBatch) []BadRow {
+	out, err := m.Excluded(rows)
 	if err != nil {
 		return bad // the error is ignored here, because Plan.Labels reports it
 	}
@@ -81,7 +81,7 @@ func ComputedColumnExprs(s *tidemill.Spec) map[string]string {
 
 // sourceColumns returns the topic's columns from which the plan column c is derived.
 func (p *Plan) sourceColumns(c *planColumn) []Column {
-	names, made := p.computed.SourceColumnsOf(c.Name)
+	names, made := p.computed.Reads(c.Name)
 	if !made {
 		return []Column{c.Column}
 	}
@@ -92,10 +92,10 @@ func (p *Plan) sourceColumns(c *planColumn) []Column {
 	return out
 }
 
-// SourceColumnNames returns the topic's columns from which the named column is computed. For a column that is not computed, it
+// Sources returns the topic's columns from which the named column is computed. For a column that is not computed, it
 // returns that column.
-func (p *Plan) SourceColumnNames(name string) []string {
-	if names, made := p.computed.SourceColumnsOf(name); made {
+func (p *Plan) Sources(name string) []string {
+	if names, made := p.computed.Reads(name); made {
 		return names
 	}
 	return []string{name}
@@ -105,13 +105,13 @@ func (p *Plan) SourceColumnNames(name string) []string {
 func (p *Plan) TrainingColumns() []string {
 	names := p.computed.Inputs()
 	for i := range p.columns {
-		names = append(names, p.SourceColumnNames(p.columns[i].Name)...)
+		names = append(names, p.Sources(p.columns[i].Name)...)
 	}
 	return names
 }
 
-// ComputedInputColumns returns the computed columns that a prediction reads, in the job's order.
-func (p *Plan) ComputedInputColumns() []Column {
+// Computed returns the computed columns that a prediction reads, in the job's order.
+func (p *Plan) Computed() []Column {
 	var out []Column
 	for _, name := range p.computed.Names() {
 		if at, ok := p.used[name]; ok && p.columns[at].feature {
@@ -121,11 +121,11 @@ func (p *Plan) ComputedInputColumns() []Column {
 	return out
 }
 
-// EvaluateComputedColumn evaluates the named computed column for rows. The caller releases the result.
-func (p *Plan) EvaluateComputedColumn(rows arrow.RecordBatch, name string) (arrow.Array, error) {
+// Compute evaluates the named computed column for rows. The caller releases the result.
+func (p *Plan) Compute(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
-	return w.maker.EvaluateColumn(rows, name)
+	return w.maker.One(rows, name)
 }
 
 // joinProblems joins problems into one error, prefixing each with its path in the spec.
@@ -144,19 +144,19 @@ func joinProblems(problems []SpecProblem) error {
 // Rows evaluates a job's computed columns without a Plan. Feature inference uses it before a Plan can exist.
 type Rows struct {
 	computed *expr.Columns
-	maker    *expr.ColumnEvaluator
+	maker    *expr.Maker
 }
 
 // NewRows returns Rows for the columns of s that can be computed.
 func NewRows(s *tidemill.Spec, schema *arrow.Schema) *Rows {
 	made := expr.CompileSkippingInvalid(s, schema)
-	return &Rows{made, made.NewColumnEvaluator()}
+	return &Rows{made, made.NewMaker()}
 }
 
 // FilterAndCompute returns the rows that satisfy the job's condition, with the computed columns added. The caller releases the
 // result, and still owns rows.
 func (r *Rows) FilterAndCompute(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
-	out, err := r.maker.FilteredOutRows(rows)
+	out, err := r.maker.Excluded(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -166,23 +166,23 @@ func (r *Rows) FilterAndCompute(rows arrow.RecordBatch) (arrow.RecordBatch, erro
 	}
 	kept := DropRows(rows, bad)
 	defer kept.Release()
-	columns, _, err := r.maker.EvaluateAll(kept)
+	columns, _, err := r.maker.Made(kept)
 	if err != nil {
 		return nil, err
 	}
 	return r.computed.Join(kept, columns), nil
 }
 
-// ExcludedRows returns the rows that do not satisfy the job's condition, in ascending order. Check returns them too.
-func (p *Plan) ExcludedRows(rows arrow.RecordBatch) []BadRow {
+// Excluded returns the rows that do not satisfy the job's condition, in ascending order. Check returns them too.
+func (p *Plan) Excluded(rows arrow.RecordBatch) []BadRow {
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
 	return w.appendExcludedRows(nil, rows)
 }
 
-// CountInvalidComputedValues counts, per computed column, the values in rows that are missing because the result was not a number or
+// NotNumbers counts, per computed column, the values in rows that are missing because the result was not a number or
 // the input could not be parsed. It ignores rows that do not satisfy the job's condition.
-func (p *Plan) CountInvalidComputedValues(rows arrow.RecordBatch) map[string]int {
+func (p *Plan) NotNumbers(rows arrow.RecordBatch) map[string]int {
 	if len(p.computed.Names()) == 0 {
 		return nil
 	}
@@ -190,7 +190,7 @@ func (p *Plan) CountInvalidComputedValues(rows arrow.RecordBatch) map[string]int
 	defer p.pool.Put(w)
 	kept := DropRows(rows, w.appendExcludedRows(nil, rows))
 	defer kept.Release()
-	columns, none, err := w.maker.EvaluateAll(kept)
+	columns, none, err := w.maker.Made(kept)
 	if err != nil {
 		return nil // the error is ignored here, because training on these rows reports it
 	}

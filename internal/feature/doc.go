@@ -27,7 +27,7 @@
 // # Learned state
 //
 // Standardize keeps running moments. Quantile buckets and learned vocabularies collect the first learn_rows values and
-// then freeze. A batch's contribution is a delta (AppendStateDelta). It travels with the batch's push to the home shard,
+// then freeze. A batch's contribution is a delta (AppendDelta). It travels with the batch's push to the home shard,
 // which merges it into the job's State in partition order (State.Merge). The same deltas in the same order always give
 // the same bits. The part of the state that Sparse and Numeric need returns to the workers with their pulls
 // (AppendPublic). Ids that depend on learned edges include a hash of the edges, so a weight never changes its meaning.

@@ -51,7 +51,7 @@ func (p *Plan) appendSkippedRows(bad []BadRow, rows arrow.RecordBatch) []BadRow 
 	if p.from.IsZero() {
 		return bad
 	}
-	for i, ms := range p.RowTimesMillis(nil, rows) {
+	for i, ms := range p.Times(nil, rows) {
 		if ms != NoTime && ms < p.from.UnixMilli() {
 			bad = append(bad, BadRow{Row: i, Column: p.columns[p.time].Name, Reason: "it is before stream.from_event_time", Cause: tidemill.Earlier})
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// EventTimeReader reads the event times of a topic's rows, from a column of the topic or from a computed column. It is safe for
+// Clock reads the event times of a topic's rows, from a column of the topic or from a computed column. It is safe for
 // concurrent use.
-type EventTimeReader struct {
+type Clock struct {
 	fields   []arrow.Field   // the topic's columns from which the times are derived
 	zone     *zone.Converter // time zone for times that are written without a zone
 	computed *expr.Columns   // computes the time column; nil if it is a column of the topic
@@ -23,17 +23,17 @@ type EventTimeReader struct {
 }
 
 // NewEventTimeReader returns the Clock of a job. The job's time column must be valid.
-func NewEventTimeReader(s *tidemill.Spec, schema *arrow.Schema) *EventTimeReader {
-	c := &EventTimeReader{column: s.Time.Column}
+func NewEventTimeReader(s *tidemill.Spec, schema *arrow.Schema) *Clock {
+	c := &Clock{column: s.Time.Column}
 	times := *s
 	times.Where = ""
 	times.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" || m.Name != s.Time.Column })
 	if made := expr.CompileSkippingInvalid(&times, schema); made != nil {
 		c.computed = made
-		c.makers.New = func() any { return made.NewColumnEvaluator() }
+		c.makers.New = func() any { return made.NewMaker() }
 	}
 	names := []string{s.Time.Column}
-	if of, made := c.computed.SourceColumnsOf(s.Time.Column); made {
+	if of, made := c.computed.Reads(s.Time.Column); made {
 		names = of
 	}
 	for _, name := range names {
@@ -47,19 +47,19 @@ func NewEventTimeReader(s *tidemill.Spec, schema *arrow.Schema) *EventTimeReader
 }
 
 // Column returns the name of the event-time column.
-func (c *EventTimeReader) Column() string { return c.column }
+func (c *Clock) Column() string { return c.column }
 
 // Fields returns the topic's columns from which the times are derived.
-func (c *EventTimeReader) Fields() []arrow.Field { return c.fields }
+func (c *Clock) Fields() []arrow.Field { return c.fields }
 
-// EventTimesMayLackZone reports whether the job's event times may lack a time zone, judging by the type of their column.
-func (p *Plan) EventTimesMayLackZone() bool {
+// TimeIsLocal reports whether the job's event times may lack a time zone, judging by the type of their column.
+func (p *Plan) TimeIsLocal() bool {
 	return p.time >= 0 && (p.columns[p.time].class == classText || p.columns[p.time].local)
 }
 
-// RowTimesMillis returns each row's time in Unix milliseconds, or NoTime for a row without a time. It reuses dst if that is
+// Times returns each row's time in Unix milliseconds, or NoTime for a row without a time. It reuses dst if that is
 // large enough. The result is empty if rows lacks a column from which the times are derived.
-func (c *EventTimeReader) RowTimesMillis(dst []int64, rows arrow.RecordBatch) []int64 {
+func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	for _, f := range c.fields {
 		if !rows.Schema().HasField(f.Name) {
 			return dst[:0]
@@ -68,9 +68,9 @@ func (c *EventTimeReader) RowTimesMillis(dst []int64, rows arrow.RecordBatch) []
 	if c.computed == nil {
 		return columnToUnixMillisInZone(dst, rows.Column(rows.Schema().FieldIndices(c.column)[0]), c.zone)
 	}
-	m := c.makers.Get().(*expr.ColumnEvaluator)
+	m := c.makers.Get().(*expr.Maker)
 	defer c.makers.Put(m)
-	col, err := m.EvaluateColumn(rows, c.column)
+	col, err := m.One(rows, c.column)
 	if err != nil {
 		return dst[:0]
 	}

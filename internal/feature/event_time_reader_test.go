@@ -65,7 +65,7 @@ func TestEventTimes(t *testing.T) {
 			continue
 		}
 		clock := NewEventTimeReader(s, schema)
-		for _, times := range [][]int64{p.RowTimesMillis(nil, rows), clock.RowTimesMillis(nil, rows)} {
+		for _, times := range [][]int64{p.Times(nil, rows), clock.Times(nil, rows)} {
 			if len(times) != 2 || times[0] != at.UnixMilli() || times[1] != NoTime {
 				t.Errorf("%s: %v, want %d and none", name, times, at.UnixMilli())
 			}

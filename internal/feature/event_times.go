@@ -12,13 +12,13 @@ import (
 // NoTime is the event time of a row that has none.
 const NoTime = engine.NoTime
 
-// EventTimeRange returns the earliest and latest event time of rows, in Unix milliseconds. ok is false if the spec names no
+// EventTimes returns the earliest and latest event time of rows, in Unix milliseconds. ok is false if the spec names no
 // time column or no row has a time. A time column holds timestamps, dates, Unix times (see unixMillis) or text that
 // tidemill.ParseTime accepts. Null and unparsable times are skipped.
-func (p *Plan) EventTimeRange(rows arrow.RecordBatch) (min, max int64, ok bool) {
+func (p *Plan) EventTimes(rows arrow.RecordBatch) (min, max int64, ok bool) {
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
-	w.millis = p.RowTimesMillis(w.millis, rows)
+	w.millis = p.Times(w.millis, rows)
 	min, max = math.MaxInt64, math.MinInt64
 	for _, ms := range w.millis {
 		if ms == NoTime {
@@ -38,18 +38,18 @@ func (p *Plan) EventTimeRange(rows arrow.RecordBatch) (min, max int64, ok bool) 
 	return min, max, true
 }
 
-// RowTimesMillis returns the event time of each row in Unix milliseconds, or NoTime if it is null or unparsable. It reuses dst
+// Times returns the event time of each row in Unix milliseconds, or NoTime if it is null or unparsable. It reuses dst
 // if that is large enough. The result is empty if the spec names no time column or rows lacks it.
-func (p *Plan) RowTimesMillis(dst []int64, rows arrow.RecordBatch) []int64 {
+func (p *Plan) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	dst = dst[:0]
 	if p.time < 0 {
 		return dst
 	}
-	if _, made := p.computed.SourceColumnsOf(p.columns[p.time].Name); made {
+	if _, made := p.computed.Reads(p.columns[p.time].Name); made {
 		w := p.borrowWorkspace()
 		defer p.pool.Put(w)
 		var err error
-		if rows, err = w.maker.ViewWithComputedColumns(rows); err != nil {
+		if rows, err = w.maker.View(rows); err != nil {
 			return dst
 		}
 	}

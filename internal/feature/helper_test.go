@@ -56,7 +56,7 @@ func inputs(t testing.TB, p *Plan, rows arrow.RecordBatch, st *State) *engine.In
 	if err := p.Sparse(w, in, rows, st); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.FillDense(w, in, rows, st); err != nil {
+	if err := p.Numeric(w, in, rows, st); err != nil {
 		t.Fatal(err)
 	}
 	if in.N != int(rows.NumRows()) || len(in.Offsets) != in.N*in.Fields+1 || len(in.Dense) != in.N*in.Width || int(in.Offsets[len(in.Offsets)-1]) != len(in.IDs) {
@@ -84,7 +84,7 @@ func one(t testing.TB, in *engine.Inputs, row, field int) uint64 {
 // learn merges the delta of rows into st.
 func learn(t testing.TB, p *Plan, st *State, rows arrow.RecordBatch) {
 	t.Helper()
-	delta, err := p.AppendStateDelta(nil, p.NewWorkspace(), rows)
+	delta, err := p.AppendDelta(nil, p.NewWorkspace(), rows)
 	if err != nil {
 		t.Fatal(err)
 	}

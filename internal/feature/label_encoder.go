@@ -178,7 +178,7 @@ func (l *labelEncoder) read(dst []float32, w *Workspace, arr arrow.Array) error 
 func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	in.Times = in.Times[:0]
 	if p.timed {
-		in.Times = p.RowTimesMillis(in.Times, rows)
+		in.Times = p.Times(in.Times, rows)
 	}
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
@@ -191,7 +191,7 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 		in.Weights = in.Weights[:0]
 		return nil
 	}
-	rows, err := w.maker.ViewWithComputedColumns(rows)
+	rows, err := w.maker.View(rows)
 	if err != nil {
 		return err
 	}

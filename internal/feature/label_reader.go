@@ -38,7 +38,7 @@ func (t *LabelReader) Read(rows arrow.RecordBatch) (labels, weights []float64, e
 	p := t.plan
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
-	if rows, err = w.maker.ViewWithComputedColumns(rows); err != nil {
+	if rows, err = w.maker.View(rows); err != nil {
 		return nil, nil, err
 	}
 	arr, err := p.columnArray(rows, p.label.col)

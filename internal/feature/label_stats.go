@@ -37,8 +37,8 @@ func initializesFromLabelStats(s *tidemill.Spec) bool {
 	return edition.BaselineStart.In(s.Rules) && s.Architecture.Kind != tidemill.Graph && s.Architecture.Kind != tidemill.Auto
 }
 
-// InitializesFromLabelStats reports whether the plan's models are initialized from label statistics (engine.BaselineStartModel).
-func (p *Plan) InitializesFromLabelStats() bool { return p.starts }
+// Starts reports whether the plan's models are initialized from label statistics (engine.BaselineStartModel).
+func (p *Plan) Starts() bool { return p.starts }
 
 // classCount returns the number of per-class counts in the label statistics.
 func (p *Plan) classCount() int {
@@ -88,7 +88,7 @@ func (r *stateDecoder) labelStats(counts []float64) labelStats {
 }
 
 // Start copies the label statistics in st to in.Start, from which the engine derives the model's initial scores.
-// Plan.FillDense calls it too.
+// Plan.Numeric calls it too.
 func (p *Plan) Start(in *engine.Inputs, st *State) {
 	if !p.starts || st == nil {
 		in.Start = engine.Start{}

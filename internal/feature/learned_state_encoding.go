@@ -105,7 +105,7 @@ func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 // AppendPublic appends only what Sparse and Numeric need. Where the plan learns nothing it
 // appends nothing.
 func (s *State) AppendPublic(dst []byte) ([]byte, error) {
-	if !s.plan.HasLearnedState() {
+	if !s.plan.Learns() {
 		return dst, nil
 	}
 	return s.appendEncoded(dst, formPublic), nil
@@ -203,7 +203,7 @@ func (p *Plan) ReadState(st *State, data []byte) error {
 	if st.plan.fingerprint != p.fingerprint {
 		return tidemill.Invalid("a transform state of another plan", "make one with this plan's NewState")
 	}
-	if len(data) == 0 && !p.HasLearnedState() {
+	if len(data) == 0 && !p.Learns() {
 		return nil
 	}
 	err := st.decode(data)

@@ -42,11 +42,11 @@ func TestMergeOfSplits(t *testing.T) {
 			part := rows.NewSlice(int64(lo), int64(hi))
 			// A worker that has seen the frozen state sends smaller deltas, with the same result.
 			if rapid.Bool().Draw(rt, "told") {
-				if err := p.FillDense(w, new(engine.Inputs), part, split); err != nil {
+				if err := p.Numeric(w, new(engine.Inputs), part, split); err != nil {
 					rt.Fatal(err)
 				}
 			}
-			delta, err := p.AppendStateDelta(nil, w, part)
+			delta, err := p.AppendDelta(nil, w, part)
 			if err != nil {
 				rt.Fatal(err)
 			}
@@ -107,7 +107,7 @@ func TestStateRoundTrip(t *testing.T) {
 		if !bytes.Equal(full, mustAppend(rt, back.AppendBinary)) || !bytes.Equal(public, mustAppend(rt, worker.AppendPublic)) {
 			rt.Fatal("written again, the bytes differ")
 		}
-		if back.Frozen() != st.Frozen() || worker.Frozen() != st.Frozen() || p.IsIDMappingFrozen(st) != p.IsIDMappingFrozen(worker) {
+		if back.Frozen() != st.Frozen() || worker.Frozen() != st.Frozen() || p.SparseFrozen(st) != p.SparseFrozen(worker) {
 			rt.Fatal("what is frozen differs")
 		}
 		learn(t, p, st, second)
@@ -135,7 +135,7 @@ func TestQuantilesFreeze(t *testing.T) {
 	rows := batch(t, schema, `{"x":1}`, `{"x":null}`, `{"x":2}`, `{"x":3}`, `{"x":4}`, `{"x":1000}`)
 	st := p.NewState()
 	seed := featureHashSeed("x")
-	if p.IsIDMappingFrozen(nil) || p.IsIDMappingFrozen(st) || st.Frozen() != 0 || !p.HasLearnedState() {
+	if p.SparseFrozen(nil) || p.SparseFrozen(st) || st.Frozen() != 0 || !p.Learns() {
 		t.Error("an empty state counts as frozen")
 	}
 	learn(t, p, st, rows.NewSlice(0, 4)) // these rows have three non-null values
@@ -149,11 +149,11 @@ func TestQuantilesFreeze(t *testing.T) {
 			t.Errorf("row %d before freezing: %x", i, in.IDs[i])
 		}
 	}
-	if p.IsIDMappingFrozen(st) {
+	if p.SparseFrozen(st) {
 		t.Error("frozen too early")
 	}
 	learn(t, p, st, rows.NewSlice(4, 6)) // the edges freeze after the first of these two values, so the second is not used
-	if !p.IsIDMappingFrozen(st) || !slices.Equal(st.quantiles[0].edges, []float64{3}) {
+	if !p.SparseFrozen(st) || !slices.Equal(st.quantiles[0].edges, []float64{3}) {
 		t.Fatalf("edges %v", st.quantiles[0].edges)
 	}
 	in = inputs(t, p, rows, st)
@@ -200,7 +200,7 @@ func TestPartialState(t *testing.T) {
 		t.Fatal(err)
 	}
 	rows := batch(t, wideSchema(), `{"f64":1}`)
-	delta, err := p.AppendStateDelta(nil, p.NewWorkspace(), rows)
+	delta, err := p.AppendDelta(nil, p.NewWorkspace(), rows)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,8 +217,8 @@ func TestNothingLearned(t *testing.T) {
 	schema := fields("x", arrow.PrimitiveTypes.Float64, "y", arrow.PrimitiveTypes.Int8)
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x"}), schema)
 	st := p.NewState()
-	delta, err := p.AppendStateDelta(nil, p.NewWorkspace(), batch(t, schema, `{"x":1}`))
-	if err != nil || len(delta) != 0 || st.Merge(delta) != nil || len(mustAppend(t, st.AppendPublic)) != 0 || !p.IsIDMappingFrozen(nil) || p.HasLearnedState() {
+	delta, err := p.AppendDelta(nil, p.NewWorkspace(), batch(t, schema, `{"x":1}`))
+	if err != nil || len(delta) != 0 || st.Merge(delta) != nil || len(mustAppend(t, st.AppendPublic)) != 0 || !p.SparseFrozen(nil) || p.Learns() {
 		t.Errorf("delta %x, %v", delta, err)
 	}
 	for _, b := range [][]byte{nil, mustAppend(t, st.AppendBinary)} {
@@ -237,7 +237,7 @@ func TestDamagedBytes(t *testing.T) {
 	}
 	rows := batch(t, wideSchema(), text...)
 	st := p.NewState()
-	delta, err := p.AppendStateDelta(nil, p.NewWorkspace(), rows)
+	delta, err := p.AppendDelta(nil, p.NewWorkspace(), rows)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -305,7 +305,7 @@ func FuzzLoadState(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		delta, err := p.AppendStateDelta(nil, p.NewWorkspace(), rows)
+		delta, err := p.AppendDelta(nil, p.NewWorkspace(), rows)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -323,7 +323,7 @@ func FuzzLoadState(f *testing.F) {
 func FuzzMerge(f *testing.F) {
 	p := fuzzPlan(f)
 	for _, row := range []string{`{}`, `{"f64":1,"i64":2,"text":"t3","words":"a b c"}`} {
-		delta, err := p.AppendStateDelta(nil, p.NewWorkspace(), batch(f, wideSchema(), row, row))
+		delta, err := p.AppendDelta(nil, p.NewWorkspace(), batch(f, wideSchema(), row, row))
 		if err != nil {
 			f.Fatal(err)
 		}

@@ -7,24 +7,24 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// AppendStateDelta appends to dst the contribution of rows to the learned state: the moments of standardized columns, and
+// AppendDelta appends to dst the contribution of rows to the learned state: the moments of standardized columns, and
 // sample values for the bucket edges and vocabularies that are still being learned. It omits the samples for those that
 // were already frozen when workspace w was last used with Sparse or Numeric, because freezing is permanent. If the plan
 // learns nothing, it appends nothing. The rows must have passed Check.
-func (p *Plan) AppendStateDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]byte, error) {
+func (p *Plan) AppendDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]byte, error) {
 	if p.starts {
 		if err := p.Labels(&w.labelled, rows); err != nil {
 			return dst, err
 		}
 	}
-	return p.AppendStateDeltaFromInputs(dst, w, rows, &w.labelled)
+	return p.AppendDeltaOf(dst, w, rows, &w.labelled)
 }
 
-// AppendStateDeltaFromInputs appends a batch's contribution to the learned state, as AppendStateDelta does, but reuses the labels and
+// AppendDeltaOf appends a batch's contribution to the learned state, as AppendDelta does, but reuses the labels and
 // weights that Plan.Labels has written to the given Inputs. rows may be nil if no transform learns (see
-// Plan.HasLearnedTransforms).
-func (p *Plan) AppendStateDeltaFromInputs(dst []byte, w *Workspace, rows arrow.RecordBatch, in *engine.Inputs) ([]byte, error) {
-	if !p.HasLearnedState() {
+// Plan.Transforms).
+func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, in *engine.Inputs) ([]byte, error) {
+	if !p.Learns() {
 		return dst, nil
 	}
 	start := len(dst)
@@ -32,7 +32,7 @@ func (p *Plan) AppendStateDeltaFromInputs(dst []byte, w *Workspace, rows arrow.R
 	if p.starts {
 		dst = p.appendBatchLabelStats(dst, w, in)
 	}
-	if !p.HasLearnedTransforms() {
+	if !p.Transforms() {
 		return dst, nil
 	}
 	rows, err := w.computeAndLocateColumns(p, rows)

@@ -347,9 +347,9 @@ func (p *Plan) Columns() []Column {
 	return cols
 }
 
-// SelectPredictionColumns returns rows reduced to the columns that a prediction needs, plus the columns in others. A topic may have many
+// Only returns rows reduced to the columns that a prediction needs, plus the columns in others. A topic may have many
 // more, including long texts. The caller releases the result.
-func (p *Plan) SelectPredictionColumns(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBatch {
+func (p *Plan) Only(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBatch {
 	needed := p.Columns()
 	var fields []arrow.Field
 	var columns []arrow.Array
@@ -362,17 +362,17 @@ func (p *Plan) SelectPredictionColumns(rows arrow.RecordBatch, others []arrow.Fi
 	return array.NewRecordBatch(arrow.NewSchema(fields, &meta), columns, rows.NumRows())
 }
 
-// HasLearnedState reports whether the plan learns state from rows, either for its transforms or as label statistics.
-func (p *Plan) HasLearnedState() bool { return p.starts || p.HasLearnedTransforms() }
+// Learns reports whether the plan learns state from rows, either for its transforms or as label statistics.
+func (p *Plan) Learns() bool { return p.starts || p.Transforms() }
 
-// HasLearnedTransforms reports whether any transform learns from the rows it sees.
-func (p *Plan) HasLearnedTransforms() bool {
+// Transforms reports whether any transform learns from the rows it sees.
+func (p *Plan) Transforms() bool {
 	return len(p.standardized)+len(p.quantiles)+len(p.vocabs) > 0
 }
 
-// IsIDMappingFrozen reports whether ids no longer depend on state that can still change, so that
+// SparseFrozen reports whether ids no longer depend on state that can still change, so that
 // Sparse may run ahead of the state. st may be nil where nothing is learned.
-func (p *Plan) IsIDMappingFrozen(st *State) bool {
+func (p *Plan) SparseFrozen(st *State) bool {
 	if p.moving {
 		return false
 	}

@@ -35,7 +35,7 @@ func TestSharedIDsAndAttention(t *testing.T) {
 		tidemill.FeatureSpec{Column: "skus", IDs: "article", Hash: &tidemill.HashSpec{Buckets: 1000}, MultiHot: &tidemill.MultiHot{}},
 		tidemill.FeatureSpec{Name: "own", Column: "item"},
 	), rankingSchema())
-	if want := []engine.AttentionField{{Field: 1, Target: 0, Strength: 5, Max: 3}}; !slices.Equal(p.Shape().Attended, want) || p.Shape().Fields != 6 {
+	if want := []engine.Attended{{Field: 1, Target: 0, Strength: 5, Max: 3}}; !slices.Equal(p.Shape().Attended, want) || p.Shape().Fields != 6 {
 		t.Fatalf("shape %+v", p.Shape())
 	}
 	in := inputs(t, p, batch(t, rankingSchema(), `{"item":"a","seen":["b","a","a","c"],"sku":7,"skus":[7,7]}`, `{"item":"b","seen":[],"sku":1}`), nil)
@@ -94,7 +94,7 @@ func TestVectorEqualsAColumnPerElement(t *testing.T) {
 		p := compile(t, job(features...), rankingSchema())
 		st := p.NewState()
 		learn(t, p, st, rows)
-		carried, _, err := p.WarmStartState(st, func(string) bool { return true })
+		carried, _, err := p.CarryState(st, func(string) bool { return true })
 		if err != nil || len(p.Check(rows, true)) > 0 {
 			t.Fatal(err, p.Check(rows, true))
 		}
@@ -119,7 +119,7 @@ func TestBadVectors(t *testing.T) {
 	if !slices.EqualFunc(got, want, strings.HasPrefix) {
 		t.Errorf("bad rows %q, want %q", got, want)
 	}
-	if err := p.FillDense(p.NewWorkspace(), new(engine.Inputs), rows, nil); err == nil || !strings.Contains(err.Error(), "row 1") {
+	if err := p.Numeric(p.NewWorkspace(), new(engine.Inputs), rows, nil); err == nil || !strings.Contains(err.Error(), "row 1") {
 		t.Errorf("rows that were not checked give the error %v", err)
 	}
 	if length, same := MostCommonVectorLength([]arrow.Array{rows.Column(4)}); length != 2 || same {

@@ -201,11 +201,11 @@ func TestTimeTypes(t *testing.T) {
 		s := job(tidemill.FeatureSpec{Column: "t", Hash: &tidemill.HashSpec{}})
 		s.Time.Column = "t"
 		p := compile(t, s, schema)
-		lo, hi, ok := p.EventTimeRange(rows)
+		lo, hi, ok := p.EventTimes(rows)
 		if !ok || lo != day*dayMillis || hi != lo {
 			t.Errorf("%s: %d %d %v", c.dt, lo, hi, ok)
 		}
-		if _, _, ok := p.EventTimeRange(rows.NewSlice(0, 1)); ok {
+		if _, _, ok := p.EventTimes(rows.NewSlice(0, 1)); ok {
 			t.Errorf("%s: a null time counts", c.dt)
 		}
 		if columnTypeClassOf(c.dt) == classTime {
@@ -435,7 +435,7 @@ func TestSplitInvariance(t *testing.T) {
 		for lo := 0; lo < n; {
 			hi := rapid.IntRange(lo+1, n).Draw(rt, "cut")
 			part := rows.NewSlice(int64(lo), int64(hi))
-			if err := p.FillDense(w, in, part, st); err != nil {
+			if err := p.Numeric(w, in, part, st); err != nil {
 				rt.Fatal(err)
 			}
 			dense := slices.Clone(in.Dense)
@@ -481,14 +481,14 @@ func TestMissingAndWrongColumns(t *testing.T) {
 	if err := p.Sparse(w, in, noB, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `column "b" is missing`) {
 		t.Errorf("missing text: %v", err)
 	}
-	if err := p.FillDense(w, in, noB, nil); err != nil {
+	if err := p.Numeric(w, in, noB, nil); err != nil {
 		t.Errorf("numeric: %v", err)
 	}
 	if err := p.Labels(in, noB); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("missing label: %v", err)
 	}
 	swapped := batch(t, fields("a", arrow.BinaryTypes.String, "b", arrow.PrimitiveTypes.Float64), `{"a":"x","b":1}`)
-	if err := p.FillDense(w, in, swapped, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `column "a"`) {
+	if err := p.Numeric(w, in, swapped, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `column "a"`) {
 		t.Errorf("text for a number: %v", err)
 	}
 	if err := compile(t, wideSpec(), wideSchema()).Sparse(w, in, noB, nil); !errors.Is(err, tidemill.ErrInvalid) {
@@ -535,7 +535,7 @@ func TestConcurrentUse(t *testing.T) {
 				if bad := p.Check(sub, true); bad != nil {
 					return fmt.Errorf("bad rows %v", bad)
 				}
-				if err := errors.Join(p.Sparse(w, in, sub, st), p.FillDense(w, in, sub, st), p.Labels(in, sub)); err != nil {
+				if err := errors.Join(p.Sparse(w, in, sub, st), p.Numeric(w, in, sub, st), p.Labels(in, sub)); err != nil {
 					return err
 				}
 				if !slices.Equal(in.IDs, want.IDs) {

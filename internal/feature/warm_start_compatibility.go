@@ -214,11 +214,11 @@ func definitionOf(f *tidemill.FeatureSpec, c columnTypeClass, dense bool) Defini
 	return s
 }
 
-// WarmStartState returns a state for p that takes over the learned state of another plan, for a warm start. It carries the
+// CarryState returns a state for p that takes over the learned state of another plan, for a warm start. It carries the
 // features for which the function same returns true; their meaning and learning parameters must be unchanged. All other
 // features start afresh. It also returns the names of the carried features, in p's order. The source state is not
 // changed and shares no memory with the result.
-func (p *Plan) WarmStartState(from *State, same func(name string) bool) (*State, []string, error) {
+func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []string, error) {
 	if from.partial {
 		return nil, nil, tidemill.Invalid("a transform state without samples cannot be carried over", "carry over the state of the home shard")
 	}

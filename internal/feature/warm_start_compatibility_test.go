@@ -54,7 +54,7 @@ func TestCarryState(t *testing.T) {
 			r.Fatal(err)
 		}
 		always := func(string) bool { return true }
-		same, names, err := p.WarmStartState(st, always)
+		same, names, err := p.CarryState(st, always)
 		if err != nil {
 			r.Fatal(err)
 		}
@@ -68,18 +68,18 @@ func TestCarryState(t *testing.T) {
 		if err != nil {
 			r.Fatal(err)
 		}
-		there, _, err := p2.WarmStartState(st, always)
+		there, _, err := p2.CarryState(st, always)
 		if err != nil {
 			r.Fatal(err)
 		}
-		back, _, err := p.WarmStartState(there, always)
+		back, _, err := p.CarryState(there, always)
 		if err != nil {
 			r.Fatal(err)
 		}
 		if after, err := back.AppendBinary(nil); err != nil || !bytes.Equal(before, after) {
 			r.Fatalf("there and back: %v", err)
 		}
-		some, names, err := p.WarmStartState(st, func(name string) bool { return name == "b" })
+		some, names, err := p.CarryState(st, func(name string) bool { return name == "b" })
 		if err != nil || !slices.Equal(names, []string{"b"}) || some.moments[1] != st.moments[1] || some.moments[0] != (moments{}) ||
 			some.quantiles[0].frozen || len(some.quantiles[0].samples) > 0 || some.vocabs[0].frozen || some.vocabs[0].rows > 0 {
 			r.Fatalf("carried %v, %v: %+v", names, err, some)
@@ -90,7 +90,7 @@ func TestCarryState(t *testing.T) {
 	})
 }
 
-// A worker's state lacks the samples, so WarmStartState rejects it.
+// A worker's state lacks the samples, so CarryState rejects it.
 func TestCarryStateNeedsAll(t *testing.T) {
 	p, err := Compile(carrySpec(), carrySchema)
 	if err != nil {
@@ -104,7 +104,7 @@ func TestCarryStateNeedsAll(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := p.WarmStartState(st, func(string) bool { return true }); err == nil {
+	if _, _, err := p.CarryState(st, func(string) bool { return true }); err == nil {
 		t.Error("carried a state without samples")
 	}
 }

@@ -101,11 +101,11 @@ func (l *JobTopic) Schema() *arrow.Schema {
 
 // EventTimeReader returns the reader of the event times in the topic's stored rows, or nil if plan needs none or they are not
 // known.
-func (l *JobTopic) EventTimeReader(plan *windowed.Plan) *feature.EventTimeReader {
-	if l.route != nil && plan.NeedsEventTime() {
+func (l *JobTopic) EventTimeReader(plan *windowed.Plan) *feature.Clock {
+	if l.route != nil && plan.Timed() {
 		return l.route.EventTimeReader(l.spec.Time, l.Info.Schema)
 	}
-	return plan.EventTimeReader()
+	return plan.Clock()
 }
 
 // UpstreamPipeLookback returns how far the pipes between the topic and the job's own look back in event time.

@@ -20,8 +20,8 @@ func (l *JobTopic) WindowBackfillOffset(ctx context.Context, plan *windowed.Plan
 	if offset <= first {
 		return offset, nil
 	}
-	if !plan.NeedsEventTime() {
-		return max(first, offset-plan.MaxLookbackRows()), nil
+	if !plan.Timed() {
+		return max(first, offset-plan.RowsBack()), nil
 	}
 	clock := l.EventTimeReader(plan)
 	now, known, err := l.MedianEventTimeAt(ctx, clock, p, max(first, offset-clockRows), offset)
@@ -30,8 +30,8 @@ func (l *JobTopic) WindowBackfillOffset(ctx context.Context, plan *windowed.Plan
 	}
 	// Both future rows and the rows in their windows may be late, so the allowed lateness counts twice. A window can
 	// also extend up to one tile beyond its length.
-	least := now - 2*l.spec.Time.MaxOutOfOrder.Milliseconds() - (plan.MaxLookbackTime()+l.UpstreamPipeLookback()).Milliseconds()*5/4
-	for back := max(4*clockRows, plan.MaxLookbackRows()); ; back *= 2 {
+	least := now - 2*l.spec.Time.MaxOutOfOrder.Milliseconds() - (plan.Longest()+l.UpstreamPipeLookback()).Milliseconds()*5/4
+	for back := max(4*clockRows, plan.RowsBack()); ; back *= 2 {
 		from := max(first, offset-back)
 		if from == first {
 			return first, nil
@@ -68,7 +68,7 @@ func (l *JobTopic) Seek(ctx context.Context, plan *windowed.Plan, ms int64) (tid
 }
 
 // MedianEventTimeAt returns the median event time of the first rows of partition p in [from, end). clock may be nil.
-func (l *JobTopic) MedianEventTimeAt(ctx context.Context, clock *feature.EventTimeReader, p int, from, end int64) (ms int64, known bool, err error) {
+func (l *JobTopic) MedianEventTimeAt(ctx context.Context, clock *feature.Clock, p int, from, end int64) (ms int64, known bool, err error) {
 	if clock == nil {
 		return 0, false, nil
 	}
@@ -77,7 +77,7 @@ func (l *JobTopic) MedianEventTimeAt(ctx context.Context, clock *feature.EventTi
 		if err != nil {
 			return 0, false, err
 		}
-		times = append(times, clock.RowTimesMillis(nil, b.Rows)...)
+		times = append(times, clock.Times(nil, b.Rows)...)
 	}
 	times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
 	if len(times) == 0 {
@@ -95,7 +95,7 @@ type topicPosition struct {
 
 // eventTimeAt returns the event time at a place, or feature.NoTime. It remembers the result, because each read fetches whole
 // messages, and all searches begin at the same places.
-func (l *JobTopic) eventTimeAt(ctx context.Context, clock *feature.EventTimeReader, at topicPosition) (int64, error) {
+func (l *JobTopic) eventTimeAt(ctx context.Context, clock *feature.Clock, at topicPosition) (int64, error) {
 	if ms, ok := l.probes[at]; ok {
 		return ms, nil
 	}

@@ -47,7 +47,7 @@ func (l *JobTopic) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge 
 	f := &WindowFollower{Cursor: l.Cursor(at, merge || l.spec.Train.Lanes > 0 || !l.own), plan: plan}
 	for p := range at {
 		if p == 0 || !f.merged {
-			f.Pages = append(f.Pages, plan.NewPages())
+			f.Pages = append(f.Pages, plan.Pages())
 		}
 	}
 	return f
@@ -101,7 +101,7 @@ func (f *WindowFollower) Resume(ctx context.Context, l *JobTopic, start Start) e
 			}
 		}
 		if start.Live {
-			appended, err := l.Topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.MaxLookbackTime()-l.UpstreamPipeLookback()-l.spec.Time.MaxOutOfOrder))
+			appended, err := l.Topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.Longest()-l.UpstreamPipeLookback()-l.spec.Time.MaxOutOfOrder))
 			if err != nil {
 				return err
 			}
@@ -109,7 +109,7 @@ func (f *WindowFollower) Resume(ctx context.Context, l *JobTopic, start Start) e
 		}
 		f.Next, f.Incomplete = append(f.Next, from), f.Incomplete || from > 0 && from == first[p]
 		if len(f.Pages) == 0 || !f.merged {
-			f.Pages = append(f.Pages, f.plan.NewPages())
+			f.Pages = append(f.Pages, f.plan.Pages())
 		}
 	}
 	for p := range f.Next {
@@ -124,14 +124,14 @@ func (f *WindowFollower) Resume(ctx context.Context, l *JobTopic, start Start) e
 func (f *WindowFollower) Add(p TopicBatch) error {
 	switch {
 	case f.merged:
-		return f.plan.AddRowsToPages(f.Pages[0], p.Rows)
+		return f.plan.Note(f.Pages[0], p.Rows)
 	case p.Span == nil:
-		return f.plan.AddRowsToPages(f.Pages[p.Partition], p.Rows)
+		return f.plan.Note(f.Pages[p.Partition], p.Rows)
 	}
 	parts, err := merged.Split(p.Batch, *p.Span)
 	for _, part := range parts {
 		if err == nil {
-			err = f.plan.AddRowsToPages(f.Pages[part.Partition], part.Rows)
+			err = f.plan.Note(f.Pages[part.Partition], part.Rows)
 		}
 		part.Rows.Release()
 	}

@@ -34,8 +34,8 @@ type client struct {
 }
 
 // Judged implements Service.
-func (c *client) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*GateRecords, error) {
-	j := &GateRecords{Versions: []Version{}, Served: []ChampionLosses{}, Changes: []ChampionChange{}} // empty lists are printed as [], not null
+func (c *client) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*Judged, error) {
+	j := &Judged{Versions: []Version{}, Served: []Served{}, Changes: []Change{}} // empty lists are printed as [], not null
 	m, err := c.typed.Judged(ctx, &historypb.JudgedRequest{Model: model, VersionsAfter: versionsAfter, ChangesAfter: changesAfter})
 	if rpc.IsUnimplemented(err) {
 		return j, c.sendLegacyCommand(ctx, "", VerbJudged, map[string]string{
@@ -46,8 +46,8 @@ func (c *client) Judged(ctx context.Context, model string, versionsAfter, change
 }
 
 // Learned implements Service.
-func (c *client) Learned(ctx context.Context, job string) (progress.LearningCurve, error) {
-	curve := progress.LearningCurve{Windows: []progress.LossWindow{}}
+func (c *client) Learned(ctx context.Context, job string) (progress.Curve, error) {
+	curve := progress.Curve{Windows: []progress.Window{}}
 	m, err := c.typed.Learned(ctx, &historypb.JobRequest{Job: job})
 	if rpc.IsUnimplemented(err) {
 		err = c.sendLegacyCommand(ctx, job, VerbLearned, nil, &curve)
@@ -58,8 +58,8 @@ func (c *client) Learned(ctx context.Context, job string) (progress.LearningCurv
 }
 
 // Matters implements Service.
-func (c *client) Matters(ctx context.Context, model string) (*ColumnImportance, error) {
-	out := new(ColumnImportance)
+func (c *client) Matters(ctx context.Context, model string) (*Matters, error) {
+	out := new(Matters)
 	m, err := c.typed.Matters(ctx, &historypb.ModelRequest{Model: model})
 	if rpc.IsUnimplemented(err) {
 		return out, c.sendLegacyCommand(ctx, "", VerbMatters, map[string]string{"model": model}, out)
@@ -68,8 +68,8 @@ func (c *client) Matters(ctx context.Context, model string) (*ColumnImportance, 
 }
 
 // Curves implements Service. Unlike the other methods, it cannot fall back to the Command RPC on an older node.
-func (c *client) Curves(ctx context.Context, model string) (*VersionEvaluation, error) {
-	e := new(VersionEvaluation)
+func (c *client) Curves(ctx context.Context, model string) (*Evaluation, error) {
+	e := new(Evaluation)
 	m, err := c.typed.Curves(ctx, &historypb.ModelRequest{Model: model})
 	if rpc.IsUnimplemented(err) {
 		return nil, tidemill.Invalid("the leading node is of an older release, which cannot evaluate a version", "upgrade it")

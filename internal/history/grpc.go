@@ -16,14 +16,14 @@ import (
 type Service interface {
 	// Judged returns a model's versions, gate decisions and champion changes, starting after the given version number
 	// and champion record number. If both numbers are 0, it returns the whole history.
-	Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*GateRecords, error)
+	Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*Judged, error)
 	// Learned returns a job's progressive validation curve.
-	Learned(ctx context.Context, job string) (progress.LearningCurve, error)
+	Learned(ctx context.Context, job string) (progress.Curve, error)
 	// Matters measures the importance of a recent version's columns. It returns tidemill.ErrNotFound if no version has
 	// enough unseen rows.
-	Matters(ctx context.Context, model string) (*ColumnImportance, error)
+	Matters(ctx context.Context, model string) (*Matters, error)
 	// Curves evaluates a recent version. It returns tidemill.ErrNotFound if no version has enough unseen rows.
-	Curves(ctx context.Context, model string) (*VersionEvaluation, error)
+	Curves(ctx context.Context, model string) (*Evaluation, error)
 	// Rivals lists the versions and jobs that are compared on a model's newest rows. If model is "", it lists those of
 	// all models.
 	Rivals(ctx context.Context, model string) ([]wire.Contender, error)

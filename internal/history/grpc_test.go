@@ -53,24 +53,24 @@ func fill(v reflect.Value, n *int) {
 // fixed is a stub that answers both the Service methods and the older Command RPC with the values of its fields. Its
 // Judged method also echoes its arguments.
 type fixed struct {
-	History    GateRecords
-	Curve      progress.LearningCurve
-	Importance ColumnImportance
-	Evaluation VersionEvaluation
+	History    Judged
+	Curve      progress.Curve
+	Importance Matters
+	Evaluation Evaluation
 	Contenders []wire.Contender
 }
 
-func (f *fixed) Judged(_ context.Context, model string, versionsAfter, changesAfter int64) (*GateRecords, error) {
+func (f *fixed) Judged(_ context.Context, model string, versionsAfter, changesAfter int64) (*Judged, error) {
 	j := f.History
 	j.Model, j.Seq = model, 100*versionsAfter+changesAfter
 	return &j, nil
 }
 
-func (f *fixed) Learned(context.Context, string) (progress.LearningCurve, error) { return f.Curve, nil }
-func (f *fixed) Matters(context.Context, string) (*ColumnImportance, error) {
+func (f *fixed) Learned(context.Context, string) (progress.Curve, error) { return f.Curve, nil }
+func (f *fixed) Matters(context.Context, string) (*Matters, error) {
 	return &f.Importance, nil
 }
-func (f *fixed) Curves(context.Context, string) (*VersionEvaluation, error) {
+func (f *fixed) Curves(context.Context, string) (*Evaluation, error) {
 	return &f.Evaluation, nil
 }
 func (f *fixed) Rivals(context.Context, string) ([]wire.Contender, error) { return f.Contenders, nil }
@@ -111,7 +111,7 @@ func TestClientGetsEveryField(t *testing.T) {
 	f.Evaluation.Precision = nil
 	for _, value := range []string{`0`, `9007199254740993`, `-1.5`, `false`, `""`, `"7"`, `null`, `[]`, `["a",null,2]`} {
 		c := &f.Importance.Columns[0]
-		c.Dependence = append(c.Dependence, attribution.PartialDependencePoint{Value: json.RawMessage(value), Mean: []float64{0.5}})
+		c.Dependence = append(c.Dependence, attribution.Point{Value: json.RawMessage(value), Mean: []float64{0.5}})
 	}
 	ctx := t.Context()
 	encode := func(v any, err error) string {

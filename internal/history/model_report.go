@@ -13,7 +13,7 @@ import (
 // and nodes need them.
 const (
 	VerbJudged  = "judged"  // takes the arguments model, versions_after and changes_after; the reply has type Judged
-	VerbLearned = "learned" // returns a job's progress.LearningCurve
+	VerbLearned = "learned" // returns a job's progress.Curve
 	VerbMatters = "matters" // takes the argument model; the reply has type Matters
 	VerbRivals  = "rivals"  // takes the argument model; the reply is a list of wire.Contender
 )
@@ -27,37 +27,37 @@ const (
 
 // Model is a model's history and its current state.
 type Model struct {
-	GateRecords
-	Learned progress.LearningCurve `json:"learned"`
-	Now     Now                    `json:"now"`
+	Judged
+	Learned progress.Curve `json:"learned"`
+	Now     Now            `json:"now"`
 }
 
 // Now is a model's current state.
 type Now struct {
-	At       int64        `json:"at_ms"` // Unix milliseconds
-	Examples int64        `json:"examples"`
-	Behind   int64        `json:"behind"`         // number of rows that are waiting to be trained on
-	Live     *Losses      `json:"live,omitempty"` // losses of the champion on the newest rows
-	Drift    []DriftAlarm `json:"drift,omitempty"`
+	At       int64   `json:"at_ms"` // Unix milliseconds
+	Examples int64   `json:"examples"`
+	Behind   int64   `json:"behind"`         // number of rows that are waiting to be trained on
+	Live     *Losses `json:"live,omitempty"` // losses of the champion on the newest rows
+	Drift    []Drift `json:"drift,omitempty"`
 
 	Served *tidemill.ServedLoss        `json:"served,omitempty"` // mean loss of the served predictions, and that of the constant baseline
 	Alerts *progress.AnomalyAlertStats `json:"alerts,omitempty"` // set for a job without a label
 }
 
-// DriftAlarm is an alarm about a column whose recent values differ from earlier ones. An empty Column means that the loss has risen.
-type DriftAlarm struct {
+// Drift is an alarm about a column whose recent values differ from earlier ones. An empty Column means that the loss has risen.
+type Drift struct {
 	Column string `json:"column"`
 	What   string `json:"what"`
 }
 
-// GateRecords is the part of a history that comes from version, decision and champion records. Each list is ordered oldest first.
-type GateRecords struct {
-	Model    string           `json:"model"`
-	Label    Label            `json:"label"`
-	Versions []Version        `json:"versions"`
-	Served   []ChampionLosses `json:"served"`
-	Changes  []ChampionChange `json:"changes"`
-	Seq      int64            `json:"seq"` // number of the last champion record
+// Judged is the part of a history that comes from version, decision and champion records. Each list is ordered oldest first.
+type Judged struct {
+	Model    string    `json:"model"`
+	Label    Label     `json:"label"`
+	Versions []Version `json:"versions"`
+	Served   []Served  `json:"served"`
+	Changes  []Change  `json:"changes"`
+	Seq      int64     `json:"seq"` // number of the last champion record
 }
 
 // Label describes the column that a model predicts.
@@ -79,8 +79,8 @@ type Version struct {
 	Outside bool `json:"outside,omitempty"`
 }
 
-// ChampionLosses has the champion's losses between two consecutive decisions of the gate.
-type ChampionLosses struct {
+// Served has the champion's losses between two consecutive decisions of the gate.
+type Served struct {
 	At int64 `json:"at_us"` // time of the later decision, in Unix microseconds
 	Losses
 }
@@ -93,8 +93,8 @@ type Losses struct {
 	Constant float64 `json:"constant_loss"`
 }
 
-// ChampionChange is a switch of the champion other than to the next version: a rollback, a fallback to the baseline, or a manual promotion.
-type ChampionChange struct {
+// Change is a switch of the champion other than to the next version: a rollback, a fallback to the baseline, or a manual promotion.
+type Change struct {
 	Seq     int64  `json:"seq"`
 	At      int64  `json:"at_ms"`
 	Version int64  `json:"version"` // the new champion; 0 for the baseline
@@ -106,15 +106,15 @@ type ChampionChange struct {
 // previous decision.
 const CheckServed = "served"
 
-// ColumnImportance is the permutation importance of a version's columns, measured on rows that it was not trained on.
-type ColumnImportance struct {
+// Matters is the permutation importance of a version's columns, measured on rows that it was not trained on.
+type Matters struct {
 	Version int64 `json:"version"`
 	*attribution.Importance
 }
 
 // FetchGateRecords fetches a model's history of versions, gate decisions and champion changes. If the caller passes the history that
 // it already has, FetchGateRecords fetches only the newer entries and merges the two.
-func FetchGateRecords(ctx context.Context, s Service, model string, known *GateRecords) (*GateRecords, error) {
+func FetchGateRecords(ctx context.Context, s Service, model string, known *Judged) (*Judged, error) {
 	var versionsAfter, changesAfter int64
 	if known != nil {
 		// The newest versions are fetched again, because the gate may have made further decisions on them.
@@ -136,10 +136,10 @@ func FetchGateRecords(ctx context.Context, s Service, model string, known *GateR
 const refetchedVersions = 10
 
 // prependOlderEntries merges the entries of a previously fetched history into j, which holds the newer entries.
-func (j *GateRecords) prependOlderEntries(known *GateRecords) {
+func (j *Judged) prependOlderEntries(known *Judged) {
 	j.Versions = mergeSorted(known.Versions, j.Versions, MostVersions, func(v Version) int64 { return v.Number })
-	j.Changes = mergeSorted(known.Changes, j.Changes, MostChanges, func(c ChampionChange) int64 { return c.Seq })
-	j.Served = mergeSorted(known.Served, j.Served, MostServed, func(s ChampionLosses) int64 { return s.At })
+	j.Changes = mergeSorted(known.Changes, j.Changes, MostChanges, func(c Change) int64 { return c.Seq })
+	j.Served = mergeSorted(known.Served, j.Served, MostServed, func(s Served) int64 { return s.At })
 }
 
 // mergeSorted merges an old and a new list, both sorted by key, and returns at most limit entries from the end. If a key is in
@@ -160,10 +160,10 @@ func mergeSorted[T any](was, now []T, limit int, key func(T) int64) []T {
 }
 
 // FetchLearningCurve fetches a job's progressive validation curve. The curve is empty if the job is gone, or if the node is too old to report it.
-func FetchLearningCurve(ctx context.Context, s Service, job string) (progress.LearningCurve, error) {
+func FetchLearningCurve(ctx context.Context, s Service, job string) (progress.Curve, error) {
 	c, err := s.Learned(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return progress.LearningCurve{}, nil
+		return progress.Curve{}, nil
 	}
 	return c, err
 }

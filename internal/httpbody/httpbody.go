@@ -40,12 +40,12 @@ func (TooLargeError) Unwrap() error { return tidemill.ErrInvalid }
 // A RequestMemoryTracker tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
 // charged, so that large requests cannot block small ones.
 type RequestMemoryTracker struct {
-	all     *rpc.RequestMemoryLimiter
+	all     *rpc.Bodies
 	n, held int64
 }
 
 // NewRequestMemoryTracker returns an empty account. The caller releases it.
-func NewRequestMemoryTracker(all *rpc.RequestMemoryLimiter) RequestMemoryTracker {
+func NewRequestMemoryTracker(all *rpc.Bodies) RequestMemoryTracker {
 	return RequestMemoryTracker{all: all}
 }
 

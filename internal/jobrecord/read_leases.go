@@ -48,14 +48,14 @@ func Members(ctx context.Context, sessions lease.Store) ([]wire.Session, error) 
 }
 
 // UnreachableMemberPairs lists the pairs of members in which the first cannot reach the second.
-func UnreachableMemberPairs(members []wire.Session) []wire.BlockedConnection {
-	var out []wire.BlockedConnection
+func UnreachableMemberPairs(members []wire.Session) []wire.Blocked {
+	var out []wire.Blocked
 	for _, m := range members {
 		for _, to := range m.Unreached {
 			if to == wire.StoreNode {
-				out = append(out, wire.BlockedConnection{From: m.ID, To: to, FromAddr: m.Addr})
+				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr})
 			} else if i := slices.IndexFunc(members, func(o wire.Session) bool { return o.ID == to }); i >= 0 {
-				out = append(out, wire.BlockedConnection{From: m.ID, To: to, FromAddr: m.Addr, ToAddr: members[i].Addr})
+				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr, ToAddr: members[i].Addr})
 			}
 		}
 	}
@@ -119,11 +119,11 @@ func FindOldestRelease(ctx context.Context, sessions lease.Store) (OldestRelease
 	o := OldestRelease{Rules: tidemill.RulesNow}
 	leases, err := SessionLeases(ctx, sessions)
 	for _, l := range leases {
-		if edition.ProgramCanRun(l.NewestSupportedEdition(), tidemill.RulesNow) || !edition.ProgramCanRun(o.Rules, l.NewestSupportedEdition()) {
+		if edition.ProgramCanRun(l.Knows(), tidemill.RulesNow) || !edition.ProgramCanRun(o.Rules, l.Knows()) {
 			continue
 		}
-		if !edition.ProgramCanRun(l.NewestSupportedEdition(), o.Rules) {
-			o = OldestRelease{Rules: l.NewestSupportedEdition()}
+		if !edition.ProgramCanRun(l.Knows(), o.Rules) {
+			o = OldestRelease{Rules: l.Knows()}
 		}
 		o.Members = append(o.Members, l.ID)
 	}
@@ -150,7 +150,7 @@ func DescribeMixedReleases(members []wire.Session) string {
 	byRelease := map[string][]string{}
 	for _, m := range members {
 		if m.Protocols.Known() {
-			release := fmt.Sprintf("%s (edition %d, protocol %s)", cmp.Or(m.Version, "an unnamed release"), m.NewestSupportedEdition(), m.Protocols)
+			release := fmt.Sprintf("%s (edition %d, protocol %s)", cmp.Or(m.Version, "an unnamed release"), m.Knows(), m.Protocols)
 			byRelease[release] = append(byRelease[release], m.ID)
 		}
 	}

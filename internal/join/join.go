@@ -29,7 +29,7 @@ type Config struct {
 	Within   int64 // length of the window after an event in which its labels count
 	Slack    int64 // maximum time by which events and labels may be out of order
 	Silence  int64 // a longer gap between labels is an outage; 0 derives this limit from the labels
-	Function LabelAggregate
+	Function Function
 	// Bounded means that no more events or labels will arrive. Advance is then called once, and no event waits after
 	// it.
 	Bounded bool

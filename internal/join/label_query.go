@@ -15,24 +15,24 @@ import (
 	sourcerows "github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A LabelAggregate is an aggregate that combines the labels in an event's window. Its string value is stored in the record of
+// A Function is an aggregate that combines the labels in an event's window. Its string value is stored in the record of
 // the job that runs the join.
-type LabelAggregate string
+type Function string
 
 // The functions. All but Exists, First and Last ignore null values.
 const (
-	Exists LabelAggregate = ""
-	Count  LabelAggregate = "count"
-	Sum    LabelAggregate = "sum"
-	Mean   LabelAggregate = "mean"
-	Min    LabelAggregate = "min"
-	Max    LabelAggregate = "max"
-	First  LabelAggregate = "first" // the value of the earliest label
-	Last   LabelAggregate = "last"  // the value of the latest label
+	Exists Function = ""
+	Count  Function = "count"
+	Sum    Function = "sum"
+	Mean   Function = "mean"
+	Min    Function = "min"
+	Max    Function = "max"
+	First  Function = "first" // the value of the earliest label
+	Last   Function = "last"  // the value of the latest label
 )
 
 // Type returns the type of the label column.
-func (f LabelAggregate) Type() arrow.DataType {
+func (f Function) Type() arrow.DataType {
 	switch f {
 	case Exists:
 		return arrow.FixedWidthTypes.Boolean
@@ -48,7 +48,7 @@ type Query struct {
 	// Rules is the edition of the pipe or job. It decides whether an empty text is null.
 	Rules    int
 	Where    string // a condition on the label's columns; "" accepts all rows
-	Function LabelAggregate
+	Function Function
 	Value    string // an expression over the label's columns; "" for Exists and for a Count of rows
 
 	Default    float64 // value that replaces a null result if HasDefault is set

@@ -26,7 +26,7 @@ type UnusedLabelCounts struct {
 // A Set holds labels by key. Within and Function must be set before the first call.
 type Set struct {
 	Within   int64
-	Function LabelAggregate
+	Function Function
 
 	byKey     map[uint64][]storedLabel // labels of each key, sorted by time and then by value
 	forgotten int64                    // if hasForgot is set, labels before this time have been dropped

@@ -17,9 +17,9 @@ type eightColumnSelection struct {
 	at     int64    // byte offset of this vector's first selected column within a row of selected columns
 }
 
-// SelectIndexes selects the columns with the given indexes, in matrices of the given width. The indexes must be ascending, and
+// Choose selects the columns with the given indexes, in matrices of the given width. The indexes must be ascending, and
 // c retains the slice.
-func (c *Columns) SelectIndexes(of []int32, width int) {
+func (c *Columns) Choose(of []int32, width int) {
 	c.of, c.width, c.vectors = of, width, c.vectors[:0]
 	if len(of) == 0 || width%8 != 0 {
 		return
@@ -75,9 +75,9 @@ func (l Level) PickColumns(dst, src []float32, c *Columns) {
 	}
 }
 
-// AddToSelectedColumns adds src [rows × c.Len()] to the selected columns of dst [rows × width]. It may rewrite neighbouring
+// SpreadColumns adds src [rows × c.Len()] to the selected columns of dst [rows × width]. It may rewrite neighbouring
 // columns with their old values, so no other goroutine may modify these rows at the same time.
-func (l Level) AddToSelectedColumns(dst, src []float32, c *Columns) {
+func (l Level) SpreadColumns(dst, src []float32, c *Columns) {
 	whole, n := c.rows("SpreadColumns", src, dst), len(c.of)
 	if cap(src)-len(src) < 7 {
 		whole -= c.vectorOverrunRows()

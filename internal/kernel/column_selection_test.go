@@ -18,7 +18,7 @@ func TestColumns(t *testing.T) {
 						}
 					}
 					var c Columns
-					c.SelectIndexes(of, width)
+					c.Choose(of, width)
 					whole, _ := guarded(r, rows*width)
 					picked, intact := guarded(r, rows*len(of))
 					level.PickColumns(picked, whole, &c)
@@ -32,7 +32,7 @@ func TestColumns(t *testing.T) {
 					}
 					sums, intact := guarded(r, len(whole))
 					copy(sums, whole)
-					level.AddToSelectedColumns(sums, picked, &c)
+					level.SpreadColumns(sums, picked, &c)
 					intact(t)
 					for i := range rows {
 						next := 0

@@ -48,7 +48,7 @@ func (l Level) GatherRows(dst []float32, r Rows) {
 	}
 }
 
-// SumFactors adds each scaled row of r to sum, and its element-wise square to squares, as AddScaledAndSquares does. If dst is
+// SumFactors adds each scaled row of r to sum, and its element-wise square to squares, as AxpySquares does. If dst is
 // not nil, it also writes the scaled rows consecutively to dst.
 func (l Level) SumFactors(sum, squares, dst []float32, r Rows) {
 	r.check("SumFactors")
@@ -70,7 +70,7 @@ func (l Level) SumFactors(sum, squares, dst []float32, r Rows) {
 			clear(d)
 			l.Axpy(d, r.X[j], r.row(j))
 		}
-		l.AddScaledAndSquares(sum, squares, r.X[j], r.row(j))
+		l.AxpySquares(sum, squares, r.X[j], r.row(j))
 	}
 }
 
@@ -141,8 +141,8 @@ func (l Level) ScatterFactors(grads []float32, r Rows, sum []float32, scale floa
 	}
 }
 
-// RowGroups partitions the rows of a matrix into groups. The zero value has no rows.
-type RowGroups struct {
+// Groups partitions the rows of a matrix into groups. The zero value has no rows.
+type Groups struct {
 	of   []int32 // group of each row
 	ends []int32 // for each group, the index at which its entries in the rows slice end
 	rows []int32 // row indexes ordered by group, with each group's last row r stored as ^r; empty until Finish
@@ -150,13 +150,13 @@ type RowGroups struct {
 
 // Reset prepares g for n rows, reusing its memory. The caller stores each row's group in the returned slice, and then
 // calls Finish. Groups must be numbered from 0 without gaps.
-func (g *RowGroups) Reset(n int) (of []int32) {
+func (g *Groups) Reset(n int) (of []int32) {
 	g.of, g.ends, g.rows = grow(g.of, n), g.ends[:0], g.rows[:0]
 	return g.of
 }
 
 // Finish completes the grouping after the caller has assigned the rows. groups is the number of groups.
-func (g *RowGroups) Finish(groups int) {
+func (g *Groups) Finish(groups int) {
 	g.ends = grow(g.ends, len(g.of))[:groups]
 	clear(g.ends)
 	for _, k := range g.of {
@@ -181,11 +181,11 @@ func (g *RowGroups) Finish(groups int) {
 }
 
 // Len returns the number of groups.
-func (g *RowGroups) Len() int { return len(g.ends) }
+func (g *Groups) Len() int { return len(g.ends) }
 
 // SumGroups sums the rows of each group in [from, to), in row order, and writes the sums to dst [to-from × width]. src
 // holds all rows, each with width values.
-func (l Level) SumGroups(dst, src []float32, g *RowGroups, from, to, width int) {
+func (l Level) SumGroups(dst, src []float32, g *Groups, from, to, width int) {
 	checkLen("SumGroups", len(dst), (to-from)*width)
 	checkLen("SumGroups", len(src), len(g.rows)*width)
 	if len(dst) == 0 {
@@ -243,12 +243,12 @@ func sumGroupsOneColumn(dst, src []float32, rows []int32) {
 // Shared is a matrix with one row per group, which all members of the group share.
 type Shared struct {
 	V  []float32 // one row per group, [groups × width]
-	Of *RowGroups
+	Of *Groups
 }
 
-// AddGroupRows adds to each row of dst its group's row from each matrix, in order: dst[i·ldc+j] += V[group of i, j]. All
+// AddShared adds to each row of dst its group's row from each matrix, in order: dst[i·ldc+j] += V[group of i, j]. All
 // Groups must cover the same number of rows, and dst must have that many rows of width values.
-func (l Level) AddGroupRows(dst []float32, ldc, width int, from []Shared) {
+func (l Level) AddShared(dst []float32, ldc, width int, from []Shared) {
 	if len(from) == 0 || width == 0 {
 		return
 	}

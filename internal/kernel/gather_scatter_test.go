@@ -33,7 +33,7 @@ func TestRowsAreTheirParts(t *testing.T) {
 				wantSum, wantSquares := append([]float32(nil), sum...), append([]float32(nil), squares...)
 				for j := range n {
 					level.Axpy(wantDst[j*dim:(j+1)*dim], rows.X[j], rows.row(j))
-					level.AddScaledAndSquares(wantSum, wantSquares, rows.X[j], rows.row(j))
+					level.AxpySquares(wantSum, wantSquares, rows.X[j], rows.row(j))
 				}
 				was := append([]float32(nil), sum...)
 				wasSquares := append([]float32(nil), squares...)
@@ -55,7 +55,7 @@ func TestRowsAreTheirParts(t *testing.T) {
 				for j := range n {
 					wantNorms[j] = level.Dot(dst[j*dim:(j+1)*dim], dst[j*dim:(j+1)*dim])
 				}
-				level.RowSquaredNorms(norms, dst)
+				level.Squares(norms, dst)
 				sameBits(t, level, "squares of rows", norms, wantNorms)
 
 				level.DotRows(norms, sum, rows)
@@ -127,7 +127,7 @@ func TestGroups(t *testing.T) {
 		for width := range 150 {
 			const rows = 9
 			src, sGuard := guarded(r, rows*width)
-			var g RowGroups
+			var g Groups
 			of := g.Reset(rows)
 			var sums []float32
 			groups := 0
@@ -153,7 +153,7 @@ func TestGroups(t *testing.T) {
 			sGuard(t)
 			dGuard(t)
 		}
-		var g, open RowGroups
+		var g, open Groups
 		clear(g.Reset(2))
 		g.Finish(1)
 		clear(open.Reset(1))
@@ -168,7 +168,7 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// AddGroupRows adds each group's shared row to its members, one matrix after another.
+// AddShared adds each group's shared row to its members, one matrix after another.
 func TestShared(t *testing.T) {
 	for _, level := range SupportedLevels() {
 		r := rand.New(rand.NewPCG(4, 4))
@@ -177,7 +177,7 @@ func TestShared(t *testing.T) {
 			ldc := width + beside
 			dst, intact := guarded(r, rows*ldc)
 			want := append([]float32(nil), dst...)
-			groups := make([]RowGroups, r.IntN(12))
+			groups := make([]Groups, r.IntN(12))
 			var from []Shared
 			for k := range groups {
 				of, most := groups[k].Reset(rows), 0
@@ -194,21 +194,21 @@ func TestShared(t *testing.T) {
 					}
 				}
 			}
-			level.AddGroupRows(dst, ldc, width, from)
+			level.AddShared(dst, ldc, width, from)
 			sameBits(t, level, "sums", dst, want)
 			intact(t)
 		}
-		var g, fewer RowGroups
+		var g, fewer Groups
 		clear(g.Reset(2))
 		g.Finish(1)
 		clear(fewer.Reset(1))
 		fewer.Finish(1)
 		v := make([]float32, 4)
 		for name, f := range map[string]func(){
-			"a matrix without a row for each group": func() { level.AddGroupRows(v, 2, 2, []Shared{{v[:1], &g}}) },
-			"groups of other rows":                  func() { level.AddGroupRows(v, 2, 2, []Shared{{v[:2], &g}, {v[:2], &fewer}}) },
-			"too short a destination":               func() { level.AddGroupRows(v[:3], 2, 2, []Shared{{v[:2], &g}}) },
-			"rows that overlap":                     func() { level.AddGroupRows(v, 1, 2, []Shared{{v[:2], &g}}) },
+			"a matrix without a row for each group": func() { level.AddShared(v, 2, 2, []Shared{{v[:1], &g}}) },
+			"groups of other rows":                  func() { level.AddShared(v, 2, 2, []Shared{{v[:2], &g}, {v[:2], &fewer}}) },
+			"too short a destination":               func() { level.AddShared(v[:3], 2, 2, []Shared{{v[:2], &g}}) },
+			"rows that overlap":                     func() { level.AddShared(v, 1, 2, []Shared{{v[:2], &g}}) },
 		} {
 			refused(t, level, name, f)
 		}

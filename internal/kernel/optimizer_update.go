@@ -5,8 +5,8 @@ import (
 	"unsafe"
 )
 
-// OptimizerHyperparams holds an optimizer's hyper-parameters, in the order listed at its Update constant.
-type OptimizerHyperparams [12]float32
+// Hyper holds an optimizer's hyper-parameters, in the order listed at its Update constant.
+type Hyper [12]float32
 
 // Update identifies the vectorized loop of an optimizer in ps/optim, whose plain Go code defines the result. No
 // multiplication is fused with an addition, so the bits are the same at every level.
@@ -30,7 +30,7 @@ var groups = [...]int{SGDUpdate: 0, MomentumUpdate: 1, AdagradUpdate: 1, RMSProp
 // Update applies the gradient g to the leading weights of w, and to the optimizer state s0 and s1 if the update has
 // such state. It handles only the values for which vectors are efficient, and returns their number. The caller's plain
 // loop must process the rest, which at Generic is all of them.
-func (l Level) Update(u Update, w, s0, s1, g []float32, h *OptimizerHyperparams) (done int) {
+func (l Level) Update(u Update, w, s0, s1, g []float32, h *Hyper) (done int) {
 	checkLen("Update", len(w), len(g))
 	if groups[u] > 0 {
 		checkLen("Update", len(w), len(s0))
@@ -60,7 +60,7 @@ func (l Level) Update(u Update, w, s0, s1, g []float32, h *OptimizerHyperparams)
 }
 
 // packForAssembly returns the hyper-parameters followed by the numeric limits, in the layout that the assembly expects.
-func (h *OptimizerHyperparams) packForAssembly() [16]float32 {
+func (h *Hyper) packForAssembly() [16]float32 {
 	a := [16]float32{12: math.MaxFloat32, 13: -math.MaxFloat32, 14: 0x1p-126, 15: math.Float32frombits(0x7fffffff)}
 	copy(a[:], h[:])
 	return a
@@ -74,7 +74,7 @@ func SliceFromPointer(at *float32, n int) []float32 { return unsafe.Slice(at, n)
 // state, and the matching entry of grads points to dim gradients. Rows may be anywhere in memory but must not overlap.
 // UpdateRows returns false and changes nothing if dim is less than 8, the level is Generic, or the update is Adam,
 // whose hyper-parameters differ between rows.
-func (l Level) UpdateRows(u Update, rows, grads []*float32, dim int, h *OptimizerHyperparams) bool {
+func (l Level) UpdateRows(u Update, rows, grads []*float32, dim int, h *Hyper) bool {
 	checkLen("UpdateRows", len(rows), len(grads))
 	if l == Generic || dim < 8 || u == AdamUpdate {
 		return false

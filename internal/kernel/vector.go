@@ -29,8 +29,8 @@ func (l Level) Dot(a, b []float32) float32 {
 	return s
 }
 
-// RowSquaredNorms writes the dot product of each row of x with itself to dst. x holds len(dst) contiguous rows.
-func (l Level) RowSquaredNorms(dst, x []float32) {
+// Squares writes the dot product of each row of x with itself to dst. x holds len(dst) contiguous rows.
+func (l Level) Squares(dst, x []float32) {
 	if len(dst) == 0 {
 		checkLen("Squares", len(x), 0)
 		return
@@ -67,9 +67,9 @@ func (l Level) Axpy(dst []float32, alpha float32, x []float32) {
 	}
 }
 
-// AddScaledAndSquares adds t = alpha·x[i] and its square: sum[i] += t, squares[i] += t². It is the
+// AxpySquares adds t = alpha·x[i] and its square: sum[i] += t, squares[i] += t². It is the
 // inner loop of a factorisation machine.
-func (l Level) AddScaledAndSquares(sum, squares []float32, alpha float32, x []float32) {
+func (l Level) AxpySquares(sum, squares []float32, alpha float32, x []float32) {
 	checkLen("AxpySquares", len(sum), len(x))
 	checkLen("AxpySquares", len(squares), len(x))
 	if l != Generic && len(x) > 0 {

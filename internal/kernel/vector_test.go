@@ -66,7 +66,7 @@ func vectorsAgainstFloat64(t *testing.T, level Level) {
 
 		copy(was, y)
 		squares := append([]float32(nil), q...)
-		level.AddScaledAndSquares(y, q, alpha, x)
+		level.AxpySquares(y, q, alpha, x)
 		for i := range y {
 			a := float64(alpha) * float64(x[i])
 			near(t, "AxpySquares sum", y[i], float64(was[i])+a, math.Abs(float64(was[i]))+math.Abs(a))
@@ -178,9 +178,9 @@ func TestLengthsAreChecked(t *testing.T) {
 	two, three := make([]float32, 2), make([]float32, 3)
 	for name, f := range map[string]func(){
 		"Dot":         func() { level.Dot(two, three) },
-		"Squares":     func() { level.RowSquaredNorms(two, three) },
+		"Squares":     func() { level.Squares(two, three) },
 		"Axpy":        func() { level.Axpy(three, 1, two) },
-		"AxpySquares": func() { level.AddScaledAndSquares(two, three, 1, two) },
+		"AxpySquares": func() { level.AxpySquares(two, three, 1, two) },
 		"Add":         func() { level.Add(two, three) },
 		"ReLU":        func() { level.ReLU(two, three) },
 		"ReLUGrad":    func() { level.ReLUGrad(two, three) },

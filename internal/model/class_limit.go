@@ -5,8 +5,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// CheckClassCount returns an error if the model's architecture cannot have n classes. The error wraps tidemill.ErrInvalid.
-func (m *Model) CheckClassCount(n int) error {
+// CheckClasses returns an error if the model's architecture cannot have n classes. The error wraps tidemill.ErrInvalid.
+func (m *Model) CheckClasses(n int) error {
 	shape := m.Plan.Shape()
 	shape.Outputs = n
 	if m.Spec.Architecture.Kind != tidemill.Auto {

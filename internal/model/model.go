@@ -36,22 +36,22 @@ type Model struct {
 	spare func() (engine.Model, error)
 }
 
-// CPUFallback returns a CPU model with the same parameters, as a fallback if the device of Engine fails. It returns nil if
+// Spare returns a CPU model with the same parameters, as a fallback if the device of Engine fails. It returns nil if
 // the job requires its device, or is pinned to a numeric profile.
-func (m *Model) CPUFallback() (engine.Model, error) {
+func (m *Model) Spare() (engine.Model, error) {
 	if m.spare == nil {
 		return nil, nil
 	}
 	return m.spare()
 }
 
-// HasLearnedState reports whether the model has learned state besides its parameters, such as feature statistics. If so, one
-// shard of the job (the home shard) keeps that state as an engine.LearnedState, and the transformation of rows depends on
+// Learns reports whether the model has learned state besides its parameters, such as feature statistics. If so, one
+// shard of the job (the home shard) keeps that state as an engine.Learned, and the transformation of rows depends on
 // it.
-func (m *Model) HasLearnedState() bool { return m.statefulEngine() != nil || m.Plan.HasLearnedState() }
+func (m *Model) Learns() bool { return m.statefulEngine() != nil || m.Plan.Learns() }
 
-// EngineOwnsLearnedState reports whether the model's learned state belongs to its engine, rather than to its feature transforms.
-func (m *Model) EngineOwnsLearnedState() bool { return m.statefulEngine() != nil }
+// Solves reports whether the model's learned state belongs to its engine, rather than to its feature transforms.
+func (m *Model) Solves() bool { return m.statefulEngine() != nil }
 
 // statefulEngine returns the engine as an engine.StatefulModel, or nil if it is not one.
 func (m *Model) statefulEngine() engine.StatefulModel {
@@ -60,7 +60,7 @@ func (m *Model) statefulEngine() engine.StatefulModel {
 }
 
 // NewLearned returns the initial learned state. The state is empty if the model learns only parameters.
-func (m *Model) NewLearned() engine.LearnedState {
+func (m *Model) NewLearned() engine.Learned {
 	if l := m.statefulEngine(); l != nil {
 		return l.NewLearned()
 	}
@@ -68,7 +68,7 @@ func (m *Model) NewLearned() engine.LearnedState {
 }
 
 // LoadLearned decodes the output of Learned.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
-func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
+func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
 	if l := m.statefulEngine(); l != nil {
 		return l.LoadLearned(data)
 	}
@@ -118,7 +118,7 @@ func CompileWithOptions(spec *tidemill.Spec, schema *arrow.Schema, o engine.Opti
 	}
 	start := func(compile func(*tidemill.Spec, engine.Shape, engine.Options) (engine.Model, error), o engine.Options) (engine.Model, error) {
 		eng, err := compile(spec, plan.Shape(), o)
-		if err == nil && plan.InitializesFromLabelStats() {
+		if err == nil && plan.Starts() {
 			eng = engine.NewBaselineStartModel(eng, spec)
 		}
 		return eng, err
@@ -152,7 +152,7 @@ func CompileFeaturesAndWindows(spec *tidemill.Spec, schema *arrow.Schema) (*feat
 			return nil, nil, err
 		}
 		schema = m.Schema()
-		if len(m.ComputedColumnNames()) > 0 {
+		if len(m.Made()) > 0 {
 			memory = m
 		}
 	}
@@ -177,7 +177,7 @@ func (m *Model) chooseUpdateRules() (err error) {
 		}
 	} else {
 		m.Dense.Rule = learner.TensorRule(0)
-		if m.Plan.HasLearnedState() {
+		if m.Plan.Learns() {
 			return tidemill.Invalid("architecture %s scales and buckets columns by itself", "remove standardize, quantiles and learn_rows from the features", spec.Architecture.Kind)
 		}
 	}
@@ -225,17 +225,17 @@ func (m *Model) chooseUpdateRules() (err error) {
 	return m.Layout.Validate()
 }
 
-// WeightAverageDecay returns the decay of the weight averages, or 0 if weights are not averaged.
-func (m *Model) WeightAverageDecay() float64 {
+// Decay returns the decay of the weight averages, or 0 if weights are not averaged.
+func (m *Model) Decay() float64 {
 	if m.Spec.Optimizer.Average == nil {
 		return 0
 	}
 	return m.Spec.Optimizer.Average.Decay
 }
 
-// WeightAverageDecayAt returns the decay of the weight averages for one update of the dense parameters. The argument is the number
+// DecayAt returns the decay of the weight averages for one update of the dense parameters. The argument is the number
 // of examples trained before that update.
-func (m *Model) WeightAverageDecayAt(before int64) float64 {
+func (m *Model) DecayAt(before int64) float64 {
 	if m.Spec.Optimizer.Average == nil {
 		return 0
 	}

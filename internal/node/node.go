@@ -95,7 +95,7 @@ type Node struct {
 	reach         reachabilityTracker
 	isolators     scorerLaunchers
 	statuses      jobStatusCache
-	tables        snapshot.VersionTableCache        // cache of large parameter tables, shared by this node's roles
+	tables        snapshot.Cache                    // cache of large parameter tables, shared by this node's roles
 	psMemory      atomic.Pointer[wire.ServerMemory] // the parameter server's memory, as reported in the session lease
 	renewing      sync.Mutex                        // held while the session lease gets a new value; guards leaver
 	leaver        string                            // member id under which this process has announced that it is leaving

@@ -37,32 +37,32 @@ func callLocalJudgeOrLeader[T any](ctx context.Context, n *Node, local func(cont
 	})
 }
 
-func (s qualityServiceProxy) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*history.GateRecords, error) {
+func (s qualityServiceProxy) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*history.Judged, error) {
 	return callLocalJudgeOrLeader(ctx, s.n,
-		func(ctx context.Context, j *judge.Judge) (*history.GateRecords, error) {
+		func(ctx context.Context, j *judge.Judge) (*history.Judged, error) {
 			return j.History(ctx, model, versionsAfter, changesAfter)
 		},
-		func(ctx context.Context, h history.Service) (*history.GateRecords, error) {
+		func(ctx context.Context, h history.Service) (*history.Judged, error) {
 			return h.Judged(ctx, model, versionsAfter, changesAfter)
 		})
 }
 
-func (s qualityServiceProxy) Matters(ctx context.Context, model string) (*history.ColumnImportance, error) {
+func (s qualityServiceProxy) Matters(ctx context.Context, model string) (*history.Matters, error) {
 	return callLocalJudgeOrLeader(ctx, s.n,
-		func(ctx context.Context, j *judge.Judge) (*history.ColumnImportance, error) {
+		func(ctx context.Context, j *judge.Judge) (*history.Matters, error) {
 			return j.Importance(ctx, model)
 		},
-		func(ctx context.Context, h history.Service) (*history.ColumnImportance, error) {
+		func(ctx context.Context, h history.Service) (*history.Matters, error) {
 			return h.Matters(ctx, model)
 		})
 }
 
-func (s qualityServiceProxy) Curves(ctx context.Context, model string) (*history.VersionEvaluation, error) {
+func (s qualityServiceProxy) Curves(ctx context.Context, model string) (*history.Evaluation, error) {
 	return callLocalJudgeOrLeader(ctx, s.n,
-		func(ctx context.Context, j *judge.Judge) (*history.VersionEvaluation, error) {
+		func(ctx context.Context, j *judge.Judge) (*history.Evaluation, error) {
 			return j.Curves(ctx, model)
 		},
-		func(ctx context.Context, h history.Service) (*history.VersionEvaluation, error) {
+		func(ctx context.Context, h history.Service) (*history.Evaluation, error) {
 			return h.Curves(ctx, model)
 		})
 }
@@ -73,16 +73,16 @@ func (s qualityServiceProxy) Rivals(ctx context.Context, model string) ([]wire.C
 		func(ctx context.Context, h history.Service) ([]wire.Contender, error) { return h.Rivals(ctx, model) })
 }
 
-func (s qualityServiceProxy) Learned(ctx context.Context, job string) (progress.LearningCurve, error) {
-	return runUnlessStorageOutage(ctx, s.n, func(ctx context.Context) (progress.LearningCurve, error) {
+func (s qualityServiceProxy) Learned(ctx context.Context, job string) (progress.Curve, error) {
+	return runUnlessStorageOutage(ctx, s.n, func(ctx context.Context) (progress.Curve, error) {
 		own, conn, err := s.n.leaderJobService(ctx)
 		switch {
 		case err != nil:
-			return progress.LearningCurve{}, err
+			return progress.Curve{}, err
 		case own != nil:
 			return own.LearningCurve(ctx, job)
 		case rpc.IsForwarded(ctx):
-			return progress.LearningCurve{}, errLeaderChanged
+			return progress.Curve{}, errLeaderChanged
 		}
 		return history.NewClient(conn, link.NewCommander(conn)).Learned(rpc.WithForwardedFlag(ctx), job)
 	})

@@ -154,7 +154,7 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 			return nil
 		})
 	}
-	sequenced := new(merged.RowCachesByJob)
+	sequenced := new(merged.Caches)
 	if n.cfg.hasRole(RoleTrainer) {
 		events := n.metrics.instrumentJudgeEvents(n.cfg.Judge, n.notifyReplicasOfChampion)
 		events.Gap = func(model string) { n.metrics.gaps.WithLabelValues(model).Inc() }
@@ -405,23 +405,23 @@ func (s psProxy) Push(ctx context.Context, req *wire.PushRequest) error {
 	return p.Push(ctx, req)
 }
 
-func (s psProxy) Fence(ctx context.Context, req *wire.FenceRequest) (wire.PartitionProgress, error) {
+func (s psProxy) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, error) {
 	p, err := s.localServer()
 	if err != nil {
-		return wire.PartitionProgress{}, err
+		return wire.Held{}, err
 	}
 	return p.Fence(ctx, req)
 }
 
-func (s psProxy) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.WrittenSnapshotPart, error) {
+func (s psProxy) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
 	p, err := s.localServer()
 	if err != nil {
-		return wire.WrittenSnapshotPart{}, err
+		return wire.Written{}, err
 	}
 	return p.Snapshot(ctx, req, marked)
 }
 
-func (s psProxy) Changes(ctx context.Context, req *wire.DeltaPartRequest, marked func()) (*delta.Delta, error) {
+func (s psProxy) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
 	p, err := s.localServer()
 	if err != nil {
 		return nil, err
@@ -429,7 +429,7 @@ func (s psProxy) Changes(ctx context.Context, req *wire.DeltaPartRequest, marked
 	return p.Changes(ctx, req, marked)
 }
 
-func (s psProxy) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
+func (s psProxy) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	p, err := s.localServer()
 	if err != nil {
 		return err
@@ -437,7 +437,7 @@ func (s psProxy) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
 	return p.Adopt(ctx, req)
 }
 
-func (s psProxy) Copy(ctx context.Context, req *wire.CopyShardRequest, piece func(*wire.ShardStateChunk) error) error {
+func (s psProxy) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
 	p, err := s.localServer()
 	if err != nil {
 		return err

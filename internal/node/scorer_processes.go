@@ -6,7 +6,7 @@ import (
 )
 
 // scorerLaunchers run the engines that may crash their process. If an isolator is nil, its engines run in this process.
-type scorerLaunchers struct{ serving, trainer engine.SubprocessCompiler }
+type scorerLaunchers struct{ serving, trainer engine.Isolator }
 
 // createScorerLaunchers creates the isolators if Config.Scorer is set. Serving uses one process per version, so swapping versions
 // swaps processes. The many candidates of a job share one process.
@@ -16,7 +16,7 @@ func (n *Node) createScorerLaunchers(down *closers) {
 	}
 }
 
-func (n *Node) newScorerLauncher(role string, down *closers) engine.SubprocessCompiler {
+func (n *Node) newScorerLauncher(role string, down *closers) engine.Isolator {
 	h := scorer.NewHost(scorer.Config{
 		Command: n.cfg.Scorer, Memory: n.cfg.ScorerMemory, Shared: role == RoleTrainer, Logger: n.log,
 		Restarted: func(model string) { n.metrics.scorerRestarts.WithLabelValues(model, role).Inc() },

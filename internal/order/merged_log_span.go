@@ -9,21 +9,21 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// PartitionSequence encodes the order of a merged log. Each entry names a partition, and how many of its offsets come next. An
+// Picks encodes the order of a merged log. Each entry names a partition, and how many of its offsets come next. An
 // entry is the varint 2·partition for one offset, or the varint 2·partition + 1 followed by the number of offsets.
 // Picks can be concatenated.
-type PartitionSequence []byte
+type Picks []byte
 
 // Append adds an entry of n offsets, n ≥ 1.
-func (p PartitionSequence) Append(partition int, n int64) PartitionSequence {
+func (p Picks) Append(partition int, n int64) Picks {
 	if n == 1 {
 		return binary.AppendUvarint(p, uint64(partition)<<1)
 	}
 	return binary.AppendUvarint(binary.AppendUvarint(p, uint64(partition)<<1|1), uint64(n))
 }
 
-// SplitFirstEntry returns the first entry and the entries after it. n is 0 if p is empty or malformed.
-func (p PartitionSequence) SplitFirstEntry() (partition int, n int64, rest PartitionSequence) {
+// First returns the first entry and the entries after it. n is 0 if p is empty or malformed.
+func (p Picks) First() (partition int, n int64, rest Picks) {
 	head, size := binary.Uvarint(p)
 	if size <= 0 || head > math.MaxInt32 {
 		return 0, 0, nil
@@ -39,11 +39,11 @@ func (p PartitionSequence) SplitFirstEntry() (partition int, n int64, rest Parti
 	return int(head >> 1), int64(count), p[size:]
 }
 
-// Entries yields the partition and the number of offsets of each entry.
-func (p PartitionSequence) Entries() iter.Seq2[int, int64] {
+// All yields the partition and the number of offsets of each entry.
+func (p Picks) All() iter.Seq2[int, int64] {
 	return func(yield func(int, int64) bool) {
-		for partition, n, rest := p.SplitFirstEntry(); n > 0 && yield(partition, n); {
-			partition, n, rest = rest.SplitFirstEntry()
+		for partition, n, rest := p.First(); n > 0 && yield(partition, n); {
+			partition, n, rest = rest.First()
 		}
 	}
 }
@@ -55,7 +55,7 @@ type Span struct {
 	// From holds the offset of each of the topic's partitions at the start of the span. It has an entry for every
 	// partition in Picks.
 	From  tidemill.Cut
-	Picks PartitionSequence
+	Picks Picks
 }
 
 // End returns the first position in the merged log after the span.
@@ -65,7 +65,7 @@ func (s *Span) End() int64 { return s.Rank + s.Rows }
 // the span counts as the span's nearer end.
 func (s *Span) CutAt(rank int64) tidemill.Cut {
 	cut, left := s.From.Clone(), rank-s.Rank
-	for p, n := range s.Picks.Entries() {
+	for p, n := range s.Picks.All() {
 		if left <= 0 {
 			break
 		}
@@ -80,7 +80,7 @@ func (s *Span) CutAt(rank int64) tidemill.Cut {
 func (s *Span) Locate(ranks []int64) iter.Seq2[int, int64] {
 	return func(yield func(int, int64) bool) {
 		at, rank := s.From.Clone(), s.Rank
-		for p, n := range s.Picks.Entries() {
+		for p, n := range s.Picks.All() {
 			for ; len(ranks) > 0 && ranks[0] < rank+n; ranks = ranks[1:] {
 				if !yield(p, at[p]+ranks[0]-rank) {
 					return
@@ -126,7 +126,7 @@ func DecodeSpan(b []byte) (Span, error) {
 	}
 	s.Picks = b
 	for rest := s.Picks; ok && len(rest) > 0; {
-		p, n, after := rest.SplitFirstEntry()
+		p, n, after := rest.First()
 		ok = n > 0 && n <= maxOffset-s.Rows && p < len(s.From)
 		s.Rows, rest = s.Rows+n, after
 	}
@@ -140,7 +140,7 @@ func DecodeSpan(b []byte) (Span, error) {
 type SpanQueue struct {
 	rank, rows int64
 	at         tidemill.Cut
-	picks      []PartitionSequence
+	picks      []Picks
 	taken      int64 // number of offsets of the first entry that were already handed out
 }
 
@@ -160,8 +160,8 @@ func (q *SpanQueue) Cut() tidemill.Cut { return q.at.Clone() }
 func (q *SpanQueue) Rows() int64 { return q.rows }
 
 // Add appends picks to the queue, without copying them. They may name only partitions that have an entry in q.Cut().
-func (q *SpanQueue) Add(picks PartitionSequence) {
-	for _, n := range picks.Entries() {
+func (q *SpanQueue) Add(picks Picks) {
+	for _, n := range picks.All() {
 		q.rows += n
 	}
 	if len(picks) > 0 {
@@ -175,7 +175,7 @@ func (q *SpanQueue) Take(rows int64) Span {
 	s := Span{Rank: q.rank, Rows: rows, From: q.at.Clone()}
 	q.rank, q.rows = q.rank+rows, q.rows-rows
 	for rows > 0 {
-		p, n, rest := q.picks[0].SplitFirstEntry()
+		p, n, rest := q.picks[0].First()
 		k := min(n-q.taken, rows)
 		s.Picks = s.Picks.Append(p, k)
 		q.at[p] += k

@@ -19,9 +19,9 @@ type place struct {
 
 // expand lists the partition and offset of each position in a merged order, given the offsets at which the order
 // begins.
-func expand(from tidemill.Cut, picks PartitionSequence) (out []place) {
+func expand(from tidemill.Cut, picks Picks) (out []place) {
 	at := from.Clone()
-	for p, n := range picks.Entries() {
+	for p, n := range picks.All() {
 		for range n {
 			out = append(out, place{p, at[p]})
 			at[p]++
@@ -53,7 +53,7 @@ func (t topic) merge(from tidemill.Cut, stops []tidemill.Cut, size func() int64,
 	begin := make(tidemill.Cut, len(from))
 	m := NewMerge(MergeConfig{From: from, Stops: append(stops, t.end), Bounded: true, Begin: begin, Backlog: t.end}, t.end)
 	read := from.Clone()
-	var picks PartitionSequence
+	var picks Picks
 	for !m.Done() {
 		p := next()
 		for k := 0; k < len(read) && read[p] == t.end[p]; k++ {
@@ -185,9 +185,9 @@ func TestQueueAndSpans(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		from := tidemill.Cut{3, 0, 1 << 40}
 		q := NewSpanQueue(7, from)
-		var all PartitionSequence
+		var all Picks
 		for range rapid.IntRange(0, 5).Draw(t, "adds") {
-			var picks PartitionSequence
+			var picks Picks
 			for range rapid.IntRange(0, 6).Draw(t, "entries") {
 				picks = picks.Append(rapid.IntRange(0, 2).Draw(t, "p"), rapid.Int64Range(1, 200).Draw(t, "n"))
 			}
@@ -266,7 +266,7 @@ func TestShortBatchesDoNotMoveLaterBoundaries(t *testing.T) {
 }
 
 func FuzzDecodeSpan(f *testing.F) {
-	f.Add((&Span{Rank: 9, From: tidemill.Cut{4, 5}, Picks: PartitionSequence{}.Append(1, 1).Append(0, 300)}).Encode())
+	f.Add((&Span{Rank: 9, From: tidemill.Cut{4, 5}, Picks: Picks{}.Append(1, 1).Append(0, 300)}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeSpan(b)
 		if err != nil {

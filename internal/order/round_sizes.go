@@ -109,15 +109,15 @@ func Next(s *tidemill.Spec, rows, available int64, short bool) EqualSizeRounds {
 	return r
 }
 
-// A LaneShare describes which positions of the merged log one lane trains in a series of equal rounds. The field Every is
+// A Share describes which positions of the merged log one lane trains in a series of equal rounds. The field Every is
 // the length of a round. In each round the lane gets Rows consecutive positions, which start Skip positions after the
 // round's beginning.
-type LaneShare struct{ Skip, Rows, Every int64 }
+type Share struct{ Skip, Rows, Every int64 }
 
 // LaneShareOf returns the positions that a lane trains in each round of run. The argument lanes is the job's number of
 // lanes; entries of run.Parts that are not lanes are ignored.
-func LaneShareOf(run *tidemill.Run, lane, lanes int) LaneShare {
-	var s LaneShare
+func LaneShareOf(run *tidemill.Run, lane, lanes int) Share {
+	var s Share
 	for _, p := range run.Parts {
 		if p.Partition == lane {
 			s.Skip, s.Rows = s.Every, p.Step
@@ -130,13 +130,13 @@ func LaneShareOf(run *tidemill.Run, lane, lanes int) LaneShare {
 }
 
 // ShareOfEarlierLanes returns the positions of each round that precede the lane's.
-func (s LaneShare) ShareOfEarlierLanes() LaneShare { return LaneShare{Rows: s.Skip, Every: s.Every} }
+func (s Share) ShareOfEarlierLanes() Share { return Share{Rows: s.Skip, Every: s.Every} }
 
 // RowCountInSpan returns the number of positions that the share has in a span of whole rounds.
-func (s LaneShare) RowCountInSpan(span Span) int64 { return span.Rows / s.Every * s.Rows }
+func (s Share) RowCountInSpan(span Span) int64 { return span.Rows / s.Every * s.Rows }
 
 // Rank returns the position in the merged log of the lane's i-th row, counted from the beginning of the first round.
-func (s LaneShare) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
+func (s Share) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
 
 // LaneCountAt returns the number of lanes that share a full round after the given number of rows.
 func LaneCountAt(s *tidemill.Spec, rows int64) int {

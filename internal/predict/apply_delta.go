@@ -47,7 +47,7 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 		}
 	}()
 	tables, tensors := m.compiled.Engine.Tables(), m.compiled.Engine.Tensors()
-	if !m.AcceptsDeltas() || !d.CanUpdateVersion(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
+	if !m.AcceptsDeltas() || !d.Fits(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
 		return nil, fmt.Errorf("%w: it has lineage %q and %d tables", tidemill.ErrInvalid, d.Lineage, len(d.Tables))
 	}
 	f := &snapshot.VersionFiles{Version: m.version, Transforms: d.Transforms, Probes: snapshot.Probes{Rows: m.probes.Rows, Expected: d.Expected}}
@@ -58,11 +58,11 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 		if t.Dim != spec.Dim {
 			return nil, fmt.Errorf("%w: table %q has rows of %d values, not %d", tidemill.ErrCorrupt, spec.Name, t.Dim, spec.Dim)
 		}
-		f.Tables = append(f.Tables, snapshot.VersionTable{TableSpec: spec, IDs: t.IDs, Weights: t.Weights, Gone: t.Gone, Held: t.Held})
+		f.Tables = append(f.Tables, snapshot.Frozen{TableSpec: spec, IDs: t.IDs, Weights: t.Weights, Gone: t.Gone, Held: t.Held})
 	}
 	left := 0
 	for _, t := range tensors {
-		f.Tensors = append(f.Tensors, snapshot.VersionTensor{TensorSpec: t, Values: make([]float32, t.Len())})
+		f.Tensors = append(f.Tensors, snapshot.FrozenTensor{TensorSpec: t, Values: make([]float32, t.Len())})
 		left += t.Len()
 	}
 	for _, b := range d.Blocks {
@@ -119,19 +119,19 @@ func (m *Model) fillTablesWithDelta(f *snapshot.VersionFiles, prev, stored *Mode
 	for i := range f.Tables {
 		below := prev.tables[i].rows
 		if root != prev {
-			below = below.RebaseTopLayers(len(kept), root.tables[i].rows)
+			below = below.Onto(len(kept), root.tables[i].rows)
 		}
 		t, err := newTable(&f.Tables[i], below, m.compiled.Spec, sparse.HeapAllocator{})
 		if err == nil && apart < len(kept) {
-			t.rows, err = t.rows.MergeTopLayers(len(kept)-apart+1, sparse.HeapAllocator{})
+			t.rows, err = t.rows.Collapse(len(kept)-apart+1, sparse.HeapAllocator{})
 		}
 		if err != nil {
 			return err
 		}
 		t.markShardsAtRowLimit(m.shardCount(), f.Tables[i].Held, sparse.HeapAllocator{})
 		m.tables = append(m.tables, t)
-		m.bytes += t.rows.TopLayerBytes()
-		newest.rows += len(t.rows.TopLayerRows().IDs) + len(t.rows.TopLayerRows().Gone)
+		m.bytes += t.rows.TopBytes()
+		newest.rows += len(t.rows.Top().IDs) + len(t.rows.Top().Gone)
 	}
 	m.updates = append(slices.Clone(kept[:apart]), newest)
 	return nil

@@ -31,16 +31,16 @@ type Model struct {
 	tables   []*table
 	dense    [][]float32
 	probes   snapshot.Probes
-	bytes    int64           // memory used by the model, in bytes, excluding the table layers from a snapshot.VersionTableCache
+	bytes    int64           // memory used by the model, in bytes, excluding the table layers from a snapshot.Cache
 	stream   map[string]bool // set of the topic's column names
 	names    colname.Set     // names of the topic's columns and of the job's computed columns
-	shared   []*sparse.Table // the layers that came from a snapshot.VersionTableCache
+	shared   []*sparse.Table // the layers that came from a snapshot.Cache
 	updates  []mergedDeltas  // live updates, oldest first; each adds one layer on top of every table
 	rootCut  tidemill.Cut    // topic offsets up to which the tables are trained, not counting live updates
 
-	allocator *snapshot.BackgroundLoad   // allocator that owns this version's table memory
-	borrowed  []*snapshot.BackgroundLoad // allocators of other versions whose memory the tables refer to; the first holds the lowest layer
-	part      int                        // number of rows that PredictInChunks computes at a time; see partWork
+	allocator *snapshot.Beside   // allocator that owns this version's table memory
+	borrowed  []*snapshot.Beside // allocators of other versions whose memory the tables refer to; the first holds the lowest layer
+	part      int                // number of rows that PredictInChunks computes at a time; see partWork
 }
 
 // partWork is the number of multiplications by dense weights that PredictInChunks does before it yields to other requests.
@@ -53,7 +53,7 @@ func Load(f *snapshot.VersionFiles) (*Model, error) { return LoadWithCrashIsolat
 
 // LoadWithCrashIsolation builds a Model from a version's files, and runs engines that could crash the process through isolator. The
 // caller must close the Model. With a nil isolator it is the same as Load.
-func LoadWithCrashIsolation(f *snapshot.VersionFiles, isolator engine.SubprocessCompiler) (*Model, error) {
+func LoadWithCrashIsolation(f *snapshot.VersionFiles, isolator engine.Isolator) (*Model, error) {
 	return LoadOnTopOfBase(f, nil, isolator)
 }
 
@@ -64,7 +64,7 @@ func (m *Model) CanBeBaseVersion() bool { return len(m.tables) == len(m.compiled
 // LoadOnTopOfBase builds a Model from files whose tables hold only the rows that differ from base. It uses isolator as LoadWithCrashIsolation
 // does. The new Model shares the memory of base, unless the differences have grown large. base may be closed before the
 // new Model.
-func LoadOnTopOfBase(f *snapshot.VersionFiles, base *Model, isolator engine.SubprocessCompiler) (*Model, error) {
+func LoadOnTopOfBase(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Model, error) {
 	m, err := load(f, base, isolator)
 	if err != nil {
 		if m != nil {
@@ -83,13 +83,13 @@ const (
 )
 
 // canAddLayerWithoutMerge reports whether the rows in more can be stacked on every table without merging them into the lowest layer.
-func (m *Model) canAddLayerWithoutMerge(more []snapshot.VersionTable) bool {
+func (m *Model) canAddLayerWithoutMerge(more []snapshot.Frozen) bool {
 	for i, t := range m.tables[:min(len(m.tables), len(more))] {
 		rows, layers := len(more[i].IDs), t.rows.Layers()
 		for _, l := range layers[1:] {
-			rows += len(l.TopLayerRows().IDs)
+			rows += len(l.Top().IDs)
 		}
-		if rows > max(len(layers[0].TopLayerRows().IDs)/flattenRatio, smallLayerRows) {
+		if rows > max(len(layers[0].Top().IDs)/flattenRatio, smallLayerRows) {
 			return false
 		}
 	}
@@ -97,15 +97,15 @@ func (m *Model) canAddLayerWithoutMerge(more []snapshot.VersionTable) bool {
 }
 
 // retainSharedMemory keeps the memory of other versions from being reused until m is closed.
-func (m *Model) retainSharedMemory(memory ...*snapshot.BackgroundLoad) {
+func (m *Model) retainSharedMemory(memory ...*snapshot.Beside) {
 	for _, b := range memory {
-		b.RetainMemory()
+		b.Share()
 	}
 	m.borrowed = append(m.borrowed, memory...)
 }
 
 // load implements LoadOnTopOfBase. On an error it still returns the Model if the caller has to close it.
-func load(f *snapshot.VersionFiles, base *Model, isolator engine.SubprocessCompiler) (*Model, error) {
+func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Model, error) {
 	schema, err := model.DecodeSchema(f.SchemaIPC)
 	if err != nil {
 		return nil, err
@@ -161,7 +161,7 @@ func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 			merge--
 		}
 		if merge > 1 {
-			if t.rows, err = t.rows.MergeTopLayers(merge, f.Beside); err != nil {
+			if t.rows, err = t.rows.Collapse(merge, f.Beside); err != nil {
 				return err
 			}
 		}
@@ -170,7 +170,7 @@ func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 		if f.Tables[i].Stack != nil {
 			m.shared = append(m.shared, t.rows.Layers()...)
 		} else {
-			m.bytes += t.rows.TopLayerBytes()
+			m.bytes += t.rows.TopBytes()
 		}
 	}
 	return nil
@@ -185,7 +185,7 @@ func (m *Model) loadState(f *snapshot.VersionFiles) (err error) {
 		if err := m.compiled.Engine.NewStepper().(engine.StatefulStepper).Use(f.Transforms); err != nil {
 			return fmt.Errorf("learned state: %w", err)
 		}
-	} else if len(f.Transforms) > 0 || plan.HasLearnedState() {
+	} else if len(f.Transforms) > 0 || plan.Learns() {
 		if m.state, err = plan.LoadState(f.Transforms); err != nil {
 			return fmt.Errorf("transforms: %w", err)
 		}
@@ -227,9 +227,9 @@ func (m *Model) loadState(f *snapshot.VersionFiles) (err error) {
 // the next version. The Model must not be used afterwards.
 func (m *Model) Close() {
 	m.compiled.Close()
-	m.allocator.ReleaseMemory()
+	m.allocator.Free()
 	for _, b := range m.borrowed {
-		b.ReleaseMemory()
+		b.Free()
 	}
 	m.allocator, m.borrowed = nil, nil
 }
@@ -266,7 +266,7 @@ func (m *Model) Bytes() int64 {
 	n := m.bytes
 	for _, t := range m.tables {
 		if slices.Contains(m.shared, t.rows) {
-			n += t.rows.TopLayerBytes()
+			n += t.rows.TopBytes()
 		}
 	}
 	return n
@@ -287,7 +287,7 @@ func (m *Model) Tables() []*sparse.Table {
 // CheckFinite returns an error that names a value of the model that is not finite, or nil.
 func (m *Model) CheckFinite() error {
 	for _, t := range m.tables {
-		if id, found := t.rows.FindNonFiniteRow(m.allocator); found {
+		if id, found := t.rows.NonFinite(m.allocator); found {
 			return fmt.Errorf("table %s: the weights of id %d are not finite", t.spec.Name, id)
 		}
 	}

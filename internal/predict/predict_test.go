@@ -52,7 +52,7 @@ func reference(t testing.TB, f *snapshot.VersionFiles, rows arrow.RecordBatch, p
 	if err := m.Plan.Sparse(w, &in, rows, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.Plan.FillDense(w, &in, rows, nil); err != nil {
+	if err := m.Plan.Numeric(w, &in, rows, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.Plan.Labels(&in, rows); err != nil {

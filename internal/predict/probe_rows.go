@@ -41,10 +41,10 @@ func SampleProbeRows(ctx context.Context, stream source.Stream, m *model.Model, 
 			continue
 		}
 		var extra []arrow.Field // columns that a request needs in addition to the features
-		if memory := m.Memory; memory.HasAggregates() {
-			extra = append(memory.Needs(), memory.EventTimeColumns()...)
+		if memory := m.Memory; memory.Aggregates() {
+			extra = append(memory.Needs(), memory.TimeFields()...)
 		}
-		needed := m.Plan.SelectPredictionColumns(good, extra)
+		needed := m.Plan.Only(good, extra)
 		probes, err := EncodeRows(needed)
 		needed.Release()
 		good.Release()
@@ -81,7 +81,7 @@ func findFirstProbeRows(ctx context.Context, topic source.Topic, m *model.Model,
 func selectProbeRows(m *model.Model, b tidemill.Batch) (_ arrow.RecordBatch, err error) {
 	b.Rows.Retain()
 	if m.Memory != nil {
-		if b, err = m.Memory.Follow(m.Memory.NewPages(), b); err != nil {
+		if b, err = m.Memory.Follow(m.Memory.Pages(), b); err != nil {
 			return nil, err
 		}
 	}

@@ -39,7 +39,7 @@ func (m *Model) RequestTimeColumn() *feature.Column {
 	// Numbers and strings can encode a time in many ways. The encoding matters unless the model reads only parts such
 	// as the hour and weekday.
 	other := func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part == "" }
-	if !parts(name) || slices.ContainsFunc(spec.Features, other) || len(m.Features().ComputedInputColumns()) > 0 {
+	if !parts(name) || slices.ContainsFunc(spec.Features, other) || len(m.Features().Computed()) > 0 {
 		return nil
 	}
 	return &times[0]
@@ -62,9 +62,9 @@ func (m *Model) RequiredColumns() []string {
 			names = append(names, c.Name)
 		}
 	}
-	if plan := m.WindowPlan(); plan.HasAggregates() {
+	if plan := m.WindowPlan(); plan.Aggregates() {
 		for _, f := range plan.QueryInputColumns() {
-			if !slices.ContainsFunc(plan.EventTimeColumns(), func(t arrow.Field) bool { return t.Name == f.Name }) {
+			if !slices.ContainsFunc(plan.TimeFields(), func(t arrow.Field) bool { return t.Name == f.Name }) {
 				names = append(names, f.Name)
 			}
 		}

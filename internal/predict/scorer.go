@@ -132,7 +132,7 @@ func (s *Scorer) prepareEngineInputs(rows arrow.RecordBatch) error {
 	if err := plan.Sparse(s.work, &s.in, rows, s.m.state); err != nil {
 		return err
 	}
-	if err := plan.FillDense(s.work, &s.in, rows, s.m.state); err != nil {
+	if err := plan.Numeric(s.work, &s.in, rows, s.m.state); err != nil {
 		return err
 	}
 	s.in.Start.Added = true

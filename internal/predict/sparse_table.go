@@ -22,15 +22,15 @@ type table struct {
 }
 
 // newTable builds a table from f, layered on top of below, which may be nil.
-func newTable(f *snapshot.VersionTable, below *sparse.Table, s *tidemill.Spec, mem sparse.ThrottlingAllocator) (*table, error) {
+func newTable(f *snapshot.Frozen, below *sparse.Table, s *tidemill.Spec, mem sparse.Memory) (*table, error) {
 	t := &table{rows: f.Stack, spec: f.TableSpec, seed: s.Seed, name: tidemill.Hash(f.Name), fades: !s.HasLabel()}
 	if t.rows != nil {
 		return t, nil
 	}
 	var err error
 	if t.rows, err = below.Push(f.Rows(), mem); errors.Is(err, sparse.ErrOrder) {
-		var sorted snapshot.VersionTable
-		if sorted, err = f.SortedByID(); err == nil {
+		var sorted snapshot.Frozen
+		if sorted, err = f.Ascending(); err == nil {
 			t.rows, err = below.Push(sorted.Rows(), mem)
 		}
 	}
@@ -42,7 +42,7 @@ func newTable(f *snapshot.VersionTable, below *sparse.Table, s *tidemill.Spec, m
 
 // markShardsAtRowLimit finds the shards that have reached the table's row limit. held is the number of rows in each shard, or nil
 // to count them.
-func (t *table) markShardsAtRowLimit(shards int, held []int64, mem sparse.ThrottlingAllocator) {
+func (t *table) markShardsAtRowLimit(shards int, held []int64, mem sparse.Memory) {
 	if t.spec.MaxRows == 0 {
 		return
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 // frozen returns a table of n rows whose weights identify the row.
-func frozen(n, dim int, maxRows int64) *snapshot.VersionTable {
-	f := &snapshot.VersionTable{TableSpec: tidemill.TableSpec{Name: "t", Dim: dim, MaxRows: maxRows, Init: tidemill.Init{Kind: tidemill.InitNormal, Scale: 1}}}
+func frozen(n, dim int, maxRows int64) *snapshot.Frozen {
+	f := &snapshot.Frozen{TableSpec: tidemill.TableSpec{Name: "t", Dim: dim, MaxRows: maxRows, Init: tidemill.Init{Kind: tidemill.InitNormal, Scale: 1}}}
 	f.IDs, f.Weights = make([]uint64, n), make([]float32, n*dim)
 	for i := range f.IDs {
 		f.IDs[i] = uint64(i) << 20
@@ -63,7 +63,7 @@ func TestGather(t *testing.T) {
 	}
 }
 
-func tableOf(t testing.TB, f *snapshot.VersionTable, shards int) *table {
+func tableOf(t testing.TB, f *snapshot.Frozen, shards int) *table {
 	t.Helper()
 	table, err := newTable(f, nil, &tidemill.Spec{Seed: 5}, sparse.HeapAllocator{})
 	if err != nil {
@@ -105,7 +105,7 @@ func TestRowsOverRows(t *testing.T) {
 					f.IDs, f.Weights = append(f.IDs, id), append(f.Weights, rows[id]...)
 				}
 			}
-			return &snapshot.VersionFiles{Version: tidemill.Version{Cut: tidemill.Cut{cut}}, Tables: []snapshot.VersionTable{*f}}
+			return &snapshot.VersionFiles{Version: tidemill.Version{Cut: tidemill.Cut{cut}}, Tables: []snapshot.Frozen{*f}}
 		}
 		train := func(n int, expires bool) *snapshot.VersionFiles {
 			changed := map[uint64][]float32{sparse.FallbackRowID(1): {r.Float32(), 1}}

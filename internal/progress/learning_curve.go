@@ -2,24 +2,24 @@ package progress
 
 import "math"
 
-// LearningCurve is a job's learning curve: its progressive loss over time, with each prediction made before its row was
+// Curve is a job's learning curve: its progressive loss over time, with each prediction made before its row was
 // learned.
-type LearningCurve struct {
-	Windows []LossWindow `json:"windows"`
+type Curve struct {
+	Windows []Window `json:"windows"`
 	// Calibration compares the newest predictions with their labels, in ten bins of probability. It is set only for
 	// binary labels.
-	Calibration []CalibrationBin `json:"calibration,omitempty"`
+	Calibration []Bin `json:"calibration,omitempty"`
 }
 
-// A LossWindow holds the mean losses on a range of consecutive examples.
-type LossWindow struct {
+// A Window holds the mean losses on a range of consecutive examples.
+type Window struct {
 	Until    int64   `json:"until"` // number of examples up to the end of the window
 	Loss     float64 `json:"loss"`
 	Constant float64 `json:"constant_loss"` // loss of the constant baseline on the same examples
 }
 
-// A CalibrationBin summarizes the predictions whose probability lies in one tenth of the range from 0 to 1.
-type CalibrationBin struct {
+// A Bin summarizes the predictions whose probability lies in one tenth of the range from 0 to 1.
+type Bin struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
 	Rows float64 `json:"rows"` // weighted number of rows in the bin
@@ -27,13 +27,13 @@ type CalibrationBin struct {
 	True float64 `json:"true_share"`
 }
 
-// calibrationRows is the minimum number of examples that LearningCurve.Calibration covers, once there are that many.
+// calibrationRows is the minimum number of examples that Curve.Calibration covers, once there are that many.
 const calibrationRows = 5000
 
-// LearningCurve returns the loss in each window. The last window is left out until it has a quarter as many rows as the
+// Curve returns the loss in each window. The last window is left out until it has a quarter as many rows as the
 // largest.
-func (s *State) LearningCurve() LearningCurve {
-	c := LearningCurve{Windows: []LossWindow{}}
+func (s *State) Curve() Curve {
+	c := Curve{Windows: []Window{}}
 	until, most := int64(0), int64(0)
 	for i := range s.windows {
 		most = max(most, s.windows[i].N)
@@ -45,7 +45,7 @@ func (s *State) LearningCurve() LearningCurve {
 			continue
 		}
 		r := s.reportFromSums(&w)
-		c.Windows = append(c.Windows, LossWindow{until, r.Loss, r.PriorLoss})
+		c.Windows = append(c.Windows, Window{until, r.Loss, r.PriorLoss})
 	}
 	var t MetricSums
 	for k := len(s.windows) - 1; k >= 0 && t.N < calibrationRows; k-- {
@@ -56,8 +56,8 @@ func (s *State) LearningCurve() LearningCurve {
 }
 
 // calibrationBins regroups the histogram of the scores' logits into ten bins of probability.
-func (t *MetricSums) calibrationBins() []CalibrationBin {
-	tenths := make([]CalibrationBin, 10)
+func (t *MetricSums) calibrationBins() []Bin {
+	tenths := make([]Bin, 10)
 	for i := range t.Pos {
 		rows := t.Pos[i] + t.Neg[i]
 		p := 1 / (1 + math.Exp(logitMax-(float64(i)+0.5)*2*logitMax/bins))
@@ -66,10 +66,10 @@ func (t *MetricSums) calibrationBins() []CalibrationBin {
 		b.Mean += rows * p
 		b.True += t.Pos[i]
 	}
-	var out []CalibrationBin
+	var out []Bin
 	for i, b := range tenths {
 		if b.Rows > 0 {
-			out = append(out, CalibrationBin{float64(i) / 10, float64(i+1) / 10, b.Rows, b.Mean / b.Rows, b.True / b.Rows})
+			out = append(out, Bin{float64(i) / 10, float64(i+1) / 10, b.Rows, b.Mean / b.Rows, b.True / b.Rows})
 		}
 	}
 	return out

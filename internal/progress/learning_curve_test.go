@@ -15,7 +15,7 @@ func TestCurve(t *testing.T) {
 		if err := s.Add(0, 0, AppendEncodedOutcomes(nil, outs), nil); err != nil {
 			t.Fatal(err)
 		}
-		c, loss, last := s.LearningCurve(), 0.0, int64(0)
+		c, loss, last := s.Curve(), 0.0, int64(0)
 		for _, w := range c.Windows {
 			loss += float64(w.Until-last) * w.Loss
 			last = w.Until
@@ -41,7 +41,7 @@ func TestCurve(t *testing.T) {
 			t.Errorf("calibration of %g rows", rows)
 		}
 	}
-	if c := New(tidemill.Regression).LearningCurve(); c.Windows == nil || len(c.Windows) > 0 || c.Calibration != nil {
+	if c := New(tidemill.Regression).Curve(); c.Windows == nil || len(c.Windows) > 0 || c.Calibration != nil {
 		t.Errorf("of nothing: %+v", c)
 	}
 }

@@ -184,9 +184,9 @@ func (s *State) Examples() int64 { return s.total.N }
 // Weight returns the total weight of the added outcomes.
 func (s *State) Weight() float64 { return s.total.Weight }
 
-// BaselinePrediction returns the constant baseline's prediction for the labels so far: the positive rate, the mean, or the frequency
+// Prior returns the constant baseline's prediction for the labels so far: the positive rate, the mean, or the frequency
 // of each class by class index.
-func (s *State) BaselinePrediction(outputs int) []float32 {
+func (s *State) Prior(outputs int) []float32 {
 	p := make([]float32, outputs)
 	n := s.total.Weight
 	if s.labelType != tidemill.Multiclass {
@@ -214,8 +214,8 @@ type Report struct {
 	Calibration      float64 `json:"calibration"` // sum of the scores divided by the sum of the labels
 }
 
-// OverallReport returns the report on all examples.
-func (s *State) OverallReport() Report { return s.reportFromSums(&s.total) }
+// Total returns the report on all examples.
+func (s *State) Total() Report { return s.reportFromSums(&s.total) }
 
 // Since returns the report on the examples from offset first on. first is rounded up to a window boundary.
 func (s *State) Since(first int64) Report {
@@ -226,8 +226,8 @@ func (s *State) Since(first int64) Report {
 	return s.reportFromSums(&t)
 }
 
-// RecentReport returns the report on the newest windows that together hold at least n examples.
-func (s *State) RecentReport(n int64) Report {
+// Recent returns the report on the newest windows that together hold at least n examples.
+func (s *State) Recent(n int64) Report {
 	var t MetricSums
 	for k := len(s.windows) - 1; k >= 0 && t.N < n; k-- {
 		t.merge(&s.windows[k])

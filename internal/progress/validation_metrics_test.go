@@ -50,7 +50,7 @@ func TestReportAgreesWithDirectSums(t *testing.T) {
 	if err := s.Add(0, 0, AppendEncodedOutcomes(nil, outs), nil); err != nil {
 		t.Fatal(err)
 	}
-	r := s.OverallReport()
+	r := s.Total()
 	var loss, correct, noChange, pos float64
 	for i, o := range outs {
 		loss += float64(o.Loss)
@@ -153,7 +153,7 @@ func TestWeights(t *testing.T) {
 		if err := repeated.Add(0, 0, AppendEncodedOutcomes(nil, all), nil); err != nil {
 			t.Fatal(err)
 		}
-		a, b := weighted.OverallReport(), repeated.OverallReport()
+		a, b := weighted.Total(), repeated.Total()
 		for name, x := range map[string][2]float64{
 			"loss": {a.Loss, b.Loss}, "prior loss": {a.PriorLoss, b.PriorLoss}, "accuracy": {a.Accuracy, b.Accuracy},
 			"auc": {a.AUC, b.AUC}, "calibration": {a.Calibration, b.Calibration},
@@ -162,7 +162,7 @@ func TestWeights(t *testing.T) {
 				t.Errorf("%s, %s: %v with weights, %v with repeated examples", kind, name, x[0], x[1])
 			}
 		}
-		if p, q := weighted.BaselinePrediction(2), repeated.BaselinePrediction(2); math.Abs(float64(p[0]-q[0])) > 1e-6 {
+		if p, q := weighted.Prior(2), repeated.Prior(2); math.Abs(float64(p[0]-q[0])) > 1e-6 {
 			t.Errorf("%s: constant %v with weights, %v with repeated examples", kind, p, q)
 		}
 	}
@@ -178,7 +178,7 @@ func FuzzLoad(f *testing.F) {
 		if err != nil {
 			return
 		}
-		s.OverallReport()
+		s.Total()
 		if _, err := s.AppendBinary(nil); err != nil {
 			t.Fatal(err)
 		}
@@ -192,7 +192,7 @@ func TestAUCOfCertainPredictions(t *testing.T) {
 	if err := s.Add(0, 0, AppendEncodedOutcomes(nil, outs), nil); err != nil {
 		t.Fatal(err)
 	}
-	if auc := s.OverallReport().AUC; auc != 1 {
+	if auc := s.Total().AUC; auc != 1 {
 		t.Errorf("AUC %v, want 1", auc)
 	}
 }

@@ -32,7 +32,7 @@ func must(t testing.TB, err error) {
 func version(number int64) *snapshot.VersionFiles {
 	return &snapshot.VersionFiles{
 		Version: tidemill.Version{Model: "model", Number: number, Job: "job", Snapshot: 1, Created: time.Unix(1, 0).UTC()},
-		Tables:  []snapshot.VersionTable{{TableSpec: tidemill.TableSpec{Name: "wide", Dim: 1}, IDs: []uint64{3, 5}, Weights: []float32{1, 2}}},
+		Tables:  []snapshot.Frozen{{TableSpec: tidemill.TableSpec{Name: "wide", Dim: 1}, IDs: []uint64{3, 5}, Weights: []float32{1, 2}}},
 	}
 }
 

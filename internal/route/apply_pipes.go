@@ -67,14 +67,14 @@ func (r *CompiledPipeline) compileAndAddPipe(p *tidemill.PipeStep) (err error) {
 		if st.ids, err = windowed.CompileDedupPlan(*s, p.Dedup, withPartition, partitionColumn); err != nil {
 			return err
 		}
-		r.reach += st.ids.MaxLookbackTime()
+		r.reach += st.ids.Longest()
 	}
 	if s.Remembers() {
 		if st.windows, err = windowed.Compile(s, all, nil); err != nil {
 			return err
 		}
 		all = st.windows.Schema()
-		r.reach += st.windows.MaxLookbackTime()
+		r.reach += st.windows.Longest()
 	}
 	st.names = slices.Sorted(maps.Keys(p.Copies))
 	var fields []arrow.Field
@@ -103,7 +103,7 @@ func (r *CompiledPipeline) LookbackDuration() time.Duration { return r.reach }
 
 // EventTimeReader returns the reader of the event times in the first pipe's input, which has the given schema. t is the job's
 // time setting. The result is nil if the input has no known time column.
-func (r *CompiledPipeline) EventTimeReader(t tidemill.TimeSpec, schema *arrow.Schema) *feature.EventTimeReader {
+func (r *CompiledPipeline) EventTimeReader(t tidemill.TimeSpec, schema *arrow.Schema) *feature.Clock {
 	for i := range slices.Backward(r.stages) {
 		t.Column = r.stages[i].Copies[t.Column]
 	}
@@ -126,7 +126,7 @@ type Run struct {
 
 // pipeRunState holds what a stage remembers of earlier rows.
 type pipeRunState struct {
-	maker        *expr.ColumnEvaluator
+	maker        *expr.Maker
 	ids, windows *windowed.Pages
 }
 
@@ -135,12 +135,12 @@ func (r *CompiledPipeline) Start() *Run {
 	run := &Run{route: r, states: make([]pipeRunState, len(r.stages))}
 	for i := range r.stages {
 		st, of := &run.states[i], &r.stages[i]
-		st.maker = of.computed.NewColumnEvaluator()
+		st.maker = of.computed.NewMaker()
 		if of.ids != nil {
-			st.ids = of.ids.NewPages()
+			st.ids = of.ids.Pages()
 		}
 		if of.windows != nil {
-			st.windows = of.windows.NewPages()
+			st.windows = of.windows.Pages()
 		}
 	}
 	return run
@@ -206,7 +206,7 @@ func (s *compiledPipe) apply(st *pipeRunState, b *partitionedRows) error {
 		if err != nil {
 			return err
 		}
-		for i, name := range s.windows.ComputedColumnNames() {
+		for i, name := range s.windows.Made() {
 			add(name, made[i])
 		}
 	}
@@ -215,7 +215,7 @@ func (s *compiledPipe) apply(st *pipeRunState, b *partitionedRows) error {
 		a.Retain()
 		add(s.names[i], a)
 	}
-	made, _, err := st.maker.EvaluateAll(b.rows)
+	made, _, err := st.maker.Made(b.rows)
 	if err != nil {
 		return err
 	}
@@ -246,6 +246,6 @@ func (s *compiledPipe) dropDuplicateIDs(pages *windowed.Pages, b *partitionedRow
 	}
 	defer counted.Release()
 	b.dropRows(feature.DuplicateRows(counted))
-	pages.ExpireBefore(s.ids.MaxLookbackTime())
+	pages.ExpireBefore(s.ids.Longest())
 	return nil
 }

@@ -88,7 +88,7 @@ func windowInputColumns(s *tidemill.Spec, schema *arrow.Schema) []string {
 		return nil
 	}
 	names := slices.Concat(plan.IDColumns(), expr.ReferencedColumns(windowed.InputRowCondition(s)))
-	for _, f := range append(plan.Needs(), plan.EventTimeColumns()...) {
+	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
 		names = append(names, f.Name)
 	}
 	return names

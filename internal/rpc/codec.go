@@ -32,7 +32,7 @@ type ZeroCopyIncomingMessage struct {
 }
 
 // Free releases the receive buffer. The message's byte fields must not be read afterwards. It is safe to call on an
-// empty BytesInUse.
+// empty Held.
 func (h *ZeroCopyIncomingMessage) Free() {
 	if h.in != nil {
 		h.in.Free()
@@ -58,7 +58,7 @@ func (r *RawIncomingMessage) Free() {
 	}
 }
 
-// codec is gRPC's protobuf codec, extended by ZeroCopyOutgoingMessage, EncodedMessage, BytesInUse and RawIncomingMessage, which are ordinary messages on the
+// codec is gRPC's protobuf codec, extended by ZeroCopyOutgoingMessage, EncodedMessage, Held and RawIncomingMessage, which are ordinary messages on the
 // wire. These types avoid the extra copy that gRPC's own codec makes on each side, and an allocation on one side.
 type codec struct{ encoding.CodecV2 }
 

@@ -58,7 +58,7 @@ func anyMessage(t *rapid.T) proto.Message {
 	}
 }
 
-// Lent and BytesInUse messages interoperate with gRPC's own codec on the other side.
+// Lent and Held messages interoperate with gRPC's own codec on the other side.
 func TestCodec(t *testing.T) {
 	c := newCodec()
 	rapid.Check(t, func(t *rapid.T) {
@@ -81,7 +81,7 @@ func TestCodec(t *testing.T) {
 			t.Fatalf("sent %v, and it arrived as %v: %v", m, plain, err)
 		}
 		held := &ZeroCopyIncomingMessage{Message: m.ProtoReflect().New().Interface()}
-		for range 2 { // the second pass checks that a reused BytesInUse drops its previous content
+		for range 2 { // the second pass checks that a reused Held drops its previous content
 			in := frames(wire, rapid.IntRange(1, 5000).Draw(t, "frame"))
 			err := c.Unmarshal(in, held)
 			in.Free()
@@ -94,7 +94,7 @@ func TestCodec(t *testing.T) {
 	})
 }
 
-// FuzzHeld passes the same bytes to proto.Unmarshal and to the decoder for large BytesInUse messages. Both must accept the
+// FuzzHeld passes the same bytes to proto.Unmarshal and to the decoder for large Held messages. Both must accept the
 // same inputs and produce the same message.
 func FuzzHeld(f *testing.F) {
 	for _, m := range []proto.Message{

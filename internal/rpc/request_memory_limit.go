@@ -24,10 +24,10 @@ const (
 	BodyGrace = 10 * time.Second
 )
 
-// RequestMemoryLimiter limits the memory that requests use, from their first byte until they are answered. It counts gRPC messages on
+// Bodies limits the memory that requests use, from their first byte until they are answered. It counts gRPC messages on
 // the connections of Listen, and any bytes reported through Add. gRPC reads a whole message before a handler sees it,
 // and does not expose its length, so the bytes are counted as they arrive on the connection.
-type RequestMemoryLimiter struct {
+type Bodies struct {
 	limit int64
 	held  atomic.Int64
 
@@ -35,13 +35,13 @@ type RequestMemoryLimiter struct {
 	conns map[*memoryMeteredConn]struct{}
 }
 
-// NewRequestMemoryLimiter returns a RequestMemoryLimiter that lets requests use the given number of bytes in total.
-func NewRequestMemoryLimiter(most int64) *RequestMemoryLimiter {
-	return &RequestMemoryLimiter{limit: most, conns: map[*memoryMeteredConn]struct{}{}}
+// NewRequestMemoryLimiter returns a Bodies that lets requests use the given number of bytes in total.
+func NewRequestMemoryLimiter(most int64) *Bodies {
+	return &Bodies{limit: most, conns: map[*memoryMeteredConn]struct{}{}}
 }
 
-// BytesInUse returns the number of bytes in use.
-func (b *RequestMemoryLimiter) BytesInUse() int64 { return b.held.Load() }
+// Held returns the number of bytes in use.
+func (b *Bodies) Held() int64 { return b.held.Load() }
 
 // errOverLimit is the error for a message that exceeds the memory limit, and overLimitStatus is its gRPC status.
 var (
@@ -51,7 +51,7 @@ var (
 
 // Add counts n more bytes, or releases bytes if n is negative. It returns tidemill.ErrUnavailable if the limit is
 // exceeded. The bytes are counted even then, and the caller must release them soon.
-func (b *RequestMemoryLimiter) Add(n int64) error {
+func (b *Bodies) Add(n int64) error {
 	if b.held.Add(n) <= b.limit || n <= 0 {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (b *RequestMemoryLimiter) Add(n int64) error {
 }
 
 // abortSlowMessages aborts the messages that arrive more slowly than BodyRate.
-func (b *RequestMemoryLimiter) abortSlowMessages() {
+func (b *Bodies) abortSlowMessages() {
 	b.mu.Lock()
 	all := make([]*memoryMeteredConn, 0, len(b.conns))
 	for c := range b.conns {
@@ -79,13 +79,13 @@ func (b *RequestMemoryLimiter) abortSlowMessages() {
 }
 
 // Listen wraps lis so that the bytes received on its connections are counted.
-func (b *RequestMemoryLimiter) Listen(lis net.Listener) net.Listener {
+func (b *Bodies) Listen(lis net.Listener) net.Listener {
 	return &memoryMeteredListener{lis, b}
 }
 
 type memoryMeteredListener struct {
 	net.Listener
-	b *RequestMemoryLimiter
+	b *Bodies
 }
 
 func (l *memoryMeteredListener) Accept() (net.Conn, error) {
@@ -103,7 +103,7 @@ func (l *memoryMeteredListener) Accept() (net.Conn, error) {
 // memoryMeteredConn is a connection that counts the received bytes which are not yet part of a complete message.
 type memoryMeteredConn struct {
 	net.Conn
-	b *RequestMemoryLimiter
+	b *Bodies
 
 	mu       sync.Mutex
 	readings []*memoryMeteredCall // calls that are waiting for a message
@@ -226,7 +226,7 @@ func newMemoryMeteredCall(ctx context.Context) *memoryMeteredCall {
 type memoryMeteredMessage struct {
 	message any
 	bytes   int64
-	all     *RequestMemoryLimiter
+	all     *Bodies
 	grown   int64
 	refused error // set if the message was refused instead of decoded
 }
@@ -282,7 +282,7 @@ func (r *memoryMeteredCall) receive(m any, f func(any) error) (held int64, err e
 	return size + grown, nil
 }
 
-// MemoryMeteredService returns a copy of a service description whose messages are counted on connections from RequestMemoryLimiter.Listen.
+// MemoryMeteredService returns a copy of a service description whose messages are counted on connections from Bodies.Listen.
 func MemoryMeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 	out := *d
 	out.Methods = slices.Clone(d.Methods)

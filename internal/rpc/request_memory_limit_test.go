@@ -53,8 +53,8 @@ func TestStalledMessagesGiveWay(t *testing.T) {
 	if err := <-ended; status.Code(err) != codes.Unavailable {
 		t.Errorf("the message ends with %v", err)
 	}
-	if err := b.Add(1 << 19); err != nil || b.BytesInUse() != 2+1<<19 {
-		t.Errorf("afterwards: %v, %d bytes held", err, b.BytesInUse())
+	if err := b.Add(1 << 19); err != nil || b.Held() != 2+1<<19 {
+		t.Errorf("afterwards: %v, %d bytes held", err, b.Held())
 	}
 }
 
@@ -79,7 +79,7 @@ func TestTheCallAfterARefusalIsNotRefusedForIt(t *testing.T) {
 	}
 	_, err := call().receive(nil, func(any) error {
 		come(2 << 20)
-		if held := b.BytesInUse(); held != 2<<20 {
+		if held := b.Held(); held != 2<<20 {
 			t.Errorf("%d bytes are counted while the refused call still has 2 MiB", held)
 		}
 		if _, err := call().receive(nil, func(any) error { come(100); return nil }); err != nil {
@@ -87,7 +87,7 @@ func TestTheCallAfterARefusalIsNotRefusedForIt(t *testing.T) {
 		}
 		return nil
 	})
-	if status.Code(err) != codes.Unavailable || b.BytesInUse() != 0 {
-		t.Errorf("the large call ends with %v, and %d bytes are held", err, b.BytesInUse())
+	if status.Code(err) != codes.Unavailable || b.Held() != 0 {
+		t.Errorf("the large call ends with %v, and %d bytes are held", err, b.Held())
 	}
 }

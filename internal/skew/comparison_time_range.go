@@ -42,7 +42,7 @@ func eventTimeWatermark(ctx context.Context, l *follow.JobTopic, plan *windowed.
 			if err != nil {
 				return 0, false, err
 			}
-			last, appended[p] = append(last, plan.EventTimes(nil, b.Rows)...), b.Appended
+			last, appended[p] = append(last, plan.Times(nil, b.Rows)...), b.Appended
 		}
 		times[p] = medianEventTime(last)
 	}
@@ -101,7 +101,7 @@ func (s timeRange) selectRows(plan *windowed.Plan, rows arrow.RecordBatch) arrow
 	read := feature.DropRows(rows, plan.RowsSkippedByWindows(rows))
 	defer read.Release()
 	var outside []feature.BadRow
-	for i, ms := range plan.EventTimes(nil, read) {
+	for i, ms := range plan.Times(nil, read) {
 		if ms < s.from || ms > s.to {
 			outside = append(outside, feature.BadRow{Row: i})
 		}

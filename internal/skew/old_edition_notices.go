@@ -97,7 +97,7 @@ func (f *oldEditionChecker) checkTiedTimes(ctx context.Context) error {
 		}
 		ids, rows, tied := &rowIdentityAssigner{columns: m.By, timed: true, seen: map[uint64]int{}}, 0, 0
 		err := scanNewestRows(ctx, f.log, s, func(batch arrow.RecordBatch) {
-			for _, id := range ids.identifyNextRows(batch, clock.RowTimesMillis(nil, batch)) {
+			for _, id := range ids.identifyNextRows(batch, clock.Times(nil, batch)) {
 				rows++
 				tied += min(1, id.earlier)
 			}

@@ -39,7 +39,7 @@ func CompareWindowedAggregates(ctx context.Context, stream source.Stream, s *tid
 	defer own.Topic.Close()
 	s = route.Apply(s, own.Info.Schema, pipes)
 	plan, err := windowed.Compile(s, own.Info.Schema, nil)
-	if err != nil || !plan.HasAggregates() || !plan.NeedsEventTime() {
+	if err != nil || !plan.Aggregates() || !plan.Timed() {
 		return nil, err
 	}
 	c := &windowComparison{spec: s, plan: plan, own: own, differing: map[string]int{}}
@@ -59,7 +59,7 @@ func CompareWindowedAggregates(ctx context.Context, stream source.Stream, s *tid
 		}
 	}
 	out := &wire.WindowParityCheck{Rows: int64(len(c.sample))}
-	for _, name := range plan.ComputedColumnNames() {
+	for _, name := range plan.Made() {
 		if share := float64(c.differing[name]) / float64(len(c.sample)); share > out.Share {
 			out.Column, out.Share = name, share
 		}
@@ -198,7 +198,7 @@ func (c *windowComparison) computeAsTraining(ctx context.Context) error {
 			return err
 		}
 		defer with.Release()
-		times := c.plan.EventTimes(nil, rows)
+		times := c.plan.Times(nil, rows)
 		skipped := make([]bool, len(times))
 		for _, bad := range feature.DuplicateRows(with) {
 			skipped[bad.Row] = true
@@ -265,7 +265,7 @@ func (c *windowComparison) compareAsReplica(ctx context.Context, p *replicaWindo
 	}
 	var (
 		ids     = newRowIdentityAssigner(c.spec, c.plan)
-		looker  = windowed.QueryBuffers{Request: true}
+		looker  = windowed.Looker{Request: true}
 		differs = make([][]string, len(c.sample)) // the differing columns of each row; nil until it is requested
 		due     = 0                               // the first sampled row whose time the log has not reached
 	)
@@ -282,12 +282,12 @@ func (c *windowComparison) compareAsReplica(ctx context.Context, p *replicaWindo
 		return err
 	}
 	f, err := c.scanRowsInTimeSpan(ctx, p, true, func(pages *windowed.Pages, rows arrow.RecordBatch, _ time.Time) error {
-		times, added := p.plan.EventTimes(nil, rows), 0
+		times, added := p.plan.Times(nil, rows), 0
 		addUpTo := func(i int) error {
 			slice := rows.NewSlice(int64(added), int64(i))
 			defer slice.Release()
 			added = i
-			return p.plan.AddRowsToPages(pages, slice)
+			return p.plan.Note(pages, slice)
 		}
 		for i, id := range ids.identifyNextRows(rows, times) {
 			k, isSampled := byID[id]
@@ -315,7 +315,7 @@ func (c *windowComparison) compareAsReplica(ctx context.Context, p *replicaWindo
 
 // differingColumns requests the row from a replica's state, and returns the columns that differ from training's. The result is
 // not nil.
-func (s *sampledRow) differingColumns(plan *windowed.Plan, looker *windowed.QueryBuffers, pages *windowed.Pages) ([]string, error) {
+func (s *sampledRow) differingColumns(plan *windowed.Plan, looker *windowed.Looker, pages *windowed.Pages) ([]string, error) {
 	row := s.rows.NewSlice(int64(s.index), int64(s.index)+1)
 	defer row.Release()
 	column := func(of arrow.RecordBatch, name string) arrow.Array {
@@ -325,7 +325,7 @@ func (s *sampledRow) differingColumns(plan *windowed.Plan, looker *windowed.Quer
 		fields  []arrow.Field
 		columns []arrow.Array
 	)
-	for _, f := range append(plan.Needs(), plan.EventTimeColumns()...) {
+	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
 		if !slices.ContainsFunc(fields, func(other arrow.Field) bool { return other.Name == f.Name }) {
 			f.Type = column(row, f.Name).DataType()
 			fields, columns = append(fields, f), append(columns, column(row, f.Name))
@@ -333,13 +333,13 @@ func (s *sampledRow) differingColumns(plan *windowed.Plan, looker *windowed.Quer
 	}
 	request := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, 1)
 	defer request.Release()
-	served, err := plan.QueryAggregates(looker, []*windowed.Pages{pages}, request, s.time)
+	served, err := plan.Look(looker, []*windowed.Pages{pages}, request, s.time)
 	if err != nil {
 		return nil, err
 	}
 	defer served.Release()
 	names := []string{}
-	for _, name := range plan.ComputedColumnNames() {
+	for _, name := range plan.Made() {
 		if name != feature.CopiesColumn && !approxEqual(column(row, name), column(served, name)) {
 			names = append(names, name)
 		}

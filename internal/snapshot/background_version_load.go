@@ -17,12 +17,12 @@ import (
 	"github.com/tidemill/tidemill/internal/hugepage"
 )
 
-// BackgroundLoad configures loading a version in the background: the load reuses the memory of earlier versions and pauses
+// Beside configures loading a version in the background: the load reuses the memory of earlier versions and pauses
 // regularly. A Beside belongs to one version and is used by one goroutine at a time. Users of the version must keep the
 // Beside reachable. With a nil Beside, the version is loaded at full speed into the Go heap.
-type BackgroundLoad struct {
+type Beside struct {
 	// Memory is the pool from which the version is allocated; nil means the Go heap.
-	Memory *VersionMemoryPool
+	Memory *Memory
 	// Pause is called after about every 0.1 ms of work, and may sleep. If it is nil, the load runs at full speed.
 	Pause func()
 
@@ -30,22 +30,22 @@ type BackgroundLoad struct {
 	shares atomic.Int32 // number of additional users of the memory, each of which must also call Free
 }
 
-// RetainMemory registers an additional user of the memory, which must also call Free.
-func (b *BackgroundLoad) RetainMemory() {
+// Share registers an additional user of the memory, which must also call Free.
+func (b *Beside) Share() {
 	if b != nil {
 		b.shares.Add(1)
 	}
 }
 
 // Rest calls Pause, if it is set, so that other goroutines can run.
-func (b *BackgroundLoad) Rest() {
+func (b *Beside) Rest() {
 	if b != nil && b.Pause != nil {
 		b.Pause()
 	}
 }
 
 // Words returns an uninitialized slice of n uint64 values that is valid until Free is called.
-func (b *BackgroundLoad) Words(n int) []uint64 {
+func (b *Beside) Words(n int) []uint64 {
 	if b == nil || b.Memory == nil || n < minPooledWords {
 		return make([]uint64, n)
 	}
@@ -54,8 +54,8 @@ func (b *BackgroundLoad) Words(n int) []uint64 {
 	return s.words[:n]
 }
 
-// ReleaseMemory returns the version's memory to the pool once all of its users have called Free.
-func (b *BackgroundLoad) ReleaseMemory() {
+// Free returns the version's memory to the pool once all of its users have called Free.
+func (b *Beside) Free() {
 	if b != nil && b.shares.Add(-1) < 0 && len(b.held) > 0 {
 		b.Memory.returnSlabs(b.held)
 		b.held = nil
@@ -81,18 +81,18 @@ func newMemorySlab(n int) *memorySlab {
 	return s
 }
 
-// VersionMemoryPool is a pool that keeps the memory of unloaded versions for reuse, up to the size of the largest of them.
+// Memory is a pool that keeps the memory of unloaded versions for reuse, up to the size of the largest of them.
 // Replacing a version every second then creates no garbage, and the operating system has no pages to clear. The memory
 // also does not count toward the heap size, which the garbage collector lets double between runs. Memory is safe for
 // concurrent use.
-type VersionMemoryPool struct {
+type Memory struct {
 	mu       sync.Mutex
 	free     []*memorySlab
 	maxWords int    // size of the largest version so far, in words
 	file     []byte // cached buffer for reading files
 }
 
-func (m *VersionMemoryPool) takeSlab(n int) *memorySlab {
+func (m *Memory) takeSlab(n int) *memorySlab {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	best := -1
@@ -111,7 +111,7 @@ func (m *VersionMemoryPool) takeSlab(n int) *memorySlab {
 
 // returnSlabs returns a version's slabs to the pool. Slabs that were already in the pool did not fit the recent versions, so
 // they are kept only while the total stays within maxWords.
-func (m *VersionMemoryPool) returnSlabs(held []*memorySlab) {
+func (m *Memory) returnSlabs(held []*memorySlab) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	size := 0
@@ -128,8 +128,8 @@ func (m *VersionMemoryPool) returnSlabs(held []*memorySlab) {
 	m.free = held
 }
 
-// IdleBytes returns the number of bytes in the pool that are free for the next version.
-func (m *VersionMemoryPool) IdleBytes() (n int64) {
+// Kept returns the number of bytes in the pool that are free for the next version.
+func (m *Memory) Kept() (n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, s := range m.free {
@@ -138,15 +138,15 @@ func (m *VersionMemoryPool) IdleBytes() (n int64) {
 	return n
 }
 
-// Clear empties the pool.
-func (m *VersionMemoryPool) Clear() {
+// Drop empties the pool.
+func (m *Memory) Drop() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.free, m.maxWords, m.file = nil, 0, nil
 }
 
 // takeBuffer returns a buffer of n bytes, reusing the cached one if it is large enough. Return it with putBuffer.
-func (m *VersionMemoryPool) takeBuffer(n int64) []byte {
+func (m *Memory) takeBuffer(n int64) []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	buf := m.file
@@ -157,7 +157,7 @@ func (m *VersionMemoryPool) takeBuffer(n int64) []byte {
 	return buf[:n]
 }
 
-func (m *VersionMemoryPool) putBuffer(buf []byte) {
+func (m *Memory) putBuffer(buf []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.file = buf
@@ -168,7 +168,7 @@ const pieceBytes = 256 << 10
 
 // withVerifiedBlob reads a blob with pauses, verifies it as fetch does, and calls use with its bytes. For tables, tensors and
 // expected predictions the buffer is reused, so use must not keep it.
-func (b *BackgroundLoad) withVerifiedBlob(ctx context.Context, bucket *blob.Bucket, info Blob, use func(data []byte) error) error {
+func (b *Beside) withVerifiedBlob(ctx context.Context, bucket *blob.Bucket, info Blob, use func(data []byte) error) error {
 	into := func(n int64) []byte { return make([]byte, n) }
 	// blobs of these kinds are copied out of the file buffer
 	reused := b.Memory != nil && (info.Kind == KindTable || info.Kind == KindDense || info.Kind == KindExpected)

@@ -15,7 +15,7 @@ import (
 func largeVersion(number int64) *VersionFiles {
 	v := testVersion(number)
 	r := rand.New(rand.NewPCG(uint64(number), 1))
-	t := VersionTable{TableSpec: tidemill.TableSpec{Name: "large", Dim: 3}}
+	t := Frozen{TableSpec: tidemill.TableSpec{Name: "large", Dim: 3}}
 	for i := range 500_000 {
 		t.IDs = append(t.IDs, uint64(i)<<40|r.Uint64N(1<<40))
 	}
@@ -29,14 +29,14 @@ func TestReadBeside(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
 	versions := testrun.SlowSize[int64](t, 2, 3)
-	var memory VersionMemoryPool
+	var memory Memory
 	var before *float32
 	for n := int64(1); n <= versions; n++ {
 		must(t, WriteVersion(ctx, b, largeVersion(n)))
 		want, err := ReadVersion(ctx, b, "model", n)
 		must(t, err)
 		rests := 0
-		how := &BackgroundLoad{Memory: &memory, Pause: func() { rests++ }}
+		how := &Beside{Memory: &memory, Pause: func() { rests++ }}
 		m, err := ReadVersionManifest(ctx, b, "model", n)
 		must(t, err)
 		got, err := ReadVersionInBackground(ctx, b, m, how)
@@ -52,9 +52,9 @@ func TestReadBeside(t *testing.T) {
 			t.Errorf("version %d is not where the one before it was", n)
 		}
 		before = at
-		how.ReleaseMemory()
+		how.Free()
 	}
-	memory.Clear()
+	memory.Drop()
 	if len(memory.free) > 0 {
 		t.Error("memory is kept after it was dropped")
 	}
@@ -62,10 +62,10 @@ func TestReadBeside(t *testing.T) {
 
 // Pooled memory belongs to only one version at a time.
 func TestMemoryIsNotShared(t *testing.T) {
-	var memory VersionMemoryPool
-	a, b := &BackgroundLoad{Memory: &memory}, &BackgroundLoad{Memory: &memory}
+	var memory Memory
+	a, b := &Beside{Memory: &memory}, &Beside{Memory: &memory}
 	first := a.Words(minPooledWords)
-	a.ReleaseMemory()
+	a.Free()
 	second, third := a.Words(minPooledWords), b.Words(minPooledWords)
 	if &first[0] != &second[0] || &second[0] == &third[0] {
 		t.Error("two versions have one memory, or what went is not used again")
@@ -86,7 +86,7 @@ func TestDamageBeside(t *testing.T) {
 		must(t, err)
 		for _, bad := range [][]byte{good[:len(good)-1], append(append([]byte(nil), good[:len(good)-1]...), good[len(good)-1]^1)} {
 			must(t, b.WriteAll(ctx, info.Name, bad, nil))
-			if _, err := ReadVersionInBackground(ctx, b, m, &BackgroundLoad{Memory: new(VersionMemoryPool)}); !errors.Is(err, tidemill.ErrCorrupt) {
+			if _, err := ReadVersionInBackground(ctx, b, m, &Beside{Memory: new(Memory)}); !errors.Is(err, tidemill.ErrCorrupt) {
 				t.Errorf("%s with %d of %d bytes: %v", info.Name, len(bad), len(good), err)
 			}
 		}

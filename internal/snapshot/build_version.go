@@ -77,7 +77,7 @@ func newVersionBuilder(m *Manifest) (*versionBuilder, error) {
 		if t.Average && !e.averaged {
 			return nil, missingAveragingDecayError("table", t.Name)
 		}
-		e.files.Tables = append(e.files.Tables, VersionTable{TableSpec: t.TableSpec})
+		e.files.Tables = append(e.files.Tables, Frozen{TableSpec: t.TableSpec})
 		e.layered, e.wholeIDs = append(e.layered, map[int]bool{}), append(e.wholeIDs, map[int][]uint64{})
 	}
 	n := len(e.files.Tables)
@@ -91,7 +91,7 @@ func newVersionBuilder(m *Manifest) (*versionBuilder, error) {
 		}
 		values := make([]float32, t.Len())
 		t.Init.Fill(values, m.Spec.Seed, tidemill.Hash(t.Name), 0, 0)
-		e.files.Tensors = append(e.files.Tensors, VersionTensor{TensorSpec: t.TensorSpec, Values: values})
+		e.files.Tensors = append(e.files.Tensors, FrozenTensor{TensorSpec: t.TensorSpec, Values: values})
 	}
 	return e, nil
 }
@@ -185,7 +185,7 @@ func (e *versionBuilder) Rows(shard, table int, ids []uint64, rows []float32) er
 	}
 	run, err := e.servingWeights(table, ids, rows)
 	if old := e.old[table]; err == nil && old != nil && e.onlyDiffering {
-		run = run.WithoutUnchanged(old)
+		run = run.Differing(old)
 	}
 	if e.mayHaveDeletedRows(table) {
 		e.wholeIDs[table][shard] = append(e.wholeIDs[table][shard], ids...)
@@ -204,11 +204,11 @@ func (e *versionBuilder) servingWeights(table int, ids []uint64, rows []float32)
 			copy(w, t.Weight(row))
 			continue
 		}
-		age, err := e.examplesSinceAveraged(t.AveragedAtExample(row))
+		age, err := e.examplesSinceAveraged(t.At(row))
 		if err != nil {
 			return run, err
 		}
-		AdvanceMovingAverage(w, t.Weight(row), t.AveragedWeightsOf(row), e.decay, age)
+		AdvanceMovingAverage(w, t.Weight(row), t.AverageOf(row), e.decay, age)
 	}
 	format, _ := quant.Parse(t.Values)
 	if e.pack && !t.Average {

@@ -58,7 +58,7 @@ func (e *versionBuilder) addChangedRowsLayer(table int) (*sparse.Table, error) {
 	if err == nil {
 		t, err = t.Compact()
 	}
-	if err == nil && t.WithoutTopLayer() == nil && len(t.TopLayerRows().IDs) == 0 { // all rows were deleted
+	if err == nil && t.Below() == nil && len(t.Top().IDs) == 0 { // all rows were deleted
 		t = nil
 	}
 	return t, err
@@ -256,7 +256,7 @@ func (e *versionBuilder) mergedRows(table int) sparse.Rows {
 	changes := sparse.MergeSortedRuns(dim, e.changes[table], sparse.HeapAllocator{})
 	e.changes[table] = nil
 	if e.onlyDiffering {
-		changes = changes.WithoutUnchanged(e.old[table])
+		changes = changes.Differing(e.old[table])
 	}
 	runs := append(e.whole[table], changes, sparse.Rows{Dim: dim, Gone: e.deletedIDs(table)})
 	e.whole[table], e.wholeIDs[table] = nil, nil
@@ -281,7 +281,7 @@ func (e *versionBuilder) deletedIDs(table int) (gone []uint64) {
 	}
 	for _, l := range old.Layers() {
 		next := make([]int, e.shards) // for each shard, the position of the next id to compare in its sorted list (wholeIDs)
-		for _, id := range l.TopLayerRows().IDs {
+		for _, id := range l.Top().IDs {
 			s := sparse.ShardOf(id, e.shards)
 			if layered[s] {
 				continue

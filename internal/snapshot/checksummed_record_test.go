@@ -374,12 +374,12 @@ func TestLayoutAt(t *testing.T) {
 		row[i] = float32(i)
 	}
 	for _, at := range []uint64{0, 1, math.MaxUint32, 1 << 32, 0x7f800001_ff800001, math.MaxUint64} {
-		l.PutAveragedAtExample(row, at)
-		if got := l.AveragedAtExample(row); got != at {
+		l.PutAt(row, at)
+		if got := l.At(row); got != at {
 			t.Errorf("put %d, got %d", at, got)
 		}
 	}
-	if l.Width() != 9 || !slices.Equal(l.Weight(row), []float32{0, 1}) || !slices.Equal(l.OptimizerStateOf(row), []float32{2, 3, 4}) || !slices.Equal(l.AveragedWeightsOf(row), []float32{5, 6}) {
+	if l.Width() != 9 || !slices.Equal(l.Weight(row), []float32{0, 1}) || !slices.Equal(l.StateOf(row), []float32{2, 3, 4}) || !slices.Equal(l.AverageOf(row), []float32{5, 6}) {
 		t.Errorf("groups of %v", row)
 	}
 }

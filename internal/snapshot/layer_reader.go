@@ -371,13 +371,13 @@ func (p *decodedTableBatch) decode(rec arrow.RecordBatch, t TableLayout) error {
 	for i := range n {
 		row := p.rows[i*width : (i+1)*width]
 		copy(t.Weight(row), weight[i*t.Dim:(i+1)*t.Dim])
-		copy(t.OptimizerStateOf(row), state[i*t.State:(i+1)*t.State])
+		copy(t.StateOf(row), state[i*t.State:(i+1)*t.State])
 		if t.Average {
-			copy(t.AveragedWeightsOf(row), average[i*t.Dim:(i+1)*t.Dim])
-			t.PutAveragedAtExample(row, at[i])
+			copy(t.AverageOf(row), average[i*t.Dim:(i+1)*t.Dim])
+			t.PutAt(row, at[i])
 		}
 		if t.Uses {
-			t.PutUsageBits(row, uses[i])
+			t.PutUses(row, uses[i])
 		}
 	}
 	return nil

@@ -29,7 +29,7 @@ type Manifest struct {
 
 	// Ancestor is the snapshot from which this lineage (one continuous history of training) was warm-started. Every
 	// manifest of the lineage repeats it. It is nil if the lineage started from scratch.
-	Ancestor *WarmStartSource `json:"ancestor,omitempty"`
+	Ancestor *Ancestor `json:"ancestor,omitempty"`
 
 	StreamTopic    string `json:"stream_topic,omitempty"`
 	StreamIdentity string `json:"stream_identity,omitempty"`
@@ -98,10 +98,10 @@ func LastRecordBeforeFences(n, since int64) int64 {
 	return since - 1
 }
 
-// WarmStartSource describes the snapshot from which a lineage (one continuous history of training) was warm-started. That
+// Ancestor describes the snapshot from which a lineage (one continuous history of training) was warm-started. That
 // snapshot normally belongs to another lineage. After classes were added to a running job, it is instead the snapshot
 // of the same lineage that was converted for the new classes.
-type WarmStartSource struct {
+type Ancestor struct {
 	Job       string `json:"job"`
 	Lineage   string `json:"lineage"`
 	Snapshot  int64  `json:"snapshot"`

@@ -15,13 +15,13 @@ import (
 //
 // The moving average and the field "at" exist only if Average is set, and the field "uses" only if Uses is set. "at" is
 // the job's example count when the average was last brought up to date. It is a uint64 stored in the bits of two floats
-// (see PutAveragedAtExample and At).
+// (see PutAt and At).
 type TableLayout struct {
 	tidemill.TableSpec
 	State   int  `json:"state"`
 	Average bool `json:"average"`
 	// Uses is set for tables whose rows expire. Each row then ends with a word in which the parameter server tracks its
-	// use, stored in the bits of a float (see PutUsageBits and UsageBitsOf).
+	// use, stored in the bits of a float (see PutUses and UsesOf).
 	Uses bool `json:"uses,omitempty"`
 	// Lasts is set only for page tables, whose rows (pages) hold the state of windowed aggregates; see
 	// internal/windowed. It is the maximum time for which such a row is needed, in hours. Page tables are not part of a
@@ -44,13 +44,13 @@ func (t *TableLayout) Width() int {
 // Weight returns the weights of a row.
 func (t *TableLayout) Weight(row []float32) []float32 { return row[:t.Dim:t.Dim] }
 
-// OptimizerStateOf returns the optimizer state of a row.
-func (t *TableLayout) OptimizerStateOf(row []float32) []float32 {
+// StateOf returns the optimizer state of a row.
+func (t *TableLayout) StateOf(row []float32) []float32 {
 	return row[t.Dim : t.Dim+t.State : t.Dim+t.State]
 }
 
-// AveragedWeightsOf returns the averaged weight of a row, or nil when averaging is off.
-func (t *TableLayout) AveragedWeightsOf(row []float32) []float32 {
+// AverageOf returns the averaged weight of a row, or nil when averaging is off.
+func (t *TableLayout) AverageOf(row []float32) []float32 {
 	if !t.Average {
 		return nil
 	}
@@ -58,8 +58,8 @@ func (t *TableLayout) AveragedWeightsOf(row []float32) []float32 {
 	return row[from : from+t.Dim : from+t.Dim]
 }
 
-// AveragedAtExample returns the example count at which a row's average was last caught up, or 0 if averaging is off.
-func (t *TableLayout) AveragedAtExample(row []float32) uint64 {
+// At returns the example count at which a row's average was last caught up, or 0 if averaging is off.
+func (t *TableLayout) At(row []float32) uint64 {
 	if !t.Average {
 		return 0
 	}
@@ -67,20 +67,20 @@ func (t *TableLayout) AveragedAtExample(row []float32) uint64 {
 	return uint64(math.Float32bits(at[0])) | uint64(math.Float32bits(at[1]))<<32
 }
 
-// PutAveragedAtExample sets the example count at which a row's average was last caught up. Averaging must be on.
+// PutAt sets the example count at which a row's average was last caught up. Averaging must be on.
 //
 // Either half of the count can have the bits of a NaN, so copy rows with copy, never by arithmetic.
-func (t *TableLayout) PutAveragedAtExample(row []float32, at uint64) {
+func (t *TableLayout) PutAt(row []float32, at uint64) {
 	dst := row[2*t.Dim+t.State:]
 	dst[0], dst[1] = math.Float32frombits(uint32(at)), math.Float32frombits(uint32(at>>32))
 }
 
-// UsageBitsOf returns the 32 bits at the end of a row in which the parameter server tracks the row's use. t.Uses must be
+// UsesOf returns the 32 bits at the end of a row in which the parameter server tracks the row's use. t.Uses must be
 // set.
-func (t *TableLayout) UsageBitsOf(row []float32) uint32 { return math.Float32bits(row[t.Width()-1]) }
+func (t *TableLayout) UsesOf(row []float32) uint32 { return math.Float32bits(row[t.Width()-1]) }
 
-// PutUsageBits sets the 32 bits at the end of a row in which the parameter server tracks the row's use. t.Uses must be set.
-func (t *TableLayout) PutUsageBits(row []float32, uses uint32) {
+// PutUses sets the 32 bits at the end of a row in which the parameter server tracks the row's use. t.Uses must be set.
+func (t *TableLayout) PutUses(row []float32, uses uint32) {
 	row[t.Width()-1] = math.Float32frombits(uses)
 }
 

@@ -28,7 +28,7 @@ func RotStore(t *testing.T, dir string) {
 	width := s.layout.Tables[0].Width()
 	for id := range uint64(300) {
 		row := values(rng, width)
-		s.layout.Tables[0].PutAveragedAtExample(row, 5)
+		s.layout.Tables[0].PutAt(row, 5)
 		s.rows[0][tidemill.ShardOf(id, 2)][id] = row
 	}
 	chain, err := ManifestChain(b, "job")

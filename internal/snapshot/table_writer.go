@@ -292,13 +292,13 @@ func (c *tableColumns) reset(n int) {
 func (c *tableColumns) add(shard int, id uint64, row []float32) {
 	c.shard, c.id = append(c.shard, uint16(shard)), append(c.id, id)
 	c.weight = append(c.weight, c.t.Weight(row)...)
-	c.state = append(c.state, c.t.OptimizerStateOf(row)...)
+	c.state = append(c.state, c.t.StateOf(row)...)
 	if c.t.Average {
-		c.average = append(c.average, c.t.AveragedWeightsOf(row)...)
-		c.at = append(c.at, c.t.AveragedAtExample(row))
+		c.average = append(c.average, c.t.AverageOf(row)...)
+		c.at = append(c.at, c.t.At(row))
 	}
 	if c.t.Uses {
-		c.uses = append(c.uses, c.t.UsageBitsOf(row))
+		c.uses = append(c.uses, c.t.UsesOf(row))
 	}
 }
 

@@ -74,7 +74,7 @@ func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers 
 		for _, top := range t.Stack.Layers() {
 			l, stored := v.stored[top]
 			if !stored {
-				l = v.startLayer(gctx, g, to, i, top.TopLayerRows())
+				l = v.startLayer(gctx, g, to, i, top.Top())
 			}
 			layers, tops = append(layers, l), append(tops, top)
 		}
@@ -139,7 +139,7 @@ func readLayer(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, l *
 	mem := sparse.HeapAllocator{Pause: pause}
 	r := sparse.NewRows(spec.Dim, format, rows, mem)
 	r.Gone = make([]uint64, gone)
-	err := forEachVerifiedBlob(ctx, b, l.Blobs, &BackgroundLoad{Memory: new(VersionMemoryPool), Pause: pause}, func(i int, data []byte) error {
+	err := forEachVerifiedBlob(ctx, b, l.Blobs, &Beside{Memory: new(Memory), Pause: pause}, func(i int, data []byte) error {
 		if l.Blobs[i].Kind == KindRemoved {
 			return decodeLayerDeletedIDs(r.Gone[begin[i]:][:l.Blobs[i].Rows], spec.Name, data)
 		}

@@ -116,7 +116,7 @@ func withLimits(t *testing.T, l CompactionLimits) {
 	t.Cleanup(func() { limits = was })
 }
 
-func sameRows(a, b *VersionTable) bool {
+func sameRows(a, b *Frozen) bool {
 	return slices.Equal(a.IDs, b.IDs) && sameBits(a.Weights, b.Weights)
 }
 
@@ -139,7 +139,7 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 		j := newChangingJob(b, rng, quant.FormatNames()[rng.IntN(4)], rng.IntN(8) == 0, 2000)
 		j.train(3000)
 		var prev *VersionFiles
-		cache := new(VersionTableCache)
+		cache := new(Cache)
 		for number := int64(1); number <= 14; number++ {
 			m := j.commit(r, 12)
 			for range rng.IntN(3) {
@@ -153,7 +153,7 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 				check(err)
 				bridged, err := prev.Tables[0].Stack.Push(changes[0], sparse.HeapAllocator{})
 				check(err)
-				if got := bridged.UnpackedRows(6); !sameRows(&VersionTable{IDs: got.IDs, Weights: got.Values}, &want.Tables[0]) {
+				if got := bridged.Flat(6); !sameRows(&Frozen{IDs: got.IDs, Weights: got.Values}, &want.Tables[0]) {
 					r.Fatalf("version %d with the changes since is not snapshot %d", number-1, m.Number)
 				}
 			}
@@ -167,7 +167,7 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 			v := write()
 			if rng.IntN(4) == 0 { // the trainer died before the manifest was written, and another one starts from the store
 				check(b.Delete(ctx, "models/model/version/"+Number(number)+"/manifest.json"))
-				cache = new(VersionTableCache)
+				cache = new(Cache)
 				if prev != nil {
 					prev, err = cache.Read(ctx, b, "model", number-1)
 					check(err)
@@ -261,16 +261,16 @@ func TestDamagedLayerIsNamed(t *testing.T) {
 // The cache reads only the layers that it lacks, and does not keep unused layers in memory.
 func TestCacheSharesLayers(t *testing.T) {
 	b, m := thinVersions(t)
-	var c VersionTableCache
+	var c Cache
 	first, err := c.Read(ctx, b, "model", 1)
 	must(t, err)
 	must(t, b.Delete(ctx, m.Layers[0].Blobs[0].Name))
-	if missing := c.UncachedBytes(m); missing > m.UnsharedBytes() {
-		t.Errorf("%d bytes are missing, and version 2 wrote %d", missing, m.UnsharedBytes())
+	if missing := c.Missing(m); missing > m.Written() {
+		t.Errorf("%d bytes are missing, and version 2 wrote %d", missing, m.Written())
 	}
 	second, err := c.Read(ctx, b, "model", 2)
 	must(t, err)
-	if second.Tables[0].Stack.WithoutTopLayer() != first.Tables[0].Stack {
+	if second.Tables[0].Stack.Below() != first.Tables[0].Stack {
 		t.Error("the versions do not share their base")
 	}
 	runtime.GC()
@@ -287,12 +287,12 @@ func TestCacheUsesDeltas(t *testing.T) {
 	must(t, WriteVersion(ctx, b, v))
 	v.Version.Number, v.Over, v.Tables[2].Weights[5] = 2, 1, 0.25
 	must(t, WriteVersion(ctx, b, v))
-	var c VersionTableCache
+	var c Cache
 	first, err := c.Read(ctx, b, "model", 1)
 	must(t, err)
 	second, err := c.Read(ctx, b, "model", 2)
 	must(t, err)
-	if second.Tables[2].Stack.WithoutTopLayer() != first.Tables[2].Stack || !sameRows(&second.WithLayersMerged().Tables[2], &v.Tables[2]) {
+	if second.Tables[2].Stack.Below() != first.Tables[2].Stack || !sameRows(&second.Flat().Tables[2], &v.Tables[2]) {
 		t.Error("version 2 does not share the table of version 1, or has other rows")
 	}
 }

@@ -63,7 +63,7 @@ func (v *VersionFiles) allocateTensors(info Blob) {
 
 // tableIndex returns the index of the table of that name, or -1.
 func (v *VersionFiles) tableIndex(name string) int {
-	return slices.IndexFunc(v.Tables, func(t VersionTable) bool { return t.Name == name })
+	return slices.IndexFunc(v.Tables, func(t Frozen) bool { return t.Name == name })
 }
 
 // decode stores the contents of one verified blob in v. For a table blob, at is the index of its first row in the
@@ -92,7 +92,7 @@ func (v *VersionFiles) decode(info Blob, data []byte, at int) error {
 }
 
 // decodeRows decodes a table blob into t, starting at row at. The rows must already be allocated.
-func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, at int, how sparse.ThrottlingAllocator) error {
+func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, at int, how sparse.Memory) error {
 	f, err := openArrowFile(data, versionTableSchema(spec, t.Format))
 	if err != nil {
 		return err
@@ -128,7 +128,7 @@ func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, 
 }
 
 // decodeTensors fills in the values of tensors. Blocks come in order, none missing.
-func decodeTensors(tensors []VersionTensor, data []byte) error {
+func decodeTensors(tensors []FrozenTensor, data []byte) error {
 	f, err := openArrowFile(data, versionTensorSchema())
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func decodeTensors(tensors []VersionTensor, data []byte) error {
 			names := rec.Column(0).(*array.String)
 			block, first := rec.Column(1).(*array.Int32).Int32Values(), rec.Column(2).(*array.Int64).Int64Values()
 			for r := range int(rec.NumRows()) {
-				k := slices.IndexFunc(tensors, func(t VersionTensor) bool { return t.Name == names.Value(r) })
+				k := slices.IndexFunc(tensors, func(t FrozenTensor) bool { return t.Name == names.Value(r) })
 				if k < 0 {
 					return fmt.Errorf("it holds tensor %q, which the version lacks", TruncateText(names.Value(r)))
 				}

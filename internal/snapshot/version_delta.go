@@ -37,7 +37,7 @@ var errNoDelta = errors.New("the versions differ in more than a few rows")
 
 // changedRows returns the rows in which v differs from the earlier version numbered v.Over. The argument tables holds the
 // tables of v, sorted by id.
-func (v *VersionFiles) changedRows(ctx context.Context, b *blob.Bucket, tables []VersionTable) ([]VersionTable, error) {
+func (v *VersionFiles) changedRows(ctx context.Context, b *blob.Bucket, tables []Frozen) ([]Frozen, error) {
 	size := 0
 	for _, t := range tables {
 		size += 8*len(t.IDs) + 4*len(t.Weights)
@@ -52,12 +52,12 @@ func (v *VersionFiles) changedRows(ctx context.Context, b *blob.Bucket, tables [
 	if m.Format == ThinFormat || m.Version.SpecHash != v.Version.SpecHash || m.Version.Lineage != v.Version.Lineage || len(m.Tables) != len(tables) {
 		return nil, errNoDelta
 	}
-	out := make([]VersionTable, len(tables))
+	out := make([]Frozen, len(tables))
 	for i, t := range tables {
 		if !reflect.DeepEqual(m.Tables[i], t.TableSpec) {
 			return nil, errNoDelta
 		}
-		d := tableDiffer{new: t, out: VersionTable{TableSpec: t.TableSpec}}
+		d := tableDiffer{new: t, out: Frozen{TableSpec: t.TableSpec}}
 		for _, info := range m.Blobs {
 			if info.Kind != KindTable || info.Table != t.Name {
 				continue
@@ -76,9 +76,9 @@ func (v *VersionFiles) changedRows(ctx context.Context, b *blob.Bucket, tables [
 
 // tableDiffer collects the new and changed rows of a table while the rows of the old table are streamed in id order.
 type tableDiffer struct {
-	new VersionTable
+	new Frozen
 	at  int // index of the next unprocessed row of the new table
-	out VersionTable
+	out Frozen
 }
 
 // addUpTo adds the rows [d.at, end) of the new table to the output. It returns errNoDelta if the output gets too large.
@@ -144,7 +144,7 @@ func (d *Delta) check() error {
 
 // ReadDelta is like ReadVersionInBackground, but the returned tables contain only the rows that differ from version
 // m.Delta.Base. m must have a delta.
-func ReadDelta(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
+func ReadDelta(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
 	part := *m
 	part.Blobs = slices.Clone(m.Delta.Blobs)
 	for _, info := range m.Blobs {

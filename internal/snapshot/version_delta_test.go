@@ -14,7 +14,7 @@ func TestDelta(t *testing.T) {
 	defer b.Close()
 	base := largeVersion(1)
 	must(t, WriteVersion(ctx, b, base))
-	next := func(number int64, change func(f *VersionTable)) *VersionManifest {
+	next := func(number int64, change func(f *Frozen)) *VersionManifest {
 		t.Helper()
 		v := *base
 		v.Version.Number, v.Over = number, 1
@@ -32,7 +32,7 @@ func TestDelta(t *testing.T) {
 		}
 		return m
 	}
-	m := next(2, func(f *VersionTable) {
+	m := next(2, func(f *Frozen) {
 		f.Weights[3*7] = 0.25
 		f.Weights[3*70+2] = 0.25
 		f.IDs, f.Weights = append(f.IDs, 1<<63), append(f.Weights, 1, 2, 3)
@@ -48,10 +48,10 @@ func TestDelta(t *testing.T) {
 	if len(d.Tables[0].IDs) != 0 || !sameBits(d.Tensors[0].Values, base.Tensors[0].Values) {
 		t.Error("the delta has rows that did not change, or lacks what is always whole")
 	}
-	if m := next(3, func(f *VersionTable) { f.IDs, f.Weights = f.IDs[1:], f.Weights[3:] }); m.Delta != nil {
+	if m := next(3, func(f *Frozen) { f.IDs, f.Weights = f.IDs[1:], f.Weights[3:] }); m.Delta != nil {
 		t.Error("a version without a row of the base has a delta")
 	}
-	if m := next(4, func(f *VersionTable) {
+	if m := next(4, func(f *Frozen) {
 		for i := range f.Weights {
 			f.Weights[i] = float32(i)
 		}

@@ -38,14 +38,14 @@ func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int6
 
 // ReadVersionInBackground loads and verifies the version that manifest m describes. The given Beside supplies the memory and
 // makes the load pause regularly; it is ignored if the version's tables are stored as layers. The result must not be
-// used after BackgroundLoad.ReleaseMemory is called.
-func ReadVersionInBackground(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
+// used after Beside.Free is called.
+func ReadVersionInBackground(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
 	if m.Format == ThinFormat {
-		v, err := (*VersionTableCache)(nil).ReadVersionFiles(ctx, b, m, nil)
+		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)
 		if err != nil {
 			return nil, err
 		}
-		return v.WithLayersMerged(), nil
+		return v.Flat(), nil
 	}
 	v, err := readVersion(ctx, b, m, how)
 	return v, explainIfRetired(ctx, b, m, err)
@@ -123,8 +123,8 @@ func CheckNotRetired(ctx context.Context, b *blob.Bucket, model string, n int64)
 }
 
 // readVersion fetches, verifies and decodes the blobs of a version.
-func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
-	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Beside: how, Tables: make([]VersionTable, len(m.Tables)), Tensors: make([]VersionTensor, len(m.Tensors))}
+func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
+	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Beside: how, Tables: make([]Frozen, len(m.Tables)), Tensors: make([]FrozenTensor, len(m.Tensors))}
 	for i, t := range m.Tables {
 		v.Tables[i].TableSpec = t
 	}
@@ -156,7 +156,7 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 
 // forEachVerifiedBlob verifies each blob and calls decode with its index and bytes. An error from decode is reported as corruption
 // of the blob. Blobs are read concurrently, or one at a time if the Beside has a Pause function.
-func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *BackgroundLoad, decode func(i int, data []byte) error) error {
+func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Beside, decode func(i int, data []byte) error) error {
 	use := func(i int, data []byte) error {
 		if err := decode(i, data); err != nil {
 			return CorruptError(blobs[i].Name, "%v", err)

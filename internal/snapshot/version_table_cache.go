@@ -17,16 +17,16 @@ import (
 // LargeTables is the size in bytes from which the tables of a version are worth sharing, in the store and in memory.
 const LargeTables = 4 << 20
 
-// VersionTableCache lets the roles of a process share the large tables of the versions in one store. A layer stays in the cache for as long as any
-// version in memory uses it. The zero value is ready for use, and safe for concurrent use. A nil VersionTableCache shares nothing.
-type VersionTableCache struct {
+// Cache lets the roles of a process share the large tables of the versions in one store. A layer stays in the cache for as long as any
+// version in memory uses it. The zero value is ready for use, and safe for concurrent use. A nil Cache shares nothing.
+type Cache struct {
 	mu      sync.Mutex
 	tables  map[string]weak.Pointer[sparse.Table]
 	loading map[string]chan struct{} // loads in progress, by key; each channel is closed when its load ends
 }
 
 // find returns the cached table with the given key, or nil.
-func (c *VersionTableCache) find(key string) *sparse.Table {
+func (c *Cache) find(key string) *sparse.Table {
 	if c == nil {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (c *VersionTableCache) find(key string) *sparse.Table {
 	return c.tables[key].Value()
 }
 
-func (c *VersionTableCache) put(key string, t *sparse.Table) {
+func (c *Cache) put(key string, t *sparse.Table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tables == nil {
@@ -53,7 +53,7 @@ func (c *VersionTableCache) put(key string, t *sparse.Table) {
 
 // findOrRead returns the table with the given key. If it is not cached, load calls read; only one caller at a time does so
 // for a key.
-func (c *VersionTableCache) findOrRead(ctx context.Context, key string, read func() (*sparse.Table, error)) (*sparse.Table, error) {
+func (c *Cache) findOrRead(ctx context.Context, key string, read func() (*sparse.Table, error)) (*sparse.Table, error) {
 	if c == nil {
 		return read()
 	}
@@ -91,25 +91,25 @@ func (c *VersionTableCache) findOrRead(ctx context.Context, key string, read fun
 	return t, err
 }
 
-// Read loads and verifies a version like ReadVersion. Large tables are returned as stacks of layers in VersionTable.Stack,
+// Read loads and verifies a version like ReadVersion. Large tables are returned as stacks of layers in Frozen.Stack,
 // and layers that are already in memory are shared instead of being read again.
-func (c *VersionTableCache) Read(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
+func (c *Cache) Read(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
 	m, err := ReadVersionManifest(ctx, b, model, version)
 	if err != nil {
 		return nil, err
 	}
-	return c.ReadVersionFiles(ctx, b, m, nil)
+	return c.ReadFiles(ctx, b, m, nil)
 }
 
-// ReadVersionFiles loads the version that manifest m describes, sharing cached layers as Read does. The function pause, if
-// set, is called regularly during the load; see BackgroundLoad.Pause.
-func (c *VersionTableCache) ReadVersionFiles(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause func()) (*VersionFiles, error) {
+// ReadFiles loads the version that manifest m describes, sharing cached layers as Read does. The function pause, if
+// set, is called regularly during the load; see Beside.Pause.
+func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause func()) (*VersionFiles, error) {
 	if m.Format != ThinFormat && (c == nil || m.TableBytes() < LargeTables) {
 		return ReadVersionInBackground(ctx, b, m, nil)
 	}
 	rest := *m
 	rest.Blobs = slices.DeleteFunc(slices.Clone(m.Blobs), func(info Blob) bool { return info.Kind == KindTable })
-	v, err := readVersion(ctx, b, &rest, &BackgroundLoad{Pause: pause})
+	v, err := readVersion(ctx, b, &rest, &Beside{Pause: pause})
 	if err == nil && m.Format == ThinFormat {
 		err = c.readThinTables(ctx, b, m, v, pause)
 	} else if err == nil {
@@ -122,7 +122,7 @@ func (c *VersionTableCache) ReadVersionFiles(ctx context.Context, b *blob.Bucket
 }
 
 // readThinTables loads into v the tables of a thin version, which stores them as layers that versions share.
-func (c *VersionTableCache) readThinTables(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) error {
+func (c *Cache) readThinTables(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) error {
 	v.Thin, v.stored = true, map[*sparse.Table]Layer{}
 	for _, l := range m.Layers {
 		t := &v.Tables[v.tableIndex(l.Table)]
@@ -130,11 +130,11 @@ func (c *VersionTableCache) readThinTables(ctx context.Context, b *blob.Bucket, 
 		if err != nil {
 			return err
 		}
-		if top.TopLayerRows().Dim != t.Dim {
+		if top.Top().Dim != t.Dim {
 			return CorruptError(l.Blobs[0].Name, "two tables list it as a layer")
 		}
-		if top.WithoutTopLayer() != t.Stack { // a lower layer was loaded twice, so put this layer on top of the copy that this version uses
-			top = top.RebaseTopLayers(1, t.Stack)
+		if top.Below() != t.Stack { // a lower layer was loaded twice, so put this layer on top of the copy that this version uses
+			top = top.Onto(1, t.Stack)
 		}
 		t.Stack, v.stored[top] = top, l
 	}
@@ -148,7 +148,7 @@ func layerForTable(blobs []Blob, table string) *Layer {
 
 // readFullTables loads into v the tables of a version that stores them in full. If the version also has a delta from an
 // earlier version that is in memory, it decodes only the delta.
-func (c *VersionTableCache) readFullTables(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) (err error) {
+func (c *Cache) readFullTables(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) (err error) {
 	var base *VersionManifest
 	if m.Delta != nil {
 		base, _ = ReadVersionManifest(ctx, b, m.Version.Model, m.Delta.Base) // if the base cannot be read, the tables are read in full
@@ -180,7 +180,7 @@ func (c *VersionTableCache) readFullTables(ctx context.Context, b *blob.Bucket, 
 
 // buildTableFromDelta builds a table of version m by applying its delta to the cached table of version base. It returns nil if the
 // base table is not in memory or an error occurs.
-func (c *VersionTableCache) buildTableFromDelta(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, m, base *VersionManifest, pause func()) *sparse.Table {
+func (c *Cache) buildTableFromDelta(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, m, base *VersionManifest, pause func()) *sparse.Table {
 	if base == nil || base.Version.Lineage != m.Version.Lineage || base.Version.SpecHash != m.Version.SpecHash {
 		return nil
 	}
@@ -205,7 +205,7 @@ func (c *VersionTableCache) buildTableFromDelta(ctx context.Context, b *blob.Buc
 // Write stores a version like WriteVersion. If its tables are stored as layers, Write also verifies the new layers in
 // the store and caches them. It does so before the version exists, so that no reader loads them a second time. A layer
 // that fails verification is not cached, so readers detect the damage.
-func (c *VersionTableCache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
+func (c *Cache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	return writeVersion(ctx, b, v, func(l *Layer, top *sparse.Table) {
 		if c != nil && l.Version == v.Version.Number && CheckBlobs(ctx, b, l.Blobs) == nil {
 			c.put(l.cacheKey(), top)
@@ -213,8 +213,8 @@ func (c *VersionTableCache) Write(ctx context.Context, b *blob.Bucket, v *Versio
 	})
 }
 
-// UncachedBytes returns the size in bytes of a version's weights, less that of its layers that are already in the cache.
-func (c *VersionTableCache) UncachedBytes(m *VersionManifest) int64 {
+// Missing returns the size in bytes of a version's weights, less that of its layers that are already in the cache.
+func (c *Cache) Missing(m *VersionManifest) int64 {
 	n := m.Weights()
 	for _, l := range m.Layers {
 		if c.find(l.cacheKey()) != nil {

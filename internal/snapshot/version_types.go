@@ -27,9 +27,9 @@ type VersionFiles struct {
 	Spec    tidemill.Spec
 	// SchemaIPC is the topic's Arrow schema, an IPC stream without batches.
 	SchemaIPC  []byte
-	Tables     []VersionTable  // sparse tables, in layout order
-	Tensors    []VersionTensor // dense tensors, in layout order
-	Transforms []byte          // state of the feature transforms; empty if they have no learned state
+	Tables     []Frozen       // sparse tables, in layout order
+	Tensors    []FrozenTensor // dense tensors, in layout order
+	Transforms []byte         // state of the feature transforms; empty if they have no learned state
 	Probes     Probes
 	// Graph holds the graph file that Spec refers to, if any. That file is stored separately, so WriteVersion does not
 	// write it.
@@ -39,15 +39,15 @@ type VersionFiles struct {
 	Over int64
 	// Beside holds the memory pool and pause function with which the version was read. Later work on the version should
 	// use them too. See ReadVersionInBackground.
-	Beside *BackgroundLoad
-	// Thin makes WriteVersion store the tables as layers. All their rows are then in VersionTable.Stack.
+	Beside *Beside
+	// Thin makes WriteVersion store the tables as layers. All their rows are then in Frozen.Stack.
 	Thin bool
 
 	stored map[*sparse.Table]Layer // layers that are already in the store
 }
 
-// VersionTable is a sparse table of a version.
-type VersionTable struct {
+// Frozen is a sparse table of a version.
+type Frozen struct {
 	tidemill.TableSpec
 	IDs     []uint64  // row ids; sorted after reading, but WriteVersion accepts any order
 	Weights []float32 // weights, with shape [len(IDs) × Dim]
@@ -63,25 +63,25 @@ type VersionTable struct {
 }
 
 // Rows returns the table's IDs, Weights and Gone fields as one sparse.Rows value.
-func (t *VersionTable) Rows() sparse.Rows {
+func (t *Frozen) Rows() sparse.Rows {
 	return sparse.Rows{Dim: t.Dim, IDs: t.IDs, Values: t.Weights, Gone: t.Gone}
 }
 
-// WithLayersMerged returns a copy of v whose tables are not stacks of layers, but have all their rows in IDs and Weights.
-func (v *VersionFiles) WithLayersMerged() *VersionFiles {
+// Flat returns a copy of v whose tables are not stacks of layers, but have all their rows in IDs and Weights.
+func (v *VersionFiles) Flat() *VersionFiles {
 	flat := *v
 	flat.Thin, flat.stored, flat.Tables = false, nil, slices.Clone(v.Tables)
 	for i := range flat.Tables {
 		if t := &flat.Tables[i]; t.Stack != nil {
-			r := t.Stack.UnpackedRows(t.Dim)
+			r := t.Stack.Flat(t.Dim)
 			t.IDs, t.Weights, t.Stack = r.IDs, r.Values, nil
 		}
 	}
 	return &flat
 }
 
-// VersionTensor is a dense tensor of a version.
-type VersionTensor struct {
+// FrozenTensor is a dense tensor of a version.
+type FrozenTensor struct {
 	tidemill.TensorSpec
 	Values []float32 // all Len() values of the tensor
 }
@@ -133,8 +133,8 @@ func (v *VersionManifest) bytesOfBlobKinds(kinds ...string) (sum int64) {
 	return sum
 }
 
-// UnsharedBytes returns how many bytes were stored for this version alone.
-func (v *VersionManifest) UnsharedBytes() (sum int64) {
+// Written returns how many bytes were stored for this version alone.
+func (v *VersionManifest) Written() (sum int64) {
 	own := slices.Clone(v.Blobs)
 	if v.Delta != nil {
 		own = append(own, v.Delta.Blobs...)

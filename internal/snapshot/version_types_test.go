@@ -28,11 +28,11 @@ func testVersion(number int64) *VersionFiles {
 		Version:   tidemill.Version{Model: "model", Number: number, Job: "job", Cut: tidemill.Cut{1, 2}, Created: time.Date(2024, 1, 2, 3, 4, 5, 6, time.UTC)},
 		Spec:      tidemill.Spec{Model: "model"},
 		SchemaIPC: []byte("schema"),
-		Tables: []VersionTable{
+		Tables: []Frozen{
 			{TableSpec: tidemill.TableSpec{Name: "wide", Dim: 2}, IDs: []uint64{3, 1, math.MaxUint64}, Weights: []float32{5, 6, 1, 2, 7, 8}},
 			{TableSpec: tidemill.TableSpec{Name: "empty", Dim: 3}},
 		},
-		Tensors:    []VersionTensor{{TensorSpec: tidemill.TensorSpec{Name: "w", Shape: []int{2, 2}}, Values: []float32{1, 2, 3, float32(math.Inf(1))}}},
+		Tensors:    []FrozenTensor{{TensorSpec: tidemill.TensorSpec{Name: "w", Shape: []int{2, 2}}, Values: []float32{1, 2, 3, float32(math.Inf(1))}}},
 		Transforms: []byte("learned"),
 		Probes:     Probes{Rows: []byte("rows"), Expected: []float32{0.5, 0.25}},
 	}
@@ -44,7 +44,7 @@ func TestVersionRoundTrip(t *testing.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 4))
 		v := &VersionFiles{Version: tidemill.Version{Model: "m.1", Number: 1 + rng.Int64N(1e9-2), Cut: tidemill.Cut{rng.Int64()}}, Spec: tidemill.Spec{Model: "m.1", Seed: rng.Uint64()}}
 		for i := range rng.IntN(3) {
-			f := VersionTable{TableSpec: tidemill.TableSpec{Name: fmt.Sprintf("t%d", i), Dim: 1 + rng.IntN(4)}}
+			f := Frozen{TableSpec: tidemill.TableSpec{Name: fmt.Sprintf("t%d", i), Dim: 1 + rng.IntN(4)}}
 			for id := range rng.IntN(40) {
 				f.IDs = append(f.IDs, uint64(id)*uint64(1+i))
 			}
@@ -52,7 +52,7 @@ func TestVersionRoundTrip(t *testing.T) {
 			v.Tables = append(v.Tables, f)
 		}
 		for i := range rng.IntN(3) {
-			f := VersionTensor{TensorSpec: tidemill.TensorSpec{Name: fmt.Sprintf("w%d", i), Shape: []int{1 + rng.IntN(3), 1 + rng.IntN(tidemill.BlockSize)}}}
+			f := FrozenTensor{TensorSpec: tidemill.TensorSpec{Name: fmt.Sprintf("w%d", i), Shape: []int{1 + rng.IntN(3), 1 + rng.IntN(tidemill.BlockSize)}}}
 			f.Values = values(rng, f.Len())
 			v.Tensors = append(v.Tensors, f)
 		}
@@ -192,7 +192,7 @@ func TestExport(t *testing.T) {
 			for _, rows := range s.rows[i] {
 				for _, row := range rows {
 					if l.Average {
-						l.PutAveragedAtExample(row, rng.Uint64N(uint64(examples)+1))
+						l.PutAt(row, rng.Uint64N(uint64(examples)+1))
 					}
 				}
 			}
@@ -228,7 +228,7 @@ func TestExport(t *testing.T) {
 					for d := range l.Dim {
 						expect := math.Float32bits(row[d])
 						if l.Average {
-							expect = want(row[d], l.AveragedWeightsOf(row)[d], l.AveragedAtExample(row))
+							expect = want(row[d], l.AverageOf(row)[d], l.At(row))
 						}
 						if got := v.Tables[i].Weights[k*l.Dim+d]; math.Float32bits(got) != expect && !(got != got) {
 							r.Fatalf("value %d of id %d is %v", d, id, got)
@@ -270,7 +270,7 @@ func TestExportRefuses(t *testing.T) {
 	s.layout.Tables[0].Average = true
 	for id := range s.rows[0][0] {
 		row := make([]float32, s.layout.Tables[0].Width())
-		s.layout.Tables[0].PutAveragedAtExample(row, 100)
+		s.layout.Tables[0].PutAt(row, 100)
 		s.rows[0][0][id] = row
 	}
 	m := s.manifest(1, s.write(t, b, 1, 1, nil))
@@ -318,11 +318,11 @@ func TestCatchUp(t *testing.T) {
 func TestVersionWithLargeTable(t *testing.T) {
 	const rows = 3*splitBytes/(8+4) + 5
 	r := rand.New(rand.NewPCG(7, 7))
-	big := VersionTable{TableSpec: tidemill.TableSpec{Name: "big", Dim: 1}}
+	big := Frozen{TableSpec: tidemill.TableSpec{Name: "big", Dim: 1}}
 	for i := range rows {
 		big.IDs, big.Weights = append(big.IDs, uint64(3*i)), append(big.Weights, float32(i))
 	}
-	shuffled := VersionTable{TableSpec: big.TableSpec, IDs: slices.Clone(big.IDs), Weights: slices.Clone(big.Weights)}
+	shuffled := Frozen{TableSpec: big.TableSpec, IDs: slices.Clone(big.IDs), Weights: slices.Clone(big.Weights)}
 	r.Shuffle(rows, func(i, j int) {
 		shuffled.IDs[i], shuffled.IDs[j] = shuffled.IDs[j], shuffled.IDs[i]
 		shuffled.Weights[i], shuffled.Weights[j] = shuffled.Weights[j], shuffled.Weights[i]

@@ -86,7 +86,7 @@ func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 // writes the manifest.
 func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored func(l *Layer, top *sparse.Table)) error {
 	if !v.Thin {
-		v = v.WithLayersMerged()
+		v = v.Flat()
 	}
 	dir, err := VersionPrefix(v.Version.Model, v.Version.Number)
 	if err != nil {
@@ -106,16 +106,16 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 	prefix := dir + v.contentHash()
 
 	type piece struct {
-		VersionTable
+		Frozen
 		blob string
 	}
 	var pieces []piece
-	tables := make([]VersionTable, len(v.Tables))
+	tables := make([]Frozen, len(v.Tables))
 	for i, t := range v.Tables {
 		if v.Thin {
 			break
 		}
-		t, err := t.SortedByID()
+		t, err := t.Ascending()
 		if err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		}
 		for k := range n {
 			lo, hi := k*len(t.IDs)/n, (k+1)*len(t.IDs)/n
-			pieces = append(pieces, piece{VersionTable{TableSpec: t.TableSpec, IDs: t.IDs[lo:hi], Weights: t.Weights[lo*t.Dim : hi*t.Dim]}, prefix + versionBlobSuffix(i, k, t.Name)})
+			pieces = append(pieces, piece{Frozen{TableSpec: t.TableSpec, IDs: t.IDs[lo:hi], Weights: t.Weights[lo*t.Dim : hi*t.Dim]}, prefix + versionBlobSuffix(i, k, t.Name)})
 		}
 	}
 	whole := len(pieces)
@@ -211,8 +211,8 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 	return nil
 }
 
-// SortedByID returns t with its rows sorted by id. A duplicate id is an error.
-func (t VersionTable) SortedByID() (VersionTable, error) {
+// Ascending returns t with its rows sorted by id. A duplicate id is an error.
+func (t Frozen) Ascending() (Frozen, error) {
 	for i := 1; i < len(t.IDs); i++ {
 		if t.IDs[i] <= t.IDs[i-1] {
 			return t.sortedCopy()
@@ -222,7 +222,7 @@ func (t VersionTable) SortedByID() (VersionTable, error) {
 }
 
 // sortedCopy returns t with a sorted copy of its rows.
-func (t VersionTable) sortedCopy() (VersionTable, error) {
+func (t Frozen) sortedCopy() (Frozen, error) {
 	order := make([]sparse.IDAndPosition, len(t.IDs))
 	for i, id := range t.IDs {
 		order[i] = sparse.IDAndPosition{ID: id, Row: uint32(i)}
@@ -256,7 +256,7 @@ func writeRows(out *arrowBlobWriter, r sparse.Rows) error {
 }
 
 // writeVersionTensors writes the values of all tensors, block by block as in a snapshot.
-func writeVersionTensors(out *arrowBlobWriter, tensors []VersionTensor) error {
+func writeVersionTensors(out *arrowBlobWriter, tensors []FrozenTensor) error {
 	for _, t := range tensors {
 		for from := 0; from < t.Blocks(); from += denseBatch {
 			n := min(denseBatch, t.Blocks()-from)

@@ -17,7 +17,7 @@ type prefixIndex struct {
 }
 
 // newPrefixIndex returns the index of ids, and whether they are strictly ascending.
-func newPrefixIndex(ids []uint64, mem ThrottlingAllocator) (x prefixIndex, ascending bool) {
+func newPrefixIndex(ids []uint64, mem Memory) (x prefixIndex, ascending bool) {
 	n, prefixes, log := len(ids), 1, 0
 	if n == 0 {
 		return x, true

@@ -60,9 +60,9 @@ func (r Rows) Packed(f quant.Format) Rows {
 	return r
 }
 
-// WithoutUnchanged returns r without the rows that are identical in t, and without the deletions of ids that t lacks. It
+// Differing returns r without the rows that are identical in t, and without the deletions of ids that t lacks. It
 // shares the memory of r if all rows differ.
-func (r Rows) WithoutUnchanged(t *Table) Rows {
+func (r Rows) Differing(t *Table) Rows {
 	out := Rows{Dim: r.Dim, Format: r.Format}
 	old, own := make([]float32, Batch*r.Dim), make([]float32, r.Dim)
 	var keep []uint32
@@ -95,21 +95,21 @@ func sameBits(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// ThrottlingAllocator allocates large arrays, and can throttle the loops that process them.
-type ThrottlingAllocator interface {
+// Memory allocates large arrays, and can throttle the loops that process them.
+type Memory interface {
 	// Words returns n words with unspecified contents.
 	Words(n int) []uint64
 	// Rest is called after about a tenth of a millisecond of work, and may sleep.
 	Rest()
 }
 
-// HeapAllocator implements ThrottlingAllocator on Go's heap. Its Rest method calls the function Pause, unless that is nil.
+// HeapAllocator implements Memory on Go's heap. Its Rest method calls the function Pause, unless that is nil.
 type HeapAllocator struct{ Pause func() }
 
 // hugeWords is the minimum array size, in words, for which huge pages are requested.
 const hugeWords = 1 << 20
 
-// Words implements ThrottlingAllocator.
+// Words implements Memory.
 func (HeapAllocator) Words(n int) []uint64 {
 	words := make([]uint64, n)
 	if n >= hugeWords {
@@ -118,18 +118,18 @@ func (HeapAllocator) Words(n int) []uint64 {
 	return words
 }
 
-// Rest implements ThrottlingAllocator.
+// Rest implements Memory.
 func (h HeapAllocator) Rest() {
 	if h.Pause != nil {
 		h.Pause()
 	}
 }
 
-// restRows is the number of rows between two calls of ThrottlingAllocator.Rest.
+// restRows is the number of rows between two calls of Memory.Rest.
 const restRows = 1 << 14
 
 // NewRows allocates n rows with unspecified contents.
-func NewRows(dim int, f quant.Format, n int, mem ThrottlingAllocator) Rows {
+func NewRows(dim int, f quant.Format, n int, mem Memory) Rows {
 	r := Rows{Dim: dim, Format: f}
 	if n > 0 {
 		r.IDs, r.Values = mem.Words(n), asUint32s[float32](mem.Words((n*r.Words() + 1) / 2))[:n*r.Words()]
@@ -139,7 +139,7 @@ func NewRows(dim int, f quant.Format, n int, mem ThrottlingAllocator) Rows {
 
 // MergeSortedRuns merges sorted runs into one. If several runs contain an id, the last run wins. If their formats differ, the
 // result is unpacked. It may share the memory of a single run.
-func MergeSortedRuns(dim int, runs []Rows, mem ThrottlingAllocator) Rows {
+func MergeSortedRuns(dim int, runs []Rows, mem Memory) Rows {
 	runs = slices.DeleteFunc(slices.Clone(runs), func(r Rows) bool { return len(r.IDs)+len(r.Gone) == 0 })
 	if len(runs) == 1 {
 		return runs[0]

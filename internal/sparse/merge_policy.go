@@ -16,7 +16,7 @@ func (t *Table) Compact() (*Table, error) {
 			return t, nil
 		}
 		var err error
-		if t, err = t.MergeTopLayers(n, HeapAllocator{}); err != nil {
+		if t, err = t.Collapse(n, HeapAllocator{}); err != nil {
 			return nil, err
 		}
 	}

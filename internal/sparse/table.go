@@ -37,7 +37,7 @@ type layer struct {
 var ErrOrder = errors.New("ids are not ascending")
 
 // Push returns t with r as a new top layer. The layer retains the memory of r.
-func (t *Table) Push(r Rows, mem ThrottlingAllocator) (*Table, error) {
+func (t *Table) Push(r Rows, mem Memory) (*Table, error) {
 	if n := max(len(r.IDs), len(r.Gone)); n > math.MaxUint32 {
 		return nil, tidemill.Invalid("a layer has %d rows", "at most 4294967295 can be served; bound it with train.max_rows", n)
 	}
@@ -57,11 +57,11 @@ func (t *Table) Push(r Rows, mem ThrottlingAllocator) (*Table, error) {
 	return &Table{layer: &layer{rows: r, ids: ids, gone: gone}, below: t}, nil
 }
 
-// TopLayerRows returns the rows of the newest layer. The caller must not change them.
-func (t *Table) TopLayerRows() Rows { return t.rows }
+// Top returns the rows of the newest layer. The caller must not change them.
+func (t *Table) Top() Rows { return t.rows }
 
-// WithoutTopLayer returns t without its newest layer.
-func (t *Table) WithoutTopLayer() *Table { return t.below }
+// Below returns t without its newest layer.
+func (t *Table) Below() *Table { return t.below }
 
 // Layers returns t and all tables below it, the lowest first.
 func (t *Table) Layers() []*Table {
@@ -73,16 +73,16 @@ func (t *Table) Layers() []*Table {
 	return all
 }
 
-// RebaseTopLayers returns the n newest layers of t on top of another table. It copies no rows.
-func (t *Table) RebaseTopLayers(n int, below *Table) *Table {
+// Onto returns the n newest layers of t on top of another table. It copies no rows.
+func (t *Table) Onto(n int, below *Table) *Table {
 	if n == 0 {
 		return below
 	}
-	return &Table{layer: t.layer, below: t.below.RebaseTopLayers(n-1, below)}
+	return &Table{layer: t.layer, below: t.below.Onto(n-1, below)}
 }
 
-// MergeTopLayers returns t with its n newest layers merged into one. The result refers to none of their memory unless mem is a HeapAllocator.
-func (t *Table) MergeTopLayers(n int, mem ThrottlingAllocator) (*Table, error) {
+// Collapse returns t with its n newest layers merged into one. The result refers to none of their memory unless mem is a HeapAllocator.
+func (t *Table) Collapse(n int, mem Memory) (*Table, error) {
 	all := t.Layers()
 	merged := all[max(0, len(all)-n):]
 	runs := make([]Rows, len(merged))
@@ -102,8 +102,8 @@ func (t *Table) MergeTopLayers(n int, mem ThrottlingAllocator) (*Table, error) {
 	return below.Push(r, mem)
 }
 
-// UnpackedRows returns all rows of t, unpacked. It shares the memory of t where it can.
-func (t *Table) UnpackedRows(dim int) Rows {
+// Flat returns all rows of t, unpacked. It shares the memory of t where it can.
+func (t *Table) Flat(dim int) Rows {
 	var runs []Rows
 	for _, l := range t.Layers() {
 		runs = append(runs, l.rows)
@@ -178,7 +178,7 @@ func ShardOf(id uint64, shards int) int {
 
 // ShardRows returns the number of rows in each shard, without the fallback rows. Each layer is counted once, so the first call takes
 // time in proportion to the layers that are new. The caller must not change the result.
-func (t *Table) ShardRows(shards int, mem ThrottlingAllocator) []int64 {
+func (t *Table) ShardRows(shards int, mem Memory) []int64 {
 	if t == nil {
 		return make([]int64, shards)
 	}
@@ -208,8 +208,8 @@ func (t *Table) ShardRows(shards int, mem ThrottlingAllocator) []int64 {
 	return counts
 }
 
-// FindNonFiniteRow returns an id whose row has a NaN or an infinite weight. Each layer is scanned once.
-func (t *Table) FindNonFiniteRow(mem ThrottlingAllocator) (id uint64, found bool) {
+// NonFinite returns an id whose row has a NaN or an infinite weight. Each layer is scanned once.
+func (t *Table) NonFinite(mem Memory) (id uint64, found bool) {
 	for _, l := range t.Layers() {
 		l.scanned.Do(func() { l.scanForNonFinite(mem) })
 		for _, id := range l.nonFinite {
@@ -221,7 +221,7 @@ func (t *Table) FindNonFiniteRow(mem ThrottlingAllocator) (id uint64, found bool
 	return 0, false
 }
 
-func (l *layer) scanForNonFinite(mem ThrottlingAllocator) {
+func (l *layer) scanForNonFinite(mem Memory) {
 	r := &l.rows
 	unpacked, restEvery := make([]float32, r.Dim), max(1, 4*restRows/max(1, r.Dim))
 	for i, id := range r.IDs {
@@ -242,15 +242,15 @@ func (l *layer) scanForNonFinite(mem ThrottlingAllocator) {
 	}
 }
 
-// TopLayerBytes returns the memory of the newest layer, with its index.
-func (t *Table) TopLayerBytes() int64 {
+// TopBytes returns the memory of the newest layer, with its index.
+func (t *Table) TopBytes() int64 {
 	return t.rows.Bytes() + 4*int64(len(t.ids.begin)+len(t.gone.begin))
 }
 
 // Bytes returns the memory of all layers.
 func (t *Table) Bytes() (n int64) {
 	for ; t != nil; t = t.below {
-		n += t.TopLayerBytes()
+		n += t.TopBytes()
 	}
 	return n
 }

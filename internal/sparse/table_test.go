@@ -67,7 +67,7 @@ func TestTableIsAMap(t *testing.T) {
 			}
 			switch rng.IntN(5) {
 			case 0:
-				table, err = table.MergeTopLayers(1+rng.IntN(4), HeapAllocator{})
+				table, err = table.Collapse(1+rng.IntN(4), HeapAllocator{})
 			case 1:
 				if table, err = table.Compact(); len(table.Layers()) > MaxLayers {
 					r.Fatalf("%d layers are left", len(table.Layers()))
@@ -101,11 +101,11 @@ func compare(r *rapid.T, table *Table, want map[uint64][]float32, ids int) {
 	if got := table.ShardRows(testShards, HeapAllocator{}); !slices.Equal(got, counts) {
 		r.Fatalf("the shards have %v rows, want %v", got, counts)
 	}
-	flat := table.UnpackedRows(testDim)
+	flat := table.Flat(testDim)
 	if !slices.Equal(flat.IDs, slices.Sorted(maps.Keys(want))) {
 		r.Fatalf("the flat table has %d ids, want %d", len(flat.IDs), len(want))
 	}
-	if d := flat.WithoutUnchanged(table); len(d.IDs) > 0 {
+	if d := flat.Differing(table); len(d.IDs) > 0 {
 		r.Fatalf("the flat table differs in %v", d.IDs)
 	}
 }
@@ -165,10 +165,10 @@ func TestNonFinite(t *testing.T) {
 	bad, _ := (*Table)(nil).Push(Rows{Dim: 1, IDs: []uint64{1, 2}, Values: []float32{0, float32(math.NaN())}}, HeapAllocator{})
 	still, _ := bad.Push(Rows{Dim: 1, IDs: []uint64{1}, Values: []float32{1}}, HeapAllocator{})
 	healed, _ := still.Push(Rows{Dim: 1, IDs: []uint64{2}, Values: []float32{1}}, HeapAllocator{})
-	if id, found := still.FindNonFiniteRow(HeapAllocator{}); !found || id != 2 {
+	if id, found := still.NonFinite(HeapAllocator{}); !found || id != 2 {
 		t.Errorf("found id %d: %v", id, found)
 	}
-	if _, found := healed.FindNonFiniteRow(HeapAllocator{}); found {
+	if _, found := healed.NonFinite(HeapAllocator{}); found {
 		t.Error("a row that was replaced counts")
 	}
 }

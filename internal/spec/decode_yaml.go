@@ -42,7 +42,7 @@ var (
 
 func (d *decoder) spec(root ast.Node) {
 	if isNull(root) {
-		d.fail("", d.doc.PositionOf(""), "the file is empty", "start with model: NAME")
+		d.fail("", d.doc.Place(""), "the file is empty", "start with model: NAME")
 		return
 	}
 	d.decodeValue("", root, reflect.ValueOf(d.doc.Spec).Elem())
@@ -68,7 +68,7 @@ func (d *decoder) chargeAliasBudget(path string, n ast.Node) bool {
 		d.left.columns -= len(s.text)
 	}
 	if d.left.isExhausted() {
-		d.fail("", d.doc.PositionOf(path), "aliases expand without end", "use fewer aliases of long lists and texts")
+		d.fail("", d.doc.Place(path), "aliases expand without end", "use fewer aliases of long lists and texts")
 	}
 	return !d.hasStoppedEarly()
 }
@@ -95,7 +95,7 @@ func (d *decoder) positionOf(n ast.Node) tidemill.Place {
 
 // failWrongType records the problem that the YAML value at path has the wrong type.
 func (d *decoder) failWrongType(path string, n ast.Node, want, remedy string) {
-	d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("%s must be %s, not %s", keyDisplayName(path), want, describeNodeKind(n)), remedy)
+	d.fail(path, d.doc.Place(path), fmt.Sprintf("%s must be %s, not %s", keyDisplayName(path), want, describeNodeKind(n)), remedy)
 }
 
 // keyDisplayName returns the text by which an error message refers to the key at path.
@@ -132,7 +132,7 @@ func (d *decoder) resolveAliases(path string, n ast.Node) (out ast.Node, ok bool
 			return n, true
 		}
 	}
-	d.fail(path, d.doc.PositionOf(path), "aliases are nested too deeply", "")
+	d.fail(path, d.doc.Place(path), "aliases are nested too deeply", "")
 	return nil, false
 }
 
@@ -167,7 +167,7 @@ func (d *decoder) decodeValue(path string, n ast.Node, v reflect.Value) {
 		}
 	}
 	if isNull(n) {
-		d.fail(path, d.doc.PositionOf(path), keyDisplayName(path)+" has no value", "give one, or leave the key out")
+		d.fail(path, d.doc.Place(path), keyDisplayName(path)+" has no value", "give one, or leave the key out")
 		return
 	}
 	switch {
@@ -342,7 +342,7 @@ func (d *decoder) list(path string, n ast.Node, v reflect.Value) {
 // listItemPosition returns the position of a list item. For a mapping, that is the position of its first key.
 func (d *decoder) listItemPosition(path string, item ast.Node) tidemill.Place {
 	if item == nil {
-		return d.doc.PositionOf(path)
+		return d.doc.Place(path)
 	}
 	if pairs, ok := mappingPairs(item); ok && len(pairs) > 0 {
 		return d.positionOf(pairs[0].Key)
@@ -404,7 +404,7 @@ func (d *decoder) scalar(path string, n ast.Node, v reflect.Value) {
 
 // saveExpressionSource saves the YAML source of the expression at path, including its quotes, if it is written on one line.
 func (d *decoder) saveExpressionSource(path string, n ast.Node) {
-	if !keyAllowsExpression(path) || d.positionOf(n).Line != d.doc.PositionOf(path).Line {
+	if !keyAllowsExpression(path) || d.positionOf(n).Line != d.doc.Place(path).Line {
 		return
 	}
 	raw := strings.TrimSpace(n.GetToken().Origin)
@@ -484,7 +484,7 @@ func (d *decoder) decodeInterval(path string, n ast.Node, v *tidemill.Interval) 
 		return
 	}
 	if len(pairs) == 0 {
-		d.fail(path, d.doc.PositionOf(path), path+" is empty", "write {every: 2s} or {every: 500 rows}")
+		d.fail(path, d.doc.Place(path), path+" is empty", "write {every: 2s} or {every: 500 rows}")
 		return
 	}
 	d.forEachPair(path, pairs, []string{"every", "keep"}, func(key, at string, n ast.Node) {
@@ -569,7 +569,7 @@ func (d *decoder) optimizer(path string, n ast.Node, v *tidemill.OptimizerChoice
 	kinds := optim.Kinds()
 	if s, ok := scalarOf(n); ok {
 		if _, known := optim.Keys(s.text); !known {
-			d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("unknown optimizer %q", s.text), suggestValidName(s.text, kinds))
+			d.fail(path, d.doc.Place(path), fmt.Sprintf("unknown optimizer %q", s.text), suggestValidName(s.text, kinds))
 			return
 		}
 		v.Kind = s.text
@@ -581,7 +581,7 @@ func (d *decoder) optimizer(path string, n ast.Node, v *tidemill.OptimizerChoice
 		return
 	}
 	if len(pairs) != 1 {
-		d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("%s must name exactly one optimizer, not %d", path, len(pairs)), "write {adam: {lr: 0.001}}")
+		d.fail(path, d.doc.Place(path), fmt.Sprintf("%s must name exactly one optimizer, not %d", path, len(pairs)), "write {adam: {lr: 0.001}}")
 		return
 	}
 	d.forEachPair(path, pairs, kinds, func(kind, at string, n ast.Node) {

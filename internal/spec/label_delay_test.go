@@ -63,7 +63,7 @@ func TestWriteZeroDelay(t *testing.T) {
 		t.Fatal(err)
 	}
 	again, err := Parse(WriteYAMLWithZeroLabelDelay(doc.Spec), "job.yaml")
-	if err != nil || !again.SetsKey("label.delay") || !again.Spec.Label.Delay.IsZero() {
+	if err != nil || !again.Says("label.delay") || !again.Spec.Label.Delay.IsZero() {
 		t.Errorf("%v in\n%s", err, WriteYAMLWithZeroLabelDelay(doc.Spec))
 	}
 }

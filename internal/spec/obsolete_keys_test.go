@@ -9,10 +9,10 @@ import (
 func TestOutdated(t *testing.T) {
 	old := "model: m\nstream: {topic: t}\nlabel: {column: y}\nfeatures: [{column: x}]\narchitecture: {kind: logistic}\ngate: {clip: 0.5}\n"
 	want := "job.yaml:6:14: gate.clip has no effect: versions are compared by their unclipped losses; leave it out"
-	if got := parse(t, old).ObsoleteKeyNotes(); !slices.Equal(got, []string{want}) {
+	if got := parse(t, old).Outdated(); !slices.Equal(got, []string{want}) {
 		t.Errorf("notes %q", got)
 	}
-	if got := parse(t, strings.Replace(old, "clip: 0.5", "", 1)).ObsoleteKeyNotes(); len(got) > 0 {
+	if got := parse(t, strings.Replace(old, "clip: 0.5", "", 1)).Outdated(); len(got) > 0 {
 		t.Errorf("notes %q on a default", got)
 	}
 }
@@ -20,7 +20,7 @@ func TestOutdated(t *testing.T) {
 // A time column without a transform is used by its weekday, and the spec records that.
 func TestMoments(t *testing.T) {
 	doc := parse(t, "model: m\nstream: {topic: t}\nlabel: {column: class}\nfeatures: [{column: ts}, {name: hour, column: ts, part: hour}, {column: period}]\narchitecture: {kind: logistic}\n")
-	notes := doc.AddWeekdayToRawTimes(schema())
+	notes := doc.Moments(schema())
 	if len(notes) != 1 || !strings.Contains(notes[0], `job.yaml:4:21: column "ts" holds times: its weekday is used`) {
 		t.Errorf("notes %q", notes)
 	}

@@ -40,11 +40,11 @@ func (d *Document) Change(f func(s *tidemill.Spec)) {
 	}
 }
 
-// ApplyEdition reinterprets the file under the given edition of the learning rules (Spec.Rules), with that edition's defaults. It
+// By reinterprets the file under the given edition of the learning rules (Spec.Rules), with that edition's defaults. It
 // does nothing if the file names its own edition, and reports whether the edition has changed. Call it before Fill,
 // because it keeps only what the file, Change and Label have set.
-func (d *Document) ApplyEdition(rules int) bool {
-	if d.written == nil || d.SetsKey("rules") || edition.Same(d.Spec.Rules, rules) {
+func (d *Document) By(rules int) bool {
+	if d.written == nil || d.Says("rules") || edition.Same(d.Spec.Rules, rules) {
 		return false
 	}
 	d.written.Rules = rules
@@ -57,9 +57,9 @@ func (d *Document) ApplyEdition(rules int) bool {
 	return true
 }
 
-// LowerEditionTo calls By if the spec's edition is newer than the given one. It reports whether it lowered the edition.
-func (d *Document) LowerEditionTo(rules int) bool {
-	return !edition.ProgramCanRun(rules, d.Spec.Rules) && d.ApplyEdition(rules)
+// Within calls By if the spec's edition is newer than the given one. It reports whether it lowered the edition.
+func (d *Document) Within(rules int) bool {
+	return !edition.ProgramCanRun(rules, d.Spec.Rules) && d.By(rules)
 }
 
 // Label replaces the label spec as if the file had contained l, and updates the defaults that depend on it. It keeps
@@ -131,7 +131,7 @@ func Parse(data []byte, file string) (*Document, error) {
 	if p := limitFeatureValidationCost(doc.Spec, len(data)); p != nil {
 		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
 	}
-	if !doc.SetsKey("rules") {
+	if !doc.Says("rules") {
 		doc.Spec.Rules = tidemill.RulesNow
 	}
 	doc.written = cloneSpec(doc.Spec)
@@ -173,9 +173,9 @@ func (d *Document) CheckColumns(schema *arrow.Schema) error {
 	return joinSortedErrors(errs)
 }
 
-// PositionOf returns the file position of the part of the spec at path, such as "features[2].clip". If the file omits that
+// Place returns the file position of the part of the spec at path, such as "features[2].clip". If the file omits that
 // part, Place returns the position of the nearest enclosing part.
-func (d *Document) PositionOf(path string) tidemill.Place {
+func (d *Document) Place(path string) tidemill.Place {
 	for {
 		if at, ok := d.places[path]; ok {
 			return at
@@ -184,8 +184,8 @@ func (d *Document) PositionOf(path string) tidemill.Place {
 	}
 }
 
-// SetsKey reports whether the file explicitly sets the key at path. Defaults do not count.
-func (d *Document) SetsKey(path string) bool {
+// Says reports whether the file explicitly sets the key at path. Defaults do not count.
+func (d *Document) Says(path string) bool {
 	_, ok := d.places[path]
 	return ok
 }
@@ -196,7 +196,7 @@ func parentPath(path string) string {
 }
 
 func (d *Document) toInputError(p problem) *tidemill.InputError {
-	at := d.PositionOf(p.Path)
+	at := d.Place(p.Path)
 	if raw := d.texts[p.Path]; raw != "" && p.Line == 1 && at.Column > 0 {
 		at.Column += indexInRawYAML(raw, p.Column-1)
 	}

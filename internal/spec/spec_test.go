@@ -97,10 +97,10 @@ func TestParse(t *testing.T) {
 	if err := spec.Check(doc.Spec, schema()); err != nil {
 		t.Errorf("without positions: %v", err)
 	}
-	if at := doc.PositionOf("features[1].bucketize.uniform[2]").String(); at != "job.yaml:8:64" {
+	if at := doc.Place("features[1].bucketize.uniform[2]").String(); at != "job.yaml:8:64" {
 		t.Errorf("place is %s", at)
 	}
-	if at := doc.PositionOf("features[3].hash.buckets").String(); at != "job.yaml:10:6" {
+	if at := doc.Place("features[3].hash.buckets").String(); at != "job.yaml:10:6" {
 		t.Errorf("place of an absent part is %s", at)
 	}
 }
@@ -459,6 +459,10 @@ func FuzzParse(f *testing.F) {
 			if !errors.Is(err, tidemill.ErrInvalid) {
 				t.Errorf("%v is not ErrInvalid", err)
 			}
+			return
+		}
+		if doc.Open() { // the spec is complete only when its features have been inferred
+			_ = doc.Check(schema())
 			return
 		}
 		if err := spec.Check(doc.Spec, nil); err != nil {

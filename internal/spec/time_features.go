@@ -9,10 +9,10 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// AddWeekdayToRawTimes adds the setting "part: weekday" to each feature that reads a time column without any transform, and returns
+// Moments adds the setting "part: weekday" to each feature that reads a time column without any transform, and returns
 // one note per changed feature. A raw time never repeats, and as a plain number it is so large that the model could not
 // learn.
-func (d *Document) AddWeekdayToRawTimes(schema *arrow.Schema) []string {
+func (d *Document) Moments(schema *arrow.Schema) []string {
 	var notes []string
 	if d.Open() || d.Spec.Architecture.Kind == tidemill.Graph {
 		return nil
@@ -24,7 +24,7 @@ func (d *Document) AddWeekdayToRawTimes(schema *arrow.Schema) []string {
 			continue
 		}
 		f.Part = "weekday"
-		notes = append(notes, fmt.Sprintf("%s: column %q holds times: its weekday is used; write part: hour for the hour", d.PositionOf(fmt.Sprintf("features[%d].column", i)), f.Column))
+		notes = append(notes, fmt.Sprintf("%s: column %q holds times: its weekday is used; write part: hour for the hour", d.Place(fmt.Sprintf("features[%d].column", i)), f.Column))
 	}
 	if notes != nil {
 		fillDefaults(d.Spec)

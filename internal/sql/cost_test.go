@@ -154,12 +154,12 @@ func submit(yaml []byte, rows arrow.RecordBatch, pipe bool) error {
 			return err
 		}
 	}
-	if _, err := windowed.Compile(doc.Spec, rows.Schema(), doc.PositionOf); err != nil {
+	if _, err := windowed.Compile(doc.Spec, rows.Schema(), doc.Place); err != nil {
 		return err
 	}
 	columns, err := doc.Columns(rows.Schema())
 	if err == nil {
-		_, err = columns.NewColumnEvaluator().ViewWithComputedColumns(rows)
+		_, err = columns.NewMaker().View(rows)
 	}
 	return err
 }

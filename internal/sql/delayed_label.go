@@ -34,7 +34,7 @@ type qualifiedColumn struct {
 const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY), 0) AS label"
 
 // laterFunctions maps the aggregate functions that a label subquery may use to their join functions.
-var laterFunctions = map[string]join.LabelAggregate{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
+var laterFunctions = map[string]join.Function{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
 
 // atDelayedLabelSubquery reports whether the next tokens begin a subquery that takes a delayed label from another topic.
 func (r *parser) atDelayedLabelSubquery() bool {
@@ -272,6 +272,9 @@ func (r *parser) parseQualifiedColumn(own string) qualifiedColumn {
 	t := r.Next()
 	if t.Kind != expr.Word && t.Kind != expr.Name || isClauseKeyword(t.Text) {
 		r.Fail(t.At, "write "+laterForm, "a column is missing before %s", t)
+	}
+	if len(r.Tables) == 0 {
+		r.Fail(t.At, "add FROM TOPIC after the list of columns", "the statement does not name the topic of its rows")
 	}
 	if !r.Accept(".") {
 		r.Fail(t.At, "write "+own+"."+t.Text+" or "+r.Tables[0]+"."+t.Text, "column %s must be qualified by its topic", t.Text)

@@ -28,9 +28,9 @@ type Rows struct {
 	Label string // name of the label column
 	SQL   string // the pipe's statement
 
-	Within   time.Duration       // how long after its row a label may come
-	Time     string              // name of the column with a row's event time
-	Function join.LabelAggregate // join function, which determines the label's type
+	Within   time.Duration // how long after its row a label may come
+	Time     string        // name of the column with a row's event time
+	Function join.Function // join function, which determines the label's type
 
 	t     *Translation
 	parts []copiedStatementRange
@@ -110,17 +110,17 @@ func (r *parser) generateLabelJoin(s *statement) *Rows {
 func (w *Rows) EventInputSpec() (*tidemill.Spec, error) {
 	pipe, err := TranslatePipe([]byte(w.SQL), w.t.file)
 	if err != nil {
-		return nil, w.RemapErrorPositions(err)
+		return nil, w.Located(err)
 	}
 	doc, err := spec.Parse(pipe.YAML, w.t.file)
 	if err != nil {
-		return nil, w.RemapErrorPositions(pipe.RemapErrorPositions(err))
+		return nil, w.Located(pipe.RemapErrorPositions(err))
 	}
 	return doc.Spec, nil
 }
 
-// RemapMessagePositions rewrites the positions in a message about the pipe to positions in the original statement.
-func (w *Rows) RemapMessagePositions(text string) string {
+// Text rewrites the positions in a message about the pipe to positions in the original statement.
+func (w *Rows) Text(text string) string {
 	places := regexp.MustCompile(regexp.QuoteMeta(w.t.file) + `:(\d+):(\d+)`)
 	return places.ReplaceAllStringFunc(text, func(s string) string {
 		m := places.FindStringSubmatch(s)
@@ -136,12 +136,12 @@ func (w *Rows) RemapMessagePositions(text string) string {
 	})
 }
 
-// RemapErrorPositions returns err with its positions rewritten to refer to the original statement.
-func (w *Rows) RemapErrorPositions(err error) error {
+// Located returns err with its positions rewritten to refer to the original statement.
+func (w *Rows) Located(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &remappedError{w.RemapMessagePositions(err.Error()), err}
+	return &remappedError{w.Text(err.Error()), err}
 }
 
 // lineColumnToOffset converts a line and column in text to a byte offset. It is the inverse of expr.LineAndColumn.

@@ -33,7 +33,7 @@ func readFor(text string, topic *arrow.Schema) (*spec.Document, error) {
 	if err != nil {
 		return nil, t.RemapErrorPositions(err)
 	}
-	doc.AddWeekdayToRawTimes(topic)
+	doc.Moments(topic)
 	return doc, t.RemapErrorPositions(doc.Check(topic))
 }
 

@@ -90,7 +90,7 @@ FROM payments AS p`
 		t.Error(err)
 	}
 	for in, want := range map[string]string{"2:33": "3:25", "3:17": "4:17", "4:6": "5:6", "1:60": "1:74", "1:3": "1:1"} {
-		if got := rows.RemapMessagePositions("fraud.sql:" + in + ": no"); got != "fraud.sql:"+want+": no" {
+		if got := rows.Text("fraud.sql:" + in + ": no"); got != "fraud.sql:"+want+": no" {
 			t.Errorf("%s is %s, want %s", in, got, want)
 		}
 	}

@@ -32,13 +32,13 @@ const (
 // HTTPAppender appends the rows of HTTP requests to topics. It is safe for concurrent use.
 type HTTPAppender struct {
 	stream   source.Stream
-	bodies   *rpc.RequestMemoryLimiter
+	bodies   *rpc.Bodies
 	handling chan struct{} // semaphore with one element per request being handled
 	decoding chan struct{} // semaphore with one element per large body being decoded
 }
 
 // NewHTTPAppender returns an HTTPAppender that counts the memory of its requests in bodies.
-func NewHTTPAppender(stream source.Stream, bodies *rpc.RequestMemoryLimiter) *HTTPAppender {
+func NewHTTPAppender(stream source.Stream, bodies *rpc.Bodies) *HTTPAppender {
 	n := runtime.GOMAXPROCS(0)
 	return &HTTPAppender{stream: stream, bodies: bodies, handling: make(chan struct{}, appendsPerProcessor*n), decoding: make(chan struct{}, n)}
 }
@@ -131,7 +131,7 @@ func parseURLQueryOptions(query string, cfg *produce.Config) error {
 			cfg.Partitions, err = strconv.Atoi(v)
 			ok = ok && err == nil && cfg.Partitions > 0
 		case "dates":
-			cfg.Read.Dates = file.DateOrder(v)
+			cfg.Read.Dates = file.Order(v)
 		case "decimal":
 			if ok = ok && len(v) == 1; ok {
 				cfg.Read.Decimal = v[0]

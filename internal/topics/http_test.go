@@ -108,7 +108,7 @@ func TestRefusedBodies(t *testing.T) {
 	if res, err := post(a, "", "[ ]"); err != nil || res.Rows != 0 {
 		t.Errorf("an empty list: %+v, %v", res, err)
 	}
-	if all, _ := s.Topics(t.Context()); len(all) > 0 || bodies.BytesInUse() != 0 {
-		t.Errorf("topics %v, and %d bytes are held", all, bodies.BytesInUse())
+	if all, _ := s.Topics(t.Context()); len(all) > 0 || bodies.Held() != 0 {
+		t.Errorf("topics %v, and %d bytes are held", all, bodies.Held())
 	}
 }

@@ -94,14 +94,14 @@ type topicSample struct {
 	conditions []whereConjunct
 	candidates []string // columns that may identify a row
 	inputs     []string // columns that an update must leave unchanged, unless the records are change records
-	label      *expr.ColumnEvaluator
+	label      *expr.Maker
 	records    []sampledRow
 }
 
 // whereConjunct is one operand of the ANDs in the job's where.
 type whereConjunct struct {
 	text     string
-	maker    *expr.ColumnEvaluator
+	maker    *expr.Maker
 	ofUpdate bool // whether it reads the label or the envelope of a change record
 }
 
@@ -124,7 +124,7 @@ func newTopicSample(s *tidemill.Spec, schema *arrow.Schema) *topicSample {
 	if err != nil || !all.Schema(schema).HasField(s.Label.Column) {
 		return nil
 	}
-	t := &topicSample{spec: s, label: all.NewColumnEvaluator(), changes: s.Stream.Kafka != nil && s.Stream.Kafka.Updates == tidemill.ChangeKeep}
+	t := &topicSample{spec: s, label: all.NewMaker(), changes: s.Stream.Kafka != nil && s.Stream.Kafka.Updates == tidemill.ChangeKeep}
 	labels := windowed.LabelSourceColumns(s)
 	for _, n := range whereConjuncts(s) {
 		c := whereConjunct{text: n.String()}
@@ -136,7 +136,7 @@ func newTopicSample(s *tidemill.Spec, schema *arrow.Schema) *topicSample {
 			t.changes = t.changes || envelope
 			c.ofUpdate = c.ofUpdate || envelope || slices.Contains(labels, name)
 		}
-		c.maker = expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Where: c.text, Rules: s.Rules}, schema).NewColumnEvaluator()
+		c.maker = expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Where: c.text, Rules: s.Rules}, schema).NewMaker()
 		t.conditions = append(t.conditions, c)
 	}
 	if len(t.conditions) > maxConditions {
@@ -202,7 +202,7 @@ func (t *topicSample) resample(sample SampleFunc, most int64) error {
 }
 
 func (t *topicSample) add(batch arrow.RecordBatch) error {
-	view, err := t.label.ViewWithComputedColumns(batch)
+	view, err := t.label.View(batch)
 	if err != nil {
 		return err
 	}

@@ -77,9 +77,9 @@ func (u *partialUploads) add(graph string, part, parts int, data []byte) (next i
 
 // Part receives one part of a graph file. If args has no part, it only reports whether the store has the file. After
 // the last part, the file is verified and stored.
-func (d *Receiver) Part(ctx context.Context, args map[string]string) (Status, error) {
+func (d *Desk) Part(ctx context.Context, args map[string]string) (Status, error) {
 	st := Status{Graph: args["graph"]}
-	has, err := d.HasGraph(ctx, st.Graph)
+	has, err := d.Has(ctx, st.Graph)
 	if err != nil || has || args["part"] == "" {
 		st.Done = has
 		return st, err
@@ -105,12 +105,12 @@ func (d *Receiver) Part(ctx context.Context, args map[string]string) (Status, er
 	return st, nil
 }
 
-// SendCommandFunc sends a command and decodes its answer.
-type SendCommandFunc func(ctx context.Context, verb string, args map[string]string, answer any) error
+// Caller sends a command and decodes its answer.
+type Caller func(ctx context.Context, verb string, args map[string]string, answer any) error
 
 // Send uploads a graph file to a trainer, unless the store already has it. It returns the file's SHA-256, by which a
 // submission refers to it. file is the name to use in error messages.
-func Send(ctx context.Context, do SendCommandFunc, data []byte, file string) (graph string, err error) {
+func Send(ctx context.Context, do Caller, data []byte, file string) (graph string, err error) {
 	if len(data) > graphfile.MaxBytes {
 		return "", &tidemill.InputError{Place: tidemill.Place{File: file}, What: fmt.Sprintf("the graph file is too large: %d bytes", len(data)), Remedy: fmt.Sprintf("the limit is %d bytes", graphfile.MaxBytes)}
 	}

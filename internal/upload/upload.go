@@ -33,7 +33,7 @@ const (
 	maxRecent  = 64
 )
 
-// Config configures a Receiver, the receiver of uploaded files.
+// Config configures a Desk, the receiver of uploaded files.
 type Config struct {
 	Bucket *blob.Bucket
 	Logger *slog.Logger
@@ -45,8 +45,8 @@ type Config struct {
 	TryModel func(ctx context.Context, file []byte) error
 }
 
-// Receiver receives and stores uploaded files. Create one with New; it is safe for concurrent use.
-type Receiver struct {
+// Desk receives and stores uploaded files. Create one with New; it is safe for concurrent use.
+type Desk struct {
 	cfg     Config
 	slots   chan struct{} // semaphore that limits concurrent streaming uploads
 	partial partialUploads
@@ -57,11 +57,11 @@ type Receiver struct {
 	recent []string
 }
 
-// New returns a Receiver with no uploads in progress.
-func New(cfg Config) *Receiver { return &Receiver{cfg: cfg, slots: make(chan struct{}, maxUploads)} }
+// New returns a Desk with no uploads in progress.
+func New(cfg Config) *Desk { return &Desk{cfg: cfg, slots: make(chan struct{}, maxUploads)} }
 
-// ProtectGraphFromGC protects a graph from collection while a job that refers to it is being submitted.
-func (d *Receiver) ProtectGraphFromGC(graph string) {
+// Note protects a graph from collection while a job that refers to it is being submitted.
+func (d *Desk) Note(graph string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.recent = append(slices.DeleteFunc(d.recent, func(g string) bool { return g == graph }), graph)
@@ -70,17 +70,17 @@ func (d *Receiver) ProtectGraphFromGC(graph string) {
 	}
 }
 
-// HasGraph reports whether the store has a graph, and protects the graph from collection for a while.
-func (d *Receiver) HasGraph(ctx context.Context, graph string) (bool, error) {
-	d.ProtectGraphFromGC(graph) // protect the graph first, so that a concurrent collection keeps it
+// Has reports whether the store has a graph, and protects the graph from collection for a while.
+func (d *Desk) Has(ctx context.Context, graph string) (bool, error) {
+	d.Note(graph) // protect the graph first, so that a concurrent collection keeps it
 	return snapshot.HasGraphFile(ctx, d.cfg.Bucket, graph)
 }
 
 // Take receives and stores a graph file of the given size in bytes. It reads the file in chunks by calling the function
 // next until that returns io.EOF. If the store already has the file, next is not called. file is the name to use in
 // error messages.
-func (d *Receiver) Take(ctx context.Context, graph, file string, size int64, next func() ([]byte, error)) error {
-	if has, err := d.HasGraph(ctx, graph); has || err != nil {
+func (d *Desk) Take(ctx context.Context, graph, file string, size int64, next func() ([]byte, error)) error {
+	if has, err := d.Has(ctx, graph); has || err != nil {
 		return err
 	}
 	if size < 1 || size > graphfile.MaxBytes {
@@ -110,7 +110,7 @@ func (d *Receiver) Take(ctx context.Context, graph, file string, size int64, nex
 }
 
 // verifyAndStore verifies a file and writes it to the object store.
-func (d *Receiver) verifyAndStore(ctx context.Context, graph, file string, whole []byte) error {
+func (d *Desk) verifyAndStore(ctx context.Context, graph, file string, whole []byte) error {
 	if sum := sha256.Sum256(whole); hex.EncodeToString(sum[:]) != graph {
 		return tidemill.Invalid("the data uploaded for graph %s has a different SHA-256, %x", "send the file again", graph, sum)
 	}
@@ -129,7 +129,7 @@ func (d *Receiver) verifyAndStore(ctx context.Context, graph, file string, whole
 }
 
 // validateFile validates a graph file, or a model file from another library. The latter stays loaded in this process.
-func (d *Receiver) validateFile(ctx context.Context, whole []byte, sum, file string) error {
+func (d *Desk) validateFile(ctx context.Context, whole []byte, sum, file string) error {
 	if modelkind.Of(whole) == modelkind.Foreign {
 		_, err := foreign.LoadCached(sum, func() ([]byte, error) {
 			if d.cfg.TryModel == nil {
@@ -144,7 +144,7 @@ func (d *Receiver) validateFile(ctx context.Context, whole []byte, sum, file str
 }
 
 // checkExportedModel verifies an exported model, and checks each graph or model file in it.
-func (d *Receiver) checkExportedModel(ctx context.Context, whole []byte, _, file string) error {
+func (d *Desk) checkExportedModel(ctx context.Context, whole []byte, _, file string) error {
 	f, err := exported.Decode(ctx, whole)
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
@@ -164,7 +164,7 @@ func (d *Receiver) checkExportedModel(ctx context.Context, whole []byte, _, file
 
 // deleteUnusedGraphs deletes unused graph files. It runs after each upload, because only uploads add files. After a failure, the
 // next upload tries again.
-func (d *Receiver) deleteUnusedGraphs(ctx context.Context) {
+func (d *Desk) deleteUnusedGraphs(ctx context.Context) {
 	n, err := snapshot.DeleteUnusedGraphs(ctx, d.cfg.Bucket, d.graphsInUse, func(ctx context.Context) (map[string]bool, error) { return registry.GraphFilesInUse(ctx, d.cfg.Bucket) }, d.cfg.Member, time.Now())
 	if err != nil && ctx.Err() == nil {
 		d.cfg.Logger.Warn("unused graph files could not be removed", "err", err)
@@ -174,7 +174,7 @@ func (d *Receiver) deleteUnusedGraphs(ctx context.Context) {
 }
 
 // graphsInUse returns the graphs that jobs refer to, and the recent ones that a job may be about to use.
-func (d *Receiver) graphsInUse(ctx context.Context) (map[string]bool, error) {
+func (d *Desk) graphsInUse(ctx context.Context) (map[string]bool, error) {
 	d.mu.Lock()
 	recent := slices.Clone(d.recent)
 	d.mu.Unlock()

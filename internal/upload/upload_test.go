@@ -19,16 +19,16 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// newDesk returns a Receiver with an in-memory store and no jobs.
-func newDesk(t *testing.T) *Receiver {
+// newDesk returns a Desk with an in-memory store and no jobs.
+func newDesk(t *testing.T) *Desk {
 	b := memblob.OpenBucket(nil)
 	t.Cleanup(func() { b.Close() })
 	return New(Config{Bucket: b, Logger: slog.New(slog.DiscardHandler), Named: func(context.Context) (map[string]bool, error) { return map[string]bool{}, nil }})
 }
 
-// sending returns a SendCommandFunc that passes parts to d, as a client would. If broken returns an error, that error replaces
+// sending returns a Caller that passes parts to d, as a client would. If broken returns an error, that error replaces
 // the response.
-func sending(d *Receiver, broken func(args map[string]string) error) SendCommandFunc {
+func sending(d *Desk, broken func(args map[string]string) error) Caller {
 	return func(ctx context.Context, verb string, args map[string]string, answer any) error {
 		if verb != Verb {
 			return fmt.Errorf("verb %q", verb)

@@ -31,7 +31,7 @@ func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *m
 		return nil, err
 	}
 	out := *m
-	out.Ancestor = &snapshot.WarmStartSource{Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples}
+	out.Ancestor = &snapshot.Ancestor{Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples}
 	if m.Ancestor != nil {
 		out.Ancestor.Retired, out.Ancestor.Lines = m.Ancestor.Retired, m.Ancestor.Lines
 	}
@@ -50,7 +50,7 @@ func (p *Plan) addClasses() {
 		p.addDecision(Refused, "label", "the classes %q are new, and edition %d cannot add classes; write rules: %d", added, b.Rules, edition.GrowingClasses.Since())
 	case a.Architecture.Kind == tidemill.Graph || b.Architecture.Kind == tidemill.Graph:
 		p.addDecision(Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
-	case p.from.EngineOwnsLearnedState() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():
+	case p.from.Solves() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():
 		p.addDecision(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay; change one, and then the other")
 	default:
 		p.oldClasses = len(a.Label.Classes)
@@ -99,7 +99,7 @@ func (p *Plan) grewOnlyByClasses(t int, old []int) bool {
 	if p.oldClasses == 0 || len(old) != len(now) {
 		return false
 	}
-	if p.to.EngineOwnsLearnedState() {
+	if p.to.Solves() {
 		return p.sizeGrewWithClassCount(old[0], now[0]) && slices.Equal(old[1:], now[1:])
 	}
 	plan, err := engine.NewPlan(p.to.Spec, p.to.Plan.Shape())
@@ -140,7 +140,7 @@ func (c *converter) widenForNewClasses(table int, id uint64, row []float32) (sna
 			dst[at] = src[i]
 		}
 	}
-	w, state, was := wide.Weight(out), wide.OptimizerStateOf(out), old.OptimizerStateOf(row)
+	w, state, was := wide.Weight(out), wide.StateOf(out), old.StateOf(row)
 	now.Init.Fill(w, c.p.to.Spec.Seed, tidemill.Hash(now.Name), id, 0)
 	spread(w, old.Weight(row))
 	rule.Init(state, w)
@@ -150,19 +150,19 @@ func (c *converter) widenForNewClasses(table int, id uint64, row []float32) (sna
 	}
 	copy(state[groups*wide.Dim:], was[groups*old.Dim:])
 	if old.Average {
-		copy(wide.AveragedWeightsOf(out), w)
-		spread(wide.AveragedWeightsOf(out), old.AveragedWeightsOf(row))
-		wide.PutAveragedAtExample(out, old.AveragedAtExample(row))
+		copy(wide.AverageOf(out), w)
+		spread(wide.AverageOf(out), old.AverageOf(row))
+		wide.PutAt(out, old.At(row))
 	}
 	if old.Uses {
-		wide.PutUsageBits(out, old.UsageBitsOf(row))
+		wide.PutUses(out, old.UsesOf(row))
 	}
 	return wide, out
 }
 
 // learnedStateForNewClasses returns the engine's learned state, extended for the new classes. If the snapshot has the engine's
 // short-term state (snapshot.AuxRecent), it stores the converted form of that state in aux.
-func (c *converter) learnedStateForNewClasses(adder engine.ClassAdder, aux map[string][]byte) (engine.LearnedState, error) {
+func (c *converter) learnedStateForNewClasses(adder engine.ClassAdder, aux map[string][]byte) (engine.Learned, error) {
 	recent := c.aux[snapshot.AuxRecent]
 	state, err := adder.AddClasses(c.aux[snapshot.AuxTransforms], recent, c.p.oldClasses)
 	if err == nil && len(recent) > 0 {

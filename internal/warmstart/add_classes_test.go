@@ -43,8 +43,8 @@ func TestAddClasses(t *testing.T) {
 				for id, row := range was.rows[l.Name] {
 					got := is.rows[l.Name][id]
 					for from, to := range places {
-						if got[to] != row[from] || wide.AveragedWeightsOf(got)[to] != l.AveragedWeightsOf(row)[from] ||
-							wide.OptimizerStateOf(got)[to] != l.OptimizerStateOf(row)[from] || wide.OptimizerStateOf(got)[wide.Dim+to] != l.OptimizerStateOf(row)[l.Dim+from] {
+						if got[to] != row[from] || wide.AverageOf(got)[to] != l.AverageOf(row)[from] ||
+							wide.StateOf(got)[to] != l.StateOf(row)[from] || wide.StateOf(got)[wide.Dim+to] != l.StateOf(row)[l.Dim+from] {
 							t.Fatalf("table %s: %v has become %v", l.Name, row, got)
 						}
 					}

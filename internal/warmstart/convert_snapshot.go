@@ -158,36 +158,36 @@ func (c *converter) convert(table int, id uint64, row []float32) []float32 {
 		f.Nearest(w) // round to the table's precision, as the parameter server expects for packing
 	}
 	if c.p.keepSparse[table] {
-		copy(now.OptimizerStateOf(out), old.OptimizerStateOf(row))
+		copy(now.StateOf(out), old.StateOf(row))
 	} else {
-		c.p.to.Sparse[to].Init(now.OptimizerStateOf(out), w)
+		c.p.to.Sparse[to].Init(now.StateOf(out), w)
 	}
 	switch {
 	case !now.Uses:
 	case old.Uses:
-		now.PutUsageBits(out, old.UsageBitsOf(row))
+		now.PutUses(out, old.UsesOf(row))
 	default:
-		now.PutUsageBits(out, 0)
+		now.PutUses(out, 0)
 	}
 	if !now.Average {
 		return out
 	}
-	avg, at := now.AveragedWeightsOf(out), c.examples
+	avg, at := now.AverageOf(out), c.examples
 	switch {
 	case !old.Average:
 		copy(avg, w)
 	case c.p.hasSameAveragingDecay():
-		copy(avg, old.AveragedWeightsOf(row))
-		at = old.AveragedAtExample(row)
+		copy(avg, old.AverageOf(row))
+		at = old.At(row)
 	default:
-		snapshot.AdvanceMovingAverage(avg, w, old.AveragedWeightsOf(row), c.p.from.WeightAverageDecay(), c.examples-min(c.examples, old.AveragedAtExample(row)))
+		snapshot.AdvanceMovingAverage(avg, w, old.AverageOf(row), c.p.from.Decay(), c.examples-min(c.examples, old.At(row)))
 	}
-	now.PutAveragedAtExample(out, at)
+	now.PutAt(out, at)
 	return out
 }
 
 func (p *Plan) hasSameAveragingDecay() bool {
-	return p.from.WeightAverageDecay() == p.to.WeightAverageDecay()
+	return p.from.Decay() == p.to.Decay()
 }
 
 // Block implements snapshot.StateSink.
@@ -318,7 +318,7 @@ func (c *converter) newTensorBlock(t, b int, whole *tensorValues) snapshot.Block
 }
 
 func (c *converter) catchUpAveragedWeights(dst []float32, old snapshot.Block) {
-	snapshot.AdvanceMovingAverage(dst, old.Weight, old.Average, c.p.from.WeightAverageDecay(), c.examples-min(c.examples, old.At))
+	snapshot.AdvanceMovingAverage(dst, old.Weight, old.Average, c.p.from.Decay(), c.examples-min(c.examples, old.At))
 }
 
 // tensorValues is a complete new tensor, assembled from rows of an old tensor and initial values.
@@ -416,12 +416,12 @@ func (c *converter) homeShardState() (map[string][]byte, error) {
 		if recent, ok := c.aux[snapshot.AuxRecent]; ok && !leaky {
 			out[snapshot.AuxRecent] = recent
 		}
-	} else if ok && !c.p.from.EngineOwnsLearnedState() && !c.p.to.EngineOwnsLearnedState() {
+	} else if ok && !c.p.from.Solves() && !c.p.to.Solves() {
 		old, err := c.p.from.Plan.LoadState(data)
 		if err != nil {
 			return nil, err
 		}
-		if state, _, err = c.p.to.Plan.WarmStartState(old, func(name string) bool { return c.p.same[name] }); err != nil {
+		if state, _, err = c.p.to.Plan.CarryState(old, func(name string) bool { return c.p.same[name] }); err != nil {
 			return nil, err
 		}
 	}
@@ -466,7 +466,7 @@ func withoutJSONMember(data []byte, name string) ([]byte, error) {
 func (p *Plan) Manifest(m *snapshot.Manifest, parts []snapshot.Part) *snapshot.Manifest {
 	out := &snapshot.Manifest{
 		Format: snapshot.Format, Model: p.to.Spec.Model,
-		Ancestor: &snapshot.WarmStartSource{
+		Ancestor: &snapshot.Ancestor{
 			Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples, Retired: p.RemovedFeatures(),
 		},
 		StreamTopic: p.topic, StreamIdentity: p.identity, Cut: p.Begin(), Round: m.Round, Examples: m.Examples,

@@ -102,7 +102,7 @@ func trained(t testing.TB, b *blob.Bucket, m *model.Model, seed uint64) *snapsho
 		row := make([]float32, l.Width())
 		fill(row)
 		if l.Average {
-			l.PutAveragedAtExample(row, uint64(rnd.IntN(examples+1)))
+			l.PutAt(row, uint64(rnd.IntN(examples+1)))
 		}
 		tables[s][table], rows[s][table] = append(tables[s][table], id), append(rows[s][table], row...)
 	}
@@ -270,7 +270,7 @@ func TestWriteOptimizers(t *testing.T) {
 					got := is.rows[l.Name][id]
 					want := make([]float32, l.State)
 					now.Sparse[i].Init(want, o.Weight(row))
-					if !sameBits(l.Weight(got), o.Weight(row)) || !sameBits(l.OptimizerStateOf(got), want) || !sameBits(l.AveragedWeightsOf(got), o.AveragedWeightsOf(row)) || l.AveragedAtExample(got) != o.AveragedAtExample(row) {
+					if !sameBits(l.Weight(got), o.Weight(row)) || !sameBits(l.StateOf(got), want) || !sameBits(l.AverageOf(got), o.AverageOf(row)) || l.At(got) != o.At(row) {
 						t.Fatalf("table %s, id %d: %v of %v", l.Name, id, got, row)
 					}
 					// FTRL derives the weight from its state, so a near-zero gradient must leave the weight unchanged.
@@ -279,7 +279,7 @@ func TestWriteOptimizers(t *testing.T) {
 						for k := range g {
 							g[k] = 1e-12
 						}
-						now.Sparse[i].Apply(w, slices.Clone(l.OptimizerStateOf(got)), g, 1)
+						now.Sparse[i].Apply(w, slices.Clone(l.StateOf(got)), g, 1)
 						for k := range w {
 							if d := math.Abs(float64(w[k] - l.Weight(got)[k])); d > 1e-5*math.Abs(float64(w[k])) {
 								t.Fatalf("weight %v becomes %v by itself", l.Weight(got)[k], w[k])
@@ -328,7 +328,7 @@ func TestWriteAverages(t *testing.T) {
 		l := now.Layout.Tables[0]
 		for id, row := range was.rows[l.Name] {
 			got := is.rows[l.Name][id]
-			if want := catchUp(l.Weight(row), l.AveragedWeightsOf(row), l.AveragedAtExample(row)); !sameBits(l.AveragedWeightsOf(got), want) || l.AveragedAtExample(got) != examples || !sameBits(l.OptimizerStateOf(got), l.OptimizerStateOf(row)) {
+			if want := catchUp(l.Weight(row), l.AverageOf(row), l.At(row)); !sameBits(l.AverageOf(got), want) || l.At(got) != examples || !sameBits(l.StateOf(got), l.StateOf(row)) {
 				t.Fatalf("%v of %v", got, row)
 			}
 		}
@@ -347,7 +347,7 @@ func TestWriteAverages(t *testing.T) {
 		_, is := carried(t, b, New(source(old), target(now)), m, 1<<30)
 		l := now.Layout.Tables[0]
 		for id, row := range is.rows[l.Name] {
-			if !sameBits(l.AveragedWeightsOf(row), l.Weight(row)) || l.AveragedAtExample(row) != examples {
+			if !sameBits(l.AverageOf(row), l.Weight(row)) || l.At(row) != examples {
 				t.Fatalf("id %d: %v", id, row)
 			}
 		}
@@ -421,7 +421,7 @@ func TestWriteAux(t *testing.T) {
 	_, now, _, is, out = write(t, func(s *tidemill.Spec, to *TargetJob) { to.Topic = "u" })
 	prog, err := progress.Load(is.aux[snapshot.AuxProgress])
 	must(t, err)
-	if is.aux[auxNotes] != nil || prog.OverallReport().Examples != 0 || len(out.Metrics) != 0 || out.WatermarkMS != 0 || out.StreamTopic != "u" || !slices.Equal(out.Cut, tidemill.Cut{5, 5}) {
+	if is.aux[auxNotes] != nil || prog.Total().Examples != 0 || len(out.Metrics) != 0 || out.WatermarkMS != 0 || out.StreamTopic != "u" || !slices.Equal(out.Cut, tidemill.Cut{5, 5}) {
 		t.Errorf("another stream: %q, manifest %+v", is.aux, out)
 	}
 	if _, err := now.Plan.LoadState(is.aux[snapshot.AuxTransforms]); err != nil {

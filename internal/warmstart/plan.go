@@ -16,16 +16,16 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Values of StatePartDecision.Action.
+// Values of Item.Action.
 const (
 	Carried     = "carried"
 	Initialised = "initialised" // the item starts with initial values, as in a new job
 	Dropped     = "dropped"
-	Refused     = "refused" // the specs are incompatible; StatePartDecision.Why gives the reason and a remedy
+	Refused     = "refused" // the specs are incompatible; Item.Why gives the reason and a remedy
 )
 
-// StatePartDecision describes how a warm start treats one part of the job's state.
-type StatePartDecision struct {
+// Item describes how a warm start treats one part of the job's state.
+type Item struct {
 	What   string `json:"what"` // name of the part, such as "feature price", "tensor dense" or "sparse optimizer"
 	Action string `json:"action"`
 	// Trained is set if the action discards learned state.
@@ -33,7 +33,7 @@ type StatePartDecision struct {
 	Why     string `json:"why,omitempty"`
 }
 
-func (i StatePartDecision) String() string {
+func (i Item) String() string {
 	action := i.Action
 	if action == Carried {
 		action = "carried over"
@@ -71,7 +71,7 @@ type TargetJob struct {
 // Plan describes how each part of the snapshot is treated. It depends only on the arguments of New.
 type Plan struct {
 	// Items is sorted by action: refused, dropped, initialised, carried.
-	Items []StatePartDecision `json:"items"`
+	Items []Item `json:"items"`
 
 	from, to     *model.Model
 	topic        string
@@ -111,7 +111,7 @@ func New(from Source, to TargetJob) *Plan {
 	p.planAveragedWeights()
 	p.planMetrics()
 	order := map[string]int{Refused: 0, Dropped: 1, Initialised: 2, Carried: 3}
-	slices.SortStableFunc(p.Items, func(a, b StatePartDecision) int { return order[a.Action] - order[b.Action] })
+	slices.SortStableFunc(p.Items, func(a, b Item) int { return order[a.Action] - order[b.Action] })
 	return p
 }
 
@@ -125,8 +125,8 @@ func (p *Plan) ContinuesSameStream() bool { return p.sameStream }
 func (p *Plan) RemovedFeatures() []snapshot.RetiredFeature { return slices.Clone(p.retired) }
 
 // DecisionsWithAction returns the items that have the given action.
-func (p *Plan) DecisionsWithAction(action string) []StatePartDecision {
-	var out []StatePartDecision
+func (p *Plan) DecisionsWithAction(action string) []Item {
+	var out []Item
 	for _, i := range p.Items {
 		if i.Action == action {
 			out = append(out, i)
@@ -136,7 +136,7 @@ func (p *Plan) DecisionsWithAction(action string) []StatePartDecision {
 }
 
 // Losses returns the items that the user must confirm: discarded learned state, and rows that will never be trained on.
-func (p *Plan) Losses() []StatePartDecision { return p.DecisionsWithAction(Dropped) }
+func (p *Plan) Losses() []Item { return p.DecisionsWithAction(Dropped) }
 
 // Err returns an error that wraps tidemill.ErrInvalid and lists the refused items, or nil if there are none.
 func (p *Plan) Err() error {
@@ -151,12 +151,12 @@ func (p *Plan) Err() error {
 }
 
 func (p *Plan) addDecision(action, what, why string, args ...any) {
-	p.Items = append(p.Items, StatePartDecision{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
+	p.Items = append(p.Items, Item{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
 }
 
 // addDiscardDecision adds an item to the plan that tells the user that some learned state is discarded.
 func (p *Plan) addDiscardDecision(what, why string, args ...any) {
-	p.Items = append(p.Items, StatePartDecision{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
+	p.Items = append(p.Items, Item{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
 }
 
 // planStartPosition decides where the new job begins to read.
@@ -327,7 +327,7 @@ func (p *Plan) compareFeatures(was, now []feature.Definition, retired []snapshot
 		}
 		if old.Window != f.Window {
 			p.addDecision(Carried, what, "it was a %s and is a %s; its weights are kept", old.Window, f.Window)
-			if f.Learns != "" && !p.from.EngineOwnsLearnedState() {
+			if f.Learns != "" && !p.from.Solves() {
 				p.addDecision(Initialised, "transform of "+f.Name, "%s", f.Learns)
 			}
 			continue
@@ -371,7 +371,7 @@ func (p *Plan) compareFeatures(was, now []feature.Definition, retired []snapshot
 
 // planEngineState decides whether the engine's learned state other than parameters is carried over.
 func (p *Plan) planEngineState() {
-	if !p.from.EngineOwnsLearnedState() || !p.to.EngineOwnsLearnedState() {
+	if !p.from.Solves() || !p.to.Solves() {
 		return
 	}
 	const what = "learned column state"

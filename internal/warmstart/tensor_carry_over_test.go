@@ -24,10 +24,10 @@ func TestTensorsOfInputs(t *testing.T) {
 		}
 		less := New(source(compile(t, make(func(*tidemill.Spec) {}))), target(compile(t, make(func(s *tidemill.Spec) { s.Features = s.Features[1:9] }))))
 		lost := func(tensor string) bool {
-			return slices.ContainsFunc(less.Losses(), func(i StatePartDecision) bool { return i.What == "tensor "+tensor })
+			return slices.ContainsFunc(less.Losses(), func(i Item) bool { return i.What == "tensor "+tensor })
 		}
 		carried := func(tensor string) bool {
-			return slices.ContainsFunc(less.DecisionsWithAction(Carried), func(i StatePartDecision) bool {
+			return slices.ContainsFunc(less.DecisionsWithAction(Carried), func(i Item) bool {
 				return i.What == "tensor "+tensor && strings.HasPrefix(i.Why, "row by row")
 			})
 		}

@@ -23,15 +23,15 @@ func (p *Plan) planWindows(from Source, to TargetJob) {
 	if p.dropPages = !p.sameStream || p.to.Memory == nil; p.dropPages {
 		return // on a different stream, the job fills its aggregates by starting one window earlier
 	}
-	names, all := p.to.Memory.ColumnsNeedingBackfill(p.from.Memory)
+	names, all := p.to.Memory.Lacks(p.from.Memory)
 	// A job that merges its partitions into one log (train.lanes > 0) has one state of the windowed aggregates for all
 	// partitions. Any other job has one per partition.
 	if len(from.Cut) > 1 && (p.from.Spec.Train.Lanes > 0) != (p.to.Spec.Train.Lanes > 0) {
-		names, all = p.to.Memory.ComputedColumnNames(), true
+		names, all = p.to.Memory.Made(), true
 	}
 	for i, was := range from.Cut {
 		if to.Offsets && p.begin[i] > was { // the snapshot's aggregates do not include the rows that the new job skips
-			names, all = p.to.Memory.ComputedColumnNames(), true
+			names, all = p.to.Memory.Made(), true
 		}
 	}
 	p.dropPages = all
@@ -46,7 +46,7 @@ func (p *Plan) planWindows(from Source, to TargetJob) {
 		p.addDecision(Refused, "windowed aggregates", "%v", err)
 		return
 	}
-	p.addDecision(Initialised, "windowed aggregates "+strings.Join(names, ", "), "computed from the rows of the last %s before the snapshot", p.backfill.DescribeLookback())
+	p.addDecision(Initialised, "windowed aggregates "+strings.Join(names, ", "), "computed from the rows of the last %s before the snapshot", p.backfill.Reach())
 }
 
 // WindowsToBackfill returns the plan of the windowed aggregates that the snapshot lacks, or nil if it has them all. The caller
@@ -83,7 +83,7 @@ func (c *converter) addBackfilledPages() {
 			l := c.p.to.Layout.Tables[to]
 			row := make([]float32, l.Width())
 			copy(l.Weight(row), page)
-			c.p.to.Sparse[to].Init(l.OptimizerStateOf(row), page)
+			c.p.to.Sparse[to].Init(l.StateOf(row), page)
 			out := &c.shards[s-c.lo]
 			out.ids[to], out.rows[to] = append(out.ids[to], id), append(out.rows[to], row...)
 			c.backfilled[id] = true

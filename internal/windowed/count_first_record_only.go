@@ -54,7 +54,7 @@ func firstRecordRetention(s *tidemill.Spec) time.Duration {
 
 // addFirstRecordGroup adds the group that remembers first records. The other groups must have been laid out.
 func (p *Plan) addFirstRecordGroup() {
-	g := aggregateGroup{by: p.spec.Updates.ID, tile: 1, words: updatesHead, wait: (firstRecordRetention(p.spec) + p.MaxLookbackTime()).Milliseconds()}
+	g := aggregateGroup{by: p.spec.Updates.ID, tile: 1, words: updatesHead, wait: (firstRecordRetention(p.spec) + p.Longest()).Milliseconds()}
 	what := fmt.Appendf(nil, "updates %q", g.by)
 	for _, c := range p.columnsStoredForUpdates() {
 		of := &p.columns[c]
@@ -154,7 +154,7 @@ func (p *Plan) classifyFirstOrUpdate(m *Pages, i int) {
 
 // classifyBatchFirstOrUpdate classifies all records of a batch by the pulled pages of the last group. It returns the function that
 // finds a record's page.
-func (p *Plan) classifyBatchFirstOrUpdate(a *PageRequest, pages []float32) func(i int) []float32 {
+func (p *Plan) classifyBatchFirstOrUpdate(a *Asked, pages []float32) func(i int) []float32 {
 	k := len(p.groups) - 1
 	g := &p.groups[k]
 	dim := p.tables[g.table].Dim

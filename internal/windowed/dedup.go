@@ -59,9 +59,9 @@ func CompileDedupPlan(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schem
 // hasDedup reports whether the first group counts ids.
 func (p *Plan) hasDedup() bool { return len(p.groups) > 0 && p.groups[0].ids }
 
-// HasAggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
+// Aggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
 // be nil.
-func (p *Plan) HasAggregates() bool {
+func (p *Plan) Aggregates() bool {
 	return p != nil && slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.hasAggregates() })
 }
 

@@ -31,13 +31,13 @@ const (
 	needsAggregates
 )
 
-// earlierLaneRowAndPage names an earlier row, and the index in PageRequest.IDs of the page that it is added to.
+// earlierLaneRowAndPage names an earlier row, and the index in Asked.IDs of the page that it is added to.
 type earlierLaneRowAndPage struct{ row, place int32 }
 
 // SourceColumnNames returns the topic's columns that determine what a row adds to the pages.
 func (p *Plan) SourceColumnNames() []string {
 	names := slices.Concat(p.IDColumns(), p.LabelColumns(), p.counted.columns(), p.trained.columns())
-	for _, f := range slices.Concat(p.Needs(), p.EventTimeColumns()) {
+	for _, f := range slices.Concat(p.Needs(), p.TimeFields()) {
 		names = append(names, f.Name)
 	}
 	slices.Sort(names)
@@ -46,7 +46,7 @@ func (p *Plan) SourceColumnNames() []string {
 
 // listPagesForEarlierLaneRows finds those of the round's earlier rows that change a page in a.IDs, and adds to a.IDs the pages that
 // are needed to decide how.
-func (p *Plan) listPagesForEarlierLaneRows(a *PageRequest, rows arrow.RecordBatch) error {
+func (p *Plan) listPagesForEarlierLaneRows(a *Asked, rows arrow.RecordBatch) error {
 	e := &a.earlier
 	rows = feature.DropRows(rows, p.RowsSkippedByWindows(rows))
 	defer rows.Release()
@@ -84,7 +84,7 @@ func (p *Plan) listPagesForEarlierLaneRows(a *PageRequest, rows arrow.RecordBatc
 }
 
 // listEarlierLanePagesByNeed adds to a.IDs the pages of group k for the earlier rows that have at least the given need.
-func (p *Plan) listEarlierLanePagesByNeed(a *PageRequest, k int, least earlierLaneRowNeed) {
+func (p *Plan) listEarlierLanePagesByNeed(a *Asked, k int, least earlierLaneRowNeed) {
 	e, ids, mix := &a.earlier, &a.IDs[p.groups[k].table], pageIDSaltForPartition(a.partition)
 	for i, ms := range e.times {
 		if e.needs[i] < least {
@@ -99,7 +99,7 @@ func (p *Plan) listEarlierLanePagesByNeed(a *PageRequest, k int, least earlierLa
 }
 
 // findEarlierLaneRowsOnPages records and returns the earlier rows whose page of group k is in a.IDs.
-func (p *Plan) findEarlierLaneRowsOnPages(a *PageRequest, k int) []earlierLaneRowAndPage {
+func (p *Plan) findEarlierLaneRowsOnPages(a *Asked, k int) []earlierLaneRowAndPage {
 	e, ids, mix := &a.earlier, a.IDs[p.groups[k].table], pageIDSaltForPartition(a.partition)
 	hits, keys := e.hits[k][:0], e.groups[k].keys
 	for i, ms := range e.times {
@@ -122,7 +122,7 @@ func (p *Plan) pageSpanAtTime(m *batchState, k int, ms int64) labelPageSpan {
 }
 
 // remapPageIndexes updates the indexes of pages after a.IDs has been sorted. a.moved holds the new index for each old one.
-func (e *earlierLaneRows) remapPageIndexes(p *Plan, a *PageRequest) {
+func (e *earlierLaneRows) remapPageIndexes(p *Plan, a *Asked) {
 	for k := range p.groups {
 		g, moved := &p.groups[k], a.moved[p.groups[k].table]
 		for i := range e.hits[k] {
@@ -135,7 +135,7 @@ func (e *earlierLaneRows) remapPageIndexes(p *Plan, a *PageRequest) {
 }
 
 // addEarlierLaneRowsToPages adds the round's earlier rows to the pulled pages.
-func (p *Plan) addEarlierLaneRowsToPages(a *PageRequest, pages [][]float32) {
+func (p *Plan) addEarlierLaneRowsToPages(a *Asked, pages [][]float32) {
 	e := &a.earlier
 	var records [][]float32 // the page of each row's updates.id, if it was pulled
 	if p.hasFirstRecordGroup() {
@@ -155,7 +155,7 @@ func (p *Plan) addEarlierLaneRowsToPages(a *PageRequest, pages [][]float32) {
 }
 
 // classifyEarlierLaneRecords classifies the earlier records by the pulled pages of the last group, and returns each record's page.
-func (p *Plan) classifyEarlierLaneRecords(a *PageRequest, all []float32) [][]float32 {
+func (p *Plan) classifyEarlierLaneRecords(a *Asked, all []float32) [][]float32 {
 	e, k := &a.earlier, len(p.groups)-1
 	g, pages := &p.groups[k], make([][]float32, len(e.times))
 	for _, h := range e.hits[k] {
@@ -167,7 +167,7 @@ func (p *Plan) classifyEarlierLaneRecords(a *PageRequest, all []float32) [][]flo
 
 // addEarlierLaneRowsToGroup adds the earlier rows to the pulled pages of group k. It computes the group's columns only for the rows that
 // need them.
-func (p *Plan) addEarlierLaneRowsToGroup(a *PageRequest, k int, all []float32) {
+func (p *Plan) addEarlierLaneRowsToGroup(a *Asked, k int, all []float32) {
 	e, g := &a.earlier, &p.groups[k]
 	m, r, dim := &e.batchState, &e.groups[k], p.tables[g.table].Dim
 	least := needsAggregates
@@ -212,7 +212,7 @@ func (e *earlierLaneRows) padWithEmptyHistories(g *aggregateGroup, i int) {
 }
 
 // appendPulledPagesOfKey appends the pages that span x lists for a key in group k to dst, with nil for those that were never written.
-func (p *Plan) appendPulledPagesOfKey(dst [][]float32, a *PageRequest, k int, key uint64, x labelPageSpan, all []float32) [][]float32 {
+func (p *Plan) appendPulledPagesOfKey(dst [][]float32, a *Asked, k int, key uint64, x labelPageSpan, all []float32) [][]float32 {
 	t := p.groups[k].table
 	dim, mix := p.tables[t].Dim, pageIDSaltForPartition(a.partition)
 	for j := range x.pageCount() {
@@ -228,7 +228,7 @@ func (p *Plan) appendPulledPagesOfKey(dst [][]float32, a *PageRequest, k int, ke
 
 // writablePage returns the pulled page at an index, ready for a row to be added, or nil if the table has no space for it. until
 // is the expiry time of a new page.
-func (a *PageRequest) writablePage(all []float32, dim int, place int32, until int64) []float32 {
+func (a *Asked) writablePage(all []float32, dim int, place int32, until int64) []float32 {
 	page := all[int(place)*dim:][:dim]
 	if page[dim-1] == NoRoom {
 		return nil

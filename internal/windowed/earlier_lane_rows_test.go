@@ -26,7 +26,7 @@ func counted(p *windowed.Plan, log []payment) arrow.RecordBatch {
 
 // round processes one round as the given number of lanes do. All pull before any pushes, and a lane gets only the
 // columns of the earlier rows that the plan asks for.
-func (s *fakeServer) round(t *testing.T, lanes []windowed.PageRequest, log []payment) arrow.RecordBatch {
+func (s *fakeServer) round(t *testing.T, lanes []windowed.Asked, log []payment) arrow.RecordBatch {
 	t.Helper()
 	var (
 		outs   []arrow.RecordBatch
@@ -61,7 +61,7 @@ func (s *fakeServer) round(t *testing.T, lanes []windowed.PageRequest, log []pay
 // byLanes returns the rows of a log with their aggregates, as eight lanes compute them in rounds of random sizes.
 func byLanes(t *testing.T, p *windowed.Plan, r *rand.Rand, log []payment) arrow.RecordBatch {
 	t.Helper()
-	s, lanes := newFakeServer(p), make([]windowed.PageRequest, 8)
+	s, lanes := newFakeServer(p), make([]windowed.Asked, 8)
 	var outs []arrow.RecordBatch
 	for len(log) > 0 {
 		n := min(1+r.IntN(400), len(log))
@@ -126,14 +126,14 @@ func TestLanesSharePages(t *testing.T) {
 				s.Rules = tidemill.RulesNow
 				change(&s)
 				p, log := compile(t, &s), withRepeats(r, 600)
-				one, many, lanes := newFakeServer(p), newFakeServer(p), make([]windowed.PageRequest, 8)
+				one, many, lanes := newFakeServer(p), newFakeServer(p), make([]windowed.Asked, 8)
 				if r.IntN(3) == 0 { // the tables fill up
 					one.most = 20 + r.IntN(200)
 					many.most = one.most
 				}
 				for at := 0; at < len(log); {
 					n := min(1+r.IntN(150), len(log)-at)
-					want := one.batch(t, new(windowed.PageRequest), 0, counted(p, log[at:at+n]))
+					want := one.batch(t, new(windowed.Asked), 0, counted(p, log[at:at+n]))
 					same(t, "lanes", p, 0, many.round(t, lanes[:2+r.IntN(7)], log[at:at+n]), want, at)
 					at += n
 					for k := range one.rows {
@@ -170,9 +170,9 @@ func TestRepeatsOnEitherSide(t *testing.T) {
 		s.Rules, s.Dedup = rules, tidemill.DedupSpec{Column: "shop", Within: time.Hour}
 		p := compile(t, s)
 		for name, out := range map[string]arrow.RecordBatch{
-			"a reader": remembered(t, p, p.NewPages(), r, log),
-			"one lane": newFakeServer(p).batch(t, new(windowed.PageRequest), 0, record(log)),
-			"lanes":    newFakeServer(p).round(t, make([]windowed.PageRequest, 5), log),
+			"a reader": remembered(t, p, p.Pages(), r, log),
+			"one lane": newFakeServer(p).batch(t, new(windowed.Asked), 0, record(log)),
+			"lanes":    newFakeServer(p).round(t, make([]windowed.Asked, 5), log),
 		} {
 			var got []int
 			for i, n := range out.Column(out.Schema().FieldIndices(feature.CopiesColumn)[0]).(*array.Int64).Int64Values() {

@@ -28,7 +28,7 @@ func pagesOfItems(r *rand.Rand, n int) (log []payment) {
 // sameForWorker checks that a worker, whose pages are on a server, computes the given table.
 func sameForWorker(t *testing.T, p *windowed.Plan, r *rand.Rand, log []payment, want arrow.RecordBatch) {
 	t.Helper()
-	var asked windowed.PageRequest
+	var asked windowed.Asked
 	for s, at := newFakeServer(p), 0; at < len(log); {
 		n := min(1+r.IntN(40), len(log)-at)
 		same(t, "worker", p, at, s.batch(t, &asked, 0, record(log[at:at+n])), want, 0)
@@ -43,17 +43,17 @@ func TestTiesAreHidden(t *testing.T) {
 		s := labelJob(tidemill.Delay{}, window)
 		s.Rules, s.Columns = tidemill.RulesNow, s.Columns[:len(s.Columns)-1]
 		log, p := pagesOfItems(r, 600), compile(t, s)
-		want := remembered(t, p, p.NewPages(), r, log)
+		want := remembered(t, p, p.Pages(), r, log)
 		sameForWorker(t, p, r, log, want)
-		pages := p.NewPages()
+		pages := p.Pages()
 		for first := 0; first < len(log); {
 			end := first
 			for ; end < len(log) && log[end].ms == log[first].ms; end++ {
 				checkLabels(t, want, end, arrived(log, first, tidemill.Delay{}, &window))
 			}
-			got, err := p.QueryAggregates(&windowed.QueryBuffers{Request: true}, []*windowed.Pages{pages}, asRequest(log[first:end]), 0)
+			got, err := p.Look(&windowed.Looker{Request: true}, []*windowed.Pages{pages}, asRequest(log[first:end]), 0)
 			if err == nil {
-				err = p.AddRowsToPages(pages, record(log[first:end]))
+				err = p.Note(pages, record(log[first:end]))
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -70,7 +70,7 @@ func TestWindowOverTheLabelsSource(t *testing.T) {
 	s.Rules, s.Label = tidemill.RulesNow, tidemill.LabelSpec{Column: "large", Type: tidemill.Binary}
 	p := compile(t, s)
 	log := []payment{{card: "a", ms: 1, cents: 900}, {card: "a", ms: 2, cents: 20}, {card: "a", ms: 3, cents: 1}}
-	got := remembered(t, p, p.NewPages(), rand.New(rand.NewPCG(1, 1)), log)
+	got := remembered(t, p, p.Pages(), rand.New(rand.NewPCG(1, 1)), log)
 	if text := got.Column(got.Schema().FieldIndices("total")[0]).String(); text != "[(null) 900 920]" || len(p.Needs()) != 1 {
 		t.Errorf("the sums are %s, and requests need %v", text, p.Needs())
 	}
@@ -94,11 +94,11 @@ func TestUpdatesCountOnce(t *testing.T) {
 	s := job(columns[0], columns[2], tidemill.MemorySpec{Name: "seen", Recent: "card", N: 3, Within: time.Hour})
 	s.Rules, s.Label = tidemill.RulesNow, tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression}
 	without := compile(t, s)
-	want := remembered(t, without, without.NewPages(), r, firsts)
+	want := remembered(t, without, without.Pages(), r, firsts)
 	updated := *s
 	updated.Updates.ID = []string{"shop"}
 	p := compile(t, &updated)
-	got := remembered(t, p, p.NewPages(), r, log)
+	got := remembered(t, p, p.Pages(), r, log)
 	for i, row := range log {
 		same(t, "record", p, int(row.shop), got.NewSlice(int64(i), int64(i+1)), want, 0)
 	}

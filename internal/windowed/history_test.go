@@ -83,8 +83,8 @@ func TestHistories(t *testing.T) {
 			tidemill.MemorySpec{Name: "liked", Recent: "CASE WHEN amount = 0 THEN 'no' ELSE card || CAST(shop AS VARCHAR) END", N: 3, By: by, Within: within})
 		s.Rules, s.Label = tidemill.RulesLanes, tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression, Delay: delay}
 		p := compile(t, s)
-		table, pages, looker := remembered(t, p, p.NewPages(), r, log), p.NewPages(), windowed.QueryBuffers{Request: true}
-		same(t, "a worker", p, 0, newFakeServer(p).batch(t, &windowed.PageRequest{}, 0, record(log)), table, 0)
+		table, pages, looker := remembered(t, p, p.Pages(), r, log), p.Pages(), windowed.Looker{Request: true}
+		same(t, "a worker", p, 0, newFakeServer(p).batch(t, &windowed.Asked{}, 0, record(log)), table, 0)
 		for i, row := range log {
 			seen := recent(log, i, 12, row.ms-within.Milliseconds(), row.ms, func(p payment) string { return strings.TrimPrefix(fmt.Sprint(p.cents), "-1") })
 			end := row.ms - delay.Time.Milliseconds()
@@ -96,7 +96,7 @@ func TestHistories(t *testing.T) {
 			})
 			other := row
 			other.card = "new"
-			asked, err := p.QueryAggregates(&looker, []*windowed.Pages{pages}, asRequest([]payment{row, row, other, other, row}), 0)
+			asked, err := p.Look(&looker, []*windowed.Pages{pages}, asRequest([]payment{row, row, other, other, row}), 0)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -129,7 +129,7 @@ func TestHistoryOfABurst(t *testing.T) {
 	}
 	log[599].ms = 3600_000
 	p := compile(t, s)
-	table := remembered(t, p, p.NewPages(), rand.New(rand.NewPCG(1, 0)), log)
+	table := remembered(t, p, p.Pages(), rand.New(rand.NewPCG(1, 0)), log)
 	lists := table.Column(schema.NumFields()).(*array.List)
 	for i := range 599 {
 		from, to := lists.ValueOffsets(i)
@@ -155,7 +155,7 @@ func TestTextLikeNumbers(t *testing.T) {
 		}
 		s.Rules = tidemill.RulesLanes
 		p := compile(t, s)
-		table := remembered(t, p, p.NewPages(), r, log)
+		table := remembered(t, p, p.Pages(), r, log)
 		for k := range 2 {
 			number, text := table.Column(schema.NumFields()+k), table.Column(schema.NumFields()+k+2).(*array.String)
 			for i := range log {
@@ -167,7 +167,7 @@ func TestTextLikeNumbers(t *testing.T) {
 		}
 	}
 	p := compile(t, job(tidemill.MemorySpec{Name: "last", Last: "card", Within: time.Hour}, tidemill.MemorySpec{Name: "known", Last: "card IGNORE NULLS", Within: time.Hour}))
-	table := remembered(t, p, p.NewPages(), r, []payment{{}, {card: "a"}, {ms: 1}, {ms: 7200_000}})
+	table := remembered(t, p, p.Pages(), r, []payment{{}, {card: "a"}, {ms: 1}, {ms: 7200_000}})
 	if got := fmt.Sprint(table.Columns()[schema.NumFields():]); got != `[[(null) "a" (null) (null)] [(null) "a" "a" (null)]]` {
 		t.Error(got)
 	}
@@ -206,11 +206,11 @@ func TestHistoryTypes(t *testing.T) {
 	}
 }
 
-// CheckTextLengths rejects a text that is too long. Without that check, the text is counted and treated as null.
+// CheckTexts rejects a text that is too long. Without that check, the text is counted and treated as null.
 func TestLongTexts(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "h", Recent: "card", N: 5, Within: time.Hour, MaxBytes: 4})
 	p, log := compile(t, s), []payment{{card: "four"}, {card: "fiver", shop: 1}, {}}
-	if err := p.CheckTextLengths(record(log)); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "up to 4 bytes, and card has one of 5") {
+	if err := p.CheckTexts(record(log)); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "up to 4 bytes, and card has one of 5") {
 		t.Error(err)
 	}
 	pages := p.NewPagesWithLimit(10)
@@ -222,7 +222,7 @@ func TestLongTexts(t *testing.T) {
 		t.Errorf("%v, and %d long texts", got, pages.Long)
 	}
 	s.Where = "shop = 0"
-	if err := compile(t, s).CheckTextLengths(record(log)); err != nil {
+	if err := compile(t, s).CheckTexts(record(log)); err != nil {
 		t.Errorf("a row that the job excludes: %v", err)
 	}
 }
@@ -267,13 +267,13 @@ func BenchmarkHistory(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				rows, request, pages, looker := record(log), record(slices.Repeat(log[4095:], 500)), p.NewPagesWithLimit(1024), windowed.QueryBuffers{}
+				rows, request, pages, looker := record(log), record(slices.Repeat(log[4095:], 500)), p.NewPagesWithLimit(1024), windowed.Looker{}
 				_, err = p.Batch(pages, rows)
 				for b.Loop() && err == nil {
 					if name == "log" {
 						_, err = p.Batch(p.NewPagesWithLimit(128), rows)
 					} else {
-						_, err = p.QueryAggregates(&looker, []*windowed.Pages{pages}, request, 0)
+						_, err = p.Look(&looker, []*windowed.Pages{pages}, request, 0)
 					}
 				}
 				if err != nil {

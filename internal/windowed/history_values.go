@@ -94,13 +94,13 @@ func (r *groupInput) readHistoryValues(h *historyLayout, rows arrow.RecordBatch,
 	return nil
 }
 
-// StoresTextValues reports whether a column of the plan keeps text, whose length is limited.
-func (p *Plan) StoresTextValues() bool {
+// KeepsText reports whether a column of the plan keeps text, whose length is limited.
+func (p *Plan) KeepsText() bool {
 	return slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.history != nil && g.history.bytes > 0 })
 }
 
-// CheckTextLengths returns an error if one of the job's rows has a text that is too long for the column that keeps it.
-func (p *Plan) CheckTextLengths(rows arrow.RecordBatch) error {
+// CheckTexts returns an error if one of the job's rows has a text that is too long for the column that keeps it.
+func (p *Plan) CheckTexts(rows arrow.RecordBatch) error {
 	excluded := p.RowsFailingCondition(rows)
 	for k := range p.groups {
 		h := p.groups[k].history

@@ -138,7 +138,7 @@ func (p *Plan) Batch(m *Pages, rows arrow.RecordBatch) (arrow.RecordBatch, error
 	return p.appendOutputColumns(&m.batchState, rows)
 }
 
-// Columns adds the rows to m, as Batch does, and returns only their aggregate columns, in the order that Plan.ComputedColumnNames
+// Columns adds the rows to m, as Batch does, and returns only their aggregate columns, in the order that Plan.Made
 // lists. rows needs only its time column and the columns that Plan.Needs returns. The caller releases the result.
 func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) {
 	if err := p.addRowsAndAggregate(m, rows); err != nil {
@@ -225,7 +225,7 @@ func (p *Plan) extractInputs(m *batchState, rows arrow.RecordBatch) error {
 		m.times = resize(m.times, n)
 		clear(m.times)
 	} else if len(p.columns) > 0 {
-		if m.times = p.EventTimes(m.times, rows); len(m.times) != n {
+		if m.times = p.Times(m.times, rows); len(m.times) != n {
 			return tidemill.Invalid("the rows lack the time column %q", "send every column of the topic", p.time.Column())
 		}
 	}

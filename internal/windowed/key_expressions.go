@@ -139,7 +139,7 @@ func (r *inputReader) keyColumn(g *aggregateGroup, k int, rows arrow.RecordBatch
 type SeriesKeyReader struct {
 	key    aggregateGroup
 	reader inputReader
-	clock  *feature.EventTimeReader // nil if the job has no time column
+	clock  *feature.Clock // nil if the job has no time column
 	zone   *zone.Converter
 }
 
@@ -178,7 +178,7 @@ func NewSeriesKeyReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesKeyReade
 // if the rows have none. The keys are valid until the next call.
 func (r *SeriesKeyReader) Read(rows arrow.RecordBatch) (keys []uint64, local []int64, err error) {
 	if r.clock != nil {
-		local = r.clock.RowTimesMillis(nil, rows)
+		local = r.clock.Times(nil, rows)
 	}
 	for i, ms := range local {
 		local[i] = series.ToLocalMillis(r.zone, ms)

@@ -15,9 +15,9 @@ import (
 // sample chosen by hash.
 const maxKeys = 1 << 18
 
-// KeySpreadDetector detects keys whose rows are spread over several partitions. Aggregates are computed per partition, so they
+// Spread detects keys whose rows are spread over several partitions. Aggregates are computed per partition, so they
 // would miss the rows in the others.
-type KeySpreadDetector struct {
+type Spread struct {
 	topic  string
 	reader inputReader
 	sets   []*groupKeyPartitionTracker
@@ -34,9 +34,9 @@ type groupKeyPartitionTracker struct {
 	strays   int64 // number of rows in a different partition than their key's first row
 }
 
-// NewKeySpreadDetector returns a Spread that has seen no rows.
-func (p *Plan) NewKeySpreadDetector(topic string) *KeySpreadDetector {
-	s := &KeySpreadDetector{topic: topic, reader: inputReader{rules: p.spec.Rules}}
+// Spread returns a Spread that has seen no rows.
+func (p *Plan) Spread(topic string) *Spread {
+	s := &Spread{topic: topic, reader: inputReader{rules: p.spec.Rules}}
 	for i := range p.groups {
 		g, column := &p.groups[i], p.columns[0].name
 		if len(g.columns) > 0 {
@@ -49,9 +49,9 @@ func (p *Plan) NewKeySpreadDetector(topic string) *KeySpreadDetector {
 	return s
 }
 
-// ObserveBatch records which keys occur in a batch of a partition. It returns an error if more than 5 % of the rows with a known
+// See records which keys occur in a batch of a partition. It returns an error if more than 5 % of the rows with a known
 // key are in a different partition than the key's first row. A smaller share is tolerated as a producer's stray rows.
-func (s *KeySpreadDetector) ObserveBatch(partition int, batch arrow.RecordBatch) error {
+func (s *Spread) See(partition int, batch arrow.RecordBatch) error {
 	for _, x := range s.sets {
 		keys, err := s.reader.hashKeys(x.aggregateGroup, 0, batch)
 		if err != nil {
@@ -93,7 +93,7 @@ func (x *groupKeyPartitionTracker) downsampleKeys() {
 	}
 }
 
-func (s *KeySpreadDetector) keySpansPartitionsError(x *groupKeyPartitionTracker, partition int, batch arrow.RecordBatch, i int) error {
+func (s *Spread) keySpansPartitionsError(x *groupKeyPartitionTracker, partition int, batch arrow.RecordBatch, i int) error {
 	if len(x.by) == 0 {
 		return tidemill.Invalid("column %q aggregates all rows, but topic %q has several partitions, and aggregates are computed per partition",
 			"add by: [COLUMN], or produce the rows into a topic with one partition", x.column, s.topic)
@@ -113,8 +113,8 @@ func (s *KeySpreadDetector) keySpansPartitionsError(x *groupKeyPartitionTracker,
 		x.column, strings.Join(x.by, " and "), s.topic, s.reader.describeKey(x.aggregateGroup, batch, i), partition)
 }
 
-// MisplacedRowsPerThousand estimates how many rows per thousand are in a different partition than their key's first row.
-func (s *KeySpreadDetector) MisplacedRowsPerThousand() (perMille int64) {
+// Strays estimates how many rows per thousand are in a different partition than their key's first row.
+func (s *Spread) Strays() (perMille int64) {
 	for _, x := range s.sets {
 		if x.strays > 0 {
 			perMille = max(perMille, 1, 1000*x.strays/x.repeated)

@@ -305,7 +305,7 @@ func (p *Plan) ingestLabelWindowRow(m *Pages, k, i int) {
 
 // queryLabelWindows computes the columns of group k for row i without changing any page. The group must be a history or
 // aggregate the label. queryLabelWindows reads the first partition that has the row's key.
-func (p *Plan) queryLabelWindows(l *QueryBuffers, of []*Pages, k, i int) {
+func (p *Plan) queryLabelWindows(l *Looker, of []*Pages, k, i int) {
 	if p.reusePreviousRowHistory(&l.batchState, k, i) {
 		return
 	}
@@ -340,7 +340,7 @@ func (p *Plan) queryLabelWindows(l *QueryBuffers, of []*Pages, k, i int) {
 
 // listLabelPages lists in a all pages of group k that each row reads. The group must be a history or aggregate the
 // label.
-func (p *Plan) listLabelPages(a *PageRequest, k int, mix uint64) {
+func (p *Plan) listLabelPages(a *Asked, k int, mix uint64) {
 	g := &p.groups[k]
 	for i, ms := range a.times {
 		x := p.labelPageSpan(&a.batchState, k, ms)
@@ -351,7 +351,7 @@ func (p *Plan) listLabelPages(a *PageRequest, k int, mix uint64) {
 }
 
 // labelWindowsFromPulledPages computes the columns of a group over the label or a history, from the pulled pages.
-func (p *Plan) labelWindowsFromPulledPages(a *PageRequest, w *tileComputeScratch, k int, all []float32) {
+func (p *Plan) labelWindowsFromPulledPages(a *Asked, w *tileComputeScratch, k int, all []float32) {
 	g := &p.groups[k]
 	dim, places := p.tables[g.table].Dim, a.before[a.begin[k]:a.begin[k+1]]
 	at := func(place int32) []float32 { return all[int(place)*dim:][:dim] }
@@ -404,7 +404,7 @@ func (p *Plan) Split() (overLabel, others *Plan, err error) {
 	part := func(label bool) (*Plan, error) {
 		s := FilterAggregates(p.spec, func(m *tidemill.MemorySpec) bool { return DependsOnLabel(p.spec, m) == label })
 		plan, err := Compile(s, arrow.NewSchema(p.schema.Fields()[:p.base], nil), nil)
-		if err != nil || !plan.HasAggregates() {
+		if err != nil || !plan.Aggregates() {
 			return nil, err
 		}
 		return plan, nil
@@ -418,9 +418,9 @@ func (p *Plan) Split() (overLabel, others *Plan, err error) {
 // labelTable is the name prefix of the tables for windows over the label.
 const labelTable = "labels."
 
-// AdoptLabelWindowPages replaces m's pages for windows over the label with the pages of the argument from, which must not be used
+// TakeLabels replaces m's pages for windows over the label with the pages of the argument from, which must not be used
 // afterwards.
-func (p *Plan) AdoptLabelWindowPages(m, from *Pages) {
+func (p *Plan) TakeLabels(m, from *Pages) {
 	for i, t := range p.tables {
 		if strings.HasPrefix(t.Name, labelTable) {
 			m.tables[i] = from.tables[i]

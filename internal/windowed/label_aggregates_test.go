@@ -113,11 +113,11 @@ func TestWindowsOverTheLabel(t *testing.T) {
 		t.Run(fmt.Sprint(c.delay, c.window.By, c.window.Rows), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 			log, p := random(r, 800), compile(t, labelJob(c.delay, c.window))
-			want := remembered(t, p, p.NewPages(), r, log)
+			want := remembered(t, p, p.Pages(), r, log)
 			for i := range log {
 				checkLabels(t, want, i, arrived(log, i, c.delay, &c.window))
 			}
-			var asked windowed.PageRequest
+			var asked windowed.Asked
 			for s, at := newFakeServer(p), 0; at < len(log); {
 				n := min(1+r.IntN(100), len(log)-at)
 				same(t, "worker", p, at, s.batch(t, &asked, 0, record(log[at:at+n])), want, 0)
@@ -129,11 +129,11 @@ func TestWindowsOverTheLabel(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			pages, looker := overLabel.NewPages(), windowed.QueryBuffers{Request: true}
+			pages, looker := overLabel.Pages(), windowed.Looker{Request: true}
 			for known := 0; known+int(c.delay.Rows) < len(log); known++ {
 				last := known + int(c.delay.Rows)
 				first := last - r.IntN(int(c.delay.Rows)+1)
-				got, err := overLabel.QueryAggregates(&looker, []*windowed.Pages{pages}, asRequest(log[first:last+1]), 0)
+				got, err := overLabel.Look(&looker, []*windowed.Pages{pages}, asRequest(log[first:last+1]), 0)
 				if err == nil {
 					_, err = overLabel.Batch(pages, record(log[known:known+1]))
 				}
@@ -152,8 +152,8 @@ func TestWindowInRowsOfABinaryLabel(t *testing.T) {
 		Rules: tidemill.RulesLanes, Label: tidemill.LabelSpec{Column: "card", Type: tidemill.Binary, Positive: []string{"stolen"}},
 		Columns: []tidemill.MemorySpec{{Name: "share", Mean: "card", Rows: 3}},
 	})
-	if len(p.Needs()) > 0 || len(p.EventTimeColumns()) > 0 {
-		t.Errorf("requests need %v and %v", p.Needs(), p.EventTimeColumns())
+	if len(p.Needs()) > 0 || len(p.TimeFields()) > 0 {
+		t.Errorf("requests need %v and %v", p.Needs(), p.TimeFields())
 	}
 	out, err := p.Batch(p.NewPagesWithLimit(1), record([]payment{{card: "own"}, {card: "stolen"}, {}, {card: "stolen"}, {card: "own"}}))
 	if err != nil {

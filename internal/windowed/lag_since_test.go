@@ -24,7 +24,7 @@ func TestLagByEventTime(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "lag", Lag: "cents", By: []string{"card"}, Within: within}, tidemill.MemorySpec{Name: "gap", Since: "*", By: []string{"card"}, Within: within})
 	s.Rules = tidemill.RulesLanes
 	p := compile(t, s)
-	got, pages, looker := remembered(t, p, p.NewPages(), r, log), p.NewPages(), windowed.QueryBuffers{}
+	got, pages, looker := remembered(t, p, p.Pages(), r, log), p.Pages(), windowed.Looker{}
 	tileOf := func(ms int64) int64 { return (ms + 1000*tile) / tile }
 	for i, row := range log {
 		best, later, inTile := -1, 0, 0
@@ -45,7 +45,7 @@ func TestLagByEventTime(t *testing.T) {
 		if best >= 0 && (later < 3 || inTile == 3) {
 			want = [2]string{fmt.Sprint(best), fmt.Sprint((row.ms - log[best].ms) / 1000)}
 		}
-		asked, err := p.QueryAggregates(&looker, []*windowed.Pages{pages}, record(log[i:i+1]), 0)
+		asked, err := p.Look(&looker, []*windowed.Pages{pages}, record(log[i:i+1]), 0)
 		if err != nil {
 			t.Fatal(err)
 		}

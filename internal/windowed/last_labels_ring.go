@@ -57,9 +57,9 @@ func evalLabelRing(to *outputColumn, i int, c *aggregateColumn, page []float32, 
 	}
 }
 
-// MaxLookbackRows returns how many rows back the plan looks, including the label delay. Only windows whose length is a number
+// RowsBack returns how many rows back the plan looks, including the label delay. Only windows whose length is a number
 // of rows count.
-func (p *Plan) MaxLookbackRows() int64 {
+func (p *Plan) RowsBack() int64 {
 	most := 0
 	for i := range p.groups {
 		most = max(most, p.groups[i].ring)

@@ -43,9 +43,9 @@ func Limit(s *tidemill.Spec) int {
 	return mostPages
 }
 
-// NewPages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
+// Pages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
 // are evicted.
-func (p *Plan) NewPages() *Pages { return p.NewPagesWithLimit(Limit(p.spec)) }
+func (p *Plan) Pages() *Pages { return p.NewPagesWithLimit(Limit(p.spec)) }
 
 // NewPagesWithLimit is like Pages, but with another limit. The aggregates may then differ from the job's.
 func (p *Plan) NewPagesWithLimit(most int) *Pages {

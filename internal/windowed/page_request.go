@@ -9,12 +9,12 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// PageRequest holds the state of a batch whose pages are on parameter servers. Ask lists the pages that it needs, and Answer
+// Asked holds the state of a batch whose pages are on parameter servers. Ask lists the pages that it needs, and Answer
 // computes the columns from them. The buffers are reused for the next batch.
-type PageRequest struct {
+type Asked struct {
 	batchState
 	// Cores provides extra CPU cores for Answer. If it is nil, Answer runs only on the calling goroutine.
-	Cores *engine.CoreBudget
+	Cores *engine.Cores
 	// IDs lists, for each table, the distinct ids of the pages that the rows read. The pages that rows are added to
 	// come first.
 	IDs [][]uint64
@@ -23,31 +23,31 @@ type PageRequest struct {
 	Written [][]int32
 	// Clock is the median event time of the rows in Unix milliseconds, or 0 if there are no rows.
 	Clock int64
-	// Earlier is set by the caller before BuildPageRequest. It holds the rows that precede the batch in its round, and that the pages
+	// Earlier is set by the caller before Ask. It holds the rows that precede the batch in its round, and that the pages
 	// do not include yet. It needs only the columns that Plan.SourceColumnNames lists, and is nil if there are no such rows.
 	Earlier arrow.RecordBatch
 
 	earlier    earlierLaneRows
-	hasEarlier bool // whether Earlier was set in the last call of BuildPageRequest
+	hasEarlier bool // whether Earlier was set in the last call of Ask
 	partition  int
 	sets       []pageIDSet
-	last       []int32 // index in PageRequest.IDs of the page that each row is added to, by group and row
-	before     []int32 // indexes in PageRequest.IDs of the earlier pages that each row reads, by group, row and page
-	begin      []int   // start of each group's entries in PageRequest.before
+	last       []int32 // index in Asked.IDs of the page that each row is added to, by group and row
+	before     []int32 // indexes in Asked.IDs of the earlier pages that each row reads, by group, row and page
+	begin      []int   // start of each group's entries in Asked.before
 	moved      [][]int32
 	ordered    []uint64
 	own        []int // for each table, the number of leading entries in IDs that rows are added to
 	sample     []int64
-	// known holds, for each page that rows are added to, 1 plus the position in PageRequest.before at which its earlier pages
+	// known holds, for each page that rows are added to, 1 plus the position in Asked.before at which its earlier pages
 	// are listed. It is 0 if they are not listed yet.
 	known   []int32
 	scratch []tileComputeScratch // scratch space, one entry per goroutine
 }
 
-// BuildPageRequest reads rows from a partition's log, and lists in a.IDs the pages that they need. Every row must have a time. The
+// Ask reads rows from a partition's log, and lists in a.IDs the pages that they need. Every row must have a time. The
 // pages to update and the pages that are only read are each sorted by shard, which is the fastest order for a parameter
 // server.
-func (p *Plan) BuildPageRequest(a *PageRequest, partition int, rows arrow.RecordBatch, shards int) error {
+func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) error {
 	if err := p.extractInputs(&a.batchState, rows); err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (p *Plan) BuildPageRequest(a *PageRequest, partition int, rows arrow.Record
 
 // listReadOnlyPages lists, for each row, the pages of group k that the row's windows cover besides the page that it is
 // added to. Rows that are added to the same tile of the same page share these pages.
-func (p *Plan) listReadOnlyPages(a *PageRequest, k int, mix uint64) {
+func (p *Plan) listReadOnlyPages(a *Asked, k int, mix uint64) {
 	g, keys, own := &p.groups[k], a.groups[k].keys, a.last[k*len(a.times):]
 	a.known = resize(a.known, a.own[g.table])
 	clear(a.known)
@@ -117,7 +117,7 @@ func (p *Plan) listReadOnlyPages(a *PageRequest, k int, mix uint64) {
 }
 
 // sortPagesByShard sorts the page ids by shard, and updates the indexes that refer to them.
-func (p *Plan) sortPagesByShard(a *PageRequest, shards int) {
+func (p *Plan) sortPagesByShard(a *Asked, shards int) {
 	for t, ids := range a.IDs {
 		a.moved[t] = resize(a.moved[t], len(ids))
 		a.sortIDsByShard(a.moved[t], ids, 0, a.own[t], shards)
@@ -138,7 +138,7 @@ func (p *Plan) sortPagesByShard(a *PageRequest, shards int) {
 }
 
 // sortIDsByShard sorts ids[from:to] by shard, and records each id's new index in the slice moved.
-func (a *PageRequest) sortIDsByShard(moved []int32, ids []uint64, from, to, shards int) {
+func (a *Asked) sortIDsByShard(moved []int32, ids []uint64, from, to, shards int) {
 	var few [tidemill.DefaultShards + 1]int32
 	next := few[:]
 	if shards > len(few)-1 {
@@ -162,7 +162,7 @@ func (a *PageRequest) sortIDsByShard(moved []int32, ids []uint64, from, to, shar
 }
 
 // setClockToMedianTime sets a.Clock to the median of a sample of the rows' times.
-func (a *PageRequest) setClockToMedianTime() {
+func (a *Asked) setClockToMedianTime() {
 	const most = 255
 	a.sample, a.Clock = a.sample[:0], 0
 	step := len(a.times)/most + 1

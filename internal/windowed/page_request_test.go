@@ -32,7 +32,7 @@ func newFakeServer(p *windowed.Plan) *fakeServer {
 }
 
 // batch processes rows as a worker does: Ask, pull the pages, Answer, and push them back.
-func (s *fakeServer) batch(t *testing.T, a *windowed.PageRequest, partition int, rows arrow.RecordBatch) arrow.RecordBatch {
+func (s *fakeServer) batch(t *testing.T, a *windowed.Asked, partition int, rows arrow.RecordBatch) arrow.RecordBatch {
 	t.Helper()
 	out, push := s.answer(t, a, partition, rows)
 	push()
@@ -40,9 +40,9 @@ func (s *fakeServer) batch(t *testing.T, a *windowed.PageRequest, partition int,
 }
 
 // answer is like batch, but leaves it to the caller to push the pages.
-func (s *fakeServer) answer(t *testing.T, a *windowed.PageRequest, partition int, rows arrow.RecordBatch) (out arrow.RecordBatch, push func()) {
+func (s *fakeServer) answer(t *testing.T, a *windowed.Asked, partition int, rows arrow.RecordBatch) (out arrow.RecordBatch, push func()) {
 	t.Helper()
-	if err := s.plan.BuildPageRequest(a, partition, rows, 7); err != nil {
+	if err := s.plan.Ask(a, partition, rows, 7); err != nil {
 		t.Fatal(err)
 	}
 	pages := make([][]float32, len(s.rows))
@@ -76,7 +76,7 @@ func (s *fakeServer) answer(t *testing.T, a *windowed.PageRequest, partition int
 // same checks that the aggregate columns of got and want are identical, bit for bit.
 func same(t *testing.T, what string, p *windowed.Plan, at int, got, want arrow.RecordBatch, lo int) {
 	t.Helper()
-	for _, name := range p.ComputedColumnNames() {
+	for _, name := range p.Made() {
 		g, w := got.Column(got.Schema().FieldIndices(name)[0]), want.Column(want.Schema().FieldIndices(name)[0])
 		part := array.NewSlice(w, int64(at), int64(at+int(got.NumRows())))
 		if !array.Equal(g, part) {
@@ -102,12 +102,12 @@ func oneFunction(t *testing.T, rules int) {
 	logs := [][]payment{random(r, 600), random(r, 900)}
 	var want []arrow.RecordBatch
 	for _, log := range logs {
-		want = append(want, remembered(t, p, p.NewPages(), r, log))
+		want = append(want, remembered(t, p, p.Pages(), r, log))
 	}
 	var first *fakeServer
 	for _, most := range []int{1, 7, 64, 1000} {
 		s, at := newFakeServer(p), []int{0, 0}
-		var asked [2]windowed.PageRequest
+		var asked [2]windowed.Asked
 		asked[0].Cores, asked[1].Cores = engine.NewCoreBudget(3), engine.NewCoreBudget(3)
 		for at[0] < len(logs[0]) || at[1] < len(logs[1]) {
 			k := r.IntN(2)
@@ -129,9 +129,9 @@ func oneFunction(t *testing.T, rules int) {
 	// Simulate a replica that has just started: it loads the pages at a cut, and then reads the rows after it.
 	const cut = 300
 	s := newFakeServer(p)
-	var a windowed.PageRequest
+	var a windowed.Asked
 	s.batch(t, &a, 0, record(logs[0][:cut]))
-	pages := p.NewPages()
+	pages := p.Pages()
 	for k, rows := range s.rows {
 		for id, row := range rows {
 			if windowed.OwnerPartition(row) != 0 {
@@ -140,10 +140,10 @@ func oneFunction(t *testing.T, rules int) {
 			pages.Restore(k, id, row)
 		}
 	}
-	var l windowed.QueryBuffers
+	var l windowed.Looker
 	for i := cut; i < len(logs[0]); i++ {
 		row := record(logs[0][i : i+1])
-		looked, err := p.QueryAggregates(&l, []*windowed.Pages{pages, p.NewPagesWithLimit(10)}, row, 0)
+		looked, err := p.Look(&l, []*windowed.Pages{pages, p.NewPagesWithLimit(10)}, row, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +159,7 @@ func TestNoRoom(t *testing.T) {
 	p := compile(t, job(columns[0]))
 	s := newFakeServer(p)
 	s.most = 1
-	var a windowed.PageRequest
+	var a windowed.Asked
 	s.batch(t, &a, 0, record([]payment{{card: "a", ms: 1}}))
 	got := s.batch(t, &a, 0, record([]payment{{card: "b", ms: 2}, {card: "a", ms: 3}, {card: "b", ms: 4}}))
 	if text := fmt.Sprint(got.Column(schema.NumFields())); text != "[(null) 2 (null)]" || a.Forgotten != 2 || len(s.rows[0]) != 1 {
@@ -171,12 +171,12 @@ func TestNoRoom(t *testing.T) {
 func TestLookBrought(t *testing.T) {
 	p := compile(t, job(columns[0], columns[2]))
 	row := record([]payment{{card: "a", ms: 1, cents: 5}})
-	var l windowed.QueryBuffers
-	out, err := p.QueryAggregates(&l, []*windowed.Pages{p.NewPagesWithLimit(10)}, row, 0)
+	var l windowed.Looker
+	out, err := p.Look(&l, []*windowed.Pages{p.NewPagesWithLimit(10)}, row, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := p.QueryAggregates(&l, []*windowed.Pages{p.NewPagesWithLimit(10)}, out, 0)
+	again, err := p.Look(&l, []*windowed.Pages{p.NewPagesWithLimit(10)}, out, 0)
 	if err != nil || !again.Schema().Equal(out.Schema()) {
 		t.Errorf("%v, %v", again, err)
 	}

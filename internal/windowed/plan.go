@@ -19,16 +19,16 @@ import (
 // Plan is a job's windowed aggregates, compiled against a topic's schema. It is immutable and safe for concurrent use.
 type Plan struct {
 	spec    *tidemill.Spec
-	schema  *arrow.Schema            // the topic's schema, followed by the aggregate columns
-	base    int                      // number of leading fields in schema that belong to the topic
-	time    *feature.EventTimeReader // reads the event times; nil if no window is in event time
-	labels  *labelReader             // reads the labels; nil if no window is over the label
-	slack   time.Duration            // how late a row may arrive (time.max_out_of_order)
-	counts  string                   // describes which rows are counted and by which time column, for comparing plans
-	counted *rowFilter               // selects the rows that windows read
-	trained *rowFilter               // selects the rows that the job trains on; it differs from counted only with updates.id
-	series  *series.SimpleForecasts  // nil if the job has no series
-	horizon int                      // index of the group that decides whether a row is beyond the label delay (stale_series_rows.go); -1 if there is none
+	schema  *arrow.Schema           // the topic's schema, followed by the aggregate columns
+	base    int                     // number of leading fields in schema that belong to the topic
+	time    *feature.Clock          // reads the event times; nil if no window is in event time
+	labels  *labelReader            // reads the labels; nil if no window is over the label
+	slack   time.Duration           // how late a row may arrive (time.max_out_of_order)
+	counts  string                  // describes which rows are counted and by which time column, for comparing plans
+	counted *rowFilter              // selects the rows that windows read
+	trained *rowFilter              // selects the rows that the job trains on; it differs from counted only with updates.id
+	series  *series.SimpleForecasts // nil if the job has no series
+	horizon int                     // index of the group that decides whether a row is beyond the label delay (stale_series_rows.go); -1 if there is none
 	columns []aggregateColumn
 	groups  []aggregateGroup
 	tables  []Table
@@ -163,7 +163,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		}
 		p.layOutGroupPage(&p.groups[i])
 	}
-	if CountsFirstRecordOnly(s) && p.HasAggregates() {
+	if CountsFirstRecordOnly(s) && p.Aggregates() {
 		p.addFirstRecordGroup()
 	}
 	p.assignTables()
@@ -358,8 +358,8 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 // Schema returns the topic's schema, extended by the aggregate columns.
 func (p *Plan) Schema() *arrow.Schema { return p.schema }
 
-// ComputedColumnNames returns the names of the aggregate columns that the plan computes. It omits columns that the topic already has.
-func (p *Plan) ComputedColumnNames() []string {
+// Made returns the names of the aggregate columns that the plan computes. It omits columns that the topic already has.
+func (p *Plan) Made() []string {
 	var names []string
 	for i := range p.columns {
 		names = append(names, p.columns[i].name)
@@ -387,22 +387,22 @@ func (p *Plan) lookbackMillis(g *aggregateGroup) int64 {
 	return g.tiles * g.tile
 }
 
-// DescribeLookback returns how far the plan looks back, as text such as "7d" or "50 rows".
-func (p *Plan) DescribeLookback() string {
-	if p.MaxLookbackTime() == 0 {
-		return fmt.Sprintf("%d rows", p.MaxLookbackRows())
+// Reach returns how far the plan looks back, as text such as "7d" or "50 rows".
+func (p *Plan) Reach() string {
+	if p.Longest() == 0 {
+		return fmt.Sprintf("%d rows", p.RowsBack())
 	}
-	return Span(p.MaxLookbackTime())
+	return Span(p.Longest())
 }
 
-// EventTimeReader returns the reader of the rows' event times, or nil if the plan needs none.
-func (p *Plan) EventTimeReader() *feature.EventTimeReader { return p.time }
+// Clock returns the reader of the rows' event times, or nil if the plan needs none.
+func (p *Plan) Clock() *feature.Clock { return p.time }
 
-// NeedsEventTime reports whether the plan needs the rows' event time. It does not if all windows are in rows.
-func (p *Plan) NeedsEventTime() bool { return p.time != nil }
+// Timed reports whether the plan needs the rows' event time. It does not if all windows are in rows.
+func (p *Plan) Timed() bool { return p.time != nil }
 
-// MaxLookbackTime returns how far the plan looks back in event time.
-func (p *Plan) MaxLookbackTime() time.Duration {
+// Longest returns how far the plan looks back in event time.
+func (p *Plan) Longest() time.Duration {
 	var ms int64
 	for i := range p.groups {
 		ms = max(ms, p.lookbackMillis(&p.groups[i]))
@@ -416,7 +416,7 @@ func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
 		return nil
 	}
 	var bad []feature.BadRow
-	for i, t := range p.EventTimes(nil, rows) {
+	for i, t := range p.Times(nil, rows) {
 		if t == feature.NoTime {
 			bad = append(bad, feature.BadRow{Row: i, Column: p.time.Column(), Reason: "its time is missing or invalid", Cause: tidemill.BadTime})
 		}
@@ -424,10 +424,10 @@ func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
 	return bad
 }
 
-// EventTimes returns each row's time in Unix milliseconds, or feature.NoTime for a row without a time.
-func (p *Plan) EventTimes(dst []int64, rows arrow.RecordBatch) []int64 {
+// Times returns each row's time in Unix milliseconds, or feature.NoTime for a row without a time.
+func (p *Plan) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	if p.time == nil {
 		return dst[:0]
 	}
-	return p.time.RowTimesMillis(dst, rows)
+	return p.time.Times(dst, rows)
 }

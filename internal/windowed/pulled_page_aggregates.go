@@ -35,9 +35,9 @@ type tileRange struct {
 const shareRows = 1024
 
 // Answer returns rows with their windowed aggregates, and adds the rows to pages. The argument a must come from a call
-// to BuildPageRequest with the same rows. For each table, pages holds the pages of a.IDs, concatenated. The caller releases the
+// to Ask with the same rows. For each table, pages holds the pages of a.IDs, concatenated. The caller releases the
 // result; rows is not changed.
-func (p *Plan) Answer(a *PageRequest, pages [][]float32, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if a.scratch == nil {
 		a.scratch = make([]tileComputeScratch, a.Cores.N())
 	}
@@ -53,7 +53,7 @@ func (p *Plan) Answer(a *PageRequest, pages [][]float32, rows arrow.RecordBatch)
 	if p.hasFirstRecordGroup() {
 		pageOf = p.classifyBatchFirstOrUpdate(a, pages[p.groups[len(p.groups)-1].table])
 	}
-	workers := a.Cores.RunOnIdleCores(min(len(a.scratch), len(p.groups)*len(a.times)/shareRows), func(hand int) {
+	workers := a.Cores.Spread(min(len(a.scratch), len(p.groups)*len(a.times)/shareRows), func(hand int) {
 		w := &a.scratch[hand]
 		w.Counts = Counts{}
 		for k := int(next.Add(1)) - 1; k < p.windowGroupCount(); k = int(next.Add(1)) - 1 {
@@ -80,7 +80,7 @@ func (p *Plan) Answer(a *PageRequest, pages [][]float32, rows arrow.RecordBatch)
 }
 
 // computeGroupColumns computes the output columns of the plan's k-th group of aggregates.
-func (p *Plan) computeGroupColumns(a *PageRequest, w *tileComputeScratch, k int, pages []float32) {
+func (p *Plan) computeGroupColumns(a *Asked, w *tileComputeScratch, k int, pages []float32) {
 	g, n := &p.groups[k], len(a.times)
 	if g.readsPagesBeforeAddingRow() {
 		p.labelWindowsFromPulledPages(a, w, k, pages)
@@ -179,7 +179,7 @@ func (w *tileComputeScratch) computeWindowTotals(g *aggregateGroup, k int, x *pa
 
 // computeFromStoredValues adds the rows to their pages and computes the output columns for measure k, if that measure stores values, such
 // as a minimum, instead of sums.
-func (w *tileComputeScratch) computeFromStoredValues(p *Plan, a *PageRequest, group, k int, x *pageRange, from, to int, all []float32) {
+func (w *tileComputeScratch) computeFromStoredValues(p *Plan, a *Asked, group, k int, x *pageRange, from, to int, all []float32) {
 	g, own := &p.groups[group], x.readOnlyPageCount()
 	m, tile := &g.measures[k], int(x.tile-x.last*pageTiles)
 	var pages [maxPages][]float32

@@ -9,9 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// QueryBuffers holds the reusable buffers of Plan.QueryAggregates, which computes aggregates without changing their state. It is not
+// Looker holds the reusable buffers of Plan.Look, which computes aggregates without changing their state. It is not
 // safe for concurrent use.
-type QueryBuffers struct {
+type Looker struct {
 	batchState
 	// Request indicates that the rows are one prediction request, and that the pages hold only labels that have
 	// arrived. If label.delay is measured in rows, it then counts as elapsed for the request's last row.
@@ -22,13 +22,13 @@ type QueryBuffers struct {
 	own        []float32 // copy of the row's own page, with the row added
 }
 
-// QueryAggregates returns rows with the aggregates that they lack, each computed as if the row came next in the log. The slice
+// Look returns rows with the aggregates that they lack, each computed as if the row came next in the log. The slice
 // named "of" holds the pages of all partitions. Look does not change them, so concurrent calls may share them as long
 // as there is no writer. A row without a time gets the value of the argument now, in Unix milliseconds. rows needs only
 // the columns that QueryInputColumns returns, and is not changed. The caller releases the result.
-func (p *Plan) QueryAggregates(l *QueryBuffers, of []*Pages, rows arrow.RecordBatch, now int64) (arrow.RecordBatch, error) {
+func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (arrow.RecordBatch, error) {
 	n := int(rows.NumRows())
-	if l.times = p.EventTimes(l.times, rows); len(l.times) != n {
+	if l.times = p.Times(l.times, rows); len(l.times) != n {
 		l.times = slices.Repeat([]int64{now}, n)
 	}
 	for i, ms := range l.times {
@@ -107,7 +107,7 @@ func (p *Plan) QueryAggregates(l *QueryBuffers, of []*Pages, rows arrow.RecordBa
 // Needs returns the distinct columns of the topic that the plan reads, apart from the rows' time, label and id.
 func (p *Plan) Needs() []arrow.Field { return p.neededColumns(false) }
 
-// QueryInputColumns returns those columns of Needs that QueryAggregates reads.
+// QueryInputColumns returns those columns of Needs that Look reads.
 func (p *Plan) QueryInputColumns() []arrow.Field { return p.neededColumns(true) }
 
 func (p *Plan) neededColumns(request bool) []arrow.Field {
@@ -146,8 +146,8 @@ func (m *pageSection) inputColumns() []string {
 	return []string{m.column}
 }
 
-// EventTimeColumns returns the topic's columns from which the rows' times are derived.
-func (p *Plan) EventTimeColumns() []arrow.Field {
+// TimeFields returns the topic's columns from which the rows' times are derived.
+func (p *Plan) TimeFields() []arrow.Field {
 	if p.time == nil {
 		return nil
 	}

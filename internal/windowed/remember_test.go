@@ -192,7 +192,7 @@ func TestLaw(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, uint64(run)))
 		log := random(r, 700)
 		p := compile(t, job(columns...))
-		m := p.NewPages()
+		m := p.Pages()
 		got := remembered(t, p, m, r, log)
 		if m.Forgotten+m.Late+m.Beyond > 0 {
 			t.Errorf("%d forgotten, %d late, %d beyond", m.Forgotten, m.Late, m.Beyond)
@@ -245,7 +245,7 @@ func TestRoom(t *testing.T) {
 	}
 	s := job(tidemill.MemorySpec{Name: "n", Count: "*", By: []string{"card"}, Within: time.Hour})
 	p := compile(t, s)
-	want := remembered(t, p, p.NewPages(), r, log).Column(schema.NumFields()).(*array.Int64)
+	want := remembered(t, p, p.Pages(), r, log).Column(schema.NumFields()).(*array.Int64)
 	for _, most := range []int{4000, 100} {
 		m := p.NewPagesWithLimit(most)
 		got := remembered(t, p, m, r, log).Column(schema.NumFields()).(*array.Int64)
@@ -284,7 +284,7 @@ func TestUnits(t *testing.T) {
 	))
 	log := make([]payment, 3000)
 	sums, counts, wholes := map[string]*big.Float{}, map[string]float64{}, map[string]int64{}
-	m, look := p.NewPagesWithLimit(1000), windowed.QueryBuffers{}
+	m, look := p.NewPagesWithLimit(1000), windowed.Looker{}
 	for i := range log {
 		unit := r.IntN(22) - 9
 		card := fmt.Sprint("c", unit)
@@ -296,7 +296,7 @@ func TestUnits(t *testing.T) {
 		counts[card]++
 		wholes[card] += log[i].cents
 		rows := record(log[i : i+1])
-		asked, err := p.QueryAggregates(&look, []*windowed.Pages{m, p.NewPagesWithLimit(1)}, rows, 0)
+		asked, err := p.Look(&look, []*windowed.Pages{m, p.NewPagesWithLimit(1)}, rows, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -378,9 +378,9 @@ func TestSpread(t *testing.T) {
 			k := home(i, card)
 			logs[k] = append(logs[k], payment{card: fmt.Sprint("c", card)})
 		}
-		s := p.NewKeySpreadDetector("payments")
+		s := p.Spread("payments")
 		for k, log := range logs {
-			if err := s.ObserveBatch(k, record(log)); err != nil {
+			if err := s.See(k, record(log)); err != nil {
 				return err
 			}
 		}
@@ -404,7 +404,7 @@ func TestBrought(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "shop", Count: "*", By: []string{"card"}, Within: time.Hour})
 	p := compile(t, s)
 	out, err := p.Batch(p.NewPagesWithLimit(10), record([]payment{{card: "a", shop: 7}}))
-	if err != nil || len(p.ComputedColumnNames()) > 0 || !out.Schema().Equal(schema) || out.Column(1).(*array.Int64).Value(0) != 7 {
+	if err != nil || len(p.Made()) > 0 || !out.Schema().Equal(schema) || out.Column(1).(*array.Int64).Value(0) != 7 {
 		t.Errorf("%v %v", out, err)
 	}
 }
@@ -430,7 +430,7 @@ func TestDuckDB(t *testing.T) {
 	log := random(r, 3000)
 	p := compile(t, job(columns...))
 	got := byLanes(t, p, r, log)
-	same(t, "eight lanes", p, 0, got, remembered(t, p, p.NewPages(), r, log), 0)
+	same(t, "eight lanes", p, 0, got, remembered(t, p, p.Pages(), r, log), 0)
 	var in bytes.Buffer
 	w := csv.NewWriter(&in)
 	_ = w.Write([]string{"pos", "card", "shop", "ms", "cents", "card_1h", "card_2h", "cents_1h", "known_1h", "mean_1d"})

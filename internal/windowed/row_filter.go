@@ -22,7 +22,7 @@ func newRowFilter(s *tidemill.Spec, where string, schema *arrow.Schema) *rowFilt
 	if compiled == nil {
 		return nil
 	}
-	return &rowFilter{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewColumnEvaluator() }}}
+	return &rowFilter{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewMaker() }}}
 }
 
 // columns returns the topic's columns that the condition reads.
@@ -39,7 +39,7 @@ func (c *rowFilter) excludedRows(rows arrow.RecordBatch) (bad []feature.BadRow) 
 	if c == nil {
 		return nil
 	}
-	m := c.makers.Get().(*expr.ColumnEvaluator) //nolint:forcetypeassert // the pool holds nothing else
+	m := c.makers.Get().(*expr.Maker) //nolint:forcetypeassert // the pool holds nothing else
 	defer c.makers.Put(m)
 	return feature.AppendExcludedRows(m, nil, rows)
 }
@@ -102,8 +102,8 @@ func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	return b, err
 }
 
-// AddRowsToPages adds rows from the log to m without returning their aggregates. It skips the rows that Ignored returns.
-func (p *Plan) AddRowsToPages(m *Pages, rows arrow.RecordBatch) error {
+// Note adds rows from the log to m without returning their aggregates. It skips the rows that Ignored returns.
+func (p *Plan) Note(m *Pages, rows arrow.RecordBatch) error {
 	good := feature.DropRows(rows, p.RowsSkippedByWindows(rows))
 	defer good.Release()
 	return p.addRowsAndAggregate(m, good)

@@ -73,18 +73,18 @@ func TestSeriesColumns(t *testing.T) {
 		tidemill.MemorySpec{Name: "by_text", Mean: "amount", By: []string{"card", "EXTRACT(DOW FROM ts)"}, Within: 21 * oneDay})
 	p, layout := compile(t, s), series.SimpleForecastsOf(s)
 	const asked = 15 // the last rows, which lie within one delay
-	pages := p.NewPages()
+	pages := p.Pages()
 	remembered(t, p, pages, r, log[:len(log)-asked])
-	restored := p.NewPages()
+	restored := p.Pages()
 	pages.Export(0, restored.Restore)
-	request, err := p.QueryAggregates(new(windowed.QueryBuffers), []*windowed.Pages{restored}, asRequest(log[len(log)-asked:]), 0)
+	request, err := p.Look(new(windowed.Looker), []*windowed.Pages{restored}, asRequest(log[len(log)-asked:]), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := p.StaleRowError(request, "m", 0); err != nil {
 		t.Error(err)
 	}
-	read, trained := remembered(t, p, p.NewPages(), r, log), byLanes(t, p, r, log)
+	read, trained := remembered(t, p, p.Pages(), r, log), byLanes(t, p, r, log)
 
 	for i, row := range log {
 		var cents, amounts []float64
@@ -140,12 +140,12 @@ func TestHorizon(t *testing.T) {
 		"working days": {dailySeries(r, 61, func(day int) bool { return day%7 < 5 }), oneDay, 63, "up to 2024-03-04"},
 	} {
 		p := compile(t, seriesJob(c.delay))
-		pages, restored := p.NewPages(), p.NewPages()
+		pages, restored := p.Pages(), p.Pages()
 		remembered(t, p, pages, r, c.log)
 		pages.Export(0, restored.Restore)
 		for _, m := range []*windowed.Pages{pages, restored} {
 			for _, day := range []int{c.last - 20, c.last, c.last + 1, c.last + 400} {
-				rows, err := p.QueryAggregates(new(windowed.QueryBuffers), []*windowed.Pages{m}, asRequest([]payment{{card: "new", ms: int64(aMonday+day) * dayMillis}}), 0)
+				rows, err := p.Look(new(windowed.Looker), []*windowed.Pages{m}, asRequest([]payment{{card: "new", ms: int64(aMonday+day) * dayMillis}}), 0)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -162,7 +162,7 @@ func TestStaleAfterGap(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 10))
 	log, s := dailySeries(r, 100, func(day int) bool { return day < 50 || day >= 70 }), seriesJob(3*oneDay)
 	p := compile(t, s)
-	for i, stale := range windowed.StaleSeriesRowMask(s, remembered(t, p, p.NewPages(), r, log)) {
+	for i, stale := range windowed.StaleSeriesRowMask(s, remembered(t, p, p.Pages(), r, log)) {
 		if day := log[i].ms/dayMillis - aMonday; stale != (day < 3 || day >= 70 && day < 73) {
 			t.Errorf("row %d of day %d: stale is %v", i, day, stale)
 		}

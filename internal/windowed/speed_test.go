@@ -46,11 +46,11 @@ func BenchmarkColumns(b *testing.B) {
 			}
 			batch := build.NewRecordBatch()
 			defer batch.Release()
-			var asked windowed.PageRequest
+			var asked windowed.Asked
 			pages := make([][]float32, len(plan.Tables()))
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := plan.BuildPageRequest(&asked, 0, batch, 64); err != nil {
+				if err := plan.Ask(&asked, 0, batch, 64); err != nil {
 					b.Fatal(err)
 				}
 				for t, ids := range asked.IDs {

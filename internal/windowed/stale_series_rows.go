@@ -119,7 +119,7 @@ func (p *Plan) markStaleAndRecordLabel(m *Pages, i int, x labelPageSpan) {
 
 // StaleStepsColumnName returns the name of the column that a job with series has for stale rows. It holds the number of steps
 // by which a row's origin is later than the newest label: 0 unless the row is stale, and null if there is no label. Only
-// Batch and QueryAggregates compute it; in training it is 0.
+// Batch and Look compute it; in training it is 0.
 func StaleStepsColumnName(s *tidemill.Spec) string { return s.Label.Column + BeyondSuffix }
 
 // BeyondSuffix is the end of the name of StaleStepsColumnName.
@@ -180,7 +180,7 @@ func (p *Plan) StaleRowError(rows arrow.RecordBatch, model string, now int64) er
 	if beyond.IsNull(i) {
 		return tidemill.Invalid("%s forecasts from the labels of its series, and none is known", "supply the labelled rows first, or "+stale, model)
 	}
-	if times := p.EventTimes(nil, rows); len(times) > i && times[i] != feature.NoTime {
+	if times := p.Times(nil, rows); len(times) > i && times[i] != feature.NoTime {
 		now = times[i]
 	}
 	clock := p.series.NewTimeZoneConverter()

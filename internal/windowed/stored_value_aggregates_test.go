@@ -95,11 +95,11 @@ func TestKept(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	log := random(r, 900)
 	p := compile(t, job(kept...))
-	got := remembered(t, p, p.NewPages(), r, log)
-	asks, look := p.NewPages(), windowed.QueryBuffers{}
+	got := remembered(t, p, p.Pages(), r, log)
+	asks, look := p.Pages(), windowed.Looker{}
 	for i := range log {
 		rows := record(log[i : i+1])
-		asked, err := p.QueryAggregates(&look, []*windowed.Pages{asks}, rows, 0)
+		asked, err := p.Look(&look, []*windowed.Pages{asks}, rows, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,8 +18,8 @@ func TestWholeSums(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 	p := compile(t, job(tidemill.MemorySpec{Name: "sum", Sum: "amount", By: []string{"card"}, Within: time.Hour}))
 	pages, server := p.NewPagesWithLimit(10), newFakeServer(p)
-	var asked windowed.PageRequest
-	var looker windowed.QueryBuffers
+	var asked windowed.Asked
+	var looker windowed.Looker
 	pages.WholeSums, asked.WholeSums = true, true
 	var units int64
 	for i := range 500 {
@@ -28,7 +28,7 @@ func TestWholeSums(t *testing.T) {
 			units = s
 		}
 		rows := record([]payment{{card: "a", amount: amount}})
-		looked, err := p.QueryAggregates(&looker, []*windowed.Pages{pages}, rows, 0)
+		looked, err := p.Look(&looker, []*windowed.Pages{pages}, rows, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// AdoptShardRequest instructs a parameter server to fetch a shard that it will own.
-type AdoptShardRequest struct {
+// AdoptRequest instructs a parameter server to fetch a shard that it will own.
+type AdoptRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
@@ -21,8 +21,8 @@ type AdoptShardRequest struct {
 	Cut   tidemill.Cut
 }
 
-// CopyShardRequest requests a shard's state from its current owner.
-type CopyShardRequest struct {
+// CopyRequest requests a shard's state from its current owner.
+type CopyRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
@@ -37,15 +37,15 @@ type CopyShardRequest struct {
 	Cut   tidemill.Cut
 }
 
-// ShardStateChunk is a part of a shard's state. The receiver must not keep its slices.
-type ShardStateChunk struct {
+// Piece is a part of a shard's state. The receiver must not keep its slices.
+type Piece struct {
 	Copy  uint64    // number of the response that this piece belongs to
 	Table int       // index of the table in the layout
 	IDs   []uint64  // row ids; a row in a later piece replaces the same row in an earlier one
 	Rows  []float32 // row values, laid out as in a snapshot, with shape [len(IDs) × width]
 	// Removed lists the ids of the table's deleted rows. Later pieces may create them again.
 	Removed []uint64
-	// Blocks, Aux and Overflow are sent only in the final phase (CopyShardRequest.Rest). Aux holds admission counts and the
+	// Blocks, Aux and Overflow are sent only in the final phase (CopyRequest.Rest). Aux holds admission counts and the
 	// home shard's learned state other than parameters. Overflow is indexed by table.
 	Blocks   []snapshot.Block
 	Aux      map[string][]byte
@@ -63,10 +63,10 @@ type ShardStateChunk struct {
 // Ledger records the batches that a parameter server has applied. Another server adopts it together with its first
 // shard of the job.
 type Ledger struct {
-	Round    int64         `json:"round"`
-	Examples int64         `json:"examples"`
-	Marks    []LedgerEntry `json:"marks"`  // applied offsets, indexed by partition
-	Epochs   []uint64      `json:"epochs"` // for each partition, the newest epoch whose owner has fenced the previous owner
+	Round    int64    `json:"round"`
+	Examples int64    `json:"examples"`
+	Marks    []Mark   `json:"marks"`  // applied offsets, indexed by partition
+	Epochs   []uint64 `json:"epochs"` // for each partition, the newest epoch whose owner has fenced the previous owner
 	// Committed and Tried are the numbers of the two snapshots relative to which the server tracks changed rows (see
 	// the type Since). Tried is the snapshot that the server captured last, and Committed is the one on which that
 	// capture was based. 0 means none.
@@ -84,29 +84,29 @@ type Since struct {
 	Was snapshot.Digest `json:"was"`
 	// Again is the digest of the changed rows that are also listed in the field Tried. It uses the values that they had
 	// when that snapshot was captured.
-	Again snapshot.Digest      `json:"again"`
-	Base  *StoredShardBlobs    `json:"base,omitempty"`
-	Tried *UnconfirmedSnapshot `json:"tried,omitempty"` // the last captured snapshot; nil once it is known to be committed
+	Again snapshot.Digest `json:"again"`
+	Base  *Stored         `json:"base,omitempty"`
+	Tried *Tried          `json:"tried,omitempty"` // the last captured snapshot; nil once it is known to be committed
 }
 
-// UnconfirmedSnapshot describes a captured snapshot that is not yet known to be committed.
-type UnconfirmedSnapshot struct {
-	Rows  []uint64          `json:"-"` // ids of the rows that differ from the base snapshot
-	Gone  []uint64          `json:"-"`
-	Was   snapshot.Digest   `json:"was"`
-	Sum   snapshot.Digest   `json:"sum"` // digest of all rows at the capture
-	Wrote *StoredShardBlobs `json:"wrote,omitempty"`
+// Tried describes a captured snapshot that is not yet known to be committed.
+type Tried struct {
+	Rows  []uint64        `json:"-"` // ids of the rows that differ from the base snapshot
+	Gone  []uint64        `json:"-"`
+	Was   snapshot.Digest `json:"was"`
+	Sum   snapshot.Digest `json:"sum"` // digest of all rows at the capture
+	Wrote *Stored         `json:"wrote,omitempty"`
 }
 
-// StoredShardBlobs lists the blobs in which a snapshot holds one shard of a table.
-type StoredShardBlobs struct {
+// Stored lists the blobs in which a snapshot holds one shard of a table.
+type Stored struct {
 	Blobs  []snapshot.Blob `json:"blobs"`
 	Digest snapshot.Digest `json:"digest"` // digest of the stored rows
 }
 
-// LedgerEntry is a Ledger's entry for one partition. This server has applied all offsets below Next, and every server has
+// Mark is a Ledger's entry for one partition. This server has applied all offsets below Next, and every server has
 // applied those below Floor. Applied lists the ranges between Floor and Next as they were pushed.
-type LedgerEntry struct {
+type Mark struct {
 	Floor   int64            `json:"floor"`
 	Next    int64            `json:"next"`
 	Applied []tidemill.Range `json:"applied,omitempty"`
@@ -119,7 +119,7 @@ type LedgerEntry struct {
 // handover must then restart.
 type ShardHandover interface {
 	// Adopt returns once the shard has been copied. After a call with req.Rest set, the copy is complete and current.
-	Adopt(ctx context.Context, req *AdoptShardRequest) error
+	Adopt(ctx context.Context, req *AdoptRequest) error
 	// Copy calls piece for each part of the response, in order. An error from piece stops the copy.
-	Copy(ctx context.Context, req *CopyShardRequest, piece func(*ShardStateChunk) error) error
+	Copy(ctx context.Context, req *CopyRequest, piece func(*Piece) error) error
 }

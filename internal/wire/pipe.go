@@ -74,8 +74,8 @@ type Lag struct {
 	Seconds float64 `json:"seconds"` // approximate age of the oldest unread row
 }
 
-// StartPipeRequest is a request to start a pipe.
-type StartPipeRequest struct {
+// PipeOrder is a request to start a pipe.
+type PipeOrder struct {
 	SQL      []byte
 	File     string // name of the SQL file, for error messages
 	UntilEnd bool   // whether to finish at the current end of the topic

@@ -94,8 +94,8 @@ type FenceRequest struct {
 	Routes     uint64
 }
 
-// PartitionProgress is a parameter server's progress on one partition, which the partition's new owner needs in order to resume.
-type PartitionProgress struct {
+// Held is a parameter server's progress on one partition, which the partition's new owner needs in order to resume.
+type Held struct {
 	Round   int64 // last round applied
 	Applied int64 // offset below which all rows are applied
 	// Buffered is the range of the batch that is buffered for round Round+1, or empty if there is none.
@@ -118,9 +118,9 @@ type SnapshotRequest struct {
 	Routes  uint64
 }
 
-// DeltaPartRequest requests a server's part of the delta with the given Number: the served parameters that have changed
+// ChangesRequest requests a server's part of the delta with the given Number: the served parameters that have changed
 // up to Cut, which is reached after Round.
-type DeltaPartRequest struct {
+type ChangesRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
@@ -133,8 +133,8 @@ type DeltaPartRequest struct {
 	Cut   tidemill.Cut
 }
 
-// WrittenSnapshotPart describes the data that a parameter server has stored for a snapshot.
-type WrittenSnapshotPart struct {
+// Written describes the data that a parameter server has stored for a snapshot.
+type Written struct {
 	Part     snapshot.Part
 	Examples int64 // number of examples that the state includes
 	// Home is set by the owner of the home shard.
@@ -186,14 +186,14 @@ type ShardLoad struct {
 type PS interface {
 	Pull(ctx context.Context, req *PullRequest, into *PullReply) error
 	Push(ctx context.Context, req *PushRequest) error
-	Fence(ctx context.Context, req *FenceRequest) (PartitionProgress, error)
+	Fence(ctx context.Context, req *FenceRequest) (Held, error)
 	// Snapshot waits for the cut and captures the state. It then calls marked, after which training may continue,
 	// writes the state, and returns a description of the written data.
-	Snapshot(ctx context.Context, req *SnapshotRequest, marked func()) (WrittenSnapshotPart, error)
+	Snapshot(ctx context.Context, req *SnapshotRequest, marked func()) (Written, error)
 	// Changes waits for the cut, calls marked once the state is captured, and returns this server's part of a delta. It
 	// returns tidemill.ErrConflict if the changes since req.Base are no longer available. A request with Base 0 then
 	// succeeds, at the latest after the next snapshot.
-	Changes(ctx context.Context, req *DeltaPartRequest, marked func()) (*delta.Delta, error)
+	Changes(ctx context.Context, req *ChangesRequest, marked func()) (*delta.Delta, error)
 	Status(ctx context.Context, job string) (Status, error)
 	// Counts is a cheaper form of Status, for callers that poll. It may leave out Status.Progress, which is most of the
 	// bytes.

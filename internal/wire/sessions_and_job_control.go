@@ -56,11 +56,11 @@ type ServerMemory struct {
 	Tables map[string]int64 `json:"tables,omitempty"` // current memory size of each job's tables; small jobs are omitted
 }
 
-// NewestSupportedEdition returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
+// Knows returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
 // Older releases report their protocols but no edition, and support at most tidemill.RulesStart. Every released node
 // reports its protocols, so a lease with neither comes from a program that embeds these packages and writes its own
 // Session. It is assumed to be of this release.
-func (s *Session) NewestSupportedEdition() int {
+func (s *Session) Knows() int {
 	switch {
 	case edition.IsSpecified(s.Rules):
 		return s.Rules
@@ -98,8 +98,8 @@ type EndJob struct {
 	Reason string
 }
 
-// LiveJobStatus is the live status of a running job, which only the leading trainer has.
-type LiveJobStatus struct {
+// JobLive is the live status of a running job, which only the leading trainer has.
+type JobLive struct {
 	// Notices describe how the newest rows differ from the job's expectations.
 	Notices []Notice
 	Lag     []Lag // lag of each partition, measured within the last few seconds
@@ -108,7 +108,7 @@ type LiveJobStatus struct {
 	Offsets   func(tidemill.Cut) tidemill.Cut
 	OffsetsOf uint64
 	// Blocked lists pairs of nodes that cannot connect to each other, and therefore do not share the job's work.
-	Blocked []BlockedConnection
+	Blocked []Blocked
 	// Waits describes why the job is stalled: a missing kind of node, or a response that is several seconds overdue.
 	Waits string
 	// Failures describes the steps of the job that keep failing.
@@ -208,8 +208,8 @@ type ShardRate struct {
 // StoreNode is used in place of a member id to denote the node that hosts the object store. No member has this id.
 const StoreNode = "store"
 
-// BlockedConnection identifies a node that cannot connect to another node of the same job.
-type BlockedConnection struct {
+// Blocked identifies a node that cannot connect to another node of the same job.
+type Blocked struct {
 	From     string `json:"from"`
 	To       string `json:"to"`
 	FromAddr string `json:"from_addr"`
@@ -217,16 +217,16 @@ type BlockedConnection struct {
 }
 
 // String describes the problem and its remedy.
-func (b BlockedConnection) String() string {
+func (b Blocked) String() string {
 	if b.To == StoreNode {
 		return fmt.Sprintf("node %s (%s) cannot connect to the node that hosts the object store: open its RPC port between the two machines", b.From, b.FromAddr)
 	}
 	return fmt.Sprintf("node %s (%s) cannot connect to node %s at %s: open that port between the two machines", b.From, b.FromAddr, b.To, b.ToAddr)
 }
 
-// TrainedCut returns the cut that a parameter server has reached, as offsets in the job's partitions, or nil if it is
+// Trained returns the cut that a parameter server has reached, as offsets in the job's partitions, or nil if it is
 // unknown. l may be nil.
-func (l *LiveJobStatus) TrainedCut(a *tidemill.Assignment, s *Status) tidemill.Cut {
+func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
 	switch {
 	case len(a.Lanes) == 0:
 		return s.Cut

@@ -94,9 +94,9 @@ func TestMessagesSayAll(t *testing.T) {
 	}{
 		{&jobs.Status{}, &trainerpb.Job{}},
 		{&struct {
-			From    *snapshot.WarmStartSource     `json:"from"`
-			Carried []warmstart.StatePartDecision `json:"carried"`
-			Notes   []string                      `json:"notes"`
+			From    *snapshot.Ancestor `json:"from"`
+			Carried []warmstart.Item   `json:"carried"`
+			Notes   []string           `json:"notes"`
 		}{}, &trainerpb.Submitted{}},
 		{&snapshot.Savepoint{}, &trainerpb.SavepointRecord{}},
 		{&jobs.Deletion{}, &trainerpb.Deletion{}},

@@ -189,7 +189,7 @@ type Effect struct {
 	Range      tidemill.Range
 	Before     int64
 	Payload    any
-	Held       wire.PartitionProgress
+	Held       wire.Held
 	Err        error
 	Base       Base
 	Attempt    int64
@@ -543,7 +543,7 @@ func (c *Core) fence(ev *Event) {
 		return
 	}
 	c.epochs[ev.Partition] = ev.Epoch
-	h := wire.PartitionProgress{Round: c.round, Applied: c.ledger[ev.Partition].next}
+	h := wire.Held{Round: c.round, Applied: c.ledger[ev.Partition].next}
 	for _, e := range c.gathered {
 		if e.partition == ev.Partition {
 			h.Buffered = e.rng

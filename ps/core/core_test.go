@@ -158,7 +158,7 @@ func play(t *testing.T, c *Core, line string, out *strings.Builder) *Core {
 		ev.Kind = Settled
 		ev.Ledger = &wire.Ledger{Round: num("round", 0), Examples: num("examples", 0), Epochs: ev.Epochs, Committed: num("committed", 0), Tried: num("tried", 0)}
 		for _, next := range ev.Cut {
-			ev.Ledger.Marks = append(ev.Ledger.Marks, wire.LedgerEntry{Floor: next, Next: next})
+			ev.Ledger.Marks = append(ev.Ledger.Marks, wire.Mark{Floor: next, Next: next})
 		}
 	default:
 		t.Fatalf("unknown event %q", line)

@@ -127,7 +127,7 @@ func (c *Core) sendFinalShardChanges(ev *Event) {
 	c.outgoing[ev.Shard] = c.copies
 	l := &wire.Ledger{Round: c.round, Examples: c.examples, Epochs: slices.Clone(c.epochs), Committed: c.basis.committed, Tried: c.basis.tried}
 	for _, m := range c.ledger {
-		l.Marks = append(l.Marks, wire.LedgerEntry{Floor: m.floor, Next: m.next, Applied: slices.Clone(m.last)})
+		l.Marks = append(l.Marks, wire.Mark{Floor: m.floor, Next: m.next, Applied: slices.Clone(m.last)})
 	}
 	c.emit(Effect{Kind: GiveRest, ID: ev.ID, Shard: ev.Shard, Copy: c.copies, Ledger: l})
 }
@@ -240,7 +240,7 @@ func (c *Core) applyShardMap(ev *Event) {
 // isAtLedgerPosition reports whether this server is at the same round, example count and cut as l, with no push buffered.
 func (c *Core) isAtLedgerPosition(l *wire.Ledger) bool {
 	return len(c.gathered) == 0 && c.round == l.Round && c.examples == l.Examples &&
-		slices.EqualFunc(c.ledger, l.Marks, func(a ledgerEntry, b wire.LedgerEntry) bool { return a.next == b.Next })
+		slices.EqualFunc(c.ledger, l.Marks, func(a ledgerEntry, b wire.Mark) bool { return a.next == b.Next })
 }
 
 // adoptLedger adopts the ledger that arrived with this server's first shard.

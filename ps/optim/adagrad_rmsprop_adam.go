@@ -51,11 +51,11 @@ func (r Adagrad) Apply(w, state, g []float32, scale float32) {
 	r.apply(kernel.Best(), w, state, g, scale)
 }
 
-func (r Adagrad) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
+func (r Adagrad) update(scale float32) (kernel.Update, kernel.Hyper) {
 	if r.Memory > 0 {
 		return r.asRMSProp().update(scale)
 	}
-	return kernel.AdagradUpdate, kernel.OptimizerHyperparams{clipToFinite(r.LR * scale), r.L2, r.Epsilon}
+	return kernel.AdagradUpdate, kernel.Hyper{clipToFinite(r.LR * scale), r.L2, r.Epsilon}
 }
 
 func (r Adagrad) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -98,8 +98,8 @@ func (r RMSProp) Apply(w, state, g []float32, scale float32) {
 	r.apply(kernel.Best(), w, state, g, scale)
 }
 
-func (r RMSProp) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
-	return kernel.RMSPropUpdate, kernel.OptimizerHyperparams{clipToFinite(r.LR * scale), r.L2, r.Epsilon, r.Rho, 1 - r.Rho}
+func (r RMSProp) update(scale float32) (kernel.Update, kernel.Hyper) {
+	return kernel.RMSPropUpdate, kernel.Hyper{clipToFinite(r.LR * scale), r.L2, r.Epsilon, r.Rho, 1 - r.Rho}
 }
 
 func (r RMSProp) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -157,7 +157,7 @@ func (r Adam) apply(level kernel.Level, w, state, g []float32, scale float32) {
 	c2 := float32(1 / oneMinusPower(float64(r.Beta2), uint32(t)))
 	eta := clipToFinite(r.LR * scale)
 	rest1, rest2 := 1-r.Beta1, 1-r.Beta2
-	for i := level.Update(kernel.AdamUpdate, w, m, v, g, &kernel.OptimizerHyperparams{eta, r.L2, r.Epsilon, r.Beta1, rest1, r.Beta2, rest2, c1, c2}); i < len(w); i++ {
+	for i := level.Update(kernel.AdamUpdate, w, m, v, g, &kernel.Hyper{eta, r.L2, r.Epsilon, r.Beta1, rest1, r.Beta2, rest2, c1, c2}); i < len(w); i++ {
 		x := w[i]
 		d := clipToFinite(g[i] + float32(r.L2*x))
 		mi := clipAndFlushDenormal(float32(r.Beta1*m[i]) + float32(rest1*d))

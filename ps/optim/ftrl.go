@@ -57,8 +57,8 @@ func (r FTRL) Init(state, w []float32) {
 
 func (r FTRL) Apply(w, state, g []float32, scale float32) { r.apply(kernel.Best(), w, state, g, scale) }
 
-func (r FTRL) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
-	return kernel.FTRLUpdate, kernel.OptimizerHyperparams{scale, r.Alpha, r.Beta, r.L1, r.L2, -r.L1}
+func (r FTRL) update(scale float32) (kernel.Update, kernel.Hyper) {
+	return kernel.FTRLUpdate, kernel.Hyper{scale, r.Alpha, r.Beta, r.L1, r.L2, -r.L1}
 }
 
 func (r FTRL) apply(level kernel.Level, w, state, g []float32, scale float32) {

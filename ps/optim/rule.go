@@ -23,7 +23,7 @@ type Rule interface {
 
 // multiRowRule is a rule whose hyper-parameters are the same for all rows, so that one kernel call can update many rows.
 type multiRowRule interface {
-	update(scale float32) (kernel.Update, kernel.OptimizerHyperparams)
+	update(scale float32) (kernel.Update, kernel.Hyper)
 }
 
 // ApplyRows calls r.Apply on each row in order. rows[i] points to dim weights followed by their state, and grads[i]

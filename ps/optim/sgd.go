@@ -25,8 +25,8 @@ func (r SGD) Init(state, w []float32) {}
 
 func (r SGD) Apply(w, state, g []float32, scale float32) { r.apply(kernel.Best(), w, state, g, scale) }
 
-func (r SGD) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
-	return kernel.SGDUpdate, kernel.OptimizerHyperparams{clipToFinite(r.LR * scale), r.L2}
+func (r SGD) update(scale float32) (kernel.Update, kernel.Hyper) {
+	return kernel.SGDUpdate, kernel.Hyper{clipToFinite(r.LR * scale), r.L2}
 }
 
 func (r SGD) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -61,8 +61,8 @@ func (r Momentum) Apply(w, state, g []float32, scale float32) {
 	r.apply(kernel.Best(), w, state, g, scale)
 }
 
-func (r Momentum) update(scale float32) (kernel.Update, kernel.OptimizerHyperparams) {
-	return kernel.MomentumUpdate, kernel.OptimizerHyperparams{clipToFinite(r.LR * scale), r.L2, r.Momentum}
+func (r Momentum) update(scale float32) (kernel.Update, kernel.Hyper) {
+	return kernel.MomentumUpdate, kernel.Hyper{clipToFinite(r.LR * scale), r.L2, r.Momentum}
 }
 
 func (r Momentum) apply(level kernel.Level, w, state, g []float32, scale float32) {

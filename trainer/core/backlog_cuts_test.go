@@ -30,7 +30,7 @@ func (j *liveJob) step(ev Event) {
 			j.step(Event{Kind: Assigned})
 		case TakeSnapshot:
 			j.cuts = append(j.cuts, e.Cut[0])
-			j.step(Event{Kind: Written, Number: e.Number, Member: "p", Written: &wire.WrittenSnapshotPart{}})
+			j.step(Event{Kind: Written, Number: e.Number, Member: "p", Written: &wire.Written{}})
 			j.step(Event{Kind: Committed, Number: e.Number})
 		}
 	}

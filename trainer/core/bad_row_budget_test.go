@@ -33,7 +33,7 @@ func cut(t *testing.T, c *Core, step func(Event) []Effect, number, next, bad int
 	t.Helper()
 	a := c.Assignment()
 	step(Event{Kind: ReportIn, Report: wire.Report{Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Acked: next, Next: next}})
-	step(Event{Kind: Written, Number: number, Member: "p", Written: &wire.WrittenSnapshotPart{}})
+	step(Event{Kind: Written, Number: number, Member: "p", Written: &wire.Written{}})
 	step(Event{Kind: Committed, Number: number, Bad: bad, Read: next, Reason: "too many"})
 }
 

@@ -200,10 +200,10 @@ type Event struct {
 	Bad, Read  int64
 	NoExamples string // for Committed: the reason why a bounded job fails if it ends with this snapshot; empty if it succeeds
 	MaxBadRows tidemill.BadBudget
-	Written    *wire.WrittenSnapshotPart // for Written: the server's result, which only the caller of Step uses
+	Written    *wire.Written // for Written: the server's result, which only the caller of Step uses
 	Routes     uint64
 	Loads      []int64
-	Picks      order.PartitionSequence
+	Picks      order.Picks
 	Due        int64
 	CaughtUp   bool
 }

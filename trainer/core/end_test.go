@@ -63,7 +63,7 @@ func TestFinishedStaysFinished(t *testing.T) {
 	acked.Acked, acked.Next = 10, 10
 	step(Event{Kind: ReportIn, Report: acked})
 	written = false
-	step(Event{Kind: Written, Number: 1, Member: "p", Written: &wire.WrittenSnapshotPart{}})
+	step(Event{Kind: Written, Number: 1, Member: "p", Written: &wire.Written{}})
 	step(Event{Kind: Committed, Number: 1, Read: 10})
 	if got := c.Assignment().State; got != tidemill.JobFinished {
 		t.Fatalf("after its last commit the job is %s", got)
@@ -85,7 +85,7 @@ func TestEndWithoutExamples(t *testing.T) {
 		}
 		a := c.Assignment()
 		step(Event{Kind: ReportIn, Report: wire.Report{Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Acked: 10, Next: 10}})
-		step(Event{Kind: Written, Number: 1, Member: "p", Written: &wire.WrittenSnapshotPart{}})
+		step(Event{Kind: Written, Number: 1, Member: "p", Written: &wire.Written{}})
 		step(Event{Kind: Committed, Number: 1, NoExamples: "no usable row"})
 		if a := c.Assignment(); a.State != want || (a.Reason == "no usable row") == told {
 			t.Errorf("the job is %s (%s), want %s", a.State, a.Reason, want)

@@ -53,7 +53,7 @@ func (j *laneJob) report(r wire.Report) []Effect {
 
 // add hands the core the next offsets of a partition, and returns the resulting effects.
 func (j *laneJob) add(partition int, rows int64) []Effect {
-	return j.step(Event{Kind: Ordered, Number: j.sequencer, Picks: order.PartitionSequence{}.Append(partition, rows)})
+	return j.step(Event{Kind: Ordered, Number: j.sequencer, Picks: order.Picks{}.Append(partition, rows)})
 }
 
 // If rounds are so small that one lane trains them alone, the lanes take turns. Each turn lasts 4,096 rows, counted
@@ -61,7 +61,7 @@ func (j *laneJob) add(partition int, rows int64) []Effect {
 func TestLanesTakeTurns(t *testing.T) {
 	j := newLaneJob(tidemill.TrainSpec{Batch: 8, Lanes: 2}, tidemill.Cut{1000, 50})
 	for rank := int64(1050); rank < 1050+3*4096; rank += 4 {
-		effects := j.step(Event{Kind: Ordered, Number: j.sequencer, Picks: order.PartitionSequence{}.Append(1, 4), Due: rank + 4, CaughtUp: true})
+		effects := j.step(Event{Kind: Ordered, Number: j.sequencer, Picks: order.Picks{}.Append(1, 4), Due: rank + 4, CaughtUp: true})
 		lane := int(rank-1050) / 4096 % 2
 		if len(effects) != 1 || effects[0].Partition != lane || effects[0].Order.Rank != rank || effects[0].Order.Rows != 4 {
 			t.Fatalf("rank %d has %d effects, want one grant of 4 ranks to lane %d", rank, len(effects), lane)
@@ -74,7 +74,7 @@ func TestLanesTakeTurns(t *testing.T) {
 func TestStalenessCountsRoundsThatALaneSkips(t *testing.T) {
 	j := newLaneJob(tidemill.TrainSpec{Batch: 4, Lanes: 2, Staleness: 1}, tidemill.Cut{0, 0})
 	short := func(due int64) []Effect {
-		return j.step(Event{Kind: Ordered, Number: j.sequencer, Picks: order.PartitionSequence{}.Append(0, 2), Due: due, CaughtUp: true})
+		return j.step(Event{Kind: Ordered, Number: j.sequencer, Picks: order.Picks{}.Append(0, 2), Due: due, CaughtUp: true})
 	}
 	j.add(0, 8)
 	if n := len(short(10)); n != 1 {
@@ -118,7 +118,7 @@ func TestALongOrderCausesACut(t *testing.T) {
 	cuts := func(effects []Effect) bool {
 		return slices.ContainsFunc(effects, func(e Effect) bool { return e.Kind == TakeSnapshot })
 	}
-	j.log.since.Picks = make(order.PartitionSequence, mostOrderBytes-2)
+	j.log.since.Picks = make(order.Picks, mostOrderBytes-2)
 	if cuts(j.add(0, 2)) {
 		t.Error("a cut is taken at the limit")
 	}

@@ -60,7 +60,7 @@ func TestCutForProof(t *testing.T) {
 				continue
 			}
 			committed = tidemill.Assignment{Snapshot: snap.Number, Cut: snap.Cut, Generation: c.Assignment().Generation}
-			step(Event{Kind: Written, Number: snap.Number, Member: "p", Written: &wire.WrittenSnapshotPart{}})
+			step(Event{Kind: Written, Number: snap.Number, Member: "p", Written: &wire.Written{}})
 			step(Event{Kind: Committed, Number: snap.Number})
 			if c.Over() {
 				break

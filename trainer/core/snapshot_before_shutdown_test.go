@@ -25,7 +25,7 @@ func TestRest(t *testing.T) {
 		return step(Event{Kind: ReportIn, Report: wire.Report{Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Acked: next, Next: next}})
 	}
 	report(20)
-	step(Event{Kind: Written, Number: 2, Member: "p", Written: &wire.WrittenSnapshotPart{}})
+	step(Event{Kind: Written, Number: 2, Member: "p", Written: &wire.Written{}})
 	for _, e := range step(Event{Kind: Committed, Number: 2, Read: 20}) {
 		if e.Kind == Grant {
 			t.Errorf("granted after the last cut: %+v", e)

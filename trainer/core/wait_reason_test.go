@@ -23,7 +23,7 @@ func TestAwaits(t *testing.T) {
 	awaits("ps p to begin snapshot 1")
 	step(Event{Kind: Marked, Number: 1, Member: "p"})
 	awaits("ps p to write snapshot 1")
-	step(Event{Kind: Written, Number: 1, Member: "p", Written: &wire.WrittenSnapshotPart{}})
+	step(Event{Kind: Written, Number: 1, Member: "p", Written: &wire.Written{}})
 	awaits("the object store, to commit snapshot 1")
 	step(Event{Kind: Committed, Number: 1, Read: 10})
 	awaits("")

@@ -18,7 +18,7 @@ import (
 type Core struct {
 	cfg    Config
 	phase  loopPhase
-	held   []wire.PartitionProgress
+	held   []wire.Held
 	asked  perServerRequests // the fence requests, and later the pulls of the current batch
 	pushes perServerRequests // the pushes of the last computed batch
 	queue  []tidemill.Run
@@ -96,7 +96,7 @@ const (
 type Event struct {
 	Kind EventKind
 	PS   int
-	Held wire.PartitionProgress
+	Held wire.Held
 	Err  error
 	Run  tidemill.Run
 }
@@ -138,7 +138,7 @@ type Effect struct {
 
 // New returns a core that waits for Begin.
 func New(cfg Config) *Core {
-	c := &Core{cfg: cfg, held: make([]wire.PartitionProgress, cfg.PS)}
+	c := &Core{cfg: cfg, held: make([]wire.Held, cfg.PS)}
 	c.asked.pending, c.pushes.pending = make([]bool, cfg.PS), make([]bool, cfg.PS)
 	return c
 }
@@ -268,7 +268,7 @@ func (c *Core) stopAfterFatalError(rng tidemill.Range, err error) {
 // applied nor buffered. At staleness 0, or with windowed aggregates, the state from which that batch was computed is
 // then gone, and the job must rewind (PROTOCOL 9). Otherwise the batch is computed again for the servers that lack it.
 func (c *Core) findResumePoint() {
-	below := func(h wire.PartitionProgress) int64 {
+	below := func(h wire.Held) int64 {
 		if !h.Buffered.Empty() {
 			return h.Buffered.Next
 		}

@@ -61,7 +61,7 @@ func play(t *testing.T, c *Core, steps []step) {
 
 func TestTwoBatchesOverTwoServers(t *testing.T) {
 	c := New(Config{Partition: 1, PS: 2})
-	at := wire.PartitionProgress{Round: 4, Applied: 40}
+	at := wire.Held{Round: 4, Applied: 40}
 	other := tidemill.PartRun{Partition: 0, First: 7, Step: 1}
 	play(t, c, []step{
 		{Event{Kind: Begin}, "fence ps0; fence ps1"},
@@ -86,15 +86,15 @@ func TestTakeover(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		staleness int
-		held      [2]wire.PartitionProgress
+		held      [2]wire.Held
 		want      string
 	}{
-		{"nothing half done", 0, [2]wire.PartitionProgress{{Round: 3, Applied: 30}, {Round: 3, Applied: 30}}, "joined 30"},
-		{"buffered at both", 0, [2]wire.PartitionProgress{{Round: 3, Applied: 30, Buffered: tidemill.Range{First: 30, Next: 40}}, {Round: 3, Applied: 30, Buffered: tidemill.Range{First: 30, Next: 40}}}, "joined 40"},
-		{"buffered at one only: the other still has the same parameters", 0, [2]wire.PartitionProgress{{Round: 3, Applied: 30, Buffered: tidemill.Range{First: 30, Next: 40}}, {Round: 3, Applied: 30}}, "joined 30"},
-		{"one has applied what the other buffers", 0, [2]wire.PartitionProgress{{Round: 4, Applied: 40}, {Round: 3, Applied: 30, Buffered: tidemill.Range{First: 30, Next: 40}}}, "joined 40"},
-		{"one has applied what the other lacks", 0, [2]wire.PartitionProgress{{Round: 4, Applied: 40}, {Round: 3, Applied: 30}}, "torn"},
-		{"the same without rounds is computed anew", 1, [2]wire.PartitionProgress{{Applied: 40}, {Applied: 30}}, "joined 30"},
+		{"nothing half done", 0, [2]wire.Held{{Round: 3, Applied: 30}, {Round: 3, Applied: 30}}, "joined 30"},
+		{"buffered at both", 0, [2]wire.Held{{Round: 3, Applied: 30, Buffered: tidemill.Range{First: 30, Next: 40}}, {Round: 3, Applied: 30, Buffered: tidemill.Range{First: 30, Next: 40}}}, "joined 40"},
+		{"buffered at one only: the other still has the same parameters", 0, [2]wire.Held{{Round: 3, Applied: 30, Buffered: tidemill.Range{First: 30, Next: 40}}, {Round: 3, Applied: 30}}, "joined 30"},
+		{"one has applied what the other buffers", 0, [2]wire.Held{{Round: 4, Applied: 40}, {Round: 3, Applied: 30, Buffered: tidemill.Range{First: 30, Next: 40}}}, "joined 40"},
+		{"one has applied what the other lacks", 0, [2]wire.Held{{Round: 4, Applied: 40}, {Round: 3, Applied: 30}}, "torn"},
+		{"the same without rounds is computed anew", 1, [2]wire.Held{{Applied: 40}, {Applied: 30}}, "joined 30"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			core := New(Config{PS: 2, Staleness: c.staleness})
@@ -137,8 +137,8 @@ func TestTakeoverOfPages(t *testing.T) {
 	for staleness := -1; staleness <= 1; staleness++ {
 		play(t, New(Config{PS: 2, Staleness: staleness, Pages: true}), []step{
 			{Event{Kind: Begin}, "fence ps0; fence ps1"},
-			{Event{Kind: Fenced, PS: 0, Held: wire.PartitionProgress{Applied: 40}}, ""},
-			{Event{Kind: Fenced, PS: 1, Held: wire.PartitionProgress{Applied: 30}}, "torn"},
+			{Event{Kind: Fenced, PS: 0, Held: wire.Held{Applied: 40}}, ""},
+			{Event{Kind: Fenced, PS: 1, Held: wire.Held{Applied: 30}}, "torn"},
 		})
 	}
 }

@@ -20,7 +20,7 @@ import (
 type tableWriter struct {
 	plan     *windowed.Plan
 	made     *expr.Columns
-	maker    *expr.ColumnEvaluator
+	maker    *expr.Maker
 	w        file.Writer
 	log      *partitionedRows
 	maxPages int
@@ -37,7 +37,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	t.out.Excluded += int64(len(excluded))
 	rows = feature.DropRows(rows, excluded)
 	defer rows.Release()
-	t.times = t.plan.EventTimes(t.times, rows)
+	t.times = t.plan.Times(t.times, rows)
 	soon, earliest := t.now.Add(time.Minute).UnixMilli(), int64(feature.NoTime)
 	for i, ms := range t.times {
 		if earliest == feature.NoTime {
@@ -52,7 +52,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	}
 	if t.log.truncated[p] && earliest != feature.NoTime {
 		t.log.truncated[p] = false
-		whole := time.UnixMilli(earliest).Add(t.plan.MaxLookbackTime()).UTC()
+		whole := time.UnixMilli(earliest).Add(t.plan.Longest()).UTC()
 		if t.out.WholeFrom == nil || whole.After(*t.out.WholeFrom) {
 			t.out.WholeFrom = &whole
 		}
@@ -84,7 +84,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	defer trained.Release()
 	own := feature.DropRows(timed, skipped)
 	defer own.Release()
-	columns, none, err := t.maker.EvaluateAll(own)
+	columns, none, err := t.maker.Made(own)
 	if err != nil {
 		return err
 	}

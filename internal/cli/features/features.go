@@ -127,7 +127,7 @@ func inferSettings(doc *spec.Document, l *partitionedRows) (notes []string, err 
 			notes = append(notes, "the label is inferred to be "+what)
 		}
 	}
-	if s := doc.Spec; edition.UpdatedRows.In(s.Rules) && !doc.SetsKey("updates") && s.Remembers() && s.Time.Column != "" {
+	if s := doc.Spec; edition.UpdatedRows.In(s.Rules) && !doc.Says("updates") && s.Remembers() && s.Time.Column != "" {
 		var note string
 		if s.Updates, note, err = updates.InferSettings(s, l.schema, l.first); note != "" {
 			notes = append(notes, note)
@@ -143,15 +143,15 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *p
 	if err != nil {
 		return nil, err
 	}
-	plan, err := windowed.Compile(doc.Spec, l.schema, doc.PositionOf)
+	plan, err := windowed.Compile(doc.Spec, l.schema, doc.Place)
 	if err != nil {
 		return nil, err
 	}
-	spread := plan.NewKeySpreadDetector(l.name)
+	spread := plan.Spread(l.name)
 	spread.Grown = l.grown
 	if l.partitions > 1 { // sample every partition, to detect keys spread over partitions before reading the first one in full
 		for p := range l.partitions {
-			if err := l.read(ctx, p, input.ChunkRows, func(_ int64, rows arrow.RecordBatch) error { return spread.ObserveBatch(p, rows) }); err != nil {
+			if err := l.read(ctx, p, input.ChunkRows, func(_ int64, rows arrow.RecordBatch) error { return spread.See(p, rows) }); err != nil {
 				return nil, err
 			}
 		}
@@ -172,16 +172,16 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *p
 	if err != nil {
 		return nil, err
 	}
-	t := tableWriter{plan: plan, made: made, maker: made.NewColumnEvaluator(), w: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.ComputedColumnNames()...)}}
+	t := tableWriter{plan: plan, made: made, maker: made.NewMaker(), w: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
 	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
 	bar := o.Console.NewBar()
 	defer bar.Done()
 	for p := range l.partitions {
-		pages := plan.NewPages()
+		pages := plan.Pages()
 		err := l.read(ctx, p, 1<<62, func(first int64, rows arrow.RecordBatch) error {
 			bar.Show(-1, fmt.Sprintf("%s rows", display.Count(t.out.Rows)))
 			if l.partitions > 1 {
-				if err := spread.ObserveBatch(p, rows); err != nil {
+				if err := spread.See(p, rows); err != nil {
 					return err
 				}
 			}
@@ -200,6 +200,6 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *p
 		return nil, err
 	}
 	bar.Done()
-	t.noteOmittedRowsAndValues(spread.MisplacedRowsPerThousand())
+	t.noteOmittedRowsAndValues(spread.Strays())
 	return &t.out, nil
 }

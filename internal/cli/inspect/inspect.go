@@ -160,7 +160,7 @@ func listFolders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, 
 
 // storeScan holds the state of one call of ScanStore.
 type storeScan struct {
-	tables snapshot.VersionTableCache
+	tables snapshot.Cache
 	// lastVersion holds the files of the last verified version. It keeps their table layers cached, so that layers
 	// shared with the next version are verified only once.
 	lastVersion *snapshot.VersionFiles

@@ -30,7 +30,7 @@ func ReadReferencedModelFiles(doc *spec.Document, specFile string) ([]Model, err
 			path = filepath.Join(filepath.Dir(specFile), name)
 		}
 		bad := func(what, remedy string) error {
-			return &tidemill.InputError{Place: doc.PositionOf("columns"), What: what, Remedy: remedy}
+			return &tidemill.InputError{Place: doc.Place("columns"), What: what, Remedy: remedy}
 		}
 		info, err := os.Stat(path)
 		switch {

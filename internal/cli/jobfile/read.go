@@ -49,7 +49,7 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 		name = filepath.Join(filepath.Dir(specFile), name)
 	}
 	bad := func(what, remedy string) error {
-		return &tidemill.InputError{Place: doc.PositionOf("architecture.file"), What: what, Remedy: remedy}
+		return &tidemill.InputError{Place: doc.Place("architecture.file"), What: what, Remedy: remedy}
 	}
 	info, err := os.Stat(name)
 	switch {

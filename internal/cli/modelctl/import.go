@@ -30,7 +30,7 @@ type ImportOptions struct {
 	// CheckPath names a file of rows together with the predictions that the model's own library made for them. If it is
 	// empty, the import is not checked against such predictions.
 	CheckPath string
-	Parquet   file.RandomAccessOpener
+	Parquet   file.Opener
 	Console   display.Console
 }
 

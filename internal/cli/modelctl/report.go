@@ -65,11 +65,11 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 
 // modelQualityOverTime returns a model's history, and a sentence that names its champion.
 func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string) (*history.Model, string, error) {
-	judged, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (*history.GateRecords, error) { return c.History.Judged(ctx, model, 0, 0) })
+	judged, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (*history.Judged, error) { return c.History.Judged(ctx, model, 0, 0) })
 	if err != nil {
 		return nil, "", err
 	}
-	m := &history.Model{GateRecords: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
+	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
 	var list []jobs.Status
 	if err := c.Command(ctx, "", jobs.VerbJobs, nil, &list); err != nil {
 		return nil, "", err
@@ -87,7 +87,7 @@ func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string)
 			serves = fmt.Sprintf("Version %d serves", j.Champion)
 		}
 		m.Now = jobs.Now(j)
-		m.Learned, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (progress.LearningCurve, error) {
+		m.Learned, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (progress.Curve, error) {
 			return history.FetchLearningCurve(ctx, c.History, j.Job)
 		})
 		return m, serves, err

@@ -297,7 +297,7 @@ func (v *simJudge) submitSnapshotToGate(m *snapshot.Manifest, done func()) {
 				Examples: m.Examples, Digest: m.Digest.String(), Parent: v.book.Champion().Version,
 			},
 			Spec:   m.Spec,
-			Tables: []snapshot.VersionTable{{TableSpec: tidemill.TableSpec{Name: "counts", Dim: 1}}},
+			Tables: []snapshot.Frozen{{TableSpec: tidemill.TableSpec{Name: "counts", Dim: 1}}},
 		}
 		t := &files.Tables[0]
 		for _, s := range shards {

@@ -22,7 +22,7 @@ type lane struct {
 type laneRowsOfRun struct {
 	tidemill.Range
 	span  order.Span
-	share order.LaneShare
+	share order.Share
 }
 
 // addGrantedRows appends the rows that the trainer has granted to the lane, unless the lane already has them or an earlier grant

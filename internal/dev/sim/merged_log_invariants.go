@@ -102,7 +102,7 @@ func (c *invariants) checkRowOrder(w *World, m *snapshot.Manifest) mergedLogRows
 // that existed at submission) comes first, sorted by time.
 func (c *invariants) rowsAddedBySnapshot(w *World, m *snapshot.Manifest, span order.Span) mergedLogRows {
 	rows, at, backlog := mergedLogRows{rank: span.Rank}, span.From.Clone(), m.Spec.Train.Backlog
-	for p, n := range span.Picks.Entries() {
+	for p, n := range span.Picks.All() {
 		for range n {
 			if at[p] >= int64(len(w.log[w.topic[p]])) {
 				_ = w.fail("the order of snapshot %d takes offset %d of partition %d, after its end", m.Number, at[p], p)

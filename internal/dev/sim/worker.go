@@ -227,7 +227,7 @@ func (k *workerNode) sendToServer(p int, l *workerLoop, e workercore.Effect) {
 	}, func(v any, err error) {
 		ev := workercore.Event{Kind: kind, PS: e.PS, Err: err}
 		switch x := v.(type) {
-		case wire.PartitionProgress:
+		case wire.Held:
 			ev.Held = x
 		case pullReply:
 			l.pulled += x.sum

@@ -94,14 +94,14 @@ type AlertExplainer struct {
 // Explain returns the AlertExplainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller
 // releases the result.
 func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*AlertExplainer, error) {
-	e, computed := &AlertExplainer{step: s}, plan.ComputedInputColumns()
+	e, computed := &AlertExplainer{step: s}, plan.Computed()
 	for _, f := range feature.WithSeriesFeatures(s.m.spec) {
 		var column arrow.Array
 		at := rows.Schema().FieldIndices(f.Column)
 		switch {
 		case slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == f.Column }):
 			var err error
-			if column, err = plan.EvaluateComputedColumn(rows, f.Column); err != nil {
+			if column, err = plan.Compute(rows, f.Column); err != nil {
 				e.Release()
 				return nil, err
 			}

@@ -32,7 +32,7 @@ const (
 type trainer struct {
 	m       *Model
 	step    *Stepper
-	learned engine.LearnedState
+	learned engine.Learned
 	tables  []map[uint64][]float32
 	most    int // number of rows at which a table is full; 0 for no limit
 }

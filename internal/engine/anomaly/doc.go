@@ -5,6 +5,6 @@
 // lies from the median, whether the value was hardly ever seen, and whether it is less likely for the row's key than for
 // all rows. A histogram of recent scores turns a score into its tail, the share of rows that score as high.
 //
-// The counts of values are rows of tables with the rule engine.DecayingCountRule. All other state is one engine.LearnedState. A batch is
+// The counts of values are rows of tables with the rule engine.DecayingCountRule. All other state is one engine.Learned. A batch is
 // scored first and counted afterwards.
 package anomaly

@@ -193,10 +193,10 @@ func (m *Model) Profile() string { return m.profile }
 func (m *Model) NewStepper() engine.Stepper { return newStepper(m) }
 
 // NewLearned implements engine.StatefulModel.
-func (m *Model) NewLearned() engine.LearnedState { return newState(m) }
+func (m *Model) NewLearned() engine.Learned { return newState(m) }
 
 // LoadLearned implements engine.StatefulModel.
-func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
+func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
 	s := newState(m)
 	return s, s.decode(data)
 }

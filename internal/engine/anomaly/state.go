@@ -59,7 +59,7 @@ func (c decayClock) advance(memory tidemill.HalfLife, rows int, event int64) (ne
 // maxTime bounds event times, so that their differences cannot overflow.
 const maxTime = 1 << 60
 
-// state is what a job has learned besides its tables. It implements engine.LearnedState.
+// state is what a job has learned besides its tables. It implements engine.Learned.
 type state struct {
 	m *Model
 	decayClock
@@ -85,7 +85,7 @@ func newState(m *Model) *state {
 	}
 }
 
-// Merge implements engine.LearnedState.
+// Merge implements engine.Learned.
 func (s *state) Merge(data []byte) error {
 	d, err := decodeStateUpdate(s.m, data)
 	if err != nil || len(d.bins) == 0 {

@@ -99,7 +99,7 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 	return d, nil
 }
 
-// AppendBinary implements engine.LearnedState.
+// AppendBinary implements engine.Learned.
 func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	dst = append(slices.Grow(dst, s.encodedSize()), stateFormat)
 	for _, n := range []int64{s.tick, s.event, s.span, s.seen, int64(s.last)} {
@@ -112,7 +112,7 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// AppendPublic implements engine.LearnedState. Steppers need nearly all of the state.
+// AppendPublic implements engine.Learned. Steppers need nearly all of the state.
 func (s *state) AppendPublic(dst []byte) ([]byte, error) { return s.AppendBinary(dst) }
 
 func (s *state) floatSlices() [5][]float64 {

@@ -19,7 +19,7 @@
 // according to their past losses (baseline_blend.go).
 //
 // Counts are stored in tables, and the network in tensors. The solvers' weights and the bucket edges are an
-// engine.LearnedState in the job's home shard, to which every batch sends a delta. A Stepper uses the public part of that
+// engine.Learned in the job's home shard, to which every batch sends a delta. A Stepper uses the public part of that
 // state. The home shard also keeps the most recent rows (recent_row_buffer.go), periodically grows trees from them (tree_schedule.go,
 // tree_budget.go, forest_builder.go, gradient_boosting.go), and identifies the active trees by a fingerprint (active_forests.go). A job that ends grows its
 // trees once more (final_version_trees.go), and a long job drops pairs that do not help (prune_column_pairs.go).

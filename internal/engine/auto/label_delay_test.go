@@ -226,7 +226,7 @@ func TestLastVersionEndsTheEmbargo(t *testing.T) {
 
 func TestRestoredUnderAnEmbargo(t *testing.T) {
 	r, delay := bursts(1, 6000, tidemill.Binary, true), tidemill.Delay{Time: 5 * time.Minute}
-	state := func(l engine.LearnedState) (whole, recent []byte) {
+	state := func(l engine.Learned) (whole, recent []byte) {
 		whole, err := l.AppendBinary(nil)
 		if err == nil {
 			recent, err = l.(*learnedState).AppendRecent(nil)

@@ -128,7 +128,7 @@ func TestState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bytes := func(l engine.LearnedState) string {
+	bytes := func(l engine.Learned) string {
 		b, err := l.AppendBinary(nil)
 		if err != nil {
 			t.Fatal(err)
@@ -146,7 +146,7 @@ func TestState(t *testing.T) {
 	if bytes(again) != string(whole) {
 		t.Fatal("what was refused has changed the state")
 	}
-	for _, l := range []engine.LearnedState{g.learned, again} {
+	for _, l := range []engine.Learned{g.learned, again} {
 		if err := l.Merge(delta); err != nil {
 			t.Fatal(err)
 		}

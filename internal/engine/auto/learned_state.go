@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// learnedState is the complete learned state. It implements engine.LearnedState.
+// learnedState is the complete learned state. It implements engine.Learned.
 type learnedState struct {
 	*stateForSteppers
 	total    float64  // total weight of all rows
@@ -180,7 +180,7 @@ func (p *paramLayout) encodeOrDecodeFormat(c *codec, format uint64) {
 	}
 }
 
-// AppendBinary implements engine.LearnedState.
+// AppendBinary implements engine.Learned.
 func (l *learnedState) AppendBinary(dst []byte) ([]byte, error) {
 	c := codec{data: dst, writing: true, restarted: l.restarts != nil}
 	l.encodeOrDecodeErrorHistograms(&c)
@@ -189,7 +189,7 @@ func (l *learnedState) AppendBinary(dst []byte) ([]byte, error) {
 	return c.data, c.err
 }
 
-// AppendPublic implements engine.LearnedState.
+// AppendPublic implements engine.Learned.
 func (l *learnedState) AppendPublic(dst []byte) ([]byte, error) { return l.AppendPublicSince(dst, 0) }
 
 // Frozen implements engine.PartlyFrozenState. It returns the fingerprint of the trees.
@@ -316,7 +316,7 @@ func (s *newtonSolver) addInput() {
 	*s = wide
 }
 
-// Merge implements engine.LearnedState.
+// Merge implements engine.Learned.
 func (l *learnedState) Merge(data []byte) error {
 	if len(data) == 0 {
 		return nil
@@ -670,4 +670,4 @@ func (s *newtonSolver) resetInput(i int, variance float64) {
 	s.p[i*n+i] = variance
 }
 
-var _ engine.LearnedState = (*learnedState)(nil)
+var _ engine.Learned = (*learnedState)(nil)

@@ -42,10 +42,10 @@ func (m *Model) Outputs() int { return m.plan.classes }
 func (m *Model) Profile() string { return m.profile }
 
 // NewLearned implements engine.StatefulModel.
-func (m *Model) NewLearned() engine.LearnedState { return newLearnedState(m.plan) }
+func (m *Model) NewLearned() engine.Learned { return newLearnedState(m.plan) }
 
 // LoadLearned implements engine.StatefulModel.
-func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
+func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
 	return decodeLearnedState(m.plan, data)
 }
 

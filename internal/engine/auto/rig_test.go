@@ -11,7 +11,7 @@ import (
 // rig simulates a job without a cluster: workers that take turns, in-memory tables and one home shard.
 type rig struct {
 	m       *Model
-	learned engine.LearnedState
+	learned engine.Learned
 	tables  []map[uint64][]float32
 	tensors [][]float32
 	states  [][]float32

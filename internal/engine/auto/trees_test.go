@@ -81,7 +81,7 @@ func TestTreesSeeInteractions(t *testing.T) {
 }
 
 // store encodes a job's state as a snapshot does.
-func store(t testing.TB, l engine.LearnedState) (state, recent []byte) {
+func store(t testing.TB, l engine.Learned) (state, recent []byte) {
 	t.Helper()
 	state, err := l.AppendBinary(nil)
 	if err == nil {
@@ -94,7 +94,7 @@ func store(t testing.TB, l engine.LearnedState) (state, recent []byte) {
 }
 
 // restore loads a stored state, as a restarted process does.
-func restore(t testing.TB, m *Model, state, recent []byte) engine.LearnedState {
+func restore(t testing.TB, m *Model, state, recent []byte) engine.Learned {
 	t.Helper()
 	l, err := m.LoadLearned(state)
 	if err == nil {

@@ -47,7 +47,7 @@ func (x *modelUnderTest) randomInputs(r *rand.Rand, n int) *engine.Inputs {
 			if x.shared {
 				space = 0
 			}
-			if slices.ContainsFunc(x.shape.Attended, func(a engine.AttentionField) bool { return f == a.Target || f == a.Strength }) {
+			if slices.ContainsFunc(x.shape.Attended, func(a engine.Attended) bool { return f == a.Target || f == a.Strength }) {
 				ids = 1
 			}
 			for range ids {

@@ -176,7 +176,7 @@ func rankingCases() []testCase {
 		}
 		c.name = kind + "/binary-logistic/attention"
 		c.shape = engine.Shape{Fields: 6, Width: 1, IsCross: []bool{false, false, true, false, false, false}, Outputs: 1}
-		c.shape.Attended = []engine.AttentionField{{Field: 0, Target: 1, Strength: 4, Max: 3}, {Field: 3, Target: 1, Strength: 5, Max: 4}}
+		c.shape.Attended = []engine.Attended{{Field: 0, Target: 1, Strength: 4, Max: 3}, {Field: 3, Target: 1, Strength: 5, Max: 4}}
 		all = append(all, c)
 		if kind == tidemill.DeepFM {
 			classes := *c.spec

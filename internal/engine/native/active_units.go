@@ -42,7 +42,7 @@ func (s *layerStack) selectActiveUnits(l, n int) {
 		}
 		v.units = append(v.units, int32(u))
 	}
-	v.of.SelectIndexes(v.units, len(v.sums))
+	v.of.Choose(v.units, len(v.sums))
 	if s.pruned {
 		v.acts = engine.Sized(v.acts, n*len(v.units))
 	}
@@ -96,7 +96,7 @@ func (s *layerStack) selectFirstLayerUnits(n int) {
 	s.selectActiveUnits(1, n)
 	s.strips = engine.Sized(s.strips, (len(v.units)+stripUnits-1)/stripUnits)
 	for i := range s.strips {
-		s.strips[i].SelectIndexes(v.units[i*stripUnits:min((i+1)*stripUnits, len(v.units))], len(v.sums))
+		s.strips[i].Choose(v.units[i*stripUnits:min((i+1)*stripUnits, len(v.units))], len(v.sums))
 	}
 }
 
@@ -178,6 +178,6 @@ func (s *layerStack) addActiveUnitWeightGrad(st *stepper, ln *goroutineScratch, 
 	clear(part)
 	ln.gemm.WeightGrad(s.dense[l], s.active[l].acts[:st.block.count()*len(rows)], &s.packed[l], len(rows), from, to)
 	for i, u := range rows[from:to] {
-		s.level.AddToSelectedColumns(dw[int(u)*layer.Out:(int(u)+1)*layer.Out], part[i*n:(i+1)*n], columns)
+		s.level.SpreadColumns(dw[int(u)*layer.Out:(int(u)+1)*layer.Out], part[i*n:(i+1)*n], columns)
 	}
 }

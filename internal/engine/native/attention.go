@@ -125,8 +125,8 @@ const (
 
 // runOnAllExamples runs a task for all examples.
 func (s *attentionStepper) runOnAllExamples(task func(*goroutineScratch, int)) {
-	s.inner.runner.cores.ClaimOwnCore()
-	defer s.inner.runner.cores.ReleaseCore()
+	s.inner.runner.cores.Enter()
+	defer s.inner.runner.cores.Leave()
 	s.inner.runner.runAllAndWait((s.from.N+examplesPerTask-1)/examplesPerTask, len(s.from.IDs) < parallelIDs, task)
 }
 

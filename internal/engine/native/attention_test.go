@@ -17,7 +17,7 @@ import (
 // rankingShape has four fields: a user, an item, a history of items with the given maximum length, and the history's
 // match strength.
 func rankingShape(width, most int) engine.Shape {
-	return engine.Shape{Fields: 4, Width: width, IsCross: make([]bool, 4), Outputs: 1, Attended: []engine.AttentionField{{Field: 2, Target: 1, Strength: 3, Max: most}}}
+	return engine.Shape{Fields: 4, Width: width, IsCross: make([]bool, 4), Outputs: 1, Attended: []engine.Attended{{Field: 2, Target: 1, Strength: 3, Max: most}}}
 }
 
 func addField(in *engine.Inputs, ids ...uint64) {

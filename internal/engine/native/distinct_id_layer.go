@@ -30,7 +30,7 @@ type distinctIDBuffers struct {
 	transposed kernel.Panels // the field's rows of the weight, transposed and packed, [units × Dim]
 	// ids groups the current block's examples by their id in this field. The next fields hold data for each distinct
 	// id.
-	ids        kernel.RowGroups
+	ids        kernel.Groups
 	rows       []int32   // table row of each distinct id
 	embeddings []float32 // embedding of each distinct id, [distinct × Dim]
 	grads      []float32 // embedding gradients [distinct × Dim], followed by those from the factorisation machine, if any
@@ -99,7 +99,7 @@ func (s *stepper) planPerIDFirstLayer(d *engine.Deep) {
 			ln.picked = engine.Sized(ln.picked, width*units.Len())
 			clear(ln.picked)
 			ln.gemm.AddProductTransA(ln.picked, s.block.sliceBatchBuffer(s.in.Dense, width), s.deep.grads[1][:n*units.Len()], width, units.Len(), n)
-			s.level.AddToSelectedColumns(s.res.DenseGrads[layer.Weight][len(d.Fields)*d.Dim*layer.Out:], ln.picked, units)
+			s.level.SpreadColumns(s.res.DenseGrads[layer.Weight][len(d.Fields)*d.Dim*layer.Out:], ln.picked, units)
 		}
 	})
 }
@@ -176,7 +176,7 @@ func (s *stepper) forwardFirstLayerUnitGroup(ln *goroutineScratch, d *engine.Dee
 			ln.gemm.MultiplySubmatrix(own, n, f.embeddings, weight, len(f.rows), part, nil)
 			ln.shared = append(ln.shared, kernel.Shared{V: own, Of: &f.ids})
 		}
-		s.level.AddGroupRows(out, layer.Out, n, ln.shared)
+		s.level.AddShared(out, layer.Out, n, ln.shared)
 	}
 	if !s.deep.pruned {
 		return
@@ -255,7 +255,7 @@ func (s *stepper) addPerIDGradients(d *engine.Deep, at int) {
 	weight := s.res.DenseGrads[layer.Weight][at*d.Dim*layer.Out : (at+1)*d.Dim*layer.Out]
 	for k := range s.deep.strips {
 		units := &s.deep.strips[k]
-		s.level.AddToSelectedColumns(weight, f.weight[k*stripUnits*d.Dim:][:units.Len()*d.Dim], units)
+		s.level.SpreadColumns(weight, f.weight[k*stripUnits*d.Dim:][:units.Len()*d.Dim], units)
 	}
 	grads, stride := s.res.RowGrads[d.Table], s.plan.Tables[d.Table].Dim
 	n := len(f.rows) * d.Dim

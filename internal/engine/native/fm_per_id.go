@@ -44,7 +44,7 @@ func (s *stepper) sumFMFactors(ln *goroutineScratch, fm *engine.FM) {
 			f := &s.folded[i]
 			ln.shared = append(ln.shared, kernel.Shared{V: of(f), Of: &f.ids})
 		}
-		s.level.AddGroupRows(dst, width, width, ln.shared)
+		s.level.AddShared(dst, width, width, ln.shared)
 	}
 	add(sums, width, func(f *distinctIDBuffers) []float32 { return f.embeddings })
 	add(s.linear, k, func(f *distinctIDBuffers) []float32 { return f.terms })
@@ -74,7 +74,7 @@ func (s *stepper) computePerIDLogitTerms(f *distinctIDBuffers, fm *engine.FM) {
 	k := s.plan.Outputs
 	table, stride := s.p.Rows[fm.Table], s.plan.Tables[fm.Table].Dim
 	f.terms, f.slopes = engine.Sized(f.terms, len(f.rows)*k), engine.Sized(f.slopes, len(f.rows)*k)
-	s.level.RowSquaredNorms(f.terms, f.embeddings)
+	s.level.Squares(f.terms, f.embeddings)
 	for i, row := range f.rows {
 		w := table[int(row)*stride:][:k]
 		for c, squares := range f.terms[i*k : (i+1)*k] {

@@ -151,7 +151,7 @@ func (s *layerStack) addBiasAndNormGradients(st *stepper, l int) {
 		sums := v.sums[:len(v.units)]
 		clear(sums)
 		addRowsToSums(s.level, sums, g)
-		s.level.AddToSelectedColumns(dense[layer.Bias], sums, &v.of)
+		s.level.SpreadColumns(dense[layer.Bias], sums, &v.of)
 		return
 	}
 	addRowsToSums(s.level, dense[layer.Bias], g)

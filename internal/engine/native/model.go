@@ -9,7 +9,7 @@ import (
 // Compile plans the architecture of s for features of the given shape. level is the instruction level to compute with,
 // one of kernel.SupportedLevels. Steppers borrow idle cores from cores, which may be nil. Compile returns tidemill.ErrInvalid
 // for specs that engine.NewPlan rejects.
-func Compile(s *tidemill.Spec, shape engine.Shape, level kernel.Level, cores *engine.CoreBudget) (engine.Model, error) {
+func Compile(s *tidemill.Spec, shape engine.Shape, level kernel.Level, cores *engine.Cores) (engine.Model, error) {
 	p, err := engine.NewPlan(s, shape)
 	if err != nil {
 		return nil, err
@@ -21,7 +21,7 @@ func Compile(s *tidemill.Spec, shape engine.Shape, level kernel.Level, cores *en
 type model struct {
 	plan  *engine.Plan
 	level kernel.Level
-	cores *engine.CoreBudget
+	cores *engine.Cores
 }
 
 func (m *model) Tables() []tidemill.TableSpec   { return m.plan.Tables }

@@ -178,8 +178,8 @@ func (s *stepper) runBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 	s.reserveBuffers(rows)
 	alone := in.N < parallelRows
 	cores := s.runner.cores
-	cores.ClaimOwnCore()
-	defer cores.ReleaseCore()
+	cores.Enter()
+	defer cores.Leave()
 	s.runner.runAllAndWait(len(s.layouts), alone, s.doLayout)
 	for lo := 0; lo < in.N; lo += rows {
 		s.block = exampleRange{lo: lo, hi: min(lo+rows, in.N)}

@@ -28,7 +28,7 @@ type goroutineScratch struct {
 // taskRunner runs tasks on the stepper's goroutine and on idle cores. It checks for idle cores each time the stepper's
 // goroutine starts a task. The tasks of one run may execute in any order and concurrently.
 type taskRunner struct {
-	cores   *engine.CoreBudget
+	cores   *engine.Cores
 	lanes   []*goroutineScratch // one lane per core; the first belongs to the stepper's goroutine
 	helpers []func()            // goroutine functions for the other lanes
 
@@ -39,7 +39,7 @@ type taskRunner struct {
 	failed  atomic.Pointer[any] // panic value of a helper goroutine
 }
 
-func newTaskRunner(level kernel.Level, cores *engine.CoreBudget) *taskRunner {
+func newTaskRunner(level kernel.Level, cores *engine.Cores) *taskRunner {
 	c := &taskRunner{cores: cores}
 	for i := range cores.N() {
 		ln := &goroutineScratch{gemm: kernel.NewGemm(level)}
@@ -90,7 +90,7 @@ func (c *taskRunner) runTasksUntilNoneLeft(ln *goroutineScratch) {
 
 func (c *taskRunner) runHelper(ln *goroutineScratch) {
 	defer c.running.Done()
-	defer c.cores.ReleaseCore()
+	defer c.cores.Leave()
 	defer func() {
 		if p := recover(); p != nil {
 			c.failed.Store(&p)

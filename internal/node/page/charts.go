@@ -111,7 +111,7 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*history.VersionEvaluation, error) {
+	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*history.Evaluation, error) {
 		p.evaluating.Lock()
 		defer p.evaluating.Unlock()
 		ctx, cancel := detachContext(r.Context(), evaluationTimeout)
@@ -154,7 +154,7 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*history.ColumnImportance, error) {
+	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*history.Matters, error) {
 		ctx, cancel := detachContext(r.Context(), fetchTimeout)
 		defer cancel()
 		return p.cfg.History.Matters(ctx, model)
@@ -219,9 +219,9 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*history.Model,
 	}
 	c := p.histories.forModel(model)
 	return c.get("", historyTTL, func() (*history.Model, error) {
-		var known *history.GateRecords
+		var known *history.Judged
 		if c.value != nil {
-			known = &c.value.GateRecords
+			known = &c.value.Judged
 		}
 		return fetchQualityChartData(ctx, p.cfg.History, model, job, known)
 	})
@@ -229,14 +229,14 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*history.Model,
 
 // fetchQualityChartData fetches the entries of a model's history that are newer than those in the argument known, and adds the
 // job's current state. Both job and known may be nil.
-func fetchQualityChartData(ctx context.Context, c history.Service, model string, job *jobs.Status, known *history.GateRecords) (*history.Model, error) {
+func fetchQualityChartData(ctx context.Context, c history.Service, model string, job *jobs.Status, known *history.Judged) (*history.Model, error) {
 	ctx, cancel := detachContext(ctx, fetchTimeout)
 	defer cancel()
 	judged, err := history.FetchGateRecords(ctx, c, model, known)
 	if err != nil {
 		return nil, err
 	}
-	m := &history.Model{GateRecords: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
+	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
 	if job == nil {
 		return m, nil
 	}

@@ -49,7 +49,7 @@ func TestCurvesAreComputedOnRequest(t *testing.T) {
 			t.Errorf("without rows: %d %s", code, body)
 		}
 		half := 0.5
-		c.evaluation = &history.VersionEvaluation{Version: 3, Result: evalmetrics.Result{Rows: 1200, PositiveRate: &half}, Curve: evalmetrics.ThresholdCurve{{Recall: 1}}}
+		c.evaluation = &history.Evaluation{Version: 3, Result: evalmetrics.Result{Rows: 1200, PositiveRate: &half}, Curve: evalmetrics.Curve{{Recall: 1}}}
 		retry.Sleep(t.Context(), 2*errorTTL)
 		for range 3 {
 			if _, body := get(t, p, "/page/curves/clicks", nil); !strings.Contains(body, "Version 3 on 1,200 rows") || !strings.Contains(body, "ROC curve") {

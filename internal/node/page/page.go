@@ -75,8 +75,8 @@ type Page struct {
 	topics      cache[[]diskspace.TopicUsage]
 	versions    modelCaches[[]judge.VersionStatus]
 	histories   modelCaches[*history.Model]
-	evaluations modelCaches[*history.VersionEvaluation]
-	importance  modelCaches[*history.ColumnImportance]
+	evaluations modelCaches[*history.Evaluation]
+	importance  modelCaches[*history.Matters]
 
 	evaluating sync.Mutex // allows one evaluation at a time, because each loads a version in the judge
 

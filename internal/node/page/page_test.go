@@ -30,9 +30,9 @@ type cluster struct {
 	members    []wire.Session
 	versions   []judge.VersionStatus
 	contenders []wire.Contender
-	judged     history.GateRecords
+	judged     history.Judged
 	err        error
-	evaluation *history.VersionEvaluation // evaluation to return; nil simulates a topic with too few rows
+	evaluation *history.Evaluation // evaluation to return; nil simulates a topic with too few rows
 	calls      map[string]int
 }
 
@@ -57,23 +57,23 @@ func (c *cluster) Rivals(_ context.Context, model string) ([]wire.Contender, err
 	return c.contenders, c.err
 }
 
-func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*history.GateRecords, error) {
+func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*history.Judged, error) {
 	c.calls[history.VerbJudged+model]++
 	judged := c.judged
 	return &judged, c.err
 }
 
-func (c *cluster) Learned(context.Context, string) (progress.LearningCurve, error) {
+func (c *cluster) Learned(context.Context, string) (progress.Curve, error) {
 	c.calls[history.VerbLearned]++
-	return progress.LearningCurve{Windows: []progress.LossWindow{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
+	return progress.Curve{Windows: []progress.Window{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
 }
 
-func (c *cluster) Matters(_ context.Context, model string) (*history.ColumnImportance, error) {
+func (c *cluster) Matters(_ context.Context, model string) (*history.Matters, error) {
 	c.calls[history.VerbMatters+model]++
-	return &history.ColumnImportance{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
+	return &history.Matters{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
 }
 
-func (c *cluster) Curves(_ context.Context, model string) (*history.VersionEvaluation, error) {
+func (c *cluster) Curves(_ context.Context, model string) (*history.Evaluation, error) {
 	c.calls["curves"+model]++
 	if c.err == nil && c.evaluation == nil {
 		return nil, tidemill.ErrNotFound
@@ -275,7 +275,7 @@ func TestCatchUpTime(t *testing.T) {
 func TestCharts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
-		c.judged = history.GateRecords{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
+		c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
 		p := New(Config{Command: c, History: c})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)

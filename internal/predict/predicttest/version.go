@@ -100,7 +100,7 @@ func RandomVersionForSpec(tb testing.TB, spec tidemill.Spec, number int64, rows,
 		},
 		Spec: spec, SchemaIPC: schema,
 	}
-	if m.Plan.HasLearnedState() {
+	if m.Plan.Learns() {
 		if f.Transforms, err = m.Plan.NewState().AppendBinary(nil); err != nil {
 			tb.Fatal(err)
 		}
@@ -108,7 +108,7 @@ func RandomVersionForSpec(tb testing.TB, spec tidemill.Spec, number int64, rows,
 	r := rand.New(rand.NewPCG(uint64(number), 2))
 	var in engine.Inputs
 	state, err := m.Plan.LoadState(f.Transforms)
-	if !m.Plan.HasLearnedState() {
+	if !m.Plan.Learns() {
 		state, err = nil, nil
 	}
 	if err != nil {
@@ -118,7 +118,7 @@ func RandomVersionForSpec(tb testing.TB, spec tidemill.Spec, number int64, rows,
 		tb.Fatal(err)
 	}
 	for t, look := range engine.Lookups(nil, &engine.Scratch{}, &in, m.Engine) {
-		table := snapshot.VersionTable{TableSpec: m.Layout.Tables[t].TableSpec}
+		table := snapshot.Frozen{TableSpec: m.Layout.Tables[t].TableSpec}
 		for _, id := range look.Unique {
 			if id%4 != 0 { // leave out a quarter of the ids, to test unknown ones
 				table.IDs = append(table.IDs, id)
@@ -130,7 +130,7 @@ func RandomVersionForSpec(tb testing.TB, spec tidemill.Spec, number int64, rows,
 		f.Tables = append(f.Tables, table)
 	}
 	for _, t := range m.Layout.Tensors {
-		v := snapshot.VersionTensor{TensorSpec: t.TensorSpec}
+		v := snapshot.FrozenTensor{TensorSpec: t.TensorSpec}
 		for range t.Len() {
 			v.Values = append(v.Values, float32(r.NormFloat64()))
 		}

@@ -10,13 +10,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// DateOrder specifies whether the day or the month comes first in a date such as 01/02/2024.
-type DateOrder string
+// Order specifies whether the day or the month comes first in a date such as 01/02/2024.
+type Order string
 
 // Date orders. With the zero value, the order is inferred from the column's values.
 const (
-	DayFirst   DateOrder = "dmy"
-	MonthFirst DateOrder = "mdy"
+	DayFirst   Order = "dmy"
+	MonthFirst Order = "mdy"
 )
 
 // layouts lists common machine formats of times that contain month names. Go's parser also accepts fractional seconds
@@ -28,7 +28,7 @@ var eastern = strings.NewReplacer("年", "-", "月", "-", "日", "-", "년 ", "-
 
 // parseDateTime parses a date or time in any format common in tables. order resolves dates such as 01/02/2024. It does
 // not apply to dates that begin with the year or use dots as separators. A time without an offset is in UTC.
-func parseDateTime(b []byte, order DateOrder) (time.Time, bool) {
+func parseDateTime(b []byte, order Order) (time.Time, bool) {
 	if len(b) < 6 || len(b) > 40 {
 		return time.Time{}, false
 	}
@@ -70,7 +70,7 @@ func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 func hasDigit(b []byte) bool { return slices.ContainsFunc(b, isDigit) }
 
 // parseNumericDate parses a date of three numbers, optionally followed by a time of day.
-func parseNumericDate(b []byte, order DateOrder) (time.Time, bool) {
+func parseNumericDate(b []byte, order Order) (time.Time, bool) {
 	var n [3]int
 	var long [3]int
 	var sep byte

@@ -31,8 +31,8 @@ type typeInference struct {
 
 // A parseSettings holds the settings for parsing a column's text values.
 type parseSettings struct {
-	mark  byte      // decimal mark; 0 means a point
-	order DateOrder // order of day and month in dates
+	mark  byte  // decimal mark; 0 means a point
+	order Order // order of day and month in dates
 	// lossless rejects values that the numeric type would alter, such as 007, or 9007199254740993 as a float64. It is
 	// set if the type was inferred, not declared.
 	lossless bool
@@ -445,7 +445,7 @@ func (e *columnTypeEvidence) chooseType() (t arrow.DataType, why string) {
 // numberAndDateHints holds the notation of numbers and dates as implied by the options and the other columns.
 type numberAndDateHints struct {
 	mark      byte // decimal mark; 0 if it is unknown
-	order     DateOrder
+	order     Order
 	separator byte
 }
 

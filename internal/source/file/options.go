@@ -71,7 +71,7 @@ type Options struct {
 	// Decimal is the decimal mark in CSV and TSV files, a point or a comma; 0 infers it for each column.
 	Decimal byte
 	// Dates is the order of day and month in CSV and TSV files; "" infers it for each column.
-	Dates DateOrder
+	Dates Order
 	// FillShort fills the missing trailing fields of a CSV or TSV row with nulls, because some programs drop trailing
 	// separators. Without it, such a row is malformed.
 	FillShort bool
@@ -118,7 +118,7 @@ type Options struct {
 	MaxMemory int64
 	// Parquet opens Parquet files; nil means that this program does not read them. See
 	// package file/parquet.
-	Parquet RandomAccessOpener
+	Parquet Opener
 	// Workbook reads Excel workbooks; nil means that this program does not support them. Sheet names the sheet to read;
 	// "" selects the first one that contains a table.
 	Workbook WorkbookReader
@@ -131,8 +131,8 @@ type Options struct {
 	stored map[string]bool // the columns in Types that have their type from AddTopicTypes
 }
 
-// RandomAccessOpener opens a file in a format that needs random access. name is used in messages.
-type RandomAccessOpener func(name string, r io.ReaderAt, size int64, opts Options) (Rows, error)
+// Opener opens a file in a format that needs random access. name is used in messages.
+type Opener func(name string, r io.ReaderAt, size int64, opts Options) (Rows, error)
 
 // BadRow is a malformed row that was skipped.
 type BadRow struct {

@@ -235,7 +235,7 @@ func parseStringCell(b []byte, c *cell) string {
 	return ""
 }
 
-func parseTimestamp(unit arrow.TimeUnit, order DateOrder) parseFunc {
+func parseTimestamp(unit arrow.TimeUnit, order Order) parseFunc {
 	per := unitsPerSecond(unit)
 	return func(b []byte, c *cell) string {
 		if s, ok := parseTimestampFast(b); ok && per > 0 {

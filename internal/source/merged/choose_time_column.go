@@ -87,7 +87,7 @@ func countOutOfOrderPairs(ctx context.Context, s *tidemill.Spec, column string, 
 			if err != nil {
 				return 0, 0, err
 			}
-			all = append(all, clock.RowTimesMillis(nil, b.Rows)...)
+			all = append(all, clock.Times(nil, b.Rows)...)
 		}
 		for i, later := range all[(len(all)+1)/2:] {
 			if all[i] != feature.NoTime && later != feature.NoTime {

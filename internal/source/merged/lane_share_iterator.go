@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A LaneShareIterator iterates over the rows that an order.LaneShare selects from a span of the merged log, in the order of that log. It
+// A LaneShareIterator iterates over the rows that an order.Share selects from a span of the merged log, in the order of that log. It
 // is not safe for concurrent use.
 type LaneShareIterator struct {
 	// Slices lets Next end a batch early, if it can then return rows of one partition without copying them.
@@ -19,7 +19,7 @@ type LaneShareIterator struct {
 	// Columns selects the columns that the caller reads. A batch that is not copied has all columns.
 	Columns rows.Columns
 
-	share order.LaneShare
+	share order.Share
 	parts []partitionCursor
 	left  int64 // number of offsets in the share that Next has not yet returned
 	// These fields hold the LaneShareIterator's position in the span:
@@ -27,7 +27,7 @@ type LaneShareIterator struct {
 	//   - partition: the partition of the current entry
 	//   - pending: the number of offsets left in the current entry
 	//   - inRound: the number of ranks passed in the current round
-	picks            order.PartitionSequence
+	picks            order.Picks
 	partition        int
 	pending, inRound int64
 
@@ -37,7 +37,7 @@ type LaneShareIterator struct {
 }
 
 // newLaneShareIterator returns a LaneShareIterator that has no batches yet.
-func newLaneShareIterator(span order.Span, share order.LaneShare) *LaneShareIterator {
+func newLaneShareIterator(span order.Span, share order.Share) *LaneShareIterator {
 	v := &LaneShareIterator{share: share, picks: span.Picks, parts: make([]partitionCursor, len(span.From)), left: share.RowCountInSpan(span)}
 	for p, first := range span.From {
 		v.parts[p].next = first
@@ -78,7 +78,7 @@ func (v *LaneShareIterator) Next(first, most int64, mem memory.Allocator) (out t
 	end := first + min(most, v.left)
 	for s := v.share; out.Range.Next < end; {
 		if v.pending == 0 {
-			v.partition, v.pending, v.picks = v.picks.SplitFirstEntry()
+			v.partition, v.pending, v.picks = v.picks.First()
 		}
 		var n int64
 		switch q := &v.parts[v.partition]; {

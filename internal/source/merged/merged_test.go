@@ -52,7 +52,7 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 			must(topic.Append(ctx, rapid.IntRange(0, partitions-1).Draw(t, "p"), record(times...), ""))
 		}
 		info := must(topic.Info(ctx))
-		cfg, cache := ConfigToReproduceOrder(&byTime, schema, info.First, info.Next), new(RowCache)
+		cfg, cache := ConfigToReproduceOrder(&byTime, schema, info.First, info.Next), new(Cache)
 		cfg.Cache = cache
 		seq := must(NewSequencer(ctx, topic, info, cfg))
 		defer seq.Close()
@@ -62,14 +62,14 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 		}
 		type run struct {
 			span  order.Span
-			share order.LaneShare
+			share order.Share
 		}
 		var runs []run
 		for queue.Rows() >= lanes {
 			rows := rapid.Int64Range(1, min(7, queue.Rows()/lanes)).Draw(t, "step")
 			span := queue.Take(rows * lanes * rapid.Int64Range(1, queue.Rows()/lanes/rows).Draw(t, "rounds"))
 			for lane := range lanes {
-				runs = append(runs, run{span, order.LaneShare{Skip: lane * rows, Rows: rows, Every: rows * lanes}})
+				runs = append(runs, run{span, order.Share{Skip: lane * rows, Rows: rows, Every: rows * lanes}})
 			}
 		}
 		// In this test a row's time equals its position in the merged log. Each share must get the rows at its
@@ -80,7 +80,7 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 			v := must(f.Open(ctx, cache, r.span, r.share))
 			f.DropBeforeRank(rapid.Int64Range(0, total).Draw(t, "floor"))
 			if rapid.Bool().Draw(t, "drop") {
-				cache.DropBelowOffsets(r.span.From)
+				cache.Drop(r.span.From)
 			}
 			var got, want []int64
 			for i := range v.Left() {
@@ -103,8 +103,8 @@ func TestGapsAndBadRecordsKeepTheirRanks(t *testing.T) {
 		Range: tidemill.Range{First: 10, Next: 14}, Rows: record(1, 4), Offsets: []int64{10, 13}, Bad: []tidemill.BadRecord{{Offset: 12, Reason: "bad"}},
 	}}
 	f.parts[1].batches = []tidemill.Batch{{Range: tidemill.Range{Next: 2}, Rows: record(2, 3)}}
-	span := order.Span{Rank: 100, Rows: 6, From: tidemill.Cut{10, 0}, Picks: order.PartitionSequence{}.Append(0, 1).Append(1, 2).Append(0, 3)}
-	b := must(must(f.Open(t.Context(), nil, span, order.LaneShare{Rows: 6, Every: 6})).Next(100, 6, nil))
+	span := order.Span{Rank: 100, Rows: 6, From: tidemill.Cut{10, 0}, Picks: order.Picks{}.Append(0, 1).Append(1, 2).Append(0, 3)}
+	b := must(must(f.Open(t.Context(), nil, span, order.Share{Rows: 6, Every: 6})).Next(100, 6, nil))
 	if !slices.Equal(timesOf(b), []int64{1, 2, 3, 4}) || !slices.Equal(b.Offsets, []int64{100, 101, 102, 105}) || len(b.Bad) != 1 || b.Bad[0].Offset != 104 {
 		t.Fatalf("rows %v at %v, bad %v", timesOf(b), b.Offsets, b.Bad)
 	}
@@ -241,7 +241,7 @@ func TestSlicesHaveTheSameRows(t *testing.T) {
 			}
 		}
 		rows, lanes := rapid.SampledFrom([]int64{1, 100, sliceRows + 1}).Draw(t, "batch"), rapid.Int64Range(1, 2).Draw(t, "lanes")
-		share := order.LaneShare{Skip: rows * rapid.Int64Range(0, lanes-1).Draw(t, "lane"), Rows: rows, Every: rows * lanes}
+		share := order.Share{Skip: rows * rapid.Int64Range(0, lanes-1).Draw(t, "lane"), Rows: rows, Every: rows * lanes}
 		v := must(f.Open(t.Context(), nil, span, share))
 		defer v.Close()
 		v.Slices = true

@@ -16,7 +16,7 @@ import (
 // safe for concurrent use.
 type Reader struct {
 	seq   *Sequencer
-	cache *RowCache
+	cache *Cache
 	fetch *SpanFetcher
 	queue *order.SpanQueue
 }
@@ -24,7 +24,7 @@ type Reader struct {
 // NewReader starts reading the partitions at the offsets in cfg.From. info is the current state of the topic. The
 // caller closes the Reader, and then the topic.
 func NewReader(ctx context.Context, topic source.Topic, info source.Info, cfg Config) (*Reader, error) {
-	cfg.Cache = new(RowCache)
+	cfg.Cache = new(Cache)
 	seq, err := NewSequencer(ctx, topic, info, cfg)
 	if err != nil {
 		return nil, err
@@ -60,13 +60,13 @@ func (r *Reader) Next(ctx context.Context, most int64) (b tidemill.Batch, span o
 	}
 	r.queue.Add(next.Picks)
 	span = r.queue.Take(next.Rows)
-	v, err := r.fetch.Open(ctx, r.cache, span, order.LaneShare{Rows: span.Rows, Every: span.Rows})
+	v, err := r.fetch.Open(ctx, r.cache, span, order.Share{Rows: span.Rows, Every: span.Rows})
 	if err != nil {
 		return b, span, err
 	}
 	defer v.Close()
 	r.fetch.DropBeforeRank(span.Rank)
-	r.cache.DropBelowOffsets(r.queue.Cut())
+	r.cache.Drop(r.queue.Cut())
 	b, err = v.Next(span.Rank, span.Rows, nil)
 	return b, span, err
 }

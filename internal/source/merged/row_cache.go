@@ -11,16 +11,16 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A RowCache holds the rows that a job's Sequencer has read until they are trained, so that workers need not read them
+// A Cache holds the rows that a job's Sequencer has read until they are trained, so that workers need not read them
 // again. A row that is missing here costs only that second read. A nil Cache holds nothing. It is safe for concurrent
 // use.
-type RowCache struct {
+type Cache struct {
 	mu      sync.Mutex
 	parts   [][]tidemill.Batch // cached batches, indexed by partition, in offset order
 	sizes   [][]int            // size in bytes of each cached batch
 	bytes   int
-	trained int64         // the sum of the offsets that were last passed to DropBelowOffsets
-	dropped chan struct{} // closed by the next call of DropBelowOffsets; nil if no goroutine waits
+	trained int64         // the sum of the offsets that were last passed to Drop
+	dropped chan struct{} // closed by the next call of Drop; nil if no goroutine waits
 }
 
 // A Cache is full at cacheBytes plus cacheBytesEach per partition, because the merge needs a message from every
@@ -32,10 +32,10 @@ const (
 )
 
 // capacity returns the size in bytes at which the cache is full. The caller holds mu.
-func (c *RowCache) capacity() int { return cacheBytes + cacheBytesEach*len(c.parts) }
+func (c *Cache) capacity() int { return cacheBytes + cacheBytesEach*len(c.parts) }
 
 // full reports whether the cache has reached its capacity.
-func (c *RowCache) full() bool {
+func (c *Cache) full() bool {
 	if c == nil {
 		return false
 	}
@@ -44,8 +44,8 @@ func (c *RowCache) full() bool {
 	return c.bytes >= c.capacity()
 }
 
-// WaitWhileFull blocks while the cache is full and the rows that DropBelowOffsets has released end before the given sum of offsets.
-func (c *RowCache) WaitWhileFull(ctx context.Context, trained int64) error {
+// WaitWhileFull blocks while the cache is full and the rows that Drop has released end before the given sum of offsets.
+func (c *Cache) WaitWhileFull(ctx context.Context, trained int64) error {
 	for c.full() {
 		c.mu.Lock()
 		if c.trained >= trained || c.bytes < c.capacity() {
@@ -67,7 +67,7 @@ func (c *RowCache) WaitWhileFull(ctx context.Context, trained int64) error {
 }
 
 // add takes ownership of a batch and caches it if it fits.
-func (c *RowCache) add(b tidemill.Batch) {
+func (c *Cache) add(b tidemill.Batch) {
 	if c == nil {
 		b.Rows.Release()
 		return
@@ -87,7 +87,7 @@ func (c *RowCache) add(b tidemill.Batch) {
 }
 
 // get returns the batches that hold the offsets rng of a partition, or nil if some are missing. The caller releases them.
-func (c *RowCache) get(p int, rng tidemill.Range) []tidemill.Batch {
+func (c *Cache) get(p int, rng tidemill.Range) []tidemill.Batch {
 	if c == nil {
 		return nil
 	}
@@ -99,12 +99,12 @@ func (c *RowCache) get(p int, rng tidemill.Range) []tidemill.Batch {
 	return batchesCovering(c.parts[p], rng)
 }
 
-// parcelBytes is the desired size of a batch from RowCache.Read.
+// parcelBytes is the desired size of a batch from Cache.Read.
 const parcelBytes = 1 << 20
 
 // Read yields the rows that share selects from a span, at offsets that count from 0. A batch is valid until the next
 // one is requested. Read ends early if the cache lacks a row of the span.
-func (c *RowCache) Read(span order.Span, share order.LaneShare, want rows.Columns) iter.Seq[tidemill.Batch] {
+func (c *Cache) Read(span order.Span, share order.Share, want rows.Columns) iter.Seq[tidemill.Batch] {
 	return func(yield func(tidemill.Batch) bool) {
 		v := newLaneShareIterator(span, share)
 		defer v.Close()
@@ -153,8 +153,8 @@ func batchesCovering(batches []tidemill.Batch, rng tidemill.Range) []tidemill.Ba
 	return slices.Clone(batches[first:next])
 }
 
-// DropBelowOffsets releases the cached rows below the given offsets, one offset per partition.
-func (c *RowCache) DropBelowOffsets(below tidemill.Cut) {
+// Drop releases the cached rows below the given offsets, one offset per partition.
+func (c *Cache) Drop(below tidemill.Cut) {
 	if c == nil {
 		return
 	}
@@ -171,7 +171,7 @@ func (c *RowCache) DropBelowOffsets(below tidemill.Cut) {
 }
 
 // dropPartitionBelow releases a partition's batches below an offset. The caller holds mu.
-func (c *RowCache) dropPartitionBelow(p int, below int64) {
+func (c *Cache) dropPartitionBelow(p int, below int64) {
 	n := 0
 	for ; n < len(c.parts[p]) && c.parts[p][n].Range.Next <= below; n++ {
 		c.parts[p][n].Rows.Release()
@@ -181,7 +181,7 @@ func (c *RowCache) dropPartitionBelow(p int, below int64) {
 }
 
 // Clear releases all rows.
-func (c *RowCache) Clear() {
+func (c *Cache) Clear() {
 	if c == nil {
 		return
 	}
@@ -192,16 +192,16 @@ func (c *RowCache) Clear() {
 	}
 }
 
-// RowCachesByJob holds the Cache of each job whose Sequencer runs in this process. Its zero value is empty, and a nil pointer has no Cache
+// Caches holds the Cache of each job whose Sequencer runs in this process. Its zero value is empty, and a nil pointer has no Cache
 // for any job. It is safe for concurrent use.
-type RowCachesByJob struct{ byLineage sync.Map }
+type Caches struct{ byLineage sync.Map }
 
 // Open returns a new Cache for the job with the given lineage, and a function that removes and clears the Cache.
-func (s *RowCachesByJob) Open(lineage string) (c *RowCache, remove func()) {
+func (s *Caches) Open(lineage string) (c *Cache, remove func()) {
 	if s == nil {
 		return nil, func() {}
 	}
-	c = new(RowCache)
+	c = new(Cache)
 	s.byLineage.Store(lineage, c)
 	return c, func() {
 		s.byLineage.CompareAndDelete(lineage, c)
@@ -209,12 +209,12 @@ func (s *RowCachesByJob) Open(lineage string) (c *RowCache, remove func()) {
 	}
 }
 
-// ForJob returns the Cache for a job's lineage, or nil.
-func (s *RowCachesByJob) ForJob(lineage string) *RowCache {
+// Of returns the Cache for a job's lineage, or nil.
+func (s *Caches) Of(lineage string) *Cache {
 	if s == nil {
 		return nil
 	}
 	c, _ := s.byLineage.Load(lineage)
-	cache, _ := c.(*RowCache)
+	cache, _ := c.(*Cache)
 	return cache
 }

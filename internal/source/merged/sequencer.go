@@ -42,12 +42,12 @@ const (
 type Config struct {
 	order.MergeConfig
 	// Clock reads the rows' event times; nil orders the rows only by the time at which they were written.
-	Clock *feature.EventTimeReader
+	Clock *feature.Clock
 	// Hold is how long a new row that belongs to no source.Write waits for earlier rows to arrive in other partitions.
 	// The rows of a Write wait until all of them have arrived.
 	Hold time.Duration
 	// Cache receives the rows that the Sequencer reads; it may be nil.
-	Cache *RowCache
+	Cache *Cache
 }
 
 // ConfigForJob returns the Config by which a job merges a topic of this schema.
@@ -179,7 +179,7 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 		_, a.end = r.Buffered()
 		stamps = stamps[:0]
 		if s.cfg.Clock != nil {
-			times = s.cfg.Clock.RowTimesMillis(times, a.Rows)
+			times = s.cfg.Clock.Times(times, a.Rows)
 		}
 		if from, ok := r.(source.WriteStampReader); ok {
 			stamps = from.AppendStamps(stamps)
@@ -240,7 +240,7 @@ func (s *Sequencer) Close() {
 
 // SequencerResult is a result of Sequencer.Next.
 type SequencerResult struct {
-	Picks order.PartitionSequence
+	Picks order.Picks
 	Rows  int64 // number of offsets in Picks
 	// Arrived is the time at which the Sequencer received the oldest of the rows.
 	Arrived time.Time

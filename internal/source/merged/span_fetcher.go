@@ -142,7 +142,7 @@ func (f *SpanFetcher) readRange(ctx context.Context, p int, rng tidemill.Range) 
 
 // Open waits for the rows of a span of the merged log, and returns a LaneShareIterator of the subset that share selects, such as one
 // worker's batches. Rows found in cache are not read from the topic. The caller closes the LaneShareIterator.
-func (f *SpanFetcher) Open(ctx context.Context, cache *RowCache, span order.Span, share order.LaneShare) (*LaneShareIterator, error) {
+func (f *SpanFetcher) Open(ctx context.Context, cache *Cache, span order.Span, share order.Share) (*LaneShareIterator, error) {
 	f.mu.Lock()
 	if n := len(f.marks); n == 0 || f.marks[n-1].Rank < span.Rank {
 		f.marks = append(f.marks, order.Span{Rank: span.Rank, From: span.From})

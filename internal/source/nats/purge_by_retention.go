@@ -32,7 +32,7 @@ func (s *Stream) openPartition(ctx context.Context, topicName string, number int
 }
 
 // DropRowsToFreeSpace drops the oldest rows that no job needs, until the given number of bytes is free or no such rows are left. It
-// returns the bytes freed. diskspace.RetentionClaims defines which rows may be dropped.
+// returns the bytes freed. diskspace.Claims defines which rows may be dropped.
 //
 // The argument exclusive means that no other process uses the server, which may be completely full. Rows are then
 // purged before the purge is recorded in the bucket.
@@ -180,7 +180,7 @@ func (p *partition) retentionFloor(ctx context.Context, unread bool) (int64, err
 	}
 	c := r.retentionClaims(p.p)
 	c.Yields = c.Yields || unread
-	return c.FirstOffsetToKeep(), nil
+	return c.Floor(), nil
 }
 
 // formerRetentionHoldersCut returns the highest offsets that a topic's former retention holders, such as finished jobs, had reached, or nil

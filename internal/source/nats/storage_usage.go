@@ -87,7 +87,7 @@ func (s *Stream) fillRetentionClaims(ctx context.Context, name string, parts []*
 		return err
 	}
 	for _, p := range parts {
-		p.RetentionClaims = who.retentionClaims(p.Partition)
+		p.Claims = who.retentionClaims(p.Partition)
 		if p.Partition < len(r.Floor) {
 			p.First = r.Floor[p.Partition]
 		}
@@ -137,8 +137,8 @@ func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string
 }
 
 // retentionClaims returns the constraints that retention holders and the retention policy put on dropping rows of partition p.
-func (r retentionHolders) retentionClaims(p int) diskspace.RetentionClaims {
-	c := diskspace.RetentionClaims{Yields: r.yields}
+func (r retentionHolders) retentionClaims(p int) diskspace.Claims {
+	c := diskspace.Claims{Yields: r.yields}
 	if p < len(r.done) {
 		c.Read = r.done[p]
 	}
@@ -181,7 +181,7 @@ func (s *Stream) diagnoseOutOfSpace(ctx context.Context) outOfSpaceDiagnosis {
 	if parts, err := s.Use(ctx, 0); err == nil {
 		free := int64(0)
 		for _, p := range parts {
-			free += p.DeletableBytes()
+			free += p.Free()
 		}
 		now.canFree = free > maxMessageBytes
 		if all := diskspace.UsageByTopic(parts); len(all) > 0 && all[0].Stay > 0 {

@@ -138,7 +138,7 @@ func (p *Driver) storeRivalAsNextVersion(ctx context.Context, rv *rival) (bool, 
 	if files == nil {
 		return false, err
 	}
-	files = files.WithLayersMerged() // the copy must outlive the rival's files
+	files = files.Flat() // the copy must outlive the rival's files
 	v := &files.Version
 	v.Model, v.CopyOf, v.Parent, files.Over = p.cfg.Gate.Model, number, champion, champion
 	err = registry.AddVersion(ctx, p.cfg.Records.Bucket, files)

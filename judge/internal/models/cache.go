@@ -21,15 +21,15 @@ var ErrOtherJob = errors.New("a new version belongs to another job")
 // Cache holds the loaded versions of a model. It belongs to one goroutine.
 type Cache struct {
 	bucket   *blob.Bucket
-	tables   *snapshot.VersionTableCache
+	tables   *snapshot.Cache
 	model    string
-	isolator engine.SubprocessCompiler
+	isolator engine.Isolator
 	log      *slog.Logger
 	scorers  map[int64]*predict.Scorer
 }
 
 // New returns an empty cache. tables and isolator may be nil.
-func New(b *blob.Bucket, tables *snapshot.VersionTableCache, model string, isolator engine.SubprocessCompiler, log *slog.Logger) *Cache {
+func New(b *blob.Bucket, tables *snapshot.Cache, model string, isolator engine.Isolator, log *slog.Logger) *Cache {
 	return &Cache{bucket: b, tables: tables, model: model, isolator: isolator, log: log, scorers: map[int64]*predict.Scorer{}}
 }
 
@@ -109,7 +109,7 @@ func (c *Cache) Clear() {
 
 // LoadAndCheckVersion loads a version as serving does, and makes the checks that need no rows. The model is nil if the version does not load;
 // otherwise the caller closes it.
-func LoadAndCheckVersion(files *snapshot.VersionFiles, isolator engine.SubprocessCompiler) (gate.Mechanics, *predict.Model) {
+func LoadAndCheckVersion(files *snapshot.VersionFiles, isolator engine.Isolator) (gate.Mechanics, *predict.Model) {
 	checks := gate.Mechanics{Integrity: gate.FindingOf(nil)}
 	m, err := predict.LoadWithCrashIsolation(files, isolator)
 	if err == nil {

@@ -109,7 +109,7 @@ func (r *Relay) mergedDeltasSince(sent int64) (*delta.Delta, error) {
 			continue
 		}
 		var err error
-		if all, err = p.CombineWithNext(all); err != nil {
+		if all, err = p.Then(all); err != nil {
 			return nil, err
 		}
 	}

@@ -63,7 +63,7 @@ func (r *Relay) alignDeltasWithBase(ctx context.Context, d *delta.Delta) error {
 	r.mu.Unlock()
 	b := &r.base
 	switch {
-	case !d.CanUpdateVersion(b.lineage, b.classes) || !b.serves && !b.shadow:
+	case !d.Fits(b.lineage, b.classes) || !b.serves && !b.shadow:
 		return r.setDeltaGapReason(nil)
 	case len(pieces) == 0: // the newest delta alone exceeded the size limit
 		return r.setDeltaGapReason(b.errTooManyChanges())
@@ -90,11 +90,11 @@ func (r *Relay) alignDeltasWithBase(ctx context.Context, d *delta.Delta) error {
 	if err != nil {
 		return r.setDeltaGapReason(err)
 	}
-	bridge := &delta.Delta{Metadata: delta.Metadata{Generation: pieces[at].Generation, From: b.cut, Cut: m.Cut}}
+	bridge := &delta.Delta{Facts: delta.Facts{Generation: pieces[at].Generation, From: b.cut, Cut: m.Cut}}
 	for _, c := range changes {
 		bridge.Tables = append(bridge.Tables, delta.Table{Dim: c.Dim, IDs: c.IDs, Weights: c.Values, Gone: c.Gone})
 	}
-	joined, err := bridge.CombineWithNext(pieces[at].Delta)
+	joined, err := bridge.Then(pieces[at].Delta)
 	if err != nil {
 		return r.setDeltaGapReason(err)
 	}
@@ -118,7 +118,7 @@ func (r *Relay) newestSnapshotInBuffer(ctx context.Context, pieces []mergedDelta
 		if m, err = snapshot.ReadManifest(ctx, chain, n); err != nil || m.Fence != nil || m.Lineage != newest.Lineage {
 			continue
 		}
-		if at := slices.IndexFunc(pieces, func(p mergedDelta) bool { return p.CanApplyAtCut(0, m.Cut) }); at >= 0 {
+		if at := slices.IndexFunc(pieces, func(p mergedDelta) bool { return p.Follows(0, m.Cut) }); at >= 0 {
 			return m, at, nil
 		}
 		if delta.IsCutBetween(nil, m.Cut, newest.Cut) { // this snapshot and all older ones lie before all pieces

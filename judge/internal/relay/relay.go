@@ -23,8 +23,8 @@ import (
 type Config struct {
 	Bucket   *blob.Bucket
 	Model    string
-	Tables   *snapshot.VersionTableCache // cache of tables shared within the process; may be nil
-	Isolator engine.SubprocessCompiler   // runs engines that may crash in a child process; may be nil
+	Tables   *snapshot.Cache // cache of tables shared within the process; may be nil
+	Isolator engine.Isolator // runs engines that may crash in a child process; may be nil
 	Logger   *slog.Logger
 	GapBegan func() // called when the deltas no longer reach back to the base version; may be nil
 }
@@ -167,7 +167,7 @@ func (r *Relay) bufferDelta(d *delta.Delta) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seq++
-	if n := len(r.pieces); n > 0 && (d.Lineage != r.pieces[n-1].Lineage || !d.CanApplyAtCut(r.pieces[n-1].Generation, r.pieces[n-1].Cut)) {
+	if n := len(r.pieces); n > 0 && (d.Lineage != r.pieces[n-1].Lineage || !d.Follows(r.pieces[n-1].Generation, r.pieces[n-1].Cut)) {
 		r.pieces = nil
 	}
 	// A replica may still have the previous base, and needs the deltas after it.
@@ -204,7 +204,7 @@ func (r *Relay) mergeBufferedDeltas() {
 		if a.over != b.over || (a.last > r.passed) != (b.last > r.passed) || a.Rows() > 2*b.Rows() {
 			return
 		}
-		both, err := a.CombineWithNext(b.Delta)
+		both, err := a.Then(b.Delta)
 		if err != nil {
 			return
 		}
@@ -216,10 +216,10 @@ func (r *Relay) mergeBufferedDeltas() {
 // caller holds r.work.
 func (r *Relay) applyNewestDelta(ctx context.Context, d *delta.Delta) (err error) {
 	var next *predict.Model
-	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.CanApplyAtCut(r.generation, r.state.Version().Cut)
+	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.Follows(r.generation, r.state.Version().Cut)
 	if continues {
 		next, err = r.state.WithDelta(d, r.versionToRebaseOnto(ctx))
-	} else if d.CanUpdateVersion(r.base.lineage, r.base.classes) {
+	} else if d.Fits(r.base.lineage, r.base.classes) {
 		next, err = r.loadWithDeltas(ctx)
 	}
 	if next != nil {
@@ -334,7 +334,7 @@ func (r *Relay) loadWithDeltas(ctx context.Context) (*predict.Model, error) {
 	for len(pieces) > 0 && delta.IsCutBetween(nil, pieces[0].Cut, r.base.cut) { // the base version already includes this piece
 		pieces = pieces[1:]
 	}
-	if len(pieces) == 0 || !pieces[0].CanApplyAtCut(0, r.base.cut) {
+	if len(pieces) == 0 || !pieces[0].Follows(0, r.base.cut) {
 		return nil, nil
 	}
 	stored, err := r.loadBaseVersion(ctx)

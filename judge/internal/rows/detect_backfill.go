@@ -77,7 +77,7 @@ func (r *Reader) backfilledRows(b tidemill.Batch) (old []bool) {
 		return nil
 	}
 	limit := r.Present.Time - (historyAge + r.Spec.Time.MaxOutOfOrder).Milliseconds()
-	for i, ms := range r.clock.RowTimesMillis(nil, b.Rows) {
+	for i, ms := range r.clock.Times(nil, b.Rows) {
 		if ms != feature.NoTime && ms < limit && b.Offset(i) >= PartitionOffsetInCut(r.Present.Cut, b.Partition) {
 			if old == nil {
 				old = make([]bool, b.Rows.NumRows())

@@ -91,7 +91,7 @@ func (r *Reader) MonitorInputDrift(b tidemill.Batch) {
 		b = FilterBatch(b, func(i int) bool { return !old[i] })
 		defer b.Rows.Release()
 	}
-	rows := feature.DropRows(b.Rows, r.plan.ExcludedRows(b.Rows))
+	rows := feature.DropRows(b.Rows, r.plan.Excluded(b.Rows))
 	defer rows.Release()
 	columns := r.inputColumns()
 	early, _ := d.events.state()
@@ -161,7 +161,7 @@ func (r *Reader) monitorUnlabelledTopicDrift(ctx context.Context, stream *tidemi
 		}
 		b := SampleBatch(all, sampler.nextSampleRate(all.Rows.NumRows(), time.Now()))
 		all.Rows.Release()
-		rows := feature.DropRows(b.Rows, plan.ExcludedRows(b.Rows))
+		rows := feature.DropRows(b.Rows, plan.Excluded(b.Rows))
 		r.drift.events.add(r, columns, "", info.Partitions, rows, nil)
 		rows.Release()
 		b.Rows.Release()

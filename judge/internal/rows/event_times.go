@@ -9,7 +9,7 @@ import (
 
 // EventTimesOfBatch returns the event time of each row of b in Unix milliseconds, or feature.NoTime. It is empty if the job has no time column.
 func (r *Reader) EventTimesOfBatch(b tidemill.Batch) []int64 {
-	return r.plan.RowTimesMillis(nil, b.Rows)
+	return r.plan.Times(nil, b.Rows)
 }
 
 // ReadEventTimes returns the event times of the rows in one range per partition, as far as the topic still has them. It computes no windows.
@@ -34,7 +34,7 @@ func (r *Reader) readEventTimes(ctx context.Context, ranges []tidemill.Range) (t
 			if err != nil {
 				return nil, err
 			}
-			times = append(times, r.clock.RowTimesMillis(nil, b.Rows)...)
+			times = append(times, r.clock.Times(nil, b.Rows)...)
 		}
 	}
 	return times, nil

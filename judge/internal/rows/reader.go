@@ -57,12 +57,12 @@ type Reader struct {
 	Unreadable error
 
 	cfg     Config
-	plan    *feature.Plan            // the job's feature plan; nil if the topic cannot be read
-	windows *windowed.Plan           // the job's windowed columns; nil if it has none
-	length  tidemill.Cut             // lower bound on the topic's end offsets
-	learned tidemill.Cut             // Baseline has learned the rows before this cut
-	tail    *followState             // state of Follow; nil unless the reader is following
-	clock   *feature.EventTimeReader // reads the job's time column, named or inferred; nil if the job has none
+	plan    *feature.Plan  // the job's feature plan; nil if the topic cannot be read
+	windows *windowed.Plan // the job's windowed columns; nil if it has none
+	length  tidemill.Cut   // lower bound on the topic's end offsets
+	learned tidemill.Cut   // Baseline has learned the rows before this cut
+	tail    *followState   // state of Follow; nil unless the reader is following
+	clock   *feature.Clock // reads the job's time column, named or inferred; nil if the job has none
 	drift   driftDetectors
 	history backfillDetector
 	sampler sampler

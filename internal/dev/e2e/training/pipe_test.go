@@ -62,7 +62,7 @@ func TestScoredTopic(t *testing.T) {
 	s.Read("scored", func(rec arrow.RecordBatch) {
 		for i := range int(rec.NumRows()) {
 			if at == 0 {
-				if table, err = plan.Batch(plan.NewPages(), logs[p]); err != nil {
+				if table, err = plan.Batch(plan.Pages(), logs[p]); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -66,9 +66,9 @@ func warmStartWindows(t *testing.T, from, to string) {
 			t.Fatalf("%s: %v, %v", name, past, err)
 		}
 		for p, l := range logs {
-			pages := plan.NewPages()
+			pages := plan.Pages()
 			for _, rows := range []arrow.RecordBatch{l.before, l.after} {
-				if err := plan.AddRowsToPages(pages, rows); err != nil {
+				if err := plan.Note(pages, rows); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -114,7 +114,7 @@ func TestRememberedAlike(t *testing.T) {
 	var pages []*windowed.Pages
 	for p := range 2 {
 		logs = append(logs, e2e.RandomPayments(r, p, n))
-		pages = append(pages, plan.NewPages())
+		pages = append(pages, plan.Pages())
 		table, err := plan.Batch(pages[p], logs[p])
 		if err != nil {
 			t.Fatal(err)
@@ -214,7 +214,7 @@ func TestRememberedAlike(t *testing.T) {
 		if err != nil || brought.Predictions[0] != should[0] {
 			t.Errorf("with the columns it says %v, %v", brought.Predictions, err)
 		}
-		made := plan.ComputedColumnNames()
+		made := plan.Made()
 		shown, err := c.Explain(s.Ctx, "fraud", "", names, next, made, oipclient.NoDetail)
 		if err != nil {
 			t.Fatal(err)
@@ -394,7 +394,7 @@ gate: {mode: "off"}
 	}
 	for p := range 2 {
 		logs = append(logs, e2e.RandomPayments(r, p, 500))
-		table, err := plan.Batch(plan.NewPages(), logs[p])
+		table, err := plan.Batch(plan.Pages(), logs[p])
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -69,10 +69,10 @@ func TestDecimalsLater(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fresh, next := plan.NewPages(), e2e.RandomPayments(r, 0, 20)
+	fresh, next := plan.Pages(), e2e.RandomPayments(r, 0, 20)
 	var sum, ten, three float64
 	s.Read("fraud", func(rec arrow.RecordBatch) {
-		if err := plan.AddRowsToPages(fresh, rec); err != nil {
+		if err := plan.Note(fresh, rec); err != nil {
 			t.Fatal(err)
 		}
 		for i := range int(rec.NumRows()) {

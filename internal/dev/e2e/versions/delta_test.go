@@ -99,7 +99,7 @@ func follow(ctx context.Context, s *e2e.System, model string, rows arrow.RecordB
 		}
 		for _, n := range slices.Backward(numbers) {
 			files, err := snapshot.ReadVersion(ctx, s.Bucket(), model, n)
-			if err != nil || !d.CanApplyAtCut(0, files.Version.Cut) {
+			if err != nil || !d.Follows(0, files.Version.Cut) {
 				continue
 			}
 			if m, err := predict.Load(files); err == nil {
@@ -111,7 +111,7 @@ func follow(ctx context.Context, s *e2e.System, model string, rows arrow.RecordB
 	for ctx.Err() == nil {
 		if j := s.Judge(); j != nil {
 			_ = j.Follow(ctx, model, func(d *delta.Delta) error {
-				if now == nil || !d.CanApplyAtCut(generation, now.Version().Cut) {
+				if now == nil || !d.Follows(generation, now.Version().Cut) {
 					if now = versions(d); now == nil {
 						return tidemill.ErrConflict
 					}

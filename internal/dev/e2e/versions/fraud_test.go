@@ -171,7 +171,7 @@ func sameRows(t *testing.T, s *e2e.System, sp *tidemill.Spec) {
 				if plan, err = windowed.Compile(sp, rows.Schema(), nil); err != nil {
 					t.Fatal(err)
 				}
-				pages = plan.NewPages()
+				pages = plan.Pages()
 			}
 			made, err := plan.Batch(pages, rows)
 			if err != nil {

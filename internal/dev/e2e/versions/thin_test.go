@@ -119,7 +119,7 @@ func (w *wideRun) nextVersion() *snapshot.VersionManifest {
 		return v != nil && v.Version.Examples == w.total
 	})
 	whole := w.answers(snapshot.BuildVersion(w.Ctx, w.Bucket(), m))
-	if v.Format != snapshot.ThinFormat || !sameAnswers(w.answers(new(snapshot.VersionTableCache).ReadVersionFiles(w.Ctx, w.Bucket(), v, nil)), whole) {
+	if v.Format != snapshot.ThinFormat || !sameAnswers(w.answers(new(snapshot.Cache).ReadFiles(w.Ctx, w.Bucket(), v, nil)), whole) {
 		w.T.Fatalf("version %d has format %d, or predicts other bits than its snapshot", v.Version.Number, v.Format)
 	}
 	return v
@@ -136,7 +136,7 @@ func TestThinVersions(t *testing.T) {
 	var v *snapshot.VersionManifest
 	thin := 0
 	for range 6 {
-		if v = w.nextVersion(); v.UnsharedBytes() < v.Weights()/8 {
+		if v = w.nextVersion(); v.Written() < v.Weights()/8 {
 			thin++
 		}
 	}

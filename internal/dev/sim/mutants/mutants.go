@@ -181,7 +181,7 @@ var mutants = []mutant{
 		`		for i, e := range c.gathered {`, `		slices.Reverse(c.gathered)
 		for i, e := range c.gathered {`}}, nil, false},
 	{"a lane misses the round's first row", []sourceEdit{{"internal/order/round_sizes.go",
-		`LaneShare{Rows: s.Skip, Every: s.Every}`, `LaneShare{Skip: 1, Rows: max(0, s.Skip-1), Every: s.Every}`}}, nil, false},
+		`Share{Rows: s.Skip, Every: s.Every}`, `Share{Skip: 1, Rows: max(0, s.Skip-1), Every: s.Every}`}}, nil, false},
 	{"lanes one round too stale", []sourceEdit{{"trainer/core/lanes.go",
 		`int64(c.cfg.Staleness)+1-c.unfinishedRounds()`, `int64(c.cfg.Staleness)+2-c.unfinishedRounds()`}}, []string{"-staleness", "2"}, false},
 	{"lanes keep their epochs when the topic grows", []sourceEdit{{"trainer/core/lanes.go",

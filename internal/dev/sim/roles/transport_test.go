@@ -62,7 +62,7 @@ func (w psConn) Push(ctx context.Context, req *wire.PushRequest) error {
 	return w.c.call(ctx, w.from, w.to, func(ctx context.Context) error { return w.to.ps.Push(ctx, req) })
 }
 
-func (w psConn) Fence(ctx context.Context, req *wire.FenceRequest) (held wire.PartitionProgress, err error) {
+func (w psConn) Fence(ctx context.Context, req *wire.FenceRequest) (held wire.Held, err error) {
 	err = w.c.call(ctx, w.from, w.to, func(ctx context.Context) (err error) {
 		held, err = w.to.ps.Fence(ctx, req)
 		return err
@@ -70,7 +70,7 @@ func (w psConn) Fence(ctx context.Context, req *wire.FenceRequest) (held wire.Pa
 	return held, err
 }
 
-func (w psConn) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (out wire.WrittenSnapshotPart, err error) {
+func (w psConn) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (out wire.Written, err error) {
 	err = w.c.call(ctx, w.from, w.to, func(ctx context.Context) (err error) {
 		out, err = w.to.ps.Snapshot(ctx, req, func() {
 			if !w.from.dead.Load() && w.to.ctx.Err() == nil {
@@ -82,7 +82,7 @@ func (w psConn) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked 
 	return out, err
 }
 
-func (w psConn) Changes(ctx context.Context, req *wire.DeltaPartRequest, marked func()) (out *delta.Delta, err error) {
+func (w psConn) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (out *delta.Delta, err error) {
 	err = w.c.call(ctx, w.from, w.to, func(ctx context.Context) (err error) {
 		out, err = w.to.ps.Changes(ctx, req, func() {
 			if !w.from.dead.Load() && w.to.ctx.Err() == nil {
@@ -106,11 +106,11 @@ func (w psConn) Counts(ctx context.Context, job string) (wire.Status, error) {
 	return w.Status(ctx, job)
 }
 
-func (w psConn) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
+func (w psConn) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	return w.c.call(ctx, w.from, w.to, func(ctx context.Context) error { return w.to.ps.Adopt(ctx, req) })
 }
 
-func (w psConn) Copy(ctx context.Context, req *wire.CopyShardRequest, piece func(*wire.ShardStateChunk) error) error {
+func (w psConn) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
 	return w.c.call(ctx, w.from, w.to, func(ctx context.Context) error { return w.to.ps.Copy(ctx, req, piece) })
 }
 
