@@ -236,6 +236,8 @@ func (c *cutter) cutEvery(n int) {
 func TestLostAnswers(t *testing.T) {
 	t.Parallel()
 	b := start(t, broker.Config{Listen: ":0"})
+	// Create the bucket and the topic with the default time limit. On a busy machine that takes longer than the short limit below allows.
+	direct := make1(t, stream(t, connect(t, b), nats.Config{}))
 	cut := newCutter(t, strings.TrimPrefix(b.URL(), "nats://"))
 	s := stream(t, dial(t, "nats://"+cut.l.Addr().String()), nats.Config{AttemptTimeout: 200 * time.Millisecond})
 	top := make1(t, s)
@@ -257,7 +259,6 @@ func TestLostAnswers(t *testing.T) {
 			t.Fatalf("row %d has id %d", i, id)
 		}
 	}
-	direct := make1(t, stream(t, connect(t, b), nats.Config{}))
 	if in, err := direct.Info(ctx); err != nil || in.Next[0] != n {
 		t.Errorf("%+v %v", in, err)
 	}
