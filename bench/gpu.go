@@ -152,7 +152,7 @@ func (cfg *GPUConfig) measure(r *report.Report, m gpuBenchmarkModel) error {
 	return nil
 }
 
-// randomBatchAndParams generates a batch whose ids are as skewed as those of clicks, and random parameters for it.
+// randomBatchAndParams generates a batch and random parameters. The ids are as skewed as the ids in the workload clicks.
 func randomBatchAndParams(m engine.Model, seed uint64, n, fields, width int) (*engine.Inputs, []engine.Lookup, *engine.Params) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	ids := zipf{n: 1 << 20, s: 1.1}

@@ -207,7 +207,7 @@ func checkVersionLoads(v *snapshot.VersionFiles) error {
 	return m.CheckFinite()
 }
 
-// compareVersionWithSnapshot compares the tables of a stored version with those of its snapshot.
+// compareVersionWithSnapshot compares a stored version's tables with the snapshot's tables.
 func compareVersionWithSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, v *snapshot.VersionFiles) error {
 	whole, err := snapshot.BuildVersion(ctx, b, m)
 	if err != nil {

@@ -100,7 +100,7 @@ func (t *peerProcess) forwardOutputUntilExit(ctx context.Context, messages chan<
 	send(peerProcessMessage{from: t, ended: why})
 }
 
-// coordinatePeerProcesses answers the tasks' requests until one prints the result. The result's bytes, processor time and memory are those of
+// coordinatePeerProcesses answers the tasks' requests until one task prints the result. The result's bytes, processor time and memory cover
 // all tasks, and the processor time includes the proxies.
 func coordinatePeerProcesses(ctx context.Context, messages <-chan peerProcessMessage, network *delaynet.Network, pids []int) (*trainingPassResult, error) {
 	var proxies []*delaynet.Proxy

@@ -174,7 +174,7 @@ func (c *settingsChooser) suggestAnomalyKeyColumns(schema *arrow.Schema, parts [
 	}
 }
 
-// CopyNumericTransforms gives the numbers of s that have no steps those of the same features in was.
+// CopyNumericTransforms copies transform steps from the spec was to each numeric feature of s that has no steps.
 func CopyNumericTransforms(s, was *tidemill.Spec) {
 	for i := range s.Features {
 		f := &s.Features[i]

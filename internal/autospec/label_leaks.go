@@ -269,7 +269,7 @@ func (l *leakCheck) explainedVarianceShare(groups []string) float64 {
 	return 1 - loss/base
 }
 
-// rSquaredOfRowDifferences returns the squared correlation between the row-to-row changes of the label and those of a column.
+// rSquaredOfRowDifferences returns the squared correlation between the label's row-to-row changes and a column's row-to-row changes.
 func (l *leakCheck) rSquaredOfRowDifferences(x, before *column) float64 {
 	var n, xx, yy, xy float64
 	for k, i := range l.at {

@@ -118,7 +118,7 @@ func (c *AnomalyScanner) Add(ctx context.Context, rows arrow.RecordBatch) error 
 	return c.flush()
 }
 
-// computeWindowsAndFilter computes the windowed aggregates of rows, and finds those that the job counts.
+// computeWindowsAndFilter computes the windowed aggregates of rows, and finds the rows that the job counts.
 func (c *AnomalyScanner) computeWindowsAndFilter(rows arrow.RecordBatch) (*scannedBatch, error) {
 	n := int(rows.NumRows())
 	b := &scannedBatch{rows: rows, usable: rows, first: c.added, places: make([]int, n), scores: make([]AnomalyScore, n)}

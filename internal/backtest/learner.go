@@ -78,7 +78,7 @@ func (l *learner) trainRound(ctx context.Context, q *rowQueue, first, next int64
 	return l.worker.Train(ctx, next-first, last)
 }
 
-// trainingLossEqualsServedLoss reports whether the losses computed during a training round equal those of the served model just
+// trainingLossEqualsServedLoss reports whether the losses computed during a training round equal the served model's losses just
 // before that round.
 func (l *learner) trainingLossEqualsServedLoss() bool {
 	s := l.model.Spec

@@ -82,7 +82,7 @@ func predictionColumn(ans oipclient.PredictionResponse, k int) arrow.Array {
 	return b.NewArray()
 }
 
-// predictionSchemaFields returns the columns that follow those of the rows: prediction, the named outputs, and version. A multiclass
+// predictionSchemaFields returns the columns that follow the input columns: prediction, the named outputs, and version. A multiclass
 // model has prediction_0, prediction_1 and so on instead of prediction.
 func predictionSchemaFields(ans oipclient.PredictionResponse, named []string) (fields []arrow.Field) {
 	switch {

@@ -28,8 +28,8 @@ import (
 // replayRows is the number of a file's rows that are read at a time.
 const replayRows = 4096
 
-// pinnedVersionAndSpec returns the record and the spec of the pinned version. If the baseline serves, it returns those of the
-// newest version.
+// pinnedVersionAndSpec returns the record and the spec of the pinned version. If the baseline serves, it returns the
+// record and the spec of the newest version.
 func pinnedVersionAndSpec(ctx context.Context, c *connect.Cluster, q *modelSession) (judge.Explanation, error) {
 	number, err := q.pinned.Version, error(nil)
 	switch number {
