@@ -28,7 +28,7 @@ linters:
     errcheck:
       exclude-functions:
         - (*github.com/tidemill/tidemill/internal/dev/sim.World).fail # it records the first failure itself
-        - (*github.com/tidemill/tidemill/internal/cluster.transport).Shutdown # called while another error is being returned
+        - (*github.com/tidemill/tidemill/internal/net/cluster.transport).Shutdown # called while another error is being returned
     errorlint:
       # io.EOF is compared with == where a reader's own contract returns it unwrapped.
       comparison: false

@@ -35,30 +35,30 @@ profile: ## renew the CPU profile with which build and release optimize; needs a
 		&& mv "$$dir/cpu" $(PROFILE)
 
 # Loads the cgo settings for TensorFlow from a generated file. LIBTENSORFLOW=DIR uses the libraries in DIR instead of the wheel's.
-TENSORFLOW = env="$$(go run ./internal/engine/tensorflow/setup)" && set -a && . "$$env" && set +a
+TENSORFLOW = env="$$(go run ./internal/model/engines/tensorflow/setup)" && set -a && . "$$env" && set +a
 
 tensorflow: ## ./tidemill with the engine tensorflow; needs cc, and Python with pip to fetch the library
 	$(TENSORFLOW) && go build $(TRIM) -tags tensorflow -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/tidemill
 	@{ "$(abspath $(BIN))" doctor --data-dir "$$(mktemp -d)" || true; } | grep 'engine tensorflow: version'
 
 test-tensorflow: ## the tests of the engine tensorflow
-	$(TENSORFLOW) && go vet -tags tensorflow ./internal/engine/tensorflow ./internal/dev/e2e/training ./cmd/tidemill \
-		&& go test -tags tensorflow ./internal/engine/tensorflow/... ./internal/model ./internal/scorer \
+	$(TENSORFLOW) && go vet -tags tensorflow ./internal/model/engines/tensorflow ./internal/dev/e2e/training ./cmd/tidemill \
+		&& go test -tags tensorflow ./internal/model/engines/tensorflow/... ./internal/model ./internal/model/scorer \
 		&& go test -tags tensorflow -run TensorFlow ./internal/dev/e2e/training
 
-kernels: ## recompile the GPU kernels and the bridge after a change to internal/engine/cuda; needs Python with pip
+kernels: ## recompile the GPU kernels and the bridge after a change to internal/model/engines/cuda; needs Python with pip
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" \
-		&& "$$dir/bin/pip" install --quiet -r internal/engine/cuda/kernels/requirements.txt \
-		&& bash internal/engine/cuda/kernels/build.sh "$$dir/bin/python" && bash internal/engine/cuda/driver/bridge/build.sh "$$dir/bin/python"
+		&& "$$dir/bin/pip" install --quiet -r internal/model/engines/cuda/kernels/requirements.txt \
+		&& bash internal/model/engines/cuda/kernels/build.sh "$$dir/bin/python" && bash internal/model/engines/cuda/driver/bridge/build.sh "$$dir/bin/python"
 
 cuda-check: ## run the tests, sanitizer and benchmarks on this machine's NVIDIA GPU, and write cuda-check.json
-	go run ./internal/engine/cuda/check
+	go run ./internal/model/engines/cuda/check
 
 cuda-check-bundle: ## dist/cuda-check: cuda-check as a folder for a machine that has a GPU but no Go; start it with run.sh
 	rm -rf $(DIST)/cuda-check && mkdir -p $(DIST)/cuda-check
-	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o $(DIST)/cuda-check/check ./internal/engine/cuda/check
-	CGO_ENABLED=0 go test -c -trimpath -ldflags '-s -w' -o $(DIST)/cuda-check/cuda.test ./internal/engine/cuda
-	cp internal/engine/cuda/check/run.sh $(DIST)/cuda-check/
+	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o $(DIST)/cuda-check/check ./internal/model/engines/cuda/check
+	CGO_ENABLED=0 go test -c -trimpath -ldflags '-s -w' -o $(DIST)/cuda-check/cuda.test ./internal/model/engines/cuda
+	cp internal/model/engines/cuda/check/run.sh $(DIST)/cuda-check/
 	@du -sh $(DIST)/cuda-check
 
 test: ## all tests, or those of PKG=./ps
@@ -97,12 +97,12 @@ full-mutants: ## all mutants of the protocol, each of which the simulator must c
 
 full-duckdb: ## windowed aggregates compared with DuckDB, which pip fetches
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" && "$$dir/bin/pip" install --quiet duckdb \
-		&& "$$dir/bin/python3" -c 'import duckdb' && PATH="$$dir/bin:$$PATH" TIDEMILL_TEST_LONG=1 go test -count=1 -v -run '^TestDuckDB$$' ./internal/windowed
+		&& "$$dir/bin/python3" -c 'import duckdb' && PATH="$$dir/bin:$$PATH" TIDEMILL_TEST_LONG=1 go test -count=1 -v -run '^TestDuckDB$$' ./internal/input/windowed
 
 full-debezium: ## a PostgreSQL table through Debezium and Kafka Connect, compared with DuckDB; needs Java 17, Maven and micromamba
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && chmod a+x "$$dir" && $(PYTHON) -m venv "$$dir/venv" && "$$dir/venv/bin/pip" install --quiet duckdb \
 		&& micromamba create -q -y --always-copy -p "$$dir/postgres" -c conda-forge postgresql=17 \
-		&& mvn -q -f internal/source/kafka/testdata/connect/pom.xml dependency:copy-dependencies -DoutputDirectory="$$dir/jars" \
+		&& mvn -q -f internal/stream/source/kafka/testdata/connect/pom.xml dependency:copy-dependencies -DoutputDirectory="$$dir/jars" \
 		&& TIDEMILL_POSTGRES="$$dir/postgres/bin" TIDEMILL_KAFKA_JARS="$$dir/jars" TIDEMILL_TEST_PYTHON="$$dir/venv/bin/python" \
 			go test -count=1 -timeout 20m -v -run '^TestDebezium$$' ./internal/dev/e2e/fleet
 
@@ -115,8 +115,8 @@ full-clients: ## KServe's and MLServer's clients against serving; pip fetches th
 clients-full: full-clients
 
 full-ptx: ## all cases of the GPU engine's tests on its PTX, a mutant of every kernel, and the tests as on a T4; needs g++
-	TIDEMILL_TEST_LONG=1 TIDEMILL_TEST_PTX=1 go test -count=1 -timeout 1h ./internal/engine/cuda
-	STANDIN_GPUS=75 TIDEMILL_TEST_PTX=1 go test -count=1 -skip Swapped ./internal/engine/cuda
+	TIDEMILL_TEST_LONG=1 TIDEMILL_TEST_PTX=1 go test -count=1 -timeout 1h ./internal/model/engines/cuda
+	STANDIN_GPUS=75 TIDEMILL_TEST_PTX=1 go test -count=1 -skip Swapped ./internal/model/engines/cuda
 
 full-kubernetes: ## the Helm chart on a real API server, with its containers as local processes; needs Linux and micromamba
 	bash deploy/check/full.sh kubernetes

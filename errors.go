@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Kinds of error. The kind determines what the caller should do next; test for it with errors.Is. Package internal/rpc
+// Kinds of error. The kind determines what the caller should do next; test for it with errors.Is. Package internal/net/rpc
 // maps the kinds to gRPC codes.
 var (
 	// ErrInvalid: the input is wrong and will be wrong again. Fix it; do not retry.

@@ -1,7 +1,7 @@
 package tidemill
 
 import (
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // DefaultShards is the number of shards of a job whose spec does not set it.
@@ -117,7 +117,7 @@ func Mix(x uint64) uint64 {
 }
 
 // Hash returns the 64-bit FNV-1a hash of s, passed through Mix. It is used for the names of tables, tensors and
-// members. Package internal/feature has a separate hash for feature values.
+// members. Package internal/input/feature has a separate hash for feature values.
 func Hash(s string) uint64 {
 	h := uint64(14695981039346656037)
 	for i := 0; i < len(s); i++ {

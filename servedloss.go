@@ -3,7 +3,7 @@ package tidemill
 import (
 	"fmt"
 
-	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Values of ServedLoss.Of.

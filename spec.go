@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Spec describes a job: a model, the stream that it learns from, and how it is trained. Package internal/spec reads it
+// Spec describes a job: a model, the stream that it learns from, and how it is trained. Package internal/job/spec reads it
 // from YAML, fills in defaults and validates it. The zero value of a field means its default. A model name, a topic and
 // a label column are enough: the features, the architecture and the label's type are then inferred from the data.
 type Spec struct {

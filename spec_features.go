@@ -10,7 +10,7 @@ import (
 // and Recent. A window over the label holds only earlier labels that are at least LabelSpec.Delay old.
 type MemorySpec struct {
 	Name string `json:"name" yaml:"name"`
-	// Expr is an expression over the row's own columns, such as ln(1 + amount). Package internal/expr defines the
+	// Expr is an expression over the row's own columns, such as ln(1 + amount). Package internal/input/expr defines the
 	// language. The column hides a column of the topic with the same name.
 	Expr string `json:"expr,omitempty" yaml:"expr"`
 	// Score names the file of a model that another library trained. The column is that model's score for the row.

@@ -13,10 +13,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
-	"github.com/tidemill/tidemill/internal/launch"
+	"github.com/tidemill/tidemill/internal/dev/launch"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
 )

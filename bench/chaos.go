@@ -19,13 +19,13 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/faultnet"
-	"github.com/tidemill/tidemill/internal/launch"
+	"github.com/tidemill/tidemill/internal/dev/launch"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/system/process"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // This file defines the jobs of other kinds that Chaos runs alongside its main job, which counts rows. Faults must not

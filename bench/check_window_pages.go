@@ -12,10 +12,10 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	pastof "github.com/tidemill/tidemill/internal/follow"
+	pastof "github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // sharedJob is the companion whose eight lanes share the pages of windows, of a history and of dedup. Its windows are

@@ -14,14 +14,14 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker"
-	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
-	"github.com/tidemill/tidemill/internal/source"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // These constants describe an endless topic for the counting job. Its ids repeat, so that the model stays small. Most

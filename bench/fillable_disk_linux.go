@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 // disk is a small private file system in memory that faults can fill. It is a tmpfs in a user and mount namespace,

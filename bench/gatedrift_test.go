@@ -9,7 +9,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/drift"
+	"github.com/tidemill/tidemill/internal/quality/drift"
 )
 
 // Stationary streams raise at most one drift alarm per 100,000 rows, even with long-lasting errors and bursts of

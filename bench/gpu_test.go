@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
+	"github.com/tidemill/tidemill/internal/model/engines/cuda/cudatest"
 )
 
 // A job over clicks trains end to end on a GPU. Two runs give identical bits, and the quality matches training on the

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker"
-	"github.com/tidemill/tidemill/internal/lease/natskv"
+	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/net/lease/natskv"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/process"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // progressTracker tracks a job's record and the number of examples that each parameter server has applied.

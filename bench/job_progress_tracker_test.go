@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 func TestASlowJobIsAwaitedAndAStalledOneIsNot(t *testing.T) {

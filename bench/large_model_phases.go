@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/process"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
 )
 

@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/tidemill/tidemill/bench/workload"
-	outcome "github.com/tidemill/tidemill/internal/progress"
+	outcome "github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/ps"
 	pscore "github.com/tidemill/tidemill/ps/core"
 )

@@ -15,9 +15,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/faultnet"
-	"github.com/tidemill/tidemill/internal/launch"
+	"github.com/tidemill/tidemill/internal/dev/launch"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 // fleet is a cluster of tidemill processes on this machine. Each node has its own data directory and fixed addresses,

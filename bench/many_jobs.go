@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/source"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+	"github.com/tidemill/tidemill/internal/system/process"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // ManyJobsConfig configures ManyJobs. Binary and Dir are required.

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/peers"
 	"github.com/tidemill/tidemill/bench/report"
-	"github.com/tidemill/tidemill/internal/kernel"
-	"github.com/tidemill/tidemill/internal/peerenv"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/dev/peerenv"
 )
 
 // Product describes the matrix product C[m × n] += op(A)·op(B) with inner dimension k. Op is NN, TN (A transposed) or

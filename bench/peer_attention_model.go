@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // historyModel is a DeepFM with attention over the last items that a user liked, on MovieLens. peers/torch_history.py is the same model.
@@ -54,7 +54,7 @@ func (cfg *PeersConfig) compareAttentionModel(ctx context.Context, r *report.Rep
 	}
 	data, err := os.ReadFile(cfg.Ratings)
 	if err != nil {
-		return nil, tidemill.Invalid("the ratings in %s cannot be read: %v", "examples/ratings describes this file", cfg.Ratings, patherr.WithoutPath(err))
+		return nil, tidemill.Invalid("the ratings in %s cannot be read: %v", "examples/ratings describes this file", cfg.Ratings, errtext.WithoutPath(err))
 	}
 	rows := int64(bytes.Count(bytes.TrimSpace(data), []byte("\n")))
 	for _, batch := range cfg.Batches {

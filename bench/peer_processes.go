@@ -14,7 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/delaynet"
-	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 // peerProcess is one process of a distributed peer. peers/delayed.py describes its messages.

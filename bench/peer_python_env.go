@@ -3,7 +3,7 @@ package bench
 import (
 	"context"
 
-	"github.com/tidemill/tidemill/internal/peerenv"
+	"github.com/tidemill/tidemill/internal/dev/peerenv"
 )
 
 // pythonEnv is a Python environment in which peers run; see peerenv.Env.

@@ -20,11 +20,11 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/dev/peerenv"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/peerenv"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 // PeersConfig configures Peers. Binary, Dir and Venv are required.

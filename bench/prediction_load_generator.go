@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/oipclient"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/oipclient"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // loadGenerator sends prediction requests like a client that has the addresses of all replicas. A request goes to one replica.

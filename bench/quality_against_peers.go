@@ -19,11 +19,11 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/demo"
-	"github.com/tidemill/tidemill/internal/peerenv"
-	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/tableload"
+	"github.com/tidemill/tidemill/internal/cli/demo"
+	"github.com/tidemill/tidemill/internal/cli/tableload"
+	"github.com/tidemill/tidemill/internal/dev/peerenv"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // QualityConfig configures Quality. Binary, Dir and Venv are required.

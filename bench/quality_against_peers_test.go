@@ -12,8 +12,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/peers"
-	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/tableload"
+	"github.com/tidemill/tidemill/internal/cli/tableload"
+	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
 // The peers run again when the rows, the arguments or their script change, and only then.

@@ -13,7 +13,7 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evalmetrics"
+	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 )
 
 // Detection says how well scores rank the anomalies of a table above its other rows.

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backtest"
-	"github.com/tidemill/tidemill/internal/peerenv"
+	"github.com/tidemill/tidemill/internal/dev/peerenv"
+	"github.com/tidemill/tidemill/internal/node/backtest"
 )
 
 // ForecastResult holds the mean squared errors on one set of series.

@@ -12,7 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/tableload"
+	"github.com/tidemill/tidemill/internal/cli/tableload"
 )
 
 // trainingRowCount returns how many of n rows are used for training. The remaining rows are the holdout set.

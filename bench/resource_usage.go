@@ -3,7 +3,7 @@ package bench
 import (
 	"runtime/metrics"
 
-	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 // processResourceUsage holds the resources that this process has used since it started.

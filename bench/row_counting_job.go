@@ -13,7 +13,7 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
-	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/net/oipclient"
 )
 
 // The counting job learns how often each id occurred. It is an ordinary linear model with a constant gradient. It uses

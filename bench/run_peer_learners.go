@@ -15,7 +15,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/peerenv"
+	"github.com/tidemill/tidemill/internal/dev/peerenv"
 )
 
 // peerLearnerScript is a script that runs other learners on a table.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // SnapshotsConfig configures Snapshots. Dir is required, and must be on the disk to be measured.

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/store/backup"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/system/process"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/bench/report"
-	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 // wallAndCPUTime is the wall time and CPU time of an operation.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	outcome "github.com/tidemill/tidemill/internal/progress"
+	outcome "github.com/tidemill/tidemill/internal/model/progress"
 )
 
 // Every row is trained once, and a second run over the existing stream ends with identical bits. The figures for the

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/edition"
-	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // chooseDevice decides whether a job with device: auto may use GPUs, and adds a note about the choice. The job record

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
 // The test pins the choices of device: auto for 26 categorical and 13 numeric features. A change here changes the bits

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/quality/history"
 )
 
 // The verbs of Command. A node accepts a verb only if it has an entry in internal/node/authorization_table.go. Do not add verbs: a

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // This file chooses the cuts at which a job creates extra versions for the gate to evaluate, in addition to

@@ -11,9 +11,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/autospec"
-	"github.com/tidemill/tidemill/internal/source/mem"
-	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/stream/source/mem"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // The losses of a trial must be the same bits however the producer split the rows into writes.

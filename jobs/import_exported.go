@@ -13,16 +13,16 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/exported"
-	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/follow"
-	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/modelkind"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/rows"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/model/exported"
+	"github.com/tidemill/tidemill/internal/model/modelkind"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // importExported imports a model file that `tidemill export` wrote. If the uploaded file is of another kind, it does

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evalmetrics"
-	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/compute/foreign"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 )
 
 // This file matches the outputs of an imported file to the label. If the file is ambiguous, the user must set an

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/edition"
-	"github.com/tidemill/tidemill/internal/updates"
+	"github.com/tidemill/tidemill/internal/input/updates"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // inferLabelUpdates sets the key updates if a later record brings a row's label, unless the job file sets it.

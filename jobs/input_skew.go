@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/skew"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/quality/skew"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // checkInputSkew returns the findings for one job, with the columns that the judge waits for. judging may be nil. listed is

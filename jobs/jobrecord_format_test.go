@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jobrecord"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // A job has whole-number sums only if it started with them, regardless of which binary wrote its record last.

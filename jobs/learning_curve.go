@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/history"
-	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/quality/history"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // LearningCurve returns the job's progressive validation curve so far.

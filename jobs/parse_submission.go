@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/sql"
-	"github.com/tidemill/tidemill/internal/upload"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/model/upload"
 )
 
 // Submission is a job file together with the options of the submit command.

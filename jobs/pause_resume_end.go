@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // Pause stops training and keeps the job's state. Here and in the other methods, the argument by is the name of the

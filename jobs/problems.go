@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/columnstats"
-	"github.com/tidemill/tidemill/internal/errtext"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/quality/columnstats"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -229,7 +229,7 @@ func (l *problemList) addNoticeProblems() {
 	if n := l.st.Bad.Counts[tidemill.Unavailable]; n > 0 {
 		l.add(wire.SeverityNotice, wire.ProblemPlaceholders, "Placeholders",
 			fmt.Sprintf("%d change records were skipped, because they hold Debezium's placeholder for an unchanged value", n),
-			"To get the values in later records: "+wire.PlaceholderRemedy)
+			"To get the values in later records: "+errtext.PlaceholderRemedy)
 	}
 	for _, n := range l.st.Notices {
 		title, remedy := "Input data", "Check whether the topic's producer has changed."

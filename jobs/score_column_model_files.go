@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/foreign"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/compute/foreign"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // loadScoreModelFiles loads the model files that the job's SCORE columns use, so that its spec can be compiled.

@@ -9,11 +9,11 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/autospec"
-	"github.com/tidemill/tidemill/internal/eventtime"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/merged"
-	"github.com/tidemill/tidemill/internal/timetext"
+	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/job/eventtime"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
 // This file finds the offsets at which a job starts reading, and the offsets from which an imported model is evaluated.

@@ -12,14 +12,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/bound"
-	"github.com/tidemill/tidemill/internal/jobrecord"
-	"github.com/tidemill/tidemill/internal/order"
-	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/order"
+	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -341,7 +340,7 @@ func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tide
 	if cut := now.Trained(a, &s); cut != nil {
 		behind(cut)
 	}
-	st.Examples, st.Bounds = s.Examples, bound.FindJobBottlenecks(a, now, s.Cut, st.Behind)
+	st.Examples, st.Bounds = s.Examples, findBottlenecks(a, now, s.Cut, st.Behind)
 	st.BadRows, st.Bad.Counts = 0, s.BadCounts
 	for cause, n := range s.BadCounts {
 		if !tidemill.PassedOver(cause) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
 // describeGradientDevice describes whether a job's gradients are computed on CPUs or GPUs. It returns "" if the spec names no

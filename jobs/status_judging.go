@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // gateSummary returns sentences for Status.Gate: whether the champion is unproven, why the newest version is undecided,

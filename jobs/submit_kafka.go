@@ -6,10 +6,10 @@ import (
 	"reflect"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/edition"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/rows"
-	"github.com/tidemill/tidemill/internal/source/used"
+	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // inferKafkaColumns infers the columns of a Kafka topic, and verifies them on a sample of its records.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/order"
-	"github.com/tidemill/tidemill/internal/source/merged"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/stream/order"
 )
 
 // defaultLanes is the default of train.lanes, the number of parts of a job that workers can train in parallel. A topic

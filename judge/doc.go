@@ -1,7 +1,7 @@
 // Package judge decides which versions of a model may serve.
 //
 // Its input is a version in the store, from any source. Its output is a decision with evidence and,
-// if the serving version changes, a champion record (internal/registry). To decide, it reads the
+// if the serving version changes, a champion record (internal/store/registry). To decide, it reads the
 // rows after the version's cut and scores them with the version, the champion and a constant
 // baseline. The decision rules are in judge/gate, which is pure.
 //

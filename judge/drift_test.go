@@ -10,12 +10,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jobrecord"
-	"github.com/tidemill/tidemill/internal/predict/predicttest"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/source/mem"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/source/mem"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // A column that becomes constant raises a drift alarm, both in the judge and in the model's lease. Rows whose

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/delta"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/delta"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/judgepb"
 )
@@ -36,7 +36,7 @@ type Service interface {
 // maxOrderText is the maximum length of an order's user name and of its reason, in bytes.
 const maxOrderText = 1 << 14
 
-// Register serves s over gRPC. r must be a server of internal/rpc, which maps errors to status codes and authorizes
+// Register serves s over gRPC. r must be a server of internal/net/rpc, which maps errors to status codes and authorizes
 // callers.
 func Register(r grpc.ServiceRegistrar, s Service) {
 	judgepb.RegisterJudgeServer(r, &grpcService{judge: s})

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/delta"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/store/delta"
 	"github.com/tidemill/tidemill/judge/judgepb"
 )
 

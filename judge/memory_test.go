@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/predict/predicttest"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/source/mem"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // If memory is short, fewer versions are tested at a time, but each still gets its decision.

@@ -3,7 +3,7 @@ package pipe
 import (
 	"github.com/apache/arrow-go/v18/arrow"
 
-	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/model/predict"
 )
 
 // withAlreadySeenColumn adds predict.CountedColumn to rows that a model without a label is about to score. Without it, a version that

@@ -5,7 +5,7 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
-	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
 func TestScoresHaveTheLabelsOffset(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/sql"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/sql"
 )
 
 // This file drops repeated rows. A row is a repeat if a windowed count of its id is greater than 1.

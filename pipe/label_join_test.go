@@ -15,7 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // Rows and labels arrive in time order, while several owners are killed at random steps and appends fail. Each row must

@@ -10,8 +10,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
-	"github.com/tidemill/tidemill/internal/diskspace"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
 // Submit reports the disk space that waiting rows need. The estimate uses the rate of the newest rows, regardless of

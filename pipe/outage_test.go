@@ -17,7 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 const minute, hour, day = 60_000, 60 * 60_000, 24 * 60 * 60_000

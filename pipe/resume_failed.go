@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // checkTopicIdentity returns an error if a topic is not the one that the pipe was submitted with.

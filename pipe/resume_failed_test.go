@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // failing is a stream whose topic m returns the queued errors before it behaves normally.

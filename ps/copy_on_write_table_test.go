@@ -13,9 +13,9 @@ import (
 	"gocloud.dev/blob/memblob"
 	"pgregory.net/rapid"
 
+	"github.com/tidemill/tidemill/internal/compute/quant"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/quant"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 

@@ -4,12 +4,12 @@ import (
 	"cmp"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/ps/core"
 )
 
 // This file holds the special handling of page tables. Their rows, called pages, store the state of windowed aggregates
-// (internal/windowed).
+// (internal/input/windowed).
 
 // writeMissingPageReply writes the reply for a page that does not exist: zeros, with a marker if the table is full. The worker
 // needs the marker to know whether its updates to the page will be kept. Page tables have no fallback row, because it

@@ -5,8 +5,8 @@ import (
 	"math/bits"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // slicesOfRows is the number of slices into which a table's rows are divided for expiry. The slices are scanned one

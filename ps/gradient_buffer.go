@@ -4,8 +4,8 @@ import (
 	"sync"
 	"unsafe"
 
-	"github.com/tidemill/tidemill/internal/kernel"
-	"github.com/tidemill/tidemill/internal/quant"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/compute/quant"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 

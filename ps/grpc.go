@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
@@ -26,7 +26,7 @@ const (
 	maxOffset     = 1 << 62 // leaves headroom so that additions do not overflow
 )
 
-// Register exposes s over gRPC. r must be a server from internal/rpc, which maps errors to status codes and authorizes
+// Register exposes s over gRPC. r must be a server from internal/net/rpc, which maps errors to status codes and authorizes
 // callers.
 func (s *Server) Register(r grpc.ServiceRegistrar) { Register(r, s) }
 

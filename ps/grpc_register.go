@@ -7,13 +7,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
 // Register exposes p over gRPC, as Server.Register does for a Server. A process that replaces its Server with each
-// session registers a proxy for the current one. r must be a server from internal/rpc.
+// session registers a proxy for the current one. r must be a server from internal/net/rpc.
 func Register(r grpc.ServiceRegistrar, p wire.PS) { RegisterWithin(r, p, rpc.DefaultMaxMessage) }
 
 // RegisterWithin exposes p over gRPC, as Register does, on a server whose messages are limited to the given number of

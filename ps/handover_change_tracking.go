@@ -1,6 +1,6 @@
 package ps
 
-import "github.com/tidemill/tidemill/internal/wire"
+import "github.com/tidemill/tidemill/internal/store/wire"
 
 // This file transfers a table's record of changes since the last snapshots together with its rows. The new owner of a
 // shard can then write an incremental snapshot, as the old owner would have.

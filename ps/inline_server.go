@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // Inline is a Server for one job that a single goroutine trains, as a backtest does. Between two pushes that goroutine can read the

@@ -3,7 +3,7 @@ package ps
 import (
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // A worker that reports the frozen learned state that it has does not receive that part again. A worker that reports

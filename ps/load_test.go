@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // TestLoad checks that every pulled and pushed row is counted for its shard, in process and over gRPC, and that a

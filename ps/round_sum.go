@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/ps/core"
 	"github.com/tidemill/tidemill/ps/optim"

@@ -6,8 +6,8 @@ import (
 	"unsafe"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/hugepage"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/system/hugepage"
 )
 
 // lineSlots is the number of entries in a bucket of the hash index. A bucket fills one cache line.

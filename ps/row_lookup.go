@@ -2,8 +2,8 @@ package ps
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/kernel"
-	"github.com/tidemill/tidemill/internal/quant"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/compute/quant"
 )
 
 // blockRows is the number of rows that are looked up together. A single lookup has two cache misses, one for the index

@@ -4,9 +4,9 @@ import (
 	"math"
 	"unsafe"
 
-	"github.com/tidemill/tidemill/internal/hugepage"
-	"github.com/tidemill/tidemill/internal/kernel"
-	"github.com/tidemill/tidemill/internal/quant"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/compute/quant"
+	"github.com/tidemill/tidemill/internal/system/hugepage"
 )
 
 // idFloats is the number of float32 slots that a row's id occupies in its cell.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // TestServedAsTrained checks that a version makes the same predictions as training does with the same parameters, also

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // both runs a test on two servers, once in process and once over gRPC. The job has at least two partitions.

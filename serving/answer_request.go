@@ -11,8 +11,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jsonread"
-	source "github.com/tidemill/tidemill/internal/source/rows"
+	source "github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
 // Limits on a request that apply to every model.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 )
 
 // Decoding JSON takes longer than most predictions, and needs several times the memory of the body. At most one large

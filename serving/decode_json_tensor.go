@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jsonread"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
 // errOtherKind means that a JSON value does not match its datatype, such as a number in quotes.

@@ -13,9 +13,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // maxBackoff is the longest wait before a version that failed to load is tried again.

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // formerChampionLoad tracks the loading of a model's earlier champions after a replica starts. Once they are loaded, the replica

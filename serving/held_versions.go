@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // This file keeps versions loaded for clients that need one version for many requests.

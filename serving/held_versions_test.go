@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/tidemill/tidemill/internal/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
 )
 
 func TestHeldVersionOutlivesItsSuccessors(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/tidemill/tidemill/internal/httpbody"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/httpbody"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 )
 
 // Body reads and decompresses a request's body, within the limits of Config. The caller calls done when it no longer

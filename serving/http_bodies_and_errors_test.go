@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
 )
 
 func TestConcurrencyBoundAndDeadline(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jsonread"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
 // Input is one column of a Call. Exactly one of Raw, Values and JSON is set.

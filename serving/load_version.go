@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/ram"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/sparse"
+	"github.com/tidemill/tidemill/internal/compute/sparse"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
 // loadAndVerifyVersion reads a version and verifies it: its files must be intact, its weights finite, and its predictions equal to the

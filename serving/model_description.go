@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/colname"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // OutputName is the name of the output that holds the predictions.

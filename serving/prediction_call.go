@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Call is a prediction request, independent of the protocol. It has one tensor for each column of the stream.

@@ -27,7 +27,7 @@ const (
 // and Answers to their responses. A Protocol declares all its methods and routes, each with its verb. The listener has
 // no list of its own, and refuses anything that no protocol declares.
 type Protocol struct {
-	// Register adds the protocol's gRPC services to a server from internal/rpc. Handlers return plain errors, which
+	// Register adds the protocol's gRPC services to a server from internal/net/rpc. Handlers return plain errors, which
 	// that server's interceptors convert to statuses. Register is nil for an HTTP-only protocol.
 	Register func(*grpc.Server)
 	// Methods maps the full name of each gRPC method to its verb.

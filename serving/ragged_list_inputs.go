@@ -11,7 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jsonread"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
 // This file reads list inputs whose rows have different lengths or are missing. The shape of such an input is [rows,

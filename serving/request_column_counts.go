@@ -9,10 +9,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tidemill/tidemill/internal/colname"
-	"github.com/tidemill/tidemill/internal/follow"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/skew"
+	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/quality/skew"
+	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // This file counts the columns that requests have, including those that the answering version does not read. The gate

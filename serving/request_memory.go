@@ -2,7 +2,7 @@ package serving
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/httpbody"
+	"github.com/tidemill/tidemill/internal/net/httpbody"
 )
 
 // Growth accounts for the memory that a request gains when it is expanded. Examples are one value that is repeated for

@@ -10,8 +10,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/skew"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/quality/skew"
 )
 
 // requestBuffers holds the reusable buffers for one request at a time to a version.

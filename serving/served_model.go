@@ -13,11 +13,11 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/skew"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/quality/skew"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // servedModel is the state of one model. Only the goroutine that follows the model changes which version it serves.

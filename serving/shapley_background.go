@@ -10,7 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluator"
+	"github.com/tidemill/tidemill/internal/quality/evaluator"
 )
 
 // This file provides the background rows, the reference against which a row's feature contributions are computed.

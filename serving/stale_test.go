@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
 )
 
 // A version becomes stale while it serves. Its answers are then marked as stale, or refused.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jsonread"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
 // NewStandalone returns a Server that answers with one version of cfg.Store. It needs the store only until it returns, and answers

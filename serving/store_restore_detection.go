@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/store/registry"
 )
 
 // errRewritten means that the store's history differs from the one that this replica has served. The store was restored

@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/serving"
 	oippb "github.com/tidemill/tidemill/serving/servingpb"
 	tfspb "github.com/tidemill/tidemill/serving/tfs/tfspb"

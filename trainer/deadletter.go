@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/deadletter"
-	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/deadletter"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // deadLetterWriter appends a job's bad rows to its dead-letter topic, after the manifest that lists them is committed. Only

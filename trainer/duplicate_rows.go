@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/duplicates"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/input/duplicates"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // A job's topic is checked for duplicates when it has grown by a quarter, and after copiesEvery if it has grown at all.

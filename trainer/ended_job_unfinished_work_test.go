@@ -16,12 +16,12 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/deadletter"
-	"github.com/tidemill/tidemill/internal/predict/predicttest"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/deadletter"
+	"github.com/tidemill/tidemill/internal/stream/source/mem"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // shakyStore is a store that can be read only while up is true.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // requiredCapabilities lists the capabilities that a job requires of the members that train it.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/errtext"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // failsAfter is how long a step must have been failing before a job's status shows it.

@@ -8,9 +8,9 @@ import (
 
 	"gocloud.dev/blob"
 
-	"github.com/tidemill/tidemill/internal/edition"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // This file makes thin versions. A thin version stores each table as a stack of files (layers), and shares layers with

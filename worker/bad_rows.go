@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // markUndecodable marks as bad rows those records in the batch's range that the stream could not decode.

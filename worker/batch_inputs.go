@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
 // usePrecomputedInputs builds the batch's inputs from the precomputed inputs of its blocks. If the job has windowed aggregates, it

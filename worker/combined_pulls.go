@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // laneCallCombiner combines the calls that this worker's lanes make to one parameter server in one round. At staleness 0 they

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // loopActivity is what a training loop is doing.

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/kernel"
-	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // This file finds the rows that make a batch's loss or gradient non-finite. The result depends only on the rows and the

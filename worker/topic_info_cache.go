@@ -3,7 +3,7 @@ package worker
 import (
 	"context"
 
-	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // topicInfoCache caches topic metadata for all partitions that start under one assignment. Fetching the metadata takes a

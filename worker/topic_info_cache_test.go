@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // surveyedTopic counts the requests for its metadata. Each reply reports one more row.

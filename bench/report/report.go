@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // Report holds the results of one run of one benchmark.
@@ -54,7 +54,7 @@ type Machine struct {
 	Arch      string `json:"arch"`
 	CPU       string `json:"cpu,omitempty"` // processor model; empty if the system does not report it
 	Cores     int    `json:"cores"`
-	Level     string `json:"level"` // highest instruction level that internal/kernel supports on this machine
+	Level     string `json:"level"` // highest instruction level that internal/compute/kernel supports on this machine
 	GoVersion string `json:"go"`
 }
 

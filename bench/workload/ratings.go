@@ -6,7 +6,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // Ratings generates users' film ratings, from 1 to 5 in steps of a half. A rating is the sum of a global mean, a user

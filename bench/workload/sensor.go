@@ -8,7 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // Sensor generates readings of machines. Each reading has channels that vary by machine and time of day, and are

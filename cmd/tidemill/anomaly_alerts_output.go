@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/learn"
-	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/model/progress"
 )
 
 // showAlertReasons prints the commonest reasons of alerts.

@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backtest"
 	"github.com/tidemill/tidemill/internal/cli/backtestinput"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/node/backtest"
 )
 
 // backtestFlags holds the raw flag values of `tidemill backtest`. Its method config parses them.

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 func newBenchIdleCommand(a *app) *cobra.Command {
@@ -46,7 +46,7 @@ memory of the idle process.`,
 				}
 				f, err := os.Create(p.name)
 				if err != nil {
-					return patherr.WithoutPath(err)
+					return errtext.WithoutPath(err)
 				}
 				defer f.Close()
 				*p.to = f

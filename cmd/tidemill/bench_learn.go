@@ -7,8 +7,8 @@ import (
 
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
-	"github.com/tidemill/tidemill/internal/learnbench"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/dev/learnbench"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 )
 
 func newBenchLearnCommand(a *app) *cobra.Command {

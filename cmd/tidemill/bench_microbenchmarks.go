@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	generators "github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
-	"github.com/tidemill/tidemill/internal/kernel"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 )
 
 func newBenchStreamCommand(a *app) *cobra.Command {

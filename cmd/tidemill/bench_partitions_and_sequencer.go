@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 func newBenchPartitionsCommand(a *app) *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 )
 
 func newBenchPeersCommand(a *app) *cobra.Command {

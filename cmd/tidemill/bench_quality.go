@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 func newBenchQualityCommand(a *app) *cobra.Command {
@@ -96,7 +96,7 @@ package index.`,
 				return err
 			}
 			if cfg.Dir, err = os.MkdirTemp("", "tidemill-quality"); err != nil {
-				return patherr.WithoutPath(err)
+				return errtext.WithoutPath(err)
 			}
 			defer os.RemoveAll(cfg.Dir)
 			cfg.Read.Parquet = parquet.Open

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 func newBenchTrainCommand(a *app) *cobra.Command {
@@ -68,7 +68,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 					}
 					f, err := os.Create(name)
 					if err != nil {
-						return patherr.WithoutPath(err)
+						return errtext.WithoutPath(err)
 					}
 					defer f.Close()
 					*w = f

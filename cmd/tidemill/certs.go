@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/start"
-	"github.com/tidemill/tidemill/internal/rights"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rights"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 )
 
 func newCertsCommand(a *app) *cobra.Command {

@@ -13,12 +13,12 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/oipclient"
-	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// These tests run unmodified third-party clients, and check that they get the same answers as internal/oipclient. With
+// These tests run unmodified third-party clients, and check that they get the same answers as internal/net/oipclient. With
 // TIDEMILL_REQUIRE_CLIENTS=1, a client that cannot be installed fails the test.
 
 // clientRows is the number of rows in each client's request.
@@ -162,7 +162,7 @@ gate: {mode: "off"}
 	return n.newCase("kinds", c.Rows)
 }
 
-// newCase builds a case from rows, and gets the expected answer through internal/oipclient.
+// newCase builds a case from rows, and gets the expected answer through internal/net/oipclient.
 func (n *liveNode) newCase(model string, rows arrow.RecordBatch) *clientCase {
 	n.t.Helper()
 	client := oipclient.New(n.dial())
@@ -221,7 +221,7 @@ func columnValues(t *testing.T, col arrow.Array) any {
 	return nil
 }
 
-// check compares a client's answer with the answer of internal/oipclient, bit for bit.
+// check compares a client's answer with the answer of internal/net/oipclient, bit for bit.
 func (c *clientCase) check(t *testing.T, who, answeredBy, version string, shape []int64, values []float64) {
 	t.Helper()
 	if answeredBy != c.Name || version != fmt.Sprint(c.want.Version) {

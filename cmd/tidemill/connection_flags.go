@@ -3,10 +3,10 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/rpc"
 )
 
 // addDataDirFlag adds --data-dir. The default is resolved at run time, so that the help text is the same for every user.

@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/demo"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/start"
-	"github.com/tidemill/tidemill/internal/demo"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 func newDemoCommand(a *app) *cobra.Command {
@@ -81,11 +81,11 @@ example in a script, the demo exits after the last event unless you pass --exit=
 func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) {
 	dir, err := os.MkdirTemp("", "tidemill-demo-")
 	if err != nil {
-		return fmt.Errorf("cannot create a temporary directory; free space or set TMPDIR: %w", patherr.WithoutPath(err))
+		return fmt.Errorf("cannot create a temporary directory; free space or set TMPDIR: %w", errtext.WithoutPath(err))
 	}
 	defer func() {
 		if rerr := os.RemoveAll(dir); rerr != nil && err == nil {
-			err = fmt.Errorf("cannot remove the temporary directory: %w", patherr.WithoutPath(rerr))
+			err = fmt.Errorf("cannot remove the temporary directory: %w", errtext.WithoutPath(rerr))
 		}
 	}()
 	cfg.DataDir = dir

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/demo"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/demo"
-	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/demo"
+	"github.com/tidemill/tidemill/internal/cli/demo"
 	"github.com/tidemill/tidemill/jobs"
 )
 

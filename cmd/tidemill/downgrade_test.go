@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/dev/launch"
+	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/launch"
-	"github.com/tidemill/tidemill/internal/launch/launchtest"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // Training jobs and pipes (SQL jobs that fill a topic) that an earlier release started keep running after an upgrade to

@@ -12,8 +12,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/start"
-	"github.com/tidemill/tidemill/internal/errtext"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // Exit codes.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 )
 
 func newEventsCommand(a *app) *cobra.Command {

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/cli/predict"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/judge/gate"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/evaluator"
+	"github.com/tidemill/tidemill/internal/quality/evaluator"
 )
 
 // importanceShown is the maximum number of columns whose importance is printed.

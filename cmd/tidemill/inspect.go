@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/inspect"
 	"github.com/tidemill/tidemill/internal/cli/inspectdir"
+	"github.com/tidemill/tidemill/internal/store/backup"
 )
 
 func newInspectCommand(a *app) *cobra.Command {

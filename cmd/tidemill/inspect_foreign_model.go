@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/compute/foreign"
 )
 
 // foreignModelReport is the result of inspect for a model that another library trained.

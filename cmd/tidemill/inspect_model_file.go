@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/modelctl"
-	"github.com/tidemill/tidemill/internal/graphfile"
-	"github.com/tidemill/tidemill/internal/modelkind"
+	"github.com/tidemill/tidemill/internal/model/graphfile"
+	"github.com/tidemill/tidemill/internal/model/modelkind"
 )
 
 // graphFileReport is the result of inspect for a graph file.

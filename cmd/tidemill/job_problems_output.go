@@ -5,8 +5,8 @@ import (
 	"io"
 	"strings"
 
-	"github.com/tidemill/tidemill/internal/errtext"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 

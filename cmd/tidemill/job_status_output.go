@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/errtext"
-	"github.com/tidemill/tidemill/internal/numtext"
-	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/text/errtext"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 

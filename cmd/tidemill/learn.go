@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/learn"
 	"github.com/tidemill/tidemill/internal/cli/start"
-	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 )
 
 func newLearnCommand(a *app) *cobra.Command {

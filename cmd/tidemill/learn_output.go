@@ -8,9 +8,9 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/learn"
-	"github.com/tidemill/tidemill/internal/errtext"
-	"github.com/tidemill/tidemill/internal/numtext"
-	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/text/errtext"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // printLearnResult prints the result of learn.

@@ -10,10 +10,10 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/cli/backupctl"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/store/backup"
 )
 
 func newBackupsCommand(a *app) *cobra.Command {

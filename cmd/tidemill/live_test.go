@@ -16,12 +16,12 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/examples"
-	"github.com/tidemill/tidemill/internal/launch"
-	"github.com/tidemill/tidemill/internal/launch/launchtest"
+	"github.com/tidemill/tidemill/internal/dev/launch"
+	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/stream/produce"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // liveNode is a node with all roles in this process, listening on free ports.

@@ -9,12 +9,12 @@ import (
 	"syscall"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/gcpace"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
 func main() {
-	gcpace.Start()
+	ram.PaceCollector()
 	rpc.EnableBufferReuse()
 	rpc.LimitDecompression()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

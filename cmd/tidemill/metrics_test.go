@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/oipclient"
 )
 
 // A node's metrics are well-formed, and the number of series grows neither with versions nor with the names in requests.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // terminalFileAndWidth returns the file behind w and the terminal's width. The file is nil if w is not a terminal.

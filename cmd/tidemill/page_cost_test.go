@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // requestMeter is a proxy in front of a node in this process. It forwards one request at a time, and adds up the

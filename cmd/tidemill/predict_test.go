@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill/internal/cli/predict"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/spec"
 )
 
 // interrupted is a writer that calls a function before its first write.

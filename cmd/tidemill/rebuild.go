@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/modelctl"
 	"github.com/tidemill/tidemill/internal/cli/parse"
-	"github.com/tidemill/tidemill/internal/rebuild"
+	"github.com/tidemill/tidemill/internal/node/rebuild"
 )
 
 func newRebuildCommand(a *app) *cobra.Command {

@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/launch"
-	"github.com/tidemill/tidemill/internal/launch/launchtest"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/dev/launch"
+	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what this program answers as the answers of the release that wrote a data directory")

@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/cli/backupctl"
 	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/net/broker"
 )
 
 func newRestoreCommand(a *app) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // app holds the streams and the shared flags of one invocation of the program.

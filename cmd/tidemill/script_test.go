@@ -44,7 +44,7 @@ func TestSlowScript(t *testing.T) {
 // A script line that begins with [long] runs only in long test mode.
 func runScripts(t *testing.T, dir string) {
 	csv, job := workload(t)
-	graph, err := os.ReadFile("../../internal/graphfile/testdata/ratings.graph")
+	graph, err := os.ReadFile("../../internal/model/graphfile/testdata/ratings.graph")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,11 +12,11 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill/bench/report"
-	"github.com/tidemill/tidemill/internal/launch"
-	"github.com/tidemill/tidemill/internal/launch/launchtest"
-	"github.com/tidemill/tidemill/internal/learnbench"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/dev/launch"
+	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
+	"github.com/tidemill/tidemill/internal/dev/learnbench"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 var speedPairs = flag.Int("pairs", 0, "number of pairs of runs in TestSpeed; 0 skips that test")

@@ -5,7 +5,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/start"
-	"github.com/tidemill/tidemill/internal/scorer"
+	"github.com/tidemill/tidemill/internal/model/scorer"
 )
 
 func newScorerCommand() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // Rates of TestSwap.

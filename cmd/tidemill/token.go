@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidemill/tidemill/internal/access"
 	"github.com/tidemill/tidemill/internal/cli/start"
+	"github.com/tidemill/tidemill/internal/net/access"
 )
 
 func newTokenCommand(a *app) *cobra.Command {

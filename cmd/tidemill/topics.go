@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/topicctl"
-	"github.com/tidemill/tidemill/internal/diskspace"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
 func newTopicsCommand(a *app) *cobra.Command {

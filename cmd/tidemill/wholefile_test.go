@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/upload"
+	"github.com/tidemill/tidemill/internal/model/upload"
 )
 
 // endless is an input without an end that counts the bytes read from it.

@@ -45,7 +45,7 @@ else
   go -C ../.. build -tags $tags -o "$tmp/bin/tidemill" ./cmd/tidemill
 fi
 if [ $test = TestS3 ]; then
-  go -C ../.. test -c -tags $tags -o "$tmp/bin/cloudblob.test" ./internal/snapshot/cloudblob
+  go -C ../.. test -c -tags $tags -o "$tmp/bin/cloudblob.test" ./internal/store/snapshot/cloudblob
 else
   go -C ../.. build -o "$tmp/bin/nats-server" github.com/nats-io/nats-server/v2
 fi

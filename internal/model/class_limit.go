@@ -2,7 +2,7 @@ package model
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
 // CheckClasses returns an error if the model's architecture cannot have n classes. The error wraps tidemill.ErrInvalid.

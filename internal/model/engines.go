@@ -5,10 +5,10 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/engine/cuda"
-	"github.com/tidemill/tidemill/internal/engine/native"
-	"github.com/tidemill/tidemill/internal/engine/tensorflow"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model/engines/cuda"
+	"github.com/tidemill/tidemill/internal/model/engines/native"
+	"github.com/tidemill/tidemill/internal/model/engines/tensorflow"
 )
 
 // drivers are the engines that a spec can name.

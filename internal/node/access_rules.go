@@ -6,8 +6,8 @@ import (
 	"maps"
 	"net/http"
 
-	"github.com/tidemill/tidemill/internal/access"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/access"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/serving"
 )
 

@@ -14,8 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/logthrottle"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 )
 
 // Limits, in bytes, on the audit work that a caller can cause.
@@ -58,7 +57,7 @@ func (n *Node) auditGRPCCall(ctx context.Context, c rpc.FinishedCall) {
 		r.from = p.Addr.String()
 	}
 	if e.effect != changes {
-		ctx = logthrottle.ThrottleAllLevels(ctx)
+		ctx = throttleAllLevels(ctx)
 	}
 	n.writeAuditRecord(ctx, &r)
 }
@@ -66,7 +65,7 @@ func (n *Node) auditGRPCCall(ctx context.Context, c rpc.FinishedCall) {
 // auditRefusedHTTPRequest logs an HTTP request if err is a refusal.
 func (n *Node) auditRefusedHTTPRequest(req *http.Request, err error) {
 	if isAccessDenied(err) {
-		n.writeAuditRecord(logthrottle.ThrottleAllLevels(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), topic: req.PathValue("topic"), from: req.RemoteAddr, tls: req.TLS, err: err})
+		n.writeAuditRecord(throttleAllLevels(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), topic: req.PathValue("topic"), from: req.RemoteAddr, tls: req.TLS, err: err})
 	}
 }
 

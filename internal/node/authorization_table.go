@@ -1,9 +1,9 @@
 package node
 
 import (
-	"github.com/tidemill/tidemill/internal/history"
-	"github.com/tidemill/tidemill/internal/rights"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rights"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 )

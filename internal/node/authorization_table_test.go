@@ -21,15 +21,14 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/logthrottle"
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/topics/topicspb"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
 // verbs returns the values of all Verb… constants in the packages that execute commands.
 func verbs(t *testing.T) (all []string) {
-	for _, dir := range []string{"../../jobs", "../../judge", "../history"} {
+	for _, dir := range []string{"../../jobs", "../../judge", "../quality/history"} {
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no sources in %s: %v", dir, err)
@@ -152,7 +151,7 @@ func TestCallsWithoutAnEntryAreRefused(t *testing.T) {
 func TestEveryChangeIsLoggedWithItsSubject(t *testing.T) {
 	for _, method := range slices.Sorted(maps.Keys((&Node{}).rolesByMethod().Allow)) {
 		lines, log := newAuditLog()
-		n := &Node{log: slog.New(logthrottle.New(log.Handler()))}
+		n := &Node{log: slog.New(throttleLog(log.Handler()))}
 		request := naming(t, method, "shop-a")
 		n.auditGRPCCall(t.Context(), rpc.FinishedCall{Method: method, Request: request})
 		if e := callPolicyFor(method, request); e.effect == readOnly || e.effect == internode {

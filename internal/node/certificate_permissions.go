@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker"
-	"github.com/tidemill/tidemill/internal/rpc"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
 
 // checkOwnCertificate refuses to start with a certificate that the other nodes would refuse.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/serving/kserve"
 	"github.com/tidemill/tidemill/serving/oip"

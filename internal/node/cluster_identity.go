@@ -14,12 +14,12 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backup"
-	"github.com/tidemill/tidemill/internal/cluster"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/net/cluster"
+	"github.com/tidemill/tidemill/internal/store/backup"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // The cluster's name is stored in its stream, its object store and the data directory of each node. It reveals a volume
@@ -62,7 +62,7 @@ func readClusterIdentity(dir string) (clusterIdentity, error) {
 		return clusterIdentity{}, nil
 	}
 	if err != nil {
-		return clusterIdentity{}, fmt.Errorf("read the cluster's name in the data directory: %w", patherr.WithoutPath(err))
+		return clusterIdentity{}, fmt.Errorf("read the cluster's name in the data directory: %w", errtext.WithoutPath(err))
 	}
 	i, err := parseClusterIdentity(b, "the data directory")
 	if err != nil && !errors.Is(err, ErrIncompleteRestore) {

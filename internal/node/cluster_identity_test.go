@@ -12,7 +12,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/net/lease"
 )
 
 func TestVolumes(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/diskspace"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
 // A stream that fills up again is logged as full one minute after the previous warning, without waiting for the longer

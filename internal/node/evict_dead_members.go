@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // deadMemberEvictor deletes the leases of processes that have died, so that the cluster need not wait for them to expire. It
@@ -216,7 +216,7 @@ func (n *Node) deletePredecessorLeases(ctx context.Context, member string) error
 	}
 	tmp := name + ".tmp"
 	if err := os.WriteFile(tmp, []byte(member), 0o644); err != nil {
-		return patherr.WithoutPath(err)
+		return errtext.WithoutPath(err)
 	}
-	return patherr.WithoutPath(os.Rename(tmp, name))
+	return errtext.WithoutPath(os.Rename(tmp, name))
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker"
-	"github.com/tidemill/tidemill/internal/cluster"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/net/cluster"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // Only one process at a time may host a cluster's stream. A copy of its directory that is started elsewhere has the

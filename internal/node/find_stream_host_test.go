@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker/brokertest"
-	"github.com/tidemill/tidemill/internal/cluster"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/net/broker/brokertest"
+	"github.com/tidemill/tidemill/internal/net/cluster"
 )
 
 func TestPreferred(t *testing.T) {

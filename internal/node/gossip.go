@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/cluster"
+	"github.com/tidemill/tidemill/internal/net/cluster"
 )
 
 // joinCluster starts gossip. If there are nodes to join, it waits until one of them responds. A node that hosts the

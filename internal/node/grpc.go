@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/topics/topicspb"
+	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge/judgepb"
 	"github.com/tidemill/tidemill/trainer/trainerpb"

@@ -8,9 +8,9 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tidemill/tidemill/internal/rights"
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/topics/topicspb"
+	"github.com/tidemill/tidemill/internal/net/rights"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/trainer/trainerpb"

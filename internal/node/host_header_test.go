@@ -6,7 +6,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/access"
+	"github.com/tidemill/tidemill/internal/net/access"
 )
 
 // A web site that uses DNS rebinding to reach a node on loopback cannot read anything from it.

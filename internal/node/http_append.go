@@ -8,11 +8,10 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/httpbody"
-	"github.com/tidemill/tidemill/internal/logthrottle"
-	"github.com/tidemill/tidemill/internal/rights"
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/topics"
+	"github.com/tidemill/tidemill/internal/net/httpbody"
+	"github.com/tidemill/tidemill/internal/net/rights"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/stream/topics"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -34,7 +33,7 @@ func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
 	}
 	began, topic := time.Now(), r.PathValue("topic")
 	res, err := n.appender.Append(w, r, topic)
-	n.writeAuditRecord(logthrottle.ThrottleAllLevels(r.Context()), &auditRecord{verb: callTable[routeKey+appendRoute].verb, topic: topic, from: r.RemoteAddr, tls: r.TLS, took: time.Since(began), err: err})
+	n.writeAuditRecord(throttleAllLevels(r.Context()), &auditRecord{verb: callTable[routeKey+appendRoute].verb, topic: topic, from: r.RemoteAddr, tls: r.TLS, took: time.Since(began), err: err})
 	if err != nil {
 		serving.Refuse(w, err)
 		return

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backup"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/store/backup"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 )
 
 // ErrIncompleteRestore is wrapped by the error for a data directory, stream or store that a restore has not finished writing.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 func leaseStores(t *testing.T) (records, sessions *lease.Mem) {

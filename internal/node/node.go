@@ -25,24 +25,23 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/access"
-	"github.com/tidemill/tidemill/internal/broker"
-	"github.com/tidemill/tidemill/internal/cluster"
-	"github.com/tidemill/tidemill/internal/diskspace"
-	"github.com/tidemill/tidemill/internal/history"
-	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/lease/natskv"
-	"github.com/tidemill/tidemill/internal/logthrottle"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
-	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
-	"github.com/tidemill/tidemill/internal/snapshot/storepb"
-	"github.com/tidemill/tidemill/internal/source"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
-	"github.com/tidemill/tidemill/internal/topics"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/net/access"
+	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/net/cluster"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/net/lease/natskv"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/quality/history"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/store/snapshot/remoteblob"
+	"github.com/tidemill/tidemill/internal/store/snapshot/storepb"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+	"github.com/tidemill/tidemill/internal/stream/topics"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/jobs/api"
 	"github.com/tidemill/tidemill/judge"
@@ -192,7 +191,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	if err := n.loadOrCreateName(); err != nil {
 		return err
 	}
-	n.log = slog.New(logthrottle.New(n.cfg.Logger.Handler())).With("node", n.cfg.ID)
+	n.log = slog.New(throttleLog(n.cfg.Logger.Handler())).With("node", n.cfg.ID)
 
 	rpcLis, err := rpc.Listen(n.cfg.addressOrDefault(n.cfg.RPC, DefaultRPC), n.cfg.RPC == "")
 	if err != nil {
@@ -280,7 +279,7 @@ func dataDirWriteError(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("the data directory's disk is full; free space and start the node again: %w", tidemill.ErrFull)
 	}
-	return fmt.Errorf("data directory: %w: %w", tidemill.ErrInvalid, patherr.WithoutPath(err))
+	return fmt.Errorf("data directory: %w: %w", tidemill.ErrInvalid, errtext.WithoutPath(err))
 }
 
 func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) error {

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/cluster"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
+	"github.com/tidemill/tidemill/internal/net/cluster"
+	"github.com/tidemill/tidemill/internal/store/snapshot/remoteblob"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // storeConn is a connection to the node that currently hosts the object store. If that node is lost and another takes

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/cluster"
+	"github.com/tidemill/tidemill/internal/net/cluster"
 )
 
 // A node uses the object store on the node whose stream it is connected to. It never uses the store of a node that runs

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/pipe"

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jobrecord"
-	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // reachabilityTracker tracks the members that this node needs to call but cannot reach, and lists them in the session lease. The

@@ -8,10 +8,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/route"
-	"github.com/tidemill/tidemill/internal/skew"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/input/route"
+	"github.com/tidemill/tidemill/internal/quality/skew"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/pipe"
 	"github.com/tidemill/tidemill/serving"
 )

@@ -1,8 +1,8 @@
 package node
 
 import (
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/scorer"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model/scorer"
 )
 
 // scorerLaunchers run the engines that may crash their process. If an isolator is nil, its engines run in this process.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // A shutdown that hangs ends with an error, whether a signal or a failure began it.

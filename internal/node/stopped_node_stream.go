@@ -10,9 +10,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
 
 // OpenStoppedNodeStream opens the stream in the data directory of a stopped node, for use by this process only. The caller must call

@@ -9,7 +9,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // A read-only request fails within seconds if the stream or the store is down, and the error names the failed part.

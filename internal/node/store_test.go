@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 )
 
 // A node with role store holds the blobs that other nodes write, and the node with role stream does not.

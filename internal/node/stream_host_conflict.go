@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/cluster"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/net/cluster"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // hostingFile is the file in a data directory that records since when its stream has been hosted at its current
@@ -76,7 +76,7 @@ func readJSON(dir, name string, v any) error {
 		err = json.Unmarshal(b, v)
 	}
 	if err != nil {
-		return fmt.Errorf("%s of data directory %q: %w: %w", name, filepath.Base(dir), tidemill.ErrCorrupt, patherr.WithoutPath(err))
+		return fmt.Errorf("%s of data directory %q: %w: %w", name, filepath.Base(dir), tidemill.ErrCorrupt, errtext.WithoutPath(err))
 	}
 	return nil
 }

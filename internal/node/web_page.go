@@ -4,10 +4,10 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/tidemill/tidemill/internal/diskspace"
-	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/node/page"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
 	"github.com/tidemill/tidemill/serving"
 )
 

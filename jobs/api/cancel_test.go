@@ -15,11 +15,11 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/stream/produce"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/mem"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/pipe"
 )

@@ -14,12 +14,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jobrecord"
-	"github.com/tidemill/tidemill/internal/protomap"
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/upload"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/model/upload"
+	"github.com/tidemill/tidemill/internal/net/protomap"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
@@ -46,7 +46,7 @@ type Order struct {
 	By, Why string
 }
 
-// Register registers the API with r. r must be a server from internal/rpc, which maps errors to status codes and
+// Register registers the API with r. r must be a server from internal/net/rpc, which maps errors to status codes and
 // authorizes callers.
 func Register(r grpc.ServiceRegistrar, s Server) {
 	trainerpb.RegisterJobsServer(r, &grpcService{Server: s})

@@ -17,10 +17,10 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer"
 	"github.com/tidemill/tidemill/trainer/link"
@@ -77,7 +77,7 @@ func records(t testing.TB) (*jobs.Service, jobs.Config) {
 // Queries and commands give the same results when sent to the leader, through a node that does not lead, or to a node
 // of the first release, which supports only Trainer.Command.
 func TestClientOfAnyNode(t *testing.T) {
-	graph, err := os.ReadFile("../../internal/graphfile/testdata/ratings.graph")
+	graph, err := os.ReadFile("../../internal/model/graphfile/testdata/ratings.graph")
 	must(t, err)
 	for _, where := range []string{"leader", "relay", "first release", "relay to first release"} {
 		t.Run(where, func(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // This file handles challengers: imported models and rival jobs (rival.go) that compete with the versions of a model's

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // This file builds the evidence texts of the checks. Each text states the measurement and, if evidence is missing, how

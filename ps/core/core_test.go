@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what the transcripts in testdata say anew")

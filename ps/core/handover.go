@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // This file is the part of Core that moves a shard from one parameter server to another during training. The new owner

@@ -1,6 +1,6 @@
 package core
 
-import "github.com/tidemill/tidemill/internal/wire"
+import "github.com/tidemill/tidemill/internal/store/wire"
 
 // Base identifies the earlier snapshot on which an incremental capture is based.
 type Base uint8

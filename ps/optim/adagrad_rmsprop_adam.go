@@ -2,7 +2,7 @@ package optim
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // Adagrad divides each step by the square root of the sum of all squared gradients (Duchi, Hazan, Singer, Adaptive

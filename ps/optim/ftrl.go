@@ -2,7 +2,7 @@ package optim
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // FTRL is FTRL-Proximal with per-coordinate rates, L1 and L2 (McMahan et al., Ad Click Prediction: a View from the

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // leveled is a Rule that can run at a chosen instruction level. Every optimizer implements it.

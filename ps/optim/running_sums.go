@@ -1,6 +1,6 @@
 package optim
 
-import "github.com/tidemill/tidemill/internal/kernel"
+import "github.com/tidemill/tidemill/internal/compute/kernel"
 
 // Tally is a Rule for rows of running sums: each batch adds its values to the row. The values come in groups of Size.
 // In a group, w₀ is a count and w₁ is a sum over the counted examples; any further values are plain sums. Tally has no

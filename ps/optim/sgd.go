@@ -2,7 +2,7 @@ package optim
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // In all formulas η = LR·scale, and every result is clipped to finite values.

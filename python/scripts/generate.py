@@ -18,8 +18,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent.parent
 SOURCES = {
     "trainer": HERE.parent / "trainer" / "trainerpb" / "trainer.proto",
-    "topics": HERE.parent / "internal" / "topics" / "topicspb" / "topics.proto",
-    "history": HERE.parent / "internal" / "history" / "historypb" / "history.proto",
+    "topics": HERE.parent / "internal" / "stream" / "topics" / "topicspb" / "topics.proto",
+    "history": HERE.parent / "internal" / "quality" / "history" / "historypb" / "history.proto",
     "inference": HERE.parent / "serving" / "servingpb" / "inference.proto",
     "status": HERE / "proto" / "status.proto",
 }

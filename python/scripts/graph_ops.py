@@ -1,4 +1,4 @@
-"""Generates the table of ops that a graph file may use, from TensorFlow's registry. It writes internal/graphfile/ops.txt, and
+"""Generates the table of ops that a graph file may use, from TensorFlow's registry. It writes internal/model/graphfile/ops.txt, and
 src/tidemill/keras/_ops.py for the export.
 
     python scripts/graph_ops.py            writes both files
@@ -177,7 +177,7 @@ def main() -> int:
     root = pathlib.Path(__file__).resolve().parents[2]
     stale = 0
     for path, text in (
-        (root / "internal" / "graphfile" / "ops.txt", table()),
+        (root / "internal" / "model" / "graphfile" / "ops.txt", table()),
         (root / "python" / "src" / "tidemill" / "keras" / "_ops.py", module()),
     ):
         if not check:

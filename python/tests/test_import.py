@@ -13,7 +13,7 @@ import pytest
 
 import tidemill
 
-FILE = Path(__file__).parents[2] / "internal" / "foreign" / "testdata" / "lightgbm_binary.txt"
+FILE = Path(__file__).parents[2] / "internal" / "compute" / "foreign" / "testdata" / "lightgbm_binary.txt"
 
 
 def payments(n: int, seed: int) -> pd.DataFrame:

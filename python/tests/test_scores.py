@@ -10,7 +10,7 @@ import pytest
 
 import tidemill
 
-FILES = Path(__file__).parents[2] / "internal" / "foreign" / "testdata"
+FILES = Path(__file__).parents[2] / "internal" / "compute" / "foreign" / "testdata"
 
 
 def test_the_file_of_a_column_is_sent_along(client: tidemill.Client, topic: str, tmp_path: Path) -> None:

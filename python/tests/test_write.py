@@ -1,4 +1,4 @@
-"""The Tidemill-Write header has the same bytes as in the Go code (TestWriteFormat in internal/source)."""
+"""The Tidemill-Write header has the same bytes as in the Go code (TestWriteFormat in internal/stream/source)."""
 
 import numpy as np
 import pytest

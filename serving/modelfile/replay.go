@@ -9,10 +9,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluator"
-	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/source/file"
-	source "github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // Replay predicts rows that are consecutive events. Unlike Predict, it computes the windowed aggregates that the rows

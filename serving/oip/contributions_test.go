@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
 	"github.com/tidemill/tidemill/serving"
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )

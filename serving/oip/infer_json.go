@@ -9,9 +9,9 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jsonread"
-	source "github.com/tidemill/tidemill/internal/source/rows"
-	"github.com/tidemill/tidemill/internal/tensor"
+	"github.com/tidemill/tidemill/internal/net/tensor"
+	source "github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 	"github.com/tidemill/tidemill/serving"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
-	"github.com/tidemill/tidemill/internal/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
 	"github.com/tidemill/tidemill/serving"
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
 	"github.com/tidemill/tidemill/serving"
 )
 

@@ -6,10 +6,10 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jsonread"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/source/rows"
-	"github.com/tidemill/tidemill/internal/tensor"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/net/tensor"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 	"github.com/tidemill/tidemill/serving"
 )
 

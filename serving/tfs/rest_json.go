@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jsonread"
-	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 	"github.com/tidemill/tidemill/serving"
 )
 

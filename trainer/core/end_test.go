@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // A job that is ordered to finish may rewind before its last snapshot is committed. Unless it is paused, it then trains

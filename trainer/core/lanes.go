@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/order"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/order"
 )
 
 // This file is the part of Core that schedules a job with lanes (PROTOCOL 34 to 36). A sequencer merges the topic's

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // A cut is taken where the rows reserved for evaluation begin, whatever the interval. It is taken again if its snapshot

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // Link is a pair of processes in which From has reported that it cannot reach To.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/stream/order"
 )
 
 // This file is the part of Core that schedules training: it decides the batches of each round, and the positions of

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // After the shutdown event Rest, a core takes a cut that covers all granted rows and grants no more. Core.Rested is

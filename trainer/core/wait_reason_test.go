@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // At each step from a grant to a committed snapshot, Awaits names the process that the job waits for.

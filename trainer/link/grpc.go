@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
@@ -36,7 +36,7 @@ type Commander interface {
 // argBy is the argument that names the user who gives a command.
 const argBy = "by"
 
-// Register serves workers' links with c and commands with cmd, over gRPC. r must be a server of internal/rpc, which
+// Register serves workers' links with c and commands with cmd, over gRPC. r must be a server of internal/net/rpc, which
 // maps errors to status codes and authorizes callers.
 func Register(r grpc.ServiceRegistrar, c wire.Coordinator, cmd Commander) {
 	trainerpb.RegisterTrainerServer(r, &grpcService{links: c, commands: cmd})

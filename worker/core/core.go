@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // Core is a worker's protocol for one partition. It fences the previous owner and finds out where that owner stopped.

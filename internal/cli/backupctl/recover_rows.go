@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/node"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
 
 // RecoverRowsFromDataDir copies rows from the stream in the data directory dir to the cluster's active stream at url. It appends only

@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/backup"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // RestoreResult describes a completed restore: the cluster, the time of the backup, and the amount of data.

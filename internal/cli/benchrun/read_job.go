@@ -4,8 +4,8 @@ import (
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
-	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/upload"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/model/upload"
 )
 
 // ReadJob reads a job's file, and the model files of its score columns.

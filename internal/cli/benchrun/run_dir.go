@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // Dir creates the directory of a run. If dir is empty, it creates a temporary directory, whose name includes the second
@@ -15,7 +15,7 @@ func Dir(dir, what string) (string, error) {
 	if dir == "" {
 		tmp, err := os.MkdirTemp("", "tidemill-"+what+"-")
 		if err != nil {
-			return "", fmt.Errorf("cannot create a temporary directory; free space or set TMPDIR: %w", patherr.WithoutPath(err))
+			return "", fmt.Errorf("cannot create a temporary directory; free space or set TMPDIR: %w", errtext.WithoutPath(err))
 		}
 		return tmp, nil
 	}
@@ -29,7 +29,7 @@ func Dir(dir, what string) (string, error) {
 func Executable() (string, error) {
 	path, err := os.Executable()
 	if err != nil {
-		return "", fmt.Errorf("cannot find this program's executable: %w", patherr.WithoutPath(err))
+		return "", fmt.Errorf("cannot find this program's executable: %w", errtext.WithoutPath(err))
 	}
 	return path, nil
 }
@@ -49,7 +49,7 @@ func PeersVenvDir(given string) (string, error) {
 // removeRunDir deletes the directory of a run.
 func removeRunDir(dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
-		return fmt.Errorf("cannot remove the directory of the run: %w", patherr.WithoutPath(err))
+		return fmt.Errorf("cannot remove the directory of the run: %w", errtext.WithoutPath(err))
 	}
 	return nil
 }

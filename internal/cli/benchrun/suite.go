@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // SuiteOptions holds the settings that all benchmarks of the suite share.
@@ -29,22 +29,22 @@ func Suite(f *SuiteOptions, run func(dir string, done func(*report.Report) error
 	if f.HTML != "" {
 		// Create the file first, so that a bad path fails before the benchmark runs.
 		if page, err = os.Create(f.HTML); err != nil {
-			return tidemill.Invalid("--html: the file %q cannot be written: %v", "check the folder and its permissions", filepath.Base(f.HTML), patherr.WithoutPath(err))
+			return tidemill.Invalid("--html: the file %q cannot be written: %v", "check the folder and its permissions", filepath.Base(f.HTML), errtext.WithoutPath(err))
 		}
 		defer page.Close()
 	}
 	if f.Dir != "" {
 		if err := os.MkdirAll(f.Dir, 0o755); err != nil {
-			return tidemill.Invalid("--dir: %v", "give a directory that can be written", patherr.WithoutPath(err))
+			return tidemill.Invalid("--dir: %v", "give a directory that can be written", errtext.WithoutPath(err))
 		}
 	}
 	dir, err := os.MkdirTemp(f.Dir, "tidemill-bench-")
 	if err != nil {
-		return fmt.Errorf("cannot create a temporary directory; free space or give --dir: %w", patherr.WithoutPath(err))
+		return fmt.Errorf("cannot create a temporary directory; free space or give --dir: %w", errtext.WithoutPath(err))
 	}
 	defer func() {
 		if rerr := os.RemoveAll(dir); rerr != nil && err == nil {
-			err = fmt.Errorf("cannot remove the directory of the run: %w", patherr.WithoutPath(rerr))
+			err = fmt.Errorf("cannot remove the directory of the run: %w", errtext.WithoutPath(rerr))
 		}
 	}()
 	var all []*report.Report
@@ -57,7 +57,7 @@ func Suite(f *SuiteOptions, run func(dir string, done func(*report.Report) error
 	}
 	if page != nil {
 		if err := report.HTML(page, all...); err != nil {
-			return fmt.Errorf("the report: %w", patherr.WithoutPath(err))
+			return fmt.Errorf("the report: %w", errtext.WithoutPath(err))
 		}
 		return page.Close()
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/ingest"
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/stream/produce"
 )
 
 // StartNode runs a node with all roles on free ports until the test ends, and returns a Target for it.

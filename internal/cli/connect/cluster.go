@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/history"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/jobs/api"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/trainer/link"

@@ -8,8 +8,8 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/remoteblob"
 )
 
 // OpenStore opens the object store at url for reading, or the node's store if url is empty. The caller calls the returned function

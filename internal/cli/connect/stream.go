@@ -9,10 +9,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/source"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
 
 // DialStream connects to the stream at url. If url is empty, it connects to the stream of the node in the data directory.

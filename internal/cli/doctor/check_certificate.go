@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/timetext"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
 // checkCertificate validates the certificate of --tls-cert as another node would.

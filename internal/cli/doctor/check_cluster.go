@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jobrecord"
-	"github.com/tidemill/tidemill/internal/timetext"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/jobs/api"
 )

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 const (
@@ -35,7 +35,7 @@ func (e *checker) checkDataDir() {
 		e.checkNewDataDir(check)
 		return
 	case err != nil:
-		e.addFinding(check, Fail, "it cannot be read: %v", "check its owner and permissions, or choose another with --data-dir", patherr.WithoutPath(err))
+		e.addFinding(check, Fail, "it cannot be read: %v", "check its owner and permissions, or choose another with --data-dir", errtext.WithoutPath(err))
 		return
 	case !st.IsDir():
 		e.addFinding(check, Fail, "it is a file", "choose another with --data-dir")
@@ -52,7 +52,7 @@ func (e *checker) checkDataDir() {
 	}
 	f, err := os.CreateTemp(dir, ".doctor-")
 	if err != nil {
-		e.addFinding(check, Fail, "files cannot be created in it: %v", "check its owner, permissions and the disk", patherr.WithoutPath(err))
+		e.addFinding(check, Fail, "files cannot be created in it: %v", "check its owner, permissions and the disk", errtext.WithoutPath(err))
 		return
 	}
 	f.Close()
@@ -100,7 +100,7 @@ func (e *checker) checkNewDataDir(check string) {
 	}
 	probe, err := os.MkdirTemp(parent, ".doctor-")
 	if err != nil {
-		e.addFinding(check, Fail, "it does not exist and cannot be created: %v", "choose another with --data-dir", patherr.WithoutPath(err))
+		e.addFinding(check, Fail, "it does not exist and cannot be created: %v", "choose another with --data-dir", errtext.WithoutPath(err))
 		return
 	}
 	os.Remove(probe)
@@ -156,7 +156,7 @@ func (e *checker) checkDisk(ctx context.Context) {
 	const remedy = "use a local SSD: every acknowledged append waits for a flush"
 	switch {
 	case err != nil:
-		e.addFinding("disk flush", Fail, "a file cannot be flushed: %v", "check the disk", patherr.WithoutPath(err))
+		e.addFinding("disk flush", Fail, "a file cannot be flushed: %v", "check the disk", errtext.WithoutPath(err))
 	case took > verySlowSync:
 		e.addFinding("disk flush", Fail, "%v each", remedy, took.Round(time.Millisecond))
 	case took > slowSync:

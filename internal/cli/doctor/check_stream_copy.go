@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/node"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
-	"github.com/tidemill/tidemill/internal/timetext"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
 // compareTimeout is the time limit for comparing two copies of a stream.

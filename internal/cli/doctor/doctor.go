@@ -7,9 +7,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // Status is the severity of a Finding.

@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 )
 
 func examine(t *testing.T, dir string, now func() time.Time) map[string]Finding {

@@ -16,13 +16,13 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
-	"github.com/tidemill/tidemill/internal/order"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/merged"
-	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/updates"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/updates"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/stream/order"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // partitionedRows is a fixed set of rows from a topic or a file, in ordered partitions.

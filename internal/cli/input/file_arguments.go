@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // ExpandPaths returns the files that the arguments name, in order. A folder expands to the tables in it and in its subfolders,
@@ -97,7 +97,7 @@ func Check(files []string) error {
 
 // WrapFileError converts an error from opening or reading a named file to an InputError.
 func WrapFileError(name string, err error) error {
-	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: patherr.WithoutPath(err).Error(), Remedy: "check the name"}
+	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: errtext.WithoutPath(err).Error(), Remedy: "check the name"}
 }
 
 // IsFileArgument reports whether an argument names a file rather than a job or topic. That is the case if the file exists, the name

@@ -7,8 +7,8 @@ import (
 	"os"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/foreign"
-	"github.com/tidemill/tidemill/internal/upload"
+	"github.com/tidemill/tidemill/internal/compute/foreign"
+	"github.com/tidemill/tidemill/internal/model/upload"
 )
 
 // maxSchemaBytes is the size limit of a schema file.

@@ -11,7 +11,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // listFiles lists all files of the store. It returns nil unless the store is being verified.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 )
 
 // Open opens a store for reading. path is the store's directory or a data directory; for any other path the error wraps

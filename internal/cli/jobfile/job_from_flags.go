@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
 // JobFromFlags describes a job by its topic and label. The trainer infers all other settings.

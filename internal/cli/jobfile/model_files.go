@@ -9,10 +9,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/foreign"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/compute/foreign"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // Model is a model file that a job's score columns use.
@@ -35,7 +35,7 @@ func ReadReferencedModelFiles(doc *spec.Document, specFile string) ([]Model, err
 		info, err := os.Stat(path)
 		switch {
 		case err != nil:
-			return nil, bad(fmt.Sprintf("model file %s: %v", path, patherr.WithoutPath(err)), "give its path relative to the job's file")
+			return nil, bad(fmt.Sprintf("model file %s: %v", path, errtext.WithoutPath(err)), "give its path relative to the job's file")
 		case !info.Mode().IsRegular() || info.Size() > foreign.MaxBytes:
 			return nil, bad(fmt.Sprintf("%s is not a regular file of at most %d MiB", path, foreign.MaxBytes>>20), "")
 		}

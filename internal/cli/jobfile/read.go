@@ -8,14 +8,14 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/graphfile"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/sql"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/model/graphfile"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // TranslateToYAMLIfSQL returns a job file as YAML, translating it if it is SQL. The returned function converts the positions in an
@@ -54,7 +54,7 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 	info, err := os.Stat(name)
 	switch {
 	case err != nil:
-		return nil, bad(fmt.Sprintf("graph file %s: %v", name, patherr.WithoutPath(err)), "give its path relative to the spec, or make it with tidemill.keras.export")
+		return nil, bad(fmt.Sprintf("graph file %s: %v", name, errtext.WithoutPath(err)), "give its path relative to the spec, or make it with tidemill.keras.export")
 	case info.IsDir():
 		return nil, bad(fmt.Sprintf("%s is a folder, such as a SavedModel", name), "make a graph file with tidemill.keras.export")
 	case !info.Mode().IsRegular():

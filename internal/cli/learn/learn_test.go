@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/clitest"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
-	"github.com/tidemill/tidemill/internal/tableload"
+	"github.com/tidemill/tidemill/internal/cli/tableload"
 )
 
 // options returns the options for learning y from a file with the given text.

@@ -11,15 +11,15 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backtest"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/numtext"
-	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/upload"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/model/upload"
+	"github.com/tidemill/tidemill/internal/node/backtest"
+	"github.com/tidemill/tidemill/internal/text/errtext"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 )
@@ -129,7 +129,7 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 	if !l.NoJobFile {
 		file = jobFileName(l.Table.Files[0], st.Model)
 		if werr := os.WriteFile(file, []byte(jobFileHead+text), 0o644); werr != nil {
-			r.Notes = append(r.Notes, fmt.Sprintf("the job file could not be written: %v; tidemill job %s --yaml prints it", patherr.WithoutPath(werr), st.Job))
+			r.Notes = append(r.Notes, fmt.Sprintf("the job file could not be written: %v; tidemill job %s --yaml prints it", errtext.WithoutPath(werr), st.Job))
 			file = ""
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backtest"
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/engine/anomaly"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/node/backtest"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
 )
 
 // This file scores the rows of a table for a job without a label.
@@ -103,8 +103,8 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 
 // addAlertCaveats adds the notes on what keeps a table from having the right alerts.
 func (l *learnRun) addAlertCaveats(r *Result) {
-	if r.Alerts.Rows < anomaly.FirstAlert {
-		l.notes = append(l.notes, fmt.Sprintf("alerts need at least %d rows; the scores of fewer are rough", anomaly.FirstAlert))
+	if r.Alerts.Rows < detector.FirstAlert {
+		l.notes = append(l.notes, fmt.Sprintf("alerts need at least %d rows; the scores of fewer are rough", detector.FirstAlert))
 	}
 	for _, p := range r.Status.Problems {
 		if p.Kind == wire.NoticeFull {

@@ -3,7 +3,7 @@ package learn
 import (
 	"time"
 
-	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 // StageTiming holds the time that one stage of Run took.

@@ -15,10 +15,10 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
-	"github.com/tidemill/tidemill/internal/colname"
-	"github.com/tidemill/tidemill/internal/modelkind"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/model/modelkind"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/jobs"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/rebuild"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
-	"github.com/tidemill/tidemill/internal/source/kafka"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/node/rebuild"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/stream/source/kafka"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
 
 // RebuildOptions selects a version to rebuild, and the cluster that has its rows and snapshots.

@@ -14,10 +14,10 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/parse"
-	"github.com/tidemill/tidemill/internal/exported"
+	"github.com/tidemill/tidemill/internal/model/exported"
+	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/oipclient"
-	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // modelSession is a connection to one model, together with the input whose rows are sent to it.

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/clitest"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
-	"github.com/tidemill/tidemill/internal/evaluator"
+	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/jobs"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/oipclient"
-	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/net/oipclient"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 )
 
 // Rows are written with their predictions in every format, and an unfinished table leaves no file.

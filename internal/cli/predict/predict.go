@@ -13,11 +13,11 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/engine/anomaly"
-	"github.com/tidemill/tidemill/internal/oipclient"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/source/file"
-	source "github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/net/oipclient"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	source "github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
 )
 
 // Options selects a model and the rows to predict.
@@ -93,7 +93,7 @@ func (q *modelSession) namedOutputs(ans oipclient.PredictionResponse, i int) (al
 		}
 		if texts, ok := col.(*array.String); ok && n.Name == predict.WhyOutput {
 			n.JSON = []byte(texts.Value(i))
-			n.Text = anomaly.DescribeReasons(n.JSON, "")
+			n.Text = detector.DescribeReasons(n.JSON, "")
 			n.Sentence = true
 		}
 		all = append(all, n)

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/access"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/net/access"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // CreateAccessToken creates a token, and appends a rule with its hash to the access file that nodes read. It creates the file if necessary.
@@ -30,7 +30,7 @@ func CreateAccessToken(file string, rule access.Rule) (string, error) {
 		}
 	}
 	if err != nil {
-		return "", tidemill.Invalid("the file %q cannot be written: %v", "give another one with --access", filepath.Base(file), patherr.WithoutPath(err))
+		return "", tidemill.Invalid("the file %q cannot be written: %v", "give another one with --access", filepath.Base(file), errtext.WithoutPath(err))
 	}
 	return token, nil
 }

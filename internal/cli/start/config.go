@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/parse"
-	"github.com/tidemill/tidemill/internal/engine/cuda"
-	"github.com/tidemill/tidemill/internal/engine/tensorflow"
+	"github.com/tidemill/tidemill/internal/model/engines/cuda"
+	"github.com/tidemill/tidemill/internal/model/engines/tensorflow"
 	"github.com/tidemill/tidemill/internal/node"
 )
 

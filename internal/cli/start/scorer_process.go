@@ -5,9 +5,9 @@ import (
 	"os"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/scorer"
+	"github.com/tidemill/tidemill/internal/model/scorer"
 )
 
 // ScorerCommand is the hidden subcommand that a node starts to compute predictions in a separate process.

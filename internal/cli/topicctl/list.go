@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill/internal/cli/connect"
-	"github.com/tidemill/tidemill/internal/diskspace"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
 // List returns the disk usage of every topic. url, if set, replaces the target's stream URL.

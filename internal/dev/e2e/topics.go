@@ -9,10 +9,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/deadletter"
-	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/stream/deadletter"
+	"github.com/tidemill/tidemill/internal/stream/produce"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // Produce appends CSV text to a topic, distributing the rows round-robin over the partitions.

@@ -21,7 +21,7 @@ var banned = []struct {
 	why       string
 }{
 	{"time", "Sleep", nil, false, "wait for a condition, a timer beside ctx.Done(), or testing/synctest"},
-	{"os", "Exit", []string{"cmd", "internal/dev/testreport", "internal/dev/fuzz", "internal/dev/gatebench/rules", "internal/dev/sim/mutants", "internal/dev/sim/schedules", "internal/engine/tensorflow/setup", "internal/snapshot/cloudblob/servers", "internal/engine/cuda/check", "examples"}, true, "return an error; main alone ends the process"},
+	{"os", "Exit", []string{"cmd", "internal/dev/testreport", "internal/dev/fuzz", "internal/dev/gatebench/rules", "internal/dev/sim/mutants", "internal/dev/sim/schedules", "internal/model/engines/tensorflow/setup", "internal/store/snapshot/cloudblob/servers", "internal/model/engines/cuda/check", "examples"}, true, "return an error; main alone ends the process"},
 	{"slog", "Default", nil, false, "loggers come in by constructor"},
 	{"slog", "SetDefault", nil, false, "loggers come in by constructor"},
 	{"log", "Print", nil, false, "loggers come in by constructor"},
@@ -83,11 +83,11 @@ func TestCodeAvoids(t *testing.T) {
 
 // ownLoops lists the files that may open a reader of a partition and compare its position, each with its reason.
 var ownLoops = map[string]string{
-	"internal/source/scan.go":                "implements source.Scan",
-	"internal/source/single_row_reader.go":   "keeps one reader between requests for single rows",
-	"internal/source/merged/span_fetcher.go": "keeps one reader between requests for ranges",
-	"internal/source/merged/sequencer.go":    "may have no end, and needs the reader's stamps",
-	"internal/tableload/append_to_topic.go":  "sizes each read to match a batch of the file that it compares",
+	"internal/stream/source/scan.go":              "implements source.Scan",
+	"internal/stream/source/single_row_reader.go": "keeps one reader between requests for single rows",
+	"internal/input/merged/span_fetcher.go":       "keeps one reader between requests for ranges",
+	"internal/input/merged/sequencer.go":          "may have no end, and needs the reader's stamps",
+	"internal/cli/tableload/append_to_topic.go":   "sizes each read to match a batch of the file that it compares",
 }
 
 // followers lists the files that may open a reader because they follow a partition that is still growing.
@@ -99,7 +99,7 @@ func TestRangesAreReadWithScan(t *testing.T) {
 	fset, all := sources(t)
 	opens := map[string]bool{}
 	for _, s := range all {
-		if s.test || s.dir == "internal/source/sourcetest" {
+		if s.test || s.dir == "internal/stream/source/sourcetest" {
 			continue
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {

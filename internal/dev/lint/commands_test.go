@@ -28,8 +28,8 @@ func TestCommandFilesAreShort(t *testing.T) {
 
 func TestCommandsImportNoEngineOrStoreDriver(t *testing.T) {
 	forbidden := []string{
-		module + "/internal/engine", module + "/internal/feature", "gocloud.dev",
-		module + "/internal/snapshot/fileblob", module + "/internal/snapshot/cloudblob", module + "/internal/snapshot/remoteblob",
+		module + "/internal/compute/engine", module + "/internal/input/feature", "gocloud.dev",
+		module + "/internal/store/snapshot/fileblob", module + "/internal/store/snapshot/cloudblob", module + "/internal/store/snapshot/remoteblob",
 	}
 	_, all := sources(t)
 	for _, s := range all {

@@ -14,7 +14,7 @@ import (
 )
 
 // editionTable is the only package that may compare edition numbers.
-const editionTable = "internal/edition"
+const editionTable = "internal/rules/edition"
 
 // Code asks the table of editions for a named capability. A comparison of numbers would hide the reason for a
 // difference between editions, and an equality would silently stop holding for the next edition.

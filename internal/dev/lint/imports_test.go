@@ -14,8 +14,8 @@ var roles = []string{"ps", "worker", "trainer", "jobs", "judge", "pipe", "servin
 // joiners lists the folders that may import the packages of several roles (worker, trainer and so on), because their
 // code connects those roles.
 var joiners = []string{
-	"cmd", "internal/cli", "bench", "internal/node", "internal/dev/sim", "internal/demo", "internal/dev/e2e", "internal/launch",
-	"internal/rebuild", "internal/backtest", "internal/model/modeltest",
+	"cmd", "internal/cli", "bench", "internal/node", "internal/dev/sim", "internal/cli/demo", "internal/dev/e2e", "internal/dev/launch",
+	"internal/node/rebuild", "internal/node/backtest", "internal/model/modeltest",
 }
 
 // roleOf returns the role that a folder belongs to, or "". The optimizers, the gate's rules and generated messages are
@@ -33,7 +33,7 @@ func roleOf(dir string) string {
 }
 
 // Roles do not import each other. A role declares the methods that it calls (the protocol's methods are in
-// internal/wire), and a package in the list joiners connects the roles. Each role can therefore be read, tested and
+// internal/store/wire), and a package in the list joiners connects the roles. Each role can therefore be read, tested and
 // replaced on its own.
 func TestRolesDoNotKnowEachOther(t *testing.T) {
 	_, all := sources(t)
@@ -54,7 +54,7 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 			// users' commands.
 			case s.dir == "jobs/api" && (dir == "trainer/link" || s.test):
 			case from != "":
-				t.Errorf("%s imports %s: role %s must not know role %s; declare what it calls, or put it in internal/wire", s.name, p, from, to)
+				t.Errorf("%s imports %s: role %s must not know role %s; declare what it calls, or put it in internal/store/wire", s.name, p, from, to)
 			case !underAny(s.dir, joiners):
 				t.Errorf("%s imports %s: only %s join roles", s.name, p, strings.Join(joiners, ", "))
 			}
@@ -90,8 +90,8 @@ func TestVocabularyStandsAlone(t *testing.T) {
 			continue
 		}
 		for _, p := range s.imports {
-			if dir, ok := local(p); ok && dir != "internal/kernel" && dir != "internal/numtext" || slices.Contains(forbidden, p) {
-				t.Errorf("%s imports %s: the vocabulary does no I/O and imports nothing of the module but internal/kernel and internal/numtext", s.name, p)
+			if dir, ok := local(p); ok && dir != "internal/compute/kernel" && dir != "internal/text/numtext" || slices.Contains(forbidden, p) {
+				t.Errorf("%s imports %s: the vocabulary does no I/O and imports nothing of the module but internal/compute/kernel and internal/text/numtext", s.name, p)
 			}
 		}
 	}
@@ -103,24 +103,24 @@ var heavy = []struct {
 	importers []string
 	why       string
 }{
-	{"github.com/nats-io/nats-server", []string{"internal/broker"}, "one place starts, stops and repairs the embedded server"},
-	// internal/cli/connect may import NATS only to pass a connection from internal/broker to internal/source/nats.
-	{"github.com/nats-io/nats.go", []string{"internal/broker", "internal/source/nats", "internal/lease/natskv", "internal/node", "internal/backup", "internal/cli/connect"}, "another stream or lease store replaces packages, not code all over"},
-	{"github.com/twmb/franz-go", []string{"internal/source/kafka"}, "Kafka is one stream among others; who reads it does not know its client"},
-	{"github.com/hashicorp/memberlist", []string{"internal/cluster"}, "gossip never decides, so nobody else may ask it"},
-	{"github.com/goccy/go-yaml", []string{"internal/spec"}, "one place reads specs and knows positions in them"},
+	{"github.com/nats-io/nats-server", []string{"internal/net/broker"}, "one place starts, stops and repairs the embedded server"},
+	// internal/cli/connect may import NATS only to pass a connection from internal/net/broker to internal/stream/source/nats.
+	{"github.com/nats-io/nats.go", []string{"internal/net/broker", "internal/stream/source/nats", "internal/net/lease/natskv", "internal/node", "internal/store/backup", "internal/cli/connect"}, "another stream or lease store replaces packages, not code all over"},
+	{"github.com/twmb/franz-go", []string{"internal/stream/source/kafka"}, "Kafka is one stream among others; who reads it does not know its client"},
+	{"github.com/hashicorp/memberlist", []string{"internal/net/cluster"}, "gossip never decides, so nobody else may ask it"},
+	{"github.com/goccy/go-yaml", []string{"internal/job/spec"}, "one place reads specs and knows positions in them"},
 	{"github.com/spf13", []string{"cmd"}, "flags are the command's; libraries take structs"},
 	{"github.com/rogpeppe/go-internal", []string{"cmd"}, "scripts test the command"},
 	{"golang.org/x/term", []string{"cmd"}, "only the command talks to a person"},
 	{"github.com/prometheus/client_golang", []string{"serving", "internal/node", "cmd"}, "metrics sit in one struct per owner; libraries report events"},
-	{"github.com/apache/arrow-go/v18/parquet", []string{"internal/source/file/parquet"}, "27 MB that only programs which read Parquet should carry"},
-	{module + "/internal/source/file/parquet", []string{"cmd"}, "it is passed in as file.Options.Parquet, so that the core does not carry it"},
+	{"github.com/apache/arrow-go/v18/parquet", []string{"internal/stream/source/file/parquet"}, "27 MB that only programs which read Parquet should carry"},
+	{module + "/internal/stream/source/file/parquet", []string{"cmd"}, "it is passed in as file.Options.Parquet, so that the core does not carry it"},
 	{"github.com/apache/arrow-go/v18/arrow/compute", nil, "17 MB; typed loops over Arrow's slices do"},
-	{"github.com/xuri/excelize", []string{"internal/source/file/workbook"}, "10 MB that only programs which read workbooks should carry"},
-	{module + "/internal/source/file/workbook", []string{"cmd"}, "it is passed in as file.Options.Workbook, so that the core does not carry it"},
-	{"github.com/tensorflow/tensorflow", []string{"internal/engine/tensorflow"}, "cgo and a library of 800 MB, which only programs built with the tag tensorflow carry"},
-	{"gocloud.dev/blob/memblob", []string{"internal/snapshot"}, "stores are opened from a URL"},
-	{module + "/internal/snapshot/cloudblob", []string{"internal/snapshot"}, "stores are opened from a URL"},
+	{"github.com/xuri/excelize", []string{"internal/stream/source/file/workbook"}, "10 MB that only programs which read workbooks should carry"},
+	{module + "/internal/stream/source/file/workbook", []string{"cmd"}, "it is passed in as file.Options.Workbook, so that the core does not carry it"},
+	{"github.com/tensorflow/tensorflow", []string{"internal/model/engines/tensorflow"}, "cgo and a library of 800 MB, which only programs built with the tag tensorflow carry"},
+	{"gocloud.dev/blob/memblob", []string{"internal/store/snapshot"}, "stores are opened from a URL"},
+	{module + "/internal/store/snapshot/cloudblob", []string{"internal/store/snapshot"}, "stores are opened from a URL"},
 }
 
 func TestHeavyLibrariesHaveOneDoor(t *testing.T) {
@@ -152,7 +152,7 @@ func TestCoreIsLight(t *testing.T) {
 		t.Skip("asks the go command")
 	}
 	args := []string{"list", "-deps", "."}
-	for _, r := range append(slices.Clone(roles), "internal/node", "internal/source/file") {
+	for _, r := range append(slices.Clone(roles), "internal/node", "internal/stream/source/file") {
 		args = append(args, "./"+r)
 	}
 	cmd := exec.Command("go", args...)
@@ -177,21 +177,21 @@ var pure = []struct {
 	where   string // path of a folder or a file
 	imports []string
 }{
-	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", ".", "internal/numtext"}},
+	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", ".", "internal/text/numtext"}},
 	// package time is used only for durations, not for the clock
-	{"internal/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", ".", "internal/numtext"}},
+	{"internal/quality/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", ".", "internal/text/numtext"}},
 	// Each role keeps its protocol state in a state machine, its core package, which only Step changes. The fields are
 	// unexported, so other packages cannot modify that state.
-	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/order", "internal/wire"}},
-	{"internal/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", ".", "internal/edition"}},
-	{"internal/edition", []string{"fmt", "."}},
-	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/wire"}},
-	{"ps/core", []string{"fmt", "maps", "slices", ".", "internal/wire"}},
+	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/stream/order", "internal/store/wire"}},
+	{"internal/stream/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", ".", "internal/rules/edition"}},
+	{"internal/rules/edition", []string{"fmt", "."}},
+	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/store/wire"}},
+	{"ps/core", []string{"fmt", "maps", "slices", ".", "internal/store/wire"}},
 	{"pipe/core", []string{"fmt", "slices", "."}},
-	{"ps/optim", []string{"errors", "fmt", "math", "slices", ".", "internal/kernel"}},
+	{"ps/optim", []string{"errors", "fmt", "math", "slices", ".", "internal/compute/kernel"}},
 	// the root package imports these two, so they import nothing from this module; unsafe is for prefetch addresses
-	{"internal/kernel", []string{"fmt", "math", "math/bits", "unsafe", "golang.org/x/sys/cpu"}},
-	{"internal/numtext", []string{"math", "strconv"}},
+	{"internal/compute/kernel", []string{"fmt", "math", "math/bits", "unsafe", "golang.org/x/sys/cpu"}},
+	{"internal/text/numtext", []string{"math", "strconv"}},
 }
 
 func TestPureCodeIsPure(t *testing.T) {
@@ -223,8 +223,8 @@ var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "g
 
 // elsewhere lists the other files that may use generated messages, each with its reason.
 var elsewhere = map[string]string{
-	"internal/oipclient/client.go": "the whole package is a client",
-	"internal/node/node.go":        "registers the object store's server",
+	"internal/net/oipclient/client.go": "the whole package is a client",
+	"internal/node/node.go":            "registers the object store's server",
 }
 
 func TestWireTypesStopAtTheEdge(t *testing.T) {

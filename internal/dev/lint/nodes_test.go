@@ -16,7 +16,7 @@ var ownNodes = []string{
 	"deploy/check",       // a module of its own, which runs the shipped command lines in containers
 }
 
-// Tests and benchmarks start nodes only through internal/launch, so that all of them wait for a node, and notice its
+// Tests and benchmarks start nodes only through internal/dev/launch, so that all of them wait for a node, and notice its
 // end, in the same way. The scripts of cmd/tidemill test the start command itself; they are not Go code.
 func TestNodesAreStartedByLaunch(t *testing.T) {
 	fset, all := sources(t)
@@ -25,7 +25,7 @@ func TestNodesAreStartedByLaunch(t *testing.T) {
 			continue
 		}
 		for _, pos := range nodeStarts(s.file) {
-			t.Errorf("%s:%d starts a node: use internal/launch", s.name, fset.Position(pos).Line)
+			t.Errorf("%s:%d starts a node: use internal/dev/launch", s.name, fset.Position(pos).Line)
 		}
 	}
 }

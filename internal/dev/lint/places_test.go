@@ -16,11 +16,11 @@ var places = []struct {
 }{
 	{"optimizer", "RMSProp", []string{"ps/optim/adagrad_rmsprop_adam.go"}}, // a new optimizer also needs an entry in the list in rule.go
 	{"transform of numbers", "Subtract", []string{
-		"internal/feature/fixed_transforms.go",
-		"internal/feature/number_transform.go", // this file defines the value that replaces a null
-		"internal/feature/plan.go",             // this file computes a fingerprint that predates the list of steps
+		"internal/input/feature/fixed_transforms.go",
+		"internal/input/feature/number_transform.go", // this file defines the value that replaces a null
+		"internal/input/feature/plan.go",             // this file computes a fingerprint that predates the list of steps
 	}},
-	{"key of a job", "Parallelism", []string{"internal/spec/train.go", "trainer/eligible_owners.go"}},
+	{"key of a job", "Parallelism", []string{"internal/job/spec/train.go", "trainer/eligible_owners.go"}},
 }
 
 func TestAThingHasFewPlaces(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 // Binary is the path of an executable.

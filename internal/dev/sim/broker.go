@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// broker models the stream of internal/source, with one log per partition. Producers append with idempotency keys, and
+// broker models the stream of internal/stream/source, with one log per partition. Producers append with idempotency keys, and
 // workers read by offset. An append is acknowledged once it is durable. An append with a known key adds no rows.
 type broker struct {
 	w    *World

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/delta"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/delta"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	pscore "github.com/tidemill/tidemill/ps/core"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )

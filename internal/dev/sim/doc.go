@@ -12,7 +12,7 @@
 //   - the step cores of worker, ps and trainer, which hold all protocol state
 //   - package order, which merges the topic
 //   - the gate's Book
-//   - the parts of internal/snapshot that handle records: chains, manifests, fences, versions, decisions, champions,
+//   - the parts of internal/store/snapshot that handle records: chains, manifests, fences, versions, decisions, champions,
 //     savepoints, compaction and garbage collection
 //
 // That code uses a bucket whose writes can fail, or be acknowledged and then lost. Restores, collectors and savepoints

@@ -5,7 +5,7 @@ import (
 	"maps"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	pscore "github.com/tidemill/tidemill/ps/core"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )

@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/edition"
-	"github.com/tidemill/tidemill/internal/order"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/order"
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
 

@@ -9,8 +9,8 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/judge/gate"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )

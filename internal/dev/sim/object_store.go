@@ -20,7 +20,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// disk is the simulated object store. It is an in-memory driver.Bucket, so that internal/snapshot runs on it unchanged,
+// disk is the simulated object store. It is an in-memory driver.Bucket, so that internal/store/snapshot runs on it unchanged,
 // and it models the effects of a power cut. An object appears completely or not at all, unless fsync falsely reported
 // success.
 //

@@ -14,9 +14,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/launch/launchtest"
+	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
 	pscore "github.com/tidemill/tidemill/ps/core"
 	trainercore "github.com/tidemill/tidemill/trainer/core"

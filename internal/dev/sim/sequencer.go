@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/stream/order"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 

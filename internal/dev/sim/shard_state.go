@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // The names of the simulated job, its model and its topic.

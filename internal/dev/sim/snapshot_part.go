@@ -15,7 +15,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
 

@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 	workercore "github.com/tidemill/tidemill/worker/core"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/order"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/order"
 	pscore "github.com/tidemill/tidemill/ps/core"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 	workercore "github.com/tidemill/tidemill/worker/core"

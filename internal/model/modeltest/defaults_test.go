@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/model/predict"
 )
 
 // With default settings, a version predicts the following rows about as well as the constant baseline, or better. This

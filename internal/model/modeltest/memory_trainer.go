@@ -9,12 +9,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/order"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/ps"
 	"github.com/tidemill/tidemill/worker"
 )

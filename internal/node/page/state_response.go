@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/diskspace"
-	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
 	"github.com/tidemill/tidemill/jobs"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	arrowrows "github.com/tidemill/tidemill/internal/source/rows"
+	arrowrows "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/follow"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/judge/gate"
 	judged "github.com/tidemill/tidemill/judge/internal/rows"
 )

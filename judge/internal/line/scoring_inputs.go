@@ -9,8 +9,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/delta"
+	"github.com/tidemill/tidemill/internal/store/delta"
 )
 
 // followCheck is how often Follow checks that the job still trains, and that the deltas it has sent are still current.

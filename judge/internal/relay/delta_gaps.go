@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/delta"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/store/delta"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // This file closes gaps between a stored version and the buffered deltas that should apply to it. A gap arises if the

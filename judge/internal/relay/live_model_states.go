@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 

@@ -13,10 +13,10 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/delta"
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/store/delta"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // Config configures a Relay.

@@ -6,10 +6,10 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
-	"github.com/tidemill/tidemill/internal/classes"
-	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/metric"
-	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/compute/metric"
+	"github.com/tidemill/tidemill/internal/input/classes"
+	"github.com/tidemill/tidemill/internal/model/predict"
 )
 
 // This file scores versions that have fewer or more classes than the job, because classes were added in between. A

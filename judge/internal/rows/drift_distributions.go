@@ -1,6 +1,6 @@
 package rows
 
-import "github.com/tidemill/tidemill/internal/wire"
+import "github.com/tidemill/tidemill/internal/store/wire"
 
 // maxDistributions bounds the size of the model's lease, which carries the distributions.
 const maxDistributions = 24

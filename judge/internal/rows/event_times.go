@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // EventTimesOfBatch returns the event time of each row of b in Unix milliseconds, or feature.NoTime. It is empty if the job has no time column.

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // ErrDropped means that retention has dropped rows that Follow was asked to read. Reader.First then holds the topic's

@@ -7,10 +7,10 @@ import (
 	"iter"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/follow"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/merged"
-	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // This file computes the windowed columns of a job that reads its topic as one log. The rows of a key may lie in any partition,

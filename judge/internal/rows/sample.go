@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
 // Scoring a row costs more than training on it, so the judge scores only a sample of a fast stream. Windows, the

@@ -15,8 +15,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/proctest"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/source/kafka/brokertest"
+	"github.com/tidemill/tidemill/internal/stream/source/kafka/brokertest"
+	"github.com/tidemill/tidemill/internal/system/process"
 )
 
 // postgres is a PostgreSQL server of one test.

@@ -17,12 +17,12 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/examples"
 	"github.com/tidemill/tidemill/internal/dev/faultnet"
+	"github.com/tidemill/tidemill/internal/dev/launch"
+	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/dev/proctest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/launch"
-	"github.com/tidemill/tidemill/internal/launch/launchtest"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/system/process"
 	"github.com/tidemill/tidemill/jobs"
 )
 

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/broker/brokertest"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/net/broker/brokertest"
+	"github.com/tidemill/tidemill/internal/system/process"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // TestJoining grows a cluster of processes to the sizes in TIDEMILL_TEST_NODES, such as 50,100,200, and prints what each size

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/source/kafka/brokertest"
+	"github.com/tidemill/tidemill/internal/stream/source/kafka/brokertest"
 	"github.com/tidemill/tidemill/jobs"
 )
 

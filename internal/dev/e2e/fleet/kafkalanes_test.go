@@ -14,8 +14,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/proctest"
-	"github.com/tidemill/tidemill/internal/rebuild"
-	"github.com/tidemill/tidemill/internal/source/kafka/brokertest"
+	"github.com/tidemill/tidemill/internal/node/rebuild"
+	"github.com/tidemill/tidemill/internal/stream/source/kafka/brokertest"
 	"github.com/tidemill/tidemill/jobs"
 )
 

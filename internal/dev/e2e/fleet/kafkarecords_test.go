@@ -20,7 +20,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/proctest"
-	"github.com/tidemill/tidemill/internal/source/kafka/brokertest"
+	"github.com/tidemill/tidemill/internal/stream/source/kafka/brokertest"
 )
 
 // The schemas of a table of payments, as Debezium's Avro converter and a Protobuf producer register them.

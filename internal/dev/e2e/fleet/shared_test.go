@@ -8,10 +8,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/bound"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/rebuild"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/node/rebuild"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -75,7 +74,7 @@ func TestSharedPages(t *testing.T) {
 	if workers := slices.Compact(slices.Sorted(slices.Values(before.Lanes))); len(before.Lanes) != 8 || len(workers) != 4 {
 		t.Fatalf("the lanes are on %v", before.Lanes)
 	}
-	if !hasBound(before, bound.Workers, bound.Servers, bound.Stream) {
+	if !hasBound(before, wire.BoundWorkers, wire.BoundServers, wire.BoundStream) {
 		t.Errorf("the job is bound by %+v", before.Bounds)
 	}
 	f.kill("worker1")

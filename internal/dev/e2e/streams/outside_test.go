@@ -3,8 +3,8 @@ package streams
 import (
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
+	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/node"
 )
 

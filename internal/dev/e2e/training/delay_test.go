@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
 )
 

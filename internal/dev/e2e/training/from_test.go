@@ -8,10 +8,10 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/model/warmstart"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/warmstart"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/jobs"
 )
 

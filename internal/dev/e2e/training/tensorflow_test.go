@@ -17,12 +17,12 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/oipclient"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/rebuild"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/node/rebuild"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // served checks that the served predictions for rows match those of the job's champion.
@@ -103,7 +103,7 @@ func TestTensorFlow(t *testing.T) {
 	served(s, "first", first.Champion, csv)
 }
 
-// clickData generates rows that match the graph file in the tests of internal/graphfile.
+// clickData generates rows that match the graph file in the tests of internal/model/graphfile.
 func clickData(seed uint64, n int) []byte {
 	r := rand.New(rand.NewPCG(seed, 4))
 	var b bytes.Buffer
@@ -139,7 +139,7 @@ gate: {min_examples: 300, clip: 1}
 func TestTensorFlowGraph(t *testing.T) {
 	const seed, rows = 8, 6000
 	csv := clickData(seed, rows)
-	graph, err := os.ReadFile("../../../graphfile/testdata/ratings.graph")
+	graph, err := os.ReadFile("../../../model/graphfile/testdata/ratings.graph")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
-	"github.com/tidemill/tidemill/internal/follow"
+	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/jobs"

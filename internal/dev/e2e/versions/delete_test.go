@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/jobs"
 )
 

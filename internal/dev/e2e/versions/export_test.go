@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill/internal/dev/e2e"
-	"github.com/tidemill/tidemill/internal/exported"
+	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/serving/modelfile"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/store/registry"
 )
 
 // Even if a whole stream is trained before the first snapshot is due, the job makes a version that the last rows can

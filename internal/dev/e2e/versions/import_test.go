@@ -18,13 +18,13 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/process"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 )
 
-// customers generates rows like the training data of the model files (internal/foreign/testdata/make.py). If inverted
+// customers generates rows like the training data of the model files (internal/compute/foreign/testdata/make.py). If inverted
 // is true, the labels are flipped.
 func customers(rng *rand.Rand, n int, inverted bool) string {
 	var b strings.Builder
@@ -57,7 +57,7 @@ func sumOf(data []byte) string {
 
 func foreignFile(t *testing.T, name string) []byte {
 	t.Helper()
-	data, err := os.ReadFile("../../../foreign/testdata/" + name)
+	data, err := os.ReadFile("../../../compute/foreign/testdata/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}

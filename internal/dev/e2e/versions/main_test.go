@@ -7,9 +7,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/tidemill/tidemill/internal/dev/launch"
 	"github.com/tidemill/tidemill/internal/dev/proctest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/stream/produce"
 )
 
 // TestRatings runs the whole ratings example on a node, and checks the progressive AUC on the second half of the pass.

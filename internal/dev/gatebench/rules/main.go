@@ -18,7 +18,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/gatebench"
-	"github.com/tidemill/tidemill/internal/overlay"
+	"github.com/tidemill/tidemill/internal/dev/overlay"
 )
 
 func main() {

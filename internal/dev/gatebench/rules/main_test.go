@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/overlay"
+	"github.com/tidemill/tidemill/internal/dev/overlay"
 )
 
 // The command takes minutes, so this test only keeps its table in step with the source and the docs.

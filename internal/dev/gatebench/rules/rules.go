@@ -1,6 +1,6 @@
 package main
 
-import "github.com/tidemill/tidemill/internal/overlay"
+import "github.com/tidemill/tidemill/internal/dev/overlay"
 
 // A rule is a part of the default gate, with the case of "tidemill bench gate" that is worse without it. The edit switches
 // it off. docs/design/gate.md lists the rules under the same names.

@@ -22,7 +22,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidemill/tidemill/internal/overlay"
+	"github.com/tidemill/tidemill/internal/dev/overlay"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout)) }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/overlay"
+	"github.com/tidemill/tidemill/internal/dev/overlay"
 )
 
 // TestReplacementsFit checks that every replacement in the table still matches the source. It builds nothing, so it is

@@ -51,7 +51,7 @@ var mutants = []mutant{
 `, `			c.bar.marked[ev.Member] = true
 			c.handleSnapshotPartWritten(ev)
 `}}, nil, false},
-	{"version before blobs", []sourceEdit{{"internal/snapshot/version_write.go",
+	{"version before blobs", []sourceEdit{{"internal/store/snapshot/version_write.go",
 		`	if err := g.Wait(); err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ var mutants = []mutant{
 	// Catching this variant needs a commit that is delayed past a rewind. Only about one schedule in a hundred has
 	// that.
 	{"rewind without fence record", []sourceEdit{
-		{"internal/snapshot/manifest.go", `	return c.Append(ctx, m.Number, data)`,
+		{"internal/store/snapshot/manifest.go", `	return c.Append(ctx, m.Number, data)`,
 			`	if m.Fence != nil {
 		return nil
 	}
@@ -96,7 +96,7 @@ var mutants = []mutant{
 		`	return false, true
 }`, `	return true, false
 }`}}, nil, false},
-	{"GC by age alone", []sourceEdit{{"internal/snapshot/deletion_plan.go",
+	{"GC by age alone", []sourceEdit{{"internal/store/snapshot/deletion_plan.go",
 		`		if ok && number <= last && !needed[name] {`, `		if ok && number < last-2 {`}}, nil, false},
 	{"commit without all parts", []sourceEdit{{"trainer/core/rounds.go",
 		`len(b.written) == len(c.psIDs) && !b.commits`, `len(b.written) > 0 && !b.commits`}}, nil, false},
@@ -133,9 +133,9 @@ var mutants = []mutant{
 		`			*o = tidemill.Owner{Member: m, Epoch: seq}
 			changed = true`, `			*o = tidemill.Owner{Member: m, Epoch: max(1, o.Epoch)}
 			changed = true`}}, nil, false},
-	{"records can be replaced", []sourceEdit{{"internal/snapshot/chain.go",
+	{"records can be replaced", []sourceEdit{{"internal/store/snapshot/chain.go",
 		`IfNotExist: true}`, `IfNotExist: false}`}}, nil, false},
-	{"GC keeps a snapshot's own blobs only", []sourceEdit{{"internal/snapshot/deletion_plan.go",
+	{"GC keeps a snapshot's own blobs only", []sourceEdit{{"internal/store/snapshot/deletion_plan.go",
 		`		for _, b := range r.Blobs {
 			needed[b] = true
 		}
@@ -147,9 +147,9 @@ var mutants = []mutant{
 		}
 	}
 	taken.Below`}}, nil, false},
-	{"savepoint of what was collected", []sourceEdit{{"internal/snapshot/savepoint.go",
+	{"savepoint of what was collected", []sourceEdit{{"internal/store/snapshot/savepoint.go",
 		`	if err := checkSnapshotStillExists(ctx, b, m); err != nil {`, `	if err := checkSnapshotStillExists(ctx, b, m); err != nil && false {`}}, nil, false},
-	{"base of the newest layer alone", []sourceEdit{{"internal/snapshot/table_writer.go",
+	{"base of the newest layer alone", []sourceEdit{{"internal/store/snapshot/table_writer.go",
 		`	for _, b := range base {`, `	for _, b := range base[max(0, len(base)-1):] {`}}, nil, false},
 	{"job taken up unconfirmed", []sourceEdit{{"internal/dev/sim/trainer.go",
 		`	lease.confirmLease(func() {`, `	func(f func()) { f() }(func() {`}}, []string{"-closer", "t"}, false},
@@ -170,7 +170,7 @@ var mutants = []mutant{
 		`ev.Number == m.sequencer {`, `ev.Number <= m.sequencer {`}}, nil, false},
 	{"regrant with the first run's span", []sourceEdit{{"trainer/core/rounds.go",
 		`			span, spans = spans[0], spans[1:]`, `			span = spans[0]`}}, nil, false},
-	{"merge ignores a starved partition", []sourceEdit{{"internal/order/merge.go",
+	{"merge ignores a starved partition", []sourceEdit{{"internal/stream/order/merge.go",
 		`		if q.needsMoreRows() {
 			return
 		}
@@ -180,7 +180,7 @@ var mutants = []mutant{
 	{"pages stored in descending order of lanes", []sourceEdit{{"ps/core/core.go",
 		`		for i, e := range c.gathered {`, `		slices.Reverse(c.gathered)
 		for i, e := range c.gathered {`}}, nil, false},
-	{"a lane misses the round's first row", []sourceEdit{{"internal/order/round_sizes.go",
+	{"a lane misses the round's first row", []sourceEdit{{"internal/stream/order/round_sizes.go",
 		`Share{Rows: s.Skip, Every: s.Every}`, `Share{Skip: 1, Rows: max(0, s.Skip-1), Every: s.Every}`}}, nil, false},
 	{"lanes one round too stale", []sourceEdit{{"trainer/core/lanes.go",
 		`int64(c.cfg.Staleness)+1-c.unfinishedRounds()`, `int64(c.cfg.Staleness)+2-c.unfinishedRounds()`}}, []string{"-staleness", "2"}, false},

@@ -15,7 +15,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // store is a fault-injecting driver over an in-memory object store. Its accesses take time and can fail, and it can

@@ -1,0 +1,111 @@
+package follow
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// clockRows is the number of rows whose median event time estimates the time at a position in the log.
+const clockRows = 255
+
+// WindowBackfillOffset returns the position from which partition p must be read so that the rows from the given offset on have complete
+// windows. The result is not below the argument first. The search uses event times, because rows from files may have
+// been appended at any time.
+func (l *JobTopic) WindowBackfillOffset(ctx context.Context, plan *windowed.Plan, p int, first, offset int64) (int64, error) {
+	if offset <= first {
+		return offset, nil
+	}
+	if !plan.Timed() {
+		return max(first, offset-plan.RowsBack()), nil
+	}
+	clock := l.EventTimeReader(plan)
+	now, known, err := l.MedianEventTimeAt(ctx, clock, p, max(first, offset-clockRows), offset)
+	if err != nil || !known {
+		return first, err
+	}
+	// Both future rows and the rows in their windows may be late, so the allowed lateness counts twice. A window can
+	// also extend up to one tile beyond its length.
+	least := now - 2*l.spec.Time.MaxOutOfOrder.Milliseconds() - (plan.Longest()+l.UpstreamPipeLookback()).Milliseconds()*5/4
+	for back := max(4*clockRows, plan.RowsBack()); ; back *= 2 {
+		from := max(first, offset-back)
+		if from == first {
+			return first, nil
+		}
+		then, known, err := l.MedianEventTimeAt(ctx, clock, p, from, offset)
+		if err != nil {
+			return first, err
+		}
+		if known && then < least {
+			return from, nil
+		}
+	}
+}
+
+// Seek returns a cut shortly before the rows whose event time is at least ms, in Unix milliseconds. It assumes that
+// times rise within each partition, apart from a minority of rows.
+func (l *JobTopic) Seek(ctx context.Context, plan *windowed.Plan, ms int64) (tidemill.Cut, error) {
+	cut, clock := l.Info.First.Clone(), l.EventTimeReader(plan)
+	for p, end := range l.Info.Next {
+		for high := end; high-cut[p] > clockRows; {
+			middle := cut[p] + (high-cut[p])/2
+			then, err := l.eventTimeAt(ctx, clock, topicPosition{p, middle})
+			if err != nil {
+				return nil, err
+			}
+			if then != feature.NoTime && then < ms {
+				cut[p] = middle
+			} else {
+				high = middle
+			}
+		}
+	}
+	return cut, nil
+}
+
+// MedianEventTimeAt returns the median event time of the first rows of partition p in [from, end). clock may be nil.
+func (l *JobTopic) MedianEventTimeAt(ctx context.Context, clock *feature.Clock, p int, from, end int64) (ms int64, known bool, err error) {
+	if clock == nil {
+		return 0, false, nil
+	}
+	var times []int64
+	for b, err := range source.ScanFirstRows(ctx, l.Topic, p, tidemill.Range{First: from, Next: end}, clockRows, clockRows) {
+		if err != nil {
+			return 0, false, err
+		}
+		times = append(times, clock.Times(nil, b.Rows)...)
+	}
+	times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
+	if len(times) == 0 {
+		return 0, false, nil
+	}
+	slices.Sort(times)
+	return times[len(times)/2], true, nil
+}
+
+// topicPosition is a place in a topic.
+type topicPosition struct {
+	partition int
+	offset    int64
+}
+
+// eventTimeAt returns the event time at a place, or feature.NoTime. It remembers the result, because each read fetches whole
+// messages, and all searches begin at the same places.
+func (l *JobTopic) eventTimeAt(ctx context.Context, clock *feature.Clock, at topicPosition) (int64, error) {
+	if ms, ok := l.probes[at]; ok {
+		return ms, nil
+	}
+	ms, known, err := l.MedianEventTimeAt(ctx, clock, at.partition, at.offset, l.Info.Next[at.partition])
+	if !known {
+		return feature.NoTime, err
+	}
+	if l.probes == nil {
+		l.probes = map[topicPosition]int64{}
+	}
+	l.probes[at] = ms
+	return ms, nil
+}

@@ -1,0 +1,155 @@
+package follow
+
+import (
+	"context"
+	"time"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+)
+
+// Start describes the state that JobTopic.RestoreFollower prepares.
+type Start struct {
+	// Store holds the snapshots of the job named Job. If it is nil, the state is computed from the topic alone.
+	Store *blob.Bucket
+	Job   string
+	// At is the position from which rows need complete windows. nil means the end of the topic.
+	At tidemill.Cut
+	// Merge asks for one state for all partitions, even if the job keeps one for each.
+	Merge bool
+	// Live also includes the rows that were appended within the last window, and at least liveRows rows. A replica needs
+	// them for requests whose times are older than the topic's newest rows.
+	Live bool
+	// MostRows limits how far back reading starts if there is no snapshot. 0 means no limit.
+	MostRows int64
+}
+
+// liveRows is the number of rows that a replica reads in a fraction of a second.
+const liveRows = 1 << 18
+
+// A WindowFollower is a Cursor with the state of a job's windows. Restore positions it; the rows that it then reads must be
+// passed to Add, or to a method of the plan that adds them to Pages.
+type WindowFollower struct {
+	*Cursor
+	// Pages holds one state for each partition, or a single state for all.
+	Pages []*windowed.Pages
+	// Incomplete is set if the topic no longer holds rows that the windows may need.
+	Incomplete bool
+
+	plan *windowed.Plan
+}
+
+// NewEmptyFollower returns a WindowFollower at the given position whose windows are empty. The argument merge is as Start.Merge.
+func (l *JobTopic) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge bool) *WindowFollower {
+	f := &WindowFollower{Cursor: l.Cursor(at, merge || l.spec.Train.Lanes > 0 || !l.own), plan: plan}
+	for p := range at {
+		if p == 0 || !f.merged {
+			f.Pages = append(f.Pages, plan.Pages())
+		}
+	}
+	return f
+}
+
+// RestoreFollower returns a WindowFollower at a position from which the windows of plan become complete by start.At.
+func (l *JobTopic) RestoreFollower(ctx context.Context, plan *windowed.Plan, start Start) (*WindowFollower, error) {
+	f := l.NewEmptyFollower(plan, nil, start.Merge)
+	if start.Store != nil && l.own {
+		past, err := ReadWindowsFromSnapshot(ctx, start.Store, start.Job, plan, l.spec.Train.Lanes > 0, start.At)
+		if err != nil {
+			return nil, err
+		}
+		// A snapshot beyond the end of the topic belongs to an earlier topic of that name.
+		if past != nil && len(past.Pages) > 0 && l.Info.Next.Max(past.Cut).Rows() == l.Info.Next.Rows() {
+			f.Next, f.Pages = past.Cut.Clone(), past.Pages
+		}
+	}
+	if f.merged && len(f.Pages) > 1 {
+		for p, other := range f.Pages[1:] {
+			other.Export(p+1, f.Pages[0].Restore)
+		}
+		f.Pages = f.Pages[:1]
+	}
+	return f, f.Resume(ctx, l, start)
+}
+
+// Resume continues with a newly opened JobTopic of the same topic. It adds the partitions that f does not have yet, as
+// Restore would, and skips the rows that the topic has dropped.
+func (f *WindowFollower) Resume(ctx context.Context, l *JobTopic, start Start) error {
+	f.log = l
+	at := l.Info.Next
+	if start.At != nil {
+		at = start.At
+	}
+	first := make(tidemill.Cut, max(len(at), len(f.Next)))
+	copy(first, l.Info.First)
+	floor, least := first, at
+	if start.MostRows > 0 {
+		floor = MoveOffsetsBack(first, at, start.MostRows)
+	}
+	if start.Live {
+		least = MoveOffsetsBack(first, at, liveRows)
+	}
+	for p := len(f.Next); p < len(at); p++ {
+		from := at[p]
+		if p < l.Info.Partitions {
+			var err error
+			if from, err = l.WindowBackfillOffset(ctx, f.plan, p, floor[p], min(at[p], l.Info.Next[p])); err != nil {
+				return err
+			}
+		}
+		if start.Live {
+			appended, err := l.Topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.Longest()-l.UpstreamPipeLookback()-l.spec.Time.MaxOutOfOrder))
+			if err != nil {
+				return err
+			}
+			from = max(first[p], min(from, least[p], appended))
+		}
+		f.Next, f.Incomplete = append(f.Next, from), f.Incomplete || from > 0 && from == first[p]
+		if len(f.Pages) == 0 || !f.merged {
+			f.Pages = append(f.Pages, f.plan.Pages())
+		}
+	}
+	for p := range f.Next {
+		if f.Next[p] < first[p] {
+			f.Next[p], f.Incomplete = first[p], true
+		}
+	}
+	return nil
+}
+
+// Add adds a piece that Read has returned to the windows.
+func (f *WindowFollower) Add(p TopicBatch) error {
+	switch {
+	case f.merged:
+		return f.plan.Note(f.Pages[0], p.Rows)
+	case p.Span == nil:
+		return f.plan.Note(f.Pages[p.Partition], p.Rows)
+	}
+	parts, err := merged.Split(p.Batch, *p.Span)
+	for _, part := range parts {
+		if err == nil {
+			err = f.plan.Note(f.Pages[part.Partition], part.Rows)
+		}
+		part.Rows.Release()
+	}
+	return err
+}
+
+// catchUpRows is the number of rows that CatchUp adds at a time.
+const catchUpRows = 4096
+
+// CatchUp adds the rows before a cut to the windows.
+func (f *WindowFollower) CatchUp(ctx context.Context, to tidemill.Cut) error {
+	for p, err := range f.Read(ctx, to, catchUpRows) {
+		if err == nil {
+			err = f.Add(p)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,42 @@
+package follow
+
+import (
+	"context"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// A Part is a set of windowed aggregates that a replica computes from one topic.
+type Part struct {
+	Plan *windowed.Plan
+	// Own is set if the topic is the one that the job trains on. Otherwise it is the one that OpenEventTopic opens.
+	Own bool
+
+	spec *tidemill.Spec
+}
+
+// SplitWindowPlanByTopic splits the plan of a job by topic. The topic of events has no labels, so windows over the label always read
+// the job's own topic. If there are two parts, that one is the second.
+func SplitWindowPlanByTopic(s *tidemill.Spec, plan *windowed.Plan) ([]Part, error) {
+	if !HasSeparateEventTopic(s) || plan.LabelColumns() == nil {
+		return []Part{{plan, !HasSeparateEventTopic(s), s}}, nil
+	}
+	overLabel, others, err := plan.Split()
+	if err != nil {
+		return nil, err
+	}
+	if others == nil {
+		return []Part{{overLabel, true, s}}, nil
+	}
+	return []Part{{others, false, s}, {overLabel, true, s}}, nil
+}
+
+// Open opens the part's topic. The caller closes JobTopic.Topic.
+func (p Part) Open(ctx context.Context, stream source.Stream) (*JobTopic, error) {
+	if p.Own {
+		return Open(ctx, stream, p.spec)
+	}
+	return OpenEventTopic(ctx, stream, p.spec)
+}

@@ -1,0 +1,190 @@
+package join
+
+import (
+	"errors"
+	"math"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	sourcerows "github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// A Function is an aggregate that combines the labels in an event's window. Its string value is stored in the record of
+// the job that runs the join.
+type Function string
+
+// The functions. All but Exists, First and Last ignore null values.
+const (
+	Exists Function = ""
+	Count  Function = "count"
+	Sum    Function = "sum"
+	Mean   Function = "mean"
+	Min    Function = "min"
+	Max    Function = "max"
+	First  Function = "first" // the value of the earliest label
+	Last   Function = "last"  // the value of the latest label
+)
+
+// Type returns the type of the label column.
+func (f Function) Type() arrow.DataType {
+	switch f {
+	case Exists:
+		return arrow.FixedWidthTypes.Boolean
+	case Count:
+		return arrow.PrimitiveTypes.Int64
+	}
+	return arrow.PrimitiveTypes.Float64
+}
+
+// A Query specifies which rows of the label topic count, and how the label is computed from them. The zero Query is a
+// plain EXISTS.
+type Query struct {
+	// Rules is the edition of the pipe or job. It decides whether an empty text is null.
+	Rules    int
+	Where    string // a condition on the label's columns; "" accepts all rows
+	Function Function
+	Value    string // an expression over the label's columns; "" for Exists and for a Count of rows
+
+	Default    float64 // value that replaces a null result if HasDefault is set
+	HasDefault bool
+}
+
+// Column returns the label column for results of Set.AggregateLabelsInWindow. The caller releases it.
+func (q *Query) Column(results []float64) arrow.Array {
+	b := array.NewBuilder(memory.DefaultAllocator, q.Function.Type())
+	defer b.Release()
+	b.Reserve(len(results))
+	for _, v := range results {
+		if math.IsNaN(v) && q.HasDefault {
+			v = q.Default
+		}
+		switch b := b.(type) {
+		case *array.BooleanBuilder:
+			b.Append(v > 0)
+		case *array.Int64Builder:
+			b.Append(int64(v))
+		case *array.Float64Builder:
+			if math.IsNaN(v) {
+				b.AppendNull()
+			} else {
+				b.Append(v)
+			}
+		}
+	}
+	return b.NewArray()
+}
+
+// EventLabels returns the labels of the first len(times) events, given their key column and their times. A null key matches
+// no label.
+func (s *Set) EventLabels(key arrow.Array, times []int64) ([]float64, error) {
+	key = array.NewSlice(key, 0, int64(len(times)))
+	defer key.Release()
+	keys, results := make([]uint64, len(times)), make([]float64, len(times))
+	if err := new(feature.Reader).Keys(keys, 1, key); err != nil {
+		return nil, err
+	}
+	none := (&Set{Function: s.Function}).AggregateLabelsInWindow(0, 0)
+	for i, t := range times {
+		results[i] = none
+		if key.IsValid(i) && t != NoTime {
+			results[i] = s.AggregateLabelsInWindow(keys[i], t)
+		}
+	}
+	return results, nil
+}
+
+// A Reader converts the rows of a label topic into Labels. It belongs to one goroutine.
+type Reader struct {
+	where, value *expr.Evaluator // the query's condition and value; each is nil if the query has none
+	numeric      bool            // whether the value itself is needed, rather than only whether it is null
+	columns      feature.Reader
+	rules        int
+}
+
+// NewReader checks a query against the columns of the label topic.
+func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
+	r := &Reader{numeric: q.Function != Count, rules: q.Rules}
+	if q.Where != "" {
+		p, err := compileExpression(q.Where, schema, q.Rules)
+		if err != nil {
+			return nil, err
+		}
+		if p.Type != expr.Boolean {
+			return nil, tidemill.Invalid("the condition on the label, %s, is %s", "write a comparison, such as c.amount > 0", q.Where, p.Type)
+		}
+		r.where = p.NewEvaluator()
+	}
+	if q.Value != "" {
+		p, err := compileExpression(q.Value, schema, q.Rules)
+		if err != nil {
+			return nil, err
+		}
+		if r.numeric && !feature.IsSummable(p.Type.ArrowType()) {
+			return nil, tidemill.Invalid("the label's value, %s, is %s", "select a number, or test the value in the WHERE of an EXISTS", q.Value, p.Type)
+		}
+		r.value = p.NewEvaluator()
+	}
+	return r, nil
+}
+
+func compileExpression(text string, schema *arrow.Schema, rules int) (p *expr.Program, err error) {
+	n, err := expr.Parse(text)
+	if err == nil {
+		p, err = expr.Compile(n, schema, rules)
+	}
+	if e := (*expr.Error)(nil); errors.As(err, &e) {
+		return nil, &tidemill.InputError{What: "in the label topic, " + e.What, Remedy: e.Remedy}
+	}
+	return p, err
+}
+
+// Labels returns the labels in rows, given their key column and their times. Rows without a time are omitted.
+func (r *Reader) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) ([]Label, error) {
+	if edition.EmptyIsNull.In(r.rules) { // a label with a null key matches no row
+		key = sourcerows.EmptyAsNull(key)
+		defer key.Release()
+	}
+	keys := make([]uint64, len(times))
+	if err := r.columns.Keys(keys, 1, key); err != nil {
+		return nil, err
+	}
+	conditions, err := r.evaluateExprAsFloats(r.where, rows, true)
+	if err != nil {
+		return nil, err
+	}
+	values, err := r.evaluateExprAsFloats(r.value, rows, r.numeric)
+	if err != nil {
+		return nil, err
+	}
+	labels := make([]Label, 0, len(times))
+	for i, t := range times {
+		if t != NoTime {
+			labels = append(labels, Label{Key: keys[i], Time: t, Value: values[i], Match: key.IsValid(i) && (r.where == nil || conditions[i] > 0)})
+		}
+	}
+	return labels, nil
+}
+
+// evaluateExprAsFloats evaluates e for each row, with NaN for null. If e is nil or numeric is false, all non-null results are 0.
+func (r *Reader) evaluateExprAsFloats(e *expr.Evaluator, rows arrow.RecordBatch, numeric bool) ([]float64, error) {
+	out := make([]float64, rows.NumRows())
+	if e == nil {
+		return out, nil
+	}
+	column, _, err := e.Column(rows)
+	if err != nil {
+		return nil, err
+	}
+	defer column.Release()
+	if numeric {
+		err = r.columns.Numbers(out, column)
+	}
+	feature.FillNulls(out, column, math.NaN())
+	return out, err
+}

@@ -1,0 +1,238 @@
+package series
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/zone"
+)
+
+// Indexes of the simple forecasts that do not depend on a period. Those of each period follow.
+const (
+	last = iota
+	shortMean
+	// LongMean is the forecast against which the others are measured. A row that lacks it is not trained on.
+	LongMean
+	plainForecasts
+)
+
+// Offsets of a period's simple forecasts.
+const (
+	seasonMean  = iota // the mean of the labels at the same place in the last seasons
+	meanMoved          // that mean, plus its error at the origin
+	meanLifted         // that mean, plus its mean error over the short span
+	seasonMoved        // the label of the last season, plus its error at the origin
+	perPeriod
+)
+
+const (
+	seasons = 4 // number of earlier seasons that a forecast averages
+	// MaxPeriods is the largest number of periods of a job.
+	MaxPeriods = 3
+	// The spans of very small steps are cut to these numbers of steps, which bounds the work per row.
+	mostShort, mostLong = 48, 336
+)
+
+// SimpleForecasts describes the simple forecasts of a job. It is immutable.
+type SimpleForecasts struct {
+	step        tidemill.Span
+	periods     []int64 // in steps
+	short, long int64   // lengths of the spans that end at a row's origin, in steps
+	delay       int64
+	zone        *zone.Converter
+	names       []string
+}
+
+// SimpleForecastsOf returns the layout of a job's series, or nil if it has none or their settings are invalid.
+func SimpleForecastsOf(s *tidemill.Spec) *SimpleForecasts {
+	step := s.Series.Step
+	if SpanMillis(step) <= 0 {
+		return nil
+	}
+	l := &SimpleForecasts{step: step, delay: (s.Label.Delay.Time + s.Time.MaxOutOfOrder).Milliseconds()}
+	l.zone, _ = zone.New(s.Time.Zone) // submit has checked the zone
+	l.short, l.long = shortAndLongWindowSteps(step)
+	names := []string{last: "last", shortMean: "short_mean", LongMean: "long_mean"}
+	for _, period := range s.Series.Periods {
+		n, ok := StepsPerPeriod(period, step)
+		if !ok {
+			return nil
+		}
+		l.periods = append(l.periods, n)
+		text := strings.ReplaceAll(period.String(), " ", "_")
+		names = append(names, text+"_mean", text+"_mean_moved", text+"_mean_lifted", text+"_moved")
+	}
+	for _, name := range names {
+		l.names = append(l.names, s.Label.Column+"."+name)
+	}
+	return l
+}
+
+// StepsPerPeriod returns the number of steps in a period, and whether that is a whole number above 1.
+func StepsPerPeriod(period, step tidemill.Span) (int64, bool) {
+	if (period.Months == 0) != (step.Months == 0) || SpanMillis(step) <= 0 {
+		return 0, false
+	}
+	n := SpanMillis(period) / SpanMillis(step)
+	return n, n > 1 && SpanMillis(period)%SpanMillis(step) == 0
+}
+
+// DefaultPeriods returns the default periods for a step.
+func DefaultPeriods(step tidemill.Span) []tidemill.Span {
+	all := []tidemill.Span{{Time: 7 * day}, {Time: 364 * day}, {Months: 12}}
+	if step.Months == 0 && step.Time < day {
+		all = []tidemill.Span{{Time: day}, {Time: 7 * day}}
+	}
+	return slices.DeleteFunc(all, func(period tidemill.Span) bool {
+		_, ok := StepsPerPeriod(period, step)
+		return !ok
+	})
+}
+
+// shortAndLongWindowSteps returns the lengths of the short and the long span for a step.
+func shortAndLongWindowSteps(step tidemill.Span) (short, long int64) {
+	switch ms := SpanMillis(step); {
+	case ms < dayMillis:
+		return min(dayMillis/ms, mostShort), min(7*dayMillis/ms, mostLong)
+	case ms < 7*dayMillis:
+		return 7, 28
+	case ms < 28*dayMillis:
+		return 4, 52
+	case ms < 56*dayMillis:
+		return 3, 12
+	}
+	return 2, 8
+}
+
+// ColumnNames returns the names of the columns that hold the simple forecasts. It returns nil if l is nil.
+func (l *SimpleForecasts) ColumnNames() []string {
+	if l == nil {
+		return nil
+	}
+	return l.names
+}
+
+// StepMillis returns the length of a step.
+func (l *SimpleForecasts) StepMillis() int64 { return SpanMillis(l.step) }
+
+// LongWindowSteps returns the number of steps in the long span.
+func (l *SimpleForecasts) LongWindowSteps() int64 { return l.long }
+
+// MaxLookback returns how far a row looks back at most.
+func (l *SimpleForecasts) MaxLookback() time.Duration {
+	lead := l.delay/l.StepMillis() + 2
+	steps := lead + l.long
+	for _, period := range l.periods {
+		steps = max(steps, lead+l.short+seasonalLag(period, lead)+(seasons-1)*period)
+	}
+	return time.Duration(steps*l.StepMillis()/dayMillis+1) * day
+}
+
+// seasonalLag returns the smallest multiple of a period that is at least lead.
+func seasonalLag(period, lead int64) int64 { return (lead + period - 1) / period * period }
+
+// SeasonalNaivePeriod returns the period of the seasonal naive forecast, in steps: a week if that is a period, and otherwise the
+// first. It returns 0 without periods.
+func (l *SimpleForecasts) SeasonalNaivePeriod() int64 {
+	week, _ := StepsPerPeriod(tidemill.Span{Time: 7 * day}, l.step)
+	switch {
+	case slices.Contains(l.periods, week):
+		return week
+	case len(l.periods) > 0:
+		return l.periods[0]
+	}
+	return 0
+}
+
+// ForEachInputStepRange calls f with each range of steps, from first to last, that Forecast reads for a row.
+func (l *SimpleForecasts) ForEachInputStepRange(at StepAndOrigin, f func(first, last int64)) {
+	f(at.Origin-l.long+1, at.Origin)
+	for _, period := range l.periods {
+		for k := range int64(seasons) {
+			back := seasonalLag(period, at.Step-at.Origin) + k*period
+			f(at.Origin-back-l.short+1, at.Origin-back)
+			f(at.Step-back, at.Step-back)
+		}
+	}
+}
+
+// Labels gives access to the labels of one series.
+type Labels interface {
+	// Read fills dst with the labels of consecutive steps that begin at first. A missing label is NaN.
+	Read(dst []float64, first int64)
+}
+
+// Scratch is the working memory of Forecast.
+type Scratch struct {
+	recent [mostLong]float64
+	// Each season has the labels of the short span, shifted back by whole periods, and then the label of the row's own
+	// step, shifted likewise.
+	past [seasons][mostShort + 1]float64
+}
+
+// Forecast writes the simple forecasts of a row to dst, in the order of ColumnNames. A forecast that lacks a label is NaN.
+func (l *SimpleForecasts) Forecast(dst []float64, w *Scratch, at StepAndOrigin, labels Labels) {
+	long := w.recent[:l.long]
+	labels.Read(long, at.Origin-l.long+1)
+	short := long[l.long-l.short:]
+	dst[last], dst[shortMean], dst[LongMean] = lastNonNaN(long), meanOf(short), meanOf(long)
+	origin, own := l.short-1, l.short
+	for p, period := range l.periods {
+		for k := range w.past {
+			back := seasonalLag(period, at.Step-at.Origin) + int64(k)*period
+			labels.Read(w.past[k][:own], at.Origin-back-l.short+1)
+			labels.Read(w.past[k][own:own+1], at.Step-back)
+		}
+		var lift meanAccumulator
+		for i, y := range short {
+			lift.add(y - w.seasonMean(int64(i)))
+		}
+		out := dst[plainForecasts+p*perPeriod:]
+		out[seasonMean] = w.seasonMean(own)
+		out[meanMoved] = out[seasonMean] + short[origin] - w.seasonMean(origin)
+		out[meanLifted] = out[seasonMean] + lift.value()
+		out[seasonMoved] = w.past[0][own] + short[origin] - w.past[0][origin]
+	}
+}
+
+// seasonMean returns the mean of position i over the seasons.
+func (w *Scratch) seasonMean(i int64) float64 {
+	var m meanAccumulator
+	for k := range w.past {
+		m.add(w.past[k][i])
+	}
+	return m.value()
+}
+
+// meanAccumulator averages the numbers that are not NaN. The mean of none is NaN.
+type meanAccumulator struct{ sum, n float64 }
+
+func (m *meanAccumulator) add(x float64) {
+	if !math.IsNaN(x) {
+		m.sum += x
+		m.n++
+	}
+}
+
+func (m *meanAccumulator) value() float64 { return m.sum / m.n }
+
+func meanOf(values []float64) float64 {
+	var m meanAccumulator
+	for _, x := range values {
+		m.add(x)
+	}
+	return m.value()
+}
+
+// lastNonNaN returns the last value that is not NaN, or NaN.
+func lastNonNaN(values []float64) float64 {
+	for _, x := range slices.Backward(values) {
+		if !math.IsNaN(x) {
+			return x
+		}
+	}
+	return math.NaN()
+}

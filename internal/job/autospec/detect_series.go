@@ -1,0 +1,233 @@
+package autospec
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/internal/text/zone"
+)
+
+// ShouldDetectSeries reports whether series are looked for in the rows of a job whose features InferSettings has inferred.
+func ShouldDetectSeries(s *tidemill.Spec) bool {
+	return edition.Series.In(s.Rules) && !s.Series.Off && s.Label.Type == tidemill.Regression && s.Architecture.Kind == tidemill.Auto
+}
+
+// SeriesSample holds the rows in which series are looked for.
+type SeriesSample struct {
+	s     *tidemill.Spec
+	table series.Table
+}
+
+// NewSeriesSample takes the labelled rows of log that satisfy the job's condition. It keeps the job's series.by, or else
+// every column that may identify a series. The job must have a time column.
+func NewSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*SeriesSample, error) {
+	plain := *s
+	plain.Weight = ""
+	truth, err := feature.NewLabelReader(&plain, schema)
+	if err != nil {
+		return nil, err
+	}
+	sample := &SeriesSample{s: s}
+	t := &sample.table
+	if t.Clock, err = zone.New(s.Time.Zone); err != nil {
+		return nil, err
+	}
+	for _, name := range seriesKeyCandidates(s, schema) {
+		t.Columns = append(t.Columns, series.Column{Name: name})
+	}
+
+	clock, computed := feature.NewEventTimeReader(s, schema), feature.NewRows(s, schema)
+	for _, batch := range log {
+		rows, err := computed.FilterAndCompute(batch)
+		if err != nil {
+			return nil, err
+		}
+		labels, _, err := truth.Read(rows)
+		if err == nil {
+			err = sample.add(rows, labels, clock.Times(nil, rows))
+		}
+		rows.Release()
+		if err != nil {
+			return nil, err
+		}
+	}
+	return sample, nil
+}
+
+// seriesKeyCandidates returns the columns that a SeriesSample keeps.
+func seriesKeyCandidates(s *tidemill.Spec, schema *arrow.Schema) (names []string) {
+	if s.Series.By != nil {
+		return slices.DeleteFunc(slices.Clone(s.Series.By), func(name string) bool { return !feature.SchemaWithComputedColumns(s, schema).HasField(name) })
+	}
+	others := append(windowed.LabelSourceColumns(s), s.Time.Column, s.Weight)
+	for _, u := range s.Choice.Columns {
+		fields, ok := schema.FieldsByName(u.Name)
+		if !ok || IsExplicitlyIgnored(u) || MayBeEventTime(u) || u.As == tidemill.AsDate || isComputedColumn(s, u.Name) || slices.Contains(others, u.Name) {
+			continue
+		}
+		if t := fields[0].Type; feature.IsText(t) || feature.IsIntegerOrBool(t) || t.ID() == arrow.BOOL {
+			names = append(names, u.Name)
+		}
+	}
+	return names
+}
+
+// add appends the rows that have a label and a time.
+func (x *SeriesSample) add(rows arrow.RecordBatch, labels []float64, times []int64) error {
+	usable := func(i int) bool { return times[i] != feature.NoTime && !math.IsNaN(labels[i]) }
+	for i, ms := range times {
+		if usable(i) {
+			x.table.Times = append(x.table.Times, ms)
+		}
+	}
+	var reader feature.Reader
+	ids := make([]uint64, len(times))
+	for k := range x.table.Columns {
+		c := &x.table.Columns[k]
+		if err := reader.Keys(ids, 1, rows.Column(rows.Schema().FieldIndices(c.Name)[0])); err != nil {
+			return err
+		}
+		for i, id := range ids {
+			if usable(i) {
+				c.Values = append(c.Values, id)
+			}
+		}
+	}
+	return nil
+}
+
+// Short reports whether the sample has too few distinct times to be sure of a step.
+func (x *SeriesSample) Short() bool {
+	return len(slices.Compact(slices.Sorted(slices.Values(x.table.Times)))) < series.EnoughTimes
+}
+
+// IsGroupedBySeries reports whether the rows go back to their first times, as those of a table that lists one series after another.
+func (x *SeriesSample) IsGroupedBySeries() bool {
+	times := x.table.Times
+	for i := 1; i < len(times); i++ {
+		if times[i] <= times[0] && times[i] < times[i-1] {
+			return true
+		}
+	}
+	return false
+}
+
+// DetectSeries returns the series in the sample, completing the settings that the job states. The result is not On if there are
+// none. The note, which may be empty, is for the user.
+func (x *SeriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, err error) {
+	found = x.s.Series
+	stated := found.On() || found.By != nil || found.Periods != nil
+	if !found.On() {
+		step, ok := x.table.DetectTimeStep()
+		if !ok {
+			return found, "", nil
+		}
+		found.Step = step
+	}
+	if len(x.table.Times) == 0 {
+		return found, "", nil
+	}
+
+	key, ok := x.table.FindSeriesKey(found.Step)
+	if found.By != nil {
+		key, ok = x.table.CheckSeriesKey(found.Step)
+		key.By = found.By
+	}
+	switch {
+	case stated && !ok && len(x.table.Columns) >= len(found.By) && !x.isSingleSeries(found.Step):
+		return found, "", tidemill.Invalid("the topic has several rows per step of %s in one series", "name all columns that identify a series in series.by, or write a shorter series.step", found.Step)
+	case !stated && !ok:
+		return tidemill.SeriesSpec{}, "", nil
+	case !stated && !key.Regular:
+		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. If a missing row means 0, add those rows to get a forecast",
+			seriesFrequencyName(found.Step), describeSeriesKey(key.By)), nil
+	}
+	found.By = key.By
+	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.Series)), seriesFrequencyName(found.Step))
+	if key.Series <= 1 {
+		what = "one " + seriesFrequencyName(found.Step) + " series"
+	}
+	return found, fmt.Sprintf("the rows are %s%s. The model forecasts up to %s after the newest label", what, describeSeriesKey(key.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
+}
+
+// isSingleSeries reports whether the sample has one row per step without any key.
+func (x *SeriesSample) isSingleSeries(step tidemill.Span) bool {
+	whole := series.Table{Times: x.table.Times, Clock: x.table.Clock}
+	_, ok := whole.CheckSeriesKey(step)
+	return ok
+}
+
+// ConstantColumns returns the columns that have one value in the sample, and other values in the sample named later.
+func (x *SeriesSample) ConstantColumns(later *SeriesSample) (names []string) {
+	for k, c := range x.table.Columns {
+		differs := func(id uint64) bool { return id != c.Values[0] }
+		if len(c.Values) > 0 && !slices.ContainsFunc(c.Values, differs) && slices.ContainsFunc(later.table.Columns[k].Values, differs) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// AddSeriesKeyAndTimeInputs makes inputs of the key and the time of the job's series, if InferSettings has left them out. In a small sample,
+// the ids of many series look like row numbers, and weekly times look as if they never changed.
+func AddSeriesKeyAndTimeInputs(s *tidemill.Spec) {
+	for i := range s.Choice.Columns {
+		u := &s.Choice.Columns[i]
+		switch {
+		case u.As == tidemill.AsNumber && slices.Contains(s.Series.By, u.Name) && isValidFeatureName(u.Name+"="):
+			u.As, u.Why = tidemill.AsBoth, "it identifies a series"
+			s.Features = append(s.Features, tidemill.FeatureSpec{Name: u.Name + "=", Column: u.Name, Hash: &tidemill.HashSpec{}})
+		case !s.Series.On() || u.As != tidemill.AsLeftOut || IsExplicitlyIgnored(*u) || !isValidFeatureName(u.Name+".weekday"):
+		case slices.Contains(s.Series.By, u.Name):
+			u.As, u.Why = tidemill.AsCategory, "it identifies a series"
+			s.Features = append(s.Features, tidemill.FeatureSpec{Column: u.Name, Hash: &tidemill.HashSpec{}})
+		case u.Name == s.Time.Column:
+			parts := calendarParts(s.Series.Step)
+			u.As, u.Why = tidemill.AsTime, "times: uses the "+joinWithAnd(parts)+partsOnly
+			for _, part := range parts {
+				s.Features = append(s.Features, tidemill.FeatureSpec{Name: u.Name + "." + part, Column: u.Name, Part: part})
+			}
+		}
+	}
+}
+
+// calendarParts returns the parts of a time that vary from step to step.
+func calendarParts(step tidemill.Span) []string {
+	const day = 24 * time.Hour
+	parts := []string{tidemill.PartHour, tidemill.PartWeekday, tidemill.PartWeek, tidemill.PartMonth}
+	switch {
+	case step.Months > 0:
+		return parts[3:]
+	case step.Time >= 7*day:
+		return parts[2:]
+	case step.Time >= day:
+		return parts[1:]
+	}
+	return parts
+}
+
+func describeSeriesKey(by []string) string {
+	if len(by) == 0 {
+		return ""
+	}
+	return ", by " + joinWithAnd(by)
+}
+
+// seriesFrequencyName returns a word such as "daily" for a step.
+func seriesFrequencyName(step tidemill.Span) string {
+	words := map[string]string{"1h": "hourly", "1d": "daily", "7d": "weekly", "1 month": "monthly", "3 months": "quarterly", "12 months": "yearly"}
+	if word, ok := words[step.String()]; ok {
+		return word
+	}
+	return step.String() + "-step"
+}

@@ -1,0 +1,117 @@
+package autospec
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/job/spec"
+)
+
+// The parts of a time, such as the week, repeat every year, so they cannot express growth or a level shift. The time as
+// a number can, but a model may then mistake a season for a trend. This file runs a trial to decide whether to add it.
+
+const (
+	minTrendRows = 1000
+	// The sample is split into trendParts parts. Each of the last two is predicted by a model trained on the rows
+	// before it. The trend feature must lower the total loss of these two parts by the share trendGain. It must not
+	// raise the loss of the last part at all, nor that of the part before it by more than the share trendHarm.
+	trendParts           = 5
+	trendGain, trendHarm = 0.01, 0.1
+)
+
+// TimeTrendFeature describes a feature that holds the event time as a number of years.
+type TimeTrendFeature struct {
+	Time   string // name of the topic's event-time column
+	Column tidemill.MemorySpec
+	Gain   float64 // share by which the trend lowered the loss on the newest rows
+
+	begin float64 // value near the middle of the sample, which is subtracted from the feature
+}
+
+// AddToSpec returns a copy of s with the trend's computed column, and a feature for it.
+func (t *TimeTrendFeature) AddToSpec(s *tidemill.Spec) *tidemill.Spec {
+	c := specWithDefaults(s)
+	c.Columns, c.Features = append(c.Columns, t.Column), append(c.Features, tidemill.FeatureSpec{Column: t.Column.Name, Subtract: t.begin})
+	spec.ApplyDefaults(c)
+	return c
+}
+
+// MentionTrendInColumnUse extends the explanation of a time column's use, to state that its trend is used too.
+func MentionTrendInColumnUse(why string, gain float64) string {
+	return fmt.Sprintf("%s, and the time as a number of years, which lowered the loss on the newest rows by %.0f %%", strings.TrimSuffix(why, partsOnly), 100*gain)
+}
+
+// specWithDefaults returns a copy of s with its defaults filled in.
+func specWithDefaults(s *tidemill.Spec) *tidemill.Spec {
+	c := *s
+	c.Features, c.Columns = slices.Clone(s.Features), slices.Clone(s.Columns)
+	spec.ApplyDefaults(&c)
+	return &c
+}
+
+// TimeTrendIfHelpful returns the trend if it helps to predict the newest rows of a time-ordered sample, and nil otherwise. Choose
+// must have filled in the features of s.
+func TimeTrendIfHelpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, sample []arrow.RecordBatch) (*TimeTrendFeature, error) {
+	t, n := candidateTimeTrend(s, schema, sample), countRows(sample)
+	if t == nil {
+		return nil, nil
+	}
+	both := []*tidemill.Spec{specWithDefaults(s), t.AddToSpec(s)}
+	var without, with float64
+	common := make([]trialCheckpoint, len(both)) // the second pair of runs begins with the rows of the first
+	for _, part := range []int64{trendParts - 2, trendParts - 1} {
+		from, to := n*part/trendParts, n*(part+1)/trendParts
+		losses, err := runTrialsInParallel(ctx, len(both), func(ctx context.Context, i int) ([]float64, error) {
+			return holdoutLosses(ctx, both[i], schema, firstBatchesCoveringRows(sample, to), from, &common[i])
+		})
+		if err != nil {
+			return nil, err
+		}
+		was, is := sumLosses(losses[0][from:to]), sumLosses(losses[1][from:to])
+		if is > (1+trendHarm)*was || to == n && is > was {
+			return nil, nil
+		}
+		without, with = without+was, with+is
+	}
+	if t.Gain = 1 - with/without; t.Gain >= trendGain {
+		return t, nil
+	}
+	return nil, nil
+}
+
+// candidateTimeTrend returns the trend of the time column by which the sample is sorted. It returns nil if there is no such column
+// or there are too few rows.
+func candidateTimeTrend(s *tidemill.Spec, schema *arrow.Schema, sample []arrow.RecordBatch) *TimeTrendFeature {
+	name, times := findSortedTimeColumn(s, schema, sample)
+	times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
+	used := slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.Name == name && c.As == tidemill.AsTime })
+	made := name + ".years"
+	if len(times) < minTrendRows || !used || !isValidFeatureName(made) || schema.HasField(made) || isComputedColumn(s, made) || isComputedColumn(s, name) {
+		return nil
+	}
+	col := readColumn(schema.Field(schema.FieldIndices(name)[0]), firstBatchesCoveringRows(sample, minTrendRows))
+	unit := 1.0
+	if col.kind != moment && col.kind != text {
+		unit = col.summarize([]int{col.len()}).unit
+	}
+	const millisPerYear = 31_556_952_000
+	begin := math.Round(float64(times[len(times)/2])/millisPerYear*1000) / 1000
+	return &TimeTrendFeature{Time: name, Column: tidemill.MemorySpec{Name: made, Expr: yearsSince1970Expr(name, col.kind, unit)}, begin: begin}
+}
+
+// sumLosses adds the losses that are not NaN.
+func sumLosses(losses []float64) (sum float64) {
+	for _, x := range losses {
+		if !math.IsNaN(x) {
+			sum += x
+		}
+	}
+	return sum
+}

@@ -1,0 +1,133 @@
+package spec
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/ps/optim"
+)
+
+func optimizerDefaults(s *tidemill.Spec) {
+	o := &s.Optimizer
+	sparse, dense := defaultOptimizers(s)
+	if o.Average == nil && o.Dense.Kind == "" && edition.TunedDefaults.In(s.Rules) && isLinear(s.Architecture.Kind) {
+		// Correlated numeric features need a high learning rate. Averaging the weights removes the noise that a high
+		// rate causes.
+		o.Average = &tidemill.AverageSpec{Decay: 0.9999, Dense: true}
+	}
+	if o.Sparse.Kind == "" {
+		o.Sparse = sparse
+	}
+	if o.Dense.Kind == "" {
+		o.Dense = dense
+	}
+}
+
+// defaultOptimizers returns the optimizers for a job that names none. With these learning rates and memory lengths, no
+// architecture did worse than the constant baseline on synthetic and public streams, and models keep up with a drifting
+// stream.
+func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice) {
+	kind := s.Architecture.Kind
+	fading := func(rate, initial float64) tidemill.OptimizerChoice {
+		return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: rate, Initial: initial, Memory: 1000}
+	}
+	switch {
+	case edition.TunedDefaults.In(s.Rules) && hasHiddenLayers(kind):
+		return fading(0.1, 0.3), fading(0.05, 1)
+	case edition.TunedDefaults.In(s.Rules) && kind == tidemill.FM:
+		return fading(0.2, 0.3), fading(0.1, 1)
+	case edition.TunedDefaults.In(s.Rules) && kind != tidemill.Graph:
+		return fading(0.2, 0.3), fading(0.7, 10)
+	case isLinear(kind):
+		return tidemill.OptimizerChoice{Kind: tidemill.FTRL, Alpha: 0.1, Beta: 1}, tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}
+	}
+	return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}, tidemill.OptimizerChoice{Kind: tidemill.Adam, LR: 0.001}
+}
+
+func rejectOptimizerZeros(o *tidemill.OptimizerSpec, refuse rejectZeroFunc) {
+	for _, side := range []struct {
+		path string
+		c    *tidemill.OptimizerChoice
+	}{{"optimizer.sparse", &o.Sparse}, {"optimizer.dense", &o.Dense}} {
+		for _, p := range optim.Parameters(side.c) {
+			if p.Default != "0" {
+				refuse(side.path+"."+side.c.Kind+"."+p.Key, p.Value == 0, p.Default, "")
+			}
+		}
+	}
+}
+
+func (c *checker) checkOptimizers() {
+	o := &c.s.Optimizer
+	c.checkOptimizer("optimizer.sparse", &o.Sparse)
+	c.checkOptimizer("optimizer.dense", &o.Dense)
+	for _, table := range slices.Sorted(maps.Keys(o.Tables)) {
+		choice, path := o.Tables[table], "optimizer.tables."+table
+		c.tableExists(path, table)
+		c.checkOptimizer(path, &choice)
+	}
+	if n := o.ClipNorm; !(n >= 0 && n <= 1e12) {
+		c.addProblem("optimizer.clip_norm", "give a positive number such as 10, or leave it out", "clip_norm must not be %v", n)
+	}
+	if a := o.Average; a != nil && !(a.Decay > 0 && a.Decay < 1) {
+		c.addProblem("optimizer.average.decay", "write a number such as 0.999", "decay must lie between 0 and 1, not %v", a.Decay)
+	}
+}
+
+func (c *checker) checkOptimizer(path string, o *tidemill.OptimizerChoice) {
+	keys, known := optim.Keys(o.Kind)
+	if !known {
+		c.addProblem(path, suggestValidName(o.Kind, optim.Kinds()), "unknown optimizer %q", o.Kind)
+		return
+	}
+	path += "." + o.Kind
+	for _, p := range optim.Parameters(o) {
+		at := path + "." + p.Key
+		switch {
+		case p.Value == 0:
+		case !slices.Contains(keys, p.Key):
+			c.addProblem(at, "its parameters are "+strings.Join(keys, ", "), "%s has no %s", o.Kind, p.Key)
+		case !(p.Value >= p.Lo && p.Value <= p.Hi):
+			c.addProblem(at, "the default is "+p.Default, "%s must be %g to %g, not %v", p.Key, p.Lo, p.Hi, p.Value)
+		}
+	}
+	if o.Kind == tidemill.FTRL && o.LR != 0 && o.Alpha != 0 && o.LR != o.Alpha {
+		c.addProblem(path+".lr", "give alpha alone", "lr and alpha are the same thing for ftrl")
+	}
+	if o.Schedule != nil {
+		c.checkLearningRateSchedule(path+".schedule", o.Schedule)
+	}
+}
+
+func (c *checker) checkLearningRateSchedule(path string, s *tidemill.Schedule) {
+	names := optim.Schedules()
+	if s.Kind == "" {
+		c.addProblem(path+".kind", "use one of "+strings.Join(names, ", "), "the schedule has no kind")
+		return
+	}
+	if !slices.Contains(names, s.Kind) {
+		c.addProblem(path+".kind", suggestValidName(s.Kind, names), "unknown schedule %q", s.Kind)
+		return
+	}
+	c.requireAtLeast(path+".warmup", s.Warmup, 0)
+	if s.Kind == optim.Warmup && s.Warmup == 0 {
+		c.addProblem(path+".warmup", "give a number of examples", "a warmup schedule needs warmup")
+	}
+	decays := s.Kind != optim.Constant && s.Kind != optim.Warmup
+	if decays {
+		c.requireAtLeast(path+".over", s.Over, 1)
+	} else if s.Over != 0 {
+		c.addProblem(path+".over", "leave it out", "over has no meaning for schedule %s", s.Kind)
+	}
+	switch {
+	case s.Kind == optim.Exponential && !(s.Factor > 0 && s.Factor <= 1):
+		c.addProblem(path+".factor", "give the factor per period, e.g. 0.5", "factor must be above 0 and at most 1, not %v", s.Factor)
+	case s.Kind == optim.Cosine && !(s.Factor >= 0 && s.Factor <= 1):
+		c.addProblem(path+".factor", "give the final fraction, e.g. 0.1", "factor must be 0 to 1, not %v", s.Factor)
+	case s.Kind != optim.Exponential && s.Kind != optim.Cosine && s.Factor != 0:
+		c.addProblem(path+".factor", "leave it out", "factor has no meaning for schedule %s", s.Kind)
+	}
+}

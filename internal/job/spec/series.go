@@ -1,0 +1,100 @@
+package spec
+
+import (
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/goccy/go-yaml/ast"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+)
+
+var (
+	typeSeries = reflect.TypeFor[tidemill.SeriesSpec]()
+	typeSpan   = reflect.TypeFor[tidemill.Span]()
+
+	monthsPattern = regexp.MustCompile(`^([1-9][0-9]{0,2})\s*months?$`)
+)
+
+// seriesOff is the value of the key series that turns the search for series off.
+const seriesOff = "off"
+
+// longestSpan is the limit of a step, a period and the delay of a job with series. A row looks back several of them.
+const longestSpan = 3660 * 24 * time.Hour
+
+// parseTimeSpan reads a duration or a number of months.
+func parseTimeSpan(text string) (tidemill.Span, bool) {
+	if m := monthsPattern.FindStringSubmatch(text); m != nil {
+		months, err := strconv.Atoi(m[1])
+		return tidemill.Span{Months: months}, err == nil
+	}
+	t, err := Duration(text)
+	return tidemill.Span{Time: t}, err == nil && t > 0
+}
+
+func (d *decoder) decodeTimeSpan(path string, n ast.Node, v reflect.Value) {
+	s, _ := scalarOf(n)
+	span, ok := parseTimeSpan(s.text)
+	if !ok {
+		d.failWrongType(path, n, "a length of time", "write a duration such as 1h or 7d, or months, such as 1 month")
+		return
+	}
+	v.Set(reflect.ValueOf(span))
+}
+
+// series decodes a mapping, or the word off. YAML 1.1 writes that word as false.
+func (d *decoder) series(path string, n ast.Node, v reflect.Value) {
+	s, scalar := scalarOf(n)
+	switch {
+	case !scalar:
+		d.mapping(path, n, v, nil)
+	case s.text == seriesOff || s.text == "false":
+		v.Set(reflect.ValueOf(tidemill.SeriesSpec{Off: true}))
+	default:
+		d.failWrongType(path, n, "a mapping or off", "write {by: [store], step: 1d}")
+	}
+}
+
+// checkSeriesSection checks the key series. Its step is required only if withTopic is set, because a submit may still infer it.
+func (c *checker) checkSeriesSection(withTopic bool) {
+	const path = "series"
+	s, step := c.s, c.s.Series.Step
+	switch {
+	case !s.Series.On() && s.Series.By == nil && s.Series.Periods == nil:
+		return
+	case !edition.Series.In(s.Rules):
+		c.requireEdition(path, edition.Series)
+	case s.Label.Delay.Time <= 0 || s.Label.Delay.Time > longestSpan:
+		c.addProblem(path, "state in label.delay how far ahead to forecast, such as 7d", "series needs a label.delay that is a duration of at most ten years")
+	case !s.Series.On():
+		if withTopic {
+			c.addProblem(path, "add the time between two rows of a series, such as step: 1d", "series has no step")
+		}
+		return
+	case s.Label.Type != tidemill.Regression || s.Architecture.Kind != tidemill.Auto:
+		if s.Features != nil {
+			c.addProblem(path, "write label.type: regression and architecture.kind: auto, or leave series out", "series needs a regression by architecture auto")
+		}
+	case series.SpanMillis(step) < time.Second.Milliseconds() || series.SpanMillis(step) > longestSpan.Milliseconds() || step.Time%time.Millisecond != 0:
+		c.addProblem(path+".step", "write 1s or more, and at most ten years", "a step of %s is out of range", step)
+	case len(s.Series.Periods) > series.MaxPeriods:
+		c.addProblem(path+".periods", fmt.Sprintf("name %d or fewer", series.MaxPeriods), "%d periods are too many", len(s.Series.Periods))
+	}
+
+	for i, period := range s.Series.Periods {
+		at := fmt.Sprintf("%s.periods[%d]", path, i)
+		_, whole := series.StepsPerPeriod(period, step)
+		switch {
+		case !whole || series.SpanMillis(period) > longestSpan.Milliseconds():
+			c.addProblem(at, "write two or more whole steps, and at most ten years", "a period of %s does not fit a step of %s", period, step)
+		case slices.Contains(s.Series.Periods[:i], period):
+			c.addProblem(at, "name it once", "the period %s is given twice", period)
+		}
+	}
+}

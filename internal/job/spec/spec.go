@@ -1,0 +1,265 @@
+package spec
+
+import (
+	"cmp"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+)
+
+// Document is a spec together with the file position of each of its parts.
+type Document struct {
+	Spec    *tidemill.Spec // the checked spec, with all defaults filled in
+	File    string
+	places  map[string]tidemill.Place
+	texts   map[string]string // source text of one-line expressions, including their quotes, keyed by path
+	written *tidemill.Spec    // the spec as written in the file, without defaults
+	// pending is the spec without defaults while its features have yet to be inferred. Otherwise it is nil.
+	pending *tidemill.Spec
+}
+
+// Open reports whether the spec names no features, so that Fill must choose them from the data.
+func (d *Document) Open() bool { return d.pending != nil }
+
+// Change applies f to the spec, as if the file had contained the change.
+func (d *Document) Change(f func(s *tidemill.Spec)) {
+	f(d.Spec)
+	for _, s := range []*tidemill.Spec{d.pending, d.written} {
+		if s != nil {
+			f(s)
+		}
+	}
+}
+
+// By reinterprets the file under the given edition of the learning rules (Spec.Rules), with that edition's defaults. It
+// does nothing if the file names its own edition, and reports whether the edition has changed. Call it before Fill,
+// because it keeps only what the file, Change and Label have set.
+func (d *Document) By(rules int) bool {
+	if d.written == nil || d.Says("rules") || edition.Same(d.Spec.Rules, rules) {
+		return false
+	}
+	d.written.Rules = rules
+	if d.pending != nil {
+		d.pending.Rules = rules
+	}
+	s := cloneSpec(d.written)
+	fillDefaults(s)
+	d.Spec = s
+	return true
+}
+
+// Within calls By if the spec's edition is newer than the given one. It reports whether it lowered the edition.
+func (d *Document) Within(rules int) bool {
+	return !edition.ProgramCanRun(rules, d.Spec.Rules) && d.By(rules)
+}
+
+// Label replaces the label spec as if the file had contained l, and updates the defaults that depend on it. It keeps
+// the label's delay, and other settings made since the file was read.
+func (d *Document) Label(l tidemill.LabelSpec) {
+	l.Delay = d.Spec.Label.Delay
+	if reflect.DeepEqual(d.Spec.Label, l) {
+		return
+	}
+	if d.written == nil {
+		d.Spec.Label = l
+		return
+	}
+	before := cloneSpec(d.written)
+	fillDefaults(before)
+	d.written.Label = l
+	after := cloneSpec(d.written)
+	fillDefaults(after)
+	was, is, out := reflect.ValueOf(before).Elem(), reflect.ValueOf(after).Elem(), reflect.ValueOf(d.Spec).Elem()
+	for i := range is.NumField() {
+		if !reflect.DeepEqual(was.Field(i).Interface(), is.Field(i).Interface()) {
+			out.Field(i).Set(is.Field(i))
+		}
+	}
+}
+
+// Fill completes a spec that names no features, or that has no label. It calls choose on the spec as written, then fills in the defaults and
+// checks the result. It returns the error of choose, or an error like that of Parse.
+func (d *Document) Fill(choose func(s *tidemill.Spec) error) error {
+	s := cloneSpec(cmp.Or(d.pending, d.written))
+	if err := choose(s); err != nil {
+		return err
+	}
+	fillDefaults(s)
+	d.Spec, d.pending = s, nil
+	return d.Check(nil)
+}
+
+// needsInferredFeatures reports whether the features of s must be inferred. A graph defines its own inputs.
+func needsInferredFeatures(s *tidemill.Spec) bool {
+	return s.Features == nil && s.Architecture.Kind != tidemill.Graph
+}
+
+// isResolvedByInference reports whether p concerns a setting that Fill will choose. s must be a spec without features.
+func isResolvedByInference(s *tidemill.Spec, p problem) bool {
+	if k := s.Architecture.Kind; p.Path == "architecture.kind" && k != "" && !slices.Contains(kinds, k) {
+		return false
+	}
+	return slices.Contains([]string{"features", "architecture.kind", "label", "label.classes", "label.max_classes"}, p.Path)
+}
+
+// Parse reads one YAML document. The error joins one *tidemill.InputError per problem, in file order, and each wraps
+// tidemill.ErrInvalid. file is used only in error positions.
+func Parse(data []byte, file string) (*Document, error) {
+	if len(data) > MaxBytes {
+		return nil, &tidemill.InputError{Place: tidemill.Place{File: file}, What: "the spec is larger than 1 MiB", Remedy: "learn long vocabularies with learn_rows"}
+	}
+	root, err := parseYAML(data, file)
+	if err != nil {
+		return nil, err
+	}
+	doc := &Document{Spec: &tidemill.Spec{}, File: file, places: map[string]tidemill.Place{"": {File: file, Line: 1, Column: 1}}}
+	d := decoder{doc: doc, left: newAliasBudget(len(data)), raw: map[string]bool{}}
+	d.spec(root)
+	if d.hasStoppedEarly() {
+		return nil, joinSortedErrors(d.errs)
+	}
+	problems := append(reportExplicitZeros(doc), scoreKeysToExpressions(doc)...)
+	if p := limitFeatureValidationCost(doc.Spec, len(data)); p != nil {
+		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
+	}
+	if !doc.Says("rules") {
+		doc.Spec.Rules = tidemill.RulesNow
+	}
+	doc.written = cloneSpec(doc.Spec)
+	if needsInferredFeatures(doc.Spec) {
+		doc.pending = cloneSpec(doc.Spec)
+	}
+	fillDefaults(doc.Spec)
+	problems = append(problems, findProblems(doc.Spec, nil)...)
+	for _, p := range problems {
+		if !d.hasStoppedEarly() && !d.hasProblemAlongPath(p.Path) && !(doc.Open() && isResolvedByInference(doc.Spec, p)) {
+			d.errs = append(d.errs, doc.toInputError(p))
+		}
+	}
+	if len(d.errs) > 0 {
+		return nil, joinSortedErrors(d.errs)
+	}
+	return doc, nil
+}
+
+// Check checks the spec against the schema of its topic: the columns must exist and have types that their transforms
+// accept. It also fills in the defaults that depend on the schema, such as standardizing numbers. The error is like
+// that of Parse.
+func (d *Document) Check(schema *arrow.Schema) error {
+	var errs []*tidemill.InputError
+	feature.SetDefaultsByColumnType(d.Spec, windowed.ExtendSchema(d.Spec, schema))
+	for _, p := range findProblems(d.Spec, schema) {
+		errs = append(errs, d.toInputError(p))
+	}
+	return joinSortedErrors(errs)
+}
+
+// CheckColumns checks only that the columns of the features exist, and have types that their transforms accept. The error
+// is like that of Parse.
+func (d *Document) CheckColumns(schema *arrow.Schema) error {
+	var errs []*tidemill.InputError
+	for _, p := range feature.FindSpecProblems(d.Spec, windowed.ExtendSchema(d.Spec, schema)) {
+		errs = append(errs, d.toInputError(p))
+	}
+	return joinSortedErrors(errs)
+}
+
+// Place returns the file position of the part of the spec at path, such as "features[2].clip". If the file omits that
+// part, Place returns the position of the nearest enclosing part.
+func (d *Document) Place(path string) tidemill.Place {
+	for {
+		if at, ok := d.places[path]; ok {
+			return at
+		}
+		path = parentPath(path)
+	}
+}
+
+// Says reports whether the file explicitly sets the key at path. Defaults do not count.
+func (d *Document) Says(path string) bool {
+	_, ok := d.places[path]
+	return ok
+}
+
+// parentPath cuts the last key or index off path.
+func parentPath(path string) string {
+	return path[:max(strings.LastIndexByte(path, '.'), strings.LastIndexByte(path, '['), 0)]
+}
+
+func (d *Document) toInputError(p problem) *tidemill.InputError {
+	at := d.Place(p.Path)
+	if raw := d.texts[p.Path]; raw != "" && p.Line == 1 && at.Column > 0 {
+		at.Column += indexInRawYAML(raw, p.Column-1)
+	}
+	return &tidemill.InputError{Place: at, What: p.What, Remedy: p.Remedy}
+}
+
+// indexInRawYAML converts character index n in a string to the index in raw, its YAML source with quotes and escapes.
+func indexInRawYAML(raw string, n int) int {
+	letters := []rune(raw)
+	quote := letters[0]
+	if quote != '"' && quote != '\'' {
+		return n
+	}
+	at := 1
+	for ; n > 0 && at < len(letters); n-- {
+		if letters[at] == '\\' && quote == '"' || letters[at] == quote {
+			at++
+		}
+		at++
+	}
+	return at
+}
+
+// Columns compiles the job's computed columns for a topic's schema. The error is like that of Parse.
+func (d *Document) Columns(schema *arrow.Schema) (*expr.Columns, error) {
+	var errs []*tidemill.InputError
+	for _, p := range expr.Problems(d.Spec, schema) {
+		errs = append(errs, d.toInputError(problem{Path: p.Path, What: p.What, Remedy: p.Remedy, Line: p.Line, Column: p.Column}))
+	}
+	if errs != nil {
+		return nil, joinSortedErrors(errs)
+	}
+	return expr.CompileSpec(d.Spec, schema)
+}
+
+// Check checks a spec that has no file. schema is the schema of its topic, and may be nil. Zero fields stand for the
+// defaults of the spec's rules edition; s is not changed. The error joins one *tidemill.InputError per problem, each
+// naming the part of the spec.
+func Check(s *tidemill.Spec, schema *arrow.Schema) error {
+	s = cloneSpec(s)
+	fillDefaults(s)
+	var errs []*tidemill.InputError
+	for _, p := range findProblems(s, schema) {
+		errs = append(errs, &tidemill.InputError{What: p.Path + ": " + p.What, Remedy: p.Remedy})
+	}
+	return joinSortedErrors(errs)
+}
+
+// joinSortedErrors sorts errs by position and joins them into one error, or returns nil if there are none. At expr.MaxProblems
+// errors it adds a note that the check stopped.
+func joinSortedErrors(errs []*tidemill.InputError) error {
+	slices.SortStableFunc(errs, func(a, b *tidemill.InputError) int {
+		if a.Place.Line != b.Place.Line {
+			return a.Place.Line - b.Place.Line
+		}
+		return a.Place.Column - b.Place.Column
+	})
+	var list []error
+	for _, e := range errs[:min(len(errs), expr.MaxProblems)] {
+		list = append(list, e)
+	}
+	if len(list) == expr.MaxProblems {
+		list = append(list, tidemill.Invalid("the check stopped after %d problems", "correct these and try again", len(list)))
+	}
+	return errors.Join(list...)
+}

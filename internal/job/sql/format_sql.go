@@ -1,0 +1,288 @@
+package sql
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+)
+
+// Write formats s as a statement that translates to the same job. It omits settings that have their default. The
+// features may be reordered as the statement requires.
+func Write(s *tidemill.Spec) (string, error) {
+	w := statementBuilder{s: s, made: map[string]bool{}, columns: map[string]*tidemill.MemorySpec{}, numbers: map[string]int{}}
+	for i := range slices.Backward(s.Columns) {
+		w.columns[s.Columns[i].Name] = &s.Columns[i]
+	}
+	features := w.buildSelectList()
+	for _, p := range spec.JobSettings(s) {
+		switch path := strings.Join(p.Path, "."); {
+		case path == "stream.offsets" && s.Stream.From != "": // another submit resolves the offsets again
+		case path == "gate.clip": // this key has no effect
+		case path == "label.column" && w.label, path == "time.column" && w.order != "":
+		default:
+			w.options = append(w.options, formattedWithOption{p.Path, formatValue(p)})
+		}
+	}
+	w.options = append(w.options, features...)
+	want := jobSemanticHash(s)
+	same := func() bool {
+		t, err := Translate([]byte(w.sqlText()), "job.sql")
+		if err != nil {
+			return false
+		}
+		doc, err := spec.Parse(t.YAML, "job.sql")
+		return err == nil && jobSemanticHash(doc.Spec) == want
+	}
+	if !same() {
+		return "", tidemill.Invalid("the job cannot be expressed in SQL", "print it by `tidemill job "+s.Model+" --yaml`")
+	}
+	for i := min(len(w.options), maxTried) - 1; i >= 0; i-- { // start at the end, because earlier options determine the defaults of later ones
+		all := w.options
+		w.options = slices.Delete(slices.Clone(all), i, i+1)
+		if !same() {
+			w.options = all
+		}
+	}
+	return w.sqlText(), nil
+}
+
+// maxTried is the number of options that Write tries to omit. Each try parses the whole statement again, so further
+// options are written even if they state a default.
+const maxTried = 100
+
+// jobSemanticHash returns a hash of a job's meaning. It ignores the spelling of expressions and the order of columns and
+// features.
+func jobSemanticHash(s *tidemill.Spec) string {
+	c := *s
+	c.Choice, c.Ignore, c.Stream.Events, c.Stream.Pipes, c.CPUReason = nil, nil, "", nil, ""
+	if c.Stream.From != "" {
+		c.Stream.Offsets = nil
+	}
+	c.Where = canonicalExpression(c.Where, s.Stream.Topic)
+	c.Columns = slices.Clone(s.Columns)
+	for i := range c.Columns {
+		m := &c.Columns[i]
+		m.Expr = canonicalExpression(m.Expr, s.Stream.Topic)
+		texts := []*string{&m.Count, &m.Sum, &m.Mean, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent}
+		m.By = slices.Clone(m.By)
+		for k := range m.By {
+			texts = append(texts, &m.By[k])
+		}
+		for _, of := range texts {
+			if n := windowed.ParseArgument(*of, s.Stream.Topic, nil); n != nil {
+				*of = "(" + n.String() + ")"
+			}
+		}
+	}
+	slices.SortFunc(c.Columns, func(a, b tidemill.MemorySpec) int { return strings.Compare(a.Name, b.Name) })
+	c.Features = slices.Clone(s.Features)
+	for i := range c.Features {
+		if hasDefaultStandardize(s, &c.Features[i]) {
+			c.Features[i].Standardize = nil
+		}
+	}
+	slices.SortFunc(c.Features, func(a, b tidemill.FeatureSpec) int { return strings.Compare(a.Name, b.Name) })
+	return c.Hash()
+}
+
+// hasDefaultStandardize reports whether a feature's standardize setting only repeats the default for numbers. It returns false for
+// the time column, where the setting marks the time as a number.
+func hasDefaultStandardize(s *tidemill.Spec, f *tidemill.FeatureSpec) bool {
+	return edition.BaselineStart.In(s.Rules) && f.Standardize != nil && f.Bucketize == nil && f.Column != s.Time.Column
+}
+
+func canonicalExpression(text, topic string) string {
+	if n, err := expr.Parse(text, topic); text != "" && err == nil {
+		return n.String()
+	}
+	return text
+}
+
+// formattedWithOption is an option of WITH.
+type formattedWithOption struct {
+	path  []string
+	value string
+}
+
+// formatValue formats the value of a job key as SQL.
+func formatValue(p spec.Setting) string {
+	switch {
+	case p.Value == "true" && !p.Text || p.Value == "false" && !p.Text:
+		return strings.ToUpper(p.Value)
+	case p.Text || strings.HasPrefix(p.Value, "{") || strings.HasPrefix(p.Value, "["):
+		return expr.QuoteText(p.Value)
+	}
+	return p.Value
+}
+
+// statementBuilder collects the parts of a statement.
+type statementBuilder struct {
+	s       *tidemill.Spec
+	made    map[string]bool                 // names of the computed columns that are already in the SELECT list
+	list    []string                        // items of the SELECT list
+	columns map[string]*tidemill.MemorySpec // the job's computed columns and windowed aggregates, by name
+	windows []string
+	numbers map[string]int // index in windows of each window definition
+	order   string         // name of the time column; "" if there are no windows
+	label   bool           // whether the SELECT list has an item named label
+	options []formattedWithOption
+}
+
+// buildSelectList builds the SELECT list from the features, the other columns of the job, and the label. It returns the features'
+// options.
+func (w *statementBuilder) buildSelectList() (options []formattedWithOption) {
+	var renamed []formattedWithOption // renames come last, after the options that use the old name
+	for i := range w.s.Features {
+		f := &w.s.Features[i]
+		own := f.Name
+		switch m := w.columns[f.Column]; {
+		case len(f.Cross) > 0:
+		case m != nil && !w.made[m.Name]:
+			w.addSelectItem(m)
+			own = m.Name
+			if f.Name != m.Name {
+				renamed = append(renamed, formattedWithOption{[]string{"features", m.Name, "name"}, expr.QuoteText(f.Name)})
+			}
+		case f.Name == f.Column:
+			w.list = append(w.list, expr.QuoteIdentifier(f.Column))
+		default:
+			w.list = append(w.list, expr.QuoteIdentifier(f.Column)+" AS "+expr.QuoteIdentifier(f.Name))
+		}
+		explicit := *f
+		if hasDefaultStandardize(w.s, f) {
+			explicit.Standardize = nil
+		}
+		for _, p := range spec.FeatureSettings(&explicit) {
+			options = append(options, formattedWithOption{append([]string{"features", own}, p.Path...), formatValue(p)})
+		}
+	}
+	label := w.s.Label.Column
+	for i := range w.s.Columns {
+		if m := &w.s.Columns[i]; !w.made[m.Name] {
+			w.addSelectItem(m)
+			w.label = w.label || m.Name == label && strings.EqualFold(label, "label")
+		}
+	}
+	if w.s.HasLabel() && !w.made[label] {
+		w.list, w.label = append(w.list, expr.QuoteIdentifier(label)+" AS label"), true
+	}
+	return append(options, renamed...)
+}
+
+// addSelectItem appends a computed column or windowed aggregate to the SELECT list.
+func (w *statementBuilder) addSelectItem(m *tidemill.MemorySpec) {
+	w.made[m.Name] = true
+	name := " AS " + expr.QuoteIdentifier(m.Name)
+	if m.Expr != "" {
+		w.list = append(w.list, canonicalExpression(m.Expr, w.s.Stream.Topic)+name)
+		return
+	}
+	w.order = w.s.Time.Column
+	of := func(text string) string {
+		if n := windowed.ParseArgument(text, w.s.Stream.Topic, nil); n != nil {
+			return n.String()
+		}
+		return expr.QuoteIdentifier(text)
+	}
+	var by []string
+	for _, c := range m.By {
+		by = append(by, of(c))
+	}
+	end := "CURRENT ROW"
+	if m.Period > 0 {
+		end = formatInterval(m.Period) + " PRECEDING"
+	}
+	over := "ORDER BY " + expr.QuoteIdentifier(w.order) + " RANGE BETWEEN " + formatInterval(m.Within) + " PRECEDING AND " + end
+	if by != nil {
+		over = "PARTITION BY " + strings.Join(by, ", ") + " " + over
+	}
+	if m.Recent != "" {
+		over += " EXCLUDE CURRENT ROW"
+	}
+	at, known := w.numbers[over]
+	if !known {
+		at, w.windows = len(w.windows), append(w.windows, over)
+		w.numbers[over] = at
+	}
+
+	x := m.Measures()[0]
+	what, nulls := "*", ""
+	if x.Of != "*" {
+		what = of(x.Of)
+	}
+	if x.Known && (x.Kind == tidemill.MeasureFirst || x.Kind == tidemill.MeasureLast || x.Kind == tidemill.MeasureLag) {
+		nulls = ignoreNulls
+	}
+	item := fmt.Sprintf("%s(%s%s) OVER w%d", functions[x.Kind], what, nulls, at+1)
+	if x.Kind == tidemill.MeasureSince {
+		item = fmt.Sprintf("EXTRACT(EPOCH FROM %[1]s - LAG(%[1]s) OVER w%[2]d)", expr.QuoteIdentifier(w.order), at+1)
+	}
+	if x.Kind == tidemill.MeasureRecent {
+		item = fmt.Sprintf("MAX_BY(%s, %s, %d) OVER w%d", what, expr.QuoteIdentifier(w.order), m.N, at+1)
+	}
+	w.list = append(w.list, item+name)
+	if m.MaxBytes > 0 {
+		w.options = append(w.options, formattedWithOption{[]string{"columns", m.Name, "max_bytes"}, fmt.Sprint(m.MaxBytes)})
+	}
+	if m.Tile > 0 {
+		w.options = append(w.options, formattedWithOption{[]string{"columns", m.Name, "tile"}, expr.QuoteText(m.Tile.String())})
+	}
+}
+
+// functions maps the keys of a job file to window functions.
+var functions = map[string]string{
+	tidemill.MeasureCount: "COUNT", tidemill.MeasureSum: "SUM", tidemill.MeasureMean: "AVG", tidemill.MeasureMin: "MIN", tidemill.MeasureMax: "MAX",
+	tidemill.MeasureFirst: "FIRST_VALUE", tidemill.MeasureLast: "LAST_VALUE", tidemill.MeasureLag: "LAG", tidemill.MeasureDistinct: "APPROX_COUNT_DISTINCT",
+}
+
+// formatInterval formats a duration as an INTERVAL, in the largest unit that divides it.
+func formatInterval(d time.Duration) string {
+	for _, unit := range []string{"DAY", "HOUR", "MINUTE"} {
+		if d%units[unit] == 0 {
+			return fmt.Sprintf("INTERVAL '%d' %s", d/units[unit], unit)
+		}
+	}
+	return fmt.Sprintf("INTERVAL '%d' SECOND", d/time.Second)
+}
+
+// sqlText returns the complete SQL statement.
+func (w *statementBuilder) sqlText() string {
+	var b strings.Builder
+	b.WriteString("CREATE MODEL " + expr.QuoteIdentifier(w.s.Model))
+	for i, o := range w.options {
+		var path []string
+		for _, p := range o.path {
+			if !plainKey.MatchString(p) {
+				p = expr.QuoteIdentifier(p)
+			}
+			path = append(path, p)
+		}
+		open := ",\n  "
+		if i == 0 {
+			open = " WITH (\n  "
+		}
+		b.WriteString(open + strings.Join(path, ".") + " = " + o.value)
+	}
+	if len(w.options) > 0 {
+		b.WriteString("\n)")
+	}
+	b.WriteString(" AS\nSELECT " + strings.Join(w.list, ",\n       ") + "\nFROM " + expr.QuoteIdentifier(w.s.Stream.Topic))
+	if w.s.Where != "" {
+		b.WriteString("\nWHERE " + canonicalExpression(w.s.Where, w.s.Stream.Topic))
+	}
+	for i, over := range w.windows {
+		open := ",\n       "
+		if i == 0 {
+			open = "\nWINDOW "
+		}
+		fmt.Fprintf(&b, "%sw%d AS (%s)", open, i+1, over)
+	}
+	return b.String() + "\n"
+}

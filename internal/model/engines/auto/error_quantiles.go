@@ -1,0 +1,216 @@
+package auto
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/input/series"
+)
+
+// A regression keeps histograms of its recent errors, from which any quantile of the label can be read. The errors are
+// those of the served ensemble before it learns each row. A row counts in the histogram for the size of its prediction,
+// because large predictions tend to have large errors.
+
+const (
+	errorBins     = 128
+	errorHalfLife = 2000 // number of rows in which the counts and the running means halve
+	agedEvery     = 64   // number of rows between two agings of the counts
+	pooledRows    = 16   // number of rows, spread like those of all histograms, that each histogram is smoothed with
+	leastErrors   = 40   // number of rows before the first quantile
+)
+
+// sizeEdges separate the histograms. They are distances of a prediction from the mean prediction, in standard deviations.
+var sizeEdges = [...]float64{-1.25, -0.75, -0.375, 0, 0.5, 1, 2}
+
+// errorEdges are the edges of the bins, in units of the mean absolute error: sinh(i/8 − 8) / 16. The outer bins also
+// take all errors beyond them.
+var errorEdges = func() (edges [errorBins + 1]float64) {
+	for i := range edges {
+		x := float64(i)/8 - 8
+		edges[i] = (kernel.Exp(x) - kernel.Exp(-x)) / 32
+	}
+	return edges
+}()
+
+// errorHistograms holds the histograms, and the running means that scale them.
+type errorHistograms struct {
+	rows           int64
+	weight         float64 // total weight behind the running means
+	unit           float64 // mean absolute error
+	mean, variance float64 // of the predictions
+	last           float64 // the previous error, in units
+	square, cross  float64 // means of an error's square, and of its product with the previous error
+	counts         [(len(sizeEdges) + 1) * errorBins]float32
+}
+
+func (e *errorHistograms) encodeOrDecode(c *codec) {
+	c.int64(&e.rows)
+	c.float(&e.weight)
+	c.float(&e.unit)
+	c.float(&e.mean)
+	c.float(&e.variance)
+	c.float(&e.last)
+	c.float(&e.square)
+	c.float(&e.cross)
+	c.floats32(e.counts[:])
+}
+
+// histogramIndex returns the index of the histogram for a prediction.
+func (e *errorHistograms) histogramIndex(prediction float64) int {
+	z := 0.0
+	if e.variance > 0 {
+		z = (prediction - e.mean) / math.Sqrt(e.variance)
+	}
+	at, _ := slices.BinarySearch(sizeEdges[:], z)
+	return at
+}
+
+// add counts the error of one prediction.
+func (e *errorHistograms) add(prediction, label, weight float64) {
+	miss := label - prediction
+	if !(weight > 0) || miss-miss != 0 {
+		return
+	}
+	size, from := e.histogramIndex(prediction), prediction-e.mean
+	e.weight = e.weight*(1-math.Ln2/e.halfLife()) + weight
+	share := weight / e.weight
+	e.unit += share * (math.Abs(miss) - e.unit)
+	e.mean += share * from
+	e.variance += share * (from*(prediction-e.mean) - e.variance)
+
+	bin := errorBins / 2
+	if e.unit > 0 {
+		bin, _ = slices.BinarySearch(errorEdges[1:errorBins], miss/e.unit)
+		z := clipMagnitude(miss/e.unit, maxDeviations)
+		e.square += share * (z*z - e.square)
+		e.cross += share * (z*e.last - e.cross)
+		e.last = z
+	}
+	e.counts[size*errorBins+bin] += float32(weight)
+	e.rows++
+	if e.rows%agedEvery != 0 {
+		return
+	}
+	kept := float32(kernel.Exp(-math.Ln2 * agedEvery / min(errorHalfLife, 3*e.halfLife())))
+	for i, count := range e.counts {
+		e.counts[i] = count * kept
+		if count < 1e-20 { // denormal numbers are slow
+			e.counts[i] = 0
+		}
+	}
+}
+
+// quantile returns the error below which the given share of a histogram lies, in units.
+func (e *errorHistograms) quantile(size int, level float64) float64 {
+	var bins [errorBins]float64
+	all := 0.0
+	for i, count := range e.counts {
+		bins[i%errorBins] += float64(count)
+		all += float64(count)
+	}
+	total := 0.0
+	for i := range bins {
+		bins[i] = float64(e.counts[size*errorBins+i]) + pooledRows*bins[i]/all
+		total += bins[i]
+	}
+
+	left := level * total
+	for i, count := range bins {
+		if count > 0 && left <= count {
+			return errorEdges[i] + (errorEdges[i+1]-errorEdges[i])*left/count
+		}
+		left -= count
+	}
+	return errorEdges[errorBins]
+}
+
+// Quantiles implements engine.QuantileStepper.
+func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float64) {
+	e, floor := s.view.errors, s.plan.minPrediction(s.view.minLabelSeen())
+	var known [len(sizeEdges) + 1][]float64 // the errors at the levels, for each histogram that has been needed
+	for i, p := range predictions {
+		out := dst[i*len(levels):][:len(levels)]
+		if e == nil || e.rows < leastErrors {
+			for k := range out {
+				out[k] = math.NaN()
+			}
+			continue
+		}
+		size := e.histogramIndex(float64(p))
+		for _, level := range levels[len(known[size]):] {
+			known[size] = append(known[size], e.unit*e.smallSampleFactor()*e.quantile(size, level))
+		}
+		for k, miss := range known[size] {
+			out[k] = max(float64(p)+miss, floor)
+		}
+	}
+}
+
+// minLabelSeen returns the smallest label that a regression has seen.
+func (v *stateForSteppers) minLabelSeen() float64 {
+	if v.plan.forecasts > 0 {
+		return v.blend.labels.least
+	}
+	return v.heads[0].least
+}
+
+// addToErrorHistograms adds a batch to the histograms. It must run before the served ensemble learns from the batch.
+func (l *learnedState) addToErrorHistograms(d *stateUpdate) {
+	p, h, update := l.plan, &l.heads[0], &d.heads[0]
+	for i := range d.rows {
+		mix := p.servedEnsembleInputs(d, update, i, h.off)
+		prediction := h.off + h.trusts[1].blendWithBaseline(p, update.prior, dot(l.classes[0].served.w, mix[:p.servedSize]))
+		prediction, label := min(max(prediction, h.least), h.greatest), float64(d.labels[i])
+		if p.forecasts > 0 {
+			base := float64(d.bases[i])
+			prediction, label = max(base+l.errors.learnerScoreShrinkage()*prediction, p.minPrediction(l.minLabelSeen())), label+base
+		}
+		l.errors.add(prediction, label, d.weights[i])
+	}
+}
+
+// encodeOrDecodeErrorHistograms reads or writes the histograms and the blend, which precede the rest of a state if the job has them. A
+// state that a warm start has brought from another job may lack them, or have them in vain.
+func (v *stateForSteppers) encodeOrDecodeErrorHistograms(c *codec) {
+	format := uint64(formatErrors)
+	if c.writing && v.errors == nil || !c.writing && (len(c.data) < 8 || binary.LittleEndian.Uint64(c.data) != format) {
+		return
+	}
+	c.word(&format)
+	errors, blend, n := v.errors, &v.blend, v.plan.forecasts
+	c.boundedCount(&n, mostInputs)
+	if errors == nil {
+		errors = new(errorHistograms)
+	}
+	if n != v.plan.forecasts {
+		blend = new(forecastBlendState)
+	}
+	errors.encodeOrDecode(c)
+	blend.encodeOrDecode(c, n)
+	if c.err != nil && !c.writing {
+		v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(v.plan.forecasts))
+	}
+}
+
+// halfLife returns the number of rows in which the running means halve; the counts take three times as many, up to the
+// same limit. A young job forgets faster, because its first errors are much larger than later ones. A unit that still
+// carried them would make the intervals too narrow as it falls.
+func (e *errorHistograms) halfLife() float64 { return min(errorHalfLife, agedEvery+float64(e.rows)/16) }
+
+// effectiveSampleSizeRatio returns the share of an independent error that each error is worth, given its correlation with the
+// previous one.
+func (e *errorHistograms) effectiveSampleSizeRatio() float64 {
+	if !(e.cross > 0) {
+		return 1
+	}
+	r := min(e.cross/e.square, 0.999)
+	return (1 - r) / (1 + r)
+}
+
+// smallSampleFactor returns the factor by which quantiles allow for the few independent errors behind the histograms, as Student's
+// distribution does for a small sample.
+func (e *errorHistograms) smallSampleFactor() float64 {
+	return min(1+2/(e.effectiveSampleSizeRatio()*e.weight), 1.5)
+}

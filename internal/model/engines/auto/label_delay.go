@@ -1,0 +1,123 @@
+package auto
+
+import "github.com/tidemill/tidemill/internal/compute/engine"
+
+// In a job with a label delay, the labels of the most recent rows are never available at prediction time. If training
+// read them from the tables, every base learner would come to rely on an input that is missing in serving. For example,
+// during a burst of fraud, the card's label average reveals the next label.
+//
+// Such a job therefore has an embargo. Its table rows are engine.EpochSumUpdateRule, and both training and serving read them as they
+// were when the current epoch began (label_delay_epochs.go). The job has no fast weights, and the served ensemble makes its
+// progressive predictions.
+
+// paramsWithoutNewestLabels returns params with table rows that exclude the newest labels, those of the current epoch. The result is valid
+// until the next call. If the job has no label delay, paramsWithoutNewestLabels returns params itself.
+func (s *stepper) paramsWithoutNewestLabels(params *engine.Params) *engine.Params {
+	if !s.plan.hasLabelDelay() {
+		return params
+	}
+	stamp := engine.EpochStamp(s.view.epoch)
+	s.settled.Dense, s.settled.Rows = params.Dense, resizeSlice(s.settled.Rows, len(params.Rows))
+	for t, from := range params.Rows {
+		dim := s.plan.tableRowLen(t)
+		whole := engine.EpochSumRowLen(dim)
+		rows := resizeSlice(s.settled.Rows[t], len(from)/whole*dim)
+		for at := 0; len(from) > 0; from = from[whole:] {
+			for _, x := range engine.SumsBeforeEpoch(from[:whole], stamp) { // rows are too short for copy to pay
+				rows[at] = x
+				at++
+			}
+		}
+		s.settled.Rows[t] = rows
+	}
+	return &s.settled
+}
+
+// stepWithLabelDelay scores a batch and computes the updates for class k in a job with a label delay. It replaces stepRowByRow
+// and scoreWords there. The argument dated holds the parameters as pulled, and settled holds them without the labels of
+// the current epoch.
+func (s *stepper) stepWithLabelDelay(k int, in *engine.Inputs, look []engine.Lookup, dated, settled *engine.Params) {
+	p, h := s.plan, &s.view.heads[k]
+	if len(p.texts) > 0 {
+		// Gradient steps computed from the word weights at the start of the epoch would add up over the epoch and
+		// overshoot. So the steps use the current weights, and only the ensemble's score uses those from the epoch's
+		// start.
+		s.scoreWords(k, in, look, dated.Rows[words], engine.EpochSumRowLen(p.tableRowLen(words)), true)
+		s.scoreWords(k, in, look, settled.Rows[words], p.tableRowLen(words), false)
+	}
+	s.scoreServedEnsemble(k, in)
+	if p.forecasts > 0 {
+		s.scoreWithEpochStartWeights(in.N)
+	}
+	update := s.startClassUpdate(k, in.N)
+	dim, grads, index := p.tableRowLen(values), s.res.RowGrads[values], look[values].Index
+	for i := range in.N {
+		for part, a := range s.scores[i][:p.parts] {
+			update.scores[i*p.parts+part] = float32(a)
+		}
+		if s.delta.unset {
+			continue
+		}
+		w, y := s.weights[i], p.trainingTarget(in.Labels[i], k)-h.off
+		for _, u := range index[in.Offsets[i*in.Fields]:in.Offsets[i*in.Fields+p.columns]] {
+			row := grads[int(u)*dim+k*countDim:]
+			row[0] += float32(w)
+			row[1] += float32(w * y)
+		}
+	}
+}
+
+// toEpochSumGradients converts the gradients of plain rows to the layout of engine.EpochSumUpdateRule rows.
+func (s *stepper) toEpochSumGradients() {
+	stamp := engine.EpochStamp(s.view.epoch)
+	for t, grads := range s.res.RowGrads {
+		dim := s.plan.tableRowLen(t)
+		n, whole := len(grads)/dim, engine.EpochSumRowLen(dim)
+		s.plainGrads = append(s.plainGrads[:0], grads...)
+		grads = resizeSlice(grads, n*whole)
+		clear(grads)
+		for u := range n {
+			for k, x := range s.plainGrads[u*dim : (u+1)*dim] {
+				grads[u*whole+k] = x
+			}
+			grads[(u+1)*whole-1] = stamp
+		}
+		s.res.RowGrads[t] = grads
+	}
+}
+
+// addOrRemoveLabelDelay converts the state to plan p, which adds a label delay to the current plan or removes it.
+func (l *learnedState) addOrRemoveLabelDelay(p *paramLayout) {
+	l.plan, l.epoch, l.epochs = p, 0, labelDelayEpochProgress{began: l.rows}
+	l.schedule = newTreeSchedule(p)
+	l.postponeTrees()
+	if !p.hasLabelDelay() {
+		return
+	}
+	// The solvers have learned to rely on labels that they no longer get. Raising their variances to those of a young
+	// job lets them unlearn that within a few thousand rows.
+	by := float64(l.rows) / youngRows
+	for k := range l.classes {
+		c := &l.classes[k]
+		c.slow.inflateVariance(by, 2/float64(p.inputs))
+		c.pairs.inflateVariance(by, 0.1)
+		c.served.inflateVariance(max(by, 100), mixVariance)
+	}
+}
+
+// ConvertRow implements engine.StatefulModel. All labels of the old row are visible in the new one. Fast weights are dropped, or begin at 0.
+func (m *Model) ConvertRow(table int, dst, src []float32) {
+	p := m.plan
+	clear(dst)
+	if table != values {
+		copy(dst, src[:p.tableRowLen(table)])
+		return
+	}
+	from := countDim
+	if p.hasLabelDelay() {
+		from = valueDim
+	}
+	for k := range p.classes {
+		copy(dst[k*p.valueEntriesPerClass():], src[k*from:k*from+countDim])
+	}
+}

@@ -1,0 +1,96 @@
+//go:build tensorflow
+
+package tensorflow
+
+// #cgo LDFLAGS: -ltensorflow -ldl
+// #include <stdlib.h>
+// #include "tensorflow/c/c_api.h"
+// extern const char *tm_tensorflow_dir(void);
+// extern int tm_tensorflow_load(const char *dir, char *why, size_t room);
+import "C"
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"unsafe"
+
+	tf "github.com/tensorflow/tensorflow/tensorflow/go"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+)
+
+// Environment is the environment variable that names the directory of libtensorflow_cc.so.2. The default is the
+// directory that was configured when the program was built.
+const Environment = "LIBTENSORFLOW"
+
+// oldest is the first minor version of TensorFlow 2 with a compatible C API and tensor layout.
+const oldest = 4
+
+// load opens the library and returns its version. It runs once per process, because the library cannot be closed.
+var load = sync.OnceValues(func() (version string, err error) {
+	remedy := "give the folder of libtensorflow_cc.so.2 with " + Environment + ", or build with `make tensorflow` on this machine"
+	dir := os.Getenv(Environment)
+	if dir == "" {
+		dir = C.GoString(C.tm_tensorflow_dir())
+	}
+	const room = 8 << 10
+	cdir, why := C.CString(dir), (*C.char)(C.calloc(1, room))
+	defer C.free(unsafe.Pointer(cdir))
+	defer C.free(unsafe.Pointer(why))
+	switch C.tm_tensorflow_load(cdir, why, room) {
+	case 0:
+	case 1:
+		// Strip the directory from the loader's message, because it is specific to the machine and does not explain the
+		// fault.
+		return "", tidemill.Invalid("libtensorflow does not load: %s", remedy, strings.ReplaceAll(C.GoString(why), dir+string(filepath.Separator), ""))
+	default:
+		return "", tidemill.Invalid("libtensorflow lacks %s", remedy, C.GoString(why))
+	}
+	version = tf.Version()
+	if !supported(version) {
+		return "", tidemill.Invalid("libtensorflow is version %s, but the engine needs 2.%d or a later 2.x", remedy, version, oldest)
+	}
+	// The function handle reads C pointers out of the binding's structs. The binding's version is pinned. Check the
+	// layout anyway, so that another version fails here instead of causing a wild pointer.
+	for _, v := range []any{tf.Session{}, tf.Operation{}} {
+		if t := reflect.TypeOf(v); t.NumField() == 0 || t.Field(0).Name != "c" || t.Field(0).Type.Kind() != reflect.Pointer {
+			return "", tidemill.Invalid("the TensorFlow binding has an unexpected layout of %s", "build with the version in go.mod", t)
+		}
+	}
+	on, err := device()
+	if err == nil && on == CUDA {
+		err = checkCUDA()
+	}
+	return version, err
+})
+
+func supported(version string) bool {
+	parts := strings.SplitN(version, ".", 3)
+	if len(parts) < 2 || parts[0] != "2" {
+		return false
+	}
+	minor, err := strconv.Atoi(parts[1])
+	return err == nil && minor >= oldest
+}
+
+// profile returns this engine's numeric profile. It includes the library's version, and the device if that is not the
+// CPU. It also includes the instruction level, because the library selects code by CPU, and this package sums rows with
+// its own kernels.
+func profile(version string) string {
+	parts := []string{Name, runtime.GOARCH, runtime.Version(), kernel.Best().String(), version}
+	if on, _ := device(); on != CPU {
+		parts = append(parts, on)
+	}
+	return strings.Join(parts, "/")
+}
+
+// handle returns the C pointer that a Session or Operation of the binding holds.
+func handle[T tf.Session | tf.Operation](v *T) unsafe.Pointer {
+	return *(*unsafe.Pointer)(unsafe.Pointer(v))
+}

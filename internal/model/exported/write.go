@@ -1,0 +1,136 @@
+package exported
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/text/errtext"
+)
+
+// FindManifest returns the manifest of a version. version is a number, a version label, or "" for the champion.
+func FindManifest(ctx context.Context, b *blob.Bucket, model, version string) (*snapshot.VersionManifest, error) {
+	number, err := strconv.ParseInt(version, 10, 64)
+	if err != nil {
+		if number, err = resolveVersionNumber(ctx, b, model, version); err != nil {
+			return nil, err
+		}
+	}
+	return snapshot.ReadVersionManifest(ctx, b, model, number)
+}
+
+func resolveVersionNumber(ctx context.Context, b *blob.Bucket, model, label string) (int64, error) {
+	remedy := fmt.Sprintf("write %s@N with a number that `tidemill versions %[1]s` lists", model)
+	if label != "" {
+		chain, err := registry.VersionLabelChain(b, model)
+		if err != nil {
+			return 0, err
+		}
+		labels, err := registry.ReadVersionLabels(ctx, chain)
+		if err == nil && labels.Labels[label] == 0 {
+			err = fmt.Errorf("model %q has no version label %q (%s): %w", model, label, remedy, tidemill.ErrNotFound)
+		}
+		return labels.Labels[label], err
+	}
+	switch rec, err := registry.Serving(ctx, b, model); {
+	case err != nil:
+		return 0, err
+	case rec == nil:
+		return 0, fmt.Errorf("no version of model %q serves (check the name, or %s): %w", model, remedy, tidemill.ErrNotFound)
+	case len(rec.Constant) > 0:
+		return 0, tidemill.Invalid("the constant baseline serves for model %q, because version %d was withdrawn", remedy, model, rec.Version)
+	default:
+		return rec.Version, nil
+	}
+}
+
+// DropProbeRows removes the probe rows and their expected predictions from a manifest, so that Write leaves them out.
+// Probe rows are sample rows that serving uses to verify a version after loading it.
+func DropProbeRows(m *snapshot.VersionManifest) {
+	m.Blobs = slices.DeleteFunc(m.Blobs, func(b snapshot.Blob) bool { return b.Kind == snapshot.KindProbes || b.Kind == snapshot.KindExpected })
+}
+
+// Write exports a version of store b. It verifies each blob, and holds one in memory at a time. The same version gives the same bytes.
+func Write(ctx context.Context, w io.Writer, b *blob.Bucket, version *snapshot.VersionManifest) error {
+	m := *version
+	m.Delta, m.Spec.Stream.Kafka = nil, nil // omit the delta and the Kafka settings, because they refer to data outside the exported file
+	dir, err := snapshot.VersionPrefix(m.Version.Model, m.Version.Number)
+	if err != nil {
+		return err
+	}
+	record, err := snapshot.EncodeChecksummed(&m)
+	if err != nil {
+		return err
+	}
+	sum := sha256.New()
+	out := io.MultiWriter(w, sum)
+	if _, err := out.Write(binary.LittleEndian.AppendUint32([]byte(magic), format)); err != nil {
+		return err
+	}
+	if err := writeEntry(out, dir+"manifest.json", record); err != nil {
+		return err
+	}
+	for _, info := range m.Files() {
+		data, err := snapshot.ReadBlob(ctx, b, info)
+		if err != nil {
+			return cmp.Or(snapshot.CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number), err)
+		}
+		if err := writeEntry(out, info.Name, data); err != nil {
+			return err
+		}
+	}
+	for _, graph := range slices.Compact(slices.Sorted(slices.Values(m.Spec.Stored()))) {
+		data, err := snapshot.ReadGraphFile(ctx, b, graph)
+		if err != nil {
+			return err
+		}
+		if err := writeEntry(out, "graphs/"+graph+".graph", data); err != nil {
+			return err
+		}
+	}
+	_, err = w.Write(sum.Sum(nil))
+	return err
+}
+
+func writeEntry(w io.Writer, name string, data []byte) error {
+	head := append(binary.LittleEndian.AppendUint64(nil, uint64(len(name))), name...)
+	if _, err := w.Write(binary.LittleEndian.AppendUint64(head, uint64(len(data)))); err != nil {
+		return err
+	}
+	_, err := w.Write(data)
+	return err
+}
+
+// WriteFile calls Write for the file at path, and returns the file's size. An existing file is replaced only once the
+// new one is complete.
+func WriteFile(ctx context.Context, path string, b *blob.Bucket, m *snapshot.VersionManifest) (size int64, err error) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return 0, tidemill.Invalid("%s is not a regular file", "name the file to write, such as model"+Extension, path)
+	}
+	f, err := os.Create(fmt.Sprintf("%s.%d.part", path, os.Getpid()))
+	if err != nil {
+		return 0, tidemill.Invalid("%s cannot be written: %v", "choose a folder that exists and is writable", path, errtext.WithoutPath(err))
+	}
+	if err = Write(ctx, f, b, m); err == nil {
+		size, err = f.Seek(0, io.SeekCurrent)
+	}
+	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		_ = os.Remove(f.Name())
+	}
+	return size, err
+}

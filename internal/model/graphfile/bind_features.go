@@ -1,0 +1,197 @@
+package graphfile
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/feature"
+)
+
+// Tables returns the sparse tables that the model needs, in the manifest's order.
+func (f *File) Tables() []tidemill.TableSpec {
+	out := make([]tidemill.TableSpec, len(f.Manifest.Tables))
+	for i, t := range f.Manifest.Tables {
+		out[i] = tidemill.TableSpec{Name: t.Name, Dim: t.Dim, Init: tidemill.Init{Kind: initKinds[t.Init.Kind], Scale: t.Init.Scale}}
+	}
+	return out
+}
+
+// Tensors returns the dense tensors that the model needs, in the order of its parameters. Their initial values are in
+// f.Initial; the Init field of the results does not apply.
+func (f *File) Tensors() []tidemill.TensorSpec {
+	out := make([]tidemill.TensorSpec, len(f.Manifest.Parameters))
+	for i, p := range f.Manifest.Parameters {
+		out[i] = tidemill.TensorSpec{Name: p.Name, Shape: slices.Clone(p.Shape)}
+	}
+	return out
+}
+
+// A Binding maps each input of a graph to its source in engine.Inputs.
+type Binding struct {
+	// Columns[i] lists the columns of Inputs.Dense that feed input i, in row-major order. It is nil unless the input is
+	// of kind Numbers.
+	Columns [][]int
+	// Field[i] is the sparse field of an input of kind Rows or Present; -1 for others.
+	Field []int
+	// Table[i] is the table of an input of kind Rows; -1 for others.
+	Table []int
+	// Uses[t][f] reports whether field f looks up rows in table t.
+	Uses [][]bool
+}
+
+// Fit binds the file's inputs to the features of spec, which have the given shape. It returns tidemill.ErrInvalid if a
+// feature is missing, unused or of the wrong kind, or if the graph predicts another type of label.
+func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
+	m := &f.Manifest
+	label, classes := cmp.Or(spec.Label.Type, tidemill.Binary), 0
+	if label == tidemill.Multiclass {
+		classes = len(spec.Label.Classes)
+	}
+	if label != m.Label.Type || classes != m.Label.Classes {
+		return nil, tidemill.Invalid("the graph learns a %s label (%d classes), and the job's is %s (%d classes)",
+			"change the job's label, or export the model with another loss", m.Label.Type, m.Label.Classes, label, classes)
+	}
+	b := &Binding{
+		Columns: make([][]int, len(m.Inputs)), Field: make([]int, len(m.Inputs)), Table: make([]int, len(m.Inputs)),
+		Uses: make([][]bool, len(m.Tables)),
+	}
+	for t := range b.Uses {
+		b.Uses[t] = make([]bool, shape.Fields)
+	}
+	features := slices.Clone(spec.Features)
+	for i := range features {
+		if mh := features[i].MultiHot; mh != nil {
+			own := *mh
+			features[i].MultiHot = &own
+		}
+		features[i].Bucketize, features[i].Vocabulary = nil, nil // bucket bounds and vocabularies are not needed here
+		feature.SetDefaults(&features[i])
+	}
+	used := map[string]bool{}
+	for i := range m.Inputs {
+		in := &m.Inputs[i]
+		b.Field[i], b.Table[i] = -1, -1
+		switch in.Kind {
+		case Numbers:
+			for _, name := range in.Features {
+				at := slices.Index(shape.DenseNames, name)
+				if at < 0 {
+					return nil, missingFeatureError(in, name, "a number", shape.DenseNames, shape.FieldNames)
+				}
+				b.Columns[i] = append(b.Columns[i], at)
+				used[name] = true
+			}
+		case Rows, Present:
+			at := slices.Index(shape.FieldNames, in.Feature)
+			if at < 0 {
+				return nil, missingFeatureError(in, in.Feature, "ids", shape.FieldNames, shape.DenseNames)
+			}
+			if err := checkInputFitsAllIDs(in, features); err != nil {
+				return nil, err
+			}
+			b.Field[i] = at
+			used[in.Feature] = true
+			if in.Kind == Rows {
+				b.Table[i] = slices.IndexFunc(m.Tables, func(t Table) bool { return t.Name == in.Table })
+				b.Uses[b.Table[i]][at] = true
+			}
+		}
+	}
+	if err := b.checkSharedEmbeddings(features, shape); err != nil {
+		return nil, err
+	}
+	for i := range features {
+		for _, part := range features[i].Cross {
+			used[part] = true
+		}
+	}
+	for _, name := range slices.Concat(shape.FieldNames, shape.DenseNames) {
+		if !used[name] {
+			return nil, tidemill.Invalid("feature %q is not an input of the graph", "leave it out; the graph takes "+strings.Join(f.Features(), ", "), name)
+		}
+	}
+	return b, nil
+}
+
+// checkSharedEmbeddings returns an error if the spec makes two features share embeddings, but the graph looks them up in different
+// tables.
+func (b *Binding) checkSharedEmbeddings(features []tidemill.FeatureSpec, shape engine.Shape) error {
+	first := map[string]int{} // first field that uses each id space, by the id space's name
+	for i := range features {
+		ids, field := cmp.Or(features[i].IDs, features[i].Name), slices.Index(shape.FieldNames, features[i].Name)
+		if field < 0 {
+			continue
+		}
+		other, ok := first[ids]
+		if !ok {
+			first[ids] = field
+		} else if slices.ContainsFunc(b.Uses, func(uses []bool) bool { return uses[field] != uses[other] }) {
+			return tidemill.Invalid("features %q and %q share ids, and the graph looks them up in different embeddings",
+				"apply one Embedding layer to both inputs, or leave ids out", shape.FieldNames[other], features[i].Name)
+		}
+	}
+	return nil
+}
+
+// Features returns the names of the features that the graph takes, each once, in order of its
+// inputs.
+func (f *File) Features() []string {
+	var names []string
+	for i := range f.Manifest.Inputs {
+		in := &f.Manifest.Inputs[i]
+		for _, name := range append(slices.Clone(in.Features), in.Feature) {
+			if name != "" && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
+// missingFeatureError returns the error for a feature that the job lacks or that has the wrong kind.
+func missingFeatureError(in *Input, name, want string, have, other []string) error {
+	if slices.Contains(other, name) {
+		if want == "ids" {
+			return tidemill.Invalid("feature %q is a number, but the graph needs ids to look up rows of table %s",
+				"give the feature bucketize, or hash: {} to take its values as ids", name, in.Table)
+		}
+		return tidemill.Invalid("feature %q has ids, and input %q of the graph takes numbers",
+			"use a column of numbers, without hash, vocabulary and bucketize; or an Embedding layer in the model", name, in.Tensor)
+	}
+	remedy := "add it to the job's features, or name others in tidemill.keras.export(features=…)"
+	if near := tidemill.Nearest(name, have); near != "" {
+		remedy = "did you mean " + near + "?"
+	}
+	return tidemill.Invalid("the job has no feature %q, which the graph takes as %s", remedy, name, want)
+}
+
+// checkInputFitsAllIDs checks that an input can hold all the ids that its feature can have in one example.
+func checkInputFitsAllIDs(in *Input, features []tidemill.FeatureSpec) error {
+	find := func(name string) int {
+		return slices.IndexFunc(features, func(f tidemill.FeatureSpec) bool { return f.Name == name })
+	}
+	i := find(in.Feature)
+	if i < 0 {
+		return nil // the caller has already checked that the field exists
+	}
+	for _, part := range features[i].Cross {
+		if k := find(part); k >= 0 && features[k].MultiHot != nil {
+			return tidemill.Invalid("feature %q crosses %q, which has several ids in an example", "cross only features that have a single id", in.Feature, part)
+		}
+	}
+	if features[i].MultiHot == nil {
+		return nil
+	}
+	room, axis := in.Positions()
+	have := features[i].MultiHot.Max
+	switch {
+	case !axis:
+		return tidemill.Invalid("feature %q has several ids in an example, and the graph takes one", "leave multi_hot out, or give the model's input a length: Input((20,))", in.Feature)
+	case have > room:
+		return tidemill.Invalid("feature %q has up to %d ids in an example, and the graph takes %d", "set multi_hot.max to the length of the graph's input", in.Feature, have, room)
+	}
+	return nil
+}

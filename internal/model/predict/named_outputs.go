@@ -1,0 +1,150 @@
+package predict
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+)
+
+// Besides its prediction, a model has named outputs with one value per row. Replicas and pipes compute them here.
+
+const (
+	// StaleOutput is true for a row that lies more than the label delay after the newest label of a job's series. A request
+	// that names it gets an answer for such rows.
+	StaleOutput = "stale"
+
+	quantilePrefix = "quantile_"
+	// MaxQuantiles is the largest number of quantiles in one request.
+	MaxQuantiles = 100
+)
+
+// QuantileOutputName returns the name of the output for a quantile of the label, such as quantile_0.9.
+func QuantileOutputName(level float64) string {
+	return quantilePrefix + strconv.FormatFloat(level, 'f', -1, 64)
+}
+
+// QuantileOutputNames returns the names of the outputs for several levels, which must be distinct and lie between 0 and 1.
+func QuantileOutputNames(levels []float64) ([]string, error) {
+	if len(levels) > MaxQuantiles {
+		return nil, tidemill.Invalid("%d quantiles are too many", "ask for at most 100", len(levels))
+	}
+	var names []string
+	for i, level := range levels {
+		if !(level > 0 && level < 1) {
+			return nil, tidemill.Invalid("the quantile %v does not lie between 0 and 1", "write shares, such as 0.1,0.9", level)
+		}
+		if slices.Contains(levels[:i], level) {
+			return nil, tidemill.Invalid("the quantile %v is given twice", "name it once", level)
+		}
+		names = append(names, QuantileOutputName(level))
+	}
+	return names, nil
+}
+
+// ParseQuantiles returns the names of the outputs for a list of levels such as "0.1,0.9". The list may be in brackets.
+func ParseQuantiles(text string) ([]string, error) {
+	var levels []float64
+	for _, word := range strings.SplitN(strings.Trim(text, "[] \t\r\n"), ",", MaxQuantiles+2) {
+		level, err := strconv.ParseFloat(strings.TrimSpace(word), 64)
+		if err != nil && len(levels) <= MaxQuantiles {
+			return nil, tidemill.Invalid("quantiles must be a list of numbers", "write shares between 0 and 1, such as 0.1,0.9")
+		}
+		levels = append(levels, level)
+	}
+	return QuantileOutputNames(levels)
+}
+
+// quantileLevel returns the level of a quantile's output, and whether name is one.
+func quantileLevel(name string) (float64, bool) {
+	text, ok := strings.CutPrefix(name, quantilePrefix)
+	level, err := strconv.ParseFloat(text, 64)
+	return level, ok && err == nil && level > 0 && level < 1
+}
+
+// IsNamedOutput reports whether some model has a named output of that name.
+func IsNamedOutput(name string) bool {
+	return IsQuantileOutput(name) || name == StaleOutput || anomalyOutputIndex(name) >= 0
+}
+
+// IsQuantileOutput reports whether name is that of a quantile's output.
+func IsQuantileOutput(name string) bool {
+	_, is := quantileLevel(name)
+	return is
+}
+
+// OutputType returns the type of a named output, for which IsNamedOutput must be true. It returns an error if the job's model
+// lacks the output.
+func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
+	switch {
+	case name == StaleOutput:
+		return arrow.FixedWidthTypes.Boolean, nil
+	case anomalyOutputIndex(name) >= 0 && s.HasLabel():
+		return nil, tidemill.Invalid("model %s has no output %s, because it has a label", "leave it out", s.Model, name)
+	case anomalyOutputIndex(name) >= 0:
+		return anomalyOutputs[anomalyOutputIndex(name)].Type, nil
+	case s.Label.Type != tidemill.Regression || !s.HasLabel():
+		return nil, tidemill.Invalid("model %s has no quantiles, because it is not a regression", "leave them out", s.Model)
+	case s.Architecture.Kind != tidemill.Auto:
+		return nil, tidemill.Invalid("model %s has no quantiles, because its architecture is %s", "train it with architecture auto", s.Model, s.Architecture.Kind)
+	case !engine.CanPredictQuantiles(s):
+		return nil, tidemill.Invalid("model %s has no quantiles, because it has rules: %d", "submit the job again without that key", s.Model, s.Rules)
+	}
+	return arrow.PrimitiveTypes.Float64, nil
+}
+
+// Quantiles returns the quantiles of the label around predictions of the Scorer's model, [predictions × levels]. They
+// include the label's offset, and are NaN if the model has none yet.
+func (s *Scorer) Quantiles(predictions []float32, levels []float64) []float64 {
+	out := slices.Repeat([]float64{math.NaN()}, len(predictions)*len(levels))
+	if q, ok := s.step.(engine.QuantileStepper); ok {
+		q.Quantiles(out, predictions, levels)
+	}
+	for i := range out {
+		out[i] += s.m.Spec().Label.Offset
+	}
+	return out
+}
+
+// Output computes a named output that OutputType accepts, for rows with their windowed aggregates and their predictions.
+// s is the Scorer that has predicted them, or nil if the constant baseline has; quantiles are then null. The caller
+// releases the result.
+func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictions []float32) (arrow.Array, error) {
+	n := int(rows.NumRows())
+	if anomalyOutputIndex(name) >= 0 {
+		return s.computeAnomalyOutput(name, rows)
+	}
+	if name == StaleOutput {
+		b := array.NewBooleanBuilder(memory.DefaultAllocator)
+		defer b.Release()
+		stale := windowed.StaleSeriesRowMask(m.Spec(), rows)
+		for i := range n {
+			b.Append(stale != nil && stale[i])
+		}
+		return b.NewArray(), nil
+	}
+
+	b := array.NewFloat64Builder(memory.DefaultAllocator)
+	defer b.Release()
+	if s == nil {
+		b.AppendNulls(n)
+		return b.NewArray(), nil
+	}
+	level, _ := quantileLevel(name)
+	for _, x := range s.Quantiles(predictions, []float64{level}) {
+		if math.IsNaN(x) {
+			b.AppendNull()
+		} else {
+			b.Append(x)
+		}
+	}
+	return b.NewArray(), nil
+}

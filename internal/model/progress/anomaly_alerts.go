@@ -1,0 +1,174 @@
+package progress
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
+	"github.com/tidemill/tidemill/internal/text/numtext"
+)
+
+// This file follows the alerts of a job without a label. The loss of its examples is 1 for an alert and otherwise 0, so a
+// mean loss is a rate of alerts.
+
+// Anomalies takes the place of the label's type in the State of a job without a label.
+const Anomalies = "anomalies"
+
+// LabelTypeOrAnomalies returns the type of a job's label, or Anomalies.
+func LabelTypeOrAnomalies(s *tidemill.Spec) string {
+	if !s.HasLabel() {
+		return Anomalies
+	}
+	return s.Label.Type
+}
+
+// NewAnomalyOutcome builds the Outcome of one example of a job without a label.
+func NewAnomalyOutcome(score, alert float32, f engine.AnomalyFinding) Outcome {
+	return Outcome{Score: score, Loss: alert, Label: float32(f.Reason), Correct: !f.Uncounted}
+}
+
+const (
+	// keptAlerts is the number of the newest alerts that a State lists.
+	keptAlerts = 256
+	// The rate is measured on RecentExamples rows, or on as many as the budget gives expectedAlerts alerts.
+	expectedAlerts = 20
+	// A rate is far above the budget from this multiple on. Drifting streams reach 2 to 7 times the budget without an incident.
+	farAbove = 8
+	// uncountedRows is the number of rows for which a full table is reported after the last value that it had no room for.
+	uncountedRows = 100_000
+	// shownReasons is the number of the commonest reasons that are reported.
+	shownReasons = 10
+)
+
+// alertLog lists the newest alerts of a job.
+type alertLog struct {
+	alerts    []anomalyAlert
+	uncounted int64 // number of the last example with a value that a full table had no room for; 0 if there was none
+}
+
+type anomalyAlert struct {
+	example int64 // examples are numbered from 1
+	reason  int
+}
+
+func (l *alertLog) add(example int64, o Outcome) {
+	if !o.Correct {
+		l.uncounted = example
+	}
+	if o.Loss == 0 {
+		return
+	}
+	if len(l.alerts) == keptAlerts {
+		l.alerts = l.alerts[1:]
+	}
+	l.alerts = append(l.alerts, anomalyAlert{example, int(o.Label)})
+}
+
+func (l *alertLog) appendEncoded(dst []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(l.uncounted))
+	dst = binary.AppendUvarint(dst, uint64(len(l.alerts)))
+	for _, a := range l.alerts {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(a.example)), uint64(a.reason))
+	}
+	return dst
+}
+
+// alertLog reads the log of a job with so many examples.
+func (r *stateDecoder) alertLog(examples int64) (l alertLog) {
+	l.uncounted = int64(r.uint(uint64(examples)))
+	for range r.uint(keptAlerts) {
+		l.alerts = append(l.alerts, anomalyAlert{int64(r.uint(uint64(examples))), int(r.uint(math.MaxInt32))})
+	}
+	return l
+}
+
+// AnomalyAlertStats is the headline figure of a model without a label. Each row was scored just before the job counted it.
+type AnomalyAlertStats struct {
+	Alerts int64                `json:"alerts"` // number of alerts among the newest Rows rows
+	Rows   int64                `json:"rows"`
+	Budget tidemill.AlertBudget `json:"budget"`
+	// Reasons counts the newest alerts, at most 256, by their largest reason. The commonest comes first.
+	Reasons []AlertReasonCount `json:"reasons,omitempty"`
+	// Full is true if a table has recently had no room for a value.
+	Full bool `json:"full,omitempty"`
+}
+
+// AlertReasonCount is the number of alerts with one largest reason.
+type AlertReasonCount struct {
+	detector.AlertCause
+	Alerts int64 `json:"alerts"`
+}
+
+// MostFrequentAlertReasons returns the most frequent reasons, the commonest first.
+func MostFrequentAlertReasons(counts map[detector.AlertCause]int64) (all []AlertReasonCount) {
+	for cause, n := range counts {
+		all = append(all, AlertReasonCount{cause, n})
+	}
+	slices.SortFunc(all, func(a, b AlertReasonCount) int {
+		return cmp.Or(cmp.Compare(b.Alerts, a.Alerts), cmp.Compare(a.AlertCause.String(), b.AlertCause.String()))
+	})
+	return all[:min(len(all), shownReasons)]
+}
+
+// RecentAnomalyAlerts returns the recent alerts of a job without a label. s may be nil if the job has not trained yet.
+func (s *State) RecentAnomalyAlerts(job *tidemill.Spec) *AnomalyAlertStats {
+	out := &AnomalyAlertStats{Budget: job.Anomalies.Alerts}
+	if s == nil {
+		return out
+	}
+	n, log := s.total.N, s.log.alerts
+	out.Rows = min(n, max(RecentExamples, expectedAlerts*int64(out.Budget)))
+	if len(log) == keptAlerts { // earlier alerts are not known
+		out.Rows = min(out.Rows, n-log[0].example+1)
+	}
+	counts := map[detector.AlertCause]int64{}
+	for _, a := range log {
+		if a.example > n-out.Rows {
+			out.Alerts++
+		}
+		if cause, ok := detector.DecodeAlertCause(job, a.reason); ok {
+			counts[cause]++
+		}
+	}
+	out.Reasons, out.Full = MostFrequentAlertReasons(counts), s.log.uncounted > 0 && n-s.log.uncounted < uncountedRows
+	return out
+}
+
+// ShareOfRows returns the share of the rows that were alerts.
+func (a *AnomalyAlertStats) ShareOfRows() float64 { return float64(a.Alerts) / float64(max(1, a.Rows)) }
+
+// FormatAlertRate formats a share of rows in the form of a budget.
+func FormatAlertRate(share float64) string {
+	switch {
+	case share <= 0:
+		return "none"
+	case share > 0.1:
+		return fmt.Sprintf("1 in %.2g", 1/share)
+	case share < 1e-18:
+		return "under 1 in 10¹⁸"
+	}
+	return "1 in " + numtext.Count(int64(math.Round(1/share)))
+}
+
+// String returns the figure as all commands print it.
+func (a *AnomalyAlertStats) String() string {
+	return fmt.Sprintf("%s, budget %s, on the newest %s rows", FormatAlertRate(a.ShareOfRows()), FormatAlertRate(a.Budget.Share()), numtext.Count(a.Rows))
+}
+
+// HighRateWarning returns a warning if the rate of alerts is far above the budget, and otherwise "".
+func (a *AnomalyAlertStats) HighRateWarning() string {
+	const least = 10 // fewer alerts may be chance
+	if a.Alerts < least || a.ShareOfRows() < min(farAbove*a.Budget.Share(), (1+a.Budget.Share())/2) {
+		return ""
+	}
+	what := "alerts are far above their budget: " + a.String()
+	if len(a.Reasons) > 0 {
+		what += ". The commonest reason is " + a.Reasons[0].AlertCause.String()
+	}
+	return what
+}

@@ -1,0 +1,84 @@
+package progress
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
+)
+
+// RecentExamples is the minimum number of examples that a job's recent metrics cover, once it has trained on that many.
+const RecentExamples = 5000
+
+const (
+	// minWarningRows is the number of recent rows needed to warn that a model is worse than the constant baseline.
+	minWarningRows = 2000
+	// A model counts as worse than the constant baseline if its loss exceeds worseRatio times the baseline's loss. It
+	// counts as diverging if its loss is at least divergedRatio times the baseline's loss.
+	worseRatio, divergedRatio = 1.02, 3
+)
+
+// ModelQualityWarning returns a warning, with a remedy, if a job's model has diverged or is worse than the constant baseline. recent
+// holds its metrics on the newest rows, and bad its counts of bad rows by cause. It returns "" if the model is fine or
+// there are too few rows to judge.
+func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) string {
+	what, u := "", numtext.LossUnit{Regression: s.Label.Type == tidemill.Regression}
+	share := recent.Loss / recent.PriorLoss
+	switch {
+	case BadRowsSuggestDivergence(bad):
+		what = fmt.Sprintf("the model has diverged: on %s rows its loss or gradient was not finite", numtext.Count(bad[tidemill.BadGradient]))
+	case recent.Examples < minWarningRows || recent.PriorLoss == 0:
+		return ""
+	case !(share < divergedRatio):
+		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the constant baseline %.3g", numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
+	case share > worseRatio:
+		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its %s is %.4g, against %.4g", numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
+	default:
+		return ""
+	}
+	return what + ". " + tuningAdvice(s, !(share < divergedRatio) || BadRowsSuggestDivergence(bad))
+}
+
+// BadRowsSuggestDivergence reports whether most bad rows were rejected for a non-finite loss or gradient, which points to the model
+// instead of the data.
+func BadRowsSuggestDivergence(bad map[string]int64) bool {
+	all := int64(0)
+	for cause, n := range bad {
+		if !tidemill.PassedOver(cause) {
+			all += n
+		}
+	}
+	return bad[tidemill.BadGradient] >= 10 && 2*bad[tidemill.BadGradient] > all
+}
+
+// tuningAdvice returns advice on what to change in a spec whose model learns badly. diverging is true if the loss is running
+// away.
+func tuningAdvice(s *tidemill.Spec, diverging bool) string {
+	if s.Architecture.Kind == tidemill.Auto {
+		return "Its columns say little about the label, or their relation to it changes faster than it can be learned: add other columns to the rows. A model that is worse than the constant baseline is not served"
+	}
+	var ways []string
+	for _, f := range s.Features {
+		if f.Raw {
+			ways = append(ways, fmt.Sprintf("let the number %q be standardized (leave out standardize: false)", f.Column))
+			break
+		}
+	}
+	rate := func(path string, c tidemill.OptimizerChoice) {
+		if c.LR > 0 {
+			ways = append(ways, fmt.Sprintf("lower %s.%s.lr from %g to %.2g", path, c.Kind, c.LR, c.LR/10))
+		} else if c.Alpha > 0 {
+			ways = append(ways, fmt.Sprintf("lower %s.%s.alpha from %g to %.2g", path, c.Kind, c.Alpha, c.Alpha/10))
+		}
+	}
+	rate("optimizer.dense", s.Optimizer.Dense)
+	if len(s.Features) > 0 && s.Optimizer.Sparse != s.Optimizer.Dense {
+		rate("optimizer.sparse", s.Optimizer.Sparse)
+	}
+	ways = append(ways, "leave `optimizer` out, for rates that suit most tables")
+	if !diverging {
+		ways = append(ways, "leave `architecture` and `features` out, for a model that needs no settings")
+	}
+	return fmt.Sprintf("Change one of these and submit the job again, once it has finished or been cancelled: %s", strings.Join(ways, "; "))
+}

@@ -1,0 +1,554 @@
+package warmstart
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/classes"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+)
+
+// Values of Item.Action.
+const (
+	Carried     = "carried"
+	Initialised = "initialised" // the item starts with initial values, as in a new job
+	Dropped     = "dropped"
+	Refused     = "refused" // the specs are incompatible; Item.Why gives the reason and a remedy
+)
+
+// Item describes how a warm start treats one part of the job's state.
+type Item struct {
+	What   string `json:"what"` // name of the part, such as "feature price", "tensor dense" or "sparse optimizer"
+	Action string `json:"action"`
+	// Trained is set if the action discards learned state.
+	Trained bool   `json:"trained,omitempty"`
+	Why     string `json:"why,omitempty"`
+}
+
+func (i Item) String() string {
+	action := i.Action
+	if action == Carried {
+		action = "carried over"
+	}
+	if i.Why == "" {
+		return i.What + ": " + action
+	}
+	return i.What + ": " + action + ", " + i.Why
+}
+
+// Source is the snapshot that a job starts from.
+type Source struct {
+	Model    *model.Model
+	Topic    string
+	Identity string // identity of the topic, which changes if the topic is recreated
+	Cut      tidemill.Cut
+	// Retired are features of earlier specs whose rows may still be in the tables.
+	Retired []snapshot.RetiredFeature
+}
+
+// TargetJob describes the new job.
+type TargetJob struct {
+	Model    *model.Model
+	Topic    string
+	Identity string
+	// First and Next give the range of offsets that the topic holds.
+	First, Next tidemill.Cut
+	// Begin is the starting position from the spec. The field Says is set if the spec states it explicitly rather than
+	// by default.
+	Begin   tidemill.Cut
+	Says    bool
+	Offsets bool // whether the spec gives Begin as explicit offsets
+}
+
+// Plan describes how each part of the snapshot is treated. It depends only on the arguments of New.
+type Plan struct {
+	// Items is sorted by action: refused, dropped, initialised, carried.
+	Items []Item `json:"items"`
+
+	from, to     *model.Model
+	topic        string
+	identity     string // identity of the new job's topic
+	sameStream   bool
+	begin        tidemill.Cut
+	tables       []int // index of the new table for each old table; -1 if it is dropped
+	tensors      []tensorValueSource
+	keepSparse   []bool // whether optimizer state is kept, indexed by old table
+	keepDense    bool
+	same         map[string]bool // features whose learned transform state is kept
+	keepLearned  bool            // whether the engine's learned state is kept unchanged; only for engines that have such state
+	delayChanged bool            // whether exactly one of the two jobs has a label delay; the engine must then convert table rows
+	oldClasses   int             // old number of classes if classes are added, and otherwise 0
+	places       map[int][]int   // new position of each weight in a row, for each old table whose rows grow with the classes
+	retired      []snapshot.RetiredFeature
+	windowCarryOverPlan
+}
+
+// tensorValueSource describes where a new tensor's values come from.
+type tensorValueSource struct {
+	from int   // index of the old tensor; -1 to use initial values
+	rows []int // old row for each new row, or -1 for initial values; nil if the tensor is copied unchanged
+}
+
+// New compares the snapshot with the new job and returns the plan for the warm start.
+func New(from Source, to TargetJob) *Plan {
+	p := &Plan{from: from.Model, to: to.Model, topic: to.Topic, identity: to.Identity, same: map[string]bool{}, places: map[int][]int{}}
+	p.planStartPosition(from, to)
+	p.checkSameLabel()
+	p.planFeatures(from.Retired)
+	p.planEngineState()
+	p.planWindows(from, to)
+	p.planTableCarryOver()
+	p.planTensorCarryOver()
+	p.planOptimizerState()
+	p.planAveragedWeights()
+	p.planMetrics()
+	order := map[string]int{Refused: 0, Dropped: 1, Initialised: 2, Carried: 3}
+	slices.SortStableFunc(p.Items, func(a, b Item) int { return order[a.Action] - order[b.Action] })
+	return p
+}
+
+// Begin returns the cut from which the new job reads.
+func (p *Plan) Begin() tidemill.Cut { return p.begin.Clone() }
+
+// ContinuesSameStream reports whether the new job continues reading the old job's stream.
+func (p *Plan) ContinuesSameStream() bool { return p.sameStream }
+
+// RemovedFeatures returns the features that the new spec lacks, but whose rows may remain in the tables.
+func (p *Plan) RemovedFeatures() []snapshot.RetiredFeature { return slices.Clone(p.retired) }
+
+// DecisionsWithAction returns the items that have the given action.
+func (p *Plan) DecisionsWithAction(action string) []Item {
+	var out []Item
+	for _, i := range p.Items {
+		if i.Action == action {
+			out = append(out, i)
+		}
+	}
+	return out
+}
+
+// Losses returns the items that the user must confirm: discarded learned state, and rows that will never be trained on.
+func (p *Plan) Losses() []Item { return p.DecisionsWithAction(Dropped) }
+
+// Err returns an error that wraps tidemill.ErrInvalid and lists the refused items, or nil if there are none.
+func (p *Plan) Err() error {
+	var lines []string
+	for _, i := range p.DecisionsWithAction(Refused) {
+		lines = append(lines, i.What+": "+i.Why)
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	return tidemill.Invalid("the job cannot start from this snapshot:\n%s", "", strings.Join(lines, "\n"))
+}
+
+func (p *Plan) addDecision(action, what, why string, args ...any) {
+	p.Items = append(p.Items, Item{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
+}
+
+// addDiscardDecision adds an item to the plan that tells the user that some learned state is discarded.
+func (p *Plan) addDiscardDecision(what, why string, args ...any) {
+	p.Items = append(p.Items, Item{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
+}
+
+// planStartPosition decides where the new job begins to read.
+func (p *Plan) planStartPosition(from Source, to TargetJob) {
+	const what = "position"
+	p.sameStream = from.Topic == to.Topic && from.Identity == to.Identity
+	if !p.sameStream {
+		p.begin = to.Begin.Clone()
+		why := fmt.Sprintf("topic %s differs from the snapshot's topic, %s", to.Topic, from.Topic)
+		if from.Topic == to.Topic {
+			why = fmt.Sprintf("topic %s was recreated after the snapshot", to.Topic)
+		}
+		if !to.Says {
+			p.addDecision(Refused, what, "%s; say with stream.from where to begin, earliest or latest", why)
+			return
+		}
+		p.addDecision(Initialised, what, "%s; training begins at offsets %v", why, []int64(p.begin))
+		return
+	}
+	p.begin = from.Cut.Clone()
+	for i := len(p.begin); i < len(to.First); i++ {
+		p.begin = append(p.begin, to.First[i]) // partitions added after the snapshot start at their first row
+	}
+	if len(p.begin) > len(to.First) {
+		p.addDecision(Refused, what, "the snapshot has %d partitions and the topic %d", len(from.Cut), len(to.First))
+		return
+	}
+	for i, o := range p.begin {
+		if o > to.Next[i] {
+			p.addDecision(Refused, what, "partition %d ends at %d, before the snapshot's %d: rows were lost", i, to.Next[i], o)
+			return
+		}
+		at, why := max(o, to.First[i]), "the stream no longer holds them"
+		if to.Offsets {
+			at = to.Begin[i]
+			if at > to.First[i] {
+				why = "stream.offsets leaves them out"
+			}
+		}
+		if at < o {
+			p.addDecision(Refused, what, "stream.offsets begins partition %d at %d, but the snapshot includes the rows before %d: rows would be trained twice; leave stream.offsets out", i, at, o)
+			return
+		}
+		if at > o {
+			p.addDecision(Dropped, fmt.Sprintf("rows of partition %d", i), "offsets %d to %d follow the snapshot and are never trained: %s", o, at-1, why)
+		}
+		p.begin[i] = at
+	}
+	p.addDecision(Carried, what, "training resumes at offsets %v", []int64(p.begin))
+}
+
+// checkSameLabel compares the labels of the old and the new job, to check that both predict the same target.
+func (p *Plan) checkSameLabel() {
+	const what = "label"
+	a, b := p.from.Spec, p.to.Spec
+	const remedy = "a different target needs a new model: train it from the start"
+	classOf := func(l tidemill.LabelSpec) string {
+		s := fmt.Sprintf("%q %q", l.Positive, l.Negative)
+		if l.AtLeast != nil {
+			s += fmt.Sprintf(" %v", *l.AtLeast)
+		}
+		return s
+	}
+	loss := func(s *tidemill.Spec) string {
+		// Huber and squared loss both predict the label's value, so they are compatible.
+		if s.Architecture.Loss == "huber" {
+			return "squared"
+		}
+		return s.Architecture.Loss
+	}
+	if a.Label.Delay != b.Label.Delay {
+		p.addDecision(Carried, "label.delay", "it was %s and is %s", a.Label.Delay, b.Label.Delay)
+	}
+	switch {
+	case a.HasLabel() != b.HasLabel():
+		p.addDecision(Refused, what, "only one of the two jobs has a label; %s", remedy)
+	case !a.HasLabel() && a.Seed != b.Seed:
+		p.addDecision(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
+	case a.Label.Type != b.Label.Type:
+		p.addDecision(Refused, what, "its type was %s and is %s; %s", a.Label.Type, b.Label.Type, remedy)
+	case a.Label.Column != b.Label.Column:
+		p.addDecision(Refused, what, "its column was %s and is %s; %s", a.Label.Column, b.Label.Column, remedy)
+	case a.Label.Offset != b.Label.Offset:
+		p.addDecision(Refused, what, "its offset was %v and is %v; keep label.offset as it was", a.Label.Offset, b.Label.Offset)
+	case acceptsMoreLabelValues(a.Label, b.Label):
+		p.addDecision(Carried, what, "it now accepts values that were bad rows before")
+	case classOf(a.Label) != classOf(b.Label):
+		p.addDecision(Refused, what, "other values are positive; %s", remedy)
+	case classes.ExtendsClassList(b.Label.Classes, a.Label.Classes):
+		p.addClasses()
+	case !slices.Equal(a.Label.Classes, b.Label.Classes):
+		p.addDecision(Refused, what, "its classes were %v and are %v; list the old classes first, in their order, or train from the start", a.Label.Classes, b.Label.Classes)
+	case loss(a) != loss(b):
+		p.addDecision(Refused, what, "the loss was %s and is %s, which changes the meaning of the scores; %s", a.Architecture.Loss, b.Architecture.Loss, remedy)
+	}
+}
+
+// acceptsMoreLabelValues reports whether the label spec b accepts values that the spec a rejected as bad rows, while all other values
+// keep their meaning.
+func acceptsMoreLabelValues(a, b tidemill.LabelSpec) bool {
+	holds := func(all, some []string) bool {
+		return !slices.ContainsFunc(some, func(v string) bool { return !slices.Contains(all, v) })
+	}
+	// If only one list is given, every other value belongs to the other class, so no value is bad.
+	both := len(a.Positive) > 0 && len(a.Negative) > 0
+	return both && a.AtLeast == nil && b.AtLeast == nil && holds(b.Positive, a.Positive) && holds(b.Negative, a.Negative) &&
+		len(b.Positive)+len(b.Negative) > len(a.Positive)+len(a.Negative)
+}
+
+// planFeatures decides whether each feature's learned state is carried over, by comparing the feature's meaning in the two
+// specs.
+func (p *Plan) planFeatures(retired []snapshot.RetiredFeature) {
+	was, err := feature.Definitions(p.from.Spec, windowed.ExtendSchema(p.from.Spec, p.from.Schema))
+	if err == nil {
+		var now []feature.Definition
+		if now, err = feature.Definitions(p.to.Spec, windowed.ExtendSchema(p.to.Spec, p.to.Schema)); err == nil {
+			p.compareFeatures(was, now, retired)
+			p.planScoreColumns()
+		}
+	}
+	if err != nil { // not expected, because both specs have already compiled
+		p.addDecision(Refused, "features", "%v", err)
+	}
+}
+
+// planScoreColumns adds an item for each computed column whose model file has changed. A score has the same meaning
+// whichever model computes it, so its weights are kept.
+func (p *Plan) planScoreColumns() {
+	was := expr.FileHashesByColumn(p.from.Spec)
+	now := expr.FileHashesByColumn(p.to.Spec)
+	for _, name := range slices.Sorted(maps.Keys(now)) {
+		if old, ok := was[name]; ok && !slices.Equal(old, now[name]) {
+			p.addDecision(Carried, "column "+name, "its scores now come from a different model file")
+		}
+	}
+}
+
+func (p *Plan) compareFeatures(was, now []feature.Definition, retired []snapshot.RetiredFeature) {
+	find := func(list []feature.Definition, name string) *feature.Definition {
+		for i := range list {
+			if list[i].Name == name {
+				return &list[i]
+			}
+		}
+		return nil
+	}
+	const rename = "give it another name to train it from scratch"
+	for i := range now {
+		f := &now[i]
+		what := "feature " + f.Name
+		old := find(was, f.Name)
+		if old == nil {
+			k := slices.IndexFunc(retired, func(r snapshot.RetiredFeature) bool { return r.Name == f.Name })
+			if k < 0 || f.Dense {
+				p.addDecision(Initialised, what, "the snapshot lacks it")
+				continue
+			}
+			if d := feature.DefinitionFromStored(f.Name, retired[k].Means).DescribeDifference(*f); d != "" {
+				p.addDecision(Refused, what, "an earlier spec had a feature of this name, whose rows are still in the tables: %s; %s", d, rename)
+				continue
+			}
+			p.addDecision(Carried, what, "an earlier spec had it, and its rows are still there")
+			continue
+		}
+		if d := old.DescribeDifference(*f); d != "" {
+			p.addDecision(Refused, what, "%s; %s", d, rename)
+			continue
+		}
+		if old.Window != f.Window {
+			p.addDecision(Carried, what, "it was a %s and is a %s; its weights are kept", old.Window, f.Window)
+			if f.Learns != "" && !p.from.Solves() {
+				p.addDecision(Initialised, "transform of "+f.Name, "%s", f.Learns)
+			}
+			continue
+		}
+		why := ""
+		if old.Merges != f.Merges {
+			why = "its values keep their ids, but different values are now merged or left out"
+		}
+		p.addDecision(Carried, what, "%s", why)
+		switch {
+		case old.Learns == "" && f.Learns == "":
+		case old.Learns == f.Learns && old.Merges == f.Merges:
+			p.same[f.Name] = true
+			p.addDecision(Carried, "transform of "+f.Name, "%s", f.Learns)
+		default:
+			if old.Learns != "" {
+				p.addDiscardDecision("transform of "+f.Name, "it learned %s", old.Learns)
+			}
+			if f.Learns != "" {
+				p.addDecision(Initialised, "transform of "+f.Name, "%s", f.Learns)
+			}
+		}
+	}
+	for _, f := range was {
+		if find(now, f.Name) != nil {
+			continue
+		}
+		if f.Dense {
+			p.addDiscardDecision("feature "+f.Name, "it is not in the new spec, so its weights are discarded")
+			continue
+		}
+		p.addDiscardDecision("feature "+f.Name, "it is not in the new spec; its rows stay in the tables, unused")
+		p.retired = append(p.retired, snapshot.RetiredFeature{Name: f.Name, Means: slices.Clone(f.Means)})
+	}
+	for _, r := range retired {
+		if find(now, r.Name) == nil {
+			p.retired = append(p.retired, r)
+		}
+	}
+}
+
+// planEngineState decides whether the engine's learned state other than parameters is carried over.
+func (p *Plan) planEngineState() {
+	if !p.from.Solves() || !p.to.Solves() {
+		return
+	}
+	const what = "learned column state"
+	a, b := p.from.Plan.Shape(), p.to.Plan.Shape()
+	if !slices.Equal(a.DenseNames, b.DenseNames) || !slices.Equal(a.FieldNames, b.FieldNames) {
+		was, now := append(slices.Clone(a.DenseNames), a.FieldNames...), append(slices.Clone(b.DenseNames), b.FieldNames...)
+		var differ []string
+		if gone := setDifference(was, now); len(gone) > 0 {
+			differ = append(differ, "lacks "+strings.Join(gone, ", "))
+		}
+		if more := setDifference(now, was); len(more) > 0 {
+			differ = append(differ, "adds "+strings.Join(more, ", "))
+		}
+		if differ == nil {
+			differ = append(differ, "has them in another order")
+		}
+		p.addDecision(Refused, what, "architecture %s fits all columns together, and this job %s; train it from the start, or use the snapshot's features: %s",
+			p.to.Spec.Architecture.Kind, strings.Join(differ, " and "), strings.Join(was, ", "))
+		return
+	}
+	if edition.Trees.In(p.from.Spec.Rules) && !edition.Trees.In(p.to.Spec.Rules) {
+		p.addDecision(Refused, what, "the snapshot has trees, but the edition in this job's rules key does not; remove that key")
+		return
+	}
+	p.keepLearned = true
+	p.addDecision(Carried, what, "")
+	p.delayChanged = p.from.Spec.Label.Delay.IsZero() != p.to.Spec.Label.Delay.IsZero()
+}
+
+// needsRowConversion reports whether the engine must convert the rows of a table of the old job. That is the case if only one of
+// the jobs has a label delay, except for tables of windowed aggregates.
+func (p *Plan) needsRowConversion(table int) bool {
+	return p.delayChanged && p.from.Layout.Tables[table].Lasts == 0
+}
+
+// setDifference returns the elements of a that are not in b.
+func setDifference(a, b []string) []string {
+	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) })
+}
+
+// planTableCarryOver decides how the warm start treats each sparse table.
+func (p *Plan) planTableCarryOver() {
+	p.tables = make([]int, len(p.from.Layout.Tables))
+	for i, old := range p.from.Layout.Tables {
+		p.tables[i] = slices.IndexFunc(p.to.Layout.Tables, func(t snapshot.TableLayout) bool { return t.Name == old.Name })
+		what := "table " + old.Name
+		if old.Lasts > 0 && (p.dropPages || p.tables[i] < 0) {
+			p.tables[i] = -1 // the new job recomputes the aggregates that it needs from the log
+			continue
+		}
+		if p.tables[i] < 0 {
+			p.addDiscardDecision(what, "architecture %s has no such table", p.to.Spec.Architecture.Kind)
+			continue
+		}
+		t := p.to.Layout.Tables[p.tables[i]]
+		if p.places[i] = p.oldToNewPositionsInRow(i); t.Dim != old.Dim && !p.needsRowConversion(i) && p.places[i] == nil {
+			p.addDecision(Refused, what, "its rows had %d values and would have %d; keep architecture.dim and the classes, or train from the start", old.Dim, t.Dim)
+			continue
+		}
+		var notes []string
+		if t.Init != old.Init || p.from.Spec.Seed != p.to.Spec.Seed {
+			notes = append(notes, "rows that were never trained begin with other values")
+		}
+		if t.Admit.After > 0 {
+			notes = append(notes, "admission counts of ids without a row restart at zero")
+		}
+		if t.Values != old.Values && t.Values != "" {
+			notes = append(notes, "weights are rounded to "+t.Values)
+		}
+		if t.Uses && !old.Uses {
+			notes = append(notes, "rows start to track their use")
+		}
+		if t.MaxRows != old.MaxRows && t.MaxRows > 0 {
+			notes = append(notes, fmt.Sprintf("no row is admitted while it holds more than %d", t.MaxRows))
+		}
+		if p.shardCount(p.from) != p.shardCount(p.to) && old.MaxRows > 0 {
+			notes = append(notes, "the overflow row of each full shard is dropped with the shard")
+		}
+		p.addDecision(Carried, what, "%s", strings.Join(notes, "; "))
+	}
+	for _, t := range p.to.Layout.Tables {
+		if t.Lasts == 0 && !slices.ContainsFunc(p.from.Layout.Tables, func(o snapshot.TableLayout) bool { return o.Name == t.Name }) {
+			p.addDecision(Initialised, "table "+t.Name, "the snapshot lacks it")
+		}
+	}
+}
+
+func (p *Plan) shardCount(m *model.Model) int {
+	if m.Spec.Shards == 0 {
+		return tidemill.DefaultShards
+	}
+	return m.Spec.Shards
+}
+
+// planOptimizerState decides whether the optimizer state is kept.
+func (p *Plan) planOptimizerState() {
+	decide := func(what string, a, b tidemill.OptimizerChoice, oldRule, newRule any, state int) bool {
+		switch {
+		case a.Kind == b.Kind && (a.Kind != tidemill.FTRL && a.Memory == b.Memory || oldRule == newRule):
+			why := ""
+			if oldRule != newRule {
+				why = "its state is kept; the new parameters apply from now on"
+			}
+			p.addDecision(Carried, what, "%s", why)
+			return true
+		case a.Kind == b.Kind:
+			if a.Kind != tidemill.FTRL {
+				p.addDiscardDecision(what+" state", "it depends on the optimizer's memory setting, which was %v and is %v; the weights are kept", a.Memory, b.Memory)
+				return false
+			}
+			// FTRL derives each weight from its state and its parameters.
+			p.addDiscardDecision(what+" state", "it does not match the new FTRL parameters; the weights are kept, and the state is recomputed from them")
+		case state > 0:
+			p.addDiscardDecision(what+" state", "the optimizer was %s and is %s; the weights are kept", a.Kind, b.Kind)
+		default:
+			p.addDecision(Initialised, what, "it was %s, which keeps no state, and is %s", a.Kind, b.Kind)
+		}
+		return false
+	}
+	a, b := p.from.Spec.Optimizer, p.to.Spec.Optimizer
+	p.keepSparse = make([]bool, len(p.tables))
+	one := len(a.Tables)+len(b.Tables) == 0 // without per-table optimizers, one decision covers all tables
+	for t, to := range p.tables {
+		if to < 0 {
+			continue
+		}
+		name, what := p.from.Layout.Tables[t].Name, "sparse optimizer"
+		if !one {
+			what = "optimizer of table " + name
+		}
+		was, is := p.from.Sparse[t].Rule, p.to.Sparse[to].Rule
+		p.keepSparse[t] = decide(what, optimizerForTable(a, name), optimizerForTable(b, p.to.Layout.Tables[to].Name), was, is, was.StateLen(1))
+		if one {
+			for k := range p.keepSparse {
+				p.keepSparse[k] = p.keepSparse[t]
+			}
+			break
+		}
+	}
+	if len(p.from.Layout.Tensors) > 0 {
+		p.keepDense = decide("dense optimizer", a.Dense, b.Dense, p.from.Dense.Rule, p.to.Dense.Rule, p.from.Dense.StateLen(1))
+	}
+}
+
+// optimizerForTable returns the optimizer of the named table.
+func optimizerForTable(o tidemill.OptimizerSpec, table string) tidemill.OptimizerChoice {
+	if c, ok := o.Tables[table]; ok {
+		return c
+	}
+	return o.Sparse
+}
+
+// planAveragedWeights decides whether the averaged weights are carried over.
+func (p *Plan) planAveragedWeights() {
+	const what = "averaged weights"
+	a, b := p.from.Spec.Optimizer.Average, p.to.Spec.Optimizer.Average
+	switch {
+	case a == nil && b == nil:
+	case a == nil:
+		p.addDecision(Initialised, what, "they start equal to the current weights")
+	case b == nil:
+		p.addDiscardDecision(what, "the new spec has no averaging, so the plain weights are served")
+	case *a == *b:
+		p.addDecision(Carried, what, "")
+	default:
+		p.addDecision(Carried, what, "averaged up to the snapshot with decay %v, then %v", a.Decay, b.Decay)
+	}
+}
+
+// planMetrics decides whether the progressive validation metrics and the watermark are carried over.
+func (p *Plan) planMetrics() {
+	if !p.sameStream {
+		p.addDecision(Initialised, "progressive metrics", "they were measured on a different stream")
+		return
+	}
+	p.addDecision(Carried, "progressive metrics", "")
+	if p.from.Spec.Time.Column != p.to.Spec.Time.Column {
+		p.addDecision(Initialised, "watermark", "the time column has changed")
+	}
+}

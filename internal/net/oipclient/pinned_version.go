@@ -1,0 +1,200 @@
+package oipclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/system/retry"
+)
+
+// holdPrefix, put before a version's name, requests that the replica load the version if necessary and keep it loaded.
+const holdPrefix = "hold:"
+
+const (
+	renewEvery     = time.Second      // a replica may release a held version after five idle seconds
+	requestTimeout = 2 * time.Minute  // limit for one request, including the time to load the version
+	readyTimeout   = 20 * time.Second // how long to retry while a replica is not ready
+	requestRows    = 256
+)
+
+// Unresolved stands for an unknown version number. A replica of an earlier release reveals the number only in its first
+// answer.
+const Unresolved = -1
+
+// PinnedVersion sends any number of requests to one stored version of a model, without its live updates. It is safe for concurrent use.
+//
+// A replica of an earlier release cannot hold a version. Requests then fail once that replica has unloaded it.
+type PinnedVersion struct {
+	ModelMetadata
+	client *Client
+	model  string
+	stop   func()
+
+	mu       sync.Mutex          // guards the fields below, and ModelMetadata.Version
+	name     string              // version name that requests use
+	constant *PredictionResponse // cached answer for one row, if the pinned version is the constant baseline
+}
+
+// PinVersion resolves a version's name, where "" is the champion, and holds the version until Close.
+func (c *Client) PinVersion(ctx context.Context, model, version string) (*PinnedVersion, error) {
+	if version == "" {
+		version = "champion"
+	}
+	p := &PinnedVersion{client: c, model: model, name: version, stop: func() {}}
+	var err error
+	p.ModelMetadata, err = c.Describe(ctx, model, holdPrefix+version)
+	// either the replica runs an earlier release without holds, or the name is invalid anyway
+	if errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
+		p.ModelMetadata, err = c.Describe(ctx, model, version)
+		return p, err
+	}
+	if err != nil {
+		return nil, err
+	}
+	name := holdPrefix + strconv.FormatInt(p.ModelMetadata.Version, 10)
+	ctx, cancel := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		for retry.Sleep(ctx, renewEvery) {
+			_, _ = c.Describe(ctx, model, name) // if renewal fails, the next prediction reports the error
+		}
+	})
+	p.name, p.stop = name, func() { cancel(); renewing.Wait() }
+	return p, nil
+}
+
+// Close lets the replica release the version.
+func (p *PinnedVersion) Close() { p.stop() }
+
+// Name returns the version name to use in a request.
+func (p *PinnedVersion) Name() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.name
+}
+
+// CheckResponseVersion returns an error if an answer came from a version other than the pinned one. If the version is still
+// Unresolved, the first answer determines it.
+func (p *PinnedVersion) CheckResponseVersion(version int64) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.Version == Unresolved {
+		p.Version = version
+		if version > 0 {
+			p.name = strconv.FormatInt(version, 10)
+		}
+	}
+	if version != p.Version {
+		return fmt.Errorf("version %d of model %s answered in place of version %d; run the command again: %w", version, p.model, p.Version, tidemill.ErrConflict)
+	}
+	return nil
+}
+
+// Predict returns the predictions for one or more rows, in as many requests as it takes. named is as for
+// Client.Predict.
+func (p *PinnedVersion) Predict(ctx context.Context, rows arrow.RecordBatch, named ...string) (PredictionResponse, error) {
+	columns, step := p.Columns(rows.Schema()), int64(p.RowsPerRequest())
+	var all PredictionResponse
+	parts := make([][]arrow.Array, len(named))
+	for from := int64(0); from < rows.NumRows(); from += step {
+		part := rows.NewSlice(from, min(from+step, rows.NumRows()))
+		a, err := p.requestPredictions(ctx, columns, part, named)
+		part.Release()
+		if err != nil {
+			return all, err
+		}
+		all.Version, all.Outputs = a.Version, a.Outputs
+		all.Predictions, all.Wide = append(all.Predictions, a.Predictions...), append(all.Wide, a.Wide...)
+		for k, col := range a.Named {
+			parts[k] = append(parts[k], col)
+		}
+	}
+	for _, cols := range parts {
+		col, err := array.Concatenate(cols, memory.DefaultAllocator)
+		if err != nil {
+			return all, err
+		}
+		all.Named = append(all.Named, col)
+	}
+	return all, nil
+}
+
+func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string, rows arrow.RecordBatch, named []string) (PredictionResponse, error) {
+	n := int(rows.NumRows())
+	p.mu.Lock()
+	name, constant := p.name, p.constant
+	p.mu.Unlock()
+	if constant != nil && named == nil { // reuse the first answer, because the replica's constant baseline may have changed since
+		return PredictionResponse{Outputs: constant.Outputs, Predictions: slices.Repeat(constant.Predictions, n), Wide: slices.Repeat(constant.Wide, n)}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	begin, wait := time.Now(), retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
+	a, err := p.client.Predict(ctx, p.model, name, columns, rows, named...)
+	for errors.Is(err, tidemill.ErrNotReady) && time.Since(begin) < readyTimeout && wait.Wait(ctx) {
+		a, err = p.client.Predict(ctx, p.model, name, columns, rows, named...)
+	}
+	if err != nil {
+		return a, err
+	}
+	if a.Outputs < 1 || len(a.Predictions) != n*a.Outputs {
+		return a, fmt.Errorf("%d predictions for %d rows: %w", len(a.Predictions), n, tidemill.ErrCorrupt)
+	}
+	if err := p.CheckResponseVersion(a.Version); err != nil {
+		return a, err
+	}
+	if a.Version == 0 {
+		p.mu.Lock()
+		p.constant = &PredictionResponse{Outputs: a.Outputs, Predictions: a.Predictions[:a.Outputs], Wide: a.Wide[:min(1, len(a.Wide))]}
+		p.mu.Unlock()
+	}
+	return a, nil
+}
+
+// Columns returns the columns to send for rows with this schema: all required ones, and the optional ones that the rows
+// have.
+func (d *ModelMetadata) Columns(schema *arrow.Schema) []string {
+	var names []string
+	for _, in := range d.Wants {
+		names = append(names, in.Name)
+	}
+	for _, in := range d.Fills {
+		if schema.HasField(in.Name) {
+			names = append(names, in.Name)
+		}
+	}
+	return names
+}
+
+// ServerComputedAggregates returns the windowed aggregates that the replica fills in for rows with this schema.
+func (d *ModelMetadata) ServerComputedAggregates(schema *arrow.Schema) []string {
+	var names []string
+	for _, in := range d.Fills {
+		if !schema.HasField(in.Name) && slices.ContainsFunc(d.Makes, func(m Input) bool { return m.Name == in.Name }) {
+			names = append(names, in.Name)
+		}
+	}
+	return names
+}
+
+// RowsPerRequest returns the number of rows to send in one request.
+func (d *ModelMetadata) RowsPerRequest() int {
+	switch {
+	case slices.ContainsFunc(d.Wants, func(in Input) bool { return in.List }):
+		return 1 // a replica of an earlier release takes only equally long lists in a request
+	case d.MaxRows > 0:
+		return min(d.MaxRows, requestRows)
+	}
+	return requestRows
+}

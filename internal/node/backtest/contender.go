@@ -1,0 +1,201 @@
+package backtest
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/source/mem"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// A Contender is a job or a model file whose predictions a backtest measures.
+type Contender struct {
+	Name string
+	// Stream is the topic that holds a job's rows in the cluster. For a job with a label join it is the topic of the
+	// events. It is nil for a model file.
+	Stream *tidemill.StreamSpec
+	// Join is the job's label join, or nil.
+	Join *Join
+
+	submission *jobs.Submission
+	draft      *tidemill.Spec // the job's spec as written, before defaults and inferred settings are added
+	imported   *jobs.Import
+	files      [][]byte
+}
+
+// ContenderFromJob returns the contender for the text of a job file, in YAML or SQL. file is its name in errors.
+func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
+	if sql.IsInsert(text) {
+		return nil, tidemill.Invalid("%s is a pipe, which has no model", "name a job that trains a model", name)
+	}
+	c := &Contender{Name: name, submission: &jobs.Submission{YAML: text, File: file, Files: map[string]string{}}}
+	draft, joined, err := c.submission.Draft()
+	if err != nil {
+		return nil, err
+	}
+	if !draft.HasLabel() {
+		return nil, tidemill.Invalid("%s has no label, so it has no loss to compare", "score its history with tidemill learn FILE --anomalies --output FILE", name)
+	}
+	c.draft, c.Stream = draft, &draft.Stream
+	if joined != nil {
+		input, err := joined.EventInputSpec()
+		if err != nil {
+			return nil, err
+		}
+		c.Stream = &tidemill.StreamSpec{Topic: joined.Topic, Kafka: input.Stream.Kafka}
+		if c.Join, err = labelJoinOf(joined, file); err != nil {
+			return nil, err
+		}
+		c.Join.query.Rules = draft.Rules
+	}
+	return c, nil
+}
+
+// SpecBeforeDefaults returns the job's spec before defaults and inferred settings are added, or nil for a model file. The caller
+// must not modify it.
+func (c *Contender) SpecBeforeDefaults() *tidemill.Spec { return c.draft }
+
+// AttachModelFile adds a model file that a job's columns refer to by name. If name is "", data is the job's graph file.
+func (c *Contender) AttachModelFile(name string, data []byte) {
+	c.files = append(c.files, data)
+	if name == "" {
+		c.submission.Graph = sha256Hex(data)
+	} else {
+		c.submission.Files[name] = sha256Hex(data)
+	}
+}
+
+// ContenderFromModelFile returns the contender for a file that import accepts. Only the fields File, Columns, Positive and Label of
+// o are used. Label is needed only in a backtest without jobs.
+func ContenderFromModelFile(name string, data []byte, o jobs.Import) *Contender {
+	o.Model, o.Topic, o.Sum = "imported", sampleTopic, sha256Hex(data)
+	return &Contender{Name: name, imported: &o, files: [][]byte{data}}
+}
+
+func sha256Hex(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:])
+}
+
+// A preparedContender is a contender that is ready to be replayed.
+type preparedContender struct {
+	name  string
+	spec  *tidemill.Spec
+	file  *snapshot.VersionFiles // the imported model file; nil for a job
+	notes []string
+	// follows is true if the job's replicas read events from a different topic than the one with the labelled rows.
+	follows bool
+}
+
+// Labels and features are inferred from a sample of the first rows of the history. The sample has as many rows as have
+// a known label when scoring begins, clamped to these limits.
+const (
+	leastSample, mostSample = 1000, 200_000
+	sampleBytes             = 64 << 20
+	sampleTopic             = "history"
+)
+
+// prepareContenders completes the specs of all contenders from a sample of the backlog. If that fails, for example because all
+// labels in the backlog are equal, it retries with later rows too.
+func (r *backtestRun) prepareContenders(ctx context.Context, store *blob.Bucket) ([]preparedContender, error) {
+	for _, c := range r.cfg.Contenders {
+		for _, data := range c.files {
+			if _, err := snapshot.WriteGraph(ctx, store, data); err != nil {
+				return nil, err
+			}
+		}
+	}
+	n := min(max(r.backlog, leastSample), mostSample)
+	entries, err := r.completeContenderSpecs(ctx, store, n)
+	if errors.Is(err, tidemill.ErrInvalid) && n < min(r.history.rows, mostSample) {
+		return r.completeContenderSpecs(ctx, store, mostSample)
+	}
+	return entries, err
+}
+
+// completeContenderSpecs completes the specs of all contenders from the first n rows. Model files predict the label of the first
+// job.
+func (r *backtestRun) completeContenderSpecs(ctx context.Context, store *blob.Bucket, n int64) ([]preparedContender, error) {
+	stream := mem.New(mem.Config{})
+	defer stream.Close()
+	topic, err := stream.Create(ctx, sampleTopic, 1, r.schema)
+	if err != nil {
+		return nil, err
+	}
+	size := 0
+	err = r.scanFirstRows(ctx, n, func(rec arrow.RecordBatch, _ []int64) error {
+		if size += rows.Size(rec); size > sampleBytes && size > rows.Size(rec) {
+			return io.EOF
+		}
+		for _, part := range rows.Split(rec, rows.MaxAppend) {
+			if _, err := topic.Append(ctx, 0, part, ""); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	offline, err := jobs.NewOffline(topic, store)
+	if err != nil {
+		return nil, err
+	}
+	var first *tidemill.Spec
+	entries := make([]preparedContender, len(r.cfg.Contenders))
+	for i, c := range r.cfg.Contenders {
+		e := &entries[i]
+		e.name = c.Name
+		if c.submission == nil {
+			continue
+		}
+		c.submission.UntilEnd, e.follows = r.delay.Forever, c.Join != nil || c.draft.Stream.Follow != ""
+		if e.spec, e.notes, err = offline.Complete(ctx, c.submission); err != nil {
+			return nil, err
+		}
+		if first == nil {
+			first = e.spec
+		}
+	}
+	for i, c := range r.cfg.Contenders {
+		e := &entries[i]
+		if c.imported != nil {
+			if e.file, e.notes, err = offline.Import(ctx, c.imported, first); err != nil {
+				return nil, err
+			}
+			e.spec = &e.file.Spec
+		}
+	}
+	return entries, checkLossesComparable(entries)
+}
+
+// checkLossesComparable returns an error if the contenders' losses are not comparable, because their label types or weights differ.
+// The label values are compared later, row by row.
+func checkLossesComparable(entries []preparedContender) error {
+	a := &entries[0]
+	at := slices.IndexFunc(entries, func(b preparedContender) bool {
+		return b.spec.Label.Type != a.spec.Label.Type || b.spec.Weight != a.spec.Weight
+	})
+	if at < 0 {
+		return nil
+	}
+	task := func(e *preparedContender) string {
+		if e.spec.Weight == "" {
+			return fmt.Sprintf("%s has a %s label", e.name, e.spec.Label.Type)
+		}
+		return fmt.Sprintf("%s has a %s label with the weights in column %q", e.name, e.spec.Label.Type, e.spec.Weight)
+	}
+	return tidemill.Invalid("%s, and %s", "backtest them separately", task(a), task(&entries[at]))
+}

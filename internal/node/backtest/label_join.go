@@ -1,0 +1,150 @@
+package backtest
+
+import (
+	"errors"
+	"io"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/job/sql"
+)
+
+// A Join describes how a SQL job gets its labels. A row's label comes from the rows of another topic that have the same
+// key and lie within a time interval.
+type Join struct {
+	Rows   string // name of the topic with the events
+	Labels string // name of the topic with the labels
+
+	column                     string // name of the label column
+	key, time, rowKey, rowTime string
+	within                     time.Duration
+	query                      join.Query
+}
+
+// labelJoinOf returns the label join in the query of a SQL job.
+func labelJoinOf(rows *sql.Rows, file string) (*Join, error) {
+	pipe, err := sql.TranslatePipe([]byte(rows.SQL), file)
+	if err != nil {
+		return nil, rows.Located(err)
+	}
+	l := pipe.Items[slices.IndexFunc(pipe.Items, func(it sql.PipeSelectItem) bool { return it.Later != nil })].Later
+	return &Join{Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime, within: l.Within, query: l.Query}, nil
+}
+
+// A joiner adds labels to rows that arrive in time order. It keeps the labels of one join interval in memory.
+type joiner struct {
+	reader      *sortedRunMerger // reads the label topic; nil after the last label
+	newest      int64            // the time of the last label that was read
+	key, rowKey int              // indexes of the key column in the labels and in the rows
+	labels      join.Set
+	query       *join.Query
+	schema      *arrow.Schema // the schema of the joined rows
+	kept        []int         // indexes of the input columns that are copied to the result, before the label column
+	labeller    *join.Reader
+}
+
+func newJoiner(j *Join, events, labels *pastRows) (*joiner, error) {
+	key, err := findColumn(labels.schema, labels.source.Name, j.key)
+	if err != nil {
+		return nil, err
+	}
+	rowKey, err := findColumn(events.schema, events.source.Name, j.rowKey)
+	if err != nil {
+		return nil, err
+	}
+	a, _ := expr.TypeOf(key.Type)
+	if b, _ := expr.TypeOf(rowKey.Type); a != b {
+		return nil, tidemill.Invalid("column %q of %s is %s, and column %q of %s is %s, so no label would be found", "give both the same type",
+			key.Name, labels.source.Name, a, rowKey.Name, events.source.Name, b)
+	}
+	out := &joiner{
+		reader: labels.reader(), newest: math.MinInt64, labels: join.Set{Within: j.within.Milliseconds(), Function: j.query.Function}, query: &j.query,
+		key: labels.schema.FieldIndices(key.Name)[0], rowKey: events.schema.FieldIndices(rowKey.Name)[0],
+	}
+	if out.labeller, err = join.NewReader(&j.query, labels.schema); err != nil {
+		return nil, err
+	}
+	var fields []arrow.Field
+	for i, f := range events.schema.Fields() {
+		if f.Name != j.column {
+			fields, out.kept = append(fields, f), append(out.kept, i)
+		}
+	}
+	out.schema = arrow.NewSchema(append(fields, arrow.Field{Name: j.column, Type: j.query.Function.Type(), Nullable: true}), nil)
+	return out, nil
+}
+
+// join returns rec with the label column added.
+func (j *joiner) join(rec arrow.RecordBatch, times []int64) (arrow.RecordBatch, error) {
+	for j.reader != nil && j.newest <= times[len(times)-1]+j.labels.Within {
+		if err := j.readLabels(); err != nil {
+			return nil, err
+		}
+		j.labels.DropLabelsBefore(times[0])
+	}
+	results, err := j.labels.EventLabels(rec.Column(j.rowKey), times)
+	if err != nil {
+		return nil, err
+	}
+	var columns []arrow.Array
+	for _, i := range j.kept {
+		columns = append(columns, rec.Column(i))
+	}
+	return array.NewRecordBatch(j.schema, append(columns, j.query.Column(results)), rec.NumRows()), nil
+}
+
+func (j *joiner) readLabels() error {
+	rec, times, err := j.reader.next()
+	if errors.Is(err, io.EOF) {
+		j.reader = nil
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	labels, err := j.labeller.Labels(rec, rec.Column(j.key), times)
+	if err != nil {
+		return err
+	}
+	for _, l := range labels {
+		j.labels.Add(l)
+	}
+	j.newest = times[len(times)-1]
+	return nil
+}
+
+// sameDefinition reports whether two joins are written alike, whatever the editions of their jobs.
+func (j *Join) sameDefinition(other *Join) bool {
+	o := *other
+	o.query.Rules = j.query.Rules
+	return *j == o
+}
+
+// minMissedLabels is the number of labels that the last rows must be expected to have, for their absence to be noted.
+// By chance they are all absent once in e^12 histories.
+const minMissedLabels = 12
+
+// noteLabelsEndEarly adds a note if the labels end so long before the rows that they seem to have been cut off. The
+// arguments are the times of the last row and the last label.
+func (r *backtestRun) noteLabelsEndEarly(lastRow, lastLabel int64) error {
+	covered, err := r.history.countOlderThan(lastLabel + 1)
+	if err != nil {
+		return err
+	}
+	settled, err := r.history.countOlderThan(lastRow - r.join.within.Milliseconds() + 1)
+	if err != nil {
+		return err
+	}
+	if bare := min(settled, r.until) - covered; bare > 0 && float64(bare)*float64(r.labels.rows) >= minMissedLabels*float64(max(1, covered)) {
+		r.note("the labels end early, at %s: the %d later rows count as having none. If their labels are only missing from %s, end the backtest with --until %s",
+			unixMilliToUTC(lastLabel).Format(time.RFC3339), bare, r.cfg.Labels.Name, unixMilliToUTC(lastLabel-r.join.within.Milliseconds()).Format(time.RFC3339))
+	}
+	return nil
+}

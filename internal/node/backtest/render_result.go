@@ -1,0 +1,259 @@
+package backtest
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/quality/chart"
+	"github.com/tidemill/tidemill/internal/text/numtext"
+)
+
+// This file renders a Result as text, tables and charts. The terminal and the HTML page show the same tables.
+
+// metricName returns the name of the metric for display.
+func (r *Result) metricName() string {
+	if r.Metric == SquaredError {
+		return "RMSE"
+	}
+	return "log loss"
+}
+
+// lossUnit returns the unit in which losses are shown.
+func (r *Result) lossUnit() numtext.LossUnit {
+	return numtext.LossUnit{Regression: r.Metric == SquaredError}
+}
+
+// lossInDisplayUnit converts a mean loss of the result to its unit.
+func (r *Result) lossInDisplayUnit(loss float64) float64 {
+	if r.Metric == SquaredError {
+		loss /= 2
+	}
+	return r.lossUnit().LossForDisplay(loss)
+}
+
+// lossDifferenceInDisplayUnit converts the difference between a contender's loss and another's.
+func (r *Result) lossDifferenceInDisplayUnit(loss float64, d LossDifference) LossDifference {
+	if r.Metric != SquaredError {
+		return d
+	}
+	other := loss - d.Mean
+	convert := func(x float64) float64 { return r.lossInDisplayUnit(other+x) - r.lossInDisplayUnit(other) }
+	if d.Interval != nil {
+		d.Interval = []float64{convert(d.Interval[0]), convert(d.Interval[1])}
+	}
+	d.Mean = convert(d.Mean)
+	return d
+}
+
+// Summary returns a few sentences on the rows and the delay.
+func (r *Result) Summary() []string {
+	order := "in the order in which they were written"
+	if r.TimeColumn != "" {
+		order = "in the order of column " + r.TimeColumn
+	}
+	delay := "Labels arrive " + r.Delay + " late."
+	switch r.Delay {
+	case "0":
+		delay = "Labels arrive at once."
+	case "forever":
+		delay = "No more labels arrive."
+	}
+	return []string{
+		fmt.Sprintf("%s rows of %s were scored, from %s to %s, %s.", numtext.Count(r.All.Rows), r.Source, r.formatTimeOrRowNumber(r.All.First), r.formatTimeOrRowNumber(r.All.Last), order),
+		fmt.Sprintf("The labels of %s earlier rows were known at the start. %s The loss is the %s of %s.", numtext.Count(r.Backlog), delay, r.metricName(), r.Label),
+	}
+}
+
+// formatTimeOrRowNumber formats a place as a time in UTC, or as a row number if there is no time column.
+func (r *Result) formatTimeOrRowNumber(p RowNumberAndTime) string {
+	switch span := r.All.Last.Time.Sub(r.All.First.Time); {
+	case r.TimeColumn == "":
+		return "row " + numtext.Count(p.Row+1)
+	case span < 4*time.Hour:
+		return p.Time.Format(time.DateTime)
+	}
+	return p.Time.Format("2006-01-02 15:04")
+}
+
+func formatNumber(x float64) string { return strconv.FormatFloat(x, 'g', 4, 64) }
+
+// formatLoss formats a loss with four significant digits. It avoids an exponent unless the number would be much longer
+// without it.
+func formatLoss(x float64) string {
+	if text := formatNumber(x); !strings.Contains(text, "e+0") {
+		return text
+	}
+	return strconv.FormatFloat(x, 'f', 0, 64)
+}
+
+func formatSigned(x float64) string {
+	if x > 0 {
+		return "+" + formatLoss(x)
+	}
+	return formatLoss(x)
+}
+
+func (r *Result) formatLossRatioToBaseline(loss, constant float64) string {
+	if constant == 0 {
+		return "–"
+	}
+	return strconv.FormatFloat(r.lossUnit().LossRatioForDisplay(loss/constant), 'f', 3, 64)
+}
+
+func (d *LossDifference) formatInterval() string {
+	if d.Interval == nil {
+		return "too few rows"
+	}
+	return formatSigned(d.Interval[0]) + " to " + formatSigned(d.Interval[1])
+}
+
+// Tables returns the overall losses, their differences, the losses by period, and the coverage of intervals.
+func (r *Result) Tables() []chart.Table {
+	all := &r.All
+	name := r.lossUnit().Name()
+	losses := chart.Table{Title: "Served " + name, Head: []string{"predictor", name, "vs baseline", "without the gate", "answered by baseline", "takeovers"}}
+	differences := chart.Table{Title: "Differences in " + name + " (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
+	for k, c := range all.Contenders {
+		losses.Rows = append(losses.Rows, []string{
+			c.Name, formatLoss(r.lossInDisplayUnit(c.Loss)), r.formatLossRatioToBaseline(c.Loss, all.Constant), r.formatLossRatioToBaseline(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
+		})
+		for _, d := range c.Differences {
+			d = r.lossDifferenceInDisplayUnit(c.Loss, d)
+			differences.Rows = append(differences.Rows, []string{c.Name, predictorDisplayName(d.Against), formatSigned(d.Mean), d.formatInterval(), d.Verdict()})
+		}
+	}
+	if naive := all.SeasonalNaive; naive != nil {
+		losses.Rows = append(losses.Rows, []string{AgainstSeasonalNaive, formatLoss(r.lossInDisplayUnit(*naive)), r.formatLossRatioToBaseline(*naive, all.Constant)})
+	}
+	last := AgainstLastLabel
+	if r.BySeries {
+		last += " of the series"
+	}
+	losses.Rows = append(losses.Rows,
+		[]string{last, formatLoss(r.lossInDisplayUnit(all.LastLabel)), r.formatLossRatioToBaseline(all.LastLabel, all.Constant)},
+		[]string{baselineName, formatLoss(r.lossInDisplayUnit(all.Constant)), r.formatLossRatioToBaseline(all.Constant, all.Constant)})
+	periods := chart.Table{
+		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (in brackets: the difference from the constant baseline, with its 95 % interval)",
+		Head:  []string{"from", "rows", baselineName, AgainstLastLabel},
+	}
+	for _, c := range all.Contenders {
+		periods.Head = append(periods.Head, c.Name)
+	}
+	for _, p := range r.Periods {
+		row := []string{r.formatTimeOrRowNumber(p.First), numtext.Count(p.Rows), formatLoss(r.lossInDisplayUnit(p.Constant)), formatLoss(r.lossInDisplayUnit(p.LastLabel))}
+		for _, c := range p.Contenders {
+			text := formatLoss(r.lossInDisplayUnit(c.Loss))
+			if d := r.lossDifferenceInDisplayUnit(c.Loss, c.Differences[constantAt]); d.Interval != nil {
+				text += " (" + formatLoss(d.Mean) + " ± " + formatLoss(d.Interval[1]-d.Mean) + ")"
+			}
+			row = append(row, text)
+		}
+		periods.Rows = append(periods.Rows, row)
+	}
+	return append([]chart.Table{losses, differences, periods}, r.predictionIntervalTable()...)
+}
+
+// predictionIntervalTable returns the table of the prediction intervals, if a contender has any.
+func (r *Result) predictionIntervalTable() []chart.Table {
+	t := chart.Table{Title: "Prediction intervals", Head: []string{"of", "interval", "coverage", "mean width"}}
+	for _, c := range r.All.Contenders {
+		if c.Quantiles == nil {
+			continue
+		}
+		for _, in := range c.Quantiles.Intervals {
+			t.Rows = append(t.Rows, []string{c.Name, fmt.Sprintf("%.0f %%", 100*in.Share), fmt.Sprintf("%.1f %%", 100*in.Coverage), formatLoss(in.Width)})
+		}
+	}
+	if t.Rows == nil {
+		return nil
+	}
+	return []chart.Table{t}
+}
+
+// ChartPage returns the result as a page with charts.
+func (r *Result) ChartPage() *chart.Page {
+	page := &chart.Page{Title: "Backtest on " + r.Source, Text: r.Summary(), Tables: r.Tables(), Notes: r.Notes}
+	page.Figures = []chart.Figure{
+		r.lossFigure("loss", "Loss by period", "The "+r.metricName()+" of the answers in each period. Triangles mark takeovers.", false),
+		r.lossFigure("total", "Loss so far", "The "+r.metricName()+" of all answers up to the end of each period.", true),
+	}
+	page.Figures = append(chart.ForecastFigures(r.Label, r.Tracks, trackShare), page.Figures...)
+	for _, replay := range r.Replays {
+		t := chart.Table{Title: "Decisions of the gate for " + replay.Name, Head: []string{"from", "serves", "why"}}
+		for _, c := range replay.Takeovers {
+			t.Rows = append(t.Rows, []string{r.formatTimeOrRowNumber(c.RowNumberAndTime), c.Serves, c.Why})
+		}
+		page.Tables = append(page.Tables, t)
+	}
+	return page
+}
+
+// baselineName is the name of the constant baseline in tables and charts. JSON calls it AgainstConstant.
+const baselineName = "baseline"
+
+// predictorDisplayName returns the name under which tables show a predictor.
+func predictorDisplayName(name string) string {
+	if name == AgainstConstant {
+		return baselineName
+	}
+	return name
+}
+
+// lossFigure draws the loss of each predictor in each period. If the argument running is true, it draws the mean loss up to
+// each period instead.
+func (r *Result) lossFigure(id, title, says string, running bool) chart.Figure {
+	lines := []chart.Line{constantAt: {Name: baselineName, Class: "constant"}, lastAt: {Name: AgainstLastLabel, Class: "last"}}
+	for k, c := range r.All.Contenders {
+		lines = append(lines, chart.Line{Name: c.Name, Class: chart.SeriesCSSClass(k)})
+	}
+	f := chart.Figure{ID: id, Title: title, Says: says, Wide: true, Head: []string{"until"}, Plot: &chart.Plot{Left: []string{"row"}, Below: r.rowAxisTickText}}
+	if r.TimeColumn != "" {
+		f.Plot.Left = append(f.Plot.Left, "time")
+	}
+	rows, sums := 0.0, make([]float64, len(lines))
+	for _, p := range r.Periods {
+		if !running {
+			rows, sums = 0, make([]float64, len(lines))
+		}
+		losses, row := []float64{constantAt: p.Constant, lastAt: p.LastLabel}, []string{r.formatTimeOrRowNumber(p.Last)}
+		for _, c := range p.Contenders {
+			losses = append(losses, c.Loss)
+		}
+		rows += float64(p.Rows)
+		for k, loss := range losses {
+			sums[k] += loss * float64(p.Rows)
+			lines[k].X, lines[k].Y, row = append(lines[k].X, float64(p.Last.Row+1)), append(lines[k].Y, r.lossInDisplayUnit(sums[k]/rows)), append(row, formatLoss(r.lossInDisplayUnit(sums[k]/rows)))
+		}
+		f.Rows = append(f.Rows, row)
+	}
+	for _, l := range lines {
+		f.Head = append(f.Head, l.Name)
+	}
+	for _, replay := range r.Replays {
+		for _, c := range replay.Takeovers {
+			if !running && c.Row >= r.Periods[0].Last.Row {
+				f.Plot.Events = append(f.Plot.Events, float64(c.Row))
+			}
+		}
+	}
+	slices.Sort(f.Plot.Events)
+	f.Key, f.Plot.Lines = lines, lines
+	return f
+}
+
+// rowAxisTickText returns the tick labels for position x on the row axis: the row number, and its time as interpolated within its
+// period.
+func (r *Result) rowAxisTickText(x float64) []string {
+	labels := []string{numtext.Count(int64(x))}
+	for _, p := range r.Periods {
+		if r.TimeColumn != "" && float64(p.Last.Row+1) >= x {
+			share := max(0, x-float64(p.First.Row)) / float64(p.Last.Row+1-p.First.Row)
+			t := p.First.Time.Add(time.Duration(share * float64(p.Last.Time.Sub(p.First.Time))))
+			return append(labels, chart.TimeAxisText(t, r.All.First.Time, r.All.Last.Time))
+		}
+	}
+	return labels
+}

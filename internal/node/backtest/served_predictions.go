@@ -1,0 +1,104 @@
+package backtest
+
+import (
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// This file computes the predictions that a serving replica would have returned during the replay.
+
+// predictAsServed predicts the rows from first up to next with the model that the gate lets serve, and appends the losses to
+// p.out.
+func (p *contenderRun) predictAsServed(first, next int64) error {
+	q, j := &p.q, &p.judge
+	// ungated holds the outputs of the job's newest model state. The variable line holds the outputs of the newest
+	// state that the gate has accepted. Each is nil until such a state exists.
+	var ungated, line, served *modelOutputs
+	score := func(out *modelOutputs, by rowScorer) (*modelOutputs, error) {
+		return out, q.scoreRowRange(out, by, first, next)
+	}
+	var err error
+	if p.updates && p.learned > 0 {
+		if ungated, err = score(&p.newest, p.learner); err != nil {
+			return err
+		}
+	}
+	line = ungated
+	if !p.hasLiveUpdates() {
+		line = nil
+		if j.versions[j.newestAccepted()] != nil {
+			line, err = score(&p.other, j.versions[j.newestAccepted()])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !p.updates {
+		ungated = line
+	}
+	if line != nil {
+		copy(q.sliceRows(q.answered, first, next), line.losses)
+		labels := q.sliceRows(q.labels, first, next)
+		if gate.Lag(j.delay) > 0 && p.learned*maxGrowth >= first {
+			copy(q.sliceRows(q.prior, first, next), j.constant.Losses(labels, nil, len(labels)))
+		}
+	}
+	by := byConstant
+	if champion, head := j.champion(); head {
+		by, served = byNewest, line
+	} else if champion != 0 {
+		by = byAnchor
+		if served, err = score(new(modelOutputs), j.versions[champion]); err != nil {
+			return err
+		}
+	}
+	var constant []float32
+	loss := func(out *modelOutputs, i int, label float32) float64 {
+		if out != nil {
+			if loss := squaredErrorOrLogLoss(&p.spec.Label, out.predictionsAt(i), label); loss-loss == 0 {
+				return loss
+			}
+		}
+		if constant == nil { // without a finite prediction, clients are assumed to fall back on the constant baseline
+			constant = j.constant.Values()
+		}
+		return squaredErrorOrLogLoss(&p.spec.Label, constant, label)
+	}
+	var quantiles []float64
+	levels := evalmetrics.DefaultQuantileLevels()
+	if served != nil && engine.CanPredictQuantiles(p.spec) {
+		quantiles = served.by.Quantiles(served.predictions, levels)
+	}
+	for i, label := range q.sliceRows(q.labels, first, next) {
+		a := rowLosses{served: loss(served, i, label), by: by, forecast: p.spec.Label.Offset}
+		if quantiles != nil {
+			a.quantiles = quantiles[i*len(levels):][:len(levels)]
+		}
+		if served != nil {
+			a.forecast += float64(served.predictionsAt(i)[0])
+		} else {
+			a.forecast += float64(constant[0])
+		}
+		a.ungated = a.served
+		if ungated != served {
+			a.ungated = loss(ungated, i, label)
+		}
+		p.out.scored = append(p.out.scored, a)
+	}
+	return nil
+}
+
+// recordChampionChange records a change of the champion if it happens during the scored range.
+func (p *contenderRun) recordChampionChange(c *tidemill.Champion) {
+	if !p.caughtUp || p.r.delay.Forever {
+		return
+	}
+	p.changes++
+	if len(p.takeovers) == mostTakeovers {
+		return
+	}
+	serves := map[string]string{gate.KindWithdraw: ServesConstant, gate.KindRollback: ServesEarlier, gate.KindGate: ServesNewest}[c.Kind]
+	p.takeovers = append(p.takeovers, ChampionChange{RowNumberAndTime: p.r.rowNumberAndTime(p.rank, p.now), Serves: serves, Why: c.Why})
+}

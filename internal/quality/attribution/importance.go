@@ -1,0 +1,283 @@
+package attribution
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"strconv"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+const (
+	// Repeats is the number of times that each column is shuffled. Each repeat uses different rows if there are enough.
+	Repeats = 5
+	// maxShuffleRows is the largest number of rows in one shuffle.
+	maxShuffleRows = 500
+	// minShuffleRows is the smallest number of rows in one shuffle, however many columns there are.
+	minShuffleRows = 40
+	// dependenceColumns is the number of most important columns for which partial dependence is computed.
+	dependenceColumns = 3
+	// dependencePoints is the largest number of values of a column at which partial dependence is computed.
+	dependencePoints = 10
+)
+
+// rowsPerPermutationTest returns the number of rows in one shuffle for a model with the given number of columns. For up to 1,000
+// columns, the prediction requests for all shuffles then hold at most 200 million values in total.
+func rowsPerPermutationTest(columns int) int {
+	return min(maxShuffleRows, max(minShuffleRows, 200_000_000/(Repeats*max(1, columns*columns))))
+}
+
+// MaxSampleRows returns the number of rows that MeasureImportance can use for a model with the given number of columns: 2,500, or
+// fewer beyond about 280 columns.
+func MaxSampleRows(columns int) int { return Repeats * rowsPerPermutationTest(columns) }
+
+// Importance holds the permutation importance of a model's columns.
+type Importance struct {
+	Loss    string   `json:"loss"`    // name of the metric, as in Evaluation: log_loss, or rmse in the label's unit
+	Value   float64  `json:"value"`   // loss on the sampled rows before any shuffling
+	Rows    int64    `json:"rows"`    // number of sampled rows
+	Repeats int      `json:"repeats"` // number of shuffles per column
+	Columns []Column `json:"columns"` // results per column, the most important column first
+}
+
+// Column holds the permutation importance of one column.
+type Column struct {
+	Name string `json:"column"`
+	// Importance is the mean increase in loss when the column's values are shuffled among the rows. Spread is the
+	// standard deviation of that increase over the repeats.
+	Importance float64 `json:"importance"`
+	Spread     float64 `json:"spread"`
+	Dependence []Point `json:"dependence,omitempty"` // partial dependence, one point per value; set only for the most important columns
+}
+
+// Point is one point of a partial dependence curve: the model's mean prediction if all rows had the same value in a
+// column.
+type Point struct {
+	Value json.RawMessage `json:"value"`
+	Mean  []float64       `json:"mean_prediction"` // mean prediction, indexed by model output
+}
+
+// Predict returns a model's predictions, [rows × outputs], without the label's offset. It must be safe for concurrent
+// use.
+type Predict func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error)
+
+// MeasureImportance computes the importance of the named columns on the rows of s. The same rows give the same result.
+func (s *Sample) MeasureImportance(ctx context.Context, label tidemill.LabelSpec, columns []string, model Predict) (*Importance, error) {
+	batch, err := s.Rows()
+	if err != nil {
+		return nil, err
+	}
+	defer batch.Release()
+	m := &permutationTester{rows: batch, labels: s.labels, weights: s.weights, label: label, derived: s.Derived, model: model}
+	out := &Importance{Loss: "log_loss", Rows: batch.NumRows(), Repeats: Repeats, Columns: make([]Column, len(columns))}
+	if label.Type == tidemill.Regression {
+		out.Loss = "rmse"
+	}
+	if m.before, err = model(ctx, batch); err != nil {
+		return nil, err
+	}
+	all := rand.New(rand.NewPCG(Repeats, 0)).Perm(len(s.labels)) // a random order gives each group rows from the whole time range
+	if out.Value, err = m.loss(all, m.originalPredictions(all)); err != nil {
+		return nil, err
+	}
+	var groups, orders [Repeats][]int
+	var losses [Repeats]float64
+	for k := range Repeats {
+		n, first := min(len(all), rowsPerPermutationTest(len(columns))), k*len(all)/Repeats
+		groups[k] = slices.Concat(all[first:], all[:first])[:n]
+		// All columns use the same permutation, so that differences between columns are not due to chance.
+		for _, i := range rand.New(rand.NewPCG(uint64(k), 0)).Perm(n) {
+			orders[k] = append(orders[k], groups[k][i])
+		}
+		if losses[k], err = m.loss(groups[k], m.originalPredictions(groups[k])); err != nil {
+			return nil, err
+		}
+	}
+	grown := make([][Repeats]float64, len(columns))
+	g, within := errgroup.WithContext(ctx)
+	g.SetLimit(max(2, runtime.GOMAXPROCS(0)))
+	for c, name := range columns {
+		g.Go(func() error {
+			for k := range Repeats {
+				got, err := m.predictPermuted(within, groups[k], name, orders[k])
+				if err != nil {
+					return err
+				}
+				loss, err := m.loss(groups[k], got)
+				if err != nil {
+					return err
+				}
+				grown[c][k] = loss - losses[k]
+			}
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	for c, name := range columns {
+		out.Columns[c] = Column{Name: name}
+		out.Columns[c].Importance, out.Columns[c].Spread = meanAndDeviation(grown[c][:])
+	}
+	slices.SortStableFunc(out.Columns, func(a, b Column) int { return cmp.Compare(b.Importance, a.Importance) })
+	for i := range out.Columns[:min(dependenceColumns, len(columns))] {
+		c := &out.Columns[i]
+		if c.Importance <= 0 {
+			break
+		}
+		if c.Dependence, err = m.partialDependence(ctx, groups[0], c.Name); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// permutationTester requests predictions for modified copies of the sampled rows.
+type permutationTester struct {
+	rows            arrow.RecordBatch
+	labels, weights []float64
+	label           tidemill.LabelSpec
+	derived         map[string][]string
+	model           Predict
+	before          []float32 // predictions for the unmodified rows
+}
+
+// originalPredictions returns the predictions for the given rows before any shuffling.
+func (m *permutationTester) originalPredictions(of []int) []float32 {
+	var out []float32
+	outputs := len(m.before) / len(m.labels)
+	for _, i := range of {
+		out = append(out, m.before[i*outputs:(i+1)*outputs]...)
+	}
+	return out
+}
+
+// predictPermuted returns predictions for the rows with the given indexes, after changing one column: row of[i] gets that
+// column's value from row from[i].
+func (m *permutationTester) predictPermuted(ctx context.Context, of []int, column string, from []int) ([]float32, error) {
+	changed, err := rows.TakeByIndex(m.rows, of, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { changed.Release() }()
+	for _, name := range append([]string{column}, m.derived[column]...) {
+		at := m.rows.Schema().FieldIndices(name)
+		if len(at) == 0 {
+			return nil, tidemill.Invalid("the rows have no column %q", "", name)
+		}
+		other, err := columnValuesAtRows(m.rows, at[0], from)
+		if err != nil {
+			return nil, fmt.Errorf("column %q: %w", name, err)
+		}
+		with, err := changed.SetColumn(at[0], other)
+		other.Release()
+		if err != nil {
+			return nil, fmt.Errorf("column %q: %w", name, err)
+		}
+		changed.Release()
+		changed = with
+	}
+	return m.model(ctx, changed)
+}
+
+// loss returns the loss of the given predictions, which belong to the sampled rows with the given indexes.
+func (m *permutationTester) loss(of []int, got []float32) (float64, error) {
+	sheet, outputs := evalmetrics.New(m.label), len(got)/len(of)
+	for k, i := range of {
+		if err := sheet.Add(m.labels[i], m.weights[i], got[k*outputs:(k+1)*outputs]); err != nil {
+			return 0, err
+		}
+	}
+	return sheet.Loss(), nil
+}
+
+// partialDependence computes the partial dependence on a column: the mean prediction at each of its representative values.
+func (m *permutationTester) partialDependence(ctx context.Context, of []int, column string) ([]Point, error) {
+	col := m.rows.Column(m.rows.Schema().FieldIndices(column)[0])
+	var out []Point
+	for _, at := range representativeRows(col, dependencePoints) {
+		got, err := m.predictPermuted(ctx, of, column, slices.Repeat([]int{at}, len(of)))
+		if err != nil {
+			return nil, err
+		}
+		p := Point{Value: rows.AppendJSONValue(nil, col, at), Mean: make([]float64, len(got)/len(of))}
+		for i, x := range got {
+			p.Mean[i%len(p.Mean)] += float64(x) / float64(len(of))
+		}
+		p.Mean[0] += m.label.Offset
+		out = append(out, p)
+	}
+	return out, nil
+}
+
+// representativeRows returns the indexes of rows that hold distinct, representative values of a column. Numbers and times are
+// ordered by value, and other types by frequency.
+func representativeRows(col arrow.Array, most int) []int {
+	type value struct {
+		row, count int
+		text       string
+		number     float64
+	}
+	ordered := arrow.IsPrimitive(col.DataType().ID()) && col.DataType().ID() != arrow.BOOL
+	seen := map[string]*value{}
+	of := make([]*value, col.Len())
+	for i := range of {
+		text := string(rows.AppendJSONValue(nil, col, i))
+		if seen[text] == nil {
+			v := &value{row: i, text: text}
+			// times are not parsed, because their text already sorts chronologically
+			if number, err := strconv.ParseFloat(text, 64); err == nil {
+				v.number = number
+			} else if col.IsNull(i) {
+				v.number = math.Inf(-1)
+			}
+			seen[text] = v
+		}
+		of[i] = seen[text]
+		of[i].count++
+	}
+	all := slices.Collect(maps.Values(seen))
+	slices.SortFunc(all, func(a, b *value) int { return cmp.Or(cmp.Compare(b.count, a.count), cmp.Compare(a.row, b.row)) })
+	byValue := func(a, b *value) int {
+		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.text, b.text))
+	}
+	switch {
+	case ordered && len(all) > most:
+		slices.SortFunc(of, byValue)
+		all = all[:0]
+		for k := range most {
+			if v := of[k*(len(of)-1)/(most-1)]; len(all) == 0 || v != all[len(all)-1] {
+				all = append(all, v)
+			}
+		}
+	case ordered:
+		slices.SortFunc(all, byValue)
+	}
+	var out []int
+	for _, v := range all[:min(most, len(all))] {
+		out = append(out, v.row)
+	}
+	return out
+}
+
+func meanAndDeviation(of []float64) (mean, deviation float64) {
+	for _, x := range of {
+		mean += x / float64(len(of))
+	}
+	for _, x := range of {
+		deviation += (x - mean) * (x - mean) / float64(len(of)-1)
+	}
+	return mean, math.Sqrt(deviation)
+}

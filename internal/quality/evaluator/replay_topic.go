@@ -1,0 +1,97 @@
+package evaluator
+
+import (
+	"context"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+)
+
+// batchRows is the number of rows that are processed together.
+const batchRows = 4096
+
+// An OpenedTopic is an open topic, with its bounds and schema at one moment.
+type OpenedTopic struct{ *follow.JobTopic }
+
+// OpenTopic opens a topic by name: the job's own, which may be in Kafka, or another one of the stream. The caller closes OpenedTopic.Topic.
+func (r *Replay) OpenTopic(ctx context.Context, name string) (*OpenedTopic, error) {
+	l, err := follow.OpenTopicByName(ctx, r.Stream, r.Spec, name)
+	if err != nil {
+		return nil, err
+	}
+	return &OpenedTopic{l}, nil
+}
+
+// ReplayTopic replays the rows of the job's own topic in the range of cuts [from, to), which must lie within l. Their windowed
+// aggregates start from a snapshot of the job. If no snapshot precedes that range, earlier rows fill the aggregates;
+// the argument warm limits their number unless it is 0.
+func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, from, to tidemill.Cut, f RowVisitor) error {
+	plan, err := r.compileWindows(l.Info.Schema)
+	if err != nil {
+		return err
+	}
+	keep := r.newExcludedRowFinder("topic "+l.Info.Name, l.Info.Schema, plan)
+	if plan == nil {
+		return r.scanBetweenCuts(ctx, l, from, to, keep.wrapVisitor(&r.SkipCounts, f))
+	}
+	follower, err := r.restoreWindowFollower(ctx, l, plan, from, warm)
+	if err == nil {
+		err = follower.CatchUp(ctx, from)
+	}
+	if err != nil {
+		return err
+	}
+	pages := follower.Pages[0]
+	defer r.noteWindowKeyOverflow(pages)
+	return visitUpToCut(ctx, follower.Cursor, to, keep.wrapVisitor(&r.SkipCounts, func(batch arrow.RecordBatch) error {
+		out, err := plan.Batch(pages, batch)
+		if err != nil {
+			return err
+		}
+		defer out.Release()
+		return r.dropRowsTrainingSkips(plan, f)(out)
+	}))
+}
+
+// restoreWindowFollower returns a follower with one state for all partitions, whose windows become complete by the cut at.
+func (r *Replay) restoreWindowFollower(ctx context.Context, l *OpenedTopic, plan *windowed.Plan, at tidemill.Cut, warm int64) (*follow.WindowFollower, error) {
+	start := follow.Start{Store: r.Store, Job: r.Job, At: at, Merge: true, MostRows: warm}
+	f, err := l.RestoreFollower(ctx, plan, start)
+	if err != nil && r.Store != nil { // the caller may not be allowed to read snapshots
+		start.Store = nil
+		f, err = l.RestoreFollower(ctx, plan, start)
+	}
+	if err == nil && f.Incomplete {
+		r.addNote("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
+	}
+	return f, err
+}
+
+// Table returns a topic other than the job's own as a table.
+func (r *Replay) Table(l *OpenedTopic) Table {
+	return Table{Name: "topic " + l.Info.Name, Schema: l.Info.Schema, Scan: func(ctx context.Context, f RowVisitor) error {
+		return r.scanBetweenCuts(ctx, l, l.Info.First, l.Info.Next, f)
+	}}
+}
+
+// scanBetweenCuts calls f with the rows between two cuts. For a job with windowed aggregates it merges the partitions by time,
+// because a request sees the rows of all partitions. For other jobs the order of rows does not affect any prediction.
+func (r *Replay) scanBetweenCuts(ctx context.Context, l *OpenedTopic, from, to tidemill.Cut, f RowVisitor) error {
+	return visitUpToCut(ctx, l.Cursor(from, windowed.KeepsStatePerKey(r.Spec)), to, f)
+}
+
+// visitUpToCut calls f with the rows that a cursor reads up to a cut.
+func visitUpToCut(ctx context.Context, c *follow.Cursor, to tidemill.Cut, f RowVisitor) error {
+	for piece, err := range c.Read(ctx, to, batchRows) {
+		if err == nil && piece.Rows.NumRows() > 0 {
+			err = f(piece.Rows)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

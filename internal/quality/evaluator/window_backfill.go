@@ -1,0 +1,196 @@
+package evaluator
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// A windowBackfill warms up the windowed aggregates for a table of rows, such as a file, from the topic rows that precede it.
+//
+// Times alone cannot separate the topic's rows from the table's: many rows may share the time at which the table
+// begins, and a table may have late rows. So a row of the topic is also left out if the table has a row with the same
+// time and values.
+type windowBackfill struct {
+	r       *Replay
+	log     *OpenedTopic // the topic with the earlier rows; nil if it cannot be read
+	plan    *windowed.Plan
+	columns []string // columns whose values, together with the time, identify a row
+	// inTable counts the table's rows by fingerprint. It covers only rows whose time is not later than that of the
+	// table's first row.
+	inTable map[uint64]int
+	// first and newest are the times of the table's first and of its newest row, or feature.NoTime.
+	first, newest int64
+	buffer        []byte
+}
+
+func newWindowBackfill(r *Replay, l *OpenedTopic, plan *windowed.Plan, table *arrow.Schema) *windowBackfill {
+	h := &windowBackfill{r: r, log: l, plan: plan, inTable: map[uint64]int{}, first: feature.NoTime, newest: feature.NoTime}
+	if l == nil {
+		return h
+	}
+	number := func(t arrow.DataType) bool { return arrow.IsInteger(t.ID()) || t.ID() == arrow.FLOAT64 }
+	for _, f := range l.Schema().Fields() {
+		other, _ := table.FieldsByName(f.Name)
+		// the label does not identify a row, because it may have been corrected
+		if len(other) == 0 || f.Name == r.Spec.Label.Column || slices.Contains(timeColumns(r.Spec), f.Name) {
+			continue
+		}
+		if arrow.TypeEqual(f.Type, other[0].Type) || number(f.Type) && number(other[0].Type) {
+			h.columns = append(h.columns, f.Name)
+		}
+	}
+	return h
+}
+
+// timeColumns returns the columns of the topic from which a job's event times are computed.
+func timeColumns(s *tidemill.Spec) []string {
+	for i := range s.Columns {
+		if m := &s.Columns[i]; m.Name == s.Time.Column && m.Expr != "" {
+			return expr.ReferencedColumns(m.Expr)
+		}
+	}
+	return []string{s.Time.Column}
+}
+
+func (h *windowBackfill) rowFingerprint(batch arrow.RecordBatch, i int, ms int64) uint64 {
+	h.buffer = binary.AppendVarint(h.buffer[:0], ms)
+	for _, name := range h.columns {
+		h.buffer = append(rows.AppendJSONValue(h.buffer, batch.Column(batch.Schema().FieldIndices(name)[0]), i), ',')
+	}
+	return xxh3.Hash(h.buffer)
+}
+
+// excludeTableRow records the table's next row, so that the topic's copy of it does not count.
+func (h *windowBackfill) excludeTableRow(batch arrow.RecordBatch, i int, ms int64) {
+	if h.first == feature.NoTime {
+		h.first = ms
+	}
+	h.newest = max(h.newest, ms)
+	if ms <= h.first && h.log != nil {
+		h.inTable[h.rowFingerprint(batch, i, ms)]++
+	}
+}
+
+// aggregatesBefore returns the windowed aggregates of the topic's rows up to the time begin, which must not be later than the
+// table's first row.
+func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*windowed.Pages, error) {
+	r, l := h.r, h.log
+	pages := h.plan.Pages()
+	if l == nil {
+		return pages, nil
+	}
+	// A window can reach back by its length plus one time bucket, and a bucket is no longer than the window.
+	since := begin - (2*h.plan.Longest() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
+	start, err := h.cutBeforeTime(ctx, since-2*l.UpstreamPipeLookback().Milliseconds())
+	if err != nil {
+		return nil, err
+	}
+	if dropped := l.Info.First.Rows(); dropped > 0 && start.Rows() == dropped {
+		until, oldest, err := h.firstOffsetsAt(ctx, begin)
+		if err != nil {
+			return nil, err
+		}
+		if oldest > begin-h.plan.Longest().Milliseconds() { // a snapshot may hold the rows that the topic has dropped
+			f, err := r.restoreWindowFollower(ctx, l, h.plan, until, 0)
+			if err != nil {
+				return nil, err
+			}
+			pages, start = f.Pages[0], f.Next
+		}
+	}
+	return pages, r.scanBetweenCuts(ctx, l, start, l.Info.Next, func(batch arrow.RecordBatch) error {
+		return visitExceptBadRows(batch, h.plan.RowsSkippedByWindows(batch), func(batch arrow.RecordBatch) error {
+			var bad []feature.BadRow
+			for i, ms := range h.plan.Times(nil, batch) {
+				if ms < since || ms > begin {
+					bad = append(bad, feature.BadRow{Row: i})
+				} else if id := h.rowFingerprint(batch, i, ms); h.inTable[id] > 0 {
+					h.inTable[id]--
+					bad = append(bad, feature.BadRow{Row: i})
+				}
+			}
+			return visitExceptBadRows(batch, bad, func(batch arrow.RecordBatch) error { return h.plan.Note(pages, batch) })
+		})
+	})
+}
+
+// forEachEventTime calls f with the offset and event time of each row in a range of partition p, until f returns false.
+func (h *windowBackfill) forEachEventTime(ctx context.Context, p int, rng tidemill.Range, f func(offset, ms int64) bool) error {
+	clock := h.log.EventTimeReader(h.plan)
+	for b, err := range source.Scan(ctx, h.log.Topic, p, rng, batchRows) {
+		if err != nil {
+			return fmt.Errorf("read topic %s: %w", h.log.Info.Name, err)
+		}
+		if clock == nil { // the rows' times are not known, so any of them may be recent
+			f(rng.First, math.MaxInt64)
+			return nil
+		}
+		for i, ms := range clock.Times(nil, b.Rows) {
+			if !f(b.Offset(i), ms) {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// cutBeforeTime returns a cut below which all rows are older than since. It assumes that rows are appended after their event
+// time. If a partition's rows contradict that, the cut is at that partition's beginning.
+func (h *windowBackfill) cutBeforeTime(ctx context.Context, since int64) (tidemill.Cut, error) {
+	const checked = 256 // number of rows before the found offset that are checked
+	l := h.log
+	start := l.Info.First.Clone()
+	for p, first := range l.Info.First {
+		// allow a day for event times that lack a time zone
+		offset, err := l.Topic.OffsetAt(ctx, p, time.UnixMilli(max(0, since)).Add(-24*time.Hour))
+		if err != nil {
+			return nil, err
+		}
+		offset = max(first, min(offset, l.Info.Next[p]))
+		start[p] = offset
+		err = h.forEachEventTime(ctx, p, tidemill.Range{First: max(first, offset-checked), Next: offset}, func(_, ms int64) bool {
+			if ms >= since {
+				start[p] = first
+			}
+			return true
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return start, nil
+}
+
+// firstOffsetsAt returns each partition's first offset with a time of begin or later, and the oldest time before these offsets.
+func (h *windowBackfill) firstOffsetsAt(ctx context.Context, begin int64) (cut tidemill.Cut, oldest int64, err error) {
+	l := h.log
+	cut, oldest = l.Info.Next.Clone(), math.MaxInt64
+	for p, first := range l.Info.First {
+		err := h.forEachEventTime(ctx, p, tidemill.Range{First: first, Next: cut[p]}, func(offset, ms int64) bool {
+			if ms >= begin {
+				cut[p] = offset
+			} else if ms != feature.NoTime {
+				oldest = min(oldest, ms)
+			}
+			return ms < begin
+		})
+		if err != nil {
+			return nil, 0, err
+		}
+	}
+	return cut, oldest, nil
+}

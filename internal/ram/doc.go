@@ -1,3 +1,0 @@
-// Package ram reports how much memory this process can still allocate, so that callers can refuse
-// work with a reason before the system kills the process.
-package ram

@@ -1,0 +1,174 @@
+// Package task is the table of the tasks that a job can have: to classify, to regress, to forecast and to find anomalies.
+// Shared code tests for a capability by name, and not for a particular task:
+//
+//	if task.Gate.In(s) {
+//	if err := task.Rivals.Check(s, "model "+s.Model); err != nil {
+//
+// The code that only one task needs is under internal/tasks. internal/dev/lint limits the tests for a task elsewhere.
+package task
+
+import (
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+)
+
+// Capability is a property that some tasks have. Capabilities combine with |.
+type Capability uint
+
+// The capabilities. Those up to WarmStarts can be refused with Check.
+const (
+	Label      Capability = 1 << iota // rows have a label, and predictions have a loss
+	Gate                              // versions must prove themselves by their loss
+	Quantiles                         // a model with architecture auto gives quantiles of the label
+	Rivals                            // another job can compete to serve under the model's name
+	Imports                           // a model file of another library can compete to serve
+	Backtests                         // the served loss can be measured on past rows
+	WarmStarts                        // a job can start from a snapshot of another
+
+	// ValueCounts: the model counts values, for all rows and per key. Numbers become steps, and lists and vectors cannot
+	// be inputs. A row that the model has learned is marked, so that it is scored without its own count.
+	ValueCounts
+	// SimpleForecasts: windows over the label give each row the simple forecasts of its series, as further inputs.
+	SimpleForecasts
+	// Horizon: requests are for steps after the newest label of the job's own topic. A row beyond label.delay is stale.
+	Horizon
+)
+
+// A Task is one row of the table.
+type Task struct {
+	Name string
+	// Baseline names the prediction that the gate tests against, and that serves while no version does. It is empty
+	// for a task without a gate.
+	Baseline string
+	// Outputs are the named outputs that accompany each prediction unless a request names its outputs. The model's
+	// stepper computes them.
+	Outputs []arrow.Field
+
+	has  Capability
+	does string // completes "model NAME …" in a refusal
+	// instead is the advice for a capability that the task lacks, if there is a better one than the default.
+	instead map[Capability]string
+	// key returns the columns by which the task groups the rows of a job. It is nil if the task has no key.
+	key func(*tidemill.Spec) []string
+}
+
+// Names of outputs.
+const (
+	TailOutput  = "tail"  // the share of recent rows that scored at least as high
+	AlertOutput = "alert" // whether the tail is within the job's budget of alerts
+	WhyOutput   = "why"   // the largest contributions to the score, as a JSON list
+
+	// StaleStepsSuffix follows the label's name in the column that counts the steps by which a row is beyond the Horizon.
+	StaleStepsSuffix = ".steps_beyond"
+)
+
+const (
+	constantBaseline = "constant baseline"
+	supervised       = Label | Gate | Rivals | Imports | Backtests | WarmStarts
+)
+
+// The table. Callers must not modify its rows.
+var (
+	Classify = &Task{Name: "classify", does: "predicts a class", has: supervised, Baseline: constantBaseline}
+	Regress  = &Task{Name: "regress", does: "predicts a number", has: supervised | Quantiles, Baseline: constantBaseline}
+	Forecast = &Task{
+		Name: "forecast", does: "forecasts series", has: supervised | Quantiles | SimpleForecasts | Horizon, Baseline: constantBaseline,
+		key: func(s *tidemill.Spec) []string { return s.Series.By },
+	}
+	Anomalies = &Task{
+		Name: "anomalies", does: "finds anomalies", has: WarmStarts | ValueCounts,
+		key: func(s *tidemill.Spec) []string { return s.Anomalies.By },
+		Outputs: []arrow.Field{
+			{Name: TailOutput, Type: arrow.PrimitiveTypes.Float64, Nullable: true},
+			{Name: AlertOutput, Type: arrow.FixedWidthTypes.Boolean, Nullable: true},
+			{Name: WhyOutput, Type: arrow.BinaryTypes.String, Nullable: true},
+		},
+		instead: map[Capability]string{
+			Label:     "measure it with tidemill evaluate MODEL ROWS --label COLUMN",
+			Backtests: "score its history with tidemill learn FILE --anomalies --output FILE",
+		},
+	}
+)
+
+// refusals says what a task without a capability lacks, and has the default advice.
+var refusals = map[Capability]struct{ lacks, advice string }{
+	Label:      {"has no label", "choose a model with a label"},
+	Gate:       {"has no gate", "leave the key out"},
+	Quantiles:  {"has no quantiles", "leave them out"},
+	Rivals:     {"takes no rivals", "submit the job under a name of its own, without --rival-of"},
+	Imports:    {"takes no imports", "import the file under a new name, with --topic and --label"},
+	Backtests:  {"has no backtest", "measure it with tidemill evaluate"},
+	WarmStarts: {"has no warm starts", "submit the job without --from"},
+}
+
+// All returns the rows of the table.
+func All() []*Task { return []*Task{Classify, Regress, Forecast, Anomalies} }
+
+// Of returns the task of a job. Inference can change it while a job is being submitted: a label gets its type, and a
+// regression may get series.
+func Of(s *tidemill.Spec) *Task {
+	switch {
+	case s.Anomalies != nil:
+		return Anomalies
+	case s.Series.On():
+		return Forecast
+	case s.Label.Type == tidemill.Regression:
+		return Regress
+	}
+	return Classify
+}
+
+// Key returns the columns by which a job's task groups its rows, such as those of a series. The caller must not modify them.
+func Key(s *tidemill.Spec) []string {
+	if key := Of(s).key; key != nil {
+		return key(s)
+	}
+	return nil
+}
+
+// Has reports whether the task has the capability.
+func (t *Task) Has(c Capability) bool { return t.has&c == c }
+
+// In reports whether a job's task has the capability.
+func (c Capability) In(s *tidemill.Spec) bool { return Of(s).Has(c) }
+
+// Check returns nil if a job's task has the capability, and otherwise the refusal. subject names the job or its file, as
+// in "model fraud".
+func (c Capability) Check(s *tidemill.Spec, subject string) error { return Of(s).Check(c, subject) }
+
+// Check returns nil if the task has the capability, and otherwise the refusal.
+func (t *Task) Check(c Capability, subject string) error {
+	if t.Has(c) {
+		return nil
+	}
+	advice, ok := t.instead[c]
+	if !ok {
+		advice = refusals[c].advice
+	}
+	return t.refuse(subject, refusals[c].lacks, advice)
+}
+
+// Output returns one of the task's Outputs, or the refusal if it has none of that name.
+func (t *Task) Output(name, subject string) (arrow.Field, error) {
+	if at := t.outputIndex(name); at >= 0 {
+		return t.Outputs[at], nil
+	}
+	return arrow.Field{}, t.refuse(subject, "has no output "+name, "leave it out")
+}
+
+// IsOutput reports whether some task has one of its Outputs under that name.
+func IsOutput(name string) bool {
+	return slices.ContainsFunc(All(), func(t *Task) bool { return t.outputIndex(name) >= 0 })
+}
+
+func (t *Task) outputIndex(name string) int {
+	return slices.IndexFunc(t.Outputs, func(f arrow.Field) bool { return f.Name == name })
+}
+
+// refuse words every refusal that follows from the table.
+func (t *Task) refuse(subject, lacks, advice string) error {
+	return tidemill.Invalid("%s %s, because it %s", advice, subject, lacks, t.does)
+}

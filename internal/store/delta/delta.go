@@ -1,0 +1,241 @@
+package delta
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/sparse"
+)
+
+// Delta holds the model parameters that changed while a job trained from one set of partition offsets (a cut) to a
+// later one. It is immutable once Join has returned it.
+type Delta struct {
+	Facts
+	Tables     []Table   // changes of each served table, in layout order
+	Blocks     []Block   // all blocks of all dense tensors
+	Transforms []byte    // complete learned state of the feature transforms or the engine
+	Expected   []float32 // predictions for the version's probe rows; added by the judge
+}
+
+// Facts is the metadata of a Delta: its job and the range of rows that it covers.
+type Facts struct {
+	Job     string `json:"job,omitempty"`
+	Lineage string `json:"lineage,omitempty"`
+	// Classes is the number of classes if the job can add classes, and otherwise 0.
+	Classes int `json:"classes,omitempty"`
+	// Generation rises each time the job restarts from its last snapshot. Uncommitted states of different generations
+	// are unrelated.
+	Generation uint64 `json:"generation"`
+	// From and Cut are the offsets between which rows were trained, indexed by the job's partitions.
+	From     tidemill.Cut `json:"from,omitempty"`
+	Cut      tidemill.Cut `json:"cut"`
+	Examples int64        `json:"examples"`
+	// Watermark is the event time up to which all events are included, or 0 if unknown. Made is the time at which the
+	// state was captured. Both are in Unix milliseconds.
+	Watermark int64 `json:"watermark_ms,omitempty"`
+	Made      int64 `json:"made_ms"`
+	// Newest holds the newest event time of each partition. Only the parameter server that tracks these times sets it.
+	Newest []int64 `json:"newest_ms,omitempty"`
+}
+
+// Fits reports whether the delta can update a version. The version must have the same lineage, which identifies the job
+// that trained it, and the same number of classes.
+func (f *Facts) Fits(lineage string, classes int) bool {
+	return f.Lineage == lineage && (f.Classes == 0 || f.Classes == classes)
+}
+
+// Table holds the changes to one sparse table.
+type Table struct {
+	Dim     int
+	IDs     []uint64  // ids of the changed rows; sorted by Join
+	Weights []float32 // new weights, with shape [len(IDs) × Dim]
+	Gone    []uint64  // ids of rows that were deleted and not created again; sorted by Join
+	// Held is the row count of each shard if the table has a size limit, and otherwise nil.
+	Held []int64
+}
+
+// Block is one block of a dense tensor.
+type Block struct {
+	Tensor, Block int
+	Values        []float32
+}
+
+// Bytes returns the approximate memory size of d.
+func (d *Delta) Bytes() int {
+	n := len(d.Transforms) + 4*len(d.Expected)
+	for _, t := range d.Tables {
+		n += 8*len(t.IDs) + 4*len(t.Weights) + 8*len(t.Gone)
+	}
+	for _, b := range d.Blocks {
+		n += 4 * len(b.Values)
+	}
+	return n
+}
+
+// Rows returns the number of changed and deleted table rows in d.
+func (d *Delta) Rows() (n int) {
+	for _, t := range d.Tables {
+		n += len(t.IDs) + len(t.Gone)
+	}
+	return n
+}
+
+// Join combines the parts that several parameter servers returned for the same cut into one Delta. The result may share
+// their memory.
+func Join(parts []*Delta) (*Delta, error) {
+	if len(parts) == 0 {
+		return nil, tidemill.Invalid("a delta without parts", "")
+	}
+	out := &Delta{Facts: parts[0].Facts, Tables: make([]Table, len(parts[0].Tables))}
+	for _, p := range parts {
+		if len(p.Tables) != len(out.Tables) || !slices.Equal(p.Cut, out.Cut) || p.Generation != out.Generation || p.Examples != out.Examples {
+			return nil, fmt.Errorf("delta: one part is at cut %v after %d examples, but another at cut %v after %d: %w", out.Cut, out.Examples, p.Cut, p.Examples, tidemill.ErrConflict)
+		}
+		out.Made = min(out.Made, p.Made)
+		out.Blocks = append(out.Blocks, p.Blocks...)
+		if p.Newest != nil {
+			out.Newest = p.Newest
+		}
+		if len(p.Transforms) > 0 {
+			out.Transforms = p.Transforms
+		}
+		for i, t := range p.Tables {
+			o := &out.Tables[i]
+			o.Dim = t.Dim
+			if len(t.Weights) != len(t.IDs)*t.Dim {
+				return nil, fmt.Errorf("delta: %d weights for %d rows of dimension %d: %w", len(t.Weights), len(t.IDs), t.Dim, tidemill.ErrCorrupt)
+			}
+			o.Gone = append(o.Gone, t.Gone...)
+			if len(o.IDs) == 0 {
+				o.IDs, o.Weights = slices.Clip(t.IDs), slices.Clip(t.Weights)
+			} else {
+				o.IDs, o.Weights = append(o.IDs, t.IDs...), append(o.Weights, t.Weights...)
+			}
+			if more := len(t.Held) - len(o.Held); more > 0 {
+				o.Held = append(o.Held, make([]int64, more)...)
+			}
+			for s, n := range t.Held {
+				o.Held[s] += n
+			}
+		}
+	}
+	for i := range out.Tables {
+		out.Tables[i].sortByID()
+	}
+	return out, nil
+}
+
+// sortByID puts the rows in the order of their ids.
+func (t *Table) sortByID() {
+	slices.Sort(t.Gone)
+	if slices.IsSorted(t.IDs) {
+		return
+	}
+	order := make([]sparse.IDAndPosition, len(t.IDs))
+	for i, id := range t.IDs {
+		order[i] = sparse.IDAndPosition{ID: id, Row: uint32(i)}
+	}
+	order, _ = sparse.SortByID(order, nil)
+	ids, weights := make([]uint64, len(t.IDs)), make([]float32, len(t.Weights))
+	for i, o := range order {
+		ids[i] = o.ID
+		copy(weights[i*t.Dim:(i+1)*t.Dim], t.Weights[int(o.Row)*t.Dim:])
+	}
+	t.IDs, t.Weights = ids, weights
+}
+
+// Follows reports whether d can be applied to a model that was trained up to the offsets in cut, in the given
+// generation of the job. Generation 0 stands for the state of a committed snapshot.
+func (d *Delta) Follows(generation uint64, cut tidemill.Cut) bool {
+	return (generation == 0 || generation == d.Generation) && IsCutBetween(d.From, cut, d.Cut)
+}
+
+// IsCutBetween reports whether from ≤ cut ≤ to in every partition. An earlier cut may lack partitions that were added later.
+func IsCutBetween(from, cut, to tidemill.Cut) bool {
+	if len(from) > len(cut) || len(cut) > len(to) {
+		return false
+	}
+	for p, next := range cut {
+		if p < len(from) && next < from[p] || next > to[p] {
+			return false
+		}
+	}
+	return true
+}
+
+// Then returns a delta that combines d with next, which must follow d.
+func (d *Delta) Then(next *Delta) (*Delta, error) {
+	if !next.Follows(d.Generation, d.Cut) || len(next.Tables) != len(d.Tables) {
+		return nil, fmt.Errorf("delta: the changes from %v to %v do not continue cut %v: %w", next.From, next.Cut, d.Cut, tidemill.ErrConflict)
+	}
+	out := *next
+	out.From, out.Tables = d.From, make([]Table, len(d.Tables))
+	for i := range out.Tables {
+		out.Tables[i] = d.Tables[i].merge(&next.Tables[i])
+	}
+	return &out, nil
+}
+
+// merge merges the changes in t with the later changes in next. If both have a row, the one in next wins.
+func (t *Table) merge(next *Table) Table {
+	out := Table{Dim: t.Dim, Held: next.Held, IDs: make([]uint64, 0, len(t.IDs)+len(next.IDs)), Weights: make([]float32, 0, len(t.Weights)+len(next.Weights))}
+	k, g := 0, 0
+	for i, id := range t.IDs {
+		for k < len(next.IDs) && next.IDs[k] < id {
+			k = out.appendRowFrom(next, k)
+		}
+		for g < len(next.Gone) && next.Gone[g] < id {
+			g++
+		}
+		if k < len(next.IDs) && next.IDs[k] == id || g < len(next.Gone) && next.Gone[g] == id {
+			continue
+		}
+		out.appendRowFrom(t, i)
+	}
+	for k < len(next.IDs) {
+		k = out.appendRowFrom(next, k)
+	}
+	out.Gone = Hidden(t.Gone, next.IDs, next.Gone)
+	return out
+}
+
+func (t *Table) appendRowFrom(from *Table, row int) int {
+	t.IDs = append(t.IDs, from.IDs[row])
+	t.Weights = append(t.Weights, from.Weights[row*t.Dim:(row+1)*t.Dim]...)
+	return row + 1
+}
+
+// Hidden returns an updated list of deleted ids. It starts from the list gone, removes the recreated ids (back), and
+// adds the newly deleted ids (more). The arguments and the result are sorted.
+func Hidden(gone, back, more []uint64) []uint64 {
+	if len(gone) == 0 {
+		return more
+	}
+	out := make([]uint64, 0, len(gone)+len(more))
+	k := 0
+	for _, id := range gone {
+		for k < len(back) && back[k] < id {
+			k++
+		}
+		if k == len(back) || back[k] != id {
+			out = append(out, id)
+		}
+	}
+	out = append(out, more...)
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// GateAllowsLiveUpdates reports whether a gate allows live updates between versions. A gate forbids them if each version has to pass a
+// test before it serves.
+func GateAllowsLiveUpdates(g *tidemill.GateSpec) bool { return g.Mode == tidemill.GateOff || g.Lined() }
+
+// Size limits, in bytes, for the changes that deltas accumulate since the serving version. Several copies of them exist
+// at a time, and a starting replica receives them in one message.
+const (
+	MaxBytes = 1 << 30
+	// MaxThinBytes is the limit for jobs with thin versions, which share their unchanged table files with earlier
+	// versions. The trainer creates such a version once the changes reach half of the limit.
+	MaxThinBytes = 128 << 20
+)

@@ -1,0 +1,114 @@
+package jobrecord
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/wire"
+)
+
+// Read returns a job's record, or tidemill.ErrNotFound.
+func Read(ctx context.Context, records lease.Store, job string) (tidemill.Assignment, error) {
+	var a tidemill.Assignment
+	e, err := records.Get(ctx, wire.JobPrefix+job)
+	if err != nil {
+		return a, err
+	}
+	return a, decode(&e, &a)
+}
+
+// ReadAll returns the records of all jobs.
+func ReadAll(ctx context.Context, records lease.Store) ([]tidemill.Assignment, error) {
+	entries, err := records.List(ctx, wire.JobPrefix)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]tidemill.Assignment, len(entries))
+	for i := range entries {
+		if err := decode(&entries[i], &all[i]); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+func decode(e *lease.Entry, a *tidemill.Assignment) error {
+	if err := json.Unmarshal(e.Value, a); err != nil {
+		return fmt.Errorf("the record of job %q: %w: %w", strings.TrimPrefix(e.Key, wire.JobPrefix), tidemill.ErrCorrupt, err)
+	}
+	return nil
+}
+
+// RawRecord is a job's record before it is decoded.
+type RawRecord struct{ entry lease.Entry }
+
+// JobName returns the job's name, which is known even if the record is damaged.
+func (s *RawRecord) JobName() string { return strings.TrimPrefix(s.entry.Key, wire.JobPrefix) }
+
+// Revision returns the record's revision in the store.
+func (s *RawRecord) Revision() uint64 { return s.entry.Revision }
+
+// Decode returns the record, or tidemill.ErrCorrupt.
+func (s *RawRecord) Decode() (a tidemill.Assignment, err error) {
+	err = decode(&s.entry, &a)
+	return a, err
+}
+
+// List returns the records of all jobs, sorted by name. Unlike ReadAll, it does not fail on a damaged one.
+func List(ctx context.Context, records lease.Store) ([]RawRecord, error) {
+	entries, err := records.List(ctx, wire.JobPrefix)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]RawRecord, len(entries))
+	for i, e := range entries {
+		all[i].entry = e
+	}
+	slices.SortFunc(all, func(a, b RawRecord) int { return strings.Compare(a.entry.Key, b.entry.Key) })
+	return all, nil
+}
+
+// JobNames lists the jobs that have a record, sorted.
+func JobNames(ctx context.Context, records lease.Store) ([]string, error) {
+	all, err := List(ctx, records)
+	var names []string
+	for i := range all {
+		names = append(names, all[i].JobName())
+	}
+	return names, err
+}
+
+// Delete removes a job's record, and the backup copy that StoreDowngradeBackup stores for clusters with older binaries.
+func Delete(ctx context.Context, records lease.Store, job string) error {
+	for _, key := range []string{wire.JobPrefix + job, wholePrefix + job} {
+		e, err := records.Get(ctx, key)
+		if errors.Is(err, tidemill.ErrNotFound) && key != wire.JobPrefix+job {
+			return nil
+		}
+		if err == nil {
+			err = records.Delete(ctx, key, e.Revision)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckKnownFields returns an error if a job's record has a field that this release does not support, and otherwise nil.
+func CheckKnownFields(record []byte) error {
+	d := json.NewDecoder(bytes.NewReader(record))
+	d.DisallowUnknownFields()
+	var a tidemill.Assignment
+	if err := d.Decode(&a); err != nil && strings.Contains(err.Error(), "unknown field") {
+		return tidemill.Invalid("the job's record has an "+strings.TrimPrefix(err.Error(), "json: "), "")
+	}
+	return nil
+}

@@ -1,0 +1,245 @@
+package snapshot
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/quant"
+	"github.com/tidemill/tidemill/internal/compute/sparse"
+)
+
+// AdvanceMovingAverage writes to dst the moving average of a weight that was constant for the last age examples:
+//
+//	dst[i] = average[i] + (weight[i] − average[i])·(1 − decay^age)
+//
+// AdvanceMovingAverage computes in float64. All slices have the same length, and dst may be the same slice as average.
+func AdvanceMovingAverage(dst, weight, average []float32, decay float64, age uint64) {
+	// The conversions keep a compiler from fusing multiplication and addition: the bits are the
+	// same on every platform.
+	k := float64(1 - math.Pow(decay, float64(age)))
+	for i, a := range average {
+		dst[i] = float32(float64(a) + float64((float64(weight[i])-float64(a))*k))
+	}
+}
+
+// BuildVersion reads a committed snapshot and returns the files that serving needs. With averaging, each parameter's value is
+// its average, caught up to m.Examples; otherwise it is its weight. A block that no shard holds gets its initial
+// values, as it would from a pull.
+//
+// The caller must fill in Version.Number, Version.Parent and Probes. Export verifies every blob and compares the
+// state's digest with the manifest's; a mismatch wraps tidemill.ErrCorrupt.
+func BuildVersion(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, error) {
+	e, err := newVersionBuilder(m)
+	if err != nil {
+		return nil, err
+	}
+	if err := e.readSnapshot(ctx, b, m, 0); err != nil {
+		return nil, err
+	}
+	for i := range e.files.Tables {
+		r := e.mergedRows(i)
+		e.files.Tables[i].IDs, e.files.Tables[i].Weights = r.IDs, r.Values
+	}
+	return e.files, e.files.readGraph(ctx, b)
+}
+
+// newVersionBuilder returns an exporter whose VersionFiles are initialized from the manifest. It reads no blobs.
+func newVersionBuilder(m *Manifest) (*versionBuilder, error) {
+	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+	if m.Fence != nil {
+		return nil, tidemill.Invalid("record %d of job %s is a fence, not a snapshot", "export a snapshot", m.Number, m.Job)
+	}
+	e := &versionBuilder{digestSink: digestSink{layout: m.Layout}, examples: uint64(m.Examples), files: &VersionFiles{
+		Version: tidemill.Version{
+			Model: m.Model, Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, Cut: m.Cut.Clone(), Origins: slices.Clone(m.Origins), SpecHash: m.SpecHash,
+			Watermark: m.WatermarkMS, Examples: m.Examples, Created: m.Created, Digest: m.Digest.String(), Profile: m.Profile,
+		},
+		Spec:      m.Spec,
+		SchemaIPC: m.Schema,
+	}}
+	if !m.Spec.Label.Delay.IsZero() && len(m.Metrics) > 0 {
+		e.files.Version.Baseline, _ = m.BaselinePrediction(max(1, len(m.Spec.Label.Classes)))
+	}
+	if a := m.Spec.Optimizer.Average; a != nil {
+		e.decay, e.averaged = a.Decay, true
+	}
+	for _, t := range m.Layout.Tables {
+		if t.Lasts > 0 { // page tables come last in the layout and are not part of a version
+			break
+		}
+		if t.Average && !e.averaged {
+			return nil, missingAveragingDecayError("table", t.Name)
+		}
+		e.files.Tables = append(e.files.Tables, Frozen{TableSpec: t.TableSpec})
+		e.layered, e.wholeIDs = append(e.layered, map[int]bool{}), append(e.wholeIDs, map[int][]uint64{})
+	}
+	n := len(e.files.Tables)
+	e.old, e.whole, e.changes = make([]*sparse.Table, n), make([][]sparse.Rows, n), make([][]sparse.Rows, n)
+	for _, p := range m.Parts {
+		e.shards += len(p.Shards)
+	}
+	for _, t := range m.Layout.Tensors {
+		if t.Average && !e.averaged {
+			return nil, missingAveragingDecayError("tensor", t.Name)
+		}
+		values := make([]float32, t.Len())
+		t.Init.Fill(values, m.Spec.Seed, tidemill.Hash(t.Name), 0, 0)
+		e.files.Tensors = append(e.files.Tensors, FrozenTensor{TensorSpec: t.TensorSpec, Values: values})
+	}
+	return e, nil
+}
+
+func missingAveragingDecayError(what, name string) error {
+	return tidemill.Invalid("%s %q has averaged weights, but the spec does not configure averaging", "set optimizer.average", what, name)
+}
+
+// VerifyDigest reads a committed snapshot in full and compares its digest with the manifest's. If it finds damage, the error
+// names the blob and wraps tidemill.ErrCorrupt.
+func VerifyDigest(ctx context.Context, b *blob.Bucket, m *Manifest) error {
+	if err := m.Validate(); err != nil {
+		return err
+	}
+	s := digestSink{layout: m.Layout}
+	if err := ReadParts(ctx, b, m.Parts, m.Layout, nil, &s); err != nil {
+		return err
+	}
+	return s.compare(m)
+}
+
+// digestSink is a StateSink that computes the digest of the state.
+type digestSink struct {
+	layout Layout
+	digest Digest
+}
+
+func (s *digestSink) Rows(shard, table int, ids []uint64, rows []float32) error {
+	t := s.layout.Tables[table]
+	hash, width := tidemill.Hash(t.Name), t.Width()
+	for i, id := range ids {
+		s.digest.AddRow(hash, id, rows[i*width:(i+1)*width])
+	}
+	return nil
+}
+
+func (s *digestSink) Block(shard int, b Block) error {
+	s.digest.AddBlock(tidemill.Hash(s.layout.Tensors[b.Tensor].Name), b)
+	return nil
+}
+
+func (s *digestSink) Aux(shard int, name string, data []byte) error {
+	if name == AuxTransforms {
+		s.digest.AddAux(name, data)
+	}
+	return nil
+}
+
+func (s *digestSink) compare(m *Manifest) error {
+	if s.digest != m.Digest {
+		return fmt.Errorf("snapshot %d of job %s is %w: its state has digest %s, but its manifest has %s", m.Number, m.Job, tidemill.ErrCorrupt, s.digest, m.Digest)
+	}
+	return nil
+}
+
+// versionBuilder is a StateSink that collects the weights and transform state that serving needs.
+type versionBuilder struct {
+	digestSink
+	files    *VersionFiles
+	averaged bool
+	decay    float64
+	examples uint64
+	shards   int
+
+	pack          bool // whether weights are packed to the precision of their table
+	onlyDiffering bool // whether to omit rows that are unchanged since the earlier snapshot
+	continues     bool // whether this snapshot is known to descend from the earlier snapshot that it is compared with
+
+	// The remaining fields are indexed by table.
+	old      []*sparse.Table    // rows of each table at an earlier snapshot
+	layered  []map[int]bool     // set of shards for which only the changed rows are read
+	changes  [][]sparse.Rows    // changed rows of the shards that are not read in full, oldest first
+	whole    [][]sparse.Rows    // rows of the shards that are read in full
+	wholeIDs []map[int][]uint64 // sorted ids of each shard that is read in full; set only if rows may have been deleted (see mayHaveDeletedRows)
+}
+
+// examplesSinceAveraged returns the number of examples trained since an average was last caught up.
+func (e *versionBuilder) examplesSinceAveraged(at uint64) (uint64, error) {
+	if at > e.examples {
+		return 0, fmt.Errorf("snapshot is %w: an average was updated at example %d, but the snapshot has only %d examples", tidemill.ErrCorrupt, at, e.examples)
+	}
+	return e.examples - at, nil
+}
+
+func (e *versionBuilder) Rows(shard, table int, ids []uint64, rows []float32) error {
+	if err := e.digestSink.Rows(shard, table, ids, rows); err != nil {
+		return err
+	}
+	if table >= len(e.files.Tables) {
+		return nil
+	}
+	run, err := e.servingWeights(table, ids, rows)
+	if old := e.old[table]; err == nil && old != nil && e.onlyDiffering {
+		run = run.Differing(old)
+	}
+	if e.mayHaveDeletedRows(table) {
+		e.wholeIDs[table][shard] = append(e.wholeIDs[table][shard], ids...)
+	}
+	e.whole[table] = append(e.whole[table], run)
+	return err
+}
+
+// servingWeights returns a copy of the weights to serve, extracted from rows of a snapshot's table.
+func (e *versionBuilder) servingWeights(table int, ids []uint64, rows []float32) (sparse.Rows, error) {
+	t := &e.layout.Tables[table]
+	run, width := sparse.Rows{Dim: t.Dim, IDs: slices.Clone(ids), Values: make([]float32, len(ids)*t.Dim)}, t.Width()
+	for i := range ids {
+		row, w := rows[i*width:][:width], run.Values[i*t.Dim:][:t.Dim]
+		if !t.Average {
+			copy(w, t.Weight(row))
+			continue
+		}
+		age, err := e.examplesSinceAveraged(t.At(row))
+		if err != nil {
+			return run, err
+		}
+		AdvanceMovingAverage(w, t.Weight(row), t.AverageOf(row), e.decay, age)
+	}
+	format, _ := quant.Parse(t.Values)
+	if e.pack && !t.Average {
+		run = run.Packed(format)
+	}
+	return run, nil
+}
+
+func (e *versionBuilder) Block(shard int, b Block) error {
+	if err := e.digestSink.Block(shard, b); err != nil {
+		return err
+	}
+	dst := e.files.Tensors[b.Tensor].Values[b.Block*tidemill.BlockSize:][:len(b.Weight)]
+	if !e.layout.Tensors[b.Tensor].Average {
+		copy(dst, b.Weight)
+		return nil
+	}
+	age, err := e.examplesSinceAveraged(b.At)
+	if err != nil {
+		return err
+	}
+	AdvanceMovingAverage(dst, b.Weight, b.Average, e.decay, age)
+	return nil
+}
+
+func (e *versionBuilder) Aux(shard int, name string, data []byte) error {
+	if name == AuxTransforms {
+		if e.files.Transforms != nil {
+			return fmt.Errorf("snapshot is %w: two shards hold the state of the transforms", tidemill.ErrCorrupt)
+		}
+		e.files.Transforms = data
+	}
+	return e.digestSink.Aux(shard, name, data)
+}

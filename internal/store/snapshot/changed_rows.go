@@ -1,0 +1,300 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/quant"
+	"github.com/tidemill/tidemill/internal/compute/sparse"
+)
+
+// This file finds the rows that changed between two snapshots of a job. These rows are in those blobs of the newer
+// snapshot that were written after the older snapshot.
+
+// BuildThinVersion is like BuildVersion, but builds a thin version, whose tables are layers that versions share. If prev is a
+// stored thin version of the same lineage, the result shares its layers, and only the changes since its snapshot are
+// read. prev may be nil.
+func BuildThinVersion(ctx context.Context, b *blob.Bucket, m *Manifest, prev *VersionFiles) (*VersionFiles, error) {
+	e, err := newVersionBuilder(m)
+	if err != nil {
+		return nil, err
+	}
+	v := e.files
+	v.Thin, e.pack, e.onlyDiffering = true, true, true
+	since := int64(0)
+	if prev != nil && prev.Thin && prev.Version.Model == m.Model && prev.Version.Lineage == m.Lineage && prev.Version.SpecHash == m.SpecHash {
+		since, v.stored = prev.Version.Snapshot, prev.stored
+		for i := range min(len(v.Tables), len(prev.Tables)) {
+			if !m.Layout.Tables[i].Average { // an average changes with every example, so an averaged table is always exported in full
+				e.old[i] = prev.Tables[i].Stack
+			}
+		}
+	}
+	if err := e.readSnapshot(ctx, b, m, since); err != nil {
+		return nil, err
+	}
+	for i := range v.Tables {
+		t := &v.Tables[i]
+		if t.Stack, err = e.addChangedRowsLayer(i); err != nil {
+			return nil, fmt.Errorf("table %q of snapshot %d of job %s: %w", t.Name, m.Number, m.Job, err)
+		}
+	}
+	return v, v.readGraph(ctx, b)
+}
+
+// addChangedRowsLayer returns the table's previous layers with the changed rows as a new top layer.
+func (e *versionBuilder) addChangedRowsLayer(table int) (*sparse.Table, error) {
+	t, changes := e.old[table], e.mergedRows(table)
+	if len(changes.IDs)+len(changes.Gone) == 0 {
+		return t, nil
+	}
+	t, err := t.Push(changes, sparse.HeapAllocator{})
+	if err == nil {
+		t, err = t.Compact()
+	}
+	if err == nil && t.Below() == nil && len(t.Top().IDs) == 0 { // all rows were deleted
+		t = nil
+	}
+	return t, err
+}
+
+// RowChangesSince returns, for each served table, the rows of m that may have changed since an earlier snapshot of its
+// lineage, and the ids that were deleted. The argument old holds the tables of the version made from that earlier
+// snapshot.
+func RowChangesSince(ctx context.Context, b *blob.Bucket, m *Manifest, since int64, old []*sparse.Table) ([]sparse.Rows, error) {
+	e, err := newVersionBuilder(m)
+	if err != nil {
+		return nil, err
+	}
+	copy(e.old, old)
+	if err := e.readSnapshot(ctx, b, m, since); err != nil {
+		return nil, err
+	}
+	changes := make([]sparse.Rows, len(e.old))
+	for i := range changes {
+		changes[i] = e.mergedRows(i)
+	}
+	return changes, nil
+}
+
+// MaxChangedRowBytes returns an upper bound on the size of the table rows that changed since an earlier snapshot, as a version stores them.
+// With since 0 it bounds the size of the tables.
+func (m *Manifest) MaxChangedRowBytes(since int64) (n int64) {
+	for _, p := range m.Parts {
+		for _, info := range p.Blobs {
+			i := slices.IndexFunc(m.Layout.Tables, func(t TableLayout) bool { return t.Name == info.Table })
+			if info.Kind != KindTable || i < 0 {
+				continue
+			}
+			if t := &m.Layout.Tables[i]; t.Lasts == 0 && (since == 0 || t.Average || m.isBlobWrittenAfter(&info, since)) {
+				n += info.rowsInListedShards() * int64(8+4*t.Dim)
+			}
+		}
+	}
+	return n
+}
+
+// RowBytesByShard returns an estimate of the memory that the table rows of each shard need in a parameter server, in bytes. It errs on the
+// low side: it counts only the largest blob of each table, and no index.
+func (m *Manifest) RowBytesByShard() map[int]int64 {
+	bytes := map[int]int64{}
+	for _, p := range m.Parts {
+		for _, s := range p.Shards {
+			for _, t := range m.Layout.Tables {
+				format, _ := quant.Parse(t.Values)
+				bytes[s] += int64(p.Rows(s, t.Name)) * int64(8+4*(t.Width()-t.Dim+format.Words(t.Dim)))
+			}
+		}
+	}
+	return bytes
+}
+
+// rowsInListedShards returns the number of rows in the blob that belong to the shards listed in b.Shards.
+func (b *Blob) rowsInListedShards() (n int64) {
+	if len(b.ShardRows) == 0 {
+		return b.Rows
+	}
+	for _, rows := range b.ShardRows {
+		n += rows
+	}
+	return n
+}
+
+// isBlobWrittenAfter reports whether a blob of m was written for a later snapshot than number since.
+func (m *Manifest) isBlobWrittenAfter(info *Blob, since int64) bool {
+	digits, _, _ := strings.Cut(strings.TrimPrefix(info.Name, "jobs/"+m.Job+"/snapshot/"), "/")
+	n, ok := ParseRecordNumber(digits)
+	return !ok || n > since
+}
+
+// maxAncestors is the maximum number of manifests that descends reads.
+const maxAncestors = 1000
+
+// descendsFromSnapshot reports whether m is known to be snapshot number since or one of its descendants.
+func descendsFromSnapshot(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) (bool, error) {
+	chain, err := ManifestChain(b, m.Job)
+	if err != nil {
+		return false, err
+	}
+	for range maxAncestors {
+		if m.Number == since || m.Parent <= since {
+			return m.Number == since || m.Parent == since, nil
+		}
+		m, err = ReadManifest(ctx, chain, m.Parent)
+		if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt) {
+			break
+		} else if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// readSnapshot reads the state of snapshot m. If m descends from the earlier snapshot with the given number, it skips the table
+// blobs that the earlier snapshot already had. Otherwise it reads everything and also verifies the digest.
+func (e *versionBuilder) readSnapshot(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
+	if since > 0 {
+		ok, err := descendsFromSnapshot(ctx, b, m, since)
+		if err != nil {
+			return err
+		}
+		if ok {
+			return e.readChanges(ctx, b, m, since)
+		}
+	}
+	if err := ReadParts(ctx, b, m.Parts, m.Layout, nil, e); err != nil {
+		return err
+	}
+	return e.compare(m)
+}
+
+// readChanges reads the rows of m that changed after an earlier snapshot from which m descends. If a shard was
+// rewritten in full after that snapshot, all its rows are read.
+func (e *versionBuilder) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
+	e.continues = true
+	var changed []Blob
+	parts := slices.Clone(m.Parts)
+	for i := range parts {
+		parts[i].Blobs = nil
+		for _, info := range m.Parts[i].Blobs {
+			if info.Kind != KindTable && info.Kind != KindRemoved {
+				parts[i].Blobs = append(parts[i].Blobs, info)
+				continue
+			}
+			table := e.files.tableIndex(info.Table)
+			if table < 0 { // tables of windowed aggregates are not part of a version
+				continue
+			}
+			newer := m.Layout.Tables[table].Average || m.isBlobWrittenAfter(&info, since)
+			var whole, layered []Blob
+			for _, s := range info.Shards { // a table's blobs come oldest first
+				switch {
+				case !newer:
+					e.layered[table][s] = true
+				case e.layered[table][s]:
+					layered = AppendReusedBlobs(layered, []Blob{info}, s)
+				default:
+					whole = AppendReusedBlobs(whole, []Blob{info}, s)
+				}
+			}
+			parts[i].Blobs, changed = append(parts[i].Blobs, whole...), append(changed, layered...)
+		}
+	}
+	if err := ReadParts(ctx, b, parts, m.Layout, nil, e); err != nil {
+		return err
+	}
+	for _, info := range changed {
+		table := e.files.tableIndex(info.Table)
+		err := forEachTableBatch(ctx, b, info, m.Layout.Tables[table], func(p *decodedTableBatch) (err error) {
+			run := sparse.Rows{Dim: m.Layout.Tables[table].Dim}
+			if p.rows == nil {
+				run.Gone = slices.Clone(p.ids)
+			} else if run, err = e.servingWeights(table, p.ids, p.rows); err != nil {
+				return err
+			}
+			e.changes[table] = append(e.changes[table], run)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// forEachTableBatch verifies a table blob of a snapshot, and calls f with each record batch of the shards in info.Shards. The
+// page is reused between calls.
+func forEachTableBatch(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f func(p *decodedTableBatch) error) error {
+	l := newTableBlobLayer(info, func(ctx context.Context) ([]byte, error) { return readVerifiedBlob(ctx, b, info) })
+	var page decodedTableBatch
+	for _, shard := range info.Shards {
+		file, err := l.open(ctx, t, shard)
+		if err != nil {
+			return err
+		}
+		for _, i := range file.batches {
+			if err := file.decode(&page, i, t); err != nil {
+				return err
+			}
+			if err := f(&page); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// mergedRows returns the rows read for a table as one sorted run, together with the ids deleted since the earlier snapshot.
+func (e *versionBuilder) mergedRows(table int) sparse.Rows {
+	dim := e.files.Tables[table].Dim
+	changes := sparse.MergeSortedRuns(dim, e.changes[table], sparse.HeapAllocator{})
+	e.changes[table] = nil
+	if e.onlyDiffering {
+		changes = changes.Differing(e.old[table])
+	}
+	runs := append(e.whole[table], changes, sparse.Rows{Dim: dim, Gone: e.deletedIDs(table)})
+	e.whole[table], e.wholeIDs[table] = nil, nil
+	return sparse.MergeSortedRuns(dim, runs, sparse.HeapAllocator{})
+}
+
+// mayHaveDeletedRows reports whether rows of the earlier snapshot's table may be missing from this snapshot. If this snapshot
+// descends from the earlier one, only expiry removes rows.
+func (e *versionBuilder) mayHaveDeletedRows(table int) bool {
+	return e.old[table] != nil && (!e.continues || e.layout.Tables[table].Uses)
+}
+
+// deletedIDs returns, in ascending order, the ids of the rows that were deleted since the earlier snapshot from shards
+// that were rewritten in full.
+func (e *versionBuilder) deletedIDs(table int) (gone []uint64) {
+	old, layered := e.old[table], make([]bool, e.shards)
+	for s := range layered {
+		layered[s] = e.layered[table][s]
+	}
+	if !e.mayHaveDeletedRows(table) || !slices.Contains(layered, false) {
+		return nil
+	}
+	for _, l := range old.Layers() {
+		next := make([]int, e.shards) // for each shard, the position of the next id to compare in its sorted list (wholeIDs)
+		for _, id := range l.Top().IDs {
+			s := sparse.ShardOf(id, e.shards)
+			if layered[s] {
+				continue
+			}
+			now := e.wholeIDs[table][s]
+			for next[s] < len(now) && now[next[s]] < id {
+				next[s]++
+			}
+			if (next[s] == len(now) || now[next[s]] != id) && old.Has(id) {
+				gone = append(gone, id)
+			}
+		}
+	}
+	slices.Sort(gone)
+	return slices.Compact(gone)
+}

@@ -1,0 +1,163 @@
+package snapshot
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/sparse"
+)
+
+// Format numbers of version manifests. Older programs reject the higher ones.
+const (
+	versionFormat = 1
+	splitFormat   = 2 // a table is split across several blobs
+	ThinFormat    = 3 // tables consist of layers that are shared between versions
+)
+
+// A version's table is split into at most splitFiles blobs of at least splitBytes each. The blobs are written and read
+// concurrently. On a CPU without SHA instructions they are also hashed together.
+const (
+	splitFiles = 8
+	splitBytes = 4 << 20
+)
+
+// VersionFiles is a version of a model as serving loads it: weights only, immutable.
+type VersionFiles struct {
+	Version tidemill.Version
+	Spec    tidemill.Spec
+	// SchemaIPC is the topic's Arrow schema, an IPC stream without batches.
+	SchemaIPC  []byte
+	Tables     []Frozen       // sparse tables, in layout order
+	Tensors    []FrozenTensor // dense tensors, in layout order
+	Transforms []byte         // state of the feature transforms; empty if they have no learned state
+	Probes     Probes
+	// Graph holds the graph file that Spec refers to, if any. That file is stored separately, so WriteVersion does not
+	// write it.
+	Graph []byte
+	// Over is the number of an earlier version that replicas probably have in memory, or 0. WriteVersion also writes a
+	// delta from that version.
+	Over int64
+	// Beside holds the memory pool and pause function with which the version was read. Later work on the version should
+	// use them too. See ReadVersionInBackground.
+	Beside *Beside
+	// Thin makes WriteVersion store the tables as layers. All their rows are then in Frozen.Stack.
+	Thin bool
+
+	stored map[*sparse.Table]Layer // layers that are already in the store
+}
+
+// Frozen is a sparse table of a version.
+type Frozen struct {
+	tidemill.TableSpec
+	IDs     []uint64  // row ids; sorted after reading, but WriteVersion accepts any order
+	Weights []float32 // weights, with shape [len(IDs) × Dim]
+
+	// Gone and Held are set only if the table is an update on top of another version, and are never stored. Gone lists
+	// the ids deleted from that version, in ascending order. Held is the row count of each shard, if the table has a
+	// size limit.
+	Gone []uint64
+	Held []int64
+
+	// Stack, unless it is nil, holds the rows in place of IDs and Weights.
+	Stack *sparse.Table
+}
+
+// Rows returns the table's IDs, Weights and Gone fields as one sparse.Rows value.
+func (t *Frozen) Rows() sparse.Rows {
+	return sparse.Rows{Dim: t.Dim, IDs: t.IDs, Values: t.Weights, Gone: t.Gone}
+}
+
+// Flat returns a copy of v whose tables are not stacks of layers, but have all their rows in IDs and Weights.
+func (v *VersionFiles) Flat() *VersionFiles {
+	flat := *v
+	flat.Thin, flat.stored, flat.Tables = false, nil, slices.Clone(v.Tables)
+	for i := range flat.Tables {
+		if t := &flat.Tables[i]; t.Stack != nil {
+			r := t.Stack.Flat(t.Dim)
+			t.IDs, t.Weights, t.Stack = r.IDs, r.Values, nil
+		}
+	}
+	return &flat
+}
+
+// FrozenTensor is a dense tensor of a version.
+type FrozenTensor struct {
+	tidemill.TensorSpec
+	Values []float32 // all Len() values of the tensor
+}
+
+// Probes holds sample rows and the predictions that the version made for them when it was created. A process that loads
+// the version must reproduce these predictions. Both fields may be empty.
+type Probes struct {
+	Rows     []byte    // Arrow IPC stream of the topic's columns
+	Expected []float32 // predictions, with shape [rows × outputs]
+}
+
+// VersionManifest is the record that commits a version: the version exists once its manifest does.
+type VersionManifest struct {
+	Format  int                   `json:"format"`
+	Version tidemill.Version      `json:"version"`
+	Spec    tidemill.Spec         `json:"spec"`
+	Tables  []tidemill.TableSpec  `json:"tables"`
+	Tensors []tidemill.TensorSpec `json:"tensors"`
+	Blobs   []Blob                `json:"blobs"`
+	Delta   *Delta                `json:"delta,omitempty"` // nil if the version has no delta
+	// Layers is set if the version's tables are stored as layers that versions share (a thin version). It is ordered by
+	// table, and then oldest first.
+	Layers []Layer `json:"layers,omitempty"`
+}
+
+// Files returns the blobs that make up the version, including those that it shares with others.
+func (v *VersionManifest) Files() []Blob {
+	var files []Blob
+	for _, l := range v.Layers {
+		files = append(files, l.Blobs...)
+	}
+	return append(files, v.Blobs...)
+}
+
+// Weights returns the stored size of the version's parameters, in bytes.
+func (v *VersionManifest) Weights() int64 {
+	return v.bytesOfBlobKinds(KindTable, KindRemoved, KindDense)
+}
+
+// TableBytes returns the stored size of the version's tables, in bytes.
+func (v *VersionManifest) TableBytes() int64 { return v.bytesOfBlobKinds(KindTable, KindRemoved) }
+
+func (v *VersionManifest) bytesOfBlobKinds(kinds ...string) (sum int64) {
+	for _, b := range v.Files() {
+		if slices.Contains(kinds, b.Kind) {
+			sum += b.Bytes
+		}
+	}
+	return sum
+}
+
+// Written returns how many bytes were stored for this version alone.
+func (v *VersionManifest) Written() (sum int64) {
+	own := slices.Clone(v.Blobs)
+	if v.Delta != nil {
+		own = append(own, v.Delta.Blobs...)
+	}
+	for _, l := range v.Layers {
+		if l.Version == v.Version.Number {
+			own = append(own, l.Blobs...)
+		}
+	}
+	for _, b := range own {
+		sum += b.Bytes
+	}
+	return sum
+}
+
+// layout returns the version's tables and tensors as a Layout, for validation.
+func (v *VersionManifest) layout() Layout {
+	var l Layout
+	for _, t := range v.Tables {
+		l.Tables = append(l.Tables, TableLayout{TableSpec: t})
+	}
+	for _, t := range v.Tensors {
+		l.Tensors = append(l.Tensors, TensorLayout{TensorSpec: t})
+	}
+	return l
+}

@@ -1,0 +1,112 @@
+package wire
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/errtext"
+)
+
+// PipePrefix is the key prefix of pipes, which are jobs without a model. The records store holds each pipe's definition
+// (package pipe). The sessions store holds the lease of the process that runs it, with a PipeLeaseValue as its value.
+const PipePrefix = "pipes."
+
+// PipeLeaseValue is the value of the lease held by the process that runs a pipe. It publishes the pipe's status to other
+// processes.
+type PipeLeaseValue struct {
+	Member tidemill.Member `json:"member"`
+	// Lineage identifies the pipe record that the process is running.
+	Lineage string `json:"lineage"`
+	// Cut is the position up to which rows have been read and their output written.
+	Cut tidemill.Cut `json:"cut,omitempty"`
+	Lag []Lag        `json:"lag,omitempty"` // lag of each partition
+	// Written counts the rows appended to the target topic.
+	Written int64 `json:"written,omitempty"`
+	// Versions maps each model that the pipe calls to the version in use; 0 means the constant baseline.
+	Versions map[string]int64 `json:"versions,omitempty"`
+	// Waiting counts the rows whose labels may still arrive. Odd counts the labels that had no effect, by reason:
+	// "early", "outside" the row's time window, "late" after the row was finalized, or "lone" without a row.
+	Waiting int64            `json:"waiting,omitempty"`
+	Odd     map[string]int64 `json:"odd,omitempty"`
+	// NotNumbers counts, for each column, the values that are missing because the computed result was not a number or
+	// could not be parsed.
+	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
+	// LeftOut counts the rows that were not written, by reason. DescribeOmittedRows formats the counts.
+	LeftOut map[string]int64 `json:"left_out,omitempty"`
+	// Trouble describes why the pipe is currently stalled, or is empty.
+	Trouble string `json:"trouble,omitempty"`
+}
+
+// leftOutReasons describes the keys of PipeLeaseValue.LeftOut.
+var leftOutReasons = map[string]string{
+	"outage":  "whose labels may have been lost in an outage of the label topic (if such gaps are normal, set labels.silence)",
+	"young":   "whose label window ends after the newest event of both topics",
+	"ahead":   "whose time is far ahead of the rows that follow",
+	"late":    "that arrived too late to be joined (to wait longer, raise time.max_out_of_order)",
+	"untimed": "without a time",
+	"repeat":  "with a duplicate id",
+
+	tidemill.OtherType:   "of another type than stream.kafka.message",
+	tidemill.Unavailable: "with Debezium's placeholder for an unchanged value (" + errtext.PlaceholderRemedy + ")",
+}
+
+// DescribeOmittedRows returns a phrase for each count of PipeLeaseValue.LeftOut, such as "3 rows without a time".
+func DescribeOmittedRows(counts map[string]int64) (phrases []string) {
+	for _, reason := range slices.Sorted(maps.Keys(counts)) {
+		rows := "rows"
+		if counts[reason] == 1 {
+			rows = "row"
+		}
+		phrases = append(phrases, fmt.Sprintf("%d %s %s", counts[reason], rows, cmp.Or(leftOutReasons[reason], "("+reason+")")))
+	}
+	return phrases
+}
+
+// Lag measures how far the reader of a partition is behind the end of its log.
+type Lag struct {
+	Rows    int64   `json:"rows"`
+	Seconds float64 `json:"seconds"` // approximate age of the oldest unread row
+}
+
+// PipeOrder is a request to start a pipe.
+type PipeOrder struct {
+	SQL      []byte
+	File     string // name of the SQL file, for error messages
+	UntilEnd bool   // whether to finish at the current end of the topic
+}
+
+// PipeStatus is the status of a pipe.
+type PipeStatus struct {
+	Name          string
+	Topic, Into   string // source topic and target topic
+	Labels        string // topic in which the rows' labels arrive later; empty if there is none
+	Settles       bool   // whether the pipe copies every row of Topic to Into once its label is final
+	State, Reason string
+	SQL           string       // the statement as it was submitted
+	Cut           tidemill.Cut // position up to which rows have been read and their output written
+	Read          int64        // number of rows read from Topic
+	Written       int64        // number of rows written to Into
+	Lag           []Lag        // lag of each partition; set only while the pipe runs
+	Versions      map[string]int64
+	Waiting       int64            // number of rows whose labels may still arrive
+	Odd           map[string]int64 // labels that had no effect, by reason; see PipeLeaseValue.Odd
+	NotNumbers    map[string]int64 // missing computed values, by column; see PipeLeaseValue.NotNumbers
+	LeftOut       map[string]int64 // rows that were not written, by reason; see PipeLeaseValue.LeftOut
+	Member        string           // member that runs the pipe; empty if none does
+	Trouble       string
+	Submitted     time.Time
+
+	Within     time.Duration // maximum delay between a row and its label; 0 if Labels is empty
+	TimeColumn string        // time column of the target topic from which the label delay counts; "" if the pipe does not write it
+
+	// Step describes the columns that the pipe computes from its input alone. Unknown lists its other columns, which
+	// come from a label or a model.
+	Step    tidemill.PipeStep
+	Unknown []string
+	// Qualifies is true if the pipe filters its rows by QUALIFY, which Step does not describe.
+	Qualifies bool
+}

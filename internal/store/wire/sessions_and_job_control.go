@@ -1,0 +1,260 @@
+package wire
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+)
+
+// Session is the value of a process's session lease, which is stored under MemberPrefix.
+type Session struct {
+	tidemill.Member
+	Roles []string `json:"roles"`
+	Slots int      `json:"slots,omitempty"`
+	// Profiles lists the numeric profiles that the process's slots and shards support, fastest first. If it is empty,
+	// the process is assumed to support all.
+	Profiles []string `json:"profiles,omitempty"`
+	// Protocols are the protocol versions that the process supports; zero if it does not report them.
+	Protocols tidemill.Protocols `json:"protocols,omitzero"`
+	// Leaving is set if the process will exit once it has handed over all its work, or soon after.
+	Leaving bool `json:"leaving,omitempty"`
+	// Version is the version of the tidemill program.
+	Version string `json:"version,omitempty"`
+	// Rules is the newest edition of the job rules (tidemill.Spec.Rules) that the process supports, or 0 if it does not
+	// report one.
+	Rules int `json:"rules,omitempty"`
+	// Unreached lists the ids of members that the process needs to call but has not reached for several seconds. It may
+	// include StoreNode.
+	Unreached []string `json:"unreached,omitempty"`
+}
+
+// MayTakeOver reports whether the process can become the leader: it has the trainer role, is not leaving, and can reach
+// the object store.
+func (s *Session) MayTakeOver() bool {
+	return slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, StoreNode)
+}
+
+// SessionLeaseValue is a Session with the fields that only other nodes read.
+type SessionLeaseValue struct {
+	Session
+
+	// VersionFormat is the newest version format that the process can read; 0 means 2.
+	VersionFormat int `json:"version_format,omitempty"`
+	// Room is the memory usage of a parameter server, or nil if the process does not report it.
+	Room *ServerMemory `json:"room,omitempty"`
+	// Unloaded has the reason for each model whose serving version a replica cannot load.
+	Unloaded map[string]string `json:"unloaded,omitempty"`
+}
+
+// ServerMemory describes the memory of a parameter server, in bytes.
+type ServerMemory struct {
+	Free   int64            `json:"free"`
+	Tables map[string]int64 `json:"tables,omitempty"` // current memory size of each job's tables; small jobs are omitted
+}
+
+// Knows returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
+// Older releases report their protocols but no edition, and support at most tidemill.RulesStart. Every released node
+// reports its protocols, so a lease with neither comes from a program that embeds these packages and writes its own
+// Session. It is assumed to be of this release.
+func (s *Session) Knows() int {
+	switch {
+	case edition.IsSpecified(s.Rules):
+		return s.Rules
+	case s.Protocols.Known():
+		return tidemill.RulesStart
+	}
+	return tidemill.RulesNow
+}
+
+// JobOrder is a command for a running job. Exactly one of its fields is set.
+type JobOrder struct {
+	Pause  string // if not empty, pauses training with this reason; the job keeps its state
+	Resume *ResumeJob
+	End    *EndJob
+	Cut    bool              // if set, the job takes a snapshot now
+	Read   []tidemill.Origin // additional topic partitions for the job to read from now on
+}
+
+// Reason returns the reason given for pausing or ending the job.
+func (o *JobOrder) Reason() string {
+	if o.End != nil {
+		return o.End.Reason
+	}
+	return o.Pause
+}
+
+// ResumeJob resumes a paused job. The bad rows skipped so far are accepted.
+type ResumeJob struct {
+	MaxBadRows tidemill.BadBudget // new limit on bad rows; zero keeps the current limit
+}
+
+// EndJob ends a job permanently.
+type EndJob struct {
+	Cancel bool // if set, the job ends without a final snapshot
+	Reason string
+}
+
+// JobLive is the live status of a running job, which only the leading trainer has.
+type JobLive struct {
+	// Notices describe how the newest rows differ from the job's expectations.
+	Notices []Notice
+	Lag     []Lag // lag of each partition, measured within the last few seconds
+	// Offsets converts a position that a parameter server reports to offsets in the job's partitions. It is valid for
+	// the job generation in OffsetsOf. It is nil unless the job merges its partitions into one log (train.lanes > 0).
+	Offsets   func(tidemill.Cut) tidemill.Cut
+	OffsetsOf uint64
+	// Blocked lists pairs of nodes that cannot connect to each other, and therefore do not share the job's work.
+	Blocked []Blocked
+	// Waits describes why the job is stalled: a missing kind of node, or a response that is several seconds overdue.
+	Waits string
+	// Failures describes the steps of the job that keep failing.
+	Failures []string
+	// Workers is the number of workers that could train the job. Spent has the last report of each partition or lane.
+	Workers int
+	Spent   []WorkerTimeBreakdown
+	// OneNode is true if the job gets one server and one worker. MostWorkers is train.parallelism.
+	OneNode     bool
+	MostWorkers int
+	// Snapshot is the last snapshot that this leader has committed or rewound to, or nil if there is none yet.
+	Snapshot *SnapshotSummary
+	// DeadWaiting is the number of rows that are listed in a manifest but not yet in the dead-letter topic. DeadTrouble
+	// describes the problem that delays them.
+	DeadWaiting int
+	DeadTrouble string
+	// Shards holds the latest measurement of each shard, taken in generation ShardsOf. It is empty before the first
+	// measurement.
+	Shards   []ShardRate
+	ShardsOf uint64
+}
+
+// SnapshotSummary holds the fields of a snapshot's manifest that a job's status shows. It is immutable.
+type SnapshotSummary struct {
+	Lineage   string
+	Number    int64
+	Cut       tidemill.Cut
+	Examples  int64
+	Digest    string
+	Bad       int64
+	BadCounts map[string]int64
+	Created   time.Time
+}
+
+// SummarizeManifest returns the summary of a manifest.
+func SummarizeManifest(m *snapshot.Manifest) *SnapshotSummary {
+	return &SnapshotSummary{
+		Lineage: m.Lineage, Number: m.Number, Cut: m.Cut, Examples: m.Examples, Digest: m.Digest.String(),
+		Bad: m.Bad(), BadCounts: m.BadCounts, Created: m.Created,
+	}
+}
+
+// Notice is a warning for a job's owner about its newest rows or about how its model is learning. The job still trains
+// on the rows.
+type Notice struct {
+	Kind   string `json:"kind"`
+	Column string `json:"column"`
+	What   string `json:"what"`
+	// Share is the share of the rows or requests that are affected. Only the kinds windows and requests have it.
+	Share float64 `json:"share,omitempty"`
+}
+
+// Kinds of Bottleneck. The first three follow from the job and the cluster. The others are measured.
+const (
+	BoundOneNode = "one_node" // architecture auto stays on one node
+	BoundLanes   = "lanes"    // some workers have no lane or partition
+	BoundYoung   = "young"    // the job's rounds are still too small for its lanes
+	BoundWorkers = "workers"
+	BoundServers = "servers"
+	BoundStream  = "stream"
+)
+
+// Bottleneck names something that limits the rate at which a job trains.
+type Bottleneck struct {
+	Kind string `json:"kind"`
+	What string `json:"what"` // the cause, and the setting to change
+}
+
+// WindowParityCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica
+// computes for the same rows.
+type WindowParityCheck struct {
+	Rows   int64   `json:"rows"`   // number of rows compared
+	Column string  `json:"column"` // the column that differs most often; "" if none differs
+	Share  float64 `json:"share"`  // share of the rows in which that column differs
+}
+
+// Kinds of Notice, in addition to those of package columnstats.
+const (
+	NoticeNumber = "number" // a computed value is NaN for some rows, which may be intended
+	NoticeLoss   = "loss"   // the model diverges, or does worse than the constant baseline
+	NoticeMemory = "memory" // the job's tables are large and grow without a limit
+	NoticeAlerts = "alerts" // a job without a label raises far more alerts than its budget
+	NoticeFull   = "full"   // a table of such a job has no room for new values
+	NoticeGap    = "gap"    // live updates do not reach the replicas
+	NoticeDrift  = "drift"  // a column's distribution has changed; if no column is named, predictions have become worse
+
+	NoticeRepeats  = "repeats"  // many rows are duplicates
+	NoticeUnusable = "unusable" // the job has read rows, but could not train on any of them
+
+	NoticeWindows  = "windows"  // requests get other windowed aggregates than training
+	NoticeRequests = "requests" // requests lack a column that the topic's rows have
+	NoticeEdition  = "edition"  // training and requests differ in a way that a newer edition corrects
+)
+
+// ShardRate is the latest measurement of one shard's size and traffic.
+type ShardRate struct {
+	Shard int    `json:"shard"`
+	Owner string `json:"owner"`
+	Rows  int64  `json:"rows"` // number of parameter rows in the shard
+	// Pulled and Pushed count rows since the owner restored the shard or took it over.
+	Pulled int64 `json:"pulled"`
+	Pushed int64 `json:"pushed"`
+	// RowsPerSecond is the combined rate of pulled and pushed rows, or nil if it is not known yet.
+	RowsPerSecond *float64 `json:"rows_per_second"`
+}
+
+// StoreNode is used in place of a member id to denote the node that hosts the object store. No member has this id.
+const StoreNode = "store"
+
+// Blocked identifies a node that cannot connect to another node of the same job.
+type Blocked struct {
+	From     string `json:"from"`
+	To       string `json:"to"`
+	FromAddr string `json:"from_addr"`
+	ToAddr   string `json:"to_addr"`
+}
+
+// String describes the problem and its remedy.
+func (b Blocked) String() string {
+	if b.To == StoreNode {
+		return fmt.Sprintf("node %s (%s) cannot connect to the node that hosts the object store: open its RPC port between the two machines", b.From, b.FromAddr)
+	}
+	return fmt.Sprintf("node %s (%s) cannot connect to node %s at %s: open that port between the two machines", b.From, b.FromAddr, b.To, b.ToAddr)
+}
+
+// Trained returns the cut that a parameter server has reached, as offsets in the job's partitions, or nil if it is
+// unknown. l may be nil.
+func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
+	switch {
+	case len(a.Lanes) == 0:
+		return s.Cut
+	case l == nil || l.Offsets == nil || l.OffsetsOf != s.Generation:
+		return nil
+	}
+	return l.Offsets(s.Cut)
+}
+
+// OfInputs reports whether the notice says that requests get other inputs than training.
+func (n *Notice) OfInputs() bool {
+	return n.Kind == NoticeWindows || n.Kind == NoticeRequests || n.Kind == NoticeEdition
+}
+
+// String describes the result.
+func (c *WindowParityCheck) String() string {
+	if c.Column == "" {
+		return fmt.Sprintf("requests get the values of training, on the newest %d rows", c.Rows)
+	}
+	return fmt.Sprintf("requests get other values than training on %.1f %% of the newest %d rows, in column %s", 100*c.Share, c.Rows, c.Column)
+}

@@ -1,0 +1,412 @@
+package produce
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/internal/text/zone"
+)
+
+// Run appends cfg's input to its topic, and returns when every row is durable or at the first error. The Result is
+// valid in either case. Each append goes to one partition, and each partition keeps the order of the input.
+//
+// If the topic does not exist, Run creates it with the input's schema. Otherwise it adds the columns that the topic
+// lacks. A column of a conflicting type is an error that names the column. If a text format leaves a column's type
+// ambiguous, the topic's type is used.
+func Run(ctx context.Context, stream source.Stream, cfg Config) (Result, error) {
+	res := Result{Topic: cfg.Topic}
+	if err := cfg.validate(); err != nil {
+		return res, err
+	}
+	r := &runner{cfg: cfg, stream: stream, res: &res, began: time.Now(), knownRows: cfg.There}
+	n := max(1, len(cfg.Files))
+	for i := range n {
+		if err := r.appendInput(ctx, i); err != nil {
+			return res, err
+		}
+	}
+	return res, nil
+}
+
+// runner holds the state of one Run.
+type runner struct {
+	cfg    Config
+	stream source.Stream
+	topic  source.Topic
+	info   source.Info
+	res    *Result
+	began  time.Time
+	events bool // true if the input has no identity, so that its rows are appended without keys
+
+	in        *input
+	knownRows int64          // number of rows of this and later files that the topic already holds, according to Config.There
+	sums      bool           // true if the append keys contain checksums
+	seen      int64          // number of rows read from the current input
+	from      []progressMark // for each partition, how much of the input it held when the run began
+	at        []progressMark // for each partition, how much of the input it is known to hold now, from its last append key
+}
+
+// inferenceWait is how long the first rows of a pipe wait for more rows, which improve type inference.
+const inferenceWait = 300 * time.Millisecond
+
+// appendInput appends the i-th input to the topic.
+func (r *runner) appendInput(ctx context.Context, i int) (err error) {
+	if r.in, err = openInput(&r.cfg, i); err != nil {
+		return err
+	}
+	defer r.in.close()
+	if err := r.openTopicIfExists(ctx); err != nil {
+		return err
+	}
+	opts := r.cfg.Read
+	opts.Format = r.in.format
+	if r.in.pipe {
+		opts.Wait = inferenceWait
+	}
+	if r.topic != nil && opts.Schema == nil {
+		opts.AddTopicTypes(r.info.Schema)
+	}
+	if r.cfg.DeadLetter != nil {
+		opts.Bad = r.writeDeadLetter
+	}
+	opts.Sums, opts.Empty = true, true
+	opts.Widen, opts.Key = opts.Schema == nil && len(r.cfg.Read.Types) == 0, r.cfg.KeyColumn
+	rs, err := file.OpenRows(r.in.name, r.in.r, opts)
+	if err != nil {
+		return err
+	}
+	defer rs.Close()
+	for _, d := range slices.Concat(file.DetectedLayoutOf(rs).Warnings, r.timeZoneWarnings(rs)) {
+		if r.cfg.Warn != nil {
+			r.cfg.Warn(r.in.name, d)
+		}
+	}
+	if file.HasOnlyHeader(rs) {
+		return nil
+	}
+	r.in.addSettingsToKeyPrefix(&r.cfg, rs)
+	if _, err := newPartitioner(rs.Schema(), 1, r.cfg.KeyColumn); err != nil { // validate the key column before the topic is created
+		return err
+	}
+	// An existing topic's schema is changed only after the input has been checked against any earlier input with the
+	// same ID.
+	prepared := r.topic == nil
+	if prepared {
+		if err := r.ensureTopic(ctx, rs.Schema()); err != nil {
+			return err
+		}
+	}
+	if err := r.findResumePoint(ctx, rs, opts); err != nil {
+		return err
+	}
+	r.at, r.seen = slices.Clone(r.from), 0
+	if len(r.from) == 1 && r.from[0].row < r.knownRows {
+		r.from[0], r.at[0].row = progressMark{row: r.knownRows, number: -1}, r.knownRows
+	}
+	defer func() { r.knownRows = max(0, r.knownRows-r.seen) }()
+	schema := rs.Schema()
+	deal, err := newPartitioner(schema, len(r.from), r.cfg.KeyColumn)
+	if err != nil {
+		return err
+	}
+	for {
+		c, err := rs.Next(r.nextChunkRowCount())
+		if err == nil && c.Rows.Schema() != schema && !rows.Same(c.Rows.Schema(), schema) {
+			schema, prepared = c.Rows.Schema(), false
+			if deal, err = newPartitioner(schema, len(r.from), r.cfg.KeyColumn); err != nil {
+				c.Rows.Release()
+				return err
+			}
+		}
+		if err == io.EOF {
+			r.reportProgress(rs)
+			if err = r.checkInputNotShorter(); err == nil && !prepared {
+				err = r.ensureTopic(ctx, schema)
+			}
+			return err
+		}
+		if err != nil {
+			return err
+		}
+		if err = r.verifyRowChecksums(c); err == nil {
+			err = r.checkSameKeyColumn(deal, c)
+		}
+		if err == nil && !prepared && slices.ContainsFunc(r.from, func(m progressMark) bool { return m.row < r.seen }) {
+			prepared, err = true, r.ensureTopic(ctx, schema)
+		}
+		if err == nil {
+			err = file.SplitAroundOversizedRows(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.appendMissingRows(ctx, deal, c) }, r.handleOversizedRow)
+		}
+		c.Rows.Release()
+		if err != nil {
+			return err
+		}
+		r.reportProgress(rs)
+	}
+}
+
+// openTopicIfExists opens the topic if it exists, and refreshes r.info.
+func (r *runner) openTopicIfExists(ctx context.Context) error {
+	if r.topic == nil {
+		t, err := callWithRetry(ctx, r, func(ctx context.Context) (source.Topic, error) { return r.stream.Open(ctx, r.cfg.Topic) })
+		if errors.Is(err, tidemill.ErrNotFound) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		r.topic = t
+	}
+	return r.refreshTopicInfo(ctx)
+}
+
+func (r *runner) refreshTopicInfo(ctx context.Context) (err error) {
+	if r.info, err = callWithRetry(ctx, r, r.topic.Info); err != nil {
+		return err
+	}
+	if err := source.CheckSamePartitionCount(r.cfg.Topic, r.info.Partitions, r.cfg.Partitions); err != nil {
+		return err
+	}
+	for len(r.res.Next) < r.info.Partitions { // the topic may have gained partitions since the last refresh
+		r.res.Next = append(r.res.Next, 0)
+	}
+	return nil
+}
+
+// ensureTopic creates the topic, or extends its schema so that it can hold rows of schema.
+func (r *runner) ensureTopic(ctx context.Context, schema *arrow.Schema) error {
+	if r.topic == nil {
+		t, err := callWithRetry(ctx, r, func(ctx context.Context) (source.Topic, error) {
+			return r.stream.Create(ctx, r.cfg.Topic, r.cfg.Partitions, schema)
+		})
+		if err != nil {
+			return err
+		}
+		r.topic = t
+		if err := r.refreshTopicInfo(ctx); err != nil {
+			return err
+		}
+	}
+	// Another producer may add columns at the same time. In that case, reread the schema and retry.
+	const tries = 5
+	for try := 1; ; try++ {
+		fields, wider := append([]arrow.Field(nil), r.info.Schema.Fields()...), false
+		for _, f := range schema.Fields() {
+			at := r.info.Schema.FieldIndices(f.Name)
+			switch {
+			case len(at) == 0:
+				f.Nullable = true
+				fields = append(fields, f)
+			case f.Name != r.cfg.KeyColumn && rows.CanWiden(fields[at[0]].Type, f.Type):
+				if err := r.checkIntsFitInFloats(ctx, f.Name); err != nil {
+					return err
+				}
+				fields[at[0]].Type, wider = f.Type, true
+			}
+		}
+		want := arrow.NewSchema(fields, nil)
+		if err := rows.CheckSchemaFitsTopic(want, schema); err != nil {
+			return fmt.Errorf("topic %q, %s: %w", r.cfg.Topic, r.in.name, err)
+		}
+		if len(fields) == r.info.Schema.NumFields() && !wider {
+			return nil
+		}
+		err := r.topic.Evolve(ctx, want)
+		if err != nil && (try == tries || !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrConflict)) {
+			return err
+		}
+		if err := r.refreshTopicInfo(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// findStoredProgress finds how much of the input with the given key prefix each partition holds, and reports whether any holds
+// some. An input that was begun before the topic grew keeps its original number of partitions, because a row's
+// partition must not change between two runs. Inputs that are begun after the topic has grown have the partition count
+// in their keys.
+func (r *runner) findStoredProgress(ctx context.Context, prefix string) (begun bool, err error) {
+	sizes := append(slices.Clone(r.info.Former), r.info.Partitions)
+	for i := len(sizes) - 1; i >= 0; i-- {
+		r.in.prefix = prefix
+		if i > 0 {
+			r.in.prefix = fmt.Sprintf("%s:of=%d", prefix, sizes[i])
+		}
+		begun, err := r.readProgressMarks(ctx, sizes[i])
+		if begun || err != nil {
+			return begun, err
+		}
+	}
+	// The input is new, so it uses all partitions.
+	r.from = make([]progressMark, r.info.Partitions)
+	r.in.prefix = prefix
+	if len(sizes) > 1 {
+		r.in.prefix = fmt.Sprintf("%s:of=%d", prefix, r.info.Partitions)
+	}
+	return false, nil
+}
+
+// readProgressMarks reads how much of the input each of the first n partitions holds, and reports whether any of them holds some.
+func (r *runner) readProgressMarks(ctx context.Context, n int) (begun bool, err error) {
+	r.from = make([]progressMark, n)
+	for p := range r.from {
+		if r.from[p], err = r.lastProgressMark(ctx, p); err != nil {
+			return false, err
+		}
+		begun = begun || r.from[p].row > 0
+	}
+	return begun, nil
+}
+
+// lastProgressMark returns the mark of the input's last append key in partition p, or the zero mark if there is none.
+func (r *runner) lastProgressMark(ctx context.Context, p int) (progressMark, error) {
+	key, err := callWithRetry(ctx, r, func(ctx context.Context) (string, error) { return r.topic.LastKey(ctx, p, r.in.prefix) })
+	if err != nil || key == "" {
+		return progressMark{}, err
+	}
+	_, n, err := source.SplitAppendKey(key)
+	return r.decodeProgressMark(n), err
+}
+
+// nextChunkRowCount returns the number of rows to read for the next appends.
+func (r *runner) nextChunkRowCount() int {
+	n := r.cfg.BatchRows * r.info.Partitions
+	if r.cfg.Rate > 0 {
+		n = min(n, max(1, int(r.cfg.Rate*r.cfg.Flush.Seconds())))
+	}
+	return n
+}
+
+// callWithTimeout calls f, a request to the stream, with the limits of Config.Timeout and Config.Waiting.
+func callWithTimeout[T any](ctx context.Context, timeout time.Duration, waiting func(), f func(context.Context) (T, error)) (T, error) {
+	if waiting != nil {
+		const notice = 3 * time.Second
+		defer time.AfterFunc(notice, waiting).Stop()
+	}
+	if timeout == 0 {
+		return f(ctx)
+	}
+	within, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	got, err := f(within)
+	if err != nil && within.Err() != nil && ctx.Err() == nil {
+		err = fmt.Errorf("the stream has not answered for %v: %w", timeout, tidemill.ErrUnavailable)
+	}
+	return got, err
+}
+
+// callWithRetry calls f, a read request or a topic creation, with the limits of Config.Timeout and Config.Waiting. Such
+// requests time out sooner than appends, and the stream may only be restarting. So f is retried while the stream is
+// unavailable, until Config.Timeout.
+func callWithRetry[T any](ctx context.Context, r *runner, f func(context.Context) (T, error)) (T, error) {
+	return callWithTimeout(ctx, r.cfg.Timeout, r.cfg.Waiting, func(ctx context.Context) (T, error) {
+		for {
+			got, err := f(ctx)
+			if r.cfg.Timeout == 0 || ctx.Err() != nil || !errors.Is(err, tidemill.ErrUnavailable) {
+				return got, err
+			}
+			retry.Sleep(ctx, 200*time.Millisecond)
+		}
+	})
+}
+
+// waitForRateLimit waits until Config.Rate allows n more rows.
+func (r *runner) waitForRateLimit(ctx context.Context, n int64) error {
+	if r.cfg.Rate <= 0 {
+		return ctx.Err()
+	}
+	due := r.began.Add(time.Duration(float64(r.res.Rows+n) / r.cfg.Rate * float64(time.Second)))
+	t := time.NewTimer(time.Until(due))
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// handleOversizedRow handles a row that is too large for any append. It writes the row to Config.DeadLetter if that is set, and
+// otherwise returns the error.
+func (r *runner) handleOversizedRow(b file.BadRow) error {
+	if r.cfg.DeadLetter == nil {
+		return b.Err
+	}
+	return r.writeDeadLetter(b)
+}
+
+// writeDeadLetter writes a malformed row to Config.DeadLetter. It skips a row that an earlier run has passed, because that run has
+// already written it.
+func (r *runner) writeDeadLetter(b file.BadRow) error {
+	r.res.Bad++
+	for _, from := range r.from {
+		if b.Index < from.row {
+			return nil
+		}
+	}
+	line, err := json.Marshal(struct {
+		File   string `json:"file"`
+		Line   int    `json:"line"`
+		Column int    `json:"column,omitempty"`
+		Row    int64  `json:"row"`
+		Error  string `json:"error"`
+		Raw    string `json:"raw"`
+	}{r.in.name, b.Err.Place.Line, b.Err.Place.Column, b.Index, b.Err.What, string(b.Raw)})
+	if err != nil {
+		return fmt.Errorf("write a dead letter: %w", err)
+	}
+	if _, err := r.cfg.DeadLetter.Write(append(line, '\n')); err != nil {
+		return fmt.Errorf("write a dead letter: %w", err)
+	}
+	return nil
+}
+
+// reportProgress reports how far the run has got with the rows rs of the current input.
+func (r *runner) reportProgress(rs file.Rows) {
+	if r.cfg.Progress == nil {
+		return
+	}
+	p := Progress{Rows: r.res.Rows, Skipped: r.res.Skipped, Bad: r.res.Bad, Size: r.in.size}
+	if r.cfg.Stdin == nil {
+		p.File = r.in.name
+	}
+	if share, ok := file.SpoolReadFraction(rs); ok {
+		p.Read = int64(share * float64(p.Size))
+	} else if r.in.read != nil {
+		p.Read = *r.in.read
+	}
+	r.cfg.Progress(p)
+}
+
+// timeZoneWarnings returns a warning for each column of a text file whose times have an offset from UTC while the topic's
+// have none, or the reverse. A topic does not know the zone, so it cannot convert them.
+func (r *runner) timeZoneWarnings(rs file.Rows) (all []string) {
+	if r.topic == nil {
+		return nil
+	}
+	for _, c := range file.DetectedLayoutOf(rs).Columns {
+		own, _ := rs.Schema().FieldsByName(c.Name)
+		stored, _ := r.info.Schema.FieldsByName(c.Name)
+		if len(c.Samples) == 0 || len(own) == 0 || len(stored) == 0 || own[0].Type.ID() != arrow.TIMESTAMP || zone.IsLocalTimeColumn(own[0]) == zone.IsLocalTimeColumn(stored[0]) {
+			continue
+		}
+		what := "have an offset from UTC, and those of the topic have none"
+		if zone.IsLocalTimeColumn(own[0]) {
+			what = "have no offset from UTC, and those of the topic have one"
+		}
+		all = append(all, fmt.Sprintf("the times in column %q %s. They are stored as in UTC, which is wrong for a job with time.zone; write them as the topic's first rows did", c.Name, what))
+	}
+	return all
+}

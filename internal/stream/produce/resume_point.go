@@ -1,0 +1,152 @@
+package produce
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+)
+
+// A progressMark records how much of an input a partition holds. The number in its append key has the row count in the high
+// bits and a checksum of all earlier records in the low bits. The checksum keeps another input with as many rows from
+// being mistaken for this one. For inputs without text records, and inputs begun by an earlier release, the number is
+// just the row count.
+type progressMark struct {
+	row    int64
+	number int64 // number in the append key; -1 if the rows were skipped because of Config.There
+}
+
+// sumBits is the number of bits of a key's number that hold the checksum. That leaves 36 bits for the row count.
+const sumBits = 27
+
+func (r *runner) decodeProgressMark(number int64) progressMark {
+	if r.sums {
+		return progressMark{row: number >> sumBits, number: number}
+	}
+	return progressMark{row: number, number: number}
+}
+
+// progressMarkAfterRow returns the progress mark of a partition that holds the input up to and including row i of chunk c.
+func (r *runner) progressMarkAfterRow(c file.Chunk, i int) progressMark {
+	row := c.First + int64(i) + 1
+	if r.sums {
+		return progressMark{row: row, number: row<<sumBits | int64(c.Sums[i]&(1<<sumBits-1))}
+	}
+	return progressMark{row: row, number: row}
+}
+
+// findResumePoint determines how much of the input the topic already holds. Earlier releases identified an input by its whole
+// content or its ID, and used no checksums. An input that they began is resumed in the same way.
+func (r *runner) findResumePoint(ctx context.Context, rs file.Rows, opts file.Options) error {
+	r.sums = false
+	prefix := r.in.prefix
+	begun, err := r.findStoredProgress(ctx, prefix)
+	if begun || err != nil || file.HashThroughFirstRow(rs) == 0 {
+		return err
+	}
+	r.sums = true
+	if !r.in.hashed {
+		_, err := r.findStoredProgress(ctx, prefix+":rows")
+		return err
+	}
+	// Different files with the same beginning get consecutive numbers, and are distinguished by their checksums.
+	for n := 0; ; n++ {
+		begun, err := r.findStoredProgress(ctx, fmt.Sprintf("%s:from=%016x:%d%s", r.in.format, file.HashThroughFirstRow(rs), n, r.in.settings))
+		if !begun || err != nil {
+			return err
+		}
+		if there, err := r.continuesEarlierRun(opts); there || err != nil {
+			return err
+		}
+	}
+}
+
+// continuesEarlierRun reports whether the input file is the one that an earlier run began to append. It rereads the file as far
+// as that run got (r.from), and compares the checksums.
+func (r *runner) continuesEarlierRun(opts file.Options) (bool, error) {
+	f, err := os.Open(r.in.name)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	opts.Bad = func(file.BadRow) error { return nil }
+	rs, err := file.OpenRows(r.in.name, f, opts)
+	if err != nil {
+		return false, err
+	}
+	defer rs.Close()
+	for {
+		c, err := rs.Next(4096)
+		if errors.Is(err, io.EOF) {
+			return r.checkInputNotShorter() == nil, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		r.seen = c.First + c.Rows.NumRows()
+		err = r.verifyRowChecksums(c)
+		c.Rows.Release()
+		if err != nil || r.seen >= r.furthestAppendedInputRow() {
+			return err == nil, nil
+		}
+	}
+}
+
+// furthestAppendedInputRow returns the highest input row count among the marks of all partitions.
+func (r *runner) furthestAppendedInputRow() (row int64) {
+	for _, m := range r.from {
+		row = max(row, m.row)
+	}
+	return row
+}
+
+// verifyRowChecksums returns an error if the rows of c do not match the checksums of the rows that the topic already holds.
+func (r *runner) verifyRowChecksums(c file.Chunk) error {
+	r.seen = c.First + c.Rows.NumRows()
+	if !r.sums {
+		return nil
+	}
+	for _, m := range r.from {
+		if i := m.row - 1 - c.First; m.row > 0 && m.number >= 0 && i >= 0 && i < c.Rows.NumRows() && r.progressMarkAfterRow(c, int(i)) != m {
+			return r.differentInputError(fmt.Sprintf("its first %d rows differ", m.row))
+		}
+	}
+	return nil
+}
+
+// checkSameKeyColumn returns an error if the input was begun under this ID with another key column, because rows would then be
+// repeated or lost. It checks that the last row in each partition still belongs there.
+func (r *runner) checkSameKeyColumn(deal partitioner, c file.Chunk) error {
+	if !r.sums || r.in.hashed { // a content-based key prefix already includes the key column
+		return nil
+	}
+	for p, m := range r.from {
+		i := m.row - 1 - c.First
+		if m.row == 0 || m.number < 0 || i < 0 || i >= c.Rows.NumRows() {
+			continue
+		}
+		row := c.Rows.NewSlice(i, i+1)
+		byPart, _ := deal.partitionRows(row, m.row-1, make([]int64, len(r.from)))
+		row.Release()
+		if len(byPart[p]) == 0 {
+			return tidemill.Invalid("%s is in topic %q under this ID, partitioned by another key", "give the same --key as before, or another ID", r.in.name, r.cfg.Topic)
+		}
+	}
+	return nil
+}
+
+// checkInputNotShorter returns an error if the input has ended with fewer rows than the topic already holds from it.
+func (r *runner) checkInputNotShorter() error {
+	if most := r.furthestAppendedInputRow(); r.sums && r.seen < most && r.from[0].number >= 0 {
+		return r.differentInputError(fmt.Sprintf("it ends after %d rows, but the topic has %d of its rows", r.seen, most))
+	}
+	return nil
+}
+
+func (r *runner) differentInputError(why string) error {
+	return tidemill.Invalid("%s is not the input that is in topic %q under this ID: %s", "give it an ID of its own", r.in.name, r.cfg.Topic, why)
+}

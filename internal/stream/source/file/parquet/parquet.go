@@ -1,0 +1,127 @@
+// Package parquet reads Parquet files for package file. It is a separate package because the Parquet library is larger
+// than the rest of the program. To enable Parquet, set file.Options.Parquet to Open.
+package parquet
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/apache/arrow-go/v18/parquet"
+	pq "github.com/apache/arrow-go/v18/parquet/file"
+	"github.com/apache/arrow-go/v18/parquet/pqarrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+)
+
+// Open is a file.Opener for Parquet. It reads row groups one batch at a time. Columns get the Arrow types stored in the
+// file, or the types that correspond to their Parquet types. A damaged file is a *tidemill.InputError.
+func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rows file.Rows, err error) {
+	bad := func(err any) error {
+		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("the Parquet file is damaged: %v", err), Remedy: "write it again"}
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			rows, err = nil, bad(p)
+		}
+	}()
+	registerCodecs()
+	props := parquet.NewReaderProperties(memory.DefaultAllocator)
+	props.BufferedStreamEnabled = true // stream the data, because a row group may be as large as the file
+	f, err := pq.NewParquetReader(io.NewSectionReader(r, 0, size), pq.WithReadProps(props))
+	if err != nil {
+		return nil, bad(err)
+	}
+	a, err := pqarrow.NewFileReader(f, pqarrow.ArrowReadProperties{BatchSize: batchRows}, opts.Mem)
+	if err != nil {
+		f.Close()
+		return nil, bad(err)
+	}
+	schema, err := a.Schema()
+	if err != nil {
+		f.Close()
+		return nil, bad(err)
+	}
+	if slices.ContainsFunc(schema.Fields(), func(c arrow.Field) bool { return c.Type.ID() == arrow.DURATION }) {
+		// The library cannot read duration columns, although they are stored as integers. Only the embedded Arrow
+		// schema marks them as durations, so hide that schema.
+		for _, kv := range f.MetaData().KeyValueMetadata() {
+			if kv.Key == "ARROW:schema" {
+				kv.Key = "without"
+			}
+		}
+		if a, err = pqarrow.NewFileReader(f, pqarrow.ArrowReadProperties{BatchSize: batchRows}, opts.Mem); err == nil {
+			schema, err = a.Schema()
+		}
+		if err != nil {
+			f.Close()
+			return nil, bad(err)
+		}
+	}
+	direct, others := customColumnReaders(f, schema)
+	b := &batchReader{f: f, schema: schema, direct: direct, mem: opts.Mem, left: f.NumRows()}
+	if len(others) > 0 || len(direct) == 0 {
+		if b.r, err = a.GetRecordReader(context.Background(), others, nil); err != nil {
+			f.Close()
+			return nil, bad(err)
+		}
+	}
+	if len(direct) > 0 {
+		fields := schema.Fields()
+		for _, m := range direct {
+			fields[m.at] = m.field
+		}
+		b.schema = arrow.NewSchema(fields, nil)
+	}
+	ahead := &batchPrefetcher{BatchReader: b}
+	rows, err = file.RowsFromBatches(name, ahead, opts)
+	if err != nil {
+		ahead.Close()
+	}
+	return rows, err
+}
+
+const batchRows = 8192
+
+type batchReader struct {
+	f      *pq.Reader
+	r      pqarrow.RecordReader // reader of the other columns; nil if there are none
+	schema *arrow.Schema
+	direct []*customColumnReader // columns that this package converts itself
+	mem    memory.Allocator
+	left   int64 // number of rows left to read; used only if r is nil
+}
+
+func (b *batchReader) Schema() *arrow.Schema { return b.schema }
+
+func (b *batchReader) Read() (arrow.RecordBatch, error) {
+	if b.r == nil {
+		if b.left == 0 {
+			return nil, io.EOF
+		}
+		n := min(batchRows, b.left)
+		b.left -= n
+		return insertCustomReadColumns(array.NewRecordBatch(arrow.NewSchema(nil, nil), nil, n), b.direct, b.schema, b.mem)
+	}
+	rec, err := b.r.Read()
+	if err != nil {
+		return nil, err
+	}
+	if len(b.direct) > 0 {
+		return insertCustomReadColumns(rec, b.direct, b.schema, b.mem)
+	}
+	rec.Retain()
+	return rec, nil
+}
+
+func (b *batchReader) Close() error {
+	if b.r != nil {
+		b.r.Release()
+	}
+	return b.f.Close()
+}

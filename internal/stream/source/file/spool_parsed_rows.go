@@ -1,0 +1,248 @@
+package file
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"reflect"
+	"slices"
+	"sync"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
+)
+
+// A ParsedRowSpool keeps the parsed rows of text and Parquet files in a temporary file, for commands that check a file before they use it.
+// OpenRows returns the kept rows instead of parsing a file again, if the file is unchanged and is read with the same
+// settings. The rows are the same either way.
+//
+// A Spool takes at most an eighth of the free space in the directory for temporary files. It keeps no file that exceeds
+// this, has a malformed row or widens a column. The zero value is ready to use, and safe for concurrent use.
+type ParsedRowSpool struct {
+	mu    sync.Mutex
+	file  *os.File // nil before the first write
+	size  int64
+	limit int64 // maximum size in bytes; 0 until the first file is opened, and -1 if nothing more is kept
+	kept  map[string]*spooledFile
+}
+
+// spooledFile describes the rows of one file in a Spool.
+type spooledFile struct {
+	info     fs.FileInfo
+	settings spoolCacheKey
+	chunks   []spooledChunk
+	rows     int64
+}
+
+// spooledChunk locates a chunk in a Spool's file, where its running hashes precede its encoded rows.
+type spooledChunk struct{ at, sumBytes, bytes int64 }
+
+// spoolCacheKey holds everything apart from a file's bytes that determines its rows.
+type spoolCacheKey struct {
+	schema   *arrow.Schema
+	readings []parseSettings
+	others   []any
+}
+
+func (t *textFileRows) spoolCacheKey() spoolCacheKey {
+	d, o := t.decision, &t.opts
+	var skipped []string
+	for _, c := range o.Columns {
+		if c.Type == nil {
+			skipped = append(skipped, c.Name)
+		}
+	}
+	return spoolCacheKey{t.schema, d.readings, []any{
+		d.Format, d.Sheet, d.charset.name, d.charset.cr, d.Dialect, d.names, d.members, d.list, o.FillShort, o.Missing, o.MaxLine, skipped, d.leftOut,
+	}}
+}
+
+func (b *typedFileRows) spoolCacheKey() spoolCacheKey {
+	var columns []int
+	for _, c := range b.cols {
+		columns = append(columns, c.at)
+	}
+	return spoolCacheKey{schema: b.schema, others: []any{b.format, columns, b.plain.Fingerprint()}}
+}
+
+// givesSameRows reports whether a file that has no malformed row under s has the same rows under other.
+func (s spoolCacheKey) givesSameRows(other spoolCacheKey) bool {
+	same := func(a, b parseSettings) bool {
+		b.lossless = b.lossless || a.lossless // this setting only rejects values
+		return a == b
+	}
+	return s.schema.Equal(other.schema) && slices.EqualFunc(s.readings, other.readings, same) && reflect.DeepEqual(s.others, other.others)
+}
+
+// Close deletes the temporary file. Rows that were opened with the Spool must be closed first.
+func (s *ParsedRowSpool) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.file != nil {
+		s.file.Close()
+	}
+	s.file, s.kept, s.limit = nil, nil, -1
+}
+
+// readerSpoolState is the use of a Spool by one reader of a file. The zero value uses none.
+type readerSpoolState struct {
+	replay   *spoolReader // source of all rows; nil if the file has to be parsed
+	queue    chunkResizer // holds the rows of replay
+	recorder *spoolWriter // writes the parsed rows; nil if they are not kept
+	mem      memory.Allocator
+}
+
+// newReaderState returns the use of s by a reader of the named file. s may be nil, and info is nil unless the file is regular.
+func (s *ParsedRowSpool) newReaderState(name string, info fs.FileInfo, now spoolCacheKey, mem memory.Allocator) readerSpoolState {
+	if s == nil || info == nil {
+		return readerSpoolState{}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.kept[name]; r != nil && isFileUnchanged(r.info, info) && r.settings.givesSameRows(now) {
+		from := &spoolReader{spooledFile: r, name: name, file: s.file, decoder: rows.NewDecoder(now.schema, mem)}
+		return readerSpoolState{replay: from, queue: chunkResizer{from: from}, mem: mem}
+	}
+	if s.limit == 0 {
+		free, _, _ := diskspace.Disk(os.TempDir())
+		s.limit = free / 8
+	}
+	if s.size+info.Size() > s.limit {
+		return readerSpoolState{}
+	}
+	return readerSpoolState{recorder: &spoolWriter{spool: s, name: name, spooledFile: spooledFile{info: info, settings: now}}}
+}
+
+// next implements Rows.Next. Unless the Spool has the rows, it gets them from parse, which counts the file's good and
+// bad rows in index.
+func (s *readerSpoolState) next(limit int, parse func(limit int) (Chunk, error), index *int64) (Chunk, error) {
+	limit = max(1, limit)
+	if s.replay != nil {
+		return s.queue.next(int64(limit), s.mem)
+	}
+	c, err := parse(limit)
+	if s.recorder != nil && err == io.EOF {
+		s.recorder.finish(*index)
+	}
+	if s.recorder != nil && (err != nil || !s.recorder.add(c)) {
+		s.recorder = nil
+	}
+	return c, err
+}
+
+func isFileUnchanged(before, now fs.FileInfo) bool {
+	return os.SameFile(before, now) && before.Size() == now.Size() && before.ModTime().Equal(now.ModTime())
+}
+
+// write appends data to the temporary file, and returns its offset. After a failure the Spool keeps nothing more.
+func (s *ParsedRowSpool) write(data []byte) (at int64, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.size+int64(len(data)) > s.limit || s.create() != nil {
+		s.limit = -1
+		return 0, false
+	}
+	at = s.size
+	if _, err := s.file.WriteAt(data, at); err != nil {
+		s.limit = -1
+		return 0, false
+	}
+	s.size += int64(len(data))
+	return at, true
+}
+
+// create creates the temporary file unless it exists. The file has no name, so that it ends with the process.
+func (s *ParsedRowSpool) create() error {
+	if s.file != nil {
+		return nil
+	}
+	f, err := os.CreateTemp("", "tidemill-rows")
+	if err != nil {
+		return err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return errors.Join(err, f.Close())
+	}
+	s.file, s.kept = f, map[string]*spooledFile{}
+	return nil
+}
+
+// spoolWriter writes the chunks of one file to a Spool.
+type spoolWriter struct {
+	spooledFile
+	spool *ParsedRowSpool
+	name  string
+	buf   []byte
+}
+
+// add writes the next chunk. It returns false if the file's rows cannot be kept.
+func (r *spoolWriter) add(c Chunk) bool {
+	if c.First != r.rows || !c.Rows.Schema().Equal(r.settings.schema) {
+		return false
+	}
+	var err error
+	if r.buf, err = rows.AppendIPCMessage(append(r.buf[:0], arrow.GetBytes(c.Sums)...), c.Rows, nil); err != nil {
+		return false
+	}
+	at, ok := r.spool.write(r.buf)
+	r.chunks = append(r.chunks, spooledChunk{at: at, sumBytes: 8 * int64(len(c.Sums)), bytes: int64(len(r.buf))})
+	r.rows += c.Rows.NumRows()
+	return ok
+}
+
+// finish makes the rows available, given the number of all rows in the file, good and bad.
+func (r *spoolWriter) finish(all int64) {
+	s := r.spool
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if all == r.rows && s.kept != nil {
+		s.kept[r.name] = &r.spooledFile
+	}
+}
+
+// spoolReader is a chunkSource of the rows that a Spool keeps.
+type spoolReader struct {
+	*spooledFile
+	file    *os.File
+	name    string
+	decoder *rows.Decoder
+	done    int   // number of chunks returned
+	index   int64 // number of rows returned
+}
+
+func (r *spoolReader) next() (Chunk, error) {
+	if r.done == len(r.chunks) {
+		return Chunk{}, io.EOF
+	}
+	at := r.chunks[r.done]
+	data := make([]byte, at.bytes)
+	_, err := r.file.ReadAt(data, at.at)
+	c := Chunk{First: r.index, Sums: arrow.GetData[uint64](data[:at.sumBytes])}
+	if err == nil {
+		c.Rows, err = r.decoder.Decode(data[at.sumBytes:])
+	}
+	if err != nil { // the cause is not wrapped, because io.EOF would look like the end of the rows
+		return Chunk{}, fmt.Errorf("read the parsed rows of %s back from %s: %v; set TMPDIR to another directory", r.name, os.TempDir(), err)
+	}
+	r.done++
+	r.index += c.Rows.NumRows()
+	return c, nil
+}
+
+func (r *spoolReader) close() { r.decoder.Release() }
+
+// SpoolReadFraction returns the share of a text file's rows that rs has returned, if they come from a Spool. The file itself is then
+// read only at its beginning.
+func SpoolReadFraction(rs Rows) (share float64, ok bool) {
+	t, ok := rs.(*textFileRows)
+	if !ok || t.spooling.replay == nil {
+		return 0, false
+	}
+	r := t.spooling.replay
+	return float64(r.index) / float64(max(1, r.rows)), true
+}

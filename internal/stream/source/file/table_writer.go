@@ -1,0 +1,92 @@
+package file
+
+import (
+	"encoding/csv"
+	"io"
+	"regexp"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/ipc"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// Writer writes a table. Close finishes the table but does not close the underlying io.Writer.
+type Writer interface {
+	Write(rows arrow.RecordBatch) error
+	Close() error
+}
+
+// NewWriter returns a Writer for a table with the given schema and format. newParquet creates the writer for Parquet;
+// see package file/parquet.
+func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.Writer, *arrow.Schema) (Writer, error)) (Writer, error) {
+	switch {
+	case f == CSV:
+		c := &csvWriter{w: csv.NewWriter(w)}
+		for _, field := range schema.Fields() {
+			c.line = append(c.line, escapeFormula(field.Name))
+		}
+		return c, c.w.Write(c.line)
+	case f == Arrow:
+		return ipc.NewFileWriter(w, ipc.WithSchema(schema))
+	case f == Parquet && newParquet != nil:
+		return newParquet(w, schema)
+	}
+	return nil, tidemill.Invalid("tables cannot be written as %q", "use parquet, arrow or csv", f)
+}
+
+// csvWriter writes CSV that reads back as the same values: a null is an empty field, and times are RFC 3339. The
+// exception is text that a spreadsheet would evaluate; see escapeFormula.
+type csvWriter struct {
+	w    *csv.Writer
+	line []string
+	cell []byte
+}
+
+func (c *csvWriter) Write(rec arrow.RecordBatch) error {
+	for i := range int(rec.NumRows()) {
+		for k, col := range rec.Columns() {
+			c.line[k] = c.formatCell(col, i)
+			if !arrow.IsFloating(col.DataType().ID()) { // floats are not escaped, so that -Inf stays a number
+				c.line[k] = escapeFormula(c.line[k])
+			}
+		}
+		if err := c.w.Write(c.line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *csvWriter) formatCell(col arrow.Array, i int) string {
+	if col.IsNull(i) {
+		return ""
+	}
+	switch a := col.(type) {
+	case *array.String:
+		return a.Value(i)
+	case *array.LargeString:
+		return a.Value(i)
+	}
+	c.cell = rows.AppendJSONValue(c.cell[:0], col, i)
+	return strings.Trim(string(c.cell), `"`)
+}
+
+// signedNumber matches text that starts like a formula and that a spreadsheet reads as a number.
+var signedNumber = regexp.MustCompile(`^ *[-+]([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)? *$`)
+
+// escapeFormula puts an apostrophe before text that a spreadsheet could take for a formula. Some spreadsheets skip leading spaces.
+func escapeFormula(text string) string {
+	if s := strings.TrimLeft(text, " "); s == "" || !strings.Contains("=+-@\t\r\n", s[:1]) || signedNumber.MatchString(text) {
+		return text
+	}
+	return "'" + text
+}
+
+func (c *csvWriter) Close() error {
+	c.w.Flush()
+	return c.w.Error()
+}

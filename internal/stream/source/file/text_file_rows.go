@@ -1,0 +1,409 @@
+package file
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// recordScanner reads the records of a text format, one at a time.
+type recordScanner interface {
+	// begin reads everything before the first row. It is called once.
+	begin() error
+	// columns returns the column names, if the format states them before its rows.
+	columns() []string
+	// scan reads the next record. It returns io.EOF at the end, a *fault for a malformed record, which still counts as
+	// a row, or a read error.
+	scan() error
+	// drained reports whether the buffer is empty, so that the next scan may block.
+	drained() bool
+	// record returns the bytes of the last record and the line it began in.
+	record() (raw []byte, line int)
+	// observe adds the last record to the inference, or returns a fault if the record is malformed.
+	observe(in *typeInference) *recordError
+	// bind sets the columns that fill parses.
+	bind(cols []columnWithParser) error
+	// allFieldsEmpty reports whether the last record has several fields, all of them empty.
+	allFieldsEmpty() bool
+	// fill parses the last record into one cell per bound column.
+	fill(cells []cell) *recordError
+}
+
+// recordError describes an error in a record and its position.
+type recordError struct {
+	at     int // byte offset in the record
+	before int // number of characters before the record in its line
+	what   string
+	remedy string
+	column int  // number of the column with the invalid value, from 1; 0 if no column is at fault
+	fatal  bool // no later row can be read either
+}
+
+func (f *recordError) Error() string { return f.what }
+
+// columnWithParser is an output column with its text parser.
+type columnWithParser struct {
+	name  string
+	typ   arrow.DataType
+	parse parseFunc
+}
+
+// textFileRows implements Rows over a scanner.
+type textFileRows struct {
+	name      string
+	opts      Options
+	lines     *lineReader
+	sc        recordScanner
+	decision  *DetectedLayout
+	live      *pipeReader // nil unless the file is a pipe
+	sheet     Sheet       // nil unless the file is a workbook
+	schema    *arrow.Schema
+	cols      []columnWithParser
+	how       map[string]parseSettings
+	cells     []cell
+	build     *batchBuilder
+	index     int64        // index of the next row in the file
+	ready     bool         // whether a parsed record, valid or malformed, is waiting to be emitted
+	held      *recordError // fault of the waiting record; nil if it is valid
+	sum       uint64       // running hash of the records before the next row
+	emptyRows int          // number of pending rows with only empty fields; spreadsheets write such rows below a table
+	mayWait   bool         // whether reading may wait for the input, as for a pipe
+
+	spooling readerSpoolState
+	ahead    chunkResizer      // rows parsed in blocks, which come before the scanner's rows
+	kept     *rawRecordsToHash // receives the records instead of the running hash; nil unless this is a block's parser
+}
+
+func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
+	info := statIfRegularFile(r)
+	opts.Sums = opts.Sums || opts.Spool != nil
+	in, err := decompress(name, r, &opts)
+	if err != nil {
+		return nil, err
+	}
+	sheet, _ := in.(Sheet)
+	var live *pipeReader
+	if opts.Wait > 0 {
+		live = newPipeReader(in)
+		in = live
+		defer func() {
+			if err != nil {
+				live.Close()
+			}
+		}()
+	}
+	var (
+		sample []byte
+		whole  bool
+		d      *DetectedLayout
+	)
+	least := 2 // minimum number of lines needed for detection: a header and a row
+	if opts.NoHeader || opts.Format != CSV && opts.Format != TSV {
+		least = 1
+	}
+	for lines := opts.InferRows + 50; ; lines *= 8 { // allow for extra lines above the table
+		if sample, whole, err = readSample(in, sample, opts.Format, least, lines, opts.Wait); err != nil {
+			return nil, wrapReadError(name, err)
+		}
+		d, err = DetectFormat(name, sample, whole, opts)
+		if err == nil {
+			break
+		}
+		var short *sampleTooShortError
+		if !errors.As(err, &short) {
+			return nil, err
+		}
+		if whole || len(sample) > maxSampleBytes {
+			return nil, short.err
+		}
+		least = bytes.Count(sample, []byte{rowTerminator(opts.Format, sample)}) + 1
+	}
+	if !whole {
+		in = io.MultiReader(bytes.NewReader(sample), in)
+	} else {
+		in = bytes.NewReader(sample)
+	}
+	if sheet != nil {
+		d.Sheet, d.Warnings = sheet.Name(), slices.Concat(sheet.Notices(), d.Warnings)
+	}
+	t := &textFileRows{name: name, opts: opts, decision: d, live: live, sheet: sheet, lines: newLineReader(d.charset.reader(in), opts.MaxLine), mayWait: info == nil}
+	if err := t.begin(); err != nil {
+		return nil, err
+	}
+	t.spooling = opts.Spool.newReaderState(name, info, t.spoolCacheKey(), opts.Mem)
+	if info != nil && sheet == nil && !d.list {
+		t.ahead.from = newParallelParser(t)
+	}
+	return t, nil
+}
+
+// begin reads everything before the first row, and sets up a parser for each column that was detected.
+func (t *textFileRows) begin() (err error) {
+	name, d := t.name, t.decision
+	t.sc = d.newRecordScanner(name, t.lines, &t.opts)
+	if err := t.sc.begin(); err != nil {
+		return errorBeforeFirstRow(name, t.sc, err)
+	}
+	if t.schema, err = rows.Check(d.schema); err != nil {
+		return err
+	}
+	t.how = make(map[string]parseSettings, len(d.Columns))
+	for i, c := range d.Columns {
+		t.how[c.Name] = d.readings[i]
+	}
+	cols := make([]columnWithParser, t.schema.NumFields())
+	for i, f := range t.schema.Fields() {
+		parse := parserForType(f.Type, t.how[f.Name])
+		if parse == nil {
+			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q has type %s, which cannot be parsed from text", f.Name, f.Type), Remedy: "use a number, bool, utf8, timestamp, date or list of them"}
+		}
+		cols[i] = columnWithParser{cmp.Or(d.members[f.Name], f.Name), f.Type, parse}
+	}
+	if err := t.sc.bind(cols); err != nil {
+		return err
+	}
+	t.cols, t.cells = cols, make([]cell, len(cols))
+	t.resetBuilders()
+	return nil
+}
+
+// resetBuilders creates new builders for the current schema.
+func (t *textFileRows) resetBuilders() {
+	t.build = newBatchBuilder(t.opts.Mem, t.schema)
+}
+
+// widenColumnType is called for a value that failed to parse (f). If its column holds integers, widen changes the column to
+// float64 and parses the record again. It reports whether the value fits the new type, and undoes the change otherwise.
+// The builders must be empty.
+func (t *textFileRows) widenColumnType(f *recordError) bool {
+	i := f.column - 1
+	if !t.opts.Widen || i < 0 || t.cols[i].typ.ID() != arrow.INT64 {
+		return false
+	}
+	name := t.schema.Field(i).Name
+	if name == t.opts.Key || slices.ContainsFunc(t.opts.Columns, func(c ColumnType) bool { return c.Name == name }) {
+		return false
+	}
+	was, how := t.cols[i], t.how[name]
+	how.lossless, how.widened = true, true // the column's integers may be codes, so refuse values that would lose digits
+	t.cols[i].typ, t.cols[i].parse = arrow.PrimitiveTypes.Float64, parserForType(arrow.PrimitiveTypes.Float64, how)
+	again := t.sc.bind(t.cols)
+	if t.held = t.parseCells(); again != nil || t.held != nil && t.held.column == f.column {
+		t.cols[i], t.held = was, f
+		_ = t.sc.bind(t.cols)
+		return false
+	}
+	fields := t.schema.Fields()
+	fields[i].Type = t.cols[i].typ
+	t.schema = arrow.NewSchema(fields, nil)
+	t.build.release()
+	t.resetBuilders()
+	return true
+}
+
+// errorBeforeFirstRow converts an error that occurred before the first row into an error for the user.
+func errorBeforeFirstRow(name string, sc recordScanner, err error) error {
+	var f *recordError
+	switch {
+	case errors.Is(err, io.EOF):
+		return emptyFileError(name)
+	case errors.As(err, &f):
+		raw, line := sc.record()
+		return f.toInputError(name, raw, line)
+	}
+	return wrapReadError(name, err)
+}
+
+func wrapReadError(name string, err error) error {
+	var in *tidemill.InputError
+	if errors.As(err, &in) {
+		return err
+	}
+	return fmt.Errorf("read %s: %w", name, err)
+}
+
+// toInputError converts the fault to an error with file, line and column. raw is the record, and line is the number of its
+// first line.
+func (f *recordError) toInputError(name string, raw []byte, line int) *tidemill.InputError {
+	at := min(f.at, len(raw))
+	line += bytes.Count(raw[:at], []byte{'\n'})
+	start := bytes.LastIndexByte(raw[:at], '\n') + 1
+	column := utf8.RuneCount(raw[start:at]) + 1
+	if start == 0 {
+		column += f.before
+	}
+	return &tidemill.InputError{
+		Place:  tidemill.Place{File: name, Line: line, Column: column},
+		What:   f.what,
+		Remedy: f.remedy,
+	}
+}
+
+// HasHeader reports whether a CSV or TSV file has a header line. It returns true for all other formats.
+func HasHeader(rs Rows) bool {
+	t, ok := rs.(*textFileRows)
+	return !ok || t.decision.Dialect == nil || t.decision.Dialect.Header
+}
+
+// HasOnlyHeader reports whether the file has a header but no rows. The inferred column types are then meaningless.
+func HasOnlyHeader(rs Rows) bool {
+	t, ok := rs.(*textFileRows)
+	return ok && t.decision.Rows == 0 && t.opts.Schema == nil
+}
+
+// Schema implements Rows.
+func (t *textFileRows) Schema() *arrow.Schema { return t.schema }
+
+// Next implements Rows.
+func (t *textFileRows) Next(limit int) (Chunk, error) {
+	return t.spooling.next(limit, t.read, &t.index)
+}
+
+// read parses the next rows: in blocks as far as that is possible, and then with the scanner.
+func (t *textFileRows) read(limit int) (Chunk, error) {
+	if c, err := t.ahead.next(int64(limit), t.opts.Mem); err != io.EOF {
+		return c, err
+	}
+	return t.parseNextRows(limit)
+}
+
+// parseNextRows reads the next rows with the scanner, as Next describes.
+func (t *textFileRows) parseNextRows(limit int) (Chunk, error) {
+	first, n, size := t.index, 0, 0
+	var sums []uint64
+	for n < limit && size < maxChunkBytes {
+		if !t.ready {
+			err := t.sc.scan()
+			if err == io.EOF {
+				if n == 0 {
+					return Chunk{}, io.EOF
+				}
+				break
+			}
+			if t.held = nil; err != nil && !errors.As(err, &t.held) {
+				t.discardBufferedRows(n)
+				return Chunk{}, wrapReadError(t.name, err)
+			}
+			if t.held == nil && t.sc.allFieldsEmpty() {
+				t.emptyRows++ // an empty record counts as a row only if another row follows
+				continue
+			}
+			if t.held == nil {
+				t.held = t.parseCells()
+			}
+			t.ready = true
+		}
+		switch {
+		case t.emptyRows > 0:
+			t.emptyRows--
+			t.hashRecord(nil)
+			t.build.appendEmpty()
+		case t.held == nil:
+			t.ready = false
+			raw, _ := t.sc.record()
+			size += len(raw)
+			t.hashRecord(raw)
+			t.build.append(t.cells)
+		case n > 0:
+			return Chunk{First: first, Rows: t.build.takeBatch(), Sums: sums}, nil // first return the rows before the bad record
+		case t.widenColumnType(t.held):
+			continue
+		default:
+			t.ready = false
+			if err := t.reportBadRow(t.held); err != nil {
+				return Chunk{}, err
+			}
+			first = t.index
+			continue
+		}
+		if t.opts.Sums {
+			sums = append(sums, t.sum)
+		}
+		n++
+		t.index++
+		if t.mayWait && !t.ready && t.sc.drained() {
+			break // return the available rows instead of waiting for more from a pipe
+		}
+	}
+	return Chunk{First: first, Rows: t.build.takeBatch(), Sums: sums}, nil
+}
+
+// hashRecord adds a record to the running hash, if Options.Sums is set.
+func (t *textFileRows) hashRecord(record []byte) {
+	switch k := t.kept; {
+	case k != nil:
+		k.text = append(k.text, record...)
+		k.ends = append(k.ends, len(k.text))
+	case t.opts.Sums:
+		t.sum = xxh3.HashSeed(record, t.sum)
+	}
+}
+
+// HashThroughFirstRow returns a hash of a text file's beginning, up to and including its first row. It returns 0 for formats
+// without text records.
+func HashThroughFirstRow(rs Rows) uint64 {
+	if t, ok := rs.(*textFileRows); ok {
+		return t.decision.beginning
+	}
+	return 0
+}
+
+// parseCells parses the record into cells.
+func (t *textFileRows) parseCells() *recordError {
+	raw, _ := t.sc.record()
+	if !utf8.Valid(raw) {
+		at := 0
+		for at < len(raw) {
+			r, n := utf8.DecodeRune(raw[at:])
+			if r == utf8.RuneError && n == 1 {
+				break
+			}
+			at += n
+		}
+		return &recordError{at: at, what: "not UTF-8", remedy: "convert the file, or name its encoding with --encoding" + t.decision.charset.like}
+	}
+	return t.sc.fill(t.cells)
+}
+
+// reportBadRow counts a bad row and passes it to Options.Bad. If Options.Bad is nil, it returns the row's error.
+func (t *textFileRows) reportBadRow(f *recordError) error {
+	raw, line := t.sc.record()
+	err := f.toInputError(t.name, raw, line)
+	if t.sheet != nil {
+		errorWithSheetAndCell(err, t.sheet, f, raw, line)
+	}
+	t.hashRecord(raw)
+	t.index++
+	if t.opts.Bad == nil {
+		return err
+	}
+	return t.opts.Bad(BadRow{Index: t.index - 1, Err: err, Raw: raw})
+}
+
+// discardBufferedRows drops the n rows that are in the builder.
+func (t *textFileRows) discardBufferedRows(n int) {
+	if n > 0 {
+		t.build.takeBatch().Release()
+	}
+}
+
+// Close implements Rows.
+func (t *textFileRows) Close() error {
+	t.spooling.queue.close()
+	t.ahead.close()
+	t.build.release()
+	if t.live != nil {
+		return t.live.Close()
+	}
+	return nil
+}

@@ -1,0 +1,118 @@
+// Package frame encodes the messages that the nats and kafka drivers store. A frame holds the rows of one append as an
+// Arrow record batch. It also holds the offset of the first row, so that offsets count rows even though the broker
+// counts messages.
+//
+// The format is described in docs/format/stream-message.md.
+package frame
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// Frame is a parsed message of a partition. Its rows remain encoded in Body.
+type Frame struct {
+	First       int64  // offset of the first row
+	Rows        int64  // number of rows, from 1 to 2^32-1
+	Fingerprint uint64 // fingerprint of the schema that Body is encoded with
+	Mark        uint64 // random number that lets an append recognize its own message
+	Key         string // append key as PREFIX/NUMBER; "" if there is none
+	Body        []byte // one encapsulated Arrow record batch message
+}
+
+// Next is the offset after the last row.
+func (f Frame) Next() int64 { return f.First + f.Rows }
+
+const (
+	magic      = 'T'
+	version    = 1
+	headerSize = 40
+)
+
+// New encodes f without its first offset and checksum, which SetOffsetAndChecksum adds. The offset is not yet known when rows are
+// encoded, and may change when an append is retried. The body comes last, so a caller may append it to the result.
+func New(f Frame) []byte {
+	pad := -len(f.Key) & 7
+	b := make([]byte, headerSize, headerSize+len(f.Key)+pad+len(f.Body))
+	b[0], b[1] = magic, version
+	binary.LittleEndian.PutUint16(b[2:], uint16(len(f.Key)))
+	binary.LittleEndian.PutUint32(b[4:], uint32(f.Rows))
+	binary.LittleEndian.PutUint64(b[24:], f.Fingerprint)
+	binary.LittleEndian.PutUint64(b[32:], f.Mark)
+	b = append(b, f.Key...)
+	b = append(b, make([]byte, pad)...)
+	return append(b, f.Body...)
+}
+
+// SetOffsetAndChecksum writes the first offset and the checksum.
+func SetOffsetAndChecksum(b []byte, first int64) {
+	binary.LittleEndian.PutUint64(b[16:], uint64(first))
+	binary.LittleEndian.PutUint64(b[8:], checksum(b))
+}
+
+// checksum hashes the whole frame except the checksum field. The first 8 bytes serve as the seed.
+func checksum(b []byte) uint64 {
+	return xxh3.HashSeed(b[16:], binary.LittleEndian.Uint64(b))
+}
+
+// Parse decodes a frame written by New and SetOffsetAndChecksum. The result shares memory with b. Any other input returns
+// tidemill.ErrCorrupt.
+func Parse(b []byte) (Frame, error) {
+	f, err := parse(b)
+	if err != nil {
+		return Frame{}, fmt.Errorf("%w: message %w", tidemill.ErrCorrupt, err)
+	}
+	return f, nil
+}
+
+func parse(b []byte) (f Frame, err error) {
+	if len(b) < headerSize {
+		return f, fmt.Errorf("has %d bytes, fewer than its header", len(b))
+	}
+	if b[0] != magic || b[1] != version {
+		return f, fmt.Errorf("has an unknown format (kind %#x, version %d)", b[0], b[1])
+	}
+	if checksum(b) != binary.LittleEndian.Uint64(b[8:]) {
+		return f, errors.New("does not match its checksum")
+	}
+	n := int(binary.LittleEndian.Uint16(b[2:]))
+	f = Frame{
+		Rows:        int64(binary.LittleEndian.Uint32(b[4:])),
+		First:       int64(binary.LittleEndian.Uint64(b[16:])),
+		Fingerprint: binary.LittleEndian.Uint64(b[24:]),
+		Mark:        binary.LittleEndian.Uint64(b[32:]),
+	}
+	end := headerSize + n + (-n & 7)
+	if n > source.MaxKeyLength || end > len(b) {
+		return f, fmt.Errorf("has a key of %d bytes", n)
+	}
+	if f.Rows == 0 || f.First < 0 || f.First > 1<<62 {
+		return f, fmt.Errorf("has %d rows from offset %d", f.Rows, f.First)
+	}
+	f.Key = string(b[headerSize : headerSize+n])
+	if f.Key != "" {
+		if _, _, err := source.SplitAppendKey(f.Key); err != nil {
+			return f, err
+		}
+	}
+	f.Body = b[end:]
+	return f, nil
+}
+
+// OffsetsOfCorruptFrame returns the offset range stated in the header of a frame whose checksum does not match. ok is false if the
+// header is implausible. The range may itself be damaged, so callers should prefer the first offset of the next frame,
+// if there is one.
+func OffsetsOfCorruptFrame(b []byte) (first, next int64, ok bool) {
+	if len(b) < headerSize || b[0] != magic || b[1] != version {
+		return 0, 0, false
+	}
+	first, n := int64(binary.LittleEndian.Uint64(b[16:])), int64(binary.LittleEndian.Uint32(b[4:]))
+	// Every column takes at least one bit per row.
+	return first, first + n, n > 0 && first >= 0 && first < 1<<62 && n <= 8*int64(len(b))
+}

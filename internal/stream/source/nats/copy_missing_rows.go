@@ -1,0 +1,225 @@
+package nats
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/frame"
+)
+
+// PartitionDiff describes the rows of a partition that one copy of a stream has and another copy lacks.
+type PartitionDiff struct {
+	Topic     string           `json:"topic"`
+	Partition int              `json:"partition"`
+	Offsets   []tidemill.Range `json:"offsets"` // offsets of the rows in the copy that has them
+	Rows      int64            `json:"rows"`
+	From      time.Time        `json:"from"` // From and To are the append times of the first and the last row
+	To        time.Time        `json:"to"`
+	Inputs    []string         `json:"inputs,omitempty"` // input IDs (append key prefixes) of the rows, at most 20
+}
+
+// RowsMissingFrom lists the rows that s has and the other stream lacks. One of the two streams is a copy of the other, and they
+// have diverged since. Derived rows, such as dead letters and the output of pipes, are omitted because jobs recreate
+// them.
+func (s *Stream) RowsMissingFrom(ctx context.Context, other *Stream) ([]PartitionDiff, error) {
+	var all []PartitionDiff
+	err := s.forEachMissingMessage(ctx, other, func(p *partition, _ *topic, m storedMessage) error {
+		if n := len(all); n == 0 || all[n-1].Topic != p.t.name || all[n-1].Partition != p.p {
+			all = append(all, PartitionDiff{Topic: p.t.name, Partition: p.p, From: m.time})
+		}
+		a := &all[len(all)-1]
+		a.Rows, a.To = a.Rows+m.Rows, m.time
+		if n := len(a.Offsets); n > 0 && a.Offsets[n-1].Next == m.First {
+			a.Offsets[n-1].Next = m.Next()
+		} else {
+			a.Offsets = append(a.Offsets, tidemill.Range{First: m.First, Next: m.Next()})
+		}
+		if id, _, err := source.SplitAppendKey(m.Key); err == nil && !slices.Contains(a.Inputs, id) && len(a.Inputs) < 20 {
+			a.Inputs = append(a.Inputs, id)
+		}
+		return nil
+	})
+	return all, err
+}
+
+// CopyMissingRows copies the rows that s has and the other stream lacks, as listed by Stream.RowsMissingFrom, to the other stream. It
+// returns their number. It is idempotent: repeated calls copy each row only once.
+func (s *Stream) CopyMissingRows(ctx context.Context, other *Stream) (n int64, err error) {
+	decoders := map[string]frame.TopicDecoder{}
+	defer func() {
+		for _, d := range decoders {
+			d.Release()
+		}
+	}()
+	err = s.forEachMissingMessage(ctx, other, func(p *partition, to *topic, m storedMessage) error {
+		d, ok := decoders[p.t.name]
+		if !ok {
+			d = frame.NewTopicDecoder(p.t.schemaByFingerprint, s.cfg.Mem)
+			decoders[p.t.name] = d
+		}
+		rs, err := d.Rows(ctx, m.Frame)
+		if err != nil {
+			return err
+		}
+		defer rs.Release()
+		if to == nil {
+			made, err := other.Create(ctx, p.t.name, len(p.t.partitions()), p.t.schema())
+			if err != nil {
+				return err
+			}
+			to = made.(*topic)
+		}
+		err = to.Evolve(ctx, p.t.schema())
+		if err == nil && p.p >= len(to.partitions()) {
+			err = to.Grow(ctx, len(p.t.partitions()))
+		}
+		if err != nil {
+			return err
+		}
+		n += m.Rows
+		_, err = source.AppendWithWriteHeader(ctx, to, p.p, rs, m.appendKeyForCopy(p), source.DecodeWriteHeader(m.write, m.Rows))
+		return err
+	})
+	return n, err
+}
+
+// appendKeyForCopy returns the append key for copying the message to another stream. It is the message's own key, or a key
+// derived from its position if it has none.
+func (m storedMessage) appendKeyForCopy(p *partition) string {
+	if m.Key != "" {
+		return m.Key
+	}
+	return source.FormatAppendKey(fmt.Sprintf("copy:%s/%d", p.t.identity, p.p), m.First+1)
+}
+
+// forEachMissingMessage calls f, in order, with each message that the other stream lacks. It also passes that stream's topic of the
+// same name, or nil if there is none.
+func (s *Stream) forEachMissingMessage(ctx context.Context, other *Stream, f func(p *partition, to *topic, m storedMessage) error) error {
+	names, err := s.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if strings.HasSuffix(name, ".dead") || strings.Contains(name, ".replay-") {
+			continue
+		}
+		opened, err := s.Open(ctx, name)
+		if err != nil {
+			return err
+		}
+		own := opened.(*topic)
+		var to *topic
+		there, err := other.Open(ctx, name)
+		switch {
+		case err == nil:
+			to = there.(*topic)
+		case !errors.Is(err, tidemill.ErrNotFound):
+			return err
+		}
+		for i, p := range own.partitions() {
+			var q *partition
+			if to != nil && i < len(to.partitions()) {
+				q = to.partitions()[i]
+			}
+			if err := p.forEachMissingMessage(ctx, q, func(m storedMessage) error { return f(p, to, m) }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// forEachMissingMessage calls f with each message of p that q lacks. q is the same partition in the other stream, or nil if it does not
+// exist.
+func (p *partition) forEachMissingMessage(ctx context.Context, q *partition, f func(storedMessage) error) error {
+	st, err := p.fetchStreamState(ctx)
+	if err != nil {
+		return err
+	}
+	from := st.FirstSeq
+	if q != nil && p.t.identity == q.t.identity {
+		if from, err = p.firstDifferingSeq(ctx, q, st); err != nil {
+			return err
+		}
+	}
+	for seq := from; seq <= st.LastSeq; {
+		m, err := p.firstMessageFromSeq(ctx, seq)
+		if errors.Is(err, errNone) {
+			return nil
+		}
+		seq = max(seq, m.seq) + 1
+		if errors.Is(err, tidemill.ErrCorrupt) {
+			continue // a corrupt message has no rows to copy
+		}
+		if err != nil {
+			return err
+		}
+		if strings.HasPrefix(m.Key, "pipe:") {
+			continue
+		}
+		has, err := q.hasAppendKey(ctx, m.appendKeyForCopy(p))
+		if err != nil {
+			return err
+		}
+		if !has {
+			if err := f(m); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// hasAppendKey reports whether the partition has an append with this key, or with a later key of the same prefix.
+func (p *partition) hasAppendKey(ctx context.Context, key string) (bool, error) {
+	if p == nil {
+		return false, nil
+	}
+	prefix, number, err := source.SplitAppendKey(key)
+	if err != nil {
+		return false, err
+	}
+	last, err := p.readLastAppendKey(ctx, prefix)
+	return err == nil && last.number >= number, err
+}
+
+// firstDifferingSeq returns the first sequence at which q has a different message from p, or no message. st is the state of p.
+// Messages that q has purged from its beginning count as equal.
+func (p *partition) firstDifferingSeq(ctx context.Context, q *partition, st jetstream.StreamState) (uint64, error) {
+	there, err := q.fetchStreamState(ctx)
+	if err != nil {
+		return 0, err
+	}
+	low, high := max(st.FirstSeq, there.FirstSeq), min(st.LastSeq, there.LastSeq)+1
+	if low >= high {
+		if there.FirstSeq > st.LastSeq {
+			return math.MaxInt64, nil // q has already purged all of p's sequences, so nothing differs
+		}
+		return max(low, 1), nil
+	}
+	for low < high { // invariant: the logs are equal below low and differ at high
+		mid := low + (high-low)/2
+		a, aerr := p.firstMessageFromSeq(ctx, mid)
+		b, berr := q.firstMessageFromSeq(ctx, mid)
+		for _, err := range []error{aerr, berr} {
+			if err != nil && !errors.Is(err, tidemill.ErrCorrupt) && !errors.Is(err, errNone) {
+				return 0, err
+			}
+		}
+		if a.seq == b.seq && a.Mark == b.Mark && a.First == b.First {
+			low = mid + 1
+		} else {
+			high = mid
+		}
+	}
+	return low, nil
+}

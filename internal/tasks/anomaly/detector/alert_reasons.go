@@ -1,0 +1,236 @@
+package detector
+
+import (
+	"cmp"
+	"encoding/json"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// Kind names the largest term of a feature's contribution.
+type Kind uint8
+
+// The kinds of reasons.
+const (
+	RareCombination Kind = iota
+	High
+	Low
+	New
+	UnusualForKey
+)
+
+var kindNames = [...]string{"rare combination", "high", "low", "new", "unusual for key"}
+
+func (k Kind) String() string { return kindNames[k] }
+
+// FeatureContribution is the contribution of one feature to a score.
+type FeatureContribution struct {
+	Score float64
+	Kind  Kind
+}
+
+// AlertCause is a column with the kind of reason that it gives.
+type AlertCause struct {
+	Column string `json:"column"`
+	Part   string `json:"part,omitempty"` // the part of a time, such as half_hour
+	Reason string `json:"reason"`
+}
+
+// DecodeAlertCause decodes engine.Finding.Reason. ok is false if the job has no such feature.
+func DecodeAlertCause(s *tidemill.Spec, reason int) (c AlertCause, ok bool) {
+	j := reason / len(kindNames)
+	if reason < 0 || j >= len(s.Features) {
+		return c, false
+	}
+	return alertCauseOfFeature(&s.Features[j], Kind(reason%len(kindNames))), true
+}
+
+func alertCauseOfFeature(f *tidemill.FeatureSpec, k Kind) AlertCause {
+	return AlertCause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
+}
+
+// ReasonColumn returns the name under which a feature appears in reasons: that of its column, or its own for a cross.
+func ReasonColumn(f *tidemill.FeatureSpec) string { return cmp.Or(f.Column, f.Name) }
+
+// displayName names the column, or its part of a time.
+func (c AlertCause) displayName() string {
+	switch c.Part {
+	case "":
+		return c.Column
+	case tidemill.PartHalfHour:
+		return "the hour of " + c.Column
+	}
+	return "the " + c.Part + " of " + c.Column
+}
+
+// String returns a phrase such as "country: unusual for key".
+func (c AlertCause) String() string { return c.displayName() + ": " + c.Reason }
+
+// AlertReason is one entry of the output why.
+type AlertReason struct {
+	AlertCause
+	Value        json.RawMessage `json:"value"`
+	Contribution float64         `json:"contribution"`
+}
+
+// maxReasons is the number of reasons that a row gets at most.
+const maxReasons = 3
+
+// AlertExplainer gives the reasons for the batch that a Stepper has last scored.
+type AlertExplainer struct {
+	step    *Stepper
+	columns []arrow.Array // the values of each feature, and then of each column of the key; nil for a cross
+	order   []int
+}
+
+// Explain returns the AlertExplainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller
+// releases the result.
+func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*AlertExplainer, error) {
+	e, computed := &AlertExplainer{step: s}, plan.Computed()
+	for _, f := range feature.WithSeriesFeatures(s.m.spec) {
+		var column arrow.Array
+		at := rows.Schema().FieldIndices(f.Column)
+		switch {
+		case slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == f.Column }):
+			var err error
+			if column, err = plan.Compute(rows, f.Column); err != nil {
+				e.Release()
+				return nil, err
+			}
+		case f.Column != "" && len(at) > 0:
+			column = rows.Column(at[0])
+			column.Retain()
+		}
+		e.columns = append(e.columns, column)
+	}
+	return e, nil
+}
+
+// Release frees the AlertExplainer's columns.
+func (e *AlertExplainer) Release() {
+	for _, c := range e.columns {
+		if c != nil {
+			c.Release()
+		}
+	}
+}
+
+// appendColumnJSON appends the JSON of one of e.columns in row i.
+func (e *AlertExplainer) appendColumnJSON(dst []byte, column, i int) []byte {
+	if e.columns[column] == nil {
+		return append(dst, "null"...)
+	}
+	return rows.AppendJSONValue(dst, e.columns[column], i)
+}
+
+// topContributors returns the features with the largest positive contributions to the score of row i, the largest first.
+func (e *AlertExplainer) topContributors(i int) []int {
+	const least = 0.0005 // smaller contributions would be written as 0
+	terms := e.step.FeatureContributions(i)
+	e.order = e.order[:0]
+	for j, t := range terms {
+		if t.Score >= least {
+			e.order = append(e.order, j)
+		}
+	}
+	slices.SortStableFunc(e.order, func(a, b int) int { return cmp.Compare(terms[b].Score, terms[a].Score) })
+	return e.order[:min(len(e.order), maxReasons)]
+}
+
+// AppendReasonsJSON appends the reasons of row i as a JSON list. It is several times as fast as package json.
+func (e *AlertExplainer) AppendReasonsJSON(dst []byte, i int) []byte {
+	dst = append(dst, '[')
+	for k, j := range e.topContributors(i) {
+		if k > 0 {
+			dst = append(dst, ',')
+		}
+		term := e.step.FeatureContributions(i)[j]
+		dst = append(dst, e.step.m.inputs[j].opening...)
+		dst = append(e.appendColumnJSON(append(dst, `,"value":`...), j, i), `,"reason":"`...)
+		dst = append(append(dst, term.Kind.String()...), `","contribution":`...)
+		dst = append(strconv.AppendFloat(dst, math.Round(1000*term.Score)/1000, 'f', -1, 64), '}')
+	}
+	return append(dst, ']')
+}
+
+// reasonJSONPrefix returns the beginning of a feature's entry in the output why: an open JSON object with its column and part.
+func reasonJSONPrefix(f *tidemill.FeatureSpec) []byte {
+	text, _ := json.Marshal(struct { // strings always marshal
+		Column string `json:"column"`
+		Part   string `json:"part,omitempty"`
+	}{ReasonColumn(f), f.Part})
+	return text[:len(text)-1]
+}
+
+// Key describes the key of row i, such as: user "u114". It is empty in a job without a key.
+func (e *AlertExplainer) Key(i int) string {
+	var key []string
+	for k, name := range e.step.m.spec.Anomalies.By {
+		key = append(key, name+" "+formatJSONValue(e.appendColumnJSON(nil, len(e.step.m.inputs)+k, i)))
+	}
+	return strings.Join(key, " and ")
+}
+
+// DescribeReasons returns the main reasons in the output why as a sentence, such as: country "br" is unusual for user "u114". key
+// describes the row's key, or is empty.
+func DescribeReasons(why []byte, key string) string {
+	const minor = 0.25 // reasons below this share of the largest are left out
+	var reasons []AlertReason
+	if json.Unmarshal(why, &reasons) != nil {
+		return string(why)
+	}
+	var clauses []string
+	for _, kind := range distinctReasonKinds(reasons) {
+		var subjects []string
+		for _, r := range reasons {
+			if r.Reason == kind && r.Contribution >= minor*reasons[0].Contribution {
+				subjects = append(subjects, r.displayName()+" "+formatJSONValue(r.Value))
+			}
+		}
+		if subjects == nil {
+			continue
+		}
+		verb := " is "
+		if len(subjects) > 1 {
+			verb = " are "
+		}
+		switch kind {
+		case RareCombination.String():
+			kind = "rare in such a row"
+		case UnusualForKey.String():
+			kind = "unusual for " + cmp.Or(key, "its key")
+		}
+		clauses = append(clauses, strings.Join(subjects, " and ")+verb+kind)
+	}
+	return cmp.Or(strings.Join(clauses, "; "), "nothing is unusual")
+}
+
+func distinctReasonKinds(reasons []AlertReason) (kinds []string) {
+	for _, r := range reasons {
+		if !slices.Contains(kinds, r.Reason) {
+			kinds = append(kinds, r.Reason)
+		}
+	}
+	return kinds
+}
+
+// formatJSONValue formats a JSON value for a sentence.
+func formatJSONValue(value json.RawMessage) string {
+	const most = 60
+	text := []rune(string(value))
+	switch {
+	case string(value) == "null":
+		return "(missing)"
+	case len(text) > most:
+		return string(text[:most]) + "…"
+	}
+	return string(text)
+}

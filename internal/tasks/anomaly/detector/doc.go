@@ -1,0 +1,10 @@
+// Package detector is the engine of a job without a label. It counts what the rows usually hold, and scores how unusual each
+// row is. docs/design/anomalies.md has the formulas and their reasons.
+//
+// Each feature adds four terms to the score: how rare its value is together with other features' values, how far a number
+// lies from the median, whether the value was hardly ever seen, and whether it is less likely for the row's key than for
+// all rows. A histogram of recent scores turns a score into its tail, the share of rows that score as high.
+//
+// The counts of values are rows of tables with the rule engine.DecayingCountRule. All other state is one engine.Learned. A batch is
+// scored first and counted afterwards.
+package detector
