@@ -106,7 +106,7 @@ func (s *Spec) SameTask(o *Spec) bool {
 	if s.Label.MaxClasses+o.Label.MaxClasses > 0 && slices.Equal(s.Label.Classes[:n], label.Classes[:n]) {
 		label.Classes = s.Label.Classes
 	}
-	return s.HasLabel() == o.HasLabel() && s.Stream.Topic == o.Stream.Topic && s.Stream.Kafka.readsSameRows(o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
+	return s.Stream.Topic == o.Stream.Topic && s.Stream.Kafka.readsSameRows(o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
 		s.Weight == o.Weight && s.Where == o.Where
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/modelkind"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -161,7 +162,7 @@ func (svc *Service) storeImportedVersion(ctx context.Context, o *Import, v *snap
 	if err != nil {
 		return err
 	}
-	out.NoLabel = !v.Spec.HasLabel()
+	out.NoLabel = !task.Gate.In(&v.Spec)
 	if rec != nil && rec.Constant == nil && !out.NoLabel {
 		out.Against = rec.Version
 	}
@@ -245,8 +246,8 @@ func (svc *Service) resolveImportSpec(ctx context.Context, o *Import) (*tidemill
 		return nil, nil, err
 	case o.Topic == "" && o.Label == "" && was == nil:
 		return nil, nil, tidemill.Invalid("model %q has no version yet", "name the topic and the label's column for a new one: --topic TOPIC --label COLUMN", o.Model)
-	case was != nil && !was.HasLabel():
-		return nil, nil, tidemill.Invalid("model %q has no label on which %s could be compared with it", "import it under a new name, with --topic and --label", o.Model, o.File)
+	case was != nil && !task.Imports.In(was):
+		return nil, nil, task.Imports.Check(was, "model "+o.Model)
 	case o.Topic == "" && o.Label == "":
 		base = was
 	case was != nil:

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/tasks"
 )
 
 const (
@@ -30,8 +31,8 @@ const (
 // the features of its origin, if those were inferred for the same label.
 func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 	svc, doc, topic, info := j.svc, j.doc, j.topic, j.info
-	if !doc.Spec.HasLabel() {
-		return j.chooseAnomalyFeatures(ctx)
+	if own, ok := tasks.Of(doc.Spec).(tasks.FeatureInferrer); ok {
+		return own.InferFeatures(ctx, j.forInference())
 	}
 	if !doc.Open() {
 		return nil
@@ -57,7 +58,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 				if !doc.Says("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
 					s.Rules = was.Rules
 				}
-				inheritDerivedColumns(s, was)
+				autospec.InheritDerivedColumns(s, was)
 				if !doc.Says("series") && s.Label.Delay.Time > 0 {
 					s.Series = was.Series
 				}
@@ -97,7 +98,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 			return err
 		}
 		if needsEventTime(s) && s.Time.Column == "" {
-			if s.Time.Column, err = j.inferTimeColumn(ctx, *s); err != nil {
+			if s.Time.Column, err = j.forInference().InferTimeColumn(ctx, *s); err != nil {
 				return err
 			}
 		}
@@ -144,24 +145,6 @@ func (j *pendingJob) sampleForFeatureInference(ctx context.Context) (sample auto
 	return sample, errors.Join(err, broken)
 }
 
-// inheritDerivedColumns copies to s the windowed aggregates and computed columns of the job whose features s reuses. was is
-// that job's spec.
-func inheritDerivedColumns(s, was *tidemill.Spec) {
-	windows := !s.Remembers() && was.Remembers()
-	if windows {
-		column := s.Time.Column
-		s.Time = was.Time
-		s.Time.Column = cmp.Or(was.Time.Column, column)
-	}
-	for _, m := range was.Columns {
-		read := slices.ContainsFunc(was.Features, func(f tidemill.FeatureSpec) bool { return f.Column == m.Name })
-		has := slices.ContainsFunc(s.Columns, func(o tidemill.MemorySpec) bool { return o.Name == m.Name })
-		if !has && (m.Expr == "" && windows || m.Expr != "" && read) {
-			s.Columns = append(s.Columns, m)
-		}
-	}
-}
-
 // sampleTopicRows calls f with up to n rows from several places of the job's topic. The merged log counts as partition 0.
 func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, n int64, f func(partition int, rec arrow.RecordBatch)) (err error) {
 	if !merged.UsesTimeOrder(s) || j.info.Partitions == 1 {
@@ -172,4 +155,24 @@ func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, n in
 		return err
 	}
 	return merged.SampleRows(ctx, j.topic, j.info, &ordered, n, f)
+}
+
+// forInference returns the job as packages autospec and tasks see it.
+func (j *pendingJob) forInference() *autospec.Job {
+	job := &autospec.Job{
+		Doc: j.doc, Info: j.info, DelayKnown: j.isLabelDelayKnown(), Note: j.addUserNote,
+		Sample: j.sampleForFeatureInference, SpreadRows: j.sampleRowsForFeatureTrial,
+		FirstRows: func(ctx context.Context, s *tidemill.Spec, n int64) ([]arrow.RecordBatch, error) {
+			return readFirstTopicRows(ctx, s, j.topic, j.info, n)
+		},
+		Rises: func(ctx context.Context, s tidemill.Spec, column string) (bool, error) {
+			s.Time.Column = column
+			name, err := merged.Column(ctx, &s, j.topic, j.info)
+			return name != "", err
+		},
+	}
+	if j.origin != nil {
+		job.Origin = &j.origin.Spec
+	}
+	return job
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -14,7 +15,7 @@ import (
 func (j *pendingJob) inferLabelTypeIfMissing(ctx context.Context) error {
 	doc := j.doc
 	l := &doc.Spec.Label
-	if doc.Open() || !doc.Spec.HasLabel() || !autospec.NeedsLabelInference(doc) {
+	if doc.Open() || !task.Label.In(doc.Spec) || !autospec.NeedsLabelInference(doc) {
 		return nil
 	}
 	if j.origin != nil {

@@ -6,10 +6,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/merged"
-	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -49,7 +48,7 @@ func (svc *Service) labelDelayOfTopic(ctx context.Context, s *tidemill.StreamSpe
 func (j *pendingJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 	doc, implied := j.doc, j.join
 	switch {
-	case !doc.Spec.HasLabel():
+	case !task.Label.In(doc.Spec):
 		return nil
 	case j.host != nil && edition.LabelDelay.In(j.host.Rules):
 		implied = impliedLabelDelay{j.host.Label.Delay, j.host.Time.Column, "that of model " + j.rivalOf}
@@ -85,21 +84,6 @@ func (j *pendingJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 	return nil
 }
 
-// inferTimeColumn returns the first time column by which the topic is sorted, or "". The features of s must have been
-// inferred.
-func (j *pendingJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, error) {
-	for _, u := range s.Choice.Columns {
-		if !autospec.MayBeEventTime(u) {
-			continue
-		}
-		s.Time.Column = u.Name
-		if name, err := merged.Column(ctx, &s, j.topic, j.info); name != "" || err != nil {
-			return name, err
-		}
-	}
-	return "", nil
-}
-
 // topicColumn looks up a column name without regard to case. It returns the topic's spelling, or "" if the topic has no
 // such column.
 func (j *pendingJob) topicColumn(name string) string {
@@ -119,7 +103,7 @@ func (j *pendingJob) effectiveEdition() int {
 // specYAML returns a job's spec as YAML. If the job has no label delay although a label join would imply one, the YAML
 // states a delay of 0 explicitly.
 func (svc *Service) specYAML(ctx context.Context, s *tidemill.Spec) ([]byte, error) {
-	if !s.HasLabel() || !s.Label.Delay.IsZero() || !edition.LabelDelay.In(s.Rules) {
+	if !task.Label.In(s) || !s.Label.Delay.IsZero() || !edition.LabelDelay.In(s.Rules) {
 		return spec.Write(s), nil
 	}
 	implied, err := svc.labelDelayOfTopic(ctx, &s.Stream)

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/model/modelkind"
 	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -115,8 +116,8 @@ func exportedVersionForSchema(ctx context.Context, data []byte, i *Import, schem
 	switch {
 	case err != nil:
 		return nil, err
-	case !v.Spec.HasLabel():
-		return nil, tidemill.Invalid("the exported model has no label, and so no loss", "measure it with tidemill evaluate")
+	case !task.Backtests.In(&v.Spec):
+		return nil, task.Backtests.Check(&v.Spec, "the exported model")
 	case i.Label != "" && i.Label != v.Spec.Label.Column:
 		return nil, tidemill.Invalid("the exported model predicts column %s, not %s", "leave --label out", v.Spec.Label.Column, i.Label)
 	}

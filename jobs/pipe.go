@@ -85,7 +85,7 @@ func (j *pendingJob) setWindowSourceBeforeJoin(ctx context.Context) error {
 	}
 	steps, notes, err := j.svc.pipesForReplicaWindows(ctx, s, j.info.Schema)
 	if err != nil {
-		return locateErrorAtSpecKey(j.doc, "columns", err)
+		return j.doc.ErrorAt("columns", err)
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
 	if len(steps) == 0 {

@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/tasks"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -213,7 +214,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
 		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
-		Regression: progress.LabelTypeOrAnomalies(&a.Spec) == tidemill.Regression,
+		Regression: progress.Kind(&a.Spec) == tidemill.Regression,
 	}
 	st.Judging = tidemill.JobOver(a.State) && svc.Busy(a.Job)
 	live, unknown := svc.cfg.Leader.Live(a.Job)
@@ -310,8 +311,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeLoss, What: why})
 		}
 	}
-	if !a.Spec.HasLabel() {
-		st.addAnomalyAlerts(&a.Spec)
+	if own, ok := tasks.Of(&a.Spec).(tasks.StatusReporter); ok {
+		alerts, notices := own.Status(&a.Spec, st.Validation)
+		st.Alerts, st.Notices = alerts, slices.Concat(st.Notices, notices)
 	}
 	st.Problems = problemsOf(&st, f)
 	return st, nil

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/warmstart"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -198,9 +199,13 @@ func (j *pendingJob) openTopic(ctx context.Context) (err error) {
 }
 
 func (j *pendingJob) readWarmStartOrigin(ctx context.Context) (err error) {
-	if j.from.Name != "" {
-		j.origin, j.label, err = j.svc.warmStartManifest(ctx, j.from.Name, j.doc.Spec.Model)
+	if j.from.Name == "" {
+		return nil
 	}
+	if err := task.WarmStarts.Check(j.doc.Spec, "the job"); err != nil {
+		return err
+	}
+	j.origin, j.label, err = j.svc.warmStartManifest(ctx, j.from.Name, j.doc.Spec.Model)
 	return err
 }
 
@@ -301,7 +306,7 @@ func (j *pendingJob) setTrainingDefaults(context.Context) error {
 	case !j.doc.Says("train.first_batch"):
 		s.Train.FirstBatch = 0 // a warm-started model needs no small first batches, because it has already had them
 	}
-	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.Says("train.batch") && !merged.UsesTimeOrder(s) {
+	if s.Architecture.Kind == tidemill.Auto && task.Label.In(s) && !j.doc.Says("train.batch") && !merged.UsesTimeOrder(s) {
 		spec.DivideBatchAmongPartitions(&s.Train, len(j.info.Next))
 	}
 	j.recordInitialBacklog()

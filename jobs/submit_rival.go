@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/foreign"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
@@ -59,8 +60,10 @@ func (j *pendingJob) findModelToCompeteWith(ctx context.Context) error {
 	switch {
 	case host == nil:
 		return fmt.Errorf("--rival-of: there is no model %q: %w", name, tidemill.ErrNotFound)
-	case !host.HasLabel() || !s.HasLabel():
-		return tidemill.Invalid("a job with anomalies has no loss by which it could compete", "submit it under a name of its own, without --rival-of")
+	case !task.Rivals.In(host):
+		return task.Rivals.Check(host, "model "+name)
+	case !task.Rivals.In(s):
+		return task.Rivals.Check(s, "the job")
 	case !host.Gate.Lined():
 		return tidemill.Invalid("model %q cannot have rivals with its gate", "submit it with gate: {mode: on, prove: line}, the default", name)
 	case len(rivals) >= maxRivals:

@@ -49,7 +49,7 @@ func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec
 			return nil, err
 		}
 		if bad != nil {
-			return nil, locateErrorAtSpecKey(doc, "columns", bad)
+			return nil, doc.ErrorAt("columns", bad)
 		}
 	}
 	if s.Stream.Follow != "" {
@@ -133,15 +133,4 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 
 func incompleteWindowsNote(plan *windowed.Plan) string {
 	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.Reach())
-}
-
-// locateErrorAtSpecKey sets the location of an input error that has none to the spec key at path.
-func locateErrorAtSpecKey(doc *spec.Document, path string, err error) error {
-	var in *tidemill.InputError
-	if errors.As(err, &in) && in.Place == (tidemill.Place{}) {
-		e := *in
-		e.Place = doc.Place(path)
-		return &e
-	}
-	return err
 }

@@ -11,7 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/tasks"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
@@ -42,7 +44,7 @@ func (j *pendingJob) tryDerivedColumns(ctx context.Context, s *tidemill.Spec) er
 	from := s.Stream.FromEventTime // trials use the topic's first rows, regardless of where the job starts
 	s.Stream.FromEventTime = ""
 	defer func() { s.Stream.FromEventTime = from }()
-	if err := j.inferTimeSeries(ctx, s); err != nil || s.Series.On() { // the simple forecasts take the place of the trials' columns
+	if err := tasks.Refine(ctx, j.forInference(), s); err != nil || task.SimpleForecasts.In(s) { // the simple forecasts take the place of the trials' columns
 		return err
 	}
 	if err := j.svc.addWindowedCounts(ctx, s, j.topic, j.info); err != nil || !edition.ColumnTrials.In(j.effectiveEdition()) {
@@ -57,13 +59,9 @@ func (j *pendingJob) tryDerivedColumns(ctx context.Context, s *tidemill.Spec) er
 	return j.tryWindowsOverLabel(ctx, s)
 }
 
-func hasTimeColumn(s *tidemill.Spec) bool {
-	return slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime })
-}
-
 // tryTimeTrendFeature adds the event time as a numeric feature, if that lowers the loss on the newest rows of a sample.
 func (j *pendingJob) tryTimeTrendFeature(ctx context.Context, s *tidemill.Spec) error {
-	if !hasTimeColumn(s) {
+	if !autospec.HasTimeColumn(s) {
 		return nil
 	}
 	sample, err := j.sampleRowsForFeatureTrial(ctx, s)

@@ -13,8 +13,10 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/quality/history"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/tasks"
 )
 
 // Limits of the evaluation behind the web page's curves and column importance.
@@ -74,8 +76,8 @@ func (j *Judge) evaluateOnRecentRows(ctx context.Context, model string, importan
 	if err != nil {
 		return nil, nil, err
 	}
-	if !newest.Spec.HasLabel() {
-		return nil, nil, tidemill.Invalid("model %s has no label to measure it with", "run tidemill evaluate MODEL ROWS --label COLUMN", model)
+	if err := task.Label.Check(&newest.Spec, "model "+model); err != nil {
+		return nil, nil, err
 	}
 	log, err := (&evaluator.Replay{Spec: &newest.Spec, Stream: j.cfg.Source}).OpenTopic(ctx, newest.Spec.Stream.Topic)
 	if err != nil {
@@ -98,7 +100,7 @@ func (j *Judge) evaluateOnRecentRows(ctx context.Context, model string, importan
 // versions up to the newest.
 func (j *Judge) findVersionWithEnoughTestRows(ctx context.Context, log *evaluator.OpenedTopic, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
 	wanted := min(max(log.Info.Next.Rows()/20, 5*minCurveRows), wantedCurveRows)
-	if newest.Spec.Series.On() { // series have few rows, and a version far back would forecast much worse than the champion
+	if task.Horizon.In(&newest.Spec) { // series have few rows, and a version far back would forecast much worse than the champion
 		wanted = min(max(log.Info.Next.Rows()/20, minCurveRows), wantedCurveRows)
 	}
 	v, last := newest, len(numbers)-1
@@ -140,10 +142,11 @@ func (j *Judge) evaluateOnUnseenRows(ctx context.Context, log *evaluator.OpenedT
 		rows = maxImportanceRows
 	}
 	evaluator := evaluator.Evaluator{
-		Replay:  evaluator.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source},
-		Version: v.Version,
-		Options: evaluator.Options{Importance: importance},
-		Inputs:  func(*arrow.Schema) []string { return inputs },
+		Replay:   evaluator.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source},
+		Version:  v.Version,
+		NewMeter: tasks.Of(m.Spec()).NewMeter,
+		Options:  evaluator.Options{Importance: importance},
+		Inputs:   func(*arrow.Schema) []string { return inputs },
 		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
 			return m.NewScorer().Predict(nil, rows)
 		},

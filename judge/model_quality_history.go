@@ -45,7 +45,7 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 		}
 		h.Versions = append(h.Versions, qualityPointOf(m))
 		l := m.Spec.Label
-		h.Label = history.Label{Column: l.Column, Type: progress.LabelTypeOrAnomalies(&m.Spec), Positive: evalmetrics.Positive(l)}
+		h.Label = history.Label{Column: l.Column, Type: progress.Kind(&m.Spec), Positive: evalmetrics.Positive(l)}
 		decided[n] = 0
 	}
 	if len(h.Versions) > 0 {

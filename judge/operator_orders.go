@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -144,7 +145,7 @@ func (r *modelJudge) promoteOrRollBack(ctx context.Context, o Order) (tidemill.C
 
 // endOperatorOverride ends an operator's choice of champion. The job's newest version serves, and the gate decides again.
 func (r *modelJudge) endOperatorOverride(ctx context.Context, o Order) (tidemill.Champion, error) {
-	if !r.rows.Spec.HasLabel() {
+	if !task.Gate.In(&r.rows.Spec) {
 		numbers, err := registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
 		if err != nil || len(numbers) == 0 {
 			return tidemill.Champion{}, cmp.Or(err, tidemill.Invalid("model %s has no version", "", r.model))

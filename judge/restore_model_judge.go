@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/skew"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -32,7 +33,7 @@ func (r *modelJudge) recover(ctx context.Context) error {
 		return err
 	}
 	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay, Regression: r.rows.Spec.Label.Type == tidemill.Regression}
-	cfg.NoLabel = !r.rows.Spec.HasLabel()
+	cfg.NoLabel = !task.Gate.In(&r.rows.Spec)
 	damage := r.loadChampion(ctx, rec, &cfg)
 	if damage != nil && !retry.IsDataLoss(damage) {
 		return damage

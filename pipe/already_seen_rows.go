@@ -4,6 +4,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // withAlreadySeenColumn adds predict.CountedColumn to rows that a model without a label is about to score. Without it, a version that
@@ -11,7 +12,7 @@ import (
 // transformer's partition. The caller releases the result.
 func (h *transformer) withAlreadySeenColumn(m *predict.Model, rows arrow.RecordBatch, offsets []int64) arrow.RecordBatch {
 	s, v := m.Spec(), m.Version()
-	if s.HasLabel() || !sameTopic(&s.Stream, &h.q.spec.Stream) {
+	if !task.ValueCounts.In(s) || !sameTopic(&s.Stream, &h.q.spec.Stream) {
 		rows.Retain()
 		return rows
 	}

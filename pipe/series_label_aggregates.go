@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // A pipe may forecast the rows of another topic than the model's, such as a plan for next week. The labels of the series
@@ -24,7 +25,7 @@ func sameTopic(a, b *tidemill.StreamSpec) bool {
 
 // readsLabelsFromModelTopic reports whether a pipe with the given input reads a model's earlier labels from the model's topic.
 func readsLabelsFromModelTopic(model *tidemill.Spec, input *tidemill.StreamSpec) bool {
-	return model.Series.On() && !sameTopic(&model.Stream, input)
+	return task.Horizon.In(model) && !sameTopic(&model.Stream, input)
 }
 
 // specWithInputWindowsOnly returns a model's spec with only the windows that a pipe computes from its input.

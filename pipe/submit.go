@@ -25,6 +25,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -463,10 +464,10 @@ func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int,
 		return nil
 	}
 	err = add(i, Item{Name: it.Name + "_version", Model: it.Model, Version: true}, arrow.PrimitiveTypes.Int64)
-	if err == nil && m.Series.On() {
+	if err == nil && task.Horizon.In(m) {
 		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
 	}
-	for _, f := range predict.DefaultOutputs(m) {
+	for _, f := range task.Of(m).Outputs {
 		if err == nil {
 			err = add(i, Item{Name: it.Name + "_" + f.Name, Model: it.Model, Output: f.Name}, f.Type)
 		}

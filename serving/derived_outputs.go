@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/tensor"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
@@ -75,7 +76,7 @@ func derivedColumnsOf(m *predict.Model) ([]Field, error) {
 // defaultOutputs returns the named outputs that a request gets unless it names its outputs.
 func (v *version) defaultOutputs() (all []Field) {
 	datatypes := map[arrow.Type]string{arrow.FLOAT64: "FP64", arrow.BOOL: "BOOL", arrow.STRING: "BYTES"}
-	for _, f := range predict.DefaultOutputs(v.model.Spec()) {
+	for _, f := range task.Of(v.model.Spec()).Outputs {
 		if v.isBuiltInNamedOutput(f.Name) {
 			all = append(all, Field{Name: f.Name, Datatype: datatypes[f.Type.ID()], Shape: []int64{-1}})
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/tensor"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // ContributionsName is the name of an optional output, unless the version computes a column of that name. For each row,
@@ -39,7 +40,7 @@ func (v *version) removeOutputIfRequested(c *Call, name string) bool {
 
 // maxContributionPredictions returns an upper bound on the number of predictions that a call with contributions needs.
 func (v *version) maxContributionPredictions(c *Call, rows int) (int, error) {
-	if !v.model.Spec().HasLabel() { // its contributions cost nothing
+	if task.OwnContributions.In(v.model.Spec()) { // its contributions cost nothing
 		return rows, nil
 	}
 	if rows > maxExplained {
@@ -117,8 +118,8 @@ func (c *inputColumn) castToDecodedType(values arrow.Array) (arrow.Array, error)
 
 // computeContributions computes the column contributions for rows that have already been predicted.
 func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBatch, against *shapleyBackground, s *predict.Scorer, t *queuedRequest) (*Made, error) {
-	if !v.model.Spec().HasLabel() {
-		return anomalyContributions(rows, s)
+	if task.OwnContributions.In(v.model.Spec()) {
+		return ownContributions(rows, s)
 	}
 	columns := v.model.Columns()
 	m := &Made{Name: ContributionsName, Datatype: "FP64", Classes: v.classes, Width: []int64{int64(len(columns) + 1)}}
@@ -162,12 +163,13 @@ func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBat
 	return m, nil
 }
 
-// anomalyContributions returns the contributions of a model without a label. Its base value is 0.
-func anomalyContributions(rows arrow.RecordBatch, s *predict.Scorer) (*Made, error) {
-	columns, values, err := s.AnomalyContributions(rows)
+// ownContributions returns the contributions that a model's stepper computes. Their base value is 0.
+func ownContributions(rows arrow.RecordBatch, s *predict.Scorer) (*Made, error) {
+	step, err := s.StepperForRows(rows)
 	if err != nil {
 		return nil, err
 	}
+	columns, values := step.(predict.OutputStepper).Contributions(int(rows.NumRows()))
 	m := &Made{Name: ContributionsName, Datatype: "FP64", Columns: columns, Width: []int64{int64(len(columns) + 1)}}
 	for row := range slices.Chunk(values, len(columns)) {
 		for _, x := range append(row, 0) {

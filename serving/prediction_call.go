@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // Call is a prediction request, independent of the protocol. It has one tensor for each column of the stream.
@@ -152,7 +153,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 		}
 	}
 	c.explains, c.words = v.removeOutputIfRequested(c, ContributionsName), v.removeOutputIfRequested(c, wordsName)
-	if c.explains && v.constant == nil && v.model.Spec().HasLabel() {
+	if c.explains && v.constant == nil && !task.OwnContributions.In(v.model.Spec()) {
 		if c.background, err = s.shapleyBackgroundFor(ctx, m, v); err != nil {
 			return nil, err
 		}

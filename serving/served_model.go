@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/skew"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
@@ -178,7 +179,7 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 	if plan.HasForecasts() {
 		add(arrow.Field{Name: windowed.StaleStepsColumnName(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)
 	}
-	if !m.Spec().HasLabel() {
+	if task.ValueCounts.In(m.Spec()) {
 		add(arrow.Field{Name: predict.CountedColumn, Type: arrow.FixedWidthTypes.Boolean}, roleCounted)
 	}
 	return all

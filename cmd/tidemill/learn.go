@@ -54,7 +54,7 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
   tidemill learn logins.csv --anomalies --by user --output scored.csv`,
 		Args: argCountValidator(1, -1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
-			if l.Job.Label == "" && !l.Job.Anomalies {
+			if l.Job.LacksLabel() {
 				return tidemill.Invalid("--label is missing",
 					"name the column to predict: tidemill learn "+given[0]+" --label COLUMN; to find unusual rows without a label, write --anomalies")
 			}

@@ -19,9 +19,9 @@ import (
 // tableWriter writes rows with their computed columns, and counts the rows and values that were left out.
 type tableWriter struct {
 	plan     *windowed.Plan
-	made     *expr.Columns
+	computed *expr.Columns
 	maker    *expr.Maker
-	w        file.Writer
+	table    file.Writer
 	log      *partitionedRows
 	maxPages int
 	now      time.Time
@@ -93,15 +93,15 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 			if t.out.NotNumbers == nil {
 				t.out.NotNumbers = map[string]int64{}
 			}
-			t.out.NotNumbers[t.made.Names()[i]] += int64(n)
+			t.out.NotNumbers[t.computed.Names()[i]] += int64(n)
 		}
 	}
-	joined := t.made.Join(trained, columns)
+	joined := t.computed.Join(trained, columns)
 	defer joined.Release()
 	out := feature.DropDuplicateRows(joined)
 	defer out.Release()
 	t.out.Rows += out.NumRows()
-	return t.w.Write(out)
+	return t.table.Write(out)
 }
 
 // rowIndexBeforeRemoval converts an index among the remaining rows to an index in the original batch. without lists the removed

@@ -13,17 +13,13 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/input/updates"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
@@ -104,36 +100,16 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer l.close()
-	notes, err := inferSettings(doc, l)
+	notes, err := completeJob(ctx, doc, data, l)
 	if err != nil {
 		return nil, err
 	}
+	l.orderFor(doc.Spec)
 	out, err := writeFeatureTable(ctx, &o, doc, l, to)
 	if err == nil {
 		out.Notes = append(notes, out.Notes...)
 	}
 	return out, err
-}
-
-// inferSettings completes the settings that windowed aggregates depend on, as a submit does. It returns notes for the user.
-func inferSettings(doc *spec.Document, l *partitionedRows) (notes []string, err error) {
-	overLabel := func(m tidemill.MemorySpec) bool { return windowed.DependsOnLabel(doc.Spec, &m) }
-	if autospec.NeedsLabelInference(doc) && slices.ContainsFunc(doc.Spec.Columns, overLabel) {
-		what, err := autospec.InferLabelType(doc, l.schema, l.sample)
-		if err != nil {
-			return nil, err
-		}
-		if what != "" {
-			notes = append(notes, "the label is inferred to be "+what)
-		}
-	}
-	if s := doc.Spec; edition.UpdatedRows.In(s.Rules) && !doc.Says("updates") && s.Remembers() && s.Time.Column != "" {
-		var note string
-		if s.Updates, note, err = updates.InferSettings(s, l.schema, l.first); note != "" {
-			notes = append(notes, note)
-		}
-	}
-	return notes, err
 }
 
 // writeFeatureTable writes the rows of l to o.Output. An existing file is replaced only once the new table is complete.
@@ -172,7 +148,7 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *p
 	if err != nil {
 		return nil, err
 	}
-	t := tableWriter{plan: plan, made: made, maker: made.NewMaker(), w: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
+	t := tableWriter{plan: plan, computed: made, maker: made.NewMaker(), table: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
 	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
 	bar := o.Console.NewBar()
 	defer bar.Done()

@@ -28,6 +28,7 @@ import (
 // partitionedRows is a fixed set of rows from a topic or a file, in ordered partitions.
 type partitionedRows struct {
 	name       string
+	topic      source.Topic // nil for a file
 	schema     *arrow.Schema
 	partitions int
 	grown      bool   // whether the topic once had fewer partitions
@@ -39,6 +40,8 @@ type partitionedRows struct {
 	sample, first updates.SampleFunc
 	place         func(p int, offset int64) string // describes a row's position for messages
 	close         func()
+	// orderFor puts the rows into the order in which a job reads them. It is called once, before read.
+	orderFor func(*tidemill.Spec)
 }
 
 // openFileRows opens a file as a log with one partition. It fails if output names the same file.
@@ -87,8 +90,9 @@ func openFileRows(ctx context.Context, name, output string, s *tidemill.Spec, op
 		read: func(ctx context.Context, _ int, most int64, give func(int64, arrow.RecordBatch) error) error {
 			return readRows(ctx, rs, most, give)
 		},
-		place: func(_ int, offset int64) string { return fmt.Sprintf("row %d", offset+1) },
-		close: func() { rs.Close(); f.Close() },
+		place:    func(_ int, offset int64) string { return fmt.Sprintf("row %d", offset+1) },
+		close:    func() { rs.Close(); f.Close() },
+		orderFor: func(*tidemill.Spec) {},
 	}, nil
 }
 
@@ -140,7 +144,7 @@ func openTopicRows(ctx context.Context, con display.Console, p *connect.Target, 
 		return nil, err
 	}
 	l := &partitionedRows{
-		name: name, schema: info.Schema, partitions: info.Partitions, grown: len(info.Former) > 0, first: updates.TopicSampler(ctx, t, info),
+		name: name, topic: t, schema: info.Schema, partitions: info.Partitions, grown: len(info.Former) > 0, first: updates.TopicSampler(ctx, t, info),
 		sample: func(most int64, f func(arrow.RecordBatch)) error {
 			return source.SampleRows(ctx, t, info, most, func(_ int, rows arrow.RecordBatch) { f(rows) })
 		},
@@ -156,8 +160,10 @@ func openTopicRows(ctx context.Context, con display.Console, p *connect.Target, 
 	if disorder, err := merged.TimeDisorderNote(ctx, doc.Spec, t, info); err == nil && disorder != "" { // reading the rows reports an error
 		con.Notef("%s", disorder)
 	}
-	if s := doc.Spec; info.Partitions > 1 && windowed.KeepsStatePerKey(s) && merged.UsesTimeOrder(s) {
-		l.mergePartitions(t, info, *s)
+	l.orderFor = func(s *tidemill.Spec) {
+		if info.Partitions > 1 && windowed.KeepsStatePerKey(s) && merged.UsesTimeOrder(s) {
+			l.mergePartitions(t, info, *s)
+		}
 	}
 	return l, nil
 }

@@ -104,9 +104,9 @@ func readJob(o *SubmitOptions) ([]byte, string, error) {
 	case o.File != "":
 		data, err := input.ReadJob(o.Stdin, o.File)
 		return spec.ToUTF8(data), o.File, err
-	case j.Topic == "" && j.Label == "" && !j.Anomalies:
+	case j.Topic == "" && j.LacksLabel():
 		return nil, "", tidemill.Invalid("no job is named", "give a file JOB.yaml, or --topic TOPIC --label COLUMN")
-	case j.Topic == "" || j.Label == "" && !j.Anomalies:
+	case j.Topic == "" || j.LacksLabel():
 		return nil, "", tidemill.Invalid("a job needs a topic and a label", "give both --topic and --label, or --topic and --anomalies")
 	}
 	if err := j.Check(); err != nil {

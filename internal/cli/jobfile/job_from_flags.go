@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // JobFromFlags describes a job by its topic and label. The trainer infers all other settings.
@@ -44,16 +45,16 @@ func (*LabelDelayFlag) Type() string { return "delay" }
 
 // AnyFlagSet reports whether any field that has a flag is set.
 func (j *JobFromFlags) AnyFlagSet() bool {
-	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || j.Anomalies || len(j.By) > 0 || j.Alerts != ""
+	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || !j.NeedsLabel() || len(j.By) > 0 || j.Alerts != ""
 }
 
 // Check returns an error if the job has both a label and anomalies, or a setting that goes with the one that it lacks.
 func (j *JobFromFlags) Check() (err error) {
 	switch {
 
-	case !j.Anomalies && (len(j.By) > 0 || j.Alerts != ""):
+	case j.NeedsLabel() && (len(j.By) > 0 || j.Alerts != ""):
 		return tidemill.Invalid("--by and --alerts need --anomalies", "leave them out, or write --anomalies in place of --label")
-	case !j.Anomalies:
+	case j.NeedsLabel():
 	case j.Label != "":
 		return tidemill.Invalid("--label and --anomalies exclude each other", "to keep a label out of the scores, write --ignore "+j.Label+"; tidemill evaluate --label measures with it")
 	case j.Task != "" || j.Delay.Given:
@@ -77,6 +78,11 @@ func (j *JobFromFlags) YAML() []byte {
 	if j.Delay.Given && j.Delay.IsZero() {
 		write = spec.WriteYAMLWithZeroLabelDelay
 	}
+	return bytes.Replace(write(j.Spec()), []byte("\nrules: 0\n"), []byte("\n"), 1)
+}
+
+// Spec returns the job as the flags state it, without defaults.
+func (j *JobFromFlags) Spec() *tidemill.Spec {
 	s := &tidemill.Spec{
 		Model: j.Model, Stream: tidemill.StreamSpec{Topic: j.Topic, From: j.From}, Ignore: j.Ignore,
 		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay},
@@ -84,9 +90,14 @@ func (j *JobFromFlags) YAML() []byte {
 	if j.Anomalies {
 		s.Anomalies = &tidemill.AnomalySpec{By: j.By, Alerts: j.AlertBudget()}
 	}
-	text := write(s)
-	return bytes.Replace(text, []byte("\nrules: 0\n"), []byte("\n"), 1)
+	return s
 }
+
+// NeedsLabel reports whether the job's task has a label.
+func (j *JobFromFlags) NeedsLabel() bool { return task.Label.In(j.Spec()) }
+
+// LacksLabel reports whether the job's task has a label, and no flag names it.
+func (j *JobFromFlags) LacksLabel() bool { return j.Label == "" && j.NeedsLabel() }
 
 var notInNames = regexp.MustCompile(`[^A-Za-z0-9_.-]+`)
 

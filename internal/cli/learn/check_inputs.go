@@ -16,7 +16,7 @@ func (l *learnRun) checkInputs() error {
 		return err
 	}
 	label := tidemill.LabelSpec{Column: l.Job.Label, Type: l.Job.Task}
-	if !l.Job.Anomalies {
+	if l.Job.NeedsLabel() {
 		if err := t.Check(&label); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func (l *learnRun) exampleCommands(ctx context.Context, model string) (predict, 
 		return "", "", err
 	}
 	inputs, row := about.Wants, l.table.SampleValuePerColumn()
-	if about.IsForecaster() && about.Time != "" { // without a time the request would be for the present, which may be beyond the horizon
+	if about.HasHorizon() && about.Time != "" { // without a time the request would be for the present, which may be beyond the horizon
 		at := time.UnixMilli(about.Watermark).Add(l.Job.Delay.Time).UTC().Format(time.RFC3339)
 		inputs, row[about.Time] = append(inputs, oipclient.Input{Name: about.Time, Datatype: "BYTES"}), strings.TrimSuffix(at, "T00:00:00Z")
 	}

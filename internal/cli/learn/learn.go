@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/cli/tableload"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -68,7 +69,7 @@ type learnRun struct {
 func Run(ctx context.Context, o Options, report func(*Result) error) error {
 	o.Table.Label, o.Table.Task = o.Job.Label, o.Job.Task
 	o.Table.Read.Names = slices.Concat([]string{o.Job.Label}, o.Job.Ignore, o.Job.By)
-	if o.Job.Anomalies {
+	if !o.Job.NeedsLabel() {
 		o.Table.Read.Names, o.Job.Delay = o.Table.Read.Names[1:], jobfile.LabelDelayFlag{}
 	}
 	l := &learnRun{Options: o, report: report, watch: newStopwatch()}
@@ -82,7 +83,7 @@ func Run(ctx context.Context, o Options, report func(*Result) error) error {
 func (l *learnRun) run(ctx context.Context) error {
 	b := l.Console.NewBar()
 	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
-	l.Table.InTime = l.Job.Delay.Time > 0 || l.Job.Anomalies
+	l.Table.InTime = l.Job.Delay.Time > 0 || task.ValueCounts.In(l.Job.Spec())
 	table, err := tableload.Open(ctx, l.Table)
 	b.Done()
 	if err != nil {

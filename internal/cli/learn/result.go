@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/model/upload"
-	"github.com/tidemill/tidemill/internal/node/backtest"
+	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
@@ -49,7 +49,7 @@ type Result struct {
 
 	// Alerts and Unusual are set for a job without a label, and cover the whole table. Output names the table of scores.
 	Alerts  *progress.AnomalyAlertStats `json:"alerts,omitempty"`
-	Unusual []backtest.UnusualRow       `json:"unusual,omitempty"`
+	Unusual []scan.UnusualRow           `json:"unusual,omitempty"`
 	Output  string                      `json:"output,omitempty"`
 
 	Status jobs.Status `json:"-"` // final status of the job
@@ -78,9 +78,8 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 	if err != nil {
 		return nil, err
 	}
-	task := progress.LabelTypeOrAnomalies(doc.Spec)
-	r.Task, r.Classes = task, classNames(doc.Spec.Label)
-	switch task {
+	r.Task, r.Classes = progress.Kind(doc.Spec), classNames(doc.Spec.Label)
+	switch r.Task {
 	case progress.Anomalies:
 		r.Status, r.Loss = st, 0
 		if err := l.scoreAnomalies(ctx, doc.Spec, &r); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -27,7 +28,7 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 	for i := 0; ; i++ {
 		name := requested
 		if i > 0 {
-			name = jobfile.Name(requested + "-" + cmp.Or(l.Job.Label, "anomalies"))
+			name = jobfile.Name(requested + "-" + cmp.Or(l.Job.Label, task.Of(l.Job.Spec()).Name))
 		}
 		if i > 1 {
 			name = fmt.Sprintf("%s-%d", name, i)
@@ -145,11 +146,11 @@ func submittedSpec(ctx context.Context, c *connect.Cluster, job string) (*tidemi
 // jobHasRequestedLabelOrKey reports whether a job has the requested label and task, or the requested key. Without --task, a job with an inferred task matches
 // even if the table now suggests another task.
 func (l *learnRun) jobHasRequestedLabelOrKey(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
-	if l.Job.Anomalies && st.Choice != nil && st.Alerts != nil {
+	if !l.Job.NeedsLabel() && st.Choice != nil {
 		s, err := submittedSpec(ctx, c, st.Job)
-		return err == nil && slices.Equal(s.Anomalies.By, l.Job.By), err
+		return err == nil && task.Of(s) == task.Of(l.Job.Spec()) && slices.Equal(task.Key(s), l.Job.By), err
 	}
-	if l.Job.Anomalies || st.Choice == nil || !slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLabel && u.Name == l.Job.Label }) {
+	if st.Choice == nil || !slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLabel && u.Name == l.Job.Label }) {
 		return false, nil
 	}
 	if l.Job.Task == "" && !autospec.IsLabelTypeGiven(st.Choice) {

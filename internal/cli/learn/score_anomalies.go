@@ -11,10 +11,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/node/backtest"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
+	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 )
 
 // This file scores the rows of a table for a job without a label.
@@ -24,7 +24,7 @@ func (l *learnRun) createScoreTable() (err error) {
 	switch {
 	case l.Output == "":
 		return nil
-	case !l.Job.Anomalies:
+	case task.Of(l.Job.Spec()).Outputs == nil:
 		return tidemill.Invalid("--output needs --anomalies", "for the predictions of a label, run: tidemill predict MODEL --file FILE --output FILE")
 	}
 	out, missing := os.Stat(l.Output)
@@ -49,15 +49,15 @@ func (l *learnRun) closeScoreTable(err error) error {
 // scoreAnomalies scores all rows as the job with spec s has done while it trained, and adds the outcome to r.
 func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Result) error {
 	places := l.table.Places()
-	var each func(arrow.RecordBatch, []backtest.AnomalyScore) error
-	var held []backtest.AnomalyScore // the scores of a reordered table, in the order of the files
+	var each func(arrow.RecordBatch, []scan.Score) error
+	var held []scan.Score // the scores of a reordered table, in the order of the files
 	switch next := 0; {
 	case l.output == nil:
 	case places == nil:
 		each = l.writeScoredRows
 	default:
-		held = make([]backtest.AnomalyScore, len(places))
-		each = func(_ arrow.RecordBatch, scores []backtest.AnomalyScore) error {
+		held = make([]scan.Score, len(places))
+		each = func(_ arrow.RecordBatch, scores []scan.Score) error {
 			for _, one := range scores {
 				held[places[next]] = one
 				next++
@@ -65,7 +65,7 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 			return nil
 		}
 	}
-	scanner, err := backtest.NewAnomalyScanner(ctx, s, l.table.Schema(), each)
+	scanner, err := scan.New(ctx, s, l.table.Schema(), each)
 	if err != nil {
 		return err
 	}
@@ -114,8 +114,8 @@ func (l *learnRun) addAlertCaveats(r *Result) {
 }
 
 // writeScoredRows appends rows with their scores to the output.
-func (l *learnRun) writeScoredRows(batch arrow.RecordBatch, scores []backtest.AnomalyScore) error {
-	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, predict.AnomalyOutputs()...)
+func (l *learnRun) writeScoredRows(batch arrow.RecordBatch, scores []scan.Score) error {
+	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, task.Of(l.Job.Spec()).Outputs...)
 	if l.output.Schema() == nil {
 		if err := l.output.Begin(batch.Schema(), fields); err != nil {
 			return err

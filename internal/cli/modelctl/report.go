@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/chart"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/quality/history"
+	"github.com/tidemill/tidemill/internal/tasks"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -54,7 +55,7 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 	if o.Path == "" && out.History.Label.Type == tidemill.Regression {
 		// The report is complete without these charts, so a model that cannot be evaluated is no error.
 		if e, err := c.History.Curves(ctx, model); err == nil {
-			drawn.Forecasts = chart.ForecastFigures(e.Label.Column, e.Diagnostics.Tracks, e.Diagnostics.TrackShare)
+			drawn.Forecasts = tasks.EvaluationCharts(e.Label.Column, &e.Diagnostics, nil)
 		}
 	}
 	rows, past := drawn.Figures()
@@ -100,16 +101,15 @@ func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string)
 
 // page returns the HTML report. rows names the file or topic of the evaluated rows.
 func (r *Report) page(rows string) *chart.Report {
-	page := &chart.Report{Model: r.History, Serves: r.Serves, Zone: time.Local}
+	page := &chart.Report{Model: r.History, Task: tasks.HistoryCharts(r.History), Serves: r.Serves, Zone: time.Local}
 	if e := r.Evaluation; e != nil {
 		page.Evaluation = &chart.VersionMetrics{
 			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
 			By: e.By, Slices: e.Slices[:min(len(e.Slices), maxGroups)], Importance: e.Importance, Remarks: e.SkipMessagesAndNotes(display.Count),
-			Diagnostics: e.Diagnostics, Reasons: e.Reasons,
+			Diagnostics: e.Diagnostics, TaskFigures: tasks.EvaluationCharts(r.History.Label.Column, &e.Diagnostics, e.Reasons),
 		}
-		if e.Budgets != nil {
-			head, budgets := e.AlertBudgetTable(chart.FormatOptional)
-			page.Evaluation.Budgets = append([][]string{head}, budgets...)
+		if head, rows := e.AlertBudgetTable(chart.FormatOptional); rows != nil {
+			page.Evaluation.TaskTables = []chart.Table{{Title: "Alerts by budget", Head: head, Rows: rows}}
 		}
 	}
 	return page

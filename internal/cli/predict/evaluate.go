@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/tasks"
 )
 
 // Evaluate measures a version on the labelled rows of the file o.Path, or of the topic with that name if there is no such file.
@@ -38,6 +39,7 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 	defer disconnect()
 	e := evaluator.Evaluator{
 		Replay: r, Options: metrics, Version: v, Constant: q.pinned.Version == 0, Inputs: q.signature.Columns, Format: display.Value,
+		NewMeter: tasks.Of(r.Spec).NewMeter,
 		Predict: func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error) {
 			ans, err := q.pinned.Predict(ctx, rows)
 			return ans.Less(r.Spec.Label.Offset), q.explainUnreachable(ctx, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
@@ -91,7 +92,7 @@ func (q *modelSession) namedOutputs(ans oipclient.PredictionResponse, i int) (al
 		if numbers, ok := col.(*array.Float64); ok && ans.Wide == nil && col.IsValid(i) {
 			n.Text = fmt.Sprintf("%.4g", numbers.Value(i))
 		}
-		if texts, ok := col.(*array.String); ok && n.Name == predict.WhyOutput {
+		if texts, ok := col.(*array.String); ok && n.Name == task.WhyOutput {
 			n.JSON = []byte(texts.Value(i))
 			n.Text = detector.DescribeReasons(n.JSON, "")
 			n.Sentence = true
@@ -165,7 +166,7 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 		return err
 	}
 	defer rows.Close()
-	if windows := q.signature.ServerComputedAggregates(rows.Schema()); len(windows) > 0 && !q.signature.IsForecaster() && name != "--row" && !q.explains && q.file == nil {
+	if windows := q.signature.ServerComputedAggregates(rows.Schema()); len(windows) > 0 && !q.signature.HasHorizon() && name != "--row" && !q.explains && q.file == nil {
 		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.TruncateWithEllipsis(strings.Join(windows, ", "), 80))
 	}
 	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {

@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -108,7 +109,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	p.clock, _ = zone.New(s.Time.Zone)
 	schema = p.computed.Schema(schema)
 	p.label.col = noColumn
-	if s.HasLabel() {
+	if task.Label.In(s) {
 		p.label = compileLabel(&s.Label, schema.Field(findColumn(schema, s.Label.Column, 0)).Type)
 		p.label.col = p.findOrAddColumn(schema, s.Label.Column)
 	}
@@ -119,7 +120,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		p.time = p.findOrAddColumn(schema, s.Time.Column)
 		p.from, _ = time.Parse(time.RFC3339, s.Stream.FromEventTime)
 		p.dedup = s.Dedup.Column != ""
-		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto || !s.HasLabel()
+		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto || task.ValueCounts.In(s)
 	}
 	byName := make(map[string]int)
 	for _, f := range WithSeriesFeatures(s) { // f is a copy, so that the spec is not modified

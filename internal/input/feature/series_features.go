@@ -5,14 +5,15 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // WithSeriesFeatures returns the job's features, followed by those that its series imply: one number for each simple forecast, and one
 // that the engine replaces with their blend. They are the last dense numbers. In a job without a label, the columns of
 // its key follow instead, as the last fields.
 func WithSeriesFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
-	if !s.HasLabel() {
-		return append(slices.Clip(s.Features), anomalyKeyFeatures(s)...)
+	if task.ValueCounts.In(s) {
+		return append(slices.Clip(s.Features), keyFeatures(s)...)
 	}
 	all, names := slices.Clip(s.Features), series.SimpleForecastsOf(s).ColumnNames()
 	if names == nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -101,7 +102,7 @@ func (c *specChecker) checkCross(path string, f *tidemill.FeatureSpec) {
 // zone.
 func (c *specChecker) checkTimePart(path string, f *tidemill.FeatureSpec, cl columnTypeClass) {
 	at, parts := path+".part", []string{tidemill.PartHour, tidemill.PartWeekday, tidemill.PartWeek, tidemill.PartMonth}
-	if !c.s.HasLabel() {
+	if task.ValueCounts.In(c.s) {
 		parts = append(parts, tidemill.PartHalfHour)
 	}
 	switch {

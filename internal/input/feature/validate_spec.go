@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -112,10 +113,10 @@ func modelInputKindOf(f *tidemill.FeatureSpec, c columnTypeClass) modelInputKind
 func FindSpecProblems(s *tidemill.Spec, schema *arrow.Schema) []SpecProblem {
 	c := specChecker{s: s, schema: schema, lengths: map[string]int{}}
 	c.checkExpressions()
-	if s.HasLabel() {
+	if task.Label.In(s) {
 		c.checkLabel()
 	}
-	c.checkAnomalyFeatures()
+	c.checkCountedFeatures()
 	if s.Weight != "" {
 		if cl, ok := c.columnTypeClass("weight", s.Weight); ok && cl != classUnknown && !cl.isNumeric() {
 			c.addProblem("weight", "", "column %q is %s and cannot be a weight", s.Weight, cl)

@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // Definition describes what a feature's ids or number mean, in a form that people can read and programs can compare. If a
@@ -109,7 +110,7 @@ func Definitions(s *tidemill.Spec, schema *arrow.Schema) ([]Definition, error) {
 		}
 		if m := windows[f.Column]; m != nil {
 			sense.Window = describeWindow(m)
-		} else if i >= len(s.Features) && s.Series.On() {
+		} else if i >= len(s.Features) && task.SimpleForecasts.In(s) {
 			sense.Window = fmt.Sprintf("forecast by %s in steps of %s", strings.Join(s.Series.By, " and "), s.Series.Step)
 		}
 		out = append(out, sense)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 func layoutOf(step tidemill.Span, delay time.Duration, place string) *SimpleForecasts {
@@ -62,8 +61,8 @@ func TestPlace(t *testing.T) {
 		if at.Step-at.Origin != c.lead {
 			t.Errorf("%+v: the lead is %d", c, at.Step-at.Origin)
 		}
-		later := floorDiv(l.NewTimeZoneConverter().ToInstant(1000*addTimeSteps(c.step, ToLocalMillis(l.NewTimeZoneConverter(), ms), 50)), 1000)
-		if last := l.LastForecastTime(l.NewTimeZoneConverter(), later, at.Origin); stepNumberAt(c.step, last.UnixMilli()) < at.Step {
+		later := FloorDiv(l.NewTimeZoneConverter().ToInstant(1000*AddTimeSteps(c.step, ToLocalMillis(l.NewTimeZoneConverter(), ms), 50)), 1000)
+		if last := l.LastForecastTime(l.NewTimeZoneConverter(), later, at.Origin); StepNumberAt(c.step, last.UnixMilli()) < at.Step {
 			t.Errorf("%+v: the last answerable time is %v", c, last)
 		}
 	}
@@ -144,67 +143,5 @@ func TestBlend(t *testing.T) {
 	nan := float32(math.NaN())
 	if base := Base([]float32{nan, nan, nan}, weights, 7); base != 7 {
 		t.Errorf("a row without forecasts has the base %v", base)
-	}
-}
-
-// panel returns stores × products series of the given times, with two columns that are no key. A row is present with
-// the probability share.
-func panel(times []int64, stores, products uint64, share float64) *Table {
-	r := rand.New(rand.NewPCG(3, 4))
-	t := &Table{Columns: []Column{{Name: "promotion"}, {Name: "store"}, {Name: "visitors"}, {Name: "product"}}}
-	for _, ms := range times {
-		for id := range stores * products {
-			if r.Float64() < share {
-				t.Times = append(t.Times, ms)
-				for k, value := range []uint64{r.Uint64N(2), id / products, r.Uint64N(30), id % products} {
-					t.Columns[k].Values = append(t.Columns[k].Values, tidemill.Mix(value+uint64(100_000*k)))
-				}
-			}
-		}
-	}
-	return t
-}
-
-func TestFind(t *testing.T) {
-	berlin, _ := zone.New("Europe/Berlin")
-	grid := func(step tidemill.Span, from string, n int64, clock *zone.Converter) (times []int64) {
-		for k := range n {
-			times = append(times, clock.ToInstant(1000*addTimeSteps(step, millis(t, from), k))/1000)
-		}
-		return times
-	}
-	both := []string{"store", "product"}
-	for name, c := range map[string]struct {
-		table   *Table
-		clock   *zone.Converter
-		step    tidemill.Span
-		by      []string
-		regular bool
-	}{
-		"one series":           {panel(grid(hourly, "2026-01-01", 100, nil), 1, 1, 1), nil, hourly, nil, true},
-		"ends of months":       {panel(grid(monthly, "2020-01-31", 40, nil), 5, 1, 1), nil, monthly, both[:1], true},
-		"local days":           {panel(grid(daily, "2026-01-01", 200, berlin), 3, 4, 0.9), berlin, daily, both, true},
-		"days of UTC":          {panel(grid(daily, "2026-01-01", 200, nil), 3, 4, 1), berlin, daily, both, true},
-		"many series":          {panel(grid(daily, "2026-01-01", 5, nil), 50, 40, 1), nil, daily, both, true},
-		"rows of 0 left out":   {panel(grid(daily, "2026-01-01", 200, nil), 3, 4, 0.3), nil, daily, both, false},
-		"too few times":        {table: panel(grid(daily, "2026-01-01", 10, nil), 3, 4, 1)},
-		"a step of 17 minutes": {table: panel(grid(tidemill.Span{Time: 17 * time.Minute}, "2026-01-01", 100, nil), 1, 1, 1)},
-	} {
-		c.table.Clock = c.clock
-		step, ok := c.table.DetectTimeStep()
-		if ok != (c.step != tidemill.Span{}) || ok && step != c.step {
-			t.Errorf("%s: the step is %v, %v", name, step, ok)
-		}
-		if !ok {
-			continue
-		}
-		if found, ok := c.table.FindSeriesKey(step); !ok || found.Regular != c.regular || !slices.Equal(found.By, c.by) {
-			t.Errorf("%s: %+v, %v", name, found, ok)
-		}
-	}
-
-	events := panel(slices.Repeat(grid(daily, "2026-01-01", 50, nil), 5), 3, 1, 1)
-	if found, _ := events.FindSeriesKey(daily); found.Regular {
-		t.Errorf("events were taken for series: %+v", found)
 	}
 }

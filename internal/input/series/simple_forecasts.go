@@ -95,13 +95,13 @@ func DefaultPeriods(step tidemill.Span) []tidemill.Span {
 // shortAndLongWindowSteps returns the lengths of the short and the long span for a step.
 func shortAndLongWindowSteps(step tidemill.Span) (short, long int64) {
 	switch ms := SpanMillis(step); {
-	case ms < dayMillis:
-		return min(dayMillis/ms, mostShort), min(7*dayMillis/ms, mostLong)
-	case ms < 7*dayMillis:
+	case ms < DayMillis:
+		return min(DayMillis/ms, mostShort), min(7*DayMillis/ms, mostLong)
+	case ms < 7*DayMillis:
 		return 7, 28
-	case ms < 28*dayMillis:
+	case ms < 28*DayMillis:
 		return 4, 52
-	case ms < 56*dayMillis:
+	case ms < 56*DayMillis:
 		return 3, 12
 	}
 	return 2, 8
@@ -128,7 +128,7 @@ func (l *SimpleForecasts) MaxLookback() time.Duration {
 	for _, period := range l.periods {
 		steps = max(steps, lead+l.short+seasonalLag(period, lead)+(seasons-1)*period)
 	}
-	return time.Duration(steps*l.StepMillis()/dayMillis+1) * day
+	return time.Duration(steps*l.StepMillis()/DayMillis+1) * day
 }
 
 // seasonalLag returns the smallest multiple of a period that is at least lead.

@@ -10,12 +10,12 @@ import (
 const (
 	day = 24 * time.Hour
 	// Times in this package are in milliseconds.
-	dayMillis   = int64(day / time.Millisecond)
-	monthMillis = 2_629_746_000 // length of the mean Gregorian month
+	DayMillis   = int64(day / time.Millisecond)
+	MonthMillis = 2_629_746_000 // length of the mean Gregorian month
 )
 
 // SpanMillis returns the length of a span. Months have their mean length.
-func SpanMillis(s tidemill.Span) int64 { return s.Time.Milliseconds() + int64(s.Months)*monthMillis }
+func SpanMillis(s tidemill.Span) int64 { return s.Time.Milliseconds() + int64(s.Months)*MonthMillis }
 
 // MinDurationOfMonths returns the least time that n consecutive months can take.
 func MinDurationOfMonths(n int) time.Duration {
@@ -27,8 +27,8 @@ func MinDurationOfMonths(n int) time.Duration {
 	return least
 }
 
-// floorDiv divides, rounding down.
-func floorDiv(x, by int64) int64 {
+// FloorDiv divides, rounding down.
+func FloorDiv(x, by int64) int64 {
 	q := x / by
 	if x%by < 0 {
 		q--
@@ -42,32 +42,32 @@ func ToLocalMillis(clock *zone.Converter, ms int64) int64 {
 	if clock == nil || ms > most || ms < -most {
 		return ms
 	}
-	return floorDiv(clock.ToWallClock(ms*1000), 1000)
+	return FloorDiv(clock.ToWallClock(ms*1000), 1000)
 }
 
-// stepNumberAt returns the number of the step that contains a local time. Step 0 begins in 1970.
-func stepNumberAt(step tidemill.Span, local int64) int64 {
+// StepNumberAt returns the number of the step that contains a local time. Step 0 begins in 1970.
+func StepNumberAt(step tidemill.Span, local int64) int64 {
 	if step.Months == 0 {
-		return floorDiv(local, step.Time.Milliseconds())
+		return FloorDiv(local, step.Time.Milliseconds())
 	}
 	year, month, _ := time.UnixMilli(local).UTC().Date()
-	return floorDiv(int64(year-1970)*12+int64(month)-1, int64(step.Months))
+	return FloorDiv(int64(year-1970)*12+int64(month)-1, int64(step.Months))
 }
 
-// isMonthEnd reports whether t is on the last day of its month.
-func isMonthEnd(t time.Time) bool { return t.AddDate(0, 0, 1).Day() == 1 }
+// IsMonthEnd reports whether t is on the last day of its month.
+func IsMonthEnd(t time.Time) bool { return t.AddDate(0, 0, 1).Day() == 1 }
 
-// addTimeSteps returns the local time that is n steps after the given one. The last day of a month stays the last day.
-func addTimeSteps(step tidemill.Span, local, n int64) int64 {
+// AddTimeSteps returns the local time that is n steps after the given one. The last day of a month stays the last day.
+func AddTimeSteps(step tidemill.Span, local, n int64) int64 {
 	if step.Months == 0 {
 		return local + n*step.Time.Milliseconds()
 	}
 	t := time.UnixMilli(local).UTC()
 	end := time.Date(t.Year(), t.Month()+time.Month(n*int64(step.Months))+1, 0, 0, 0, 0, 0, time.UTC)
-	if !isMonthEnd(t) && t.Day() < end.Day() {
+	if !IsMonthEnd(t) && t.Day() < end.Day() {
 		end = end.AddDate(0, 0, t.Day()-end.Day())
 	}
-	return end.UnixMilli() + local - floorDiv(local, dayMillis)*dayMillis
+	return end.UnixMilli() + local - FloorDiv(local, DayMillis)*DayMillis
 }
 
 // StepAndOrigin is the position of a row in its series.
@@ -84,12 +84,12 @@ func (l *SimpleForecasts) NewTimeZoneConverter() *zone.Converter { return l.zone
 func (l *SimpleForecasts) StepAndOriginAt(clock *zone.Converter, ms int64) StepAndOrigin {
 	local := ToLocalMillis(clock, ms)
 	known := local - l.delay
-	if l.delay%dayMillis != 0 {
+	if l.delay%DayMillis != 0 {
 		known = ToLocalMillis(clock, ms-l.delay)
 	}
-	own := stepNumberAt(l.step, local)
-	lead := max(1, own-stepNumberAt(l.step, known))
-	if addTimeSteps(l.step, local, -lead) > known {
+	own := StepNumberAt(l.step, local)
+	lead := max(1, own-StepNumberAt(l.step, known))
+	if AddTimeSteps(l.step, local, -lead) > known {
 		lead++
 	}
 	return StepAndOrigin{own, own - lead}
@@ -99,11 +99,11 @@ func (l *SimpleForecasts) StepAndOriginAt(clock *zone.Converter, ms int64) StepA
 // supplies the day of the month and the time of day.
 func (l *SimpleForecasts) LastForecastTime(clock *zone.Converter, ms, newest int64) time.Time {
 	local := ToLocalMillis(clock, ms)
-	own := stepNumberAt(l.step, local)
-	at := addTimeSteps(l.step, local, newest-own)
+	own := StepNumberAt(l.step, local)
+	at := AddTimeSteps(l.step, local, newest-own)
 	for step := newest + 1; step < min(own, newest+l.delay/l.StepMillis()+3); step++ {
-		next := addTimeSteps(l.step, local, step-own)
-		if l.StepAndOriginAt(clock, floorDiv(clock.ToInstant(next*1000), 1000)).Origin > newest {
+		next := AddTimeSteps(l.step, local, step-own)
+		if l.StepAndOriginAt(clock, FloorDiv(clock.ToInstant(next*1000), 1000)).Origin > newest {
 			break
 		}
 		at = next
@@ -113,7 +113,7 @@ func (l *SimpleForecasts) LastForecastTime(clock *zone.Converter, ms, newest int
 
 // Format writes a local time as precisely as the step requires.
 func (l *SimpleForecasts) Format(local time.Time) string {
-	if l.StepMillis() >= dayMillis && local.UnixMilli()%dayMillis == 0 {
+	if l.StepMillis() >= DayMillis && local.UnixMilli()%DayMillis == 0 {
 		return local.Format(time.DateOnly)
 	}
 	return local.Format("2006-01-02 15:04")

@@ -7,14 +7,13 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // Columns lists the columns that a job's spec refers to, apart from those that it ignores.
 func Columns(job *tidemill.Spec) []string {
 	names := slices.Concat(expr.ReferencedColumns(job.Where), expr.ReferencedColumns(job.Updates.Where), job.Updates.ID)
-	if !job.HasLabel() {
-		names = append(names, job.Anomalies.By...)
-	}
+	names = append(names, task.Key(job)...)
 	names = append(names, job.Label.Column, job.Time.Column, job.Weight, job.Dedup.Column, job.Train.OrderBy)
 	for i := range job.Features {
 		names = append(names, job.Features[i].Column)

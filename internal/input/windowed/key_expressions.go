@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -149,7 +150,7 @@ func NewSeriesKeyReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesKeyReade
 	by := s.Series.By
 	for i := range s.Columns {
 		m := &s.Columns[i]
-		if s.Series.On() || m.Expr != "" || !aggregatesLabelItself(s, m) {
+		if task.SimpleForecasts.In(s) || m.Expr != "" || !aggregatesLabelItself(s, m) {
 			continue
 		}
 		if len(m.By) == 0 || by != nil && !slices.Equal(by, m.By) {
@@ -157,7 +158,7 @@ func NewSeriesKeyReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesKeyReade
 		}
 		by = m.By
 	}
-	if by == nil && !s.Series.On() {
+	if by == nil && !task.SimpleForecasts.In(s) {
 		return nil, nil
 	}
 

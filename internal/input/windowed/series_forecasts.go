@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // The labels of a job's series are a group over the label whose tiles are steps. A step with several rows has their mean
@@ -128,7 +129,7 @@ func pageNumberField(page []float32) []float32 {
 
 // checkSeriesColumns checks the columns that identify the job's series.
 func (c *checker) checkSeriesColumns() {
-	if c.s.Series.On() {
+	if task.SimpleForecasts.In(c.s) {
 		c.checkKeyColumns("series.by", c.s.Series.By)
 	}
 	added := seriesColumns(c.s, series.SimpleForecastsOf(c.s))

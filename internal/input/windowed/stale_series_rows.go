@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // In training, a row's windows over the label end label.delay before it. A row that lies further than that after the
@@ -120,10 +121,7 @@ func (p *Plan) markStaleAndRecordLabel(m *Pages, i int, x labelPageSpan) {
 // StaleStepsColumnName returns the name of the column that a job with series has for stale rows. It holds the number of steps
 // by which a row's origin is later than the newest label: 0 unless the row is stale, and null if there is no label. Only
 // Batch and Look compute it; in training it is 0.
-func StaleStepsColumnName(s *tidemill.Spec) string { return s.Label.Column + BeyondSuffix }
-
-// BeyondSuffix is the end of the name of StaleStepsColumnName.
-const BeyondSuffix = ".steps_beyond"
+func StaleStepsColumnName(s *tidemill.Spec) string { return s.Label.Column + task.StaleStepsSuffix }
 
 // markRowIfStale records whether row i, which reads the span x, is stale. Events have no grid, so their newest label is
 // always somewhat old; a job without series allows a quarter of its delay for that.
@@ -155,7 +153,7 @@ func StaleSeriesRowMask(s *tidemill.Spec, rows arrow.RecordBatch) []bool {
 }
 
 func staleStepsColumn(s *tidemill.Spec, rows arrow.RecordBatch) *array.Float64 {
-	if !s.Series.On() {
+	if !task.Horizon.In(s) {
 		return nil
 	}
 	for _, at := range rows.Schema().FieldIndices(StaleStepsColumnName(s)) {

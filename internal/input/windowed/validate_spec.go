@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 const (
@@ -49,7 +50,7 @@ func FindSpecProblems(s *tidemill.Spec, schema *arrow.Schema) []feature.SpecProb
 // need.
 func findProblems(s *tidemill.Spec, schema *arrow.Schema) []feature.SpecProblem {
 	all := FindSpecProblems(s, schema)
-	if s.Series.On() && s.Time.Column == "" {
+	if task.SimpleForecasts.In(s) && s.Time.Column == "" {
 		all = append(all, feature.SpecProblem{Path: "series", What: "series needs a column with the rows' event time", Remedy: "name the column in time.column"})
 	}
 	if s.Dedup.Column != "" && s.Time.Column == "" {

@@ -276,7 +276,7 @@ func (o *SortDetector) DecideRowReorder(l *Labels, task string) RowReorderDecisi
 		return RowReorderDecision{}
 	}
 	for _, m := range o.columns {
-		if by == "" && m != label && m.isMostlySorted() && (nameSuggestsBirthDate(m.name) || !m.isTimeColumn() && !nameSuggestsTimeOrder(m.name)) && !m.isRowNumber(o.rows) {
+		if by == "" && m != label && m.isMostlySorted() && (NameSuggestsBirthDate(m.name) || !m.isTimeColumn() && !nameSuggestsTimeOrder(m.name)) && !m.isRowNumber(o.rows) {
 			by = m.name
 		}
 	}
@@ -330,7 +330,7 @@ func nameSuggestsTimeOrder(name string) bool {
 func (o *SortDetector) eventTimeColumn() (name string, against float64) {
 	const related = 0.4 // with an unrelated time, about half of the pairs are out of order
 	for _, m := range o.columns {
-		if m.name == o.label || !m.isTimeColumn() || nameSuggestsBirthDate(m.name) || m.falls+m.rises < 10 || 20*m.n < 19*o.rows {
+		if m.name == o.label || !m.isTimeColumn() || NameSuggestsBirthDate(m.name) || m.falls+m.rises < 10 || 20*m.n < 19*o.rows {
 			continue
 		}
 		share := m.inversionShare()
@@ -345,9 +345,9 @@ func (o *SortDetector) eventTimeColumn() (name string, against float64) {
 	return name, against
 }
 
-// nameSuggestsBirthDate reports whether a column's name suggests a date of birth. Such a column is never the event time, even if the
+// NameSuggestsBirthDate reports whether a column's name suggests a date of birth. Such a column is never the event time, even if the
 // rows are sorted by it.
-func nameSuggestsBirthDate(name string) bool {
+func NameSuggestsBirthDate(name string) bool {
 	name = strings.ToLower(name)
 	return strings.Contains(name, "birth") || strings.Contains(name, "born") || strings.Contains(name, "dob")
 }
@@ -365,7 +365,7 @@ func nameSuggestsNonEventTime(name string) bool {
 func (o *SortDetector) DecideRowReorderByTime() RowReorderDecision {
 	name, _ := o.eventTimeColumn()
 	for _, m := range o.columns {
-		if m.name == o.label || !m.isTimeColumn() || nameSuggestsBirthDate(m.name) {
+		if m.name == o.label || !m.isTimeColumn() || NameSuggestsBirthDate(m.name) {
 			continue
 		}
 		if m.isMostlyAscending() {

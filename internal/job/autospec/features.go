@@ -117,7 +117,7 @@ func (b *featureBuilder) addNumeric(f featureSourceColumn) {
 
 // mainFeatureName returns the name for a column's main feature: the column's own name, if that is a valid feature name.
 func (b *featureBuilder) mainFeatureName(name string) string {
-	if isValidFeatureName(name) {
+	if IsValidFeatureName(name) {
 		return name
 	}
 	return b.unusedName(name)
@@ -145,6 +145,6 @@ func (b *featureBuilder) unusedName(want string) string {
 // maxName is the maximum length of a feature's name, in bytes.
 const maxName = 128
 
-func isValidFeatureName(name string) bool {
+func IsValidFeatureName(name string) bool {
 	return name != "" && len(name) <= maxName && utf8.ValidString(name) && !slices.ContainsFunc([]rune(name), func(r rune) bool { return r < ' ' })
 }

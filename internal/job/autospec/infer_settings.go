@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // TopicRowSample holds some rows of a topic. For each partition it has record batches in offset order.
@@ -149,8 +150,8 @@ func (c *settingsChooser) checkNamedColumnsExist(schema *arrow.Schema) error {
 		names = append(names, f.Name)
 	}
 	named := []string{c.s.Label.Column}
-	if !c.s.HasLabel() {
-		named = c.s.Anomalies.By
+	if !task.Label.In(c.s) {
+		named = task.Key(c.s)
 	}
 	for _, want := range slices.Concat(named, c.s.Ignore) {
 		if slices.Contains(names, want) {
@@ -302,7 +303,7 @@ func (c *settingsChooser) inferTextColumnUse(name string, col *column, f columnS
 			found.as, why = tidemill.AsNamed, fmt.Sprintf("%s, %d distinct values in %d rows", why, f.distinct, f.n)
 		}
 		// A computed column cannot refer to another computed column.
-		found.length = found.as == tidemill.AsWords && edition.TextLengths.In(cmp.Or(c.s.Rules, tidemill.RulesNow)) && !isComputedColumn(c.s, name)
+		found.length = found.as == tidemill.AsWords && edition.TextLengths.In(cmp.Or(c.s.Rules, tidemill.RulesNow)) && !IsComputedColumn(c.s, name)
 		if most := c.wordsPerText(); f.longest > most {
 			why += fmt.Sprintf("; only the first %d words of each text are used, and the longest has %d", most, f.longest)
 		}
@@ -364,18 +365,18 @@ func (c *settingsChooser) chooseTimeParts(name string, col *column, f columnSumm
 		c.recordColumnUseAndReason(name, tidemill.AsLeftOut, what+ofOneHour)
 		return
 	}
-	why := fmt.Sprintf("%s: uses the %s", what, joinWithAnd(found.parts))
+	why := fmt.Sprintf("%s: uses the %s", what, JoinWithAnd(found.parts))
 	if !own && high-low >= minYears*year {
 		found.as, found.years = tidemill.AsDate, yearsSince1970Expr(name, col.kind, f.unit)
 		why += ", and the time as a number of years, because the rows are not sorted by it"
 	} else {
-		why += partsOnly
+		why += PartsOnly
 	}
 	c.addFeatureSourceColumn(found, why)
 }
 
-// partsOnly is the end of the reason that is given when only the parts of a time are used.
-const partsOnly = ", but not the time itself, which never repeats"
+// PartsOnly is the end of the reason that is given when only the parts of a time are used.
+const PartsOnly = ", but not the time itself, which never repeats"
 
 // ofOneHour ends the explanation for leaving out a column whose sampled times all lie in one hour. ofOneHourBefore is
 // the wording that earlier releases stored. MayBeEventTime searches stored jobs for both.
@@ -422,8 +423,8 @@ func yearsSince1970Expr(name string, k columnKind, unit float64) string {
 // quoteColumn quotes a column's name for use in an expression.
 func quoteColumn(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
-// joinWithAnd joins words in the form "a, b and c".
-func joinWithAnd(words []string) string {
+// JoinWithAnd joins words in the form "a, b and c".
+func JoinWithAnd(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")
 	}

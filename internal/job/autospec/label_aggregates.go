@@ -46,7 +46,7 @@ type LabelAggregates struct {
 
 // AddToSpec returns a copy of s with the windowed aggregates, and a feature for each.
 func (e *LabelAggregates) AddToSpec(s *tidemill.Spec) *tidemill.Spec {
-	c := specWithDefaults(s)
+	c := SpecWithDefaults(s)
 	c.Columns, c.Time.Column = append(c.Columns, e.Columns...), cmp.Or(e.Time, s.Time.Column)
 	for _, m := range e.Columns {
 		f := tidemill.FeatureSpec{Column: m.Name, Subtract: s.Label.Offset}
@@ -88,7 +88,7 @@ func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Sch
 		if i == 1 {
 			return Losses(ctx, sets[0].AddToSpec(s), schema, log)
 		}
-		l, err := runTrial(ctx, specWithDefaults(s), schema, log, math.MaxInt64, nil)
+		l, err := runTrial(ctx, SpecWithDefaults(s), schema, log, math.MaxInt64, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -150,7 +150,7 @@ func candidateLabelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.R
 	var sets []LabelAggregates
 	add := func(clock string, columns ...tidemill.MemorySpec) {
 		columns = slices.DeleteFunc(columns, func(m tidemill.MemorySpec) bool {
-			return m.Mean != "" && s.Label.Type == tidemill.Multiclass || schema.HasField(m.Name) || isComputedColumn(s, m.Name) ||
+			return m.Mean != "" && s.Label.Type == tidemill.Multiclass || schema.HasField(m.Name) || IsComputedColumn(s, m.Name) ||
 				len(m.Name) > maxName || int64(m.Rows) > windowed.MaxRing-delay.Rows
 		})
 		if len(columns) > 0 {

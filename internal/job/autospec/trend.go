@@ -37,7 +37,7 @@ type TimeTrendFeature struct {
 
 // AddToSpec returns a copy of s with the trend's computed column, and a feature for it.
 func (t *TimeTrendFeature) AddToSpec(s *tidemill.Spec) *tidemill.Spec {
-	c := specWithDefaults(s)
+	c := SpecWithDefaults(s)
 	c.Columns, c.Features = append(c.Columns, t.Column), append(c.Features, tidemill.FeatureSpec{Column: t.Column.Name, Subtract: t.begin})
 	spec.ApplyDefaults(c)
 	return c
@@ -45,11 +45,11 @@ func (t *TimeTrendFeature) AddToSpec(s *tidemill.Spec) *tidemill.Spec {
 
 // MentionTrendInColumnUse extends the explanation of a time column's use, to state that its trend is used too.
 func MentionTrendInColumnUse(why string, gain float64) string {
-	return fmt.Sprintf("%s, and the time as a number of years, which lowered the loss on the newest rows by %.0f %%", strings.TrimSuffix(why, partsOnly), 100*gain)
+	return fmt.Sprintf("%s, and the time as a number of years, which lowered the loss on the newest rows by %.0f %%", strings.TrimSuffix(why, PartsOnly), 100*gain)
 }
 
-// specWithDefaults returns a copy of s with its defaults filled in.
-func specWithDefaults(s *tidemill.Spec) *tidemill.Spec {
+// SpecWithDefaults returns a copy of s with its defaults filled in.
+func SpecWithDefaults(s *tidemill.Spec) *tidemill.Spec {
 	c := *s
 	c.Features, c.Columns = slices.Clone(s.Features), slices.Clone(s.Columns)
 	spec.ApplyDefaults(&c)
@@ -63,7 +63,7 @@ func TimeTrendIfHelpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Sch
 	if t == nil {
 		return nil, nil
 	}
-	both := []*tidemill.Spec{specWithDefaults(s), t.AddToSpec(s)}
+	both := []*tidemill.Spec{SpecWithDefaults(s), t.AddToSpec(s)}
 	var without, with float64
 	common := make([]trialCheckpoint, len(both)) // the second pair of runs begins with the rows of the first
 	for _, part := range []int64{trendParts - 2, trendParts - 1} {
@@ -93,7 +93,7 @@ func candidateTimeTrend(s *tidemill.Spec, schema *arrow.Schema, sample []arrow.R
 	times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
 	used := slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.Name == name && c.As == tidemill.AsTime })
 	made := name + ".years"
-	if len(times) < minTrendRows || !used || !isValidFeatureName(made) || schema.HasField(made) || isComputedColumn(s, made) || isComputedColumn(s, name) {
+	if len(times) < minTrendRows || !used || !IsValidFeatureName(made) || schema.HasField(made) || IsComputedColumn(s, made) || IsComputedColumn(s, name) {
 		return nil
 	}
 	col := readColumn(schema.Field(schema.FieldIndices(name)[0]), firstBatchesCoveringRows(sample, minTrendRows))

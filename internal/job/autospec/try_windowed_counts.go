@@ -19,10 +19,10 @@ import (
 
 const (
 	minCountRows = 5000 // a trial on fewer rows is inconclusive
-	// A column is a candidate key if it has at least minKeyValues distinct values, with minRowsPerValue rows each on
+	// A column is a candidate key if it has at least MinKeyValues distinct values, with minRowsPerValue rows each on
 	// average.
-	minRowsPerValue, minKeyValues = 3, 30
-	maxKeys                       = 3 // number of keys to try; keys with the most distinct values come first
+	minRowsPerValue, MinKeyValues = 3, 30
+	MaxKeys                       = 3 // number of keys to try; keys with the most distinct values come first
 	maxWindows                    = 2 // maximum number of windows per key
 	maxKeyName                    = 100
 	// A window is informative if the share of rows that have an earlier row of the same key within the window lies
@@ -85,18 +85,18 @@ func FindCandidateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Recor
 		}
 	}
 	slices.SortStableFunc(found.All, func(a, b Key) int { return cmp.Compare(a.Again, b.Again) })
-	found.All = found.All[:min(len(found.All), maxKeys)]
+	found.All = found.All[:min(len(found.All), MaxKeys)]
 	return found, nil
 }
 
 // isRawCategoricalColumn reports whether a column is categorical and comes from the topic, as opposed to being computed.
 func isRawCategoricalColumn(s *tidemill.Spec, schema *arrow.Schema, c tidemill.ColumnUse) bool {
-	return (c.As == tidemill.AsCategory || c.As == tidemill.AsBoth) && schema.HasField(c.Name) && len(c.Name) <= maxKeyName && !isComputedColumn(s, c.Name)
+	return (c.As == tidemill.AsCategory || c.As == tidemill.AsBoth) && schema.HasField(c.Name) && len(c.Name) <= maxKeyName && !IsComputedColumn(s, c.Name)
 }
 
-// isComputedColumn reports whether the job computes the named column. Windowed aggregates are proposed only for the topic's own
+// IsComputedColumn reports whether the job computes the named column. Windowed aggregates are proposed only for the topic's own
 // columns.
-func isComputedColumn(s *tidemill.Spec, name string) bool {
+func IsComputedColumn(s *tidemill.Spec, name string) bool {
 	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
 }
 
@@ -262,7 +262,7 @@ func candidateWindowKey(name string, schema *arrow.Schema, log []arrow.RecordBat
 		}
 	}
 	k := &Key{Column: name, Again: float64(n) / float64(max(1, len(last)))}
-	if len(last) < minKeyValues || k.Again < minRowsPerValue {
+	if len(last) < MinKeyValues || k.Again < minRowsPerValue {
 		return nil, nil
 	}
 	whole := slices.Max(times) - slices.Min(times)

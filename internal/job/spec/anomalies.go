@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/edition"
-	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 var (
@@ -88,7 +88,7 @@ func anomalyDefaults(s *tidemill.Spec) {
 	case s.Time.Column != "":
 		a.Memory.Time = defaultHalfLife
 	default:
-		a.Memory.Rows = detector.UntimedHalfLife
+		a.Memory.Rows = task.UntimedHalfLife
 	}
 	setIfZero(&s.Train.Batch, anomalyBatch)
 	setIfZero(&s.Train.FirstBatch, min(anomalyBatch, s.Train.Batch))
@@ -109,7 +109,7 @@ func (c *checker) checkAnomalies(withTopic bool) {
 		path string
 		set  bool
 	}{
-		{"weight", s.Weight != ""}, {"series", s.Series.On() || s.Series.By != nil}, {"tables", s.Tables != nil},
+		{"weight", s.Weight != ""}, {"series", s.Series.Step != tidemill.Span{} || s.Series.By != nil}, {"tables", s.Tables != nil},
 		{"architecture.kind", s.Architecture.Kind != tidemill.Auto}, {"architecture.loss", s.Architecture.Loss != ""},
 	} {
 		if p.set {
@@ -123,8 +123,8 @@ func (c *checker) checkAnomalies(withTopic bool) {
 		c.addProblem("anomalies.alerts", alertsForm, "a budget of %s is out of range", a.Alerts)
 	}
 	switch m := a.Memory; {
-	case m.Time == 0 && m.Rows < detector.MinHalfLife, m.Time != 0 && (m.Rows != 0 || m.Time < time.Second):
-		c.addProblem("anomalies.memory", fmt.Sprintf("write at least 1s or %d rows", detector.MinHalfLife), "a memory of %s is too short", m)
+	case m.Time == 0 && m.Rows < task.MinHalfLife, m.Time != 0 && (m.Rows != 0 || m.Time < time.Second):
+		c.addProblem("anomalies.memory", fmt.Sprintf("write at least 1s or %d rows", task.MinHalfLife), "a memory of %s is too short", m)
 	case m.Time > 0 && s.Time.Column == "" && withTopic:
 		c.addProblem("anomalies.memory", "name the column in time.column, or state the memory in rows, such as 100000 rows",
 			"a memory of %s needs a column with the rows' event time", m)
@@ -133,9 +133,6 @@ func (c *checker) checkAnomalies(withTopic bool) {
 
 // withoutImpliedAnomalyKeys returns s without the settings that follow from the key anomalies, which a job file leaves out.
 func withoutImpliedAnomalyKeys(s *tidemill.Spec) *tidemill.Spec {
-	if s.HasLabel() {
-		return s
-	}
 	c := *s
 	c.Label, c.Architecture, c.Gate = tidemill.LabelSpec{}, tidemill.Architecture{}, tidemill.GateSpec{Every: s.Gate.Every}
 	return &c

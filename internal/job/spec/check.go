@@ -53,11 +53,7 @@ func findProblems(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	c.checkLabelDelay(schema != nil)
 	c.checkEventTime(schema != nil)
 	c.checkSeriesSection(schema != nil)
-	if s.HasLabel() {
-		c.checkArchitecture()
-	} else {
-		c.checkAnomalies(schema != nil)
-	}
+	keysOfTask(s).check(&c, schema != nil)
 	if s.Architecture.Kind == tidemill.Auto {
 		c.rejectKeysChosenByAuto()
 	} else {

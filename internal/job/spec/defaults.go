@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // ApplyDefaults fills in every default that s omits. If s names no edition of the learning rules (Spec.Rules), it gets the
@@ -26,15 +26,10 @@ func fillDefaults(s *tidemill.Spec) {
 	if s.Dedup.Column != "" {
 		setIfZero(&s.Dedup.Within, time.Hour)
 	}
-	if s.Series.On() && s.Series.Periods == nil {
-		s.Series.Periods = series.DefaultPeriods(s.Series.Step)
-	}
 	for i := range s.Columns {
 		setIfZero(&s.Columns[i].Within, s.Columns[i].Period)
 	}
-	if !s.HasLabel() {
-		anomalyDefaults(s)
-	}
+	keysOfTask(s).defaults(s)
 	setTextIfEmpty(&s.Label.Type, tidemill.Binary)
 	for i := range s.Features {
 		f := &s.Features[i]
@@ -50,7 +45,7 @@ func fillDefaults(s *tidemill.Spec) {
 		s.Architecture.Kind = tidemill.Auto
 	}
 	switch {
-	case !s.HasLabel():
+	case !task.Label.In(s):
 	case s.Architecture.Kind == tidemill.Auto:
 		architectureDefaults(s)
 		autoArchitectureDefaults(s)

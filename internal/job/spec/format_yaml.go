@@ -26,7 +26,7 @@ func Write(s *tidemill.Spec) []byte { return formatYAML(s, false) }
 func WriteYAMLWithZeroLabelDelay(s *tidemill.Spec) []byte { return formatYAML(s, true) }
 
 func formatYAML(s *tidemill.Spec, zeroDelay bool) []byte {
-	c := withoutImpliedAnomalyKeys(cloneSpec(s))
+	c := keysOfTask(s).omitImplied(cloneSpec(s))
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}
@@ -213,7 +213,7 @@ type Setting struct {
 // JobSettings returns one Setting for each key that s sets, except the model, the topic, columns, where and features.
 func JobSettings(s *tidemill.Spec) []Setting {
 	var out []Setting
-	v := reflect.ValueOf(withoutImpliedAnomalyKeys(s)).Elem()
+	v := reflect.ValueOf(keysOfTask(s).omitImplied(s)).Elem()
 	for i := range v.NumField() {
 		k := yamlKeyOfField(v.Type().Field(i))
 		if k == "" || slices.Contains([]string{"model", "columns", "where", "features"}, k) {

@@ -65,14 +65,15 @@ func (d *decoder) series(path string, n ast.Node, v reflect.Value) {
 func (c *checker) checkSeriesSection(withTopic bool) {
 	const path = "series"
 	s, step := c.s, c.s.Series.Step
+	hasStep := step != tidemill.Span{}
 	switch {
-	case !s.Series.On() && s.Series.By == nil && s.Series.Periods == nil:
+	case !hasStep && s.Series.By == nil && s.Series.Periods == nil:
 		return
 	case !edition.Series.In(s.Rules):
 		c.requireEdition(path, edition.Series)
 	case s.Label.Delay.Time <= 0 || s.Label.Delay.Time > longestSpan:
 		c.addProblem(path, "state in label.delay how far ahead to forecast, such as 7d", "series needs a label.delay that is a duration of at most ten years")
-	case !s.Series.On():
+	case !hasStep:
 		if withTopic {
 			c.addProblem(path, "add the time between two rows of a series, such as step: 1d", "series has no step")
 		}
@@ -96,5 +97,12 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 		case slices.Contains(s.Series.Periods[:i], period):
 			c.addProblem(at, "name it once", "the period %s is given twice", period)
 		}
+	}
+}
+
+// seriesDefaults fills in the defaults of the key series.
+func seriesDefaults(s *tidemill.Spec) {
+	if s.Series.Periods == nil {
+		s.Series.Periods = series.DefaultPeriods(s.Series.Step)
 	}
 }

@@ -263,3 +263,14 @@ func joinSortedErrors(errs []*tidemill.InputError) error {
 	}
 	return errors.Join(list...)
 }
+
+// ErrorAt gives an input error that has no place the place of a key.
+func (d *Document) ErrorAt(path string, err error) error {
+	var in *tidemill.InputError
+	if errors.As(err, &in) && in.Place == (tidemill.Place{}) {
+		e := *in
+		e.Place = d.Place(path)
+		return &e
+	}
+	return err
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // Write formats s as a statement that translates to the same job. It omits settings that have their default. The
@@ -170,7 +171,7 @@ func (w *statementBuilder) buildSelectList() (options []formattedWithOption) {
 			w.label = w.label || m.Name == label && strings.EqualFold(label, "label")
 		}
 	}
-	if w.s.HasLabel() && !w.made[label] {
+	if task.Label.In(w.s) && !w.made[label] {
 		w.list, w.label = append(w.list, expr.QuoteIdentifier(label)+" AS label"), true
 	}
 	return append(options, renamed...)

@@ -12,7 +12,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // Besides its prediction, a model has named outputs with one value per row. Replicas and pipes compute them here.
@@ -72,7 +74,7 @@ func quantileLevel(name string) (float64, bool) {
 
 // IsNamedOutput reports whether some model has a named output of that name.
 func IsNamedOutput(name string) bool {
-	return IsQuantileOutput(name) || name == StaleOutput || anomalyOutputIndex(name) >= 0
+	return IsQuantileOutput(name) || name == StaleOutput || task.IsOutput(name)
 }
 
 // IsQuantileOutput reports whether name is that of a quantile's output.
@@ -87,12 +89,11 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 	switch {
 	case name == StaleOutput:
 		return arrow.FixedWidthTypes.Boolean, nil
-	case anomalyOutputIndex(name) >= 0 && s.HasLabel():
-		return nil, tidemill.Invalid("model %s has no output %s, because it has a label", "leave it out", s.Model, name)
-	case anomalyOutputIndex(name) >= 0:
-		return anomalyOutputs[anomalyOutputIndex(name)].Type, nil
-	case s.Label.Type != tidemill.Regression || !s.HasLabel():
-		return nil, tidemill.Invalid("model %s has no quantiles, because it is not a regression", "leave them out", s.Model)
+	case task.IsOutput(name):
+		f, err := task.Of(s).Output(name, "model "+s.Model)
+		return f.Type, err
+	case !task.Quantiles.In(s):
+		return nil, task.Quantiles.Check(s, "model "+s.Model)
 	case s.Architecture.Kind != tidemill.Auto:
 		return nil, tidemill.Invalid("model %s has no quantiles, because its architecture is %s", "train it with architecture auto", s.Model, s.Architecture.Kind)
 	case !engine.CanPredictQuantiles(s):
@@ -119,8 +120,12 @@ func (s *Scorer) Quantiles(predictions []float32, levels []float64) []float64 {
 // releases the result.
 func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictions []float32) (arrow.Array, error) {
 	n := int(rows.NumRows())
-	if anomalyOutputIndex(name) >= 0 {
-		return s.computeAnomalyOutput(name, rows)
+	if task.IsOutput(name) {
+		step, err := s.StepperForRows(rows)
+		if err != nil {
+			return nil, err
+		}
+		return step.(OutputStepper).Output(name, m.compiled.Plan, rows)
 	}
 	if name == StaleOutput {
 		b := array.NewBooleanBuilder(memory.DefaultAllocator)
@@ -147,4 +152,23 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 		}
 	}
 	return b.NewArray(), nil
+}
+
+// An OutputStepper is the stepper of a task that has Outputs. Its methods describe the rows that it has just predicted.
+type OutputStepper interface {
+	// Output computes one of the task's Outputs. The caller releases the result.
+	Output(name string, plan *feature.Plan, rows arrow.RecordBatch) (arrow.Array, error)
+	// Contributions returns the columns that the features read, and the contribution of each to the predictions of the
+	// rows, [rows × columns].
+	Contributions(rows int) (columns []string, values []float64)
+}
+
+// StepperForRows returns the engine's stepper, in the state after its prediction of rows. The Scorer must just have predicted them.
+func (s *Scorer) StepperForRows(rows arrow.RecordBatch) (engine.Stepper, error) {
+	if n := int(rows.NumRows()); n != s.in.N { // the rows were predicted in parts
+		if _, err := s.predict(make([]float32, 0, n), rows); err != nil {
+			return nil, err
+		}
+	}
+	return s.step, nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // A Scorer predicts batches with a Model, reusing its buffers. It is not safe for concurrent use.
@@ -136,7 +137,7 @@ func (s *Scorer) prepareEngineInputs(rows arrow.RecordBatch) error {
 		return err
 	}
 	s.in.Start.Added = true
-	if !s.m.Spec().HasLabel() {
+	if task.ValueCounts.In(s.m.Spec()) {
 		s.readAlreadyLearnedColumn(rows)
 	}
 	s.derived = &s.in

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
@@ -23,7 +24,7 @@ type table struct {
 
 // newTable builds a table from f, layered on top of below, which may be nil.
 func newTable(f *snapshot.Frozen, below *sparse.Table, s *tidemill.Spec, mem sparse.Memory) (*table, error) {
-	t := &table{rows: f.Stack, spec: f.TableSpec, seed: s.Seed, name: tidemill.Hash(f.Name), fades: !s.HasLabel()}
+	t := &table{rows: f.Stack, spec: f.TableSpec, seed: s.Seed, name: tidemill.Hash(f.Name), fades: task.ValueCounts.In(s)}
 	if t.rows != nil {
 		return t, nil
 	}

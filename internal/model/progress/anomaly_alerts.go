@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
@@ -19,10 +20,10 @@ import (
 // Anomalies takes the place of the label's type in the State of a job without a label.
 const Anomalies = "anomalies"
 
-// LabelTypeOrAnomalies returns the type of a job's label, or Anomalies.
-func LabelTypeOrAnomalies(s *tidemill.Spec) string {
-	if !s.HasLabel() {
-		return Anomalies
+// Kind returns the type of a job's label, or the name of its task if that has no label.
+func Kind(s *tidemill.Spec) string {
+	if t := task.Of(s); !t.Has(task.Label) {
+		return t.Name
 	}
 	return s.Label.Type
 }
@@ -172,3 +173,6 @@ func (a *AnomalyAlertStats) HighRateWarning() string {
 	}
 	return what
 }
+
+// listsAlerts reports whether the State has an alertLog.
+func (s *State) listsAlerts() bool { return s.labelType == Anomalies }

@@ -64,7 +64,7 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 	}
 	for i := range len(outcomes) / outcomeBytes {
 		o := decodeOutcomeAt(outcomes, i)
-		if s.labelType == Anomalies {
+		if s.listsAlerts() {
 			s.log.add(s.total.N+1, o)
 			o.Label, o.Correct = 0, false
 		}
@@ -303,7 +303,7 @@ func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 			seen++
 		}
 	}
-	if s.labelType == Anomalies {
+	if s.listsAlerts() {
 		dst = s.log.appendEncoded(dst)
 	}
 	return dst, nil
@@ -378,7 +378,7 @@ func Load(data []byte) (*State, error) {
 			break
 		}
 	}
-	if s.labelType == Anomalies {
+	if s.listsAlerts() {
 		s.log = r.alertLog(s.total.N)
 	}
 	if r.bad || len(r.data) != 0 {

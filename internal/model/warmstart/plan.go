@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
@@ -231,9 +232,9 @@ func (p *Plan) checkSameLabel() {
 		p.addDecision(Carried, "label.delay", "it was %s and is %s", a.Label.Delay, b.Label.Delay)
 	}
 	switch {
-	case a.HasLabel() != b.HasLabel():
+	case task.Label.In(a) != task.Label.In(b):
 		p.addDecision(Refused, what, "only one of the two jobs has a label; %s", remedy)
-	case !a.HasLabel() && a.Seed != b.Seed:
+	case task.ValueCounts.In(a) && a.Seed != b.Seed:
 		p.addDecision(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
 	case a.Label.Type != b.Label.Type:
 		p.addDecision(Refused, what, "its type was %s and is %s; %s", a.Label.Type, b.Label.Type, remedy)

@@ -19,9 +19,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/net/tensor"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/serving/servingpb"
 )
 
@@ -78,9 +78,9 @@ type ModelMetadata struct {
 	Further []string
 }
 
-// IsForecaster reports whether the version forecasts series.
-func (d *ModelMetadata) IsForecaster() bool {
-	return slices.ContainsFunc(d.Fills, func(in Input) bool { return strings.HasSuffix(in.Name, windowed.BeyondSuffix) })
+// HasHorizon reports whether the version's task has task.Horizon.
+func (d *ModelMetadata) HasHorizon() bool {
+	return slices.ContainsFunc(d.Fills, func(in Input) bool { return strings.HasSuffix(in.Name, task.StaleStepsSuffix) })
 }
 
 // Describe returns the ModelMetadata of a model version. Version "" means the champion.

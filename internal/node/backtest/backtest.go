@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/tasks/forecast"
 )
 
 // Config holds the inputs and options of Run.
@@ -87,7 +88,11 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		players = append(players, p)
 	}
 	board := newScoreboard(r, players, period)
-	if board.baselines.series, err = newSeriesBaselines(r, players); err != nil {
+	var specs []*tidemill.Spec
+	for _, p := range players {
+		specs = append(specs, p.spec)
+	}
+	if board.baselines.series, err = forecast.NewBaselines(specs, r.schema); err != nil {
 		return nil, err
 	}
 	if err := r.runContenders(ctx, players, board); err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/metric"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/tasks/forecast"
 )
 
 // leastProbability bounds the log loss of a prediction that is certain and wrong. A float32 cannot represent
@@ -41,7 +42,7 @@ func newConstantBaseline(job *tidemill.Spec, loss string) *predict.ConstantBasel
 // For classification it needs probabilities, so it predicts the class frequencies seen earlier while that label was the
 // last known one. If the rows are series, each has its own last label.
 type baselines struct {
-	series   *seriesBaselines // nil if the rows are not series
+	series   *forecast.Baselines // nil if the rows are not series
 	spec     *tidemill.Spec
 	constant *predict.ConstantBaseline
 	after    map[float32]*predict.ConstantBaseline // class frequencies, keyed by the last known label; unused in regression
@@ -87,7 +88,7 @@ func (b *baselines) losses(label float32, known int64, at seriesAndStep) (consta
 		}
 		b.last = w.label
 		if b.series != nil {
-			b.series.addLabel(w.place.key, w.place.step, w.label)
+			b.series.AddLabel(w.place.key, w.place.step, w.label)
 		}
 	}
 	labels := []float32{label}
@@ -102,7 +103,7 @@ func (b *baselines) losses(label float32, known int64, at seriesAndStep) (consta
 		if b.series == nil {
 			return constant, loss(b.last), 0
 		}
-		own, seasonal := b.series.predict(at.key, at.step)
+		own, seasonal := b.series.Predict(at.key, at.step)
 		return constant, loss(own), loss(seasonal)
 	}
 	constant = float64(b.constant.Losses(labels, nil, 1)[0])

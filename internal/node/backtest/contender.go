@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -45,8 +46,8 @@ func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !draft.HasLabel() {
-		return nil, tidemill.Invalid("%s has no label, so it has no loss to compare", "score its history with tidemill learn FILE --anomalies --output FILE", name)
+	if err := task.Backtests.Check(draft, name); err != nil {
+		return nil, err
 	}
 	c.draft, c.Stream = draft, &draft.Stream
 	if joined != nil {

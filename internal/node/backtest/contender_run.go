@@ -118,7 +118,7 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 
 func (p *contenderRun) close() {
 	if p.learner != nil {
-		p.learner.model.Close()
+		p.learner.Model.Close()
 	} else {
 		p.fixed.Close()
 	}

@@ -26,7 +26,7 @@ func TestEdition4LearnsAsEdition3(t *testing.T) {
 		p, err := newContenderRun(ctx, r, &entries[0], store)
 		check(t, err)
 		check(t, r.runContenders(ctx, []*contenderRun{p}, newScoreboard(r, []*contenderRun{p}, tidemill.Delay{Rows: 400})))
-		v, err := p.learner.server.Version()
+		v, err := p.learner.Server.Version()
 		check(t, err)
 		return v
 	}

@@ -65,7 +65,7 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 	first, at := &s.players[0].out, make([]int, len(s.players))
 	ofSeries := s.baselines.series
 	if ofSeries != nil {
-		if err := ofSeries.prepareChunk(c.rows); err != nil {
+		if err := ofSeries.PrepareChunk(c.rows); err != nil {
 			return err
 		}
 	}
@@ -73,7 +73,7 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 		label, weight, row := first.labels[i], first.weights[i], int(rank-c.first)
 		var place seriesAndStep
 		if ofSeries != nil {
-			place = seriesAndStep{ofSeries.keys[row], ofSeries.seriesStepAtTime(c.times[row])}
+			place.key, place.step = ofSeries.KeyAndStep(row, c.times[row])
 		}
 		s.losses[constantAt], s.losses[lastAt], s.losses[naiveAt] = s.baselines.losses(label, c.known[row], place)
 		if !s.r.delay.Forever || rank < s.r.backlog {
@@ -101,8 +101,9 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 		if err := s.addRow(rank, c.times[row], actual, float64(weight)); err != nil {
 			return err
 		}
-		if ofSeries != nil && ofSeries.owner >= 0 {
-			ofSeries.addRowToItsSeries(c, row, actual, &s.answers[ofSeries.owner])
+		if ofSeries != nil && ofSeries.Drawn >= 0 {
+			drawn := &s.answers[ofSeries.Drawn]
+			ofSeries.AddToTrack(c.rows, row, actual, drawn.forecast, drawn.quantiles)
 		}
 	}
 	return nil
@@ -170,7 +171,7 @@ func (s *scoreboard) meanLosses(t *lossSums) MeanLosses {
 	mean := func(k int) float64 { return t.losses[k] / t.weight }
 	out := MeanLosses{First: t.first, Last: t.last, Rows: t.rows, Constant: mean(constantAt), LastLabel: mean(lastAt)}
 	names := []string{constantAt: AgainstConstant, lastAt: AgainstLastLabel, naiveAt: AgainstSeasonalNaive}
-	if s.baselines.series.hasSeasonalForecast() {
+	if s.baselines.series.HasSeasonalForecast() {
 		naive := mean(naiveAt)
 		out.SeasonalNaive = &naive
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/quality/chart"
+	"github.com/tidemill/tidemill/internal/tasks/forecast"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
@@ -180,7 +181,7 @@ func (r *Result) ChartPage() *chart.Page {
 		r.lossFigure("loss", "Loss by period", "The "+r.metricName()+" of the answers in each period. Triangles mark takeovers.", false),
 		r.lossFigure("total", "Loss so far", "The "+r.metricName()+" of all answers up to the end of each period.", true),
 	}
-	page.Figures = append(chart.ForecastFigures(r.Label, r.Tracks, trackShare), page.Figures...)
+	page.Figures = append(forecast.Figures(r.Label, r.Tracks, forecast.TrackShare), page.Figures...)
 	for _, replay := range r.Replays {
 		t := chart.Table{Title: "Decisions of the gate for " + replay.Name, Head: []string{"from", "serves", "why"}}
 		for _, c := range replay.Takeovers {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // Result is the outcome of a backtest.
@@ -174,7 +175,7 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 		r.note("no label is known at --from, so the first rows are answered by the constant baseline")
 	}
 	if b := board.baselines.series; b != nil {
-		out.BySeries, out.Tracks = true, b.tracks.Result()
+		out.BySeries, out.Tracks = true, b.Tracks()
 	}
 	out.All, out.Notes = board.meanLosses(board.all), r.notes
 	return out, nil
@@ -192,7 +193,7 @@ func (p *contenderRun) caveats() (notes []string) {
 	if p.pages != nil && p.pages.Forgotten > 0 {
 		notes = append(notes, fmt.Sprintf("%d windowed values are missing, because there were more keys than train.max_rows allows", p.pages.Forgotten))
 	}
-	if s := &p.spec.Series; s.On() {
+	if s := &p.spec.Series; task.SimpleForecasts.In(p.spec) {
 		notes = append(notes, fmt.Sprintf("it forecasts with series: {by: [%s], step: %s}", strings.Join(s.By, ", "), s.Step))
 	}
 	if p.learner == nil {

@@ -44,7 +44,7 @@ func (p *contenderRun) makeVersionIfDue() error {
 
 // minRowsBetweenModelCopies returns the least number of rows between two copies of the model.
 func (p *contenderRun) minRowsBetweenModelCopies() int64 {
-	tables := p.learner.server.TableRows() / copyShare
+	tables := p.learner.Server.TableRows() / copyShare
 	switch {
 	case p.updates:
 		return max(min(p.learned/copyShare, copyRows), tables)

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/chart"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/tasks"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -56,10 +57,10 @@ func (p *Page) serveQualityCharts(w http.ResponseWriter, r *http.Request) {
 	offset, _ := strconv.Atoi(r.FormValue("offset")) // the default is UTC
 	zone := time.FixedZone("", 60*min(max(offset, -14*60), 14*60))
 	if timeRange == "" {
-		writeChartsHTML(w, r, "", chart.QualityFigures(m, zone))
+		writeChartsHTML(w, r, "", chart.QualityFigures(m, tasks.HistoryCharts(m), zone))
 		return
 	}
-	figures, note := chart.FiguresOverTime(m, zone, since), ""
+	figures, note := chart.FiguresOverTime(m, tasks.HistoryCharts(m), zone, since), ""
 	switch {
 	case len(figures) > 0:
 	case since.IsZero():
@@ -102,10 +103,10 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	if a := m.Now.Alerts; a != nil {
+	if own := tasks.HistoryCharts(m); own != nil {
 		advice := "To measure the model with labels, run: tidemill evaluate " + model + " FILE --label COLUMN"
-		if f := chart.RecentAlertReasonsFigure(a); f != nil {
-			writeChartsHTML(w, r, noteParagraphHTML(advice), []chart.Figure{*f})
+		if figures := own.Recent(m); figures != nil {
+			writeChartsHTML(w, r, noteParagraphHTML(advice), figures)
 		} else {
 			writeChartsHTML(w, r, emptyStateHTML("There are no alerts yet. "+advice), nil)
 		}
@@ -143,7 +144,7 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 	for _, text := range e.Notes {
 		note += " Note: " + text + "."
 	}
-	writeChartsHTML(w, r, noteParagraphHTML(note), chart.EvaluationFigures(e))
+	writeChartsHTML(w, r, noteParagraphHTML(note), append(tasks.EvaluationCharts(e.Label.Column, &e.Diagnostics, nil), chart.EvaluationFigures(e)...))
 }
 
 // serveImportance responds with the permutation importance of a model's columns. It is measured only on request.

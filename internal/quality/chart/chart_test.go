@@ -40,7 +40,7 @@ func model(versions int) *history.Model {
 // Each figure's caption and last table row show the current values. User-supplied names are escaped, and the SVG is well formed.
 func TestFigures(t *testing.T) {
 	m := model(200)
-	figures := QualityFigures(m, time.UTC)
+	figures := QualityFigures(m, nil, time.UTC)
 	var said []string
 	for _, f := range figures {
 		said = append(said, f.ID+": "+cmp.Or(f.Headline, f.Says)+" | "+strings.Join(f.Rows[len(f.Rows)-1], ", "))
@@ -96,7 +96,7 @@ func TestFiguresOfShortHistories(t *testing.T) {
 		"numbers": {numbers, "loss lag age "},
 		"drifts":  {drifts, "loss calibration lag age drift "},
 	} {
-		figures, got := QualityFigures(c.m, time.UTC), ""
+		figures, got := QualityFigures(c.m, nil, time.UTC), ""
 		for _, f := range figures {
 			got += f.ID + " "
 		}
@@ -104,10 +104,10 @@ func TestFiguresOfShortHistories(t *testing.T) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
-	if page := FigureGridHTML(QualityFigures(drifts, time.UTC), 500); !strings.Contains(page, "<dt>&lt;i&gt;</dt><dd>column &lt;i&gt; is missing in 40 %") || !strings.Contains(page, "<dt>predictions</dt>") {
+	if page := FigureGridHTML(QualityFigures(drifts, nil, time.UTC), 500); !strings.Contains(page, "<dt>&lt;i&gt;</dt><dd>column &lt;i&gt; is missing in 40 %") || !strings.Contains(page, "<dt>predictions</dt>") {
 		t.Error("the drift alarms are not listed")
 	}
-	if got := QualityFigures(numbers, time.UTC)[0].Headline; got != "Served: RMSE 12, baseline 1.18, on the newest 900 rows." {
+	if got := QualityFigures(numbers, nil, time.UTC)[0].Headline; got != "Served: RMSE 12, baseline 1.18, on the newest 900 rows." {
 		t.Error(got)
 	}
 }

@@ -13,11 +13,11 @@ import (
 
 // EvaluationFigures returns the charts of an evaluation. A classifier gets ROC, precision-recall and calibration curves. A
 // regression gets a chart of actual against predicted values, a histogram of errors and the coverage of its
-// intervals, and series get their forecasts over time.
+// intervals.
 func EvaluationFigures(e *history.Evaluation) []Figure {
 	d := &e.Diagnostics
 	if len(d.Fit) > 0 {
-		return append(ForecastFigures(e.Label.Column, d.Tracks, d.TrackShare), nonNilFigures(regressionFitFigure(e), errorHistogram(e), intervalCoverage(e.Quantiles))...)
+		return nonNilFigures(regressionFitFigure(e), errorHistogram(e), intervalCoverage(e.Quantiles))
 	}
 	if len(d.Confidence) > 0 {
 		roc, pr := perClassROCAndPRFigures(e)
@@ -42,8 +42,8 @@ func addROCAndPRCurve(roc, pr *Figure, c evalmetrics.Curve, name, class string, 
 	for _, p := range c {
 		recall.X, recall.Y = append(recall.X, p.FalsePositiveRate), append(recall.Y, p.Recall)
 		precision.X, precision.Y = append(precision.X, p.Recall), append(precision.Y, p.Precision)
-		roc.Rows = append(roc.Rows, append([]string{formatPercent(p.FalsePositiveRate), formatPercent(p.Recall), Number(p.At)}, cells...))
-		pr.Rows = append(pr.Rows, append([]string{formatPercent(p.Recall), formatPercent(p.Precision), Number(p.At), formatPercent(p.Share)}, cells...))
+		roc.Rows = append(roc.Rows, append([]string{FormatPercent(p.FalsePositiveRate), FormatPercent(p.Recall), Number(p.At)}, cells...))
+		pr.Rows = append(pr.Rows, append([]string{FormatPercent(p.Recall), FormatPercent(p.Precision), Number(p.At), FormatPercent(p.Share)}, cells...))
 	}
 	roc.Plot.Lines, roc.Key = append(roc.Plot.Lines, recall), append(roc.Key, recall)
 	pr.Plot.Lines, pr.Key = append(pr.Plot.Lines, precision), append(pr.Key, precision)
@@ -59,7 +59,7 @@ func binaryROCAndPRFigures(e *history.Evaluation) (roc, pr *Figure) {
 	baseline := Line{Name: "constant baseline", Class: constant, X: []float64{0, 1}, Y: []float64{*e.PositiveRate, *e.PositiveRate}}
 	pr.Plot.Lines, pr.Key, roc.Key = append(pr.Plot.Lines, baseline), append(pr.Key, baseline), append(roc.Key, baseline)
 	roc.Says = fmt.Sprintf("AUC %s.", FormatOptional(e.AUC))
-	pr.Says = fmt.Sprintf("Average precision %s; %s of the rows are positive.", FormatOptional(e.AveragePrecision), formatPercent(*e.PositiveRate))
+	pr.Says = fmt.Sprintf("Average precision %s; %s of the rows are positive.", FormatOptional(e.AveragePrecision), FormatPercent(*e.PositiveRate))
 	return roc, pr
 }
 
@@ -119,7 +119,7 @@ func calibrationFigure(bins []progress.Bin, caption string) *Figure {
 	}
 	fig.Plot = &Plot{Lines: []Line{line}, Share: true, Values: line.X, Below: percentAxisText, XTitle: "predicted probability", YTitle: "observed rate"}
 	fig.Key = []Line{{Name: "bins, sized by rows", Class: served + " round"}, {Name: "perfect calibration", Class: constant}}
-	fig.Says = fmt.Sprintf("%s Calibration error %s.", caption, formatPercent(errorSum/total))
+	fig.Says = fmt.Sprintf("%s Calibration error %s.", caption, FormatPercent(errorSum/total))
 	return fig
 }
 
@@ -166,8 +166,8 @@ func errorHistogram(e *history.Evaluation) *Figure {
 
 func percentAxisText(x float64) []string { return []string{fmt.Sprintf("%.0f %%", 100*x)} }
 
-// formatPercent formats a share with three significant digits.
-func formatPercent(share float64) string {
+// FormatPercent formats a share with three significant digits.
+func FormatPercent(share float64) string {
 	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(100*share, 'g', 3, 64), 64)
 	return strconv.FormatFloat(rounded, 'f', -1, 64) + " %"
 }

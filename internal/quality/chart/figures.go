@@ -38,15 +38,32 @@ const (
 	interval = "interval"
 )
 
-// QualityFigures returns all charts that a model's history has data for. Times are formatted in zone.
-func QualityFigures(m *history.Model, zone *time.Location) []Figure {
+// The same classes, for the charts of other packages.
+const ServedClass, LearnerClass, ConstantClass, IntervalClass = served, learner, constant, interval
+
+// TaskHistory draws the history of a model that has no loss.
+type TaskHistory interface {
+	// OverTime returns the chart that takes the place of the loss, for the newest windows of m.Learned. Its X axis is the number
+	// of trained rows. It returns nil if there is no data.
+	OverTime(m *history.Model, windows []progress.Window) *Figure
+	// Recent returns the charts of the newest rows.
+	Recent(m *history.Model) []Figure
+}
+
+// QualityFigures returns all charts that a model's history has data for. Times are formatted in zone. own is nil for
+// a model with a loss.
+func QualityFigures(m *history.Model, own TaskHistory, zone *time.Location) []Figure {
 	b := newFigureBuilder(m, zone)
-	return nonNilFigures(b.lossFigure(), TrainingCalibrationFigure(m), RecentAlertReasonsFigure(m.Now.Alerts), b.lagFigure(), b.freshnessFigure(), b.driftAlarmList())
+	figures := nonNilFigures(b.lossFigure(own), TrainingCalibrationFigure(m))
+	if own != nil {
+		figures = append(figures, own.Recent(m)...)
+	}
+	return append(figures, nonNilFigures(b.lagFigure(), b.freshnessFigure(), b.driftAlarmList())...)
 }
 
 // FiguresOverTime returns the charts of loss, lag and freshness, limited to the versions that were created at or after since. It returns nil if
 // there is no such version. The zero time selects the whole history.
-func FiguresOverTime(m *history.Model, zone *time.Location, since time.Time) []Figure {
+func FiguresOverTime(m *history.Model, own TaskHistory, zone *time.Location, since time.Time) []Figure {
 	b := newFigureBuilder(m, zone)
 	if !since.IsZero() {
 		first := b.versions.firstVersionSince(since.UnixMilli())
@@ -56,7 +73,7 @@ func FiguresOverTime(m *history.Model, zone *time.Location, since time.Time) []F
 		b.versions, b.restarted = b.versions[first:], b.restarted && first == 0
 		b.windows = slices.DeleteFunc(slices.Clone(b.windows), func(w progress.Window) bool { return w.Until < b.versions[0].Examples })
 	}
-	return nonNilFigures(b.lossFigure(), b.lagFigure(), b.freshnessFigure())
+	return nonNilFigures(b.lossFigure(own), b.lagFigure(), b.freshnessFigure())
 }
 
 // nonNilFigures returns the figures that are not nil.

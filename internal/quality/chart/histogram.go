@@ -43,7 +43,7 @@ func (h *Histogram) figure(id, title, binHead string) *Figure {
 	for _, s := range h.Series {
 		fig.Head = append(fig.Head, s.Name)
 		for i, share := range s.Y {
-			fig.Rows[i] = append(fig.Rows[i], formatPercent(share))
+			fig.Rows[i] = append(fig.Rows[i], FormatPercent(share))
 		}
 	}
 	return fig

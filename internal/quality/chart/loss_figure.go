@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
@@ -59,9 +58,13 @@ func (b *figureBuilder) servedLossLine() (line Line, points []history.Losses) {
 	return line, points
 }
 
-func (b *figureBuilder) lossFigure() *Figure {
-	if b.m.Label.Type == progress.Anomalies {
-		return b.alertRateFigure()
+func (b *figureBuilder) lossFigure(own TaskHistory) *Figure {
+	if own != nil {
+		fig := own.OverTime(b.m, b.windows)
+		if fig != nil {
+			b.annotateLossFigure(fig)
+		}
+		return fig
 	}
 	servedLine, points := b.servedLossLine()
 	training, baseline := Line{Name: "model in training (progressive validation)", Class: learner}, Line{Name: "constant baseline", Class: constant}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/quality/history"
@@ -19,7 +18,8 @@ import (
 // Report is a self-contained FigureGridHTML page about a model, for readers without access to the cluster.
 type Report struct {
 	Model      *history.Model
-	Serves     string // a sentence that names the serving version
+	Task       TaskHistory // nil for a model with a loss
+	Serves     string      // a sentence that names the serving version
 	Zone       *time.Location
 	Evaluation *VersionMetrics // nil if no labelled rows were given
 	// Forecasts holds the charts of a recent version's series, for a report without an Evaluation.
@@ -40,9 +40,9 @@ type VersionMetrics struct {
 	Importance    *attribution.Importance
 	Remarks       []string // sentences about rows that were left out
 
-	// Budgets and Reasons are set for a model without a label. Budgets is a table whose first row is its heading.
-	Budgets [][]string
-	Reasons []progress.AlertReasonCount
+	// TaskFigures and TaskTables show the metrics that only the model's task has.
+	TaskFigures []Figure
+	TaskTables  []Table
 }
 
 //go:embed report.css
@@ -83,19 +83,19 @@ func (r *Report) WriteHTML(w io.Writer) error {
 
 // Figures returns the charts of the evaluation, and the charts of the model's history.
 func (r *Report) Figures() (rows, past []Figure) {
-	past = QualityFigures(r.Model, r.Zone)
+	past = QualityFigures(r.Model, r.Task, r.Zone)
 	e, l := r.Evaluation, r.Model.Label
 	if e == nil {
 		return nil, append(slices.Clip(r.Forecasts), past...)
 	}
 	rows = EvaluationFigures(&history.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
-	if e.Budgets != nil {
-		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "reasons" })
+	for _, own := range e.TaskFigures { // a chart of the evaluated rows replaces the same chart of the newest rows
+		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == own.ID })
 	}
 	if len(e.Calibration) > 0 { // drop the calibration chart from training, because two such charts would confuse readers
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "calibration" })
 	}
-	return append(rows, nonNilFigures(ImportanceFigure(e.Importance, l), AlertReasonsFigure(e.Reasons, "the alerts on these rows"))...), past
+	return slices.Concat(e.TaskFigures, rows, nonNilFigures(ImportanceFigure(e.Importance, l))), past
 }
 
 func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {
@@ -128,8 +128,8 @@ func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {
 	}
 	b.WriteString(`<div class="tables">`)
 	writeTable(b, "Metrics", []string{"Metric", "Model", "Baseline"}, slices.DeleteFunc(rows, func(row []string) bool { return row == nil }))
-	if e.Budgets != nil {
-		writeTable(b, "Alerts by budget", e.Budgets[0], e.Budgets[1:])
+	for _, t := range e.TaskTables {
+		writeTable(b, t.Title, t.Head, t.Rows)
 	}
 	r.writeClasses(b)
 	b.WriteString(`</div>`)
@@ -158,14 +158,14 @@ func (r *Report) writeClasses(b *strings.Builder) {
 	}
 	var rows [][]string
 	for _, t := range slices.Concat(e.LowThresholds, e.Thresholds) {
-		rows = append(rows, []string{formatPercent(t.At), FormatOptional(t.Precision), FormatOptional(t.Recall), formatPercent(t.Share)})
+		rows = append(rows, []string{FormatPercent(t.At), FormatOptional(t.Precision), FormatOptional(t.Recall), FormatPercent(t.Share)})
 	}
 	writeTable(b, "Precision and recall of "+r.Model.Label.Positive+" by threshold", []string{"Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
 	for _, c := range e.Choices {
 		row := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
 		if t := c.Threshold; t != nil {
-			row = append(row[:1], fmt.Sprint(t.At), Number(t.Precision), Number(t.Recall), formatPercent(t.Share))
+			row = append(row[:1], fmt.Sprint(t.At), Number(t.Precision), Number(t.Recall), FormatPercent(t.Share))
 		}
 		rows = append(rows, row)
 	}

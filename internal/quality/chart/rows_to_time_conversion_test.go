@@ -43,7 +43,7 @@ func TestChartsStayInOrder(t *testing.T) {
 	} {
 		m := model(10)
 		c.change(m)
-		figures := FiguresOverTime(m, time.UTC, time.Time{})
+		figures := FiguresOverTime(m, nil, time.UTC, time.Time{})
 		if len(figures) != 3 {
 			t.Fatalf("%s: %d charts", name, len(figures))
 		}
@@ -67,12 +67,12 @@ func TestChartsStayInOrder(t *testing.T) {
 
 func TestTimeRangeLimitsAllLines(t *testing.T) {
 	m := model(100)
-	for _, f := range FiguresOverTime(m, time.UTC, time.UnixMilli(m.Versions[89].Made)) {
+	for _, f := range FiguresOverTime(m, nil, time.UTC, time.UnixMilli(m.Versions[89].Made)) {
 		if low, high, _, _ := f.Plot.bounds(); low != 90_000 || high < 100_000 {
 			t.Errorf("%s runs from %g to %g rows", f.ID, low, high)
 		}
 	}
-	if figures := FiguresOverTime(m, time.UTC, time.UnixMilli(m.Versions[99].Made+1)); figures != nil {
+	if figures := FiguresOverTime(m, nil, time.UTC, time.UnixMilli(m.Versions[99].Made+1)); figures != nil {
 		t.Errorf("%d charts of a range without versions", len(figures))
 	}
 }

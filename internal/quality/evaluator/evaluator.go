@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -103,25 +104,28 @@ type Evaluator struct {
 	Predict  attribution.Predict
 	// Named is like Predict, and also returns named outputs of package predict. If it is nil, none are measured.
 	Named func(ctx context.Context, rows arrow.RecordBatch, names []string) ([]float32, []arrow.Array, error)
+	// NewMeter is that of the job's task: tasks.Of(Spec).NewMeter.
+	NewMeter func(*Evaluator) (Meter, error)
 	// Inputs returns the columns that Predict reads from rows with the given schema.
 	Inputs func(*arrow.Schema) []string
 	// Format formats a value of the By column.
 	Format func(column arrow.Array, row int) string
 
-	out       Evaluation
-	lenient   bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
-	truth     *feature.LabelReader
-	sheet     *evalmetrics.PredictionSet
-	computed  *expr.Maker
-	grouping  evalmetrics.GroupingColumn
-	byTime    bool
-	items     []candidateItemColumn
-	inputs    []string
-	sample    *attribution.Sample
-	clock     *feature.Clock // reads event times; set only if rows may be from the version's training period
-	forecasts forecastCollector
-	alerts    alertCounter
-	old       int64 // number of rows from the period that the version was trained on
+	out                Evaluation
+	lenient            bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
+	labels             *feature.LabelReader
+	predictions        *evalmetrics.PredictionSet
+	computed           *expr.Maker
+	grouping           evalmetrics.GroupingColumn
+	byTime             bool
+	items              []candidateItemColumn
+	inputs             []string
+	sample             *attribution.Sample
+	clock              *feature.Clock // reads event times; set only if rows may be from the version's training period
+	meter              Meter
+	trainingPeriodRows int64 // number of rows from the period that the version was trained on
+	// inLearnedRows is true while rows of the job's topic are read that the version has learned.
+	inLearnedRows bool
 }
 
 // EvaluateTopic evaluates the version on a topic. In the job's own topic it uses only the rows that the version was not
@@ -141,22 +145,22 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 	}
 	from := l.ClampCutToStoredRows(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
 	switch trained := from.Rows() - l.Info.First.Rows(); {
-	case e.All && trained > 0 && !e.Spec.HasLabel():
-		e.addNote("the rows that the version was trained on are scored without their own counts")
+	case e.All && trained > 0 && task.ValueCounts.In(e.Spec):
+		e.AddNote("the rows that the version was trained on are scored without their own counts")
 		return e.evaluateReplay(ctx, func(f RowVisitor) error {
-			e.alerts.counted = true
+			e.inLearnedRows = true
 			if err := e.ReplayTopic(ctx, l, 0, l.Info.First, from, f); err != nil || from.Rows() >= l.Info.Next.Rows() {
 				return err
 			}
-			e.alerts.counted = false
+			e.inLearnedRows = false
 			return e.ReplayTopic(ctx, l, 0, from, l.Info.Next, f)
 		})
 	case e.All && trained > 0 && e.Spec.Stream.Kafka != nil && !slices.Contains([]string{"", tidemill.KafkaArrow}, e.Spec.Stream.Kafka.Format):
 		// This note gives no row count, because a Kafka offset need not hold a row.
-		e.addNote("the rows include those that the version was trained on, so the metrics overstate its quality")
+		e.AddNote("the rows include those that the version was trained on, so the metrics overstate its quality")
 		from = l.Info.First
 	case e.All && trained > 0:
-		e.addNote("the rows include %d that the version was trained on, so the metrics overstate its quality", trained)
+		e.AddNote("the rows include %d that the version was trained on, so the metrics overstate its quality", trained)
 		from = l.Info.First
 	case !e.All && from.Rows() >= l.Info.Next.Rows():
 		return nil, tidemill.Invalid("version %d of %s has learned all rows of topic %s", "wait for new ones, or include the learned rows with --all", e.Version.Number, e.Version.Model, name)
@@ -167,7 +171,7 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 // EvaluateTable evaluates the version on the rows of a table.
 func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (*Evaluation, error) {
 	e.resolveColumnNames(t.Schema)
-	if e.Label != "" && e.Spec.HasLabel() { // the job's condition and windows may read the label
+	if e.Label != "" && task.Label.In(e.Spec) { // the job's condition and windows may read the label
 		t = t.WithColumnAlias(e.Label, e.Spec.Label.Column)
 	}
 	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.SchemaWithComputedColumns(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
@@ -177,13 +181,13 @@ func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (*Evaluation, er
 	return e.evaluateReplay(ctx, func(f RowVisitor) error { return e.Rows(ctx, t, f) })
 }
 
-func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(RowVisitor) error) (*Evaluation, error) {
-	label := e.Spec.Label
-	if !e.Spec.HasLabel() {
-		label = tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary}
-		if err := e.beginAnomalyEvaluation(); err != nil {
-			return nil, err
-		}
+func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(RowVisitor) error) (_ *Evaluation, err error) {
+	label, newSet := e.Spec.Label, evalmetrics.New
+	if !task.Label.In(e.Spec) { // a label of the caller's choice can still measure how the predictions rank the rows
+		label, newSet = tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary}, evalmetrics.NewRankOnlyPredictionSet
+	}
+	if e.meter, err = e.NewMeter(e); err != nil {
+		return nil, err
 	}
 	if len(e.Goals) > 0 && evalmetrics.Positive(label) == "" {
 		return nil, tidemill.Invalid("model %s has no threshold, because its label is not binary", "leave out --precision, --recall and --share", e.Version.Model)
@@ -191,13 +195,7 @@ func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(RowVisitor) 
 	if e.Importance && e.Constant {
 		return nil, tidemill.Invalid("model %s has no column importance, because the constant baseline answers in its place", "name a version, as in "+e.Version.Model+"@7, which `tidemill versions` lists", e.Version.Model)
 	}
-	if err := e.chooseForecastQuantiles(); err != nil {
-		return nil, err
-	}
-	e.sheet = evalmetrics.New(label)
-	if !e.Spec.HasLabel() {
-		e.sheet = evalmetrics.NewRankOnlyPredictionSet(label)
-	}
+	e.predictions = newSet(label)
 	e.out = Evaluation{Model: e.Version.Model, Label: label.Column, Positive: evalmetrics.Positive(label), Where: e.Spec.Where, By: e.By}
 	if !e.Constant {
 		e.out.Version = e.Version.Number
@@ -240,13 +238,11 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 		s.Label.Column, e.out.Label = e.Label, e.Label
 		s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Name == e.Label })
 	}
-	if !s.HasLabel() {
-		if e.Label == "" {
-			return nil
-		}
-		if s.Label, err = e.labelForAnomalyMetrics(schema); err != nil {
-			return err
-		}
+	if e.Label == "" && !task.Label.In(&s) {
+		return nil
+	}
+	if err := e.meter.Prepare(schema, &s.Label); err != nil {
+		return err
 	}
 	computed := expr.CompileSkippingInvalid(&s, schema)
 	all := computed.Schema(schema)
@@ -262,9 +258,6 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 	if e.By != "" {
 		e.items = candidateItemColumns(e.Spec, schema, e.By)
 	}
-	if e.Spec.Series.On() {
-		e.forecasts.keys, _ = windowed.NewSeriesKeyReader(e.Spec, schema) // rows that bring their aggregates may lack the key
-	}
 	e.inputs = slices.DeleteFunc(slices.Clone(e.Inputs(schema)), e.isStaleRowFlagColumn)
 	if e.Importance {
 		e.sample = attribution.NewSample(attribution.MaxSampleRows(len(e.inputs)))
@@ -277,7 +270,7 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 			}
 		}
 	}
-	e.truth, err = feature.NewLabelReader(&s, schema)
+	e.labels, err = feature.NewLabelReader(&s, schema)
 	return err
 }
 
@@ -295,16 +288,16 @@ func columnNameHint(name string, schema *arrow.Schema) string {
 
 // scoreBatch scores the labelled rows of a batch.
 func (e *Evaluator) scoreBatch(ctx context.Context, batch arrow.RecordBatch) error {
-	if e.truth == nil {
+	if e.labels == nil {
 		if err := e.prepareForSchema(batch.Schema()); err != nil {
 			return err
 		}
 	}
 	n := int(batch.NumRows())
-	if e.truth == nil { // neither the model nor the options have a label
+	if e.labels == nil { // neither the model nor the options have a label
 		return e.recordPredictions(ctx, batch, make([]float64, n), slices.Repeat([]float64{1}, n))
 	}
-	labels, weights, err := e.truth.Read(batch)
+	labels, weights, err := e.labels.Read(batch)
 	if err != nil {
 		return err
 	}
@@ -340,11 +333,11 @@ func (e *Evaluator) scoreBatch(ctx context.Context, batch arrow.RecordBatch) err
 func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBatch, labels, weights []float64) error {
 	const maxRefusedFirst = 100 // If the model refuses this many rows before it accepts any, the problem is not in individual rows.
 	n := len(labels)
-	got, err := e.predict(ctx, batch, labels, weights)
-	if e.lenient && errors.Is(err, tidemill.ErrInvalid) && (e.sheet.Rows() > 0 || e.out.Refused < maxRefusedFirst) {
+	got, err := e.meter.Predict(ctx, batch, labels, weights)
+	if e.lenient && errors.Is(err, tidemill.ErrInvalid) && (e.predictions.Rows() > 0 || e.out.Refused < maxRefusedFirst) {
 		if n == 1 {
 			if e.out.Refused++; e.out.Refused == 1 {
-				e.addNote("the model refuses some rows, for example: %v", err)
+				e.AddNote("the model refuses some rows, for example: %v", err)
 			}
 			return nil
 		}
@@ -363,14 +356,14 @@ func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBat
 	}
 	outputs := len(got) / n
 	for i, y := range labels {
-		if err := e.sheet.Add(y, weights[i], got[i*outputs:(i+1)*outputs]); err != nil {
+		if err := e.predictions.Add(y, weights[i], got[i*outputs:(i+1)*outputs]); err != nil {
 			return err
 		}
 	}
 	if e.clock != nil {
 		for _, ms := range e.clock.Times(nil, batch) {
 			if ms != feature.NoTime && ms < e.Version.Watermark {
-				e.old++
+				e.trainingPeriodRows++
 			}
 		}
 	}
@@ -437,7 +430,7 @@ func (e *Evaluator) formatBinEdge(x float64) string {
 func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err error) {
 	out := &e.out
 	switch {
-	case e.sheet.Rows() > 0:
+	case e.predictions.Rows() > 0:
 	case out.Refused > 0:
 		return nil, tidemill.Invalid("%s", "evaluate on rows like those of the job's topic", e.Notes[len(e.Notes)-1])
 	case out.Unlabelled == 0 && e.Excluded > 0:
@@ -447,32 +440,28 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 	default:
 		return nil, tidemill.Invalid("no row has a label that %s knows", "evaluate on rows with known labels", out.Model)
 	}
-	out.Result, out.SkipCounts = e.sheet.Result(), e.SkipCounts
-	out.Quantiles, out.Diagnostics = e.forecasts.sheet.Result(), e.sheet.ChartData()
-	out.Diagnostics.Tracks, out.Diagnostics.TrackShare = e.forecasts.tracks.Result(), e.forecasts.share
-	curve := e.sheet.ThresholdCurve()
+	out.Result, out.SkipCounts = e.predictions.Result(), e.SkipCounts
+	out.Diagnostics = e.predictions.ChartData()
+	curve := e.predictions.ThresholdCurve()
 	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)
 	for _, g := range e.Goals {
 		out.Choices = append(out.Choices, curve.Choose(g))
 	}
 	if len(e.Goals) > 0 && curve == nil {
-		e.addNote("no threshold can be chosen, because all rows have the same label")
+		e.AddNote("no threshold can be chosen, because all rows have the same label")
 	}
 	if e.By != "" {
-		out.GroupAUC = e.grouping.AUC(e.sheet)
+		out.GroupAUC = e.grouping.AUC(e.predictions)
 		var ungrouped int64
-		if out.Slices, ungrouped = e.grouping.MetricsByGroup(e.sheet, e.Bins, e.formatBinEdge); ungrouped > 0 {
-			e.addNote("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
+		if out.Slices, ungrouped = e.grouping.MetricsByGroup(e.predictions, e.Bins, e.formatBinEdge); ungrouped > 0 {
+			e.AddNote("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
 		}
 		if out.Slices[0].From == nil {
 			out.Ranking = e.measureRanking()
 		}
 	}
-	if !e.Spec.HasLabel() {
-		e.finishAnomalyEvaluation()
-	} else if e.old > 0 {
-		e.addNote("%d rows are from the period that the version was trained on; if it was trained on them, the metrics overstate its quality", e.old)
-	}
+	e.noteLearnedRows()
+	e.meter.Finish(out)
 	if e.sample != nil {
 		if out.Importance, err = e.sample.MeasureImportance(ctx, e.Spec.Label, e.inputs, e.Predict); err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // This file finds the ids and the items of a ranking.
@@ -27,7 +28,7 @@ var idName = regexp.MustCompile(`(?i:(^|[^a-z])ids?)$|[a-z]I[dD]$`)
 
 // isIDColumn reports whether a column's numbers are ids: its name says so, it is a key of the job, or the job only hashes it.
 func isIDColumn(s *tidemill.Spec, column string) bool {
-	isKey := slices.Contains(s.Series.By, column) || !s.HasLabel() && slices.Contains(s.Anomalies.By, column) ||
+	isKey := slices.Contains(task.Key(s), column) ||
 		slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return slices.Contains(m.By, column) })
 	hashed, number := false, false
 	for _, f := range s.Features {
@@ -85,7 +86,7 @@ func (e *Evaluator) measureRanking() *evalmetrics.RankingVsPopularity {
 			items, name, most = &e.items[k].values, e.items[k].name, n
 		}
 	}
-	out := e.grouping.MeasureRanking(e.sheet, items)
+	out := e.grouping.MeasureRanking(e.predictions, items)
 	if out != nil {
 		out.Item = name
 	}

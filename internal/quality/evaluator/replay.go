@@ -42,7 +42,7 @@ type SkipCounts struct {
 // A RowVisitor receives one or more rows, which it does not release.
 type RowVisitor func(arrow.RecordBatch) error
 
-func (r *Replay) addNote(format string, args ...any) {
+func (r *Replay) AddNote(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(r.Notes, text) {
 		r.Notes = append(r.Notes, text)
 	}
@@ -51,7 +51,7 @@ func (r *Replay) addNote(format string, args ...any) {
 // noteWindowKeyOverflow adds a note if some keys did not fit into the windowed aggregates.
 func (r *Replay) noteWindowKeyOverflow(pages *windowed.Pages) {
 	if pages.Forgotten > 0 {
-		r.addNote("%d windowed values are missing, because there were more keys than train.max_rows allows", pages.Forgotten)
+		r.AddNote("%d windowed values are missing, because there were more keys than train.max_rows allows", pages.Forgotten)
 	}
 }
 
@@ -85,7 +85,7 @@ func (r *Replay) newExcludedRowFinder(name string, schema *arrow.Schema, plan *w
 		if at := slices.IndexFunc(expr.ReferencedColumns(text), func(c string) bool { return !schema.HasField(c) }); at >= 0 {
 			err = fmt.Errorf("it has no column %q", expr.ReferencedColumns(text)[at])
 		}
-		r.addNote("the job's condition (%s) was not applied to %s: %v", text, name, err)
+		r.AddNote("the job's condition (%s) was not applied to %s: %v", text, name, err)
 	}
 	return excludedRowFinder{where.NewMaker(), plan}
 }

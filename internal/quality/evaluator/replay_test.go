@@ -252,8 +252,9 @@ func TestNotesSayWhatIsMissing(t *testing.T) {
 func evaluator(r Replay, got *seen) *Evaluator {
 	return &Evaluator{
 		Replay: r, Options: Options{Bins: evalmetrics.AutoBins}, Version: tidemill.Version{Model: "m", Number: 3},
-		Inputs: func(*arrow.Schema) []string { return []string{"id", "n", "card"} },
-		Format: func(c arrow.Array, i int) string { return c.ValueStr(i) },
+		NewMeter: func(e *Evaluator) (Meter, error) { return NewLabelMeter(e) },
+		Inputs:   func(*arrow.Schema) []string { return []string{"id", "n", "card"} },
+		Format:   func(c arrow.Array, i int) string { return c.ValueStr(i) },
 		Predict: func(_ context.Context, batch arrow.RecordBatch) (out []float32, err error) {
 			for _, n := range ints(batch, "n") {
 				out = append(out, 1/float32(1+n))

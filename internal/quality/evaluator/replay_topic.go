@@ -65,7 +65,7 @@ func (r *Replay) restoreWindowFollower(ctx context.Context, l *OpenedTopic, plan
 		f, err = l.RestoreFollower(ctx, plan, start)
 	}
 	if err == nil && f.Incomplete {
-		r.addNote("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
+		r.AddNote("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
 	}
 	return f, err
 }

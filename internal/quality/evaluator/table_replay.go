@@ -65,7 +65,7 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 		defer own.Topic.Close()
 	}
 	if errors.Is(err, errNoTimes) && !all {
-		r.addNote("%s has no times, so its rows were sent as separate requests and do not count in each other's windows", t.Name)
+		r.AddNote("%s has no times, so its rows were sent as separate requests and do not count in each other's windows", t.Name)
 	} else if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 		events = &OpenedTopic{l}
 	}
 	if plan.Longest() == 0 { // without times there is no way to find the topic rows that precede the table
-		r.addNote("windows that are measured in rows start empty at the first row of %s", t.Name)
+		r.AddNote("windows that are measured in rows start empty at the first row of %s", t.Name)
 		events, own = nil, nil
 	}
 	w := &tableWindows{plan: plan, history: newWindowBackfill(r, events, plan, t.Schema)}
@@ -103,7 +103,7 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 		return err
 	}
 	if w.sortIfShuffled(r.Spec.Time.MaxOutOfOrder.Milliseconds()) {
-		r.addNote("the rows of %s are not in time order, so their windows were computed after sorting them by time", t.Name)
+		r.AddNote("the rows of %s are not in time order, so their windows were computed after sorting them by time", t.Name)
 	}
 	pages := plan.Pages()
 	if first := slices.IndexFunc(w.events, func(e tableRow) bool { return !e.skipped }); first >= 0 {
@@ -127,7 +127,7 @@ func (r *Replay) compileWindowsTableLacks(ctx context.Context, t *Table) (plan *
 	id := r.Spec.Dedup.Column
 	hasIDs := id != "" && t.Schema.HasField(id)
 	if id != "" && !hasIDs {
-		r.addNote("%s has no column %q, so repeated rows count again", t.Name, id)
+		r.AddNote("%s has no column %q, so repeated rows count again", t.Name, id)
 	}
 	if !hasIDs && !slices.ContainsFunc(windowed.Columns(r.Spec), func(m tidemill.MemorySpec) bool { return m.Expr == "" && !t.Schema.HasField(m.Name) }) {
 		return nil, nil, nil
@@ -143,7 +143,7 @@ func (r *Replay) compileWindowsTableLacks(ctx context.Context, t *Table) (plan *
 	case ctx.Err() != nil:
 		return nil, nil, ctx.Err()
 	default:
-		r.addNote("windows start empty at the first row of %s, because topic %s cannot be read: %v", t.Name, r.Spec.Stream.Topic, err)
+		r.AddNote("windows start empty at the first row of %s, because topic %s cannot be read: %v", t.Name, r.Spec.Stream.Topic, err)
 	}
 	*t = t.withTopicTimeFormat(r.Spec, schema)
 	if own == nil {

@@ -31,6 +31,8 @@ const (
 	// ValueCounts: the model counts values, for all rows and per key. Numbers become steps, and lists and vectors cannot
 	// be inputs. A row that the model has learned is marked, so that it is scored without its own count.
 	ValueCounts
+	// OwnContributions: a prediction is a sum of terms per feature, so its contributions need no Shapley values.
+	OwnContributions
 	// SimpleForecasts: windows over the label give each row the simple forecasts of its series, as further inputs.
 	SimpleForecasts
 	// Horizon: requests are for steps after the newest label of the job's own topic. A row beyond label.delay is stale.
@@ -39,6 +41,7 @@ const (
 
 // A Task is one row of the table.
 type Task struct {
+	// Name is stored in the snapshots of a task without a label, in place of the label's type.
 	Name string
 	// Baseline names the prediction that the gate tests against, and that serves while no version does. It is empty
 	// for a task without a gate.
@@ -79,7 +82,7 @@ var (
 		key: func(s *tidemill.Spec) []string { return s.Series.By },
 	}
 	Anomalies = &Task{
-		Name: "anomalies", does: "finds anomalies", has: WarmStarts | ValueCounts,
+		Name: "anomalies", does: "finds anomalies", has: WarmStarts | ValueCounts | OwnContributions,
 		key: func(s *tidemill.Spec) []string { return s.Anomalies.By },
 		Outputs: []arrow.Field{
 			{Name: TailOutput, Type: arrow.PrimitiveTypes.Float64, Nullable: true},
@@ -172,3 +175,9 @@ func (t *Task) outputIndex(name string) int {
 func (t *Task) refuse(subject, lacks, advice string) error {
 	return tidemill.Invalid("%s %s, because it %s", advice, subject, lacks, t.does)
 }
+
+// MinHalfLife is the smallest number of rows in which ValueCounts halve, however much event time passes.
+const MinHalfLife = 10_000
+
+// UntimedHalfLife is the number of rows in which ValueCounts halve if the rows have no event time.
+const UntimedHalfLife = 100_000

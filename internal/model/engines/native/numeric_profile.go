@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/model/engines/auto"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
 )
 
@@ -35,7 +36,7 @@ func Driver() engine.Driver {
 					return nil, err
 				}
 			}
-			if !s.HasLabel() {
+			if task.Of(s) == task.Anomalies {
 				return detector.Compile(s, shape, Profile(level))
 			}
 			if s.Architecture.Kind == tidemill.Auto {

@@ -1,5 +1,5 @@
-// Package detector is the engine of a job without a label. It counts what the rows usually hold, and scores how unusual each
-// row is. docs/design/anomalies.md has the formulas and their reasons.
+// Package detector is the engine of a job that finds anomalies. It counts what the rows usually hold, and scores how unusual
+// each row is. docs/design/anomalies.md has the formulas and their reasons.
 //
 // Each feature adds four terms to the score: how rare its value is together with other features' values, how far a number
 // lies from the median, whether the value was hardly ever seen, and whether it is less likely for the row's key than for

@@ -8,13 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
-
-// MinHalfLife is the smallest number of rows in which counts halve, however much event time passes.
-const MinHalfLife = 10_000
-
-// UntimedHalfLife is the number of rows in which counts halve if the rows have no event time.
-const UntimedHalfLife = 100_000
 
 // firstRows is the number of a job's first rows whose scores mean nothing, and are left out of all statistics.
 const firstRows = 128
@@ -47,9 +42,9 @@ func (c decayClock) advance(memory tidemill.HalfLife, rows int, event int64) (ne
 	case memory.Rows > 0:
 		halvings = n / float64(memory.Rows)
 	case event == engine.NoTime:
-		halvings = n / UntimedHalfLife
+		halvings = n / task.UntimedHalfLife
 	default:
-		halvings = min(float64(passed)/float64(memory.Time.Milliseconds()), n/MinHalfLife)
+		halvings = min(float64(passed)/float64(memory.Time.Milliseconds()), n/task.MinHalfLife)
 	}
 	whole, rest := math.Modf(c.rest + float64(halvings*engine.TicksPerHalving))
 	c.tick, c.rest = c.tick+int64(whole), rest

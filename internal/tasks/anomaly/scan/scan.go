@@ -1,4 +1,5 @@
-package backtest
+// Package scan scores a history with a job that finds anomalies. Each row is scored just before it is counted, as in the job.
+package scan
 
 import (
 	"cmp"
@@ -11,12 +12,11 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/model/inline"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
 )
-
-// This file scores a history with a job that has no label. Each row is scored just before it is counted, as in the job.
 
 const (
 	// The first earlyRows rows come before the job knows what is usual. They are scored after it has counted lateRows rows,
@@ -26,8 +26,8 @@ const (
 	topRows = 10
 )
 
-// AnomalyScore holds the outputs for one row. It is zero for a row that the job skips.
-type AnomalyScore struct {
+// Score holds the outputs for one row. It is zero for a row that the job skips.
+type Score struct {
 	Valid, Alert bool
 	Score        float32
 	Tail         float64
@@ -42,16 +42,16 @@ type UnusualRow struct {
 	Why   string  `json:"why"` // the main reasons, as a sentence
 }
 
-// An AnomalyScanner scores the rows of a history in their order.
-type AnomalyScanner struct {
+// A Scanner scores the rows of a history in their order.
+type Scanner struct {
 	// Alerts and Top describe the rows so far. Top has the highest score first.
 	Alerts progress.AnomalyAlertStats
 	Top    []UnusualRow
 
-	learner *learner
+	learner *inline.Learner
 	windows *windowed.Plan
 	pages   *windowed.Pages
-	each    func(rows arrow.RecordBatch, scores []AnomalyScore) error
+	each    func(rows arrow.RecordBatch, scores []Score) error
 	reasons map[detector.AlertCause]int64
 	added   int64           // number of rows that were added
 	waiting []*scannedBatch // the first batches, until their early rows are scored
@@ -65,25 +65,25 @@ type scannedBatch struct {
 	first        int64             // number of rows before the batch
 	places       []int             // the index in rows of each usable row
 	early        int               // number of leading usable rows that are scored later
-	scores       []AnomalyScore
+	scores       []Score
 }
 
-// NewAnomalyScanner returns a AnomalyScanner for rows of the given schema. If each is not nil, it receives every batch with its scores, in
+// New returns a Scanner for rows of the given schema. If each is not nil, it receives every batch with its scores, in
 // order. The caller calls Finish after the last rows, and Close in any case.
-func NewAnomalyScanner(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, each func(arrow.RecordBatch, []AnomalyScore) error) (_ *AnomalyScanner, err error) {
-	c := &AnomalyScanner{Alerts: progress.AnomalyAlertStats{Budget: s.Anomalies.Alerts}, each: each, reasons: map[detector.AlertCause]int64{}}
+func New(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, each func(arrow.RecordBatch, []Score) error) (_ *Scanner, err error) {
+	c := &Scanner{Alerts: progress.AnomalyAlertStats{Budget: s.Anomalies.Alerts}, each: each, reasons: map[detector.AlertCause]int64{}}
 	if _, c.windows, err = model.CompileFeaturesAndWindows(s, schema); err != nil {
 		return nil, err
 	}
 	if c.windows != nil {
 		schema, c.pages = c.windows.Schema(), c.windows.Pages()
 	}
-	c.learner, err = newLearner(ctx, s, schema, nil)
+	c.learner, err = inline.New(ctx, s, schema, nil)
 	return c, err
 }
 
-// Close frees the AnomalyScanner.
-func (c *AnomalyScanner) Close() {
+// Close frees the Scanner.
+func (c *Scanner) Close() {
 	for _, b := range c.waiting {
 		b.rows.Release()
 		b.usable.Release()
@@ -92,19 +92,19 @@ func (c *AnomalyScanner) Close() {
 }
 
 // Add scores and counts the next rows. The caller still owns them.
-func (c *AnomalyScanner) Add(ctx context.Context, rows arrow.RecordBatch) error {
+func (c *Scanner) Add(ctx context.Context, rows arrow.RecordBatch) error {
 	b, err := c.computeWindowsAndFilter(rows)
 	if err != nil {
 		return err
 	}
 	c.waiting = append(c.waiting, b)
-	w, n := c.learner.worker, len(b.places)
+	w, n := c.learner.Worker, len(b.places)
 	b.early = int(min(max(earlyRows-w.Added(), 0), int64(n)))
 	if n > 0 {
 		w.Add(b.usable)
 	}
-	for from := 0; from < n; from += c.learner.job.Train.Batch {
-		to := min(n, from+c.learner.job.Train.Batch)
+	for from := 0; from < n; from += c.learner.Job.Train.Batch {
+		to := min(n, from+c.learner.Job.Train.Batch)
 		if _, err := w.Train(ctx, int64(to-from), false); err != nil {
 			return err
 		}
@@ -119,9 +119,9 @@ func (c *AnomalyScanner) Add(ctx context.Context, rows arrow.RecordBatch) error 
 }
 
 // computeWindowsAndFilter computes the windowed aggregates of rows, and finds the rows that the job counts.
-func (c *AnomalyScanner) computeWindowsAndFilter(rows arrow.RecordBatch) (*scannedBatch, error) {
+func (c *Scanner) computeWindowsAndFilter(rows arrow.RecordBatch) (*scannedBatch, error) {
 	n := int(rows.NumRows())
-	b := &scannedBatch{rows: rows, usable: rows, first: c.added, places: make([]int, n), scores: make([]AnomalyScore, n)}
+	b := &scannedBatch{rows: rows, usable: rows, first: c.added, places: make([]int, n), scores: make([]Score, n)}
 	c.added += int64(n)
 	for i := range b.places {
 		b.places[i] = i
@@ -149,24 +149,24 @@ func (c *AnomalyScanner) computeWindowsAndFilter(rows arrow.RecordBatch) (*scann
 		replace(with)
 		c.pages.ExpireBefore(c.windows.Longest())
 	}
-	drop(c.learner.model.Plan.Check(b.usable, true))
+	drop(c.learner.Model.Plan.Check(b.usable, true))
 	rows.Retain()
 	return b, nil
 }
 
 // storeScores stores the outputs for the usable rows [from, to) of b, which step has just scored. It skips the rows before skip.
-func (c *AnomalyScanner) storeScores(b *scannedBatch, step *detector.Stepper, from, to, skip int) error {
+func (c *Scanner) storeScores(b *scannedBatch, step *detector.Stepper, from, to, skip int) error {
 	part := b.usable.NewSlice(int64(from), int64(to))
 	defer part.Release()
-	e, err := step.Explain(c.learner.model.Plan, part)
+	e, err := step.Explain(c.learner.Model.Plan, part)
 	if err != nil {
 		return err
 	}
 	defer e.Release()
 	for i := max(skip-from, 0); i < to-from; i++ {
 		place, score := b.places[from+i], step.Scores()[i]
-		s := AnomalyScore{Valid: true, Score: score, Tail: step.Tail(score)}
-		s.Alert = detector.IsAlert(&c.learner.job, s.Tail)
+		s := Score{Valid: true, Score: score, Tail: step.Tail(score)}
+		s.Alert = detector.IsAlert(&c.learner.Job, s.Tail)
 		c.Alerts.Rows++
 		if s.Alert {
 			c.Alerts.Alerts++
@@ -188,7 +188,7 @@ func (c *AnomalyScanner) storeScores(b *scannedBatch, step *detector.Stepper, fr
 }
 
 // flush scores the early rows, and passes the waiting batches on.
-func (c *AnomalyScanner) flush() error {
+func (c *Scanner) flush() error {
 	defer c.Close()
 	for _, b := range c.waiting {
 		if b.early > 0 {
@@ -206,27 +206,27 @@ func (c *AnomalyScanner) flush() error {
 	return nil
 }
 
-func (c *AnomalyScanner) scoreDeferredFirstRows(b *scannedBatch) error {
+func (c *Scanner) scoreDeferredFirstRows(b *scannedBatch) error {
 	early := b.usable.NewSlice(0, int64(b.early))
 	defer early.Release()
 	marked := predict.WithAlreadyLearnedColumn(early, slices.Repeat([]bool{true}, b.early))
 	defer marked.Release()
-	live := c.learner.live
+	live := c.learner.Live
 	if err := live.Refresh(); err != nil {
 		return err
 	}
 	if _, err := live.Predict(nil, marked); err != nil {
 		return err
 	}
-	step, err := live.AnomalyStepperForRows(marked)
+	step, err := live.StepperForRows(marked)
 	if err != nil {
 		return err
 	}
-	return c.storeScores(b, step, 0, b.early, 0)
+	return c.storeScores(b, step.(*detector.Stepper), 0, b.early, 0)
 }
 
 // Finish passes the last batches on, and completes c.Alerts.
-func (c *AnomalyScanner) Finish() error {
+func (c *Scanner) Finish() error {
 	err := c.flush()
 	c.Alerts.Reasons = progress.MostFrequentAlertReasons(c.reasons)
 	return err

@@ -1,4 +1,4 @@
-package autospec
+package forecast
 
 import (
 	"fmt"
@@ -10,40 +10,40 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// ShouldDetectSeries reports whether series are looked for in the rows of a job whose features InferSettings has inferred.
-func ShouldDetectSeries(s *tidemill.Spec) bool {
+// shouldDetectSeries reports whether series are looked for in the rows of a job whose features inference has inferred.
+func shouldDetectSeries(s *tidemill.Spec) bool {
 	return edition.Series.In(s.Rules) && !s.Series.Off && s.Label.Type == tidemill.Regression && s.Architecture.Kind == tidemill.Auto
 }
 
-// SeriesSample holds the rows in which series are looked for.
-type SeriesSample struct {
+// seriesSample holds the rows in which series are looked for.
+type seriesSample struct {
 	s     *tidemill.Spec
-	table series.Table
+	table table
 }
 
-// NewSeriesSample takes the labelled rows of log that satisfy the job's condition. It keeps the job's series.by, or else
+// newSeriesSample takes the labelled rows of log that satisfy the job's condition. It keeps the job's series.by, or else
 // every column that may identify a series. The job must have a time column.
-func NewSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*SeriesSample, error) {
+func newSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*seriesSample, error) {
 	plain := *s
 	plain.Weight = ""
 	truth, err := feature.NewLabelReader(&plain, schema)
 	if err != nil {
 		return nil, err
 	}
-	sample := &SeriesSample{s: s}
+	sample := &seriesSample{s: s}
 	t := &sample.table
 	if t.Clock, err = zone.New(s.Time.Zone); err != nil {
 		return nil, err
 	}
 	for _, name := range seriesKeyCandidates(s, schema) {
-		t.Columns = append(t.Columns, series.Column{Name: name})
+		t.Columns = append(t.Columns, column{Name: name})
 	}
 
 	clock, computed := feature.NewEventTimeReader(s, schema), feature.NewRows(s, schema)
@@ -64,7 +64,7 @@ func NewSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordB
 	return sample, nil
 }
 
-// seriesKeyCandidates returns the columns that a SeriesSample keeps.
+// seriesKeyCandidates returns the columns that a seriesSample keeps.
 func seriesKeyCandidates(s *tidemill.Spec, schema *arrow.Schema) (names []string) {
 	if s.Series.By != nil {
 		return slices.DeleteFunc(slices.Clone(s.Series.By), func(name string) bool { return !feature.SchemaWithComputedColumns(s, schema).HasField(name) })
@@ -72,7 +72,7 @@ func seriesKeyCandidates(s *tidemill.Spec, schema *arrow.Schema) (names []string
 	others := append(windowed.LabelSourceColumns(s), s.Time.Column, s.Weight)
 	for _, u := range s.Choice.Columns {
 		fields, ok := schema.FieldsByName(u.Name)
-		if !ok || IsExplicitlyIgnored(u) || MayBeEventTime(u) || u.As == tidemill.AsDate || isComputedColumn(s, u.Name) || slices.Contains(others, u.Name) {
+		if !ok || autospec.IsExplicitlyIgnored(u) || autospec.MayBeEventTime(u) || u.As == tidemill.AsDate || autospec.IsComputedColumn(s, u.Name) || slices.Contains(others, u.Name) {
 			continue
 		}
 		if t := fields[0].Type; feature.IsText(t) || feature.IsIntegerOrBool(t) || t.ID() == arrow.BOOL {
@@ -83,7 +83,7 @@ func seriesKeyCandidates(s *tidemill.Spec, schema *arrow.Schema) (names []string
 }
 
 // add appends the rows that have a label and a time.
-func (x *SeriesSample) add(rows arrow.RecordBatch, labels []float64, times []int64) error {
+func (x *seriesSample) add(rows arrow.RecordBatch, labels []float64, times []int64) error {
 	usable := func(i int) bool { return times[i] != feature.NoTime && !math.IsNaN(labels[i]) }
 	for i, ms := range times {
 		if usable(i) {
@@ -107,12 +107,12 @@ func (x *SeriesSample) add(rows arrow.RecordBatch, labels []float64, times []int
 }
 
 // Short reports whether the sample has too few distinct times to be sure of a step.
-func (x *SeriesSample) Short() bool {
-	return len(slices.Compact(slices.Sorted(slices.Values(x.table.Times)))) < series.EnoughTimes
+func (x *seriesSample) Short() bool {
+	return len(slices.Compact(slices.Sorted(slices.Values(x.table.Times)))) < enoughTimes
 }
 
 // IsGroupedBySeries reports whether the rows go back to their first times, as those of a table that lists one series after another.
-func (x *SeriesSample) IsGroupedBySeries() bool {
+func (x *seriesSample) IsGroupedBySeries() bool {
 	times := x.table.Times
 	for i := 1; i < len(times); i++ {
 		if times[i] <= times[0] && times[i] < times[i-1] {
@@ -124,7 +124,7 @@ func (x *SeriesSample) IsGroupedBySeries() bool {
 
 // DetectSeries returns the series in the sample, completing the settings that the job states. The result is not On if there are
 // none. The note, which may be empty, is for the user.
-func (x *SeriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, err error) {
+func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, err error) {
 	found = x.s.Series
 	stated := found.On() || found.By != nil || found.Periods != nil
 	if !found.On() {
@@ -161,14 +161,14 @@ func (x *SeriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, e
 }
 
 // isSingleSeries reports whether the sample has one row per step without any key.
-func (x *SeriesSample) isSingleSeries(step tidemill.Span) bool {
-	whole := series.Table{Times: x.table.Times, Clock: x.table.Clock}
+func (x *seriesSample) isSingleSeries(step tidemill.Span) bool {
+	whole := table{Times: x.table.Times, Clock: x.table.Clock}
 	_, ok := whole.CheckSeriesKey(step)
 	return ok
 }
 
 // ConstantColumns returns the columns that have one value in the sample, and other values in the sample named later.
-func (x *SeriesSample) ConstantColumns(later *SeriesSample) (names []string) {
+func (x *seriesSample) ConstantColumns(later *seriesSample) (names []string) {
 	for k, c := range x.table.Columns {
 		differs := func(id uint64) bool { return id != c.Values[0] }
 		if len(c.Values) > 0 && !slices.ContainsFunc(c.Values, differs) && slices.ContainsFunc(later.table.Columns[k].Values, differs) {
@@ -178,22 +178,22 @@ func (x *SeriesSample) ConstantColumns(later *SeriesSample) (names []string) {
 	return names
 }
 
-// AddSeriesKeyAndTimeInputs makes inputs of the key and the time of the job's series, if InferSettings has left them out. In a small sample,
+// addSeriesKeyAndTimeInputs makes inputs of the key and the time of the job's series, if inference has left them out. In a small sample,
 // the ids of many series look like row numbers, and weekly times look as if they never changed.
-func AddSeriesKeyAndTimeInputs(s *tidemill.Spec) {
+func addSeriesKeyAndTimeInputs(s *tidemill.Spec) {
 	for i := range s.Choice.Columns {
 		u := &s.Choice.Columns[i]
 		switch {
-		case u.As == tidemill.AsNumber && slices.Contains(s.Series.By, u.Name) && isValidFeatureName(u.Name+"="):
+		case u.As == tidemill.AsNumber && slices.Contains(s.Series.By, u.Name) && autospec.IsValidFeatureName(u.Name+"="):
 			u.As, u.Why = tidemill.AsBoth, "it identifies a series"
 			s.Features = append(s.Features, tidemill.FeatureSpec{Name: u.Name + "=", Column: u.Name, Hash: &tidemill.HashSpec{}})
-		case !s.Series.On() || u.As != tidemill.AsLeftOut || IsExplicitlyIgnored(*u) || !isValidFeatureName(u.Name+".weekday"):
+		case !s.Series.On() || u.As != tidemill.AsLeftOut || autospec.IsExplicitlyIgnored(*u) || !autospec.IsValidFeatureName(u.Name+".weekday"):
 		case slices.Contains(s.Series.By, u.Name):
 			u.As, u.Why = tidemill.AsCategory, "it identifies a series"
 			s.Features = append(s.Features, tidemill.FeatureSpec{Column: u.Name, Hash: &tidemill.HashSpec{}})
 		case u.Name == s.Time.Column:
 			parts := calendarParts(s.Series.Step)
-			u.As, u.Why = tidemill.AsTime, "times: uses the "+joinWithAnd(parts)+partsOnly
+			u.As, u.Why = tidemill.AsTime, "times: uses the "+autospec.JoinWithAnd(parts)+autospec.PartsOnly
 			for _, part := range parts {
 				s.Features = append(s.Features, tidemill.FeatureSpec{Name: u.Name + "." + part, Column: u.Name, Part: part})
 			}
@@ -220,7 +220,7 @@ func describeSeriesKey(by []string) string {
 	if len(by) == 0 {
 		return ""
 	}
-	return ", by " + joinWithAnd(by)
+	return ", by " + autospec.JoinWithAnd(by)
 }
 
 // seriesFrequencyName returns a word such as "daily" for a step.

@@ -1,4 +1,4 @@
-package jobs
+package forecast
 
 import (
 	"context"
@@ -11,59 +11,59 @@ import (
 )
 
 // Series are looked for in a topic's first seriesRows rows. If those hold only a few times, as with thousands of series,
-// the sample has wideSeriesRows rows.
-const seriesRows, wideSeriesRows = 50_000, 200_000
+// the sample has wideSeriesRows rows. A search that can only end in a note reads noteRows rows.
+const seriesRows, wideSeriesRows, noteRows = 50_000, 200_000, 4000
 
-// inferTimeSeries completes s.Series from the topic's rows, for a job whose features have been inferred. If the job has no
+// InferSeries completes s.Series from the topic's rows, for a job whose features have been inferred. If the job has no
 // label delay, it only notes that one would make it a forecast.
-func (j *pendingJob) inferTimeSeries(ctx context.Context, s *tidemill.Spec) error {
-	if !autospec.ShouldDetectSeries(s) || j.info.Partitions > 1 && !merged.UsesTimeOrder(s) && !j.doc.Says("series") {
+func InferSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error {
+	if !shouldDetectSeries(s) || j.Info.Partitions > 1 && !merged.UsesTimeOrder(s) && !j.Doc.Says("series") {
 		return nil
 	}
 	if s.Label.Delay.Time <= 0 || s.Time.Column == "" {
-		return j.suggestForecast(ctx, s)
+		return suggestForecast(ctx, j, s)
 	}
 
-	sample, err := j.seriesSample(ctx, s, seriesRows)
+	sample, err := readSeriesSample(ctx, j, s, seriesRows)
 	if err == nil && sample.Short() {
-		sample, err = j.seriesSample(ctx, s, wideSeriesRows)
+		sample, err = readSeriesSample(ctx, j, s, wideSeriesRows)
 	}
 	if err != nil {
 		return err
 	}
 	found, note, err := sample.DetectSeries()
 	if err == nil && found.On() && s.Series.By == nil && sample.IsGroupedBySeries() {
-		found, note, err = j.addMissedSeriesKeyColumns(ctx, s, sample, found)
+		found, note, err = addMissedSeriesKeyColumns(ctx, j, s, sample, found)
 	}
 	if err != nil {
-		return locateErrorAtSpecKey(j.doc, "series", err)
+		return j.Doc.ErrorAt("series", err)
 	}
 	s.Series = found
 	if note != "" {
 		s.Choice.Notes = append(s.Choice.Notes, note)
 	}
-	autospec.AddSeriesKeyAndTimeInputs(s)
+	addSeriesKeyAndTimeInputs(s)
 	return nil
 }
 
-// seriesSample reads the topic's first n rows.
-func (j *pendingJob) seriesSample(ctx context.Context, s *tidemill.Spec, n int64) (*autospec.SeriesSample, error) {
-	log, err := readFirstTopicRows(ctx, s, j.topic, j.info, n)
+// readSeriesSample reads the topic's first n rows.
+func readSeriesSample(ctx context.Context, j *autospec.Job, s *tidemill.Spec, n int64) (*seriesSample, error) {
+	log, err := j.FirstRows(ctx, s, n)
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return nil, err
 	}
-	return autospec.NewSeriesSample(s, j.info.Schema, log)
+	return newSeriesSample(s, j.Info.Schema, log)
 }
 
 // addMissedSeriesKeyColumns adds the key columns that first vary after the sample, in a topic that lists one series after another.
-func (j *pendingJob) addMissedSeriesKeyColumns(ctx context.Context, s *tidemill.Spec, first *autospec.SeriesSample, found tidemill.SeriesSpec) (tidemill.SeriesSpec, string, error) {
-	log, err := j.sampleRowsForFeatureTrial(ctx, s)
+func addMissedSeriesKeyColumns(ctx context.Context, j *autospec.Job, s *tidemill.Spec, first *seriesSample, found tidemill.SeriesSpec) (tidemill.SeriesSpec, string, error) {
+	log, err := j.SpreadRows(ctx, s)
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return found, "", err
 	}
-	later, err := autospec.NewSeriesSample(s, j.info.Schema, log)
+	later, err := newSeriesSample(s, j.Info.Schema, log)
 	if err != nil {
 		return found, "", err
 	}
@@ -73,25 +73,25 @@ func (j *pendingJob) addMissedSeriesKeyColumns(ctx context.Context, s *tidemill.
 	}
 	wide := *s
 	wide.Series.By = slices.Concat(more, found.By)
-	if first, err = j.seriesSample(ctx, &wide, seriesRows); err != nil {
+	if first, err = readSeriesSample(ctx, j, &wide, seriesRows); err != nil {
 		return found, "", err
 	}
 	return first.DetectSeries()
 }
 
 // suggestForecast adds a note if a job that states no label delay has regular series.
-func (j *pendingJob) suggestForecast(ctx context.Context, s *tidemill.Spec) (err error) {
-	if j.isLabelDelayKnown() || j.doc.Says("series") || !hasTimeColumn(s) {
+func suggestForecast(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (err error) {
+	if j.DelayKnown || j.Doc.Says("series") || !autospec.HasTimeColumn(s) {
 		return nil
 	}
 	timed := *s
 	if timed.Time.Column == "" {
-		timed.Time.Column, err = j.inferTimeColumn(ctx, *s)
+		timed.Time.Column, err = j.InferTimeColumn(ctx, *s)
 	}
 	if timed.Time.Column == "" || err != nil {
 		return err
 	}
-	sample, err := j.seriesSample(ctx, &timed, earlierNoteRows)
+	sample, err := readSeriesSample(ctx, j, &timed, noteRows)
 	if err != nil {
 		return err
 	}

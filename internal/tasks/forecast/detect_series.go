@@ -1,4 +1,4 @@
-package series
+package forecast
 
 import (
 	"cmp"
@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 const (
-	// EnoughTimes is the number of distinct times that show a step. If each time has at least manySeries rows, fewTimes
+	// enoughTimes is the number of distinct times that show a step. If each time has at least manySeries rows, fewTimes
 	// are enough, because the key then supplies the evidence.
-	EnoughTimes          = 16
+	enoughTimes          = 16
 	fewTimes, manySeries = 4, 1000
 
 	onGrid        = 0.9  // share of the distinct times that must lie on the step's grid
@@ -25,21 +26,21 @@ const (
 	mostKeyLength = 3
 )
 
-// Column is a column that may belong to the key, with a hash of each row's value.
-type Column struct {
+// column is a column that may belong to the key, with a hash of each row's value.
+type column struct {
 	Name   string
 	Values []uint64
 }
 
-// Table holds the labelled rows in which Find looks for series.
-type Table struct {
+// table holds the labelled rows in which series are looked for.
+type table struct {
 	Times   []int64 // in Unix milliseconds
 	Clock   *zone.Converter
-	Columns []Column
+	Columns []column
 }
 
-// DetectedSeries describes the series of a table.
-type DetectedSeries struct {
+// detectedSeries describes the series of a table.
+type detectedSeries struct {
 	By     []string
 	Series int // number of series in the table
 	// Regular is false if the key has one row per time, but too many steps have no row.
@@ -47,14 +48,14 @@ type DetectedSeries struct {
 }
 
 // DetectTimeStep returns the step on whose grid the table's times lie, and whether there is one.
-func (t *Table) DetectTimeStep() (tidemill.Span, bool) {
+func (t *table) DetectTimeStep() (tidemill.Span, bool) {
 	times := slices.Compact(slices.Sorted(slices.Values(t.Times)))
-	if len(times) < fewTimes || len(times) < EnoughTimes && len(t.Times) < manySeries*len(times) {
+	if len(times) < fewTimes || len(times) < enoughTimes && len(t.Times) < manySeries*len(times) {
 		return tidemill.Span{}, false
 	}
 	local := make([]int64, len(times))
 	for i, ms := range times {
-		local[i] = ToLocalMillis(t.Clock, ms)
+		local[i] = series.ToLocalMillis(t.Clock, ms)
 	}
 	slices.Sort(local)
 	if step, ok := detectStepOfTimes(slices.Compact(local)); ok {
@@ -66,21 +67,21 @@ func (t *Table) DetectTimeStep() (tidemill.Span, bool) {
 // detectStepOfTimes implements DetectTimeStep for distinct, ascending times.
 func detectStepOfTimes(times []int64) (tidemill.Span, bool) {
 	gap, _ := mostFrequent(len(times)-1, func(i int) int64 { return times[i+1] - times[i] })
-	months := int(math.Round(float64(gap) / monthMillis))
-	if off := gap - int64(months)*monthMillis; slices.Contains([]int{1, 3, 12}, months) && max(off, -off) <= 3*dayMillis {
+	months := int(math.Round(float64(gap) / series.MonthMillis))
+	if off := gap - int64(months)*series.MonthMillis; slices.Contains([]int{1, 3, 12}, months) && max(off, -off) <= 3*series.DayMillis {
 		_, sameDay := mostFrequent(len(times), func(i int) int64 { return int64(time.UnixMilli(times[i]).UTC().Day()) })
 		ends := 0
 		for _, ms := range times {
-			if isMonthEnd(time.UnixMilli(ms).UTC()) {
+			if series.IsMonthEnd(time.UnixMilli(ms).UTC()) {
 				ends++
 			}
 		}
 		return tidemill.Span{Months: months}, float64(max(sameDay, ends)) >= onGrid*float64(len(times))
 	}
-	if gap < time.Minute.Milliseconds() || dayMillis%gap != 0 && gap != 7*dayMillis {
+	if gap < time.Minute.Milliseconds() || series.DayMillis%gap != 0 && gap != 7*series.DayMillis {
 		return tidemill.Span{}, false
 	}
-	_, aligned := mostFrequent(len(times), func(i int) int64 { return times[i] - floorDiv(times[i], gap)*gap })
+	_, aligned := mostFrequent(len(times), func(i int) int64 { return times[i] - series.FloorDiv(times[i], gap)*gap })
 	return tidemill.Span{Time: time.Duration(gap) * time.Millisecond}, float64(aligned) >= onGrid*float64(len(times))
 }
 
@@ -104,10 +105,10 @@ type seriesKeySearch struct {
 	last  map[uint64]int64
 }
 
-func (t *Table) newSeriesKeySearch(step tidemill.Span) *seriesKeySearch {
+func (t *table) newSeriesKeySearch(step tidemill.Span) *seriesKeySearch {
 	s := &seriesKeySearch{order: make([]int, len(t.Times)), steps: make([]int64, len(t.Times)), last: map[uint64]int64{}}
 	for i, ms := range t.Times {
-		s.order[i], s.steps[i] = i, stepNumberAt(step, ToLocalMillis(t.Clock, ms))
+		s.order[i], s.steps[i] = i, series.StepNumberAt(step, series.ToLocalMillis(t.Clock, ms))
 	}
 	slices.SortStableFunc(s.order, func(a, b int) int { return cmp.Compare(s.steps[a], s.steps[b]) })
 	return s
@@ -115,7 +116,7 @@ func (t *Table) newSeriesKeySearch(step tidemill.Span) *seriesKeySearch {
 
 // scoreKey returns the share of the rows that come one step after their series' previous row, and the number of series. The
 // share is negative if the key has too many repeats.
-func (s *seriesKeySearch) scoreKey(key []Column) (regular float64, series int) {
+func (s *seriesKeySearch) scoreKey(key []column) (regular float64, series int) {
 	clear(s.last)
 	repeats, next := 0, 0
 	for _, i := range s.order {
@@ -140,30 +141,30 @@ func (s *seriesKeySearch) scoreKey(key []Column) (regular float64, series int) {
 }
 
 // CheckSeriesKey returns the series that all of the table's columns identify, and whether each has one row per step.
-func (t *Table) CheckSeriesKey(step tidemill.Span) (DetectedSeries, bool) {
+func (t *table) CheckSeriesKey(step tidemill.Span) (detectedSeries, bool) {
 	regular, series := t.newSeriesKeySearch(step).scoreKey(t.Columns)
-	return DetectedSeries{By: columnNames(t.Columns), Series: series, Regular: regular >= leastRegular}, regular >= 0
+	return detectedSeries{By: columnNames(t.Columns), Series: series, Regular: regular >= leastRegular}, regular >= 0
 }
 
 // FindSeriesKey returns the smallest key under which the table holds regular series. If there is none, it returns the key
 // that comes closest, and reports whether that key is worth a mention.
-func (t *Table) FindSeriesKey(step tidemill.Span) (DetectedSeries, bool) {
+func (t *table) FindSeriesKey(step tidemill.Span) (detectedSeries, bool) {
 	s := t.newSeriesKeySearch(step)
 	columns := t.candidateKeyColumns(len(slices.Compact(slices.Sorted(slices.Values(s.steps)))))
-	var found DetectedSeries
+	var found detectedSeries
 	best := 0.0
 	keys := [][]int{nil} // the keys of the current length, as ascending indexes into columns
 	for length := 0; length <= mostKeyLength && !found.Regular; length++ {
 		var longer [][]int
 		for _, indexes := range keys {
-			var key []Column
+			var key []column
 			next := 0
 			for _, k := range indexes {
 				key, next = append(key, columns[k]), k+1
 			}
 			regular, series := s.scoreKey(key)
 			if regular > best {
-				best, found = regular, DetectedSeries{By: t.keyNamesInTableOrder(key), Series: series, Regular: regular >= leastRegular}
+				best, found = regular, detectedSeries{By: t.keyNamesInTableOrder(key), Series: series, Regular: regular >= leastRegular}
 			}
 			// A further column can only split series, so it helps only a key with repeats.
 			for k := next; regular < 0 && k < len(columns); k++ {
@@ -176,9 +177,9 @@ func (t *Table) FindSeriesKey(step tidemill.Span) (DetectedSeries, bool) {
 }
 
 // candidateKeyColumns returns the columns whose values repeat, those with the most values first.
-func (t *Table) candidateKeyColumns(steps int) []Column {
+func (t *table) candidateKeyColumns(steps int) []column {
 	values := map[string]int{}
-	var columns []Column
+	var columns []column
 	for _, c := range t.Columns {
 		n := len(slices.Compact(slices.Sorted(slices.Values(c.Values))))
 		if n > 1 && n*min(rowsPerValue, steps/2) <= len(c.Values) {
@@ -186,12 +187,12 @@ func (t *Table) candidateKeyColumns(steps int) []Column {
 			columns = append(columns, c)
 		}
 	}
-	slices.SortStableFunc(columns, func(a, b Column) int { return values[b.Name] - values[a.Name] })
+	slices.SortStableFunc(columns, func(a, b column) int { return values[b.Name] - values[a.Name] })
 	return columns[:min(len(columns), mostColumns)]
 }
 
 // keyNamesInTableOrder returns the names of a key's columns in the table's order.
-func (t *Table) keyNamesInTableOrder(key []Column) []string {
+func (t *table) keyNamesInTableOrder(key []column) []string {
 	in := columnNames(key)
 	out := slices.DeleteFunc(columnNames(t.Columns), func(name string) bool { return !slices.Contains(in, name) })
 	if len(out) == 0 {
@@ -200,7 +201,7 @@ func (t *Table) keyNamesInTableOrder(key []Column) []string {
 	return out
 }
 
-func columnNames(columns []Column) (out []string) {
+func columnNames(columns []column) (out []string) {
 	for _, c := range columns {
 		out = append(out, c.Name)
 	}

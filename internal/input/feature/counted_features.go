@@ -5,16 +5,17 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// This file has the features of a job without a label.
+// This file has the features of a job with task.ValueCounts.
 
 // maxKeyColumns is the largest number of columns in anomalies.by.
 const maxKeyColumns = 8
 
-// anomalyKeyFeatures returns a category for each column of anomalies.by.
-func anomalyKeyFeatures(s *tidemill.Spec) (all []tidemill.FeatureSpec) {
-	for _, name := range s.Anomalies.By {
+// keyFeatures returns a category for each column of anomalies.by.
+func keyFeatures(s *tidemill.Spec) (all []tidemill.FeatureSpec) {
+	for _, name := range task.Key(s) {
 		all = append(all, tidemill.FeatureSpec{Name: name + " (key)", Column: name, Hash: &tidemill.HashSpec{}})
 	}
 	return all
@@ -26,25 +27,25 @@ func NullID(field string) uint64 { return newCategoryEncoder(featureHashSeed(fie
 // TimePartID returns the id that the named field has for the n-th value of its part of a time.
 func TimePartID(field string, n int) uint64 { return hashNumber(featureHashSeed(field), uint64(n)) }
 
-// checkAnomalyFeatures checks the key and the features of a job without a label, and that no other job has steps.
-func (c *specChecker) checkAnomalyFeatures() {
+// checkCountedFeatures checks the key and the features of a job without a label, and that no other job has steps.
+func (c *specChecker) checkCountedFeatures() {
 	s := c.s
 	for i := range s.Features {
 		f, at := &s.Features[i], fmt.Sprintf("features[%d].", i)
 		switch {
-		case s.HasLabel() && f.Steps != nil:
+		case !task.ValueCounts.In(s) && f.Steps != nil:
 			c.addProblem(at+"steps", "leave it out", "steps has no meaning for a job with a label")
-		case s.HasLabel():
+		case !task.ValueCounts.In(s):
 		case f.MultiHot != nil:
 			c.addProblem(at+"multi_hot", "leave the feature out, or use hash: {} for a text", "a job with anomalies cannot count lists or words")
 		case f.Length != 0:
 			c.addProblem(at+"length", "leave the feature out", "a job with anomalies cannot count vectors")
 		}
 	}
-	if s.HasLabel() {
+	if !task.ValueCounts.In(s) {
 		return
 	}
-	by := s.Anomalies.By
+	by := task.Key(s)
 	if len(by) > maxKeyColumns {
 		c.addProblem("anomalies.by", fmt.Sprintf("name %d columns or fewer", maxKeyColumns), "a key of %d columns is too long", len(by))
 		return

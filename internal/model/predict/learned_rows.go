@@ -1,0 +1,54 @@
+package predict
+
+import (
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file has the optional input of a model with task.ValueCounts.
+
+// CountedColumn is an optional boolean input. It marks the rows that the model has learned already, which are then scored
+// without their own counts.
+const CountedColumn = "(counted)"
+
+// TrainedOffsetRange returns the offsets of one partition of the job's topic that a version has learned.
+func TrainedOffsetRange(s *tidemill.Spec, v *tidemill.Version, partition int) (r tidemill.Range) {
+	first := s.Train.Begun
+	if first == nil {
+		first = s.Stream.Offsets
+	}
+	if partition < len(first) {
+		r.First = first[partition]
+	}
+	if next := v.Cut.OfTopic(s.Stream.Topic, s.Stream.Topic, v.Origins); partition < len(next) {
+		r.Next = next[partition]
+	}
+	return r
+}
+
+// WithAlreadyLearnedColumn returns rows with CountedColumn added. The caller releases the result, and still owns rows.
+func WithAlreadyLearnedColumn(rows arrow.RecordBatch, counted []bool) arrow.RecordBatch {
+	b := array.NewBooleanBuilder(memory.DefaultAllocator)
+	defer b.Release()
+	b.AppendValues(counted, nil)
+	column := b.NewArray()
+	defer column.Release()
+	schema := arrow.NewSchema(append(rows.Schema().Fields(), arrow.Field{Name: CountedColumn, Type: column.DataType()}), nil)
+	return array.NewRecordBatch(schema, append(slices.Clone(rows.Columns()), column), rows.NumRows())
+}
+
+// readAlreadyLearnedColumn copies CountedColumn to the Scorer's inputs.
+func (s *Scorer) readAlreadyLearnedColumn(rows arrow.RecordBatch) {
+	s.in.Counted = s.in.Counted[:0]
+	for _, at := range rows.Schema().FieldIndices(CountedColumn) {
+		marks, ok := rows.Column(at).(*array.Boolean)
+		for i := 0; ok && i < marks.Len(); i++ {
+			s.in.Counted = append(s.in.Counted, marks.IsValid(i) && marks.Value(i))
+		}
+	}
+}

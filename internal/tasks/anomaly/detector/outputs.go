@@ -1,0 +1,65 @@
+package detector
+
+import (
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/task"
+)
+
+// Output implements predict.OutputStepper.
+func (s *Stepper) Output(name string, plan *feature.Plan, rows arrow.RecordBatch) (arrow.Array, error) {
+	field, err := task.Anomalies.Output(name, "model "+s.m.spec.Model)
+	if err != nil {
+		return nil, err
+	}
+	b := array.NewBuilder(memory.DefaultAllocator, field.Type)
+	defer b.Release()
+	scores := s.Scores()[:rows.NumRows()]
+	switch name {
+	case task.TailOutput:
+		for _, score := range scores {
+			b.(*array.Float64Builder).Append(s.Tail(score))
+		}
+	case task.AlertOutput:
+		for _, score := range scores {
+			b.(*array.BooleanBuilder).Append(IsAlert(s.m.spec, s.Tail(score)))
+		}
+	case task.WhyOutput:
+		e, err := s.Explain(plan, rows)
+		if err != nil {
+			return nil, err
+		}
+		defer e.Release()
+		var text []byte
+		for i := range scores {
+			text = e.AppendReasonsJSON(text[:0], i)
+			b.(*array.StringBuilder).BinaryBuilder.Append(text)
+		}
+	}
+	return b.NewArray(), nil
+}
+
+// Contributions implements predict.OutputStepper.
+func (s *Stepper) Contributions(rows int) (columns []string, values []float64) {
+	features := s.m.spec.Features
+	columnOf := make([]int, len(features))
+	for j := range features {
+		name := ReasonColumn(&features[j])
+		if !slices.Contains(columns, name) {
+			columns = append(columns, name)
+		}
+		columnOf[j] = slices.Index(columns, name)
+	}
+	values = make([]float64, rows*len(columns))
+	for i := range rows {
+		for j, term := range s.FeatureContributions(i) {
+			values[i*len(columns)+columnOf[j]] += term.Score
+		}
+	}
+	return columns, values
+}
