@@ -119,7 +119,7 @@ func (p *Plan) markStaleAndRecordLabel(m *Pages, i int, x labelPageSpan) {
 
 // StaleStepsColumnName returns the name of the column that a job with series has for stale rows. It holds the number of steps
 // by which a row's origin is later than the newest label: 0 unless the row is stale, and null if there is no label. Only
-// Batch and Look compute it; in training it is 0.
+// Batch and Look compute it. It is not an input of the model.
 func StaleStepsColumnName(s *tidemill.Spec) string { return s.Label.Column + BeyondSuffix }
 
 // BeyondSuffix is the end of the name of StaleStepsColumnName.

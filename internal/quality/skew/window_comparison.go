@@ -59,6 +59,11 @@ func CompareWindowedAggregates(ctx context.Context, stream source.Stream, s *tid
 		}
 	}
 	out := &wire.WindowParityCheck{Rows: int64(len(c.sample))}
+	// The mark for stale rows is not an input of the model. It also differs for the first rows of the span, which have
+	// no label before their origin: training marks them, while a request is measured against the newest label.
+	if plan.HasForecasts() {
+		delete(c.differing, windowed.StaleStepsColumnName(s))
+	}
 	for _, name := range plan.Made() {
 		if share := float64(c.differing[name]) / float64(len(c.sample)); share > out.Share {
 			out.Column, out.Share = name, share

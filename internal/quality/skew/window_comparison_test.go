@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
@@ -140,5 +141,28 @@ func TestThreshold(t *testing.T) {
 		if c.Share < 2*MaxDiffering {
 			t.Errorf("%s raises no clear notice", name)
 		}
+	}
+}
+
+// No row of a sound job with series differs, not even the first ones, which have no label before their origin.
+func TestSeriesDoNotDiffer(t *testing.T) {
+	const day = 24 * time.Hour
+	var log []payment
+	for i := range int64(6 * 60) {
+		log = append(log, payment{card: i % 6, cents: i, ms: (19_723 + i/6) * day.Milliseconds()})
+	}
+	step := tidemill.Span{Time: day}
+	s := &tidemill.Spec{
+		Rules: tidemill.RulesNow, Stream: tidemill.StreamSpec{Topic: "own"}, Time: tidemill.TimeSpec{Column: "ts"}, Train: tidemill.TrainSpec{Lanes: 1, OrderBy: "ts"},
+		Label:  tidemill.LabelSpec{Column: "cents", Type: tidemill.Regression, Delay: tidemill.Delay{Time: 7 * day}},
+		Series: tidemill.SeriesSpec{By: []string{"card"}, Step: step, Periods: series.DefaultPeriods(step)},
+	}
+	for _, partitions := range []int{1, 3, 8} {
+		stream := mem.New(mem.Config{})
+		write(t, rand.New(rand.NewPCG(1, 1)), stream, "own", partitions, log)
+		if check, err := CompareWindowedAggregates(t.Context(), stream, s, nil); err != nil || check == nil || check.Share > 0 {
+			t.Errorf("%d partitions: %v, %v", partitions, check, err)
+		}
+		stream.Close()
 	}
 }
