@@ -37,7 +37,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 		return nil
 	}
 	if j.origin != nil {
-		if was := &j.origin.Spec; was.Choice != nil && was.Label.Column == doc.Spec.Label.Column {
+		if was := &j.origin.Spec; was.Choice != nil && j.continuesOriginLabel() {
 			if hasWindowOverLabel(was) && !was.Label.Delay.IsZero() && !j.isLabelDelayKnown() {
 				return &tidemill.InputError{
 					Place:  doc.Place("label"),
@@ -51,6 +51,9 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 				s.Architecture, s.Optimizer = was.Architecture, was.Optimizer
 				j.addClassesFromJobFile(s)
 				s.Label.Delay = delay
+				if l := &j.writtenLabel; definesPositives(l) { // the warm start's plan compares them with the origin's
+					s.Label.Positive, s.Label.Negative, s.Label.AtLeast = l.Positive, l.Negative, l.AtLeast
+				}
 				if needsEventTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
@@ -78,6 +81,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 	}
 	rows, schema := feature.NewRows(doc.Spec, info.Schema), feature.SchemaWithComputedColumns(doc.Spec, info.Schema)
 	labels := autospec.NewLabelCounts(doc.Spec.Label.Column).EnableLeakCheckSampling()
+	labels.Inherited = j.continuesOriginLabel()
 	if former, err := jobrecord.Read(ctx, svc.cfg.Records, doc.Spec.Model); err == nil {
 		labels.Former = &former.Spec.Label
 	} else if !errors.Is(err, tidemill.ErrNotFound) {

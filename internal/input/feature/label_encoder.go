@@ -80,6 +80,22 @@ func roundToColumnPrecision(f float64, t arrow.DataType) float64 {
 	return f
 }
 
+// BinaryLabelValues returns the listed values of a binary label, which are 1 and 0 by default.
+func BinaryLabelValues(s *tidemill.LabelSpec) (positive, negative []string) {
+	if len(s.Positive)+len(s.Negative) == 0 {
+		return []string{"1"}, []string{"0"}
+	}
+	return s.Positive, s.Negative
+}
+
+// SameLabelValue reports whether two listed values match the same rows in a column of type t, as 1 and 1.0 do in a
+// column of numbers.
+func SameLabelValue(a, b string, t arrow.DataType) bool {
+	x, validX := rawIDOfSpecValue(a, 0, t)
+	y, validY := rawIDOfSpecValue(b, 0, t)
+	return a == b || validX && validY && x == y
+}
+
 func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) labelEncoder {
 	l := labelEncoder{kind: s.Type, offset: s.Offset, categoryEncoder: newCategoryEncoder(featureHashSeed("label")), rest: float32(math.NaN()), skip: s.Missing == tidemill.MissingSkip}
 	if s.AtLeast != nil {
@@ -105,10 +121,9 @@ func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) labelEncoder {
 			add(v, float32(k))
 		}
 	case tidemill.Binary:
-		positive, negative := s.Positive, s.Negative
+		positive, negative := BinaryLabelValues(s)
 		l.other = "neither in label.positive nor in label.negative"
-		if len(positive)+len(negative) == 0 {
-			positive, negative = []string{"1"}, []string{"0"}
+		if len(s.Positive)+len(s.Negative) == 0 {
 			l.other = "neither 0 nor 1; list others under label.positive, or give label.type: regression for numbers, multiclass for names"
 		}
 		for _, v := range positive {

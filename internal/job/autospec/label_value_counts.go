@@ -22,6 +22,8 @@ const maxLabels = 10_000
 type Labels struct {
 	// Former is the label spec of the model's previous version, whose meaning is preserved. It is nil for a new model.
 	Former *tidemill.LabelSpec
+	// Inherited is true if the label settings come from the snapshot of a warm start, and must not be inferred.
+	Inherited bool
 
 	column  string
 	counts  map[string]int // number of rows per label value, keyed by the value as a spec writes it
@@ -158,7 +160,7 @@ func (l *Labels) centeringOffset() float64 {
 // can warm start.
 func (c *settingsChooser) chooseLabelOffset(l *Labels) {
 	s := &c.s.Label
-	if s.Type != tidemill.Regression || s.Offset != 0 {
+	if s.Type != tidemill.Regression || s.Offset != 0 || l.Inherited {
 		return
 	}
 	s.Offset = l.centeringOffset()
@@ -208,7 +210,7 @@ func (c *settingsChooser) inferLabel(f arrow.Field, l *Labels) error {
 	values := sortByFrequency(l.counts)
 	specified := s.Type != "" || len(s.Positive)+len(s.Negative) > 0 || s.AtLeast != nil || len(s.Classes) > 0
 	switch {
-	case s.Type == tidemill.Regression || s.AtLeast != nil || len(s.Classes) > 0 || len(s.Positive)+len(s.Negative) > 0:
+	case l.Inherited || s.Type == tidemill.Regression || s.AtLeast != nil || len(s.Classes) > 0 || len(s.Positive)+len(s.Negative) > 0:
 		// The job specifies the label completely.
 	case s.Type == tidemill.Multiclass:
 		return c.setClasses(k, values, l)

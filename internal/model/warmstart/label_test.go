@@ -1,7 +1,10 @@
 package warmstart
 
 import (
+	"strings"
 	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 )
@@ -27,8 +30,40 @@ func TestLabelWidened(t *testing.T) {
 		{"others become negative", label(yes, no), label(both, nil), false},
 		{"a threshold", label(yes, no), tidemill.LabelSpec{Column: "y", Positive: both, Negative: no, AtLeast: &half}, false},
 	} {
-		if got := acceptsMoreLabelValues(c.a, c.b); got != c.want {
+		if got := (labelValues{arrow.BinaryTypes.String}).acceptsMore(c.a, c.b); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
+		}
+	}
+}
+
+// Labels are compared by the rows that they make positive, and not by how they are written.
+func TestSamePositives(t *testing.T) {
+	label := func(values string) tidemill.LabelSpec {
+		positive, negative, _ := strings.Cut(values, "/")
+		return tidemill.LabelSpec{Positive: strings.Fields(positive), Negative: strings.Fields(negative)}
+	}
+	number, text, boolean := arrow.PrimitiveTypes.Float64, arrow.BinaryTypes.String, arrow.FixedWidthTypes.Boolean
+	for _, c := range []struct {
+		columnType arrow.DataType
+		a, b       string
+		want       bool
+	}{
+		{number, "/", "1/0", true},
+		{number, "/", "1.0/", true},
+		{number, "/", "/0", true},
+		{number, "/", "0/1", false},
+		{number, "1/", "/0", false},
+		{boolean, "/", "true/false", true},
+		{boolean, "true/", "/false", true},
+		{boolean, "true/", "/true", false},
+		{text, "a b/c", "b a/c", true},
+		{text, "a/", "a/c", true},
+		{text, "a b/c", "a/c", false},
+		{text, "1/", "1.0/", false},
+	} {
+		v, a, b := labelValues{c.columnType}, label(c.a), label(c.b)
+		if v.samePositives(a, b) != c.want || v.samePositives(b, a) != c.want {
+			t.Errorf("%s and %s in a column of type %s: want %v", c.a, c.b, c.columnType, c.want)
 		}
 	}
 }

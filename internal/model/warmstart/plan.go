@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/classes"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
@@ -206,64 +205,6 @@ func (p *Plan) planStartPosition(from Source, to TargetJob) {
 		p.begin[i] = at
 	}
 	p.addDecision(Carried, what, "training resumes at offsets %v", []int64(p.begin))
-}
-
-// checkSameLabel compares the labels of the old and the new job, to check that both predict the same target.
-func (p *Plan) checkSameLabel() {
-	const what = "label"
-	a, b := p.from.Spec, p.to.Spec
-	const remedy = "a different target needs a new model: train it from the start"
-	classOf := func(l tidemill.LabelSpec) string {
-		s := fmt.Sprintf("%q %q", l.Positive, l.Negative)
-		if l.AtLeast != nil {
-			s += fmt.Sprintf(" %v", *l.AtLeast)
-		}
-		return s
-	}
-	loss := func(s *tidemill.Spec) string {
-		// Huber and squared loss both predict the label's value, so they are compatible.
-		if s.Architecture.Loss == "huber" {
-			return "squared"
-		}
-		return s.Architecture.Loss
-	}
-	if a.Label.Delay != b.Label.Delay {
-		p.addDecision(Carried, "label.delay", "it was %s and is %s", a.Label.Delay, b.Label.Delay)
-	}
-	switch {
-	case a.HasLabel() != b.HasLabel():
-		p.addDecision(Refused, what, "only one of the two jobs has a label; %s", remedy)
-	case !a.HasLabel() && a.Seed != b.Seed:
-		p.addDecision(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
-	case a.Label.Type != b.Label.Type:
-		p.addDecision(Refused, what, "its type was %s and is %s; %s", a.Label.Type, b.Label.Type, remedy)
-	case a.Label.Column != b.Label.Column:
-		p.addDecision(Refused, what, "its column was %s and is %s; %s", a.Label.Column, b.Label.Column, remedy)
-	case a.Label.Offset != b.Label.Offset:
-		p.addDecision(Refused, what, "its offset was %v and is %v; keep label.offset as it was", a.Label.Offset, b.Label.Offset)
-	case acceptsMoreLabelValues(a.Label, b.Label):
-		p.addDecision(Carried, what, "it now accepts values that were bad rows before")
-	case classOf(a.Label) != classOf(b.Label):
-		p.addDecision(Refused, what, "other values are positive; %s", remedy)
-	case classes.ExtendsClassList(b.Label.Classes, a.Label.Classes):
-		p.addClasses()
-	case !slices.Equal(a.Label.Classes, b.Label.Classes):
-		p.addDecision(Refused, what, "its classes were %v and are %v; list the old classes first, in their order, or train from the start", a.Label.Classes, b.Label.Classes)
-	case loss(a) != loss(b):
-		p.addDecision(Refused, what, "the loss was %s and is %s, which changes the meaning of the scores; %s", a.Architecture.Loss, b.Architecture.Loss, remedy)
-	}
-}
-
-// acceptsMoreLabelValues reports whether the label spec b accepts values that the spec a rejected as bad rows, while all other values
-// keep their meaning.
-func acceptsMoreLabelValues(a, b tidemill.LabelSpec) bool {
-	holds := func(all, some []string) bool {
-		return !slices.ContainsFunc(some, func(v string) bool { return !slices.Contains(all, v) })
-	}
-	// If only one list is given, every other value belongs to the other class, so no value is bad.
-	both := len(a.Positive) > 0 && len(a.Negative) > 0
-	return both && a.AtLeast == nil && b.AtLeast == nil && holds(b.Positive, a.Positive) && holds(b.Negative, a.Negative) &&
-		len(b.Positive)+len(b.Negative) > len(a.Positive)+len(a.Negative)
 }
 
 // planFeatures decides whether each feature's learned state is carried over, by comparing the feature's meaning in the two
