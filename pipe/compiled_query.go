@@ -50,7 +50,7 @@ func compileQuery(rec *Record) (*compiledQuery, error) {
 	if q.computed, err = expr.CompileSpec(q.spec, topic); err != nil {
 		return nil, err
 	}
-	if q.qualify, err = expr.CompileSpec(rec.qualifySpec(), qualifySchema(q.schema, topic)); err != nil {
+	if q.qualify, err = expr.CompileSpec(rec.qualifySpec(), qualifySchema(rec.selectedForQualify(q.schema, topic), topic)); err != nil {
 		return nil, err
 	}
 	if q.spec.Remembers() {
@@ -82,7 +82,7 @@ type transformer struct {
 	p, partitions  int // index of the source partition, and number of source partitions
 	topic          source.Topic
 	first          func(ctx context.Context) (int64, error) // returns the oldest offset that the partition still holds
-	score          *championCache
+	champions      *championCache
 	snapshots      *snapshotWindowCache
 	where, qualify *expr.Maker
 	own            *windowState                    // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
@@ -100,8 +100,8 @@ type partitionModelState struct {
 	columns    []arrow.Array
 }
 
-func newTransformer(q *compiledQuery, p, of int, topic source.Topic, score *championCache, past *snapshotWindowCache) *transformer {
-	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewMaker(), qualify: q.qualify.NewMaker(), models: map[string]*partitionModelState{}}
+func newTransformer(q *compiledQuery, p, of int, topic source.Topic, champions *championCache, past *snapshotWindowCache) *transformer {
+	h := &transformer{q: q, p: p, partitions: of, topic: topic, champions: champions, snapshots: past, where: q.computed.NewMaker(), qualify: q.qualify.NewMaker(), models: map[string]*partitionModelState{}}
 	h.first = func(ctx context.Context) (int64, error) {
 		info, err := topic.Info(ctx)
 		if err != nil || p >= len(info.First) {
@@ -149,7 +149,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	}()
 	m.versions = map[string]int64{}
 	for _, name := range h.q.models {
-		v, err := h.score.pin(ctx, name)
+		v, err := h.champions.pin(ctx, name)
 		if err != nil {
 			return transformedBatch{}, err
 		}
@@ -496,7 +496,7 @@ func (h *transformer) predict(ctx context.Context, x *partitionModelState, few a
 		defer input.Release()
 	}
 	if readsLabelsFromModelTopic(m.Spec(), &h.q.spec.Stream) {
-		if input, err = h.score.addLabelAggregates(ctx, x.v, input); err != nil {
+		if input, err = h.champions.addLabelAggregates(ctx, x.v, input); err != nil {
 			return nil, err
 		}
 		defer input.Release()

@@ -87,9 +87,9 @@ func (s *labelJoiner) medianEventTime(ctx context.Context, p int, from, end int6
 // diskUsageNote returns a note on the disk space that rows occupy while they wait for their labels.
 func (s *submission) diskUsageNote(ctx context.Context, l *labelJoiner) (string, error) {
 	var parts []diskspace.Part
-	if s.t.cfg.Parts != nil && s.spec.Stream.Kafka == nil {
+	if s.pipes.cfg.Parts != nil && s.spec.Stream.Kafka == nil {
 		var err error
-		if parts, err = s.t.cfg.Parts(ctx); err != nil {
+		if parts, err = s.pipes.cfg.Parts(ctx); err != nil {
 			return "", err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // lowerEditionForCluster lowers the pipe's edition of the rules to the newest one that all members know. Members without
 // edition.PipeEditions run no new pipe, so an edition below that would only make the pipe's windows worse.
 func (s *submission) lowerEditionForCluster(ctx context.Context) (err error) {
-	if s.oldest, err = jobrecord.FindOldestRelease(ctx, s.t.cfg.Sessions); err != nil {
+	if s.oldest, err = jobrecord.FindOldestRelease(ctx, s.pipes.cfg.Sessions); err != nil {
 		return err
 	}
 	if s.oldest.LacksCapability(edition.PipeEditions) {

@@ -53,9 +53,9 @@ type Events struct {
 
 // Pipes runs the pipes whose leases this process holds, and handles commands and queries for all pipes.
 type Pipes struct {
-	cfg   Config
-	log   *slog.Logger
-	score *championCache
+	cfg       Config
+	log       *slog.Logger
+	champions *championCache
 
 	notes sync.WaitGroup
 	// These fields belong to the goroutine that calls Run.
@@ -77,7 +77,7 @@ type pipeState struct {
 // New returns a Pipes. No pipe runs until Run is called.
 func New(cfg Config) *Pipes {
 	return &Pipes{
-		cfg: cfg, log: cfg.Logger, score: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championCacheEntry{}},
+		cfg: cfg, log: cfg.Logger, champions: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championCacheEntry{}},
 		pipes: map[string]*pipeState{}, members: jobrecord.Roster{}, ended: make(chan string),
 	}
 }

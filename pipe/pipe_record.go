@@ -42,7 +42,10 @@ type Record struct {
 	Select []Item `json:"select"`
 	// Qualify is a condition on the selected columns and those of the source. Only rows for which it is true are written.
 	Qualify string `json:"qualify,omitempty"`
-	Fills   Fills  `json:"fills"`
+	// QualifyPrefersSource is true if a name in Qualify that both have refers to the source's column. It is false in
+	// the records of earlier releases, whose pipes go on reading the selected column.
+	QualifyPrefersSource bool  `json:"qualify_prefers_source,omitempty"`
+	Fills                Fills `json:"fills"`
 
 	// Cut is the checkpointed read position in each source partition. All earlier rows have been processed. The append
 	// keys in the target may show further progress.

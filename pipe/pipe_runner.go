@@ -86,8 +86,8 @@ func (r *pipeRunner) acquireLeaseAndRun(ctx context.Context) {
 // runWhileLeased runs the pipe until it ends, its lease is lost or ctx ends.
 func (r *pipeRunner) runWhileLeased(ctx context.Context) {
 	for _, m := range scoringModelNames(r.rec) {
-		r.t.score.retainModel(m)
-		defer r.t.score.releaseModel(m)
+		r.t.champions.retainModel(m)
+		defer r.t.champions.releaseModel(m)
 	}
 	defer r.releaseRetentionIfEnded(ctx)
 	for wait := (retry.Backoff{First: 100 * time.Millisecond, Most: maxBackoff}); ctx.Err() == nil; wait.Wait(ctx) {
@@ -210,7 +210,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	}
 	begin := func(p int) {
 		running++
-		l := &lane{q: q, p: p, from: from, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.score, snapshots), joiner: later, moved: r.recordProgress}
+		l := &lane{q: q, p: p, from: from, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, moved: r.recordProgress}
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
 			at = noted.Cut[p]

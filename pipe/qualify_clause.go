@@ -1,6 +1,7 @@
 package pipe
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -10,12 +11,22 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// This file implements QUALIFY, which filters the rows that a pipe has computed. Unlike WHERE, it can read predictions and
-// windows, and it removes no row from a window.
+// This file implements QUALIFY, which filters the rows that a pipe has computed. Unlike WHERE, it can read predictions
+// and windows, and it removes no row from a window.
 
-// qualifySchema returns the columns that QUALIFY can read: the selected ones, and the other columns of the source.
+// selectedForQualify returns the selected columns that QUALIFY can read. As in DuckDB, a column of the source hides a
+// selected column of the same name. source is the schema at submit, so a column that the topic gains later hides none.
+func (r *Record) selectedForQualify(selected, source *arrow.Schema) *arrow.Schema {
+	return arrow.NewSchema(slices.DeleteFunc(selected.Fields(), func(f arrow.Field) bool {
+		_, inSource := colname.Field(source, f.Name)
+		return inSource && r.QualifyPrefersSource
+	}), nil)
+}
+
+// qualifySchema returns the result of selectedForQualify, followed by the other columns of the source.
 func qualifySchema(selected, source *arrow.Schema) *arrow.Schema {
 	others := slices.DeleteFunc(source.Fields(), func(f arrow.Field) bool { return selected.HasField(f.Name) })
 	return arrow.NewSchema(append(selected.Fields(), others...), nil)
@@ -32,8 +43,18 @@ func (s *submission) checkQualify(selected *arrow.Schema) error {
 	if s.rec.Qualify == "" {
 		return nil
 	}
-	if problems := expr.Problems(s.rec.qualifySpec(), qualifySchema(selected, s.info.Schema)); len(problems) > 0 {
+	s.rec.QualifyPrefersSource = true
+	source := s.info.Schema
+	if problems := expr.Problems(s.rec.qualifySpec(), qualifySchema(s.rec.selectedForQualify(selected, source), source)); len(problems) > 0 {
 		return s.stmt.ErrorAt(sql.AtQualify, problems[0].What, problems[0].Remedy)
+	}
+	for _, name := range expr.ReferencedColumns(s.rec.Qualify) {
+		read, inSource := colname.Field(source, name)
+		hidden, isSelected := colname.Field(selected, name)
+		isCopy := func(it Item) bool { return it.Name == hidden.Name && it.Column == read.Name }
+		if inSource && isSelected && !slices.ContainsFunc(s.rec.Select, isCopy) {
+			s.notes = append(s.notes, fmt.Sprintf("QUALIFY reads column %q of topic %s; to filter by the selected column, give it another name", read.Name, s.info.Name))
+		}
 	}
 	return nil
 }
@@ -48,9 +69,15 @@ func (h *transformer) applyQualify(m *transformedBatch, source arrow.RecordBatch
 		return err
 	}
 	defer few.Release()
-	schema, columns := qualifySchema(selected.Schema(), few.Schema()), slices.Clone(selected.Columns())
-	for _, f := range schema.Fields()[len(columns):] {
-		columns = append(columns, few.Column(few.Schema().FieldIndices(f.Name)[0]))
+	visible := h.q.rec.selectedForQualify(selected.Schema(), h.q.input)
+	schema := qualifySchema(visible, few.Schema())
+	columns := make([]arrow.Array, schema.NumFields())
+	for i, f := range schema.Fields() {
+		from := few
+		if i < visible.NumFields() {
+			from = selected
+		}
+		columns[i] = from.Column(from.Schema().FieldIndices(f.Name)[0])
 	}
 	all := array.NewRecordBatch(schema, columns, selected.NumRows())
 	defer all.Release()

@@ -24,7 +24,7 @@ func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
 		return err
 	}
 	// pipes submitted since the failure may form a cycle with this one
-	if err := (&submission{t: t, stmt: stmt, rec: rec}).checkCycle(ctx); err != nil {
+	if err := (&submission{pipes: t, stmt: stmt, rec: rec}).checkCycle(ctx); err != nil {
 		return err
 	}
 	others := map[string]string{rec.Fills.Topic: rec.Fills.Identity}

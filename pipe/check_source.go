@@ -1,0 +1,84 @@
+package pipe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// partitionSampleRows is the number of rows sampled to check how a topic's keys are spread over its partitions.
+const partitionSampleRows = 1 << 16
+
+// checkSource validates the source topic and the columns computed from it, and sets the pipe's start and end offsets.
+func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error) {
+	r := &s.rec.Reads
+	r.Identity = s.info.Identity
+	if r.Schema, err = model.EncodeSchema(s.info.Schema); err != nil {
+		return err
+	}
+	if _, err := s.doc.Columns(s.info.Schema); err != nil {
+		return s.stmt.RemapErrorPositions(err)
+	}
+	if s.rec.Cut, err = source.Begin(ctx, s.from, s.info, &s.spec.Stream, s.doc.Place); err != nil {
+		return s.stmt.RemapErrorPositions(err)
+	}
+	if note := source.StartOffsetsNote(s.info, &s.spec.Stream, s.rec.Cut); note != "" {
+		s.notes = append(s.notes, note)
+	}
+	s.rec.Cut = s.rec.Cut.Clone()
+	r.Stream.Offsets = s.rec.Cut.Clone()
+	if untilEnd || s.spec.Train.UntilEnd {
+		r.End = s.info.Next.Clone()
+	}
+	if err := s.checkDedupOptions(); err != nil {
+		return err
+	}
+	if !s.spec.Remembers() {
+		return nil
+	}
+	plan, err := windowed.Compile(s.spec, s.info.Schema, s.doc.Place)
+	if err != nil {
+		return s.stmt.RemapErrorPositions(err)
+	}
+	for i, m := range s.spec.Columns {
+		if m.Expr == "" && s.info.Schema.HasField(m.Name) {
+			return s.errorInStatement(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
+		}
+	}
+	return s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error {
+		at := slices.IndexFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return strings.HasPrefix(in.What, fmt.Sprintf("column %q ", m.Name)) })
+		return s.errorInStatement(fmt.Sprintf("columns[%d].by", at), in.What, in.Remedy)
+	})
+}
+
+// checkPartitioning rejects a topic whose partitioning splits the keys of the windowed aggregates, or whose texts are
+// too long for them. locate adds the position in the statement to the error.
+func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
+	if s.info.Partitions == 1 && !plan.KeepsText() {
+		return nil
+	}
+	seen := plan.Spread(s.info.Name)
+	seen.Grown = len(s.info.Former) > 0
+	var bad error
+	err := source.SampleRows(ctx, s.from, s.info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
+		if bad == nil {
+			bad = seen.See(p, rows)
+		}
+		if bad == nil && plan.KeepsText() {
+			bad = plan.CheckTexts(rows)
+		}
+	})
+	if in := (*tidemill.InputError)(nil); errors.As(bad, &in) {
+		bad = locate(in)
+	}
+	return errors.Join(err, bad)
+}

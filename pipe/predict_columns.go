@@ -1,0 +1,186 @@
+package pipe
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
+)
+
+// addPredictColumns calls add with the columns of item i, a call of PREDICT. A prediction is followed by its version
+// and, for a model with series, by its mark for stale rows. So is a quantile, if it is the model's only kind of item
+// and the first. A model without a label adds its further outputs.
+func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int, Item, arrow.DataType) error) error {
+	it := s.stmt.Items[i]
+	m := s.models[it.Model]
+	err := s.checkModelInputs(ctx, i, it.Model)
+	if err != nil {
+		return err
+	}
+	own, t := Item{Name: it.Name, Model: it.Model}, predictionType(m)
+	if it.Quantile > 0 {
+		own.Output = predict.QuantileOutputName(it.Quantile)
+		t, err = predict.OutputType(m, own.Output)
+		if in := (*tidemill.InputError)(nil); errors.As(err, &in) {
+			return s.stmt.ErrorAtSelectItem(i, in.What, in.Remedy)
+		}
+	}
+	if err := add(i, own, t); err != nil {
+		return err
+	}
+
+	first := slices.IndexFunc(s.stmt.Items, func(o sql.PipeSelectItem) bool { return o.Model == it.Model })
+	if it.Quantile > 0 && (i != first || slices.ContainsFunc(s.stmt.Items, func(o sql.PipeSelectItem) bool { return o.Model == it.Model && o.Quantile == 0 })) {
+		return nil
+	}
+	err = add(i, Item{Name: it.Name + "_version", Model: it.Model, Version: true}, arrow.PrimitiveTypes.Int64)
+	if err == nil && task.Horizon.In(m) {
+		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
+	}
+	for _, f := range task.Of(m).Outputs {
+		if err == nil {
+			err = add(i, Item{Name: it.Name + "_" + f.Name, Model: it.Model, Output: f.Name}, f.Type)
+		}
+	}
+	return err
+}
+
+// predictionType returns the type of a model's predictions.
+func predictionType(m *tidemill.Spec) arrow.DataType {
+	if m.Label.Type == tidemill.Multiclass {
+		return arrow.FixedSizeListOf(int32(len(m.Label.Classes)), arrow.PrimitiveTypes.Float32)
+	}
+	if m.Label.Offset != 0 {
+		return arrow.PrimitiveTypes.Float64
+	}
+	return arrow.PrimitiveTypes.Float32
+}
+
+// readModelSpecs reads the specs of the models in PREDICT, and returns the columns that they read from the source. A
+// topic in Kafka has a column for the key, the timestamp or a header of its records only if that column is named.
+func (s *submission) readModelSpecs(ctx context.Context) (columns []string, err error) {
+	for i, it := range s.stmt.Items {
+		if it.Model == "" || s.models[it.Model] != nil {
+			continue
+		}
+		m, err := s.readModelSpec(ctx, i, it.Model)
+		if err != nil {
+			return nil, err
+		}
+		s.models[it.Model] = m
+		columns = append(columns, requiredColumns(m, nil)...)
+		if specWithInputWindowsOnly(m, &s.spec.Stream).Remembers() { // windows also read the label, the filter and the ids of rows
+			columns = append(columns, used.Columns(m)...)
+		}
+	}
+	return columns, nil
+}
+
+// readModelSpec returns the spec of the model that item i calls: that of its newest version, or else that of its job.
+func (s *submission) readModelSpec(ctx context.Context, i int, name string) (*tidemill.Spec, error) {
+	wrong := func(remedy, what string, args ...any) error {
+		return s.stmt.ErrorAtSelectItem(i, fmt.Sprintf(what, args...), remedy)
+	}
+	if err := snapshot.CheckName("model", name); err != nil {
+		return nil, wrong("", "%v", err)
+	}
+	numbers, err := registry.ListVersions(ctx, s.pipes.cfg.Bucket, name)
+	if err != nil {
+		return nil, err
+	}
+	var m *tidemill.Spec
+	if len(numbers) > 0 {
+		v, err := snapshot.ReadVersionManifest(ctx, s.pipes.cfg.Bucket, name, numbers[len(numbers)-1])
+		if err != nil {
+			return nil, err
+		}
+		m = &v.Spec
+	} else {
+		e, err := s.pipes.cfg.Records.Get(ctx, wire.JobPrefix+name)
+		if errors.Is(err, tidemill.ErrNotFound) {
+			all, err := snapshot.ListFolders(ctx, s.pipes.cfg.Bucket, "models/")
+			if err != nil {
+				return nil, err
+			}
+			remedy := "train it first: CREATE MODEL " + expr.QuoteIdentifier(name) + " AS SELECT …"
+			if near := tidemill.Nearest(name, all); near != "" {
+				remedy = "did you mean " + expr.QuoteIdentifier(near) + "?"
+			}
+			return nil, wrong(remedy, "there is no model %q", name)
+		}
+		var a tidemill.Assignment
+		if err == nil {
+			err = json.Unmarshal(e.Value, &a)
+		}
+		if err != nil {
+			return nil, err
+		}
+		m = &a.Spec
+		s.notes = append(s.notes, fmt.Sprintf("model %s has no version yet: the pipe waits for one that serves", name))
+	}
+	return m, nil
+}
+
+// checkModelInputs checks that the source has the columns and the partitioning that the model of item i needs.
+func (s *submission) checkModelInputs(ctx context.Context, i int, name string) error {
+	wrong := func(remedy, what string, args ...any) error {
+		return s.stmt.ErrorAtSelectItem(i, fmt.Sprintf(what, args...), remedy)
+	}
+	m := s.models[name]
+	// A job that sets train.lanes computes its windows over all partitions, but a pipe computes them per partition.
+	own := specWithInputWindowsOnly(m, &s.spec.Stream)
+	if plan, err := windowed.Compile(own, s.info.Schema, nil); err == nil && own.Remembers() && m.Train.Lanes > 0 {
+		if err := s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error { return wrong(in.Remedy, "model %s: %s", name, in.What) }); err != nil {
+			return err
+		}
+	}
+	for _, column := range requiredColumns(m, s.info.Schema) {
+		if !s.info.Schema.HasField(column) {
+			return wrong("read a topic that has all the columns that the model was trained on", "model %s needs the column %q, which topic %s does not have", name, column, s.info.Name)
+		}
+	}
+	return nil
+}
+
+// requiredColumns returns the topic columns from which a job's features are computed. topic may be nil.
+func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
+	columns := windowed.Columns(s)
+	column := func(name string) {
+		at := slices.IndexFunc(columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
+		if at < 0 {
+			names = append(names, name)
+			return
+		}
+		m := &columns[at]
+		if m.Expr == "" && windowed.DependsOnLabel(s, m) { // in a topic without labels, earlier labels are missing
+			names = append(names, windowed.KeyColumns(s, m.By, topic)...)
+		} else {
+			names = append(append(names, expr.ReferencedColumns(m.Expr)...), windowed.InputColumns(s, m, topic)...)
+		}
+		if m.Expr == "" && windowed.NeedsEventTime(s) {
+			names = append(names, s.Time.Column)
+		}
+	}
+	for _, f := range feature.WithSeriesFeatures(s) {
+		if f.Column != "" {
+			column(f.Column)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
