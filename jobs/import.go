@@ -165,6 +165,9 @@ func (svc *Service) storeImportedVersion(ctx context.Context, o *Import, v *snap
 	if rec != nil && rec.Constant == nil && !out.NoLabel {
 		out.Against = rec.Version
 	}
+	if note := lostQuantilesNote(o.Model, &v.Spec, svc.servingSpec(ctx, o.Model)); note != "" {
+		out.Notes = append(out.Notes, note)
+	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}

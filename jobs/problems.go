@@ -252,6 +252,8 @@ func (l *problemList) addNoticeProblems() {
 			title, remedy = "Windows differ", "Correct stream.follow in the job's file, and submit it with --from to keep the learned state."
 		case wire.NoticeRequests:
 			title, remedy = "Missing inputs", "Check whether a client has changed."
+		case wire.NoticeOutputs:
+			title, remedy = "Missing outputs", "Train the other model with architecture auto, or stop asking for quantiles."
 		case wire.NoticeEdition:
 			title, remedy = "Older edition", "Follow these steps; docs/cluster/upgrading.md explains them."
 		case wire.NoticeGap:

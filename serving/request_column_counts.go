@@ -3,6 +3,7 @@ package serving
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/internal/text/colname"
@@ -74,6 +76,9 @@ func (n *requestColumnPresence) addToCounters(v *version, c *Call, batch arrow.R
 		}
 	}
 	all.Add(rows, values)
+	if slices.ContainsFunc(c.Made, func(name string) bool { return predict.IsQuantileOutput(name) && v.isBuiltInNamedOutput(name) }) {
+		all.AddQuantileRequest()
+	}
 	trySignal(n.server.counted)
 	return values
 }

@@ -6,7 +6,8 @@ import (
 )
 
 // The gate scores the rows of the topic. A model that reads a column which requests lack would give clients worse
-// answers than those scores show, so it does not take over.
+// answers than those scores show, so it does not take over. Neither does a model without quantiles while requests ask
+// for them; the caller then lists that condition like a column.
 
 // Lacking is an event that lists the columns which each contender reads and requests lack. It replaces the last lists.
 type Lacking struct {

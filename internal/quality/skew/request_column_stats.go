@@ -23,6 +23,8 @@ type RequestColumnStats struct {
 	// StaleRows is the number of rows that were beyond the label delay, and Stale their part of Weight.
 	StaleRows int64   `json:"stale_rows,omitempty"`
 	Stale     float64 `json:"stale,omitempty"`
+	// Quantiles is true if a recent request asked for quantiles.
+	Quantiles bool `json:"quantiles,omitempty"`
 }
 
 // Counts holds the weights of the requests that had one column.
@@ -48,6 +50,8 @@ type RequestColumnCounter struct {
 
 	staleRows int64
 	stale     float64
+
+	quantilesUntil float64 // value of the field total at which the last request for quantiles stops being recent
 }
 
 type columnPresenceCounter struct {
@@ -109,6 +113,13 @@ func (c *RequestColumnCounter) AddStaleRows(rows, stale int) {
 	c.stale += (1 + float64(rows)/rowsPerWeight) * float64(stale) / float64(rows)
 }
 
+// AddQuantileRequest records that a counted request asked for quantiles.
+func (c *RequestColumnCounter) AddQuantileRequest() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.quantilesUntil = c.total + horizon
+}
+
 // Rows returns the number of rows counted.
 func (c *RequestColumnCounter) Rows() int64 {
 	c.mu.Lock()
@@ -121,6 +132,7 @@ func (c *RequestColumnCounter) Stats() *RequestColumnStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := &RequestColumnStats{Rows: c.rows, Weight: c.weight, Total: c.total, StaleRows: c.staleRows, Stale: c.stale, Columns: map[string]Counts{}}
+	r.Quantiles = c.total < c.quantilesUntil
 	for name, at := range c.slots {
 		if s := c.counts[at]; s.lastSeen > 0 {
 			r.Columns[name] = Counts{Any: s.any, Values: s.values, Gone: c.total - s.lastSeen}
@@ -154,6 +166,7 @@ func mergeRequestStats(reports []*RequestColumnStats) *RequestColumnStats {
 		sum.Total += r.Total
 		sum.StaleRows += r.StaleRows
 		sum.Stale += r.Stale
+		sum.Quantiles = sum.Quantiles || r.Quantiles
 		for name := range r.Columns {
 			sum.Columns[name] = Counts{}
 		}

@@ -126,3 +126,19 @@ func TestValues(t *testing.T) {
 		}
 	}
 }
+
+// A request for quantiles at any replica counts until many others have followed it.
+func TestQuantileRequests(t *testing.T) {
+	var c, other RequestColumnCounter
+	c.Add(1, nil)
+	c.AddQuantileRequest()
+	for i := range horizon {
+		if i == horizon/2 && !mergeRequestStats([]*RequestColumnStats{c.Stats(), other.Stats()}).Quantiles {
+			t.Error("a recent request does not count")
+		}
+		c.Add(1, nil)
+	}
+	if c.Stats().Quantiles {
+		t.Error("an old request counts")
+	}
+}

@@ -200,6 +200,7 @@ const (
 
 	NoticeWindows  = "windows"  // requests get other windowed aggregates than training
 	NoticeRequests = "requests" // requests lack a column that the topic's rows have
+	NoticeOutputs  = "outputs"  // a contender lacks an output that requests ask for
 	NoticeEdition  = "edition"  // training and requests differ in a way that a newer edition corrects
 )
 
@@ -246,9 +247,9 @@ func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
 	return l.Offsets(s.Cut)
 }
 
-// OfInputs reports whether the notice says that requests get other inputs than training.
+// OfInputs reports whether the notice says that requests get other inputs than training, or do not fit a contender.
 func (n *Notice) OfInputs() bool {
-	return n.Kind == NoticeWindows || n.Kind == NoticeRequests || n.Kind == NoticeEdition
+	return n.Kind == NoticeWindows || n.Kind == NoticeRequests || n.Kind == NoticeOutputs || n.Kind == NoticeEdition
 }
 
 // String describes the result.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/store/registry"
@@ -31,10 +32,10 @@ const (
 	reportsWithin = 5 * time.Minute
 )
 
-// Awaited returns a notice for each column that keeps a contender from taking over.
+// Awaited returns a notice for each column or output that keeps a contender from taking over.
 func (p *Driver) Awaited() []wire.Notice { return p.requests.notices }
 
-// reportMissingRequestColumns tells the gate which columns the contenders read and requests lack.
+// reportMissingRequestColumns tells the gate what each contender needs from requests before it may take over.
 func (p *Driver) reportMissingRequestColumns(ctx context.Context) {
 	r, challengers := &p.requests, p.line.Challengers()
 	if len(challengers)+len(p.rivals) == 0 && !p.line.Replaces() && !p.line.Lacks() {
@@ -52,11 +53,11 @@ func (p *Driver) reportMissingRequestColumns(ctx context.Context) {
 	r.notices = nil
 	e := gate.Lacking{Challengers: map[int64][]string{}, Rivals: map[string][]string{}}
 	for _, c := range challengers {
-		e.Challengers[c.Version] = p.columnsMissingFromRequests(ctx, fmt.Sprintf("version %d", c.Version), requiredColumns(p.models.Scorer(c.Version)))
+		e.Challengers[c.Version] = p.unmetByRequests(ctx, fmt.Sprintf("version %d", c.Version), p.models.Scorer(c.Version), nil)
 	}
 	for _, rv := range p.rivals {
 		if serves, _ := p.line.RivalStanding(rv.name); !serves && !rv.promoted {
-			e.Rivals[rv.name] = p.columnsMissingFromRequests(ctx, "rival "+rv.name, requiredColumns(rv.scorer))
+			e.Rivals[rv.name] = p.unmetByRequests(ctx, "rival "+rv.name, rv.scorer, nil)
 		}
 	}
 	if p.line.Replaces() {
@@ -65,9 +66,33 @@ func (p *Driver) reportMissingRequestColumns(ctx context.Context) {
 		if own == nil || own.Model().Version().Lineage != p.cfg.Lineage {
 			own = p.models.Scorer(p.line.Newest().Version)
 		}
-		e.Newest = p.columnsMissingFromRequests(ctx, "the job's newest version", slices.DeleteFunc(requiredColumns(own), func(name string) bool { return slices.Contains(old, name) }))
+		e.Newest = p.unmetByRequests(ctx, "the job's newest version", own, old)
 	}
 	_, _ = p.line.Step(e) // this event has no outcomes and no errors
+}
+
+// unmetByRequests returns what a contender waits for, and adds the notices: the columns that requests lack, apart from
+// the exempt ones, and the end of requests for quantiles if it has none. s may be nil.
+func (p *Driver) unmetByRequests(ctx context.Context, contender string, s *predict.Scorer, exempt []string) []string {
+	columns := slices.DeleteFunc(requiredColumns(s), func(name string) bool { return slices.Contains(exempt, name) })
+	unmet := p.columnsMissingFromRequests(ctx, contender, columns)
+	r := &p.requests
+	if r.counts == nil || !r.counts.Quantiles || !lacksQuantiles(s) || lacksQuantiles(p.models.Scorer(p.line.Champion().Version)) {
+		return unmet
+	}
+	r.notices = append(r.notices, wire.Notice{
+		Kind: wire.NoticeOutputs,
+		What: fmt.Sprintf("%s has no quantiles, and does not take over while requests ask for them: see tidemill rivals %s", contender, p.cfg.Gate.Model),
+	})
+	return append(unmet, awaitsNoQuantiles)
+}
+
+// awaitsNoQuantiles completes the gate's reason "it waits until requests have …".
+const awaitsNoQuantiles = "stopped asking for quantiles"
+
+// lacksQuantiles reports whether a model is known to have no quantiles. s may be nil.
+func lacksQuantiles(s *predict.Scorer) bool {
+	return s != nil && !engine.CanPredictQuantiles(s.Model().Spec())
 }
 
 // requiredColumns returns the columns that a model needs from requests. s may be nil.
