@@ -97,6 +97,9 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 		return err
 	}
 	return doc.Fill(func(s *tidemill.Spec) error {
+		if labels.Inherited {
+			s.Label = doc.Spec.Label
+		}
 		if err := autospec.InferSettings(s, schema, sample, labels); err != nil {
 			return err
 		}

@@ -148,7 +148,7 @@ func TestThreshold(t *testing.T) {
 func TestSeriesDoNotDiffer(t *testing.T) {
 	const day = 24 * time.Hour
 	var log []payment
-	for i := range int64(6 * 60) {
+	for i := range int64(6 * 100) {
 		log = append(log, payment{card: i % 6, cents: i, ms: (19_723 + i/6) * day.Milliseconds()})
 	}
 	step := tidemill.Span{Time: day}

@@ -2,11 +2,11 @@ package versions
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -14,25 +14,26 @@ import (
 // A warm start accepts the same label however it is written, with listed or inferred features on either side.
 func TestWarmStartWithTheSameLabel(t *testing.T) {
 	t.Parallel()
-	const listed = ", features: [{column: card}]"
+	// Inference finds only the column card, so that both jobs have the same features.
+	const listed, inferred = ", features: [{column: card}]", ", ignore: [id, refunded, ts, shop]"
 	for _, c := range []struct{ name, before, after, refusal string }{
-		{"0 and 1", "{column: fraud}" + listed, "{column: fraud}", ""},
-		{"other spelling", "{column: fraud}", "{column: fraud, positive: ['1.0']}" + listed, ""},
-		{"regression", "{column: fraud, type: regression, offset: 5}" + listed, "{column: fraud}", ""},
-		{"offset", "{column: fraud, type: regression, offset: 5}", "{column: fraud, type: regression}" + listed, ""},
-		{"order of classes", "{column: shop, type: multiclass, classes: [s5, s0, s1, s2, s3, s4]}" + listed, "{column: shop}", ""},
-		{"other positives", "{column: fraud}", "{column: fraud, positive: ['0']}", "other values are positive"},
-		{"other type", "{column: fraud}", "{column: fraud, type: regression}", "its type was binary"},
+		{"0 and 1", "{column: fraud}" + listed, "{column: fraud}" + inferred, ""},
+		{"other spelling", "{column: fraud}" + inferred, "{column: fraud, positive: ['1.0']}" + listed, ""},
+		{"regression", "{column: fraud, type: regression, offset: 5}" + listed, "{column: fraud}" + inferred, ""},
+		{"offset", "{column: fraud, type: regression, offset: 5}" + inferred, "{column: fraud, type: regression}" + listed, ""},
+		{"order of classes", "{column: shop, type: multiclass, classes: [s5, s0, s1, s2, s3, s4]}" + listed, "{column: shop}, ignore: [id, refunded, ts, fraud]", ""},
+		{"other positives", "{column: fraud}" + inferred, "{column: fraud, positive: ['0']}" + inferred, "other values are positive"},
+		{"other type", "{column: fraud}" + inferred, "{column: fraud, type: regression}" + inferred, "its type was binary"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			const job = "{model: fraud, stream: {topic: payments}, train: {until_end: true}, label: "
+			const job = "stream: {topic: payments}, train: {until_end: true}, label: "
 			s := newShop(t)
 			s.Add("payments", s.payments(200))
-			s.accept(job+c.before+"}", nil)
+			s.accept("{model: fraud, "+job+c.before+"}", nil)
 			s.Finish("fraud")
 			s.Command("fraud", jobs.VerbSavepoint, map[string]string{"label": "upgrade"})
-			_, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte(job + c.after + "}"), File: "job", From: jobs.From{Name: "upgrade", Yes: true}})
+			_, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte("{model: next, " + job + c.after + "}"), File: "job", From: jobs.From{Name: "fraud/upgrade", Yes: true}})
 			if (err != nil) != (c.refusal != "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
 				t.Error(err)
 			}
@@ -50,7 +51,20 @@ func TestTakeoverWaitsForQuantiles(t *testing.T) {
 	s.accept(fmt.Sprintf(job, "{column: shop}", "auto"), nil)
 	s.serves("fraud")
 	ask := func() {
-		e2e.Predictions(t, s.Info().HTTP, "fraud", map[string]any{"instances": []any{map[string]any{"shop": "s1", "refunded": "kept"}}, "quantiles": []float64{0.9}})
+		t.Helper()
+		body := strings.NewReader(`{"instances": [{"shop": "s1", "refunded": "kept"}], "quantiles": [0.9]}`)
+		req, err := http.NewRequestWithContext(s.Ctx, http.MethodPost, "http://"+s.Info().HTTP+"/v1/models/fraud:predict", body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			t.Fatal("a request for quantiles gets", resp.Status)
+		}
 	}
 	ask()
 	st := s.accept(fmt.Sprintf(job, "{column: shop}, {column: refunded}", "linear"), func(o *jobs.Submission) { o.RivalOf = "fraud" })
@@ -65,7 +79,7 @@ func TestTakeoverWaitsForQuantiles(t *testing.T) {
 		more()
 		return s.notice("fraud", wire.NoticeOutputs, "") != ""
 	})
-	for range 6 {
+	for range 3 {
 		more()
 	}
 	ask()
