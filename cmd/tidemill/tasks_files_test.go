@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/tidemill/tidemill/internal/rules/task"
+)
+
+// export writes the task's model to a file, and returns its path.
+func (c *taskCell) export() string {
+	c.Helper()
+	path := filepath.Join(c.TempDir(), "model.tidemill")
+	c.cluster.mustRun(c.T, "export", c.name, path)
+	return path
+}
+
+func checkExport(c *taskCell) {
+	path := c.export()
+	c.wantServed(c.predict(path, c.replayFile, "--replay"))
+	c.refuses(task.Quantiles, "predict", path, "--file", c.requestsFile, "--quantiles", quantileLevels)
+}
+
+// A served file has no topic, so the requests bring their windowed aggregates.
+func checkServe(c *taskCell) {
+	table := c.featureTable(c.completeJob("--yaml", c.name))
+	requests := strings.Join(table[0], ",") + "\n"
+	for _, row := range table[1+historyRows:] {
+		requests += strings.Join(row, ",") + "\n"
+	}
+	args := []string{"serve", c.export(), "--listen", ":0", "--serve-grace", "1ms", "--log-level", "error", "--json"}
+	ctx, stop := context.WithCancel(c.Context())
+	printed, stdout := io.Pipe()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		run(ctx, args, strings.NewReader(""), stdout, c.Output())
+		stdout.Close()
+	}()
+	defer func() {
+		stop()
+		printed.Close()
+		<-done
+	}()
+	var addresses struct{ GRPC string }
+	if err := json.NewDecoder(printed).Decode(&addresses); err != nil || addresses.GRPC == "" {
+		c.Fatalf("serve printed no address: %v", err)
+	}
+	c.wantServed(c.predict(c.name, tempTextFile(c.T, "requests.csv", requests), "--serving", addresses.GRPC))
+}
+
+func checkExportImport(c *taskCell) {
+	model := c.name + "_imported"
+	result := c.cluster.results(c.T, "import", model, c.export())[0]
+	c.wantServed(c.predict(fmt.Sprint(model, "@", result["version"]), c.requestsFile))
+}
+
+// priceTree is a LightGBM model with one split. Its leaf is 1 for a price up to 5, and otherwise 2.
+const priceTree = `tree
+version=v4
+num_class=1
+num_tree_per_iteration=1
+label_index=0
+max_feature_idx=0
+objective=%s
+feature_names=price
+feature_infos=[0:10]
+
+Tree=0
+num_leaves=2
+num_cat=0
+split_feature=0
+threshold=5
+decision_type=2
+left_child=-1
+right_child=-2
+leaf_value=1 2
+is_linear=0
+shrinkage=1
+
+end of trees
+`
+
+// The file becomes a version of the task's model. No rows arrive by which it could take over.
+func checkForeignImport(c *taskCell) {
+	args := []string{"import", c.name, tempTextFile(c.T, "model.txt", fmt.Sprintf(priceTree, c.objective))}
+	if c.refuses(task.Imports, args...) {
+		return
+	}
+	version := fmt.Sprint(c.name, "@", c.cluster.results(c.T, args...)[0]["version"])
+	got := c.cluster.results(c.T, "predict", version, "--file", c.requestsFile, "--stale")
+	for i, r := range c.requests() {
+		leaf := 1.0
+		if r.price > 5 {
+			leaf = 2
+		}
+		c.wantNumber("the file's prediction", got[i]["prediction"], c.inverseLink(leaf))
+	}
+	c.wantServed(c.predict(c.name, c.requestsFile))
+}
+
+func checkRestore(c *taskCell) {
+	dir := filepath.Join(c.TempDir(), "restored")
+	(&taskCluster{dataDir: dir}).mustRun(c.T, "restore", c.cluster.backup)
+	c.wantServed(c.awaitAnswers(startTaskCluster(c.T, dir), c.name, c.requestsFile, c.served[0]["version"]))
+}

@@ -1,0 +1,158 @@
+package main
+
+import (
+	"encoding/csv"
+	"fmt"
+	"html"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tidemill/tidemill/internal/rules/task"
+)
+
+// featureTable returns the table that features writes for the history and the requests, with its header.
+func (c *taskCell) featureTable(job string) [][]string {
+	c.Helper()
+	path := filepath.Join(c.TempDir(), "features.csv")
+	c.cluster.mustRun(c.T, "features", tempTextFile(c.T, "job.yaml", job), c.replayFile, "--output", path)
+	table, err := csv.NewReader(strings.NewReader(c.readFile(path))).ReadAll()
+	if err != nil || len(table) != 1+historyRows+shopCount {
+		c.Fatalf("the table has %d lines: %v", len(table), err)
+	}
+	return table
+}
+
+func (c *taskCell) readFile(path string) string {
+	c.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		c.Fatal(err)
+	}
+	return string(text)
+}
+
+// explainRequests returns the explanations of the requests that are not stale.
+func (c *taskCell) explainRequests() []rowAnswer {
+	c.Helper()
+	rows := c.requests()
+	if c.task.Has(task.Horizon) {
+		rows = rows[:shopCount-1]
+	}
+	return c.cluster.results(c.T, "explain", c.name, "--file", tempTextFile(c.T, "requests.csv", shopCSV(rows)))
+}
+
+// The table of the short job file is that of the complete one, and has the values that serving computes.
+func checkFeatures(c *taskCell) {
+	table := c.featureTable(c.completeJob("--yaml", c.name))
+	if short := c.featureTable(c.job(c.name, c.name)); !slices.EqualFunc(short, table, slices.Equal) {
+		c.Errorf("the tables differ: the short job gives the columns %v, and the complete job %v", short[0], table[0])
+	}
+	requests := c.requests()
+	for i, explained := range c.explainRequests() {
+		want := map[string]any{"price": requests[i].price}
+		computed, _ := explained["columns"].(map[string]any)
+		for name, value := range computed {
+			want[name] = value
+		}
+		for name, value := range want {
+			at := slices.Index(table[0], name)
+			if at < 0 {
+				c.Fatalf("the table lacks the column %s", name)
+			}
+			text := table[1+historyRows+i][at]
+			if value == nil && text == "" {
+				continue
+			}
+			got, err := strconv.ParseFloat(text, 64)
+			if err != nil {
+				c.Fatalf("column %s of request %d is %q, want %v", name, i, text, value)
+			}
+			c.wantNumber(fmt.Sprintf("column %s of request %d", name, i), got, jsonNumber(value))
+		}
+	}
+}
+
+// wantMetrics checks an evaluation of the requests against the served answers.
+func (c *taskCell) wantMetrics(evaluation any) {
+	c.Helper()
+	c.wantNumber("rows", jsonMember(evaluation, "rows"), shopCount)
+	for path, want := range c.metrics(c.requests(), c.served) {
+		c.wantNumber(path, jsonMember(evaluation, path), want)
+	}
+}
+
+func checkEvaluate(c *taskCell) {
+	c.wantMetrics(c.cluster.results(c.T, "evaluate", c.name, c.requestsFile, "--label", "y")[0])
+	c.refuses(task.Quantiles, "evaluate", c.name, c.requestsFile, "--label", "y", "--quantiles", quantileLevels)
+}
+
+func checkReport(c *taskCell) {
+	path := filepath.Join(c.TempDir(), "report.html")
+	report := c.cluster.results(c.T, "report", c.name, c.requestsFile, "--label", "y", "--html", path)[0]
+	c.wantMetrics(report["evaluation"])
+	figures, _ := report["figures"].([]any)
+	if len(figures) == 0 {
+		c.Error("the report has no figures")
+	}
+	title := fmt.Sprint(jsonMember(figures, "0.title"))
+	if !strings.Contains(html.UnescapeString(c.readFile(path)), title) {
+		c.Errorf("the page lacks the figure %q", title)
+	}
+}
+
+// An explanation has the served prediction, and contributions that add up to it.
+func checkExplain(c *taskCell) {
+	for i, explained := range c.explainRequests() {
+		want := c.served[i].prediction()
+		c.wantNumber("the prediction", explained["prediction"], want)
+		sum := jsonNumber(explained["base_value"])
+		contributions, _ := explained["contributions"].([]any)
+		for _, part := range contributions {
+			sum += jsonNumber(jsonMember(part, "contribution"))
+		}
+		c.wantNumber("the sum of the contributions", sum, c.link(want))
+	}
+}
+
+// backtestFrom is the first row that a backtest scores.
+const backtestFrom = historyRows * 3 / 4
+
+// backtest returns the result of a backtest over all periods, or nil if the task has no backtests.
+func (c *taskCell) backtest(contender string, flags ...string) any {
+	c.Helper()
+	args := append([]string{"backtest", contender, c.historyFile, "--from", fmt.Sprint(backtestFrom, " rows")}, flags...)
+	if c.refuses(task.Backtests, args...) {
+		return nil
+	}
+	all := c.cluster.results(c.T, args...)[0]["all"]
+	c.wantNumber("rows", jsonMember(all, "rows"), historyRows-backtestFrom)
+	return all
+}
+
+// A backtest trains the job anew, so its loss is not that of a stored version. It must be far below the baseline's.
+func checkJobBacktest(c *taskCell) {
+	all := c.backtest(tempTextFile(c.T, "job.yaml", c.job(c.name, c.name)))
+	if all == nil {
+		return
+	}
+	loss, baseline := jsonNumber(jsonMember(all, "contenders.0.loss")), jsonNumber(jsonMember(all, "constant"))
+	if !(loss < baseline/2) {
+		c.Errorf("the loss is %v, and the baseline's %v", loss, baseline)
+	}
+	if c.task.Has(task.Quantiles) {
+		c.wantNumber("rows with quantiles", jsonMember(all, "contenders.0.quantiles.rows"), historyRows-backtestFrom)
+	}
+}
+
+// The loss of an export is that of the served answers for the same rows.
+func checkExportBacktest(c *taskCell) {
+	all := c.backtest(c.export(), "--label", "y")
+	if all == nil {
+		return
+	}
+	served := c.predict(c.name, c.historyFile, "--replay")[backtestFrom:]
+	c.wantNumber("the loss", jsonMember(all, "contenders.0.ungated"), meanRowLoss(c.loss, c.rows(backtestFrom, historyRows), served))
+}
