@@ -91,7 +91,7 @@ func (s *submission) readModelSpecs(ctx context.Context) (columns []string, err 
 	return columns, nil
 }
 
-// readModelSpec returns the spec of the model that item i calls: that of its newest version, or else that of its job.
+// readModelSpec returns the spec of the model that item i calls: that of a version, or else that of its job.
 func (s *submission) readModelSpec(ctx context.Context, i int, name string) (*tidemill.Spec, error) {
 	wrong := func(remedy, what string, args ...any) error {
 		return s.stmt.ErrorAtSelectItem(i, fmt.Sprintf(what, args...), remedy)
@@ -105,7 +105,7 @@ func (s *submission) readModelSpec(ctx context.Context, i int, name string) (*ti
 	}
 	var m *tidemill.Spec
 	if len(numbers) > 0 {
-		v, err := snapshot.ReadVersionManifest(ctx, s.pipes.cfg.Bucket, name, numbers[len(numbers)-1])
+		v, err := s.expectedVersion(ctx, name, numbers[len(numbers)-1])
 		if err != nil {
 			return nil, err
 		}
@@ -134,6 +134,21 @@ func (s *submission) readModelSpec(ctx context.Context, i int, name string) (*ti
 		s.notes = append(s.notes, fmt.Sprintf("model %s has no version yet: the pipe waits for one that serves", name))
 	}
 	return m, nil
+}
+
+// expectedVersion returns the version whose inputs and outputs a pipe takes for those of the model. It is the newest one,
+// unless that is an import and another version serves: an import may never take over.
+func (s *submission) expectedVersion(ctx context.Context, model string, newest int64) (*snapshot.VersionManifest, error) {
+	bucket := s.pipes.cfg.Bucket
+	v, err := snapshot.ReadVersionManifest(ctx, bucket, model, newest)
+	if err != nil || !v.Version.Imported() {
+		return v, err
+	}
+	champion, err := registry.Serving(ctx, bucket, model)
+	if err != nil || champion == nil || len(champion.Constant) > 0 {
+		return v, err
+	}
+	return snapshot.ReadVersionManifest(ctx, bucket, model, champion.Version)
 }
 
 // checkModelInputs checks that the source has the columns and the partitioning that the model of item i needs.

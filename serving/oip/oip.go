@@ -127,9 +127,8 @@ func (e *adapter) runInference(ctx context.Context, protocol string, r *request)
 	slices.Sort(r.implied) // the parameters of a gRPC request have no order
 	for _, name := range r.implied {
 		if r.outputs == nil {
-			r.outputs = []string{serving.OutputName}
-		}
-		if !slices.Contains(r.outputs, name) {
+			r.call.Made = append(r.call.Made, name)
+		} else if !slices.Contains(r.outputs, name) {
 			r.outputs = append(r.outputs, name)
 		}
 	}

@@ -118,7 +118,7 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 		return nil, err
 	}
 	made = true
-	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs, AllOutputs: outputs == nil && verb == "predict"})
+	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs, AllOutputs: verb == "predict"})
 	if err != nil {
 		return nil, err
 	}
