@@ -156,8 +156,8 @@ func (c *taskCell) wantRefusal(err, refusal error) {
 	c.Helper()
 	c.refused++
 	_, want, _ := strings.Cut(errtext.StripErrorKinds(refusal.Error()), anySubject)
-	// The program names itself in advice as it was invoked, and a node does not.
-	got := strings.ReplaceAll(fmt.Sprint(err), programName(os.Args[0])+" ", "tidemill ")
+	// The program writes a command in its advice with its own name and data directory.
+	got := strings.NewReplacer(programName(os.Args[0])+" ", "tidemill ", " --data-dir "+c.cluster.dataDir, "").Replace(fmt.Sprint(err))
 	if want == "" || !strings.Contains(strings.Join(strings.Fields(got), " "), want) {
 		c.Errorf("the error is %q, want the refusal %q", got, want)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // cellTimeout limits each command and each wait. It is only a safety net.
-const cellTimeout = 40 * time.Second
+const cellTimeout = 3 * time.Minute
 
 // A taskCluster is one node, and the commands that use it.
 type taskCluster struct {

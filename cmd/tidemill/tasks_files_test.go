@@ -85,7 +85,8 @@ shrinkage=1
 end of trees
 `
 
-// The file becomes a version of the task's model. No rows arrive by which it could take over.
+// The file becomes a version of the task's model. No rows arrive by which it could take over, so requests and pipes
+// still get the answers of the champion.
 func checkForeignImport(c *taskCell) {
 	args := []string{"import", c.name, tempTextFile(c.T, "model.txt", fmt.Sprintf(priceTree, c.objective))}
 	if c.refuses(task.Imports, args...) {
@@ -101,6 +102,10 @@ func checkForeignImport(c *taskCell) {
 		c.wantNumber("the file's prediction", got[i]["prediction"], c.inverseLink(leaf))
 	}
 	c.wantServed(c.predict(c.name, c.requestsFile))
+
+	topic := c.name + "_after_import"
+	c.cluster.mustRun(c.T, "produce", topic, c.replayFile)
+	c.wantServed(c.scoreTopic(c.name, topic, ""))
 }
 
 func checkRestore(c *taskCell) {

@@ -34,11 +34,9 @@ func (c *taskCell) inputColumns() map[string][]string {
 	return columns
 }
 
-// checkNamedOutputs asks for the task's outputs by name, and then for each output that the task lacks. ask returns the
-// values of each output.
-func (c *taskCell) checkNamedOutputs(ask func(outputs []string) (map[string][]any, error)) {
+// wantServedColumns checks that a request has succeeded, and that the values of its outputs are the served answers.
+func (c *taskCell) wantServedColumns(columns map[string][]any, err error) {
 	c.Helper()
-	columns, err := ask(outputNames(c.task))
 	if err != nil {
 		c.Fatal(err)
 	}
@@ -52,6 +50,13 @@ func (c *taskCell) checkNamedOutputs(ask func(outputs []string) (map[string][]an
 		}
 	}
 	c.wantSame(got, c.served)
+}
+
+// checkNamedOutputs asks for the task's outputs by name, and then for each output that the task lacks. ask returns the
+// values of each output.
+func (c *taskCell) checkNamedOutputs(ask func(outputs []string) (map[string][]any, error)) {
+	c.Helper()
+	c.wantServedColumns(ask(outputNames(c.task)))
 	for name, refusal := range c.absentOutputs() {
 		_, err := ask([]string{name})
 		c.wantRefusal(err, refusal)
@@ -94,28 +99,42 @@ func (c *taskCell) dial() *grpc.ClientConn {
 	return conn
 }
 
+// inferOverHTTP sends the requests with the other members of request, and returns the values of each output.
+func (c *taskCell) inferOverHTTP(request map[string]any) (map[string][]any, error) {
+	var inputs []any
+	for name, values := range c.inputColumns() {
+		inputs = append(inputs, map[string]any{"name": name, "datatype": "BYTES", "shape": []int{shopCount}, "data": values})
+	}
+	request["inputs"] = inputs
+	var response struct {
+		Outputs []struct {
+			Name string
+			Data []any
+		}
+	}
+	err := c.post("/v2/models/"+c.name+"/infer", request, &response)
+	columns := map[string][]any{}
+	for _, o := range response.Outputs {
+		columns[o.Name] = o.Data
+	}
+	return columns, err
+}
+
 func checkInferenceHTTP(c *taskCell) {
 	c.checkNamedOutputs(func(names []string) (map[string][]any, error) {
-		var inputs, outputs []any
-		for name, values := range c.inputColumns() {
-			inputs = append(inputs, map[string]any{"name": name, "datatype": "BYTES", "shape": []int{shopCount}, "data": values})
-		}
+		var outputs []any
 		for _, name := range names {
 			outputs = append(outputs, map[string]any{"name": name})
 		}
-		var response struct {
-			Outputs []struct {
-				Name string
-				Data []any
-			}
-		}
-		err := c.post("/v2/models/"+c.name+"/infer", map[string]any{"inputs": inputs, "outputs": outputs}, &response)
-		columns := map[string][]any{}
-		for _, o := range response.Outputs {
-			columns[o.Name] = o.Data
-		}
-		return columns, err
+		return c.inferOverHTTP(map[string]any{"outputs": outputs})
 	})
+
+	// Parameters add to the outputs that a request gets if it names none.
+	parameters := map[string]any{"stale": true}
+	if c.task.Has(task.Quantiles) {
+		parameters["quantiles"] = quantileLevels
+	}
+	c.wantServedColumns(c.inferOverHTTP(map[string]any{"parameters": parameters}))
 }
 
 func checkInferenceGRPC(c *taskCell) {

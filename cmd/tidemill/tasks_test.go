@@ -44,7 +44,7 @@ func allEntrances() []entrance {
 		{"serve", []string{"serve"}, checkServe},
 		{"import of an export", []string{"import"}, checkExportImport},
 		{"import from LightGBM", []string{"import"}, checkForeignImport},
-		{"rollback", []string{"rollback", "promote"}, checkRollback},
+		{"rollback", []string{"rollback", "promote", "versions"}, checkRollback},
 		{"restore", []string{"backup", "restore"}, checkRestore},
 	}
 }
@@ -52,7 +52,7 @@ func allEntrances() []entrance {
 // taskIndependentCommands lists the commands that do the same for every task.
 var taskIndependentCommands = []string{
 	"backups", "bench", "certs", "delete", "demo", "doctor", "events", "inspect", "jobs", "label", "nodes", "produce",
-	"recover", "start", "token", "topic", "topics", "version", "versions",
+	"recover", "start", "token", "topic", "topics", "version",
 }
 
 // Every task has a fixture, and every command is an entrance or does not depend on the task.

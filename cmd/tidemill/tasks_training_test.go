@@ -94,7 +94,7 @@ func checkRival(c *taskCell) {
 	c.wantSame(got, want)
 }
 
-// A model is trained in two jobs. A rollback brings back the answers of the first, and promote those of the second.
+// A model is trained in two jobs. A rollback brings back the answers of the first.
 func checkRollback(c *taskCell) {
 	const firstRows = historyRows * 3 / 4
 	model := c.name + "_twice"
@@ -104,7 +104,12 @@ func checkRollback(c *taskCell) {
 	firstName := fmt.Sprint(model, "@", first)
 	c.cluster.produce(c.T, model, c.rows(firstRows, historyRows))
 	c.cluster.submit(c.T, "job.yaml", c.cluster.mustRun(c.T, "job", model, "--yaml"), "--from", firstName)
-	newer := c.trainedAnswers(model, c.requestsFile)
+	c.wantNumber("the examples of both jobs", c.cluster.awaitJob(c.T, model)["examples"], historyRows)
+	versions := c.cluster.results(c.T, "versions", model)
+	last := versions[len(versions)-1]["version"]
+	// The gate may want more rows before the second job serves.
+	c.cluster.mustRun(c.T, "promote", fmt.Sprint(model, "@", last), "--why", "a test")
+	newer := c.awaitAnswers(c.cluster, model, c.requestsFile, last)
 	c.wantRight(newer)
 	older := c.predict(firstName, c.requestsFile)
 	if differingOutput([]string{"prediction"}, older, newer) == "" {
@@ -113,6 +118,4 @@ func checkRollback(c *taskCell) {
 
 	c.cluster.mustRun(c.T, "rollback", firstName, "--why", "a test")
 	c.wantSame(c.awaitAnswers(c.cluster, model, c.requestsFile, first), older)
-	c.cluster.mustRun(c.T, "promote", fmt.Sprint(model, "@", newer[0]["version"]), "--why", "a test")
-	c.wantSame(c.awaitAnswers(c.cluster, model, c.requestsFile, newer[0]["version"]), newer)
 }
