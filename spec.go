@@ -81,10 +81,12 @@ const (
 	// parallel lanes, each trained by one worker. The parameter servers take one optimizer step per round, on the
 	// summed gradient.
 	RulesLanes = 3
+	// RulesRequests: training reads only inputs that a request can have. Windows hide the labels of rows with the same
+	// time, and count an updated row once.
+	RulesRequests = 4
 
-	// RulesNow is the newest edition, and the default for new jobs. In edition 4, training reads only inputs that a
-	// request can have: windows hide the labels of rows with the same time, and count an updated row once.
-	RulesNow = 4
+	// RulesNow is the newest edition, and the default for new jobs. It trains as RulesRequests does.
+	RulesNow = 5
 )
 
 // Remembers reports whether s has a windowed aggregate, that is, a column computed from other rows.

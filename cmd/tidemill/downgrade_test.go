@@ -23,7 +23,7 @@ import (
 // this program, and after a downgrade back to that release.
 func TestDowngrade(t *testing.T) {
 	testrun.SkipUnlessLong(t, "it builds earlier releases from the git history")
-	for _, commit := range []string{"fa0ba31", "abc007f", "32a3f23"} {
+	for _, commit := range []string{"fa0ba31", "abc007f", "32a3f23", "0303431"} {
 		t.Run(commit, func(t *testing.T) { downgrade(t, releaseProgram(t, commit)) })
 	}
 }

@@ -22,7 +22,7 @@ import (
 var speedPairs = flag.Int("pairs", 0, "number of pairs of runs in TestSpeed; 0 skips that test")
 
 const (
-	lastRelease = "32a3f23"
+	lastRelease = "0303431"
 	// maxSlowdown is the limit for the median ratio of this program's CPU time to that of the last release.
 	maxSlowdown = 1.15
 )

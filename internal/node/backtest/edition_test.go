@@ -2,6 +2,7 @@ package backtest
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"testing"
 
@@ -9,8 +10,9 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// The number of an edition goes into no seed and no learned state, so editions 3 and 4 train the same bits.
-func TestEdition4LearnsAsEdition3(t *testing.T) {
+// The number of an edition goes into no seed and no learned state, so editions 3, 4 and 5 train the same bits
+// in a job that uses none of their differences.
+func TestEditionsLearnTheSameBits(t *testing.T) {
 	rows := csvOf(t, events(600))
 	train := func(t *testing.T, job string) *snapshot.VersionFiles {
 		ctx := t.Context()
@@ -30,18 +32,27 @@ func TestEdition4LearnsAsEdition3(t *testing.T) {
 		check(t, err)
 		return v
 	}
-	for name, job := range map[string]string{
-		"auto":   head + "label: {column: y, delay: 20 rows}\nignore: [id]\n",
-		"deepfm": head + "label: {column: y}\n" + features + "architecture: {kind: deepfm, dropout: 0.2}\ntrain: {lanes: 2}\n",
+	const auto = head + "label: {column: y, delay: 20 rows}\nignore: [id]\n"
+	const deepfm = head + "label: {column: y}\n" + features + "architecture: {kind: deepfm, dropout: 0.2}\ntrain: {lanes: 2}\n"
+	for name, c := range map[string]struct {
+		job   string
+		first int // the edition that all later ones are compared with
+	}{
+		"auto":    {auto, tidemill.RulesLanes},
+		"deepfm":  {deepfm, tidemill.RulesLanes},
+		"windows": {head + "label: {column: y, delay: 20 rows}\nignore: [id]\ncolumns: [{name: earlier, mean: y, rows: 50}]\n", tidemill.RulesRequests},
 	} {
 		t.Run(name, func(t *testing.T) {
-			three, four := train(t, job+"rules: 3\n"), train(t, job+"rules: 4\n")
-			if three.Spec.Rules != 3 || four.Spec.Rules != 4 || len(four.Transforms) == 0 {
-				t.Fatalf("the editions are %d and %d, with %d bytes of state", three.Spec.Rules, four.Spec.Rules, len(four.Transforms))
-			}
-			four.Spec.Rules = 3
-			if !reflect.DeepEqual(three, four) {
-				t.Error("the versions differ in more than their edition")
+			want := train(t, fmt.Sprintf("%srules: %d\n", c.job, c.first))
+			for rules := c.first + 1; rules <= tidemill.RulesNow; rules++ {
+				got := train(t, fmt.Sprintf("%srules: %d\n", c.job, rules))
+				if want.Spec.Rules != c.first || got.Spec.Rules != rules || len(got.Transforms) == 0 {
+					t.Fatalf("the editions are %d and %d, with %d bytes of state", want.Spec.Rules, got.Spec.Rules, len(got.Transforms))
+				}
+				got.Spec.Rules = c.first
+				if !reflect.DeepEqual(want, got) {
+					t.Errorf("the versions of editions %d and %d differ in more than their edition", c.first, rules)
+				}
 			}
 		})
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/serving"
@@ -218,7 +219,26 @@ func TestStepsToTheNewEdition(t *testing.T) {
 	s.Decode(s.Command("fraud", jobs.VerbSpec, nil), &file)
 	s.finish()
 	s.accept(strings.Replace(file, "rules: 3", "rules: 4", 1), func(o *jobs.Submission) { o.From.Name, o.UntilEnd = "upgrade", true })
-	if st := s.Finish("fraud"); st.Examples != 600 || len(st.Notices) > 0 || s.Manifest("fraud").Spec.Rules != tidemill.RulesNow {
+	if st := s.Finish("fraud"); st.Examples != 600 || len(st.Notices) > 0 || s.Manifest("fraud").Spec.Rules != tidemill.RulesRequests {
 		t.Errorf("%+v", st)
+	}
+}
+
+// A job of edition 4 gets no notice about its edition, and a warm start into edition 5 keeps all of its state.
+func TestWarmStartFromEdition4(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.Add("payments", s.payments(600))
+	const job = `{rules: %d, model: fraud, stream: {topic: payments}, label: {column: bad}, time: {column: ts}, architecture: {kind: logistic}, gate: {mode: off},
+  columns: [{name: bad, expr: "fraud > 0"}, {name: n, sum: fraud, by: [card], within: 1h}], features: [{column: shop}, {column: n}]}`
+	s.accept(fmt.Sprintf(job, tidemill.RulesRequests), func(o *jobs.Submission) { o.UntilEnd = true })
+	before := s.Finish("fraud")
+	if before.Examples != 600 || len(before.Notices) > 0 || skew.MayHaveOldEditionNotices(&s.Manifest("fraud").Spec) {
+		t.Fatalf("%+v", before)
+	}
+	s.Command("fraud", jobs.VerbSavepoint, map[string]string{"label": "upgrade"})
+	s.accept(fmt.Sprintf(job, tidemill.RulesNow), func(o *jobs.Submission) { o.From.Name, o.UntilEnd = "upgrade", true })
+	if st := s.Finish("fraud"); st.Examples != 600 || st.Digest != before.Digest || len(st.Notices) > 0 || s.Manifest("fraud").Spec.Rules != tidemill.RulesNow {
+		t.Errorf("%+v, want the digest %s", st, before.Digest)
 	}
 }
