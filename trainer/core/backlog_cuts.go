@@ -24,20 +24,20 @@ type backlogTracker struct {
 
 // grantedOffsetSum returns the sum of the offsets below which rows are granted.
 func (c *Core) grantedOffsetSum() (at int64) {
-	for p := range c.parts {
-		at += c.parts[p].next
+	for p := range c.workUnits {
+		at += c.workUnits[p].next
 	}
 	return at
 }
 
 // ungrantedRows returns the number of known rows that are not granted yet, and whether these are all that the stream has.
 func (c *Core) ungrantedRows() (rows int64, all bool) {
-	all = c.laneCount() == 0 || c.log.caughtUp
+	all = c.laneCount() == 0 || c.mergedLog.caughtUp
 	if c.laneCount() > 0 {
-		rows = c.log.queue.Rows()
+		rows = c.mergedLog.queue.Rows()
 	}
-	for p := c.laneCount(); p < len(c.parts); p++ {
-		for _, o := range c.parts[p].offers {
+	for p := c.laneCount(); p < len(c.workUnits); p++ {
+		for _, o := range c.workUnits[p].offers {
 			rows += o.Step * o.Count
 		}
 	}
@@ -63,7 +63,7 @@ func (c *Core) updateBacklog() {
 	if b.tick == 0 {
 		*b = backlogTracker{began: at, tick: at}
 	}
-	if b.active && b.end > 0 && at-c.rows >= b.end {
+	if b.active && b.end > 0 && at-c.rowsSinceCut >= b.end {
 		b.active, b.began = false, at
 	}
 	waiting, all := c.ungrantedRows()
@@ -83,7 +83,7 @@ func (c *Core) updateBacklog() {
 
 // rowsUntilBacklogCut returns how many rows may be granted at a position before the next planned cut, or false if none is planned.
 func (c *Core) rowsUntilBacklogCut(at int64) (int64, bool) {
-	b, last := &c.backlog, at-c.rows
+	b, last := &c.backlog, at-c.rowsSinceCut
 	if !b.active || b.end > 0 && last >= b.end {
 		return 0, false
 	}
@@ -95,5 +95,5 @@ func (c *Core) rowsUntilBacklogCut(at int64) (int64, bool) {
 	default:
 		step = min(step, rest/2)
 	}
-	return step - c.rows, true
+	return step - c.rowsSinceCut, true
 }

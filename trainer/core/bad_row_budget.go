@@ -44,7 +44,7 @@ func (c *Core) exemptBadRowsFromBudget() {
 	if !c.badCounts.known {
 		c.badCounts.accept = true
 	} else if !c.withinBadRowBudget() {
-		c.asg.Pardon.Bad, c.asg.Pardon.Read = c.badCounts.bad, c.badCounts.read
+		c.assignment.Pardon.Bad, c.assignment.Pardon.Read = c.badCounts.bad, c.badCounts.read
 	}
 }
 
@@ -53,7 +53,7 @@ func (c *Core) exemptBadRowsFromBudget() {
 // share refers to all rows that the job will read. In an unbounded job it refers to the recent rows, so that the
 // distant past neither pauses the job nor hides a new problem.
 func (c *Core) withinBadRowBudget() bool {
-	budget, p := c.cfg.MaxBadRows, c.asg.Pardon
+	budget, p := c.cfg.MaxBadRows, c.assignment.Pardon
 	if !p.MaxBadRows.IsZero() {
 		budget = p.MaxBadRows
 	}
@@ -81,11 +81,11 @@ func (c *Core) countsAtBadRowWindowStart() badRowCounts {
 // it did.
 func (c *Core) pauseIfTooManyBadRows(ev *Event) bool {
 	c.recordCommittedRowCounts(ev)
-	if c.paused || c.ending != "" || c.withinBadRowBudget() {
+	if c.paused || c.endState != "" || c.withinBadRowBudget() {
 		return false
 	}
 	c.paused = true
-	c.asg.State, c.asg.Reason = tidemill.JobPaused, ev.Reason
+	c.assignment.State, c.assignment.Reason = tidemill.JobPaused, ev.Reason
 	c.writeAssignment()
 	return true
 }
@@ -96,14 +96,14 @@ func (c *Core) resume(ev *Event) {
 	if !c.paused && ev.MaxBadRows.IsZero() {
 		return
 	}
-	c.asg.Pardon.Resumed++
+	c.assignment.Pardon.Resumed++
 	if !ev.MaxBadRows.IsZero() {
-		c.asg.Pardon.MaxBadRows = ev.MaxBadRows
+		c.assignment.Pardon.MaxBadRows = ev.MaxBadRows
 	}
 	if c.paused {
 		c.exemptBadRowsFromBudget()
 		c.paused = false
-		c.asg.State, c.asg.Reason = tidemill.JobRunning, ""
+		c.assignment.State, c.assignment.Reason = tidemill.JobRunning, ""
 	}
 	c.writeAssignment()
 }

@@ -24,7 +24,7 @@ type deltaState struct {
 	since int64
 	from  tidemill.Cut
 	// offsets is the cut of the last requested delta, and fromOffsets is the cut of the last requested snapshot. Both
-	// are indexed by the job's partitions, not like Core.parts.
+	// are indexed by the job's partitions, not like Core.workUnits.
 	offsets, fromOffsets tidemill.Cut
 }
 
@@ -40,7 +40,7 @@ const emptyTries = 3
 // requestDeltaIfDue requests a delta if one is due and rows have been granted since the last one.
 func (c *Core) requestDeltaIfDue() {
 	d := &c.deltas
-	if !d.due || d.open || c.writing || d.since == 0 || len(c.psIDs) == 0 {
+	if !d.due || d.open || c.writingAssignment || d.since == 0 || len(c.shardServers) == 0 {
 		return
 	}
 	cut, from, fromOffsets := c.grantedCut(), d.from, d.fromOffsets
@@ -56,7 +56,7 @@ func (c *Core) requestDeltaIfDue() {
 	d.due, d.open, d.holds = false, true, c.cfg.Staleness != 0
 	d.cut, d.offsets = cut, c.grantedOffsets()
 	c.emit(Effect{
-		Kind: TakeDelta, Number: d.number, Base: d.base, Since: d.since, Round: c.round - 1, PS: c.psIDs,
+		Kind: TakeDelta, Number: d.number, Base: d.base, Since: d.since, Round: c.nextRound - 1, PS: c.shardServers,
 		Cut: cut.Clone(), From: from.Clone(), Offsets: d.offsets.Clone(), FromOffsets: fromOffsets.Clone(),
 	})
 }

@@ -6,7 +6,10 @@
 // trainer does so with real services, and the simulator (internal/dev/sim) with simulated services and
 // faults. A Core's fields are private, so production runs the same state transitions as the tests.
 //
-//	core.go             events, effects, leadership and restarts from a cut
+//	core.go             the state and the step function; events.go and effects.go have its inputs and outputs
+//	assignment.go       gives shards and work units to live members, and writes the job's record
+//	work_units.go       the progress of each lane and partition, from workers' reports
+//	rewind.go           restarts from the last committed snapshot
 //	rounds.go           groups workers' offers into runs of rounds; cuts and their barriers
 //	planned_changes.go  changes to shards and partitions during training
 //	numeric_profile.go  the members whose numeric profile matches the job's

@@ -11,19 +11,19 @@ const overloadReports = 5
 // shards are moving.
 func (c *Core) handleShardLoads(ev *Event) {
 	p := &c.plan
-	if c.phase != phaseRunning || ev.Routes != c.routes || p.hold || p.move != nil || len(c.leaving) > 0 || c.cfg.OneNode || len(p.target) != len(c.asg.Shards) {
+	if c.phase != phaseRunning || ev.Routes != c.routes || p.hold || p.move != nil || len(c.leaving) > 0 || c.cfg.OneNode || len(p.target) != len(c.assignment.Shards) {
 		p.overloads = 0
 		return
 	}
-	owners := make([]string, len(c.asg.Shards))
-	for i, o := range c.asg.Shards {
+	owners := make([]string, len(c.assignment.Shards))
+	for i, o := range c.assignment.Shards {
 		owners[i] = o.Member
 		if p.target[i] != o.Member {
 			p.overloads = 0
 			return
 		}
 	}
-	moves := Relieve(ev.Loads, owners, c.ps, nil)
+	moves := Relieve(ev.Loads, owners, c.eligibleServers, nil)
 	if len(moves) == 0 {
 		p.overloads = 0
 		return

@@ -21,7 +21,7 @@ type mergedLogState struct {
 	caughtUp   bool             // the sequencer last reported that the topic has no further rows
 	first, end int64            // the positions in the merged log at which the job begins and, if it is bounded, ends
 	since      order.Span       // the range of the merged log that was granted since the last cut
-	tail       []order.Span     // the range of the merged log for each unfinished grant (Core.tail) that involves lanes
+	tail       []order.Span     // the range of the merged log for each unfinished grant (Core.unfinishedRuns) that involves lanes
 }
 
 const (
@@ -33,12 +33,12 @@ const (
 )
 
 // laneCount returns the number of lanes; 0 if the job reads its partitions directly.
-func (c *Core) laneCount() int { return len(c.asg.Lanes) }
+func (c *Core) laneCount() int { return len(c.assignment.Lanes) }
 
 // startSequencer starts a new sequencer at the given position of the merged log, the first one that is not granted. The
 // second argument is the corresponding cut of the topic.
 func (c *Core) startSequencer(rank int64, at tidemill.Cut) {
-	m := &c.log
+	m := &c.mergedLog
 	m.sequencer++
 	m.queue, m.due, m.caughtUp = order.NewSpanQueue(rank, at), 0, false
 	c.emit(Effect{Kind: Sequence, Number: m.sequencer, Next: rank, Cut: at.Clone()})
@@ -46,32 +46,32 @@ func (c *Core) startSequencer(rank int64, at tidemill.Cut) {
 
 // beginMergedLog begins the merged log of a generation, if the job has lanes.
 func (c *Core) beginMergedLog() {
-	c.log = mergedLogState{sequencer: c.log.sequencer}
+	c.mergedLog = mergedLogState{sequencer: c.mergedLog.sequencer}
 	if c.laneCount() > 0 {
-		at := order.ToTopicOffsets(&c.asg, c.asg.Cut)
-		c.log.first, c.log.end = order.JobFirstRank(&c.asg), order.JobEndRank(&c.asg)
-		c.log.since = order.Span{Rank: c.asg.Lanes.Rows(), From: at}
-		c.startSequencer(c.asg.Lanes.Rows(), at)
+		at := order.ToTopicOffsets(&c.assignment, c.assignment.Cut)
+		c.mergedLog.first, c.mergedLog.end = order.JobFirstRank(&c.assignment), order.JobEndRank(&c.assignment)
+		c.mergedLog.since = order.Span{Rank: c.assignment.Lanes.Rows(), From: at}
+		c.startSequencer(c.assignment.Lanes.Rows(), at)
 	}
 }
 
 // addPartitionsToMergedLog adds the topic's newly joined partitions to the merged log. The lanes get new epochs, so that only workers
 // that know these partitions accept the next grants.
 func (c *Core) addPartitionsToMergedLog() {
-	at, all := c.log.queue.Cut(), order.ToTopicOffsets(&c.asg, c.asg.Cut)
+	at, all := c.mergedLog.queue.Cut(), order.ToTopicOffsets(&c.assignment, c.assignment.Cut)
 	if len(all) == len(at) {
 		return
 	}
-	c.log.since.From = slices.Concat(c.log.since.From, all[len(at):])
-	c.startSequencer(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))
+	c.mergedLog.since.From = slices.Concat(c.mergedLog.since.From, all[len(at):])
+	c.startSequencer(c.mergedLog.queue.Rank(), slices.Concat(at, all[len(at):]))
 	for lane := range c.laneCount() {
-		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1
+		c.assignment.Partitions[lane].Epoch = c.assignment.Seq + 1
 	}
 }
 
 // enqueueOrderedRows queues the rows that the sequencer has added to the merged log, so that they can be granted.
 func (c *Core) enqueueOrderedRows(ev *Event) {
-	if m := &c.log; m.queue != nil && ev.Number == m.sequencer {
+	if m := &c.mergedLog; m.queue != nil && ev.Number == m.sequencer {
 		m.queue.Add(ev.Picks)
 		m.due, m.caughtUp = max(m.due, ev.Due), ev.CaughtUp
 	}
@@ -79,14 +79,14 @@ func (c *Core) enqueueOrderedRows(ev *Event) {
 
 // WantsOrder reports whether the core can accept further results of the sequencer.
 func (c *Core) WantsOrder() bool {
-	return c.log.queue != nil && c.log.queue.Rows() < orderedAhead+order.MaxRoundRows(&c.asg.Spec.Train)
+	return c.mergedLog.queue != nil && c.mergedLog.queue.Rows() < orderedAhead+order.MaxRoundRows(&c.assignment.Spec.Train)
 }
 
 // nextGrantableRounds returns the rounds that the lanes can be granted next.
 func (c *Core) nextGrantableRounds() order.EqualSizeRounds {
-	q := c.log.queue
-	last := c.cfg.End != nil && q.Rank()+q.Rows() >= c.log.end
-	return order.Next(&c.asg.Spec, q.Rank()-c.log.first, q.Rows(), last || q.Rank() < c.log.due)
+	q := c.mergedLog.queue
+	last := c.cfg.End != nil && q.Rank()+q.Rows() >= c.mergedLog.end
+	return order.Next(&c.assignment.Spec, q.Rank()-c.mergedLog.first, q.Rows(), last || q.Rank() < c.mergedLog.due)
 }
 
 // updateLaneOffers sets the lanes' offers to their shares of the next rounds.
@@ -96,8 +96,8 @@ func (c *Core) updateLaneOffers() {
 	}
 	r := c.nextGrantableRounds()
 	for lane := range c.laneCount() {
-		q := &c.parts[lane]
-		q.offers, q.atEnd = q.offers[:0], r.Count > 0 || c.log.caughtUp
+		q := &c.workUnits[lane]
+		q.offers, q.atEnd = q.offers[:0], r.Count > 0 || c.mergedLog.caughtUp
 		if i := lane - r.FirstLane; r.Count > 0 && i >= 0 && i < r.Lanes {
 			q.offers = append(q.offers, wire.Offer{First: q.next, Step: r.Step(i), Count: r.Count})
 		}
@@ -110,7 +110,7 @@ func (c *Core) grantLanesAsync() bool {
 	c.updateLaneOffers()
 	run, rows := tidemill.Run{Count: 1 << 40}, int64(0)
 	for lane := range c.laneCount() {
-		q := &c.parts[lane]
+		q := &c.workUnits[lane]
 		if !q.joined {
 			return false
 		}
@@ -132,14 +132,14 @@ func (c *Core) grantLanesAsync() bool {
 	for _, p := range run.Parts {
 		c.takeOfferedBatches(p.Partition, run.Count)
 	}
-	c.rows += rows * run.Count
+	c.rowsSinceCut += rows * run.Count
 	c.grantRun(run)
 	return true
 }
 
 // unfinishedRounds returns the number of granted rounds, counted from the oldest one that some lane has not finished.
 func (c *Core) unfinishedRounds() (n int64) {
-	for _, run := range c.tail {
+	for _, run := range c.unfinishedRuns {
 		if !c.runIncludesLanes(&run) {
 			continue
 		}
@@ -147,7 +147,7 @@ func (c *Core) unfinishedRounds() (n int64) {
 		if n == 0 {
 			finished = run.Count
 			for _, p := range run.Parts {
-				finished = min(finished, max(0, c.parts[p.Partition].acked-p.First)/p.Step)
+				finished = min(finished, max(0, c.workUnits[p.Partition].acked-p.First)/p.Step)
 			}
 		}
 		n += run.Count - finished
@@ -166,28 +166,28 @@ func (c *Core) dequeueMergedRows(run *tidemill.Run) order.Span {
 	if !c.runIncludesLanes(run) {
 		return order.Span{}
 	}
-	m := &c.log
+	m := &c.mergedLog
 	span := m.queue.Take(run.Count * order.LaneShareOf(run, 0, c.laneCount()).Every)
 	m.tail = append(m.tail, span)
 	m.since.Rows, m.since.Picks = m.since.Rows+span.Rows, append(m.since.Picks, span.Picks...)
-	c.wanted = c.wanted || len(m.since.Picks) > mostOrderBytes
+	c.cutRequested = c.cutRequested || len(m.since.Picks) > mostOrderBytes
 	return span
 }
 
 // grantEffectFor returns the effect that grants a run of batches to one of its lanes or partitions. span is the run's range of
 // the merged log.
 func (c *Core) grantEffectFor(part int, run tidemill.Run, span order.Span) Effect {
-	q := &c.parts[part]
+	q := &c.workUnits[part]
 	e := Effect{Kind: Grant, Member: q.owner.Member, Partition: part, Run: run, Next: q.next}
 	if part < c.laneCount() {
-		e.Order, e.Floor = span, c.log.tail[0].Rank
+		e.Order, e.Floor = span, c.mergedLog.tail[0].Rank
 	}
 	return e
 }
 
 // takeRowOrderSinceCut returns the order of the rows since the last cut, and starts recording the order for the next.
 func (c *Core) takeRowOrderSinceCut() order.Span {
-	m := &c.log
+	m := &c.mergedLog
 	since := m.since
 	if m.queue != nil {
 		m.since = order.Span{Rank: m.queue.Rank(), From: m.queue.Cut()}
@@ -200,29 +200,29 @@ func (c *Core) grantedOffsets() tidemill.Cut {
 	if c.laneCount() == 0 {
 		return c.grantedCut()
 	}
-	return order.NewPartitionLaneMap(&c.asg).Offsets(c.grantedCut(), c.log.queue.Cut())
+	return order.NewPartitionLaneMap(&c.assignment).Offsets(c.grantedCut(), c.mergedLog.queue.Cut())
 }
 
 // Trained returns a cut of the topic before which the lanes need no more rows in this generation. The caller must not
 // change it.
 func (c *Core) Trained() tidemill.Cut {
 	switch {
-	case c.log.queue == nil:
+	case c.mergedLog.queue == nil:
 		return nil
-	case len(c.log.tail) > 0:
-		return c.log.tail[0].From
+	case len(c.mergedLog.tail) > 0:
+		return c.mergedLog.tail[0].From
 	}
-	return c.log.queue.Cut()
+	return c.mergedLog.queue.Cut()
 }
 
 // Offsets returns a function that converts a cut that a parameter server reports in this generation to offsets in the
 // job's partitions. The function stays valid after further steps, but knows only the rows that were granted before this
 // call.
 func (c *Core) Offsets() func(tidemill.Cut) tidemill.Cut {
-	if c.log.queue == nil {
+	if c.mergedLog.queue == nil {
 		return tidemill.Cut.Clone
 	}
-	parts, tail, granted := order.NewPartitionLaneMap(&c.asg), slices.Clone(c.log.tail), c.log.queue.Cut()
+	parts, tail, granted := order.NewPartitionLaneMap(&c.assignment), slices.Clone(c.mergedLog.tail), c.mergedLog.queue.Cut()
 	return func(cut tidemill.Cut) tidemill.Cut {
 		rank := cut[:min(len(cut), parts.Lanes)].Rows()
 		if i := slices.IndexFunc(tail, func(s order.Span) bool { return rank < s.End() }); i >= 0 {

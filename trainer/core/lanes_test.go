@@ -118,7 +118,7 @@ func TestALongOrderCausesACut(t *testing.T) {
 	cuts := func(effects []Effect) bool {
 		return slices.ContainsFunc(effects, func(e Effect) bool { return e.Kind == TakeSnapshot })
 	}
-	j.log.since.Picks = make(order.Picks, mostOrderBytes-2)
+	j.mergedLog.since.Picks = make(order.Picks, mostOrderBytes-2)
 	if cuts(j.add(0, 2)) {
 		t.Error("a cut is taken at the limit")
 	}

@@ -32,34 +32,34 @@ func (r *liveMembers) canHoldParameters(ps, profile string) bool {
 
 // setEligibleMembers sets c.workers and c.ps to the live members that suit the job's profile.
 func (c *Core) setEligibleMembers() {
-	c.workers = maps.Clone(c.all.workers)
-	if c.workers == nil {
-		c.workers = map[string]int{}
+	c.workerSlots = maps.Clone(c.members.workers)
+	if c.workerSlots == nil {
+		c.workerSlots = map[string]int{}
 	}
-	maps.DeleteFunc(c.workers, func(w string, _ int) bool { return !c.all.supportsProfile(w, c.asg.Profile) })
-	c.ps = slices.DeleteFunc(slices.Clone(c.all.ps), func(p string) bool { return !c.all.canHoldParameters(p, c.asg.Profile) })
-	slices.Sort(c.ps)
+	maps.DeleteFunc(c.workerSlots, func(w string, _ int) bool { return !c.members.supportsProfile(w, c.assignment.Profile) })
+	c.eligibleServers = slices.DeleteFunc(slices.Clone(c.members.ps), func(p string) bool { return !c.members.canHoldParameters(p, c.assignment.Profile) })
+	slices.Sort(c.eligibleServers)
 }
 
 // pinProfile chooses the profile of a new generation. It keeps the previous profile if some worker and some parameter server
 // offer it. Otherwise it takes the fastest of the profiles that most workers offer.
 func (c *Core) pinProfile() {
 	if c.cfg.Staleness != 0 {
-		c.asg.Profile = ""
-	} else if c.countProfileWorkers(c.asg.Profile) == 0 || c.asg.Profile == "" {
-		c.asg.Profile = c.bestProfile()
+		c.assignment.Profile = ""
+	} else if c.countProfileWorkers(c.assignment.Profile) == 0 || c.assignment.Profile == "" {
+		c.assignment.Profile = c.bestProfile()
 	}
 	c.setEligibleMembers()
 }
 
 // countProfileWorkers returns the number of workers that offer a profile, or 0 if no parameter server suits it.
 func (c *Core) countProfileWorkers(profile string) int {
-	if !slices.ContainsFunc(c.all.ps, func(p string) bool { return c.all.canHoldParameters(p, profile) }) {
+	if !slices.ContainsFunc(c.members.ps, func(p string) bool { return c.members.canHoldParameters(p, profile) }) {
 		return 0
 	}
 	n := 0
-	for w := range c.all.workers {
-		if c.all.supportsProfile(w, profile) {
+	for w := range c.members.workers {
+		if c.members.supportsProfile(w, profile) {
 			n++
 		}
 	}
@@ -70,8 +70,8 @@ func (c *Core) countProfileWorkers(profile string) int {
 func (c *Core) bestProfile() string {
 	type candidate struct{ workers, rank int } // rank is the profile's worst position in any worker's list, where 0 is fastest
 	all := map[string]candidate{}
-	for w := range c.all.workers {
-		for rank, p := range c.all.profiles[w] {
+	for w := range c.members.workers {
+		for rank, p := range c.members.profiles[w] {
 			if p == tidemill.Holding {
 				continue
 			}
@@ -91,12 +91,12 @@ func (c *Core) bestProfile() string {
 	if len(order) > 0 && all[order[0]].workers > 0 {
 		return order[0]
 	}
-	return c.asg.Profile
+	return c.assignment.Profile
 }
 
 // needsOtherNumericProfile reports whether the remaining members cannot run the job with its profile, but could with another.
 func (c *Core) needsOtherNumericProfile() bool {
-	return c.cfg.Staleness == 0 && c.asg.Profile != "" && c.countProfileWorkers(c.asg.Profile) == 0 && c.bestProfile() != c.asg.Profile
+	return c.cfg.Staleness == 0 && c.assignment.Profile != "" && c.countProfileWorkers(c.assignment.Profile) == 0 && c.bestProfile() != c.assignment.Profile
 }
 
 // ProfileOf returns the profile to record with a snapshot: the job's pinned profile or, if it has none, the profile

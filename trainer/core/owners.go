@@ -12,14 +12,14 @@ import (
 
 // desiredShardServers returns the parameter servers that should own shards, sorted.
 func (c *Core) desiredShardServers() []string {
-	if !c.cfg.OneNode || len(c.ps) < 2 {
-		return c.ps
+	if !c.cfg.OneNode || len(c.eligibleServers) < 2 {
+		return c.eligibleServers
 	}
-	candidates := slices.DeleteFunc(slices.Clone(c.ps), func(id string) bool { _, works := c.workers[id]; return !works })
+	candidates := slices.DeleteFunc(slices.Clone(c.eligibleServers), func(id string) bool { _, works := c.workerSlots[id]; return !works })
 	if len(candidates) == 0 {
-		candidates = c.ps
+		candidates = c.eligibleServers
 	}
-	return []string{c.mostFrequentOwner(candidates, c.asg.Shards)}
+	return []string{c.mostFrequentOwner(candidates, c.assignment.Shards)}
 }
 
 // mostFrequentOwner returns the candidate that occurs most often among the given owners. Ties are broken by Lot, a
@@ -29,25 +29,25 @@ func (c *Core) mostFrequentOwner(candidates []string, owners []tidemill.Owner) s
 	for _, o := range owners {
 		owns[o.Member]++
 	}
-	lot := func(id string) uint64 { return Lot(c.cfg.Job, id, max(1, c.workers[id])) }
+	lot := func(id string) uint64 { return Lot(c.cfg.Job, id, max(1, c.workerSlots[id])) }
 	return slices.MaxFunc(candidates, func(a, b string) int { return cmp.Or(cmp.Compare(owns[a], owns[b]), cmp.Compare(lot(a), lot(b))) })
 }
 
 // partitionOwners returns the worker that should own each partition.
 func (c *Core) partitionOwners() []string {
-	prev := make([]string, len(c.asg.Partitions))
-	for i, o := range c.asg.Partitions {
+	prev := make([]string, len(c.assignment.Partitions))
+	for i, o := range c.assignment.Partitions {
 		prev[i] = o.Member
 	}
-	names := slices.Sorted(maps.Keys(c.workers))
+	names := slices.Sorted(maps.Keys(c.workerSlots))
 	if c.cfg.OneNode && len(names) > 1 {
 		if server := c.desiredShardServers(); len(server) == 1 && slices.Contains(names, server[0]) {
 			names = server
 		} else {
-			names = []string{c.mostFrequentOwner(names, c.asg.Partitions)}
+			names = []string{c.mostFrequentOwner(names, c.assignment.Partitions)}
 		}
 	}
-	return Place(c.cfg.Job, len(prev), names, c.workers, prev)
+	return Place(c.cfg.Job, len(prev), names, c.workerSlots, prev)
 }
 
 // shardOwners returns the parameter server that should own each shard, given the present owners.

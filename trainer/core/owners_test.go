@@ -25,14 +25,14 @@ func TestDenseParametersAreSpread(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := New(Config{Job: "m", Dense: make([]int, 64)})
 		for i := range rapid.IntRange(1, 6).Draw(t, "servers") {
-			c.ps = append(c.ps, fmt.Sprint("p", i))
+			c.eligibleServers = append(c.eligibleServers, fmt.Sprint("p", i))
 		}
 		for range rapid.IntRange(0, 10).Draw(t, "blocks") {
 			c.cfg.Dense[rapid.IntRange(0, 63).Draw(t, "shard")] += rapid.IntRange(worthSwap, tidemill.BlockSize).Draw(t, "values")
 		}
 		owners := c.shardOwners(make([]string, 64))
 		one := func(int) int { return 1 }
-		if got, want := tally(owners, one), tally(Place("m", 64, c.ps, nil, nil), one); !maps.Equal(got, want) {
+		if got, want := tally(owners, one), tally(Place("m", 64, c.eligibleServers, nil, nil), one); !maps.Equal(got, want) {
 			t.Fatalf("shards by server: %v, want %v", got, want)
 		}
 		loads := slices.Collect(maps.Values(tally(owners, func(s int) int { return c.cfg.Dense[s] })))
@@ -59,12 +59,12 @@ func TestOneNode(t *testing.T) {
 		{"its worker stays", []string{"a", "b"}, []string{"c", "d", "e"}, "d", "", "d"},
 	} {
 		core := New(Config{Job: "m", OneNode: true})
-		core.ps, core.workers = c.ps, map[string]int{}
+		core.eligibleServers, core.workerSlots = c.ps, map[string]int{}
 		for _, id := range c.workers {
-			core.workers[id] = 2
+			core.workerSlots[id] = 2
 		}
-		core.asg.Shards = slices.Repeat([]tidemill.Owner{{Member: c.owner}}, 8)
-		core.asg.Partitions = core.asg.Shards[:3]
+		core.assignment.Shards = slices.Repeat([]tidemill.Owner{{Member: c.owner}}, 8)
+		core.assignment.Partitions = core.assignment.Shards[:3]
 		servers, workers := slices.Compact(core.shardOwners(slices.Repeat([]string{c.owner}, 8))), slices.Compact(core.partitionOwners())
 		if len(servers) != 1 || len(workers) != 1 || c.server != "" && servers[0] != c.server || c.worker != "" && workers[0] != c.worker {
 			t.Errorf("%s: servers %v, workers %v", c.name, servers, workers)

@@ -50,12 +50,12 @@ func (m *shardMove) finishStage(number int64) bool {
 // in progress. It is false while a partition's new owner has not joined, because the previous owner may still be
 // pushing.
 func (c *Core) isAtQuietPoint() bool {
-	for p := range c.parts {
-		if q := &c.parts[p]; !q.joined || q.acked < q.next {
+	for p := range c.workUnits {
+		if q := &c.workUnits[p]; !q.joined || q.acked < q.next {
 			return false
 		}
 	}
-	return c.bar == nil && !c.writing
+	return c.snapshot == nil && !c.writingAssignment
 }
 
 // advancePlannedChanges carries out the planned changes as soon as possible. It reports whether granting must pause meanwhile.
@@ -63,20 +63,20 @@ func (c *Core) advancePlannedChanges() bool {
 	c.startNextShardMove()
 	// Training continues while a change waits for a snapshot to be written (PROTOCOL 16). A job that has granted all
 	// its rows needs no more changes, except to add partitions for replayed rows.
-	if !c.isPlannedChangeReady() || c.bar != nil || c.ending != "" || c.hasGrantedAllRows() && len(c.plan.grow) == 0 {
+	if !c.isPlannedChangeReady() || c.snapshot != nil || c.endState != "" || c.hasGrantedAllRows() && len(c.plan.grow) == 0 {
 		return false
 	}
 	if c.isAtQuietPoint() {
 		c.writePlannedChanges()
 	}
-	return c.writing || c.isPlannedChangeReady() || c.phase != phaseRunning
+	return c.writingAssignment || c.isPlannedChangeReady() || c.phase != phaseRunning
 }
 
 // allOwnersReported reports whether the owner of every lane and partition has joined, and has since offered batches or
 // reported the end of its log.
 func (c *Core) allOwnersReported() bool {
-	for p := range c.parts {
-		if q := &c.parts[p]; !q.joined || len(q.offers) == 0 && !q.atEnd {
+	for p := range c.workUnits {
+		if q := &c.workUnits[p]; !q.joined || len(q.offers) == 0 && !q.atEnd {
 			return false
 		}
 	}
@@ -98,14 +98,14 @@ func (c *Core) writePlannedChanges() {
 	}
 	changed := c.addPlannedPartitions()
 	c.plan.partitions = false
-	if changed && c.laneCount() == 0 && order.InitialLaneOffsets(&c.asg) != nil {
+	if changed && c.laneCount() == 0 && order.InitialLaneOffsets(&c.assignment) != nil {
 		c.rewind() // the topic has grown beyond one partition, and the next generation merges them
 		return
 	}
-	if len(c.workers) > 0 {
+	if len(c.workerSlots) > 0 {
 		for i, m := range c.partitionOwners() {
-			if o := &c.asg.Partitions[i]; o.Member != m {
-				*o = tidemill.Owner{Member: m, Epoch: c.asg.Seq + 1}
+			if o := &c.assignment.Partitions[i]; o.Member != m {
+				*o = tidemill.Owner{Member: m, Epoch: c.assignment.Seq + 1}
 				changed = true
 			}
 		}
@@ -117,7 +117,7 @@ func (c *Core) writePlannedChanges() {
 	if m := c.plan.move; m != nil && m.copied {
 		m.settling, m.done = true, 0
 		for i, shard := range m.shards {
-			c.emit(Effect{Kind: SettleShard, Number: m.number + int64(i), Shard: shard, Member: m.to, Round: c.round - 1, Cut: c.grantedCut()})
+			c.emit(Effect{Kind: SettleShard, Number: m.number + int64(i), Shard: shard, Member: m.to, Round: c.nextRound - 1, Cut: c.grantedCut()})
 		}
 	}
 }
@@ -126,11 +126,11 @@ func (c *Core) writePlannedChanges() {
 func (c *Core) planShardOwners() {
 	p := &c.plan
 	p.hold, p.overloads = false, 0
-	now := make([]string, len(c.asg.Shards))
-	for i, o := range c.asg.Shards {
+	now := make([]string, len(c.assignment.Shards))
+	for i, o := range c.assignment.Shards {
 		now[i] = o.Member
 	}
-	if len(c.ps) == 0 { // no server can take the shards, so the leaving servers keep them
+	if len(c.eligibleServers) == 0 { // no server can take the shards, so the leaving servers keep them
 		p.target = now
 	} else {
 		p.target = c.shardOwners(now)
@@ -144,17 +144,17 @@ func (c *Core) planShardOwners() {
 // at once, after the receiver has loaded the model for its first.
 func (c *Core) startNextShardMove() {
 	p := &c.plan
-	if p.move != nil || p.hold || c.finalStateAtNextCut() != "" || len(p.target) != len(c.asg.Shards) {
+	if p.move != nil || p.hold || c.finalStateAtNextCut() != "" || len(p.target) != len(c.assignment.Shards) {
 		return
 	}
-	for i, o := range c.asg.Shards {
+	for i, o := range c.assignment.Shards {
 		if p.target[i] == o.Member {
 			continue
 		}
 		m := &shardMove{number: p.moves + 1, shards: []int{i}, from: o.Member, to: p.target[i]}
-		together := c.leaving[m.from] && slices.ContainsFunc(c.asg.Shards, func(o tidemill.Owner) bool { return o.Member == m.to })
+		together := c.leaving[m.from] && slices.ContainsFunc(c.assignment.Shards, func(o tidemill.Owner) bool { return o.Member == m.to })
 		for k := i + 1; together && k < len(p.target) && len(m.shards) < mostTogether; k++ {
-			if c.asg.Shards[k].Member == m.from && p.target[k] == m.to {
+			if c.assignment.Shards[k].Member == m.from && p.target[k] == m.to {
 				m.shards = append(m.shards, k)
 			}
 		}
@@ -183,7 +183,7 @@ func (c *Core) handleShardMoveProgress(ev *Event) {
 		c.plan.move = nil
 		c.plan.inARow++
 		for _, shard := range m.shards {
-			c.asg.Shards[shard] = tidemill.Owner{Member: m.to, Epoch: c.asg.Seq + 1}
+			c.assignment.Shards[shard] = tidemill.Owner{Member: m.to, Epoch: c.assignment.Seq + 1}
 		}
 		c.writeAssignment()
 	default: // the move failed, or a member was lost meanwhile, so the shards stay with their owner
@@ -194,7 +194,7 @@ func (c *Core) handleShardMoveProgress(ev *Event) {
 // addPlannedPartitions adds the planned partitions to the job, starting at the next round. For a partition that a bounded job already
 // reads, it may raise the end. It reports whether the assignment changed.
 func (c *Core) addPlannedPartitions() bool {
-	a := &c.asg
+	a := &c.assignment
 	raised := false
 	n, was := c.partitionCount(), c.partitionCount()
 	for _, o := range c.plan.grow {
@@ -206,7 +206,7 @@ func (c *Core) addPlannedPartitions() bool {
 		}
 		o.Round = 0
 		if c.cfg.Staleness == 0 {
-			o.Round = c.round
+			o.Round = c.nextRound
 		}
 		for len(a.Origins) < n {
 			a.Origins = append(a.Origins, tidemill.Origin{})
@@ -229,7 +229,7 @@ func (c *Core) addPlannedPartitions() bool {
 func (c *Core) partitionSources() []tidemill.Origin {
 	all := make([]tidemill.Origin, c.partitionCount())
 	for p := range all {
-		all[p] = c.asg.Origin(p)
+		all[p] = c.assignment.Origin(p)
 	}
 	return all
 }

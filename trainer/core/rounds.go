@@ -12,10 +12,10 @@ import (
 
 // regrant sends the new owner of a partition or lane the granted batches that its former owner did not finish.
 func (c *Core) regrant(partition int, next int64) {
-	p := &c.parts[partition]
+	p := &c.workUnits[partition]
 	c.emit(Effect{Kind: Grant, Member: p.owner.Member, Partition: partition, Next: p.next})
-	spans := c.log.tail
-	for _, run := range c.tail {
+	spans := c.mergedLog.tail
+	for _, run := range c.unfinishedRuns {
 		var span order.Span
 		if c.runIncludesLanes(&run) {
 			span, spans = spans[0], spans[1:]
@@ -49,13 +49,13 @@ func dropFirstBatches(run tidemill.Run, k int64) tidemill.Run {
 
 // grantWorkAndCutIfDue grants as much work as the limits allow, and takes a cut when one is due.
 func (c *Core) grantWorkAndCutIfDue() {
-	if c.writing {
+	if c.writingAssignment {
 		return
 	}
 	c.dropFinishedRuns()
 	c.updateLaneOffers()
 	c.updateBacklog()
-	if c.bar != nil && len(c.bar.marked) < len(c.psIDs) || c.deltas.holds {
+	if c.snapshot != nil && len(c.snapshot.marked) < len(c.shardServers) || c.deltas.holds {
 		return // wait until all servers have reached the cut
 	}
 	turn := c.plan.inARow >= mostInARow // let training continue for a while before further shards move
@@ -63,7 +63,7 @@ func (c *Core) grantWorkAndCutIfDue() {
 		return
 	}
 	if c.isSnapshotCutDue() {
-		if c.bar == nil {
+		if c.snapshot == nil {
 			c.takeCut()
 		}
 		return
@@ -87,7 +87,7 @@ func (c *Core) grantWorkAndCutIfDue() {
 	if still {
 		return
 	}
-	if c.bar == nil && c.isSnapshotCutDue() {
+	if c.snapshot == nil && c.isSnapshotCutDue() {
 		c.takeCut()
 	}
 }
@@ -97,16 +97,16 @@ func (c *Core) hasGrantedAllRows() bool {
 	if c.cfg.End == nil {
 		return false
 	}
-	if c.laneCount() > 0 && c.log.queue.Rank() < c.log.end {
+	if c.laneCount() > 0 && c.mergedLog.queue.Rank() < c.mergedLog.end {
 		return false
 	}
-	for i := c.laneCount(); i < len(c.parts); i++ {
+	for i := c.laneCount(); i < len(c.workUnits); i++ {
 		p := c.partitionOfWorkUnit(i)
-		end := c.asg.Origin(p).End
+		end := c.assignment.Origin(p).End
 		if p < len(c.cfg.End) {
 			end = c.cfg.End[p]
 		}
-		if c.parts[i].next < end {
+		if c.workUnits[i].next < end {
 			return false
 		}
 	}
@@ -116,8 +116,8 @@ func (c *Core) hasGrantedAllRows() bool {
 // finalStateAtNextCut returns the terminal state that the next cut leads to, if any.
 func (c *Core) finalStateAtNextCut() string {
 	switch {
-	case c.ending != "" && c.hasReachedFinishPoint():
-		return c.ending
+	case c.endState != "" && c.hasReachedFinishPoint():
+		return c.endState
 	case c.hasGrantedAllRows():
 		return tidemill.JobFinished
 	}
@@ -127,11 +127,11 @@ func (c *Core) finalStateAtNextCut() string {
 // hasReachedFinishPoint reports whether a job that was told to finish has granted all rows up to the position it had at that time.
 // After a rewind, these rows must first be granted again. A paused job grants no more, so the result is true for it.
 func (c *Core) hasReachedFinishPoint() bool {
-	if c.laneCount() > 0 && c.log.queue.Rank() < c.until[:min(len(c.until), c.laneCount())].Rows() {
+	if c.laneCount() > 0 && c.mergedLog.queue.Rank() < c.endCut[:min(len(c.endCut), c.laneCount())].Rows() {
 		return c.paused
 	}
-	for p, next := range c.until {
-		if p >= c.laneCount() && p < len(c.parts) && c.parts[p].next < next {
+	for p, next := range c.endCut {
+		if p >= c.laneCount() && p < len(c.workUnits) && c.workUnits[p].next < next {
 			return c.paused
 		}
 	}
@@ -140,28 +140,28 @@ func (c *Core) hasReachedFinishPoint() bool {
 
 func (c *Core) isSnapshotCutDue() bool {
 	switch {
-	case c.ending != "" && c.hasReachedFinishPoint():
+	case c.endState != "" && c.hasReachedFinishPoint():
 		return true
 	case c.hasGrantedAllRows():
-		return !c.paused || c.rows > 0
-	case c.rows == 0:
-		return c.renew && c.wanted
+		return !c.paused || c.rowsSinceCut > 0
+	case c.rowsSinceCut == 0:
+		return c.writeWhole && c.cutRequested
 	}
-	return c.wanted || c.rowsUntilNextCut() <= 0
+	return c.cutRequested || c.rowsUntilNextCut() <= 0
 }
 
 // rowsUntilNextCut returns how many rows may be granted before the next scheduled cut.
 func (c *Core) rowsUntilNextCut() int64 {
 	left := int64(1) << 40
 	if c.cfg.Every > 0 {
-		left = c.cfg.Every - c.rows
+		left = c.cfg.Every - c.rowsSinceCut
 	}
 	at := c.grantedOffsetSum()
 	if rows, planned := c.rowsUntilBacklogCut(at); planned {
 		left = min(left, rows)
 	}
 	for _, proof := range c.cfg.Proofs {
-		if at-c.rows < proof { // the last cut was before this position
+		if at-c.rowsSinceCut < proof { // the last cut was before this position
 			left = min(left, proof-at)
 			break
 		}
@@ -170,70 +170,70 @@ func (c *Core) rowsUntilNextCut() int64 {
 }
 
 func (c *Core) takeCut() {
-	cut := make(tidemill.Cut, len(c.parts))
-	for p := range c.parts {
-		if !c.parts[p].joined {
+	cut := make(tidemill.Cut, len(c.workUnits))
+	for p := range c.workUnits {
+		if !c.workUnits[p].joined {
 			return // the owner has not joined, so the granted batches may not have reached any worker
 		}
-		cut[p] = c.parts[p].next
+		cut[p] = c.workUnits[p].next
 	}
-	c.bar = &pendingSnapshot{
-		number: c.number, cut: cut, offsets: c.grantedOffsets(), order: c.takeRowOrderSinceCut(), round: c.round - 1, sched: c.sched,
+	c.snapshot = &pendingSnapshot{
+		number: c.nextChainNumber, cut: cut, offsets: c.grantedOffsets(), rowOrder: c.takeRowOrderSinceCut(), round: c.nextRound - 1, schedule: c.runsSinceCut,
 		marked: map[string]bool{}, written: map[string]bool{},
 	}
-	c.sched, c.rows, c.wanted = nil, 0, false
-	c.deltas.setBaseSnapshot(c.bar.number, cut, c.bar.offsets)
-	base := c.base
-	if c.renew {
-		base, c.renew, c.whole = 0, false, c.bar.number
+	c.runsSinceCut, c.rowsSinceCut, c.cutRequested = nil, 0, false
+	c.deltas.setBaseSnapshot(c.snapshot.number, cut, c.snapshot.offsets)
+	base := c.lastCommitted
+	if c.writeWhole {
+		base, c.writeWhole, c.lastWrittenWhole = 0, false, c.snapshot.number
 	}
-	c.emit(Effect{Kind: TakeSnapshot, Number: c.bar.number, Base: base, Round: c.bar.round, Cut: cut.Clone(), PS: c.psIDs})
+	c.emit(Effect{Kind: TakeSnapshot, Number: c.snapshot.number, Base: base, Round: c.snapshot.round, Cut: cut.Clone(), PS: c.shardServers})
 }
 
 // handleDamagedSnapshot handles the report of a damaged snapshot. Later incremental snapshots depend on it, so the next one is
 // written whole, without waiting for new rows. If that whole snapshot is damaged too, its successor does wait for rows,
 // so that a failing disk is not written to continuously.
 func (c *Core) handleDamagedSnapshot(number int64) {
-	if number >= c.whole {
-		c.renew, c.wanted = true, c.wanted || number > c.whole
+	if number >= c.lastWrittenWhole {
+		c.writeWhole, c.cutRequested = true, c.cutRequested || number > c.lastWrittenWhole
 	}
 }
 
 func (c *Core) handleSnapshotPartWritten(ev *Event) {
-	b := c.bar
+	b := c.snapshot
 	if b == nil || b.number != ev.Number {
 		return
 	}
 	b.marked[ev.Member], b.written[ev.Member] = true, true
-	if len(b.written) == len(c.psIDs) && !b.commits {
-		b.commits = true
-		c.emit(Effect{Kind: Commit, Number: b.number, Cut: b.cut, Offsets: b.offsets, Order: b.order, Round: b.round, Schedule: b.sched})
+	if len(b.written) == len(c.shardServers) && !b.committing {
+		b.committing = true
+		c.emit(Effect{Kind: Commit, Number: b.number, Cut: b.cut, Offsets: b.offsets, Order: b.rowOrder, Round: b.round, Schedule: b.schedule})
 	}
 }
 
 func (c *Core) handleSnapshotCommitted(ev *Event) {
-	b := c.bar
+	b := c.snapshot
 	if b == nil || b.number != ev.Number {
 		return
 	}
-	c.bar = nil
-	c.base = b.number
-	c.number++
+	c.snapshot = nil
+	c.lastCommitted = b.number
+	c.nextChainNumber++
 	// A bounded job with too many bad rows does not finish, so that they can be fixed and replayed first. A paused job
 	// does not finish by itself either: an operator must resume or finish it.
-	if spent := c.pauseIfTooManyBadRows(ev); !spent && c.finalStateAtNextCut() != "" && (!c.paused || c.ending != "") && slices.Equal(b.cut, c.grantedCut()) {
-		c.asg.State = c.finalStateAtNextCut()
-		if c.ending == "" && ev.NoExamples != "" {
-			c.asg.State, c.asg.Reason = tidemill.JobFailed, ev.NoExamples
+	if spent := c.pauseIfTooManyBadRows(ev); !spent && c.finalStateAtNextCut() != "" && (!c.paused || c.endState != "") && slices.Equal(b.cut, c.grantedCut()) {
+		c.assignment.State = c.finalStateAtNextCut()
+		if c.endState == "" && ev.NoExamples != "" {
+			c.assignment.State, c.assignment.Reason = tidemill.JobFailed, ev.NoExamples
 		}
 		c.writeAssignment()
 	}
 }
 
 func (c *Core) grantedCut() tidemill.Cut {
-	cut := make(tidemill.Cut, len(c.parts))
-	for p := range c.parts {
-		cut[p] = c.parts[p].next
+	cut := make(tidemill.Cut, len(c.workUnits))
+	for p := range c.workUnits {
+		cut[p] = c.workUnits[p].next
 	}
 	return cut
 }
@@ -250,14 +250,14 @@ func (c *Core) grantRounds() {
 // because that later round would then never come.
 func (c *Core) grantNextRun(early bool) bool {
 	var run tidemill.Run
-	run.Round = c.round
+	run.Round = c.nextRound
 	run.Count = 1 << 40
 	var perRound int64
 	c.updateLaneOffers()
-	for p := range c.parts {
-		q := &c.parts[p]
-		if first := c.firstRoundOfWorkUnit(p); first > c.round && !early {
-			run.Count = min(run.Count, first-c.round)
+	for p := range c.workUnits {
+		q := &c.workUnits[p]
+		if first := c.firstRoundOfWorkUnit(p); first > c.nextRound && !early {
+			run.Count = min(run.Count, first-c.nextRound)
 			continue
 		}
 		if !q.joined {
@@ -288,8 +288,8 @@ func (c *Core) grantNextRun(early bool) bool {
 	for _, p := range run.Parts {
 		c.takeOfferedBatches(p.Partition, run.Count)
 	}
-	c.round += run.Count
-	c.rows += perRound * run.Count
+	c.nextRound += run.Count
+	c.rowsSinceCut += perRound * run.Count
 	c.grantRun(run)
 	return true
 }
@@ -299,7 +299,7 @@ func (c *Core) firstRoundOfWorkUnit(part int) int64 {
 	if part < c.laneCount() {
 		return 0
 	}
-	return c.asg.Origin(c.partitionOfWorkUnit(part)).Round
+	return c.assignment.Origin(c.partitionOfWorkUnit(part)).Round
 }
 
 // whileMoving is the maximum number of outstanding batches per partition while a shard moves. The move can finish only
@@ -327,32 +327,32 @@ func (c *Core) grantPartitionsAsync() {
 	for progress := true; progress; {
 		progress = false
 		slowest := int64(1) << 62
-		for p := c.laneCount(); p < len(c.parts); p++ {
-			q := &c.parts[p]
-			if q.joined && (len(q.offers) > 0 || q.issued > q.done) {
-				slowest = min(slowest, q.done)
+		for p := c.laneCount(); p < len(c.workUnits); p++ {
+			q := &c.workUnits[p]
+			if q.joined && (len(q.offers) > 0 || q.grantedBatches > q.ackedBatches) {
+				slowest = min(slowest, q.ackedBatches)
 			}
 		}
-		for p := c.laneCount(); p < len(c.parts); p++ {
-			q := &c.parts[p]
+		for p := c.laneCount(); p < len(c.workUnits); p++ {
+			q := &c.workUnits[p]
 			if !q.joined || len(q.offers) == 0 {
 				continue
 			}
-			if q.issued == q.done && q.done < slowest {
-				q.issued, q.done = slowest, slowest
+			if q.grantedBatches == q.ackedBatches && q.ackedBatches < slowest {
+				q.grantedBatches, q.ackedBatches = slowest, slowest
 			}
 			o := q.offers[0]
 			n := min(o.Count, c.grantableRowCount(q)/o.Step)
 			if c.cfg.Staleness > 0 {
-				n = min(n, slowest+int64(c.cfg.Staleness)+1-q.issued)
+				n = min(n, slowest+int64(c.cfg.Staleness)+1-q.grantedBatches)
 			}
 			n = min(n, (left+o.Step-1)/o.Step)
 			if n <= 0 {
 				continue
 			}
 			c.takeOfferedBatches(p, n)
-			q.issued += n
-			c.rows += n * o.Step
+			q.grantedBatches += n
+			c.rowsSinceCut += n * o.Step
 			left -= n * o.Step
 			c.grantRun(tidemill.Run{Count: n, Parts: []tidemill.PartRun{{Partition: p, First: o.First, Step: o.Step}}})
 			progress = true
@@ -362,7 +362,7 @@ func (c *Core) grantPartitionsAsync() {
 
 // takeOfferedBatches moves n batches of a partition from offered to granted.
 func (c *Core) takeOfferedBatches(partition int, n int64) {
-	q := &c.parts[partition]
+	q := &c.workUnits[partition]
 	o := &q.offers[0]
 	o.First += n * o.Step
 	o.Count -= n
@@ -374,9 +374,9 @@ func (c *Core) takeOfferedBatches(partition int, n int64) {
 
 func (c *Core) grantRun(run tidemill.Run) {
 	c.plan.inARow = 0
-	c.tail = append(c.tail, run)
+	c.unfinishedRuns = append(c.unfinishedRuns, run)
 	if c.cfg.Staleness == 0 { // only at staleness 0 are there rounds that can be replayed
-		c.sched = c.sched.Append(dropFirstBatches(run, 0))
+		c.runsSinceCut = c.runsSinceCut.Append(dropFirstBatches(run, 0))
 	}
 	span := c.dequeueMergedRows(&run)
 	for _, p := range run.Parts {
@@ -386,11 +386,11 @@ func (c *Core) grantRun(run tidemill.Run) {
 
 // dropFinishedRuns drops the runs whose batches have all reached every parameter server, and counts the finished batches.
 func (c *Core) dropFinishedRuns() {
-	keep, spans := c.tail[:0], 0
-	for _, run := range c.tail {
+	keep, spans := c.unfinishedRuns[:0], 0
+	for _, run := range c.unfinishedRuns {
 		open := spans > 0 && c.runIncludesLanes(&run) // grants from the merged log are dropped in order, so keep this one if an earlier one is unfinished
 		for _, p := range run.Parts {
-			if c.parts[p.Partition].acked < p.First+run.Count*p.Step {
+			if c.workUnits[p.Partition].acked < p.First+run.Count*p.Step {
 				open = true
 			}
 		}
@@ -402,20 +402,20 @@ func (c *Core) dropFinishedRuns() {
 			spans++
 		}
 	}
-	c.log.tail = slices.Delete(c.log.tail, 0, len(c.log.tail)-spans)
-	clear(c.tail[len(keep):])
-	c.tail = keep
+	c.mergedLog.tail = slices.Delete(c.mergedLog.tail, 0, len(c.mergedLog.tail)-spans)
+	clear(c.unfinishedRuns[len(keep):])
+	c.unfinishedRuns = keep
 	if c.cfg.Staleness == 0 {
 		return
 	}
-	for p := c.laneCount(); p < len(c.parts); p++ {
-		q := &c.parts[p]
+	for p := c.laneCount(); p < len(c.workUnits); p++ {
+		q := &c.workUnits[p]
 		out := int64(0)
-		for _, run := range c.tail {
+		for _, run := range c.unfinishedRuns {
 			if r, ok := run.Part(p); ok {
 				out += run.Count - max(0, (q.acked-r.First)/r.Step)
 			}
 		}
-		q.done = q.issued - out
+		q.ackedBatches = q.grantedBatches - out
 	}
 }

@@ -7,11 +7,11 @@ func (c *Core) Rested() bool {
 	if !c.resting {
 		return false
 	}
-	if c.phase != phaseRunning || c.bar == nil && !c.writing && c.rows == 0 {
+	if c.phase != phaseRunning || c.snapshot == nil && !c.writingAssignment && c.rowsSinceCut == 0 {
 		return true
 	}
-	for p := range c.parts {
-		if !c.isWorkerAlive(c.parts[p].owner.Member) {
+	for p := range c.workUnits {
+		if !c.isWorkerAlive(c.workUnits[p].owner.Member) {
 			return true
 		}
 	}

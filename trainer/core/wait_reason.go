@@ -19,33 +19,33 @@ func (c *Core) Awaits() Wait {
 	case c.phase == phaseIdle || c.phase == phaseOver:
 		return Wait{}
 	case c.phase == phaseFencing:
-		return Wait{"the object store, to begin a generation", int64(c.asg.Generation)}
-	case c.writing:
-		return Wait{"the stream, to store the job's record", int64(c.asg.Generation)}
+		return Wait{"the object store, to begin a generation", int64(c.assignment.Generation)}
+	case c.writingAssignment:
+		return Wait{"the stream, to store the job's record", int64(c.assignment.Generation)}
 	case c.phase != phaseRunning:
 		return Wait{}
 	}
 	if who := c.describeOwners(func(p *workUnit) bool { return !p.joined }); who != "" {
-		return Wait{fmt.Sprintf("%s to take up partitions, which requires access to the topic and the shards to be restored on %s", who, formatMemberList("ps", c.psIDs)), int64(c.asg.Generation)}
+		return Wait{fmt.Sprintf("%s to take up partitions, which requires access to the topic and the shards to be restored on %s", who, formatMemberList("ps", c.shardServers)), int64(c.assignment.Generation)}
 	}
-	b := c.bar
+	b := c.snapshot
 	switch {
-	case b != nil && b.commits:
+	case b != nil && b.committing:
 		return Wait{fmt.Sprintf("the object store, to commit snapshot %d", b.number), 0}
-	case b != nil && len(b.marked) == len(c.psIDs):
+	case b != nil && len(b.marked) == len(c.shardServers):
 		return Wait{fmt.Sprintf("%s to write snapshot %d to the object store", c.describePendingServers(b.written), b.number), 0}
 	}
 	var acked int64
-	for p := range c.parts {
-		acked += c.parts[p].acked
+	for p := range c.workUnits {
+		acked += c.workUnits[p].acked
 	}
 	if who := c.describeOwners(func(p *workUnit) bool { return p.acked < p.next }); who != "" {
-		return Wait{fmt.Sprintf("%s and %s to train the batches that were granted", who, formatMemberList("ps", c.psIDs)), acked}
+		return Wait{fmt.Sprintf("%s and %s to train the batches that were granted", who, formatMemberList("ps", c.shardServers)), acked}
 	}
 	if b != nil {
 		return Wait{fmt.Sprintf("%s to begin snapshot %d", c.describePendingServers(b.marked), b.number), 0}
 	}
-	if c.laneCount() > 0 && len(c.parts) > 0 && !c.parts[0].atEnd && !c.paused {
+	if c.laneCount() > 0 && len(c.workUnits) > 0 && !c.workUnits[0].atEnd && !c.paused {
 		return Wait{"the stream, to read the topic and order its rows", acked}
 	}
 	if who := c.describeOwners(func(p *workUnit) bool { return len(p.offers) == 0 && !p.atEnd }); who != "" && !c.paused {
@@ -57,8 +57,8 @@ func (c *Core) Awaits() Wait {
 // describeOwners names the owners of the matching partitions, or returns "" if none matches.
 func (c *Core) describeOwners(match func(*workUnit) bool) string {
 	var names []string
-	for p := range c.parts {
-		if q := &c.parts[p]; q.owner.Member != "" && match(q) {
+	for p := range c.workUnits {
+		if q := &c.workUnits[p]; q.owner.Member != "" && match(q) {
 			names = append(names, q.owner.Member)
 		}
 	}
@@ -68,7 +68,7 @@ func (c *Core) describeOwners(match func(*workUnit) bool) string {
 
 // describePendingServers names the job's parameter servers that are not done.
 func (c *Core) describePendingServers(done map[string]bool) string {
-	return formatMemberList("ps", slices.DeleteFunc(slices.Clone(c.psIDs), func(id string) bool { return done[id] }))
+	return formatMemberList("ps", slices.DeleteFunc(slices.Clone(c.shardServers), func(id string) bool { return done[id] }))
 }
 
 // formatMemberList lists the first few members of a role, for a message.

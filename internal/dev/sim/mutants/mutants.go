@@ -47,8 +47,8 @@ var mutants = []mutant{
 		{"ps/core/core.go", `	case ev.Routes < c.routes:`, `	case false && ev.ID > 1:`},
 		{"ps/core/core.go", `	case ev.Routes > c.routes:`, `	case false && ev.ID > 2:`}}, nil, false},
 	{"manifest before blobs", []sourceEdit{{"trainer/core/core.go",
-		`			c.bar.marked[ev.Member] = true
-`, `			c.bar.marked[ev.Member] = true
+		`			c.snapshot.marked[ev.Member] = true
+`, `			c.snapshot.marked[ev.Member] = true
 			c.handleSnapshotPartWritten(ev)
 `}}, nil, false},
 	{"version before blobs", []sourceEdit{{"internal/store/snapshot/version_write.go",
@@ -85,7 +85,7 @@ var mutants = []mutant{
 		return nil
 	}
 	return c.Append(ctx, m.Number, data)`},
-		{"trainer/core/core.go", `	c.number, c.base = ev.Number, r.Snapshot`, `	c.number, c.base = ev.Number-1, r.Snapshot`}},
+		{"trainer/core/rewind.go", `	c.nextChainNumber, c.lastCommitted = ev.Number, r.Snapshot`, `	c.nextChainNumber, c.lastCommitted = ev.Number-1, r.Snapshot`}},
 		[]string{"-n", "400"}, false},
 	{"floor advanced too early", []sourceEdit{{"ps/core/core.go",
 		`	m.next = e.rng.Next
@@ -99,7 +99,7 @@ var mutants = []mutant{
 	{"GC by age alone", []sourceEdit{{"internal/store/snapshot/deletion_plan.go",
 		`		if ok && number <= last && !needed[name] {`, `		if ok && number < last-2 {`}}, nil, false},
 	{"commit without all parts", []sourceEdit{{"trainer/core/rounds.go",
-		`len(b.written) == len(c.psIDs) && !b.commits`, `len(b.written) > 0 && !b.commits`}}, nil, false},
+		`len(b.written) == len(c.shardServers) && !b.committing`, `len(b.written) > 0 && !b.committing`}}, nil, false},
 	{"serving an unpublished version", []sourceEdit{{"serving/choose_served_version.go",
 		`	return rec.Version, true`, `	return rec.Version + 1, true`}}, nil, false},
 	{"duplicate push applied twice", []sourceEdit{{"ps/core/core.go",
@@ -119,17 +119,17 @@ var mutants = []mutant{
 		`c.asked.wait == 0 && c.pushes.wait == 0:`, `c.asked.wait == 0:`}}, nil, false},
 	{"round applied in order of arrival", []sourceEdit{{"ps/core/core.go",
 		`	c.gathered = slices.Insert(c.gathered, at, e)`, `	c.gathered = append(c.gathered, e)`}}, nil, false},
-	{"rewind keeps the schedule", []sourceEdit{{"trainer/core/core.go",
-		`	c.bar, c.tail, c.sched, c.rows, c.wanted = nil, nil, nil, 0, false`, `	c.bar, c.tail, c.rows, c.wanted = nil, nil, 0, false`}}, nil, false},
-	{"rewind within the generation", []sourceEdit{{"trainer/core/core.go",
-		`	c.asg.Generation = max(c.asg.Generation, r.Generation) + 1`, `	c.asg.Generation = max(c.asg.Generation, r.Generation, 1)`}}, nil, false},
+	{"rewind keeps the schedule", []sourceEdit{{"trainer/core/rewind.go",
+		`	c.snapshot, c.unfinishedRuns, c.runsSinceCut, c.rowsSinceCut, c.cutRequested = nil, nil, nil, 0, false`, `	c.snapshot, c.unfinishedRuns, c.rowsSinceCut, c.cutRequested = nil, nil, 0, false`}}, nil, false},
+	{"rewind within the generation", []sourceEdit{{"trainer/core/rewind.go",
+		`	c.assignment.Generation = max(c.assignment.Generation, r.Generation) + 1`, `	c.assignment.Generation = max(c.assignment.Generation, r.Generation, 1)`}}, nil, false},
 	{"capture before the cut", []sourceEdit{{"ps/core/core.go",
 		`		if p >= len(c.ledger) || c.ledger[p].next < next {
 			return false, nil
 		}`, `		if p >= len(c.ledger) {
 			return false, nil
 		}`}}, nil, false},
-	{"partition moves within its epoch", []sourceEdit{{"trainer/core/core.go",
+	{"partition moves within its epoch", []sourceEdit{{"trainer/core/assignment.go",
 		`			*o = tidemill.Owner{Member: m, Epoch: seq}
 			changed = true`, `			*o = tidemill.Owner{Member: m, Epoch: max(1, o.Epoch)}
 			changed = true`}}, nil, false},
@@ -165,7 +165,7 @@ var mutants = []mutant{
 	{"optimizer step per push", []sourceEdit{{"ps/core/core.go",
 		`c.ledger[e.partition].floor, i+1 < len(c.gathered))`, `c.ledger[e.partition].floor, i < 0)`}}, []string{"-staleness", "0"}, false},
 	{"sequencer restarts at the generation's cut", []sourceEdit{{"trainer/core/lanes.go",
-		`	c.startSequencer(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))`, `	c.startSequencer(c.log.queue.Rank(), all)`}}, nil, false},
+		`	c.startSequencer(c.mergedLog.queue.Rank(), slices.Concat(at, all[len(at):]))`, `	c.startSequencer(c.mergedLog.queue.Rank(), all)`}}, nil, false},
 	{"results of a former sequencer", []sourceEdit{{"trainer/core/lanes.go",
 		`ev.Number == m.sequencer {`, `ev.Number <= m.sequencer {`}}, nil, false},
 	{"regrant with the first run's span", []sourceEdit{{"trainer/core/rounds.go",
@@ -176,7 +176,7 @@ var mutants = []mutant{
 		}
 `, ``}}, nil, false},
 	{"short rounds in a backlog", []sourceEdit{{"trainer/core/lanes.go",
-		`last || q.Rank() < c.log.due)`, `last || q.Rows() > 0)`}}, []string{"-staleness", "0"}, false},
+		`last || q.Rank() < c.mergedLog.due)`, `last || q.Rows() > 0)`}}, []string{"-staleness", "0"}, false},
 	{"pages stored in descending order of lanes", []sourceEdit{{"ps/core/core.go",
 		`		for i, e := range c.gathered {`, `		slices.Reverse(c.gathered)
 		for i, e := range c.gathered {`}}, nil, false},
@@ -185,9 +185,9 @@ var mutants = []mutant{
 	{"lanes one round too stale", []sourceEdit{{"trainer/core/lanes.go",
 		`int64(c.cfg.Staleness)+1-c.unfinishedRounds()`, `int64(c.cfg.Staleness)+2-c.unfinishedRounds()`}}, []string{"-staleness", "2"}, false},
 	{"lanes keep their epochs when the topic grows", []sourceEdit{{"trainer/core/lanes.go",
-		`		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1`, `		_ = lane`}}, nil, false},
+		`		c.assignment.Partitions[lane].Epoch = c.assignment.Seq + 1`, `		_ = lane`}}, nil, false},
 	{"second partition is not merged", []sourceEdit{{"trainer/core/planned_changes.go",
-		`order.InitialLaneOffsets(&c.asg) != nil {`, `len(order.InitialLaneOffsets(&c.asg)) < 0 {`}}, nil, false},
+		`order.InitialLaneOffsets(&c.assignment) != nil {`, `len(order.InitialLaneOffsets(&c.assignment)) < 0 {`}}, nil, false},
 	{"gate: publishes without evidence", []sourceEdit{
 		{"judge/gate/line.go", `tidemill.Published, why, l.evidence(Passed))`, `tidemill.Published, why, nil)`},
 		// A takeover replaces one check of the evidence, and would panic on an empty list.
