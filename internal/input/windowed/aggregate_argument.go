@@ -50,8 +50,12 @@ func compileArgument(n *expr.Node, path, text string, schema *arrow.Schema, rule
 	return p, nil
 }
 
-// argumentType returns the type of an aggregate's argument, or nil if the column is unknown or the expression is invalid.
+// argumentType returns the type of an aggregate's argument, or nil if the column is unknown or the expression is
+// invalid. schema is nil while a job file is checked without its topic.
 func argumentType(of, topic string, schema *arrow.Schema) arrow.DataType {
+	if schema == nil {
+		return nil
+	}
 	if n := ParseArgument(of, topic, schema); n != nil {
 		if p, err := expr.Compile(n, schema, tidemill.RulesNow); err == nil { // types do not depend on the edition
 			return p.Type.ArrowType()

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
 const (
@@ -181,6 +182,17 @@ func TestSeasonalProblems(t *testing.T) {
 		m.Name = "x"
 		if _, err := windowed.Compile(seriesJob(10*oneDay, m), schema, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
+		}
+	}
+}
+
+// A job file is parsed before its topic is known, so the checks of a seasonal window must not need a schema.
+func TestSeasonalWindowsWithoutSchema(t *testing.T) {
+	for _, measure := range []string{"lag: load", "lag: price", "first: price", "last: price * 2", "mean: load", "distinct: price", `count: "*"`, "recent: price, n: 3"} {
+		_, err := spec.Parse([]byte(`{model: m, stream: {topic: t}, label: {column: load, type: regression, delay: 1d}, time: {column: ts},
+  columns: [{name: x, `+measure+`, by: [meter], period: 7d, within: 14d}], features: [{column: x}]}`), "job.yaml")
+		if refused := strings.HasPrefix(measure, "recent"); (err != nil) != refused {
+			t.Errorf("%s: %v", measure, err)
 		}
 	}
 }
