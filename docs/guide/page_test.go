@@ -46,6 +46,7 @@ type step struct {
 type page struct {
 	steps []step
 	opens [][]string // the text blocks before the first command
+	yaml  []step     // the YAML blocks, and the code spans that look like YAML; fragments_test.go submits them
 }
 
 // pages returns the paths of all pages, relative to the root of the repository.
@@ -76,6 +77,8 @@ func read(t *testing.T, path string) string {
 var (
 	directive = regexp.MustCompile(`^<!-- test: (\w+) (.+) -->$`)
 	command   = regexp.MustCompile(`(?m)(^|\|)\s*(\$ )?((\./)?tidemill|curl|go run|go build|CREATE MODEL|INSERT INTO) `)
+	codeSpan  = regexp.MustCompile("`([^`]+)`")
+	yamlStart = regexp.MustCompile(`^(- )?(\{|[\w.\[\]]+: )`)
 	comments  = regexp.MustCompile(`(?m)^--.*\n`)
 	number    = regexp.MustCompile(`\d+(,\d{3})*(\.\d+)?(e[-+]\d+)?`)
 	token     = regexp.MustCompile(`~?` + number.String() + `…?|\pL+|\S`)
@@ -100,6 +103,11 @@ func parse(text string) (p page, mistakes []string) {
 			}
 		}
 		if !fence {
+			for _, m := range codeSpan.FindAllStringSubmatch(lines[i], -1) {
+				if yamlStart.MatchString(m[1]) {
+					p.yaml = append(p.yaml, step{kind: "yaml", text: m[1], line: at})
+				}
+			}
 			continue
 		}
 		s := step{kind: kind, line: at}
@@ -115,6 +123,9 @@ func parse(text string) (p page, mistakes []string) {
 			s.kind, s.name = verb, argument
 		}
 		verb = ""
+		if kind == "yaml" {
+			p.yaml = append(p.yaml, s)
+		}
 		switch {
 		case s.kind == "file":
 			p.steps = append(p.steps, s)
@@ -260,7 +271,7 @@ INSERT INTO a SELECT * FROM b
 cat a | ./tidemill produce a -
 ^
 `, "^", "```"))
-	if len(mistakes) != 2 || len(p.opens) != 1 || len(p.steps) != 3 {
+	if len(mistakes) != 2 || len(p.opens) != 1 || len(p.steps) != 3 || len(p.yaml) != 1 {
 		t.Fatalf("%+v, mistakes %q", p, mistakes)
 	}
 	if s := p.steps; len(commands(s[0].text)) != 2 || s[0].shows[0][0] != "took ~1.5 s" || s[1].name != "a.yaml" || s[2].skip != "needs Kafka" {
