@@ -30,7 +30,7 @@ func (r *liveMembers) canHoldParameters(ps, profile string) bool {
 	return r.supportsProfile(ps, profile) || strings.HasPrefix(profile, tidemill.OnGPUs) && slices.Contains(r.profiles[ps], tidemill.Holding)
 }
 
-// setEligibleMembers sets c.workers and c.ps to the live members that suit the job's profile.
+// setEligibleMembers sets c.workerSlots and c.eligibleServers to the live members that suit the job's profile.
 func (c *Core) setEligibleMembers() {
 	c.workerSlots = maps.Clone(c.members.workers)
 	if c.workerSlots == nil {
