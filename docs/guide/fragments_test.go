@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/jobs"
 )
 
 // This file completes each piece of YAML in the guide to a job file, and submits it. fragment_topics_test.go makes the
@@ -160,7 +159,7 @@ func TestJobFragments(t *testing.T) {
 					job = produceNamedColumns(&s, name, job)
 				}
 				t.Log("the job file is:\n" + job)
-				submit(&s, &jobs.Submission{YAML: []byte(job), File: "job.yaml", Files: files, UntilEnd: true}, refusals[fragment])
+				submit(&s, job, files, refusals[fragment])
 			})
 		}
 	}
@@ -174,8 +173,8 @@ func TestJobFragments(t *testing.T) {
 }
 
 // submit submits a job and waits for its end. If refusal is not empty, the job must be refused with that text.
-func submit(s *e2e.System, job *jobs.Submission, refusal string) {
-	accepted, err := s.Jobs().Accept(s.Ctx, job)
+func submit(s *e2e.System, job string, files map[string]string, refusal string) {
+	accepted, err := s.SubmitText(job, files)
 	switch {
 	case refusal != "":
 		if err == nil || !strings.Contains(err.Error(), refusal) {

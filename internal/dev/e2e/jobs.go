@@ -54,6 +54,12 @@ func (s *System) Submit(doc *spec.Document) {
 	}
 }
 
+// SubmitText submits the text of a job file, to end at the end of its topic. files has the checksums of uploaded model
+// files, by name.
+func (s *System) SubmitText(text string, files map[string]string) (jobs.SubmitStatus, error) {
+	return s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte(text), File: "job.yaml", Files: files, UntilEnd: true})
+}
+
 // SubmitWarmStart submits a job with a warm start. yes confirms the loss of state that cannot carry over.
 func (s *System) SubmitWarmStart(doc *spec.Document, from string, yes bool) (jobs.SubmitStatus, error) {
 	return s.Jobs().SubmitFrom(s.Ctx, doc, jobs.From{Name: from, Yes: yes})
