@@ -13,7 +13,7 @@ func (b *batchProcessor) markUndecodable(pieces []tidemill.Batch) {
 	from := len(b.bad)
 	for _, p := range pieces {
 		for _, r := range p.Bad {
-			b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: r.Offset, Cause: cmp.Or(r.Cause, tidemill.BadDecode), Reason: r.Reason})
+			b.bad = append(b.bad, snapshot.BadRow{Partition: b.loop.source, Offset: r.Offset, Cause: cmp.Or(r.Cause, tidemill.BadDecode), Reason: r.Reason})
 		}
 	}
 	b.reportBadRows(b.bad[from:])
@@ -27,7 +27,7 @@ func (b *batchProcessor) dropBadRows(bad []feature.BadRow) {
 	b.fillRowOffsets()
 	from := len(b.bad)
 	for _, r := range bad {
-		b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: b.rowOf[r.Row], Cause: r.Cause, Reason: r.Column + ": " + r.Reason})
+		b.bad = append(b.bad, snapshot.BadRow{Partition: b.loop.source, Offset: b.rowOf[r.Row], Cause: r.Cause, Reason: r.Column + ": " + r.Reason})
 	}
 	b.removeRows(bad)
 	b.reportBadRows(b.bad[from:])
@@ -63,7 +63,7 @@ func (b *batchProcessor) removeRows(rows []feature.BadRow) {
 
 // reportBadRows passes the number of skipped rows for each cause to Events.Bad.
 func (b *batchProcessor) reportBadRows(bad []snapshot.BadRow) {
-	f := b.o.w.cfg.Events.Bad
+	f := b.loop.w.cfg.Events.Bad
 	if f == nil || len(bad) == 0 {
 		return
 	}
@@ -73,7 +73,7 @@ func (b *batchProcessor) reportBadRows(bad []snapshot.BadRow) {
 	}
 	for _, cause := range tidemill.BadCauses() {
 		if n[cause] > 0 {
-			f(b.o.job, cause, n[cause])
+			f(b.loop.job, cause, n[cause])
 		}
 	}
 }

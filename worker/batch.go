@@ -27,7 +27,7 @@ import (
 // gradient buffers are therefore not overwritten until the next batch's parameters have been pulled. The ids are needed
 // for that pull, so they alternate between two sets of buffers.
 type batchProcessor struct {
-	o      *trainingLoop
+	loop   *trainingLoop
 	m      *model.Model
 	shards []int // index of the owning parameter server, by shard
 	home   int   // index of the parameter server that owns the home shard, which holds feature statistics and metrics
@@ -95,7 +95,7 @@ func newPreparedBatch(ps, tables, pages int) *preparedBatch {
 }
 
 func newBatchProcessor(o *trainingLoop, a *tidemill.Assignment) *batchProcessor {
-	b := &batchProcessor{o: o, m: o.m, state: o.m.Plan.NewState(), ws: o.m.Plan.NewWorkspace(), step: o.m.Engine.NewStepper(), early: newPrecomputePlan(o.m)}
+	b := &batchProcessor{loop: o, m: o.m, state: o.m.Plan.NewState(), ws: o.m.Plan.NewWorkspace(), step: o.m.Engine.NewStepper(), early: newPrecomputePlan(o.m)}
 	number := map[string]int{}
 	for i, id := range a.PSes() {
 		number[id] = i
@@ -135,7 +135,7 @@ func (b *batchProcessor) beginBatch(ctx context.Context, cur core.Batch) error {
 	b.cur = cur
 	b.preparedBatch.release()
 	b.preparedBatch, b.spare = b.spare, b.preparedBatch
-	if b.o.workerHasManyPartitions() {
+	if b.loop.workerHasManyPartitions() {
 		b.reuseBuffers(b.spare)
 	}
 	return b.prepareInputsBeforePull(ctx, cur.Range)
@@ -165,14 +165,14 @@ func (p *preparedBatch) release() {
 // prepareInputsBeforePull reads the rows of a batch and computes the inputs that do not depend on the pull.
 func (b *batchProcessor) prepareInputsBeforePull(ctx context.Context, rng tidemill.Range) (err error) {
 	b.preparedBatch.release()
-	b.from = b.o.in.rows
+	b.from = b.loop.reader.rows
 	if !b.from.isRangeBuffered(rng) {
-		b.o.setActivity(awaitsRows)
+		b.loop.setActivity(awaitsRows)
 	}
 	if b.parts, err = b.from.next(ctx, b.parts, rng); err != nil {
 		return err
 	}
-	b.o.setActivity(computes)
+	b.loop.setActivity(computes)
 	b.rng, b.bad, b.rowOf, b.sparse, b.guess, b.filled = rng, b.bad[:0], nil, false, false, false
 	b.arrived = b.parts[len(b.parts)-1].Appended
 	b.made = !slices.ContainsFunc(b.parts, func(p rowBlockSlice) bool { return p.plan != b.m.Plan })
@@ -214,7 +214,7 @@ func (b *batchProcessor) buildParameterIDs(pulled bool) error {
 	if !pulled && !b.idsNeedNoLearnedState() {
 		// The learned state seldom changes a batch's ids from one round to the next, so a guess usually saves a round
 		// trip.
-		if b.guess = b.o.remote && b.hasState; !b.guess {
+		if b.guess = b.loop.remote && b.hasState; !b.guess {
 			return nil
 		}
 	}
@@ -280,8 +280,8 @@ func (b *batchProcessor) computeGradient(ctx context.Context) error {
 		b.m.Plan.Start(b.in, b.state)
 		b.fillExampleRandomSeeds()
 		if b.deriver != nil {
-			b.derived.Partition = max(0, b.o.source)
-			b.deriver.Final(b.o.rankOfOffset(b.rng.Next-1)+1 == b.o.final)
+			b.derived.Partition = max(0, b.loop.source)
+			b.deriver.Final(b.loop.rankOfOffset(b.rng.Next-1)+1 == b.loop.final)
 		}
 		b.result = b.step.Step(b.derived, b.lookups, &b.params)
 		if err := b.step.Err(); err != nil {
@@ -314,8 +314,8 @@ func (b *batchProcessor) fallBackToCPU(err error) bool {
 	if !errors.Is(err, engine.ErrDevice) {
 		return false
 	}
-	if f := b.o.w.cfg.Events.Device; f != nil {
-		f(b.o.job, err)
+	if f := b.loop.w.cfg.Events.Device; f != nil {
+		f(b.loop.job, err)
 	}
 	m, compile := b.m.Spare()
 	if m == nil || compile != nil {

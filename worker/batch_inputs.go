@@ -133,7 +133,7 @@ func (b *batchProcessor) fillExampleRandomSeeds() {
 	}
 	// The key of a row from the merged log depends only on its position there. It equals the key that the row would
 	// have in a topic of one partition.
-	partition, shift := max(0, b.o.source), b.o.rankOfOffset(b.rng.First)-b.rng.First
+	partition, shift := max(0, b.loop.source), b.loop.rankOfOffset(b.rng.First)-b.rng.First
 	for i := range b.in.N {
 		off := b.rng.First + int64(i)
 		if b.rowOf != nil {

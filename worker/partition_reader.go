@@ -38,7 +38,7 @@ func (r *partitionReader) close() {
 
 // seekToResumeOffset positions the loop's reader at the offset from which the core resumes training.
 func (o *trainingLoop) seekToResumeOffset(ctx context.Context) error {
-	in, from := o.in, o.core.Next()
+	in, from := o.reader, o.core.Next()
 	if in.rows != nil {
 		if in.rows.at == from {
 			return nil // the reader is already at that offset

@@ -32,7 +32,7 @@ type serverRequestsAndReply struct {
 }
 
 func (b *batchProcessor) requestHeader() wire.Header {
-	return wire.Header{Job: b.o.job, Generation: b.o.generation, Partition: b.o.partition, Epoch: b.o.epoch, Round: b.cur.Round, Routes: b.o.routes}
+	return wire.Header{Job: b.loop.job, Generation: b.loop.generation, Partition: b.loop.partition, Epoch: b.loop.epoch, Round: b.cur.Round, Routes: b.loop.routes}
 }
 
 // splitByServer distributes the ids of table t among the per-server lists in its first argument, according to the
@@ -68,15 +68,15 @@ func (b *batchProcessor) pull(ctx context.Context, i int) error {
 	default:
 		p.pull.Known = b.deriver.Frozen()
 	}
-	if i < len(b.o.shared) && b.o.shared[i] != nil {
-		return b.o.shared[i].pull(ctx, b.o.ps[i], b.cur.Members, &p.pull, &p.reply)
+	if i < len(b.loop.shared) && b.loop.shared[i] != nil {
+		return b.loop.shared[i].pull(ctx, b.loop.ps[i], b.cur.Members, &p.pull, &p.reply)
 	}
 	if b.hot == nil || p.pull.Bare || p.pull.Apart {
-		return b.o.ps[i].Pull(ctx, &p.pull, &p.reply)
+		return b.loop.ps[i].Pull(ctx, &p.pull, &p.reply)
 	}
-	kept, err := b.hot.pull(ctx, b.o.ps[i], i, &b.cur, &p.pull, &p.reply)
-	if f := b.o.w.cfg.Events.Kept; f != nil && kept > 0 && err == nil {
-		f(b.o.job, kept)
+	kept, err := b.hot.pull(ctx, b.loop.ps[i], i, &b.cur, &p.pull, &p.reply)
+	if f := b.loop.w.cfg.Events.Kept; f != nil && kept > 0 && err == nil {
+		f(b.loop.job, kept)
 	}
 	return err
 }
@@ -85,12 +85,12 @@ func (b *batchProcessor) pull(ctx context.Context, i int) error {
 // changed, because this partition has not pushed yet. At another staleness the learned state may have changed, so an
 // engine that derives ids from that state keeps the copy that it used.
 func (b *batchProcessor) pullMoreInSameRound(ctx context.Context) error {
-	if b.o.remote { // release the slot so that other partitions can compute during the pull
+	if b.loop.remote { // release the slot so that other partitions can compute during the pull
 		<-b.slots
 		defer func() { b.slots <- struct{}{} }()
 	}
-	b.o.setActivity(awaitsServers)
-	defer b.o.setActivity(computes)
+	b.loop.setActivity(awaitsServers)
+	defer b.loop.setActivity(computes)
 	var others errgroup.Group
 	for i := 1; i < len(b.peers); i++ {
 		others.Go(func() error { return b.pullRetrying(ctx, i) })
@@ -238,8 +238,8 @@ func (b *batchProcessor) buildPushTag() error {
 	}
 	b.tag.Bad = append([]snapshot.BadRow(nil), b.bad...)
 	slices.SortFunc(b.tag.Bad, func(x, y snapshot.BadRow) int { return cmp.Compare(x.Offset, y.Offset) })
-	if b.o.log != nil {
-		b.o.in.lane.locateBadRows(b.tag.Bad)
+	if b.loop.log != nil {
+		b.loop.reader.lane.locateBadRows(b.tag.Bad)
 	}
 	b.peers[b.home].push.Tag = &b.tag
 	return nil
@@ -247,8 +247,8 @@ func (b *batchProcessor) buildPushTag() error {
 
 // push sends server i its part of the gradient. It may be called concurrently for different servers.
 func (b *batchProcessor) push(ctx context.Context, i int) error {
-	if i < len(b.o.shared) && b.o.shared[i] != nil {
-		return b.o.shared[i].push(ctx, b.o.ps[i], &b.peers[i].push)
+	if i < len(b.loop.shared) && b.loop.shared[i] != nil {
+		return b.loop.shared[i].push(ctx, b.loop.ps[i], &b.peers[i].push)
 	}
-	return b.o.ps[i].Push(ctx, &b.peers[i].push)
+	return b.loop.ps[i].Push(ctx, &b.peers[i].push)
 }

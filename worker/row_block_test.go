@@ -103,7 +103,7 @@ architecture: {kind: logistic}
 		}
 		o := &trainingLoop{w: New(Config{}), m: m}
 		partitions := rapid.SampledFrom([]int{1, 1, totalReadAhead}).Draw(t, "partitions")
-		o.in = &partitionReader{rows: newReadAhead(context.Background(), in, newPrecomputePlan(m), partitions, 4, 0, int64(n))}
+		o.reader = &partitionReader{rows: newReadAhead(context.Background(), in, newPrecomputePlan(m), partitions, 4, 0, int64(n))}
 		b := newBatchProcessor(o, &tidemill.Assignment{Shards: []tidemill.Owner{{Member: "a"}}})
 		for at := 0; at < n; {
 			k := min(n-at, rapid.IntRange(1, 25).Draw(t, "batch"))
@@ -153,7 +153,7 @@ architecture: {kind: logistic}
 		}
 		b.preparedBatch.release()
 		b.spare.release()
-		o.in.rows.close()
+		o.reader.rows.close()
 		all.Release()
 		mem.AssertSize(fatal{t}, 0)
 	})

@@ -15,7 +15,7 @@ import (
 // Inline trains a job in the caller's goroutine, as a backtest does. The caller takes the place of the stream and of the trainer: it
 // adds rows and decides on the size of each round. The job has one partition and one parameter server, and nothing is retried.
 type Inline struct {
-	o     *trainingLoop
+	loop  *trainingLoop
 	added int64 // offset after the last row that was added
 	cur   core.Batch
 }
@@ -23,15 +23,15 @@ type Inline struct {
 // NewInline returns a worker for the job of a, which begins at offset 0. m is the job's compiled spec.
 func NewInline(ctx context.Context, a *tidemill.Assignment, m *model.Model, server wire.PS) (*Inline, error) {
 	o := newTrainingLoop(New(Config{Member: a.Partitions[0].Member}), a, 0, m, nil, nil, nil)
-	o.ps, o.in = []wire.PS{server}, &partitionReader{rows: &readAhead{free: make(chan *rowBlock, 2)}}
+	o.ps, o.reader = []wire.PS{server}, &partitionReader{rows: &readAhead{free: make(chan *rowBlock, 2)}}
 	o.remote = false
 	err := o.callServer(ctx, &core.Effect{Kind: core.SendFence}).Err
-	return &Inline{o: o, cur: core.Batch{Members: []int{0}}}, err
+	return &Inline{loop: o, cur: core.Batch{Members: []int{0}}}, err
 }
 
 // Add appends rows to the partition. The caller still owns them.
 func (w *Inline) Add(rows arrow.RecordBatch) {
-	ahead, b := w.o.in.rows, w.o.batch
+	ahead, b := w.loop.reader.rows, w.loop.batch
 	var k *rowBlock
 	select {
 	case k = <-ahead.free:
@@ -51,7 +51,7 @@ func (w *Inline) Added() int64 { return w.added }
 // rows. Train returns each row's loss before the update, valid until the next call. Rows whose gradient is not finite
 // are omitted.
 func (w *Inline) Train(ctx context.Context, n int64, last bool) (losses []float32, err error) {
-	o, b := w.o, w.o.batch
+	o, b := w.loop, w.loop.batch
 	w.cur.Round++
 	w.cur.Range = tidemill.Range{First: w.cur.Range.Next, Next: w.cur.Range.Next + n}
 	o.final = -1
@@ -72,4 +72,4 @@ func (w *Inline) Train(ctx context.Context, n int64, last bool) (losses []float3
 }
 
 // Stepper returns the stepper that has computed the last round.
-func (w *Inline) Stepper() engine.Stepper { return w.o.batch.step }
+func (w *Inline) Stepper() engine.Stepper { return w.loop.batch.step }

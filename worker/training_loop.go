@@ -54,7 +54,7 @@ type trainingLoop struct {
 	link     atomic.Pointer[trainerLink]
 
 	survey     *topicInfoCache
-	in         *partitionReader // the partition's reader; nil until the loop has opened it
+	reader     *partitionReader // the partition's reader; nil until the loop has opened it
 	offers     []wire.Offer
 	upTo       int64 // offset after the last batch that was offered to the trainer
 	gotGrant   bool  // the trainer has sent this loop its first grant message
@@ -131,7 +131,7 @@ func (o *trainingLoop) rankOfOffset(offset int64) int64 {
 	if o.log == nil {
 		return offset
 	}
-	return o.in.lane.rankOfOffset(offset)
+	return o.reader.lane.rankOfOffset(offset)
 }
 
 // partitionEndOffset returns the offset at which the job stops reading a partition, or -1 if there is no end. It returns -1 for a
@@ -207,10 +207,10 @@ func (o *trainingLoop) connectServersAndTopic(ctx context.Context) error {
 			}
 			o.ps = append(o.ps, ps)
 		}
-		if o.in == nil && o.log != nil {
-			o.in = &partitionReader{}
+		if o.reader == nil && o.log != nil {
+			o.reader = &partitionReader{}
 		}
-		if o.in != nil {
+		if o.reader != nil {
 			return nil
 		}
 		topic, err := source.OpenJobTopic(ctx, o.w.cfg.Source, &o.m.Spec.Stream, o.origin.Topic)
@@ -227,7 +227,7 @@ func (o *trainingLoop) connectServersAndTopic(ctx context.Context) error {
 			topic.Close()
 			return err
 		}
-		o.in = &partitionReader{topic: topic}
+		o.reader = &partitionReader{topic: topic}
 		return nil
 	})
 }
@@ -297,8 +297,8 @@ func (o *trainingLoop) run(ctx context.Context) error {
 			err = o.runEffects(ctx)
 		case <-o.relinked:
 			o.reportProgress(true)
-		case p := <-o.in.rows.resultChannel():
-			o.in.rows.addResult(p)
+		case p := <-o.reader.rows.resultChannel():
+			o.reader.rows.addResult(p)
 		case <-timer.C:
 		}
 		if err != nil {
@@ -344,8 +344,8 @@ func (o *trainingLoop) recordGrant(g wire.Grant) (core.Event, bool) {
 		return core.Event{}, false
 	}
 	if o.log != nil {
-		if err := o.in.lane.addGrant(&g, o.core.Next()); err != nil {
-			o.in.rows.err = err // the next call of trainingLoop.offerReadableBatches returns this error
+		if err := o.reader.lane.addGrant(&g, o.core.Next()); err != nil {
+			o.reader.rows.err = err // the next call of trainingLoop.offerReadableBatches returns this error
 			return core.Event{}, false
 		}
 	}
@@ -359,7 +359,7 @@ func (o *trainingLoop) offerReadableBatches() (time.Duration, error) {
 	if !o.gotGrant {
 		return idle, nil
 	}
-	end, err := o.in.rows.logEndOffset()
+	end, err := o.reader.rows.logEndOffset()
 	if err != nil || o.log != nil { // a lane offers no batches, because the trainer has merged its rows and already knows them
 		return idle, err
 	}

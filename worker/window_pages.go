@@ -44,10 +44,10 @@ func (b *batchProcessor) needsWindows() bool { return b.m.Memory != nil && !b.ba
 // have an event time.
 func (b *batchProcessor) listNeededWindowPages() (err error) {
 	b.asked.WholeSums, b.asked.Earlier = b.wholeSums, nil
-	owner := b.o.partition
-	if b.o.log != nil {
+	owner := b.loop.partition
+	if b.loop.log != nil {
 		owner = 0
-		if b.asked.Earlier, err = b.o.in.lane.earlierRowsInRound(b.rng.First); err != nil {
+		if b.asked.Earlier, err = b.loop.reader.lane.earlierRowsInRound(b.rng.First); err != nil {
 			return err
 		}
 	}
@@ -114,7 +114,7 @@ func (b *batchProcessor) computeWindows() error {
 		}
 		b.pages[k] = pages
 	}
-	b.asked.Cores = b.o.w.cores
+	b.asked.Cores = b.loop.w.cores
 	rec, err := b.m.Memory.Answer(&b.asked, b.pages, b.rec)
 	if err != nil {
 		return err
@@ -174,13 +174,13 @@ const shareNumbers = 8192
 // precomputed.
 func (b *batchProcessor) fillWindowedNumericInputs() error {
 	all := b.early.late
-	parts := max(1, min(len(all), b.o.w.cores.N(), len(all)*b.in.N/shareNumbers))
+	parts := max(1, min(len(all), b.loop.w.cores.N(), len(all)*b.in.N/shareNumbers))
 	for len(b.others) < parts-1 {
 		b.others = append(b.others, b.m.Plan.NewWorkspace())
 	}
 	errs := make([]error, parts)
 	var next atomic.Int32
-	b.o.w.cores.Spread(parts, func(hand int) {
+	b.loop.w.cores.Spread(parts, func(hand int) {
 		w := b.ws
 		if hand > 0 {
 			w = b.others[hand-1]
@@ -193,18 +193,18 @@ func (b *batchProcessor) fillWindowedNumericInputs() error {
 }
 
 // hasWarmUpRows reports whether the batch has rows before the job's first offset.
-func (b *batchProcessor) hasWarmUpRows() bool { return b.o.rankOfOffset(b.rng.First) < b.o.first }
+func (b *batchProcessor) hasWarmUpRows() bool { return b.loop.rankOfOffset(b.rng.First) < b.loop.first }
 
 // dropWarmUpRows removes the rows before the job's first offset. They are read only to fill the windowed aggregates.
 func (b *batchProcessor) dropWarmUpRows() {
 	if !b.hasWarmUpRows() {
 		return
 	}
-	shift := b.o.rankOfOffset(b.rng.First) - b.rng.First
+	shift := b.loop.rankOfOffset(b.rng.First) - b.rng.First
 	b.fillRowOffsets()
 	var before []feature.BadRow
 	for i, off := range b.rowOf {
-		if off+shift < b.o.first {
+		if off+shift < b.loop.first {
 			before = append(before, feature.BadRow{Row: i})
 		}
 	}

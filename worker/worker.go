@@ -160,7 +160,7 @@ type runningLoop struct {
 func (r *runningLoop) stop() *partitionReader {
 	r.cancel()
 	<-r.done
-	return r.loop.in
+	return r.loop.reader
 }
 
 func (j *job) stop() {
@@ -265,7 +265,7 @@ func (j *job) applyAssignment(ctx context.Context, a tidemill.Assignment) bool {
 		lctx, cancel := context.WithCancel(ctx)
 		r := &runningLoop{owner: o, generation: a.Generation, routes: routes, cancel: cancel, done: make(chan struct{})}
 		r.loop = newTrainingLoop(j.w, &a, p, j.model, j.link, survey, j.log)
-		r.loop.in, r.loop.shared, r.loop.watch = kept[p], j.shared, &j.watch
+		r.loop.reader, r.loop.shared, r.loop.watch = kept[p], j.shared, &j.watch
 		delete(kept, p)
 		j.loops[p] = r
 		j.link.addTrainingLoop(r.loop)

@@ -1,5 +1,7 @@
 // Package lint enforces, as tests, the rules of this repository that neither the compiler nor a general linter checks:
 //   - allowed imports (imports_test.go)
+//   - the order of the groups under internal (groups_test.go)
+//   - few tests for a particular task (tasks_test.go)
 //   - banned calls, and statements hidden in an if, in Go code (code_test.go)
 //   - no comparisons of edition numbers (editions_test.go)
 //   - one way for tests and benchmarks to start a node (nodes_test.go)

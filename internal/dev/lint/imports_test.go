@@ -14,8 +14,8 @@ var roles = []string{"ps", "worker", "trainer", "jobs", "judge", "pipe", "servin
 // joiners lists the folders that may import the packages of several roles (worker, trainer and so on), because their
 // code connects those roles.
 var joiners = []string{
-	"cmd", "internal/cli", "bench", "internal/node", "internal/dev/sim", "internal/cli/demo", "internal/dev/e2e", "internal/dev/launch",
-	"internal/node/rebuild", "internal/node/backtest", "internal/model/modeltest",
+	"cmd", "internal/cli", "bench", "internal/node", "internal/dev/sim", "internal/dev/e2e", "internal/dev/launch",
+	"internal/model/modeltest", "internal/model/inline",
 }
 
 // roleOf returns the role that a folder belongs to, or "". The optimizers, the gate's rules and generated messages are

@@ -1,0 +1,27 @@
+package tasks
+
+import (
+	"testing"
+
+	"github.com/tidemill/tidemill/internal/quality/chart"
+	"github.com/tidemill/tidemill/internal/rules/task"
+)
+
+// A task's code matches its row of the table.
+func TestEveryTaskHasItsCode(t *testing.T) {
+	for _, row := range task.All() {
+		code := codes[row]
+		if code == nil {
+			t.Errorf("task %s has no code", row.Name)
+		}
+		_, infers := code.(FeatureInferrer)
+		_, reports := code.(StatusReporter)
+		_, draws := code.(chart.TaskHistory)
+		if !row.Has(task.Label) && (!infers || !reports || !draws) {
+			t.Errorf("task %s has no label, so it needs its own inference, status and charts", row.Name)
+		}
+		if row.Has(task.Gate) != (row.Baseline != "") {
+			t.Errorf("task %s must have both a gate and a baseline, or neither", row.Name)
+		}
+	}
+}
