@@ -63,7 +63,7 @@ var (
 	// taskQuestion matches the methods of a spec that tell its task.
 	taskQuestion = regexp.MustCompile(`\.(HasLabel|Series\.On)$`)
 	// taskMark matches the rows of the table, and the fields and constants that stand for one task.
-	taskMark = regexp.MustCompile(`\.Anomalies$|^task\.(Classify|Regress|Forecast)$`)
+	taskMark = regexp.MustCompile(`(^|\.)Anomalies$|^task\.(Classify|Regress|Forecast)$`)
 )
 
 // taskTests returns the places that call a taskQuestion, or that have a taskMark or a task's name as a condition or an operand.

@@ -193,7 +193,8 @@ func (p *contenderRun) caveats() (notes []string) {
 	if p.pages != nil && p.pages.Forgotten > 0 {
 		notes = append(notes, fmt.Sprintf("%d windowed values are missing, because there were more keys than train.max_rows allows", p.pages.Forgotten))
 	}
-	if s := &p.spec.Series; task.SimpleForecasts.In(p.spec) {
+	if task.SimpleForecasts.In(p.spec) {
+		s := &p.spec.Series
 		notes = append(notes, fmt.Sprintf("it forecasts with series: {by: [%s], step: %s}", strings.Join(s.By, ", "), s.Step))
 	}
 	if p.learner == nil {
