@@ -1,5 +1,5 @@
-"""Generates the table of ops that a graph file may use, from TensorFlow's registry. It writes internal/model/graphfile/ops.txt, and
-src/tidemill/keras/_ops.py for the export.
+"""Generates the table of ops that a graph file may use, from TensorFlow's registry. It writes internal/model/graphfile/ops.txt,
+and src/tidemill/keras/_ops.py for the export.
 
     python scripts/graph_ops.py            writes both files
     python scripts/graph_ops.py --check    fails if either file is out of date

@@ -72,7 +72,7 @@ def test_quantiles_of_a_plain_regression(client: tidemill.Client) -> None:
     low, high = model.predict(table[4000:], quantiles=[0.05, 0.95]).quantiles.T
     inside = (low <= table.y[4000:]) & (table.y[4000:] <= high)
     assert inside.groupby(table.large).mean().between(0.85, 0.95).all()
-    with pytest.raises(InvalidError, match="not a regression"):
+    with pytest.raises(InvalidError, match="has no quantiles, because it predicts a class"):
         client.learn(table[["x", "large"]], label="large").predict(table[:1], quantiles=[0.5])
 
 
