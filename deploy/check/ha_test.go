@@ -253,8 +253,9 @@ func TestHAUnits(t *testing.T) {
 			t.Log("systemd-analyze is not there: the units are not verified")
 			continue
 		}
+		// The programs that a unit starts need not be installed on the machine that runs this test.
 		unit := filepath.Join(t.TempDir(), name)
-		if err := os.WriteFile(unit, regexp.MustCompile(`/usr/local/bin/\S+`).ReplaceAll([]byte(text), []byte("/bin/true")), 0o600); err != nil {
+		if err := os.WriteFile(unit, regexp.MustCompile(`/usr/local/bin/\S+|/usr/sbin/nft`).ReplaceAll([]byte(text), []byte("/bin/true")), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if out, err := exec.CommandContext(t.Context(), verify, "verify", "--man=no", unit).CombinedOutput(); err != nil || strings.Contains(string(out), "tidemill") {
