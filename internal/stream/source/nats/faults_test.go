@@ -44,7 +44,12 @@ func within(t *testing.T, d time.Duration) context.Context {
 
 func make1(t *testing.T, s source.Stream) source.Topic {
 	t.Helper()
-	top, err := s.Create(within(t, 20*time.Second), "t", 1, idSchema)
+	ctx := within(t, 20*time.Second)
+	top, err := s.Create(ctx, "t", 1, idSchema)
+	// Create gives up after three attempts, which a busy machine can outlast if the test has set a short AttemptTimeout.
+	for errors.Is(err, tidemill.ErrUnavailable) && ctx.Err() == nil {
+		top, err = s.Create(ctx, "t", 1, idSchema)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
