@@ -13,9 +13,15 @@ type SeriesSpec struct {
 	Step Span     `json:"step,omitzero" yaml:"step"` // time from one row of a series to the next
 	// Periods are the lengths of the seasons, as multiples of Step. If the slice is nil, they follow from Step.
 	Periods []Span `json:"periods,omitzero" yaml:"periods"`
+	// Missing is MissingIsZero if a step without a row has the label 0, as in a table of sales. If it is empty, the label of
+	// such a step is unknown.
+	Missing string `json:"missing,omitempty" yaml:"missing"`
 	// Off is set by "series: off", which keeps submit from looking for series.
 	Off bool `json:"off,omitempty" yaml:"-"`
 }
+
+// MissingIsZero is a value of SeriesSpec.Missing.
+const MissingIsZero = "zero"
 
 // On reports whether the job has series.
 func (s *SeriesSpec) On() bool { return s.Step != Span{} }

@@ -80,6 +80,8 @@ type Result struct {
 	Predictions []float32
 	// Losses [N] holds the unweighted loss of each example.
 	Losses []float32
+	// BaselineLosses [N] holds the losses of the task's own baseline. It is nil unless the Stepper is a BaselineStepper.
+	BaselineLosses []float32
 	// RowGrads[t] has the layout of Params.Rows[t], and DenseGrads[k] that of Params.Dense[k]. Both are gradients of Σ
 	// weightᵢ·lossᵢ / N. The order of summation is determined by the order of the examples, so the gradients depend
 	// only on the batch. Dropout applies only to the gradients; Predictions and Losses are computed with all units.

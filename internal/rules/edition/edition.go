@@ -70,6 +70,12 @@ const (
 	SeasonalWindows Capability = 4 // a window may have a period, and computed keys
 	Quantiles       Capability = 4 // a regression by architecture auto learns the distribution of its errors
 	Anomalies       Capability = 4 // the key anomalies, and QUALIFY in pipes
+
+	SeriesScales   Capability = 5 // each series has its own scale and baseline, a paused one keeps its level, and a repeated step corrects it
+	GroupIntervals Capability = 5 // the quantiles of a regression follow the noise of a row's groups
+	ExactDelay     Capability = 5 // a window over the label includes a label that is exactly one delay old
+	LooseSteps     Capability = 5 // the times of a series need only be near its steps, such as last working days
+	ZeroSteps      Capability = 5 // series.missing
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
