@@ -33,6 +33,7 @@ func (r *modelJudge) recover(ctx context.Context) error {
 		return err
 	}
 	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay, Regression: r.rows.Spec.Label.Type == tidemill.Regression}
+	cfg.OwnBaseline = task.OwnBaselineName(&r.rows.Spec)
 	cfg.NoLabel = !task.Gate.In(&r.rows.Spec)
 	damage := r.loadChampion(ctx, rec, &cfg)
 	if damage != nil && !retry.IsDataLoss(damage) {

@@ -424,6 +424,7 @@ func constantInt64Array(v int64, n int) arrow.Array {
 // predictedRows holds a model's predictions for some rows.
 type predictedRows struct {
 	*partitionModelState
+	by      *predict.Scorer   // the Scorer that has answered; nil if the constant baseline has
 	n       int               // number of rows, including the bad ones
 	bad     []feature.BadRow  // the rows that the model rejects
 	rows    arrow.RecordBatch // the other rows, with their windowed aggregates
@@ -442,14 +443,10 @@ func (s *predictedRows) column(output string, t arrow.DataType) (arrow.Array, er
 		return predictionColumn(s.answers, m.Spec().Label.Offset, m.Outputs(), s.n, s.bad, t), nil
 	}
 
-	scorer := s.scorer
-	if s.v.constant != nil {
-		scorer = nil
-	}
 	if _, err := predict.OutputType(m.Spec(), output); err != nil && !predict.IsQuantileOutput(output) {
 		return nil, tidemill.Invalid("version %d has no output %s", "submit the pipe again, into another topic", m.Version().Number, output)
 	}
-	good, err := m.Output(scorer, output, s.rows, s.answers)
+	good, err := m.Output(s.by, output, s.rows, s.answers)
 	if err != nil || len(s.bad) == 0 {
 		return good, err
 	}
@@ -507,8 +504,12 @@ func (h *transformer) predict(ctx context.Context, x *partitionModelState, few a
 	out := &predictedRows{partitionModelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
 	out.rows = feature.DropRows(input, out.bad)
 	if x.v.constant != nil {
-		out.answers = slices.Repeat(x.v.constant, int(out.rows.NumRows()))
-	} else if out.answers, err = x.scorer.Predict(nil, out.rows); err != nil {
+		out.answers, out.by, err = x.scorer.PredictBaseline(out.rows, x.v.constant)
+	} else {
+		out.by = x.scorer
+		out.answers, err = x.scorer.Predict(nil, out.rows)
+	}
+	if err != nil {
 		out.rows.Release()
 		return nil, err
 	}

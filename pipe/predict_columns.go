@@ -52,6 +52,9 @@ func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int,
 	if err == nil && task.Horizon.In(m) {
 		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
 	}
+	if err == nil && predict.HasSeriesOutput(m) {
+		err = add(i, Item{Name: it.Name + "_" + predict.SeriesOutput, Model: it.Model, Output: predict.SeriesOutput}, arrow.BinaryTypes.String)
+	}
 	for _, f := range task.Of(m).Outputs {
 		if err == nil {
 			err = add(i, Item{Name: it.Name + "_" + f.Name, Model: it.Model, Output: f.Name}, f.Type)

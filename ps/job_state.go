@@ -168,7 +168,7 @@ func newShard(m *model.Model, number, v int) *shard {
 		}
 	}
 	if number == tidemill.HomeShard(v) {
-		s.home = &homeState{learned: m.NewLearned(), progress: progress.New(progress.Kind(m.Spec)), stale: true}
+		s.home = &homeState{learned: m.NewLearned(), progress: progress.NewForJob(m.Spec), stale: true}
 	}
 	return s
 }

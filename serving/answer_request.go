@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
@@ -102,17 +103,21 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 			c.features = append(c.features, string(source.AppendJSON(nil, batch, i)))
 		}
 	}
-	if v.constant != nil {
+	by := h.scorer
+	switch {
+	case by == nil:
 		values = slices.Repeat(v.constant, rows)
-	} else {
+	case v.constant != nil:
+		values, by, err = by.PredictBaseline(batch, v.constant)
+	default:
 		values, err = h.scorer.PredictInChunks(make([]float32, 0, rows*v.model.Outputs()), batch, func(done int) error { return t.yieldBetweenParts(ctx, done) })
 	}
 	if err == nil && len(c.Made) > 0 {
-		c.made, err = v.computeDerivedOutputs(batch, c.Made, h.scorer, values)
+		c.made, err = v.computeDerivedOutputs(batch, c.Made, by, values)
 	}
 	if err == nil && c.explains {
 		var m *Made
-		if m, err = v.computeContributions(ctx, batch, c.background, h.scorer, t); err == nil {
+		if m, err = v.computeContributions(ctx, batch, c.background, by, values, t); err == nil {
 			c.made = append(c.made, *m)
 		}
 	}
@@ -157,7 +162,7 @@ func (v *version) matchInputsToColumns(call *Call, added func(string) (string, b
 		place[c], next = i+1, c+1
 	}
 	made := v.suppliesAllAggregates(place)
-	if !made && v.windows == nil && v.constant == nil {
+	if !made && v.windows == nil && (v.constant == nil || task.HasOwnBaseline(v.model.Spec())) {
 		return nil, 0, v.errMissingAggregates(place)
 	}
 	var missing []string

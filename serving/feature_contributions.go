@@ -117,7 +117,7 @@ func (c *inputColumn) castToDecodedType(values arrow.Array) (arrow.Array, error)
 }
 
 // computeContributions computes the column contributions for rows that have already been predicted.
-func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBatch, against *shapleyBackground, s *predict.Scorer, t *queuedRequest) (*Made, error) {
+func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBatch, against *shapleyBackground, s *predict.Scorer, predictions []float32, t *queuedRequest) (*Made, error) {
 	if task.OwnContributions.In(v.model.Spec()) {
 		return ownContributions(rows, s)
 	}
@@ -136,8 +136,8 @@ func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBat
 		}
 	}
 	if v.constant != nil {
-		base := predict.ToRawScores(v.constant, v.model.Spec().Label.Type == tidemill.Regression)
-		for range rows.NumRows() {
+		for answer := range slices.Chunk(predictions, len(v.constant)) {
+			base := predict.ToRawScores(answer, v.model.Spec().Label.Type == tidemill.Regression)
 			add(append(make([]float64, len(columns)*len(base)), base...))
 		}
 		return m, nil

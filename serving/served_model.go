@@ -89,11 +89,14 @@ type version struct {
 	free func()
 }
 
-// newConstantVersion returns a version that accepts the same requests as v, but answers every row with values. It takes over
-// one reference to v.
+// newConstantVersion returns a version that accepts the same requests as v, but answers with the baseline: values, unless the
+// model supplies its own. It takes over one reference to v.
 func newConstantVersion(v *version, values []float32) *version {
 	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, rows: v.rows, classes: v.classes, made: v.made, constant: values, free: v.release}
 	c.workspaces.New = func() any { return new(requestBuffers) }
+	if task.HasOwnBaseline(v.model.Spec()) {
+		c.computes, c.workspaces.New = v.computes, v.workspaces.New
+	}
 	c.refs.Store(1)
 	return c
 }

@@ -219,6 +219,9 @@ func (b *batchProcessor) buildPushTag() error {
 			continue
 		}
 		b.outs = append(b.outs, progress.NewOutcome(b.m.Spec.Label.Type, b.result.Predictions[i*outputs:(i+1)*outputs], b.in.Labels[i], b.result.Losses[i]))
+		if own := b.result.BaselineLosses; own != nil {
+			b.outs[i].Score = own[i]
+		}
 	}
 	b.tag.Outcomes = progress.AppendEncodedOutcomes(b.tag.Outcomes[:0], b.outs)
 	b.tag.Weights = progress.AppendExampleWeights(b.tag.Weights[:0], b.in.Weights)

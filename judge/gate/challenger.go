@@ -189,7 +189,7 @@ func (l *Line) describeChallengerLoss(c *Challenger) string {
 	if c.Rows == 0 {
 		return "no new rows have been scored since the current comparison began" + l.describeAwaitedColumns(c)
 	}
-	who := "the constant baseline"
+	who := l.cfg.baselineName()
 	if v := l.servingVersion(); v != 0 {
 		who = "version " + formatThousands(v)
 		if l.s.Serves == byNewest {

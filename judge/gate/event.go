@@ -110,6 +110,9 @@ type Answered struct {
 	// Prior, Newest and Kept hold each row's loss for the baseline, the scoring version (By) and the anchor,
 	// respectively. Kept is nil if there is no anchor, or if the anchor was trained on the rows.
 	Prior, Newest, Kept []float32
+	// Typical holds the loss that the baseline usually has on each row, or is nil if that is the same for all rows. Losses count as
+	// evidence in proportion to it, so that small series count as much as large ones.
+	Typical []float32
 	// Incomparable is true if the anchor has no losses because it predicts another label or cannot read these rows.
 	Incomparable bool
 	// Challengers holds the losses of each competing version, such as an import, that was not trained on the rows.

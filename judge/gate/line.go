@@ -100,6 +100,7 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	case Offer:
 		if err = l.addCandidate(&e); err == nil {
 			l.recordPendingTakeover()
+			l.serveOwnBaseline()
 		}
 	case Answered:
 		err = l.addScoredRows(&e)
@@ -484,13 +485,31 @@ func (l *Line) decideRemainingCandidates() {
 		l.recordPendingTakeover()
 	}
 	l.s.Caught = true
+	l.serveOwnBaseline()
 	for _, c := range l.s.nonRivalChallengers() {
 		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.describeChallengerLoss(&c)+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.comparisonEvidence(Missing, l.cfg.lossUnit())})
 	}
 	if l.open != nil {
-		l.decide(l.open.Version, tidemill.Held, l.notServingReason()+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
-		l.open = nil
+		l.holdNewestVersion()
 	}
+}
+
+// holdNewestVersion decides that the waiting version does not serve yet. It is still scored on new rows.
+func (l *Line) holdNewestVersion() {
+	l.decide(l.open.Version, tidemill.Held, l.notServingReason()+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
+	l.open = nil
+}
+
+// serveOwnBaseline lets the baseline that the job's task supplies serve in place of a version that has not passed. Such a baseline
+// takes its inputs and intervals from that version, so each new version gets a champion record.
+func (l *Line) serveOwnBaseline() {
+	if l.cfg.OwnBaseline == "" || l.open == nil || !l.s.Caught || l.s.Serves != byConstant {
+		return
+	}
+	version, why := l.open.Version, l.notServingReason()
+	l.holdNewestVersion()
+	l.addChampionRecord(KindWithdraw, version, l.s.Kept, why)
+	l.out[len(l.out)-1].Routine = true
 }
 
 // Standings implements Rule. It lists the challengers other than rival jobs, and the job's newest version if it is

@@ -9,7 +9,7 @@ func (l *Line) addScoredRows(e *Answered) error {
 	n := len(e.Labels)
 	if e.Partition < 0 || e.Partition >= l.cfg.Partitions || e.By == 0 || len(e.Prior) != n || len(e.Newest) != n ||
 		e.Weights != nil && len(e.Weights) != n || e.Kept != nil && len(e.Kept) != n || e.Before != nil && len(e.Before) != n ||
-		e.Unscored != nil && len(e.Unscored) != n+1 {
+		e.Typical != nil && len(e.Typical) != n || e.Unscored != nil && len(e.Unscored) != n+1 {
 		return tidemill.Invalid("got %d rows of partition %d for version %d, but %d baseline losses, %d losses of that version and %d of the anchor", "give one per row",
 			n, e.Partition, e.By, len(e.Prior), len(e.Newest), len(e.Kept))
 	}
@@ -33,8 +33,11 @@ func (l *Line) addScoredRows(e *Answered) error {
 		if !(weight > 0) || !isFinite(weight) || !isFinite(prior) {
 			continue
 		}
-		unit := l.s.Units.natsPerLoss(weight, l.logs)
-		l.s.Units.addRow(weight, prior)
+		relative := RelativeLoss(e.Typical, i)
+		unit := l.s.Units.natsPerLoss(weight, l.logs) * relative
+		if relative > 0 {
+			l.s.Units.addRow(weight, prior*relative)
+		}
 		nats := func(loss float32) float64 { return cappedLossInNats(loss, prior, unit) }
 		loss := [numPredictors]float64{byConstant: unit * prior, byNewest: nats(e.Newest[i])}
 		if e.Kept != nil {
@@ -69,6 +72,17 @@ func rowWeight(weights []float32, row int) float64 {
 		return 1
 	}
 	return float64(weights[row])
+}
+
+// RelativeLoss returns the factor that makes a row's loss comparable with those of other rows. typical is as in Answered.
+func RelativeLoss(typical []float32, row int) float64 {
+	switch {
+	case typical == nil:
+		return 1
+	case typical[row] > 0:
+		return 1 / float64(typical[row])
+	}
+	return 0
 }
 
 // cappedLossInNats converts a row's loss to nats. The result is at most maxExcess above prior, the baseline's loss.

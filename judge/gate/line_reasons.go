@@ -21,9 +21,12 @@ func (l *Line) lossSummary() string {
 	if m.Rows == 0 {
 		return "no new rows have arrived yet"
 	}
-	u := l.cfg.lossUnit()
-	return fmt.Sprintf("%s %.4g over %s rows, each scored before the job trained on it%s; the baseline's constant prediction had %.4g",
-		u.Mean(), u.LossForDisplay(m.Newest), formatThousands(m.Rows), l.labelDelayCaveat(), u.LossForDisplay(m.Constant))
+	u, baseline := l.cfg.lossUnit(), "the baseline's constant prediction"
+	if l.cfg.OwnBaseline != "" {
+		baseline = l.cfg.baselineName()
+	}
+	return fmt.Sprintf("%s %.4g over %s rows, each scored before the job trained on it%s; %s had %.4g",
+		u.Mean(), u.LossForDisplay(m.Newest), formatThousands(m.Rows), l.labelDelayCaveat(), baseline, u.LossForDisplay(m.Constant))
 }
 
 // labelDelayCaveat returns a clause that marks a loss as measured without the job's label delay, or "" if the job has none.
@@ -81,7 +84,7 @@ func (l *Line) describeLosses(loss, other float64) string {
 
 // predictorDisplayName returns the name of a predictor, for messages.
 func (l *Line) predictorDisplayName(who int) string {
-	return [numPredictors]string{"the constant baseline", "version " + formatThousands(l.s.Kept), "the newest versions"}[who]
+	return [numPredictors]string{l.cfg.baselineName(), "version " + formatThousands(l.s.Kept), "the newest versions"}[who]
 }
 
 // wholeBacklogEvidence returns the evidence that the job's versions won in total over the initial backlog (see judgeOnWholeBacklog).

@@ -27,6 +27,7 @@ type Delayed struct {
 	// Loss holds the scoring version's loss on each row. Prior holds the loss of the constant baseline as of that
 	// version's cut, so both lack the same labels.
 	Loss, Prior []float32
+	Typical     []float32 // as in Answered
 	Weights     []float32 // row weights; nil means 1 for all rows
 	Stride      float64   // number of stream rows that each sampled row represents; 0 means 1
 }
@@ -96,7 +97,7 @@ func (l *Line) addLossesAtLabelDelay(e *Delayed) error {
 	switch {
 	case l.cfg.Delay.IsZero():
 		return tidemill.Invalid("got losses at the label delay for model %s", "the model has no label.delay", l.cfg.Model)
-	case e.By == 0 || len(e.Prior) != n || e.Weights != nil && len(e.Weights) != n:
+	case e.By == 0 || len(e.Prior) != n || e.Typical != nil && len(e.Typical) != n || e.Weights != nil && len(e.Weights) != n:
 		return tidemill.Invalid("got %d delayed losses of version %d, but %d baseline losses and %d weights", "give one per row", n, e.By, len(e.Prior), len(e.Weights))
 	case l.s.Label.Stands:
 		return nil
@@ -110,7 +111,7 @@ func (l *Line) addLossesAtLabelDelay(e *Delayed) error {
 		if !(weight > 0) || !isFinite(weight) || !isFinite(prior) {
 			continue
 		}
-		unit := l.Unit(weight)
+		unit := l.Unit(weight) * RelativeLoss(e.Typical, i)
 		window.add(weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
 		if !e.Early && unit > 0 {
 			l.addDelayedRowLosses(cappedLossInNats(loss, prior, unit), unit*prior, weight, unit, e.Live)
@@ -175,8 +176,8 @@ func (l *Line) delayedLossVetoEvidence() tidemill.Check {
 	r, lead, limit := d.Stretch, d.Lost.Owed(), l.delayedLossVetoThreshold()
 	return tidemill.Check{
 		Name: CheckDelayed, Status: Failed,
-		Detail: fmt.Sprintf("at the label delay of %s, the job's versions did worse than the constant baseline over the last %s rows: %s, a total difference of %.1f nats (threshold %.1f). The baseline serves until they do better",
-			l.cfg.Delay, formatThousands(r.Rows), l.describeLosses(r.Served, r.Other), lead, limit),
+		Detail: fmt.Sprintf("at the label delay of %s, the job's versions did worse than %s over the last %s rows: %s, a total difference of %.1f nats (threshold %.1f). The baseline serves until they do better",
+			l.cfg.Delay, l.cfg.baselineName(), formatThousands(r.Rows), l.describeLosses(r.Served, r.Other), lead, limit),
 		Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit, "loss": r.Served, "constant_loss": r.Other},
 	}
 }
@@ -184,6 +185,6 @@ func (l *Line) delayedLossVetoEvidence() tidemill.Check {
 // delayedLossVetoReason returns the reason why the newest version does not serve during a veto.
 func (l *Line) delayedLossVetoReason() string {
 	m := l.s.Figures.Delayed.means()
-	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind the constant baseline (%s over %s rows); they have regained %.1f nats, and need %.1f to serve again",
-		l.cfg.Delay, l.describeLosses(m.Newest, m.Constant), formatThousands(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLossVetoThreshold())
+	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind %s (%s over %s rows); they have regained %.1f nats, and need %.1f to serve again",
+		l.cfg.Delay, l.cfg.baselineName(), l.describeLosses(m.Newest, m.Constant), formatThousands(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLossVetoThreshold())
 }

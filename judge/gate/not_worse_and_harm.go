@@ -26,6 +26,9 @@ type Config struct {
 	Delay tidemill.Delay
 	// Regression is true if the losses are half the squared error. Reasons then give the RMSE.
 	Regression bool
+	// OwnBaseline is the name of the baseline that the job's task supplies, or empty for the constant baseline. Under a Line, such a
+	// baseline also serves before the first version does.
+	OwnBaseline string
 	// NoLabel is true if the job has no label, and therefore no loss. Its gate is off, and an operator's choice of
 	// champion holds until the gate itself chooses one.
 	NoLabel bool
@@ -45,6 +48,14 @@ type Config struct {
 	// full, the oldest row is dropped, and does not count for candidates that have not reached it yet. A row takes
 	// about 60 bytes.
 	Window int
+}
+
+// baselineName returns the name of the baseline with its article, for messages.
+func (c *Config) baselineName() string {
+	if c.OwnBaseline != "" {
+		return "the " + c.OwnBaseline
+	}
+	return "the constant baseline"
 }
 
 // Book tests the candidates of one model, several at a time. It is a step function: the caller passes it events and

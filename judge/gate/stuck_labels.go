@@ -163,7 +163,7 @@ func (l *Line) Stuck() bool { return l.s.Label.Stands }
 
 func (l *Line) stuckLabelsReason() string {
 	b := &l.s.Label
-	who := "the constant baseline"
+	who := l.cfg.baselineName()
 	if v := l.servingVersion(); v != 0 {
 		who = "version " + formatThousands(v)
 	}

@@ -82,6 +82,22 @@ func CanPredictQuantiles(s *tidemill.Spec) bool {
 // QuantileStepper is a Stepper that knows the distribution of its errors.
 type QuantileStepper interface {
 	// Quantiles writes the quantiles of the label around each prediction to dst [len(predictions) × len(levels)]. A level
-	// lies between 0 and 1. The quantiles are NaN while the model has seen too few rows.
+	// lies between 0 and 1. The quantiles are NaN while the model has seen too few rows. The predictions must be
+	// those of the Stepper's last call.
 	Quantiles(dst []float64, predictions []float32, levels []float64)
+}
+
+// BaselineStepper is the Stepper of a task that may supply its own baseline in place of the constant one (task.HasOwnBaseline).
+type BaselineStepper interface {
+	// NewBaseline returns the baseline, or nil if the job's is the constant one. It uses the learned state that this Stepper
+	// has loaded, so the two must not be used concurrently.
+	NewBaseline() Baseline
+}
+
+// Baseline is the Stepper of a task's own baseline. It takes the inputs of the model before Derive, and no parameters.
+type Baseline interface {
+	Stepper
+	// AppendTypicalLosses appends, for each row of the last Evaluate, the loss that the baseline usually has on such a row. The gate
+	// divides by it, so that rows of all sizes count equally. It is 0 for a row that cannot be evidence.
+	AppendTypicalLosses(dst []float32) []float32
 }

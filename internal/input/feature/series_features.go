@@ -8,19 +8,28 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// WithSeriesFeatures returns the job's features, followed by those that its series imply: one number for each simple forecast, and one
-// that the engine replaces with their blend. They are the last dense numbers. In a job without a label, the columns of
+// WithSeriesFeatures returns the job's features, followed by those that its series imply: one number for each simple forecast, one
+// that the engine replaces with their blend, and the summary of the series. They are the last dense numbers. In a job without a label, the columns of
 // its key follow instead, as the last fields.
 func WithSeriesFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 	if task.ValueCounts.In(s) {
 		return append(slices.Clip(s.Features), keyFeatures(s)...)
 	}
-	all, names := slices.Clip(s.Features), series.SimpleForecastsOf(s).ColumnNames()
-	if names == nil {
+	all, layout := slices.Clip(s.Features), series.SimpleForecastsOf(s)
+	if layout == nil {
 		return all
 	}
-	for _, name := range names {
+	names := layout.ColumnNames()
+	for _, name := range names[:layout.ForecastCount()] {
 		all = append(all, tidemill.FeatureSpec{Name: name + " - base", Column: name, Subtract: s.Label.Offset})
 	}
-	return append(all, tidemill.FeatureSpec{Name: s.Label.Column + ".base", Column: names[series.LongMean]})
+	all = append(all, tidemill.FeatureSpec{Name: s.Label.Column + ".base", Column: names[series.LongMean]})
+	for k, name := range names[layout.ForecastCount():] {
+		f := tidemill.FeatureSpec{Name: name, Column: name}
+		if k == series.Baseline {
+			f.Subtract = s.Label.Offset
+		}
+		all = append(all, f)
+	}
+	return all
 }

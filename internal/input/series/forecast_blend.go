@@ -38,29 +38,77 @@ func (b BlendErrorSums) Add(forecasts []float32, label, weight float64) {
 	}
 }
 
+// From edition 5 on, errors are measured in the unit of each row's series, and a BlendErrorSums has one part for each rule of
+// the baseline.
+
+// OfRule returns the part of b for the rows whose baseline has the given rule.
+func (b BlendErrorSums) OfRule(rule int) BlendErrorSums {
+	n := len(b) / BaselineRules
+	return b[rule*n:][:n]
+}
+
+// AddScaled is like Add, but measures the errors in the given unit, and limits them to most units.
+func (b BlendErrorSums) AddScaled(forecasts []float32, label, weight, unit, most float64) {
+	square := func(x float32) float64 {
+		miss := (float64(x) - label) / unit
+		return min(miss*miss, most*most)
+	}
+	reference := square(forecasts[LongMean])
+	for k, x := range forecasts {
+		if isFinite(x) {
+			b[3*k] += weight * square(x)
+			b[3*k+1] += weight * reference
+			b[3*k+2] += weight
+		}
+	}
+}
+
+// WeightsByRule writes the weights of each rule's part to dst, one part after another. Each part is smoothed with pooledRows
+// rows of all parts.
+func (b BlendErrorSums) WeightsByRule(dst []float64, pooledRows float64) {
+	n := len(dst) / BaselineRules
+	for k := range n {
+		var all [3]float64
+		for rule := range BaselineRules {
+			for j, x := range b.OfRule(rule)[3*k:][:3] {
+				all[j] += x
+			}
+		}
+		share := pooledRows / max(all[2], pooledRows)
+		for rule := range BaselineRules {
+			own := b.OfRule(rule)[3*k:]
+			dst[rule*n+k] = blendWeight(own[0]+share*(all[0]-own[0]), own[1]+share*(all[1]-own[1]), own[2]+share*(all[2]-own[2]))
+		}
+	}
+}
+
 // BlendHalfLife returns the event time in which the sums of a BlendErrorSums halve.
 func (l *SimpleForecasts) BlendHalfLife() int64 { return halfLifeSpans * l.long * l.StepMillis() }
 
-// Decay scales the sums down by the given number of half-lives.
-func (b BlendErrorSums) Decay(halfLives float64) {
-	keep := kernel.Exp(-math.Ln2 * min(halfLives, 32))
+// Decay scales the sums down by the given number of half-lives, and returns the factor.
+func (b BlendErrorSums) Decay(halfLives float64) (keep float64) {
+	keep = kernel.Exp(-math.Ln2 * min(halfLives, 32))
 	for i := range b {
 		b[i] *= keep
 	}
+	return keep
 }
 
 // Weights writes the weight of each forecast to dst: the fourth power of how much smaller its squared error was than
 // that of the long mean.
 func (b BlendErrorSums) Weights(dst []float64) {
 	for k := range dst {
-		own, reference, rows := b[3*k], b[3*k+1], b[3*k+2]
-		dst[k] = 1
-		if reference > 0 {
-			prior := priorRows * reference / rows
-			ratio := (reference + prior) / (own + prior)
-			dst[k] = ratio * ratio * ratio * ratio
-		}
+		dst[k] = blendWeight(b[3*k], b[3*k+1], b[3*k+2])
 	}
+}
+
+func blendWeight(own, reference, rows float64) float64 {
+	if !(reference > 0) {
+		return 1
+	}
+	prior := priorRows * reference / rows
+	ratio := (reference + prior) / (own + prior)
+	return ratio * ratio * ratio * ratio
 }
 
 // Base returns the weighted mean of a row's forecasts, or fallback if it has none.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -44,6 +45,11 @@ type SimpleForecasts struct {
 	delay       int64
 	zone        *zone.Converter
 	names       []string
+
+	// The following fields are 0 unless rows get a summary of their series (series_summary.go).
+	history int64   // number of steps up to the origin that a summary reads
+	season  int64   // the SeasonalNaivePeriod
+	offset  float64 // the job's label.offset
 }
 
 // SimpleForecastsOf returns the layout of a job's series, or nil if it has none or their settings are invalid.
@@ -64,6 +70,11 @@ func SimpleForecastsOf(s *tidemill.Spec) *SimpleForecasts {
 		l.periods = append(l.periods, n)
 		text := strings.ReplaceAll(period.String(), " ", "_")
 		names = append(names, text+"_mean", text+"_mean_moved", text+"_mean_lifted", text+"_moved")
+	}
+	if edition.SeriesScales.In(s.Rules) {
+		names = append(append(names, "history_mean"), summaryNames[:]...)
+		l.season, l.offset = l.SeasonalNaivePeriod(), s.Label.Offset
+		l.history = l.historySteps()
 	}
 	for _, name := range names {
 		l.names = append(l.names, s.Label.Column+"."+name)
@@ -107,7 +118,7 @@ func shortAndLongWindowSteps(step tidemill.Span) (short, long int64) {
 	return 2, 8
 }
 
-// ColumnNames returns the names of the columns that hold the simple forecasts. It returns nil if l is nil.
+// ColumnNames returns the names of the columns that hold the simple forecasts, and then the summary. It returns nil if l is nil.
 func (l *SimpleForecasts) ColumnNames() []string {
 	if l == nil {
 		return nil
@@ -123,13 +134,16 @@ func (l *SimpleForecasts) LongWindowSteps() int64 { return l.long }
 
 // MaxLookback returns how far a row looks back at most.
 func (l *SimpleForecasts) MaxLookback() time.Duration {
-	lead := l.delay/l.StepMillis() + 2
-	steps := lead + l.long
+	lead := l.mostLead()
+	steps := lead + max(l.long, l.history)
 	for _, period := range l.periods {
 		steps = max(steps, lead+l.short+seasonalLag(period, lead)+(seasons-1)*period)
 	}
 	return time.Duration(steps*l.StepMillis()/DayMillis+1) * day
 }
+
+// mostLead returns a bound on the number of steps from a row's origin to its own step.
+func (l *SimpleForecasts) mostLead() int64 { return l.delay/l.StepMillis() + 2 }
 
 // seasonalLag returns the smallest multiple of a period that is at least lead.
 func seasonalLag(period, lead int64) int64 { return (lead + period - 1) / period * period }
@@ -149,7 +163,7 @@ func (l *SimpleForecasts) SeasonalNaivePeriod() int64 {
 
 // ForEachInputStepRange calls f with each range of steps, from first to last, that Forecast reads for a row.
 func (l *SimpleForecasts) ForEachInputStepRange(at StepAndOrigin, f func(first, last int64)) {
-	f(at.Origin-l.long+1, at.Origin)
+	f(at.Origin-max(l.long, l.history)+1, at.Origin)
 	for _, period := range l.periods {
 		for k := range int64(seasons) {
 			back := seasonalLag(period, at.Step-at.Origin) + k*period
@@ -170,7 +184,8 @@ type Scratch struct {
 	recent [mostLong]float64
 	// Each season has the labels of the short span, shifted back by whole periods, and then the label of the row's own
 	// step, shifted likewise.
-	past [seasons][mostShort + 1]float64
+	past    [seasons][mostShort + 1]float64
+	history []float64
 }
 
 // Forecast writes the simple forecasts of a row to dst, in the order of ColumnNames. A forecast that lacks a label is NaN.
@@ -196,6 +211,9 @@ func (l *SimpleForecasts) Forecast(dst []float64, w *Scratch, at StepAndOrigin, 
 		out[meanLifted] = out[seasonMean] + lift.value()
 		out[seasonMoved] = w.past[0][own] + short[origin] - w.past[0][origin]
 	}
+	if l.HasSummary() {
+		l.summarize(dst[l.ForecastCount()-1:len(l.names)], w, at, labels)
+	}
 }
 
 // seasonMean returns the mean of position i over the seasons.
@@ -214,6 +232,17 @@ func (m *meanAccumulator) add(x float64) {
 	if !math.IsNaN(x) {
 		m.sum += x
 		m.n++
+	}
+}
+
+// remove takes back an earlier call of add.
+func (m *meanAccumulator) remove(x float64) {
+	if !math.IsNaN(x) {
+		m.sum -= x
+		m.n--
+	}
+	if m.n == 0 {
+		m.sum = 0
 	}
 }
 

@@ -275,6 +275,9 @@ func (g *aggregateGroup) addLabel(page []float32, x labelPageSpan, r *groupInput
 	if g.series {
 		writeStoredValue(pageNumberField(page), uint64(x.own), false) //nolint:gosec // the bits are converted back when they are read
 	}
+	if g.corrects && isNumber(r.labels[i]) && !r.isDuplicateOrUpdate(i) {
+		clearStep(page, int(x.slot))
+	}
 	return g.add(page, int(x.slot), r, i)
 }
 

@@ -86,6 +86,7 @@ type aggregateGroup struct {
 	history  *historyLayout // layout of a history group; nil for other groups
 	ties     int            // offset of the words that hide rows with equal times (equal_timestamps.go); 0 if there are none
 	series   bool           // whether the group holds the labels of the job's series (series_forecasts.go)
+	corrects bool           // whether a row replaces the label of its step, in the group of the series
 	skipped  int64          // number of periods before the row at which a seasonal group's windows end (seasonal_aggregates.go); 0 for other groups
 	wait     int64          // how long a first record is remembered, in milliseconds (count_first_record_only.go); 0 for other groups
 }
@@ -318,6 +319,9 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 	}
 	if g.series || g.isSeasonal() {
 		what = fmt.Appendf(what, " local %q %v", p.spec.Time.Zone, g.series)
+	}
+	if g.corrects {
+		what = append(what, " corrects"...)
 	}
 	if g.label {
 		what = fmt.Appendf(what, " label %s %d", p.labels.meaning, g.ring)

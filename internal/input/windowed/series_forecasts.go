@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// The labels of a job's series are a group over the label whose tiles are steps. A step with several rows has their mean
-// label. The group's columns are the simple forecasts of package series, which read scattered pages. A page ends with
+// The labels of a job's series are a group over the label whose tiles are steps. A later row for a step corrects its label;
+// before edition 5 the step had their mean. The group's columns are the simple forecasts of package series, which read scattered pages. A page ends with
 // its own number, from which a restored state learns its newest label (stale_series_rows.go).
 
 const (
@@ -54,7 +54,7 @@ func (p *Plan) addForecast(m *tidemill.MemorySpec, forecast int, found planPartI
 	k := found.indexOf(len(p.groups), "series")
 	if k == len(p.groups) {
 		label := pageSection{column: m.Mean, summed: true, label: true}
-		p.groups = append(p.groups, aggregateGroup{by: m.By, tile: p.series.StepMillis(), label: true, series: true, measures: []pageSection{label}})
+		p.groups = append(p.groups, aggregateGroup{by: m.By, tile: p.series.StepMillis(), label: true, series: true, corrects: p.series.HasSummary(), measures: []pageSection{label}})
 	}
 	p.columns = append(p.columns, aggregateColumn{name: m.Name, kind: kindMean, group: k, forecast: forecast})
 }
@@ -120,6 +120,12 @@ func (f *forecaster) Read(dst []float64, first int64) {
 		}
 		dst = dst[len(part):]
 	}
+}
+
+// clearStep removes the label of a step from a page of the series.
+func clearStep(page []float32, tile int) {
+	page[tile] = 0
+	clear(page[pageTiles+2*tile:][:2])
 }
 
 // pageNumberField returns the words of a page of the series that hold its number.

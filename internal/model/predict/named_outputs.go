@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -23,6 +24,8 @@ const (
 	// StaleOutput is true for a row that lies more than the label delay after the newest label of a job's series. A request
 	// that names it gets an answer for such rows.
 	StaleOutput = "stale"
+	// SeriesOutput is the state of a row's series: series.Live, series.Paused or series.New.
+	SeriesOutput = "series_state"
 
 	quantilePrefix = "quantile_"
 	// MaxQuantiles is the largest number of quantiles in one request.
@@ -74,7 +77,7 @@ func quantileLevel(name string) (float64, bool) {
 
 // IsNamedOutput reports whether some model has a named output of that name.
 func IsNamedOutput(name string) bool {
-	return IsQuantileOutput(name) || name == StaleOutput || task.IsOutput(name)
+	return IsQuantileOutput(name) || name == StaleOutput || name == SeriesOutput || task.IsOutput(name)
 }
 
 // IsQuantileOutput reports whether name is that of a quantile's output.
@@ -89,6 +92,10 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 	switch {
 	case name == StaleOutput:
 		return arrow.FixedWidthTypes.Boolean, nil
+	case name == SeriesOutput && !HasSeriesOutput(s):
+		return nil, tidemill.Invalid("model %s has no output %s", "leave it out; only new jobs with series have it", s.Model, name)
+	case name == SeriesOutput:
+		return arrow.BinaryTypes.String, nil
 	case task.IsOutput(name):
 		f, err := task.Of(s).Output(name, "model "+s.Model)
 		return f.Type, err
@@ -102,7 +109,25 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 	return arrow.PrimitiveTypes.Float64, nil
 }
 
-// Quantiles returns the quantiles of the label around predictions of the Scorer's model, [predictions × levels]. They
+// HasSeriesOutput reports whether a job's model has the output SeriesOutput.
+func HasSeriesOutput(s *tidemill.Spec) bool { return series.SimpleForecastsOf(s).HasSummary() }
+
+// seriesStates computes the output SeriesOutput.
+func seriesStates(s *tidemill.Spec, rows arrow.RecordBatch) arrow.Array {
+	b := array.NewStringBuilder(memory.DefaultAllocator)
+	defer b.Release()
+	layout := series.SimpleForecastsOf(s)
+	idle := rows.Column(rows.Schema().FieldIndices(layout.SummaryColumnName(series.IdleSteps))[0]).(*array.Float64)
+	for i, steps := range idle.Float64Values() {
+		if idle.IsNull(i) {
+			steps = math.NaN()
+		}
+		b.Append(layout.State(steps))
+	}
+	return b.NewArray()
+}
+
+// Quantiles returns the quantiles of the label around the Scorer's last predictions, [predictions × levels]. They
 // include the label's offset, and are NaN if the model has none yet.
 func (s *Scorer) Quantiles(predictions []float32, levels []float64) []float64 {
 	out := slices.Repeat([]float64{math.NaN()}, len(predictions)*len(levels))
@@ -127,6 +152,9 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 		}
 		return step.(OutputStepper).Output(name, m.compiled.Plan, rows)
 	}
+	if name == SeriesOutput {
+		return seriesStates(m.Spec(), rows), nil
+	}
 	if name == StaleOutput {
 		b := array.NewBooleanBuilder(memory.DefaultAllocator)
 		defer b.Release()
@@ -142,6 +170,9 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 	if s == nil {
 		b.AppendNulls(n)
 		return b.NewArray(), nil
+	}
+	if _, err := s.StepperForRows(rows); err != nil {
+		return nil, err
 	}
 	level, _ := quantileLevel(name)
 	for _, x := range s.Quantiles(predictions, []float64{level}) {

@@ -25,6 +25,9 @@ type Scorer struct {
 	deriver engine.StatefulStepper
 	derived *engine.Inputs // inputs passed to the stepper: the deriver's output if there is a deriver, otherwise the transformed rows
 	live    Parameters     // source of parameters in place of the model's tables; nil for a stored version
+
+	baseline   *Scorer // the result of Baseline, once it has been asked for
+	isBaseline bool    // true in that result, which needs no parameters
 }
 
 // NewScorer returns a Scorer with buffers of its own.
@@ -141,6 +144,9 @@ func (s *Scorer) prepareEngineInputs(rows arrow.RecordBatch) error {
 		s.readAlreadyLearnedColumn(rows)
 	}
 	s.derived = &s.in
+	if s.isBaseline {
+		return nil
+	}
 	if s.deriver != nil {
 		s.derived = s.deriver.Derive(&s.in)
 	}

@@ -11,7 +11,7 @@ import (
 // An Outcome records one example's prediction, label and loss.
 type Outcome struct {
 	// Score is the probability of the positive class for a binary label, the predicted value for regression, and the
-	// probability of the true class for a multiclass label.
+	// probability of the true class for a multiclass label. If the task supplies its baseline, it is the baseline's loss.
 	Score   float32
 	Label   float32 // the label: 0 or 1, the numeric value, or the class index
 	Loss    float32

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/metric"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 const (
@@ -51,6 +52,18 @@ type State struct {
 // New returns an empty state for a label type, or for Anomalies.
 func New(labelType string) *State {
 	return &State{labelType: labelType, width: FirstWindow, classes: map[float32]float64{}}
+}
+
+// ownBaseline takes the place of the label type in the state of a regression whose task supplies its baseline. The Score of its
+// outcomes is the baseline's loss.
+const ownBaseline = "regression with baseline"
+
+// NewForJob returns an empty state for a job.
+func NewForJob(s *tidemill.Spec) *State {
+	if task.HasOwnBaseline(s) {
+		return New(ownBaseline)
+	}
+	return New(Kind(s))
 }
 
 // Add adds the outcomes of a batch that starts at offset first of a partition. outcomes and weights are encoded by
@@ -250,6 +263,8 @@ func (s *State) reportFromSums(t *MetricSums) Report {
 	switch s.labelType {
 	case Anomalies:
 		r.NoChangeAccuracy = 0
+	case ownBaseline:
+		r.PriorLoss = t.Score / n
 	case tidemill.Regression:
 		r.PriorLoss = (t.LabelSq/n - mean*mean) / 2
 	case tidemill.Multiclass:

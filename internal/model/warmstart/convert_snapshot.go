@@ -438,7 +438,7 @@ func (c *converter) homeShardState() (map[string][]byte, error) {
 		}
 	}
 	if _, ok := out[snapshot.AuxProgress]; !ok {
-		if out[snapshot.AuxProgress], err = progress.New(progress.Kind(c.p.to.Spec)).AppendBinary(nil); err != nil {
+		if out[snapshot.AuxProgress], err = progress.NewForJob(c.p.to.Spec).AppendBinary(nil); err != nil {
 			return nil, err
 		}
 	}

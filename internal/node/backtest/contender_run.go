@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/delta"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -50,6 +51,7 @@ type contenderRun struct {
 
 	in            engine.Inputs
 	newest, other modelOutputs
+	baseline      modelOutputs
 	probe         predictionsAroundUpdate // the latest predictions before and after an update, kept until the labels of their rows arrive
 }
 
@@ -67,6 +69,7 @@ type rowLosses struct {
 	// For a regression, forecast is the served prediction. quantiles has its quantiles at evaluate.DefaultQuantileLevels, or is nil.
 	forecast  float64
 	quantiles []float64
+	baseline  float64 // the prediction of the baseline that the job's task supplies, or NaN
 }
 
 // The predictors that can serve.
@@ -110,7 +113,7 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 		p.judge.delay = e.spec.Label.Delay
 	}
 	if e.spec.Gate.Mode != tidemill.GateOff {
-		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay, Regression: e.spec.Label.Type == tidemill.Regression}
+		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay, Regression: e.spec.Label.Type == tidemill.Regression, OwnBaseline: task.OwnBaselineName(e.spec)}
 		p.judge.line, err = gate.NewLine(cfg, loss == engine.LossLogistic || loss == engine.LossSoftmax, nil)
 	}
 	return p, err
@@ -308,6 +311,7 @@ func (p *contenderRun) trainRound(ctx context.Context, next int64, last bool) (e
 		// The model has not changed since the rows were predicted, so the recorded losses still apply.
 		losses = p.q.sliceRows(p.q.answered, first, next)
 	case updated && !p.learner.trainingLossEqualsServedLoss():
+		p.other.levels = nil
 		if err := p.q.scoreRowRange(&p.other, p.learner, first, next); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package backtest
 
 import (
+	"math"
 	"slices"
 
 	"github.com/tidemill/tidemill"
@@ -132,10 +133,13 @@ func (j *judge) scoreVersionAndPredecessor(e *gate.Offer, v, predecessor *frozen
 		return err
 	}
 	labels, total := j.q.sliceRows(j.q.labels, first, next), 0.0
-	constant := j.constant.Losses(labels, nil, len(labels))
+	constant, typical, err := j.q.baselineLosses(v, first, next, j.constant.Losses(labels, nil, len(labels)))
+	if err != nil {
+		return err
+	}
 	for i, weight := range j.q.sliceRows(j.q.weights, first, next) {
 		if w := float64(weight); w > 0 {
-			e.Worse, total = append(e.Worse, j.line.Unit(w)*float64(now.losses[i]-was.losses[i])), total+w
+			e.Worse, total = append(e.Worse, j.line.Unit(w)*gate.RelativeLoss(typical, i)*float64(now.losses[i]-was.losses[i])), total+w
 			e.Loss += w / total * (float64(now.losses[i]) - e.Loss)
 			e.Before += w / total * (float64(was.losses[i]) - e.Before)
 			e.Baseline += w / total * (float64(constant[i]) - e.Baseline)
@@ -176,7 +180,10 @@ func (j *judge) feedGateScoredRowLosses(first, next int64, live bool, prior, los
 	q := j.q
 	e := gate.Answered{
 		Range: tidemill.Range{First: first, Next: next}, By: j.newestAccepted(), Live: live, Updated: updated, Newest: losses,
-		Prior: prior[:next-first], Labels: q.sliceRows(q.labels, first, next), Weights: q.sliceRows(q.weights, first, next),
+		Labels: q.sliceRows(q.labels, first, next), Weights: q.sliceRows(q.weights, first, next),
+	}
+	if e.Prior, e.Typical, err = q.baselineLosses(j.versions[e.By], first, next, prior[:next-first]); err != nil {
+		return err
 	}
 	if e.Newest == nil {
 		if e.Newest, err = j.versions[e.By].losses(q, first, next); err != nil {
@@ -223,7 +230,10 @@ func (j *judge) feedGateLabelDelayLosses(first, next int64, live bool) error {
 			return err
 		}
 		labels := q.sliceRows(q.labels, first, end)
-		e := gate.Delayed{By: by, Live: live, Loss: losses, Prior: v.constant.Losses(labels, nil, len(labels)), Weights: q.sliceRows(q.weights, first, end)}
+		e := gate.Delayed{By: by, Live: live, Loss: losses, Weights: q.sliceRows(q.weights, first, end)}
+		if e.Prior, e.Typical, err = q.baselineLosses(v, first, end, v.constant.Losses(labels, nil, len(labels))); err != nil {
+			return err
+		}
 		if err := j.step(e); err != nil {
 			return err
 		}
@@ -234,8 +244,17 @@ func (j *judge) feedGateLabelDelayLosses(first, next int64, live bool) error {
 // feedGatePredictionTimeLosses passes the gate the losses that were recorded when the given rows were predicted. It applies if the
 // replay uses the job's own label delay. Scoring the rows again with an older version, as feedGateLabelDelayLosses does, would only
 // approximate the model that predicted them.
-func (j *judge) feedGatePredictionTimeLosses(first, next int64) error {
-	q := j.q
+func (j *judge) feedGatePredictionTimeLosses(first, next int64) (err error) {
+	q, constant := j.q, j.q.sliceRows(j.q.prior, first, next)
 	j.unmarked = true
-	return j.step(gate.Delayed{By: j.newestAccepted(), Live: true, Loss: q.sliceRows(q.answered, first, next), Prior: q.sliceRows(q.prior, first, next), Weights: q.sliceRows(q.weights, first, next)})
+	e := gate.Delayed{By: j.newestAccepted(), Live: true, Loss: q.sliceRows(q.answered, first, next), Weights: q.sliceRows(q.weights, first, next)}
+	if e.Prior, e.Typical, err = q.baselineLosses(j.versions[e.By], first, next, constant); err != nil {
+		return err
+	}
+	for i, loss := range constant {
+		if math.IsNaN(float64(loss)) { // the gate must not use the row
+			e.Prior[i] = loss
+		}
+	}
+	return j.step(e)
 }

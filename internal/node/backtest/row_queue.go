@@ -86,7 +86,8 @@ type rowScorer interface {
 // modelOutputs are a model's predictions and losses on consecutive rows.
 type modelOutputs struct {
 	predictions, losses []float32
-	by                  rowScorer // the model that has computed them
+	// If levels is set, quantiles holds the quantiles at them, [rows × levels].
+	levels, quantiles []float64
 }
 
 // predictionsAt returns the predictions for the i-th row.
@@ -97,17 +98,43 @@ func (o *modelOutputs) predictionsAt(i int) []float32 {
 
 // scoreRowRange scores the rows from first up to next and stores the results in out, reusing its memory.
 func (q *rowQueue) scoreRowRange(out *modelOutputs, by rowScorer, first, next int64) error {
-	out.predictions, out.losses, out.by = out.predictions[:0], out.losses[:0], by
+	out.predictions, out.losses, out.quantiles = out.predictions[:0], out.losses[:0], out.quantiles[:0]
+	return q.forEachSlice(first, next, func(rows arrow.RecordBatch) error {
+		predictions, losses, err := by.Evaluate(rows)
+		if err == nil && out.levels != nil {
+			out.quantiles = append(out.quantiles, by.Quantiles(predictions, out.levels)...)
+		}
+		out.predictions, out.losses = append(out.predictions, predictions...), append(out.losses, losses...)
+		return err
+	})
+}
+
+// baselineLosses returns the losses of a version's baseline on the rows from first up to next, given those of the constant
+// baseline. typical is as in gate.Answered.
+func (q *rowQueue) baselineLosses(v *frozenVersion, first, next int64, constant []float32) (losses, typical []float32, err error) {
+	if v.Baseline() == nil {
+		return constant, nil, nil
+	}
+	err = q.forEachSlice(first, next, func(rows arrow.RecordBatch) error {
+		own, usual, err := v.BaselineLosses(rows, nil)
+		losses, typical = append(losses, own...), append(typical, usual...)
+		return err
+	})
+	return losses, typical, err
+}
+
+// forEachSlice calls f with the rows from first up to next, in one slice per block.
+func (q *rowQueue) forEachSlice(first, next int64, f func(arrow.RecordBatch) error) error {
 	for first < next {
 		b := q.blockContainingRow(first)
 		end := min(next, b.first+b.rows.NumRows())
 		rows := b.rows.NewSlice(first-b.first, end-b.first)
-		predictions, losses, err := by.Evaluate(rows)
+		err := f(rows)
 		rows.Release()
 		if err != nil {
 			return err
 		}
-		out.predictions, out.losses, first = append(out.predictions, predictions...), append(out.losses, losses...), end
+		first = end
 	}
 	return nil
 }

@@ -1,8 +1,12 @@
 package backtest
 
 import (
+	"math"
+	"slices"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -16,7 +20,12 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 	// ungated holds the outputs of the job's newest model state. The variable line holds the outputs of the newest
 	// state that the gate has accepted. Each is nil until such a state exists.
 	var ungated, line, served *modelOutputs
+	var levels []float64
+	if engine.CanPredictQuantiles(p.spec) {
+		levels = evalmetrics.DefaultQuantileLevels()
+	}
 	score := func(out *modelOutputs, by rowScorer) (*modelOutputs, error) {
+		out.levels = levels
 		return out, q.scoreRowRange(out, by, first, next)
 	}
 	var err error
@@ -54,6 +63,16 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 			return err
 		}
 	}
+	var baseline *modelOutputs
+	if own := p.ownBaseline(); own != nil {
+		baseline, p.baseline.levels = &p.baseline, nil
+		if served == nil {
+			served, baseline.levels = baseline, levels
+		}
+		if err := q.scoreRowRange(baseline, own, first, next); err != nil {
+			return err
+		}
+	}
 	var constant []float32
 	loss := func(out *modelOutputs, i int, label float32) float64 {
 		if out != nil {
@@ -67,9 +86,8 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 		return squaredErrorOrLogLoss(&p.spec.Label, constant, label)
 	}
 	var quantiles []float64
-	levels := evalmetrics.DefaultQuantileLevels()
-	if served != nil && engine.CanPredictQuantiles(p.spec) {
-		quantiles = served.by.Quantiles(served.predictions, levels)
+	if served != nil && levels != nil {
+		quantiles = slices.Clone(served.quantiles)
 	}
 	for i, label := range q.sliceRows(q.labels, first, next) {
 		a := rowLosses{served: loss(served, i, label), by: by, forecast: p.spec.Label.Offset}
@@ -81,13 +99,28 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 		} else {
 			a.forecast += float64(constant[0])
 		}
-		a.ungated = a.served
+		a.ungated, a.baseline = a.served, math.NaN()
+		if baseline != nil {
+			a.baseline = p.spec.Label.Offset + float64(baseline.predictionsAt(i)[0])
+		}
 		if ungated != served {
 			a.ungated = loss(ungated, i, label)
 		}
 		p.out.scored = append(p.out.scored, a)
 	}
 	return nil
+}
+
+// ownBaseline returns the baseline that the job's task supplies, as of the newest version. It returns nil if the job has the
+// constant baseline.
+func (p *contenderRun) ownBaseline() *predict.Scorer {
+	if v := p.judge.versions[p.judge.newestAccepted()]; v != nil {
+		return v.Baseline()
+	}
+	if p.learner == nil {
+		return nil
+	}
+	return p.learner.Live.Baseline()
 }
 
 // recordChampionChange records a change of the champion if it happens during the scored range.

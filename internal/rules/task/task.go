@@ -8,11 +8,13 @@
 package task
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Capability is a property that some tasks have. Capabilities combine with |.
@@ -46,6 +48,9 @@ type Task struct {
 	// Baseline names the prediction that the gate tests against, and that serves while no version does. It is empty
 	// for a task without a gate.
 	Baseline string
+	// ownBaseline is the edition from which the task's model supplies that baseline (engine.BaselineStepper). Earlier
+	// editions, and tasks for which it is 0, have the constant baseline.
+	ownBaseline edition.Capability
 	// Outputs are the named outputs that accompany each prediction unless a request names its outputs. The model's
 	// stepper computes them.
 	Outputs []arrow.Field
@@ -64,6 +69,8 @@ const (
 	AlertOutput = "alert" // whether the tail is within the job's budget of alerts
 	WhyOutput   = "why"   // the largest contributions to the score, as a JSON list
 
+	// IdleStepsSuffix follows the label's name in the column from which the state of a row's series is computed.
+	IdleStepsSuffix = ".idle_steps"
 	// StaleStepsSuffix follows the label's name in the column that counts the steps by which a row is beyond the Horizon.
 	StaleStepsSuffix = ".steps_beyond"
 )
@@ -78,7 +85,8 @@ var (
 	Classify = &Task{Name: "classify", does: "predicts a class", has: supervised, Baseline: constantBaseline}
 	Regress  = &Task{Name: "regress", does: "predicts a number", has: supervised | Quantiles, Baseline: constantBaseline}
 	Forecast = &Task{
-		Name: "forecast", does: "forecasts series", has: supervised | Quantiles | SimpleForecasts | Horizon, Baseline: constantBaseline,
+		Name: "forecast", does: "forecasts series", has: supervised | Quantiles | SimpleForecasts | Horizon,
+		Baseline: "simple forecast of each series", ownBaseline: edition.SeriesScales,
 		key: func(s *tidemill.Spec) []string { return s.Series.By },
 	}
 	Anomalies = &Task{
@@ -131,6 +139,23 @@ func Key(s *tidemill.Spec) []string {
 	}
 	return nil
 }
+
+// HasOwnBaseline reports whether a job's model supplies its baseline.
+func HasOwnBaseline(s *tidemill.Spec) bool {
+	since := Of(s).ownBaseline
+	return since != 0 && since.In(s.Rules)
+}
+
+// OwnBaselineName returns the name of the baseline that a job's model supplies, or "" if it supplies none.
+func OwnBaselineName(s *tidemill.Spec) string {
+	if HasOwnBaseline(s) {
+		return Of(s).Baseline
+	}
+	return ""
+}
+
+// BaselineName returns the name of a job's baseline, for messages.
+func BaselineName(s *tidemill.Spec) string { return cmp.Or(OwnBaselineName(s), constantBaseline) }
 
 // Has reports whether the task has the capability.
 func (t *Task) Has(c Capability) bool { return t.has&c == c }

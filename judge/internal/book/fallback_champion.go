@@ -79,7 +79,11 @@ func (p *Driver) leadOverBaseline(s *predict.Scorer, batches []tidemill.Batch) (
 		if err != nil {
 			return 0, err
 		}
-		for i, constant := range p.rows.Baseline.Losses(labels, weights, len(labels)) {
+		baseline, _, err := s.BaselineLosses(b.Rows, p.rows.Baseline.Losses(labels, weights, len(labels)))
+		if err != nil {
+			return 0, err
+		}
+		for i, constant := range baseline {
 			w := 1.0
 			if len(weights) > 0 {
 				w = float64(weights[i])

@@ -282,8 +282,8 @@ func (p *Driver) fillLabelsAndBaseline(s *predict.Scorer, b tidemill.Batch, e *g
 	if p.rows.Spec.Label.Type == tidemill.Regression {
 		e.Labels = labels
 	}
-	e.Prior = p.rows.BaselineLosses(b, labels, weights)
-	return nil
+	e.Prior, _, err = s.BaselineLosses(b.Rows, p.rows.BaselineLosses(b, labels, weights))
+	return err
 }
 
 // Awaited returns nil, because a Book has no contenders.

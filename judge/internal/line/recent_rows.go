@@ -34,6 +34,7 @@ type labelledBatch struct {
 	tidemill.Batch
 	labels, weights []float32 // weights is empty if all rows weigh 1
 	baseline        []float32 // the baseline's loss on each row
+	typical         []float32 // as in gate.Answered
 	events          int       // number of rows with a minority label
 	// answers has each contender's predictions, for all rows or for the last ones.
 	answers map[contender][]float32
@@ -118,7 +119,7 @@ func (r *recentRows) compareWithPredecessor(line *gate.Line, reader *judged.Read
 			if !(w > 0) {
 				continue
 			}
-			e.Worse = append(e.Worse, line.Unit(w)*(float64(now[i])-float64(was[i])))
+			e.Worse = append(e.Worse, line.Unit(w)*gate.RelativeLoss(b.typical, i)*(float64(now[i])-float64(was[i])))
 			weight += w
 			e.Loss += w / weight * (float64(now[i]) - e.Loss)
 			e.Before += w / weight * (float64(was[i]) - e.Before)

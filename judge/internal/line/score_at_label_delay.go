@@ -167,7 +167,9 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 	if len(weights) == 0 {
 		e.Weights = nil
 	}
-	e.Prior = baseline.Losses(labels, weights, len(labels))
+	if e.Prior, e.Typical, err = s.BaselineLosses(b.Rows, baseline.Losses(labels, weights, len(labels))); err != nil {
+		return err
+	}
 	e.Loss, err = p.rows.Losses(s, b.Rows)
 	return err
 }

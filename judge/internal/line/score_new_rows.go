@@ -79,8 +79,12 @@ func (p *Driver) refillRecentRows(to *recentRows, b tidemill.Batch) error {
 		return nil
 	}
 	labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
+	if err != nil {
+		return err
+	}
+	baseline, typical, err := s.BaselineLosses(b.Rows, p.rows.Baseline.Losses(labels, weights, len(labels)))
 	if err == nil {
-		p.keepRecentBatch(to, labelledBatch{Batch: b, labels: labels, weights: weights, baseline: p.rows.Baseline.Losses(labels, weights, len(labels)), answers: map[contender][]float32{}})
+		p.keepRecentBatch(to, labelledBatch{Batch: b, labels: labels, weights: weights, baseline: baseline, typical: typical, answers: map[contender][]float32{}})
 	}
 	return err
 }
@@ -140,8 +144,14 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 	} else {
 		e.Prior = p.rows.Baseline.Losses(e.Labels, e.Weights, 0)
 	}
-	p.keepRecentBatch(&p.recent, labelledBatch{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, answers: answers})
-	return e, err
+	if err == nil {
+		e.Prior, e.Typical, err = stored.BaselineLosses(b.Rows, e.Prior)
+	}
+	if err != nil {
+		return e, err
+	}
+	p.keepRecentBatch(&p.recent, labelledBatch{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, typical: e.Typical, answers: answers})
+	return e, nil
 }
 
 // scoreAndFeedGate scores a batch, passes the losses to the gate, and releases the batch.

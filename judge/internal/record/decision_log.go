@@ -59,7 +59,7 @@ func (l *DecisionLog) Store(ctx context.Context, rule gate.Rule, outs []gate.Out
 			if err := l.appendChampion(ctx, c); err != nil {
 				return err
 			}
-			if c.Kind == gate.KindWithdraw {
+			if c.Kind == gate.KindWithdraw && !o.Routine {
 				l.Logger.Warn("the serving version was withdrawn; the constant baseline serves instead", "version", c.Version, "why", c.Why)
 			}
 		}

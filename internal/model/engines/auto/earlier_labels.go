@@ -63,6 +63,9 @@ func (p *paramLayout) fillEarlierLabelInputs(dst []float64, numbers []float32, r
 	for i, e := range p.earlier {
 		dst[i] = 0
 		if x := numbers[row*p.numbers+e.number]; x-x == 0 {
+			if p.scaled {
+				e.shift = 0
+			}
 			dst[i] = earlierScale * (float64(x) + e.shift - off - score)
 		}
 	}

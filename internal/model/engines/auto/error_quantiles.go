@@ -69,11 +69,15 @@ func (e *errorHistograms) histogramIndex(prediction float64) int {
 
 // add counts the error of one prediction.
 func (e *errorHistograms) add(prediction, label, weight float64) {
-	miss := label - prediction
+	e.addMiss(e.histogramIndex(prediction), prediction, label-prediction, weight)
+}
+
+// addMiss counts an error in the histogram with the index size.
+func (e *errorHistograms) addMiss(size int, prediction, miss, weight float64) {
 	if !(weight > 0) || miss-miss != 0 {
 		return
 	}
-	size, from := e.histogramIndex(prediction), prediction-e.mean
+	from := prediction - e.mean
 	e.weight = e.weight*(1-math.Ln2/e.halfLife()) + weight
 	share := weight / e.weight
 	e.unit += share * (math.Abs(miss) - e.unit)
@@ -126,10 +130,26 @@ func (e *errorHistograms) quantile(size int, level float64) float64 {
 	return errorEdges[errorBins]
 }
 
+// errorQuantiles reads the errors at some levels from the histograms. It reads each histogram once.
+type errorQuantiles struct {
+	histograms *errorHistograms
+	levels     []float64
+	known      [len(sizeEdges) + 1][]float64
+}
+
+// ofHistogram returns the errors at the levels, for the histogram with the index size.
+func (q *errorQuantiles) ofHistogram(size int) []float64 {
+	e := q.histograms
+	for _, level := range q.levels[len(q.known[size]):] {
+		q.known[size] = append(q.known[size], e.unit*e.smallSampleFactor()*e.quantile(size, level))
+	}
+	return q.known[size]
+}
+
 // Quantiles implements engine.QuantileStepper.
 func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float64) {
 	e, floor := s.view.errors, s.plan.minPrediction(s.view.minLabelSeen())
-	var known [len(sizeEdges) + 1][]float64 // the errors at the levels, for each histogram that has been needed
+	errors := errorQuantiles{histograms: e, levels: levels}
 	for i, p := range predictions {
 		out := dst[i*len(levels):][:len(levels)]
 		if e == nil || e.rows < leastErrors {
@@ -138,14 +158,20 @@ func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float
 			}
 			continue
 		}
-		size := e.histogramIndex(float64(p))
-		for _, level := range levels[len(known[size]):] {
-			known[size] = append(known[size], e.unit*e.smallSampleFactor()*e.quantile(size, level))
-		}
-		for k, miss := range known[size] {
-			out[k] = max(float64(p)+miss, floor)
+		noise := s.noiseOfRow(i)
+		for k, miss := range errors.ofHistogram(e.histogramIndex(float64(p))) {
+			out[k] = max(float64(p)+noise*miss, floor)
 		}
 	}
+}
+
+// noiseOfRow returns the noise of the groups of row i in the last call of Derive.
+func (s *stepper) noiseOfRow(i int) float64 {
+	if !s.plan.groupNoise {
+		return 1
+	}
+	s.slots = s.view.noiseSlots(s.slots[:0], s.derived.Dense, s.treeCodes, i, s.counts)
+	return s.view.noise.ofRow(s.slots)
 }
 
 // minLabelSeen returns the smallest label that a regression has seen.
@@ -163,34 +189,77 @@ func (l *learnedState) addToErrorHistograms(d *stateUpdate) {
 		mix := p.servedEnsembleInputs(d, update, i, h.off)
 		prediction := h.off + h.trusts[1].blendWithBaseline(p, update.prior, dot(l.classes[0].served.w, mix[:p.servedSize]))
 		prediction, label := min(max(prediction, h.least), h.greatest), float64(d.labels[i])
-		if p.forecasts > 0 {
+		switch {
+		case p.scaled:
+			l.addScaledErrors(d, i, prediction)
+		case p.groupNoise:
+			l.addErrorWithGroupNoise(d, i, l.errors.histogramIndex(prediction), prediction, label-prediction)
+		case p.forecasts > 0:
 			base := float64(d.bases[i])
-			prediction, label = max(base+l.errors.learnerScoreShrinkage()*prediction, p.minPrediction(l.minLabelSeen())), label+base
+			l.errors.add(max(base+l.errors.learnerScoreShrinkage()*prediction, p.minPrediction(l.minLabelSeen())), label+base, d.weights[i])
+		default:
+			l.errors.add(prediction, label, d.weights[i])
 		}
-		l.errors.add(prediction, label, d.weights[i])
+	}
+}
+
+// addErrorWithGroupNoise counts the error of row i of a batch in the histogram with the index size, relative to the noise of its
+// groups, and learns that noise.
+func (l *learnedState) addErrorWithGroupNoise(d *stateUpdate, i, size int, prediction, miss float64) {
+	l.counts = resizeSlice(l.counts, l.plan.numbers)
+	l.slots = l.noiseSlots(l.slots[:0], d.numbers, d.codes, i, l.counts)
+	miss /= l.noise.ofRow(l.slots)
+	if e := l.errors; e.rows >= leastErrors && e.unit > 0 && d.weights[i] > 0 && isFinite(miss) {
+		l.noise.add(l.slots, math.Abs(miss)/e.unit, d.weights[i])
+	}
+	l.errors.addMiss(size, prediction, miss, d.weights[i])
+}
+
+// encodeOrDecodeGroupNoise reads or writes the noise of groups and the state of scaled series, which precede the histograms if
+// the job has them. As with those, a state from another job may lack them, or have them in vain.
+func (v *stateForSteppers) encodeOrDecodeGroupNoise(c *codec) {
+	format := uint64(formatNoise)
+	if c.writing && v.noise == nil || !c.writing && (len(c.data) < 8 || binary.LittleEndian.Uint64(c.data) != format) {
+		return
+	}
+	c.word(&format)
+	noise, n, scaled := v.noise, len(v.noise), v.plan.scaled
+	c.boundedCount(&n, 2*(categorySlots+fewInputs*codes))
+	if n != len(noise) {
+		noise = make(groupNoise, n)
+	}
+	c.floats32(noise)
+	c.flag(&scaled)
+	if scaled != v.plan.scaled && c.err == nil {
+		c.err = corruptError("the state and the job differ in whether series have their own scale")
+	}
+	if v.plan.scaled {
+		v.baselineErrors.encodeOrDecode(c)
+		v.newSeries.encodeOrDecode(c)
 	}
 }
 
 // encodeOrDecodeErrorHistograms reads or writes the histograms and the blend, which precede the rest of a state if the job has them. A
 // state that a warm start has brought from another job may lack them, or have them in vain.
 func (v *stateForSteppers) encodeOrDecodeErrorHistograms(c *codec) {
+	v.encodeOrDecodeGroupNoise(c)
 	format := uint64(formatErrors)
 	if c.writing && v.errors == nil || !c.writing && (len(c.data) < 8 || binary.LittleEndian.Uint64(c.data) != format) {
 		return
 	}
 	c.word(&format)
-	errors, blend, n := v.errors, &v.blend, v.plan.forecasts
+	errors, blend, n := v.errors, &v.blend, v.plan.blendedForecasts()
 	c.boundedCount(&n, mostInputs)
 	if errors == nil {
 		errors = new(errorHistograms)
 	}
-	if n != v.plan.forecasts {
+	if n != v.plan.blendedForecasts() {
 		blend = new(forecastBlendState)
 	}
 	errors.encodeOrDecode(c)
 	blend.encodeOrDecode(c, n)
 	if c.err != nil && !c.writing {
-		v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(v.plan.forecasts))
+		v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(v.plan.blendedForecasts()))
 	}
 }
 

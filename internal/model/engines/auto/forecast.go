@@ -10,6 +10,7 @@ import (
 // In a job with series, the last dense numbers are a row's simple forecasts and one spare number. The forecasts are
 // blended into a base. The learner sees each forecast minus the base, and the base in the spare number; it learns the
 // label minus the base. A row whose series has no recent label gets the base alone, and is not trained on.
+// series_scale.go has what edition 5 adds.
 
 // forecastBlendState is the part of the learned state from which the base is computed.
 type forecastBlendState struct {
@@ -49,12 +50,13 @@ func (b *forecastBlendState) encodeOrDecode(c *codec, n int) {
 	c.float(&b.labels.least)
 }
 
-// merge adds the sums of a batch.
-func (b *forecastBlendState) merge(batch *forecastBlendState, halfLife int64) {
+// merge adds the sums of a batch. It returns the factor by which the earlier sums have faded.
+func (b *forecastBlendState) merge(batch *forecastBlendState, halfLife int64) (kept float64) {
+	kept = 1
 	switch passed := batch.time - b.time; {
 	case batch.time == engine.NoTime:
 	case passed > 0 && b.labels.weight > 0:
-		b.errors.Decay(float64(passed) / float64(halfLife))
+		kept = b.errors.Decay(float64(passed) / float64(halfLife))
 		b.time = batch.time
 	case b.labels.weight == 0 || passed < -halfLife: // the stream has begun, or has returned from a wrong time
 		b.time = batch.time
@@ -63,6 +65,7 @@ func (b *forecastBlendState) merge(batch *forecastBlendState, halfLife int64) {
 		b.errors[i] += x
 	}
 	b.labels.add(batch.labels)
+	return kept
 }
 
 // minPrediction returns the lowest answer of a regression whose smallest label is least: 0 if no label was negative.
@@ -75,33 +78,38 @@ func (p *paramLayout) minPrediction(least float64) float64 {
 
 // simpleForecastsOfRow returns the simple forecasts among the dense numbers of row i.
 func (p *paramLayout) simpleForecastsOfRow(dense []float32, i int) []float32 {
-	end := (i+1)*p.numbers - 1
+	width := p.numbers
+	if p.scaled {
+		width += series.SummaryLen
+	}
+	end := i*width + p.numbers - 1
 	return dense[end-p.forecasts : end]
 }
 
 // forecastStepper is the stepper of a job with series. It passes the rows that are trained on to the embedded stepper.
 type forecastStepper struct {
 	*stepper
-	dense   []float32 // dense numbers of all rows, as they were given
-	blend   []float64 // weight of each forecast
-	bases   []float64 // base of each row
-	trained []int     // indexes of the rows that the embedded stepper gets
-	inner   engine.Inputs
-	outer   engine.Inputs
-	result  engine.Result
+	summaries seriesReader
+	dense     []float32 // dense numbers of all rows, as they were given
+	blend     []float64 // weight of each forecast
+	trained   []int     // indexes of the rows that the embedded stepper gets
+	inner     engine.Inputs
+	outer     engine.Inputs
+	result    engine.Result
 }
 
 // Derive implements engine.StatefulStepper. The result has the ids of the trained rows, followed by empty rows for the others.
 func (f *forecastStepper) Derive(in *engine.Inputs) *engine.Inputs {
-	p, state, inner := f.plan, &f.view.blend, &f.inner
-	f.blend = resizeSlice(f.blend, p.forecasts)
-	state.errors.Weights(f.blend)
-	f.dense, f.bases, f.trained = in.Dense, resizeSlice(f.bases, in.N), f.trained[:0]
-	inner.Reset(in.Fields, in.Width)
-	for i := range in.N {
-		forecasts := p.simpleForecastsOfRow(in.Dense, i)
-		f.bases[i] = series.Base(forecasts, f.blend, state.labels.mean())
-		if series.IsRowTrainable(forecasts) {
+	p, inner := f.plan, &f.inner
+	if p.scaled {
+		f.blendScaledForecasts(in)
+	} else {
+		f.blendForecasts(in)
+	}
+	f.dense, f.trained = in.Dense, f.trained[:0]
+	inner.Reset(in.Fields, p.numbers)
+	for i, row := range f.summaries.rows {
+		if row.unit > 0 {
 			f.addRow(in, i)
 		}
 	}
@@ -111,22 +119,48 @@ func (f *forecastStepper) Derive(in *engine.Inputs) *engine.Inputs {
 		derived.Offsets = append(derived.Offsets, derived.Offsets[len(derived.Offsets)-1])
 	}
 	f.outer = *derived
+	f.outer.Width = in.Width
 	f.outer.N, f.outer.Dense, f.outer.Labels, f.outer.Weights, f.outer.Times, f.outer.Partition = in.N, in.Dense, in.Labels, in.Weights, in.Times, in.Partition
 	return &f.outer
 }
 
+// blendForecasts computes the base of each row in a job whose series share one unit.
+func (f *forecastStepper) blendForecasts(in *engine.Inputs) {
+	p, state := f.plan, &f.view.blend
+	f.blend = resizeSlice(f.blend, p.forecasts)
+	state.errors.Weights(f.blend)
+	f.summaries.rows = resizeSlice(f.summaries.rows, in.N)
+	for i := range in.N {
+		forecasts := p.simpleForecastsOfRow(in.Dense, i)
+		f.summaries.rows[i] = seriesRow{base: series.Base(forecasts, f.blend, state.labels.mean())}
+		if series.IsRowTrainable(forecasts) {
+			f.summaries.rows[i].unit = 1
+		}
+	}
+}
+
 // addRow appends row i to the inputs of the embedded stepper.
 func (f *forecastStepper) addRow(in *engine.Inputs, i int) {
-	p, inner, base := f.plan, &f.inner, f.bases[i]
-	inner.Dense = append(inner.Dense, in.Dense[i*p.numbers:(i+1)*p.numbers]...)
+	p, inner, base, unit := f.plan, &f.inner, f.summaries.rows[i].base, f.summaries.rows[i].unit
+	inner.Dense = append(inner.Dense, in.Dense[i*in.Width:][:p.numbers]...)
 	row := inner.Dense[inner.N*p.numbers:]
 	for j := p.numbers - 1 - p.forecasts; j < p.numbers-1; j++ {
-		row[j] = float32(float64(row[j]) - base)
+		row[j] = float32((float64(row[j]) - base) / unit)
 	}
 	for _, e := range p.earlier {
-		row[e.number] = float32(float64(row[e.number]) - base)
+		if p.scaled { // fillEarlierLabelInputs must not shift the number again
+			row[e.number] = float32((float64(row[e.number]) + e.shift - base) / unit)
+		} else {
+			row[e.number] = float32(float64(row[e.number]) - base)
+		}
 	}
-	row[p.numbers-1] = float32(base)
+	row[p.numbers-1] = float32(base / unit)
+	if p.scaled && kSpare == 1 {
+		row[p.numbers-1] = float32(base)
+	}
+	if p.scaled && kSpare == 2 {
+		row[p.numbers-1] = float32(f.summaries.rows[i].miss / unit)
+	}
 
 	starts := in.Offsets[i*in.Fields:][:in.Fields+1]
 	for field := range in.Fields {
@@ -141,8 +175,9 @@ func (f *forecastStepper) addRow(in *engine.Inputs, i int) {
 func (f *forecastStepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
 	p, inner, d := f.plan, &f.inner, &f.delta
 	inner.Labels, inner.Weights, inner.Times, d.bases = inner.Labels[:0], inner.Weights[:0], inner.Times[:0], d.bases[:0]
-	d.blend = forecastBlendState{errors: resizeSlice(d.blend.errors, series.BlendErrorSumsLen(p.forecasts)), time: f.medianEventTime(in.Times)}
+	d.blend = forecastBlendState{errors: resizeSlice(d.blend.errors, series.BlendErrorSumsLen(p.blendedForecasts())), time: f.medianEventTime(in.Times)}
 	clear(d.blend.errors)
+	d.scaled.rows, d.scaled.newLabels = d.scaled.rows[:0], d.scaled.newLabels[:0]
 	weightOf := func(i int) float32 {
 		if len(in.Weights) == 0 {
 			return 1
@@ -152,12 +187,13 @@ func (f *forecastStepper) Step(in *engine.Inputs, look []engine.Lookup, params *
 	for i, y := range in.Labels[:in.N] {
 		w := float64(weightOf(i))
 		d.blend.labels.add(labelSums{w, w * float64(y), float64(y)})
+		if w > 0 && f.summaries.rows[i].isNew() {
+			d.scaled.newLabels = append(d.scaled.newLabels, y)
+		}
 	}
 	for _, i := range f.trained {
-		y := float64(in.Labels[i])
-		d.blend.errors.Add(p.simpleForecastsOfRow(f.dense, i), y, float64(weightOf(i)))
-		d.bases = append(d.bases, float32(f.bases[i]))
-		inner.Labels, inner.Weights = append(inner.Labels, float32(y-f.bases[i])), append(inner.Weights, weightOf(i))
+		y := f.addRowToUpdate(i, float64(in.Labels[i]), float64(weightOf(i)))
+		inner.Labels, inner.Weights = append(inner.Labels, float32(y)), append(inner.Weights, weightOf(i))
 		if len(in.Times) > 0 {
 			inner.Times = append(inner.Times, in.Times[i])
 		}
@@ -167,7 +203,21 @@ func (f *forecastStepper) Step(in *engine.Inputs, look []engine.Lookup, params *
 	derived.Labels, derived.Weights, derived.Times, derived.Partition = inner.Labels, inner.Weights, inner.Times, in.Partition
 	res := f.stepper.Step(derived, look, params)
 	f.result.RowGrads, f.result.DenseGrads, f.result.Delta = res.RowGrads, res.DenseGrads, res.Delta
+	if p.scaled {
+		f.result.BaselineLosses = f.summaries.appendBaselineLosses(f.result.BaselineLosses[:0], in.Labels)
+	}
 	return f.addBaseForecasts(in.Labels[:in.N])
+}
+
+// addRowToUpdate adds row i, which is trained on, to the batch's delta. It returns the label that the learner gets.
+func (f *forecastStepper) addRowToUpdate(i int, label, weight float64) float64 {
+	if f.plan.scaled {
+		return f.addScaledRowToUpdate(i, label, weight)
+	}
+	d, base := &f.delta, f.summaries.rows[i].base
+	d.blend.errors.Add(f.plan.simpleForecastsOfRow(f.dense, i), label, weight)
+	d.bases = append(d.bases, float32(base))
+	return label - base
 }
 
 // Predict implements engine.Stepper.
@@ -185,11 +235,12 @@ func (f *forecastStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, para
 // addBaseForecasts adds the embedded stepper's predictions to the bases. It computes the losses unless labels is nil.
 func (f *forecastStepper) addBaseForecasts(labels []float32) *engine.Result {
 	res, floor := &f.result, f.plan.minPrediction(f.view.blend.labels.least)
-	res.Predictions, res.Losses = resizeSlice(res.Predictions, len(f.bases)), resizeSlice(res.Losses, len(labels))
+	res.Predictions, res.Losses = resizeSlice(res.Predictions, len(f.summaries.rows)), resizeSlice(res.Losses, len(labels))
 	next, share := 0, f.view.errors.learnerScoreShrinkage()
-	for i, value := range f.bases {
-		if next < len(f.trained) && f.trained[next] == i {
-			value += share * f.mixed[next]
+	for i, row := range f.summaries.rows {
+		value := row.base
+		if row.unit > 0 {
+			value += share * (row.unit * f.mixed[next])
 			next++
 		}
 		value = max(value, floor)
@@ -209,7 +260,7 @@ const halfShareRows = 20
 // long runs, because the learner fits single runs.
 func (e *errorHistograms) learnerScoreShrinkage() float64 {
 	rows := float64(e.rows) * e.effectiveSampleSizeRatio()
-	return rows / (rows + halfShareRows)
+	return rows / (rows + kShare)
 }
 
 // A forecast is made one delay before its label is learned. Consecutive rows of a series have similar errors, so a base

@@ -26,6 +26,8 @@ type learnedState struct {
 	delta   stateUpdate
 	scratch []float64
 	sorted  []float32
+	slots   []int
+	counts  []edgesBelowValue
 }
 
 // column holds the statistics of one dense number.
@@ -128,6 +130,9 @@ const (
 	formatRestartedDatedState = 12
 
 	formatErrors = 13 // begins the histograms of a regression's errors, which a state of another format follows
+
+	formatNoise       = 14 // begins the noise of groups and the state of scaled series, which format 13 follows
+	formatScaledDelta = 15 // begins the part of a delta for scaled series
 )
 
 // formatNumberWithJobAge returns the variant of a format number that also stores the job's age (job_age_reset.go), or the same number if there is
@@ -244,6 +249,7 @@ func decodeLearnedState(p *paramLayout, data []byte) (*learnedState, error) {
 		return nil, err
 	}
 	l.errors, l.blend = first.errors, first.blend
+	l.noise, l.baselineErrors, l.newSeries = first.noise, first.baselineErrors, first.newSeries
 	return l, nil
 }
 
@@ -329,7 +335,10 @@ func (l *learnedState) Merge(data []byte) error {
 		return err
 	}
 	if l.plan.forecasts > 0 {
-		l.blend.merge(&d.blend, l.plan.halfLife)
+		l.newSeries.stands *= l.blend.merge(&d.blend, l.plan.halfLife)
+		for _, label := range d.scaled.newLabels {
+			l.newSeries.add(label)
+		}
 	}
 	if d.rows == 0 {
 		// An empty last batch must still end its partition. Otherwise the final version would lack the labels of a

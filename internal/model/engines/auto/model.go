@@ -87,7 +87,7 @@ func (m *Model) NewStepper() engine.Stepper {
 		s.res.DenseGrads[i] = make([]float32, t.Len())
 	}
 	if m.plan.forecasts > 0 {
-		return &forecastStepper{stepper: s}
+		return &forecastStepper{stepper: s, summaries: seriesReader{view: s.view}}
 	}
 	return s
 }

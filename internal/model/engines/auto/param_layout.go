@@ -68,6 +68,17 @@ type paramLayout struct {
 	quantiles bool                  // true if the job keeps histograms of its errors (error_quantiles.go)
 	offset    float64               // the job's label.offset
 	earlier   []earlierLabelFeature // dense numbers that hold earlier labels; in both ensembles their inputs follow the base learners' scores
+
+	scaled     bool // true if each series has its own scale (series_scale.go)
+	groupNoise bool // true if quantiles follow the noise of a row's groups (group_noise.go)
+}
+
+// blendedForecasts returns the number of forecasts whose errors the blend sums. With scaled series, each rule of the baseline has its own.
+func (p *paramLayout) blendedForecasts() int {
+	if p.scaled {
+		return series.BaselineRules * p.forecasts
+	}
+	return p.forecasts
 }
 
 // hasLabelDelay reports whether the job has a label delay, so that its table rows hide their newest labels (label_delay.go).
@@ -82,6 +93,11 @@ func (p *paramLayout) firstBucketingSampleSize() int64 {
 }
 
 func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) {
+	layout := series.SimpleForecastsOf(s)
+	if layout.HasSummary() { // the learner does not see the summary
+		shape.Width -= series.SummaryLen
+		shape.DenseNames = shape.DenseNames[:shape.Width]
+	}
 	p := &paramLayout{numbers: shape.Width, groups: shape.Fields, columns: shape.Width + shape.Fields, per: 4, classes: 1, fold: pairIDs}
 	switch s.Label.Type {
 	case tidemill.Regression:
@@ -133,10 +149,11 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 	if edition.LabelWindows.In(s.Rules) {
 		p.earlier = earlierLabelFeatures(s, shape)
 	}
-	if layout := series.SimpleForecastsOf(s); layout != nil {
-		p.forecasts, p.halfLife = len(layout.ColumnNames()), layout.BlendHalfLife()
+	if layout != nil {
+		p.forecasts, p.halfLife, p.scaled = layout.ForecastCount(), layout.BlendHalfLife(), layout.HasSummary()
 	}
 	p.quantiles, p.offset = engine.CanPredictQuantiles(s), s.Label.Offset
+	p.groupNoise = p.quantiles && edition.GroupIntervals.In(s.Rules)
 	p.renews = edition.Renewal.In(s.Rules)
 	p.nowSize, p.servedSize = p.parts+1+len(p.earlier), p.parts+len(p.earlier)
 	for _, name := range append(append([]string(nil), shape.DenseNames...), shape.FieldNames...) {

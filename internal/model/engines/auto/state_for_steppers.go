@@ -30,6 +30,10 @@ type stateForSteppers struct {
 	blend    forecastBlendState // used only with series
 	// past holds the weights of the base learners named slow and pairs as they were when the epoch began; nil without series.
 	past []float64
+
+	noise          groupNoise       // nil unless paramLayout.groupNoise is set
+	baselineErrors *errorHistograms // nil without scaled series
+	newSeries      newSeriesLabels  // used only with scaled series
 }
 
 // classFittedWeights holds the fitted weights and the label statistics of one class.
@@ -57,7 +61,13 @@ func newStateForSteppers(p *paramLayout) *stateForSteppers {
 	if p.quantiles {
 		v.errors = new(errorHistograms)
 	}
-	v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(p.forecasts))
+	if p.groupNoise {
+		v.noise = make(groupNoise, 2*p.noiseSlotCount())
+	}
+	if p.scaled {
+		v.baselineErrors = new(errorHistograms)
+	}
+	v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(p.blendedForecasts()))
 	for k := range v.heads {
 		h := &v.heads[k]
 		h.slow, h.pairs, h.served, h.now = make([]float64, p.inputs), make([]float64, headSize), make([]float64, p.servedSize), newEnsemble(p.nowSize)

@@ -23,6 +23,8 @@ type stateUpdate struct {
 	blend forecastBlendState
 	bases []float32 // base of each row, which has been subtracted from its label
 	past  []float32 // scores of the base learners named slow and pairs with their past weights, [rows × 2]
+
+	scaled scaledUpdate // with scaled series, bases and labels are in each row's unit
 }
 
 // classStateUpdate is the part of a delta that belongs to one class.
@@ -79,9 +81,12 @@ func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
 		c.boundedCount(&d.partition, mostClocks)
 	}
 	if p.forecasts > 0 {
-		d.blend.encodeOrDecode(c, p.forecasts)
+		d.blend.encodeOrDecode(c, p.blendedForecasts())
 		c.resizedFloats32(&d.bases, d.rows)
 		c.resizedFloats32(&d.past, 2*d.rows)
+	}
+	if p.scaled {
+		d.scaled.encodeOrDecode(c, d.rows)
 	}
 	if d.unset || d.rows == 0 || c.err != nil {
 		return

@@ -21,6 +21,7 @@ type stepper struct {
 	salts     []uint64               // stateForSteppers.idSalt of each column and pair
 	counts    []edgesBelowValue      // position of each number of the current row among its column's edges
 	products  []float64              // dot product of each row with a solver's weights
+	slots     []int                  // the current row's slots in the groupNoise
 	averages  []float64
 	x         []float64 // inputs of the slow learner, [N × inputs]
 	alone     []float64 // label average of each column, [N × columns]
