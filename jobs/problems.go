@@ -195,7 +195,7 @@ func (l *problemList) addChampionProblems() {
 	}
 	switch {
 	case len(st.Constant) > 0:
-		what := "the constant baseline serves, because no version does better"
+		what := "the baseline serves, because no version does better"
 		if c != nil {
 			what = whyBaselineServes(c, trains)
 		}

@@ -75,13 +75,13 @@ func (svc *Service) whyNotServing(ctx context.Context, model string, serves *tid
 	return nil
 }
 
-// whyBaselineServes says why the constant baseline serves.
+// whyBaselineServes says why the baseline serves.
 func whyBaselineServes(serves *tidemill.Champion, trains bool) string {
 	remedy := ""
 	if !trains {
 		remedy = "; no job trains it any more: submit it again to learn from newer rows"
 	}
-	return fmt.Sprintf("the constant baseline serves instead of version %d: %s%s", serves.Version, serves.Why, remedy)
+	return fmt.Sprintf("the baseline serves instead of version %d: %s%s", serves.Version, serves.Why, remedy)
 }
 
 // judgedWithin is how long a version may wait for the judge before that is a problem.

@@ -24,7 +24,7 @@ import (
 
 // addPredictColumns calls add with the columns of item i, a call of PREDICT. A prediction is followed by its version
 // and, for a model with series, by its mark for stale rows. So is a quantile, if it is the model's only kind of item
-// and the first. A model without a label adds its further outputs.
+// and the first. The model's usual outputs follow.
 func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int, Item, arrow.DataType) error) error {
 	it := s.stmt.Items[i]
 	m := s.models[it.Model]
@@ -52,10 +52,7 @@ func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int,
 	if err == nil && task.Horizon.In(m) {
 		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
 	}
-	if err == nil && predict.HasSeriesOutput(m) {
-		err = add(i, Item{Name: it.Name + "_" + predict.SeriesOutput, Model: it.Model, Output: predict.SeriesOutput}, arrow.BinaryTypes.String)
-	}
-	for _, f := range task.Of(m).Outputs {
+	for _, f := range predict.UsualOutputs(m) {
 		if err == nil {
 			err = add(i, Item{Name: it.Name + "_" + f.Name, Model: it.Model, Output: f.Name}, f.Type)
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/tensor"
-	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
@@ -76,7 +75,7 @@ func derivedColumnsOf(m *predict.Model) ([]Field, error) {
 // defaultOutputs returns the named outputs that a request gets unless it names its outputs.
 func (v *version) defaultOutputs() (all []Field) {
 	datatypes := map[arrow.Type]string{arrow.FLOAT64: "FP64", arrow.BOOL: "BOOL", arrow.STRING: "BYTES"}
-	for _, f := range task.Of(v.model.Spec()).Outputs {
+	for _, f := range predict.UsualOutputs(v.model.Spec()) {
 		if v.isBuiltInNamedOutput(f.Name) {
 			all = append(all, Field{Name: f.Name, Datatype: datatypes[f.Type.ID()], Shape: []int64{-1}})
 		}
@@ -99,7 +98,7 @@ func (v *version) checkDerivedOutputNames(names []string) error {
 				return err
 			}
 			named++
-			if named > predict.MaxQuantiles+1 {
+			if named > predict.MaxQuantiles+2 {
 				return tidemill.Invalid("the request asks for too many quantiles", "ask for at most 100")
 			}
 			continue

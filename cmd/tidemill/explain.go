@@ -90,8 +90,10 @@ func showVersionDecision(w io.Writer, e judge.Explanation) {
 		fmt.Fprint(w, "it serves provisionally: it is not proven yet.\n")
 	case e.Serves:
 		fmt.Fprint(w, "it serves.\n")
+	case len(e.Constant) > 0 && !e.Withdrawn:
+		fmt.Fprint(w, "it has not passed the gate, and the baseline serves in its place until a version does.\n")
 	case len(e.Constant) > 0:
-		fmt.Fprintf(w, "it was withdrawn, and %s serves in its place until a version does better.\n", describeConstantBaseline(e.Constant))
+		fmt.Fprintf(w, "it was withdrawn, and %s serves in its place until a version does better.\n", describeBaseline(&e.VersionStatus))
 	case e.Withdrawn:
 		fmt.Fprint(w, "it was withdrawn, and another version serves now.\n")
 	case e.Decision == tidemill.Published:
@@ -163,11 +165,15 @@ func showVersionDecision(w io.Writer, e judge.Explanation) {
 	}
 }
 
-// describeConstantBaseline describes the constant baseline, given its value for each output.
-func describeConstantBaseline(values []float32) string {
-	words := make([]string, len(values))
-	for i, v := range values {
-		words[i] = strconv.FormatFloat(float64(v), 'g', 4, 32)
+// describeBaseline describes the baseline that serves in place of a version. The values of a regression are left out, because a
+// forecast has a baseline for each series.
+func describeBaseline(v *judge.VersionStatus) string {
+	if v.Served != nil && v.Served.Regression || !v.Withdrawn {
+		return "the baseline"
+	}
+	words := make([]string, len(v.Constant))
+	for i, x := range v.Constant {
+		words[i] = strconv.FormatFloat(float64(x), 'g', 4, 32)
 	}
 	return "the baseline (" + strings.Join(words, " ") + ")"
 }

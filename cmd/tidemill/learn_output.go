@@ -49,7 +49,11 @@ func showServedAndProgressiveLoss(w io.Writer, r *learn.Result, label string) {
 	}
 	display.PrintParagraph(w, "", "\n"+r.Verdict)
 	if s := r.Served; s != nil && r.Task == tidemill.Regression {
-		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, which predicts the mean, has %s.\n", label, display.Short(u.LossForDisplay(learn.ModelLoss(s))), display.Short(u.LossForDisplay(s.Baseline)))
+		baseline := "which predicts the mean"
+		if r.OwnBaseline != "" {
+			baseline = "a " + r.OwnBaseline
+		}
+		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, %s, has %s.\n", label, display.Short(u.LossForDisplay(learn.ModelLoss(s))), baseline, display.Short(u.LossForDisplay(s.Baseline)))
 	}
 	fmt.Fprint(w, r.LeakWarning)
 }
@@ -60,6 +64,9 @@ func showChampionAndExampleRequests(w io.Writer, r *learn.Result) {
 	switch {
 	case v == nil:
 		fmt.Fprintf(w, "\nNo version was created: %s rows are too few.\n", display.Count(st.Examples))
+		return
+	case len(v.Constant) > 0 && r.OwnBaseline != "":
+		display.PrintParagraph(w, "", fmt.Sprintf("\nThe baseline serves: requests get the %s. Version %d is %s: %s", r.OwnBaseline, v.Number, v.Decision, v.Reason))
 		return
 	case !v.Serves:
 		display.PrintParagraph(w, "", fmt.Sprintf("\nNo version serves yet. Version %d is %s: %s", v.Number, v.Decision, v.Reason))

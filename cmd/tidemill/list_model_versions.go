@@ -110,7 +110,7 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 		case s == nil:
 			show("serves", "no version serves yet")
 		case len(s.Constant) > 0:
-			show("serves", fmt.Sprintf("%s serves in place of version %d: %s", describeConstantBaseline(s.Constant), s.Version, s.Why))
+			show("serves", fmt.Sprintf("the baseline serves in place of version %d: %s", s.Version, s.Why))
 		default:
 			show("serves", fmt.Sprintf("version %d serves: %s", s.Version, s.Why))
 		}
@@ -169,7 +169,7 @@ func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 			reason += ": " + v.Waits
 		}
 		if len(v.Constant) > 0 {
-			reason += fmt.Sprintf("; %s serves in its place", describeConstantBaseline(v.Constant))
+			reason += fmt.Sprintf("; %s serves in its place", describeBaseline(&v))
 		}
 		row := []string{display.Version(v.Number) + serves, decision, display.Count(v.Examples), display.Time(v.Created.Truncate(time.Second))}
 		rows = append(rows, append(append(row, loss...), strings.TrimLeft(reason, ":; ")))

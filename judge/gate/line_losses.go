@@ -104,6 +104,9 @@ func (l *Line) excessLossForTakeover(a int) float64 {
 	if s.Updated && s.Serves == byNewest {
 		least = max(least, updatedLimit)
 	}
+	if a == byConstant {
+		least = max(least, s.Delayed.Credit)
+	}
 	switch {
 	case s.Serves == byConstant:
 		return l.leastLimit + debtShare*s.Debt

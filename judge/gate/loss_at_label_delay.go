@@ -52,7 +52,14 @@ type delayedLossState struct {
 	// Leads holds by how many nats the job's versions beat the baseline at the label delay, for each interval between
 	// two entries of Marks, newest first. It covers two delays.
 	Leads [2 * marksPerDelay]float64 `json:"leads,omitzero"`
+	// Credit is the same lead over a longer time, in a job whose task supplies its baseline. Such a baseline is nearly as good as the
+	// model, and the rows of one step share their luck, so it wins for a while by chance. It takes over only once the
+	// credit is used up.
+	Credit float64 `json:"credit,omitempty"`
 }
+
+// mostCredit limits the Credit, in nats, and with it the harm that a broken model can do.
+const mostCredit = 500
 
 // beatsBaseline reports whether the job's versions, scored at the label delay, have beaten the baseline in total over the last
 // two delays. These losses come from versions that are one delay old, so a veto for a shorter bad period would start
@@ -62,7 +69,7 @@ func (d *delayedLossState) beatsBaseline() bool {
 	for _, lead := range d.Leads {
 		sum += lead
 	}
-	return sum > 0
+	return sum > 0 || d.Credit > 0
 }
 
 // setVeto sets whether the job's versions are barred from serving because of their loss at the label delay. It restarts
@@ -126,6 +133,9 @@ func (l *Line) addDelayedRowLosses(marked, constant, weight, unit float64, live 
 	s, d := &l.s, &l.s.Delayed
 	excess := marked - constant
 	d.Leads[0] -= excess
+	if l.cfg.OwnBaseline != "" {
+		d.Credit = min(max(0, d.Credit-excess), mostCredit)
+	}
 	if d.Veto {
 		excess = -excess
 	} else if live {

@@ -22,7 +22,7 @@ func namedOutputs(filter []string) (names []string, err error) {
 	}
 	for i, name := range filter {
 		if name != serving.OutputName && !predict.IsNamedOutput(name) || slices.Contains(filter[:i], name) {
-			return nil, tidemill.Invalid("output_filter %s", "name each output once; the main output is called prediction, and others are stale, tail, alert, why, or such as quantile_0.9", strconv.Quote(truncateForError(name)))
+			return nil, tidemill.Invalid("output_filter %s", "name each output once; the main output is called prediction, and others are stale, series_state, tail, alert, why, or such as quantile_0.9", strconv.Quote(truncateForError(name)))
 		}
 		if name != serving.OutputName {
 			names = append(names, name)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -118,7 +119,9 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 		return nil, err
 	}
 	made = true
-	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs, AllOutputs: verb == "predict"})
+	// Clients of a forecast expect plain numbers unless they have asked for more.
+	plain := outputs == nil && len(d.Further) == 1 && d.Further[0].Name == predict.SeriesOutput
+	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs, AllOutputs: verb == "predict" && !plain})
 	if err != nil {
 		return nil, err
 	}

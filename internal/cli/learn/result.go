@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/model/upload"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -58,6 +59,7 @@ type Result struct {
 	RunNotes    []string             `json:"-"` // the notes on how the table was read and which earlier job was reused
 	JobFile     string               `json:"-"` // path of the job file; empty if none was written
 	Verdict     string               `json:"-"` // a sentence that compares the model with the baseline
+	OwnBaseline string               `json:"-"` // name of the baseline that the job's task supplies; empty for the constant baseline
 	LeakWarning string               `json:"-"` // warning about columns that may leak the label; empty if there are none
 	NodeStops   bool                 `json:"-"` // whether the node stops when Run returns
 	Example     ExampleCommands      `json:"-"` // set if Options.Examples is true and a version serves
@@ -79,6 +81,7 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 		return nil, err
 	}
 	r.Task, r.Classes = progress.Kind(doc.Spec), classNames(doc.Spec.Label)
+	r.OwnBaseline = task.OwnBaselineName(doc.Spec)
 	switch r.Task {
 	case progress.Anomalies:
 		r.Status, r.Loss = st, 0
@@ -212,6 +215,8 @@ func (l *learnRun) baselineVerdict(r Result) string {
 	switch gain := 1 - loss/baseline; {
 	case !(r.ConstantLoss > 0 && baseline > 0):
 		return "The baseline makes no error, because all rows have one label."
+	case r.OwnBaseline != "" && gain < worth:
+		return fmt.Sprintf("The model is no better than the %s, which has an %s of %s against %s.", r.OwnBaseline, u.Name(), display.Short(u.LossForDisplay(baseline)), display.Short(u.LossForDisplay(loss)))
 	case gain >= worth:
 		return fmt.Sprintf("The model is better than the baseline: its %s is %s smaller.", u.Name(), display.Percent(u.Gain(gain)))
 	case r.Loss < 0.8*r.ConstantLoss: // the progressive loss is good, so the columns do predict the next row's label

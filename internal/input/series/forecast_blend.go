@@ -38,15 +38,6 @@ func (b BlendErrorSums) Add(forecasts []float32, label, weight float64) {
 	}
 }
 
-// From edition 5 on, errors are measured in the unit of each row's series, and a BlendErrorSums has one part for each rule of
-// the baseline.
-
-// OfRule returns the part of b for the rows whose baseline has the given rule.
-func (b BlendErrorSums) OfRule(rule int) BlendErrorSums {
-	n := len(b) / BaselineRules
-	return b[rule*n:][:n]
-}
-
 // AddScaled is like Add, but measures the errors in the given unit, and limits them to most units.
 func (b BlendErrorSums) AddScaled(forecasts []float32, label, weight, unit, most float64) {
 	square := func(x float32) float64 {
@@ -63,24 +54,8 @@ func (b BlendErrorSums) AddScaled(forecasts []float32, label, weight, unit, most
 	}
 }
 
-// WeightsByRule writes the weights of each rule's part to dst, one part after another. Each part is smoothed with pooledRows
-// rows of all parts.
-func (b BlendErrorSums) WeightsByRule(dst []float64, pooledRows float64) {
-	n := len(dst) / BaselineRules
-	for k := range n {
-		var all [3]float64
-		for rule := range BaselineRules {
-			for j, x := range b.OfRule(rule)[3*k:][:3] {
-				all[j] += x
-			}
-		}
-		share := pooledRows / max(all[2], pooledRows)
-		for rule := range BaselineRules {
-			own := b.OfRule(rule)[3*k:]
-			dst[rule*n+k] = blendWeight(own[0]+share*(all[0]-own[0]), own[1]+share*(all[1]-own[1]), own[2]+share*(all[2]-own[2]))
-		}
-	}
-}
+// Rows returns the weight of the rows behind the sums.
+func (b BlendErrorSums) Rows() float64 { return b[3*LongMean+2] }
 
 // BlendHalfLife returns the event time in which the sums of a BlendErrorSums halve.
 func (l *SimpleForecasts) BlendHalfLife() int64 { return halfLifeSpans * l.long * l.StepMillis() }
@@ -98,17 +73,14 @@ func (b BlendErrorSums) Decay(halfLives float64) (keep float64) {
 // that of the long mean.
 func (b BlendErrorSums) Weights(dst []float64) {
 	for k := range dst {
-		dst[k] = blendWeight(b[3*k], b[3*k+1], b[3*k+2])
+		own, reference, rows := b[3*k], b[3*k+1], b[3*k+2]
+		dst[k] = 1
+		if reference > 0 {
+			prior := priorRows * reference / rows
+			ratio := (reference + prior) / (own + prior)
+			dst[k] = ratio * ratio * ratio * ratio
+		}
 	}
-}
-
-func blendWeight(own, reference, rows float64) float64 {
-	if !(reference > 0) {
-		return 1
-	}
-	prior := priorRows * reference / rows
-	ratio := (reference + prior) / (own + prior)
-	return ratio * ratio * ratio * ratio
 }
 
 // Base returns the weighted mean of a row's forecasts, or fallback if it has none.

@@ -12,8 +12,6 @@ const (
 	// Baseline is the forecast that a planner would make without a model: the one of the rules below that had the smallest
 	// squared error over the series' last long span, at the row's lead. It is NaN if the series has no label.
 	Baseline = iota
-	// BaselineRule is the number of that rule.
-	BaselineRule
 	// BaselineError is the root mean squared error that the rule had.
 	BaselineError
 	// Spread is the standard deviation of the series' labels within a long span. It is 0 only if all labels are equal.
@@ -24,16 +22,15 @@ const (
 	SummaryLen
 )
 
-var summaryNames = [SummaryLen]string{"baseline", "baseline_rule", "baseline_error", "spread", "idle_steps"}
+var summaryNames = [SummaryLen]string{"baseline", "baseline_error", "spread", "idle_steps"}
 
 // The rules of a baseline. Of equally good ones, the first is chosen.
 const (
 	ruleLongMean    = iota // the mean of the long span
-	ruleSeasonMean         // the mean of the same step in the last seasons
+	ruleLastSeason         // the newest label of the same step in an earlier season (seasonal naive)
 	ruleLast               // the newest label
 	ruleSeasonMoved        // the label of the last season, plus the change since then
-	// BaselineRules is the number of rules.
-	BaselineRules
+	rules
 )
 
 const (
@@ -44,6 +41,8 @@ const (
 	mostHistory = 2048
 	// meanSpans is the number of long spans in the history mean, and in the spread of a series whose labels vary.
 	meanSpans = 4
+	// naiveSeasons is the number of seasons that seasonal naive goes back if labels are missing.
+	naiveSeasons = 2
 	// leastTests is the number of earlier steps on which a rule must have been tested.
 	leastTests = 3
 	// priorTests is the number of steps on which a rule with few tests is taken to have missed by the spread.
@@ -90,7 +89,7 @@ func (l *SimpleForecasts) historySteps() int64 {
 	if l.StepMillis() == DayMillis {
 		steps = dailyHistory
 	}
-	needed := l.long + l.mostLead() + max(l.long, seasons*l.season)
+	needed := l.long + l.mostLead() + max(l.long, (naiveSeasons+1)*l.season)
 	return max(steps, min(needed, mostHistory))
 }
 
@@ -191,7 +190,7 @@ func (l *SimpleForecasts) chooseBaseline(summary []float64, h *labelHistory, at 
 	for _, y := range h.span(first-lead-1, l.long) {
 		moving.add(y)
 	}
-	var misses [BaselineRules]meanAccumulator
+	var misses [rules]meanAccumulator
 	for step := first; step <= at.Origin; step++ {
 		moving.add(h.at(step - lead))
 		moving.remove(h.at(step - lead - l.long))
@@ -213,24 +212,22 @@ func (l *SimpleForecasts) chooseBaseline(summary []float64, h *labelHistory, at 
 		square := (m.sum + prior*summary[Spread]*summary[Spread]) / (m.n + prior)
 		if square < least || rule == ruleLongMean {
 			least = square
-			summary[Baseline], summary[BaselineRule], summary[BaselineError] = forecasts[rule], float64(rule), math.Sqrt(square)
+			summary[Baseline], summary[BaselineError] = forecasts[rule], math.Sqrt(square)
 		}
 	}
 }
 
 // ruleForecasts returns each rule's forecast of a step from the labels that are lead steps older, or NaN. mean and last are
 // those of the long span that ends there.
-func (l *SimpleForecasts) ruleForecasts(h *labelHistory, step, lead int64, mean, last float64) [BaselineRules]float64 {
-	out := [BaselineRules]float64{ruleLongMean: mean, ruleLast: last, ruleSeasonMean: math.NaN(), ruleSeasonMoved: math.NaN()}
+func (l *SimpleForecasts) ruleForecasts(h *labelHistory, step, lead int64, mean, last float64) [rules]float64 {
+	out := [rules]float64{ruleLongMean: mean, ruleLast: last, ruleLastSeason: math.NaN(), ruleSeasonMoved: math.NaN()}
 	if l.season == 0 {
 		return out
 	}
 	back := seasonalLag(l.season, lead)
-	var same meanAccumulator
-	for k := range int64(seasons) {
-		same.add(h.at(step - back - k*l.season))
+	for k := int64(0); k < naiveSeasons && math.IsNaN(out[ruleLastSeason]); k++ {
+		out[ruleLastSeason] = h.at(step - back - k*l.season)
 	}
-	out[ruleSeasonMean] = same.value()
 	out[ruleSeasonMoved] = h.at(step-back) + h.at(step-lead) - h.at(step-lead-back)
 	return out
 }

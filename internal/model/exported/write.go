@@ -50,7 +50,7 @@ func resolveVersionNumber(ctx context.Context, b *blob.Bucket, model, label stri
 	case rec == nil:
 		return 0, fmt.Errorf("no version of model %q serves (check the name, or %s): %w", model, remedy, tidemill.ErrNotFound)
 	case len(rec.Constant) > 0:
-		return 0, tidemill.Invalid("the constant baseline serves for model %q, because version %d was withdrawn", remedy, model, rec.Version)
+		return 0, tidemill.Invalid("the baseline serves for model %q in place of version %d", remedy, model, rec.Version)
 	default:
 		return rec.Version, nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -24,7 +25,7 @@ const (
 	// StaleOutput is true for a row that lies more than the label delay after the newest label of a job's series. A request
 	// that names it gets an answer for such rows.
 	StaleOutput = "stale"
-	// SeriesOutput is the state of a row's series: series.Live, series.Paused or series.New.
+	// SeriesOutput is the state of a row's series: series.Live, series.Paused or series.New. It is null in a model that does not know it.
 	SeriesOutput = "series_state"
 
 	quantilePrefix = "quantile_"
@@ -92,8 +93,6 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 	switch {
 	case name == StaleOutput:
 		return arrow.FixedWidthTypes.Boolean, nil
-	case name == SeriesOutput && !HasSeriesOutput(s):
-		return nil, tidemill.Invalid("model %s has no output %s", "leave it out; only new jobs with series have it", s.Model, name)
 	case name == SeriesOutput:
 		return arrow.BinaryTypes.String, nil
 	case task.IsOutput(name):
@@ -109,14 +108,26 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 	return arrow.PrimitiveTypes.Float64, nil
 }
 
-// HasSeriesOutput reports whether a job's model has the output SeriesOutput.
-func HasSeriesOutput(s *tidemill.Spec) bool { return series.SimpleForecastsOf(s).HasSummary() }
+// UsualOutputs returns the named outputs that accompany each prediction of a job's model, unless a request names its outputs. The
+// caller must not modify them.
+func UsualOutputs(s *tidemill.Spec) []arrow.Field {
+	if task.SimpleForecasts.In(s) && edition.SeriesScales.In(s.Rules) {
+		return seriesOutputs
+	}
+	return task.Of(s).Outputs
+}
+
+var seriesOutputs = []arrow.Field{{Name: SeriesOutput, Type: arrow.BinaryTypes.String, Nullable: true}}
 
 // seriesStates computes the output SeriesOutput.
 func seriesStates(s *tidemill.Spec, rows arrow.RecordBatch) arrow.Array {
 	b := array.NewStringBuilder(memory.DefaultAllocator)
 	defer b.Release()
 	layout := series.SimpleForecastsOf(s)
+	if !layout.HasSummary() { // a rival without series may have taken over
+		b.AppendNulls(int(rows.NumRows()))
+		return b.NewArray()
+	}
 	idle := rows.Column(rows.Schema().FieldIndices(layout.SummaryColumnName(series.IdleSteps))[0]).(*array.Float64)
 	for i, steps := range idle.Float64Values() {
 		if idle.IsNull(i) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
@@ -31,9 +32,9 @@ func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) 
 	case recent.Examples < minWarningRows || recent.PriorLoss == 0:
 		return ""
 	case !(share < divergedRatio):
-		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the constant baseline %.3g", numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
+		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the %s %.3g", numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), task.BaselineName(s), u.LossForDisplay(recent.PriorLoss))
 	case share > worseRatio:
-		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its %s is %.4g, against %.4g", numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
+		what = fmt.Sprintf("the model is worse than a %s: on the last %s rows its %s is %.4g, against %.4g", task.BaselineName(s), numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
 	default:
 		return ""
 	}
@@ -56,7 +57,7 @@ func BadRowsSuggestDivergence(bad map[string]int64) bool {
 // away.
 func tuningAdvice(s *tidemill.Spec, diverging bool) string {
 	if s.Architecture.Kind == tidemill.Auto {
-		return "Its columns say little about the label, or their relation to it changes faster than it can be learned: add other columns to the rows. A model that is worse than the constant baseline is not served"
+		return "Its columns say little about the label, or their relation to it changes faster than it can be learned: add other columns to the rows. A model that is worse than the baseline is not served"
 	}
 	var ways []string
 	for _, f := range s.Features {

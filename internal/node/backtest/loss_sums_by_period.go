@@ -101,6 +101,7 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 		if err := s.addRow(rank, c.times[row], actual, float64(weight)); err != nil {
 			return err
 		}
+		dump(rank, actual, &s.answers[0])
 		if ofSeries != nil && ofSeries.Drawn >= 0 {
 			drawn := &s.answers[ofSeries.Drawn]
 			ofSeries.AddToTrack(c.rows, row, actual, drawn.forecast, drawn.quantiles)

@@ -80,7 +80,7 @@ func versionFromStatus(v *judge.VersionStatus) Version {
 		out.Decision += " provisionally"
 	}
 	if len(v.Constant) > 0 {
-		out.Reason += "; the constant baseline (" + formatFloatList(v.Constant) + ") serves instead"
+		out.Reason += "; the baseline serves instead"
 	}
 	if out.Evidence == nil {
 		out.Evidence = []tidemill.Check{}

@@ -67,7 +67,7 @@ func (b *figureBuilder) lossFigure(own TaskHistory) *Figure {
 		return fig
 	}
 	servedLine, points := b.servedLossLine()
-	training, baseline := Line{Name: "model in training (progressive validation)", Class: learner}, Line{Name: "constant baseline", Class: constant}
+	training, baseline := Line{Name: "model in training (progressive validation)", Class: learner}, Line{Name: "baseline", Class: constant}
 	for _, w := range b.windows {
 		training.X, training.Y = append(training.X, float64(w.Until)), append(training.Y, b.lossInDisplayUnit(w.Loss))
 		baseline.X, baseline.Y = append(baseline.X, float64(w.Until)), append(baseline.Y, b.lossInDisplayUnit(w.Constant))

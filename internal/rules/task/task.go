@@ -69,8 +69,6 @@ const (
 	AlertOutput = "alert" // whether the tail is within the job's budget of alerts
 	WhyOutput   = "why"   // the largest contributions to the score, as a JSON list
 
-	// IdleStepsSuffix follows the label's name in the column from which the state of a row's series is computed.
-	IdleStepsSuffix = ".idle_steps"
 	// StaleStepsSuffix follows the label's name in the column that counts the steps by which a row is beyond the Horizon.
 	StaleStepsSuffix = ".steps_beyond"
 )

@@ -663,9 +663,11 @@ class Client:
         return {i.name: i.datatype for i in self._serving().inputs(model, version).inputs}
 
     def loaded(self, model: str, version: int) -> bool:
-        """Reports whether the serving node has loaded a version. Also returns True if no serving node can be queried."""
+        """Reports whether the serving node has loaded a version, or anything if `version` is 0. Also returns True if no serving
+        node can be queried."""
         try:
-            return str(version) in self._serving().inputs(model, None).versions
+            versions = self._serving().inputs(model, None).versions
+            return not version or str(version) in versions
         except (NotFoundError, NotReadyError):
             return False
         except (InvalidError, UnavailableError, DeniedError):

@@ -169,9 +169,13 @@ class Learned:
         `ExportedModel.predict`. `quantiles` and `stale` are as for `Client.predict`."""
         if self._file is not None or replay:
             return self._exported().predict(rows, replay=replay, quantiles=quantiles, stale=stale)
-        if not self.served_version:
+        if not self.served_version and not self._baseline_serves():
             self.check()
         return self._cluster.predict(self.model, rows, quantiles=quantiles, stale=stale)
+
+    def _baseline_serves(self) -> bool:
+        """Reports whether the baseline answers in place of a version, as that of a forecast does until a version beats it."""
+        return any(v.constant for v in self.job.versions())
 
     def check(self) -> None:
         """Raises NotReadyError with the reason if no version serves."""
@@ -370,7 +374,8 @@ def run(
         scores=scores,
     )
     until = time.monotonic() + LOAD_TIMEOUT
-    while done.served_version and not client.loaded(done.model, done.served_version) and time.monotonic() < until:
+    answers = done.served_version or (done.task == "regression" and done._baseline_serves())
+    while answers and not client.loaded(done.model, done.served_version) and time.monotonic() < until:
         time.sleep(0.05)
     return done
 

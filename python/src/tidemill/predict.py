@@ -28,7 +28,8 @@ WHO = "serving node"
 KNOWN_FOR = 5.0  # seconds for which requests of one row reuse a model's metadata
 MOST_DECLARED = 4096  # maximum number of names in the parameter other_columns
 QUANTILE, STALE = "quantile_", "stale"  # prefix of a quantile's output, and the output that marks stale rows
-OUTPUT_TYPES = {STALE: pa.bool_(), "alert": pa.bool_(), "why": pa.string()}  # the other named outputs are float64
+# The other named outputs are float64.
+OUTPUT_TYPES = {STALE: pa.bool_(), "series_state": pa.string(), "alert": pa.bool_(), "why": pa.string()}
 MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
 

@@ -43,6 +43,9 @@ type errorHistograms struct {
 	last           float64 // the previous error, in units
 	square, cross  float64 // means of an error's square, and of its product with the previous error
 	counts         [(len(sizeEdges) + 1) * errorBins]float32
+
+	// stretch is the number of rows by which the half-life of a job with many series exceeds errorHalfLife. It is not stored.
+	stretch float64
 }
 
 func (e *errorHistograms) encodeOrDecode(c *codec) {
@@ -97,7 +100,7 @@ func (e *errorHistograms) addMiss(size int, prediction, miss, weight float64) {
 	if e.rows%agedEvery != 0 {
 		return
 	}
-	kept := float32(kernel.Exp(-math.Ln2 * agedEvery / min(errorHalfLife, 3*e.halfLife())))
+	kept := float32(kernel.Exp(-math.Ln2 * agedEvery / min(errorHalfLife+e.stretch, 3*e.halfLife())))
 	for i, count := range e.counts {
 		e.counts[i] = count * kept
 		if count < 1e-20 { // denormal numbers are slow
@@ -165,13 +168,13 @@ func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float
 	}
 }
 
-// noiseOfRow returns the noise of the groups of row i in the last call of Derive.
-func (s *stepper) noiseOfRow(i int) float64 {
+// noiseOfRow returns the noise of the groups of row i in the last call of Derive, and of the further slots.
+func (s *stepper) noiseOfRow(i int, further ...int) float64 {
 	if !s.plan.groupNoise {
 		return 1
 	}
-	s.slots = s.view.noiseSlots(s.slots[:0], s.derived.Dense, s.treeCodes, i, s.counts)
-	return s.view.noise.ofRow(s.slots)
+	s.slots = s.view.noiseSlots(append(s.slots[:0], further...), s.derived.Dense, s.treeCodes, i, s.counts)
+	return s.view.noise.ofRow(s.view.noise.logProduct(s.slots))
 }
 
 // minLabelSeen returns the smallest label that a regression has seen.
@@ -185,6 +188,10 @@ func (v *stateForSteppers) minLabelSeen() float64 {
 // addToErrorHistograms adds a batch to the histograms. It must run before the served ensemble learns from the batch.
 func (l *learnedState) addToErrorHistograms(d *stateUpdate) {
 	p, h, update := l.plan, &l.heads[0], &d.heads[0]
+	if p.scaled { // the histograms must span several steps, however many series there are
+		l.errors.stretch = max(0, l.blend.errors.Rows()/8-errorHalfLife)
+		l.baselineErrors.stretch = l.errors.stretch
+	}
 	for i := range d.rows {
 		mix := p.servedEnsembleInputs(d, update, i, h.off)
 		prediction := h.off + h.trusts[1].blendWithBaseline(p, update.prior, dot(l.classes[0].served.w, mix[:p.servedSize]))
@@ -204,15 +211,17 @@ func (l *learnedState) addToErrorHistograms(d *stateUpdate) {
 }
 
 // addErrorWithGroupNoise counts the error of row i of a batch in the histogram with the index size, relative to the noise of its
-// groups, and learns that noise.
-func (l *learnedState) addErrorWithGroupNoise(d *stateUpdate, i, size int, prediction, miss float64) {
+// groups and of the further slots, and learns that noise.
+func (l *learnedState) addErrorWithGroupNoise(d *stateUpdate, i, size int, prediction, miss float64, further ...int) {
 	l.counts = resizeSlice(l.counts, l.plan.numbers)
-	l.slots = l.noiseSlots(l.slots[:0], d.numbers, d.codes, i, l.counts)
-	miss /= l.noise.ofRow(l.slots)
-	if e := l.errors; e.rows >= leastErrors && e.unit > 0 && d.weights[i] > 0 && isFinite(miss) {
-		l.noise.add(l.slots, math.Abs(miss)/e.unit, d.weights[i])
+	l.slots = l.noiseSlots(append(l.slots[:0], further...), d.numbers, d.codes, i, l.counts)
+	e, weight, logProduct := l.errors, d.weights[i], l.noise.logProduct(l.slots)
+	relative := miss / l.noise.ofRow(logProduct)
+	if e.rows >= leastErrors && e.unit > 0 && weight > 0 && isFinite(miss) {
+		l.noise.addToSlots(l.slots, math.Abs(miss), weight, weight*e.effectiveSampleSizeRatio(), e.halfLife())
+		l.noise.fitPower(logProduct, math.Abs(relative)/e.unit, weight, e.halfLife())
 	}
-	l.errors.addMiss(size, prediction, miss, d.weights[i])
+	e.addMiss(size, prediction, relative, weight)
 }
 
 // encodeOrDecodeGroupNoise reads or writes the noise of groups and the state of scaled series, which precede the histograms if
@@ -223,12 +232,12 @@ func (v *stateForSteppers) encodeOrDecodeGroupNoise(c *codec) {
 		return
 	}
 	c.word(&format)
-	noise, n, scaled := v.noise, len(v.noise), v.plan.scaled
-	c.boundedCount(&n, 2*(categorySlots+fewInputs*codes))
-	if n != len(noise) {
-		noise = make(groupNoise, n)
+	noise, n, scaled := v.noise, v.plan.noiseSlotCount(), v.plan.scaled
+	c.boundedCount(&n, categorySlots+fewInputs*codes)
+	if noise == nil || n != v.plan.noiseSlotCount() {
+		noise = newGroupNoise(n)
 	}
-	c.floats32(noise)
+	noise.encodeOrDecode(c)
 	c.flag(&scaled)
 	if scaled != v.plan.scaled && c.err == nil {
 		c.err = corruptError("the state and the job differ in whether series have their own scale")
@@ -248,25 +257,27 @@ func (v *stateForSteppers) encodeOrDecodeErrorHistograms(c *codec) {
 		return
 	}
 	c.word(&format)
-	errors, blend, n := v.errors, &v.blend, v.plan.blendedForecasts()
+	errors, blend, n := v.errors, &v.blend, v.plan.forecasts
 	c.boundedCount(&n, mostInputs)
 	if errors == nil {
 		errors = new(errorHistograms)
 	}
-	if n != v.plan.blendedForecasts() {
+	if n != v.plan.forecasts {
 		blend = new(forecastBlendState)
 	}
 	errors.encodeOrDecode(c)
 	blend.encodeOrDecode(c, n)
 	if c.err != nil && !c.writing {
-		v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(v.plan.blendedForecasts()))
+		v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(v.plan.forecasts))
 	}
 }
 
 // halfLife returns the number of rows in which the running means halve; the counts take three times as many, up to the
 // same limit. A young job forgets faster, because its first errors are much larger than later ones. A unit that still
 // carried them would make the intervals too narrow as it falls.
-func (e *errorHistograms) halfLife() float64 { return min(errorHalfLife, agedEvery+float64(e.rows)/16) }
+func (e *errorHistograms) halfLife() float64 {
+	return min(errorHalfLife+e.stretch, agedEvery+float64(e.rows)/16)
+}
 
 // effectiveSampleSizeRatio returns the share of an independent error that each error is worth, given its correlation with the
 // previous one.

@@ -101,6 +101,8 @@ type forecastStepper struct {
 // Derive implements engine.StatefulStepper. The result has the ids of the trained rows, followed by empty rows for the others.
 func (f *forecastStepper) Derive(in *engine.Inputs) *engine.Inputs {
 	p, inner := f.plan, &f.inner
+	f.blend = resizeSlice(f.blend, p.forecasts)
+	f.view.blend.errors.Weights(f.blend)
 	if p.scaled {
 		f.blendScaledForecasts(in)
 	} else {
@@ -127,8 +129,6 @@ func (f *forecastStepper) Derive(in *engine.Inputs) *engine.Inputs {
 // blendForecasts computes the base of each row in a job whose series share one unit.
 func (f *forecastStepper) blendForecasts(in *engine.Inputs) {
 	p, state := f.plan, &f.view.blend
-	f.blend = resizeSlice(f.blend, p.forecasts)
-	state.errors.Weights(f.blend)
 	f.summaries.rows = resizeSlice(f.summaries.rows, in.N)
 	for i := range in.N {
 		forecasts := p.simpleForecastsOfRow(in.Dense, i)
@@ -155,12 +155,6 @@ func (f *forecastStepper) addRow(in *engine.Inputs, i int) {
 		}
 	}
 	row[p.numbers-1] = float32(base / unit)
-	if p.scaled && kSpare == 1 {
-		row[p.numbers-1] = float32(base)
-	}
-	if p.scaled && kSpare == 2 {
-		row[p.numbers-1] = float32(f.summaries.rows[i].miss / unit)
-	}
 
 	starts := in.Offsets[i*in.Fields:][:in.Fields+1]
 	for field := range in.Fields {
@@ -175,7 +169,7 @@ func (f *forecastStepper) addRow(in *engine.Inputs, i int) {
 func (f *forecastStepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
 	p, inner, d := f.plan, &f.inner, &f.delta
 	inner.Labels, inner.Weights, inner.Times, d.bases = inner.Labels[:0], inner.Weights[:0], inner.Times[:0], d.bases[:0]
-	d.blend = forecastBlendState{errors: resizeSlice(d.blend.errors, series.BlendErrorSumsLen(p.blendedForecasts())), time: f.medianEventTime(in.Times)}
+	d.blend = forecastBlendState{errors: resizeSlice(d.blend.errors, series.BlendErrorSumsLen(p.forecasts)), time: f.medianEventTime(in.Times)}
 	clear(d.blend.errors)
 	d.scaled.rows, d.scaled.newLabels = d.scaled.rows[:0], d.scaled.newLabels[:0]
 	weightOf := func(i int) float32 {
@@ -260,7 +254,7 @@ const halfShareRows = 20
 // long runs, because the learner fits single runs.
 func (e *errorHistograms) learnerScoreShrinkage() float64 {
 	rows := float64(e.rows) * e.effectiveSampleSizeRatio()
-	return rows / (rows + kShare)
+	return rows / (rows + halfShareRows)
 }
 
 // A forecast is made one delay before its label is learned. Consecutive rows of a series have similar errors, so a base

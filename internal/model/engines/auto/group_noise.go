@@ -1,22 +1,47 @@
 package auto
 
-import "github.com/tidemill/tidemill"
+import (
+	"math"
 
-// From edition 5 on, a regression learns how much noisier than others the rows with each category, and with each bucket of a
-// number, are. A row's noise is the product of these factors. Errors are divided by it before the histograms count them
-// (error_quantiles.go).
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+)
+
+// From edition 5 on, a regression learns how much noisier than the average row those with each category, and with each bucket of
+// a number, are. A row's noise is the product of these factors, raised to a power that allows for columns that say the same.
+// Errors are divided by it before the histograms count them (error_quantiles.go).
 
 const (
 	categorySlots = 1024 // number of slots that the values of all categorical columns are hashed to
-	noiseMemory   = 1000 // number of rows beyond which old ones fade from a slot
-	noisePrior    = 10   // number of ordinary rows with which a slot begins
+	noisePrior    = 20   // number of average rows with which a slot begins
+	leastEvidence = 3    // squared standard errors, roughly, by which a slot must differ from the average
 	mostNoise     = 50   // limit on a row's noise, and on its inverse
 	mostMissRatio = 6    // limit on an error, in units of its expected size
+	powerPrior    = 10   // information with which the power begins at 1
+	mostPower     = 1.25
 )
 
-// groupNoise has two values per slot: the weight of its rows, and by how much their mean absolute error exceeds what the
-// other columns predict, as a share. The slots of the categories come first.
-type groupNoise []float32
+// groupNoise holds what a regression has learned about the noise of groups.
+type groupNoise struct {
+	// slots has two values per slot: the weight of its rows, and the share by which their mean absolute error exceeds that of
+	// all rows. The slots of the categories come first.
+	slots []float32
+
+	weight, unit float64 // weight and mean absolute error of the recent rows
+	center       float64 // their mean logProduct
+	power, info  float64 // the power, and the information behind it
+}
+
+func newGroupNoise(slots int) *groupNoise {
+	return &groupNoise{slots: make([]float32, 2*slots), power: 1}
+}
+
+func (g *groupNoise) encodeOrDecode(c *codec) {
+	c.floats32(g.slots)
+	for _, f := range []*float64{&g.weight, &g.unit, &g.center, &g.power, &g.info} {
+		c.float(f)
+	}
+}
 
 // noisyNumbers returns how many of the dense numbers have slots. A very wide job has none, to keep its state small.
 func (p *paramLayout) noisyNumbers() int {
@@ -43,32 +68,48 @@ func (v *stateForSteppers) noiseSlots(dst []int, numbers []float32, treeCodes []
 	return dst
 }
 
-// factor returns the factor of a slot. It is 1 unless the slot's excess is more than chance explains, so that the many
-// columns that say nothing about the noise do not add up to a wrong answer.
-func (g groupNoise) factor(slot int) float64 {
-	rows, excess := float64(g[2*slot]), float64(g[2*slot+1])
-	evidence := rows * excess * excess / (1 + excess)
-	if !(evidence > kGroups) {
-		return 1
-	}
-	return 1 + excess*(1-kGroups/evidence)
+// sizeSlot returns the slot of the series whose units have about the given size. Small counts are noisier than large ones.
+func sizeSlot(unit float32) int {
+	return int(tidemill.Mix(uint64(math.Float32bits(unit)>>24)+golden) % categorySlots) // the exponent, in steps of a factor of 4
 }
 
-// ofRow returns the noise of a row with the given slots.
-func (g groupNoise) ofRow(slots []int) float64 {
-	noise := 1.0
+// logProduct returns the logarithm of the product of the slots' factors. A factor is 1 unless the slot's excess is more than
+// chance explains, so that the many columns that say nothing about the noise do not add up to a wrong answer.
+func (g *groupNoise) logProduct(slots []int) float64 {
+	product := 1.0
 	for _, slot := range slots {
-		noise *= g.factor(slot)
+		rows, excess := float64(g.slots[2*slot]), max(float64(g.slots[2*slot+1]), 1.0/mostNoise-1)
+		if evidence := rows * excess * excess / (1 + excess); evidence > leastEvidence {
+			product *= 1 + excess*(1-leastEvidence/evidence)
+		}
 	}
-	return min(max(noise, 1.0/mostNoise), mostNoise)
+	return kernel.Log(product)
 }
 
-// add learns from a row whose absolute error was ratio times the expected one.
-func (g groupNoise) add(slots []int, ratio, weight float64) {
-	ratio = min(ratio, mostMissRatio)
-	for _, slot := range slots {
-		own := min(max(ratio*g.factor(slot), 1.0/mostNoise), mostNoise)
-		rows, excess := min(float64(g[2*slot]), noiseMemory)+weight, float64(g[2*slot+1])
-		g[2*slot], g[2*slot+1] = float32(rows), float32(excess+(own-1-excess)*weight/(rows+noisePrior))
+// ofRow returns the noise of a row with the given logProduct.
+func (g *groupNoise) ofRow(logProduct float64) float64 {
+	return min(max(kernel.Exp(g.power*logProduct), 1.0/mostNoise), mostNoise)
+}
+
+// addToSlots learns from a row's absolute error. evidence is the weight with which it counts in its slots, and halfLife is in rows.
+// In a slot, later rows weigh more, because a young model's errors are mostly its own.
+func (g *groupNoise) addToSlots(slots []int, miss, weight, evidence, halfLife float64) {
+	g.weight = g.weight*(1-math.Ln2/halfLife) + weight
+	g.unit += weight / g.weight * (miss - g.unit)
+	if !(g.unit > 0) {
+		return
 	}
+	for _, slot := range slots {
+		rows, excess := min(float64(g.slots[2*slot]), 3*halfLife)+evidence, float64(g.slots[2*slot+1])
+		ratio := min(miss/g.unit, mostMissRatio*max(1, 1+excess))
+		g.slots[2*slot], g.slots[2*slot+1] = float32(rows), float32(excess+(ratio-1-excess)*min(1, 2*evidence/(rows+noisePrior)))
+	}
+}
+
+// fitPower takes a Newton step for a row whose absolute error was ratio times the expected one. addToSlots must have had the row.
+func (g *groupNoise) fitPower(logProduct, ratio, weight, halfLife float64) {
+	g.center += weight / g.weight * (logProduct - g.center)
+	from := logProduct - g.center
+	g.info = g.info*(1-math.Ln2/halfLife) + weight*from*from
+	g.power = min(max(g.power+weight*from*(min(ratio, mostMissRatio)-1)/(g.info+powerPrior), 0), mostPower)
 }

@@ -73,14 +73,6 @@ type paramLayout struct {
 	groupNoise bool // true if quantiles follow the noise of a row's groups (group_noise.go)
 }
 
-// blendedForecasts returns the number of forecasts whose errors the blend sums. With scaled series, each rule of the baseline has its own.
-func (p *paramLayout) blendedForecasts() int {
-	if p.scaled {
-		return series.BaselineRules * p.forecasts
-	}
-	return p.forecasts
-}
-
 // hasLabelDelay reports whether the job has a label delay, so that its table rows hide their newest labels (label_delay.go).
 func (p *paramLayout) hasLabelDelay() bool { return !p.delay.IsZero() }
 

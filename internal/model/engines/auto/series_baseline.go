@@ -55,7 +55,7 @@ func (b *baselineStepper) AppendTypicalLosses(dst []float32) []float32 {
 	for i, loss := range b.result.Losses {
 		typical := 0.0 // the model gives the same answer as the baseline unless it is trained on such rows
 		if row := &b.rows[i]; row.unit > 0 {
-			typical = max(row.miss*row.miss/2, float64(loss)/(mostUnits*mostUnits))
+			typical = max(row.unit*row.unit/2, float64(loss)/(mostUnits*mostUnits))
 		}
 		dst = append(dst, float32(typical))
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill/internal/compute/engine"
-	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/input/series"
 )
 
@@ -13,11 +12,11 @@ import (
 // histograms all work in the row's unit, which comes from that summary. Series of all sizes then count equally.
 
 // mostUnits limits an error that is learned from, so that a spike in one series does not change the others.
-var mostUnits = kClip
+const mostUnits = 8
 
 // levelEdges separate the histograms of a job with scaled series. They are sizes of a prediction, in the row's unit. Small
 // counts have skewed errors, and large ones do not.
-var levelEdges = [len(sizeEdges)]float64{0.2, 0.4, 0.7, 1.2, 2.5, 5, 10}
+var levelEdges = [len(sizeEdges)]float64{0.25, 0.5, 1, 2, 3.5, 6, 10}
 
 // seriesRow describes the series of one row.
 type seriesRow struct {
@@ -25,18 +24,22 @@ type seriesRow struct {
 	unit     float64 // unit of the learner's score; 0 if the row is not trained on
 	baseline float64
 	miss     float64 // typical error of the baseline; NaN for a new series
-	rule     int     // the rule of the baseline
 }
 
 // isNew reports whether the row's series has no label.
 func (r *seriesRow) isNew() bool { return math.IsNaN(r.miss) }
 
-// noise returns how the row's errors compare with its unit, before the noise of its groups.
-func (r *seriesRow) noise() float64 { return kernel.Exp(kNoise * kernel.Log(r.miss/r.unit)) }
+// noise returns how the row's errors compare with its unit, before the noise of its groups. It moves the unit three quarters
+// of the way to the baseline's error.
+func (r *seriesRow) noise() float64 {
+	ratio := r.miss / r.unit
+	return math.Sqrt(ratio * math.Sqrt(ratio))
+}
 
 // scaledUpdate is the part of a delta that only a job with scaled series has.
 type scaledUpdate struct {
-	// rows has three values for each trained row: seriesRow.noise, and the baseline and its error in units of its typical error.
+	// rows has four values for each trained row: seriesRow.noise, the baseline and its error in units of its typical error, and
+	// the row's unit.
 	rows      []float32
 	newLabels []float32 // labels of the rows whose series is new
 }
@@ -47,7 +50,7 @@ func (u *scaledUpdate) encodeOrDecode(c *codec, rows int) {
 	if c.err == nil && format != formatScaledDelta {
 		c.err = corruptError("the delta has an unexpected format")
 	}
-	c.resizedFloats32(&u.rows, 3*rows)
+	c.resizedFloats32(&u.rows, 4*rows)
 	n := len(u.newLabels)
 	c.boundedCount(&n, mostRows)
 	c.resizedFloats32(&u.newLabels, n)
@@ -75,10 +78,8 @@ func (r *seriesReader) readSummaries(in *engine.Inputs) {
 		case !series.IsRowTrainable(p.simpleForecastsOfRow(in.Dense, i)): // the level of a paused series may have moved
 			row.miss = max(row.miss, math.Sqrt2*spread)
 		case spread > 0 && row.miss > 0:
-			row.unit = kernel.Exp(kUnit*kernel.Log(row.miss) + (1-kUnit)*kernel.Log(spread))
-			row.unit = max(row.unit, kLevel*math.Abs(float64(p.simpleForecastsOfRow(in.Dense, i)[series.LongMean])))
-			row.unit = max(row.unit, leastUnit*math.Abs(row.baseline))
-			row.rule = int(min(uint32(summary[series.BaselineRule]), series.BaselineRules-1))
+			// The spread is steadier than the baseline's error, but says less about a series with a strong season or trend.
+			row.unit = max(spread*math.Sqrt(math.Sqrt(row.miss/spread)), leastUnit*math.Abs(row.baseline))
 		}
 		row.baseline = max(row.baseline, floor)
 		row.base = row.baseline
@@ -132,19 +133,12 @@ func levelIndex(size float64) int {
 	return at
 }
 
-// blendScaledForecasts computes the base of each row that is trained on, with the weights for the rule of its baseline. A series
-// that is best forecast by its mean needs other weights than one with a clear season.
+// blendScaledForecasts computes the base of each row that is trained on.
 func (f *forecastStepper) blendScaledForecasts(in *engine.Inputs) {
-	p := f.plan
 	f.summaries.readSummaries(in)
-	f.blend = resizeSlice(f.blend, series.BaselineRules*p.forecasts)
-	f.view.blend.errors.WeightsByRule(f.blend, kPool)
-	for k := range series.BaselineRules {
-		f.blend[(k+1)*p.forecasts-1] *= kHist
-	}
 	for i := range f.summaries.rows {
 		if row := &f.summaries.rows[i]; row.unit > 0 {
-			row.base = series.Base(p.simpleForecastsOfRow(in.Dense, i), f.blend[row.rule*p.forecasts:], row.baseline)
+			row.base = series.Base(f.plan.simpleForecastsOfRow(in.Dense, i), f.blend, row.baseline)
 		}
 	}
 }
@@ -152,21 +146,21 @@ func (f *forecastStepper) blendScaledForecasts(in *engine.Inputs) {
 // addScaledRowToUpdate adds row i to the batch's delta, and returns the label that the learner gets for it.
 func (f *forecastStepper) addScaledRowToUpdate(i int, label, weight float64) float64 {
 	p, d, row := f.plan, &f.delta, &f.summaries.rows[i]
-	d.blend.errors.OfRule(row.rule).AddScaled(p.simpleForecastsOfRow(f.dense, i), label, weight, row.unit, mostUnits)
+	d.blend.errors.AddScaled(p.simpleForecastsOfRow(f.dense, i), label, weight, row.unit, mostUnits)
 	d.bases = append(d.bases, float32((row.base+p.offset)/row.unit))
 	missed := clipMagnitude((label-row.baseline)/row.miss, mostUnits)
-	d.scaled.rows = append(d.scaled.rows, float32(row.noise()), float32((row.baseline+p.offset)/row.miss), float32(missed))
+	d.scaled.rows = append(d.scaled.rows, float32(row.noise()), float32((row.baseline+p.offset)/row.miss), float32(missed), float32(row.unit))
 	return clipMagnitude((label-row.base)/row.unit, mostUnits)
 }
 
 // addScaledErrors adds row i of a batch to the histograms of the model and of the baseline. score is the served ensemble's.
 func (l *learnedState) addScaledErrors(d *stateUpdate, i int, score float64) {
-	level, own := float64(d.bases[i]), d.scaled.rows[3*i:]
+	level, own := float64(d.bases[i]), d.scaled.rows[4*i:]
 	score *= l.errors.learnerScoreShrinkage()
 	if !math.IsInf(l.plan.minPrediction(l.minLabelSeen()), 0) {
 		score = max(score, -level)
 	}
-	l.addErrorWithGroupNoise(d, i, levelIndex(level+score), score, (float64(d.labels[i])-score)/float64(own[0]))
+	l.addErrorWithGroupNoise(d, i, levelIndex((level+score)/float64(own[0])), score, (float64(d.labels[i])-score)/float64(own[0]), sizeSlot(own[3]))
 	l.baselineErrors.addMiss(levelIndex(float64(own[1])), 0, float64(own[2]), d.weights[i])
 }
 
@@ -180,6 +174,6 @@ func (f *forecastStepper) Quantiles(dst []float64, predictions []float32, levels
 	f.summaries.fillQuantiles(dst, predictions, levels, f.view.errors, func(i int) (unit, size float64) {
 		row := &f.summaries.rows[i]
 		next++
-		return row.unit * row.noise() * f.noiseOfRow(next-1), (float64(predictions[i]) + f.plan.offset) / row.unit
+		return row.unit * row.noise() * f.noiseOfRow(next-1, sizeSlot(float32(row.unit))), (float64(predictions[i]) + f.plan.offset) / (row.unit * row.noise())
 	})
 }

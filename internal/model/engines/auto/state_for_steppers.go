@@ -31,7 +31,7 @@ type stateForSteppers struct {
 	// past holds the weights of the base learners named slow and pairs as they were when the epoch began; nil without series.
 	past []float64
 
-	noise          groupNoise       // nil unless paramLayout.groupNoise is set
+	noise          *groupNoise      // nil unless paramLayout.groupNoise is set
 	baselineErrors *errorHistograms // nil without scaled series
 	newSeries      newSeriesLabels  // used only with scaled series
 }
@@ -62,12 +62,12 @@ func newStateForSteppers(p *paramLayout) *stateForSteppers {
 		v.errors = new(errorHistograms)
 	}
 	if p.groupNoise {
-		v.noise = make(groupNoise, 2*p.noiseSlotCount())
+		v.noise = newGroupNoise(p.noiseSlotCount())
 	}
 	if p.scaled {
 		v.baselineErrors = new(errorHistograms)
 	}
-	v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(p.blendedForecasts()))
+	v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(p.forecasts))
 	for k := range v.heads {
 		h := &v.heads[k]
 		h.slow, h.pairs, h.served, h.now = make([]float64, p.inputs), make([]float64, headSize), make([]float64, p.servedSize), newEnsemble(p.nowSize)

@@ -81,7 +81,7 @@ func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
 		c.boundedCount(&d.partition, mostClocks)
 	}
 	if p.forecasts > 0 {
-		d.blend.encodeOrDecode(c, p.blendedForecasts())
+		d.blend.encodeOrDecode(c, p.forecasts)
 		c.resizedFloats32(&d.bases, d.rows)
 		c.resizedFloats32(&d.past, 2*d.rows)
 	}

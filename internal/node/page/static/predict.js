@@ -55,7 +55,7 @@ async function predict(event) {
     const answer = await getJSON(path, { method: "POST", body });
     const took = performance.now() - began;
     result.classList.remove("refused");
-    const by = answer.parameters?.constant ? "the constant baseline" : `version ${answer.model_version}`;
+    const by = answer.parameters?.constant ? "the baseline" : `version ${answer.model_version}`;
     result.replaceChildren(...formatPrediction(answer.outputs[0].data, form.classes), ...formatFinding(answer.outputs), element("p", {}, element("small", {}, `answered by ${by} in ${short(took)} ms`)));
   } catch (err) {
     result.classList.add("refused");
