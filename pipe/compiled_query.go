@@ -504,7 +504,7 @@ func (h *transformer) predict(ctx context.Context, x *partitionModelState, few a
 
 	input = h.withAlreadySeenColumn(m, input, offsets)
 	defer input.Release()
-	out := &predictedRows{partitionModelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
+	out := &predictedRows{partitionModelState: x, n: int(few.NumRows()), bad: m.WindowPlan().WithUntimedForecasts(m.Features().Check(input, false), input)}
 	out.rows = feature.DropRows(input, out.bad)
 	if x.v.constant != nil {
 		out.answers = slices.Repeat(x.v.constant, int(out.rows.NumRows()))

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
@@ -167,7 +168,11 @@ func (v *version) matchInputsToColumns(call *Call, added func(string) (string, b
 		}
 	}
 	if len(missing) > 0 {
-		return nil, 0, tidemill.Invalid("inputs are missing: %s", "send one tensor per column that the model needs", jsonread.TruncateForMessage(strings.Join(missing, ", ")))
+		advice := "send one tensor per column that the model needs"
+		if task.Horizon.In(v.model.Spec()) {
+			advice = task.OmittedInputAdvice
+		}
+		return nil, 0, tidemill.Invalid("inputs are missing: %s", advice, jsonread.TruncateForMessage(strings.Join(missing, ", ")))
 	}
 	if len(inputs) == 0 {
 		return nil, 0, tidemill.Invalid("the request has no input", "")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -37,6 +38,9 @@ type Description struct {
 	// Classes lists a classifier's labels in the order of its outputs. A binary classifier has two classes and one
 	// output, the probability of the second. Classes is nil for a regression.
 	Classes []string
+	// Forecast is true if the model forecasts series. A row that omits one of Inputs is then refused, and does not get a
+	// missing value.
+	Forecast bool
 
 	names colname.Set // names of the topic's and the job's columns
 }
@@ -96,6 +100,7 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	d := &Description{Model: m.name, Version: v.number, Versions: m.loadedVersionNumbers(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.ColumnNames()}
 	d.Created, d.Watermark = v.freshness()
 	d.Further = v.defaultOutputs()
+	d.Forecast = task.Horizon.In(v.model.Spec())
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow}

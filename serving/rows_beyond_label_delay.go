@@ -21,8 +21,8 @@ type beyondLabelDelayError struct{ error }
 
 func (e beyondLabelDelayError) Unwrap() error { return e.error }
 
-// checkRowsWithinLabelDelay refuses stale rows of a model with series, unless the request asks for them. For another model, it counts
-// them.
+// checkRowsWithinLabelDelay refuses stale rows of a model with series, unless the request asks for them, and rows without a
+// time. For another model, it counts stale rows.
 func (v *version) checkRowsWithinLabelDelay(c *Call, batch arrow.RecordBatch, now time.Time) error {
 	plan := v.model.WindowPlan()
 	if !plan.HasForecasts() {
@@ -31,6 +31,9 @@ func (v *version) checkRowsWithinLabelDelay(c *Call, batch arrow.RecordBatch, no
 			trySignal(c.tally.server.counted)
 		}
 		return nil
+	}
+	if untimed := plan.Check(batch); len(untimed) > 0 {
+		return tidemill.Invalid("row %d has no valid time in %s", "give the time of the step to forecast", untimed[0].Row, Quote(untimed[0].Column))
 	}
 	if slices.Contains(c.Made, predict.StaleOutput) {
 		return nil

@@ -172,8 +172,12 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 		for _, f := range plan.QueryInputColumns() {
 			add(f, roleSource)
 		}
+		timeRole := roleTime
+		if plan.HasForecasts() {
+			timeRole = roleSource
+		}
 		for _, f := range plan.TimeFields() {
-			add(f, roleTime)
+			add(f, timeRole)
 		}
 	}
 	if plan.HasForecasts() {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -18,6 +19,7 @@ func newPredictCommand(a *app) *cobra.Command {
 	var (
 		r      predict.Options
 		output string
+		next   int
 	)
 	cmd := &cobra.Command{
 		Use:   "predict MODEL[@V]",
@@ -38,16 +40,24 @@ files are retained. Rows from --row or standard input go to the model as it serv
 
 Each row is an independent request. Its windowed aggregates cover the topic as it is now, and not the
 other rows of the input. With --replay they are computed along the input instead, starting from the
-topic's rows before it, as tidemill evaluate does.`,
+topic's rows before it, as tidemill evaluate does.
+
+For a model that forecasts series, --next makes the rows: the next steps of each series that has a
+recent label in the topic. They get the 80 % interval, unless --quantiles names others. If the model
+reads planned columns, such as a price, --file gives them by key and time.`,
 		Example: `  tidemill predict fraud --row card=c0441,shop=s03,country=home,amount=80
   tidemill predict clicks --file new.csv --json
   tidemill predict clicks --file new.csv --output scored.parquet
   tidemill predict fraud --file yesterday.csv --replay
   tidemill predict sales --file next-week.csv --quantiles 0.1,0.9
+  tidemill predict sales --next 7 --file prices.csv
   tail -n 5 events.jsonl | tidemill predict clicks@7 --format jsonl`,
 		Args: argCountValidator(1, 1, "MODEL[@V]"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			r.Model, r.Stdin, r.Console = given[0], a.in, a.console()
+			if cmd.Flags().Changed("next") {
+				return a.predictNext(cmd.Context(), r, next, output)
+			}
 			return a.predict(cmd.Context(), r, output)
 		},
 	}
@@ -57,6 +67,7 @@ topic's rows before it, as tidemill evaluate does.`,
 	addTextLayoutFlags(cmd, &r.Read)
 	cmd.Flags().StringVar(&output, "output", "", "write the rows with their predictions to this table instead: .csv, .parquet or .arrow")
 	cmd.Flags().BoolVar(&r.Replay, "replay", false, "compute windowed aggregates along the rows, so that each row counts the earlier ones")
+	cmd.Flags().IntVar(&next, "next", 0, "forecast this many next steps of each live series; --file then has the planned columns")
 	addQuantilesFlag(cmd, &r.Quantiles, "for a regression, also return these quantiles of the label, such as 0.1,0.9")
 	cmd.Flags().BoolVar(&r.Stale, "stale", false, "answer rows beyond a forecast's horizon, and mark them as stale")
 	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")
@@ -88,9 +99,7 @@ func (a *app) predict(ctx context.Context, o predict.Options, output string) err
 		if err != nil {
 			return err
 		}
-		return a.printResult(r, func(w io.Writer) {
-			fmt.Fprintf(w, "%s: %s rows with their predictions\n", r.Output, display.Count(r.Rows))
-		})
+		return a.printWrittenPredictions(r)
 	}
 	if a.json {
 		return predict.Run(ctx, o, func(p predict.Prediction) error { return a.printJSON(p) })
@@ -109,6 +118,31 @@ func (a *app) predict(ctx context.Context, o predict.Options, output string) err
 		printPredictionLine(a.out, "PREDICTION", "VERSION", nil, nil)
 	}
 	return err
+}
+
+// predictNext prints the forecasts of the next n steps, or writes them to the table output if that is not empty.
+func (a *app) predictNext(ctx context.Context, o predict.Options, n int, output string) error {
+	steps, err := predict.Next(ctx, o, n)
+	switch {
+	case err != nil:
+		return err
+	case output != "":
+		r, err := steps.Write(output, parquet.NewWriter)
+		if err != nil {
+			return err
+		}
+		return a.printWrittenPredictions(r)
+	case a.json:
+		return steps.ForEachJSON(func(object json.RawMessage) error { return a.printJSON(object) })
+	}
+	steps.Print(a.out)
+	return nil
+}
+
+func (a *app) printWrittenPredictions(r predict.WrittenTableSummary) error {
+	return a.printResult(r, func(w io.Writer) {
+		fmt.Fprintf(w, "%s: %s rows with their predictions\n", r.Output, display.Count(r.Rows))
+	})
 }
 
 // printPredictionLine prints one line of the table of predictions. The columns have fixed widths, because rows are printed as they arrive.

@@ -25,8 +25,9 @@ func newReportCommand(a *app) *cobra.Command {
 lag and freshness. Given a file or topic of labelled rows, the report also has the metrics of
 tidemill evaluate, the precision-recall and ROC curves, and the importance of each column.
 
-The file is self-contained and has no scripts. It contains the names of columns and classes, the
-job's condition and the values of the --by column, but no other data from the rows.`,
+The file is self-contained, and has no scripts except a search among many series. It contains the
+names of columns and classes, the job's condition and the values of the --by column, but no other
+data from the rows.`,
 		Example: `  tidemill report churn --html churn.html
   tidemill report churn last-month.csv --by country --html churn.html
   tidemill report churn --json`,

@@ -171,6 +171,7 @@ var callTable = map[string]callPolicy{
 	routeKey + "/page/charts/{model...}":   {effect: readOnly, roles: operators},
 	routeKey + "/page/matters/{model...}":  {effect: readOnly, roles: operators},
 	routeKey + "/page/curves/{model...}":   {effect: readOnly, roles: operators},
+	routeKey + "/page/series/{model...}":   {effect: readOnly, roles: operators},
 	routeKey + "/page/drift/{model...}":    {effect: readOnly, roles: operators},
 	routeKey + "/page/settings/{model...}": {effect: readOnly, roles: operators},
 }

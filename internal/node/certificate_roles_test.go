@@ -281,6 +281,7 @@ func routes(n *Node) map[[2]string][]string {
 		{http.MethodGet, "/page/charts/m"}:   admins,
 		{http.MethodGet, "/page/matters/m"}:  admins,
 		{http.MethodGet, "/page/curves/m"}:   admins,
+		{http.MethodGet, "/page/series/m"}:   admins,
 		{http.MethodGet, "/page/drift/m"}:    admins,
 	}
 	if !n.cfg.hasRole(RoleServing) {

@@ -15,6 +15,7 @@ import (
 func (n *Node) newWebPage() *page.Page {
 	return page.New(page.Config{
 		Node: page.NodeInfo{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, History: qualityServiceProxy{n}, Serving: n.serving,
+		Store: n.bucket, Stream: n.source,
 		Judging: func(ctx context.Context, model string) (*wire.JudgeStatus, error) {
 			return jobrecord.ReadJudgeLeaseState(ctx, n.sessions, model)
 		},

@@ -65,6 +65,41 @@ def test_every_entrance_gives_the_same_forecast(client: tidemill.Client, command
     assert model.evaluate(sales(DAYS + 20, DAYS + 40)).figures["stale"] == 21
 
 
+def test_next_steps(client: tidemill.Client) -> None:
+    past, week = sales(0, DAYS), sales(DAYS, DAYS + 7)
+    ended = sales(0, 100).query("store == 0").assign(store=9)
+    model = client.learn(pd.concat([past, ended]), label="sold", delay="7d")
+    with pytest.warns(UserWarning, match="left out: 1 of 4 series"):
+        table = model.predict(next=7).to_pandas()
+    assert list(table)[:5] == ["store", "day", "prediction", "quantile_0.1", "quantile_0.9"]
+    assert table.day.dt.date.tolist() == week.day.dt.date.tolist()
+    np.testing.assert_array_equal(table.prediction, model.predict(week).values)
+    with pytest.raises(InvalidError, match="that is 7 of the 8 steps"):
+        model.predict(next=8)
+    with pytest.raises(InvalidError, match="no rows to predict"):
+        model.predict()
+
+
+def test_planned_columns(client: tidemill.Client) -> None:
+    rows = sales(0, DAYS + 7)
+    rows["price"] = np.random.default_rng(5).integers(1, 9, len(rows))
+    rows["sold"] -= 5 * rows.price
+    past, plan = rows[rows.day < "2024-10-27"], rows[rows.day >= "2024-10-27"].drop(columns="sold")
+    model = client.learn(past, label="sold", delay="7d")
+    np.testing.assert_array_equal(model.predict(plan[::-1], next=7).values, model.predict(plan).values)
+    with pytest.raises(InvalidError, match="not in its topic: price"):
+        model.predict(next=7)
+    with pytest.raises(InvalidError, match="the plan has no row for store 2 at 2024-11-02"):
+        model.predict(plan[:-1], next=7)
+
+    row = {"day": "2024-10-27", "store": 1}
+    with pytest.raises(InvalidError, match="row 1 omits 'price'"):
+        model.predict([{**row, "price": 3}, row])
+    with pytest.raises(InvalidError, match="no column 'day'"):
+        model.predict({"store": 1, "price": 3}, stale=True)
+    assert len(model.predict([{**row, "price": 3}, {**row, "price": None}])) == 2
+
+
 def test_quantiles_of_a_plain_regression(client: tidemill.Client) -> None:
     x = np.random.default_rng(1).uniform(1, 10, 6000)
     table = pd.DataFrame({"x": x, "y": 1e9 + 10 * x + x * np.random.default_rng(2).normal(size=len(x)), "large": x > 5})

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/tensor"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -135,7 +136,27 @@ func (m *Model) rowsToColumns(rows []Row) (map[string][]any, error) {
 			columns[name][i] = value
 		}
 	}
-	return columns, nil
+	return columns, m.checkForecastInputs(rows, columns)
+}
+
+// checkForecastInputs refuses a row of a forecast that omits an input which other rows have. Package serving refuses an input
+// that all rows omit.
+func (m *Model) checkForecastInputs(rows []Row, columns map[string][]any) error {
+	if !m.about.Forecast {
+		return nil
+	}
+	for i, row := range rows {
+		given := map[string]bool{}
+		for name := range row {
+			given[m.about.Column(name)] = true
+		}
+		for _, f := range m.about.Inputs {
+			if !given[f.Name] && columns[f.Name] != nil {
+				return tidemill.Invalid("row %d omits %q", task.OmittedInputAdvice, i, f.Name)
+			}
+		}
+	}
+	return nil
 }
 
 func isNaN(value any) bool {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 	"github.com/tidemill/tidemill/serving"
 )
@@ -103,7 +104,7 @@ func newColumnCollector(d *serving.Description, rows int) *columnCollector {
 	for i, f := range takes {
 		g.at[f.Name] = i
 		g.names = append(g.names, f.Name)
-		g.lacks = append(g.lacks, i < len(d.Inputs) && len(f.Shape) > 0)
+		g.lacks = append(g.lacks, i < len(d.Inputs) && len(f.Shape) > 0 && !d.Forecast)
 		g.lists = append(g.lists, len(f.Shape) > 1)
 	}
 	g.values = make([][]json.RawMessage, len(g.names))
@@ -181,7 +182,7 @@ func (g *columnCollector) addObjectMembers(row int, within string, text []byte, 
 }
 
 // inputs returns one input for each column name. A value that a row lacks is missing, whether or not other rows have
-// it. Package serving rejects a request that has none of the model's columns.
+// it; only a forecast refuses such a row. Package serving rejects a request that has none of the model's columns.
 func (g *columnCollector) inputs() ([]serving.Input, error) {
 	var inputs []serving.Input
 	some := slices.ContainsFunc(g.values, func(v []json.RawMessage) bool { return v != nil })
@@ -198,6 +199,9 @@ func (g *columnCollector) inputs() ([]serving.Input, error) {
 			g.values[at] = make([]json.RawMessage, g.rows)
 		}
 		for i, v := range g.values[at] {
+			if v == nil && g.d.Forecast && at < len(g.d.Inputs) {
+				return nil, tidemill.Invalid("row %d omits %s", task.OmittedInputAdvice, i, strconv.Quote(name))
+			}
 			if v == nil {
 				g.values[at][i] = json.RawMessage("null")
 			}

@@ -37,9 +37,19 @@ func CreateOutputTable(name string, newParquet NewParquetWriterFunc) (*OutputTab
 // Schema returns the table's columns, or nil before Begin.
 func (t *OutputTable) Schema() *arrow.Schema { return t.schema }
 
-// Begin sets the table's columns: those of the rows, and then the added ones. An added column gets underscores after its
-// name if the rows have such a column already, for example from an earlier run.
+// Format returns the table's format.
+func (t *OutputTable) Format() file.Format { return t.format }
+
+// Begin sets the table's columns to WithAddedColumns(rows, added).
 func (t *OutputTable) Begin(rows *arrow.Schema, added []arrow.Field) (err error) {
+	t.schema = WithAddedColumns(rows, added)
+	t.w, err = file.NewWriter(t.f, t.format, t.schema, t.newParquet)
+	return err
+}
+
+// WithAddedColumns returns the columns of the rows, and then the added ones. An added column gets underscores after its
+// name if the rows have such a column already, for example from an earlier run.
+func WithAddedColumns(rows *arrow.Schema, added []arrow.Field) *arrow.Schema {
 	fields := rows.Fields()
 	for _, f := range added {
 		for rows.HasField(f.Name) {
@@ -47,9 +57,7 @@ func (t *OutputTable) Begin(rows *arrow.Schema, added []arrow.Field) (err error)
 		}
 		fields = append(fields, f)
 	}
-	t.schema = arrow.NewSchema(fields, nil)
-	t.w, err = file.NewWriter(t.f, t.format, t.schema, t.newParquet)
-	return err
+	return arrow.NewSchema(fields, nil)
 }
 
 // Write writes rows with their added columns.

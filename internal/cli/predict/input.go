@@ -11,7 +11,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // openInput opens the rows that the options name, and sets their format in q.opts.
@@ -58,21 +60,11 @@ func encodeRowFlagValues(typed []string) (io.Reader, file.Format, error) {
 	var header []string
 	var rows []map[string]string
 	for i, t := range typed {
-		fields, err := csv.NewReader(strings.NewReader(t)).Read()
+		names, row, err := parseRowFlag(i+1, t)
 		if err != nil {
-			return nil, "", tidemill.Invalid("--row %d is malformed: %v", "write COLUMN=VALUE,COLUMN=VALUE", i+1, err)
+			return nil, "", err
 		}
-		row := map[string]string{}
-		for _, f := range fields {
-			name, value, ok := strings.Cut(f, "=")
-			name = strings.TrimSpace(name)
-			if !ok || name == "" {
-				return nil, "", tidemill.Invalid("--row %d: %q has no column", "write COLUMN=VALUE,COLUMN=VALUE", i+1, f)
-			}
-			if _, twice := row[name]; twice {
-				return nil, "", tidemill.Invalid("--row %d has column %q twice", "give each column once", i+1, name)
-			}
-			row[name] = value
+		for _, name := range names {
 			if !slices.Contains(header, name) {
 				header = append(header, name)
 			}
@@ -91,6 +83,68 @@ func encodeRowFlagValues(typed []string) (io.Reader, file.Format, error) {
 	}
 	w.Flush()
 	return strings.NewReader(b.String()), file.CSV, nil
+}
+
+// parseRowFlag returns the columns and the values of the n-th --row, which is written as COLUMN=VALUE,….
+func parseRowFlag(n int, typed string) (names []string, row map[string]string, err error) {
+	fields, err := csv.NewReader(strings.NewReader(typed)).Read()
+	if err != nil {
+		return nil, nil, tidemill.Invalid("--row %d is malformed: %v", "write COLUMN=VALUE,COLUMN=VALUE", n, err)
+	}
+	row = map[string]string{}
+	for _, f := range fields {
+		name, value, ok := strings.Cut(f, "=")
+		name = strings.TrimSpace(name)
+		if !ok || name == "" {
+			return nil, nil, tidemill.Invalid("--row %d: %q has no column", "write COLUMN=VALUE,COLUMN=VALUE", n, f)
+		}
+		if _, twice := row[name]; twice {
+			return nil, nil, tidemill.Invalid("--row %d has column %q twice", "give each column once", n, name)
+		}
+		row[name] = value
+		names = append(names, name)
+	}
+	return names, row, nil
+}
+
+// requiredColumns returns the columns that a request to the session's version must have.
+func (q *modelSession) requiredColumns() (names []string) {
+	for _, in := range q.signature.Wants {
+		names = append(names, in.Name)
+	}
+	return names
+}
+
+// refuseOmittedInputs refuses a row of a forecast that omits an input, which would be sent as a missing value if other rows
+// have it. It checks the rows of --row, and makes q.opts check those in JSON.
+func (q *modelSession) refuseOmittedInputs() error {
+	if !q.signature.HasHorizon() {
+		return nil
+	}
+	required := q.requiredColumns()
+	q.opts.Required = map[string]string{}
+	for _, name := range required {
+		q.opts.Required[name] = task.OmittedInputAdvice
+	}
+	if q.opts.Format == file.JSONL {
+		return nil
+	}
+	known := colname.NewSet(required...)
+	for i, typed := range q.Rows {
+		given, _, err := parseRowFlag(i+1, typed)
+		if err != nil {
+			return err
+		}
+		for k := range given {
+			given[k], _ = known.Find(given[k])
+		}
+		for _, name := range required {
+			if !slices.Contains(given, name) {
+				return tidemill.Invalid("--row %d omits %q", "a forecast needs the time, the key and the planned columns; write "+name+"= for a missing value", i+1, name)
+			}
+		}
+	}
+	return nil
 }
 
 func looksLikeJSONObject(row string) bool { return strings.HasPrefix(strings.TrimSpace(row), "{") }

@@ -51,19 +51,23 @@ func Write(ctx context.Context, o Options, path string, newParquet input.NewParq
 
 // writeRowsWithPredictions writes rows with the columns of predictionSchemaFields.
 func writeRowsWithPredictions(out *input.OutputTable, batch arrow.RecordBatch, ans oipclient.PredictionResponse) error {
-	var added []arrow.Array
-	for k := range ans.Outputs {
-		added = append(added, predictionColumn(ans, k))
-	}
-	b := array.NewInt64Builder(memory.DefaultAllocator)
-	defer b.Release()
-	b.AppendValues(slices.Repeat([]int64{ans.Version}, int(batch.NumRows())), nil)
-	added = append(append(added, ans.Named...), b.NewArray())
+	added := predictionColumns(ans, int(batch.NumRows()))
 	defer rows.ReleaseAll(added)
 	if int(batch.NumCols())+len(added) != out.Schema().NumFields() {
 		return fmt.Errorf("version %d has %d outputs, which differs from the previous version; run the command again: %w", ans.Version, ans.Outputs, tidemill.ErrConflict)
 	}
 	return out.Write(batch, added)
+}
+
+// predictionColumns returns the columns of predictionSchemaFields for n rows. The caller releases them.
+func predictionColumns(ans oipclient.PredictionResponse, n int) (added []arrow.Array) {
+	for k := range ans.Outputs {
+		added = append(added, predictionColumn(ans, k))
+	}
+	b := array.NewInt64Builder(memory.DefaultAllocator)
+	defer b.Release()
+	b.AppendValues(slices.Repeat([]int64{ans.Version}, n), nil)
+	return append(append(added, ans.Named...), b.NewArray())
 }
 
 // predictionColumn returns output k of each row. The caller releases it.

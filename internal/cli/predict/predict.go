@@ -86,9 +86,9 @@ func (p Prediction) MarshalJSON() ([]byte, error) {
 }
 
 // namedOutputs returns the named outputs of row i.
-func (q *modelSession) namedOutputs(ans oipclient.PredictionResponse, i int) (all []NamedOutputValue) {
+func namedOutputs(ans oipclient.PredictionResponse, names []string, i int) (all []NamedOutputValue) {
 	for k, col := range ans.Named {
-		n := NamedOutputValue{Name: q.named[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
+		n := NamedOutputValue{Name: names[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
 		if numbers, ok := col.(*array.Float64); ok && ans.Wide == nil && col.IsValid(i) {
 			n.Text = fmt.Sprintf("%.4g", numbers.Value(i))
 		}
@@ -115,7 +115,7 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 			return err
 		}
 		for i := range int(c.Rows.NumRows()) {
-			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: predictionAsJSON(ans, i), Text: formatPrediction(ans, i), Named: q.namedOutputs(ans, i)}
+			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: predictionAsJSON(ans, i), Text: formatPrediction(ans, i), Named: namedOutputs(ans, q.named, i)}
 			if err := each(p); err != nil {
 				return err
 			}
@@ -152,6 +152,9 @@ func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *mod
 // forEachInputChunk reads the input, and calls send with each chunk of rows and the names of the columns that the model takes.
 func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns []string, c file.Chunk) error) error {
 	if err := q.loadColumnTypes(ctx); err != nil {
+		return err
+	}
+	if err := q.refuseOmittedInputs(); err != nil {
 		return err
 	}
 	each := func(c file.Chunk) error {

@@ -144,7 +144,9 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 	for _, text := range e.Notes {
 		note += " Note: " + text + "."
 	}
-	writeChartsHTML(w, r, noteParagraphHTML(note), append(tasks.EvaluationCharts(e.Label.Column, &e.Diagnostics, nil), chart.EvaluationFigures(e)...))
+	diagnostics := e.Diagnostics
+	diagnostics.Tracks = nil // serveSeries draws those that the viewer asks for
+	writeChartsHTML(w, r, noteParagraphHTML(note), append(tasks.EvaluationCharts(e.Label.Column, &diagnostics, nil), chart.EvaluationFigures(e)...))
 }
 
 // serveImportance responds with the permutation importance of a model's columns. It is measured only on request.

@@ -11,13 +11,16 @@ import (
 	"strings"
 	"sync"
 
+	"gocloud.dev/blob"
 	"google.golang.org/grpc/status"
 
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/chart"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/tasks/forecast"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
@@ -33,6 +36,9 @@ type Config struct {
 	History history.Service
 	// Serving is this node's prediction server, or nil if the node does not serve.
 	Serving *serving.Server
+	// Store holds the versions, and Stream their topics, from which the charts of series are drawn.
+	Store  *blob.Bucket
+	Stream source.Stream
 	// Judging returns the status that a model's judge has published, or nil if the model is not being judged.
 	Judging func(ctx context.Context, model string) (*wire.JudgeStatus, error)
 	// Topics returns the topics of the stream. It may be nil.
@@ -77,6 +83,7 @@ type Page struct {
 	histories   modelCaches[*history.Model]
 	evaluations modelCaches[*history.Evaluation]
 	importance  modelCaches[*history.Matters]
+	series      modelCaches[*forecast.Recent]
 
 	evaluating sync.Mutex // allows one evaluation at a time, because each loads a version in the judge
 
@@ -97,6 +104,7 @@ func (p *Page) Routes() map[string]http.HandlerFunc {
 		"/page/charts/{model...}":   p.serveQualityCharts,
 		"/page/drift/{model...}":    p.serveDrift,
 		"/page/curves/{model...}":   p.serveEvaluationCurves,
+		"/page/series/{model...}":   p.serveSeries,
 		"/page/matters/{model...}":  p.serveImportance,
 		"/page/settings/{model...}": p.serveJobYAML,
 	}

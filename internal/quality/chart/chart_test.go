@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -164,5 +165,19 @@ func TestReport(t *testing.T) {
 	}
 	if n := strings.Count(page, "baseline 0.7"); n != 1 {
 		t.Errorf("the report states the baseline %d times", n)
+	}
+}
+
+// Only a page with many series has the script that searches them, and its policy allows no other.
+func TestSearchAmongManySeries(t *testing.T) {
+	for n, want := range map[int]bool{maxChoicesWithoutSearch: false, maxChoicesWithoutSearch + 1: true} {
+		var b strings.Builder
+		p := Page{Figures: slices.Repeat([]Figure{{Choice: "store a"}}, n)}
+		if err := p.WriteHTML(&b); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(b.String(), "<script>") != want || strings.Contains(b.String(), "script-src 'sha256-") != want {
+			t.Errorf("a page with %d series has a script: want %t", n, want)
+		}
 	}
 }

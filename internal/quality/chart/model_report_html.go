@@ -54,9 +54,11 @@ const policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:"
 // widths are the page widths, in pixels, for which a report's charts are rendered.
 var widths = []float64{350, 700, 1150}
 
-// WriteHTML writes the report as one page without scripts or external resources.
+// WriteHTML writes the report as one page without external resources. Its only script is the search among many series.
 func (r *Report) WriteHTML(w io.Writer) error {
 	name := html.EscapeString(r.Model.Model)
+	rows, figures := r.Figures()
+	csp, script := policyAndScript(rows)
 	var b strings.Builder
 	fmt.Fprintf(&b, `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><meta name="color-scheme" content="light dark">
@@ -64,11 +66,10 @@ func (r *Report) WriteHTML(w io.Writer) error {
 %s%s</style></head><body>
 <h1>%s</h1>
 <p>%s. As of %s.</p>
-`, policy, name, reportCSS, CSS, name, html.EscapeString(r.Serves), html.EscapeString(time.UnixMilli(r.Model.Now.At).In(r.Zone).Format("2 January 2006, 15:04 MST")))
+`, csp, name, reportCSS, CSS, name, html.EscapeString(r.Serves), html.EscapeString(time.UnixMilli(r.Model.Now.At).In(r.Zone).Format("2 January 2006, 15:04 MST")))
 	if subject, text := lossAndBaselineText(r.Model); text != "" {
 		fmt.Fprintf(&b, "<p><b>%s</b> %s</p>\n", subject, html.EscapeString(text))
 	}
-	rows, figures := r.Figures()
 	if r.Evaluation != nil {
 		r.writeEvaluation(&b, rows)
 	}
@@ -76,7 +77,7 @@ func (r *Report) WriteHTML(w io.Writer) error {
 		b.WriteString("<h2>History</h2>\n")
 		b.WriteString(FigureGridHTML(figures, widths...))
 	}
-	b.WriteString("\n</body></html>\n")
+	b.WriteString(script + "\n</body></html>\n")
 	_, err := io.WriteString(w, b.String())
 	return err
 }

@@ -35,15 +35,16 @@ func TimeAxisText(t, first, last time.Time) string {
 	return newTimeFormatter(t.Location(), first.UnixMilli(), last.UnixMilli()).formatShort(t.UnixMilli())
 }
 
-// WriteHTML writes the page. It has no scripts and loads nothing.
+// WriteHTML writes the page. It loads nothing, and its only script is the search among many series.
 func (p *Page) WriteHTML(w io.Writer) error {
+	csp, script := policyAndScript(p.Figures)
 	var b strings.Builder
 	fmt.Fprintf(&b, `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><meta name="color-scheme" content="light dark">
 <meta http-equiv="Content-Security-Policy" content="%s"><title>%[2]s</title><style>
 %s%s</style></head><body>
 <h1>%[2]s</h1>
-`, policy, html.EscapeString(p.Title), reportCSS, CSS)
+`, csp, html.EscapeString(p.Title), reportCSS, CSS)
 	for _, text := range p.Text {
 		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(text))
 	}
@@ -57,7 +58,7 @@ func (p *Page) WriteHTML(w io.Writer) error {
 	for _, note := range p.Notes {
 		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(note))
 	}
-	b.WriteString("</body></html>\n")
+	b.WriteString(script + "</body></html>\n")
 	_, err := io.WriteString(w, b.String())
 	return err
 }

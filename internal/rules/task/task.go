@@ -18,7 +18,7 @@ import (
 // Capability is a property that some tasks have. Capabilities combine with |.
 type Capability uint
 
-// The capabilities. Those up to WarmStarts can be refused with Check.
+// The capabilities. Those up to WarmStarts, and Horizon, can be refused with Check.
 const (
 	Label      Capability = 1 << iota // rows have a label, and predictions have a loss
 	Gate                              // versions must prove themselves by their loss
@@ -105,6 +105,7 @@ var refusals = map[Capability]struct{ lacks, advice string }{
 	Imports:    {"takes no imports", "import the file under a new name, with --topic and --label"},
 	Backtests:  {"has no backtest", "measure it with tidemill evaluate"},
 	WarmStarts: {"has no warm starts", "submit the job without --from"},
+	Horizon:    {"has no next steps", "give the rows to predict instead"},
 }
 
 // All returns the rows of the table.
@@ -175,6 +176,10 @@ func (t *Task) outputIndex(name string) int {
 func (t *Task) refuse(subject, lacks, advice string) error {
 	return tidemill.Invalid("%s %s, because it %s", advice, subject, lacks, t.does)
 }
+
+// OmittedInputAdvice is the advice for a row that omits an input of a model with a Horizon. Such a row is refused, because a
+// forgotten price must not be answered like an unknown one.
+const OmittedInputAdvice = "a forecast needs the time, the key and the planned columns of each row; write null for a missing value"
 
 // MinHalfLife is the smallest number of rows in which ValueCounts halve, however much event time passes.
 const MinHalfLife = 10_000

@@ -33,7 +33,7 @@ func forecastFigure(label string, track *evalmetrics.SeriesForecasts, share floa
 	if track.Name != "" {
 		f.Title += " for " + track.Name
 	}
-	f.Head = []string{"Time", "Actual", "Forecast", "Low", "High"}
+	f.Head = trackHead()
 	actual, predicted := chart.Line{Name: "actual", Class: chart.LearnerClass}, chart.Line{Name: "forecast", Class: chart.ServedClass}
 	band := chart.Line{Name: chart.FormatPercent(share) + " interval", Class: chart.IntervalClass}
 	layout := time.DateOnly
@@ -43,7 +43,7 @@ func forecastFigure(label string, track *evalmetrics.SeriesForecasts, share floa
 		}
 	}
 	for _, p := range track.Points {
-		band.X = append(band.X, float64(p.Time)/float64(series.DayMillis))
+		band.X = append(band.X, days(p.Time))
 		actual.Y, predicted.Y = append(actual.Y, p.Actual), append(predicted.Y, p.Forecast)
 		band.Y, band.Upper = append(band.Y, p.Low), append(band.Upper, p.High)
 		f.Rows = append(f.Rows, []string{time.UnixMilli(p.Time).UTC().Format(layout), chart.Number(p.Actual), chart.Number(p.Forecast), chart.Number(p.Low), chart.Number(p.High)})
@@ -55,12 +55,19 @@ func forecastFigure(label string, track *evalmetrics.SeriesForecasts, share floa
 	if share > 0 {
 		f.Key, f.Plot.Lines = []chart.Line{actual, predicted, band}, []chart.Line{band, actual, predicted}
 	}
-	f.Plot.Below = func(days float64) []string {
+	f.Plot.Below = timeAxis(band.X)
+	return f
+}
+
+func trackHead() []string { return []string{"Time", "Actual", "Forecast", "Low", "High"} }
+
+// timeAxis returns the labels of an axis with the given coordinates, which are days in ascending order.
+func timeAxis(x []float64) func(float64) []string {
+	return func(days float64) []string {
 		at := time.UnixMilli(int64(math.Round(days * float64(series.DayMillis)))).UTC()
-		if len(band.X) > 0 && band.X[len(band.X)-1]-band.X[0] < 10 {
+		if len(x) > 0 && x[len(x)-1]-x[0] < 10 {
 			return []string{at.Format("01-02 15:04")}
 		}
 		return []string{at.Format(time.DateOnly)}
 	}
-	return f
 }

@@ -2,6 +2,9 @@
 // series_sample.go, detect_series.go), their evaluation (meter.go), their baselines in a backtest (baselines.go) and their
 // charts (charts.go).
 //
+// [ReadRecent] lists the series in the newest rows of a topic. Its result builds the requests for their next steps
+// (next_steps.go), for predict --next and for the web page (future_charts.go).
+//
 // The simple forecasts that such a job reads are windowed aggregates, and are in internal/input/series.
 package forecast
 

@@ -32,6 +32,7 @@ from ._files import JOB_LIMIT, read_whole
 from ._graph import graph_of, models_of
 from ._jobs import Jobs
 from ._loop import Loop
+from ._next import next_steps
 from ._pb import trainer_pb2
 from ._stream.append import Appender, as_rows
 from ._stream.node import Sending
@@ -49,7 +50,7 @@ from .job import Job, JobStatus
 from .learned import Learned, anomaly_flags, learn
 from .models import Champion, Contender, Explanation, Version
 from .plots import plot
-from .predict import Predictions, Predictor, Question, named_outputs
+from .predict import Predictions, Predictor, Question, named_outputs, refuse_omitted_inputs
 from .remembered import plain, remembered
 from .spec import Spec, document
 
@@ -604,7 +605,7 @@ class Client:
     def predict(
         self,
         model: str,
-        rows: Rows,
+        rows: Rows | None = None,
         *,
         version: int | str | None = None,
         batch_rows: int = 256,
@@ -612,6 +613,7 @@ class Client:
         context: Mapping[str, Any] | None = None,
         quantiles: Sequence[float] | None = None,
         stale: bool = False,
+        next: int | None = None,
         timeout: float | None = None,
     ) -> Predictions:
         """Requests predictions for rows that have the topic's columns, or for one row given as a dict of values. Columns that
@@ -625,8 +627,19 @@ class Client:
 
         For a regression, `quantiles` such as `[0.1, 0.9]` adds these quantiles of the label. A forecast refuses rows beyond its
         horizon, unless `stale` is set; it then marks them. Both are in the result's `outputs`.
+
+        `next` forecasts that many next steps of each live series, by default with the quantiles 0.1 and 0.9. `rows` then has
+        the planned columns by key and time, if the model reads any. The result's table begins with the key and the time.
         """
         named = named_outputs(quantiles, stale)
+        if next is not None:
+            if explain or context:
+                raise InvalidError("next cannot be combined with explain or context (leave them out)")
+            if rows is not None:
+                refuse_omitted_inputs(rows, self._serving().inputs(model, version))
+            return next_steps(self, model if version is None else f"{model}@{version}", next, rows, named)
+        if rows is None:
+            raise InvalidError("there are no rows to predict (give them, or for a forecast the number of steps as next=…)")
         return self._serving().ask(Question(model, version, rows, batch_rows, explain, context=context, named=named))
 
     @limited

@@ -28,7 +28,7 @@ from .columns import Rows, is_row
 from .contributions import BATCH_ROWS, Contributions
 from .errors import CorruptError, InvalidError, NotFoundError
 from .evaluated import Evaluation, Importance, evaluate, importance, rows_file
-from .predict import QUANTILE, STALE, Predictions, Predictor, Question, named_outputs
+from .predict import Predictions, Predictor, Question, named_outputs, output_flags, refuse_omitted_inputs
 
 MAGIC = b"\x89TMMODEL"
 
@@ -171,29 +171,38 @@ class ExportedModel:
     @limited
     def predict(
         self,
-        rows: Rows,
+        rows: Rows | None = None,
         *,
         replay: bool = False,
         batch_rows: int = 256,
         context: Mapping[str, Any] | None = None,
         quantiles: Sequence[float] | None = None,
         stale: bool = False,
+        next: int | None = None,
         timeout: float | None = None,
     ) -> Predictions:
         """Like `Client.predict`. If the model has windowed aggregates, the rows must contain them. With `replay`, the
         aggregates are instead computed from the rows, starting with empty windows; so begin one window before the first row
-        of interest."""
+        of interest. `next` is refused, because the series are listed from a topic."""
+        if next is not None:
+            raise InvalidError(
+                "an exported or replayed model has no topic in which to find its series (leave out next, and give the history "
+                "followed by the rows to forecast, with replay=True)"
+            )
+        if rows is None:
+            raise InvalidError("there are no rows to predict (give them)")
         s = self._server()
         q = Question(s.model, None, rows, batch_rows, context=context, named=named_outputs(quantiles, stale))
         if not replay:
             return s.predictor.ask(q)
         if context:
             raise InvalidError("replay=True cannot be combined with context (add the context's columns to the rows)")
-        empty = q.answer(s.predictor.inputs(s.model, None), [], s.version)
+        meta = s.predictor.inputs(s.model, None)
+        refuse_omitted_inputs(rows, meta)
+        empty = q.answer(meta, [], s.version)
         with tempfile.TemporaryDirectory(prefix="tidemill-replay-") as folder:
             source, out = rows_file([rows] if is_row(rows) else rows, folder), str(Path(folder) / "scored.arrow")
-            asked = [f"--{STALE}" if name == STALE else f"--quantiles={name.removeprefix(QUANTILE)}" for name in q.named]
-            if not run("predict", str(s.path), "--replay", "--file", source, "--output", out, *asked)["rows"]:
+            if not run("predict", str(s.path), "--replay", "--file", source, "--output", out, *output_flags(q.named))["rows"]:
                 return empty
             with pa.OSFile(out) as f:
                 columns = pa.ipc.open_file(f).read_all().columns[:-1]  # the last column is the version

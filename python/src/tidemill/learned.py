@@ -51,7 +51,7 @@ class _Cluster(Node, Protocol):
 
     def loaded(self, model: str, version: int) -> bool: ...
 
-    def predict(self, model: str, rows: Any, *, quantiles: Sequence[float] | None, stale: bool) -> Predictions: ...
+    def predict(self, model: str, rows: Any, *, quantiles: Sequence[float] | None, stale: bool, next: int | None) -> Predictions: ...
 
     def contributions(self, model: str, rows: Any, *, words: bool) -> Contributions: ...
 
@@ -157,21 +157,22 @@ class Learned:
     @limited
     def predict(
         self,
-        rows: Any,
+        rows: Any = None,
         *,
         replay: bool = False,
         quantiles: Sequence[float] | None = None,
         stale: bool = False,
+        next: int | None = None,
         timeout: float | None = None,
     ) -> Predictions:
         """Returns the predicted numbers for a regression, the probability of the second of two `classes`, or the
         probabilities of all classes. With `replay`, windowed aggregates are computed from these rows alone; see
-        `ExportedModel.predict`. `quantiles` and `stale` are as for `Client.predict`."""
+        `ExportedModel.predict`. `quantiles`, `stale` and `next` are as for `Client.predict`."""
         if self._file is not None or replay:
-            return self._exported().predict(rows, replay=replay, quantiles=quantiles, stale=stale)
+            return self._exported().predict(rows, replay=replay, quantiles=quantiles, stale=stale, next=next)
         if not self.served_version:
             self.check()
-        return self._cluster.predict(self.model, rows, quantiles=quantiles, stale=stale)
+        return self._cluster.predict(self.model, rows, quantiles=quantiles, stale=stale, next=next)
 
     def check(self) -> None:
         """Raises NotReadyError with the reason if no version serves."""

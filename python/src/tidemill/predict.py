@@ -28,6 +28,7 @@ WHO = "serving node"
 KNOWN_FOR = 5.0  # seconds for which requests of one row reuse a model's metadata
 MOST_DECLARED = 4096  # maximum number of names in the parameter other_columns
 QUANTILE, STALE = "quantile_", "stale"  # prefix of a quantile's output, and the output that marks stale rows
+BEYOND = ".steps_beyond"  # suffix of an optional input that only a forecast has
 OUTPUT_TYPES = {STALE: pa.bool_(), "alert": pa.bool_(), "why": pa.string()}  # the other named outputs are float64
 MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
@@ -55,6 +56,8 @@ class Predictions:
     outputs: pa.Table | None = field(default=None, kw_only=True)
     """The further outputs: a column such as `quantile_0.9` for each of `quantiles`, and `stale`, if they were requested. A model
     without a label always has `tail`, `alert` and `why`."""
+    steps: pa.Table | None = field(default=None, kw_only=True)
+    """With `next`: the key and the time of each prediction."""
 
     @property
     def quantiles(self) -> npt.NDArray[np.float64]:
@@ -84,13 +87,17 @@ class Predictions:
         return [f"prediction_{k}" for k in range(self.values.shape[1])]
 
     def to_arrow(self) -> pa.Table:
-        """Returns the predictions, the columns of `outputs`, and a column `version`."""
+        """Returns the columns of `steps`, the predictions, the columns of `outputs`, and a column `version`."""
         columns = self.values.reshape(len(self.values), len(self.names()))
         arrays = [pa.array(np.ascontiguousarray(columns[:, k])) for k in range(columns.shape[1])]
         table = dict(zip(self.names(), arrays, strict=True))
         if self.outputs is not None:
             table.update(zip(self.outputs.column_names, self.outputs.columns, strict=True))
-        return pa.table({**table, "version": pa.array(np.full(len(self.values), self.version, dtype=np.int64))})
+        table["version"] = pa.array(np.full(len(self.values), self.version, dtype=np.int64))
+        if self.steps is None:
+            return pa.table(table)
+        keys = self.steps.column_names
+        return pa.table([*self.steps.columns, *table.values()], names=[*keys, *(n + "_" * (n in keys) for n in table)])
 
     def to_pandas(self) -> Any:
         """Returns the columns of `to_arrow` as a DataFrame, with the index of the request's rows."""
@@ -169,6 +176,7 @@ class Question:
         fills = [i.name for i in meta.optional_inputs]  # the server computes these unless the rows have them
         wants = [i for i in meta.inputs if i.name not in fills]  # the event time is listed as required and as optional
         names = [i.name for i in wants]
+        refuse_omitted_inputs(self.rows, meta)
         odd: dict[str, str] = {}  # errors of unconvertible columns, raised only if the model uses the column
         own = [name for name in names if spelling(name, list(self.context), names) is None]
         table = to_table([self.rows] if is_row(self.rows) else self.rows, own, odd, empty_lists=True)
@@ -262,6 +270,26 @@ def named_outputs(quantiles: Iterable[float] | None, stale: bool) -> list[str]:
     if not all(0 < level < 1 for level in levels) or len(set(levels)) < len(levels):
         raise InvalidError(f"quantiles is {levels} (give different shares between 0 and 1, such as [0.1, 0.9])")
     return [QUANTILE + np.format_float_positional(level) for level in levels] + [STALE] * stale
+
+
+def output_flags(named: Sequence[str]) -> list[str]:
+    """Returns the flags of `tidemill predict` that ask for the results of `named_outputs`."""
+    return [f"--{STALE}" if name == STALE else f"--quantiles={name.removeprefix(QUANTILE)}" for name in named]
+
+
+def refuse_omitted_inputs(rows: Rows | None, meta: inference_pb2.ModelMetadataResponse) -> None:
+    """Refuses a list of rows for a forecast if some have an input and others omit it. It would be sent as a missing value."""
+    if not isinstance(rows, (list, tuple)) or not any(i.name.endswith(BEYOND) for i in meta.optional_inputs):
+        return
+    names = [i.name for i in meta.inputs]
+    given = [[c for c in row if isinstance(c, str)] for row in rows if isinstance(row, Mapping)]
+    for name in names:
+        omitting = [i for i, columns in enumerate(given) if spelling(name, columns, names) is None]
+        if 0 < len(omitting) < len(given):
+            raise InvalidError(
+                f"row {omitting[0]} omits {name!r} (a forecast needs the time, the key and the planned columns of each row; "
+                "write None for a missing value)"
+            )
 
 
 def is_pandas(rows: Rows) -> bool:

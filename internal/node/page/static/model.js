@@ -1,5 +1,8 @@
 "use strict";
-// The page of one model. Its name and the time range are in the URL.
+// The page of one model. Its name, the time range and the search for a series are in the URL.
+
+// typingPause is the time, in milliseconds, from the last keystroke to the search for a series.
+const typingPause = 150;
 
 // createModelPage returns the empty page of a model. render redraws the page, and overviewURL is the target of the breadcrumb.
 function createModelPage(name, overviewURL, render) {
@@ -14,6 +17,17 @@ function createModelPage(name, overviewURL, render) {
     });
   }
   for (const details of page.querySelectorAll(".importance, .decisions, .settings")) details.addEventListener("toggle", render);
+  const search = page.querySelector(".series input");
+  search.value = query("series");
+  search.addEventListener("input", () => {
+    clearTimeout(search.timer);
+    search.timer = setTimeout(() => {
+      if (!search.isConnected) return;
+      setQuery({ series: search.value });
+      for (const choice of page.querySelectorAll(".series .choices input")) choice.checked = false; // the best match is shown next
+      render();
+    }, typingPause);
+  });
   page.querySelector("form").addEventListener("submit", predict);
   return page;
 }
@@ -54,6 +68,12 @@ function showModelPage(page, m, state) {
   };
   if (m.alerts) loadCharts(part(".curves .panel"), path("curves"), {}, JSON.stringify(m.alerts.reasons ?? []));
   else measure(part(".curves .panel"), "curves");
+  if (m.regression || m.served?.regression) {
+    // A chart of a series includes its forecasts from the evaluation. The response is empty for a model without series.
+    const evaluated = Boolean(part(".curves figure"));
+    const series = part(".series .panel");
+    loadCharts(series, path("series"), { find: query("series"), evaluated }, series.firstChild ? [revision, minute].join() : m.version);
+  }
   if (part(".importance").open) measure(part(".importance .panel"), "matters");
   if (part(".decisions").open) loadVersions(part(".decisions"), path("versions"), revision);
   part(".settings").hidden = !m.job_state;

@@ -170,7 +170,15 @@ func (s *jsonScanner) fill(cells []cell) *recordError {
 		cells[i].reset()
 		cells[i].null = true
 	}
-	return s.parseIntoUnsetCells(cells)
+	if bad := s.parseIntoUnsetCells(cells); bad != nil {
+		return bad
+	}
+	for i := range s.cols {
+		if advice := s.cols[i].ifOmitted; advice != "" && !s.set[i] {
+			return &recordError{what: fmt.Sprintf("field %q is omitted", s.cols[i].name), remedy: advice}
+		}
+	}
+	return nil
 }
 
 // parseIntoUnsetCells parses the current JSON object, and stores its values in those cells that are still null.

@@ -96,6 +96,9 @@ type Options struct {
 	// Columns lists the columns that the user has declared. They take precedence over Types. Each must exist in the
 	// file, except in JSON, where a column may first appear in later rows.
 	Columns []ColumnType
+	// Required has the columns that no object of a JSON file may omit, each with the advice for an object that does. The
+	// value may be null. Columns that the file lacks are ignored.
+	Required map[string]string
 	// MixedTimesAsText reads a column as text if some of its times state their offset from UTC and others do not. Only a
 	// reader that knows the zone can interpret them.
 	MixedTimesAsText bool

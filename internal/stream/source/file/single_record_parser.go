@@ -65,7 +65,7 @@ func NewRecordParser(format Format, schema *arrow.Schema, mem memory.Allocator) 
 				return problem
 			}
 		}
-		cols[i], names[i] = columnWithParser{f.Name, f.Type, parse}, f.Name
+		cols[i], names[i] = columnWithParser{name: f.Name, typ: f.Type, parse: parse}, f.Name
 	}
 	d.cols = cols
 	switch format {

@@ -56,6 +56,8 @@ type columnWithParser struct {
 	name  string
 	typ   arrow.DataType
 	parse parseFunc
+	// ifOmitted is the column's entry in Options.Required.
+	ifOmitted string
 }
 
 // textFileRows implements Rows over a scanner.
@@ -167,7 +169,7 @@ func (t *textFileRows) begin() (err error) {
 		if parse == nil {
 			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q has type %s, which cannot be parsed from text", f.Name, f.Type), Remedy: "use a number, bool, utf8, timestamp, date or list of them"}
 		}
-		cols[i] = columnWithParser{cmp.Or(d.members[f.Name], f.Name), f.Type, parse}
+		cols[i] = columnWithParser{cmp.Or(d.members[f.Name], f.Name), f.Type, parse, t.opts.Required[f.Name]}
 	}
 	if err := t.sc.bind(cols); err != nil {
 		return err
