@@ -128,7 +128,7 @@ func (c *calendar) newFuture(of []*recentSeries, steps []int64, plan *Plan) (*Fu
 	}
 	t.addFrom(last, carried)
 	if len(carried) > 0 {
-		f.Notes = append(f.Notes, "taken from each series' last row, because no series changes them: the values of "+strings.Join(carried, ", "))
+		f.Notes = append(f.Notes, "the values of "+strings.Join(carried, ", ")+" are those of each series' last row, because no series changes them")
 	}
 	if plan != nil {
 		planned, err := f.joinPlan(plan)

@@ -243,7 +243,7 @@ func TestLiveSeries(t *testing.T) {
 
 // Only the end of a large topic is read if it is in time order. No series is lost in any order.
 func TestLargeTopics(t *testing.T) {
-	const stores, days = 300, 700
+	const stores, days = 150, 700
 	row := func(day, store int) string { return fmt.Sprintf("%s,%d,1", date(day), store) }
 	ordered := lines(stores*days, func(i int) string { return row(i/stores, i%stores) })
 	lateStore := lines(days, func(i int) string { return row(i, stores) })
@@ -268,7 +268,7 @@ func TestLargeTopics(t *testing.T) {
 			if batchText(f.KeysAndTimes(true)) != strings.Join(strings.Fields(want), " ") {
 				t.Errorf("the %d rows are not those of the %d series in order", f.Rows.NumRows(), c.series)
 			}
-			if r.whole != c.whole || !c.whole && len(r.steps) > days/3 || len(r.series[0].labels) != 84 {
+			if r.whole != c.whole || !c.whole && len(r.steps) > days/2 || len(r.series[0].labels) != 84 {
 				t.Errorf("%d days were read, and a series keeps %d labels", len(r.steps), len(r.series[0].labels))
 			}
 		})
@@ -298,7 +298,7 @@ func TestPlannedColumns(t *testing.T) {
 	if want := "1,2024-01-31,north,1 1,2024-02-01,north,null 2,2024-01-31,south,3 2,2024-02-01,south,4"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if len(f.Notes) != 2 || !strings.HasSuffix(f.Notes[0], "region") || !strings.Contains(f.Notes[1], "1 of the rows of plan.csv") {
+	if len(f.Notes) != 2 || !strings.HasPrefix(f.Notes[0], "the values of region are") || !strings.Contains(f.Notes[1], "1 of the rows of plan.csv") {
 		t.Errorf("the notes are %q", f.Notes)
 	}
 	for text, refusal := range map[string]string{

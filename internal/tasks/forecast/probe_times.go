@@ -14,7 +14,7 @@ import (
 
 const (
 	// smallTopicRows is the number of offsets up to which a topic is read whole, without probes.
-	smallTopicRows = 200_000
+	smallTopicRows = 100_000
 	// firstProbeRows is the distance of the nearest probes from the ends of a partition.
 	firstProbeRows = 256
 )

@@ -86,7 +86,8 @@ func ReadRecent(ctx context.Context, topic *follow.JobTopic, s *tidemill.Spec, o
 	}
 
 	// The newest label may be older than the newest row, so the first pass can begin too late.
-	from, upTo := probes.cutBefore(probes.newest()-2*series.DayMillis-lookback), int64(math.MaxInt64)
+	back := 2*series.DayMillis + lookback
+	from, upTo := probes.cutBefore(probes.newest()-back), int64(math.MaxInt64)
 	for {
 		r := &Recent{spec: s, schema: topic.Info.Schema, layout: layout, plan: plan, whole: slices.Equal(from, topic.Info.First)}
 		err := r.read(ctx, topic, from, upTo, o)
@@ -97,7 +98,8 @@ func ReadRecent(ctx context.Context, topic *follow.JobTopic, s *tidemill.Spec, o
 			return nil, tidemill.Invalid("topic %s has no labelled row of model %s", "append the history of the series first", topic.Info.Name, s.Model)
 		}
 		if len(r.series) == 0 {
-			from = topic.Info.First
+			back *= 2
+			from = probes.cutBefore(probes.newest() - back)
 			continue
 		}
 		last := r.newest

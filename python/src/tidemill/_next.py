@@ -17,8 +17,6 @@ from .errors import InvalidError
 from .evaluated import rows_file
 from .predict import Predictions, output_flags
 
-NOTE = "note: "
-
 
 def next_steps(client: Node, model: str, steps: int, plan: Rows | None, named: Sequence[str]) -> Predictions:
     """`model` may name a version, as in `sales@7`. The program's notes become warnings."""
@@ -39,9 +37,8 @@ def next_steps(client: Node, model: str, steps: int, plan: Rows | None, named: S
             raise failure(done.returncode, said, done.stdout)
         with pa.OSFile(out) as f:
             table = pa.ipc.open_file(f).read_all()
-    for line in said:
-        if line.startswith(NOTE):
-            warnings.warn(line.removeprefix(NOTE), stacklevel=2)
+    for note in said:
+        warnings.warn(note, stacklevel=2)
 
     # The columns are the key, the time, the prediction, the named outputs and the version. An output's name ends in an
     # underscore if the key has a column of that name.

@@ -288,7 +288,7 @@ def refuse_omitted_inputs(rows: Rows | None, meta: inference_pb2.ModelMetadataRe
         if 0 < len(omitting) < len(given):
             raise InvalidError(
                 f"row {omitting[0]} omits {name!r} (a forecast needs the time, the key and the planned columns of each row; "
-                "write None for a missing value)"
+                "write None for an unknown planned value)"
             )
 
 
