@@ -80,7 +80,7 @@ def test_next_steps(client: tidemill.Client) -> None:
         model.predict()
 
 
-def test_planned_columns(client: tidemill.Client) -> None:
+def test_planned_columns(client: tidemill.Client, command: Callable[..., str], topic: str, tmp_path: Path) -> None:
     rows = sales(0, DAYS + 7)
     rows["price"] = np.random.default_rng(5).integers(1, 9, len(rows))
     rows["sold"] -= 5 * rows.price
@@ -98,6 +98,17 @@ def test_planned_columns(client: tidemill.Client) -> None:
     with pytest.raises(InvalidError, match="no column 'day'"):
         model.predict({"store": 1, "price": 3}, stale=True)
     assert len(model.predict([{**row, "price": 3}, {**row, "price": None}])) == 2
+
+    # A pipe gives no forecast for a row without a time.
+    (tmp_path / "plan.csv").write_text("day,store,price\n2024-10-27,1,3\n,1,3\n")
+    command("produce", topic, str(tmp_path / "plan.csv"), "--partitions", "1")
+    (tmp_path / "pipe.sql").write_text(f'INSERT INTO "{topic}-out" SELECT *, PREDICT("{model.model}") AS sold FROM "{topic}"')
+    command("submit", str(tmp_path / "pipe.sql"))
+    deadline = time.monotonic() + 30
+    while len(lines := command("topic", f"{topic}-out", "--head", "2", "--json").splitlines()) < 2:
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+    assert [json.loads(line).get("sold") is None for line in lines] == [False, True]
 
 
 def test_quantiles_of_a_plain_regression(client: tidemill.Client) -> None:

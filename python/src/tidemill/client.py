@@ -613,7 +613,7 @@ class Client:
         context: Mapping[str, Any] | None = None,
         quantiles: Sequence[float] | None = None,
         stale: bool = False,
-        next: int | None = None,
+        next: int | None = None,  # noqa: A002 (named like predict --next)
         timeout: float | None = None,
     ) -> Predictions:
         """Requests predictions for rows that have the topic's columns, or for one row given as a dict of values. Columns that

@@ -178,7 +178,7 @@ class ExportedModel:
         context: Mapping[str, Any] | None = None,
         quantiles: Sequence[float] | None = None,
         stale: bool = False,
-        next: int | None = None,
+        next: int | None = None,  # noqa: A002 (named like predict --next)
         timeout: float | None = None,
     ) -> Predictions:
         """Like `Client.predict`. If the model has windowed aggregates, the rows must contain them. With `replay`, the

@@ -51,7 +51,15 @@ class _Cluster(Node, Protocol):
 
     def loaded(self, model: str, version: int) -> bool: ...
 
-    def predict(self, model: str, rows: Any, *, quantiles: Sequence[float] | None, stale: bool, next: int | None) -> Predictions: ...
+    def predict(
+        self,
+        model: str,
+        rows: Any,
+        *,
+        quantiles: Sequence[float] | None,
+        stale: bool,
+        next: int | None,  # noqa: A002
+    ) -> Predictions: ...
 
     def contributions(self, model: str, rows: Any, *, words: bool) -> Contributions: ...
 
@@ -162,7 +170,7 @@ class Learned:
         replay: bool = False,
         quantiles: Sequence[float] | None = None,
         stale: bool = False,
-        next: int | None = None,
+        next: int | None = None,  # noqa: A002 (named like predict --next)
         timeout: float | None = None,
     ) -> Predictions:
         """Returns the predicted numbers for a regression, the probability of the second of two `classes`, or the
