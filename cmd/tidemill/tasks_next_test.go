@@ -93,7 +93,8 @@ func checkOmittedInputs(c *taskCell) {
 				c.Errorf("%s without %s: %v", entrance, column, err)
 			}
 		}
-		if err := instances(whole, null); c.task.Has(task.Horizon) && column == "ts" {
+		err := instances(whole, null)
+		if c.task.Has(task.Horizon) && column == "ts" {
 			c.wantError(err, "row 1 has no valid time")
 		} else if err != nil {
 			c.Errorf("a null in %s: %v", column, err)
