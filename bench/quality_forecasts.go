@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node/backtest"
 )
 
-// ForecastResult holds the mean squared errors on one set of series.
+// ForecastResult holds the mean squared errors and the scaled errors on one set of series.
 type ForecastResult struct {
 	Set   string             `json:"set"`
 	Delay string             `json:"delay"` // the horizon
@@ -24,10 +24,13 @@ type ForecastResult struct {
 	Peers map[string]float64 `json:"peers"`
 	// Coverage holds the shares of the labels in Tidemill's intervals of 80 and 95 %.
 	Coverage []float64 `json:"coverage"`
+	// ScaledError and PeersScaledError are like Loss and Peers, but each series counts equally (tidemill.SeriesErrors).
+	ScaledError      float64            `json:"scaled_error"`
+	PeersScaledError map[string]float64 `json:"peers_scaled_error"`
 }
 
-// Forecasts backtests a job that states only its label and delay on public series, and has statsforecast and LightGBM
-// forecast the same rows. Of cfg, it uses Binary, Dir, Venv, Python, Sets and Say.
+// Forecasts backtests a job that states only its label and delay on public series, and has statsforecast, LightGBM
+// and a moving average forecast the same rows. Of cfg, it uses Binary, Dir, Venv, Python, Sets and Say.
 func Forecasts(ctx context.Context, cfg QualityConfig) ([]ForecastResult, error) {
 	var sets []struct {
 		ForecastResult
@@ -48,11 +51,12 @@ func Forecasts(ctx context.Context, cfg QualityConfig) ([]ForecastResult, error)
 		if err := runAndDecodeJSON(ctx, &got, cfg.Binary, "backtest", job, s.File, "--from", s.From, "--json"); err != nil {
 			return nil, err
 		}
-		if got.All.Rows != s.Rows || got.All.SeasonalNaive == nil {
+		if got.All.Rows != s.Rows || got.All.SeasonalNaive == nil || got.All.Contenders[0].Series == nil {
 			return nil, fmt.Errorf("%s: the backtest did not score %d rows as series", s.Set, s.Rows)
 		}
 		own := got.All.Contenders[0]
 		s.Loss, s.Naive = own.Loss, *got.All.SeasonalNaive
+		s.ScaledError = own.Series.ScaledError
 		if own.Quantiles != nil {
 			for _, in := range own.Quantiles.Intervals {
 				s.Coverage = append(s.Coverage, in.Coverage)

@@ -20,7 +20,12 @@ func (svc *Service) LearningCurve(ctx context.Context, job string) (progress.Cur
 
 // Now converts a job's status into a sample for the model's history.
 func Now(j *Status) history.Now {
-	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Served: j.Served, Alerts: j.Alerts}
+	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Alerts: j.Alerts}
+	if j.Served != nil { // a history goes into reports, so it must not have the keys of series
+		served := *j.Served
+		served.Series = nil
+		n.Served = &served
+	}
 	for _, rows := range j.Behind {
 		n.Behind += rows
 	}

@@ -32,8 +32,9 @@ learners on the same rows. --protocols chooses among these comparisons.
            rest. Boosting is the best of HistGradientBoosting, LightGBM and CatBoost on validation rows.
   stream   After 2,000 rows, each chunk of rows is predicted and then appended to an endless job. The
            peers are the last label, River, and LightGBM retrained every 1,000 rows.
-  forecast A job with only a label and a delay is backtested on five sets of series. The peers are
-           statsforecast and LightGBM with lags. This comparison runs alone, and prints each RMSE.
+  forecast A job with only a label and a delay is backtested on seven sets of series. The peers are
+           statsforecast, LightGBM with lags, and a moving average. This comparison runs alone, and
+           prints RMSE / scaled error. In the scaled error each series counts equally.
   anomalies
            learn --anomalies, IsolationForest and River's HalfSpaceTrees rank the rows of five tables
            without their labels. This comparison runs alone, and prints AUC / average precision.

@@ -81,19 +81,24 @@ func (a *app) benchForecasts(ctx context.Context, cfg bench.QualityConfig) error
 	if err != nil {
 		return err
 	}
+	both := func(loss, scaled float64) string {
+		return fmt.Sprintf("%s / %.2f %%", display.Short(math.Sqrt(loss)), 100*scaled)
+	}
 	return a.printResult(results, func(w io.Writer) {
 		var rows [][]string
 		for _, r := range results {
 			row := []string{r.Set, r.Delay, display.Count(r.Rows)}
-			for _, loss := range []float64{r.Loss, r.Peers["statsforecast"], r.Peers["LightGBM"], r.Naive} {
-				row = append(row, display.Short(math.Sqrt(loss)))
+			row = append(row, both(r.Loss, r.ScaledError))
+			for _, peer := range []string{"statsforecast", "LightGBM", "moving average"} {
+				row = append(row, both(r.Peers[peer], r.PeersScaledError[peer]))
 			}
+			row = append(row, display.Short(math.Sqrt(r.Naive)))
 			for _, share := range r.Coverage {
 				row = append(row, fmt.Sprintf("%.0f %%", 100*share))
 			}
 			rows = append(rows, row)
 		}
-		display.Table(w, "SET HORIZON ROWS TIDEMILL STATSFORECAST LIGHTGBM SEASONAL-NAIVE IN-80% IN-95%", rows)
+		display.Table(w, "SET HORIZON ROWS TIDEMILL STATSFORECAST LIGHTGBM MOVING-AVERAGE SEASONAL-NAIVE IN-80% IN-95%", rows)
 	})
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -35,13 +36,14 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	line("accuracy", e.Accuracy, nil)
 	line("precision of "+e.Positive, e.Precision, nil)
 	line("recall of "+e.Positive, e.Recall, nil)
-	line("RMSE", e.RMSE, e.ConstantRMSE)
+	line("RMSE", e.RMSE, cmp.Or(e.BaselineRMSE, e.ConstantRMSE))
 	line("mean absolute error", e.MAE, nil)
 	line("mean error", e.MeanError, nil)
 	line("R²", e.R2, nil)
 	if lines != nil {
 		display.Table(w, "METRIC MODEL BASELINE", lines)
 	}
+	showSeriesErrorsTable(w, e.Series)
 	if e.Budgets != nil {
 		head, budgets := e.AlertBudgetTable(display.FormatNumber)
 		fmt.Fprintln(w)
@@ -119,7 +121,7 @@ func showSliceMetrics(w io.Writer, e *evaluator.Evaluation) {
 		line := []string{display.TruncateWithEllipsis(s.Value, 40), display.Count(s.Rows)}
 		switch {
 		case e.RMSE != nil:
-			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.FormatNumber(s.RMSE), display.FormatNumber(s.ConstantRMSE), display.FormatNumber(s.MAE), display.FormatNumber(s.MeanError))
+			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.FormatNumber(s.RMSE), display.FormatNumber(cmp.Or(s.BaselineRMSE, s.ConstantRMSE)), display.FormatNumber(s.MAE), display.FormatNumber(s.MeanError))
 		case e.Budgets != nil:
 			head, line = "POSITIVES AUC AVERAGE-PRECISION", append(line, display.Count(*s.Positives), display.FormatNumber(s.AUC), display.FormatNumber(s.AveragePrecision))
 		case s.Positives != nil:

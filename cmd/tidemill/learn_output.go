@@ -42,6 +42,7 @@ func showServedAndProgressiveLoss(w io.Writer, r *learn.Result, label string) {
 	if r.Served != nil {
 		display.PrintParagraph(w, "  served       ", r.Served.String())
 	}
+	showSeriesErrors(w, 12, r.Served)
 	p, u := r.Status.Progress, numtext.LossUnit{Regression: r.Task == tidemill.Regression}
 	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), display.Short(u.LossForDisplay(r.Loss)), display.Short(u.LossForDisplay(r.ConstantLoss)), u.LossRatioForDisplay(p.NE))
 	if r.Task != tidemill.Regression {

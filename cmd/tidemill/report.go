@@ -26,7 +26,8 @@ lag and freshness. Given a file or topic of labelled rows, the report also has t
 tidemill evaluate, the precision-recall and ROC curves, and the importance of each column.
 
 The file is self-contained and has no scripts. It contains the names of columns and classes, the
-job's condition and the values of the --by column, but no other data from the rows.`,
+job's condition and the values of the --by column. The report on a forecast also has the keys and
+labels of some series. It has no other data from the rows.`,
 		Example: `  tidemill report churn --html churn.html
   tidemill report churn last-month.csv --by country --html churn.html
   tidemill report churn --json`,

@@ -23,6 +23,8 @@ type servedLossState struct {
 	Fresh   recentMeanLosses `json:"fresh,omitzero"`   // losses of the newest versions, each on the rows that followed it
 	Delayed recentMeanLosses `json:"delayed,omitzero"` // losses at the label delay
 	Kept    recentMeanLosses `json:"kept,omitzero"`    // losses of the anchor
+	// Series is only reported, and affects no decision. It is replaced, and never modified in place.
+	Series *tidemill.SeriesErrors `json:"series,omitempty"`
 }
 
 // recentMeanLosses has the mean losses of a predictor and the baseline on the newest rows.
@@ -109,11 +111,18 @@ func (l *Line) Served() *tidemill.ServedLoss {
 		return nil
 	}
 	out.Loss, out.Baseline, out.Rows = m.Newest, m.Constant, m.Rows
+	out.Series = s.Figures.Series
 	if s.Serves == byConstant {
 		out.Of, out.Loss, out.VersionsLoss = tidemill.OfConstant, m.Constant, m.Newest
 	}
 	return out
 }
+
+// SetSeriesErrors sets the errors of the job's series that Served returns. The caller must not change them afterwards.
+func (l *Line) SetSeriesErrors(s *tidemill.SeriesErrors) { l.s.Figures.Series = s }
+
+// SeriesErrors returns the errors that were last set, or nil.
+func (l *Line) SeriesErrors() *tidemill.SeriesErrors { return l.s.Figures.Series }
 
 // Served returns the model's served loss, or nil if no version serves or the champion was not scored. The loss comes
 // from the champion's test until the champion has been monitored on enough later rows.

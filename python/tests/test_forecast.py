@@ -62,6 +62,13 @@ def test_every_entrance_gives_the_same_forecast(client: tidemill.Client, command
     measured = model.evaluate(sales(DAYS, DAYS + 100))
     assert 0.7 < measured.coverage[0.8] < 0.92
     assert "stale" not in measured.figures
+    assert measured.baseline_rmse == measured.figures["baseline_rmse"] < measured.figures["constant_rmse"] / 5
+    assert model.served is not None
+    for errors in (measured.series, model.served.series):
+        assert errors is not None
+        assert errors.series == 3
+        assert 0 < errors.scaled_error < 0.03
+        assert errors.worst[0].key == "store 0"
     assert model.evaluate(sales(DAYS + 20, DAYS + 40)).figures["stale"] == 21
 
 

@@ -4135,11 +4135,12 @@ type ServedLoss struct {
 	Version      int64                  `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"` // number of the serving version; 0 if no version serves
 	// The field "of" names the source of the scored predictions: "versions" for the job's successive versions, "version"
 	// for the serving version alone, or "constant" for the constant baseline.
-	Of            string  `protobuf:"bytes,5,opt,name=of,proto3" json:"of,omitempty"`
-	VersionsLoss  float64 `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // loss of the job's versions while the constant baseline serves
-	Delay         string  `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // value of the job key label.delay
-	AtDelay       bool    `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
-	Regression    bool    `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
+	Of            string        `protobuf:"bytes,5,opt,name=of,proto3" json:"of,omitempty"`
+	VersionsLoss  float64       `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // loss of the job's versions while the constant baseline serves
+	Delay         string        `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // value of the job key label.delay
+	AtDelay       bool          `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
+	Regression    bool          `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
+	Series        *SeriesErrors `protobuf:"bytes,10,opt,name=series,proto3" json:"series,omitempty"`                                  // measures the versions of a job with series; absent for other jobs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4237,6 +4238,176 @@ func (x *ServedLoss) GetRegression() bool {
 	return false
 }
 
+func (x *ServedLoss) GetSeries() *SeriesErrors {
+	if x != nil {
+		return x.Series
+	}
+	return nil
+}
+
+// SeriesErrors measures forecasts so that each series counts equally. The scaled error of a series is its RMSE divided
+// by the root mean square of its labels.
+type SeriesErrors struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Rows                int64                  `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
+	Series              int64                  `protobuf:"varint,2,opt,name=series,proto3" json:"series,omitempty"`                               // number of series that have a scaled error
+	ScaledError         float64                `protobuf:"fixed64,3,opt,name=scaled_error,json=scaledError,proto3" json:"scaled_error,omitempty"` // mean of their scaled errors, each limited to 2
+	BaselineScaledError float64                `protobuf:"fixed64,4,opt,name=baseline_scaled_error,json=baselineScaledError,proto3" json:"baseline_scaled_error,omitempty"`
+	ZeroSeries          int64                  `protobuf:"varint,5,opt,name=zero_series,json=zeroSeries,proto3" json:"zero_series,omitempty"` // number of series whose labels are all 0
+	ZeroRmse            float64                `protobuf:"fixed64,6,opt,name=zero_rmse,json=zeroRmse,proto3" json:"zero_rmse,omitempty"`      // RMSE on their rows
+	Worst               []*SeriesError         `protobuf:"bytes,7,rep,name=worst,proto3" json:"worst,omitempty"`                              // the series with the largest scaled errors, the largest first
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *SeriesErrors) Reset() {
+	*x = SeriesErrors{}
+	mi := &file_trainer_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesErrors) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesErrors) ProtoMessage() {}
+
+func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesErrors.ProtoReflect.Descriptor instead.
+func (*SeriesErrors) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *SeriesErrors) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *SeriesErrors) GetSeries() int64 {
+	if x != nil {
+		return x.Series
+	}
+	return 0
+}
+
+func (x *SeriesErrors) GetScaledError() float64 {
+	if x != nil {
+		return x.ScaledError
+	}
+	return 0
+}
+
+func (x *SeriesErrors) GetBaselineScaledError() float64 {
+	if x != nil {
+		return x.BaselineScaledError
+	}
+	return 0
+}
+
+func (x *SeriesErrors) GetZeroSeries() int64 {
+	if x != nil {
+		return x.ZeroSeries
+	}
+	return 0
+}
+
+func (x *SeriesErrors) GetZeroRmse() float64 {
+	if x != nil {
+		return x.ZeroRmse
+	}
+	return 0
+}
+
+func (x *SeriesErrors) GetWorst() []*SeriesError {
+	if x != nil {
+		return x.Worst
+	}
+	return nil
+}
+
+// SeriesError holds the scaled errors of one series.
+type SeriesError struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Key                 string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Rows                int64                  `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`
+	ScaledError         float64                `protobuf:"fixed64,3,opt,name=scaled_error,json=scaledError,proto3" json:"scaled_error,omitempty"`
+	BaselineScaledError float64                `protobuf:"fixed64,4,opt,name=baseline_scaled_error,json=baselineScaledError,proto3" json:"baseline_scaled_error,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *SeriesError) Reset() {
+	*x = SeriesError{}
+	mi := &file_trainer_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesError) ProtoMessage() {}
+
+func (x *SeriesError) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesError.ProtoReflect.Descriptor instead.
+func (*SeriesError) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *SeriesError) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *SeriesError) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *SeriesError) GetScaledError() float64 {
+	if x != nil {
+		return x.ScaledError
+	}
+	return 0
+}
+
+func (x *SeriesError) GetBaselineScaledError() float64 {
+	if x != nil {
+		return x.BaselineScaledError
+	}
+	return 0
+}
+
 // Blocked identifies a node that cannot connect to another node.
 type Blocked struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4250,7 +4421,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4433,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4446,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -4328,7 +4499,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4340,7 +4511,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4353,7 +4524,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Pipe) GetInto() string {
@@ -4425,7 +4596,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4437,7 +4608,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4450,7 +4621,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -4496,7 +4667,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4679,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4692,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -4590,7 +4761,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4602,7 +4773,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4615,7 +4786,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -4684,7 +4855,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4696,7 +4867,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4709,7 +4880,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -4741,7 +4912,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4753,7 +4924,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4766,7 +4937,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{60}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Origin) GetTopic() string {
@@ -4823,7 +4994,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4835,7 +5006,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4848,7 +5019,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{61}
+	return file_trainer_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -4893,7 +5064,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4905,7 +5076,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4918,7 +5089,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{62}
+	return file_trainer_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -4976,7 +5147,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5159,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5172,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{63}
+	return file_trainer_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -5044,7 +5215,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5056,7 +5227,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5069,7 +5240,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{64}
+	return file_trainer_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -5112,7 +5283,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5124,7 +5295,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5137,7 +5308,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{65}
+	return file_trainer_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Notice) GetKind() string {
@@ -5536,7 +5707,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\vWindowCheck\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x14\n" +
-	"\x05share\x18\x03 \x01(\x01R\x05share\"\xf9\x01\n" +
+	"\x05share\x18\x03 \x01(\x01R\x05share\"\xb4\x02\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -5549,7 +5720,23 @@ const file_trainer_proto_rawDesc = "" +
 	"\bat_delay\x18\b \x01(\bR\aatDelay\x12\x1e\n" +
 	"\n" +
 	"regression\x18\t \x01(\bR\n" +
-	"regression\"c\n" +
+	"regression\x129\n" +
+	"\x06series\x18\n" +
+	" \x01(\v2!.tidemill.trainer.v1.SeriesErrorsR\x06series\"\x87\x02\n" +
+	"\fSeriesErrors\x12\x12\n" +
+	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
+	"\x06series\x18\x02 \x01(\x03R\x06series\x12!\n" +
+	"\fscaled_error\x18\x03 \x01(\x01R\vscaledError\x122\n" +
+	"\x15baseline_scaled_error\x18\x04 \x01(\x01R\x13baselineScaledError\x12\x1f\n" +
+	"\vzero_series\x18\x05 \x01(\x03R\n" +
+	"zeroSeries\x12\x1b\n" +
+	"\tzero_rmse\x18\x06 \x01(\x01R\bzeroRmse\x126\n" +
+	"\x05worst\x18\a \x03(\v2 .tidemill.trainer.v1.SeriesErrorR\x05worst\"\x8a\x01\n" +
+	"\vSeriesError\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
+	"\x04rows\x18\x02 \x01(\x03R\x04rows\x12!\n" +
+	"\fscaled_error\x18\x03 \x01(\x01R\vscaledError\x122\n" +
+	"\x15baseline_scaled_error\x18\x04 \x01(\x01R\x13baselineScaledError\"c\n" +
 	"\aBlocked\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x1b\n" +
@@ -5681,7 +5868,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -5737,26 +5924,28 @@ var file_trainer_proto_goTypes = []any{
 	(*Bound)(nil),           // 51: tidemill.trainer.v1.Bound
 	(*WindowCheck)(nil),     // 52: tidemill.trainer.v1.WindowCheck
 	(*ServedLoss)(nil),      // 53: tidemill.trainer.v1.ServedLoss
-	(*Blocked)(nil),         // 54: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 55: tidemill.trainer.v1.Pipe
-	(*Reign)(nil),           // 56: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 57: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 58: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 59: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 60: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 61: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 62: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 63: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 64: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 65: tidemill.trainer.v1.Notice
-	nil,                     // 66: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 67: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 68: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 69: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 70: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 71: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 72: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 73: tidemill.trainer.v1.Bad.CountsEntry
+	(*SeriesErrors)(nil),    // 54: tidemill.trainer.v1.SeriesErrors
+	(*SeriesError)(nil),     // 55: tidemill.trainer.v1.SeriesError
+	(*Blocked)(nil),         // 56: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 57: tidemill.trainer.v1.Pipe
+	(*Reign)(nil),           // 58: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 59: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 60: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 61: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 62: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 63: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 64: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 65: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 66: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 67: tidemill.trainer.v1.Notice
+	nil,                     // 68: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 69: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 70: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 71: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 72: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 73: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 74: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 75: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -5767,9 +5956,9 @@ var file_trainer_proto_depIdxs = []int32{
 	6,  // 5: tidemill.trainer.v1.Parcel.skipped:type_name -> tidemill.trainer.v1.SkippedRecord
 	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	66, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	68, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
 	47, // 9: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	67, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	69, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	19, // 11: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
 	19, // 12: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	47, // 13: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
@@ -5784,78 +5973,80 @@ var file_trainer_proto_depIdxs = []int32{
 	42, // 22: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	45, // 23: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	46, // 24: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	56, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	57, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	58, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	58, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	59, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	60, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	68, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	61, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	62, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	63, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	65, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	55, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	54, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	58, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	59, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	60, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	60, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	61, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	62, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	70, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	63, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	64, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	65, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	67, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	57, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	56, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
 	53, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
 	52, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
 	51, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
 	50, // 41: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
 	48, // 42: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
 	49, // 43: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
-	69, // 44: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	70, // 45: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	71, // 46: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	72, // 47: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	73, // 48: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	64, // 49: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 50: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	10, // 51: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	15, // 52: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	25, // 53: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	27, // 54: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	13, // 55: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	12, // 56: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 57: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 58: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 59: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	32, // 60: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	33, // 61: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	34, // 62: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	35, // 63: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	37, // 64: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	39, // 65: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	12, // 66: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	39, // 67: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	16, // 68: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	16, // 69: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	43, // 70: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 71: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	11, // 72: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	20, // 73: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	26, // 74: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	28, // 75: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	14, // 76: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	47, // 77: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	47, // 78: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	29, // 79: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	30, // 80: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	47, // 81: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	47, // 82: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	47, // 83: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	36, // 84: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	38, // 85: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	40, // 86: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	41, // 87: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	42, // 88: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	18, // 89: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	17, // 90: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	44, // 91: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	71, // [71:92] is the sub-list for method output_type
-	50, // [50:71] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	54, // 44: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
+	55, // 45: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
+	71, // 46: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	72, // 47: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	73, // 48: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	74, // 49: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	75, // 50: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	66, // 51: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 52: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	10, // 53: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	15, // 54: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	25, // 55: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	27, // 56: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	13, // 57: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	12, // 58: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 59: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 60: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 61: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	32, // 62: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	33, // 63: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	34, // 64: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	35, // 65: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	37, // 66: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	39, // 67: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	12, // 68: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	39, // 69: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	16, // 70: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	16, // 71: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	43, // 72: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 73: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	11, // 74: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	20, // 75: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	26, // 76: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	28, // 77: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	14, // 78: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	47, // 79: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	47, // 80: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	29, // 81: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	30, // 82: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	47, // 83: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	47, // 84: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	47, // 85: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	36, // 86: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	38, // 87: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	40, // 88: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	41, // 89: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	42, // 90: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	18, // 91: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	17, // 92: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	44, // 93: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	73, // [73:94] is the sub-list for method output_type
+	52, // [52:73] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -5869,15 +6060,15 @@ func file_trainer_proto_init() {
 	}
 	file_trainer_proto_msgTypes[16].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[47].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[61].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[62].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[63].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[64].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   74,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -106,11 +106,12 @@ func (r *Report) page(rows string) *chart.Report {
 		page.Evaluation = &chart.VersionMetrics{
 			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
 			By: e.By, Slices: e.Slices[:min(len(e.Slices), maxGroups)], Importance: e.Importance, Remarks: e.SkipMessagesAndNotes(display.Count),
-			Diagnostics: e.Diagnostics, TaskFigures: tasks.EvaluationCharts(r.History.Label.Column, &e.Diagnostics, e.Reasons),
+			BaselineRMSE: e.BaselineRMSE, Diagnostics: e.Diagnostics, TaskFigures: tasks.EvaluationCharts(r.History.Label.Column, &e.Diagnostics, e.Reasons),
 		}
 		if head, rows := e.AlertBudgetTable(chart.FormatOptional); rows != nil {
 			page.Evaluation.TaskTables = []chart.Table{{Title: "Alerts by budget", Head: head, Rows: rows}}
 		}
+		page.Evaluation.TaskTables = append(page.Evaluation.TaskTables, chart.SeriesErrorsTable(e.Series))
 	}
 	return page
 }

@@ -28,6 +28,8 @@ type scoreboard struct {
 	periods   []MeanLosses
 	losses    []float64   // losses on the current row, indexed by predictor
 	answers   []rowLosses // answers to the current row, indexed by contender
+	// series holds each contender's errors on each series, over all periods. It stays empty unless a contender has series.
+	series []evalmetrics.SeriesErrorSums
 }
 
 // A lossSums holds the sums over a range of rows.
@@ -46,7 +48,7 @@ func newScoreboard(r *backtestRun, players []*contenderRun, period tidemill.Dela
 	n := len(players)
 	return &scoreboard{
 		r: r, players: players, baselines: newBaselines(players[0].spec), period: period, all: newLossSums(n),
-		losses: make([]float64, contendersAt+n), answers: make([]rowLosses, n),
+		losses: make([]float64, contendersAt+n), answers: make([]rowLosses, n), series: make([]evalmetrics.SeriesErrorSums, n),
 	}
 }
 
@@ -104,6 +106,9 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 		if ofSeries != nil && ofSeries.Drawn >= 0 {
 			drawn := &s.answers[ofSeries.Drawn]
 			ofSeries.AddToTrack(c.rows, row, actual, drawn.forecast, drawn.quantiles)
+			for k, a := range s.answers {
+				ofSeries.AddError(&s.series[k], c.rows, row, evalmetrics.SeriesRow{Label: actual, Weight: float64(weight), Error: a.served, BaselineError: s.losses[constantAt]})
+			}
 		}
 	}
 	return nil

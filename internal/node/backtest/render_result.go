@@ -111,7 +111,7 @@ func (d *LossDifference) formatInterval() string {
 	return formatSigned(d.Interval[0]) + " to " + formatSigned(d.Interval[1])
 }
 
-// Tables returns the overall losses, their differences, the losses by period, and the coverage of intervals.
+// Tables returns the overall losses, their differences, the losses by period, the errors of series, and the coverage of intervals.
 func (r *Result) Tables() []chart.Table {
 	all := &r.All
 	name := r.lossUnit().Name()
@@ -154,7 +154,19 @@ func (r *Result) Tables() []chart.Table {
 		}
 		periods.Rows = append(periods.Rows, row)
 	}
-	return append([]chart.Table{losses, differences, periods}, r.predictionIntervalTable()...)
+	return slices.Concat([]chart.Table{losses, differences, periods}, r.seriesErrorsTables(), r.predictionIntervalTable())
+}
+
+// seriesErrorsTables returns a table of the scaled errors for each contender, if the rows are series.
+func (r *Result) seriesErrorsTables() (tables []chart.Table) {
+	for _, c := range r.All.Contenders {
+		if c.Series != nil {
+			t := chart.SeriesErrorsTable(c.Series)
+			t.Head[2] = c.Name
+			tables = append(tables, t)
+		}
+	}
+	return tables
 }
 
 // predictionIntervalTable returns the table of the prediction intervals, if a contender has any.

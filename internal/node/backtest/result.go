@@ -74,6 +74,8 @@ type Loss struct {
 	Differences []LossDifference `json:"differences"`
 	// Quantiles measures the intervals that clients would have got. It is nil if the contender has none.
 	Quantiles *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
+	// Series measures the same answers on each series. Only Result.All has it, and only if a contender has series.
+	Series *tidemill.SeriesErrors `json:"series,omitempty"`
 }
 
 // A LossDifference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
@@ -178,6 +180,9 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 		out.BySeries, out.Tracks = true, b.Tracks()
 	}
 	out.All, out.Notes = board.meanLosses(board.all), r.notes
+	for k := range out.All.Contenders {
+		out.All.Contenders[k].Series = board.series[k].Result()
+	}
 	return out, nil
 }
 

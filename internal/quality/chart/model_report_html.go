@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"cmp"
 	_ "embed"
 	"fmt"
 	"html"
@@ -31,6 +32,7 @@ type VersionMetrics struct {
 	Of      string // name of the file or topic with the rows
 	Version int64  // number of the evaluated version; 0 for the constant baseline
 	evalmetrics.Result
+	BaselineRMSE  *float64 // RMSE of a baseline that is no constant
 	LowThresholds []evalmetrics.Threshold
 	Curve         evalmetrics.Curve
 	Diagnostics   evalmetrics.Diagnostics
@@ -121,7 +123,7 @@ func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {
 		figure("Accuracy", e.Accuracy, nil),
 		figure("Precision of "+l.Positive, e.Precision, nil),
 		figure("Recall of "+l.Positive, e.Recall, nil),
-		figure("RMSE of "+l.Column, e.RMSE, e.ConstantRMSE),
+		figure("RMSE of "+l.Column, e.RMSE, cmp.Or(e.BaselineRMSE, e.ConstantRMSE)),
 		figure("Mean absolute error", e.MAE, nil),
 		figure("Mean error (prediction minus actual value)", e.MeanError, nil),
 		figure("R²", e.R2, nil),
@@ -188,7 +190,7 @@ func (r *Report) writeSlices(b *strings.Builder) {
 		switch {
 		case e.RMSE != nil:
 			head = []string{e.By, "Rows", "RMSE", "Baseline", "Mean absolute error", "Mean error"}
-			row = append(row, FormatOptional(s.RMSE), FormatOptional(s.ConstantRMSE), FormatOptional(s.MAE), FormatOptional(s.MeanError))
+			row = append(row, FormatOptional(s.RMSE), FormatOptional(cmp.Or(s.BaselineRMSE, s.ConstantRMSE)), FormatOptional(s.MAE), FormatOptional(s.MeanError))
 		case s.Positives != nil:
 			head = []string{e.By, "Rows", "Positives", "Log loss", "Baseline", "AUC", "Average precision", "Accuracy"}
 			row = append(row, numtext.Count(*s.Positives), FormatOptional(s.LogLoss), FormatOptional(s.ConstantLogLoss), FormatOptional(s.AUC), FormatOptional(s.AveragePrecision), FormatOptional(s.Accuracy))

@@ -16,6 +16,12 @@ type GroupMetrics struct {
 	From *float64 `json:"from,omitempty"`
 	To   *float64 `json:"to,omitempty"`
 	Result
+	BaselineRMSE *float64 `json:"baseline_rmse,omitempty"` // see PredictionSet.BaselineRMSE
+}
+
+// measure fills in the metrics of the group's rows.
+func (m *GroupMetrics) measure(rows *PredictionSet) {
+	m.Result, m.BaselineRMSE = rows.Result(), rows.BaselineRMSE()
 }
 
 const (
@@ -68,7 +74,8 @@ func (g *GroupingColumn) MetricsByGroup(s *PredictionSet, bins int, format func(
 	}
 	for at, rows := range g.rowsByValue() {
 		if at < MaxGroups {
-			groups = append(groups, GroupMetrics{Value: g.values[at], Result: s.subset(rows).Result()})
+			groups = append(groups, GroupMetrics{Value: g.values[at]})
+			groups[at].measure(s.subset(rows))
 		} else {
 			ungrouped += int64(len(rows))
 		}
@@ -138,7 +145,7 @@ func (g *GroupingColumn) groupByNumericBin(s *PredictionSet, sorted []float64, b
 		groups = append(groups, GroupMetrics{Value: Missing})
 	}
 	for at := range groups {
-		groups[at].Result = s.subset(members[at]).Result()
+		groups[at].measure(s.subset(members[at]))
 	}
 	return groups
 }
@@ -151,6 +158,9 @@ func (s *PredictionSet) subset(rows []int) *PredictionSet {
 		out.labels, out.predictions = append(out.labels, s.labels[i]), append(out.predictions, s.predictions[i*s.outputs:(i+1)*s.outputs]...)
 		if s.weights != nil {
 			out.weights = append(out.weights, s.weights[i])
+		}
+		if s.baseline != nil {
+			out.baseline = append(out.baseline, s.baseline[i])
 		}
 	}
 	return out

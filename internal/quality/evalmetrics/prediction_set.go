@@ -13,6 +13,7 @@ type PredictionSet struct {
 	labels      []float64
 	weights     []float64 // weight of each row; nil while all weights are 1
 	predictions []float32 // predictions, [rows × outputs]
+	baseline    []float32 // each row's prediction by a baseline that is no constant; nil if there is none
 	scores      bool      // true if the predictions only rank the rows, and are no probabilities
 }
 
@@ -43,6 +44,23 @@ func (s *PredictionSet) Add(label, weight float64, prediction []float32) error {
 		s.weights = append(s.weights, weight)
 	}
 	return nil
+}
+
+// SetBaseline sets a baseline's prediction for each row of a regression, after all rows were added. It keeps the slice.
+func (s *PredictionSet) SetBaseline(predictions []float32) { s.baseline = predictions }
+
+// BaselineRMSE returns the RMSE of that baseline, or nil if there is none or the total weight is 0.
+func (s *PredictionSet) BaselineRMSE() *float64 {
+	if s.baseline == nil {
+		return nil
+	}
+	other := *s
+	other.predictions = s.baseline
+	rmse := other.Loss()
+	if math.IsNaN(rmse) {
+		return nil
+	}
+	return &rmse
 }
 
 // Rows returns the number of rows added.

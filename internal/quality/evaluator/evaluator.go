@@ -42,6 +42,9 @@ type Evaluation struct {
 	Label    string `json:"label"`
 	Positive string `json:"positive,omitempty"` // the class whose probability a binary model predicts
 	evalmetrics.Result
+	// BaselineRMSE is set if the job's baseline is no constant, and is then shown in place of ConstantRMSE.
+	BaselineRMSE *float64               `json:"baseline_rmse,omitempty"`
+	Series       *tidemill.SeriesErrors `json:"series,omitempty"` // set for a job with series, if the rows have its key
 	// LowThresholds extends Result.Thresholds to thresholds below 0.1. Curve is reduced to about curvePoints points,
 	// but the thresholds in Choices are computed on the full curve.
 	LowThresholds []evalmetrics.Threshold `json:"low_thresholds,omitempty"`
@@ -441,6 +444,10 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		return nil, tidemill.Invalid("no row has a label that %s knows", "evaluate on rows with known labels", out.Model)
 	}
 	out.Result, out.SkipCounts = e.predictions.Result(), e.SkipCounts
+	if m, ok := e.meter.(BaselineMeter); ok {
+		e.predictions.SetBaseline(m.Baseline())
+		out.BaselineRMSE = e.predictions.BaselineRMSE()
+	}
 	out.Diagnostics = e.predictions.ChartData()
 	curve := e.predictions.ThresholdCurve()
 	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)

@@ -24,6 +24,12 @@ type Meter interface {
 	Finish(*Evaluation)
 }
 
+// A BaselineMeter is the Meter of a task that supplies its own baseline.
+type BaselineMeter interface {
+	// Baseline returns the baseline's prediction for each row that Predict has answered, or nil if it is the constant.
+	Baseline() []float32
+}
+
 // LabelMeter is the Meter of a model that predicts its label. It measures the model's quantiles, if there are any.
 type LabelMeter struct {
 	// IntervalShare is the share of the labels that the intervals of PredictIntervals are meant to hold, or 0.

@@ -133,5 +133,10 @@ func (b *Baselines) AddToTrack(chunk arrow.RecordBatch, i int, actual, forecast 
 	b.tracks.Add(b.keys[i], func() string { return b.reader.Name(chunk, i) }, p)
 }
 
+// AddError adds row i of the current chunk to the sums of its series.
+func (b *Baselines) AddError(to *evalmetrics.SeriesErrorSums, chunk arrow.RecordBatch, i int, row evalmetrics.SeriesRow) {
+	to.Add(b.keys[i], func() string { return b.reader.Name(chunk, i) }, row)
+}
+
 // Tracks returns the tracks of the series.
 func (b *Baselines) Tracks() []evalmetrics.SeriesForecasts { return b.tracks.Result() }

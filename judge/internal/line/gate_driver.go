@@ -50,6 +50,7 @@ type Driver struct {
 	recent      recentRows
 	hold        rowsAwaitingNextVersion
 	delayed     labelDelayScoring
+	series      seriesErrors
 
 	rivals   []*rival                         // the model's rivals, sorted by name
 	windows  map[string]*rows.OtherJobWindows // window state of the rivals, by the hash of their spec
@@ -187,6 +188,7 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 		}
 	}
 	e.Present = p.rows.Present
+	p.reportSeriesErrors()
 	if err := p.stepGateIgnoringOutcomes(ctx, e); err != nil || e.Elsewhere {
 		return err
 	}

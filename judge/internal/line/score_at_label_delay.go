@@ -169,7 +169,10 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 	}
 	e.Prior = baseline.Losses(labels, weights, len(labels))
 	e.Loss, err = p.rows.Losses(s, b.Rows)
-	return err
+	if err != nil {
+		return err
+	}
+	return p.addSeriesErrors(b.Rows, labels, e)
 }
 
 // scoreNewRowsAtLabelDelay scores newly arrived rows at the label delay. The gate must not have counted these rows yet.

@@ -40,6 +40,7 @@ from .learned import Learned
 from .local import LocalNode, learn, local
 from .models import Champion, Check, Contender, Decision, Explanation, Quality, ServedLoss, Version
 from .predict import Predictions
+from .series_errors import SeriesError, SeriesErrors
 from .snapshot import Snapshot, load_snapshot
 from .spec import Architecture, Feature, Gate, JobSpec, Label, Memory, Optimizers, Serve, Stream, Time, Train
 from .stored_version import StoredVersion, load_version
@@ -88,6 +89,8 @@ __all__ = [
     "Progress",
     "Quality",
     "Report",
+    "SeriesError",
+    "SeriesErrors",
     "Serve",
     "ServedLoss",
     "Snapshot",

@@ -17,6 +17,7 @@ from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
 from .evaluated import coverage_of
+from .series_errors import SeriesErrors
 from .spec import JobSpec, Spec, document
 
 
@@ -43,6 +44,8 @@ class BacktestLoss:
     """The differences to `"constant"`, to `"last known label"`, and to each earlier contender by its name."""
     coverage: dict[float, float] = field(default_factory=dict, kw_only=True)
     """For a model with quantiles: the share of the labels in the prediction intervals of 0.8 and 0.95."""
+    series: SeriesErrors | None = field(default=None, kw_only=True)
+    """In `Backtest.all`, if a job has series: the scaled error, and the worst series."""
 
 
 @dataclass(frozen=True)
@@ -177,6 +180,13 @@ def score(o: dict[str, Any]) -> BacktestScore:
     contenders = {}
     for c in o["contenders"]:
         against = {d["against"]: Difference(d["mean"], d["interval"] and tuple(d["interval"])) for d in c["differences"]}
-        contenders[c["name"]] = BacktestLoss(c["loss"], c["ungated"], c["constant_share"], against, coverage=coverage_of(c))
+        contenders[c["name"]] = BacktestLoss(
+            c["loss"],
+            c["ungated"],
+            c["constant_share"],
+            against,
+            coverage=coverage_of(c),
+            series=SeriesErrors.of(c.get("series")),
+        )
     first, last, naive = place(o["first"]), place(o["last"]), o.get("seasonal_naive")
     return BacktestScore(first, last, o["rows"], o["constant"], o["last_label"], contenders, seasonal_naive=naive)

@@ -14,6 +14,7 @@ from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
 from .errors import InvalidError
+from .series_errors import SeriesErrors
 
 
 @dataclass(frozen=True)
@@ -61,6 +62,10 @@ class Evaluation:
     """With `by`: the mean NDCG within each group. `figures["ranking"]` also has the metrics of the most popular items."""
     mrr: float | None = field(default=None, kw_only=True)
     """With `by`: the mean reciprocal rank of each group's first row with a label above 0."""
+    baseline_rmse: float | None = field(default=None, kw_only=True)
+    """The RMSE of the baseline: a simple forecast of each series, or else the mean label."""
+    series: SeriesErrors | None = field(default=None, kw_only=True)
+    """For a job with series: the scaled error, and the worst series."""
 
 
 @dataclass(frozen=True)
@@ -107,6 +112,8 @@ def evaluate(
         chosen={c["metric"]: threshold(c["threshold"]) if c["threshold"] else None for c in o.get("chosen_thresholds", ())},
         notes=tuple(o.get("notes", ())),
         coverage=coverage_of(o),
+        baseline_rmse=o.get("baseline_rmse", o.get("constant_rmse")),
+        series=SeriesErrors.of(o.get("series")),
         **{k: o.get("ranking", {}).get(k) for k in ("ndcg", "mrr")},
     )
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from ._html import table_html
 from ._unit import LossUnit
+from .series_errors import SeriesErrors
 
 
 @dataclass(frozen=True)
@@ -128,6 +129,8 @@ class ServedLoss:
     """The loss of the job's versions while the constant baseline serves."""
     regression: bool = field(default=False, kw_only=True)
     """Whether the losses are half the squared error. `str` then shows the RMSE."""
+    series: SeriesErrors | None = field(default=None, kw_only=True)
+    """The errors of the versions of a job with series. Only a job's status and the result of `learn` have them."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any] | None) -> ServedLoss | None:
@@ -143,6 +146,7 @@ class ServedLoss:
             o["at_delay"],
             o.get("versions_loss") or None,
             regression=bool(o.get("regression")),
+            series=SeriesErrors.of(o.get("series")),
         )
 
     @property

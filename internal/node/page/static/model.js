@@ -26,6 +26,7 @@ function showModelPage(page, m, state) {
   showAlerts(part(".alerts"), alerts, false);
   showTiles(part(".tiles"), m);
   syncChildren(part(".waits"), m.waits ?? [], (s, i) => i, () => element("li"), (li, s) => setText(li, `Gate: ${s}`));
+  showWorstSeries(part(".worst-series"), m.served?.series?.worst ?? []);
   showContenders(part(".contenders"), m.contenders ?? []);
   part(".try").hidden = !m.try;
   if (m.try) showForm(part(".try"), m);
@@ -89,11 +90,28 @@ function showTiles(tiles, m) {
     setText(tiles.querySelector(".gain"), rate.ratio);
   }
 
+  const series = m.served?.series;
+  tile("scaled", series?.series && formatScaledError(series.scaled_error), series && describeSeriesErrors(series));
   tile("serving", formatServing(m), capitalize([m.provisional && "provisional", m.since && `since ${formatTime(m.since)}`].filter(Boolean).join(", ")));
   const fresh = freshness(m);
   tile("freshness", fresh && formatAge(fresh.at), fresh && capitalize(fresh.basis) + (m.knows && m.knows !== fresh.at ? `; events up to ${formatTime(m.knows)}` : ""));
   tile("trained", m.state && whole(m.examples ?? 0), describeBacklog(m));
   tile("requests", m.traffic && (m.traffic.seconds ? `${short(m.traffic.answered)}/s` : "–"), m.traffic && describeTraffic(m.traffic));
+}
+
+const formatScaledError = (x) => `${(100 * x).toFixed(1)} %`;
+
+function describeSeriesErrors(s) {
+  const zeros = s.zero_series ? `; RMSE ${formatLoss(s.zero_rmse ?? 0)} on ${whole(s.zero_series)} with only zeros` : "";
+  return `Baseline ${formatScaledError(s.baseline_scaled_error)}, mean of ${whole(s.series)} series${zeros}`;
+}
+
+// showWorstSeries fills the table of the series with the largest scaled errors.
+function showWorstSeries(section, worst) {
+  section.hidden = worst.length === 0;
+  syncRows(section.querySelector("table"), worst, (s, i) => i, (cells, s) => {
+    [s.key, whole(s.rows), formatScaledError(s.scaled_error), formatScaledError(s.baseline_scaled_error)].forEach((text, i) => setText(cells[i], text));
+  });
 }
 
 function describeBacklog(m) {

@@ -770,7 +770,7 @@ class WindowCheck(_message.Message):
     def __init__(self, rows: _Optional[int] = ..., column: _Optional[str] = ..., share: _Optional[float] = ...) -> None: ...
 
 class ServedLoss(_message.Message):
-    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression")
+    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "series")
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -780,6 +780,7 @@ class ServedLoss(_message.Message):
     DELAY_FIELD_NUMBER: _ClassVar[int]
     AT_DELAY_FIELD_NUMBER: _ClassVar[int]
     REGRESSION_FIELD_NUMBER: _ClassVar[int]
+    SERIES_FIELD_NUMBER: _ClassVar[int]
     loss: float
     baseline_loss: float
     rows: int
@@ -789,7 +790,38 @@ class ServedLoss(_message.Message):
     delay: str
     at_delay: bool
     regression: bool
-    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ...) -> None: ...
+    series: SeriesErrors
+    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., series: _Optional[_Union[SeriesErrors, _Mapping]] = ...) -> None: ...
+
+class SeriesErrors(_message.Message):
+    __slots__ = ("rows", "series", "scaled_error", "baseline_scaled_error", "zero_series", "zero_rmse", "worst")
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    SERIES_FIELD_NUMBER: _ClassVar[int]
+    SCALED_ERROR_FIELD_NUMBER: _ClassVar[int]
+    BASELINE_SCALED_ERROR_FIELD_NUMBER: _ClassVar[int]
+    ZERO_SERIES_FIELD_NUMBER: _ClassVar[int]
+    ZERO_RMSE_FIELD_NUMBER: _ClassVar[int]
+    WORST_FIELD_NUMBER: _ClassVar[int]
+    rows: int
+    series: int
+    scaled_error: float
+    baseline_scaled_error: float
+    zero_series: int
+    zero_rmse: float
+    worst: _containers.RepeatedCompositeFieldContainer[SeriesError]
+    def __init__(self, rows: _Optional[int] = ..., series: _Optional[int] = ..., scaled_error: _Optional[float] = ..., baseline_scaled_error: _Optional[float] = ..., zero_series: _Optional[int] = ..., zero_rmse: _Optional[float] = ..., worst: _Optional[_Iterable[_Union[SeriesError, _Mapping]]] = ...) -> None: ...
+
+class SeriesError(_message.Message):
+    __slots__ = ("key", "rows", "scaled_error", "baseline_scaled_error")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    SCALED_ERROR_FIELD_NUMBER: _ClassVar[int]
+    BASELINE_SCALED_ERROR_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    rows: int
+    scaled_error: float
+    baseline_scaled_error: float
+    def __init__(self, key: _Optional[str] = ..., rows: _Optional[int] = ..., scaled_error: _Optional[float] = ..., baseline_scaled_error: _Optional[float] = ...) -> None: ...
 
 class Blocked(_message.Message):
     __slots__ = ("to", "from_addr", "to_addr")

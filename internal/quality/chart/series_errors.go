@@ -1,0 +1,29 @@
+package chart
+
+import (
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
+)
+
+// FormatScaledError formats a scaled error as a percentage.
+func FormatScaledError(x float64) string { return fmt.Sprintf("%.1f %%", 100*x) }
+
+// SeriesErrorsTable lists the mean scaled error of all series, and the worst series. If s is nil, it has no rows.
+func SeriesErrorsTable(s *tidemill.SeriesErrors) Table {
+	t := Table{Title: "Scaled error, in which each series counts equally", Head: []string{"series", "rows", "model", "baseline"}}
+	if s == nil {
+		return t
+	}
+	if s.Series > 0 {
+		t.Rows = append(t.Rows, []string{"mean of " + numtext.Count(s.Series), numtext.Count(s.Rows), FormatScaledError(s.ScaledError), FormatScaledError(s.Baseline)})
+	}
+	for _, w := range s.Worst {
+		t.Rows = append(t.Rows, []string{"worst: " + w.Key, numtext.Count(w.Rows), FormatScaledError(w.ScaledError), FormatScaledError(w.Baseline)})
+	}
+	if s.ZeroSeries > 0 {
+		t.Rows = append(t.Rows, []string{numtext.Count(s.ZeroSeries) + " with only zeros", "", "RMSE " + Number(s.ZeroRMSE), ""})
+	}
+	return t
+}
