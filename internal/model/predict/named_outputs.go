@@ -77,7 +77,7 @@ func quantileLevel(name string) (float64, bool) {
 
 // IsNamedOutput reports whether some model has a named output of that name.
 func IsNamedOutput(name string) bool {
-	return IsQuantileOutput(name) || name == StaleOutput || name == SeriesOutput || task.IsOutput(name)
+	return IsQuantileOutput(name) || name == StaleOutput || name == SeriesOutput || name == BaselineOutput || task.IsOutput(name)
 }
 
 // IsQuantileOutput reports whether name is that of a quantile's output.
@@ -96,6 +96,8 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 		return nil, tidemill.Invalid("model %s has no output %s", "leave it out; only new jobs with series have it", s.Model, name)
 	case name == SeriesOutput:
 		return arrow.BinaryTypes.String, nil
+	case name == BaselineOutput:
+		return baselineOutputType(s)
 	case task.IsOutput(name):
 		f, err := task.Of(s).Output(name, "model "+s.Model)
 		return f.Type, err
@@ -154,6 +156,9 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 	}
 	if name == SeriesOutput {
 		return seriesStates(m.Spec(), rows), nil
+	}
+	if name == BaselineOutput {
+		return s.baselineOutput(rows)
 	}
 	if name == StaleOutput {
 		b := array.NewBooleanBuilder(memory.DefaultAllocator)

@@ -106,8 +106,13 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 		if ofSeries != nil && ofSeries.Drawn >= 0 {
 			drawn := &s.answers[ofSeries.Drawn]
 			ofSeries.AddToTrack(c.rows, row, actual, drawn.forecast, drawn.quantiles)
+			errors := evalmetrics.SeriesRow{Label: actual, Weight: float64(weight), BaselineError: s.losses[constantAt]}
+			if miss := drawn.baseline - actual; !math.IsNaN(miss) {
+				errors.BaselineError = miss * miss
+			}
 			for k, a := range s.answers {
-				ofSeries.AddError(&s.series[k], c.rows, row, evalmetrics.SeriesRow{Label: actual, Weight: float64(weight), Error: a.served, BaselineError: s.losses[constantAt]})
+				errors.Error = a.served
+				ofSeries.AddError(&s.series[k], c.rows, row, errors)
 			}
 		}
 	}
