@@ -34,7 +34,7 @@ learners on the same rows. --protocols chooses among these comparisons.
            peers are the last label, River, and LightGBM retrained every 1,000 rows.
   forecast A job with only a label and a delay is backtested on seven sets of series. The peers are
            statsforecast, LightGBM with lags, and a moving average. This comparison runs alone, and
-           prints RMSE / scaled error. In the scaled error each series counts equally.
+           prints each RMSE, and a scaled error in which each series counts equally.
   anomalies
            learn --anomalies, IsolationForest and River's HalfSpaceTrees rank the rows of five tables
            without their labels. This comparison runs alone, and prints AUC / average precision.

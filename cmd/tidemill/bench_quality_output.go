@@ -81,25 +81,35 @@ func (a *app) benchForecasts(ctx context.Context, cfg bench.QualityConfig) error
 	if err != nil {
 		return err
 	}
-	both := func(loss, scaled float64) string {
-		return fmt.Sprintf("%s / %.2f %%", display.Short(math.Sqrt(loss)), 100*scaled)
-	}
 	return a.printResult(results, func(w io.Writer) {
 		var rows [][]string
 		for _, r := range results {
 			row := []string{r.Set, r.Delay, display.Count(r.Rows)}
-			row = append(row, both(r.Loss, r.ScaledError))
-			for _, peer := range []string{"statsforecast", "LightGBM", "moving average"} {
-				row = append(row, both(r.Peers[peer], r.PeersScaledError[peer]))
+			for _, loss := range []float64{r.Loss, r.Peers["statsforecast"], r.Peers["LightGBM"], r.Peers["moving average"], r.Naive} {
+				row = append(row, display.Short(math.Sqrt(loss)))
 			}
-			row = append(row, display.Short(math.Sqrt(r.Naive)))
 			for _, share := range r.Coverage {
 				row = append(row, fmt.Sprintf("%.0f %%", 100*share))
 			}
 			rows = append(rows, row)
 		}
 		display.Table(w, "SET HORIZON ROWS TIDEMILL STATSFORECAST LIGHTGBM MOVING-AVERAGE SEASONAL-NAIVE IN-80% IN-95%", rows)
+		printScaledErrors(w, results)
 	})
+}
+
+// printScaledErrors prints the scaled errors of the comparison "forecast".
+func printScaledErrors(w io.Writer, results []bench.ForecastResult) {
+	var rows [][]string
+	for _, r := range results {
+		row, peers := []string{r.Set}, r.PeersScaledError
+		for _, scaled := range []float64{r.ScaledError, peers["statsforecast"], peers["LightGBM"], peers["moving average"]} {
+			row = append(row, fmt.Sprintf("%.2f %%", 100*scaled))
+		}
+		rows = append(rows, row)
+	}
+	fmt.Fprintln(w, "\nScaled error, in which each series counts equally")
+	display.Table(w, "SET TIDEMILL STATSFORECAST LIGHTGBM MOVING-AVERAGE", rows)
 }
 
 // benchAnomalies runs and prints the comparison "anomalies".
