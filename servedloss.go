@@ -30,7 +30,7 @@ type ServedLoss struct {
 	AtDelay bool   `json:"at_delay"`
 	// Regression is true if the losses are half the squared error. String shows them as the RMSE.
 	Regression bool `json:"regression,omitempty"`
-	// Series measures the versions of a job with series, whether they serve or not. Only a job's status has it.
+	// Series measures the versions of a job with series, whether they serve or not. The judge's RPCs omit it.
 	Series *SeriesErrors `json:"series,omitempty"`
 }
 
