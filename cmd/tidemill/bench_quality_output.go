@@ -85,7 +85,7 @@ func (a *app) benchForecasts(ctx context.Context, cfg bench.QualityConfig) error
 		var rows [][]string
 		for _, r := range results {
 			row := []string{r.Set, r.Delay, display.Count(r.Rows)}
-			for _, loss := range []float64{r.Loss, r.Peers["statsforecast"], r.Peers["LightGBM"], r.Naive} {
+			for _, loss := range []float64{r.Loss, r.Peers["statsforecast"], r.Peers["LightGBM"], r.Peers["moving average"], r.Naive} {
 				row = append(row, display.Short(math.Sqrt(loss)))
 			}
 			for _, share := range r.Coverage {
@@ -93,8 +93,23 @@ func (a *app) benchForecasts(ctx context.Context, cfg bench.QualityConfig) error
 			}
 			rows = append(rows, row)
 		}
-		display.Table(w, "SET HORIZON ROWS TIDEMILL STATSFORECAST LIGHTGBM SEASONAL-NAIVE IN-80% IN-95%", rows)
+		display.Table(w, "SET HORIZON ROWS TIDEMILL STATSFORECAST LIGHTGBM MOVING-AVERAGE SEASONAL-NAIVE IN-80% IN-95%", rows)
+		printScaledErrors(w, results)
 	})
+}
+
+// printScaledErrors prints the scaled errors of the comparison "forecast".
+func printScaledErrors(w io.Writer, results []bench.ForecastResult) {
+	var rows [][]string
+	for _, r := range results {
+		row, peers := []string{r.Set}, r.PeersScaledError
+		for _, scaled := range []float64{r.ScaledError, peers["statsforecast"], peers["LightGBM"], peers["moving average"]} {
+			row = append(row, fmt.Sprintf("%.2f %%", 100*scaled))
+		}
+		rows = append(rows, row)
+	}
+	fmt.Fprintln(w, "\nScaled error, in which each series counts equally")
+	display.Table(w, "SET TIDEMILL STATSFORECAST LIGHTGBM MOVING-AVERAGE", rows)
 }
 
 // benchAnomalies runs and prints the comparison "anomalies".

@@ -1,6 +1,6 @@
 // Package forecast holds the code that only jobs with series need: the search for series (infer_series.go,
-// series_sample.go, detect_series.go), their evaluation (meter.go), their baselines in a backtest (baselines.go) and their
-// charts (charts.go).
+// series_sample.go, detect_series.go), their evaluation (meter.go), their baselines in a backtest
+// (baselines.go) and their charts (charts.go).
 //
 // [ReadRecent] lists the series in the newest rows of a topic. Its result builds the requests for their next steps
 // (next_steps.go), for predict --next and for the web page (future_charts.go).
