@@ -34,6 +34,7 @@ type problemListInputs struct {
 type sharedStatusInputs struct {
 	pipes    []wire.PipeStatus
 	pipesErr error
+	topics   *topicInfos
 	members  []wire.SessionLeaseValue
 	mixed    string // the result of jobrecord.DescribeMixedReleases
 	err      error  // the error that kept some facts from being read

@@ -193,7 +193,7 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 // readSharedStatusInputs reads the facts that all jobs share. judges is the error from reading the judges' leases, if any.
 func (svc *Service) readSharedStatusInputs(ctx context.Context, judges error) sharedStatusInputs {
 	pipes, err := svc.listPipes(ctx)
-	s := sharedStatusInputs{pipes: pipes, pipesErr: err, err: cmp.Or(judges, err)}
+	s := sharedStatusInputs{pipes: pipes, pipesErr: err, topics: &topicInfos{stream: svc.cfg.Source}, err: cmp.Or(judges, err)}
 	if svc.cfg.Sessions == nil {
 		return s
 	}
@@ -327,7 +327,7 @@ const serverTimeout = 3 * time.Second
 func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tidemill.Assignment, f *problemListInputs) bool {
 	behind := func(cut tidemill.Cut) {
 		st.Behind = source.UntrainedRowCounts(ctx, a, cut, func(ctx context.Context, topic string) (info source.Info, err error) {
-			info, f.topic = source.JobTopicInfo(ctx, svc.cfg.Source, a, topic)
+			info, f.topic = f.topics.get(ctx, a, topic)
 			return info, f.topic
 		})
 	}

@@ -133,6 +133,7 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	live.DeadWaiting, live.DeadTrouble = r.dead.pendingRows()
 	if load != nil {
 		live.ShardsOf, live.Notices = load.generation, slices.Concat(live.Notices, load.notices)
+		live.Shards = slices.Grow(live.Shards, len(load.shards))
 		for _, s := range load.shards {
 			if s.Owner != "" {
 				live.Shards = append(live.Shards, s.ShardRate)

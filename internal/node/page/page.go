@@ -2,19 +2,13 @@ package page
 
 import (
 	"context"
-	"embed"
 	"encoding/json"
-	"io"
 	"net/http"
-	"path"
-	"strconv"
-	"strings"
 	"sync"
 
 	"google.golang.org/grpc/status"
 
 	"github.com/tidemill/tidemill/internal/net/rpc"
-	"github.com/tidemill/tidemill/internal/quality/chart"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
@@ -58,12 +52,6 @@ type ViewerRights struct {
 
 // isOutOfScope reports whether a model or pipe is outside the caller's scope.
 func (r ViewerRights) isOutOfScope(name string) bool { return r.Model != nil && !r.Model(name) }
-
-//go:embed static
-var static embed.FS
-
-// policy is the page's Content Security Policy. It forbids external resources, and embedding the page in a frame.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // Page handles the routes / and /page/. Create one with New.
 type Page struct {
@@ -120,38 +108,6 @@ func readOnlyHandler(next http.HandlerFunc) http.HandlerFunc {
 		}
 		next(w, r)
 	}
-}
-
-func serveIndex(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Security-Policy", policy)
-	serveStaticFile(w, "index.html", "text/html")
-}
-
-// serveAsset responds with a style sheet or a script.
-func serveAsset(w http.ResponseWriter, r *http.Request) {
-	switch name := strings.TrimPrefix(r.URL.Path, "/page/"); {
-	case name == "charts.css":
-		w.Header().Set("Content-Type", "text/css; charset=utf-8")
-		_, _ = io.WriteString(w, chart.CSS) // fails only if the client has gone
-	case path.Ext(name) == ".css":
-		serveStaticFile(w, name, "text/css")
-	case path.Ext(name) == ".js":
-		serveStaticFile(w, name, "text/javascript")
-	default:
-		writeError(w, http.StatusNotFound, "no such page")
-	}
-}
-
-// serveStaticFile responds with a file of static/.
-func serveStaticFile(w http.ResponseWriter, name, mediaType string) {
-	data, err := static.ReadFile("static/" + name)
-	if err != nil {
-		writeError(w, http.StatusNotFound, "no such page")
-		return
-	}
-	w.Header().Set("Content-Type", mediaType+"; charset=utf-8")
-	w.Header().Set("Content-Length", strconv.Itoa(len(data)))
-	_, _ = w.Write(data) // fails only if the client has gone
 }
 
 func writeJSON(w http.ResponseWriter, v any) {

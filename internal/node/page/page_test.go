@@ -2,12 +2,17 @@ package page
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -300,25 +305,34 @@ func TestCharts(t *testing.T) {
 	})
 }
 
-// The page loads no external resources.
+// The page is one document with all style sheets and scripts. Its policy allows them, and it loads no external resources.
 func TestPageStandsAlone(t *testing.T) {
 	p := New(Config{Command: newCluster(), History: newCluster(), Sees: func(*http.Request) ViewerRights { return ViewerRights{} }})
-	_, index := get(t, p, "/", nil)
-	paths := []string{"/"}
-	for _, match := range regexp.MustCompile(`"(page/[^"]+)"`).FindAllStringSubmatch(index, -1) {
-		paths = append(paths, "/"+match[1])
+	w := httptest.NewRecorder()
+	p.Routes()["/{$}"](w, httptest.NewRequest(http.MethodGet, "/", nil))
+	index, allowed := w.Body.String(), w.Header().Get("Content-Security-Policy")
+	rest := strings.ReplaceAll(index, "http://www.w3.org/2000/svg", "")
+	if found := regexp.MustCompile(`://|@import|<script src|rel="stylesheet"`).FindString(rest); found != "" {
+		t.Errorf("the page refers to another resource: it has %q", found)
 	}
-	if len(paths) < 5 {
-		t.Errorf("the page loads only %q", paths)
-	}
-	for _, path := range paths {
-		code, body := get(t, p, path, nil)
-		if code != http.StatusOK || len(body) < 1000 {
-			t.Errorf("%s: %d, %d bytes", path, code, len(body))
+	inline := map[string]string{}
+	for extension, tag := range map[string]string{".css": "style", ".js": "script"} {
+		_, text, _ := strings.Cut(index, "<"+tag+">")
+		text, _, _ = strings.Cut(text, "</"+tag)
+		inline[extension] = text
+		hash := sha256.Sum256([]byte(text))
+		if want := tag + "-src 'sha256-" + base64.StdEncoding.EncodeToString(hash[:]) + "'"; !strings.Contains(allowed, want) {
+			t.Errorf("the policy %q lacks %q", allowed, want)
 		}
-		rest := strings.ReplaceAll(body, "http://www.w3.org/2000/svg", "")
-		if strings.Contains(rest, "://") || strings.Contains(rest, "@import") {
-			t.Errorf("%s refers to an external resource", path)
+	}
+	files, err := fs.Glob(static, "static/*s")
+	if err != nil || len(files)+1 != len(styleSheets)+len(scripts) {
+		t.Errorf("the page has %q and %q, want charts.css and %q: %v", styleSheets, scripts, files, err)
+	}
+	for _, name := range slices.Concat(styleSheets, scripts) {
+		code, body := get(t, p, "/page/"+name, nil)
+		if code != http.StatusOK || len(body) < 1000 || !strings.Contains(inline[filepath.Ext(name)], body) {
+			t.Errorf("%s is missing, or not whole in the page: %d, %d bytes", name, code, len(body))
 		}
 	}
 	for _, path := range []string{"/page/..%2F..%2Fsecret", "/page/..%2Fstatic%2Fscript.js", "/page/none.js", "/page/index.html"} {
