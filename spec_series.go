@@ -11,6 +11,9 @@ import (
 type SeriesSpec struct {
 	By   []string `json:"by,omitempty" yaml:"by"`    // columns that identify a series; if empty, the topic is one series
 	Step Span     `json:"step,omitzero" yaml:"step"` // time from one row of a series to the next
+	// Anchor is the local time of any one step, such as 2024-01-01. Each row then belongs to the nearest step. If it is empty, a row
+	// belongs to the step that contains it.
+	Anchor string `json:"anchor,omitempty" yaml:"anchor"`
 	// Periods are the lengths of the seasons, as multiples of Step. If the slice is nil, they follow from Step.
 	Periods []Span `json:"periods,omitzero" yaml:"periods"`
 	// Missing is MissingIsZero if a step without a row has the label 0, as in a table of sales. If it is empty, the label of

@@ -35,7 +35,10 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 		return own.InferFeatures(ctx, j.forInference())
 	}
 	if !doc.Open() {
-		return nil
+		return tasks.RefineListed(ctx, j.forInference())
+	}
+	if err := j.computeTimeFromPeriods(ctx); err != nil {
+		return err
 	}
 	if j.origin != nil {
 		if was := &j.origin.Spec; was.Choice != nil && j.continuesOriginLabel() {
@@ -131,6 +134,27 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// computeTimeFromPeriods gives a job with a label delay a computed time column, if its topic names periods such as 2024-01 in place of times.
+func (j *pendingJob) computeTimeFromPeriods(ctx context.Context) error {
+	s := j.doc.Spec
+	if s.Label.Delay.Time <= 0 || !edition.LooseSteps.In(j.effectiveEdition()) {
+		return nil
+	}
+	if _, err := j.doc.Columns(j.info.Schema); err != nil {
+		return err
+	}
+	sample, err := j.sampleForFeatureInference(ctx)
+	defer sample.Release()
+	if err != nil {
+		return err
+	}
+	periods, ok := autospec.FindPeriodColumn(s, feature.SchemaWithComputedColumns(s, j.info.Schema), slices.Concat(sample...))
+	if ok {
+		j.doc.Change(periods.SetAsTime)
+	}
+	return nil
 }
 
 // sampleForFeatureInference returns the rows from which features are inferred, with the job's computed columns. The caller releases

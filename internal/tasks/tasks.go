@@ -60,6 +60,11 @@ func Refine(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error {
 	return forecast.InferSeries(ctx, j, s)
 }
 
+// RefineListed is like Refine, for a job that lists its features. It changes the job's document.
+func RefineListed(ctx context.Context, j *autospec.Job) error {
+	return forecast.InferSeriesOfListedJob(ctx, j)
+}
+
 // HistoryCharts returns the charts that take the place of the loss in a model's history, or nil if the model has a loss.
 func HistoryCharts(m *history.Model) chart.TaskHistory {
 	for t, code := range codes {

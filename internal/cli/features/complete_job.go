@@ -28,11 +28,12 @@ const sampleRows, sampleBytes = 200_000, 64 << 20
 // completeJob gives a job the columns and settings that a submit would infer from the rows. text is the job's YAML. It returns
 // notes for the user.
 func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *partitionedRows) (notes []string, err error) {
-	if !doc.Open() {
+	if !doc.Open() && !mayGetSeries(doc) {
 		return inferSettings(doc, l)
 	}
 	job, err := submitOffline(ctx, doc, text, l)
 	switch {
+	case errors.Is(err, tidemill.ErrInvalid) && !doc.Open():
 	case errors.Is(err, tidemill.ErrInvalid): // rows that cannot be trained on, such as those without a label, still get the written columns
 		notes = append(notes, "the table lacks any columns that a submit would infer, because these rows cannot be trained on: "+errtext.StripErrorKinds(err.Error()))
 	case err != nil:
@@ -42,10 +43,18 @@ func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *partit
 			s.Columns, s.Series, s.Label, s.Time, s.Updates = job.Columns, job.Series, job.Label, job.Time, job.Updates
 			s.Architecture, s.Train.OrderBy = job.Architecture, job.Train.OrderBy
 		})
+		if !doc.Open() {
+			return []string{"the rows are series, so the table also has their simple forecasts"}, nil
+		}
 		return []string{"the job lists no features, so the table also has the columns that a submit infers from these rows"}, nil
 	}
 	more, err := inferSettings(doc, l)
 	return append(notes, more...), err
+}
+
+// mayGetSeries reports whether a submit looks for series in the rows of a job that lists its features.
+func mayGetSeries(doc *spec.Document) bool {
+	return doc.Spec.Label.Delay.Time > 0 && edition.LooseSteps.In(doc.Spec.Rules) && !doc.Says("series")
 }
 
 // submitOffline returns the spec that a submit would make of a job, if its topic held the rows.

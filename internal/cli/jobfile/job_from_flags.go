@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // JobFromFlags describes a job by its topic and label. The trainer infers all other settings.
@@ -20,6 +21,7 @@ type JobFromFlags struct {
 	Ignore []string
 	From   string // value of stream.from; empty for the default
 	Delay  LabelDelayFlag
+	Zone   string // value of time.zone
 
 	// Anomalies takes the place of Label. By and Alerts are the values of the keys below anomalies.
 	Anomalies bool
@@ -45,13 +47,16 @@ func (*LabelDelayFlag) Type() string { return "delay" }
 
 // AnyFlagSet reports whether any field that has a flag is set.
 func (j *JobFromFlags) AnyFlagSet() bool {
-	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || !j.NeedsLabel() || len(j.By) > 0 || j.Alerts != ""
+	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || j.Zone != "" || !j.NeedsLabel() || len(j.By) > 0 || j.Alerts != ""
 }
 
 // Check returns an error if the job has both a label and anomalies, or a setting that goes with the one that it lacks.
+// It also refuses an unknown zone.
 func (j *JobFromFlags) Check() (err error) {
+	if _, err := zone.New(j.Zone); err != nil {
+		return err
+	}
 	switch {
-
 	case j.NeedsLabel() && (len(j.By) > 0 || j.Alerts != ""):
 		return tidemill.Invalid("--by and --alerts need --anomalies", "leave them out, or write --anomalies in place of --label")
 	case j.NeedsLabel():
@@ -85,7 +90,7 @@ func (j *JobFromFlags) YAML() []byte {
 func (j *JobFromFlags) Spec() *tidemill.Spec {
 	s := &tidemill.Spec{
 		Model: j.Model, Stream: tidemill.StreamSpec{Topic: j.Topic, From: j.From}, Ignore: j.Ignore,
-		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay},
+		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay}, Time: tidemill.TimeSpec{Zone: j.Zone},
 	}
 	if j.Anomalies {
 		s.Anomalies = &tidemill.AnomalySpec{By: j.By, Alerts: j.AlertBudget()}

@@ -48,18 +48,18 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 		if !predicts {
 			continue
 		}
-		sameDelay, err := l.hasSameLabelDelay(ctx, c, was)
+		changed, err := l.changedTimeSetting(ctx, c, was)
 		if err != nil {
 			return st, 0, err
 		}
-		if was.Topic != l.Job.Topic || !l.hasSameIgnoredColumns(was.Choice) || !sameDelay {
+		if was.Topic != l.Job.Topic || !l.hasSameIgnoredColumns(was.Choice) || changed != "" {
 			if !tidemill.JobOver(was.State) || !l.named && was.Topic == l.Job.Topic {
 				// Try the next name. The existing job is still training on another topic, or has the same rows with
-				// other columns or another delay.
+				// other columns, another delay or another zone.
 				continue
 			}
-			if !sameDelay {
-				l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the label delay has changed; its version numbers continue", name))
+			if changed != "" {
+				l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the %s has changed; its version numbers continue", name, changed))
 				break
 			}
 			l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the rows or columns have changed; its version numbers continue", name))
@@ -120,14 +120,19 @@ func (l *learnRun) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.
 	return sub.Status, err
 }
 
-// hasSameLabelDelay reports whether a job has the requested label delay. Without --delay, it is also true for a job whose
-// training rules predate label delays.
-func (l *learnRun) hasSameLabelDelay(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
+// changedTimeSetting returns "label delay" or "time zone" if a job has another than the requested one, and otherwise "". Without
+// --delay, the delay of a job whose training rules predate label delays counts as the same.
+func (l *learnRun) changedTimeSetting(ctx context.Context, c *connect.Cluster, st jobs.Status) (string, error) {
 	s, err := submittedSpec(ctx, c, st.Job)
-	if err != nil {
-		return false, err
+	switch {
+	case err != nil:
+		return "", err
+	case s.Label.Delay != l.Job.Delay.Delay && (l.Job.Delay.Given || edition.LabelDelay.In(s.Rules)):
+		return "label delay", nil
+	case s.Time.Zone != l.Job.Zone:
+		return "time zone", nil
 	}
-	return s.Label.Delay == l.Job.Delay.Delay || !l.Job.Delay.Given && !edition.LabelDelay.In(s.Rules), nil
+	return "", nil
 }
 
 // submittedSpec returns the spec of a job.

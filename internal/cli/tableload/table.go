@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -41,6 +42,8 @@ type Config struct {
 	KeepOrder bool
 	// InTime sorts rows that are not in time order, such as those of one series after another.
 	InTime bool
+	// Delay is the label delay in event time, or 0. With a delay, names of periods such as 2024-01 can stand for the time.
+	Delay time.Duration
 	// Progress, if set, is called with the number of rows read so far.
 	Progress func(rows int64)
 }
@@ -55,7 +58,8 @@ type Table struct {
 	reordered arrow.RecordBatch // all rows in their new order; nil if the order is kept and the files are read again
 	places    []int             // for each reordered row, its index in the files
 
-	order *autospec.SortDetector
+	order    *autospec.SortDetector
+	byPeriod bool // whether Order.Time holds names of periods
 
 	// Order is the result of checking the files' row order. If that order should not be kept, the rows are sorted by
 	// their time column, or else shuffled, which sets Shuffled. TooLarge is set if the table is too large to reorder.
@@ -153,6 +157,11 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 		}
 		if cfg.InTime && t.Order.Time == "" {
 			t.Order = cmp.Or(t.order.DecideRowReorderByTime(), t.Order)
+		}
+		job := &tidemill.Spec{Label: tidemill.LabelSpec{Column: cfg.Label, Delay: tidemill.Delay{Time: cfg.Delay}}}
+		periods, named := autospec.FindPeriodColumn(job, t.schema, t.sample)
+		if named {
+			t.Order, t.byPeriod = t.order.DecideRowReorderByPeriod(periods.Name), true
 		}
 		if t.Order.By != "" {
 			if t.TooLarge = size > maxShuffled; !t.TooLarge {
@@ -335,14 +344,31 @@ func (t *Table) sortOrShuffle(ctx context.Context) error {
 	}
 	defer whole.Release()
 	order := rand.New(rand.NewPCG(t.cfg.Seed, 0x7469_6465)).Perm(int(whole.NumRows()))
-	if at := t.schema.FieldIndices(t.Order.Time); len(at) > 0 { // rows with equal times stay shuffled
-		times := feature.ColumnToUnixMillis(nil, whole.Column(at[0]))
-		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
+	if at := t.schema.FieldIndices(t.Order.Time); len(at) > 0 {
+		// Rows with equal times stay shuffled, except in a job with a delay, where a later row may correct an earlier one.
+		if t.cfg.Delay > 0 && t.Order.By != t.cfg.Label {
+			slices.Sort(order)
+		}
+		t.sortByTime(order, whole.Column(at[0]))
 	}
 	t.places = order
 	t.reordered, err = rows.TakeByIndex(whole, order, nil)
 	t.Shuffled = err == nil && t.Order.Time == ""
 	return err
+}
+
+// sortByTime sorts row indexes by the values of the table's time column. Rows with equal times keep their order.
+func (t *Table) sortByTime(order []int, column arrow.Array) {
+	if t.byPeriod {
+		names := make([]string, column.Len())
+		for i := range names {
+			names[i] = column.ValueStr(i)
+		}
+		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(names[a], names[b]) })
+		return
+	}
+	times := feature.ColumnToUnixMillis(nil, column)
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
 }
 
 // Each calls f with the rows in order, starting at row index from. types overrides the types of the columns that it

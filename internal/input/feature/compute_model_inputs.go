@@ -141,6 +141,7 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 			ids := grow(&out.ids, n)
 			if f.part != "" {
 				w.millis = columnToUnixMillisInZone(w.millis, arr, p.columns[f.col].clock)
+				moveToNominalTimes(w.millis, f.grid, p.clock)
 				f.categoryEncoder.writeTimePartIDs(ids, w.millis, f.part, f.clock.Again())
 			} else if err = f.categoryEncoder.hashRawIDs(ids, w, arr, 0); err == nil {
 				f.categoryEncoder.toTableKeys(ids, st)

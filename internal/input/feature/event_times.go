@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -105,6 +106,20 @@ func columnToUnixMillisInZone(dst []int64, arr arrow.Array, clock *zone.Converte
 		fillNulls(dst, arr, NoTime)
 	}
 	return dst
+}
+
+// moveToNominalTimes replaces each time by that of its step, if the grid has an anchor. A row at 23:59:58 thus has the weekday of
+// the day that it belongs to.
+func moveToNominalTimes(times []int64, grid series.Grid, clock *zone.Converter) {
+	if !grid.Anchored() {
+		return
+	}
+	clock = clock.Again()
+	for i, ms := range times {
+		if ms != NoTime {
+			times[i] = grid.NominalInstant(clock, ms)
+		}
+	}
 }
 
 // floatToUnixMillis is like unixMillis, for a floating-point time.

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/zone"
@@ -39,14 +40,16 @@ type Plan struct {
 	denseNames        []string // name of each dense number
 	standardizedNames []string // feature name of each standardized number
 
-	shape  engine.Shape
-	label  labelEncoder
-	weight int             // index of the weight column in columns, or -1
-	time   int             // index of the event-time column in columns, or -1
-	timed  bool            // true if the engine needs the examples' event times
-	clock  *zone.Converter // the job's time zone
-	from   time.Time       // value of stream.from_event_time; zero if the spec does not set it
-	dedup  bool            // true if the job skips duplicate rows
+	shape      engine.Shape
+	label      labelEncoder
+	weight     int             // index of the weight column in columns, or -1
+	time       int             // index of the event-time column in columns, or -1
+	timed      bool            // true if the engine needs the examples' event times
+	clock      *zone.Converter // the job's time zone
+	grid       series.Grid     // the steps of the job's series
+	gridColumn string          // name of the column whose times lie on grid
+	from       time.Time       // value of stream.from_event_time; zero if the spec does not set it
+	dedup      bool            // true if the job skips duplicate rows
 
 	// The transforms that learn from rows, in feature order.
 	standardized []numberTransform // standardized numbers, indexed by numberTransform.moments
@@ -92,6 +95,7 @@ type sparseField struct {
 	multiHotEncoder // settings that turn values into ids; a field with one category per row uses only multiHotEncoder.category
 	part            string
 	clock           *zone.Converter // time zone in which the part of a time, such as its hour, is extracted
+	grid            series.Grid     // if it has an anchor, the part is that of the nominal time of the row's step
 
 	parts []int // for roleCross, the indices of the crossed fields in Plan.fields
 }
@@ -107,6 +111,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	}
 	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, computed: expr.CompileSkippingInvalid(s, schema)}
 	p.clock, _ = zone.New(s.Time.Zone)
+	p.grid, p.gridColumn = series.GridOf(&s.Series), s.Time.Column
 	schema = p.computed.Schema(schema)
 	p.label.col = noColumn
 	if task.Label.In(s) {
@@ -243,6 +248,9 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 		fd.part, fd.clock = f.Part, p.clock
 		if f.Zone != "" {
 			fd.clock, _ = zone.New(f.Zone)
+		}
+		if f.Column == p.gridColumn {
+			fd.grid = p.grid
 		}
 		if f.Hash != nil {
 			fd.buckets = f.Hash.Buckets

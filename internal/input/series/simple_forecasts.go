@@ -39,6 +39,7 @@ const (
 // SimpleForecasts describes the simple forecasts of a job. It is immutable.
 type SimpleForecasts struct {
 	step        tidemill.Span
+	grid        Grid
 	periods     []int64 // in steps
 	short, long int64   // lengths of the spans that end at a row's origin, in steps
 	delay       int64
@@ -53,6 +54,7 @@ func SimpleForecastsOf(s *tidemill.Spec) *SimpleForecasts {
 		return nil
 	}
 	l := &SimpleForecasts{step: step, delay: (s.Label.Delay.Time + s.Time.MaxOutOfOrder).Milliseconds()}
+	l.grid = GridOf(&s.Series)
 	l.zone, _ = zone.New(s.Time.Zone) // submit has checked the zone
 	l.short, l.long = shortAndLongWindowSteps(step)
 	names := []string{last: "last", shortMean: "short_mean", LongMean: "long_mean"}

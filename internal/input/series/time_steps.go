@@ -80,12 +80,12 @@ type StepAndOrigin struct {
 func (l *SimpleForecasts) NewTimeZoneConverter() *zone.Converter { return l.zone.Again() }
 
 // StepAndOriginAt returns the position of a row with the given Unix time. A delay of whole days is counted in local time, so that
-// a day across a change of the clocks is still a day.
+// a day across a change of the clocks is still a day. With an anchor, the row counts as if it had its step's nominal time.
 func (l *SimpleForecasts) StepAndOriginAt(clock *zone.Converter, ms int64) StepAndOrigin {
-	local := ToLocalMillis(clock, ms)
+	local := l.grid.NominalLocal(clock, ms)
 	known := local - l.delay
 	if l.delay%DayMillis != 0 {
-		known = ToLocalMillis(clock, ms-l.delay)
+		known = ToLocalMillis(clock, l.grid.NominalInstant(clock, ms)-l.delay)
 	}
 	own := StepNumberAt(l.step, local)
 	lead := max(1, own-StepNumberAt(l.step, known))
@@ -98,7 +98,7 @@ func (l *SimpleForecasts) StepAndOriginAt(clock *zone.Converter, ms int64) StepA
 // LastForecastTime returns the local time of the last row that has an origin of at most newest. ms is the time of any later row; it
 // supplies the day of the month and the time of day.
 func (l *SimpleForecasts) LastForecastTime(clock *zone.Converter, ms, newest int64) time.Time {
-	local := ToLocalMillis(clock, ms)
+	local := l.grid.NominalLocal(clock, ms)
 	own := StepNumberAt(l.step, local)
 	at := AddTimeSteps(l.step, local, newest-own)
 	for step := newest + 1; step < min(own, newest+l.delay/l.StepMillis()+3); step++ {

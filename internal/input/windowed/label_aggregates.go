@@ -20,8 +20,8 @@ import (
 // Second, they end label.delay before the row, so the pages that a row reads need not include the page that it is added
 // to.
 //
-// A window in event time uses tiles, and ends with the newest tile that is entirely older than the delay. All windows
-// in rows share one page, a ring of the last labels (last_labels_ring.go).
+// A window in event time uses tiles, and ends with the newest tile that is entirely older than the delay, or with
+// the first time of the next (exact_label_delay.go). All windows in rows share one page, a ring of the last labels (last_labels_ring.go).
 //
 // Without a delay, a row must not read the labels of rows with its own time (equal_timestamps.go).
 //
@@ -216,12 +216,15 @@ func (p *Plan) labelPageSpan(m *batchState, k int, ms int64) (x labelPageSpan) {
 	switch {
 	case g.isSeasonal():
 		tile -= g.skipped
-	case p.series != nil && p.series.StepMillis() >= g.tile: // a tile holds no later step, so a label that is exactly one delay old counts
+	case p.tileHoldsOneStep(g): // a tile holds no later step, so a label that is exactly one delay old counts
 		tile = floorDiv(ms-p.labels.age, g.tile)
 	case p.labels.age > 0:
 		tile = floorDiv(ms-p.labels.age+1, g.tile) - 1
 	}
 	x.tile, x.first, x.last = g.pageRangeAt(tile * g.tile)
+	if g.firsts > 0 {
+		x.last = floorDiv(tile+1, pageTiles)
+	}
 	return x
 }
 
@@ -243,6 +246,13 @@ func (p *Plan) computeLabelWindows(m *batchState, k, i int, x labelPageSpan, pag
 	}
 	if own := len(pages) - 1; g.ties > 0 && pages[own] != nil {
 		pages[own] = g.pageWithoutTiedRows(pages[own], int(x.slot), m.times[i], &m.groups[k].scratch)
+	}
+	if last := len(pages) - 1; g.firsts > 0 {
+		page := g.pageWithFirstTimeOnly(pages[last], x.tile+1, m.times[i]-p.labels.age, &m.groups[k].scratch)
+		if page != nil {
+			pages[last] = page
+			x.tile++
+		}
 	}
 	for _, c := range g.columns {
 		col, to := &p.columns[c], &m.outputs[c]
@@ -274,6 +284,9 @@ func (g *aggregateGroup) addLabel(page []float32, x labelPageSpan, r *groupInput
 	}
 	if g.series {
 		writeStoredValue(pageNumberField(page), uint64(x.own), false) //nolint:gosec // the bits are converted back when they are read
+	}
+	if g.firsts > 0 && isNumber(r.labels[i]) && !r.isDuplicateOrUpdate(i) {
+		g.addIfFirstTime(page, int(x.slot), r, i, ms)
 	}
 	return g.add(page, int(x.slot), r, i)
 }

@@ -85,6 +85,7 @@ type aggregateGroup struct {
 	ring     int            // number of ring slots if the windows are in rows, in which case there are no tiles
 	history  *historyLayout // layout of a history group; nil for other groups
 	ties     int            // offset of the words that hide rows with equal times (equal_timestamps.go); 0 if there are none
+	firsts   int            // offset of the words for the first time of each tile (exact_label_delay.go); 0 if there are none
 	series   bool           // whether the group holds the labels of the job's series (series_forecasts.go)
 	skipped  int64          // number of periods before the row at which a seasonal group's windows end (seasonal_aggregates.go); 0 for other groups
 	wait     int64          // how long a first record is remembered, in milliseconds (count_first_record_only.go); 0 for other groups
@@ -319,6 +320,9 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 	if g.series || g.isSeasonal() {
 		what = fmt.Appendf(what, " local %q %v", p.spec.Time.Zone, g.series)
 	}
+	if g.series && p.spec.Series.Anchor != "" {
+		what = fmt.Appendf(what, " anchor %q", p.spec.Series.Anchor)
+	}
 	if g.label {
 		what = fmt.Appendf(what, " label %s %d", p.labels.meaning, g.ring)
 	}
@@ -351,6 +355,10 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 	if g.label && g.history == nil && !g.isSeasonal() && excludesTiedTimes(p.spec) {
 		g.reserveWordsForTiedTimes()
 		what = append(what, " ties"...)
+	}
+	if p.needsFirstTimes(g) {
+		g.reserveWordsForFirstTimes()
+		what = append(what, " firsts"...)
 	}
 	g.seed = xxh3.Hash(what)
 }

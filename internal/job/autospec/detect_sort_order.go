@@ -316,7 +316,7 @@ func (m *columnSortStats) isTimeColumn() bool {
 
 // nameSuggestsTimeOrder reports whether a column's name suggests that its values grow with time, as years and ids do.
 func nameSuggestsTimeOrder(name string) bool {
-	if nameSuggestsTime(name) || nameSuggestsID(name) || isRowNumberName(name) {
+	if nameSuggestsTime(name) || NameSuggestsID(name) || isRowNumberName(name) {
 		return true
 	}
 	name = strings.ToLower(name)

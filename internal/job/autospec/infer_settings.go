@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -85,6 +86,7 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample TopicRowSample
 	}
 	c.chooseLabelOffset(labels)
 	leaks := labels.newLeakCheck(s.Label.Type)
+	periods, format := series.PeriodColumnOf(s)
 	for _, f := range schema.Fields() {
 		switch {
 		case f.Name == s.Label.Column:
@@ -95,6 +97,9 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample TopicRowSample
 			continue
 		case slices.Contains(s.Ignore, f.Name):
 			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, whyIgnored)
+			continue
+		case format != nil && f.Name == periods && edition.LooseSteps.In(s.Rules):
+			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, describePeriodColumn(s, format))
 			continue
 		case f.Name == s.Dedup.Column && f.Name != s.Time.Column:
 			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")

@@ -279,7 +279,7 @@ func (f *columnSummary) isRowNumber(name string, rows int) bool {
 	}
 	dense := rows > 0 && f.high-f.low < 1.5*float64(rows)
 	nameless := name == "c0" // a data frame's index column has no name in CSV, and may have been shuffled
-	return f.rising && (f.steady || dense || nameSuggestsID(name)) || isRowNumberName(name) || nameless && dense && f.n >= minUnique
+	return f.rising && (f.steady || dense || NameSuggestsID(name)) || isRowNumberName(name) || nameless && dense && f.n >= minUnique
 }
 
 // addText updates the facts with one text value.
@@ -321,7 +321,7 @@ func unixTimeUnitsPerSecond(name string, f *columnSummary) float64 {
 	low, high := 315_532_800.0, 4_102_444_800.0 // Unix seconds from the year 1980 to 2100
 	if !nameSuggestsTime(name) {
 		low, high = 946_684_800, 2_177_452_800
-		if !f.sorted || nameSuggestsID(name) || f.steady {
+		if !f.sorted || NameSuggestsID(name) || f.steady {
 			return 0
 		}
 	}
@@ -333,8 +333,8 @@ func unixTimeUnitsPerSecond(name string, f *columnSummary) float64 {
 	return 0
 }
 
-// nameSuggestsID reports whether a column's name suggests an id, a code or a serial number.
-func nameSuggestsID(name string) bool {
+// NameSuggestsID reports whether a column's name suggests an id, a code or a serial number.
+func NameSuggestsID(name string) bool {
 	last := strings.FieldsFunc(name, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	if len(last) == 0 {
 		return false

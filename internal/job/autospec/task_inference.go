@@ -102,10 +102,10 @@ type ColumnFacts struct {
 func (c *Chooser) Facts(f arrow.Field) ColumnFacts {
 	col := readColumn(f, c.sample)
 	sum := col.summarize(c.settings.ends)
-	ids := col.kind == text && !sum.times || sum.whole && (sum.wide || nameSuggestsID(f.Name))
+	ids := col.kind == text && !sum.times || sum.whole && (sum.wide || NameSuggestsID(f.Name))
 	return ColumnFacts{
 		Values: sum.n, Distinct: sum.distinct, Boolean: col.kind == boolean,
-		Code:  col.kind == number && sum.whole && nameSuggestsID(f.Name),
+		Code:  col.kind == number && sum.whole && NameSuggestsID(f.Name),
 		RowID: ids && sum.n >= minUnique && 100*sum.distinct >= 99*sum.n,
 	}
 }

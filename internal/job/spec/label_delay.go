@@ -54,6 +54,6 @@ func (c *checker) checkLabelDelay(withTopic bool) {
 	case d.Time > 0 && d.Time < time.Millisecond:
 		c.addProblem(path, "write 1ms or more, or 0", "label.delay is %s, and event times are in milliseconds", d)
 	case d.Time > 0 && c.s.Time.Column == "" && withTopic:
-		c.addProblem(path, "name the column in time.column, or state the delay in rows, such as 50 rows", "a label.delay of %s needs a column with the rows' event time", d)
+		c.addProblem(path, "name the column in time.column, write its values as 2024-01-31, 2024-01 or 2024-Q1, or state the delay in rows, such as 50 rows", "a label.delay of %s needs a column with the rows' event time", d)
 	}
 }

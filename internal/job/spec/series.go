@@ -19,7 +19,7 @@ var (
 	typeSeries = reflect.TypeFor[tidemill.SeriesSpec]()
 	typeSpan   = reflect.TypeFor[tidemill.Span]()
 
-	monthsPattern = regexp.MustCompile(`^([1-9][0-9]{0,2})\s*months?$`)
+	monthsPattern = regexp.MustCompile(`^([1-9][0-9]{0,2})\s*(month|year)s?$`)
 )
 
 // seriesOff is the value of the key series that turns the search for series off.
@@ -28,11 +28,14 @@ const seriesOff = "off"
 // longestSpan is the limit of a step, a period and the delay of a job with series. A row looks back several of them.
 const longestSpan = 3660 * 24 * time.Hour
 
-// parseTimeSpan reads a duration or a number of months.
+// parseTimeSpan reads a duration, or a number of months or years.
 func parseTimeSpan(text string) (tidemill.Span, bool) {
 	if m := monthsPattern.FindStringSubmatch(text); m != nil {
 		months, err := strconv.Atoi(m[1])
-		return tidemill.Span{Months: months}, err == nil
+		if m[2] == "year" {
+			months *= 12
+		}
+		return tidemill.Span{Months: months}, err == nil && months < 1000
 	}
 	t, err := Duration(text)
 	return tidemill.Span{Time: t}, err == nil && t > 0
@@ -67,7 +70,7 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 	s, step := c.s, c.s.Series.Step
 	hasStep := step != tidemill.Span{}
 	switch {
-	case !hasStep && s.Series.By == nil && s.Series.Periods == nil:
+	case !hasStep && s.Series.By == nil && s.Series.Periods == nil && s.Series.Anchor == "":
 		return
 	case !edition.Series.In(s.Rules):
 		c.requireEdition(path, edition.Series)
@@ -88,6 +91,13 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 		c.addProblem(path+".periods", fmt.Sprintf("name %d or fewer", series.MaxPeriods), "%d periods are too many", len(s.Series.Periods))
 	}
 
+	switch _, valid := series.ParseAnchor(s.Series.Anchor); {
+	case s.Series.Anchor == "":
+	case !edition.LooseSteps.In(s.Rules):
+		c.requireEdition(path+".anchor", edition.LooseSteps)
+	case !valid:
+		c.addProblem(path+".anchor", "write the time of one step without an offset, such as 2024-01-01 or 2024-01-01T06:00", "%q is not a local time", s.Series.Anchor)
+	}
 	for i, period := range s.Series.Periods {
 		at := fmt.Sprintf("%s.periods[%d]", path, i)
 		_, whole := series.StepsPerPeriod(period, step)

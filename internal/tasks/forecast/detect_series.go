@@ -30,6 +30,10 @@ const (
 type column struct {
 	Name   string
 	Values []uint64
+
+	Numeric   bool
+	Fractions bool    // whether any value is not a whole number
+	Low, High float64 // range of the numbers
 }
 
 // table holds the labelled rows in which series are looked for.
@@ -45,6 +49,28 @@ type detectedSeries struct {
 	Series int // number of series in the table
 	// Regular is false if the key has one row per time, but too many steps have no row.
 	Regular bool
+
+	Consecutive float64 // share of the rows that come one step after their series' previous row
+	Corrections int     // number of rows that repeat a step of their series; 0 if they are few
+}
+
+// findExactSeries is findLooseSeries for the jobs without edition.LooseSteps.
+func (t *table) findExactSeries(stated tidemill.SeriesSpec) (found tidemill.SeriesSpec, key detectedSeries, ok bool) {
+	found = stated
+	if !found.On() {
+		step, ok := t.DetectTimeStep()
+		if !ok {
+			return found, key, false
+		}
+		found.Step = step
+	}
+	if found.By == nil {
+		key, ok = t.FindSeriesKey(found.Step)
+		return found, key, ok
+	}
+	key, ok = t.CheckSeriesKey(found.Step)
+	key.By = found.By
+	return found, key, ok
 }
 
 // DetectTimeStep returns the step on whose grid the table's times lie, and whether there is one.

@@ -7,6 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -17,33 +18,75 @@ const seriesRows, wideSeriesRows, noteRows = 50_000, 200_000, 4000
 // InferSeries completes s.Series from the topic's rows, for a job whose features have been inferred. If the job has no
 // label delay, it only notes that one would make it a forecast.
 func InferSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error {
-	if !shouldDetectSeries(s) || j.Info.Partitions > 1 && !merged.UsesTimeOrder(s) && !j.Doc.Says("series") {
-		return nil
+	if note := whySeriesAreImpossible(j, s); note != "" {
+		s.Choice.Notes = append(s.Choice.Notes, note)
 	}
-	if s.Label.Delay.Time <= 0 || s.Time.Column == "" {
+	switch {
+	case !hasOneOrder(j, s):
+		return nil
+	case mayBeCounts(j, s):
+		return forecastCounts(ctx, j, s)
+	case !shouldDetectSeries(s):
+		return nil
+	case !isDelayedRegression(s):
 		return suggestForecast(ctx, j, s)
 	}
+	found, notes, err := searchSeries(ctx, j, s)
+	if err == nil {
+		setSeries(s, found, notes)
+	}
+	return err
+}
 
+// isDelayedRegression reports whether a job predicts a number whose delay is in event time.
+func isDelayedRegression(s *tidemill.Spec) bool {
+	return s.Label.Type == tidemill.Regression && s.Label.Delay.Time > 0 && s.Time.Column != ""
+}
+
+// hasOneOrder reports whether a job reads its rows in one order, or else states series, which a later check refuses.
+func hasOneOrder(j *autospec.Job, s *tidemill.Spec) bool {
+	return j.Info.Partitions <= 1 || merged.UsesTimeOrder(s) || j.Doc.Says("series")
+}
+
+// whySeriesAreImpossible returns a note if a setting keeps a regression with a delay from having series, and otherwise "".
+func whySeriesAreImpossible(j *autospec.Job, s *tidemill.Spec) string {
+	switch {
+	case !isDelayedRegression(s) || j.Doc.Says("series"):
+	case s.Architecture.Kind != tidemill.Auto:
+		return noSeriesNote(s, "only architecture auto has them", "write architecture.kind: auto")
+	case !hasOneOrder(j, s):
+		return noSeriesNote(s, "the job does not merge the topic's partitions", "leave train.order out")
+	}
+	return ""
+}
+
+// searchSeries returns the series of a regression with a delay, and notes for the user. The result is not On if there are none.
+func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found tidemill.SeriesSpec, notes []string, err error) {
 	sample, err := readSeriesSample(ctx, j, s, seriesRows)
 	if err == nil && sample.Short() {
 		sample, err = readSeriesSample(ctx, j, s, wideSeriesRows)
 	}
 	if err != nil {
-		return err
+		return found, nil, err
 	}
 	found, note, err := sample.DetectSeries()
-	if err == nil && found.On() && s.Series.By == nil && sample.IsGroupedBySeries() {
-		found, note, err = addMissedSeriesKeyColumns(ctx, j, s, sample, found)
+	longer := edition.LooseSteps.In(s.Rules) && j.Info.Next.Rows()-j.Info.First.Rows() > seriesRows
+	if err == nil && found.On() && s.Series.By == nil && (longer || sample.IsGroupedBySeries()) {
+		found, note, err = addMissedSeriesKeyColumns(ctx, j, s, sample, found, note)
 	}
 	if err != nil {
-		return j.Doc.ErrorAt("series", err)
+		return found, nil, j.Doc.ErrorAt("series", err)
 	}
-	s.Series = found
 	if note != "" {
-		s.Choice.Notes = append(s.Choice.Notes, note)
+		notes = append(notes, note)
 	}
+	return found, append(notes, sample.furtherNotes(&found)...), nil
+}
+
+// setSeries records the result of searchSeries in a job whose features have been inferred.
+func setSeries(s *tidemill.Spec, found tidemill.SeriesSpec, notes []string) {
+	s.Series, s.Choice.Notes = found, append(s.Choice.Notes, notes...)
 	addSeriesKeyAndTimeInputs(s)
-	return nil
 }
 
 // readSeriesSample reads the topic's first n rows.
@@ -56,8 +99,9 @@ func readSeriesSample(ctx context.Context, j *autospec.Job, s *tidemill.Spec, n 
 	return newSeriesSample(s, j.Info.Schema, log)
 }
 
-// addMissedSeriesKeyColumns adds the key columns that first vary after the sample, in a topic that lists one series after another.
-func addMissedSeriesKeyColumns(ctx context.Context, j *autospec.Job, s *tidemill.Spec, first *seriesSample, found tidemill.SeriesSpec) (tidemill.SeriesSpec, string, error) {
+// addMissedSeriesKeyColumns adds the key columns that first vary after the sample, in a topic that lists one series after another,
+// or in which series begin late. found and note are the result for the first sample.
+func addMissedSeriesKeyColumns(ctx context.Context, j *autospec.Job, s *tidemill.Spec, first *seriesSample, found tidemill.SeriesSpec, note string) (tidemill.SeriesSpec, string, error) {
 	log, err := j.SpreadRows(ctx, s)
 	defer rows.ReleaseAll(log)
 	if err != nil {
@@ -67,9 +111,15 @@ func addMissedSeriesKeyColumns(ctx context.Context, j *autospec.Job, s *tidemill
 	if err != nil {
 		return found, "", err
 	}
-	more := first.ConstantColumns(later)
+	var more []string
+	if first.IsGroupedBySeries() {
+		more = first.ConstantColumns(later)
+	}
+	if len(more) == 0 && edition.LooseSteps.In(s.Rules) {
+		more = laterKeyColumns(later, &found)
+	}
 	if len(more) == 0 {
-		return first.DetectSeries()
+		return found, note, nil
 	}
 	wide := *s
 	wide.Series.By = slices.Concat(more, found.By)

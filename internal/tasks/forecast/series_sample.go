@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
@@ -26,6 +26,10 @@ func shouldDetectSeries(s *tidemill.Spec) bool {
 type seriesSample struct {
 	s     *tidemill.Spec
 	table table
+	// instants is true if the times may have been written with an offset from UTC.
+	instants bool
+	// corrections is the number of repeated steps that DetectSeries took for corrections.
+	corrections int
 }
 
 // newSeriesSample takes the labelled rows of log that satisfy the job's condition. It keeps the job's series.by, or else
@@ -43,7 +47,10 @@ func newSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordB
 		return nil, err
 	}
 	for _, name := range seriesKeyCandidates(s, schema) {
-		t.Columns = append(t.Columns, column{Name: name})
+		t.Columns = append(t.Columns, column{Name: name, Low: math.Inf(1), High: math.Inf(-1)})
+	}
+	if f, ok := schema.FieldsByName(s.Time.Column); ok {
+		sample.instants = !zone.IsLocalTimeColumn(f[0])
 	}
 
 	clock, computed := feature.NewEventTimeReader(s, schema), feature.NewRows(s, schema)
@@ -70,16 +77,29 @@ func seriesKeyCandidates(s *tidemill.Spec, schema *arrow.Schema) (names []string
 		return slices.DeleteFunc(slices.Clone(s.Series.By), func(name string) bool { return !feature.SchemaWithComputedColumns(s, schema).HasField(name) })
 	}
 	others := append(windowed.LabelSourceColumns(s), s.Time.Column, s.Weight)
-	for _, u := range s.Choice.Columns {
+	periods, _ := series.PeriodColumnOf(s)
+	for _, u := range columnUses(s, schema) {
 		fields, ok := schema.FieldsByName(u.Name)
-		if !ok || autospec.IsExplicitlyIgnored(u) || autospec.MayBeEventTime(u) || u.As == tidemill.AsDate || autospec.IsComputedColumn(s, u.Name) || slices.Contains(others, u.Name) {
+		if !ok || autospec.IsExplicitlyIgnored(u) || autospec.MayBeEventTime(u) || u.As == tidemill.AsDate || autospec.IsComputedColumn(s, u.Name) || slices.Contains(others, u.Name) || u.Name == periods {
 			continue
 		}
-		if t := fields[0].Type; feature.IsText(t) || feature.IsIntegerOrBool(t) || t.ID() == arrow.BOOL {
+		t := fields[0].Type
+		if feature.IsText(t) || feature.IsIntegerOrBool(t) || t.ID() == arrow.BOOL || arrow.IsFloating(t.ID()) && edition.LooseSteps.In(s.Rules) {
 			names = append(names, u.Name)
 		}
 	}
 	return names
+}
+
+// columnUses returns how a job uses the topic's columns. For a job that lists its features, it returns only their names.
+func columnUses(s *tidemill.Spec, schema *arrow.Schema) (uses []tidemill.ColumnUse) {
+	if s.Choice != nil {
+		return s.Choice.Columns
+	}
+	for _, f := range schema.Fields() {
+		uses = append(uses, tidemill.ColumnUse{Name: f.Name})
+	}
+	return uses
 }
 
 // add appends the rows that have a label and a time.
@@ -94,13 +114,35 @@ func (x *seriesSample) add(rows arrow.RecordBatch, labels []float64, times []int
 	ids := make([]uint64, len(times))
 	for k := range x.table.Columns {
 		c := &x.table.Columns[k]
-		if err := reader.Keys(ids, 1, rows.Column(rows.Schema().FieldIndices(c.Name)[0])); err != nil {
+		values := rows.Column(rows.Schema().FieldIndices(c.Name)[0])
+		if err := reader.Keys(ids, 1, values); err != nil {
+			return err
+		}
+		if err := c.addNumbers(&reader, values); err != nil {
 			return err
 		}
 		for i, id := range ids {
 			if usable(i) {
 				c.Values = append(c.Values, id)
 			}
+		}
+	}
+	return nil
+}
+
+// addNumbers updates the facts about a column's numbers. It ignores values of other types.
+func (c *column) addNumbers(reader *feature.Reader, values arrow.Array) error {
+	if id := values.DataType().ID(); !arrow.IsInteger(id) && !arrow.IsFloating(id) {
+		return nil
+	}
+	numbers := make([]float64, values.Len())
+	if err := reader.Numbers(numbers, values); err != nil {
+		return err
+	}
+	c.Numeric = true
+	for i, x := range numbers {
+		if values.IsValid(i) && !math.IsNaN(x) {
+			c.Low, c.High, c.Fractions = min(c.Low, x), max(c.High, x), c.Fractions || x != math.Trunc(x)
 		}
 	}
 	return nil
@@ -127,27 +169,23 @@ func (x *seriesSample) IsGroupedBySeries() bool {
 func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, err error) {
 	found = x.s.Series
 	stated := found.On() || found.By != nil || found.Periods != nil
-	if !found.On() {
-		step, ok := x.table.DetectTimeStep()
-		if !ok {
-			return found, "", nil
-		}
-		found.Step = step
-	}
-	if len(x.table.Times) == 0 {
+	if found.On() && len(x.table.Times) == 0 {
 		return found, "", nil
 	}
 
-	key, ok := x.table.FindSeriesKey(found.Step)
-	if found.By != nil {
-		key, ok = x.table.CheckSeriesKey(found.Step)
-		key.By = found.By
+	find := x.table.findExactSeries
+	if edition.LooseSteps.In(x.s.Rules) {
+		find = x.table.findLooseSeries
 	}
+	found, key, ok := find(found)
+	x.corrections = key.Corrections
 	switch {
+	case !found.On():
+		return found, x.noStepNote(), nil
 	case stated && !ok && len(x.table.Columns) >= len(found.By) && !x.isSingleSeries(found.Step):
 		return found, "", tidemill.Invalid("the topic has several rows per step of %s in one series", "name all columns that identify a series in series.by, or write a shorter series.step", found.Step)
 	case !stated && !ok:
-		return tidemill.SeriesSpec{}, "", nil
+		return tidemill.SeriesSpec{}, x.noKeyNote(found.Step), nil
 	case !stated && !key.Regular:
 		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. If a missing row means 0, add those rows to get a forecast",
 			seriesFrequencyName(found.Step), describeSeriesKey(key.By)), nil
@@ -171,11 +209,18 @@ func (x *seriesSample) isSingleSeries(step tidemill.Span) bool {
 func (x *seriesSample) ConstantColumns(later *seriesSample) (names []string) {
 	for k, c := range x.table.Columns {
 		differs := func(id uint64) bool { return id != c.Values[0] }
-		if len(c.Values) > 0 && !slices.ContainsFunc(c.Values, differs) && slices.ContainsFunc(later.table.Columns[k].Values, differs) {
+		measure := edition.LooseSteps.In(x.s.Rules) && later.table.Columns[k].rank(0) == notAKey
+		if len(c.Values) > 0 && !measure && !slices.ContainsFunc(c.Values, differs) && slices.ContainsFunc(later.table.Columns[k].Values, differs) {
 			names = append(names, c.Name)
 		}
 	}
 	return names
+}
+
+// laterKeyColumns returns the columns that the key of found lacks in a sample of later rows, where more series may have begun.
+func laterKeyColumns(later *seriesSample, found *tidemill.SeriesSpec) []string {
+	key, _ := later.table.findBestKey(series.GridOf(found), found.By)
+	return slices.DeleteFunc(key.By, func(name string) bool { return slices.Contains(found.By, name) })
 }
 
 // addSeriesKeyAndTimeInputs makes inputs of the key and the time of the job's series, if inference has left them out. In a small sample,
@@ -203,7 +248,6 @@ func addSeriesKeyAndTimeInputs(s *tidemill.Spec) {
 
 // calendarParts returns the parts of a time that vary from step to step.
 func calendarParts(step tidemill.Span) []string {
-	const day = 24 * time.Hour
 	parts := []string{tidemill.PartHour, tidemill.PartWeekday, tidemill.PartWeek, tidemill.PartMonth}
 	switch {
 	case step.Months > 0:

@@ -476,6 +476,7 @@ class Client:
         seed: int = 1,
         progress: bool | None = None,
         delay: str | timedelta | None = None,
+        zone: str = "",
         anomalies: bool = False,
         by: str | Sequence[str] = (),
         alerts: str | None = None,
@@ -492,14 +493,15 @@ class Client:
         that has no times and is sorted by its label is shuffled, using `seed`.
 
         `delay` is how late labels will arrive: a timedelta, or text such as "7d", "50 rows" or "0". The default, "forever",
-        trains a model that answers without learning further labels.
+        trains a model that answers without learning further labels. `zone` is the time zone of days, and of times without an
+        offset, such as "Europe/Berlin"; the default is UTC.
 
         With `anomalies=True` in place of a label, the model scores how unusual each row is, and the result's `scores` has a
         row for each of the table's. `by` names the columns of a key, such as the user, with whose earlier rows a row is also
         compared. `alerts` is the budget of alerts; the default is "1 in 1000".
         """
         unlabelled = anomaly_flags(label, anomalies, by, alerts)
-        return learn(self, data, label, model, task, ignore, seed, progress, delay=delay, unlabelled=unlabelled)
+        return learn(self, data, label, model, task, ignore, seed, progress, delay=delay, zone=zone, unlabelled=unlabelled)
 
     @limited
     def import_model(

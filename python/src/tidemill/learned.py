@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import json
 import os
@@ -254,6 +255,7 @@ def learn(
     progress: bool | None,
     *,
     delay: str | timedelta | None = None,
+    zone: str = "",
     unlabelled: Sequence[str] = (),
 ) -> Learned:
     """Runs `tidemill learn` on a table or file, using the client's node. `unlabelled` is the result of `anomaly_flags`."""
@@ -262,10 +264,9 @@ def learn(
     if isinstance(ignore, str):
         ignore = [ignore]
     late = delay_text(delay)
+    start = functools.partial(run, delay=late, zone=zone, unlabelled=unlabelled)
     if isinstance(data, (str, Path)):
-        return run(
-            client, [str(data)], label, pa.string(), model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled
-        )
+        return start(client, [str(data)], label, pa.string(), model, task, ignore, seed, progress)
     odd: dict[str, str] = {}
     table = to_table(data, odd=odd)
     if label in odd:
@@ -277,12 +278,13 @@ def learn(
     table = table.select(schema.filled(table.schema).names)
     if not unlabelled and label not in table.column_names:
         raise InvalidError(f"column {label!r} holds no values, so there is nothing to learn")
-    model = model or name_of(table, label or "anomalies", " ".join([task, *unlabelled[1:]]).strip(), ignore, seed, delay=late)
+    settings = " ".join([task, *unlabelled[1:], zone]).strip()
+    model = model or name_of(table, label or "anomalies", settings, ignore, seed, delay=late)
     with tempfile.TemporaryDirectory(prefix="tidemill-learn-") as folder:
         path = Path(folder) / "table.arrow"
         write_arrow(table, path)
         kind = pa.string() if unlabelled else table.schema.field(label).type
-        done = run(client, [str(path)], label, kind, model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled)
+        done = start(client, [str(path)], label, kind, model, task, ignore, seed, progress)
         done.columns.update(dict.fromkeys(odd, "left out"))
         done.notes.extend(f"left out: {why}" for why in odd.values())
         return done
@@ -334,6 +336,7 @@ def run(
     progress: bool | None,
     *,
     delay: str = "",
+    zone: str = "",
     unlabelled: Sequence[str] = (),
 ) -> Learned:
     """Runs `tidemill learn`. `kind` is the type of the label column in the caller's table."""
@@ -345,6 +348,8 @@ def run(
         command += ["--task", task]
     if delay:
         command += [f"--delay={delay}"]
+    if zone:
+        command += [f"--zone={zone}"]
     for name in ignore:
         command += ["--ignore", listed(name)]
     scores = None

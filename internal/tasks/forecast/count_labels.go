@@ -1,0 +1,73 @@
+package forecast
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+)
+
+// Small counts, such as sales of 0 to 3, have the values of classes. Only the label's name tells them apart.
+var (
+	classWords = strings.Fields("class label category type kind state status level grade rating mode code group cluster segment regime stage phase flag is has")
+	countWords = strings.Fields("sold sale demand count cnt n num number qty quantity unit volume used usage ordered shipped consumed consumption total")
+)
+
+// nameSuggestsCount reports whether a label with few values counts something. Most labels of 0 and 1 are classes, so such a label needs
+// the name of a count, or a plural.
+func nameSuggestsCount(label *tidemill.LabelSpec) bool {
+	words := wordsOf(label.Column)
+	if hasWord(words, classWords) {
+		return false
+	}
+	isPlural := func(w string) bool {
+		return len(w) > 3 && strings.HasSuffix(w, "s") && !hasWord([]string{w[len(w)-2:]}, []string{"ss", "us", "is"})
+	}
+	return label.Type == tidemill.Multiclass || hasWord(words, countWords) || slices.ContainsFunc(words, isPlural)
+}
+
+// mayBeCounts reports whether a job with a delay has classes only because its label has few values, all whole numbers from 0.
+func mayBeCounts(j *autospec.Job, s *tidemill.Spec) bool {
+	l := &s.Label
+	if !edition.LooseSteps.In(s.Rules) || l.Type == tidemill.Regression || l.Delay.Time <= 0 || s.Time.Column == "" || s.Series.Off || s.Architecture.Kind != tidemill.Auto {
+		return false
+	}
+	if j.Origin != nil || !autospec.NeedsLabelInference(j.Doc) || autospec.IsLabelTypeGiven(s.Choice) {
+		return false
+	}
+	fields, ok := feature.SchemaWithComputedColumns(s, j.Info.Schema).FieldsByName(l.Column)
+	return ok && !feature.IsText(fields[0].Type) && !slices.ContainsFunc(slices.Concat(l.Classes, l.Positive, l.Negative), func(value string) bool {
+		_, err := strconv.ParseUint(value, 10, 32)
+		return err != nil
+	})
+}
+
+// forecastCounts turns a job for which mayBeCounts is true into a regression with series, if its rows are series and its label's name
+// suggests a count. A note says how to get the other task.
+func forecastCounts(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error {
+	counted := *s
+	counted.Label.Type, counted.Label.Classes, counted.Label.Positive, counted.Label.Negative = tidemill.Regression, nil, nil, nil
+	found, notes, err := searchSeries(ctx, j, &counted)
+	if err != nil || !found.On() {
+		return err
+	}
+	if !j.Doc.Says("series") && !nameSuggestsCount(&s.Label) {
+		s.Choice.Notes = append(s.Choice.Notes, "the rows are regular series, but the label is taken for classes. "+
+			"If it is a count, forecast it with learn --task regression or label.type: regression")
+		return nil
+	}
+	notes = append(notes, "the label has few values, and is forecast as a count. If its values are classes, write learn --task "+s.Label.Type+" or label.type: "+s.Label.Type)
+	s.Label, s.Choice.Label = counted.Label, "a count to predict (regression)"
+	for i := range s.Choice.Columns {
+		if u := &s.Choice.Columns[i]; u.As == tidemill.AsLabel {
+			u.Why = s.Choice.Label
+		}
+	}
+	setSeries(s, found, notes)
+	return nil
+}

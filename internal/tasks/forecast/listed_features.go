@@ -1,0 +1,70 @@
+package forecast
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+)
+
+// InferSeriesOfListedJob looks for series in a regression that lists its features, has a delay, and does not state series.
+// Every CREATE MODEL statement lists its features. A job that has windows over the label gets only a note.
+func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
+	s := j.Doc.Spec
+	if !edition.LooseSteps.In(s.Rules) || !isDelayedRegression(s) || j.Doc.Says("series") || s.Series.On() || s.Series.Off {
+		return nil
+	}
+	if j.Doc.Check(j.Info.Schema) != nil { // a later step of the submit reports the problem
+		return nil
+	}
+	adopts := !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
+	if j.Origin != nil {
+		if adopts && s.Architecture.Kind == tidemill.Auto && j.Origin.Label.Column == s.Label.Column {
+			j.Doc.Change(func(s *tidemill.Spec) { s.Series = j.Origin.Series })
+		}
+		return nil
+	}
+	if note := whySeriesAreImpossible(j, s); note != "" {
+		j.Note(note)
+		return nil
+	}
+	found, notes, err := searchSeries(ctx, j, s)
+	if err != nil {
+		return err
+	}
+	switch {
+	case !found.On():
+	case !adopts:
+		by := ""
+		if found.By != nil {
+			by = "by: " + formatNames(found.By) + ", "
+		}
+		if found.Anchor != "" {
+			by += "anchor: " + found.Anchor + ", "
+		}
+		notes = []string{"the rows are regular series, but the job reads earlier labels by its own windows. To forecast the series, add series: {" + by + "step: " + found.Step.String() + "}"}
+		found = tidemill.SeriesSpec{}
+	case found.Periods == nil:
+		found.Periods = series.DefaultPeriods(found.Step)
+	}
+	j.Doc.Change(func(s *tidemill.Spec) { s.Series = found })
+	for _, note := range notes {
+		j.Note(note)
+	}
+	return nil
+}
+
+// formatNames writes names as a list of a job file.
+func formatNames(names []string) string {
+	quoted := make([]string, len(names))
+	for i, name := range names {
+		quoted[i] = spec.Quote(name)
+	}
+	return "[" + strings.Join(quoted, ", ") + "]"
+}

@@ -1,0 +1,115 @@
+package jobs_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/stream/source/mem"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// completeOnSeries completes a job on 40 steps of three stores, whose label has the given number of values. when returns the time of
+// a step as text, which is read as the type t. It returns the spec, all notes, and the rows.
+func completeOnSeries(t *testing.T, job, label string, values int, kind arrow.DataType, when func(step int) string) (*tidemill.Spec, string, arrow.RecordBatch) {
+	t.Helper()
+	schema := arrow.NewSchema([]arrow.Field{
+		{Name: "period", Type: kind, Nullable: true}, {Name: "store", Type: arrow.PrimitiveTypes.Float64, Nullable: true}, {Name: label, Type: arrow.PrimitiveTypes.Int64, Nullable: true},
+	}, nil)
+	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
+	defer b.Release()
+	for i := range 120 {
+		for k, text := range []string{when(i / 3), fmt.Sprint(i % 3), fmt.Sprint(i * 7 % values)} {
+			if err := b.Field(k).AppendValueFromString(text); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	rows := b.NewRecordBatch()
+	t.Cleanup(rows.Release)
+	stream := mem.New(mem.Config{})
+	defer stream.Close()
+	topic, err := stream.Create(t.Context(), "sales", 1, schema)
+	if err == nil {
+		_, err = topic.Append(t.Context(), 0, rows, "")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	offline, err := jobs.NewOffline(topic, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasPrefix(job, "CREATE") {
+		job = "model: m\nstream: {topic: sales}\n" + job
+	}
+	s, notes, err := offline.Complete(t.Context(), &jobs.Submission{YAML: []byte(job), File: "job"})
+	if err != nil {
+		t.Fatalf("%s: %v", job, err)
+	}
+	if s.Choice != nil {
+		notes = append(notes, s.Choice.Notes...)
+	}
+	return s, strings.Join(notes, "\n"), rows
+}
+
+func TestNamesOfPeriodsAreTimes(t *testing.T) {
+	for _, example := range []string{"2024-01", "2024/01", "2024M01", "202401", "2024-Q1", "2024Q1", "2024"} {
+		format, kind := series.PeriodFormatOf(example), arrow.DataType(arrow.BinaryTypes.String)
+		if format.IsDigits() {
+			kind = arrow.PrimitiveTypes.Int64
+		}
+		start := func(step int) time.Time {
+			return time.Date(1980, time.Month(1+step*format.Months), 1, 0, 0, 0, 0, time.UTC)
+		}
+		s, notes, rows := completeOnSeries(t, "label: {column: sold, delay: 1 year}", "sold", 1000, kind, func(step int) string { return format.Name(start(step)) })
+		if column, f := series.PeriodColumnOf(s); column != "period" || f != format || s.Series.Step.Months != format.Months || !strings.Contains(notes, "series, by store") {
+			t.Fatalf("%s: %+v, %s", example, s.Series, notes)
+		}
+		for i, ms := range feature.NewEventTimeReader(s, rows.Schema()).Times(nil, rows) {
+			if ms != start(i/3).UnixMilli() {
+				t.Fatalf("%s: row %d has the time %v", example, i, time.UnixMilli(ms).UTC())
+			}
+		}
+	}
+}
+
+func TestSearchForSeriesSucceedsOrSaysWhy(t *testing.T) {
+	const statement = "CREATE MODEL m WITH (label.delay = '7d', time.column = 'period'%s) AS SELECT store, sold AS label%s FROM sales"
+	for _, c := range []struct {
+		job, label string
+		values     int
+		task       string
+		series     bool
+		note       string
+	}{
+		{"label: {column: sold, delay: 7d}", "sold", 4, tidemill.Regression, true, "--task multiclass"},
+		{"label: {column: repairs, delay: 7d}", "repairs", 2, tidemill.Regression, true, "--task binary"},
+		{"label: {column: churn, delay: 7d}", "churn", 2, tidemill.Binary, false, "--task regression"},
+		{"label: {column: state, delay: 7d}", "state", 4, tidemill.Multiclass, false, "--task regression"},
+		{"label: {column: sold, delay: 7d, type: multiclass}", "sold", 4, tidemill.Multiclass, false, ""},
+		{"label: {column: sold, delay: 7d}\nrules: 4", "sold", 4, tidemill.Multiclass, false, ""},
+		{"label: {column: sold, delay: 7d}\nignore: [store]", "sold", 4, tidemill.Multiclass, false, ""},
+		{"label: {column: sold, delay: 7d}\nignore: [store]", "sold", 1000, tidemill.Regression, false, "tells them apart"},
+		{"label: {column: sold, delay: 7d}\narchitecture: {kind: linear}", "sold", 1000, tidemill.Regression, false, "architecture.kind: auto"},
+		{fmt.Sprintf(statement, "", ""), "sold", 1000, tidemill.Regression, true, "3 daily series, by store"},
+		{fmt.Sprintf(statement, ", rules = 4", ""), "sold", 1000, tidemill.Regression, false, ""},
+		{fmt.Sprintf(statement, ", series = 'off'", ""), "sold", 1000, tidemill.Regression, false, ""},
+		{fmt.Sprintf(statement, "", ", LAG(sold) OVER (PARTITION BY store ORDER BY period) AS before"), "sold", 1000, tidemill.Regression, false, "series: {by: [store], step: 1d}"},
+	} {
+		s, notes, _ := completeOnSeries(t, c.job, c.label, c.values, arrow.FixedWidthTypes.Date32, func(step int) string {
+			return time.Date(2024, 1, 1+step, 0, 0, 0, 0, time.UTC).Format(time.DateOnly)
+		})
+		if s.Label.Type != c.task || s.Series.On() != c.series || !strings.Contains(notes, c.note) || c.note == "" && strings.Contains(notes, "series") {
+			t.Errorf("%s: %s with %+v: %s", c.job, s.Label.Type, s.Series, notes)
+		}
+	}
+}
