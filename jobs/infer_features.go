@@ -68,6 +68,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 				if !doc.Says("series") && s.Label.Delay.Time > 0 {
 					s.Series = was.Series
 				}
+				autospec.InheritAnchor(s, was)
 				if s.Train.Batch == 0 && merged.UsesTimeOrder(s) == merged.UsesTimeOrder(was) {
 					s.Train.Batch = was.Train.Batch
 				}
@@ -87,7 +88,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 	labels := autospec.NewLabelCounts(doc.Spec.Label.Column).EnableLeakCheckSampling()
 	labels.Inherited = j.continuesOriginLabel()
 	if former, err := jobrecord.Read(ctx, svc.cfg.Records, doc.Spec.Model); err == nil {
-		labels.Former = &former.Spec.Label
+		labels.Former, j.formerLabel = &former.Spec.Label, &former.Spec.Label
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
 		return err
 	}
@@ -191,7 +192,7 @@ func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, n in
 // forInference returns the job as packages autospec and tasks see it.
 func (j *pendingJob) forInference() *autospec.Job {
 	job := &autospec.Job{
-		Doc: j.doc, Info: j.info, DelayKnown: j.isLabelDelayKnown(), Note: j.addUserNote,
+		Doc: j.doc, Info: j.info, DelayKnown: j.isLabelDelayKnown(), Note: j.addUserNote, Former: j.formerLabel,
 		Sample: j.sampleForFeatureInference, SpreadRows: j.sampleRowsForFeatureTrial,
 		FirstRows: func(ctx context.Context, s *tidemill.Spec, n int64) ([]arrow.RecordBatch, error) {
 			return readFirstTopicRows(ctx, s, j.topic, j.info, n)

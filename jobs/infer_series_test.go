@@ -9,6 +9,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
+	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
@@ -18,7 +19,7 @@ import (
 )
 
 // completeOnSeries completes a job on 40 steps of three stores, whose label has the given number of values. when returns the time of
-// a step as text, which is read as the type t. It returns the spec, all notes, and the rows.
+// a step as text, which is read as the type kind. It returns the spec, all notes, and the rows.
 func completeOnSeries(t *testing.T, job, label string, values int, kind arrow.DataType, when func(step int) string) (*tidemill.Spec, string, arrow.RecordBatch) {
 	t.Helper()
 	schema := arrow.NewSchema([]arrow.Field{
@@ -44,7 +45,9 @@ func completeOnSeries(t *testing.T, job, label string, values int, kind arrow.Da
 	if err != nil {
 		t.Fatal(err)
 	}
-	offline, err := jobs.NewOffline(topic, nil)
+	files := memblob.OpenBucket(nil)
+	defer files.Close()
+	offline, err := jobs.NewOffline(topic, files)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +74,7 @@ func TestNamesOfPeriodsAreTimes(t *testing.T) {
 			return time.Date(1980, time.Month(1+step*format.Months), 1, 0, 0, 0, 0, time.UTC)
 		}
 		s, notes, rows := completeOnSeries(t, "label: {column: sold, delay: 1 year}", "sold", 1000, kind, func(step int) string { return format.Name(start(step)) })
-		if column, f := series.PeriodColumnOf(s); column != "period" || f != format || s.Series.Step.Months != format.Months || !strings.Contains(notes, "series, by store") {
+		if column, f := series.PeriodColumnOf(s); column != "period" || f.Months != format.Months || s.Series.Step.Months != format.Months || !strings.Contains(notes, "series, by store") {
 			t.Fatalf("%s: %+v, %s", example, s.Series, notes)
 		}
 		for i, ms := range feature.NewEventTimeReader(s, rows.Schema()).Times(nil, rows) {
@@ -82,8 +85,21 @@ func TestNamesOfPeriodsAreTimes(t *testing.T) {
 	}
 }
 
+func TestStatedSeriesGetAnAnchor(t *testing.T) {
+	const job = "label: {column: sold, delay: 7d}\ntime: {column: period}\nseries: {by: [store], step: 1d}"
+	for _, job := range []string{job, job + "\narchitecture: {kind: auto}\nfeatures: [{column: store, hash: {}}]"} {
+		s, _, _ := completeOnSeries(t, job, "sold", 1000, arrow.BinaryTypes.String, func(step int) string {
+			return time.Date(2024, 1, 1+step, 0, 0, step%5-2, 0, time.UTC).Format(time.RFC3339)
+		})
+		if s.Series.Anchor != "2024-01-01" {
+			t.Errorf("%s: %+v", job, s.Series)
+		}
+	}
+}
+
 func TestSearchForSeriesSucceedsOrSaysWhy(t *testing.T) {
-	const statement = "CREATE MODEL m WITH (label.delay = '7d', time.column = 'period'%s) AS SELECT store, sold AS label%s FROM sales"
+	const statement = "CREATE MODEL m WITH (label.delay = '7d', time.column = 'period'%s) AS SELECT store, sold AS label FROM sales"
+	const byHand = "CREATE MODEL m WITH (label.delay = '7d') AS SELECT sold AS label, LAG(sold) OVER (PARTITION BY store ORDER BY period) AS before FROM sales"
 	for _, c := range []struct {
 		job, label string
 		values     int
@@ -100,10 +116,10 @@ func TestSearchForSeriesSucceedsOrSaysWhy(t *testing.T) {
 		{"label: {column: sold, delay: 7d}\nignore: [store]", "sold", 4, tidemill.Multiclass, false, ""},
 		{"label: {column: sold, delay: 7d}\nignore: [store]", "sold", 1000, tidemill.Regression, false, "tells them apart"},
 		{"label: {column: sold, delay: 7d}\narchitecture: {kind: linear}", "sold", 1000, tidemill.Regression, false, "architecture.kind: auto"},
-		{fmt.Sprintf(statement, "", ""), "sold", 1000, tidemill.Regression, true, "3 daily series, by store"},
-		{fmt.Sprintf(statement, ", rules = 4", ""), "sold", 1000, tidemill.Regression, false, ""},
-		{fmt.Sprintf(statement, ", series = 'off'", ""), "sold", 1000, tidemill.Regression, false, ""},
-		{fmt.Sprintf(statement, "", ", LAG(sold) OVER (PARTITION BY store ORDER BY period) AS before"), "sold", 1000, tidemill.Regression, false, "series: {by: [store], step: 1d}"},
+		{fmt.Sprintf(statement, ""), "sold", 1000, tidemill.Regression, true, "3 daily series, by store"},
+		{fmt.Sprintf(statement, ", rules = 4"), "sold", 1000, tidemill.Regression, false, ""},
+		{fmt.Sprintf(statement, ", series = 'off'"), "sold", 1000, tidemill.Regression, false, ""},
+		{byHand, "sold", 1000, tidemill.Regression, false, `series: {by: ["store"], step: 1d}`},
 	} {
 		s, notes, _ := completeOnSeries(t, c.job, c.label, c.values, arrow.FixedWidthTypes.Date32, func(step int) string {
 			return time.Date(2024, 1, 1+step, 0, 0, 0, 0, time.UTC).Format(time.DateOnly)

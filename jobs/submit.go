@@ -159,9 +159,10 @@ type pendingJob struct {
 	from From
 	out  SubmitStatus
 
-	created      time.Time          // a time just before the record was created, and thus before any event of the trainer
-	writtenLabel tidemill.LabelSpec // label settings as written in the job file
-	updatesNote  string             // describes the inferred updates settings
+	created      time.Time           // a time just before the record was created, and thus before any event of the trainer
+	writtenLabel tidemill.LabelSpec  // label settings as written in the job file
+	formerLabel  *tidemill.LabelSpec // label of the model's previous job; nil if there is none, or no features are inferred
+	updatesNote  string              // describes the inferred updates settings
 
 	rivalOf   string         // model that the job competes with; "" if the job is not a rival
 	host      *tidemill.Spec // spec of the model that the job competes with

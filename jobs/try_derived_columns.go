@@ -37,8 +37,11 @@ func maxTrialRows(s *tidemill.Spec) int64 {
 
 // tryDerivedColumns runs the trials, and adds their columns to s.
 func (j *pendingJob) tryDerivedColumns(ctx context.Context, s *tidemill.Spec) error {
+	if s.Architecture.Kind != tidemill.Auto { // such a job can only get a note
+		return tasks.Refine(ctx, j.forInference(), s)
+	}
 	// pendingJob.compileSpec reports invalid dedup settings later
-	if s.Architecture.Kind != tidemill.Auto || s.Dedup.Column != "" && (s.Time.Column == "" || len(windowed.FindSpecProblems(s, j.info.Schema)) > 0) {
+	if s.Dedup.Column != "" && (s.Time.Column == "" || len(windowed.FindSpecProblems(s, j.info.Schema)) > 0) {
 		return nil
 	}
 	from := s.Stream.FromEventTime // trials use the topic's first rows, regardless of where the job starts

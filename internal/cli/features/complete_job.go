@@ -48,13 +48,16 @@ func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *partit
 		}
 		return []string{"the job lists no features, so the table also has the columns that a submit infers from these rows"}, nil
 	}
+	if job != nil && !doc.Open() {
+		doc.Change(func(s *tidemill.Spec) { s.Series.Anchor = job.Series.Anchor })
+	}
 	more, err := inferSettings(doc, l)
 	return append(notes, more...), err
 }
 
-// mayGetSeries reports whether a submit looks for series in the rows of a job that lists its features.
+// mayGetSeries reports whether a submit looks for series, or their anchor, in the rows of a job that lists its features.
 func mayGetSeries(doc *spec.Document) bool {
-	return doc.Spec.Label.Delay.Time > 0 && edition.LooseSteps.In(doc.Spec.Rules) && !doc.Says("series")
+	return doc.Spec.Label.Delay.Time > 0 && edition.LooseSteps.In(doc.Spec.Rules) && !doc.Spec.Series.Off
 }
 
 // submitOffline returns the spec that a submit would make of a job, if its topic held the rows.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -203,4 +204,24 @@ func btoi(b bool) int {
 		return 1
 	}
 	return 0
+}
+
+// With a delay, a table is sorted by its times or its names of periods, and a correction stays after the row that it corrects.
+func TestSortingKeepsCorrectionsLast(t *testing.T) {
+	for _, layout := range []string{"2006-01-02", "2006-01", "200601"} {
+		text := "month,n,sold\n"
+		for n := range 120 { // the months come twice
+			text += fmt.Sprintf("%s,%d,%d\n", time.Date(2020, time.Month(1+n%60), 1, 0, 0, 0, 0, time.UTC).Format(layout), n, n*37%101)
+		}
+		table, err := tableload.Open(t.Context(), tableload.Config{Files: []string{write(t, "t.csv", text)}, Label: "sold", InTime: true, Delay: 28 * 24 * time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(table.Close)
+		for i, n := range ints(t, table, "n") {
+			if n != int64(i/2+60*(i%2)) {
+				t.Fatalf("%s: row %d of the file is at %d", layout, n, i)
+			}
+		}
+	}
 }

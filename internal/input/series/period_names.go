@@ -78,8 +78,8 @@ func (f *PeriodFormat) StartColumn(column string, numeric bool) tidemill.MemoryS
 	return tidemill.MemorySpec{Name: column + periodStartSuffix, Expr: f.StartExpr(column, numeric)}
 }
 
-// PeriodColumnOf returns the column of period names from which a job computes its time, and their format. The format is nil
-// if the job's time column is not the result of StartColumn.
+// PeriodColumnOf returns the column of period names from which a job computes its time, and a format that gives the same
+// expression. The format is nil if the job's time column is not the result of StartColumn.
 func PeriodColumnOf(s *tidemill.Spec) (column string, format *PeriodFormat) {
 	column = strings.TrimSuffix(s.Time.Column, periodStartSuffix)
 	for i := range s.Columns {

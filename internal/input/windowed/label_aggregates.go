@@ -247,7 +247,8 @@ func (p *Plan) computeLabelWindows(m *batchState, k, i int, x labelPageSpan, pag
 	if own := len(pages) - 1; g.ties > 0 && pages[own] != nil {
 		pages[own] = g.pageWithoutTiedRows(pages[own], int(x.slot), m.times[i], &m.groups[k].scratch)
 	}
-	if last := len(pages) - 1; g.firsts > 0 {
+	if g.firsts > 0 {
+		last := len(pages) - 1
 		page := g.pageWithFirstTimeOnly(pages[last], x.tile+1, m.times[i]-p.labels.age, &m.groups[k].scratch)
 		if page != nil {
 			pages[last] = page

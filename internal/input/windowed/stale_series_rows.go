@@ -185,5 +185,5 @@ func (p *Plan) StaleRowError(rows arrow.RecordBatch, model string, now int64) er
 	last := p.series.LastForecastTime(clock, now, p.series.StepAndOriginAt(clock, now).Origin-int64(beyond.Value(i)))
 	return tidemill.Invalid("%s forecasts up to %s, which is %s after its newest label, and a row is for %s",
 		"append the newer labels, raise label.delay to forecast further, or "+stale,
-		model, p.series.Format(last), tidemill.Span{Time: p.spec.Label.Delay.Time}, p.series.Format(time.UnixMilli(series.ToLocalMillis(clock, now)).UTC()))
+		model, p.series.Format(last), tidemill.Span{Time: p.spec.Label.Delay.Time}, p.series.Format(time.UnixMilli(series.GridOf(&p.spec.Series).NominalLocal(clock, now)).UTC()))
 }

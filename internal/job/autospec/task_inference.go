@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -20,6 +21,8 @@ type Job struct {
 	Doc    *spec.Document
 	Info   source.Info
 	Origin *tidemill.Spec // spec of the job that this one starts from; nil without a warm start
+	// Former is the label of the model's previous job, or nil.
+	Former *tidemill.LabelSpec
 	// DelayKnown is true if the job states its label delay, even as 0, or if the delay is implied.
 	DelayKnown bool
 
@@ -72,6 +75,13 @@ func InheritDerivedColumns(s, was *tidemill.Spec) {
 		if !has && (m.Expr == "" && windows || m.Expr != "" && read) {
 			s.Columns = append(s.Columns, m)
 		}
+	}
+}
+
+// InheritAnchor gives s the series.anchor of the job that it starts from, if it has the same step and states no anchor.
+func InheritAnchor(s, was *tidemill.Spec) {
+	if s.Series.Anchor == "" && s.Series.Step == was.Series.Step && edition.LooseSteps.In(s.Rules) {
+		s.Series.Anchor = was.Series.Anchor
 	}
 }
 

@@ -48,7 +48,7 @@ func mayBeCounts(j *autospec.Job, s *tidemill.Spec) bool {
 }
 
 // forecastCounts turns a job for which mayBeCounts is true into a regression with series, if its rows are series and its label's name
-// suggests a count. A note says how to get the other task.
+// suggests a count. A model that has classified this label stays a classifier. A note says how to get the other task.
 func forecastCounts(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error {
 	counted := *s
 	counted.Label.Type, counted.Label.Classes, counted.Label.Positive, counted.Label.Negative = tidemill.Regression, nil, nil, nil
@@ -56,7 +56,8 @@ func forecastCounts(ctx context.Context, j *autospec.Job, s *tidemill.Spec) erro
 	if err != nil || !found.On() {
 		return err
 	}
-	if !j.Doc.Says("series") && !nameSuggestsCount(&s.Label) {
+	wasClassifier := j.Former != nil && j.Former.Column == s.Label.Column && j.Former.Type != tidemill.Regression
+	if !j.Doc.Says("series") && (wasClassifier || !nameSuggestsCount(&s.Label)) {
 		s.Choice.Notes = append(s.Choice.Notes, "the rows are regular series, but the label is taken for classes. "+
 			"If it is a count, forecast it with learn --task regression or label.type: regression")
 		return nil

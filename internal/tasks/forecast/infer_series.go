@@ -71,7 +71,7 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 	}
 	found, note, err := sample.DetectSeries()
 	longer := edition.LooseSteps.In(s.Rules) && j.Info.Next.Rows()-j.Info.First.Rows() > seriesRows
-	if err == nil && found.On() && s.Series.By == nil && (longer || sample.IsGroupedBySeries()) {
+	if err == nil && found.On() && s.Series.By == nil && (longer || sample.IsGroupedBySeries(found.Step)) {
 		found, note, err = addMissedSeriesKeyColumns(ctx, j, s, sample, found, note)
 	}
 	if err != nil {
@@ -112,7 +112,7 @@ func addMissedSeriesKeyColumns(ctx context.Context, j *autospec.Job, s *tidemill
 		return found, "", err
 	}
 	var more []string
-	if first.IsGroupedBySeries() {
+	if first.IsGroupedBySeries(found.Step) {
 		more = first.ConstantColumns(later)
 	}
 	if len(more) == 0 && edition.LooseSteps.In(s.Rules) {

@@ -14,14 +14,18 @@ import (
 )
 
 // InferSeriesOfListedJob looks for series in a regression that lists its features, has a delay, and does not state series.
-// Every CREATE MODEL statement lists its features. A job that has windows over the label gets only a note.
+// Every CREATE MODEL statement lists its features. A job that has windows over the label gets only a note. A job that states
+// its series may get an anchor.
 func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	s := j.Doc.Spec
-	if !edition.LooseSteps.In(s.Rules) || !isDelayedRegression(s) || j.Doc.Says("series") || s.Series.On() || s.Series.Off {
+	if !edition.LooseSteps.In(s.Rules) || !isDelayedRegression(s) || s.Series.Off || s.Series.Anchor != "" {
 		return nil
 	}
 	if j.Doc.Check(j.Info.Schema) != nil { // a later step of the submit reports the problem
 		return nil
+	}
+	if s.Series.On() {
+		return inferAnchor(ctx, j)
 	}
 	adopts := !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
 	if j.Origin != nil {
@@ -45,9 +49,6 @@ func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 		if found.By != nil {
 			by = "by: " + formatNames(found.By) + ", "
 		}
-		if found.Anchor != "" {
-			by += "anchor: " + found.Anchor + ", "
-		}
 		notes = []string{"the rows are regular series, but the job reads earlier labels by its own windows. To forecast the series, add series: {" + by + "step: " + found.Step.String() + "}"}
 		found = tidemill.SeriesSpec{}
 	case found.Periods == nil:
@@ -57,6 +58,22 @@ func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	for _, note := range notes {
 		j.Note(note)
 	}
+	return nil
+}
+
+// inferAnchor completes the series that a job with listed features states.
+func inferAnchor(ctx context.Context, j *autospec.Job) error {
+	s := j.Doc.Spec
+	if j.Origin != nil && j.Origin.Series.Step == s.Series.Step {
+		j.Doc.Change(func(s *tidemill.Spec) { autospec.InheritAnchor(s, j.Origin) })
+		return nil
+	}
+	sample, err := readSeriesSample(ctx, j, s, seriesRows)
+	if err != nil {
+		return err
+	}
+	anchor := sample.table.anchorFor(s.Series.Step)
+	j.Doc.Change(func(s *tidemill.Spec) { s.Series.Anchor = anchor })
 	return nil
 }
 

@@ -22,8 +22,8 @@ func workingDay(t time.Time, by int) time.Time {
 	return t
 }
 
-func date(year, month, day int) time.Time {
-	return time.Date(year, time.Month(month), day, 0, 0, 0, 0, time.UTC)
+func midnight(year, month, d int) time.Time {
+	return time.Date(year, time.Month(month), d, 0, 0, 0, 0, time.UTC)
 }
 
 // Every row gets the number of its own step, and an origin that is a fixed number of steps earlier.
@@ -32,11 +32,13 @@ func TestLooseSteps(t *testing.T) {
 	jitter := func(t time.Time, most time.Duration) time.Time {
 		return t.Add(time.Duration(r.Int64N(int64(2*most))) - most)
 	}
-	every := func(days int) func(int) time.Time { return func(k int) time.Time { return date(2020, 1, 2+days*k) } }
+	every := func(days int) func(int) time.Time {
+		return func(k int) time.Time { return midnight(2020, 1, 2+days*k) }
+	}
 	midnights := func(name string, months, days int) func(int) time.Time {
 		clock, _ := zone.New(name)
 		return func(k int) time.Time {
-			return time.UnixMicro(clock.ToInstant(date(2024, 1+months*k, 1+days*k).UnixMicro()))
+			return time.UnixMicro(clock.ToInstant(midnight(2024, 1+months*k, 1+days*k).UnixMicro()))
 		}
 	}
 	for name, c := range map[string]struct {
@@ -47,26 +49,28 @@ func TestLooseSteps(t *testing.T) {
 		anchored    bool
 		zone        string
 	}{
-		"last working days":    {func(k int) time.Time { return workingDay(date(2018, k+2, 0), -1) }, 60, "1 month", "3 months", 3, false, ""},
-		"first working days":   {func(k int) time.Time { return workingDay(date(2018, k+1, 1), 1) }, 20, "1 month", "1 month", 1, false, ""},
-		"ends of quarters":     {func(k int) time.Time { return workingDay(date(2018, 3*k+4, 0), -1) }, 30, "3 months", "1 year", 4, false, ""},
-		"twelve years":         {func(k int) time.Time { return date(2010+k, 1, 1) }, 12, "12 months", "2 years", 2, false, ""},
-		"around the 1st":       {func(k int) time.Time { return date(2018, k+1, k%5-1) }, 60, "1 month", "2 months", 2, true, ""},
-		"2 days":               {every(2), 60, "2d", "6d", 3, true, ""},
-		"10 days":              {every(10), 60, "10d", "30d", 3, true, ""},
-		"14 days":              {every(14), 60, "14d", "7d", 1, true, ""},
-		"28 days":              {every(28), 20, "28d", "56d", 2, true, ""},
-		"30 days":              {every(30), 20, "30d", "30d", 1, true, ""},
-		"weeks with holidays":  {func(k int) time.Time { return date(2020, 1, 2+7*k+map[int]int{3: -1, 5: 1}[k%9]) }, 80, "7d", "14d", 2, true, ""},
-		"London":               {midnights("Europe/London", 0, 1), 330, "1d", "7d", 7, true, ""},
-		"Berlin":               {midnights("Europe/Berlin", 0, 1), 330, "1d", "1d", 1, false, ""},
-		"Los Angeles":          {midnights("America/Los_Angeles", 0, 1), 330, "1d", "7d", 7, false, ""},
-		"Auckland":             {midnights("Pacific/Auckland", 0, 1), 330, "1d", "7d", 7, false, ""},
-		"months in London":     {midnights("Europe/London", 1, 0), 48, "1 month", "3 months", 3, true, ""},
-		"days by seconds":      {func(k int) time.Time { return jitter(date(2024, 1, 1+k), 5*time.Second) }, 100, "1d", "1d", 1, true, ""},
-		"days by minutes":      {func(k int) time.Time { return date(2024, 1, 1+k).Add(time.Duration(r.IntN(21)-10) * time.Minute) }, 100, "1d", "7d", 7, true, ""},
-		"mornings":             {func(k int) time.Time { return jitter(date(2024, 1, 1+k).Add(6*time.Hour), time.Hour) }, 100, "1d", "7d", 7, false, ""},
-		"hours by minutes":     {func(k int) time.Time { return jitter(date(2024, 1, 1).Add(time.Duration(k)*time.Hour), 4*time.Minute) }, 500, "1h", "3h", 3, true, ""},
+		"last working days":   {func(k int) time.Time { return workingDay(midnight(2018, k+2, 0), -1) }, 60, "1 month", "3 months", 3, false, ""},
+		"first working days":  {func(k int) time.Time { return workingDay(midnight(2018, k+1, 1), 1) }, 20, "1 month", "1 month", 1, false, ""},
+		"ends of quarters":    {func(k int) time.Time { return workingDay(midnight(2018, 3*k+4, 0), -1) }, 30, "3 months", "1 year", 4, false, ""},
+		"twelve years":        {func(k int) time.Time { return midnight(2010+k, 1, 1) }, 12, "12 months", "2 years", 2, false, ""},
+		"around the 1st":      {func(k int) time.Time { return midnight(2018, k+1, k%5-1) }, 60, "1 month", "2 months", 2, true, ""},
+		"2 days":              {every(2), 60, "2d", "6d", 3, true, ""},
+		"10 days":             {every(10), 60, "10d", "30d", 3, true, ""},
+		"14 days":             {every(14), 60, "14d", "7d", 1, true, ""},
+		"28 days":             {every(28), 20, "28d", "56d", 2, true, ""},
+		"30 days":             {every(30), 20, "30d", "30d", 1, true, ""},
+		"weeks with holidays": {func(k int) time.Time { return midnight(2020, 1, 2+7*k+map[int]int{3: -1, 5: 1}[k%9]) }, 80, "7d", "14d", 2, true, ""},
+		"London":              {midnights("Europe/London", 0, 1), 330, "1d", "7d", 7, true, ""},
+		"Berlin":              {midnights("Europe/Berlin", 0, 1), 330, "1d", "1d", 1, false, ""},
+		"Los Angeles":         {midnights("America/Los_Angeles", 0, 1), 330, "1d", "7d", 7, false, ""},
+		"Auckland":            {midnights("Pacific/Auckland", 0, 1), 330, "1d", "7d", 7, false, ""},
+		"months in London":    {midnights("Europe/London", 1, 0), 48, "1 month", "3 months", 3, true, ""},
+		"days by seconds":     {func(k int) time.Time { return jitter(midnight(2024, 1, 1+k), 5*time.Second) }, 100, "1d", "1d", 1, true, ""},
+		"days by minutes":     {func(k int) time.Time { return midnight(2024, 1, 1+k).Add(time.Duration(r.IntN(21)-10) * time.Minute) }, 100, "1d", "7d", 7, true, ""},
+		"mornings":            {func(k int) time.Time { return jitter(midnight(2024, 1, 1+k).Add(6*time.Hour), time.Hour) }, 100, "1d", "7d", 7, false, ""},
+		"hours by minutes": {func(k int) time.Time {
+			return jitter(midnight(2024, 1, 1).Add(time.Duration(k)*time.Hour), 4*time.Minute)
+		}, 500, "1h", "3h", 3, true, ""},
 		"local days by second": {func(k int) time.Time { return jitter(midnights("Europe/Berlin", 0, 1)(k), time.Second) }, 330, "1d", "7d", 7, true, "Europe/Berlin"},
 	} {
 		const stores = 6
@@ -99,13 +103,13 @@ func TestLooseSteps(t *testing.T) {
 // dailyRows returns a sample of 100 days. rows returns the rows of a day, each with the values of the named columns. A name
 // that begins with # is that of a column of numbers.
 func dailyRows(names string, rows func(day int) [][]int) *seriesSample {
-	x := &seriesSample{s: &tidemill.Spec{Rules: tidemill.RulesNow, Time: tidemill.TimeSpec{Column: "day"}, Label: tidemill.LabelSpec{Delay: tidemill.Delay{Time: 7 * day}}}}
+	x := &seriesSample{s: &tidemill.Spec{Rules: tidemill.RulesNow, Time: tidemill.TimeSpec{Column: "day"}, Label: tidemill.LabelSpec{Delay: tidemill.Delay{Time: 7 * oneDay}}}}
 	for _, name := range strings.Fields(names) {
 		x.table.Columns = append(x.table.Columns, column{Name: strings.TrimPrefix(name, "#"), Numeric: name[0] == '#', Low: 1e9})
 	}
 	for d := range 100 {
 		for _, row := range rows(d) {
-			x.table.Times = append(x.table.Times, date(2024, 1, 1+d).UnixMilli())
+			x.table.Times = append(x.table.Times, midnight(2024, 1, 1+d).UnixMilli())
 			for k := range x.table.Columns {
 				c := &x.table.Columns[k]
 				c.Values, c.Low, c.High = append(c.Values, tidemill.Mix(uint64(row[k]+k<<32))), min(c.Low, float64(row[k])), max(c.High, float64(row[k]))
@@ -161,7 +165,7 @@ func TestBestKey(t *testing.T) {
 	}
 
 	later := dailyRows("store product #cents", each(one, price))
-	if more := laterKeyColumns(later, &tidemill.SeriesSpec{By: []string{"product"}, Step: tidemill.Span{Time: day}}); !slices.Equal(more, []string{"store"}) {
+	if more := laterKeyColumns(later, &tidemill.SeriesSpec{By: []string{"product"}, Step: tidemill.Span{Time: oneDay}}); !slices.Equal(more, []string{"store"}) {
 		t.Errorf("stores that open after the sample add %v to the key", more)
 	}
 	old := dailyRows("store product #cents", each(one, price))

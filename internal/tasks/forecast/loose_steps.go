@@ -13,7 +13,7 @@ import (
 // zone that the job does not name, and clocks that jitter.
 
 const (
-	day = 24 * time.Hour
+	oneDay = 24 * time.Hour
 	// A time is near its step if it is at most 1/nearParts of a step away.
 	nearParts = 4
 	// leastConsecutive is the share of the steps with rows that must follow another such step.
@@ -52,8 +52,8 @@ func (t *table) candidateSteps() (steps []tidemill.Span) {
 // usualSteps returns the steps that are tried for ascending times: the minutes that divide a day, a week, the commonest gap
 // of several days, and the months that divide a year.
 func usualSteps(local []int64) (steps []tidemill.Span) {
-	for step := time.Minute; step <= day; step += time.Minute {
-		if day%step == 0 {
+	for step := time.Minute; step <= oneDay; step += time.Minute {
+		if oneDay%step == 0 {
 			steps = append(steps, tidemill.Span{Time: step})
 		}
 	}
@@ -64,9 +64,9 @@ func usualSteps(local []int64) (steps []tidemill.Span) {
 		}
 	}
 	if days, n := mostFrequent(len(gaps), func(i int) int64 { return gaps[i] }); n > 0 {
-		steps = append(steps, tidemill.Span{Time: time.Duration(days) * day})
+		steps = append(steps, tidemill.Span{Time: time.Duration(days) * oneDay})
 	}
-	steps = append(steps, tidemill.Span{Time: 7 * day})
+	steps = append(steps, tidemill.Span{Time: 7 * oneDay})
 	for _, months := range []int{1, 2, 3, 4, 6, 12} {
 		steps = append(steps, tidemill.Span{Months: months})
 	}
@@ -83,7 +83,7 @@ func fitsStep(local []int64, step tidemill.Span) bool {
 		return false
 	}
 	// For a few years, months also lie near steps of 30 or 31 days.
-	if step.Time > 7*day && !mostAreNear(local, grid, series.DayMillis/2, leastRegular) {
+	if step.Time > 7*oneDay && !mostAreNear(local, grid, series.DayMillis/2, leastRegular) {
 		return false
 	}
 	steps, consecutive, before := 1, 0, grid.StepAt(local[0])
@@ -161,7 +161,7 @@ func (t *table) anchorFor(step tidemill.Span) string {
 		off := at - grid.Snap(at)
 		return max(off, -off) <= near && grid.StepAt(at) != series.StepNumberAt(step, at)
 	}
-	if !mostAreNear(local, grid, near, onGrid) || step.Time <= day && !slices.ContainsFunc(local, crosses) {
+	if !mostAreNear(local, grid, near, onGrid) || step.Time <= oneDay && !slices.ContainsFunc(local, crosses) {
 		return ""
 	}
 	return series.FormatAnchor(grid.Snap(local[0]))
@@ -170,11 +170,11 @@ func (t *table) anchorFor(step tidemill.Span) string {
 // periodsOfDays returns the periods for a step of several days that are not a week: the shortest that holds whole weeks, and the one
 // that is nearest to a year. It returns nil for other steps, which have default periods.
 func periodsOfDays(step tidemill.Span) (periods []tidemill.Span) {
-	if step.Time <= day || step.Time == 7*day || step.Time%day != 0 {
+	if step.Time <= oneDay || step.Time == 7*oneDay || step.Time%oneDay != 0 {
 		return nil
 	}
-	year := (364 * day).Round(step.Time)
-	if step.Time%(7*day) != 0 && 7*step.Time < year/2 {
+	year := (364 * oneDay).Round(step.Time)
+	if step.Time%(7*oneDay) != 0 && 7*step.Time < year/2 {
 		periods = append(periods, tidemill.Span{Time: 7 * step.Time})
 	}
 	if year > step.Time {

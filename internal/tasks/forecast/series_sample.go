@@ -154,10 +154,13 @@ func (x *seriesSample) Short() bool {
 }
 
 // IsGroupedBySeries reports whether the rows go back to their first times, as those of a table that lists one series after another.
-func (x *seriesSample) IsGroupedBySeries() bool {
-	times := x.table.Times
+func (x *seriesSample) IsGroupedBySeries(step tidemill.Span) bool {
+	times, jitter := x.table.Times, int64(0)
+	if edition.LooseSteps.In(x.s.Rules) {
+		jitter = series.SpanMillis(step) / 2
+	}
 	for i := 1; i < len(times); i++ {
-		if times[i] <= times[0] && times[i] < times[i-1] {
+		if times[i] <= times[0]+jitter && times[i] < times[i-1]-jitter {
 			return true
 		}
 	}
@@ -252,9 +255,9 @@ func calendarParts(step tidemill.Span) []string {
 	switch {
 	case step.Months > 0:
 		return parts[3:]
-	case step.Time >= 7*day:
+	case step.Time >= 7*oneDay:
 		return parts[2:]
-	case step.Time >= day:
+	case step.Time >= oneDay:
 		return parts[1:]
 	}
 	return parts
