@@ -86,7 +86,7 @@ func TestNamesOfPeriodsAreTimes(t *testing.T) {
 }
 
 func TestStatedSeriesGetAnAnchor(t *testing.T) {
-	const job = "label: {column: sold, delay: 7d}\ntime: {column: period}\nseries: {by: [store], step: 1d}"
+	const job = "label: {column: sold, type: regression, delay: 7d}\ntime: {column: period}\nseries: {by: [store], step: 1d}"
 	for _, job := range []string{job, job + "\narchitecture: {kind: auto}\nfeatures: [{column: store, hash: {}}]"} {
 		s, _, _ := completeOnSeries(t, job, "sold", 1000, arrow.BinaryTypes.String, func(step int) string {
 			return time.Date(2024, 1, 1+step, 0, 0, step%5-2, 0, time.UTC).Format(time.RFC3339)
