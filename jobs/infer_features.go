@@ -35,7 +35,10 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 		return own.InferFeatures(ctx, j.forInference())
 	}
 	if !doc.Open() {
-		return nil
+		return tasks.RefineListed(ctx, j.forInference())
+	}
+	if err := j.computeTimeFromPeriods(ctx); err != nil {
+		return err
 	}
 	if j.origin != nil {
 		if was := &j.origin.Spec; was.Choice != nil && j.continuesOriginLabel() {
@@ -65,6 +68,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 				if !doc.Says("series") && s.Label.Delay.Time > 0 {
 					s.Series = was.Series
 				}
+				autospec.InheritAnchor(s, was)
 				if s.Train.Batch == 0 && merged.UsesTimeOrder(s) == merged.UsesTimeOrder(was) {
 					s.Train.Batch = was.Train.Batch
 				}
@@ -84,7 +88,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 	labels := autospec.NewLabelCounts(doc.Spec.Label.Column).EnableLeakCheckSampling()
 	labels.Inherited = j.continuesOriginLabel()
 	if former, err := jobrecord.Read(ctx, svc.cfg.Records, doc.Spec.Model); err == nil {
-		labels.Former = &former.Spec.Label
+		labels.Former, j.formerLabel = &former.Spec.Label, &former.Spec.Label
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
 		return err
 	}
@@ -133,6 +137,27 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 	})
 }
 
+// computeTimeFromPeriods gives a job with a label delay a computed time column, if its topic names periods such as 2024-01 in place of times.
+func (j *pendingJob) computeTimeFromPeriods(ctx context.Context) error {
+	s := j.doc.Spec
+	if s.Label.Delay.Time <= 0 || !edition.LooseSteps.In(j.effectiveEdition()) {
+		return nil
+	}
+	if _, err := j.doc.Columns(j.info.Schema); err != nil {
+		return err
+	}
+	sample, err := j.sampleForFeatureInference(ctx)
+	defer sample.Release()
+	if err != nil {
+		return err
+	}
+	periods, ok := autospec.FindPeriodColumn(s, feature.SchemaWithComputedColumns(s, j.info.Schema), slices.Concat(sample...))
+	if ok {
+		j.doc.Change(periods.SetAsTime)
+	}
+	return nil
+}
+
 // sampleForFeatureInference returns the rows from which features are inferred, with the job's computed columns. The caller releases
 // them, also after an error.
 func (j *pendingJob) sampleForFeatureInference(ctx context.Context) (sample autospec.TopicRowSample, err error) {
@@ -167,7 +192,7 @@ func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, n in
 // forInference returns the job as packages autospec and tasks see it.
 func (j *pendingJob) forInference() *autospec.Job {
 	job := &autospec.Job{
-		Doc: j.doc, Info: j.info, DelayKnown: j.isLabelDelayKnown(), Note: j.addUserNote,
+		Doc: j.doc, Info: j.info, DelayKnown: j.isLabelDelayKnown(), Note: j.addUserNote, Former: j.formerLabel,
 		Sample: j.sampleForFeatureInference, SpreadRows: j.sampleRowsForFeatureTrial,
 		FirstRows: func(ctx context.Context, s *tidemill.Spec, n int64) ([]arrow.RecordBatch, error) {
 			return readFirstTopicRows(ctx, s, j.topic, j.info, n)

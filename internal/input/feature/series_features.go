@@ -24,9 +24,9 @@ func WithSeriesFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 		all = append(all, tidemill.FeatureSpec{Name: name + " - base", Column: name, Subtract: s.Label.Offset})
 	}
 	all = append(all, tidemill.FeatureSpec{Name: s.Label.Column + ".base", Column: names[series.LongMean]})
-	for k, name := range names[layout.ForecastCount():] {
+	for _, name := range names[layout.ForecastCount():] {
 		f := tidemill.FeatureSpec{Name: name, Column: name}
-		if k == series.Baseline {
+		if name == layout.SummaryColumnName(series.Baseline) {
 			f.Subtract = s.Label.Offset
 		}
 		all = append(all, f)

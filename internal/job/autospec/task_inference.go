@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -20,6 +21,8 @@ type Job struct {
 	Doc    *spec.Document
 	Info   source.Info
 	Origin *tidemill.Spec // spec of the job that this one starts from; nil without a warm start
+	// Former is the label of the model's previous job, or nil.
+	Former *tidemill.LabelSpec
 	// DelayKnown is true if the job states its label delay, even as 0, or if the delay is implied.
 	DelayKnown bool
 
@@ -75,6 +78,13 @@ func InheritDerivedColumns(s, was *tidemill.Spec) {
 	}
 }
 
+// InheritAnchor gives s the series.anchor of the job that it starts from, if it has the same step and states no anchor.
+func InheritAnchor(s, was *tidemill.Spec) {
+	if s.Series.Anchor == "" && s.Series.Step == was.Series.Step && edition.LooseSteps.In(s.Rules) {
+		s.Series.Anchor = was.Series.Anchor
+	}
+}
+
 // A Chooser collects the features of a job, column by column.
 type Chooser struct {
 	settings *settingsChooser
@@ -102,10 +112,10 @@ type ColumnFacts struct {
 func (c *Chooser) Facts(f arrow.Field) ColumnFacts {
 	col := readColumn(f, c.sample)
 	sum := col.summarize(c.settings.ends)
-	ids := col.kind == text && !sum.times || sum.whole && (sum.wide || nameSuggestsID(f.Name))
+	ids := col.kind == text && !sum.times || sum.whole && (sum.wide || NameSuggestsID(f.Name))
 	return ColumnFacts{
 		Values: sum.n, Distinct: sum.distinct, Boolean: col.kind == boolean,
-		Code:  col.kind == number && sum.whole && nameSuggestsID(f.Name),
+		Code:  col.kind == number && sum.whole && NameSuggestsID(f.Name),
 		RowID: ids && sum.n >= minUnique && 100*sum.distinct >= 99*sum.n,
 	}
 }

@@ -154,7 +154,7 @@ func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string
 	if err := p.CheckResponseVersion(a.Version); err != nil {
 		return a, err
 	}
-	if a.Version == 0 {
+	if a.Version == 0 && !p.HasHorizon() { // the baseline of a forecast differs from row to row
 		p.mu.Lock()
 		p.constant = &PredictionResponse{Outputs: a.Outputs, Predictions: a.Predictions[:a.Outputs], Wide: a.Wide[:min(1, len(a.Wide))]}
 		p.mu.Unlock()

@@ -281,6 +281,8 @@ func modelFromJobStatus(j *jobs.Status) Model {
 	case j.Pipe != nil:
 		m.Name, m.Serves = j.Job, "no model: it fills topic "+j.Pipe.Into
 		m.Pipe = &PipeOutput{Into: j.Pipe.Into, Written: j.Pipe.Written}
+	case len(j.Constant) > 0 && j.Regression: // a forecast has a baseline for each series
+		m.Serves = "the baseline"
 	case len(j.Constant) > 0:
 		m.Serves = "the constant " + formatFloatList(j.Constant)
 	case j.Champion > 0 && j.Provisional:

@@ -142,7 +142,7 @@ func Key(s *tidemill.Spec) []string {
 // HasOwnBaseline reports whether a job's model supplies its baseline.
 func HasOwnBaseline(s *tidemill.Spec) bool {
 	since := Of(s).ownBaseline
-	return since != 0 && since.In(s.Rules)
+	return edition.IsSpecified(since.Since()) && since.In(s.Rules)
 }
 
 // OwnBaselineName returns the name of the baseline that a job's model supplies, or "" if it supplies none.

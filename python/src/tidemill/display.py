@@ -91,7 +91,7 @@ def loss_svg(history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
     seen = [st for st in history if st.progress.examples]
     points = [(st.progress.examples, LossUnit(st.regression).of(st.recent.loss or st.progress.loss)) for st in seen]
     prior = LossUnit(seen[-1].regression).of(seen[-1].progress.prior_loss) if seen else 0.0
-    baseline = "constant baseline"
+    baseline = "baseline"
     if seen and seen[-1].alerts:
         prior, baseline = 1 / seen[-1].alerts.budget, "budget of alerts"
     ys = [y for _, y in points] + ([prior] if prior else [])
