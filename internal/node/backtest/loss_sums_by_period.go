@@ -37,6 +37,7 @@ type lossSums struct {
 	first, last RowNumberAndTime
 	rows        int64
 	weight      float64
+	ownBaseline float64                            // weighted sum of the losses of the baseline that a contender's task supplies; NaN if there is none
 	losses      []float64                          // weighted sums of losses, indexed by predictor
 	ungated     []float64                          // weighted sums of the losses without the gate, indexed by contender
 	servedBy    [][3]int64                         // row counts, indexed by contender and then by byConstant, byAnchor or byNewest
@@ -103,7 +104,6 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 		if err := s.addRow(rank, c.times[row], actual, float64(weight)); err != nil {
 			return err
 		}
-		dump(rank, actual, &s.answers[0])
 		if ofSeries != nil && ofSeries.Drawn >= 0 {
 			drawn := &s.answers[ofSeries.Drawn]
 			ofSeries.AddToTrack(c.rows, row, actual, drawn.forecast, drawn.quantiles)
@@ -146,12 +146,16 @@ func (s *scoreboard) addRow(rank, time int64, label, weight float64) error {
 		}
 		s.open, s.number = newLossSums(len(s.players)), number
 	}
-	place := s.r.rowNumberAndTime(rank, time)
+	place, missed := s.r.rowNumberAndTime(rank, time), math.NaN()
+	if b := s.baselines.series; b != nil && b.Drawn >= 0 {
+		missed = s.answers[b.Drawn].baseline - label
+	}
 	for _, t := range []*lossSums{s.all, s.open} {
 		if t.rows == 0 {
 			t.first = place
 		}
 		t.last, t.rows, t.weight = place, t.rows+1, t.weight+weight
+		t.ownBaseline += weight * missed * missed
 		for k, loss := range s.losses {
 			t.losses[k] += weight * loss
 		}
@@ -185,6 +189,9 @@ func (s *scoreboard) meanLosses(t *lossSums) MeanLosses {
 	if s.baselines.series.HasSeasonalForecast() {
 		naive := mean(naiveAt)
 		out.SeasonalNaive = &naive
+	}
+	if own := t.ownBaseline / t.weight; !math.IsNaN(own) {
+		out.Baseline = &own
 	}
 	for k, p := range s.players {
 		l := Loss{

@@ -114,31 +114,37 @@ func (d *LossDifference) formatInterval() string {
 // Tables returns the overall losses, their differences, the losses by period, the errors of series, and the coverage of intervals.
 func (r *Result) Tables() []chart.Table {
 	all := &r.All
-	name := r.lossUnit().Name()
+	name, baseline := r.lossUnit().Name(), all.Constant
+	if all.Baseline != nil {
+		baseline = *all.Baseline
+	}
 	losses := chart.Table{Title: "Served " + name, Head: []string{"predictor", name, "vs baseline", "without the gate", "answered by baseline", "takeovers"}}
 	differences := chart.Table{Title: "Differences in " + name + " (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
 	for k, c := range all.Contenders {
 		losses.Rows = append(losses.Rows, []string{
-			c.Name, formatLoss(r.lossInDisplayUnit(c.Loss)), r.formatLossRatioToBaseline(c.Loss, all.Constant), r.formatLossRatioToBaseline(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
+			c.Name, formatLoss(r.lossInDisplayUnit(c.Loss)), r.formatLossRatioToBaseline(c.Loss, baseline), r.formatLossRatioToBaseline(c.Ungated, baseline), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
 		})
 		for _, d := range c.Differences {
 			d = r.lossDifferenceInDisplayUnit(c.Loss, d)
-			differences.Rows = append(differences.Rows, []string{c.Name, predictorDisplayName(d.Against), formatSigned(d.Mean), d.formatInterval(), d.Verdict()})
+			differences.Rows = append(differences.Rows, []string{c.Name, r.predictorDisplayName(d.Against), formatSigned(d.Mean), d.formatInterval(), d.Verdict()})
 		}
 	}
+	if all.Baseline != nil {
+		losses.Rows = append(losses.Rows, []string{baselineName, formatLoss(r.lossInDisplayUnit(baseline)), r.formatLossRatioToBaseline(baseline, baseline)})
+	}
 	if naive := all.SeasonalNaive; naive != nil {
-		losses.Rows = append(losses.Rows, []string{AgainstSeasonalNaive, formatLoss(r.lossInDisplayUnit(*naive)), r.formatLossRatioToBaseline(*naive, all.Constant)})
+		losses.Rows = append(losses.Rows, []string{AgainstSeasonalNaive, formatLoss(r.lossInDisplayUnit(*naive)), r.formatLossRatioToBaseline(*naive, baseline)})
 	}
 	last := AgainstLastLabel
 	if r.BySeries {
 		last += " of the series"
 	}
 	losses.Rows = append(losses.Rows,
-		[]string{last, formatLoss(r.lossInDisplayUnit(all.LastLabel)), r.formatLossRatioToBaseline(all.LastLabel, all.Constant)},
-		[]string{baselineName, formatLoss(r.lossInDisplayUnit(all.Constant)), r.formatLossRatioToBaseline(all.Constant, all.Constant)})
+		[]string{last, formatLoss(r.lossInDisplayUnit(all.LastLabel)), r.formatLossRatioToBaseline(all.LastLabel, baseline)},
+		[]string{r.predictorDisplayName(AgainstConstant), formatLoss(r.lossInDisplayUnit(all.Constant)), r.formatLossRatioToBaseline(all.Constant, baseline)})
 	periods := chart.Table{
 		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (in brackets: the difference from the constant baseline, with its 95 % interval)",
-		Head:  []string{"from", "rows", baselineName, AgainstLastLabel},
+		Head:  []string{"from", "rows", r.predictorDisplayName(AgainstConstant), AgainstLastLabel},
 	}
 	for _, c := range all.Contenders {
 		periods.Head = append(periods.Head, c.Name)
@@ -204,21 +210,24 @@ func (r *Result) ChartPage() *chart.Page {
 	return page
 }
 
-// baselineName is the name of the constant baseline in tables and charts. JSON calls it AgainstConstant.
+// baselineName is the name of the baseline in tables and charts. JSON calls the constant one AgainstConstant.
 const baselineName = "baseline"
 
 // predictorDisplayName returns the name under which tables show a predictor.
-func predictorDisplayName(name string) string {
-	if name == AgainstConstant {
-		return baselineName
+func (r *Result) predictorDisplayName(name string) string {
+	switch {
+	case name != AgainstConstant:
+		return name
+	case r.All.Baseline != nil:
+		return "mean of all labels"
 	}
-	return name
+	return baselineName
 }
 
 // lossFigure draws the loss of each predictor in each period. If the argument running is true, it draws the mean loss up to
 // each period instead.
 func (r *Result) lossFigure(id, title, says string, running bool) chart.Figure {
-	lines := []chart.Line{constantAt: {Name: baselineName, Class: "constant"}, lastAt: {Name: AgainstLastLabel, Class: "last"}}
+	lines := []chart.Line{constantAt: {Name: r.predictorDisplayName(AgainstConstant), Class: "constant"}, lastAt: {Name: AgainstLastLabel, Class: "last"}}
 	for k, c := range r.All.Contenders {
 		lines = append(lines, chart.Line{Name: c.Name, Class: chart.SeriesCSSClass(k)})
 	}

@@ -55,7 +55,9 @@ type MeanLosses struct {
 	// SeasonalNaive is the loss of the series' newest known label from a whole number of seasons earlier. It is nil
 	// unless a contender has series with a period.
 	SeasonalNaive *float64 `json:"seasonal_naive,omitempty"`
-	Contenders    []Loss   `json:"contenders"`
+	// Baseline is the loss of the simple forecast of each series, against which the gate tests. It is nil unless a contender has one.
+	Baseline   *float64 `json:"baseline,omitempty"`
+	Contenders []Loss   `json:"contenders"`
 }
 
 // A Loss is one contender's part of a Score.

@@ -20,6 +20,9 @@ func NextOutputs(s *tidemill.Spec, levels []float64, stale bool) ([]string, erro
 		levels = defaultLevels(s)
 	}
 	names, err := predict.QuantileOutputNames(levels)
+	for _, f := range predict.UsualOutputs(s) {
+		names = append(names, f.Name)
+	}
 	if stale {
 		names = append(names, predict.StaleOutput)
 	}

@@ -34,6 +34,9 @@ func spellingsFor(t arrow.DataType) []spelling {
 	} {
 		all = append(all, func(t time.Time) string { return t.Format(layout) }, func(t time.Time) string { return t.UTC().Format(layout) })
 	}
+	for _, example := range []string{"2024Q1", "2024-Q1", "2024 Q1", "2024M01"} {
+		all = append(all, series.PeriodFormatOf(example).Name)
+	}
 	numbers := []spelling{
 		func(t time.Time) string { return strconv.FormatInt(t.UnixMilli(), 10) },
 		func(t time.Time) string { return strconv.FormatFloat(float64(t.UnixMilli())/1000, 'f', -1, 64) },

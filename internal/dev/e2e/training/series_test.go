@@ -152,3 +152,49 @@ train: {snapshot: {every: 800 rows}}
 	}
 	s.Until("the notice", func() bool { return noticed(215) })
 }
+
+// A job that is too short for the gate answers with its baseline, with intervals, and marks paused and new series.
+func TestBaselineOfSeriesServes(t *testing.T) {
+	const days = 40
+	s := e2e.Start(t, t.TempDir(), node.Config{HTTP: "127.0.0.1:0"})
+	text := []byte("day,store,sold\n")
+	for day := range days {
+		text = fmt.Appendf(text, "%s,large,%v\n", salesDay(day), 1000+100*(day%7)+day%3)
+		if day < 20 {
+			text = fmt.Appendf(text, "%s,closed,%v\n", salesDay(day), 5+day%2)
+		}
+	}
+	s.Produce("sales", 1, text)
+	s.Submit(e2e.Parse(t, []byte("model: sales\nstream: {topic: sales}\nlabel: {column: sold, delay: 7d}\ntrain: {until_end: true}\n"), nil))
+	s.Finish("sales")
+
+	var answer struct {
+		Predictions []struct {
+			Prediction float64
+			Low        float64 `json:"quantile_0.1"`
+			High       float64 `json:"quantile_0.9"`
+			State      string  `json:"series_state"`
+		}
+	}
+	rows := fmt.Sprintf(`"instances": [{"day": %[1]q, "store": "large"}, {"day": %[1]q, "store": "closed"}, {"day": %[1]q, "store": "other"}]`, salesDay(days+3))
+	s.Until("an answer", func() bool {
+		status, text := post(t, s, "/v1/models/sales:predict", `{"quantiles": [0.1, 0.9], `+rows+`}`)
+		return status == http.StatusOK && json.Unmarshal(text, &answer) == nil
+	})
+	if st := s.Status("sales"); st.Champion != 0 || st.Constant == nil || st.Progress.PriorLoss <= 0 {
+		t.Errorf("version %d serves, with %+v", st.Champion, st.Progress)
+	}
+	for i, want := range []struct {
+		low, high float64 // bounds of the prediction
+		state     string
+	}{{1095, 1105, "live"}, {5, 6, "paused"}, {5, 1602, "new"}} {
+		got := answer.Predictions[i]
+		if got.Prediction < want.low || got.Prediction > want.high || got.State != want.state || !(got.Low < got.Prediction && got.Prediction < got.High) {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	}
+	var plain struct{ Predictions []float64 }
+	if _, text := post(t, s, "/v1/models/sales:predict", "{"+rows+"}"); json.Unmarshal(text, &plain) != nil || len(plain.Predictions) != 3 {
+		t.Errorf("without quantiles: %s", text)
+	}
+}

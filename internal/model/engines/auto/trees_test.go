@@ -224,17 +224,24 @@ func TestTreesAreSentOnce(t *testing.T) {
 }
 
 // Any input is either loaded or rejected, and a loaded state can be encoded and trained further.
-func FuzzState(f *testing.F) {
+func FuzzState(f *testing.F) { fuzzState(f, tidemill.Binary, tidemill.RulesStart, tidemill.RulesTrees) }
+
+// The same holds for a regression, whose state has histograms of errors and the noise of groups.
+func FuzzRegressionState(f *testing.F) {
+	fuzzState(f, tidemill.Regression, tidemill.RulesRequests, tidemill.RulesNow)
+}
+
+func fuzzState(f *testing.F, label string, editions ...int) {
 	r := wide(800, 2, 2, 7)
-	for _, rules := range []int{tidemill.RulesStart, tidemill.RulesTrees} {
-		g := newRigBy(f, rules, tidemill.Binary, r, 1, 1)
+	for _, rules := range editions {
+		g := newRigBy(f, rules, label, r, 1, 1)
 		var delta []byte
 		g.learn(f, r, func(_, _ int, _ []int, res *engine.Result) { delta = append(delta[:0], res.Delta...) })
 		state, recent := store(f, g.learned)
 		f.Add(rules, state, recent, delta)
 	}
 	f.Fuzz(func(t *testing.T, rules int, state, recent, delta []byte) {
-		g := newRigBy(t, min(max(rules, tidemill.RulesStart), tidemill.RulesNow), tidemill.Binary, r, 1, 1)
+		g := newRigBy(t, min(max(rules, tidemill.RulesStart), tidemill.RulesNow), label, r, 1, 1)
 		l := g.learned
 		refused := func(err error) bool {
 			if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
