@@ -80,6 +80,9 @@ func (svc *Service) convertExportedVersion(ctx context.Context, o *Import, f *ex
 	if err := svc.adaptExportedSpec(ctx, o, s); err != nil {
 		return nil, err
 	}
+	if err := svc.checkTopicHasZeroRows(ctx, s, "submit a job with that setting first, and name the topic of its pipe with --topic"); err != nil {
+		return nil, err
+	}
 	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &s.Stream)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, tidemill.Invalid("there is no topic %q to judge %s on", "produce its rows first, or name another one with --topic", s.Stream.Topic, o.File)

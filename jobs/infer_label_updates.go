@@ -11,7 +11,7 @@ import (
 // inferLabelUpdates sets the key updates if a later record brings a row's label, unless the job file sets it.
 func (j *pendingJob) inferLabelUpdates(ctx context.Context) error {
 	s := j.doc.Spec
-	if !edition.UpdatedRows.In(j.effectiveEdition()) || j.doc.Says("updates") || !s.Remembers() && !j.doc.Open() {
+	if !edition.UpdatedRows.In(j.effectiveEdition()) || j.doc.Says("updates") || s.Series.Missing != "" || !s.Remembers() && !j.doc.Open() {
 		return nil
 	}
 	u, note, err := updates.InferSettings(s, j.info.Schema, updates.TopicSampler(ctx, j.topic, j.info))

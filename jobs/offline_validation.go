@@ -55,7 +55,7 @@ func (o *Offline) Complete(ctx context.Context, s *Submission) (*tidemill.Spec, 
 	doc.Change(func(d *tidemill.Spec) {
 		d.Stream, d.Train.UntilEnd = tidemill.StreamSpec{Topic: d.Stream.Topic}, s.UntilEnd
 	})
-	j := &pendingJob{svc: o.svc, doc: doc, topic: o.topic}
+	j := &pendingJob{svc: o.svc, doc: doc, topic: o.topic, offline: true}
 	if rows != nil {
 		j.join = labelJoinDelay(rows.Name, rows.Within, rows.Time)
 	}

@@ -91,6 +91,9 @@ func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if a.Spec.Stream, err = svc.streamBeforeZeroRows(ctx, &a.Spec); err != nil {
+		return "", err
+	}
 	text, err := svc.specYAML(ctx, &a.Spec)
 	return string(text), err
 }

@@ -143,9 +143,18 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 	if svc.cfg.Pipes == nil {
 		return SubmitStatus{}, errNoPipes
 	}
+	st, notes, err := svc.startPipe(ctx, &wire.PipeOrder{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd})
+	if err != nil {
+		return SubmitStatus{}, err
+	}
+	return SubmitStatus{Status: statusOfPipe(&st), Notes: notes}, nil
+}
+
+// startPipe starts a pipe, unless a job has its name.
+func (svc *Service) startPipe(ctx context.Context, o *wire.PipeOrder) (wire.PipeStatus, []string, error) {
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	st, notes, err := svc.cfg.Pipes.Submit(ctx, &wire.PipeOrder{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd}, func(ctx context.Context, name string) error {
+	return svc.cfg.Pipes.Submit(ctx, o, func(ctx context.Context, name string) error {
 		a, err := jobrecord.Read(ctx, svc.cfg.Records, name)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return nil
@@ -155,10 +164,6 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 		}
 		return err
 	})
-	if err != nil {
-		return SubmitStatus{}, err
-	}
-	return SubmitStatus{Status: statusOfPipe(&st), Notes: notes}, nil
 }
 
 // statusOfPipe converts a pipe's status into a job Status.
@@ -205,6 +210,9 @@ func (svc *Service) cancelJobLabelJoin(ctx context.Context, job string, dry bool
 	a, err := svc.readJobRecord(ctx, job)
 	if err != nil {
 		return "", err
+	}
+	if pipe, err := svc.zeroRowsPipe(ctx, &a.Spec); pipe != nil && !tidemill.JobOver(pipe.State) {
+		return fmt.Sprintf("pipe %[1]s keeps adding the rows of 0 for the models that read it. To end it: tidemill job %[1]s cancel", pipe.Name), err
 	}
 	name := sql.LabelJoinName(job)
 	pipes, err := svc.listPipes(ctx)

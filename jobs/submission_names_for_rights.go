@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/model/upload"
@@ -38,6 +39,11 @@ func UsesOf(s *Submission) (Uses, error) {
 	}
 	u.Jobs = append(u.Jobs, doc.Spec.Model)
 	u.addTopicsFromStreamSpec(&doc.Spec.Stream)
+	if zerofill.Wanted(doc.Spec) {
+		source := zerofill.SourceTopic(doc.Spec.Stream.Topic)
+		filled := zerofill.TopicName(source, 1)
+		u.Jobs, u.Reads, u.Fills = append(u.Jobs, filled), append(u.Reads, source, filled), append(u.Fills, filled)
+	}
 	if s.RivalOf == doc.Spec.Model {
 		u.Jobs = append(u.Jobs, s.RivalOf+rivalSuffix)
 	} else if s.RivalOf != "" {

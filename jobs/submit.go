@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/duplicates"
 	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/warmstart"
@@ -44,6 +45,14 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 	if rivalOf != "" && doc.Spec.Model == rivalOf { // the user submitted an edited copy of the model's own job file
 		doc.Change(func(s *tidemill.Spec) { s.Model = rivalOf + rivalSuffix })
 	}
+	if zerofill.Wanted(doc.Spec) {
+		return svc.submitWithZeroRows(ctx, doc, func() (SubmitStatus, error) { return svc.submitOnTopic(ctx, doc, from, rivalOf) })
+	}
+	return svc.submitOnTopic(ctx, doc, from, rivalOf)
+}
+
+// submitOnTopic creates a job that reads the topic in its spec as it is.
+func (svc *Service) submitOnTopic(ctx context.Context, doc *spec.Document, from From, rivalOf string) (SubmitStatus, error) {
 	svc.awaitEndedJobCleanup(ctx, doc.Spec.Model)
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
@@ -106,6 +115,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.checkEditionSupported,
 		j.setDefaultMaxClasses,
 		j.compileSpec,
+		j.checkZeroRows,
 		j.checkRivalComparable,
 		j.warnOfLostQuantiles,
 		j.capClassesForArchitecture,
@@ -169,6 +179,8 @@ type pendingJob struct {
 
 	oldest jobrecord.OldestRelease // the members that support the oldest edition of the rules
 	join   impliedLabelDelay       // label delay of the job's own pipe, which has not been created yet
+
+	offline bool // whether the job is only completed; the caller then adds any rows of 0 itself
 
 	topic source.Topic // the job's topic; openTopic opens it unless it is already set
 	info  source.Info

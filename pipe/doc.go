@@ -19,4 +19,6 @@
 //	dedup.go                drops rows whose id has come before
 //	label_join.go           delayed labels from another topic
 //	label_wait_estimate.go  the disk space used while waiting for labels
+//
+// A pipe for series.missing has no statement and no lanes: see submit_zero_rows.go and zero_rows.go.
 package pipe

@@ -325,6 +325,9 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	}
 	st.Step, st.Unknown = rec.describeComputedColumns()
 	st.Qualifies = rec.Qualify != ""
+	if z := rec.Zeros; z != nil {
+		st.Zeros = &wire.ZeroRowsStatus{Ready: z.Ready, Disorder: z.Round.Progress.CheckOrder("topic " + st.Topic)}
+	}
 	if l := rec.Reads.Labels; l != nil {
 		st.Labels, st.Within = l.Topic, l.Within
 		if i := slices.IndexFunc(rec.Select, func(it Item) bool { return it.Column == l.RowTime }); i >= 0 {

@@ -14,14 +14,14 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
-// Format is the format number of new records; see docs/format/pipe.md. A record of format 1 keeps its format.
-const Format = 3
+// Format is the newest format of records; see docs/format/pipe.md. Only a pipe for series.missing needs it.
+const Format = 4
 
-// recordFormatVersion returns the format of a new record. A pipe of an earlier edition keeps format 2, so that the programs of
+// recordFormatVersion returns the format of a new record for a statement. A pipe of an earlier edition keeps format 2, so that the programs of
 // that edition can run it.
 func recordFormatVersion(rules int) int {
 	if edition.EmptyIsNull.In(rules) {
-		return Format
+		return 3
 	}
 	return 2
 }
@@ -63,6 +63,9 @@ type Record struct {
 	Remainder map[string]int64 `json:"remainder,omitempty"`
 	// FirstTime is the event time of the first rows of a pipe with Reads.Labels, in Unix milliseconds; nil if unknown.
 	FirstTime *int64 `json:"first_time,omitempty"`
+
+	// Zeros is set if the pipe adds the rows of 0 for series.missing. SQL then holds only a comment.
+	Zeros *zeroRows `json:"zeros,omitempty"`
 }
 
 // Reads describes the rows that a pipe reads and the columns that it computes, using the types of a job's spec.

@@ -180,6 +180,10 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	if err := cmp.Or(checkTopicIdentity(&info, r.rec.Reads.Identity), checkTopicIdentity(&filled, r.rec.Fills.Identity)); err != nil {
 		return tidemill.JobFailed, err
 	}
+	if noted.Zeros != nil {
+		err := r.writeZeroRows(ctx, noted.Zeros, from, into)
+		return stateAfterError(err), err
+	}
 	var lanes sync.WaitGroup
 	defer lanes.Wait()
 	ctx, stop := context.WithCancel(ctx)

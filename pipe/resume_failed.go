@@ -19,6 +19,9 @@ func checkTopicIdentity(info *source.Info, identity string) error {
 
 // prepareResume checks that a failed pipe can run again, and keeps the stream from dropping the rows that it has not read.
 func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
+	if rec.Zeros != nil {
+		return tidemill.Invalid("it belongs to a job with series.missing", "submit that job again")
+	}
 	stmt, err := sql.TranslatePipe([]byte(rec.SQL), "pipe "+rec.Name)
 	if err != nil {
 		return err

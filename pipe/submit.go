@@ -44,6 +44,10 @@ type submission struct {
 // necessary, and returns the pipe's status and notes for the user. Errors point to the faulty part of the statement.
 // The callback free must return an error if a job has the pipe's name. Calls must not be concurrent.
 func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error) {
+	if o.ZerosOf != nil {
+		st, err := t.submitZeroRows(ctx, o, free)
+		return st, nil, err
+	}
 	s := submission{pipes: t, models: map[string]*tidemill.Spec{}}
 	var err error
 	if s.stmt, err = sql.TranslatePipe(o.SQL, o.File); err != nil {

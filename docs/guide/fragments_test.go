@@ -43,6 +43,7 @@ var surroundings = map[string]string{
 	"label.offset: 1700000000": "label: {column: delivered, type: regression, %s}",
 	"type: multiclass":         "label: {column: category, %s}",
 	"series: {by: [store, product], step: 1d, periods: [7d, 364d]}": "%s\nlabel: {column: sold, delay: 7d}",
+	"series: {by: [store, product], step: 1d, missing: zero}":       "%s\nlabel: {column: sold, delay: 7d}",
 	"columns:": "%s\nlabel: {column: load, delay: 1d}",
 
 	"{name: amount_log, expr: ln(1 + amount)}": "columns: [%s]",

@@ -140,3 +140,14 @@ def test_the_label_delay(client: tidemill.Client) -> None:
     assert late.model != plain.model
     with pytest.raises(InvalidError, match="is not a label delay"):
         client.learn(frame, label="tall", delay="soon")
+
+
+def test_missing_steps_are_zero(client: tidemill.Client) -> None:
+    days = pd.date_range("2024-01-01", periods=121)
+    frame = pd.DataFrame([{"day": d, "item": item, "sold": 1 + i % 3} for i, d in enumerate(days[::4]) for item in "abc"])
+    frame = pd.concat([frame, pd.DataFrame({"day": days, "item": "d", "sold": 2})]).sort_values("day", kind="stable")
+    model = client.learn(frame.reset_index(drop=True), label="sold", delay="7d", missing="zero")
+    assert "missing: zero" in model.spec
+    assert model.rows == 4 * len(days)
+    with pytest.raises(InvalidError, match="--missing zero"):
+        client.learn(frame, label="sold", delay="7d", missing="none")

@@ -105,6 +105,9 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	l.orderFor(doc.Spec)
+	if err := l.addZeroRows(doc.Spec); err != nil {
+		return nil, err
+	}
 	out, err := writeFeatureTable(ctx, &o, doc, l, to)
 	if err == nil {
 		out.Notes = append(notes, out.Notes...)

@@ -67,6 +67,9 @@ type learnRun struct {
 // Run trains a model on a table, and calls report once the gate has decided on the last version. If Run had to start a node, it then
 // keeps serving until ctx ends, unless o.Exit is set.
 func Run(ctx context.Context, o Options, report func(*Result) error) error {
+	if o.Job.Missing != "" {
+		o.Job.Task = cmp.Or(o.Job.Task, tidemill.Regression)
+	}
 	o.Table.Label, o.Table.Task = o.Job.Label, o.Job.Task
 	o.Table.Read.Names = slices.Concat([]string{o.Job.Label}, o.Job.Ignore, o.Job.By)
 	if !o.Job.NeedsLabel() {

@@ -48,18 +48,19 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 		if !predicts {
 			continue
 		}
-		sameDelay, err := l.hasSameLabelDelay(ctx, c, was)
+		earlier, err := submittedSpec(ctx, c, was.Job)
 		if err != nil {
 			return st, 0, err
 		}
-		if was.Topic != l.Job.Topic || !l.hasSameIgnoredColumns(was.Choice) || !sameDelay {
-			if !tidemill.JobOver(was.State) || !l.named && was.Topic == l.Job.Topic {
+		changed, sameTopic := l.changedSetting(earlier), earlier.Stream.Topic == l.Job.Topic
+		if !sameTopic || !l.hasSameIgnoredColumns(was.Choice) || changed != "" {
+			if !tidemill.JobOver(was.State) || !l.named && sameTopic {
 				// Try the next name. The existing job is still training on another topic, or has the same rows with
 				// other columns or another delay.
 				continue
 			}
-			if !sameDelay {
-				l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the label delay has changed; its version numbers continue", name))
+			if changed != "" {
+				l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because %s has changed; its version numbers continue", name, changed))
 				break
 			}
 			l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the rows or columns have changed; its version numbers continue", name))
@@ -73,7 +74,12 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 			}
 			break
 		}
-		learned := was.Cut.Rows()
+		learned, stored := was.Cut.Rows(), have
+		if l.Job.Missing != "" { // the job's position counts the rows of 0 too
+			if stored, err = countRows(ctx, stream, was.Topic); err != nil {
+				return st, 0, err
+			}
+		}
 		switch {
 		case was.Alerts != nil && was.Alerts.Budget != l.Job.AlertBudget():
 			if !tidemill.JobOver(was.State) {
@@ -82,9 +88,12 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 			l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the budget of alerts has changed; its version numbers continue", name))
 		case !tidemill.JobOver(was.State):
 			return was, was.Examples, nil
-		case was.State == tidemill.JobFinished && have == l.table.Rows() && learned == have:
+		case was.State == tidemill.JobFinished && have == l.table.Rows() && learned == stored:
 			l.notes = append(l.notes, "nothing is new: the model was already trained on these rows")
 			return was, was.Examples, nil
+		case was.State == tidemill.JobFinished && was.Snapshot > 0 && l.Job.Missing != "":
+			job.From.Name, before = fmt.Sprintf("%s/%d", name, was.Snapshot), was.Examples
+			l.notes = append(l.notes, fmt.Sprintf("training continues after %s rows, which include the rows of 0", display.Count(learned)))
 		case was.State == tidemill.JobFinished && was.Snapshot > 0 && learned <= have:
 			job.From.Name, before = fmt.Sprintf("%s/%d", name, was.Snapshot), was.Examples
 			why := "the table has grown"
@@ -120,14 +129,27 @@ func (l *learnRun) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.
 	return sub.Status, err
 }
 
-// hasSameLabelDelay reports whether a job has the requested label delay. Without --delay, it is also true for a job whose
-// training rules predate label delays.
-func (l *learnRun) hasSameLabelDelay(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
-	s, err := submittedSpec(ctx, c, st.Job)
-	if err != nil {
-		return false, err
+// changedSetting names the setting in which an earlier job differs from the requested one, or returns "". Without --delay, a job
+// whose training rules predate label delays has the requested delay.
+func (l *learnRun) changedSetting(s *tidemill.Spec) string {
+	switch {
+	case s.Label.Delay != l.Job.Delay.Delay && (l.Job.Delay.Given || edition.LabelDelay.In(s.Rules)):
+		return "the label delay"
+	case s.Series.Missing != l.Job.Missing:
+		return "--missing"
 	}
-	return s.Label.Delay == l.Job.Delay.Delay || !l.Job.Delay.Given && !edition.LabelDelay.In(s.Rules), nil
+	return ""
+}
+
+// countRows returns the number of rows that have been appended to a topic.
+func countRows(ctx context.Context, stream source.Stream, name string) (int64, error) {
+	topic, err := stream.Open(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	return info.Next.Rows(), err
 }
 
 // submittedSpec returns the spec of a job.

@@ -109,7 +109,7 @@ func (c *checker) checkAnomalies(withTopic bool) {
 		path string
 		set  bool
 	}{
-		{"weight", s.Weight != ""}, {"series", s.Series.Step != tidemill.Span{} || s.Series.By != nil}, {"tables", s.Tables != nil},
+		{"weight", s.Weight != ""}, {"series", s.Series.Step != tidemill.Span{} || s.Series.By != nil || s.Series.Missing != ""}, {"tables", s.Tables != nil},
 		{"architecture.kind", s.Architecture.Kind != tidemill.Auto}, {"architecture.loss", s.Architecture.Loss != ""},
 	} {
 		if p.set {

@@ -66,8 +66,9 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 	const path = "series"
 	s, step := c.s, c.s.Series.Step
 	hasStep := step != tidemill.Span{}
+	c.checkMissingSteps()
 	switch {
-	case !hasStep && s.Series.By == nil && s.Series.Periods == nil:
+	case !hasStep && s.Series.By == nil && s.Series.Periods == nil && s.Series.Missing == "":
 		return
 	case !edition.Series.In(s.Rules):
 		c.requireEdition(path, edition.Series)
@@ -97,6 +98,28 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 		case slices.Contains(s.Series.Periods[:i], period):
 			c.addProblem(at, "name it once", "the period %s is given twice", period)
 		}
+	}
+}
+
+// checkMissingSteps checks the key series.missing.
+func (c *checker) checkMissingSteps() {
+	const path = "series.missing"
+	s := c.s
+	computed := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool {
+		return m.Name == s.Label.Column || m.Name == s.Time.Column || slices.Contains(s.Series.By, m.Name)
+	})
+	switch {
+	case s.Series.Missing == "":
+	case s.Series.Missing != tidemill.MissingIsZero:
+		c.addProblem(path, "write zero, or leave it out if the label of a step without a row is unknown", "unknown value %q", s.Series.Missing)
+	case !edition.ZeroSteps.In(s.Rules):
+		c.requireEdition(path, edition.ZeroSteps)
+	case s.Label.Type != tidemill.Regression:
+		c.addProblem(path, "write label.type: regression", "series.missing needs a regression")
+	case computed >= 0:
+		c.addProblem(path, "compute it in a pipe before the job", "series.missing needs the label, the time and the key in the topic, and the job computes %q", s.Columns[computed].Name)
+	case s.Dedup.Column != "" || s.Updates.ID != nil:
+		c.addProblem(path, "leave out dedup and updates; a later row for a step replaces the earlier label", "a row of 0 has no id of its own")
 	}
 }
 

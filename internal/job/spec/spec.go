@@ -30,6 +30,18 @@ type Document struct {
 // Open reports whether the spec names no features, so that Fill must choose them from the data.
 func (d *Document) Open() bool { return d.pending != nil }
 
+// Clone returns a copy of the document that can be changed and filled separately.
+func (d *Document) Clone() *Document {
+	c := *d
+	for _, s := range []**tidemill.Spec{&c.Spec, &c.pending, &c.written} {
+		if *s != nil {
+			*s = cloneSpec(*s)
+			(*s).Columns = slices.Clone((*s).Columns)
+		}
+	}
+	return &c
+}
+
 // Change applies f to the spec, as if the file had contained the change.
 func (d *Document) Change(f func(s *tidemill.Spec)) {
 	f(d.Spec)
@@ -133,6 +145,9 @@ func Parse(data []byte, file string) (*Document, error) {
 	}
 	if !doc.Says("rules") {
 		doc.Spec.Rules = tidemill.RulesNow
+	}
+	if doc.Spec.Series.Missing != "" { // small counts would otherwise be taken for classes
+		setTextIfEmpty(&doc.Spec.Label.Type, tidemill.Regression)
 	}
 	doc.written = cloneSpec(doc.Spec)
 	if needsInferredFeatures(doc.Spec) {

@@ -65,16 +65,26 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 			return nil, err
 		}
 	}
-	period, err := r.reportingPeriodLength()
-	if err != nil {
-		return nil, err
-	}
 	store, err := snapshot.OpenBucket(ctx, "mem://")
 	if err != nil {
 		return nil, err
 	}
 	defer store.Close()
 	entries, err := r.prepareContenders(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	added, err := r.addZeroRows(ctx, entries)
+	if added {
+		err = r.findScoredRange(ctx)
+	}
+	if added && err == nil { // infer the settings again, as a submit does from the rows with their zeros
+		entries, err = r.prepareContenders(ctx, store)
+	}
+	if err != nil {
+		return nil, err
+	}
+	period, err := r.reportingPeriodLength()
 	if err != nil {
 		return nil, err
 	}

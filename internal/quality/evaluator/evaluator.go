@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
@@ -131,6 +132,9 @@ type Evaluator struct {
 // EvaluateTopic evaluates the version on a topic. In the job's own topic it uses only the rows that the version was not
 // trained on, unless All is set.
 func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation, error) {
+	if zerofill.Wanted(e.Spec) && name == zerofill.SourceTopic(e.Spec.Stream.Topic) {
+		name = e.Spec.Stream.Topic
+	}
 	l, err := e.OpenTopic(ctx, name)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, tidemill.Invalid("there is no file and no topic %q", "name one with labelled rows", name)
@@ -171,6 +175,9 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 // EvaluateTable evaluates the version on the rows of a table.
 func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (*Evaluation, error) {
 	e.resolveColumnNames(t.Schema)
+	if zerofill.Wanted(e.Spec) && e.Label != "" && e.Label != e.Spec.Label.Column {
+		return nil, tidemill.Invalid("the model has series.missing, and its rows of 0 have no value for column %q", "name the column "+e.Spec.Label.Column+", and leave --label out", e.Label)
+	}
 	if e.Label != "" && task.Label.In(e.Spec) { // the job's condition and windows may read the label
 		t = t.WithColumnAlias(e.Label, e.Spec.Label.Column)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -72,6 +73,18 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 	if plan == nil && all {
 		return t.Scan(ctx, f)
 	}
+	filled := plan != nil && zerofill.Wanted(r.Spec) && t.Schema.HasField(r.Spec.Label.Column)
+	if filled {
+		complete, given, release, err := r.appendZeroRows(ctx, t, own)
+		defer release()
+		if err != nil {
+			return err
+		}
+		t = complete
+		if all { // the rows of 0 count in the windows, and get no prediction
+			f = visitFirstRows(given, f)
+		}
+	}
 	if !all {
 		f = r.dropRowsTrainingSkips(plan, f)
 	}
@@ -101,6 +114,9 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 	defer w.release()
 	if err := t.Scan(ctx, func(batch arrow.RecordBatch) error { return w.collectEvents(batch, keep, &r.SkipCounts) }); err != nil {
 		return err
+	}
+	if filled {
+		w.sortByTime()
 	}
 	if w.sortIfShuffled(r.Spec.Time.MaxOutOfOrder.Milliseconds()) {
 		r.AddNote("the rows of %s are not in time order, so their windows were computed after sorting them by time", t.Name)
@@ -275,8 +291,12 @@ func (w *tableWindows) sortIfShuffled(slack int64) bool {
 	if 10*late <= len(w.events) {
 		return false
 	}
-	slices.SortStableFunc(w.events, func(a, b tableRow) int { return cmp.Compare(a.time, b.time) })
+	w.sortByTime()
 	return true
+}
+
+func (w *tableWindows) sortByTime() {
+	slices.SortStableFunc(w.events, func(a, b tableRow) int { return cmp.Compare(a.time, b.time) })
 }
 
 // computeAggregates computes the aggregates of the events. Skipped events get aggregates only if all is set.

@@ -77,6 +77,16 @@ type PipeOrder struct {
 	SQL      []byte
 	File     string // name of the SQL file, for error messages
 	UntilEnd bool   // whether to finish at the current end of the topic
+	// ZerosOf, if set in place of SQL, is a job with series.missing. The pipe adds the rows of 0 to the job's topic, and never
+	// finishes; UntilEnd makes it close the topic's last step.
+	ZerosOf *tidemill.Spec
+}
+
+// ZeroRowsStatus describes a pipe that adds the rows of 0 for series.missing.
+type ZeroRowsStatus struct {
+	Created  bool  // whether the submit that returns this status has created the pipe and its topic
+	Ready    bool  // whether the pipe has read the rows that its source held at the last submit
+	Disorder error // set if too many rows were not in time order
 }
 
 // PipeStatus is the status of a pipe.
@@ -109,4 +119,6 @@ type PipeStatus struct {
 	Unknown []string
 	// Qualifies is true if the pipe filters its rows by QUALIFY, which Step does not describe.
 	Qualifies bool
+	// Zeros is set if the pipe adds the rows of 0 for series.missing.
+	Zeros *ZeroRowsStatus
 }

@@ -39,8 +39,12 @@ func InferSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error {
 		return j.Doc.ErrorAt("series", err)
 	}
 	s.Series = found
-	if note != "" {
+	advice := sample.suggestZeroRows(found)
+	if note != "" && (advice == "" || found.On()) {
 		s.Choice.Notes = append(s.Choice.Notes, note)
+	}
+	if advice != "" {
+		s.Choice.Notes = append(s.Choice.Notes, advice)
 	}
 	addSeriesKeyAndTimeInputs(s)
 	return nil

@@ -26,6 +26,8 @@ func shouldDetectSeries(s *tidemill.Spec) bool {
 type seriesSample struct {
 	s     *tidemill.Spec
 	table table
+	// hasZero is true if a label is 0.
+	hasZero bool
 }
 
 // newSeriesSample takes the labelled rows of log that satisfy the job's condition. It keeps the job's series.by, or else
@@ -90,6 +92,7 @@ func (x *seriesSample) add(rows arrow.RecordBatch, labels []float64, times []int
 			x.table.Times = append(x.table.Times, ms)
 		}
 	}
+	x.hasZero = x.hasZero || slices.Contains(labels, 0)
 	var reader feature.Reader
 	ids := make([]uint64, len(times))
 	for k := range x.table.Columns {
@@ -125,6 +128,9 @@ func (x *seriesSample) IsGroupedBySeries() bool {
 // DetectSeries returns the series in the sample, completing the settings that the job states. The result is not On if there are
 // none. The note, which may be empty, is for the user.
 func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, err error) {
+	if x.s.Series.Missing != "" {
+		return x.detectSparseSeries()
+	}
 	found = x.s.Series
 	stated := found.On() || found.By != nil || found.Periods != nil
 	if !found.On() {
@@ -149,8 +155,8 @@ func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, e
 	case !stated && !ok:
 		return tidemill.SeriesSpec{}, "", nil
 	case !stated && !key.Regular:
-		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. If a missing row means 0, add those rows to get a forecast",
-			seriesFrequencyName(found.Step), describeSeriesKey(key.By)), nil
+		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. %s",
+			seriesFrequencyName(found.Step), describeSeriesKey(key.By), zeroRowsAdvice), nil
 	}
 	found.By = key.By
 	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.Series)), seriesFrequencyName(found.Step))

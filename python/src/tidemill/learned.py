@@ -255,6 +255,7 @@ def learn(
     *,
     delay: str | timedelta | None = None,
     unlabelled: Sequence[str] = (),
+    missing: str | None = None,
 ) -> Learned:
     """Runs `tidemill learn` on a table or file, using the client's node. `unlabelled` is the result of `anomaly_flags`."""
     if task not in TASKS:
@@ -262,10 +263,10 @@ def learn(
     if isinstance(ignore, str):
         ignore = [ignore]
     late = delay_text(delay)
+    flags = [] if missing is None else [f"--missing={missing}"]
     if isinstance(data, (str, Path)):
-        return run(
-            client, [str(data)], label, pa.string(), model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled
-        )
+        args = [str(data), *flags]
+        return run(client, args, label, pa.string(), model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled)
     odd: dict[str, str] = {}
     table = to_table(data, odd=odd)
     if label in odd:
@@ -277,12 +278,13 @@ def learn(
     table = table.select(schema.filled(table.schema).names)
     if not unlabelled and label not in table.column_names:
         raise InvalidError(f"column {label!r} holds no values, so there is nothing to learn")
-    model = model or name_of(table, label or "anomalies", " ".join([task, *unlabelled[1:]]).strip(), ignore, seed, delay=late)
+    settings = " ".join([task, *unlabelled[1:], *flags]).strip()
+    model = model or name_of(table, label or "anomalies", settings, ignore, seed, delay=late)
     with tempfile.TemporaryDirectory(prefix="tidemill-learn-") as folder:
         path = Path(folder) / "table.arrow"
         write_arrow(table, path)
         kind = pa.string() if unlabelled else table.schema.field(label).type
-        done = run(client, [str(path)], label, kind, model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled)
+        done = run(client, [str(path), *flags], label, kind, model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled)
         done.columns.update(dict.fromkeys(odd, "left out"))
         done.notes.extend(f"left out: {why}" for why in odd.values())
         return done
@@ -324,7 +326,7 @@ def name_of(table: pa.Table, label: str, task: str, ignore: Sequence[str], seed:
 
 def run(
     client: _Cluster,
-    files: Sequence[str],
+    args: Sequence[str],
     label: str,
     kind: pa.DataType,
     model: str,
@@ -336,8 +338,8 @@ def run(
     delay: str = "",
     unlabelled: Sequence[str] = (),
 ) -> Learned:
-    """Runs `tidemill learn`. `kind` is the type of the label column in the caller's table."""
-    command = [str(find_binary()), "learn", *files, *(unlabelled or ["--label", label]), "--exit", "--json", "--seed", str(seed)]
+    """Runs `tidemill learn`. `args` has the files and further flags, and `kind` is the type of the caller's label column."""
+    command = [str(find_binary()), "learn", *args, *(unlabelled or ["--label", label]), "--exit", "--json", "--seed", str(seed)]
     command += client.flags()
     if model:
         command += ["--model", model]

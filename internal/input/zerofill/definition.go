@@ -1,0 +1,52 @@
+package zerofill
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/tidemill/tidemill"
+)
+
+// Definition holds the settings of a job that determine its rows of 0.
+type Definition struct {
+	By    []string          `json:"by,omitempty"`
+	Step  tidemill.Span     `json:"step"`
+	Label string            `json:"label"`
+	Time  tidemill.TimeSpec `json:"time"`
+	Where string            `json:"where,omitempty"` // a row that fails this condition belongs to no series
+	Rules int               `json:"rules"`
+}
+
+// Wanted reports whether a job reads a step without a row as 0.
+func Wanted(s *tidemill.Spec) bool { return s.Series.Missing == tidemill.MissingIsZero }
+
+// DefinitionOf returns the definition of a job whose series are known.
+func DefinitionOf(s *tidemill.Spec) Definition {
+	return Definition{By: s.Series.By, Step: s.Series.Step, Label: s.Label.Column, Time: s.Time, Where: s.Where, Rules: s.Rules}
+}
+
+// Equal reports whether two definitions give the same rows.
+func (d *Definition) Equal(o *Definition) bool {
+	sameKey := slices.Equal(slices.Sorted(slices.Values(d.By)), slices.Sorted(slices.Values(o.By)))
+	return sameKey && d.Step == o.Step && d.Label == o.Label && d.Time == o.Time && d.Where == o.Where && d.Rules == o.Rules
+}
+
+// spec returns a partial job that reads the same labels and times.
+func (d *Definition) spec() *tidemill.Spec {
+	return &tidemill.Spec{Label: tidemill.LabelSpec{Column: d.Label, Type: tidemill.Regression}, Time: d.Time, Where: d.Where, Rules: d.Rules}
+}
+
+// TopicName returns the name of the topic that holds the rows of another topic with their rows of 0. Jobs with different
+// definitions need different topics, which n numbers from 1.
+func TopicName(source string, n int) string {
+	if n > 1 {
+		return source + ".filled-" + strconv.Itoa(n)
+	}
+	return source + ".filled"
+}
+
+var topicSuffix = regexp.MustCompile(`\.filled(-[0-9]+)?$`)
+
+// SourceTopic is the inverse of TopicName. It returns any other name unchanged.
+func SourceTopic(filled string) string { return topicSuffix.ReplaceAllString(filled, "") }

@@ -1,0 +1,359 @@
+package zerofill
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/zone"
+)
+
+const (
+	// A series ends when it has had no label other than 0 for silentSteps steps and for silentDays days.
+	silentSteps, silentDays = 1000, 28
+	// A time in the future is taken to be wrong if it is more than nearSteps after the newest step.
+	nearSteps = 32
+	// noStep is earlier than any step.
+	noStep = math.MinInt64 / 2
+)
+
+// Progress is the state of a Filler apart from its series and the rows that it holds. Steps are numbered as in package series.
+type Progress struct {
+	Closed   int64 `json:"closed"`   // the last step whose rows have been written
+	Newest   int64 `json:"newest"`   // the last step that two consecutive labelled rows have reached
+	Previous int64 `json:"previous"` // the step of the last labelled row
+	Anchor   int64 `json:"anchor"`   // local time of a row, which gives the rows of 0 their time of day and day of the month
+	Rows     int64 `json:"rows"`     // number of rows that were added to a series
+	Late     int64 `json:"late"`     // number of those whose step had been closed
+	// Paused is the newest step at the last Pause. Before and After count its rows that came before and after that call.
+	Paused int64 `json:"paused"`
+	Before int64 `json:"before"`
+	After  int64 `json:"after"`
+	// InPieces is true if the step before Paused got many rows after its pause.
+	InPieces bool `json:"in_pieces,omitempty"`
+}
+
+// Start returns the Progress before the first row.
+func Start() Progress {
+	return Progress{Closed: noStep, Newest: noStep, Previous: noStep, Paused: noStep}
+}
+
+// CheckOrder returns an error if so many rows came after their step was closed that the rows of 0 cannot be trusted.
+// name describes the input.
+func (p *Progress) CheckOrder(name string) error {
+	if 10*p.Late <= p.Rows {
+		return nil
+	}
+	return tidemill.Invalid("series.missing needs rows in time order, and %d of the %d rows of %s come after rows of a later step",
+		"sort the rows by time, as learn does, or state in time.max_out_of_order how late they come", p.Late, p.Rows, name)
+}
+
+// A Filler holds the rows of a step until the step is closed. It then writes them, mixed with a row of 0 for each other
+// series, in the order of the keys' hashes. A learner would be misled if all rows of 0 came last.
+//
+// A row of 0 repeats the other columns of its series' last row. A row for a closed step is written at once, as is a row that
+// belongs to no series. A Filler is not safe for concurrent use, and must not be used after an error.
+type Filler struct {
+	Progress
+	// OnlyZeros leaves the input's rows out of the output.
+	OnlyZeros bool
+
+	def     Definition
+	zone    *zone.Converter
+	silence int64 // number of steps without a label other than 0 after which a series ends
+	slack   int64 // time.max_out_of_order in steps
+
+	in     rowReader
+	out    rowWriter
+	held   map[int64][]row // rows of the steps that are not closed
+	series map[uint64]*seriesState
+	order  []*seriesState // all series; sorted by id unless added is true
+	added  bool
+}
+
+// row is an input row that belongs to a series.
+type row struct {
+	ref   rows.RowRef // position in rowWriter.batches
+	id    uint64      // hash of the key
+	step  int64       // noStep if the row belongs to no series
+	local int64       // local time
+	label float64     // NaN if it is missing
+}
+
+type seriesState struct {
+	id       uint64
+	template rows.RowRef // the row whose columns the rows of 0 repeat
+	last     int64       // the last step with a row
+	active   int64       // the last step with a label other than 0, or else the first step
+}
+
+// New returns a Filler that passes its output to write, which does not release it. The caller calls Release.
+func New(d Definition, write func(arrow.RecordBatch) error) (*Filler, error) {
+	clock, err := zone.New(d.Time.Zone)
+	if err != nil {
+		return nil, err
+	}
+	step := series.SpanMillis(d.Step)
+	if step <= 0 {
+		return nil, tidemill.Invalid("series.missing needs the step of the series", "add series.step")
+	}
+	f := &Filler{
+		Progress: Start(), def: d, zone: clock, held: map[int64][]row{}, series: map[uint64]*seriesState{},
+		silence: max(silentSteps, silentDays*series.DayMillis/step), slack: (d.Time.MaxOutOfOrder.Milliseconds() + step - 1) / step,
+	}
+	f.in.filler = f
+	f.out.filler, f.out.write = f, write
+	return f, nil
+}
+
+// Release frees the rows that f holds.
+func (f *Filler) Release() { f.out.release() }
+
+// Add takes the next rows, and closes the steps that their times have passed. now is the current Unix time in milliseconds.
+func (f *Filler) Add(batch arrow.RecordBatch, now int64) error {
+	tomorrow := f.stepAt(now + series.DayMillis)
+	return f.each(batch, func(r row) {
+		if r.step == noStep || f.isTooFarAhead(r.step, tomorrow) {
+			f.pass(r.ref)
+			return
+		}
+		f.Rows++
+		if r.step == f.Paused {
+			f.After++
+		}
+		if r.step <= f.Closed {
+			f.Late++
+			f.writeRow(r)
+		} else {
+			f.held[r.step] = append(f.held[r.step], r)
+		}
+		if !math.IsNaN(r.label) { // rows to forecast say nothing about the steps before them
+			f.Newest, f.Previous = max(f.Newest, min(r.step, f.Previous)), r.step
+			f.closeThrough(f.Newest - 1 - f.slack)
+		}
+	})
+}
+
+// isTooFarAhead reports whether a step lies in the future, and far after rows that do not.
+func (f *Filler) isTooFarAhead(step, tomorrow int64) bool {
+	known := f.Newest
+	if known == noStep {
+		known = f.Previous
+	}
+	return known != noStep && known <= tomorrow && step > tomorrow && step > known+nearSteps
+}
+
+// CanPause reports whether Pause would change anything.
+func (f *Filler) CanPause(now int64) bool {
+	step := f.lastFinishedStep(now)
+	return step > f.Closed && step > f.Paused
+}
+
+// Pause reports that no rows are arriving. It closes the newest step if that step is over, because a table is usually appended
+// a step at a time. If the previous step came in pieces, the step stays open until rows of a later one arrive.
+func (f *Filler) Pause(now int64) error {
+	if !f.CanPause(now) {
+		return nil
+	}
+	f.InPieces = f.After > 2 && 4*f.After > f.Before
+	f.Paused = f.lastFinishedStep(now)
+	f.Before, f.After = int64(len(f.held[f.Paused])), 0
+	if !f.InPieces {
+		f.closeThrough(f.Paused)
+	}
+	return f.flush()
+}
+
+// lastFinishedStep returns the newest step with rows, but no step for which rows may still come at the time now.
+func (f *Filler) lastFinishedStep(now int64) int64 {
+	return min(f.lastStep(), f.stepAt(now-f.def.Time.MaxOutOfOrder.Milliseconds())-1)
+}
+
+// lastStep returns the newest step with a label. It ignores a lone row whose time is far after those around it.
+func (f *Filler) lastStep() int64 {
+	known := max(f.Newest, f.Previous)
+	last := known
+	for step, held := range f.held {
+		if step > last && step <= known+1+f.slack && slices.ContainsFunc(held, hasLabel) {
+			last = step
+		}
+	}
+	return last
+}
+
+func hasLabel(r row) bool { return !math.IsNaN(r.label) }
+
+// CloseAll closes the steps up to the newest label, whatever the time is. More rows may follow.
+func (f *Filler) CloseAll() error {
+	f.closeThrough(f.lastStep())
+	return f.flush()
+}
+
+// End closes the steps up to the newest label, and then writes all rows that are still held.
+func (f *Filler) End() error {
+	f.closeThrough(f.lastStep())
+	for _, step := range slices.Sorted(maps.Keys(f.held)) {
+		for _, r := range f.held[step] {
+			f.pass(r.ref)
+		}
+	}
+	clear(f.held)
+	return f.flush()
+}
+
+// LastHeldStep returns the newest step whose rows are held, or Closed if there is none.
+func (f *Filler) LastHeldStep() int64 {
+	last := f.Closed
+	for step := range f.held {
+		last = max(last, step)
+	}
+	return last
+}
+
+// closeThrough closes all steps up to and including last.
+func (f *Filler) closeThrough(last int64) {
+	for f.Closed < last && f.out.err == nil {
+		next := f.Closed + 1
+		if len(f.order) == 0 { // skip the steps that have neither a series nor a row
+			next = last
+			for step := range f.held {
+				next = min(next, step)
+			}
+		}
+		f.closeStep(next)
+	}
+}
+
+func (f *Filler) closeStep(step int64) {
+	held := f.held[step]
+	delete(f.held, step)
+	if len(held) > 0 {
+		f.Anchor = held[0].local
+	}
+	slices.SortStableFunc(held, func(a, b row) int { return cmp.Compare(a.id, b.id) })
+	if f.added {
+		slices.SortFunc(f.order, func(a, b *seriesState) int { return cmp.Compare(a.id, b.id) })
+		f.added = false
+	}
+	for _, s := range f.order { // series that writeRow appends are not visited, and need no row of 0
+		for ; len(held) > 0 && held[0].id <= s.id; held = held[1:] {
+			f.writeRow(held[0])
+		}
+		f.fill(s, step)
+	}
+	for _, r := range held {
+		f.writeRow(r)
+	}
+	f.order = slices.DeleteFunc(f.order, func(s *seriesState) bool {
+		ended := step >= s.active+f.silence
+		if ended {
+			delete(f.series, s.id)
+		}
+		return ended
+	})
+	f.Closed = step
+}
+
+// writeRow writes a row, after any rows of 0 that its series lacks before it.
+func (f *Filler) writeRow(r row) {
+	if s := f.series[r.id]; s != nil {
+		f.fill(s, r.step-1)
+	}
+	f.pass(r.ref)
+	f.record(r)
+}
+
+// pass writes a row of the input.
+func (f *Filler) pass(ref rows.RowRef) {
+	if !f.OnlyZeros {
+		f.out.addRow(ref)
+	}
+}
+
+// record updates the series of a row that has been written. A row without a label takes its step, whose label stays unknown.
+func (f *Filler) record(r row) {
+	s := f.series[r.id]
+	if s == nil && !hasLabel(r) {
+		return
+	}
+	if s == nil {
+		s = &seriesState{id: r.id, last: r.step, active: r.step}
+		f.series[r.id], f.order, f.added = s, append(f.order, s), true
+	}
+	if hasLabel(r) && r.step >= s.last {
+		s.template = r.ref
+	}
+	if hasLabel(r) && (r.label != 0 || r.step > s.active+f.silence) {
+		s.active = max(s.active, r.step)
+	}
+	s.last = max(s.last, r.step)
+}
+
+// fill writes the rows of 0 that a series lacks up to and including a step.
+func (f *Filler) fill(s *seriesState, through int64) {
+	for through = min(through, s.active+f.silence); s.last < through; {
+		s.last++
+		local := series.AddTimeSteps(f.def.Step, f.Anchor, s.last-series.StepNumberAt(f.def.Step, f.Anchor))
+		if f.stepAt(f.instant(local)) == s.last { // otherwise the clocks have skipped the step
+			f.out.addZero(s.template, local)
+		}
+	}
+}
+
+// stepAt returns the step of a Unix time in milliseconds.
+func (f *Filler) stepAt(ms int64) int64 {
+	return series.StepNumberAt(f.def.Step, series.ToLocalMillis(f.zone, ms))
+}
+
+// instant converts a local time to Unix milliseconds.
+func (f *Filler) instant(local int64) int64 {
+	return series.FloorDiv(f.zone.ToInstant(local*1000), 1000)
+}
+
+// each calls visit with the rows of a batch, and then writes the output that is due.
+func (f *Filler) each(batch arrow.RecordBatch, visit func(row)) error {
+	if batch.NumRows() == 0 {
+		return nil
+	}
+	all, err := f.in.read(batch, f.out.retain(batch))
+	if err != nil {
+		return err
+	}
+	for _, r := range all {
+		visit(r)
+	}
+	return f.flush()
+}
+
+// flush writes the buffered output, and frees the input rows that are no longer needed.
+func (f *Filler) flush() error {
+	f.out.flush()
+	needed := len(f.order)
+	for _, held := range f.held {
+		needed += len(held)
+	}
+	if f.out.err != nil || !f.out.isWasteful(needed) {
+		return f.out.err
+	}
+	return f.compact()
+}
+
+// compact copies the rows that are still needed into one batch.
+func (f *Filler) compact() error {
+	var refs []*rows.RowRef
+	for _, s := range f.order {
+		refs = append(refs, &s.template)
+	}
+	for _, held := range f.held {
+		for i := range held {
+			refs = append(refs, &held[i].ref)
+		}
+	}
+	return f.out.keepOnly(refs)
+}

@@ -1,0 +1,78 @@
+package zerofill
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// ZerosOfTable returns the rows of 0 that a table lacks, in time order. The table's rows may have any order. The caller
+// releases the result, also after an error. now is as for Filler.Add.
+//
+// history, unless it is nil, passes on the rows of the job's topic. The series that it has before the table's first label get
+// rows of 0 from that step on.
+func ZerosOfTable(d Definition, table []arrow.RecordBatch, history func(visit func(arrow.RecordBatch) error) error, now int64) (zeros []arrow.RecordBatch, err error) {
+	f, err := New(d, func(batch arrow.RecordBatch) error {
+		batch.Retain()
+		zeros = append(zeros, batch)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer f.Release()
+	f.OnlyZeros = true
+	var all []row
+	for k, batch := range table {
+		read, err := f.in.read(batch, k)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, slices.DeleteFunc(read, func(r row) bool { return r.step == noStep })...)
+	}
+	slices.SortStableFunc(all, func(a, b row) int { return cmp.Compare(a.step, b.step) })
+	first := slices.IndexFunc(all, hasLabel)
+	if first < 0 {
+		return nil, nil
+	}
+	if history != nil {
+		if err := f.continueHistory(history, all[first], table[0].Schema()); err != nil {
+			return nil, err
+		}
+	}
+	for part := range slices.Chunk(all, batchRows) {
+		refs := make([]rows.RowRef, len(part))
+		for i, r := range part {
+			refs[i] = r.ref
+		}
+		batch, err := rows.GatherFromBatches(table, refs, nil)
+		if err != nil {
+			return zeros, err
+		}
+		err = f.Add(batch, now)
+		batch.Release()
+		if err != nil {
+			return zeros, err
+		}
+	}
+	err = f.End()
+	return zeros, err
+}
+
+// continueHistory learns the series that precede a table with the given first row and schema. The steps between the two stay unknown.
+func (f *Filler) continueHistory(history func(visit func(arrow.RecordBatch) error) error, first row, schema *arrow.Schema) error {
+	f.Closed, f.Anchor = first.step-1, first.local
+	if err := history(f.RestoreSeries); err != nil {
+		return err
+	}
+	for _, s := range f.order {
+		s.last = f.Closed
+	}
+	if err := f.compact(); err != nil {
+		return err
+	}
+	return f.out.convert(schema)
+}

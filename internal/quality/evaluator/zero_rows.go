@@ -1,0 +1,61 @@
+package evaluator
+
+import (
+	"context"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/input/zerofill"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// appendZeroRows returns a table with the rows of t, followed by the rows of 0 that it lacks, and the number of the former.
+// own is the job's topic, or nil. The table is held in memory until the caller calls release, also after an error.
+func (r *Replay) appendZeroRows(ctx context.Context, t Table, own *OpenedTopic) (_ Table, given int64, release func(), err error) {
+	var batches []arrow.RecordBatch
+	release = func() { releaseBatches(batches) }
+	err = t.Scan(ctx, func(batch arrow.RecordBatch) error {
+		kept, err := rows.Copy(batch, nil)
+		if err == nil {
+			batches, given = append(batches, kept), given+kept.NumRows()
+		}
+		return err
+	})
+	if err != nil {
+		return t, 0, release, err
+	}
+	var history func(visit func(arrow.RecordBatch) error) error
+	if own != nil {
+		history = func(visit func(arrow.RecordBatch) error) error { return r.Table(own).Scan(ctx, visit) }
+	}
+	zeros, err := zerofill.ZerosOfTable(zerofill.DefinitionOf(r.Spec), batches, history, time.Now().UnixMilli())
+	batches = append(batches, zeros...)
+	var added int64
+	for _, batch := range zeros {
+		added += batch.NumRows()
+	}
+	if added > 0 {
+		r.AddNote("%d rows of 0 were added for the steps in which a series of the model has no row in %s (series.missing)", added, t.Name)
+	}
+	t.Scan = func(_ context.Context, f RowVisitor) error {
+		for _, batch := range batches {
+			if err := f(batch); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return t, given, release, err
+}
+
+// visitFirstRows returns a RowVisitor that passes on batches until they have had n rows.
+func visitFirstRows(n int64, next RowVisitor) RowVisitor {
+	return func(batch arrow.RecordBatch) error {
+		if n <= 0 {
+			return nil
+		}
+		n -= batch.NumRows()
+		return next(batch)
+	}
+}

@@ -1,0 +1,203 @@
+package forecast
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/numtext"
+)
+
+// This file finds series in a table that has no rows of 0, where most steps of a series may have no row.
+
+const (
+	sparseRepeats    = 0.01 // share of the rows that may repeat a step of their series
+	sparseKeyColumns = 12   // number of columns that are tried
+	sparseKeyLength  = 3
+	// series.missing is suggested if the share of steps without a row lies between these bounds, and the series have
+	// adviceRows rows on average.
+	leastGaps, mostGaps, adviceRows = 0.1, 0.98, 4
+)
+
+// sparseKey describes a key under which a table has at most one row per series and step.
+type sparseKey struct {
+	by     []string
+	series int
+	ids    []uint64 // the series of each row
+}
+
+// detectSparseSeries implements DetectSeries for a job with series.missing.
+func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note string, err error) {
+	found = x.s.Series
+	if len(x.table.Times) == 0 || len(x.table.Columns) < len(found.By) { // the check of the spec reports what is missing
+		return found, "", nil
+	}
+	if !found.On() {
+		found.Step = x.sparseStep()
+	}
+	if !found.On() {
+		return found, "", tidemill.Invalid("series.missing needs a step, and the times in column %q show none", "state it in series.step, such as 1d", x.s.Time.Column)
+	}
+	key := x.findSparseKey(x.stepsOfRows(found.Step), found.By != nil)
+	if key == nil {
+		return found, "", tidemill.Invalid("series.missing needs one row per series and step of %s, and the topic has several",
+			"sum the rows of each series and step, or name all columns that identify a series in series.by", found.Step)
+	}
+	if found.By == nil {
+		found.By = key.by
+	}
+	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.series)), seriesFrequencyName(found.Step))
+	if key.series == 1 {
+		what = "one " + seriesFrequencyName(found.Step) + " series"
+	}
+	return found, fmt.Sprintf("the rows are %s%s, and a step without a row is 0. The model forecasts up to %s after the newest label",
+		what, describeSeriesKey(found.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
+}
+
+// suggestZeroRows returns a note if the table looks as if its rows of 0 were left out, and otherwise "". found is the result of
+// DetectSeries.
+func (x *seriesSample) suggestZeroRows(found tidemill.SeriesSpec) string {
+	if x.hasZero || found.Missing != "" || !edition.ZeroSteps.In(x.s.Rules) || len(x.table.Times) == 0 {
+		return ""
+	}
+	step := found.Step
+	if !found.On() {
+		step = x.sparseStep()
+	}
+	if step == (tidemill.Span{}) {
+		return ""
+	}
+	steps := x.stepsOfRows(step)
+	key := x.findSparseKey(steps, x.s.Series.By != nil)
+	if key == nil || len(steps) < adviceRows*key.series {
+		return ""
+	}
+	gaps := shareOfGaps(step, steps, key.ids)
+	if gaps < leastGaps || gaps > mostGaps {
+		return ""
+	}
+	return fmt.Sprintf("the rows look like %s series%s, but %.0f %% of their steps have no row, and no label is 0. %s",
+		seriesFrequencyName(step), describeSeriesKey(key.by), 100*gaps, zeroRowsAdvice)
+}
+
+const zeroRowsAdvice = "If a missing row means 0, write series.missing: zero, or learn --missing zero"
+
+// sparseStep returns the step of the sample's times, or the zero Span. If few steps have a row, the commonest gap may be a
+// multiple of the step, so it then tries the usual steps, longest first.
+func (x *seriesSample) sparseStep() tidemill.Span {
+	if step, ok := x.table.DetectTimeStep(); ok {
+		return step
+	}
+	var local []time.Time
+	for _, ms := range slices.Compact(slices.Sorted(slices.Values(x.table.Times))) {
+		local = append(local, time.UnixMilli(series.ToLocalMillis(x.table.Clock, ms)).UTC())
+	}
+	const leastTimes, day = 8, 24 * time.Hour
+	if len(local) < leastTimes {
+		return tidemill.Span{}
+	}
+	if !slices.ContainsFunc(local, func(t time.Time) bool { return t.Day() != local[0].Day() }) ||
+		!slices.ContainsFunc(local, func(t time.Time) bool { return !series.IsMonthEnd(t) }) {
+		if local[len(local)-1].Sub(local[0]) >= (leastTimes-1)*28*day {
+			return tidemill.Span{Months: 1}
+		}
+	}
+	for _, step := range []time.Duration{7 * day, day, time.Hour, 30 * time.Minute, 15 * time.Minute} {
+		if !slices.ContainsFunc(local, func(t time.Time) bool { return t.Sub(local[0])%step != 0 }) {
+			return tidemill.Span{Time: step}
+		}
+	}
+	return tidemill.Span{}
+}
+
+func (x *seriesSample) stepsOfRows(step tidemill.Span) []int64 {
+	steps := make([]int64, len(x.table.Times))
+	for i, ms := range x.table.Times {
+		steps[i] = series.StepNumberAt(step, series.ToLocalMillis(x.table.Clock, ms))
+	}
+	return steps
+}
+
+// findSparseKey returns the key with the fewest series, or nil if there is none. Any other column, such as a price, splits
+// series. Of equal keys it returns the one whose columns come first. If stated is true, the key has all of the sample's columns.
+func (x *seriesSample) findSparseKey(steps []int64, stated bool) (best *sparseKey) {
+	with := func(key sparseKey, c column) sparseKey {
+		ids := make([]uint64, len(steps))
+		for i, id := range key.ids {
+			ids[i] = tidemill.Mix(id ^ c.Values[i])
+		}
+		return sparseKey{by: append(slices.Clip(key.by), c.Name), ids: ids}
+	}
+	key := sparseKey{ids: make([]uint64, len(steps))}
+	var columns []column
+	for _, c := range x.table.Columns {
+		n := countDistinct(c.Values)
+		switch {
+		case stated:
+			key = with(key, c)
+		case n > 1 && 2*n <= len(steps) && len(columns) < sparseKeyColumns:
+			columns = append(columns, c)
+		}
+	}
+	var search func(key sparseKey, columns []column)
+	search = func(key sparseKey, columns []column) {
+		key.series = countDistinct(key.ids)
+		switch {
+		case best != nil && cmp.Or(cmp.Compare(key.series, best.series), cmp.Compare(len(key.by), len(best.by)+1)) >= 0:
+		case hasFewRepeats(steps, key.ids):
+			if best == nil || key.series < best.series || isRedundantIn(best.by, key.by) {
+				best = &key
+			}
+		case len(key.by) < sparseKeyLength:
+			for k, c := range columns {
+				search(with(key, c), columns[k+1:])
+			}
+		}
+	}
+	search(key, columns)
+	return best
+}
+
+// isRedundantIn reports whether the key long has all columns of the key short, and others.
+func isRedundantIn(long, short []string) bool {
+	return len(long) > len(short) && !slices.ContainsFunc(short, func(name string) bool { return !slices.Contains(long, name) })
+}
+
+func countDistinct(values []uint64) int {
+	return len(slices.Compact(slices.Sorted(slices.Values(values))))
+}
+
+func hasFewRepeats(steps []int64, ids []uint64) bool {
+	cells := make([]uint64, len(ids))
+	for i, id := range ids {
+		cells[i] = tidemill.Mix(id ^ uint64(steps[i]))
+	}
+	return float64(len(cells)-countDistinct(cells)) <= sparseRepeats*float64(len(cells))
+}
+
+// shareOfGaps returns the share of steps without a row, between the first and the last row of each series. Times of the week
+// that have no row at all, such as weekends, do not count.
+func shareOfGaps(step tidemill.Span, steps []int64, ids []uint64) float64 {
+	week, whole := series.StepsPerPeriod(tidemill.Span{Time: 7 * 24 * time.Hour}, step)
+	if !whole {
+		week = 1
+	}
+	open, spans := map[int64]bool{}, map[uint64][2]int64{}
+	for i, id := range ids {
+		open[steps[i]-series.FloorDiv(steps[i], week)*week] = true
+		span, seen := spans[id]
+		if !seen {
+			span = [2]int64{steps[i], steps[i]}
+		}
+		spans[id] = [2]int64{min(span[0], steps[i]), max(span[1], steps[i])}
+	}
+	var all int64
+	for _, span := range spans {
+		all += span[1] - span[0] + 1
+	}
+	return 1 - float64(len(ids))/(float64(all)*float64(len(open))/float64(week))
+}

@@ -1,0 +1,158 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/store/wire"
+)
+
+// This file submits a job with series.missing: zero. A pipe copies the job's topic and adds the rows of 0, and the job trains on
+// the copy. The pipe outlives the job, because replicas read the newest labels from the copy.
+
+// submitWithZeroRows starts the pipe, waits until it has read the topic, and then calls submit with the changed document. If the
+// job does not start, a new pipe is undone.
+func (svc *Service) submitWithZeroRows(ctx context.Context, doc *spec.Document, submit func() (SubmitStatus, error)) (SubmitStatus, error) {
+	if svc.cfg.Pipes == nil {
+		return SubmitStatus{}, errNoPipes
+	}
+	if err := checkReadsWholeTopic(doc); err != nil {
+		return SubmitStatus{}, err
+	}
+	stream, err := svc.streamBeforeZeroRows(ctx, doc.Spec)
+	if err != nil {
+		return SubmitStatus{}, err
+	}
+	doc.Change(func(s *tidemill.Spec) { s.Stream = stream })
+	defer svc.lateSubmits.lock(zerofill.TopicName(stream.Topic, 1))()
+	job, err := svc.findSparseSeries(ctx, doc.Clone())
+	if err != nil {
+		return SubmitStatus{}, err
+	}
+	pipe, _, err := svc.startPipe(ctx, &wire.PipeOrder{ZerosOf: job, UntilEnd: job.Train.UntilEnd})
+	if err != nil {
+		return SubmitStatus{}, doc.ErrorAt("series.missing", err)
+	}
+	var st SubmitStatus
+	err = doc.ErrorAt("series.missing", svc.waitForZeroRows(ctx, &pipe))
+	if err == nil {
+		doc.Change(func(s *tidemill.Spec) {
+			s.Stream.Topic, s.Stream.Kafka = pipe.Into, nil
+			s.Series.By, s.Series.Step, s.Time.Column = job.Series.By, job.Series.Step, job.Time.Column
+		})
+		st, err = submit()
+	}
+	if err != nil && pipe.Zeros.Created {
+		if uerr := svc.endPipeOfUnstartedJob(ctx, pipe.Name, &wire.PipeStatus{}, false); uerr != nil {
+			err = fmt.Errorf("%w\npipe %s may still run: %v", err, pipe.Name, uerr)
+		}
+	}
+	if err != nil {
+		return st, err
+	}
+	st.Notes = append(st.Notes, fmt.Sprintf("pipe %s copies topic %s and adds the rows of 0. The model reads the copy; keep appending to %[2]s", pipe.Name, pipe.Topic))
+	return st, nil
+}
+
+// checkReadsWholeTopic refuses the settings of the stream that would mean something else in the pipe's topic.
+func checkReadsWholeTopic(doc *spec.Document) error {
+	s := &doc.Spec.Stream
+	if s.From == "earliest" && s.Offsets == nil && s.Follow == "" {
+		return nil
+	}
+	return doc.ErrorAt("stream", tidemill.Invalid("series.missing needs all rows of one topic, to know its series",
+		"leave out stream.from, stream.offsets and stream.follow; stream.from_event_time skips old rows"))
+}
+
+// findSparseSeries returns the job with its series and its time column, which it infers from the topic without rows of 0.
+func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (*tidemill.Spec, error) {
+	j := &pendingJob{svc: svc, doc: doc, writtenLabel: doc.Spec.Label}
+	defer j.close()
+	err := runUntilFirstError(ctx, j.lowerEditionForCluster, j.inferKafkaColumns, j.openTopic, j.loadScoreModelFiles, j.chooseFeatures, j.checkEditionSupported, j.compileSpec)
+	return doc.Spec, err
+}
+
+// waitForZeroRows waits until a pipe has read its source to the end. It refuses a source that is not in time order.
+func (svc *Service) waitForZeroRows(ctx context.Context, pipe *wire.PipeStatus) error {
+	return svc.waitUntil(ctx, func() (bool, error) {
+		now, err := svc.pipeStatus(ctx, pipe.Name)
+		switch {
+		case err != nil:
+			return false, err
+		case now.State != tidemill.JobRunning || now.Zeros == nil:
+			return false, fmt.Errorf("pipe %s is %s, and the job was not started: %s: %w", now.Name, now.State, now.Reason, tidemill.ErrConflict)
+		case now.Zeros.Ready && pipe.Zeros.Created:
+			return true, now.Zeros.Disorder
+		}
+		return now.Zeros.Ready, nil
+	})
+}
+
+// zeroRowsPipe returns the pipe that fills a job's topic with rows of 0, or nil if there is none.
+func (svc *Service) zeroRowsPipe(ctx context.Context, s *tidemill.Spec) (*wire.PipeStatus, error) {
+	if !zerofill.Wanted(s) || s.Stream.Kafka != nil {
+		return nil, nil
+	}
+	pipes, err := svc.listPipes(ctx)
+	at := slices.IndexFunc(pipes, func(p wire.PipeStatus) bool { return p.Zeros != nil && p.Into == s.Stream.Topic })
+	if at < 0 {
+		return nil, err
+	}
+	return &pipes[at], nil
+}
+
+// streamBeforeZeroRows returns a job's stream as its file states it: with the pipe's source in place of the pipe's topic.
+func (svc *Service) streamBeforeZeroRows(ctx context.Context, s *tidemill.Spec) (tidemill.StreamSpec, error) {
+	stream := s.Stream
+	pipe, err := svc.zeroRowsPipe(ctx, s)
+	if pipe != nil {
+		stream.Topic, stream.Kafka, stream.Offsets, stream.From = pipe.Topic, pipe.Step.Kafka, nil, "earliest"
+	}
+	return stream, err
+}
+
+// checkTopicHasZeroRows refuses a model with series.missing on a topic that no pipe fills with rows of 0.
+func (svc *Service) checkTopicHasZeroRows(ctx context.Context, s *tidemill.Spec, remedy string) error {
+	pipe, err := svc.zeroRowsPipe(ctx, s)
+	if err != nil || pipe != nil || !zerofill.Wanted(s) {
+		return err
+	}
+	return tidemill.Invalid("the model has series.missing: zero, and no pipe adds the rows of 0 to topic %s", remedy, s.Stream.Topic)
+}
+
+// checkZeroRows refuses a job that has series.missing without its pipe, as it may inherit from a snapshot. It notes which inputs
+// the rows of 0 repeat.
+func (j *pendingJob) checkZeroRows(ctx context.Context) error {
+	s := j.doc.Spec
+	if !zerofill.Wanted(s) {
+		return nil
+	}
+	if !j.offline {
+		err := j.svc.checkTopicHasZeroRows(ctx, s, "state series.missing in the job, and leave out any label join")
+		if err != nil {
+			return j.doc.ErrorAt("series", err)
+		}
+	}
+	var repeated []string
+	for _, f := range s.Features {
+		if j.info.Schema.HasField(f.Column) && f.Column != s.Time.Column && !slices.Contains(s.Series.By, f.Column) && !slices.Contains(repeated, f.Column) {
+			repeated = append(repeated, f.Column)
+		}
+	}
+	if len(repeated) == 0 {
+		return nil
+	}
+	note := fmt.Sprintf("a row of 0 repeats %s from its series' last row. Leave out a column for which that is wrong, such as a weekday or a day's promotion", autospec.JoinWithAnd(repeated))
+	switch {
+	case s.Choice == nil:
+		j.addUserNote(note)
+	case !slices.Contains(s.Choice.Notes, note):
+		s.Choice.Notes = append(s.Choice.Notes, note)
+	}
+	return nil
+}
