@@ -61,5 +61,5 @@ func addJobDefinitionFlags(f *pflag.FlagSet, j *jobfile.JobFromFlags) {
 	f.StringVar(&j.Task, "task", "", "type of task: binary, regression or multiclass (default: inferred from the label's values)")
 	f.StringSliceVar(&j.Ignore, "ignore", nil, "columns to leave out, such as one that leaks the label")
 	f.Var(&j.Delay, "delay", "how late labels arrive (label.delay): 0, a duration such as 7d, a number of rows such as '50 rows', or forever")
-	f.StringVar(&j.Missing, "missing", "", "with --delay: zero if a step without a row has the label 0, as in a table of sales (series.missing)")
+	f.BoolVar(&j.FillZeros, "fill-zeros", false, "with --delay: a step without a row has the label 0, as in a table of sales (series.missing)")
 }

@@ -146,8 +146,8 @@ def test_missing_steps_are_zero(client: tidemill.Client) -> None:
     days = pd.date_range("2024-01-01", periods=121)
     frame = pd.DataFrame([{"day": d, "item": item, "sold": 1 + i % 3} for i, d in enumerate(days[::4]) for item in "abc"])
     frame = pd.concat([frame, pd.DataFrame({"day": days, "item": "d", "sold": 2})]).sort_values("day", kind="stable")
-    model = client.learn(frame.reset_index(drop=True), label="sold", delay="7d", missing="zero")
+    model = client.learn(frame.reset_index(drop=True), label="sold", delay="7d", fill_zeros=True)
     assert "missing: zero" in model.spec
     assert model.rows == 4 * len(days)
-    with pytest.raises(InvalidError, match="--missing zero"):
-        client.learn(frame, label="sold", delay="7d", missing="none")
+    with pytest.raises(InvalidError, match="--delay 7d"):
+        client.learn(frame, label="sold", fill_zeros=True)

@@ -20,8 +20,8 @@ type JobFromFlags struct {
 	Ignore []string
 	From   string // value of stream.from; empty for the default
 	Delay  LabelDelayFlag
-	// Missing is the value of series.missing.
-	Missing string
+	// FillZeros stands for series.missing: zero.
+	FillZeros bool
 
 	// Anomalies takes the place of Label. By and Alerts are the values of the keys below anomalies.
 	Anomalies bool
@@ -47,16 +47,14 @@ func (*LabelDelayFlag) Type() string { return "delay" }
 
 // AnyFlagSet reports whether any field that has a flag is set.
 func (j *JobFromFlags) AnyFlagSet() bool {
-	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || !j.NeedsLabel() || len(j.By) > 0 || j.Alerts != "" || j.Missing != ""
+	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || !j.NeedsLabel() || len(j.By) > 0 || j.Alerts != "" || j.FillZeros
 }
 
 // Check returns an error if the job has both a label and anomalies, or a setting that goes with the one that it lacks.
 func (j *JobFromFlags) Check() (err error) {
 	switch {
-	case j.Missing != "" && j.Missing != tidemill.MissingIsZero:
-		return tidemill.Invalid("unknown value %q of --missing", "write --missing zero, or leave it out", j.Missing)
-	case j.Missing != "" && j.Delay.Time <= 0:
-		return tidemill.Invalid("--missing describes the series of a forecast", "state how far ahead to forecast, such as --delay 7d")
+	case j.FillZeros && j.Delay.Time <= 0:
+		return tidemill.Invalid("--fill-zeros describes the series of a forecast", "state how far ahead to forecast, such as --delay 7d")
 	case j.NeedsLabel() && (len(j.By) > 0 || j.Alerts != ""):
 		return tidemill.Invalid("--by and --alerts need --anomalies", "leave them out, or write --anomalies in place of --label")
 	case j.NeedsLabel():
@@ -90,7 +88,10 @@ func (j *JobFromFlags) YAML() []byte {
 func (j *JobFromFlags) Spec() *tidemill.Spec {
 	s := &tidemill.Spec{
 		Model: j.Model, Stream: tidemill.StreamSpec{Topic: j.Topic, From: j.From}, Ignore: j.Ignore,
-		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay}, Series: tidemill.SeriesSpec{Missing: j.Missing},
+		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay},
+	}
+	if j.FillZeros {
+		s.Series.Missing = tidemill.MissingIsZero
 	}
 	if j.Anomalies {
 		s.Anomalies = &tidemill.AnomalySpec{By: j.By, Alerts: j.AlertBudget()}

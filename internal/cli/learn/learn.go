@@ -67,7 +67,7 @@ type learnRun struct {
 // Run trains a model on a table, and calls report once the gate has decided on the last version. If Run had to start a node, it then
 // keeps serving until ctx ends, unless o.Exit is set.
 func Run(ctx context.Context, o Options, report func(*Result) error) error {
-	if o.Job.Missing != "" {
+	if o.Job.FillZeros {
 		o.Job.Task = cmp.Or(o.Job.Task, tidemill.Regression)
 	}
 	o.Table.Label, o.Table.Task = o.Job.Label, o.Job.Task

@@ -75,7 +75,7 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 			break
 		}
 		learned, stored := was.Cut.Rows(), have
-		if l.Job.Missing != "" { // the job's position counts the rows of 0 too
+		if l.Job.FillZeros { // the job's position counts the rows of 0 too
 			if stored, err = countRows(ctx, stream, was.Topic); err != nil {
 				return st, 0, err
 			}
@@ -91,7 +91,7 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 		case was.State == tidemill.JobFinished && have == l.table.Rows() && learned == stored:
 			l.notes = append(l.notes, "nothing is new: the model was already trained on these rows")
 			return was, was.Examples, nil
-		case was.State == tidemill.JobFinished && was.Snapshot > 0 && l.Job.Missing != "":
+		case was.State == tidemill.JobFinished && was.Snapshot > 0 && l.Job.FillZeros:
 			job.From.Name, before = fmt.Sprintf("%s/%d", name, was.Snapshot), was.Examples
 			l.notes = append(l.notes, fmt.Sprintf("training continues after %s rows, which include the rows of 0", display.Count(learned)))
 		case was.State == tidemill.JobFinished && was.Snapshot > 0 && learned <= have:
@@ -135,8 +135,8 @@ func (l *learnRun) changedSetting(s *tidemill.Spec) string {
 	switch {
 	case s.Label.Delay != l.Job.Delay.Delay && (l.Job.Delay.Given || edition.LabelDelay.In(s.Rules)):
 		return "the label delay"
-	case s.Series.Missing != l.Job.Missing:
-		return "--missing"
+	case s.Series.Missing != l.Job.Spec().Series.Missing:
+		return "--fill-zeros"
 	}
 	return ""
 }

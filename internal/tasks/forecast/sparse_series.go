@@ -84,7 +84,7 @@ func (x *seriesSample) suggestZeroRows(found tidemill.SeriesSpec) string {
 		seriesFrequencyName(step), describeSeriesKey(key.by), 100*gaps, zeroRowsAdvice)
 }
 
-const zeroRowsAdvice = "If a missing row means 0, write series.missing: zero, or learn --missing zero"
+const zeroRowsAdvice = "If a missing row means 0, write series.missing: zero, or learn --fill-zeros"
 
 // sparseStep returns the step of the sample's times, or the zero Span. If few steps have a row, the commonest gap may be a
 // multiple of the step, so it then tries the usual steps, longest first.

@@ -37,7 +37,7 @@ func TestSparseSeries(t *testing.T) {
 	} {
 		x := &seriesSample{s: &tidemill.Spec{Rules: tidemill.RulesNow}, table: *c.table}
 		found, _, _ := x.DetectSeries()
-		if note := x.suggestZeroRows(found); strings.Contains(note, "--missing zero") != c.suggested {
+		if note := x.suggestZeroRows(found); strings.Contains(note, "--fill-zeros") != c.suggested {
 			t.Errorf("%s: the note is %q", name, note)
 		}
 		x.hasZero = true

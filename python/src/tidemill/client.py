@@ -479,7 +479,7 @@ class Client:
         anomalies: bool = False,
         by: str | Sequence[str] = (),
         alerts: str | None = None,
-        missing: str | None = None,
+        fill_zeros: bool = False,
         timeout: float | None = None,
     ) -> Learned:
         """Trains a model that predicts the column `label` of a table, and serves it. The result holds the model's loss next
@@ -493,7 +493,7 @@ class Client:
         that has no times and is sorted by its label is shuffled, using `seed`.
 
         `delay` is how late labels will arrive: a timedelta, or text such as "7d", "50 rows" or "0". The default, "forever",
-        trains a model that answers without learning further labels. With a duration, `missing="zero"` says that a step
+        trains a model that answers without learning further labels. With a duration, `fill_zeros=True` says that a step
         without a row has the label 0, as in a table of sales.
 
         With `anomalies=True` in place of a label, the model scores how unusual each row is, and the result's `scores` has a
@@ -501,7 +501,7 @@ class Client:
         compared. `alerts` is the budget of alerts; the default is "1 in 1000".
         """
         unlabelled = anomaly_flags(label, anomalies, by, alerts)
-        return learn(self, data, label, model, task, ignore, seed, progress, delay=delay, unlabelled=unlabelled, missing=missing)
+        return learn(self, data, label, model, task, ignore, seed, progress, delay=delay, unlabelled=unlabelled, fill_zeros=fill_zeros)
 
     @limited
     def import_model(

@@ -255,7 +255,7 @@ def learn(
     *,
     delay: str | timedelta | None = None,
     unlabelled: Sequence[str] = (),
-    missing: str | None = None,
+    fill_zeros: bool = False,
 ) -> Learned:
     """Runs `tidemill learn` on a table or file, using the client's node. `unlabelled` is the result of `anomaly_flags`."""
     if task not in TASKS:
@@ -263,7 +263,7 @@ def learn(
     if isinstance(ignore, str):
         ignore = [ignore]
     late = delay_text(delay)
-    flags = [] if missing is None else [f"--missing={missing}"]
+    flags = ["--fill-zeros"] if fill_zeros else []
     if isinstance(data, (str, Path)):
         args = [str(data), *flags]
         return run(client, args, label, pa.string(), model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled)

@@ -75,7 +75,7 @@ def learn(
     anomalies: bool = False,
     by: str | Sequence[str] = (),
     alerts: str | None = None,
-    missing: str | None = None,
+    fill_zeros: bool = False,
     timeout: float | None = None,
 ) -> Learned:
     """Like `Client.learn`, on a node that starts and ends with this process. To keep the model, save or pickle it, or use a
@@ -92,7 +92,7 @@ def learn(
         anomalies=anomalies,
         by=by,
         alerts=alerts,
-        missing=missing,
+        fill_zeros=fill_zeros,
     )
 
 
