@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
@@ -30,7 +31,7 @@ func (svc *Service) submitWithZeroRows(ctx context.Context, doc *spec.Document, 
 	}
 	doc.Change(func(s *tidemill.Spec) { s.Stream = stream })
 	defer svc.lateSubmits.lock(zerofill.TopicName(stream.Topic, 1))()
-	job, err := svc.findSparseSeries(ctx, doc.Clone())
+	job, notes, err := svc.findSparseSeries(ctx, doc.Clone())
 	if err != nil {
 		return SubmitStatus{}, err
 	}
@@ -43,7 +44,10 @@ func (svc *Service) submitWithZeroRows(ctx context.Context, doc *spec.Document, 
 	if err == nil {
 		doc.Change(func(s *tidemill.Spec) {
 			s.Stream.Topic, s.Stream.Kafka = pipe.Into, nil
-			s.Series.By, s.Series.Step, s.Time.Column = job.Series.By, job.Series.Step, job.Time.Column
+			s.Series = job.Series
+			if _, periods := series.PeriodColumnOf(job); periods == nil { // a computed time is inferred again, with its column
+				s.Time.Column = job.Time.Column
+			}
 		})
 		st, err = submit()
 	}
@@ -55,6 +59,7 @@ func (svc *Service) submitWithZeroRows(ctx context.Context, doc *spec.Document, 
 	if err != nil {
 		return st, err
 	}
+	st.Notes = append(slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(st.Notes, note) }), st.Notes...)
 	st.Notes = append(st.Notes, fmt.Sprintf("pipe %s copies topic %s and adds the rows of 0. The model reads the copy; keep appending to %[2]s", pipe.Name, pipe.Topic))
 	return st, nil
 }
@@ -70,11 +75,11 @@ func checkReadsWholeTopic(doc *spec.Document) error {
 }
 
 // findSparseSeries returns the job with its series and its time column, which it infers from the topic without rows of 0.
-func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (*tidemill.Spec, error) {
+func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (_ *tidemill.Spec, notes []string, err error) {
 	j := &pendingJob{svc: svc, doc: doc, writtenLabel: doc.Spec.Label}
 	defer j.close()
-	err := runUntilFirstError(ctx, j.lowerEditionForCluster, j.inferKafkaColumns, j.openTopic, j.loadScoreModelFiles, j.chooseFeatures, j.checkEditionSupported, j.compileSpec)
-	return doc.Spec, err
+	err = runUntilFirstError(ctx, j.lowerEditionForCluster, j.inferKafkaColumns, j.openTopic, j.loadScoreModelFiles, j.chooseFeatures, j.checkEditionSupported, j.compileSpec)
+	return doc.Spec, j.out.Notes, err
 }
 
 // waitForZeroRows waits until a pipe has read its source to the end. It refuses a source that is not in time order.

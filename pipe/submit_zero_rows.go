@@ -91,7 +91,7 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 	rec := &Record{
 		Format: Format, Name: name, Lineage: rand.Text(), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning, Cut: begin,
 		SQL:   fmt.Sprintf("-- series.missing of job %s: the rows of topic %s, and a row of 0 for each step in which a series has none", job.Model, info.Name),
-		Reads: Reads{Stream: tidemill.StreamSpec{Topic: job.Stream.Topic, Kafka: job.Stream.Kafka, Offsets: begin}, Time: job.Time, Schema: schema, Identity: info.Identity, Rules: job.Rules},
+		Reads: Reads{Stream: tidemill.StreamSpec{Topic: job.Stream.Topic, Kafka: job.Stream.Kafka, Offsets: begin}, Schema: schema, Identity: info.Identity, Rules: job.Rules},
 		Fills: Fills{Topic: name, Schema: schema, Partitions: 1},
 		Zeros: &zeroRows{Definition: zerofill.DefinitionOf(job), CloseAll: o.UntilEnd, Round: zeroRound{Held: begin, From: begin, To: begin, Progress: zerofill.Start()}},
 	}

@@ -59,6 +59,7 @@ type zeroRunner struct {
 	*pipeRunner
 	from, into source.Topic
 	schema     *arrow.Schema // the target's
+	def        *zerofill.Definition
 	filler     *zerofill.Filler
 	round      zeroRound
 	appended   int64      // number of rows in the target
@@ -74,7 +75,7 @@ type heldMark struct {
 
 // writeZeroRows runs a pipe for series.missing until ctx ends or an error occurs. noted is the pipe's current record.
 func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, into source.Topic) (err error) {
-	z := &zeroRunner{pipeRunner: r, from: from, into: into, round: noted.Round}
+	z := &zeroRunner{pipeRunner: r, from: from, into: into, def: &noted.Definition, round: noted.Round}
 	z.filler, err = zerofill.New(noted.Definition, func(batch arrow.RecordBatch) error { return z.append(ctx, batch) })
 	if err != nil {
 		return err
@@ -91,7 +92,7 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, i
 			return err
 		}
 	}
-	for {
+	for ctx.Err() == nil {
 		arrived := z.awaitRows(ctx)
 		if arrived {
 			retry.Sleep(ctx, settleTime)
@@ -108,6 +109,7 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, i
 			return err
 		}
 	}
+	return ctx.Err()
 }
 
 // restore gives the Filler the state that it had at the start of the recorded round.
@@ -261,6 +263,7 @@ func (z *zeroRunner) scanSource(ctx context.Context, from, to tidemill.Cut, visi
 	from = from.Max(info.First[:min(len(to), len(info.First))]) // the source may have dropped rows while the pipe was cancelled
 	to = to.Max(from)
 	s := z.rec.Reads.equivalentJobSpec()
+	s.Time, s.Columns = z.def.Time, z.def.Columns
 	s.Stream.Offsets, s.Train.Backlog, s.Train.OrderBy = from, to, s.Time.Column
 	return merged.Scan(ctx, z.from, info, s, from, to, func(b tidemill.Batch, _ order.Span) (bool, error) {
 		defer b.Rows.Release()

@@ -56,7 +56,7 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 		if !sameTopic || !l.hasSameIgnoredColumns(was.Choice) || changed != "" {
 			if !tidemill.JobOver(was.State) || !l.named && sameTopic {
 				// Try the next name. The existing job is still training on another topic, or has the same rows with
-				// other columns or another delay.
+				// other columns, another delay or another zone.
 				continue
 			}
 			if changed != "" {
@@ -135,6 +135,8 @@ func (l *learnRun) changedSetting(s *tidemill.Spec) string {
 	switch {
 	case s.Label.Delay != l.Job.Delay.Delay && (l.Job.Delay.Given || edition.LabelDelay.In(s.Rules)):
 		return "the label delay"
+	case s.Time.Zone != l.Job.Zone:
+		return "the time zone"
 	case s.Series.Missing != l.Job.Spec().Series.Missing:
 		return "--fill-zeros"
 	}

@@ -1,21 +1,26 @@
 package zerofill
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/series"
 )
 
 // Definition holds the settings of a job that determine its rows of 0.
 type Definition struct {
-	By    []string          `json:"by,omitempty"`
-	Step  tidemill.Span     `json:"step"`
-	Label string            `json:"label"`
-	Time  tidemill.TimeSpec `json:"time"`
-	Where string            `json:"where,omitempty"` // a row that fails this condition belongs to no series
-	Rules int               `json:"rules"`
+	By     []string          `json:"by,omitempty"`
+	Step   tidemill.Span     `json:"step"`
+	Anchor string            `json:"anchor,omitempty"`
+	Label  string            `json:"label"`
+	Time   tidemill.TimeSpec `json:"time"`
+	Where  string            `json:"where,omitempty"` // a row that fails this condition belongs to no series
+	// Columns holds the time column if the job computes it from names of periods, such as 2024-01.
+	Columns []tidemill.MemorySpec `json:"columns,omitempty"`
+	Rules   int                   `json:"rules"`
 }
 
 // Wanted reports whether a job reads a step without a row as 0.
@@ -23,18 +28,30 @@ func Wanted(s *tidemill.Spec) bool { return s.Series.Missing == tidemill.Missing
 
 // DefinitionOf returns the definition of a job whose series are known.
 func DefinitionOf(s *tidemill.Spec) Definition {
-	return Definition{By: s.Series.By, Step: s.Series.Step, Label: s.Label.Column, Time: s.Time, Where: s.Where, Rules: s.Rules}
+	d := Definition{By: s.Series.By, Step: s.Series.Step, Anchor: s.Series.Anchor, Label: s.Label.Column, Time: s.Time, Where: s.Where, Rules: s.Rules}
+	for _, m := range s.Columns {
+		if m.Name == s.Time.Column {
+			d.Columns = []tidemill.MemorySpec{m}
+		}
+	}
+	return d
+}
+
+// storedTime returns the column of the topic that holds the times, and their format if they are names of periods.
+func (d *Definition) storedTime() (string, *series.PeriodFormat) {
+	column, format := series.PeriodColumnOf(d.spec())
+	return cmp.Or(column, d.Time.Column), format
 }
 
 // Equal reports whether two definitions give the same rows.
 func (d *Definition) Equal(o *Definition) bool {
 	sameKey := slices.Equal(slices.Sorted(slices.Values(d.By)), slices.Sorted(slices.Values(o.By)))
-	return sameKey && d.Step == o.Step && d.Label == o.Label && d.Time == o.Time && d.Where == o.Where && d.Rules == o.Rules
+	return sameKey && d.Step == o.Step && d.Anchor == o.Anchor && d.Label == o.Label && d.Time == o.Time && d.Where == o.Where && d.Rules == o.Rules
 }
 
 // spec returns a partial job that reads the same labels and times.
 func (d *Definition) spec() *tidemill.Spec {
-	return &tidemill.Spec{Label: tidemill.LabelSpec{Column: d.Label, Type: tidemill.Regression}, Time: d.Time, Where: d.Where, Rules: d.Rules}
+	return &tidemill.Spec{Label: tidemill.LabelSpec{Column: d.Label, Type: tidemill.Regression}, Time: d.Time, Columns: d.Columns, Where: d.Where, Rules: d.Rules}
 }
 
 // TopicName returns the name of the topic that holds the rows of another topic with their rows of 0. Jobs with different

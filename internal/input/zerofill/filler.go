@@ -66,6 +66,7 @@ type Filler struct {
 
 	def     Definition
 	zone    *zone.Converter
+	grid    series.Grid
 	silence int64 // number of steps without a label other than 0 after which a series ends
 	slack   int64 // time.max_out_of_order in steps
 
@@ -107,6 +108,7 @@ func New(d Definition, write func(arrow.RecordBatch) error) (*Filler, error) {
 		Progress: Start(), def: d, zone: clock, held: map[int64][]row{}, series: map[uint64]*seriesState{},
 		silence: max(silentSteps, silentDays*series.DayMillis/step), slack: (d.Time.MaxOutOfOrder.Milliseconds() + step - 1) / step,
 	}
+	f.grid = series.GridOf(&tidemill.SeriesSpec{Step: d.Step, Anchor: d.Anchor})
 	f.in.filler = f
 	f.out.filler, f.out.write = f, write
 	return f, nil
@@ -299,7 +301,7 @@ func (f *Filler) record(r row) {
 func (f *Filler) fill(s *seriesState, through int64) {
 	for through = min(through, s.active+f.silence); s.last < through; {
 		s.last++
-		local := series.AddTimeSteps(f.def.Step, f.Anchor, s.last-series.StepNumberAt(f.def.Step, f.Anchor))
+		local := f.grid.Snap(series.AddTimeSteps(f.def.Step, f.Anchor, s.last-series.StepNumberAt(f.def.Step, f.Anchor)))
 		if f.stepAt(f.instant(local)) == s.last { // otherwise the clocks have skipped the step
 			f.out.addZero(s.template, local)
 		}
@@ -308,7 +310,7 @@ func (f *Filler) fill(s *seriesState, through int64) {
 
 // stepAt returns the step of a Unix time in milliseconds.
 func (f *Filler) stepAt(ms int64) int64 {
-	return series.StepNumberAt(f.def.Step, series.ToLocalMillis(f.zone, ms))
+	return series.StepNumberAt(f.def.Step, f.grid.NominalLocal(f.zone, ms))
 }
 
 // instant converts a local time to Unix milliseconds.

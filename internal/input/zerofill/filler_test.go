@@ -12,6 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/series"
 )
 
 var (
@@ -102,7 +103,12 @@ func TestZeros(t *testing.T) {
 			"2024-03-30T23:00:00Z,a,0,5 2024-03-31T22:00:00Z,a,0,5"},
 		"a skipped hour": {with(func(d *Definition) { d.Time.Zone, d.Step.Time = "Europe/Berlin", time.Hour }), arrow.FixedWidthTypes.Timestamp_us,
 			"2024-03-31T00:00:00Z,a,1,5 2024-03-31T02:00:00Z,a,1,5", "2024-03-31T01:00:00Z,a,0,5"},
-		"ends of months":             {with(func(d *Definition) { d.Step = tidemill.Span{Months: 1} }), text, "2024-01-31,a,1,5 2024-04-30,a,1,5", "2024-02-29,a,0,5 2024-03-31,a,0,5"},
+		"ends of months":    {with(func(d *Definition) { d.Step = tidemill.Span{Months: 1} }), text, "2024-01-31,a,1,5 2024-04-30,a,1,5", "2024-02-29,a,0,5 2024-03-31,a,0,5"},
+		"times that jitter": {with(func(d *Definition) { d.Anchor = "2024-01-01" }), text, "2023-12-31T23:59:58Z,a,1,5 2024-01-03T00:00:02Z,a,1,5", "2024-01-02,a,0,5"},
+		"names of months": {with(func(d *Definition) {
+			d.Step, d.Time.Column = tidemill.Span{Months: 1}, "at.start"
+			d.Columns = []tidemill.MemorySpec{series.PeriodFormatOf("2024-01").StartColumn("at", false)}
+		}), text, "2023-11,a,1,5 2024-02,a,1,5", "2023-12,a,0,5 2024-01,a,0,5"},
 		"a missing label is unknown": {daily, text, "2024-01-01,a,1,5 2024-01-02,a,,5 2024-01-04,a,1,5 2024-01-09,a,,5 2024-01-09,b,,5 ,a,1,5", "2024-01-03,a,0,5"},
 		"rows that the job excludes": {with(func(d *Definition) { d.Where = "price > 0" }), text, "2024-01-01,a,1,5 2024-01-02,a,9,0 2024-01-03,a,1,5", "2024-01-02,a,0,5"},
 		"a lone wrong time":          {daily, text, "2024-01-01,a,1,5 2024-05-02,b,1,5 2024-01-02,a,1,5 2024-01-03,a,1,5", ""},

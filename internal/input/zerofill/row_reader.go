@@ -18,24 +18,27 @@ const farMillis = 1 << 50
 
 // rowReader reads the keys, times and labels of a Filler's input.
 type rowReader struct {
-	filler *Filler
-	schema *arrow.Schema // the schema for which the following fields are compiled
-	clock  *feature.Clock
-	labels *feature.LabelReader
-	where  *expr.Maker
-	keys   feature.Reader
-	unit   time.Duration // unit of the time column if it holds numbers; otherwise 0
+	filler  *Filler
+	schema  *arrow.Schema // the schema for which the following fields are compiled
+	clock   *feature.Clock
+	labels  *feature.LabelReader
+	where   *expr.Maker
+	keys    feature.Reader
+	column  string               // the stored column that holds the times
+	periods *series.PeriodFormat // nil unless that column names periods
+	unit    time.Duration        // unit of the time column if it holds numbers; otherwise 0
 }
 
 func (x *rowReader) compile(schema *arrow.Schema) (err error) {
 	d := &x.filler.def
-	for _, name := range append([]string{d.Label, d.Time.Column}, d.By...) {
+	x.column, x.periods = d.storedTime()
+	for _, name := range append([]string{d.Label, x.column}, d.By...) {
 		if !schema.HasField(name) {
 			return tidemill.Invalid("series.missing needs the column %q, which the rows do not have", "add it", name)
 		}
 	}
 	s := d.spec()
-	where, err := expr.CompileSpec(s, schema)
+	where, err := expr.CompileSpec(&tidemill.Spec{Where: d.Where, Rules: d.Rules}, schema)
 	if err != nil {
 		return err
 	}
@@ -65,12 +68,12 @@ func (x *rowReader) read(batch arrow.RecordBatch, index int) ([]row, error) {
 	for i, ms := range times {
 		all[i] = row{ref: ref(index, i), step: noStep, label: labels[i]}
 		if ms != feature.NoTime && ms > -farMillis && ms < farMillis {
-			all[i].local = series.ToLocalMillis(f.zone, ms)
+			all[i].local = f.grid.NominalLocal(f.zone, ms)
 			all[i].step = series.StepNumberAt(f.def.Step, all[i].local)
 		}
 	}
 	if i := slices.IndexFunc(all, func(r row) bool { return r.step != noStep }); i >= 0 {
-		x.unit = unitOfNumber(batch.Column(schema.FieldIndices(f.def.Time.Column)[0]).ValueStr(i), times[i])
+		x.unit = unitOfNumber(batch.Column(schema.FieldIndices(x.column)[0]).ValueStr(i), times[i])
 	}
 	ids := make([]uint64, len(all))
 	for _, name := range slices.Sorted(slices.Values(f.def.By)) {

@@ -76,7 +76,7 @@ func (w *rowWriter) convert(schema *arrow.Schema) error {
 		defer b.Release()
 		for c, field := range schema.Fields() {
 			at := batch.Schema().FieldIndices(field.Name)
-			if len(at) == 0 || field.Name == w.filler.def.Label || field.Name == w.filler.def.Time.Column {
+			if len(at) == 0 || field.Name == w.filler.def.Label || field.Name == w.filler.in.column {
 				b.Field(c).AppendNulls(int(batch.NumRows()))
 				continue
 			}
@@ -125,7 +125,7 @@ func (w *rowWriter) writeBuffered() error {
 		return w.write(batch)
 	}
 	f, schema := w.filler, batch.Schema()
-	label, time := schema.FieldIndices(f.def.Label)[0], schema.FieldIndices(f.def.Time.Column)[0]
+	label, time := schema.FieldIndices(f.def.Label)[0], schema.FieldIndices(f.in.column)[0]
 	labels, err := w.replaceInZeroRows(batch, label, func(int64) (arrow.RecordBatch, error) { return parseValue(schema.Field(label), "0") })
 	if err != nil {
 		return err

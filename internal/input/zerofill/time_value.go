@@ -16,6 +16,9 @@ import (
 // timeValue returns a local time as a value of the time column, in a batch of one row. Of the ways to write it, it chooses one
 // that the job reads back as that time, or else as a time in the same step.
 func (f *Filler) timeValue(field arrow.Field, local int64) (arrow.RecordBatch, error) {
+	if f.in.periods != nil {
+		return parseValue(field, f.in.periods.Name(time.UnixMilli(local).UTC()))
+	}
 	instant := f.instant(local)
 	s := f.def.spec()
 	clock := feature.NewEventTimeReader(s, arrow.NewSchema([]arrow.Field{field}, nil))

@@ -50,7 +50,7 @@ func (r *backtestRun) addZeroRows(ctx context.Context, entries []preparedContend
 		return f.CheckOrder(sparse.source.Name)
 	}}
 	clock := sparse.clock
-	clock.Time = def.Time
+	clock.Time, clock.Columns = def.Time, def.Columns
 	filled, err := readPastRows(ctx, src, clock, true, func(rows int64) { r.cfg.Progress(rows, 0) })
 	if err != nil {
 		return false, err

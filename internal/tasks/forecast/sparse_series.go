@@ -37,12 +37,12 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 		return found, "", nil
 	}
 	if !found.On() {
-		found.Step = x.sparseStep()
+		x.inferSparseStep(&found)
 	}
 	if !found.On() {
 		return found, "", tidemill.Invalid("series.missing needs a step, and the times in column %q show none", "state it in series.step, such as 1d", x.s.Time.Column)
 	}
-	key := x.findSparseKey(x.stepsOfRows(found.Step), found.By != nil)
+	key := x.findSparseKey(x.stepsOfRows(&found), found.By != nil)
 	if key == nil {
 		return found, "", tidemill.Invalid("series.missing needs one row per series and step of %s, and the topic has several",
 			"sum the rows of each series and step, or name all columns that identify a series in series.by", found.Step)
@@ -64,14 +64,13 @@ func (x *seriesSample) suggestZeroRows(found tidemill.SeriesSpec) string {
 	if x.hasZero || found.Missing != "" || !edition.ZeroSteps.In(x.s.Rules) || len(x.table.Times) == 0 {
 		return ""
 	}
-	step := found.Step
 	if !found.On() {
-		step = x.sparseStep()
+		x.inferSparseStep(&found)
 	}
-	if step == (tidemill.Span{}) {
+	if !found.On() {
 		return ""
 	}
-	steps := x.stepsOfRows(step)
+	step, steps := found.Step, x.stepsOfRows(&found)
 	key := x.findSparseKey(steps, x.s.Series.By != nil)
 	if key == nil || len(steps) < adviceRows*key.series {
 		return ""
@@ -86,6 +85,17 @@ func (x *seriesSample) suggestZeroRows(found tidemill.SeriesSpec) string {
 
 const zeroRowsAdvice = "If a missing row means 0, write series.missing: zero, or learn --fill-zeros"
 
+// inferSparseStep sets the step, the anchor and the periods of s, if the sample's times show a step.
+func (x *seriesSample) inferSparseStep(s *tidemill.SeriesSpec) {
+	s.Step = x.sparseStep()
+	if s.On() && s.Anchor == "" {
+		s.Anchor = x.table.anchorFor(s.Step)
+	}
+	if s.On() && s.Periods == nil {
+		s.Periods = periodsOfDays(s.Step)
+	}
+}
+
 // sparseStep returns the step of the sample's times, or the zero Span. If few steps have a row, the commonest gap may be a
 // multiple of the step, so it then tries the usual steps, longest first.
 func (x *seriesSample) sparseStep() tidemill.Span {
@@ -93,10 +103,10 @@ func (x *seriesSample) sparseStep() tidemill.Span {
 		return step
 	}
 	var local []time.Time
-	for _, ms := range slices.Compact(slices.Sorted(slices.Values(x.table.Times))) {
-		local = append(local, time.UnixMilli(series.ToLocalMillis(x.table.Clock, ms)).UTC())
+	for _, ms := range slices.Compact(x.table.localTimes()) {
+		local = append(local, time.UnixMilli(ms).UTC())
 	}
-	const leastTimes, day = 8, 24 * time.Hour
+	const leastTimes = 8
 	if len(local) < leastTimes {
 		return tidemill.Span{}
 	}
@@ -111,13 +121,16 @@ func (x *seriesSample) sparseStep() tidemill.Span {
 			return tidemill.Span{Time: step}
 		}
 	}
+	if loose := x.table.candidateSteps(); len(loose) > 0 {
+		return loose[len(loose)-1]
+	}
 	return tidemill.Span{}
 }
 
-func (x *seriesSample) stepsOfRows(step tidemill.Span) []int64 {
-	steps := make([]int64, len(x.table.Times))
+func (x *seriesSample) stepsOfRows(s *tidemill.SeriesSpec) []int64 {
+	grid, steps := series.GridOf(s), make([]int64, len(x.table.Times))
 	for i, ms := range x.table.Times {
-		steps[i] = series.StepNumberAt(step, series.ToLocalMillis(x.table.Clock, ms))
+		steps[i] = grid.StepAt(grid.NominalLocal(x.table.Clock, ms))
 	}
 	return steps
 }
@@ -139,7 +152,7 @@ func (x *seriesSample) findSparseKey(steps []int64, stated bool) (best *sparseKe
 		switch {
 		case stated:
 			key = with(key, c)
-		case n > 1 && 2*n <= len(steps) && len(columns) < sparseKeyColumns:
+		case n > 1 && 2*n <= len(steps) && c.rank(n) != notAKey && len(columns) < sparseKeyColumns:
 			columns = append(columns, c)
 		}
 	}
@@ -182,7 +195,7 @@ func hasFewRepeats(steps []int64, ids []uint64) bool {
 // shareOfGaps returns the share of steps without a row, between the first and the last row of each series. Times of the week
 // that have no row at all, such as weekends, do not count.
 func shareOfGaps(step tidemill.Span, steps []int64, ids []uint64) float64 {
-	week, whole := series.StepsPerPeriod(tidemill.Span{Time: 7 * 24 * time.Hour}, step)
+	week, whole := series.StepsPerPeriod(tidemill.Span{Time: 7 * day}, step)
 	if !whole {
 		week = 1
 	}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import json
 import os
@@ -254,6 +255,7 @@ def learn(
     progress: bool | None,
     *,
     delay: str | timedelta | None = None,
+    zone: str = "",
     unlabelled: Sequence[str] = (),
     fill_zeros: bool = False,
 ) -> Learned:
@@ -264,9 +266,9 @@ def learn(
         ignore = [ignore]
     late = delay_text(delay)
     flags = ["--fill-zeros"] if fill_zeros else []
+    start = functools.partial(run, delay=late, zone=zone, unlabelled=unlabelled)
     if isinstance(data, (str, Path)):
-        args = [str(data), *flags]
-        return run(client, args, label, pa.string(), model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled)
+        return start(client, [str(data), *flags], label, pa.string(), model, task, ignore, seed, progress)
     odd: dict[str, str] = {}
     table = to_table(data, odd=odd)
     if label in odd:
@@ -278,13 +280,13 @@ def learn(
     table = table.select(schema.filled(table.schema).names)
     if not unlabelled and label not in table.column_names:
         raise InvalidError(f"column {label!r} holds no values, so there is nothing to learn")
-    settings = " ".join([task, *unlabelled[1:], *flags]).strip()
+    settings = " ".join([task, *unlabelled[1:], zone, *flags]).strip()
     model = model or name_of(table, label or "anomalies", settings, ignore, seed, delay=late)
     with tempfile.TemporaryDirectory(prefix="tidemill-learn-") as folder:
         path = Path(folder) / "table.arrow"
         write_arrow(table, path)
         kind = pa.string() if unlabelled else table.schema.field(label).type
-        done = run(client, [str(path), *flags], label, kind, model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled)
+        done = start(client, [str(path), *flags], label, kind, model, task, ignore, seed, progress)
         done.columns.update(dict.fromkeys(odd, "left out"))
         done.notes.extend(f"left out: {why}" for why in odd.values())
         return done
@@ -336,6 +338,7 @@ def run(
     progress: bool | None,
     *,
     delay: str = "",
+    zone: str = "",
     unlabelled: Sequence[str] = (),
 ) -> Learned:
     """Runs `tidemill learn`. `args` has the files and further flags, and `kind` is the type of the caller's label column."""
@@ -347,6 +350,8 @@ def run(
         command += ["--task", task]
     if delay:
         command += [f"--delay={delay}"]
+    if zone:
+        command += [f"--zone={zone}"]
     for name in ignore:
         command += ["--ignore", listed(name)]
     scores = None

@@ -43,8 +43,8 @@ func TestMissingStepsAreZero(t *testing.T) {
 	s.Produce("sparse", 2, rareSales(0, days, false))
 	s.Produce("dense", 1, rareSales(0, days, true))
 	for _, text := range []string{
-		"CREATE MODEL sparse WITH (label.delay = '7d', series.missing = 'zero', gate.mode = 'off') AS SELECT day, item, sold AS label FROM sparse",
-		"model: dense\nstream: {topic: dense}\nlabel: {column: sold, type: regression, delay: 7d}\ngate: {mode: off}\n",
+		"CREATE MODEL sparse WITH (label.delay = '7d', time.column = 'day', series.missing = 'zero', gate.mode = 'off') AS SELECT item, sold AS label FROM sparse",
+		"CREATE MODEL dense WITH (label.delay = '7d', time.column = 'day', label.type = 'regression', gate.mode = 'off') AS SELECT item, sold AS label FROM dense",
 	} {
 		if _, err := s.SubmitText(text, nil); err != nil {
 			t.Fatal(err)
