@@ -32,8 +32,8 @@ serves until Ctrl-C and keeps its data.
 A table that is sorted by its label, or by a column that predicts the label, is first sorted by time
 or shuffled. Running the command again on the same table trains nothing twice. If the table has
 grown, only the new rows are trained. A table with different rows creates new versions of the model.
-Another --label, --task, --ignore, --delay or --zone starts a new job. Ctrl-C stops training; the same
-command continues.
+Another --label, --task, --ignore, --delay, --zone or --fill-zeros starts a new job. Ctrl-C stops
+training; the same command continues.
 
 The model is trained to answer rows that come long after the table, without any further labels
 (--delay forever). If it will keep learning from labels that arrive after a known time, give that time.

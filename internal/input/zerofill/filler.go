@@ -28,7 +28,7 @@ type Progress struct {
 	Closed   int64 `json:"closed"`   // the last step whose rows have been written
 	Newest   int64 `json:"newest"`   // the last step that two consecutive labelled rows have reached
 	Previous int64 `json:"previous"` // the step of the last labelled row
-	Anchor   int64 `json:"anchor"`   // local time of a row, which gives the rows of 0 their time of day and day of the month
+	Sample   int64 `json:"sample"`   // local time of a row, which gives the rows of 0 their time of day and day of the month
 	Rows     int64 `json:"rows"`     // number of rows that were added to a series
 	Late     int64 `json:"late"`     // number of those whose step had been closed
 	// Paused is the newest step at the last Pause. Before and After count its rows that came before and after that call.
@@ -236,7 +236,7 @@ func (f *Filler) closeStep(step int64) {
 	held := f.held[step]
 	delete(f.held, step)
 	if len(held) > 0 {
-		f.Anchor = held[0].local
+		f.Sample = held[0].local
 	}
 	slices.SortStableFunc(held, func(a, b row) int { return cmp.Compare(a.id, b.id) })
 	if f.added {
@@ -301,7 +301,7 @@ func (f *Filler) record(r row) {
 func (f *Filler) fill(s *seriesState, through int64) {
 	for through = min(through, s.active+f.silence); s.last < through; {
 		s.last++
-		local := f.grid.Snap(series.AddTimeSteps(f.def.Step, f.Anchor, s.last-series.StepNumberAt(f.def.Step, f.Anchor)))
+		local := f.grid.Snap(series.AddTimeSteps(f.def.Step, f.Sample, s.last-series.StepNumberAt(f.def.Step, f.Sample)))
 		if f.stepAt(f.instant(local)) == s.last { // otherwise the clocks have skipped the step
 			f.out.addZero(s.template, local)
 		}

@@ -64,7 +64,7 @@ func ZerosOfTable(d Definition, table []arrow.RecordBatch, history func(visit fu
 
 // continueHistory learns the series that precede a table with the given first row and schema. The steps between the two stay unknown.
 func (f *Filler) continueHistory(history func(visit func(arrow.RecordBatch) error) error, first row, schema *arrow.Schema) error {
-	f.Closed, f.Anchor = first.step-1, first.local
+	f.Closed, f.Sample = first.step-1, first.local
 	if err := history(f.RestoreSeries); err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ type sparseKey struct {
 // detectSparseSeries implements DetectSeries for a job with series.missing.
 func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note string, err error) {
 	found = x.s.Series
-	if len(x.table.Times) == 0 || len(x.table.Columns) < len(found.By) { // the check of the spec reports what is missing
+	if len(x.table.Times) == 0 {
 		return found, "", nil
 	}
 	if !found.On() {
@@ -41,6 +41,9 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 	}
 	if !found.On() {
 		return found, "", tidemill.Invalid("series.missing needs a step, and the times in column %q show none", "state it in series.step, such as 1d", x.s.Time.Column)
+	}
+	if len(x.table.Columns) < len(found.By) { // the check of the spec names the unknown column
+		return found, "", nil
 	}
 	key := x.findSparseKey(x.stepsOfRows(&found), found.By != nil)
 	if key == nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 const rareItems = 20
@@ -46,7 +47,7 @@ func TestMissingStepsAreZero(t *testing.T) {
 		"CREATE MODEL sparse WITH (label.delay = '7d', time.column = 'day', series.missing = 'zero', gate.mode = 'off') AS SELECT item, sold AS label FROM sparse",
 		"CREATE MODEL dense WITH (label.delay = '7d', time.column = 'day', label.type = 'regression', gate.mode = 'off') AS SELECT item, sold AS label FROM dense",
 	} {
-		if _, err := s.SubmitText(text, nil); err != nil {
+		if _, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte(text), File: "job.sql"}); err != nil {
 			t.Fatal(err)
 		}
 	}
