@@ -43,10 +43,10 @@ func (d *Definition) storedTime() (string, *series.PeriodFormat) {
 	return cmp.Or(column, d.Time.Column), format
 }
 
-// Equal reports whether two definitions give the same rows.
+// Equal reports whether two definitions are written alike, whatever their editions.
 func (d *Definition) Equal(o *Definition) bool {
 	sameKey := slices.Equal(slices.Sorted(slices.Values(d.By)), slices.Sorted(slices.Values(o.By)))
-	return sameKey && d.Step == o.Step && d.Anchor == o.Anchor && d.Label == o.Label && d.Time == o.Time && d.Where == o.Where && d.Rules == o.Rules
+	return sameKey && d.Step == o.Step && d.Anchor == o.Anchor && d.Label == o.Label && d.Time == o.Time && d.Where == o.Where
 }
 
 // spec returns a partial job that reads the same labels and times.

@@ -63,19 +63,23 @@ func TestMissingStepsAreZero(t *testing.T) {
 	forecasts := func(model string) []float64 {
 		s.Until("all rows of "+model, func() bool { return s.Status(model).Examples == (days+2)*rareItems })
 		s.Command(model, "finish", nil)
-		s.Finish(model)
+		path := fmt.Sprintf("/v1/models/%s/versions/%d:predict", model, s.Finish(model).Champion)
 		var answer struct{ Predictions []float64 }
 		s.Until("a forecast of "+model, func() bool {
-			status, text := post(t, s, "/v1/models/"+model+":predict", `{"instances": [`+strings.Join(asked, ",")+`]}`)
+			status, text := post(t, s, path, `{"instances": [`+strings.Join(asked, ",")+`]}`)
 			return status == http.StatusOK && json.Unmarshal(text, &answer) == nil && slices.Min(answer.Predictions) < slices.Max(answer.Predictions)
 		})
 		return answer.Predictions
 	}
 	dense, sparse := forecasts("dense"), forecasts("sparse")
+	var bias, distance float64
 	for item, want := range dense {
-		if math.Abs(sparse[item]-want) > 0.15 { // the jobs differ in the order of a day's rows
-			t.Errorf("item %d gets %.2f, and %.2f with the rows of 0", item, sparse[item], want)
-		}
+		bias += (sparse[item] - want) / rareItems
+		distance += math.Abs(sparse[item]-want) / rareItems
+	}
+	// The jobs differ in the order of a day's rows. Without the rows of 0, the bias would be about 1.5.
+	if math.Abs(bias) > 0.04 || distance > 0.12 {
+		t.Errorf("the forecasts are %.2f, and %.2f with the rows of 0", sparse, dense)
 	}
 	text, err := s.Jobs().Spec(s.Ctx, "sparse")
 	if err != nil || !strings.Contains(text, "missing: zero") || strings.Contains(text, ".filled") {
