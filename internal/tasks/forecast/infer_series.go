@@ -77,8 +77,12 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 	if err != nil {
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
-	if note != "" {
+	advice := sample.suggestZeroRows(found)
+	if note != "" && (advice == "" || found.On()) {
 		notes = append(notes, note)
+	}
+	if advice != "" {
+		notes = append(notes, advice)
 	}
 	return found, append(notes, sample.furtherNotes(&found)...), nil
 }

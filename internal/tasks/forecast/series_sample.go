@@ -26,6 +26,8 @@ func shouldDetectSeries(s *tidemill.Spec) bool {
 type seriesSample struct {
 	s     *tidemill.Spec
 	table table
+	// hasZero is true if a label is 0.
+	hasZero bool
 	// instants is true if the times may have been written with an offset from UTC.
 	instants bool
 	// corrections is the number of repeated steps that DetectSeries took for corrections.
@@ -110,6 +112,7 @@ func (x *seriesSample) add(rows arrow.RecordBatch, labels []float64, times []int
 			x.table.Times = append(x.table.Times, ms)
 		}
 	}
+	x.hasZero = x.hasZero || slices.Contains(labels, 0)
 	var reader feature.Reader
 	ids := make([]uint64, len(times))
 	for k := range x.table.Columns {
@@ -170,6 +173,9 @@ func (x *seriesSample) IsGroupedBySeries(step tidemill.Span) bool {
 // DetectSeries returns the series in the sample, completing the settings that the job states. The result is not On if there are
 // none. The note, which may be empty, is for the user.
 func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, err error) {
+	if x.s.Series.Missing != "" {
+		return x.detectSparseSeries()
+	}
 	found = x.s.Series
 	stated := found.On() || found.By != nil || found.Periods != nil
 	if found.On() && len(x.table.Times) == 0 {
@@ -190,8 +196,8 @@ func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, e
 	case !stated && !ok:
 		return tidemill.SeriesSpec{}, x.noKeyNote(found.Step), nil
 	case !stated && !key.Regular:
-		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. If a missing row means 0, add those rows to get a forecast",
-			seriesFrequencyName(found.Step), describeSeriesKey(key.By)), nil
+		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. %s",
+			seriesFrequencyName(found.Step), describeSeriesKey(key.By), zeroRowsAdvice), nil
 	}
 	found.By = key.By
 	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.Series)), seriesFrequencyName(found.Step))

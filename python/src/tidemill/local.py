@@ -76,6 +76,7 @@ def learn(
     anomalies: bool = False,
     by: str | Sequence[str] = (),
     alerts: str | None = None,
+    fill_zeros: bool = False,
     timeout: float | None = None,
 ) -> Learned:
     """Like `Client.learn`, on a node that starts and ends with this process. To keep the model, save or pickle it, or use a
@@ -93,6 +94,7 @@ def learn(
         anomalies=anomalies,
         by=by,
         alerts=alerts,
+        fill_zeros=fill_zeros,
     )
 
 
