@@ -24,12 +24,9 @@ func WithSeriesFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 		all = append(all, tidemill.FeatureSpec{Name: name + " - base", Column: name, Subtract: s.Label.Offset})
 	}
 	all = append(all, tidemill.FeatureSpec{Name: s.Label.Column + ".base", Column: names[series.LongMean]})
-	for _, name := range names[layout.ForecastCount():] {
-		f := tidemill.FeatureSpec{Name: name, Column: name}
-		if name == layout.SummaryColumnName(series.Baseline) {
-			f.Subtract = s.Label.Offset
-		}
-		all = append(all, f)
+	for k, name := range names[layout.ForecastCount():] {
+		offsets := [series.SummaryLen]float64{series.Baseline: s.Label.Offset}
+		all = append(all, tidemill.FeatureSpec{Name: name, Column: name, Subtract: offsets[k]})
 	}
 	return all
 }

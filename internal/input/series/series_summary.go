@@ -41,8 +41,6 @@ const (
 	mostHistory = 2048
 	// meanSpans is the number of long spans in the history mean, and in the spread of a series whose labels vary.
 	meanSpans = 4
-	// naiveSeasons is the number of seasons that seasonal naive goes back if labels are missing.
-	naiveSeasons = 2
 	// leastTests is the number of earlier steps on which a rule must have been tested.
 	leastTests = 3
 	// priorTests is the number of steps on which a rule with few tests is taken to have missed by the spread.
@@ -89,7 +87,7 @@ func (l *SimpleForecasts) historySteps() int64 {
 	if l.StepMillis() == DayMillis {
 		steps = dailyHistory
 	}
-	needed := l.long + l.mostLead() + max(l.long, (naiveSeasons+1)*l.season)
+	needed := l.long + l.mostLead() + max(l.long, seasons*l.season)
 	return max(steps, min(needed, mostHistory))
 }
 
@@ -225,7 +223,7 @@ func (l *SimpleForecasts) ruleForecasts(h *labelHistory, step, lead int64, mean,
 		return out
 	}
 	back := seasonalLag(l.season, lead)
-	for k := int64(0); k < naiveSeasons && math.IsNaN(out[ruleLastSeason]); k++ {
+	for k := int64(0); k < seasons && math.IsNaN(out[ruleLastSeason]); k++ {
 		out[ruleLastSeason] = h.at(step - back - k*l.season)
 	}
 	out[ruleSeasonMoved] = h.at(step-back) + h.at(step-lead) - h.at(step-lead-back)
