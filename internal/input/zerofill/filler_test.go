@@ -101,6 +101,10 @@ func TestZeros(t *testing.T) {
 		"milliseconds": {daily, arrow.PrimitiveTypes.Int64, "1704067200000,a,1,5 1704240000000,a,1,5", "1704153600000,a,0,5"},
 		"local midnights": {berlin, arrow.FixedWidthTypes.Timestamp_us, "2024-03-29T23:00:00Z,a,1,5 2024-04-01T22:00:00Z,a,1,5",
 			"2024-03-30T23:00:00Z,a,0,5 2024-03-31T22:00:00Z,a,0,5"},
+		"times without a zone": {berlin, &arrow.TimestampType{Unit: arrow.Nanosecond}, "2024-03-30T00:00:00,a,1,5 2024-04-02T00:00:00,a,1,5",
+			"2024-03-31T00:00:00,a,0,5 2024-04-01T00:00:00,a,0,5"},
+		"times in a named zone": {berlin, &arrow.TimestampType{Unit: arrow.Second, TimeZone: "Europe/Berlin"}, "2024-01-01T00:00:00+01:00,a,1,5 2024-01-03T00:00:00+01:00,a,1,5",
+			"2024-01-02T00:00:00+01:00,a,0,5"},
 		"a skipped hour": {with(func(d *Definition) { d.Time.Zone, d.Step.Time = "Europe/Berlin", time.Hour }), arrow.FixedWidthTypes.Timestamp_us,
 			"2024-03-31T00:00:00Z,a,1,5 2024-03-31T02:00:00Z,a,1,5", "2024-03-31T01:00:00Z,a,0,5"},
 		"ends of months":    {with(func(d *Definition) { d.Step = tidemill.Span{Months: 1} }), text, "2024-01-31,a,1,5 2024-04-30,a,1,5", "2024-02-29,a,0,5 2024-03-31,a,0,5"},
@@ -126,7 +130,9 @@ func TestZeros(t *testing.T) {
 					must(t, f.Add(in.NewSlice(at, min(at+size, in.NumRows())), today))
 				}
 				must(t, f.End())
-				out.expect(t, c.in+" "+c.zeros)
+				var want output
+				must(t, want.write(table(t, c.times, c.in+" "+c.zeros)))
+				out.expect(t, strings.Join(want, " "))
 			}
 		})
 	}

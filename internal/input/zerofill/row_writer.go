@@ -69,29 +69,45 @@ func (w *rowWriter) keepOnly(refs []*rows.RowRef) error {
 	return nil
 }
 
-// convert gives the batches another schema. Columns that they lack are null, as are the label and the time, which rows of 0 replace.
+// convert gives the batches another schema.
 func (w *rowWriter) convert(schema *arrow.Schema) error {
 	for k, batch := range w.batches {
-		b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
-		defer b.Release()
-		for c, field := range schema.Fields() {
-			at := batch.Schema().FieldIndices(field.Name)
-			if len(at) == 0 || field.Name == w.filler.def.Label || field.Name == w.filler.in.column {
-				b.Field(c).AppendNulls(int(batch.NumRows()))
-				continue
+		var columns []arrow.Array
+		for _, field := range schema.Fields() {
+			column, err := w.convertColumn(batch, field)
+			if err != nil {
+				return err
 			}
-			from := batch.Column(at[0])
-			for i := range from.Len() {
-				if b.Field(c).AppendValueFromString(from.ValueStr(i)) != nil {
-					return tidemill.Invalid("column %q is %s in the table, and the job's topic has the value %s", "give the column the topic's type, "+rows.TypeName(from.DataType()),
-						field.Name, rows.TypeName(field.Type), from.ValueStr(i))
-				}
-			}
+			defer column.Release()
+			columns = append(columns, column)
 		}
-		w.batches[k] = b.NewRecordBatch()
+		w.batches[k] = array.NewRecordBatch(schema, columns, batch.NumRows())
 		batch.Release()
 	}
 	return nil
+}
+
+// convertColumn returns a batch's column with the type of field. A column that the batch lacks is null, as are the label and the time,
+// which rows of 0 replace.
+func (w *rowWriter) convertColumn(batch arrow.RecordBatch, field arrow.Field) (arrow.Array, error) {
+	at := batch.Schema().FieldIndices(field.Name)
+	if len(at) == 0 || field.Name == w.filler.def.Label || field.Name == w.filler.in.column {
+		return array.MakeArrayOfNull(memory.DefaultAllocator, field.Type, int(batch.NumRows())), nil
+	}
+	from := batch.Column(at[0])
+	if arrow.TypeEqual(from.DataType(), field.Type) {
+		from.Retain()
+		return from, nil
+	}
+	b := array.NewBuilder(memory.DefaultAllocator, field.Type)
+	defer b.Release()
+	for i := range from.Len() {
+		if b.AppendValueFromString(from.ValueStr(i)) != nil {
+			return nil, tidemill.Invalid("column %q is %s in the table, and the job's topic has the value %s", "give the column the topic's type, "+rows.TypeName(from.DataType()),
+				field.Name, rows.TypeName(field.Type), from.ValueStr(i))
+		}
+	}
+	return b.NewArray(), nil
 }
 
 func (w *rowWriter) addRow(r rows.RowRef) {

@@ -44,7 +44,8 @@ func timeTexts(t arrow.DataType, local, instant int64, unit time.Duration) []str
 	format := func(ms int64, layout string) string { return time.UnixMilli(ms).UTC().Format(layout) }
 	switch {
 	case t.ID() == arrow.TIMESTAMP:
-		return []string{format(instant, time.RFC3339Nano), format(local, time.RFC3339Nano)}
+		const layout = "2006-01-02T15:04:05.999" // a type without a zone refuses a text with one
+		return []string{format(instant, layout+"Z"), format(local, layout+"Z"), format(instant, layout), format(local, layout)}
 	case t.ID() == arrow.DATE32 || t.ID() == arrow.DATE64:
 		return []string{format(local, time.DateOnly), format(local+series.DayMillis, time.DateOnly)}
 	case feature.IsText(t):
