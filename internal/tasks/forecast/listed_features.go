@@ -13,12 +13,12 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// InferSeriesOfListedJob looks for series in a regression that lists its features, has a delay, and states no series, or only series.missing.
-// Every CREATE MODEL statement lists its features. A job that has windows over the label gets only a note.
+// InferSeriesOfListedJob looks for series in a regression that lists its features, has a delay, and does not state series.
+// Every CREATE MODEL statement lists its features. A job that has windows over the label gets only a note. A job that states
+// its series may get an anchor.
 func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	s := j.Doc.Spec
-	zeros := s.Series.Missing != ""
-	if !edition.LooseSteps.In(s.Rules) || !isDelayedRegression(s) || j.Doc.Says("series") && !zeros || s.Series.On() || s.Series.Off {
+	if !edition.LooseSteps.In(s.Rules) || !isDelayedRegression(s) || s.Series.Off || s.Series.Anchor != "" {
 		return nil
 	}
 	plain := j.Doc.Clone()
@@ -26,7 +26,10 @@ func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	if plain.Check(j.Info.Schema) != nil { // a later step of the submit reports the problem
 		return nil
 	}
-	adopts := zeros || !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
+	if s.Series.On() {
+		return inferAnchor(ctx, j)
+	}
+	adopts := s.Series.Missing != "" || !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
 	if j.Origin != nil {
 		if adopts && s.Architecture.Kind == tidemill.Auto && j.Origin.Label.Column == s.Label.Column {
 			j.Doc.Change(func(s *tidemill.Spec) { s.Series = j.Origin.Series })
@@ -48,9 +51,6 @@ func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 		if found.By != nil {
 			by = "by: " + formatNames(found.By) + ", "
 		}
-		if found.Anchor != "" {
-			by += "anchor: " + found.Anchor + ", "
-		}
 		notes = []string{"the rows are regular series, but the job reads earlier labels by its own windows. To forecast the series, add series: {" + by + "step: " + found.Step.String() + "}"}
 		found = tidemill.SeriesSpec{}
 	case found.Periods == nil:
@@ -60,6 +60,22 @@ func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	for _, note := range notes {
 		j.Note(note)
 	}
+	return nil
+}
+
+// inferAnchor completes the series that a job with listed features states.
+func inferAnchor(ctx context.Context, j *autospec.Job) error {
+	s := j.Doc.Spec
+	if j.Origin != nil && j.Origin.Series.Step == s.Series.Step {
+		j.Doc.Change(func(s *tidemill.Spec) { autospec.InheritAnchor(s, j.Origin) })
+		return nil
+	}
+	sample, err := readSeriesSample(ctx, j, s, seriesRows)
+	if err != nil {
+		return err
+	}
+	anchor := sample.table.anchorFor(s.Series.Step)
+	j.Doc.Change(func(s *tidemill.Spec) { s.Series.Anchor = anchor })
 	return nil
 }
 

@@ -36,9 +36,7 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 	if len(x.table.Times) == 0 {
 		return found, "", nil
 	}
-	if !found.On() {
-		x.inferSparseStep(&found)
-	}
+	x.inferSparseStep(&found)
 	if !found.On() {
 		return found, "", tidemill.Invalid("series.missing needs a step, and the times in column %q show none", "state it in series.step, such as 1d", x.s.Time.Column)
 	}
@@ -67,9 +65,7 @@ func (x *seriesSample) suggestZeroRows(found tidemill.SeriesSpec) string {
 	if x.hasZero || found.Missing != "" || !edition.ZeroSteps.In(x.s.Rules) || len(x.table.Times) == 0 {
 		return ""
 	}
-	if !found.On() {
-		x.inferSparseStep(&found)
-	}
+	x.inferSparseStep(&found)
 	if !found.On() {
 		return ""
 	}
@@ -88,9 +84,11 @@ func (x *seriesSample) suggestZeroRows(found tidemill.SeriesSpec) string {
 
 const zeroRowsAdvice = "If a missing row means 0, write series.missing: zero, or learn --fill-zeros"
 
-// inferSparseStep sets the step, the anchor and the periods of s, if the sample's times show a step.
+// inferSparseStep completes the step, the anchor and the periods of s, if the sample's times show a step.
 func (x *seriesSample) inferSparseStep(s *tidemill.SeriesSpec) {
-	s.Step = x.sparseStep()
+	if !s.On() {
+		s.Step = x.sparseStep()
+	}
 	if s.On() && s.Anchor == "" {
 		s.Anchor = x.table.anchorFor(s.Step)
 	}
@@ -115,11 +113,11 @@ func (x *seriesSample) sparseStep() tidemill.Span {
 	}
 	if !slices.ContainsFunc(local, func(t time.Time) bool { return t.Day() != local[0].Day() }) ||
 		!slices.ContainsFunc(local, func(t time.Time) bool { return !series.IsMonthEnd(t) }) {
-		if local[len(local)-1].Sub(local[0]) >= (leastTimes-1)*28*day {
+		if local[len(local)-1].Sub(local[0]) >= (leastTimes-1)*28*oneDay {
 			return tidemill.Span{Months: 1}
 		}
 	}
-	for _, step := range []time.Duration{7 * day, day, time.Hour, 30 * time.Minute, 15 * time.Minute} {
+	for _, step := range []time.Duration{7 * oneDay, oneDay, time.Hour, 30 * time.Minute, 15 * time.Minute} {
 		if !slices.ContainsFunc(local, func(t time.Time) bool { return t.Sub(local[0])%step != 0 }) {
 			return tidemill.Span{Time: step}
 		}
@@ -198,7 +196,7 @@ func hasFewRepeats(steps []int64, ids []uint64) bool {
 // shareOfGaps returns the share of steps without a row, between the first and the last row of each series. Times of the week
 // that have no row at all, such as weekends, do not count.
 func shareOfGaps(step tidemill.Span, steps []int64, ids []uint64) float64 {
-	week, whole := series.StepsPerPeriod(tidemill.Span{Time: 7 * day}, step)
+	week, whole := series.StepsPerPeriod(tidemill.Span{Time: 7 * oneDay}, step)
 	if !whole {
 		week = 1
 	}
