@@ -13,26 +13,23 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// InferSeriesOfListedJob looks for series in a regression that lists its features, has a delay, and states no series or only
-// series.missing. Every CREATE MODEL statement lists its features. A job that has windows over the label gets only a note.
-// A job that states its series may get an anchor.
+// InferSeriesOfListedJob looks for series in a regression that lists its features, has a delay, and does not state series.
+// Every CREATE MODEL statement lists its features. A job that has windows over the label gets only a note. A job that states
+// its series may get an anchor.
 func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	s := j.Doc.Spec
 	if !edition.LooseSteps.In(s.Rules) || !isDelayedRegression(s) || s.Series.Off || s.Series.Anchor != "" {
 		return nil
 	}
-	checked, zeros := j.Doc, s.Series.Missing != ""
-	if zeros && !s.Series.On() { // the check would ask for the step
-		checked = j.Doc.Clone()
-		checked.Change(func(s *tidemill.Spec) { s.Series = tidemill.SeriesSpec{} })
-	}
-	if checked.Check(j.Info.Schema) != nil { // a later step of the submit reports the problem
+	plain := j.Doc.Clone()
+	plain.Change(func(s *tidemill.Spec) { s.Series = tidemill.SeriesSpec{} })
+	if plain.Check(j.Info.Schema) != nil { // a later step of the submit reports the problem
 		return nil
 	}
 	if s.Series.On() {
 		return inferAnchor(ctx, j)
 	}
-	adopts := zeros || !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
+	adopts := s.Series.Missing != "" || !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
 	if j.Origin != nil {
 		if adopts && s.Architecture.Kind == tidemill.Auto && j.Origin.Label.Column == s.Label.Column {
 			j.Doc.Change(func(s *tidemill.Spec) { s.Series = j.Origin.Series })
