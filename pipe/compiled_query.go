@@ -501,7 +501,7 @@ func (h *transformer) predict(ctx context.Context, x *partitionModelState, few a
 
 	input = h.withAlreadySeenColumn(m, input, offsets)
 	defer input.Release()
-	out := &predictedRows{partitionModelState: x, n: int(few.NumRows()), bad: m.WindowPlan().WithUntimedForecasts(m.Features().Check(input, false), input)}
+	out := &predictedRows{partitionModelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
 	out.rows = feature.DropRows(input, out.bad)
 	if x.v.constant != nil {
 		out.answers, out.by, err = x.scorer.PredictBaseline(out.rows, x.v.constant)

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
@@ -21,8 +22,8 @@ type beyondLabelDelayError struct{ error }
 
 func (e beyondLabelDelayError) Unwrap() error { return e.error }
 
-// checkRowsWithinLabelDelay refuses stale rows of a model with series, unless the request asks for them, and rows without a
-// time. For another model, it counts stale rows.
+// checkRowsWithinLabelDelay refuses stale rows of a model with series, unless the request asks for them, and rows with an
+// invalid time. For another model, it counts stale rows.
 func (v *version) checkRowsWithinLabelDelay(c *Call, batch arrow.RecordBatch, now time.Time) error {
 	plan := v.model.WindowPlan()
 	if !plan.HasForecasts() {
@@ -32,14 +33,32 @@ func (v *version) checkRowsWithinLabelDelay(c *Call, batch arrow.RecordBatch, no
 		}
 		return nil
 	}
-	if untimed := plan.Check(batch); len(untimed) > 0 {
-		return tidemill.Invalid("row %d has no valid time in %s", "give the time of the step to forecast", untimed[0].Row, Quote(untimed[0].Column))
+	if err := checkTimesOfForecast(plan, batch); err != nil {
+		return err
 	}
 	if slices.Contains(c.Made, predict.StaleOutput) {
 		return nil
 	}
 	if err := plan.StaleRowError(batch, v.model.Version().Model, now.UnixMilli()); err != nil {
 		return beyondLabelDelayError{err}
+	}
+	return nil
+}
+
+// checkTimesOfForecast refuses a row whose time is given but cannot be read. It would be forecast for the present.
+func checkTimesOfForecast(plan *windowed.Plan, batch arrow.RecordBatch) error {
+	var given []arrow.Array
+	for _, f := range plan.TimeFields() {
+		at := batch.Schema().FieldIndices(f.Name)
+		if len(at) == 0 {
+			return nil
+		}
+		given = append(given, batch.Column(at[0]))
+	}
+	for _, bad := range plan.Check(batch) {
+		if slices.ContainsFunc(given, func(col arrow.Array) bool { return col.IsValid(bad.Row) }) {
+			return tidemill.Invalid("row %d has no valid time in %s", "write the time of the step as the topic does", bad.Row, Quote(bad.Column))
+		}
 	}
 	return nil
 }

@@ -175,12 +175,8 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 		for _, f := range plan.QueryInputColumns() {
 			add(f, roleSource)
 		}
-		timeRole := roleTime
-		if plan.HasForecasts() {
-			timeRole = roleSource
-		}
 		for _, f := range plan.TimeFields() {
-			add(f, timeRole)
+			add(f, roleTime)
 		}
 	}
 	if plan.HasForecasts() {

@@ -87,16 +87,13 @@ func checkOmittedInputs(c *taskCell) {
 			"one --row":         rowFlags(strings.Join(typedWhole, ","), strings.Join(typed, ",")),
 			"one JSON object":   rowFlags(asJSON(whole), asJSON(omitting)),
 		} {
-			if c.task.Has(task.Horizon) {
-				c.wantError(err, "a forecast needs the time, the key and the planned columns")
+			if c.task.Has(task.Horizon) && column != "ts" { // the time defaults to the present
+				c.wantError(err, "a forecast needs the key and the planned columns")
 			} else if err != nil {
 				c.Errorf("%s without %s: %v", entrance, column, err)
 			}
 		}
-		err := instances(whole, null)
-		if c.task.Has(task.Horizon) && column == "ts" {
-			c.wantError(err, "row 1 has no valid time")
-		} else if err != nil {
+		if err := instances(whole, null); err != nil {
 			c.Errorf("a null in %s: %v", column, err)
 		}
 		c.answered++

@@ -102,8 +102,7 @@ def test_planned_columns(client: tidemill.Client, command: Callable[..., str], t
     row = {"day": "2024-10-27", "store": 1}
     with pytest.raises(InvalidError, match="row 1 omits 'price'"):
         model.predict([{**row, "price": 3}, row])
-    with pytest.raises(InvalidError, match="no column 'day'"):
-        model.predict({"store": 1, "price": 3}, stale=True)
+    assert len(model.predict({"store": 1, "price": 3}, stale=True)) == 1  # the time defaults to the present
     assert len(model.predict([{**row, "price": 3}, {**row, "price": None}])) == 2
 
     # A pipe gives no forecast for a row without a time.

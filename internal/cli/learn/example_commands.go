@@ -5,7 +5,6 @@ import (
 	"encoding/csv"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,7 +21,7 @@ const maxExampleColumns = 40
 
 // exampleCommands returns shell commands that request a prediction for a row of the table. curlLine is empty if the row cannot be
 // sent over HTTP.
-func (l *learnRun) exampleCommands(ctx context.Context, model, timeColumn string) (predict, curlLine string, err error) {
+func (l *learnRun) exampleCommands(ctx context.Context, model string) (predict, curlLine string, err error) {
 	addr, err := l.Target.ServingAddress()
 	if err != nil {
 		return "", "", err
@@ -37,9 +36,9 @@ func (l *learnRun) exampleCommands(ctx context.Context, model, timeColumn string
 		return "", "", err
 	}
 	inputs, row := about.Wants, l.table.SampleValuePerColumn()
-	if k := slices.IndexFunc(inputs, func(in oipclient.Input) bool { return in.Name == timeColumn }); k >= 0 && about.HasHorizon() {
-		at := time.UnixMilli(about.Watermark).Add(l.Job.Delay.Time).UTC().Format(time.RFC3339) // a step of the future
-		inputs[k].Datatype, row[timeColumn] = "BYTES", strings.TrimSuffix(at, "T00:00:00Z")
+	if about.HasHorizon() && about.Time != "" { // without a time the request would be for the present, which may be beyond the horizon
+		at := time.UnixMilli(about.Watermark).Add(l.Job.Delay.Time).UTC().Format(time.RFC3339)
+		inputs, row[about.Time] = append(inputs, oipclient.Input{Name: about.Time, Datatype: "BYTES"}), strings.TrimSuffix(at, "T00:00:00Z")
 	}
 	var fields []string
 	type tensor struct {

@@ -138,7 +138,7 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 	r.Status, r.Version, r.RunNotes, r.JobFile = st, judged, l.notes, file
 	r.Verdict, r.LeakWarning, r.NodeStops = l.baselineVerdict(r), l.leakWarning(st.Choice), l.embedded && l.Exit
 	if l.Examples && judged != nil && judged.Serves {
-		r.Example.Predict, r.Example.Curl, r.Example.Err = l.exampleCommands(ctx, st.Model, doc.Spec.Time.Column)
+		r.Example.Predict, r.Example.Curl, r.Example.Err = l.exampleCommands(ctx, st.Model)
 	}
 
 	return &r, nil

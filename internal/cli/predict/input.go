@@ -140,7 +140,7 @@ func (q *modelSession) refuseOmittedInputs() error {
 		}
 		for _, name := range required {
 			if !slices.Contains(given, name) {
-				return tidemill.Invalid("--row %d omits %q", "a forecast needs the time, the key and the planned columns; write COLUMN= for an unknown planned value", i+1, name)
+				return tidemill.Invalid("--row %d omits %q", "a forecast needs the key and the planned columns; write COLUMN= for an unknown planned value", i+1, name)
 			}
 		}
 	}

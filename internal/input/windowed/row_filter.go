@@ -73,15 +73,6 @@ func (p *Plan) RowsSkippedByTraining(rows arrow.RecordBatch) []feature.BadRow {
 	return bad
 }
 
-// WithUntimedForecasts adds to bad the rows without a time, if the plan computes forecasts: such a row names no step. The
-// result is in ascending order. p may be nil.
-func (p *Plan) WithUntimedForecasts(bad []feature.BadRow, rows arrow.RecordBatch) []feature.BadRow {
-	if !p.HasForecasts() {
-		return bad
-	}
-	return sortAndDedupRows(append(bad, p.Check(rows)...))
-}
-
 // sortAndDedupRows sorts rows by their index, and keeps the first entry for each.
 func sortAndDedupRows(bad []feature.BadRow) []feature.BadRow {
 	slices.SortStableFunc(bad, func(a, b feature.BadRow) int { return a.Row - b.Row })

@@ -7,16 +7,12 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // RequestTimeColumn returns the column that a replica may fill with the time of the request, or nil. That column is the job's
 // time.column, or else the only time column that the model reads.
 func (m *Model) RequestTimeColumn() *feature.Column {
 	spec, columns := m.Spec(), m.Columns()
-	if task.Horizon.In(spec) {
-		return nil // a forecast is for the step that the request names
-	}
 	if len(columns) < 2 {
 		return nil // the model's only column cannot be optional, or a request could be empty
 	}
@@ -57,7 +53,7 @@ func isTimestampOrDate(t arrow.DataType) bool {
 	return false
 }
 
-// RequiredColumns returns the topic's columns that the model needs from requests, sorted. An optional event time is not among them.
+// RequiredColumns returns the topic's columns that the model needs from requests, sorted. The event time is not among them.
 func (m *Model) RequiredColumns() []string {
 	var names []string
 	now := m.RequestTimeColumn()

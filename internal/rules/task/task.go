@@ -202,7 +202,7 @@ func (t *Task) refuse(subject, lacks, advice string) error {
 
 // OmittedInputAdvice is the advice for a row that omits an input of a model with a Horizon. Such a row is refused, because a
 // forgotten price must not be answered like an unknown one.
-const OmittedInputAdvice = "a forecast needs the time, the key and the planned columns of each row; write null for an unknown planned value"
+const OmittedInputAdvice = "a forecast needs the key and the planned columns of each row; write null for an unknown planned value"
 
 // MinHalfLife is the smallest number of rows in which ValueCounts halve, however much event time passes.
 const MinHalfLife = 10_000

@@ -282,13 +282,14 @@ def refuse_omitted_inputs(rows: Rows | None, meta: inference_pb2.ModelMetadataRe
     """Refuses a list of rows for a forecast if some have an input and others omit it. It would be sent as a missing value."""
     if not isinstance(rows, (list, tuple)) or not any(i.name.endswith(BEYOND) for i in meta.optional_inputs):
         return
-    names = [i.name for i in meta.inputs]
+    optional = {i.name for i in meta.optional_inputs}  # the event time is listed as required and as optional
+    names = [i.name for i in meta.inputs if i.name not in optional]
     given = [[c for c in row if isinstance(c, str)] for row in rows if isinstance(row, Mapping)]
     for name in names:
         omitting = [i for i, columns in enumerate(given) if spelling(name, columns, names) is None]
         if 0 < len(omitting) < len(given):
             raise InvalidError(
-                f"row {omitting[0]} omits {name!r} (a forecast needs the time, the key and the planned columns of each row; "
+                f"row {omitting[0]} omits {name!r} (a forecast needs the key and the planned columns of each row; "
                 "write None for an unknown planned value)"
             )
 
