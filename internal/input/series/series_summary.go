@@ -148,12 +148,22 @@ func (l *SimpleForecasts) summarize(dst []float64, w *Scratch, at StepAndOrigin,
 	summary := dst[1:]
 	summary[IdleSteps] = float64(at.Origin - newest)
 	dst[0] = meanOf(h.span(at.Origin, meanSpans*l.long))
-	if at.Origin-newest >= l.long { // forecast the first step after the newest label that has the row's place in the season
+	resumes := at.Origin-newest >= l.long
+	if resumes { // forecast the first step after the newest label that has the row's place in the season
 		season := max(1, l.season)
 		at = StepAndOrigin{Step: newest + 1 + (at.Step-newest-1)%season, Origin: newest}
 	}
 	summary[Spread] = l.spread(h, at.Origin)
-	l.chooseBaseline(summary, h, at, h.at(newest))
+	rule := l.chooseBaseline(summary, h, at, h.at(newest))
+	if resumes && (rule == ruleLastSeason || rule == ruleSeasonMoved) { // no model corrects this row, so one label is too few
+		var same meanAccumulator
+		for step := at.Step - l.season; step > at.Origin-l.long; step -= l.season {
+			same.add(h.at(step))
+		}
+		if same.n > 0 {
+			summary[Baseline] = same.value()
+		}
+	}
 }
 
 // spread returns the standard deviation of the labels from the means of their long spans. It goes back further than usual
@@ -180,9 +190,9 @@ func (l *SimpleForecasts) spread(h *labelHistory, origin int64) float64 {
 	return math.Sqrt(squares / freedom)
 }
 
-// chooseBaseline tests the rules on the long span that ends at the origin, and writes the best to summary. newest is the
-// newest label.
-func (l *SimpleForecasts) chooseBaseline(summary []float64, h *labelHistory, at StepAndOrigin, newest float64) {
+// chooseBaseline tests the rules on the long span that ends at the origin, and writes the best to summary. It returns that
+// rule. newest is the newest label.
+func (l *SimpleForecasts) chooseBaseline(summary []float64, h *labelHistory, at StepAndOrigin, newest float64) (best int) {
 	lead, first := at.Step-at.Origin, at.Origin-l.long+1
 	var moving meanAccumulator // of the long span that ends one lead before the tested step
 	for _, y := range h.span(first-lead-1, l.long) {
@@ -209,10 +219,11 @@ func (l *SimpleForecasts) chooseBaseline(summary []float64, h *labelHistory, at 
 		prior := priorTests * leastTests / max(m.n, leastTests) // a few tests can all be lucky, but many need no help
 		square := (m.sum + prior*summary[Spread]*summary[Spread]) / (m.n + prior)
 		if square < least || rule == ruleLongMean {
-			least = square
+			best, least = rule, square
 			summary[Baseline], summary[BaselineError] = forecasts[rule], math.Sqrt(square)
 		}
 	}
+	return best
 }
 
 // ruleForecasts returns each rule's forecast of a step from the labels that are lead steps older, or NaN. mean and last are

@@ -120,7 +120,7 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample TopicRowSample
 		}
 		if share := leaks.labelShareExplainedByColumn(f, use.As == tidemill.AsTime || use.As == tidemill.AsDate); share >= leakShare {
 			use.Tells = share
-			c.note("column %q alone explains %.0f %% of the label, so it may leak the label. If its value is not known at prediction time, exclude it with ignore: [%s]", f.Name, 100*share, f.Name)
+			c.note("%s", leakNote(use))
 		}
 	}
 	if len(c.found) == 0 {

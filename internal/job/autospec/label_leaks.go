@@ -2,6 +2,7 @@ package autospec
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -305,4 +306,15 @@ func (l *leakCheck) correlation(x *column) float64 {
 		return 0
 	}
 	return xy * xy / xx / yy
+}
+
+// leakNote returns the note on a column that may leak the label.
+func leakNote(u *tidemill.ColumnUse) string {
+	return fmt.Sprintf("column %q alone explains %.0f %% of the label, so it may leak the label. If its value is not known at prediction time, exclude it with ignore: [%[1]s]", u.Name, 100*u.Tells)
+}
+
+// WithdrawLeakWarning removes the warning that a column of c may leak the label, if there is one.
+func WithdrawLeakWarning(c *tidemill.Choice, u *tidemill.ColumnUse) {
+	c.Notes = slices.DeleteFunc(c.Notes, func(note string) bool { return note == leakNote(u) })
+	u.Tells = 0
 }

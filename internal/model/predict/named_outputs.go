@@ -121,14 +121,14 @@ func UsualOutputs(s *tidemill.Spec) []arrow.Field {
 
 var seriesOutputs = []arrow.Field{{Name: SeriesOutput, Type: arrow.BinaryTypes.String, Nullable: true}}
 
-// seriesStates computes the output SeriesOutput.
-func seriesStates(s *tidemill.Spec, rows arrow.RecordBatch) arrow.Array {
+// SeriesStates computes the output SeriesOutput. The caller releases the result.
+func SeriesStates(s *tidemill.Spec, rows arrow.RecordBatch) *array.String {
 	b := array.NewStringBuilder(memory.DefaultAllocator)
 	defer b.Release()
 	layout := series.SimpleForecastsOf(s)
 	if !layout.HasSummary() { // a rival without series may have taken over
 		b.AppendNulls(int(rows.NumRows()))
-		return b.NewArray()
+		return b.NewStringArray()
 	}
 	idle := rows.Column(rows.Schema().FieldIndices(layout.SummaryColumnName(series.IdleSteps))[0]).(*array.Float64)
 	for i, steps := range idle.Float64Values() {
@@ -137,7 +137,7 @@ func seriesStates(s *tidemill.Spec, rows arrow.RecordBatch) arrow.Array {
 		}
 		b.Append(layout.State(steps))
 	}
-	return b.NewArray()
+	return b.NewStringArray()
 }
 
 // Quantiles returns the quantiles of the label around the Scorer's last predictions, [predictions × levels]. They
@@ -166,7 +166,7 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 		return step.(OutputStepper).Output(name, m.compiled.Plan, rows)
 	}
 	if name == SeriesOutput {
-		return seriesStates(m.Spec(), rows), nil
+		return SeriesStates(m.Spec(), rows), nil
 	}
 	if name == BaselineOutput {
 		return s.baselineOutput(rows)

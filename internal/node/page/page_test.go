@@ -218,7 +218,7 @@ func TestAlerts(t *testing.T) {
 		"young":     {jobs.Status{State: tidemill.JobRunning}, "", false},
 		"paused":    {jobs.Status{Job: "j", State: tidemill.JobPaused, Reason: "too many bad rows", Champion: 1}, "too many bad rows", false},
 		"failed":    {jobs.Status{State: tidemill.JobFailed, Reason: "no rows", Champion: 1}, "no rows", false},
-		"constant":  {jobs.Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, "The constant baseline serves", false},
+		"constant":  {jobs.Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, "The baseline serves", false},
 		"behind it": {jobs.Status{State: tidemill.JobRunning, Champion: 3, Live: &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}}, "The serving version 3 does worse", false},
 		"too late":  {jobs.Status{State: tidemill.JobFinished}, "no more will be made", false},
 		"judged":    {jobs.Status{State: tidemill.JobFinished, Judging: true}, "", false},

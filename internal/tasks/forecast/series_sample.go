@@ -237,6 +237,9 @@ func laterKeyColumns(later *seriesSample, found *tidemill.SeriesSpec) []string {
 func addSeriesKeyAndTimeInputs(s *tidemill.Spec) {
 	for i := range s.Choice.Columns {
 		u := &s.Choice.Columns[i]
+		if s.Series.On() && slices.Contains(s.Series.By, u.Name) { // the key of uneven series explains most of the label, and is no leak
+			autospec.WithdrawLeakWarning(s.Choice, u)
+		}
 		switch {
 		case u.As == tidemill.AsNumber && slices.Contains(s.Series.By, u.Name) && autospec.IsValidFeatureName(u.Name+"="):
 			u.As, u.Why = tidemill.AsBoth, "it identifies a series"

@@ -170,6 +170,9 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 	if e.Prior, e.Typical, err = s.BaselineLosses(b.Rows, baseline.Losses(labels, weights, len(labels))); err != nil {
 		return err
 	}
+	if !e.Live {
+		e.Weights = withoutNewSeries(s.Model(), b.Rows, e.Weights)
+	}
 	e.Loss, err = p.rows.Losses(s, b.Rows)
 	if err != nil {
 		return err

@@ -1,9 +1,13 @@
 package line
 
 import (
+	"slices"
+
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -41,6 +45,9 @@ func (p *Driver) addSeriesErrors(rows arrow.RecordBatch, labels []float32, e *ga
 		if e.Weights != nil {
 			r.Weight = float64(e.Weights[i])
 		}
+		if r.Weight == 0 {
+			continue
+		}
 		p.series.recent.Add(keys[i], func() string { return reader.Name(rows, i) }, r, max(1, e.Stride))
 	}
 	p.series.unreported += int64(len(e.Loss))
@@ -49,6 +56,25 @@ func (p *Driver) addSeriesErrors(rows arrow.RecordBatch, labels []float32, e *ga
 		p.reportSeriesErrors()
 	}
 	return nil
+}
+
+// withoutNewSeries returns the weights of rows, which may be nil, with 0 for the rows of new series. It is for the initial
+// backlog, in whose first rows all series are new. Their errors would hide those of a short job's other rows.
+func withoutNewSeries(m *predict.Model, rows arrow.RecordBatch, weights []float32) []float32 {
+	if !task.HasOwnBaseline(m.Spec()) {
+		return weights
+	}
+	states := predict.SeriesStates(m.Spec(), rows)
+	defer states.Release()
+	if weights == nil {
+		weights = slices.Repeat([]float32{1}, states.Len())
+	}
+	for i := range weights {
+		if states.Value(i) == series.New {
+			weights[i] = 0
+		}
+	}
+	return weights
 }
 
 // reportSeriesErrors passes the errors of the series to the gate, unless an earlier judge's result rests on many more rows.

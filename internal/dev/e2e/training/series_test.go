@@ -184,6 +184,9 @@ func TestBaselineOfSeriesServes(t *testing.T) {
 	if st := s.Status("sales"); st.Champion != 0 || st.Constant == nil || st.Progress.PriorLoss <= 0 {
 		t.Errorf("version %d serves, with %+v", st.Champion, st.Progress)
 	}
+	if st := s.Status("sales"); strings.Contains(fmt.Sprint(st.Choice.Notes), "leak") || st.Served.Series.ScaledError > 0.3 {
+		t.Errorf("the notes are %q, and the errors %+v", st.Choice.Notes, st.Served.Series)
+	}
 	for i, want := range []struct {
 		low, high float64 // bounds of the prediction
 		state     string
