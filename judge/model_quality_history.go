@@ -169,6 +169,7 @@ func nonRoutineChampionRecords(records []tidemill.Champion, first bool) []histor
 		if i > 0 {
 			was := &records[i-1]
 			next = !constant && len(was.Constant) == 0 && c.Version >= was.Version && c.Kind == registry.ChampionGate
+			next = next || constant && len(was.Constant) > 0 // the baseline of a forecast gets a record for each version
 		}
 		if next || gate.ContinuesRival(&c) {
 			continue

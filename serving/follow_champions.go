@@ -250,7 +250,9 @@ func (s *Server) serveConstantBaseline(ctx context.Context, m *servedModel, rec 
 		v.release()
 		return fmt.Errorf("champion record %d of model %s has a constant baseline of %d values for %d outputs: %w", rec.Seq, m.name, len(rec.Constant), v.model.Outputs(), tidemill.ErrCorrupt)
 	}
-	s.log.Warn("the baseline is serving instead of a version", "model", m.name, "version", rec.Version, "why", rec.Why)
+	if m.applied == nil || len(m.applied.Constant) == 0 { // the baseline of a forecast gets a record for each version
+		s.log.Warn("the baseline is serving instead of a version", "model", m.name, "version", rec.Version, "why", rec.Why)
+	}
 	s.installChampion(m, newConstantVersion(v, rec.Constant), start)
 	return nil
 }
