@@ -32,7 +32,7 @@ def test_every_entrance_gives_the_same_forecast(client: tidemill.Client, command
     assert np.sqrt(np.mean((served.values - week.sold) ** 2)) < 6
     assert (served.quantiles[:, 0] < served.values).all()
     assert (served.values < served.quantiles[:, 1]).all()
-    assert list(served.to_pandas()) == ["prediction", "quantile_0.1", "quantile_0.9", "version"]
+    assert list(served.to_pandas()) == ["prediction", "quantile_0.1", "quantile_0.9", "series_state", "version"]
 
     with pytest.raises(InvalidError, match="forecasts up to 2024-11-02"):
         model.predict(later)
@@ -57,6 +57,7 @@ def test_every_entrance_gives_the_same_forecast(client: tidemill.Client, command
         time.sleep(0.05)
     piped = pd.DataFrame(map(json.loads, lines))
     np.testing.assert_allclose(piped.high[:21], served.quantiles[:, 1], rtol=1e-5)
+    assert set(piped.sold_series_state) == {"live"}
     assert piped.sold_stale.tolist() == [False] * 21 + [True] * 3
 
     measured = model.evaluate(sales(DAYS, DAYS + 100))
@@ -105,7 +106,7 @@ def test_planned_columns(client: tidemill.Client, command: Callable[..., str], t
     assert len(model.predict({"store": 1, "price": 3}, stale=True)) == 1  # the time defaults to the present
     assert len(model.predict([{**row, "price": 3}, {**row, "price": None}])) == 2
 
-    # A pipe gives no forecast for a row without a time.
+    # A pipe takes a row without a time to be for the present, which is beyond the horizon.
     (tmp_path / "plan.csv").write_text("day,store,price\n2024-10-27,1,3\n,1,3\n")
     command("produce", topic, str(tmp_path / "plan.csv"), "--partitions", "1")
     (tmp_path / "pipe.sql").write_text(f'INSERT INTO "{topic}-out" SELECT *, PREDICT("{model.model}") AS sold FROM "{topic}"')
@@ -114,7 +115,7 @@ def test_planned_columns(client: tidemill.Client, command: Callable[..., str], t
     while len(lines := command("topic", f"{topic}-out", "--head", "2", "--json").splitlines()) < 2:
         assert time.monotonic() < deadline
         time.sleep(0.05)
-    assert [json.loads(line).get("sold") is None for line in lines] == [False, True]
+    assert [json.loads(line)["sold_stale"] for line in lines] == [False, True]
 
 
 def test_quantiles_of_a_plain_regression(client: tidemill.Client) -> None:

@@ -28,9 +28,10 @@ WHO = "serving node"
 KNOWN_FOR = 5.0  # seconds for which requests of one row reuse a model's metadata
 MOST_DECLARED = 4096  # maximum number of names in the parameter other_columns
 QUANTILE, STALE = "quantile_", "stale"  # prefix of a quantile's output, and the output that marks stale rows
+SERIES_STATE = "series_state"  # the output that marks paused and new series
 BEYOND = ".steps_beyond"  # suffix of an optional input that only a forecast has
 # The other named outputs are float64.
-OUTPUT_TYPES = {STALE: pa.bool_(), "series_state": pa.string(), "alert": pa.bool_(), "why": pa.string()}
+OUTPUT_TYPES = {STALE: pa.bool_(), SERIES_STATE: pa.string(), "alert": pa.bool_(), "why": pa.string()}
 MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
 
@@ -56,7 +57,7 @@ class Predictions:
     """For a multiclass model: the classes along the last axis of `values`. A later version may append further classes."""
     outputs: pa.Table | None = field(default=None, kw_only=True)
     """The further outputs: a column such as `quantile_0.9` for each of `quantiles`, and `stale`, if they were requested. A model
-    without a label always has `tail`, `alert` and `why`."""
+    without a label always has `tail`, `alert` and `why`, and a forecast has `series_state`."""
     steps: pa.Table | None = field(default=None, kw_only=True)
     """With `next`: the key and the time of each prediction."""
 
@@ -143,7 +144,8 @@ class Question:
 
     def further(self, meta: inference_pb2.ModelMetadataResponse) -> list[str]:
         """Returns the names of the outputs that accompany the predictions: the model's usual ones, and those asked for."""
-        return [] if self.contributions else [*(o.name for o in meta.outputs[1:]), *self.named]
+        names = [] if self.contributions else [*(o.name for o in meta.outputs[1:]), *self.named]
+        return sorted(names, key=lambda name: name == SERIES_STATE)  # it comes last, as in `tidemill predict`
 
     def about(self) -> inference_pb2.ModelMetadataRequest:
         return inference_pb2.ModelMetadataRequest(name=self.model, version=self.wanted)
