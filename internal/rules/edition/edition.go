@@ -76,6 +76,7 @@ const (
 	ExactDelay     Capability = 5 // a window over the label includes a label that is exactly one delay old
 	LooseSteps     Capability = 5 // the times of a series need only be near its steps, such as last working days
 	ZeroSteps      Capability = 5 // series.missing
+	Incidents      Capability = 5 // anomalies: each row sees all earlier rows, bursts and ranges per key are scored, and messages become templates
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
