@@ -187,7 +187,7 @@ func encodePushRequest(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest
 	if req.Tag == nil {
 		return m, nil
 	}
-	m.Tag = &pspb.Tag{Transforms: req.Tag.Transforms, Outcomes: req.Tag.Outcomes, Weights: req.Tag.Weights, EventMaxMs: req.Tag.EventMax}
+	m.Tag = &pspb.Tag{Transforms: req.Tag.Transforms, Outcomes: req.Tag.Outcomes, Weights: req.Tag.Weights, Incidents: req.Tag.Incidents, EventMaxMs: req.Tag.EventMax}
 	if len(req.Tag.Bad) > 0 {
 		var err error
 		if m.Tag.Bad, err = json.Marshal(req.Tag.Bad); err != nil {

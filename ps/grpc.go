@@ -279,6 +279,7 @@ func decodeTag(m *pspb.Tag) (*wire.Tag, error) {
 	}
 	t := &wire.Tag{
 		Transforms: bytes.Clone(m.GetTransforms()), Outcomes: bytes.Clone(m.GetOutcomes()), Weights: bytes.Clone(m.GetWeights()), EventMax: m.GetEventMaxMs(),
+		Incidents: bytes.Clone(m.GetIncidents()),
 	}
 	if len(m.GetBad()) == 0 {
 		return t, nil

@@ -564,6 +564,9 @@ func (j *job) mergeTag(req *wire.PushRequest) error {
 		}
 		h.stale = true
 	}
+	if err := h.progress.AddIncidentRows(tag.Incidents); err != nil {
+		return err
+	}
 	if err := h.progress.Add(log, position, tag.Outcomes, tag.Weights); err != nil {
 		return err
 	}

@@ -225,6 +225,9 @@ func (b *batchProcessor) buildPushTag() error {
 	}
 	b.tag.Outcomes = progress.AppendEncodedOutcomes(b.tag.Outcomes[:0], b.outs)
 	b.tag.Weights = progress.AppendExampleWeights(b.tag.Weights[:0], b.in.Weights)
+	if err := b.describeIncidentRows(); err != nil {
+		return err
+	}
 	b.tag.Transforms = append(b.tag.Transforms[:0], b.result.Delta...)
 	if b.m.Plan.Learns() {
 		var err error
@@ -246,6 +249,25 @@ func (b *batchProcessor) buildPushTag() error {
 	}
 	b.peers[b.home].push.Tag = &b.tag
 	return nil
+}
+
+// describeIncidentRows puts the batch's alerts and its rows of bursts into the tag.
+func (b *batchProcessor) describeIncidentRows() (err error) {
+	b.tag.Incidents = nil
+	if !slices.ContainsFunc(b.result.Findings, func(f engine.AnomalyFinding) bool { return f.InIncident }) {
+		return nil
+	}
+	if b.rec == nil {
+		if b.rec, err = batchFromBlockSlices(b.parts); err != nil {
+			return err
+		}
+	}
+	rows, err := b.step.(progress.IncidentStepper).IncidentRows(b.m.Plan, b.rec)
+	if err != nil {
+		return err
+	}
+	b.tag.Incidents, err = progress.EncodeIncidentRows(rows)
+	return err
 }
 
 // push sends server i its part of the gradient. It may be called concurrently for different servers.

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/learn"
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/progress"
 )
 
@@ -36,11 +38,25 @@ func showAlerts(row func(name, format string, args ...any), a *progress.AnomalyA
 	}
 }
 
+// showIncidents prints a table of incidents.
+func showIncidents(w io.Writer, all []incident.Incident) {
+	var lines [][]string
+	for _, in := range all {
+		lines = append(lines, []string{in.Began(), in.Span(), display.Count(in.Rows), cmp.Or(in.Key, "-"), progress.FormatAlertRate(in.Tail), in.Why})
+	}
+	display.Table(w, "START SPAN ROWS KEY AS-UNUSUAL WHY", lines)
+}
+
 // showUnusualRows prints the alerts and the most unusual rows of a table that learn has scored.
 func showUnusualRows(w io.Writer, r *learn.Result) {
 	a := r.Alerts
 	fmt.Fprintf(w, "\n%s: %s rows, %s alerts (%s; the budget is %s)\n",
 		r.Model, display.Count(a.Rows), display.Count(a.Alerts), progress.FormatAlertRate(a.ShareOfRows()), progress.FormatAlertRate(a.Budget.Share()))
+	if len(r.Incidents) > 0 {
+		fmt.Fprintf(w, "\nIncidents: %s, the most unusual first\n", display.Count(a.AllIncidents))
+		showIncidents(w, r.Incidents)
+		fmt.Fprintln(w, "\nThe most unusual rows")
+	}
 	var lines [][]string
 	for _, u := range r.Unusual {
 		lines = append(lines, []string{display.Count(u.Row), fmt.Sprintf("%.1f", u.Score), progress.FormatAlertRate(u.Tail), u.Why})

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/model/upload"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -48,10 +49,12 @@ type Result struct {
 
 	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
 
-	// Alerts and Unusual are set for a job without a label, and cover the whole table. Output names the table of scores.
-	Alerts  *progress.AnomalyAlertStats `json:"alerts,omitempty"`
-	Unusual []scan.UnusualRow           `json:"unusual,omitempty"`
-	Output  string                      `json:"output,omitempty"`
+	// Alerts, Incidents and Unusual are set for a job without a label, and cover the whole table. The two lists have the
+	// most unusual entries. Output names the table of scores.
+	Alerts    *progress.AnomalyAlertStats `json:"alerts,omitempty"`
+	Incidents []incident.Incident         `json:"incidents,omitempty"`
+	Unusual   []scan.UnusualRow           `json:"unusual,omitempty"`
+	Output    string                      `json:"output,omitempty"`
 
 	Status jobs.Status `json:"-"` // final status of the job
 	// Version is the champion, or the newest version if none serves. It is nil if the job made no version.

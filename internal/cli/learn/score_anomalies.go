@@ -6,8 +6,6 @@ import (
 	"os"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
@@ -48,38 +46,35 @@ func (l *learnRun) closeScoreTable(err error) error {
 
 // scoreAnomalies scores all rows as the job with spec s has done while it trained, and adds the outcome to r.
 func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Result) error {
-	places := l.table.Places()
-	var each func(arrow.RecordBatch, []scan.Score) error
-	var held []scan.Score // the scores of a reordered table, in the order of the files
-	switch next := 0; {
-	case l.output == nil:
-	case places == nil:
-		each = l.writeScoredRows
-	default:
-		held = make([]scan.Score, len(places))
-		each = func(_ arrow.RecordBatch, scores []scan.Score) error {
-			for _, one := range scores {
-				held[places[next]] = one
-				next++
-			}
-			return nil
-		}
-	}
-	scanner, err := scan.New(ctx, s, l.table.Schema(), each)
+	scanner, err := scan.New(s, l.table.Schema(), nil)
 	if err != nil {
 		return err
 	}
-	defer scanner.Close()
+	all := new(scan.Summary)
+	scanner.Summary, scanner.OmitWhy = all, l.output == nil
+	places := l.table.Places()
+	var held []scan.Score // the scores of a reordered table, in the order of the files
+	if places != nil && l.output != nil {
+		held = make([]scan.Score, len(places))
+	}
 
 	bar := l.Console.NewBar()
 	defer bar.Done()
+	next := 0
 	err = l.table.Each(ctx, 0, nil, func(rows arrow.RecordBatch) error {
-		bar.Show(float64(scanner.Alerts.Rows)/float64(l.table.Rows()), "scoring the rows")
-		return scanner.Add(ctx, rows)
+		bar.Show(float64(next)/float64(l.table.Rows()), "scoring the rows")
+		scores, err := scanner.Add(rows)
+		if held != nil {
+			for i, one := range scores {
+				held[places[next+i]] = one
+			}
+		}
+		next += len(scores)
+		if err != nil || held != nil || l.output == nil {
+			return err
+		}
+		return l.writeScoredRows(rows, scores)
 	})
-	if err == nil {
-		err = scanner.Finish()
-	}
 	if err == nil && held != nil {
 		err = l.table.ForEachInFileOrder(ctx, func(rows arrow.RecordBatch) error {
 			scores := held[:rows.NumRows()]
@@ -91,7 +86,7 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 		return err
 	}
 
-	r.Alerts, r.Unusual, r.Output = &scanner.Alerts, scanner.Top, l.Output
+	r.Alerts, r.Unusual, r.Incidents, r.Output = all.Alerts(s.Anomalies.Alerts), all.Unusual, all.Incidents(), l.Output
 	for i := range r.Unusual {
 		if places != nil {
 			r.Unusual[i].Row = int64(places[r.Unusual[i].Row-1]) + 1
@@ -103,8 +98,8 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 
 // addAlertCaveats adds the notes on what keeps a table from having the right alerts.
 func (l *learnRun) addAlertCaveats(r *Result) {
-	if r.Alerts.Rows < detector.FirstAlert {
-		l.notes = append(l.notes, fmt.Sprintf("alerts need at least %d rows; the scores of fewer are rough", detector.FirstAlert))
+	if r.Alerts.Rows < detector.YoungRows {
+		l.notes = append(l.notes, fmt.Sprintf("most alerts need at least %d rows; the scores of fewer are rough", detector.YoungRows))
 	}
 	for _, p := range r.Status.Problems {
 		if p.Kind == wire.NoticeFull {
@@ -121,21 +116,11 @@ func (l *learnRun) writeScoredRows(batch arrow.RecordBatch, scores []scan.Score)
 			return err
 		}
 	}
-	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema(fields, nil))
-	defer b.Release()
-	for _, s := range scores {
-		if !s.Valid {
-			for _, column := range b.Fields() {
-				column.AppendNull()
-			}
-			continue
-		}
-		b.Field(0).(*array.Float32Builder).Append(s.Score)
-		b.Field(1).(*array.Float64Builder).Append(s.Tail)
-		b.Field(2).(*array.BooleanBuilder).Append(s.Alert)
-		b.Field(3).(*array.StringBuilder).Append(s.Why)
+	var added []arrow.Array
+	for _, f := range fields {
+		column := scan.Column(scores, f.Name)
+		defer column.Release()
+		added = append(added, column)
 	}
-	added := b.NewRecordBatch()
-	defer added.Release()
-	return l.output.Write(batch, added.Columns())
+	return l.output.Write(batch, added)
 }

@@ -14,7 +14,10 @@ import (
 // changes only when it is counted. A row whose first count has faded away is removed.
 //
 // A table of such rows has no fallback row. If it is full, an id without a row reads as WriteRowForUnadmittedID.
-type DecayingCountRule struct{}
+type DecayingCountRule struct {
+	// Replaces is true if a gradient is the new row. The job must then have one lane and no staleness.
+	Replaces bool
+}
 
 const (
 	// FadingHead is the number of values in a row before its counts.
@@ -76,7 +79,11 @@ func (DecayingCountRule) StateLen(int) int { return 0 }
 func (DecayingCountRule) Init(_, _ []float32) {}
 
 // Apply implements optim.Rule. A gradient that is older than the row is added in full.
-func (DecayingCountRule) Apply(w, _, g []float32, _ float32) {
+func (r DecayingCountRule) Apply(w, _, g []float32, _ float32) {
+	if r.Replaces {
+		copy(w, g)
+		return
+	}
 	was, now := DecayTickOf(w), DecayTickOf(g)
 	factor := DecayFactor(now - was)
 	first := float64((float64(w[FadingHead])+float64(w[2]))*factor) + float64(g[FadingHead]) // the conversion prevents a fused multiply-add

@@ -102,6 +102,8 @@ type AnomalyFinding struct {
 	Reason int
 	// Uncounted is true if a full table had no row for one of the example's values.
 	Uncounted bool
+	// InIncident is true for an alert and for a row of a burst, if the job has incidents.
+	InIncident bool
 }
 
 // Model is a compiled architecture: immutable, safe for concurrent use.

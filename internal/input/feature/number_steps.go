@@ -47,11 +47,42 @@ var steps = fixedTransform{
 		centre, scale, spread := f.Steps[0], f.Steps[1], f.Steps[2]
 		return func(x []float64) {
 			for i, v := range x {
-				step := math.RoundToEven(stepsPerSpread * math.Asinh((v-centre)/scale) / spread)
-				x[i] = min(max(step+MiddleStep, 0), Steps-1) // NaN stays NaN
+				x[i] = stepOfDistance((v-centre)/scale, spread)
 			}
 		}
 	},
+}
+
+// stepOfDistance returns the step of a number at a distance from the centre, in units of the scale. NaN stays NaN.
+func stepOfDistance(distance, spread float64) float64 {
+	return min(max(math.RoundToEven(stepsPerSpread*math.Asinh(distance)/spread)+MiddleStep, 0), Steps-1)
+}
+
+// scaleForSteps takes the place of the transform steps with edition.Incidents. The engine then gets the numbers in units of the
+// scale, and calls StepOfScaled.
+func scaleForSteps(setting []float64) func([]float64) {
+	const largest = 1e37
+	origin, scale := originOfSteps(setting), setting[1]
+	return func(x []float64) {
+		for i, v := range x {
+			x[i] = min(max((v-origin)/scale, -largest), largest)
+		}
+	}
+}
+
+// originOfSteps returns the number that is scaled to 0. It is the centre only where 32 bits could not tell the values near the
+// centre apart, because a key with small values would lose its digits.
+func originOfSteps(setting []float64) float64 {
+	if math.Abs(setting[0]) > 1000*setting[1] {
+		return setting[0]
+	}
+	return 0
+}
+
+// StepOfScaled returns the step of a dense number of a job with edition.Incidents. x must not be NaN.
+func StepOfScaled(setting []float64, x float64) byte {
+	centre := float32((setting[0] - originOfSteps(setting)) / setting[1]) // rounded as x is
+	return byte(stepOfDistance(x-float64(centre), setting[2]))
 }
 
 // StepsSettingFromSample returns the value of the key steps for a sample of a number. NaN is a missing value. Without any value the steps

@@ -40,16 +40,18 @@ type Plan struct {
 	denseNames        []string // name of each dense number
 	standardizedNames []string // feature name of each standardized number
 
-	shape      engine.Shape
-	label      labelEncoder
-	weight     int             // index of the weight column in columns, or -1
-	time       int             // index of the event-time column in columns, or -1
-	timed      bool            // true if the engine needs the examples' event times
-	clock      *zone.Converter // the job's time zone
-	grid       series.Grid     // the steps of the job's series
-	gridColumn string          // name of the column whose times lie on grid
-	from       time.Time       // value of stream.from_event_time; zero if the spec does not set it
-	dedup      bool            // true if the job skips duplicate rows
+	shape  engine.Shape
+	label  labelEncoder
+	weight int  // index of the weight column in columns, or -1
+	time   int  // index of the event-time column in columns, or -1
+	timed  bool // true if the engine needs the examples' event times
+	// scalesSteps is true if the engine computes the steps of numbers; see scaleForSteps.
+	scalesSteps bool
+	clock       *zone.Converter // the job's time zone
+	grid        series.Grid     // the steps of the job's series
+	gridColumn  string          // name of the column whose times lie on grid
+	from        time.Time       // value of stream.from_event_time; zero if the spec does not set it
+	dedup       bool            // true if the job skips duplicate rows
 
 	// The transforms that learn from rows, in feature order.
 	standardized []numberTransform // standardized numbers, indexed by numberTransform.moments
@@ -127,6 +129,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		p.dedup = s.Dedup.Column != ""
 		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto || task.ValueCounts.In(s)
 	}
+	p.scalesSteps = edition.Incidents.In(s.Rules)
 	byName := make(map[string]int)
 	for _, f := range WithSeriesFeatures(s) { // f is a copy, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
@@ -213,6 +216,9 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 	switch fd.role {
 	case roleDense:
 		n, name := newNumberTransform(f, fd.col), f.Name
+		if f.Steps != nil && p.scalesSteps {
+			n.steps[len(n.steps)-1] = scaleForSteps(f.Steps)
+		}
 		if n.blanks = p.blanks; n.blanks && f.Impute == nil {
 			n.impute = math.NaN()
 		}

@@ -25,7 +25,8 @@ var (
 
 // Defaults and limits of a job without a label.
 const (
-	anomalyBatch    = 64 // the rows of a batch do not see each other, which hurts a young job
+	anomalyBatch    = 64  // before edition.Incidents the rows of a batch do not see each other, which hurts a young job
+	sequenceBatch   = 512 // with that edition the size of a batch changes no score
 	defaultHalfLife = 30 * 24 * time.Hour
 	maxAlertBudget  = 1_000_000_000
 )
@@ -90,8 +91,12 @@ func anomalyDefaults(s *tidemill.Spec) {
 	default:
 		a.Memory.Rows = task.UntimedHalfLife
 	}
-	setIfZero(&s.Train.Batch, anomalyBatch)
-	setIfZero(&s.Train.FirstBatch, min(anomalyBatch, s.Train.Batch))
+	batch := anomalyBatch
+	if task.HasIncidents(s) {
+		batch = sequenceBatch
+	}
+	setIfZero(&s.Train.Batch, batch)
+	setIfZero(&s.Train.FirstBatch, min(batch, s.Train.Batch))
 	setIfZero(&s.Train.MaxRows, autoRows)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
 // This file has the optional input of a model with task.ValueCounts.
@@ -40,6 +41,34 @@ func WithAlreadyLearnedColumn(rows arrow.RecordBatch, counted []bool) arrow.Reco
 	defer column.Release()
 	schema := arrow.NewSchema(append(rows.Schema().Fields(), arrow.Field{Name: CountedColumn, Type: column.DataType()}), nil)
 	return array.NewRecordBatch(schema, append(slices.Clone(rows.Columns()), column), rows.NumRows())
+}
+
+// LearnedState returns the encoded state of the model's engine. The caller must not change it.
+func (m *Model) LearnedState() []byte { return m.learned }
+
+// ReadTableRows writes the rows of ids in one of the model's tables to dst [len(ids) × dim].
+func (m *Model) ReadTableRows(table int, dst []float32, ids []uint64) {
+	m.tables[table].gather(dst, ids)
+}
+
+// A SequenceStepper is a stepper whose predictions can depend on the rows that it has predicted before.
+type SequenceStepper interface {
+	// Follow makes the stepper take all further rows as one sequence, in which it finds bursts. The sequence continues
+	// that of an earlier stepper, which may be nil and must not be used again.
+	Follow(earlier engine.Stepper)
+}
+
+// Follow makes the Scorer take all further rows as one sequence, if its model has a SequenceStepper. earlier is the Scorer of the
+// rows so far, or nil.
+func (s *Scorer) Follow(earlier *Scorer) {
+	step, ok := s.step.(SequenceStepper)
+	switch {
+	case !ok:
+	case earlier == nil:
+		step.Follow(nil)
+	default:
+		step.Follow(earlier.step)
+	}
 }
 
 // readAlreadyLearnedColumn copies CountedColumn to the Scorer's inputs.

@@ -142,6 +142,7 @@ func (s *Scorer) prepareEngineInputs(rows arrow.RecordBatch) error {
 	s.in.Start.Added = true
 	if task.ValueCounts.In(s.m.Spec()) {
 		s.readAlreadyLearnedColumn(rows)
+		s.in.Times = plan.Times(s.in.Times, rows)
 	}
 	s.derived = &s.in
 	if s.isBaseline {

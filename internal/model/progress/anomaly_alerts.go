@@ -93,6 +93,9 @@ type AnomalyAlertStats struct {
 	Alerts int64                `json:"alerts"` // number of alerts among the newest Rows rows
 	Rows   int64                `json:"rows"`
 	Budget tidemill.AlertBudget `json:"budget"`
+	// AllAlerts and AllIncidents cover all rows that the job has trained. Earlier editions have no incidents.
+	AllAlerts    int64 `json:"all_alerts"`
+	AllIncidents int64 `json:"all_incidents,omitempty"`
 	// Reasons counts the newest alerts, at most 256, by their largest reason. The commonest comes first.
 	Reasons []AlertReasonCount `json:"reasons,omitempty"`
 	// Full is true if a table has recently had no room for a value.
@@ -124,12 +127,17 @@ func (s *State) RecentAnomalyAlerts(job *tidemill.Spec) *AnomalyAlertStats {
 	}
 	n, log := s.total.N, s.log.alerts
 	out.Rows = min(n, max(RecentExamples, expectedAlerts*int64(out.Budget)))
-	if len(log) == keptAlerts { // earlier alerts are not known
+	out.AllAlerts = int64(s.total.Loss)
+	switch {
+	case s.incidents != nil:
+		from := s.incidents.markBefore(n - out.Rows)
+		out.Rows, out.Alerts, out.AllIncidents = n-from.Examples, out.AllAlerts-from.Alerts, s.incidents.Count
+	case len(log) == keptAlerts: // earlier alerts are not known
 		out.Rows = min(out.Rows, n-log[0].example+1)
 	}
 	counts := map[detector.AlertCause]int64{}
 	for _, a := range log {
-		if a.example > n-out.Rows {
+		if s.incidents == nil && a.example > n-out.Rows {
 			out.Alerts++
 		}
 		if cause, ok := detector.DecodeAlertCause(job, a.reason); ok {

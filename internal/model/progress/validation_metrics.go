@@ -21,6 +21,7 @@ const (
 	FirstWindow    = 1000
 	stateFormat    = 1 // format byte of a state in which every example has weight 1
 	weightedFormat = 2 // format byte of a weighted state, which stores sums of weights instead of counts
+	incidentFormat = 3 // format byte of a state with incidents, whose examples have weight 1
 )
 
 // MetricSums holds the totals over one window or over all examples. Every field except N is weighted.
@@ -45,8 +46,9 @@ type State struct {
 	windows   []MetricSums
 	last      []float32 // last label of each partition; NaN before its first example
 	classes   map[float32]float64
-	weighted  bool     // true once any example has had a weight other than 1
-	log       alertLog // only for Anomalies
+	weighted  bool           // true once any example has had a weight other than 1
+	log       alertLog       // only for Anomalies
+	incidents *incidentState // only for Anomalies with edition.Incidents
 }
 
 // New returns an empty state for a label type, or for Anomalies.
@@ -63,7 +65,11 @@ func NewForJob(s *tidemill.Spec) *State {
 	if task.HasOwnBaseline(s) {
 		return New(ownBaseline)
 	}
-	return New(Kind(s))
+	state := New(Kind(s))
+	if task.HasIncidents(s) {
+		state.incidents = new(incidentState)
+	}
+	return state
 }
 
 // Add adds the outcomes of a batch that starts at offset first of a partition. outcomes and weights are encoded by
@@ -103,6 +109,9 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 		s.addOutcome(w, o, weight, score, known, same)
 		if s.labelType == tidemill.Multiclass {
 			s.classes[o.Label] += weight
+		}
+		if s.incidents != nil {
+			s.incidents.mark(s.total.N, int64(s.total.Loss))
 		}
 	}
 	return nil
@@ -291,10 +300,13 @@ func (s *State) reportFromSums(t *MetricSums) Report {
 // float64.
 func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 	count := appendUvarintCount
-	if s.weighted {
+	switch {
+	case s.weighted:
 		count = appendFloat
 		dst = append(dst, weightedFormat)
-	} else {
+	case s.incidents != nil:
+		dst = append(dst, incidentFormat)
+	default:
 		dst = append(dst, stateFormat)
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(s.labelType)))
@@ -320,6 +332,9 @@ func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 	}
 	if s.listsAlerts() {
 		dst = s.log.appendEncoded(dst)
+	}
+	if s.incidents != nil {
+		return s.incidents.appendEncoded(dst)
 	}
 	return dst, nil
 }
@@ -367,7 +382,7 @@ func (t *MetricSums) appendEncoded(dst []byte, weighted bool) []byte {
 func Load(data []byte) (*State, error) {
 	r := stateDecoder{data: data}
 	format := r.byte()
-	if format != stateFormat && format != weightedFormat {
+	if format < stateFormat || format > incidentFormat {
 		return nil, fmt.Errorf("progress: state of format %d: %w", format, tidemill.ErrCorrupt)
 	}
 	r.weighted = format == weightedFormat
@@ -395,6 +410,9 @@ func Load(data []byte) (*State, error) {
 	}
 	if s.listsAlerts() {
 		s.log = r.alertLog(s.total.N)
+	}
+	if format == incidentFormat {
+		s.incidents = r.incidentState()
 	}
 	if r.bad || len(r.data) != 0 {
 		return nil, fmt.Errorf("progress: damaged state: %w", tidemill.ErrCorrupt)

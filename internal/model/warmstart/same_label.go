@@ -31,6 +31,8 @@ func (p *Plan) checkSameLabel() {
 	switch {
 	case task.Label.In(a) != task.Label.In(b):
 		p.addDecision(Refused, what, "only one of the two jobs has a label; %s", remedy)
+	case task.HasIncidents(a) != task.HasIncidents(b):
+		p.addDecision(Refused, "rules", "it was %d and is %d, and the two editions keep different counts; leave the key out, or train from the start", a.Rules, b.Rules)
 	case task.ValueCounts.In(a) && a.Seed != b.Seed:
 		p.addDecision(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
 	case a.Label.Type != b.Label.Type:

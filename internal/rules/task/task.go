@@ -204,6 +204,9 @@ func (t *Task) refuse(subject, lacks, advice string) error {
 // forgotten price must not be answered like an unknown one.
 const OmittedInputAdvice = "a forecast needs the key and the planned columns of each row; write null for an unknown planned value"
 
+// HasIncidents reports whether a job scores each row after all earlier rows, and groups its alerts into incidents.
+func HasIncidents(s *tidemill.Spec) bool { return ValueCounts.In(s) && edition.Incidents.In(s.Rules) }
+
 // MinHalfLife is the smallest number of rows in which ValueCounts halve, however much event time passes.
 const MinHalfLife = 10_000
 

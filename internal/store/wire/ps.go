@@ -81,6 +81,7 @@ type Tag struct {
 	Transforms []byte // update to the learned transforms; empty if there is none
 	Outcomes   []byte // prediction outcomes, encoded by progress.AppendEncodedOutcomes
 	Weights    []byte // example weights, encoded by progress.AppendExampleWeights
+	Incidents  []byte // alerts and rows of bursts, encoded by progress.EncodeIncidentRows; empty if there are none
 	EventMax   int64  // newest event time in Unix milliseconds; 0 if unknown
 	Bad        []snapshot.BadRow
 }

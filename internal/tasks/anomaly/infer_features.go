@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -33,6 +34,7 @@ func (Task) InferFeatures(ctx context.Context, j *autospec.Job) error {
 		}
 	}
 	return j.Doc.Fill(func(s *tidemill.Spec) error {
+		keepRowsInSequence(j, s)
 		var was *tidemill.Spec
 		if j.Origin != nil && task.Of(j.Origin) == task.Anomalies {
 			was = j.Origin
@@ -56,6 +58,17 @@ func (Task) InferFeatures(ctx context.Context, j *autospec.Job) error {
 		}
 		return chooseSteps(ctx, j, s)
 	})
+}
+
+// keepRowsInSequence resets the keys with which a job would score a row before it has counted all earlier rows.
+func keepRowsInSequence(j *autospec.Job, s *tidemill.Spec) {
+	t := &s.Train
+	if !task.HasIncidents(s) || t.Lanes <= 1 && t.Staleness == 0 && t.Order != tidemill.OrderOff {
+		return
+	}
+	t.Lanes, t.Round, t.Staleness, t.HotRows, t.HotBatches, t.Order = 0, 0, 0, 0, 0, ""
+	j.Note(fmt.Sprintf("the job scores each row after all earlier rows, so it has one lane, no staleness and one order of rows; "+
+		"for parallel training without incidents, write rules: %d", edition.Anomalies.Since()))
 }
 
 // chooseFeatures infers the features of s if it lists none. Otherwise it replaces each plain time by its half hour and
@@ -141,12 +154,12 @@ func adaptUse(c *autospec.Chooser, u *autospec.Use, facts autospec.ColumnFacts) 
 	}
 }
 
-// addWindowFeatures makes a feature of each of the job's windowed aggregates. A job with a key and a time that has none gets
-// the count of the key's recent rows, which shows bursts.
+// addWindowFeatures makes a feature of each of the job's windowed aggregates. Before edition.Incidents, a job with a key
+// and a time that has none gets the count of the key's recent rows, which shows bursts.
 func addWindowFeatures(c *autospec.Chooser, s *tidemill.Spec, schema *arrow.Schema) {
 	by := s.Anomalies.By
 	name := strings.Join(by, "_") + "_" + windowed.Span(burstWindow)
-	if len(by) > 0 && len(by) <= windowed.MaxBy && s.Time.Column != "" && !s.Remembers() && autospec.IsValidFeatureName(name) && !schema.HasField(name) {
+	if !task.HasIncidents(s) && len(by) > 0 && len(by) <= windowed.MaxBy && s.Time.Column != "" && !s.Remembers() && autospec.IsValidFeatureName(name) && !schema.HasField(name) {
 		s.Columns = append(slices.Clip(s.Columns), tidemill.MemorySpec{Name: name, Count: windowed.AllRows, By: by, Within: burstWindow})
 		c.Record(name, tidemill.AsCount, fmt.Sprintf("rows with the same %s within %s", autospec.JoinWithAnd(by), windowed.Span(burstWindow)))
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -25,9 +26,34 @@ const (
 	Low
 	New
 	UnusualForKey
+	Burst
 )
 
-var kindNames = [...]string{"rare combination", "high", "low", "new", "unusual for key"}
+var kindNames = [...]string{"rare combination", "high", "low", "new", "unusual for key", "burst"}
+
+// kindCount returns the number of kinds that a job has.
+func kindCount(s *tidemill.Spec) int {
+	if edition.Incidents.In(s.Rules) {
+		return len(kindNames)
+	}
+	return int(Burst)
+}
+
+// ratePart is the part of the event time under which a burst of all rows appears.
+const ratePart = "rate"
+
+// termFeatures returns a feature for each term of a job's score. The job's own features come first. A job that finds bursts
+// has one more for a burst of all rows, and one for a burst of its key, which is named after the key's first column.
+func termFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
+	all := slices.Clip(s.Features)
+	if edition.Incidents.In(s.Rules) && s.Time.Column != "" {
+		all = append(all, tidemill.FeatureSpec{Column: s.Time.Column, Part: ratePart})
+		if by := s.Anomalies.By; len(by) > 0 {
+			all = append(all, tidemill.FeatureSpec{Column: by[0]})
+		}
+	}
+	return all
+}
 
 func (k Kind) String() string { return kindNames[k] }
 
@@ -46,11 +72,11 @@ type AlertCause struct {
 
 // DecodeAlertCause decodes engine.Finding.Reason. ok is false if the job has no such feature.
 func DecodeAlertCause(s *tidemill.Spec, reason int) (c AlertCause, ok bool) {
-	j := reason / len(kindNames)
-	if reason < 0 || j >= len(s.Features) {
+	features, kinds := termFeatures(s), kindCount(s)
+	if reason < 0 || reason/kinds >= len(features) {
 		return c, false
 	}
-	return alertCauseOfFeature(&s.Features[j], Kind(reason%len(kindNames))), true
+	return alertCauseOfFeature(&features[reason/kinds], Kind(reason%kinds)), true
 }
 
 func alertCauseOfFeature(f *tidemill.FeatureSpec, k Kind) AlertCause {
@@ -67,6 +93,8 @@ func (c AlertCause) displayName() string {
 		return c.Column
 	case tidemill.PartHalfHour:
 		return "the hour of " + c.Column
+	case ratePart:
+		return "all rows"
 	}
 	return "the " + c.Part + " of " + c.Column
 }
@@ -87,7 +115,7 @@ const maxReasons = 3
 // AlertExplainer gives the reasons for the batch that a Stepper has last scored.
 type AlertExplainer struct {
 	step    *Stepper
-	columns []arrow.Array // the values of each feature, and then of each column of the key; nil for a cross
+	columns []arrow.Array // the values of each term, and then of each column of the key; nil for a cross
 	order   []int
 }
 
@@ -95,7 +123,7 @@ type AlertExplainer struct {
 // releases the result.
 func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*AlertExplainer, error) {
 	e, computed := &AlertExplainer{step: s}, plan.Computed()
-	for _, f := range feature.WithSeriesFeatures(s.m.spec) {
+	for _, f := range slices.Concat(termFeatures(s.m.spec), feature.WithSeriesFeatures(s.m.spec)[len(s.m.inputs):]) {
 		var column arrow.Array
 		at := rows.Schema().FieldIndices(f.Column)
 		switch {
@@ -153,7 +181,7 @@ func (e *AlertExplainer) AppendReasonsJSON(dst []byte, i int) []byte {
 			dst = append(dst, ',')
 		}
 		term := e.step.FeatureContributions(i)[j]
-		dst = append(dst, e.step.m.inputs[j].opening...)
+		dst = append(dst, e.step.m.openings[j]...)
 		dst = append(e.appendColumnJSON(append(dst, `,"value":`...), j, i), `,"reason":"`...)
 		dst = append(append(dst, term.Kind.String()...), `","contribution":`...)
 		dst = append(strconv.AppendFloat(dst, math.Round(1000*term.Score)/1000, 'f', -1, 64), '}')
@@ -174,7 +202,7 @@ func reasonJSONPrefix(f *tidemill.FeatureSpec) []byte {
 func (e *AlertExplainer) Key(i int) string {
 	var key []string
 	for k, name := range e.step.m.spec.Anomalies.By {
-		key = append(key, name+" "+formatJSONValue(e.appendColumnJSON(nil, len(e.step.m.inputs)+k, i)))
+		key = append(key, name+" "+formatJSONValue(e.appendColumnJSON(nil, len(e.step.m.openings)+k, i)))
 	}
 	return strings.Join(key, " and ")
 }
@@ -191,7 +219,11 @@ func DescribeReasons(why []byte, key string) string {
 	for _, kind := range distinctReasonKinds(reasons) {
 		var subjects []string
 		for _, r := range reasons {
-			if r.Reason == kind && r.Contribution >= minor*reasons[0].Contribution {
+			switch {
+			case r.Reason != kind || r.Contribution < minor*reasons[0].Contribution:
+			case r.Part == ratePart:
+				subjects = append(subjects, "the stream")
+			default:
 				subjects = append(subjects, r.displayName()+" "+formatJSONValue(r.Value))
 			}
 		}
@@ -205,6 +237,8 @@ func DescribeReasons(why []byte, key string) string {
 		switch kind {
 		case RareCombination.String():
 			kind = "rare in such a row"
+		case Burst.String():
+			kind = "in a burst"
 		case UnusualForKey.String():
 			kind = "unusual for " + cmp.Or(key, "its key")
 		}

@@ -7,24 +7,18 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// The tables, in their order. A job without a key has the first two.
+// The tables of counts, in their order. A job without a key has the first two. With edition.Incidents, the tables ranges and
+// rates follow.
 const (
 	cellTable    = iota // rows in each cell of a part
 	viewTable           // rows in the first two, three and four cells of a view together
 	keyTable            // rows of a key, and for each part those whose cell was new for the key
 	keyCellTable        // rows of a key in each cell
 )
-
-// TableNames returns the names of the tables of a job with or without a key.
-func TableNames(keyed bool) []string {
-	if keyed {
-		return []string{"cells", "views", "keys", "key_cells"}
-	}
-	return []string{"cells", "views"}
-}
 
 const (
 	halfHours = 48
@@ -47,7 +41,7 @@ type featureInput struct {
 	cycle    int64          // for a part of the event time, the milliseconds after which it repeats; otherwise 0
 	first    int            // index of its first part
 	parts    int
-	opening  []byte // the result of reasonJSONPrefix
+	null     uint64 // the id of a missing value of a field
 }
 
 // featureGrid is a category, or a number on one grid.
@@ -70,12 +64,21 @@ type Model struct {
 	depth   int
 	views   []int // the parts of all views, [views × depth]
 	// ends holds the end of each table's ids among the ids of a row.
-	ends []int
+	ends   []int
+	tables []tidemill.TableSpec
+	// openings holds the result of reasonJSONPrefix for each term of the score.
+	openings [][]byte
+
+	// sequential is true with edition.Incidents. The other fields are set only then.
+	sequential            bool
+	rangeTable, rateTable int
+	// sourceTerms holds the term of each source of bursts. It is empty in a job without an event time.
+	sourceTerms []int
 }
 
 // Compile lays out the counts of a job. Each of its numbers must have steps.
 func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, error) {
-	m := &Model{spec: s, profile: profile, numbers: shape.Width}
+	m := &Model{spec: s, profile: profile, numbers: shape.Width, sequential: edition.Incidents.In(s.Rules)}
 	for _, f := range s.Features {
 		feature.SetDefaults(&f)
 		in := featureInput{FeatureSpec: f, number: slices.Index(shape.DenseNames, f.Name), field: slices.Index(shape.FieldNames, f.Name)}
@@ -89,18 +92,68 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 		m.noKey = append(m.noKey, feature.NullID(shape.FieldNames[f]))
 	}
 	m.chooseFeatureSubsets(s.Seed)
-	m.ends = []int{len(m.parts), len(m.parts) + len(m.views)/m.depth*(m.depth-1)}
+	for _, f := range termFeatures(s) {
+		m.openings = append(m.openings, reasonJSONPrefix(&f))
+	}
+	m.addTable("cells", len(m.parts), 0)
+	m.addTable("views", len(m.views)/m.depth*(m.depth-1), 0)
 	if m.hasKey() {
-		m.ends = append(m.ends, m.ends[viewTable]+1, m.ends[viewTable]+1+len(m.parts))
+		m.addTable("keys", 1, len(m.parts))
+		m.addTable("key_cells", len(m.parts), 0)
+	}
+	if m.sequential {
+		m.addRangesAndRates()
 	}
 	return m, nil
 }
 
+// addTable appends a table in which an example has so many ids, and whose rows have so many values after their count.
+func (m *Model) addTable(name string, ids, values int) (table int) {
+	if len(m.ends) > 0 {
+		ids += m.idsPerExample()
+	}
+	m.ends, m.tables = append(m.ends, ids), append(m.tables, tidemill.TableSpec{Name: name, Dim: engine.FadingHead + 1 + values})
+	return len(m.tables) - 1
+}
+
+// addRangesAndRates appends the tables of edition.Incidents.
+func (m *Model) addRangesAndRates() {
+	samples := 0
+	if m.numbers > 0 {
+		samples = 1 + min(len(m.keys), 1)
+	}
+	m.rangeTable = m.addTable("ranges", samples, m.numbers*sampleLen)
+
+	rates := 0
+	if m.spec.Time.Column != "" {
+		m.sourceTerms = []int{m.rateTerm()}
+		if m.hasKey() {
+			m.sourceTerms = append(m.sourceTerms, m.keyTerm())
+		}
+		for j, in := range m.inputs {
+			if in.field >= 0 && in.Part == "" {
+				m.sourceTerms = append(m.sourceTerms, j)
+			}
+		}
+		rates = 1 + len(m.sourceTerms)
+	}
+	m.rateTable = m.addTable("rates", rates, rateRowLen-engine.FadingHead-1)
+}
+
+// rateTerm and keyTerm return the indexes of the terms for a burst of all rows, and of a key. They follow the features' terms.
+func (m *Model) rateTerm() int { return len(m.inputs) }
+func (m *Model) keyTerm() int  { return len(m.inputs) + 1 }
+
+func (m *Model) findsBursts() bool { return len(m.sourceTerms) > 0 }
+
 // addFeature appends a feature and its parts.
 func (m *Model) addFeature(in featureInput) {
 	const day = 24 * time.Hour
-	if in.Column == m.spec.Time.Column {
-		cycles := map[string]time.Duration{tidemill.PartHalfHour: day, tidemill.PartHour: day, tidemill.PartWeekday: 7 * day}
+	cycles := map[string]time.Duration{tidemill.PartHalfHour: day, tidemill.PartHour: day, tidemill.PartWeekday: 7 * day}
+	if m.sequential {
+		cycles[tidemill.PartWeek], cycles[tidemill.PartMonth] = 365*day, 365*day
+	}
+	if in.Column == m.spec.Time.Column || m.sequential && m.spec.Time.Column != "" {
 		in.cycle = cycles[in.Part].Milliseconds()
 	}
 	if in.Part == tidemill.PartHalfHour {
@@ -109,7 +162,7 @@ func (m *Model) addFeature(in featureInput) {
 			in.halfHour[feature.TimePartID(in.Name, n)] = n
 		}
 	}
-	in.first, in.opening = len(m.parts), reasonJSONPrefix(&in.FeatureSpec)
+	in.first, in.null = len(m.parts), feature.NullID(in.Name)
 	if in.number >= 0 || in.halfHour != nil {
 		for _, g := range grids {
 			m.parts = append(m.parts, featureGrid{width: g.width, shift: g.shift, prior: float64(g.width) / feature.Steps})
@@ -162,20 +215,10 @@ func (m *Model) hasKey() bool { return len(m.keys) > 0 }
 func (m *Model) idsPerExample() int { return m.ends[len(m.ends)-1] }
 
 // tableRowLen returns the length of a table's rows.
-func (m *Model) tableRowLen(table int) int {
-	if table == keyTable {
-		return engine.FadingHead + 1 + len(m.parts)
-	}
-	return engine.FadingHead + 1
-}
+func (m *Model) tableRowLen(table int) int { return m.tables[table].Dim }
 
 // Tables implements engine.Model.
-func (m *Model) Tables() (all []tidemill.TableSpec) {
-	for t, name := range TableNames(m.hasKey()) {
-		all = append(all, tidemill.TableSpec{Name: name, Dim: m.tableRowLen(t)})
-	}
-	return all
-}
+func (m *Model) Tables() []tidemill.TableSpec { return slices.Clone(m.tables) }
 
 // Tensors implements engine.Model.
 func (m *Model) Tensors() []tidemill.TensorSpec { return nil }
@@ -202,7 +245,7 @@ func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
 }
 
 // TableRule implements engine.StatefulModel.
-func (m *Model) TableRule(int) optim.Rule { return engine.DecayingCountRule{} }
+func (m *Model) TableRule(int) optim.Rule { return engine.DecayingCountRule{Replaces: m.sequential} }
 
 // TensorRule implements engine.StatefulModel. The model has no tensors.
 func (m *Model) TensorRule(int) optim.Rule { return engine.DecayingCountRule{} }

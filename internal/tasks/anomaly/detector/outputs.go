@@ -22,12 +22,10 @@ func (s *Stepper) Output(name string, plan *feature.Plan, rows arrow.RecordBatch
 	scores := s.Scores()[:rows.NumRows()]
 	switch name {
 	case task.TailOutput:
-		for _, score := range scores {
-			b.(*array.Float64Builder).Append(s.Tail(score))
-		}
+		b.(*array.Float64Builder).AppendValues(s.tails[:len(scores)], nil)
 	case task.AlertOutput:
-		for _, score := range scores {
-			b.(*array.BooleanBuilder).Append(IsAlert(s.m.spec, s.Tail(score)))
+		for i := range scores {
+			b.(*array.BooleanBuilder).Append(s.IsAlert(i))
 		}
 	case task.WhyOutput:
 		e, err := s.Explain(plan, rows)
@@ -46,7 +44,7 @@ func (s *Stepper) Output(name string, plan *feature.Plan, rows arrow.RecordBatch
 
 // Contributions implements predict.OutputStepper.
 func (s *Stepper) Contributions(rows int) (columns []string, values []float64) {
-	features := s.m.spec.Features
+	features := termFeatures(s.m.spec)
 	columnOf := make([]int, len(features))
 	for j := range features {
 		name := ReasonColumn(&features[j])

@@ -24,8 +24,10 @@ const (
 	ownAbove             = 1
 	// A new number is called high or low from this many steps from the centre on.
 	outlyingSteps = 8
-	// Every hour is new on a job's first day, and every weekday in its first week. With so many rows in that time, each
-	// new one would cause a burst of alerts, so it adds nothing.
+	// Every hour is new on a job's first day, and every weekday in its first week. They add nothing for quietCycles days or
+	// weeks, and reach their full weight after risingCycles more.
+	quietCycles, risingCycles = 2, 2
+	// Before edition.Incidents, they add nothing in the first day or week, but only once the job has busyRows rows.
 	busyRows = 4096
 )
 
@@ -36,6 +38,8 @@ type scoreNormalizers struct {
 	shapeWeight float64
 	reach       []float64 // the reach term of each step, [numbers × feature.Steps]
 	medians     []int     // the step of each number's median
+	// calendarWeights holds the factor of each feature's term. It is below 1 for a part of a time that has not recurred often enough.
+	calendarWeights []float64
 }
 
 func (n *scoreNormalizers) computeFromState(s *state) {
@@ -52,11 +56,29 @@ func (n *scoreNormalizers) computeFromState(s *state) {
 		n.shapeWeight *= keyedShape
 	}
 
+	n.calendarWeights = engine.Sized(n.calendarWeights, len(s.m.inputs))
+	for j := range s.m.inputs {
+		n.calendarWeights[j] = s.calendarWeight(s.m.inputs[j].cycle)
+	}
+
 	n.reach, n.medians = engine.Sized(n.reach, len(s.byStep)), engine.Sized(n.medians, s.m.numbers)
 	for k := range n.medians {
 		at := k * feature.Steps
 		n.medians[k] = fillDistanceFromMedian(n.reach[at:at+feature.Steps], s.byStep[at:at+feature.Steps], reachWeight/float64(len(s.m.inputs)))
 	}
+}
+
+// calendarWeight returns the weight of a feature that repeats after so many milliseconds, or never if cycle is 0.
+func (s *state) calendarWeight(cycle int64) float64 {
+	switch {
+	case cycle == 0:
+		return 1
+	case s.m.sequential:
+		return min(max(float64(s.span)/float64(cycle)-quietCycles, 0)/risingCycles, 1)
+	case s.span < cycle && s.seen >= busyRows:
+		return 0
+	}
+	return 1
 }
 
 // fillDistanceFromMedian writes the reach of each step, given the rows at each step, and returns the median's step. The reach is 0 at
@@ -92,13 +114,17 @@ type exampleScratch struct {
 	shares []float64 // probability of each part's cell
 	// A feature's probabilities in all views are multiplied in product, which saves logarithms. shape receives its term.
 	product, shape []float64
+	ranges         []rangeFinding // of each number
 	uncounted      bool
 	own            float64 // the example's own count in the tables
 }
 
 func newExampleScratch(m *Model) exampleScratch {
 	parts, inputs := len(m.parts), len(m.inputs)
-	return exampleScratch{cells: make([]float64, parts), shares: make([]float64, parts), product: make([]float64, inputs), shape: make([]float64, inputs)}
+	return exampleScratch{
+		cells: make([]float64, parts), shares: make([]float64, parts), product: make([]float64, inputs), shape: make([]float64, inputs),
+		ranges: make([]rangeFinding, m.numbers),
+	}
 }
 
 // countWithoutSelf returns a count without the example's own. A negative count, from a full table, stays negative.
@@ -114,7 +140,7 @@ func (r *exampleScratch) countWithoutSelf(count float64) float64 {
 }
 
 // scoreExample computes the terms, the score and the finding of example i.
-func (s *Stepper) scoreExample(i int, look []engine.Lookup, p *engine.Params) {
+func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	m, r := s.m, &s.row
 	r.uncounted, r.own = false, 0
 	if i < len(s.source.Counted) && s.source.Counted[i] {
@@ -126,22 +152,47 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup, p *engine.Params) {
 		r.shares[k] = (max(r.cells[k], 0) + novel*m.parts[k].prior) / (s.state.total + novel)
 	}
 	s.computeSubsetSurprise(s.pulledRowIndexes(i, viewTable, look))
-	key := s.lookupKeyCounts(i, look, p)
+	key := s.lookupKeyCounts(i, look)
+	if m.sequential {
+		s.compareNumbers(i, look)
+		s.bursts[i] = s.findBurst(i, look)
+	}
 
-	terms, score, largest := s.FeatureContributions(i), 0.0, 0
+	terms, score := s.FeatureContributions(i), 0.0
+	clear(terms)
 	for j := range m.inputs {
-		terms[j] = s.featureContribution(j, s.steps[i*m.numbers:], &key)
+		terms[j] = s.featureContribution(i, j, &key)
 		score += terms[j].Score
-		if terms[j].Score > terms[largest].Score {
+	}
+	if b := &s.bursts[i]; b.term > 0 {
+		t := &terms[m.sourceTerms[b.source]]
+		term := b.term + float64(min(b.term, 1)*max(-score, 0)) // the values of a burst soon look common, which must not hide it
+		if term > t.Score {
+			t.Kind = Burst
+		}
+		t.Score += term
+	}
+	score = 0
+	largest := 0
+	for j, t := range terms {
+		score += t.Score
+		if t.Score > terms[largest].Score {
 			largest = j
 		}
 	}
+
 	out := &s.result
-	out.Predictions[i], out.Losses[i] = float32(score), 0
-	if IsAlert(m.spec, s.Tail(float32(score))) {
+	out.Predictions[i], out.Losses[i], s.tails[i] = float32(score), 0, s.state.tailProbability(float32(score))
+	if m.sequential && s.state.slope == 0 {
+		s.tails[i] = youngTail(float32(score))
+	}
+	if s.IsAlert(i) {
 		out.Losses[i] = 1
 	}
-	out.Findings[i] = engine.AnomalyFinding{Reason: largest*len(kindNames) + int(terms[largest].Kind), Uncounted: r.uncounted}
+	out.Findings[i] = engine.AnomalyFinding{
+		Reason: largest*kindCount(m.spec) + int(terms[largest].Kind), Uncounted: r.uncounted,
+		InIncident: m.sequential && (s.IsAlert(i) || s.bursts[i].term > 0),
+	}
 }
 
 // IsAlert reports whether a row with the given tail is within the job's budget of alerts.
@@ -191,26 +242,21 @@ type pastCountsOfKey struct {
 	cells []int32 // positions of the key's cells among the pulled rows
 }
 
-func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup, p *engine.Params) pastCountsOfKey {
-	m := s.m
-	if !m.hasKey() {
+func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
+	if !s.hasKey(i) { // rows without a key have nothing in common
 		return pastCountsOfKey{}
 	}
-	from, to := s.source.Span(i)
-	if slices.Equal(s.source.IDs[from:to][m.keys[0]:], m.noKey) { // rows without a key have nothing in common
-		return pastCountsOfKey{}
-	}
-	at := int(s.pulledRowIndexes(i, keyTable, look)[0])
-	row := p.Rows[keyTable][at*m.tableRowLen(keyTable):]
+	at := s.pulledRowIndexes(i, keyTable, look)[0]
+	row := s.tableRow(keyTable, at)
 	return pastCountsOfKey{
 		rows: s.row.countWithoutSelf(s.counts[keyTable][at]), novel: row[engine.FadingHead+1:],
 		fade: engine.DecayFactor(s.state.tick - engine.DecayTickOf(row)), cells: s.pulledRowIndexes(i, keyCellTable, look),
 	}
 }
 
-// featureContribution returns the contribution of feature j to the example's score. It completes the feature's shape term.
-func (s *Stepper) featureContribution(j int, steps []byte, key *pastCountsOfKey) FeatureContribution {
-	in, r := &s.m.inputs[j], &s.row
+// featureContribution returns the contribution of feature j to the score of example i. It completes the feature's shape term.
+func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureContribution {
+	in, r, steps := &s.m.inputs[j], &s.row, s.steps[i*s.m.numbers:]
 	if slices.Min(r.cells[in.first:in.first+in.parts]) < 0 { // nothing is known about a value that could not be counted
 		r.shape[j] = s.means[j]
 		return FeatureContribution{}
@@ -226,7 +272,7 @@ func (s *Stepper) featureContribution(j int, steps []byte, key *pastCountsOfKey)
 		}
 	}
 	r.shape[j] += reach
-	if s.state.span < in.cycle && s.state.seen >= busyRows {
+	if s.calendarWeights[j] == 0 {
 		return FeatureContribution{}
 	}
 
@@ -239,6 +285,37 @@ func (s *Stepper) featureContribution(j int, steps []byte, key *pastCountsOfKey)
 		t.Kind = New
 	case fresh > max(shape, 0), reach > 0 && 2*s.shapeWeight*reach > shape:
 		t.Kind = side
+	}
+	if s.m.sequential {
+		if far := s.outlierTerm(i, in); far.Score > fresh {
+			t.Score += far.Score - fresh
+			if far.Score > max(shape, own) {
+				t.Kind = far.Kind
+			}
+		}
+		t.Score *= s.calendarWeights[j]
+	}
+	return t
+}
+
+// outlierTerm returns the term for a number beyond its key's range, or for a value that a column which hardly varies never had.
+func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
+	t := FeatureContribution{Kind: New}
+	if in.number < 0 {
+		if in.Part == "" && s.row.cells[in.first] == 0 {
+			t.Score = unseenTerm(s.state.total, s.state.novel[in.first])
+		}
+		return t
+	}
+	n, found, x := &s.state.numbers[in.number], s.row.ranges[in.number], s.source.Dense[i*s.m.numbers+in.number]
+	if s.state.total > 64*n.unseen && x == x && !n.isListed(float64(x)) {
+		t.Score = unseenTerm(s.state.total, n.unseen)
+	}
+	if term := n.rangeTerm(found.excess, s.m.numbers); term > t.Score {
+		t = FeatureContribution{Score: term, Kind: High}
+		if found.deviation < 0 {
+			t.Kind = Low
+		}
 	}
 	return t
 }

@@ -21,8 +21,11 @@ const (
 	minSlope                = 0.25
 )
 
-// FirstAlert is the number of rows that a job counts before it can raise an alert.
-const FirstAlert = 320
+// YoungRows is the number of rows that a job counts before it knows the distribution of its scores.
+const YoungRows = 320
+
+// With edition.Incidents, the tail of a young job falls by the factor e in each unit of the score above youngScore.
+const youngScore = 2
 
 // scoreDistribution is the distribution of recent scores.
 type scoreDistribution struct {
@@ -80,6 +83,19 @@ func (t *scoreDistribution) mergeBlock(rows float64) {
 // tailProbability returns the share of recent rows that scored at least as high. It is 1 before the first block has ended.
 func (t *scoreDistribution) tailProbability(score float32) float64 {
 	return t.tailProbabilityAtBin((float64(score) - lowestScore) * binsPerUnit)
+}
+
+// youngTail returns the tail that a job with edition.Incidents assumes before the first block has ended.
+func youngTail(score float32) float64 { return kernel.Exp(min(youngScore-float64(score), 0)) }
+
+// highestBin returns the highest bin that a score is counted in, with edition.Incidents. A few extreme scores would otherwise
+// flatten the extrapolated tail, and hide the next incident.
+func (t *scoreDistribution) highestBin() uint16 {
+	const slopes, youngLimit = 4, 8
+	if t.slope == 0 {
+		return binOfScore(youngLimit)
+	}
+	return uint16(min(float64(t.last)+float64(slopes*binsPerUnit*t.slope), bins-1))
 }
 
 // tailProbabilityAtBin returns the tail at a position that is given in bins.

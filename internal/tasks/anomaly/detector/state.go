@@ -71,39 +71,47 @@ type state struct {
 	shapes          []float64
 
 	scoreDistribution
+
+	// These fields are used only with edition.Incidents.
+	open    openBlock
+	numbers []numberState
+	bursts  burstState
 }
 
 func newState(m *Model) *state {
-	return &state{
+	s := &state{
 		m: m, decayClock: decayClock{event: engine.NoTime},
 		novel: make([]float64, len(m.parts)), byStep: make([]float64, m.numbers*feature.Steps), shapes: make([]float64, len(m.inputs)),
 	}
+	if m.sequential {
+		s.open.shapes, s.numbers, s.bursts.sources = make([]float64, len(m.inputs)), make([]numberState, m.numbers), make([]sourceState, len(m.sourceTerms))
+	}
+	return s
 }
 
 // Merge implements engine.Learned.
 func (s *state) Merge(data []byte) error {
+	if s.m.sequential { // the update is the new state
+		next := newState(s.m)
+		err := next.decode(data)
+		if err == nil {
+			*s = *next
+		}
+		return err
+	}
 	d, err := decodeStateUpdate(s.m, data)
 	if err != nil || len(d.bins) == 0 {
 		return err
 	}
 	rows := len(d.bins)
 	next, halvings := s.advance(s.m.spec.Anomalies.Memory, rows, d.event)
-	if factor := engine.DecayFactor(next.tick - s.tick); factor < 1 {
-		s.total *= factor
-		scaleCounts(s.novel, factor)
-		scaleCounts(s.byStep, factor)
-	}
-	s.decayClock = next
+	s.setClock(next)
 	s.seen += int64(rows)
 	s.total += float64(rows)
 	for p, n := range d.novel {
 		s.novel[p] += float64(n)
 	}
-	for i, step := range d.steps {
-		if step != missingStep {
-			s.byStep[i%s.m.numbers*feature.Steps+int(step)]++
-		}
-	}
+	s.countSteps(d.steps)
 	if s.seen <= firstRows {
 		return nil
 	}
@@ -113,12 +121,38 @@ func (s *state) Merge(data []byte) error {
 	if s.weight > 0 { // without the moments, the scores lacked their shape terms
 		s.decayAndAddScores(d.bins, factor, s.seen)
 	}
-	s.weight = float64(s.weight*factor) + float64(rows)
-	s.squares = float64(s.squares*factor) + d.squares
-	for j, sum := range d.shapes {
+	s.addMoments(factor, float64(rows), d.squares, d.shapes)
+	return nil
+}
+
+// setClock fades the counts to a later clock, and returns the factor.
+func (s *state) setClock(next decayClock) (factor float64) {
+	factor = engine.DecayFactor(next.tick - s.tick)
+	if factor < 1 {
+		s.total *= factor
+		scaleCounts(s.novel, factor)
+		scaleCounts(s.byStep, factor)
+	}
+	s.decayClock = next
+	return factor
+}
+
+// countSteps adds the steps of some rows, [rows × numbers].
+func (s *state) countSteps(steps []byte) {
+	for i, step := range steps {
+		if step != missingStep {
+			s.byStep[i%s.m.numbers*feature.Steps+int(step)]++
+		}
+	}
+}
+
+// addMoments fades the moments of the shape terms, and adds the sums of some rows.
+func (s *state) addMoments(factor, weight, squares float64, shapes []float64) {
+	s.weight = float64(s.weight*factor) + weight
+	s.squares = float64(s.squares*factor) + squares
+	for j, sum := range shapes {
 		s.shapes[j] = float64(s.shapes[j]*factor) + sum
 	}
-	return nil
 }
 
 // scaleCounts multiplies counts by a factor. It drops those that become tiny, because arithmetic on denormal numbers is slow.

@@ -13,8 +13,11 @@ import (
 
 // docs/format/anomaly-state.md describes the bytes of a state and of a delta.
 
-// stateFormat is the first byte of an encoded state.
-const stateFormat = 1
+// The first byte of an encoded state.
+const (
+	batchFormat    = 1
+	sequenceFormat = 2 // with edition.Incidents
+)
 
 // missingStep stands for a missing number.
 const missingStep = 255
@@ -92,8 +95,7 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 		d.bins[i], data = order.Uint16(data), data[2:]
 	}
 	d.steps = data
-	if slices.ContainsFunc(d.bins, func(bin uint16) bool { return bin >= bins }) ||
-		slices.ContainsFunc(d.steps, func(step byte) bool { return step >= feature.Steps && step != missingStep }) {
+	if slices.ContainsFunc(d.bins, func(bin uint16) bool { return bin >= bins }) || slices.ContainsFunc(d.steps, isInvalidStep) {
 		return nil, corruptError("an update has an invalid score or step")
 	}
 	return d, nil
@@ -101,7 +103,7 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 
 // AppendBinary implements engine.Learned.
 func (s *state) AppendBinary(dst []byte) ([]byte, error) {
-	dst = append(slices.Grow(dst, s.encodedSize()), stateFormat)
+	dst = append(slices.Grow(dst, s.encodedSize()), s.format())
 	for _, n := range []int64{s.tick, s.event, s.span, s.seen, int64(s.last)} {
 		dst = order.AppendUint64(dst, uint64(n))
 	}
@@ -109,29 +111,78 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	for _, list := range s.floatSlices() {
 		dst = appendFloats(dst, list...)
 	}
-	return dst, nil
+	if !s.m.sequential {
+		return dst, nil
+	}
+	dst = order.AppendUint64(order.AppendUint64(dst, uint64(s.bursts.times[0])), uint64(s.bursts.times[1]))
+	s.eachSequenceValue(func(x *float64, _ bool) { dst = order.AppendUint64(dst, math.Float64bits(*x)) })
+	return append(dst, s.open.steps...), nil
+}
+
+func (s *state) format() byte {
+	if s.m.sequential {
+		return sequenceFormat
+	}
+	return batchFormat
+}
+
+// eachSequenceValue calls f with the single values that only sequenceFormat has, in their order. signed is true if the value
+// may be negative.
+func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
+	for _, x := range [...]*float64{&s.open.weight, &s.open.squares, &s.bursts.rows} {
+		f(x, false)
+	}
+	for k := range s.numbers {
+		n := &s.numbers[k]
+		for _, x := range [...]*float64{&n.level, &n.unit, &n.flat, &n.deviating, &n.listed, &n.unseen} {
+			f(x, false)
+		}
+		f(&n.logDeviation, true)
+		for i := range n.values {
+			f(&n.values[i], true)
+		}
+	}
+	for c := range s.bursts.sources {
+		f(&s.bursts.sources[c].variety, false)
+	}
 }
 
 // AppendPublic implements engine.Learned. Steppers need nearly all of the state.
 func (s *state) AppendPublic(dst []byte) ([]byte, error) { return s.AppendBinary(dst) }
 
-func (s *state) floatSlices() [5][]float64 {
-	return [...][]float64{s.novel, s.byStep, s.shapes, s.block[:], s.above[:]}
+func (s *state) floatSlices() [][]float64 {
+	all := [][]float64{s.novel, s.byStep, s.shapes, s.block[:], s.above[:], s.open.shapes}
+	for k := range s.numbers {
+		all = append(all, s.numbers[k].excesses[:])
+	}
+	for c := range s.bursts.sources {
+		source := &s.bursts.sources[c]
+		for k := range paces {
+			all = append(all, source.excesses[k][:])
+		}
+		all = append(all, source.levels[:])
+	}
+	return all
 }
 
-// encodedSize returns the length of the encoded state.
+// encodedSize returns the length of the encoded state, without the steps of an open block.
 func (s *state) encodedSize() int {
 	n := 1 + 10*8
 	for _, list := range s.floatSlices() {
 		n += 8 * len(list)
+	}
+	if s.m.sequential {
+		n += 2 * 8
+		s.eachSequenceValue(func(*float64, bool) { n += 8 })
 	}
 	return n
 }
 
 // decode reads the output of AppendBinary.
 func (s *state) decode(data []byte) error {
-	if len(data) != s.encodedSize() || data[0] != stateFormat {
-		return corruptError(fmt.Sprintf("the state has %d bytes instead of %d, or an unknown format", len(data), s.encodedSize()))
+	size := s.encodedSize()
+	if len(data) < size || len(data) > size && !s.m.sequential || data[0] != s.format() {
+		return corruptError(fmt.Sprintf("the state has %d bytes instead of %d, or an unknown format", len(data), size))
 	}
 	var whole [5]int64
 	for i := range whole {
@@ -152,5 +203,29 @@ func (s *state) decode(data []byte) error {
 			return corruptError("the state has an invalid histogram")
 		}
 	}
+	if s.m.sequential {
+		return s.decodeSequenceValues(data)
+	}
 	return nil
 }
+
+// decodeSequenceValues reads the end of a state in sequenceFormat.
+func (s *state) decodeSequenceValues(data []byte) error {
+	valid := true
+	for i := range s.bursts.times {
+		s.bursts.times[i], data = int64(order.Uint64(data)), data[8:]
+		valid = valid && -maxRateTime < s.bursts.times[i] && s.bursts.times[i] < maxRateTime
+	}
+	s.eachSequenceValue(func(x *float64, signed bool) {
+		*x, data = math.Float64frombits(order.Uint64(data)), data[8:]
+		valid = valid && math.Abs(*x) < 1e100 && (signed || *x >= 0)
+	})
+	s.open.steps = append(s.open.steps[:0], data...)
+	if !valid || int64(len(data)) != s.seen%blockRows*int64(s.m.numbers) || slices.ContainsFunc(data, isInvalidStep) ||
+		slices.ContainsFunc(s.numbers, func(n numberState) bool { return n.listed > listedValues }) {
+		return corruptError("the state has an invalid value or step")
+	}
+	return nil
+}
+
+func isInvalidStep(step byte) bool { return step >= feature.Steps && step != missingStep }

@@ -12,24 +12,37 @@ import (
 type Stepper struct {
 	m     *Model
 	state *state
+	// With edition.Incidents, Step changes the state. used then restores it for the next batch, unless Use is called.
+	used    []byte
+	changed bool
 	scoreNormalizers
 
 	source  *engine.Inputs // the argument of the last Derive
 	derived engine.Inputs
 	steps   []byte // the step of each number, [rows × numbers]
 
-	counts [keyCellTable + 1][]float64 // the first count of each pulled row, as of now; negative if its table had no room
+	rows   [][]float32 // the pulled rows of each table
+	counts [][]float64 // the first count of each pulled row, as of now; negative if its table had no room
 	row    exampleScratch
-	terms  []FeatureContribution // the term of each feature, [rows × features]
-	delta  stateUpdate
-	times  []int64
-	result engine.Result
+	terms  []FeatureContribution // the terms of each score, [rows × terms]
+	tails  []float64
+	bursts []burst
+	finder burstFinder
+	// followed is set by Follow.
+	followed *followedRates
+	delta    stateUpdate
+	times    []int64
+	result   engine.Result
 }
 
 func newStepper(m *Model) *Stepper {
 	s := &Stepper{m: m, state: newState(m), row: newExampleScratch(m)}
 	s.delta.shapes, s.delta.novel = make([]float64, len(m.inputs)), make([]uint32, len(m.parts))
-	s.result.RowGrads = make([][]float32, len(m.ends))
+	s.result.RowGrads, s.counts = make([][]float32, len(m.ends)), make([][]float64, len(m.ends))
+	s.finder.sources = make([]source, len(m.sourceTerms))
+	if m.sequential {
+		s.used, _ = s.state.AppendBinary(nil) // it cannot fail
+	}
 	s.scoreNormalizers.computeFromState(s.state)
 	return s
 }
@@ -38,6 +51,9 @@ func newStepper(m *Model) *Stepper {
 func (s *Stepper) Use(data []byte) error {
 	if err := s.state.decode(data); err != nil {
 		return err
+	}
+	if s.m.sequential {
+		s.used, s.changed = append(s.used[:0], data...), false
 	}
 	s.scoreNormalizers.computeFromState(s.state)
 	return nil
@@ -59,10 +75,10 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	out.Reset(len(m.ends), 0)
 	out.N, out.IDs = in.N, engine.Sized(out.IDs, in.N*m.idsPerExample())
 	s.steps = engine.Sized(s.steps, in.N*m.numbers)
-	for i, x := range in.Dense[:len(s.steps)] {
-		s.steps[i] = missingStep
-		if x >= 0 && x < feature.Steps {
-			s.steps[i] = byte(x)
+	for j := range m.inputs {
+		number := &m.inputs[j]
+		for i := number.number; i >= 0 && i < len(s.steps); i += m.numbers {
+			s.steps[i] = m.stepOfNumber(number, in.Dense[i])
 		}
 	}
 	for i := range in.N {
@@ -92,17 +108,73 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 			at++
 		}
 	}
-	if !m.hasKey() {
+	var key uint64
+	if m.hasKey() {
+		for _, f := range m.keys {
+			key = tidemill.Mix(key*31 + fields[f])
+		}
+		ids[at] = key
+		for p := range m.parts {
+			ids[at+1+p] = tidemill.Mix(key + ids[p])
+		}
+	}
+	if !m.sequential {
 		return
 	}
-	var key uint64
-	for _, f := range m.keys {
-		key = tidemill.Mix(key*31 + fields[f])
+
+	copy(ids[m.ends[m.rangeTable-1]:m.ends[m.rangeTable]], []uint64{allRows, key})
+	rates := ids[m.ends[m.rangeTable]:]
+	for c, term := range m.sourceTerms {
+		rates[0], rates[1+c] = allRows, noSource
+		switch {
+		case term == m.rateTerm():
+			rates[1+c] = otherRows
+		case term == m.keyTerm():
+			if !slices.Equal(fields[m.keys[0]:], m.noKey) {
+				rates[1+c] = key
+			}
+		case fields[m.inputs[term].field] != m.inputs[term].null:
+			rates[1+c] = ids[m.inputs[term].first]
+		}
 	}
-	ids[at] = key
-	for p := range m.parts {
-		ids[at+1+p] = tidemill.Mix(key + ids[p])
+}
+
+// Fixed ids in the tables ranges and rates.
+const (
+	allRows   = 1
+	otherRows = 2 // the source anyRow
+	noSource  = 3 // stands for a missing value
+)
+
+// stepOfNumber returns the step of a dense number. Before edition.Incidents, the number is its step.
+func (m *Model) stepOfNumber(in *featureInput, x float32) byte {
+	switch {
+	case m.sequential && x == x:
+		return feature.StepOfScaled(in.Steps, float64(x))
+	case x >= 0 && x < feature.Steps:
+		return byte(x)
 	}
+	return missingStep
+}
+
+// exampleIDs returns the ids of example i in a table.
+func (s *Stepper) exampleIDs(i, table int) []uint64 {
+	at := s.derived.Offsets[i*len(s.m.ends)+table:]
+	return s.derived.IDs[at[0]:at[1]]
+}
+
+// hasKey reports whether example i has a value in a column of the job's key.
+func (s *Stepper) hasKey(i int) bool {
+	from, to := s.source.Span(i)
+	return s.m.hasKey() && !slices.Equal(s.source.IDs[from:to][s.m.keys[0]:], s.m.noKey)
+}
+
+// keyID returns the id of the key of example i, or 0 if it has none.
+func (s *Stepper) keyID(i int) uint64 {
+	if !s.hasKey(i) {
+		return 0
+	}
+	return s.exampleIDs(i, keyTable)[0]
 }
 
 // gridCellOfExample returns the cell of an example in one part of a feature.
@@ -125,16 +197,32 @@ func (s *Stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 
 // Evaluate implements engine.Stepper.
 func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	s.beginBatch(in.N, p)
-	for i := range in.N {
-		s.scoreExample(i, look, p)
+	f := s.followed
+	if f == nil {
+		s.beginBatch(in.N, p.Rows)
+		for i := range in.N {
+			s.scoreExample(i, look)
+		}
+		return &s.result
 	}
+
+	rows, ids := slices.Clone(p.Rows), look[s.m.rateTable].Unique
+	rows[s.m.rateTable] = f.read(ids, rows[s.m.rateTable])
+	s.beginBatch(in.N, rows)
+	for i := range in.N {
+		s.scoreExample(i, look)
+		s.learnBurst(i, &f.state)
+	}
+	f.write(ids)
 	return &s.result
 }
 
 // Step implements engine.Stepper. The gradients are the batch's counts.
 func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	m, d := s.m, &s.delta
+	if m.sequential {
+		return s.stepInSequence(in, look, p)
+	}
 	d.event, d.squares, d.bins, d.steps = s.medianEventTime(), 0, d.bins[:0], s.steps
 	clear(d.shapes)
 	clear(d.novel)
@@ -148,9 +236,9 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 		s.result.RowGrads[t] = grads
 	}
 
-	s.beginBatch(in.N, p)
+	s.beginBatch(in.N, p.Rows)
 	for i := range in.N {
-		s.scoreExample(i, look, p)
+		s.scoreExample(i, look)
 		s.learnExample(i, look)
 	}
 	s.result.Delta = d.appendEncoded(s.result.Delta[:0])
@@ -169,16 +257,36 @@ func (s *Stepper) medianEventTime() int64 {
 }
 
 // beginBatch fades the pulled rows to the present, and sizes the results for n examples.
-func (s *Stepper) beginBatch(n int, p *engine.Params) {
-	for t := range s.m.ends {
-		s.counts[t] = s.counts[t][:0]
-		for row := range slices.Chunk(p.Rows[t], s.m.tableRowLen(t)) {
-			s.counts[t] = append(s.counts[t], engine.DecayedCountAt(row, s.state.tick))
-		}
+func (s *Stepper) beginBatch(n int, rows [][]float32) {
+	if s.changed {
+		_ = s.Use(s.used) // it has accepted these bytes before
 	}
+	s.rows = rows
+	s.readCounts()
 	r := &s.result
 	r.Predictions, r.Losses, r.Findings = engine.Sized(r.Predictions, n), engine.Sized(r.Losses, n), engine.Sized(r.Findings, n)
-	s.terms = engine.Sized(s.terms, n*len(s.m.inputs))
+	s.terms, s.tails, s.bursts = engine.Sized(s.terms, n*len(s.m.openings)), engine.Sized(s.tails, n), engine.Sized(s.bursts, n)
+	clear(s.bursts)
+}
+
+// readCounts fades the counts of the pulled rows to the present.
+func (s *Stepper) readCounts() {
+	for t := range s.m.ends {
+		s.counts[t] = s.counts[t][:0]
+		for row := range slices.Chunk(s.rows[t], s.m.tableRowLen(t)) {
+			s.counts[t] = append(s.counts[t], s.countOfRow(row))
+		}
+	}
+}
+
+// countOfRow returns the first count of a table row as of now. With edition.Incidents, a row that has faded away reads as empty,
+// so that it does not matter when a server removes it.
+func (s *Stepper) countOfRow(row []float32) float64 {
+	count := engine.DecayedCountAt(row, s.state.tick)
+	if s.m.sequential && count > 0 && count < engine.Forgotten {
+		return 0
+	}
+	return count
 }
 
 // pulledRowIndexes returns the positions, among the pulled rows of a table, of the rows of example i.
@@ -218,15 +326,18 @@ func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 	d.bins = append(d.bins, binOfScore(s.result.Predictions[i]))
 }
 
-// Tail returns the share of recent rows that scored at least as high.
-func (s *Stepper) Tail(score float32) float64 { return s.state.tailProbability(score) }
+// Tail returns the share of recent rows that scored at least as high as example i of the last batch.
+func (s *Stepper) Tail(i int) float64 { return s.tails[i] }
+
+// IsAlert reports whether example i of the last batch is an alert.
+func (s *Stepper) IsAlert(i int) bool { return IsAlert(s.m.spec, s.tails[i]) }
 
 // Scores returns the scores of the last batch. They are valid until the next batch.
 func (s *Stepper) Scores() []float32 { return s.result.Predictions }
 
-// FeatureContributions returns the term of each feature for example i of the last batch. They add up to its score.
+// FeatureContributions returns the terms of example i of the last batch, in the order of termFeatures. They add up to its score.
 func (s *Stepper) FeatureContributions(i int) []FeatureContribution {
-	return s.terms[i*len(s.m.inputs):][:len(s.m.inputs)]
+	return s.terms[i*len(s.m.openings):][:len(s.m.openings)]
 }
 
 // LargestCause returns the largest reason of example i of the last batch.

@@ -1,233 +1,314 @@
-// Package scan scores a history with a job that finds anomalies. Each row is scored just before it is counted, as in the job.
+// Package scan gives rows the scores that a job with anomalies gives them in training: each row is scored just before it is
+// counted. A Scanner does the job's arithmetic in the caller's goroutine, for tidemill learn, predict --replay and pipes.
 package scan
 
 import (
-	"cmp"
-	"context"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/model/inline"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
 )
 
-const (
-	// The first earlyRows rows come before the job knows what is usual. They are scored after it has counted lateRows rows,
-	// or all, without their own counts.
-	earlyRows, lateRows = 512, 4096
-	// topRows is the number of the most unusual rows that are reported.
-	topRows = 10
-)
+// sweepRows is the number of rows after which a Scanner removes the table rows that have faded away.
+const sweepRows = 1 << 18
 
-// Score holds the outputs for one row. It is zero for a row that the job skips.
+// Score holds the outputs for one row. It is zero for a row that the model cannot read.
 type Score struct {
 	Valid, Alert bool
-	Score        float32
-	Tail         float64
-	Why          string
+	// Skipped is true if the job does not count the row, for example because of its where. The row then has the score of
+	// a request at that point.
+	Skipped bool
+	Score   float32
+	Tail    float64
+	Why     string
 }
 
-// UnusualRow is one of the rows with the highest scores.
-type UnusualRow struct {
-	Row   int64   `json:"row"` // rows are numbered from 1
-	Score float32 `json:"prediction"`
-	Tail  float64 `json:"tail"`
-	Why   string  `json:"why"` // the main reasons, as a sentence
+// Column returns one of the task's outputs for some rows, or their scores if output is empty. The caller releases it.
+func Column(scores []Score, output string) arrow.Array {
+	var t arrow.DataType = arrow.PrimitiveTypes.Float32
+	for _, f := range task.Anomalies.Outputs {
+		if f.Name == output {
+			t = f.Type
+		}
+	}
+	b := array.NewBuilder(memory.DefaultAllocator, t)
+	defer b.Release()
+	for _, s := range scores {
+		if !s.Valid {
+			b.AppendNull()
+			continue
+		}
+		switch b := b.(type) {
+		case *array.Float32Builder:
+			b.Append(s.Score)
+		case *array.Float64Builder:
+			b.Append(s.Tail)
+		case *array.BooleanBuilder:
+			b.Append(s.Alert)
+		case *array.StringBuilder:
+			b.Append(s.Why)
+		}
+	}
+	return b.NewArray()
 }
 
-// A Scanner scores the rows of a history in their order.
+// A Scanner scores and counts rows in their order. It is not safe for concurrent use.
 type Scanner struct {
-	// Alerts and Top describe the rows so far. Top has the highest score first.
-	Alerts progress.AnomalyAlertStats
-	Top    []UnusualRow
+	// Summary, if it is not nil, is updated with the rows that the job counts.
+	Summary *Summary
+	// OmitWhy leaves Score.Why empty, which saves time.
+	OmitWhy bool
 
-	learner *inline.Learner
-	windows *windowed.Plan
+	m       *model.Model
 	pages   *windowed.Pages
-	each    func(rows arrow.RecordBatch, scores []Score) error
-	reasons map[detector.AlertCause]int64
-	added   int64           // number of rows that were added
-	waiting []*scannedBatch // the first batches, until their early rows are scored
+	looker  windowed.Looker
+	learned engine.Learned
+	tables  []*table
+	step    *detector.Stepper
+	added   int64 // number of rows that were added
+	unswept int
 
-	why []byte
+	work       *feature.Workspace
+	in         engine.Inputs
+	lookups    []engine.Lookup
+	scratch    engine.Scratch
+	params     engine.Params
+	state, why []byte
 }
 
-// scannedBatch is one batch of a history.
-type scannedBatch struct {
-	rows, usable arrow.RecordBatch // usable has the rows that the job counts, with their windowed aggregates
-	first        int64             // number of rows before the batch
-	places       []int             // the index in rows of each usable row
-	early        int               // number of leading usable rows that are scored later
-	scores       []Score
-}
-
-// New returns a Scanner for rows of the given schema. If each is not nil, it receives every batch with its scores, in
-// order. The caller calls Finish after the last rows, and Close in any case.
-func New(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, each func(arrow.RecordBatch, []Score) error) (_ *Scanner, err error) {
-	c := &Scanner{Alerts: progress.AnomalyAlertStats{Budget: s.Anomalies.Alerts}, each: each, reasons: map[detector.AlertCause]int64{}}
-	if _, c.windows, err = model.CompileFeaturesAndWindows(s, schema); err != nil {
+// New returns a Scanner for rows of the given schema. It continues from a version of the job, or from the job's start if from
+// is nil. The version must stay open while the Scanner is in use.
+func New(s *tidemill.Spec, schema *arrow.Schema, from *predict.Model) (*Scanner, error) {
+	m, err := model.CompileWithOptions(s, schema, engine.Options{Threads: 1, Gradients: true})
+	if err != nil {
 		return nil, err
 	}
-	if c.windows != nil {
-		schema, c.pages = c.windows.Schema(), c.windows.Pages()
+	c := &Scanner{m: m, learned: m.NewLearned(), step: m.Engine.NewStepper().(*detector.Stepper), work: m.Plan.NewWorkspace()}
+	if m.Memory != nil {
+		c.pages = m.Memory.Pages()
 	}
-	c.learner, err = inline.New(ctx, s, schema, nil)
-	return c, err
+	for k := range m.Engine.Tables() {
+		c.tables = append(c.tables, &table{TableSpec: m.Layout.Tables[k].TableSpec, number: k, rule: m.Sparse[k].Rule, base: from, places: map[uint64]int{}})
+	}
+	c.params.Rows = make([][]float32, len(c.tables))
+	if from == nil {
+		return c, nil
+	}
+	if c.learned, err = m.LoadLearned(from.LearnedState()); err != nil {
+		return nil, err
+	}
+	return c, c.step.Use(from.LearnedState())
 }
 
-// Close frees the Scanner.
-func (c *Scanner) Close() {
-	for _, b := range c.waiting {
-		b.rows.Release()
-		b.usable.Release()
+// Windows returns the plan of the job's windowed aggregates, or nil if it has none.
+func (c *Scanner) Windows() *windowed.Plan { return c.m.Memory }
+
+// AddToWindows adds rows to the windowed aggregates only. They are rows that the Scanner's version has counted.
+func (c *Scanner) AddToWindows(rows arrow.RecordBatch) error {
+	usable, _, err := c.usableRows(rows)
+	if err == nil {
+		usable.Release()
 	}
-	c.waiting = nil
+	return err
 }
 
-// Add scores and counts the next rows. The caller still owns them.
-func (c *Scanner) Add(ctx context.Context, rows arrow.RecordBatch) error {
-	b, err := c.computeWindowsAndFilter(rows)
+// Add scores and counts the next rows, and returns the score of each.
+func (c *Scanner) Add(rows arrow.RecordBatch) ([]Score, error) {
+	usable, places, err := c.usableRows(rows)
+	if err != nil {
+		return nil, err
+	}
+	defer usable.Release()
+	scores := make([]Score, rows.NumRows())
+	for from := 0; from < len(places); from += c.m.Spec.Train.Batch {
+		to := min(len(places), from+c.m.Spec.Train.Batch)
+		part := usable.NewSlice(int64(from), int64(to))
+		err := c.train(part)
+		if err == nil {
+			err = c.storeScores(scores, part, places[from:to], false)
+		}
+		part.Release()
+		if err != nil {
+			return nil, err
+		}
+	}
+	c.added += rows.NumRows()
+	return scores, nil
+}
+
+// AddAll is like Add, but also scores the rows that the job skips, unless a request with such a row would be refused. These
+// rows get their scores before any of the given rows is counted.
+func (c *Scanner) AddAll(rows arrow.RecordBatch) (scores []Score, err error) {
+	// Short parts keep the score of a skipped row close to that of its own moment.
+	const partRows = 64
+	skips := c.m.Memory != nil || len(c.m.Plan.Check(rows, true)) > 0
+	if !skips {
+		return c.Add(rows)
+	}
+	for from := int64(0); from < rows.NumRows(); from += partRows {
+		part := rows.NewSlice(from, min(from+partRows, rows.NumRows()))
+		some, err := c.addPart(part)
+		part.Release()
+		if err != nil {
+			return nil, err
+		}
+		scores = append(scores, some...)
+	}
+	return scores, nil
+}
+
+func (c *Scanner) addPart(rows arrow.RecordBatch) ([]Score, error) {
+	asked, err := c.scoreAsRequests(rows)
+	if err != nil {
+		return nil, err
+	}
+	scores, err := c.Add(rows)
+	for i := range scores {
+		if !scores[i].Valid {
+			scores[i] = asked[i]
+		}
+	}
+	return scores, err
+}
+
+// scoreAsRequests scores rows without counting them.
+func (c *Scanner) scoreAsRequests(rows arrow.RecordBatch) (_ []Score, err error) {
+	s := selectAll(rows)
+	defer func() { s.rows.Release() }()
+	if w := c.m.Memory; w != nil {
+		with, err := w.Look(&c.looker, []*windowed.Pages{c.pages}, s.rows, 0)
+		if err != nil {
+			return nil, err
+		}
+		s.replace(with)
+	}
+	s.drop(c.m.Plan.Check(s.rows, false))
+	scores := make([]Score, rows.NumRows())
+	derived, err := c.pull(s.rows)
+	if err != nil || derived.N == 0 {
+		return scores, err
+	}
+	c.step.Evaluate(derived, c.lookups, &c.params)
+	return scores, c.storeScores(scores, s.rows, s.places, true)
+}
+
+// selection holds some rows of a batch, with the index of each in that batch.
+type selection struct {
+	rows   arrow.RecordBatch
+	places []int
+}
+
+func selectAll(rows arrow.RecordBatch) *selection {
+	rows.Retain()
+	s := &selection{rows: rows, places: make([]int, rows.NumRows())}
+	for i := range s.places {
+		s.places[i] = i
+	}
+	return s
+}
+
+func (s *selection) replace(with arrow.RecordBatch) {
+	s.rows.Release()
+	s.rows = with
+}
+
+func (s *selection) drop(bad []feature.BadRow) {
+	for _, row := range bad {
+		s.places[row.Row] = -1
+	}
+	s.places = slices.DeleteFunc(s.places, func(i int) bool { return i < 0 })
+	s.replace(feature.DropRows(s.rows, bad))
+}
+
+// usableRows returns the rows that the job counts, with their windowed aggregates, and their indexes. The caller releases them.
+func (c *Scanner) usableRows(rows arrow.RecordBatch) (usable arrow.RecordBatch, places []int, err error) {
+	s := selectAll(rows)
+	if w := c.m.Memory; w != nil {
+		s.drop(w.RowsFailingCondition(s.rows))
+		s.drop(w.Check(s.rows))
+		with, err := w.Batch(c.pages, s.rows)
+		if err != nil {
+			s.rows.Release()
+			return nil, nil, err
+		}
+		s.replace(with)
+		c.pages.ExpireBefore(w.Longest())
+	}
+	s.drop(c.m.Plan.Check(s.rows, true))
+	return s.rows, s.places, nil
+}
+
+// pull computes the engine's inputs for rows, and reads the table rows that they need.
+func (c *Scanner) pull(rows arrow.RecordBatch) (*engine.Inputs, error) {
+	plan := c.m.Plan
+	if err := plan.Sparse(c.work, &c.in, rows, nil); err != nil {
+		return nil, err
+	}
+	if err := plan.Numeric(c.work, &c.in, rows, nil); err != nil {
+		return nil, err
+	}
+	c.in.Times = plan.Times(c.in.Times, rows)
+	derived := c.step.Derive(&c.in)
+	c.lookups = engine.Lookups(c.lookups, &c.scratch, derived, c.m.Engine)
+	for k, t := range c.tables {
+		c.params.Rows[k] = engine.Sized(c.params.Rows[k], len(c.lookups[k].Unique)*t.Dim)
+		t.read(c.params.Rows[k], c.lookups[k].Unique)
+	}
+	return derived, nil
+}
+
+// train scores and counts one batch.
+func (c *Scanner) train(rows arrow.RecordBatch) error {
+	derived, err := c.pull(rows)
 	if err != nil {
 		return err
 	}
-	c.waiting = append(c.waiting, b)
-	w, n := c.learner.Worker, len(b.places)
-	b.early = int(min(max(earlyRows-w.Added(), 0), int64(n)))
-	if n > 0 {
-		w.Add(b.usable)
+	result := c.step.Step(derived, c.lookups, &c.params)
+	for k, t := range c.tables {
+		t.apply(c.lookups[k].Unique, c.params.Rows[k], result.RowGrads[k])
 	}
-	for from := 0; from < n; from += c.learner.Job.Train.Batch {
-		to := min(n, from+c.learner.Job.Train.Batch)
-		if _, err := w.Train(ctx, int64(to-from), false); err != nil {
-			return err
-		}
-		if err := c.storeScores(b, w.Stepper().(*detector.Stepper), from, to, b.early); err != nil {
-			return err
+	c.unswept += derived.N
+	if c.unswept >= sweepRows {
+		c.unswept = 0
+		for _, t := range c.tables {
+			t.removeFaded()
 		}
 	}
-	if w.Added() < lateRows {
-		return nil
+	if err := c.learned.Merge(result.Delta); err != nil {
+		return err
 	}
-	return c.flush()
+	if c.state, err = c.learned.AppendPublic(c.state[:0]); err != nil {
+		return err
+	}
+	return c.step.Use(c.state)
 }
 
-// computeWindowsAndFilter computes the windowed aggregates of rows, and finds the rows that the job counts.
-func (c *Scanner) computeWindowsAndFilter(rows arrow.RecordBatch) (*scannedBatch, error) {
-	n := int(rows.NumRows())
-	b := &scannedBatch{rows: rows, usable: rows, first: c.added, places: make([]int, n), scores: make([]Score, n)}
-	c.added += int64(n)
-	for i := range b.places {
-		b.places[i] = i
-	}
-	replace := func(with arrow.RecordBatch) {
-		b.usable.Release()
-		b.usable = with
-	}
-	drop := func(bad []feature.BadRow) {
-		for _, row := range bad {
-			b.places[row.Row] = -1
-		}
-		b.places = slices.DeleteFunc(b.places, func(i int) bool { return i < 0 })
-		replace(feature.DropRows(b.usable, bad))
-	}
-	rows.Retain()
-	if c.windows != nil {
-		drop(c.windows.RowsFailingCondition(b.usable))
-		drop(c.windows.Check(b.usable))
-		with, err := c.windows.Batch(c.pages, b.usable)
-		if err != nil {
-			b.usable.Release()
-			return nil, err
-		}
-		replace(with)
-		c.pages.ExpireBefore(c.windows.Longest())
-	}
-	drop(c.learner.Model.Plan.Check(b.usable, true))
-	rows.Retain()
-	return b, nil
-}
-
-// storeScores stores the outputs for the usable rows [from, to) of b, which step has just scored. It skips the rows before skip.
-func (c *Scanner) storeScores(b *scannedBatch, step *detector.Stepper, from, to, skip int) error {
-	part := b.usable.NewSlice(int64(from), int64(to))
-	defer part.Release()
-	e, err := step.Explain(c.learner.Model.Plan, part)
+// storeScores stores the outputs for rows, which the stepper has just scored, at their places.
+func (c *Scanner) storeScores(scores []Score, rows arrow.RecordBatch, places []int, skipped bool) error {
+	e, err := c.step.Explain(c.m.Plan, rows)
 	if err != nil {
 		return err
 	}
 	defer e.Release()
-	for i := max(skip-from, 0); i < to-from; i++ {
-		place, score := b.places[from+i], step.Scores()[i]
-		s := Score{Valid: true, Score: score, Tail: step.Tail(score)}
-		s.Alert = detector.IsAlert(&c.learner.Job, s.Tail)
-		c.Alerts.Rows++
-		if s.Alert {
-			c.Alerts.Alerts++
-			c.reasons[step.LargestCause(i)]++
-		}
-		top := len(c.Top) < topRows || score > c.Top[topRows-1].Score
-		if top || c.each != nil {
+	for i, place := range places {
+		scores[place] = Score{Valid: true, Skipped: skipped, Score: c.step.Scores()[i], Tail: c.step.Tail(i), Alert: c.step.IsAlert(i)}
+		if !c.OmitWhy {
 			c.why = e.AppendReasonsJSON(c.why[:0], i)
-			s.Why = string(c.why)
+			scores[place].Why = string(c.why)
 		}
-		if top {
-			c.Top = append(c.Top, UnusualRow{b.first + int64(place) + 1, score, s.Tail, detector.DescribeReasons(c.why, e.Key(i))})
-			slices.SortStableFunc(c.Top, func(a, b UnusualRow) int { return cmp.Compare(b.Score, a.Score) })
-			c.Top = c.Top[:min(len(c.Top), topRows)]
-		}
-		b.scores[place] = s
+	}
+	if c.Summary != nil && !skipped {
+		c.Summary.add(c.step, e, c.added, places)
 	}
 	return nil
-}
-
-// flush scores the early rows, and passes the waiting batches on.
-func (c *Scanner) flush() error {
-	defer c.Close()
-	for _, b := range c.waiting {
-		if b.early > 0 {
-			if err := c.scoreDeferredFirstRows(b); err != nil {
-				return err
-			}
-		}
-		if c.each == nil {
-			continue
-		}
-		if err := c.each(b.rows, b.scores); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (c *Scanner) scoreDeferredFirstRows(b *scannedBatch) error {
-	early := b.usable.NewSlice(0, int64(b.early))
-	defer early.Release()
-	marked := predict.WithAlreadyLearnedColumn(early, slices.Repeat([]bool{true}, b.early))
-	defer marked.Release()
-	live := c.learner.Live
-	if err := live.Refresh(); err != nil {
-		return err
-	}
-	if _, err := live.Predict(nil, marked); err != nil {
-		return err
-	}
-	step, err := live.StepperForRows(marked)
-	if err != nil {
-		return err
-	}
-	return c.storeScores(b, step.(*detector.Stepper), 0, b.early, 0)
-}
-
-// Finish passes the last batches on, and completes c.Alerts.
-func (c *Scanner) Finish() error {
-	err := c.flush()
-	c.Alerts.Reasons = progress.MostFrequentAlertReasons(c.reasons)
-	return err
 }

@@ -1,0 +1,50 @@
+package detector
+
+import (
+	"github.com/tidemill/tidemill/internal/compute/engine"
+)
+
+// This file lets a version find bursts among rows that it does not learn.
+
+// followedSources is the number of the newest sources that a Stepper follows, at least. It keeps up to twice as many.
+const followedSources = 1 << 16
+
+// followedRates holds the rows of the table rates that differ from the version's, because they count the rows scored so far.
+type followedRates struct {
+	state        burstState
+	newer, older map[uint64][]float32
+	rows         []float32 // the rates of the current batch
+}
+
+// Follow implements predict.SequenceStepper.
+func (s *Stepper) Follow(earlier engine.Stepper) {
+	if !s.m.findsBursts() {
+		return
+	}
+	e, _ := earlier.(*Stepper)
+	if e != nil && e.followed != nil && len(e.finder.sources) == len(s.finder.sources) {
+		s.followed = e.followed
+		return
+	}
+	s.followed = &followedRates{state: s.state.bursts.clone(), newer: map[uint64][]float32{}}
+}
+
+// read returns a copy of the version's rows for the given ids, in which the followed rows replace theirs.
+func (f *followedRates) read(ids []uint64, version []float32) []float32 {
+	f.rows = append(f.rows[:0], version...)
+	for k, id := range ids {
+		copy(f.rows[k*rateRowLen:], f.older[id])
+		copy(f.rows[k*rateRowLen:], f.newer[id])
+	}
+	return f.rows
+}
+
+// write keeps the rows that read has returned.
+func (f *followedRates) write(ids []uint64) {
+	if len(f.newer) >= followedSources {
+		f.newer, f.older = map[uint64][]float32{}, f.newer
+	}
+	for k, id := range ids {
+		f.newer[id] = append(f.newer[id][:0], f.rows[k*rateRowLen:][:rateRowLen]...)
+	}
+}
