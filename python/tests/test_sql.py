@@ -28,6 +28,9 @@ CHANGES = STATEMENTS // 30
 ROWS = 200
 
 ZONES = ["Europe/Berlin", "America/New_York", "Asia/Kolkata", "UTC"]
+PATTERNS = [r"(\d)(\d)?", r"^(\w+) (.*)$", "(E)|(t)", "ü|(s.*?)p", "", "."]
+GROUPS = ["", ", 0", ", 1", ", 2", ", 9"]
+OPTIONS = ["", "", ", 'i'", ", 'l'", ", 'ic'"]
 INT, FLOAT, BOOL, TEXT, TIME = "int", "float", "bool", "text", "time"
 
 
@@ -140,6 +143,7 @@ class Grammar:
                     f"(({e(any_kind)}) {pick(['', 'NOT '])}IN ({e(any_kind)}, {e(any_kind)}))",
                     f"({e(TEXT)} {pick(['', 'NOT '])}IN ('de', 'it''s', 'shop 3'))",
                     f"({e(TEXT)} {pick(['', 'NOT '])}LIKE {pick(['%e%', 'shop _', '_e', 'shop 1%', '%', ''])!r})",
+                    f"REGEXP_MATCHES({e(TEXT)}, '{pick(PATTERNS)}'{pick(OPTIONS)})",
                     f"(ts {pick(['<', '>='])} '2026-01-0{r.randrange(1, 9)}')",
                     f"(small {pick(['=', '<', '>=', '<>'])} {r.randrange(1, 90) / 10})",
                     f"(({e(any_kind)}) {pick(['=', '<>', '<', '<=', '>', '>='])} ({e(any_kind)}))",
@@ -152,6 +156,7 @@ class Grammar:
                     f"{pick(['LOWER', 'UPPER', 'TRIM'])}({e(TEXT)})",
                     f"SUBSTRING({e(TEXT)}, {pick([1, 2, 3, 0, -2])}, {pick([0, 1, 2, 5])})",
                     f"CAST({e(pick([INT, BOOL, FLOAT]))} AS VARCHAR)",
+                    f"REGEXP_EXTRACT({e(TEXT)}, '{pick(PATTERNS)}'{pick(GROUPS)}{pick(OPTIONS)})",
                 ]
             )
         return f"EPOCH_MS(1000 * ({e(INT)}))"
@@ -281,6 +286,22 @@ def test_features_and_duckdb_agree(binary: Path, tmp_path: Path) -> None:
     with ThreadPoolExecutor(4) as pool:
         tables = pool.map(lambda i: both.features(str(i), queries[i]), range(STATEMENTS))
         assert sum(both.compare(q, t) for q, t in zip(queries, tables, strict=True)) > 10_000
+
+
+def test_patterns_and_duckdb_agree(binary: Path, tmp_path: Path) -> None:
+    """Every pattern is tried with every group and option, also on texts with line breaks."""
+    r = random.Random(chosen_seed())
+    texts = [None if i % 20 == 0 else "".join(r.choices("aAbe.E\n 12üÜſt", k=r.randrange(1, 9))) for i in range(ROWS)]
+    rows = payments(r)
+    rows = rows.set_column(rows.column_names.index("merchant"), "merchant", pa.array(texts, pa.string()))
+    both = Both(binary, tmp_path, rows)
+    options = ["", *(f", '{letters}'" for letters in ["", "i", "c", "l", "s", "m", "sn", "sp", "i c", "li", "si"])]
+    patterns = [*PATTERNS, "a.(.)", "^(b)|(a)$", "(?m)^(.)$", r"\b(?P<x>\pL+)", "([^a])(S)", "(a|ab|A)*(e)?"]
+    for i, pattern in enumerate([f"'{p}'" for p in patterns] + ["NULL", "'(a' || ')'"]):
+        calls = [f"REGEXP_MATCHES(merchant, {pattern}{o})" for o in options]
+        calls += [f"REGEXP_EXTRACT(merchant, {pattern}{g}{o})" for g in [*GROUPS, ", NULL"] for o in [*options, ", 'k'"]]
+        query = f"SELECT id, {', '.join(f'{call} AS c{k}' for k, call in enumerate(calls))}, fraud AS label FROM payments"
+        assert both.compare(query, both.features(str(i), query)) >= 2 * ROWS
 
 
 def test_pipes_and_duckdb_agree(client: tidemill.Client, topic: str, binary: Path, tmp_path: Path) -> None:

@@ -3,6 +3,8 @@ package expr
 import (
 	"fmt"
 
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/logtemplate"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -66,11 +68,31 @@ func timeZoneInstruction(x, to int, of *zone.Converter, f func(*zone.Converter, 
 	}
 }
 
+// compileLogFunction compiles a function that needs edition.LogFunctions. A cluster accepts an edition only if all its members
+// know it, so no older member gets such a call.
+func (b *programBuilder) compileLogFunction(n *Node) typedRegister {
+	if need := edition.LogFunctions; !need.In(b.p.rules) {
+		remedy := fmt.Sprintf("write rules: %d; every node must run a release that has these rules", need.Since())
+		fail(n.At, remedy, "%s needs rules: %d, and the job has rules: %d", n.Name, need.Since(), b.p.rules)
+	}
+	b.p.slow = true
+	switch n.Name {
+	case "REGEXP_EXTRACT":
+		return b.compileRegexpExtract(n)
+	case "REGEXP_MATCHES":
+		return b.compileRegexpMatches(n)
+	}
+	v := b.compileTextOperand(n.Args[0], n.Name)
+	return b.addInstruction(n, VarChar, func(to int) instruction { return mapTextsInstruction(v.reg, to, logtemplate.Of) })
+}
+
 func (b *programBuilder) compileCall(n *Node) typedRegister {
 	numbers := n.Name + " takes a number"
 	switch n.Name {
 	case "SCORE":
 		return b.compileScore(n)
+	case "REGEXP_EXTRACT", "REGEXP_MATCHES", "LOG_TEMPLATE":
+		return b.compileLogFunction(n)
 	case "COALESCE":
 		vs := make([]typedRegister, len(n.Args))
 		for i, a := range n.Args {

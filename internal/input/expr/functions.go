@@ -19,6 +19,8 @@ func (f function) describeArgCount() string {
 	switch {
 	case f.maxArgs == 0:
 		return fmt.Sprintf("%d values or more", f.minArgs)
+	case f.maxArgs > f.minArgs+1:
+		return fmt.Sprintf("%d to %d values", f.minArgs, f.maxArgs)
 	case f.minArgs != f.maxArgs:
 		return fmt.Sprintf("%d or %d values", f.minArgs, f.maxArgs)
 	case f.minArgs == 1:
@@ -34,6 +36,8 @@ var functions = map[string]function{
 	"SUBSTRING": {2, 3, "SUBSTRING(name, 1, 3)"}, "COALESCE": {1, 0, "COALESCE(a, b)"}, "NULLIF": {2, 2, "NULLIF(a, b)"},
 	"SCORE":        {1, 0, "SCORE('model.txt')"},
 	"TO_TIMESTAMP": {1, 1, "TO_TIMESTAMP(seconds)"}, "EPOCH_MS": {1, 1, "EPOCH_MS(milliseconds)"},
+	"REGEXP_EXTRACT": {2, 4, `REGEXP_EXTRACT(message, 'port (\d+)', 1)`}, "REGEXP_MATCHES": {2, 3, "REGEXP_MATCHES(message, 'fail|denied')"},
+	"LOG_TEMPLATE": {1, 1, "LOG_TEMPLATE(message)"},
 }
 
 // alternatives maps functions of other SQL dialects to advice on what to write instead.
@@ -48,7 +52,7 @@ var alternatives = map[string]string{
 	"LEN": "write LENGTH(name)", "CHAR_LENGTH": "write LENGTH(name)", "SUBSTR": "write SUBSTRING(name, 1, 3)", "MID": "write SUBSTRING(name, 1, 3)",
 	"LEFT": "write SUBSTRING(name, 1, 3)", "RIGHT": "write SUBSTRING(name, -3, 3)", "CONCAT": "write a || b", "LCASE": "write LOWER(name)", "UCASE": "write UPPER(name)",
 	"LTRIM": "write TRIM(name)", "RTRIM": "write TRIM(name)", "CONTAINS": "write name LIKE '%word%'", "STARTS_WITH": "write name LIKE 'word%'", "STARTSWITH": "write name LIKE 'word%'",
-	"ENDS_WITH": "write name LIKE '%word'", "REGEXP_LIKE": "use LIKE, with % for any characters and _ for one", "REGEXP_MATCHES": "use LIKE, with % for any characters and _ for one",
+	"ENDS_WITH": "write name LIKE '%word'", "REGEXP_LIKE": forPatterns,
 	"TO_CHAR": "write CAST(x AS VARCHAR)", "TO_NUMBER": "write CAST(x AS DOUBLE)", "TO_DATE": "write CAST(x AS TIMESTAMP)", "CONVERT": "write CAST(x AS DOUBLE)", "SAFE_CAST": "write CAST(x AS DOUBLE): a value that cannot be converted is null",
 	"DATE": "write CAST(x AS TIMESTAMP)", "TIMESTAMP": "write CAST(x AS TIMESTAMP)", "TO_UNIXTIME": "write EXTRACT(EPOCH FROM ts)", "UNIX_TIMESTAMP": "write EXTRACT(EPOCH FROM ts)", "FROM_UNIXTIME": "write TO_TIMESTAMP(ts)",
 	"DATE_PART": "write EXTRACT(HOUR FROM ts)", "DATEPART": "write EXTRACT(HOUR FROM ts)", "DATE_TRUNC": "write EXTRACT(HOUR FROM ts) or another part", "DAYOFWEEK": "write EXTRACT(DOW FROM ts)", "WEEKDAY": "write EXTRACT(DOW FROM ts)",
@@ -62,10 +66,15 @@ var alternatives = map[string]string{
 	"TO_TIMESTAMP_LTZ": "write EPOCH_MS(milliseconds)", "TIMESTAMP_MILLIS": "write EPOCH_MS(milliseconds)", "TIMESTAMP_SECONDS": "write TO_TIMESTAMP(seconds)",
 	"SAFE_DIVIDE": "write a / b: an invalid result is null", "IEEE_DIVIDE": "write a / b: an invalid result is null", "NANVL": "write COALESCE(a, b): an invalid result is null",
 	"ANY": "write x IN (1, 2)", "FIELD": "write CASE WHEN a = 'b' THEN 1 ELSE 0 END", "FORMAT": "write CAST(x AS VARCHAR)", "POSITION": "write name LIKE '%word%'", "INSTR": "write name LIKE '%word%'",
-	"STRPOS": "write name LIKE '%word%'", "LOCATE": "write name LIKE '%word%'", "REGEXP_CONTAINS": "use LIKE, with % for any characters and _ for one", "REPLACE": "change the text before producing it", "REGEXP_REPLACE": "change the text before producing it",
-	"REGEXP_EXTRACT": "produce the part as a column of its own", "SPLIT": "produce the parts as columns of their own", "SPLIT_PART": "produce the parts as columns of their own", "SPLIT_INDEX": "produce the parts as columns of their own",
+	"STRPOS": "write name LIKE '%word%'", "LOCATE": "write name LIKE '%word%'", "REGEXP_CONTAINS": forPatterns, "REPLACE": "change the text before producing it", "REGEXP_REPLACE": "change the text before producing it",
+	"REGEXP_SUBSTR": forParts, "REGEXP_EXTRACT_ALL": forParts, "REGEXP_FULL_MATCH": "write REGEXP_MATCHES(name, '^(?:a|b)$')", "SPLIT": forParts, "SPLIT_PART": forParts, "SPLIT_INDEX": forParts,
 	"JSON_VALUE": `each JSON member is a column of its own, named like: "a.b"`, "JSON_EXTRACT": `each JSON member is a column of its own, named like: "a.b"`, "GET_JSON_OBJECT": `each JSON member is a column of its own, named like: "a.b"`,
 }
+
+const (
+	forPatterns = "use LIKE, or write REGEXP_MATCHES(name, 'a|b')"
+	forParts    = "give each part a column of its own: REGEXP_EXTRACT(name, '^([^,]*),([^,]*)', 2)"
+)
 
 // withoutCall maps the keywords for the current time, which need no parentheses, to their remedies.
 var withoutCall = map[string]string{

@@ -129,7 +129,7 @@ func (p *Parser) RejectDialectOperator() {
 	case up == "ILIKE":
 		fail(t.At, "write LOWER(name) LIKE 'a%'", "there is no ILIKE")
 	case slices.Contains([]string{"REGEXP", "RLIKE", "SIMILAR", "GLOB"}, up):
-		fail(t.At, "use LIKE, with % for any characters and _ for one", "there is no %s", up)
+		fail(t.At, forPatterns, "there is no %s", up)
 	case up == "ISNULL":
 		fail(t.At, "write IS NULL", "there is no ISNULL")
 	case up == "NOTNULL":
@@ -183,7 +183,7 @@ func (p *Parser) ParseUntilAndOr() *Node { return p.parseAbovePrecedence(bindAnd
 var wrongSymbols = map[string]string{
 	"==": "write =", "=<": "write <=", "=>": "write >=", "&&": "write AND", "//": "write FLOOR(a / b)", "**": "write POWER(a, b)", "^": "write POWER(a, b)",
 	"<=>": "write a = b OR (a IS NULL AND b IS NULL)", "&": "write AND between conditions", "|": "write || to join texts, or OR between conditions", "!": "write NOT",
-	"~": "use LIKE, with % for any characters and _ for one", "->": "each JSON member is a column of its own, named like: \"a.b\"", ":=": "write =", ":": "leave it out",
+	"~": forPatterns, "->": "each JSON member is a column of its own, named like: \"a.b\"", ":=": "write =", ":": "leave it out",
 }
 
 // parseAbovePrecedence reads an expression of operators that bind more tightly than outer.

@@ -15,7 +15,7 @@ type Program struct {
 	schema   *arrow.Schema
 	files    *modelFiles
 	rules    int  // edition of the job or pipe
-	slow     bool // true if the program evaluates a model with SCORE
+	slow     bool // true if the program evaluates a model with SCORE, a pattern or a template
 }
 
 // recompileForWidenedInts recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil

@@ -77,6 +77,7 @@ const (
 	LooseSteps     Capability = 5 // the times of a series need only be near its steps, such as last working days
 	ZeroSteps      Capability = 5 // series.missing
 	Incidents      Capability = 5 // anomalies: each row sees all earlier rows, bursts and ranges per key are scored, and messages become templates
+	LogFunctions   Capability = 5 // REGEXP_EXTRACT, REGEXP_MATCHES and LOG_TEMPLATE in expressions
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
