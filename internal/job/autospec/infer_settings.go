@@ -302,7 +302,7 @@ func (c *settingsChooser) inferTextColumnUse(name string, col *column, f columnS
 		c.chooseTimeParts(name, col, f, "times")
 	case f.clocks && f.distinct > 2:
 		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsTime, clock: true}, "times of day: uses the hour, and the time as a number of hours")
-	case f.words > 1.2 && f.distinct > 20:
+	case f.words > phraseWords && f.distinct > 20:
 		found, why := featureSourceColumn{name: name, as: tidemill.AsWords}, fmt.Sprintf("text of %.1f words on average", f.words)
 		if 2*f.distinct <= f.n {
 			found.as, why = tidemill.AsNamed, fmt.Sprintf("%s, %d distinct values in %d rows", why, f.distinct, f.n)

@@ -313,6 +313,8 @@ const (
 	minUnique = 100
 	// minRising is the number of values needed to conclude that a column rises with every row.
 	minRising = 10
+	// phraseWords is the mean number of words above which a column holds texts of several words.
+	phraseWords = 1.2
 )
 
 // unixTimeUnitsPerSecond returns the units per second if a column's numbers are Unix times, and 0 otherwise. Unless the column's name

@@ -106,6 +106,8 @@ type ColumnFacts struct {
 	Boolean          bool
 	Code             bool // the values are whole numbers, and the column has the name of a code or an id
 	RowID            bool // the values look like ids, and nearly every row has another
+	Text             bool // the column has a text type
+	Phrases          bool // the values are texts of several words, other than times
 }
 
 // Facts describes a column of the sample.
@@ -117,7 +119,13 @@ func (c *Chooser) Facts(f arrow.Field) ColumnFacts {
 		Values: sum.n, Distinct: sum.distinct, Boolean: col.kind == boolean,
 		Code:  col.kind == number && sum.whole && NameSuggestsID(f.Name),
 		RowID: ids && sum.n >= minUnique && 100*sum.distinct >= 99*sum.n,
+		Text:  col.kind == text, Phrases: col.kind == text && sum.words > phraseWords && !sum.times,
 	}
+}
+
+// ValueCounts returns how often each value of a column of numbers or texts occurs in the sample. Numbers are formatted.
+func (c *Chooser) ValueCounts(f arrow.Field) map[string]int {
+	return readColumn(f, c.sample).valueCounts()
 }
 
 // Use says how a column becomes features.
@@ -171,6 +179,19 @@ func (c *Chooser) Infer(f arrow.Field, adapt func(*Use)) {
 func (c *Chooser) AddHoursColumn(column string) string {
 	s := c.settings
 	return s.addComputedColumn(&featureBuilder{names: s.columnsWithRecordedUse()}, column+".hours", timeOfDayToHoursExpr(column))
+}
+
+// AddComputedColumn adds a computed column to the job, and returns its name. That is want, unless a column of schema or of the
+// job has this name.
+func (c *Chooser) AddComputedColumn(schema *arrow.Schema, want, expr string) string {
+	names := map[string]bool{}
+	for _, f := range schema.Fields() {
+		names[f.Name] = true
+	}
+	for _, m := range c.settings.s.Columns {
+		names[m.Name] = true
+	}
+	return c.settings.addComputedColumn(&featureBuilder{names: names}, want, expr)
 }
 
 // Trim drops the columns that exceed the limits of a model, and returns the uses of the others.

@@ -48,7 +48,7 @@ func (Task) InferFeatures(ctx context.Context, j *autospec.Job) error {
 		if err != nil {
 			return err
 		}
-		if err := chooseFeatures(ctx, j, s, sample); err != nil {
+		if err := chooseFeatures(ctx, j, s, was, sample); err != nil {
 			return j.Doc.ErrorAt("anomalies", err)
 		}
 		if was != nil {
@@ -59,8 +59,9 @@ func (Task) InferFeatures(ctx context.Context, j *autospec.Job) error {
 }
 
 // chooseFeatures infers the features of s if it lists none. Otherwise it replaces each plain time by its half hour and
-// weekday, and drops plain columns of the key. If s names no time column, it gets the first one whose times increase.
-func chooseFeatures(ctx context.Context, j *autospec.Job, s *tidemill.Spec, sample autospec.TopicRowSample) error {
+// weekday and each plain message by its template, and drops plain columns of the key. If s names no time column, it gets the
+// first one whose times increase. was is the spec of the job that s starts from, or nil.
+func chooseFeatures(ctx context.Context, j *autospec.Job, s, was *tidemill.Spec, sample autospec.TopicRowSample) error {
 	schema := feature.SchemaWithComputedColumns(s, j.Info.Schema)
 	c, err := autospec.NewChooser(s, schema, sample)
 	if err != nil {
@@ -80,13 +81,14 @@ func chooseFeatures(ctx context.Context, j *autospec.Job, s *tidemill.Spec, samp
 			s.Time.Column = name
 		}
 	}
+	logs := logColumns{c, s, schema}
 	if s.Features != nil {
 		s.Features = adaptFeatures(s, times)
-		return nil
+		return logs.adaptListedTexts(was, j.Note)
 	}
 
 	for _, f := range schema.Fields() {
-		inferColumnUse(c, s, f)
+		inferColumnUse(c, s, logs, f)
 	}
 	addWindowFeatures(c, s, schema)
 	s.Architecture.Kind = cmp.Or(s.Architecture.Kind, tidemill.Auto)
@@ -102,7 +104,7 @@ func chooseFeatures(ctx context.Context, j *autospec.Job, s *tidemill.Spec, samp
 }
 
 // inferColumnUse infers how the job uses a column.
-func inferColumnUse(c *autospec.Chooser, s *tidemill.Spec, f arrow.Field) {
+func inferColumnUse(c *autospec.Chooser, s *tidemill.Spec, logs logColumns, f arrow.Field) {
 	facts := c.Facts(f)
 	switch {
 	case slices.Contains(s.Anomalies.By, f.Name):
@@ -116,6 +118,7 @@ func inferColumnUse(c *autospec.Chooser, s *tidemill.Spec, f arrow.Field) {
 		c.Record(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
 	case nameSuggestsLabel(f.Name) && facts.Distinct <= 2:
 		c.Record(f.Name, tidemill.AsLeftOut, "it looks like a label, which later rows will not have")
+	case logs.inferUse(f, facts):
 	case facts.RowID:
 		c.Record(f.Name, tidemill.AsLeftOut, "it differs in nearly every row, as an id does")
 	default:
@@ -161,7 +164,7 @@ func addWindowFeatures(c *autospec.Chooser, s *tidemill.Spec, schema *arrow.Sche
 func suggestKeyColumns(c *autospec.Chooser, schema *arrow.Schema, uses []autospec.Use) {
 	var names []string
 	for _, u := range uses {
-		if u.As != tidemill.AsCategory || len(names) == autospec.MaxKeys {
+		if u.As != tidemill.AsCategory || !schema.HasField(u.Column) || len(names) == autospec.MaxKeys {
 			continue
 		}
 		facts := c.Facts(schema.Field(schema.FieldIndices(u.Column)[0]))
@@ -181,7 +184,7 @@ func timeParts() []string { return []string{tidemill.PartHalfHour, tidemill.Part
 func adaptFeatures(s *tidemill.Spec, times []string) []tidemill.FeatureSpec {
 	all := []tidemill.FeatureSpec{}
 	for _, f := range s.Features {
-		switch plain := reflect.DeepEqual(f, tidemill.FeatureSpec{Name: f.Name, Column: f.Column}); {
+		switch plain := isPlain(f); {
 		case plain && slices.Contains(s.Anomalies.By, f.Column):
 		case plain && (f.Column == s.Time.Column || slices.Contains(times, f.Column)):
 			for _, part := range timeParts() {
@@ -192,6 +195,11 @@ func adaptFeatures(s *tidemill.Spec, times []string) []tidemill.FeatureSpec {
 		}
 	}
 	return all
+}
+
+// isPlain reports whether a feature names a column and no transform.
+func isPlain(f tidemill.FeatureSpec) bool {
+	return reflect.DeepEqual(f, tidemill.FeatureSpec{Name: f.Name, Column: f.Column})
 }
 
 // nameSuggestsLabel reports whether a column has a usual name of a label.
