@@ -185,7 +185,7 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT ¦AGE(ts) AS a", "EXTRACT(EPOCH FROM a)"},
 	{"SELECT ¦GREATEST(amount, 0) AS a", "write CASE WHEN a > b"},
 	{"SELECT ¦STRING_AGG(merchant, ',') AS a", "use COUNT, SUM or AVG"},
-	{"SELECT ¦SPLIT_PART(merchant, ' ', 1) AS a", "columns of their own"},
+	{"SELECT ¦SPLIT_PART(merchant, ' ', 1) AS a", "REGEXP_EXTRACT"},
 	{"SELECT ¦RANDOM() AS a", "compute it when producing"},
 	{"SELECT amount::¦NUMERIC AS a", "write DOUBLE"},
 	{"SELECT merchant¦->>'name' AS a", "each JSON member is a column"},

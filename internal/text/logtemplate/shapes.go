@@ -6,9 +6,9 @@ import "strings"
 // its argument, or 0.
 
 const (
-	minIDBytes   = 20 // a word of letters and digits is an id from this length on, and a number below it
-	minHexBytes  = 8  // a word of the letters a to f is a number from this length on
-	maxIPv6Bytes = 45
+	minIDBytes  = 20 // a word of letters and digits is an id from this length on, and a number below it
+	minHexBytes = 8  // a word of the letters a to f is a number from this length on
+	maxGroups   = 64 // groups of a SHA-512 fingerprint; the limit keeps the time linear
 )
 
 // classifyWord returns the mask for a word with decimal or only hexadecimal digits, and the number of bytes to keep before the
@@ -30,7 +30,7 @@ func classifyWord(word string, letters int) (keep int, mask string) {
 
 // isCalendarWord reports whether a word is the month or the weekday in a date. rest follows the word.
 func isCalendarWord(word, rest string) bool {
-	if word[0] > 'Z' {
+	if word[0] > 'Z' || len(word) > len("September") {
 		return false
 	}
 	switch word {
@@ -215,7 +215,7 @@ func matchPort(s string) int {
 // matchColonGroups matches hexadecimal groups between colons: an IPv6 address, a MAC address or a key's fingerprint.
 func matchColonGroups(s string) (int, string) {
 	n, groups, pairs, shortened := 0, 0, 0, false
-	for at := 0; at <= maxIPv6Bytes || pairs == groups; {
+	for at := 0; groups < maxGroups; {
 		if strings.HasPrefix(s[at:], "::") && !shortened {
 			at += 2
 			n, shortened = at, true
@@ -224,8 +224,8 @@ func matchColonGroups(s string) (int, string) {
 		} else if at > 0 {
 			break
 		}
-		if length := matchIPv4(s[at:]); length > 0 && shortened {
-			n = at + length
+		if shortened && matchIPv4(s[at:]) > 0 {
+			n = at + matchIPv4(s[at:])
 			groups++
 			break
 		}
@@ -243,7 +243,7 @@ func matchColonGroups(s string) (int, string) {
 	switch {
 	case pairs == groups && groups > 8:
 		return n, maskID
-	case groups == 0, is(s, n, letter), !shortened && groups < 8 && (groups != 6 || pairs != 6):
+	case is(s, n, letter|digit), !shortened && groups < 8 && (groups != 6 || pairs != 6):
 		return 0, ""
 	}
 	if has(s, n, '%') { // the zone of a link-local address

@@ -38,7 +38,9 @@ func Of(message string) string {
 	for s.at < len(s.text) && s.size < MaxBytes {
 		s.step()
 	}
-	s.dropRepeatedField()
+	if s.maskEnd == s.size {
+		s.dropRepeatedField()
+	}
 	template := bytes.TrimSuffix(s.out[:min(s.size, MaxBytes)], []byte(" "))
 	if !utf8.Valid(template) {
 		return strings.ToValidUTF8(string(template), "")
@@ -65,7 +67,9 @@ func (s *scanner) step() {
 	switch c := rest[0]; {
 	case isSpace(c):
 		s.at++
-		s.dropRepeatedField()
+		if s.maskEnd == s.size {
+			s.dropRepeatedField()
+		}
 		if s.size > 0 && s.out[s.size-1] != ' ' {
 			s.writeByte(' ')
 		}
@@ -83,7 +87,7 @@ func (s *scanner) readWord(rest string) {
 	}
 	letters := span(rest, letter)
 	n := letters
-	if n < len(rest) && !isSpace(rest[n]) {
+	if n < len(rest) && classes[rest[n]]&(space|closing|delimiter) == 0 {
 		if length, mask := s.matchValue(rest); length > 0 {
 			s.replace(length, mask)
 			return
@@ -111,7 +115,7 @@ func (s *scanner) readWord(rest string) {
 // readPunctuation reads the value at the start of rest, or else one byte.
 func (s *scanner) readPunctuation(rest string) {
 	if s.at > 0 && isAlphanumeric(s.text[s.at-1]) {
-		s.copy(1)
+		s.copyByte()
 		return
 	}
 	if rest[0] == '-' && is(rest, 1, digit) { // the sign belongs to the number
@@ -122,7 +126,7 @@ func (s *scanner) readPunctuation(rest string) {
 		s.replace(length, mask)
 		return
 	}
-	s.copy(1)
+	s.copyByte()
 }
 
 // matchValue returns the length and the mask of a value of several words at the start of rest, or 0.
@@ -143,6 +147,11 @@ func (s *scanner) writeByte(c byte) {
 }
 
 func (s *scanner) write(text string) { s.size += copy(s.out[s.size:], text) }
+
+func (s *scanner) copyByte() {
+	s.writeByte(s.text[s.at])
+	s.at++
+}
 
 // copy copies the next n bytes of the message to the template.
 func (s *scanner) copy(n int) {
@@ -178,12 +187,9 @@ func (s *scanner) followsMask(mask string) bool {
 	return false
 }
 
-// dropRepeatedField removes the template's last field if it ends with a mask and equals the field before it. Lists such as
+// dropRepeatedField removes the template's last field, which ends with a mask, if it equals the field before it. Lists such as
 // "blk_1 blk_2" then have one template for any length.
 func (s *scanner) dropRepeatedField() {
-	if s.maskEnd != s.size {
-		return
-	}
 	space := bytes.LastIndexByte(s.out[:s.size], ' ')
 	if space > 0 && s.out[space-1] == '>' && bytes.HasSuffix(s.out[:space], s.out[space+1:s.size]) {
 		s.size, s.maskEnd = space, space

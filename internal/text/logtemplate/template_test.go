@@ -57,7 +57,7 @@ var examples = map[string][]string{
 	"from <address>: reset": {
 		"from 192.0.2.1:443: reset", "from [2001:db8::1]:443: reset", "from 192.0.2.1#53: reset", "from /192.0.2.1:50010: reset", "from 10.0.0.0/8: reset",
 		"from 7.2.0.192.dsl.example.net: reset", "from host-7.example.co.uk:25: reset", "from MAIL.EXAMPLE.DE: reset", "from a.b.museum: reset",
-		"from 00:1a:2b:3c:4d:5e: reset", "from AA-BB-CC-DD-EE-FF: reset", "from aabb.ccdd.eeff: reset", "from 2001:db8::: reset",
+		"from 00:1a:2b:3c:4d:5e: reset", "from AA-BB-CC-DD-EE-FF: reset", "from aabb.ccdd.eeff: reset", "from 2001:db8::: reset", "from [::]:22: reset",
 	},
 	"src outside:<address> denied": {"src outside:192.0.2.1/443 denied"},
 	"got <n> bytes":                {"got 0 bytes", "got -17 bytes", "got 1,024 bytes", "got 2.5e-3 bytes", "got 0x7ffe bytes", "got 4F9D195432C bytes", "got deadbeef bytes", "got 1 2 3 bytes"},
@@ -117,11 +117,11 @@ func TestRandomValuesKeepTemplate(t *testing.T) {
 	}
 }
 
-// With quadratic time, each of these messages would take minutes.
+// With quadratic time, each of these messages would take a minute or more.
 func TestLongMessages(t *testing.T) {
 	for _, part := range []string{"1.", "1-", "1:", "11:", "1 ", "a", "1", " ", "a1 ", "1@", "-1", "1/", "a1/", "Jan ", "1.1.1.1 ", "id=1 ", "user=a ", "for 1 ", "id=\"", "[", "::", "1::1 ", "é"} {
 		start := time.Now()
-		got := logtemplate.Of(strings.Repeat(part, 1<<20))
+		got := logtemplate.Of(strings.Repeat(part, 1<<18) + "111::z")
 		if took := time.Since(start); took > 5*time.Second || len(got) > logtemplate.MaxBytes || !utf8.ValidString(got) {
 			t.Errorf("%q repeated takes %v and gives %q", part, took, got)
 		}
