@@ -87,12 +87,13 @@ func (b *programBuilder) compileLogFunction(n *Node) typedRegister {
 }
 
 func (b *programBuilder) compileCall(n *Node) typedRegister {
+	if isLogFunction(n.Name) {
+		return b.compileLogFunction(n)
+	}
 	numbers := n.Name + " takes a number"
 	switch n.Name {
 	case "SCORE":
 		return b.compileScore(n)
-	case "REGEXP_EXTRACT", "REGEXP_MATCHES", "LOG_TEMPLATE":
-		return b.compileLogFunction(n)
 	case "COALESCE":
 		vs := make([]typedRegister, len(n.Args))
 		for i, a := range n.Args {

@@ -93,6 +93,9 @@ func TestLogFunctionsNeedTheirEdition(t *testing.T) {
 		if _, err := compileWithRules(text, tidemill.RulesRequests); err == nil || !strings.Contains(err.Error(), "needs rules: 5, and the job has rules: 4") {
 			t.Errorf("%s: %v", text, err)
 		}
+		if !expr.CallsLogFunction("SELECT "+strings.ToLower(text)) || expr.CallsLogFunction("SELECT log_template, "+expr.QuoteText(text)) {
+			t.Errorf("%s: a call is not told from a column and a text", text)
+		}
 	}
 }
 
