@@ -27,7 +27,7 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	addTextLayoutFlags(cmd, &f.rows.Read)
 	fl := cmd.Flags()
 	fl.StringVar(&f.rows.Serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir)")
-	fl.StringVar(&f.rows.Format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
+	fl.StringVar(&f.rows.Format, "format", "", formatHelp)
 	fl.StringVar(&f.Label, "label", "", "column that holds the label (default: the job's)")
 	fl.StringVar(&f.By, "by", "", "also report the metrics for each value of this column, and how well each value's rows are ranked")
 	fl.IntVar(&f.Bins, "bins", 0, "number of bins for numbers and times in --by; 0 lists each value (default: 10 if there are more than 31 values that are no ids)")

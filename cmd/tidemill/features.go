@@ -59,7 +59,7 @@ same name.`,
 	fl := cmd.Flags()
 	fl.StringVar(&o.Output, "output", "", "table to write: a name that ends in .parquet, .arrow or .csv")
 	addStreamClientFlags(cmd, &o.Target, &o.StreamURL)
-	fl.StringVar(&format, "format", "", "format of FILE: csv, tsv, jsonl, libsvm, arrow or parquet (default: by the file's name)")
+	fl.StringVar(&format, "format", "", "format of FILE: "+formatHelp)
 	addTextLayoutFlags(cmd, &o.Read)
 	_ = cmd.MarkFlagFilename("output", "parquet", "arrow", "csv")
 	setFlagHelpGroup(cmd, inputGroup, "format")

@@ -89,7 +89,7 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")
 	fl.BoolVar(&l.NoJobFile, "no-job-file", false, "do not write a job file")
 	fl.Uint64Var(&l.Table.Seed, "seed", 1, "seed for shuffling a sorted table")
-	fl.StringVar(&format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
+	fl.StringVar(&format, "format", "", formatHelp)
 	fl.StringVar(&schema, "schema", "", "file of column types, one NAME: TYPE per line")
 	addTextLayoutFlags(cmd, &l.Table.Read)
 	fl.BoolVar(&l.Table.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")

@@ -19,6 +19,9 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
+// formatHelp describes the flag --format of the commands that read files.
+const formatHelp = "one of " + file.FormatNames + " (default: by the file's name; a log by its content)"
+
 func newProduceCommand(a *app) *cobra.Command {
 	var (
 		o              ingest.Options
@@ -34,8 +37,9 @@ func newProduceCommand(a *app) *cobra.Command {
 schema.
 
 The formats are csv, tsv, jsonl (or a JSON array of objects), libsvm, vw, Arrow and Parquet,
-selected by the file name or --format. Files may be compressed with gzip, zstd or zip. A folder
-stands for the tables in it. The file name - means standard input and requires --id and --format.
+selected by the file name or --format. Logs (syslog, access, logfmt, zeek) are recognized by their
+content. Files may be compressed with gzip, zstd or zip. A folder stands for the tables in it. The
+file name - means standard input. It requires --id, and --format unless it is a log or JSON lines.
 
 Encoding, separator, header, decimal marks, dates and types of a text file are detected from its
 first rows. --check FILE prints the detected settings and the rows that would be refused. Ambiguous
@@ -115,7 +119,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	fl.StringVar(&cfg.KeyColumn, "key", "", "column to partition by (default: round robin)")
 	fl.Float64Var(&cfg.Rate, "rate", 0, "rows per second (default: as fast as the stream takes them)")
 	fl.StringVar(&schema, "schema", "", "file of column types, one NAME: TYPE per line")
-	fl.StringVar(&format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
+	fl.StringVar(&format, "format", "", formatHelp)
 	addTextLayoutFlags(cmd, &cfg.Read)
 	fl.BoolVar(&cfg.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	fl.StringVar(&cfg.ID, "id", "", "identity of the input, used to resume and to skip duplicates (default: a hash of the content)")
@@ -124,7 +128,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	fl.BoolVar(&check, "check", false, "only print how the files are parsed and which rows would be refused: produce --check FILE…")
 	fl.BoolVar(&o.NoCheck, "no-check", false, "do not validate files first; the rows before a malformed row are then appended")
 	fl.IntVar(&cfg.BatchRows, "batch", 0, "maximum rows per append (default 4096)")
-	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"csv", "tsv", "jsonl", "libsvm", "vw", "arrow", "parquet"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(strings.Split(file.FormatNames, ", "), cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("key", cobra.NoFileCompletions)
 	setFlagHelpGroup(cmd, inputGroup, "format", "schema", "fill-short")
 	setFlagHelpGroup(cmd, serverGroup, "server")

@@ -139,7 +139,7 @@ func (in *resolver) lastArgIsRowSource(ctx context.Context, name string) (bool, 
 		}
 		return sql.IsInsert(text), err // a pipe is named after the topic that it fills
 	}
-	if _, unknown := file.FormatFromExtension(name); isJobFile(name) || unknown != nil && in.Format == "" {
+	if _, unknown := file.FormatFromExtension(name); isJobFile(name) || unknown != nil && in.Format == "" && !file.IsLog(name) {
 		return false, nil
 	}
 	if ext := strings.ToLower(filepath.Ext(name)); ext != ".json" && ext != ".txt" && in.Format == "" {

@@ -91,7 +91,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	var l *partitionedRows
-	if _, err := file.FormatFromExtension(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\`) {
+	if _, err := file.FormatFromExtension(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\`) || file.IsLog(o.Input) {
 		l, err = openFileRows(ctx, o.Input, o.Output, doc.Spec, o.Read)
 		if err != nil {
 			return nil, err

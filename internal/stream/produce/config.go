@@ -94,8 +94,6 @@ func (c *Config) validate() error {
 		return tidemill.Invalid("files and standard input cannot be combined", "give one or the other")
 	case c.Stdin != nil && c.ID == "":
 		return tidemill.Invalid("the standard input needs an ID, so that a later run can resume it", "give an ID")
-	case c.Stdin != nil && c.Read.Format == "":
-		return tidemill.Invalid("the format of the standard input cannot be inferred from a file name", "give a format")
 	case len(c.ID) > 512 || strings.ContainsAny(c.ID, "\x00\r\n"):
 		return tidemill.Invalid("the ID is too long or spans lines", "use up to 512 bytes in one line")
 	}

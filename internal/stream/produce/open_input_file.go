@@ -1,12 +1,14 @@
 package produce
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 
@@ -45,10 +47,7 @@ func openInput(cfg *Config, i int) (*input, error) {
 	name := cfg.Files[i]
 	in := &input{name: name, format: cfg.Read.Format}
 	if in.format == "" {
-		var err error
-		if in.format, err = file.FormatFromExtension(name); err != nil {
-			return nil, err
-		}
+		in.format, _ = file.FormatFromExtension(name) // for an unknown extension, see addSettingsToKeyPrefix
 	}
 	f, err := os.Open(name)
 	if err != nil {
@@ -114,10 +113,14 @@ func (in *input) setKeyPrefixAndSize(cfg *Config, i int, f *os.File) error {
 }
 
 // addSettingsToKeyPrefix extends a content-based key prefix with the settings by which rows are numbered and partitioned.
+// It also replaces the format that the file's name suggested with the format that the file is read in.
 func (in *input) addSettingsToKeyPrefix(cfg *Config, rs file.Rows) {
 	if !in.hashed {
 		return
 	}
+	digest := strings.TrimPrefix(in.prefix, string(in.format))
+	in.format = cmp.Or(file.DetectedLayoutOf(rs).Format, in.format)
+	in.prefix = string(in.format) + digest
 	if !file.HasHeader(rs) {
 		in.settings += ":no-header"
 	}

@@ -71,7 +71,6 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		return err
 	}
 	opts := r.cfg.Read
-	opts.Format = r.in.format
 	if r.in.pipe {
 		opts.Wait = inferenceWait
 	}

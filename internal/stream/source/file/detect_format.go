@@ -41,6 +41,7 @@ type DetectedLayout struct {
 	list      bool   // whether the JSON objects are in a list or span lines, instead of one per line
 	part      bool   // whether the sample is only a part of the file
 	beginning uint64 // hash of the text up to and including its first row
+	year      int    // year of the first line of a syslog
 }
 
 // Column describes how a column of a file is read.
@@ -59,7 +60,7 @@ type ColumnType struct {
 }
 
 // DetectFormat detects the encoding, dialect and columns of a text file from a sample of its beginning. whole is true if the
-// sample is the entire file. The result depends only on the arguments.
+// sample is the entire file. The result depends only on the arguments, except for the year of a syslog (see assumeYear).
 func DetectFormat(name string, sample []byte, whole bool, opts Options) (*DetectedLayout, error) {
 	if err := opts.validate(name); err != nil {
 		return nil, err
@@ -69,7 +70,11 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 		return nil, err
 	}
 	text := cs.decode(sample)
-	d := &DetectedLayout{Format: opts.Format, Encoding: cs.name, charset: cs, list: opts.Format == JSONL && isNotJSONLines(text), part: !whole}
+	list := opts.Format == JSONL && isNotJSONLines(text)
+	if opts.Format, err = formatFromContent(name, text, whole, &opts); err != nil {
+		return nil, err
+	}
+	d := &DetectedLayout{Format: opts.Format, Encoding: cs.name, charset: cs, list: list, part: !whole}
 	if !whole && !d.list {
 		text = text[:bytes.LastIndexByte(text, '\n')+1]
 	}
@@ -81,6 +86,11 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	}
 	if opts.Format == CSV || opts.Format == TSV {
 		if err := d.detectDialectAndHeader(name, text, whole, &opts); err != nil {
+			return nil, err
+		}
+	}
+	if opts.Format == Syslog {
+		if err := d.assumeYear(name, text, &opts); err != nil {
 			return nil, err
 		}
 	}
@@ -105,6 +115,11 @@ func (d *DetectedLayout) begin(text []byte) uint64 {
 	if d.list {
 		s := &jsonScanner{l: lineReaderForText(text, len(text)), list: true}
 		_ = s.nextListObject() // a malformed element is reported later, when the rows are read
+		return max(xxh3.Hash(s.raw), 1)
+	}
+	if d.Format == Zeek { // all logs of Zeek have the same first line
+		s := &logScanner{l: lineReaderForText(text, len(text)), parser: newZeekParser()}
+		_ = s.scan() // a malformed row is reported later, when the rows are read
 		return max(xxh3.Hash(s.raw), 1)
 	}
 	for rest := text; lines > 0 && len(rest) > 0; {
@@ -343,8 +358,8 @@ func (d *DetectedLayout) newCSVScanner(name string, l *lineReader, opts *Options
 // newRecordScanner returns a scanner for the file's format.
 func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Options) recordScanner {
 	switch d.Format {
-	case JSONL:
-		s := &jsonScanner{name: name, l: l, skip: map[string]bool{}, list: d.list, part: d.part}
+	case JSONL, Logfmt:
+		s := &jsonScanner{name: name, l: l, skip: map[string]bool{}, list: d.list, part: d.part, logfmt: d.Format == Logfmt}
 		for _, c := range opts.Columns {
 			s.skip[c.Name] = c.Type == nil
 		}
@@ -356,6 +371,12 @@ func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Opti
 		return &svmScanner{name: name, l: l}
 	case VW:
 		return &vwScanner{name: name, l: l}
+	case Syslog:
+		return &logScanner{l: l, opts: opts, parser: &syslogParser{years: yearTracker{year: d.year}}}
+	case AccessLog:
+		return &logScanner{l: l, opts: opts, parser: &accessParser{}}
+	case Zeek:
+		return &logScanner{l: l, opts: opts, parser: newZeekParser()}
 	}
 	return d.newCSVScanner(name, l, opts)
 }
@@ -399,14 +420,14 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 	if vw, ok := sc.(*vwScanner); ok {
 		vw.addFeatureColumns(in)
 	}
-	if js, ok := sc.(*jsonScanner); ok {
+	if js, ok := sc.(*jsonScanner); ok && !js.logfmt {
 		if js.nulls > 0 {
 			d.Warnings = append(d.Warnings, "lines that are null are skipped")
 		}
 		in.dropNullObjectColumns(d.part || in.rows >= opts.InferRows)
 		d.dropUnsupportedJSONMembers(in, opts)
 	}
-	if d.Format == JSONL {
+	if d.Format == JSONL || d.Format.isLog() {
 		d.renameMembersToKnownColumns(in.names, opts)
 	}
 	if opts.Schema == nil && in.rows == 0 {
@@ -437,7 +458,7 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 	for _, c := range opts.Columns {
 		described[c.Name] = c
 		if !slices.Contains(in.names, c.Name) {
-			if d.Format == JSONL {
+			if d.Format == JSONL || d.Format == Logfmt {
 				if c.Type == nil {
 					continue
 				}

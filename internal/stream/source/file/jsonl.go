@@ -14,7 +14,8 @@ import (
 )
 
 // jsonScanner reads JSON objects, one per line or as the elements of a list. Values may be numbers, strings, booleans,
-// null, or lists of numbers or strings. Blank lines are skipped.
+// null, or lists of numbers or strings. Blank lines are skipped. It also reads logfmt, whose pairs it treats as the
+// members of an object.
 type jsonScanner struct {
 	name        string
 	l           *lineReader
@@ -35,6 +36,7 @@ type jsonScanner struct {
 	nulls       int              // number of lines that were null, such as tombstones in a dump of a Kafka topic
 	outer       bool             // whether another object of the record's envelope will be read after the current one
 
+	logfmt bool // whether the lines are logfmt instead of JSON
 	list   bool // whether the objects are in a list or span lines, instead of one per line
 	part   bool // whether the text is only the first part of a file
 	inside bool // whether the opening bracket of the list has been read
@@ -63,6 +65,9 @@ func (s *jsonScanner) record() ([]byte, int) { return s.raw, s.line }
 func (s *jsonScanner) scan() error {
 	if s.list {
 		return s.nextListObject()
+	}
+	if s.logfmt {
+		return scanNonCommentLine(s.l, &s.raw, &s.line, '#')
 	}
 	for {
 		if err := scanNonCommentLine(s.l, &s.raw, &s.line, 0); err != nil || s.raw[0] == '{' {
@@ -254,31 +259,11 @@ func (s *jsonScanner) convertValue(col *columnWithParser, v jsonValue, c *cell) 
 		if v.kind != jsonNumbers && v.kind != jsonStrings {
 			return "list expected, found " + v.kind.String()
 		}
-		elem := parserForType(l.Elem(), parseSettings{lossless: !s.skipUnknown})
 		c.form = bareValue
 		if slices.ContainsFunc(v.items, func(item []byte) bool { return item != nil }) && (v.kind == jsonStrings) != (l.Elem().ID() == arrow.STRING) {
 			return fmt.Sprintf("list of %s expected, found %s", l.Elem(), v.kind)
 		}
-		for _, item := range v.items {
-			if item == nil { // a null item
-				if arrow.IsFloating(l.Elem().ID()) {
-					c.floats = append(c.floats, math.NaN())
-				}
-				continue
-			}
-			if what := elem(item, c); what != "" {
-				return what
-			}
-			switch l.Elem().ID() {
-			case arrow.INT64:
-				c.ints = append(c.ints, c.i)
-			case arrow.STRING:
-				c.texts = append(c.texts, c.s)
-			default:
-				c.floats = append(c.floats, c.f)
-			}
-		}
-		return ""
+		return parseListItems(l, v.items, parseSettings{lossless: !s.skipUnknown}, c)
 	}
 	c.form = bareValue
 	if v.kind == jsonString {
@@ -312,6 +297,32 @@ func (s *jsonScanner) convertValue(col *columnWithParser, v jsonValue, c *cell) 
 	return col.parse(v.text, c)
 }
 
+// parseListItems appends the items of a list of type l to c. A nil item is null. It returns a description of the problem,
+// or "" on success.
+func parseListItems(l *arrow.ListType, items [][]byte, how parseSettings, c *cell) string {
+	elem := parserForType(l.Elem(), how)
+	for _, item := range items {
+		if item == nil {
+			if arrow.IsFloating(l.Elem().ID()) {
+				c.floats = append(c.floats, math.NaN())
+			}
+			continue
+		}
+		if what := elem(item, c); what != "" {
+			return what
+		}
+		switch l.Elem().ID() {
+		case arrow.INT64:
+			c.ints = append(c.ints, c.i)
+		case arrow.STRING:
+			c.texts = append(c.texts, c.s)
+		default:
+			c.floats = append(c.floats, c.f)
+		}
+	}
+	return ""
+}
+
 func isStringType(t arrow.DataType) bool {
 	return t.ID() == arrow.STRING || t.ID() == arrow.LARGE_STRING
 }
@@ -343,6 +354,14 @@ type jsonValue struct {
 
 // forEachRecordMember calls f with each member of the record.
 func (s *jsonScanner) forEachRecordMember(f func(name []byte, at int, v jsonValue) *recordError) *recordError {
+	if s.logfmt {
+		return forEachLogfmtPair(s.raw, func(key []byte, at int, v jsonValue) *recordError {
+			if s.skip[unsafeString(key)] {
+				return nil
+			}
+			return f(key, at, v)
+		})
+	}
 	s.text = s.text[:0]
 	if cap(s.text) < len(s.raw) {
 		s.text = make([]byte, 0, 2*len(s.raw)) // allocate up front, because parsed values keep slices of this buffer

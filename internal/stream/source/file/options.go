@@ -2,7 +2,6 @@ package file
 
 import (
 	"cmp"
-	"fmt"
 	"io"
 	"maps"
 	"path"
@@ -29,7 +28,15 @@ const (
 	VW      Format = "vw"      // Vowpal Wabbit's text format, with one single-label example per line
 	Arrow   Format = "arrow"   // Arrow IPC, file or stream
 	Parquet Format = "parquet" // Apache Parquet; readable only if Options.Parquet is set
+
+	Syslog    Format = "syslog" // RFC 3164 or RFC 5424, with or without the priority
+	AccessLog Format = "access" // the common or combined format of web servers
+	Logfmt    Format = "logfmt" // key=value pairs, one row per line
+	Zeek      Format = "zeek"   // Zeek's tab-separated logs
 )
+
+// FormatNames lists the formats for help texts and messages.
+const FormatNames = "csv, tsv, jsonl, libsvm, vw, arrow, parquet, syslog, access, logfmt, zeek"
 
 var extensions = map[string]Format{
 	".csv": CSV, ".tsv": TSV, ".tab": TSV, ".jsonl": JSONL, ".ndjson": JSONL, ".json": JSONL,
@@ -54,12 +61,12 @@ func FormatFromExtension(name string) (Format, error) {
 			return f, nil
 		}
 	}
-	return "", tidemill.Invalid("the file's format cannot be inferred from the name %q", "name one of csv, tsv, jsonl, libsvm, vw, arrow, parquet", name)
+	return "", tidemill.Invalid("the file's format cannot be inferred from the name %q", "name one of "+FormatNames, name)
 }
 
 // Options controls how a file is read. With the zero value, everything is inferred.
 type Options struct {
-	// Format is the file's format; "" infers it from the file's name.
+	// Format is the file's format; "" infers it from the file's name or, for a log, from its content.
 	Format Format
 	// NoHeader treats the first line of a CSV or TSV file as a row. The columns are then named c0, c1, …
 	NoHeader bool
@@ -132,6 +139,8 @@ type Options struct {
 	Mem memory.Allocator
 
 	stored map[string]bool // the columns in Types that have their type from AddTopicTypes
+	byName bool            // whether Format was inferred from the file's name
+	file   *regularFile    // the file that is read; nil for a pipe
 }
 
 // Opener opens a file in a format that needs random access. name is used in messages.
@@ -201,11 +210,8 @@ func (o *Options) specifiedColumnType(name string) arrow.DataType {
 
 func (o *Options) validate(name string) error {
 	if o.Format == "" {
-		f, err := FormatFromExtension(name)
-		if err != nil {
-			return err
-		}
-		o.Format = f
+		o.Format, _ = FormatFromExtension(name) // for an unknown extension, the content decides later
+		o.byName = true
 	}
 	if o.InferRows < 0 || o.MaxLine < 0 || o.MaxMemory < 0 {
 		return tidemill.Invalid("a negative limit", "use 0 for the default")
@@ -241,7 +247,7 @@ func OpenRows(name string, r io.Reader, opts Options) (Rows, error) {
 		return nil, err
 	}
 	switch opts.Format {
-	case CSV, TSV, JSONL, LibSVM, VW:
+	case "", CSV, TSV, JSONL, LibSVM, VW, Syslog, AccessLog, Logfmt, Zeek:
 		return openText(name, r, opts)
 	case Arrow:
 		return openArrow(name, r, opts)
@@ -259,5 +265,5 @@ func OpenRows(name string, r io.Reader, opts Options) (Rows, error) {
 		}
 		return rs, err
 	}
-	return nil, tidemill.Invalid("there is no format %q", fmt.Sprintf("use one of %s, %s, %s, %s, %s, %s, %s", CSV, TSV, JSONL, LibSVM, VW, Arrow, Parquet), opts.Format)
+	return nil, tidemill.Invalid("there is no format %q", "use one of "+FormatNames, opts.Format)
 }

@@ -88,6 +88,7 @@ type textFileRows struct {
 
 func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 	info := statIfRegularFile(r)
+	opts.file = newRegularFile(r, info)
 	opts.Sums = opts.Sums || opts.Spool != nil
 	in, err := decompress(name, r, &opts)
 	if err != nil {
@@ -143,7 +144,8 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		return nil, err
 	}
 	t.spooling = opts.Spool.newReaderState(name, info, t.spoolCacheKey(), opts.Mem)
-	if info != nil && sheet == nil && !d.list {
+	needsEarlierLines := d.list || d.Format == Syslog || d.Format == Zeek
+	if info != nil && sheet == nil && !needsEarlierLines {
 		t.ahead.from = newParallelParser(t)
 	}
 	return t, nil

@@ -1,0 +1,125 @@
+package file
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"regexp"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
+
+// isLog reports whether f is a format of logs.
+func (f Format) isLog() bool { return f == Syslog || f == AccessLog || f == Logfmt || f == Zeek }
+
+// IsLog reports whether name is a regular file that OpenRows reads as a log without being given a format.
+func IsLog(name string) bool {
+	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	rs, err := OpenRows(name, f, Options{})
+	if err != nil {
+		return false
+	}
+	defer rs.Close()
+	return DetectedLayoutOf(rs).Format.isLog()
+}
+
+// formatFromContent returns the format of a text file, given its first lines. A format that the user or the extension
+// names is kept, so a table whose cells hold log lines stays a table. The exception is a Zeek log named .tsv, unless a
+// topic or job knows its columns as c0, c1, …, as they are named without the header.
+func formatFromContent(name string, text []byte, whole bool, opts *Options) (Format, error) {
+	if opts.Format != "" {
+		numbered := opts.NoHeader || slices.Contains(opts.Names, "c0") || opts.specifiedColumnType("c0") != nil
+		if opts.byName && opts.Format == TSV && !numbered && bytes.HasPrefix(text, []byte(`#separator \x`)) {
+			return Zeek, nil
+		}
+		return opts.Format, nil
+	}
+	if hasZeekHeader(text) {
+		return Zeek, nil
+	}
+	if !whole {
+		text = text[:bytes.LastIndexByte(text, '\n')+1]
+	}
+	const enough, most = 10, 1000 // numbers of lines
+	lines, fitting := 0, map[Format]int{}
+	for line := range bytes.Lines(text) {
+		if line = bytes.TrimSpace(line); len(line) == 0 {
+			continue
+		}
+		fitting[formatOfLine(line)]++
+		if lines++; lines == most {
+			break
+		}
+	}
+	best := slices.MaxFunc([]Format{Syslog, AccessLog, Logfmt, JSONL}, func(a, b Format) int { return fitting[a] - fitting[b] })
+	if fitting[best] > 0 && 4*fitting[best] >= lines { // the other lines may be stack traces or damaged
+		return best, nil
+	}
+	if lines == 0 && whole {
+		return "", emptyFileError(name)
+	}
+	err := tidemill.Invalid("the format of %s cannot be inferred from its name or its content", "name one of "+FormatNames+" with --format", name)
+	if lines < enough && !whole {
+		return "", &sampleTooShortError{err}
+	}
+	return "", err
+}
+
+// hasZeekHeader reports whether the text begins as a log of Zeek does.
+func hasZeekHeader(text []byte) bool {
+	const most = 20 // number of lines in which the header must begin
+	n := 0
+	for line := range bytes.Lines(text) {
+		if bytes.HasPrefix(line, []byte(`#separator \x`)) || bytes.HasPrefix(line, []byte("#fields\t")) {
+			return true
+		}
+		if n++; n == most {
+			break
+		}
+	}
+	return false
+}
+
+var (
+	// logLevel matches the word that follows the time in many logs that are not syslog.
+	logLevel = regexp.MustCompile(`^(?i:\W*(?:trace|debug|info|notice|warn|warning|error|fatal|critical)\W*)$`)
+	plainKey = regexp.MustCompile(`^[\pL_@][\pL\d_.@/-]*$`)
+)
+
+// formatOfLine returns the format of which the line is a typical example, or "". It is stricter than the parsers.
+func formatOfLine(line []byte) Format {
+	if line[0] == '{' && json.Valid(line) {
+		return JSONL
+	}
+	sys := syslogParser{years: yearTracker{year: 2000}}
+	if rec, bad := sys.parse(line); bad == nil && rec.rows > 0 {
+		v := rec.values
+		if !v[syslogSeverity].missing() || !v[syslogProgram].missing() && !logLevel.Match(v[syslogHost].text) && !logLevel.Match(v[syslogProgram].text) {
+			return Syslog
+		}
+	}
+	if _, bad := new(accessParser).parse(line); bad == nil {
+		return AccessLog
+	}
+	pairs, others := 0, 0
+	bad := forEachLogfmtPair(line, func(key []byte, at int, _ jsonValue) *recordError {
+		if plainKey.Match(key) && bytes.HasPrefix(line[at+len(key):], []byte("=")) {
+			pairs++
+		} else {
+			others++
+		}
+		return nil
+	})
+	if bad == nil && pairs >= 2 && pairs > others {
+		return Logfmt
+	}
+	return ""
+}
