@@ -138,3 +138,27 @@ func TestTimeout(t *testing.T) {
 		}
 	})
 }
+
+// A log is the same input whether its format is detected or named, also after it has grown and been rotated.
+func TestSameLog(t *testing.T) {
+	s := mem.New(mem.Config{})
+	defer s.Close()
+	const (
+		first    = "Mar  2 10:00:00 a sshd[1]: Failed password for root from 192.0.2.1 port 1 ssh2\n"
+		repeated = "Mar  2 10:00:09 a sshd[1]: message repeated 3 times: [ Failed password for root from 192.0.2.1 port 1 ssh2]\n"
+	)
+	for i, c := range []struct {
+		cfg  Config
+		rows int64
+	}{
+		{Config{Files: []string{write(t, "auth.log", first)}}, 1},
+		{Config{Files: []string{write(t, "auth.log", first+repeated)}, Read: file.Options{Format: file.Syslog}}, 3},
+		{Config{Files: []string{write(t, "auth.log.1", first+repeated)}}, 0},
+		{Config{Stdin: strings.NewReader(first + repeated), ID: "pipe"}, 4},
+	} {
+		c.cfg.Topic = "t"
+		if res, err := Run(t.Context(), s, c.cfg); err != nil || res.Rows != c.rows {
+			t.Errorf("run %d: %+v, %v; want %d rows", i, res, err, c.rows)
+		}
+	}
+}
