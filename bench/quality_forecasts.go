@@ -68,8 +68,8 @@ func Forecasts(ctx context.Context, cfg QualityConfig) ([]ForecastResult, error)
 }
 
 // runPeers runs the script of a protocol that brings its own data, and decodes its result into out. The script writes its
-// sets to cfg.Dir. It runs in the environment venv, with the packages of the named lock file.
-func (cfg *QualityConfig) runPeers(ctx context.Context, protocol, venv, lock string, out any) error {
+// sets to cfg.Dir. It runs in the environment venv, with the packages of the named lock file, and gets the flags as further arguments.
+func (cfg *QualityConfig) runPeers(ctx context.Context, protocol, venv, lock string, out any, flags ...string) error {
 	if cfg.File != "" {
 		return tidemill.Invalid("the protocol %s has its own data", "to measure on a file, use tidemill backtest or tidemill evaluate", protocol)
 	}
@@ -80,7 +80,7 @@ func (cfg *QualityConfig) runPeers(ctx context.Context, protocol, venv, lock str
 	if err := env.missing[lock]; err != nil {
 		return err
 	}
-	args := []string{filepath.Join(env.scripts, protocol+".py"), cfg.Dir}
+	args := append([]string{filepath.Join(env.scripts, protocol+".py"), cfg.Dir}, flags...)
 	if len(cfg.Sets) > 0 {
 		args = append(append(args, "--sets"), cfg.Sets...)
 	}

@@ -1,7 +1,8 @@
 """Writes tables with labelled anomalies as csv files, and prints how well other detectors rank their rows, as a line of JSON.
 
 IsolationForest is fitted to the whole table. River's HalfSpaceTrees scores each row and then learns it. Both get scales and
-frequencies from the whole table, and count with the best of their encodings.
+frequencies from the whole table, and count with the best of their encodings. The logs with attacks come from the Go package
+attacklog; for each of them the JSON also has the scores of all rows.
 """
 
 import argparse
@@ -105,23 +106,46 @@ def half_space_trees(x):
     return np.array(scores)
 
 
+def run_peers(table, labels, key, encodings):
+    """Returns each peer's result and scores with its best encoding. The labels belong to the table's last rows."""
+    inputs = [encode(table, how, key) for how in encodings]
+    peers, scores = {}, {}
+    for peer, detect in {"IsolationForest": forest, "River": half_space_trees}.items():
+        best = max((detect(x)[-len(labels) :] for x in inputs), key=lambda s: average_precision_score(labels, s))
+        peers[peer] = {"auc": roc_auc_score(labels, best), "average_precision": average_precision_score(labels, best)}
+        scores[peer] = best.tolist()
+    return peers, scores
+
+
 def measure(name, folder):
     load, key, by_hand = SETS[name]
     table, path = load(), folder / f"{name}.csv"
     table.to_csv(path, index=False)
     labels = table.pop("label").to_numpy()[SKIP:]
-    inputs = [encode(table, how, key) for how in (["own"] if by_hand else ["plain", "frequency"])]
-    peers = {}
-    for peer, detect in {"IsolationForest": forest, "River": half_space_trees}.items():
-        runs = [detect(x)[SKIP:] for x in inputs]
-        precision, auc = max((average_precision_score(labels, s), roc_auc_score(labels, s)) for s in runs)
-        peers[peer] = {"auc": auc, "average_precision": precision}
+    peers, _ = run_peers(table, labels, key, ["own"] if by_hand else ["plain", "frequency"])
     return {"set": name, "file": str(path), "by": key, "skipped": SKIP, "rows": len(labels), "peers": peers}
+
+
+def measure_log(name, folder, key):
+    """Measures all rows of a log, because an attack may come early. The peers get the hour, and the key's rows in ten minutes."""
+    path = folder / f"{name}.csv"
+    table = pd.read_csv(path, dtype={"status": str}, parse_dates=["ts"]).drop(columns=["kind", "incident"])
+    labels, times = table.pop("label").to_numpy(), table.pop("ts")
+    counts = times.groupby(table[key]).transform(lambda t: pd.Series(1, index=t).rolling("10min").sum().to_numpy())
+    peers, scores = run_peers(table.assign(hour=times.dt.hour, count=counts), labels, key, ["frequency", "own"])
+    return {"set": name, "file": str(path), "by": key, "rows": len(labels), "peers": peers, "scores": scores}
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path, help="where the files are written")
-    parser.add_argument("--sets", nargs="+", choices=SETS, default=list(SETS))
+    parser.add_argument("--log", nargs=2, action="append", default=[], metavar=("NAME", "KEY"), help="add the log NAME.csv of the folder")
+    parser.add_argument("--sets", nargs="+")
     args = parser.parse_args()
-    print(json.dumps([measure(name, args.folder) for name in args.sets]))
+    logs = dict(args.log)
+    known = [*SETS, *logs]
+    names = args.sets or known
+    for name in names:
+        if name not in known:
+            parser.error(f"there is no set {name}; choose from {', '.join(known)}")
+    print(json.dumps([measure_log(name, args.folder, logs[name]) if name in logs else measure(name, args.folder) for name in names]))

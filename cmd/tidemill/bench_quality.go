@@ -37,7 +37,9 @@ learners on the same rows. --protocols chooses among these comparisons.
            prints each RMSE, and a scaled error in which each series counts equally.
   anomalies
            learn --anomalies, IsolationForest and River's HalfSpaceTrees rank the rows of five tables
-           without their labels. This comparison runs alone, and prints AUC / average precision.
+           and six generated logs without their labels. On the logs, a count per key in ten minutes is
+           a peer too. This comparison runs alone, and prints AUC / average precision. For each kind
+           of attack it also prints the attacks that have an alert, and the alerts on ordinary rows.
 
 Losses are means: log loss, or half the squared error. With --json the output is a list of objects.
 The table of the first two protocols has these columns.

@@ -123,10 +123,47 @@ func (a *app) benchAnomalies(ctx context.Context, cfg bench.QualityConfig) error
 		for _, r := range results {
 			row := []string{r.Set, display.Count(r.Rows)}
 			for _, d := range []bench.Detection{r.Detection, r.Peers["IsolationForest"], r.Peers["River"]} {
-				row = append(row, fmt.Sprintf("%.3f / %.3f", d.AUC, d.AveragePrecision))
+				row = append(row, formatDetection(d))
+			}
+			if d, ok := r.Peers[bench.CountPerKey]; ok {
+				row = append(row, formatDetection(d), strings.Join(r.CountKey, ", "))
+			} else {
+				row = append(row, "–", "–")
 			}
 			rows = append(rows, row)
 		}
-		display.Table(w, "SET ROWS TIDEMILL ISOLATION-FOREST RIVER", rows)
+		display.Table(w, "SET ROWS TIDEMILL ISOLATION-FOREST RIVER COUNT-PER-KEY COUNTED-BY", rows)
+		printAttacks(w, results)
 	})
+}
+
+// formatDetection returns the AUC and the average precision as one cell.
+func formatDetection(d bench.Detection) string {
+	return fmt.Sprintf("%.3f / %.3f", d.AUC, d.AveragePrecision)
+}
+
+// printAttacks prints the results of the comparison "anomalies" for each kind of attack.
+func printAttacks(w io.Writer, results []bench.AnomalyResult) {
+	var rankings, alerts [][]string
+	for _, r := range results {
+		for _, a := range r.Attacks {
+			ranking := []string{r.Set, a.Kind, formatDetection(a.Detection)}
+			found := []string{r.Set, a.Kind, fmt.Sprint(a.Incidents), fmt.Sprint(*r.Alerts), fmt.Sprintf("%d / %d", a.Found, a.FalseAlerts)}
+			for _, name := range []string{"IsolationForest", "River", bench.CountPerKey} {
+				peer := a.Peers[name]
+				ranking = append(ranking, formatDetection(peer.Detection))
+				found = append(found, fmt.Sprintf("%d / %d (%d)", peer.Found, peer.FalseAlerts, peer.FoundAtEqualFalseAlerts))
+			}
+			rankings = append(rankings, ranking)
+			alerts = append(alerts, found)
+		}
+	}
+	if len(rankings) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "\nAUC / average precision of each kind of attack against the ordinary rows")
+	display.Table(w, "SET KIND TIDEMILL ISOLATION-FOREST RIVER COUNT-PER-KEY", rankings)
+	fmt.Fprintln(w, "\nAttacks with an alert / alerts on the set's ordinary rows. A peer gets as many alerts as Tidemill.")
+	fmt.Fprintln(w, "In brackets: attacks with an alert if the peer gets as many alerts on ordinary rows instead.")
+	display.Table(w, "SET KIND ATTACKS ALERTS TIDEMILL ISOLATION-FOREST RIVER COUNT-PER-KEY", alerts)
 }
