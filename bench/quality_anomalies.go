@@ -33,7 +33,7 @@ type AnomalyResult struct {
 	Peers map[string]Detection `json:"peers"`
 
 	// Only the generated logs with attacks have the fields below, and the peer CountPerKey.
-	CountKey []string       `json:"count_key,omitempty"` // columns by which that peer counts
+	CountKey []string       `json:"count_key,omitempty"` // best key of that peer for all attacks together
 	Alerts   *int           `json:"alerts,omitempty"`    // number of Tidemill's alerts at the default budget
 	Attacks  []AttackResult `json:"attacks,omitempty"`
 }
@@ -104,12 +104,12 @@ func (s *anomalySet) measure(ctx context.Context, cfg QualityConfig, logs map[st
 		return err
 	}
 
-	s.CountKey, s.Scores[CountPerKey], s.Peers[CountPerKey], err = bestCountPerKey(log)
+	s.CountKey, _, s.Peers[CountPerKey], err = bestCountPerKey(log, "")
 	if err != nil {
 		return err
 	}
 	s.Alerts = new(len(scored.alerts))
-	s.Attacks, err = measureAttacks(log.Rows, scored.scores, scored.alerts, s.Scores)
+	s.Attacks, err = measureAttacks(log, scored.scores, scored.alerts, s.Scores)
 	return err
 }
 

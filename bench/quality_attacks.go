@@ -2,6 +2,7 @@ package bench
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/tidemill/tidemill/internal/dev/attacklog"
@@ -22,15 +23,17 @@ type AttackDetection struct {
 
 // AttackResult holds the results of all detectors on the attacks of one kind in one log.
 type AttackResult struct {
-	Kind      string `json:"kind"`
-	Incidents int    `json:"incidents"` // number of attacks
+	Kind      string   `json:"kind"`
+	Incidents int      `json:"incidents"` // number of attacks
+	CountKey  []string `json:"count_key"` // best key of the peer CountPerKey for this kind
 	AttackDetection
 	Peers map[string]AttackDetection `json:"peers"`
 }
 
-// measureAttacks returns a result for each kind of attack in rows, sorted by kind. Each detector has a score for each row, and alerts
-// lists the indices of the rows on which Tidemill alerted.
-func measureAttacks(rows []attacklog.Row, scores []float64, alerts []int, peerScores map[string][]float64) ([]AttackResult, error) {
+// measureAttacks returns a result for each kind of attack in the log, sorted by kind. Each detector has a score for each row, and
+// alerts lists the indices of the rows on which Tidemill alerted. The peer CountPerKey is added, with its best key for each kind.
+func measureAttacks(log attacklog.Log, scores []float64, alerts []int, peerScores map[string][]float64) ([]AttackResult, error) {
+	rows := log.Rows
 	incidents := map[string]map[int]bool{}
 	for _, row := range rows {
 		if row.Kind == "" {
@@ -50,7 +53,13 @@ func measureAttacks(rows []attacklog.Row, scores []float64, alerts []int, peerSc
 		}
 		own.FoundAtEqualFalseAlerts = own.Found
 		result := AttackResult{Kind: kind, Incidents: len(numbers), AttackDetection: own, Peers: map[string]AttackDetection{}}
-		for name, scores := range peerScores {
+		peers := map[string][]float64{}
+		maps.Copy(peers, peerScores)
+		result.CountKey, peers[CountPerKey], _, err = bestCountPerKey(log, kind)
+		if err != nil {
+			return nil, err
+		}
+		for name, scores := range peers {
 			ranked := rankRows(scores)
 			peer, err := measureKind(rows, kind, scores, ranked[:len(alerts)])
 			if err != nil {
@@ -65,18 +74,23 @@ func measureAttacks(rows []attacklog.Row, scores []float64, alerts []int, peerSc
 	return results, nil
 }
 
-// measureKind measures one detector on one kind of attack. Attacks of other kinds count neither as hits nor as false alerts.
+// measureKind measures one detector on one kind of attack.
 func measureKind(rows []attacklog.Row, kind string, scores []float64, alerts []int) (d AttackDetection, err error) {
+	d.Found, d.FalseAlerts = countAlerts(rows, kind, alerts)
+	d.Detection, err = measureKindRanking(rows, kind, scores)
+	return d, err
+}
+
+// measureKindRanking compares the scores of one kind of attack, or of all kinds if kind is empty, with the scores of the ordinary rows.
+func measureKindRanking(rows []attacklog.Row, kind string, scores []float64) (Detection, error) {
 	var labels, kept []float64
 	for i, row := range rows {
-		if row.Kind == kind || row.Kind == "" {
+		if kind == "" || row.Kind == "" || row.Kind == kind {
 			labels = append(labels, float64(row.Label()))
 			kept = append(kept, scores[i])
 		}
 	}
-	d.Found, d.FalseAlerts = countAlerts(rows, kind, alerts)
-	d.Detection, err = measureRanking(labels, kept)
-	return d, err
+	return measureRanking(labels, kept)
 }
 
 // countAlerts returns the number of attacks of a kind that have an alert, and the number of alerts on ordinary rows.

@@ -19,7 +19,7 @@ func TestCountPerKey(t *testing.T) {
 	}
 	log := attacklog.Log{
 		Columns: []string{"user", "ip"},
-		Keys:    [][]string{{"user"}, {"ip"}, {"user", "ip"}},
+		Keys:    [][]string{{"user"}, {"ip"}, {"user", "ip"}, {"user", "ip=1"}},
 		Rows: []attacklog.Row{
 			row(0, 0, "a", "1"),
 			row(0, 0, "a", "2"),
@@ -31,13 +31,13 @@ func TestCountPerKey(t *testing.T) {
 			row(5000, 0, "a", "1"),
 		},
 	}
-	want := [][]float64{{1, 2, 3, 2, 1, 1, 1, 1}, {1, 1, 2, 1, 2, 3, 1, 1}, {1, 1, 2, 1, 1, 1, 1, 1}}
+	want := [][]float64{{1, 2, 3, 2, 1, 1, 1, 1}, {1, 1, 2, 1, 2, 3, 1, 1}, {1, 1, 2, 1, 1, 1, 1, 1}, {1, 0, 2, 0, 1, 1, 0, 1}}
 	for i, key := range log.Keys {
 		if got := countPerKey(log, key); !slices.Equal(got, want[i]) {
 			t.Errorf("counts by %v: got %v, want %v", key, got, want[i])
 		}
 	}
-	key, counts, _, err := bestCountPerKey(log)
+	key, counts, _, err := bestCountPerKey(log, "")
 	if err != nil || !slices.Equal(key, []string{"ip"}) || !slices.Equal(counts, want[1]) {
 		t.Errorf("the best key is %v with the counts %v, error %v", key, counts, err)
 	}
@@ -48,20 +48,17 @@ func TestCountPerKeyOnGeneratedLogs(t *testing.T) {
 	burst, level := [2]float64{0.85, 1}, [2]float64{0.3, 0.7}
 	ranges := map[string][2]float64{
 		"brute force": burst, "distributed brute force": burst, "early brute force": burst, "password spraying": burst,
-		"request flood": burst, "tripled latency": level, "errors after zeros": level,
+		"path scan": burst, "request flood": burst, "tripled latency": level, "errors after zeros": level,
 	}
 	for _, log := range attacklog.All(1) {
-		key, counts, _, err := bestCountPerKey(log)
-		if err != nil {
-			t.Fatal(err)
-		}
-		results, err := measureAttacks(log.Rows, counts, nil, nil)
+		results, err := measureAttacks(log, make([]float64, len(log.Rows)), nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, r := range results {
-			if want, ok := ranges[r.Kind]; ok && (r.AUC < want[0] || r.AUC > want[1]) {
-				t.Errorf("%s: the count by %v has an AUC of %.3f, want %v", r.Kind, key, r.AUC, want)
+			auc := r.Peers[CountPerKey].AUC
+			if want, ok := ranges[r.Kind]; ok && (auc < want[0] || auc > want[1]) {
+				t.Errorf("%s: the count by %v has an AUC of %.3f, want %v", r.Kind, r.CountKey, auc, want)
 			}
 			delete(ranges, r.Kind)
 		}
@@ -80,7 +77,7 @@ func TestMeasureAttacks(t *testing.T) {
 	own := []float64{0, 9, 8, 1, 7, 2, 3, 4}
 	// The peer's three alerts are rows 1, 2 and 3. With one false alert it also gets row 4, but not row 6.
 	peer := []float64{0, 9, 8, 7, 7, 5, 4, 0}
-	got, err := measureAttacks(rows, own, []int{1, 6, 7}, map[string][]float64{"peer": peer})
+	got, err := measureAttacks(attacklog.Log{Rows: rows, Keys: [][]string{{}}}, own, []int{1, 6, 7}, map[string][]float64{"peer": peer})
 	if err != nil || len(got) != 2 {
 		t.Fatalf("got %v, error %v", got, err)
 	}

@@ -147,14 +147,14 @@ func printAttacks(w io.Writer, results []bench.AnomalyResult) {
 	var rankings, alerts [][]string
 	for _, r := range results {
 		for _, a := range r.Attacks {
-			ranking := []string{r.Set, a.Kind, formatDetection(a.Detection)}
+			ranking := []string{a.Kind, formatDetection(a.Detection)}
 			found := []string{r.Set, a.Kind, fmt.Sprint(a.Incidents), fmt.Sprint(*r.Alerts), fmt.Sprintf("%d / %d", a.Found, a.FalseAlerts)}
 			for _, name := range []string{"IsolationForest", "River", bench.CountPerKey} {
 				peer := a.Peers[name]
 				ranking = append(ranking, formatDetection(peer.Detection))
 				found = append(found, fmt.Sprintf("%d / %d (%d)", peer.Found, peer.FalseAlerts, peer.FoundAtEqualFalseAlerts))
 			}
-			rankings = append(rankings, ranking)
+			rankings = append(rankings, append(ranking, strings.Join(a.CountKey, ", ")))
 			alerts = append(alerts, found)
 		}
 	}
@@ -162,7 +162,7 @@ func printAttacks(w io.Writer, results []bench.AnomalyResult) {
 		return
 	}
 	fmt.Fprintln(w, "\nAUC / average precision of each kind of attack against the ordinary rows")
-	display.Table(w, "SET KIND TIDEMILL ISOLATION-FOREST RIVER COUNT-PER-KEY", rankings)
+	display.Table(w, "KIND TIDEMILL ISOLATION-FOREST RIVER COUNT-PER-KEY COUNTED-BY", rankings)
 	fmt.Fprintln(w, "\nAttacks with an alert / alerts on the set's ordinary rows. A peer gets as many alerts as Tidemill.")
 	fmt.Fprintln(w, "In brackets: attacks with an alert if the peer gets as many alerts on ordinary rows instead.")
 	display.Table(w, "SET KIND ATTACKS ALERTS TIDEMILL ISOLATION-FOREST RIVER COUNT-PER-KEY", alerts)

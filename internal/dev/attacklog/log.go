@@ -22,7 +22,7 @@ type Log struct {
 	Name    string
 	Columns []string   // names of a row's Values
 	By      string     // the key that a detector is given
-	Keys    [][]string // the columns, or combinations of columns, by which an analyst might count rows
+	Keys    [][]string // the keys by which an analyst might count rows; a part is a column, or a condition such as result=failed
 	Rows    []Row      // in time order
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/csv"
 	"maps"
-	"reflect"
 	"slices"
 	"strconv"
 	"sync"
@@ -67,12 +66,15 @@ func ordinary(row Row) bool { return row.Kind == "" }
 func span(rows []Row) time.Duration { return rows[len(rows)-1].Time.Sub(rows[0].Time) }
 
 func TestSeedDecidesTheLogs(t *testing.T) {
+	equal := func(a, b Row) bool {
+		return a.Time.Equal(b.Time) && a.Attack == b.Attack && slices.Equal(a.Values, b.Values)
+	}
 	other := All(2)
 	for i, log := range All(1) {
-		if !reflect.DeepEqual(log, logs()[log.Name]) {
+		if !slices.EqualFunc(log.Rows, logs()[log.Name].Rows, equal) {
 			t.Errorf("%s differs between two runs", log.Name)
 		}
-		if reflect.DeepEqual(log, other[i]) {
+		if slices.EqualFunc(log.Rows, other[i].Rows, equal) {
 			t.Errorf("%s is equal for two seeds", log.Name)
 		}
 	}

@@ -53,7 +53,7 @@ func sshShort(g *generator) Log {
 
 // sshLog returns a log of logins, without rows.
 func sshLog(name, by string) Log {
-	keys := [][]string{{"user"}, {"ip"}, {"user", "result"}, {"ip", "result"}}
+	keys := [][]string{{"user"}, {"ip"}, {"user", "result=failed"}, {"ip", "result=failed"}}
 	return Log{Name: name, Columns: []string{"user", "ip", "method", "result"}, By: by, Keys: keys}
 }
 

@@ -44,7 +44,7 @@ func web(g *generator) Log {
 			g.requestPage(s, t, attack, address, page)
 		}
 	}
-	return Log{Name: "web", Columns: []string{"ip", "path", "status", "bytes"}, By: "ip", Keys: [][]string{{"ip"}, {"ip", "status"}, {"ip", "path"}}}
+	return Log{Name: "web", Columns: []string{"ip", "path", "status", "bytes"}, By: "ip", Keys: [][]string{{"ip"}, {"ip", "status=404"}, {"ip", "path"}}}
 }
 
 // visit adds a few page views. The first loads many assets, and the later ones load few. Some links are broken.
