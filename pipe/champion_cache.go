@@ -24,6 +24,7 @@ type loadedModelVersion struct {
 	model      *predict.Model
 	constant   []float32 // the constant baseline's prediction for each output; nil if the model predicts
 	windowsKey string    // identifies the definition of the version's windowed aggregates; "" if it has none
+	byOperator bool      // whether an operator has chosen the version
 	refs       atomic.Int64
 }
 
@@ -129,7 +130,7 @@ func (c *championCache) refresh(ctx context.Context, model string, s *championCa
 	if err != nil {
 		return err
 	}
-	v := &loadedModelVersion{number: rec.Version}
+	v := &loadedModelVersion{number: rec.Version, byOperator: registry.IsOperatorChoice(rec)}
 	if v.model, err = predict.LoadWithCrashIsolation(files, c.isolator); err != nil {
 		return err
 	}

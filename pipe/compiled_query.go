@@ -87,11 +87,13 @@ type transformer struct {
 	where, qualify *expr.Maker
 	own            *windowState                    // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
 	models         map[string]*partitionModelState // state of each scoring model, by name
+	counted        map[string]countedScores        // set by the lane for the next batch, by model
 }
 
 // partitionModelState is the state of one scoring model for one source partition.
 type partitionModelState struct {
 	v          *loadedModelVersion // the version that the scorer was made for; no reference is held between batches
+	number     int64               // number of the serving version
 	scorer     *predict.Scorer
 	times      *evaluator.TimeConverter // converts the source's times to those of the model's topic
 	plan       *windowed.Plan           // the version's windows that are computed from the source; may be nil
@@ -161,6 +163,10 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	}
 	defer releaseArrays(own)
 	for _, name := range h.q.models {
+		if h.counted[name].scores != nil {
+			h.models[name] = &partitionModelState{number: pinned[name].number}
+			continue
+		}
 		if err := h.advanceModelWindows(ctx, name, pinned[name], b); err != nil {
 			return transformedBatch{}, err
 		}
@@ -248,7 +254,9 @@ func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *l
 				return err
 			}
 		}
-		x.v, x.plan, x.scorer, x.times = v, plan, v.model.NewScorer(), evaluator.NewTimeConverter(v.model.Spec(), v.model.Schema(), h.q.input)
+		scorer := v.model.NewScorer()
+		scorer.Follow(x.scorer)
+		x.v, x.number, x.plan, x.scorer, x.times = v, v.number, plan, scorer, evaluator.NewTimeConverter(v.model.Spec(), v.model.Schema(), h.q.input)
 	}
 	plan := x.plan
 	if !plan.Aggregates() {
@@ -356,11 +364,14 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 			a = query.Column(labels)
 			held = append(held, a)
 		case it.Version:
-			a = constantInt64Array(h.models[it.Model].v.number, len(kept))
+			a = constantInt64Array(h.models[it.Model].number, len(kept))
+			held = append(held, a)
+		case h.counted[it.Model].scores != nil:
+			a = h.counted[it.Model].column(it.Output, kept)
 			held = append(held, a)
 		case it.Model != "":
 			if answers[it.Model] == nil {
-				got, err := h.predict(ctx, h.models[it.Model], few, kept, offsets)
+				got, err := h.predict(ctx, it.Model, few, kept, offsets)
 				if err != nil {
 					return nil, nil, fmt.Errorf("PREDICT(%s): %w", it.Model, err)
 				}
@@ -468,7 +479,8 @@ func (s *predictedRows) column(output string, t arrow.DataType) (arrow.Array, er
 }
 
 // predict scores the kept rows. The caller releases the result's rows.
-func (h *transformer) predict(ctx context.Context, x *partitionModelState, few arrow.RecordBatch, kept []int, offsets []int64) (*predictedRows, error) {
+func (h *transformer) predict(ctx context.Context, model string, few arrow.RecordBatch, kept []int, offsets []int64) (*predictedRows, error) {
+	x := h.models[model]
 	m := x.v.model
 	few, err := x.times.Convert(few)
 	if err != nil {
@@ -499,7 +511,7 @@ func (h *transformer) predict(ctx context.Context, x *partitionModelState, few a
 		defer input.Release()
 	}
 
-	input = h.withAlreadySeenColumn(m, input, offsets)
+	input = h.withAlreadySeenColumn(m, h.counted[model].topic, input, offsets)
 	defer input.Release()
 	out := &predictedRows{partitionModelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
 	out.rows = feature.DropRows(input, out.bad)

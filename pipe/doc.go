@@ -16,6 +16,8 @@
 //	compiled_query.go       the transformation of rows
 //	windowed_aggregates.go  windowed aggregates as of the lane's position in the log
 //	champion_cache.go       predictions by the serving version
+//	counted_scores.go       scores of a model with incidents, by repeating its training
+//	learned_rows.go         which rows such a model counts too
 //	dedup.go                drops rows whose id has come before
 //	label_join.go           delayed labels from another topic
 //	label_wait_estimate.go  the disk space used while waiting for labels

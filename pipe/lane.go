@@ -35,14 +35,15 @@ type lane struct {
 	core        *core.Core
 	todo        core.Effect
 	reader      source.Reader
-	held        *tidemill.Batch     // batch that was read but not yet transformed
-	labels      joinResult          // labels of the held batch, once the join has decided them
-	rest        *tidemill.Batch     // rows that follow the held batch and whose labels are not final yet
-	joiner      *labelJoiner        // label join; nil if the pipe has no delayed labels
-	parts       []arrow.RecordBatch // parts of the chunk that is being appended
-	versions    map[string]int64    // version that scored the current chunk, by model
-	notNumbers  map[string]int64    // non-numeric results in the current chunk, by column; nil once reported
-	leftOut     map[string]int64    // unwritten rows of the current chunk, by reason; nil once reported
+	held        *tidemill.Batch            // batch that was read but not yet transformed
+	labels      joinResult                 // labels of the held batch, once the join has decided them
+	rest        []tidemill.Batch           // rows that follow the held batch and whose labels or scores were not ready; the last come first
+	scorers     map[string]*countingScorer // by model
+	joiner      *labelJoiner               // label join; nil if the pipe has no delayed labels
+	parts       []arrow.RecordBatch        // parts of the chunk that is being appended
+	versions    map[string]int64           // version that scored the current chunk, by model
+	notNumbers  map[string]int64           // non-numeric results in the current chunk, by column; nil once reported
+	leftOut     map[string]int64           // unwritten rows of the current chunk, by reason; nil once reported
 	// remainder describes the last rows of the partition that stay unread because their labels are not known when the
 	// pipe reaches its end offset. It is nil until a row cannot be written.
 	remainder *tailTooRecentToLabel
@@ -78,6 +79,7 @@ func (l *lane) findResumeOffset(ctx context.Context, first, noted, end int64) (g
 		l.joiner.resume()
 	}
 	l.todo, err = l.core.Step(core.Event{Kind: core.Begun})
+	l.tellScorers()
 	return max(0, gone), err
 }
 
@@ -120,16 +122,24 @@ func (l *lane) runNextEffect(ctx context.Context) (over bool, err error) {
 	if l.todo.Kind != core.Append {
 		l.releaseOutputRows()
 	}
+	l.tellScorers()
 	if now := l.core.Position(); l.moved != nil && now != was {
 		l.moved(l, now-was, 0)
 	}
 	return l.todo.Kind == core.End, nil
 }
 
+// tellScorers lets the countingScorers drop the scores of the rows that the lane has passed.
+func (l *lane) tellScorers() {
+	for _, scorer := range l.scorers {
+		scorer.laneMoved(l.p, l.core.Position())
+	}
+}
+
 // readAndTransform reads a batch and transforms it into the parts to append.
 func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
-	if l.held == nil && l.rest != nil {
-		l.held, l.rest = l.rest, nil
+	if n := len(l.rest); l.held == nil && n > 0 {
+		l.held, l.rest = new(l.rest[n-1]), l.rest[:n-1]
 	}
 	if l.held == nil {
 		if l.reader == nil {
@@ -156,6 +166,9 @@ func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 		l.held = &b
 	}
 	if l.labels.verdicts == nil { // the verdicts are already set if this step is a retry
+		if err := l.awaitScores(ctx); err != nil {
+			return core.Event{}, err
+		}
 		labels, err := l.awaitLabels(ctx)
 		if err != nil {
 			return core.Event{}, err
@@ -200,17 +213,23 @@ func (l *lane) awaitLabels(ctx context.Context) (out joinResult, err error) {
 	for l.remainder != nil && n > 0 && all.Offset(n-1) >= l.remainder.from {
 		n--
 	}
-	switch n {
-	case 0:
+	if n == 0 {
 		return out, errSettled
-	case int(all.Rows.NumRows()):
-		return out, nil
+	}
+	l.holdOnlyFirstRows(n)
+	return out, nil
+}
+
+// holdOnlyFirstRows moves all but the first n rows of l.held to l.rest.
+func (l *lane) holdOnlyFirstRows(n int) {
+	all := *l.held
+	if n == int(all.Rows.NumRows()) {
+		return
 	}
 	at := all.Offset(n)
 	first, rest := all.Slice(tidemill.Range{First: all.Range.First, Next: at}), all.Slice(tidemill.Range{First: at, Next: all.Range.Next})
 	all.Rows.Release()
-	l.held, l.rest = &first, &rest
-	return out, nil
+	l.held, l.rest = &first, append(l.rest, rest)
 }
 
 // splitOutputForAppends splits the output rows by target partition, and then into parts that are small enough for one append.
@@ -309,10 +328,14 @@ func (l *lane) closeReader() {
 func (l *lane) close() {
 	l.releaseOutputRows()
 	l.closeReader()
-	for _, b := range []*tidemill.Batch{l.held, l.rest} {
-		if b != nil {
-			b.Rows.Release()
-		}
+	if l.held != nil {
+		l.held.Rows.Release()
+	}
+	for _, b := range l.rest {
+		b.Rows.Release()
+	}
+	for _, scorer := range l.scorers {
+		scorer.laneEnded(l.p)
 	}
 	l.held, l.rest = nil, nil
 }

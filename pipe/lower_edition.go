@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -37,6 +38,9 @@ func (s *submission) noteLoweredEdition() error {
 	case s.rec.Qualify != "" && !edition.Anomalies.In(rules):
 		return s.stmt.ErrorAt(sql.AtQualify, fmt.Sprintf("QUALIFY needs rules: %d, and the pipe has rules: %d", edition.Anomalies.Since(), rules),
 			"upgrade all nodes, and fill a new topic without the option rules")
+	case !edition.LogFunctions.In(rules) && expr.CallsLogFunction(s.rec.SQL): // the expressions were checked before the pipe got this edition
+		return s.stmt.ErrorAt(sql.AtName, fmt.Sprintf("regular expressions and LOG_TEMPLATE need rules: %d, and the pipe continues one with rules: %d", edition.LogFunctions.Since(), rules),
+			"give the pipe another name, or fill a new topic")
 	case !s.continues && !s.doc.Says("rules") && !s.oldest.KnowsEdition(tidemill.RulesNow):
 		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
 	}

@@ -184,6 +184,15 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 		err := r.writeZeroRows(ctx, noted.Zeros, from, into)
 		return stateAfterError(err), err
 	}
+	parts := info.Partitions
+	if r.rec.Reads.End != nil {
+		parts = len(r.rec.Reads.End)
+	}
+	scorers := map[string]*countingScorer{}
+	for _, name := range q.models {
+		scorers[name] = newCountingScorer(r.t, r.rec, info.First.Max(noted.Cut)[:parts])
+		defer scorers[name].close()
+	}
 	var lanes sync.WaitGroup
 	defer lanes.Wait()
 	ctx, stop := context.WithCancel(ctx)
@@ -214,7 +223,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	}
 	begin := func(p int) {
 		running++
-		l := &lane{q: q, p: p, from: from, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, moved: r.recordProgress}
+		l := &lane{q: q, p: p, from: from, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, scorers: scorers, moved: r.recordProgress}
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
 			at = noted.Cut[p]
@@ -238,10 +247,6 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	r.notNumbers, r.leftOut, r.remainder, r.ids = mergeCountsByMax(r.notNumbers, noted.NotNumbers), mergeCountsByMax(r.leftOut, noted.LeftOut), map[string]int64{}, q.ids
 	copy(r.cut, noted.Cut)
 	r.mu.Unlock()
-	parts := info.Partitions
-	if r.rec.Reads.End != nil {
-		parts = len(r.rec.Reads.End)
-	}
 	for p := range parts {
 		begin(p)
 	}

@@ -133,6 +133,9 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := s.startAfterPreviousPipe(was); err != nil {
 		return err
 	}
+	if err := s.noteScoresOfCountedRows(ctx); err != nil {
+		return err
+	}
 	if err := s.noteLoweredEdition(); err != nil {
 		return err
 	}

@@ -29,6 +29,9 @@ func showAlertReasons(w io.Writer, reasons []progress.AlertReasonCount) {
 func showAlerts(row func(name, format string, args ...any), a *progress.AnomalyAlertStats) {
 	const shown = 3
 	row("alerts", "%s", a)
+	if a.AllIncidents > 0 {
+		row("in all", "alerts: %s; incidents: %s", display.Count(a.AllAlerts), display.Count(a.AllIncidents))
+	}
 	var reasons []string
 	for _, r := range a.Reasons[:min(len(a.Reasons), shown)] {
 		reasons = append(reasons, fmt.Sprintf("%s (%d)", r.AlertCause, r.Alerts))
@@ -38,13 +41,23 @@ func showAlerts(row func(name, format string, args ...any), a *progress.AnomalyA
 	}
 }
 
+// showNewestIncidents prints the first of a job's incidents, which begin with the newest.
+func showNewestIncidents(w io.Writer, all []incident.Incident) {
+	const shown = 5
+	if len(all) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "\nThe newest incidents")
+	showIncidents(w, all[:min(len(all), shown)])
+}
+
 // showIncidents prints a table of incidents.
 func showIncidents(w io.Writer, all []incident.Incident) {
 	var lines [][]string
 	for _, in := range all {
-		lines = append(lines, []string{in.Began(), in.Span(), display.Count(in.Rows), cmp.Or(in.Key, "-"), progress.FormatAlertRate(in.Tail), in.Why})
+		lines = append(lines, []string{in.Began(), in.Span(), display.Count(in.Rows), display.Count(in.Alerts), display.TruncateWithEllipsis(cmp.Or(in.Key, "-"), 50), in.Why})
 	}
-	display.Table(w, "START SPAN ROWS KEY AS-UNUSUAL WHY", lines)
+	display.Table(w, "START SPAN ROWS ALERTS KEY WHY", lines)
 }
 
 // showUnusualRows prints the alerts and the most unusual rows of a table that learn has scored.

@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -31,8 +32,16 @@ func (a *app) controlJob(ctx context.Context, c *connect.Cluster, name, verb, bu
 	if err != nil {
 		return err
 	}
-	return a.printResult(st, func(w io.Writer) {
+	out := struct {
+		jobs.Status
+		Incidents []incident.Incident `json:"incidents,omitempty"`
+	}{Status: st}
+	if out.Incidents, err = jobctl.NewestIncidents(ctx, c, &st); err != nil {
+		a.notef("the incidents cannot be shown: %v", err)
+	}
+	return a.printResult(out, func(w io.Writer) {
 		showJob(w, st)
+		showNewestIncidents(w, out.Incidents)
 		showInferredColumnUses(w, st.Choice)
 	})
 }

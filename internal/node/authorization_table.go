@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/net/rights"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/history"
@@ -146,6 +147,7 @@ var callTable = map[string]callPolicy{
 	verbKey + judge.VerbLabel:          {effect: changes, need: requireRightOnModelArg(rights.Manage)},
 	verbKey + jobs.VerbNeeds:           {effect: readOnly},
 	verbKey + jobs.VerbMembers:         {effect: readOnly},
+	verbKey + incident.Verb:            {effect: readOnly},
 	verbKey + jobs.VerbJobs:            {effect: readOnly, need: allowEveryCall},
 	verbKey + jobs.VerbJob:             {effect: readOnly, need: requireJobRight(rights.View)},
 	verbKey + jobs.VerbSpec:            {effect: readOnly, need: requireJobRight(rights.View)},
@@ -162,16 +164,17 @@ var callTable = map[string]callPolicy{
 
 	// With an access file, a route that is not public requires the "watch" right instead of a role. If the route has a
 	// {model}, the right must cover that model.
-	routeKey + healthRoute:                 {effect: readOnly, roles: []string{rpc.Anyone}},
-	routeKey + metricsRoute:                {effect: readOnly, roles: rpc.Roles()},
-	routeKey + "/{$}":                      {effect: readOnly, roles: visitors},
-	routeKey + "/page/":                    {effect: readOnly, roles: visitors},
-	routeKey + "/page/state":               {effect: readOnly, roles: visitors},
-	routeKey + "/page/versions/{model...}": {effect: readOnly, roles: operators},
-	routeKey + "/page/charts/{model...}":   {effect: readOnly, roles: operators},
-	routeKey + "/page/matters/{model...}":  {effect: readOnly, roles: operators},
-	routeKey + "/page/curves/{model...}":   {effect: readOnly, roles: operators},
-	routeKey + "/page/series/{model...}":   {effect: readOnly, roles: operators},
-	routeKey + "/page/drift/{model...}":    {effect: readOnly, roles: operators},
-	routeKey + "/page/settings/{model...}": {effect: readOnly, roles: operators},
+	routeKey + healthRoute:                  {effect: readOnly, roles: []string{rpc.Anyone}},
+	routeKey + metricsRoute:                 {effect: readOnly, roles: rpc.Roles()},
+	routeKey + "/{$}":                       {effect: readOnly, roles: visitors},
+	routeKey + "/page/":                     {effect: readOnly, roles: visitors},
+	routeKey + "/page/state":                {effect: readOnly, roles: visitors},
+	routeKey + "/page/versions/{model...}":  {effect: readOnly, roles: operators},
+	routeKey + "/page/charts/{model...}":    {effect: readOnly, roles: operators},
+	routeKey + "/page/matters/{model...}":   {effect: readOnly, roles: operators},
+	routeKey + "/page/curves/{model...}":    {effect: readOnly, roles: operators},
+	routeKey + "/page/series/{model...}":    {effect: readOnly, roles: operators},
+	routeKey + "/page/incidents/{model...}": {effect: readOnly, roles: operators},
+	routeKey + "/page/drift/{model...}":     {effect: readOnly, roles: operators},
+	routeKey + "/page/settings/{model...}":  {effect: readOnly, roles: operators},
 }

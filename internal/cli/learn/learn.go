@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/cli/tableload"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -62,6 +63,8 @@ type learnRun struct {
 	submitted   bool  // whether this call started the job, rather than finding it running
 	named       bool  // whether the user chose the model's name
 	earlierRows int64 // number of rows from other tables that the model was trained on in earlier runs
+	// earlierCounts is the version that a job without a label continues from, with other rows; nil for other jobs.
+	earlierCounts *predict.Model
 }
 
 // Run trains a model on a table, and calls report once the gate has decided on the last version. If Run had to start a node, it then

@@ -71,6 +71,9 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 			if was.Snapshot > 0 && reads {
 				job.From.Name, job.From.Yes = fmt.Sprintf("%s/%d", name, was.Snapshot), true
 				l.Job.From, before, l.earlierRows = "earliest", was.Examples, was.Examples
+				if err := l.loadEarlierCounts(ctx, c, earlier, &was); err != nil {
+					return st, 0, err
+				}
 			}
 			break
 		}

@@ -4,15 +4,18 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // This file scores the rows of a table for a job without a label.
@@ -44,9 +47,27 @@ func (l *learnRun) closeScoreTable(err error) error {
 	return err
 }
 
+// loadEarlierCounts loads the version of a job without a label that the next job continues from, with other rows.
+func (l *learnRun) loadEarlierCounts(ctx context.Context, c *connect.Cluster, s *tidemill.Spec, was *jobs.Status) error {
+	if !task.ValueCounts.In(s) {
+		return nil
+	}
+	versions, err := c.Versions(ctx, was.Model, false)
+	if err != nil {
+		return err
+	}
+	for _, v := range slices.Backward(versions) {
+		if v.Job == was.Job && v.Snapshot == was.Snapshot {
+			l.earlierCounts, err = connect.LoadVersion(ctx, c, was.Model, v.Number)
+			return err
+		}
+	}
+	return nil
+}
+
 // scoreAnomalies scores all rows as the job with spec s has done while it trained, and adds the outcome to r.
 func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Result) error {
-	scanner, err := scan.New(s, l.table.Schema(), nil)
+	scanner, err := scan.New(s, l.table.Schema(), l.earlierCounts)
 	if err != nil {
 		return err
 	}
@@ -92,14 +113,20 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 			r.Unusual[i].Row = int64(places[r.Unusual[i].Row-1]) + 1
 		}
 	}
-	l.addAlertCaveats(r)
+	l.addAlertCaveats(s, r)
 	return nil
 }
 
 // addAlertCaveats adds the notes on what keeps a table from having the right alerts.
-func (l *learnRun) addAlertCaveats(r *Result) {
+func (l *learnRun) addAlertCaveats(s *tidemill.Spec, r *Result) {
 	if r.Alerts.Rows < detector.YoungRows {
 		l.notes = append(l.notes, fmt.Sprintf("most alerts need at least %d rows; the scores of fewer are rough", detector.YoungRows))
+	}
+	if s.Train.FirstBatch == 0 && l.earlierCounts == nil {
+		l.notes = append(l.notes, "the job began with the counts of an earlier one, which are no longer known here. These scores begin with no counts, so they differ from the job's")
+	}
+	if task.HasIncidents(s) && s.Time.Column == "" {
+		l.notes = append(l.notes, "the rows have no event time, so bursts cannot be found")
 	}
 	for _, p := range r.Status.Problems {
 		if p.Kind == wire.NoticeFull {

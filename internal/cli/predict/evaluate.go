@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/tasks"
 )
@@ -48,6 +49,13 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 			ans, err := q.pinned.Predict(ctx, rows, names...)
 			return ans.Less(r.Spec.Label.Offset), ans.Named, q.explainUnreachable(ctx, err)
 		},
+	}
+	switch {
+	case !task.HasIncidents(r.Spec):
+	case windowed.KeepsStatePerKey(r.Spec):
+		e.AddNote("the model has windows, so the rows were sent as independent requests, and bursts among them were not found")
+	default:
+		q.scoreForEvaluation(&e)
 	}
 	if onTopic {
 		return e.EvaluateTopic(requests, o.Path)

@@ -36,6 +36,9 @@ type modelSession struct {
 	in   io.Reader
 	opts file.Options // Options.Read, completed with the input's format and the types of the model's columns
 
+	// scored receives the predictions of so many rows, from the row with the index first on. It is nil for explanations.
+	scored func(first int64, rows int, ans oipclient.PredictionResponse) error
+
 	named     []string                 // named outputs to request besides the prediction
 	explains  bool                     // whether the requests are for explanations
 	pins      bool                     // whether one stored version answers all rows

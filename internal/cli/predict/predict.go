@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -40,7 +41,7 @@ type Options struct {
 	Format string
 	Read   file.Options
 	// Replay, if true, computes windowed aggregates from the input itself, so that a row's aggregates include the input
-	// rows before it.
+	// rows before it. A model with incidents also counts these rows.
 	Replay bool
 	// Quantiles lists the levels of the label's quantiles to request.
 	Quantiles []float64
@@ -109,18 +110,21 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 		return err
 	}
 	defer q.close()
-	return q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
-		ans, err := q.predictChunk(ctx, columns, c)
-		if err != nil {
-			return err
-		}
-		for i := range int(c.Rows.NumRows()) {
-			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: predictionAsJSON(ans, i), Text: formatPrediction(ans, i), Named: namedOutputs(ans, q.named, i)}
+	q.scored = func(first int64, rows int, ans oipclient.PredictionResponse) error {
+		for i := range rows {
+			p := Prediction{Row: first + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: predictionAsJSON(ans, i), Text: formatPrediction(ans, i), Named: namedOutputs(ans, q.named, i)}
 			if err := each(p); err != nil {
 				return err
 			}
 		}
 		return nil
+	}
+	return q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
+		ans, err := q.predictChunk(ctx, columns, c)
+		if err != nil {
+			return err
+		}
+		return q.scored(c.First, int(c.Rows.NumRows()), ans)
 	})
 }
 
@@ -171,6 +175,8 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 	defer rows.Close()
 	if windows := q.signature.ServerComputedAggregates(rows.Schema()); len(windows) > 0 && !q.signature.HasHorizon() && name != "--row" && !q.explains && q.file == nil {
 		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.TruncateWithEllipsis(strings.Join(windows, ", "), 80))
+	} else if slices.Contains(q.named, task.AlertOutput) && name != "--row" && !q.explains {
+		con.Notef("the rows are sent as independent requests to a version that may have counted them; add --replay to score each row after the rows before it, and to find bursts")
 	}
 	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {
 		con.Notef("%s has no column %s, so its rows get the current time", name, at)

@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot/remoteblob"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/judge"
@@ -199,11 +200,18 @@ func openInputAsTable(con display.Console, name string, in io.Reader, opts file.
 // replayInputThroughWindows computes the windowed aggregates of each input row from the input itself, and calls send with each chunk
 // of rows and their aggregates.
 func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(file.Chunk) error) error {
-	_, r, disconnect, err := q.openReplay(ctx, false)
+	v, r, disconnect, err := q.openReplay(ctx, false)
 	if err != nil {
 		return err
 	}
 	defer disconnect()
+	switch {
+	case !task.HasIncidents(r.Spec):
+	case q.scored != nil:
+		return q.replayThroughScanner(ctx, v, &r)
+	default:
+		q.Console.Notef("each row is explained as a request to version %d; tidemill predict --replay gives the job's scores and reasons", v.Number)
+	}
 	t, done, err := openInputAsTable(q.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsStatePerKey(r.Spec))
 	if err != nil {
 		return err

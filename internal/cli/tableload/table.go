@@ -240,6 +240,8 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		maps.Copy(opts.Types, more)
 	}
 	opts.Widen = true
+	skipped := skippedLines{name: name, format: opts.Format}
+	opts.Bad = skipped.add
 	rs, err := file.OpenRows(name, in, opts)
 	if err != nil {
 		return err
@@ -269,6 +271,9 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 	for ctx.Err() == nil {
 		c, err := rs.Next(chunkRows)
 		if errors.Is(err, io.EOF) {
+			if w := skipped.warning(); w != "" && !slices.Contains(t.Warnings, w) {
+				t.Warnings = append(t.Warnings, w)
+			}
 			return nil
 		}
 		if err != nil {
@@ -345,8 +350,9 @@ func (t *Table) sortOrShuffle(ctx context.Context) error {
 	defer whole.Release()
 	order := rand.New(rand.NewPCG(t.cfg.Seed, 0x7469_6465)).Perm(int(whole.NumRows()))
 	if at := t.schema.FieldIndices(t.Order.Time); len(at) > 0 {
-		// Rows with equal times stay shuffled, except in a job with a delay, where a later row may correct an earlier one.
-		if t.cfg.Delay > 0 && t.Order.By != t.cfg.Label {
+		// Rows with equal times stay shuffled, except in a job with a delay, where a later row may correct an earlier one, and in a
+		// job without a label, whose scores a replay of the files must give again.
+		if t.cfg.Delay > 0 && t.Order.By != t.cfg.Label || t.cfg.Label == "" {
 			slices.Sort(order)
 		}
 		t.sortByTime(order, whole.Column(at[0]))

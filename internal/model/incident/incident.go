@@ -10,8 +10,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
+
+// Verb is the command of the leading trainer that returns the newest incidents of a job. Its reply has values of rows, so the
+// right to view the job is not enough.
+const Verb = "incidents"
 
 // Kept is the number of the newest incidents that a Log holds.
 const Kept = 256
@@ -49,7 +54,7 @@ type Row struct {
 	Why   string  `json:"why,omitempty"`
 }
 
-// Incident is a run of alerts. Its texts hold values of rows, so only a client that may read the job's topic may see it.
+// Incident is a run of alerts. Its texts hold values of rows.
 type Incident struct {
 	// Key names the key that all its rows have, such as: user "u3". If they have none in common, it names the value that is
 	// in a burst, or is empty.
@@ -67,6 +72,8 @@ type Incident struct {
 	// Tail and Why are the tail and the reasons of its most unusual row.
 	Tail float64 `json:"tail"`
 	Why  string  `json:"why"`
+	// Surprise is the sum of −ln(tail) over its alerts.
+	Surprise float64 `json:"surprise"`
 }
 
 // Began formats the start of an incident: its time, or the number of its first alert if it has no time.
@@ -85,9 +92,9 @@ func (in *Incident) Span() string {
 	return in.End.Sub(in.Start).Round(time.Second).String()
 }
 
-// Compare orders incidents by their most unusual rows, the most unusual first.
+// Compare orders incidents by their Surprise, the most unusual first.
 func Compare(a, b Incident) int {
-	return cmp.Or(cmp.Compare(a.Tail, b.Tail), cmp.Compare(a.FirstAlert, b.FirstAlert))
+	return cmp.Or(cmp.Compare(b.Surprise, a.Surprise), cmp.Compare(a.FirstAlert, b.FirstAlert))
 }
 
 // Entry is an Incident with the state by which later rows join it.
@@ -176,6 +183,7 @@ func (e *Entry) add(r *Row) {
 		return
 	}
 	e.Alerts++
+	e.Surprise -= kernel.Log(max(r.Tail, 1e-300))
 	if r.Tail < e.Tail && (!r.Vague || e.Why == "") {
 		e.Tail, e.Why = r.Tail, r.Why
 	}

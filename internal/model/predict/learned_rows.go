@@ -17,13 +17,17 @@ import (
 // without their own counts.
 const CountedColumn = "(counted)"
 
+// FirstTrainedOffsets returns the offsets of its topic at which a job, or the first job that it continues, began to learn.
+func FirstTrainedOffsets(s *tidemill.Spec) tidemill.Cut {
+	if s.Train.Begun != nil {
+		return s.Train.Begun
+	}
+	return s.Stream.Offsets
+}
+
 // TrainedOffsetRange returns the offsets of one partition of the job's topic that a version has learned.
 func TrainedOffsetRange(s *tidemill.Spec, v *tidemill.Version, partition int) (r tidemill.Range) {
-	first := s.Train.Begun
-	if first == nil {
-		first = s.Stream.Offsets
-	}
-	if partition < len(first) {
+	if first := FirstTrainedOffsets(s); partition < len(first) {
 		r.First = first[partition]
 	}
 	if next := v.Cut.OfTopic(s.Stream.Topic, s.Stream.Topic, v.Origins); partition < len(next) {

@@ -2,6 +2,7 @@ package predict
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/ipc"
+
+	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
@@ -50,6 +53,15 @@ const partWork = 1 << 28
 // Load builds a Model from a version's files. It keeps them, so the caller must not change them afterwards.
 // Inconsistent files give tidemill.ErrCorrupt, and a spec that this build cannot run gives tidemill.ErrInvalid.
 func Load(f *snapshot.VersionFiles) (*Model, error) { return LoadWithCrashIsolation(f, nil) }
+
+// ReadAndLoad reads a version from an object store, and loads it. The caller must close the Model.
+func ReadAndLoad(ctx context.Context, store *blob.Bucket, name string, version int64) (*Model, error) {
+	files, err := snapshot.ReadVersion(ctx, store, name, version)
+	if err != nil {
+		return nil, err
+	}
+	return Load(files)
+}
 
 // LoadWithCrashIsolation builds a Model from a version's files, and runs engines that could crash the process through isolator. The
 // caller must close the Model. With a nil isolator it is the same as Load.

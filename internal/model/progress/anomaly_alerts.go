@@ -158,8 +158,8 @@ func FormatAlertRate(share float64) string {
 		return "none"
 	case share > 0.1:
 		return fmt.Sprintf("1 in %.2g", 1/share)
-	case share < 1e-18:
-		return "under 1 in 10¹⁸"
+	case share < 1e-9:
+		return "under 1 in 10⁹"
 	}
 	return "1 in " + numtext.Count(int64(math.Round(1/share)))
 }

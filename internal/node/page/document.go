@@ -21,7 +21,7 @@ var static embed.FS
 // The style sheets and the scripts of the page, in the order in which they apply.
 var (
 	styleSheets = []string{"style.css", "charts.css"}
-	scripts     = []string{"common.js", "overview.js", "charts.js", "predict.js", "model.js", "script.js"}
+	scripts     = []string{"common.js", "overview.js", "charts.js", "predict.js", "incidents.js", "model.js", "script.js"}
 )
 
 // policy is the page's Content Security Policy. It forbids external resources, and embedding the page in a frame.

@@ -9,6 +9,7 @@ import (
 	"gocloud.dev/blob"
 	"google.golang.org/grpc/status"
 
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -85,16 +86,17 @@ func New(cfg Config) *Page { return &Page{cfg: cfg, meters: map[string]*trafficM
 // Routes returns the page's handlers by their http.ServeMux patterns. The caller decides who may use each route.
 func (p *Page) Routes() map[string]http.HandlerFunc {
 	routes := map[string]http.HandlerFunc{
-		"/{$}":                      serveIndex,
-		"/page/":                    serveAsset,
-		"/page/state":               p.serveState,
-		"/page/versions/{model...}": p.serveVersions,
-		"/page/charts/{model...}":   p.serveQualityCharts,
-		"/page/drift/{model...}":    p.serveDrift,
-		"/page/curves/{model...}":   p.serveEvaluationCurves,
-		"/page/series/{model...}":   p.serveSeries,
-		"/page/matters/{model...}":  p.serveImportance,
-		"/page/settings/{model...}": p.serveJobYAML,
+		"/{$}":                       serveIndex,
+		"/page/":                     serveAsset,
+		"/page/state":                p.serveState,
+		"/page/versions/{model...}":  p.serveVersions,
+		"/page/charts/{model...}":    p.serveQualityCharts,
+		"/page/drift/{model...}":     p.serveDrift,
+		"/page/curves/{model...}":    p.serveEvaluationCurves,
+		"/page/series/{model...}":    p.serveSeries,
+		"/page/matters/{model...}":   p.serveImportance,
+		"/page/settings/{model...}":  p.serveJobCommand(jobs.VerbSpec),
+		"/page/incidents/{model...}": p.serveJobCommand(incident.Verb),
 	}
 	for pattern, h := range routes {
 		routes[pattern] = readOnlyHandler(h)

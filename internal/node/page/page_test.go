@@ -154,7 +154,7 @@ func TestStateListsJobsAndMembers(t *testing.T) {
 			t.Errorf("the members: %+v", st.Members)
 		}
 		if len(st.Wrong) != 0 {
-			t.Errorf("a healthy cluster has alerts: %+v", st.Wrong)
+			t.Errorf("a healthy cluster has problems: %+v", st.Wrong)
 		}
 		var all []Version
 		get(t, p, "/page/versions/clicks", &all)
@@ -208,10 +208,10 @@ func TestUnreachableTrainerIsReported(t *testing.T) {
 	}
 }
 
-func TestAlerts(t *testing.T) {
+func TestProblems(t *testing.T) {
 	for name, c := range map[string]struct {
 		job   jobs.Status
-		want  string // part of the expected alert; "" if none is expected
+		want  string // part of the expected problem; "" if none is expected
 		minor bool
 	}{
 		"well":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, "", false},
@@ -225,7 +225,7 @@ func TestAlerts(t *testing.T) {
 		"notice":    {jobs.Status{State: tidemill.JobRunning, Champion: 1, Notices: []wire.Notice{{What: "column x stopped coming"}}}, "Column x", true},
 		"slow":      {jobs.Status{State: tidemill.JobRunning, Champion: 1, Lag: []wire.Lag{{Rows: 7, Seconds: 90}}}, "7 rows wait", true},
 	} {
-		got := jobAlerts(&c.job, "m")
+		got := jobProblems(&c.job, "m")
 		switch {
 		case c.want == "" && len(got) > 0:
 			t.Errorf("%s: %+v", name, got)
@@ -233,11 +233,11 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("%s: %+v, want one that contains %q", name, got, c.want)
 		}
 	}
-	refused := servingAlerts(&Model{Name: "m", Traffic: &TrafficRates{Seconds: 9, Answered: 90, Refused: 10}}, "")
+	refused := servingProblems(&Model{Name: "m", Traffic: &TrafficRates{Seconds: 9, Answered: 90, Refused: 10}}, "")
 	if len(refused) != 1 || !strings.Contains(refused[0].What, "10 %") {
 		t.Errorf("%+v", refused)
 	}
-	if got := servingAlerts(&Model{Traffic: &TrafficRates{Seconds: 9, Answered: 90}}, "its files are damaged"); len(got) != 1 || !strings.Contains(got[0].What, "damaged") {
+	if got := servingProblems(&Model{Traffic: &TrafficRates{Seconds: 9, Answered: 90}}, "its files are damaged"); len(got) != 1 || !strings.Contains(got[0].What, "damaged") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -22,10 +22,10 @@ import (
 type State struct {
 	Node NodeInfo `json:"node"`
 	// Limits explains which data the viewer is not allowed to see.
-	Limits  string   `json:"limits,omitempty"`
-	Wrong   []Alert  `json:"wrong"`
-	Models  []Model  `json:"models"`
-	Members []Member `json:"members"`
+	Limits  string    `json:"limits,omitempty"`
+	Wrong   []Problem `json:"wrong"`
+	Models  []Model   `json:"models"`
+	Members []Member  `json:"members"`
 	// Topics lists the topics of the stream, without those in Kafka.
 	Topics []diskspace.TopicUsage `json:"topics,omitempty"`
 }
@@ -136,13 +136,13 @@ func (p *Page) serveState(w http.ResponseWriter, r *http.Request) {
 
 // buildState assembles the parts of the State that rights allow.
 func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm func(model string) bool) *State {
-	st := &State{Node: p.cfg.Node, Wrong: []Alert{}, Models: []Model{}, Members: []Member{}}
+	st := &State{Node: p.cfg.Node, Wrong: []Problem{}, Models: []Model{}, Members: []Member{}}
 	var all []jobs.Status
 	if rights.Jobs {
 		var err error
 		all, err = p.jobStatuses(ctx)
 		if err != nil {
-			st.Wrong = append(st.Wrong, unreachableAlert(err))
+			st.Wrong = append(st.Wrong, unreachableProblem(err))
 		}
 		all = slices.DeleteFunc(slices.Clone(all), func(j jobs.Status) bool { return rights.isOutOfScope(modelFromJobStatus(&j).Name) })
 		if members, err := p.sessions.get("", stateTTL, func() ([]wire.Session, error) {
@@ -162,7 +162,7 @@ func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm fu
 		shown[m.Name] = true
 		m.CatchesUp = p.trafficMeterOf(m.Name).secondsToClearBacklog(time.Now(), m.Examples, m.Behind)
 		st.Models = append(st.Models, m)
-		st.Wrong = append(st.Wrong, jobAlerts(&all[i], m.Name)...)
+		st.Wrong = append(st.Wrong, jobProblems(&all[i], m.Name)...)
 	}
 	if rights.Jobs {
 		p.addContenders(ctx, st, rights)
@@ -179,10 +179,10 @@ func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm fu
 		m := st.findOrAddModel(name)
 		p.addServingStats(ctx, m, rights, wantsForm(name))
 		loadError := s.Trouble(name)
-		if slices.ContainsFunc(st.Wrong, func(t Alert) bool { return t.Model == name && strings.HasSuffix(t.What, loadError) }) {
+		if slices.ContainsFunc(st.Wrong, func(t Problem) bool { return t.Model == name && strings.HasSuffix(t.What, loadError) }) {
 			loadError = "" // the job's list has it
 		}
-		st.Wrong = append(st.Wrong, servingAlerts(m, loadError)...)
+		st.Wrong = append(st.Wrong, servingProblems(m, loadError)...)
 	}
 	return st
 }

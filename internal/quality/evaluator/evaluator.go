@@ -108,6 +108,8 @@ type Evaluator struct {
 	Predict  attribution.Predict
 	// Named is like Predict, and also returns named outputs of package predict. If it is nil, none are measured.
 	Named func(ctx context.Context, rows arrow.RecordBatch, names []string) ([]float32, []arrow.Array, error)
+	// CountsRows is true if Named scores each row and then counts it, as the training of a job with incidents does.
+	CountsRows bool
 	// NewMeter is that of the job's task: tasks.Of(Spec).NewMeter.
 	NewMeter func(*Evaluator) (Meter, error)
 	// Inputs returns the columns that Predict reads from rows with the given schema.

@@ -130,11 +130,11 @@ function showState(el, m) {
   setText(el, stateName(m));
 }
 
-// showAlerts fills a list with alerts and their remedies. withName puts the name of the model or pipe before each.
-function showAlerts(list, alerts, withName) {
+// showProblems fills a list with problems and their remedies. withName puts the name of the model or pipe before each.
+function showProblems(list, problems, withName) {
   const key = (a) => `${a.model} ${a.what.replace(/[\d.,]+/g, "#")}`; // screen readers would announce every new figure otherwise
   const create = () => element("li", {}, element("b"), " ", element("span"), " ", element("span", { class: "remedy" }));
-  syncChildren(list, alerts, key, create, (li, a) => {
+  syncChildren(list, problems, key, create, (li, a) => {
     li.className = a.minor ? "warn" : "bad";
     setText(li.children[0], withName ? a.model : a.title);
     setText(li.children[1], capitalize(a.what).replace(/[^.?]$/, "$&."));

@@ -1,5 +1,5 @@
 "use strict";
-// The page of one model. Its name, the time range and the search for a series are in the URL.
+// The page of one model. Its name, the time range, the search for a series and the filter of incidents are in the URL.
 
 // typingPause is the time, in milliseconds, from the last keystroke to the search for a series.
 const typingPause = 150;
@@ -28,16 +28,22 @@ function createModelPage(name, overviewURL, render) {
       render();
     }, typingPause);
   });
+  const filter = page.querySelector(".incidents input");
+  filter.value = query("key");
+  filter.addEventListener("input", () => {
+    setQuery({ key: filter.value });
+    showIncidents(page.querySelector(".incidents"));
+  });
   page.querySelector("form").addEventListener("submit", predict);
   return page;
 }
 
 function showModelPage(page, m, state) {
   const part = (selector) => page.querySelector(selector);
-  const alerts = state.wrong.filter((a) => a.model === m.name);
+  const problems = state.wrong.filter((a) => a.model === m.name);
   showState(part(".state"), m);
   setText(part(".source"), [m.topic && `Topic ${m.topic}`, m.state?.slice(m.job_state.length + 2), m.reason, m.windows && `Windows: ${m.windows}`].filter(Boolean).join(" · "));
-  showAlerts(part(".alerts"), alerts, false);
+  showProblems(part(".problems"), problems, false);
   showTiles(part(".tiles"), m);
   syncChildren(part(".waits"), m.waits ?? [], (s, i) => i, () => element("li"), (li, s) => setText(li, `Gate: ${s}`));
   showWorstSeries(part(".worst-series"), m.served?.series?.worst ?? []);
@@ -47,14 +53,16 @@ function showModelPage(page, m, state) {
 
   // The node refuses the remaining routes to a viewer who may not see jobs.
   for (const el of page.querySelectorAll(".admin")) el.hidden = Boolean(state.limits);
+  if (!m.alerts?.all_incidents) part(".incidents").hidden = true;
   if (m.alerts) part(".importance").hidden = true;
   setText(part(".curves h2"), m.alerts ? "Reasons" : "Evaluation");
-  const drift = alerts.filter((a) => a.drift);
+  const drift = problems.filter((a) => a.drift);
   part(".drift").hidden = drift.length === 0;
   if (state.limits) return;
   const path = (route) => `page/${route}/${encodeURIComponent(m.name)}`;
   const revision = [m.key, m.version].join();
 
+  if (m.alerts?.all_incidents) loadIncidents(part(".incidents"), path("incidents"), m.examples);
   const buttons = [...page.querySelectorAll(".ranges button")];
   const range = buttons.some((b) => b.value === query("range")) ? query("range") : "all";
   for (const b of buttons) b.setAttribute("aria-pressed", b.value === range);
@@ -106,7 +114,7 @@ function showTiles(tiles, m) {
   const rate = alertRate(m);
   if (rate) {
     setText(tiles.querySelector(".loss dt"), "Alert rate");
-    tile("loss", rate.rate, `Budget ${rate.budget}, ${rate.basis}`);
+    tile("loss", rate.rate, `Budget ${rate.budget}, ${rate.basis}; ${plural(m.alerts.all_alerts ?? 0, "alert")} in all`);
     setText(tiles.querySelector(".gain"), rate.ratio);
   }
 

@@ -9,7 +9,7 @@ const sortKeys = new Map(Object.entries({
   gain: (row) => row.headline && gain(row.headline.loss, row.headline.baseline),
   freshness: (row) => row.freshness && -row.freshness.at,
   requests: (row) => row.model.traffic && -row.model.traffic.answered,
-  alerts: (row) => -row.alerts.reduce((sum, a) => sum + (a.minor ? 1 : 1000), 0),
+  problems: (row) => -row.problems.reduce((sum, a) => sum + (a.minor ? 1 : 1000), 0),
 }));
 
 const compareNames = (a, b) => (a < b ? -1 : a > b ? 1 : 0);
@@ -30,20 +30,20 @@ function sortRows(rows, { column, reversed }) {
 }
 
 function showOverview(state) {
-  const alertsOf = (m) => state.wrong.filter((a) => a.model === m.name).sort((a, b) => Boolean(a.minor) - Boolean(b.minor));
-  const all = state.models.filter((m) => !m.pipe).map((m) => ({ model: m, alerts: alertsOf(m), headline: headline(m), freshness: freshness(m) }));
+  const problemsOf = (m) => state.wrong.filter((a) => a.model === m.name).sort((a, b) => Boolean(a.minor) - Boolean(b.minor));
+  const all = state.models.filter((m) => !m.pipe).map((m) => ({ model: m, problems: problemsOf(m), headline: headline(m), freshness: freshness(m) }));
   const [filter, show, sort] = [query("filter").trim().toLowerCase(), query("show"), currentSort()];
-  const hasState = (row) => !show || (show === "alerts" ? row.alerts.length > 0 : row.model.job_state === show);
+  const hasState = (row) => !show || (show === "problems" ? row.problems.length > 0 : row.model.job_state === show);
   const rows = all.filter((row) => row.model.name.toLowerCase().includes(filter) && hasState(row));
   sortRows(rows, sort);
   syncRows($("models"), rows, (row) => row.model.name, showModelRow);
 
   const count = rows.length < all.length ? `${whole(rows.length)} of ${plural(all.length, "model")}` : plural(all.length, "model");
   const training = all.filter((row) => row.model.job_state === "running").length;
-  const alerting = all.filter((row) => row.alerts.length).length;
-  setText($("summary"), all.length ? [count, training && `${training} training`, alerting && `${alerting} with alerts`].filter(Boolean).join(" · ") : "");
+  const troubled = all.filter((row) => row.problems.length).length;
+  setText($("summary"), all.length ? [count, training && `${training} training`, troubled && `${troubled} with problems`].filter(Boolean).join(" · ") : "");
   for (const th of $("models").querySelectorAll("[data-sort]")) {
-    const descending = sort.reversed !== ["requests", "alerts"].includes(sort.column);
+    const descending = sort.reversed !== ["requests", "problems"].includes(sort.column);
     if (th.dataset.sort === sort.column) th.setAttribute("aria-sort", descending ? "descending" : "ascending");
     else th.removeAttribute("aria-sort");
   }
@@ -56,7 +56,7 @@ function showOverview(state) {
   $("no-match").hidden = all.length === 0 || rows.length > 0;
   $("limits").hidden = !state.limits;
   setText($("limits"), state.limits ? `Only the models that this node serves are listed: ${state.limits}.` : "");
-  showPipes(state.models.filter((m) => m.pipe), alertsOf);
+  showPipes(state.models.filter((m) => m.pipe), problemsOf);
   showTopics(state.topics ?? [], state.models);
   showNodes(state.members);
 }
@@ -70,7 +70,7 @@ function showTopics(topics, jobs) {
   });
 }
 
-function showModelRow([name, state, serving, loss, baseline, against, age, requests, alerts], row) {
+function showModelRow([name, state, serving, loss, baseline, against, age, requests, problems], row) {
   const { model: m, headline: h } = row;
   const link = child(name, "a");
   if (!link.hasAttribute("href")) link.href = `?model=${encodeURIComponent(m.name)}`;
@@ -95,17 +95,17 @@ function showModelRow([name, state, serving, loss, baseline, against, age, reque
   setText(requests, m.traffic?.seconds ? `${short(m.traffic.answered)}/s` : "–");
   requests.title = m.traffic ? `${whole(m.traffic.altogether)} answered since this node started` : "";
 
-  const [first] = row.alerts;
-  const badge = child(alerts, "span");
-  alerts.className = first ? "alerting" : "clear";
-  alerts.title = row.alerts.map((a) => capitalize(a.what)).join("\n");
+  const [first] = row.problems;
+  const badge = child(problems, "span");
+  problems.className = first ? "troubled" : "clear";
+  problems.title = row.problems.map((a) => capitalize(a.what)).join("\n");
   badge.className = first ? `badge ${first.minor ? "warn" : "bad"}` : "";
-  setText(badge, first ? first.title + (row.alerts.length > 1 ? ` +${row.alerts.length - 1}` : "") : "–");
+  setText(badge, first ? first.title + (row.problems.length > 1 ? ` +${row.problems.length - 1}` : "") : "–");
 }
 
-function showPipes(pipes, alertsOf) {
+function showPipes(pipes, problemsOf) {
   $("pipes").hidden = pipes.length === 0;
-  showAlerts($("pipes").querySelector(".alerts"), pipes.flatMap(alertsOf), true);
+  showProblems($("pipes").querySelector(".problems"), pipes.flatMap(problemsOf), true);
   syncRows($("pipes").querySelector("table"), pipes, (m) => m.name, ([name, state, ...rest], m) => {
     setText(name, m.name);
     showState(child(state, "span"), m);

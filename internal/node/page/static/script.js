@@ -13,7 +13,7 @@ function render() {
   const model = state.models.find((m) => m.name === name && !m.pipe);
   document.title = name ? `${name} – Tidemill` : "Tidemill";
   setText($("node"), [`Node ${state.node.id}`, state.node.version].filter(Boolean).join(" · "));
-  showAlerts($("cluster-alerts"), state.wrong.filter((a) => !a.model), false);
+  showProblems($("cluster-problems"), state.wrong.filter((a) => !a.model), false);
   $("overview").hidden = Boolean(name);
   $("unknown").hidden = !name || Boolean(model);
   setText($("unknown").querySelector("b"), name);

@@ -427,7 +427,7 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 		in.dropNullObjectColumns(d.part || in.rows >= opts.InferRows)
 		d.dropUnsupportedJSONMembers(in, opts)
 	}
-	if d.Format == JSONL || d.Format.isLog() {
+	if d.Format == JSONL || d.Format.IsLog() {
 		d.renameMembersToKnownColumns(in.names, opts)
 	}
 	if opts.Schema == nil && in.rows == 0 {

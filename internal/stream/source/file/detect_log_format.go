@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// isLog reports whether f is a format of logs.
-func (f Format) isLog() bool { return f == Syslog || f == AccessLog || f == Logfmt || f == Zeek }
+// IsLog reports whether f is a format of logs.
+func (f Format) IsLog() bool { return f == Syslog || f == AccessLog || f == Logfmt || f == Zeek }
 
 // IsLog reports whether name is a regular file that OpenRows reads as a log without being given a format.
 func IsLog(name string) bool {
@@ -28,7 +28,7 @@ func IsLog(name string) bool {
 		return false
 	}
 	defer rs.Close()
-	return DetectedLayoutOf(rs).Format.isLog()
+	return DetectedLayoutOf(rs).Format.IsLog()
 }
 
 // formatFromContent returns the format of a text file, given its first lines. A format that the user or the extension

@@ -3,8 +3,9 @@
 //
 // Each feature adds four terms to the score: how rare its value is together with other features' values, how far a number
 // lies from the median, whether the value was hardly ever seen, and whether it is less likely for the row's key than for
-// all rows. A histogram of recent scores turns a score into its tail, the share of rows that score as high.
+// all rows (score.go). With edition.Incidents, a number is also compared with its key's range (ranges.go), and a row in a burst
+// gets a further term (bursts.go). A histogram of recent scores turns a score into its tail, the share of rows that score as high.
 //
-// The counts of values are rows of tables with the rule engine.DecayingCountRule. All other state is one engine.Learned. A batch is
-// scored first and counted afterwards.
+// The counts of values are rows of tables with the rule engine.DecayingCountRule. All other state is one engine.Learned. With
+// edition.Incidents, each row is scored and then counted (sequence.go). Before, a whole batch is scored first (stepper.go).
 package detector

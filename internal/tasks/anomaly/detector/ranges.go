@@ -9,11 +9,12 @@ import (
 )
 
 // This file compares a number with the recent values of its key. A row of the table ranges holds a sample for each number:
-// the count of its values, and then up to sampleSize of them in ascending order.
+// the count of its values, up to sampleSize of them in ascending order, and the signed excess of the last one.
 
 const (
 	sampleSize = 32
-	sampleLen  = 1 + sampleSize
+	lastExcess = 1 + sampleSize
+	sampleLen  = 2 + sampleSize
 	minSample  = 8   // a smaller sample gives no range
 	sampleSpan = 256 // a sample represents about so many of the newest values
 
@@ -23,11 +24,15 @@ const (
 	// The excess that 1 in ordinaryRows rows reach is ordinary, and so is an excess of leastLevel.
 	ordinaryRows, leastLevel = 50, 0.4
 	minUnit, maxUnit         = 0.2, 1
-	rangeWeight, rangeAbove  = 1.2, 5.5
+	rangeWeight, rangeAbove  = 1.5, 5.25
+
+	// A value gains the share carried of the previous value's excess on the same side, so a changed level stands out more
+	// than one spike. The rows of such a run count as repeatedWeight rows in the histogram of excesses.
+	carried, repeatedWeight = 0.6, 0.25
 
 	// listedValues is the number of distinct values that a column which hardly varies has at most.
 	listedValues              = 16
-	unseenWeight, unseenAbove = 2, 4.5
+	unseenWeight, unseenAbove = 2, 3.5
 )
 
 // numberState is what a job knows about one number besides its samples.
@@ -51,6 +56,7 @@ type rangeFinding struct {
 	flat      bool    // the sample has no width
 	deviation float64 // distance from the sample's range; negative below it
 	excess    float64
+	repeated  bool // the previous value was also well beyond this side of the range
 }
 
 // compare compares x with a sample. The sample's lowest and highest values do not count, so one outlier changes nothing.
@@ -70,42 +76,55 @@ func (n *numberState) compare(x float64, sample []float32) (f rangeFinding) {
 	default:
 		return f
 	}
-	if f.flat {
+	ratio := math.Abs(f.deviation) / width
+	switch {
+	case f.flat:
 		typical := math.Abs(f.deviation)
 		if n.deviating > 0 {
 			typical = kernel.Exp(n.logDeviation)
 		}
-		width = typical * min(1, flatWidth*(n.deviating+1)/(n.flat+1))
+		ratio = math.Abs(f.deviation) / typical / min(1, flatWidth*(n.deviating+1)/(n.flat+1))
+	case x > high && low > 0: // positive numbers, such as sizes and times, tend to vary by factors
+		ratio = kernel.Log(x/high) / max(kernel.Log(high/low)/2, kernel.Log(high/middle))
 	}
-	f.excess = kernel.Log(1 + math.Abs(f.deviation)/width*float64(size)/sampleSize)
+	f.excess = kernel.Log(1 + ratio*float64(size)/sampleSize)
+	if before := float64(sample[lastExcess]) * math.Copysign(1, f.deviation); before > 0 {
+		f.excess += float64(carried * min(before, 3*f.excess))
+		f.repeated = before > leastLevel
+	}
 	return f
 }
 
 // rangeTerm returns the term of an excess, in a job with so many numbers.
 func (n *numberState) rangeTerm(excess float64, numbers int) float64 {
-	const most = 24
 	level := max(n.level, leastLevel)
 	if excess <= level {
 		return 0
 	}
-	surprise := kernel.Log(ordinaryRows/math.Sqrt(float64(numbers))) + (excess-level)/max(n.unit, minUnit)
-	term := max(rangeWeight*(surprise-rangeAbove), 0)
-	return min(term, most+kernel.Log(1+term)) // larger terms still keep their order
+	surprise := kernel.Log(ordinaryRows) + (excess-level)/max(n.unit, minUnit)
+	if measured := n.excesses.surprise(excess); surprise > measured { // the rows so far cannot confirm so much
+		surprise = measured + kernel.Log(1+surprise-measured)
+	}
+	return rangeWeight * max(surprise-kernel.Log(float64(numbers))-rangeAbove, 0)
 }
 
 // isListed reports whether x is one of the column's newest distinct values.
 func (n *numberState) isListed(x float64) bool { return slices.Contains(n.values[:int(n.listed)], x) }
 
-// unseenTerm returns the term of a value that no earlier row had, given the number of all rows and of such rows.
-func unseenTerm(rows, unseen float64) float64 {
-	return unseenWeight * max(kernel.Log(1+rows/(unseen+1))-unseenAbove, 0)
+// unseenTerm returns the term of a value that no earlier row had, given the numbers of all rows, of such rows and of the job's features.
+func unseenTerm(rows, unseen float64, features int) float64 {
+	return unseenWeight * max(kernel.Log((1+rows/(unseen+1))/math.Sqrt(float64(features)))-unseenAbove, 0)
 }
 
 // learn adds a value and its comparison.
 func (n *numberState) learn(x float64, f rangeFinding) {
 	const memory = 16 // logDeviation follows so many deviations
 	if f.known {
-		n.excesses.add(f.excess, 1)
+		weight := 1.0
+		if f.repeated {
+			weight = repeatedWeight
+		}
+		n.excesses.add(f.excess, weight)
 	}
 	if f.flat {
 		n.flat++
@@ -140,13 +159,19 @@ func (n *numberState) endBlock(counts, histogram float64) {
 func sampleCount(sample []float32) int { return int(min(max(sample[0], 0), sampleSize)) }
 
 // addToSample offers x to a sample. Once the sample is full, x replaces a random value with a probability that never falls
-// below sampleSize / sampleSpan.
-func addToSample(sample []float32, x float32, seed uint64) {
+// below sampleSize / sampleSpan. An outlier always has that lowest probability.
+func addToSample(sample []float32, x float32, outlier bool, seed uint64) {
 	size := sampleCount(sample)
+	if outlier && size < sampleSize && tidemill.Mix(seed)%sampleSpan >= sampleSize {
+		return
+	}
 	sample[0] = min(max(sample[0], 0)+1, sampleSpan)
 	values := sample[1 : 1+size]
 	if size == sampleSize {
 		at := int(tidemill.Mix(seed) % uint64(sample[0]))
+		if outlier {
+			at = int(tidemill.Mix(seed) % sampleSpan)
+		}
 		if at >= sampleSize {
 			return
 		}

@@ -22,11 +22,13 @@ const (
 	seenWeight, newAbove = 8, 5
 	farWeight, farSteps  = 0.5, 16 // a new number gains farWeight for each step beyond farSteps from the centre
 	ownAbove             = 1
+	// With edition.Incidents, the term for a key competes with the term for bursts.
+	sequenceOwnWeight, sequenceOwnAbove = 1.5, 1.3
 	// A new number is called high or low from this many steps from the centre on.
 	outlyingSteps = 8
 	// Every hour is new on a job's first day, and every weekday in its first week. They add nothing for quietCycles days or
 	// weeks, and reach their full weight after risingCycles more.
-	quietCycles, risingCycles = 2, 2
+	quietCycles, risingCycles = 2, 4
 	// Before edition.Incidents, they add nothing in the first day or week, but only once the job has busyRows rows.
 	busyRows = 4096
 )
@@ -115,6 +117,7 @@ type exampleScratch struct {
 	// A feature's probabilities in all views are multiplied in product, which saves logarithms. shape receives its term.
 	product, shape []float64
 	ranges         []rangeFinding // of each number
+	repeated       bool           // a number continues a run of values beyond its range
 	uncounted      bool
 	own            float64 // the example's own count in the tables
 }
@@ -182,9 +185,11 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	}
 
 	out := &s.result
-	out.Predictions[i], out.Losses[i], s.tails[i] = float32(score), 0, s.state.tailProbability(float32(score))
-	if m.sequential && s.state.slope == 0 {
-		s.tails[i] = youngTail(float32(score))
+	out.Predictions[i], out.Losses[i] = float32(score), 0
+	if m.sequential {
+		s.tails[i] = s.state.cautiousTail(float32(score), terms[largest].Kind == Burst)
+	} else {
+		s.tails[i] = s.state.tailProbability(float32(score))
 	}
 	if s.IsAlert(i) {
 		out.Losses[i] = 1
@@ -287,11 +292,8 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 		t.Kind = side
 	}
 	if s.m.sequential {
-		if far := s.outlierTerm(i, in); far.Score > fresh {
-			t.Score += far.Score - fresh
-			if far.Score > max(shape, own) {
-				t.Kind = far.Kind
-			}
+		if far := s.outlierTerm(i, in); far.Score > 0 && far.Score+min(shape, 0) > t.Score {
+			t = FeatureContribution{Score: far.Score + min(shape, 0), Kind: far.Kind}
 		}
 		t.Score *= s.calendarWeights[j]
 	}
@@ -303,16 +305,17 @@ func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 	t := FeatureContribution{Kind: New}
 	if in.number < 0 {
 		if in.Part == "" && s.row.cells[in.first] == 0 {
-			t.Score = unseenTerm(s.state.total, s.state.novel[in.first])
+			t.Score = unseenTerm(s.state.total, s.state.novel[in.first], len(s.m.inputs))
 		}
 		return t
 	}
 	n, found, x := &s.state.numbers[in.number], s.row.ranges[in.number], s.source.Dense[i*s.m.numbers+in.number]
 	if s.state.total > 64*n.unseen && x == x && !n.isListed(float64(x)) {
-		t.Score = unseenTerm(s.state.total, n.unseen)
+		t.Score = unseenTerm(s.state.total, n.unseen, len(s.m.inputs))
 	}
 	if term := n.rangeTerm(found.excess, s.m.numbers); term > t.Score {
 		t = FeatureContribution{Score: term, Kind: High}
+		s.row.repeated = s.row.repeated || found.repeated
 		if found.deviation < 0 {
 			t.Kind = Low
 		}
@@ -349,5 +352,9 @@ func (s *Stepper) unusualForKeyTerm(in *featureInput, key *pastCountsOfKey) floa
 	if odds <= math.E {
 		return 0
 	}
-	return max(kernel.Log(odds)/float64(in.parts)-ownAbove, 0)
+	surprise := kernel.Log(odds) / float64(in.parts)
+	if s.m.sequential {
+		return sequenceOwnWeight * max(surprise-sequenceOwnAbove, 0)
+	}
+	return max(surprise-ownAbove, 0)
 }

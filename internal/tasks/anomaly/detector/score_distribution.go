@@ -24,8 +24,13 @@ const (
 // YoungRows is the number of rows that a job counts before it knows the distribution of its scores.
 const YoungRows = 320
 
-// With edition.Incidents, the tail of a young job falls by the factor e in each unit of the score above youngScore.
-const youngScore = 2
+// These constants apply with edition.Incidents.
+const (
+	// Before the first block has ended, the tail falls by the factor e in each unit of the score above youngScore.
+	youngScore = 2
+	// keyedSlope is the least slope in a job with a key. Most of its scores are near 0, and say little about the rare high ones.
+	keyedSlope = 1
+)
 
 // scoreDistribution is the distribution of recent scores.
 type scoreDistribution struct {
@@ -85,8 +90,25 @@ func (t *scoreDistribution) tailProbability(score float32) float64 {
 	return t.tailProbabilityAtBin((float64(score) - lowestScore) * binsPerUnit)
 }
 
-// youngTail returns the tail that a job with edition.Incidents assumes before the first block has ended.
-func youngTail(score float32) float64 { return kernel.Exp(min(youngScore-float64(score), 0)) }
+// cautiousTail returns the tail of a score in a job with edition.Incidents. A young job's scores still spread as it learns, so its
+// tails are doubled at first, and half as large again after cautiousRows rows. The tail of a row in a burst has a floor, because
+// the histogram has few such rows.
+func (s *state) cautiousTail(score float32, inBurst bool) float64 {
+	const cautiousRows, burstSlope = 4000, 0.7
+	var tail float64
+	switch {
+	case s.slope > 0:
+		more := cautiousRows / (float64(s.seen) + cautiousRows)
+		tail = s.tailProbability(score)
+		tail *= (1 + more) / (1 + float64(tail*more))
+	case !inBurst:
+		tail = kernel.Exp(min(youngScore-float64(score), 0))
+	}
+	if inBurst {
+		tail = max(tail, kernel.Exp(-max(float64(score), 0)/burstSlope))
+	}
+	return tail
+}
 
 // highestBin returns the highest bin that a score is counted in, with edition.Incidents. A few extreme scores would otherwise
 // flatten the extrapolated tail, and hide the next incident.

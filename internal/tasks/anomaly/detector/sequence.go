@@ -1,7 +1,6 @@
 package detector
 
 import (
-	"cmp"
 	"math"
 	"slices"
 
@@ -106,6 +105,7 @@ func (s *Stepper) countInTables(i int, look []engine.Lookup) {
 func (s *Stepper) compareNumbers(i int, look []engine.Lookup) {
 	m, r := s.m, &s.row
 	rows := s.sampleRowIndexes(i, look)
+	r.repeated = false
 	for k, x := range s.source.Dense[i*m.numbers:][:m.numbers] {
 		r.ranges[k] = rangeFinding{}
 		for _, at := range slices.Backward(rows) {
@@ -134,7 +134,8 @@ func (s *Stepper) learnNumbers(i int, look []engine.Lookup) {
 		samples := s.countRow(m.rangeTable, at)
 		for k, x := range numbers {
 			if x == x && samples != nil {
-				addToSample(samples[k*sampleLen:][:sampleLen:sampleLen], x, uint64(s.state.seen)*uint64(m.numbers)+uint64(k))
+				addToSample(samples[k*sampleLen:][:sampleLen:sampleLen], x, s.row.ranges[k].repeated, uint64(s.state.seen)*uint64(m.numbers)+uint64(k))
+				samples[k*sampleLen+lastExcess] = float32(math.Copysign(s.row.ranges[k].excess, s.row.ranges[k].deviation))
 			}
 		}
 	}
@@ -207,17 +208,19 @@ func (s *state) addToBlock(step *Stepper, i int) {
 	if s.seen <= firstRows {
 		return
 	}
-	weight := 1 / max(step.bursts[i].recent, 1) // a burst is one event, however many rows it has
-	if s.weight > 0 {                           // without the moments, the score lacked its shape terms
+	// A burst or a changed level is one event, however many rows it has.
+	const repeatedRows = 20
+	weight := 1 / max(step.bursts[i].recent, 1)
+	if step.row.repeated {
+		weight /= repeatedRows
+	}
+	if s.weight > 0 { // without the moments, the score lacked its shape terms
 		s.block[min(binOfScore(step.result.Predictions[i]), s.highestBin())] += weight
 	}
 	total := 0.0
 	for j, shape := range step.row.shape {
 		s.open.shapes[j] += float64(weight * shape)
 		total += shape
-		if s.weight > 0 { // the variance omits the part of a term that the score omits
-			total -= float64((1 - step.calendarWeights[j]) * (shape - step.means[j]))
-		}
 	}
 	s.open.weight += weight
 	s.open.squares += float64(weight * total * total)
@@ -228,7 +231,7 @@ func (s *state) endBlock() {
 	const longestPause = 2 * dayMillis // a longer pause shows the job no further days
 	event := int64(engine.NoTime)
 	if b := &s.bursts; b.rows > 0 {
-		event = min(b.times[0], cmp.Or(b.times[1], b.times[0]))
+		event = min(b.times[0], b.times[min(int(b.rows), 2)-1]) // one time far ahead does not move the clock
 	}
 	next, halvings := s.advance(s.m.spec.Anomalies.Memory, blockRows, event)
 	next.span = min(next.span, s.span+longestPause)
@@ -241,6 +244,9 @@ func (s *state) endBlock() {
 	}
 	if s.seen > firstRows {
 		s.decayAndAddScores(nil, factor, s.seen)
+		if s.slope > 0 && s.m.hasKey() {
+			s.slope = max(s.slope, keyedSlope)
+		}
 		s.addMoments(factor, s.open.weight, s.open.squares, s.open.shapes)
 	}
 	clear(s.open.shapes)

@@ -143,7 +143,13 @@ func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
 		}
 	}
 	for c := range s.bursts.sources {
-		f(&s.bursts.sources[c].variety, false)
+		source := &s.bursts.sources[c]
+		f(&source.variety, false)
+		for k := range paces {
+			f(&source.paces[k].level, false)
+			f(&source.paces[k].rows, false)
+			f(&source.paces[k].periods, false)
+		}
 	}
 }
 
@@ -158,9 +164,8 @@ func (s *state) floatSlices() [][]float64 {
 	for c := range s.bursts.sources {
 		source := &s.bursts.sources[c]
 		for k := range paces {
-			all = append(all, source.excesses[k][:])
+			all = append(all, source.paces[k].runs[:])
 		}
-		all = append(all, source.levels[:])
 	}
 	return all
 }

@@ -25,12 +25,9 @@ const sweepRows = 1 << 18
 // Score holds the outputs for one row. It is zero for a row that the model cannot read.
 type Score struct {
 	Valid, Alert bool
-	// Skipped is true if the job does not count the row, for example because of its where. The row then has the score of
-	// a request at that point.
-	Skipped bool
-	Score   float32
-	Tail    float64
-	Why     string
+	Score        float32
+	Tail         float64
+	Why          string
 }
 
 // Column returns one of the task's outputs for some rows, or their scores if output is empty. The caller releases it.
@@ -146,13 +143,12 @@ func (c *Scanner) Add(rows arrow.RecordBatch) ([]Score, error) {
 	return scores, nil
 }
 
-// AddAll is like Add, but also scores the rows that the job skips, unless a request with such a row would be refused. These
-// rows get their scores before any of the given rows is counted.
+// AddAll is like Add, but also scores the rows that the job skips, unless a request with such a row would be refused. Such a
+// row gets the score of a request at about that point.
 func (c *Scanner) AddAll(rows arrow.RecordBatch) (scores []Score, err error) {
 	// Short parts keep the score of a skipped row close to that of its own moment.
 	const partRows = 64
-	skips := c.m.Memory != nil || len(c.m.Plan.Check(rows, true)) > 0
-	if !skips {
+	if !c.maySkip(rows) {
 		return c.Add(rows)
 	}
 	for from := int64(0); from < rows.NumRows(); from += partRows {
@@ -165,6 +161,14 @@ func (c *Scanner) AddAll(rows arrow.RecordBatch) (scores []Score, err error) {
 		scores = append(scores, some...)
 	}
 	return scores, nil
+}
+
+// maySkip reports whether the job may skip one of the rows.
+func (c *Scanner) maySkip(rows arrow.RecordBatch) bool {
+	if w := c.m.Memory; w != nil {
+		return c.m.Spec.Dedup.Column != "" || len(w.RowsSkippedByWindows(rows)) > 0
+	}
+	return len(c.m.Plan.Check(rows, true)) > 0
 }
 
 func (c *Scanner) addPart(rows arrow.RecordBatch) ([]Score, error) {
@@ -234,8 +238,7 @@ func (s *selection) drop(bad []feature.BadRow) {
 func (c *Scanner) usableRows(rows arrow.RecordBatch) (usable arrow.RecordBatch, places []int, err error) {
 	s := selectAll(rows)
 	if w := c.m.Memory; w != nil {
-		s.drop(w.RowsFailingCondition(s.rows))
-		s.drop(w.Check(s.rows))
+		s.drop(w.RowsSkippedByWindows(s.rows))
 		with, err := w.Batch(c.pages, s.rows)
 		if err != nil {
 			s.rows.Release()
@@ -301,7 +304,7 @@ func (c *Scanner) storeScores(scores []Score, rows arrow.RecordBatch, places []i
 	}
 	defer e.Release()
 	for i, place := range places {
-		scores[place] = Score{Valid: true, Skipped: skipped, Score: c.step.Scores()[i], Tail: c.step.Tail(i), Alert: c.step.IsAlert(i)}
+		scores[place] = Score{Valid: true, Score: c.step.Scores()[i], Tail: c.step.Tail(i), Alert: c.step.IsAlert(i)}
 		if !c.OmitWhy {
 			c.why = e.AppendReasonsJSON(c.why[:0], i)
 			scores[place].Why = string(c.why)
