@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // login is a row of the tests' job. size is a step.
@@ -37,10 +38,17 @@ type trainer struct {
 	most    int // number of rows at which a table is full; 0 for no limit
 }
 
+// newTrainer returns the trainer of a job from before edition.Incidents.
 func newTrainer(t testing.TB) *trainer {
 	t.Helper()
+	return newTrainerOfEdition(t, edition.Anomalies, 100)
+}
+
+func newTrainerOfEdition(t testing.TB, of edition.Capability, alerts tidemill.AlertBudget) *trainer {
+	t.Helper()
 	s := &tidemill.Spec{
-		Anomalies: &tidemill.AnomalySpec{By: []string{"user"}, Alerts: 100, Memory: tidemill.HalfLife{Time: 30 * 24 * time.Hour}},
+		Rules:     of.Since(),
+		Anomalies: &tidemill.AnomalySpec{By: []string{"user"}, Alerts: alerts, Memory: tidemill.HalfLife{Time: 30 * 24 * time.Hour}},
 		Time:      tidemill.TimeSpec{Column: "ts"},
 		Features: []tidemill.FeatureSpec{
 			{Name: "weekday", Column: "ts", Part: tidemill.PartWeekday}, {Name: "country", Column: "country"}, {Name: "size", Column: "size", Steps: []float64{0, 1, 1}},
@@ -128,7 +136,7 @@ func (r *trainer) train(t testing.TB, rows []login) (alerts int) {
 				if r.tables[table][id] == nil {
 					r.tables[table][id] = make([]float32, dim)
 				}
-				engine.DecayingCountRule{}.Apply(r.tables[table][id], nil, grads[k*dim:][:dim], 1)
+				r.m.TableRule(table).Apply(r.tables[table][id], nil, grads[k*dim:][:dim], 1)
 			}
 		}
 		if err := r.learned.Merge(result.Delta); err != nil {
@@ -156,15 +164,15 @@ func TestReasons(t *testing.T) {
 	rows := usual(rand.New(rand.NewPCG(1, 1)), 0, 5*time.Minute, 0, 20_000)
 	r.train(t, rows)
 	now := rows[len(rows)-1].at
-	if score := r.score(login{now, 5, 1, 64}, false); r.step.Tail(score) < 0.3 {
-		t.Errorf("a usual row has the score %v and the tail %v", score, r.step.Tail(score))
+	if score := r.score(login{now, 5, 1, 64}, false); r.step.Tail(0) < 0.3 {
+		t.Errorf("a usual row has the score %v and the tail %v", score, r.step.Tail(0))
 	}
 	for l, want := range map[login]string{
 		{now, 5, 2, 64}: "country: unusual for key", {now, 99, 77, 64}: "country: rare combination", {now, 5, 1, 110}: "size: high", {now, 5, 1, 20}: "size: low",
 	} {
-		score := r.score(l, false)
-		if got := r.step.LargestCause(0).String(); got != want || !IsAlert(r.m.spec, r.step.Tail(score)) {
-			t.Errorf("%+v has the tail %v and the reason %q, want an alert for %q", l, r.step.Tail(score), got, want)
+		r.score(l, false)
+		if got := r.step.LargestCause(0).String(); got != want || !r.step.IsAlert(0) {
+			t.Errorf("%+v has the tail %v and the reason %q, want an alert for %q", l, r.step.Tail(0), got, want)
 		}
 	}
 }
@@ -265,14 +273,20 @@ func TestFadingEqualsFadingAtEveryTick(t *testing.T) {
 }
 
 // FuzzState checks that a state and an update are refused, or leave a state that can be written and read again.
-func FuzzState(f *testing.F) {
-	r := newTrainer(f)
+func FuzzState(f *testing.F) { fuzzState(f, newTrainer(f)) }
+
+func FuzzSequenceState(f *testing.F) { fuzzState(f, newTrainerOfEdition(f, edition.Incidents, 100)) }
+
+func fuzzState(f *testing.F, r *trainer) {
+	f.Helper()
 	rows := usual(rand.New(rand.NewPCG(6, 1)), 0, time.Hour, 0, 1000)
 	r.train(f, rows)
 	state, _ := r.learned.AppendBinary(nil)
-	f.Add(state[:200], slices.Clone(r.step.Step(r.pull(rows[:8], false)).Delta))
-	f.Fuzz(func(t *testing.T, head, update []byte) {
+	update := slices.Clone(r.step.Step(r.pull(rows[:8], false)).Delta)
+	f.Add(state[:200], state[len(state)-700:], update[:min(len(update), 500)])
+	f.Fuzz(func(t *testing.T, head, tail, update []byte) {
 		data := append(slices.Clone(head), state[min(len(head), len(state)):]...)
+		copy(data[max(len(data)-len(tail), 0):], tail)
 		loaded, err := r.m.LoadLearned(data)
 		if err != nil {
 			return
@@ -285,5 +299,6 @@ func FuzzState(f *testing.F) {
 			t.Fatal(err)
 		}
 		r.score(rows[0], false)
+		r.step.Step(r.pull(rows[:70], false))
 	})
 }

@@ -24,7 +24,8 @@ const (
 
 	// Every source may have typicalShare of the recent rows of a typical source of its kind.
 	typicalShare = 0.5
-	// A new source may have newSourceRows more recent rows than one with a long past. Half of them remain after knownRows rows.
+	// Once other sources of its kind have had bursts, a new source may have up to newSourceRows more recent rows than one with
+	// a long past. Half of them remain after knownRows rows.
 	newSourceRows, knownRows = 2, 10
 	// Shares change with the time of day. On a job's first day a source may have youngFactor times its share, and all rows may
 	// be youngFactor times as many as on the busiest day so far for a week.
@@ -62,6 +63,12 @@ func (p *paceState) term(excess float64) float64 {
 	}
 	others := max(p.runs[binOfExcess(excess-nearExcess)]-1, 0)
 	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.runs[0]/commonRuns))
+}
+
+// allowedForNewSource returns the count of recent rows that a source may have because its past of so many rows says little.
+func (p *paceState) allowedForNewSource(earlier float64) float64 {
+	others := max(p.runs[binOfExcess(leastBurst+nearExcess)]-1, 0)
+	return 1 + newSourceRows*others/(others+1)/(1+earlier/knownRows)
 }
 
 // clock returns the median of t and the two times before it, which one wrong clock does not move.
@@ -136,9 +143,9 @@ func (f *burstFinder) find(state *burstState, span int64) (b burst) {
 		for k := range paces {
 			kind := &state.sources[c].paces[k]
 			if c == anyRow {
-				s.compare(k, expectedOfAllRows(s.paces[k].usual, days), kind)
+				s.compare(k, expectedOfAllRows(s.paces[k].usual, days), 0, kind)
 			} else {
-				s.compare(k, f.expected(s, k, kind, days), kind)
+				s.compare(k, f.expected(s, k, kind, days), kind.allowedForNewSource(s.earlierRows(k)), kind)
 			}
 		}
 		if s.term > 0 && (b.term == 0 || state.namesBetter(c, b.source)) {
@@ -180,7 +187,7 @@ func (f *burstFinder) expected(s *source, k int, kind *paceState, days float64) 
 	if p.sustained <= byShare {
 		p.usual = max(p.usual, p.sustained)
 	}
-	return max(p.usual, byShare, typicalShare*kind.rows/max(kind.periods, 1), 1+newSourceRows/(1+s.earlierRows(k)/knownRows))
+	return max(p.usual, byShare, typicalShare*kind.rows/max(kind.periods, 1))
 }
 
 // learn counts the row in its sources. A row of a burst is not counted in the sources with less variety than the burst's own,

@@ -1,6 +1,7 @@
 package detector
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -28,7 +29,7 @@ const (
 
 	// A value gains the share carried of the previous value's excess on the same side, so a changed level stands out more
 	// than one spike. The rows of such a run count as repeatedWeight rows in the histogram of excesses.
-	carried, repeatedWeight = 0.6, 0.25
+	carried, repeatedWeight = 0.6, 0.1
 
 	// listedValues is the number of distinct values that a column which hardly varies has at most.
 	listedValues              = 16
@@ -65,27 +66,32 @@ func (n *numberState) compare(x float64, sample []float32) (f rangeFinding) {
 	if size < minSample {
 		return f
 	}
-	low, middle, high := float64(sample[2]), float64(sample[1+size/2]), float64(sample[size-1])
+	values := sample[1 : 1+size]
+	low, high := float64(values[1]), float64(values[size-2])
 	f.known, f.flat = true, low == high
-	width := (high - low) / 2
-	switch {
-	case x > high:
-		f.deviation, width = x-high, max(width, high-middle)
-	case x < low:
-		f.deviation, width = x-low, max(width, middle-low)
-	default:
+	if low <= x && x <= high {
 		return f
 	}
-	ratio := math.Abs(f.deviation) / width
-	switch {
-	case f.flat:
+	edge, far := high, low
+	if x < low {
+		edge, far = low, high
+	}
+	f.deviation = x - edge
+
+	var ratio float64
+	if f.flat {
 		typical := math.Abs(f.deviation)
 		if n.deviating > 0 {
 			typical = kernel.Exp(n.logDeviation)
 		}
 		ratio = math.Abs(f.deviation) / typical / min(1, flatWidth*(n.deviating+1)/(n.flat+1))
-	case x > high && low > 0: // positive numbers, such as sizes and times, tend to vary by factors
-		ratio = kernel.Log(x/high) / max(kernel.Log(high/low)/2, kernel.Log(high/middle))
+	} else {
+		distance := func(a, b float64) float64 { return math.Abs(a - b) }
+		if x > high && low > 0 { // positive numbers, such as sizes and times, tend to vary by factors
+			distance = func(a, b float64) float64 { return math.Abs(kernel.Log(a / b)) }
+		}
+		width := max(distance(edge, float64(values[size/2])), distance(float64(values[size/4]), float64(values[size-1-size/4])))
+		ratio = distance(x, edge) / cmp.Or(width, distance(edge, far)/2)
 	}
 	f.excess = kernel.Log(1 + ratio*float64(size)/sampleSize)
 	if before := float64(sample[lastExcess]) * math.Copysign(1, f.deviation); before > 0 {
@@ -103,7 +109,7 @@ func (n *numberState) rangeTerm(excess float64, numbers int) float64 {
 	}
 	surprise := kernel.Log(ordinaryRows) + (excess-level)/max(n.unit, minUnit)
 	if measured := n.excesses.surprise(excess); surprise > measured { // the rows so far cannot confirm so much
-		surprise = measured + kernel.Log(1+surprise-measured)
+		surprise = measured + float64((1+1/float64(numbers))*kernel.Log(1+surprise-measured))
 	}
 	return rangeWeight * max(surprise-kernel.Log(float64(numbers))-rangeAbove, 0)
 }

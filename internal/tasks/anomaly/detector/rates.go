@@ -128,16 +128,15 @@ func (s *source) expectedByShare(k int, all *source) float64 {
 	return (earlier + 1) * growth
 }
 
-// compare sets the excess of one pace over an expected count, and extends or ends its run.
-func (s *source) compare(k int, expected float64, kind *paceState) {
+// compare sets the excess of one pace over the expected count, or over the allowed count if that is higher. It extends or ends the run.
+func (s *source) compare(k int, expected, allowed float64, kind *paceState) {
 	const ordinary, smoothing = 1.25, 2
 	p := &s.paces[k]
-	ratio := (p.sustained + smoothing) / (max(expected, 1) + smoothing)
-	if ratio > 1 {
+	if ratio := (p.sustained + smoothing) / (max(expected, allowed, 1) + smoothing); ratio > 1 {
 		p.excess = kernel.Log(ratio)
 	}
 	p.runRows++
-	if ratio <= ordinary {
+	if p.sustained+smoothing <= ordinary*(max(expected, 1)+smoothing) {
 		p.runRows, p.runSeconds, p.runBins = 1, 0, 0
 	}
 	if term := kind.term(p.excess); term > s.term {

@@ -91,15 +91,19 @@ func (t *scoreDistribution) tailProbability(score float32) float64 {
 }
 
 // cautiousTail returns the tail of a score in a job with edition.Incidents. A young job's scores still spread as it learns, so its
-// tails are doubled at first, and half as large again after cautiousRows rows. The tail of a row in a burst has a floor, because
-// the histogram has few such rows.
+// tails are doubled at first, and half as large again after cautiousRows rows. An extrapolated tail is at least the share of
+// the rows that did score as high, apart from spareRows. The tail of a row in a burst has another floor, because the histogram
+// has few such rows.
 func (s *state) cautiousTail(score float32, inBurst bool) float64 {
-	const cautiousRows, burstSlope = 4000, 0.7
+	const cautiousRows, spareRows, burstSlope = 4000, 2, 0.7
 	var tail float64
 	switch {
 	case s.slope > 0:
 		more := cautiousRows / (float64(s.seen) + cautiousRows)
 		tail = s.tailProbability(score)
+		if !inBurst && s.above[0] > 0 {
+			tail = max(tail, (s.above[binOfScore(score)]-spareRows)/s.above[0])
+		}
 		tail *= (1 + more) / (1 + float64(tail*more))
 	case !inBurst:
 		tail = kernel.Exp(min(youngScore-float64(score), 0))
@@ -108,16 +112,6 @@ func (s *state) cautiousTail(score float32, inBurst bool) float64 {
 		tail = max(tail, kernel.Exp(-max(float64(score), 0)/burstSlope))
 	}
 	return tail
-}
-
-// highestBin returns the highest bin that a score is counted in, with edition.Incidents. A few extreme scores would otherwise
-// flatten the extrapolated tail, and hide the next incident.
-func (t *scoreDistribution) highestBin() uint16 {
-	const slopes, youngLimit = 4, 8
-	if t.slope == 0 {
-		return binOfScore(youngLimit)
-	}
-	return uint16(min(float64(t.last)+float64(slopes*binsPerUnit*t.slope), bins-1))
 }
 
 // tailProbabilityAtBin returns the tail at a position that is given in bins.

@@ -1,6 +1,7 @@
 package detector
 
 import (
+	"bytes"
 	"math"
 	"slices"
 
@@ -11,8 +12,12 @@ import (
 // This file trains a job with edition.Incidents. Each row is scored and then counted, before the next row is scored. Scores
 // therefore depend on the order of the rows, but not on the batches.
 
-// blockRows is the number of rows after which the clock and the normalizers of the score change.
-const blockRows = 64
+const (
+	// blockRows is the number of rows after which the clock and the normalizers of the score change.
+	blockRows = 64
+	// The values of only so many rows of a burst are counted. More would make ordinary rows look unusual afterwards.
+	countedBurstRows = 32
+)
 
 // stepInSequence implements Step. The gradients are the new table rows, and the delta is the new state.
 func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
@@ -23,10 +28,13 @@ func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *eng
 	s.changed = true
 	for i := range in.N {
 		s.scoreExample(i, look)
-		s.countInTables(i, look)
-		s.learnNumbers(i, look)
+		counted := s.bursts[i].rows <= countedBurstRows
+		if counted {
+			s.countInTables(i, look)
+			s.learnNumbers(i, look)
+		}
 		s.learnBurst(i, &s.state.bursts)
-		s.state.addToBlock(s, i)
+		s.state.addToBlock(s, i, counted)
 		if s.state.seen%blockRows == 0 {
 			tick := s.state.tick
 			s.state.endBlock()
@@ -200,22 +208,26 @@ type openBlock struct {
 	steps           []byte // [rows × numbers]
 }
 
-// addToBlock adds example i, which step has just scored.
-func (s *state) addToBlock(step *Stepper, i int) {
+// addToBlock adds example i, which step has just scored. counted is true if its values were counted in the tables.
+func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 	s.seen++
+	if !counted {
+		s.open.steps = append(s.open.steps, bytes.Repeat([]byte{missingStep}, s.m.numbers)...)
+		return
+	}
 	s.total++
 	s.open.steps = append(s.open.steps, step.steps[i*s.m.numbers:][:s.m.numbers]...)
 	if s.seen <= firstRows {
 		return
 	}
-	// A burst or a changed level is one event, however many rows it has.
+	// A burst or a changed level is one event however many rows it has, or it would hide the next one.
 	const repeatedRows = 20
 	weight := 1 / max(step.bursts[i].recent, 1)
 	if step.row.repeated {
 		weight /= repeatedRows
 	}
 	if s.weight > 0 { // without the moments, the score lacked its shape terms
-		s.block[min(binOfScore(step.result.Predictions[i]), s.highestBin())] += weight
+		s.block[binOfScore(step.result.Predictions[i])] += weight
 	}
 	total := 0.0
 	for j, shape := range step.row.shape {
