@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/quality/history"
 )
 
@@ -98,9 +97,6 @@ func (svc *Service) dispatchCommand(ctx context.Context, job, verb string, args 
 		return svc.Savepoints(ctx, job)
 	case VerbDeleteSavepoint:
 		return svc.DeleteSavepoint(ctx, job, args["label"])
-	case incident.Verb:
-		st, err := svc.Status(ctx, job)
-		return st.Validation.Incidents(), err
 	case history.VerbLearned:
 		return svc.LearningCurve(ctx, job)
 	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, history.VerbJudged, history.VerbMatters:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -16,6 +17,12 @@ func (svc *Service) LearningCurve(ctx context.Context, job string) (progress.Cur
 		return progress.Curve{Windows: []progress.Window{}}, err
 	}
 	return st.Validation.Curve(), nil
+}
+
+// Incidents returns the newest incidents of a job without a label, the newest first.
+func (svc *Service) Incidents(ctx context.Context, job string) ([]incident.Incident, error) {
+	st, err := svc.Status(ctx, job)
+	return st.Validation.Incidents(), err
 }
 
 // Now converts a job's status into a sample for the model's history.

@@ -39,7 +39,7 @@ The model is trained to answer rows that come long after the table, without any 
 (--delay forever). If it will keep learning from labels that arrive after a known time, give that time.
 
 With --anomalies the model needs no label. It learns what is usual, and the command prints the most
-unusual rows with their reasons. --output writes all rows, with the columns prediction (the score), tail
+unusual incidents and rows with their reasons. --output writes all rows, with the columns prediction (the score), tail
 (the share of rows that score as high), alert and why.
 
 A job file is written next to the first input file. Edit it to change any inferred setting.
@@ -48,7 +48,7 @@ With --json the output is one object: model, rows, loss, constant_loss, accuracy
 relative_error (for regression: the squared error divided by that of the baseline), served_version,
 decision, reason, columns, notes, rows_per_second, task, classes (the label's values in the order
 of the predictions) and stages (the seconds of read, start, store, choose, train and gate).
---anomalies adds alerts and unusual.`,
+--anomalies adds alerts, incidents and unusual.`,
 		Example: `  tidemill learn clicks.csv --label clicked
   tidemill learn monday.parquet tuesday.parquet --label price --exit --json
   tidemill learn logins.csv --anomalies --by user --output scored.csv`,

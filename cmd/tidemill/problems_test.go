@@ -23,48 +23,48 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// incident is a node with the topic t, on which a test brings about a problem.
-type incident struct {
+// troubledNode is a node with the topic t, on which a test brings about a problem.
+type troubledNode struct {
 	*liveNode
 	t   *testing.T
 	dir string
 }
 
 // cli runs a command against the node, and returns its output and its exit code.
-func (n *incident) cli(args ...string) (string, int) {
+func (n *troubledNode) cli(args ...string) (string, int) {
 	var out bytes.Buffer
 	code := run(n.t.Context(), append(args, "--data-dir", n.dir), strings.NewReader(""), &out, &out)
 	return out.String(), code
 }
 
-func (n *incident) must(args ...string) {
+func (n *troubledNode) must(args ...string) {
 	n.t.Helper()
 	if out, code := n.cli(args...); code != 0 {
 		n.t.Fatalf("%q: %s", args, out)
 	}
 }
 
-func (n *incident) file(name, text string) string {
+func (n *troubledNode) file(name, text string) string {
 	return clitest.WriteFile(n.t, n.t.TempDir(), name, text)
 }
 
 // feed appends 3,000 rows, whose labels are changed by the pairs of strings.Replacer.
-func (n *incident) feed(pairs ...string) {
+func (n *troubledNode) feed(pairs ...string) {
 	n.must("produce", "t", n.file("rows.csv", strings.NewReplacer(pairs...).Replace(clitest.Table(3000))), "--id", fmt.Sprint("rows-", len(pairs)))
 }
 
 // train submits the job m with further keys, and waits until it has trained the topic's rows if it can.
-func (n *incident) train(topic, more string) {
+func (n *troubledNode) train(topic, more string) {
 	n.must("submit", n.file("m.yaml", "model: m\nstream: {topic: "+topic+"}\nlabel: {column: y}\nfeatures: [{column: x}]\narchitecture: {kind: logistic}\n"+more))
 }
 
 // serve starts a job, and waits until it has trained all rows and a version serves.
-func (n *incident) serve(more string) {
+func (n *troubledNode) serve(more string) {
 	n.train("t", more)
 	n.must("job", "m", "wait", "--champion", "10", "--timeout", "1m")
 }
 
-func (n *incident) get(path string) string {
+func (n *troubledNode) get(path string) string {
 	n.t.Helper()
 	req, err := http.NewRequestWithContext(n.t.Context(), http.MethodGet, "http://"+n.Info().HTTP+path, nil)
 	if err != nil {
@@ -89,35 +89,35 @@ func TestProblemsInAllViews(t *testing.T) {
 	for _, c := range []struct {
 		name, kind, says string
 		roles            []string
-		cause            func(n *incident)
+		cause            func(n *troubledNode)
 	}{
-		{"no server", wire.ProblemWaits, "role ps", []string{"stream", "trainer", "worker", "serving"}, func(n *incident) { n.train("t", "") }},
-		{"no worker", wire.ProblemWaits, "role worker", []string{"stream", "trainer", "ps", "serving"}, func(n *incident) { n.train("t", "") }},
-		{"paused", wire.ProblemPaused, "paused", nil, func(n *incident) {
+		{"no server", wire.ProblemWaits, "role ps", []string{"stream", "trainer", "worker", "serving"}, func(n *troubledNode) { n.train("t", "") }},
+		{"no worker", wire.ProblemWaits, "role worker", []string{"stream", "trainer", "ps", "serving"}, func(n *troubledNode) { n.train("t", "") }},
+		{"paused", wire.ProblemPaused, "paused", nil, func(n *troubledNode) {
 			n.serve("")
 			n.must("job", "m", "pause")
 		}},
-		{"failed", wire.ProblemFailed, "failed", nil, func(n *incident) { n.train("t", "where: x > 100\ntrain: {until_end: true}") }},
-		{"not proven", wire.ProblemUnserved, "are needed", nil, func(n *incident) { n.train("t", "gate: {min_examples: 20000}") }},
-		{"pinned", wire.ProblemPinned, "chose it", nil, func(n *incident) {
+		{"failed", wire.ProblemFailed, "failed", nil, func(n *troubledNode) { n.train("t", "where: x > 100\ntrain: {until_end: true}") }},
+		{"not proven", wire.ProblemUnserved, "are needed", nil, func(n *troubledNode) { n.train("t", "gate: {min_examples: 20000}") }},
+		{"pinned", wire.ProblemPinned, "chose it", nil, func(n *troubledNode) {
 			n.serve("")
 			n.must("promote", "m@10", "--why", "a test")
 		}},
-		{"stuck labels", wire.ProblemStuck, "labels look stuck", nil, func(n *incident) {
+		{"stuck labels", wire.ProblemStuck, "labels look stuck", nil, func(n *troubledNode) {
 			n.serve("")
 			n.feed(",1\n", ",0\n")
 		}},
-		{"inverted labels", wire.ProblemBaseline, "baseline serves", nil, func(n *incident) {
+		{"inverted labels", wire.ProblemBaseline, "baseline serves", nil, func(n *troubledNode) {
 			n.serve("train: {until_end: true}")
 			n.feed(",1\n", ",0\n", ",0\n", ",1\n")
 		}},
-		{"paused pipe", wire.ProblemPipe, "pipe u", nil, func(n *incident) {
+		{"paused pipe", wire.ProblemPipe, "pipe u", nil, func(n *troubledNode) {
 			n.must("submit", n.file("u.sql", "INSERT INTO u SELECT * FROM t"))
 			n.must("job", "u", "wait", "--examples", "3000", "--timeout", "1m")
 			n.train("u", "")
 			n.must("job", "u", "pause")
 		}},
-		{"damaged snapshot", wire.ProblemDamaged, "cannot be read", nil, func(n *incident) {
+		{"damaged snapshot", wire.ProblemDamaged, "cannot be read", nil, func(n *troubledNode) {
 			n.serve("train: {until_end: true}")
 			n.finish("m")
 			chain, err := snapshot.ManifestChain(n.Bucket(), "m")
@@ -131,7 +131,7 @@ func TestProblemsInAllViews(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			n := &incident{t: t, dir: t.TempDir()}
+			n := &troubledNode{t: t, dir: t.TempDir()}
 			n.liveNode = startLive(t, n.dir, node.Config{Roles: c.roles, Stream: "127.0.0.1:0"})
 			n.feed()
 			c.cause(n)
@@ -156,7 +156,7 @@ func TestProblemsInAllViews(t *testing.T) {
 			}
 			var state page.State
 			if err := json.Unmarshal([]byte(n.get("/page/state")), &state); err != nil ||
-				!slices.ContainsFunc(state.Wrong, func(a page.Alert) bool {
+				!slices.ContainsFunc(state.Wrong, func(a page.Problem) bool {
 					return a.Model == "m" && a.Title == p.Title && strings.Contains(a.What, c.says)
 				}) {
 				t.Errorf("the page shows %+v: %v", state.Wrong, err)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/net/rights"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/history"
@@ -102,6 +101,7 @@ var callTable = map[string]callPolicy{
 	jobsAPI + "Spec":            {readOnly, "", operators, requireJobRight(rights.View)},
 	jobsAPI + "Events":          {readOnly, "", operators, requireJobRight(rights.View)},
 	jobsAPI + "Savepoints":      {readOnly, "", operators, requireJobRight(rights.View)},
+	jobsAPI + "Incidents":       {readOnly, "", operators, nil},
 	jobsAPI + "Members":         {readOnly, "", operators, nil},
 
 	judgeAPI + "Promote":  {changes, judge.VerbPromote, operators, requireModelRight(rights.Manage)},
@@ -147,7 +147,6 @@ var callTable = map[string]callPolicy{
 	verbKey + judge.VerbLabel:          {effect: changes, need: requireRightOnModelArg(rights.Manage)},
 	verbKey + jobs.VerbNeeds:           {effect: readOnly},
 	verbKey + jobs.VerbMembers:         {effect: readOnly},
-	verbKey + incident.Verb:            {effect: readOnly},
 	verbKey + jobs.VerbJobs:            {effect: readOnly, need: allowEveryCall},
 	verbKey + jobs.VerbJob:             {effect: readOnly, need: requireJobRight(rights.View)},
 	verbKey + jobs.VerbSpec:            {effect: readOnly, need: requireJobRight(rights.View)},

@@ -4,10 +4,13 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/tidemill/tidemill/internal/model/incident"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node/page"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/jobs/api"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -19,6 +22,7 @@ func (n *Node) newWebPage() *page.Page {
 		Judging: func(ctx context.Context, model string) (*wire.JudgeStatus, error) {
 			return jobrecord.ReadJudgeLeaseState(ctx, n.sessions, model)
 		},
+		Incidents: n.incidentsOfJob,
 		Topics: func(ctx context.Context) ([]diskspace.TopicUsage, error) {
 			parts, err := n.topics.Use(ctx, 0)
 			return diskspace.UsageByTopic(parts), err
@@ -33,4 +37,16 @@ func (n *Node) newWebPage() *page.Page {
 			}
 		},
 	})
+}
+
+// incidentsOfJob asks the leading trainer for the newest incidents of a job.
+func (n *Node) incidentsOfJob(ctx context.Context, job string) ([]incident.Incident, error) {
+	own, conn, err := n.leaderJobService(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case own != nil:
+		return own.Incidents(ctx, job)
+	}
+	return api.NewClient(conn, "").Incidents(rpc.WithForwardedFlag(ctx), job)
 }

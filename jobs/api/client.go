@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/graphfile"
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/upload"
 	"github.com/tidemill/tidemill/internal/net/protomap"
 	"github.com/tidemill/tidemill/internal/net/rpc"
@@ -256,6 +257,17 @@ func (c *Client) Events(ctx context.Context, job string) ([]jobrecord.Event, err
 	var l listResponse
 	err := callWithLegacyFallback(ctx, c, c.jobs.Events, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.EventList) error { return protomap.CopyMessageToStruct(a, &l) }, legacyCommand{job, jobs.VerbEvents, nil, &l.Events})
 	return l.Events, err
+}
+
+// Incidents returns the newest incidents of a job without a label, the newest first.
+func (c *Client) Incidents(ctx context.Context, job string) ([]incident.Incident, error) {
+	a, err := c.jobs.Incidents(ctx, &trainerpb.JobRequest{Job: job})
+	if err != nil {
+		return nil, rpc.Failed("incidents", err)
+	}
+	var l listResponse
+	err = protomap.CopyMessageToStruct(a, &l)
+	return l.Incidents, err
 }
 
 // Pause stops training and keeps the job's state.

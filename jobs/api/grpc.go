@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/upload"
 	"github.com/tidemill/tidemill/internal/net/protomap"
 	"github.com/tidemill/tidemill/internal/net/rpc"
@@ -261,6 +262,7 @@ type listResponse struct {
 	Jobs       []jobs.Status        `json:"jobs,omitempty"`
 	Events     []jobrecord.Event    `json:"events,omitempty"`
 	Savepoints []snapshot.Savepoint `json:"savepoints,omitempty"`
+	Incidents  []incident.Incident  `json:"incidents,omitempty"`
 	Members    []wire.Session       `json:"members,omitempty"`
 }
 
@@ -335,6 +337,17 @@ func (s *grpcService) Events(ctx context.Context, m *trainerpb.JobRequest) (*tra
 		}
 	}
 	return a, err
+}
+
+// Incidents implements trainerpb.JobsServer.
+func (s *grpcService) Incidents(ctx context.Context, m *trainerpb.JobRequest) (*trainerpb.IncidentList, error) {
+	if err := checkJobName(m.GetJob()); err != nil {
+		return nil, err
+	}
+	return queryLeader(ctx, s, m, trainerpb.JobsClient.Incidents, func(t *jobs.Service) (*trainerpb.IncidentList, error) {
+		all, err := t.Incidents(ctx, m.GetJob())
+		return protomap.Message[trainerpb.IncidentList](listResponse{Incidents: all}, err)
+	})
 }
 
 // Pause implements trainerpb.JobsServer.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/warmstart"
 	"github.com/tidemill/tidemill/internal/net/protomap"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -101,6 +102,7 @@ func TestMessagesSayAll(t *testing.T) {
 		{&snapshot.Savepoint{}, &trainerpb.SavepointRecord{}},
 		{&jobs.Deletion{}, &trainerpb.Deletion{}},
 		{&jobrecord.Event{}, &trainerpb.Happening{}},
+		{&incident.Incident{}, &trainerpb.Incident{}},
 		{&wire.Session{}, &trainerpb.Member{}},
 		{&jobs.Needs{}, &trainerpb.Needed{}},
 		{&struct {

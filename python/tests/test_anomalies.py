@@ -38,6 +38,8 @@ def test_learn_scores_each_row_and_every_entrance_agrees(client: tidemill.Client
     assert (reason["column"], reason["value"], reason["reason"]) == ("country", rows.country[ODD], "unusual for key")
     assert model.alerts is not None
     assert (model.alerts.alerts, model.alerts.rows, model.alerts.budget) == (scores.alert.sum(), ROWS, 500)
+    assert model.incidents[0]["key"] == f'user "{rows.user[ODD]}"'
+    assert model.predict(rows, replay=True).to_pandas()[list(scores)].equals(scores)
     assert "alerts" in model.job.status().line()
 
     new = pd.DataFrame({"user": ["u1", "u1"], "country": ["de", "jp"], "size": [100.0, 100.0]})
@@ -52,7 +54,9 @@ def test_learn_scores_each_row_and_every_entrance_agrees(client: tidemill.Client
     model.save(tmp_path / "odd.tidemill")
     with tidemill.load(tmp_path / "odd.tidemill") as exported:
         assert exported.predict(new).to_pandas().equals(served)
-        assert exported.predict(new, replay=True).to_pandas().equals(served)
+        replayed = exported.predict(new, replay=True).to_pandas()  # the second row is scored after the first is counted
+        assert replayed[:1].equals(served[:1])
+        assert replayed.alert.tolist() == [False, True]
     assert pickle.loads(pickle.dumps(model)).predict(new).to_pandas().equals(served)
 
     measured = model.evaluate(new.assign(bad=[0, 1]), label="bad")

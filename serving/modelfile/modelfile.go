@@ -33,7 +33,8 @@ type Model struct {
 	about  *serving.Description
 	spec   *tidemill.Spec
 	schema *arrow.Schema
-	turns  chan struct{} // semaphore for running calls, so that callers wait instead of being refused by the server
+	counts *predict.Model // the version from which Replay counts rows; nil unless the model has incidents
+	turns  chan struct{}  // semaphore for running calls, so that callers wait instead of being refused by the server
 }
 
 const maxConcurrent = 64
@@ -66,6 +67,12 @@ func newModel(ctx context.Context, f *exported.File) (_ *Model, err error) {
 	if m.about, err = m.server.Describe(ctx, f.Version.Model, ""); err != nil {
 		m.Close()
 		return nil, err
+	}
+	if task.HasIncidents(m.spec) {
+		if m.counts, err = predict.ReadAndLoad(ctx, f.Store, f.Version.Model, f.Version.Number); err != nil {
+			m.Close()
+			return nil, err
+		}
 	}
 	return m, nil
 }

@@ -13,11 +13,15 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 )
 
 // Replay predicts rows that are consecutive events. Unlike Predict, it computes the windowed aggregates that the rows
 // lack, each from the rows before it. The windows start empty in each call: begin one window before the first row of
 // interest.
+//
+// A model with anomalies, of edition 5 or later, counts each row before it scores the next, and so finds bursts. Rows that begin with
+// the job's first rows get the job's scores.
 func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 	return m.replayThroughWindows(ctx, rows, nil)
 }
@@ -28,7 +32,8 @@ func (m *Model) replayThroughWindows(ctx context.Context, rows []Row, quantiles 
 	if err != nil {
 		return nil, err
 	}
-	if len(rows) == 0 || !m.spec.Remembers() {
+	counts := m.counts != nil && quantiles == nil
+	if len(rows) == 0 || !m.spec.Remembers() && !counts {
 		return m.predict(ctx, columns, len(rows), quantiles)
 	}
 	batch, err := m.buildTopicBatch(columns, len(rows))
@@ -36,6 +41,9 @@ func (m *Model) replayThroughWindows(ctx context.Context, rows []Row, quantiles 
 		return nil, err
 	}
 	defer batch.Release()
+	if counts {
+		return m.replayCounts(batch)
+	}
 	table := evaluator.Table{Name: "the input", Schema: batch.Schema(), Scan: func(_ context.Context, f evaluator.RowVisitor) error { return f(batch) }}
 	r := evaluator.Replay{Spec: m.spec, Schema: m.schema}
 	err = r.ReplayAllTableRows(ctx, table, func(with arrow.RecordBatch) error {
@@ -51,6 +59,21 @@ func (m *Model) replayThroughWindows(ctx context.Context, rows []Row, quantiles 
 		return nil, err
 	}
 	return m.predict(ctx, columns, len(rows), quantiles)
+}
+
+// replayCounts implements Replay for a model with incidents.
+func (m *Model) replayCounts(batch arrow.RecordBatch) (out [][]float64, err error) {
+	scores, err := scan.NewReplay(m.counts).Add(batch)
+	if err != nil {
+		return nil, err
+	}
+	for i, s := range scores {
+		if !s.Valid {
+			return nil, tidemill.Invalid("row %d has a value that the model cannot read", "pass it to Predict to see the column", i)
+		}
+		out = append(out, []float64{float64(s.Score)})
+	}
+	return out, nil
 }
 
 // buildTopicBatch returns the given columns that the topic has, with the topic's types. It reads the values as a topic reads

@@ -3792,9 +3792,11 @@ type Alerts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Alerts        int64                  `protobuf:"varint,1,opt,name=alerts,proto3" json:"alerts,omitempty"` // number of alerts among the newest rows
 	Rows          int64                  `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`
-	Budget        int64                  `protobuf:"varint,3,opt,name=budget,proto3" json:"budget,omitempty"`  // number of rows for each alert that the job aims at
-	Reasons       []*AlertReason         `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"` // the largest reasons of the newest alerts, the commonest first
-	Full          bool                   `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`      // true if a table has recently had no room for a value
+	Budget        int64                  `protobuf:"varint,3,opt,name=budget,proto3" json:"budget,omitempty"`                        // number of rows for each alert that the job aims at
+	Reasons       []*AlertReason         `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"`                       // the largest reasons of the newest alerts, the commonest first
+	Full          bool                   `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`                            // true if a table has recently had no room for a value
+	AllAlerts     int64                  `protobuf:"varint,6,opt,name=all_alerts,json=allAlerts,proto3" json:"all_alerts,omitempty"` // number of alerts among all rows that the job has trained
+	AllIncidents  int64                  `protobuf:"varint,7,opt,name=all_incidents,json=allIncidents,proto3" json:"all_incidents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3864,6 +3866,189 @@ func (x *Alerts) GetFull() bool {
 	return false
 }
 
+func (x *Alerts) GetAllAlerts() int64 {
+	if x != nil {
+		return x.AllAlerts
+	}
+	return 0
+}
+
+func (x *Alerts) GetAllIncidents() int64 {
+	if x != nil {
+		return x.AllIncidents
+	}
+	return 0
+}
+
+type IncidentList struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Incidents     []*Incident            `protobuf:"bytes,1,rep,name=incidents,proto3" json:"incidents,omitempty"` // the newest first
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IncidentList) Reset() {
+	*x = IncidentList{}
+	mi := &file_trainer_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IncidentList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IncidentList) ProtoMessage() {}
+
+func (x *IncidentList) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IncidentList.ProtoReflect.Descriptor instead.
+func (*IncidentList) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *IncidentList) GetIncidents() []*Incident {
+	if x != nil {
+		return x.Incidents
+	}
+	return nil
+}
+
+// Incident is a run of alerts with one key or one cause, together with the other rows of its burst.
+type Incident struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`     // such as: user "u3"; empty if the rows have no key or value in common
+	Start         string                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"` // event time of the first row; empty if the rows have no time
+	End           string                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
+	FirstAlert    int64                  `protobuf:"varint,4,opt,name=first_alert,json=firstAlert,proto3" json:"first_alert,omitempty"` // the job's examples are numbered from 1
+	LastRow       int64                  `protobuf:"varint,5,opt,name=last_row,json=lastRow,proto3" json:"last_row,omitempty"`
+	Rows          int64                  `protobuf:"varint,6,opt,name=rows,proto3" json:"rows,omitempty"`
+	Alerts        int64                  `protobuf:"varint,7,opt,name=alerts,proto3" json:"alerts,omitempty"`
+	Burst         bool                   `protobuf:"varint,8,opt,name=burst,proto3" json:"burst,omitempty"`
+	Tail          float64                `protobuf:"fixed64,9,opt,name=tail,proto3" json:"tail,omitempty"`          // of the most unusual row
+	Why           string                 `protobuf:"bytes,10,opt,name=why,proto3" json:"why,omitempty"`             // the reasons of that row, as a sentence
+	Surprise      float64                `protobuf:"fixed64,11,opt,name=surprise,proto3" json:"surprise,omitempty"` // the sum of -ln(tail) over the alerts
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Incident) Reset() {
+	*x = Incident{}
+	mi := &file_trainer_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Incident) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Incident) ProtoMessage() {}
+
+func (x *Incident) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Incident.ProtoReflect.Descriptor instead.
+func (*Incident) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Incident) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Incident) GetStart() string {
+	if x != nil {
+		return x.Start
+	}
+	return ""
+}
+
+func (x *Incident) GetEnd() string {
+	if x != nil {
+		return x.End
+	}
+	return ""
+}
+
+func (x *Incident) GetFirstAlert() int64 {
+	if x != nil {
+		return x.FirstAlert
+	}
+	return 0
+}
+
+func (x *Incident) GetLastRow() int64 {
+	if x != nil {
+		return x.LastRow
+	}
+	return 0
+}
+
+func (x *Incident) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *Incident) GetAlerts() int64 {
+	if x != nil {
+		return x.Alerts
+	}
+	return 0
+}
+
+func (x *Incident) GetBurst() bool {
+	if x != nil {
+		return x.Burst
+	}
+	return false
+}
+
+func (x *Incident) GetTail() float64 {
+	if x != nil {
+		return x.Tail
+	}
+	return 0
+}
+
+func (x *Incident) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
+func (x *Incident) GetSurprise() float64 {
+	if x != nil {
+		return x.Surprise
+	}
+	return 0
+}
+
 type AlertReason struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Column        string                 `protobuf:"bytes,1,opt,name=column,proto3" json:"column,omitempty"`
@@ -3876,7 +4061,7 @@ type AlertReason struct {
 
 func (x *AlertReason) Reset() {
 	*x = AlertReason{}
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3888,7 +4073,7 @@ func (x *AlertReason) String() string {
 func (*AlertReason) ProtoMessage() {}
 
 func (x *AlertReason) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3901,7 +4086,7 @@ func (x *AlertReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertReason.ProtoReflect.Descriptor instead.
 func (*AlertReason) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{49}
+	return file_trainer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AlertReason) GetColumn() string {
@@ -3947,7 +4132,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3959,7 +4144,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3972,7 +4157,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{50}
+	return file_trainer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Problem) GetKind() string {
@@ -4021,7 +4206,7 @@ type Bound struct {
 
 func (x *Bound) Reset() {
 	*x = Bound{}
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4218,7 @@ func (x *Bound) String() string {
 func (*Bound) ProtoMessage() {}
 
 func (x *Bound) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4231,7 @@ func (x *Bound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bound.ProtoReflect.Descriptor instead.
 func (*Bound) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{51}
+	return file_trainer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Bound) GetKind() string {
@@ -4076,7 +4261,7 @@ type WindowCheck struct {
 
 func (x *WindowCheck) Reset() {
 	*x = WindowCheck{}
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4088,7 +4273,7 @@ func (x *WindowCheck) String() string {
 func (*WindowCheck) ProtoMessage() {}
 
 func (x *WindowCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4101,7 +4286,7 @@ func (x *WindowCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowCheck.ProtoReflect.Descriptor instead.
 func (*WindowCheck) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{52}
+	return file_trainer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *WindowCheck) GetRows() int64 {
@@ -4147,7 +4332,7 @@ type ServedLoss struct {
 
 func (x *ServedLoss) Reset() {
 	*x = ServedLoss{}
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4159,7 +4344,7 @@ func (x *ServedLoss) String() string {
 func (*ServedLoss) ProtoMessage() {}
 
 func (x *ServedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4172,7 +4357,7 @@ func (x *ServedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
 func (*ServedLoss) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{53}
+	return file_trainer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ServedLoss) GetLoss() float64 {
@@ -4262,7 +4447,7 @@ type SeriesErrors struct {
 
 func (x *SeriesErrors) Reset() {
 	*x = SeriesErrors{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4274,7 +4459,7 @@ func (x *SeriesErrors) String() string {
 func (*SeriesErrors) ProtoMessage() {}
 
 func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4287,7 +4472,7 @@ func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesErrors.ProtoReflect.Descriptor instead.
 func (*SeriesErrors) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SeriesErrors) GetRows() int64 {
@@ -4352,7 +4537,7 @@ type SeriesError struct {
 
 func (x *SeriesError) Reset() {
 	*x = SeriesError{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4364,7 +4549,7 @@ func (x *SeriesError) String() string {
 func (*SeriesError) ProtoMessage() {}
 
 func (x *SeriesError) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4377,7 +4562,7 @@ func (x *SeriesError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesError.ProtoReflect.Descriptor instead.
 func (*SeriesError) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SeriesError) GetKey() string {
@@ -4421,7 +4606,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4433,7 +4618,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4446,7 +4631,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -4499,7 +4684,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4696,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4709,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Pipe) GetInto() string {
@@ -4596,7 +4781,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4608,7 +4793,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4621,7 +4806,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -4667,7 +4852,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4679,7 +4864,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4692,7 +4877,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -4761,7 +4946,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4773,7 +4958,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4786,7 +4971,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{60}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -4855,7 +5040,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4867,7 +5052,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4880,7 +5065,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{61}
+	return file_trainer_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -4912,7 +5097,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4924,7 +5109,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4937,7 +5122,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{62}
+	return file_trainer_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Origin) GetTopic() string {
@@ -4994,7 +5179,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5006,7 +5191,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5019,7 +5204,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{63}
+	return file_trainer_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -5064,7 +5249,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5076,7 +5261,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5089,7 +5274,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{64}
+	return file_trainer_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -5147,7 +5332,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5344,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5357,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{65}
+	return file_trainer_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -5215,7 +5400,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5227,7 +5412,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5240,7 +5425,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{66}
+	return file_trainer_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -5283,7 +5468,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5295,7 +5480,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5308,7 +5493,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{67}
+	return file_trainer_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Notice) GetKind() string {
@@ -5683,13 +5868,32 @@ const file_trainer_proto_rawDesc = "" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\b\n" +
-	"\x06_rules\"\x9c\x01\n" +
+	"\x06_rules\"\xe0\x01\n" +
 	"\x06Alerts\x12\x16\n" +
 	"\x06alerts\x18\x01 \x01(\x03R\x06alerts\x12\x12\n" +
 	"\x04rows\x18\x02 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06budget\x18\x03 \x01(\x03R\x06budget\x12:\n" +
 	"\areasons\x18\x04 \x03(\v2 .tidemill.trainer.v1.AlertReasonR\areasons\x12\x12\n" +
-	"\x04full\x18\x05 \x01(\bR\x04full\"i\n" +
+	"\x04full\x18\x05 \x01(\bR\x04full\x12\x1d\n" +
+	"\n" +
+	"all_alerts\x18\x06 \x01(\x03R\tallAlerts\x12#\n" +
+	"\rall_incidents\x18\a \x01(\x03R\fallIncidents\"K\n" +
+	"\fIncidentList\x12;\n" +
+	"\tincidents\x18\x01 \x03(\v2\x1d.tidemill.trainer.v1.IncidentR\tincidents\"\x84\x02\n" +
+	"\bIncident\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\tR\x05start\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\tR\x03end\x12\x1f\n" +
+	"\vfirst_alert\x18\x04 \x01(\x03R\n" +
+	"firstAlert\x12\x19\n" +
+	"\blast_row\x18\x05 \x01(\x03R\alastRow\x12\x12\n" +
+	"\x04rows\x18\x06 \x01(\x03R\x04rows\x12\x16\n" +
+	"\x06alerts\x18\a \x01(\x03R\x06alerts\x12\x14\n" +
+	"\x05burst\x18\b \x01(\bR\x05burst\x12\x12\n" +
+	"\x04tail\x18\t \x01(\x01R\x04tail\x12\x10\n" +
+	"\x03why\x18\n" +
+	" \x01(\tR\x03why\x12\x1a\n" +
+	"\bsurprise\x18\v \x01(\x01R\bsurprise\"i\n" +
 	"\vAlertReason\x12\x16\n" +
 	"\x06column\x18\x01 \x01(\tR\x06column\x12\x12\n" +
 	"\x04part\x18\x02 \x01(\tR\x04part\x12\x16\n" +
@@ -5833,7 +6037,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x05share\x18\x04 \x01(\x01R\x05share2\x9c\x01\n" +
 	"\aTrainer\x12>\n" +
 	"\x04Link\x12\x17.tidemill.trainer.v1.Up\x1a\x19.tidemill.trainer.v1.Down(\x010\x01\x12Q\n" +
-	"\aCommand\x12#.tidemill.trainer.v1.CommandRequest\x1a!.tidemill.trainer.v1.CommandReply2\xa4\v\n" +
+	"\aCommand\x12#.tidemill.trainer.v1.CommandRequest\x1a!.tidemill.trainer.v1.CommandReply2\xf5\v\n" +
 	"\x04Jobs\x12L\n" +
 	"\x06Submit\x12\".tidemill.trainer.v1.SubmitRequest\x1a\x1e.tidemill.trainer.v1.Submitted\x12G\n" +
 	"\x05Needs\x12!.tidemill.trainer.v1.NeedsRequest\x1a\x1b.tidemill.trainer.v1.Needed\x12J\n" +
@@ -5842,7 +6046,8 @@ const file_trainer_proto_rawDesc = "" +
 	"\x03Get\x12\x1f.tidemill.trainer.v1.JobRequest\x1a\x18.tidemill.trainer.v1.Job\x12D\n" +
 	"\x05Watch\x12\x1f.tidemill.trainer.v1.JobRequest\x1a\x18.tidemill.trainer.v1.Job0\x01\x12E\n" +
 	"\x04Spec\x12\x1f.tidemill.trainer.v1.JobRequest\x1a\x1c.tidemill.trainer.v1.JobSpec\x12I\n" +
-	"\x06Events\x12\x1f.tidemill.trainer.v1.JobRequest\x1a\x1e.tidemill.trainer.v1.EventList\x12=\n" +
+	"\x06Events\x12\x1f.tidemill.trainer.v1.JobRequest\x1a\x1e.tidemill.trainer.v1.EventList\x12O\n" +
+	"\tIncidents\x12\x1f.tidemill.trainer.v1.JobRequest\x1a!.tidemill.trainer.v1.IncidentList\x12=\n" +
 	"\x05Pause\x12\x1a.tidemill.trainer.v1.Order\x1a\x18.tidemill.trainer.v1.Job\x12D\n" +
 	"\x06Resume\x12 .tidemill.trainer.v1.ResumeOrder\x1a\x18.tidemill.trainer.v1.Job\x12@\n" +
 	"\x04Stop\x12\x1e.tidemill.trainer.v1.StopOrder\x1a\x18.tidemill.trainer.v1.Job\x12I\n" +
@@ -5868,7 +6073,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -5919,33 +6124,35 @@ var file_trainer_proto_goTypes = []any{
 	(*Protocols)(nil),       // 46: tidemill.trainer.v1.Protocols
 	(*Job)(nil),             // 47: tidemill.trainer.v1.Job
 	(*Alerts)(nil),          // 48: tidemill.trainer.v1.Alerts
-	(*AlertReason)(nil),     // 49: tidemill.trainer.v1.AlertReason
-	(*Problem)(nil),         // 50: tidemill.trainer.v1.Problem
-	(*Bound)(nil),           // 51: tidemill.trainer.v1.Bound
-	(*WindowCheck)(nil),     // 52: tidemill.trainer.v1.WindowCheck
-	(*ServedLoss)(nil),      // 53: tidemill.trainer.v1.ServedLoss
-	(*SeriesErrors)(nil),    // 54: tidemill.trainer.v1.SeriesErrors
-	(*SeriesError)(nil),     // 55: tidemill.trainer.v1.SeriesError
-	(*Blocked)(nil),         // 56: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 57: tidemill.trainer.v1.Pipe
-	(*Reign)(nil),           // 58: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 59: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 60: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 61: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 62: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 63: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 64: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 65: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 66: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 67: tidemill.trainer.v1.Notice
-	nil,                     // 68: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 69: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 70: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 71: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 72: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 73: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 74: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 75: tidemill.trainer.v1.Bad.CountsEntry
+	(*IncidentList)(nil),    // 49: tidemill.trainer.v1.IncidentList
+	(*Incident)(nil),        // 50: tidemill.trainer.v1.Incident
+	(*AlertReason)(nil),     // 51: tidemill.trainer.v1.AlertReason
+	(*Problem)(nil),         // 52: tidemill.trainer.v1.Problem
+	(*Bound)(nil),           // 53: tidemill.trainer.v1.Bound
+	(*WindowCheck)(nil),     // 54: tidemill.trainer.v1.WindowCheck
+	(*ServedLoss)(nil),      // 55: tidemill.trainer.v1.ServedLoss
+	(*SeriesErrors)(nil),    // 56: tidemill.trainer.v1.SeriesErrors
+	(*SeriesError)(nil),     // 57: tidemill.trainer.v1.SeriesError
+	(*Blocked)(nil),         // 58: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 59: tidemill.trainer.v1.Pipe
+	(*Reign)(nil),           // 60: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 61: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 62: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 63: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 64: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 65: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 66: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 67: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 68: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 69: tidemill.trainer.v1.Notice
+	nil,                     // 70: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 71: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 72: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 73: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 74: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 75: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 76: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 77: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -5956,9 +6163,9 @@ var file_trainer_proto_depIdxs = []int32{
 	6,  // 5: tidemill.trainer.v1.Parcel.skipped:type_name -> tidemill.trainer.v1.SkippedRecord
 	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	68, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	70, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
 	47, // 9: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	69, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	71, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	19, // 11: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
 	19, // 12: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	47, // 13: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
@@ -5973,80 +6180,83 @@ var file_trainer_proto_depIdxs = []int32{
 	42, // 22: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	45, // 23: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	46, // 24: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	58, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	59, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	60, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	60, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	61, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	62, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	70, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	63, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	64, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	65, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	67, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	57, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	56, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
-	53, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
-	52, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
-	51, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
-	50, // 41: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
+	60, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	61, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	62, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	62, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	63, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	64, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	72, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	65, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	66, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	67, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	69, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	59, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	58, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	55, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
+	54, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
+	53, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
+	52, // 41: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
 	48, // 42: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
-	49, // 43: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
-	54, // 44: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
-	55, // 45: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
-	71, // 46: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	72, // 47: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	73, // 48: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	74, // 49: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	75, // 50: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	66, // 51: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 52: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	10, // 53: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	15, // 54: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	25, // 55: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	27, // 56: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	13, // 57: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	12, // 58: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 59: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 60: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 61: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	32, // 62: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	33, // 63: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	34, // 64: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	35, // 65: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	37, // 66: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	39, // 67: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	12, // 68: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	39, // 69: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	16, // 70: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	16, // 71: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	43, // 72: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 73: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	11, // 74: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	20, // 75: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	26, // 76: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	28, // 77: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	14, // 78: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	47, // 79: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	47, // 80: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	29, // 81: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	30, // 82: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	47, // 83: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	47, // 84: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	47, // 85: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	36, // 86: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	38, // 87: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	40, // 88: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	41, // 89: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	42, // 90: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	18, // 91: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	17, // 92: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	44, // 93: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	73, // [73:94] is the sub-list for method output_type
-	52, // [52:73] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	51, // 43: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
+	50, // 44: tidemill.trainer.v1.IncidentList.incidents:type_name -> tidemill.trainer.v1.Incident
+	56, // 45: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
+	57, // 46: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
+	73, // 47: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	74, // 48: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	75, // 49: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	76, // 50: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	77, // 51: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	68, // 52: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 53: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	10, // 54: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	15, // 55: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	25, // 56: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	27, // 57: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	13, // 58: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	12, // 59: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 60: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 61: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 62: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 63: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
+	32, // 64: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	33, // 65: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	34, // 66: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	35, // 67: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	37, // 68: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	39, // 69: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	12, // 70: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	39, // 71: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	16, // 72: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	16, // 73: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	43, // 74: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 75: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	11, // 76: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	20, // 77: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	26, // 78: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	28, // 79: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	14, // 80: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	47, // 81: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	47, // 82: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	29, // 83: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	30, // 84: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	49, // 85: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
+	47, // 86: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	47, // 87: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	47, // 88: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	36, // 89: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	38, // 90: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	40, // 91: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	41, // 92: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	42, // 93: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	18, // 94: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	17, // 95: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	44, // 96: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	75, // [75:97] is the sub-list for method output_type
+	53, // [53:75] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -6060,15 +6270,15 @@ func file_trainer_proto_init() {
 	}
 	file_trainer_proto_msgTypes[16].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[47].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[63].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[64].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[65].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[66].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   76,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -172,6 +172,7 @@ const (
 	Jobs_Watch_FullMethodName           = "/tidemill.trainer.v1.Jobs/Watch"
 	Jobs_Spec_FullMethodName            = "/tidemill.trainer.v1.Jobs/Spec"
 	Jobs_Events_FullMethodName          = "/tidemill.trainer.v1.Jobs/Events"
+	Jobs_Incidents_FullMethodName       = "/tidemill.trainer.v1.Jobs/Incidents"
 	Jobs_Pause_FullMethodName           = "/tidemill.trainer.v1.Jobs/Pause"
 	Jobs_Resume_FullMethodName          = "/tidemill.trainer.v1.Jobs/Resume"
 	Jobs_Stop_FullMethodName            = "/tidemill.trainer.v1.Jobs/Stop"
@@ -207,6 +208,8 @@ type JobsClient interface {
 	// Spec returns a job's YAML, with all inferred settings and defaults written out.
 	Spec(ctx context.Context, in *JobRequest, opts ...grpc.CallOption) (*JobSpec, error)
 	Events(ctx context.Context, in *JobRequest, opts ...grpc.CallOption) (*EventList, error)
+	// Incidents lists the newest incidents of a job without a label. They have values of rows, so the right to view the job is not enough.
+	Incidents(ctx context.Context, in *JobRequest, opts ...grpc.CallOption) (*IncidentList, error)
 	Pause(ctx context.Context, in *Order, opts ...grpc.CallOption) (*Job, error)
 	Resume(ctx context.Context, in *ResumeOrder, opts ...grpc.CallOption) (*Job, error)
 	Stop(ctx context.Context, in *StopOrder, opts ...grpc.CallOption) (*Job, error)
@@ -319,6 +322,16 @@ func (c *jobsClient) Events(ctx context.Context, in *JobRequest, opts ...grpc.Ca
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(EventList)
 	err := c.cc.Invoke(ctx, Jobs_Events_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) Incidents(ctx context.Context, in *JobRequest, opts ...grpc.CallOption) (*IncidentList, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(IncidentList)
+	err := c.cc.Invoke(ctx, Jobs_Incidents_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -457,6 +470,8 @@ type JobsServer interface {
 	// Spec returns a job's YAML, with all inferred settings and defaults written out.
 	Spec(context.Context, *JobRequest) (*JobSpec, error)
 	Events(context.Context, *JobRequest) (*EventList, error)
+	// Incidents lists the newest incidents of a job without a label. They have values of rows, so the right to view the job is not enough.
+	Incidents(context.Context, *JobRequest) (*IncidentList, error)
 	Pause(context.Context, *Order) (*Job, error)
 	Resume(context.Context, *ResumeOrder) (*Job, error)
 	Stop(context.Context, *StopOrder) (*Job, error)
@@ -506,6 +521,9 @@ func (UnimplementedJobsServer) Spec(context.Context, *JobRequest) (*JobSpec, err
 }
 func (UnimplementedJobsServer) Events(context.Context, *JobRequest) (*EventList, error) {
 	return nil, status.Error(codes.Unimplemented, "method Events not implemented")
+}
+func (UnimplementedJobsServer) Incidents(context.Context, *JobRequest) (*IncidentList, error) {
+	return nil, status.Error(codes.Unimplemented, "method Incidents not implemented")
 }
 func (UnimplementedJobsServer) Pause(context.Context, *Order) (*Job, error) {
 	return nil, status.Error(codes.Unimplemented, "method Pause not implemented")
@@ -683,6 +701,24 @@ func _Jobs_Events_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(JobsServer).Events(ctx, req.(*JobRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_Incidents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(JobRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).Incidents(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_Incidents_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).Incidents(ctx, req.(*JobRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -915,6 +951,10 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Events",
 			Handler:    _Jobs_Events_Handler,
+		},
+		{
+			MethodName: "Incidents",
+			Handler:    _Jobs_Incidents_Handler,
 		},
 		{
 			MethodName: "Pause",

@@ -9,10 +9,9 @@ import (
 )
 
 // NewestIncidents returns the incidents that a job still lists, the newest first.
-func NewestIncidents(ctx context.Context, c *connect.Cluster, st *jobs.Status) (all []incident.Incident, err error) {
+func NewestIncidents(ctx context.Context, c *connect.Cluster, st *jobs.Status) ([]incident.Incident, error) {
 	if st.Alerts == nil || st.Alerts.AllIncidents == 0 {
 		return nil, nil
 	}
-	err = c.Command(ctx, st.Job, incident.Verb, nil, &all)
-	return all, err
+	return connect.CallJobService(ctx, c, st.Job, c.Jobs.Incidents)
 }

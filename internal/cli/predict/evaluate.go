@@ -50,12 +50,10 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 			return ans.Less(r.Spec.Label.Offset), ans.Named, q.explainUnreachable(ctx, err)
 		},
 	}
-	switch {
-	case !task.HasIncidents(r.Spec):
-	case windowed.KeepsStatePerKey(r.Spec):
-		e.AddNote("the model has windows, so the rows were sent as independent requests, and bursts among them were not found")
-	default:
-		q.scoreForEvaluation(&e)
+	if task.HasIncidents(r.Spec) {
+		if err := q.scoreForEvaluation(ctx, &e); err != nil {
+			return nil, err
+		}
 	}
 	if onTopic {
 		return e.EvaluateTopic(requests, o.Path)

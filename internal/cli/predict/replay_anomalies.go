@@ -3,15 +3,16 @@ package predict
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/model/predict"
@@ -24,18 +25,21 @@ import (
 // This file scores rows in this process for a model with incidents. Requests cannot do that: each row must be counted before
 // the next is scored.
 
-// newScanner returns a Scanner for rows of a schema. If the version has learned the first row, the Scanner begins with no counts,
-// as the job did. Otherwise it continues from the version.
-func (q *modelSession) newScanner(ctx context.Context, s *tidemill.Spec, v tidemill.Version, schema *arrow.Schema, learned bool) (*scan.Scanner, error) {
-	if learned {
-		return scan.New(s, schema, nil)
+// errRequestsOnly means that the rows must be sent to a serving node instead.
+var errRequestsOnly = errors.New("the rows are sent as independent requests, so bursts among them are not found, and scores can differ from the job's")
+
+// newAnomalyReplay returns a Replay of a version. The error wraps errRequestsOnly if the caller cannot read the version's files.
+func (q *modelSession) newAnomalyReplay(ctx context.Context, v tidemill.Version) (*scan.Replay, error) {
+	m, err := q.loadVersion(ctx, v)
+	switch {
+	case err == nil:
+	case q.file == nil && ctx.Err() == nil:
+		return nil, fmt.Errorf("version %d cannot be read from the object store (%w), so %w", v.Number, err, errRequestsOnly)
+	default:
+		return nil, err
 	}
-	from, err := q.loadVersion(ctx, v)
-	if err != nil {
-		return nil, fmt.Errorf("read version %d of %s, from which the scores continue: %w", v.Number, v.Model, err)
-	}
-	q.closers = append(q.closers, from.Close)
-	return scan.New(s, schema, from)
+	q.closers = append(q.closers, m.Close)
+	return scan.NewReplay(m), nil
 }
 
 func (q *modelSession) loadVersion(ctx context.Context, v tidemill.Version) (*predict.Model, error) {
@@ -73,30 +77,35 @@ func scoresAsResponse(scores []scan.Score, first, version int64, names []string)
 // replayThroughScanner scores the input's rows in the order in which tidemill learn trains them, and passes the scores to q.scored in
 // the input's order.
 func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Version, r *evaluator.Replay) error {
+	replay, err := q.newAnomalyReplay(ctx, v)
+	if err != nil {
+		return err
+	}
 	t, done, err := openInputAsTable(q.Console, q.name, q.in, q.replayOptions(ctx, r), true)
 	if err != nil {
 		return err
 	}
 	defer done()
 	var clock *feature.Clock
-	earliest, shuffled := int64(feature.NoTime), false
+	order := autospec.NewSortDetector("")
 	if at := r.Spec.Time.Column; at != "" {
 		if !feature.SchemaWithComputedColumns(r.Spec, t.Schema).HasField(at) {
 			return tidemill.Invalid("%s has no column %q, and a replay needs the time of each row", "add the column, or leave --replay out", q.name, at)
 		}
 		clock = feature.NewEventTimeReader(r.Spec, t.Schema)
-		if earliest, shuffled, err = readTimes(ctx, t, clock); err != nil {
+		err := t.Scan(ctx, func(batch arrow.RecordBatch) error {
+			order.Add(batch)
+			return nil
+		})
+		if err != nil {
 			return err
 		}
 	}
-	learned := earliest <= v.Watermark
-	scanner, err := q.newScanner(ctx, r.Spec, v, t.Schema, learned)
-	if err != nil {
-		return err
-	}
-	if learned {
-		q.Console.Notef("version %d may have learned rows of %s, so the replay begins with no counts. It gives the job's scores if %[2]s begins with the job's first row", v.Number, q.name)
-	}
+	defer func() {
+		if caveat := replay.Caveat(); caveat != "" {
+			q.Console.Notef("%s", caveat)
+		}
+	}()
 
 	var next int64
 	emit := func(scores []scan.Score) error {
@@ -107,9 +116,9 @@ func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Vers
 		next += int64(len(scores))
 		return q.scored(next-int64(len(scores)), len(scores), ans)
 	}
-	if !shuffled {
+	if order.DecideRowReorderByTime().Time == "" {
 		return t.Scan(ctx, func(batch arrow.RecordBatch) error {
-			scores, err := scanner.AddAll(batch)
+			scores, err := replay.Add(batch)
 			if err != nil {
 				return err
 			}
@@ -117,31 +126,15 @@ func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Vers
 		})
 	}
 	q.Console.Notef("the rows of %s are not in time order, so they were scored after sorting them by time", q.name)
-	scores, err := scoreInTimeOrder(ctx, t, clock, scanner)
+	scores, err := scoreInTimeOrder(ctx, t, clock, replay)
 	if err != nil {
 		return err
 	}
 	return emit(scores)
 }
 
-// readTimes returns the earliest event time of a table, or feature.NoTime, and whether tidemill learn would sort its rows by time.
-func readTimes(ctx context.Context, t evaluator.Table, clock *feature.Clock) (earliest int64, shuffled bool, err error) {
-	order := autospec.NewSortDetector("")
-	earliest = feature.NoTime
-	err = t.Scan(ctx, func(batch arrow.RecordBatch) error {
-		order.Add(batch)
-		for _, ms := range clock.Times(nil, batch) {
-			if ms != feature.NoTime && (earliest == feature.NoTime || ms < earliest) {
-				earliest = ms
-			}
-		}
-		return nil
-	})
-	return earliest, earliest != feature.NoTime && order.DecideRowReorderByTime().Time != "", err
-}
-
 // scoreInTimeOrder reads a whole table, and returns the scores that its rows get in time order, in the table's order.
-func scoreInTimeOrder(ctx context.Context, t evaluator.Table, clock *feature.Clock, scanner *scan.Scanner) ([]scan.Score, error) {
+func scoreInTimeOrder(ctx context.Context, t evaluator.Table, clock *feature.Clock, replay *scan.Replay) ([]scan.Score, error) {
 	var parts []arrow.RecordBatch
 	defer func() { rows.ReleaseAll(parts) }()
 	err := t.Scan(ctx, func(batch arrow.RecordBatch) error {
@@ -168,7 +161,7 @@ func scoreInTimeOrder(ctx context.Context, t evaluator.Table, clock *feature.Clo
 		return nil, err
 	}
 	defer sorted.Release()
-	inOrder, err := scanner.AddAll(sorted)
+	inOrder, err := replay.Add(sorted)
 	if err != nil {
 		return nil, err
 	}
@@ -179,26 +172,33 @@ func scoreInTimeOrder(ctx context.Context, t evaluator.Table, clock *feature.Clo
 	return scores, nil
 }
 
-// scoreForEvaluation makes an evaluation score its rows with a Scanner.
-func (q *modelSession) scoreForEvaluation(e *evaluator.Evaluator) {
-	var (
-		scanner *scan.Scanner
-		next    int64
-	)
+// scoreForEvaluation makes an evaluation score its rows with a Replay.
+func (q *modelSession) scoreForEvaluation(ctx context.Context, e *evaluator.Evaluator) error {
+	if windowed.KeepsStatePerKey(e.Spec) { // the evaluation has computed the windows already
+		e.AddNote("the model has windows, so %v", errRequestsOnly)
+		return nil
+	}
+	replay, err := q.newAnomalyReplay(ctx, e.Version)
+	if errors.Is(err, errRequestsOnly) {
+		e.AddNote("%v", err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var next int64
 	e.CountsRows = true
-	e.Named = func(ctx context.Context, batch arrow.RecordBatch, names []string) (_ []float32, _ []arrow.Array, err error) {
-		if scanner == nil {
-			marks := batch.Column(batch.Schema().FieldIndices(predict.CountedColumn)[0]).(*array.Boolean)
-			if scanner, err = q.newScanner(ctx, e.Spec, e.Version, batch.Schema(), marks.Len() > 0 && marks.Value(0)); err != nil {
-				return nil, nil, err
-			}
-		}
-		scores, err := scanner.AddAll(batch)
+	e.Named = func(_ context.Context, batch arrow.RecordBatch, names []string) ([]float32, []arrow.Array, error) {
+		scores, err := replay.Add(batch)
 		if err != nil {
 			return nil, nil, err
+		}
+		if caveat := replay.Caveat(); caveat != "" && next == 0 {
+			e.AddNote("%s", caveat)
 		}
 		ans, err := scoresAsResponse(scores, next, e.Version.Number, names)
 		next += batch.NumRows()
 		return ans.Predictions, ans.Named, err
 	}
+	return nil
 }

@@ -208,7 +208,11 @@ func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(
 	switch {
 	case !task.HasIncidents(r.Spec):
 	case q.scored != nil:
-		return q.replayThroughScanner(ctx, v, &r)
+		err := q.replayThroughScanner(ctx, v, &r)
+		if !errors.Is(err, errRequestsOnly) {
+			return err
+		}
+		q.Console.Notef("%v", err)
 	default:
 		q.Console.Notef("each row is explained as a request to version %d; tidemill predict --replay gives the job's scores and reasons", v.Number)
 	}

@@ -14,10 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// Verb is the command of the leading trainer that returns the newest incidents of a job. Its reply has values of rows, so the
-// right to view the job is not enough.
-const Verb = "incidents"
-
 // Kept is the number of the newest incidents that a Log holds.
 const Kept = 256
 

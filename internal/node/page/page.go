@@ -36,6 +36,8 @@ type Config struct {
 	Stream source.Stream
 	// Judging returns the status that a model's judge has published, or nil if the model is not being judged.
 	Judging func(ctx context.Context, model string) (*wire.JudgeStatus, error)
+	// Incidents returns the newest incidents of a job.
+	Incidents func(ctx context.Context, job string) ([]incident.Incident, error)
 	// Topics returns the topics of the stream. It may be nil.
 	Topics func(ctx context.Context) ([]diskspace.TopicUsage, error)
 	// Sees returns the parts of /page/state that the sender of a request may see.
@@ -95,8 +97,8 @@ func (p *Page) Routes() map[string]http.HandlerFunc {
 		"/page/curves/{model...}":    p.serveEvaluationCurves,
 		"/page/series/{model...}":    p.serveSeries,
 		"/page/matters/{model...}":   p.serveImportance,
-		"/page/settings/{model...}":  p.serveJobCommand(jobs.VerbSpec),
-		"/page/incidents/{model...}": p.serveJobCommand(incident.Verb),
+		"/page/settings/{model...}":  p.serveJobYAML,
+		"/page/incidents/{model...}": p.serveIncidents,
 	}
 	for pattern, h := range routes {
 		routes[pattern] = readOnlyHandler(h)

@@ -88,21 +88,19 @@ func versionFromStatus(v *judge.VersionStatus) Version {
 	return out
 }
 
-// serveJobCommand returns a handler that responds with the reply of a model's job to a command.
-func (p *Page) serveJobCommand(verb string) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		job := r.PathValue("model")
-		if err := snapshot.CheckName("job", job); err != nil {
-			writeUnavailable(w, err)
-			return
-		}
-		ctx, cancel := detachContext(r.Context(), fetchTimeout)
-		defer cancel()
-		text, err := p.cfg.Command.Command(ctx, job, verb, nil)
-		if err != nil {
-			writeUnavailable(w, err)
-			return
-		}
-		writeJSON(w, json.RawMessage(text))
+// serveJobYAML responds with the file of a model's job, as tidemill job --yaml prints it.
+func (p *Page) serveJobYAML(w http.ResponseWriter, r *http.Request) {
+	job := r.PathValue("model")
+	if err := snapshot.CheckName("job", job); err != nil {
+		writeUnavailable(w, err)
+		return
 	}
+	ctx, cancel := detachContext(r.Context(), fetchTimeout)
+	defer cancel()
+	text, err := p.cfg.Command.Command(ctx, job, jobs.VerbSpec, nil)
+	if err != nil {
+		writeUnavailable(w, err)
+		return
+	}
+	writeJSON(w, json.RawMessage(text))
 }

@@ -155,7 +155,9 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 	from := l.ClampCutToStoredRows(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
 	switch trained := from.Rows() - l.Info.First.Rows(); {
 	case e.All && trained > 0 && task.ValueCounts.In(e.Spec):
-		e.AddNote("the rows that the version was trained on are scored without their own counts")
+		if !e.CountsRows {
+			e.AddNote("the rows that the version was trained on are scored without their own counts")
+		}
 		return e.evaluateReplay(ctx, func(f RowVisitor) error {
 			e.inLearnedRows = true
 			if err := e.ReplayTopic(ctx, l, 0, l.Info.First, from, f); err != nil || from.Rows() >= l.Info.Next.Rows() {

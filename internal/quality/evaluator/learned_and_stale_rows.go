@@ -27,8 +27,7 @@ func (e *Evaluator) LearnedRows(batch arrow.RecordBatch) []bool {
 func (e *Evaluator) noteLearnedRows() {
 	counts := task.ValueCounts.In(e.Spec)
 	switch {
-	case e.trainingPeriodRows > 0 && e.CountsRows:
-		e.AddNote("%d rows are from the period that the version was trained on, so the counts began empty, and each row was scored before it was counted", e.trainingPeriodRows)
+	case e.CountsRows:
 	case e.trainingPeriodRows > 0 && counts:
 		e.AddNote("%d rows are from the period that the version was trained on, so each is scored without its own count", e.trainingPeriodRows)
 	case e.trainingPeriodRows > 0:

@@ -128,6 +128,9 @@ class Learned:
     scores: pa.Table | None = field(default=None, kw_only=True, repr=False, compare=False)
     """For a model without a label: `prediction`, `tail`, `alert` and `why` of each of the table's rows, in its order. No row
     has its own count in its score, which it would have if it were passed to `predict`."""
+    incidents: tuple[dict[str, Any], ...] = field(default=(), kw_only=True, repr=False)
+    """For a model without a label: the ten most unusual incidents, each with `key`, `start`, `end`, `rows`, `alerts` and `why`.
+    The first three are absent if the rows have no key in common, or no time."""
 
     @property
     def _cluster(self) -> _Cluster:
@@ -136,8 +139,9 @@ class Learned:
         return cluster
 
     def __getstate__(self) -> dict[str, Any]:
-        """Returns the state to pickle. It contains the serving version, so that the pickle needs no node, but not `scores`."""
-        return {**self.__dict__, "client": NoClient(), "scores": None, "_file": self._exported()}
+        """Returns the state to pickle. It contains the serving version, so that the pickle needs no node, but not `scores`
+        or `incidents`."""
+        return {**self.__dict__, "client": NoClient(), "scores": None, "incidents": (), "_file": self._exported()}
 
     def __copy__(self) -> Learned:
         return replace(self)
@@ -388,6 +392,7 @@ def run(
         served=ServedLoss.of(o.get("served")),
         alerts=Alerts.of(o.get("alerts")),
         scores=scores,
+        incidents=tuple(o.get("incidents") or ()),
     )
     until = time.monotonic() + LOAD_TIMEOUT
     answers = done.served_version or (done.task == "regression" and done._baseline_serves())

@@ -25,7 +25,7 @@ func loginsWithBurst(from, to, burst int) []byte {
 	text := logins(from, burst+1, ownCountry)
 	for i := range burstRows {
 		at := time.Date(2024, 1, 1, 0, 11*burst, 1+3*i, 0, time.UTC)
-		text = fmt.Appendf(text, "%d,%s,u3,<b>far</b>,100.0\n", -1000*burst-i, at.Format(time.RFC3339))
+		text = fmt.Appendf(text, "%d,%s,u3,far,100.0\n", -1000*burst-i, at.Format(time.RFC3339))
 	}
 	_, rest, _ := strings.Cut(string(logins(burst+1, to, ownCountry)), "\n")
 	return append(text, rest...)
@@ -80,10 +80,12 @@ func TestIncidentThroughEveryEntrance(t *testing.T) {
 		submitAnomalies(t, s, name, name, "1 in 1000", "until_end: true")
 	}
 	one, many := s.Finish("one"), s.Finish("many")
-	var listed []incident.Incident
-	s.Decode(s.Command("one", incident.Verb, nil), &listed)
+	listed, err := s.Jobs().Incidents(s.Ctx, "one")
+	if err != nil {
+		t.Fatal(err)
+	}
 	burst := slices.MinFunc(listed, incident.Compare)
-	if burst.Key != `user "u3"` || burst.Rows != burstRows || !strings.Contains(burst.Why, "far") || one.Digest != many.Digest {
+	if burst.Key != `user "u3"` || burst.Rows != burstRows || burst.Alerts < burstRows/2 || one.Digest != many.Digest {
 		t.Errorf("the incident is %+v, and the digests are %s and %s", burst, one.Digest, many.Digest)
 	}
 

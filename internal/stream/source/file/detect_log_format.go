@@ -23,7 +23,7 @@ func IsLog(name string) bool {
 		return false
 	}
 	defer f.Close()
-	rs, err := OpenRows(name, f, Options{})
+	rs, err := OpenRows(name, f, Options{Bad: func(BadRow) error { return nil }})
 	if err != nil {
 		return false
 	}

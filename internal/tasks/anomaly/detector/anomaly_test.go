@@ -164,7 +164,8 @@ func TestReasons(t *testing.T) {
 	rows := usual(rand.New(rand.NewPCG(1, 1)), 0, 5*time.Minute, 0, 20_000)
 	r.train(t, rows)
 	now := rows[len(rows)-1].at
-	if score := r.score(login{now, 5, 1, 64}, false); r.step.Tail(0) < 0.3 {
+	score := r.score(login{now, 5, 1, 64}, false)
+	if r.step.Tail(0) < 0.3 {
 		t.Errorf("a usual row has the score %v and the tail %v", score, r.step.Tail(0))
 	}
 	for l, want := range map[login]string{

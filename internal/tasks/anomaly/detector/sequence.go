@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
@@ -15,7 +16,9 @@ import (
 const (
 	// blockRows is the number of rows after which the clock and the normalizers of the score change.
 	blockRows = 64
-	// The values of only so many rows of a burst are counted. More would make ordinary rows look unusual afterwards.
+	// openingRows is the number of first rows by which a replay recognizes the start of a job.
+	openingRows = 16
+	// The values of only so many rows of a clear burst are counted. More would make ordinary rows look unusual afterwards.
 	countedBurstRows = 32
 )
 
@@ -28,7 +31,7 @@ func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *eng
 	s.changed = true
 	for i := range in.N {
 		s.scoreExample(i, look)
-		counted := s.bursts[i].rows <= countedBurstRows
+		counted := s.bursts[i].rows <= countedBurstRows || s.bursts[i].term < quietTerm
 		if counted {
 			s.countInTables(i, look)
 			s.learnNumbers(i, look)
@@ -201,6 +204,18 @@ func (s *Stepper) learnBurst(i int, state *burstState) {
 	}
 }
 
+// hashOfExample continues a hash with the cells and the time of example i.
+func (s *Stepper) hashOfExample(i int, hash uint64) uint64 {
+	for _, id := range s.exampleIDs(i, cellTable) {
+		hash = tidemill.Mix(hash + id)
+	}
+	t, _ := s.eventTime(i)
+	return tidemill.Mix(hash + uint64(t))
+}
+
+// BeganLike reports whether the states of two Steppers began with the same rows.
+func (s *Stepper) BeganLike(other *Stepper) bool { return s.state.opening == other.state.opening }
+
 // openBlock holds the sums of the rows since the last block ended.
 type openBlock struct {
 	weight, squares float64
@@ -211,6 +226,9 @@ type openBlock struct {
 // addToBlock adds example i, which step has just scored. counted is true if its values were counted in the tables.
 func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 	s.seen++
+	if s.seen <= openingRows {
+		s.opening = step.hashOfExample(i, s.opening)
+	}
 	if !counted {
 		s.open.steps = append(s.open.steps, bytes.Repeat([]byte{missingStep}, s.m.numbers)...)
 		return

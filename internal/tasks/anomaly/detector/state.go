@@ -73,6 +73,7 @@ type state struct {
 	scoreDistribution
 
 	// These fields are used only with edition.Incidents.
+	opening uint64 // hash of the first openingRows rows
 	open    openBlock
 	numbers []numberState
 	bursts  burstState

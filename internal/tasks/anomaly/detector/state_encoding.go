@@ -114,6 +114,7 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	if !s.m.sequential {
 		return dst, nil
 	}
+	dst = order.AppendUint64(dst, s.opening)
 	dst = order.AppendUint64(order.AppendUint64(dst, uint64(s.bursts.times[0])), uint64(s.bursts.times[1]))
 	s.eachSequenceValue(func(x *float64, _ bool) { dst = order.AppendUint64(dst, math.Float64bits(*x)) })
 	return append(dst, s.open.steps...), nil
@@ -177,7 +178,7 @@ func (s *state) encodedSize() int {
 		n += 8 * len(list)
 	}
 	if s.m.sequential {
-		n += 2 * 8
+		n += 3 * 8
 		s.eachSequenceValue(func(*float64, bool) { n += 8 })
 	}
 	return n
@@ -217,6 +218,7 @@ func (s *state) decode(data []byte) error {
 // decodeSequenceValues reads the end of a state in sequenceFormat.
 func (s *state) decodeSequenceValues(data []byte) error {
 	valid := true
+	s.opening, data = order.Uint64(data), data[8:]
 	for i := range s.bursts.times {
 		s.bursts.times[i], data = int64(order.Uint64(data)), data[8:]
 		valid = valid && -maxRateTime < s.bursts.times[i] && s.bursts.times[i] < maxRateTime

@@ -74,6 +74,8 @@ type Scanner struct {
 	step    *detector.Stepper
 	added   int64 // number of rows that were added
 	unswept int
+	// learnedUntil is set if the Scanner counts no values. Its version has counted the rows up to this event time.
+	learnedUntil *int64
 
 	work       *feature.Workspace
 	in         engine.Inputs
@@ -173,8 +175,8 @@ func (c *Scanner) maySkip(rows arrow.RecordBatch) bool {
 
 func (c *Scanner) addPart(rows arrow.RecordBatch) ([]Score, error) {
 	asked, err := c.scoreAsRequests(rows)
-	if err != nil {
-		return nil, err
+	if err != nil || c.learnedUntil != nil && c.m.Memory == nil { // a second pass would count the rows in bursts again
+		return asked, err
 	}
 	scores, err := c.Add(rows)
 	for i := range scores {
@@ -261,6 +263,12 @@ func (c *Scanner) pull(rows arrow.RecordBatch) (*engine.Inputs, error) {
 		return nil, err
 	}
 	c.in.Times = plan.Times(c.in.Times, rows)
+	c.in.Counted = c.in.Counted[:0]
+	if c.learnedUntil != nil {
+		for _, ms := range c.in.Times {
+			c.in.Counted = append(c.in.Counted, ms != feature.NoTime && ms <= *c.learnedUntil)
+		}
+	}
 	derived := c.step.Derive(&c.in)
 	c.lookups = engine.Lookups(c.lookups, &c.scratch, derived, c.m.Engine)
 	for k, t := range c.tables {
@@ -275,6 +283,10 @@ func (c *Scanner) train(rows arrow.RecordBatch) error {
 	derived, err := c.pull(rows)
 	if err != nil {
 		return err
+	}
+	if c.learnedUntil != nil {
+		c.step.Evaluate(derived, c.lookups, &c.params)
+		return nil
 	}
 	result := c.step.Step(derived, c.lookups, &c.params)
 	for k, t := range c.tables {

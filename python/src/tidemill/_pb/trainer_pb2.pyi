@@ -712,18 +712,54 @@ class Job(_message.Message):
     def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ..., windows: _Optional[_Union[WindowCheck, _Mapping]] = ..., bounds: _Optional[_Iterable[_Union[Bound, _Mapping]]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., rules: _Optional[int] = ..., regression: bool = ..., alerts: _Optional[_Union[Alerts, _Mapping]] = ...) -> None: ...
 
 class Alerts(_message.Message):
-    __slots__ = ("alerts", "rows", "budget", "reasons", "full")
+    __slots__ = ("alerts", "rows", "budget", "reasons", "full", "all_alerts", "all_incidents")
     ALERTS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
     BUDGET_FIELD_NUMBER: _ClassVar[int]
     REASONS_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
+    ALL_ALERTS_FIELD_NUMBER: _ClassVar[int]
+    ALL_INCIDENTS_FIELD_NUMBER: _ClassVar[int]
     alerts: int
     rows: int
     budget: int
     reasons: _containers.RepeatedCompositeFieldContainer[AlertReason]
     full: bool
-    def __init__(self, alerts: _Optional[int] = ..., rows: _Optional[int] = ..., budget: _Optional[int] = ..., reasons: _Optional[_Iterable[_Union[AlertReason, _Mapping]]] = ..., full: bool = ...) -> None: ...
+    all_alerts: int
+    all_incidents: int
+    def __init__(self, alerts: _Optional[int] = ..., rows: _Optional[int] = ..., budget: _Optional[int] = ..., reasons: _Optional[_Iterable[_Union[AlertReason, _Mapping]]] = ..., full: bool = ..., all_alerts: _Optional[int] = ..., all_incidents: _Optional[int] = ...) -> None: ...
+
+class IncidentList(_message.Message):
+    __slots__ = ("incidents",)
+    INCIDENTS_FIELD_NUMBER: _ClassVar[int]
+    incidents: _containers.RepeatedCompositeFieldContainer[Incident]
+    def __init__(self, incidents: _Optional[_Iterable[_Union[Incident, _Mapping]]] = ...) -> None: ...
+
+class Incident(_message.Message):
+    __slots__ = ("key", "start", "end", "first_alert", "last_row", "rows", "alerts", "burst", "tail", "why", "surprise")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    END_FIELD_NUMBER: _ClassVar[int]
+    FIRST_ALERT_FIELD_NUMBER: _ClassVar[int]
+    LAST_ROW_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    ALERTS_FIELD_NUMBER: _ClassVar[int]
+    BURST_FIELD_NUMBER: _ClassVar[int]
+    TAIL_FIELD_NUMBER: _ClassVar[int]
+    WHY_FIELD_NUMBER: _ClassVar[int]
+    SURPRISE_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    start: str
+    end: str
+    first_alert: int
+    last_row: int
+    rows: int
+    alerts: int
+    burst: bool
+    tail: float
+    why: str
+    surprise: float
+    def __init__(self, key: _Optional[str] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., first_alert: _Optional[int] = ..., last_row: _Optional[int] = ..., rows: _Optional[int] = ..., alerts: _Optional[int] = ..., burst: bool = ..., tail: _Optional[float] = ..., why: _Optional[str] = ..., surprise: _Optional[float] = ...) -> None: ...
 
 class AlertReason(_message.Message):
     __slots__ = ("column", "part", "reason", "alerts")
