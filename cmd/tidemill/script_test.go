@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -69,7 +70,7 @@ func runScripts(t *testing.T, dir string) {
 			return testrun.IsLongTier(), nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"code": code, "node": startNode, "halt": stopNode, "crash": killNode, "field": field, "flip": flip, "kafka": startKafka, "expire": expire,
+			"code": code, "node": startNode, "halt": stopNode, "crash": killNode, "field": field, "flip": flip, "kafka": startKafka, "expire": expire, "extends": extends,
 		},
 	})
 }
@@ -96,4 +97,17 @@ func workload(t *testing.T) (csv, job []byte) {
 		t.Fatal(err)
 	}
 	return bytes.Join(lines[:3001], nil), job
+}
+
+// extends checks that each line of the first file begins with the same line of the second, as if it had further columns.
+func extends(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: extends WIDER NARROWER")
+	}
+	wider, narrower := strings.Split(ts.ReadFile(args[0]), "\n"), strings.Split(ts.ReadFile(args[1]), "\n")
+	for i, line := range narrower {
+		if len(wider) != len(narrower) || !strings.HasPrefix(wider[i], line) {
+			ts.Fatalf("the files differ in their lengths, or in line %d", i+1)
+		}
+	}
 }

@@ -36,8 +36,8 @@ type modelSession struct {
 	in   io.Reader
 	opts file.Options // Options.Read, completed with the input's format and the types of the model's columns
 
-	// scored receives the predictions of so many rows, from the row with the index first on. It is nil for explanations.
-	scored func(first int64, rows int, ans oipclient.PredictionResponse) error
+	// predicted receives each chunk of rows with its predictions. It is nil if the requests are for explanations.
+	predicted func(file.Chunk, oipclient.PredictionResponse) error
 
 	named     []string                 // named outputs to request besides the prediction
 	explains  bool                     // whether the requests are for explanations

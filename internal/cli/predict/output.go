@@ -35,13 +35,11 @@ func Write(ctx context.Context, o Options, path string, newParquet input.NewParq
 		return WrittenTableSummary{}, err
 	}
 	written := WrittenTableSummary{Output: path}
-	err = out.Close(q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
-		ans, err := q.predictChunk(ctx, columns, c)
-		if err == nil && out.Schema() == nil {
-			err = out.Begin(c.Rows.Schema(), predictionSchemaFields(ans, q.named))
-		}
-		if err != nil {
-			return err
+	err = out.Close(q.forEachPredictedChunk(ctx, func(c file.Chunk, ans oipclient.PredictionResponse) error {
+		if out.Schema() == nil {
+			if err := out.Begin(c.Rows.Schema(), predictionSchemaFields(ans, q.named)); err != nil {
+				return err
+			}
 		}
 		written.Rows += c.Rows.NumRows()
 		return writeRowsWithPredictions(out, c.Rows, ans)

@@ -110,21 +110,26 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 		return err
 	}
 	defer q.close()
-	q.scored = func(first int64, rows int, ans oipclient.PredictionResponse) error {
-		for i := range rows {
-			p := Prediction{Row: first + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: predictionAsJSON(ans, i), Text: formatPrediction(ans, i), Named: namedOutputs(ans, q.named, i)}
+	return q.forEachPredictedChunk(ctx, func(c file.Chunk, ans oipclient.PredictionResponse) error {
+		for i := range int(c.Rows.NumRows()) {
+			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: predictionAsJSON(ans, i), Text: formatPrediction(ans, i), Named: namedOutputs(ans, q.named, i)}
 			if err := each(p); err != nil {
 				return err
 			}
 		}
 		return nil
-	}
+	})
+}
+
+// forEachPredictedChunk reads the input, and calls each with each chunk of rows and its predictions.
+func (q *modelSession) forEachPredictedChunk(ctx context.Context, each func(file.Chunk, oipclient.PredictionResponse) error) error {
+	q.predicted = each
 	return q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
 		ans, err := q.predictChunk(ctx, columns, c)
 		if err != nil {
 			return err
 		}
-		return q.scored(c.First, int(c.Rows.NumRows()), ans)
+		return each(c, ans)
 	})
 }
 

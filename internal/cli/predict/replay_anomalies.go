@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 )
@@ -74,7 +75,7 @@ func scoresAsResponse(scores []scan.Score, first, version int64, names []string)
 	return ans, nil
 }
 
-// replayThroughScanner scores the input's rows in the order in which tidemill learn trains them, and passes the scores to q.scored in
+// replayThroughScanner scores the input's rows in the order in which tidemill learn trains them, and passes the scores to q.predicted in
 // the input's order.
 func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Version, r *evaluator.Replay) error {
 	replay, err := q.newAnomalyReplay(ctx, v)
@@ -108,13 +109,13 @@ func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Vers
 	}()
 
 	var next int64
-	emit := func(scores []scan.Score) error {
+	emit := func(batch arrow.RecordBatch, scores []scan.Score) error {
 		ans, err := scoresAsResponse(scores, next, v.Number, q.named)
 		if err != nil {
 			return err
 		}
 		next += int64(len(scores))
-		return q.scored(next-int64(len(scores)), len(scores), ans)
+		return q.predicted(file.Chunk{First: next - batch.NumRows(), Rows: batch}, ans)
 	}
 	if order.DecideRowReorderByTime().Time == "" {
 		return t.Scan(ctx, func(batch arrow.RecordBatch) error {
@@ -122,19 +123,24 @@ func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Vers
 			if err != nil {
 				return err
 			}
-			return emit(scores)
+			return emit(batch, scores)
 		})
 	}
 	q.Console.Notef("the rows of %s are not in time order, so they were scored after sorting them by time", q.name)
-	scores, err := scoreInTimeOrder(ctx, t, clock, replay)
+	whole, err := readWholeTable(ctx, t)
 	if err != nil {
 		return err
 	}
-	return emit(scores)
+	defer whole.Release()
+	scores, err := scoreInTimeOrder(whole, clock, replay)
+	if err != nil {
+		return err
+	}
+	return emit(whole, scores)
 }
 
-// scoreInTimeOrder reads a whole table, and returns the scores that its rows get in time order, in the table's order.
-func scoreInTimeOrder(ctx context.Context, t evaluator.Table, clock *feature.Clock, replay *scan.Replay) ([]scan.Score, error) {
+// readWholeTable returns all rows of a table. The caller releases them.
+func readWholeTable(ctx context.Context, t evaluator.Table) (arrow.RecordBatch, error) {
 	var parts []arrow.RecordBatch
 	defer func() { rows.ReleaseAll(parts) }()
 	err := t.Scan(ctx, func(batch arrow.RecordBatch) error {
@@ -145,11 +151,11 @@ func scoreInTimeOrder(ctx context.Context, t evaluator.Table, clock *feature.Clo
 	if err != nil {
 		return nil, err
 	}
-	whole, err := rows.Concat(parts, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer whole.Release()
+	return rows.Concat(parts, nil)
+}
+
+// scoreInTimeOrder returns the score that each row gets if the rows come in time order.
+func scoreInTimeOrder(whole arrow.RecordBatch, clock *feature.Clock, replay *scan.Replay) ([]scan.Score, error) {
 	times := clock.Times(nil, whole)
 	places := make([]int, len(times))
 	for i := range places {

@@ -207,7 +207,7 @@ func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(
 	defer disconnect()
 	switch {
 	case !task.HasIncidents(r.Spec):
-	case q.scored != nil:
+	case q.predicted != nil:
 		err := q.replayThroughScanner(ctx, v, &r)
 		if !errors.Is(err, errRequestsOnly) {
 			return err

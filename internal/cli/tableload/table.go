@@ -58,8 +58,9 @@ type Table struct {
 	reordered arrow.RecordBatch // all rows in their new order; nil if the order is kept and the files are read again
 	places    []int             // for each reordered row, its index in the files
 
-	order    *autospec.SortDetector
-	byPeriod bool // whether Order.Time holds names of periods
+	order      *autospec.SortDetector
+	skipsLines bool // whether a log has lines that do not parse
+	byPeriod   bool // whether Order.Time holds names of periods
 
 	// Order is the result of checking the files' row order. If that order should not be kept, the rows are sorted by
 	// their time column, or else shuffled, which sets Shuffled. TooLarge is set if the table is too large to reorder.
@@ -272,7 +273,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		c, err := rs.Next(chunkRows)
 		if errors.Is(err, io.EOF) {
 			if w := skipped.warning(); w != "" && !slices.Contains(t.Warnings, w) {
-				t.Warnings = append(t.Warnings, w)
+				t.Warnings, t.skipsLines = append(t.Warnings, w), true
 			}
 			return nil
 		}
