@@ -22,7 +22,7 @@ import (
 
 // This file finds out which of a pipe's rows a model without a label counts too.
 
-// topicRelation says how the rows of a pipe's topic relate to those of a job's topic.
+// topicRelation says how the rows of a pipe's topic relate to the rows of a job's topic.
 type topicRelation int
 
 const (
@@ -156,7 +156,7 @@ func topicCutOfVersion(s *tidemill.Spec, v *tidemill.Version) tidemill.Cut {
 	return v.Cut.OfTopic(s.Stream.Topic, s.Stream.Topic, v.Origins)
 }
 
-// isAtOrBefore reports whether no offset of a is beyond that of b. Partitions that b lacks do not count.
+// isAtOrBefore reports whether a is at or before b in each partition. Partitions that b lacks do not count.
 func isAtOrBefore(a, b tidemill.Cut) bool {
 	for p := range min(len(a), len(b)) {
 		if a[p] > b[p] {
@@ -230,7 +230,7 @@ func (s *submission) describeScoresOfCountedRows(ctx context.Context, m *tidemil
 }
 
 // withAlreadySeenColumn adds predict.CountedColumn to rows that a version without a label is about to score. Without it, a version
-// that is ahead of the pipe would find each row usual, because it has seen that very row. offsets are those of the rows in the
+// that is ahead of the pipe would find each row usual, because it has seen that very row. offsets locate the rows in the
 // transformer's partition. The caller releases the result.
 func (h *transformer) withAlreadySeenColumn(m *predict.Model, relation topicRelation, rows arrow.RecordBatch, offsets []int64) arrow.RecordBatch {
 	s, v := m.Spec(), m.Version()

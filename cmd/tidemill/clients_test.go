@@ -53,6 +53,7 @@ func TestClients(t *testing.T) {
 			testrun.SkipUnlessLong(t, "a browser takes seconds to start")
 		}
 		testPage(t, n, "intrusion")
+		testIncidentsPage(t, n)
 	})
 }
 

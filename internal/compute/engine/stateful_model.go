@@ -82,8 +82,8 @@ func CanPredictQuantiles(s *tidemill.Spec) bool {
 // QuantileStepper is a Stepper that knows the distribution of its errors.
 type QuantileStepper interface {
 	// Quantiles writes the quantiles of the label around each prediction to dst [len(predictions) × len(levels)]. A level
-	// lies between 0 and 1. The quantiles are NaN while the model has seen too few rows. The predictions must be
-	// those of the Stepper's last call.
+	// lies between 0 and 1. The quantiles are NaN while the model has seen too few rows. The predictions must come
+	// from the Stepper's last call.
 	Quantiles(dst []float64, predictions []float32, levels []float64)
 }
 

@@ -12,7 +12,7 @@ const (
 )
 
 // A BlendErrorSums holds the recent errors of the simple forecasts, summed over all series. Each forecast has three sums over the
-// rows that have both it and the long mean: its squared errors, those of the long mean, and the rows' weights. The sums
+// rows that have both it and the long mean: its squared errors, the long mean's squared errors, and the rows' weights. The sums
 // of batches add up.
 type BlendErrorSums []float64
 
@@ -70,7 +70,7 @@ func (b BlendErrorSums) Decay(halfLives float64) (keep float64) {
 }
 
 // Weights writes the weight of each forecast to dst: the fourth power of how much smaller its squared error was than
-// that of the long mean.
+// the long mean's.
 func (b BlendErrorSums) Weights(dst []float64) {
 	for k := range dst {
 		own, reference, rows := b[3*k], b[3*k+1], b[3*k+2]

@@ -73,7 +73,7 @@ func (f *PeriodFormat) Name(local time.Time) string {
 // periodStartSuffix ends the name of a time column that is computed from names of periods.
 const periodStartSuffix = ".start"
 
-// StartColumn returns the computed column that holds the times of a column of period names. The arguments are those of StartExpr.
+// StartColumn returns the computed column that holds the times of a column of period names. It takes the same arguments as StartExpr.
 func (f *PeriodFormat) StartColumn(column string, numeric bool) tidemill.MemorySpec {
 	return tidemill.MemorySpec{Name: column + periodStartSuffix, Expr: f.StartExpr(column, numeric)}
 }

@@ -226,8 +226,8 @@ func (l *SimpleForecasts) chooseBaseline(summary []float64, h *labelHistory, at 
 	return best
 }
 
-// ruleForecasts returns each rule's forecast of a step from the labels that are lead steps older, or NaN. mean and last are
-// those of the long span that ends there.
+// ruleForecasts returns each rule's forecast of a step from the labels that are lead steps older, or NaN. mean and last
+// describe the long span that ends there.
 func (l *SimpleForecasts) ruleForecasts(h *labelHistory, step, lead int64, mean, last float64) [rules]float64 {
 	out := [rules]float64{ruleLongMean: mean, ruleLast: last, ruleLastSeason: math.NaN(), ruleSeasonMoved: math.NaN()}
 	if l.season == 0 {

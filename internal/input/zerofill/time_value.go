@@ -39,7 +39,7 @@ func (f *Filler) timeValue(field arrow.Field, local int64) (arrow.RecordBatch, e
 		time.UnixMilli(local).UTC().Format(time.DateTime), field.Name, rows.TypeName(field.Type))
 }
 
-// timeTexts returns the texts from which a column of the given type may get a time. unit is that of a column of numbers.
+// timeTexts returns the texts from which a column of the given type may get a time. unit applies to a column of numbers.
 func timeTexts(t arrow.DataType, local, instant int64, unit time.Duration) []string {
 	format := func(ms int64, layout string) string { return time.UnixMilli(ms).UTC().Format(layout) }
 	switch {

@@ -58,7 +58,7 @@ func (m *Model) ReadTableRows(table int, dst []float32, ids []uint64) {
 // A SequenceStepper is a stepper whose predictions can depend on the rows that it has predicted before.
 type SequenceStepper interface {
 	// Follow makes the stepper take all further rows as one sequence, in which it finds bursts. The sequence continues
-	// that of an earlier stepper, which may be nil and must not be used again.
+	// the sequence of an earlier stepper, which may be nil and must not be used again.
 	Follow(earlier engine.Stepper)
 }
 

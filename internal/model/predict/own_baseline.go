@@ -19,7 +19,7 @@ func (s *Scorer) Baseline() *Scorer {
 	return s.baseline
 }
 
-// BaselineLosses returns the losses of the job's baseline on rows, given those of the constant baseline. typical is nil for the
+// BaselineLosses returns the losses of the job's baseline on rows, given the constant baseline's losses. typical is nil for the
 // constant baseline, and otherwise as in engine.Baseline.
 func (s *Scorer) BaselineLosses(rows arrow.RecordBatch, constant []float32) (losses, typical []float32, err error) {
 	b := s.Baseline()

@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/text/logtemplate"
 )
 
-// This file infers the use of the columns that logs have: messages, addresses, and ids of processes and connections.
+// This file infers the use of the columns that logs have: messages, addresses, status codes, and ids of processes and connections.
 
 const (
 	templateFunction = "LOG_TEMPLATE"
@@ -52,6 +52,8 @@ func (l logColumns) inferUse(f arrow.Field, facts autospec.ColumnFacts) bool {
 		l.addCategory(column, column, fmt.Sprintf("text, %d distinct values in %d rows", facts.Distinct, facts.Values))
 	case facts.Text && l.holdsMostly(f, isAddress):
 		l.addCategory(column, column, fmt.Sprintf("addresses, %d distinct values in %d rows", facts.Distinct, facts.Values))
+	case !facts.Text && nameEndsWith(f.Name, "status") && l.holdsMostly(f, isHTTPStatus):
+		l.addCategory(column, column, "HTTP status codes")
 	case l.identifiesProcess(f):
 		l.c.Record(column, tidemill.AsLeftOut, "it only identifies a process")
 	case l.identifiesConnection(f, facts):
@@ -210,6 +212,11 @@ func isAddress(value string) bool {
 	}
 	_, err := net.ParseMAC(value)
 	return err == nil && strings.ContainsAny(value, ":-.")
+}
+
+func isHTTPStatus(value string) bool {
+	code, err := strconv.Atoi(value)
+	return err == nil && code >= 100 && code < 600
 }
 
 // identifiesProcess reports whether a column holds the numbers of processes or threads.

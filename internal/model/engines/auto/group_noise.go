@@ -23,7 +23,7 @@ const (
 
 // groupNoise holds what a regression has learned about the noise of groups.
 type groupNoise struct {
-	// slots has two values per slot: the weight of its rows, and the share by which their mean absolute error exceeds that of
+	// slots has two values per slot: the weight of its rows, and the share by which their mean absolute error exceeds the error of
 	// all rows. The slots of the categories come first.
 	slots []float32
 
@@ -54,7 +54,7 @@ func (p *paramLayout) noisyNumbers() int {
 // noiseSlotCount returns the number of slots of the job.
 func (p *paramLayout) noiseSlotCount() int { return categorySlots + p.noisyNumbers()*codes }
 
-// noiseSlots appends the slots of row i to dst. numbers and treeCodes are those of its batch.
+// noiseSlots appends the slots of row i to dst. numbers and treeCodes cover its whole batch.
 func (v *stateForSteppers) noiseSlots(dst []int, numbers []float32, treeCodes []uint32, i int, counts []edgesBelowValue) []int {
 	p := v.plan
 	for at, code := range treeCodes[i*len(p.treeGroups):][:len(p.treeGroups)] {

@@ -1,8 +1,8 @@
 "use strict";
 // The newest incidents of a model without a label. Their texts come from rows, so they are only ever set as text.
 
-// shownIncidents is the number of incidents that the table lists at most.
-const shownIncidents = 50;
+// shownIncidents is the number of incidents that the table lists until the viewer asks for all.
+const shownIncidents = 10;
 
 // loadIncidents fetches a model's incidents, unless they are already up to date with revision.
 async function loadIncidents(section, path, revision) {
@@ -24,14 +24,14 @@ function showIncidents(section) {
   const all = section.incidents ?? [];
   const wanted = section.querySelector("input").value.trim().toLowerCase();
   const found = all.filter((i) => (i.key ?? "").toLowerCase().includes(wanted));
-  const shown = found.slice(0, shownIncidents);
+  const shown = section.showsAll ? found : found.slice(0, shownIncidents);
   const count = wanted ? `${whole(found.length)} of the newest ${plural(all.length, "incident")} have such a key.` : `The newest ${plural(all.length, "incident")}.`;
-  const rest = found.length > shown.length ? ` The table has the newest ${shown.length}.` : "";
-  setText(section.querySelector(".note"), all.length ? count + rest : "There are no incidents yet.");
+  section.querySelector("button").hidden = found.length === shown.length;
+  setText(section.querySelector(".note"), all.length ? count : "There are no incidents yet.");
   section.querySelector("table").hidden = shown.length === 0;
   syncRows(section.querySelector("table"), shown, (i) => i.first_alert, (cells, i) => {
-    const start = i.start ? new Date(i.start).toLocaleString() : `Row ${whole(i.first_alert)}`;
-    [start, formatSpan(i), i.key ?? "–", whole(i.rows), whole(i.alerts), capitalize(i.why)].forEach((text, k) => setText(cells[k], text));
+    const start = i.start ? formatTime(Date.parse(i.start)) : `Row ${whole(i.first_alert)}`;
+    [start, formatSpan(i), i.key ?? "–", whole(i.rows), whole(i.alerts), i.why].forEach((text, k) => setText(cells[k], text));
   });
 }
 

@@ -28,11 +28,16 @@ function createModelPage(name, overviewURL, render) {
       render();
     }, typingPause);
   });
-  const filter = page.querySelector(".incidents input");
+  const incidents = page.querySelector(".incidents");
+  incidents.querySelector("button").addEventListener("click", () => {
+    incidents.showsAll = true;
+    showIncidents(incidents);
+  });
+  const filter = incidents.querySelector("input");
   filter.value = query("key");
   filter.addEventListener("input", () => {
     setQuery({ key: filter.value });
-    showIncidents(page.querySelector(".incidents"));
+    showIncidents(incidents);
   });
   page.querySelector("form").addEventListener("submit", predict);
   return page;

@@ -57,7 +57,7 @@ const maxRepeats = 10_000
 
 var repeatedMessage = regexp.MustCompile(`^message repeated (\d+) times: \[ ?(.*?) ?\]$`)
 
-// syslogParser parses the lines of RFC 5424, and those of RFC 3164 as daemons and journalctl write them to files.
+// syslogParser parses the lines of RFC 5424, and the lines of RFC 3164 as daemons and journalctl write them to files.
 type syslogParser struct {
 	years   yearTracker
 	rfc5424 syslog.Machine // created for the first such line

@@ -42,7 +42,7 @@ type numberState struct {
 	// level is the ordinary excess. Beyond it, the share of rows falls by the factor e in each unit.
 	level, unit float64
 
-	// flat counts the rows whose sample had no width, and deviating those of them that differed from it. logDeviation is
+	// flat counts the rows whose sample had no width, and deviating counts the rows among them with another value. logDeviation is
 	// the running mean of the logarithms of their differences.
 	flat, deviating, logDeviation float64
 

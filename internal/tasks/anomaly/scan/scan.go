@@ -148,7 +148,7 @@ func (c *Scanner) Add(rows arrow.RecordBatch) ([]Score, error) {
 // AddAll is like Add, but also scores the rows that the job skips, unless a request with such a row would be refused. Such a
 // row gets the score of a request at about that point.
 func (c *Scanner) AddAll(rows arrow.RecordBatch) (scores []Score, err error) {
-	// Short parts keep the score of a skipped row close to that of its own moment.
+	// Short parts keep the score of a skipped row close to its score at its own place.
 	const partRows = 64
 	if !c.maySkip(rows) {
 		return c.Add(rows)
