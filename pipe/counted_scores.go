@@ -233,7 +233,10 @@ func (c *countingScorer) startRun(ctx context.Context, s *tidemill.Spec, champio
 	}
 	if start.version != 0 {
 		if r.base, err = predict.ReadAndLoad(ctx, c.pipes.cfg.Bucket, champion.Model, start.version); err != nil {
-			return nil, fmt.Errorf("%w: %v", tidemill.ErrUnavailable, err) //nolint:errorlint // a version that has just been retired must not fail the pipe
+			if errors.Is(err, tidemill.ErrNotFound) { // a version that has just been retired must not fail the pipe
+				err = fmt.Errorf("version %d is gone: %w", start.version, tidemill.ErrUnavailable)
+			}
+			return nil, err
 		}
 	}
 	if r.scanner, err = scan.New(s, info.Schema, r.base); err != nil {

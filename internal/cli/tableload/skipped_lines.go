@@ -37,10 +37,10 @@ func (s *skippedLines) add(bad file.BadRow) error {
 // warning describes the skipped lines of a file, or returns "" if there are none.
 func (s *skippedLines) warning() string {
 	name := s.name
-	switch {
-	case s.count == 0:
+	switch s.count {
+	case 0:
 		return ""
-	case s.count == 1:
+	case 1:
 		return fmt.Sprintf("%s: line %s is a bad row and was skipped: %s", name, s.lines[0], s.first)
 	}
 	return fmt.Sprintf("%s: %d lines are bad rows and were skipped, beginning with line %s. Line %s: %s. To get them all, run tidemill produce with --dead-letter",

@@ -109,8 +109,8 @@ func (q *rowQueue) scoreRowRange(out *modelOutputs, by rowScorer, first, next in
 	})
 }
 
-// baselineLosses returns the losses of a version's baseline on the rows from first up to next, given those of the constant
-// baseline. typical is as in gate.Answered.
+// baselineLosses returns the losses of a version's baseline on the rows from first up to next, given the constant
+// baseline's losses. typical is as in gate.Answered.
 func (q *rowQueue) baselineLosses(v *frozenVersion, first, next int64, constant []float32) (losses, typical []float32, err error) {
 	if v.Baseline() == nil {
 		return constant, nil, nil
