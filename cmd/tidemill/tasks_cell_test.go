@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -123,6 +124,22 @@ func (c *taskCell) wantSame(got, want []rowAnswer) {
 func (c *taskCell) wantServed(got []rowAnswer) {
 	c.Helper()
 	c.wantSame(lastAnswers(got), c.served)
+}
+
+// wantReplayed checks the answers of a replay of replayFile. A replay of anomalies counts each row before it scores the next, so
+// only the first request gets the served answer. Every row must have the score that it has in a job that trains on the file.
+func (c *taskCell) wantReplayed(got []rowAnswer) {
+	c.Helper()
+	if c.task != task.Anomalies {
+		c.wantServed(got)
+		return
+	}
+	c.wantSame(lastAnswers(got)[:1], c.served[:1])
+	name := c.name + "_whole_" + path.Base(c.Name())
+	c.cluster.mustRun(c.T, "produce", name, c.replayFile)
+	c.cluster.submit(c.T, "job.yaml", c.job(name, name))
+	c.cluster.awaitJob(c.T, name)
+	c.wantSame(got, c.scoreTopic(name, name, ""))
 }
 
 // lastAnswers returns the answers to the requests, which follow those to the history.

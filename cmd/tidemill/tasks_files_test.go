@@ -21,7 +21,7 @@ func (c *taskCell) export() string {
 
 func checkExport(c *taskCell) {
 	path := c.export()
-	c.wantServed(c.predict(path, c.replayFile, "--replay"))
+	c.wantReplayed(c.predict(path, c.replayFile, "--replay"))
 	c.refuses(task.Quantiles, "predict", path, "--file", c.requestsFile, "--quantiles", quantileLevels)
 }
 

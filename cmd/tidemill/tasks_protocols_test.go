@@ -19,7 +19,7 @@ import (
 
 func checkPredict(c *taskCell) {
 	c.wantServed(c.predict(c.version, c.requestsFile))
-	c.wantServed(c.predict(c.name, c.replayFile, "--replay"))
+	c.wantReplayed(c.predict(c.name, c.replayFile, "--replay"))
 	c.refuses(task.Quantiles, "predict", c.name, "--file", c.requestsFile, "--quantiles", quantileLevels)
 }
 
