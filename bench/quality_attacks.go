@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/attacklog"
 )
 
-// AttackDetection says how well one detector finds the attacks of one kind.
+// AttackDetection holds the results of one detector on one kind of attack.
 type AttackDetection struct {
 	// Detection compares the rows of these attacks with the ordinary rows.
 	Detection

@@ -29,11 +29,11 @@ const maxWaitingScores = 1 << 17
 // and holds each score until the row's lane has passed it. The lanes of a pipe share one for each model.
 type countingScorer struct {
 	pipes *Pipes
-	name  string // of the pipe
+	name  string // name of the pipe
 	reads *tidemill.StreamSpec
 
 	mu      sync.Mutex // held while rows are read and scored
-	lineage string     // of the job that the other fields belong to
+	lineage string     // lineage of the job that the other fields belong to
 	tried   int64      // the champion for which a start was last sought
 	topic   topicRelation
 	run     *countingRun // nil while the champion scores the rows

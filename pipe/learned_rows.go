@@ -22,7 +22,7 @@ import (
 
 // This file finds out which of a pipe's rows a model without a label counts too.
 
-// topicRelation says how the rows of a pipe's topic relate to the rows of a job's topic.
+// topicRelation is the relation between the rows of a pipe's topic and the rows of a job's topic.
 type topicRelation int
 
 const (

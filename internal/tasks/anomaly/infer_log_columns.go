@@ -114,7 +114,7 @@ func hasFeatureOf(s *tidemill.Spec, column string) bool {
 	return column != "" && slices.ContainsFunc(s.Features, func(f tidemill.FeatureSpec) bool { return f.Column == column })
 }
 
-// textUse says how a column of texts is counted.
+// textUse is the decision on how to count a text column.
 type textUse int
 
 const (

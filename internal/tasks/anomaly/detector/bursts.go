@@ -121,7 +121,7 @@ type burst struct {
 
 // burstFinder finds the burst of one row at a time.
 type burstFinder struct {
-	time    int64 // of the row
+	time    int64 // event time of the current row
 	total   source
 	sources []source // anyRow, and then the key and the categories
 }

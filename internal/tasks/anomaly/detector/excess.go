@@ -5,7 +5,7 @@ import "github.com/tidemill/tidemill/internal/compute/kernel"
 // An excess is the logarithm of the factor by which a number or a count of rows exceeds its usual size.
 const (
 	excessBins  = 64
-	excessWidth = 1.0 / 8 // of a bin
+	excessWidth = 1.0 / 8 // width of a histogram bin
 )
 
 // excessHistogram holds the recent rows in each bin of an excess. It shows which excess is ordinary for a column.

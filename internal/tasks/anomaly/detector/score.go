@@ -116,7 +116,7 @@ type exampleScratch struct {
 	shares []float64 // probability of each part's cell
 	// A feature's probabilities in all views are multiplied in product, which saves logarithms. shape receives its term.
 	product, shape []float64
-	ranges         []rangeFinding // of each number
+	ranges         []rangeFinding // comparison of each number with its sample
 	repeated       bool           // a number continues a run of values beyond its range
 	uncounted      bool
 	own            float64 // the example's own count in the tables

@@ -50,7 +50,7 @@ func (r *Replay) Add(rows arrow.RecordBatch) (scores []Score, err error) {
 	return r.scanner.AddAll(rows)
 }
 
-// Caveat says why the scores so far may differ from the job's, or returns "".
+// Caveat returns the reason why the replay's scores may differ from the job's scores, or "" if there is none.
 func (r *Replay) Caveat() string {
 	switch {
 	case r.scanner == nil || r.scanner.tables[0].base == nil:

@@ -161,7 +161,7 @@ func TestBurstIsOneIncident(t *testing.T) {
 		rows, at, n   int
 		gap           time.Duration
 		user, address string
-		key           string // of the incident, in a job without a key
+		key           string // expected key of the incident, in a job without a key
 	}{
 		"among the first rows": {700, 20, 150, 3 * time.Second, "u3", "outside", `address "outside"`},
 		"short":                {700, 400, 30, 3 * time.Second, "u3", "outside", `address "outside"`},
