@@ -12,6 +12,8 @@ type PipeStep struct {
 	Where string     `json:"where,omitempty"`
 	// Dedup defines the repeats that the pipe drops. It finds them within each partition, before it applies Where.
 	Dedup DedupSpec `json:"dedup,omitzero"`
+	// Lookups adds columns to the rows of Topic. The other fields treat them like its own columns.
+	Lookups []Lookup `json:"lookups,omitempty"`
 	// Copies maps each column that the pipe copies to its name in Topic. Columns lists those that it computes.
 	Copies  map[string]string `json:"copies,omitempty"`
 	Columns []MemorySpec      `json:"columns,omitempty"`

@@ -147,6 +147,8 @@ type StreamSpec struct {
 	// Pipes lists the pipes that lead from the topic Follow to Topic, in the order in which a row passes them. Replicas
 	// apply them to the rows of Follow. Set at submit.
 	Pipes []PipeStep `json:"pipes,omitempty" yaml:"-"`
+	// Lookups lists the columns of Topic that pipes have joined from other topics. Replicas look them up for requests. Set at submit.
+	Lookups []Lookup `json:"lookups,omitempty" yaml:"-"`
 	// Kafka is set if the topic is stored in Kafka and not in the cluster's own stream.
 	Kafka *KafkaSpec `json:"kafka,omitempty" yaml:"kafka"`
 	// FromEventTime is an RFC 3339 time. Rows with an earlier event time are not trained on.

@@ -21,6 +21,12 @@ const (
 	ChangeSkip = "skip" // the record is skipped and counted
 )
 
+// Columns that are read from a Kafka record's metadata.
+const (
+	KeyColumn       = "_key"
+	TombstoneColumn = "_tombstone" // see KafkaSpec.Tombstones
+)
+
 // SASL mechanisms.
 const (
 	SASLPlain    = "plain"
@@ -70,6 +76,10 @@ type KafkaSpec struct {
 	Rules int `json:"rules,omitempty" yaml:"-"`
 	// KeySchema is true if the records' keys are written with a schema from the registry.
 	KeySchema bool `json:"key_schema,omitempty" yaml:"-"`
+	// Tombstones is true if a tombstone is a row in which TombstoneColumn is true. The row has the fields of the record's key, and the
+	// whole key in KeyColumns.
+	Tombstones bool     `json:"tombstones,omitempty" yaml:"-"`
+	KeyColumns []string `json:"key_columns,omitempty" yaml:"-"`
 }
 
 // readsSameRows reports whether k and o, which may be nil, read the same rows.

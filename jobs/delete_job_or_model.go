@@ -145,6 +145,9 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 			return d, err
 		}
 	}
+	if err := svc.releaseTablesWithoutModel(ctx, job); err != nil {
+		return d, err
+	}
 	err = jobrecord.Delete(ctx, svc.cfg.Records, job)
 	svc.inputs.ForgetJob(job)
 	d.Deleted = err == nil
@@ -210,6 +213,9 @@ func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by 
 		return d, err
 	}
 	err = registry.DeleteModel(ctx, b, model, by, time.Now())
+	if err == nil {
+		err = svc.keeper().Unregister(ctx, model)
+	}
 	_ = skew.DeleteReports(ctx, svc.cfg.Sessions, model) // the reports also expire by themselves
 	if svc.cfg.Judge != nil {
 		svc.cfg.Judge.Offered(model) // the judge may still be following versions of this model

@@ -116,6 +116,9 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err != nil {
 		return out, err
 	}
+	if err := svc.setImportLookups(ctx, s, info.Schema); err != nil {
+		return out, err
+	}
 	c, err := svc.newPendingImport(ctx, o, s, topic, info)
 	if err != nil {
 		return out, err
@@ -174,6 +177,9 @@ func (svc *Service) storeImportedVersion(ctx context.Context, o *Import, v *snap
 	}
 	ctx, stop := contextIgnoringCancel(ctx) // finish even if the command is cancelled, so that the version gets its file and the judge is notified
 	defer stop()
+	if err := svc.holdTables(ctx, o.Model, &v.Spec); err != nil {
+		return err
+	}
 	if err := registry.AddVersion(ctx, svc.cfg.Bucket, v); err != nil {
 		return err
 	}

@@ -97,6 +97,12 @@ func (svc *Service) convertExportedVersion(ctx context.Context, o *Import, f *ex
 	if out.Joins, err = checkTopicHasTrainedColumns(s, f.Schema, info.Schema); err != nil {
 		return nil, locateErrorInFile(err, o.File)
 	}
+	if err := svc.setImportLookups(ctx, s, info.Schema); err != nil {
+		return nil, err
+	}
+	if len(trained.Lookups) > 0 && len(s.Stream.Lookups) == 0 {
+		out.Notes = append(out.Notes, fmt.Sprintf("no pipe joins tables into topic %s, so requests must send the joined columns", s.Stream.Topic))
+	}
 	if err := svc.setImportWindowTopicAndPipes(ctx, s, &trained, info.Schema, out); err != nil {
 		return nil, locateErrorInFile(err, o.File)
 	}
@@ -180,7 +186,7 @@ func (svc *Service) setImportWindowTopicAndPipes(ctx context.Context, s *tidemil
 	case trained.Follow != "" && trained.Topic == host.Topic:
 		with := *s
 		with.Stream.Follow, with.Stream.Pipes = trained.Follow, trained.Pipes
-		l, err := follow.OpenEventTopic(ctx, svc.cfg.Source, &with)
+		l, err := follow.OpenEventTopic(ctx, svc.cfg.Source, nil, &with)
 		if err != nil {
 			out.Notes = append(out.Notes, fmt.Sprintf("its replicas followed topic %s, which cannot be read here, so windows count a row only once it is in topic %s", trained.Follow, host.Topic))
 			return ctx.Err()

@@ -11,6 +11,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/model/upload"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/quality/skew"
@@ -59,9 +60,11 @@ type Config struct {
 	Sessions lease.Store // store for session leases, whose entries have a TTL
 	Bucket   *blob.Bucket
 	Source   source.Stream
-	PS       func(ctx context.Context, m tidemill.Member) (wire.PS, error)
-	Leader   Leader
-	Logger   *slog.Logger
+	// Lookups shares joined tables with the other roles of the process. It may be nil.
+	Lookups *tables.Cache
+	PS      func(ctx context.Context, m tidemill.Member) (wire.PS, error)
+	Leader  Leader
+	Logger  *slog.Logger
 	// Judge handles the commands on versions. It is nil if this process has no judge.
 	Judge Judge
 	// Pipes manages the jobs without a model. It is nil if this process runs no pipes.
@@ -91,7 +94,7 @@ type Service struct {
 // New returns a Service. It starts no background work.
 func New(cfg Config) *Service {
 	svc := &Service{cfg: cfg, log: cfg.Logger}
-	svc.inputs = &skew.Monitor{Stream: cfg.Source, Reports: &skew.ReportReader{Sessions: cfg.Sessions}, Pipes: svc.listPipes, Logger: cfg.Logger}
+	svc.inputs = &skew.Monitor{Stream: cfg.Source, Tables: cfg.Lookups, Reports: &skew.ReportReader{Sessions: cfg.Sessions}, Pipes: svc.listPipes, Logger: cfg.Logger}
 	uploads := upload.Config{Bucket: cfg.Bucket, Logger: cfg.Logger, Member: cfg.Member, Named: svc.referencedChecksums}
 	if cfg.TryGraph != nil {
 		uploads.TryModel = func(ctx context.Context, file []byte) error { return cfg.TryGraph(ctx, nil, nil, file) }

@@ -47,7 +47,7 @@ func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, er
 	case s.RivalOf != "":
 		st, err = svc.submitRivalOnJoinedTopic(ctx, s, doc, rows)
 	default:
-		return svc.submitWithLabelJoin(ctx, s, doc, rows, located)
+		return svc.submitWithRowsPipe(ctx, s, doc, rows, located)
 	}
 	return st, located(err)
 }
@@ -101,7 +101,7 @@ func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
 // parseJobFile parses a job given as YAML or as an SQL statement. The returned function located maps an error's
 // position in the YAML generated from SQL back to the submitted text; the caller applies it to later errors.
 //
-// rows describes the label join if the job's labels arrive later in another topic. Otherwise it is nil.
+// rows describes the job's pipe if it joins labels or tables. Otherwise it is nil.
 func parseJobFile(text []byte, file string) (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
 	located = func(err error) error { return err }
 	if sql.LooksLikeStatement(text) { // check the content, not the file name, because a client may have translated the SQL already

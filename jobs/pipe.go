@@ -50,9 +50,11 @@ type PipeStatus struct {
 	// NotNumbers is the approximate number of values per column that are missing because the computed result was not a
 	// number or the input could not be parsed.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
-	// LeftOut is the approximate number of rows that were not written, by reason: outage, young, ahead, late, untimed
-	// or repeat.
+	// LeftOut is the approximate number of rows that were not written, by reason: outage, young, ahead, late, untimed,
+	// repeat or history.
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
+	// Joins holds the status of each table or stream that the pipe joins.
+	Joins []wire.JoinStatus `json:"joins,omitempty"`
 }
 
 // deletesPipe is the value of Deletion.Kind for a pipe.
@@ -143,11 +145,15 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 	if svc.cfg.Pipes == nil {
 		return SubmitStatus{}, errNoPipes
 	}
+	waited, err := svc.awaitTables(ctx, s.YAML, s.File)
+	if err != nil {
+		return SubmitStatus{}, err
+	}
 	st, notes, err := svc.startPipe(ctx, &wire.PipeOrder{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd})
 	if err != nil {
 		return SubmitStatus{}, err
 	}
-	return SubmitStatus{Status: statusOfPipe(&st), Notes: notes}, nil
+	return SubmitStatus{Status: statusOfPipe(&st), Notes: append(waited, notes...)}, nil
 }
 
 // startPipe starts a pipe, unless a job has its name.
@@ -170,7 +176,7 @@ func (svc *Service) startPipe(ctx context.Context, o *wire.PipeOrder) (wire.Pipe
 func statusOfPipe(s *wire.PipeStatus) Status {
 	st := Status{
 		Job: s.Name, Topic: s.Topic, State: s.State, Reason: s.Reason, Cut: s.Cut, Examples: s.Read, Trouble: s.Trouble,
-		Pipe: &PipeStatus{Into: s.Into, Labels: s.Labels, Written: s.Written, Versions: s.Versions, Waiting: s.Waiting, OddLabels: s.Odd, NotNumbers: s.NotNumbers, LeftOut: s.LeftOut},
+		Pipe: &PipeStatus{Into: s.Into, Labels: s.Labels, Written: s.Written, Versions: s.Versions, Waiting: s.Waiting, OddLabels: s.Odd, NotNumbers: s.NotNumbers, LeftOut: s.LeftOut, Joins: s.Joins},
 	}
 	for _, l := range s.Lag {
 		st.Lag, st.Behind, st.Partitions = append(st.Lag, l), append(st.Behind, l.Rows), append(st.Partitions, s.Member)
@@ -204,7 +210,7 @@ func (svc *Service) setPipeState(ctx context.Context, name, state, reason string
 	return statusOfPipe(&now), true, err
 }
 
-// cancelJobLabelJoin cancels the pipe that a job's statement has created to join its labels, and returns a note for the user.
+// cancelJobLabelJoin cancels the pipe that a job's statement has created to join its labels or tables, and returns a note for the user.
 // The pipe keeps running if something else needs its rows. With dry, nothing is cancelled.
 func (svc *Service) cancelJobLabelJoin(ctx context.Context, job string, dry bool) (string, error) {
 	a, err := svc.readJobRecord(ctx, job)
@@ -216,7 +222,9 @@ func (svc *Service) cancelJobLabelJoin(ctx context.Context, job string, dry bool
 	}
 	name := sql.LabelJoinName(job)
 	pipes, err := svc.listPipes(ctx)
-	at := slices.IndexFunc(pipes, func(p wire.PipeStatus) bool { return p.Name == name && p.Into == a.Spec.Stream.Topic && p.Labels != "" })
+	at := slices.IndexFunc(pipes, func(p wire.PipeStatus) bool {
+		return p.Name == name && p.Into == a.Spec.Stream.Topic && (p.Labels != "" || len(p.Joins) > 0)
+	})
 	if at < 0 {
 		return "", err
 	}
@@ -256,6 +264,9 @@ func (svc *Service) describeTopicDependent(ctx context.Context, a *tidemill.Assi
 	champion, err := registry.Serving(ctx, svc.cfg.Bucket, a.Spec.Model)
 	if champion != nil && hasWindowOverLabel(&a.Spec) {
 		return "model " + a.Spec.Model + " still serves, and reads earlier labels from its rows", nil
+	}
+	if champion != nil && a.Spec.Remembers() && a.Spec.Stream.Follow == "" {
+		return "model " + a.Spec.Model + " still serves, and computes its windows from its rows", nil
 	}
 	return "", err
 }

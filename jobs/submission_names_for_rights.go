@@ -83,6 +83,9 @@ func (u *Uses) addNamesFromPipeSQL(text []byte, file string) error {
 	}
 	u.Jobs, u.Fills = append(u.Jobs, stmt.Name), append(u.Fills, stmt.Into)
 	u.addTopicsFromStreamSpec(&doc.Spec.Stream)
+	for i := range stmt.Joins {
+		u.Reads = append(u.Reads, stmt.Joins[i].Topic)
+	}
 	for _, item := range stmt.Items {
 		if item.Model != "" {
 			u.Scores = append(u.Scores, item.Model)

@@ -48,7 +48,14 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 	if zerofill.Wanted(doc.Spec) {
 		return svc.submitWithZeroRows(ctx, doc, func() (SubmitStatus, error) { return svc.submitOnTopic(ctx, doc, from, rivalOf) })
 	}
-	return svc.submitOnTopic(ctx, doc, from, rivalOf)
+	st, err := svc.submitOnTopic(ctx, doc, from, rivalOf)
+	if err != nil {
+		return st, err
+	}
+	if note := svc.keepPipeForWindows(ctx, doc.Spec); note != "" {
+		st.Notes = append(st.Notes, note)
+	}
+	return st, nil
 }
 
 // submitOnTopic creates a job that reads the topic in its spec as it is.
@@ -103,6 +110,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.findModelToCompeteWith,
 		j.inferKafkaColumns,
 		j.openTopic,
+		j.traceLookups,
 		j.loadScoreModelFiles,
 		j.inferLabelTypeIfMissing,
 		j.inheritOriginLabel,
@@ -115,6 +123,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.checkEditionSupported,
 		j.setDefaultMaxClasses,
 		j.compileSpec,
+		j.noteColumnsNotLookedUp,
 		j.checkZeroRows,
 		j.checkRivalComparable,
 		j.warnOfLostQuantiles,
@@ -138,7 +147,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 
 // createValidatedJob creates a job that passed validate. If that fails, it releases the rows that it retained for the job.
 func (j *pendingJob) createValidatedJob(ctx context.Context) error {
-	err := runUntilFirstError(ctx, j.retainUntrainedRows, j.writeWarmStartSnapshot)
+	err := runUntilFirstError(ctx, j.retainUntrainedRows, j.holdTablesOfJob, j.writeWarmStartSnapshot)
 	if err == nil && j.plan == nil { // once a warm start has committed its first snapshot, create the job even after a cancellation
 		err = ctx.Err()
 	}
@@ -150,6 +159,9 @@ func (j *pendingJob) createValidatedJob(ctx context.Context) error {
 	if err != nil && j.svc.checkNameFree(ctx, j.a.Job) == nil { // a write that reported an error may still have created the job
 		if err := j.topic.Retain(ctx, j.a.Job, nil); err != nil {
 			j.svc.log.Warn("the rows of a refused job are still held", "job", j.a.Job, "err", err)
+		}
+		if err := j.svc.releaseTablesWithoutModel(ctx, j.a.Job); err != nil {
+			j.svc.log.Warn("the tables of a refused job are still held", "job", j.a.Job, "err", err)
 		}
 	}
 	return err
@@ -178,8 +190,10 @@ type pendingJob struct {
 	host      *tidemill.Spec // spec of the model that the job competes with
 	hostLabel bool           // whether the job copies its label settings from the model that it competes with
 
-	oldest jobrecord.OldestRelease // the members that support the oldest edition of the rules
-	join   impliedLabelDelay       // label delay of the job's own pipe, which has not been created yet
+	oldest      jobrecord.OldestRelease // the members that support the oldest edition of the rules
+	join        impliedLabelDelay       // label delay of the job's own pipe, which has not been created yet
+	lookups     []tidemill.Lookup       // look-ups of that pipe
+	sentColumns []string                // columns that depend on a join, and that replicas cannot look up
 
 	offline bool // whether the job is only completed; the caller then adds any rows of 0 itself
 

@@ -88,7 +88,7 @@ func checkFollowedTopicColumns(ctx context.Context, stream source.Stream, doc *s
 	wrong := func(remedy, what string, args ...any) error {
 		return &tidemill.InputError{Place: doc.Place("stream.follow"), What: fmt.Sprintf(what, args...), Remedy: remedy}
 	}
-	l, err := follow.OpenEventTopic(ctx, stream, doc.Spec)
+	l, err := follow.OpenEventTopic(ctx, stream, nil, doc.Spec)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return wrong("name the topic with the events as they happen", "%v", err)
 	}

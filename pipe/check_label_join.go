@@ -31,6 +31,10 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 		return err
 	}
 	out := &Labels{Topic: info.Name, Identity: info.Identity, Within: l.Within, Silence: s.stmt.Silence, Where: l.Query.Where, Function: string(l.Query.Function), Value: l.Query.Value}
+	out.After, out.Open, out.Negate = l.After, l.Open, l.Query.Negate
+	if note := l.SelfMatchWarning(s.info.Name); note != "" {
+		s.notes = append(s.notes, note)
+	}
 	if l.Query.HasDefault {
 		out.Default = &l.Query.Default
 	}

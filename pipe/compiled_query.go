@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -88,6 +89,7 @@ type transformer struct {
 	own            *windowState                    // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
 	models         map[string]*partitionModelState // state of each scoring model, by name
 	counted        map[string]countedScores        // set by the lane for the next batch, by model
+	arrivals       []int64                         // set by the lane if the pipe reads tombstones: the timestamps of the next records
 }
 
 // partitionModelState is the state of one scoring model for one source partition.
@@ -131,7 +133,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 			x.windows.skipEmptyRange(b.Range)
 		}
 		h.own.skipEmptyRange(b.Range)
-		return transformedBatch{}, nil
+		return transformedBatch{leftOut: countOmittedRecords(b.Bad)}, nil
 	}
 	pinned := map[string]*loadedModelVersion{}
 	defer func() {
@@ -147,6 +149,8 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 		}
 		if err != nil {
 			h.own = nil
+		} else if h.arrivals != nil {
+			h.arrivals = h.arrivals[b.Rows.NumRows():]
 		}
 	}()
 	m.versions = map[string]int64{}
@@ -175,13 +179,12 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	if err != nil {
 		return transformedBatch{}, err
 	}
-	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
-	m.leftOut = map[string]int64{}
-	for _, r := range b.Bad {
-		if r.Cause == tidemill.OtherType || r.Cause == tidemill.Unavailable {
-			m.leftOut[r.Cause]++
-		}
+	tombstones := h.q.tombstonesOf(b.Rows)
+	if tombstones != nil { // a tombstone has no values to which WHERE could apply
+		out = slices.DeleteFunc(slices.Clone(out), tombstones.Value)
 	}
+	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
+	m.leftOut = countOmittedRecords(b.Bad)
 	var results []float64
 	for i, next := 0, 0; i < int(b.Rows.NumRows()); i++ {
 		if next < len(out) && out[next] == i {
@@ -206,10 +209,24 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 		return transformedBatch{leftOut: m.leftOut}, nil
 	}
 	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, own, kept, m.offsets, results)
+	if err == nil {
+		m.rows, err = completeTombstones(m.rows, tombstones, kept, h.arrivals)
+	}
 	if err == nil && h.q.rec.Qualify != "" {
 		err = h.applyQualify(&m, b.Rows, kept)
 	}
 	return m, err
+}
+
+// countOmittedRecords counts the records that the pipe reports as left out, by reason.
+func countOmittedRecords(bad []tidemill.BadRecord) map[string]int64 {
+	counts := map[string]int64{}
+	for _, r := range bad {
+		if r.Cause == tidemill.OtherType || r.Cause == tidemill.Unavailable || r.Cause == wire.HistoryDropped {
+			counts[r.Cause]++
+		}
+	}
+	return counts
 }
 
 // windowedColumns returns the statement's windowed columns for all rows of b, and the indices of the rows that are repeats.

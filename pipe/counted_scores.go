@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -28,6 +29,8 @@ const maxWaitingScores = 1 << 17
 // too few rows or too many. The countingScorer therefore repeats the job's training. It reads all partitions in the job's order,
 // and holds each score until the row's lane has passed it. The lanes of a pipe share one for each model.
 type countingScorer struct {
+	joined *tables.JoinedTopic // the pipe's source with the joined columns; nil if the pipe has no look-ups
+
 	pipes *Pipes
 	name  string // name of the pipe
 	reads *tidemill.StreamSpec
@@ -214,7 +217,9 @@ func (c *countingScorer) startRun(ctx context.Context, s *tidemill.Spec, champio
 		stream = &s.Stream // a job on Kafka decodes the records in its own way
 	}
 	r := &countingRun{spec: s}
-	if r.topic, err = source.OpenSpecTopic(ctx, c.pipes.cfg.Source, stream); err != nil {
+	if c.joined != nil && c.topic != jobTopic {
+		r.topic = borrowedTopic{c.joined}
+	} else if r.topic, err = source.OpenSpecTopic(ctx, c.pipes.cfg.Source, stream); err != nil {
 		return nil, err
 	}
 	started := false
@@ -360,3 +365,9 @@ func (s countedScores) column(output string, kept []int) arrow.Array {
 	}
 	return scan.Column(some, output)
 }
+
+// borrowedTopic is a topic that its owner closes.
+type borrowedTopic struct{ source.Topic }
+
+// Close implements source.Topic.
+func (borrowedTopic) Close() error { return nil }

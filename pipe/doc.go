@@ -21,6 +21,10 @@
 //	dedup.go                drops rows whose id has come before
 //	label_join.go           delayed labels from another topic
 //	label_wait_estimate.go  the disk space used while waiting for labels
+//	check_joins.go          checks the joins with tables at submit
+//	joined_tables.go        the source with the columns of its tables
+//	waiting_events.go       how much history the tables must keep
+//	tombstones.go           copies a table from Kafka with its deletes
 //
 // A pipe for series.missing has no statement and no lanes: see submit_zero_rows.go and zero_rows.go.
 package pipe

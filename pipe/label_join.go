@@ -14,6 +14,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -56,6 +58,9 @@ const (
 
 func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *labelJoiner {
 	l := rec.Reads.Labels
+	if joined, ok := from.(*tables.JoinedTopic); ok && lookup.Giving(rec.Reads.Lookups, l.RowTime) == nil && rec.Reads.End == nil {
+		from = joined.Topic // the joiner reads only the times of the waiting rows
+	}
 	s := &labelJoiner{
 		l: l, query: rec.Reads.labelJoinQuery(), name: rec.Name, log: log, slack: rec.Reads.Time.MaxOutOfOrder.Milliseconds(), from: from, topic: topic,
 		offsets: rec.Reads.Stream.Offsets, bounded: rec.Reads.End != nil, begun: map[int]bool{}, blocked: map[int]bool{}, changed: make(chan struct{}),
@@ -63,7 +68,8 @@ func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *la
 	if edition.LocalTimes.In(rec.Reads.Rules) {
 		s.zone, _ = zone.New(rec.Reads.Time.Zone) // submit has checked the zone
 	}
-	s.join = join.New(join.Config{Within: l.Within.Milliseconds(), Slack: s.slack, Silence: rec.labelSilenceLimit().Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
+	window := join.Window{Within: l.Within.Milliseconds(), After: l.After.Milliseconds(), Open: l.Open, Own: l.Identity == rec.Reads.Identity && l.Topic == rec.Reads.Stream.Topic}
+	s.join = join.New(join.Config{Window: window, Slack: s.slack, Silence: rec.labelSilenceLimit().Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
 	if rec.FirstTime != nil {
 		s.join.Begin(*rec.FirstTime)
 	}
@@ -86,7 +92,7 @@ func (s *labelJoiner) eventTimes(ctx context.Context, p int, from, end int64) (a
 		if err != nil {
 			return nil, err
 		}
-		_, times, err := s.keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+		_, times, err := s.keysAndTimes(b.Rows, s.l.RowTime, s.l.RowTime)
 		if err != nil {
 			return nil, err
 		}
@@ -379,6 +385,9 @@ func (s *labelJoiner) unusedLabelCounts() map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out, odd := map[string]int64{}, s.join.Labels.UnusedLabelCounts()
+	if s.join.Labels.Own {
+		return out
+	}
 	for why, n := range map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone} {
 		if n > 0 {
 			out[why] = n

@@ -158,6 +158,9 @@ func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 			l.closeReader()
 			return core.Event{}, err
 		}
+		if l.q.tombstonesOf(b.Rows) != nil {
+			l.transformer.arrivals = source.Arrivals(l.reader, b)
+		}
 		if end := l.todo.From + l.todo.Most; l.todo.Most > 0 && b.Range.Next > end { // the reader can overshoot where offsets have gaps
 			part := b.Slice(tidemill.Range{First: b.Range.First, Next: end})
 			b.Rows.Release()

@@ -41,6 +41,9 @@ func (s *submission) noteLoweredEdition() error {
 	case !edition.LogFunctions.In(rules) && expr.CallsLogFunction(s.rec.SQL): // the expressions were checked before the pipe got this edition
 		return s.stmt.ErrorAt(sql.AtName, fmt.Sprintf("regular expressions and LOG_TEMPLATE need rules: %d, and the pipe continues one with rules: %d", edition.LogFunctions.Since(), rules),
 			"give the pipe another name, or fill a new topic")
+	case s.rec.Reads.needsTableJoins() && !edition.TableJoins.In(rules):
+		return s.stmt.ErrorAt(sql.AtName, fmt.Sprintf("joins, NOT EXISTS and intervals that omit the row's time need rules: %d, and the pipe has rules: %d", edition.TableJoins.Since(), rules),
+			"upgrade all nodes, and fill a new topic without the option rules")
 	case !s.continues && !s.doc.Says("rules") && !s.oldest.KnowsEdition(tidemill.RulesNow):
 		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
 	}

@@ -324,7 +324,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		LeftOut: mergeCountsByMax(rec.LeftOut, nil),
 	}
 	st.Step, st.Unknown = rec.describeComputedColumns()
-	st.Qualifies = rec.Qualify != ""
+	st.Qualifies, st.Joins = rec.Qualify != "", rec.joinStatus()
 	if z := rec.Zeros; z != nil {
 		st.Zeros = &wire.ZeroRowsStatus{Ready: z.Ready, Disorder: z.Round.Progress.CheckOrder("topic " + st.Topic)}
 	}
@@ -339,7 +339,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		st.Cut, st.Written = st.Cut.Max(s.Cut), max(st.Written, s.Written)
 		st.Member, st.Trouble, st.Versions, st.Lag = s.Member.ID, s.Trouble, s.Versions, s.Lag
 		st.Waiting, st.Odd, st.NotNumbers = s.Waiting, s.Odd, mergeCountsByMax(st.NotNumbers, s.NotNumbers)
-		st.LeftOut = mergeCountsByMax(st.LeftOut, s.LeftOut)
+		st.LeftOut, st.Joins = mergeCountsByMax(st.LeftOut, s.LeftOut), furtherJoinStatus(s.Joins, st.Joins)
 	}
 	addCounts(st.LeftOut, rec.Remainder)
 	for p, next := range st.Cut {
@@ -387,6 +387,9 @@ func (t *Pipes) releaseRetention(ctx context.Context, rec *Record) {
 			err = topic.Retain(ctx, rec.Name, nil)
 			topic.Close()
 		}
+	}
+	if failed := t.releaseTables(ctx, rec); failed != nil {
+		err = failed
 	}
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 		t.log.Warn("could not release the rows retained for a pipe", "pipe", rec.Name, "err", err)

@@ -9,21 +9,46 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
-// Format is the newest format of records; see docs/format/pipe.md. Only a pipe for series.missing needs it.
-const Format = 4
+// Format is the newest format of records; see docs/format/pipe.md.
+const Format = 5
 
-// recordFormatVersion returns the format of a new record for a statement. A pipe of an earlier edition keeps format 2, so that the programs of
-// that edition can run it.
-func recordFormatVersion(rules int) int {
-	if edition.EmptyIsNull.In(rules) {
+// zeroRowsFormat is the format of a pipe for series.missing.
+const zeroRowsFormat = 4
+
+// recordFormatVersion returns the oldest format that can hold a new record for a statement, so that earlier programs can run the pipe if
+// they know its edition.
+func recordFormatVersion(r *Reads) int {
+	if r.needsTableJoins() {
+		return Format
+	}
+	if edition.EmptyIsNull.In(r.Rules) {
 		return 3
 	}
 	return 2
+}
+
+// topics returns the topics of the cluster's stream that the pipe reads.
+func (r *Reads) topics() []string {
+	names := lookup.Topics(r.Lookups)
+	if r.Stream.Kafka == nil {
+		names = append(names, r.Stream.Topic)
+	}
+	if r.Labels != nil {
+		names = append(names, r.Labels.Topic)
+	}
+	return names
+}
+
+// needsTableJoins reports whether the pipe uses a part of edition.TableJoins.
+func (r *Reads) needsTableJoins() bool {
+	l, k := r.Labels, r.Stream.Kafka
+	return len(r.Lookups) > 0 || l != nil && (l.After > 0 || l.Open || l.Negate) || k != nil && k.Tombstones
 }
 
 // Record is the durable description and checkpoint of a pipe. It is updated by compare-and-set: the process that runs
@@ -63,6 +88,8 @@ type Record struct {
 	Remainder map[string]int64 `json:"remainder,omitempty"`
 	// FirstTime is the event time of the first rows of a pipe with Reads.Labels, in Unix milliseconds; nil if unknown.
 	FirstTime *int64 `json:"first_time,omitempty"`
+	// Joined holds the status of each look-up in Reads.Lookups at Cut.
+	Joined []wire.JoinStatus `json:"joined,omitempty"`
 
 	// Zeros is set if the pipe adds the rows of 0 for series.missing. SQL then holds only a comment.
 	Zeros *zeroRows `json:"zeros,omitempty"`
@@ -80,9 +107,19 @@ type Reads struct {
 	Identity string                `json:"identity"`           // identity of the source topic
 	Labels   *Labels               `json:"labels,omitempty"`   // join with labels that arrive later in another topic; nil if there is none
 	Dedup    *Dedup                `json:"dedup,omitempty"`    // definition of repeated rows; nil if the pipe keeps repeats
+	// Lookups lists the statement's joins, and then those of its models. Their columns are part of Schema. Tables describes their topics.
+	Lookups []tidemill.Lookup      `json:"lookups,omitempty"`
+	Tables  map[string]JoinedTable `json:"tables,omitempty"`
 	// Rules is the edition of the rules for computing windows, like a job's Spec.Rules. It is 0 for pipes whose first
 	// record had format 1.
 	Rules int `json:"rules,omitempty"`
+}
+
+// JoinedTable describes a topic in which a pipe looks columns up.
+type JoinedTable struct {
+	Identity string `json:"identity"`
+	// Known is the topic's end at the pipe's first submit. Every event may see the rows before it.
+	Known tidemill.Cut `json:"known"`
 }
 
 // Dedup defines repeats: a row is a repeat if an earlier row had the same value in Column within a window of event
@@ -102,6 +139,9 @@ type Labels struct {
 	RowKey   string        `json:"row_key"`
 	RowTime  string        `json:"row_time"`
 	Within   time.Duration `json:"within"`
+	// After is how long after the source row's time the interval begins. Open is true if it excludes its end.
+	After time.Duration `json:"after,omitempty"`
+	Open  bool          `json:"open,omitempty"`
 	// A gap between labels that is longer than Silence counts as an outage. 0 derives the limit from the labels.
 	Silence time.Duration `json:"silence"`
 
@@ -111,12 +151,13 @@ type Labels struct {
 	Function string   `json:"function,omitempty"`
 	Value    string   `json:"value,omitempty"`   // an expression over the label's columns
 	Default  *float64 `json:"default,omitempty"` // value that replaces a null result
+	Negate   bool     `json:"negate,omitempty"`  // whether the result is that no label exists
 }
 
 // labelJoinQuery returns the query of the pipe's label join.
 func (r *Reads) labelJoinQuery() join.Query {
 	l := r.Labels
-	q := join.Query{Rules: r.Rules, Where: l.Where, Function: join.Function(l.Function), Value: l.Value}
+	q := join.Query{Rules: r.Rules, Where: l.Where, Function: join.Function(l.Function), Value: l.Value, Negate: l.Negate}
 	if l.Default != nil {
 		q.Default, q.HasDefault = *l.Default, true
 	}
@@ -144,7 +185,7 @@ func (r *Record) describeComputedColumns() (step tidemill.PipeStep, unknown []st
 	in := &r.Reads
 	step = tidemill.PipeStep{
 		Name: r.Name, Topic: in.Stream.Topic, Kafka: in.Stream.Kafka, Time: in.Time, Where: in.Where, Columns: in.Columns,
-		Copies: map[string]string{}, MaxRows: in.MaxRows, Rules: in.Rules,
+		Copies: map[string]string{}, MaxRows: in.MaxRows, Rules: in.Rules, Lookups: in.Lookups,
 	}
 	if in.Dedup != nil {
 		step.Dedup = tidemill.DedupSpec(*in.Dedup)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -60,7 +61,9 @@ type pipeRunner struct {
 	trouble      map[int]string // current error of each partition; the key -1 is for the whole pipe
 	widest       *windowed.Plan // plan with the longest window; nil if there are no windowed aggregates
 	published    wire.PipeLeaseValue
-	joiner       *labelJoiner // label join; nil if the pipe has no delayed labels
+	joiner       *labelJoiner      // label join; nil if the pipe has no delayed labels
+	tables       *tables.Set       // nil if the pipe has no look-ups
+	joined       []wire.JoinStatus // status of each look-up
 }
 
 // acquireLeaseAndRun acquires the pipe's lease, and runs the pipe until the lease is lost or ctx ends.
@@ -163,7 +166,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	if err != nil {
 		return stateAfterError(err), err
 	}
-	defer from.Close()
+	defer func() { from.Close() }() // the topic is replaced by one with the joined columns
 	into, err := r.t.cfg.Source.Open(ctx, r.rec.Fills.Topic)
 	if err != nil {
 		return stateAfterError(err), err
@@ -184,6 +187,14 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 		err := r.writeZeroRows(ctx, noted.Zeros, from, into)
 		return stateAfterError(err), err
 	}
+	counted := from
+	var joined *tables.JoinedTopic
+	if len(r.rec.Reads.Lookups) > 0 {
+		if joined, counted, err = r.openJoinedSource(ctx, q, noted, from); err != nil {
+			return stateAfterError(err), err
+		}
+		from = joined
+	}
 	parts := info.Partitions
 	if r.rec.Reads.End != nil {
 		parts = len(r.rec.Reads.End)
@@ -191,6 +202,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	scorers := map[string]*countingScorer{}
 	for _, name := range q.models {
 		scorers[name] = newCountingScorer(r.t, r.rec, info.First.Max(noted.Cut)[:parts])
+		scorers[name].joined = joined
 		defer scorers[name].close()
 	}
 	var lanes sync.WaitGroup
@@ -221,9 +233,16 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 			}
 		})
 	}
+	if joined != nil {
+		lanes.Go(func() {
+			for retry.Sleep(ctx, checkpointEvery) {
+				r.saveTables(ctx, joined.Tables())
+			}
+		})
+	}
 	begin := func(p int) {
 		running++
-		l := &lane{q: q, p: p, from: from, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, scorers: scorers, moved: r.recordProgress}
+		l := &lane{q: q, p: p, from: counted, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, scorers: scorers, moved: r.recordProgress}
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
 			at = noted.Cut[p]
@@ -260,7 +279,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 			return "", ctx.Err()
 		case err := <-left:
 			if errors.Is(err, tidemill.ErrNotFound) { // dropped rows are skipped on a retry, but a deleted topic fails the pipe
-				if _, terr := from.Info(ctx); !errors.Is(terr, tidemill.ErrNotFound) {
+				if _, terr := from.Info(ctx); !errors.Is(terr, tidemill.ErrNotFound) && !r.t.lacksTable(ctx, r.rec) {
 					return "", err
 				}
 			}
@@ -305,7 +324,7 @@ func stateAfterError(err error) string {
 		return ""
 	case errors.Is(err, tidemill.ErrNotFound):
 		return tidemill.JobFailed
-	case retry.IsPermanent(err), errors.Is(err, tidemill.ErrDenied):
+	case retry.IsPermanent(err), errors.Is(err, tidemill.ErrDenied), errors.Is(err, tables.ErrTooLarge):
 		return tidemill.JobPaused
 	}
 	return ""
@@ -414,6 +433,7 @@ func (r *pipeRunner) recordProgress(l *lane, read, written int64) {
 func (r *pipeRunner) publishStatus() {
 	r.mu.Lock()
 	s := wire.PipeLeaseValue{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.notNumbers), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
+	s.Joins = r.currentJoinStatus()
 	if all := slices.Sorted(maps.Keys(r.trouble)); len(all) > 0 {
 		s.Trouble = r.trouble[all[0]]
 	}
@@ -462,6 +482,7 @@ func (r *pipeRunner) checkpoint(ctx context.Context, state, reason string) error
 	r.mu.Lock()
 	cut, written, none := r.cut.Clone(), r.written, maps.Clone(r.notNumbers)
 	leftOut, remainder, later := maps.Clone(r.leftOut), maps.Clone(r.remainder), r.joiner
+	joined := r.currentJoinStatus()
 	r.mu.Unlock()
 	was := ""
 	err := r.t.updateRecord(ctx, r.rec.Name, func(rec *Record) error {
@@ -470,7 +491,7 @@ func (r *pipeRunner) checkpoint(ctx context.Context, state, reason string) error
 		}
 		was = rec.State
 		rec.Cut, rec.Written, rec.NotNumbers = rec.Cut.Max(cut), max(rec.Written, written), mergeCountsByMax(rec.NotNumbers, none)
-		rec.LeftOut = mergeCountsByMax(rec.LeftOut, leftOut)
+		rec.LeftOut, rec.Joined = mergeCountsByMax(rec.LeftOut, leftOut), furtherJoinStatus(joined, rec.Joined)
 		if later != nil {
 			rec.FirstTime = cmp.Or(later.timeOfFirstRows(), rec.FirstTime)
 		}

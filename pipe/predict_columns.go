@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/sql"
@@ -83,10 +84,12 @@ func (s *submission) readModelSpecs(ctx context.Context) (columns []string, err 
 			return nil, err
 		}
 		s.models[it.Model] = m
-		columns = append(columns, requiredColumns(m, nil)...)
+		read := requiredColumns(m, nil)
 		if specWithInputWindowsOnly(m, &s.spec.Stream).Remembers() { // windows also read the label, the filter and the ids of rows
-			columns = append(columns, used.Columns(m)...)
+			read = append(read, used.Columns(m)...)
 		}
+		_, read = lookup.Needed(m.Stream.Lookups, read)
+		columns = append(columns, read...)
 	}
 	return columns, nil
 }

@@ -34,6 +34,9 @@ func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
 	if l := rec.Reads.Labels; l != nil {
 		others[l.Topic] = l.Identity
 	}
+	for name, table := range rec.Reads.Tables {
+		others[name] = table.Identity
+	}
 	check := func(topic source.Topic, identity string) error {
 		info, err := topic.Info(ctx)
 		if err != nil {
@@ -58,6 +61,9 @@ func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
 	}
 	defer from.Close()
 	if err := check(from, rec.Reads.Identity); err != nil {
+		return err
+	}
+	if err := t.holdTables(ctx, rec); err != nil {
 		return err
 	}
 	if err := from.Retain(ctx, rec.Name, rec.Cut); !errors.Is(err, tidemill.ErrNotFound) {

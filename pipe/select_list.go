@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/rules/edition"
@@ -43,7 +44,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 		switch {
 		case it.Column == "*":
 			for _, f := range topic.Fields() {
-				if !own(f.Name) && err == nil { // an explicit item of the same name replaces the source column
+				if !own(f.Name) && s.starSelects(&it, f.Name) && err == nil { // an explicit item of the same name replaces the source column
 					err = add(i, Item{Name: f.Name, Column: f.Name}, f.Type)
 				}
 			}
@@ -79,6 +80,18 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 		return nil, s.stmt.ErrorAtSelectItem(0, err.Error(), "")
 	}
 	return schema, nil
+}
+
+// starSelects reports whether an item such as * or c.* selects a column of the source.
+func (s *submission) starSelects(it *sql.PipeSelectItem, column string) bool {
+	l := lookup.Giving(s.rec.Reads.Lookups, column)
+	switch {
+	case slices.Contains(s.hidden, column):
+		return false
+	case it.Table == sql.OwnColumns:
+		return l == nil
+	}
+	return it.Table == "" || l != nil && l.Name == it.Table
 }
 
 // findColumn looks up a column by name, ignoring case if necessary. If there is no such column, it returns a remedy for

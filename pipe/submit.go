@@ -2,6 +2,7 @@ package pipe
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -9,9 +10,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -32,6 +35,10 @@ type submission struct {
 	notes []string
 
 	models map[string]*tidemill.Spec // specs of the models in PREDICT, by name
+
+	joined *tables.JoinedTopic          // the field from, if the pipe has look-ups
+	begin  atomic.Pointer[tidemill.Cut] // the offsets at which the pipe starts, once they are known
+	hidden []string                     // columns of the source that * does not select
 
 	createdTarget bool // whether this submission created the target topic
 	retainedRows  bool // whether this submission may have retained rows in the topics that the pipe reads
@@ -97,10 +104,9 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err != nil {
 		return err
 	}
-	kafka, notes, err := source.CompletePipeKafkaSpec(ctx, s.pipes.cfg.Source, s.spec, append(selected, modelColumns...), all)
+	err = s.completeKafkaSpec(ctx, append(selected, modelColumns...), all)
 	s.spec.Rules = s.rec.Reads.Rules
 	if err == nil {
-		s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)
 		s.from, err = source.OpenSpecTopic(ctx, s.pipes.cfg.Source, &s.spec.Stream)
 	}
 	if err != nil {
@@ -110,8 +116,11 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		}
 		return s.errorInStatement("stream.topic", err.Error(), remedy)
 	}
-	defer s.from.Close()
+	defer func() { s.from.Close() }() // joinTables replaces the topic
 	if s.info, err = s.from.Info(ctx); err != nil {
+		return err
+	}
+	if err := s.joinTables(ctx); err != nil {
 		return err
 	}
 	if err := s.checkSource(ctx, o.UntilEnd); err != nil {
@@ -139,10 +148,16 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := s.noteLoweredEdition(); err != nil {
 		return err
 	}
+	if err := s.surveyJoins(ctx); err != nil {
+		return err
+	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	s.retainedRows = true
+	if err := s.pipes.holdTables(ctx, s.rec); err != nil {
+		return err
+	}
 	// From here on, the source retains every row that the pipe has not read.
 	if err := s.from.Retain(ctx, s.rec.Name, s.rec.Cut); err != nil {
 		return err
@@ -167,6 +182,27 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		return err
 	}
 	s.pipes.logEvent(s.rec.Name, "submitted", fmt.Sprintf("reads topic %s from %v and fills %s", s.info.Name, s.rec.Cut, s.rec.Fills.Topic))
+	return nil
+}
+
+// completeKafkaSpec chooses the columns of a source in Kafka. selected and all are as for source.CompletePipeKafkaSpec.
+func (s *submission) completeKafkaSpec(ctx context.Context, selected []string, all bool) error {
+	copiesTable := s.copiesKafkaTable()
+	if k := s.spec.Stream.Kafka; copiesTable {
+		k.Updates, k.Deletes = cmp.Or(k.Updates, tidemill.ChangeKeep), tidemill.ChangeKeep
+		if !slices.Contains(selected, tidemill.KeyColumn) {
+			selected, s.hidden = append(selected, tidemill.KeyColumn), append(s.hidden, tidemill.KeyColumn)
+		}
+	}
+	spec, selected := s.withoutJoinedColumns(selected)
+	kafka, notes, err := source.CompletePipeKafkaSpec(ctx, s.pipes.cfg.Source, spec, selected, all)
+	if err != nil {
+		return err
+	}
+	s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)
+	if copiesTable {
+		return s.readTombstones(ctx, kafka)
+	}
 	return nil
 }
 
@@ -201,7 +237,7 @@ func (s *submission) undo(ctx context.Context) {
 // that pipe has written a final checkpoint in the meantime.
 func (s *submission) writePipeRecord(ctx context.Context, was *Record, revision uint64) error {
 	for {
-		s.rec.Format = recordFormatVersion(s.rec.Reads.Rules)
+		s.rec.Format = recordFormatVersion(&s.rec.Reads)
 		value, err := json.Marshal(s.rec)
 		if err != nil {
 			return err
@@ -249,6 +285,7 @@ func (s *submission) startAfterPreviousPipe(was *Record) error {
 		return s.stmt.ErrorAt(at, fmt.Sprintf("pipe %s has partitioned topic %s %s; with another key, every row would be written again", was.Name, was.Fills.Topic, by), "fill another topic")
 	}
 	s.continues = true
+	s.keepKnownRows(was)
 	s.rec.Written, s.rec.NotNumbers = was.Written, was.NotNumbers
 	s.rec.LeftOut, s.rec.Reads.Rules = was.LeftOut, was.Reads.Rules // all windows in one topic use the same edition of the rules
 	if begin := s.rec.Cut; !slices.Equal(begin, begin.Max(was.Cut)) {

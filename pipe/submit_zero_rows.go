@@ -89,7 +89,7 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 	}
 	begin := info.First.Clone()
 	rec := &Record{
-		Format: Format, Name: name, Lineage: rand.Text(), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning, Cut: begin,
+		Format: zeroRowsFormat, Name: name, Lineage: rand.Text(), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning, Cut: begin,
 		SQL:   fmt.Sprintf("-- series.missing of job %s: the rows of topic %s, and a row of 0 for each step in which a series has none", job.Model, info.Name),
 		Reads: Reads{Stream: tidemill.StreamSpec{Topic: job.Stream.Topic, Kafka: job.Stream.Kafka, Offsets: begin}, Schema: schema, Identity: info.Identity, Rules: job.Rules},
 		Fills: Fills{Topic: name, Schema: schema, Partitions: 1},

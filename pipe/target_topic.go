@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -20,30 +21,22 @@ import (
 
 // checkCycle rejects a pipe whose output would flow back into its own input, directly or through other pipes.
 func (s *submission) checkCycle(ctx context.Context) error {
-	if s.rec.Reads.Stream.Kafka != nil {
-		return nil
-	}
 	records, err := s.pipes.cfg.Records.List(ctx, wire.PipePrefix)
 	if err != nil {
 		return err
 	}
 	to := map[string][]string{}
 	for _, e := range records {
-		if r, err := decodeRecord(e.Value); err == nil && !tidemill.JobOver(r.State) && r.Reads.Stream.Kafka == nil {
-			to[r.Reads.Stream.Topic] = append(to[r.Reads.Stream.Topic], r.Fills.Topic)
-			if l := r.Reads.Labels; l != nil {
-				to[l.Topic] = append(to[l.Topic], r.Fills.Topic)
+		if r, err := decodeRecord(e.Value); err == nil && !tidemill.JobOver(r.State) {
+			for _, topic := range r.Reads.topics() {
+				to[topic] = append(to[topic], r.Fills.Topic)
 			}
 		}
-	}
-	labels := ""
-	if l := s.rec.Reads.Labels; l != nil {
-		labels = l.Topic
 	}
 	seen := map[string]bool{}
 	for next := []string{s.rec.Fills.Topic}; len(next) > 0; next = next[1:] {
 		topic := next[0]
-		if topic == s.rec.Reads.Stream.Topic || topic == labels {
+		if slices.Contains(s.rec.Reads.topics(), topic) {
 			what := "the pipe would read the rows that it writes"
 			if topic != s.rec.Fills.Topic {
 				what = fmt.Sprintf("other pipes bring the rows of topic %s back to %s", s.rec.Fills.Topic, topic)

@@ -61,7 +61,7 @@ func (v *version) answerRequest(ctx context.Context, model string, client any, c
 	if v.windows != nil {
 		a.MemoryThrough, a.Stale = v.windows.newestAppendTime(), v.windows.isBehindTopic()
 	}
-	a.Stale = a.Stale || c.stale > 0 && v.model.WindowPlan().HasForecasts()
+	a.Stale = a.Stale || c.tablesBehind || c.stale > 0 && v.model.WindowPlan().HasForecasts()
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
 	for i, p := range a.Values {
 		if p-p != 0 {
@@ -82,6 +82,12 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 	batch := h.batchFor(v, rows).fill(c.Inputs, place)
 	if batch == nil {
 		if batch, err = v.decodeInputs(c.Inputs, place, int64(rows), now); err != nil {
+			return nil, err
+		}
+		defer batch.Release()
+	}
+	if c.looksUp() {
+		if batch, err = v.addJoinedColumns(c, h, batch, now); err != nil {
 			return nil, err
 		}
 		defer batch.Release()
@@ -123,7 +129,7 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 	}
 	if err == nil && c.words {
 		var m *Made
-		if m, err = v.computeWordContributions(ctx, batch, h.scorer, t); err == nil {
+		if m, err = v.computeWordContributions(ctx, c.readable, batch, h.scorer, t); err == nil {
 			c.made = append(c.made, *m)
 		}
 	}
@@ -165,18 +171,8 @@ func (v *version) matchInputsToColumns(call *Call, added func(string) (string, b
 	if !made && v.windows == nil && (v.constant == nil || task.HasOwnBaseline(v.model.Spec())) {
 		return nil, 0, v.errMissingAggregates(place)
 	}
-	var missing []string
-	for c, p := range place {
-		if role := v.columns[c].role; p == 0 && (role == roleAlways || role == roleSource && !made) {
-			missing = append(missing, v.columns[c].name)
-		}
-	}
-	if len(missing) > 0 {
-		advice := "send one tensor per column that the model needs"
-		if task.Horizon.In(v.model.Spec()) {
-			advice = task.OmittedInputAdvice
-		}
-		return nil, 0, tidemill.Invalid("inputs are missing: %s", advice, jsonread.TruncateForMessage(strings.Join(missing, ", ")))
+	if err := v.checkRequiredInputs(call, place, made); err != nil {
+		return nil, 0, err
 	}
 	if len(inputs) == 0 {
 		return nil, 0, tidemill.Invalid("the request has no input", "")
@@ -203,6 +199,36 @@ func (v *version) matchInputsToColumns(call *Call, added func(string) (string, b
 		rows = max(rows, t.Shape[0])
 	}
 	return place, int(rows), nil
+}
+
+// checkRequiredInputs refuses a request that lacks a column which the server cannot supply, and chooses its look-ups. made is true if the
+// request brings all windowed aggregates.
+func (v *version) checkRequiredInputs(call *Call, place []int, made bool) error {
+	needs := func(c int) bool { return v.columns[c].role == roleAlways || v.columns[c].role == roleSource && !made }
+	if v.lookups != nil {
+		needed := make([]bool, len(place))
+		for c := range needed {
+			needed[c] = needs(c) || v.columns[c].joined && slices.Contains(call.Made, v.columns[c].name)
+		}
+		call.skippedLookups, needs = v.lookups.plan(place, needed), func(c int) bool { return needed[c] }
+		if call.looksUp() && v.lookups.tables == nil {
+			return v.errMissingJoinedColumns(place, needed)
+		}
+	}
+	var missing []string
+	for c, p := range place {
+		if p == 0 && needs(c) && !v.columns[c].optional() {
+			missing = append(missing, v.columns[c].name)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	advice := "send one tensor per column that the model needs"
+	if task.Horizon.In(v.model.Spec()) {
+		advice = task.OmittedInputAdvice
+	}
+	return tidemill.Invalid("inputs are missing: %s", advice, jsonread.TruncateForMessage(strings.Join(missing, ", ")))
 }
 
 // reserveListMemory accounts for the growth of numbers in list columns when they are decoded to 8 bytes each. The size of other

@@ -16,8 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
-// This file returns the columns that a version derives from a request's rows before it predicts: windowed aggregates
-// and computed columns.
+// This file returns the columns that a version derives from a request's rows before it predicts: joined columns, windowed
+// aggregates and computed columns.
 
 // Made is an extra output of a request, such as a derived column. It is a tensor with one element per row, or with the
 // dimensions Width per row.
@@ -42,22 +42,29 @@ func (m *Made) Elements(rows int) int {
 	return rows
 }
 
-// derivedColumnsOf returns the derived columns that a model reads, in the order of the job's spec.
+// derivedColumnsOf returns the derived columns that a model reads: the joined ones, and then those of the job's spec in its order.
 func derivedColumnsOf(m *predict.Model) ([]Field, error) {
 	of := map[string]arrow.DataType{}
 	for _, c := range m.Features().Computed() {
 		of[c.Name] = c.Type
 	}
+	var names []string
 	for _, in := range acceptedInputs(m) {
-		if in.role == roleMade {
+		if in.joined && in.role == roleAlways {
+			names = append(names, in.Name)
+		}
+		if in.role == roleMade || in.joined {
 			of[in.Name] = in.Type
 		}
 	}
-	var all []Field
 	for _, c := range windowed.Columns(m.Spec()) {
-		if t, ok := of[c.Name]; ok {
+		names = append(names, c.Name)
+	}
+	var all []Field
+	for i, name := range names {
+		if t, ok := of[name]; ok && !slices.Contains(names[i+1:], name) {
 			shape := []int64{-1}
-			if list, ok := t.(*arrow.ListType); ok {
+			if list, ok := t.(arrow.ListLikeType); ok {
 				t, shape = list.Elem(), []int64{-1, -1}
 			}
 			none := array.MakeArrayOfNull(memory.DefaultAllocator, t, 0)
@@ -66,7 +73,7 @@ func derivedColumnsOf(m *predict.Model) ([]Field, error) {
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, Field{Name: c.Name, Datatype: datatype, Shape: shape})
+			all = append(all, Field{Name: name, Datatype: datatype, Shape: shape})
 		}
 	}
 	return all, nil

@@ -27,6 +27,7 @@ type inputColumn struct {
 	list     bool
 	datatype string // datatype that the metadata advertises
 	role     inputRequirement
+	joined   bool        // whether the server looks the column up if a request omits it
 	times    zone.Column // how a timestamp column holds its times
 }
 

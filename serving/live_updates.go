@@ -164,13 +164,15 @@ func (s *Server) applyDelta(ctx context.Context, m *servedModel, d *delta.Delta)
 		next.Close()
 		return err
 	}
-	v, err := newVersion(next, f, func() {
+	joined := s.openTables(next) // the version below has read them
+	free := func() {
 		next.Close()
+		joined.Close()
 		m.releaseWindows(f)
-	})
+	}
+	v, err := newVersion(next, f, joined, free)
 	if err != nil {
-		next.Close()
-		m.releaseWindows(f)
+		free()
 		return err
 	}
 	v.generation, v.learned = d.Generation, formatCut(d.Cut)

@@ -67,6 +67,15 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 	if err = warmUpAndVerify(loaded); err != nil {
 		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
 	}
+	joined, err := s.loadTables(ctx, loaded)
+	if err != nil {
+		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
+	}
+	defer func() {
+		if v == nil {
+			joined.Close()
+		}
+	}()
 	f, err := s.acquireWindows(ctx, m, loaded)
 	if err != nil {
 		return nil, err
@@ -76,8 +85,9 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 			m.releaseWindows(f)
 		}
 	}()
-	return newVersion(loaded, f, func() {
+	return newVersion(loaded, f, joined, func() {
 		loaded.Close()
+		joined.Close()
 		m.releaseWindows(f)
 		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.addOrRemoveVersion(loaded, -1))
 		if s.cfg.OnRetired != nil {

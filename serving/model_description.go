@@ -32,7 +32,8 @@ type Description struct {
 	// Further lists the outputs that a request gets besides Output, unless it names its outputs. Only a model without a
 	// label has them.
 	Further []Field
-	// Made lists the columns that the version computes from a row. A request may ask for them as outputs.
+	// Made lists the columns that the version computes from a row or looks up, if the caller may see them. A request may ask for them as
+	// outputs.
 	Made    []Field
 	MaxRows int // maximum number of rows in a request
 	// Classes lists a classifier's labels in the order of its outputs. A binary classifier has two classes and one
@@ -97,14 +98,15 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 		return nil, err
 	}
 	defer v.release()
-	d := &Description{Model: m.name, Version: v.number, Versions: m.loadedVersionNumbers(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.ColumnNames()}
+	d := &Description{Model: m.name, Version: v.number, Versions: m.loadedVersionNumbers(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, names: v.model.ColumnNames()}
 	d.Created, d.Watermark = v.freshness()
-	d.Further = v.defaultOutputs()
+	readable := s.readCheckFor(ctx, v)
+	d.Made, d.Further = readable.allowed(v.made), readable.allowed(v.defaultOutputs())
 	d.Forecast = task.Horizon.In(v.model.Spec())
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow}
-		if c.role.optional() {
+		if c.optional() {
 			// not listed as an input, because clients send every listed input and few clients have these columns
 			d.Optional = append(d.Optional, f)
 			continue

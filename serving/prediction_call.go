@@ -36,8 +36,12 @@ type Call struct {
 	made       []Made
 	tally      requestColumnPresence // its field model is nil if the request is not counted
 	stale      int                   // number of rows beyond the label delay, if the replica has computed their aggregates
-	sampled    bool
-	features   []string // for a sampled request, each row as a JSON object
+	// skippedLookups marks the version's look-ups that the request does not need. tablesBehind is true if a table is not being updated.
+	skippedLookups []bool
+	tablesBehind   bool
+	readable       readCheck
+	sampled        bool
+	features       []string // for a sampled request, each row as a JSON object
 }
 
 // Sampled is an answered request that is recorded, so that its outcome can be joined to it later.
@@ -65,7 +69,7 @@ type Answer struct {
 	// has no windowed aggregates or they include no row.
 	MemoryThrough time.Time
 	// Created and Watermark describe the version; see Description. Stale is true if the version is older than
-	// Config.MaxStaleness, or if its windowed aggregates are no longer being updated, or if a row is beyond a forecast's horizon.
+	// Config.MaxStaleness, or if its windowed aggregates or tables are no longer being updated, or if a row is beyond a forecast's horizon.
 	Created, Watermark time.Time
 	Stale              bool
 
@@ -147,8 +151,14 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	if stale && s.cfg.RefuseStale {
 		return nil, fmt.Errorf("version %d of model %s is stale: it was trained on events up to %s: %w", v.number, m.name, watermarkOrCreationTime(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
 	}
+	c.readable = s.readCheckFor(ctx, v)
+	for _, name := range c.Made {
+		if err := c.readable(name); err != nil {
+			return nil, err
+		}
+	}
 	if c.AllOutputs {
-		for _, f := range v.defaultOutputs() {
+		for _, f := range c.readable.allowed(v.defaultOutputs()) {
 			c.Made = append(c.Made, f.Name)
 		}
 	}

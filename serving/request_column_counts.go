@@ -48,7 +48,7 @@ func (n *requestColumnPresence) addToCounters(v *version, c *Call, batch arrow.R
 		k.slots, k.missing = make([]int, len(v.columns)), make([]prometheus.Counter, len(v.columns))
 		for i := range v.columns {
 			k.slots[i] = all.ColumnIndex(v.columns[i].name)
-			if !v.columns[i].role.optional() {
+			if !v.columns[i].optional() || v.columns[i].joined {
 				k.missing[i] = n.server.metrics.missing.WithLabelValues(n.model.name, v.columns[i].name)
 			}
 		}
@@ -56,10 +56,12 @@ func (n *requestColumnPresence) addToCounters(v *version, c *Call, batch arrow.R
 	values = values[:0]
 	columns := batch.Columns()
 	for i, p := range place {
-		have := rows // a request that omits a source of the aggregates has brought the aggregates
+		have := rows // a request that omits a source of the aggregates or a key has brought the columns that depend on it
 		if p > 0 {
 			have, columns = skew.Values(columns[0]), columns[1:]
-		} else if v.columns[i].role != roleSource {
+		} else if at := batch.Schema().FieldIndices(v.columns[i].name); len(at) > 0 { // the column was looked up
+			have = skew.Values(batch.Column(at[0]))
+		} else if role := v.columns[i].role; role != roleSource && role != roleKey {
 			continue
 		}
 		if have < rows && k.missing[i] != nil {
@@ -194,7 +196,7 @@ func (s *Server) ReportRequests(ctx context.Context, f func(model string, r *ske
 			r := m.requests.Stats()
 			r.At = time.Now()
 			if v, err := m.acquireVersion(""); err == nil {
-				r.Reads = v.model.RequiredColumns()
+				r.Reads = slices.Compact(slices.Sorted(slices.Values(append(v.model.RequiredColumns(), v.model.TopicInputs()...))))
 				v.release()
 			}
 			if f(m.name, r) == nil {

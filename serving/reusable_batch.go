@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 )
@@ -20,6 +21,7 @@ type requestBuffers struct {
 	forms  [4]*reusableBatch // reusable batches, each for a different number of rows
 	oldest int
 	values []skew.Value
+	joiner *lookup.Joiner // nil until a request needs a look-up
 }
 
 // batchFor returns the reusable batch for requests with the given number of rows.

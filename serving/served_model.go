@@ -14,11 +14,14 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // servedModel is the state of one model. Only the goroutine that follows the model changes which version it serves.
@@ -71,11 +74,12 @@ type version struct {
 	learned    string // cut that the applied deltas reach, formatted for responses
 	model      *predict.Model
 	columns    []inputColumn
-	schema     *arrow.Schema // schema of the decoded columns
-	windows    *windowState  // provides the windowed aggregates that requests lack; nil if there is no window state
-	rows       int           // maximum number of rows in a request
-	classes    []string      // class labels; see Description.Classes
-	made       []Field       // derived columns; see Description.Made
+	schema     *arrow.Schema   // schema of the decoded columns
+	windows    *windowState    // provides the windowed aggregates that requests lack; nil if there is no window state
+	lookups    *versionLookups // nil if the version reads no joined column
+	rows       int             // maximum number of rows in a request
+	classes    []string        // class labels; see Description.Classes
+	made       []Field         // derived columns; see Description.Made
 	// computes is true if the model has computed columns, which are cached with the batch that they were computed from.
 	computes   bool
 	workspaces sync.Pool // pool of *workspace
@@ -92,7 +96,7 @@ type version struct {
 // newConstantVersion returns a version that accepts the same requests as v, but answers with the baseline: values, unless the
 // model supplies its own. It takes over one reference to v.
 func newConstantVersion(v *version, values []float32) *version {
-	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, rows: v.rows, classes: v.classes, made: v.made, constant: values, free: v.release}
+	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, lookups: v.lookups, rows: v.rows, classes: v.classes, made: v.made, constant: values, free: v.release}
 	c.workspaces.New = func() any { return new(requestBuffers) }
 	if task.HasOwnBaseline(v.model.Spec()) {
 		c.computes, c.workspaces.New = v.computes, v.workspaces.New
@@ -102,7 +106,7 @@ func newConstantVersion(v *version, values []float32) *version {
 }
 
 // newVersion wraps a loaded model. The caller holds the first reference, and free runs when the last one is released.
-func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err error) {
+func newVersion(m *predict.Model, f *windowState, joined *tables.Set, free func()) (v *version, err error) {
 	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().Computed()) > 0, free: free}
 	if v.rows <= 0 {
 		v.rows = 1024
@@ -113,7 +117,7 @@ func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err 
 		if err != nil {
 			return nil, err
 		}
-		col.role = c.role
+		col.role, col.joined = c.role, c.joined
 		if found, _ := m.Schema().FieldsByName(c.Name); len(found) > 0 {
 			col.times = feature.TimeConversionForColumn(m.Spec(), found[0])
 		}
@@ -121,6 +125,7 @@ func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err 
 		fields = append(fields, arrow.Field{Name: col.name, Type: col.batch, Nullable: true})
 	}
 	v.schema = arrow.NewSchema(fields, nil)
+	v.lookups = newVersionLookups(v, joined)
 	v.classes = classNames(&m.Spec().Label, m.Outputs())
 	if v.made, err = derivedColumnsOf(m); err != nil {
 		return nil, err
@@ -133,7 +138,8 @@ func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err 
 // inputWithRequirement is a column that a request may contain, with its role.
 type inputWithRequirement struct {
 	feature.Column
-	role inputRequirement
+	role   inputRequirement
+	joined bool // whether the server looks the column up if a request omits it
 }
 
 // inputRequirement determines whether a request must contain a column.
@@ -142,7 +148,8 @@ type inputRequirement uint8
 const (
 	roleAlways  inputRequirement = iota
 	roleSource                   // source of windowed aggregates; required unless the request supplies all aggregates
-	roleTime                     // optional event time of windowed aggregates; defaults to the present
+	roleKey                      // key of a look-up; required unless the request supplies the columns that depend on it
+	roleTime                     // optional event time of windowed aggregates and look-ups; defaults to the present
 	roleNow                      // optional event time that features read; filled in with the time of the request
 	roleMade                     // optional windowed aggregate; computed by the server if omitted
 	roleBeyond                   // optional windowed.StaleStepsColumnName, with which a request that brings its aggregates marks stale rows
@@ -150,7 +157,7 @@ const (
 )
 
 // optional reports whether a request may omit the column without supplying anything in its place.
-func (r inputRequirement) optional() bool { return r > roleSource }
+func (c *inputColumn) optional() bool { return c.role > roleKey || c.joined }
 
 // acceptedInputs returns the columns that a request to the model may contain.
 func acceptedInputs(m *predict.Model) []inputWithRequirement {
@@ -168,7 +175,7 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 	}
 	add := func(f arrow.Field, r inputRequirement) {
 		if !slices.ContainsFunc(all, func(in inputWithRequirement) bool { return in.Name == f.Name }) {
-			all = append(all, inputWithRequirement{feature.Column{Name: f.Name, Type: f.Type}, r})
+			all = append(all, inputWithRequirement{Column: feature.Column{Name: f.Name, Type: f.Type}, role: r})
 		}
 	}
 	if plan.Aggregates() {
@@ -178,6 +185,19 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 		for _, f := range plan.TimeFields() {
 			add(f, roleTime)
 		}
+	}
+	lookups := m.Lookups()
+	for _, l := range lookups {
+		for _, name := range l.By {
+			f, _ := colname.Field(m.Schema(), name)
+			add(f, roleKey)
+		}
+		if f, ok := colname.Field(m.Schema(), l.At); ok {
+			add(f, roleTime)
+		}
+	}
+	for i := range all {
+		all[i].joined = lookup.Giving(lookups, all[i].Name) != nil
 	}
 	if plan.HasForecasts() {
 		add(arrow.Field{Name: windowed.StaleStepsColumnName(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/net/httpbody"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/store/delta"
@@ -35,6 +36,8 @@ type Config struct {
 	// Source provides the topics, for windowed aggregates and for the background of contributions. If it is nil,
 	// aggregates stay as of the job's newest snapshot, and the background is a version's probe rows.
 	Source source.Stream
+	// Lookups provides the tables in which joined columns are looked up. If it is nil, they are read from Source and Store.
+	Lookups *tables.Cache
 	// WithPipes returns a spec with Stream.Pipes filled in from the cluster's pipes, or the spec itself if none applies.
 	// schema is that of the job's topic. If WithPipes is nil, only the pipes that a spec lists are followed.
 	WithPipes func(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) *tidemill.Spec
@@ -71,6 +74,8 @@ type Config struct {
 	// May returns an error unless the caller identified by ctx is authorized for the verb v on a model. The empty model
 	// name means the server itself. If May is nil, everything is allowed.
 	May func(ctx context.Context, v Verb, model string) error
+	// MayRead returns an error unless the caller identified by ctx may see the values of a joined topic. If it is nil, everyone may.
+	MayRead func(ctx context.Context, topic string) error
 	// MaxStaleness is the greatest age of a version's training data. Answers of an older version are marked as stale,
 	// or refused as unavailable if RefuseStale is set. 0 means no limit.
 	MaxStaleness time.Duration
@@ -166,6 +171,9 @@ func New(cfg Config) (*Server, error) {
 	cfg.QueueTimeout = cmp.Or(cfg.QueueTimeout, time.Second)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Lookups == nil && cfg.Source != nil {
+		cfg.Lookups = &tables.Cache{Stream: cfg.Source, Store: cfg.Store, Logger: cfg.Logger}
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now

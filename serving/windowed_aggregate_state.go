@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -31,9 +32,10 @@ type windowState struct {
 	job  string
 	part follow.Part
 
-	log   *slog.Logger
-	store *blob.Bucket
-	src   source.Stream
+	log    *slog.Logger
+	store  *blob.Bucket
+	src    source.Stream
+	tables *tables.Cache
 	// The field labels holds a second window state, for the aggregates over the label. It is set if the main state
 	// reads a topic without labels (stream.follow). The second state reads the job's own topic.
 	labels *windowState
@@ -136,7 +138,7 @@ func (s *Server) newWindowState(name string, p *predict.Model, spec *tidemill.Sp
 	var f *windowState
 	for _, part := range slices.Backward(parts) {
 		f = &windowState{
-			spec: spec, job: p.Version().Job, part: part, labels: f, log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source,
+			spec: spec, job: p.Version().Job, part: part, labels: f, log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source, tables: s.cfg.Lookups,
 			ready: make(chan struct{}), grown: make(chan struct{}, 1),
 		}
 		f.lookers.New = func() any { return &windowed.Looker{Request: true} }
@@ -199,7 +201,7 @@ func (f *windowState) openTopic(ctx context.Context) (*follow.JobTopic, error) {
 	if f.src == nil {
 		return nil, errNoLog
 	}
-	return f.part.Open(ctx, f.src)
+	return f.part.Open(ctx, f.src, f.tables)
 }
 
 // fallBackToSnapshot gives requests the aggregates of the job's newest snapshot, while the topic has never been readable.

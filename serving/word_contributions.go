@@ -39,9 +39,10 @@ func (v *version) textFeatures() []tidemill.FeatureSpec {
 	return out
 }
 
-// computeWordContributions computes the output wordsName.
-func (v *version) computeWordContributions(ctx context.Context, rows arrow.RecordBatch, s *predict.Scorer, t *queuedRequest) (*Made, error) {
+// computeWordContributions computes the output wordsName. It leaves out the columns that fail the check.
+func (v *version) computeWordContributions(ctx context.Context, check readCheck, rows arrow.RecordBatch, s *predict.Scorer, t *queuedRequest) (*Made, error) {
 	m, texts := &Made{Name: wordsName, Datatype: "BYTES"}, v.textFeatures()
+	texts = slices.DeleteFunc(texts, func(f tidemill.FeatureSpec) bool { return check(f.Column) != nil })
 	if len(texts) > 0 {
 		var err error
 		if rows, err = v.prepareRowsForContributions(rows); err != nil {

@@ -27,6 +27,7 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	addTextLayoutFlags(cmd, &f.rows.Read)
 	fl := cmd.Flags()
 	fl.StringVar(&f.rows.Serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir)")
+	addJoinFlag(cmd, &f.rows.Join, joinTopicHelp)
 	fl.StringVar(&f.rows.Format, "format", "", formatHelp)
 	fl.StringVar(&f.Label, "label", "", "column that holds the label (default: the job's)")
 	fl.StringVar(&f.By, "by", "", "also report the metrics for each value of this column, and how well each value's rows are ranked")

@@ -58,6 +58,7 @@ same name.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&o.Output, "output", "", "table to write: a name that ends in .parquet, .arrow or .csv")
+	addJoinFlag(cmd, &o.Join, joinTopicHelp)
 	addStreamClientFlags(cmd, &o.Target, &o.StreamURL)
 	fl.StringVar(&format, "format", "", "format of FILE: "+formatHelp)
 	addTextLayoutFlags(cmd, &o.Read)

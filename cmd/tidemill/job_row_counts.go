@@ -65,6 +65,9 @@ func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	if st.Pipe.Labels != "" {
 		row("labels", "topic %s", st.Pipe.Labels)
 	}
+	for i := range st.Pipe.Joins {
+		showJoin(row, &st.Pipe.Joins[i])
+	}
 	if n := st.Pipe.Waiting; n > 0 {
 		row("waiting", "%s rows, whose labels may still arrive", display.Count(n))
 	}

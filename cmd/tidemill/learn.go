@@ -84,6 +84,7 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 	addJobDefinitionFlags(fl, &l.Job)
 	addTargetNodeFlags(cmd, &l.Target)
 	addStreamFlags(cmd, &l.Target, &l.StreamURL)
+	addJoinFlag(cmd, &l.Join, joinHelp)
 	fl.BoolVar(&l.Exit, "exit", false, "exit after training instead of continuing to serve")
 	fl.StringVar(&l.Output, "output", "", "with --anomalies: write the rows with their scores to this table: .csv, .parquet or .arrow")
 	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")

@@ -88,6 +88,7 @@ func addPredictRequestFlags(cmd *cobra.Command, r *predict.Options) {
 	fl.StringVar(&r.Serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir, else "+node.DefaultGRPC+")")
 	fl.StringArrayVar(&r.Rows, "row", nil, "a row, COLUMN=VALUE,… or a JSON object (repeatable; quote values with commas as in csv)")
 	fl.StringVar(&r.Path, "file", "", "file with rows; - is the standard input")
+	addJoinFlag(cmd, &r.Join, joinTopicHelp)
 	fl.StringVar(&r.Format, "format", "", formatHelp)
 	setFlagHelpGroup(cmd, inputGroup, "format")
 	setFlagHelpGroup(cmd, serverGroup, "serving")

@@ -9,8 +9,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/joinfiles"
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/stream/source/file/workbook"
 )
 
 // serveStartupInfo is the output that `tidemill serve` prints once it listens.
@@ -23,6 +27,7 @@ type serveStartupInfo struct {
 
 func newServeCommand(a *app) *cobra.Command {
 	f := start.Options{Node: node.Config{Gossip: "-", Stream: "-"}}
+	var join []string
 	cmd := &cobra.Command{
 		Use:   "serve FILE",
 		Short: "Serve an exported model, without a cluster",
@@ -30,7 +35,8 @@ func newServeCommand(a *app) *cobra.Command {
 protocols are those of a serving node, and the model keeps its name and version number. No data
 directory is read or written.
 
-Requests for a model with windows must contain the windowed aggregates.`,
+Requests for a model with windows must contain the windowed aggregates. Joined columns come from
+the files in --join, which are read once, or else from the requests.`,
 		Example: `  tidemill serve clicks.tidemill
   tidemill serve clicks.tidemill --http 127.0.0.1:9000 --grpc -`,
 		Args: argCountValidator(1, 1, "FILE"),
@@ -40,13 +46,19 @@ Requests for a model with windows must contain the windowed aggregates.`,
 			if err != nil {
 				return err
 			}
-			return node.ServeExportedModel(cmd.Context(), cfg, given[0], func(v tidemill.Version, at node.Info) error {
+			files, err := joinfiles.Parse(join, &file.Options{Parquet: parquet.Open, Workbook: workbook.CSV})
+			if err != nil {
+				return err
+			}
+			defer files.Close()
+			return node.ServeExportedModel(cmd.Context(), cfg, given[0], files.ForExport, func(v tidemill.Version, at node.Info) error {
 				return a.printResult(serveStartupInfo{v.Model, v.Number, at.GRPC, at.HTTP}, func(w io.Writer) {
 					fmt.Fprintf(w, "version %d of model %s serves: HTTP %s, gRPC %s\n", v.Number, v.Model, cmp.Or(at.HTTP, "off"), cmp.Or(at.GRPC, "off"))
 				})
 			})
 		},
 	}
+	addJoinFlag(cmd, &join, joinTopicHelp)
 	addServingFlags(cmd, &f)
 	addTLSFlags(cmd, &f.Node.Security)
 	return cmd

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/net/access"
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/net/cluster"
@@ -94,6 +95,7 @@ type Node struct {
 	reach         reachabilityTracker
 	isolators     scorerLaunchers
 	statuses      jobStatusCache
+	lookups       *tables.Cache                     // joined tables, shared by this node's roles
 	tables        snapshot.Cache                    // cache of large parameter tables, shared by this node's roles
 	psMemory      atomic.Pointer[wire.ServerMemory] // the parameter server's memory, as reported in the session lease
 	renewing      sync.Mutex                        // held while the session lease gets a new value; guards leaver
@@ -301,6 +303,8 @@ func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) err
 		return err
 	}
 	down.add(func() { n.bucket.Close() })
+	n.lookups = &tables.Cache{Stream: n.source, Store: n.bucket, Logger: n.log, Linger: tableLinger}
+	down.add(n.lookups.Close)
 	own, err := readClusterIdentity(n.cfg.DataDir)
 	if err != nil {
 		return err
@@ -408,7 +412,7 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 	judge.Register(srv, judgeProxy{n})
 	api.Register(srv, api.Server{Lead: n.leaderJobService, Own: n.Jobs})
 	history.Register(srv, qualityServiceProxy{n})
-	topics.Register(srv, n.permissionCheckedStream())
+	topics.Register(srv, n.permissionCheckedStream(), func(ctx context.Context, topic string) error { return n.tableKeeper().CheckUnused(ctx, topic) })
 	g.Go(func() error { return rpc.Serve(ctx, srv, lis, 2*time.Second) })
 	return nil
 }
@@ -430,8 +434,8 @@ func (n *Node) startServingAndHTTP(sctx, ctx context.Context, g, servers *errgro
 			g.Go(func() error { return l.run(ctx) })
 		}
 		s, err := serving.New(serving.Config{
-			Liveness: n.checkLiveness, Store: n.bucket, Source: n.source, WithPipes: n.specWithUpstreamPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
-			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.modelAuthorizer(), QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
+			Liveness: n.checkLiveness, Store: n.bucket, Source: n.source, Lookups: n.lookups, WithPipes: n.specWithUpstreamPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
+			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.modelAuthorizer(), MayRead: n.mayReadTopic, QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
 		})
 		if err != nil {
 			return err

@@ -183,7 +183,7 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 			},
 		})
 		svc = jobs.New(jobs.Config{
-			Member: m.ID, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOfMember, Leader: t,
+			Member: m.ID, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Lookups: n.lookups, PS: n.psOfMember, Leader: t,
 			Logger: n.log, Judge: j, Pipes: pipes, TryGraph: n.cfg.TryGraph, Replayed: func(job string, rows int) { n.metrics.replayed.WithLabelValues(job).Add(float64(rows)) },
 		})
 		n.local.jobs.Store(svc)
@@ -191,6 +191,7 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 		n.local.trainer.Store(t)
 		defer n.local.trainer.Store(nil)
 		g.Go(func() error { return t.Run(gctx) })
+		g.Go(func() error { return n.tableKeeper().Run(gctx, t.Leads) })
 		v := &deadMemberEvictor{sessions: n.sessions, own: m.ID, dial: n.newPeerConn, log: n.log, alone: n.leaseTime.alone.Store}
 		g.Go(func() error { return v.run(gctx) })
 	}

@@ -7,12 +7,14 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/serving"
@@ -20,8 +22,8 @@ import (
 
 // This file serves an exported model, without a data directory, a stream or other nodes.
 
-// newStandaloneNode returns a node that has only a serving.Server for f.
-func newStandaloneNode(ctx context.Context, cfg Config, f *exported.File, down *closers) (*Node, error) {
+// newStandaloneNode returns a node that has only a serving.Server for f. joined holds the model's tables, and may be nil.
+func newStandaloneNode(ctx context.Context, cfg Config, f *exported.File, joined *tables.Cache, down *closers) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, registry: prometheus.NewRegistry()}
 	n.metrics = newMetrics(prometheus.NewRegistry(), n) // the node metrics describe a cluster, so they go to a registry that is not published
 	if err := n.loadAccessRules(); err != nil {
@@ -29,7 +31,7 @@ func newStandaloneNode(ctx context.Context, cfg Config, f *exported.File, down *
 	}
 	n.createScorerLaunchers(down)
 	s, unload, err := serving.NewStandalone(ctx, serving.Config{
-		Store: f.Store, Isolator: n.isolators.serving, Version: cfg.Version, May: n.modelAuthorizer(), Logger: n.log, Metrics: n.registry,
+		Store: f.Store, Lookups: joined, MayRead: n.mayReadTopic, Isolator: n.isolators.serving, Version: cfg.Version, May: n.modelAuthorizer(), Logger: n.log, Metrics: n.registry,
 	}, f.Version.Model, f.Version.Number)
 	if err != nil {
 		return nil, err
@@ -39,13 +41,16 @@ func newStandaloneNode(ctx context.Context, cfg Config, f *exported.File, down *
 	return n, nil
 }
 
+// A TableLoader returns the joined tables of a model with the given spec and columns, or nil if requests bring the joined columns.
+type TableLoader func(context.Context, *tidemill.Spec, *arrow.Schema) (*tables.Cache, error)
+
 // ServeExportedModel serves the exported model at path over all prediction protocols, until ctx ends. It uses the fields of cfg
-// that concern the GRPC and HTTP ports; Logger is required. It calls ready once it is listening.
-func ServeExportedModel(ctx context.Context, cfg Config, path string, ready func(tidemill.Version, Info) error) error {
-	return (&Node{cfg: cfg}).runWithShutdownDeadline(ctx, func(func(error)) error { return serveExportedModel(ctx, cfg, path, ready) })
+// that concern the GRPC and HTTP ports; Logger is required. It calls ready once it is listening. load may be nil.
+func ServeExportedModel(ctx context.Context, cfg Config, path string, load TableLoader, ready func(tidemill.Version, Info) error) error {
+	return (&Node{cfg: cfg}).runWithShutdownDeadline(ctx, func(func(error)) error { return serveExportedModel(ctx, cfg, path, load, ready) })
 }
 
-func serveExportedModel(ctx context.Context, cfg Config, path string, ready func(tidemill.Version, Info) error) error {
+func serveExportedModel(ctx context.Context, cfg Config, path string, load TableLoader, ready func(tidemill.Version, Info) error) error {
 	if err := cfg.checkStandalone(); err != nil {
 		return err
 	}
@@ -55,7 +60,14 @@ func serveExportedModel(ctx context.Context, cfg Config, path string, ready func
 	}
 	var down closers
 	defer func() { down.run() }()
-	n, err := newStandaloneNode(ctx, cfg, f, &down)
+	var joined *tables.Cache
+	if load != nil {
+		if joined, err = load(ctx, &f.Spec, f.Schema); err != nil {
+			f.Close()
+			return err
+		}
+	}
+	n, err := newStandaloneNode(ctx, cfg, f, joined, &down)
 	f.Close()
 	if err != nil {
 		return err
@@ -102,7 +114,7 @@ func DialExportedModel(ctx context.Context, f *exported.File) (conn *grpc.Client
 			down.run()
 		}
 	}()
-	n, err := newStandaloneNode(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, f, &down)
+	n, err := newStandaloneNode(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, f, nil, &down)
 	if err != nil {
 		return nil, nil, err
 	}

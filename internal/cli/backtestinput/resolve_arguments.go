@@ -9,10 +9,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/joinfiles"
 	"github.com/tidemill/tidemill/internal/compute/foreign"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/node/backtest"
@@ -25,9 +28,10 @@ import (
 type Options struct {
 	// Args lists job files, names of jobs and model files. If Rows is empty, the last one may name the rows instead.
 	Args   []string
-	Rows   string // file or topic with the rows
-	Labels string // file or topic with the labels of a label join
-	Format string // format of the rows file, if its name implies none or the wrong one
+	Rows   string   // file or topic with the rows
+	Labels string   // file or topic with the labels of a label join
+	Join   []string // values of --join
+	Format string   // format of the rows file, if its name implies none or the wrong one
 	Read   file.Options
 	Import jobs.Import // settings for model files
 	Stdin  io.Reader
@@ -116,12 +120,53 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 	case err != nil || joined == nil:
 	case in.Labels != "":
 		cfg.Labels, err = in.fileOrTopicRowSource(ctx, in.Labels, "")
+	case joined.Join.Labels == joined.Join.Rows:
+		cfg.Labels = cfg.Rows
 	default:
 		if cfg.Labels, err = in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: joined.Join.Labels}); err != nil {
 			err = fmt.Errorf("the labels of %s (--labels names a file with them): %w", joined.Name, err)
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return in.joinTables(cfg)
+}
+
+// joinTables gives the rows the columns of the jobs' tables. These are read once the columns of the rows are known.
+func (in *resolver) joinTables(cfg *backtest.Config) error {
+	files, err := joinfiles.Parse(in.Join, &in.Read)
+	if err != nil {
+		return err
+	}
+	files.Stream, in.closers = in.openStream, append(in.closers, files.Close)
+	var (
+		statements []*sql.Rows
+		specs      []*tidemill.Spec
+		join       *joinfiles.Join
+		read       bool
+	)
+	for _, c := range cfg.Contenders {
+		if c.Pipe != nil {
+			statements = append(statements, c.Pipe)
+		}
+		if s := c.SpecBeforeDefaults(); s != nil {
+			specs = append(specs, s)
+		}
+	}
+	cfg.Rows = cfg.Rows.Map(func(ctx context.Context, rows arrow.RecordBatch) (_ arrow.RecordBatch, err error) {
+		if !read {
+			read = true
+			if join, err = files.ForJobs(ctx, statements, specs, rows.Schema()); err != nil {
+				return nil, err
+			}
+			for _, note := range files.Notes {
+				in.Console.Notef("%s", note)
+			}
+		}
+		return join.Apply(rows)
+	})
+	return nil
 }
 
 // isJobFile reports whether a file's name is that of a job file.
@@ -174,14 +219,11 @@ func (in *resolver) kafkaTopicSource(ctx context.Context, job *tidemill.Spec) (*
 
 // streamTopicSource returns the rows of a topic in the cluster's stream.
 func (in *resolver) streamTopicSource(ctx context.Context, s *tidemill.StreamSpec) (*backtest.Source, error) {
-	if in.stream == nil {
-		stream, disconnect, err := in.Target.OpenStream(ctx, in.StreamURL)
-		if err != nil {
-			return nil, fmt.Errorf("read topic %s (to replay a file, name it as the last argument): %w", s.Topic, err)
-		}
-		in.stream, in.closers = stream, append(in.closers, disconnect)
+	stream, err := in.openStream(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read topic %s (to replay a file, name it as the last argument): %w", s.Topic, err)
 	}
-	topic, err := in.stream.Open(ctx, s.Topic)
+	topic, err := stream.Open(ctx, s.Topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, &tidemill.InputError{What: err.Error(), Remedy: "name a file or a topic with labelled rows"}
 	}
@@ -190,4 +232,16 @@ func (in *resolver) streamTopicSource(ctx context.Context, s *tidemill.StreamSpe
 	}
 	in.closers = append(in.closers, func() { _ = topic.Close() })
 	return backtest.TopicSource(ctx, topic)
+}
+
+// openStream returns the cluster's stream.
+func (in *resolver) openStream(ctx context.Context) (source.Stream, error) {
+	if in.stream == nil {
+		stream, disconnect, err := in.Target.OpenStream(ctx, in.StreamURL)
+		if err != nil {
+			return nil, err
+		}
+		in.stream, in.closers = stream, append(in.closers, disconnect)
+	}
+	return in.stream, nil
 }

@@ -20,7 +20,9 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // Options names a job, its input and the table to write.
@@ -30,6 +32,7 @@ type Options struct {
 	// Input names a file or a topic. If it is empty, the job's own topic is read.
 	Input string
 	Read  file.Options // settings for reading Input if that is a file
+	Join  []string     // values of --join
 	// Output is the path of the table. Its extension selects the format.
 	Output     string
 	NewParquet input.NewParquetWriterFunc
@@ -43,7 +46,7 @@ type Options struct {
 type Result struct {
 	Output string   `json:"output"`
 	Rows   int64    `json:"rows"`
-	Made   []string `json:"made"` // names of the computed columns
+	Made   []string `json:"made"` // names of the joined and the computed columns
 	// Untimed counts the rows that were left out because they have no time. Future counts the rows whose time is in the
 	// future.
 	Untimed int64 `json:"untimed,omitempty"`
@@ -78,7 +81,8 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	data, located, err := jobfile.TranslateToYAMLIfSQL(spec.ToUTF8(data), o.Job)
+	text := spec.ToUTF8(data)
+	data, located, err := jobfile.TranslateToYAMLIfSQL(text, o.Job)
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +94,15 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err := jobfile.LoadModelsForScoreColumns(doc, o.Job); err != nil {
 		return nil, err
 	}
+	var statement *sql.Rows
+	if t, err := sql.Translate(text, o.Job); err == nil {
+		statement = t.Rows()
+	}
+	if statement != nil && statement.Label == "" && o.Input == "" { // the pipe's topic exists only once the statement is submitted
+		if events, err := statement.EventInputSpec(); err == nil && events.Stream.Kafka == nil {
+			o.Input = statement.Topic
+		}
+	}
 	var l *partitionedRows
 	if _, err := file.FormatFromExtension(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\`) || file.IsLog(o.Input) {
 		l, err = openFileRows(ctx, o.Input, o.Output, doc.Spec, o.Read)
@@ -100,7 +113,16 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer l.close()
-	notes, err := completeJob(ctx, doc, data, l)
+	join, notes, err := readJoins(ctx, &o, statement, doc.Spec, l.schema)
+	if err != nil {
+		return nil, err
+	}
+	var joined []string
+	if join != nil {
+		joined = colname.ListFromSchema(join.Schema)[l.schema.NumFields():]
+		l.addJoin(join)
+	}
+	inferred, err := completeJob(ctx, doc, data, l)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +132,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	}
 	out, err := writeFeatureTable(ctx, &o, doc, l, to)
 	if err == nil {
-		out.Notes = append(notes, out.Notes...)
+		out.Made, out.Notes = slices.Insert(out.Made, 0, joined...), slices.Concat(notes, inferred, out.Notes)
 	}
 	return out, err
 }

@@ -59,7 +59,7 @@ func (l *learnRun) checkFlags() error {
 		return tidemill.Invalid("unknown task %q", "use binary, regression or multiclass", l.Job.Task)
 	}
 	for _, column := range slices.Concat(l.Job.Ignore, l.Job.By) {
-		if err := l.table.CheckColumnExists(column); err != nil {
+		if err := l.table.CheckColumnExists(column); err != nil && !l.schema().HasField(column) {
 			return err
 		}
 	}

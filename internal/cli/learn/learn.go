@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -15,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/cli/joinfiles"
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/cli/tableload"
 	"github.com/tidemill/tidemill/internal/model/predict"
@@ -31,6 +30,8 @@ type Options struct {
 	Table tableload.Config
 	// Job holds the label and the optional settings. Run chooses its topic, and its model name if that is empty.
 	Job jobfile.JobFromFlags
+	// Join holds the values of --join.
+	Join []string
 	// NoJobFile suppresses the job file that is otherwise written next to the first input file.
 	NoJobFile bool
 	// Output names the table to which a job without a label writes the rows with their scores; "" for none.
@@ -54,7 +55,10 @@ type learnRun struct {
 	Options
 	report func(*Result) error
 	table  *tableload.Table
-	task   string // Job.Task, or else the task inferred from the label's values
+	files  *joinfiles.Files
+	join   *joinfiles.Join // nil without --join
+	stored []string        // the topics that hold the rows of this run
+	task   string          // Job.Task, or else the task inferred from the label's values
 	notes  []string
 	watch  *stopwatch
 	output *input.OutputTable // nil without Options.Output, and once the table is closed
@@ -87,6 +91,11 @@ func Run(ctx context.Context, o Options, report func(*Result) error) error {
 
 // run reads and checks the table, finds or starts a node, and trains on it.
 func (l *learnRun) run(ctx context.Context) error {
+	files, err := joinfiles.Parse(l.Join, &l.Table.Read)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
 	b := l.Console.NewBar()
 	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
 	l.Table.InTime = l.Job.Delay.Time > 0 || task.ValueCounts.In(l.Job.Spec())
@@ -97,7 +106,10 @@ func (l *learnRun) run(ctx context.Context) error {
 		return err
 	}
 	defer table.Close()
-	l.table, l.notes = table, append(l.notes, table.Warnings...)
+	l.table, l.files, l.notes = table, files, append(l.notes, table.Warnings...)
+	if err := l.readJoins(ctx); err != nil {
+		return err
+	}
 	if err := l.checkInputs(); err != nil {
 		return err
 	}
@@ -132,21 +144,26 @@ func (l *learnRun) loadAndTrain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := l.storeJoinedTables(ctx, stream); err != nil {
+		return err
+	}
 	b := l.Console.NewBar()
+	l.stored = append(l.stored, l.Job.Topic)
 	err = l.table.Put(ctx, stream, l.Job.Topic, have, func(p produce.Progress) {
 		b.Show(-1, fmt.Sprintf("storing: %s rows", display.Count(have+p.Rows+p.Skipped)))
 	})
 	b.Done()
+	if err == nil && l.join != nil {
+		err = l.runJoinPipe(ctx, c, have, topics)
+	}
 	if err != nil {
 		return err
 	}
 	l.watch.end(stageStore)
 	began := time.Now()
 	st, before, err := l.submitOrReuse(ctx, c, stream, have)
-	if errors.Is(err, tidemill.ErrInvalid) && !slices.Contains(topics, l.Job.Topic) { // the topic was created for this job, so delete it again
-		if derr := stream.Delete(ctx, l.Job.Topic); derr != nil {
-			l.Console.Notef("topic %s could not be deleted: %v", l.Job.Topic, derr)
-		}
+	if errors.Is(err, tidemill.ErrInvalid) {
+		l.deleteNewTopics(ctx, c, stream, topics)
 	}
 	if err != nil {
 		return err
@@ -180,21 +197,14 @@ func (l *learnRun) stopJob(ctx context.Context, c *connect.Cluster, job string) 
 // chooseTopic selects a topic that is new or holds a prefix of the table, and returns the number of rows that it already
 // holds. If the topic named after the table holds other rows, it appends a number to the name.
 func (l *learnRun) chooseTopic(ctx context.Context, stream source.Stream) (have int64, err error) {
-	base := filepath.Base(l.Table.Files[0])
-	for _, ext := range []string{".gz", filepath.Ext(strings.TrimSuffix(base, ".gz"))} {
-		base = strings.TrimSuffix(base, ext)
-	}
-	name := jobfile.Name(base)
+	name := joinfiles.TopicName(l.Table.Files[0])
 	if l.named = l.Job.Model != ""; !l.named {
 		l.Job.Model = name
 	} else {
 		name = jobfile.Name(l.Job.Model)
 	}
 	for i := 1; ; i++ {
-		l.Job.Topic = name
-		if i > 1 {
-			l.Job.Topic = fmt.Sprintf("%s-%d", name, i)
-		}
+		l.Job.Topic = numbered(name, i)
 		have, same, err := l.table.Compare(ctx, stream, l.Job.Topic)
 		if err != nil || same {
 			if same && i > 1 {

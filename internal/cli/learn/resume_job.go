@@ -203,7 +203,7 @@ func (l *learnRun) hasSameIgnoredColumns(c *tidemill.Choice) bool {
 // hasSameColumnsAsJob reports whether the table has exactly the columns that a job learned from, with the same types and the same ones ignored.
 func (l *learnRun) hasSameColumnsAsJob(ctx context.Context, stream source.Stream, st jobs.Status) (bool, error) {
 	columns := slices.DeleteFunc(slices.Clone(st.Choice.Columns), func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsCount || u.As == tidemill.AsEarlier })
-	schema := l.table.Schema()
+	schema := l.schema()
 	if !l.hasSameIgnoredColumns(st.Choice) || len(columns) != schema.NumFields() || slices.ContainsFunc(columns, func(u tidemill.ColumnUse) bool { return !schema.HasField(u.Name) }) {
 		return false, nil
 	}

@@ -67,7 +67,7 @@ func (l *learnRun) loadEarlierCounts(ctx context.Context, c *connect.Cluster, s 
 
 // scoreAnomalies scores all rows as the job with spec s has done while it trained, and adds the outcome to r.
 func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Result) error {
-	scanner, err := scan.New(s, l.table.Schema(), l.earlierCounts)
+	scanner, err := scan.New(s, l.schema(), l.earlierCounts)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 	bar := l.Console.NewBar()
 	defer bar.Done()
 	next := 0
-	err = l.table.Each(ctx, 0, nil, func(rows arrow.RecordBatch) error {
+	err = l.table.Each(ctx, 0, nil, l.join.Before(func(rows arrow.RecordBatch) error {
 		bar.Show(float64(next)/float64(l.table.Rows()), "scoring the rows")
 		scores, err := scanner.Add(rows)
 		if held != nil {
@@ -95,13 +95,13 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 			return err
 		}
 		return l.writeScoredRows(rows, scores)
-	})
+	}))
 	if err == nil && held != nil {
-		err = l.table.ForEachInFileOrder(ctx, func(rows arrow.RecordBatch) error {
+		err = l.table.ForEachInFileOrder(ctx, l.join.Before(func(rows arrow.RecordBatch) error {
 			scores := held[:rows.NumRows()]
 			held = held[len(scores):]
 			return l.writeScoredRows(rows, scores)
-		})
+		}))
 	}
 	if err := l.closeScoreTable(err); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -49,6 +50,9 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 			ans, err := q.pinned.Predict(ctx, rows, names...)
 			return ans.Less(r.Spec.Label.Offset), ans.Named, q.explainUnreachable(ctx, err)
 		},
+	}
+	e.Join = func(t evaluator.Table) (evaluator.Table, error) {
+		return q.joinTable(ctx, &e.Replay, t, time.Time{}, e.By)
 	}
 	if task.HasIncidents(r.Spec) {
 		if err := q.scoreForEvaluation(ctx, &e); err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
@@ -40,6 +41,8 @@ type Options struct {
 	// Format overrides the format that the file's name implies.
 	Format string
 	Read   file.Options
+	// Join holds the values of --join.
+	Join []string
 	// Replay, if true, computes windowed aggregates from the input itself, so that a row's aggregates include the input
 	// rows before it. A model with incidents also counts these rows.
 	Replay bool
@@ -154,7 +157,7 @@ func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *mod
 		q.close()
 		return ctx, nil, err
 	}
-	q.pins = o.Replay || o.Path != "" && o.Path != "-"
+	q.pins = o.Replay || len(o.Join) > 0 || o.Path != "" && o.Path != "-"
 	return ctx, q, nil
 }
 
@@ -186,7 +189,16 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {
 		con.Notef("%s has no column %s, so its rows get the current time", name, at)
 	}
-	return input.ForEachRowChunk(ctx, rows, q.signature.RowsPerRequest(), each)
+	join, err := q.joinOfRequests(ctx, rows.Schema())
+	if err != nil {
+		return err
+	}
+	return input.ForEachRowChunk(ctx, rows, q.signature.RowsPerRequest(), func(c file.Chunk) error {
+		return join.Before(func(joined arrow.RecordBatch) error {
+			c.Rows = joined
+			return each(c)
+		})(c.Rows)
+	})
 }
 
 // predictionAsJSON returns the prediction of row i as a JSON value.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -87,6 +88,9 @@ func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Vers
 		return err
 	}
 	defer done()
+	if t, err = q.joinTable(ctx, r, t, time.Now()); err != nil {
+		return err
+	}
 	var clock *feature.Clock
 	order := autospec.NewSortDetector("")
 	if at := r.Spec.Time.Column; at != "" {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -93,7 +94,7 @@ func (q *modelSession) openReplay(ctx context.Context, needsStream bool) (v tide
 // an unreachable stream is not an error: the Replay then works without the topic.
 func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url string, v judge.Explanation, needsStream bool) (evaluator.Replay, func(), error) {
 	r := evaluator.Replay{Spec: v.Spec, Job: v.Job}
-	if !needsStream && !windowed.KeepsStatePerKey(v.Spec) && v.Spec.Where == "" {
+	if !needsStream && !windowed.KeepsStatePerKey(v.Spec) && v.Spec.Where == "" && len(v.Spec.Stream.Lookups) == 0 {
 		return r, func() {}, nil
 	}
 	var err error
@@ -221,6 +222,9 @@ func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(
 		return err
 	}
 	defer done()
+	if t, err = q.joinTable(ctx, &r, t, time.Now()); err != nil {
+		return err
+	}
 	var next int64
 	err = r.ReplayAllTableRows(ctx, t, func(rows arrow.RecordBatch) error {
 		next += rows.NumRows()

@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 const (
@@ -255,6 +256,9 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 	}
 	var fields []arrow.Field
 	if t.schema != nil {
+		if err := t.checkRelated(name, colname.ListFromSchema(rs.Schema()), colname.ListFromSchema(t.schema)); err != nil {
+			return err
+		}
 		fields = slices.Clone(t.schema.Fields())
 	}
 	for _, c := range rs.Schema().Fields() {

@@ -70,10 +70,15 @@ func ColumnToUnixMillis(dst []int64, arr arrow.Array) []int64 {
 // in the zone of clock.
 func NamedColumnToUnixMillis(rows arrow.RecordBatch, column string, clock *zone.Converter) []int64 {
 	at := rows.Schema().FieldIndices(column)[0]
-	if !timesMayLackZone(rows.Schema().Field(at)) {
+	return FieldToUnixMillis(rows.Schema().Field(at), rows.Column(at), clock)
+}
+
+// FieldToUnixMillis is like NamedColumnToUnixMillis, for the values of column f.
+func FieldToUnixMillis(f arrow.Field, values arrow.Array, clock *zone.Converter) []int64 {
+	if !timesMayLackZone(f) {
 		clock = nil
 	}
-	return columnToUnixMillisInZone(nil, rows.Column(at), clock)
+	return columnToUnixMillisInZone(nil, values, clock)
 }
 
 // timesMayLackZone reports whether the times in a column may lack a zone.

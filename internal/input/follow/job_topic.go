@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/route"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -51,9 +52,9 @@ func HasSeparateEventTopic(s *tidemill.Spec) bool {
 	return len(s.Stream.Pipes) > 0 || s.Stream.Follow != "" && s.Stream.Follow != s.Stream.Topic
 }
 
-// OpenEventTopic opens the topic from which replicas compute a job's windows, apart from those over the label. The caller
-// closes JobTopic.Topic.
-func OpenEventTopic(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*JobTopic, error) {
+// OpenEventTopic opens the topic from which replicas compute a job's windows, apart from those over the label. The tables
+// that the job's pipes join come from cache, which may be nil. The caller closes JobTopic.Topic.
+func OpenEventTopic(ctx context.Context, stream source.Stream, cache *tables.Cache, s *tidemill.Spec) (*JobTopic, error) {
 	if !HasSeparateEventTopic(s) {
 		return Open(ctx, stream, s)
 	}
@@ -65,11 +66,31 @@ func OpenEventTopic(ctx context.Context, stream source.Stream, s *tidemill.Spec)
 	if err != nil {
 		return nil, err
 	}
-	if l.route, err = route.Compile(pipes, l.Info.Schema); err != nil {
+	if err = l.joinTables(ctx, stream, cache, pipes[0].Lookups); err == nil {
+		l.route, err = route.Compile(pipes, l.Info.Schema)
+	}
+	if err != nil {
 		l.Topic.Close()
 		return nil, err
 	}
 	return l, nil
+}
+
+// joinTables gives the topic's rows the columns of look-ups.
+func (l *JobTopic) joinTables(ctx context.Context, stream source.Stream, cache *tables.Cache, lookups []tidemill.Lookup) error {
+	if len(lookups) == 0 {
+		return nil
+	}
+	if cache == nil {
+		cache = &tables.Cache{Stream: stream, KeepAll: true}
+	}
+	joined, err := tables.Join(ctx, stream, l.Topic, lookups, func() *tables.Set { return cache.Open(lookups) })
+	if err != nil {
+		return err
+	}
+	l.Topic = joined
+	l.Info.Schema, err = joined.Schema(l.Info.Schema)
+	return err
 }
 
 func openJobTopic(ctx context.Context, stream source.Stream, s *tidemill.Spec, at *tidemill.StreamSpec, own bool) (*JobTopic, error) {

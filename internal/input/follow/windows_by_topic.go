@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -33,10 +34,10 @@ func SplitWindowPlanByTopic(s *tidemill.Spec, plan *windowed.Plan) ([]Part, erro
 	return []Part{{others, false, s}, {overLabel, true, s}}, nil
 }
 
-// Open opens the part's topic. The caller closes JobTopic.Topic.
-func (p Part) Open(ctx context.Context, stream source.Stream) (*JobTopic, error) {
+// Open opens the part's topic. cache is as for OpenEventTopic. The caller closes JobTopic.Topic.
+func (p Part) Open(ctx context.Context, stream source.Stream, cache *tables.Cache) (*JobTopic, error) {
 	if p.Own {
 		return Open(ctx, stream, p.spec)
 	}
-	return OpenEventTopic(ctx, stream, p.spec)
+	return OpenEventTopic(ctx, stream, cache, p.spec)
 }

@@ -26,7 +26,7 @@ func (v EventVerdict) String() string {
 
 // Config configures a Join. Durations are in milliseconds.
 type Config struct {
-	Within   int64 // length of the window after an event in which its labels count
+	Window
 	Slack    int64 // maximum time by which events and labels may be out of order
 	Silence  int64 // a longer gap between labels is an outage; 0 derives this limit from the labels
 	Function Function
@@ -81,7 +81,7 @@ type labelPartition struct {
 // New returns a Join without labels, in which all events wait.
 func New(cfg Config) *Join {
 	return &Join{
-		Labels: Set{Within: cfg.Within, Function: cfg.Function}, cfg: cfg, line: newLabelTimeline(cfg.Within, cfg.Silence),
+		Labels: Set{Window: cfg.Window, Function: cfg.Function}, cfg: cfg, line: newLabelTimeline(cfg.Within, cfg.Silence),
 		clock: -farthest, origin: farthest, passed: -farthest, reached: -farthest,
 	}
 }

@@ -86,7 +86,7 @@ func TestNormalGapsAreNoOutages(t *testing.T) {
 		for _, within := range []int64{30 * minute, 7 * day} {
 			written := 0.0
 			for range runs {
-				written += share(loaded(Config{Within: within}, labels(), end), 0, end-within-5*day, Write) / runs
+				written += share(loaded(Config{Window: Window{Within: within}}, labels(), end), 0, end-within-5*day, Write) / runs
 			}
 			if written < 0.97 {
 				t.Errorf("seed %d, %s, window of %d minutes: %.3f of the events are written", seed, name, within/minute, written)
@@ -106,7 +106,7 @@ func TestLengthOfGapThatIsDetected(t *testing.T) {
 		end, length := 1000*mean, 40*mean
 		from := []int64{0, 400 * mean, end - length}[i%3]
 		labels := slices.DeleteFunc(poisson(r, end, hour/float64(mean), nil), func(t int64) bool { return t >= from && t < from+length })
-		if share(loaded(Config{Within: 10 * mean, Bounded: i%2 == 0}, labels, end), max(0, from-10*mean), from+length, Write) > 0 {
+		if share(loaded(Config{Window: Window{Within: 10 * mean}, Bounded: i%2 == 0}, labels, end), max(0, from-10*mean), from+length, Write) > 0 {
 			missed++
 		}
 	}
@@ -147,7 +147,7 @@ func TestSilence(t *testing.T) {
 		{"the only label is from next year", []int64{365 * day}, 0, 12 * hour, Wait, true},
 		{"no label", nil, 0, 12 * hour, Wait, true},
 	} {
-		j := loaded(Config{Within: 30 * minute, Silence: c.silence}, c.labels, c.end)
+		j := loaded(Config{Window: Window{Within: 30 * minute}, Silence: c.silence}, c.labels, c.end)
 		_, out := j.CurrentLabelOutage()
 		if got := j.VerdictForEventTime(monday + 7*hour); got != c.want || out != c.out {
 			t.Errorf("%s: %v, want %v; silent: %v", c.name, got, c.want, out)
@@ -157,7 +157,7 @@ func TestSilence(t *testing.T) {
 
 func TestEventsThatAreLeftOut(t *testing.T) {
 	const end = 12 * hour
-	j := loaded(Config{Within: 30 * minute, Silence: day}, []int64{end}, end)
+	j := loaded(Config{Window: Window{Within: 30 * minute}, Silence: day}, []int64{end}, end)
 	times := []int64{monday + 365*day, monday + 6*hour, NoTime, monday + end - minute, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + end, math.MaxInt64}
 	if got, want := j.NextEventVerdicts(0, times, len(times), true), []EventVerdict{Ahead, Write, Untimed, Ahead, Write, Write, Write, Write, Write, Write, Write}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
@@ -174,7 +174,7 @@ func TestEndOfBoundedJoin(t *testing.T) {
 	for i := range int64(200) {
 		labels = append(labels, i*minute)
 	}
-	j := New(Config{Within: 30 * minute, Bounded: true})
+	j := New(Config{Window: Window{Within: 30 * minute}, Bounded: true})
 	j.AddLatestEventTimes(0, []int64{monday, monday + 100*minute, monday + 101*minute, monday + 20*day, math.MaxInt64})
 	for _, at := range append(labels, 9*day) {
 		j.AddLabels(0, []Label{{Time: monday + at}}, monday+100*day)
@@ -186,7 +186,7 @@ func TestEndOfBoundedJoin(t *testing.T) {
 }
 
 func TestOddLabels(t *testing.T) {
-	s := Set{Within: 30}
+	s := Set{Window: Window{Within: 30}}
 	for key, at := range []int64{5, -3, 40, 20} {
 		s.Add(Label{Key: uint64(key), Time: at, Match: true})
 	}

@@ -53,6 +53,7 @@ type Query struct {
 
 	Default    float64 // value that replaces a null result if HasDefault is set
 	HasDefault bool
+	Negate     bool // whether Exists is written as NOT EXISTS
 }
 
 // Column returns the label column for results of Set.AggregateLabelsInWindow. The caller releases it.
@@ -66,7 +67,7 @@ func (q *Query) Column(results []float64) arrow.Array {
 		}
 		switch b := b.(type) {
 		case *array.BooleanBuilder:
-			b.Append(v > 0)
+			b.Append(v > 0 != q.Negate)
 		case *array.Int64Builder:
 			b.Append(int64(v))
 		case *array.Float64Builder:
@@ -116,7 +117,7 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 			return nil, err
 		}
 		if p.Type != expr.Boolean {
-			return nil, tidemill.Invalid("the condition on the label, %s, is %s", "write a comparison, such as c.amount > 0", q.Where, p.Type)
+			return nil, tidemill.Invalid("the subquery's condition, %s, is %s", "write a comparison, such as c.amount > 0", q.Where, p.Type)
 		}
 		r.where = p.NewEvaluator()
 	}
@@ -126,7 +127,7 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 			return nil, err
 		}
 		if r.numeric && !feature.IsSummable(p.Type.ArrowType()) {
-			return nil, tidemill.Invalid("the label's value, %s, is %s", "select a number, or test the value in the WHERE of an EXISTS", q.Value, p.Type)
+			return nil, tidemill.Invalid("the subquery's value, %s, is %s", "select a number, or test the value in the WHERE of an EXISTS", q.Value, p.Type)
 		}
 		r.value = p.NewEvaluator()
 	}
@@ -139,7 +140,7 @@ func compileExpression(text string, schema *arrow.Schema, rules int) (p *expr.Pr
 		p, err = expr.Compile(n, schema, rules)
 	}
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
-		return nil, &tidemill.InputError{What: "in the label topic, " + e.What, Remedy: e.Remedy}
+		return nil, &tidemill.InputError{What: "in the subquery's topic, " + e.What, Remedy: e.Remedy}
 	}
 	return p, err
 }
@@ -154,21 +155,31 @@ func (r *Reader) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) 
 	if err := r.columns.Keys(keys, 1, key); err != nil {
 		return nil, err
 	}
-	conditions, err := r.evaluateExprAsFloats(r.where, rows, true)
-	if err != nil {
-		return nil, err
-	}
-	values, err := r.evaluateExprAsFloats(r.value, rows, r.numeric)
+	values, accepted, err := r.Values(rows)
 	if err != nil {
 		return nil, err
 	}
 	labels := make([]Label, 0, len(times))
 	for i, t := range times {
 		if t != NoTime {
-			labels = append(labels, Label{Key: keys[i], Time: t, Value: values[i], Match: key.IsValid(i) && (r.where == nil || conditions[i] > 0)})
+			labels = append(labels, Label{Key: keys[i], Time: t, Value: values[i], Match: key.IsValid(i) && accepted[i]})
 		}
 	}
 	return labels, nil
+}
+
+// Values returns the query's value for each row, with NaN for null, and whether its condition accepts the row.
+func (r *Reader) Values(rows arrow.RecordBatch) (values []float64, accepted []bool, err error) {
+	conditions, err := r.evaluateExprAsFloats(r.where, rows, true)
+	if err != nil {
+		return nil, nil, err
+	}
+	accepted = make([]bool, len(conditions))
+	for i, c := range conditions {
+		accepted[i] = r.where == nil || c > 0
+	}
+	values, err = r.evaluateExprAsFloats(r.value, rows, r.numeric)
+	return values, accepted, err
 }
 
 // evaluateExprAsFloats evaluates e for each row, with NaN for null. If e is nil or numeric is false, all non-null results are 0.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"sort"
 )
 
 // A Label is a row of the label topic.
@@ -23,9 +24,18 @@ type UnusedLabelCounts struct {
 	Lone    int64 // labels without a matching event
 }
 
-// A Set holds labels by key. Within and Function must be set before the first call.
+// A Window is the interval after an event in which its labels count, in milliseconds.
+type Window struct {
+	Within int64 // time from the event to the interval's end
+	After  int64 // time from the event to the interval's start
+	Open   bool  // whether the interval excludes its end
+	// Own is true if the labels are the events themselves. Many are then of no use to any event, so unused labels are not counted.
+	Own bool
+}
+
+// A Set holds labels by key. Window and Function must be set before the first call.
 type Set struct {
-	Within   int64
+	Window
 	Function Function
 
 	byKey     map[uint64][]storedLabel // labels of each key, sorted by time and then by value
@@ -51,7 +61,7 @@ func (s *Set) add(l Label, accounted bool) {
 	if s.byKey == nil {
 		s.byKey = map[uint64][]storedLabel{}
 	}
-	all, h := s.byKey[l.Key], storedLabel{time: l.Time, value: l.Value, accounted: accounted}
+	all, h := s.byKey[l.Key], storedLabel{time: l.Time, value: l.Value, accounted: accounted || s.Own}
 	at, _ := slices.BinarySearchFunc(all, h, func(a, b storedLabel) int {
 		return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.value, b.value), -1)
 	})
@@ -66,16 +76,17 @@ func (s *Set) hasDroppedLabelsAt(t int64) bool { return s.hasForgot && t < s.for
 func (s *Set) AggregateLabelsInWindow(key uint64, t int64) float64 {
 	result, n := math.NaN(), 0
 	all := s.byKey[key]
-	for i := range all {
+	from := sort.Search(len(all), func(i int) bool { return all[i].time-s.After >= t })
+	end := sort.Search(len(all), func(i int) bool { return all[i].time-s.Within > t || s.Open && all[i].time-s.Within == t })
+	for i := 0; i < len(all) && !s.Own; i++ {
+		all[i].early = all[i].early || i < from
+		all[i].outside = all[i].outside || i >= end
+	}
+	if s.Own && s.Function == Exists {
+		end = min(end, from+1)
+	}
+	for i := from; i < end; i++ {
 		h := &all[i]
-		switch {
-		case h.time < t:
-			h.early = true
-			continue
-		case h.time-s.Within > t:
-			h.outside = true
-			continue
-		}
 		h.accounted = true
 		if math.IsNaN(h.value) && s.Function != First && s.Function != Last {
 			continue

@@ -6,4 +6,6 @@
 //
 // Pipes before the first label join are not traced. They deliver their rows within a second, and their target may have
 // other producers.
+//
+// [FindLookups] traces the columns that pipes have joined from tables, so that replicas can look them up for requests.
 package route

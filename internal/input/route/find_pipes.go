@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/colname"
@@ -38,8 +39,30 @@ func FindPipes(s *tidemill.Spec, schema *arrow.Schema, pipes []wire.PipeStatus) 
 		if steps[i], needed, err = pruneToNeededColumns(chain[i], needed); err != nil {
 			return nil, err
 		}
+		if len(steps[i].Lookups) > 0 && i > 0 {
+			return nil, tidemill.Invalid("the windows depend on topic %s, which pipe %s joins after rows have waited for their labels",
+				"join the table in the pipe of the label join, or before it", steps[i].Lookups[0].Topic, steps[i].Name)
+		}
+	}
+	for i := 0; len(steps) > 0 && i < len(steps[0].Lookups); i++ {
+		steps[0].Lookups[i].History = windowHistory(s, steps)
 	}
 	return steps, nil
+}
+
+// windowHistory returns how far back a starting replica reads the events for the windows of a job and its pipes.
+func windowHistory(s *tidemill.Spec, steps []tidemill.PipeStep) time.Duration {
+	longest := func(columns []tidemill.MemorySpec) (d time.Duration) {
+		for i := range columns {
+			d = max(d, columns[i].Within)
+		}
+		return d
+	}
+	total := longest(s.Columns)
+	for i := range steps {
+		total += longest(steps[i].Columns) + steps[i].Dedup.Within
+	}
+	return total*5/4 + 2*s.Time.MaxOutOfOrder
 }
 
 // Apply returns s with the result of Find in its stream.follow and Stream.Pipes. It returns s itself if there is
@@ -192,7 +215,8 @@ func pruneToNeededColumns(p *wire.PipeStatus, needed []string) (step tidemill.Pi
 			}
 		}
 	}
-	return step, addComputedTimeColumn(&step, all, reads), nil
+	step.Lookups, reads = lookup.Needed(all.Lookups, addComputedTimeColumn(&step, all, reads))
+	return step, reads, nil
 }
 
 // addComputedTimeColumn adds the pipe's time column to step if the pipe computes that column and step reads it. It returns

@@ -62,7 +62,7 @@ const maxTried = 100
 // features.
 func jobSemanticHash(s *tidemill.Spec) string {
 	c := *s
-	c.Choice, c.Ignore, c.Stream.Events, c.Stream.Pipes, c.CPUReason = nil, nil, "", nil, ""
+	c.Choice, c.Ignore, c.Stream.Events, c.Stream.Pipes, c.Stream.Lookups, c.CPUReason = nil, nil, "", nil, nil, ""
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}

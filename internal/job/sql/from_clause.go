@@ -38,16 +38,17 @@ func (r *parser) from(s *statement) {
 	if r.Accept("AS") || r.Peek().Kind == expr.Word && len(r.Tables) > 1 && r.Peek().Text == r.Tables[1] {
 		r.parseName("the topic", form)
 	}
-	t = r.Peek()
+	for t = r.Peek(); t.Kind == expr.Word && joins[strings.ToUpper(t.Text)]; t = r.Peek() {
+		r.parseJoin(s)
+	}
+	for _, it := range s.items {
+		if it.earlier != nil {
+			r.refuseOwnTopic(s, it.earlier)
+		}
+	}
 	switch up := strings.ToUpper(t.Text); {
 	case r.Is(","):
-		r.Fail(t.At, "name one topic: its rows have to hold all columns that the model needs", "only one topic can be read here")
-	case t.Kind == expr.Word && joins[up]:
-		remedy := "produce rows that hold all columns that the model needs"
-		if up == "LEFT" || s.into {
-			remedy = "a row with two matches would appear twice; for a label that comes later write " + laterForm
-		}
-		r.Fail(t.At, remedy, "there is no JOIN")
+		r.Fail(t.At, "join the other one: "+joinForm, "only one topic can be listed here")
 	case r.Is("FOR"):
 		r.Fail(t.At, "leave it out; WITH (stream.from = '2026-01-31T00:00:00Z') begins at a time", "there is no %s", up)
 	}

@@ -26,14 +26,17 @@ func (r *parser) parseSelectItem(s *statement) {
 	case r.Is("*") && s.into:
 		r.Next()
 		it.all = true
-	case r.Is("*"):
+	case isKeywordOrSymbol(r.PeekAt(1), ".") && isKeywordOrSymbol(r.PeekAt(2), "*") && s.into:
+		it.all, it.table = true, r.Next().Text
+		r.Accept(".", "*")
+	case r.Is("*"), isKeywordOrSymbol(r.PeekAt(1), ".") && isKeywordOrSymbol(r.PeekAt(2), "*"):
 		r.Fail(t.At, "name the columns that the model is to learn from", "there is no SELECT *")
 	case r.Is("PREDICT", "(") && s.into:
 		it.model, it.quantile = r.parsePredictCall()
 	case r.Is("PREDICT", "("):
 		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
-	case r.atDelayedLabelSubquery():
-		it.late = r.parseDelayedLabel()
+	case r.atSubquery():
+		r.parseSubqueryItem(&it)
 		it.to = r.Peek().At
 	case r.Is("EXTRACT", "(", "EPOCH", "FROM") && strings.EqualFold(r.PeekAt(6).Text, "LAG") && r.PeekAt(5).Text == "-":
 		it = r.parseTimeSincePreviousRow(s)
@@ -52,7 +55,9 @@ func (r *parser) parseSelectItem(s *statement) {
 		if r.Is("AS") || r.Is("EXCLUDE") || r.Is("REPLACE") {
 			r.Fail(r.Peek().At, "name the columns; a computed column replaces the topic's column of the same name", "there is no * %s", strings.ToUpper(r.Peek().Text))
 		}
-		if slices.ContainsFunc(s.items, func(o selectItem) bool { return o.all }) {
+		if slices.ContainsFunc(s.items, func(o selectItem) bool {
+			return o.all && (o.table == "" || it.table == "" || strings.EqualFold(o.table, it.table))
+		}) {
 			r.Fail(t.At, "keep one of them", "* is listed twice")
 		}
 		s.items = append(s.items, it)
@@ -61,6 +66,10 @@ func (r *parser) parseSelectItem(s *statement) {
 	it.name = r.aliasClause(&it, t)
 	if s.names[it.name.text] {
 		r.Fail(it.name.at, "give one of them another name", "column %s is already defined", expr.QuoteIdentifier(it.name.text))
+	}
+	if it.earlier != nil { // the other parts of the statement see a column of the joined events
+		it.earlier.Name = it.name.text
+		it.node, it.from = &expr.Node{Op: expr.OpColumn, Name: it.name.text}, it.at
 	}
 	s.names[it.name.text] = true
 	s.items = append(s.items, it)

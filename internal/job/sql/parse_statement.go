@@ -16,6 +16,7 @@ type statement struct {
 	items   []selectItem
 	names   map[string]bool // set of the items' names
 	topic   identifier
+	joins   []Join // the joined tables
 	source  [2]int // start and end offsets of the FROM clause
 	where   *exprWithByteRange
 	qualify *exprWithByteRange
@@ -55,10 +56,12 @@ type selectItem struct {
 	ignoreNulls       bool              // whether the aggregate has IGNORE NULLS
 	n                 identifier        // number of values in a history
 	newest            identifier        // the column that orders a history's values
-	all               bool              // whether the item is *
+	all               bool              // whether the item is *, or the * of one topic
+	table             string            // for an item such as c.*, the name before the dot
 	model             identifier        // name of the model, for a PREDICT item
 	quantile          float64           // level of the quantile that a PREDICT item asks for; 0 for the prediction
 	late              *DelayedLabel     // the subquery, if the item is a label from another topic
+	earlier           *Join             // the subquery, if the item is an aggregate over the earlier rows of another topic
 }
 
 // window is the window definition of an aggregate.
@@ -82,6 +85,8 @@ type parser struct {
 	text string
 	// named lists the items' references to named windows, which are resolved after the WINDOW clause is parsed.
 	named []windowReference
+	// qualifiers lists the names of joined tables in subqueries, which are checked after the FROM clause is parsed.
+	qualifiers []qualifier
 }
 
 type windowReference struct {
@@ -136,6 +141,7 @@ func (r *parser) statement() *statement {
 	s.source[0] = r.Peek().At
 	r.from(s)
 	s.source[1] = r.Peek().At
+	r.checkQualifiers(s)
 	if r.Accept("WHERE") {
 		p := r.parseExpression()
 		s.where = &p
@@ -292,6 +298,9 @@ func (r *parser) lookAheadTableNames() []string {
 			continue
 		}
 		names := []string{r.PeekAt(i + 1).Text}
+		for next := r.PeekAt(i + 2); next.At == r.PeekAt(i+1).Next && (isKeywordOrSymbol(next, ".") || isKeywordOrSymbol(next, "-")); next = r.PeekAt(i + 2) {
+			i += 2 // the topic's name has several parts
+		}
 		as := strings.EqualFold(r.PeekAt(i+2).Text, "AS")
 		if as {
 			i++
@@ -299,9 +308,22 @@ func (r *parser) lookAheadTableNames() []string {
 		alias, next := r.PeekAt(i+2), r.PeekAt(i+3)
 		if alias.Kind == expr.Word && (as || !canFollowTopicName(alias) && (next.Kind != expr.Word || canFollowTopicName(next)) && next.Kind != expr.Number) {
 			names = append(names, alias.Text)
+			if r.isAliasOfJoin(names[0], i+3) {
+				names[0] = alias.Text
+			}
 		}
 		return names
 	}
+}
+
+// isAliasOfJoin reports whether a name precedes ON or USING in the tokens from position i on.
+func (r *parser) isAliasOfJoin(name string, i int) bool {
+	for ; r.PeekAt(i).Kind != expr.End; i++ {
+		if next := r.PeekAt(i + 1); strings.EqualFold(r.PeekAt(i).Text, name) && (isKeywordOrSymbol(next, "ON") || isKeywordOrSymbol(next, "USING")) {
+			return true
+		}
+	}
+	return false
 }
 
 // canFollowTopicName reports whether a token is a keyword that can follow a topic's name, in this or another SQL dialect.

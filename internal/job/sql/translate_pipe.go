@@ -26,6 +26,7 @@ type Pipe struct {
 	Partitions int           // number of partitions of the output topic; 0 if not specified
 	Silence    time.Duration // a longer gap between labels counts as an outage of the label topic, which holds rows back; 0 if not specified
 	Items      []PipeSelectItem
+	Joins      []Join // the joined tables, followed by the aggregates over other topics
 	// Qualify is a condition on the columns of the SELECT list and of the input; "" if there is none.
 	Qualify string
 
@@ -38,18 +39,24 @@ type Pipe struct {
 // PipeSelectItem is an element of a pipe's SELECT list. If Column, Model and Later are all unset, it is one of the job's computed
 // columns.
 type PipeSelectItem struct {
-	Name     string
-	Column   string        // column of the input topic; "*" for all columns
+	Name   string
+	Column string // column of the input topic; "*" for all columns
+	// Table restricts "*" to the columns of one joined table, or with OwnColumns to those of the input topic.
+	Table    string
 	Model    string        // name of the model, for a PREDICT item
 	Quantile float64       // level of the quantile that a PREDICT item asks for; 0 for the prediction
 	Later    *DelayedLabel // the label subquery, for a delayed label
 	at       int
 }
 
+// OwnColumns is the PipeSelectItem.Table of an item such as p.*, in which p names the input topic.
+const OwnColumns = "."
+
 // SelectedColumns returns the input columns that the select list and the options name. all is true if the pipe may read others
 // too, for a star, a model or a label.
 func (p *Pipe) SelectedColumns() (columns []string, all bool) {
 	columns = append([]string{p.Dedup, p.Key}, expr.ReferencedColumns(p.Qualify)...)
+	columns = append(columns, p.JoinInputs()...)
 	for _, item := range p.Items {
 		columns = append(columns, item.Column)
 		all = all || item.Column == "*" || item.Model != "" || item.Later != nil
@@ -101,6 +108,7 @@ func TranslatePipe(data []byte, file string) (p *Pipe, err error) {
 func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 	root := &yamlNode{}
 	reads := r.storePipeOptions(s, p)
+	p.Joins = s.lookups()
 	root.add("model", spec.Quote(p.Name), p.at[AtName])
 	root.add("stream", "", s.topic.at).add("topic", spec.Quote(s.topic.text), s.topic.at)
 	root.add("label", "", s.model.at).add("column", spec.Quote(noLabel), s.model.at)
@@ -110,7 +118,7 @@ func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 		item := PipeSelectItem{Name: it.name.text, at: it.at}
 		switch {
 		case it.all:
-			item.Name, item.Column = "*", "*"
+			item.Name, item.Column, item.Table = "*", "*", r.tableOfStar(s, it)
 		case it.late != nil:
 			if slices.ContainsFunc(p.Items, func(o PipeSelectItem) bool { return o.Later != nil }) {
 				r.Fail(it.at, "make a topic with the first one, and add the second to that", "only one label can come from another topic")
@@ -134,6 +142,7 @@ func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 	if l := r.findDelayedLabelItem(s); l != nil && root.childByKey("time") == nil {
 		root.add("time", "", l.at).add("column", spec.Quote(l.late.RowTime), l.at)
 	}
+	addEventTimeOfJoins(s, root)
 	if len(columns.parts) > 0 {
 		root.parts = append(root.parts, columns)
 	}
@@ -144,12 +153,23 @@ func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 		p.Qualify, p.at[AtQualify] = s.qualify.node.String(), s.qualify.from
 	}
 	for i := range reads {
-		if t := root.childByKey("time"); t != nil && strings.Join(reads[i].path, ".") == "time.column" && t.childByKey("column") != nil && strings.Trim(t.childByKey("column").value, `"`) == strings.Trim(reads[i].value, `"`) {
-			continue // the option repeats the column that OVER or the label join has named
-		}
 		r.addOption(root, &reads[i])
 	}
 	return root
+}
+
+// tableOfStar returns the PipeSelectItem.Table of an item that selects all columns.
+func (r *parser) tableOfStar(s *statement, it *selectItem) string {
+	if at := slices.IndexFunc(s.joins, func(j Join) bool { return strings.EqualFold(j.Name, it.table) }); at >= 0 {
+		return s.joins[at].Name
+	}
+	if it.table == "" {
+		return ""
+	}
+	if !r.namesEvents(it.table) {
+		r.Fail(it.at, "name a topic of the FROM clause, or write *", "there is no topic %s here", it.table)
+	}
+	return OwnColumns
 }
 
 // pipeOptions lists the job keys that a pipe accepts, which control how its input is read. An entry that ends in a dot

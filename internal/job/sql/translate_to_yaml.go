@@ -72,7 +72,7 @@ func Translate(data []byte, file string) (t *Translation, err error) {
 	if s.into {
 		r.Fail(s.model.at, "write CREATE MODEL fraud AS SELECT …, fraud AS label FROM payments", "the statement fills a topic, and a model is needed here")
 	}
-	t = &Translation{file: file, text: text, rows: r.generateLabelJoin(s)}
+	t = &Translation{file: file, text: text, rows: r.generateRowsPipe(s)}
 	t.writeYAML(r, r.buildJobYAMLTree(s))
 	return t, nil
 }
@@ -143,7 +143,7 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 	root := &yamlNode{}
 	root.add("model", spec.Quote(s.model.text), s.model.at)
 	topic := s.topic.text
-	if r.findDelayedLabelItem(s) != nil {
+	if r.needsRowsPipe(s) {
 		topic = s.model.text + rowsEnd
 	}
 	root.add("stream", "", s.topic.at).add("topic", spec.Quote(topic), s.topic.at)
@@ -163,6 +163,7 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 			break
 		}
 	}
+	addEventTimeOfJoins(s, root)
 	if len(columns.parts) > 0 {
 		root.parts = append(root.parts, columns)
 	}
@@ -204,6 +205,15 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 		r.Fail(s.items[0].name.at, "name the columns that the model is to learn from", "the model has nothing to learn from")
 	}
 	return root
+}
+
+// addEventTimeOfJoins makes the time as of which tables are joined the job's time.column, unless a window or an option names one.
+func addEventTimeOfJoins(s *statement, root *yamlNode) {
+	at := s.eventTimeOfJoins()
+	given := slices.ContainsFunc(s.options, func(o parsedWithOption) bool { return strings.Join(o.path, ".") == "time.column" })
+	if at.text != "" && !given && root.childByKey("time") == nil {
+		root.add("time", "", at.at).add("column", spec.Quote(at.text), at.at)
+	}
 }
 
 // addSelectItem adds an item of the SELECT list to the tree, as a column, a feature or the label.
@@ -376,6 +386,9 @@ func (r *parser) addOption(root *yamlNode, o *parsedWithOption) {
 			continue
 		}
 		next = at.childByKey(key)
+		if next != nil && last && full == "time.column" && next.value == o.value { // a window or a label join has named the same column
+			return
+		}
 		if next != nil && (last || next.value != "") {
 			remedy := "keep one of them"
 			if full == "label.column" {
@@ -512,11 +525,11 @@ func (t *Translation) RemapMessagePositions(text string) string {
 
 // RemapErrorPositions returns err with its positions rewritten to refer to the statement.
 func (t *Translation) RemapErrorPositions(err error) error {
-	if err == nil {
-		return nil
+	if done := (*remappedError)(nil); err == nil || errors.As(err, &done) && done.final {
+		return err
 	}
 	if text := t.RemapMessagePositions(err.Error()); text != err.Error() {
-		return &remappedError{text, err}
+		return &remappedError{text: text, err: err}
 	}
 	return err
 }
@@ -525,6 +538,8 @@ func (t *Translation) RemapErrorPositions(err error) error {
 type remappedError struct {
 	text string
 	err  error
+	// final is true if the positions were those of a model's pipe, and so are not positions in the model's YAML.
+	final bool
 }
 
 func (e *remappedError) Error() string { return e.text }

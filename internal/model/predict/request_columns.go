@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 )
 
 // RequestTimeColumn returns the column that a replica may fill with the time of the request, or nil. That column is the job's
@@ -25,6 +26,9 @@ func (m *Model) RequestTimeColumn() *feature.Column {
 	named := m.TopicHasColumn(spec.Time.Column) // false if the job has no time column or computes it from another
 	var times []feature.Column
 	for _, c := range columns {
+		if lookup.Giving(spec.Stream.Lookups, c.Name) != nil {
+			continue
+		}
 		if c.Name == spec.Time.Column || !named && !dated(c.Name) && (isTimestampOrDate(c.Type) || parts(c.Name)) {
 			times = append(times, c)
 		}
@@ -53,8 +57,28 @@ func isTimestampOrDate(t arrow.DataType) bool {
 	return false
 }
 
-// RequiredColumns returns the topic's columns that the model needs from requests, sorted. The event time is not among them.
+// RequiredColumns returns the topic's columns that the model needs from requests, sorted. The event time is not among them, and joined
+// columns are replaced by their keys.
 func (m *Model) RequiredColumns() []string {
+	lookups, names := lookup.Needed(m.Spec().Stream.Lookups, m.TopicInputs())
+	for i := range lookups {
+		names = slices.DeleteFunc(names, func(name string) bool { return name == lookups[i].At })
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Lookups returns the look-ups that give the model's joined inputs. The caller must not change them.
+func (m *Model) Lookups() []tidemill.Lookup {
+	if len(m.Spec().Stream.Lookups) == 0 {
+		return nil
+	}
+	lookups, _ := lookup.Needed(m.Spec().Stream.Lookups, m.TopicInputs())
+	return lookups
+}
+
+// TopicInputs returns the topic's columns that a prediction reads, sorted. The event time is not among them.
+func (m *Model) TopicInputs() []string {
 	var names []string
 	now := m.RequestTimeColumn()
 	for _, c := range m.Columns() {

@@ -40,8 +40,11 @@ const Watch = "watch"
 // Produce is the verb for appending rows to the topics that a rule names.
 const Produce = rights.Produce
 
+// Read is the verb for seeing the values that a model looks up in the topics that a rule names.
+const Read = "read"
+
 // AllPermissions returns all verbs that a rule can allow.
-func AllPermissions() []string { return []string{"probe", "describe", "predict", Watch, Produce} }
+func AllPermissions() []string { return []string{"probe", "describe", "predict", Watch, Produce, Read} }
 
 // A Rule allows verbs to the callers that present its token or its certificate. A rule with neither applies to all
 // callers.
@@ -52,7 +55,7 @@ type Rule struct {
 	// Certificate is a role, common name or URI that the caller's certificate must contain.
 	Certificate string   `json:"certificate,omitempty"`
 	Models      []string `json:"models,omitempty"` // patterns of model names, such as shop-*; empty means all models
-	Topics      []string `json:"topics,omitempty"` // patterns of the topic names that Produce applies to; empty means no topic
+	Topics      []string `json:"topics,omitempty"` // patterns of the topic names that Produce and Read apply to; empty means no topic
 	May         []string `json:"may"`
 }
 
@@ -91,8 +94,8 @@ func (r *Rule) validate() error {
 	if b, err := hex.DecodeString(r.Token); err != nil || len(b) != 0 && len(b) != sha256.Size {
 		return tidemill.Invalid("the token field must hold the token's SHA-256 hash, as 64 hexadecimal digits", "make one with tidemill token")
 	}
-	if slices.Contains(r.May, Produce) != (len(r.Topics) > 0) {
-		return tidemill.Invalid("rule %.80q needs both the permission produce and its topics, or neither", "give --may produce together with --topics NAME, or --topics '*' for all", r.Name)
+	if (slices.Contains(r.May, Produce) || slices.Contains(r.May, Read)) != (len(r.Topics) > 0) {
+		return tidemill.Invalid("rule %.80q needs both the permission produce or read and its topics, or neither", "give --may produce or --may read together with --topics NAME, or --topics '*' for all", r.Name)
 	}
 	if len(r.May) == 0 {
 		return tidemill.Invalid("rule %.80q allows nothing", "list its permissions in the field may", r.Name)
@@ -131,20 +134,20 @@ func (r *Rule) matchesCaller(c *Caller) bool {
 	return true
 }
 
-// grantsPermission reports whether a rule allows verb on a model, or for Produce on a topic.
+// grantsPermission reports whether a rule allows verb on a model, or for Produce and Read on a topic.
 func (r *Rule) grantsPermission(verb, name string) bool {
 	matches := func(pattern string) bool { ok, _ := path.Match(pattern, name); return ok }
 	switch {
 	case !slices.Contains(r.May, verb):
 		return false
-	case verb == Produce:
+	case verb == Produce, verb == Read:
 		return slices.ContainsFunc(r.Topics, matches)
 	}
 	return name == "" || len(r.Models) == 0 || slices.ContainsFunc(r.Models, matches)
 }
 
 // CheckAllowed returns nil if the rules allow the caller to use verb on a model. The model "" stands for any model. For
-// Produce, model names a topic. The error is Unauthenticated for an unknown caller, and tidemill.ErrDenied for a known
+// Produce and Read, model names a topic. The error is Unauthenticated for an unknown caller, and tidemill.ErrDenied for a known
 // caller.
 func CheckAllowed(rules []Rule, c *Caller, verb, model string) error {
 	known := false
@@ -164,6 +167,8 @@ func CheckAllowed(rules []Rule, c *Caller, verb, model string) error {
 	what := verb
 	if verb == Produce {
 		what = fmt.Sprintf("to append to topic %.80q", model)
+	} else if verb == Read {
+		what = fmt.Sprintf("to read topic %.80q", model)
 	} else if model != "" {
 		what = fmt.Sprintf("%s of model %.80q", verb, model)
 	}

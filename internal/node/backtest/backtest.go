@@ -196,6 +196,9 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	if r.join == nil {
 		return nil
 	}
+	if r.join.warning != "" {
+		r.note("%s", r.join.warning)
+	}
 	if r.labels, err = readPastRows(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time, Zone: h.clock.Time.Zone}}, true, progress); err != nil {
 		return err
 	}

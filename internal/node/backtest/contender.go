@@ -29,6 +29,8 @@ type Contender struct {
 	Stream *tidemill.StreamSpec
 	// Join is the job's label join, or nil.
 	Join *Join
+	// Pipe is the pipe of a statement that joins labels or tables, or nil.
+	Pipe *sql.Rows
 
 	submission *jobs.Submission
 	draft      *tidemill.Spec // the job's spec as written, before defaults and inferred settings are added
@@ -55,8 +57,10 @@ func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.Stream = &tidemill.StreamSpec{Topic: joined.Topic, Kafka: input.Stream.Kafka}
-		if c.Join, err = labelJoinOf(joined, file); err != nil {
+		c.Stream, c.Pipe = &tidemill.StreamSpec{Topic: joined.Topic, Kafka: input.Stream.Kafka}, joined
+	}
+	if joined != nil && joined.Label != "" {
+		if c.Join, err = labelJoinOf(joined); err != nil {
 			return nil, err
 		}
 		c.Join.query.Rules = draft.Rules

@@ -25,17 +25,22 @@ type Join struct {
 	column                     string // name of the label column
 	key, time, rowKey, rowTime string
 	within                     time.Duration
+	window                     join.Window
 	query                      join.Query
+	warning                    string // says that each row matches itself; "" if it does not
 }
 
 // labelJoinOf returns the label join in the query of a SQL job.
-func labelJoinOf(rows *sql.Rows, file string) (*Join, error) {
-	pipe, err := sql.TranslatePipe([]byte(rows.SQL), file)
+func labelJoinOf(rows *sql.Rows) (*Join, error) {
+	pipe, err := rows.Pipe()
 	if err != nil {
-		return nil, rows.Located(err)
+		return nil, err
 	}
 	l := pipe.Items[slices.IndexFunc(pipe.Items, func(it sql.PipeSelectItem) bool { return it.Later != nil })].Later
-	return &Join{Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime, within: l.Within, query: l.Query}, nil
+	return &Join{
+		Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime,
+		within: l.Within, window: l.Window(rows.Topic), query: l.Query, warning: l.SelfMatchWarning(rows.Topic),
+	}, nil
 }
 
 // A joiner adds labels to rows that arrive in time order. It keeps the labels of one join interval in memory.
@@ -65,7 +70,7 @@ func newJoiner(j *Join, events, labels *pastRows) (*joiner, error) {
 			key.Name, labels.source.Name, a, rowKey.Name, events.source.Name, b)
 	}
 	out := &joiner{
-		reader: labels.reader(), newest: math.MinInt64, labels: join.Set{Within: j.within.Milliseconds(), Function: j.query.Function}, query: &j.query,
+		reader: labels.reader(), newest: math.MinInt64, labels: join.Set{Window: j.window, Function: j.query.Function}, query: &j.query,
 		key: labels.schema.FieldIndices(key.Name)[0], rowKey: events.schema.FieldIndices(rowKey.Name)[0],
 	}
 	if out.labeller, err = join.NewReader(&j.query, labels.schema); err != nil {

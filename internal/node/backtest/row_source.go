@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
-// A Source is a file or a topic. A backtest reads it once.
+// A Source is a file or a topic. A backtest reads it once, or twice if it also holds the labels.
 type Source struct {
 	Name string
 	// read calls f with all rows in the order in which they were written. f does not release them. Later rows may have wider types.
@@ -90,4 +90,18 @@ func TopicSource(ctx context.Context, topic source.Topic) (*Source, error) {
 		return n, err
 	}
 	return s, nil
+}
+
+// Map returns a Source with the rows of s, as change returns them. It releases the results of change.
+func (s *Source) Map(change func(context.Context, arrow.RecordBatch) (arrow.RecordBatch, error)) *Source {
+	return &Source{Name: s.Name, appended: s.appended, read: func(ctx context.Context, f func(arrow.RecordBatch) error) error {
+		return s.read(ctx, func(rec arrow.RecordBatch) error {
+			changed, err := change(ctx, rec)
+			if err != nil {
+				return err
+			}
+			defer changed.Release()
+			return f(changed)
+		})
+	}}
 }

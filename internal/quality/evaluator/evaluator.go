@@ -112,6 +112,8 @@ type Evaluator struct {
 	CountsRows bool
 	// NewMeter is that of the job's task: tasks.Of(Spec).NewMeter.
 	NewMeter func(*Evaluator) (Meter, error)
+	// Join returns a table with the joined columns that the job reads. It may be nil.
+	Join func(Table) (Table, error)
 	// Inputs returns the columns that Predict reads from rows with the given schema.
 	Inputs func(*arrow.Schema) []string
 	// Format formats a value of the By column.
@@ -180,7 +182,12 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 }
 
 // EvaluateTable evaluates the version on the rows of a table.
-func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (*Evaluation, error) {
+func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (_ *Evaluation, err error) {
+	if e.Join != nil {
+		if t, err = e.Join(t); err != nil {
+			return nil, err
+		}
+	}
 	e.resolveColumnNames(t.Schema)
 	if zerofill.Wanted(e.Spec) && e.Label != "" && e.Label != e.Spec.Label.Column {
 		return nil, tidemill.Invalid("the model has series.missing, and its rows of 0 have no value for column %q", "name the column "+e.Spec.Label.Column+", and leave --label out", e.Label)

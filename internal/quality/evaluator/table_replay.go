@@ -96,7 +96,7 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 	// Read earlier rows from the topic in stream.follow, because the job's own topic gets a row only once its label is
 	// known.
 	if follow.HasSeparateEventTopic(r.Spec) && own != nil {
-		l, err := follow.OpenEventTopic(ctx, r.Stream, r.Spec)
+		l, err := follow.OpenEventTopic(ctx, r.Stream, nil, r.Spec)
 		if err != nil {
 			return err
 		}

@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -28,6 +31,7 @@ const (
 // A Monitor runs the checks of jobs, and keeps their last results. It is safe for concurrent use.
 type Monitor struct {
 	Stream  source.Stream
+	Tables  *tables.Cache // holds the joined tables that windows read; may be nil
 	Reports *ReportReader
 	Pipes   func(context.Context) ([]wire.PipeStatus, error)
 	Logger  *slog.Logger
@@ -117,9 +121,13 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	}
 	if incomplete && w.presence != nil {
 		for _, l := range requests.MissingColumns(requests.Reads, w.presence) {
+			remedy := "Send the column, or train without it"
+			if from := lookup.Giving(s.Stream.Lookups, l.Column); from != nil {
+				remedy = fmt.Sprintf("It is looked up in topic %s: check that requests write %s as the events do, and that the topic gets its rows in time", from.Topic, strings.Join(from.By, " and "))
+			}
 			out.Notices = append(out.Notices, wire.Notice{
 				Kind: wire.NoticeRequests, Column: l.Column, Share: l.Requests,
-				What: l.String() + ", so clients get worse answers than the served loss shows. Send the column, or train without it",
+				What: l.String() + ", so clients get worse answers than the served loss shows. " + remedy,
 			})
 		}
 	}
@@ -208,7 +216,7 @@ func (m *Monitor) run(ctx context.Context, w *monitoredJob, a *tidemill.Assignme
 		set(func() { w.faults = faults })
 	}
 	if s.Remembers() {
-		windows, err := CompareWindowedAggregates(ctx, m.Stream, s, pipes)
+		windows, err := CompareWindowedAggregates(ctx, m.Stream, m.Tables, s, pipes)
 		if err != nil {
 			return err
 		}

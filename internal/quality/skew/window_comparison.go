@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/route"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -30,8 +31,8 @@ const (
 
 // CompareWindowedAggregates computes the windowed aggregates of the newest rows in a job's topic as training does. It then
 // computes them as a replica does, for a request that is made just before each row's event is appended. pipes are those
-// of the cluster. The result is nil if the job has no windows in event time, or too few rows.
-func CompareWindowedAggregates(ctx context.Context, stream source.Stream, s *tidemill.Spec, pipes []wire.PipeStatus) (*wire.WindowParityCheck, error) {
+// of the cluster, and cache is as for follow.OpenEventTopic. The result is nil if the job has no windows in event time, or too few rows.
+func CompareWindowedAggregates(ctx context.Context, stream source.Stream, cache *tables.Cache, s *tidemill.Spec, pipes []wire.PipeStatus) (*wire.WindowParityCheck, error) {
 	own, err := follow.Open(ctx, stream, s)
 	if err != nil {
 		return nil, err
@@ -44,7 +45,7 @@ func CompareWindowedAggregates(ctx context.Context, stream source.Stream, s *tid
 	}
 	c := &windowComparison{spec: s, plan: plan, own: own, differing: map[string]int{}}
 	defer c.close()
-	if err := c.openPartitions(ctx, stream, pipes); err != nil {
+	if err := c.openPartitions(ctx, stream, cache, pipes); err != nil {
 		return nil, err
 	}
 	if found, err := c.chooseTimeSpan(ctx); !found || err != nil {
@@ -114,13 +115,13 @@ func (c *windowComparison) maxOutOfOrderMillis() int64 {
 	return c.spec.Time.MaxOutOfOrder.Milliseconds()
 }
 
-func (c *windowComparison) openPartitions(ctx context.Context, stream source.Stream, pipes []wire.PipeStatus) error {
+func (c *windowComparison) openPartitions(ctx context.Context, stream source.Stream, cache *tables.Cache, pipes []wire.PipeStatus) error {
 	parts, err := follow.SplitWindowPlanByTopic(c.spec, c.plan)
 	if err != nil {
 		return err
 	}
 	for _, p := range parts {
-		l, err := p.Open(ctx, stream)
+		l, err := p.Open(ctx, stream, cache)
 		if err != nil {
 			return err
 		}

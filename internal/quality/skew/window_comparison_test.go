@@ -89,7 +89,7 @@ func compared(t *testing.T, r *rand.Rand, partitions int, own, events []payment,
 		s.Stream.Follow = "events"
 		write(t, r, stream, "events", partitions, events)
 	}
-	check, err := CompareWindowedAggregates(t.Context(), stream, s, pipes)
+	check, err := CompareWindowedAggregates(t.Context(), stream, nil, s, pipes)
 	if err != nil || check == nil {
 		t.Fatalf("%v, %v", check, err)
 	}
@@ -160,7 +160,7 @@ func TestSeriesDoNotDiffer(t *testing.T) {
 	for _, partitions := range []int{1, 3, 8} {
 		stream := mem.New(mem.Config{})
 		write(t, rand.New(rand.NewPCG(1, 1)), stream, "own", partitions, log)
-		if check, err := CompareWindowedAggregates(t.Context(), stream, s, nil); err != nil || check == nil || check.Share > 0 {
+		if check, err := CompareWindowedAggregates(t.Context(), stream, nil, s, nil); err != nil || check == nil || check.Share > 0 {
 			t.Errorf("%d partitions: %v, %v", partitions, check, err)
 		}
 		stream.Close()

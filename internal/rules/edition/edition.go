@@ -78,6 +78,7 @@ const (
 	ZeroSteps      Capability = 5 // series.missing
 	Incidents      Capability = 5 // anomalies: each row sees all earlier rows, bursts and ranges per key are scored, and messages become templates
 	LogFunctions   Capability = 5 // REGEXP_EXTRACT, REGEXP_MATCHES and LOG_TEMPLATE in expressions
+	TableJoins     Capability = 5 // joins with tables and other streams, tombstones as deletes, and NOT EXISTS and open intervals in labels
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

@@ -37,9 +37,35 @@ type PipeLeaseValue struct {
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
 	// LeftOut counts the rows that were not written, by reason. DescribeOmittedRows formats the counts.
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
+	// Joins holds the status of each joined table or stream.
+	Joins []JoinStatus `json:"joins,omitempty"`
 	// Trouble describes why the pipe is currently stalled, or is empty.
 	Trouble string `json:"trouble,omitempty"`
 }
+
+// JoinStatus describes one look-up of a pipe. Its counts are approximate, like PipeLeaseValue.Written.
+type JoinStatus struct {
+	Name  string `json:"name"` // the table's alias, or the aggregate's name
+	Topic string `json:"topic"`
+	Keys  int64  `json:"keys,omitempty"`
+	Bytes int64  `json:"bytes,omitempty"` // estimated memory of the table
+	// NewestMillis is the latest time of a row, in Unix milliseconds, or 0. Unusable counts the rows without a key or a time.
+	NewestMillis int64 `json:"newest_millis,omitempty"`
+	Unusable     int64 `json:"unusable,omitempty"`
+	// These fields count events, as in lookup.Counts.
+	Found        int64 `json:"found,omitempty"`
+	TooEarly     int64 `json:"too_early,omitempty"`
+	Unknown      int64 `json:"unknown,omitempty"`
+	SameTime     int64 `json:"same_time,omitempty"`
+	Missed       int64 `json:"missed,omitempty"`
+	LatestMillis int64 `json:"latest_millis,omitempty"`
+}
+
+// Events returns the number of events that were joined.
+func (s *JoinStatus) Events() int64 { return s.Found + s.TooEarly + s.Unknown }
+
+// HistoryDropped is the reason why an event is left out if a joined table no longer has the rows for its time.
+const HistoryDropped = "history"
 
 // leftOutReasons describes the keys of PipeLeaseValue.LeftOut.
 var leftOutReasons = map[string]string{
@@ -50,6 +76,7 @@ var leftOutReasons = map[string]string{
 	"untimed": "without a time",
 	"repeat":  "with a duplicate id",
 
+	HistoryDropped:       "that arrived after the joined tables had dropped the history for their time (to keep more, raise time.max_out_of_order)",
 	tidemill.OtherType:   "of another type than stream.kafka.message",
 	tidemill.Unavailable: "with Debezium's placeholder for an unchanged value (" + errtext.PlaceholderRemedy + ")",
 }
@@ -106,7 +133,8 @@ type PipeStatus struct {
 	Odd           map[string]int64 // labels that had no effect, by reason; see PipeLeaseValue.Odd
 	NotNumbers    map[string]int64 // missing computed values, by column; see PipeLeaseValue.NotNumbers
 	LeftOut       map[string]int64 // rows that were not written, by reason; see PipeLeaseValue.LeftOut
-	Member        string           // member that runs the pipe; empty if none does
+	Joins         []JoinStatus
+	Member        string // member that runs the pipe; empty if none does
 	Trouble       string
 	Submitted     time.Time
 

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -48,4 +49,19 @@ type WriteHeaderAppender interface {
 type WriteStampReader interface {
 	// AppendStamps appends one stamp for each row of the batch that Next returned last.
 	AppendStamps(dst []WriteStamp) []WriteStamp
+}
+
+// An ArrivalReader is a Reader that can return the time at which each row was appended. For a record in Kafka that is its timestamp.
+type ArrivalReader interface {
+	// AppendArrivals appends one time, in Unix milliseconds, for each row of the batch that Next returned last.
+	AppendArrivals(dst []int64) []int64
+}
+
+// Arrivals returns the append time of each row of b, the batch that r has returned last.
+func Arrivals(r Reader, b tidemill.Batch) []int64 {
+	n := int(b.Rows.NumRows())
+	if r, ok := r.(ArrivalReader); ok {
+		return r.AppendArrivals(make([]int64, 0, n))
+	}
+	return slices.Repeat([]int64{b.Appended.UnixMilli()}, n)
 }

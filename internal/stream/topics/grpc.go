@@ -20,15 +20,16 @@ import (
 const maxBytes = 64 << 20
 
 // Register serves a stream over gRPC. r must be a server from internal/net/rpc, which maps errors to status codes and
-// authorizes callers.
-func Register(r grpc.ServiceRegistrar, s source.Stream) {
-	topicspb.RegisterTopicsServer(r, &grpcService{stream: s})
+// authorizes callers. checkUnused returns an error for a topic that must not be deleted.
+func Register(r grpc.ServiceRegistrar, s source.Stream, checkUnused func(ctx context.Context, topic string) error) {
+	topicspb.RegisterTopicsServer(r, &grpcService{stream: s, checkUnused: checkUnused})
 }
 
 // grpcService implements the Topics service by calling a source.Stream.
 type grpcService struct {
 	topicspb.UnimplementedTopicsServer
-	stream source.Stream
+	stream      source.Stream
+	checkUnused func(ctx context.Context, topic string) error
 }
 
 // List implements topicspb.TopicsServer.
@@ -59,6 +60,9 @@ func (s *grpcService) Describe(ctx context.Context, m *topicspb.TopicRequest) (*
 // Delete implements topicspb.TopicsServer.
 func (s *grpcService) Delete(ctx context.Context, m *topicspb.TopicRequest) (*topicspb.Deleted, error) {
 	if err := source.CheckName("topic", m.GetTopic()); err != nil {
+		return nil, err
+	}
+	if err := s.checkUnused(ctx, m.GetTopic()); err != nil {
 		return nil, err
 	}
 	return &topicspb.Deleted{}, s.stream.Delete(ctx, m.GetTopic())

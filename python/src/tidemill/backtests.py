@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from . import _deadline
+from ._joins import Join, join_flags, tables_of
 from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
@@ -93,6 +94,7 @@ def backtest(
     period: Length = None,
     time: str | None = None,
     labels: Any = None,
+    join: Join = None,
     label: str | None = None,
     columns: Sequence[str] | None = None,
     positive: str | None = None,
@@ -109,8 +111,9 @@ def backtest(
 
     Rows from `start` up to `until` are scored, and earlier rows are only trained on. Each bound is a time, a number of rows,
     or a share such as "70%". `delay` is how late labels arrive, such as "7d" or a number of rows; it defaults to the jobs'
-    own setting. `labels` holds the labels for a statement's label join. `html` names a file for the charts. The other
-    arguments are the flags of `tidemill backtest` with the same names, and `flags` adds further flags.
+    own setting. `labels` holds the labels for a statement's label join, and `join` maps the names of joined topics to tables or
+    files. `html` names a file for the charts. The other arguments are the flags of `tidemill backtest` with the same names,
+    and `flags` adds further flags.
     """
     given = [jobs] if isinstance(jobs, (str, os.PathLike, JobSpec, Mapping)) else list(jobs)
     with tempfile.TemporaryDirectory(prefix="tidemill-backtest-") as name:
@@ -131,7 +134,7 @@ def backtest(
         }
         command = [str(find_binary()), "backtest", "--json", *flags, *(f"--{k}={v}" for k, v in options.items() if v is not None)]
         arguments = [job_argument(job, folder / f"job{i + 1}") for i, job in enumerate(given)]
-        done = _deadline.run([*command, "--", *arguments])
+        done = _deadline.run([*command, *join_flags(tables_of(join), folder), "--", *arguments])
     if done.returncode:
         raise failure(done.returncode, done.stderr.splitlines(), done.stdout)
     o = json.loads(done.stdout)

@@ -31,6 +31,7 @@ from ._deadline import checked, limited, within
 from ._files import JOB_LIMIT, read_whole
 from ._graph import graph_of, models_of
 from ._jobs import Jobs
+from ._joins import Join, tables_of
 from ._loop import Loop
 from ._next import next_steps
 from ._pb import trainer_pb2
@@ -385,14 +386,14 @@ class Client:
         return self.job(name)
 
     @limited
-    def features(self, job: Spec | os.PathLike[str], data: Any, *, timeout: float | None = None) -> pa.Table:
+    def features(self, job: Spec | os.PathLike[str], data: Any, *, join: Join = None, timeout: float | None = None) -> pa.Table:
         """Returns the rows with the job's computed columns added. Each row's windowed aggregates are as of its arrival.
 
         `job` is a spec as for `submit`. `data` is a table of rows in order, the path of a file, or the name of a topic. A
-        topic's rows are returned partition by partition.
+        topic's rows are returned partition by partition. `join` is as for `evaluate`.
         """
         spec, file, _ = read_spec(job)
-        return remembered(self, document(spec, file), data)
+        return remembered(self, document(spec, file), data, join=join)
 
     @limited
     def backtest(self, jobs: Contenders, data: Any = None, *, timeout: float | None = None, **options: Any) -> Backtest:
@@ -482,6 +483,7 @@ class Client:
         by: str | Sequence[str] = (),
         alerts: str | None = None,
         fill_zeros: bool = False,
+        join: Join = None,
         timeout: float | None = None,
     ) -> Learned:
         """Trains a model that predicts the column `label` of a table, and serves it. The result holds the model's loss next
@@ -498,6 +500,9 @@ class Client:
         trains a model that answers without learning further labels. `zone` is the time zone of days, and of times without an
         offset, such as "Europe/Berlin"; the default is UTC. `fill_zeros=True` says that a step without a row has the label 0,
         as in a table of sales.
+
+        `join` maps names to tables or files whose columns each row gets as of its time, such as `{"customers": frame}`. The
+        key and the time are inferred; `(frame, "ON customers.id = buyer")` states them. Requests then need only the keys.
 
         With `anomalies=True` in place of a label, the model scores how unusual each row is, and the result's `scores` has a
         row for each of the table's. `by` names the columns of a key, such as the user, with whose earlier rows a row is also
@@ -517,6 +522,7 @@ class Client:
             zone=zone,
             unlabelled=unlabelled,
             fill_zeros=fill_zeros,
+            join=join,
         )
 
     @limited
@@ -583,6 +589,7 @@ class Client:
         precision: float | None = None,
         recall: float | None = None,
         share: float | None = None,
+        join: Join = None,
         timeout: float | None = None,
     ) -> Evaluation:
         """Replays labelled rows in order, and measures one stored version's predictions as scikit-learn does: log loss, AUC
@@ -592,8 +599,11 @@ class Client:
         `label` names the label's column if it differs from the job's. `by` names a column: `figures["slices"]` then has the
         metrics for each of its values, or for `bins` ranges of its numbers, and `group_auc` is their mean AUC. `precision`,
         `recall` and `share` (of the rows to flag) are targets; the result's `chosen` has a threshold for each.
+        `join` maps the names of joined topics to tables or files that are read in their place.
         """
-        return evaluate(self, model, data, version, by, bins=bins, label=label, precision=precision, recall=recall, share=share)
+        return evaluate(
+            self, model, data, version, by, tables_of(join), bins=bins, label=label, precision=precision, recall=recall, share=share
+        )
 
     @limited
     def importance(

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import tempfile
+from collections.abc import Sequence
 from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any
 
 from . import _deadline
+from ._joins import JoinedTable, join_flags
 from ._node import Node
 from ._program import failure, find_binary
 from ._stream import schema
@@ -97,10 +99,16 @@ class Importance:
 
 
 def evaluate(
-    client: Node | None, model: str, data: Any, version: int | str | None, by: str | None, **options: str | float | None
+    client: Node | None,
+    model: str,
+    data: Any,
+    version: int | str | None,
+    by: str | None,
+    tables: Sequence[JoinedTable] = (),
+    **options: str | float | None,
 ) -> Evaluation:
     """Runs `tidemill evaluate` against the client's node. The options are its flags."""
-    o = measured(client, model, data, version, flags(by=by, **options))
+    o = measured(client, model, data, version, flags(by=by, **options), tables=tables)
     names = ("log_loss", "auc", "accuracy", "precision", "recall", "rmse", "mae", "r2", "average_precision", "group_auc")
     return Evaluation(
         model=o["model"],
@@ -132,9 +140,17 @@ def flags(**options: str | float | None) -> list[str]:
     return [f"--{name}={value}" for name, value in options.items() if value is not None]
 
 
-def importance(client: Node | None, model: str, data: Any, version: int | str | None, *, label: str | None = None) -> Importance:
+def importance(
+    client: Node | None,
+    model: str,
+    data: Any,
+    version: int | str | None,
+    *,
+    label: str | None = None,
+    tables: Sequence[JoinedTable] = (),
+) -> Importance:
     """Runs `tidemill evaluate --importance` against the client's node."""
-    o = measured(client, model, data, version, ["--importance", *flags(label=label)])
+    o = measured(client, model, data, version, ["--importance", *flags(label=label)], tables=tables)
     i = o["importance"]
     columns = tuple(
         ColumnImportance(
@@ -158,7 +174,14 @@ def rows_file(data: Any, folder: str) -> str:
 
 
 def measured(
-    client: Node | None, model: str, data: Any, version: int | str | None, more: list[str], verb: str = "evaluate"
+    client: Node | None,
+    model: str,
+    data: Any,
+    version: int | str | None,
+    more: list[str],
+    verb: str = "evaluate",
+    *,
+    tables: Sequence[JoinedTable] = (),
 ) -> dict[str, Any]:
     """Runs `tidemill evaluate --json`, or another `verb` that takes labelled rows, and returns the parsed output. For the
     verb `report`, `data` may be None. Without a client, `model` is the path of an exported model."""
@@ -168,6 +191,7 @@ def measured(
         )
     with tempfile.TemporaryDirectory(prefix="tidemill-evaluate-") as folder:
         command = [str(find_binary()), verb, model if version is None else f"{model}@{version}", "--json", *more]
+        command += join_flags(tables, folder)
         if client is not None:
             command += [*client.flags(), "--serving", client.addresses.serving]
         if data is not None:

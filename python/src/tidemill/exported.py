@@ -22,6 +22,7 @@ import pyarrow as pa
 from . import _deadline
 from ._address import TLS
 from ._deadline import limited
+from ._joins import Join, JoinedTable, join_flags, tables_of
 from ._node import Node
 from ._program import SCRIPT, failure, find_binary
 from .columns import Rows, is_row
@@ -33,13 +34,16 @@ from .predict import Predictions, Predictor, Question, named_outputs, output_fla
 MAGIC = b"\x89TMMODEL"
 
 
-def load(path: str | os.PathLike[str]) -> ExportedModel:
-    """Reads a file that `tidemill export`, `Client.export` or `save` wrote. A damaged file raises CorruptError."""
+def load(path: str | os.PathLike[str], *, join: Join = None) -> ExportedModel:
+    """Reads a file that `tidemill export`, `Client.export` or `save` wrote. A damaged file raises CorruptError.
+
+    The file holds no joined table. `join` maps their names to tables or files; without it, rows must have the joined columns."""
+    tables = tables_of(join)
     try:
         with Path(path).open("rb") as f:
             if f.read(len(MAGIC)) != MAGIC:
                 raise InvalidError(f"{path}: this is not an exported model (write one with `tidemill export MODEL FILE`)")
-            model = ExportedModel(MAGIC + f.read(), Path(path).name)
+            model = ExportedModel(MAGIC + f.read(), Path(path).name, tables=tables)
     except OSError as e:
         raise (NotFoundError if e.errno == errno.ENOENT else InvalidError)(f"{path}: {e.strerror}") from e
     model._server()  # verifies the file
@@ -52,12 +56,12 @@ def export(client: Node, model: str, path: str | os.PathLike[str], version: int 
     return int(run("export", *flags, "--", model if version is None else f"{model}@{version}", os.fspath(path))["version"])
 
 
-def fetch(client: Node, model: str, version: int | None = None) -> ExportedModel:
+def fetch(client: Node, model: str, version: int | None = None, *, tables: Sequence[JoinedTable] = ()) -> ExportedModel:
     """Exports a version into memory."""
     with tempfile.TemporaryDirectory(prefix="tidemill-export-") as folder:
         path = Path(folder) / "model.tidemill"
         client.export(model, path, version=version)
-        return ExportedModel(path.read_bytes())
+        return ExportedModel(path.read_bytes(), tables=tables)
 
 
 def run(verb: str, *args: str) -> Any:
@@ -71,7 +75,7 @@ class Server:
     """A `tidemill serve` process on a loopback port. It ends on `stop`, when this object is garbage collected, or when this
     process ends."""
 
-    def __init__(self, data: bytes, name: str) -> None:
+    def __init__(self, data: bytes, name: str, *, tables: Sequence[JoinedTable] = ()) -> None:
         program, self.pid = find_binary(), os.getpid()
         folder = Path(tempfile.mkdtemp(prefix="tidemill-model-"))
         cleanup = contextlib.ExitStack()
@@ -80,7 +84,8 @@ class Server:
         self.path, log = folder / "model.tidemill", folder / "serve.log"
         try:
             self.path.write_bytes(data)
-            flags = ["--json", "--grpc=127.0.0.1:0", "--http=-", "--serve-grace=0", "--log-level=error"]
+            self.joins = join_flags(tables, folder)
+            flags = ["--json", "--grpc=127.0.0.1:0", "--http=-", "--serve-grace=0", "--log-level=error", *self.joins]
             with log.open("wb") as errors:
                 self.process = subprocess.Popen(
                     ["/bin/sh", "-c", SCRIPT, "tidemill", str(program), "serve", str(self.path), *flags],
@@ -123,13 +128,13 @@ class ExportedModel:
 
     A child process computes the predictions. It ends with `close`, or when the model is garbage collected."""
 
-    def __init__(self, data: bytes, name: str = "model") -> None:
-        self._data, self._name = data, name
+    def __init__(self, data: bytes, name: str = "model", *, tables: Sequence[JoinedTable] = ()) -> None:
+        self._data, self._name, self._tables = data, name, tuple(tables)
         self._lock = threading.Lock()
         self._running: Server | None = None
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return ExportedModel, (self._data, self._name)
+        return ExportedModel, (self._data, self._name), {"_tables": self._tables} if self._tables else None
 
     def __repr__(self) -> str:
         return f"<tidemill exported model {self._name!r}, {len(self._data):,} bytes>"
@@ -144,7 +149,7 @@ class ExportedModel:
         with _deadline.holding(self._lock):
             s = self._running
             if s is None or s.pid != os.getpid() or s.process.poll() is not None:
-                s = self._running = Server(self._data, self._name)
+                s = self._running = Server(self._data, self._name, tables=self._tables)
             return s
 
     def close(self) -> None:
@@ -202,7 +207,8 @@ class ExportedModel:
         empty = q.answer(meta, [], s.version)
         with tempfile.TemporaryDirectory(prefix="tidemill-replay-") as folder:
             source, out = rows_file([rows] if is_row(rows) else rows, folder), str(Path(folder) / "scored.arrow")
-            if not run("predict", str(s.path), "--replay", "--file", source, "--output", out, *output_flags(q.named))["rows"]:
+            flags = ["--replay", "--file", source, "--output", out, *output_flags(q.named), *s.joins]
+            if not run("predict", str(s.path), *flags)["rows"]:
                 return empty
             with pa.OSFile(out) as f:
                 columns = pa.ipc.open_file(f).read_all().columns[:-1]  # the last column is the version
@@ -222,12 +228,12 @@ class ExportedModel:
 
     @limited
     def evaluate(
-        self, data: Any, *, by: str | None = None, timeout: float | None = None, **options: str | float | None
+        self, data: Any, *, by: str | None = None, join: Join = None, timeout: float | None = None, **options: str | float | None
     ) -> Evaluation:
-        """Like `Client.evaluate` on a table or a file, with the same options."""
-        return evaluate(None, str(self._server().path), data, None, by, **options)
+        """Like `Client.evaluate` on a table or a file, with the same options. `join` replaces the tables given to `load`."""
+        return evaluate(None, str(self._server().path), data, None, by, tables_of(join) or self._tables, **options)
 
     @limited
     def importance(self, data: Any, *, label: str | None = None, timeout: float | None = None) -> Importance:
         """Like `Client.importance` on a table or a file."""
-        return importance(None, str(self._server().path), data, None, label=label)
+        return importance(None, str(self._server().path), data, None, label=label, tables=self._tables)

@@ -25,6 +25,7 @@ import pyarrow as pa
 from . import _deadline
 from ._deadline import limited
 from ._jobs import Jobs
+from ._joins import Join, JoinedTable, digest, join_flags, tables_of
 from ._node import Node
 from ._program import failure, find_binary
 from ._status import Alerts
@@ -75,6 +76,7 @@ class _Cluster(Node, Protocol):
         precision: float | None,
         recall: float | None,
         share: float | None,
+        join: Join,
     ) -> Evaluation: ...
 
     def importance(self, model: str, data: Any, *, label: str | None) -> Importance: ...
@@ -123,6 +125,8 @@ class Learned:
     """The `Client` that learned the model."""
     _file: ExportedModel | None = field(default=None, kw_only=True, repr=False, compare=False)
     """The exported model that answers instead of the node after unpickling."""
+    _tables: tuple[JoinedTable, ...] = field(default=(), repr=False, compare=False, kw_only=True)
+    """The tables given to `learn`, which a pickle needs."""
     alerts: Alerts | None = field(default=None, kw_only=True)
     """For a model without a label: the alerts among the table's rows."""
     scores: pa.Table | None = field(default=None, kw_only=True, repr=False, compare=False)
@@ -150,7 +154,7 @@ class Learned:
         if self._file is not None:
             return self._file
         self.check()
-        return fetch(self._cluster, self.model)
+        return fetch(self._cluster, self.model, tables=self._tables)
 
     @limited
     def save(self, path: str | os.PathLike[str], *, timeout: float | None = None) -> None:
@@ -215,13 +219,16 @@ class Learned:
         precision: float | None = None,
         recall: float | None = None,
         share: float | None = None,
+        join: Join = None,
         timeout: float | None = None,
     ) -> Evaluation:
         """Measures the predictions on rows whose labels are known; see `Client.evaluate`."""
         if self._file is not None:
-            return self._file.evaluate(data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share)
+            return self._file.evaluate(
+                data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share, join=join
+            )
         return self._cluster.evaluate(
-            self.model, data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share
+            self.model, data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share, join=join
         )
 
     @limited
@@ -275,6 +282,7 @@ def learn(
     zone: str = "",
     unlabelled: Sequence[str] = (),
     fill_zeros: bool = False,
+    join: Join = None,
 ) -> Learned:
     """Runs `tidemill learn` on a table or file, using the client's node. `unlabelled` is the result of `anomaly_flags`."""
     if task not in TASKS:
@@ -283,7 +291,8 @@ def learn(
         ignore = [ignore]
     late = delay_text(delay)
     flags = ["--fill-zeros"] if fill_zeros else []
-    start = functools.partial(run, delay=late, zone=zone, unlabelled=unlabelled)
+    tables = tables_of(join)
+    start = functools.partial(run, delay=late, zone=zone, unlabelled=unlabelled, tables=tables)
     if isinstance(data, (str, Path)):
         return start(client, [str(data), *flags], label, pa.string(), model, task, ignore, seed, progress)
     odd: dict[str, str] = {}
@@ -292,12 +301,12 @@ def learn(
         raise InvalidError(odd[label])
     ignore = [name for name in ignore if name not in odd]
     for name in ignore if unlabelled else (label, *ignore):
-        if name not in table.column_names:
+        if name not in table.column_names and not any(name.startswith(t.name + ".") for t in tables):
             raise InvalidError(f"there is no column {name!r} (name one of {', '.join(table.column_names)})")
     table = table.select(schema.filled(table.schema).names)
     if not unlabelled and label not in table.column_names:
         raise InvalidError(f"column {label!r} holds no values, so there is nothing to learn")
-    settings = " ".join([task, *unlabelled[1:], zone, *flags]).strip()
+    settings = " ".join([task, *unlabelled[1:], zone, *flags, digest(tables)]).strip()
     model = model or name_of(table, label or "anomalies", settings, ignore, seed, delay=late)
     with tempfile.TemporaryDirectory(prefix="tidemill-learn-") as folder:
         path = Path(folder) / "table.arrow"
@@ -357,6 +366,7 @@ def run(
     delay: str = "",
     zone: str = "",
     unlabelled: Sequence[str] = (),
+    tables: Sequence[JoinedTable] = (),
 ) -> Learned:
     """Runs `tidemill learn`. `args` has the files and further flags, and `kind` is the type of the caller's label column."""
     command = [str(find_binary()), "learn", *args, *(unlabelled or ["--label", label]), "--exit", "--json", "--seed", str(seed)]
@@ -372,14 +382,13 @@ def run(
     for name in ignore:
         command += ["--ignore", listed(name)]
     scores = None
-    if unlabelled:
-        with tempfile.TemporaryDirectory(prefix="tidemill-scores-") as folder:
-            path = str(Path(folder) / "scores.arrow")
-            o = follow([*command, "--output", path], progress)
+    with tempfile.TemporaryDirectory(prefix="tidemill-scores-") as folder:
+        command += join_flags(tables, folder)
+        path = str(Path(folder) / "scores.arrow")
+        o = follow([*command, "--output", path] if unlabelled else command, progress)
+        if unlabelled:
             with pa.OSFile(path) as f:
                 scores = pa.table(pa.ipc.open_file(f).read_all().columns[-len(SCORES) :], names=SCORES)
-    else:
-        o = follow(command, progress)
     classes = list(o.get("classes") or [])
     with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # if the cast fails, the classes stay text
         classes = pa.array(classes, pa.string()).cast(kind).to_pylist()
@@ -393,6 +402,7 @@ def run(
         alerts=Alerts.of(o.get("alerts")),
         scores=scores,
         incidents=tuple(o.get("incidents") or ()),
+        _tables=tuple(tables),
     )
     until = time.monotonic() + LOAD_TIMEOUT
     answers = done.served_version or (done.task == "regression" and done._baseline_serves())

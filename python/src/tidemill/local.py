@@ -18,6 +18,7 @@ from typing import Any
 
 from ._address import stamp
 from ._deadline import limited
+from ._joins import Join
 from ._program import SCRIPT
 from ._program import find_binary as find_binary
 from .client import Client, connect
@@ -77,6 +78,7 @@ def learn(
     by: str | Sequence[str] = (),
     alerts: str | None = None,
     fill_zeros: bool = False,
+    join: Join = None,
     timeout: float | None = None,
 ) -> Learned:
     """Like `Client.learn`, on a node that starts and ends with this process. To keep the model, save or pickle it, or use a
@@ -95,6 +97,7 @@ def learn(
         by=by,
         alerts=alerts,
         fill_zeros=fill_zeros,
+        join=join,
     )
 
 

@@ -11,6 +11,7 @@ from typing import Any
 import pyarrow as pa
 
 from . import _deadline
+from ._joins import Join, join_flags, tables_of
 from ._node import Node
 from ._program import failure, find_binary
 from ._stream import schema
@@ -19,20 +20,19 @@ from .errors import InvalidError
 from .spec import Document
 
 
-def remembered(client: Node, doc: Document, data: Any) -> pa.Table:
+def remembered(client: Node, doc: Document, data: Any, *, join: Join = None) -> pa.Table:
     """Runs `tidemill features` and returns the table that it writes."""
     with tempfile.TemporaryDirectory(prefix="tidemill-features-") as name:
         out = Path(name) / "table.arrow"
-        flags: list[str] = []
-        if isinstance(data, Path):
+        flags = stream_flags(client)  # for a topic of rows, or a joined table that is not given
+        if isinstance(data, (str, Path)):
             source = str(data)
-        elif isinstance(data, str):
-            source, flags = data, stream_flags(client)
         else:
             table = to_table(data)
             table = table.select(schema.filled(table.schema).names)
             source = str(Path(name) / "rows.arrow")
             write_arrow(table, Path(source))
+        flags += join_flags(tables_of(join), name)
         done = _deadline.run([str(find_binary()), "features", "-", source, "--json", "--output", str(out), *flags], doc.text)
         if done.returncode:
             e = failure(done.returncode, done.stderr.splitlines(), done.stdout)

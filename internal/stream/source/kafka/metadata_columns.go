@@ -17,6 +17,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
@@ -25,7 +26,7 @@ import (
 
 // Names of the metadata columns. A field of a structured key is named _key.FIELD.
 const (
-	keyColumn       = "_key"
+	keyColumn       = tidemill.KeyColumn
 	timestampColumn = "_timestamp"
 	headerPrefix    = "_headers."
 )

@@ -132,6 +132,9 @@ func (r *arrowReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp 
 	return r.cur.AppendStamps(dst)
 }
 
+// AppendArrivals implements source.ArrivalReader.
+func (r *arrowReader) AppendArrivals(dst []int64) []int64 { return r.cur.AppendArrivals(dst) }
+
 // Buffered implements source.Reader.
 func (r *arrowReader) Buffered() (int, int64) {
 	n, end := r.a.queuedRowsAndLogEnd()
@@ -187,7 +190,7 @@ func (r *plainRecordReader) decode(ctx context.Context, got fetchResult, from in
 	for _, rec := range got.records {
 		b.Appended = rec.Timestamp
 		var err error = skippedRecordError(tidemill.Deleted)
-		if !isTombstone(rec) {
+		if !isTombstone(rec) || r.format.tombstones {
 			err = r.dec.Add(rec)
 		} else if r.quiet {
 			continue
@@ -237,6 +240,14 @@ func (r *plainRecordReader) Next(ctx context.Context, limit int) (tidemill.Batch
 	b.Rows.Release()
 	r.pos = at
 	return out, nil
+}
+
+// AppendArrivals implements source.ArrivalReader.
+func (r *plainRecordReader) AppendArrivals(dst []int64) []int64 {
+	for _, t := range r.last {
+		dst = append(dst, t/1e6)
+	}
+	return dst
 }
 
 // AppendStamps implements source.WriteStampReader.

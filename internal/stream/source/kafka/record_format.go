@@ -29,6 +29,9 @@ type recordFormat struct {
 	changes updateDeletePolicy
 	current bool          // whether records are read with edition.RecordSchemas
 	keys    *recordFormat // decodes keys that have a registered schema; nil if they have none
+	// These fields hold KafkaSpec.Tombstones and KafkaSpec.KeyColumns.
+	tombstones bool
+	keyColumns []string
 
 	// The following fields are used only for Avro and Protobuf.
 	own      writerSchema    // the schema given in the job's spec; nil if the spec has none
@@ -42,6 +45,7 @@ type recordFormat struct {
 // "".
 func newRecordFormat(spec *tidemill.KafkaSpec, address string) (*recordFormat, error) {
 	f := &recordFormat{name: spec.Format, prefixed: spec.Confluent || spec.Registry != "", changes: updateDeletePolicy{updates: spec.Updates, deletes: spec.Deletes}}
+	f.tombstones, f.keyColumns = spec.Tombstones, spec.KeyColumns
 	if f.current = edition.RecordSchemas.In(spec.Rules); f.current {
 		f.message = spec.Message
 	}
@@ -126,7 +130,7 @@ func (f *recordFormat) setColumns(columns []tidemill.ColumnSpec) (err error) {
 
 // recordDecoder turns records into rows of one schema. It is not safe for concurrent use.
 type recordDecoder interface {
-	// Add decodes a record, which must not be a tombstone, and adds its row. If it returns an error, which may be a
+	// Add decodes a record, which is a tombstone only for a tombstoneDecoder, and adds its row. If it returns an error, which may be a
 	// skippedRecordError, no row is added.
 	Add(r *kgo.Record) error
 	// Take returns the rows added since the last call; the caller releases them.
@@ -158,6 +162,9 @@ func (f *recordFormat) metadataOrValueSubset(metadata bool) *recordFormat {
 }
 
 func (f *recordFormat) decoder(mem memory.Allocator) (recordDecoder, error) {
+	if f.tombstones {
+		return newTombstoneDecoder(f, mem)
+	}
 	value, err := f.metadataOrValueSubset(false).valueDecoder(mem)
 	if err != nil {
 		return nil, err

@@ -142,6 +142,9 @@ func (r *reader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	return r.cur.AppendStamps(dst)
 }
 
+// AppendArrivals implements source.ArrivalReader.
+func (r *reader) AppendArrivals(dst []int64) []int64 { return r.cur.AppendArrivals(dst) }
+
 // Buffered implements source.Reader.
 func (r *reader) Buffered() (int, int64) {
 	highestNext := r.p.highestNext.Load()

@@ -57,6 +57,16 @@ func (c *BatchCursor) AppendStamps(dst []source.WriteStamp) []source.WriteStamp 
 	return dst
 }
 
+// AppendArrivals appends the append time of each row of the batch that Next returned last, in Unix milliseconds.
+func (c *BatchCursor) AppendArrivals(dst []int64) []int64 {
+	for _, sp := range c.stamps.spans {
+		for range sp.to - sp.from {
+			dst = append(dst, sp.appended.UnixMilli())
+		}
+	}
+	return dst
+}
+
 // UnixNano returns t in Unix nanoseconds, for source.Stamp.Time. Times before 1970 give 0, because they stand for an
 // unknown time in Go and in Kafka.
 func UnixNano(t time.Time) int64 {

@@ -871,7 +871,7 @@ class Blocked(_message.Message):
     def __init__(self, to: _Optional[str] = ..., from_addr: _Optional[str] = ..., to_addr: _Optional[str] = ..., **kwargs) -> None: ...
 
 class Pipe(_message.Message):
-    __slots__ = ("into", "written", "versions", "waiting", "odd_labels", "labels", "not_numbers", "left_out")
+    __slots__ = ("into", "written", "versions", "waiting", "odd_labels", "labels", "not_numbers", "left_out", "joins")
     class VersionsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -908,6 +908,7 @@ class Pipe(_message.Message):
     LABELS_FIELD_NUMBER: _ClassVar[int]
     NOT_NUMBERS_FIELD_NUMBER: _ClassVar[int]
     LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
+    JOINS_FIELD_NUMBER: _ClassVar[int]
     into: str
     written: int
     versions: _containers.ScalarMap[str, int]
@@ -916,7 +917,36 @@ class Pipe(_message.Message):
     labels: str
     not_numbers: _containers.ScalarMap[str, int]
     left_out: _containers.ScalarMap[str, int]
-    def __init__(self, into: _Optional[str] = ..., written: _Optional[int] = ..., versions: _Optional[_Mapping[str, int]] = ..., waiting: _Optional[int] = ..., odd_labels: _Optional[_Mapping[str, int]] = ..., labels: _Optional[str] = ..., not_numbers: _Optional[_Mapping[str, int]] = ..., left_out: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    joins: _containers.RepeatedCompositeFieldContainer[PipeJoin]
+    def __init__(self, into: _Optional[str] = ..., written: _Optional[int] = ..., versions: _Optional[_Mapping[str, int]] = ..., waiting: _Optional[int] = ..., odd_labels: _Optional[_Mapping[str, int]] = ..., labels: _Optional[str] = ..., not_numbers: _Optional[_Mapping[str, int]] = ..., left_out: _Optional[_Mapping[str, int]] = ..., joins: _Optional[_Iterable[_Union[PipeJoin, _Mapping]]] = ...) -> None: ...
+
+class PipeJoin(_message.Message):
+    __slots__ = ("name", "topic", "keys", "bytes", "newest_millis", "unusable", "found", "too_early", "unknown", "same_time", "missed", "latest_millis")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_MILLIS_FIELD_NUMBER: _ClassVar[int]
+    UNUSABLE_FIELD_NUMBER: _ClassVar[int]
+    FOUND_FIELD_NUMBER: _ClassVar[int]
+    TOO_EARLY_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_FIELD_NUMBER: _ClassVar[int]
+    SAME_TIME_FIELD_NUMBER: _ClassVar[int]
+    MISSED_FIELD_NUMBER: _ClassVar[int]
+    LATEST_MILLIS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    topic: str
+    keys: int
+    bytes: int
+    newest_millis: int
+    unusable: int
+    found: int
+    too_early: int
+    unknown: int
+    same_time: int
+    missed: int
+    latest_millis: int
+    def __init__(self, name: _Optional[str] = ..., topic: _Optional[str] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., newest_millis: _Optional[int] = ..., unusable: _Optional[int] = ..., found: _Optional[int] = ..., too_early: _Optional[int] = ..., unknown: _Optional[int] = ..., same_time: _Optional[int] = ..., missed: _Optional[int] = ..., latest_millis: _Optional[int] = ...) -> None: ...
 
 class Reign(_message.Message):
     __slots__ = ("version", "rows", "loss", "constant_loss")

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
@@ -12,6 +13,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -20,12 +23,12 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 )
 
-// This file submits a model whose labels arrive later, in another topic. Its SQL statement expands to a pipe that joins
-// rows and labels, and a job that trains on the pipe's topic. Either both start or neither does.
+// This file submits a model that gets its labels or some columns from other topics. Its SQL statement expands to a pipe that joins
+// them, and a job that trains on the pipe's topic. Either both start or neither does.
 
-// submitWithLabelJoin validates the job, starts its pipe, and then starts the job. With until_end, the job starts once the pipe
+// submitWithRowsPipe validates the job, starts its pipe, and then starts the job. With until_end, the job starts once the pipe
 // has written all rows. If the job then cannot start, or ctx ends first, the pipe is undone.
-func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows, located func(error) error) (SubmitStatus, error) {
+func (svc *Service) submitWithRowsPipe(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows, located func(error) error) (SubmitStatus, error) {
 	defer svc.lateSubmits.lock(rows.Name)()
 	was, err := svc.pipeStatus(ctx, rows.Name)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
@@ -45,10 +48,19 @@ func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc 
 			return SubmitStatus{}, tidemill.Invalid("topic %s holds rows that were labelled by another EXISTS or come from another topic",
 				"choose another model name, or end the pipe and delete the topic: tidemill delete topic "+rows.Name, rows.Name)
 		}
+		if !slices.Equal(own.joins, theirs.joins) {
+			return SubmitStatus{}, tidemill.Invalid("topic %s holds rows that were joined with other tables or subqueries",
+				"choose another model name, or end the pipe and delete the topic: tidemill delete topic "+rows.Name, rows.Name)
+		}
 		// the same pipe already runs for an earlier job of this name
-		running = was.State == tidemill.JobRunning && !untilEnd && reflect.DeepEqual(own, theirs)
+		running = was.State == tidemill.JobRunning && (!untilEnd || rows.Label == "") && reflect.DeepEqual(own, theirs)
 	}
 	if running {
+		if untilEnd {
+			if _, err := svc.awaitPipeAtEnd(ctx, &was); err != nil {
+				return SubmitStatus{}, err
+			}
+		}
 		st, err := svc.submit(ctx, doc, s.From, "")
 		return st, located(err)
 	}
@@ -61,6 +73,8 @@ func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc 
 		var leftOut []string
 		leftOut, err = svc.waitForPipeToFinish(ctx, rows.Name)
 		started.Notes = append(started.Notes, leftOut...)
+	} else if rows.Label == "" {
+		err = svc.awaitFirstRows(ctx, rows.Name)
 	}
 	if err == nil {
 		st, err = svc.submit(ctx, doc, s.From, "")
@@ -72,9 +86,46 @@ func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc 
 		}
 		return SubmitStatus{}, located(err)
 	}
-	note := fmt.Sprintf("pipe %s joins the rows of topic %s with their labels and writes them to its own topic, on which the model trains", rows.Name, rows.Topic)
+	with := lookup.Topics(doc.Spec.Stream.Lookups)
+	if rows.Label != "" {
+		with = append(with, "their labels")
+	}
+	note := fmt.Sprintf("pipe %s joins the rows of topic %s with %s and writes them to its own topic, on which the model trains", rows.Name, rows.Topic, strings.Join(with, ", "))
 	st.Notes = slices.Concat(started.Notes, []string{note}, st.Notes)
 	return st, nil
+}
+
+// firstRowsWait is how long a submit waits for a pipe without labels to write the rows that exist, from which the job infers its settings.
+const firstRowsWait = 10 * time.Second
+
+// awaitFirstRows waits until a pipe has reached the end of its source, but at most for firstRowsWait.
+func (svc *Service) awaitFirstRows(ctx context.Context, name string) error {
+	p, err := svc.pipeStatus(ctx, name)
+	if err != nil {
+		return err
+	}
+	limited, cancel := context.WithTimeout(ctx, firstRowsWait)
+	defer cancel()
+	if _, err := svc.awaitPipeAtEnd(limited, &p); limited.Err() == nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+// keepPipeForWindows starts the finished pipe of a job again without an end, if the pipe joins only tables and replicas compute the job's
+// windows from its rows. It returns a note for the user, or "".
+func (svc *Service) keepPipeForWindows(ctx context.Context, s *tidemill.Spec) string {
+	if !s.Remembers() || len(s.Stream.Lookups) == 0 || s.Stream.Follow != "" {
+		return ""
+	}
+	p, err := svc.pipeStatus(ctx, s.Stream.Topic)
+	if err != nil || p.State != tidemill.JobFinished || p.Labels != "" || len(p.Joins) == 0 || !strings.HasSuffix(strings.TrimRight(p.Name, "-0123456789"), sql.LabelJoinName("")) {
+		return ""
+	}
+	if _, _, err := svc.startPipe(ctx, &wire.PipeOrder{SQL: []byte(p.SQL), File: "pipe " + p.Name}); err != nil {
+		return fmt.Sprintf("pipe %s has ended, so the model's windows will not include new rows of topic %s: %v", p.Name, p.Topic, err)
+	}
+	return fmt.Sprintf("pipe %s keeps running, so that the model's windows include new rows of topic %s", p.Name, p.Topic)
 }
 
 // validateJobBeforePipeStarts validates the job before its pipe starts, and reports whether the pipe's topic exists. If it does
@@ -92,36 +143,55 @@ func (svc *Service) validateJobBeforePipeStarts(ctx context.Context, s *Submissi
 	if errors.Is(err, tidemill.ErrNotFound) {
 		scratch := mem.New(mem.Config{})
 		defer scratch.Close()
-		topic, err = svc.createPlaceholderPipeTopic(ctx, scratch, doc, rows)
+		topic, j.lookups, err = svc.createPlaceholderPipeTopic(ctx, scratch, doc, rows)
 	}
 	if err != nil {
 		return false, err
 	}
 	j.topic = topic
+	if !hadTopic && rows.Label == "" { // the label's type is inferred from the rows that the pipe is about to write
+		return false, svc.checkNameFree(ctx, doc.Spec.Model)
+	}
 	return hadTopic, j.validate(ctx)
 }
 
-// createPlaceholderPipeTopic creates an empty topic in scratch with the columns and partitions that the pipe's topic will have.
-func (svc *Service) createPlaceholderPipeTopic(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, error) {
+// createPlaceholderPipeTopic creates an empty topic in scratch with the columns and partitions that the pipe's topic will have. It also
+// returns the pipe's look-ups.
+func (svc *Service) createPlaceholderPipeTopic(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, []tidemill.Lookup, error) {
 	input, err := rows.EventInputSpec()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if input.Stream.Kafka, _, err = source.CompletePipeKafkaSpec(ctx, svc.cfg.Source, input, nil, true); err != nil {
-		return nil, openTopicError(doc, err)
+	pipe, err := rows.Pipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	if input.Stream.Kafka, _, err = source.CompletePipeKafkaSpec(ctx, svc.cfg.Source, input, pipe.JoinInputs(), true); err != nil {
+		return nil, nil, openTopicError(doc, err)
 	}
 	events, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &input.Stream)
 	if err != nil {
-		return nil, openTopicError(doc, err)
+		return nil, nil, openTopicError(doc, err)
 	}
 	defer events.Close()
 	info, err := events.Info(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	fields := slices.DeleteFunc(info.Schema.Fields(), func(f arrow.Field) bool { return f.Name == rows.Label })
-	fields = append(fields, arrow.Field{Name: rows.Label, Type: rows.Function.Type(), Nullable: true})
-	return scratch.Create(ctx, rows.Name, info.Partitions, arrow.NewSchema(fields, nil))
+	lookups, schema, err := pipe.ResolveJoins(info.Schema, input.Time.Zone, func(name string) (*arrow.Schema, error) {
+		table, err := tables.Describe(ctx, svc.cfg.Source, name)
+		return table.Schema, err
+	})
+	if err != nil {
+		return nil, nil, rows.Located(err)
+	}
+	fields := schema.Fields()
+	if rows.Label != "" {
+		fields = slices.DeleteFunc(fields, func(f arrow.Field) bool { return f.Name == rows.Label })
+		fields = append(fields, arrow.Field{Name: rows.Label, Type: rows.Function.Type(), Nullable: true})
+	}
+	topic, err := scratch.Create(ctx, rows.Name, info.Partitions, arrow.NewSchema(fields, nil))
+	return topic, lookups, err
 }
 
 // waitForPipeToFinish waits until a pipe with until_end has written all its rows. It returns notes on the rows that the pipe left
@@ -196,6 +266,13 @@ func (svc *Service) submitRivalOnJoinedTopic(ctx context.Context, s *Submission,
 	if err != nil {
 		return SubmitStatus{}, err
 	}
+	for _, join := range own.joins {
+		if !slices.Contains(theirs.joins, join) {
+			return SubmitStatus{}, tidemill.Invalid("a rival trains on the rows of model %q, and this statement has a join or a subquery that the model's lacks",
+				"use only the joins that `tidemill job "+topic+" --sql` prints, or submit it as a model of its own", s.RivalOf)
+		}
+	}
+	own.joins = theirs.joins
 	if !reflect.DeepEqual(own, theirs) {
 		return SubmitStatus{}, tidemill.Invalid("a rival predicts the same label on the same rows as model %q, and this statement joins rows and labels differently",
 			"give it the same FROM, EXISTS, labels.silence, stream.from, stream.offsets and time.max_out_of_order; `tidemill job "+topic+" --sql` prints them", s.RivalOf)
@@ -215,7 +292,8 @@ func joinedTopicOfModel(doc *spec.Document, rows *sql.Rows, host string) string 
 // labelJoinSpec is a normalized description of a pipe that joins rows and labels. It omits the pipe's name and the statement's
 // formatting, so two joins can be compared.
 type labelJoinSpec struct {
-	labels              string // canonical text of the row selection and the label definitions
+	labels              string   // canonical text of the row selection and the label definitions
+	joins               []string // canonical text of each join with a table or a stream
 	stream              tidemill.StreamSpec
 	silence, outOfOrder time.Duration // values of labels.silence and time.max_out_of_order
 }
@@ -242,8 +320,17 @@ func parseLabelJoin(statement, file string) (labelJoinSpec, error) {
 	labels := fmt.Sprintf("%q %q %q", s.Stream.Topic, s.Where, stmt.Qualify)
 	for _, item := range stmt.Items {
 		if l := item.Later; l != nil { // column names are case-insensitive
-			labels += fmt.Sprintf(" %q %v %#v ", l.Topic, l.Within, l.Query) + strings.ToLower(fmt.Sprintf("%q", []string{item.Name, l.Key, l.Time, l.RowKey, l.RowTime}))
+			labels += fmt.Sprintf(" %q %v %#v ", l.Topic, l.Window(""), l.Query) + strings.ToLower(fmt.Sprintf("%q", []string{item.Name, l.Key, l.Time, l.RowKey, l.RowTime}))
 		}
 	}
-	return labelJoinSpec{labels, s.Stream, stmt.Silence, s.Time.MaxOutOfOrder}, nil
+	var joins []string
+	for i := range stmt.Joins {
+		text, err := json.Marshal(stmt.Joins[i].Lookup)
+		if err != nil {
+			return labelJoinSpec{}, err
+		}
+		joins = append(joins, string(text))
+	}
+	slices.Sort(joins)
+	return labelJoinSpec{labels, joins, s.Stream, stmt.Silence, s.Time.MaxOutOfOrder}, nil
 }

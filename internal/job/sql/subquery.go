@@ -1,11 +1,13 @@
 package sql
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/join"
 )
@@ -16,19 +18,14 @@ type DelayedLabel struct {
 	Key, Time       string // key and time columns of the label topic
 	RowKey, RowTime string // key and time columns of the row's topic
 	Within          time.Duration
-	Query           join.Query // the condition that a label row must meet, and the value to take from that row
-	at              int        // byte offset of the topic's name in the statement
+	After           time.Duration // how long after the row the interval begins
+	Open            bool          // whether the interval excludes its end
+	Query           join.Query    // the condition that a label row must meet, and the value to take from that row
+	at              int           // byte offset of the topic's name in the statement
 }
 
 // laterForm is an example of a delayed label, for error messages.
 const laterForm = "EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY) AS label"
-
-// qualifiedColumn is a qualified column in a comparison between the label and the row.
-type qualifiedColumn struct {
-	at     int
-	label  bool // whether the column belongs to the label topic rather than the row's topic
-	column string
-}
 
 // valueForm is an example of a delayed label with a value, for error messages.
 const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY), 0) AS label"
@@ -36,9 +33,17 @@ const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.pay
 // laterFunctions maps the aggregate functions that a label subquery may use to their join functions.
 var laterFunctions = map[string]join.Function{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
 
-// atDelayedLabelSubquery reports whether the next tokens begin a subquery that takes a delayed label from another topic.
-func (r *parser) atDelayedLabelSubquery() bool {
-	return r.Is("EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.nextParensHaveWhere()
+// A subquery reads the rows of another topic that have an event's key and lie in an interval. An interval after the event makes it a
+// delayed label, and one before the event an aggregate.
+type subquery struct {
+	relation
+	topic identifier
+	query join.Query
+}
+
+// atSubquery reports whether the next tokens begin a subquery.
+func (r *parser) atSubquery() bool {
+	return r.Is("EXISTS", "(") || r.Is("NOT", "EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.nextParensHaveWhere()
 }
 
 // nextParensHaveWhere reports whether the next parentheses contain a WHERE. Subqueries without one are rejected by the expression
@@ -63,8 +68,49 @@ func isKeywordOrSymbol(t expr.Token, text string) bool {
 	return (t.Kind == expr.Word || t.Kind == expr.Symbol) && strings.EqualFold(t.Text, text)
 }
 
-// parseDelayedLabel parses the subquery of a delayed label: EXISTS (…), (SELECT value …) or COALESCE((SELECT value …), number).
-func (r *parser) parseDelayedLabel() *DelayedLabel {
+// parseSubqueryItem parses an item that is a subquery, and sets it.late or it.earlier.
+func (r *parser) parseSubqueryItem(it *selectItem) {
+	q := r.parseSubqueryWithDefault()
+	from, to := q.lower.inclusive(1), q.upper.inclusive(-1)
+	switch {
+	case from > to:
+		r.Fail(q.lower.at, "write "+laterForm, "the time range is empty")
+	case from == 0 && to == 0:
+		r.Fail(q.upper.at, "add + INTERVAL '7' DAY for a label, or - INTERVAL '1' HOUR to the start for earlier rows", "the time range has no interval")
+	case to <= 0:
+		a := &tidemill.LookupAggregate{Within: to - from, Function: string(q.query.Function), Negate: q.query.Negate, Value: q.query.Value, Where: q.query.Where}
+		if q.query.HasDefault {
+			a.Default = &q.query.Default
+		}
+		it.earlier = &Join{tidemill.Lookup{Topic: q.topic.text, Keys: q.keys, By: q.by, Time: q.time, At: q.rowAt, Back: -to, Aggregate: a}, q.topic.at}
+	case from < 0:
+		r.Fail(q.lower.at, "begin it at the row's time for a label, or end it there for a column", "the time range lies both before and after the row")
+	case len(q.keys) > 1:
+		r.Fail(q.keyAt[1], "combine both into one column", "a label can have only one key")
+	default:
+		it.late = &DelayedLabel{
+			Topic: q.topic.text, Key: q.keys[0], Time: q.time, RowKey: q.by[0], RowTime: q.rowAt,
+			Within: q.upper.offset, After: from, Open: q.upper.strict, Query: q.query, at: q.topic.at,
+		}
+	}
+}
+
+// Window returns the interval in which labels count. events is the topic of the rows.
+func (l *DelayedLabel) Window(events string) join.Window {
+	return join.Window{Within: l.Within.Milliseconds(), After: l.After.Milliseconds(), Open: l.Open, Own: l.Topic == events}
+}
+
+// SelfMatchWarning returns a warning if each row of topic events is among its own labels, and otherwise "".
+func (l *DelayedLabel) SelfMatchWarning(events string) string {
+	if l.Topic != events || l.After > 0 || !strings.EqualFold(l.Key, l.RowKey) || !strings.EqualFold(l.Time, l.RowTime) {
+		return ""
+	}
+	return fmt.Sprintf("each row matches itself, because the label's interval includes the row's own time; a row without a later one then counts as having one. "+
+		"To see only later rows, compare %s with > instead of BETWEEN or >=", l.Time)
+}
+
+// parseSubqueryWithDefault parses [NOT] EXISTS (…), (SELECT value …) or COALESCE((SELECT value …), number).
+func (r *parser) parseSubqueryWithDefault() *subquery {
 	if !r.Accept("COALESCE", "(") {
 		return r.subquery()
 	}
@@ -77,10 +123,10 @@ func (r *parser) parseDelayedLabel() *DelayedLabel {
 	t := r.Next()
 	v, err := strconv.ParseFloat(sign+strings.ReplaceAll(t.Text, "_", ""), 64)
 	if t.Kind != expr.Number || err != nil {
-		r.Fail(t.At, "write a number, such as 0", "%s cannot be the label of a row without labels", t)
+		r.Fail(t.At, "write a number, such as 0", "%s cannot be the value for a row that nothing matches", t)
 	}
 	r.Expect(")", "write "+valueForm)
-	l.Query.Default, l.Query.HasDefault = v, true
+	l.query.Default, l.query.HasDefault = v, true
 	return l
 }
 
@@ -98,11 +144,11 @@ func (r *parser) parseLabelSelectList() (q join.Query) {
 		r.Next()
 	}
 	if r.Is("DISTINCT") {
-		r.Fail(r.Peek().At, "leave it out", "there is no DISTINCT in a label")
+		r.Fail(r.Peek().At, "leave it out", "there is no DISTINCT in a subquery")
 	}
 	if q.Function != join.Count || !r.Accept("*") {
 		if t, found := r.findOtherTopicColumn(r.Tables); found {
-			r.Fail(t.At, "write "+valueForm, "the value can read only columns of the label")
+			r.Fail(t.At, "write "+valueForm, "the value can read only columns of the subquery's topic")
 		}
 		q.Value = r.Expr().String()
 	}
@@ -150,27 +196,28 @@ func (r *parser) parseLabelTopicCondition(own string) string {
 	return n.String()
 }
 
-// parseLabelOrderBy parses the clause ORDER BY c.ts [ASC | DESC] LIMIT 1, which selects one label if a row has several.
-func (r *parser) parseLabelOrderBy(l *DelayedLabel, own string) {
-	form := "write ORDER BY " + own + "." + expr.QuoteIdentifier(l.Time) + " LIMIT 1, with DESC for the latest label"
-	if by := r.parseQualifiedColumn(own); !by.label || !strings.EqualFold(by.column, l.Time) {
+// parseSubqueryOrder parses the clause ORDER BY c.ts [ASC | DESC] LIMIT 1, which selects one row if several match.
+func (r *parser) parseSubqueryOrder(q *subquery) {
+	form := "write ORDER BY " + q.alias + "." + expr.QuoteIdentifier(q.time) + " LIMIT 1, with DESC for the latest label"
+	if by := r.parseQualifiedColumn(&q.relation); !by.theirs || !strings.EqualFold(by.column, q.time) {
 		r.Fail(by.at, form, "labels can be ordered only by their time")
 	}
 	if !r.Accept("ASC") && r.Accept("DESC") {
-		l.Query.Function = join.Last
+		q.query.Function = join.Last
 	}
 	if !r.Accept("LIMIT") || r.Next().Text != "1" {
 		r.Fail(r.Peek().At, form, "LIMIT 1 is missing")
 	}
 }
 
-// subquery reads EXISTS (…) or (SELECT value …).
-func (r *parser) subquery() *DelayedLabel {
+// subquery reads [NOT] EXISTS (…) or (SELECT value …). The result has a key and both bounds.
+func (r *parser) subquery() *subquery {
 	exists := r.Peek()
+	negate := r.Accept("NOT")
 	valued := !r.Accept("EXISTS")
 	r.Expect("(", "write "+laterForm)
 	r.Expect("SELECT", "write "+laterForm)
-	var q join.Query
+	q := join.Query{Negate: negate}
 	if valued {
 		q = r.parseLabelSelectList()
 	} else if !r.Accept("*") {
@@ -180,7 +227,6 @@ func (r *parser) subquery() *DelayedLabel {
 	}
 	r.Expect("FROM", "write "+laterForm)
 	n := r.parseName("the topic", "write "+laterForm)
-	l := &DelayedLabel{Topic: n.text, Query: q, at: n.at}
 	own := n.text // an alias, if present, replaces the topic's name
 	if r.Accept("AS") || r.Peek().Kind == expr.Word && !r.Is("WHERE") && !canFollowTopicName(r.Peek()) {
 		own = r.parseName("the topic", "write "+laterForm).text
@@ -189,106 +235,29 @@ func (r *parser) subquery() *DelayedLabel {
 		r.Fail(t.At, "name one topic", "only one topic can be read here")
 	}
 	r.Expect("WHERE", "write "+laterForm)
+	l := &subquery{relation: relation{alias: own, form: laterForm}, topic: n, query: q}
 	var conditions []string
 	for more := true; more; more = r.Accept("AND") {
 		if _, found := r.findOtherTopicColumn([]string{own}); found {
-			r.parseLabelJoinCondition(l, own)
+			r.parseCondition(&l.relation)
 		} else {
 			conditions = append(conditions, r.parseLabelTopicCondition(own))
 		}
 	}
-	l.Query.Where = strings.Join(conditions, " AND ")
+	l.query.Where = strings.Join(conditions, " AND ")
 	if r.Is("OR") {
 		r.Fail(r.Peek().At, "write AND, or put the OR of conditions on the label in brackets", "OR cannot be used here, because a label is matched by key and time")
 	}
-	if q.Function == join.First && l.Time != "" && r.Accept("ORDER", "BY") {
-		r.parseLabelOrderBy(l, own)
+	if q.Function == join.First && l.time != "" && r.Accept("ORDER", "BY") {
+		r.parseSubqueryOrder(l)
 	}
 	r.Expect(")", "write "+laterForm)
-	switch {
-	case l.Key == "":
-		r.Fail(exists.At, "add c.payment = payments.id", "the label has no key that links it to the row")
-	case l.Time == "":
-		row := r.Tables[len(r.Tables)-1]
-		r.Fail(exists.At, "bound it: AND "+own+".ts BETWEEN "+row+".ts AND "+row+".ts + INTERVAL '7' DAY", "the label has no time bound")
+	if len(l.keys) == 0 {
+		r.Fail(exists.At, "add c.payment = payments.id", "the subquery has no key that links it to the row")
+	}
+	if row := r.Tables[len(r.Tables)-1]; l.lower == nil || l.upper == nil {
+		r.Fail(exists.At, "bound it on both sides: "+own+".ts BETWEEN "+row+".ts AND "+row+".ts + INTERVAL '7' DAY; for the columns of a table, write LEFT JOIN",
+			"the subquery has no time bound")
 	}
 	return l
-}
-
-// parseLabelJoinCondition parses a condition that joins the label topic to the row's topic by comparing their keys or their times.
-func (r *parser) parseLabelJoinCondition(l *DelayedLabel, own string) {
-	const remedy = "compare only the key and the time with the row, and write other conditions on the label alone: " + laterForm
-	if r.Is("(") || r.Is("NOT") || isKeywordOrSymbol(r.PeekAt(1), "(") {
-		r.Fail(r.Peek().At, remedy, "this condition reads the row")
-	}
-	first := r.parseQualifiedColumn(own)
-	switch {
-	case r.Accept("="):
-		if !first.label && !isKeywordOrSymbol(r.PeekAt(1), ".") && r.Peek().Kind != expr.Word {
-			r.Fail(first.at, "put it in the WHERE of the statement", "this condition reads only the row")
-		}
-		second := r.parseQualifiedColumn(own)
-		if first.label == second.label {
-			r.Fail(second.at, "compare a column of the label with one of the row: c.payment = payments.id", "both columns belong to the same topic")
-		}
-		if l.Key != "" {
-			r.Fail(first.at, "combine both into one column", "a label can have only one key")
-		}
-		if !first.label {
-			first, second = second, first
-		}
-		l.Key, l.RowKey = first.column, second.column
-	case r.Accept("BETWEEN"):
-		r.parseLabelTimeBetween(l, first, own)
-	default:
-		r.Fail(r.Peek().At, remedy, "%s is not expected here", r.Peek())
-	}
-}
-
-// parseLabelTimeBetween parses a BETWEEN condition on the label's time, whose first column has been read already. An example is c.ts
-// BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY.
-func (r *parser) parseLabelTimeBetween(l *DelayedLabel, first qualifiedColumn, own string) {
-	const form = "write c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY"
-	from := r.parseQualifiedColumn(own)
-	r.Expect("AND", form)
-	to := r.parseQualifiedColumn(own)
-	switch {
-	case !first.label || from.label || to.label || from.column != to.column:
-		r.Fail(first.at, form, "a label must come within a time after its row")
-	case l.Time != "":
-		r.Fail(first.at, "keep one of them", "the label has two time bounds")
-	case !r.Is("+"):
-		r.Fail(r.Peek().At, "add + INTERVAL '7' DAY", "the time range has no interval")
-	}
-	r.Next()
-	if !r.Is("INTERVAL") {
-		r.Fail(r.Peek().At, form, "%s is not an interval", r.Peek())
-	}
-	l.Time, l.RowTime, l.Within = first.column, from.column, r.interval()
-}
-
-// parseQualifiedColumn parses a column that is qualified by its topic.
-func (r *parser) parseQualifiedColumn(own string) qualifiedColumn {
-	t := r.Next()
-	if t.Kind != expr.Word && t.Kind != expr.Name || isClauseKeyword(t.Text) {
-		r.Fail(t.At, "write "+laterForm, "a column is missing before %s", t)
-	}
-	if len(r.Tables) == 0 {
-		r.Fail(t.At, "add FROM TOPIC after the list of columns", "the statement does not name the topic of its rows")
-	}
-	if !r.Accept(".") {
-		r.Fail(t.At, "write "+own+"."+t.Text+" or "+r.Tables[0]+"."+t.Text, "column %s must be qualified by its topic", t.Text)
-	}
-	c := r.Next()
-	if c.Kind != expr.Word && c.Kind != expr.Name {
-		r.Fail(c.At, "write "+laterForm, "a column is missing before %s", c)
-	}
-	switch {
-	case strings.EqualFold(t.Text, own):
-		return qualifiedColumn{t.At, true, c.Text}
-	case slices.ContainsFunc(r.Tables, func(n string) bool { return strings.EqualFold(n, t.Text) }):
-		return qualifiedColumn{t.At, false, c.Text}
-	}
-	r.Fail(t.At, "there are "+own+" and "+r.Tables[0], "there is no topic %s here", t.Text)
-	return qualifiedColumn{}
 }

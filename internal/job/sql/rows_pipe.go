@@ -7,25 +7,27 @@ import (
 	"strings"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
-// rowsEnd is appended to the name of a model with delayed labels, to name its training topic and the pipe that fills
+// rowsEnd is appended to the name of a model with delayed labels or joins, to name its training topic and the pipe that fills
 // it.
 const rowsEnd = ".rows"
 
-// LabelJoinName returns the name of the pipe that joins the labels of a model, and of the topic that it fills.
+// LabelJoinName returns the name of the pipe that joins the labels and tables of a model, and of the topic that it fills.
 func LabelJoinName(model string) string { return model + rowsEnd }
 
-// Rows describes the training topic of a model with delayed labels. A pipe fills it with the rows of Topic, joined with
-// their final labels.
+// Rows describes the training topic of a model with delayed labels or joins. A pipe fills it with the rows of Topic, joined with
+// their final labels and the columns of other topics.
 type Rows struct {
 	Name  string // name of the training topic, and of the pipe that fills it
 	Topic string // name of the topic with the original events
-	Label string // name of the label column
+	Label string // name of the label column; "" if the rows have their labels
 	SQL   string // the pipe's statement
 
 	Within   time.Duration // how long after its row a label may come
@@ -40,7 +42,7 @@ type Rows struct {
 // offset at.
 type copiedStatementRange struct{ from, to, at int }
 
-// Rows describes the pipe that fills the job's training topic. It returns nil if the job has no delayed label.
+// Rows describes the pipe that fills the job's training topic. It returns nil if the job needs none.
 func (t *Translation) Rows() *Rows {
 	if t.rows != nil {
 		t.rows.t = t
@@ -48,8 +50,8 @@ func (t *Translation) Rows() *Rows {
 	return t.rows
 }
 
-// HasDelayedLabels reports whether a statement defines a model whose labels arrive later, in another topic.
-func HasDelayedLabels(data []byte, file string) bool {
+// HasRowsPipe reports whether a statement defines a model whose rows a pipe must join with labels or tables.
+func HasRowsPipe(data []byte, file string) bool {
 	t, err := Translate(data, file)
 	return err == nil && t.rows != nil
 }
@@ -73,13 +75,20 @@ func appliesToJobAndLabelJoin(o *parsedWithOption) bool {
 	return slices.Contains([]string{"time.max_out_of_order", "time.zone", "rules"}, strings.Join(o.path, "."))
 }
 
-// generateLabelJoin generates the pipe for a model with a delayed label. It returns nil for other models.
-func (r *parser) generateLabelJoin(s *statement) *Rows {
-	it := r.findDelayedLabelItem(s)
-	if it == nil {
+// needsRowsPipe reports whether a model has a delayed label or joins.
+func (r *parser) needsRowsPipe(s *statement) bool {
+	return r.findDelayedLabelItem(s) != nil || len(s.lookups()) > 0
+}
+
+// generateRowsPipe generates the pipe for a model with a delayed label or joins. It returns nil for other models.
+func (r *parser) generateRowsPipe(s *statement) *Rows {
+	if !r.needsRowsPipe(s) {
 		return nil
 	}
-	rows := &Rows{Name: s.model.text + rowsEnd, Topic: s.topic.text, Label: it.name.text, Within: it.late.Within, Time: it.late.RowTime, Function: it.late.Query.Function}
+	rows := &Rows{Name: s.model.text + rowsEnd, Topic: s.topic.text}
+	if it := r.findDelayedLabelItem(s); it != nil {
+		rows.Label, rows.Within, rows.Time, rows.Function = it.name.text, it.late.Within, it.late.RowTime, it.late.Query.Function
+	}
 	var b strings.Builder
 	add := func(from, to int) {
 		text := strings.TrimSpace(r.text[from:to])
@@ -98,19 +107,45 @@ func (r *parser) generateLabelJoin(s *statement) *Rows {
 	if open == ", " {
 		b.WriteString(")")
 	}
-	b.WriteString("\nSELECT *, ")
-	add(it.at, it.to)
-	b.WriteString(" AS " + expr.QuoteIdentifier(it.name.text) + "\n")
+	b.WriteString("\nSELECT *")
+	for _, it := range s.items {
+		if it.late != nil || it.earlier != nil {
+			b.WriteString(", ")
+			add(it.at, it.to)
+			b.WriteString(" AS " + expr.QuoteIdentifier(it.name.text))
+		}
+	}
+	b.WriteString("\n")
 	add(s.source[0], s.source[1])
 	rows.SQL = b.String()
 	return rows
 }
 
+// Pipe returns the pipe's parsed statement. Pass its errors to Located.
+func (w *Rows) Pipe() (*Pipe, error) {
+	pipe, err := TranslatePipe([]byte(w.SQL), w.t.file)
+	return pipe, w.Located(err)
+}
+
+// ResolveJoins is like Pipe.ResolveJoins, with errors positioned in the model's statement.
+func (w *Rows) ResolveJoins(events *arrow.Schema, schemaOf func(topic string) (*arrow.Schema, error)) ([]tidemill.Lookup, *arrow.Schema, error) {
+	pipe, err := w.Pipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	input, err := w.EventInputSpec()
+	if err != nil {
+		return nil, nil, err
+	}
+	lookups, schema, err := pipe.ResolveJoins(events, input.Time.Zone, schemaOf)
+	return lookups, schema, w.Located(err)
+}
+
 // EventInputSpec returns the part of the pipe's settings that describes how it reads the events.
 func (w *Rows) EventInputSpec() (*tidemill.Spec, error) {
-	pipe, err := TranslatePipe([]byte(w.SQL), w.t.file)
+	pipe, err := w.Pipe()
 	if err != nil {
-		return nil, w.Located(err)
+		return nil, err
 	}
 	doc, err := spec.Parse(pipe.YAML, w.t.file)
 	if err != nil {
@@ -141,7 +176,7 @@ func (w *Rows) Located(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &remappedError{w.Text(err.Error()), err}
+	return &remappedError{w.Text(err.Error()), err, true}
 }
 
 // lineColumnToOffset converts a line and column in text to a byte offset. It is the inverse of expr.LineAndColumn.

@@ -1,0 +1,179 @@
+// Package joinfiles reads the tables that the flag --join names, and joins rows with them.
+//
+// A file stands for the topic of its base name. If the job or the model declares its joins, the files only supply their tables. Otherwise
+// each file becomes a join, by its ON clause or by the names of its columns.
+package joinfiles
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/cli/tableload"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/tables"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
+)
+
+// A File is one value of --join.
+type File struct {
+	Path  string
+	Topic string // the file's base name
+	Alias string // the name after AS, or else Topic
+	// Table holds the file's rows once they have been read.
+	Table *tableload.Table
+
+	on string // the ON or USING clause; "" if there is none
+}
+
+// Files holds the values of --join. The caller closes it.
+type Files struct {
+	All []*File
+	// Stream opens the stream, for the tables that no file gives. If it is nil, all must be files.
+	Stream func(context.Context) (source.Stream, error)
+	// Notes tell the user how files were read and joined.
+	Notes []string
+
+	formats file.Options // only the readers of Parquet files and workbooks
+}
+
+var clauses = regexp.MustCompile(`(?is)^(.*?)(?:\s+AS\s+("[^"]+"|\S+))?(?:\s+(ON[\s(].*|USING\s*\(.*))?$`)
+
+// Parse parses values of the form FILE [AS ALIAS] [ON CONDITION]. Of the options for the events' file, only the readers of further formats apply.
+func Parse(values []string, events *file.Options) (*Files, error) {
+	fs := &Files{formats: file.Options{Parquet: events.Parquet, Workbook: events.Workbook}}
+	for _, value := range values {
+		f := &File{Path: value}
+		if _, err := os.Stat(value); err != nil {
+			m := clauses.FindStringSubmatch(strings.TrimSpace(value))
+			f.Path, f.Alias, f.on = m[1], strings.Trim(m[2], `"`), m[3]
+		}
+		if err := input.Check([]string{f.Path}); err != nil {
+			return nil, err
+		}
+		f.Topic = TopicName(f.Path)
+		if f.Alias == "" {
+			f.Alias = f.Topic
+		}
+		if slices.ContainsFunc(fs.All, func(o *File) bool { return strings.EqualFold(o.Alias, f.Alias) }) {
+			return nil, tidemill.Invalid("--join names %s twice", `give one an alias: --join "`+f.Path+` AS other"`, f.Alias)
+		}
+		fs.All = append(fs.All, f)
+	}
+	return fs, nil
+}
+
+// TopicName returns the name of the topic for a file: its base name without extensions.
+func TopicName(path string) string {
+	base := strings.TrimSuffix(filepath.Base(path), ".gz")
+	return jobfile.Name(strings.TrimSuffix(base, filepath.Ext(base)))
+}
+
+// Close frees the files' rows.
+func (fs *Files) Close() {
+	for _, f := range fs.All {
+		if f.Table != nil {
+			f.Table.Close()
+		}
+	}
+}
+
+// read reads a file, unless that has been done. types overrides the types of the columns that it lists.
+func (fs *Files) read(ctx context.Context, f *File, types map[string]arrow.DataType) (err error) {
+	if f.Table != nil {
+		return nil
+	}
+	opts := fs.formats
+	opts.Types = types
+	if f.Table, err = tableload.Open(ctx, tableload.Config{Files: []string{f.Path}, Read: opts, KeepOrder: true}); err != nil {
+		return err
+	}
+	fs.Notes = append(fs.Notes, f.Table.Warnings...)
+	return nil
+}
+
+// fileFor returns the file that gives the table of a declared look-up, or nil.
+func (fs *Files) fileFor(l *tidemill.Lookup) *File {
+	for _, matches := range []func(*File) bool{
+		func(f *File) bool { return l.Aggregate == nil && strings.EqualFold(f.Alias, l.Name) },
+		func(f *File) bool { return strings.EqualFold(f.Alias, l.Topic) },
+		func(f *File) bool { return strings.EqualFold(f.Topic, l.Topic) },
+	} {
+		if at := slices.IndexFunc(fs.All, matches); at >= 0 {
+			return fs.All[at]
+		}
+	}
+	return nil
+}
+
+// checkAllUsed refuses a file that is none of the declared tables, or whose ON clause differs from the declared one.
+func (fs *Files) checkAllUsed(declared []tidemill.Lookup) error {
+	for _, f := range fs.All {
+		at := slices.IndexFunc(declared, func(l tidemill.Lookup) bool { return fs.fileFor(&l) == f })
+		switch {
+		case len(declared) == 0:
+			return tidemill.Invalid("--join %s: the model joins no table", "leave --join out", f.Path)
+		case at < 0:
+			return tidemill.Invalid("--join %s: the model joins %s, and no table %s", `say which it is: --join "`+f.Path+" AS "+declared[0].Topic+`"`,
+				f.Path, strings.Join(lookup.Topics(declared), ", "), f.Alias)
+		case f.on == "":
+			continue
+		}
+		l, given := &declared[at], tidemill.Lookup{Name: f.Alias}
+		if err := sql.ParseJoinCondition(&given, f.on); err != nil {
+			return fmt.Errorf("--join %s: %w", f.Path, err)
+		}
+		given.Name = l.Name
+		if want := sql.FormatJoinCondition(l, ""); !strings.EqualFold(want, sql.FormatJoinCondition(&given, "")) {
+			return tidemill.Invalid("--join %s: the model joins that table %s", "leave the condition out", f.Path, want)
+		}
+	}
+	return nil
+}
+
+// openStream returns the stream that holds the table of a look-up.
+func (fs *Files) openStream(ctx context.Context, topic string) (source.Stream, error) {
+	missing := tidemill.Invalid("no file is given for table %s", "add --join "+topic+".csv, or in Python join=", topic)
+	if fs.Stream == nil {
+		return nil, missing
+	}
+	stream, err := fs.Stream(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("%w\nits topic cannot be read either: %v", missing, err) //nolint:errorlint // the error's kind is that of the first cause
+	}
+	return stream, nil
+}
+
+// load returns the table of a look-up, from its file or else from its topic.
+func (fs *Files) load(ctx context.Context, l *tidemill.Lookup, f *File) (*lookup.Table, error) {
+	def := lookup.DefinitionOf(l)
+	if f == nil {
+		stream, err := fs.openStream(ctx, l.Topic)
+		if err != nil {
+			return nil, err
+		}
+		follower := tables.Follow(tables.Config{Definition: def, Stream: stream})
+		defer follower.Stop()
+		return follower.Sync(ctx)
+	}
+	t, err := lookup.NewTable(def, f.Table.Schema())
+	if err == nil {
+		err = f.Table.Each(ctx, 0, nil, func(rows arrow.RecordBatch) error { return t.Add(rows, lookup.Origin{}) })
+	}
+	if in := (*tidemill.InputError)(nil); errors.As(err, &in) && in.Place.File == "" {
+		in.Place.File = f.Path
+	}
+	return t, err
+}

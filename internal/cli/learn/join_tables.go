@@ -1,0 +1,179 @@
+package learn
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// With --join, each table goes into a topic of its own, a pipe joins the events with them, and the job trains on the pipe's topic.
+
+// readJoins reads the joined files, and refuses a join that finds nothing.
+func (l *learnRun) readJoins(ctx context.Context) (err error) {
+	if l.join, err = l.files.Infer(ctx, l.table.Schema(), l.Job.Zone); l.join == nil || err != nil {
+		return err
+	}
+	l.notes = append(l.notes, l.files.Notes...)
+	survey := l.join.Survey()
+	err = l.table.Each(ctx, 0, nil, func(rows arrow.RecordBatch) error {
+		survey.Add(rows)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for i, f := range l.files.All {
+		notes, err := survey.Findings(i)
+		if err != nil {
+			return fmt.Errorf("--join %s: %w", f.Path, err)
+		}
+		l.notes = append(l.notes, notes...)
+	}
+	for _, name := range lookup.KeyAndTimeColumns(l.join.Lookups) {
+		if !slices.Contains(l.Job.Ignore, name) && !slices.Contains(l.Job.By, name) {
+			l.Job.Ignore = append(l.Job.Ignore, name)
+		}
+	}
+	return nil
+}
+
+// schema returns the columns of the rows that the job trains on.
+func (l *learnRun) schema() *arrow.Schema {
+	if l.join != nil {
+		return l.join.Schema
+	}
+	return l.table.Schema()
+}
+
+// storeJoinedTables stores each joined file in a topic that is new or holds a prefix of it. Tables are stored before the events, which
+// would not see rows that arrive later.
+func (l *learnRun) storeJoinedTables(ctx context.Context, stream source.Stream) error {
+	for i, f := range l.files.All {
+		for n := 1; ; n++ {
+			name := numbered(f.Topic, n)
+			have, same, err := f.Table.Compare(ctx, stream, name)
+			if err != nil {
+				return err
+			}
+			if !same || name == l.Job.Topic {
+				continue
+			}
+			if n > 1 {
+				l.notes = append(l.notes, fmt.Sprintf("topic %s holds other rows, so %s is stored in %s", f.Topic, f.Path, name))
+			}
+			l.join.Lookups[i].Topic, l.stored = name, append(l.stored, name)
+			if err := f.Table.Put(ctx, stream, name, have, nil); err != nil {
+				return err
+			}
+			break
+		}
+	}
+	return nil
+}
+
+// numbered returns the n-th name that is tried for a topic, counting from 1.
+func numbered(name string, n int) string {
+	if n == 1 {
+		return name
+	}
+	return fmt.Sprintf("%s-%d", name, n)
+}
+
+// joinStatement returns the statement of the pipe that fills a topic with the joined events.
+func (l *learnRun) joinStatement(into string) string {
+	own := "p"
+	for slices.ContainsFunc(l.join.Lookups, func(j tidemill.Lookup) bool { return strings.EqualFold(j.Name, own) }) {
+		own += "_"
+	}
+	var b strings.Builder
+	b.WriteString("INSERT INTO " + expr.QuoteIdentifier(into))
+	if l.Job.Zone != "" {
+		b.WriteString(" WITH (time.zone = " + expr.QuoteText(l.Job.Zone) + ")")
+	}
+	fmt.Fprintf(&b, "\nSELECT * FROM %s AS %s", expr.QuoteIdentifier(l.Job.Topic), own)
+	for i := range l.join.Lookups {
+		j, kind := &l.join.Lookups[i], "LEFT JOIN"
+		if j.Time != "" {
+			kind = "ASOF " + kind
+		}
+		fmt.Fprintf(&b, "\n%s %s AS %s %s", kind, expr.QuoteIdentifier(j.Topic), expr.QuoteIdentifier(j.Name), sql.FormatJoinCondition(j, own+"."))
+	}
+	return b.String()
+}
+
+// runJoinPipe joins the stored events, and makes the pipe's topic that of the job. have is the number of events that were stored before
+// this run, and topics lists the topics that existed then.
+func (l *learnRun) runJoinPipe(ctx context.Context, c *connect.Cluster, have int64, topics []string) error {
+	for n := 1; ; n++ {
+		name := numbered(sql.LabelJoinName(l.Job.Topic), n)
+		statement := l.joinStatement(name)
+		was, err := connect.CallJobService(ctx, c, name, c.Jobs.Get)
+		usable := !slices.Contains(topics, name)
+		if err == nil {
+			text, err := connect.CallJobService(ctx, c, name, c.Jobs.Spec)
+			if err != nil {
+				return err
+			}
+			usable = strings.TrimSpace(text) == statement && was.Examples <= have && l.storedBefore(topics)
+		} else if !errors.Is(err, tidemill.ErrNotFound) {
+			return err
+		}
+		if !usable {
+			continue
+		}
+		if was.Job == "" || tidemill.JobOver(was.State) {
+			if _, err := c.Submit(ctx, &jobs.Submission{YAML: []byte(statement), File: "the join", UntilEnd: true}); err != nil {
+				return err
+			}
+		}
+		l.Job.Topic, l.stored = name, append(l.stored, name)
+		return l.awaitJoinPipe(ctx, c, name, !tidemill.JobOver(was.State) && was.Job != "")
+	}
+}
+
+// storedBefore reports whether the topics of the tables are among the given ones. A new topic may have other rows than a deleted one of its
+// name.
+func (l *learnRun) storedBefore(topics []string) bool {
+	return !slices.ContainsFunc(l.join.Lookups, func(j tidemill.Lookup) bool { return !slices.Contains(topics, j.Topic) })
+}
+
+// awaitJoinPipe waits until a pipe has finished or, if it is endless, until it has joined all events.
+func (l *learnRun) awaitJoinPipe(ctx context.Context, c *connect.Cluster, name string, endless bool) error {
+	bar := l.Console.NewBar()
+	defer bar.Done()
+	return c.Follow(ctx, name, func(st jobs.Status) (bool, error) {
+		bar.Show(float64(st.Examples)/float64(l.table.Rows()), "joining the tables")
+		if st.State != tidemill.JobRunning && st.State != tidemill.JobFinished {
+			return false, fmt.Errorf("pipe %s is %s: %s", name, st.State, st.Reason)
+		}
+		return st.State == tidemill.JobFinished || endless && st.Examples >= l.table.Rows(), nil
+	})
+}
+
+// deleteNewTopics deletes the topics that were made for a refused job, and the pipe that filled one. topics lists those that existed before.
+func (l *learnRun) deleteNewTopics(ctx context.Context, c *connect.Cluster, stream source.Stream, topics []string) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(l.stored))) {
+		if slices.Contains(topics, name) {
+			continue
+		}
+		var err error
+		if l.join != nil && name == l.Job.Topic {
+			_, err = c.Jobs.Delete(ctx, jobs.DeletesJob, name, false)
+		}
+		if err = errors.Join(err, stream.Delete(ctx, name)); err != nil {
+			l.Console.Notef("topic %s could not be deleted: %v", name, err)
+		}
+	}
+}

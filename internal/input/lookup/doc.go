@@ -1,0 +1,21 @@
+// Package lookup joins events with the rows of other topics as of each event's time. It does no I/O and has no clock. Times are Unix
+// milliseconds.
+//
+// The rule: an event gets the newest row of its key that has a time no later than the event's, and that arrived no later than the
+// event. Rows without a time column are infinitely old, and of equal times the later row in the log wins. Requests and files have no
+// arrival, so only the first condition binds them. Table.find has this rule for every caller.
+//
+//	resolve.go     checks a Lookup against the columns of both sides
+//	table.go       the rows of each key, in order
+//	row.go         the encoding of a row
+//	find.go        the rule, and aggregates over an interval
+//	prune.go       drops the history that no event needs
+//	joiner.go      adds the looked-up columns to a batch
+//	key.go         equal keys of different types
+//	values.go      the encoding of a row's values
+//	checkpoint.go  a table as a file
+//	survey.go      finds joins that match little or nothing
+//	infer.go       the key and time of a table that is joined without ON
+//
+// Package tables fills a Table from a topic. docs/design/joins.md gives the reasons for the rules.
+package lookup

@@ -1,0 +1,112 @@
+package lookup
+
+import (
+	"math"
+	"slices"
+)
+
+// MaxHistoryBytes is the memory that a table spends on rows that are not known to be needed. Beyond it, Prune drops the oldest quarter.
+const MaxHistoryBytes = 32 << 20
+
+// A Floor holds the earliest time and the earliest arrival that a future event is expected to have.
+type Floor struct{ Time, Arrival int64 }
+
+// HasGrown reports whether so much history was added since the last call of Prune that another call is due.
+func (t *Table) HasGrown() bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.stats.HistoryBytes > t.pruneAt
+}
+
+// Prune drops the oldest rows that no event above the floor can get, if the history exceeds MaxHistoryBytes. Each key of a table keeps
+// its newest row. A later look-up that needs a dropped row says so.
+func (t *Table) Prune(f Floor) { t.pruneTo(f, MaxHistoryBytes) }
+
+func (t *Table) pruneTo(f Floor, most int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if held := t.stats.HistoryBytes; held > most {
+		reach := t.def.Reach.Milliseconds()
+		f.Time = min(max(f.Time, math.MinInt64+reach)-reach, t.timeQuantile(1-0.75*float64(most)/float64(held)))
+		if t.def.Query != nil {
+			t.dropRowsBefore(f.Time)
+		} else {
+			t.dropReplacedRows(f)
+		}
+	}
+	t.pruneAt = max(most, t.stats.HistoryBytes*5/4)
+}
+
+// timeQuantile estimates the time up to which the given share of the history is no longer current.
+func (t *Table) timeQuantile(share float64) int64 {
+	const samples = 4096
+	var times []int64
+	step := int(max(1, (t.stats.Rows-int64(len(t.single)))/samples))
+	next := 0
+	for _, h := range t.several {
+		later := h.rows
+		if t.def.Query == nil {
+			later = later[1:] // a row is current until the time of the next one
+		}
+		for ; next < len(later); next += step {
+			times = append(times, later[next].time())
+		}
+		next -= len(later)
+	}
+	if len(times) == 0 {
+		return math.MinInt64
+	}
+	slices.Sort(times)
+	return times[min(len(times)-1, int(share*float64(len(times))))]
+}
+
+// dropReplacedRows drops the rows that precede the one that an event at the floor gets.
+func (t *Table) dropReplacedRows(f Floor) {
+	for key, h := range t.several {
+		first := after(h.rows, f.Time) - 1
+		for first > 0 && h.rows[first].arrival() > f.Arrival {
+			first--
+		}
+		if first <= 0 {
+			continue
+		}
+		for i, r := range h.rows[:first] { // the history is the rows after the key's first
+			t.count(r, -1, false)
+			t.stats.HistoryBytes -= int64(len(h.rows[i+1]) + rowOverhead)
+		}
+		h.rows[first] = h.rows[first].truncated()
+		if first == len(h.rows)-1 {
+			t.single[key] = h.rows[first]
+			delete(t.several, key)
+			t.countHistories(-1)
+			continue
+		}
+		h.rows = slices.Clone(h.rows[first:])
+		h.ordered = len(h.rows)
+	}
+}
+
+// dropRowsBefore drops the rows of an aggregate that are earlier than a time.
+func (t *Table) dropRowsBefore(time int64) {
+	if time <= t.horizon {
+		return
+	}
+	for key, h := range t.several {
+		first := after(h.rows, time-1)
+		if first == 0 {
+			continue
+		}
+		t.horizon = time
+		for _, r := range h.rows[:first] {
+			t.count(r, -1, true)
+		}
+		if first == len(h.rows) {
+			delete(t.several, key)
+			t.countHistories(-1)
+			continue
+		}
+		h.rows = slices.Clone(h.rows[first:])
+		h.ordered = len(h.rows)
+		h.summarizeFrom(0)
+	}
+}

@@ -1,0 +1,116 @@
+package lookup
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/join"
+)
+
+// A Survey joins a sample of events, and reports the joins that are probably not what their author meant.
+type Survey struct {
+	joiner *Joiner
+	tables []*Table
+	counts []Counts
+	keys   []string // for each look-up, the key of some event
+	err    error
+}
+
+// NewSurvey returns a Survey of events with the given schema. tables holds the table of each look-up.
+func NewSurvey(lookups []tidemill.Lookup, tables []*Table, events *arrow.Schema) *Survey {
+	return &Survey{joiner: NewJoiner(lookups, events), tables: tables, counts: make([]Counts, len(lookups)), keys: make([]string, len(lookups))}
+}
+
+// Add joins events.
+func (s *Survey) Add(events arrow.RecordBatch) {
+	joined, _, err := s.joiner.Join(s.tables, Events{Rows: events})
+	if s.err = cmp.Or(s.err, err); err != nil {
+		return
+	}
+	defer joined.Release()
+	for i := range s.counts {
+		s.counts[i].Add(s.joiner.Counts[i])
+		var parts []arrow.Array
+		for _, name := range s.joiner.lookups[i].By {
+			parts = append(parts, column(joined, name))
+		}
+		if s.keys[i] != "" || slices.Contains(parts, nil) {
+			continue
+		}
+		if at := slices.IndexFunc(hashKeys(parts, int(joined.NumRows())), func(key uint64) bool { return key != noKey }); at >= 0 {
+			s.keys[i] = keyText(parts, at)
+		}
+	}
+}
+
+// notableShare is the share of events from which an outcome gets a note.
+const notableShare = 0.05
+
+// Findings returns notes on look-up i. The error is a *tidemill.InputError if no event has found a row.
+func (s *Survey) Findings(i int) (notes []string, err error) {
+	l, c, stats := &s.joiner.lookups[i], &s.counts[i], s.tables[i].Stats()
+	note := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+	percent := func(n int64) float64 { return 100 * float64(n) / float64(c.Events()) }
+	notable := func(n int64) bool { return float64(n) > notableShare*float64(c.Events()) }
+	oldest := time.UnixMilli(stats.Oldest).UTC().Format(time.RFC3339)
+
+	if l.Aggregate == nil && (l.Time == "" || stats.Rows == stats.Keys && stats.Keys > 1 && stats.HistoryBytes == 0 && !s.tables[i].hasDropped()) {
+		note("table %s has no history: past events see today's values, which may hold their outcome", l.Topic)
+	}
+	if l.Aggregate == nil && l.Time == "" && stats.Replaced > 0 {
+		note("table %s has several rows for the key %q, and every past event gets the last one; if the table has a time, join it ASOF", l.Topic, stats.ReplacedKey)
+	}
+	if stats.Unusable > 0 && l.Aggregate == nil {
+		note("%d rows of table %s lack a key or a time, and match no event", stats.Unusable, l.Topic)
+	}
+	switch {
+	case s.err != nil || c.Events() == 0:
+		return notes, s.err
+	case stats.Keys == 0 && l.Aggregate != nil && (l.Aggregate.Where != "" || join.Function(l.Aggregate.Function) == join.Exists):
+		note("no row of topic %s counts for %s yet", l.Topic, l.Name)
+		return notes, nil
+	case stats.Keys == 0:
+		return notes, tidemill.Invalid("topic %s has no row that an event could find", "produce the table first", l.Topic)
+	case c.Found == 0 && c.TooEarly > 0:
+		return notes, tidemill.Invalid("all events are earlier than their rows in table %s, whose oldest time is %s", "if "+l.Time+
+			" is the time of loading, start the job there or join the table without it", l.Topic, oldest)
+	case c.Found == 0:
+		err := tidemill.Invalid("no event finds its key in topic %s: the events have keys such as %q in %s, and the topic such as %q in %s",
+			"compare other columns, or write the keys alike", l.Topic, s.keys[i], strings.Join(l.By, ", "), stats.SomeKey, strings.Join(l.Keys, ", "))
+		if l.Aggregate == nil || l.Aggregate.Where == "" {
+			return notes, err
+		}
+		note("%v", err) // a rare condition may leave few keys
+		return notes, nil
+	case l.Aggregate != nil:
+		return notes, nil
+	}
+	if notable(c.TooEarly) {
+		note("%.0f %% of the events are earlier than their key's first row in table %s, whose oldest time is %s; they get nulls", percent(c.TooEarly), l.Topic, oldest)
+	}
+	if notable(c.Unknown) {
+		note("%.0f %% of the events have a key that is missing, deleted or not in table %s; they get nulls", percent(c.Unknown), l.Topic)
+	}
+	if notable(c.SameTime) {
+		note("%.0f %% of the events get a row of table %s with their own time; if events cause these rows, write > instead of >=", percent(c.SameTime), l.Topic)
+	}
+	return notes, nil
+}
+
+// hasDropped reports whether the table has dropped history.
+func (t *Table) hasDropped() bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, r := range t.single {
+		if r.has(flagTruncated) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,190 @@
+package tables
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// minRowsBetweenCheckpoints is the number of rows that are read in a fraction of a second.
+const minRowsBetweenCheckpoints = 200_000
+
+// isCheckpointDue reports whether the rows after a checkpoint take longer to read than a new checkpoint of the given rows would.
+func isCheckpointDue(since, rows int64) bool { return since > max(minRowsBetweenCheckpoints, rows) }
+
+// definitionID identifies the tables that differ at most in their columns.
+func definitionID(d lookup.Definition) string {
+	d.Columns = nil
+	text, _ := json.Marshal(d) // a Definition always marshals
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:8])
+}
+
+// ownerPrefix returns the beginning of the names of an owner's checkpoints.
+func ownerPrefix(owner string) string {
+	if owner == "" {
+		owner = "replicas"
+	}
+	return snapshot.TablesPrefix + owner + "/"
+}
+
+func checkpointName(owner string, d lookup.Definition) string {
+	return ownerPrefix(owner) + definitionID(d)
+}
+
+// holdsPosition reports whether a topic has the rows that were read up to a position.
+func holdsPosition(ctx context.Context, topic source.Topic, info *source.Info, at *lookup.Position) (bool, error) {
+	if at.Identity != info.Identity || len(at.Cut) > info.Partitions || !covers(info.Next, at.Cut) {
+		return false, nil
+	}
+	for p, next := range at.Cut {
+		if next <= info.First[p] || at.Appended[p] == 0 {
+			continue
+		}
+		for b, err := range source.Scan(ctx, topic, p, tidemill.Range{First: next - 1, Next: next}, 1) {
+			if err != nil || b.Appended.UnixNano() != at.Appended[p] {
+				return false, err
+			}
+		}
+	}
+	return true, nil
+}
+
+var errOtherRows = errors.New("the topic has other rows than the checkpoint")
+
+// openCheckpoint calls use with the reader of a checkpoint that matches the topic.
+func openCheckpoint(ctx context.Context, cfg *Config, topic source.Topic, info *source.Info, use func(*lookup.CheckpointReader) error) error {
+	name := checkpointName(cfg.Owner, cfg.Definition)
+	in, err := cfg.Store.NewReader(ctx, name, nil)
+	if err != nil {
+		return snapshot.WrapStoreError("read", name, err)
+	}
+	defer in.Close()
+	r, err := lookup.ReadCheckpoint(in)
+	if err != nil {
+		return err
+	}
+	ok, err := holdsPosition(ctx, topic, info, &r.Position)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return errOtherRows
+	}
+	return use(r)
+}
+
+// loadCheckpoint returns the table in the follower's checkpoint.
+func (f *Follower) loadCheckpoint(ctx context.Context, topic source.Topic, info *source.Info) (*tableState, error) {
+	t, err := lookup.NewTable(f.cfg.Definition, info.Schema)
+	if err != nil {
+		return nil, err
+	}
+	s := &tableState{table: t}
+	err = openCheckpoint(ctx, &f.cfg, topic, info, func(r *lookup.CheckpointReader) error {
+		s.position, s.saved = r.Position, r.Cut.Rows()
+		return r.Fill(t, func() error { return f.checkMemory(s, memoryStep) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// SaveIfDue writes a checkpoint if the topic has grown by more rows than the table has since the last one. It returns the position of the
+// new checkpoint, or nil.
+func (f *Follower) SaveIfDue(ctx context.Context) (tidemill.Cut, error) {
+	header, err := f.save(ctx, isCheckpointDue)
+	if header == nil {
+		return nil, err
+	}
+	return header.Cut, err
+}
+
+func (f *Follower) save(ctx context.Context, due func(since, rows int64) bool) (*lookup.CheckpointHeader, error) {
+	f.mu.Lock()
+	s := f.state
+	f.mu.Unlock()
+	if s == nil || s.table != f.ready.Load() {
+		return nil, nil
+	}
+	s.adding.Lock()
+	f.mu.Lock()
+	at := lookup.Position{Identity: s.position.Identity, Cut: s.position.Cut.Clone(), Appended: slices.Clone(s.position.Appended)}
+	f.mu.Unlock()
+	rows := s.table.Stats().Rows
+	var contents *lookup.Snapshot
+	if due(at.Cut.Rows()-s.saved, rows) {
+		contents = s.table.Snapshot(at)
+	}
+	s.adding.Unlock()
+	if contents == nil {
+		return nil, nil
+	}
+
+	name := checkpointName(f.cfg.Owner, f.cfg.Definition)
+	writing, abort := context.WithCancel(ctx)
+	defer abort()
+	w, err := f.cfg.Store.NewWriter(writing, name, nil)
+	if err != nil {
+		return nil, snapshot.WrapStoreError("write", name, err)
+	}
+	if err = contents.Write(w); err != nil {
+		abort()
+	}
+	if err = errors.Join(err, w.Close()); err != nil {
+		return nil, snapshot.WrapStoreError("write", name, err)
+	}
+	s.adding.Lock()
+	defer s.adding.Unlock()
+	s.saved = at.Cut.Rows()
+	return &lookup.CheckpointHeader{Position: at, Rows: rows}, nil
+}
+
+// holderName returns the name under which a pipe or a model holds the rows of a table.
+func holderName(user string, d lookup.Definition) string {
+	id := definitionID(d)
+	if most := source.MaxNameLength - len(".table-") - 2*len(id); len(user) > most {
+		user = user[:most] + definitionID(lookup.Definition{Topic: user})
+	}
+	return user + ".table-" + id
+}
+
+// Hold keeps the stream from dropping the rows that a pipe or a model needs to read a table. saved is the position of its checkpoint, or
+// nil. A table needs its whole topic, but an aggregate only the rows after the checkpoint.
+func Hold(ctx context.Context, stream source.Stream, user string, d lookup.Definition, saved tidemill.Cut) error {
+	topic, err := stream.Open(ctx, d.Topic)
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if d.Query == nil {
+		saved = nil
+	}
+	return topic.Retain(ctx, holderName(user, d), info.First.Max(saved))
+}
+
+// Release undoes Hold.
+func Release(ctx context.Context, stream source.Stream, user string, d lookup.Definition) error {
+	topic, err := stream.Open(ctx, d.Topic)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	return topic.Retain(ctx, holderName(user, d), nil)
+}

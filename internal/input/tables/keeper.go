@@ -1,0 +1,240 @@
+package tables
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/text/colname"
+)
+
+// usePrefix is the key prefix of the records that list the tables of each model.
+const usePrefix = "tables."
+
+// A Keeper records which models read which tables, holds their topics, and writes the checkpoints from which replicas start.
+type Keeper struct {
+	Records lease.Store
+	Stream  source.Stream
+	Store   *blob.Bucket
+	Logger  *slog.Logger
+}
+
+// Register records that versions of a model read the tables of look-ups, until Unregister is called. Calls must not be concurrent.
+func (k *Keeper) Register(ctx context.Context, model string, lookups []tidemill.Lookup) error {
+	if len(lookups) == 0 {
+		return nil
+	}
+	all, revision, err := k.tablesOf(ctx, model)
+	if err != nil {
+		return err
+	}
+	for i := range lookups {
+		d := lookup.DefinitionOf(&lookups[i])
+		d.Columns = nil
+		if err := Hold(ctx, k.Stream, model, d, nil); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(all, func(o lookup.Definition) bool { return definitionID(o) == definitionID(d) }) {
+			all = append(all, d)
+		}
+	}
+	value, err := json.Marshal(all)
+	switch {
+	case err != nil:
+	case revision == 0:
+		_, err = k.Records.Create(ctx, usePrefix+model, value)
+	default:
+		_, err = k.Records.Update(ctx, usePrefix+model, value, revision)
+	}
+	return err
+}
+
+// Unregister releases the tables of a model.
+func (k *Keeper) Unregister(ctx context.Context, model string) error {
+	all, revision, err := k.tablesOf(ctx, model)
+	if err != nil || revision == 0 {
+		return err
+	}
+	for _, d := range all {
+		if err := Release(ctx, k.Stream, model, d); err != nil {
+			return err
+		}
+	}
+	return k.Records.Delete(ctx, usePrefix+model, revision)
+}
+
+// tablesOf returns the tables of a model and the revision of their record, which is 0 if there is none.
+func (k *Keeper) tablesOf(ctx context.Context, model string) (all []lookup.Definition, revision uint64, err error) {
+	e, err := k.Records.Get(ctx, usePrefix+model)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return nil, 0, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(e.Value, &all)
+	}
+	return all, e.Revision, err
+}
+
+// use is a table with the models that read it.
+type use struct {
+	lookup.Definition
+	models []string
+}
+
+// uses returns the tables of all models, by their definitionID.
+func (k *Keeper) uses(ctx context.Context) (map[string]use, error) {
+	entries, err := k.Records.List(ctx, usePrefix)
+	out := map[string]use{}
+	for _, e := range entries {
+		var all []lookup.Definition
+		if err := json.Unmarshal(e.Value, &all); err != nil {
+			return nil, fmt.Errorf("record %s: %w", e.Key, err)
+		}
+		for _, d := range all {
+			id := definitionID(d)
+			out[id] = use{d, append(out[id].models, strings.TrimPrefix(e.Key, usePrefix))}
+		}
+	}
+	return out, err
+}
+
+// CheckUnused returns tidemill.ErrConflict if a model reads the topic as a table.
+func (k *Keeper) CheckUnused(ctx context.Context, topic string) error {
+	all, err := k.uses(ctx)
+	for _, u := range all {
+		if u.Topic == topic {
+			return fmt.Errorf("model %[1]s looks columns up in topic %[2]s; delete the model first (tidemill delete model %[1]s): %[3]w", u.models[0], topic, tidemill.ErrConflict)
+		}
+	}
+	return err
+}
+
+// keepEvery is the interval at which the tables' topics are compared with their checkpoints.
+const keepEvery = 10 * time.Second
+
+// Run writes checkpoints while leads returns true, and deletes those that no model needs. It returns when ctx ends.
+func (k *Keeper) Run(ctx context.Context, leads func() bool) error {
+	changes, err := k.Records.Watch(ctx, usePrefix)
+	if err != nil {
+		return err
+	}
+	tick := time.NewTicker(keepEvery)
+	defer tick.Stop()
+	saved := map[string]*lookup.CheckpointHeader{}
+	used, changed := false, false // a cluster without tables makes no requests
+	for {
+		select {
+		case e, ok := <-changes:
+			if !ok {
+				return nil
+			}
+			changed = changed || e.Key != ""
+		case <-tick.C:
+			if !used && !changed || !leads() {
+				continue
+			}
+			all, err := k.uses(ctx)
+			if err == nil && changed {
+				err = k.deleteUnused(ctx, all, saved)
+			}
+			if err == nil {
+				used, changed = len(all) > 0, false
+			}
+			for id, u := range all {
+				var failed error
+				saved[id], failed = k.renew(ctx, u, saved[id])
+				err = errors.Join(err, failed)
+			}
+			if err != nil && ctx.Err() == nil {
+				k.Logger.Warn("a checkpoint of a joined table was not written, so replicas may take longer to start", "err", err)
+			}
+		}
+	}
+}
+
+// deleteUnused deletes the checkpoints of tables other than the given ones.
+func (k *Keeper) deleteUnused(ctx context.Context, used map[string]use, saved map[string]*lookup.CheckpointHeader) error {
+	return deleteCheckpoints(ctx, k.Store, "", func(id string) bool {
+		_, keep := used[id]
+		if !keep {
+			delete(saved, id)
+		}
+		return keep
+	})
+}
+
+// DeleteCheckpoints deletes the checkpoints of an owner.
+func DeleteCheckpoints(ctx context.Context, store *blob.Bucket, owner string) error {
+	return deleteCheckpoints(ctx, store, owner, func(string) bool { return false })
+}
+
+func deleteCheckpoints(ctx context.Context, store *blob.Bucket, owner string, keep func(id string) bool) error {
+	prefix := ownerPrefix(owner)
+	objects, listErr := store.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
+	for o := range objects {
+		if keep(strings.TrimPrefix(o.Key, prefix)) {
+			continue
+		}
+		if err := snapshot.WrapStoreError("delete", o.Key, store.Delete(ctx, o.Key)); err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+			return err
+		}
+	}
+	return snapshot.WrapStoreError("list", prefix, listErr())
+}
+
+// renew writes a new checkpoint of a table if one is due, and returns the header of the newest. last is the result of the previous call.
+func (k *Keeper) renew(ctx context.Context, u use, last *lookup.CheckpointHeader) (*lookup.CheckpointHeader, error) {
+	topic, err := k.Stream.Open(ctx, u.Topic)
+	if err != nil {
+		return last, err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return last, err
+	}
+	cfg := Config{Definition: u.Definition, Stream: k.Stream, Store: k.Store, Floor: FloorOfRequests}
+	if last == nil || last.Identity != info.Identity {
+		last = &lookup.CheckpointHeader{Position: lookup.Position{Identity: info.Identity, Cut: info.First}}
+		_ = openCheckpoint(ctx, &cfg, topic, &info, func(r *lookup.CheckpointReader) error { // without a usable checkpoint, a new one is due
+			last = new(r.CheckpointHeader)
+			return nil
+		})
+	}
+	if !isCheckpointDue(info.Next.Rows()-last.Cut.Rows(), last.Rows) {
+		return last, nil
+	}
+
+	if cfg.Query == nil { // any version can then take its columns from the checkpoint
+		cfg.Columns = slices.Sorted(slices.Values(colname.ListFromSchema(info.Schema)))
+	}
+	f := Follow(cfg)
+	defer f.Stop()
+	if _, err := f.Sync(ctx); errors.Is(err, ErrTooLarge) { // try again once the topic has doubled
+		return &lookup.CheckpointHeader{Position: lookup.Position{Identity: info.Identity, Cut: info.Next}, Rows: info.Next.Rows()}, err
+	} else if err != nil {
+		return last, err
+	}
+	now, err := f.save(ctx, func(_, _ int64) bool { return true })
+	if now == nil {
+		return last, err
+	}
+	for _, model := range u.models {
+		if _, revision, _ := k.tablesOf(ctx, model); revision != 0 && cfg.Query != nil { // the model may have been deleted meanwhile
+			err = errors.Join(err, Hold(ctx, k.Stream, model, u.Definition, now.Cut))
+		}
+	}
+	return now, err
+}

@@ -1,0 +1,68 @@
+package tables
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+)
+
+// A Set holds the tables of a list of look-ups. It is safe for concurrent use.
+type Set struct {
+	Lookups   []tidemill.Lookup
+	Followers []*Follower // the follower of each look-up; some may be the same
+	release   []func()
+}
+
+// NewSet starts to read the tables of look-ups. configure returns the settings for a table. The caller must close the Set.
+func NewSet(lookups []tidemill.Lookup, configure func(lookup.Definition) Config) *Set {
+	s := &Set{Lookups: lookups}
+	started := map[string]*Follower{}
+	for i := range lookups {
+		d := lookup.DefinitionOf(&lookups[i])
+		key := definitionKey(d)
+		if started[key] == nil {
+			started[key] = Follow(configure(d))
+			s.release = append(s.release, started[key].Stop)
+		}
+		s.Followers = append(s.Followers, started[key])
+	}
+	return s
+}
+
+func definitionKey(d lookup.Definition) string {
+	text, _ := json.Marshal(d) // a Definition always marshals
+	return string(text)
+}
+
+// Close releases the tables. It does nothing for a nil Set.
+func (s *Set) Close() {
+	if s == nil {
+		return
+	}
+	for _, release := range s.release {
+		release()
+	}
+}
+
+// Sync waits until the tables have the rows that their topics have now, and returns them.
+func (s *Set) Sync(ctx context.Context) ([]*lookup.Table, error) {
+	all := make([]*lookup.Table, len(s.Followers))
+	for i, f := range s.Followers {
+		var err error
+		if all[i], err = f.Sync(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// AppendCurrent appends the tables as they are now. behind is true if one is not being updated. Sync must have succeeded before.
+func (s *Set) AppendCurrent(dst []*lookup.Table) (_ []*lookup.Table, behind bool) {
+	for _, f := range s.Followers {
+		t, late := f.Current()
+		dst, behind = append(dst, t), behind || late
+	}
+	return dst, behind
+}

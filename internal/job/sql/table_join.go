@@ -1,0 +1,257 @@
+package sql
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+)
+
+// A Join is a joined table or an aggregate over the earlier rows of another topic, as the statement gives it. Pipe.ResolveJoins
+// completes it.
+type Join struct {
+	tidemill.Lookup
+	at int // byte offset of the topic's name
+}
+
+// joinForm is an example of a join, for error messages.
+const joinForm = "ASOF LEFT JOIN customers c ON c.id = p.customer AND p.ts >= c.changed"
+
+// parseJoin parses one join of the FROM clause.
+func (r *parser) parseJoin(s *statement) {
+	first := r.Peek()
+	asOf := r.Accept("ASOF")
+	left := r.Accept("LEFT")
+	asOf = left && r.Accept("ASOF") || asOf
+	_ = left && r.Accept("OUTER")
+	switch {
+	case !left && (r.Is("JOIN") || r.Is("INNER")):
+		r.Fail(first.At, "write LEFT JOIN, and to drop the events without a row add WHERE c.id IS NOT NULL", "there is no inner join")
+	case !left || !r.Accept("JOIN"):
+		r.Fail(first.At, "write "+joinForm+"; for a label that comes later write "+laterForm, "there is only LEFT JOIN, which gives each event at most one row")
+	case r.Is("(") || r.Is("LATERAL"):
+		r.Fail(r.Peek().At, "name a topic; a pipe can fill it from a query", "a JOIN cannot contain a query")
+	}
+
+	topic := r.parseName("the topic", "write "+joinForm)
+	j := Join{Lookup: tidemill.Lookup{Name: topic.text, Topic: topic.text}, at: topic.at}
+	r.parseSystemTime(&j)
+	alias := topic
+	if r.Accept("AS") || r.Peek().Kind == expr.Name || r.Peek().Kind == expr.Word && !r.Is("ON") && !r.Is("FOR") && !canFollowTopicName(r.Peek()) {
+		alias = r.parseName("the alias", "write "+joinForm)
+	}
+	j.Name = alias.text
+	r.parseSystemTime(&j)
+	if r.namesEvents(j.Name) && j.Topic != s.topic.text || slices.ContainsFunc(s.joins, func(o Join) bool { return strings.EqualFold(o.Name, j.Name) }) {
+		r.Fail(alias.at, "choose another alias", "the name %s is used twice in FROM", j.Name)
+	}
+	r.refuseOwnTopic(s, &j)
+
+	on := r.parseJoinCondition(j.Name)
+	switch timed := on.time != ""; {
+	case timed && j.At != "":
+		r.Fail(first.At, "keep one of them", "the join has both FOR SYSTEM_TIME AS OF and a comparison of times")
+	case timed && !asOf:
+		r.Fail(first.At, "write ASOF LEFT JOIN, which takes the newest", "a comparison of times matches several rows of %s", j.Name)
+	case !timed && asOf:
+		r.Fail(first.At, "write "+joinForm, "ASOF needs a comparison of the event's time with the table's")
+	}
+	r.applyJoinCondition(&j.Lookup, on, first.At)
+	s.joins = append(s.joins, j)
+}
+
+// refuseOwnTopic refuses a join with the topic of the events.
+func (r *parser) refuseOwnTopic(s *statement, j *Join) {
+	if j.Topic == s.topic.text {
+		r.Fail(j.at, "use a window, such as COUNT(*) OVER ("+example+")", "the events' own topic cannot be joined: its history would show labels that were not known yet")
+	}
+}
+
+// parseSystemTime parses FOR SYSTEM_TIME AS OF, if it comes next.
+func (r *parser) parseSystemTime(j *Join) {
+	const form = "LEFT JOIN customers FOR SYSTEM_TIME AS OF p.ts c ON c.id = p.customer"
+	if j.At != "" || !r.Accept("FOR") {
+		return
+	}
+	for _, word := range []string{"SYSTEM_TIME", "AS", "OF"} {
+		r.Expect(word, "write "+form)
+	}
+	at := r.parseOperand(&relation{form: form, bare: true})
+	if at.offset > 0 {
+		r.Fail(at.at, "subtract the interval", "a join cannot look ahead of the event's time")
+	}
+	j.At, j.Back = at.column, -at.offset
+}
+
+// parseJoinCondition parses ON with its conditions, or USING with its columns.
+func (r *parser) parseJoinCondition(alias string) *relation {
+	on := &relation{alias: alias, form: joinForm, bare: true}
+	if r.Accept("USING", "(") {
+		for more := true; more; more = r.Accept(",") {
+			name := r.parseName("the column", "write USING (customer)").text
+			on.keys, on.by = append(on.keys, name), append(on.by, name)
+		}
+		r.Expect(")", "write USING (customer)")
+		return on
+	}
+	r.Expect("ON", "write "+joinForm)
+	open := 0
+	for more := true; more; more = r.Accept("AND") {
+		for r.Accept("(") {
+			open++
+		}
+		r.parseCondition(on)
+		for open > 0 && r.Accept(")") {
+			open--
+		}
+	}
+	if r.Is("OR") {
+		r.Fail(r.Peek().At, "join the table twice, and combine the columns with COALESCE", "OR cannot be used in ON")
+	}
+	if open > 0 {
+		r.Expect(")", "write "+joinForm)
+	}
+	return on
+}
+
+// applyJoinCondition sets the keys and the time of a joined table. at is the position for errors.
+func (r *parser) applyJoinCondition(l *tidemill.Lookup, on *relation, at int) {
+	switch {
+	case len(on.keys) == 0:
+		r.Fail(at, "write "+joinForm, "the join has no key")
+	case on.lower != nil:
+		r.Fail(on.lower.at, fmt.Sprintf("write only %s >= %s.%s", on.rowAt, on.alias, on.time), "a join takes the newest row up to the event's time, and cannot look ahead")
+	case on.upper != nil && on.upper.offset > 0:
+		r.Fail(on.upper.at, "subtract the interval from the event's time", "a join cannot look ahead of the event's time")
+	case on.upper != nil:
+		l.Time, l.At, l.Back = on.time, on.rowAt, -on.upper.inclusive(-1)
+	}
+	l.Keys, l.By = on.keys, on.by
+}
+
+// ParseJoinCondition sets the keys and the time of l from a text such as "ON c.id = customer AND ts >= c.changed", in which c is l.Name.
+// Errors are *tidemill.InputError.
+func ParseJoinCondition(l *tidemill.Lookup, text string) (err error) {
+	defer func() {
+		if e := (*expr.Error)(nil); errors.As(err, &e) {
+			err = &tidemill.InputError{What: e.What, Remedy: e.Remedy}
+		}
+	}()
+	defer expr.RecoverParseError(&err)
+	r := &parser{Parser: expr.NewParser(text), text: text}
+	r.Tables = []string{""}
+	r.applyJoinCondition(l, r.parseJoinCondition(l.Name), 0)
+	if t := r.Peek(); t.Kind != expr.End {
+		r.Fail(t.At, "join the conditions with AND", "%s is not expected here", t)
+	}
+	return nil
+}
+
+// FormatJoinCondition returns the ON clause of a joined table. The events' own columns get the given prefix, such as "p.".
+func FormatJoinCondition(l *tidemill.Lookup, prefix string) string {
+	theirs := func(column string) string { return expr.QuoteIdentifier(l.Name) + "." + expr.QuoteIdentifier(column) }
+	var terms []string
+	for i, key := range l.Keys {
+		terms = append(terms, theirs(key)+" = "+prefix+expr.QuoteIdentifier(l.By[i]))
+	}
+	if l.Time != "" {
+		at, op := prefix+expr.QuoteIdentifier(l.At), ">="
+		if seconds := l.Back.Milliseconds() / 1000; seconds > 0 {
+			at += formatSubtractedInterval(seconds)
+		}
+		if l.Back.Milliseconds()%1000 != 0 {
+			op = ">"
+		}
+		terms = append(terms, at+" "+op+" "+theirs(l.Time))
+	}
+	return "ON " + strings.Join(terms, " AND ")
+}
+
+// formatSubtractedInterval returns the subtraction of an interval, in the largest unit that divides it.
+func formatSubtractedInterval(seconds int64) string {
+	unit := "SECOND"
+	for _, larger := range []string{"MINUTE", "HOUR", "DAY"} {
+		if seconds%int64(units[larger].Seconds()) == 0 {
+			unit = larger
+		}
+	}
+	return fmt.Sprintf(" - INTERVAL '%d' %s", seconds/int64(units[unit].Seconds()), unit)
+}
+
+// ResolveJoins checks the pipe's joins against the columns of the events and of each joined topic, which schemaOf returns. It returns the
+// look-ups, and the columns that the events have after them. zone is the zone of local times.
+func (p *Pipe) ResolveJoins(events *arrow.Schema, zone string, schemaOf func(topic string) (*arrow.Schema, error)) ([]tidemill.Lookup, *arrow.Schema, error) {
+	var all []tidemill.Lookup
+	for i := range p.Joins {
+		l := p.Joins[i].Lookup
+		l.Zone = zone
+		table, err := schemaOf(l.Topic)
+		if errors.Is(err, tidemill.ErrNotFound) {
+			err = &tidemill.InputError{What: err.Error(), Remedy: "produce the table first; a topic in Kafka must be copied by a pipe: INSERT INTO " +
+				expr.QuoteIdentifier(l.Topic) + " WITH (stream.kafka.brokers = …) SELECT …, op = 'd' AS __deleted FROM …"}
+		}
+		if err == nil {
+			l, err = lookup.Resolve(l, events, table)
+		}
+		if err == nil && lookup.Giving(all, l.At) != nil {
+			err = tidemill.Invalid("column %q is not a time of the events themselves", "join each table as of the event's time", l.At)
+		}
+		if err == nil {
+			events, err = lookup.Extend(events, &l, table)
+		}
+		if in := (*tidemill.InputError)(nil); errors.As(err, &in) && in.Place.File == "" {
+			return nil, nil, p.ErrorAtJoin(i, in.What, in.Remedy)
+		} else if err != nil {
+			return nil, nil, err
+		}
+		all = append(all, l)
+	}
+	return all, events, nil
+}
+
+// ErrorAtJoin returns an error positioned at Joins[i].
+func (p *Pipe) ErrorAtJoin(i int, what, remedy string) error {
+	return p.errorAtOffset(p.Joins[i].at, what, remedy)
+}
+
+// lookups returns the statement's joined tables, followed by its aggregates over other topics.
+func (s *statement) lookups() []Join {
+	all := slices.Clone(s.joins)
+	for _, it := range s.items {
+		if it.earlier != nil {
+			all = append(all, *it.earlier)
+		}
+	}
+	return all
+}
+
+// eventTimeOfJoins returns the events' time column in the statement's first join that has one. Its text is "" if there is none.
+func (s *statement) eventTimeOfJoins() identifier {
+	for _, j := range s.lookups() {
+		if j.At != "" {
+			return identifier{j.At, j.at}
+		}
+	}
+	return identifier{}
+}
+
+// IsJoinedColumn reports whether the pipe's joins may give a column of this name.
+func (p *Pipe) IsJoinedColumn(name string) bool {
+	return slices.ContainsFunc(p.Joins, func(j Join) bool {
+		return strings.EqualFold(name, j.Name) && j.Aggregate != nil || strings.HasPrefix(strings.ToLower(name), strings.ToLower(j.Name)+".")
+	})
+}
+
+// JoinInputs returns the columns of the input topic that the joins compare.
+func (p *Pipe) JoinInputs() (names []string) {
+	for i := range p.Joins {
+		names = append(append(names, p.Joins[i].By...), p.Joins[i].At)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" || p.IsJoinedColumn(name) })
+}

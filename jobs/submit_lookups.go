@@ -1,0 +1,158 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/route"
+	"github.com/tidemill/tidemill/internal/input/tables"
+	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// This file finds the columns of a job's topic that pipes have joined from tables, so that replicas look them up.
+
+// traceLookups sets Stream.Lookups. A job that infers its features leaves out the keys and times of the tables, which only repeat those of
+// the events.
+func (j *pendingJob) traceLookups(ctx context.Context) error {
+	s, lookups := j.doc.Spec, j.lookups
+	if lookups == nil {
+		pipes, err := j.svc.listPipes(ctx)
+		if err != nil {
+			return err
+		}
+		lookups, j.sentColumns = route.FindLookups(&s.Stream, j.info.Schema, pipes)
+	}
+	if len(lookups) == 0 {
+		return nil
+	}
+	if !edition.TableJoins.In(j.effectiveEdition()) {
+		j.addUserNote(fmt.Sprintf("with rules: %d replicas look nothing up, so requests must send the joined columns", j.effectiveEdition()))
+		return nil
+	}
+	named := used.Columns(s)
+	j.doc.Change(func(s *tidemill.Spec) {
+		s.Stream.Lookups = lookups
+		for _, name := range lookup.KeyAndTimeColumns(lookups) {
+			if len(s.Features) == 0 && !slices.Contains(named, name) && !slices.Contains(s.Ignore, name) {
+				s.Ignore = append(s.Ignore, name)
+			}
+		}
+	})
+	return nil
+}
+
+// noteColumnsNotLookedUp lists the job's inputs that depend on a join, and that replicas cannot look up.
+func (j *pendingJob) noteColumnsNotLookedUp(context.Context) error {
+	read := used.Columns(j.doc.Spec)
+	sent := slices.DeleteFunc(j.sentColumns, func(name string) bool { return !slices.Contains(read, name) || name == j.doc.Spec.Label.Column })
+	if len(sent) > 0 {
+		j.addUserNote(fmt.Sprintf("requests must send %s: replicas look a joined column up only if pipes copy it unchanged, with its key and its time", strings.Join(sent, ", ")))
+	}
+	return nil
+}
+
+// keeper returns the record of the tables that models read.
+func (svc *Service) keeper() *tables.Keeper {
+	return &tables.Keeper{Records: svc.cfg.Records, Stream: svc.cfg.Source, Store: svc.cfg.Bucket, Logger: svc.log}
+}
+
+// holdTables holds the tables that replicas read for a spec, until the model is deleted.
+func (svc *Service) holdTables(ctx context.Context, model string, s *tidemill.Spec) error {
+	lookups := s.Stream.Lookups
+	if len(s.Stream.Pipes) > 0 {
+		lookups = slices.Concat(lookups, s.Stream.Pipes[0].Lookups)
+	}
+	return svc.keeper().Register(ctx, model, lookups)
+}
+
+// holdTablesOfJob holds the tables of a new job, also for the model under whose name a rival may serve.
+func (j *pendingJob) holdTablesOfJob(ctx context.Context) error {
+	err := j.svc.holdTables(ctx, j.a.Job, &j.a.Spec)
+	if err == nil && j.rivalOf != "" {
+		err = j.svc.holdTables(ctx, j.rivalOf, &j.a.Spec)
+	}
+	return err
+}
+
+// releaseTablesWithoutModel releases the tables of a job that has no version.
+func (svc *Service) releaseTablesWithoutModel(ctx context.Context, job string) error {
+	numbers, err := registry.ListVersions(ctx, svc.cfg.Bucket, job)
+	if err != nil || len(numbers) > 0 {
+		return err
+	}
+	return svc.keeper().Unregister(ctx, job)
+}
+
+// setImportLookups sets the look-ups of an imported version to those of its topic in this cluster.
+func (svc *Service) setImportLookups(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) error {
+	pipes, err := svc.listPipes(ctx)
+	if lookups, _ := route.FindLookups(&s.Stream, schema, pipes); len(lookups) > 0 {
+		s.Stream.Lookups = lookups
+	}
+	return err
+}
+
+// tableWait is how long a submit waits for a pipe that is still filling a table.
+const tableWait = 2 * time.Minute
+
+// awaitTables waits until the pipes that fill the joined topics of a statement have read what their sources hold now. Rows that reached a
+// table later would count as arriving after the events. It returns notes for the user.
+func (svc *Service) awaitTables(ctx context.Context, statement []byte, file string) (notes []string, err error) {
+	stmt, err := sql.TranslatePipe(statement, file)
+	if err != nil || len(stmt.Joins) == 0 {
+		return nil, err
+	}
+	pipes, err := svc.listPipes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	limited, cancel := context.WithTimeout(ctx, tableWait)
+	defer cancel()
+	for i := range pipes {
+		p := &pipes[i]
+		if !slices.ContainsFunc(stmt.Joins, func(j sql.Join) bool { return j.Topic == p.Into }) || p.Labels != "" || tidemill.JobOver(p.State) {
+			continue
+		}
+		now, err := svc.awaitPipeAtEnd(limited, p)
+		switch {
+		case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
+			return nil, tidemill.Invalid("pipe %s is still filling table %s", "submit again once tidemill job "+p.Name+" shows that it is not behind", p.Name, p.Into)
+		case err != nil:
+			return nil, fmt.Errorf("pipe %s, which fills table %s: %w", p.Name, p.Into, err)
+		case now.State == tidemill.JobPaused:
+			notes = append(notes, fmt.Sprintf("pipe %s, which fills table %s, is paused; the events that exist now will not see the rows that it writes later", p.Name, p.Into))
+		}
+	}
+	return notes, nil
+}
+
+// awaitPipeAtEnd waits until a pipe has read the rows that its source holds now, or no longer runs.
+func (svc *Service) awaitPipeAtEnd(ctx context.Context, p *wire.PipeStatus) (now wire.PipeStatus, err error) {
+	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &tidemill.StreamSpec{Topic: p.Topic, Kafka: p.Step.Kafka})
+	if err != nil {
+		return now, err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return now, err
+	}
+	err = svc.waitUntil(ctx, func() (done bool, err error) {
+		now, err = svc.pipeStatus(ctx, p.Name)
+		return now.State != tidemill.JobRunning || now.Cut.Max(info.Next).Rows() == now.Cut.Rows(), err
+	})
+	return now, err
+}

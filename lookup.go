@@ -1,0 +1,43 @@
+package tidemill
+
+import "time"
+
+// Lookup describes columns that an event gets from another topic, as they were at the event's time. The topic is a table, of
+// which the event gets one row, or a stream, of which it gets an aggregate.
+type Lookup struct {
+	Name  string `json:"name"`  // the table's alias, or the aggregate's name
+	Topic string `json:"topic"` // topic with the table or the stream
+	// Keys are columns of Topic. By lists the event's columns that they must equal, which may come from an earlier Lookup.
+	Keys []string `json:"keys"`
+	By   []string `json:"by"`
+	// Time is the column of Topic with a row's time, and At the column with the event's time. Both are empty for a table without
+	// history.
+	Time string `json:"time,omitempty"`
+	At   string `json:"at,omitempty"`
+	// Back is subtracted from the event's time. A strict comparison adds a millisecond to it.
+	Back time.Duration `json:"back,omitempty"`
+	// History is how much further back replicas must keep the rows, because they compute windows over the columns.
+	History time.Duration `json:"history,omitempty"`
+	Zone    string        `json:"zone,omitempty"` // zone of local times; "" is UTC
+
+	Columns   []LookupColumn   `json:"columns"`             // the columns that the event gets; an aggregate has one
+	Aggregate *LookupAggregate `json:"aggregate,omitempty"` // nil for a table
+}
+
+// LookupColumn is a column that a Lookup adds to events.
+type LookupColumn struct {
+	Name   string `json:"name"`
+	Column string `json:"column,omitempty"` // the table's column; "" for an aggregate
+}
+
+// LookupAggregate combines the rows of an event's key that lie in an interval. The interval includes both ends, and ends Lookup.Back
+// before the event.
+type LookupAggregate struct {
+	Within time.Duration `json:"within"` // length of the interval
+	// Function is count, sum, mean, min, max, first or last. With "", the result is whether a row exists, or with Negate whether none does.
+	Function string   `json:"function,omitempty"`
+	Negate   bool     `json:"negate,omitempty"`
+	Value    string   `json:"value,omitempty"`   // an expression over the rows' columns
+	Where    string   `json:"where,omitempty"`   // a condition on the rows' columns; "" accepts all rows
+	Default  *float64 `json:"default,omitempty"` // value that replaces a null result
+}

@@ -1,0 +1,169 @@
+package serving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/tables"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
+)
+
+// This file adds the columns that a version looks up in other topics to a request, and hides them from callers that may not read these.
+
+// versionLookups describes the look-ups of a version.
+type versionLookups struct {
+	all    []tidemill.Lookup
+	tables *tables.Set // nil if the server has no tables, so that requests must send the columns
+	// outputs and keys hold, for each look-up, the indices of its columns and of its keys in version.columns.
+	outputs, keys [][]int
+	// topics maps each column that is looked up, or is computed from such columns, to the topics that it reveals.
+	topics map[string][]string
+}
+
+// openTables returns the tables that a version's requests need, or nil. The caller must close the Set.
+func (s *Server) openTables(m *predict.Model) *tables.Set {
+	if s.cfg.Lookups == nil || len(m.Lookups()) == 0 {
+		return nil
+	}
+	return s.cfg.Lookups.Open(m.Lookups())
+}
+
+// loadTables is like openTables, and waits until the tables have been read to their ends. A table that is half read would give plausible
+// and wrong answers.
+func (s *Server) loadTables(ctx context.Context, m *predict.Model) (*tables.Set, error) {
+	set := s.openTables(m)
+	if set == nil {
+		return nil, nil
+	}
+	for _, f := range set.Followers {
+		if t, _ := f.Current(); t != nil {
+			continue
+		}
+		if _, err := f.Sync(ctx); err != nil {
+			set.Close()
+			if errors.Is(err, tables.ErrTooLarge) || s.standalone {
+				return nil, err
+			}
+			return nil, fmt.Errorf("%v: %w", err, tidemill.ErrUnavailable) //nolint:errorlint // a missing topic does not mean that the version is missing
+		}
+	}
+	return set, nil
+}
+
+// newVersionLookups returns the look-ups of a version whose columns are set, or nil if it has none.
+func newVersionLookups(v *version, set *tables.Set) *versionLookups {
+	j := &versionLookups{all: v.model.Lookups(), tables: set, topics: map[string][]string{}}
+	if len(j.all) == 0 {
+		return nil
+	}
+	reveals := func(names []string) (topics []string) {
+		for _, name := range names {
+			name, _ = v.model.ColumnNames().Find(name)
+			topics = append(topics, j.topics[name]...)
+		}
+		return topics
+	}
+	for i := range j.all {
+		l := &j.all[i]
+		var outputs, keys []int
+		for _, c := range l.Columns {
+			outputs, j.topics[c.Name] = append(outputs, v.columnIndex(c.Name)), append(reveals(l.By), l.Topic)
+		}
+		for _, name := range l.By {
+			keys = append(keys, v.columnIndex(name))
+		}
+		j.outputs, j.keys = append(j.outputs, outputs), append(j.keys, keys)
+	}
+	s := v.model.Spec()
+	for _, m := range windowed.Columns(s) {
+		if topics := reveals(slices.Concat(expr.ReferencedColumns(m.Expr), m.Inputs, windowed.InputColumns(s, &m, nil))); len(topics) > 0 {
+			j.topics[m.Name] = append(j.topics[m.Name], topics...)
+		}
+	}
+	if !slices.ContainsFunc(windowed.Columns(s), func(m tidemill.MemorySpec) bool { return m.Name == task.WhyOutput }) {
+		j.topics[task.WhyOutput] = lookup.Topics(j.all) // the reasons quote values
+	}
+	return j
+}
+
+// plan marks in needed the keys of the look-ups that a request needs, and returns the other look-ups. place is as for
+// version.matchInputsToColumns, and needed is indexed like it.
+func (j *versionLookups) plan(place []int, needed []bool) (skip []bool) {
+	skip = make([]bool, len(j.all))
+	for i := range slices.Backward(j.all) {
+		skip[i] = !slices.ContainsFunc(j.outputs[i], func(c int) bool { return place[c] == 0 && needed[c] })
+		for _, c := range j.keys[i] {
+			needed[c] = needed[c] || !skip[i]
+		}
+	}
+	return skip
+}
+
+// errMissingJoinedColumns returns the error for a request that lacks columns which the server cannot look up.
+func (v *version) errMissingJoinedColumns(place []int, needed []bool) error {
+	var names []string
+	for c, p := range place {
+		if p == 0 && needed[c] && v.columns[c].joined && v.columns[c].role != roleKey {
+			names = append(names, v.columns[c].name)
+		}
+	}
+	return tidemill.Invalid("joined columns are missing: %s; an exported model holds no table",
+		"give them as columns, or give the files of "+strings.Join(lookup.Topics(v.lookups.all), ", ")+" with --join, in Python with join=", jsonread.TruncateForMessage(strings.Join(names, ", ")))
+}
+
+// addJoinedColumns returns a request's rows with the joined columns that they lack. The caller releases both rows and the result.
+func (v *version) addJoinedColumns(c *Call, h *requestBuffers, rows arrow.RecordBatch, now time.Time) (arrow.RecordBatch, error) {
+	if h.joiner == nil {
+		h.joiner = lookup.NewJoiner(v.lookups.all, v.model.Schema())
+	}
+	var few [4]*lookup.Table
+	current, behind := v.lookups.tables.AppendCurrent(few[:0])
+	joined, gaps, err := h.joiner.Join(current, lookup.Events{Rows: rows, Now: now, Skip: c.skippedLookups})
+	if len(gaps) > 0 {
+		joined.Release()
+		return nil, gaps[0].Err()
+	}
+	c.tablesBehind = behind
+	return joined, err
+}
+
+// looksUp reports whether the request needs a look-up.
+func (c *Call) looksUp() bool { return slices.Contains(c.skippedLookups, false) }
+
+// readCheck returns an error if an output of a version would show values of a topic that the caller may not read.
+type readCheck func(output string) error
+
+// readCheckFor returns the readCheck for the caller in ctx.
+func (s *Server) readCheckFor(ctx context.Context, v *version) readCheck {
+	if v.lookups == nil || s.cfg.MayRead == nil {
+		return func(string) error { return nil }
+	}
+	return func(output string) error {
+		for _, topic := range v.lookups.topics[output] {
+			if err := s.cfg.MayRead(ctx, topic); err != nil {
+				return fmt.Errorf("output %s shows values of topic %s: %w", Quote(output), topic, err)
+			}
+		}
+		return nil
+	}
+}
+
+// allowed returns the outputs that pass the check.
+func (check readCheck) allowed(outputs []Field) []Field {
+	if !slices.ContainsFunc(outputs, func(f Field) bool { return check(f.Name) != nil }) {
+		return outputs
+	}
+	return slices.DeleteFunc(slices.Clone(outputs), func(f Field) bool { return check(f.Name) != nil })
+}
