@@ -77,6 +77,9 @@ func relationByPipes(all []*Record, s *tidemill.Spec, reads *tidemill.StreamSpec
 			return copiedTopic
 		}
 	}
+	if pipes := fillers(all, &s.Stream); len(pipes) == 1 && len(pipes[0].Reads.Lookups) > 0 && pipes[0].copiesRowsOf(s) && sameTopic(&pipes[0].Reads.Stream, at) {
+		return copiedTopic // the job's topic holds these rows with the columns that the scoring pipe looks up too
+	}
 	ofJob := sources(&s.Stream)
 	for _, a := range sources(reads) {
 		if slices.ContainsFunc(ofJob, func(b *tidemill.StreamSpec) bool { return sameTopic(a, b) }) {

@@ -24,21 +24,25 @@ type taskModel struct {
 	historyFile  string // the rows of the topic
 	requestsFile string // the requests, with their labels
 	replayFile   string // the history, followed by the requests without labels
+	shopsFile    string // the joined table; "" if the model has none
 
 	version string      // the version that serves, as MODEL@V
 	served  []rowAnswer // its answers to the requests
 }
 
-func submitTaskModel(t *testing.T, cluster *taskCluster, tk *task.Task) *taskModel {
+func submitTaskModel(t *testing.T, cluster *taskCluster, tk *task.Task, joined bool) *taskModel {
 	t.Helper()
 	m := &taskModel{taskFixture: taskFixtures()[tk], task: tk, cluster: cluster, name: tk.Name}
 	if m.taskFixture == nil {
 		t.Fatalf("task %s has no fixture", tk.Name)
 	}
+	if joined {
+		m.joinShops(t)
+	}
 	m.historyFile = tempTextFile(t, "history.csv", shopCSV(m.rows(0, historyRows)))
 	m.requestsFile = tempTextFile(t, "requests.csv", shopCSV(m.requests()))
 	m.replayFile = tempTextFile(t, "replay.csv", shopCSV(m.replayRows()))
-	cluster.mustRun(t, "produce", m.name, m.historyFile)
+	m.produce(t, m.name, m.rows(0, historyRows))
 	cluster.submit(t, "job.yaml", m.job(m.name, m.name))
 	return m
 }
@@ -136,7 +140,7 @@ func (c *taskCell) wantReplayed(got []rowAnswer) {
 	}
 	c.wantSame(lastAnswers(got)[:1], c.served[:1])
 	name := c.name + "_whole_" + path.Base(c.Name())
-	c.cluster.mustRun(c.T, "produce", name, c.replayFile)
+	c.produce(c.T, name, c.replayRows())
 	c.cluster.submit(c.T, "job.yaml", c.job(name, name))
 	c.cluster.awaitJob(c.T, name)
 	c.wantSame(got, c.scoreTopic(name, name, ""))

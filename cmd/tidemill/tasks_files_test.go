@@ -21,8 +21,8 @@ func (c *taskCell) export() string {
 
 func checkExport(c *taskCell) {
 	path := c.export()
-	c.wantReplayed(c.predict(path, c.replayFile, "--replay"))
-	c.refuses(task.Quantiles, "predict", path, "--file", c.requestsFile, "--quantiles", quantileLevels)
+	c.wantReplayed(c.predict(path, c.replayFile, append(c.joinFlags(), "--replay")...))
+	c.refuses(task.Quantiles, append([]string{"predict", path, "--file", c.requestsFile, "--quantiles", quantileLevels}, c.joinFlags()...)...)
 }
 
 // A served file has no topic, so the requests bring their windowed aggregates.
@@ -32,7 +32,8 @@ func checkServe(c *taskCell) {
 	for _, row := range table[1+historyRows:] {
 		requests += strings.Join(row, ",") + "\n"
 	}
-	args := []string{"serve", c.export(), "--listen", ":0", "--serve-grace", "1ms", "--log-level", "error", "--json"}
+	requests = strings.Replace(requests, "shops.size", "unused", 1) // the server must look the size up
+	args := append([]string{"serve", c.export(), "--listen", ":0", "--serve-grace", "1ms", "--log-level", "error", "--json"}, c.joinFlags()...)
 	ctx, stop := context.WithCancel(c.Context())
 	printed, stdout := io.Pipe()
 	done := make(chan struct{})

@@ -17,7 +17,7 @@ import (
 func (c *taskCell) featureTable(job string) [][]string {
 	c.Helper()
 	path := filepath.Join(c.TempDir(), "features.csv")
-	c.cluster.mustRun(c.T, "features", tempTextFile(c.T, "job.yaml", job), c.replayFile, "--output", path)
+	c.cluster.mustRun(c.T, append([]string{"features", tempTextFile(c.T, "job.yaml", job), c.replayFile, "--output", path}, c.joinFlags()...)...)
 	table, err := csv.NewReader(strings.NewReader(c.readFile(path))).ReadAll()
 	if err != nil || len(table) != 1+historyRows+shopCount {
 		c.Fatalf("the table has %d lines: %v", len(table), err)
@@ -123,7 +123,7 @@ const backtestFrom = historyRows * 3 / 4
 // backtest returns the result of a backtest over all periods, or nil if the task has no backtests.
 func (c *taskCell) backtest(contender string, flags ...string) any {
 	c.Helper()
-	args := append([]string{"backtest", contender, c.historyFile, "--from", fmt.Sprint(backtestFrom, " rows")}, flags...)
+	args := slices.Concat([]string{"backtest", contender, c.historyFile, "--from", fmt.Sprint(backtestFrom, " rows")}, flags, c.joinFlags())
 	if c.refuses(task.Backtests, args...) {
 		return nil
 	}

@@ -94,6 +94,10 @@ func checkKafkaTimestamps(c *taskCell) {
 	model, topic := c.name+"_stamped", c.name+"_stamped_replay"
 	broker := c.fillKafka(map[string][]shopRow{model: c.rows(0, historyRows), topic: c.replayRows()}, false)
 	job := c.job(model, fmt.Sprintf("%s, kafka: {brokers: [%q], format: json}", model, broker))
+	if c.shopsFile != "" {
+		c.awaitJoinPipe(c.T, model, kafkaWithClause(broker), "_timestamp", historyRows)
+		job = c.job(model, model)
+	}
 	c.cluster.submit(c.T, "job.yaml", strings.Replace(job, ",ts]", "]", 1)+"time: {column: _timestamp}\n")
 	requests := strings.Replace(shopCSV(c.requests()), ",ts,", ",_timestamp,", 1)
 	served := c.trainedAnswers(model, tempTextFile(c.T, "requests.csv", requests))

@@ -90,13 +90,17 @@ func TestTasksAndEntrancesAreComplete(t *testing.T) {
 	}
 }
 
-// Every task gives the served answers at every entrance, or the refusal of the table of tasks.
+// Every task gives the served answers at every entrance, or the refusal of the table of tasks. So does a model with a joined
+// table: a classifier, and in the long tier one of each task.
 func TestEveryTaskAtEveryEntrance(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it trains about ten jobs for each task")
 	cluster := startTaskCluster(t, t.TempDir())
 	var models []*taskModel
 	for _, tk := range task.All() {
-		models = append(models, submitTaskModel(t, cluster, tk))
+		models = append(models, submitTaskModel(t, cluster, tk, false))
+		if tk == task.Classify || testrun.IsLongTier() {
+			models = append(models, submitTaskModel(t, cluster, tk, true))
+		}
 	}
 	for _, m := range models {
 		m.recordAnswers(t)
@@ -106,7 +110,7 @@ func TestEveryTaskAtEveryEntrance(t *testing.T) {
 
 	for _, m := range models {
 		for _, e := range allEntrances() {
-			t.Run(m.task.Name+"/"+e.name, func(t *testing.T) {
+			t.Run(m.name+"/"+e.name, func(t *testing.T) {
 				t.Parallel()
 				c := &taskCell{T: t, taskModel: m}
 				e.check(c)

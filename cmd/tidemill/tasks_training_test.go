@@ -31,7 +31,7 @@ func checkSQL(c *taskCell) {
 func checkLearn(c *taskCell) {
 	model := c.name + "_learned"
 	args := []string{"learn", c.historyFile, "--model", model, "--ignore", c.ignore, "--exit", "--no-job-file"}
-	result := c.cluster.results(c.T, slices.Concat(args, c.learnFlags)...)[0]
+	result := c.cluster.results(c.T, slices.Concat(args, c.learnFlags, c.joinFlags())...)[0]
 	c.wantServed(c.awaitAnswers(c.cluster, model, c.requestsFile, result["served_version"]))
 }
 
@@ -61,7 +61,7 @@ func checkRival(c *taskCell) {
 		return
 	}
 	model, rival := c.name+"_weak", c.name+"_strong"
-	c.cluster.produce(c.T, model, c.rows(0, historyRows))
+	c.produce(c.T, model, c.rows(0, historyRows))
 	c.cluster.submit(c.T, "job.yaml", strings.Replace(c.job(model, model), "ignore: [", "ignore: [price,", 1))
 	c.cluster.submit(c.T, "job.yaml", c.job(rival, model), "--rival-of", model)
 	c.cluster.awaitJob(c.T, model)
@@ -75,7 +75,7 @@ func checkRival(c *taskCell) {
 		if slices.ContainsFunc(contenders, func(a rowAnswer) bool { return a["name"] == rival && a["serves"] == true }) {
 			return nil
 		}
-		c.cluster.produce(c.T, model, c.rows(next, next+batch))
+		c.produce(c.T, model, c.rows(next, next+batch))
 		next += batch
 		return fmt.Errorf("the rival does not serve: %v", contenders)
 	})
@@ -98,11 +98,11 @@ func checkRival(c *taskCell) {
 func checkRollback(c *taskCell) {
 	const firstRows = historyRows * 3 / 4
 	model := c.name + "_twice"
-	c.cluster.produce(c.T, model, c.rows(0, firstRows))
+	c.produce(c.T, model, c.rows(0, firstRows))
 	c.cluster.submit(c.T, "job.yaml", c.job(model, model))
 	first := c.cluster.awaitJob(c.T, model)["champion"]
 	firstName := fmt.Sprint(model, "@", first)
-	c.cluster.produce(c.T, model, c.rows(firstRows, historyRows))
+	c.produce(c.T, model, c.rows(firstRows, historyRows))
 	c.cluster.submit(c.T, "job.yaml", c.cluster.mustRun(c.T, "job", model, "--yaml"), "--from", firstName)
 	c.wantNumber("the examples of both jobs", c.cluster.awaitJob(c.T, model)["examples"], historyRows)
 	versions := c.cluster.results(c.T, "versions", model)

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/model/modelkind"
 	"github.com/tidemill/tidemill/internal/node/backtest"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -47,6 +48,9 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 		}
 		err = modelkind.CheckReadableModel(data)
 		if err == nil {
+			if err := in.noteJoinsOfExport(ctx, data); err != nil {
+				return nil, fmt.Errorf("%s: %w", name, err)
+			}
 			o := in.Import
 			o.File = filepath.Base(name)
 			return backtest.ContenderFromModelFile(name, data, o), nil
@@ -70,6 +74,22 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 		return nil, err
 	}
 	return c, attachGraphAndModelFiles(c, text, name)
+}
+
+// noteJoinsOfExport sets in.joinedExport if data is an exported model with joins.
+func (in *resolver) noteJoinsOfExport(ctx context.Context, data []byte) error {
+	if modelkind.Of(data) != modelkind.Exported {
+		return nil
+	}
+	f, err := exported.Decode(ctx, data)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if len(f.Spec.Stream.Lookups) > 0 {
+		in.joinedExport = f
+	}
+	return nil
 }
 
 // attachGraphAndModelFiles reads the graph file and the model files that a job file refers to, and attaches them to c.

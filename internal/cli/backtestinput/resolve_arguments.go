@@ -17,7 +17,9 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/joinfiles"
 	"github.com/tidemill/tidemill/internal/compute/foreign"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/node/backtest"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
@@ -55,9 +57,10 @@ func Resolve(ctx context.Context, o Options, cfg *backtest.Config) (done func(),
 // resolver holds the connections of one call of Resolve. Each is opened when it is first needed.
 type resolver struct {
 	Options
-	cluster *connect.Cluster
-	stream  source.Stream
-	closers []func()
+	cluster      *connect.Cluster
+	stream       source.Stream
+	closers      []func()
+	joinedExport *exported.File // a contender whose joins apply unless a statement has its own; may be nil
 }
 
 func (in *resolver) close() {
@@ -157,7 +160,12 @@ func (in *resolver) joinTables(cfg *backtest.Config) error {
 	cfg.Rows = cfg.Rows.Map(func(ctx context.Context, rows arrow.RecordBatch) (_ arrow.RecordBatch, err error) {
 		if !read {
 			read = true
-			if join, err = files.ForJobs(ctx, statements, specs, rows.Schema()); err != nil {
+			if f := in.joinedExport; f != nil && len(statements) == 0 {
+				join, err = files.ForModel(ctx, &f.Spec, lookup.ValueColumns(f.Spec.Stream.Lookups), rows.Schema(), joinfiles.TypesIn(f.Schema))
+			} else {
+				join, err = files.ForJobs(ctx, statements, specs, rows.Schema())
+			}
+			if err != nil {
 				return nil, err
 			}
 			for _, note := range files.Notes {

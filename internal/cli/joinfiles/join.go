@@ -266,14 +266,19 @@ func (fs *Files) ForExport(ctx context.Context, s *tidemill.Spec, schema *arrow.
 	if len(fs.All) == 0 {
 		return nil, nil
 	}
-	j, err := fs.ForModel(ctx, s, nil, arrow.NewSchema(nil, nil), func(column string) arrow.DataType {
-		if fields, ok := schema.FieldsByName(column); ok {
-			return fields[0].Type
-		}
-		return nil
-	})
+	j, err := fs.ForModel(ctx, s, nil, arrow.NewSchema(nil, nil), TypesIn(schema))
 	if j == nil || err != nil {
 		return nil, err
 	}
 	return tables.Fixed(j.Lookups, j.Tables), nil
+}
+
+// TypesIn returns the argument typeOf of ForModel for a model with the given columns.
+func TypesIn(schema *arrow.Schema) func(column string) arrow.DataType {
+	return func(column string) arrow.DataType {
+		if fields, ok := schema.FieldsByName(column); ok {
+			return fields[0].Type
+		}
+		return nil
+	}
 }

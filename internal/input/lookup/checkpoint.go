@@ -60,7 +60,7 @@ func (t *Table) Snapshot(at Position) *Snapshot {
 	for _, f := range t.fields {
 		s.header.Types = append(s.header.Types, f.Type.String())
 	}
-	for key, r := range t.single {
+	for key, r := range t.single.all() {
 		s.keys, s.rows = append(s.keys, key), append(s.rows, r)
 	}
 	for key, h := range t.several {
@@ -188,7 +188,7 @@ func (t *Table) restoreFrame(frame string, keep []bool) (n int64, err error) {
 		key := uint64(row(frame).int64At(0))
 		value, rest, _ := cutValue(frame[8:])
 		r := row(value)
-		if len(r) < headerSize || r[flagsAt] >= 2*flagPlace || len(r) < r.valuesAt() || t.def.Query != nil && len(r.values()) != 8 {
+		if key == noKey || len(r) < headerSize || r[flagsAt] >= 2*flagPlace || len(r) < r.valuesAt() || t.def.Query != nil && len(r.values()) != 8 {
 			return 0, errDamaged
 		}
 		b, frame = append(b[:0], r[:r.valuesAt()]...), rest

@@ -7,6 +7,7 @@
 //
 //	resolve.go     checks a Lookup against the columns of both sides
 //	table.go       the rows of each key, in order
+//	key_index.go   a hash table that takes less memory than a map
 //	row.go         the encoding of a row
 //	find.go        the rule, and aggregates over an interval
 //	prune.go       drops the history that no event needs

@@ -26,12 +26,11 @@ func after(rows []row, t int64) int {
 // the row that it would have got but for its arrival, or "". The caller holds mu.
 func (t *Table) find(key uint64, at, arrival int64) (r, missed row, o outcome) {
 	var one [1]row
-	h := t.several[key]
-	if h == nil {
-		if one[0] = t.single[key]; one[0] == "" {
-			return "", "", unknown
-		}
-		h = &history{rows: one[:]}
+	h, known := &history{rows: one[:]}, false
+	if one[0], known = t.single.get(key); !known {
+		return "", "", unknown
+	} else if one[0] == "" {
+		h = t.several[key]
 	}
 	n := after(h.rows, at)
 	if n > 0 && h.rows[n-1].arrival() > arrival {

@@ -6,7 +6,7 @@ import (
 )
 
 // MaxHistoryBytes is the memory that a table spends on rows that are not known to be needed. Beyond it, Prune drops the oldest quarter.
-const MaxHistoryBytes = 32 << 20
+const MaxHistoryBytes = 24 << 20
 
 // A Floor holds the earliest time and the earliest arrival that a future event is expected to have.
 type Floor struct{ Time, Arrival int64 }
@@ -41,7 +41,7 @@ func (t *Table) pruneTo(f Floor, most int64) {
 func (t *Table) timeQuantile(share float64) int64 {
 	const samples = 4096
 	var times []int64
-	step := int(max(1, (t.stats.Rows-int64(len(t.single)))/samples))
+	step := int(max(1, (t.stats.Rows-int64(t.single.keys))/samples))
 	next := 0
 	for _, h := range t.several {
 		later := h.rows
@@ -76,7 +76,8 @@ func (t *Table) dropReplacedRows(f Floor) {
 		}
 		h.rows[first] = h.rows[first].truncated()
 		if first == len(h.rows)-1 {
-			t.single[key] = h.rows[first]
+			place, _ := t.single.at(key)
+			*place = h.rows[first]
 			delete(t.several, key)
 			t.countHistories(-1)
 			continue

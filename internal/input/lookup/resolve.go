@@ -195,3 +195,16 @@ func KeyAndTimeColumns(lookups []tidemill.Lookup) (names []string) {
 	}
 	return names
 }
+
+// ValueColumns returns the other joined columns than those of KeyAndTimeColumns.
+func ValueColumns(lookups []tidemill.Lookup) (names []string) {
+	keys := KeyAndTimeColumns(lookups)
+	for i := range lookups {
+		for _, c := range lookups[i].Columns {
+			if !slices.Contains(keys, c.Name) {
+				names = append(names, c.Name)
+			}
+		}
+	}
+	return names
+}

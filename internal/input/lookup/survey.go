@@ -107,7 +107,7 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 func (t *Table) hasDropped() bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for _, r := range t.single {
+	for _, r := range t.single.all() {
 		if r.has(flagTruncated) {
 			return true
 		}

@@ -62,8 +62,9 @@ type Table struct {
 	schema *arrow.Schema // the schema that reader was made for
 
 	mu sync.RWMutex
-	// A key with one row is in single, and a key with more is in several. All keys of an aggregate are in several.
-	single  map[uint64]row
+	// The field single has all keys of a table. The row of a key with more than one is "", and its rows are in several. The keys of an
+	// aggregate are only in several.
+	single  keyIndex
 	several map[uint64]*history
 	touched []*history // histories with rows that are not in order yet
 	stats   Stats
@@ -99,7 +100,7 @@ type Stats struct {
 // Estimates of the memory besides the rows' own bytes.
 const (
 	rowOverhead     = 24  // a slot in a slice, and the rounding of an allocation
-	keyOverhead     = 32  // a slot in a map
+	keyOverhead     = 32  // a slot in the keyIndex
 	historyOverhead = 128 // a history, and its slot in a map
 )
 
@@ -108,7 +109,7 @@ var ErrTypeChanged = errors.New("the type of a column has changed")
 
 // NewTable returns an empty table for a topic with the given columns.
 func NewTable(def Definition, schema *arrow.Schema) (*Table, error) {
-	t := &Table{def: def, single: map[uint64]row{}, several: map[uint64]*history{}, horizon: math.MinInt64, pruneAt: MaxHistoryBytes}
+	t := &Table{def: def, several: map[uint64]*history{}, horizon: math.MinInt64, pruneAt: MaxHistoryBytes}
 	t.stats.Oldest, t.stats.Newest = math.MaxInt64, math.MinInt64
 	for _, name := range slices.Concat(def.Keys, def.Columns, []string{def.Time}) {
 		if name != "" && !schema.HasField(name) {
@@ -131,7 +132,7 @@ func (t *Table) Stats() Stats {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	s := t.stats
-	s.Keys = int64(len(t.single) + len(t.several))
+	s.Keys = int64(max(t.single.keys, len(t.several)))
 	s.Bytes += keyOverhead * s.Keys
 	return s
 }
@@ -265,39 +266,16 @@ func (t *Table) aggregateInputs(batch arrow.RecordBatch) (numbers []float64, acc
 // insert adds a row, and reports whether it replaces one with other values. The caller holds mu, and calls orderTouched before it
 // unlocks it.
 func (t *Table) insert(key uint64, r row) (replaces bool) {
-	h := t.several[key]
-	switch {
-	case t.def.Query != nil && r.time() < t.horizon:
-		return false
-	case h != nil && h.rows[0].has(flagTruncated) && compareRows(r, h.rows[0]) < 0:
-		return false
-	case h == nil && t.def.Query != nil:
-		h = t.newHistory(key)
-	case h == nil:
-		first, known := t.single[key]
-		if !known {
-			t.single[key] = r
-			t.count(r, 1, false)
+	var h *history
+	if t.def.Query != nil {
+		if r.time() < t.horizon {
 			return false
 		}
-		order := compareRows(r, first)
-		if order < 0 && first.has(flagTruncated) {
-			return false
+		if h = t.several[key]; h == nil {
+			h = t.newHistory(key)
 		}
-		if r.time() == first.time() && !r.has(flagArrival) && !first.has(flagArrival) { // no event can get the row that loses
-			if first.has(flagTruncated) {
-				r = r.truncated()
-			}
-			if order >= 0 {
-				t.count(first, -1, false)
-				t.count(r, 1, false)
-				t.single[key] = r
-			}
-			return r.values() != first.values()
-		}
-		delete(t.single, key)
-		h = t.newHistory(key)
-		h.rows, h.ordered = append(make([]row, 0, 2), first), 1
+	} else if h, replaces = t.insertSingle(key, r); h == nil {
+		return replaces
 	}
 	if h.ordered == len(h.rows) {
 		t.touched = append(t.touched, h)
@@ -305,6 +283,40 @@ func (t *Table) insert(key uint64, r row) (replaces bool) {
 	h.rows = append(h.rows, r)
 	t.count(r, 1, true)
 	return false
+}
+
+// insertSingle adds a row of a table unless its key then has several. In that case it returns the history to which the row must be added.
+func (t *Table) insertSingle(key uint64, r row) (h *history, replaces bool) {
+	place, known := t.single.at(key)
+	if !known {
+		*place = r
+		t.count(r, 1, false)
+		return nil, false
+	}
+	first := *place
+	if first == "" {
+		h = t.several[key]
+		first = h.rows[0]
+	}
+	order := compareRows(r, first)
+	switch {
+	case order < 0 && first.has(flagTruncated):
+		return nil, false
+	case h != nil:
+		return h, false
+	case r.time() != first.time() || r.has(flagArrival) || first.has(flagArrival):
+		h = t.newHistory(key)
+		*place, h.rows, h.ordered = "", append(make([]row, 0, 2), first), 1
+		return h, false
+	case order >= 0: // no event can get the row that loses
+		*place = r
+		if first.has(flagTruncated) {
+			*place = r.truncated()
+		}
+		t.count(first, -1, false)
+		t.count(r, 1, false)
+	}
+	return nil, r.values() != first.values()
 }
 
 func (t *Table) newHistory(key uint64) *history {
