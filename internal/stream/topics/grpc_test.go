@@ -41,7 +41,7 @@ func clientOf(t *testing.T, s source.Stream) topicspb.TopicsClient {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)
 	srv := rpc.NewServer(rpc.ServerConfig{Authorize: func(context.Context, string) error { return nil }})
-	Register(srv, s)
+	Register(srv, s, func(context.Context, string) error { return nil })
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
