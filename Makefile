@@ -95,9 +95,10 @@ full-mutants: ## all mutants of the protocol, each of which the simulator must c
 	go run ./internal/dev/sim/mutants
 	go run ./internal/dev/gatebench/rules
 
-full-duckdb: ## windowed aggregates compared with DuckDB, which pip fetches
+full-duckdb: ## windowed aggregates and joins compared with DuckDB, which pip fetches
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" && "$$dir/bin/pip" install --quiet duckdb \
-		&& "$$dir/bin/python3" -c 'import duckdb' && PATH="$$dir/bin:$$PATH" TIDEMILL_TEST_LONG=1 go test -count=1 -v -run '^TestDuckDB$$' ./internal/input/windowed
+		&& "$$dir/bin/python3" -c 'import duckdb' && PATH="$$dir/bin:$$PATH" TIDEMILL_TEST_LONG=1 go test -count=1 -v -run '^TestDuckDB$$' ./internal/input/windowed \
+		&& PATH="$$dir/bin:$$PATH" TIDEMILL_TEST_LONG=1 TIDEMILL_TEST_DUCKDB=1 go test -count=1 -timeout 20m -v -run '^TestRandomJoins$$' ./internal/dev/e2e/fleet
 
 full-debezium: ## a PostgreSQL table through Debezium and Kafka Connect, compared with DuckDB; needs Java 17, Maven and micromamba
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && chmod a+x "$$dir" && $(PYTHON) -m venv "$$dir/venv" && "$$dir/venv/bin/pip" install --quiet duckdb \

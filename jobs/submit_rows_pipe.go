@@ -106,7 +106,8 @@ func (svc *Service) awaitFirstRows(ctx context.Context, name string) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, firstRowsWait)
 	defer cancel()
-	if _, err := svc.awaitPipeAtEnd(limited, &p); limited.Err() == nil {
+	_, err = svc.awaitPipeAtEnd(limited, &p)
+	if limited.Err() == nil {
 		return err
 	}
 	return ctx.Err()

@@ -46,7 +46,7 @@ func TestConditionsAndValuesOfLabels(t *testing.T) {
 		}
 	}
 	for statement, want := range map[string]string{
-		"INSERT INTO a SELECT EXISTS (SELECT 1 FROM labels l WHERE " + inWindow + " AND l.w = 1) AS label FROM events e": `in the label topic, there is no column "w"`,
+		"INSERT INTO a SELECT EXISTS (SELECT 1 FROM labels l WHERE " + inWindow + " AND l.w = 1) AS label FROM events e": `in the subquery's topic, there is no column "w"`,
 		"INSERT INTO a SELECT EXISTS (SELECT 1 FROM labels l WHERE " + inWindow + " AND l.v) AS label FROM events e":     "write a comparison",
 		"INSERT INTO a SELECT (SELECT l.ts FROM labels l WHERE " + inWindow + ") AS label FROM events e":                 "select a number",
 		"INSERT INTO a WITH (dedup.column = 'id') SELECT * FROM events":                                                  "add time.column",

@@ -188,7 +188,8 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 // completeKafkaSpec chooses the columns of a source in Kafka. selected and all are as for source.CompletePipeKafkaSpec.
 func (s *submission) completeKafkaSpec(ctx context.Context, selected []string, all bool) error {
 	copiesTable := s.copiesKafkaTable()
-	if k := s.spec.Stream.Kafka; copiesTable {
+	if copiesTable {
+		k := s.spec.Stream.Kafka
 		k.Updates, k.Deletes = cmp.Or(k.Updates, tidemill.ChangeKeep), tidemill.ChangeKeep
 		if !slices.Contains(selected, tidemill.KeyColumn) {
 			selected, s.hidden = append(selected, tidemill.KeyColumn), append(s.hidden, tidemill.KeyColumn)

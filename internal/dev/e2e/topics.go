@@ -77,3 +77,18 @@ func (s *System) AwaitDeadLetters(job string) []deadletter.Letter {
 	})
 	return out
 }
+
+// Rows returns the named columns of each row of a topic, as text with commas.
+func (s *System) Rows(topic string, columns ...string) (all []string) {
+	s.T.Helper()
+	s.Read(topic, func(rec arrow.RecordBatch) {
+		for i := range int(rec.NumRows()) {
+			var values []string
+			for _, name := range columns {
+				values = append(values, rec.Column(rec.Schema().FieldIndices(name)[0]).ValueStr(i))
+			}
+			all = append(all, strings.Join(values, ","))
+		}
+	})
+	return all
+}

@@ -88,10 +88,12 @@ var ownLoops = map[string]string{
 	"internal/input/merged/span_fetcher.go":       "keeps one reader between requests for ranges",
 	"internal/input/merged/sequencer.go":          "may have no end, and needs the reader's stamps",
 	"internal/cli/tableload/append_to_topic.go":   "sizes each read to match a batch of the file that it compares",
+	"pipe/waiting_events.go":                      "needs the reader's arrival times, and may read beyond its range",
+	"internal/input/tables/joined_topic.go":       "wraps the reader of another topic",
 }
 
 // followers lists the files that may open a reader because they follow a partition that is still growing.
-var followers = []string{"judge/internal/rows/follow_topic.go", "pipe/lane.go", "worker/partition_reader.go"}
+var followers = []string{"judge/internal/rows/follow_topic.go", "internal/input/tables/follower.go", "pipe/lane.go", "worker/partition_reader.go"}
 
 // A loop that reads until a reader's position passes an offset overshoots where offsets have gaps. source.Scan clips the
 // last batch, so other code uses it. Tests and the drivers' conformance suite are exempt.

@@ -30,7 +30,8 @@ func NewSurvey(lookups []tidemill.Lookup, tables []*Table, events *arrow.Schema)
 // Add joins events.
 func (s *Survey) Add(events arrow.RecordBatch) {
 	joined, _, err := s.joiner.Join(s.tables, Events{Rows: events})
-	if s.err = cmp.Or(s.err, err); err != nil {
+	if err != nil {
+		s.err = cmp.Or(s.err, err)
 		return
 	}
 	defer joined.Release()

@@ -83,9 +83,16 @@ func (r *parser) parseCondition(to *relation) {
 }
 
 func (r *parser) checkBothSides(to *relation, a, b operand) {
-	if a.theirs == b.theirs {
-		r.Fail(b.at, "compare a column of "+to.alias+" with one of the row: "+to.form, "both columns belong to the same topic")
+	if a.theirs != b.theirs {
+		return
 	}
+	remedy := "compare a column of " + to.alias + " with one of the row: " + to.form
+	for _, o := range []operand{a, b} {
+		if qualifier, _, ok := strings.Cut(o.column, "."); ok && !o.theirs {
+			r.Fail(o.at, remedy, "%s is not the topic that is joined here", qualifier)
+		}
+	}
+	r.Fail(b.at, remedy, "both columns belong to the same topic")
 }
 
 // addBound adds a comparison of times to the relation.

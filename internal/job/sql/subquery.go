@@ -255,7 +255,8 @@ func (r *parser) subquery() *subquery {
 	if len(l.keys) == 0 {
 		r.Fail(exists.At, "add c.payment = payments.id", "the subquery has no key that links it to the row")
 	}
-	if row := r.Tables[len(r.Tables)-1]; l.lower == nil || l.upper == nil {
+	if l.lower == nil || l.upper == nil {
+		row := r.Tables[len(r.Tables)-1]
 		r.Fail(exists.At, "bound it on both sides: "+own+".ts BETWEEN "+row+".ts AND "+row+".ts + INTERVAL '7' DAY; for the columns of a table, write LEFT JOIN",
 			"the subquery has no time bound")
 	}

@@ -102,13 +102,13 @@ func TestDebezium(t *testing.T) {
 	const defaults = "decimal.handling.mode=precise\ntime.precision.mode=adaptive"
 	broker.Connect(
 		connector("schemas", "public.tickets,public.plain"), connector("bare", "public.tickets", bare),
-		connector("precise", "public.tickets", defaults), connector("base64", "public.tickets", bare, defaults),
+		connector("shop", "public.customers"), connector("precise", "public.tickets", defaults), connector("base64", "public.tickets", bare, defaults),
 		connector("moved", "public.visits", "message.key.columns=public.visits:who", "transforms=flat,header,drop",
 			"transforms.flat.type=io.debezium.transforms.ExtractNewRecordState",
 			"transforms.header.type=org.apache.kafka.connect.transforms.HeaderFrom$Value", "transforms.header.fields=channel", "transforms.header.headers=channel", "transforms.header.operation=move",
 			"transforms.drop.type=org.apache.kafka.connect.transforms.ReplaceField$Value", "transforms.drop.exclude=who"))
 	proctest.Until(t, 5*waitTimeout, "the snapshots to end", func() bool {
-		return db.run("-c", "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") == "5"
+		return db.run("-c", "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") == "6"
 	})
 	db.labelLater("tickets", 1500, 3000)
 	db.labelLater("plain", 100, 200)
@@ -193,4 +193,5 @@ func TestDebezium(t *testing.T) {
 			t.Errorf("%s gets %.3f, want about %.3f", row, answer.Prediction, want)
 		}
 	}
+	checkJoinedTable(f, db, broker.Addr, run)
 }

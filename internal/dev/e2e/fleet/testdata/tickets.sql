@@ -30,3 +30,7 @@ INSERT INTO plain SELECT * FROM source WHERE id <= 100 ORDER BY id;
 CREATE TABLE visits AS
 SELECT id, 'u' || who AS who, channel, random() AS noise, random() < 1 / (1 + exp(2.5 - 5 * (who % 2) + CASE channel WHEN 'app' THEN -1.5 ELSE 1.5 END)) AS bought
 FROM (SELECT id, floor(random() * 20)::int AS who, CASE WHEN random() < 0.5 THEN 'app' ELSE 'web' END AS channel FROM generate_series(1, 3000) AS id) AS drawn;
+
+-- A model joins this table. It has the default replica identity, so a delete has only the key.
+CREATE TABLE customers (id bigint PRIMARY KEY, tier text);
+INSERT INTO customers SELECT id, CASE id % 2 WHEN 1 THEN 'basic' ELSE 'gold' END FROM generate_series(1, 100) AS id;
