@@ -68,7 +68,8 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 			if err != nil {
 				return st, 0, err
 			}
-			if was.Snapshot > 0 && reads {
+			// Events that were stored before may have been trained on, with other tables. A second pass would understate the loss.
+			if was.Snapshot > 0 && reads && (l.join == nil || have == 0) {
 				job.From.Name, job.From.Yes = fmt.Sprintf("%s/%d", name, was.Snapshot), true
 				l.Job.From, before, l.earlierRows = "earliest", was.Examples, was.Examples
 				if err := l.loadEarlierCounts(ctx, c, earlier, &was); err != nil {

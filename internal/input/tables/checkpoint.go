@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
 // minRowsBetweenCheckpoints is the number of rows that are read in a fraction of a second.
@@ -152,10 +153,10 @@ func (f *Follower) save(ctx context.Context, due func(since, rows int64) bool) (
 // holderName returns the name under which a pipe or a model holds the rows of a table.
 func holderName(user string, d lookup.Definition) string {
 	id := definitionID(d)
-	if most := source.MaxNameLength - len(".table-") - 2*len(id); len(user) > most {
+	if most := source.MaxNameLength - len(diskspace.TableHolderMark) - 2*len(id); len(user) > most {
 		user = user[:most] + definitionID(lookup.Definition{Topic: user})
 	}
-	return user + ".table-" + id
+	return user + diskspace.TableHolderMark + id
 }
 
 // Hold keeps the stream from dropping the rows that a pipe or a model needs to read a table. saved is the position of its checkpoint, or

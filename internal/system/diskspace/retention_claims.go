@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -157,11 +158,17 @@ func UsageByTopic(parts []Part) []TopicUsage {
 	return out
 }
 
+// TableHolderMark follows the name of a model or a pipe in the name under which it holds a joined table.
+const TableHolderMark = ".table-"
+
 // Why returns the reason why the topic's rows are retained, or "" if all may be deleted.
 func (t TopicUsage) Why() string {
+	user, _, joined := strings.Cut(t.Job, TableHolderMark)
 	switch {
 	case t.Stay == 0:
 		return ""
+	case joined:
+		return user + " looks columns up in them"
 	case t.Job != "":
 		return fmt.Sprintf("job %s has yet to train on them or use them for evaluation", t.Job)
 	}
@@ -170,6 +177,9 @@ func (t TopicUsage) Why() string {
 
 // AdviceToFreeSpace returns advice, with commands, for freeing the topic's retained space.
 func (t TopicUsage) AdviceToFreeSpace() string {
+	if user, _, joined := strings.Cut(t.Job, TableHolderMark); joined {
+		return fmt.Sprintf("give the stream more space, or delete the model or pipe %s, which joins the topic, and then the topic (tidemill delete topic %s)", user, t.Topic)
+	}
 	if t.Job != "" {
 		return fmt.Sprintf("see why job %[1]s is behind (tidemill job %[1]s), or let its rows be deleted (tidemill job %[1]s cancel, then tidemill topic %[2]s --keep room)", t.Job, t.Topic)
 	}
