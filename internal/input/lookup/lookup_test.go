@@ -76,7 +76,7 @@ func randomLog(r *rand.Rand, n int) []change {
 // addLog adds the partitions of a log in pieces, at random speeds. It calls between after each piece.
 func addLog(t *testing.T, r *rand.Rand, table *Table, log []change, arrivals bool, between func()) {
 	for next := [3]int{}; slices.Min(next[:]) < len(log); between() {
-		o := Origin{Partition: r.IntN(3)}
+		o := Origin{Partition: r.IntN(3), Following: r.Int64N(2 * maxHistoryRows)}
 		var objects []string
 		for i, most := &next[o.Partition], 1+r.IntN(90); *i < len(log) && len(objects) < most; *i++ {
 			if c := log[*i]; c.partition == o.Partition {

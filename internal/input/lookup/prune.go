@@ -8,8 +8,30 @@ import (
 // MaxHistoryBytes is the memory that a table spends on rows that are not known to be needed. Beyond it, Prune drops the oldest quarter.
 const MaxHistoryBytes = 24 << 20
 
+// maxHistoryRows is the number of the smallest rows that fit into MaxHistoryBytes.
+const maxHistoryRows = MaxHistoryBytes / (headerSize + rowOverhead)
+
 // A Floor holds the earliest time and the earliest arrival that a future event is expected to have.
 type Floor struct{ Time, Arrival int64 }
+
+var noFloor = Floor{math.MinInt64, math.MinInt64}
+
+// replaceAtOnce makes r the only row of its key, and returns true, if a later Prune would drop the key's present row anyway. That reads a
+// backlog three times as fast. The caller holds mu, and knows that more rows follow than the history can hold.
+func (t *Table) replaceAtOnce(key uint64, r row) bool {
+	if t.def.Query != nil || r.time() > t.floor.Time || r.arrival() > t.floor.Arrival {
+		return false
+	}
+	old, _ := t.single.get(key)
+	if old == "" || old.time() >= r.time() {
+		return false
+	}
+	place, _ := t.single.at(key)
+	*place = r.truncated()
+	t.count(old, -1, false)
+	t.count(r, 1, false)
+	return true
+}
 
 // HasGrown reports whether so much history was added since the last call of Prune that another call is due.
 func (t *Table) HasGrown() bool {
@@ -27,7 +49,8 @@ func (t *Table) pruneTo(f Floor, most int64) {
 	defer t.mu.Unlock()
 	if held := t.stats.HistoryBytes; held > most {
 		reach := t.def.Reach.Milliseconds()
-		f.Time = min(max(f.Time, math.MinInt64+reach)-reach, t.timeQuantile(1-0.75*float64(most)/float64(held)))
+		t.floor = Floor{max(f.Time, math.MinInt64+reach) - reach, f.Arrival}
+		f.Time = min(t.floor.Time, t.timeQuantile(1-0.75*float64(most)/float64(held)))
 		if t.def.Query != nil {
 			t.dropRowsBefore(f.Time)
 		} else {

@@ -87,6 +87,8 @@ type Origin struct {
 	Stamps    []int64
 	// Arrivals holds the append time of each row, or math.MinInt64 for a row that every event may see. It may be nil.
 	Arrivals []int64
+	// Following is the number of rows that are known to follow the batch in the topic.
+	Following int64
 }
 
 // appendHeader appends the fields of row i that precede its values.

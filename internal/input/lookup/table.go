@@ -71,6 +71,7 @@ type Table struct {
 	// horizon is the time before which the rows of an aggregate were dropped.
 	horizon int64
 	pruneAt int64 // value of stats.HistoryBytes from which Prune has work
+	floor   Floor // the floor of the last Prune that found too much history, less the definition's reach; at first noFloor
 }
 
 // history holds the rows of a key.
@@ -109,7 +110,7 @@ var ErrTypeChanged = errors.New("the type of a column has changed")
 
 // NewTable returns an empty table for a topic with the given columns.
 func NewTable(def Definition, schema *arrow.Schema) (*Table, error) {
-	t := &Table{def: def, several: map[uint64]*history{}, horizon: math.MinInt64, pruneAt: MaxHistoryBytes}
+	t := &Table{def: def, several: map[uint64]*history{}, horizon: math.MinInt64, pruneAt: MaxHistoryBytes, floor: noFloor}
 	t.stats.Oldest, t.stats.Newest = math.MaxInt64, math.MinInt64
 	for _, name := range slices.Concat(def.Keys, def.Columns, []string{def.Time}) {
 		if name != "" && !schema.HasField(name) {
@@ -169,6 +170,9 @@ func (t *Table) Add(batch arrow.RecordBatch, o Origin) error {
 		}
 		if t.def.Time != "" {
 			t.stats.Oldest, t.stats.Newest = min(t.stats.Oldest, r.time()), max(t.stats.Newest, r.time())
+		}
+		if o.Following > maxHistoryRows && t.replaceAtOnce(keys[i], r) {
+			continue
 		}
 		if t.insert(keys[i], r) {
 			t.stats.Replaced++

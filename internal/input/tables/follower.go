@@ -71,6 +71,8 @@ type Follower struct {
 	// ready is the newest table that has reached the end of its topic. behind is true while that table is not being updated.
 	ready  atomic.Pointer[lookup.Table]
 	behind atomic.Bool
+	// end is the sum of the topic's end offsets at the last check.
+	end atomic.Int64
 
 	mu      sync.Mutex
 	state   *tableState  // nil until the topic has been opened
@@ -216,6 +218,7 @@ func (f *Follower) read(ctx context.Context) error {
 		return err
 	}
 	from := s.position.Cut.Max(info.First)
+	f.end.Store(info.Next.Rows())
 	f.update(func() {
 		s.position.Cut = from.Clone()
 		s.position.Appended = append(s.position.Appended, make([]int64, len(from)-len(s.position.Appended))...)
@@ -306,6 +309,7 @@ func (f *Follower) originOf(r source.Reader, b tidemill.Batch, partitions int) l
 func (f *Follower) add(ctx context.Context, s *tableState, b tidemill.Batch, o lookup.Origin, info *source.Info) error {
 	s.adding.Lock()
 	defer s.adding.Unlock()
+	o.Following = f.end.Load() - s.position.Cut.Rows() - b.Rows.NumRows()
 	if err := s.table.Add(b.Rows, o); err != nil {
 		return err
 	}
@@ -380,5 +384,6 @@ func (f *Follower) watch(ctx context.Context, s *tableState, topic source.Topic)
 		if f.needsReopen(s, &now) {
 			return errReopen
 		}
+		f.end.Store(now.Next.Rows())
 	}
 }

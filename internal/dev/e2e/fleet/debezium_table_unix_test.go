@@ -25,7 +25,11 @@ func checkJoinedTable(f *fleet, db *postgres, broker string, run func(args ...st
 	run("submit", writeText(t, "copy.sql", strings.Replace(copying, "broker:9092", broker, 1)))
 	orders := []string{"ts,customer,returned"}
 	for i := range 2000 {
-		orders = append(orders, fmt.Sprintf("%s,%d,%v", time.Now().UTC().Format(time.RFC3339Nano), 1+i%100, i%2 == 0 != (i%21 == 0)))
+		customer, returned := 1+i%120, (i%2 == 0) != (i%23 == 0)
+		if customer > 100 { // unknown customers return every other order
+			returned = i/120%2 == 0
+		}
+		orders = append(orders, fmt.Sprintf("%s,%d,%v", time.Now().UTC().Format(time.RFC3339Nano), customer, returned))
 	}
 	run("produce", "orders", writeText(t, "orders.csv", orders...))
 	run("submit", writeText(t, "returns.sql", `CREATE MODEL returns AS SELECT c.tier, o.returned AS label

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -20,6 +21,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/proctest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
@@ -32,6 +34,9 @@ const (
 	largeTableJob  = `CREATE MODEL m WITH (architecture.kind = 'logistic', gate.mode = 'off') AS
 SELECT p.amount, c.tier, c.region, c.segment, c.credit, c.age, c.score, s.kind, s.size, p.y AS label
 FROM payments p ASOF LEFT JOIN customers c ON c.id = p.customer AND p.ts >= c.changed LEFT JOIN shops s ON s.shop = p.shop`
+	largeTablePipe = `INSERT INTO "right" SELECT p.customer FROM payments p ASOF LEFT JOIN customers c ON c.id = p.customer AND p.ts >= c.changed
+WHERE c.age = p.round`
+	paymentsPerRound = 10_000
 )
 
 func secondAfter2025(n int) string {
@@ -149,22 +154,30 @@ func TestLargeTable(t *testing.T) {
 	testrun.SkipUnlessLong(t, "it appends eleven million rows")
 	r, f := seeded(t), newFleet(t)
 	roles := []string{"stream", "trainer", "ps", "worker"}
+	f.fixStreamPorts()
 	f.start("stream", roles...)
 	f.changeCustomers(r, 0)
 	f.produceLines("shops", "shop,kind,size", 1000, func(w io.Writer, i int) { fmt.Fprintf(w, "%d,k%d,%d.5\n", i, i%7, i%13) })
-	f.produceLines("payments", "ts,customer,shop,amount,y", 20_000, func(w io.Writer, i int) {
-		fmt.Fprintf(w, "%s,%d,%d,%.2f,%d\n", secondAfter2025(largeTableKeys+i), r.IntN(largeTableKeys), i%1000, 30*r.Float64(), r.IntN(2))
-	})
-	submit := func(memoryLimit string) error {
-		f.nodes["stream"].stop()
+	pay := func(round int) {
+		f.produceLines("payments", "ts,customer,shop,amount,y,round", paymentsPerRound, func(w io.Writer, i int) {
+			fmt.Fprintf(w, "%s,%d,%d,%.2f,%d,%d\n", secondAfter2025((round+1)*largeTableKeys-1), r.IntN(largeTableKeys), i%1000, 30*r.Float64(), r.IntN(2), round)
+		})
+	}
+	pay(0)
+	restart := func(memoryLimit string) {
+		f.nodes["stream"].Kill()
 		t.Setenv("GOMEMLIMIT", memoryLimit)
 		f.start("stream", roles...)
-		return f.runJSON(nil, "submit", writeText(t, "m.sql", largeTableJob), "--until-end", "--data-dir", f.dataDir("stream"))
 	}
-	if err := submit("120MiB"); err == nil || !strings.Contains(err.Error(), "table customers does not fit") {
+	submit := func(statement string, flags ...string) error {
+		return f.runJSON(nil, append([]string{"submit", writeText(t, "job.sql", statement), "--data-dir", f.dataDir("stream")}, flags...)...)
+	}
+	restart("120MiB")
+	if err := submit(largeTableJob); err == nil || !strings.Contains(err.Error(), "table customers does not fit") {
 		t.Fatalf("with little memory: %v", err)
 	}
-	if err := submit("off"); err != nil {
+	restart("off")
+	if err := errors.Join(submit(largeTableJob, "--until-end"), submit(largeTablePipe)); err != nil {
 		t.Fatal(err)
 	}
 	f.finished("m")
@@ -174,7 +187,25 @@ func TestLargeTable(t *testing.T) {
 
 	for round := 1; round <= 10; round++ {
 		f.changeCustomers(r, round)
+		pay(round)
+		if round == 6 { // the pipe pauses while the table does not fit, and then catches up
+			restart("120MiB")
+			pay(round)
+			if st := f.wait("right", "--state", tidemill.JobPaused); !strings.Contains(st.Reason, "does not fit") {
+				t.Errorf("the pipe is paused because %s", st.Reason)
+			}
+			restart("off")
+			if err := f.runJSON(nil, "job", "right", "resume", "--data-dir", f.dataDir("stream")); err != nil {
+				t.Fatal(err)
+			}
+		}
 	}
+	const payments = 12 * paymentsPerRound
+	proctest.Until(t, waitTimeout, "all payments to get the row of their round", func() bool {
+		var topic struct{ Next tidemill.Cut }
+		return f.runJSON(&topic, "topic", "right", "--data-dir", f.dataDir("stream")) == nil && topic.Next.Rows() == payments
+	})
+	proctest.Until(t, waitTimeout, "the pipe to drop the rows of earlier rounds", func() bool { return f.trained("right", payments).Pipe.Joins[0].Bytes < 200e6 })
 	f.awaitAges(10)
 	peak := replica.peakMegabytes()
 	t.Logf("after ten million updates it has needed %d MB", peak)

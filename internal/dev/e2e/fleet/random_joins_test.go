@@ -166,6 +166,12 @@ func firstDifference(got, want []map[string]any) string {
 	return ""
 }
 
+// fixStreamPorts makes the node named stream keep its addresses when it is restarted.
+func (f *fleet) fixStreamPorts() {
+	ports := brokertest.FreePorts(f.t, 2)
+	f.flags = map[string][]string{"stream": {"--stream-listen", fmt.Sprint("127.0.0.1:", ports[0]), "--gossip", fmt.Sprint("127.0.0.1:", ports[1])}}
+}
+
 // Random statements over random histories give DuckDB's values: in a pipe, in the rows of a model, and in answers to requests with only
 // the keys. The node of the pipes and the replica are killed in turn, directly after rows were appended.
 func TestRandomJoins(t *testing.T) {
@@ -175,8 +181,7 @@ func TestRandomJoins(t *testing.T) {
 	const days = 7
 	r := seeded(t)
 	f := newFleet(t)
-	ports := brokertest.FreePorts(t, 2)
-	f.flags = map[string][]string{"stream": {"--stream-listen", fmt.Sprint("127.0.0.1:", ports[0]), "--gossip", fmt.Sprint("127.0.0.1:", ports[1])}}
+	f.fixStreamPorts()
 	roles := map[string][]string{"stream": {"stream", "trainer", "ps", "worker"}, "replica": {"serving"}}
 	f.start("stream", roles["stream"]...)
 	f.start("replica", roles["replica"]...)

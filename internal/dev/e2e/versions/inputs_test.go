@@ -125,6 +125,28 @@ func TestClientDropsAColumn(t *testing.T) {
 	s.shows("/page/state", "Missing inputs")
 }
 
+// A client whose keys match no row of a joined table raises the same notice.
+func TestClientWritesKeysDifferently(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.Add("shops", "name,kind\ns0,web\ns1,web\ns2,till\ns3,till\ns4,till\ns5,till\n")
+	s.Add("payments", s.payments(1200))
+	_, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{File: "job.sql", YAML: []byte(`CREATE MODEL fraud WITH (architecture.kind = 'logistic', train.snapshot.every = '300 rows') AS
+		SELECT s.kind, p.fraud AS label FROM payments p LEFT JOIN shops s ON s.name = p.shop`)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.serves("fraud")
+	s.ask(200, map[string]any{"shop": "s1"})
+	if got := s.notice("fraud", wire.NoticeRequests, "s.kind"); got != "" {
+		t.Fatal(got)
+	}
+	s.ask(200, map[string]any{"shop": "S1"})
+	s.Until("a notice names the table", func() bool {
+		return strings.Contains(s.notice("fraud", wire.NoticeRequests, "s.kind"), "looked up in topic shops")
+	})
+}
+
 // A rival or a changed job that reads a column which clients do not send waits until they do, or until it is promoted.
 func TestTakeoverWaitsForAColumn(t *testing.T) {
 	t.Parallel()
