@@ -56,7 +56,7 @@ func (s *Server) loadTables(ctx context.Context, m *predict.Model) (*tables.Set,
 			if errors.Is(err, tables.ErrTooLarge) || s.standalone {
 				return nil, err
 			}
-			return nil, fmt.Errorf("%v: %w", err, tidemill.ErrUnavailable) //nolint:errorlint // a missing topic does not mean that the version is missing
+			return nil, fmt.Errorf("%v: %w", err, tidemill.ErrUnavailable) // a missing topic does not mean that the version is missing
 		}
 	}
 	return set, nil

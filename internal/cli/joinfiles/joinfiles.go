@@ -151,7 +151,7 @@ func (fs *Files) openStream(ctx context.Context, topic string) (source.Stream, e
 	}
 	stream, err := fs.Stream(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("%w\nits topic cannot be read either: %v", missing, err) //nolint:errorlint // the error's kind is that of the first cause
+		return nil, fmt.Errorf("%w\nits topic cannot be read either: %v", missing, err) // the error's kind is that of the first cause
 	}
 	return stream, nil
 }

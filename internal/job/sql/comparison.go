@@ -119,9 +119,9 @@ func (r *parser) addBound(to *relation, left operand, op string, right operand) 
 }
 
 // inclusive returns the offset of the outermost millisecond that a bound admits. sign is 1 for a lower bound, and -1 for an upper one.
-func (b *bound) inclusive(sign time.Duration) time.Duration {
+func (b *bound) inclusive(sign int) time.Duration {
 	if b.strict {
-		return b.offset + sign*time.Millisecond
+		return b.offset + time.Duration(sign)*time.Millisecond
 	}
 	return b.offset
 }
@@ -129,16 +129,17 @@ func (b *bound) inclusive(sign time.Duration) time.Duration {
 // parseOperand parses a column, and an interval that is added or subtracted.
 func (r *parser) parseOperand(to *relation) operand {
 	o := r.parseQualifiedColumn(to)
-	sign := time.Duration(1)
-	if r.Accept("-") {
-		sign = -1
-	} else if !r.Accept("+") {
+	earlier := r.Accept("-")
+	if !earlier && !r.Accept("+") {
 		return o
 	}
 	if !r.Is("INTERVAL") {
 		r.Fail(r.Peek().At, "write INTERVAL '7' DAY", "%s is not an interval", r.Peek())
 	}
-	o.offset = sign * r.interval()
+	o.offset = r.interval()
+	if earlier {
+		o.offset = -o.offset
+	}
 	return o
 }
 
