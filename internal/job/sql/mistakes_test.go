@@ -18,6 +18,18 @@ var payments = arrow.NewSchema([]arrow.Field{
 	{Name: "fraud", Type: arrow.PrimitiveTypes.Int64},
 }, nil)
 
+// joinedTable has the columns of all tables that the SQL guide joins.
+var joinedTable = arrow.NewSchema([]arrow.Field{
+	{Name: "id", Type: arrow.BinaryTypes.String},
+	{Name: "card", Type: arrow.BinaryTypes.String},
+	{Name: "changed", Type: arrow.FixedWidthTypes.Timestamp_ms},
+	{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms},
+	{Name: "tier", Type: arrow.BinaryTypes.String},
+	{Name: "region", Type: arrow.BinaryTypes.String},
+	{Name: "name", Type: arrow.BinaryTypes.String},
+	{Name: "risk", Type: arrow.PrimitiveTypes.Float64},
+}, nil)
+
 // read parses a statement and checks it against the columns of the topic payments, as `tidemill submit` does.
 func read(text string) (*spec.Document, error) { return readFor(text, payments) }
 
@@ -27,6 +39,9 @@ func readFor(text string, topic *arrow.Schema) (*spec.Document, error) {
 		return nil, err
 	}
 	if rows := t.Rows(); rows != nil { // add the label column, which the pipe that joins rows with their delayed labels would add
+		if _, topic, err = rows.ResolveJoins(topic, func(string) (*arrow.Schema, error) { return joinedTable, nil }); err != nil {
+			return nil, err
+		}
 		topic = arrow.NewSchema(append(topic.Fields(), arrow.Field{Name: rows.Label, Type: arrow.FixedWidthTypes.Boolean}), nil)
 	}
 	doc, err := spec.Parse(t.YAML, "job.sql")

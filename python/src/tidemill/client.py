@@ -601,9 +601,8 @@ class Client:
         `recall` and `share` (of the rows to flag) are targets; the result's `chosen` has a threshold for each.
         `join` maps the names of joined topics to tables or files that are read in their place.
         """
-        return evaluate(
-            self, model, data, version, by, tables_of(join), bins=bins, label=label, precision=precision, recall=recall, share=share
-        )
+        targets = {"precision": precision, "recall": recall, "share": share}
+        return evaluate(self, model, data, version, by, tables_of(join), bins=bins, label=label, **targets)
 
     @limited
     def importance(

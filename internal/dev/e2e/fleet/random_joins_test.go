@@ -93,8 +93,8 @@ func (h *randomHistory) add(topic string, n int) []string {
 			"n": len(h.rows[topic]), "ts": at, "changed": at, "who": key, "id": key, "part": r.IntN(2), "y": r.IntN(2),
 			"v": fmt.Sprintf("%.2f", float64(r.IntN(24))/4), "word": fmt.Sprint("w", r.IntN(4)), "next": r.IntN(20), "__deleted": r.IntN(8) == 0,
 		}
-		if null := pick(r, "who", "id", "changed", "v", "v", "word", "next"); r.IntN(4) == 0 {
-			values[null] = ""
+		if r.IntN(4) == 0 {
+			values[pick(r, "who", "id", "changed", "v", "v", "word", "next")] = ""
 		}
 		var line []string
 		for _, name := range columnNames(topic) {
@@ -203,7 +203,8 @@ func TestRandomJoins(t *testing.T) {
 			file := writeText(t, "rows.csv", append([]string{strings.Join(columnNames(topic), ",")}, h.add(topic, pick(r, 100, 400))...)...)
 			run("produce", topic, file, "--partitions", "1")
 		}
-		if victim := []string{"replica", "stream"}[h.day%2]; h.day > 0 {
+		if h.day > 0 {
+			victim := []string{"replica", "stream"}[h.day%2]
 			f.nodes[victim].Kill()
 			f.start(victim, roles[victim]...)
 		}
