@@ -108,7 +108,7 @@ func (svc *Service) setImportLookups(ctx context.Context, s *tidemill.Spec, sche
 // tableWait is how long a submit waits for a pipe that is still filling a table.
 const tableWait = 2 * time.Minute
 
-// awaitTables waits until the pipes that fill the joined topics of a statement have read what their sources hold now. Rows that reached a
+// awaitTables waits until the pipes that fill the joined topics of a statement have read their sources to the present end. Rows that reached a
 // table later would count as arriving after the events. It returns notes for the user.
 func (svc *Service) awaitTables(ctx context.Context, statement []byte, file string) (notes []string, err error) {
 	stmt, err := sql.TranslatePipe(statement, file)

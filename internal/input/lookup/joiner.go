@@ -58,7 +58,7 @@ func NewJoiner(lookups []tidemill.Lookup, events *arrow.Schema) *Joiner {
 	return &Joiner{lookups: lookups, events: events, Counts: make([]Counts, len(lookups)), zones: map[string]*zone.Converter{}}
 }
 
-// Events holds a batch of events, and what else the rule needs to know about them.
+// Events holds a batch of events, with their arrival times and the look-ups to skip.
 type Events struct {
 	Rows arrow.RecordBatch
 	// Arrivals holds the append time of each event. If it is nil, the events see all rows of the tables.

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/join"
 )
 
-// A Survey joins a sample of events, and reports the joins that are probably not what their author meant.
+// A Survey joins a sample of events, and reports the joins that are probably mistaken.
 type Survey struct {
 	joiner *Joiner
 	tables []*Table
