@@ -68,7 +68,7 @@ test: ## all tests, or those of PKG=./ps
 FULL_SECONDS ?= 1800
 FULL_RATE ?=
 
-FULL := full-go full-more full-python full-schedules full-mutants full-duckdb full-debezium full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-speed
+FULL := full-go full-more full-python full-schedules full-mutants full-duckdb full-debezium full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-soak full-speed
 
 .PHONY: $(FULL)
 
@@ -133,6 +133,9 @@ full-shap: ## feature contributions compared with the shap package, which pip fe
 full-disk: ## half an hour on a small disk that is always full; FULL_SECONDS=60 is shorter
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && go build -o "$$dir/tidemill" ./cmd/tidemill \
 		&& "$$dir/tidemill" bench disk --disk 1GB --seconds $(FULL_SECONDS) --kills 3 $(if $(FULL_RATE),--rate $(FULL_RATE))
+
+full-soak: ## each role's memory over an hour of steady events and requests; needs Linux
+	TIDEMILL_TEST_SOAK=1h go test -count=1 -timeout 90m -v -run '^TestSoak$$' ./internal/dev/e2e/fleet
 
 full-speed: ## CPU time of learn, produce and training against the last release, in nine alternating pairs
 	TIDEMILL_TEST_LONG=1 go test -count=1 -timeout 1h -v -run '^TestSpeed$$' ./cmd/tidemill -pairs 9

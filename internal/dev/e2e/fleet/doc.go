@@ -10,6 +10,7 @@
 //	secured_test.go       a cluster with certificates
 //	ha_test.go            three NATS servers from deploy/ha, each killed once
 //	joining_test.go       measures a cluster that grows to hundreds of processes
+//	soak_linux_test.go    measures each role's memory over an hour
 //	kafka_test.go         a job reads from a real broker
 //	kafkarecords_test.go  Debezium's Avro and Protobuf, from a real broker to predictions
 package fleet

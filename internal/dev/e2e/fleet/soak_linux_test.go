@@ -1,0 +1,206 @@
+package fleet
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/dev/proctest"
+)
+
+// The soak has a bounded number of keys, and windows of minutes. Its jobs' state therefore stops growing early.
+const (
+	soakUsers      = 500
+	soakMeters     = 10
+	soakEventRate  = 60 // events per second
+	soakHistory    = 10 * time.Minute
+	soakTableLines = 12
+)
+
+var soakRoles = []string{"stream", "trainer", "ps", "worker", "serving"}
+
+// soakStatements has a job with windows, one with a label join and a table, one with anomalies and its pipe, and a forecast.
+var soakStatements = []string{
+	`CREATE MODEL windows AS SELECT "user", app, amount, COUNT(*) OVER w AS n, SUM(amount) OVER w AS spent, y AS label FROM events
+WINDOW w AS (PARTITION BY "user" ORDER BY ts RANGE BETWEEN INTERVAL '2' MINUTE PRECEDING AND CURRENT ROW)`,
+	`CREATE MODEL joined WITH (architecture.kind = 'logistic') AS SELECT e.app, e.amount, u.tier,
+EXISTS (SELECT 1 FROM refunds r WHERE r.event = e.id AND r.ts BETWEEN e.ts AND e.ts + INTERVAL '30' SECOND) AS label
+FROM events e ASOF LEFT JOIN users u ON u.name = e."user" AND e.ts >= u.changed`,
+	`CREATE MODEL odd WITH (anomalies.by = '[user]', anomalies.alerts = '1 in 100') AS SELECT ts, app, amount FROM events`,
+	`CREATE MODEL loads WITH (label.type = 'regression', architecture.kind = 'auto', label.delay = '10s', time.column = 'ts',
+series.by = '[meter]', series.step = '1s', series.periods = '[60s]') AS
+SELECT meter, watts AS label FROM meters`,
+}
+
+const soakPipe = `INSERT INTO alerts SELECT *, PREDICT(odd) AS odd FROM events QUALIFY odd_alert`
+
+// soak sends the events and requests of TestSoak.
+type soak struct {
+	*fleet
+	r      *rand.Rand
+	events int
+}
+
+// post sends a body to a node, and returns the status and the answer.
+func (s *soak) post(node, path, contentType string, body []byte) (int, string) {
+	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, "http://"+s.nodes[node].Info().HTTP+path, bytes.NewReader(body))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	req.Header.Set("Content-Type", contentType)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	answer, _ := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(answer)
+}
+
+// appendSeconds appends the rows of each second in [from, to) to all topics.
+func (s *soak) appendSeconds(from, to time.Time) {
+	var users, events, refunds, meters bytes.Buffer
+	for at := from; at.Before(to); at = at.Add(time.Second) {
+		ts := at.UTC().Format(time.RFC3339)
+		fmt.Fprintf(&users, `{"name":"u%d","changed":%q,"tier":%q}`+"\n", s.r.IntN(soakUsers), ts, pick(s.r, "basic", "gold"))
+		for range soakEventRate {
+			s.events++
+			amount := math.Round(s.r.ExpFloat64()*2000)/100 + 0.25
+			y := s.r.Float64() < amount/100
+			fmt.Fprintf(&events, `{"id":%d,"ts":%q,"user":"u%d","app":"a%d","amount":%g,"y":%t}`+"\n", s.events, ts, s.r.IntN(soakUsers), s.r.IntN(8), amount, y)
+			if y || refunds.Len() == 0 {
+				fmt.Fprintf(&refunds, `{"event":%d,"ts":%q}`+"\n", s.events, ts)
+			}
+		}
+		for m := range soakMeters {
+			watts := float64(m+1) * (10 + 3*math.Sin(2*math.Pi*float64(at.Unix()%60)/60) + s.r.NormFloat64())
+			fmt.Fprintf(&meters, `{"ts":%q,"meter":"m%d","watts":%.2f}`+"\n", ts, m, watts)
+		}
+	}
+	for topic, body := range map[string]*bytes.Buffer{"users": &users, "events": &events, "refunds": &refunds, "meters": &meters} {
+		if status, answer := s.post("stream", "/v1/topics/"+topic+"/rows", "application/x-ndjson", body.Bytes()); status != http.StatusOK {
+			s.t.Fatalf("append to %s: %d %s", topic, status, answer)
+		}
+	}
+}
+
+// askModels sends one request to each model, and returns the number of answers.
+func (s *soak) askModels(at time.Time) (answers int) {
+	body := fmt.Sprintf(`{"instances":[{"ts":%q,"user":"u%d","app":"a1","amount":9.5,"meter":"m1"}]}`, at.UTC().Format(time.RFC3339), s.r.IntN(soakUsers))
+	for _, model := range []string{"windows", "joined", "odd", "loads"} {
+		if status, _ := s.post("serving", "/v1/models/"+model+":predict", "application/json", []byte(body)); status == http.StatusOK {
+			answers++
+		}
+	}
+	return answers
+}
+
+func (s *soak) submitStatement(statement string) {
+	if err := s.runJSON(nil, "submit", writeText(s.t, "job.sql", statement), "--server", s.nodes["trainer"].rpc); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+var anonymousKiB = regexp.MustCompile(`RssAnon:\s*(\d+)`)
+
+// megabytes returns a node's resident memory, without the pages of its program and of other files.
+func (m *member) megabytes() float64 {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID()))
+	found := anonymousKiB.FindSubmatch(status)
+	if found == nil {
+		m.t.Fatalf("the node has ended: %v\n%s", err, m.Tail(20))
+	}
+	kib, _ := strconv.Atoi(string(found[1]))
+	return float64(kib) * 1024 / 1e6
+}
+
+// storeSize returns the megabytes and the number of files of all snapshots and versions.
+func (s *soak) storeSize() (megabytes float64, files int) {
+	_ = filepath.WalkDir(filepath.Join(s.dataDir("stream"), "store"), func(_ string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() { // the nodes delete files meanwhile
+			return nil //nolint:nilerr // see above
+		}
+		if info, err := d.Info(); err == nil {
+			megabytes += float64(info.Size()) / 1e6
+			files++
+		}
+		return nil
+	})
+	return megabytes, files
+}
+
+func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+
+// TestSoak runs one process per role for the time in TIDEMILL_TEST_SOAK, such as 1h, under steady events and requests. It prints each
+// role's memory over time. The memory of the last quarter must not exceed that of the third by more than 5 % and 2 MB.
+func TestSoak(t *testing.T) {
+	length, err := time.ParseDuration(os.Getenv("TIDEMILL_TEST_SOAK"))
+	if err != nil {
+		t.Skip("TIDEMILL_TEST_SOAK is not set to a duration")
+	}
+	s := &soak{fleet: newFleet(t), r: seeded(t)}
+	s.flags = map[string][]string{}
+	for _, role := range soakRoles {
+		s.flags[role] = []string{"--lease", "30s"} // the test measures memory, also on a busy machine
+		s.start(role, role)
+	}
+	s.commandNode = "trainer"
+	sent := time.Now().Truncate(time.Second)
+	s.appendSeconds(sent.Add(-soakHistory), sent)
+	for _, statement := range soakStatements {
+		s.submitStatement(statement)
+	}
+	s.wait("odd", "--champion", "1")
+	s.submitStatement(soakPipe)
+
+	memory := map[string][]float64{} // a sample each second, by role
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	t.Logf("minute, MB of %s, and the store's MB and files", strings.Join(soakRoles, ", "))
+	began, printed, lines := time.Now(), 0, 0
+	for time.Since(began) < length {
+		<-tick.C
+		now := time.Now().Truncate(time.Second)
+		if now.After(sent) {
+			s.appendSeconds(sent, now)
+			sent = now
+		}
+		s.askModels(now)
+		for _, role := range soakRoles {
+			memory[role] = append(memory[role], s.nodes[role].megabytes())
+		}
+		if time.Since(began) < length/soakTableLines*time.Duration(lines+1) {
+			continue
+		}
+		line := fmt.Sprintf("%4.0f", time.Since(began).Minutes())
+		for _, role := range soakRoles {
+			line += fmt.Sprintf(" %6.1f", median(memory[role][printed:]))
+		}
+		size, files := s.storeSize()
+		t.Logf("%s %6.1f %6d", line, size, files)
+		printed = len(memory["stream"])
+		lines++
+	}
+	s.trained("windows", s.events)
+	s.trained("odd", s.events)
+	proctest.Until(t, waitTimeout, "answers of all models", func() bool { return s.askModels(sent) == len(soakStatements) })
+	for _, role := range soakRoles {
+		quarter := len(memory[role]) / 4
+		third, last := median(memory[role][2*quarter:3*quarter]), median(memory[role][3*quarter:])
+		if last > 1.05*third+2 {
+			t.Errorf("the role %s grows from %.1f MB in the third quarter to %.1f MB in the last", role, third, last)
+		}
+	}
+}
