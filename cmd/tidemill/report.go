@@ -15,8 +15,9 @@ import (
 
 func newReportCommand(a *app) *cobra.Command {
 	var (
-		f    evaluateFlags
-		page string
+		f             evaluateFlags
+		page          string
+		withoutSeries bool
 	)
 	cmd := &cobra.Command{
 		Use:   "report MODEL[@V] [FILE|TOPIC]",
@@ -27,7 +28,8 @@ tidemill evaluate, the precision-recall and ROC curves, and the importance of ea
 
 The file is self-contained, and has no scripts except a search among many series. It contains the
 names of columns and classes, the job's condition and the values of the --by column. The report on
-a forecast also has the keys and labels of some series. It has no other data from the rows.`,
+a forecast also has the keys and labels of some series, unless --without-series is given. It has no
+other data from the rows, except summaries such as the range of a drifting column.`,
 		Example: `  tidemill report churn --html churn.html
   tidemill report churn last-month.csv --by country --html churn.html
   tidemill report churn --json`,
@@ -47,7 +49,7 @@ a forecast also has the keys and labels of some series. It has no other data fro
 			}
 			f.Importance = true
 			f.rows.Model, f.rows.Stdin, f.rows.Console = given[0], a.in, a.console()
-			r, err := modelctl.NewReport(cmd.Context(), f.rows, f.Options)
+			r, err := modelctl.NewReport(cmd.Context(), f.rows, f.Options, withoutSeries)
 			if err != nil {
 				return err
 			}
@@ -62,6 +64,7 @@ a forecast also has the keys and labels of some series. It has no other data fro
 	}
 	f.add(cmd)
 	cmd.Flags().StringVar(&page, "html", "", "file to write the page to")
+	cmd.Flags().BoolVar(&withoutSeries, "without-series", false, "leave out the keys and labels of a forecast's series")
 	return cmd
 }
 

@@ -6,6 +6,7 @@ import (
 	"html"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -100,6 +101,20 @@ func checkReport(c *taskCell) {
 	title := fmt.Sprint(jsonMember(figures, "0.title"))
 	if !strings.Contains(html.UnescapeString(c.readFile(path)), title) {
 		c.Errorf("the page lacks the figure %q", title)
+	}
+	// Only the report on a forecast names shops, and a flag leaves them out.
+	shop := regexp.MustCompile(`\bs[0-3]\b`)
+	namesShops := func(flags ...string) bool {
+		report := c.cluster.results(c.T, append([]string{"report", c.name, "--html", path}, flags...)...)[0]
+		_, body, _ := strings.Cut(c.readFile(path), "</style>")
+		return shop.MatchString(fmt.Sprint(report)) || shop.MatchString(regexp.MustCompile(`class="[^"]*"`).ReplaceAllString(body, ""))
+	}
+	rows := []string{c.requestsFile, "--label", "y"}
+	if got := namesShops(rows...); got != (c.task == task.Forecast) {
+		c.Errorf("the report names shops: %t", got)
+	}
+	if namesShops("--without-series") || namesShops(append(rows, "--without-series")...) {
+		c.Error("a report without series names a shop")
 	}
 }
 

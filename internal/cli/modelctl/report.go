@@ -31,8 +31,9 @@ type Report struct {
 	Page       *chart.Report         `json:"-"`
 }
 
-// NewReport collects the history of the model o.Model. If o.Path is set, it also evaluates the model on those rows.
-func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options) (*Report, error) {
+// NewReport collects the history of the model o.Model. If o.Path is set, it also evaluates the model on those rows. With
+// withoutSeries, the report has no key or label of a single series.
+func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options, withoutSeries bool) (*Report, error) {
 	model, _, err := parse.ModelVersionRef(o.Model)
 	if err != nil {
 		return nil, err
@@ -50,9 +51,12 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 		if out.Evaluation, err = predict.Evaluate(ctx, o, metrics); err != nil {
 			return nil, err
 		}
+		if withoutSeries {
+			out.Evaluation.Series, out.Evaluation.Diagnostics.Tracks = nil, nil
+		}
 	}
 	drawn := out.page(o.Path)
-	if o.Path == "" && out.History.Label.Type == tidemill.Regression {
+	if o.Path == "" && !withoutSeries && out.History.Label.Type == tidemill.Regression {
 		// The report is complete without these charts, so a model that cannot be evaluated is no error.
 		if e, err := c.History.Curves(ctx, model); err == nil {
 			drawn.Forecasts = tasks.EvaluationCharts(e.Label.Column, &e.Diagnostics, nil)
