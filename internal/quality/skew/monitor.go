@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
@@ -60,6 +61,7 @@ type monitoredJob struct {
 
 	mu       sync.Mutex // guards the fields below
 	windows  *wire.WindowParityCheck
+	leftOut  string // the result of describeLeftOutRows at the time of the comparison
 	faults   []wire.Notice
 	presence *ColumnPresence
 }
@@ -114,7 +116,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	defer w.mu.Unlock()
 	out := Result{Windows: w.windows, Notices: slices.Clone(w.faults)}
 	if c := w.windows; c != nil && c.Share >= MaxDiffering {
-		out.Notices = append(out.Notices, windowMismatchNotice(s, c))
+		out.Notices = append(out.Notices, windowMismatchNotice(s, c, w.leftOut))
 	}
 	if requests != nil && requests.Stale > maxStale*requests.Weight {
 		out.Notices = append(out.Notices, staleRequestsNotice(s, requests))
@@ -146,14 +148,27 @@ func staleRequestsNotice(s *tidemill.Spec, r *RequestColumnStats) wire.Notice {
 	}
 }
 
-func windowMismatchNotice(s *tidemill.Spec, c *wire.WindowParityCheck) wire.Notice {
+// describeLeftOutRows names the label join that has left rows out of a topic during outages of its labels. It returns "" if there is none.
+func describeLeftOutRows(topic string, pipes []wire.PipeStatus) string {
+	for i := range pipes {
+		p := &pipes[i]
+		if n := p.LeftOut[join.Outage.String()]; p.Into == topic && n > 0 {
+			return fmt.Sprintf("Pipe %s has left out %s rows after outages of topic %s. Replicas count such rows and training does not, "+
+				"so the difference ends when they leave the window. If it lasts: ", p.Name, numtext.Count(n), p.Labels)
+		}
+	}
+	return ""
+}
+
+// windowMismatchNotice returns the notice for windows that differ. leftOut is the result of describeLeftOutRows.
+func windowMismatchNotice(s *tidemill.Spec, c *wire.WindowParityCheck, leftOut string) wire.Notice {
 	remedy := fmt.Sprintf("Replicas read topic %s. If its rows arrive late, name the topic of the events in stream.follow", s.Stream.Topic)
 	if s.Stream.Follow != "" {
 		remedy = fmt.Sprintf("Replicas read topic %s (stream.follow), which must get the same events as soon as they happen", s.Stream.Follow)
 	}
 	return wire.Notice{
 		Kind: wire.NoticeWindows, Column: c.Column, Share: c.Share,
-		What: fmt.Sprintf("a request gets another value of column %q than training, for %s of the newest %d rows. %s", c.Column, FormatPercent(c.Share), c.Rows, remedy),
+		What: fmt.Sprintf("a request gets another value of column %q than training, for %s of the newest %d rows. %s", c.Column, FormatPercent(c.Share), c.Rows, leftOut+remedy),
 	}
 }
 
@@ -221,7 +236,7 @@ func (m *Monitor) run(ctx context.Context, w *monitoredJob, a *tidemill.Assignme
 			return err
 		}
 		if windows != nil {
-			set(func() { w.windows = windows })
+			set(func() { w.windows, w.leftOut = windows, describeLeftOutRows(s.Stream.Topic, pipes) })
 		}
 	}
 	w.rows = rows
