@@ -27,7 +27,7 @@ func (j *pendingJob) lowerEditionForCluster(ctx context.Context) (err error) {
 		return nil
 	}
 	was := j.doc.Spec.Rules
-	if j.doc.Within(j.oldest.Rules) {
+	if j.doc.Within(j.oldest.Rules, j.oldest.Members) {
 		j.addUserNote(fmt.Sprintf("the job gets rules: %d instead of %d, because older programs run on %s; submit it again after their upgrade to get the newer rules",
 			j.doc.Spec.Rules, was, strings.Join(j.oldest.Members, ", ")))
 	}

@@ -21,7 +21,7 @@ func (s *submission) lowerEditionForCluster(ctx context.Context) (err error) {
 	if s.oldest.LacksCapability(edition.PipeEditions) {
 		s.oldest.Rules = edition.PipeEditions.Since()
 	}
-	s.doc.Within(s.oldest.Rules)
+	s.doc.Within(s.oldest.Rules, s.oldest.Members)
 	if !edition.PipeEditions.In(s.doc.Spec.Rules) { // the pipe of a model with an earlier edition
 		s.doc.Spec.Rules = edition.PipeEditions.Since()
 	}
@@ -32,18 +32,23 @@ func (s *submission) lowerEditionForCluster(ctx context.Context) (err error) {
 // edition, and is refused if a member does not know it.
 func (s *submission) noteLoweredEdition() error {
 	rules, older := s.rec.Reads.Rules, strings.Join(s.oldest.Members, ", ")
+	lacks := func(at, what string, c edition.Capability) error {
+		what = fmt.Sprintf("%s rules: %d, and the pipe has rules: %d", what, c.Since(), rules)
+		if s.oldest.LacksCapability(c) {
+			return s.stmt.ErrorAt(at, what+", because older programs run on "+older, "upgrade these nodes first")
+		}
+		return s.stmt.ErrorAt(at, what, "fill a new topic, without the option rules")
+	}
 	switch {
 	case !s.oldest.KnowsEdition(rules):
 		return tidemill.Invalid("pipe %s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first, or fill another topic", s.rec.Name, rules, older)
 	case s.rec.Qualify != "" && !edition.Anomalies.In(rules):
-		return s.stmt.ErrorAt(sql.AtQualify, fmt.Sprintf("QUALIFY needs rules: %d, and the pipe has rules: %d", edition.Anomalies.Since(), rules),
-			"upgrade all nodes, and fill a new topic without the option rules")
+		return lacks(sql.AtQualify, "QUALIFY needs", edition.Anomalies)
 	case !edition.LogFunctions.In(rules) && expr.CallsLogFunction(s.rec.SQL): // the expressions were checked before the pipe got this edition
 		return s.stmt.ErrorAt(sql.AtName, fmt.Sprintf("regular expressions and LOG_TEMPLATE need rules: %d, and the pipe continues one with rules: %d", edition.LogFunctions.Since(), rules),
 			"give the pipe another name, or fill a new topic")
 	case s.rec.Reads.needsTableJoins() && !edition.TableJoins.In(rules):
-		return s.stmt.ErrorAt(sql.AtName, fmt.Sprintf("joins, NOT EXISTS and intervals that omit the row's time need rules: %d, and the pipe has rules: %d", edition.TableJoins.Since(), rules),
-			"upgrade all nodes, and fill a new topic without the option rules")
+		return lacks(sql.AtName, "joins, NOT EXISTS and intervals that omit the row's time need", edition.TableJoins)
 	case !s.continues && !s.doc.Says("rules") && !s.oldest.KnowsEdition(tidemill.RulesNow):
 		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
 	}

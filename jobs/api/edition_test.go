@@ -127,6 +127,30 @@ func TestEditionsBesideAMemberOfEachRelease(t *testing.T) {
 	}
 }
 
+// A file that names no edition is refused for the older member, and not for the edition that it got because of that member.
+func TestNewerKeysNameTheOlderMember(t *testing.T) {
+	const job = "model: m\nstream: {topic: events}\n"
+	for text, knows := range map[string]int{
+		job + "anomalies: true": tidemill.RulesLanes,
+		job + "label: {column: y}\nfeatures: [{column: z}]\ncolumns: [{name: z, expr: \"REGEXP_MATCHES('a', 'b')\"}]": tidemill.RulesRequests,
+		"CREATE MODEL m WITH (anomalies.alerts = '1 in 100') AS SELECT x FROM events":                                 tidemill.RulesLanes,
+		"INSERT INTO copy SELECT x, REGEXP_MATCHES('a', 'b') AS z FROM events":                                        tidemill.RulesRequests,
+		"INSERT INTO copy SELECT x FROM events QUALIFY x > 1":                                                         tidemill.RulesLanes,
+		"INSERT INTO copy SELECT e.x, t.x AS z FROM events e LEFT JOIN shops t ON t.y = e.y":                          tidemill.RulesRequests,
+		"CREATE MODEL m AS SELECT t.x, e.y AS label FROM events e LEFT JOIN shops t ON t.y = e.y":                     tidemill.RulesRequests,
+	} {
+		c := newMixedCluster(t)
+		c.join(knows)
+		shops := produce.Config{Topic: "shops", Stdin: strings.NewReader("x,y\n1.5,0\n2.5,1\n"), ID: "rows", Read: file.Options{Format: file.CSV}}
+		if _, err := produce.Run(t.Context(), c.cfg.Source, shops); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.submit(text); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "older programs run on old") {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
 // A pipe that is submitted again keeps its edition, so it is refused while a member does not know that edition.
 func TestContinuedPipeKeepsItsEdition(t *testing.T) {
 	c := newMixedCluster(t)

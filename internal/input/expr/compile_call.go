@@ -72,8 +72,7 @@ func timeZoneInstruction(x, to int, of *zone.Converter, f func(*zone.Converter, 
 // know it, so no older member gets such a call.
 func (b *programBuilder) compileLogFunction(n *Node) typedRegister {
 	if need := edition.LogFunctions; !need.In(b.p.rules) {
-		remedy := fmt.Sprintf("write rules: %d; every node must run a release that has these rules", need.Since())
-		fail(n.At, remedy, "%s needs rules: %d, and the job has rules: %d", n.Name, need.Since(), b.p.rules)
+		fail(n.At, need.RulesKeyAdvice(), "%s needs rules: %d, and the job has rules: %d", n.Name, need.Since(), b.p.rules)
 	}
 	b.p.slow = true
 	switch n.Name {

@@ -86,7 +86,7 @@ func (c *specChecker) checkMaxClasses(kind string) {
 	case kind != tidemill.Multiclass:
 		c.addProblem(path, "leave it out, or set type: multiclass", "max_classes has no meaning for a %s label", kind)
 	case !edition.GrowingClasses.In(c.s.Rules):
-		c.addProblem(path, fmt.Sprintf("leave it out, or write rules: %d", edition.GrowingClasses.Since()), "rules: %d does not support max_classes", c.s.Rules)
+		c.addProblem(path, edition.GrowingClasses.RulesKeyAdvice(), "rules: %d does not support max_classes", c.s.Rules)
 	case c.s.Architecture.Kind == tidemill.Graph:
 		c.addProblem(path, "leave it out", "a graph has a fixed number of outputs, so classes cannot be added")
 	case l.MaxClasses < max(2, len(l.Classes)):

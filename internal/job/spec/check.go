@@ -36,6 +36,9 @@ func itoa(i int) string { return strconv.Itoa(i) }
 
 // findProblems returns all problems of s. The defaults of s must be filled in.
 func findProblems(s *tidemill.Spec, schema *arrow.Schema) []problem {
+	if p := findLongList(s); p != nil {
+		return []problem{*p}
+	}
 	c := checker{s: s}
 	if s.Model == "" {
 		c.addProblem("model", "add model: NAME", "the spec names no model")

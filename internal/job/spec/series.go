@@ -88,8 +88,6 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 		}
 	case series.SpanMillis(step) < time.Second.Milliseconds() || series.SpanMillis(step) > longestSpan.Milliseconds() || step.Time%time.Millisecond != 0:
 		c.addProblem(path+".step", "write 1s or more, and at most ten years", "a step of %s is out of range", step)
-	case len(s.Series.Periods) > series.MaxPeriods:
-		c.addProblem(path+".periods", fmt.Sprintf("name %d or fewer", series.MaxPeriods), "%d periods are too many", len(s.Series.Periods))
 	}
 
 	switch _, valid := series.ParseAnchor(s.Series.Anchor); {

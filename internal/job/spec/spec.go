@@ -25,6 +25,8 @@ type Document struct {
 	written *tidemill.Spec    // the spec as written in the file, without defaults
 	// pending is the spec without defaults while its features have yet to be inferred. Otherwise it is nil.
 	pending *tidemill.Spec
+	// olderNodes has the nodes for which Within has lowered the edition.
+	olderNodes []string
 }
 
 // Open reports whether the spec names no features, so that Fill must choose them from the data.
@@ -69,9 +71,14 @@ func (d *Document) By(rules int) bool {
 	return true
 }
 
-// Within calls By if the spec's edition is newer than the given one. It reports whether it lowered the edition.
-func (d *Document) Within(rules int) bool {
-	return !edition.ProgramCanRun(rules, d.Spec.Rules) && d.By(rules)
+// Within calls By if the spec's edition is newer than the given one, which is the newest that olderNodes know. It reports whether it
+// lowered the edition. The errors for keys that need a newer edition then name these nodes.
+func (d *Document) Within(rules int, olderNodes []string) bool {
+	lowered := !edition.ProgramCanRun(rules, d.Spec.Rules) && d.By(rules)
+	if lowered {
+		d.olderNodes = olderNodes
+	}
+	return lowered
 }
 
 // Label replaces the label spec as if the file had contained l, and updates the defaults that depend on it. It keeps
@@ -140,7 +147,7 @@ func Parse(data []byte, file string) (*Document, error) {
 		return nil, joinSortedErrors(d.errs)
 	}
 	problems := append(reportExplicitZeros(doc), scoreKeysToExpressions(doc)...)
-	if p := limitFeatureValidationCost(doc.Spec, len(data)); p != nil {
+	if p := cmp.Or(findLongList(doc.Spec), limitFeatureValidationCost(doc.Spec, len(data))); p != nil {
 		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
 	}
 	if !doc.Says("rules") {
@@ -214,6 +221,10 @@ func (d *Document) toInputError(p problem) *tidemill.InputError {
 	at := d.Place(p.Path)
 	if raw := d.texts[p.Path]; raw != "" && p.Line == 1 && at.Column > 0 {
 		at.Column += indexInRawYAML(raw, p.Column-1)
+	}
+	if len(d.olderNodes) > 0 && edition.IsRulesKeyAdvice(p.Remedy) {
+		p.What += ", because older programs run on " + strings.Join(d.olderNodes, ", ")
+		p.Remedy = "upgrade these nodes first"
 	}
 	return &tidemill.InputError{Place: at, What: p.What, Remedy: p.Remedy}
 }

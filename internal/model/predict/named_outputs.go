@@ -41,7 +41,7 @@ func QuantileOutputName(level float64) string {
 // QuantileOutputNames returns the names of the outputs for several levels, which must be distinct and lie between 0 and 1.
 func QuantileOutputNames(levels []float64) ([]string, error) {
 	if len(levels) > MaxQuantiles {
-		return nil, tidemill.Invalid("%d quantiles are too many", "ask for at most 100", len(levels))
+		return nil, tidemill.Invalid("the request has more than %d quantiles", "ask for fewer", MaxQuantiles)
 	}
 	var names []string
 	for i, level := range levels {

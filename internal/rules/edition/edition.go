@@ -91,6 +91,8 @@ const (
 	ImportFacts  Capability = 3 // tidemill.ImportSpec
 	RecordedSums Capability = 3 // workers round windowed sums for the jobs that jobrecord.UsesWholeWindowSums selects
 	PipeEditions Capability = 3 // pipe records that name an edition (format 2)
+
+	ReportedLoads Capability = 4 // a replica reports the versions that it cannot load
 )
 
 // In reports whether an edition has the capability.
@@ -102,6 +104,16 @@ func (c Capability) Since() int { return int(c) }
 // RulesKeyAdvice returns the advice for a job key that needs the capability.
 func (c Capability) RulesKeyAdvice() string {
 	return fmt.Sprintf("write rules: %d, or leave it out", c.Since())
+}
+
+// IsRulesKeyAdvice reports whether a remedy is the result of RulesKeyAdvice.
+func IsRulesKeyAdvice(remedy string) bool {
+	for c := range Capability(tidemill.RulesNow + 1) {
+		if remedy == c.RulesKeyAdvice() {
+			return true
+		}
+	}
+	return false
 }
 
 // IsKnown reports whether this program knows an edition.
