@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/deadletter"
 )
 
@@ -35,7 +36,8 @@ type Deletion struct {
 	Serves     int64    `json:"serves,omitempty"` // number of the version that currently serves
 	Bytes      int64    `json:"bytes"`
 	Deleted    bool     `json:"deleted"`
-	// Note says what becomes of the pipe that joins the job's labels. It is empty if the job has none.
+	// Note says what becomes of the pipe that joins the job's labels, or of the pipes that score with the model. It is empty if there
+	// are none.
 	Note string `json:"note,omitempty"`
 }
 
@@ -209,10 +211,21 @@ func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by 
 	if c != nil {
 		d.Serves = c.Version
 	}
+	if err := svc.checkNoRivals(ctx, model); err != nil {
+		return d, err
+	}
+	pipes, err := svc.listPipes(ctx)
+	if err != nil {
+		return d, err
+	}
+	d.Note = describeScoringPipes(model, pipes)
 	if err := walkBlobs(ctx, b, "models/"+model+"/", func(_ string, size int64) { d.Bytes += size }); err != nil || dry {
 		return d, err
 	}
 	err = registry.DeleteModel(ctx, b, model, by, time.Now())
+	if f := svc.cfg.ModelDeleted; f != nil { // a deletion that failed may have begun
+		f(model)
+	}
 	if err == nil {
 		err = svc.keeper().Unregister(ctx, model)
 	}
@@ -222,6 +235,56 @@ func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by 
 	}
 	d.Deleted = err == nil
 	return d, err
+}
+
+// checkNoRivals returns an error if a job competes to serve under the model's name. Its versions would serve again after the deletion.
+func (svc *Service) checkNoRivals(ctx context.Context, model string) error {
+	all, err := jobrecord.ReadAll(ctx, svc.cfg.Records)
+	for i := range all {
+		if a := &all[i]; a.RivalOf == model && a.Competes() {
+			remedy := "cancel it first (tidemill job " + a.Job + " cancel)"
+			if tidemill.JobOver(a.State) {
+				remedy = "delete it first (tidemill delete job " + a.Job + ")"
+			}
+			return fmt.Errorf("job %s is a rival of model %s; %s: %w", a.Job, model, remedy, tidemill.ErrConflict)
+		}
+	}
+	return err
+}
+
+// describeScoringPipes names the pipes that stop when a model is deleted. It returns "" if there are none.
+func describeScoringPipes(model string, pipes []wire.PipeStatus) string {
+	var names []string
+	for i := range pipes {
+		if p := &pipes[i]; !tidemill.JobOver(p.State) && slices.Contains(p.Models, model) {
+			names = append(names, p.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("these pipes score with the model, and keep their rows waiting until it serves again: %s. To end one: tidemill job %s cancel",
+		strings.Join(names, ", "), names[0])
+}
+
+// deletedScoringModels returns the deleted models that pipes still need. A pipe without new rows does not notice a deletion itself.
+func (svc *Service) deletedScoringModels(ctx context.Context, pipes []wire.PipeStatus) (map[string]bool, error) {
+	deleted := map[string]bool{}
+	for i := range pipes {
+		for _, model := range pipes[i].Models {
+			if _, known := deleted[model]; known || tidemill.JobOver(pipes[i].State) {
+				continue
+			}
+			chain, err := registry.ChampionChain(svc.cfg.Bucket, model)
+			if err == nil {
+				deleted[model], err = registry.IsModelDeleted(ctx, chain)
+			}
+			if err != nil && !errors.Is(err, tidemill.ErrCorrupt) { // the model's own status reports damage
+				return deleted, err
+			}
+		}
+	}
+	return deleted, nil
 }
 
 // walkBlobs calls f with the name and size of every blob under prefix, in order.

@@ -74,6 +74,8 @@ type Config struct {
 	TryGraph func(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error
 	// Replayed is called with the number of dead letters that a replay has queued for training. It may be nil.
 	Replayed func(job string, rows int)
+	// ModelDeleted is called after the deletion of a model, to notify the replicas. It may be nil.
+	ModelDeleted func(model string)
 }
 
 // Service handles users' commands and queries on jobs while its process is the leading trainer. Its methods are safe

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/errtext"
@@ -34,6 +35,7 @@ type problemListInputs struct {
 type sharedStatusInputs struct {
 	pipes    []wire.PipeStatus
 	pipesErr error
+	deleted  map[string]bool // true for the deleted models that pipes score with
 	topics   *topicInfos
 	members  []wire.SessionLeaseValue
 	mixed    string // the result of jobrecord.DescribeMixedReleases
@@ -104,7 +106,10 @@ func (l *problemList) addStateProblems() {
 		}
 		l.add(wire.SeverityWarning, wire.ProblemPaused, "Paused", prefixIfNotEmpty(subject+" is paused: ", cmp.Or(st.Reason, "a user paused it")), remedy)
 	}
-	switch {
+	switch model := l.deletedModelOfPipe(); {
+	case model != "":
+		l.add(wire.SeverityError, wire.ProblemUnserved, "Model deleted", "the pipe cannot score its rows, because model "+model+" was deleted",
+			"The rows wait until the model is trained again. To end the pipe: tidemill job "+st.Job+" cancel")
 	case st.Pipe == nil:
 		l.add(wire.SeverityError, wire.ProblemDamaged, "Damaged data", prefixIfNotEmpty("part of the job's data cannot be read: ", st.Trouble),
 			"To find the intact snapshots: tidemill inspect DATA-DIR --verify")
@@ -120,6 +125,20 @@ func (l *problemList) addStateProblems() {
 		l.add(wire.SeverityWarning, wire.ProblemUnknown, "Status incomplete", prefixIfNotEmpty("the state of judges, pipes or nodes cannot be read: ", l.err.Error()),
 			"Check the stream with: tidemill doctor")
 	}
+}
+
+// deletedModelOfPipe returns a deleted model that the pipe scores with, or "". It returns "" for a job and for a pipe that has ended.
+func (l *problemList) deletedModelOfPipe() string {
+	for i := range l.pipes {
+		if p := &l.pipes[i]; p.Name == l.st.Job && !tidemill.JobOver(p.State) {
+			for _, model := range p.Models {
+				if l.deleted[model] {
+					return model
+				}
+			}
+		}
+	}
+	return ""
 }
 
 func (l *problemList) addTrainingProblems() {
@@ -181,8 +200,25 @@ func (l *problemList) addJudgeProblems() {
 		"The serving version stays. The log of the leading trainer has the details.")
 	l.add(wire.SeverityNotice, wire.ProblemSkips, "Judge behind", l.judging.Behind, "Raise gate.every, or give the trainer more cores.")
 	for _, m := range l.members {
+		if rules := l.st.Rules; rules != nil && !edition.ProgramCanRun(m.Knows(), *rules) {
+			l.addOlderReplicaProblem(&m)
+			continue
+		}
 		l.add(wire.SeverityError, wire.ProblemReplica, "Load failed", prefixIfNotEmpty("replica "+m.ID+" cannot load the serving version: ", m.Unloaded[l.st.Model]),
 			"Its previous version keeps serving. If the files are damaged: tidemill rollback "+l.st.Model)
+	}
+}
+
+// addOlderReplicaProblem adds a problem if a member that does not know the job's edition cannot serve the model. The member's own reason
+// is left out, because it calls the unknown parts of a version corrupt.
+func (l *problemList) addOlderReplicaProblem(m *wire.SessionLeaseValue) {
+	what := fmt.Sprintf("the model has rules: %d, and replica %s runs an older program, which ", *l.st.Rules, m.ID)
+	const remedy = "Upgrade the replica, or send this model's requests to the others."
+	switch {
+	case m.Unloaded[l.st.Model] != "":
+		l.add(wire.SeverityError, wire.ProblemReplica, "Older replica", what+"cannot load the serving version", remedy)
+	case slices.Contains(m.Roles, "serving") && l.st.Champion > 0 && !edition.ReportedLoads.In(m.Knows()):
+		l.add(wire.SeverityWarning, wire.ProblemReplica, "Older replica", what+"may be unable to load it and does not report that", remedy)
 	}
 }
 
@@ -250,7 +286,7 @@ func (l *problemList) addNoticeProblems() {
 		case wire.NoticeMemory:
 			title, remedy = "Memory", "Add the limit to the job's file, and submit it with --from to keep the learned state."
 		case wire.NoticeWindows:
-			title, remedy = "Windows differ", "Correct stream.follow in the job's file, and submit it with --from to keep the learned state."
+			title, remedy = "Windows differ", "If this lasts, correct stream.follow in the job's file, and submit it with --from to keep the learned state."
 		case wire.NoticeRequests:
 			title, remedy = "Missing inputs", "Check whether a client has changed."
 		case wire.NoticeOutputs:

@@ -16,6 +16,9 @@ func TestProblems(t *testing.T) {
 	pipe := func(name, topic, into, state string) wire.PipeStatus {
 		return wire.PipeStatus{Name: name, Topic: topic, Into: into, State: state}
 	}
+	replica := func(id string, knows int) wire.SessionLeaseValue {
+		return wire.SessionLeaseValue{Session: wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{"serving"}, Rules: knows}}
+	}
 	for _, c := range []struct {
 		kind, says string
 		change     func(*Status, *problemListInputs)
@@ -34,6 +37,10 @@ func TestProblems(t *testing.T) {
 		}},
 		{"", "", func(_ *Status, f *problemListInputs) {
 			f.pipes = []wire.PipeStatus{pipe("old", "a", "t", tidemill.JobCancelled), pipe("new", "a", "t", tidemill.JobRunning)}
+		}},
+		{wire.ProblemUnserved, "model d was deleted", func(s *Status, f *problemListInputs) {
+			s.Pipe, s.Trouble, f.deleted = &PipeStatus{}, "it cannot score", map[string]bool{"d": true}
+			f.pipes = []wire.PipeStatus{{Name: s.Job, State: tidemill.JobRunning, Models: []string{"c", "d"}}}
 		}},
 		{wire.ProblemBehind, "9 rows", func(s *Status, _ *problemListInputs) {
 			s.Lag = []wire.Lag{{Rows: 4, Seconds: 1}, {Rows: 5, Seconds: 70}}
@@ -65,6 +72,14 @@ func TestProblems(t *testing.T) {
 		{wire.ProblemUnserved, "finished", func(s *Status, f *problemListInputs) { s.Champion, f.champion, s.State = 0, nil, tidemill.JobFinished }},
 		{wire.ProblemReplica, "memory", func(_ *Status, f *problemListInputs) {
 			f.members = []wire.SessionLeaseValue{{Unloaded: map[string]string{"m": "no memory", "n": "other"}}}
+		}},
+		{wire.ProblemReplica, "replica old runs an older program, which cannot", func(s *Status, f *problemListInputs) {
+			s.Rules = new(tidemill.RulesNow)
+			f.members = []wire.SessionLeaseValue{replica("old", tidemill.RulesRequests), replica("serves", tidemill.RulesRequests), replica("new", tidemill.RulesNow)}
+			f.members[0].Unloaded = map[string]string{"m": "the data is corrupt"}
+		}},
+		{wire.ProblemReplica, "replica silent runs an older program, which may", func(s *Status, f *problemListInputs) {
+			s.Rules, f.members = new(tidemill.RulesNow), []wire.SessionLeaseValue{replica("silent", tidemill.RulesLanes)}
 		}},
 		{wire.ProblemPlaceholders, "3 change records", func(st *Status, _ *problemListInputs) { st.Bad.Counts = map[string]int64{tidemill.Unavailable: 3} }},
 		{wire.ProblemReleases, "mixed", func(_ *Status, f *problemListInputs) { f.mixed = "mixed" }},

@@ -194,6 +194,8 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 func (svc *Service) readSharedStatusInputs(ctx context.Context, judges error) sharedStatusInputs {
 	pipes, err := svc.listPipes(ctx)
 	s := sharedStatusInputs{pipes: pipes, pipesErr: err, topics: &topicInfos{stream: svc.cfg.Source}, err: cmp.Or(judges, err)}
+	s.deleted, err = svc.deletedScoringModels(ctx, pipes)
+	s.err = cmp.Or(s.err, err)
 	if svc.cfg.Sessions == nil {
 		return s
 	}

@@ -90,7 +90,7 @@ func (c *championCache) releaseModel(model string) {
 }
 
 // pin returns the serving version, which the caller must release. It returns tidemill.ErrNotReady if no version serves
-// yet.
+// yet, or the model was deleted.
 func (c *championCache) pin(ctx context.Context, model string) (*loadedModelVersion, error) {
 	c.mu.Lock()
 	s := c.slots[model]
@@ -118,10 +118,10 @@ func (c *championCache) refresh(ctx context.Context, model string, s *championCa
 	}
 	_, rec, err := registry.LastChampionRecord(ctx, chain)
 	if rec == nil {
-		if err == nil {
-			err = fmt.Errorf("no version of model %s serves yet: %w", model, tidemill.ErrNotReady)
+		if err != nil {
+			return err
 		}
-		return err
+		return s.unloadIfDeleted(ctx, chain, model)
 	}
 	if s.current != nil && s.seq == rec.Seq {
 		return nil
@@ -147,4 +147,19 @@ func (c *championCache) refresh(ctx context.Context, model string, s *championCa
 	s.current, s.seq = v, rec.Seq
 	c.log.Info("loaded a version for scoring", "model", model, "version", v.number)
 	return nil
+}
+
+// unloadIfDeleted returns the reason why a model has no champion. If the model was deleted, it also unloads the cached version.
+func (s *championCacheEntry) unloadIfDeleted(ctx context.Context, chain *snapshot.Chain, model string) error {
+	deleted, err := registry.IsModelDeleted(ctx, chain)
+	switch {
+	case err != nil:
+		return err
+	case !deleted:
+		return fmt.Errorf("no version of model %s serves yet: %w", model, tidemill.ErrNotReady)
+	case s.current != nil:
+		s.current.release()
+		s.current = nil
+	}
+	return fmt.Errorf("model %s was deleted: %w", model, tidemill.ErrNotReady)
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 const patience = 30 * time.Second
@@ -395,6 +396,41 @@ func TestScoresOddRows(t *testing.T) {
 	if got := fmt.Sprint(lists); got != "[[0.1 0.9] (null) [0.2 0.8]]" {
 		t.Error("of several classes:", got)
 	}
+}
+
+// A pipe scores no row with a deleted model, and scores the waiting rows once the model serves again.
+func TestDeletedModel(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	serve := func(version, seq int64) {
+		t.Helper()
+		chain, err := registry.ChampionChain(w.store, "m")
+		if err := errors.Join(err, snapshot.WriteVersion(t.Context(), w.store, predicttest.RandomVersionFiles(t, "m", version))); err != nil {
+			t.Fatal(err)
+		}
+		if err := registry.AppendChampion(t.Context(), chain, tidemill.Champion{Model: "m", Seq: seq, Version: version, Kind: "promote", By: "gate", Why: "test"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	serve(1, 1)
+	w.fill(1, 3)
+	p, _ := w.join("a")
+	w.submit("INSERT INTO scored SELECT n, PREDICT(m) AS risk FROM m")
+	proctest.Until(t, patience, "the first rows", func() bool { return len(w.numbers("scored")[0]) == 3 })
+	if err := registry.DeleteModel(t.Context(), w.store, "m", "test", time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	retry.Sleep(t.Context(), refreshEvery)
+	w.fill(1, 4)
+	proctest.Until(t, patience, "the pipe to name the deletion", func() bool {
+		st, err := p.Get(t.Context(), "scored")
+		return err == nil && strings.Contains(st.Trouble, "model m was deleted") && slices.Equal(st.Models, []string{"m"})
+	})
+	if n := len(w.numbers("scored")[0]); n != 3 {
+		t.Errorf("%d rows are scored after the deletion, want 3", n)
+	}
+	serve(2, 3)
+	proctest.Until(t, patience, "the waiting rows", func() bool { return len(w.numbers("scored")[0]) == 7 })
 }
 
 // Non-numeric results are counted once per column, also after another process takes over the pipe.

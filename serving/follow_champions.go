@@ -170,7 +170,7 @@ func (s *Server) serveLatestChampion(ctx context.Context, m *servedModel, chain 
 	}
 	m.awaited.Store(rec != nil)
 	m.chainRead.Store(true)
-	if rec == nil && m.champion.Load() != nil {
+	if rec == nil && (m.champion.Load() != nil || m.holdsVersions()) {
 		gone, err := registry.IsModelDeleted(ctx, chain)
 		if err != nil || !gone {
 			return err

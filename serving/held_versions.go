@@ -106,6 +106,13 @@ func (s *Server) acquireVersion(ctx context.Context, m *servedModel, name string
 	}
 }
 
+// holdsVersions reports whether a version is loaded because a client has asked to hold it.
+func (m *servedModel) holdsVersions() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.held) > 0
+}
+
 // loadAndHoldVersion loads a version that a client has asked to hold, and keeps it loaded.
 func (s *Server) loadAndHoldVersion(ctx context.Context, m *servedModel, number int64) error {
 	if v := m.renewVersionHold(number, s.cfg.Now()); v != nil { // an earlier request has loaded it

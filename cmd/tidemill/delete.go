@@ -35,8 +35,8 @@ can warm-start from the deleted job.`),
 		newDeleteJobOrModelCommand(a, jobs.DeletesModel, `Delete all versions of a model and the gate's decisions on them. The model is no longer served. The
 command lists what it will delete and asks for confirmation.
 
-The job that trains the model must have ended. Later versions continue the numbering of the deleted
-ones.`))
+The job that trains the model must have ended, and the model must have no rival. Pipes that score with
+the model wait until it serves again. Later versions continue the numbering of the deleted ones.`))
 	return cmd
 }
 
@@ -65,6 +65,9 @@ func newDeleteJobOrModelCommand(a *app, kind, long string) *cobra.Command {
 				d, err := remove(true)
 				if err != nil {
 					return err
+				}
+				if d.Kind == jobs.DeletesModel && d.Note != "" {
+					a.notef("%s", d.Note)
 				}
 				if ok, err := a.confirm("Delete " + describeDeletion(d) + ", permanently?"); err != nil || !ok {
 					return err

@@ -133,6 +133,7 @@ type PipeStatus struct {
 	Odd           map[string]int64 // labels that had no effect, by reason; see PipeLeaseValue.Odd
 	NotNumbers    map[string]int64 // missing computed values, by column; see PipeLeaseValue.NotNumbers
 	LeftOut       map[string]int64 // rows that were not written, by reason; see PipeLeaseValue.LeftOut
+	Models        []string         // models that the pipe scores with
 	Joins         []JoinStatus
 	Member        string // member that runs the pipe; empty if none does
 	Trouble       string
