@@ -118,6 +118,9 @@ type ColumnSpec struct {
 	Numbers string `json:"numbers,omitempty" yaml:"-"`
 	// Metadata is true if the column is the record's key, timestamp or a header, and not a field of its value.
 	Metadata bool `json:"metadata,omitempty" yaml:"-"`
+	// Encoding says how the bytes of a key or a header without a schema are read, from edition 5 on: integer or float for
+	// big-endian numbers, hex for other bytes, and digits_or_integer for integers of unknown form. It is empty for text.
+	Encoding string `json:"encoding,omitempty" yaml:"-"`
 	// Inferred is true if Type was inferred. A text that the type would alter, such as 007, then makes the row bad.
 	Inferred bool `json:"inferred,omitempty" yaml:"-"`
 	// Unused is true if the job does not use the column. A value that cannot be read is then null.

@@ -70,7 +70,14 @@ func (l *trialRowCollector) finishBatches(readErr error) ([]arrow.RecordBatch, e
 // sampleRowsForFeatureTrial returns rows for a trial from across the job's topic. If the rows are wide, it takes fewer from each place.
 func (j *pendingJob) sampleRowsForFeatureTrial(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error) {
 	var probe, log trialRowCollector
-	batches, err := probe.finishBatches(j.sampleTopicRows(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probe.add(rec) }))
+	collect := func(into *trialRowCollector, n int64) ([]arrow.RecordBatch, error) {
+		plan, err := j.planTrialSample(ctx, s, n, true)
+		if err != nil {
+			return nil, err
+		}
+		return into.finishBatches(j.sampleTopicRows(ctx, s, plan, func(_ int, rec arrow.RecordBatch) { into.add(rec) }))
+	}
+	batches, err := collect(&probe, sampleRows)
 	var probed int64
 	for _, b := range batches {
 		probed += b.NumRows()
@@ -79,15 +86,26 @@ func (j *pendingJob) sampleRowsForFeatureTrial(ctx context.Context, s *tidemill.
 	if err != nil || probed == 0 {
 		return nil, err
 	}
-	n := min(maxTrialRows(s), trialBytes*probed/int64(probe.size))
-	return log.finishBatches(j.sampleTopicRows(ctx, s, n, func(_ int, rec arrow.RecordBatch) { log.add(rec) }))
+	return collect(&log, min(maxTrialRows(s), trialBytes*probed/int64(probe.size)))
 }
 
 // readFirstTopicRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest
 // partition.
-func readFirstTopicRows(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info, n int64) ([]arrow.RecordBatch, error) {
+func (j *pendingJob) readFirstTopicRows(ctx context.Context, s *tidemill.Spec, n int64) ([]arrow.RecordBatch, error) {
+	plan, err := j.planTrialSample(ctx, s, n, false)
+	if err != nil {
+		return nil, err
+	}
+	var log trialRowCollector
+	add := func(rec arrow.RecordBatch) (more bool) {
+		kept := plan.keep(rec)
+		defer kept.Release()
+		n -= kept.NumRows()
+		return log.add(kept) && n > 0
+	}
+	info := j.info
 	if merged.UsesTimeOrder(s) && info.Partitions > 1 {
-		return readFirstMergedLogRows(ctx, *s, topic, info, n)
+		return log.finishBatches(scanFirstMergedLogRows(ctx, *s, j.topic, info, plan.read, add))
 	}
 	most := 0
 	for p := range info.Partitions {
@@ -95,25 +113,23 @@ func readFirstTopicRows(ctx context.Context, s *tidemill.Spec, topic source.Topi
 			most = p
 		}
 	}
-	var log trialRowCollector
-	for b, err := range source.ScanFirstRows(ctx, topic, most, tidemill.Range{First: info.First[most], Next: info.Next[most]}, n, 4096) {
-		if err != nil || !log.add(b.Rows) {
+	for b, err := range source.ScanFirstRows(ctx, j.topic, most, tidemill.Range{First: info.First[most], Next: info.Next[most]}, plan.read, 4096) {
+		if err != nil || !add(b.Rows) {
 			return log.finishBatches(err)
 		}
 	}
 	return log.finishBatches(nil)
 }
 
-// readFirstMergedLogRows returns the first n rows of a job's merged log.
-func readFirstMergedLogRows(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info, n int64) (_ []arrow.RecordBatch, err error) {
+// scanFirstMergedLogRows calls f with the first n rows of a job's merged log, until f returns false.
+func scanFirstMergedLogRows(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info, n int64, f func(arrow.RecordBatch) bool) (err error) {
 	if s.Train.OrderBy, err = merged.Column(ctx, &s, topic, info); err != nil {
-		return nil, err
+		return err
 	}
-	var log trialRowCollector
-	return log.finishBatches(merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
+	return merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
 		defer b.Rows.Release()
 		part := b.Slice(tidemill.Range{First: b.Range.First, Next: min(b.Range.Next, n)})
 		defer part.Rows.Release()
-		return log.add(part.Rows) && b.Range.Next < n, nil
-	}))
+		return f(part.Rows) && b.Range.Next < n, nil
+	})
 }

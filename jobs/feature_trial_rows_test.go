@@ -68,7 +68,7 @@ func TestTrialsIgnoreTheLengthsOfWrites(t *testing.T) {
 			}
 			got = append(got, losses)
 		}
-		train(readFirstTopicRows(t.Context(), s, topic, info, n))
+		train((&pendingJob{topic: topic, info: info}).readFirstTopicRows(t.Context(), s, n))
 		train((&pendingJob{topic: topic, info: info}).sampleRowsForFeatureTrial(t.Context(), s))
 		if want == nil {
 			want = got

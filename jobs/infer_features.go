@@ -30,7 +30,7 @@ const (
 // chooseFeatures infers the features from the topic's rows if the spec lists none. A warm-started job instead reuses
 // the features of its origin, if those were inferred for the same label.
 func (j *pendingJob) chooseFeatures(ctx context.Context) error {
-	svc, doc, topic, info := j.svc, j.doc, j.topic, j.info
+	svc, doc, info := j.svc, j.doc, j.info
 	if own, ok := tasks.Of(doc.Spec).(tasks.FeatureInferrer); ok {
 		return own.InferFeatures(ctx, j.forInference())
 	}
@@ -92,7 +92,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
 		return err
 	}
-	err = source.SampleRows(ctx, topic, info, int64(min(labelRows, labelCells/max(1, info.Schema.NumFields()))), func(_ int, rec arrow.RecordBatch) {
+	err = j.sampleEachPartition(ctx, j.rowsWithin(labelRows, labelCells), func(rec arrow.RecordBatch) {
 		if rec, err := rows.FilterAndCompute(rec); err == nil { // add the computed columns, as for the feature sample
 			labels.Add(rec)
 			rec.Release()
@@ -173,30 +173,31 @@ func (j *pendingJob) sampleForFeatureInference(ctx context.Context) (sample auto
 			sample[len(sample)-1] = append(sample[len(sample)-1], rec)
 		}
 	}
-	err = j.sampleTopicRows(ctx, j.doc.Spec, sampleRows, add) // this sample cannot be ordered by time, because the time column may not be inferred yet
+	plan, err := j.planSample(ctx, j.doc.Spec, sampleRows, true)
+	if err != nil {
+		return nil, err
+	}
+	err = j.sampleTopicRows(ctx, j.doc.Spec, plan, add) // this sample cannot be ordered by time, because the time column may not be inferred yet
 	return sample, errors.Join(err, broken)
 }
 
-// sampleTopicRows calls f with up to n rows from several places of the job's topic. The merged log counts as partition 0.
-func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, n int64, f func(partition int, rec arrow.RecordBatch)) (err error) {
+// sampleTopicRows calls f with a sample from several places of the job's topic. The merged log counts as partition 0.
+func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, plan samplePlan, f func(partition int, rec arrow.RecordBatch)) (err error) {
 	if !merged.UsesTimeOrder(s) || j.info.Partitions == 1 {
-		return source.SampleRows(ctx, j.topic, j.info, n, f)
+		return source.SampleFilteredRows(ctx, j.topic, j.info, plan.read, plan.keep, f)
 	}
 	ordered := *s
 	if ordered.Train.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err != nil {
 		return err
 	}
-	return merged.SampleRows(ctx, j.topic, j.info, &ordered, n, f)
+	return merged.SampleFilteredRows(ctx, j.topic, j.info, &ordered, plan.read, plan.keep, f)
 }
 
 // forInference returns the job as packages autospec and tasks see it.
 func (j *pendingJob) forInference() *autospec.Job {
 	job := &autospec.Job{
 		Doc: j.doc, Info: j.info, DelayKnown: j.isLabelDelayKnown(), Note: j.addUserNote, Former: j.formerLabel,
-		Sample: j.sampleForFeatureInference, SpreadRows: j.sampleRowsForFeatureTrial,
-		FirstRows: func(ctx context.Context, s *tidemill.Spec, n int64) ([]arrow.RecordBatch, error) {
-			return readFirstTopicRows(ctx, s, j.topic, j.info, n)
-		},
+		Sample: j.sampleForFeatureInference, SpreadRows: j.sampleRowsForFeatureTrial, FirstRows: j.readFirstTopicRows,
 		Rises: func(ctx context.Context, s tidemill.Spec, column string) (bool, error) {
 			s.Time.Column = column
 			name, err := merged.Column(ctx, &s, j.topic, j.info)

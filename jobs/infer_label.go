@@ -8,7 +8,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/rules/task"
-	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // continuesOriginLabel reports whether the job starts from a snapshot with the same label column, and its file asks for
@@ -72,7 +71,7 @@ func (j *pendingJob) inferLabelTypeIfMissing(ctx context.Context) error {
 // inferLabelFromSample samples the topic and infers the label's type and classes, unless its values are just 0 and 1.
 func (j *pendingJob) inferLabelFromSample(ctx context.Context) error {
 	what, err := autospec.InferLabelType(j.doc, j.info.Schema, func(most int64, f func(arrow.RecordBatch)) error {
-		return source.SampleRows(ctx, j.topic, j.info, most, func(_ int, rec arrow.RecordBatch) { f(rec) })
+		return j.sampleEachPartition(ctx, most, f)
 	})
 	if what != "" {
 		j.addUserNote("the label is inferred to be " + what)

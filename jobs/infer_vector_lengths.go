@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -37,7 +36,7 @@ func (j *pendingJob) inferVectorLengths(ctx context.Context) error {
 	if len(open) == 0 {
 		return nil
 	}
-	err := source.SampleRows(ctx, j.topic, j.info, sampleRows, func(_ int, rec arrow.RecordBatch) {
+	err := j.sampleEachPartition(ctx, sampleRows, func(rec arrow.RecordBatch) {
 		for name := range open {
 			for _, at := range rec.Schema().FieldIndices(name) {
 				rec.Column(at).Retain()

@@ -21,11 +21,12 @@ import (
 
 // addWindowedCounts adds windowed counts per key to a job whose features were inferred for architecture auto. It does so only
 // if the topic has a time column and repeating keys, and the counts lower the loss in a trial.
-func (svc *Service) addWindowedCounts(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) error {
+func (j *pendingJob) addWindowedCounts(ctx context.Context, s *tidemill.Spec) error {
+	svc, topic, info := j.svc, j.topic, j.info
 	if s.Remembers() || s.Train.Lanes > 1 || !autospec.HasTimeColumn(s) {
 		return nil
 	}
-	log, err := readFirstTopicRows(ctx, s, topic, info, maxTrialRows(s))
+	log, err := j.readFirstTopicRows(ctx, s, maxTrialRows(s))
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err

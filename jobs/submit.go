@@ -185,6 +185,7 @@ type pendingJob struct {
 	writtenLabel tidemill.LabelSpec  // label settings as written in the job file
 	formerLabel  *tidemill.LabelSpec // label of the model's previous job; nil if there is none, or no features are inferred
 	updatesNote  string              // describes the inferred updates settings
+	survey       whereSurvey         // the last result of surveyWhere; zero before its first search
 
 	rivalOf   string         // model that the job competes with; "" if the job is not a rival
 	host      *tidemill.Spec // spec of the model that the job competes with

@@ -50,7 +50,7 @@ func (j *pendingJob) tryDerivedColumns(ctx context.Context, s *tidemill.Spec) er
 	if err := tasks.Refine(ctx, j.forInference(), s); err != nil || task.SimpleForecasts.In(s) { // the simple forecasts take the place of the trials' columns
 		return err
 	}
-	if err := j.svc.addWindowedCounts(ctx, s, j.topic, j.info); err != nil || !edition.ColumnTrials.In(j.effectiveEdition()) {
+	if err := j.addWindowedCounts(ctx, s); err != nil || !edition.ColumnTrials.In(j.effectiveEdition()) {
 		return err
 	}
 	if j.info.Partitions > 1 && !merged.UsesTimeOrder(s) { // these trials need a single order over all rows
@@ -107,7 +107,7 @@ func (j *pendingJob) tryWindowsOverLabel(ctx context.Context, s *tidemill.Spec) 
 	if !stated {
 		most = earlierNoteRows
 	}
-	log, err := readFirstTopicRows(ctx, s, j.topic, j.info, min(most, maxTrialRows(s)))
+	log, err := j.readFirstTopicRows(ctx, s, min(most, maxTrialRows(s)))
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err

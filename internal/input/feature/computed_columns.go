@@ -160,17 +160,32 @@ func (r *Rows) FilterAndCompute(rows arrow.RecordBatch) (arrow.RecordBatch, erro
 	if err != nil {
 		return nil, err
 	}
-	bad := make([]BadRow, len(out))
-	for i, row := range out {
-		bad[i].Row = row
-	}
-	kept := DropRows(rows, bad)
+	kept := dropRowsAt(rows, out)
 	defer kept.Release()
 	columns, _, err := r.maker.Made(kept)
 	if err != nil {
 		return nil, err
 	}
 	return r.computed.Join(kept, columns), nil
+}
+
+// Filter returns the rows that satisfy the job's condition. If the condition cannot be computed, it returns all rows, so that
+// FilterAndCompute reports the error. The caller releases the result, and still owns rows.
+func (r *Rows) Filter(rows arrow.RecordBatch) arrow.RecordBatch {
+	out, err := r.maker.Excluded(rows)
+	if err != nil {
+		out = nil
+	}
+	return dropRowsAt(rows, out)
+}
+
+// dropRowsAt is like DropRows, for row indices in ascending order.
+func dropRowsAt(rows arrow.RecordBatch, indices []int) arrow.RecordBatch {
+	bad := make([]BadRow, len(indices))
+	for i, row := range indices {
+		bad[i].Row = row
+	}
+	return DropRows(rows, bad)
 }
 
 // Excluded returns the rows that do not satisfy the job's condition, in ascending order. Check returns them too.

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // Scan calls f with the rows between two cuts in the job's merged order, until f returns false or an error. f releases
@@ -46,6 +47,11 @@ const (
 // they were all in one partition. If most of the places lack rows, it calls source.SampleRows instead. f does not release
 // the rows.
 func SampleRows(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, most int64, f func(partition int, rec arrow.RecordBatch)) error {
+	return SampleFilteredRows(ctx, topic, info, s, most, rows.Retained, f)
+}
+
+// SampleFilteredRows is like SampleRows, with a function keep as in source.SampleFilteredRows.
+func SampleFilteredRows(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, most int64, keep func(arrow.RecordBatch) arrow.RecordBatch, f func(partition int, rec arrow.RecordBatch)) error {
 	var sample []arrow.RecordBatch
 	defer func() {
 		for _, rec := range sample {
@@ -61,8 +67,9 @@ func SampleRows(ctx context.Context, topic source.Topic, info source.Info, s *ti
 			for k, w := range wanted {
 				if taken[k] < n && w.Overlaps(b.Range) {
 					part := b.Slice(tidemill.Range{First: max(w.First, b.Range.First), Next: min(w.Next, b.Range.Next)})
-					rows := min(n-taken[k], part.Rows.NumRows())
-					sample, taken[k], sampled = append(sample, part.Rows.NewSlice(0, rows)), taken[k]+rows, sampled+rows
+					read := part.Rows.NewSlice(0, min(n-taken[k], part.Rows.NumRows()))
+					sample, taken[k], sampled = append(sample, keep(read)), taken[k]+read.NumRows(), sampled+read.NumRows()
+					read.Release()
 					part.Rows.Release()
 				}
 			}
@@ -101,7 +108,7 @@ func SampleRows(ctx context.Context, topic source.Topic, info source.Info, s *ti
 		return err
 	}
 	if total > most && 4*sampled < 3*most {
-		return source.SampleRows(ctx, topic, info, most, f)
+		return source.SampleFilteredRows(ctx, topic, info, most, keep, f)
 	}
 	for _, rec := range sample {
 		f(0, rec)

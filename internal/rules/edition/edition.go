@@ -79,6 +79,9 @@ const (
 	Incidents      Capability = 5 // anomalies: each row sees all earlier rows, bursts and ranges per key are scored, and messages become templates
 	LogFunctions   Capability = 5 // REGEXP_EXTRACT, REGEXP_MATCHES and LOG_TEMPLATE in expressions
 	TableJoins     Capability = 5 // joins with tables and other streams, tombstones as deletes, and NOT EXISTS and open intervals in labels
+
+	MetadataEncodings Capability = 5 // submit decides once whether a Kafka key or header is text, a binary number or other bytes
+	MatchingSamples   Capability = 5 // samples for inference are enlarged until enough of their rows satisfy where
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

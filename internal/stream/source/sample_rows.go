@@ -66,6 +66,18 @@ func SampleRows(ctx context.Context, topic Topic, info Info, most int64, f func(
 	return nil
 }
 
+// SampleFilteredRows is like SampleRows, but passes each batch through keep, whose result it releases. The argument most
+// limits the rows that are read.
+func SampleFilteredRows(ctx context.Context, topic Topic, info Info, most int64, keep func(arrow.RecordBatch) arrow.RecordBatch, f func(partition int, rec arrow.RecordBatch)) error {
+	return SampleRows(ctx, topic, info, most, func(partition int, rec arrow.RecordBatch) {
+		kept := keep(rec)
+		defer kept.Release()
+		if kept.NumRows() > 0 {
+			f(partition, kept)
+		}
+	})
+}
+
 // offsetRange is a range of a partition's offsets.
 type offsetRange struct {
 	partition int

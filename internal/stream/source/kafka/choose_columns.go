@@ -311,24 +311,37 @@ func (c *specCompleter) addMetadataColumns(ctx context.Context, of *dataType) er
 			return err
 		}
 	}
-	w, objects := newMetadataJSONWriter(c.f.keys, added), make([][]byte, len(c.records))
+	first := len(c.k.Schema)
+	for _, name := range added {
+		c.k.Schema = append(c.k.Schema, tidemill.ColumnSpec{Name: name, Type: "text", Metadata: true, Inferred: true})
+	}
+	for i := range c.k.Schema {
+		if c.k.Schema[i].Metadata {
+			c.chooseMetadataEncoding(&c.k.Schema[i])
+		}
+	}
+	c.inferMetadataTypes(c.k.Schema[first:])
+	return nil
+}
+
+// inferMetadataTypes sets the types of metadata columns from the sample. The columns have the type text before.
+func (c *specCompleter) inferMetadataTypes(columns []tidemill.ColumnSpec) {
+	w, objects := newMetadataJSONWriter(c.f.keys, columns), make([][]byte, len(c.records))
 	for i, r := range c.records {
 		object, _ := w.encodeMetadata(r) // the trial reports keys that cannot be read
 		objects[i] = bytes.Clone(object)
 	}
 	values := inferJSONDataType(objects, true)
 	values.inferKindsOfQuotedValues()
-	for _, name := range added {
-		column := tidemill.ColumnSpec{Name: name, Type: "text", Metadata: true, Inferred: true}
-		s := values.fieldType(name)
-		if name == timestampColumn {
+	for i := range columns {
+		column := &columns[i]
+		s := values.fieldType(column.Name)
+		if column.Name == timestampColumn {
 			column.Type = "timestamp"
-		} else if s != nil && name != keyColumn {
+		} else if s != nil && column.Name != keyColumn && column.Encoding != encodingHex {
 			column.Type = cmp.Or(s.columnType(), column.Type)
 		}
-		c.k.Schema = append(c.k.Schema, column)
 	}
-	return nil
 }
 
 // suggestHeaderColumns tells the user about headers that could be columns.

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -75,39 +74,49 @@ func recordsWithKeyAsValue(records []*kgo.Record) (keys []*kgo.Record) {
 // metadataJSONWriter writes the metadata of records as JSON objects. It is not safe for concurrent use.
 type metadataJSONWriter struct {
 	keys     *recordFormat // as in recordFormat
-	wanted   map[string]bool
+	wanted   map[string]*tidemill.ColumnSpec
 	wantsKey bool
+	needsKey bool // whether the job uses a column of the key
 	layouts  map[avroOrProtoType]*keyFieldSlotLayout
 	text     []byte
 }
 
-func newMetadataJSONWriter(keys *recordFormat, names []string) *metadataJSONWriter {
-	w := &metadataJSONWriter{keys: keys, wanted: map[string]bool{}, wantsKey: slices.ContainsFunc(names, isKeyColumn), layouts: map[avroOrProtoType]*keyFieldSlotLayout{}}
-	for _, name := range names {
-		w.wanted[name] = true
+func newMetadataJSONWriter(keys *recordFormat, columns []tidemill.ColumnSpec) *metadataJSONWriter {
+	w := &metadataJSONWriter{keys: keys, wanted: map[string]*tidemill.ColumnSpec{}, layouts: map[avroOrProtoType]*keyFieldSlotLayout{}}
+	for _, c := range columns {
+		w.wanted[c.Name] = &c
+		w.wantsKey = w.wantsKey || isKeyColumn(c.Name)
+		w.needsKey = w.needsKey || isKeyColumn(c.Name) && !c.Unused
 	}
 	return w
 }
 
-// encodeMetadata returns the wanted metadata of r. The result is valid until the next call. If the key cannot be read, the
-// object lacks it, and the error is not nil.
+// encodeMetadata returns the wanted metadata of r. The result is valid until the next call. If the key or a header cannot be
+// read, the object lacks it. That is an error if the job uses its column.
 func (w *metadataJSONWriter) encodeMetadata(r *kgo.Record) (_ []byte, err error) {
 	w.text = append(w.text[:0], '{')
-	if ms := r.Timestamp.UnixMilli(); ms >= 0 && w.wanted[timestampColumn] {
+	if ms := r.Timestamp.UnixMilli(); ms >= 0 && w.wanted[timestampColumn] != nil {
 		w.writeMemberIfSelected(timestampColumn, strconv.AppendInt(nil, ms, 10))
 	}
 	var written []string
 	for _, h := range slices.Backward(r.Headers) { // of several headers with one name, the last one counts
-		if name := headerPrefix + h.Key; w.wanted[name] && !slices.Contains(written, name) {
-			w.writeMemberIfSelected(name, bytesAsJSON(h.Value))
-			written = append(written, name)
+		column := w.wanted[headerPrefix+h.Key]
+		if column == nil || slices.Contains(written, column.Name) {
+			continue
+		}
+		written = append(written, column.Name)
+		if value, bad := encodedBytesAsJSON(h.Value, column.Encoding); bad == nil {
+			w.writeMemberIfSelected(column.Name, value)
+		} else if !column.Unused {
+			err = fmt.Errorf("its header %q cannot be read: %w", h.Key, bad)
 		}
 	}
 	if w.wantsKey && len(r.Key) > 0 {
-		var key []byte
-		if key, err = w.keyAsJSON(r); err == nil {
+		if key, bad := w.keyAsJSON(r); bad == nil {
 			w.writeMemberIfSelected(keyColumn, keyAsSingleValue(key))
 			w.writeSelectedMembers(keyColumn, key)
+		} else if w.needsKey {
+			err = fmt.Errorf("its key cannot be read: %w", bad)
 		}
 	}
 	w.text = append(bytes.TrimSuffix(w.text, []byte(",")), '}')
@@ -116,7 +125,7 @@ func (w *metadataJSONWriter) encodeMetadata(r *kgo.Record) (_ []byte, err error)
 
 // writeMemberIfSelected writes a JSON value if its name is wanted.
 func (w *metadataJSONWriter) writeMemberIfSelected(name string, value []byte) {
-	if w.wanted[name] {
+	if w.wanted[name] != nil {
 		w.text = append(append(append(appendString(w.text, []byte(name)), ':'), value...), ',')
 	}
 }
@@ -140,8 +149,11 @@ func (w *metadataJSONWriter) keyAsJSON(r *kgo.Record) ([]byte, error) {
 	if w.keys != nil {
 		return w.decodeKeyWithSchema(recordWithKeyAsValue(r))
 	}
-	text := recordJSONText(&kgo.Record{Value: r.Key})
-	if len(text) == 0 || text[0] != '{' && text[0] != '"' || !utf8.Valid(text) || !json.Valid(text) {
+	if column := w.wanted[keyColumn]; column != nil && column.Encoding != "" && (column.Encoding != encodingDigitsOrInteger || isIntegerWidth(len(r.Key))) {
+		return encodedBytesAsJSON(r.Key, column.Encoding)
+	}
+	text := keyJSONText(r)
+	if text == nil {
 		return bytesAsJSON(r.Key), nil
 	}
 	members := map[string][]byte{}
@@ -150,6 +162,15 @@ func (w *metadataJSONWriter) keyAsJSON(r *kgo.Record) ([]byte, error) {
 		return members["payload"], nil
 	}
 	return text, nil
+}
+
+// keyJSONText returns the key of r if it is a JSON object or string, and otherwise nil.
+func keyJSONText(r *kgo.Record) []byte {
+	text := recordJSONText(&kgo.Record{Value: r.Key})
+	if len(text) == 0 || text[0] != '{' && text[0] != '"' || !utf8.Valid(text) || !json.Valid(text) {
+		return nil
+	}
+	return text
 }
 
 // keyAsSingleValue returns a key as one JSON value other than an object. An object with one member stands for that member's
@@ -229,23 +250,6 @@ func (v *fieldValue) asJSON() ([]byte, error) {
 	return []byte("null"), v.fault
 }
 
-// bytesAsJSON returns a key or a header without a schema as a JSON value. Text stays text. Other values of four or
-// eight bytes are integers, as Kafka's serializers write them, and the rest is written in hexadecimal.
-func bytesAsJSON(b []byte) []byte {
-	isControl := func(r rune) bool { return r < ' ' && r != '\t' && r != '\n' && r != '\r' }
-	switch {
-	case len(b) == 0:
-		return []byte("null")
-	case utf8.Valid(b) && !bytes.ContainsFunc(b, isControl):
-		return appendString(nil, b)
-	case len(b) == 4:
-		return strconv.AppendInt(nil, int64(int32(binary.BigEndian.Uint32(b))), 10)
-	case len(b) == 8:
-		return strconv.AppendInt(nil, int64(binary.BigEndian.Uint64(b)), 10)
-	}
-	return appendString(nil, hex.AppendEncode(nil, b))
-}
-
 // appendString appends a text as a JSON string.
 func appendString(dst, text []byte) []byte {
 	dst = append(dst, '"')
@@ -262,19 +266,16 @@ func appendString(dst, text []byte) []byte {
 // metadataColumnDecoder implements valueDecoder for the metadata columns.
 type metadataColumnDecoder struct {
 	*file.Records
-	w        *metadataJSONWriter
-	needsKey bool // whether the job uses a column of the key
+	w *metadataJSONWriter
 }
 
 func newMetadataColumnDecoder(f *recordFormat, mem memory.Allocator) (_ *metadataColumnDecoder, err error) {
-	d, names := &metadataColumnDecoder{}, []string(nil)
+	d := &metadataColumnDecoder{w: newMetadataJSONWriter(f.keys, f.columns)}
 	for i, c := range f.columns {
-		names, d.needsKey = append(names, c.Name), d.needsKey || isKeyColumn(c.Name) && !c.Unused
 		if c.Name == timestampColumn {
 			f.units[i] = time.Millisecond
 		}
 	}
-	d.w = newMetadataJSONWriter(f.keys, names)
 	d.Records, err = f.newTextParser(file.JSONL, mem, nil)
 	return d, err
 }
@@ -282,8 +283,8 @@ func newMetadataColumnDecoder(f *recordFormat, mem memory.Allocator) (_ *metadat
 // Parse implements valueDecoder.
 func (d *metadataColumnDecoder) Parse(r *kgo.Record) error {
 	object, err := d.w.encodeMetadata(r)
-	if err != nil && d.needsKey {
-		return fmt.Errorf("its key cannot be read: %w", err)
+	if err != nil {
+		return err
 	}
 	return d.Records.Parse(object)
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
-	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // tombstoneDecoder is the recordDecoder for KafkaSpec.Tombstones. The row of a tombstone has the record's metadata, and the columns that
@@ -32,7 +31,7 @@ type tombstoneDecoder struct {
 }
 
 func newTombstoneDecoder(f *recordFormat, mem memory.Allocator) (_ recordDecoder, err error) {
-	d := &tombstoneDecoder{keyColumns: f.keyColumns, metadata: newMetadataJSONWriter(f.keys, colname.ListFromSchema(f.schema))}
+	d := &tombstoneDecoder{keyColumns: f.keyColumns, metadata: newMetadataJSONWriter(f.keys, f.columns)}
 	watched := *f
 	watched.tombstones, watched.units = false, slices.Clone(f.units)
 	watched.changes.seen = func(op string) { d.operation = op }
@@ -90,7 +89,7 @@ func (d *tombstoneDecoder) addTombstone(r *kgo.Record) error {
 			values[within+string(name)] = value
 		}
 	})
-	metadata, _ := d.metadata.encodeMetadata(r) // its only error is that of the key
+	metadata, _ := d.metadata.encodeMetadata(r) // a delete applies even if a header cannot be read
 	file.ForEachJSONMember(metadata, func(name, value []byte) { values[string(name)] = value })
 	values[tidemill.TombstoneColumn] = []byte("true")
 

@@ -105,6 +105,12 @@ func Concat(parts []arrow.RecordBatch, mem memory.Allocator) (arrow.RecordBatch,
 	return concat(parts, mem)
 }
 
+// Retained returns rec with one more reference.
+func Retained(rec arrow.RecordBatch) arrow.RecordBatch {
+	rec.Retain()
+	return rec
+}
+
 // Copy returns a copy of rec that shares no memory with it. The caller releases both.
 func Copy(rec arrow.RecordBatch, mem memory.Allocator) (arrow.RecordBatch, error) {
 	return concat([]arrow.RecordBatch{rec}, mem)
