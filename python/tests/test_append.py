@@ -126,3 +126,9 @@ def test_whole_numbers_take_decimals(client: tidemill.Client, topic: str) -> Non
     assert client.read(topic)["a"].to_pylist() == [1.0, 2.0, 1.5, 2.0, 7.0]
     with pytest.raises(tidemill.InvalidError, match="string here"):
         client.append(topic, {"a": ["word"], "s": ["x"]})
+
+
+def test_lists_of_whole_numbers_take_decimals(client: tidemill.Client, topic: str) -> None:
+    for v in [0, 0], [0.25, 1], [2, 3]:
+        client.append(topic, [{"v": v}])
+    assert client.read(topic)["v"].to_pylist() == [[0, 0], [0.25, 1], [2, 3]]

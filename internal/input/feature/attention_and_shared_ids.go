@@ -115,7 +115,7 @@ func (c *specChecker) hashedValueKind(f *tidemill.FeatureSpec) string {
 		return ""
 	}
 	t := c.schema.Field(i).Type
-	if columnTypeClassOf(t) == classList {
+	if columnTypeClassOf(t) == classList || IsVector(t) {
 		t = t.(arrow.ListLikeType).Elem()
 	}
 	return classNames[columnTypeClassOf(t)]

@@ -108,7 +108,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	if schema == nil {
 		return nil, tidemill.Invalid("a plan needs the schema of topic %q", "", s.Stream.Topic)
 	}
-	if problems := FindSpecProblems(s, schema); len(problems) > 0 {
+	if problems := findProblems(specChecker{s: s, schema: schema, widened: true}); len(problems) > 0 {
 		return nil, joinProblems(problems)
 	}
 	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, computed: expr.CompileSkippingInvalid(s, schema)}

@@ -127,6 +127,26 @@ func TestBadVectors(t *testing.T) {
 	}
 }
 
+// A job keeps its ids when a topic's lists of integers become lists of floats.
+func TestWidenedListsKeepTheirIDs(t *testing.T) {
+	s := deepJob(
+		tidemill.FeatureSpec{Column: "sku", IDs: "article", Hash: &tidemill.HashSpec{}},
+		tidemill.FeatureSpec{Column: "skus", IDs: "article", MultiHot: &tidemill.MultiHot{}},
+		tidemill.FeatureSpec{Name: "known", Column: "skus", Vocabulary: &tidemill.Vocabulary{Values: []string{"7"}}, MultiHot: &tidemill.MultiHot{}},
+	)
+	wide := fields("sku", arrow.PrimitiveTypes.Int32, "skus", arrow.ListOf(arrow.PrimitiveTypes.Float64), "y", arrow.PrimitiveTypes.Int8)
+	const row = `{"sku":7,"skus":[7,8]}`
+	want := inputs(t, compile(t, s, rankingSchema()), batch(t, rankingSchema(), row), nil)
+	for _, compiled := range []*arrow.Schema{rankingSchema(), wide} {
+		got := inputs(t, compile(t, s, compiled), batch(t, wide, row), nil)
+		for field := range s.Features {
+			if !slices.Equal(at(got, 0, field), at(want, 0, field)) {
+				t.Errorf("field %d has other ids", field)
+			}
+		}
+	}
+}
+
 func TestProblemsOfRankingFeatures(t *testing.T) {
 	type f = tidemill.FeatureSpec
 	attend := func(target string) *tidemill.MultiHot { return &tidemill.MultiHot{Attend: target} }

@@ -32,6 +32,9 @@ func (c *specChecker) feature(path string, f *tidemill.FeatureSpec) modelInputKi
 		}
 	}
 	r := modelInputKindOf(f, cl)
+	if c.widened && r == roleMulti && cl == classVector { // a whole float has the id of its integer
+		cl = classList
+	}
 	if f.Hash != nil && f.Vocabulary != nil {
 		c.addProblem(path+".vocabulary", "keep one of them", "hash and vocabulary exclude each other")
 	}

@@ -111,7 +111,12 @@ func modelInputKindOf(f *tidemill.FeatureSpec, c columnTypeClass) modelInputKind
 // FindSpecProblems returns all problems in the features, label, weight and time of s. If schema is not nil, it also checks that
 // the columns exist and have types that the transforms accept. It does not modify s.
 func FindSpecProblems(s *tidemill.Spec, schema *arrow.Schema) []SpecProblem {
-	c := specChecker{s: s, schema: schema, lengths: map[string]int{}}
+	return findProblems(specChecker{s: s, schema: schema})
+}
+
+func findProblems(c specChecker) []SpecProblem {
+	s := c.s
+	c.lengths = map[string]int{}
 	c.checkExpressions()
 	if task.Label.In(s) {
 		c.checkLabel()
@@ -147,6 +152,8 @@ func (c *specChecker) addZoneError(path string, err error) {
 }
 
 type specChecker struct {
+	// widened is set if the topic's lists of integers may have become lists of floats since the job was submitted.
+	widened  bool
 	s        *tidemill.Spec
 	schema   *arrow.Schema // the topic's schema, extended by the job's computed columns
 	computed *expr.Columns

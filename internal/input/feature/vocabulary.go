@@ -9,7 +9,7 @@ import (
 
 // vocabularyIDs returns the raw ids that values would have in a column of type t.
 func vocabularyIDs(values []string, seed uint64, t arrow.DataType) *idToIndexMap {
-	if columnTypeClassOf(t) == classList {
+	if columnTypeClassOf(t) == classList || IsVector(t) {
 		t = t.(arrow.ListLikeType).Elem()
 	}
 	ids := make([]uint64, 0, len(values))

@@ -336,13 +336,14 @@ def plain(column: str, t: pa.DataType) -> pa.DataType:
 
 def fit(table: pa.Table, schema: pa.Schema, topic: str, *, widen: bool = False) -> pa.Table:
     """Casts the table's columns to the types in `schema`. A cast that would change a value raises an error that names the
-    column. With `widen`, fractional values for an integer column stay float64, and the topic's column is widened later."""
+    column. With `widen`, fractional values for a column of integers, or of lists of them, stay float64, and the topic's
+    column is widened later."""
     fields, columns = [], []
     for f, c in zip(table.schema, table.columns, strict=True):
         at = schema.get_field_index(f.name)
         want = schema.field(at).type if at >= 0 else f.type
-        if widen and whole(want) and pa.types.is_floating(f.type) and decimals(c, want):
-            want = pa.float64()
+        if widen and whole(want) and decimals(c, want):
+            want = widened(want)
         if f.type != want:
             c = recast(f.name, c, want, topic)
         fields.append(pa.field(f.name, want, f.nullable))
@@ -350,9 +351,23 @@ def fit(table: pa.Table, schema: pa.Schema, topic: str, *, widen: bool = False) 
     return pa.Table.from_arrays(columns, schema=pa.schema(fields))
 
 
+def widened(t: pa.DataType) -> pa.DataType:
+    """Returns the type with float64 in place of its integers."""
+    if not is_list(t):
+        return pa.float64()
+    element = t.value_field.with_type(widened(t.value_type))
+    if pa.types.is_large_list(t):
+        return pa.large_list(element)
+    return pa.list_(element, t.list_size if pa.types.is_fixed_size_list(t) else -1)
+
+
 def decimals(column: Any, want: pa.DataType) -> bool:
-    """Reports whether a float column has fractional values that justify widening the integer type `want`. NaN, infinities and
-    values from 2^53 on do not."""
+    """Reports whether a column has fractional values that justify widening `want`, an integer type or a list of integers. NaN,
+    infinities and values from 2^53 on do not."""
+    if is_list(column.type) and is_list(want):
+        return decimals(pc.list_flatten(column), want.value_type)
+    if is_list(want) or not pa.types.is_floating(column.type):
+        return False
     if kept(column, want) is not None or beyond(column) is not None:
         return False
     return bool(pc.all(pc.is_finite(column.drop_null())).as_py())

@@ -44,6 +44,9 @@ type DetectedLayout struct {
 	year      int    // year of the first line of a syslog
 }
 
+// LeftOut returns the names of the JSON members that cannot be columns.
+func (d *DetectedLayout) LeftOut() []string { return d.leftOut }
+
 // Column describes how a column of a file is read.
 type Column struct {
 	Name    string   `json:"name"`
@@ -494,7 +497,9 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 			t, why = given, ""
 		}
 		r, ambiguity := e.parseSettingsFor(t, h)
-		if ambiguity != nil {
+		if ambiguity != nil && opts.RejectAmbiguous && (separator != ';' || e.numbers == 0) { // between semicolons, even 1.234 is ambiguous
+			r.exact = true
+		} else if ambiguity != nil {
 			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q: %s", n, ambiguity.what), Remedy: ambiguity.remedy}
 		}
 		r.lossless = !opts.hasUserDeclaredType(n)

@@ -109,10 +109,14 @@ type Options struct {
 	// MixedTimesAsText reads a column as text if some of its times state their offset from UTC and others do not. Only a
 	// reader that knows the zone can interpret them.
 	MixedTimesAsText bool
-	// Widen changes an integer column to float64 when a text file has a decimal in it, from that row on. The schema
-	// then changes between two chunks. Columns declared in Columns, and the column named by Key, are never widened.
-	Widen bool
-	Key   string
+	// Widen changes a column of integers, or of lists of them, to float64 when a text file has a decimal in it, from that
+	// row on. The schema then changes between two chunks. The columns in Columns, Key and NeverWiden are never widened.
+	Widen      bool
+	Key        string
+	NeverWiden []string
+	// RejectAmbiguous accepts a file in which the notation of a column's dates or numbers is ambiguous. Rows that have
+	// anything but ISO dates and plain numbers in that column are then malformed.
+	RejectAmbiguous bool
 	// InferRows is the number of rows used to infer the schema; 0 means 1000.
 	InferRows int
 	// Wait limits how long inference waits for more rows from a pipe after the first row has arrived. With 0, it waits

@@ -186,21 +186,25 @@ func (t *textFileRows) resetBuilders() {
 	t.build = newBatchBuilder(t.opts.Mem, t.schema)
 }
 
-// widenColumnType is called for a value that failed to parse (f). If its column holds integers, widen changes the column to
-// float64 and parses the record again. It reports whether the value fits the new type, and undoes the change otherwise.
+// widenColumnType is called for a value that failed to parse (f). If its column holds integers or lists of them, it changes
+// them to float64 and parses the record again. It reports whether the value fits the new type, and undoes the change otherwise.
 // The builders must be empty.
 func (t *textFileRows) widenColumnType(f *recordError) bool {
 	i := f.column - 1
-	if !t.opts.Widen || i < 0 || t.cols[i].typ.ID() != arrow.INT64 {
+	if !t.opts.Widen || i < 0 {
 		return false
 	}
+	wider := arrow.PrimitiveTypes.Float64
+	if t.cols[i].typ.ID() == arrow.LIST {
+		wider = arrow.ListOf(wider)
+	}
 	name := t.schema.Field(i).Name
-	if name == t.opts.Key || slices.ContainsFunc(t.opts.Columns, func(c ColumnType) bool { return c.Name == name }) {
+	if !canWidenType(t.cols[i].typ, wider) || name == t.opts.Key || slices.Contains(t.opts.NeverWiden, name) || slices.ContainsFunc(t.opts.Columns, func(c ColumnType) bool { return c.Name == name }) {
 		return false
 	}
 	was, how := t.cols[i], t.how[name]
 	how.lossless, how.widened = true, true // the column's integers may be codes, so refuse values that would lose digits
-	t.cols[i].typ, t.cols[i].parse = arrow.PrimitiveTypes.Float64, parserForType(arrow.PrimitiveTypes.Float64, how)
+	t.cols[i].typ, t.cols[i].parse = wider, parserForType(wider, how)
 	again := t.sc.bind(t.cols)
 	if t.held = t.parseCells(); again != nil || t.held != nil && t.held.column == f.column {
 		t.cols[i], t.held = was, f

@@ -7,8 +7,8 @@ import (
 )
 
 // CanWiden reports whether a column of the first type may be converted to the second type without changing the meaning of
-// its values. Integers and float32 widen to float64, small integers to int64, and dates to timestamps. Integers beyond
-// 2⁵³ lose digits as float64, so the caller must check the column's values.
+// its values. Integers and float32 widen to float64, small integers to int64, and dates to timestamps. A list widens
+// as its elements do. Integers beyond 2⁵³ lose digits as float64, so the caller must check the column's values.
 func CanWiden(from, to arrow.DataType) bool {
 	switch to.ID() {
 	case arrow.FLOAT64:
@@ -17,12 +17,29 @@ func CanWiden(from, to arrow.DataType) bool {
 		return arrow.IsInteger(from.ID()) && from.ID() != arrow.INT64 && from.ID() != arrow.UINT64
 	case arrow.TIMESTAMP:
 		return from.ID() == arrow.DATE32
+	case arrow.LIST, arrow.LARGE_LIST, arrow.FIXED_SIZE_LIST:
+		if from.ID() != to.ID() {
+			return false
+		}
+		if fixed, ok := from.(*arrow.FixedSizeListType); ok && fixed.Len() != to.(*arrow.FixedSizeListType).Len() {
+			return false
+		}
+		narrow, wide := from.(arrow.ListLikeType).ElemField(), to.(arrow.ListLikeType).ElemField()
+		return (wide.Nullable || !narrow.Nullable) && CanWiden(narrow.Type, wide.Type)
 	}
 	return false
 }
 
 // widenArray returns a copy of the array converted to the wider type to. The caller releases it.
 func widenArray(a arrow.Array, to arrow.DataType, mem memory.Allocator) arrow.Array {
+	if list, ok := a.(array.ListLike); ok {
+		elements := widenArray(list.ListValues(), to.(arrow.ListLikeType).Elem(), mem)
+		defer elements.Release()
+		d := a.Data()
+		data := array.NewData(to, d.Len(), d.Buffers(), []arrow.ArrayData{elements.Data()}, d.NullN(), d.Offset())
+		defer data.Release()
+		return array.MakeFromData(data)
+	}
 	n := a.Len()
 	b := array.NewBuilder(mem, to)
 	defer b.Release()

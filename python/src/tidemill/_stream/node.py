@@ -115,7 +115,7 @@ class Fitted:
         grown = schema.grown(self.topic, fitted.schema)
         if len(grown) > len(self.topic):
             schema.check(grown)
-        schema.align(fitted.slice(0, 0), grown, self.name)
+        schema.align(fitted.schema.empty_table(), grown, self.name)
         self.topic = grown
         return fitted
 
