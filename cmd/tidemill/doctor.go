@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
@@ -9,6 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/doctor"
+	"github.com/tidemill/tidemill/internal/cli/topicctl"
+	"github.com/tidemill/tidemill/internal/stream/refusals"
 )
 
 func newDoctorCommand(a *app) *cobra.Command {
@@ -18,7 +21,8 @@ func newDoctorCommand(a *app) *cobra.Command {
 		Short: "Check this machine and the cluster for problems",
 		Long: `Check the data directory, its disk, the default ports, the clock, and the certificate if --tls-cert
 names one. If a node runs in the data directory or --server names one, also check the leader, the
-members and the nodes assigned to each job.
+members and the nodes assigned to each job. With a node in the data directory, also report the
+appends that the cluster refused within the last day.
 
 Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a check fails.`,
 		Example: `  tidemill doctor
@@ -28,7 +32,9 @@ Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a chec
 			if err := p.Security.Validate(); err != nil {
 				return err
 			}
-			found := doctor.Examine(cmd.Context(), doctor.Config{DataDir: connect.DataDir(p.DataDir), RPC: p.Server, Dial: p.Dial, Security: p.Security})
+			cfg := doctor.Config{DataDir: connect.DataDir(p.DataDir), RPC: p.Server, Dial: p.Dial, Security: p.Security}
+			cfg.Refusals = func(ctx context.Context) ([]refusals.Count, error) { return topicctl.Refusals(ctx, &p) }
+			found := doctor.Examine(cmd.Context(), cfg)
 			fails := 0
 			for _, f := range found {
 				if f.Status == doctor.Fail {

@@ -28,8 +28,9 @@ func newTopicCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "topic NAME",
 		Short: "Show a topic or some of its rows, add partitions, or set its retention",
-		Long: `Show a topic's partitions, offsets and columns. --head N prints its first N rows as stored, taken
-from the partitions in turn, and --tail N its newest rows. With --json each row is one object.
+		Long: `Show a topic's partitions, offsets, columns and refused appends. --head N prints its first N rows
+as stored, taken from the partitions in turn, and --tail N its newest rows. With --json each row is
+one object.
 
 A topic in Kafka is found if a job of the cluster reads it. Otherwise name its brokers with --kafka,
 or a job file with --job. Its partitions and retention are changed with Kafka's own tools.
@@ -89,7 +90,12 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 			if tail > 0 {
 				return a.printRows(cmd.Context(), t.Info.Schema, t.Tail, tail)
 			}
-			return a.printResult(t.Describe(), func(w io.Writer) { showTopic(w, t.Info, t.Keep) })
+			return a.printResult(t.Describe(), func(w io.Writer) {
+				showTopic(w, t.Info, t.Keep)
+				for _, c := range t.Refused {
+					fmt.Fprintf(w, "  %s\n", topicctl.DescribeRefusal(c))
+				}
+			})
 		},
 	}
 	fl := cmd.Flags()

@@ -27,12 +27,14 @@ func (n *Node) setUpAppendRoute(addr net.Addr) {
 // serveAppend handles appendRoute, and writes to the audit log.
 func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost {
+		n.countRefusedRequest(r, tidemill.Invalid("the method is %.20s", "use POST", r.Method))
 		w.Header().Set("Allow", http.MethodPost)
 		serving.Respond(w, http.StatusMethodNotAllowed, map[string]string{"error": "POST is expected"})
 		return
 	}
 	began, topic := time.Now(), r.PathValue("topic")
 	res, err := n.appender.Append(w, r, topic)
+	n.countRefusals(res.Refusals...)
 	n.writeAuditRecord(throttleAllLevels(r.Context()), &auditRecord{verb: callTable[routeKey+appendRoute].verb, topic: topic, from: r.RemoteAddr, tls: r.TLS, took: time.Since(began), err: err})
 	if err != nil {
 		serving.Refuse(w, err)

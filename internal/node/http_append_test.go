@@ -3,6 +3,8 @@ package node
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -11,9 +13,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/access"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
+	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
 )
 
 // appendPort returns a function that posts a row to the HTTP handler of a node whose port is nominally at ip, and
@@ -21,6 +27,7 @@ import (
 func appendPort(t *testing.T, cfg Config, ip net.IP) (post func(topic string, state *tls.ConnectionState, header ...string) int, lines auditLog) {
 	lines, log := newAuditLog()
 	n := &Node{cfg: cfg, log: log, stream: mem.New(mem.Config{})}
+	n.metrics = newMetrics(prometheus.NewRegistry(), n)
 	t.Cleanup(func() { n.stream.Close() })
 	if err := n.loadAccessRules(); err != nil {
 		t.Fatal(err)
@@ -123,4 +130,32 @@ func TestAppendsAreAudited(t *testing.T) {
 	lines.expect(t, "an append", map[string]string{"verb": "produce", "topic": "sales", "outcome": "done"})
 	post("sales", nil, "Via", "1.1 proxy")
 	lines.expect(t, "a refusal", map[string]string{"topic": "sales", "outcome": "refused"})
+}
+
+func TestRefusedCallsAreCounted(t *testing.T) {
+	n, reg := &Node{log: slog.New(slog.DiscardHandler)}, prometheus.NewRegistry()
+	n.metrics = &metrics{refusals: newRefusalMetrics(reg)}
+	for i := range 2 * maxDeniedTopics {
+		n.countFailedAppend(fmt.Sprint("x", i), tidemill.ErrDenied)
+	}
+	for _, c := range []rpc.FinishedCall{
+		{Method: topicsAPI + "Produce", Request: &topicspb.Rows{Input: &topicspb.Input{Topic: "t"}}, Err: tidemill.ErrInvalid},
+		{Method: topicsAPI + "Append", Request: &topicspb.Batch{Topic: "t"}, Err: tidemill.ErrFull},
+		{Method: topicsAPI + "Append", Request: &topicspb.Batch{Topic: "t"}, Err: tidemill.ErrConflict},
+		{Method: topicsAPI + "Append", Request: &topicspb.Batch{Topic: "t"}},
+		{Method: topicsAPI + "Describe", Request: &topicspb.TopicRequest{Topic: "t"}, Err: tidemill.ErrNotFound},
+	} {
+		n.finishGRPCCall(t.Context(), c)
+	}
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]float64{}
+	for _, m := range families[0].GetMetric() {
+		got[m.GetLabel()[0].GetValue()+" "+m.GetLabel()[1].GetValue()] = m.GetCounter().GetValue()
+	}
+	if len(got) != maxDeniedTopics+3 || got["denied "] != maxDeniedTopics || got["malformed t"] != 1 || got["full t"] != 1 {
+		t.Errorf("counts %v", got)
+	}
 }

@@ -57,6 +57,9 @@ func (n *Node) authorizeRoute(pattern string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := n.authorizeHTTPRequest(r, pattern); err != nil {
 			n.auditRefusedHTTPRequest(r, err)
+			if pattern == appendRoute {
+				n.countRefusedRequest(r, err)
+			}
 			serving.Refuse(w, err)
 			return
 		}

@@ -223,6 +223,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	}
 
 	n.createScorerLaunchers(&down)
+	down.add(n.startRefusalRecorder(ctx))
 
 	g, gctx := errgroup.WithContext(ctx)
 	defer context.AfterFunc(gctx, func() { stopping(context.Cause(gctx)) })()
@@ -391,7 +392,7 @@ const clusterStreams = 1 << 15
 // serveRPC starts the gRPC server for other nodes and for commands.
 func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener) error {
 	policy := n.rolesByMethod()
-	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: rightsFallbackAuthorizer(), Attend: n.failReadsOnStorageOutage, Done: n.auditGRPCCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlerCount()}
+	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: rightsFallbackAuthorizer(), Attend: n.failReadsOnStorageOutage, Done: n.finishGRPCCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlerCount()}
 	cfg.MaxStreams = clusterStreams
 	if n.cfg.Security.TLS() {
 		creds, err := n.cfg.Security.ServerCredentials(rpc.RequireClientCerts)

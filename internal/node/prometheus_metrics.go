@@ -40,6 +40,7 @@ type metrics struct {
 	deviceFailures         *prometheus.CounterVec
 	pipeRead, pipeWritten  *prometheus.CounterVec
 	unreached              *prometheus.GaugeVec
+	refusals               *refusalMetrics
 }
 
 func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
@@ -66,6 +67,7 @@ func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
 		decisions:       prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_decisions_total", Help: "Decisions on candidates."}, []string{"model", "decision"}),
 	}
 	m.unreached = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_node_unreached", Help: "1 for each node that this one has to call, and cannot connect to."}, []string{"to", "address"})
+	m.refusals = newRefusalMetrics(reg)
 	part := []string{"job", "partition"}
 	m.lagRows = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_lag_rows", Help: "Rows of a partition that are not trained yet."}, part)
 	m.lagSeconds = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_lag_seconds", Help: "Age of the oldest row of a partition that is not trained yet."}, part)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/stream/refusals"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
@@ -40,6 +41,8 @@ type Config struct {
 	Dial func(addr string) (*grpc.ClientConn, error)
 	// Security holds the TLS files that Dial uses. Its certificate is checked.
 	Security rpc.TransportSecurity
+	// Refusals reads the counts of refused appends from the stream of the node in the data directory. It may be nil.
+	Refusals func(context.Context) ([]refusals.Count, error)
 	// Now is the clock to check. If it is nil, time.Now is used.
 	Now func() time.Time
 }
@@ -61,6 +64,7 @@ func Examine(ctx context.Context, cfg Config) []Finding {
 	e.checkCertificate()
 	e.checkDuplicateStreamHost(ctx)
 	e.checkTopicSpace(ctx)
+	e.checkRefusedAppends(ctx)
 	e.checkCluster(ctx)
 	e.checkClock(ctx)
 	return e.found

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/topicctl"
 	"github.com/tidemill/tidemill/internal/stream/produce"
+	"github.com/tidemill/tidemill/internal/stream/refusals"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka"
@@ -67,7 +68,22 @@ func Produce(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer closeStream()
-	return appendRows(ctx, o.Console, stream, o.Config, !o.NoCheck)
+	res, err := appendRows(ctx, o.Console, stream, o.Config, !o.NoCheck)
+	countRefusal(ctx, stream, o.Config.Topic, err)
+	return res, err
+}
+
+// countRefusal adds a run that ended with err to the stream's counts of refused appends. A stream that does not answer
+// is not asked again.
+func countRefusal(ctx context.Context, stream source.Stream, topic string, err error) {
+	store, keepsCounts := stream.(refusals.Store)
+	c, refused := refusals.OfError(topic, err, 0, time.Now())
+	if !keepsCounts || !refused || c.Cause == refusals.Unavailable || source.CheckName("topic", topic) != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, refusals.WriteTimeout)
+	defer cancel()
+	_ = store.AddRefusals(ctx, []refusals.Count{c}) // the command reports err in any case
 }
 
 // appendRows runs cfg against the stream. If check is set, it validates all files first.

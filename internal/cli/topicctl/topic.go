@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/stream/refusals"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/stream/topics"
@@ -32,14 +33,15 @@ func Columns(s *arrow.Schema) []Column {
 
 // TopicDescription is the JSON output of the command topic.
 type TopicDescription struct {
-	Topic      string         `json:"topic"`
-	Partitions int            `json:"partitions"`
-	Former     []int          `json:"former,omitempty"` // partition counts that the topic had earlier, oldest first
-	Identity   string         `json:"identity"`
-	First      tidemill.Cut   `json:"first"`
-	Next       tidemill.Cut   `json:"next"`
-	Schema     []Column       `json:"schema"`
-	Keep       *RetentionJSON `json:"keep,omitempty"`
+	Topic      string           `json:"topic"`
+	Partitions int              `json:"partitions"`
+	Former     []int            `json:"former,omitempty"` // partition counts that the topic had earlier, oldest first
+	Identity   string           `json:"identity"`
+	First      tidemill.Cut     `json:"first"`
+	Next       tidemill.Cut     `json:"next"`
+	Schema     []Column         `json:"schema"`
+	Keep       *RetentionJSON   `json:"keep,omitempty"`
+	Refused    []refusals.Count `json:"refused,omitempty"`
 }
 
 // RetentionJSON is the JSON form of source.Keep.
@@ -81,6 +83,8 @@ type Options struct {
 type Topic struct {
 	Info source.Info
 	Keep source.Keep // retention settings; zero for a topic in Kafka
+	// Refused counts the appends whose rows are not all in the topic, by cause.
+	Refused []refusals.Count
 
 	topic source.Topic
 	close func()
@@ -123,6 +127,11 @@ func configureAndOpenTopic(ctx context.Context, o *Options) (*Topic, error) {
 		return nil, err
 	}
 	topic, err := stream.Open(ctx, o.Name)
+	if errors.Is(err, tidemill.ErrNotFound) { // a topic whose appends were all refused does not exist
+		for _, c := range refusalsOfTopic(ctx, stream, o) {
+			o.Console.Notef("%s", DescribeRefusal(c))
+		}
+	}
 	if err != nil {
 		closeStream()
 		return nil, err
@@ -141,17 +150,18 @@ func configureAndOpenTopic(ctx context.Context, o *Options) (*Topic, error) {
 		t.Close()
 		return nil, err
 	}
+	t.Refused = refusalsOfTopic(ctx, stream, o)
 	return t, nil
 }
 
 // Close closes the topic and its connection.
 func (t *Topic) Close() { t.close() }
 
-// Describe returns the topic's partitions, offsets, columns and retention.
+// Describe returns the topic's partitions, offsets, columns, retention and refused appends.
 func (t *Topic) Describe() TopicDescription {
 	info := &t.Info
 	return TopicDescription{
 		Topic: info.Name, Partitions: info.Partitions, Former: info.Former, Identity: info.Identity,
-		First: info.First, Next: info.Next, Schema: Columns(info.Schema), Keep: toRetentionJSON(t.Keep),
+		First: info.First, Next: info.Next, Schema: Columns(info.Schema), Keep: toRetentionJSON(t.Keep), Refused: t.Refused,
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 )
@@ -23,6 +25,9 @@ const (
 	DefaultMax   = 64 << 20
 	DefaultTotal = 8 * DefaultMax
 )
+
+// maxZstdWindow limits the memory that a zstd stream may ask of its decoder, in bytes. RFC 9659 sets this limit for HTTP.
+const maxZstdWindow = 8 << 20
 
 // ErrSlow is the error for a body that arrives more slowly than rpc.BodyRate.
 var ErrSlow = fmt.Errorf("the body came too slowly: %w", tidemill.ErrInvalid)
@@ -118,7 +123,7 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *RequestMemo
 	encoding := strings.ToLower(strings.TrimSpace(strings.Join(r.Header.Values("Content-Encoding"), ",")))
 	switch encoding {
 	case "", "identity":
-	case "gzip":
+	case "gzip", "x-gzip":
 		z, err := gzip.NewReader(in)
 		if err != nil {
 			return nil, translateReadError(err, encoding)
@@ -132,8 +137,15 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *RequestMemo
 		}
 		defer z.Close()
 		in = z
+	case "zstd":
+		z, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxZstdWindow))
+		if err != nil {
+			return nil, translateReadError(err, encoding)
+		}
+		defer z.Close()
+		in = z
 	default:
-		return nil, tidemill.Invalid("unsupported content encoding %.80q", "use gzip, deflate or none", encoding)
+		return nil, tidemill.Invalid("unsupported content encoding %.80q", "use gzip, deflate, zstd or none", encoding)
 	}
 	data, err := readAll(&memoryChargedBody{io.LimitReader(in, limit+1), held}, r.ContentLength)
 	if err != nil {
@@ -161,6 +173,8 @@ func translateReadError(err error, encoding string) error {
 		return TooLargeError(large.Limit)
 	case errors.Is(err, tidemill.ErrUnavailable), errors.Is(err, ErrSlow):
 		return err
+	case errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded):
+		return tidemill.Invalid("the body's zstd window is larger than %d bytes", "compress at level 19 or lower, without --long", maxZstdWindow)
 	case encoding != "":
 		return tidemill.Invalid("the body is not a complete %s stream", "", encoding)
 	}

@@ -2,6 +2,7 @@ package produce
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/refusals"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -32,45 +34,94 @@ type Request struct {
 	Hold func(bytes int64) error
 	// MaxBytes limits the size of the decoded rows; 0 means no limit.
 	MaxBytes int64
+	// DeadLetters sends malformed rows to the topic that refusals.DeadLetterTopic names. The other rows are appended.
+	DeadLetters bool
+}
+
+// RequestResult reports what Append did, even if it failed.
+type RequestResult struct {
+	Result
+	NewLetters int64    // number of the Bad rows that no earlier request with the same key had stored
+	FirstBad   string   // error of the first malformed row
+	LeftOut    []string // fields that cannot be columns
 }
 
 // Append adds the rows of a request to cfg.Topic, which it creates or extends as Run does. It also uses the fields
 // Read, Partitions, KeyColumn and Warn of cfg, and its limits. Warn also receives a notice for each new column.
 //
-// All rows are checked first: a malformed row fails the request, and nothing is changed. If the stream fails, some rows
-// may be stored; repeating the request with the same Key adds the others. A different request with that Key is refused
-// with tidemill.ErrExists.
-func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) (Result, error) {
-	res := Result{Topic: cfg.Topic}
+// All rows are checked first: without DeadLetters, a malformed row fails the request, and nothing is changed. If the
+// stream fails, some rows may be stored; repeating the request with the same Key adds the others. A different request
+// with that Key is refused with tidemill.ErrExists.
+func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) (RequestResult, error) {
+	res := RequestResult{Result: Result{Topic: cfg.Topic}}
 	if err := cfg.checkAndSetDefaults(); err != nil {
 		return res, err
 	}
-	r := &runner{cfg: cfg, stream: stream, res: &res, in: &input{name: "body"}, events: req.Key == "", sums: true}
-	defer func() {
-		if r.topic != nil {
-			r.topic.Close()
+	if req.DeadLetters {
+		if err := source.CheckName("topic", refusals.DeadLetterTopic(cfg.Topic)); err != nil {
+			return res, err
 		}
-	}()
+	}
+	r := &runner{cfg: cfg, stream: stream, res: &res.Result, in: &input{name: "body"}, events: req.Key == "", sums: true}
+	defer r.closeTopic()
 	if err := r.openTopicIfExists(ctx); err != nil {
 		return res, err
 	}
 	isNew := r.topic == nil
-	err := r.appendRequest(ctx, &req)
+	err := r.appendRequest(ctx, &req, &res)
 	if err != nil && isNew && r.topic == nil && r.openTopicIfExists(ctx) == nil && r.topic != nil {
-		err = r.appendRequest(ctx, &req) // retry, because another request has meanwhile created the topic with other columns
+		err = r.appendRequest(ctx, &req, &res) // retry, because another request has meanwhile created the topic with other columns
+	}
+	for req.DeadLetters { // if a column cannot be widened, its fractions are the malformed rows
+		narrow, ok := errors.AsType[*cannotWidenError](err)
+		if !ok || slices.Contains(r.cfg.Read.NeverWiden, narrow.column) {
+			break
+		}
+		r.cfg.Read.NeverWiden = append(r.cfg.Read.NeverWiden, narrow.column)
+		err = r.appendRequest(ctx, &req, &res)
 	}
 	return res, err
 }
 
 // appendRequest decodes, checks and appends the rows of req.
-func (r *runner) appendRequest(ctx context.Context, req *Request) error {
+func (r *runner) appendRequest(ctx context.Context, req *Request, res *RequestResult) error {
 	d := &decodedRequest{req: req}
 	defer d.release()
-	if err := r.decodeRequest(ctx, req, d); err != nil || len(d.chunks) == 0 {
+	if err := r.decodeRequest(ctx, req, d); err != nil {
 		return err
 	}
+	res.LeftOut = d.leftOut
 	// Every append key carries the checksum of the whole request.
 	sum := xxh3.HashSeed(req.Body, xxh3.HashString(string(r.cfg.Read.Format)+" "+r.cfg.KeyColumn))
+	if len(d.letters) == 0 {
+		return r.appendDecodedRows(ctx, d, sum)
+	}
+	slices.SortFunc(d.letters, func(a, b deadLetter) int { return cmp.Compare(a.index, b.index) })
+	sum = d.checksumWithLetters(sum)
+	if err := d.joinChunks(r.cfg.BatchRows, r.cfg.Read.Mem); err != nil {
+		return err
+	}
+	dead, err := r.openDeadLetterTopic(ctx, req.Key, sum)
+	defer dead.closeTopic()
+	if err != nil {
+		return err
+	}
+	if err := r.appendDecodedRows(ctx, d, sum); err != nil {
+		return err
+	}
+	err = dead.appendDeadLetters(ctx, d, sum)
+	res.Bad, res.NewLetters, res.FirstBad = int64(len(d.letters)), dead.res.Rows, d.letters[0].err
+	if r.cfg.Warn != nil {
+		r.cfg.Warn(r.in.name, fmt.Sprintf("malformed rows are in topic %q, such as row %d: %s", dead.cfg.Topic, d.letters[0].index, res.FirstBad))
+	}
+	return err
+}
+
+// appendDecodedRows appends the well-formed rows of a request whose checksum is sum.
+func (r *runner) appendDecodedRows(ctx context.Context, d *decodedRequest, sum uint64) error {
+	if len(d.chunks) == 0 {
+		return nil
+	}
 	// An existing topic is changed only after the key has been checked.
 	before := r.info.Schema
 	if r.topic == nil {
@@ -78,7 +129,7 @@ func (r *runner) appendRequest(ctx context.Context, req *Request) error {
 			return err
 		}
 	}
-	shift, err := r.findStoredRequestRows(ctx, req.Key, sum)
+	shift, err := r.findStoredRequestRows(ctx, d.req.Key, sum)
 	if err != nil {
 		return err
 	}
@@ -141,7 +192,9 @@ func (r *runner) warnAboutColumns(before *arrow.Schema, d *decodedRequest) {
 type decodedRequest struct {
 	schema   *arrow.Schema // the topic's columns, followed by the new ones
 	chunks   []file.Chunk
+	letters  []deadLetter
 	warnings []string
+	leftOut  []string // fields that cannot be columns
 	req      *Request
 	bytes    int64 // size of the chunks
 }
@@ -150,7 +203,7 @@ func (d *decodedRequest) release() {
 	for _, c := range d.chunks {
 		c.Rows.Release()
 	}
-	d.chunks, d.bytes = nil, 0
+	d.chunks, d.letters, d.bytes = nil, nil, 0
 }
 
 // columnHasValues reports whether the named column, or any column if name is "", has a value in some row.
@@ -234,7 +287,15 @@ func (r *runner) decodeRequest(ctx context.Context, req *Request, d *decodedRequ
 	if r.topic != nil {
 		opts.AddTopicTypes(r.info.Schema)
 	}
+	if req.DeadLetters {
+		opts.Bad, opts.RejectAmbiguous = d.addBadRow, true
+	}
 	rs, err := file.OpenRows(r.in.name, bytes.NewReader(req.Body), opts)
+	if bad, ok := errors.AsType[*tidemill.InputError](err); ok && req.DeadLetters && bad.Place.Line > 0 {
+		if rs, _ = r.openUnreadableBody(req.Body, opts); rs != nil {
+			err = nil
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -245,13 +306,17 @@ func (r *runner) decodeRequest(ctx context.Context, req *Request, d *decodedRequ
 	if err := r.readChunks(ctx, rs, d); err != nil || len(d.chunks) == 0 {
 		return err
 	}
+	if err := r.checkWidenedColumns(ctx, d, rs.Schema()); err != nil {
+		return err
+	}
 	return r.convertToTopicSchema(d, rs.Schema())
 }
 
 // readChunks appends all rows of rs to d, and closes rs.
 func (r *runner) readChunks(ctx context.Context, rs file.Rows, d *decodedRequest) error {
 	defer rs.Close()
-	d.warnings = file.DetectedLayoutOf(rs).Warnings
+	layout := file.DetectedLayoutOf(rs)
+	d.warnings, d.leftOut = layout.Warnings, layout.LeftOut()
 	for !file.HasOnlyHeader(rs) {
 		c, err := rs.Next(r.cfg.BatchRows)
 		if errors.Is(err, io.EOF) {
@@ -261,7 +326,11 @@ func (r *runner) readChunks(ctx context.Context, rs file.Rows, d *decodedRequest
 			return err
 		}
 		d.chunks = append(d.chunks, c)
-		if err := errors.Join(ctx.Err(), d.addDecodedBytes(rows.Size(c.Rows))); err != nil {
+		size := rows.Size(c.Rows)
+		if len(d.letters) > 0 {
+			size += columnOverhead * int(c.Rows.NumCols())
+		}
+		if err := errors.Join(ctx.Err(), d.addDecodedBytes(size)); err != nil {
 			return err
 		}
 	}
@@ -311,11 +380,26 @@ func (r *runner) convertToTopicSchema(d *decodedRequest, read *arrow.Schema) err
 		if err := d.addDecodedBytes(rows.Size(fitted) - size); err != nil {
 			return err
 		}
-		if err := file.SplitAroundOversizedRows(r.in.name, *c, rows.MaxAppend, func(file.Chunk) error { return nil }, r.handleOversizedRow); err != nil {
-			return err
-		}
 	}
-	return nil
+	return d.removeOversizedRows(r.in.name)
+}
+
+// removeOversizedRows treats the rows that are too large for any append as malformed.
+func (d *decodedRequest) removeOversizedRows(name string) (err error) {
+	whole := d.chunks
+	d.chunks = nil
+	keep := func(c file.Chunk) error {
+		c.Rows.Retain()
+		d.chunks = append(d.chunks, c)
+		return nil
+	}
+	for _, c := range whole {
+		if err == nil {
+			err = file.SplitAroundOversizedRows(name, c, rows.MaxAppend, keep, d.addBadRow)
+		}
+		c.Rows.Release()
+	}
+	return err
 }
 
 // hasNonEmptyValue reports whether a column has anything but nulls and empty lists.

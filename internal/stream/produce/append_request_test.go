@@ -32,7 +32,7 @@ func infoOf(t testing.TB, s source.Stream) source.Info {
 	return info
 }
 
-func postJSON(t testing.TB, s source.Stream, body, key string) (Result, error) {
+func postJSON(t testing.TB, s source.Stream, body, key string) (RequestResult, error) {
 	return Append(t.Context(), s, Config{Topic: "t", Read: file.Options{Format: file.JSONL, Encoding: "utf-8"}}, Request{Body: []byte(body), Key: key})
 }
 
@@ -170,7 +170,7 @@ func FuzzRequest(f *testing.F) {
 		if csv {
 			cfg.Read.Format, cfg.Read.Header = file.CSV, true
 		}
-		var first Result
+		var first RequestResult
 		var err error
 		// A refused body takes memory in proportion to its size.
 		if took := testrun.AllocatedBytes(func() { first, err = Append(t.Context(), s, cfg, req) }); err != nil && took > 8<<20+1024*len(body) {

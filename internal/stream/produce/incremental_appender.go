@@ -44,11 +44,7 @@ func NewIncrementalAppender(stream source.Stream, cfg Config, id, former string)
 }
 
 // Close closes the topic.
-func (f *IncrementalAppender) Close() {
-	if f.r.topic != nil {
-		f.r.topic.Close()
-	}
-}
+func (f *IncrementalAppender) Close() { f.r.closeTopic() }
 
 // Result returns the counts of rows and appends so far.
 func (f *IncrementalAppender) Result() Result { return *f.r.res }

@@ -171,6 +171,13 @@ func (r *runner) openTopicIfExists(ctx context.Context) error {
 	return r.refreshTopicInfo(ctx)
 }
 
+// closeTopic closes the topic if it is open.
+func (r *runner) closeTopic() {
+	if r.topic != nil {
+		r.topic.Close()
+	}
+}
+
 func (r *runner) refreshTopicInfo(ctx context.Context) (err error) {
 	if r.info, err = callWithRetry(ctx, r, r.topic.Info); err != nil {
 		return err

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/httpbody"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/stream/produce"
+	"github.com/tidemill/tidemill/internal/stream/refusals"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
@@ -46,45 +47,110 @@ func NewHTTPAppender(stream source.Stream, bodies *rpc.Bodies) *HTTPAppender {
 // AppendResponse is the response to an append.
 type AppendResponse struct {
 	Topic   string   `json:"topic"`
-	Rows    int64    `json:"rows"`    // number of rows appended by this request
-	Skipped int64    `json:"skipped"` // number of rows that an earlier request with the same idempotency key had stored
+	Rows    int64    `json:"rows"`          // number of rows appended by this request
+	Skipped int64    `json:"skipped"`       // number of rows that an earlier request with the same idempotency key had stored
+	Bad     int64    `json:"bad,omitempty"` // number of malformed rows, which are dead letters
 	Notices []string `json:"notices,omitempty"`
+	// Refusals counts what the request held and the topic does not. It is also set if the request fails.
+	Refusals []refusals.Count `json:"-"`
+}
+
+// appendOptions holds the parameters of a request's URL.
+type appendOptions struct {
+	cfg         produce.Config
+	deadLetters bool   // see produce.Request.DeadLetters
+	rowsMember  string // member of the body that holds the rows; "" if the parameter is not given
 }
 
 // Append adds the rows in the body of r to a topic, and returns when they are durable. The caller has authorized the request, and
 // writes the response.
 func (a *HTTPAppender) Append(w http.ResponseWriter, r *http.Request, topic string) (AppendResponse, error) {
 	out := AppendResponse{Topic: topic}
-	cfg := produce.Config{Topic: topic, Timeout: streamTimeout, Warn: func(_, what string) { out.Notices = append(out.Notices, what) }}
+	unstored, err := a.append(w, r, &out)
+	if c, refused := refusals.OfError(topic, err, unstored, time.Now()); refused {
+		out.Refusals = append(out.Refusals, c)
+	}
+	return out, err
+}
+
+// append does the work of Append. After an error, unstored is the number of rows that were read and not stored.
+func (a *HTTPAppender) append(w http.ResponseWriter, r *http.Request, out *AppendResponse) (unstored int64, err error) {
+	o := appendOptions{cfg: produce.Config{Topic: out.Topic, Timeout: streamTimeout, Warn: func(_, what string) { out.Notices = append(out.Notices, what) }}}
 	key, err := idempotencyKey(r.Header)
-	if err := cmp.Or(err, source.CheckName("topic", topic), parseURLQueryOptions(r.URL.RawQuery, &cfg)); err != nil {
-		return out, err
+	if err := cmp.Or(err, source.CheckName("topic", out.Topic), o.parse(r.URL.RawQuery)); err != nil {
+		return 0, err
 	}
 	held := httpbody.NewRequestMemoryTracker(a.bodies)
 	defer held.Release()
 	body, err := httpbody.Read(w, r, httpbody.DefaultMax, &held)
 	if err != nil {
-		return out, err
+		return 0, err
 	}
-	if err := readContentType(r.Header, body, &cfg.Read); err != nil {
-		return out, err
+	sent := len(body)
+	body, leftOut, err := a.rowsOfBody(r, body, &o)
+	if err != nil || o.cfg.Read.Format == file.JSONL && isEmptyJSONArray(body) {
+		return 0, err
 	}
-	if cfg.Read.Format == file.JSONL && isEmptyJSONArray(body) {
-		return out, nil
+	var res produce.RequestResult
+	if err = held.Add(int64(max(0, len(body)-sent))); err == nil {
+		res, err = a.appendRows(r.Context(), o.cfg, produce.Request{Body: body, Key: key, Hold: held.Add, MaxBytes: maxDecodedBytes, DeadLetters: o.deadLetters})
 	}
-	select { // take a slot only after the body has arrived, so that slow clients cannot occupy all slots
+	out.Rows, out.Skipped, out.Bad = res.Rows, res.Skipped, res.Bad
+	if res.NewLetters > 0 {
+		out.Refusals = append(out.Refusals, refusals.New(out.Topic, refusals.DeadLetter, res.FirstBad, res.NewLetters, time.Now()))
+	}
+	if err != nil {
+		return max(0, int64(file.CountRows(body, o.cfg.Read.Format))-res.Rows-res.Skipped), err
+	}
+	if leftOut != "" {
+		out.Notices = append(out.Notices, leftOut)
+	}
+	if len(res.LeftOut) > 0 {
+		leftOut = fmt.Sprintf("field %q cannot be a column", res.LeftOut[0])
+	}
+	if leftOut != "" && res.Rows > 0 {
+		out.Refusals = append(out.Refusals, refusals.New(out.Topic, refusals.LeftOut, leftOut, 0, time.Now()))
+	}
+	return 0, nil
+}
+
+// rowsOfBody sets the format of a body in o, and returns the text of its rows. It may overwrite body. The result leftOut
+// is a notice about attributes of the request that the rows lack, or "".
+func (a *HTTPAppender) rowsOfBody(r *http.Request, body []byte, o *appendOptions) (rows []byte, leftOut string, err error) {
+	isCloudEvent := isBinaryCloudEvent(r.Header) || isStructuredCloudEvent(r.Header)
+	if !isCloudEvent {
+		if err := readContentType(r.Header, body, &o.cfg.Read); err != nil {
+			return nil, "", err
+		}
+	}
+	if o.cfg.Read.Format == file.JSONL || o.rowsMember != "" {
+		notice, err := unwrapEventList(body, o.rowsMember)
+		if err != nil {
+			return nil, "", err
+		}
+		if notice != "" {
+			o.cfg.Warn("", notice)
+		}
+	}
+	if isCloudEvent {
+		return a.readCloudEvent(r.Context(), r.Header, o.cfg.Topic, body, &o.cfg.Read)
+	}
+	return body, "", nil
+}
+
+// appendRows appends the rows of a request, if the node is not busy. The body must have arrived, so that slow clients cannot
+// occupy all slots.
+func (a *HTTPAppender) appendRows(ctx context.Context, cfg produce.Config, req produce.Request) (produce.RequestResult, error) {
+	select {
 	case a.handling <- struct{}{}:
 		defer func() { <-a.handling }()
 	default:
-		return out, fmt.Errorf("%d appends are in progress, try again: %w", cap(a.handling), tidemill.ErrUnavailable)
+		return produce.RequestResult{}, fmt.Errorf("%d appends are in progress, try again: %w", cap(a.handling), tidemill.ErrUnavailable)
 	}
-	req := produce.Request{Body: body, Key: key, Hold: held.Add, MaxBytes: maxDecodedBytes}
-	if len(body) > rpc.SmallBody {
+	if len(req.Body) > rpc.SmallBody {
 		req.Decoding = a.acquireDecodeSlot
 	}
-	res, err := produce.Append(r.Context(), a.stream, cfg, req)
-	out.Rows, out.Skipped = res.Rows, res.Skipped
-	return out, err
+	return produce.Append(ctx, a.stream, cfg, req)
 }
 
 // acquireDecodeSlot lets one large body per processor be decoded at a time.
@@ -113,10 +179,10 @@ func idempotencyKey(h http.Header) (string, error) {
 	return key, nil
 }
 
-// parseURLQueryOptions sets the options given in a URL's query. The parameters have the same names as the flags of tidemill
-// produce.
-func parseURLQueryOptions(query string, cfg *produce.Config) error {
-	const remedy = "the parameters are key (a column), partitions, dates (dmy or mdy) and decimal (a point or a comma)"
+// parse sets the options given in a URL's query. A parameter that tidemill produce has as a flag has the same name.
+func (o *appendOptions) parse(query string) error {
+	cfg := &o.cfg
+	const remedy = "the parameters are key (a column), partitions, dates (dmy or mdy), decimal (a point or a comma), dead-letter (true or false) and rows (a member of the body)"
 	all, err := url.ParseQuery(query)
 	if err != nil {
 		return tidemill.Invalid("the URL's query is malformed: %v", remedy, err)
@@ -130,6 +196,11 @@ func parseURLQueryOptions(query string, cfg *produce.Config) error {
 		case "partitions":
 			cfg.Partitions, err = strconv.Atoi(v)
 			ok = ok && err == nil && cfg.Partitions > 0
+		case "dead-letter":
+			o.deadLetters = v == "true"
+			ok = ok && (o.deadLetters || v == "false")
+		case "rows":
+			o.rowsMember = v
 		case "dates":
 			cfg.Read.Dates = file.Order(v)
 		case "decimal":
@@ -159,7 +230,7 @@ func readContentType(h http.Header, body []byte, opts *file.Options) error {
 		return tidemill.Invalid("the body is empty", "send rows as JSON or CSV")
 	}
 	if bytes.HasPrefix(body, []byte("\x1f\x8b")) || bytes.HasPrefix(body, []byte("\x28\xb5\x2f\xfd")) || bytes.HasPrefix(body, []byte("PK\x03\x04")) {
-		return tidemill.Invalid("the body is compressed, or a workbook", "send text, or gzip data with Content-Encoding: gzip")
+		return tidemill.Invalid("the body is compressed, or a workbook", "send text, or name its compression, as in Content-Encoding: gzip")
 	}
 	// A body that starts with a byte order mark declares its own encoding. Any other defaults to UTF-8, because a few
 	// rows are too little to detect an encoding.
@@ -178,20 +249,26 @@ func readContentType(h http.Header, body []byte, opts *file.Options) error {
 		opts.Format, opts.Header = file.CSV, true
 	case "text/tab-separated-values":
 		opts.Format, opts.Header = file.TSV, true
-	case "", "text/plain", "application/x-www-form-urlencoded", "application/octet-stream":
-		// Clients such as curl send these types by default. But any web page can also send them without a CORS check,
-		// so they are accepted only for JSON without an Origin header.
+	default:
+		if !hasDefaultContentType(kind) {
+			return tidemill.Invalid("the content type %.80q is not supported", remedy, kind)
+		}
+		// Any web page can send these types without a CORS check, so they are accepted only for JSON without an Origin
+		// header.
 		if text[0] != '{' && text[0] != '[' || h.Get("Origin") != "" {
 			return tidemill.Invalid("the content type %q does not name a format of rows", remedy, kind)
 		}
 		opts.Format = file.JSONL
-	default:
-		return tidemill.Invalid("the content type %.80q is not supported", remedy, kind)
 	}
 	if opts.Format != file.JSONL && !bytes.ContainsAny(body, "\r\n") {
 		return tidemill.Invalid("the body has one line, and needs a header and rows", "with curl, use --data-binary: -d removes line breaks")
 	}
 	return nil
+}
+
+// hasDefaultContentType reports whether a media type is one that clients such as curl send by default.
+func hasDefaultContentType(kind string) bool {
+	return kind == "" || kind == "text/plain" || kind == "application/x-www-form-urlencoded" || kind == "application/octet-stream"
 }
 
 // isEmptyJSONArray reports whether a JSON text is [].

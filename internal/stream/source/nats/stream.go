@@ -319,6 +319,9 @@ func (s *Stream) finishTopicDeletion(ctx context.Context, name string, r topicRe
 			}
 		}
 	}
+	if err := s.retryBriefly(ctx, func(ctx context.Context) error { return s.deleteRefusals(ctx, name) }); err != nil {
+		return err
+	}
 	if err := s.retryBriefly(ctx, func(ctx context.Context) error {
 		return kv.Delete(ctx, topicRecordKey(name), jetstream.LastRevision(rev))
 	}); err != nil {
