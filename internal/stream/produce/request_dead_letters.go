@@ -133,7 +133,7 @@ func (r *runner) appendDeadLetters(ctx context.Context, d *decodedRequest, sum u
 	}
 	now := arrow.Timestamp(time.Now().UnixMilli())
 	var first int64
-	const lettersPerChunk = 1024 // each letter repeats the header, so a chunk has few
+	const lettersPerChunk = 1024 // limits the memory of a chunk, in which each letter repeats the header
 	for letters := range slices.Chunk(d.letters, lettersPerChunk) {
 		for _, l := range letters {
 			b.Field(0).(*array.TimestampBuilder).Append(now)

@@ -73,7 +73,7 @@ func TestCountsOutlastAnOutageAndAShutdown(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		go r.Run(ctx, store, slog.New(slog.DiscardHandler))
 		r.Add(New("t", Unavailable, "", 1, time.Now()))
-		time.Sleep(time.Minute)
+		<-time.After(time.Minute)
 		r.Add(New("t", Unavailable, "", 1, time.Now()))
 		synctest.Wait()
 		r.Add(New("t", Unavailable, "", 1, time.Now()))

@@ -140,7 +140,8 @@ func encodedBytesAsJSON(b []byte, encoding string) ([]byte, error) {
 	case encodingHex:
 		return appendString(nil, hex.AppendEncode(nil, b)), nil
 	case encodingFloat:
-		if x, _ := decodeFloat(b); len(b) == 4 || len(b) == 8 {
+		if len(b) == 4 || len(b) == 8 {
+			x, _ := decodeFloat(b)
 			return (&fieldValue{kind: kindFloat64, f: x}).asJSON()
 		}
 		return nil, fmt.Errorf("it has %d bytes, and a binary float has 4 or 8", len(b))
