@@ -80,6 +80,7 @@ func checkServerRestorable(ctx context.Context, js jetstream.JetStream, recordsB
 	if err != nil {
 		return err
 	}
+	delete(topics, natsource.RefusalsKey) // a refused append leaves no data
 	used := len(topics)+len(partitions) > 0
 	for key := range records {
 		used = used || !isBucketMetadataKey(key)

@@ -13,9 +13,9 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/refusals"
 )
 
-// refusalsKey is the bucket key of the counts of refused appends. The counts are not part of a topic's record, because a
+// RefusalsKey is the bucket key of the counts of refused appends. The counts are not part of a topic's record, because a
 // topic whose first append is refused has no record.
-const refusalsKey = "refusals"
+const RefusalsKey = "refusals"
 
 var _ refusals.Store = (*Stream)(nil)
 
@@ -39,7 +39,7 @@ func (s *Stream) deleteRefusals(ctx context.Context, topic string) error {
 
 // loadRefusals returns the counts and their revision, which is 0 if none are stored.
 func (s *Stream) loadRefusals(ctx context.Context) (list []refusals.Count, rev uint64, err error) {
-	b, rev, err := s.bucketValue(ctx, refusalsKey)
+	b, rev, err := s.bucketValue(ctx, RefusalsKey)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil, 0, nil
 	}
@@ -72,9 +72,9 @@ func (s *Stream) changeRefusals(ctx context.Context, change func([]refusals.Coun
 			return fmt.Errorf("encode the counts of refused appends: %w", err)
 		}
 		if rev == 0 {
-			_, err = kv.Create(ctx, refusalsKey, b)
+			_, err = kv.Create(ctx, RefusalsKey, b)
 		} else {
-			_, err = kv.Update(ctx, refusalsKey, b, rev)
+			_, err = kv.Update(ctx, RefusalsKey, b, rev)
 		}
 		if !errors.Is(err, jetstream.ErrKeyExists) && !errors.Is(err, jetstream.ErrKeyRevisionMismatch) && !isConflict(err) {
 			return wrapError(err, "write the counts of refused appends")
