@@ -4,6 +4,7 @@ package check
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -24,6 +25,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/yaml"
@@ -51,11 +53,16 @@ func values(t *testing.T) map[string]map[string]any {
 
 // render renders a chart against the objects of a cluster. With a nil cluster it behaves like helm template.
 func render(path string, v map[string]any, c *fakeCluster) (map[string]string, error) {
+	return renderAs("tidemill", path, v, c)
+}
+
+// renderAs is render for a release of the given name.
+func renderAs(name, path string, v map[string]any, c *fakeCluster) (map[string]string, error) {
 	chart, err := loader.Load(path)
 	if err != nil {
 		return nil, err
 	}
-	all, err := chartutil.ToRenderValues(chart, v, chartutil.ReleaseOptions{Name: "tidemill", Namespace: "ml", IsInstall: true}, nil)
+	all, err := chartutil.ToRenderValues(chart, v, chartutil.ReleaseOptions{Name: name, Namespace: "ml", IsInstall: true}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +133,17 @@ func (r *release) add(doc []byte) error {
 	if errs := validation.IsDNS1123Label(o.Metadata.Name); len(errs) > 0 {
 		return fmt.Errorf("%s %q: %v", o.Kind, o.Metadata.Name, errs)
 	}
-	return yaml.UnmarshalStrict(doc, into)
+	if errs := validation.IsDNS1035Label(o.Metadata.Name); len(errs) > 0 && o.Kind == "Service" {
+		return fmt.Errorf("%s %q: %v", o.Kind, o.Metadata.Name, errs)
+	}
+	// The API server converts YAML without regard to the fields' types, so it refuses an unquoted 2026 for a string.
+	plain, err := yaml.YAMLToJSONStrict(doc)
+	if err != nil {
+		return err
+	}
+	d := json.NewDecoder(bytes.NewReader(plain))
+	d.DisallowUnknownFields()
+	return d.Decode(into)
 }
 
 func (r *release) set(t *testing.T, name string) *appsv1.StatefulSet {
@@ -152,7 +169,13 @@ func decode(t *testing.T, v map[string]any) *release {
 // install renders a chart against a cluster and decodes the result.
 func install(t *testing.T, path string, v map[string]any, c *fakeCluster) *release {
 	t.Helper()
-	files, err := render(path, v, c)
+	return installAs(t, "tidemill", path, v, c)
+}
+
+// installAs is install for a release of the given name.
+func installAs(t *testing.T, releaseName, path string, v map[string]any, c *fakeCluster) *release {
+	t.Helper()
+	files, err := renderAs(releaseName, path, v, c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -343,6 +366,54 @@ func TestImage(t *testing.T) {
 	}
 }
 
+// Every name that Helm accepts for a release gives valid objects, and so do names of nodes and secrets that YAML would read as
+// numbers or booleans.
+func TestNames(t *testing.T) {
+	const odd = `{gossip: {secret: "1"}, kafka: {secret: "no"}, store: {secret: "3"}, tls: {secret: "null"}, image: {pullSecrets: ["4"]}, access: {rules: ""},
+		nodes: {"y": {roles: [worker], replicas: 1, runtimeClassName: "on", storage: {size: 1Gi, class: "5"}}, worker: {autoscaling: {enabled: true}}}}`
+	long := strings.Repeat("a", 33)
+	for _, name := range []string{"2026", "on", "1st-shop", "ml.prod", "1e3", "null", "1.5", long + "--b", long + "a.b", strings.Repeat("9", 53)} {
+		for _, v := range []string{odd, `{ha: {enabled: true}}`, `{nameOverride: "on", ha: {enabled: true, secret: "6"}}`} {
+			r := installAs(t, name, chartDir, parse(t, v), &fakeCluster{})
+			for _, s := range r.sets {
+				if got := s.Spec.Template.Labels["app.kubernetes.io/instance"]; got != name {
+					t.Errorf("release %s: the pods of %s belong to release %q", name, s.Name, got)
+				}
+			}
+			for _, s := range r.services {
+				checkService(t, s, r.sets)
+			}
+		}
+	}
+}
+
+// A release keeps a name that begins with a digit, if its cluster has accepted such a Service.
+func TestInstalledNamesStay(t *testing.T) {
+	c := &fakeCluster{release: release{services: []*corev1.Service{{ObjectMeta: metav1.ObjectMeta{Name: "1st-tidemill"}}}}}
+	files, err := renderAs("1st", chartDir, map[string]any{}, c)
+	if err != nil || !strings.Contains(files["tidemill/templates/nodes.yaml"], "name: 1st-tidemill-stream\n") {
+		t.Errorf("the StatefulSets were renamed: %v", err)
+	}
+}
+
+// The workers' autoscaler reads the lag of its own release. A metric that the operator has chosen gets no selector.
+func TestAutoscalerSelectsItsRelease(t *testing.T) {
+	metric := func(more string) autoscalingv2.MetricIdentifier {
+		r := installAs(t, "shop", chartDir, parse(t, `{nodes: {worker: {autoscaling: {enabled: true`+more+`}}}}`), &fakeCluster{})
+		return r.scalers[0].Spec.Metrics[0].External.Metric
+	}
+	m := metric("")
+	if m.Selector == nil || !maps.Equal(m.Selector.MatchLabels, map[string]string{"app_kubernetes_io_instance": "shop"}) {
+		t.Errorf("%s has the selector %v", m.Name, m.Selector)
+	}
+	if !strings.Contains(read(t, "../../internal/node/alert_metrics.go"), `"`+m.Name+`"`) {
+		t.Errorf("no node has the metric %s", m.Name)
+	}
+	if m := metric(", metric: kafka_lag"); m.Selector != nil {
+		t.Errorf("%s has the selector %v", m.Name, m.Selector)
+	}
+}
+
 // A node's environment variable overrides the common variable of the same name.
 func TestEnv(t *testing.T) {
 	r := decode(t, parse(t, `{env: [{name: A, value: all}, {name: B, valueFrom: {secretKeyRef: {name: s, key: k}}}], nodes: {ps: {env: [{name: A, value: "1"}]}}}`))
@@ -412,6 +483,10 @@ func TestRefused(t *testing.T) {
 		"needs min and max":         `{nodes: {ps: {autoscaling: {enabled: true}}}}`,
 		"networkPolicy.producers.0": `{networkPolicy: {producers: [{app: shop}]}}`,
 		"image.pullPolicy":          `{image: {pullPolicy: Sometimes}}`,
+		"line 1 of access.rules":    `{access: {rules: access.jsonl}}`,
+		"line 2 of access.rules":    `{access: {rules: "# shop\n{\"token\": \"plain\", \"may\": [\"predict\"]}"}}`,
+		"access.rules":              `{access: {rules: true}}`,
+		"are both set":              `{access: {rules: ""}, tls: {secret: s, openPredictions: true}}`,
 		"0 pods have role stream; ": `{nodes: {stream: null}, nats: {url: "nats://n:4222"}}`,
 	} {
 		_, err := render(chartDir, parse(t, text), &fakeCluster{})

@@ -207,7 +207,8 @@ func provide(t *testing.T, r helmRelease, k *kubelet, variant string) []string {
 	switch variant {
 	case "tls":
 		certs := k.dir + "/certs/"
-		mustRun(t, "tidemill", "certs", "--dir", certs, "--host", "*.tidemill-nodes."+r.namespace+".svc")
+		mustRun(t, "tidemill", "certs", "--dir", certs, "--host", "*.tidemill-nodes."+r.namespace+".svc",
+			"--host", "tidemill."+r.namespace+".svc", "--host", "tidemill-admin."+r.namespace+".svc")
 		for _, role := range []string{"stream", "trainer", "ps", "worker", "serving"} {
 			mustRun(t, "kubectl", "create", "secret", "generic", "tidemill-"+role+"-tls", "-n", r.namespace, "--from-file", "ca.crt="+certs+"ca.pem",
 				"--from-file", "tls.crt="+certs+role+".pem", "--from-file", "tls.key="+certs+role+"-key.pem")

@@ -32,7 +32,7 @@ type fakeCluster struct {
 }
 
 func (c *fakeCluster) GetClientFor(_, kind string) (dynamic.NamespaceableResourceInterface, bool, error) {
-	objects := map[string]any{"StatefulSet": c.sets, "Secret": c.secrets, "Pod": c.pods}[kind]
+	objects := map[string]any{"StatefulSet": c.sets, "Secret": c.secrets, "Pod": c.pods, "Service": c.services}[kind]
 	client := &fakeClient{list: &unstructured.UnstructuredList{Object: map[string]any{"kind": kind + "List"}}}
 	for _, object := range reflect.ValueOf(objects).Seq2() {
 		fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(object.Interface())

@@ -38,8 +38,8 @@ nodes:
       enabled: false
       min: 2
       max: 10
-      # Scale on the number of waiting rows per worker. This needs an adapter that exposes Prometheus metrics to Kubernetes.
-      metric: tidemill_trainer_lag_rows
+      # Scale on the number of rows per worker that wait for more workers. This needs an adapter that exposes Prometheus metrics to Kubernetes.
+      metric: tidemill_trainer_worker_lag_rows
       target: "100000"
   serving:
     roles: [serving]
@@ -62,6 +62,10 @@ tls:
   # communicate unencrypted, and a network policy blocks other pods from the ports between nodes.
   secret: ""
   openPredictions: false  # allow predictions without a client certificate
+
+# Access rules for predictions, events over HTTP, metrics and the web page. "rules" is the text of an access file, which holds only
+# the hashes of tokens: --set-file access.rules=access.jsonl. The value false removes the rules of an installed release.
+access: {}
 
 gossip:
   secret: ""              # your own secret with the key "key"; generated if empty

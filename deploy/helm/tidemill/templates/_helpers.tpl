@@ -2,19 +2,21 @@
 {{- default .Chart.Name .Values.nameOverride | trunc 30 | trimSuffix "-" -}}
 {{- end -}}
 
-{{- /* The prefix of resource names. It is truncated so that pod names stay within the length limit. */ -}}
+{{- /* The prefix of resource names. It is truncated so that pod names stay within the length limit. A release's name may contain
+dots and begin with a digit. A Service's name may not, unless the cluster has already accepted it. */ -}}
 {{- define "tidemill.fullname" -}}
 {{- $name := include "tidemill.name" . -}}
-{{- if contains $name .Release.Name -}}
-{{- .Release.Name | trunc 35 | trimSuffix "-" -}}
-{{- else -}}
-{{- printf "%s-%s" .Release.Name $name | trunc 35 | trimSuffix "-" -}}
+{{- $full := ternary .Release.Name (printf "%s-%s" .Release.Name $name) (contains $name .Release.Name) -}}
+{{- $full = $full | replace "." "-" | trunc 35 | trimAll "-" -}}
+{{- if and (regexMatch "^[0-9]" $full) (not (lookup "v1" "Service" .Release.Namespace $full)) -}}
+{{- $full = printf "t%s" $full | trunc 35 | trimAll "-" -}}
 {{- end -}}
+{{- $full -}}
 {{- end -}}
 
 {{- define "tidemill.selector" -}}
-app.kubernetes.io/name: {{ include "tidemill.name" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/name: {{ include "tidemill.name" . | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
 {{- define "tidemill.image" -}}
@@ -111,6 +113,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- else if not (or (eq (int $streams) 1) (and (eq (int $streams) 0) .Values.nats.url $bucket)) -}}
 {{- fail (printf "%d pods have role stream; exactly one does, and for a stream on several machines set ha.enabled or nats.url" (int $streams)) -}}
 {{- end -}}
+{{- include "tidemill.checkAccess" . -}}
 {{- include "tidemill.checkOffline" . -}}
 {{- include "tidemill.checkUpgrade" . -}}
 {{- end -}}

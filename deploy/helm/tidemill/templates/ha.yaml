@@ -7,7 +7,7 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $secret }}
+  name: {{ $secret | quote }}
   labels:
     {{- include "tidemill.labels" . | nindent 4 }}
 type: Opaque
@@ -59,7 +59,7 @@ metadata:
   name: {{ $full }}-{{ $name }}
   labels:
     {{- include "tidemill.labels" $ | nindent 4 }}
-    app.kubernetes.io/component: {{ $name }}
+    app.kubernetes.io/component: {{ $name | quote }}
 spec:
   serviceName: {{ $full }}-{{ $name }}
   replicas: {{ ternary 3 1 $nats }}
@@ -81,7 +81,7 @@ spec:
       {{- with $.Values.image.pullSecrets }}
       imagePullSecrets:
         {{- range . }}
-        - name: {{ . }}
+        - name: {{ . | quote }}
         {{- end }}
       {{- end }}
       securityContext:
@@ -105,7 +105,7 @@ spec:
             - {name: NATS_STORE, value: /data}
             - {name: NATS_MAX_STORE, value: {{ $of.maxStore | quote }}}
             - name: NATS_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ $secret }}, key: nats}}
+              valueFrom: {secretKeyRef: {name: {{ $secret | quote }}, key: nats}}
             - name: NATS_ROUTES
               value: "[{{ include "tidemill.natsServers" (list $ "route:$(NATS_PASSWORD)@" 6222) }}]"
           ports:
@@ -136,7 +136,7 @@ spec:
             - {name: BUCKET_LISTEN, value: "0.0.0.0:9000"}
             - {name: AWS_ACCESS_KEY_ID, value: tidemill}
             - name: AWS_SECRET_ACCESS_KEY
-              valueFrom: {secretKeyRef: {name: {{ $secret }}, key: bucket}}
+              valueFrom: {secretKeyRef: {name: {{ $secret | quote }}, key: bucket}}
           ports:
             - {name: clients, containerPort: 9000}
           startupProbe:
@@ -159,7 +159,7 @@ spec:
             - {name: MINIO_UPDATE, value: "off"}
             - {name: MINIO_ROOT_USER, value: tidemill}
             - name: MINIO_ROOT_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ $secret }}, key: bucket}}
+              valueFrom: {secretKeyRef: {name: {{ $secret | quote }}, key: bucket}}
           ports:
             - {name: clients, containerPort: 9000}
           startupProbe:
@@ -214,7 +214,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with $of.storage.class }}
-        storageClassName: {{ . }}
+        storageClassName: {{ . | quote }}
         {{- end }}
         resources:
           requests:

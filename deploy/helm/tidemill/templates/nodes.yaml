@@ -3,6 +3,7 @@
 {{- $service := printf "%s-nodes" $full -}}
 {{- $ha := (.Values.ha).enabled -}}
 {{- $ownBucket := and $ha (not .Values.store.url) -}}
+{{- $access := include "tidemill.hasAccess" . -}}
 {{- $installed := include "tidemill.installed" . | fromJson -}}
 {{- range $name, $node := include "tidemill.nodes" . | fromJson }}
 {{- $tls := $node.tlsSecret | default $.Values.tls.secret }}
@@ -15,7 +16,7 @@ metadata:
   name: {{ $full }}-{{ $name }}
   labels:
     {{- include "tidemill.labels" $ | nindent 4 }}
-    app.kubernetes.io/component: {{ $name }}
+    app.kubernetes.io/component: {{ $name | quote }}
 spec:
   serviceName: {{ $service }}
   {{- if not $scaled }}
@@ -30,12 +31,12 @@ spec:
   selector:
     matchLabels:
       {{- include "tidemill.selector" $ | nindent 6 }}
-      app.kubernetes.io/component: {{ $name }}
+      app.kubernetes.io/component: {{ $name | quote }}
   template:
     metadata:
       labels:
         {{- include "tidemill.labels" $ | nindent 8 }}
-        app.kubernetes.io/component: {{ $name }}
+        app.kubernetes.io/component: {{ $name | quote }}
         {{- range $node.roles }}
         tidemill/{{ . }}: "true"
         {{- end }}
@@ -48,15 +49,15 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      serviceAccountName: {{ $full }}
+      serviceAccountName: {{ $full | quote }}
       {{- with $node.runtimeClassName }}
-      runtimeClassName: {{ . }}
+      runtimeClassName: {{ . | quote }}
       {{- end }}
       automountServiceAccountToken: {{ ne (len $.Values.serviceAccount.annotations) 0 }}
       {{- with $.Values.image.pullSecrets }}
       imagePullSecrets:
         {{- range . }}
-        - name: {{ . }}
+        - name: {{ . | quote }}
         {{- end }}
       {{- end }}
       # This must exceed the sum of --drain-timeout and --serve-grace.
@@ -93,6 +94,9 @@ spec:
             {{- end }}
             - --join={{ $service }}.{{ $.Release.Namespace }}.svc:7946
             - --log-format=json
+            {{- if $access }}
+            - --access=/access/access.jsonl
+            {{- end }}
             {{- with $.Values.nats.url }}
             - --stream={{ . }}
             {{- end }}
@@ -125,11 +129,11 @@ spec:
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: TIDEMILL_GOSSIP_KEY
-              valueFrom: {secretKeyRef: {name: {{ include "tidemill.gossipSecret" $ }}, key: key}}
+              valueFrom: {secretKeyRef: {name: {{ include "tidemill.gossipSecret" $ | quote }}, key: key}}
             {{- if $ownBucket }}
             - {name: AWS_ACCESS_KEY_ID, value: tidemill}
             - name: AWS_SECRET_ACCESS_KEY
-              valueFrom: {secretKeyRef: {name: {{ include "tidemill.haSecret" $ }}, key: bucket}}
+              valueFrom: {secretKeyRef: {name: {{ include "tidemill.haSecret" $ | quote }}, key: bucket}}
             {{- end }}
             {{- $reserved := concat (list "POD_NAME" "POD_IP" "TIDEMILL_GOSSIP_KEY") (ternary (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") list (not (empty $ownBucket))) }}
             {{- $env := concat ($.Values.env | default list) ($node.env | default list) }}
@@ -148,7 +152,7 @@ spec:
             {{- end }}
           {{- with $.Values.store.secret }}
           envFrom:
-            - secretRef: {name: {{ . }}}
+            - secretRef: {name: {{ . | quote }}}
           {{- end }}
           ports:
             - {name: http, containerPort: 8501}
@@ -188,6 +192,9 @@ spec:
             {{- if $tls }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
+            {{- if $access }}
+            - {name: access, mountPath: /access, readOnly: true}
+            {{- end }}
             {{- if or $.Values.nats.credsSecret $ha }}
             - {name: nats, mountPath: /nats, readOnly: true}
             {{- end }}
@@ -203,19 +210,23 @@ spec:
         {{- end }}
         {{- if $tls }}
         - name: tls
-          secret: {secretName: {{ $tls }}, defaultMode: 0440}
+          secret: {secretName: {{ $tls | quote }}, defaultMode: 0440}
+        {{- end }}
+        {{- if $access }}
+        - name: access
+          secret: {secretName: {{ $full }}-access, defaultMode: 0440}
         {{- end }}
         {{- with $.Values.nats.credsSecret }}
         - name: nats
-          secret: {secretName: {{ . }}, defaultMode: 0440}
+          secret: {secretName: {{ . | quote }}, defaultMode: 0440}
         {{- end }}
         {{- if $ha }}
         - name: nats
-          secret: {secretName: {{ include "tidemill.haSecret" $ }}, defaultMode: 0440, items: [{key: nats, path: password}]}
+          secret: {secretName: {{ include "tidemill.haSecret" $ | quote }}, defaultMode: 0440, items: [{key: nats, path: password}]}
         {{- end }}
         {{- with $.Values.kafka.secret }}
         - name: kafka
-          secret: {secretName: {{ . }}, defaultMode: 0440}
+          secret: {secretName: {{ . | quote }}, defaultMode: 0440}
         {{- end }}
       {{- with $node.nodeSelector }}
       nodeSelector:
@@ -236,7 +247,7 @@ spec:
           labelSelector:
             matchLabels:
               {{- include "tidemill.selector" $ | nindent 14 }}
-              app.kubernetes.io/component: {{ $name }}
+              app.kubernetes.io/component: {{ $name | quote }}
       {{- end }}
   {{- if dig "storage" "size" "" $node }}
   volumeClaimTemplates:
@@ -245,7 +256,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with $node.storage.class }}
-        storageClassName: {{ . }}
+        storageClassName: {{ . | quote }}
         {{- end }}
         resources:
           requests:
@@ -263,7 +274,7 @@ spec:
   selector:
     matchLabels:
       {{- include "tidemill.selector" $ | nindent 6 }}
-      app.kubernetes.io/component: {{ $name }}
+      app.kubernetes.io/component: {{ $name | quote }}
 {{- if $scaled }}
 ---
 apiVersion: autoscaling/v2
@@ -286,7 +297,14 @@ spec:
     {{- with $node.autoscaling.metric }}
     - type: External
       external:
-        metric: {name: {{ . }}}
+        metric:
+          name: {{ . | quote }}
+          {{- if eq . "tidemill_trainer_worker_lag_rows" }}
+          # Other releases in the namespace have the same metric.
+          selector:
+            matchLabels:
+              app_kubernetes_io_instance: {{ $.Release.Name | quote }}
+          {{- end }}
         target: {type: AverageValue, averageValue: {{ $node.autoscaling.target | quote }}}
     {{- end }}
   behavior:

@@ -15,7 +15,7 @@ spec:
     - {name: gossip, port: 7946, targetPort: gossip}
     - {name: rpc, port: 7947, targetPort: rpc}
 ---
-# The service for commands: --server {{ $full }}-admin:7947
+# The service for commands (--server {{ $full }}-admin:7947) and for events over HTTP. With certificates, serving replicas may not append.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,12 +28,13 @@ spec:
     tidemill/trainer: "true"
   ports:
     - {name: rpc, port: 7947, targetPort: rpc}
+    - {name: http, port: 8501, targetPort: http}
 ---
 # The service for predictions. gRPC keeps connections open, so clients that balance their own load should use the pods' names.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $full }}
+  name: {{ $full | quote }}
   labels:
     {{- include "tidemill.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
@@ -52,7 +53,7 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ $full }}
+  name: {{ $full | quote }}
   labels:
     {{- include "tidemill.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
@@ -64,7 +65,7 @@ metadata:
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "tidemill.gossipSecret" . }}
+  name: {{ include "tidemill.gossipSecret" . | quote }}
   labels:
     {{- include "tidemill.labels" . | nindent 4 }}
 type: Opaque
@@ -73,13 +74,26 @@ type: Opaque
 data:
   key: {{ if $old }}{{ index $old.data "key" }}{{ else }}{{ randBytes 32 | b64enc }}{{ end }}
 {{- end }}
+{{- if include "tidemill.hasAccess" . }}
+---
+# Nodes reload this file, so a change restarts no pod.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $full }}-access
+  labels:
+    {{- include "tidemill.labels" . | nindent 4 }}
+type: Opaque
+data:
+  access.jsonl: {{ include "tidemill.accessFile" . | b64enc }}
+{{- end }}
 {{- if .Values.networkPolicy.enabled }}
 ---
 # Any pod in the cluster may request predictions. The ports between nodes are open only to this release's pods and to producers.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ $full }}
+  name: {{ $full | quote }}
   labels:
     {{- include "tidemill.labels" . | nindent 4 }}
 spec:
