@@ -12,8 +12,12 @@ import (
 )
 
 // settleLimit bounds the pause in training while the last changes of a moving shard are transferred. After that the
-// shard stays with its owner, and the move is retried later.
-const settleLimit = time.Second
+// shard stays with its owner, and the move is retried later. The limit is longer if the owner is leaving, because a failed
+// handover then costs a rewind.
+const (
+	settleLimit        = time.Second
+	leavingSettleLimit = 10 * time.Second
+)
 
 // copyLimit bounds the retries of a shard's copy. If the two servers cannot reach each other, the shard stays with its
 // owner until the members change.
@@ -29,8 +33,12 @@ func (r *jobRunner) requestShardCopy(ctx context.Context, e core.Effect, a tidem
 	done, over := core.Event{Kind: core.Copied, Number: e.Number}, ctx.Done()
 	if req.Rest {
 		done.Kind = core.Settled
+		limit := settleLimit
+		if r.t.members.isLeaving(a.Shards[e.Shard].Member) {
+			limit = leavingSettleLimit
+		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, settleLimit)
+		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
 	err := r.retryUntilShardAdopted(ctx, e.Member, req)

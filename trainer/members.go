@@ -85,6 +85,13 @@ func (m *members) get(id string) (tidemill.Member, bool) {
 	return s.Member, ok
 }
 
+// isLeaving reports whether a member is alive and shutting down.
+func (m *members) isLeaving(id string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.all[id].Leaving
+}
+
 // allCanReadThinVersions reports whether every member that loads versions can read thin versions, which share table files with their
 // predecessors.
 func (m *members) allCanReadThinVersions() bool {

@@ -11,7 +11,7 @@ func (c *Core) handleMembers(ev *Event) {
 	c.members = liveMembers{ev.Workers, ev.PS, ev.Profiles}
 	c.setEligibleMembers()
 	c.leaving = ev.Leaving
-	c.plan.hold = false
+	c.plan.hold, c.plan.failures = false, 0
 	switch c.phase {
 	case phaseIdle, phaseFencing, phaseOver:
 		return

@@ -90,37 +90,93 @@ func TestTrainingGoesOnBetweenMoves(t *testing.T) {
 	}
 }
 
-// A leaving server hands over its first shard alone, and the others in groups.
-func TestShardsLeaveTogether(t *testing.T) {
-	const shards = 32
-	c := New(Config{Batch: 10, Every: 1 << 40, Partitions: 1, Shards: shards, Window: 1 << 20})
-	workers := map[string]int{"w": 1}
-	var events []Event
-	writes := 0
-	settle := func(first ...Event) {
-		for events = first; len(events) > 0; events = events[1:] {
-			for _, e := range c.Step(&events[0]) {
-				switch a := &e.Assignment; e.Kind {
-				case WriteAssignment:
-					writes++
-					joined := wire.Report{Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Joined: true, AtEnd: true}
-					events = append(events, Event{Kind: Assigned, Assignment: *a}, Event{Kind: ReportIn, Report: joined})
-				case CopyShard:
-					events = append(events, Event{Kind: Copied, Number: e.Number}, Event{Kind: Copied, Number: e.Number})
-				case SettleShard:
-					events = append(events, Event{Kind: Settled, Number: e.Number})
+// idleJob drives the core of a job without rows. Its servers answer every request at once.
+type idleJob struct {
+	*Core
+	writes int      // number of writes of the assignment
+	from   []string // the owner of each shard whose copy was requested
+	fails  int      // number of moves that are yet to fail in their last stage
+}
+
+func newIdleJob(shards int, servers ...string) *idleJob {
+	j := &idleJob{Core: New(Config{Batch: 10, Every: 1 << 40, Partitions: 1, Shards: shards, Window: 1 << 20})}
+	j.settle(
+		Event{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", Cut: tidemill.Cut{0}}},
+		serversEvent("", servers...),
+		Event{Kind: Recovered, Number: 1, Assignment: tidemill.Assignment{Cut: tidemill.Cut{0}}},
+	)
+	j.writes = 0
+	return j
+}
+
+func serversEvent(leaving string, staying ...string) Event {
+	return Event{Kind: Members, Workers: map[string]int{"w": 1}, PS: staying, Leaving: map[string]bool{leaving: true}}
+}
+
+// settle applies events, and all events that follow from them.
+func (j *idleJob) settle(events ...Event) {
+	for ; len(events) > 0; events = events[1:] {
+		answer := Settled
+		for _, e := range j.Step(&events[0]) {
+			switch a := &e.Assignment; e.Kind {
+			case WriteAssignment:
+				j.writes++
+				joined := wire.Report{Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Joined: true, AtEnd: true}
+				events = append(events, Event{Kind: Assigned, Assignment: *a}, Event{Kind: ReportIn, Report: joined})
+			case CopyShard:
+				j.from = append(j.from, j.Assignment().Shards[e.Shard].Member)
+				events = append(events, Event{Kind: Copied, Number: e.Number}, Event{Kind: Copied, Number: e.Number})
+			case SettleShard:
+				if j.fails > 0 && answer == Settled {
+					j.fails--
+					answer = Unmoved
 				}
+				events = append(events, Event{Kind: answer, Number: e.Number})
 			}
 		}
 	}
-	settle(
-		Event{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", Cut: tidemill.Cut{0}}},
-		Event{Kind: Members, Workers: workers, PS: []string{"p1"}},
-		Event{Kind: Recovered, Number: 1, Assignment: tidemill.Assignment{Cut: tidemill.Cut{0}}},
-	)
-	writes = 0
-	settle(Event{Kind: Members, Workers: workers, PS: []string{"p2"}, Leaving: map[string]bool{"p1": true}})
-	if owners := c.Assignment().Shards; writes != 3 || slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return o.Member != "p2" }) {
-		t.Errorf("after %d changes of the assignment, the owners are %v", writes, owners)
+}
+
+func (j *idleJob) hasShardsOn(server string) bool {
+	return slices.ContainsFunc(j.Assignment().Shards, func(o tidemill.Owner) bool { return o.Member == server })
+}
+
+// A leaving server hands over its first shard alone, and the others in groups.
+func TestShardsLeaveTogether(t *testing.T) {
+	j := newIdleJob(32, "p1")
+	j.settle(serversEvent("p1", "p2"))
+	if j.writes != 3 || j.hasShardsOn("p1") {
+		t.Errorf("after %d changes of the assignment, the owners are %v", j.writes, j.Assignment().Shards)
+	}
+}
+
+// A failed move is repeated a few times if a server is leaving, and not at all otherwise.
+func TestFailedMovesOfLeavingServerAreRepeated(t *testing.T) {
+	j := newIdleJob(64, "p1", "p2")
+	j.fails = mostFailures - 1
+	j.settle(serversEvent("p1", "p2"))
+	if j.hasShardsOn("p1") {
+		t.Errorf("the leaving server still has shards: %v", j.Assignment().Shards)
+	}
+	for leaving, want := range map[string]int{"p1": mostFailures, "": 1} {
+		j := newIdleJob(64, "p1")
+		j.fails = 100
+		if leaving == "" {
+			j.settle(serversEvent("", "p1", "p2"))
+		} else {
+			j.settle(serversEvent("p1", "p2"))
+		}
+		if got := 100 - j.fails; got != want {
+			t.Errorf("leaving %q: %d moves were tried, want %d", leaving, got, want)
+		}
+	}
+}
+
+// The shards of a leaving server move before those that only even out the remaining servers.
+func TestLeavingServerGoesFirst(t *testing.T) {
+	j := newIdleJob(64, "p1", "p2")
+	j.settle(serversEvent("p1", "p2", "p3", "p4"))
+	if j.hasShardsOn("p1") || !slices.Contains(j.from, "p2") || !slices.IsSorted(j.from) {
+		t.Errorf("shards moved from %v", j.from)
 	}
 }

@@ -19,6 +19,7 @@ type plannedChanges struct {
 	move       *shardMove        // the handover in progress; nil if there is none
 	moves      int64             // number of shard transfers started so far
 	hold       bool              // a move has failed, so no other starts before the next Members event
+	failures   int               // number of consecutive failed moves
 	inARow     int               // number of moves since the last grant
 	overloads  int               // number of consecutive load reports that showed an overloaded server
 }
@@ -29,6 +30,9 @@ const mostInARow = 3
 
 // mostTogether is the maximum number of shards that a leaving server hands over in one move.
 const mostTogether = 16
+
+// mostFailures is the number of consecutive failures after which the moves from leaving servers wait for the next Members event too.
+const mostFailures = 5
 
 // shardMove is the handover of shards from one parameter server to another.
 type shardMove struct {
@@ -140,6 +144,22 @@ func (c *Core) planShardOwners() {
 	}
 }
 
+// nextShardToMove returns a shard whose target is another server, or -1 if there is none. The shards of leaving servers come
+// first, because those servers wait only for a limited time.
+func (c *Core) nextShardToMove() int {
+	next := -1
+	for i, o := range c.assignment.Shards {
+		switch {
+		case c.plan.target[i] == o.Member:
+		case c.leaving[o.Member]:
+			return i
+		case next < 0:
+			next = i
+		}
+	}
+	return next
+}
+
 // startNextShardMove starts the handover of a shard whose target is another server. A leaving server hands over several
 // at once, after the receiver has loaded the model for its first.
 func (c *Core) startNextShardMove() {
@@ -147,24 +167,22 @@ func (c *Core) startNextShardMove() {
 	if p.move != nil || p.hold || c.finalStateAtNextCut() != "" || len(p.target) != len(c.assignment.Shards) {
 		return
 	}
-	for i, o := range c.assignment.Shards {
-		if p.target[i] == o.Member {
-			continue
-		}
-		m := &shardMove{number: p.moves + 1, shards: []int{i}, from: o.Member, to: p.target[i]}
-		together := c.leaving[m.from] && slices.ContainsFunc(c.assignment.Shards, func(o tidemill.Owner) bool { return o.Member == m.to })
-		for k := i + 1; together && k < len(p.target) && len(m.shards) < mostTogether; k++ {
-			if c.assignment.Shards[k].Member == m.from && p.target[k] == m.to {
-				m.shards = append(m.shards, k)
-			}
-		}
-		for _, shard := range m.shards {
-			p.moves++
-			c.emit(Effect{Kind: CopyShard, Number: p.moves, Shard: shard, Member: m.to})
-		}
-		p.move = m
+	i := c.nextShardToMove()
+	if i < 0 {
 		return
 	}
+	m := &shardMove{number: p.moves + 1, shards: []int{i}, from: c.assignment.Shards[i].Member, to: p.target[i]}
+	together := c.leaving[m.from] && slices.ContainsFunc(c.assignment.Shards, func(o tidemill.Owner) bool { return o.Member == m.to })
+	for k := i + 1; together && k < len(p.target) && len(m.shards) < mostTogether; k++ {
+		if c.assignment.Shards[k].Member == m.from && p.target[k] == m.to {
+			m.shards = append(m.shards, k)
+		}
+	}
+	for _, shard := range m.shards {
+		p.moves++
+		c.emit(Effect{Kind: CopyShard, Number: p.moves, Shard: shard, Member: m.to})
+	}
+	p.move = m
 }
 
 // handleShardMoveProgress handles the events that report a handover's progress.
@@ -180,15 +198,25 @@ func (c *Core) handleShardMoveProgress(ev *Event) {
 		if !m.finishStage(ev.Number) {
 			return
 		}
-		c.plan.move = nil
+		c.plan.move, c.plan.failures = nil, 0
 		c.plan.inARow++
 		for _, shard := range m.shards {
 			c.assignment.Shards[shard] = tidemill.Owner{Member: m.to, Epoch: c.assignment.Seq + 1}
 		}
 		c.writeAssignment()
 	default: // the move failed, or a member was lost meanwhile, so the shards stay with their owner
-		c.plan.move, c.plan.hold = nil, true
+		c.abandonShardMove()
 	}
+}
+
+// abandonShardMove ends a move that has failed. While a server is leaving, the next move starts at once, because the job
+// rewinds if that server exits with shards. Otherwise no move starts before the next Members event.
+func (c *Core) abandonShardMove() {
+	p := &c.plan
+	p.move = nil
+	p.failures++
+	draining := slices.ContainsFunc(c.assignment.Shards, func(o tidemill.Owner) bool { return c.leaving[o.Member] })
+	p.hold = !draining || p.failures >= mostFailures
 }
 
 // addPlannedPartitions adds the planned partitions to the job, starting at the next round. For a partition that a bounded job already
