@@ -117,6 +117,7 @@ func (s *Server) followChampions(ctx context.Context, m *servedModel) {
 				err = s.serveLatestChampion(ctx, m, chain, &core, false)
 			}
 		}
+		s.recordLoadAttempt(m, err)
 		s.refreshVersionLabels(ctx, m, &names, hinted)
 		wait := s.cfg.Poll
 		if err != nil && ctx.Err() == nil {

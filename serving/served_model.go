@@ -32,6 +32,7 @@ type servedModel struct {
 	champion  atomic.Pointer[version]
 	chainRead atomic.Bool            // the chain of champion records has been read at least once
 	awaited   atomic.Bool            // the chain of champion records names a champion
+	failures  atomic.Int64           // consecutive failures to serve the champion; see recordLoadAttempt
 	loadError atomic.Pointer[string] // reason why the last champion cannot be served; nil if it can
 
 	// Only the goroutine that follows the model changes these fields.

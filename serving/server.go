@@ -251,7 +251,8 @@ func (s *Server) Leaving() bool { return s.leaving.Load() }
 // Alive reports whether the process works; see Config.Liveness.
 func (s *Server) Alive() bool { return s.cfg.Liveness == nil || s.cfg.Liveness() == nil }
 
-// Ready reports whether every configured model has a version. Once true it stays so until Leave.
+// Ready reports whether the server has loaded its models. Models that cannot be loaded are left out, as long as another
+// model has a version. Once true it stays so until Leave.
 func (s *Server) Ready() bool {
 	if s.leaving.Load() {
 		return false
@@ -305,24 +306,4 @@ func (s *Server) registerModel(name string) (m *servedModel, added bool) {
 	s.models[name] = m
 	s.health.SetServingStatus("model/"+name, healthpb.HealthCheckResponse_NOT_SERVING)
 	return m, true
-}
-
-// updateReadiness recomputes readiness after a model was discovered or a version went live. If Config.Models is set, each of
-// those models needs a version. Otherwise each discovered model that has a champion record needs one.
-func (s *Server) updateReadiness() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ready || !s.scanned {
-		return
-	}
-	for _, m := range s.models {
-		if m.champion.Load() != nil {
-			continue
-		}
-		if len(s.cfg.Models) > 0 || !m.chainRead.Load() || m.awaited.Load() {
-			return
-		}
-	}
-	s.ready = true
-	s.setHealth(healthpb.HealthCheckResponse_SERVING)
 }
