@@ -9,6 +9,7 @@ import (
 	"path"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -25,29 +26,59 @@ func availableBytesOnLinux(root fs.FS) (int64, bool) {
 		return 0, false
 	}
 	left := (available + machine["SwapFree:"]) << 10
-	for group := cgroupPath(root); ; group = path.Dir(group) {
-		dir := path.Join("sys/fs/cgroup", group)
-		most, limited := readIntFile(root, dir+"/memory.max")
-		used, _ := readIntFile(root, dir+"/memory.current")
-		if limited {
+	for _, h := range memoryHierarchies {
+		left = min(left, h.availableBytes(root))
+	}
+	return left, true
+}
+
+// memoryHierarchy names the files in which a version of cgroups reports memory.
+type memoryHierarchy struct {
+	controller   string // the hierarchy's controller in /proc/self/cgroup; empty for version 2
+	mount        string
+	limit, usage string // names of files in a group's directory
+	inactive     string // key of the inactive page cache in memory.stat
+}
+
+// memoryHierarchies describes cgroups of version 2 and version 1. A system limits memory with at most one of them.
+var memoryHierarchies = []memoryHierarchy{
+	{"", "sys/fs/cgroup", "memory.max", "memory.current", "inactive_file"},
+	{"memory", "sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file"},
+}
+
+// availableBytes returns the bytes that the limits of the process's group and its ancestors leave, or math.MaxInt64 if
+// there is no limit. Groups without a directory are skipped, because a container sees its own group at the mount point.
+func (h memoryHierarchy) availableBytes(root fs.FS) int64 {
+	left := int64(math.MaxInt64)
+	for group := h.groupPath(root); ; group = path.Dir(group) {
+		dir := path.Join(h.mount, group)
+		if most, limited := readIntFile(root, path.Join(dir, h.limit)); limited {
+			stat := readKeyValueFile(root, path.Join(dir, "memory.stat"))
+			// Version 1 also reports the limit of ancestors that a container cannot see.
+			if inherited, ok := stat["hierarchical_memory_limit"]; ok {
+				most = min(most, inherited)
+			}
+			used, _ := readIntFile(root, path.Join(dir, h.usage))
 			// Inactive page cache counts as used, but the kernel reclaims it when memory is needed.
-			left = min(left, max(0, most-used+readKeyValueFile(root, dir+"/memory.stat")["inactive_file"]))
+			used = max(0, used-stat[h.inactive])
+			left = min(left, max(0, most-used))
 		}
 		if group == "." || group == "/" {
-			return left, true
+			return left
 		}
 	}
 }
 
-// cgroupPath returns the path of the process's cgroup, without a leading slash.
-func cgroupPath(root fs.FS) string {
+// groupPath returns the path of the process's group in the hierarchy, without a leading slash.
+func (h memoryHierarchy) groupPath(root fs.FS) string {
 	text, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
 		return "."
 	}
 	for line := range strings.Lines(string(text)) {
-		if group, ok := strings.CutPrefix(strings.TrimSpace(line), "0::/"); ok {
-			return path.Clean(group)
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // the hierarchy's number, its controllers, and the path
+		if len(fields) == 3 && slices.Contains(strings.Split(fields[1], ","), h.controller) {
+			return path.Clean(strings.TrimPrefix(fields[2], "/"))
 		}
 	}
 	return "."

@@ -19,6 +19,16 @@ func TestFree(t *testing.T) {
 			"sys/fs/cgroup/memory.current": file("250000\n"), "sys/fs/cgroup/memory.stat": file("anon 1\ninactive_file 20000\n")}, 70000},
 		"a group in a group": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("4:memory:/x\n0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("max\n"),
 			"sys/fs/cgroup/a/memory.max": file("1000"), "sys/fs/cgroup/a/memory.current": file("4000")}, 0},
+		"version 1 without a limit": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("4:memory:/\n"),
+			"sys/fs/cgroup/memory/memory.limit_in_bytes": file("9223372036854771712\n"), "sys/fs/cgroup/memory/memory.stat": file("total_inactive_file 20000\n")}, 700 << 10},
+		"a container of version 1": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("5:cpu,cpuacct:/x\n4:memory:/docker/1\n0::/\n"),
+			"sys/fs/cgroup/memory/memory.limit_in_bytes": file("300000\n"), "sys/fs/cgroup/memory/memory.usage_in_bytes": file("250000\n"),
+			"sys/fs/cgroup/memory/memory.stat": file("inactive_file 1\ntotal_inactive_file 20000\n")}, 70000},
+		"a service of version 1": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("5:cpu:/x\n4:hugetlb,memory:/a/b:c\n"),
+			"sys/fs/cgroup/memory/a/b:c/memory.limit_in_bytes": file("5000\n"), "sys/fs/cgroup/memory/a/b:c/memory.usage_in_bytes": file("1000\n")}, 4000},
+		"a hidden ancestor of version 1": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("4:memory:/task/1\n"),
+			"sys/fs/cgroup/memory/memory.limit_in_bytes": file("9223372036854771712\n"), "sys/fs/cgroup/memory/memory.usage_in_bytes": file("1000\n"),
+			"sys/fs/cgroup/memory/memory.stat": file("hierarchical_memory_limit 9000\n")}, 8000},
 	} {
 		got, known := availableBytesOnLinux(c.root)
 		if !known {
