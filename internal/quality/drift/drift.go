@@ -106,14 +106,15 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 		raise(w.loss, w.loss.add(columnValue{x: float64(x)}), "", row)
 	}
 	w.rows += batch.NumRows()
-	w.alarms = slices.DeleteFunc(w.alarms, func(a Alarm) bool {
-		return w.rows-a.Row > Lasts || slices.ContainsFunc(raised, func(b Alarm) bool { return a.Column == b.Column })
-	})
-	w.alarms = append(w.alarms, raised...)
+	w.alarms = slices.DeleteFunc(w.alarms, func(a Alarm) bool { return w.rows-a.Row > Lasts })
+	for _, b := range raised {
+		w.alarms = slices.DeleteFunc(w.alarms, func(a Alarm) bool { return a.Column == b.Column })
+		w.alarms = append(w.alarms, b)
+	}
 	return raised
 }
 
-// Alarms returns the active alarms, in the order in which they were raised.
+// Alarms returns the active alarms, in the order in which they were raised. A column has at most one, its newest.
 func (w *Watch) Alarms() []Alarm { return slices.Clone(w.alarms) }
 
 // columnValueReader returns a function that reads the value of col in a given row.

@@ -375,3 +375,26 @@ func TestSerialIDs(t *testing.T) {
 		}
 	}
 }
+
+// A column that raises two alarms in one batch keeps only the second.
+func TestOneActiveAlarmPerColumn(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 7))
+	b := array.NewFloat64Builder(memory.DefaultAllocator)
+	for row := range 17_000 {
+		switch {
+		case row >= 16_000:
+			b.AppendNull()
+		case row >= 6000 && row < 7000:
+			b.Append(r.NormFloat64() + 5)
+		default:
+			b.Append(r.NormFloat64())
+		}
+	}
+	column := b.NewArray()
+	schema := arrow.NewSchema([]arrow.Field{{Name: "x", Type: column.DataType(), Nullable: true}}, nil)
+	w := New([]string{"x"}, "", 1)
+	raised := w.Add(array.NewRecordBatch(schema, []arrow.Array{column}, int64(column.Len())), nil)
+	if active := w.Alarms(); len(raised) != 2 || len(active) != 1 || active[0].Kind != Missing {
+		t.Errorf("raised %+v, active %+v", raised, active)
+	}
+}
