@@ -46,6 +46,26 @@ func findBottlenecks(a *tidemill.Assignment, live *wire.JobLive, trained tidemil
 	return all
 }
 
+// lagForMoreWorkers returns the untrained rows of a job that one more worker would make faster, and 0 for any other job. The
+// arguments are those of findBottlenecks.
+func lagForMoreWorkers(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind []int64) int64 {
+	if a.State != tidemill.JobRunning || live == nil || live.OneNode {
+		return 0
+	}
+	usable := len(a.Partitions)
+	if live.MostWorkers > 0 {
+		usable = min(usable, live.MostWorkers)
+	}
+	if rows, young := rowsOfYoungJob(a, trained); young {
+		usable = min(usable, order.LaneCountAt(&a.Spec, rows))
+	}
+	kind, _ := bottleneck(a, live)
+	if live.Workers >= usable || kind == wire.BoundServers || kind == wire.BoundStream {
+		return 0
+	}
+	return tidemill.Cut(behind).Rows()
+}
+
 // countActiveWorkers returns the number of workers that own a lane or partition of the job.
 func countActiveWorkers(a *tidemill.Assignment) int {
 	members := map[string]bool{}
@@ -86,19 +106,25 @@ func adviseMoreLanes(a *tidemill.Assignment, workers int) string {
 	return "Submit it with " + lanes
 }
 
-// describeSmallRounds describes a job whose rounds do not use all its lanes yet, and returns "" for any other.
-func describeSmallRounds(a *tidemill.Assignment, trained tidemill.Cut) string {
+// rowsOfYoungJob returns the rows that a job with lanes has trained, and whether its rounds are still too small for all lanes.
+func rowsOfYoungJob(a *tidemill.Assignment, trained tidemill.Cut) (rows int64, young bool) {
 	lanes := len(a.Lanes)
 	if lanes < 2 || len(trained) < lanes {
-		return ""
+		return 0, false
 	}
-	rows, grown := max(0, trained[:lanes].Rows()-order.JobFirstRank(a)), order.RowsUntilAllLanesUsed(&a.Spec)
-	if rows >= grown {
+	rows = max(0, trained[:lanes].Rows()-order.JobFirstRank(a))
+	return rows, rows < order.RowsUntilAllLanesUsed(&a.Spec)
+}
+
+// describeSmallRounds describes a job whose rounds do not use all its lanes yet, and returns "" for any other.
+func describeSmallRounds(a *tidemill.Assignment, trained tidemill.Cut) string {
+	rows, young := rowsOfYoungJob(a, trained)
+	if !young {
 		return ""
 	}
 	return fmt.Sprintf("its age: the job is too young for its lanes. A round uses %d of %d, and all of them after %d more rows. "+
 		"A larger train.first_batch skips the smallest rounds, but the young model then learns more slowly",
-		order.LaneCountAt(&a.Spec, rows), lanes, grown-rows)
+		order.LaneCountAt(&a.Spec, rows), len(a.Lanes), order.RowsUntilAllLanesUsed(&a.Spec)-rows)
 }
 
 // bottleneck names the part of the cluster that takes the most time, for a job that is behind its topic. It goes by the

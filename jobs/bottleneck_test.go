@@ -65,3 +65,34 @@ func TestBounds(t *testing.T) {
 		})
 	}
 }
+
+// A job's lag counts for the workers' autoscaler only if one more worker would make the job faster.
+func TestLagForMoreWorkers(t *testing.T) {
+	const old = 3_000_000
+	spent := func(s wire.WorkerTimeBreakdown) []wire.WorkerTimeBreakdown { return []wire.WorkerTimeBreakdown{s} }
+	for name, c := range map[string]struct {
+		state string
+		rows  int64
+		live  wire.JobLive
+		want  int64
+	}{
+		"not measured yet":        {tidemill.JobRunning, old, wire.JobLive{Workers: 2}, 700},
+		"the workers compute":     {tidemill.JobRunning, old, wire.JobLive{Workers: 7, Spent: spent(wire.WorkerTimeBreakdown{Computing: 7, OnServers: 3})}, 700},
+		"a worker for each lane":  {tidemill.JobRunning, old, wire.JobLive{Workers: 8}, 0},
+		"below train.parallelism": {tidemill.JobRunning, old, wire.JobLive{Workers: 2, MostWorkers: 3}, 700},
+		"at train.parallelism":    {tidemill.JobRunning, old, wire.JobLive{Workers: 3, MostWorkers: 3}, 0},
+		"auto":                    {tidemill.JobRunning, old, wire.JobLive{Workers: 1, OneNode: true}, 0},
+		"young":                   {tidemill.JobRunning, 600_000, wire.JobLive{Workers: 2}, 0},
+		"the servers":             {tidemill.JobRunning, old, wire.JobLive{Workers: 2, Spent: spent(wire.WorkerTimeBreakdown{Computing: 2, OnServers: 8})}, 0},
+		"the stream":              {tidemill.JobRunning, old, wire.JobLive{Workers: 2, Spent: spent(wire.WorkerTimeBreakdown{Computing: 1, OnRows: 9})}, 0},
+		"paused":                  {tidemill.JobPaused, old, wire.JobLive{Workers: 2}, 0},
+	} {
+		a := &tidemill.Assignment{State: c.state, Lanes: make(tidemill.Cut, 8), Partitions: make([]tidemill.Owner, 8)}
+		a.Spec.Rules, a.Spec.Train = tidemill.RulesNow, tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: 8}
+		trained := make(tidemill.Cut, 8)
+		trained[0] = c.rows
+		if got := lagForMoreWorkers(a, &c.live, trained, []int64{300, 400}); got != c.want {
+			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+}

@@ -100,6 +100,9 @@ type Status struct {
 	Waits string `json:"waits,omitempty"`
 	// Bounds describes what limits the rate of a running job.
 	Bounds []wire.Bottleneck `json:"bounds,omitempty"`
+	// WorkerLag is the number of untrained rows if one more worker would make the job faster, and otherwise 0. It is set only
+	// in the leading trainer's process.
+	WorkerLag int64 `json:"-"`
 	// Problems lists what keeps the job from training, or its model from being judged or updated, the most severe first.
 	// It covers the fields Trouble, Notices, Blocked and Waits.
 	Problems []wire.Problem `json:"problems,omitempty"`
@@ -343,6 +346,7 @@ func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tide
 		behind(cut)
 	}
 	st.Examples, st.Bounds = s.Examples, findBottlenecks(a, now, s.Cut, st.Behind)
+	st.WorkerLag = lagForMoreWorkers(a, now, s.Cut, st.Behind)
 	st.BadRows, st.Bad.Counts = 0, s.BadCounts
 	for cause, n := range s.BadCounts {
 		if !tidemill.PassedOver(cause) {

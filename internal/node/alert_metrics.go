@@ -30,6 +30,7 @@ var (
 	differing   = prometheus.NewDesc("tidemill_windows_differing_ratio", "Share of the newest rows for which a request gets another windowed aggregate than training, in the column that differs most often.", []string{"model", "column"}, nil)
 	lacking     = prometheus.NewDesc("tidemill_requests_lacking_ratio", "Share of the requests that lack a column, if the topic's rows have it far more often. 0, without labels, if there is no such column.", []string{"model", "column"}, nil)
 	problem     = prometheus.NewDesc("tidemill_job_problem", "Number of a job's problems of each kind, as tidemill job lists them. Reported by the leading trainer. The series without labels is always 0.", []string{"job", "kind", "severity"}, nil)
+	workerLag   = prometheus.NewDesc("tidemill_trainer_worker_lag_rows", "Untrained rows of the jobs that one more worker would make faster. 0 on nodes other than the leading trainer.", nil, nil)
 	unreached   = prometheus.NewDesc("tidemill_nodes_unreached", "How many nodes this one has to call, and cannot connect to; tidemill_node_unreached names them.", nil, nil)
 )
 
@@ -54,6 +55,7 @@ func (alertingMetricsCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- differing
 	c <- lacking
 	c <- problem
+	c <- workerLag
 }
 
 // Collect implements prometheus.Collector.

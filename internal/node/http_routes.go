@@ -101,7 +101,8 @@ func (n *Node) watchRequestAuthorizer(r *http.Request) func(name string) bool {
 	}
 }
 
-// serveMetrics serves the metrics, without the series of models, jobs and topics that the caller may not watch.
+// serveMetrics serves the metrics, without the series of models, jobs and topics that the caller may not watch. A faulty
+// series, such as a duplicate, is logged and left out.
 func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	watched := n.watchRequestAuthorizer(r)
 	hidden := func(l *dto.LabelPair) bool {
@@ -109,9 +110,12 @@ func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	}
 	promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		families, err := n.registry.Gather()
+		if err != nil {
+			n.log.Warn("some metrics are left out", "err", err)
+		}
 		for _, f := range families {
 			f.Metric = slices.DeleteFunc(f.Metric, func(m *dto.Metric) bool { return slices.ContainsFunc(m.GetLabel(), hidden) })
 		}
 		return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 }), err
-	}), promhttp.HandlerOpts{}).ServeHTTP(w, r)
+	}), promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
 }

@@ -55,7 +55,7 @@ func (s *jobStatusCache) get(read func(context.Context) ([]jobs.Status, error)) 
 	return nil, context.DeadlineExceeded
 }
 
-// collectProblems reports the problems of all jobs, and how the inputs of requests differ from those of training.
+// collectProblems reports the problems of all jobs, their need for workers, and how the inputs of requests differ from those of training.
 func (k alertingMetricsCollector) collectProblems(c chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
@@ -63,6 +63,8 @@ func (k alertingMetricsCollector) collectProblems(c chan<- prometheus.Metric) {
 	gauge(lacking, 0, "", "")
 	gauge(differing, 0, "", "")
 	gauge(problem, 0, "", "", "")
+	var lag int64
+	defer func() { gauge(workerLag, float64(lag)) }()
 	svc := k.n.Jobs()
 	if svc == nil || !svc.Leads() {
 		return
@@ -73,6 +75,7 @@ func (k alertingMetricsCollector) collectProblems(c chan<- prometheus.Metric) {
 	}
 	for i := range all {
 		st := &all[i]
+		lag += st.WorkerLag
 		counts := map[[2]string]float64{}
 		for _, p := range st.Problems {
 			counts[[2]string{p.Kind, p.Severity}]++

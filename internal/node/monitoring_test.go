@@ -2,6 +2,9 @@ package node
 
 import (
 	"encoding/json"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -114,5 +117,28 @@ func TestMetricsWithExternalStream(t *testing.T) {
 	}
 	if got := gauge("tidemill_stream_bound_bytes"); got != 1<<30 {
 		t.Errorf("with a limit of the account the bound is %v", got)
+	}
+}
+
+// repeatedGauge is a collector that reports its series twice.
+type repeatedGauge struct{ prometheus.Gauge }
+
+func (g repeatedGauge) Collect(c chan<- prometheus.Metric) {
+	c <- g.Gauge
+	c <- g.Gauge
+}
+
+// A duplicate series is reported once and logged, and the scrape has all other series.
+func TestScrapeSurvivesDuplicateSeries(t *testing.T) {
+	var log strings.Builder
+	n := &Node{registry: prometheus.NewRegistry(), log: slog.New(slog.NewTextHandler(&log, nil))}
+	n.registry.MustRegister(repeatedGauge{prometheus.NewGauge(prometheus.GaugeOpts{Name: "twice"})}, prometheus.NewGauge(prometheus.GaugeOpts{Name: "once"}))
+	w := httptest.NewRecorder()
+	n.serveMetrics(w, httptest.NewRequest(http.MethodGet, metricsRoute, nil))
+	if body := w.Body.String(); w.Code != http.StatusOK || strings.Count(body, "\ntwice 0") != 1 || !strings.Contains(body, "\nonce 0") {
+		t.Errorf("status %d:\n%s", w.Code, body)
+	}
+	if !strings.Contains(log.String(), "twice") {
+		t.Errorf("the log does not name the series: %q", log.String())
 	}
 }
