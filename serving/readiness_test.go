@@ -2,6 +2,7 @@ package serving
 
 import (
 	"errors"
+	"runtime"
 	"testing"
 	"time"
 
@@ -23,7 +24,7 @@ func TestReadyDespiteUnloadableModel(t *testing.T) {
 	}
 	for _, models := range [][]string{nil, {"m", "missing", "damaged"}} {
 		w := start(t, Config{Store: first.store, Models: models})
-		for deadline := time.Now().Add(time.Minute); !w.server.Ready(); time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(time.Minute); !w.server.Ready(); runtime.Gosched() {
 			if time.Now().After(deadline) {
 				t.Fatalf("models %q: the replica does not become ready", models)
 			}
