@@ -9,6 +9,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -125,7 +126,7 @@ func TestFaults(t *testing.T) {
 	}{
 		"busy":                 {"cuDevicePrimaryCtxRetain:1:46", driver.ErrBusy, false},
 		"no memory":            {"cuMemAlloc_v2:5:2,cuMemAlloc_v2:9:2", driver.ErrMemory, true},
-		"no memory to pin":     {"cuMemHostRegister_v2:2:2", driver.ErrMemory, true},
+		"lost while pinning":   {"cuMemHostRegister_v2:2:700", driver.ErrLost, false},
 		"kernel failed":        {"cuLaunchKernel:12:719", driver.ErrLost, false},
 		"lost while computing": {"cuStreamSynchronize:2:700", driver.ErrLost, false},
 		"process gone":         {"cuLaunchKernel:7:exit", driver.ErrLost, false},
@@ -158,6 +159,44 @@ func TestFaults(t *testing.T) {
 			st.Step(b.in, b.look, b.p)
 			if st.Err() != nil {
 				t.Errorf("after the fault: %v", st.Err())
+			}
+		})
+	}
+}
+
+// If the driver refuses to pin host memory, batches are copied from ordinary memory, and the gradients are the same.
+func TestUnpinnedMemory(t *testing.T) {
+	s, shape := spec(tidemill.FM, "")
+	gradients := func(t *testing.T, fault string) (all []float32) {
+		cudatest.Use(t, fault)
+		m, err := compile(s, shape)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if faults := cuda.Driver().Probe(); len(faults) > 0 {
+			t.Fatal(faults)
+		}
+		st := m.NewStepper()
+		for _, rows := range []int{3, 40} { // the larger batch replaces the buffers
+			b := made(m, shape, 1, rows)
+			r := st.Step(b.in, b.look, b.p)
+			if st.Err() != nil {
+				t.Fatal(st.Err())
+			}
+			all = append(all, r.RowGrads[0]...)
+		}
+		return all
+	}
+	want := gradients(t, "none:1:0")
+	for name, fault := range map[string]string{
+		"not supported":     "cuMemHostRegister_v2:0:801",
+		"locking forbidden": "cuMemHostRegister_v2:0:304",
+		"invalid value":     "cuMemHostRegister_v2:0:1",
+		"no memory once":    "cuMemHostRegister_v2:2:2",
+	} {
+		t.Run(name, func(t *testing.T) {
+			if !slices.Equal(gradients(t, fault), want) {
+				t.Error("the gradients differ from those with pinned memory")
 			}
 		})
 	}

@@ -20,8 +20,36 @@ import (
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
-// sharedSize is the size of the memory that both processes map. Pages use no physical memory until they are written.
-const sharedSize = 16 << 30
+// Limits on the size of the memory that both processes map. Pages use no physical memory until they are written.
+const (
+	mostShared  = 16 << 30
+	leastShared = 8 << 20
+)
+
+// sharedSize returns the size of the memory to share, given the process's limit on its address space and the bytes
+// that it has mapped. The size is at most an eighth of the rest, because the heap and the driver need address space too.
+func sharedSize(limit, mapped uint64) (int64, error) {
+	const mebibyte = 1 << 20
+	size := min(mostShared, (limit-min(limit, mapped))/8) / mebibyte * mebibyte
+	if size < leastShared {
+		return 0, fmt.Errorf("%w: the process has mapped %d of the %d MiB of address space that it may use; raise ulimit -v", ErrSetup, mapped>>20, limit>>20)
+	}
+	return int64(size), nil
+}
+
+// addressSpace returns the limit on this process's address space and the part in use, in bytes. An unknown limit is
+// reported as no limit, and an unknown use as 0.
+func addressSpace() (limit, mapped uint64) {
+	var l unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_AS, &l) != nil {
+		l.Cur = unix.RLIM_INFINITY
+	}
+	var pages uint64
+	if text, err := os.ReadFile("/proc/self/statm"); err == nil {
+		_, _ = fmt.Sscan(string(text), &pages)
+	}
+	return l.Cur, pages * uint64(os.Getpagesize())
+}
 
 // bridge is the child process that loads NVIDIA's driver library and calls it on this program's behalf.
 type bridge struct {
@@ -55,9 +83,13 @@ func newBridge() (*bridge, error) {
 	return b, nil
 }
 
-func (b *bridge) startProcess() (err error) {
-	if err = b.shared.Truncate(sharedSize); err == nil {
-		b.memory, err = unix.Mmap(int(b.shared.Fd()), 0, sharedSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_NORESERVE)
+func (b *bridge) startProcess() error {
+	size, err := sharedSize(addressSpace())
+	if err != nil {
+		return err
+	}
+	if err = b.shared.Truncate(size); err == nil {
+		b.memory, err = unix.Mmap(int(b.shared.Fd()), 0, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_NORESERVE)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: cannot share memory with the GPU driver's process: %w", ErrSetup, err)
@@ -138,7 +170,7 @@ func (b *bridge) close() {
 		} else {
 			b.gone.Store(true)
 		}
-		_ = unix.Fallocate(int(b.shared.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, sharedSize)
+		_ = unix.Fallocate(int(b.shared.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, int64(len(b.memory)))
 		b.shared.Close()
 	})
 }
@@ -162,8 +194,11 @@ func (b *bridge) take(n int64) (int64, error) {
 		b.free[n] = list[:len(list)-1]
 		return at, nil
 	}
-	if b.next+n > sharedSize {
-		return 0, fmt.Errorf("%w: more than %d GiB of host memory are shared with the GPU", ErrMemory, sharedSize>>30)
+	if size := int64(len(b.memory)); b.next+n > size {
+		if size < mostShared {
+			return 0, fmt.Errorf("%w: ulimit -v leaves only %d MiB of host memory to share with the GPU", ErrMemory, size>>20)
+		}
+		return 0, fmt.Errorf("%w: more than %d GiB of host memory are shared with the GPU", ErrMemory, size>>30)
 	}
 	at := b.next
 	b.next += n

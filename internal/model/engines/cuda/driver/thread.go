@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"unsafe"
@@ -371,16 +372,22 @@ func (l *Thread) Load(ptx []byte, names []string) (map[string]Function, error) {
 	return all, nil
 }
 
-// PinnedMemory is host memory that the device copies from and to.
+// PinnedMemory is host memory that the device copies from and to. If the driver has refused to pin it, the driver copies
+// through a buffer of its own. That is slower, and gives the same results.
 type PinnedMemory struct {
 	Bytes []byte
 	at    uint64 // address of Bytes in the bridge process
 	from  int64
 	size  int64
+	// registered is true if the driver has pinned the memory.
+	registered bool
 }
 
-// AllocPinned reserves pinned memory.
+// AllocPinned reserves host memory, and pins it if the device and the system's limits allow that. It executes the queued calls.
 func (l *Thread) AllocPinned(bytes int64) (*PinnedMemory, error) {
+	if err := l.Do(); err != nil { // the failure of an earlier call must not pass for a refusal to pin
+		return nil, err
+	}
 	at, err := l.d.bridge.take(bytes)
 	if err != nil {
 		return nil, err
@@ -388,10 +395,12 @@ func (l *Thread) AllocPinned(bytes int64) (*PinnedMemory, error) {
 	p := &PinnedMemory{Bytes: l.d.bridge.memory[at : at+bytes : at+bytes], at: l.d.bridge.base + uint64(at), from: at, size: bytes}
 	const portable = 1
 	l.queueCall(cuMemHostRegister, p.at, uint64(sizeOf(bytes)), portable)
-	if err := l.Do(); err != nil {
+	err = l.Do()
+	if errors.Is(err, ErrLost) {
 		l.d.bridge.give(at, bytes)
 		return nil, err
 	}
+	p.registered = err == nil
 	return p, nil
 }
 
@@ -400,7 +409,9 @@ func (l *Thread) FreePinned(p *PinnedMemory) error {
 	if p == nil {
 		return nil
 	}
-	l.queueCall(cuMemHostUnregister, p.at)
+	if p.registered {
+		l.queueCall(cuMemHostUnregister, p.at)
+	}
 	err := l.Do()
 	l.d.bridge.give(p.from, p.size)
 	return err

@@ -9,7 +9,7 @@
 //     process and reports the kernel's source line.
 //
 // STANDIN_FAULT=cuMemAlloc_v2:3:2,cuLaunchKernel:10:719 makes the third call of one function return 2, and the tenth of another
-// 719. The code exit ends the process at that call, and skip makes it succeed without effect. STANDIN_VERSION and STANDIN_MEMORY
+// 719. Call 0 stands for every call. The code exit ends the process at that call, and skip makes it succeed without effect. STANDIN_VERSION and STANDIN_MEMORY
 // set the reported driver version and memory size, and STANDIN_GPUS lists the compute capability of each GPU, such as 90,75.
 
 #include <dlfcn.h>
@@ -23,6 +23,7 @@
 #include <functional>
 #include <map>
 #include <mutex>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -301,10 +302,10 @@ static int called(const char *name) {
 		return 0;
 	long n = ++calls[name];
 	for (fault &f : all)
-		if (f.name == name && f.call == n) {
+		if (f.name == name && (f.call == n || f.call == 0)) {
 			if (f.code == -1)
 				_exit(71);
-			if (f.code >= 700 || f.code == 214 || f.code == 220)
+			if ((f.code >= 700 && f.code != 800 && f.code != 801) || f.code == 214 || f.code == 220)
 				broken = f.code;
 			return f.code;
 		}
@@ -420,8 +421,15 @@ EXPORT int cuMemFree_v2(uintptr_t at) {
 	memory.erase(a);
 	return 0;
 }
-EXPORT int cuMemHostRegister_v2(void *, size_t, unsigned) { CALL return 0; }
-EXPORT int cuMemHostUnregister(void *) { CALL return 0; }
+static std::set<void *> registered;
+EXPORT int cuMemHostRegister_v2(void *at, size_t, unsigned) {
+	CALL if (!registered.insert(at).second) fail("host memory is registered twice");
+	return 0;
+}
+EXPORT int cuMemHostUnregister(void *at) {
+	CALL if (!registered.erase(at)) fail("host memory is unregistered that is not registered");
+	return 0;
+}
 
 static int enqueue(stream *s, std::function<int()> act, event *until = nullptr, uint64_t turn = 0) {
 	s->ops.push_back({until, turn, act});
