@@ -34,7 +34,9 @@ func TestAccessFile(t *testing.T) {
 			checkPod(t, s, map[string]bool{})
 			pod := s.Spec.Template.Spec
 			if !slices.Contains(pod.Containers[0].Args, "--access=/access/access.jsonl") ||
-				!slices.ContainsFunc(pod.Containers[0].VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == "access" && m.MountPath == "/access" && m.SubPath == "" }) ||
+				!slices.ContainsFunc(pod.Containers[0].VolumeMounts, func(m corev1.VolumeMount) bool {
+					return m.Name == "access" && m.MountPath == "/access" && m.SubPath == ""
+				}) ||
 				!slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == "access" && v.Secret.SecretName == "tidemill-access" }) {
 				t.Errorf("%q: %s does not read the rules", rules, s.Name)
 			}
