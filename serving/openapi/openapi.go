@@ -82,7 +82,7 @@ func appendOperation() jsonObject {
 	text, count := jsonObject{"type": "string"}, jsonObject{"type": "integer"}
 	o := describeOperation("append", "Append rows to a topic, which is created if necessary", nil, jsonObject{
 		"type": "object", "required": []string{"topic", "rows", "skipped"},
-		"properties": jsonObject{"topic": text, "rows": count, "skipped": count, "notices": arraySchema(text)},
+		"properties": jsonObject{"topic": text, "rows": count, "skipped": count, "bad": count, "notices": arraySchema(text)},
 	})
 	parameter := func(in, name, description string, schema jsonObject) jsonObject {
 		return jsonObject{"in": in, "name": name, "description": description, "schema": schema, "required": in == "path"}
@@ -94,6 +94,8 @@ func appendOperation() jsonObject {
 		parameter("query", "partitions", "The number of partitions of a new topic", jsonObject{"type": "integer", "minimum": 1}),
 		parameter("query", "dates", "The order of dates such as 03/04/2026", jsonObject{"type": "string", "enum": []string{"dmy", "mdy"}}),
 		parameter("query", "decimal", "The decimal mark of numbers in CSV", jsonObject{"type": "string", "enum": []string{".", ","}}),
+		parameter("query", "dead-letter", "Store the good rows, and send malformed ones to the topic TOPIC.rejected", jsonObject{"type": "boolean"}),
+		parameter("query", "rows", "The member of a JSON object that holds the list of rows", text),
 	}
 	o["requestBody"] = jsonObject{"required": true, "content": jsonObject{
 		"application/json":          jsonObject{"schema": arraySchema(jsonObject{"type": "object", "additionalProperties": true})},

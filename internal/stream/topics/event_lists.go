@@ -3,6 +3,7 @@ package topics
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -13,12 +14,17 @@ import (
 // batchMember is the member in which analytics libraries send their events.
 const batchMember = "batch"
 
+// isEnvelopeMember reports whether analytics libraries send such a member beside their events.
+func isEnvelopeMember(name string) bool {
+	return slices.Contains([]string{batchMember, "sentAt", "sent_at", "writeKey", "api_key", "context", "integrations", "messageId", "sequence", "historical_migration"}, name)
+}
+
 // unwrapEventList reduces a JSON body that wraps a list of events to that list. It overwrites the rest with spaces, so that
 // errors name the lines and columns of the request. The notice names the members that are left out; it is "" if there
 // are none.
 //
-// member names the list. If it is "", a list of objects counts if its name is batchMember, or it is the only member.
-// Any other object is a row.
+// member names the list. If it is "", a list of objects counts if it is the only member, or is the batchMember of an envelope.
+// Any other object is a row, so that an event with a field of that name keeps its other fields.
 func unwrapEventList(body []byte, member string) (notice string, err error) {
 	text := bytes.TrimPrefix(body, []byte("\ufeff"))
 	if member == "" && bytes.IndexByte(text, '[') < 0 {
@@ -32,10 +38,11 @@ func unwrapEventList(body []byte, member string) (notice string, err error) {
 	})
 	var list []byte
 	var others []string
+	isEnvelope := !slices.ContainsFunc(names, func(name string) bool { return !isEnvelopeMember(name) })
 	for i, name := range names {
 		items, isList := bytes.CutPrefix(values[i], []byte("["))
 		hasObjects := isList && bytes.HasPrefix(bytes.TrimSpace(items), []byte("{"))
-		isOnly, isBatch := len(names) == 1, name == batchMember
+		isOnly, isBatch := len(names) == 1, isEnvelope && name == batchMember
 		holdsEvents := hasObjects && (isOnly || isBatch) || isOnly && isBatch && isEmptyJSONArray(values[i])
 		if member != "" {
 			holdsEvents = isList && name == member
