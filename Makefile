@@ -122,7 +122,7 @@ full-ptx: ## all cases of the GPU engine's tests on its PTX, a mutant of every k
 full-kubernetes: ## the Helm chart on a real API server, with its containers as local processes; needs Linux and micromamba
 	bash deploy/check/full.sh kubernetes
 
-full-s3: ## the store's conformance suite, a backup and a restore on SeaweedFS; needs Linux and micromamba
+full-s3: ## the store's conformance suite, a backup and a restore on SeaweedFS, also with network faults; needs Linux and micromamba
 	bash deploy/check/full.sh s3
 
 full-shap: ## feature contributions compared with the shap package, which pip fetches (300 MB)

@@ -28,6 +28,8 @@ type problemListInputs struct {
 	server   string   // describes the parameter server that does not answer
 	topic    error    // the error from reading the end of the job's topic
 	unjudged string   // describes a version that has waited long for the judge
+	// unreadable is set if Status.Trouble describes a failed read, and not damage.
+	unreadable bool
 }
 
 // sharedStatusInputs has the facts that all jobs share.
@@ -105,6 +107,9 @@ func (l *problemList) addStateProblems() {
 		l.add(wire.SeverityWarning, wire.ProblemPaused, "Paused", prefixIfNotEmpty(subject+" is paused: ", cmp.Or(st.Reason, "a user paused it")), remedy)
 	}
 	switch {
+	case l.unreadable:
+		l.add(wire.SeverityError, wire.ProblemUnknown, "Status unknown", prefixIfNotEmpty("the job's status cannot be read: ", st.Trouble),
+			"Check that the stream and the object store answer, and that the leading trainer may read them.")
 	case st.Pipe == nil:
 		l.add(wire.SeverityError, wire.ProblemDamaged, "Damaged data", prefixIfNotEmpty("part of the job's data cannot be read: ", st.Trouble),
 			"To find the intact snapshots: tidemill inspect DATA-DIR --verify")
@@ -181,8 +186,9 @@ func (l *problemList) addJudgeProblems() {
 		"The serving version stays. The log of the leading trainer has the details.")
 	l.add(wire.SeverityNotice, wire.ProblemSkips, "Judge behind", l.judging.Behind, "Raise gate.every, or give the trainer more cores.")
 	for _, m := range l.members {
-		l.add(wire.SeverityError, wire.ProblemReplica, "Load failed", prefixIfNotEmpty("replica "+m.ID+" cannot load the serving version: ", m.Unloaded[l.st.Model]),
-			"Its previous version keeps serving. If the files are damaged: tidemill rollback "+l.st.Model)
+		why := m.Unloaded[l.st.Model]
+		l.add(wire.SeverityError, wire.ProblemReplica, "Load failed", prefixIfNotEmpty("replica "+m.ID+" cannot load the serving version: ", why),
+			errtext.LoadFailureRemedy(l.st.Model, why))
 	}
 }
 

@@ -81,3 +81,15 @@ func TestProblems(t *testing.T) {
 		}
 	}
 }
+
+// Only damage is called damage, or gets the advice to roll back.
+func TestOutageIsNotDamage(t *testing.T) {
+	for why, damage := range map[string]bool{"read x: no answer for 30s": false, "blob x is corrupt: its checksum does not match": true} {
+		f := problemListInputs{champion: &tidemill.Champion{Version: 3, Kind: gate.KindGate}, unreadable: !damage}
+		f.members = []wire.SessionLeaseValue{{Unloaded: map[string]string{"m": why}}}
+		got := problemsOf(&Status{Job: "m", Model: "m", State: tidemill.JobRunning, Champion: 3, Trouble: why}, &f)
+		if len(got) != 2 || (got[0].Kind == wire.ProblemDamaged) != damage || strings.Contains(got[1].Remedy, "rollback") != damage {
+			t.Errorf("%s: %+v", why, got)
+		}
+	}
+}

@@ -152,7 +152,7 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 			}
 			if err != nil {
 				st.Job, st.Trouble = records[i].JobName(), err.Error()
-				st.Problems = st.ListProblems()
+				st.Problems = problemsOf(&st, &problemListInputs{unreadable: !errors.Is(err, tidemill.ErrCorrupt)})
 			}
 			st.ShardLoads, st.Choice = nil, nil // omit large fields, because the list is sent as one response
 			list[i] = st

@@ -226,7 +226,7 @@ func (r *modelJudge) judgeUntilDone(ctx context.Context) {
 		if time.Since(began) > restartMost {
 			wait.Reset()
 		}
-		wait.Wait(ctx)
+		wait.WaitAfter(ctx, err)
 	}
 }
 

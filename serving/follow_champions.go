@@ -21,6 +21,9 @@ import (
 // maxBackoff is the longest wait before a version that failed to load is tried again.
 const maxBackoff = 30 * time.Second
 
+// outageBackoff replaces maxBackoff while the store is unavailable, so that the reported error ends soon after the outage.
+const outageBackoff = time.Second
+
 // memoryLasts is how long the buffers of an unloaded version are kept for reuse by the next one.
 const memoryLasts = time.Minute
 
@@ -128,6 +131,9 @@ func (s *Server) followChampions(ctx context.Context, m *servedModel) {
 				m.loadError.Store(&reason)
 			}
 			backoff = min(max(2*backoff, s.cfg.Poll), maxBackoff)
+			if errors.Is(err, tidemill.ErrUnavailable) {
+				backoff = max(s.cfg.Poll, min(backoff, outageBackoff))
+			}
 			wait = backoff
 		} else {
 			complain, backoff = "", 0

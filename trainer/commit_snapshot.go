@@ -176,7 +176,12 @@ func (r *jobRunner) commitSnapshot(ctx context.Context, m *snapshot.Manifest, sp
 	})
 	if errors.Is(err, tidemill.ErrExists) {
 		// An earlier attempt may have succeeded although its response was lost.
-		if was, rerr := snapshot.ReadManifest(ctx, r.chain, m.Number); rerr == nil && was.Fence == nil && was.Generation == m.Generation {
+		var was *snapshot.Manifest
+		rerr := retry.DoRead(ctx, r.log, "read a snapshot back", func() (err error) {
+			was, err = snapshot.ReadManifest(ctx, r.chain, m.Number)
+			return err
+		})
+		if rerr == nil && was.Fence == nil && was.Generation == m.Generation {
 			err = nil
 		} else {
 			r.postEventFromStoreQueue(core.Event{Kind: core.Beaten, Number: m.Number})

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -17,7 +17,7 @@ import (
 // advice names an intact snapshot. Finding one reads much data, so one background search serves all reports that arrive
 // meanwhile. Some of the reports may be out of date when the search ends.
 func (r *jobRunner) deferDamageReport(ctx context.Context, ev *core.Event) bool {
-	if ev.Kind != core.ReportIn || !strings.Contains(ev.Report.Fault, tidemill.ErrCorrupt.Error()) {
+	if ev.Kind != core.ReportIn || !errtext.ReportsDamage(ev.Report.Fault) {
 		return false
 	}
 	r.damaged = append(r.damaged, *ev)

@@ -131,7 +131,7 @@ func (d *deadLetterWriter) run(ctx context.Context) {
 		if final && errors.Is(err, tidemill.ErrInvalid) {
 			return // a retry cannot succeed, and the manifest still lists the rows
 		}
-		wait.Wait(ctx)
+		wait.WaitAfter(ctx, err)
 	}
 }
 

@@ -92,7 +92,7 @@ func (o *versionMaker) finish() {
 func (o *versionMaker) run(ctx context.Context) {
 	o.r.t.announcePendingVersionCuts(o.model, nil, true)
 	defer o.r.t.announcePendingVersionCuts(o.model, nil, false)
-	for wait := (retry.Backoff{First: offerFirst, Most: offerMost}); ctx.Err() == nil; wait.Wait(ctx) {
+	for wait := (retry.Backoff{First: offerFirst, Most: offerMost}); ctx.Err() == nil; {
 		began := time.Now()
 		err := o.main(ctx)
 		if err == nil || ctx.Err() != nil {
@@ -102,6 +102,7 @@ func (o *versionMaker) run(ctx context.Context) {
 		if time.Since(began) > offerMost {
 			wait.Reset()
 		}
+		wait.WaitAfter(ctx, err)
 	}
 }
 
@@ -278,7 +279,11 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 	files.Version.Ready = info.Next
 	err = o.r.retry(ctx, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
 	for errors.Is(err, tidemill.ErrExists) {
-		was, rerr := registry.ReadVersionMetadata(ctx, b, o.model, files.Version.Number)
+		var was tidemill.Version
+		rerr := retry.DoRead(ctx, o.log, "read a version back", func() (err error) {
+			was, err = registry.ReadVersionMetadata(ctx, b, o.model, files.Version.Number)
+			return err
+		})
 		if rerr == nil && was.Outside() {
 			o.next++
 			files.Version.Number = o.next

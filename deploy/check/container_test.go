@@ -108,6 +108,7 @@ type container struct {
 	env      []string
 	mounts   []mount
 	links    [][2]string // symbolic links to create, each as target and name
+	log      string      // path of the file with the output since the last call of start
 
 	mu       sync.Mutex
 	pid      int // the running program's process id; 0 between runs
@@ -157,7 +158,7 @@ func (c *container) start(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.done, c.stopping = make(chan struct{}), false
+	c.done, c.stopping, c.log = make(chan struct{}), false, log.Name()
 	go func() {
 		defer close(c.done)
 		for {

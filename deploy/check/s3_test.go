@@ -104,8 +104,32 @@ func predict(t *testing.T, url, model string) string {
 	return answer
 }
 
+func bucketURL(endpoint, prefix string) string {
+	return "s3://models/" + prefix + "?endpoint=" + endpoint
+}
+
+// newBucketNode returns a container for a node that keeps its models at the URL store.
+func newBucketNode(t *testing.T, n *network, name, store string) *container {
+	t.Helper()
+	return &container{
+		name: name, ip: n.address(t), programs: []string{"tidemill"},
+		env:    append([]string{"TIDEMILL_DATA_DIR=/data", "AWS_EC2_METADATA_DISABLED=true"}, bucketKey...),
+		args:   []string{"tidemill", "start", "--listen", "0.0.0.0", "--advertise", "127.0.0.1", "--insecure", "--store", store},
+		mounts: []mount{{from: t.TempDir(), to: "/data"}, {from: t.TempDir(), to: "/tmp"}},
+	}
+}
+
+// startNode starts a node, waits until it is ready, and returns its HTTP address.
+func startNode(t *testing.T, c *container) string {
+	t.Helper()
+	c.start(t)
+	address := "http://" + net.JoinHostPort(c.ip, "8501")
+	eventually(t, func() error { return get(address+"/v2/health/ready", http.StatusOK) })
+	return address
+}
+
 // TestS3 runs the store's conformance suite on the bundled S3 server. Then it trains with models in that server, backs up to it,
-// kills the server, and restores.
+// kills the server, and restores. It does the same behind a proxy that injects faults.
 func TestS3(t *testing.T) {
 	n := newNetwork(t)
 	bucket, endpoint := startBucket(t, n)
@@ -130,40 +154,29 @@ func TestS3(t *testing.T) {
 		}
 	})
 
+	t.Run("faults", func(t *testing.T) { testFaultyBucket(t, n, endpoint) })
+
 	t.Run("backup", func(t *testing.T) {
-		url := func(prefix string) string { return "s3://models/" + prefix + "?endpoint=" + endpoint }
-		node := func(store string) *container {
-			return &container{
-				name: store, ip: n.address(t), programs: []string{"tidemill"}, env: append([]string{"TIDEMILL_DATA_DIR=/data"}, bucketKey...),
-				args:   []string{"tidemill", "start", "--listen", "0.0.0.0", "--advertise", "127.0.0.1", "--insecure", "--store", url(store)},
-				mounts: []mount{{from: t.TempDir(), to: "/data"}, {from: t.TempDir(), to: "/tmp"}},
-			}
-		}
-		start := func(c *container) string {
-			c.start(t)
-			address := "http://" + net.JoinHostPort(c.ip, "8501")
-			eventually(t, func() error { return get(address+"/v2/health/ready", http.StatusOK) })
-			return address
-		}
-		first := node("first")
-		address := start(first)
+		url := func(prefix string) string { return bucketURL(endpoint, prefix) }
+		first := newBucketNode(t, n, "first", url("first"))
+		address := startNode(t, first)
 		in(first).produce(t, "clicks")
 		in(first).train(t, "clicks")
 		in(first).must(t, "", "backup", url("backup"), "--store", url("first"))
 		// Restart the node, so that its replica has loaded the last published version.
 		first.stop(syscall.SIGTERM)
-		start(first)
+		startNode(t, first)
 		want := predict(t, address, "clicks")
 		first.stop(syscall.SIGTERM)
 
 		bucket.signal(syscall.SIGKILL)
-		second := node("second")
+		second := newBucketNode(t, n, "second", url("second"))
 		eventually(t, func() error {
 			_, err := in(second)("", "backups", url("backup"), "--verify")
 			return err
 		})
 		in(second).must(t, "", "restore", url("backup"), "--store", url("second"))
-		if got := predict(t, start(second), "clicks"); got != want {
+		if got := predict(t, startNode(t, second), "clicks"); got != want {
 			t.Errorf("the restored model predicts %s, and the original %s", got, want)
 		}
 		in(second).train(t, "again")

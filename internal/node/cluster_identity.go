@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/cluster"
 	"github.com/tidemill/tidemill/internal/store/backup"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/internal/text/errtext"
@@ -133,7 +134,7 @@ func (n *Node) clusterNameInStream(ctx context.Context) (string, error) {
 }
 
 func clusterNameInStore(ctx context.Context, b *blob.Bucket) (string, error) {
-	data, err := b.ReadAll(ctx, clusterBlob)
+	data, err := download.All(ctx, b, clusterBlob)
 	if gcerrors.Code(err) == gcerrors.NotFound {
 		return "", nil
 	}

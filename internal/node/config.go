@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/judge"
 	pscore "github.com/tidemill/tidemill/ps/core"
 	"github.com/tidemill/tidemill/serving"
@@ -299,10 +300,10 @@ func ReadInfoFile(dir string) (Info, error) {
 	if errors.Is(err, os.ErrNotExist) {
 		return i, fmt.Errorf("no node has run in data directory %q: %w", filepath.Base(dir), tidemill.ErrNotFound)
 	}
-	if err == nil {
-		err = json.Unmarshal(b, &i)
-	}
 	if err != nil {
+		return i, fmt.Errorf("%s of data directory %q cannot be read: %w", infoName, filepath.Base(dir), errtext.WithoutPath(err))
+	}
+	if json.Unmarshal(b, &i) != nil {
 		return i, fmt.Errorf("%s of data directory %q: %w", infoName, filepath.Base(dir), tidemill.ErrCorrupt)
 	}
 	return i, nil

@@ -102,6 +102,9 @@ type Node struct {
 	leaver        string                            // member id under which this process has announced that it is leaving
 	gossipMu      sync.Mutex                        // held while this node's gossip metadata is updated
 
+	// leasedFailures holds the load failures that the session lease reports. It is nil after a failed update of the lease.
+	leasedFailures atomic.Pointer[map[string]string]
+
 	mu    sync.Mutex
 	conns map[peerConnKey]*grpc.ClientConn // shared connections to other nodes; nil after closeConns
 }
@@ -464,16 +467,21 @@ func (n *Node) updateSessionLease(s *lease.Session, m tidemill.Member, leaves bo
 		n.leaver = m.ID
 	}
 	value, err := n.sessionLeaseValue(m, n.leaver == m.ID)
-	if err != nil {
-		return err
+	if err == nil {
+		err = s.SetValue(value)
 	}
-	return s.SetValue(value)
+	if err != nil {
+		n.leasedFailures.Store(nil)
+	}
+	return err
 }
 
 // sessionLeaseValue returns the description of this process that its session lease stores.
 func (n *Node) sessionLeaseValue(m tidemill.Member, leaving bool) ([]byte, error) {
 	unreached, _ := n.reach.unreachedMembers()
-	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: n.modelLoadFailures(), Session: wire.Session{
+	failures := n.modelLoadFailures()
+	n.leasedFailures.Store(&failures)
+	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: failures, Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.numericProfiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version, Rules: tidemill.RulesNow,
 	}})

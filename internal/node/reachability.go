@@ -138,7 +138,6 @@ func (n *Node) watchReachability(ctx context.Context, s *lease.Session, m tidemi
 	update(nil) // reset the timers, so that the time without a session does not count
 	tick := time.NewTicker(reachTick)
 	defer tick.Stop()
-	var unloaded map[string]string // as last written to the lease
 	for {
 		select {
 		case <-ctx.Done():
@@ -152,8 +151,8 @@ func (n *Node) watchReachability(ctx context.Context, s *lease.Session, m tidemi
 			forJobs = peerAddressesForJobs(m, assignments)
 		case <-tick.C:
 			update(n.peersMemberMustReach(ctx, m, forJobs))
-			if now := n.modelLoadFailures(); !maps.Equal(now, unloaded) && n.updateSessionLease(s, m, false) == nil {
-				unloaded = now
+			if leased := n.leasedFailures.Load(); leased == nil || !maps.Equal(*leased, n.modelLoadFailures()) {
+				_ = n.updateSessionLease(s, m, false) // the next tick tries again
 			}
 		}
 	}

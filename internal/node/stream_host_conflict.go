@@ -72,11 +72,11 @@ func readJSON(dir, name string, v any) error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err == nil {
-		err = json.Unmarshal(b, v)
-	}
 	if err != nil {
-		return fmt.Errorf("%s of data directory %q: %w: %w", name, filepath.Base(dir), tidemill.ErrCorrupt, errtext.WithoutPath(err))
+		return fmt.Errorf("%s of data directory %q cannot be read: %w", name, filepath.Base(dir), errtext.WithoutPath(err))
+	}
+	if err := json.Unmarshal(b, v); err != nil {
+		return fmt.Errorf("%s of data directory %q: %w: %w", name, filepath.Base(dir), tidemill.ErrCorrupt, err)
 	}
 	return nil
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/connectivity"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -54,8 +56,16 @@ func (e *checker) checkCluster(ctx context.Context) {
 	case errors.Is(err, tidemill.ErrDenied):
 		e.addFinding("node", Warn, "it answers, but shows the cluster only to certificates with the role admin", "give such a certificate with --tls-cert and --tls-key")
 		return
-	default:
+	case conn.GetState() != connectivity.Ready:
 		e.addFinding("node", Fail, "no answer: %v", "check that it runs, its address (--server) and the certificates (--tls-ca)", err)
+		return
+	case errors.Is(err, context.DeadlineExceeded):
+		e.addFinding("node", OK, "answers", "")
+		e.addFinding("jobs", Fail, "the list of jobs took more than %v", "check the load of the leading trainer, the stream and the object store; `tidemill jobs` waits longer", requestTimeout)
+		return
+	default:
+		e.addFinding("node", OK, "answers", "")
+		e.addFinding("jobs", Fail, "the jobs cannot be listed: %v", "check the stream, the object store and the log of the leading trainer", err)
 		return
 	}
 	e.addFinding("node", OK, "answers", "")

@@ -13,6 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/backup"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // Offline is the state of a job if no node can be reached and its snapshots do not show that it has finished.
@@ -101,8 +103,8 @@ type Options struct {
 	Progress func(what string)
 }
 
-// ScanStore lists the contents of the store b. Damage is part of the report. ScanStore fails only if the store cannot be read at
-// all, or ctx ends.
+// ScanStore lists the contents of the store b. Damage is part of the report. ScanStore fails if a file cannot be
+// read, or ctx ends.
 func ScanStore(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
 	r := &Report{Jobs: []Job{}, Models: []Model{}, Verified: opts.Verify}
 	l := &storeScan{b: b, opts: opts, r: r, blobs: map[string]snapshot.Blob{}, verified: map[string]bool{}, graphs: map[string]string{}}
@@ -112,7 +114,7 @@ func ScanStore(ctx context.Context, b *blob.Bucket, opts Options) (*Report, erro
 	if err != nil {
 		return nil, err
 	}
-	if record, err := b.ReadAll(ctx, backup.ClusterFile); err == nil && backup.IsRestoreMarker(record) {
+	if record, err := download.All(ctx, b, backup.ClusterFile); err == nil && backup.IsRestoreMarker(record) {
 		r.Damage = append(r.Damage, "the store holds an incomplete restore: run `tidemill restore` again")
 	}
 	jobs, err := listFolders(ctx, b, "jobs/")
@@ -175,10 +177,14 @@ type storeScan struct {
 	graphs   map[string]string        // name of a snapshot that needs each graph file, by the file's checksum
 }
 
-// recordDamage adds err to the report's damage, and returns its text. If ctx has ended, it returns ctx's error instead.
+// recordDamage adds err to the report's damage, and returns its text. If ctx has ended, or err means that a file could not
+// be read, it returns an error instead.
 func (l *storeScan) recordDamage(ctx context.Context, what string, err error) (string, error) {
 	if ctx.Err() != nil {
 		return "", ctx.Err()
+	}
+	if wire.IsTransient(err) || errors.Is(err, tidemill.ErrDenied) {
+		return "", fmt.Errorf("%s cannot be read, so its state is not known: %w", what, err)
 	}
 	l.r.Damage = append(l.r.Damage, what+": "+err.Error())
 	return err.Error(), nil

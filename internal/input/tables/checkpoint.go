@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
@@ -62,13 +63,18 @@ func holdsPosition(ctx context.Context, topic source.Topic, info *source.Info, a
 var errOtherRows = errors.New("the topic has other rows than the checkpoint")
 
 // openCheckpoint calls use with the reader of a checkpoint that matches the topic.
-func openCheckpoint(ctx context.Context, cfg *Config, topic source.Topic, info *source.Info, use func(*lookup.CheckpointReader) error) error {
+func openCheckpoint(ctx context.Context, cfg *Config, topic source.Topic, info *source.Info, use func(*lookup.CheckpointReader) error) (err error) {
 	name := checkpointName(cfg.Owner, cfg.Definition)
-	in, err := cfg.Store.NewReader(ctx, name, nil)
+	in, err := download.Open(ctx, cfg.Store, name)
 	if err != nil {
 		return snapshot.WrapStoreError("read", name, err)
 	}
 	defer in.Close()
+	defer func() {
+		if in.Err() != nil {
+			err = snapshot.WrapStoreError("read", name, in.Err())
+		}
+	}()
 	r, err := lookup.ReadCheckpoint(in)
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/system/ram"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -252,6 +253,9 @@ func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *sourc
 		s, err := f.loadCheckpoint(ctx, topic, info)
 		if s != nil || errors.Is(err, ErrTooLarge) || ctx.Err() != nil {
 			return s, errors.Join(err, ctx.Err())
+		}
+		if f.cfg.Query != nil && wire.IsTransient(err) { // the topic may have dropped the rows that an aggregate's checkpoint holds
+			return nil, err
 		}
 		if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 			f.cfg.Logger.Info("a joined table is read from the start of its topic, because its checkpoint is of no use", "topic", info.Name, "err", err)

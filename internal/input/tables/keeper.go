@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -208,10 +209,13 @@ func (k *Keeper) renew(ctx context.Context, u use, last *lookup.CheckpointHeader
 	cfg := Config{Definition: u.Definition, Stream: k.Stream, Store: k.Store, Floor: FloorOfRequests}
 	if last == nil || last.Identity != info.Identity {
 		last = &lookup.CheckpointHeader{Position: lookup.Position{Identity: info.Identity, Cut: info.First}}
-		_ = openCheckpoint(ctx, &cfg, topic, &info, func(r *lookup.CheckpointReader) error { // without a usable checkpoint, a new one is due
+		err := openCheckpoint(ctx, &cfg, topic, &info, func(r *lookup.CheckpointReader) error {
 			last = new(r.CheckpointHeader)
 			return nil
 		})
+		if wire.IsTransient(err) { // after any other error there is no usable checkpoint, and a new one is due
+			return nil, err
+		}
 	}
 	if !isCheckpointDue(info.Next.Rows()-last.Cut.Rows(), last.Rows) {
 		return last, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math"
 	"strings"
@@ -17,8 +18,10 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/snapshot/storetest"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
@@ -235,5 +238,24 @@ func TestJoinedTopic(t *testing.T) {
 	got := fmt.Sprint(b.Rows.Column(3), b.Offsets, len(source.Arrivals(r, b)))
 	if got != "[699999 700000] [0 2] 2" || len(b.Bad) != 1 || b.Bad[0].Cause != wire.HistoryDropped {
 		t.Errorf("the batch has %s, and lacks %v", got, b.Bad)
+	}
+}
+
+// The topic of an aggregate may have dropped the rows in its checkpoint, so a checkpoint that cannot be read is waited for.
+func TestUnreadableCheckpointOfAggregate(t *testing.T) {
+	stream, topic := newTable(t)
+	appendRows(t, topic, 0, 0, 10, 10)
+	store, faults := storetest.WithFaults(t, memblob.OpenBucket(nil))
+	d := lookup.Definition{Topic: "table", Keys: []string{"id"}, Time: "at", Reach: time.Hour, Query: &join.Query{Rules: tidemill.RulesNow, Function: "count"}}
+	cfg := Config{Definition: d, Stream: stream, Store: store, Logger: slog.New(slog.DiscardHandler)}
+	first := Follow(cfg)
+	defer first.Stop()
+	must(first.Sync(t.Context()))
+	must(first.save(t.Context(), func(_, _ int64) bool { return true }))
+
+	faults.BreakDownloads(0, io.ErrUnexpectedEOF)
+	f := &Follower{cfg: cfg}
+	if _, err := f.stateFor(t.Context(), topic, new(must(topic.Info(t.Context())))); !errors.Is(err, tidemill.ErrUnavailable) {
+		t.Errorf("the start gives %v", err)
 	}
 }

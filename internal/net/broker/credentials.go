@@ -222,10 +222,10 @@ func ReadCredentials(dir string) (Access, error) {
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) {
 		return a, nil
 	}
-	if err == nil {
-		err = json.Unmarshal(b, &a)
-	}
 	if err != nil {
+		return a, fmt.Errorf("%s of the data directory cannot be read: %w", accessName, pathless(err))
+	}
+	if json.Unmarshal(b, &a) != nil {
 		return Access{}, fmt.Errorf("%s of the data directory: %w", accessName, tidemill.ErrCorrupt)
 	}
 	return a, nil

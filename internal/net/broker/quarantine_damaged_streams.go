@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -30,8 +31,12 @@ const (
 	metaSum    = "meta.sum"
 )
 
-// moveToQuarantine moves the path rel, relative to dir, into the sibling directory DIR-quarantine.
+// moveToQuarantine moves the path rel, relative to dir, into the sibling directory DIR-quarantine. It fails if a file under rel
+// cannot be read, because the part may then be intact.
 func moveToQuarantine(dir, rel, why string) (QuarantinedStorePart, error) {
+	if err := checkReadable(dir, rel); err != nil {
+		return QuarantinedStorePart{}, err
+	}
 	base := filepath.Base(filepath.Clean(dir)) + "-quarantine"
 	side := filepath.Join(filepath.Dir(filepath.Clean(dir)), base)
 	if err := os.MkdirAll(side, 0o700); err != nil {
@@ -49,6 +54,33 @@ func moveToQuarantine(dir, rel, why string) (QuarantinedStorePart, error) {
 		}
 		return QuarantinedStorePart{What: rel, Where: filepath.Join(base, name), Why: why}, nil
 	}
+}
+
+// checkReadable reads every file under the path rel, relative to dir, and returns the first error of the file system.
+func checkReadable(dir, rel string) error {
+	return filepath.WalkDir(filepath.Join(dir, rel), func(path string, _ fs.DirEntry, err error) error {
+		if err == nil {
+			err = readIfRegular(path)
+		}
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		name, _ := filepath.Rel(dir, path) // path is under dir
+		return fmt.Errorf("%s of the stream cannot be read (check its permissions and its disk; to start without its rows, move %s away): %w", name, rel, pathless(err))
+	})
+}
+
+func readIfRegular(path string) error {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return err
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = io.Copy(io.Discard, f)
+	return err
 }
 
 // forEachStreamDir calls f for each stream in order, with the stream's directory relative to dir.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -52,7 +53,7 @@ func capitalize(s string) string {
 func servingProblems(m *Model, loadError string) []Problem {
 	var out []Problem
 	if loadError != "" {
-		out = append(out, Problem{Model: m.Name, Title: "Load failed", What: "This node cannot load the champion: " + loadError, Do: "The previous version, if any, keeps serving, and loading is retried. If the files are damaged: tidemill rollback " + m.Name})
+		out = append(out, Problem{Model: m.Name, Title: "Load failed", What: "This node cannot load the champion: " + loadError, Do: errtext.LoadFailureRemedy(m.Name, loadError)})
 	}
 	t := m.Traffic
 	if t == nil || t.Seconds == 0 {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,12 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 			return nil, err
 		}
 		if len(s.Damage) > 0 {
-			if there, err := b.Exists(ctx, manifestChain(b).Name(n)); err == nil && !there {
+			name := manifestChain(b).Name(n)
+			there, err := b.Exists(ctx, name)
+			if err != nil {
+				return nil, snapshot.WrapStoreError("look for", name, err)
+			}
+			if !there {
 				continue // the files are missing because the backup was just pruned
 			}
 			s.Verified = false
@@ -102,29 +108,33 @@ type segmentVerifyResult struct {
 
 // verifyBackup verifies the backup c, and returns one message for each reason why it cannot be restored.
 func (v *verifier) verifyBackup(ctx context.Context, c *Cut) (damage []string, err error) {
-	var results []error
+	// record notes damage, and returns any other error. A store that is down thus ends the check at the first file.
+	record := func(err error) error {
+		if !isCorruptionError(err) {
+			return cmp.Or(err, ctx.Err())
+		}
+		damage = append(damage, err.Error())
+		return nil
+	}
 	for _, name := range slices.Sorted(maps.Keys(c.Store)) {
-		results = append(results, v.verifyStoreFile(ctx, name, c.Store[name]))
+		if err := record(v.verifyStoreFile(ctx, name, c.Store[name])); err != nil {
+			return nil, err
+		}
 	}
 	spans := map[string]offsetRange{}
 	for _, s := range c.Streams {
-		results = append(results, s.checkSegmentsReachPartitionEnd())
+		if err := record(s.checkSegmentsReachPartitionEnd()); err != nil {
+			return nil, err
+		}
 		var rows offsetRange
 		for p := range s.segmentRanges() {
 			r := v.verifySegmentRange(ctx, p)
-			rows, results = rows.concat(r.rows), append(results, r.err)
+			if err := record(r.err); err != nil {
+				return nil, err
+			}
+			rows = rows.concat(r.rows)
 		}
 		spans[s.Config.Name] = rows
-	}
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	for _, err := range results {
-		if isCorruptionError(err) {
-			damage = append(damage, err.Error())
-		} else if err != nil {
-			return nil, err
-		}
 	}
 	if len(damage) > 0 {
 		return damage, nil

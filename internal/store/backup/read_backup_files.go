@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 )
 
 // This file reads the files of a backup and checks them. Restore and Verify both use it, so they accept the same
@@ -21,8 +22,8 @@ import (
 func isCorruptionError(err error) bool { return errors.Is(err, tidemill.ErrCorrupt) }
 
 // openFile opens a file that a backup refers to. A missing file counts as damage.
-func openFile(ctx context.Context, b *blob.Bucket, name string) (*blob.Reader, error) {
-	in, err := b.NewReader(ctx, name, nil)
+func openFile(ctx context.Context, b *blob.Bucket, name string) (*download.Reader, error) {
+	in, err := download.Open(ctx, b, name)
 	if gcerrors.Code(err) == gcerrors.NotFound {
 		return nil, fmt.Errorf("the backup is %w: its file %s is missing: restore another time, or take a new backup", tidemill.ErrCorrupt, name)
 	}
@@ -108,5 +109,8 @@ func (p segmentMessageRange) read(ctx context.Context, b *blob.Bucket, f func(st
 		rows = rows.concat(at)
 		return f(m)
 	})
+	if in.Err() != nil { // the decoder takes any failed read for damage
+		return rows, snapshot.WrapStoreError("read", p.Name, in.Err())
+	}
 	return rows, err
 }

@@ -9,9 +9,11 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
 
@@ -46,7 +48,11 @@ func checkStoreRestorable(ctx context.Context, b *blob.Bucket) error {
 	} else if err != nil {
 		return snapshot.WrapStoreError("list", "", err)
 	}
-	if record, err := b.ReadAll(ctx, ClusterFile); err == nil && IsRestoreMarker(record) {
+	record, err := download.All(ctx, b, ClusterFile)
+	if err != nil && gcerrors.Code(err) != gcerrors.NotFound {
+		return snapshot.WrapStoreError("read", ClusterFile, err)
+	}
+	if IsRestoreMarker(record) {
 		return nil
 	}
 	return tidemill.Invalid("the store is not empty", "restore into an empty store, such as another prefix of the bucket")

@@ -19,6 +19,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
@@ -118,7 +119,7 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t TakeResult, err 
 		return t, err
 	}
 	t.Number, t.At = c.Number, c.At
-	if err := manifestChain(to).Append(ctx, c.Number, record); errors.Is(err, tidemill.ErrExists) {
+	if err := manifestChain(to).AppendUnique(ctx, c.Number, record); errors.Is(err, tidemill.ErrExists) {
 		return t, fmt.Errorf("another backup to the same place finished first; try again: %w", tidemill.ErrConflict)
 	} else if err != nil {
 		return t, err
@@ -324,7 +325,7 @@ func (k *backupWriter) copyStoreFiles(ctx context.Context, all map[string]StoreF
 
 // copyStoreFile copies one file of the store, if it still exists, and stores its checksum and size in b.
 func (k *backupWriter) copyStoreFile(ctx context.Context, name string, b *StoreFile) (found bool, err error) {
-	in, err := k.from.Store.NewReader(ctx, name, nil)
+	in, err := download.Open(ctx, k.from.Store, name)
 	if gcerrors.Code(err) == gcerrors.NotFound {
 		return false, nil
 	}
@@ -334,6 +335,9 @@ func (k *backupWriter) copyStoreFile(ctx context.Context, name string, b *StoreF
 	defer in.Close()
 	h := xxh3.New()
 	if err := k.to.Upload(ctx, b.backupPath(name), io.TeeReader(in, h), &blob.WriterOptions{ContentType: "application/octet-stream"}); err != nil {
+		if gcerrors.Code(in.Err()) == gcerrors.NotFound { // the file was deleted before a broken download could continue
+			return false, nil
+		}
 		return false, snapshot.WrapStoreError("copy", name, err)
 	}
 	b.Sum, b.Size = checksum(h), in.Size() // the file may have been replaced since it was listed

@@ -52,7 +52,7 @@ func appendEvent(ctx context.Context, b *blob.Bucket, job string, e Event) error
 		if err != nil {
 			return err
 		}
-		if err = chain.Append(ctx, last+1, record); errors.Is(err, tidemill.ErrExists) {
+		if err = chain.AppendUnique(ctx, last+1, record); errors.Is(err, tidemill.ErrExists) {
 			continue // another writer took this event number first
 		}
 		if old := last + 1 - keptEvents; err == nil && old > 0 {

@@ -38,7 +38,7 @@ func WriteDecision(ctx context.Context, b *blob.Bucket, d tidemill.Decision) (in
 	if err != nil {
 		return 0, err
 	}
-	return last + 1, c.Append(ctx, last+1, record)
+	return last + 1, c.AppendUnique(ctx, last+1, record)
 }
 
 // ReadDecision returns the last decision on a version, or tidemill.ErrNotFound when there is

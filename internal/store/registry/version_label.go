@@ -145,7 +145,7 @@ func appendVersionLabel(ctx context.Context, c *snapshot.Chain, change Labels) (
 		if err != nil {
 			return Labels{}, 0, err
 		}
-		if err = c.Append(ctx, now.Seq, record); !errors.Is(err, tidemill.ErrExists) {
+		if err = c.AppendUnique(ctx, now.Seq, record); !errors.Is(err, tidemill.ErrExists) {
 			return now, before, err
 		}
 	}

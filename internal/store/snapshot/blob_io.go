@@ -129,10 +129,17 @@ func (a *arrowBlobWriter) close(err error) error {
 	err = wrapCreateError(a.info.Name, a.w.Close())
 	if errors.Is(err, tidemill.ErrExists) {
 		a.sum.in.finish()
-		if CheckBlob(a.ctx, a.bucket, *a.info) != nil {
-			return fmt.Errorf("%w, with different contents", err)
-		}
-		return nil
+		return checkSameContents(a.ctx, a.bucket, *a.info, err)
+	}
+	return err
+}
+
+// checkSameContents returns nil if a blob that already exists has the contents that info describes. exists is the error of the
+// attempt to create it.
+func checkSameContents(ctx context.Context, b *blob.Bucket, info Blob, exists error) error {
+	err := CheckBlob(ctx, b, info)
+	if errors.Is(err, tidemill.ErrCorrupt) {
+		return fmt.Errorf("%w, with different contents", exists)
 	}
 	return err
 }
@@ -175,10 +182,7 @@ func createBlob(ctx context.Context, b *blob.Bucket, info Blob, data []byte) (Bl
 	info.Bytes, info.SHA256, info.XXH3 = int64(len(data)), hex.EncodeToString(sum[:]), digestFromHash(xxh3.Hash128(data)).String()
 	err := Create(ctx, b, info.Name, data)
 	if errors.Is(err, tidemill.ErrExists) {
-		if same := CheckBlob(ctx, b, info); same == nil {
-			return info, nil
-		}
-		return Blob{}, fmt.Errorf("%w, with different contents", err)
+		err = checkSameContents(ctx, b, info, err)
 	}
 	return info, err
 }

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,9 +11,10 @@ import (
 	"sync"
 
 	"gocloud.dev/blob"
-	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // Chain is a sequence of create-only records numbered 1, 2, 3, … without a gap, each a blob
@@ -72,8 +74,12 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 		}
 		// Record n existed earlier. Either the front of the chain was removed past n since the last call, or the last
 		// record was deleted.
-		if all, lerr := c.List(ctx, 0); lerr != nil || len(all) == 0 || all[len(all)-1] <= n || tries == 10 {
-			return 0, nil, errors.Join(fmt.Errorf("chain is %w: its last record, %s, was removed", tidemill.ErrCorrupt, c.Name(n)), lerr)
+		all, err := c.List(ctx, 0)
+		if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
+			return 0, nil, err
+		}
+		if err != nil || len(all) == 0 || all[len(all)-1] <= n || tries == 10 {
+			return 0, nil, errors.Join(fmt.Errorf("chain is %w: its last record, %s, was removed", tidemill.ErrCorrupt, c.Name(n)), err)
 		}
 		n = 0
 	}
@@ -137,6 +143,27 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 	}
 	c.HintRecordExists(n)
 	return nil
+}
+
+// AppendUnique is Append for a record that no other writer can produce, because it contains the time of the call. It also
+// succeeds if record n exists with the same bytes: the store has then repeated a write whose response was lost.
+func (c *Chain) AppendUnique(ctx context.Context, n int64, record []byte) error {
+	return acceptOwnWrite(ctx, c.bucket, c.Name(n), record, c.Append(ctx, n, record))
+}
+
+// acceptOwnWrite returns err, the result of creating a blob, or nil if the blob exists with the given bytes.
+func acceptOwnWrite(ctx context.Context, b *blob.Bucket, name string, data []byte, err error) error {
+	if !errors.Is(err, tidemill.ErrExists) {
+		return err
+	}
+	stored, readErr := readBlobWithLimit(ctx, b, name, int64(len(data)))
+	switch {
+	case readErr != nil && !retry.IsDataLoss(readErr):
+		return readErr
+	case bytes.Equal(stored, data):
+		return nil
+	}
+	return err
 }
 
 // List returns the numbers of all records from number from on, ascending. A gap between them
@@ -210,7 +237,7 @@ func readBlobWithLimit(ctx context.Context, b *blob.Bucket, name string, limit i
 // readBlobInto is like readBlobWithLimit, but calls into to obtain a buffer of the blob's size. If piece is not nil, it is called
 // after each read of at most pieceBytes, with the bytes just read.
 func readBlobInto(ctx context.Context, b *blob.Bucket, name string, limit int64, into func(n int64) []byte, piece func([]byte)) ([]byte, error) {
-	r, err := b.NewReader(ctx, name, nil)
+	r, err := download.Open(ctx, b, name)
 	if err != nil {
 		return nil, WrapStoreError("read", name, err)
 	}
@@ -227,9 +254,6 @@ func readBlobInto(ctx context.Context, b *blob.Bucket, name string, limit int64,
 		part := data[at:min(at+size, len(data))]
 		n, err := io.ReadFull(r, part)
 		at += n
-		if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) && gcerrors.Code(err) == gcerrors.Unknown {
-			return nil, CorruptError(name, "it ends after %d of %d bytes", at, len(data))
-		}
 		if err != nil {
 			return nil, WrapStoreError("read", name, err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot/cloudblob"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 )
 
@@ -111,7 +112,7 @@ func openMemoryStore(_ context.Context, u *url.URL, _ Access) (*blob.Bucket, err
 // Copy copies the named blob from one store to another. It returns tidemill.ErrExists if the destination already has
 // the blob, and tidemill.ErrNotFound if the source lacks it. Copy does not verify the bytes; readers of the copy do.
 func Copy(ctx context.Context, to, from *blob.Bucket, name string) (err error) {
-	r, err := from.NewReader(ctx, name, nil)
+	r, err := download.Open(ctx, from, name)
 	if err != nil {
 		return WrapStoreError("read", name, err)
 	}

@@ -92,7 +92,7 @@ func NewSavepoint(ctx context.Context, b *blob.Bucket, m *Manifest, name, by, wh
 	if err != nil {
 		return s, err
 	}
-	if err := Create(ctx, b, key, record); err != nil {
+	if err := acceptOwnWrite(ctx, b, key, record, Create(ctx, b, key, record)); err != nil {
 		return s, err
 	}
 	if err := checkSnapshotStillExists(ctx, b, m); err != nil {

@@ -14,6 +14,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 )
 
 // CheckBlob reads a blob and verifies its size and both checksums against its manifest entry. A damaged or missing blob
@@ -53,7 +54,7 @@ func VerifySelfChecksummedFile(ctx context.Context, b *blob.Bucket, name string)
 func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
 	for _, info := range blobs {
 		h, want := fastestChecksum(info)
-		r, err := b.NewReader(ctx, info.Name, nil)
+		r, err := download.Open(ctx, b, info.Name)
 		if err = WrapStoreError("read", info.Name, err); errors.Is(err, tidemill.ErrNotFound) {
 			return fmt.Errorf("%w: %w: blob %s is missing", err, tidemill.ErrCorrupt, info.Name)
 		} else if err != nil {
@@ -61,7 +62,7 @@ func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
 		}
 		n, err := io.CopyBuffer(h, io.LimitReader(r, info.Bytes+1), make([]byte, min(info.Bytes+1, pieceBytes)))
 		_ = r.Close() // closing a reader cannot lose data
-		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
+		if err != nil {
 			return WrapStoreError("read", info.Name, err)
 		}
 		if n != info.Bytes || hex.EncodeToString(h.Sum(nil)) != want {

@@ -13,7 +13,7 @@ import (
 
 // Do repeats f with back-off until it succeeds, fails with a permanent error, or ctx ends.
 func Do(ctx context.Context, log *slog.Logger, what string, f func() error) error {
-	wait := Backoff{First: 20 * time.Millisecond, Most: 2 * time.Second}
+	wait := Backoff{First: 20 * time.Millisecond, Most: outageWait}
 	for {
 		err := f()
 		switch {

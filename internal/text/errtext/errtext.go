@@ -30,7 +30,13 @@ var (
 	// damage matches a message that already reports damaged data.
 	damage = regexp.MustCompile(`damaged|corrupt|checksum|cannot be|;`)
 	quoted = regexp.MustCompile(`"[^"]*"`)
+	// corruptKind matches the name of tidemill.ErrCorrupt in a message, but not the same word in the name of a job or a file.
+	corruptKind = regexp.MustCompile(`(?m)(^|: | is )` + tidemill.ErrCorrupt.Error() + `($|[ :;,)])`)
 )
+
+// ReportsDamage reports whether a message is that of an error that wraps tidemill.ErrCorrupt. It is for errors that another process
+// has reported as text.
+func ReportsDamage(message string) bool { return corruptKind.MatchString(message) }
 
 // StripErrorKinds returns an error message without the names of the kinds of error that were appended to its parts.
 //
@@ -86,3 +92,12 @@ func WithoutPath(err error) error {
 
 // PlaceholderRemedy is the advice for records with the cause tidemill.Unavailable.
 const PlaceholderRemedy = "in PostgreSQL, run ALTER TABLE … REPLICA IDENTITY FULL"
+
+// LoadFailureRemedy returns the advice for a replica that cannot load a model's serving version for the given reason. Only damage
+// calls for a rollback.
+func LoadFailureRemedy(model, reason string) string {
+	if ReportsDamage(reason) {
+		return "The previous version, if any, keeps serving. To replace the damaged version: tidemill rollback " + model
+	}
+	return "The previous version, if any, keeps serving, and the replica keeps trying."
+}

@@ -37,3 +37,18 @@ func TestWithoutKind(t *testing.T) {
 		}
 	}
 }
+
+func TestReportsDamage(t *testing.T) {
+	for message, want := range map[string]bool{
+		"blob x is corrupt: its checksum does not match":         true,
+		"read: blob x: not found: corrupt: blob x is missing":    true,
+		"version 2 of model m: the data is corrupt":              true,
+		"a layer both sets and deletes an id: corrupt\nand more": true,
+		"look for models/corrupt/champion/2.json: no answer":     false,
+		"version 2 of model corrupt: no answer":                  false,
+	} {
+		if got := ReportsDamage(message); got != want {
+			t.Errorf("%q: %v", message, got)
+		}
+	}
+}

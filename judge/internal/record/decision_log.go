@@ -141,7 +141,11 @@ func (l *DecisionLog) appendChampion(ctx context.Context, rec *tidemill.Champion
 	rec.Seq, rec.At = l.Last+1, time.Now().UTC()
 	err := retry.Do(ctx, l.Logger, "append a champion record", func() error { return registry.AppendChampion(ctx, chain, *rec) })
 	if errors.Is(err, tidemill.ErrExists) {
-		was, rerr := registry.ReadChampion(ctx, chain, rec.Seq)
+		var was tidemill.Champion
+		rerr := retry.DoRead(ctx, l.Logger, "read a champion record back", func() (err error) {
+			was, err = registry.ReadChampion(ctx, chain, rec.Seq)
+			return err
+		})
 		if rerr != nil || was.Version != rec.Version || !was.At.Equal(rec.At) {
 			return fmt.Errorf("another judge has written a champion record of model %s: %w", l.Model, tidemill.ErrFenced)
 		}

@@ -12,6 +12,7 @@ import (
 	"net/url"
 
 	"cloud.google.com/go/storage"
+	"github.com/googleapis/gax-go/v2"
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/gcsblob"
 	"google.golang.org/api/googleapi"
@@ -32,13 +33,13 @@ func openGS(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 			return nil, tidemill.Invalid("Google's credentials cannot be used: %v", "check GOOGLE_APPLICATION_CREDENTIALS, or run gcloud auth application-default login", err)
 		}
 	}
-	hc.Transport = forbiddenAsUnauthorized{hc.Transport}
+	hc.Transport = forbiddenAsUnauthorized{stallLimited(hc.Transport.RoundTrip)}
 	client, err := storage.NewClient(ctx, append(opts, option.WithHTTPClient(hc))...)
 	if err != nil {
 		return nil, tidemill.Invalid("cannot create the Google Cloud Storage client: %v", "check the URL given to --store", err)
 	}
 	// Every write is create-only or repeats the same bytes, so all requests are safe to retry.
-	client.SetRetry(storage.WithPolicy(storage.RetryAlways))
+	client.SetRetry(storage.WithPolicy(storage.RetryAlways), storage.WithMaxAttempts(attempts), storage.WithBackoff(gax.Backoff{Max: maxBackoff}))
 	b, err := gcsblob.OpenBucket(ctx, nil, bucket, &gcsblob.Options{Client: client})
 	if err != nil {
 		_ = client.Close()

@@ -17,6 +17,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 )
 
 // kind describes one cloud service: the URL options that it accepts, and how to open a bucket.
@@ -111,7 +112,7 @@ var errAltered = errors.New("returns different bytes than were written")
 // With FullAccess the probe deletes its blobs. With AppendAccess they remain, under fixed names so that they do not
 // accumulate. With ReadAccess it only lists the bucket.
 func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
 	defer cancel()
 	if access == ReadAccess {
 		if _, _, err := b.ListPage(ctx, blob.FirstPageToken, 1, nil); err != nil {
@@ -126,6 +127,9 @@ func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error
 	}
 	return err
 }
+
+// probeLimit leaves the probe time to repeat several requests that stall.
+const probeLimit = 5 * time.Minute
 
 // minPartBytes is the minimum part size of an S3 multipart upload.
 const minPartBytes = 5 << 20
@@ -147,7 +151,7 @@ func checkWritable(ctx context.Context, b *blob.Bucket, access Access, content [
 	case gcerrors.Code(err) != gcerrors.FailedPrecondition:
 		return fmt.Errorf("write: %w", err)
 	}
-	switch got, err := b.ReadAll(ctx, name); {
+	switch got, err := download.All(ctx, b, name); {
 	case err != nil:
 		return fmt.Errorf("read: %w", err)
 	case !bytes.Equal(got, content):

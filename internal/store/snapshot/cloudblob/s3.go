@@ -5,13 +5,18 @@ package cloudblob
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go"
@@ -29,8 +34,12 @@ func kinds() map[string]kind {
 	}
 }
 
-// attempts is the maximum number of tries for a request that fails temporarily or is throttled.
-const attempts = 6
+// A request that fails temporarily or is throttled is tried up to attempts times, with waits of at most maxBackoff. Short waits
+// let a node continue soon after an outage.
+const (
+	attempts   = 6
+	maxBackoff = 3 * time.Second
+)
 
 func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, error) {
 	endpoint := q.Get("endpoint")
@@ -44,9 +53,12 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 	}
 	cfg, err := config.LoadDefaultConfig(ctx,
 		config.WithRegion(q.Get("region")), config.WithSharedConfigProfile(q.Get("profile")),
+		// This limit is for the services that issue credentials. Requests to the bucket have stallLimit.
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.ResponseHeaderTimeout = time.Minute })),
 		config.WithRetryer(func() aws.Retryer {
 			r := retry.NewStandard(func(o *retry.StandardOptions) {
-				o.MaxAttempts = attempts
+				o.MaxAttempts, o.MaxBackoff = attempts, maxBackoff
+				o.RateLimiter = ratelimit.None // the default quota stops all retries for a long time after an outage
 				o.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(isRetryable)}, o.Retryables...)
 			})
 			// These codes mean that two clients created the blob concurrently. A retry reveals which one won.
@@ -60,7 +72,7 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 		if endpoint != "" {
 			o.BaseEndpoint = aws.String(endpoint)
 		}
-		o.UsePathStyle, o.HTTPClient = path, awaitsContinue{o.HTTPClient}
+		o.UsePathStyle, o.HTTPClient = path, s3Transport{stallLimited(o.HTTPClient.Do)}
 		if o.BaseEndpoint == nil { // no custom endpoint is set in the URL, in AWS_ENDPOINT_URL or in the profile
 			return
 		}
@@ -82,14 +94,29 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 	return s3blob.OpenBucket(ctx, client, bucket, opts)
 }
 
-// awaitsContinue makes large uploads wait for "100 Continue". The AWS SDK sends the Expect header but leaves the
-// protocol version unset, so net/http sends the body at once. If a server then rejects the upload and closes the
-// connection, the client gets a write error instead of the response.
-type awaitsContinue struct{ s3.HTTPClient }
+// s3Transport corrects the SDK's handling of two features of HTTP.
+type s3Transport struct{ http.RoundTripper }
 
-func (c awaitsContinue) Do(req *http.Request) (*http.Response, error) {
+// Do implements s3.HTTPClient.
+func (t s3Transport) Do(req *http.Request) (*http.Response, error) {
+	// Large uploads must wait for "100 Continue". The SDK sends the Expect header but leaves the protocol version unset, so
+	// net/http sends the body at once. If a server then rejects the upload and closes the connection, the client gets a write
+	// error instead of the response.
 	req.Proto, req.ProtoMajor, req.ProtoMinor = "HTTP/1.1", 1, 1
-	return c.HTTPClient.Do(req)
+	resp, err := t.RoundTrip(req)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		return resp, err
+	}
+	// A server or a proxy may ignore Range and send the whole object. The SDK would return its beginning as the range.
+	var offset int64
+	if _, err := fmt.Sscanf(req.Header.Get("Range"), "bytes=%d-", &offset); err != nil || resp.Header.Get("Content-Range") != "" {
+		return resp, nil
+	}
+	if _, err := io.CopyN(io.Discard, resp.Body, offset); err != nil && err != io.EOF {
+		_ = resp.Body.Close()
+		return nil, err
+	}
+	return resp, nil
 }
 
 // hasCustomEndpoint reports whether a bucket is on a custom endpoint. Such a server may implement only part of the S3

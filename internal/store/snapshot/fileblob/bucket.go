@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"gocloud.dev/blob/driver"
 	"gocloud.dev/gcerrors"
@@ -290,7 +291,7 @@ func (l *lister) walk(folder string) error {
 		return err
 	}
 	entries, err := os.ReadDir(l.b.path(folder))
-	if errors.Is(err, fs.ErrNotExist) || err != nil && folder != "" && !l.isDir(folder) {
+	if isAbsent(err) {
 		return nil
 	}
 	if err != nil {
@@ -339,16 +340,17 @@ func nameWithSlashIfDir(e fs.DirEntry) string {
 	return e.Name()
 }
 
-func (l *lister) isDir(folder string) bool {
-	info, err := os.Stat(l.b.path(folder))
-	return err == nil && info.IsDir()
+// isAbsent reports whether an error of the file system proves that a directory does not exist.
+func isAbsent(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ENAMETOOLONG)
 }
 
-// containsAnyFile reports whether a directory contains a file at any depth. A failed write can leave empty directories behind.
+// containsAnyFile reports whether a directory may contain a file at any depth. A failed write can leave empty directories behind.
+// A directory that cannot be read does not count as empty.
 func (l *lister) containsAnyFile(folder string) bool {
 	found := false
 	_ = filepath.WalkDir(l.b.path(folder), func(_ string, e fs.DirEntry, err error) error {
-		if err == nil && !e.IsDir() {
+		if err == nil && !e.IsDir() || err != nil && !isAbsent(err) {
 			found = true
 			return fs.SkipAll
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/store/snapshot/storepb"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // Open returns the store served at the other end of conn. Closing the bucket does not close conn, which the caller
@@ -36,9 +37,9 @@ type bucket struct {
 }
 
 func (b *bucket) Attributes(ctx context.Context, name string) (*driver.Attributes, error) {
-	in, err := b.client.Stat(ctx, &storepb.StatRequest{Name: name})
+	in, err := call(ctx, b.client.Stat, &storepb.StatRequest{Name: name})
 	if err != nil {
-		return nil, rpc.FromStatus(err)
+		return nil, err
 	}
 	return &driver.Attributes{ContentType: contentType, Size: in.GetSize(), ModTime: modTime(in),
 		ETag: fmt.Sprintf("\"%x-%x\"", in.GetModTimeNs(), in.GetSize())}, nil
@@ -52,10 +53,10 @@ func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driv
 			return nil, err
 		}
 	}
-	reply, err := b.client.List(ctx, &storepb.ListRequest{Prefix: opts.Prefix, Delimiter: opts.Delimiter,
+	reply, err := call(ctx, b.client.List, &storepb.ListRequest{Prefix: opts.Prefix, Delimiter: opts.Delimiter,
 		PageSize: int32(min(opts.PageSize, math.MaxInt32)), PageToken: opts.PageToken})
 	if err != nil {
-		return nil, rpc.FromStatus(err)
+		return nil, err
 	}
 	b.crowded.Store(reply.GetCrowded())
 	page := &driver.ListPage{NextPageToken: reply.GetNextPageToken()}
@@ -71,35 +72,49 @@ func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driv
 
 func noAsConversion(any) bool { return false }
 
-func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length int64, opts *driver.ReaderOptions) (driver.Reader, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	stream, err := b.client.Get(ctx, &storepb.GetRequest{Name: name, Offset: offset, Length: length})
-	var first *storepb.GetReply
-	if err == nil {
-		first, err = stream.Recv()
+func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length int64, opts *driver.ReaderOptions) (r driver.Reader, err error) {
+	if opts.BeforeRead != nil {
+		if err := opts.BeforeRead(noAsConversion); err != nil {
+			return nil, err
+		}
 	}
-	if err == nil && first.GetInfo() == nil {
+	err = withRetries(ctx, func() (err error) {
+		r, err = b.startDownload(ctx, name, offset, length)
+		return err
+	})
+	return r, err
+}
+
+// startDownload makes one attempt to open a Get stream.
+func (b *bucket) startDownload(ctx context.Context, name string, offset, length int64) (driver.Reader, error) {
+	ctx, dog := retry.NewWatchdog(ctx)
+	var stream grpc.ServerStreamingClient[storepb.GetReply]
+	var first *storepb.GetReply
+	err := dog.Guard(callLimit, func() (err error) {
+		if stream, err = b.client.Get(ctx, &storepb.GetRequest{Name: name, Offset: offset, Length: length}); err == nil {
+			first, err = stream.Recv()
+		}
+		return err
+	})
+	if err == io.EOF || err == nil && first.GetInfo() == nil {
 		err = fmt.Errorf("%w: the store's response does not start with the blob's size", tidemill.ErrUnavailable)
 	}
-	if err == nil && opts.BeforeRead != nil {
-		err = opts.BeforeRead(noAsConversion)
-	}
 	if err != nil {
-		cancel()
-		return nil, rpc.FromStatus(err)
+		dog.Close()
+		return nil, err
 	}
 	size := first.GetInfo().GetSize()
 	left := max(0, size-offset)
 	if length >= 0 {
 		left = min(left, length)
 	}
-	return &reader{stream: stream, cancel: cancel, left: left, in: rpc.ZeroCopyIncomingMessage{Message: new(storepb.GetReply)},
+	return &reader{stream: stream, dog: dog, left: left, in: rpc.ZeroCopyIncomingMessage{Message: new(storepb.GetReply)},
 		attrs: driver.ReaderAttributes{ContentType: contentType, Size: size, ModTime: modTime(first.GetInfo())}}, nil
 }
 
 type reader struct {
 	stream grpc.ServerStreamingClient[storepb.GetReply]
-	cancel context.CancelFunc
+	dog    *retry.Watchdog
 	in     rpc.ZeroCopyIncomingMessage // most recently received message
 	chunk  []byte                      // unread bytes of the current message
 	left   int64                       // number of bytes that Read has not returned yet, including the rest of the current message
@@ -108,7 +123,7 @@ type reader struct {
 
 func (r *reader) Read(p []byte) (int, error) {
 	for len(r.chunk) == 0 {
-		err := r.stream.RecvMsg(&r.in)
+		err := r.dog.Guard(chunkLimit, func() error { return r.stream.RecvMsg(&r.in) })
 		if errors.Is(err, io.EOF) {
 			if r.left != 0 {
 				return 0, fmt.Errorf("%w: the store's response ended %d bytes early", tidemill.ErrUnavailable, r.left)
@@ -129,7 +144,7 @@ func (r *reader) Read(p []byte) (int, error) {
 }
 
 func (r *reader) Close() error {
-	r.cancel()
+	r.dog.Close()
 	r.chunk = nil
 	r.in.Free()
 	return nil
@@ -147,13 +162,18 @@ func (b *bucket) NewTypedWriter(ctx context.Context, name, _ string, opts *drive
 			return nil, err
 		}
 	}
-	streamCtx, cancel := context.WithCancel(ctx)
-	stream, err := b.client.Put(streamCtx)
+	streamCtx, dog := retry.NewWatchdog(ctx)
+	w := &writer{ctx: ctx, dog: dog, sum: xxh3.New128()}
+	err := dog.Guard(callLimit, func() error {
+		return withRetries(streamCtx, func() (err error) {
+			w.stream, err = b.client.Put(streamCtx)
+			return err
+		})
+	})
 	if err != nil {
-		cancel()
-		return nil, rpc.FromStatus(err)
+		dog.Close()
+		return nil, err
 	}
-	w := &writer{ctx: ctx, cancel: cancel, stream: stream, sum: xxh3.New128()}
 	head := &storepb.PutHead{Name: name, CreateOnly: opts.IfNotExist}
 	if !w.send(&storepb.PutRequest{Part: &storepb.PutRequest_Head{Head: head}}) {
 		return nil, w.err
@@ -164,7 +184,7 @@ func (b *bucket) NewTypedWriter(ctx context.Context, name, _ string, opts *drive
 // writer writes one blob through a Put stream.
 type writer struct {
 	ctx    context.Context // context of the write; cancelling it aborts the write, as driver.Bucket requires
-	cancel context.CancelFunc
+	dog    *retry.Watchdog
 	stream grpc.ClientStreamingClient[storepb.PutRequest, storepb.PutReply]
 	buf    *[]byte // buffer for the next chunk; nil while there is nothing to send
 	n      int     // number of bytes in buf
@@ -176,10 +196,9 @@ type writer struct {
 // send sends one message and reports whether it succeeded. A failure aborts the write, with the server's error if there
 // is one.
 func (w *writer) send(req any) bool {
-	err := w.stream.SendMsg(req)
+	err := w.dog.Guard(chunkLimit, func() error { return w.stream.SendMsg(req) })
 	if errors.Is(err, io.EOF) {
-		_, err = w.stream.CloseAndRecv()
-		if err == nil {
+		if err = w.awaitReply(); err == nil {
 			err = fmt.Errorf("%w: the store answered before the blob was sent", tidemill.ErrUnavailable)
 		}
 	}
@@ -189,10 +208,21 @@ func (w *writer) send(req any) bool {
 	return err == nil
 }
 
+// awaitReply ends the stream, and returns the server's error.
+func (w *writer) awaitReply() error {
+	return w.dog.Guard(chunkLimit+time.Duration(w.size/slowestCommit)*time.Second, func() error {
+		_, err := w.stream.CloseAndRecv()
+		return err
+	})
+}
+
 // fail aborts the write. The server sees the stream end without a PutTail, and publishes nothing.
 func (w *writer) fail(err error) {
 	w.err = rpc.FromStatus(err)
-	w.cancel()
+	if errors.Is(w.err, tidemill.ErrCorrupt) { // nothing was stored, and the write can be repeated
+		w.err = fmt.Errorf("%w: the store received other bytes than were sent", tidemill.ErrUnavailable)
+	}
+	w.dog.Close()
 }
 
 func (w *writer) Write(p []byte) (int, error) {
@@ -229,7 +259,7 @@ func (w *writer) flush() bool {
 
 // Close sends the final message with the size and checksum, and waits until the blob is durable.
 func (w *writer) Close() error {
-	defer w.cancel()
+	defer w.dog.Close()
 	if err := w.ctx.Err(); err != nil && w.err == nil {
 		w.fail(err)
 	}
@@ -240,7 +270,7 @@ func (w *writer) Close() error {
 	if !w.send(&storepb.PutRequest{Part: &storepb.PutRequest_Tail{Tail: tail}}) {
 		return w.err
 	}
-	if _, err := w.stream.CloseAndRecv(); err != nil {
+	if err := w.awaitReply(); err != nil {
 		w.fail(err)
 	}
 	return w.err
@@ -252,8 +282,8 @@ func (b *bucket) Delete(ctx context.Context, name string, opts *driver.DeleteOpt
 			return err
 		}
 	}
-	_, err := b.client.Delete(ctx, &storepb.DeleteRequest{Name: name})
-	return rpc.FromStatus(err)
+	_, err := call(ctx, b.client.Delete, &storepb.DeleteRequest{Name: name})
+	return err
 }
 
 // Copy reads the blob and writes it back through this process. Copies are too rare to justify their own RPC.

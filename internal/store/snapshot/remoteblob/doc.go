@@ -6,6 +6,9 @@
 // breaks after the last byte, the client gets tidemill.ErrUnavailable and must read the blob to learn whether the write
 // succeeded.
 //
+// Every call has a time limit. A call that does not write is repeated if the store is unavailable; a failed write is repeated
+// by its caller, which has the bytes.
+//
 // The package supports reading (including ranges), writing, listing and deleting. It rejects other features of
 // blob.Bucket, such as metadata and signed URLs.
 package remoteblob

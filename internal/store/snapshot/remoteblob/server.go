@@ -137,21 +137,24 @@ func (s *Server) Get(req *storepb.GetRequest, stream grpc.ServerStreamingServer[
 	if err := stream.Send(&storepb.GetReply{Part: &storepb.GetReply_Info{Info: newBlobInfo(r.Size(), r.ModTime())}}); err != nil {
 		return err
 	}
-	for {
+	left := max(0, r.Size()-req.GetOffset())
+	if req.GetLength() >= 0 {
+		left = min(left, req.GetLength())
+	}
+	for left > 0 {
 		buf := newChunkBuffer(r.Size())
-		n, err := io.ReadFull(r, *buf)
+		n, err := io.ReadFull(r, (*buf)[:min(left, int64(len(*buf)))])
+		left -= int64(n)
 		if n > 0 {
 			if err := stream.SendMsg(zeroCopyMessage(&storepb.GetReply{Part: &storepb.GetReply_Chunk{Chunk: (*buf)[:n]}}, buf)); err != nil {
 				return err
 			}
 		}
-		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return nil
-		}
-		if err != nil {
+		if err != nil { // the client continues the download with another call
 			return errorKind(req.GetName(), err)
 		}
 	}
+	return nil
 }
 
 func newBlobInfo(size int64, modified time.Time) *storepb.Info {
