@@ -17,8 +17,10 @@ import (
 	"time"
 
 	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 )
 
@@ -88,11 +90,27 @@ func TestBrokenListing(t *testing.T) {
 	}
 }
 
-// A store that never delivers is given up. The test waits for all back-offs.
-func TestRetriesEnd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes 20 s")
+// A missing bucket is not taken for a missing blob.
+func TestMissingBucket(t *testing.T) {
+	credentials(t)
+	for code, missing := range map[string]bool{"NoSuchKey": true, "NoSuchBucket": false} {
+		b := openOnHandler(t, "s3", func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusNotFound)
+			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
+		})
+		if _, err := b.ReadAll(t.Context(), "x"); err == nil || (gcerrors.Code(err) == gcerrors.NotFound) != missing {
+			t.Errorf("%s: %v", code, err)
+		}
+		err := explain(&url.URL{Scheme: "s3", Host: "b"}, kinds()["s3"], FullAccess, probe(t.Context(), b, false, FullAccess))
+		if !errors.Is(err, tidemill.ErrNotFound) {
+			t.Errorf("%s at the start: %v", code, err)
+		}
 	}
+}
+
+// A store that never delivers is given up.
+func TestRetriesEnd(t *testing.T) {
+	testrun.SkipUnlessSlow(t, "waits for all back-offs")
 	credentials(t)
 	for _, scheme := range Schemes() {
 		b := openOnHandler(t, scheme, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "10") })

@@ -104,6 +104,9 @@ var errReplaced = errors.New("replaced a blob in a create-only write")
 // an upload encoding that they do not support.
 var errAltered = errors.New("returns different bytes than were written")
 
+// errNoBucket reports that the service does not know the bucket. It says nothing about a single blob.
+var errNoBucket = errors.New("the service does not know the bucket")
+
 // probe verifies that blobs in b can be written, read, listed and deleted, and that a second create-only write of a
 // blob fails. Commits depend on that, and some S3-compatible servers ignore the condition. If parts is set, probe
 // repeats the test with a multipart upload, as used for files above 8 MiB, because a different request then carries the
@@ -186,10 +189,10 @@ func explain(u *url.URL, k kind, access Access, err error) error {
 	if reason != "" {
 		return fmt.Errorf("the store %s cannot be used: %s: %w", where, reason, tidemill.ErrInvalid)
 	}
-	switch gcerrors.Code(err) {
-	case gcerrors.NotFound:
+	switch code := gcerrors.Code(err); {
+	case code == gcerrors.NotFound, errors.Is(err, errNoBucket):
 		return fmt.Errorf("the store's bucket %s does not exist; create it, or correct --store: %w", where, tidemill.ErrNotFound)
-	case gcerrors.PermissionDenied:
+	case code == gcerrors.PermissionDenied:
 		return fmt.Errorf("the store %s refuses this node's credentials; they need to %s: %w: %w", where, access.rights(), tidemill.ErrDenied, err)
 	}
 	return fmt.Errorf("the store %s does not answer: %w: %w", where, tidemill.ErrUnavailable, err)

@@ -3,6 +3,7 @@
 package cloudblob
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 	return s3blob.OpenBucket(ctx, client, bucket, opts)
 }
 
-// s3Transport corrects the SDK's handling of two features of HTTP.
+// s3Transport corrects how the SDK and its driver handle some requests and responses.
 type s3Transport struct{ http.RoundTripper }
 
 // Do implements s3.HTTPClient.
@@ -104,6 +105,9 @@ func (t s3Transport) Do(req *http.Request) (*http.Response, error) {
 	// error instead of the response.
 	req.Proto, req.ProtoMajor, req.ProtoMinor = "HTTP/1.1", 1, 1
 	resp, err := t.RoundTrip(req)
+	if err == nil && resp.StatusCode == http.StatusNotFound {
+		return checkBucketExists(resp)
+	}
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return resp, err
 	}
@@ -119,6 +123,21 @@ func (t s3Transport) Do(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
+// checkBucketExists returns resp, a response with status 404, or errNoBucket if the whole bucket is missing. The driver would
+// report that as a missing blob, which counts as damage. A server that is starting may not have found its buckets yet.
+func checkBucketExists(resp *http.Response) (*http.Response, error) {
+	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
+	_ = resp.Body.Close()
+	if err != nil {
+		return nil, err
+	}
+	if bytes.Contains(body, []byte("<Code>NoSuchBucket</Code>")) {
+		return nil, errNoBucket
+	}
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	return resp, nil
+}
+
 // hasCustomEndpoint reports whether a bucket is on a custom endpoint. Such a server may implement only part of the S3
 // protocol.
 func hasCustomEndpoint(b *blob.Bucket) bool {
@@ -126,9 +145,9 @@ func hasCustomEndpoint(b *blob.Bucket) bool {
 	return b.As(&client) && client.Options().BaseEndpoint != nil
 }
 
-// isRetryable marks certificate errors as not retryable, and leaves other errors to the default rules.
+// isRetryable marks certificate errors and a missing bucket as not retryable, and leaves other errors to the default rules.
 func isRetryable(err error) aws.Ternary {
-	if explainCertificate(err) != "" {
+	if explainCertificate(err) != "" || errors.Is(err, errNoBucket) {
 		return aws.FalseTernary
 	}
 	return aws.UnknownTernary
