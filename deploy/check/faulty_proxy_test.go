@@ -11,6 +11,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -39,6 +40,7 @@ type faultyProxy struct {
 
 	mu        sync.Mutex
 	rng       *rand.Rand
+	outages   []outage       // planned, in order
 	downUntil time.Time      // every request before this time gets 503
 	inARow    map[string]int // consecutive faults, by request
 	injected  map[string]int // by fault
@@ -66,18 +68,38 @@ func startFaultyProxy(t *testing.T, endpoint string) *faultyProxy {
 	return p
 }
 
-// goDown refuses all requests for the given time. The channel reports the end of that time.
-func (p *faultyProxy) goDown(d time.Duration) <-chan time.Time {
+// outage is a time in which all requests are refused.
+type outage struct {
+	path   string // the outage begins with the first write to a path that ends like this
+	length time.Duration
+	begun  chan struct{}
+}
+
+// planOutage plans an outage, and returns a function that waits for its beginning.
+func (p *faultyProxy) planOutage(t *testing.T, path string, length time.Duration) (await func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.downUntil = time.Now().Add(d)
-	return time.After(d)
+	o := outage{path, length, make(chan struct{})}
+	p.outages = append(p.outages, o)
+	return func() {
+		t.Helper()
+		select {
+		case <-o.begun:
+		case <-time.After(patience):
+			t.Fatalf("%s was not written within %v", path, patience)
+		}
+	}
 }
 
 // choose returns the fault for a request, or "". No request fails three times in a row, so a client that retries always succeeds.
 func (p *faultyProxy) choose(r *http.Request) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if len(p.outages) > 0 && r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, p.outages[0].path) {
+		p.downUntil = time.Now().Add(p.outages[0].length)
+		close(p.outages[0].begun)
+		p.outages = p.outages[1:]
+	}
 	if time.Now().Before(p.downUntil) {
 		return refused
 	}

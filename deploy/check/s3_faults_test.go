@@ -13,10 +13,10 @@ import (
 var claimOfDamage = regexp.MustCompile(`(?i).*(damaged|corrupt|tidemill rollback).*`)
 
 type jobStatus struct {
-	State, Digest                string
-	Examples, Snapshot, Champion int64
-	Generation                   int64
-	Problems                     []struct{ Severity, What string }
+	State, Digest      string
+	Examples, Champion int64
+	Generation         int64
+	Problems           []struct{ Severity, What string }
 }
 
 func (c cli) status(job string) (st jobStatus, err error) {
@@ -82,15 +82,12 @@ func testFaultyBucket(t *testing.T, n *network, endpoint string) {
 	first := newBucketNode(t, n, "faulty", store)
 	address, tm := startNode(t, first), in(first).withoutClaimsOfDamage(t)
 	tm.produce(t, "clicks")
+	awaitLong := proxy.planOutage(t, "/snapshot/000000004/manifest.json", 40*time.Second) // outlasts the retries of a request
+	awaitShort := proxy.planOutage(t, "/snapshot/000000007/manifest.json", 3*time.Second)
 	tm.must(t, read(t, "../../examples/clicks/job.yaml"), "submit", "/dev/stdin", "--until-end")
-	before := tm.await(t, func(st jobStatus) bool { return st.Snapshot >= 2 })
-	if before.State != "running" {
-		t.Fatalf("the job is %s before the outage", before.State)
-	}
-	over := proxy.goDown(40 * time.Second)
+	awaitLong()
 	tm("", "jobs", "--json") // the command may fail, but must not report damage
-	<-over
-	tm.await(t, func(st jobStatus) bool { return st.Snapshot > before.Snapshot })
+	awaitShort()
 	first.signal(syscall.SIGKILL)
 	checkLedger(tm)
 	tm.must(t, "", "job", "clicks", "wait", "--timeout", patience.String())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/backup"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/snapshot/storetest"
 )
 
@@ -30,7 +31,10 @@ func TestBackupOverBrokenConnections(t *testing.T) {
 	cut, err := backup.NewestAsOf(ctx, to, time.Time{})
 	must(t, err)
 	restore := func() error {
-		_, err := backup.Restore(ctx, to, cut, backup.RestoreTarget{Stream: t.TempDir(), Store: memblob.OpenBucket(nil), Records: records})
+		store := memblob.OpenBucket(nil)
+		defer store.Close()
+		must(t, store.WriteAll(ctx, snapshot.ProbePrefix+"late", nil, nil)) // left by a write that was given up
+		_, err := backup.Restore(ctx, to, cut, backup.RestoreTarget{Stream: t.TempDir(), Store: store, Records: records})
 		return err
 	}
 	must(t, restore())

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -43,10 +42,15 @@ func IsRestoreMarker(record []byte) bool {
 
 // checkStoreRestorable returns an error unless the store is empty or was left by an incomplete restore.
 func checkStoreRestorable(ctx context.Context, b *blob.Bucket) error {
-	if _, err := b.List(nil).Next(ctx); err == io.EOF { // errors.Is is not used, because a wrapped EOF means a broken connection
-		return nil
-	} else if err != nil {
-		return snapshot.WrapStoreError("list", "", err)
+	notEmpty := tidemill.Invalid("the store is not empty", "restore into an empty store, such as another prefix of the bucket")
+	err := snapshot.List(ctx, b, "", func(name string) error {
+		if strings.HasPrefix(name, snapshot.ProbePrefix) {
+			return nil
+		}
+		return notEmpty
+	})
+	if !errors.Is(err, notEmpty) {
+		return err
 	}
 	record, err := download.All(ctx, b, ClusterFile)
 	if err != nil && gcerrors.Code(err) != gcerrors.NotFound {
@@ -55,7 +59,7 @@ func checkStoreRestorable(ctx context.Context, b *blob.Bucket) error {
 	if IsRestoreMarker(record) {
 		return nil
 	}
-	return tidemill.Invalid("the store is not empty", "restore into an empty store, such as another prefix of the bucket")
+	return notEmpty
 }
 
 // clearStore writes the marker to a store that checkStoreRestorable has accepted, and deletes everything else in it.

@@ -26,6 +26,9 @@ const (
 	ReadAccess   = cloudblob.ReadAccess
 )
 
+// ProbePrefix starts the names of the blobs that OpenBucket may leave in a store. They hold no data.
+const ProbePrefix = cloudblob.ProbePrefix
+
 // storeKind opens the stores of one URL scheme. To add a kind, write a package that returns a *blob.Bucket and add an
 // entry to storeKinds.
 type storeKind struct {

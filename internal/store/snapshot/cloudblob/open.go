@@ -131,6 +131,10 @@ func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error
 	return err
 }
 
+// ProbePrefix starts the names of the blobs that Open writes to test a store. One may remain, for example if the store carries out
+// a write that the client has given up and repeated.
+const ProbePrefix = "probe/"
+
 // probeLimit leaves the probe time to repeat several requests that stall.
 const probeLimit = 5 * time.Minute
 
@@ -138,9 +142,9 @@ const probeLimit = 5 * time.Minute
 const minPartBytes = 5 << 20
 
 func checkWritable(ctx context.Context, b *blob.Bucket, access Access, content []byte, opts *blob.WriterOptions) error {
-	name := "probe/" + rand.Text()
+	name := ProbePrefix + rand.Text()
 	if access == AppendAccess {
-		name = fmt.Sprintf("probe/%d-bytes", len(content))
+		name = fmt.Sprintf("%s%d-bytes", ProbePrefix, len(content))
 	}
 	create := func() error { return b.WriteAll(ctx, name, content, opts) }
 	// an earlier attempt may already have created the blob

@@ -21,6 +21,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go"
+	"github.com/aws/smithy-go/logging"
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/s3blob"
 
@@ -73,6 +74,7 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 		if endpoint != "" {
 			o.BaseEndpoint = aws.String(endpoint)
 		}
+		o.Logger = logging.Nop{} // the SDK would print to standard error about each broken response
 		o.UsePathStyle, o.HTTPClient = path, s3Transport{stallLimited(o.HTTPClient.Do)}
 		if o.BaseEndpoint == nil { // no custom endpoint is set in the URL, in AWS_ENDPOINT_URL or in the profile
 			return
