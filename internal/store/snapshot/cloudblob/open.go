@@ -17,6 +17,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 )
 
 // kind describes one cloud service: the URL options that it accepts, and how to open a bucket.
@@ -103,6 +104,9 @@ var errReplaced = errors.New("replaced a blob in a create-only write")
 // an upload encoding that they do not support.
 var errAltered = errors.New("returns different bytes than were written")
 
+// errNoBucket reports that the service does not know the bucket. It says nothing about a single blob.
+var errNoBucket = errors.New("the service does not know the bucket")
+
 // probe verifies that blobs in b can be written, read, listed and deleted, and that a second create-only write of a
 // blob fails. Commits depend on that, and some S3-compatible servers ignore the condition. If parts is set, probe
 // repeats the test with a multipart upload, as used for files above 8 MiB, because a different request then carries the
@@ -111,7 +115,7 @@ var errAltered = errors.New("returns different bytes than were written")
 // With FullAccess the probe deletes its blobs. With AppendAccess they remain, under fixed names so that they do not
 // accumulate. With ReadAccess it only lists the bucket.
 func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
 	defer cancel()
 	if access == ReadAccess {
 		if _, _, err := b.ListPage(ctx, blob.FirstPageToken, 1, nil); err != nil {
@@ -127,13 +131,20 @@ func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error
 	return err
 }
 
+// ProbePrefix starts the names of the blobs that Open writes to test a store. One may remain, for example if the store carries out
+// a write that the client has given up and repeated.
+const ProbePrefix = "probe/"
+
+// probeLimit leaves the probe time to repeat several requests that stall.
+const probeLimit = 5 * time.Minute
+
 // minPartBytes is the minimum part size of an S3 multipart upload.
 const minPartBytes = 5 << 20
 
 func checkWritable(ctx context.Context, b *blob.Bucket, access Access, content []byte, opts *blob.WriterOptions) error {
-	name := "probe/" + rand.Text()
+	name := ProbePrefix + rand.Text()
 	if access == AppendAccess {
-		name = fmt.Sprintf("probe/%d-bytes", len(content))
+		name = fmt.Sprintf("%s%d-bytes", ProbePrefix, len(content))
 	}
 	create := func() error { return b.WriteAll(ctx, name, content, opts) }
 	// an earlier attempt may already have created the blob
@@ -147,7 +158,7 @@ func checkWritable(ctx context.Context, b *blob.Bucket, access Access, content [
 	case gcerrors.Code(err) != gcerrors.FailedPrecondition:
 		return fmt.Errorf("write: %w", err)
 	}
-	switch got, err := b.ReadAll(ctx, name); {
+	switch got, err := download.All(ctx, b, name); {
 	case err != nil:
 		return fmt.Errorf("read: %w", err)
 	case !bytes.Equal(got, content):
@@ -182,10 +193,10 @@ func explain(u *url.URL, k kind, access Access, err error) error {
 	if reason != "" {
 		return fmt.Errorf("the store %s cannot be used: %s: %w", where, reason, tidemill.ErrInvalid)
 	}
-	switch gcerrors.Code(err) {
-	case gcerrors.NotFound:
+	switch code := gcerrors.Code(err); {
+	case code == gcerrors.NotFound, errors.Is(err, errNoBucket):
 		return fmt.Errorf("the store's bucket %s does not exist; create it, or correct --store: %w", where, tidemill.ErrNotFound)
-	case gcerrors.PermissionDenied:
+	case code == gcerrors.PermissionDenied:
 		return fmt.Errorf("the store %s refuses this node's credentials; they need to %s: %w: %w", where, access.rights(), tidemill.ErrDenied, err)
 	}
 	return fmt.Errorf("the store %s does not answer: %w: %w", where, tidemill.ErrUnavailable, err)
