@@ -17,7 +17,7 @@ func newReportCommand(a *app) *cobra.Command {
 	var (
 		f             evaluateFlags
 		page          string
-		withoutSeries bool
+		withoutValues bool
 	)
 	cmd := &cobra.Command{
 		Use:   "report MODEL[@V] [FILE|TOPIC]",
@@ -28,8 +28,9 @@ tidemill evaluate, the precision-recall and ROC curves, and the importance of ea
 
 The file is self-contained, and has no scripts except a search among many series. It contains the
 names of columns and classes, the job's condition and the values of the --by column. The report on
-a forecast also has the keys and labels of some series, unless --without-series is given. It has no
-other data from the rows, except summaries such as the range of a drifting column.`,
+a forecast also has the keys and labels of some series, and the output of --json has common values of
+the most important columns; --without-values leaves both out. The report has no other data from the
+rows, except summaries such as the range of a drifting column.`,
 		Example: `  tidemill report churn --html churn.html
   tidemill report churn last-month.csv --by country --html churn.html
   tidemill report churn --json`,
@@ -49,7 +50,7 @@ other data from the rows, except summaries such as the range of a drifting colum
 			}
 			f.Importance = true
 			f.rows.Model, f.rows.Stdin, f.rows.Console = given[0], a.in, a.console()
-			r, err := modelctl.NewReport(cmd.Context(), f.rows, f.Options, withoutSeries)
+			r, err := modelctl.NewReport(cmd.Context(), f.rows, f.Options, withoutValues)
 			if err != nil {
 				return err
 			}
@@ -64,7 +65,7 @@ other data from the rows, except summaries such as the range of a drifting colum
 	}
 	f.add(cmd)
 	cmd.Flags().StringVar(&page, "html", "", "file to write the page to")
-	cmd.Flags().BoolVar(&withoutSeries, "without-series", false, "leave out the keys and labels of a forecast's series")
+	cmd.Flags().BoolVar(&withoutValues, "without-values", false, "leave out the keys and labels of series, and the values of columns")
 	return cmd
 }
 

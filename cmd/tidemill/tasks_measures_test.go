@@ -102,19 +102,15 @@ func checkReport(c *taskCell) {
 	if !strings.Contains(html.UnescapeString(c.readFile(path)), title) {
 		c.Errorf("the page lacks the figure %q", title)
 	}
-	// Only the report on a forecast names shops, and a flag leaves them out.
 	shop := regexp.MustCompile(`\bs[0-3]\b`)
-	namesShops := func(flags ...string) bool {
-		report := c.cluster.results(c.T, append([]string{"report", c.name, "--html", path}, flags...)...)[0]
-		_, body, _ := strings.Cut(c.readFile(path), "</style>")
-		return shop.MatchString(fmt.Sprint(report)) || shop.MatchString(regexp.MustCompile(`class="[^"]*"`).ReplaceAllString(body, ""))
+	if named := shop.MatchString(c.readFile(path)); named != (c.task == task.Forecast) {
+		c.Errorf("the page names shops: %t", named)
 	}
-	rows := []string{c.requestsFile, "--label", "y"}
-	if got := namesShops(rows...); got != (c.task == task.Forecast) {
-		c.Errorf("the report names shops: %t", got)
-	}
-	if namesShops("--without-series") || namesShops(append(rows, "--without-series")...) {
-		c.Error("a report without series names a shop")
+	for _, rows := range [][]string{nil, {c.requestsFile, "--label", "y"}} {
+		report := c.cluster.results(c.T, append([]string{"report", c.name, "--html", path, "--without-values"}, rows...)...)[0]
+		if shop.MatchString(fmt.Sprint(report) + c.readFile(path)) {
+			c.Errorf("a report without values on the rows %q names a shop", rows)
+		}
 	}
 }
 

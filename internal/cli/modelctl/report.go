@@ -32,8 +32,8 @@ type Report struct {
 }
 
 // NewReport collects the history of the model o.Model. If o.Path is set, it also evaluates the model on those rows. With
-// withoutSeries, the report has no key or label of a single series.
-func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options, withoutSeries bool) (*Report, error) {
+// withoutValues, the report has no key or label of a series, and no value of a column other than metrics.By.
+func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options, withoutValues bool) (*Report, error) {
 	model, _, err := parse.ModelVersionRef(o.Model)
 	if err != nil {
 		return nil, err
@@ -51,12 +51,12 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 		if out.Evaluation, err = predict.Evaluate(ctx, o, metrics); err != nil {
 			return nil, err
 		}
-		if withoutSeries {
-			out.Evaluation.Series, out.Evaluation.Diagnostics.Tracks = nil, nil
+		if withoutValues {
+			removeRowValues(out.Evaluation)
 		}
 	}
 	drawn := out.page(o.Path)
-	if o.Path == "" && !withoutSeries && out.History.Label.Type == tidemill.Regression {
+	if o.Path == "" && !withoutValues && out.History.Label.Type == tidemill.Regression {
 		// The report is complete without these charts, so a model that cannot be evaluated is no error.
 		if e, err := c.History.Curves(ctx, model); err == nil {
 			drawn.Forecasts = tasks.EvaluationCharts(e.Label.Column, &e.Diagnostics, nil)
@@ -66,6 +66,17 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 	out.Figures = slices.Concat(rows, past)
 	out.Page = drawn
 	return &out, nil
+}
+
+// removeRowValues removes the parts of an evaluation that quote values from the rows.
+func removeRowValues(e *evaluator.Evaluation) {
+	e.Series, e.Diagnostics.Tracks = nil, nil
+	if e.Importance == nil {
+		return
+	}
+	for i := range e.Importance.Columns {
+		e.Importance.Columns[i].Dependence = nil
+	}
 }
 
 // modelQualityOverTime returns a model's history, and a sentence that names its champion.
