@@ -173,7 +173,7 @@ func (c *client) PushAll(ctx context.Context, all []*wire.PushRequest) error {
 // encodePushRequest converts req to a message that shares memory with req and with *buffer.
 func encodePushRequest(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest, error) {
 	m := &pspb.PushRequest{
-		Header: encodeHeader(&req.Header), First: req.Range.First, Next: req.Range.Next, Floor: req.Floor, Examples: req.Examples, ClockMs: req.Clock,
+		Header: encodeHeader(&req.Header), First: req.Range.First, Next: req.Range.Next, Floor: req.Floor, Examples: req.Examples, ClockMs: req.Clock, EarliestMs: req.Earliest,
 		Members: make([]int32, len(req.Members)), Ids: make([][]byte, len(req.IDs)),
 		Blocks: encodeBlocks(req.Blocks),
 	}

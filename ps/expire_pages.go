@@ -80,8 +80,7 @@ func (t *table) expirePages(partition int, clock int64, rng tidemill.Range) {
 	if t.layout.Lasts == 0 || clock == 0 {
 		return
 	}
-	const hour = 3600_000
-	now := clock / hour
+	now := clock / hourMillis
 	from, to := expiryScanStepsAfter(forgetEvery, rng.First), expiryScanStepsAfter(forgetEvery, rng.Next)
 	for n := max(from, to-slicesOfRows); n < to; n++ {
 		t.expireRowsInSlice(uint32(n%slicesOfRows), func(row int) bool {

@@ -216,7 +216,7 @@ func decodePushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 		return err
 	}
 	req.Range = tidemill.Range{First: m.GetFirst(), Next: m.GetNext()}
-	req.Floor, req.Examples, req.Clock = m.GetFloor(), m.GetExamples(), m.GetClockMs()
+	req.Floor, req.Examples, req.Clock, req.Earliest = m.GetFloor(), m.GetExamples(), m.GetClockMs(), m.GetEarliestMs()
 	if req.Range.First < 0 || req.Range.Empty() || req.Range.Next > maxOffset || req.Floor < 0 {
 		return tidemill.Invalid("range %v with floor %d", "offsets are 0 to 4611686018427387904, and a range must not be empty", req.Range, req.Floor)
 	}

@@ -133,7 +133,7 @@ func (j *job) freezeOutgoingShard(e *core.Effect) (*frozenShard, error) {
 		b.shared = true
 		g.blocks = append(g.blocks, b.Block)
 	}
-	g.aux = sh.admissionSnapshotEntries()
+	g.aux = sh.auxEntries()
 	if sh.home != nil {
 		aux, _, err := sh.home.capture()
 		if err != nil {

@@ -68,6 +68,9 @@ type shard struct {
 	// pulled and pushed count the rows read and updated since this server got the shard.
 	pulled atomic.Int64 // atomic because several goroutines may read rows for one pull
 	pushed int64
+
+	sweepClocks []sweepClock // indexed by the partition that owns the pages
+	sweeps      []pageSweep  // buffer for the sweeps of the current round
 }
 
 // homeState is the state other than parameters that the home shard holds.
@@ -453,7 +456,7 @@ func (j *job) applyRound(round []core.Effect) {
 		}
 		j.sum.apply(round)
 	}
-	scans := j.dueExpiryScans(round) // the pushes may be reused once they are applied
+	scans, sweeps := j.dueExpiryScans(round), j.sweepInputs(round) // the pushes may be reused once they are applied
 	for i := range round {
 		p := round[i].Payload.(*Pushed)
 		if !summed || j.sum.partial {
@@ -467,6 +470,7 @@ func (j *job) applyRound(round []core.Effect) {
 			p.Done()
 		}
 	}
+	j.runPageSweeps(sweeps)
 	j.runPageExpiryScans(scans)
 }
 

@@ -49,7 +49,7 @@ func (j *job) captureSnapshot(base core.Base, attempt int64) (*snapshotCapture, 
 			c.tables = append(c.tables, capturedTable{s.number, t, rows})
 			n.Overflow[i] = t.overflow
 		}
-		maps.Copy(img.Aux, s.admissionSnapshotEntries())
+		maps.Copy(img.Aux, s.auxEntries())
 		if slices.ContainsFunc(n.Overflow, func(v int64) bool { return v != 0 }) {
 			data, err := json.Marshal(&n)
 			if err != nil {
@@ -206,6 +206,9 @@ func (l *snapshotLoader) Aux(s int, name string, data []byte) error {
 	}
 	if strings.HasPrefix(name, snapshot.AuxAdmission) {
 		return l.shards[s].loadAdmission(name, data)
+	}
+	if name == snapshot.AuxSweeps {
+		return l.shards[s].loadSweepClocks(data)
 	}
 	if name == snapshot.AuxTransforms {
 		l.sums[s].AddAux(name, data)

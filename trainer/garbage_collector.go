@@ -44,10 +44,17 @@ type garbageCollector struct {
 
 func newGarbageCollector(r *jobRunner) (*garbageCollector, error) {
 	c, err := snapshot.NewGarbageCollector(r.t.cfg.Bucket, r.job, r.t.cfg.Member.ID)
+	if err != nil {
+		return nil, err
+	}
+	// An archive is a copy, for which a nearly full disk may have no space.
+	c.MayArchive = func() bool {
+		return r.t.members.allCanReadArchivedSnapshots() && !diskspace.IsNearlyFull(r.t.cfg.Bucket)
+	}
 	return &garbageCollector{
 		r: r, log: r.log, kick: make(chan struct{}, 1), over: make(chan struct{}), offering: map[int64]bool{},
 		collector: c, files: registry.NewFileListCache(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, snapshotOf: map[int64]int64{},
-	}, err
+	}, nil
 }
 
 // protectSnapshot protects snapshot n from deletion, because it may become a version.
@@ -207,10 +214,10 @@ func (k *garbageCollector) snapshotsInUse(ctx context.Context) ([]int64, error) 
 	return out, err
 }
 
-// mostRecords is the maximum number of snapshot records that are kept so that the gate's rollback target (the anchor
-// version) can be rebuilt from the topic. That version may be days old. Beyond the limit it can no longer be rebuilt,
-// but its files stay.
-const mostRecords = 1000
+// mostRecords is the number of snapshots for which the gate's rollback target (the anchor version) can be rebuilt from
+// the topic. That version may be days old. Beyond the limit its snapshot is no longer held, but its files stay. The
+// hold ends before the snapshot would be archived.
+const mostRecords = snapshot.ArchiveAfter * 9 / 10
 
 // removeOldVersions removes the files of versions that are no longer retained. It retains fewer if they are large, or if the store's disk is nearly full.
 func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err error) {

@@ -58,7 +58,7 @@ func TestRecordsOfSnapshotsGo(t *testing.T) {
 		newest, serves int64
 		want           []int64
 	}{
-		{1000, 2, []int64{5, 1000}},
+		{900, 2, []int64{5, 900}},
 		{2000, 2, []int64{2000}},
 		{2000, 1, []int64{5, 2000}}, // an operator has chosen the old version
 	} {

@@ -98,6 +98,18 @@ func (m *members) allCanReadThinVersions() bool {
 	return true
 }
 
+// allCanReadArchivedSnapshots reports whether every member can read a snapshot that has left its job's chain.
+func (m *members) allCanReadArchivedSnapshots() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, rules := range m.rules {
+		if !edition.ArchivedSnapshots.In(rules) {
+			return false
+		}
+	}
+	return true
+}
+
 // availableTableMemory returns the bytes that a parameter server has available for a job's tables, and whether it reports its
 // memory.
 func (m *members) availableTableMemory(id, job string) (int64, bool) {

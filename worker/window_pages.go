@@ -224,7 +224,7 @@ func (b *batchProcessor) addWindowPagesToPush(i int, push *wire.PushRequest) {
 		return
 	}
 	copy(push.IDs[b.tables:], b.writes[i].ids[b.tables:])
-	push.Clock = b.asked.Clock
+	push.Clock, push.Earliest = b.asked.Clock, b.asked.Earliest
 	if b.peers[i].reply.Packs {
 		push.Pages = len(b.pages)
 	}

@@ -356,6 +356,7 @@ type PushRequest struct {
 	Tag           *Tag                   `protobuf:"bytes,10,opt,name=tag,proto3" json:"tag,omitempty"`
 	ClockMs       int64                  `protobuf:"varint,11,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
 	Packed        int32                  `protobuf:"varint,12,opt,name=packed,proto3" json:"packed,omitempty"` // the number of tables, counted from the last, whose values are packed
+	EarliestMs    int64                  `protobuf:"varint,13,opt,name=earliest_ms,json=earliestMs,proto3" json:"earliest_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -470,6 +471,13 @@ func (x *PushRequest) GetClockMs() int64 {
 func (x *PushRequest) GetPacked() int32 {
 	if x != nil {
 		return x.Packed
+	}
+	return 0
+}
+
+func (x *PushRequest) GetEarliestMs() int64 {
+	if x != nil {
+		return x.EarliestMs
 	}
 	return 0
 }
@@ -1723,7 +1731,7 @@ const file_ps_proto_rawDesc = "" +
 	"\x04home\x18\x03 \x01(\fH\x00R\x04home\x88\x01\x01\x12\x16\n" +
 	"\x06packed\x18\x04 \x01(\x05R\x06packed\x12\x14\n" +
 	"\x05packs\x18\x05 \x01(\bR\x05packsB\a\n" +
-	"\x05_home\"\xe4\x02\n" +
+	"\x05_home\"\x85\x03\n" +
 	"\vPushRequest\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.tidemill.ps.v1.HeaderR\x06header\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x03R\x05first\x12\x12\n" +
@@ -1737,7 +1745,9 @@ const file_ps_proto_rawDesc = "" +
 	"\x03tag\x18\n" +
 	" \x01(\v2\x13.tidemill.ps.v1.TagR\x03tag\x12\x19\n" +
 	"\bclock_ms\x18\v \x01(\x03R\aclockMs\x12\x16\n" +
-	"\x06packed\x18\f \x01(\x05R\x06packed\"E\n" +
+	"\x06packed\x18\f \x01(\x05R\x06packed\x12\x1f\n" +
+	"\vearliest_ms\x18\r \x01(\x03R\n" +
+	"earliestMs\"E\n" +
 	"\x0ePushAllRequest\x123\n" +
 	"\x06pushes\x18\x01 \x03(\v2\x1b.tidemill.ps.v1.PushRequestR\x06pushes\"\xad\x01\n" +
 	"\x03Tag\x12\x1e\n" +

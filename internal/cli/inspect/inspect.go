@@ -195,7 +195,7 @@ func (l *storeScan) inspectJob(ctx context.Context, name string) error {
 	chain, err := snapshot.ManifestChain(l.b, name)
 	var numbers []int64
 	if err == nil {
-		numbers, err = chain.List(ctx, 0)
+		numbers, err = snapshot.ListManifests(ctx, chain)
 	}
 	if _, terr := snapshot.ReadGarbageCollectedSet(ctx, l.b, name); terr != nil {
 		err = errors.Join(err, terr)
@@ -262,7 +262,7 @@ func (l *storeScan) inspectSnapshot(ctx context.Context, chain *snapshot.Chain, 
 		s.Problem, err = l.recordDamage(ctx, chain.Name(n), err)
 		return s, nil, err
 	}
-	l.verified[chain.Name(n)] = true
+	l.verified[m.RecordName(chain)] = true
 	s.Generation, s.Created = m.Generation, m.Created
 	if m.Fence != nil {
 		s.Fence = true

@@ -23,6 +23,8 @@ type Asked struct {
 	Written [][]int32
 	// Clock is the median event time of the rows in Unix milliseconds, or 0 if there are no rows.
 	Clock int64
+	// Earliest is the earliest event time of the rows in Unix milliseconds, or 0 if there are no rows.
+	Earliest int64
 	// Earlier is set by the caller before Ask. It holds the rows that precede the batch in its round, and that the pages
 	// do not include yet. It needs only the columns that Plan.SourceColumnNames lists, and is nil if there are no such rows.
 	Earlier arrow.RecordBatch
@@ -86,7 +88,7 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 		}
 	}
 	p.sortPagesByShard(a, shards)
-	a.setClockToMedianTime()
+	a.setClockAndEarliestTime()
 	return nil
 }
 
@@ -161,17 +163,17 @@ func (a *Asked) sortIDsByShard(moved []int32, ids []uint64, from, to, shards int
 	}
 }
 
-// setClockToMedianTime sets a.Clock to the median of a sample of the rows' times.
-func (a *Asked) setClockToMedianTime() {
+// setClockAndEarliestTime sets a.Clock to the median of a sample of the rows' times, and a.Earliest to the least of all.
+func (a *Asked) setClockAndEarliestTime() {
 	const most = 255
-	a.sample, a.Clock = a.sample[:0], 0
+	a.sample, a.Clock, a.Earliest = a.sample[:0], 0, 0
 	step := len(a.times)/most + 1
 	for i := step / 2; i < len(a.times); i += step {
 		a.sample = append(a.sample, a.times[i])
 	}
 	if len(a.sample) > 0 {
 		slices.Sort(a.sample)
-		a.Clock = a.sample[len(a.sample)/2]
+		a.Clock, a.Earliest = a.sample[len(a.sample)/2], slices.Min(a.times)
 	}
 }
 

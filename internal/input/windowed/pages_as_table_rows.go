@@ -1,6 +1,8 @@
 package windowed
 
 import (
+	"strings"
+
 	"github.com/tidemill/tidemill"
 )
 
@@ -23,6 +25,12 @@ type Table struct {
 	Dim  int // number of floats per page
 	// Lasts is the maximum lifetime of a page in hours, counted from its first write.
 	Lasts int64
+}
+
+// HoldsWindows reports whether the table of pages with the given name holds windows or histories. The other tables hold
+// ids, first records and series. Repeats and corrections read their pages long after the rows' own times.
+func HoldsWindows(table string) bool {
+	return table != idTable && table != seriesTable && !strings.HasPrefix(table, updatesTable)
 }
 
 // NoRoom is the last word of a parameter server's reply for a page that it neither has nor has space for. If there is

@@ -238,6 +238,8 @@ func (c *converter) newShardContents() ([]snapshot.FrozenShard, error) {
 			if img.Aux, err = c.homeShardState(); err != nil {
 				return nil, err
 			}
+		} else if sweeps, ok := c.aux[snapshot.AuxSweeps]; ok && c.p.sameStream {
+			img.Aux = map[string][]byte{snapshot.AuxSweeps: sweeps}
 		}
 		images = append(images, img)
 	}

@@ -186,7 +186,7 @@ func readLineageManifest(ctx context.Context, b *blob.Bucket, job string, n int6
 	m, err := snapshot.ReadManifest(ctx, chain, n)
 	switch {
 	case errors.Is(err, tidemill.ErrNotFound):
-		return nil, notRebuildablef("the manifest of snapshot %d of job %s was collected, and with it the schedule of its rounds; a savepoint before it would have kept them", n, job)
+		return nil, notRebuildablef("the manifest of snapshot %d of job %s was collected, and with it the schedule of its rounds; a savepoint before it keeps them for %d snapshots", n, job, snapshot.ArchiveAfter)
 	case errors.Is(err, tidemill.ErrCorrupt):
 		return nil, notRebuildablef("the manifest of snapshot %d of job %s is damaged: %v", n, job, err)
 	case err != nil:
@@ -403,7 +403,7 @@ func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error 
 	if err != nil {
 		return err
 	}
-	names := []string{chain.Name(m.Number)}
+	names := []string{m.RecordName(chain)}
 	for _, part := range m.Parts {
 		for _, info := range part.Blobs {
 			names = append(names, info.Name)

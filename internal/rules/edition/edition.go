@@ -79,6 +79,7 @@ const (
 	Incidents      Capability = 5 // anomalies: each row sees all earlier rows, bursts and ranges per key are scored, and messages become templates
 	LogFunctions   Capability = 5 // REGEXP_EXTRACT, REGEXP_MATCHES and LOG_TEMPLATE in expressions
 	TableJoins     Capability = 5 // joins with tables and other streams, tombstones as deletes, and NOT EXISTS and open intervals in labels
+	PromptExpiry   Capability = 5 // the pages of windows are removed soon after the event time has passed them
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
@@ -91,6 +92,8 @@ const (
 	ImportFacts  Capability = 3 // tidemill.ImportSpec
 	RecordedSums Capability = 3 // workers round windowed sums for the jobs that jobrecord.UsesWholeWindowSums selects
 	PipeEditions Capability = 3 // pipe records that name an edition (format 2)
+
+	ArchivedSnapshots Capability = 5 // held snapshots that have left their job's chain are read
 )
 
 // In reports whether an edition has the capability.

@@ -107,7 +107,7 @@ func graphsOfSnapshots(ctx context.Context, b *blob.Bucket) (map[string]bool, er
 		if err != nil {
 			return nil, err
 		}
-		numbers, err := chain.List(ctx, 0)
+		numbers, err := ListManifests(ctx, chain)
 		if err != nil {
 			return nil, err
 		}

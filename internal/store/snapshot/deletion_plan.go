@@ -33,9 +33,12 @@ type GarbageCollectedSet struct {
 	// so they cannot be restored. Their manifests are kept, because they record how training continued from an earlier
 	// snapshot.
 	Snapshots []int64 `json:"snapshots"`
+	// Released lists the archived snapshots that are being deleted. Any other archive stays restorable, although the
+	// fields above include its number.
+	Released []int64 `json:"released,omitempty"`
 }
 
-// Has reports whether snapshot n has been collected.
+// Has reports whether snapshot n has been collected from the chain.
 func (c *GarbageCollectedSet) Has(n int64) bool {
 	_, found := slices.BinarySearch(c.Snapshots, n)
 	return found || n < c.Below
@@ -78,21 +81,9 @@ func PlanGarbageCollection(records []ChainRecord, was GarbageCollectedSet, blobs
 		return was, nil
 	}
 	last := records[len(records)-1].Number
-	whole := map[int64]bool{}
-	left := max(1, n.Keep)
-	newest := true
-	for _, r := range slices.Backward(records) {
-		if r.Damaged && newest {
-			return was, nil
-		}
-		if r.Fence || r.Damaged {
-			continue
-		}
-		if left > 0 && (newest || !was.Has(r.Number)) {
-			whole[r.Number] = true
-			left--
-		}
-		newest = false
+	whole := newestSnapshots(records, was, n.Keep)
+	if whole == nil {
+		return was, nil
 	}
 	needed := map[string]bool{}
 	below := last
@@ -120,6 +111,22 @@ func PlanGarbageCollection(records []ChainRecord, was GarbageCollectedSet, blobs
 		}
 	}
 	return taken, gone
+}
+
+// newestSnapshots returns the numbers of the newest restorable snapshots, at most keep and at least one. It returns nil
+// if the newest snapshot is damaged.
+func newestSnapshots(records []ChainRecord, was GarbageCollectedSet, keep int) map[int64]bool {
+	whole := map[int64]bool{}
+	for _, r := range slices.Backward(records) {
+		newest := len(whole) == 0
+		if r.Damaged && newest {
+			return nil
+		}
+		if !r.Fence && !r.Damaged && (newest || len(whole) < keep && !was.Has(r.Number)) {
+			whole[r.Number] = true
+		}
+	}
+	return whole
 }
 
 // BlobsStillDeletable returns those of the blobs selected by PlanGarbageCollection that are still safe to delete after the collection was

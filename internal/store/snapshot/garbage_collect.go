@@ -34,6 +34,9 @@ const collectionFormat = 1
 // that it will delete, and then lists the savepoints. NewSavepoint writes its record, and then checks whether the
 // snapshot was collected. So at least one of them sees the other and backs off.
 type GarbageCollector struct {
+	// MayArchive reports whether old held snapshots may be archived now. If it is nil, they always may.
+	MayArchive func() bool
+
 	bucket *blob.Bucket
 	job    string
 	by     string
@@ -42,7 +45,8 @@ type GarbageCollector struct {
 	seen   map[int64]ChainRecord
 	// damaged maps the name of each damaged savepoint to the snapshot numbers that existed when the damage was found.
 	// The savepoint pins one of those snapshots, but no later one.
-	damaged map[string][]int64
+	damaged  map[string][]int64
+	archiver archiver
 }
 
 // NewGarbageCollector returns a collector for a job's snapshots. by identifies the collector in the records that it writes.
@@ -55,7 +59,7 @@ func NewGarbageCollector(b *blob.Bucket, job, by string) (*GarbageCollector, err
 	if err != nil {
 		return nil, err
 	}
-	return &GarbageCollector{bucket: b, job: job, by: by, chain: chain, taken: taken, seen: map[int64]ChainRecord{}, damaged: map[string][]int64{}}, nil
+	return &GarbageCollector{bucket: b, job: job, by: by, chain: chain, taken: taken, seen: map[int64]ChainRecord{}, damaged: map[string][]int64{}, archiver: archiver{chain: chain}}, nil
 }
 
 func gcChain(b *blob.Bucket, job string) (*Chain, error) {
@@ -130,10 +134,14 @@ func CheckNotGarbageCollected(ctx context.Context, b *blob.Bucket, job string, n
 	if err != nil {
 		return err
 	}
-	if taken.Has(n) {
-		return fmt.Errorf("snapshot %d of job %s is no longer kept; use a savepoint or a recent snapshot (train.snapshot.keep sets how many are kept): %w", n, job, tidemill.ErrNotFound)
+	chain, err := ManifestChain(b, job)
+	if err != nil {
+		return err
 	}
-	return nil
+	if collected, err := isCollected(ctx, chain, taken, n); err != nil || !collected {
+		return err
+	}
+	return fmt.Errorf("snapshot %d of job %s is no longer kept; use a savepoint or a recent snapshot (train.snapshot.keep sets how many are kept): %w", n, job, tidemill.ErrNotFound)
 }
 
 // GCStats counts the items that one run of a GarbageCollector removed.
@@ -141,7 +149,7 @@ type GCStats struct {
 	Snapshots int // number of snapshots that can no longer be restored
 	Records   int // number of manifests and fences removed from the chain
 	Blobs     int
-	// Trouble describes damaged records that force the collector to keep more than necessary. It is empty if there are
+	// Trouble describes damage and failures that force the collector to keep more than necessary. It is empty if there are
 	// none.
 	Trouble string
 }
@@ -187,14 +195,24 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 	if unknown != nil {
 		was = reconstructGCRecord(records, names)
 	}
+	if err := c.archiver.load(ctx, names); err != nil {
+		return done, err
+	}
 	held, err := c.pinnedSnapshots(ctx, needed)
 	if err != nil {
 		return done, err
 	}
-	done.Trouble = c.damageWarning(unknown)
-	taken, gone := PlanGarbageCollection(records, was, names, c.chain.prefix, SnapshotsToKeep{Keep: keep, Held: held})
-	first := records[0].Number
-	if len(gone) == 0 && first >= taken.Below && unknown == nil {
+	old := oldHolds(records, was, names, SnapshotsToKeep{Keep: keep, Held: held})
+	left, stuck := c.archiver.leaveChain(ctx, old, records, len(old) > 0 && (c.MayArchive == nil || c.MayArchive()))
+	done.Trouble = c.damageWarning(unknown, stuck)
+	inChain := maps.Clone(held)
+	maps.DeleteFunc(inChain, func(n int64, _ bool) bool { return left[n] })
+	taken, gone := PlanGarbageCollection(records, was, names, c.chain.prefix, SnapshotsToKeep{Keep: keep, Held: inChain})
+	first, last := records[0].Number, records[len(records)-1].Number
+	gone = c.archiver.withoutRecentOriginals(gone, first, last, held)
+	archives := c.archiver.archives()
+	taken.Released = releasedArchives(archives, was, held)
+	if len(gone) == 0 && first >= taken.Below && unknown == nil && len(archiveGarbage(records, archives, taken, names, c.chain.prefix, held)) == 0 {
 		return done, nil
 	}
 	for _, n := range taken.Snapshots {
@@ -202,7 +220,7 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 			done.Snapshots++
 		}
 	}
-	if done.Snapshots > 0 || taken.Below > was.Below || unknown != nil {
+	if done.Snapshots > 0 || taken.Below > was.Below || !slices.Equal(taken.Released, was.Released) || unknown != nil {
 		record, err := EncodeChecksummed(&gcRecord{Format: collectionFormat, Job: c.job, GarbageCollectedSet: taken, By: c.by, At: at.Round(0).UTC()})
 		if err != nil {
 			return done, err
@@ -214,7 +232,8 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 	}
 	// List the savepoints again now that the collection is recorded (see GarbageCollector). The chain must be read after the
 	// savepoints.
-	if held, err = c.pinnedSnapshots(ctx, needed); err != nil {
+	heldNow, err := c.pinnedSnapshots(ctx, needed)
+	if err != nil {
 		return GCStats{}, err
 	}
 	now, err := c.summarizeChainRecords(ctx)
@@ -222,14 +241,16 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 		return GCStats{}, err
 	}
 	for _, r := range now {
-		if r.Damaged && r.Number > records[len(records)-1].Number {
+		if r.Damaged && r.Number > last {
 			return GCStats{}, fmt.Errorf("cannot delete old snapshots of job %s: %w", c.job, CorruptError(c.chain.Name(r.Number), "it is the manifest of the newest snapshot"))
 		}
 	}
-	gone = BlobsStillDeletable(gone, now, records[len(records)-1].Number, held)
+	maps.Copy(held, heldNow)
+	gone = BlobsStillDeletable(gone, now, last, heldNow)
+	gone = append(gone, archiveGarbage(slices.Concat(records, now), archives, taken, names, c.chain.prefix, held)...)
 	below := taken.Below
-	for n := range held {
-		if n >= first {
+	for n := range heldNow {
+		if n >= first && !left[n] {
 			below = min(below, n)
 		}
 	}
@@ -251,28 +272,33 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 		done.Records++
 	}
 	for _, name := range names {
-		if n, ok := snapshotOfRowOrderFile(name, c.chain.prefix); ok && n < below {
+		if n, ok := snapshotOfRowOrderFile(name, c.chain.prefix); ok && n < below && !held[n] {
 			if err := c.deleteBlob(ctx, name); err != nil {
 				return done, err
 			}
 			done.Blobs++
 		}
 	}
-	// Only the last collection record matters. A few more are retained so that a delayed collector finds its record
-	// number in use. A collector that is delayed even longer adds a record before them, which readers ignore.
+	return done, c.deleteOldCollections(ctx, seq)
+}
+
+// deleteOldCollections trims the chain of collections, whose last record has the number seq. Only that record matters.
+// A few more are retained so that a delayed collector finds its record number in use. A collector that is delayed even
+// longer adds a record before them, which readers ignore.
+func (c *GarbageCollector) deleteOldCollections(ctx context.Context, seq int64) error {
 	old, err := c.taken.recordNumbers(ctx)
 	if err != nil {
-		return done, err
+		return err
 	}
 	for _, n := range old {
 		if n > seq-keptCollections {
 			break
 		}
 		if err := c.deleteBlob(ctx, c.taken.Name(n)); err != nil {
-			return done, err
+			return err
 		}
 	}
-	return done, nil
+	return nil
 }
 
 // pinnedSnapshots returns the numbers of the snapshots that savepoints pin or that the caller needs.
@@ -307,7 +333,7 @@ func (c *GarbageCollector) trackDamagedSavepoints(ctx context.Context, unread []
 		if c.damaged[name] != nil {
 			continue
 		}
-		numbers, err := c.chain.List(ctx, 0)
+		numbers, err := ListManifests(ctx, c.chain)
 		if err != nil {
 			return err
 		}
@@ -316,10 +342,13 @@ func (c *GarbageCollector) trackDamagedSavepoints(ctx context.Context, unread []
 	return nil
 }
 
-// damageWarning returns a message about the damaged records that hinder collection, or "". Its argument is the error from
-// reading the last collection record.
-func (c *GarbageCollector) damageWarning(unknown error) string {
+// damageWarning returns a message about the damaged records that hinder collection, or "". Its arguments are the errors from
+// reading the last collection record, and from archiving.
+func (c *GarbageCollector) damageWarning(unknown, stuck error) string {
 	var out []string
+	if stuck != nil {
+		out = append(out, stuck.Error())
+	}
 	if unknown != nil {
 		out = append(out, "the garbage collection record is damaged, so the deleted snapshots were inferred from missing files: "+unknown.Error())
 	}
@@ -340,7 +369,7 @@ func (c *GarbageCollector) summarizeChainRecords(ctx context.Context) ([]ChainRe
 	for _, n := range numbers {
 		r, ok := c.seen[n]
 		if !ok {
-			m, err := ReadManifest(ctx, c.chain, n)
+			m, err := readManifestRecord(ctx, c.chain, n)
 			if errors.Is(err, tidemill.ErrNotFound) && len(out) == 0 {
 				continue // another collector is removing the oldest records
 			}

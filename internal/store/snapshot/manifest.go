@@ -359,8 +359,19 @@ func CommitManifest(ctx context.Context, c *Chain, m *Manifest) error {
 	return c.Append(ctx, m.Number, data)
 }
 
-// ReadManifest returns manifest n of a job's chain, verified.
+// ReadManifest returns manifest n of a job's chain, verified. If the record has left the chain, it returns the archived
+// manifest, if there is one.
 func ReadManifest(ctx context.Context, c *Chain, n int64) (*Manifest, error) {
+	m, err := readManifestRecord(ctx, c, n)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		if archived, err := readArchivedManifest(ctx, c, n); !errors.Is(err, tidemill.ErrNotFound) {
+			return archived, err
+		}
+	}
+	return m, err
+}
+
+func readManifestRecord(ctx context.Context, c *Chain, n int64) (*Manifest, error) {
 	data, err := c.Read(ctx, n)
 	if err != nil {
 		return nil, err
@@ -392,7 +403,7 @@ func LatestRecordNumber(ctx context.Context, c *Chain) (last int64, m *Manifest,
 		if n == 0 {
 			return last, nil, nil
 		}
-		m, err = ReadManifest(ctx, c, n)
+		m, err = readManifestRecord(ctx, c, n)
 	}
 	if errors.Is(err, tidemill.ErrNotFound) {
 		// Only fences are left, because a collector removed the records before them. If the missing record is a gap

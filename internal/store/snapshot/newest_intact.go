@@ -21,6 +21,9 @@ func NewestIntactSnapshot(ctx context.Context, b *blob.Bucket, job string) (m *M
 	}
 	// A gap in the chain is damage too, but the remaining records are still examined.
 	numbers, err := chain.recordNumbers(ctx)
+	if err == nil {
+		numbers, err = withArchivedNumbers(ctx, chain, numbers)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -33,7 +36,11 @@ func NewestIntactSnapshot(ctx context.Context, b *blob.Bucket, job string) (m *M
 	}
 	for _, n := range slices.Backward(numbers) {
 		m, err := ReadManifest(ctx, chain, n)
-		if err == nil && (m.Fence != nil || taken.Has(n)) {
+		collected := false
+		if err == nil {
+			collected, err = isCollected(ctx, chain, taken, n)
+		}
+		if err == nil && (m.Fence != nil || collected) {
 			continue
 		}
 		if err == nil {

@@ -111,9 +111,14 @@ func openMemoryStore(_ context.Context, u *url.URL, _ Access) (*blob.Bucket, err
 // Copy copies the named blob from one store to another. It returns tidemill.ErrExists if the destination already has
 // the blob, and tidemill.ErrNotFound if the source lacks it. Copy does not verify the bytes; readers of the copy do.
 func Copy(ctx context.Context, to, from *blob.Bucket, name string) (err error) {
-	r, err := from.NewReader(ctx, name, nil)
+	return copyAs(ctx, to, from, name, name)
+}
+
+// copyAs is like Copy, but gives the copy of the blob source another name.
+func copyAs(ctx context.Context, to, from *blob.Bucket, name, source string) error {
+	r, err := from.NewReader(ctx, source, nil)
 	if err != nil {
-		return WrapStoreError("read", name, err)
+		return WrapStoreError("read", source, err)
 	}
 	defer r.Close()
 	// A write that is cancelled leaves nothing behind.

@@ -212,6 +212,9 @@ const AuxProgress = "progress"
 // The table's index in the layout follows, as two digits.
 const AuxAdmission = "admission-"
 
+// AuxSweeps is the name of the aux entry with the event times that decide when pages expire. All shards hold the same bytes.
+const AuxSweeps = "sweeps"
+
 // AuxCounts is the name of the aux entry with a shard's counters for each table, in layout order.
 const AuxCounts = "counts"
 

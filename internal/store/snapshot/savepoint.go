@@ -17,7 +17,7 @@ import (
 // Savepoint pins a snapshot under a name until the savepoint is deleted. It is the create-only record
 // jobs/JOB/savepoint/NAME.json, and refers to a committed manifest by number.
 //
-// While the record exists, no collector deletes that manifest or any blob that its restore reads, even one written for
+// While the record exists, the snapshot stays restorable, with all blobs that it reads, even those written for
 // another snapshot. A Collector records its planned deletions, then lists the savepoints, and only then deletes; it
 // never deletes the newest manifest. NewSavepoint uses the opposite order: it writes the savepoint, and then checks
 // that the snapshot is complete and has not been collected.
@@ -26,8 +26,8 @@ import (
 // savepoint. If the process is killed, the savepoint remains in the list, and users can delete it.
 //
 // A rebuild retrains a version from the nearest earlier snapshot, using the schedules in all later manifests up to the
-// version's own. So a collector keeps all manifests (but not their blobs) from the oldest restorable snapshot on. If
-// one is missing, rebuild reports its number.
+// version's own. So a collector keeps the manifests (but not the blobs) after a pinned snapshot. Once there are
+// ArchiveAfter of them, it archives the pinned snapshot under other names, and deletes them.
 type Savepoint struct {
 	Format   int          `json:"format"`
 	Job      string       `json:"job"`

@@ -64,6 +64,7 @@ type PushRequest struct {
 	Members  []int // partitions that take part in the round, in ascending order
 	Examples int64
 	Clock    int64       // median event time of the batch in Unix milliseconds; 0 if the job has no windowed aggregates
+	Earliest int64       // earliest event time of the batch in Unix milliseconds; valid if Clock is not 0
 	IDs      [][]uint64  // row ids for each table, the same as in the batch's PullRequest
 	Grads    [][]float32 // gradients for each table, with shape [len(ids) × dim]
 	Blocks   []Block

@@ -196,6 +196,9 @@ def read_record(path: Path, what: str) -> dict[str, Any]:
 
 def manifest(folder: Path, job: str, number: int) -> dict[str, Any]:
     path = folder / "snapshot" / f"{number:09d}" / "manifest.json"
+    archived = not path.exists()
+    if archived:
+        path = path.with_name("archived.json")
     if not path.exists():
         raise NotFoundError(f"job {job!r} has no snapshot {number}")
     m = read_record(path, f"manifest of snapshot {number} of job {job!r}")
@@ -205,6 +208,10 @@ def manifest(folder: Path, job: str, number: int) -> dict[str, Any]:
         )
     if any(t.get("lasts") for t in m.get("layout", {}).get("tables") or ()):
         raise InvalidError(f"snapshot {number} of job {job!r} has windowed aggregates, which this package does not read")
+    if archived:  # an archived manifest names the originals of its files
+        for part in m.get("parts") or ():
+            for blob in part.get("blobs") or ():
+                blob["name"] = blob["name"].removesuffix(".archived") + ".archived"
     return m
 
 
@@ -228,6 +235,8 @@ def was_taken(folder: Path, number: int) -> bool:
         last = read_record(records[-1], "garbage collection record")
     except (CorruptError, FileNotFoundError):
         return False
+    if (folder / "snapshot" / f"{number:09d}" / "archived.json").exists():
+        return number in (last.get("released") or ())
     return number < int(last.get("below") or 0) or number in (last.get("snapshots") or ())
 
 
