@@ -20,7 +20,7 @@ import (
 // visited only a few times. The expiry scans of expire_pages.go remove the pages that sweeps leave.
 
 const (
-	sweepBlock = 1 << 13 // number of rows in a block
+	sweepBlock = 1 << 12 // number of rows in a block
 	// A batch counts as at most mostSweptAtOnce rows, because a gap in the offsets can give one row a long range.
 	mostSweptAtOnce   = sweepBlock / 4
 	sweepsPerLifetime = 4

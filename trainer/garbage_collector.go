@@ -51,6 +51,7 @@ func newGarbageCollector(r *jobRunner) (*garbageCollector, error) {
 	c.MayArchive = func() bool {
 		return r.t.members.allCanReadArchivedSnapshots() && !diskspace.IsNearlyFull(r.t.cfg.Bucket)
 	}
+	c.LimitSize = edition.SizedHistory.In(r.spec.Rules) && r.spec.Train.Snapshot.Keep == tidemill.DefaultKeep
 	return &garbageCollector{
 		r: r, log: r.log, kick: make(chan struct{}, 1), over: make(chan struct{}), offering: map[int64]bool{},
 		collector: c, files: registry.NewFileListCache(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, snapshotOf: map[int64]int64{},
@@ -82,6 +83,14 @@ func newGCRateLimiter() *rate.Limiter {
 
 // finish signals that the job makes no more snapshots.
 func (k *garbageCollector) finish() { close(k.over) }
+
+// collectAfterDecisions deletes the snapshots and versions that were held only until the job's last versions had their
+// decisions. It must be called after run has returned.
+func (k *garbageCollector) collectAfterDecisions(ctx context.Context) {
+	if edition.SizedHistory.In(k.r.spec.Rules) {
+		k.collect(ctx)
+	}
+}
 
 // run collects garbage whenever requested, until ctx ends. After finish it does any pending collection, and returns.
 func (k *garbageCollector) run(ctx context.Context) {
@@ -219,6 +228,10 @@ func (k *garbageCollector) snapshotsInUse(ctx context.Context) ([]int64, error) 
 // hold ends before the snapshot would be archived.
 const mostRecords = snapshot.ArchiveAfter * 9 / 10
 
+// longHistory is the size in bytes up to which versions are retained by their number alone, if a job has an edition
+// without edition.SizedHistory, or keeps more snapshots than the default.
+const longHistory = 1 << 30
+
 // removeOldVersions removes the files of versions that are no longer retained. It retains fewer if they are large, or if the store's disk is nearly full.
 func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err error) {
 	b, model := k.r.t.cfg.Bucket, k.r.spec.Model
@@ -226,12 +239,16 @@ func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err
 	if crowded {
 		most = keep
 	}
-	// Small versions cannot reach the limit on bytes, and share no table files (layers).
+	// Small versions cannot reach longHistory, and share no table files (layers).
 	large := edition.ThinVersions.In(k.r.spec.Rules) && k.large.Load()
-	if large {
-		if most, err = k.files.CountVersionsThatFit(ctx, most); err != nil {
-			return err
-		}
+	switch {
+	case edition.SizedHistory.In(k.r.spec.Rules) && keep <= tidemill.DefaultKeep:
+		most, err = k.files.CountVersionsThatFit(ctx, most, snapshot.SmallHistory)
+	case large:
+		most, err = k.files.CountVersionsThatFit(ctx, most, longHistory)
+	}
+	if err != nil {
+		return err
 	}
 	gone, err := registry.RetirableVersions(ctx, b, model, most, max(2, k.r.spec.Serve.Keep))
 	if err != nil {

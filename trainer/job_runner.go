@@ -353,6 +353,8 @@ func (r *jobRunner) waitForEndedJobCleanup(ctx context.Context, was bool, offere
 		go func() {
 			defer close(judged)
 			r.awaitDecisions(ctx)
+			<-collected
+			r.cleaner.collectAfterDecisions(ctx)
 		}()
 		r.discardEventsUntil(judged)
 	}

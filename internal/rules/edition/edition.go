@@ -80,6 +80,7 @@ const (
 	LogFunctions   Capability = 5 // REGEXP_EXTRACT, REGEXP_MATCHES and LOG_TEMPLATE in expressions
 	TableJoins     Capability = 5 // joins with tables and other streams, tombstones as deletes, and NOT EXISTS and open intervals in labels
 	PromptExpiry   Capability = 5 // the pages of windows are removed soon after the event time has passed them
+	SizedHistory   Capability = 5 // recent versions, and by default recent snapshots, are retained by their size
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

@@ -12,12 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// The retained versions of a model use at most keptSizes times the size of its newest version, or keptBytes if that is
-// more. The limit applies only to versions that are retained for being recent.
-const (
-	keptSizes = 3
-	keptBytes = 1 << 30
-)
+// The versions that are retained for being recent use at most keptSizes times the size of the model's newest version.
+const keptSizes = 3
 
 // FileListCache caches the file lists of a model's versions, so that each manifest is read only once. It is not safe for
 // concurrent use.
@@ -76,8 +72,8 @@ func (f *FileListCache) versionFiles(ctx context.Context, version int64) ([]file
 }
 
 // CountVersionsThatFit returns the number of newest versions that fit into the size limit. The result is at least 2, unless limit is
-// lower, and at most limit.
-func (f *FileListCache) CountVersionsThatFit(ctx context.Context, limit int) (int, error) {
+// lower, and at most limit. Versions that use up to keptBytes together always fit.
+func (f *FileListCache) CountVersionsThatFit(ctx context.Context, limit int, keptBytes int64) (int, error) {
 	present, _, err := f.versionsWithFiles(ctx)
 	if err != nil {
 		return 0, err

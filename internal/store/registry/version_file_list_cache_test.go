@@ -85,7 +85,7 @@ func TestRetentionIsBoundedInBytes(t *testing.T) {
 			}
 			storeThin(t, b, n, c.bytes, writer)
 		}
-		if got, err := NewFileListCache(b, "model").CountVersionsThatFit(ctx, 8); got != c.want || err != nil {
+		if got, err := NewFileListCache(b, "model").CountVersionsThatFit(ctx, 8, 1<<30); got != c.want || err != nil {
 			t.Errorf("%s: %d fit, want %d: %v", c.name, got, c.want, err)
 		}
 		must(t, b.Close())

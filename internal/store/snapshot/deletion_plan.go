@@ -22,6 +22,7 @@ type ChainRecord struct {
 	// Damaged is set if the record cannot be read. The snapshot then cannot be restored, and its blobs are unknown.
 	Damaged bool
 	Blobs   []string // names of the blobs that a restore of this snapshot reads
+	Sizes   []int64  // size of each of Blobs in bytes; only countSnapshotsThatFit needs it
 }
 
 // GarbageCollectedSet is the set of snapshots that a collector has deleted or is about to delete. It is recorded before any
@@ -67,6 +68,43 @@ type SnapshotsToKeep struct {
 	// Held is the set of further snapshots that stay restorable, because a savepoint pins them or a process is reading
 	// them.
 	Held map[int64]bool
+	// Manifests is the number of newest snapshots whose manifests stay, even if it is more than Keep.
+	Manifests int
+}
+
+// Under a limit on their size, the newest snapshots together use at most keptSizes times the size of the newest one, or
+// SmallHistory if that is more.
+const keptSizes = 2
+
+// SmallHistory is the size in bytes up to which a job's snapshots, or a model's versions, are retained by their number alone.
+const SmallHistory = 24 << 20
+
+// countSnapshotsThatFit returns the number of newest snapshots that fit into the size limit. A shared blob counts once.
+// The result is at most keep, and otherwise at least 2, so that a damaged snapshot has a substitute.
+func countSnapshotsThatFit(records []ChainRecord, was GarbageCollectedSet, keep int) int {
+	newest := newestSnapshots(records, was, keep)
+	counted := map[string]bool{}
+	var total, limit int64
+	fit := 0
+	for _, r := range slices.Backward(records) {
+		if !newest[r.Number] {
+			continue
+		}
+		for i, name := range r.Blobs {
+			if !counted[name] {
+				counted[name] = true
+				total += r.Sizes[i]
+			}
+		}
+		if fit == 0 {
+			limit = max(SmallHistory, keptSizes*total)
+		}
+		if total > limit {
+			return min(keep, max(2, fit))
+		}
+		fit++
+	}
+	return keep
 }
 
 // PlanGarbageCollection returns the new set of collected snapshots, and the blobs that may be deleted, in their input order. Its
@@ -96,6 +134,9 @@ func PlanGarbageCollection(records []ChainRecord, was GarbageCollectedSet, blobs
 		for _, b := range r.Blobs {
 			needed[b] = true
 		}
+	}
+	for number := range newestSnapshots(records, GarbageCollectedSet{}, n.Manifests) {
+		below = min(below, number)
 	}
 	taken.Below = max(below, was.Below)
 	for _, r := range records {

@@ -36,6 +36,8 @@ const collectionFormat = 1
 type GarbageCollector struct {
 	// MayArchive reports whether old held snapshots may be archived now. If it is nil, they always may.
 	MayArchive func() bool
+	// LimitSize makes Run retain fewer of the newest snapshots if they are large. Their manifests stay.
+	LimitSize bool
 
 	bucket *blob.Bucket
 	job    string
@@ -202,12 +204,16 @@ func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(contex
 	if err != nil {
 		return done, err
 	}
-	old := oldHolds(records, was, names, SnapshotsToKeep{Keep: keep, Held: held})
+	retain := SnapshotsToKeep{Keep: keep, Held: held}
+	if c.LimitSize {
+		retain.Keep, retain.Manifests = countSnapshotsThatFit(records, was, keep), keep
+	}
+	old := oldHolds(records, was, names, retain)
 	left, stuck := c.archiver.leaveChain(ctx, old, records, len(old) > 0 && (c.MayArchive == nil || c.MayArchive()))
 	done.Trouble = c.damageWarning(unknown, stuck)
-	inChain := maps.Clone(held)
-	maps.DeleteFunc(inChain, func(n int64, _ bool) bool { return left[n] })
-	taken, gone := PlanGarbageCollection(records, was, names, c.chain.prefix, SnapshotsToKeep{Keep: keep, Held: inChain})
+	retain.Held = maps.Clone(held)
+	maps.DeleteFunc(retain.Held, func(n int64, _ bool) bool { return left[n] })
+	taken, gone := PlanGarbageCollection(records, was, names, c.chain.prefix, retain)
 	first, last := records[0].Number, records[len(records)-1].Number
 	gone = c.archiver.withoutRecentOriginals(gone, first, last, held)
 	archives := c.archiver.archives()
@@ -379,7 +385,7 @@ func (c *GarbageCollector) summarizeChainRecords(ctx context.Context) ([]ChainRe
 			case err != nil:
 				return nil, err
 			default:
-				r = ChainRecord{Number: n, Fence: m.Fence != nil, Blobs: m.BlobNames()}
+				r = ChainRecord{Number: n, Fence: m.Fence != nil, Blobs: m.BlobNames(), Sizes: m.blobSizes()}
 				c.seen[n] = r
 			}
 		}
@@ -401,6 +407,17 @@ func (m *Manifest) BlobNames() []string {
 	for _, p := range m.Parts {
 		for _, b := range p.Blobs {
 			out = append(out, b.Name)
+		}
+	}
+	return out
+}
+
+// blobSizes returns the size of each blob, in the order of BlobNames.
+func (m *Manifest) blobSizes() []int64 {
+	var out []int64
+	for _, p := range m.Parts {
+		for _, b := range p.Blobs {
+			out = append(out, b.Bytes)
 		}
 	}
 	return out

@@ -106,7 +106,7 @@ func TestNothingReachableIsTaken(t *testing.T) {
 		}
 		decide := func() plan {
 			c := plan{records: slices.Clone(p.records), was: p.taken, names: list()}
-			c.taken, c.gone = PlanGarbageCollection(c.records, c.was, c.names, pastPrefix, SnapshotsToKeep{keep, held()})
+			c.taken, c.gone = PlanGarbageCollection(c.records, c.was, c.names, pastPrefix, SnapshotsToKeep{Keep: keep, Held: held()})
 			return c
 		}
 		check := func(what string) {
