@@ -156,12 +156,13 @@ type Interval struct {
 	Rows int64         `json:"rows,omitempty"`
 	Time time.Duration `json:"time,omitempty"`
 	// Keep is the number of newest snapshots that can be restored; default DefaultKeep. Older snapshots are deleted,
-	// except those of savepoints and of versions that serve or are under test.
+	// except those of savepoints and of versions that serve or are under test. From edition 5 on, DefaultKeep means
+	// fewer snapshots if they are large.
 	Keep int `json:"keep,omitempty"`
 }
 
-// KeepVersions is the minimum number of a model's newest versions whose files are kept, so that a prediction can still
-// be checked against the version that made it. It is independent of DefaultKeep.
+// KeepVersions is the number of a model's newest versions whose files are kept, so that a prediction can still
+// be checked against the version that made it. Fewer are kept if they are large.
 const KeepVersions = 100
 
 // DefaultSnapshotTime is the interval between snapshots unless the spec says otherwise.

@@ -135,3 +135,27 @@ func TestCollectionsTakeTurns(t *testing.T) {
 		}
 	})
 }
+
+// From edition 5 on, recent versions are retained by their size, unless the job asks for a longer history.
+func TestVersionsAreRetainedBySize(t *testing.T) {
+	for _, c := range []struct{ rules, keep, want int }{{5, tidemill.DefaultKeep, 5}, {5, 20, 8}, {4, tidemill.DefaultKeep, 8}} {
+		b := memblob.OpenBucket(nil)
+		defer b.Close()
+		champions, err := registry.ChampionChain(b, "m")
+		must(t, err)
+		files := predicttest.RandomVersionFiles(t, "m", 1)
+		files.Transforms = make([]byte, snapshot.SmallHistory/6)
+		for n := int64(1); n <= 8; n++ {
+			files.Version.Number = n
+			must(t, snapshot.WriteVersion(t.Context(), b, files))
+			must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: n, Version: n, Kind: "gate"}))
+		}
+		k := &garbageCollector{files: registry.NewFileListCache(b, "m"), r: &jobRunner{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m", Rules: c.rules}}}
+		must(t, k.removeOldVersions(t.Context(), c.keep))
+		versions, err := registry.ListRetentionStates(t.Context(), b, "m")
+		must(t, err)
+		if kept := slices.DeleteFunc(versions, func(v registry.VersionRetentionState) bool { return v.Gone }); len(kept) != c.want {
+			t.Errorf("edition %d, keep %d: %d versions have their files, want %d", c.rules, c.keep, len(kept), c.want)
+		}
+	}
+}

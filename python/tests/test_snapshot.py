@@ -121,6 +121,18 @@ def test_a_snapshot_that_was_let_go_is_not_called_corrupt(store: Path, tmp_path:
         tidemill.load_snapshot(tmp_path / "store", number=n)
 
 
+def test_an_archived_snapshot_is_read(store: Path, tmp_path: Path) -> None:
+    copy = tmp_path / "store"
+    shutil.copytree(store, copy)
+    n = kept(store)[0]
+    want = tidemill.load_snapshot(store, number=n)
+    for name in {b["name"] for p in want.manifest["parts"] for b in p["blobs"]}:
+        (copy / name).rename(copy / f"{name}.archived")
+    folder = copy / "jobs" / "layers" / "snapshot" / f"{n:09d}"
+    (folder / "manifest.json").rename(folder / "archived.json")
+    assert tidemill.load_snapshot(copy, number=n).tables == want.tables
+
+
 @pytest.mark.parametrize("seed", range(25))
 def test_damage_is_found(store: Path, seed: int) -> None:
     rng = random.Random(seed)
