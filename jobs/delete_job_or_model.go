@@ -91,7 +91,7 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 	err := walkBlobs(ctx, b, dir, func(name string, size int64) {
 		names = append(names, name)
 		d.Bytes += size
-		if strings.HasSuffix(name, "/manifest.json") {
+		if strings.HasSuffix(name, "/manifest.json") || strings.HasSuffix(name, "/archived.json") {
 			d.Snapshots++
 		}
 		if label, ok := strings.CutPrefix(name, dir+"savepoint/"); ok {

@@ -258,10 +258,8 @@ func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err
 	if len(gone) > 0 && crowded && most < tidemill.KeepVersions {
 		k.log.Warn("the object store is low on disk space: deleting the files of old versions", "model", model, "versions", len(gone), "newest_that_stay", most)
 	}
-	for _, n := range gone {
-		if err := registry.RetireVersion(ctx, b, model, n, k.r.t.cfg.Member.ID, time.Now()); err != nil {
-			return err
-		}
+	if err := registry.RetireVersions(ctx, b, model, gone, k.r.t.cfg.Member.ID, time.Now()); err != nil {
+		return err
 	}
 	if large || len(gone) > 0 { // an earlier job may have left table files that versions shared (layers)
 		if err := k.files.DeleteUnusedLayers(ctx); err != nil {

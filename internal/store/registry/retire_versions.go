@@ -9,6 +9,7 @@ import (
 
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -86,6 +87,25 @@ func RetireVersion(ctx context.Context, b *blob.Bucket, model string, n int64, b
 		}
 	}
 	return nil
+}
+
+// RetireVersions calls RetireVersion for each of the versions.
+func RetireVersions(ctx context.Context, b *blob.Bucket, model string, versions []int64, by string, at time.Time) error {
+	return forEachVersion(ctx, versions, func(ctx context.Context, n int64) error { return RetireVersion(ctx, b, model, n, by, at) })
+}
+
+// versionsAtOnce is the number of versions whose files are deleted in parallel. Each deletion waits for a disk or the
+// network, so one goroutine does not keep up with a job that makes several versions a second.
+const versionsAtOnce = 16
+
+// forEachVersion calls f for the versions in parallel, and returns the first error.
+func forEachVersion(ctx context.Context, versions []int64, f func(context.Context, int64) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(versionsAtOnce)
+	for _, n := range versions {
+		g.Go(func() error { return f(ctx, n) })
+	}
+	return g.Wait()
 }
 
 // ListRetentionStates lists a model's versions in ascending order, with Held and Gone set from their markers. Gone is set

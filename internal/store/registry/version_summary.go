@@ -128,40 +128,43 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 	for _, v := range rec.Versions {
 		joined[v.Number] = true
 	}
-	var old []int64
+	deleteRecords := func(ctx context.Context, n int64) error { return deleteVersionRecords(ctx, b, model, n) }
+	var unfinished, old []int64
 	for _, v := range versions {
 		switch {
 		case joined[v.Number]: // an interrupted run summarized this version but did not delete it
-			if err := deleteVersionRecords(ctx, b, model, v.Number); err != nil {
-				return err
-			}
+			unfinished = append(unfinished, v.Number)
 		case v.Gone && !v.Held:
 			old = append(old, v.Number)
 		}
 	}
-	if len(old) < wholeRecords+perRecord {
-		return nil
-	}
-	next := summaryRecord{Model: model, Last: versions[len(versions)-1].Number, By: by, At: at.Round(0).UTC()}
-	for _, n := range old[:perRecord] {
-		p, err := summarizeVersion(ctx, b, model, n)
-		if err != nil {
-			return err
-		}
-		next.Versions = append(next.Versions, p)
-	}
-	if err := appendSummaryRecord(ctx, c, last+1, next); err != nil {
+	if err := forEachVersion(ctx, unfinished, deleteRecords); err != nil {
 		return err
 	}
-	for _, v := range next.Versions {
-		if err := deleteVersionRecords(ctx, b, model, v.Number); err != nil {
+	for ; len(old) >= wholeRecords+perRecord; old = old[perRecord:] {
+		next := summaryRecord{Model: model, Last: versions[len(versions)-1].Number, By: by, At: at.Round(0).UTC()}
+		for _, n := range old[:perRecord] {
+			p, err := summarizeVersion(ctx, b, model, n)
+			if err != nil {
+				return err
+			}
+			next.Versions = append(next.Versions, p)
+		}
+		last++
+		if err := appendSummaryRecord(ctx, c, last, next); err != nil {
+			return err
+		}
+		if err := forEachVersion(ctx, old[:perRecord], deleteRecords); err != nil {
+			return err
+		}
+		if err := deleteRecordsUpTo(ctx, b, c, last-keptRecords); err != nil {
+			return err
+		}
+		if err := deleteOldChampionRecords(ctx, b, model, old[perRecord-1]); err != nil {
 			return err
 		}
 	}
-	if err := deleteRecordsUpTo(ctx, b, c, last+1-keptRecords); err != nil {
-		return err
-	}
-	return deleteOldChampionRecords(ctx, b, model, next.Versions[len(next.Versions)-1].Number)
+	return nil
 }
 
 func appendSummaryRecord(ctx context.Context, c *snapshot.Chain, n int64, rec summaryRecord) error {

@@ -88,3 +88,24 @@ func TestCompact(t *testing.T) {
 		t.Errorf("serves: %+v %v", c, err)
 	}
 }
+
+// One call compacts a backlog of any length.
+func TestCompactCatchesUp(t *testing.T) {
+	b := memblob.OpenBucket(nil)
+	defer b.Close()
+	const made = wholeRecords + 3*perRecord
+	var all []int64
+	for n := int64(1); n <= made; n++ {
+		must(t, snapshot.WriteVersion(ctx, b, version(n)))
+		all = append(all, n)
+	}
+	must(t, RetireVersions(ctx, b, "model", all, "me", time.Now()))
+	must(t, Compact(ctx, b, "model", "me", time.Now()))
+	left, err := ListVersions(ctx, b, "model")
+	must(t, err)
+	past, err := ReadVersionSummaries(ctx, b, "model")
+	must(t, err)
+	if len(left) != wholeRecords || len(past) != made-wholeRecords {
+		t.Errorf("%d versions have records, and %d a summary", len(left), len(past))
+	}
+}

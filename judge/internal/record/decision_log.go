@@ -213,9 +213,7 @@ func (l *DecisionLog) lastPublishedVersion(ctx context.Context, rec *tidemill.Ch
 // RemoveOldVersions removes the files of old versions, as the model's job does while it runs. keep is the job's serve.keep.
 func (l *DecisionLog) RemoveOldVersions(ctx context.Context, keep int) {
 	gone, err := registry.RetirableVersions(ctx, l.Bucket, l.Model, tidemill.KeepVersions, max(2, keep))
-	for _, n := range gone {
-		err = errors.Join(err, registry.RetireVersion(ctx, l.Bucket, l.Model, n, l.Member, time.Now()))
-	}
+	err = errors.Join(err, registry.RetireVersions(ctx, l.Bucket, l.Model, gone, l.Member, time.Now()))
 	err = errors.Join(err, registry.NewFileListCache(l.Bucket, l.Model).DeleteUnusedLayers(ctx))
 	if err = errors.Join(err, registry.Compact(ctx, l.Bucket, l.Model, l.Member, time.Now())); err != nil && ctx.Err() == nil {
 		l.Logger.Warn("cannot delete the files of old versions", "err", err)
