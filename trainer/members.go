@@ -102,8 +102,8 @@ func (m *members) allCanReadThinVersions() bool {
 func (m *members) allCanReadArchivedSnapshots() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, rules := range m.rules {
-		if !edition.ArchivedSnapshots.In(rules) {
+	for _, l := range m.leases {
+		if !edition.ArchivedSnapshots.In(l.Knows()) {
 			return false
 		}
 	}
