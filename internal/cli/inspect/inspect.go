@@ -315,6 +315,9 @@ func (l *storeScan) inspectModel(ctx context.Context, name string) error {
 	}
 	for _, n := range numbers {
 		v, err := l.inspectVersion(ctx, name, n)
+		if errors.Is(err, tidemill.ErrNotFound) {
+			continue // the version's records were compacted after the listing
+		}
 		if err != nil {
 			return err
 		}
@@ -357,6 +360,9 @@ func (l *storeScan) inspectVersion(ctx context.Context, model string, n int64) (
 	what := fmt.Sprintf("model %s, version %d", model, n)
 	v := Version{Version: tidemill.Version{Model: model, Number: n}, Decision: tidemill.Held, Reason: "under test"}
 	rec, err := registry.ReadVersionMetadata(ctx, l.b, model, n)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return v, err
+	}
 	if err != nil {
 		v.Problem, err = l.recordDamage(ctx, what, err)
 		return v, err

@@ -78,7 +78,6 @@ features: [{column: x}]
 architecture: {kind: logistic}
 shards: 1
 train: {batch: 2, snapshot: {every: 2 rows}}
-gate: {mode: "off"}
 `
 	dir, rows := t.TempDir(), 0
 	s := e2e.Start(t, dir, node.Config{})
@@ -99,10 +98,13 @@ gate: {mode: "off"}
 	s = e2e.Start(t, dir, node.Config{})
 	train(5)
 	var chosen int64
-	s.Until("the newest snapshot serves", func() bool {
+	s.Until("the newest snapshot has a version", func() bool {
 		all := s.Versions("m")
-		chosen = s.Status("m").Champion
-		return len(all) > 0 && all[len(all)-1].Number == chosen && all[len(all)-1].Snapshot == s.Manifest("m").Number
+		if len(all) == 0 || all[len(all)-1].Snapshot != s.Manifest("m").Number {
+			return false
+		}
+		chosen = all[len(all)-1].Number
+		return true
 	})
 	s.Command("", jobs.VerbPromote, map[string]string{"model": "m", "version": fmt.Sprint(chosen), "why": "to hold it", "by": "ann"})
 
