@@ -44,10 +44,18 @@ type garbageCollector struct {
 
 func newGarbageCollector(r *jobRunner) (*garbageCollector, error) {
 	c, err := snapshot.NewGarbageCollector(r.t.cfg.Bucket, r.job, r.t.cfg.Member.ID)
+	if err != nil {
+		return nil, err
+	}
+	// An archive is a copy, for which a nearly full disk may have no space.
+	c.MayArchive = func() bool {
+		return r.t.members.allCanReadArchivedSnapshots() && !diskspace.IsNearlyFull(r.t.cfg.Bucket)
+	}
+	c.LimitSize = edition.SizedHistory.In(r.spec.Rules) && r.spec.Train.Snapshot.Keep == tidemill.DefaultKeep
 	return &garbageCollector{
 		r: r, log: r.log, kick: make(chan struct{}, 1), over: make(chan struct{}), offering: map[int64]bool{},
 		collector: c, files: registry.NewFileListCache(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, snapshotOf: map[int64]int64{},
-	}, err
+	}, nil
 }
 
 // protectSnapshot protects snapshot n from deletion, because it may become a version.
@@ -75,6 +83,14 @@ func newGCRateLimiter() *rate.Limiter {
 
 // finish signals that the job makes no more snapshots.
 func (k *garbageCollector) finish() { close(k.over) }
+
+// collectAfterDecisions deletes the snapshots and versions that were held only until the job's last versions had their
+// decisions. It must be called after run has returned.
+func (k *garbageCollector) collectAfterDecisions(ctx context.Context) {
+	if edition.SizedHistory.In(k.r.spec.Rules) {
+		k.collect(ctx)
+	}
+}
 
 // run collects garbage whenever requested, until ctx ends. After finish it does any pending collection, and returns.
 func (k *garbageCollector) run(ctx context.Context) {
@@ -207,10 +223,14 @@ func (k *garbageCollector) snapshotsInUse(ctx context.Context) ([]int64, error) 
 	return out, err
 }
 
-// mostRecords is the maximum number of snapshot records that are kept so that the gate's rollback target (the anchor
-// version) can be rebuilt from the topic. That version may be days old. Beyond the limit it can no longer be rebuilt,
-// but its files stay.
-const mostRecords = 1000
+// mostRecords is the number of snapshots for which the gate's rollback target (the anchor version) can be rebuilt from
+// the topic. That version may be days old. Beyond the limit its snapshot is no longer held, but its files stay. The
+// hold ends before the snapshot would be archived.
+const mostRecords = snapshot.ArchiveAfter * 9 / 10
+
+// longHistory is the size in bytes up to which versions are retained by their number alone, if a job has an edition
+// without edition.SizedHistory, or keeps more snapshots than the default.
+const longHistory = 1 << 30
 
 // removeOldVersions removes the files of versions that are no longer retained. It retains fewer if they are large, or if the store's disk is nearly full.
 func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err error) {
@@ -219,12 +239,16 @@ func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err
 	if crowded {
 		most = keep
 	}
-	// Small versions cannot reach the limit on bytes, and share no table files (layers).
+	// Small versions cannot reach longHistory, and share no table files (layers).
 	large := edition.ThinVersions.In(k.r.spec.Rules) && k.large.Load()
-	if large {
-		if most, err = k.files.CountVersionsThatFit(ctx, most); err != nil {
-			return err
-		}
+	switch {
+	case edition.SizedHistory.In(k.r.spec.Rules) && keep <= tidemill.DefaultKeep:
+		most, err = k.files.CountVersionsThatFit(ctx, most, snapshot.SmallHistory)
+	case large:
+		most, err = k.files.CountVersionsThatFit(ctx, most, longHistory)
+	}
+	if err != nil {
+		return err
 	}
 	gone, err := registry.RetirableVersions(ctx, b, model, most, max(2, k.r.spec.Serve.Keep))
 	if err != nil {
@@ -234,10 +258,8 @@ func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err
 	if len(gone) > 0 && crowded && most < tidemill.KeepVersions {
 		k.log.Warn("the object store is low on disk space: deleting the files of old versions", "model", model, "versions", len(gone), "newest_that_stay", most)
 	}
-	for _, n := range gone {
-		if err := registry.RetireVersion(ctx, b, model, n, k.r.t.cfg.Member.ID, time.Now()); err != nil {
-			return err
-		}
+	if err := registry.RetireVersions(ctx, b, model, gone, k.r.t.cfg.Member.ID, time.Now()); err != nil {
+		return err
 	}
 	if large || len(gone) > 0 { // an earlier job may have left table files that versions shared (layers)
 		if err := k.files.DeleteUnusedLayers(ctx); err != nil {

@@ -58,7 +58,7 @@ func TestRecordsOfSnapshotsGo(t *testing.T) {
 		newest, serves int64
 		want           []int64
 	}{
-		{1000, 2, []int64{5, 1000}},
+		{900, 2, []int64{5, 900}},
 		{2000, 2, []int64{2000}},
 		{2000, 1, []int64{5, 2000}}, // an operator has chosen the old version
 	} {
@@ -134,4 +134,28 @@ func TestCollectionsTakeTurns(t *testing.T) {
 			t.Errorf("%d of %d jobs have collected, %v after their end", n, jobs, time.Since(began))
 		}
 	})
+}
+
+// From edition 5 on, recent versions are retained by their size, unless the job asks for a longer history.
+func TestVersionsAreRetainedBySize(t *testing.T) {
+	for _, c := range []struct{ rules, keep, want int }{{5, tidemill.DefaultKeep, 5}, {5, 20, 8}, {4, tidemill.DefaultKeep, 8}} {
+		b := memblob.OpenBucket(nil)
+		defer b.Close()
+		champions, err := registry.ChampionChain(b, "m")
+		must(t, err)
+		files := predicttest.RandomVersionFiles(t, "m", 1)
+		files.Transforms = make([]byte, snapshot.SmallHistory/6)
+		for n := int64(1); n <= 8; n++ {
+			files.Version.Number = n
+			must(t, snapshot.WriteVersion(t.Context(), b, files))
+			must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: n, Version: n, Kind: "gate"}))
+		}
+		k := &garbageCollector{files: registry.NewFileListCache(b, "m"), r: &jobRunner{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m", Rules: c.rules}}}
+		must(t, k.removeOldVersions(t.Context(), c.keep))
+		versions, err := registry.ListRetentionStates(t.Context(), b, "m")
+		must(t, err)
+		if kept := slices.DeleteFunc(versions, func(v registry.VersionRetentionState) bool { return v.Gone }); len(kept) != c.want {
+			t.Errorf("edition %d, keep %d: %d versions have their files, want %d", c.rules, c.keep, len(kept), c.want)
+		}
+	}
 }

@@ -201,7 +201,7 @@ func (l *storeScan) inspectJob(ctx context.Context, name string) error {
 	chain, err := snapshot.ManifestChain(l.b, name)
 	var numbers []int64
 	if err == nil {
-		numbers, err = chain.List(ctx, 0)
+		numbers, err = snapshot.ListManifests(ctx, chain)
 	}
 	if _, terr := snapshot.ReadGarbageCollectedSet(ctx, l.b, name); terr != nil {
 		err = errors.Join(err, terr)
@@ -268,7 +268,7 @@ func (l *storeScan) inspectSnapshot(ctx context.Context, chain *snapshot.Chain, 
 		s.Problem, err = l.recordDamage(ctx, chain.Name(n), err)
 		return s, nil, err
 	}
-	l.verified[chain.Name(n)] = true
+	l.verified[m.RecordName(chain)] = true
 	s.Generation, s.Created = m.Generation, m.Created
 	if m.Fence != nil {
 		s.Fence = true
@@ -321,6 +321,9 @@ func (l *storeScan) inspectModel(ctx context.Context, name string) error {
 	}
 	for _, n := range numbers {
 		v, err := l.inspectVersion(ctx, name, n)
+		if errors.Is(err, tidemill.ErrNotFound) {
+			continue // the version's records were compacted after the listing
+		}
 		if err != nil {
 			return err
 		}
@@ -363,6 +366,9 @@ func (l *storeScan) inspectVersion(ctx context.Context, model string, n int64) (
 	what := fmt.Sprintf("model %s, version %d", model, n)
 	v := Version{Version: tidemill.Version{Model: model, Number: n}, Decision: tidemill.Held, Reason: "under test"}
 	rec, err := registry.ReadVersionMetadata(ctx, l.b, model, n)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return v, err
+	}
 	if err != nil {
 		v.Problem, err = l.recordDamage(ctx, what, err)
 		return v, err

@@ -82,6 +82,8 @@ const (
 
 	MetadataEncodings Capability = 5 // submit decides once whether a Kafka key or header is text, a binary number or other bytes
 	MatchingSamples   Capability = 5 // samples for inference are enlarged until enough of their rows satisfy where
+	PromptExpiry      Capability = 5 // the pages of windows are removed soon after the event time has passed them
+	SizedHistory      Capability = 5 // recent versions, and by default recent snapshots, are retained by their size
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
@@ -95,7 +97,8 @@ const (
 	RecordedSums Capability = 3 // workers round windowed sums for the jobs that jobrecord.UsesWholeWindowSums selects
 	PipeEditions Capability = 3 // pipe records that name an edition (format 2)
 
-	ReportedLoads Capability = 4 // a replica reports the versions that it cannot load
+	ReportedLoads     Capability = 4 // a replica reports the versions that it cannot load
+	ArchivedSnapshots Capability = 5 // held snapshots that have left their job's chain are read
 )
 
 // In reports whether an edition has the capability.

@@ -22,6 +22,7 @@ type ChainRecord struct {
 	// Damaged is set if the record cannot be read. The snapshot then cannot be restored, and its blobs are unknown.
 	Damaged bool
 	Blobs   []string // names of the blobs that a restore of this snapshot reads
+	Sizes   []int64  // size of each of Blobs in bytes; only countSnapshotsThatFit needs it
 }
 
 // GarbageCollectedSet is the set of snapshots that a collector has deleted or is about to delete. It is recorded before any
@@ -33,9 +34,12 @@ type GarbageCollectedSet struct {
 	// so they cannot be restored. Their manifests are kept, because they record how training continued from an earlier
 	// snapshot.
 	Snapshots []int64 `json:"snapshots"`
+	// Released lists the archived snapshots that are being deleted. Any other archive stays restorable, although the
+	// fields above include its number.
+	Released []int64 `json:"released,omitempty"`
 }
 
-// Has reports whether snapshot n has been collected.
+// Has reports whether snapshot n has been collected from the chain.
 func (c *GarbageCollectedSet) Has(n int64) bool {
 	_, found := slices.BinarySearch(c.Snapshots, n)
 	return found || n < c.Below
@@ -64,6 +68,43 @@ type SnapshotsToKeep struct {
 	// Held is the set of further snapshots that stay restorable, because a savepoint pins them or a process is reading
 	// them.
 	Held map[int64]bool
+	// Manifests is the number of newest snapshots whose manifests stay, even if it is more than Keep.
+	Manifests int
+}
+
+// Under a limit on their size, the newest snapshots together use at most keptSizes times the size of the newest one, or
+// SmallHistory if that is more.
+const keptSizes = 2
+
+// SmallHistory is the size in bytes up to which a job's snapshots, or a model's versions, are retained by their number alone.
+const SmallHistory = 24 << 20
+
+// countSnapshotsThatFit returns the number of newest snapshots that fit into the size limit. A shared blob counts once.
+// The result is at most keep, and otherwise at least 2, so that a damaged snapshot has a substitute.
+func countSnapshotsThatFit(records []ChainRecord, was GarbageCollectedSet, keep int) int {
+	newest := newestSnapshots(records, was, keep)
+	counted := map[string]bool{}
+	var total, limit int64
+	fit := 0
+	for _, r := range slices.Backward(records) {
+		if !newest[r.Number] {
+			continue
+		}
+		for i, name := range r.Blobs {
+			if !counted[name] {
+				counted[name] = true
+				total += r.Sizes[i]
+			}
+		}
+		if fit == 0 {
+			limit = max(SmallHistory, keptSizes*total)
+		}
+		if total > limit {
+			return min(keep, max(2, fit))
+		}
+		fit++
+	}
+	return keep
 }
 
 // PlanGarbageCollection returns the new set of collected snapshots, and the blobs that may be deleted, in their input order. Its
@@ -78,21 +119,9 @@ func PlanGarbageCollection(records []ChainRecord, was GarbageCollectedSet, blobs
 		return was, nil
 	}
 	last := records[len(records)-1].Number
-	whole := map[int64]bool{}
-	left := max(1, n.Keep)
-	newest := true
-	for _, r := range slices.Backward(records) {
-		if r.Damaged && newest {
-			return was, nil
-		}
-		if r.Fence || r.Damaged {
-			continue
-		}
-		if left > 0 && (newest || !was.Has(r.Number)) {
-			whole[r.Number] = true
-			left--
-		}
-		newest = false
+	whole := newestSnapshots(records, was, n.Keep)
+	if whole == nil {
+		return was, nil
 	}
 	needed := map[string]bool{}
 	below := last
@@ -105,6 +134,9 @@ func PlanGarbageCollection(records []ChainRecord, was GarbageCollectedSet, blobs
 		for _, b := range r.Blobs {
 			needed[b] = true
 		}
+	}
+	for number := range newestSnapshots(records, GarbageCollectedSet{}, n.Manifests) {
+		below = min(below, number)
 	}
 	taken.Below = max(below, was.Below)
 	for _, r := range records {
@@ -120,6 +152,22 @@ func PlanGarbageCollection(records []ChainRecord, was GarbageCollectedSet, blobs
 		}
 	}
 	return taken, gone
+}
+
+// newestSnapshots returns the numbers of the newest restorable snapshots, at most keep and at least one. It returns nil
+// if the newest snapshot is damaged.
+func newestSnapshots(records []ChainRecord, was GarbageCollectedSet, keep int) map[int64]bool {
+	whole := map[int64]bool{}
+	for _, r := range slices.Backward(records) {
+		newest := len(whole) == 0
+		if r.Damaged && newest {
+			return nil
+		}
+		if !r.Fence && !r.Damaged && (newest || len(whole) < keep && !was.Has(r.Number)) {
+			whole[r.Number] = true
+		}
+	}
+	return whole
 }
 
 // BlobsStillDeletable returns those of the blobs selected by PlanGarbageCollection that are still safe to delete after the collection was
