@@ -135,7 +135,7 @@ full-disk: ## half an hour on a small disk that is always full; FULL_SECONDS=60 
 		&& "$$dir/tidemill" bench disk --disk 1GB --seconds $(FULL_SECONDS) --kills 3 $(if $(FULL_RATE),--rate $(FULL_RATE))
 
 full-soak: ## each role's memory over an hour of steady events and requests; needs Linux
-	TIDEMILL_TEST_SOAK=1h go test -count=1 -timeout 90m -v -run '^TestSoak$$' ./internal/dev/e2e/fleet
+	TIDEMILL_TEST_LONG=1 TIDEMILL_TEST_SOAK=1h go test -count=1 -timeout 90m -v -run '^TestSoak$$' ./internal/dev/e2e/fleet
 
 full-speed: ## CPU time of learn, produce and training against the last release, in nine alternating pairs
 	TIDEMILL_TEST_LONG=1 go test -count=1 -timeout 1h -v -run '^TestSpeed$$' ./cmd/tidemill -pairs 9

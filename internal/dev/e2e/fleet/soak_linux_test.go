@@ -20,12 +20,12 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/proctest"
 )
 
-// The soak has a bounded number of keys, and windows of minutes. Its jobs' state therefore stops growing early.
+// The soak has a bounded number of keys, and a minute of event time passes each second. Windows therefore fill and expire early.
 const (
 	soakUsers      = 500
 	soakMeters     = 10
-	soakEventRate  = 60 // events per second
-	soakHistory    = 10 * time.Minute
+	soakEventRate  = 60 // events per minute of event time
+	soakHistory    = 10 * time.Hour
 	soakTableLines = 12
 )
 
@@ -34,13 +34,13 @@ var soakRoles = []string{"stream", "trainer", "ps", "worker", "serving"}
 // soakStatements has a job with windows, one with a label join and a table, one with anomalies and its pipe, and a forecast.
 var soakStatements = []string{
 	`CREATE MODEL windows AS SELECT "user", app, amount, COUNT(*) OVER w AS n, SUM(amount) OVER w AS spent, y AS label FROM events
-WINDOW w AS (PARTITION BY "user" ORDER BY ts RANGE BETWEEN INTERVAL '2' MINUTE PRECEDING AND CURRENT ROW)`,
+WINDOW w AS (PARTITION BY "user" ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW)`,
 	`CREATE MODEL joined WITH (architecture.kind = 'logistic') AS SELECT e.app, e.amount, u.tier,
-EXISTS (SELECT 1 FROM refunds r WHERE r.event = e.id AND r.ts BETWEEN e.ts AND e.ts + INTERVAL '30' SECOND) AS label
+EXISTS (SELECT 1 FROM refunds r WHERE r.event = e.id AND r.ts BETWEEN e.ts AND e.ts + INTERVAL '30' MINUTE) AS label
 FROM events e ASOF LEFT JOIN users u ON u.name = e."user" AND e.ts >= u.changed`,
 	`CREATE MODEL odd WITH (anomalies.by = '[user]', anomalies.alerts = '1 in 100') AS SELECT ts, app, amount FROM events`,
-	`CREATE MODEL loads WITH (label.type = 'regression', architecture.kind = 'auto', label.delay = '10s', time.column = 'ts',
-series.by = '[meter]', series.step = '1s', series.periods = '[60s]') AS
+	`CREATE MODEL loads WITH (label.type = 'regression', architecture.kind = 'auto', label.delay = '10m', time.column = 'ts',
+series.by = '[meter]', series.step = '1m', series.periods = '[1h]') AS
 SELECT meter, watts AS label FROM meters`,
 }
 
@@ -69,10 +69,10 @@ func (s *soak) post(node, path, contentType string, body []byte) (int, string) {
 	return resp.StatusCode, string(answer)
 }
 
-// appendSeconds appends the rows of each second in [from, to) to all topics.
-func (s *soak) appendSeconds(from, to time.Time) {
+// appendMinutes appends the rows of each minute in [from, to) to all topics.
+func (s *soak) appendMinutes(from, to time.Time) {
 	var users, events, refunds, meters bytes.Buffer
-	for at := from; at.Before(to); at = at.Add(time.Second) {
+	for at := from; at.Before(to); at = at.Add(time.Minute) {
 		ts := at.UTC().Format(time.RFC3339)
 		fmt.Fprintf(&users, `{"name":"u%d","changed":%q,"tier":%q}`+"\n", s.r.IntN(soakUsers), ts, pick(s.r, "basic", "gold"))
 		for range soakEventRate {
@@ -85,7 +85,7 @@ func (s *soak) appendSeconds(from, to time.Time) {
 			}
 		}
 		for m := range soakMeters {
-			watts := float64(m+1) * (10 + 3*math.Sin(2*math.Pi*float64(at.Unix()%60)/60) + s.r.NormFloat64())
+			watts := float64(m+1) * (10 + 3*math.Sin(2*math.Pi*float64(at.Minute())/60) + s.r.NormFloat64())
 			fmt.Fprintf(&meters, `{"ts":%q,"meter":"m%d","watts":%.2f}`+"\n", ts, m, watts)
 		}
 	}
@@ -150,6 +150,7 @@ func TestSoak(t *testing.T) {
 	if err != nil {
 		t.Skip("TIDEMILL_TEST_SOAK is not set to a duration")
 	}
+	t.Setenv("GOGC", "") // the nodes pace their collectors themselves
 	s := &soak{fleet: newFleet(t), r: seeded(t)}
 	s.flags = map[string][]string{}
 	for _, role := range soakRoles {
@@ -157,8 +158,8 @@ func TestSoak(t *testing.T) {
 		s.start(role, role)
 	}
 	s.commandNode = "trainer"
-	sent := time.Now().Truncate(time.Second)
-	s.appendSeconds(sent.Add(-soakHistory), sent)
+	sent := time.Now().Add(-61 * length).Truncate(time.Minute)
+	s.appendMinutes(sent.Add(-soakHistory), sent)
 	for _, statement := range soakStatements {
 		s.submitStatement(statement)
 	}
@@ -172,12 +173,9 @@ func TestSoak(t *testing.T) {
 	began, printed, lines := time.Now(), 0, 0
 	for time.Since(began) < length {
 		<-tick.C
-		now := time.Now().Truncate(time.Second)
-		if now.After(sent) {
-			s.appendSeconds(sent, now)
-			sent = now
-		}
-		s.askModels(now)
+		s.appendMinutes(sent, sent.Add(time.Minute))
+		sent = sent.Add(time.Minute)
+		s.askModels(sent)
 		for _, role := range soakRoles {
 			memory[role] = append(memory[role], s.nodes[role].megabytes())
 		}
