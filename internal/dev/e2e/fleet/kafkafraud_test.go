@@ -108,8 +108,13 @@ func TestKafkaFraud(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The very last round has only the rest of the rows.
-	if full := m.Schedule[max(0, len(m.Schedule)-2)]; len(m.Lanes) != 8 || len(full.Steps) < 3 {
+	// The very last round has only the rest of the rows. A periodic snapshot may have been taken just before it.
+	before, err := snapshot.ReadManifest(t.Context(), chain, m.Number-1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	schedule := slices.Concat(before.Schedule, m.Schedule)
+	if full := schedule[max(0, len(schedule)-2)]; len(m.Lanes) != 8 || len(full.Steps) < 3 {
 		t.Errorf("the job has %d lanes, and its last rounds have %d batches", len(m.Lanes), len(full.Steps))
 	}
 }

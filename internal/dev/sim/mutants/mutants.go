@@ -140,13 +140,13 @@ var mutants = []mutant{
 			needed[b] = true
 		}
 	}
-	taken.Below`, `		for _, b := range r.Blobs {
+	for number`, `		for _, b := range r.Blobs {
 			if n, ok := snapshotNumberOf(b, prefix); ok && n == r.Number {
 				needed[b] = true
 			}
 		}
 	}
-	taken.Below`}}, nil, false},
+	for number`}}, nil, false},
 	{"savepoint of what was collected", []sourceEdit{{"internal/store/snapshot/savepoint.go",
 		`	if err := checkSnapshotStillExists(ctx, b, m); err != nil {`, `	if err := checkSnapshotStillExists(ctx, b, m); err != nil && false {`}}, nil, false},
 	{"base of the newest layer alone", []sourceEdit{{"internal/store/snapshot/table_writer.go",
