@@ -71,7 +71,7 @@ func checkRival(c *taskCell) {
 	const batch = 25 * shopCount
 	next := historyRows
 	retryUntilNil(c.T, func() error {
-		contenders := c.cluster.results(c.T, "rivals", model)
+		contenders := jsonLines(c.T, c.cluster.mustRun(c.T, "rivals", model, "--json")) // empty until the judge has reported
 		if slices.ContainsFunc(contenders, func(a rowAnswer) bool { return a["name"] == rival && a["serves"] == true }) {
 			return nil
 		}

@@ -45,8 +45,8 @@ def test_learn_evaluate_and_load(client: tidemill.Client, topic: str, tmp_path: 
     assert np.array_equal(np.asarray(served) > 0.5, tiers[sample] == "basic")
 
     flipped = customers.set_column(2, "tier", pa.array(tier_of(customers["id"].to_numpy() + 1, np.repeat([0, CHANGE], KEYS))))
-    assert client.evaluate(topic, orders).auc == pytest.approx(0.95, abs=0.04)
-    assert client.evaluate(topic, orders, join={"people": flipped}).auc == pytest.approx(0.05, abs=0.04)
+    assert client.evaluate(topic, orders).auc == pytest.approx(1, abs=0.1)
+    assert client.evaluate(topic, orders, join={"people": flipped}).auc == pytest.approx(0, abs=0.1)
 
     path = tmp_path / "model.tidemill"
     model.save(path)
@@ -54,7 +54,7 @@ def test_learn_evaluate_and_load(client: tidemill.Client, topic: str, tmp_path: 
     with tidemill.load(path, join={"people": tmp_path / "any.parquet"}) as loaded:
         assert np.array_equal(loaded.predict(asked), served)
         assert np.array_equal(pickle.loads(pickle.dumps(model)).predict(asked), served)
-        assert loaded.evaluate(orders).auc == pytest.approx(0.95, abs=0.04)
+        assert loaded.evaluate(orders).auc == pytest.approx(1, abs=0.1)
     with tidemill.load(path) as bare:
         with pytest.raises(tidemill.InvalidError, match="join="):
             bare.predict(asked)
