@@ -1,6 +1,30 @@
 package windowed
 
-import "time"
+import (
+	"math"
+	"time"
+)
+
+// expiryBlock is the number of rows for which an expired page of a window stays. Parameter servers keep it at most about as long, and
+// a starting replica reads as many rows.
+const expiryBlock = 1 << 18
+
+// readClockEvery is the number of rows between two readings of the clock for expireWindowPages.
+const readClockEvery = 1 << 12
+
+// expireWindowPages drops, at the end of each block of rows, the pages of windows that expired before that block.
+func (p *Plan) expireWindowPages(m *Pages) {
+	m.earliest = min(m.earliest, m.clock.now())
+	if m.clock.rows%expiryBlock != 0 {
+		return
+	}
+	for i := range m.tables {
+		if HoldsWindows(p.tables[i].Name) {
+			m.tables[i].evictExpiredIfDue(min(m.earliest, time.Now().UnixMilli()))
+		}
+	}
+	m.earliest = math.MaxInt64
+}
 
 // Expire drops the pages that no later row will read, without waiting for a table to fill up. It is for callers whose
 // rows arrive in time order. now is the time of the newest row, in Unix milliseconds. Expiry scans all pages, so it

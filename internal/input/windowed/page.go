@@ -1,9 +1,11 @@
 package windowed
 
 import (
+	"math"
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 const (
@@ -28,6 +30,11 @@ type Pages struct {
 	tables []pageTable // page storage, one entry per table of the plan
 	clock  medianEventTimeClock
 
+	// Expires makes the pages of windows expire although there is space; see expireWindowPages. It is set from edition 5 on.
+	// A reader that follows a topic for long sets it for any edition.
+	Expires  bool
+	earliest int64 // lowest value of the clock in the current block of rows
+
 	labelled labelledTiles // the newest labels of the plan's horizon group
 	series   int           // index of the table of the job's series; -1 if there is none
 }
@@ -50,6 +57,7 @@ func (p *Plan) Pages() *Pages { return p.NewPagesWithLimit(Limit(p.spec)) }
 // NewPagesWithLimit is like Pages, but with another limit. The aggregates may then differ from the job's.
 func (p *Plan) NewPagesWithLimit(most int) *Pages {
 	m := &Pages{series: slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == seriesTable })}
+	m.Expires, m.earliest = edition.PromptExpiry.In(p.spec.Rules), math.MaxInt64
 	for i := range p.tables {
 		limit := most
 		if p.tables[i].Lasts == ringLasts {

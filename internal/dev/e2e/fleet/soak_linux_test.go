@@ -24,7 +24,7 @@ import (
 const (
 	soakUsers      = 500
 	soakMeters     = 10
-	soakEventRate  = 60 // events per minute of event time
+	soakEventRate  = 300 // events per minute of event time
 	soakHistory    = 10 * time.Hour
 	soakTableLines = 12
 )
