@@ -98,13 +98,19 @@ func (s *soak) appendMinutes(from, to time.Time) {
 
 // askModels sends one request to each model, and returns the number of answers.
 func (s *soak) askModels(at time.Time) (answers int) {
-	body := fmt.Sprintf(`{"instances":[{"ts":%q,"user":"u%d","app":"a1","amount":9.5,"meter":"m1"}]}`, at.UTC().Format(time.RFC3339), s.r.IntN(soakUsers))
-	for _, model := range []string{"windows", "joined", "odd", "loads"} {
+	event := fmt.Sprintf(`"user":"u%d","app":"a1","amount":9.5`, s.r.IntN(soakUsers))
+	for model, inputs := range map[string]string{"windows": event, "joined": event, "odd": event, "loads": `"meter":"m1"`} {
+		body := fmt.Sprintf(`{"instances":[{"ts":%q,%s}]}`, at.UTC().Format(time.RFC3339), inputs)
 		if status, _ := s.post("serving", "/v1/models/"+model+":predict", "application/json", []byte(body)); status == http.StatusOK {
 			answers++
 		}
 	}
 	return answers
+}
+
+// awaitAnswers waits until every model answers.
+func (s *soak) awaitAnswers(at time.Time) {
+	proctest.Until(s.t, waitTimeout, "answers of all models", func() bool { return s.askModels(at) == len(soakStatements) })
 }
 
 func (s *soak) submitStatement(statement string) {
@@ -165,6 +171,7 @@ func TestSoak(t *testing.T) {
 	}
 	s.wait("odd", "--champion", "1")
 	s.submitStatement(soakPipe)
+	s.awaitAnswers(sent)
 
 	memory := map[string][]float64{} // a sample each second, by role
 	tick := time.NewTicker(time.Second)
@@ -193,7 +200,7 @@ func TestSoak(t *testing.T) {
 	}
 	s.trained("windows", s.events)
 	s.trained("odd", s.events)
-	proctest.Until(t, waitTimeout, "answers of all models", func() bool { return s.askModels(sent) == len(soakStatements) })
+	s.awaitAnswers(sent)
 	for _, role := range soakRoles {
 		quarter := len(memory[role]) / 4
 		third, last := median(memory[role][2*quarter:3*quarter]), median(memory[role][3*quarter:])
