@@ -46,8 +46,8 @@ func findBottlenecks(a *tidemill.Assignment, live *wire.JobLive, trained tidemil
 	return all
 }
 
-// lagForMoreWorkers returns the untrained rows of a job that one more worker would make faster, and 0 for any other job. The
-// arguments are those of findBottlenecks.
+// lagForMoreWorkers returns the untrained rows of a job that one more worker would make faster, and 0 for any other job. See
+// findBottlenecks for the arguments.
 func lagForMoreWorkers(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind []int64) int64 {
 	if a.State != tidemill.JobRunning || live == nil || live.OneNode {
 		return 0

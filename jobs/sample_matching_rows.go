@@ -14,7 +14,7 @@ import (
 )
 
 // A job whose where keeps few rows reads more of its topic for each sample, so that its settings are inferred from about
-// as many rows as those of any other job.
+// as many rows as without a where.
 
 const (
 	// The search for sampleRows matching rows reads at most searchRows rows and searchCells cells.

@@ -55,7 +55,7 @@ func (s *jobStatusCache) get(read func(context.Context) ([]jobs.Status, error)) 
 	return nil, context.DeadlineExceeded
 }
 
-// collectProblems reports the problems of all jobs, their need for workers, and how the inputs of requests differ from those of training.
+// collectProblems reports the problems of all jobs, their need for workers, and how the inputs of requests differ from training's inputs.
 func (k alertingMetricsCollector) collectProblems(c chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)

@@ -55,8 +55,8 @@ func (m *Manifest) RecordName(c *Chain) string {
 	return c.Name(m.Number)
 }
 
-// ListManifests returns the numbers of a job's manifests in ascending order: those of its chain c, and the archived
-// ones. If the chain has a gap, it also returns the error of Chain.List.
+// ListManifests returns the numbers of a job's manifests in ascending order, from its chain c and from its
+// archives. If the chain has a gap, it also returns the error of Chain.List.
 func ListManifests(ctx context.Context, c *Chain) ([]int64, error) {
 	numbers, gap := c.List(ctx, 0)
 	if gap != nil && !errors.Is(gap, tidemill.ErrCorrupt) {
@@ -66,7 +66,7 @@ func ListManifests(ctx context.Context, c *Chain) ([]int64, error) {
 	return numbers, errors.Join(gap, err)
 }
 
-// withArchivedNumbers adds the numbers of the archived snapshots to those of a chain's records. The chain must be listed
+// withArchivedNumbers adds the numbers of the archived snapshots to a list of the chain's record numbers. The chain must be listed
 // first, because a snapshot is archived before it leaves the chain.
 func withArchivedNumbers(ctx context.Context, c *Chain, numbers []int64) ([]int64, error) {
 	archived, err := archivedManifests(c).recordNumbers(ctx)

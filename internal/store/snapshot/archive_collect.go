@@ -52,8 +52,8 @@ func (a *archiver) load(ctx context.Context, names []string) error {
 	return nil
 }
 
-// leaveChain returns those of the old holds that no longer keep their records in the chain. It archives them as
-// necessary, if allowed is set. The first one that stays keeps all later ones; trouble says why it stays.
+// leaveChain returns the old holds whose records may leave the chain. If allowed is set, it archives their snapshots
+// first. It stops at the first hold that must stay, and trouble gives the reason.
 func (a *archiver) leaveChain(ctx context.Context, old []oldHold, records []ChainRecord, allowed bool) (left map[int64]bool, trouble error) {
 	left = map[int64]bool{}
 	for _, h := range old {

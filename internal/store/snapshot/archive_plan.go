@@ -23,7 +23,7 @@ type oldHold struct {
 	restorable bool
 }
 
-// oldHolds returns the held records that should leave the chain, oldest first. Its arguments are those of PlanGarbageCollection.
+// oldHolds returns the held records that should leave the chain, oldest first. See PlanGarbageCollection for the arguments.
 func oldHolds(records []ChainRecord, was GarbageCollectedSet, blobs []string, n SnapshotsToKeep) []oldHold {
 	newest := newestSnapshots(records, was, n.Keep)
 	var out []oldHold

@@ -15,7 +15,7 @@
 // parts in a Manifest and appends it to the job's Chain. That single create-only write is the commit point. A manifest
 // also lists the blobs of older snapshots that hold the unchanged rows.
 //
-// A GarbageCollector deletes old snapshots. It archives those that a savepoint or a version holds for long, so that the
+// A GarbageCollector deletes old snapshots. It archives any snapshot that a savepoint or a version holds for long, so that the
 // chain stays short.
 //
 // ReadParts reads the state back, and BuildVersion converts it to VersionFiles. WriteVersion and ReadVersion store and load

@@ -60,7 +60,7 @@ func (d *decodedRequest) addBadRow(b file.BadRow) error {
 	return d.addDecodedBytes(letterOverhead + len(l.err) + len(l.raw))
 }
 
-// validText returns the first bytes of text, with a replacement character for those that are not UTF-8.
+// validText returns the first bytes of text, with a replacement character for invalid UTF-8.
 func validText(text []byte, most int) string {
 	return strings.ToValidUTF8(string(text[:min(len(text), most)]), "\uFFFD")
 }

@@ -104,7 +104,7 @@ var errReplaced = errors.New("replaced a blob in a create-only write")
 // an upload encoding that they do not support.
 var errAltered = errors.New("returns different bytes than were written")
 
-// errNoBucket reports that the service does not know the bucket. It says nothing about a single blob.
+// errNoBucket reports that the service does not know the bucket. This error does not mean that a blob is lost.
 var errNoBucket = errors.New("the service does not know the bucket")
 
 // probe verifies that blobs in b can be written, read, listed and deleted, and that a second create-only write of a

@@ -61,7 +61,7 @@ func All(ctx context.Context, b *blob.Bucket, name string) ([]byte, error) {
 // Size returns the blob's size in bytes.
 func (r *Reader) Size() int64 { return r.size }
 
-// Err returns the error that ended the download early, or nil. It tells a decoder's own errors from those of the store.
+// Err returns the error that ended the download early, or nil. A caller uses it to tell a failed read from damaged data.
 func (r *Reader) Err() error { return r.err }
 
 // Read implements io.Reader.
