@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -78,8 +78,15 @@ func (r *modelJudge) supersedeUnreadVersion(ctx context.Context, n int64, waitin
 	}
 	b := r.j.cfg.Bucket
 	v, err := registry.ReadVersionMetadata(ctx, b, r.model, n)
-	if err != nil || v.Outside() || v.Lineage != r.job.lineage || slices.Contains(r.job.proofs, v.Cut.Rows()) {
+	if err != nil || v.Outside() || v.Lineage != r.job.lineage {
 		return false, ctx.Err() // offering the version reports any other error
+	}
+	previous := v.Cut.Rows()
+	if before, err := registry.ReadVersionMetadata(ctx, b, r.model, n-1); err == nil && before.Lineage == v.Lineage {
+		previous = before.Cut.Rows()
+	}
+	if jobrecord.IsEvaluationCut(r.job.proofs, previous, v.Cut.Rows()) {
+		return false, ctx.Err()
 	}
 	next, err := registry.ReadVersionMetadata(ctx, b, r.model, n+1)
 	if err != nil || next.Outside() || next.Lineage != v.Lineage {

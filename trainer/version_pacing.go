@@ -7,6 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/delta"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
@@ -70,7 +71,7 @@ func (o *versionMaker) shouldSkipQueuedSnapshot(m *snapshot.Manifest) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := len(o.queue)
-	if slices.Contains(o.proofs, m.Cut.Rows()) { // the gate needs these versions to score the initial backlog
+	if jobrecord.IsEvaluationCut(o.proofs, o.all.Rows(), m.Cut.Rows()) { // the gate needs these versions to score the initial backlog
 		return n > mostQueued
 	}
 	stale := n > 1 && o.queue[n-1].Created.Sub(m.Created) > longestQueued

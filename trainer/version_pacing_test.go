@@ -59,6 +59,25 @@ func TestTheQueueOfSnapshotsIsBounded(t *testing.T) {
 	}
 }
 
+// The served loss of a file must not depend on how far the trainer was behind.
+func TestEvaluationCutsAtTheEndOfARoundAreKept(t *testing.T) {
+	o := &versionMaker{r: &jobRunner{spec: tidemill.Spec{Gate: tidemill.GateSpec{Mode: tidemill.GateOn, Prove: tidemill.ProveLine}}}, proofs: []int64{150, 300}}
+	o.queue = make([]*snapshot.Manifest, mostQueuedInLine+1)
+	for i := range o.queue {
+		o.queue[i] = &snapshot.Manifest{}
+	}
+	for _, c := range []struct {
+		cut     int64
+		skipped bool
+	}{{100, true}, {152, false}, {200, true}, {300, false}, {308, true}} {
+		m := &snapshot.Manifest{Cut: tidemill.Cut{c.cut}}
+		if got := o.shouldSkipQueuedSnapshot(m); got != c.skipped {
+			t.Errorf("the snapshot at %d: skipped is %v, want %v", c.cut, got, c.skipped)
+		}
+		o.all = m.Cut
+	}
+}
+
 func TestSnapshotsOfLargeQuietJobsArePutOff(t *testing.T) {
 	spec := func(rules int, every time.Duration) *tidemill.Spec {
 		s := &tidemill.Spec{Rules: rules}

@@ -213,7 +213,9 @@ func (m *machine) run(line string) string {
 		p = m.start(text)
 		p.wait()
 	}
-	m.t.Logf("%5.1f s  %s", time.Since(began).Seconds(), line)
+	if testing.Verbose() { // otherwise a failure stands right below the name of its page
+		m.t.Logf("%5.1f s  %s", time.Since(began).Seconds(), line)
+	}
 	if os.Getenv("TIDEMILL_TEST_PAGES") == "print" {
 		fmt.Print(p.printed())
 	}
