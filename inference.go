@@ -12,7 +12,8 @@ const (
 	AsDate     = "date"               // a time other than the event time, such as a birth date; used like AsTime, plus a number of years
 	AsLabel    = "label"
 	AsWeight   = "weight"
-	AsKey      = "key"            // a column of AnomalySpec.By
+	AsKey      = "key"            // a column of AnomalySpec.By or RecommendSpec.By
+	AsItem     = "item"           // the column of RecommendSpec
 	AsEarlier  = "earlier labels" // a windowed aggregate of earlier rows' labels, added by the job
 	AsCount    = "count"          // a windowed aggregate, not a column of the topic
 	AsLeftOut  = "left out"

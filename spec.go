@@ -22,8 +22,10 @@ type Spec struct {
 	Label  LabelSpec  `json:"label" yaml:"label"`
 	// Anomalies takes the place of Label in a job that scores how unusual each row is.
 	Anomalies *AnomalySpec `json:"anomalies,omitempty" yaml:"anomalies"`
-	Time      TimeSpec     `json:"time,omitzero" yaml:"time"`
-	Weight    string       `json:"weight,omitempty" yaml:"weight"` // column of example weights, ≥ 0
+	// Recommend takes the place of Label in a job that predicts each user's next item.
+	Recommend *RecommendSpec `json:"recommend,omitempty" yaml:"recommend"`
+	Time      TimeSpec       `json:"time,omitzero" yaml:"time"`
+	Weight    string         `json:"weight,omitempty" yaml:"weight"` // column of example weights, ≥ 0
 	// Columns are computed from the row itself or from earlier rows, and added to the topic's columns. Features read
 	// them like any other column.
 	Columns []MemorySpec `json:"columns,omitempty" yaml:"columns"`

@@ -232,7 +232,7 @@ func (s *submission) describeScoresOfCountedRows(ctx context.Context, m *tidemil
 	return "", nil
 }
 
-// withAlreadySeenColumn adds predict.CountedColumn to rows that a version without a label is about to score. Without it, a version
+// withAlreadySeenColumn adds task.CountedInput to rows that a version without a label is about to score. Without it, a version
 // that is ahead of the pipe would find each row usual, because it has seen that very row. offsets locate the rows in the
 // transformer's partition. The caller releases the result.
 func (h *transformer) withAlreadySeenColumn(m *predict.Model, relation topicRelation, rows arrow.RecordBatch, offsets []int64) arrow.RecordBatch {

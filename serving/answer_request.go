@@ -74,7 +74,7 @@ func (v *version) answerRequest(ctx context.Context, model string, client any, c
 // decodeAndPredict decodes the inputs and predicts, which is the expensive part of a request. It always removes the request's
 // entry t from the queue.
 func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, rows int, t *queuedRequest) (values []float32, err error) {
-	whole, now := false, time.Now()
+	whole, now := false, v.defaultEventTime(time.Now())
 	defer func() { t.leave(whole) }()
 	c.Inputs = v.addEventTime(c.Inputs, place, rows, now)
 	h := v.workspaces.Get().(*requestBuffers)

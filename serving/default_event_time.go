@@ -11,9 +11,46 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // This file fills in the current time as the event time of request rows that omit it.
+
+// defaultEventTime returns the event time of a request that has none, given the present.
+//
+// With task.Catalogue, that is the time of the newest event plus the time since its arrival. The users of an old log thus keep their
+// histories.
+func (v *version) defaultEventTime(now time.Time) time.Time {
+	if !task.Catalogue.In(v.model.Spec()) {
+		return now
+	}
+	arrived, newest := v.freshness()
+	if v.windows != nil {
+		if t := v.windows.newestEventTime(now); t.After(newest) {
+			newest = t
+		}
+		if t := v.windows.newestAppendTime(); !t.IsZero() {
+			arrived = t
+		}
+	}
+	if newest.IsZero() {
+		return now
+	}
+	return newest.Add(max(0, now.Sub(arrived)))
+}
+
+// newestEventTime returns the latest time among the last rows, or zero if there are none. It ignores a few times that lie in the future.
+func (f *windowState) newestEventTime(now time.Time) (newest time.Time) {
+	const clockSkew = time.Hour
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for _, pages := range f.pages {
+		if ms, ok := pages.NewestTime(now.Add(clockSkew).UnixMilli()); ok && time.UnixMilli(ms).After(newest) {
+			newest = time.UnixMilli(ms)
+		}
+	}
+	return newest
+}
 
 // optionalEventTimeColumn returns the name of the model's event time column if a request may omit it, and otherwise "".
 func optionalEventTimeColumn(m *predict.Model) string {

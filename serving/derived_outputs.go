@@ -53,7 +53,7 @@ func derivedColumnsOf(m *predict.Model) ([]Field, error) {
 		if in.joined && in.role == roleAlways {
 			names = append(names, in.Name)
 		}
-		if in.role == roleMade || in.joined {
+		if in.role == roleMade || in.role == roleOption || in.joined {
 			of[in.Name] = in.Type
 		}
 	}
@@ -63,28 +63,34 @@ func derivedColumnsOf(m *predict.Model) ([]Field, error) {
 	var all []Field
 	for i, name := range names {
 		if t, ok := of[name]; ok && !slices.Contains(names[i+1:], name) {
-			shape := []int64{-1}
-			if list, ok := t.(arrow.ListLikeType); ok {
-				t, shape = list.Elem(), []int64{-1, -1}
-			}
-			none := array.MakeArrayOfNull(memory.DefaultAllocator, t, 0)
-			datatype, _, err := tensor.Encode(none)
-			none.Release()
+			f, err := outputField(name, t)
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, Field{Name: name, Datatype: datatype, Shape: shape})
+			all = append(all, f)
 		}
 	}
 	return all, nil
 }
 
+// outputField describes the tensor of an output with the Arrow type t.
+func outputField(name string, t arrow.DataType) (Field, error) {
+	shape := []int64{-1}
+	if list, ok := t.(arrow.ListLikeType); ok {
+		t, shape = list.Elem(), []int64{-1, -1}
+	}
+	none := array.MakeArrayOfNull(memory.DefaultAllocator, t, 0)
+	defer none.Release()
+	datatype, _, err := tensor.Encode(none)
+	return Field{Name: name, Datatype: datatype, Shape: shape}, err
+}
+
 // defaultOutputs returns the named outputs that a request gets unless it names its outputs.
 func (v *version) defaultOutputs() (all []Field) {
-	datatypes := map[arrow.Type]string{arrow.FLOAT64: "FP64", arrow.BOOL: "BOOL", arrow.STRING: "BYTES"}
 	for _, f := range predict.UsualOutputs(v.model.Spec()) {
 		if v.isBuiltInNamedOutput(f.Name) {
-			all = append(all, Field{Name: f.Name, Datatype: datatypes[f.Type.ID()], Shape: []int64{-1}})
+			field, _ := outputField(f.Name, f.Type) // the types of named outputs all have tensors
+			all = append(all, field)
 		}
 	}
 	return all
@@ -146,6 +152,8 @@ func (v *version) computeDerivedOutputs(rows arrow.RecordBatch, names []string, 
 				return nil, err
 			}
 			defer col.Release()
+		case !rows.Schema().HasField(name):
+			return nil, tidemill.Invalid("the request lacks the input %s, and asks for it as an output", "leave the output out", Quote(name))
 		default:
 			col = rows.Column(rows.Schema().FieldIndices(name)[0])
 		}

@@ -169,7 +169,7 @@ func ownContributions(rows arrow.RecordBatch, s *predict.Scorer) (*Made, error) 
 	if err != nil {
 		return nil, err
 	}
-	columns, values := step.(predict.OutputStepper).Contributions(int(rows.NumRows()))
+	columns, values := step.(predict.ContributionStepper).Contributions(int(rows.NumRows()))
 	m := &Made{Name: ContributionsName, Datatype: "FP64", Columns: columns, Width: []int64{int64(len(columns) + 1)}}
 	for row := range slices.Chunk(values, len(columns)) {
 		for _, x := range append(row, 0) {

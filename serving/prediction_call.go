@@ -163,6 +163,11 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 		}
 	}
 	c.explains, c.words = v.removeOutputIfRequested(c, ContributionsName), v.removeOutputIfRequested(c, wordsName)
+	if c.explains || c.words {
+		if err := task.Contributions.Check(v.model.Spec(), "model "+m.name); err != nil {
+			return nil, err
+		}
+	}
 	if c.explains && v.constant == nil && !task.OwnContributions.In(v.model.Spec()) {
 		if c.background, err = s.shapleyBackgroundFor(ctx, m, v); err != nil {
 			return nil, err

@@ -127,7 +127,9 @@ func newVersion(m *predict.Model, f *windowState, joined *tables.Set, free func(
 	}
 	v.schema = arrow.NewSchema(fields, nil)
 	v.lookups = newVersionLookups(v, joined)
-	v.classes = classNames(&m.Spec().Label, m.Outputs())
+	if task.Label.In(m.Spec()) {
+		v.classes = classNames(&m.Spec().Label, m.Outputs())
+	}
 	if v.made, err = derivedColumnsOf(m); err != nil {
 		return nil, err
 	}
@@ -147,14 +149,14 @@ type inputWithRequirement struct {
 type inputRequirement uint8
 
 const (
-	roleAlways  inputRequirement = iota
-	roleSource                   // source of windowed aggregates; required unless the request supplies all aggregates
-	roleKey                      // key of a look-up; required unless the request supplies the columns that depend on it
-	roleTime                     // optional event time of windowed aggregates and look-ups; defaults to the present
-	roleNow                      // optional event time that features read; filled in with the time of the request
-	roleMade                     // optional windowed aggregate; computed by the server if omitted
-	roleBeyond                   // optional windowed.StaleStepsColumnName, with which a request that brings its aggregates marks stale rows
-	roleCounted                  // optional predict.CountedColumn
+	roleAlways inputRequirement = iota
+	roleSource                  // source of windowed aggregates; required unless the request supplies all aggregates
+	roleKey                     // key of a look-up; required unless the request supplies the columns that depend on it
+	roleTime                    // optional event time of windowed aggregates and look-ups; defaults to the present
+	roleNow                     // optional event time that features read; filled in with the time of the request
+	roleMade                    // optional windowed aggregate; computed by the server if omitted
+	roleBeyond                  // optional windowed.StaleStepsColumnName, with which a request that brings its aggregates marks stale rows
+	roleOption                  // one of task.OptionalInputs
 )
 
 // optional reports whether a request may omit the column without supplying anything in its place.
@@ -203,8 +205,8 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 	if plan.HasForecasts() {
 		add(arrow.Field{Name: windowed.StaleStepsColumnName(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)
 	}
-	if task.ValueCounts.In(m.Spec()) {
-		add(arrow.Field{Name: predict.CountedColumn, Type: arrow.FixedWidthTypes.Boolean}, roleCounted)
+	for _, f := range task.OptionalInputs(m.Spec()) {
+		add(f, roleOption)
 	}
 	return all
 }

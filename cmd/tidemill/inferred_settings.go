@@ -38,7 +38,7 @@ func showInferredColumnUses(w io.Writer, c *tidemill.Choice) {
 		var parts []string
 		for _, as := range []string{
 			tidemill.AsNumber, tidemill.AsBoth, tidemill.AsCategory, tidemill.AsWords, tidemill.AsNamed, tidemill.AsVector, tidemill.AsTime, tidemill.AsDate,
-			tidemill.AsCount, tidemill.AsEarlier, tidemill.AsLabel, tidemill.AsWeight, tidemill.AsKey, tidemill.AsLeftOut,
+			tidemill.AsCount, tidemill.AsEarlier, tidemill.AsLabel, tidemill.AsWeight, tidemill.AsKey, tidemill.AsItem, tidemill.AsLeftOut,
 		} {
 			if rest[as] > 0 {
 				parts = append(parts, fmt.Sprintf("%s: %d", as, rest[as]))
@@ -55,7 +55,8 @@ func showInferredColumnUses(w io.Writer, c *tidemill.Choice) {
 func addJobDefinitionFlags(f *pflag.FlagSet, j *jobfile.JobFromFlags) {
 	f.StringVar(&j.Label, "label", "", "column to predict; all other settings are inferred from the data")
 	f.BoolVar(&j.Anomalies, "anomalies", false, "find unusual rows, without a label")
-	f.StringSliceVar(&j.By, "by", nil, "with --anomalies: columns of a key, such as the user, with whose earlier rows each row is also compared")
+	f.StringVar(&j.Recommend, "recommend", "", "column of the items to recommend, from a log of plays or purchases")
+	f.StringSliceVar(&j.By, "by", nil, "with --recommend: columns of the user; with --anomalies: columns of a key, with whose earlier rows each row is also compared")
 	f.StringVar(&j.Alerts, "alerts", "", "with --anomalies: the budget of alerts (default: '1 in 1000')")
 	f.StringVar(&j.Model, "model", "", "name of the model")
 	f.StringVar(&j.Task, "task", "", "type of task: binary, regression or multiclass (default: inferred from the label's values)")

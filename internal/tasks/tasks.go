@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly"
 	"github.com/tidemill/tidemill/internal/tasks/forecast"
+	"github.com/tidemill/tidemill/internal/tasks/recommend"
 )
 
 // Code is the code of one task.
@@ -50,6 +51,7 @@ var codes = map[*task.Task]Code{
 	task.Regress:   labelled{},
 	task.Forecast:  forecast.Task{},
 	task.Anomalies: anomaly.Task{},
+	task.Recommend: recommend.Task{},
 }
 
 // Of returns the code of a job's task.

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/tensor"
@@ -22,7 +24,7 @@ func namedOutputs(filter []string) (names []string, err error) {
 	}
 	for i, name := range filter {
 		if name != serving.OutputName && !predict.IsNamedOutput(name) || slices.Contains(filter[:i], name) {
-			return nil, tidemill.Invalid("output_filter %s", "name each output once; the main output is called prediction, and others are stale, series_state, tail, alert, why, or such as quantile_0.9", strconv.Quote(truncateForError(name)))
+			return nil, tidemill.Invalid("output_filter %s", "name each output once; the main output is called prediction, and others are stale, series_state, tail, alert, items, probabilities, why, or such as quantile_0.9", strconv.Quote(truncateForError(name)))
 		}
 		if name != serving.OutputName {
 			names = append(names, name)
@@ -67,12 +69,12 @@ func predictionsAndNamedOutputs(a *serving.Answer, byRow bool) (any, error) {
 	}
 	columns := map[string][]json.RawMessage{serving.OutputName: values}
 	for _, m := range a.Made {
-		col, err := tensor.Decode(m.Datatype, m.Raw, m.Nulls, a.Rows)
+		col, err := tensor.Decode(m.Datatype, m.Raw, m.Nulls, m.Elements(a.Rows))
 		if err != nil {
 			return nil, err
 		}
 		for i := range a.Rows {
-			columns[m.Name] = append(columns[m.Name], rows.AppendJSONValue(nil, col, i))
+			columns[m.Name] = append(columns[m.Name], rowAsJSON(&m, col, i))
 		}
 		col.Release()
 	}
@@ -87,4 +89,19 @@ func predictionsAndNamedOutputs(a *serving.Answer, byRow bool) (any, error) {
 		}
 	}
 	return objects, nil
+}
+
+// rowAsJSON returns row i of an output, given its elements. A list omits its padding.
+func rowAsJSON(m *serving.Made, elements arrow.Array, i int) []byte {
+	if m.Width == nil {
+		return rows.AppendJSONValue(nil, elements, i)
+	}
+	text, width := []byte{'['}, m.Elements(1)
+	for k := 0; k < width && elements.IsValid(i*width+k); k++ {
+		if k > 0 {
+			text = append(text, ',')
+		}
+		text = rows.AppendJSONValue(text, elements, i*width+k)
+	}
+	return append(text, ']')
 }

@@ -25,8 +25,9 @@ type JobFromFlags struct {
 	// FillZeros stands for series.missing: zero.
 	FillZeros bool
 
-	// Anomalies takes the place of Label. By and Alerts are the values of the keys below anomalies.
+	// Anomalies, or the item's column in Recommend, takes the place of Label. By and Alerts are the values of the keys below them.
 	Anomalies bool
+	Recommend string
 	By        []string
 	Alerts    string
 }
@@ -61,8 +62,10 @@ func (j *JobFromFlags) Check() (err error) {
 	switch {
 	case j.FillZeros && j.Delay.Time <= 0:
 		return tidemill.Invalid("--fill-zeros describes the series of a forecast", "state how far ahead to forecast, such as --delay 7d")
+	case j.Recommend != "":
+		return j.checkRecommend()
 	case j.NeedsLabel() && (len(j.By) > 0 || j.Alerts != ""):
-		return tidemill.Invalid("--by and --alerts need --anomalies", "leave them out, or write --anomalies in place of --label")
+		return tidemill.Invalid("--by and --alerts need --anomalies", "leave them out, or write --anomalies in place of --label; --by also goes with --recommend")
 	case j.NeedsLabel():
 	case j.Label != "":
 		return tidemill.Invalid("--label and --anomalies exclude each other", "to keep a label out of the scores, write --ignore "+j.Label+"; tidemill evaluate --label measures with it")
@@ -72,6 +75,19 @@ func (j *JobFromFlags) Check() (err error) {
 		_, err = spec.ParseAlertBudget(j.Alerts)
 	}
 	return err
+}
+
+// checkRecommend implements Check for a job that recommends.
+func (j *JobFromFlags) checkRecommend() error {
+	switch {
+	case j.Label != "" || j.Anomalies:
+		return tidemill.Invalid("--recommend takes the place of --label and --anomalies", "keep one of them")
+	case j.Task != "" || j.Delay.Given || j.Alerts != "":
+		return tidemill.Invalid("--task, --delay and --alerts have no meaning with --recommend", "leave them out")
+	case len(j.By) == 0:
+		return tidemill.Invalid("--recommend needs the column of the user or session", "name it, as in --by user")
+	}
+	return nil
 }
 
 // AlertBudget returns the budget of alerts of a job that has passed Check.
@@ -101,6 +117,9 @@ func (j *JobFromFlags) Spec() *tidemill.Spec {
 	}
 	if j.Anomalies {
 		s.Anomalies = &tidemill.AnomalySpec{By: j.By, Alerts: j.AlertBudget()}
+	}
+	if j.Recommend != "" {
+		s.Recommend = &tidemill.RecommendSpec{Column: j.Recommend, By: j.By}
 	}
 	return s
 }

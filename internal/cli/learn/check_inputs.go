@@ -58,8 +58,8 @@ func (l *learnRun) checkFlags() error {
 	if tasks := []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}; l.Job.Task != "" && !slices.Contains(tasks, l.Job.Task) {
 		return tidemill.Invalid("unknown task %q", "use binary, regression or multiclass", l.Job.Task)
 	}
-	for _, column := range slices.Concat(l.Job.Ignore, l.Job.By) {
-		if err := l.table.CheckColumnExists(column); err != nil && !l.schema().HasField(column) {
+	for _, column := range slices.Concat(l.Job.Ignore, l.Job.By, []string{l.Job.Recommend}) {
+		if err := l.table.CheckColumnExists(column); column != "" && err != nil && !l.schema().HasField(column) {
 			return err
 		}
 	}

@@ -98,7 +98,7 @@ func (l *learnRun) run(ctx context.Context) error {
 	defer files.Close()
 	b := l.Console.NewBar()
 	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
-	l.Table.InTime = l.Job.Delay.Time > 0 || task.ValueCounts.In(l.Job.Spec())
+	l.Table.InTime = l.Job.Delay.Time > 0 || !task.Label.In(l.Job.Spec())
 	l.Table.Delay = l.Job.Delay.Time
 	table, err := tableload.Open(ctx, l.Table)
 	b.Done()

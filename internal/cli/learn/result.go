@@ -43,7 +43,7 @@ type Result struct {
 	Columns       map[string]string `json:"columns"`        // inferred use of each column, by name
 	Notes         []string          `json:"notes"`
 	RowsPerSecond float64           `json:"rows_per_second"`
-	Task          string            `json:"task"`    // binary, regression, multiclass or anomalies
+	Task          string            `json:"task"`    // binary, regression, multiclass, anomalies or recommend
 	Classes       []string          `json:"classes"` // label values in the order of the predictions; a binary model predicts the second
 	Stages        []StageTiming     `json:"stages"`  // the time of each stage, in order
 
@@ -97,7 +97,7 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 		r.RelativeError = &p.NE
 	case tidemill.Binary:
 		r.AUC, r.Accuracy = &p.AUC, &p.Accuracy
-	default:
+	case tidemill.Multiclass:
 		r.Accuracy = &p.Accuracy
 	}
 	if st.Choice != nil {

@@ -176,7 +176,10 @@ func submittedSpec(ctx context.Context, c *connect.Cluster, job string) (*tidemi
 func (l *learnRun) jobHasRequestedLabelOrKey(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
 	if !l.Job.NeedsLabel() && st.Choice != nil {
 		s, err := submittedSpec(ctx, c, st.Job)
-		return err == nil && task.Of(s) == task.Of(l.Job.Spec()) && slices.Equal(task.Key(s), l.Job.By), err
+		if err != nil || task.Of(s) != task.Of(l.Job.Spec()) {
+			return false, err
+		}
+		return slices.Equal(task.Key(s), l.Job.By) && (!task.Catalogue.In(s) || s.Recommend.Column == l.Job.Recommend), nil
 	}
 	if st.Choice == nil || !slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLabel && u.Name == l.Job.Label }) {
 		return false, nil

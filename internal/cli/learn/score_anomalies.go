@@ -25,7 +25,7 @@ func (l *learnRun) createScoreTable() (err error) {
 	switch {
 	case l.Output == "":
 		return nil
-	case task.Of(l.Job.Spec()).Outputs == nil:
+	case !task.ValueCounts.In(l.Job.Spec()):
 		return tidemill.Invalid("--output needs --anomalies", "for the predictions of a label, run: tidemill predict MODEL --file FILE --output FILE")
 	}
 	out, missing := os.Stat(l.Output)
@@ -137,7 +137,7 @@ func (l *learnRun) addAlertCaveats(s *tidemill.Spec, r *Result) {
 
 // writeScoredRows appends rows with their scores to the output.
 func (l *learnRun) writeScoredRows(batch arrow.RecordBatch, scores []scan.Score) error {
-	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, task.Of(l.Job.Spec()).Outputs...)
+	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, task.UsualOutputs(l.Job.Spec())...)
 	if l.output.Schema() == nil {
 		if err := l.output.Begin(batch.Schema(), fields); err != nil {
 			return err

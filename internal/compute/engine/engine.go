@@ -9,6 +9,8 @@ package engine
 import (
 	"math"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 )
 
@@ -41,6 +43,8 @@ type Inputs struct {
 	// Counted [N] marks the examples that a model without a label has learned already. It scores them without their own
 	// counts. It may be empty.
 	Counted []bool
+	// Rows holds the examples' columns, for a model with task.Catalogue. They are valid until the next batch.
+	Rows arrow.RecordBatch
 	// Partition is the partition that the examples come from, if the job reads its partitions independently; else 0.
 	Partition int
 }

@@ -74,6 +74,7 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 	}
 	if training {
 		bad = p.checkLabel(bad, w, rows)
+		bad = p.appendBadItemRows(bad, rows)
 		bad = p.checkWeight(bad, w, rows)
 		bad = p.appendBadTimeRows(bad, rows)
 	}

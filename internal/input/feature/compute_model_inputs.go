@@ -116,6 +116,9 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 	if err := w.noteFrozenTransforms(p, st); err != nil {
 		return err
 	}
+	if p.item != nil {
+		in.Rows, in.Times = rows, p.Times(in.Times, rows)
+	}
 	n := int(rows.NumRows())
 	single := true
 	for i := range p.fields {
@@ -332,6 +335,6 @@ func (p *Plan) LateNumbers(columns []string) (late []int, ok bool) {
 			late = append(late, j)
 		}
 	}
-	other := of(p.label.col) || of(p.weight) || of(p.time) || slices.ContainsFunc(p.fields, func(f sparseField) bool { return of(f.col) })
+	other := p.item != nil || of(p.label.col) || of(p.weight) || of(p.time) || slices.ContainsFunc(p.fields, func(f sparseField) bool { return of(f.col) })
 	return late, !other
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/classes"
 )
 
-// noColumn is the column of the label in a job without one. Every row then has the label 0.
+// noColumn is the column of the label in a job without one. Every row then has the label 0, or 1 if it holds an item.
 const noColumn = -1
 
 // labelEncoder turns the label column into numbers. Values are compared by their raw ids under
@@ -203,6 +203,9 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	}
 	if p.label.col == noColumn {
 		clear(grow(&in.Labels, n))
+		for i := 0; p.item != nil && i < n; i++ {
+			in.Labels[i] = 1
+		}
 		in.Weights = in.Weights[:0]
 		return nil
 	}

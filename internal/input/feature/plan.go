@@ -42,9 +42,10 @@ type Plan struct {
 
 	shape  engine.Shape
 	label  labelEncoder
-	weight int  // index of the weight column in columns, or -1
-	time   int  // index of the event-time column in columns, or -1
-	timed  bool // true if the engine needs the examples' event times
+	item   *itemColumn // nil unless the job has task.Catalogue
+	weight int         // index of the weight column in columns, or -1
+	time   int         // index of the event-time column in columns, or -1
+	timed  bool        // true if the engine needs the examples' event times
 	// scalesSteps is true if the engine computes the steps of numbers; see scaleForSteps.
 	scalesSteps bool
 	clock       *zone.Converter // the job's time zone
@@ -127,7 +128,10 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		p.time = p.findOrAddColumn(schema, s.Time.Column)
 		p.from, _ = time.Parse(time.RFC3339, s.Stream.FromEventTime)
 		p.dedup = s.Dedup.Column != ""
-		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto || task.ValueCounts.In(s)
+		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto || task.ValueCounts.In(s) || task.Catalogue.In(s)
+	}
+	if task.Catalogue.In(s) {
+		p.addCatalogueColumns(s, schema)
 	}
 	p.scalesSteps = edition.Incidents.In(s.Rules)
 	byName := make(map[string]int)
@@ -362,10 +366,13 @@ func (p *Plan) Columns() []Column {
 	return cols
 }
 
-// Only returns rows reduced to the columns that a prediction needs, plus the columns in others. A topic may have many
+// Only returns rows reduced to the columns that a prediction reads, plus the columns in others. A topic may have many
 // more, including long texts. The caller releases the result.
 func (p *Plan) Only(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBatch {
 	needed := p.Columns()
+	if p.item != nil {
+		needed = append(needed, Column{Name: task.HistoryTimesColumn})
+	}
 	var fields []arrow.Field
 	var columns []arrow.Array
 	for i, f := range rows.Schema().Fields() {

@@ -121,6 +121,9 @@ func findProblems(c specChecker) []SpecProblem {
 	if task.Label.In(s) {
 		c.checkLabel()
 	}
+	if task.Catalogue.In(s) {
+		c.checkItemColumn()
+	}
 	c.checkCountedFeatures()
 	if s.Weight != "" {
 		if cl, ok := c.columnTypeClass("weight", s.Weight); ok && cl != classUnknown && !cl.isNumeric() {
@@ -206,7 +209,7 @@ func suggestName(name string, valid []string) string {
 
 func (c *specChecker) checkFeatures() {
 	s := c.s
-	if len(s.Features) == 0 {
+	if len(s.Features) == 0 && !task.Catalogue.In(s) {
 		c.addProblem("features", "list at least one, e.g. - {column: price}", "the job has no features")
 	}
 	roles := make(map[string]modelInputKind, len(s.Features))

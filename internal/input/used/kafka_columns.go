@@ -15,6 +15,9 @@ func Columns(job *tidemill.Spec) []string {
 	names := slices.Concat(expr.ReferencedColumns(job.Where), expr.ReferencedColumns(job.Updates.Where), job.Updates.ID)
 	names = append(names, task.Key(job)...)
 	names = append(names, job.Label.Column, job.Time.Column, job.Weight, job.Dedup.Column, job.Train.OrderBy)
+	if task.Catalogue.In(job) {
+		names = append(names, job.Recommend.Column)
+	}
 	for i := range job.Features {
 		names = append(names, job.Features[i].Column)
 	}
@@ -47,7 +50,7 @@ func MarkKafkaColumns(k *tidemill.KafkaSpec, job *tidemill.Spec) *tidemill.Kafka
 	}
 	marked.Schema = slices.Clone(k.Schema)
 	for i, c := range marked.Schema {
-		marked.Schema[i].Unused = !named[c.Name] && (len(job.Features) > 0 || slices.Contains(job.Ignore, c.Name))
+		marked.Schema[i].Unused = !named[c.Name] && (len(job.Features) > 0 || task.History(job) != nil || slices.Contains(job.Ignore, c.Name))
 	}
 	return &marked
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // A history stores the individual recent values of a key. It is a group with one column: the aggregate "recent", or
@@ -28,8 +29,8 @@ const (
 	// DefaultBytes is the default of max_bytes, the length of the longest text that a history holds. MaxBytes is its
 	// upper limit.
 	DefaultBytes, MaxBytes = 64, 1024
-	// maxHistoryBytes is the upper limit of n times max_bytes.
-	maxHistoryBytes = MaxRecent * DefaultBytes
+	// MaxHistoryBytes is the upper limit of n times max_bytes.
+	MaxHistoryBytes = MaxRecent * DefaultBytes
 
 	historyHead = 2
 	timeWords   = 2
@@ -51,6 +52,14 @@ type historyLayout struct {
 	tile   int64 // a window starts at a multiple of this duration
 	age    int64 // minimum age of the values that a row may read
 	ties   int64 // the part of age that only hides rows with equal times, and does not move the window's start
+	// ofUser is true for task.HistoryColumn. Its group has task.HistoryTimesColumn as a second column, and rows without a key
+	// add no value, because they belong to no one.
+	ofUser bool
+}
+
+// isHistoryTimes reports whether a column of s is task.HistoryTimesColumn.
+func isHistoryTimes(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
+	return m.Name == task.HistoryTimesColumn && task.History(s) != nil
 }
 
 // isText reports whether values of type t are text or bytes. t may be nil.
@@ -58,6 +67,9 @@ func isText(t arrow.DataType) bool { return t != nil && feature.IsText(t) }
 
 // historyType returns the type of a column that is kept in a history, or nil for any other column.
 func historyType(s *tidemill.Spec, m *tidemill.MemorySpec, x tidemill.Measure, schema *arrow.Schema) arrow.DataType {
+	if isHistoryTimes(s, m) {
+		return arrow.ListOf(arrow.PrimitiveTypes.Int64)
+	}
 	switch keeps[x.Kind] {
 	case keepRecent:
 		return arrow.ListOf(historyValueType(argumentType(x.Of, s.Stream.Topic, schema)))
@@ -71,8 +83,16 @@ func historyType(s *tidemill.Spec, m *tidemill.MemorySpec, x tidemill.Measure, s
 
 // addHistory adds the group of a column that is kept in a history.
 func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bool) error {
+	if isHistoryTimes(p.spec, m) {
+		at := slices.IndexFunc(p.groups, func(g aggregateGroup) bool { return g.history != nil && g.history.ofUser })
+		if at >= 0 { // otherwise the rows bring their history
+			p.columns = append(p.columns, aggregateColumn{name: m.Name, kind: kindKept, group: at})
+		}
+		return nil
+	}
 	x, topic := m.Measures()[0], p.spec.Stream.Topic
 	h := &historyLayout{of: pageSection{column: x.Of, keep: keeps[x.Kind], nulls: !x.Known}, n: 1, slots: 1 + lateSlots, width: timeWords + 3, within: m.Within.Milliseconds(), tile: 1}
+	h.ofUser = m.Name == task.HistoryColumn && task.Catalogue.In(p.spec)
 	if n := ParseArgument(x.Of, topic, schema); n != nil {
 		var err error
 		if h.of.of, err = expr.Compile(n, schema, p.spec.Rules); err != nil {
@@ -192,8 +212,8 @@ func (h *historyLayout) slotToEvict(page []float32, ms int64) int {
 }
 
 // computeRowValue computes the value of row i, which must not have been added yet, and reports whether it is non-null. pages
-// starts at page number first, and has nil for missing pages.
-func (h *historyLayout) computeRowValue(g *aggregateGroup, to *historyBuilder, pages [][]float32, first, ms int64, v *historyValues, i int) bool {
+// starts at page number first, and has nil for missing pages. The times of the values are appended to times, unless that is nil.
+func (h *historyLayout) computeRowValue(g *aggregateGroup, to, times *historyBuilder, pages [][]float32, first, ms int64, v *historyValues, i int) bool {
 	own := !g.label && (h.of.keep == keepLast || h.of.keep == keepFirst) && (h.of.nulls || !v.null[i])
 	if own && h.of.keep == keepLast {
 		return to.appendOwnRowText(v, i)
@@ -215,6 +235,9 @@ scan:
 			found = slot[timeWords:]
 			if h.of.keep == keepRecent {
 				to.add(found, h.bytes > 0)
+			}
+			if times != nil {
+				times.bits = append(times.bits, uint64(start+slotTimeSincePageStart(slot)))
 			}
 			if n++; n == h.n && h.of.keep != keepFirst {
 				break scan
@@ -246,15 +269,35 @@ func (p *Plan) readHistoryInputs(m *batchState, k int, rows arrow.RecordBatch, l
 		r.history.setNull(len(m.times)) // these rows add no values, so they may lack the value columns
 		return nil
 	}
-	return r.readHistoryValues(g.history, rows, m.times, labels)
+	if err := r.readHistoryValues(g.history, rows, m.times, labels); err != nil || !g.history.ofUser {
+		return err
+	}
+	for k := range g.by {
+		key, err := r.reader.keyColumn(g, k, rows)
+		if err != nil {
+			return err
+		}
+		for i := range r.history.null {
+			r.history.null[i] = r.history.null[i] || key.IsNull(i)
+		}
+		key.Release()
+	}
+	return nil
 }
 
 // computeHistoryColumn computes the column of history group k for row i. Call it for the rows in order.
 func (p *Plan) computeHistoryColumn(m *batchState, k, i int, x labelPageSpan, pages [][]float32) {
 	g := &p.groups[k]
 	to := &m.outputs[g.columns[0]]
-	to.valid[i] = g.history.computeRowValue(g, &to.list, pages, x.first, m.times[i], &m.groups[k].history, i)
-	to.list.endRow()
+	var times *historyBuilder
+	if len(g.columns) > 1 {
+		times = &m.outputs[g.columns[1]].list
+	}
+	valid := g.history.computeRowValue(g, &to.list, times, pages, x.first, m.times[i], &m.groups[k].history, i)
+	for _, c := range g.columns {
+		m.outputs[c].valid[i] = valid
+		m.outputs[c].list.endRow()
+	}
 }
 
 // reusePreviousRowHistory copies the previous row's history to row i of a request, if both rows have the same key and time. It
@@ -264,9 +307,11 @@ func (p *Plan) reusePreviousRowHistory(m *batchState, k, i int) bool {
 	if i == 0 || g.history == nil || !g.history.of.keep.excludesCurrentRow() || keys[i] != keys[i-1] || m.times[i] != m.times[i-1] {
 		return false
 	}
-	to := &m.outputs[g.columns[0]]
-	to.valid[i] = to.valid[i-1]
-	to.list.copyRow(&to.list, i-1, g.history.bytes > 0)
+	for n, c := range g.columns {
+		to := &m.outputs[c]
+		to.valid[i] = to.valid[i-1]
+		to.list.copyRow(&to.list, i-1, n == 0 && g.history.bytes > 0)
+	}
 	return true
 }
 

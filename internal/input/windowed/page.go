@@ -89,6 +89,25 @@ func (c *medianEventTimeClock) now() int64 {
 	return recent[len(recent)/2]
 }
 
+// NewestTime returns the latest time among the last rows, in Unix milliseconds, and whether there are rows. It ignores times
+// after limit, unless all are.
+func (m *Pages) NewestTime(limit int64) (int64, bool) {
+	recent := m.clock.recent[:min(m.clock.rows, int64(len(m.clock.recent)))]
+	if len(recent) == 0 {
+		return 0, false
+	}
+	if slices.Min(recent) > limit {
+		return slices.Max(recent), true
+	}
+	newest := int64(minTime)
+	for _, ms := range recent {
+		if ms <= limit {
+			newest = max(newest, ms)
+		}
+	}
+	return newest, true
+}
+
 // pageTable stores pages of one size.
 type pageTable struct {
 	words  int

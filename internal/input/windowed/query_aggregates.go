@@ -123,7 +123,7 @@ func (p *Plan) neededColumns(request bool) []arrow.Field {
 		for _, m := range p.groups[i].measures {
 			names = append(names, m.inputColumns()...)
 		}
-		if h := p.groups[i].history; h != nil {
+		if h := p.groups[i].history; h != nil && !(request && h.ofUser) {
 			names = append(names, h.of.inputColumns()...)
 		}
 	}

@@ -20,12 +20,16 @@ const (
 )
 
 // Columns returns the job's computed columns, followed by those of its series: one for each simple forecast, and
-// StaleStepsColumnName. They are described as means of the label by the series' key.
+// StaleStepsColumnName. They are described as means of the label by the series' key. A job with task.Catalogue has
+// the times of its history instead.
 func Columns(s *tidemill.Spec) []tidemill.MemorySpec {
 	layout := series.SimpleForecastsOf(s)
 	all := slices.Clip(s.Columns)
 	for _, name := range seriesColumns(s, layout) {
 		all = append(all, tidemill.MemorySpec{Name: name, Mean: s.Label.Column, By: s.Series.By, Within: layout.MaxLookback()})
+	}
+	if h := task.History(s); h != nil {
+		all = append(all, tidemill.MemorySpec{Name: task.HistoryTimesColumn, Recent: s.Time.Column, By: h.By, N: h.N, Within: h.Within})
 	}
 	return all
 }

@@ -154,8 +154,8 @@ func (c *checker) valueLimits(path string, m *tidemill.MemorySpec, x tidemill.Me
 	case m.MaxBytes == 0:
 	case m.MaxBytes < 0 || m.MaxBytes > MaxBytes:
 		c.addProblem(path+".max_bytes", fmt.Sprintf("write 1 to %d", MaxBytes), "a text of %d bytes is out of range", m.MaxBytes)
-	case m.N <= MaxRecent && m.N*m.MaxBytes > maxHistoryBytes:
-		c.addProblem(path+".max_bytes", "lower n or max_bytes", "a history of %d texts of %d bytes is larger than %d bytes", m.N, m.MaxBytes, maxHistoryBytes)
+	case m.N <= MaxRecent && m.N*m.MaxBytes > MaxHistoryBytes:
+		c.addProblem(path+".max_bytes", "lower n or max_bytes", "a history of %d texts of %d bytes is larger than %d bytes", m.N, m.MaxBytes, MaxHistoryBytes)
 	case c.schema != nil && (historyType(c.s, m, x, c.schema) == nil || !isText(argumentType(x.Of, c.s.Stream.Topic, c.schema))):
 		c.addProblem(path+".max_bytes", "leave it out", "max_bytes applies only to recent, lag, first and last of text, not to column %q", m.Name)
 	}

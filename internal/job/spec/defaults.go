@@ -77,6 +77,9 @@ func cloneSpec(s *tidemill.Spec) *tidemill.Spec {
 	if s.Anomalies != nil {
 		c.Anomalies = new(*s.Anomalies)
 	}
+	if s.Recommend != nil {
+		c.Recommend = new(*s.Recommend)
+	}
 	c.Features = slices.Clone(s.Features)
 	for i := range c.Features {
 		f := &c.Features[i]

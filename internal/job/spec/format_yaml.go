@@ -237,7 +237,7 @@ func flattenSettings(path []string, v reflect.Value, zero bool) []Setting {
 	if v.IsZero() && !zero {
 		return nil
 	}
-	if v.Type() == typeAnomalies {
+	if v.Type() == typeAnomalies || v.Type() == typeRecommend {
 		v = v.Elem()
 	}
 	whole := []reflect.Type{typeInterval, typeBudget, typeDelay, typeOptimizer, typeDuration, typeSpan, typeHalfLife}

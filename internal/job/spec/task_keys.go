@@ -27,6 +27,8 @@ func keysOfTask(s *tidemill.Spec) taskKeys {
 		keys.defaults = seriesDefaults
 	case task.Anomalies:
 		keys = taskKeys{anomalyDefaults, (*checker).checkAnomalies, withoutImpliedAnomalyKeys}
+	case task.Recommend:
+		keys = taskKeys{recommendDefaults, (*checker).checkRecommend, withoutImpliedRecommendKeys}
 	}
 	return keys
 }

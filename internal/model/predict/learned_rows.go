@@ -9,13 +9,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // This file has the optional input of a model with task.ValueCounts.
-
-// CountedColumn is an optional boolean input. It marks the rows that the model has learned already, which are then scored
-// without their own counts.
-const CountedColumn = "(counted)"
 
 // FirstTrainedOffsets returns the offsets of its topic at which a job, or the first job that it continues, began to learn.
 func FirstTrainedOffsets(s *tidemill.Spec) tidemill.Cut {
@@ -36,14 +33,14 @@ func TrainedOffsetRange(s *tidemill.Spec, v *tidemill.Version, partition int) (r
 	return r
 }
 
-// WithAlreadyLearnedColumn returns rows with CountedColumn added. The caller releases the result, and still owns rows.
+// WithAlreadyLearnedColumn returns rows with task.CountedInput added. The caller releases the result, and still owns rows.
 func WithAlreadyLearnedColumn(rows arrow.RecordBatch, counted []bool) arrow.RecordBatch {
 	b := array.NewBooleanBuilder(memory.DefaultAllocator)
 	defer b.Release()
 	b.AppendValues(counted, nil)
 	column := b.NewArray()
 	defer column.Release()
-	schema := arrow.NewSchema(append(rows.Schema().Fields(), arrow.Field{Name: CountedColumn, Type: column.DataType()}), nil)
+	schema := arrow.NewSchema(append(rows.Schema().Fields(), arrow.Field{Name: task.CountedInput, Type: column.DataType()}), nil)
 	return array.NewRecordBatch(schema, append(slices.Clone(rows.Columns()), column), rows.NumRows())
 }
 
@@ -75,10 +72,10 @@ func (s *Scorer) Follow(earlier *Scorer) {
 	}
 }
 
-// readAlreadyLearnedColumn copies CountedColumn to the Scorer's inputs.
+// readAlreadyLearnedColumn copies task.CountedInput to the Scorer's inputs.
 func (s *Scorer) readAlreadyLearnedColumn(rows arrow.RecordBatch) {
 	s.in.Counted = s.in.Counted[:0]
-	for _, at := range rows.Schema().FieldIndices(CountedColumn) {
+	for _, at := range rows.Schema().FieldIndices(task.CountedInput) {
 		marks, ok := rows.Column(at).(*array.Boolean)
 		for i := 0; ok && i < marks.Len(); i++ {
 			s.in.Counted = append(s.in.Counted, marks.IsValid(i) && marks.Value(i))

@@ -98,7 +98,7 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 	case name == BaselineOutput:
 		return baselineOutputType(s)
 	case task.IsOutput(name):
-		f, err := task.Of(s).Output(name, "model "+s.Model)
+		f, err := task.Output(s, name)
 		return f.Type, err
 	case !task.Quantiles.In(s):
 		return nil, task.Quantiles.Check(s, "model "+s.Model)
@@ -116,7 +116,7 @@ func UsualOutputs(s *tidemill.Spec) []arrow.Field {
 	if task.SimpleForecasts.In(s) && edition.SeriesScales.In(s.Rules) {
 		return seriesOutputs
 	}
-	return task.Of(s).Outputs
+	return task.UsualOutputs(s)
 }
 
 var seriesOutputs = []arrow.Field{{Name: SeriesOutput, Type: arrow.BinaryTypes.String, Nullable: true}}
@@ -201,10 +201,14 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 	return b.NewArray(), nil
 }
 
-// An OutputStepper is the stepper of a task that has Outputs. Its methods describe the rows that it has just predicted.
+// An OutputStepper is the stepper of a task that has named outputs. They describe the rows that it has just predicted.
 type OutputStepper interface {
-	// Output computes one of the task's Outputs. The caller releases the result.
+	// Output computes one of the task's outputs. The caller releases the result.
 	Output(name string, plan *feature.Plan, rows arrow.RecordBatch) (arrow.Array, error)
+}
+
+// A ContributionStepper is the stepper of a task with task.OwnContributions.
+type ContributionStepper interface {
 	// Contributions returns the columns that the features read, and the contribution of each to the predictions of the
 	// rows, [rows × columns].
 	Contributions(rows int) (columns []string, values []float64)

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // RequestTimeColumn returns the column that a replica may fill with the time of the request, or nil. That column is the job's
@@ -37,7 +38,7 @@ func (m *Model) RequestTimeColumn() *feature.Column {
 		return nil
 	}
 	name := times[0].Name
-	if isTimestampOrDate(times[0].Type) {
+	if isTimestampOrDate(times[0].Type) || task.Catalogue.In(spec) {
 		return &times[0]
 	}
 	// Numbers and strings can encode a time in many ways. The encoding matters unless the model reads only parts such

@@ -29,6 +29,7 @@ func NewLiveScorer(compiled *model.Model, p Parameters) *Live {
 	}
 	l := &Live{Scorer{m: m, work: compiled.Plan.NewWorkspace(), step: compiled.Engine.NewStepper(), live: p}}
 	l.params.Rows = make([][]float32, len(compiled.Engine.Tables()))
+	l.offerTables()
 	if l.deriver, _ = l.step.(engine.StatefulStepper); l.deriver == nil && compiled.Plan.Learns() {
 		m.state = compiled.Plan.NewState()
 	}

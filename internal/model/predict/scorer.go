@@ -36,6 +36,7 @@ func (m *Model) NewScorer() *Scorer {
 		m: m, work: m.compiled.Plan.NewWorkspace(), step: m.compiled.Engine.NewStepper(),
 		params: engine.Params{Rows: make([][]float32, len(m.tables)), Dense: m.dense},
 	}
+	s.offerTables()
 	if s.deriver, _ = s.step.(engine.StatefulStepper); s.deriver != nil {
 		if err := s.deriver.Use(m.learned); err != nil {
 			panic("predict: cannot reread learned state that Load accepted: " + err.Error())

@@ -24,7 +24,7 @@ type table struct {
 
 // newTable builds a table from f, layered on top of below, which may be nil.
 func newTable(f *snapshot.Frozen, below *sparse.Table, s *tidemill.Spec, mem sparse.Memory) (*table, error) {
-	t := &table{rows: f.Stack, spec: f.TableSpec, seed: s.Seed, name: tidemill.Hash(f.Name), fades: task.ValueCounts.In(s)}
+	t := &table{rows: f.Stack, spec: f.TableSpec, seed: s.Seed, name: tidemill.Hash(f.Name), fades: task.FadingRows.In(s)}
 	if t.rows != nil {
 		return t, nil
 	}

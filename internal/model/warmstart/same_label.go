@@ -31,6 +31,10 @@ func (p *Plan) checkSameLabel() {
 	switch {
 	case task.Label.In(a) != task.Label.In(b):
 		p.addDecision(Refused, what, "only one of the two jobs has a label; %s", remedy)
+	case !task.Label.In(a) && task.Of(a) != task.Of(b):
+		p.addDecision(Refused, what, "the two jobs have different tasks; %s", remedy)
+	case task.Catalogue.In(a) && a.Recommend.Column != b.Recommend.Column:
+		p.addDecision(Refused, "recommend.column", "it was %s and is %s; %s", a.Recommend.Column, b.Recommend.Column, remedy)
 	case task.HasIncidents(a) != task.HasIncidents(b):
 		p.addDecision(Refused, "rules", "it was %d and is %d, and the two editions keep different counts; leave the key out, or train from the start", a.Rules, b.Rules)
 	case task.ValueCounts.In(a) && a.Seed != b.Seed:

@@ -78,6 +78,7 @@ const (
 	ZeroSteps      Capability = 5 // series.missing
 	Incidents      Capability = 5 // anomalies: each row sees all earlier rows, bursts and ranges per key are scored, and messages become templates
 	LogFunctions   Capability = 5 // REGEXP_EXTRACT, REGEXP_MATCHES and LOG_TEMPLATE in expressions
+	Recommend      Capability = 5 // the key recommend
 	TableJoins     Capability = 5 // joins with tables and other streams, tombstones as deletes, and NOT EXISTS and open intervals in labels
 
 	MetadataEncodings Capability = 5 // submit decides once whether a Kafka key or header is text, a binary number or other bytes

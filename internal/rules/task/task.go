@@ -1,4 +1,5 @@
-// Package task is the table of the tasks that a job can have: to classify, to regress, to forecast and to find anomalies.
+// Package task is the table of the tasks that a job can have: to classify, to regress, to forecast, to find anomalies and
+// to recommend.
 // Shared code tests for a capability by name, and not for a particular task:
 //
 //	if task.Gate.In(s) {
@@ -20,15 +21,16 @@ import (
 // Capability is a property that some tasks have. Capabilities combine with |.
 type Capability uint
 
-// The capabilities. Those up to WarmStarts, and Horizon, can be refused with Check.
+// The capabilities. Those up to Contributions, and Horizon, can be refused with Check.
 const (
-	Label      Capability = 1 << iota // rows have a label, and predictions have a loss
-	Gate                              // versions must prove themselves by their loss
-	Quantiles                         // a model with architecture auto gives quantiles of the label
-	Rivals                            // another job can compete to serve under the model's name
-	Imports                           // a model file of another library can compete to serve
-	Backtests                         // the served loss can be measured on past rows
-	WarmStarts                        // a job can start from a snapshot of another
+	Label         Capability = 1 << iota // rows have a label, and predictions have a loss
+	Gate                                 // versions must prove themselves by their loss
+	Quantiles                            // a model with architecture auto gives quantiles of the label
+	Rivals                               // another job can compete to serve under the model's name
+	Imports                              // a model file of another library can compete to serve
+	Backtests                            // the served loss can be measured on past rows
+	WarmStarts                           // a job can start from a snapshot of another
+	Contributions                        // a prediction can be divided among the columns of its row
 
 	// ValueCounts: the model counts values, for all rows and per key. Numbers become steps, and lists and vectors cannot
 	// be inputs. A row that the model has learned is marked, so that it is scored without its own count.
@@ -39,6 +41,11 @@ const (
 	SimpleForecasts
 	// Horizon: requests are for steps after the newest label of the job's own topic. A row beyond label.delay is stale.
 	Horizon
+	// Catalogue: the model predicts a user's next item from the history of that user, and returns the best items by name
+	// (catalogue.go). A request without a time follows the newest event, however old that is.
+	Catalogue
+	// FadingRows: the model's tables have the rule engine.DecayingCountRule.
+	FadingRows
 )
 
 // A Task is one row of the table.
@@ -51,9 +58,11 @@ type Task struct {
 	// ownBaseline is the edition from which the task's model supplies that baseline (engine.BaselineStepper). Earlier
 	// editions, and tasks for which it is 0, have the constant baseline.
 	ownBaseline edition.Capability
-	// Outputs are the named outputs that accompany each prediction unless a request names its outputs. The model's
-	// stepper computes them.
-	Outputs []arrow.Field
+	// outputs are the named outputs that accompany each prediction unless a request names its outputs, and furtherOutputs
+	// those that it must name. The model's stepper computes them.
+	outputs, furtherOutputs []arrow.Field
+	// inputs returns the optional inputs of a request. It is nil if there are none.
+	inputs func(*tidemill.Spec) []arrow.Field
 
 	has  Capability
 	does string // completes "model NAME …" in a refusal
@@ -67,7 +76,11 @@ type Task struct {
 const (
 	TailOutput  = "tail"  // the share of recent rows that scored at least as high
 	AlertOutput = "alert" // whether the tail is within the job's budget of alerts
-	WhyOutput   = "why"   // the largest contributions to the score, as a JSON list
+	WhyOutput   = "why"   // the largest contributions to the score, as a JSON list; with a Catalogue, a reason for each item
+
+	// CountedInput is an optional input with ValueCounts. It marks the rows that the model has learned already, which are then
+	// scored without their own counts.
+	CountedInput = "(counted)"
 
 	// StaleStepsSuffix follows the label's name in the column that counts the steps by which a row is beyond the Horizon.
 	StaleStepsSuffix = ".steps_beyond"
@@ -75,7 +88,7 @@ const (
 
 const (
 	constantBaseline = "constant baseline"
-	supervised       = Label | Gate | Rivals | Imports | Backtests | WarmStarts
+	supervised       = Label | Gate | Rivals | Imports | Backtests | WarmStarts | Contributions
 )
 
 // The table. Callers must not modify its rows.
@@ -88,9 +101,12 @@ var (
 		key: func(s *tidemill.Spec) []string { return s.Series.By },
 	}
 	Anomalies = &Task{
-		Name: "anomalies", does: "finds anomalies", has: WarmStarts | ValueCounts | OwnContributions,
+		Name: "anomalies", does: "finds anomalies", has: WarmStarts | Contributions | ValueCounts | OwnContributions | FadingRows,
 		key: func(s *tidemill.Spec) []string { return s.Anomalies.By },
-		Outputs: []arrow.Field{
+		inputs: func(*tidemill.Spec) []arrow.Field {
+			return []arrow.Field{{Name: CountedInput, Type: arrow.FixedWidthTypes.Boolean}}
+		},
+		outputs: []arrow.Field{
 			{Name: TailOutput, Type: arrow.PrimitiveTypes.Float64, Nullable: true},
 			{Name: AlertOutput, Type: arrow.FixedWidthTypes.Boolean, Nullable: true},
 			{Name: WhyOutput, Type: arrow.BinaryTypes.String, Nullable: true},
@@ -100,27 +116,49 @@ var (
 			Backtests: "score its history with tidemill learn FILE --anomalies --output FILE",
 		},
 	}
+	Recommend = &Task{
+		Name: "recommend", does: "recommends items", has: Gate | Backtests | WarmStarts | Catalogue | FadingRows,
+		Baseline: "recent popularity", ownBaseline: edition.Recommend,
+		key:    func(s *tidemill.Spec) []string { return s.Recommend.By },
+		inputs: catalogueInputs,
+		outputs: []arrow.Field{
+			{Name: ItemsOutput, Type: listOfItems, Nullable: true},
+			{Name: ProbabilitiesOutput, Type: arrow.ListOf(arrow.PrimitiveTypes.Float32), Nullable: true},
+			{Name: WhyOutput, Type: arrow.ListOf(arrow.BinaryTypes.String), Nullable: true},
+		},
+		furtherOutputs: []arrow.Field{
+			{Name: BaselineItemsOutput, Type: listOfItems, Nullable: true},
+			{Name: CatalogueOutput, Type: arrow.PrimitiveTypes.Int64, Nullable: true},
+		},
+		instead: map[Capability]string{
+			Label:         "measure it with tidemill evaluate MODEL ROWS",
+			Contributions: "run tidemill predict, whose output why has the reason for each item",
+		},
+	}
 )
 
 // refusals says what a task without a capability lacks, and has the default advice.
 var refusals = map[Capability]struct{ lacks, advice string }{
-	Label:      {"has no label", "choose a model with a label"},
-	Gate:       {"has no gate", "leave the key out"},
-	Quantiles:  {"has no quantiles", "leave them out"},
-	Rivals:     {"takes no rivals", "submit the job under a name of its own, without --rival-of"},
-	Imports:    {"takes no imports", "import the file under a new name, with --topic and --label"},
-	Backtests:  {"has no backtest", "measure it with tidemill evaluate"},
-	WarmStarts: {"has no warm starts", "submit the job without --from"},
-	Horizon:    {"has no next steps", "give the rows to predict instead"},
+	Label:         {"has no label", "choose a model with a label"},
+	Gate:          {"has no gate", "leave the key out"},
+	Quantiles:     {"has no quantiles", "leave them out"},
+	Rivals:        {"takes no rivals", "submit the job under a name of its own, without --rival-of"},
+	Imports:       {"takes no imports", "import the file under a new name, with --topic and --label"},
+	Backtests:     {"has no backtest", "measure it with tidemill evaluate"},
+	WarmStarts:    {"has no warm starts", "submit the job without --from"},
+	Contributions: {"has no contributions", "leave them out"},
+	Horizon:       {"has no next steps", "give the rows to predict instead"},
 }
 
 // All returns the rows of the table.
-func All() []*Task { return []*Task{Classify, Regress, Forecast, Anomalies} }
+func All() []*Task { return []*Task{Classify, Regress, Forecast, Anomalies, Recommend} }
 
 // Of returns the task of a job. Inference can change it while a job is being submitted: a label gets its type, and a
 // regression may get series.
 func Of(s *tidemill.Spec) *Task {
 	switch {
+	case s.Recommend != nil:
+		return Recommend
 	case s.Anomalies != nil:
 		return Anomalies
 	case s.Series.On():
@@ -178,21 +216,46 @@ func (t *Task) Check(c Capability, subject string) error {
 	return t.refuse(subject, refusals[c].lacks, advice)
 }
 
-// Output returns one of the task's Outputs, or the refusal if it has none of that name.
-func (t *Task) Output(name, subject string) (arrow.Field, error) {
-	if at := t.outputIndex(name); at >= 0 {
-		return t.Outputs[at], nil
+// OptionalInputs returns the inputs that the requests to a job's model may have, besides the columns that it reads.
+func OptionalInputs(s *tidemill.Spec) []arrow.Field {
+	if inputs := Of(s).inputs; inputs != nil {
+		return inputs(s)
 	}
-	return arrow.Field{}, t.refuse(subject, "has no output "+name, "leave it out")
+	return nil
 }
 
-// IsOutput reports whether some task has one of its Outputs under that name.
+// UsualOutputs returns the task's named outputs that accompany each prediction, unless a request names its outputs.
+func UsualOutputs(s *tidemill.Spec) (all []arrow.Field) {
+	for _, f := range Of(s).outputs {
+		all = append(all, withItemType(s, f))
+	}
+	return all
+}
+
+// Output returns a named output of a job's task, or the refusal if it has none of that name.
+func Output(s *tidemill.Spec, name string) (arrow.Field, error) {
+	t := Of(s)
+	if f, ok := t.findOutput(name); ok {
+		return withItemType(s, f), nil
+	}
+	return arrow.Field{}, t.refuse("model "+s.Model, "has no output "+name, "leave it out")
+}
+
+// IsOutput reports whether some task has a named output of that name.
 func IsOutput(name string) bool {
-	return slices.ContainsFunc(All(), func(t *Task) bool { return t.outputIndex(name) >= 0 })
+	return slices.ContainsFunc(All(), func(t *Task) bool {
+		_, ok := t.findOutput(name)
+		return ok
+	})
 }
 
-func (t *Task) outputIndex(name string) int {
-	return slices.IndexFunc(t.Outputs, func(f arrow.Field) bool { return f.Name == name })
+func (t *Task) findOutput(name string) (arrow.Field, bool) {
+	for _, fields := range [][]arrow.Field{t.outputs, t.furtherOutputs} {
+		if at := slices.IndexFunc(fields, func(f arrow.Field) bool { return f.Name == name }); at >= 0 {
+			return fields[at], true
+		}
+	}
+	return arrow.Field{}, false
 }
 
 // refuse words every refusal that follows from the table.

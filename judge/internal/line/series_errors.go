@@ -61,7 +61,7 @@ func (p *Driver) addSeriesErrors(rows arrow.RecordBatch, labels []float32, e *ga
 // withoutNewSeries returns the weights of rows, which may be nil, with 0 for the rows of new series. It is for the initial
 // backlog, in whose first rows all series are new. Their errors would hide those of a short job's other rows.
 func withoutNewSeries(m *predict.Model, rows arrow.RecordBatch, weights []float32) []float32 {
-	if !task.HasOwnBaseline(m.Spec()) {
+	if !task.SimpleForecasts.In(m.Spec()) || !task.HasOwnBaseline(m.Spec()) {
 		return weights
 	}
 	states := predict.SeriesStates(m.Spec(), rows)

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/engines/auto"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
+	"github.com/tidemill/tidemill/internal/tasks/recommend/mixture"
 )
 
 // Profile returns this engine's numeric profile at an instruction level: native/GOARCH/Go version/level. Two processes
@@ -36,8 +37,11 @@ func Driver() engine.Driver {
 					return nil, err
 				}
 			}
-			if task.Of(s) == task.Anomalies {
+			switch task.Of(s) {
+			case task.Anomalies:
 				return detector.Compile(s, shape, Profile(level))
+			case task.Recommend:
+				return mixture.Compile(s, Profile(level)), nil
 			}
 			if s.Architecture.Kind == tidemill.Auto {
 				return auto.Compile(s, shape, level, Profile(level))

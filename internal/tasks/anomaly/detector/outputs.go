@@ -13,7 +13,7 @@ import (
 
 // Output implements predict.OutputStepper.
 func (s *Stepper) Output(name string, plan *feature.Plan, rows arrow.RecordBatch) (arrow.Array, error) {
-	field, err := task.Anomalies.Output(name, "model "+s.m.spec.Model)
+	field, err := task.Output(s.m.spec, name)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (s *Stepper) Output(name string, plan *feature.Plan, rows arrow.RecordBatch
 	return b.NewArray(), nil
 }
 
-// Contributions implements predict.OutputStepper.
+// Contributions implements predict.ContributionStepper.
 func (s *Stepper) Contributions(rows int) (columns []string, values []float64) {
 	features := termFeatures(s.m.spec)
 	columnOf := make([]int, len(features))

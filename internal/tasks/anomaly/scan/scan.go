@@ -33,7 +33,7 @@ type Score struct {
 // Column returns one of the task's outputs for some rows, or their scores if output is empty. The caller releases it.
 func Column(scores []Score, output string) arrow.Array {
 	var t arrow.DataType = arrow.PrimitiveTypes.Float32
-	for _, f := range task.Anomalies.Outputs {
+	for _, f := range task.UsualOutputs(&tidemill.Spec{Anomalies: &tidemill.AnomalySpec{}}) {
 		if f.Name == output {
 			t = f.Type
 		}

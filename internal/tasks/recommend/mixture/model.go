@@ -1,0 +1,72 @@
+package mixture
+
+import (
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/ps/optim"
+)
+
+// The tables, in their order. The derived inputs have one field for each.
+const (
+	itemTable = iota
+	listTable
+	nameTable
+	tableCount
+)
+
+// Model is a compiled job that recommends. It implements engine.StatefulModel.
+type Model struct {
+	spec       *tidemill.Spec
+	profile    string
+	historyLen int // the items of a longer history are ignored
+	nameLen    int // length of a row of names
+}
+
+// Compile lays out the tables of a job.
+func Compile(s *tidemill.Spec, profile string) *Model {
+	m := &Model{spec: s, profile: profile, historyLen: windowed.MaxRecent, nameLen: nameRowLen(task.MaxItemBytes(s))}
+	if h := task.History(s); h != nil && h.N > 0 {
+		m.historyLen = h.N
+	}
+	return m
+}
+
+// Tables implements engine.Model.
+func (m *Model) Tables() []tidemill.TableSpec {
+	return []tidemill.TableSpec{{Name: "items", Dim: itemRowLen}, {Name: "lists", Dim: listRowLen}, {Name: "names", Dim: m.nameLen}}
+}
+
+// Tensors implements engine.Model.
+func (m *Model) Tensors() []tidemill.TensorSpec { return nil }
+
+// UsesField implements engine.Model.
+func (m *Model) UsesField(table, field int) bool { return table == field }
+
+// Outputs implements engine.Model.
+func (m *Model) Outputs() int { return 1 }
+
+// Profile implements engine.Model.
+func (m *Model) Profile() string { return m.profile }
+
+// NewStepper implements engine.Model.
+func (m *Model) NewStepper() engine.Stepper { return &Stepper{m: m, state: newState()} }
+
+// NewLearned implements engine.StatefulModel.
+func (m *Model) NewLearned() engine.Learned { return newState() }
+
+// LoadLearned implements engine.StatefulModel.
+func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
+	s := newState()
+	return s, s.decode(data, true)
+}
+
+// TableRule implements engine.StatefulModel.
+func (m *Model) TableRule(int) optim.Rule { return engine.DecayingCountRule{Replaces: true} }
+
+// TensorRule implements engine.StatefulModel. The model has no tensors.
+func (m *Model) TensorRule(int) optim.Rule { return engine.DecayingCountRule{} }
+
+// ConvertRow implements engine.StatefulModel.
+func (m *Model) ConvertRow(_ int, dst, src []float32) { copy(dst, src) }

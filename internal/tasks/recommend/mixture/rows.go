@@ -1,0 +1,150 @@
+package mixture
+
+import (
+	"math"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
+)
+
+// The rows of all tables begin as engine.DecayingCountRule requires. Their first count is the item's presence, which is the same
+// in all three, so that they are removed together. The rest is:
+//
+//	items  the rows between the row's tick and the item's last batch | the count of each half-life as of that batch
+//	lists  entries of an id in two words and a count, the most recently counted first; the id 0 ends a short list
+//	names  the length in bytes | three bytes in each word
+const (
+	headLen    = engine.FadingHead + 1
+	itemRowLen = headLen + 1 + halfLives
+	listLen    = 64
+	entryLen   = 3
+	listRowLen = headLen + listLen*entryLen
+
+	wordBits = 24 // a float32 holds every whole number of so many bits
+	wordMask = 1<<wordBits - 1
+
+	// rowsPerTick makes a presence halve with the longest half-life.
+	rowsPerTick = 1 << longestBits / engine.TicksPerHalving
+	// presencePerEvent lets an item with one event stay for two of the longest half-lives.
+	presencePerEvent = 4 * engine.Forgotten
+)
+
+func nameRowLen(bytes int) int { return headLen + 1 + (bytes+2)/3 }
+
+// idOf returns the id of an item. It has 48 bits, and is not 0.
+func idOf(name []byte) uint64 { return max(1, xxh3.Hash(name)>>(64-2*wordBits)) }
+
+// isPresent reports whether a row of any table belongs to a known item, after a number of rows. An item that has faded is unknown,
+// whether or not a server has removed its rows yet.
+func isPresent(row []float32, rows int64) bool {
+	return engine.DecayedCountAt(row, rows/rowsPerTick) >= engine.Forgotten
+}
+
+// lastTick returns the last tick at which a row is present, or -1 if it has never been written.
+func lastTick(row []float32) int64 {
+	presence := float64(row[engine.FadingHead])
+	if presence < engine.Forgotten {
+		return -1
+	}
+	return engine.DecayTickOf(row) + int64(engine.TicksPerHalving*kernel.Log(presence/engine.Forgotten)/math.Ln2)
+}
+
+// readCounts returns the counts in a row of items after a number of rows. They are 0 for an unknown item.
+func readCounts(row []float32, rows int64) (c counts) {
+	if !isPresent(row, rows) {
+		return c
+	}
+	age := rows - engine.DecayTickOf(row)*rowsPerTick - int64(row[headLen])
+	for k := range c {
+		c[k] = float64(row[headLen+1+k]) * fade(k, age)
+	}
+	return c
+}
+
+// writeCounts fills a row of items with the counts after a number of rows.
+func writeCounts(row []float32, c *counts, rows int64) {
+	engine.SetDecayTick(row, rows/rowsPerTick)
+	row[engine.FadingHead] = float32(c[halfLives-1] * presencePerEvent)
+	row[headLen] = float32(rows % rowsPerTick)
+	for k, count := range c {
+		row[headLen+1+k] = max(float32(count), leastCount)
+	}
+}
+
+// leastCount keeps counts above 0, and away from subnormal numbers, which are slow.
+const leastCount = 1e-12
+
+// list is the part of a row of lists after its head.
+type list []float32
+
+// listOf returns the list in a row, which is empty for an unknown item.
+func listOf(row []float32, rows int64) list {
+	if !isPresent(row, rows) {
+		return nil
+	}
+	return row[headLen:listRowLen]
+}
+
+// entry returns the k-th entry. Its id is 0 after the last.
+func (l list) entry(k int) (id uint64, count float64) {
+	if k*entryLen >= len(l) {
+		return 0, 0
+	}
+	e := l[k*entryLen:][:entryLen]
+	return uint64(int64(e[0])<<wordBits | int64(e[1])), float64(e[2])
+}
+
+const (
+	// protectedEntries is the number of the most recently counted entries that are not evicted, so that a new one has time to grow.
+	protectedEntries = 8
+	// listMemory is the sum of counts by which a list fades to 1/e.
+	listMemory = 2000
+)
+
+// add counts an item, and fades the list. A new item replaces the smallest entry that is not protected.
+func (l list) add(id uint64, count float32) {
+	high, low := float32(id>>wordBits), float32(id&wordMask)
+	factor, at := 1-count/listMemory, -1
+	for i := 0; i < len(l) && at < 0; i += entryLen {
+		if l[i+1] == low && l[i] == high || l[i+2] == 0 {
+			at = i
+			count += l[i+2]
+		}
+	}
+	if at < 0 {
+		at = protectedEntries * entryLen
+		for i := at; i < len(l); i += entryLen {
+			if l[i+2] <= l[at+2] {
+				at = i
+			}
+		}
+	}
+	copy(l[entryLen:], l[:at])
+	l[0], l[1], l[2] = high, low, count
+	for i := 2; i < len(l) && l[i] != 0; i += entryLen {
+		if l[i] > leastCount {
+			l[i] *= factor
+		}
+	}
+}
+
+// writeName fills the part of a row of names after its head. The name must fit.
+func writeName(row []float32, name []byte) {
+	words := row[headLen:]
+	clear(words)
+	words[0] = float32(len(name))
+	for k, b := range name {
+		words[1+k/3] += float32(uint32(b) << (8 * (k % 3)))
+	}
+}
+
+// appendName appends the name in a row of names.
+func appendName(dst []byte, row []float32) []byte {
+	words := row[headLen+1:]
+	for k := range min(int(row[headLen]), 3*len(words)) {
+		dst = append(dst, byte(int32(words[k/3])>>(8*(k%3))))
+	}
+	return dst
+}
