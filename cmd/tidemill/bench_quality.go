@@ -40,6 +40,10 @@ learners on the same rows. --protocols chooses among these comparisons.
            and six generated logs without their labels. On the logs, a count per key in ten minutes is
            a peer too. This comparison runs alone, and prints AUC / average precision. For each kind
            of attack it also prints the attacks that have an alert, and the alerts on ordinary rows.
+  recommend
+           A job that recommends and eight peers predict the last 30 % of each log in --data FOLDER:
+           MovieLens, and any csv file with the columns ts (Unix seconds), user and item. This
+           comparison runs alone, and prints the hit rate and NDCG of the top ten items.
 
 Losses are means: log loss, or half the squared error. With --json the output is a list of objects.
 The table of the first two protocols has these columns.
@@ -110,6 +114,9 @@ package index.`,
 			if slices.Equal(cfg.Protocols, []string{"anomalies"}) {
 				return a.benchAnomalies(cmd.Context(), cfg)
 			}
+			if slices.Equal(cfg.Protocols, []string{"recommend"}) {
+				return a.benchRecommendations(cmd.Context(), cfg)
+			}
 			results, err := bench.Quality(cmd.Context(), cfg)
 			if err != nil {
 				return err
@@ -137,7 +144,7 @@ package index.`,
 	fl.IntVar(&cfg.Rate, "rate", 0, "rows per second to replay to a serving node (default 0: train at full speed)")
 	fl.StringVar(&cfg.Venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
 	fl.StringVar(&cfg.Python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
-	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream, forecast, anomalies")
+	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream, forecast, anomalies, recommend")
 	fl.IntVar(&cfg.Chunk, "chunk", 50, "stream: rows that are predicted before their labels are appended")
 	fl.IntVar(&cfg.StreamRows, "stream-rows", 10_000, "stream: rows of a table to use, including the first 2,000")
 	fl.StringVar(&cfg.Cache, "cache", "", "folder that keeps the peers' results, so that a later run measures only Tidemill")

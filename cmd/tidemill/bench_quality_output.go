@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -134,6 +135,27 @@ func (a *app) benchAnomalies(ctx context.Context, cfg bench.QualityConfig) error
 		}
 		display.Table(w, "SET ROWS TIDEMILL ISOLATION-FOREST RIVER COUNT-PER-KEY COUNTED-BY", rows)
 		printAttacks(w, results)
+	})
+}
+
+// benchRecommendations runs and prints the comparison "recommend".
+func (a *app) benchRecommendations(ctx context.Context, cfg bench.QualityConfig) error {
+	results, err := bench.Recommendations(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return a.printResult(results, func(w io.Writer) {
+		var rows [][]string
+		for _, r := range results {
+			add := func(name string, top bench.TopItems) {
+				rows = append(rows, []string{r.Set, name, fmt.Sprintf("%.3f", top.HitRate), fmt.Sprintf("%.3f", top.NDCG), top.Variant})
+			}
+			add("Tidemill", r.TopItems)
+			for _, name := range slices.Sorted(maps.Keys(r.Peers)) {
+				add(name, r.Peers[name])
+			}
+		}
+		display.Table(w, "SET RECOMMENDER HIT-RATE NDCG BEST-SETTINGS", rows)
 	})
 }
 

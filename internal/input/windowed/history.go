@@ -55,6 +55,7 @@ type historyLayout struct {
 	// ofUser is true for task.HistoryColumn. Its group has task.HistoryTimesColumn as a second column, and rows without a key
 	// add no value, because they belong to no one.
 	ofUser bool
+	sizes  []pageSize // the tables of such a history, in ascending order of size (growing_history.go); nil for other histories
 }
 
 // isHistoryTimes reports whether a column of s is task.HistoryTimesColumn.

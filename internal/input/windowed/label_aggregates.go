@@ -187,12 +187,12 @@ func (x *labelPageSpan) pageNumberAt(j int) int64 {
 // currentRowTile returns the number of the tile that the row is added to.
 func (x *labelPageSpan) currentRowTile() int64 { return x.own*pageTiles + x.slot }
 
-// findPages returns the pages of table t that a row with the given key reads, and reports whether any exists. The result is
+// findPages returns the pages of group g that a row with the given key reads, and reports whether any exists. The result is
 // valid until the next call.
-func (r *groupInput) findPages(t *pageTable, key uint64, x *labelPageSpan) (pages [][]float32, found bool) {
+func (r *groupInput) findPages(m *Pages, g *aggregateGroup, key uint64, x *labelPageSpan) (pages [][]float32, found bool) {
 	r.pages = resize(r.pages, x.pageCount())
 	for j := range r.pages {
-		r.pages[j] = t.find(pageID(key, x.pageNumberAt(j)))
+		r.pages[j] = m.findPage(g, pageID(key, x.pageNumberAt(j)))
 		found = found || r.pages[j] != nil
 	}
 	return r.pages, found
@@ -307,13 +307,13 @@ func (p *Plan) labelDelayRows() int {
 // aggregate the label.
 func (p *Plan) ingestLabelWindowRow(m *Pages, k, i int) {
 	g := &p.groups[k]
-	t, key, x := &m.tables[g.table], m.groups[k].keys[i], p.labelPageSpan(&m.batchState, k, m.times[i])
-	pages, _ := m.groups[k].findPages(t, key, &x)
+	key, x := m.groups[k].keys[i], p.labelPageSpan(&m.batchState, k, m.times[i])
+	pages, _ := m.groups[k].findPages(m, g, key, &x)
 	p.computeLabelWindows(&m.batchState, k, i, x, pages, p.labelDelayRows())
 	if k == p.horizon {
 		p.markStaleAndRecordLabel(m, i, x)
 	}
-	if own := t.findOrCreate(pageID(key, x.own), g.pageExpiry(x.own), &m.clock); own != nil {
+	if own := m.pageToAddTo(g, pageID(key, x.own), g.pageExpiry(x.own)); own != nil {
 		m.Beyond += g.addLabel(own, x, &m.groups[k], i, m.times[i])
 	} else {
 		m.Forgotten += int64(len(g.columns))
@@ -337,7 +337,7 @@ func (p *Plan) queryLabelWindows(l *Looker, of []*Pages, k, i int) {
 	r.pages = resize(r.pages, x.pageCount())
 	clear(r.pages)
 	for _, m := range of {
-		if _, found := r.findPages(&m.tables[g.table], r.keys[i], &x); found {
+		if _, found := r.findPages(m, g, r.keys[i], &x); found {
 			break
 		}
 	}
@@ -368,24 +368,19 @@ func (p *Plan) listLabelPages(a *Asked, k int, mix uint64) {
 }
 
 // labelWindowsFromPulledPages computes the columns of a group over the label or a history, from the pulled pages.
-func (p *Plan) labelWindowsFromPulledPages(a *Asked, w *tileComputeScratch, k int, all []float32) {
-	g := &p.groups[k]
-	dim, places := p.tables[g.table].Dim, a.before[a.begin[k]:a.begin[k+1]]
-	at := func(place int32) []float32 { return all[int(place)*dim:][:dim] }
+func (p *Plan) labelWindowsFromPulledPages(a *Asked, w *tileComputeScratch, k int, tables [][]float32) {
+	g, places := &p.groups[k], a.before[a.begin[k]:a.begin[k+1]]
 	for i, ms := range a.times {
 		x := p.labelPageSpan(&a.batchState, k, ms)
 		n := x.pageCount()
 		pages := resize(a.groups[k].pages, n)
 		a.groups[k].pages = pages
-		clear(pages)
 		for j, place := range places[:n] {
-			if isPageInitialized(at(place)) {
-				pages[j] = at(place)
-			}
+			pages[j] = p.findPulledPage(g, tables, place)
 		}
 		places = places[n:]
 		p.computeLabelWindows(&a.batchState, k, i, x, pages, p.labelDelayRows())
-		own := a.writablePage(all, dim, a.last[k*len(a.times)+i], g.pageExpiry(x.own))
+		own := p.pulledPageToAddTo(a, g, tables, a.last[k*len(a.times)+i], g.pageExpiry(x.own))
 		if own == nil {
 			w.Forgotten += int64(len(g.columns))
 			continue

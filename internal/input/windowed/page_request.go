@@ -88,6 +88,7 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 		}
 	}
 	p.sortPagesByShard(a, shards)
+	p.askForAllSizes(a)
 	a.setClockAndEarliestTime()
 	return nil
 }

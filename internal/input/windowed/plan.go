@@ -216,6 +216,8 @@ func (p *Plan) assignTables() {
 			name = fmt.Sprintf("%shistory.%d", labelTable, g.words)
 		case g.label:
 			name = fmt.Sprintf("%s%d", labelTable, g.words)
+		case g.history != nil && g.history.ofUser:
+			name = fmt.Sprintf("%s%d", userHistoryTable, g.words)
 		case g.history != nil:
 			name = fmt.Sprintf("history.%d", g.words)
 		}
@@ -226,6 +228,9 @@ func (p *Plan) assignTables() {
 		}
 		t := &p.tables[g.table]
 		t.Lasts = max(t.Lasts, lasts)
+		if g.history != nil && g.history.ofUser {
+			p.addShortHistoryTables(g)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package windowed
 
 import (
+	"strings"
 	"sync/atomic"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -46,7 +47,7 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 	}
 	var next atomic.Int32
 	if p.hasDedup() { // the dedup group runs first, because the other groups need its result
-		p.computeGroupColumns(a, &a.scratch[0], 0, pages[0])
+		p.computeGroupColumns(a, &a.scratch[0], 0, pages)
 		next.Store(1)
 	}
 	var pageOf func(i int) []float32
@@ -57,7 +58,7 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 		w := &a.scratch[hand]
 		w.Counts = Counts{}
 		for k := int(next.Add(1)) - 1; k < p.windowGroupCount(); k = int(next.Add(1)) - 1 {
-			p.computeGroupColumns(a, w, k, pages[p.groups[k].table])
+			p.computeGroupColumns(a, w, k, pages)
 		}
 	})
 	if pageOf != nil {
@@ -71,7 +72,8 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 		dim := p.tables[t].Dim
 		a.Written[t] = a.Written[t][:0]
 		for place := range n {
-			if pages[t][(place+1)*dim-1] != NoRoom {
+			// A history has a page in a larger table only if it needs one.
+			if last := pages[t][(place+1)*dim-1]; last != NoRoom && (last > 0 || !strings.HasPrefix(p.tables[t].Name, userHistoryTable)) {
 				a.Written[t] = append(a.Written[t], int32(place))
 			}
 		}
@@ -80,12 +82,13 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 }
 
 // computeGroupColumns computes the output columns of the plan's k-th group of aggregates.
-func (p *Plan) computeGroupColumns(a *Asked, w *tileComputeScratch, k int, pages []float32) {
+func (p *Plan) computeGroupColumns(a *Asked, w *tileComputeScratch, k int, tables [][]float32) {
 	g, n := &p.groups[k], len(a.times)
 	if g.readsPagesBeforeAddingRow() {
-		p.labelWindowsFromPulledPages(a, w, k, pages)
+		p.labelWindowsFromPulledPages(a, w, k, tables)
 		return
 	}
+	pages := tables[g.table]
 	before, own := a.before[a.begin[k]:a.begin[k+1]], a.last[k*n:(k+1)*n]
 	for from := 0; from < n; { // process runs of rows in the same tile; a batch usually spans one or two tiles
 		x := a.pageRangeAt(k, g, a.times[from])

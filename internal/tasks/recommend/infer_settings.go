@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -20,8 +19,7 @@ import (
 
 // The history that submit adds.
 const (
-	historyItems  = 256
-	historyWindow = 365 * 24 * time.Hour
+	historyItems = 256
 	// A history keeps texts of twice the longest sampled item, and of at least minItemBytes.
 	minItemBytes = 24
 )
@@ -135,7 +133,11 @@ func chooseColumns(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error
 
 // addHistory adds the history to s. It has fewer items if their names are long.
 func addHistory(ctx context.Context, j *autospec.Job, s *tidemill.Spec, item arrow.Field) error {
-	h := tidemill.MemorySpec{Name: task.HistoryColumn, Recent: item.Name, By: s.Recommend.By, N: historyItems, Within: historyWindow}
+	window, err := chooseWindow(ctx, j, s)
+	if err != nil {
+		return err
+	}
+	h := tidemill.MemorySpec{Name: task.HistoryColumn, Recent: item.Name, By: s.Recommend.By, N: historyItems, Within: window}
 	if feature.IsText(item.Type) {
 		longest, err := longestItem(ctx, j, s)
 		if err != nil {

@@ -1,5 +1,5 @@
 // Package recommend holds the code that only jobs with the key recommend need: the inference of their settings
-// (infer_settings.go) and their evaluation (meter.go).
+// (infer_settings.go, history_window.go) and their evaluation (meter.go).
 //
 // Package mixture is their engine and computes their outputs.
 package recommend

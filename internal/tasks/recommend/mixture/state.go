@@ -20,6 +20,9 @@ type state struct {
 	leaving [longestStay]uint32
 }
 
+// maxRows bounds the number of rows, so that a damaged one cannot overflow.
+const maxRows = 1 << 60
+
 // longestStay exceeds the number of ticks for which an item stays after its last event.
 const longestStay = 2048
 
@@ -99,11 +102,11 @@ func (s *state) Merge(delta []byte) error {
 		}
 		squares := float64(squareDecay*float64(s.squares[i])) + float64(float64(g)*float64(g)) // the conversions prevent a fused multiply-add
 		factor := float64(s.factors[i]) * kernel.Exp(learningRate*float64(g)/math.Sqrt(squares+1e-6))
-		s.squares[i], s.factors[i] = float32(squares), float32(min(maxFactor, max(1/maxFactor, factor)))
+		s.squares[i], s.factors[i] = float32(min(squares, math.MaxFloat32)), float32(min(maxFactor, max(1/maxFactor, factor)))
 	}
 
 	before := s.rows / rowsPerTick
-	s.rows += u.rows
+	s.rows = min(s.rows+u.rows, maxRows)
 	now := s.rows / rowsPerTick
 	if passed := min(now-before, longestStay); passed > 0 {
 		clear(s.leaving[copy(s.leaving[:], s.leaving[passed:]):])
@@ -173,7 +176,7 @@ func (s *state) decode(data []byte, whole bool) error {
 	if format != wholeFormat && (whole || format != trainingFormat) {
 		return fmt.Errorf("%w: the state of a recommender has the format %d", tidemill.ErrCorrupt, format)
 	}
-	s.rows = d.number(1 << 60)
+	s.rows = d.number(maxRows)
 	d.floats(s.factors[:], 1/maxFactor, maxFactor)
 	if format == trainingFormat {
 		return d.finish("state")
