@@ -189,7 +189,8 @@ func (l *historyBuilder) add(w []float32, text bool) {
 		x := int32(word)
 		l.text = append(l.text, byte(x), byte(x>>8), byte(x>>16))
 	}
-	l.text, l.ends = l.text[:end], append(l.ends, int32(end))
+	l.text = l.text[:end]
+	l.ends = append(l.ends, int32(end))
 }
 
 // appendOwnRowText appends the text of row i unless it is null, and reports whether it did.

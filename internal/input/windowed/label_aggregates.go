@@ -308,8 +308,10 @@ func (p *Plan) labelDelayRows() int {
 func (p *Plan) ingestLabelWindowRow(m *Pages, k, i int) {
 	g := &p.groups[k]
 	key, x := m.groups[k].keys[i], p.labelPageSpan(&m.batchState, k, m.times[i])
-	pages, _ := m.groups[k].findPages(m, g, key, &x)
-	p.computeLabelWindows(&m.batchState, k, i, x, pages, p.labelDelayRows())
+	if g.history == nil || !m.skipsHistories {
+		pages, _ := m.groups[k].findPages(m, g, key, &x)
+		p.computeLabelWindows(&m.batchState, k, i, x, pages, p.labelDelayRows())
+	}
 	if k == p.horizon {
 		p.markStaleAndRecordLabel(m, i, x)
 	}

@@ -35,6 +35,9 @@ type Pages struct {
 	Expires  bool
 	earliest int64 // lowest value of the clock in the current block of rows
 
+	// skipsHistories is set while rows are added whose aggregates are not read. Listing a history costs far more than adding to it.
+	skipsHistories bool
+
 	labelled labelledTiles // the newest labels of the plan's horizon group
 	series   int           // index of the table of the job's series; -1 if there is none
 }

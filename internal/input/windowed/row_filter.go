@@ -106,5 +106,7 @@ func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 func (p *Plan) Note(m *Pages, rows arrow.RecordBatch) error {
 	good := feature.DropRows(rows, p.RowsSkippedByWindows(rows))
 	defer good.Release()
+	m.skipsHistories = !p.hasFirstRecordGroup() // that group stores the aggregates of a row
+	defer func() { m.skipsHistories = false }()
 	return p.addRowsAndAggregate(m, good)
 }

@@ -125,7 +125,7 @@ func (s *state) Merge(delta []byte) error {
 	return nil
 }
 
-// The first byte of an encoded state. docs/format/recommend.md has the layout.
+// The first byte of an encoded state. docs/format/recommend-state.md has the layout.
 const (
 	wholeFormat    = 1
 	trainingFormat = 2 // only the rows and the factors; it is never stored
