@@ -85,7 +85,7 @@ const (
 	// time, and count an updated row once.
 	RulesRequests = 4
 
-	// RulesNow is the newest edition, and the default for new jobs. It trains as RulesRequests does.
+	// RulesNow is the newest edition, and the default for new jobs. It lowers the learning rate of large rounds.
 	RulesNow = 5
 )
 

@@ -153,9 +153,9 @@ func adviseMoreServers(a *tidemill.Assignment, live *wire.JobLive) string {
 	case live.OneNode:
 		return "Run the roles worker and ps in one process, on a faster machine"
 	case n > 0:
-		return fmt.Sprintf("Raise train.batch, or train.ps (now %d)", n)
+		return fmt.Sprintf("Raise train.ps (now %d), or train.batch. %s", n, largeRoundsCaveat)
 	}
-	return "Raise train.batch, or add nodes with the role ps"
+	return "Add nodes with the role ps, or raise train.batch. " + largeRoundsCaveat
 }
 
 func adviseMoreWorkers(a *tidemill.Assignment, live *wire.JobLive) string {

@@ -38,7 +38,7 @@ func TestBounds(t *testing.T) {
 		"young":           {8, 8, 600_000, far, nil, nil, []string{"young: uses 2 of 8, and all of them after 1497664 more rows"}},
 		"the slow worker": {8, 2, old, far, []wire.WorkerTimeBreakdown{onServers, computing}, nil, []string{"workers: 70 % of the time. Add workers"}},
 		"every lane busy": {2, 2, old, far, []wire.WorkerTimeBreakdown{computing}, nil, []string{"workers: train.lanes: 4"}},
-		"the servers":     {8, 8, old, far, []wire.WorkerTimeBreakdown{onServers}, nil, []string{"servers: 80 % of the time. Raise train.batch"}},
+		"the servers":     {8, 8, old, far, []wire.WorkerTimeBreakdown{onServers}, nil, []string{"servers: 80 % of the time. Add nodes with the role ps, or raise train.batch. Larger rounds cost loss"}},
 		"train.ps":        {8, 8, old, far, []wire.WorkerTimeBreakdown{onServers}, func(s *tidemill.Spec) { s.Train.PS = 2 }, []string{"servers: train.ps (now 2)"}},
 		"the stream":      {8, 8, old, far, []wire.WorkerTimeBreakdown{onRows}, nil, []string{"stream: wait for rows 90 %"}},
 	} {

@@ -139,6 +139,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.planWarmStart,
 		j.checkTopicForWindows,
 		j.setTrainingDefaults,
+		j.warnOfLargeRounds,
 		j.chooseDevice,
 		j.writeRecord,
 		j.checkName,
@@ -329,12 +330,8 @@ func (j *pendingJob) setTrainingDefaults(context.Context) error {
 	if s.Train.UntilEnd && s.Train.End == nil {
 		s.Train.End = j.info.Next.Clone()
 	}
-	switch {
-	case j.plan == nil:
-	case j.continuesSnapshotStream() && j.origin.Spec.Train.FirstBatch > 0:
-		s.Train.Begun = startOffsets(j.origin)
-	case !j.doc.Says("train.first_batch"):
-		s.Train.FirstBatch = 0 // a warm-started model needs no small first batches, because it has already had them
+	if j.plan != nil {
+		j.continueGrowthOfRounds(j.continuesSnapshotStream())
 	}
 	if s.Architecture.Kind == tidemill.Auto && task.Label.In(s) && !j.doc.Says("train.batch") && !merged.UsesTimeOrder(s) {
 		spec.DivideBatchAmongPartitions(&s.Train, len(j.info.Next))

@@ -478,7 +478,7 @@ func (j *job) applyRound(round []core.Effect) {
 // holds mu.
 func (j *job) applyPush(req *Pushed, before int64, summed bool) {
 	k := req.Examples
-	dense, decay := optim.Scale(j.model.Dense.Schedule, before), j.model.DecayAt(before)
+	dense, decay := j.model.Dense.Scale(before, k), j.model.DecayAt(before)
 	// Besides the table updates, there is one task for each dense block, and one for the push's updates to state other
 	// than parameters (wire.Tag).
 	others := len(req.Blocks) + 1
@@ -504,7 +504,7 @@ func (j *job) applyPush(req *Pushed, before int64, summed bool) {
 		if summed && isSummedPerRound(j.model.Sparse[t].Rule) {
 			continue
 		}
-		scale := optim.Scale(j.model.Sparse[t].Schedule, before)
+		scale := j.model.Sparse[t].Scale(before, k)
 		j.pushed += int64(len(ids))
 		j.updateRowsInParallel(t, ids, &req.parts[t], req.Grads[t], j.rowHints.forPush(req.Partition, t, len(ids), j.model.Sparse[t].Rule), scale, before, k, others, other)
 		others = 0

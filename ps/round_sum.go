@@ -244,7 +244,7 @@ func (s *roundSum) updateBlock(a *gradientAccumulator, b *blockGradients) {
 		}
 		level.Add(a.sums, grad)
 	}
-	scale, decay := optim.Scale(s.model.Dense.Schedule, s.before), s.model.DecayAt(s.before)
+	scale, decay := s.model.Dense.Scale(s.before, s.examples), s.model.DecayAt(s.before)
 	s.job.findDenseBlock(b.tensor, b.index).apply(rule, a.sums, scale, decay, s.before, s.examples)
 }
 
@@ -280,7 +280,7 @@ func (s *roundSum) updateTable(a *gradientAccumulator, t int, spans []idRangeOfP
 	if hinted {
 		hints = a.hints[:a.distinct]
 	}
-	s.job.updateRows(t, a.ids[:a.distinct], a.sums, hints, optim.Scale(s.model.Sparse[t].Schedule, s.before), s.before, s.examples)
+	s.job.updateRows(t, a.ids[:a.distinct], a.sums, hints, s.model.Sparse[t].Scale(s.before, s.examples), s.before, s.examples)
 	return a.distinct
 }
 

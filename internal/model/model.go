@@ -75,20 +75,6 @@ func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
 	return m.Plan.LoadState(data)
 }
 
-// Optimizer is an update rule with its learning rate schedule.
-type Optimizer struct {
-	optim.Rule
-	Schedule *tidemill.Schedule
-}
-
-func newOptimizer(path string, c tidemill.OptimizerChoice) (Optimizer, error) {
-	r, err := optim.New(c)
-	if err != nil {
-		return Optimizer{}, fmt.Errorf("%s: %w", path, err)
-	}
-	return Optimizer{r, c.Schedule}, nil
-}
-
 // Compile compiles spec for rows of schema. It returns an ErrInvalid error if the spec does not fit the schema, or uses
 // settings that its engine does not support.
 func Compile(spec *tidemill.Spec, schema *arrow.Schema) (*Model, error) {
@@ -172,7 +158,7 @@ func (m *Model) chooseUpdateRules() (err error) {
 	spec, eng := m.Spec, m.Engine
 	learner := m.statefulEngine()
 	if learner == nil {
-		if m.Dense, err = newOptimizer("optimizer.dense", spec.Optimizer.Dense); err != nil {
+		if m.Dense, err = newOptimizer("optimizer.dense", spec.Optimizer.Dense, spec.Rules); err != nil {
 			return err
 		}
 	} else {
@@ -193,7 +179,7 @@ func (m *Model) chooseUpdateRules() (err error) {
 		var rule Optimizer
 		if learner != nil {
 			rule.Rule = learner.TableRule(i)
-		} else if rule, err = newOptimizer(path, choice); err != nil {
+		} else if rule, err = newOptimizer(path, choice, spec.Rules); err != nil {
 			return err
 		}
 		t.MaxRows = spec.Train.MaxRows

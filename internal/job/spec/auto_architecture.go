@@ -22,7 +22,7 @@ func DivideBatchAmongPartitions(t *tidemill.TrainSpec, partitions int) {
 // Defaults of architecture auto.
 const (
 	autoRest  = 32  // the batch size grows by one row at a time up to this size, and then doubles (default of TrainSpec.Rest)
-	autoBatch = 128 // batch size in later training
+	AutoBatch = 128 // batch size in later training
 	// autoGrowth is the number of learned rows after which a batch grows by one row. The first rows are thus learned
 	// one at a time.
 	autoGrowth = 32
@@ -33,7 +33,7 @@ const (
 
 // autoArchitectureDefaults fills in the defaults that are specific to architecture auto.
 func autoArchitectureDefaults(s *tidemill.Spec) {
-	setIfZero(&s.Train.Batch, autoBatch)
+	setIfZero(&s.Train.Batch, AutoBatch)
 	setIfZero(&s.Train.FirstBatch, 1)
 	setIfZero(&s.Train.Growth, autoGrowth)
 	setIfZero(&s.Train.Rest, autoRest)

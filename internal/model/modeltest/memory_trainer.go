@@ -53,18 +53,23 @@ func New(tb testing.TB, yaml string, schema *arrow.Schema) *MemoryTrainer {
 	return p
 }
 
-// TrainOnePass trains once on rows, with the job's batch sizes.
-func (p *MemoryTrainer) TrainOnePass(rows arrow.RecordBatch) {
+// TrainOnePass trains once on rows, with the job's round sizes. Each round is one batch. It returns the sum of the rows'
+// progressive losses.
+func (p *MemoryTrainer) TrainOnePass(rows arrow.RecordBatch) (loss float64) {
 	p.tb.Helper()
 	at := p.worker.Added()
 	p.worker.Add(rows)
 	for at < p.worker.Added() {
 		size, _ := order.RoundSizeAt(p.Model.Spec, at)
 		size = min(size, p.worker.Added()-at)
-		_, err := p.worker.Train(p.tb.Context(), size, false)
+		losses, err := p.worker.Train(p.tb.Context(), size, false)
 		p.must(err)
+		for _, l := range losses {
+			loss += float64(l)
+		}
 		at += size
 	}
+	return loss
 }
 
 // Predict returns the predictions [rows × outputs] that a version of the model would make.

@@ -84,6 +84,8 @@ const (
 	MatchingSamples   Capability = 5 // samples for inference are enlarged until enough of their rows satisfy where
 	PromptExpiry      Capability = 5 // the pages of windows are removed soon after the event time has passed them
 	SizedHistory      Capability = 5 // recent versions, and by default recent snapshots, are retained by their size
+
+	LargeRounds Capability = 5 // large rounds lower the default optimizer's rate, and a warm start at most doubles the size of rounds
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

@@ -138,6 +138,18 @@ func (s Share) RowCountInSpan(span Span) int64 { return span.Rows / s.Every * s.
 // Rank returns the position in the merged log of the lane's i-th row, counted from the beginning of the first round.
 func (s Share) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
 
+// FullRoundRows returns the size of a full round after the given number of rows. For a job without lanes, it assumes
+// that the rows are spread evenly over the given number of partitions.
+func FullRoundRows(s *tidemill.Spec, rows int64, partitions int) int64 {
+	if s.Train.Lanes > 0 {
+		size, _ := scheduledRoundSizeAt(s, rows)
+		return size
+	}
+	n := int64(max(1, partitions))
+	size, _ := s.Train.BatchesAt(rows / n)
+	return n * size
+}
+
 // LaneCountAt returns the number of lanes that share a full round after the given number of rows.
 func LaneCountAt(s *tidemill.Spec, rows int64) int {
 	size, _ := scheduledRoundSizeAt(s, rows)

@@ -1,0 +1,119 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/stream/order"
+)
+
+// This file sets the size of a warm-started job's first rounds, and warns of sizes that cost loss.
+
+// largeRoundsCaveat follows any advice that makes rounds larger.
+const largeRoundsCaveat = "Larger rounds cost loss where labels depend on recent rows"
+
+// continueGrowthOfRounds decides where in the growth of its rounds a warm-started job begins. From edition.LargeRounds
+// on, its first rounds are at most twice as large as those of its snapshot, unless train.first_batch asks for more.
+func (j *pendingJob) continueGrowthOfRounds(sameStream bool) {
+	s, t := j.doc.Spec, &j.doc.Spec.Train
+	gradual := edition.LargeRounds.In(s.Rules) && hasGrowingRounds(s)
+	begun, age := t.Begun, int64(0)
+	switch {
+	case sameStream && j.origin.Spec.Train.FirstBatch > 0:
+		t.Begun, age = startOffsets(j.origin), ageOfSnapshot(j.origin)
+		// The snapshot's job may have begun with rounds that are larger than its age gives.
+		first := roundRowsOfSnapshotJob(j.origin, 0)
+		if gradual && !j.doc.Says("train.first_batch") && first > order.FullRoundRows(s, age, j.info.Partitions) {
+			j.setFirstRoundRows(first)
+		}
+	case !j.doc.Says("train.first_batch"):
+		t.FirstBatch = 0 // a warm-started model needs no small first batches, because it has already had them
+	}
+	limit := j.safeFirstRoundRows()
+	if !gradual || order.FullRoundRows(s, age, j.info.Partitions) <= limit {
+		return
+	}
+	t.Begun = begun // the rounds grow with the rows of this job alone
+	if !j.doc.Says("train.first_batch") || order.FullRoundRows(s, 0, j.info.Partitions) <= limit {
+		j.setFirstRoundRows(limit)
+		j.addUserNote(fmt.Sprintf("rounds begin with %d rows and grow to %d, because a sudden change of their size would harm the model",
+			order.FullRoundRows(s, 0, j.info.Partitions), j.largestRoundRows()))
+	}
+}
+
+// setFirstRoundRows sets train.first_batch so that the job's first rounds have at most the given number of rows.
+func (j *pendingJob) setFirstRoundRows(rows int64) {
+	t := &j.doc.Spec.Train
+	rows = min(rows, j.largestRoundRows())
+	if t.Lanes == 0 {
+		rows /= int64(j.info.Partitions)
+	}
+	t.FirstBatch = int(max(1, rows))
+}
+
+// safeFirstRoundRows returns the size of the largest rounds with which the job can begin without harm.
+func (j *pendingJob) safeFirstRoundRows() int64 {
+	if j.origin == nil {
+		return spec.DefaultBatch
+	}
+	return max(spec.DefaultBatch, 2*roundRowsOfSnapshotJob(j.origin, ageOfSnapshot(j.origin)))
+}
+
+// largestRoundRows returns the size to which the job's rounds grow.
+func (j *pendingJob) largestRoundRows() int64 {
+	t := &j.doc.Spec.Train
+	if t.Lanes == 0 {
+		return int64(t.Batch) * int64(j.info.Partitions)
+	}
+	return order.MaxRoundRows(t)
+}
+
+// warnOfLargeRounds adds a note if the job's rounds are large enough to cost loss.
+func (j *pendingJob) warnOfLargeRounds(context.Context) error {
+	s := j.doc.Spec
+	if !task.Label.In(s) {
+		return nil
+	}
+	first, safe := order.FullRoundRows(s, 0, j.info.Partitions), j.safeFirstRoundRows()
+	if j.doc.Says("train.first_batch") && s.Train.FirstBatch > 1 && hasGrowingRounds(s) && first > safe {
+		j.addUserNote(fmt.Sprintf("train.first_batch gives the first rounds %d rows. More than %d cost loss; "+
+			"leave the key out, so that rounds grow gradually", first, safe))
+	}
+	usual, key := int64(model.FullRateRows), "train.round"
+	if s.Architecture.Kind == tidemill.Auto {
+		usual = spec.AutoBatch
+	}
+	if s.Train.Lanes == 0 {
+		key = "train.batch"
+	}
+	if most := j.largestRoundRows(); most > usual {
+		j.addUserNote(fmt.Sprintf("rounds have up to %d rows; the usual limit is %d. %s; %s limits their size", most, usual, largeRoundsCaveat, key))
+	}
+	return nil
+}
+
+// hasGrowingRounds reports whether a job trains by an optimizer whose rounds grow from one row by default.
+func hasGrowingRounds(s *tidemill.Spec) bool {
+	return task.Label.In(s) && s.Architecture.Kind != tidemill.Auto && s.Architecture.Kind != tidemill.Graph
+}
+
+// topicCutOfSnapshot returns a snapshot's offsets in its job's own topic.
+func topicCutOfSnapshot(m *snapshot.Manifest) tidemill.Cut {
+	return m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)
+}
+
+// ageOfSnapshot returns the number of rows by which the rounds of a snapshot's job have grown.
+func ageOfSnapshot(m *snapshot.Manifest) int64 {
+	return max(0, topicCutOfSnapshot(m).Rows()-order.JobFirstRank(&tidemill.Assignment{Spec: m.Spec, Origins: m.Origins}))
+}
+
+// roundRowsOfSnapshotJob returns the size of the full rounds of a snapshot's job at the given age.
+func roundRowsOfSnapshotJob(m *snapshot.Manifest, age int64) int64 {
+	return order.FullRoundRows(&m.Spec, age, len(topicCutOfSnapshot(m)))
+}
