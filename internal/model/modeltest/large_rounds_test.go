@@ -37,7 +37,8 @@ func constantLossOnClicks(seed uint64) float64 {
 	var row workload.Click
 	labels, clicked := make([]float64, clicksPart), 0
 	for i := range labels {
-		if clicks.Row(int64(i), &row); row.Clicked {
+		clicks.Row(int64(i), &row)
+		if row.Clicked {
 			labels[i] = 1
 			clicked++
 		}
