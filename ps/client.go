@@ -146,30 +146,6 @@ func (c *client) Push(ctx context.Context, req *wire.PushRequest) error {
 	return nil
 }
 
-// PushAll implements wire.MultiPushServer.
-func (c *client) PushAll(ctx context.Context, all []*wire.PushRequest) error {
-	m := &pspb.PushAllRequest{Pushes: make([]*pspb.PushRequest, len(all))}
-	for i, req := range all {
-		buffer := packings.Get().(*[]byte)
-		defer packings.Put(buffer)
-		var err error
-		if m.Pushes[i], err = encodePushRequest(req, buffer); err != nil {
-			return err
-		}
-	}
-	if proto.Size(m) > c.maxMessage {
-		return errors.ErrUnsupported
-	}
-	_, err := c.ps.PushAll(ctx, m)
-	switch {
-	case err == nil:
-		return nil
-	case rpc.IsUnimplemented(err):
-		return errors.ErrUnsupported
-	}
-	return convertRPCError("push", err)
-}
-
 // encodePushRequest converts req to a message that shares memory with req and with *buffer.
 func encodePushRequest(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest, error) {
 	m := &pspb.PushRequest{

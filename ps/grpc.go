@@ -47,6 +47,11 @@ func (s *service) pullWithPooledBuffers(ctx context.Context, m *pspb.PullRequest
 	if err != nil {
 		return nil, err
 	}
+	return s.answerPull(ctx, req)
+}
+
+// answerPull is pullWithPooledBuffers for a decoded request.
+func (s *service) answerPull(ctx context.Context, req *wire.PullRequest) (*rpc.ZeroCopyOutgoingMessage, error) {
 	reply := pulls.Get().(*wire.PullReply)
 	if err := s.ps.Pull(ctx, req, reply); err != nil {
 		return nil, err
@@ -71,27 +76,25 @@ func encodePullReply(req *wire.PullRequest, reply *wire.PullReply, buffer *[]byt
 
 // Push implements pspb.PSServer.
 func (s *service) Push(ctx context.Context, m *pspb.PushRequest) (*pspb.PushReply, error) {
-	req := pushes.Get().(*wire.PushRequest)
-	if req.Done == nil {
-		req.Done = func() { pushes.Put(req) }
-	}
-	if err := decodePushRequest(req, m); err != nil {
-		return nil, err
-	}
-	if err := s.ps.Push(ctx, req); err != nil {
+	if err := s.push(ctx, m, nil); err != nil {
 		return nil, err
 	}
 	return &pspb.PushReply{}, nil
 }
 
-// PushAll implements pspb.PSServer.
-func (s *service) PushAll(ctx context.Context, m *pspb.PushAllRequest) (*pspb.PushReply, error) {
-	for _, push := range m.GetPushes() {
-		if _, err := s.Push(ctx, push); err != nil {
-			return nil, err
-		}
+// push decodes a push and passes it to the server. pulled holds the ids that the push may omit, indexed by table.
+func (s *service) push(ctx context.Context, m *pspb.PushRequest, pulled [][]uint64) error {
+	req := pushes.Get().(*wire.PushRequest)
+	if req.Done == nil {
+		req.Done = func() { pushes.Put(req) }
 	}
-	return &pspb.PushReply{}, nil
+	if err := decodePushRequest(req, m); err != nil {
+		return err
+	}
+	if err := restoreOmittedIDs(req.IDs, m.GetPulled(), pulled); err != nil {
+		return err
+	}
+	return s.ps.Push(ctx, req)
 }
 
 // Fence implements pspb.PSServer.
@@ -195,15 +198,23 @@ func decodeTableIDs(into [][]uint64, m [][]byte) ([][]uint64, error) {
 }
 
 func decodePullRequest(m *pspb.PullRequest) (*wire.PullRequest, error) {
+	req := new(wire.PullRequest)
+	return req, decodePullRequestInto(req, m)
+}
+
+// decodePullRequestInto validates m and decodes it into req, reusing req's buffers if they are large enough. req shares no
+// memory with m.
+func decodePullRequestInto(req *wire.PullRequest, m *pspb.PullRequest) error {
 	h, err := decodeHeader(m.GetHeader())
 	if err != nil {
-		return nil, err
+		return err
 	}
-	ids, err := decodeTableIDs(nil, m.GetIds())
+	ids, err := decodeTableIDs(req.IDs, m.GetIds())
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return &wire.PullRequest{Header: h, IDs: ids, Bare: m.GetBare(), Known: m.GetKnown(), Apart: m.GetApart(), After: m.GetAfter(), Pages: max(0, int(m.GetPages()))}, nil
+	*req = wire.PullRequest{Header: h, IDs: ids, Bare: m.GetBare(), Known: m.GetKnown(), Apart: m.GetApart(), After: m.GetAfter(), Pages: max(0, int(m.GetPages()))}
+	return nil
 }
 
 // pushes is a pool of push requests, reused after they have been applied.

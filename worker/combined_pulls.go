@@ -24,7 +24,6 @@ type laneCallCombiner struct {
 	open   map[pullGroupKey]*pullGroup // groups that are still waiting for lanes
 	free   []*pullGroup
 	pushes map[int64]*pushGroup // groups that are still waiting for lanes, by round
-	single bool                 // the server does not take groups of pushes
 }
 
 // pullGroupKey identifies the first or a later pull of a round.
@@ -75,6 +74,11 @@ func (s *laneCallCombiner) pull(ctx context.Context, ps wire.PS, lanes []int, re
 	if leads {
 		s.sendPulls(ctx, ps, g)
 	}
+	return s.awaitRows(ctx, ps, g, starts, req, into)
+}
+
+// awaitRows waits for a group's pull to end, and fills in the reply to one member's request.
+func (s *laneCallCombiner) awaitRows(ctx context.Context, ps wire.PS, g *pullGroup, starts []int, req *wire.PullRequest, into *wire.PullReply) error {
 	select {
 	case <-g.done:
 	case <-ctx.Done():
@@ -183,6 +187,12 @@ func (s *laneCallCombiner) sendPulls(ctx context.Context, ps wire.PS, g *pullGro
 	case <-ctx.Done():
 		return // lanes that join later find the group done and pull separately
 	}
+	s.listDistinctIDs(g)
+	g.recordResult(ps.Pull(ctx, &g.request, &g.reply))
+}
+
+// listDistinctIDs completes the request of a full group.
+func (s *laneCallCombiner) listDistinctIDs(g *pullGroup) {
 	scratch, _ := scratches.Get().(*engine.Scratch)
 	for t, ids := range g.ids {
 		engine.BuildIDLookup(&g.lookups[t], scratch, &engine.Inputs{Fields: 1, IDs: ids}, func(int) bool { return true })
@@ -190,7 +200,11 @@ func (s *laneCallCombiner) sendPulls(ctx context.Context, ps wire.PS, g *pullGro
 		g.request.IDs[t] = g.lookups[t].Unique
 	}
 	scratches.Put(scratch)
-	g.served = ps.Pull(ctx, &g.request, &g.reply) == nil && (g.request.Bare || len(g.reply.Rows) == len(g.ids))
+}
+
+// recordResult records the result of the group's pull.
+func (g *pullGroup) recordResult(err error) {
+	g.served = err == nil && (g.request.Bare || len(g.reply.Rows) == len(g.ids))
 }
 
 // copyTo fills in the reply to a member's request.

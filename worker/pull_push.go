@@ -55,6 +55,43 @@ func (b *batchProcessor) splitByServer(asks []rowIDsForServer, t int, ids []uint
 
 // pull pulls the batch's rows from server i. It may be called concurrently for different servers.
 func (b *batchProcessor) pull(ctx context.Context, i int) error {
+	p := b.buildPull(i)
+	if shared := b.combinerOf(i); shared != nil {
+		return shared.pull(ctx, b.loop.ps[i], b.cur.Members, &p.pull, &p.reply)
+	}
+	return b.pullUncachedRows(ctx, b.loop.ps[i], i)
+}
+
+// pushAndPull sends server i, a wire.Exchanger, the previous batch's push and this batch's pull. It may be called
+// concurrently for different servers.
+func (b *batchProcessor) pushAndPull(ctx context.Context, i int) error {
+	p, server := b.buildPull(i), b.loop.ps[i].(wire.Exchanger)
+	if shared := b.combinerOf(i); shared != nil {
+		return shared.pushAndPull(ctx, server, b.cur.Members, &p.push, &p.pull, &p.reply)
+	}
+	return b.pullUncachedRows(ctx, pushBeforePull{server, &p.push}, i)
+}
+
+// pushBeforePull is a server whose Pull also carries a push.
+type pushBeforePull struct {
+	wire.Exchanger
+	push *wire.PushRequest
+}
+
+func (s pushBeforePull) Pull(ctx context.Context, req *wire.PullRequest, into *wire.PullReply) error {
+	return s.Exchange(ctx, []*wire.PushRequest{s.push}, req, into)
+}
+
+// combinerOf returns the combiner of the calls to server i, or nil if they are not combined.
+func (b *batchProcessor) combinerOf(i int) *laneCallCombiner {
+	if i >= len(b.loop.shared) {
+		return nil
+	}
+	return b.loop.shared[i]
+}
+
+// buildPull fills in the batch's pull for server i.
+func (b *batchProcessor) buildPull(i int) *serverRequestsAndReply {
 	p := &b.peers[i]
 	p.pull = wire.PullRequest{Header: b.requestHeader(), IDs: b.requested[i].ids, Bare: !b.sparse}
 	if b.needsWindows() && !b.sparse {
@@ -68,13 +105,16 @@ func (b *batchProcessor) pull(ctx context.Context, i int) error {
 	default:
 		p.pull.Known = b.deriver.Frozen()
 	}
-	if i < len(b.loop.shared) && b.loop.shared[i] != nil {
-		return b.loop.shared[i].pull(ctx, b.loop.ps[i], b.cur.Members, &p.pull, &p.reply)
-	}
+	return p
+}
+
+// pullUncachedRows sends the pull for server i, without the rows that the cache of hot rows can supply.
+func (b *batchProcessor) pullUncachedRows(ctx context.Context, server wire.PS, i int) error {
+	p := &b.peers[i]
 	if b.hot == nil || p.pull.Bare || p.pull.Apart {
-		return b.loop.ps[i].Pull(ctx, &p.pull, &p.reply)
+		return server.Pull(ctx, &p.pull, &p.reply)
 	}
-	kept, err := b.hot.pull(ctx, b.loop.ps[i], i, &b.cur, &p.pull, &p.reply)
+	kept, err := b.hot.pull(ctx, server, i, &b.cur, &p.pull, &p.reply)
 	if f := b.loop.w.cfg.Events.Kept; f != nil && kept > 0 && err == nil {
 		f(b.loop.job, kept)
 	}
@@ -272,8 +312,8 @@ func (b *batchProcessor) describeIncidentRows() (err error) {
 
 // push sends server i its part of the gradient. It may be called concurrently for different servers.
 func (b *batchProcessor) push(ctx context.Context, i int) error {
-	if i < len(b.loop.shared) && b.loop.shared[i] != nil {
-		return b.loop.shared[i].push(ctx, b.loop.ps[i], &b.peers[i].push)
+	if shared := b.combinerOf(i); shared != nil {
+		return shared.push(ctx, b.loop.ps[i], &b.peers[i].push)
 	}
 	return b.loop.ps[i].Push(ctx, &b.peers[i].push)
 }

@@ -205,6 +205,9 @@ func (o *trainingLoop) connectServersAndTopic(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
+			if remote, ok := ps.(wire.RemotePS); ok {
+				ps = remote.Exchanges(ctx)
+			}
 			o.ps = append(o.ps, ps)
 		}
 		if o.reader == nil && o.log != nil {

@@ -343,20 +343,23 @@ func (x *PullReply) GetPacks() bool {
 }
 
 type PushRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *Header                `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	First         int64                  `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
-	Next          int64                  `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
-	Floor         int64                  `protobuf:"varint,4,opt,name=floor,proto3" json:"floor,omitempty"`
-	Members       []int32                `protobuf:"varint,5,rep,packed,name=members,proto3" json:"members,omitempty"`
-	Examples      int64                  `protobuf:"varint,6,opt,name=examples,proto3" json:"examples,omitempty"`
-	Ids           [][]byte               `protobuf:"bytes,7,rep,name=ids,proto3" json:"ids,omitempty"`
-	Grads         [][]byte               `protobuf:"bytes,8,rep,name=grads,proto3" json:"grads,omitempty"`
-	Blocks        []*Block               `protobuf:"bytes,9,rep,name=blocks,proto3" json:"blocks,omitempty"`
-	Tag           *Tag                   `protobuf:"bytes,10,opt,name=tag,proto3" json:"tag,omitempty"`
-	ClockMs       int64                  `protobuf:"varint,11,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
-	Packed        int32                  `protobuf:"varint,12,opt,name=packed,proto3" json:"packed,omitempty"` // the number of tables, counted from the last, whose values are packed
-	EarliestMs    int64                  `protobuf:"varint,13,opt,name=earliest_ms,json=earliestMs,proto3" json:"earliest_ms,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Header     *Header                `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	First      int64                  `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
+	Next       int64                  `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
+	Floor      int64                  `protobuf:"varint,4,opt,name=floor,proto3" json:"floor,omitempty"`
+	Members    []int32                `protobuf:"varint,5,rep,packed,name=members,proto3" json:"members,omitempty"`
+	Examples   int64                  `protobuf:"varint,6,opt,name=examples,proto3" json:"examples,omitempty"`
+	Ids        [][]byte               `protobuf:"bytes,7,rep,name=ids,proto3" json:"ids,omitempty"`
+	Grads      [][]byte               `protobuf:"bytes,8,rep,name=grads,proto3" json:"grads,omitempty"`
+	Blocks     []*Block               `protobuf:"bytes,9,rep,name=blocks,proto3" json:"blocks,omitempty"`
+	Tag        *Tag                   `protobuf:"bytes,10,opt,name=tag,proto3" json:"tag,omitempty"`
+	ClockMs    int64                  `protobuf:"varint,11,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
+	Packed     int32                  `protobuf:"varint,12,opt,name=packed,proto3" json:"packed,omitempty"` // the number of tables, counted from the last, whose values are packed
+	EarliestMs int64                  `protobuf:"varint,13,opt,name=earliest_ms,json=earliestMs,proto3" json:"earliest_ms,omitempty"`
+	// pulled lists the tables whose ids are omitted, because they are those of the stream's last pull. It is allowed only
+	// in an ExchangeRequest.
+	Pulled        []int32 `protobuf:"varint,14,rep,packed,name=pulled,proto3" json:"pulled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -482,27 +485,37 @@ func (x *PushRequest) GetEarliestMs() int64 {
 	return 0
 }
 
-type PushAllRequest struct {
+func (x *PushRequest) GetPulled() []int32 {
+	if x != nil {
+		return x.Pulled
+	}
+	return nil
+}
+
+// ExchangeRequest has the effect of a Push for each of its pushes, and then of a Pull. Without a pull, the reply is
+// empty.
+type ExchangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pushes        []*PushRequest         `protobuf:"bytes,1,rep,name=pushes,proto3" json:"pushes,omitempty"`
+	Pull          *PullRequest           `protobuf:"bytes,2,opt,name=pull,proto3" json:"pull,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *PushAllRequest) Reset() {
-	*x = PushAllRequest{}
+func (x *ExchangeRequest) Reset() {
+	*x = ExchangeRequest{}
 	mi := &file_ps_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *PushAllRequest) String() string {
+func (x *ExchangeRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*PushAllRequest) ProtoMessage() {}
+func (*ExchangeRequest) ProtoMessage() {}
 
-func (x *PushAllRequest) ProtoReflect() protoreflect.Message {
+func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_ps_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -514,14 +527,21 @@ func (x *PushAllRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use PushAllRequest.ProtoReflect.Descriptor instead.
-func (*PushAllRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use ExchangeRequest.ProtoReflect.Descriptor instead.
+func (*ExchangeRequest) Descriptor() ([]byte, []int) {
 	return file_ps_proto_rawDescGZIP(), []int{5}
 }
 
-func (x *PushAllRequest) GetPushes() []*PushRequest {
+func (x *ExchangeRequest) GetPushes() []*PushRequest {
 	if x != nil {
 		return x.Pushes
+	}
+	return nil
+}
+
+func (x *ExchangeRequest) GetPull() *PullRequest {
+	if x != nil {
+		return x.Pull
 	}
 	return nil
 }
@@ -1731,7 +1751,7 @@ const file_ps_proto_rawDesc = "" +
 	"\x04home\x18\x03 \x01(\fH\x00R\x04home\x88\x01\x01\x12\x16\n" +
 	"\x06packed\x18\x04 \x01(\x05R\x06packed\x12\x14\n" +
 	"\x05packs\x18\x05 \x01(\bR\x05packsB\a\n" +
-	"\x05_home\"\x85\x03\n" +
+	"\x05_home\"\x9d\x03\n" +
 	"\vPushRequest\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.tidemill.ps.v1.HeaderR\x06header\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x03R\x05first\x12\x12\n" +
@@ -1747,9 +1767,11 @@ const file_ps_proto_rawDesc = "" +
 	"\bclock_ms\x18\v \x01(\x03R\aclockMs\x12\x16\n" +
 	"\x06packed\x18\f \x01(\x05R\x06packed\x12\x1f\n" +
 	"\vearliest_ms\x18\r \x01(\x03R\n" +
-	"earliestMs\"E\n" +
-	"\x0ePushAllRequest\x123\n" +
-	"\x06pushes\x18\x01 \x03(\v2\x1b.tidemill.ps.v1.PushRequestR\x06pushes\"\xad\x01\n" +
+	"earliestMs\x12\x16\n" +
+	"\x06pulled\x18\x0e \x03(\x05R\x06pulled\"w\n" +
+	"\x0fExchangeRequest\x123\n" +
+	"\x06pushes\x18\x01 \x03(\v2\x1b.tidemill.ps.v1.PushRequestR\x06pushes\x12/\n" +
+	"\x04pull\x18\x02 \x01(\v2\x1b.tidemill.ps.v1.PullRequestR\x04pull\"\xad\x01\n" +
 	"\x03Tag\x12\x1e\n" +
 	"\n" +
 	"transforms\x18\x01 \x01(\fR\n" +
@@ -1861,11 +1883,11 @@ const file_ps_proto_rawDesc = "" +
 	"\x06weight\x18\x03 \x01(\fR\x06weight\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\fR\x05state\x12\x18\n" +
 	"\aaverage\x18\x05 \x01(\fR\aaverage\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at2\xe2\x05\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at2\xe8\x05\n" +
 	"\x02PS\x12>\n" +
 	"\x04Pull\x12\x1b.tidemill.ps.v1.PullRequest\x1a\x19.tidemill.ps.v1.PullReply\x12>\n" +
-	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12D\n" +
-	"\aPushAll\x12\x1e.tidemill.ps.v1.PushAllRequest\x1a\x19.tidemill.ps.v1.PushReply\x12;\n" +
+	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12J\n" +
+	"\bExchange\x12\x1f.tidemill.ps.v1.ExchangeRequest\x1a\x19.tidemill.ps.v1.PullReply(\x010\x01\x12;\n" +
 	"\tPullParts\x12\x14.tidemill.ps.v1.Part\x1a\x14.tidemill.ps.v1.Part(\x010\x01\x12>\n" +
 	"\tPushParts\x12\x14.tidemill.ps.v1.Part\x1a\x19.tidemill.ps.v1.PushReply(\x01\x12A\n" +
 	"\x05Fence\x12\x1c.tidemill.ps.v1.FenceRequest\x1a\x1a.tidemill.ps.v1.FenceReply\x12L\n" +
@@ -1894,7 +1916,7 @@ var file_ps_proto_goTypes = []any{
 	(*PullRequest)(nil),     // 2: tidemill.ps.v1.PullRequest
 	(*PullReply)(nil),       // 3: tidemill.ps.v1.PullReply
 	(*PushRequest)(nil),     // 4: tidemill.ps.v1.PushRequest
-	(*PushAllRequest)(nil),  // 5: tidemill.ps.v1.PushAllRequest
+	(*ExchangeRequest)(nil), // 5: tidemill.ps.v1.ExchangeRequest
 	(*Tag)(nil),             // 6: tidemill.ps.v1.Tag
 	(*PushReply)(nil),       // 7: tidemill.ps.v1.PushReply
 	(*Part)(nil),            // 8: tidemill.ps.v1.Part
@@ -1919,37 +1941,38 @@ var file_ps_proto_depIdxs = []int32{
 	0,  // 2: tidemill.ps.v1.PushRequest.header:type_name -> tidemill.ps.v1.Header
 	1,  // 3: tidemill.ps.v1.PushRequest.blocks:type_name -> tidemill.ps.v1.Block
 	6,  // 4: tidemill.ps.v1.PushRequest.tag:type_name -> tidemill.ps.v1.Tag
-	4,  // 5: tidemill.ps.v1.PushAllRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
-	21, // 6: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
-	22, // 7: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
-	20, // 8: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
-	2,  // 9: tidemill.ps.v1.PS.Pull:input_type -> tidemill.ps.v1.PullRequest
-	4,  // 10: tidemill.ps.v1.PS.Push:input_type -> tidemill.ps.v1.PushRequest
-	5,  // 11: tidemill.ps.v1.PS.PushAll:input_type -> tidemill.ps.v1.PushAllRequest
-	8,  // 12: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
-	8,  // 13: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
-	9,  // 14: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
-	11, // 15: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
-	14, // 16: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
-	16, // 17: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
-	18, // 18: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
-	13, // 19: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
-	3,  // 20: tidemill.ps.v1.PS.Pull:output_type -> tidemill.ps.v1.PullReply
-	7,  // 21: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
-	7,  // 22: tidemill.ps.v1.PS.PushAll:output_type -> tidemill.ps.v1.PushReply
-	8,  // 23: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
-	7,  // 24: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
-	10, // 25: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
-	12, // 26: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
-	15, // 27: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
-	17, // 28: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
-	19, // 29: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
-	8,  // 30: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
-	20, // [20:31] is the sub-list for method output_type
-	9,  // [9:20] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	4,  // 5: tidemill.ps.v1.ExchangeRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
+	2,  // 6: tidemill.ps.v1.ExchangeRequest.pull:type_name -> tidemill.ps.v1.PullRequest
+	21, // 7: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
+	22, // 8: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
+	20, // 9: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
+	2,  // 10: tidemill.ps.v1.PS.Pull:input_type -> tidemill.ps.v1.PullRequest
+	4,  // 11: tidemill.ps.v1.PS.Push:input_type -> tidemill.ps.v1.PushRequest
+	5,  // 12: tidemill.ps.v1.PS.Exchange:input_type -> tidemill.ps.v1.ExchangeRequest
+	8,  // 13: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
+	8,  // 14: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
+	9,  // 15: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
+	11, // 16: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
+	14, // 17: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
+	16, // 18: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
+	18, // 19: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
+	13, // 20: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
+	3,  // 21: tidemill.ps.v1.PS.Pull:output_type -> tidemill.ps.v1.PullReply
+	7,  // 22: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
+	3,  // 23: tidemill.ps.v1.PS.Exchange:output_type -> tidemill.ps.v1.PullReply
+	8,  // 24: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
+	7,  // 25: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
+	10, // 26: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
+	12, // 27: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
+	15, // 28: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
+	17, // 29: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
+	19, // 30: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
+	8,  // 31: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
+	21, // [21:32] is the sub-list for method output_type
+	10, // [10:21] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_ps_proto_init() }

@@ -25,7 +25,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	PS_Pull_FullMethodName      = "/tidemill.ps.v1.PS/Pull"
 	PS_Push_FullMethodName      = "/tidemill.ps.v1.PS/Push"
-	PS_PushAll_FullMethodName   = "/tidemill.ps.v1.PS/PushAll"
+	PS_Exchange_FullMethodName  = "/tidemill.ps.v1.PS/Exchange"
 	PS_PullParts_FullMethodName = "/tidemill.ps.v1.PS/PullParts"
 	PS_PushParts_FullMethodName = "/tidemill.ps.v1.PS/PushParts"
 	PS_Fence_FullMethodName     = "/tidemill.ps.v1.PS/Fence"
@@ -42,8 +42,8 @@ const (
 type PSClient interface {
 	Pull(ctx context.Context, in *PullRequest, opts ...grpc.CallOption) (*PullReply, error)
 	Push(ctx context.Context, in *PushRequest, opts ...grpc.CallOption) (*PushReply, error)
-	// PushAll has the effect of a Push for each request, up to the first that fails.
-	PushAll(ctx context.Context, in *PushAllRequest, opts ...grpc.CallOption) (*PushReply, error)
+	// Exchange answers each request with one reply, in order. The first error ends the stream.
+	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExchangeRequest, PullReply], error)
 	// PullParts and PushParts are the forms of Pull and Push for data above the message size limit. They split one
 	// encoded request or reply into parts.
 	PullParts(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Part, Part], error)
@@ -90,19 +90,22 @@ func (c *pSClient) Push(ctx context.Context, in *PushRequest, opts ...grpc.CallO
 	return out, nil
 }
 
-func (c *pSClient) PushAll(ctx context.Context, in *PushAllRequest, opts ...grpc.CallOption) (*PushReply, error) {
+func (c *pSClient) Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExchangeRequest, PullReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(PushReply)
-	err := c.cc.Invoke(ctx, PS_PushAll_FullMethodName, in, out, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[0], PS_Exchange_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	x := &grpc.GenericClientStream[ExchangeRequest, PullReply]{ClientStream: stream}
+	return x, nil
 }
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PS_ExchangeClient = grpc.BidiStreamingClient[ExchangeRequest, PullReply]
 
 func (c *pSClient) PullParts(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Part, Part], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[0], PS_PullParts_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[1], PS_PullParts_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +118,7 @@ type PS_PullPartsClient = grpc.BidiStreamingClient[Part, Part]
 
 func (c *pSClient) PushParts(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[Part, PushReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[1], PS_PushParts_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[2], PS_PushParts_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +141,7 @@ func (c *pSClient) Fence(ctx context.Context, in *FenceRequest, opts ...grpc.Cal
 
 func (c *pSClient) Snapshot(ctx context.Context, in *SnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[2], PS_Snapshot_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[3], PS_Snapshot_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +180,7 @@ func (c *pSClient) Adopt(ctx context.Context, in *AdoptRequest, opts ...grpc.Cal
 
 func (c *pSClient) Copy(ctx context.Context, in *CopyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Piece], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[3], PS_Copy_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[4], PS_Copy_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +199,7 @@ type PS_CopyClient = grpc.ServerStreamingClient[Piece]
 
 func (c *pSClient) Changes(ctx context.Context, in *ChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Part], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[4], PS_Changes_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[5], PS_Changes_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -219,8 +222,8 @@ type PS_ChangesClient = grpc.ServerStreamingClient[Part]
 type PSServer interface {
 	Pull(context.Context, *PullRequest) (*PullReply, error)
 	Push(context.Context, *PushRequest) (*PushReply, error)
-	// PushAll has the effect of a Push for each request, up to the first that fails.
-	PushAll(context.Context, *PushAllRequest) (*PushReply, error)
+	// Exchange answers each request with one reply, in order. The first error ends the stream.
+	Exchange(grpc.BidiStreamingServer[ExchangeRequest, PullReply]) error
 	// PullParts and PushParts are the forms of Pull and Push for data above the message size limit. They split one
 	// encoded request or reply into parts.
 	PullParts(grpc.BidiStreamingServer[Part, Part]) error
@@ -253,8 +256,8 @@ func (UnimplementedPSServer) Pull(context.Context, *PullRequest) (*PullReply, er
 func (UnimplementedPSServer) Push(context.Context, *PushRequest) (*PushReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Push not implemented")
 }
-func (UnimplementedPSServer) PushAll(context.Context, *PushAllRequest) (*PushReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method PushAll not implemented")
+func (UnimplementedPSServer) Exchange(grpc.BidiStreamingServer[ExchangeRequest, PullReply]) error {
+	return status.Error(codes.Unimplemented, "method Exchange not implemented")
 }
 func (UnimplementedPSServer) PullParts(grpc.BidiStreamingServer[Part, Part]) error {
 	return status.Error(codes.Unimplemented, "method PullParts not implemented")
@@ -337,23 +340,12 @@ func _PS_Push_Handler(srv interface{}, ctx context.Context, dec func(interface{}
 	return interceptor(ctx, in, info, handler)
 }
 
-func _PS_PushAll_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(PushAllRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(PSServer).PushAll(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: PS_PushAll_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(PSServer).PushAll(ctx, req.(*PushAllRequest))
-	}
-	return interceptor(ctx, in, info, handler)
+func _PS_Exchange_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PSServer).Exchange(&grpc.GenericServerStream[ExchangeRequest, PullReply]{ServerStream: stream})
 }
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PS_ExchangeServer = grpc.BidiStreamingServer[ExchangeRequest, PullReply]
 
 func _PS_PullParts_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(PSServer).PullParts(&grpc.GenericServerStream[Part, Part]{ServerStream: stream})
@@ -472,10 +464,6 @@ var PS_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _PS_Push_Handler,
 		},
 		{
-			MethodName: "PushAll",
-			Handler:    _PS_PushAll_Handler,
-		},
-		{
 			MethodName: "Fence",
 			Handler:    _PS_Fence_Handler,
 		},
@@ -489,6 +477,12 @@ var PS_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Exchange",
+			Handler:       _PS_Exchange_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
 		{
 			StreamName:    "PullParts",
 			Handler:       _PS_PullParts_Handler,

@@ -203,9 +203,18 @@ type PS interface {
 	ShardHandover
 }
 
-// A MultiPushServer is a PS in another process that takes several pushes of a synchronous round in one call.
-type MultiPushServer interface {
-	// PushAll has the effect of a Push for each request, up to the first that fails. It returns errors.ErrUnsupported
-	// if the requests are too large for one message, or if the server is of an earlier release.
-	PushAll(ctx context.Context, all []*PushRequest) error
+// A RemotePS is a PS in another process.
+type RemotePS interface {
+	// Exchanges returns an Exchanger whose streams end with ctx. It does no I/O.
+	Exchanges(ctx context.Context) Exchanger
+}
+
+// An Exchanger is a PS whose pulls and pushes travel on lasting streams, and may share a message. It is safe for
+// concurrent use, and no call waits for another.
+type Exchanger interface {
+	PS
+	// Exchange has the effect of a Push for each of pushes, and then of a Pull unless pull is nil. After an error, any
+	// of the pushes may have been accepted, and the caller repeats them all. Exchange does not read the requests after
+	// it has returned.
+	Exchange(ctx context.Context, pushes []*PushRequest, pull *PullRequest, into *PullReply) error
 }
