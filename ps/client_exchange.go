@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -34,7 +33,7 @@ func (c *client) Exchanges(ctx context.Context) wire.Exchanger {
 type exchanger struct {
 	*client
 	streamContext func() (context.Context, context.CancelFunc)
-	unary         atomic.Bool // the server is of an earlier release, or a reply has exceeded the size of a message
+	unary         atomic.Bool // the server is of an earlier release, or an exchange has exceeded the size of a message
 
 	mu       sync.Mutex
 	idle     []*exchangeStream // the last one is used first
@@ -66,17 +65,12 @@ func (e *exchanger) Exchange(ctx context.Context, pushes []*wire.PushRequest, pu
 		return e.exchangeInUnaryCalls(ctx, pushes, pull, into)
 	}
 	err := e.exchangeOnStream(ctx, pushes, pull, into)
-	switch code := status.Code(err); {
-	case code == codes.Unimplemented, code == codes.ResourceExhausted:
-		e.unary.Store(true)
-	case !errors.Is(err, errTooLarge):
+	if code := status.Code(err); code != codes.Unimplemented && code != codes.ResourceExhausted {
 		return err
 	}
+	e.unary.Store(true)
 	return e.exchangeInUnaryCalls(ctx, pushes, pull, into)
 }
-
-// errTooLarge means that an exchange was not sent, because it exceeds the size of a message.
-var errTooLarge = errors.New("the exchange is too large for one message")
 
 // exchangeInUnaryCalls uses the calls that every release has. They split large requests and replies into parts.
 func (e *exchanger) exchangeInUnaryCalls(ctx context.Context, pushes []*wire.PushRequest, pull *wire.PullRequest, into *wire.PullReply) error {
@@ -103,8 +97,7 @@ func (e *exchanger) exchangeOnStream(ctx context.Context, pushes []*wire.PushReq
 	if err != nil {
 		return convertRPCError(op, err)
 	}
-	reply := new(pspb.PullReply)
-	held := rpc.ZeroCopyIncomingMessage{Message: reply}
+	var held rpc.RawIncomingMessage
 	defer held.Free()
 	keep := context.AfterFunc(ctx, s.close)
 	if err = s.send(pushes, pull, e.maxMessage); err == nil {
@@ -122,6 +115,10 @@ func (e *exchanger) exchangeOnStream(ctx context.Context, pushes []*wire.PushReq
 		return convertRPCError(op, err)
 	case pull == nil:
 		return nil
+	}
+	reply := new(pspb.PullReply)
+	if err := decodeDetached(held.Data, reply); err != nil {
+		return corruptReplyError(op, "is malformed (%v)", err)
 	}
 	return decodePullReply(reply, pull, into)
 }
@@ -151,11 +148,11 @@ func (s *exchangeStream) send(pushes []*wire.PushRequest, pull *wire.PullRequest
 			s.pulled[t] = append(s.pulled[t][:0], ids...)
 		}
 	}
-	if proto.Size(m) > most {
-		return errTooLarge
+	encoded, err := encodeDetached(m, most)
+	if err != nil {
+		return err
 	}
-	// SendMsg copies the message before it waits for anything, so nothing reads the requests afterwards.
-	if err := s.stream.SendMsg(m); !errors.Is(err, io.EOF) {
+	if err := s.stream.SendMsg(encoded); !errors.Is(err, io.EOF) {
 		return err
 	}
 	return nil

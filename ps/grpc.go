@@ -47,11 +47,6 @@ func (s *service) pullWithPooledBuffers(ctx context.Context, m *pspb.PullRequest
 	if err != nil {
 		return nil, err
 	}
-	return s.answerPull(ctx, req)
-}
-
-// answerPull is pullWithPooledBuffers for a decoded request.
-func (s *service) answerPull(ctx context.Context, req *wire.PullRequest) (*rpc.ZeroCopyOutgoingMessage, error) {
 	reply := pulls.Get().(*wire.PullReply)
 	if err := s.ps.Pull(ctx, req, reply); err != nil {
 		return nil, err

@@ -15,9 +15,10 @@ import (
 
 // Exchange implements pspb.PSServer. The stream's only state is the ids of its last pull, so the protocol's cores do not
 // know about streams (docs/design/protocol.md#one-exchange-per-round).
-func (s *service) Exchange(stream grpc.BidiStreamingServer[pspb.ExchangeRequest, pspb.PullReply]) error {
+func (s *service) Exchange(stream grpc.BidiStreamingServer[pspb.Detached, pspb.Detached]) error {
 	var pull wire.PullRequest // the stream's last pull
-	request := rpc.ZeroCopyIncomingMessage{Message: new(pspb.ExchangeRequest)}
+	var request rpc.RawIncomingMessage
+	defer request.Free()
 	for {
 		err := stream.RecvMsg(&request)
 		if errors.Is(err, io.EOF) {
@@ -36,24 +37,32 @@ func (s *service) Exchange(stream grpc.BidiStreamingServer[pspb.ExchangeRequest,
 	}
 }
 
-// answerExchange carries out a request, frees it, and returns the reply. It replaces pull with the request's pull, if
-// there is one.
-func (s *service) answerExchange(ctx context.Context, request *rpc.ZeroCopyIncomingMessage, pull *wire.PullRequest) (any, error) {
-	defer request.Free()
-	m := request.Message.(*pspb.ExchangeRequest)
+// answerExchange carries out a request and returns the reply. It replaces pull with the request's pull, if there is one.
+func (s *service) answerExchange(ctx context.Context, request *rpc.RawIncomingMessage, pull *wire.PullRequest) (*rpc.PooledMessage, error) {
+	m := new(pspb.ExchangeRequest)
+	if err := decodeDetached(request.Data, m); err != nil {
+		return nil, err
+	}
 	for _, push := range m.GetPushes() {
 		if err := s.push(ctx, push, pull.IDs); err != nil {
 			return nil, err
 		}
 	}
 	if m.GetPull() == nil {
-		return rpc.EncodedMessage{}, nil
+		return encodeDetached(new(pspb.PullReply), s.maxMessage)
 	}
 	if err := decodePullRequestInto(pull, m.GetPull()); err != nil {
 		return nil, err
 	}
 	request.Free() // the pull may wait for a whole round
-	return s.answerPull(ctx, pull)
+	reply := pulls.Get().(*wire.PullReply)
+	if err := s.ps.Pull(ctx, pull, reply); err != nil {
+		return nil, err
+	}
+	defer pulls.Put(reply)
+	buffer := packings.Get().(*[]byte)
+	defer packings.Put(buffer)
+	return encodeDetached(encodePullReply(pull, reply, buffer), s.maxMessage)
 }
 
 // restoreOmittedIDs copies the pulled ids of the given tables to the ids of a push.

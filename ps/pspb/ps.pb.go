@@ -546,6 +546,59 @@ func (x *ExchangeRequest) GetPull() *PullRequest {
 	return nil
 }
 
+// Detached carries a message whose bulk fields are empty, and then the contents of those fields (docs/format/rpc.md).
+type Detached struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Message       []byte                 `protobuf:"bytes,1,opt,name=message,proto3,oneof" json:"message,omitempty"`
+	Fields        [][]byte               `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Detached) Reset() {
+	*x = Detached{}
+	mi := &file_ps_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Detached) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Detached) ProtoMessage() {}
+
+func (x *Detached) ProtoReflect() protoreflect.Message {
+	mi := &file_ps_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Detached.ProtoReflect.Descriptor instead.
+func (*Detached) Descriptor() ([]byte, []int) {
+	return file_ps_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Detached) GetMessage() []byte {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+func (x *Detached) GetFields() [][]byte {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
+}
+
 type Tag struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Transforms    []byte                 `protobuf:"bytes,1,opt,name=transforms,proto3" json:"transforms,omitempty"`
@@ -560,7 +613,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_ps_proto_msgTypes[6]
+	mi := &file_ps_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -572,7 +625,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[6]
+	mi := &file_ps_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -585,7 +638,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{6}
+	return file_ps_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Tag) GetTransforms() []byte {
@@ -638,7 +691,7 @@ type PushReply struct {
 
 func (x *PushReply) Reset() {
 	*x = PushReply{}
-	mi := &file_ps_proto_msgTypes[7]
+	mi := &file_ps_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -650,7 +703,7 @@ func (x *PushReply) String() string {
 func (*PushReply) ProtoMessage() {}
 
 func (x *PushReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[7]
+	mi := &file_ps_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -663,7 +716,7 @@ func (x *PushReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushReply.ProtoReflect.Descriptor instead.
 func (*PushReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{7}
+	return file_ps_proto_rawDescGZIP(), []int{8}
 }
 
 // Part carries the next bytes of an encoded message. The first part has the message's total length in size.
@@ -677,7 +730,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_ps_proto_msgTypes[8]
+	mi := &file_ps_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -689,7 +742,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[8]
+	mi := &file_ps_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -702,7 +755,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{8}
+	return file_ps_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Part) GetOf() []byte {
@@ -732,7 +785,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_ps_proto_msgTypes[9]
+	mi := &file_ps_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +797,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[9]
+	mi := &file_ps_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +810,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{9}
+	return file_ps_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FenceRequest) GetJob() string {
@@ -807,7 +860,7 @@ type FenceReply struct {
 
 func (x *FenceReply) Reset() {
 	*x = FenceReply{}
-	mi := &file_ps_proto_msgTypes[10]
+	mi := &file_ps_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +872,7 @@ func (x *FenceReply) String() string {
 func (*FenceReply) ProtoMessage() {}
 
 func (x *FenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[10]
+	mi := &file_ps_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +885,7 @@ func (x *FenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceReply.ProtoReflect.Descriptor instead.
 func (*FenceReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{10}
+	return file_ps_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FenceReply) GetRound() int64 {
@@ -879,7 +932,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_ps_proto_msgTypes[11]
+	mi := &file_ps_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +944,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[11]
+	mi := &file_ps_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +957,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{11}
+	return file_ps_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SnapshotRequest) GetJob() string {
@@ -972,7 +1025,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_ps_proto_msgTypes[12]
+	mi := &file_ps_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1037,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[12]
+	mi := &file_ps_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1050,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{12}
+	return file_ps_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotReply) GetWritten() []byte {
@@ -1023,7 +1076,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_ps_proto_msgTypes[13]
+	mi := &file_ps_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1035,7 +1088,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[13]
+	mi := &file_ps_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1048,7 +1101,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{13}
+	return file_ps_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangesRequest) GetJob() string {
@@ -1119,7 +1172,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_ps_proto_msgTypes[14]
+	mi := &file_ps_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1184,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[14]
+	mi := &file_ps_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1197,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{14}
+	return file_ps_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StatusRequest) GetJob() string {
@@ -1170,7 +1223,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_ps_proto_msgTypes[15]
+	mi := &file_ps_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1235,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[15]
+	mi := &file_ps_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1248,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{15}
+	return file_ps_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StatusReply) GetStatus() []byte {
@@ -1220,7 +1273,7 @@ type AdoptRequest struct {
 
 func (x *AdoptRequest) Reset() {
 	*x = AdoptRequest{}
-	mi := &file_ps_proto_msgTypes[16]
+	mi := &file_ps_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1285,7 @@ func (x *AdoptRequest) String() string {
 func (*AdoptRequest) ProtoMessage() {}
 
 func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[16]
+	mi := &file_ps_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1298,7 @@ func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptRequest.ProtoReflect.Descriptor instead.
 func (*AdoptRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{16}
+	return file_ps_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AdoptRequest) GetJob() string {
@@ -1305,7 +1358,7 @@ type AdoptReply struct {
 
 func (x *AdoptReply) Reset() {
 	*x = AdoptReply{}
-	mi := &file_ps_proto_msgTypes[17]
+	mi := &file_ps_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1370,7 @@ func (x *AdoptReply) String() string {
 func (*AdoptReply) ProtoMessage() {}
 
 func (x *AdoptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[17]
+	mi := &file_ps_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1383,7 @@ func (x *AdoptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptReply.ProtoReflect.Descriptor instead.
 func (*AdoptReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{17}
+	return file_ps_proto_rawDescGZIP(), []int{18}
 }
 
 type CopyRequest struct {
@@ -1349,7 +1402,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_ps_proto_msgTypes[18]
+	mi := &file_ps_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1414,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[18]
+	mi := &file_ps_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1427,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{18}
+	return file_ps_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CopyRequest) GetJob() string {
@@ -1452,7 +1505,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_ps_proto_msgTypes[19]
+	mi := &file_ps_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1517,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[19]
+	mi := &file_ps_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1530,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{19}
+	return file_ps_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Piece) GetCopy() uint64 {
@@ -1571,7 +1624,7 @@ type Since struct {
 
 func (x *Since) Reset() {
 	*x = Since{}
-	mi := &file_ps_proto_msgTypes[20]
+	mi := &file_ps_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1583,7 +1636,7 @@ func (x *Since) String() string {
 func (*Since) ProtoMessage() {}
 
 func (x *Since) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[20]
+	mi := &file_ps_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1596,7 +1649,7 @@ func (x *Since) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Since.ProtoReflect.Descriptor instead.
 func (*Since) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{20}
+	return file_ps_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Since) GetRows() []byte {
@@ -1649,7 +1702,7 @@ type BlockState struct {
 
 func (x *BlockState) Reset() {
 	*x = BlockState{}
-	mi := &file_ps_proto_msgTypes[21]
+	mi := &file_ps_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1714,7 @@ func (x *BlockState) String() string {
 func (*BlockState) ProtoMessage() {}
 
 func (x *BlockState) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[21]
+	mi := &file_ps_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1727,7 @@ func (x *BlockState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockState.ProtoReflect.Descriptor instead.
 func (*BlockState) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{21}
+	return file_ps_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BlockState) GetTensor() int32 {
@@ -1771,7 +1824,12 @@ const file_ps_proto_rawDesc = "" +
 	"\x06pulled\x18\x0e \x03(\x05R\x06pulled\"w\n" +
 	"\x0fExchangeRequest\x123\n" +
 	"\x06pushes\x18\x01 \x03(\v2\x1b.tidemill.ps.v1.PushRequestR\x06pushes\x12/\n" +
-	"\x04pull\x18\x02 \x01(\v2\x1b.tidemill.ps.v1.PullRequestR\x04pull\"\xad\x01\n" +
+	"\x04pull\x18\x02 \x01(\v2\x1b.tidemill.ps.v1.PullRequestR\x04pull\"M\n" +
+	"\bDetached\x12\x1d\n" +
+	"\amessage\x18\x01 \x01(\fH\x00R\amessage\x88\x01\x01\x12\x16\n" +
+	"\x06fields\x18\x02 \x03(\fR\x06fieldsB\n" +
+	"\n" +
+	"\b_message\"\xad\x01\n" +
 	"\x03Tag\x12\x1e\n" +
 	"\n" +
 	"transforms\x18\x01 \x01(\fR\n" +
@@ -1883,11 +1941,11 @@ const file_ps_proto_rawDesc = "" +
 	"\x06weight\x18\x03 \x01(\fR\x06weight\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\fR\x05state\x12\x18\n" +
 	"\aaverage\x18\x05 \x01(\fR\aaverage\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at2\xe8\x05\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at2\xe0\x05\n" +
 	"\x02PS\x12>\n" +
 	"\x04Pull\x12\x1b.tidemill.ps.v1.PullRequest\x1a\x19.tidemill.ps.v1.PullReply\x12>\n" +
-	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12J\n" +
-	"\bExchange\x12\x1f.tidemill.ps.v1.ExchangeRequest\x1a\x19.tidemill.ps.v1.PullReply(\x010\x01\x12;\n" +
+	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12B\n" +
+	"\bExchange\x12\x18.tidemill.ps.v1.Detached\x1a\x18.tidemill.ps.v1.Detached(\x010\x01\x12;\n" +
 	"\tPullParts\x12\x14.tidemill.ps.v1.Part\x1a\x14.tidemill.ps.v1.Part(\x010\x01\x12>\n" +
 	"\tPushParts\x12\x14.tidemill.ps.v1.Part\x1a\x19.tidemill.ps.v1.PushReply(\x01\x12A\n" +
 	"\x05Fence\x12\x1c.tidemill.ps.v1.FenceRequest\x1a\x1a.tidemill.ps.v1.FenceReply\x12L\n" +
@@ -1909,7 +1967,7 @@ func file_ps_proto_rawDescGZIP() []byte {
 	return file_ps_proto_rawDescData
 }
 
-var file_ps_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_ps_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_ps_proto_goTypes = []any{
 	(*Header)(nil),          // 0: tidemill.ps.v1.Header
 	(*Block)(nil),           // 1: tidemill.ps.v1.Block
@@ -1917,57 +1975,58 @@ var file_ps_proto_goTypes = []any{
 	(*PullReply)(nil),       // 3: tidemill.ps.v1.PullReply
 	(*PushRequest)(nil),     // 4: tidemill.ps.v1.PushRequest
 	(*ExchangeRequest)(nil), // 5: tidemill.ps.v1.ExchangeRequest
-	(*Tag)(nil),             // 6: tidemill.ps.v1.Tag
-	(*PushReply)(nil),       // 7: tidemill.ps.v1.PushReply
-	(*Part)(nil),            // 8: tidemill.ps.v1.Part
-	(*FenceRequest)(nil),    // 9: tidemill.ps.v1.FenceRequest
-	(*FenceReply)(nil),      // 10: tidemill.ps.v1.FenceReply
-	(*SnapshotRequest)(nil), // 11: tidemill.ps.v1.SnapshotRequest
-	(*SnapshotReply)(nil),   // 12: tidemill.ps.v1.SnapshotReply
-	(*ChangesRequest)(nil),  // 13: tidemill.ps.v1.ChangesRequest
-	(*StatusRequest)(nil),   // 14: tidemill.ps.v1.StatusRequest
-	(*StatusReply)(nil),     // 15: tidemill.ps.v1.StatusReply
-	(*AdoptRequest)(nil),    // 16: tidemill.ps.v1.AdoptRequest
-	(*AdoptReply)(nil),      // 17: tidemill.ps.v1.AdoptReply
-	(*CopyRequest)(nil),     // 18: tidemill.ps.v1.CopyRequest
-	(*Piece)(nil),           // 19: tidemill.ps.v1.Piece
-	(*Since)(nil),           // 20: tidemill.ps.v1.Since
-	(*BlockState)(nil),      // 21: tidemill.ps.v1.BlockState
-	nil,                     // 22: tidemill.ps.v1.Piece.AuxEntry
+	(*Detached)(nil),        // 6: tidemill.ps.v1.Detached
+	(*Tag)(nil),             // 7: tidemill.ps.v1.Tag
+	(*PushReply)(nil),       // 8: tidemill.ps.v1.PushReply
+	(*Part)(nil),            // 9: tidemill.ps.v1.Part
+	(*FenceRequest)(nil),    // 10: tidemill.ps.v1.FenceRequest
+	(*FenceReply)(nil),      // 11: tidemill.ps.v1.FenceReply
+	(*SnapshotRequest)(nil), // 12: tidemill.ps.v1.SnapshotRequest
+	(*SnapshotReply)(nil),   // 13: tidemill.ps.v1.SnapshotReply
+	(*ChangesRequest)(nil),  // 14: tidemill.ps.v1.ChangesRequest
+	(*StatusRequest)(nil),   // 15: tidemill.ps.v1.StatusRequest
+	(*StatusReply)(nil),     // 16: tidemill.ps.v1.StatusReply
+	(*AdoptRequest)(nil),    // 17: tidemill.ps.v1.AdoptRequest
+	(*AdoptReply)(nil),      // 18: tidemill.ps.v1.AdoptReply
+	(*CopyRequest)(nil),     // 19: tidemill.ps.v1.CopyRequest
+	(*Piece)(nil),           // 20: tidemill.ps.v1.Piece
+	(*Since)(nil),           // 21: tidemill.ps.v1.Since
+	(*BlockState)(nil),      // 22: tidemill.ps.v1.BlockState
+	nil,                     // 23: tidemill.ps.v1.Piece.AuxEntry
 }
 var file_ps_proto_depIdxs = []int32{
 	0,  // 0: tidemill.ps.v1.PullRequest.header:type_name -> tidemill.ps.v1.Header
 	1,  // 1: tidemill.ps.v1.PullReply.blocks:type_name -> tidemill.ps.v1.Block
 	0,  // 2: tidemill.ps.v1.PushRequest.header:type_name -> tidemill.ps.v1.Header
 	1,  // 3: tidemill.ps.v1.PushRequest.blocks:type_name -> tidemill.ps.v1.Block
-	6,  // 4: tidemill.ps.v1.PushRequest.tag:type_name -> tidemill.ps.v1.Tag
+	7,  // 4: tidemill.ps.v1.PushRequest.tag:type_name -> tidemill.ps.v1.Tag
 	4,  // 5: tidemill.ps.v1.ExchangeRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
 	2,  // 6: tidemill.ps.v1.ExchangeRequest.pull:type_name -> tidemill.ps.v1.PullRequest
-	21, // 7: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
-	22, // 8: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
-	20, // 9: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
+	22, // 7: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
+	23, // 8: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
+	21, // 9: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
 	2,  // 10: tidemill.ps.v1.PS.Pull:input_type -> tidemill.ps.v1.PullRequest
 	4,  // 11: tidemill.ps.v1.PS.Push:input_type -> tidemill.ps.v1.PushRequest
-	5,  // 12: tidemill.ps.v1.PS.Exchange:input_type -> tidemill.ps.v1.ExchangeRequest
-	8,  // 13: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
-	8,  // 14: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
-	9,  // 15: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
-	11, // 16: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
-	14, // 17: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
-	16, // 18: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
-	18, // 19: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
-	13, // 20: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
+	6,  // 12: tidemill.ps.v1.PS.Exchange:input_type -> tidemill.ps.v1.Detached
+	9,  // 13: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
+	9,  // 14: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
+	10, // 15: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
+	12, // 16: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
+	15, // 17: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
+	17, // 18: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
+	19, // 19: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
+	14, // 20: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
 	3,  // 21: tidemill.ps.v1.PS.Pull:output_type -> tidemill.ps.v1.PullReply
-	7,  // 22: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
-	3,  // 23: tidemill.ps.v1.PS.Exchange:output_type -> tidemill.ps.v1.PullReply
-	8,  // 24: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
-	7,  // 25: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
-	10, // 26: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
-	12, // 27: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
-	15, // 28: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
-	17, // 29: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
-	19, // 30: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
-	8,  // 31: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
+	8,  // 22: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
+	6,  // 23: tidemill.ps.v1.PS.Exchange:output_type -> tidemill.ps.v1.Detached
+	9,  // 24: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
+	8,  // 25: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
+	11, // 26: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
+	13, // 27: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
+	16, // 28: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
+	18, // 29: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
+	20, // 30: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
+	9,  // 31: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
 	21, // [21:32] is the sub-list for method output_type
 	10, // [10:21] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
@@ -1981,13 +2040,14 @@ func file_ps_proto_init() {
 		return
 	}
 	file_ps_proto_msgTypes[3].OneofWrappers = []any{}
+	file_ps_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ps_proto_rawDesc), len(file_ps_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

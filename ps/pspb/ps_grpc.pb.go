@@ -42,8 +42,8 @@ const (
 type PSClient interface {
 	Pull(ctx context.Context, in *PullRequest, opts ...grpc.CallOption) (*PullReply, error)
 	Push(ctx context.Context, in *PushRequest, opts ...grpc.CallOption) (*PushReply, error)
-	// Exchange answers each request with one reply, in order. The first error ends the stream.
-	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExchangeRequest, PullReply], error)
+	// Exchange answers each ExchangeRequest with one PullReply, in order. The first error ends the stream.
+	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Detached, Detached], error)
 	// PullParts and PushParts are the forms of Pull and Push for data above the message size limit. They split one
 	// encoded request or reply into parts.
 	PullParts(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Part, Part], error)
@@ -90,18 +90,18 @@ func (c *pSClient) Push(ctx context.Context, in *PushRequest, opts ...grpc.CallO
 	return out, nil
 }
 
-func (c *pSClient) Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExchangeRequest, PullReply], error) {
+func (c *pSClient) Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Detached, Detached], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &PS_ServiceDesc.Streams[0], PS_Exchange_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	x := &grpc.GenericClientStream[ExchangeRequest, PullReply]{ClientStream: stream}
+	x := &grpc.GenericClientStream[Detached, Detached]{ClientStream: stream}
 	return x, nil
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type PS_ExchangeClient = grpc.BidiStreamingClient[ExchangeRequest, PullReply]
+type PS_ExchangeClient = grpc.BidiStreamingClient[Detached, Detached]
 
 func (c *pSClient) PullParts(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Part, Part], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -222,8 +222,8 @@ type PS_ChangesClient = grpc.ServerStreamingClient[Part]
 type PSServer interface {
 	Pull(context.Context, *PullRequest) (*PullReply, error)
 	Push(context.Context, *PushRequest) (*PushReply, error)
-	// Exchange answers each request with one reply, in order. The first error ends the stream.
-	Exchange(grpc.BidiStreamingServer[ExchangeRequest, PullReply]) error
+	// Exchange answers each ExchangeRequest with one PullReply, in order. The first error ends the stream.
+	Exchange(grpc.BidiStreamingServer[Detached, Detached]) error
 	// PullParts and PushParts are the forms of Pull and Push for data above the message size limit. They split one
 	// encoded request or reply into parts.
 	PullParts(grpc.BidiStreamingServer[Part, Part]) error
@@ -256,7 +256,7 @@ func (UnimplementedPSServer) Pull(context.Context, *PullRequest) (*PullReply, er
 func (UnimplementedPSServer) Push(context.Context, *PushRequest) (*PushReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Push not implemented")
 }
-func (UnimplementedPSServer) Exchange(grpc.BidiStreamingServer[ExchangeRequest, PullReply]) error {
+func (UnimplementedPSServer) Exchange(grpc.BidiStreamingServer[Detached, Detached]) error {
 	return status.Error(codes.Unimplemented, "method Exchange not implemented")
 }
 func (UnimplementedPSServer) PullParts(grpc.BidiStreamingServer[Part, Part]) error {
@@ -341,11 +341,11 @@ func _PS_Push_Handler(srv interface{}, ctx context.Context, dec func(interface{}
 }
 
 func _PS_Exchange_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(PSServer).Exchange(&grpc.GenericServerStream[ExchangeRequest, PullReply]{ServerStream: stream})
+	return srv.(PSServer).Exchange(&grpc.GenericServerStream[Detached, Detached]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type PS_ExchangeServer = grpc.BidiStreamingServer[ExchangeRequest, PullReply]
+type PS_ExchangeServer = grpc.BidiStreamingServer[Detached, Detached]
 
 func _PS_PullParts_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(PSServer).PullParts(&grpc.GenericServerStream[Part, Part]{ServerStream: stream})

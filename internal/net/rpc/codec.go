@@ -24,6 +24,12 @@ type ZeroCopyOutgoingMessage struct {
 // EncodedMessage is an outgoing message that is already encoded.
 type EncodedMessage []byte
 
+// PooledMessage is an encoded outgoing message whose memory is reused once it has been sent. It may be sent only once.
+type PooledMessage []byte
+
+// NewPooledMessage returns a message of n undefined bytes, for the caller to fill.
+func NewPooledMessage(n int) *PooledMessage { return (*PooledMessage)(bufferPool.Get(n)) }
+
 // ZeroCopyIncomingMessage is the destination for an incoming message that is decoded without copying. The message's byte fields may point
 // into the receive buffer, and are valid until Free is called.
 type ZeroCopyIncomingMessage struct {
@@ -68,6 +74,9 @@ func newCodec() codec { return codec{encoding.GetCodecV2(proto.Name)} }
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if b, ok := v.(EncodedMessage); ok {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
+	}
+	if b, ok := v.(*PooledMessage); ok {
+		return mem.BufferSlice{mem.NewBuffer((*[]byte)(b), bufferPool)}, nil
 	}
 	l, ok := v.(*ZeroCopyOutgoingMessage)
 	if !ok {
