@@ -49,7 +49,8 @@ type FinishedCall struct {
 type ServerConfig struct {
 	// Credentials come from TransportSecurity.ServerCredentials. Nil means plain text.
 	Credentials credentials.TransportCredentials
-	// Authorize is called before each call, with the peer in ctx and the full method name ("/package.Service/Method").
+	// Authorize is called before each call, and for each message of a stream, with the peer in ctx and the full method
+	// name ("/package.Service/Method").
 	// If it is nil, all calls are refused. It is usually RolePolicy.Authorize.
 	Authorize func(ctx context.Context, fullMethod string) error
 	// Limit, if set, is called for each call that Authorize refuses. It returns that refusal, or a Limit under which
@@ -182,9 +183,23 @@ func (g *serverInterceptor) stream(srv any, ss grpc.ServerStream, info *grpc.Str
 	case limit != nil:
 		call.Err = handler(srv, rightsFilteredStream{recorded, limit})
 	default:
-		call.Err = handler(srv, recorded)
+		call.Err = handler(srv, reauthorizedStream{recorded, info.FullMethod, g.cfg.Authorize})
 	}
 	return call.Err
+}
+
+// reauthorizedStream authorizes each message that it receives, so that a stream has no right that a new call would lack.
+type reauthorizedStream struct {
+	grpc.ServerStream
+	method    string
+	authorize func(ctx context.Context, fullMethod string) error
+}
+
+func (s reauthorizedStream) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	return s.authorize(s.Context(), s.method)
 }
 
 // firstMessageRecorder keeps the first message that it receives.

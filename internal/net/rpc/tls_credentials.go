@@ -163,7 +163,11 @@ func (s TransportSecurity) ServerCredentials(clients ClientCertPolicy) (credenti
 	if cfg == nil {
 		return insecure.NewCredentials(), nil
 	}
-	return &handshakeLoggingCredentials{credentials.NewTLS(cfg), newRefusalLogger(s.Logger)}, nil
+	creds := credentials.NewTLS(cfg)
+	if clients == RequireClientCerts {
+		creds = expiringCredentials{creds}
+	}
+	return &handshakeLoggingCredentials{creds, newRefusalLogger(s.Logger)}, nil
 }
 
 // ClientCredentials returns the credentials for Dial, which are plain text if no files are configured. Each connection
