@@ -37,7 +37,8 @@ type workerLoop struct {
 	rows    []uint64 // the rows of the batch that is being pulled
 	pushed  []uint64 // the rows of the batch that was computed last
 	have    tidemill.Range
-	waiting []workercore.Effect // requests to parameter servers that wait until the batch's rows have been read
+	waiting []workercore.Effect       // requests to parameter servers that wait until the batch's rows have been read
+	held    map[int]workercore.Effect // pushes that will be sent with the next pull, by parameter server
 	pulled  uint64
 	grad    uint64
 	pages   windowPages // the pages that were pulled for rows
@@ -88,7 +89,7 @@ func (k *workerNode) onAssignment(a tidemill.Assignment) {
 			pss := a.PSes()
 			l = &workerLoop{
 				Core:  *workercore.New(workercore.Config{Partition: p, Staleness: k.w.cfg.Staleness, PS: len(pss), Overlap: true}),
-				epoch: o.Epoch, generation: a.Generation, routes: a.Routes(), pss: pss, end: -1,
+				epoch: o.Epoch, generation: a.Generation, routes: a.Routes(), pss: pss, end: -1, held: map[int]workercore.Effect{},
 			}
 			parts := order.NewPartitionLaneMap(&a)
 			if l.source, l.first = parts.Partition(p), partitionOrLaneStart(&a, p); l.source < 0 {
@@ -127,9 +128,14 @@ func (k *workerNode) step(p int, l *workerLoop, ev *workercore.Event) {
 	if k.loops[p] != l {
 		return
 	}
-	for _, e := range slices.Clone(l.Step(ev)) {
+	effects := slices.Clone(l.Step(ev))
+	for _, e := range effects {
 		switch e.Kind {
 		case workercore.SendFence, workercore.SendPull, workercore.SendPush:
+			if travelsWithPull(&e, effects) {
+				l.held[e.PS] = e
+				continue
+			}
 			d := int64(0)
 			if e.Again {
 				d = 20*ms + k.w.messageDelay()
@@ -174,6 +180,13 @@ func (k *workerNode) step(p int, l *workerLoop, ev *workercore.Event) {
 	}
 }
 
+// travelsWithPull reports whether e is a push that shares a message with a pull among effects. A real worker sends them
+// separately if the next rows are not at hand; here that happens in every fourth round.
+func travelsWithPull(e *workercore.Effect, effects []workercore.Effect) bool {
+	return e.Kind == workercore.SendPush && (e.Batch.Number+int64(e.PS))%4 != 0 &&
+		slices.ContainsFunc(effects, func(o workercore.Effect) bool { return o.Kind == workercore.SendPull && o.PS == e.PS })
+}
+
 // sendToServer sends one of the core's requests to a parameter server. Before a pull, it reads the batch's rows.
 func (k *workerNode) sendToServer(p int, l *workerLoop, e workercore.Effect) {
 	if k.loops[p] != l {
@@ -198,37 +211,16 @@ func (k *workerNode) sendToServer(p int, l *workerLoop, e workercore.Effect) {
 		})
 		return
 	}
-	hdr := pscore.Event{Generation: l.generation, Partition: p, Epoch: l.epoch, Round: e.Batch.Round, Routes: l.routes}
-	var ids []uint64
-	var kind workercore.EventKind
-	var name string
-	switch e.Kind {
-	case workercore.SendFence:
-		hdr.Kind, kind, name = pscore.Fence, workercore.Fenced, "fence"
-	case workercore.SendPull:
-		hdr.Kind, kind, name = pscore.Pull, workercore.Pulled, "pull"
-		ids, hdr.After = l.rows, e.Batch.Range.First
-	case workercore.SendPush:
-		hdr.Kind, kind, name = pscore.Push, workercore.Pushed, "push"
-		hdr.Range, hdr.Members = e.Batch.Range, slices.Clone(e.Batch.Members)
-		hdr.Floor, hdr.Examples = e.Batch.Range.First, e.Batch.Range.Next-e.Batch.Range.First
-		hdr.Payload = gradient{slices.Clone(l.pushed), l.grad, l.generation, l.written}
+	requests := []serverRequest{l.newRequest(p, &e)}
+	if push, ok := l.held[e.PS]; ok && e.Kind == workercore.SendPull {
+		delete(l.held, e.PS)
+		requests = slices.Insert(requests, 0, l.newRequest(p, &push))
 	}
-	if !k.n.holdsLease() {
-		k.step(p, l, &workercore.Event{Kind: kind, PS: e.PS, Err: fmt.Errorf("the session lease is lost: %w", tidemill.ErrFenced)})
-		return
-	}
-	k.w.sendRequest(k.n, l.pss[e.PS], name, func(n *node, answer func(any, error)) {
-		if n.ps == nil {
-			answer(nil, tidemill.ErrUnavailable)
-			return
-		}
-		n.ps.handleRequest(hdr, ids, answer)
-	}, func(v any, err error) {
-		ev := workercore.Event{Kind: kind, PS: e.PS, Err: err}
+	done := func(v any, err error) {
+		var held wire.Held
 		switch x := v.(type) {
 		case wire.Held:
-			ev.Held = x
+			held = x
 		case pullReply:
 			l.pulled += x.sum
 			if l.lane != nil && k.w.cfg.hasWindowedAggregate() {
@@ -238,7 +230,60 @@ func (k *workerNode) sendToServer(p int, l *workerLoop, e workercore.Effect) {
 				maps.Copy(l.pages, x.pages)
 			}
 		}
-		k.step(p, l, &ev)
+		for _, r := range requests {
+			k.step(p, l, &workercore.Event{Kind: r.reply, PS: e.PS, Held: held, Err: err})
+		}
+	}
+	if !k.n.holdsLease() {
+		done(nil, fmt.Errorf("the session lease is lost: %w", tidemill.ErrFenced))
+		return
+	}
+	k.w.sendRequest(k.n, l.pss[e.PS], requests[0].name, func(n *node, answer func(any, error)) { serveInOrder(n, requests, answer) }, done)
+}
+
+// serverRequest is a request to a parameter server.
+type serverRequest struct {
+	name  string // kind of message, for faults of the network
+	event pscore.Event
+	ids   []uint64
+	reply workercore.EventKind
+}
+
+// newRequest returns the request of an effect of partition p.
+func (l *workerLoop) newRequest(p int, e *workercore.Effect) serverRequest {
+	r := serverRequest{event: pscore.Event{Generation: l.generation, Partition: p, Epoch: l.epoch, Round: e.Batch.Round, Routes: l.routes}}
+	switch ev := &r.event; e.Kind {
+	case workercore.SendFence:
+		ev.Kind, r.reply, r.name = pscore.Fence, workercore.Fenced, "fence"
+	case workercore.SendPull:
+		ev.Kind, r.reply, r.name = pscore.Pull, workercore.Pulled, "pull"
+		r.ids, ev.After = l.rows, e.Batch.Range.First
+	case workercore.SendPush:
+		ev.Kind, r.reply, r.name = pscore.Push, workercore.Pushed, "push"
+		ev.Range, ev.Members = e.Batch.Range, slices.Clone(e.Batch.Members)
+		ev.Floor, ev.Examples = e.Batch.Range.First, e.Batch.Range.Next-e.Batch.Range.First
+		ev.Payload = gradient{slices.Clone(l.pushed), l.grad, l.generation, l.written}
+	}
+	return r
+}
+
+// serveInOrder carries out the requests of one message, up to the first that fails, and answers with the last result.
+// Other events may come between them, and the stream may break there.
+func serveInOrder(n *node, requests []serverRequest, answer func(any, error)) {
+	if n.ps == nil {
+		answer(nil, tidemill.ErrUnavailable)
+		return
+	}
+	w := n.ps.w
+	n.ps.handleRequest(requests[0].event, requests[0].ids, func(v any, err error) {
+		switch {
+		case err != nil || len(requests) == 1:
+			answer(v, err)
+		case !w.closing && w.randomBool(w.cfg.Loss+w.net.loss):
+			answer(nil, fmt.Errorf("the stream broke: %w", tidemill.ErrUnavailable))
+		default:
+			w.runOnNode(n, n.incarnation, 0, func() { serveInOrder(n, requests[1:], answer) })
+		}
 	})
 }
 

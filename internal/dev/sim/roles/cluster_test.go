@@ -227,6 +227,9 @@ func (p *process) run(l *life, s *lease.Session) {
 		if to == nil || to.ps == nil {
 			return nil, fmt.Errorf("member %q: %w", m.ID, errUnreachable)
 		}
+		if p.role == "worker" && (c.coinFlip() || c.coinFlip()) { // the other connections are like those of earlier releases
+			return streamingConn{psConn{c, p, to}}, nil
+		}
 		return psConn{c, p, to}, nil
 	}
 	var roles sync.WaitGroup

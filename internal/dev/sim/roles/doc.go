@@ -2,7 +2,8 @@
 // replicas, with their goroutines, timers, queues and retries, in one testing/synctest bubble.
 //
 // The lease stores, the stream and the object store are their in-memory implementations. Calls go directly to the other
-// role, through a transport that delays and loses them. The tests inject these faults:
+// role, through a transport that delays and loses them. Most pulls and pushes use real gRPC streams, which stall and break.
+// The tests inject these faults:
 //   - A process crashes, so that its messages stop and its leases expire, and later restarts.
 //   - A process is cut off from the lease stores, or its lease is revoked.
 //   - A former leader's writes arrive late.
