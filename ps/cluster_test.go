@@ -309,7 +309,7 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 			}
 		}
 		for _, b := range tr.replies[i].Blocks {
-			copy(params.Dense[b.Tensor][b.Index*tidemill.BlockSize:], b.Values)
+			copy(params.Dense[b.Tensor][m.Layout.Tensors[b.Tensor].BlockStart(b.Index):], b.Values)
 		}
 	}
 	if err := m.Plan.Numeric(ws, &tr.in, rec, state); err != nil {
@@ -328,7 +328,7 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 			}
 		}
 		for _, b := range tr.replies[i].Blocks {
-			from := b.Index * tidemill.BlockSize
+			from := m.Layout.Tensors[b.Tensor].BlockStart(b.Index)
 			grad := append([]float32(nil), res.DenseGrads[b.Tensor][from:from+len(b.Values)]...)
 			reqs[i].Blocks = append(reqs[i].Blocks, wire.Block{Tensor: b.Tensor, Index: b.Index, Values: grad})
 		}

@@ -3,7 +3,6 @@ package ps
 import (
 	"slices"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/ps/optim"
@@ -20,7 +19,7 @@ func newDenseBlock(m *model.Model, tensor, index int) *denseBlock {
 	l, rule := m.Layout.Tensors[tensor], m.TensorRule(tensor)
 	n := l.BlockLen(index)
 	b := &denseBlock{Block: snapshot.Block{Tensor: tensor, Block: index, Weight: make([]float32, n), State: make([]float32, rule.StateLen(n))}}
-	m.Begin(tensor, index*tidemill.BlockSize, b.Weight)
+	m.Begin(tensor, l.BlockStart(index), b.Weight)
 	rule.Init(b.State, b.Weight)
 	if l.Average {
 		b.Average = slices.Clone(b.Weight)

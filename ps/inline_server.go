@@ -64,7 +64,7 @@ func (s *Inline) Rows(table int, dst []float32, ids []uint64) {
 func (s *Inline) Dense(dst [][]float32) {
 	examples := uint64(s.j.core.Examples())
 	for _, b := range s.j.owned[0].blocks {
-		to := dst[b.Tensor][b.Block.Block*tidemill.BlockSize:][:len(b.Weight)]
+		to := dst[b.Tensor][s.j.model.Layout.Tensors[b.Tensor].BlockStart(b.Block.Block):][:len(b.Weight)]
 		switch {
 		case b.Average == nil:
 			copy(to, b.Weight)

@@ -180,11 +180,11 @@ func (b *batchProcessor) arrangeParamsForEngine() error {
 	}
 	for i := range b.peers {
 		for _, blk := range b.peers[i].reply.Blocks {
-			if blk.Tensor >= len(b.params.Dense) || (blk.Index+1)*tidemill.BlockSize < len(blk.Values) ||
-				blk.Index*tidemill.BlockSize+len(blk.Values) > len(b.params.Dense[blk.Tensor]) {
+			tensors := b.m.Layout.Tensors
+			if blk.Tensor >= len(tensors) || blk.Index >= tensors[blk.Tensor].Blocks() || len(blk.Values) != tensors[blk.Tensor].BlockLen(blk.Index) {
 				return fmt.Errorf("pull: block %d of tensor %d does not fit: %w", blk.Index, blk.Tensor, tidemill.ErrCorrupt)
 			}
-			copy(b.params.Dense[blk.Tensor][blk.Index*tidemill.BlockSize:], blk.Values)
+			copy(b.params.Dense[blk.Tensor][tensors[blk.Tensor].BlockStart(blk.Index):], blk.Values)
 		}
 	}
 	return nil
@@ -240,7 +240,7 @@ func (b *batchProcessor) splitGradient() {
 		}
 		b.addWindowPagesToPush(i, &p.push)
 		for _, blk := range p.reply.Blocks {
-			from := blk.Index * tidemill.BlockSize
+			from := b.m.Layout.Tensors[blk.Tensor].BlockStart(blk.Index)
 			p.push.Blocks = append(p.push.Blocks, wire.Block{
 				Tensor: blk.Tensor, Index: blk.Index, Values: b.result.DenseGrads[blk.Tensor][from : from+len(blk.Values)],
 			})

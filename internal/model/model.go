@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/ps/optim"
@@ -220,7 +221,11 @@ func (m *Model) chooseUpdateRules() (err error) {
 		}
 	}
 	for _, t := range eng.Tensors() {
-		m.Layout.Tensors = append(m.Layout.Tensors, snapshot.TensorLayout{TensorSpec: t, Average: average})
+		l := snapshot.TensorLayout{TensorSpec: t, Average: average}
+		if learner == nil && edition.SmallBlocks.In(spec.Rules) { // an engine's own rules may treat a block as a whole
+			l.BlockSize = snapshot.SpreadingBlockSize(t.Len())
+		}
+		m.Layout.Tensors = append(m.Layout.Tensors, l)
 	}
 	return m.Layout.Validate()
 }

@@ -281,8 +281,12 @@ func (c *converter) newTensorBlock(t, b int, whole *tensorValues) snapshot.Block
 	n := l.BlockLen(b)
 	rule := c.p.to.Dense
 	out := snapshot.Block{Tensor: t, Block: b, Weight: make([]float32, n), State: make([]float32, rule.StateLen(n))}
-	old, found := c.seen[blockKey{c.p.tensors[t].from, b}]
-	at := b * tidemill.BlockSize
+	at := l.BlockStart(b)
+	var old snapshot.Block
+	found := false
+	if from := c.p.tensors[t].from; from >= 0 && whole == nil {
+		old, found = c.oldValuesAsBlock(from, at, n)
+	}
 	switch {
 	case whole != nil:
 		copy(out.Weight, whole.weight[at:])
@@ -290,7 +294,7 @@ func (c *converter) newTensorBlock(t, b int, whole *tensorValues) snapshot.Block
 		if c.p.keepDense {
 			whole.copyOptimizerState(out.State, at, n)
 		}
-	case c.p.tensors[t].from >= 0 && found:
+	case found:
 		copy(out.Weight, old.Weight)
 		if c.p.keepDense {
 			copy(out.State, old.State)
@@ -300,7 +304,6 @@ func (c *converter) newTensorBlock(t, b int, whole *tensorValues) snapshot.Block
 	default:
 		c.p.to.Begin(t, at, out.Weight)
 		rule.Init(out.State, out.Weight)
-		found = false
 	}
 	if !l.Average {
 		return out
@@ -317,6 +320,38 @@ func (c *converter) newTensorBlock(t, b int, whole *tensorValues) snapshot.Block
 		c.catchUpAveragedWeights(out.Average, old)
 	}
 	return out
+}
+
+// oldValuesAsBlock returns the n values of an old tensor that begin at position at, with their optimizer state and
+// averages. The old blocks may have another size. It reports false if the snapshot lacks one of them.
+func (c *converter) oldValuesAsBlock(tensor, at, n int) (snapshot.Block, bool) {
+	l, rule := c.p.from.Layout.Tensors[tensor], c.p.from.TensorRule(tensor)
+	size := l.FullBlockLen()
+	if o, ok := c.seen[blockKey{tensor, at / size}]; !ok || at%size == 0 && len(o.Weight) == n {
+		return o, ok
+	}
+	groups := rule.StateLen(2) - rule.StateLen(1) // values of state per weight; the rest belongs to the block
+	out := snapshot.Block{State: make([]float32, rule.StateLen(n))}
+	for done := 0; done < n; {
+		o, ok := c.seen[blockKey{tensor, (at + done) / size}]
+		from := (at + done) % size
+		if !ok || from >= len(o.Weight) || len(o.State) != rule.StateLen(len(o.Weight)) {
+			return out, false
+		}
+		end := min(len(o.Weight), from+n-done)
+		out.Weight = append(out.Weight, o.Weight[from:end]...)
+		if len(o.Average) > 0 {
+			out.Average = append(out.Average, o.Average[from:end]...)
+		}
+		for g := range groups {
+			copy(out.State[g*n+done:], o.State[g*len(o.Weight):][from:end])
+		}
+		// Every step updates all blocks of a tensor, so they agree in these values.
+		copy(out.State[groups*n:], o.State[groups*len(o.Weight):])
+		out.At = o.At
+		done += end - from
+	}
+	return out, true
 }
 
 func (c *converter) catchUpAveragedWeights(dst []float32, old snapshot.Block) {
@@ -378,7 +413,7 @@ func (c *converter) remapTensor(t int) *tensorValues {
 				break
 			}
 			dst, src := row*width+k, from*oldWidth+k
-			b, i := src/tidemill.BlockSize, src%tidemill.BlockSize
+			b, i := src/old.FullBlockLen(), src%old.FullBlockLen()
 			o, ok := c.seen[blockKey{move.from, b}]
 			if !ok {
 				continue

@@ -79,6 +79,7 @@ const (
 	Incidents      Capability = 5 // anomalies: each row sees all earlier rows, bursts and ranges per key are scored, and messages become templates
 	LogFunctions   Capability = 5 // REGEXP_EXTRACT, REGEXP_MATCHES and LOG_TEMPLATE in expressions
 	TableJoins     Capability = 5 // joins with tables and other streams, tombstones as deletes, and NOT EXISTS and open intervals in labels
+	SmallBlocks    Capability = 5 // dense tensors are stored in smaller blocks, which spread over more parameter servers
 
 	MetadataEncodings Capability = 5 // submit decides once whether a Kafka key or header is text, a binary number or other bytes
 	MatchingSamples   Capability = 5 // samples for inference are enlarged until enough of their rows satisfy where

@@ -15,11 +15,11 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/quant"
 )
 
-// Format is the highest manifest format that this package writes. A manifest has format 6 if the job merges its
-// partitions into one log (it has lanes). It has format 5 or WholeSumsFormat if the job has windowed aggregates, 3 if
-// table rows track their use in order to expire, and 2 otherwise. The package also reads format 1, in which a snapshot
-// shared no blobs with older ones.
-const Format = lanesFormat
+// Format is the highest manifest format that this package writes. A manifest has format 7 if a tensor has its own block
+// size, and 6 if the job merges its partitions into one log (it has lanes). It has format 5 or WholeSumsFormat if the job
+// has windowed aggregates, 3 if table rows track their use in order to expire, and 2 otherwise. The package also reads
+// format 1, in which a snapshot shared no blobs with older ones.
+const Format = smallBlocksFormat
 
 // WholeSumsFormat is the first format with tables for windowed aggregates. It stores windowed sums as integer multiples
 // of a unit. A job that started with this format keeps it, so that the program which started the job can still continue
@@ -27,8 +27,9 @@ const Format = lanesFormat
 const WholeSumsFormat = 4
 
 const (
-	pagesFormat = 5
-	lanesFormat = 6
+	pagesFormat       = 5
+	lanesFormat       = 6
+	smallBlocksFormat = 7
 )
 
 // fileFormat is the format number stored in the metadata of every Arrow file.

@@ -221,7 +221,7 @@ func (e *versionBuilder) Block(shard int, b Block) error {
 	if err := e.digestSink.Block(shard, b); err != nil {
 		return err
 	}
-	dst := e.files.Tensors[b.Tensor].Values[b.Block*tidemill.BlockSize:][:len(b.Weight)]
+	dst := e.files.Tensors[b.Tensor].Values[e.layout.Tensors[b.Tensor].BlockStart(b.Block):][:len(b.Weight)]
 	if !e.layout.Tensors[b.Tensor].Average {
 		copy(dst, b.Weight)
 		return nil

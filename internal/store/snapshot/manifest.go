@@ -291,7 +291,7 @@ func (m *Manifest) minFormat() int {
 	n := m.Layout.minManifestFormat()
 	switch {
 	case len(m.Lanes) > 0:
-		return lanesFormat
+		return max(n, lanesFormat)
 	case n == pagesFormat && m.Format == WholeSumsFormat:
 		return WholeSumsFormat
 	}

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"math"
@@ -84,16 +85,42 @@ func (t *TableLayout) PutUses(row []float32, uses uint32) {
 	row[t.Width()-1] = math.Float32frombits(uses)
 }
 
-// TensorLayout describes how a dense tensor is stored: in blocks of tidemill.BlockSize values. Each block has its
-// optimizer state, and averages if Average is set.
+// TensorLayout describes how a dense tensor is stored: in blocks of equal size, except that the last may be shorter. Each
+// block has its optimizer state, and averages if Average is set.
 type TensorLayout struct {
 	tidemill.TensorSpec
 	Average bool `json:"average"`
+	// BlockSize is the number of values in a block, if that is less than tidemill.BlockSize. Otherwise it is 0.
+	BlockSize int `json:"block_size,omitempty"`
 }
 
+// FullBlockLen returns the number of values in each block but the last.
+func (t TensorLayout) FullBlockLen() int { return cmp.Or(t.BlockSize, tidemill.BlockSize) }
+
+// Blocks returns the number of blocks.
+func (t TensorLayout) Blocks() int { return (t.Len() + t.FullBlockLen() - 1) / t.FullBlockLen() }
+
+// BlockStart returns the position of the first value of block b.
+func (t TensorLayout) BlockStart(b int) int { return b * t.FullBlockLen() }
+
 // BlockLen returns the number of values of block b, which must be in [0, Blocks()).
-func (t TensorLayout) BlockLen(b int) int {
-	return min(tidemill.BlockSize, t.Len()-b*tidemill.BlockSize)
+func (t TensorLayout) BlockLen(b int) int { return min(t.FullBlockLen(), t.Len()-t.BlockStart(b)) }
+
+// minBlockSize is the number of values in the smallest full block. Smaller ones would not be worth their fixed costs.
+const minBlockSize = 1 << 10
+
+// SpreadingBlockSize returns the TensorLayout.BlockSize that spreads a tensor of n values over many shards: the smallest
+// power of two that gives at most 32 blocks. It does not depend on the number of shards or servers, so neither does a digest.
+func SpreadingBlockSize(n int) int {
+	const mostBlocks = 32
+	size := minBlockSize
+	for size*mostBlocks < n {
+		size *= 2
+	}
+	if n <= size || size >= tidemill.BlockSize {
+		return 0
+	}
+	return size
 }
 
 // Layout describes a job's parameters. Tables and tensors are identified by their index in it.
@@ -103,8 +130,13 @@ type Layout struct {
 }
 
 // minManifestFormat returns the lowest manifest format for this layout. Older programs must reject the newer layouts, because they
-// would misread rows that track their use, and would serve the tables of windowed aggregates as weights.
+// would misread small blocks and rows that track their use, and would serve the tables of windowed aggregates as weights.
 func (l Layout) minManifestFormat() int {
+	for _, t := range l.Tensors {
+		if t.BlockSize > 0 {
+			return smallBlocksFormat
+		}
+	}
 	n := 2
 	for _, t := range l.Tables {
 		switch {
@@ -141,6 +173,8 @@ func (l Layout) Validate() error {
 			return tidemill.Invalid("tensor %d has a name of %d bytes", "name it with 1 to 256 bytes of UTF-8", i, len(t.Name))
 		case tensors[t.Name]:
 			return tidemill.Invalid("two tensors are named %q", "give each its own name", t.Name)
+		case t.BlockSize != 0 && (t.BlockSize < minBlockSize || t.BlockSize >= tidemill.BlockSize):
+			return tidemill.Invalid("tensor %q has blocks of %d values", "give a size from 1024 to 16383, or none", t.Name, t.BlockSize)
 		}
 		n := 1
 		for _, d := range t.Shape {

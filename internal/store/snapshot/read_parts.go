@@ -226,7 +226,7 @@ func decodeTensorBlocks(dst []Block, rec arrow.RecordBatch, l Layout, position m
 		if err := l.checkBlob(b); err != nil {
 			return nil, err
 		}
-		if first[i] != int64(b.Block)*tidemill.BlockSize {
+		if first[i] != int64(l.Tensors[tensor].BlockStart(b.Block)) {
 			return nil, fmt.Errorf("block %d of tensor %q begins at %d", b.Block, l.Tensors[tensor].Name, first[i])
 		}
 		dst = append(dst, b)

@@ -212,7 +212,7 @@ func denseColumns(l Layout, shard int, blocks []Block) []arrow.Array {
 	)
 	for i, k := range blocks {
 		shards[i], names[i] = uint16(shard), []byte(l.Tensors[k.Tensor].Name)
-		block[i], first[i], at[i] = int32(k.Block), int64(k.Block)*tidemill.BlockSize, k.At
+		block[i], first[i], at[i] = int32(k.Block), int64(l.Tensors[k.Tensor].BlockStart(k.Block)), k.At
 		weight[i], state[i], average[i] = k.Weight, k.State, k.Average
 	}
 	return []arrow.Array{uint16Array(shards), textArray(arrow.BinaryTypes.String, names...), int32Array(block), int64Array(first),
