@@ -183,7 +183,7 @@ func (k *workerNode) step(p int, l *workerLoop, ev *workercore.Event) {
 // travelsWithPull reports whether e is a push that shares a message with a pull among effects. A real worker sends them
 // separately if the next rows are not at hand; here that happens in every fourth round.
 func travelsWithPull(e *workercore.Effect, effects []workercore.Effect) bool {
-	return e.Kind == workercore.SendPush && (e.Batch.Number+int64(e.PS))%4 != 0 &&
+	return e.Kind == workercore.SendPush && e.Batch.Number%4 != 0 &&
 		slices.ContainsFunc(effects, func(o workercore.Effect) bool { return o.Kind == workercore.SendPull && o.PS == e.PS })
 }
 
