@@ -35,7 +35,7 @@ is in use, the node fails to start. Port 0 means any free port.
 Listening on a non-loopback address requires certificates (--tls-…, created by tidemill certs)
 or --insecure.`,
 		Example: `  tidemill start
-  tidemill start --role worker --join 127.0.0.1:7946 --data-dir worker1
+  tidemill start --role ps,worker --join 127.0.0.1:7946 --data-dir train1
   tidemill start --listen 0.0.0.0 --tls-cert node.pem --tls-key node-key.pem --tls-ca ca.pem --gossip-key key.txt`,
 		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -125,8 +125,8 @@ func TestKubernetes(t *testing.T) {
 	t.Run("released", func(t *testing.T) {
 		for _, chart := range []string{chartFa0ba31, chartAbc007f} {
 			for _, variant := range variants {
-				if chart == chartFa0ba31 && strings.HasPrefix(variant, "ha") {
-					continue
+				if variant == "both-roles" || chart == chartFa0ba31 && strings.HasPrefix(variant, "ha") {
+					continue // the released chart has no such example
 				}
 				r := newRelease(t, "defaults")
 				if variant != "defaults" { // use the example values that were released with the old chart

@@ -11,6 +11,7 @@ env: []
 # One StatefulSet per entry. "roles" are the values of `tidemill start --role`. An entry with 0 replicas is left out.
 # "storage" gives each pod a volume; without it, the data directory is lost with the pod. The role stream holds all durable
 # data: rows, job records and versions.
+# Pods with both roles, ps and worker, train faster than the separate ones below: see ci/both-roles.yaml.
 nodes:
   stream:
     roles: [stream]

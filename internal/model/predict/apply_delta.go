@@ -46,7 +46,7 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 			err = fmt.Errorf("apply the delta at %v to version %d of model %s: %w", d.Cut, m.version.Number, m.version.Model, err)
 		}
 	}()
-	tables, tensors := m.compiled.Engine.Tables(), m.compiled.Layout.Tensors
+	tables, tensors := m.compiled.Engine.Tables(), m.compiled.Engine.Tensors()
 	if !m.AcceptsDeltas() || !d.Fits(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
 		return nil, fmt.Errorf("%w: it has lineage %q and %d tables", tidemill.ErrInvalid, d.Lineage, len(d.Tables))
 	}
@@ -62,14 +62,14 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 	}
 	left := 0
 	for _, t := range tensors {
-		f.Tensors = append(f.Tensors, snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: make([]float32, t.Len())})
+		f.Tensors = append(f.Tensors, snapshot.FrozenTensor{TensorSpec: t, Values: make([]float32, t.Len())})
 		left += t.Len()
 	}
 	for _, b := range d.Blocks {
 		if b.Tensor < 0 || b.Tensor >= len(tensors) || b.Block < 0 || b.Block >= tensors[b.Tensor].Blocks() {
 			return nil, fmt.Errorf("%w: block %d of tensor %d", tidemill.ErrCorrupt, b.Block, b.Tensor)
 		}
-		left -= copy(f.Tensors[b.Tensor].Values[tensors[b.Tensor].BlockStart(b.Block):], b.Values)
+		left -= copy(f.Tensors[b.Tensor].Values[b.Block*tidemill.BlockSize:], b.Values)
 	}
 	if left != 0 {
 		return nil, fmt.Errorf("%w: %d values of its tensors are missing", tidemill.ErrCorrupt, left)

@@ -1,6 +1,7 @@
 package delta
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -123,7 +124,28 @@ func Join(parts []*Delta) (*Delta, error) {
 	for i := range out.Tables {
 		out.Tables[i].sortByID()
 	}
+	out.Blocks = mergeSmallBlocks(out.Blocks)
 	return out, nil
+}
+
+// mergeSmallBlocks sorts all blocks of a job, and returns their values in blocks of tidemill.BlockSize. Parameter servers
+// may hold smaller blocks, which replicas of earlier releases would refuse.
+func mergeSmallBlocks(blocks []Block) []Block {
+	slices.SortFunc(blocks, func(a, b Block) int { return cmp.Or(a.Tensor-b.Tensor, a.Block-b.Block) })
+	var out []Block
+	for _, b := range blocks {
+		if n := len(out); n > 0 && out[n-1].Tensor == b.Tensor {
+			last := &out[n-1]
+			if len(last.Values) < tidemill.BlockSize { // the size of a small block divides tidemill.BlockSize
+				last.Values = append(last.Values, b.Values...)
+				continue
+			}
+			b.Block = last.Block + 1
+		}
+		b.Values = slices.Clip(b.Values) // appending must not write to the part's memory
+		out = append(out, b)
+	}
+	return out
 }
 
 // sortByID puts the rows in the order of their ids.

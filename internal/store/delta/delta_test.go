@@ -146,3 +146,28 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+// A joined delta has blocks of the standard size, whichever size its parts have.
+func TestJoinMergesSmallBlocks(t *testing.T) {
+	values := make([]float32, 2*tidemill.BlockSize+1500)
+	for i := range values {
+		values[i] = float32(i)
+	}
+	blocksOf := func(size int) (all []Block) {
+		for tensor, n := range []int{len(values), 3} {
+			for at := 0; at < n; at += size {
+				all = append(all, Block{tensor, at / size, slices.Clone(values[at:min(n, at+size)])})
+			}
+		}
+		return all
+	}
+	for _, size := range []int{1024, 8192, tidemill.BlockSize} {
+		parts := []*Delta{{}, {}, {}}
+		for i, b := range blocksOf(size) {
+			parts[2-i%3].Blocks = append(parts[2-i%3].Blocks, b)
+		}
+		if d, err := Join(parts); err != nil || !reflect.DeepEqual(d.Blocks, blocksOf(tidemill.BlockSize)) {
+			t.Errorf("blocks of %d values were joined wrongly: %v", size, err)
+		}
+	}
+}

@@ -25,5 +25,17 @@ func TestManifestFormat(t *testing.T) {
 		if got := m.minFormat(); got != c.want {
 			t.Errorf("%+v: format %d", c, got)
 		}
+		if m.Layout.Tensors = []TensorLayout{{BlockSize: minBlockSize}}; m.minFormat() != 7 {
+			t.Errorf("%+v with small blocks: format %d", c, m.minFormat())
+		}
+	}
+}
+
+// Stored jobs depend on these sizes.
+func TestSpreadingBlockSize(t *testing.T) {
+	for n, want := range map[int]int{1: 0, 1024: 0, 1025: 1024, 221 * 64: 1024, 32 << 10: 1024, 32<<10 + 1: 2048, 256 << 10: 8192, 256<<10 + 1: 0} {
+		if got := SpreadingBlockSize(n); got != want {
+			t.Errorf("a tensor of %d values gets blocks of %d, want %d", n, got, want)
+		}
 	}
 }

@@ -173,8 +173,8 @@ func (l Layout) Validate() error {
 			return tidemill.Invalid("tensor %d has a name of %d bytes", "name it with 1 to 256 bytes of UTF-8", i, len(t.Name))
 		case tensors[t.Name]:
 			return tidemill.Invalid("two tensors are named %q", "give each its own name", t.Name)
-		case t.BlockSize != 0 && (t.BlockSize < minBlockSize || t.BlockSize >= tidemill.BlockSize):
-			return tidemill.Invalid("tensor %q has blocks of %d values", "give a size from 1024 to 16383, or none", t.Name, t.BlockSize)
+		case t.BlockSize != 0 && (t.BlockSize < minBlockSize || t.BlockSize >= tidemill.BlockSize || tidemill.BlockSize%t.BlockSize != 0):
+			return tidemill.Invalid("tensor %q has blocks of %d values", "give 1024, 2048, 4096 or 8192, or no size", t.Name, t.BlockSize)
 		}
 		n := 1
 		for _, d := range t.Shape {

@@ -23,7 +23,7 @@ from . import transforms
 from .errors import CorruptError, InvalidError, NotFoundError
 from .transforms import Start
 
-FORMATS = (1, 2, 3, 6)  # supported manifest formats; a job with lanes writes format 6
+FORMATS = (1, 2, 3, 6, 7)  # supported manifest formats; a job with lanes writes format 6, and one with small blocks 7
 BEGIN = b'{"checksum":"'
 MASK = (1 << 64) - 1
 
@@ -204,7 +204,7 @@ def manifest(folder: Path, job: str, number: int) -> dict[str, Any]:
     m = read_record(path, f"manifest of snapshot {number} of job {job!r}")
     if m.get("format") not in FORMATS:
         raise InvalidError(
-            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 3 and 6 (upgrade it)"
+            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 3, 6 and 7 (upgrade it)"
         )
     if any(t.get("lasts") for t in m.get("layout", {}).get("tables") or ()):
         raise InvalidError(f"snapshot {number} of job {job!r} has windowed aggregates, which this package does not read")

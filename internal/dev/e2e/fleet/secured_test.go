@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
-// testCertificates runs the seven processes of docs/CLUSTER.md, each with a certificate for its single role. They must
+// testCertificates runs a cluster of seven processes, each with a certificate for its single role. They must
 // train to the same bits as one process without TLS. Meanwhile a worker is killed, and all certificates are rotated to
 // another authority just by replacing files. Calls that a role or user is not allowed to make must be refused.
 func testCertificates(t *testing.T) {
