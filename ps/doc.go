@@ -20,6 +20,6 @@
 // parameters; row_store.go stores a table's rows, row_index.go finds them, and row_lookup.go finds many at
 // once. server.go follows assignments and restores snapshots. Server implements wire.PS in process.
 // Register exposes one over gRPC (grpc.go) and NewClient connects to it (client.go). Workers
-// send their pulls and pushes on lasting streams (grpc_exchange.go, client_exchange.go).
+// send their pulls and pushes on lasting streams (grpc_exchange.go, grpc_exchange_client.go).
 // docs/format/rpc.md describes the messages.
 package ps

@@ -219,7 +219,7 @@ func TestPureCodeIsPure(t *testing.T) {
 }
 
 // edges lists the only file names that may use generated protobuf messages.
-var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "grpc_large_messages.go", "grpc_delta.go", "grpc_rows.go", "grpc_append.go", "grpc_rights.go", "grpc_register.go"}
+var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "grpc_large_messages.go", "grpc_exchange.go", "grpc_exchange_client.go", "grpc_detached_fields.go", "grpc_delta.go", "grpc_rows.go", "grpc_append.go", "grpc_rights.go", "grpc_register.go"}
 
 // elsewhere lists the other files that may use generated messages, each with its reason.
 var elsewhere = map[string]string{

@@ -91,8 +91,8 @@ func TestStreamEndsWithItsCertificate(t *testing.T) {
 			if err := echo(); err != nil {
 				t.Fatal(err)
 			}
-			if next := certs(dir, "long"); renewed {
-				later := time.Now()
+			if renewed {
+				next, later := certs(dir, "long"), time.Now()
 				if err := errors.Join(os.Rename(next.Cert, own.Cert), os.Rename(next.Key, own.Key), os.Chtimes(own.Cert, later, later)); err != nil {
 					t.Fatal(err)
 				}

@@ -25,8 +25,9 @@ func TestManifestFormat(t *testing.T) {
 		if got := m.minFormat(); got != c.want {
 			t.Errorf("%+v: format %d", c, got)
 		}
-		if m.Layout.Tensors = []TensorLayout{{BlockSize: minBlockSize}}; m.minFormat() != 7 {
-			t.Errorf("%+v with small blocks: format %d", c, m.minFormat())
+		m.Layout.Tensors = []TensorLayout{{BlockSize: minBlockSize}}
+		if got := m.minFormat(); got != 7 {
+			t.Errorf("%+v with small blocks: format %d", c, got)
 		}
 	}
 }
