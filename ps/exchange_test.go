@@ -193,7 +193,7 @@ func TestStalledExchange(t *testing.T) {
 		}
 		began := time.Now()
 		s.server.GracefulStop()
-		if took := time.Since(began); took > 2*idleStreamCheck+time.Second { // gRPC waits a second for the client to close
+		if took := time.Since(began); took > 2*idleStreamCheck {
 			t.Errorf("the shutdown took %v", took)
 		}
 	})
