@@ -43,6 +43,11 @@ func (f *fleet) startNodesAndFillTopic(ctx context.Context, seed uint64, rows in
 	if err := f.fillTopicWithClicks(ctx, seed, rows, partitions); err != nil {
 		return nil, err
 	}
+	return f.connectToLeader(rows)
+}
+
+// connectToLeader returns the job of a running fleet whose topic has the given number of rows. The caller closes the job.
+func (f *fleet) connectToLeader(rows int64) (*fleetJob, error) {
 	conn, err := rpc.Dial(f.addressForCommands(), rpc.ClientConfig{Protocols: node.SupportedProtocolVersions(), WaitForReady: true})
 	if err != nil {
 		return nil, err
@@ -105,8 +110,13 @@ func (j *fleetJob) submit(ctx context.Context, yaml []byte) error {
 }
 
 // status requests the job's status from the leader. It returns an error if the job has failed or is paused.
-func (j *fleetJob) status(ctx context.Context) (st jobs.Status, err error) {
-	out, err := j.leader.Command(ctx, topicName, jobs.VerbJob, nil)
+func (j *fleetJob) status(ctx context.Context) (jobs.Status, error) {
+	return j.statusOf(ctx, topicName)
+}
+
+// statusOf is like status, for a job of any name.
+func (j *fleetJob) statusOf(ctx context.Context, job string) (st jobs.Status, err error) {
+	out, err := j.leader.Command(ctx, job, jobs.VerbJob, nil)
 	if err != nil {
 		return st, err
 	}

@@ -37,9 +37,14 @@ type fleet struct {
 	externalStream string
 	// processors is the GOMAXPROCS of each worker and parameter server; 0 means all processors.
 	processors int
+	// limitAllRoles applies the field processors to every node.
+	limitAllRoles bool
 	// slots is the number of concurrent training loops per worker (--slots); 0 means the default.
 	slots int
 }
+
+// roleWorkerAndPS is the role of a fleet's node that is both a worker and a parameter server.
+const roleWorkerAndPS = node.RoleWorker + "," + node.RolePS
 
 // fleetNode is one node of a fleet. It outlives restarts, and runs at most one process at a time.
 type fleetNode struct {
@@ -72,12 +77,12 @@ func newFleet(binary, dir string, seed uint64, counts map[string]int, broken boo
 		f.close()
 		return nil, fmt.Errorf("cannot create the directory of the run: %w", err)
 	}
-	for _, role := range []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker, node.RoleServing, node.RoleStore} {
+	for _, role := range []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker, roleWorkerAndPS, node.RoleServing, node.RoleStore} {
 		n := counts[role]
 		for i := range n {
-			s := &fleetNode{name: role, role: role, idle: role == node.RoleStore}
+			s := &fleetNode{name: strings.ReplaceAll(role, ",", "-"), role: role, idle: role == node.RoleStore}
 			if n > 1 {
-				s.name = fmt.Sprintf("%s%d", role, i+1)
+				s.name += strconv.Itoa(i + 1)
 			}
 			if err := f.prepareNode(s); err != nil {
 				f.close()
@@ -181,7 +186,7 @@ func (f *fleet) launch(s *fleetNode, flags ...string) error {
 		args = append(args, "--store", f.store)
 	}
 	c := launch.Command{Program: f.binary, DataDir: f.dataDir(s.name), Flags: append(args, flags...), Name: s.name, Logs: s.logs}
-	if f.processors > 0 && (s.role == node.RoleWorker || s.role == node.RolePS) {
+	if f.processors > 0 && (f.limitAllRoles || s.role == node.RoleWorker || s.role == node.RolePS) {
 		c.Wrapper = []string{"env", "GOMAXPROCS=" + strconv.Itoa(f.processors)}
 	}
 	if s == f.nodes[0] && f.disk != nil {

@@ -24,14 +24,26 @@ type ScaleConfig struct {
 	Model  string // architecture, one of ClicksModels; default deepfm
 	Hidden []int  // widths of the hidden layers; default 1024 and 512 for measurements, and those of a job for projections
 	Batch  int    // rows per batch; default 8192 for measurements, and 512 for projections
-	Rows   int64  // rows per pass; default 200,000
+	Rows   int64  // rows per pass; default 200,000 for measurements, and 524,288 for projections
 	// Staleness is the job's train.staleness. At 0 every run must end with the same digest.
 	Staleness int
 	// Workers lists the numbers of workers, up to 32. By default, 1, 2 and 4 are measured, and 1 to 32 are projected. A
-	// measured cluster has as many parameter servers as workers, and a projected one half as many.
+	// measured cluster has as many parameter servers as workers, and a projected one half as many. Each number is also
+	// projected as nodes with both roles.
 	Workers []int
 	Runs    int // repetitions of each measurement; default 3
 	Events  func(Event)
+
+	// Shapes, if set, lists the clusters to project: "8" for nodes that are both worker and parameter server, and "8+4"
+	// for separate workers and servers. One node is always projected, and nothing else is measured. Workers must be empty.
+	Shapes []string
+	// Jobs lists those of ProjectedJobs that are projected; default all.
+	Jobs []string
+	// TrainerCores is the number of cores that projections assume for the trainer, and for the stream; default 4.
+	TrainerCores int
+	// Rules is the projected jobs' edition of the rules; default the newest that Binary has. Two programs give equal
+	// digests only with equal rules.
+	Rules int
 }
 
 // Scale measures training by several processes over gRPC on this machine, and projects the rates of default jobs on as
@@ -42,18 +54,27 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
 	setDefault(&cfg.Model, tidemill.DeepFM)
-	setDefault(&cfg.Rows, 200_000)
+	setDefault(&cfg.TrainerCores, projectedTrainerCores)
 	cfg.Runs = repetitionsOrDefault(cfg.Runs)
 	for _, n := range cfg.Workers {
-		if n < 1 || n > 32 {
+		if n < 1 || n > maxScaleNodes {
 			return nil, tidemill.Invalid("%d workers", "give 1 to 32", n)
 		}
 	}
-	r, err := measureScale(ctx, cfg)
+	if cfg.Rows < 0 {
+		return nil, tidemill.Invalid("%d rows", "give at least 1", cfg.Rows)
+	}
+	projection, err := newScaleProjection(&cfg)
 	if err != nil {
 		return nil, err
 	}
-	if err := addProjectedRates(ctx, &cfg, r); err != nil {
+	r := report.New("scale", "Rates of default jobs on clicks, projected for several machines from processes on this one.")
+	if len(cfg.Shapes) == 0 {
+		if r, err = measureScale(ctx, cfg); err != nil {
+			return nil, err
+		}
+	}
+	if err := projection.addRates(ctx, r); err != nil {
 		return nil, err
 	}
 	return r.Done(), nil
@@ -72,6 +93,7 @@ func measureScale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) 
 		cfg.Hidden = []int{1024, 512}
 	}
 	setDefault(&cfg.Batch, 8192)
+	setDefault(&cfg.Rows, 200_000)
 	if len(cfg.Workers) == 0 {
 		cfg.Workers = []int{1, 2, 4}
 	}
@@ -95,7 +117,9 @@ func measureScale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) 
 		}
 		r.Add("processes=one", res.Rows, map[string]float64{
 			"ns/op": 1e9 * res.Seconds / float64(res.Rows), "rows/s": res.RowsPerSecond, "cpu-ns/row": 1e9 * res.CPUSeconds / float64(res.Rows),
+			"loss": res.Loss,
 		})
+		r.Results[len(r.Results)-1].Digest = res.Digest
 		cfg.log(r, "processes=one", res.RowsPerSecond)
 		for _, n := range cfg.Workers {
 			dir := filepath.Join(cfg.Dir, fmt.Sprintf("scale-%d-%d", n, run))
@@ -109,6 +133,7 @@ func measureScale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) 
 			}
 			m["of-one-process"] = m["rows/s"] / res.RowsPerSecond
 			r.Add(name, cfg.Rows, m)
+			r.Results[len(r.Results)-1].Digest = digest
 			cfg.log(r, name, m["rows/s"])
 			if err := os.RemoveAll(dir); err != nil {
 				return nil, err
@@ -156,7 +181,7 @@ func (cfg *ScaleConfig) measureFleet(ctx context.Context, dir string, job []byte
 	}
 	spent = f.totalCPUSeconds() - spent
 	after, _ := loopbackBytes()
-	metrics = map[string]float64{"ns/op": 1e9 * seconds / float64(cfg.Rows), "rows/s": float64(cfg.Rows) / seconds}
+	metrics = map[string]float64{"ns/op": 1e9 * seconds / float64(cfg.Rows), "rows/s": float64(cfg.Rows) / seconds, "loss": st.Progress.Loss}
 	if spent > 0 {
 		metrics["cpu-ns/row"] = 1e9 * spent / float64(cfg.Rows)
 	}

@@ -6,23 +6,19 @@ import (
 	"os"
 	"strconv"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // cpuSecondsOf returns the CPU time of the process with the given PID, or 0 if it is unknown.
 func cpuSecondsOf(pid int) float64 {
-	data, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	if err != nil {
+	// This is the clock that clock_getcpuclockid(3) returns. It counts nanoseconds, and /proc only hundredths of a second.
+	clock := ^int32(pid)<<3 | 2
+	var t unix.Timespec
+	if unix.ClockGettime(clock, &t) != nil {
 		return 0
 	}
-	// The process name in parentheses may contain any character. It is followed by the state, 10 other fields, and the
-	// user and system times. These are in hundredths of a second, regardless of the kernel's tick rate (proc(5)).
-	f := bytes.Fields(data[bytes.LastIndexByte(data, ')')+1:])
-	if len(f) < 13 {
-		return 0
-	}
-	user, _ := strconv.ParseFloat(string(f[11]), 64)
-	system, _ := strconv.ParseFloat(string(f[12]), 64)
-	return (user + system) / 100
+	return time.Duration(t.Nano()).Seconds()
 }
 
 // bytesOfProcess returns the bytes that a process has read and written, on sockets and in files.

@@ -13,10 +13,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
-	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/system/process"
-	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/jobs"
 )
 
 // This file projects the rate of a job on many machines from the CPU time and the bytes of each of its processes on this
@@ -27,8 +23,10 @@ const (
 	linkBytesPerSecond = 10e9 / 8
 	roundTripSeconds   = 0.5e-3
 
-	projectedPartitions = 8 // which is also the default number of lanes
-	projectedBatch      = 512
+	projectedPartitions   = 8 // which is also the default number of lanes
+	projectedBatch        = 512
+	projectedRows         = 1 << 19
+	projectedTrainerCores = 4
 )
 
 // scaleProjectionJob is a job with default settings on workload.Clicks. The column c10 stands for a user, and c7 for an item.
@@ -49,138 +47,238 @@ var projectedJobs = []scaleProjectionJob{
 	},
 }
 
-// cpuAndBytesPerRow holds what the processes of a cluster spend per row, in CPU seconds and bytes.
-type cpuAndBytesPerRow struct {
-	workerCPU, serverCPU, trainerCPU float64 // of the mean worker, of the busiest server, and of the trainer
-	workerBytes, serverBytes         float64 // in and out together
-	streamOut, trainerOut            float64
+// ProjectedJobs returns the names of the jobs whose rates Scale can project.
+func ProjectedJobs() []string {
+	var names []string
+	for _, job := range projectedJobs {
+		names = append(names, job.name)
+	}
+	return names
 }
 
-// projectRowTime returns the seconds per row if each worker and server had a machine of one core, and the name of the largest
+// cpuAndBytesPerRow holds what the processes of a cluster spend per row, in CPU seconds and bytes.
+type cpuAndBytesPerRow struct {
+	// These are the CPU times of the mean worker, the busiest server and the busiest node with both roles. Each is 0 in
+	// a cluster without such a process.
+	workerCPU, serverCPU, nodeCPU float64
+	// These are the most bytes that one such process received and sent together.
+	workerBytes, serverBytes, nodeBytes float64
+
+	trainerCPU, streamCPU float64
+	trainerOut, streamOut float64
+	totalCPU              float64 // of all processes
+}
+
+// roundCPU returns the CPU seconds per row that a round waits for.
+func (c *cpuAndBytesPerRow) roundCPU() float64 { return c.workerCPU + c.serverCPU + c.nodeCPU }
+
+// roundTime returns the seconds per row that rounds take if their rows are there in time, and the name of the largest
 // term. trips is the number of round trips per row.
-func (c *cpuAndBytesPerRow) projectRowTime(trips float64) (seconds float64, bound string) {
-	network := max(c.workerBytes, c.serverBytes)/linkBytesPerSecond + trips*roundTripSeconds
-	seconds = c.workerCPU + c.serverCPU + network
-	switch max(c.workerCPU, c.serverCPU, network) {
+func (c *cpuAndBytesPerRow) roundTime(trips float64) (seconds float64, bound string) {
+	network := max(c.workerBytes, c.serverBytes, c.nodeBytes)/linkBytesPerSecond + trips*roundTripSeconds
+	switch max(c.workerCPU, c.serverCPU, c.nodeCPU, network) {
 	case c.workerCPU:
 		bound = "the workers"
 	case c.serverCPU:
 		bound = "the servers"
+	case c.nodeCPU:
+		bound = "the nodes"
 	default:
 		bound = "the network between workers and servers"
 	}
-	if link := c.streamOut / linkBytesPerSecond; link > seconds {
-		seconds, bound = link, "the link of the stream's node"
-	}
-	if link := c.trainerOut / linkBytesPerSecond; link > seconds {
-		seconds, bound = link, "the link of the trainer"
+	return c.roundCPU() + network, bound
+}
+
+// projectRowTime returns the seconds per row if each process had a machine of its own, and the name of the bound. The
+// machines of the trainer and the stream have the given number of cores, and all others have one.
+func (c *cpuAndBytesPerRow) projectRowTime(trips float64, cores int) (seconds float64, bound string) {
+	seconds, bound = c.roundTime(trips)
+	for _, supply := range []struct {
+		seconds float64
+		name    string
+	}{
+		{c.trainerCPU / float64(cores), "the trainer"},
+		{c.streamCPU / float64(cores), "the stream's node"},
+		{c.trainerOut / linkBytesPerSecond, "the link of the trainer"},
+		{c.streamOut / linkBytesPerSecond, "the link of the stream's node"},
+	} {
+		if supply.seconds > seconds {
+			seconds, bound = supply.seconds, supply.name
+		}
 	}
 	return seconds, bound
+}
+
+// sharedRowTime returns the seconds per row if all processes share one machine with the given number of cores.
+func (c *cpuAndBytesPerRow) sharedRowTime(cores int) float64 {
+	return max(c.roundCPU(), c.trainerCPU, c.streamCPU, c.totalCPU/float64(cores))
 }
 
 // scaleProjection holds the settings and the results of the projections.
 type scaleProjection struct {
 	cfg    *ScaleConfig
-	report *report.Report
-	bounds map[string]string // the bound of the last run, by the name of the result
+	shapes []clusterShape // oneNode comes first
+	jobs   []scaleProjectionJob
+	rows   int64
+
+	report  *report.Report
+	bounds  map[string]string // the bound of the last run, by the name of the result
+	digests map[jobWithLanes]string
 }
 
-func serverCountForWorkers(workers int) int { return max(1, workers/2) }
-
-func projectionResultName(job string, workers int) string {
-	return fmt.Sprintf("projected/job=%s/workers=%d/ps=%d", job, workers, serverCountForWorkers(workers))
+// jobWithLanes identifies the runs that must end with the same digest.
+type jobWithLanes struct {
+	job   string
+	lanes int
 }
 
-// addProjectedRates adds the projected rates of each job on each number of workers to r.
-func addProjectedRates(ctx context.Context, cfg *ScaleConfig, r *report.Report) error {
+// newScaleProjection checks the settings of the projections.
+func newScaleProjection(cfg *ScaleConfig) (*scaleProjection, error) {
+	shapes, err := shapesToProject(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if cfg.TrainerCores < 1 {
+		return nil, tidemill.Invalid("a trainer with %d cores", "give at least 1", cfg.TrainerCores)
+	}
+	for _, name := range cfg.Jobs {
+		if !slices.Contains(ProjectedJobs(), name) {
+			return nil, tidemill.Invalid("there is no job %q to project", "use "+strings.Join(ProjectedJobs(), ", "), name)
+		}
+	}
+	p := &scaleProjection{
+		cfg: cfg, shapes: shapes, rows: cmp.Or(cfg.Rows, projectedRows),
+		bounds: map[string]string{}, digests: map[jobWithLanes]string{},
+	}
+	for _, job := range projectedJobs {
+		if len(cfg.Jobs) == 0 || slices.Contains(cfg.Jobs, job.name) {
+			p.jobs = append(p.jobs, job)
+		}
+	}
+	return p, nil
+}
+
+// addRates adds the projected rates of each job on each shape to r.
+func (p *scaleProjection) addRates(ctx context.Context, r *report.Report) error {
 	switch _, _, known := bytesOfProcess(os.Getpid()); {
-	case cfg.Model == tidemill.Auto:
+	case p.cfg.Model == tidemill.Auto:
 		r.Note("There are no projections for architecture auto, whose rounds are too small to share. It stays on one node.")
 		return nil
 	case !known:
 		r.Note("There are no projections, because this system does not report the bytes of each process.")
 		return nil
 	}
-	counts := []int{1, 2, 4, 8, 16, 32}
-	if len(cfg.Workers) > 0 {
-		counts = slices.Compact(slices.Sorted(slices.Values(append([]int{1}, cfg.Workers...))))
+	p.report = r
+	file := filepath.Join(p.cfg.Dir, "projection.arrow")
+	defer os.Remove(file)
+	if err := writeClicksFile(ctx, file, p.cfg.Seed, p.rows); err != nil {
+		return fmt.Errorf("scale: the rows cannot be written: %w", err)
 	}
-	p := &scaleProjection{cfg: cfg, report: r, bounds: map[string]string{}}
-	for _, workers := range counts {
-		if err := p.measureCluster(ctx, workers); err != nil {
-			return fmt.Errorf("scale: projection for %d workers: %w", workers, err)
+	for _, shape := range p.shapes {
+		if err := p.measureCluster(ctx, shape, file); err != nil {
+			return fmt.Errorf("scale: projection for %v: %w", shape, err)
 		}
 	}
-	plot := report.Plot{Title: "Projected rows per second", YLabel: "rows/s"}
-	for _, workers := range counts {
-		plot.Categories = append(plot.Categories, fmt.Sprintf("%d workers, %d ps", workers, serverCountForWorkers(workers)))
-	}
-	for _, job := range projectedJobs {
-		var names []string
-		for _, workers := range counts {
-			name := projectionResultName(job.name, workers)
-			names = append(names, name)
-			rate := r.Median(name, "rows/s")
-			r.Note(fmt.Sprintf("%s: %.0f rows/s, %.1f times one worker; bound by %s.", name, rate, rate/r.Median(names[0], "rows/s"), p.bounds[name]))
-		}
-		plot.Series = append(plot.Series, plotSeriesOfMedians(r, job.name, names, nil, "rows/s"))
-	}
-	r.Plots = append(r.Plots, plot)
-	r.Note("The projected rates were not measured. They follow from each process's CPU time and bytes, for one core per worker and server, " +
-		"10 Gbit/s and round trips of 0.5 ms. The jobs have their full rounds from the start, no gate and no snapshots.")
+	p.addNotesAndPlot()
 	return nil
 }
 
-// measureCluster starts a cluster with a number of workers, and runs each job on it.
-func (p *scaleProjection) measureCluster(ctx context.Context, workers int) error {
+// measureCluster starts a cluster, fills its topic from a file, and runs each job on it.
+func (p *scaleProjection) measureCluster(ctx context.Context, shape clusterShape, file string) error {
 	dir := filepath.Join(p.cfg.Dir, "projection")
 	defer os.RemoveAll(dir)
-	counts := map[string]int{node.RoleStream: 1, node.RoleTrainer: 1, node.RolePS: serverCountForWorkers(workers), node.RoleWorker: workers}
-	f, err := newFleet(p.cfg.Binary, dir, p.cfg.Seed, counts, false)
+	f, err := newFleet(p.cfg.Binary, dir, p.cfg.Seed, shape.nodesByRole(), false)
 	if err != nil {
 		return err
 	}
 	defer f.close()
-	f.processors = 1 // so that no process spins on an idle core
 	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
-	for _, s := range f.nodes { // one at a time and with long leases, because there may be many more processes than cores
-		var flags []string
-		if s.role == node.RoleStream {
-			flags = []string{"--lease", "2m"}
-		}
-		if err := f.launch(s, flags...); err != nil {
-			return err
-		}
-		if err := f.awaitReady(ctx, s); err != nil {
-			return err
-		}
-	}
-	j, err := f.startNodesAndFillTopic(ctx, p.cfg.Seed, p.cfg.Rows, projectedPartitions)
+	meter, err := startCostMeter(ctx, f, file, p.rows)
 	if err != nil {
 		return err
 	}
-	defer j.close()
-	lanes := max(workers, projectedPartitions)
+	defer meter.close()
 	for run := range p.cfg.Runs {
-		for _, job := range projectedJobs {
+		for _, job := range p.jobs {
 			model := fmt.Sprintf("%s-%d", job.name, run)
-			c, err := j.measureCPUAndBytesPerRow(ctx, model, p.yaml(&job, lanes), p.yaml(&projectedJobs[0], lanes))
+			pass, err := meter.measure(ctx, model, p.yaml(&job, shape.lanes()), p.yaml(&projectedJobs[0], shape.lanes()))
+			if err == nil {
+				err = p.addResult(&job, shape, &pass)
+			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", job.name, err)
 			}
-			name := projectionResultName(job.name, workers)
-			seconds, bound := c.projectRowTime(float64(job.pulls) / float64(lanes*cmp.Or(p.cfg.Batch, projectedBatch)))
-			p.bounds[name] = bound
-			p.report.Add(name, p.cfg.Rows, map[string]float64{
-				"ns/op": 1e9 * seconds, "rows/s": 1 / seconds,
-				"worker-cpu-ns/row": 1e9 * c.workerCPU, "server-cpu-ns/row": 1e9 * c.serverCPU, "trainer-cpu-ns/row": 1e9 * c.trainerCPU,
-				"worker-B/row": c.workerBytes, "server-B/row": c.serverBytes, "stream-B/row": c.streamOut, "trainer-B/row": c.trainerOut,
-			})
-			p.cfg.log(p.report, name, 1/seconds)
 		}
 	}
 	return nil
+}
+
+// addResult adds the projection of one pass to the report. It fails if an earlier pass of the same job had another digest.
+func (p *scaleProjection) addResult(job *scaleProjectionJob, shape clusterShape, pass *measuredPass) error {
+	key := jobWithLanes{job.name, shape.lanes()}
+	if earlier, found := p.digests[key]; found && earlier != pass.digest {
+		return fmt.Errorf("it ended with digest %s, an earlier run with %s: %w", pass.digest, earlier, tidemill.ErrCorrupt)
+	}
+	p.digests[key] = pass.digest
+
+	trips := float64(job.pulls) / float64(shape.lanes()*cmp.Or(p.cfg.Batch, projectedBatch))
+	if shape == oneNode {
+		trips = 0
+	}
+	c := &pass.cpuAndBytesPerRow
+	round, _ := c.roundTime(trips)
+	seconds, bound := c.projectRowTime(trips, p.cfg.TrainerCores)
+	metrics := map[string]float64{
+		"ns/op": 1e9 * seconds, "rows/s": 1 / seconds, "loss": pass.loss,
+		"machines": float64(shape.machines()), "trainer-cores": float64(p.cfg.TrainerCores),
+		"round-ns/row": 1e9 * round, "cpu-ns/row": 1e9 * c.totalCPU, "skipped-rows": float64(pass.skippedRows),
+		"trainer-cpu-ns/row": 1e9 * c.trainerCPU, "trainer-B/row": c.trainerOut,
+		"stream-cpu-ns/row": 1e9 * c.streamCPU, "stream-B/row": c.streamOut,
+		"here-projected-rows/s": 1 / c.sharedRowTime(p.report.Machine.Cores), "here-timed-rows/s": pass.timedRate,
+	}
+	if shape.hasBothRoles() {
+		metrics["node-cpu-ns/row"] = 1e9 * c.nodeCPU
+		metrics["node-B/row"] = c.nodeBytes
+	} else {
+		metrics["worker-cpu-ns/row"] = 1e9 * c.workerCPU
+		metrics["worker-B/row"] = c.workerBytes
+		metrics["server-cpu-ns/row"] = 1e9 * c.serverCPU
+		metrics["server-B/row"] = c.serverBytes
+	}
+	name := shape.resultName(job.name)
+	p.bounds[name] = bound
+	p.report.Add(name, p.rows, metrics)
+	p.report.Results[len(p.report.Results)-1].Digest = pass.digest
+	p.cfg.log(p.report, name, 1/seconds)
+	return nil
+}
+
+// addNotesAndPlot compares the median rate of each shape with that of one node.
+func (p *scaleProjection) addNotesAndPlot() {
+	r := p.report
+	plot := report.Plot{Title: "Projected rows per second", YLabel: "rows/s"}
+	for _, shape := range p.shapes {
+		plot.Categories = append(plot.Categories, shape.String())
+	}
+	for _, job := range p.jobs {
+		base := r.Median(oneNode.resultName(job.name), "rows/s")
+		var names []string
+		for _, shape := range p.shapes {
+			name := shape.resultName(job.name)
+			names = append(names, name)
+			rate := r.Median(name, "rows/s")
+			r.Note(fmt.Sprintf("%s: %.0f rows/s at a loss of %.4f, %.1f times one node, on %d machines; bound by %s. On this machine: %.0f rows/s projected, %.0f timed.",
+				name, rate, r.Median(name, "loss"), rate/base, shape.machines(), p.bounds[name],
+				r.Median(name, "here-projected-rows/s"), r.Median(name, "here-timed-rows/s")))
+		}
+		plot.Series = append(plot.Series, plotSeriesOfMedians(r, job.name, names, nil, "rows/s"))
+	}
+	r.Plots = append(r.Plots, plot)
+	r.Note(fmt.Sprintf("The projected rates were not measured. They follow from each process's CPU time and bytes, for 10 Gbit/s and round trips of 0.5 ms. "+
+		"The machines include one for the trainer and one for the stream, with %d cores each; all others have one core. "+
+		"The jobs have their full rounds from the start, no gate and only a last snapshot. The loss is progressive, over all %d rows. "+
+		"Runs of a job with equal lanes ended with equal digests.", p.cfg.TrainerCores, p.rows))
 }
 
 // yaml returns the file of a job, without the keys model and stream.
@@ -204,82 +302,8 @@ func (p *scaleProjection) yaml(job *scaleProjectionJob, lanes int) string {
 	batch := cmp.Or(p.cfg.Batch, projectedBatch)
 	fmt.Fprintf(&b, "]\narchitecture: {kind: %s}\ngate: {mode: off, every: 1h}\n", architecture)
 	fmt.Fprintf(&b, "train: {lanes: %d, batch: %d, round: %d, first_batch: %[3]d, snapshot: {every: 1h}}\n", lanes, batch, lanes*batch)
+	if p.cfg.Rules != 0 {
+		fmt.Fprintf(&b, "rules: %d\n", p.cfg.Rules)
+	}
 	return b.String()
-}
-
-// processCounters holds the CPU seconds that a process has used, and the bytes that it has read and written.
-type processCounters struct{ cpu, in, out float64 }
-
-func (c processCounters) minus(o processCounters) processCounters {
-	return processCounters{c.cpu - o.cpu, c.in - o.in, c.out - o.out}
-}
-
-// readProcessCounters returns the counters of each node.
-func (f *fleet) readProcessCounters() []processCounters {
-	var all []processCounters
-	for _, pid := range f.pids() {
-		in, out, _ := bytesOfProcess(pid)
-		all = append(all, processCounters{cpuSecondsOf(pid), float64(in), float64(out)})
-	}
-	return all
-}
-
-// measureCPUAndBytesPerRow trains a job on the whole topic, and cancels it before it takes a snapshot. plain is the job without
-// its windows.
-func (j *fleetJob) measureCPUAndBytesPerRow(ctx context.Context, model, yaml, plain string) (c cpuAndBytesPerRow, err error) {
-	f := j.fleet
-	submit := func(model, from, yaml string) error {
-		head := fmt.Sprintf("model: %s\nstream: {topic: %s, from: %s}\n", model, topicName, from)
-		_, err := j.leader.Command(ctx, "", jobs.VerbSubmit, map[string]string{"yaml": head + yaml, "file": "job.yaml"})
-		return err
-	}
-
-	// A job without rows shows what the samples of submit cost.
-	first := f.readProcessCounters()
-	if err := submit(model+"-empty", "latest", plain); err != nil {
-		return c, err
-	}
-	if _, err := j.leader.Command(ctx, model+"-empty", jobs.VerbCancel, nil); err != nil {
-		return c, err
-	}
-	before := f.readProcessCounters()
-	if err := submit(model, "earliest", yaml); err != nil {
-		return c, err
-	}
-
-	_, server, _ := f.nodesWithRole(node.RolePS)[0].process()
-	for examples := 0.0; examples < float64(j.rows); {
-		if !retry.Sleep(ctx, 250*time.Millisecond) {
-			return c, wrapContextError(ctx, "the job did not train all rows")
-		}
-		m, err := process.Scrape(ctx, "http://"+server.HTTP+"/metrics")
-		if err != nil {
-			return c, err
-		}
-		examples = m.Sum("tidemill_ps_examples", fmt.Sprintf("job=%q", model))
-	}
-	after, rows := f.readProcessCounters(), float64(j.rows)
-	if min(len(first), len(before), len(after)) != len(f.nodes) {
-		return c, fmt.Errorf("a process has ended: %w", tidemill.ErrUnavailable)
-	}
-	workers := float64(len(f.nodesWithRole(node.RoleWorker)))
-	for i, s := range f.nodes {
-		spent := after[i].minus(before[i])
-		if s.role == node.RoleStream || s.role == node.RoleTrainer {
-			spent = spent.minus(before[i].minus(first[i]))
-		}
-		cpu, in, out := spent.cpu/rows, spent.in/rows, spent.out/rows
-		switch s.role {
-		case node.RoleWorker:
-			c.workerCPU, c.workerBytes = c.workerCPU+cpu/workers, max(c.workerBytes, in+out)
-		case node.RolePS:
-			c.serverCPU, c.serverBytes = max(c.serverCPU, cpu), max(c.serverBytes, in+out)
-		case node.RoleTrainer:
-			c.trainerCPU, c.trainerOut = cpu, out
-		case node.RoleStream:
-			c.streamOut = out
-		}
-	}
-	_, err = j.leader.Command(ctx, model, jobs.VerbCancel, nil)
-	return c, err
 }

@@ -85,6 +85,8 @@ type Result struct {
 	N    int64  `json:"n"` // number of timed operations; at least 1
 	// Metrics holds the measured values by unit, such as "rows/s" or "ns/op". All values are finite.
 	Metrics map[string]float64 `json:"metrics"`
+	// Digest is the digest of the model that the measured job trained; empty if the benchmark does not report one.
+	Digest string `json:"digest,omitempty"`
 }
 
 // New returns an empty report whose start time is now.
