@@ -21,7 +21,8 @@ type LaneShareIterator struct {
 
 	share order.Share
 	parts []partitionCursor
-	left  int64 // number of offsets in the share that Next has not yet returned
+	next  tidemill.Cut // the next offset to read in each partition
+	left  int64        // number of offsets in the share that Next has not yet returned
 	// These fields hold the LaneShareIterator's position in the span:
 	//   - picks: the entries that are not yet started
 	//   - partition: the partition of the current entry
@@ -38,18 +39,16 @@ type LaneShareIterator struct {
 
 // newLaneShareIterator returns a LaneShareIterator that has no batches yet.
 func newLaneShareIterator(span order.Span, share order.Share) *LaneShareIterator {
-	v := &LaneShareIterator{share: share, picks: span.Picks, parts: make([]partitionCursor, len(span.From)), left: share.RowCountInSpan(span)}
-	for p, first := range span.From {
-		v.parts[p].next = first
+	return &LaneShareIterator{
+		share: share, picks: span.Picks, left: share.RowCountInSpan(span),
+		parts: make([]partitionCursor, len(span.From)), next: span.From.Clone(),
 	}
-	return v
 }
 
 // partitionCursor is the position of a LaneShareIterator in one partition.
 type partitionCursor struct {
 	batches []tidemill.Batch
-	at      int   // index of the batch that held the last offset read
-	next    int64 // next offset to read in the partition
+	at      int // index of the batch that held the last offset read
 	// source is the index of the current batch's rows in LaneShareIterator.from. It is valid only during one call of LaneShareIterator.Next, and
 	// the field call holds the number of that call.
 	call   int
@@ -77,30 +76,32 @@ func (v *LaneShareIterator) Next(first, most int64, mem memory.Allocator) (out t
 	v.calls, v.from, v.refs = v.calls+1, v.from[:0], v.refs[:0]
 	end := first + min(most, v.left)
 	for s := v.share; out.Range.Next < end; {
-		if v.pending == 0 {
-			v.partition, v.pending, v.picks = v.picks.First()
-		}
-		var n int64
-		switch q := &v.parts[v.partition]; {
+		switch {
 		case v.inRound < s.Skip:
-			n = min(v.pending, s.Skip-v.inRound)
+			v.skip(s.Skip - v.inRound)
+			v.inRound = s.Skip
 		case v.inRound >= s.Skip+s.Rows:
-			n = min(v.pending, s.Every-v.inRound)
+			v.skip(s.Every - v.inRound)
+			v.inRound = 0
 		default:
-			n = min(v.pending, end-out.Range.Next)
+			if v.pending == 0 {
+				v.partition, v.pending, v.picks = v.picks.First()
+			}
+			n := min(v.pending, end-out.Range.Next)
 			if s.Rows < s.Every { // a share of whole rounds has no gaps
 				n = min(n, s.Skip+s.Rows-v.inRound)
 			}
-			if v.Slices && out.Range.Next == first && q.sliceNextRows(&out, n) {
+			q, next := &v.parts[v.partition], v.next[v.partition]
+			if v.Slices && out.Range.Next == first && q.sliceNextRows(&out, next, n) {
 				n, end = out.Range.Next-first, out.Range.Next
 			} else {
-				n = v.appendFromPartition(&out, q, n)
+				n = v.appendFromPartition(&out, q, next, n)
 			}
-		}
-		v.parts[v.partition].next += n
-		v.pending -= n
-		if v.inRound += n; v.inRound >= s.Every {
-			v.inRound %= s.Every
+			v.next[v.partition] += n
+			v.pending -= n
+			if v.inRound += n; v.inRound >= s.Every {
+				v.inRound %= s.Every
+			}
 		}
 	}
 	v.left -= end - first
@@ -110,48 +111,64 @@ func (v *LaneShareIterator) Next(first, most int64, mem memory.Allocator) (out t
 	return out, err
 }
 
+// skip passes n ranks that belong to other lanes.
+func (v *LaneShareIterator) skip(n int64) {
+	for n > 0 {
+		if v.pending == 0 {
+			var passed int64
+			v.picks, passed = v.picks.Advance(v.next, n)
+			n -= passed
+			v.partition, v.pending, v.picks = v.picks.First()
+		}
+		part := min(n, v.pending)
+		v.next[v.partition] += part
+		v.pending -= part
+		n -= part
+	}
+}
+
 // sliceRows is the number of consecutive rows of one partition from which they are returned as a batch of their own,
 // without a copy.
 const sliceRows = 256
 
-// sliceNextRows makes the empty batch out refer to the partition's next n rows, or to fewer if the current batch ends sooner.
+// sliceNextRows makes the empty batch out refer to the partition's n rows from offset next, or to fewer if the current batch ends sooner.
 // It returns false and changes nothing if that batch has gaps, or if these would be fewer than sliceRows.
-func (q *partitionCursor) sliceNextRows(out *tidemill.Batch, n int64) bool {
-	b := q.current()
-	if n = min(n, b.Range.Next-q.next); n < sliceRows || b.Offsets != nil || len(b.Bad) > 0 {
+func (q *partitionCursor) sliceNextRows(out *tidemill.Batch, next, n int64) bool {
+	b := q.batchAt(next)
+	if n = min(n, b.Range.Next-next); n < sliceRows || b.Offsets != nil || len(b.Bad) > 0 {
 		return false
 	}
-	from := q.next - b.Range.First
+	from := next - b.Range.First
 	out.Rows, out.Appended = b.Rows.NewSlice(from, from+n), b.Appended
 	out.Range.Next += n
 	return true
 }
 
-// current returns the batch that holds the partition's next offset.
-func (q *partitionCursor) current() *tidemill.Batch {
-	for q.batches[q.at].Range.Next <= q.next {
+// batchAt returns the batch that holds the offset next, which must not be below that of the last call.
+func (q *partitionCursor) batchAt(next int64) *tidemill.Batch {
+	for q.batches[q.at].Range.Next <= next {
 		q.at, q.call = q.at+1, 0
 	}
 	return &q.batches[q.at]
 }
 
-// appendFromPartition adds the next n offsets of a partition to out, or fewer if the current batch ends sooner. It returns the number
+// appendFromPartition adds a partition's n offsets from next on to out, or fewer if the current batch ends sooner. It returns the number
 // added.
-func (v *LaneShareIterator) appendFromPartition(out *tidemill.Batch, q *partitionCursor, n int64) int64 {
-	b := q.current()
+func (v *LaneShareIterator) appendFromPartition(out *tidemill.Batch, q *partitionCursor, next, n int64) int64 {
+	b := q.batchAt(next)
 	if q.call != v.calls {
 		q.call, q.source, v.from = v.calls, int32(len(v.from)), append(v.from, b.Rows)
 		if b.Appended.After(out.Appended) {
 			out.Appended = b.Appended
 		}
 	}
-	n = min(n, b.Range.Next-q.next)
-	lo, hi, shift := int(q.next-b.Range.First), int(q.next+n-b.Range.First), out.Range.Next-q.next
+	n = min(n, b.Range.Next-next)
+	lo, hi, shift := int(next-b.Range.First), int(next+n-b.Range.First), out.Range.Next-next
 	if b.Offsets != nil {
-		lo, _ = slices.BinarySearch(b.Offsets, q.next)
-		hi, _ = slices.BinarySearch(b.Offsets, q.next+n)
-		bad, _ := slices.BinarySearchFunc(b.Bad, q.next, func(r tidemill.BadRecord, offset int64) int { return int(r.Offset - offset) })
-		for ; bad < len(b.Bad) && b.Bad[bad].Offset < q.next+n; bad++ {
+		lo, _ = slices.BinarySearch(b.Offsets, next)
+		hi, _ = slices.BinarySearch(b.Offsets, next+n)
+		bad, _ := slices.BinarySearchFunc(b.Bad, next, func(r tidemill.BadRecord, offset int64) int { return int(r.Offset - offset) })
+		for ; bad < len(b.Bad) && b.Bad[bad].Offset < next+n; bad++ {
 			out.Bad = append(out.Bad, b.Bad[bad])
 			out.Bad[len(out.Bad)-1].Offset += shift
 		}

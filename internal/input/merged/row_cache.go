@@ -19,6 +19,7 @@ type Cache struct {
 	parts   [][]tidemill.Batch // cached batches, indexed by partition, in offset order
 	sizes   [][]int            // size in bytes of each cached batch
 	bytes   int
+	offsets int64         // the number of offsets in the cached batches
 	trained int64         // the sum of the offsets that were last passed to Drop
 	dropped chan struct{} // closed by the next call of Drop; nil if no goroutine waits
 }
@@ -84,6 +85,7 @@ func (c *Cache) add(b tidemill.Batch) {
 		return
 	}
 	c.parts[p], c.sizes[p], c.bytes = append(c.parts[p], b), append(c.sizes[p], size), c.bytes+size
+	c.offsets += b.Range.Next - b.Range.First
 }
 
 // get returns the batches that hold the offsets rng of a partition, or nil if some are missing. The caller releases them.
@@ -102,10 +104,18 @@ func (c *Cache) get(p int, rng tidemill.Range) []tidemill.Batch {
 // parcelBytes is the desired size of a batch from Cache.Read.
 const parcelBytes = 1 << 20
 
+// parcelRows returns how many offsets go into a batch from Cache.Read, if the given number of them take the given bytes.
+func parcelRows(offsets int64, bytes int) int64 {
+	return min(max(1, offsets*parcelBytes/int64(max(1, bytes))), 8*readRows)
+}
+
 // Read yields the rows that share selects from a span, at offsets that count from 0. A batch is valid until the next
 // one is requested. Read ends early if the cache lacks a row of the span.
 func (c *Cache) Read(span order.Span, share order.Share, want rows.Columns) iter.Seq[tidemill.Batch] {
 	return func(yield func(tidemill.Batch) bool) {
+		if c == nil {
+			return
+		}
 		v := newLaneShareIterator(span, share)
 		defer v.Close()
 		for p, next := range span.CutAt(span.End()) {
@@ -116,17 +126,19 @@ func (c *Cache) Read(span order.Span, share order.Share, want rows.Columns) iter
 			}
 		}
 		v.Columns = want
-		// Whole rounds save the worker from joining batches. The first batch measures the size of a row.
-		for at, most := int64(0), min(max(share.Rows, sliceRows), readRows); v.Left() > 0; {
-			if most > share.Rows {
+		// Each batch has a fixed cost per column, so the first one already has its full size, for rows of the mean size.
+		c.mu.Lock()
+		most := parcelRows(c.offsets, c.bytes)
+		c.mu.Unlock()
+		for at := int64(0); v.Left() > 0; {
+			if most > share.Rows { // whole rounds save the worker from joining batches
 				most -= (at + most) % share.Rows
 			}
 			b, err := v.Next(at, most, rows.Reused)
 			if err != nil {
 				return
 			}
-			at, most = b.Range.Next, max(1, (b.Range.Next-at)*parcelBytes/int64(rows.Size(b.Rows)))
-			most = min(most, 8*readRows)
+			at, most = b.Range.Next, parcelRows(b.Range.Next-at, rows.Size(b.Rows))
 			more := yield(b)
 			b.Rows.Release()
 			if !more {
@@ -176,6 +188,7 @@ func (c *Cache) dropPartitionBelow(p int, below int64) {
 	for ; n < len(c.parts[p]) && c.parts[p][n].Range.Next <= below; n++ {
 		c.parts[p][n].Rows.Release()
 		c.bytes -= c.sizes[p][n]
+		c.offsets -= c.parts[p][n].Range.Next - c.parts[p][n].Range.First
 	}
 	c.parts[p], c.sizes[p] = slices.Delete(c.parts[p], 0, n), slices.Delete(c.sizes[p], 0, n)
 }

@@ -20,6 +20,9 @@ import (
 const (
 	// readRows is the number of rows requested from a partition's reader at a time.
 	readRows = 4096
+	// uncopiedRows is the number of rows from which an append is kept as a batch of its own. Smaller appends are joined,
+	// because each batch in the Cache has many objects that the garbage collector must scan.
+	uncopiedRows = 512
 	// aheadRows is the number of rows that are read ahead of the merge. The limit rises to maxAheadRows while the merge
 	// waits for the rest of a large write. The sort key of each row takes 32 bytes.
 	aheadRows, maxAheadRows = 1 << 15, 1 << 21
@@ -167,6 +170,9 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 		return err
 	}
 	defer r.Close()
+	if avoider, ok := r.(source.CopyAvoidingReader); ok {
+		avoider.AvoidCopies(uncopiedRows)
+	}
 	var (
 		a      partitionReadResult
 		times  []int64

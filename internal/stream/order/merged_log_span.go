@@ -48,6 +48,29 @@ func (p Picks) All() iter.Seq2[int, int64] {
 	}
 }
 
+// Advance passes whole entries of at most the given number of offsets in all, and adds each entry's offsets to its
+// partition in at. It returns the remaining entries, and the number of offsets passed.
+func (p Picks) Advance(at tidemill.Cut, most int64) (rest Picks, passed int64) {
+	for i := 0; ; {
+		var partition, size int
+		var n int64
+		// Entries of small numbers are decoded without a branch on their kind, which would be mispredicted often.
+		if i+1 < len(p) && p[i]|p[i+1] < 0x80 {
+			counted := int(p[i] & 1)
+			partition, n, size = int(p[i]>>1), 1+int64(counted)*(int64(p[i+1])-1), 1+counted
+		} else {
+			partition, n, rest = p[i:].First()
+			size = len(p) - i - len(rest)
+		}
+		if n == 0 || n > most-passed {
+			return p[i:], passed
+		}
+		at[partition] += n
+		passed += n
+		i += size
+	}
+}
+
 // A Span is a section of the merged log. It records the partition and offset at each of the positions [Rank,
 // Rank+Rows). Its slices are never changed.
 type Span struct {
@@ -65,12 +88,9 @@ func (s *Span) End() int64 { return s.Rank + s.Rows }
 // the span counts as the span's nearer end.
 func (s *Span) CutAt(rank int64) tidemill.Cut {
 	cut, left := s.From.Clone(), rank-s.Rank
-	for p, n := range s.Picks.All() {
-		if left <= 0 {
-			break
-		}
-		cut[p] += min(n, left)
-		left -= n
+	rest, passed := s.Picks.Advance(cut, left)
+	if p, n, _ := rest.First(); n > 0 && passed < left {
+		cut[p] += left - passed
 	}
 	return cut
 }

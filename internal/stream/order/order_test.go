@@ -311,3 +311,24 @@ func TestRoundsGrowByLanes(t *testing.T) {
 		}
 	})
 }
+
+// Entries take one to four bytes here, because partitions and counts lie on both sides of the limit of one byte.
+func TestCutAtCountsTheOffsetsBeforeARank(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		s := Span{Rank: 7, From: make(tidemill.Cut, 70)}
+		for range rapid.IntRange(0, 12).Draw(t, "entries") {
+			n := rapid.SampledFrom([]int64{1, 1, 2, 3, 127, 128, 300}).Draw(t, "n")
+			s.Picks = s.Picks.Append(rapid.SampledFrom([]int{0, 1, 63, 64, 69}).Draw(t, "partition"), n)
+			s.Rows += n
+		}
+		before := rapid.Int64Range(-2, s.Rows+2).Draw(t, "offsets")
+		want, left := s.From.Clone(), max(0, before)
+		for p, n := range s.Picks.All() {
+			want[p] += min(n, left)
+			left -= min(n, left)
+		}
+		if got := s.CutAt(s.Rank + before); !slices.Equal(got, want) {
+			t.Fatalf("cut %v, want %v", got, want)
+		}
+	})
+}

@@ -76,6 +76,12 @@ type Topic interface {
 	Close() error
 }
 
+// A CopyAvoidingReader is a Reader that can return shorter batches instead of joining the rows of several appends.
+type CopyAvoidingReader interface {
+	// AvoidCopies makes each later batch end with its first append that adds at least the given number of rows.
+	AvoidCopies(rows int)
+}
+
 // Reader reads one partition in order. It is not safe for concurrent use. To read a range of offsets, use Scan.
 type Reader interface {
 	// Next returns the next batch, with at most max rows. If no rows are available, it waits until some arrive or ctx

@@ -127,6 +127,9 @@ func (r *arrowReader) Next(ctx context.Context, limit int) (tidemill.Batch, erro
 	}
 }
 
+// AvoidCopies implements source.CopyAvoidingReader.
+func (r *arrowReader) AvoidCopies(rows int) { r.cur.AvoidCopies(rows) }
+
 // AppendStamps implements source.WriteStampReader.
 func (r *arrowReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	return r.cur.AppendStamps(dst)

@@ -368,6 +368,9 @@ func (r *reader) tryRead(limit int) (tidemill.Batch, <-chan struct{}, error) {
 	return b, nil, nil
 }
 
+// AvoidCopies implements source.CopyAvoidingReader.
+func (r *reader) AvoidCopies(rows int) { r.cur.AvoidCopies(rows) }
+
 // AppendStamps implements source.WriteStampReader.
 func (r *reader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	return r.cur.AppendStamps(dst)

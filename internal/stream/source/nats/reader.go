@@ -137,6 +137,9 @@ func (r *reader) dequeuePiece(pos int64) (rows.RowsOfOneAppend, bool) {
 	return f.RowsOfOneAppend, true
 }
 
+// AvoidCopies implements source.CopyAvoidingReader.
+func (r *reader) AvoidCopies(rows int) { r.cur.AvoidCopies(rows) }
+
 // AppendStamps implements source.WriteStampReader.
 func (r *reader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	return r.cur.AppendStamps(dst)

@@ -39,12 +39,17 @@ type BatchCursor struct {
 	fitter    *SchemaConverter
 	parts     []arrow.RecordBatch
 	stamps    writeStampTracker // records which pieces the rows of the last batch came from
+	// uncopied is the number of rows of one piece with which a batch ends; 0 if there is no such number.
+	uncopied int64
 }
 
 // NewBatchCursor returns a BatchCursor at offset pos. If mem is nil, arrays are allocated on the Go heap.
 func NewBatchCursor(partition int, pos int64, mem memory.Allocator) *BatchCursor {
 	return &BatchCursor{partition: partition, pos: pos, mem: mem}
 }
+
+// AvoidCopies implements source.CopyAvoidingReader.
+func (c *BatchCursor) AvoidCopies(rows int) { c.uncopied = int64(rows) }
 
 // Position is the offset of the next row.
 func (c *BatchCursor) Position() int64 { return c.pos }
@@ -101,6 +106,9 @@ func (c *BatchCursor) Next(limit int, fetch func(pos int64) (RowsOfOneAppend, bo
 		c.stamps.add(c.cur, pos, n)
 		appended = c.cur.Appended
 		pos, want = pos+n, want-n
+		if c.uncopied > 0 && n >= c.uncopied {
+			break
+		}
 	}
 	if len(c.parts) == 0 {
 		return b, false, nil

@@ -61,7 +61,7 @@ func GatherColumns(from []arrow.RecordBatch, refs []RowRef, want Columns, mem me
 	cols, same := make([]arrow.Array, 0, schema.NumFields()), make([]arrow.Array, len(from))
 	defer func() { ReleaseAll(cols) }()
 	var fields []arrow.Field
-	g := gatherer{mem: mem}
+	g := gatherer{mem: mem, runs: runsOf(refs, len(from))}
 	for c := range schema.NumFields() {
 		f := schema.Field(c)
 		if want.Only != nil {
@@ -92,6 +92,7 @@ func GatherColumns(from []arrow.RecordBatch, refs []RowRef, want Columns, mem me
 // gatherer holds the source buffers of the column being gathered, indexed by batch.
 type gatherer struct {
 	mem     memory.Allocator
+	runs    []rowRun // the rows to prefetch; may be nil
 	values  [][]byte
 	sources []sourceTextBuffers
 	bitmaps []sourceBitmap
@@ -191,6 +192,7 @@ func (g *gatherer) gatherFixedWidth(from []arrow.Array, refs []RowRef, width int
 	for _, a := range from {
 		g.values = append(g.values, bufferBytes(a.Data(), 1)[a.Data().Offset()*width:])
 	}
+	g.prefetchFixedWidth(width)
 	src, dst := g.values, g.mem.Allocate(len(refs)*width)
 	switch width {
 	case 8:
@@ -222,30 +224,50 @@ func (g *gatherer) gatherVariableWidth(from []arrow.Array, refs []RowRef) (offse
 		data := a.Data()
 		g.sources = append(g.sources, sourceTextBuffers{bufferBytes(data, 2), arrow.Int32Traits.CastFromBytes(bufferBytes(data, 1))[data.Offset():]})
 	}
-	const short = 16 // short values are copied with this fixed length, which is faster than a variable-length copy
-	offsets, text = g.mem.Allocate(4*(len(refs)+1)), g.mem.Allocate(short*len(refs))
+	g.prefetchVariableWidth()
+	offsets, text = g.mem.Allocate(4*(len(refs)+1)), g.mem.Allocate(shortText*len(refs))
 	ends := arrow.Int32Traits.CastFromBytes(offsets)
 	ends[0], ends = 0, ends[1:len(refs)+1]
-	src := g.sources
+	for k := 0; ; k++ {
+		var copied int
+		copied, size = gatherShortTexts(text, size, ends[k:], g.sources, refs[k:])
+		if k += copied; k == len(refs) {
+			return offsets, text, size, nil
+		}
+		s := &g.sources[refs[k].Batch]
+		value := s.text[s.offsets[refs[k].Row]:s.offsets[refs[k].Row+1]]
+		if size+len(value) > math.MaxInt32 {
+			return nil, nil, 0, fmt.Errorf("%d rows hold more than 2 GiB of text in one column: %w", len(refs), tidemill.ErrInvalid)
+		}
+		if size+len(value) > len(text) {
+			text = g.mem.Reallocate(2*(size+len(value)), text)
+		}
+		size += copy(text[size:], value)
+		ends[k] = int32(size)
+	}
+}
+
+// shortText is the fixed length with which short values are copied. That is faster than a copy of variable length.
+const shortText = 16
+
+// gatherShortTexts is the inner loop of gatherer.gatherVariableWidth. It appends values to text[:size] and writes their
+// ends, up to the first value that is long or near the end of a buffer. It returns their number and the new size. The
+// loop calls no function, so that its variables stay in registers.
+func gatherShortTexts(text []byte, size int, ends []int32, src []sourceTextBuffers, refs []RowRef) (copied, newSize int) {
+	ends = ends[:len(refs)]
+	dst, last := unsafe.Pointer(unsafe.SliceData(text)), min(len(text), math.MaxInt32)-shortText
 	for k, r := range refs {
 		s := &src[r.Batch]
 		lo := int(s.offsets[r.Row])
 		n := int(s.offsets[r.Row+1]) - lo
-		if n <= short && lo+short <= len(s.text) && size+short <= len(text) {
-			*(*[short]byte)(unsafe.Pointer(&text[size])) = *(*[short]byte)(unsafe.Pointer(&s.text[lo]))
-		} else {
-			if size+n > math.MaxInt32 {
-				return nil, nil, 0, fmt.Errorf("%d rows hold more than 2 GiB of text in one column: %w", len(refs), tidemill.ErrInvalid)
-			}
-			if size+n > len(text) {
-				text = g.mem.Reallocate(2*(size+n), text)
-			}
-			copy(text[size:], s.text[lo:lo+n])
+		if uint(n) > shortText || lo+shortText > len(s.text) || size > last {
+			return k, size
 		}
+		*(*[shortText]byte)(unsafe.Add(dst, size)) = *(*[shortText]byte)(unsafe.Pointer(&s.text[lo]))
 		size += n
 		ends[k] = int32(size)
 	}
-	return offsets, text, size, nil
+	return len(refs), size
 }
 
 // gatherLargeStrings gathers variable-length values with 64-bit offsets, as pandas and Polars write them.
