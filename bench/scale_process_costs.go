@@ -182,13 +182,13 @@ func (m *costMeter) measure(ctx context.Context, model, yaml, plain string) (pas
 	if err := submit(model, "earliest", yaml); err != nil {
 		return pass, err
 	}
-	if c.warm, err = m.awaitRows(ctx, model, c.submitted, m.rows/4); err != nil {
+	if c.warm, err = m.awaitRows(ctx, model, c.submitted, m.rows/4, 100*time.Millisecond); err != nil {
 		return pass, err
 	}
 	if c.warm.trained > 3*m.rows/4 { // the job is too short to skip a part of it
 		c.warm = c.submitted
 	}
-	if c.end, err = m.awaitRows(ctx, model, c.warm, m.rows); err != nil {
+	if c.end, err = m.awaitRows(ctx, model, c.warm, m.rows, time.Minute); err != nil {
 		return pass, err
 	}
 	st, err := m.finish(ctx, model)
@@ -204,7 +204,7 @@ func (m *costMeter) measure(ctx context.Context, model, yaml, plain string) (pas
 // awaitRows waits until a job has trained the given number of rows, and returns the counters at that time. from is an
 // earlier state of the job. Each question costs a server CPU time, so the servers take turns, and are asked rarely while
 // many rows remain.
-func (m *costMeter) awaitRows(ctx context.Context, model string, from fleetCounters, rows int64) (fleetCounters, error) {
+func (m *costMeter) awaitRows(ctx context.Context, model string, from fleetCounters, rows int64, longestWait time.Duration) (fleetCounters, error) {
 	const shortestWait = 20 * time.Millisecond
 	servers := slices.Concat(m.fleet.nodesWithRole(node.RolePS), m.fleet.nodesWithRole(roleWorkerAndPS))
 	for wait := shortestWait; retry.Sleep(ctx, wait); {
@@ -229,7 +229,7 @@ func (m *costMeter) awaitRows(ctx context.Context, model string, from fleetCount
 		}
 		elapsed := time.Since(from.at)
 		left := float64(elapsed) * float64(rows-asked.trained) / float64(max(1, asked.trained-from.trained))
-		wait = max(shortestWait, time.Duration(min(left/2, float64(elapsed))))
+		wait = max(shortestWait, time.Duration(min(left/2, float64(elapsed), float64(longestWait))))
 	}
 	return from, wrapContextError(ctx, "the job did not train all rows")
 }
