@@ -37,8 +37,8 @@ type fleet struct {
 	externalStream string
 	// processors is the GOMAXPROCS of each worker and parameter server; 0 means all processors.
 	processors int
-	// limitAllRoles applies the field processors to every node.
-	limitAllRoles bool
+	// limitTrainer applies the field processors to trainers too.
+	limitTrainer bool
 	// slots is the number of concurrent training loops per worker (--slots); 0 means the default.
 	slots int
 }
@@ -186,7 +186,8 @@ func (f *fleet) launch(s *fleetNode, flags ...string) error {
 		args = append(args, "--store", f.store)
 	}
 	c := launch.Command{Program: f.binary, DataDir: f.dataDir(s.name), Flags: append(args, flags...), Name: s.name, Logs: s.logs}
-	if f.processors > 0 && (f.limitAllRoles || s.role == node.RoleWorker || s.role == node.RolePS) {
+	trains := s.role == node.RoleWorker || s.role == node.RolePS || s.role == roleWorkerAndPS
+	if f.processors > 0 && (trains || f.limitTrainer && s.role == node.RoleTrainer) {
 		c.Wrapper = []string{"env", "GOMAXPROCS=" + strconv.Itoa(f.processors)}
 	}
 	if s == f.nodes[0] && f.disk != nil {

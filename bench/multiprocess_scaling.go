@@ -41,9 +41,9 @@ type ScaleConfig struct {
 	Jobs []string
 	// TrainerCores is the number of cores that projections assume for the trainer, and for the stream; default 4.
 	TrainerCores int
-	// Rules is the projected jobs' edition of the rules; default the newest that Binary has. Two programs give equal
-	// digests only with equal rules.
-	Rules int
+	// Edition is the value of the projected jobs' key rules, such as "4"; default the newest that Binary has. The
+	// digests of two programs are comparable only in the same edition.
+	Edition string
 }
 
 // Scale measures training by several processes over gRPC on this machine, and projects the rates of default jobs on as

@@ -86,8 +86,10 @@ type costMeter struct {
 
 // startCostMeter starts the nodes of a fleet, and fills its topic with the rows of a file. The caller closes the meter.
 func startCostMeter(ctx context.Context, f *fleet, file string, rows int64) (*costMeter, error) {
-	f.processors = 1 // so that no process spins on an idle core
-	f.limitAllRoles = true
+	// A process with one thread does not spin on an idle core. The stream keeps its threads, because it must renew the
+	// leases of all others.
+	f.processors = 1
+	f.limitTrainer = true
 	for _, s := range f.nodes { // one at a time and with long leases, because there may be many more processes than cores
 		flags := []string{"--keep-placement"} // the loads of servers that share cores are no reason to move shards
 		if s.role == node.RoleStream {
@@ -192,6 +194,9 @@ func (m *costMeter) measure(ctx context.Context, model, yaml, plain string) (pas
 		return pass, err
 	}
 	st, err := m.finish(ctx, model)
+	if err == nil && st.Generation > 1 {
+		err = errOverloaded("the job was rewound, and trained some rows twice")
+	}
 	return measuredPass{
 		cpuAndBytesPerRow: c.perRow(m.fleet.nodes, m.idle),
 		skippedRows:       c.warm.trained,
@@ -201,11 +206,20 @@ func (m *costMeter) measure(ctx context.Context, model, yaml, plain string) (pas
 	}, err
 }
 
+// longestStall is how long a measured job may make no progress.
+const longestStall = 3 * time.Minute
+
+// errOverloaded returns the error for a job whose processes got too little CPU time to be measured.
+func errOverloaded(what string) error {
+	return fmt.Errorf("%s; stop other work on this machine, or project fewer nodes: %w", what, tidemill.ErrUnavailable)
+}
+
 // awaitRows waits until a job has trained the given number of rows, and returns the counters at that time. from is an
 // earlier state of the job. Each question costs a server CPU time, so the servers take turns, and are asked rarely while
 // many rows remain.
 func (m *costMeter) awaitRows(ctx context.Context, model string, from fleetCounters, rows int64, longestWait time.Duration) (fleetCounters, error) {
 	const shortestWait = 20 * time.Millisecond
+	newest := from // the first answer with the highest number of rows
 	servers := slices.Concat(m.fleet.nodesWithRole(node.RolePS), m.fleet.nodesWithRole(roleWorkerAndPS))
 	for wait := shortestWait; retry.Sleep(ctx, wait); {
 		m.polls++
@@ -226,6 +240,10 @@ func (m *costMeter) awaitRows(ctx context.Context, model string, from fleetCount
 			return end, err
 		case asked.trained >= rows:
 			return asked, nil
+		case asked.trained > newest.trained:
+			newest = asked
+		case asked.at.Sub(newest.at) > longestStall:
+			return asked, errOverloaded(fmt.Sprintf("the job has trained no row for %v", longestStall))
 		}
 		elapsed := time.Since(from.at)
 		left := float64(elapsed) * float64(rows-asked.trained) / float64(max(1, asked.trained-from.trained))
