@@ -268,19 +268,21 @@ func (m *costMeter) finish(ctx context.Context, model string) (st jobs.Status, e
 	return st, nil
 }
 
-// perRow returns what the nodes spent per row, beyond their idle rates.
+// perRow returns what the nodes spent per row.
 //
-// Workers and servers count after the job's first rounds. The trainer and the stream work many rounds ahead of them, and
-// would seem too cheap in that period. They count over the whole job, less what the samples of a submission cost.
+// Workers and servers count after the job's first rounds, less their idle rates. The trainer and the stream work many
+// rounds ahead of them, and would seem too cheap in that period. They count over the whole job, less what the samples of a
+// submission cost. Their idle rates are too unsteady to subtract.
 func (p *passCounters) perRow(nodes []*fleetNode, idle []processCounters) (c cpuAndBytesPerRow) {
 	workers := 0.0
 	for i, s := range nodes {
-		between := func(from, to *fleetCounters) processCounters {
-			return to.nodes[i].minus(from.nodes[i]).minus(idle[i].times(to.at.Sub(from.at).Seconds()))
-		}
-		spent := between(&p.warm, &p.end).times(1 / float64(p.end.trained-p.warm.trained))
+		var spent processCounters
 		if s.role == node.RoleStream || s.role == node.RoleTrainer {
-			spent = between(&p.submitted, &p.end).minus(between(&p.first, &p.submitted)).times(1 / float64(p.end.trained))
+			samples := p.submitted.nodes[i].minus(p.first.nodes[i])
+			spent = p.end.nodes[i].minus(p.submitted.nodes[i]).minus(samples).times(1 / float64(p.end.trained))
+		} else {
+			idling := idle[i].times(p.end.at.Sub(p.warm.at).Seconds())
+			spent = p.end.nodes[i].minus(p.warm.nodes[i]).minus(idling).times(1 / float64(p.end.trained-p.warm.trained))
 		}
 		c.totalCPU += spent.cpu
 		switch s.role {

@@ -50,8 +50,8 @@ func TestCostsPerRowOmitTheStartAndIdleTime(t *testing.T) {
 	pass := passCounters{
 		first:     at(0, 0, 0, 0, 0, 0, 0),
 		submitted: at(1, 0, 7, 0, 0, 0, 0),
-		warm:      at(5, 16, 7+7+100, 500, 500, 500, 500), // the trainer has read most rows already
-		end:       at(9, 80, 7+7+160, 500+64, 500+192, 500+256, 500+64),
+		warm:      at(5, 16, 7+150, 500, 500, 500, 500), // the trainer has read most rows already
+		end:       at(9, 80, 7+160, 500+64, 500+192, 500+256, 500+64),
 	}
 	want := cpuAndBytesPerRow{trainerCPU: 2, workerCPU: 2, serverCPU: 4, totalCPU: 11}
 	if got := pass.perRow(nodes, idle); got != want {
