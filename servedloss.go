@@ -32,6 +32,8 @@ type ServedLoss struct {
 	Regression bool `json:"regression,omitempty"`
 	// Series measures the versions of a job with series, whether they serve or not. The judge's RPCs omit it.
 	Series *SeriesErrors `json:"series,omitempty"`
+	// Metrics measures the served answers on a sample of the newest rows, if the job's task has metrics of its own.
+	Metrics *TaskMetrics `json:"metrics,omitempty"`
 }
 
 // Ratio returns Loss as a share of Baseline. It is 1 if the baseline makes no error.

@@ -82,6 +82,9 @@ func (o *Offline) Import(ctx context.Context, i *Import, base *tidemill.Spec) (v
 			return nil, nil, err
 		}
 	}
+	if err := task.Imports.Check(base, "model "+base.Model); err != nil {
+		return nil, nil, err
+	}
 	if _, err := o.svc.loadUploadedModelFile(ctx, i.Sum, tidemill.Place{File: i.File}); err != nil {
 		return nil, nil, err
 	}

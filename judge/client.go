@@ -140,7 +140,7 @@ func decodeVersion(m *judgepb.Version) VersionStatus {
 	if s := m.GetServed(); s != nil {
 		v.Served = &tidemill.ServedLoss{
 			Loss: s.GetLoss(), Baseline: s.GetBaselineLoss(), Rows: s.GetRows(), Version: s.GetVersion(), Of: s.GetOf(), VersionsLoss: s.GetVersionsLoss(),
-			Delay: s.GetDelay(), AtDelay: s.GetAtDelay(), Regression: s.GetRegression(),
+			Delay: s.GetDelay(), AtDelay: s.GetAtDelay(), Regression: s.GetRegression(), Metrics: decodeTaskMetrics(s.GetMetrics()),
 		}
 	}
 	for _, o := range m.GetOrigins() {
@@ -172,4 +172,15 @@ func decodeTime(t *timestamppb.Timestamp) time.Time {
 		return time.Time{}
 	}
 	return t.AsTime()
+}
+
+func decodeTaskMetrics(m *judgepb.TaskMetrics) *tidemill.TaskMetrics {
+	if m == nil {
+		return nil
+	}
+	out := &tidemill.TaskMetrics{Baseline: m.GetBaseline()}
+	for _, v := range m.GetValues() {
+		out.Values = append(out.Values, tidemill.TaskMetric{Name: v.GetName(), Title: v.GetTitle(), Rows: v.GetRows(), Value: v.GetValue(), Baseline: v.GetBaseline()})
+	}
+	return out
 }

@@ -150,19 +150,8 @@ func (j *Judge) evaluateOnUnseenRows(ctx context.Context, log *evaluator.OpenedT
 		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
 			return m.NewScorer().Predict(nil, rows)
 		},
-		Named: func(_ context.Context, rows arrow.RecordBatch, names []string) (predictions []float32, named []arrow.Array, err error) {
-			s := m.NewScorer()
-			if predictions, err = s.Predict(nil, rows); err != nil {
-				return nil, nil, err
-			}
-			for _, name := range names {
-				column, err := m.Output(s, name, rows, predictions)
-				if err != nil {
-					return nil, nil, err
-				}
-				named = append(named, column)
-			}
-			return predictions, named, nil
+		Named: func(_ context.Context, rows arrow.RecordBatch, names []string) ([]float32, []arrow.Array, error) {
+			return m.NewScorer().PredictWithOutputs(rows, names)
 		},
 	}
 	return evaluator.EvaluateUnseenRows(ctx, log, rows)

@@ -178,7 +178,7 @@ func encodeVersion(v *VersionStatus) *judgepb.Version {
 	if s := v.Served; s != nil {
 		m.Served = &judgepb.ServedLoss{
 			Loss: s.Loss, BaselineLoss: s.Baseline, Rows: s.Rows, Version: s.Version, Of: s.Of, VersionsLoss: s.VersionsLoss, Delay: s.Delay, AtDelay: s.AtDelay,
-			Regression: s.Regression,
+			Regression: s.Regression, Metrics: encodeTaskMetrics(s.Metrics),
 		}
 	}
 	for _, o := range v.Origins {
@@ -210,4 +210,15 @@ func encodeTime(t time.Time) *timestamppb.Timestamp {
 		return nil
 	}
 	return timestamppb.New(t)
+}
+
+func encodeTaskMetrics(m *tidemill.TaskMetrics) *judgepb.TaskMetrics {
+	if m == nil {
+		return nil
+	}
+	out := &judgepb.TaskMetrics{Baseline: m.Baseline}
+	for _, v := range m.Values {
+		out.Values = append(out.Values, &judgepb.TaskMetric{Name: v.Name, Title: v.Title, Rows: v.Rows, Value: v.Value, Baseline: v.Baseline})
+	}
+	return out
 }

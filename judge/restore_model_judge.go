@@ -203,7 +203,7 @@ func (r *modelJudge) replaceDamagedChampion(ctx context.Context, rec *tidemill.C
 			return 0, err
 		}
 		if rec == nil {
-			r.log.Error("no earlier champion is intact; the next version that beats the constant baseline will serve")
+			r.log.Error("no earlier champion is intact; the next version that beats the baseline will serve")
 			return 0, nil
 		}
 		cut, checks, err := r.prepareUntestedVersion(ctx, rec.Version, r.j.cfg.Member.ID)

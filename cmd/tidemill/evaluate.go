@@ -87,6 +87,9 @@ rows, starting from the topic's rows before them. A row that is in both counts o
 A model without a label is measured by its alerts at several budgets, and their commonest reasons.
 --label names a column in which 0 marks a usual row; it adds AUC, precision and recall.
 
+A model that recommends is measured by its log loss, hit rate and NDCG at 10, and the share of the
+catalogue that it recommends, each beside that of recent popularity.
+
 With --importance the command also prints each column's permutation importance: the increase in loss
 when its values are shuffled among the rows. For the top columns it prints the mean prediction at
 several values (partial dependence). Both use a random sample of at most 2,500 rows, fewer for

@@ -30,7 +30,7 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 			lines = append(lines, []string{what, display.FormatNumber(v), display.FormatNumber(constant)})
 		}
 	}
-	line("log loss", e.LogLoss, e.ConstantLogLoss)
+	line("log loss", e.LogLoss, cmp.Or(e.BaselineLogLoss, e.ConstantLogLoss))
 	line("AUC", e.AUC, nil)
 	line("average precision", e.AveragePrecision, e.PositiveRate)
 	line("accuracy", e.Accuracy, nil)
@@ -43,6 +43,7 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	if lines != nil {
 		display.Table(w, "METRIC MODEL BASELINE", lines)
 	}
+	showTaskTable(w, chart.TaskMetricsTable(e.Metrics), 0)
 	showSeriesErrorsTable(w, e.Series)
 	if e.Budgets != nil {
 		head, budgets := e.AlertBudgetTable(display.FormatNumber)
@@ -113,6 +114,32 @@ func showSliceMetrics(w io.Writer, e *evaluator.Evaluation) {
 	if shown[0].From == nil { // limit the number of categorical groups; numeric bins are always all shown
 		shown = shown[:min(len(shown), groupsShown)]
 	}
+	if e.Metrics != nil {
+		showTaskTable(w, chart.GroupTaskMetricsTable(e.By, e.Metrics, shown), 1)
+	} else {
+		showLabelMetricsByGroup(w, e, shown)
+	}
+	if more := len(e.Slices) - len(shown); more > 0 {
+		fmt.Fprintf(w, "%d more values: --json lists them\n", more)
+	}
+	if e.MeanAUC != nil {
+		fmt.Fprintf(w, "mean AUC per %s: %s, weighted by rows (%s values with an AUC, %s rows)\n", e.By, display.FormatNumber(e.MeanAUC), display.Count(e.AUCValues), display.Count(e.AUCRows))
+	}
+	if r := e.Ranking; r != nil {
+		line := func(name string, m *evalmetrics.RankMetrics) []string {
+			return []string{name, display.FormatNumber(&m.NDCG), display.FormatNumber(&m.NDCGAt10), display.FormatNumber(&m.MRR)}
+		}
+		lines := [][]string{line("model", &r.RankMetrics)}
+		if r.Popular != nil {
+			lines = append(lines, line("most popular "+r.Item, r.Popular))
+		}
+		fmt.Fprintf(w, "\nOrder of the rows of each %s (%s values with two rows and a label above 0)\n", e.By, display.Count(r.Groups))
+		display.Table(w, "RANKED-BY NDCG NDCG@10 MRR", lines)
+	}
+}
+
+// showLabelMetricsByGroup prints the metrics that follow from the labels of some groups.
+func showLabelMetricsByGroup(w io.Writer, e *evaluator.Evaluation, shown []evalmetrics.GroupMetrics) {
 	var (
 		head  string
 		lines [][]string
@@ -134,23 +161,6 @@ func showSliceMetrics(w io.Writer, e *evaluator.Evaluation) {
 	}
 	fmt.Fprintln(w)
 	display.PrintTable(w, append([]string{e.By, "ROWS"}, strings.Fields(head)...), lines)
-	if more := len(e.Slices) - len(shown); more > 0 {
-		fmt.Fprintf(w, "%d more values: --json lists them\n", more)
-	}
-	if e.MeanAUC != nil {
-		fmt.Fprintf(w, "mean AUC per %s: %s, weighted by rows (%s values with an AUC, %s rows)\n", e.By, display.FormatNumber(e.MeanAUC), display.Count(e.AUCValues), display.Count(e.AUCRows))
-	}
-	if r := e.Ranking; r != nil {
-		line := func(name string, m *evalmetrics.RankMetrics) []string {
-			return []string{name, display.FormatNumber(&m.NDCG), display.FormatNumber(&m.NDCGAt10), display.FormatNumber(&m.MRR)}
-		}
-		lines = [][]string{line("model", &r.RankMetrics)}
-		if r.Popular != nil {
-			lines = append(lines, line("most popular "+r.Item, r.Popular))
-		}
-		fmt.Fprintf(w, "\nOrder of the rows of each %s (%s values with two rows and a label above 0)\n", e.By, display.Count(r.Groups))
-		display.Table(w, "RANKED-BY NDCG NDCG@10 MRR", lines)
-	}
 }
 
 // groupsShown is the maximum number of values of --by that are printed.

@@ -165,10 +165,10 @@ func showVersionDecision(w io.Writer, e judge.Explanation) {
 	}
 }
 
-// describeBaseline describes the baseline that serves in place of a version. The values of a regression are left out, because a
-// forecast has a baseline for each series.
+// describeBaseline describes the baseline that serves in place of a version. The values are left out for a regression and for
+// a task with its own metrics, whose baselines need not be constant.
 func describeBaseline(v *judge.VersionStatus) string {
-	if v.Served != nil && v.Served.Regression || !v.Withdrawn {
+	if v.Served != nil && (v.Served.Regression || v.Served.Metrics != nil) || !v.Withdrawn {
 		return "the baseline"
 	}
 	words := make([]string, len(v.Constant))

@@ -32,6 +32,7 @@ func showJob(w io.Writer, st jobs.Status) {
 	if st.Served != nil {
 		row("served", "%s", st.Served)
 	}
+	showTaskMetrics(w, 11, st.Served)
 	showSeriesErrors(w, 11, st.Served)
 	if st.Alerts != nil {
 		showAlerts(row, st.Alerts)

@@ -42,10 +42,11 @@ func showServedAndProgressiveLoss(w io.Writer, r *learn.Result, label string) {
 	if r.Served != nil {
 		display.PrintParagraph(w, "  served       ", r.Served.String())
 	}
+	showTaskMetrics(w, 12, r.Served)
 	showSeriesErrors(w, 12, r.Served)
 	p, u := r.Status.Progress, numtext.LossUnit{Regression: r.Task == tidemill.Regression}
 	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), display.Short(u.LossForDisplay(r.Loss)), display.Short(u.LossForDisplay(r.ConstantLoss)), u.LossRatioForDisplay(p.NE))
-	if r.Task != tidemill.Regression {
+	if r.Accuracy != nil {
 		fmt.Fprintf(w, "               accuracy %s; repeating the last label: %s\n", display.Percent(p.Accuracy), display.Percent(p.NoChangeAccuracy))
 	}
 	display.PrintParagraph(w, "", "\n"+r.Verdict)

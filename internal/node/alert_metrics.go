@@ -23,7 +23,7 @@ var (
 	accuracy    = prometheus.NewDesc("tidemill_judge_accuracy", "Accuracy on the rows of tidemill_judge_loss.", contenderLabels, nil)
 	auc         = prometheus.NewDesc("tidemill_judge_auc", "Area under the ROC curve on the rows of tidemill_judge_loss.", contenderLabels, nil)
 	served      = prometheus.NewDesc("tidemill_served_loss", "Mean loss of the served predictions on rows that they were not trained on, at the job's label delay.", []string{"model"}, nil)
-	baseline    = prometheus.NewDesc("tidemill_served_baseline_loss", "Mean loss of the constant baseline on the rows of tidemill_served_loss.", []string{"model"}, nil)
+	baseline    = prometheus.NewDesc("tidemill_served_baseline_loss", "Mean loss of the baseline on the rows of tidemill_served_loss.", []string{"model"}, nil)
 	atDelay     = prometheus.NewDesc("tidemill_served_at_delay", "1 if tidemill_served_loss was measured at the job's label delay, 0 if its rows were scored sooner after training.", []string{"model"}, nil)
 	alertRate   = prometheus.NewDesc("tidemill_alert_ratio", "Share of the newest rows that were alerts, for a model without a label.", []string{"model"}, nil)
 	alertBudget = prometheus.NewDesc("tidemill_alert_budget_ratio", "Share of the rows that a model without a label aims to raise as alerts.", []string{"model"}, nil)

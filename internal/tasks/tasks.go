@@ -39,6 +39,11 @@ type StatusReporter interface {
 	Status(*tidemill.Spec, *progress.State) (*progress.AnomalyAlertStats, []wire.Notice)
 }
 
+// A Measurer supplies metrics that accompany the loss wherever answers are measured.
+type Measurer interface {
+	NewMeasure(*tidemill.Spec) evalmetrics.TaskMeasure
+}
+
 // labelled is the Code of the tasks that need nothing of their own.
 type labelled struct{}
 
@@ -56,6 +61,14 @@ var codes = map[*task.Task]Code{
 
 // Of returns the code of a job's task.
 func Of(s *tidemill.Spec) Code { return codes[task.Of(s)] }
+
+// MeasureOf returns the measure of a job's task, or nil if the task is no Measurer.
+func MeasureOf(s *tidemill.Spec) evalmetrics.TaskMeasure {
+	if m, ok := Of(s).(Measurer); ok {
+		return m.NewMeasure(s)
+	}
+	return nil
+}
 
 // Refine gives a job whose label and features have been inferred a more specific task, if its rows call for one.
 func Refine(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error {

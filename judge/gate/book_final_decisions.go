@@ -55,13 +55,13 @@ func (b *Book) publishLastVersionIfLineWins(last *candidate) (ok bool, missing s
 		return false, ""
 	}
 	s := b.scoreLineOutOfSample()
-	f := Facts{Regression: b.cfg.Regression, Mechanics: last.mech, Rows: s.rows, Events: s.events}
+	f := Facts{Regression: b.cfg.Regression, OwnBaseline: b.cfg.OwnBaseline, Mechanics: last.mech, Rows: s.rows, Events: s.events}
 	if s.rows > 0 {
 		f.Loss, f.Prior = s.own/s.weight, s.comparisonWith(0, s.prior, &s.vsPrior)
 	}
 	switch least := minRowsToServeProvisionally(b.cfg.Gate); {
 	case s.rows < least && b.win.endSequence() >= least:
-		return false, fmt.Sprintf("%s rows arrived after this version, and earlier versions of the job did not beat the constant baseline", formatThousands(last.rows))
+		return false, fmt.Sprintf("%s rows arrived after this version, and earlier versions of the job did not beat %s", formatThousands(last.rows), b.cfg.baselineName())
 	case s.rows < least:
 		return false, fmt.Sprintf("only %s labelled rows were left to test the job's versions on, and the test needs at least %s, which takes a stream of about %s rows", formatThousands(s.rows), formatThousands(least), formatThousands(roundUpTwoDigits(float64(least+least/7))))
 	case s.events < leastEvents:

@@ -93,6 +93,8 @@ type Facts struct {
 	//
 	// Deprecated: Use Lagging.
 	Doubted bool
+	// OwnBaseline is as in Config.
+	OwnBaseline string
 }
 
 // Thresholds of the test. An event is a row with a minority label.
@@ -268,9 +270,9 @@ func withDefaults(s tidemill.GateSpec) tidemill.GateSpec {
 func defaultMaxExamples(s tidemill.GateSpec) int64 { return defaultMost / defaultRows * s.MinExamples }
 
 // opponentName names the predictor that a candidate is compared with, for messages: the baseline, the champion or the anchor.
-func opponentName(name string, r *Rival) string {
+func (f *Facts) opponentName(name string, r *Rival) string {
 	if name == CheckPrior {
-		return "the constant baseline"
+		return baselineWithArticle(f.OwnBaseline)
 	}
 	return "the " + strings.TrimPrefix(name, "vs_") + ", version " + formatThousands(r.Version)
 }

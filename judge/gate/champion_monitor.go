@@ -117,13 +117,13 @@ func (b *Book) replaceChampionWithBaseline() {
 	r := &b.monitor
 	w := &r.watch
 	u := b.cfg.lossUnit()
-	f := Facts{Regression: u.Regression, Rows: w.rows, Events: w.events, Loss: w.own / w.weight}
+	f := Facts{Regression: u.Regression, OwnBaseline: b.cfg.OwnBaseline, Rows: w.rows, Events: w.events, Loss: w.own / w.weight}
 	f.Prior = w.comparisonWith(0, w.prior, &w.vsPrior)
 	f.Prior.Swings = leastSwings
 	check := f.comparisonCheck(b.cfg.Gate, CheckPrior, f.Prior)
 	check.Status = Failed
-	check.Detail = fmt.Sprintf("over the last %s rows its %s is %.4g and the constant baseline's is %.4g: it is worse by %.1f standard errors (limit %d)",
-		formatThousands(w.rows), u.Name(), u.LossForDisplay(f.Loss), u.LossForDisplay(f.Prior.Loss), -r.lead, -withdrawn)
+	check.Detail = fmt.Sprintf("over the last %s rows its %s is %.4g and %s's is %.4g: it is worse by %.1f standard errors (limit %d)",
+		formatThousands(w.rows), u.Name(), u.LossForDisplay(f.Loss), b.cfg.baselineName(), u.LossForDisplay(f.Prior.Loss), -r.lead, -withdrawn)
 	version := b.champion.Version
 	o := Outcome{
 		Decision: tidemill.Decision{
@@ -132,8 +132,8 @@ func (b *Book) replaceChampionWithBaseline() {
 		},
 		Champion: &tidemill.Champion{
 			Model: b.cfg.Model, Version: version, Kind: KindWithdraw, By: byGate,
-			Why: fmt.Sprintf("over the last %s rows the %s of version %d is %.4g and the constant baseline's is %.4g, so the baseline serves until a version does better",
-				formatThousands(w.rows), u.Name(), version, u.LossForDisplay(f.Loss), u.LossForDisplay(f.Prior.Loss)),
+			Why: fmt.Sprintf("over the last %s rows the %s of version %d is %.4g and %s's is %.4g, so the baseline serves until a version does better",
+				formatThousands(w.rows), u.Name(), version, u.LossForDisplay(f.Loss), b.cfg.baselineName(), u.LossForDisplay(f.Prior.Loss)),
 		},
 	}
 	for p, next := range b.cursorOffsets(&r.lossWindowCursor) {
@@ -152,8 +152,8 @@ func (b *Book) Watch() string {
 		return ""
 	}
 	u := b.cfg.lossUnit()
-	return fmt.Sprintf("version %d serves, but may be worse than the constant baseline: over the last %s rows its %s is %.4g and the baseline's is %.4g",
-		b.champion.Version, formatThousands(w.rows), u.Name(), u.LossForDisplay(w.own/w.weight), u.LossForDisplay(w.prior/w.weight))
+	return fmt.Sprintf("version %d serves, but may be worse than %s: over the last %s rows its %s is %.4g and the baseline's is %.4g",
+		b.champion.Version, b.cfg.baselineName(), formatThousands(w.rows), u.Name(), u.LossForDisplay(w.own/w.weight), u.LossForDisplay(w.prior/w.weight))
 }
 
 // Reign holds the mean losses of the serving version and of the constant baseline on the newest rows.

@@ -126,7 +126,7 @@ func (f *Facts) describeDifference(name string, r *Rival) string {
 	case by >= 0.05:
 		how = percent(by) + " higher " + u.Name() + " than"
 	}
-	return fmt.Sprintf("%s %s (%.4g, %.4g) on %s", how, opponentName(name, r), own, other, f.describeSampleSize())
+	return fmt.Sprintf("%s %s (%.4g, %.4g) on %s", how, f.opponentName(name, r), own, other, f.describeSampleSize())
 }
 
 // describeProgress describes how far a lead is from the threshold z, and how many more rows it would need at the current rate.
@@ -160,7 +160,7 @@ func (f *Facts) explainVerdict(spec tidemill.GateSpec, v Verdict, checks []tidem
 	case v.Provisional:
 		first := "first version, provisional: "
 		if f.Champion.There {
-			first = fmt.Sprintf("provisional, replacing version %d, which does worse than the constant baseline: ", f.Champion.Version)
+			first = fmt.Sprintf("provisional, replacing version %d, which does worse than %s: ", f.Champion.Version, baselineWithArticle(f.OwnBaseline))
 		}
 		return first + f.describeDifference(CheckPrior, &f.Prior) + "; one in five models that are no better also passes this test, so proof needs more rows"
 	case v.Decision == tidemill.Published && spec.Prove == tidemill.ProveHarm && !f.Champion.There:

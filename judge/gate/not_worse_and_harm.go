@@ -51,9 +51,12 @@ type Config struct {
 }
 
 // baselineName returns the name of the baseline with its article, for messages.
-func (c *Config) baselineName() string {
-	if c.OwnBaseline != "" {
-		return "the " + c.OwnBaseline
+func (c *Config) baselineName() string { return baselineWithArticle(c.OwnBaseline) }
+
+// baselineWithArticle is baselineName for a value of Config.OwnBaseline.
+func baselineWithArticle(own string) string {
+	if own != "" {
+		return "the " + own
 	}
 	return "the constant baseline"
 }
@@ -79,6 +82,7 @@ type Book struct {
 	tally      servedLossTally // losses of the served predictions since the last call of Tell
 	slots      int
 	out        []Outcome
+	metrics    *tidemill.TaskMetrics // only reported, with the served loss
 }
 
 type candidate struct {
@@ -448,7 +452,7 @@ func (b *Book) addRowToTest(c *candidate) bool {
 
 // evidenceFor returns the evidence gathered for c so far.
 func (b *Book) evidenceFor(c *candidate) Facts {
-	f := Facts{Regression: b.cfg.Regression, Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.nonFinite, Lagging: b.hasChampionToMonitor() && b.monitor.lead < lagging}
+	f := Facts{Regression: b.cfg.Regression, OwnBaseline: b.cfg.OwnBaseline, Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.nonFinite, Lagging: b.hasChampionToMonitor() && b.monitor.lead < lagging}
 	if c.rows == 0 {
 		return f
 	}

@@ -23,8 +23,9 @@ type servedLossState struct {
 	Fresh   recentMeanLosses `json:"fresh,omitzero"`   // losses of the newest versions, each on the rows that followed it
 	Delayed recentMeanLosses `json:"delayed,omitzero"` // losses at the label delay
 	Kept    recentMeanLosses `json:"kept,omitzero"`    // losses of the anchor
-	// Series is only reported, and affects no decision. It is replaced, and never modified in place.
-	Series *tidemill.SeriesErrors `json:"series,omitempty"`
+	// Series and Metrics are only reported, and affect no decision. They are replaced, and never modified in place.
+	Series  *tidemill.SeriesErrors `json:"series,omitempty"`
+	Metrics *tidemill.TaskMetrics  `json:"metrics,omitempty"`
 }
 
 // recentMeanLosses has the mean losses of a predictor and the baseline on the newest rows.
@@ -111,12 +112,34 @@ func (l *Line) Served() *tidemill.ServedLoss {
 		return nil
 	}
 	out.Loss, out.Baseline, out.Rows = m.Newest, m.Constant, m.Rows
-	out.Series = s.Figures.Series
+	out.Series, out.Metrics = s.Figures.Series, s.Figures.Metrics
 	if s.Serves == byConstant {
 		out.Of, out.Loss, out.VersionsLoss = tidemill.OfConstant, m.Constant, m.Newest
+		out.Metrics = metricsOfBaseline(out.Metrics)
 	}
 	return out
 }
+
+// metricsOfBaseline returns the metrics as they are while the baseline serves. m may be nil.
+func metricsOfBaseline(m *tidemill.TaskMetrics) *tidemill.TaskMetrics {
+	if m == nil {
+		return nil
+	}
+	values := slices.Clone(m.Values)
+	for i := range values {
+		values[i].Value = values[i].Baseline
+	}
+	return &tidemill.TaskMetrics{Baseline: m.Baseline, Values: values}
+}
+
+// SetTaskMetrics sets the metrics that Served returns. The caller must not change them afterwards.
+func (l *Line) SetTaskMetrics(m *tidemill.TaskMetrics) { l.s.Figures.Metrics = m }
+
+// TaskMetrics returns the metrics that were last set, or nil.
+func (l *Line) TaskMetrics() *tidemill.TaskMetrics { return l.s.Figures.Metrics }
+
+// SetTaskMetrics is like that of a Line.
+func (b *Book) SetTaskMetrics(m *tidemill.TaskMetrics) { b.metrics = m }
 
 // SetSeriesErrors sets the errors of the job's series that Served returns. The caller must not change them afterwards.
 func (l *Line) SetSeriesErrors(s *tidemill.SeriesErrors) { l.s.Figures.Series = s }
@@ -136,6 +159,6 @@ func (b *Book) Served() *tidemill.ServedLoss {
 	}
 	return &tidemill.ServedLoss{
 		Loss: r.Loss, Baseline: r.Constant, Rows: r.Rows, Version: r.Version, Of: tidemill.OfVersion, Delay: b.cfg.Delay.String(), AtDelay: Lag(b.cfg.Delay) == 0,
-		Regression: b.cfg.Regression,
+		Regression: b.cfg.Regression, Metrics: b.metrics,
 	}
 }

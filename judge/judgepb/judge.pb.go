@@ -388,11 +388,12 @@ type ServedLoss struct {
 	Version      int64                  `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"` // number of the serving version; 0 if no version serves
 	// The field "of" names the source of the scored predictions: "versions" for the job's successive versions, "version"
 	// for the serving version alone, or "constant" for the constant baseline.
-	Of            string  `protobuf:"bytes,5,opt,name=of,proto3" json:"of,omitempty"`
-	VersionsLoss  float64 `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // loss of the job's versions while the constant baseline serves
-	Delay         string  `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // value of the job key label.delay
-	AtDelay       bool    `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
-	Regression    bool    `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
+	Of            string       `protobuf:"bytes,5,opt,name=of,proto3" json:"of,omitempty"`
+	VersionsLoss  float64      `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // loss of the job's versions while the constant baseline serves
+	Delay         string       `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // value of the job key label.delay
+	AtDelay       bool         `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
+	Regression    bool         `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
+	Metrics       *TaskMetrics `protobuf:"bytes,10,opt,name=metrics,proto3" json:"metrics,omitempty"`                                // measures the served answers on a sample of the rows; absent unless the task has such metrics
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -490,6 +491,143 @@ func (x *ServedLoss) GetRegression() bool {
 	return false
 }
 
+func (x *ServedLoss) GetMetrics() *TaskMetrics {
+	if x != nil {
+		return x.Metrics
+	}
+	return nil
+}
+
+// TaskMetrics holds the measures of quality that only one task has, such as the hit rate of recommendations.
+type TaskMetrics struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Baseline      string                 `protobuf:"bytes,1,opt,name=baseline,proto3" json:"baseline,omitempty"` // name of the task's baseline
+	Values        []*TaskMetric          `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskMetrics) Reset() {
+	*x = TaskMetrics{}
+	mi := &file_judge_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskMetrics) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskMetrics) ProtoMessage() {}
+
+func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
+	mi := &file_judge_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskMetrics.ProtoReflect.Descriptor instead.
+func (*TaskMetrics) Descriptor() ([]byte, []int) {
+	return file_judge_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TaskMetrics) GetBaseline() string {
+	if x != nil {
+		return x.Baseline
+	}
+	return ""
+}
+
+func (x *TaskMetrics) GetValues() []*TaskMetric {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+// TaskMetric is one measure of a model's answers, and of the baseline's answers to the same rows.
+type TaskMetric struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`   // identifies the metric for programs, such as hit_rate_at_10
+	Title         string                 `protobuf:"bytes,2,opt,name=title,proto3" json:"title,omitempty"` // its name for readers
+	Rows          int64                  `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`
+	Value         float64                `protobuf:"fixed64,4,opt,name=value,proto3" json:"value,omitempty"`
+	Baseline      float64                `protobuf:"fixed64,5,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskMetric) Reset() {
+	*x = TaskMetric{}
+	mi := &file_judge_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskMetric) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskMetric) ProtoMessage() {}
+
+func (x *TaskMetric) ProtoReflect() protoreflect.Message {
+	mi := &file_judge_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskMetric.ProtoReflect.Descriptor instead.
+func (*TaskMetric) Descriptor() ([]byte, []int) {
+	return file_judge_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TaskMetric) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TaskMetric) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *TaskMetric) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *TaskMetric) GetValue() float64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
+func (x *TaskMetric) GetBaseline() float64 {
+	if x != nil {
+		return x.Baseline
+	}
+	return 0
+}
+
 // Quality holds the metrics of predictions on labelled rows.
 type Quality struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -504,7 +642,7 @@ type Quality struct {
 
 func (x *Quality) Reset() {
 	*x = Quality{}
-	mi := &file_judge_proto_msgTypes[4]
+	mi := &file_judge_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +654,7 @@ func (x *Quality) String() string {
 func (*Quality) ProtoMessage() {}
 
 func (x *Quality) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[4]
+	mi := &file_judge_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +667,7 @@ func (x *Quality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quality.ProtoReflect.Descriptor instead.
 func (*Quality) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{4}
+	return file_judge_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Quality) GetRows() int64 {
@@ -582,7 +720,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_judge_proto_msgTypes[5]
+	mi := &file_judge_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +732,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[5]
+	mi := &file_judge_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +745,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{5}
+	return file_judge_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Origin) GetTopic() string {
@@ -664,7 +802,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_judge_proto_msgTypes[6]
+	mi := &file_judge_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -676,7 +814,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[6]
+	mi := &file_judge_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -689,7 +827,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{6}
+	return file_judge_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Check) GetName() string {
@@ -730,7 +868,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_judge_proto_msgTypes[7]
+	mi := &file_judge_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -742,7 +880,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[7]
+	mi := &file_judge_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -755,7 +893,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{7}
+	return file_judge_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExplainRequest) GetModel() string {
@@ -787,7 +925,7 @@ type Explanation struct {
 
 func (x *Explanation) Reset() {
 	*x = Explanation{}
-	mi := &file_judge_proto_msgTypes[8]
+	mi := &file_judge_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +937,7 @@ func (x *Explanation) String() string {
 func (*Explanation) ProtoMessage() {}
 
 func (x *Explanation) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[8]
+	mi := &file_judge_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +950,7 @@ func (x *Explanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Explanation.ProtoReflect.Descriptor instead.
 func (*Explanation) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{8}
+	return file_judge_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Explanation) GetVersion() *Version {
@@ -865,7 +1003,7 @@ type Decision struct {
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_judge_proto_msgTypes[9]
+	mi := &file_judge_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +1015,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[9]
+	mi := &file_judge_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1028,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{9}
+	return file_judge_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Decision) GetDecision() string {
@@ -956,7 +1094,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_judge_proto_msgTypes[10]
+	mi := &file_judge_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1106,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[10]
+	mi := &file_judge_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1119,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{10}
+	return file_judge_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Order) GetModel() string {
@@ -1025,7 +1163,7 @@ type LabelOrder struct {
 
 func (x *LabelOrder) Reset() {
 	*x = LabelOrder{}
-	mi := &file_judge_proto_msgTypes[11]
+	mi := &file_judge_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1175,7 @@ func (x *LabelOrder) String() string {
 func (*LabelOrder) ProtoMessage() {}
 
 func (x *LabelOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[11]
+	mi := &file_judge_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1188,7 @@ func (x *LabelOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelOrder.ProtoReflect.Descriptor instead.
 func (*LabelOrder) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{11}
+	return file_judge_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LabelOrder) GetModel() string {
@@ -1097,7 +1235,7 @@ type Labels struct {
 
 func (x *Labels) Reset() {
 	*x = Labels{}
-	mi := &file_judge_proto_msgTypes[12]
+	mi := &file_judge_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1109,7 +1247,7 @@ func (x *Labels) String() string {
 func (*Labels) ProtoMessage() {}
 
 func (x *Labels) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[12]
+	mi := &file_judge_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1122,7 +1260,7 @@ func (x *Labels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Labels.ProtoReflect.Descriptor instead.
 func (*Labels) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{12}
+	return file_judge_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Labels) GetVersions() map[string]int64 {
@@ -1152,7 +1290,7 @@ type Champion struct {
 
 func (x *Champion) Reset() {
 	*x = Champion{}
-	mi := &file_judge_proto_msgTypes[13]
+	mi := &file_judge_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1302,7 @@ func (x *Champion) String() string {
 func (*Champion) ProtoMessage() {}
 
 func (x *Champion) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[13]
+	mi := &file_judge_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1315,7 @@ func (x *Champion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Champion.ProtoReflect.Descriptor instead.
 func (*Champion) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{13}
+	return file_judge_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Champion) GetModel() string {
@@ -1266,7 +1404,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_judge_proto_msgTypes[14]
+	mi := &file_judge_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1416,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[14]
+	mi := &file_judge_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1429,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{14}
+	return file_judge_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchRequest) GetModel() string {
@@ -1313,7 +1451,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_judge_proto_msgTypes[15]
+	mi := &file_judge_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1463,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[15]
+	mi := &file_judge_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1476,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{15}
+	return file_judge_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Standing) GetServes() *Champion {
@@ -1379,7 +1517,7 @@ type Candidate struct {
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_judge_proto_msgTypes[16]
+	mi := &file_judge_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1529,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[16]
+	mi := &file_judge_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1542,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{16}
+	return file_judge_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Candidate) GetVersion() int64 {
@@ -1434,7 +1572,7 @@ type Live struct {
 
 func (x *Live) Reset() {
 	*x = Live{}
-	mi := &file_judge_proto_msgTypes[17]
+	mi := &file_judge_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1584,7 @@ func (x *Live) String() string {
 func (*Live) ProtoMessage() {}
 
 func (x *Live) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[17]
+	mi := &file_judge_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1597,7 @@ func (x *Live) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Live.ProtoReflect.Descriptor instead.
 func (*Live) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{17}
+	return file_judge_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Live) GetVersion() int64 {
@@ -1499,7 +1637,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_judge_proto_msgTypes[18]
+	mi := &file_judge_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1649,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[18]
+	mi := &file_judge_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1662,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{18}
+	return file_judge_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FollowRequest) GetModel() string {
@@ -1546,7 +1684,7 @@ type Delta struct {
 
 func (x *Delta) Reset() {
 	*x = Delta{}
-	mi := &file_judge_proto_msgTypes[19]
+	mi := &file_judge_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1696,7 @@ func (x *Delta) String() string {
 func (*Delta) ProtoMessage() {}
 
 func (x *Delta) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[19]
+	mi := &file_judge_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1709,7 @@ func (x *Delta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delta.ProtoReflect.Descriptor instead.
 func (*Delta) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{19}
+	return file_judge_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Delta) GetOf() []byte {
@@ -1626,7 +1764,7 @@ const file_judge_proto_rawDesc = "" +
 	"\x06labels\x18\x18 \x03(\tR\x06labels\x12\x17\n" +
 	"\acopy_of\x18\x19 \x01(\x03R\x06copyOf\x122\n" +
 	"\x06recent\x18\x1a \x01(\v2\x1a.tidemill.judge.v1.QualityR\x06recent\x125\n" +
-	"\x06served\x18\x1b \x01(\v2\x1d.tidemill.judge.v1.ServedLossR\x06served\"\xf9\x01\n" +
+	"\x06served\x18\x1b \x01(\v2\x1d.tidemill.judge.v1.ServedLossR\x06served\"\xb3\x02\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -1639,7 +1777,19 @@ const file_judge_proto_rawDesc = "" +
 	"\bat_delay\x18\b \x01(\bR\aatDelay\x12\x1e\n" +
 	"\n" +
 	"regression\x18\t \x01(\bR\n" +
-	"regression\"\xa3\x01\n" +
+	"regression\x128\n" +
+	"\ametrics\x18\n" +
+	" \x01(\v2\x1e.tidemill.judge.v1.TaskMetricsR\ametrics\"`\n" +
+	"\vTaskMetrics\x12\x1a\n" +
+	"\bbaseline\x18\x01 \x01(\tR\bbaseline\x125\n" +
+	"\x06values\x18\x02 \x03(\v2\x1d.tidemill.judge.v1.TaskMetricR\x06values\"|\n" +
+	"\n" +
+	"TaskMetric\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05title\x18\x02 \x01(\tR\x05title\x12\x12\n" +
+	"\x04rows\x18\x03 \x01(\x03R\x04rows\x12\x14\n" +
+	"\x05value\x18\x04 \x01(\x01R\x05value\x12\x1a\n" +
+	"\bbaseline\x18\x05 \x01(\x01R\bbaseline\"\xa3\x01\n" +
 	"\aQuality\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12#\n" +
@@ -1753,69 +1903,73 @@ func file_judge_proto_rawDescGZIP() []byte {
 	return file_judge_proto_rawDescData
 }
 
-var file_judge_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_judge_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_judge_proto_goTypes = []any{
 	(*VersionsRequest)(nil),       // 0: tidemill.judge.v1.VersionsRequest
 	(*VersionsReply)(nil),         // 1: tidemill.judge.v1.VersionsReply
 	(*Version)(nil),               // 2: tidemill.judge.v1.Version
 	(*ServedLoss)(nil),            // 3: tidemill.judge.v1.ServedLoss
-	(*Quality)(nil),               // 4: tidemill.judge.v1.Quality
-	(*Origin)(nil),                // 5: tidemill.judge.v1.Origin
-	(*Check)(nil),                 // 6: tidemill.judge.v1.Check
-	(*ExplainRequest)(nil),        // 7: tidemill.judge.v1.ExplainRequest
-	(*Explanation)(nil),           // 8: tidemill.judge.v1.Explanation
-	(*Decision)(nil),              // 9: tidemill.judge.v1.Decision
-	(*Order)(nil),                 // 10: tidemill.judge.v1.Order
-	(*LabelOrder)(nil),            // 11: tidemill.judge.v1.LabelOrder
-	(*Labels)(nil),                // 12: tidemill.judge.v1.Labels
-	(*Champion)(nil),              // 13: tidemill.judge.v1.Champion
-	(*WatchRequest)(nil),          // 14: tidemill.judge.v1.WatchRequest
-	(*Standing)(nil),              // 15: tidemill.judge.v1.Standing
-	(*Candidate)(nil),             // 16: tidemill.judge.v1.Candidate
-	(*Live)(nil),                  // 17: tidemill.judge.v1.Live
-	(*FollowRequest)(nil),         // 18: tidemill.judge.v1.FollowRequest
-	(*Delta)(nil),                 // 19: tidemill.judge.v1.Delta
-	nil,                           // 20: tidemill.judge.v1.Check.ValuesEntry
-	nil,                           // 21: tidemill.judge.v1.Labels.VersionsEntry
-	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	(*TaskMetrics)(nil),           // 4: tidemill.judge.v1.TaskMetrics
+	(*TaskMetric)(nil),            // 5: tidemill.judge.v1.TaskMetric
+	(*Quality)(nil),               // 6: tidemill.judge.v1.Quality
+	(*Origin)(nil),                // 7: tidemill.judge.v1.Origin
+	(*Check)(nil),                 // 8: tidemill.judge.v1.Check
+	(*ExplainRequest)(nil),        // 9: tidemill.judge.v1.ExplainRequest
+	(*Explanation)(nil),           // 10: tidemill.judge.v1.Explanation
+	(*Decision)(nil),              // 11: tidemill.judge.v1.Decision
+	(*Order)(nil),                 // 12: tidemill.judge.v1.Order
+	(*LabelOrder)(nil),            // 13: tidemill.judge.v1.LabelOrder
+	(*Labels)(nil),                // 14: tidemill.judge.v1.Labels
+	(*Champion)(nil),              // 15: tidemill.judge.v1.Champion
+	(*WatchRequest)(nil),          // 16: tidemill.judge.v1.WatchRequest
+	(*Standing)(nil),              // 17: tidemill.judge.v1.Standing
+	(*Candidate)(nil),             // 18: tidemill.judge.v1.Candidate
+	(*Live)(nil),                  // 19: tidemill.judge.v1.Live
+	(*FollowRequest)(nil),         // 20: tidemill.judge.v1.FollowRequest
+	(*Delta)(nil),                 // 21: tidemill.judge.v1.Delta
+	nil,                           // 22: tidemill.judge.v1.Check.ValuesEntry
+	nil,                           // 23: tidemill.judge.v1.Labels.VersionsEntry
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
 }
 var file_judge_proto_depIdxs = []int32{
 	2,  // 0: tidemill.judge.v1.VersionsReply.versions:type_name -> tidemill.judge.v1.Version
-	5,  // 1: tidemill.judge.v1.Version.origins:type_name -> tidemill.judge.v1.Origin
-	22, // 2: tidemill.judge.v1.Version.created:type_name -> google.protobuf.Timestamp
-	6,  // 3: tidemill.judge.v1.Version.evidence:type_name -> tidemill.judge.v1.Check
-	4,  // 4: tidemill.judge.v1.Version.recent:type_name -> tidemill.judge.v1.Quality
+	7,  // 1: tidemill.judge.v1.Version.origins:type_name -> tidemill.judge.v1.Origin
+	24, // 2: tidemill.judge.v1.Version.created:type_name -> google.protobuf.Timestamp
+	8,  // 3: tidemill.judge.v1.Version.evidence:type_name -> tidemill.judge.v1.Check
+	6,  // 4: tidemill.judge.v1.Version.recent:type_name -> tidemill.judge.v1.Quality
 	3,  // 5: tidemill.judge.v1.Version.served:type_name -> tidemill.judge.v1.ServedLoss
-	20, // 6: tidemill.judge.v1.Check.values:type_name -> tidemill.judge.v1.Check.ValuesEntry
-	2,  // 7: tidemill.judge.v1.Explanation.version:type_name -> tidemill.judge.v1.Version
-	9,  // 8: tidemill.judge.v1.Explanation.decisions:type_name -> tidemill.judge.v1.Decision
-	13, // 9: tidemill.judge.v1.Explanation.champion:type_name -> tidemill.judge.v1.Champion
-	22, // 10: tidemill.judge.v1.Decision.at:type_name -> google.protobuf.Timestamp
-	6,  // 11: tidemill.judge.v1.Decision.evidence:type_name -> tidemill.judge.v1.Check
-	21, // 12: tidemill.judge.v1.Labels.versions:type_name -> tidemill.judge.v1.Labels.VersionsEntry
-	22, // 13: tidemill.judge.v1.Champion.at:type_name -> google.protobuf.Timestamp
-	13, // 14: tidemill.judge.v1.Standing.serves:type_name -> tidemill.judge.v1.Champion
-	16, // 15: tidemill.judge.v1.Standing.candidates:type_name -> tidemill.judge.v1.Candidate
-	17, // 16: tidemill.judge.v1.Standing.live:type_name -> tidemill.judge.v1.Live
-	0,  // 17: tidemill.judge.v1.Judge.Versions:input_type -> tidemill.judge.v1.VersionsRequest
-	7,  // 18: tidemill.judge.v1.Judge.Explain:input_type -> tidemill.judge.v1.ExplainRequest
-	10, // 19: tidemill.judge.v1.Judge.Promote:input_type -> tidemill.judge.v1.Order
-	10, // 20: tidemill.judge.v1.Judge.Rollback:input_type -> tidemill.judge.v1.Order
-	14, // 21: tidemill.judge.v1.Judge.Watch:input_type -> tidemill.judge.v1.WatchRequest
-	11, // 22: tidemill.judge.v1.Judge.Label:input_type -> tidemill.judge.v1.LabelOrder
-	18, // 23: tidemill.judge.v1.Judge.Follow:input_type -> tidemill.judge.v1.FollowRequest
-	1,  // 24: tidemill.judge.v1.Judge.Versions:output_type -> tidemill.judge.v1.VersionsReply
-	8,  // 25: tidemill.judge.v1.Judge.Explain:output_type -> tidemill.judge.v1.Explanation
-	13, // 26: tidemill.judge.v1.Judge.Promote:output_type -> tidemill.judge.v1.Champion
-	13, // 27: tidemill.judge.v1.Judge.Rollback:output_type -> tidemill.judge.v1.Champion
-	15, // 28: tidemill.judge.v1.Judge.Watch:output_type -> tidemill.judge.v1.Standing
-	12, // 29: tidemill.judge.v1.Judge.Label:output_type -> tidemill.judge.v1.Labels
-	19, // 30: tidemill.judge.v1.Judge.Follow:output_type -> tidemill.judge.v1.Delta
-	24, // [24:31] is the sub-list for method output_type
-	17, // [17:24] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	4,  // 6: tidemill.judge.v1.ServedLoss.metrics:type_name -> tidemill.judge.v1.TaskMetrics
+	5,  // 7: tidemill.judge.v1.TaskMetrics.values:type_name -> tidemill.judge.v1.TaskMetric
+	22, // 8: tidemill.judge.v1.Check.values:type_name -> tidemill.judge.v1.Check.ValuesEntry
+	2,  // 9: tidemill.judge.v1.Explanation.version:type_name -> tidemill.judge.v1.Version
+	11, // 10: tidemill.judge.v1.Explanation.decisions:type_name -> tidemill.judge.v1.Decision
+	15, // 11: tidemill.judge.v1.Explanation.champion:type_name -> tidemill.judge.v1.Champion
+	24, // 12: tidemill.judge.v1.Decision.at:type_name -> google.protobuf.Timestamp
+	8,  // 13: tidemill.judge.v1.Decision.evidence:type_name -> tidemill.judge.v1.Check
+	23, // 14: tidemill.judge.v1.Labels.versions:type_name -> tidemill.judge.v1.Labels.VersionsEntry
+	24, // 15: tidemill.judge.v1.Champion.at:type_name -> google.protobuf.Timestamp
+	15, // 16: tidemill.judge.v1.Standing.serves:type_name -> tidemill.judge.v1.Champion
+	18, // 17: tidemill.judge.v1.Standing.candidates:type_name -> tidemill.judge.v1.Candidate
+	19, // 18: tidemill.judge.v1.Standing.live:type_name -> tidemill.judge.v1.Live
+	0,  // 19: tidemill.judge.v1.Judge.Versions:input_type -> tidemill.judge.v1.VersionsRequest
+	9,  // 20: tidemill.judge.v1.Judge.Explain:input_type -> tidemill.judge.v1.ExplainRequest
+	12, // 21: tidemill.judge.v1.Judge.Promote:input_type -> tidemill.judge.v1.Order
+	12, // 22: tidemill.judge.v1.Judge.Rollback:input_type -> tidemill.judge.v1.Order
+	16, // 23: tidemill.judge.v1.Judge.Watch:input_type -> tidemill.judge.v1.WatchRequest
+	13, // 24: tidemill.judge.v1.Judge.Label:input_type -> tidemill.judge.v1.LabelOrder
+	20, // 25: tidemill.judge.v1.Judge.Follow:input_type -> tidemill.judge.v1.FollowRequest
+	1,  // 26: tidemill.judge.v1.Judge.Versions:output_type -> tidemill.judge.v1.VersionsReply
+	10, // 27: tidemill.judge.v1.Judge.Explain:output_type -> tidemill.judge.v1.Explanation
+	15, // 28: tidemill.judge.v1.Judge.Promote:output_type -> tidemill.judge.v1.Champion
+	15, // 29: tidemill.judge.v1.Judge.Rollback:output_type -> tidemill.judge.v1.Champion
+	17, // 30: tidemill.judge.v1.Judge.Watch:output_type -> tidemill.judge.v1.Standing
+	14, // 31: tidemill.judge.v1.Judge.Label:output_type -> tidemill.judge.v1.Labels
+	21, // 32: tidemill.judge.v1.Judge.Follow:output_type -> tidemill.judge.v1.Delta
+	26, // [26:33] is the sub-list for method output_type
+	19, // [19:26] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_judge_proto_init() }
@@ -1823,14 +1977,14 @@ func file_judge_proto_init() {
 	if File_judge_proto != nil {
 		return
 	}
-	file_judge_proto_msgTypes[4].OneofWrappers = []any{}
+	file_judge_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_judge_proto_rawDesc), len(file_judge_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -4326,6 +4326,7 @@ type ServedLoss struct {
 	AtDelay       bool          `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
 	Regression    bool          `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
 	Series        *SeriesErrors `protobuf:"bytes,10,opt,name=series,proto3" json:"series,omitempty"`                                  // measures the versions of a job with series; absent for other jobs
+	Metrics       *TaskMetrics  `protobuf:"bytes,11,opt,name=metrics,proto3" json:"metrics,omitempty"`                                // measures the served answers on a sample of the rows; absent unless the task has such metrics
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4430,6 +4431,143 @@ func (x *ServedLoss) GetSeries() *SeriesErrors {
 	return nil
 }
 
+func (x *ServedLoss) GetMetrics() *TaskMetrics {
+	if x != nil {
+		return x.Metrics
+	}
+	return nil
+}
+
+// TaskMetrics holds the measures of quality that only one task has, such as the hit rate of recommendations.
+type TaskMetrics struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Baseline      string                 `protobuf:"bytes,1,opt,name=baseline,proto3" json:"baseline,omitempty"` // name of the task's baseline
+	Values        []*TaskMetric          `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskMetrics) Reset() {
+	*x = TaskMetrics{}
+	mi := &file_trainer_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskMetrics) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskMetrics) ProtoMessage() {}
+
+func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskMetrics.ProtoReflect.Descriptor instead.
+func (*TaskMetrics) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *TaskMetrics) GetBaseline() string {
+	if x != nil {
+		return x.Baseline
+	}
+	return ""
+}
+
+func (x *TaskMetrics) GetValues() []*TaskMetric {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+// TaskMetric is one measure of a model's answers, and of the baseline's answers to the same rows.
+type TaskMetric struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`   // identifies the metric for programs, such as hit_rate_at_10
+	Title         string                 `protobuf:"bytes,2,opt,name=title,proto3" json:"title,omitempty"` // its name for readers
+	Rows          int64                  `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`
+	Value         float64                `protobuf:"fixed64,4,opt,name=value,proto3" json:"value,omitempty"`
+	Baseline      float64                `protobuf:"fixed64,5,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskMetric) Reset() {
+	*x = TaskMetric{}
+	mi := &file_trainer_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskMetric) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskMetric) ProtoMessage() {}
+
+func (x *TaskMetric) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskMetric.ProtoReflect.Descriptor instead.
+func (*TaskMetric) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *TaskMetric) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TaskMetric) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *TaskMetric) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *TaskMetric) GetValue() float64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
+func (x *TaskMetric) GetBaseline() float64 {
+	if x != nil {
+		return x.Baseline
+	}
+	return 0
+}
+
 // SeriesErrors measures forecasts so that each series counts equally. The scaled error of a series is its RMSE divided
 // by the root mean square of its labels.
 type SeriesErrors struct {
@@ -4447,7 +4585,7 @@ type SeriesErrors struct {
 
 func (x *SeriesErrors) Reset() {
 	*x = SeriesErrors{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4459,7 +4597,7 @@ func (x *SeriesErrors) String() string {
 func (*SeriesErrors) ProtoMessage() {}
 
 func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4472,7 +4610,7 @@ func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesErrors.ProtoReflect.Descriptor instead.
 func (*SeriesErrors) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SeriesErrors) GetRows() int64 {
@@ -4537,7 +4675,7 @@ type SeriesError struct {
 
 func (x *SeriesError) Reset() {
 	*x = SeriesError{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4549,7 +4687,7 @@ func (x *SeriesError) String() string {
 func (*SeriesError) ProtoMessage() {}
 
 func (x *SeriesError) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +4700,7 @@ func (x *SeriesError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesError.ProtoReflect.Descriptor instead.
 func (*SeriesError) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SeriesError) GetKey() string {
@@ -4606,7 +4744,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +4756,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +4769,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -4685,7 +4823,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4697,7 +4835,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4710,7 +4848,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Pipe) GetInto() string {
@@ -4797,7 +4935,7 @@ type PipeJoin struct {
 
 func (x *PipeJoin) Reset() {
 	*x = PipeJoin{}
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4809,7 +4947,7 @@ func (x *PipeJoin) String() string {
 func (*PipeJoin) ProtoMessage() {}
 
 func (x *PipeJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4822,7 +4960,7 @@ func (x *PipeJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipeJoin.ProtoReflect.Descriptor instead.
 func (*PipeJoin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{60}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PipeJoin) GetName() string {
@@ -4922,7 +5060,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4934,7 +5072,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4947,7 +5085,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{61}
+	return file_trainer_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -4993,7 +5131,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5005,7 +5143,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5018,7 +5156,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{62}
+	return file_trainer_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -5087,7 +5225,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5099,7 +5237,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5112,7 +5250,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{63}
+	return file_trainer_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -5181,7 +5319,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5193,7 +5331,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5206,7 +5344,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{64}
+	return file_trainer_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -5238,7 +5376,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5388,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5401,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{65}
+	return file_trainer_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Origin) GetTopic() string {
@@ -5320,7 +5458,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5332,7 +5470,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5345,7 +5483,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{66}
+	return file_trainer_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -5390,7 +5528,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5402,7 +5540,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5415,7 +5553,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{67}
+	return file_trainer_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -5473,7 +5611,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5485,7 +5623,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5498,7 +5636,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{68}
+	return file_trainer_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -5541,7 +5679,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5553,7 +5691,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5566,7 +5704,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{69}
+	return file_trainer_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -5609,7 +5747,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5621,7 +5759,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5634,7 +5772,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{70}
+	return file_trainer_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Notice) GetKind() string {
@@ -6052,7 +6190,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\vWindowCheck\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x14\n" +
-	"\x05share\x18\x03 \x01(\x01R\x05share\"\xb4\x02\n" +
+	"\x05share\x18\x03 \x01(\x01R\x05share\"\xf0\x02\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -6067,7 +6205,18 @@ const file_trainer_proto_rawDesc = "" +
 	"regression\x18\t \x01(\bR\n" +
 	"regression\x129\n" +
 	"\x06series\x18\n" +
-	" \x01(\v2!.tidemill.trainer.v1.SeriesErrorsR\x06series\"\x87\x02\n" +
+	" \x01(\v2!.tidemill.trainer.v1.SeriesErrorsR\x06series\x12:\n" +
+	"\ametrics\x18\v \x01(\v2 .tidemill.trainer.v1.TaskMetricsR\ametrics\"b\n" +
+	"\vTaskMetrics\x12\x1a\n" +
+	"\bbaseline\x18\x01 \x01(\tR\bbaseline\x127\n" +
+	"\x06values\x18\x02 \x03(\v2\x1f.tidemill.trainer.v1.TaskMetricR\x06values\"|\n" +
+	"\n" +
+	"TaskMetric\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05title\x18\x02 \x01(\tR\x05title\x12\x12\n" +
+	"\x04rows\x18\x03 \x01(\x03R\x04rows\x12\x14\n" +
+	"\x05value\x18\x04 \x01(\x01R\x05value\x12\x1a\n" +
+	"\bbaseline\x18\x05 \x01(\x01R\bbaseline\"\x87\x02\n" +
 	"\fSeriesErrors\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06series\x18\x02 \x01(\x03R\x06series\x12!\n" +
@@ -6229,7 +6378,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -6287,29 +6436,31 @@ var file_trainer_proto_goTypes = []any{
 	(*Bound)(nil),           // 53: tidemill.trainer.v1.Bound
 	(*WindowCheck)(nil),     // 54: tidemill.trainer.v1.WindowCheck
 	(*ServedLoss)(nil),      // 55: tidemill.trainer.v1.ServedLoss
-	(*SeriesErrors)(nil),    // 56: tidemill.trainer.v1.SeriesErrors
-	(*SeriesError)(nil),     // 57: tidemill.trainer.v1.SeriesError
-	(*Blocked)(nil),         // 58: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 59: tidemill.trainer.v1.Pipe
-	(*PipeJoin)(nil),        // 60: tidemill.trainer.v1.PipeJoin
-	(*Reign)(nil),           // 61: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 62: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 63: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 64: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 65: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 66: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 67: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 68: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 69: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 70: tidemill.trainer.v1.Notice
-	nil,                     // 71: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 72: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 73: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 74: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 75: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 76: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 77: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 78: tidemill.trainer.v1.Bad.CountsEntry
+	(*TaskMetrics)(nil),     // 56: tidemill.trainer.v1.TaskMetrics
+	(*TaskMetric)(nil),      // 57: tidemill.trainer.v1.TaskMetric
+	(*SeriesErrors)(nil),    // 58: tidemill.trainer.v1.SeriesErrors
+	(*SeriesError)(nil),     // 59: tidemill.trainer.v1.SeriesError
+	(*Blocked)(nil),         // 60: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 61: tidemill.trainer.v1.Pipe
+	(*PipeJoin)(nil),        // 62: tidemill.trainer.v1.PipeJoin
+	(*Reign)(nil),           // 63: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 64: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 65: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 66: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 67: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 68: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 69: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 70: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 71: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 72: tidemill.trainer.v1.Notice
+	nil,                     // 73: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 74: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 75: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 76: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 77: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 78: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 79: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 80: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -6320,9 +6471,9 @@ var file_trainer_proto_depIdxs = []int32{
 	6,  // 5: tidemill.trainer.v1.Parcel.skipped:type_name -> tidemill.trainer.v1.SkippedRecord
 	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	71, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	73, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
 	47, // 9: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	72, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	74, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	19, // 11: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
 	19, // 12: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	47, // 13: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
@@ -6337,19 +6488,19 @@ var file_trainer_proto_depIdxs = []int32{
 	42, // 22: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	45, // 23: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	46, // 24: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	61, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	62, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	63, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	63, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	64, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	65, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	73, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	66, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	67, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	68, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	70, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	59, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	58, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	63, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	64, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	65, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	65, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	66, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	67, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	75, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	68, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	69, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	70, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	72, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	61, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	60, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
 	55, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
 	54, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
 	53, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
@@ -6357,64 +6508,66 @@ var file_trainer_proto_depIdxs = []int32{
 	48, // 42: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
 	51, // 43: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
 	50, // 44: tidemill.trainer.v1.IncidentList.incidents:type_name -> tidemill.trainer.v1.Incident
-	56, // 45: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
-	57, // 46: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
-	74, // 47: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	75, // 48: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	76, // 49: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	77, // 50: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	60, // 51: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
-	78, // 52: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	69, // 53: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 54: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	10, // 55: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	15, // 56: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	25, // 57: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	27, // 58: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	13, // 59: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	12, // 60: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 61: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 62: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 63: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 64: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
-	32, // 65: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	33, // 66: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	34, // 67: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	35, // 68: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	37, // 69: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	39, // 70: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	12, // 71: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	39, // 72: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	16, // 73: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	16, // 74: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	43, // 75: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 76: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	11, // 77: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	20, // 78: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	26, // 79: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	28, // 80: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	14, // 81: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	47, // 82: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	47, // 83: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	29, // 84: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	30, // 85: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	49, // 86: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
-	47, // 87: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	47, // 88: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	47, // 89: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	36, // 90: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	38, // 91: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	40, // 92: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	41, // 93: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	42, // 94: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	18, // 95: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	17, // 96: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	44, // 97: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	76, // [76:98] is the sub-list for method output_type
-	54, // [54:76] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	58, // 45: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
+	56, // 46: tidemill.trainer.v1.ServedLoss.metrics:type_name -> tidemill.trainer.v1.TaskMetrics
+	57, // 47: tidemill.trainer.v1.TaskMetrics.values:type_name -> tidemill.trainer.v1.TaskMetric
+	59, // 48: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
+	76, // 49: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	77, // 50: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	78, // 51: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	79, // 52: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	62, // 53: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
+	80, // 54: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	71, // 55: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 56: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	10, // 57: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	15, // 58: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	25, // 59: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	27, // 60: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	13, // 61: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	12, // 62: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 63: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 64: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 65: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 66: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
+	32, // 67: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	33, // 68: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	34, // 69: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	35, // 70: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	37, // 71: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	39, // 72: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	12, // 73: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	39, // 74: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	16, // 75: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	16, // 76: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	43, // 77: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 78: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	11, // 79: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	20, // 80: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	26, // 81: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	28, // 82: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	14, // 83: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	47, // 84: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	47, // 85: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	29, // 86: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	30, // 87: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	49, // 88: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
+	47, // 89: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	47, // 90: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	47, // 91: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	36, // 92: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	38, // 93: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	40, // 94: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	41, // 95: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	42, // 96: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	18, // 97: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	17, // 98: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	44, // 99: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	78, // [78:100] is the sub-list for method output_type
+	56, // [56:78] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -6428,15 +6581,15 @@ func file_trainer_proto_init() {
 	}
 	file_trainer_proto_msgTypes[16].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[47].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[66].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[67].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[68].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[69].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   79,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

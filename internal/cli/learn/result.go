@@ -219,7 +219,11 @@ func (l *learnRun) baselineVerdict(r Result) string {
 	case !(r.ConstantLoss > 0 && baseline > 0):
 		return "The baseline makes no error, because all rows have one label."
 	case r.OwnBaseline != "" && gain < worth:
-		return fmt.Sprintf("The model is no better than the %s, which has an %s of %s against %s.", r.OwnBaseline, u.Name(), display.Short(u.LossForDisplay(baseline)), display.Short(u.LossForDisplay(loss)))
+		named := "a " + u.Name()
+		if u.Regression {
+			named = "an " + u.Name()
+		}
+		return fmt.Sprintf("The model is no better than the %s, which has %s of %s against %s.", r.OwnBaseline, named, display.Short(u.LossForDisplay(baseline)), display.Short(u.LossForDisplay(loss)))
 	case gain >= worth:
 		return fmt.Sprintf("The model is better than the baseline: its %s is %s smaller.", u.Name(), display.Percent(u.Gain(gain)))
 	case r.Loss < 0.8*r.ConstantLoss: // the progressive loss is good, so the columns do predict the next row's label

@@ -121,7 +121,8 @@ func (r *Report) page(rows string) *chart.Report {
 		page.Evaluation = &chart.VersionMetrics{
 			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
 			By: e.By, Slices: e.Slices[:min(len(e.Slices), maxGroups)], Importance: e.Importance, Remarks: e.SkipMessagesAndNotes(display.Count),
-			BaselineRMSE: e.BaselineRMSE, Diagnostics: e.Diagnostics, TaskFigures: tasks.EvaluationCharts(r.History.Label.Column, &e.Diagnostics, e.Reasons),
+			BaselineRMSE: e.BaselineRMSE, BaselineLogLoss: e.BaselineLogLoss, Metrics: e.Metrics,
+			Diagnostics: e.Diagnostics, TaskFigures: tasks.EvaluationCharts(r.History.Label.Column, &e.Diagnostics, e.Reasons),
 		}
 		if head, rows := e.AlertBudgetTable(chart.FormatOptional); rows != nil {
 			page.Evaluation.TaskTables = []chart.Table{{Title: "Alerts by budget", Head: head, Rows: rows}}

@@ -34,11 +34,19 @@ func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) 
 	case !(share < divergedRatio):
 		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the %s %.3g", numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), task.BaselineName(s), u.LossForDisplay(recent.PriorLoss))
 	case share > worseRatio:
-		what = fmt.Sprintf("the model is worse than a %s: on the last %s rows its %s is %.4g, against %.4g", task.BaselineName(s), numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
+		what = fmt.Sprintf("the model is worse than %s: on the last %s rows its %s is %.4g, against %.4g", baselineWithArticle(s), numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
 	default:
 		return ""
 	}
 	return what + ". " + tuningAdvice(s, !(share < divergedRatio) || BadRowsSuggestDivergence(bad))
+}
+
+// baselineWithArticle names a job's baseline.
+func baselineWithArticle(s *tidemill.Spec) string {
+	if task.HasOwnBaseline(s) {
+		return "the " + task.BaselineName(s)
+	}
+	return "a " + task.BaselineName(s)
 }
 
 // BadRowsSuggestDivergence reports whether most bad rows were rejected for a non-finite loss or gradient, which points to the model
@@ -56,6 +64,9 @@ func BadRowsSuggestDivergence(bad map[string]int64) bool {
 // tuningAdvice returns advice on what to change in a spec whose model learns badly. diverging is true if the loss is running
 // away.
 func tuningAdvice(s *tidemill.Spec, diverging bool) string {
+	if !task.Label.In(s) { // such a job has no features and no optimizer
+		return "Earlier rows say little about later ones: check the job's key and time column. A model that is worse than the baseline is not served"
+	}
 	if s.Architecture.Kind == tidemill.Auto {
 		return "Its columns say little about the label, or their relation to it changes faster than it can be learned: add other columns to the rows. A model that is worse than the baseline is not served"
 	}

@@ -60,8 +60,14 @@ func New(labelType string) *State {
 // outcomes is the baseline's loss.
 const ownBaseline = "regression with baseline"
 
+// likelihood is like ownBaseline, for a task with task.Likelihood. Its rows have no labels to be right or wrong about.
+const likelihood = "likelihood with baseline"
+
 // NewForJob returns an empty state for a job.
 func NewForJob(s *tidemill.Spec) *State {
+	if task.Likelihood.In(s) {
+		return New(likelihood)
+	}
 	if task.HasOwnBaseline(s) {
 		return New(ownBaseline)
 	}
@@ -274,6 +280,8 @@ func (s *State) reportFromSums(t *MetricSums) Report {
 		r.NoChangeAccuracy = 0
 	case ownBaseline:
 		r.PriorLoss = t.Score / n
+	case likelihood:
+		r.PriorLoss, r.Accuracy, r.NoChangeAccuracy = t.Score/n, 0, 0
 	case tidemill.Regression:
 		r.PriorLoss = (t.LabelSq/n - mean*mean) / 2
 	case tidemill.Multiclass:

@@ -190,17 +190,24 @@ func (r *backtestRun) completeContenderSpecs(ctx context.Context, store *blob.Bu
 // The label values are compared later, row by row.
 func checkLossesComparable(entries []preparedContender) error {
 	a := &entries[0]
+	for _, b := range entries {
+		likelihood := task.Likelihood.In(a.spec) || task.Likelihood.In(b.spec)
+		if likelihood && (task.Of(a.spec) != task.Of(b.spec) || task.PredictedColumn(a.spec) != task.PredictedColumn(b.spec)) {
+			return tidemill.Invalid("%s has the task %s for column %q, and %s has the task %s for column %q", "backtest them separately",
+				a.name, task.Of(a.spec).Name, task.PredictedColumn(a.spec), b.name, task.Of(b.spec).Name, task.PredictedColumn(b.spec))
+		}
+	}
 	at := slices.IndexFunc(entries, func(b preparedContender) bool {
 		return b.spec.Label.Type != a.spec.Label.Type || b.spec.Weight != a.spec.Weight
 	})
 	if at < 0 {
 		return nil
 	}
-	task := func(e *preparedContender) string {
+	describe := func(e *preparedContender) string {
 		if e.spec.Weight == "" {
 			return fmt.Sprintf("%s has a %s label", e.name, e.spec.Label.Type)
 		}
 		return fmt.Sprintf("%s has a %s label with the weights in column %q", e.name, e.spec.Label.Type, e.spec.Weight)
 	}
-	return tidemill.Invalid("%s, and %s", "backtest them separately", task(a), task(&entries[at]))
+	return tidemill.Invalid("%s, and %s", "backtest them separately", describe(a), describe(&entries[at]))
 }

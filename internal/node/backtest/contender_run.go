@@ -13,9 +13,11 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/delta"
 	"github.com/tidemill/tidemill/internal/stream/order"
+	"github.com/tidemill/tidemill/internal/tasks"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -33,6 +35,10 @@ type contenderRun struct {
 	q       rowQueue
 	judge   judge
 	pace    labelBatchSizer
+
+	measure evalmetrics.TaskMeasure // nil unless the job's task has metrics of its own
+	// fixedBaseline is the baseline of a model file with task.Likelihood, which has no constant to answer before its first version.
+	fixedBaseline *predict.Scorer
 
 	caughtUp  bool  // true once the whole backlog is learned
 	stuck     bool  // true from when the gate finds that the labels have stopped changing, until a version is made after they change again
@@ -67,9 +73,11 @@ type rowLosses struct {
 	served, ungated float64
 	by              int // predictor that served: byConstant, byAnchor or byNewest
 	// For a regression, forecast is the served prediction. quantiles has its quantiles at evaluate.DefaultQuantileLevels, or is nil.
-	forecast  float64
-	quantiles []float64
-	baseline  float64 // the prediction of the baseline that the job's task supplies, or NaN
+	forecast     float64
+	quantiles    []float64
+	baseline     float64                 // the prediction of the baseline that the job's task supplies, or NaN
+	baselineLoss float64                 // its loss; only with task.Likelihood
+	observation  evalmetrics.Observation // nil unless the row is in the sample for the task's metrics
 }
 
 // The predictors that can serve.
@@ -106,6 +114,10 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 	}
 	if err != nil {
 		return nil, err
+	}
+	p.measure = tasks.MeasureOf(e.spec)
+	if p.fixed != nil && task.Likelihood.In(e.spec) {
+		p.fixedBaseline = p.fixed.NewScorer().Baseline()
 	}
 	loss := engine.Loss(e.spec)
 	p.judge = judge{q: &p.q, constant: newConstantBaseline(e.spec, loss), versions: map[int64]*frozenVersion{}, decided: p.recordChampionChange}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -30,6 +31,12 @@ type scoreboard struct {
 	answers   []rowLosses // answers to the current row, indexed by contender
 	// series holds each contender's errors on each series, over all periods. It stays empty unless a contender has series.
 	series []evalmetrics.SeriesErrorSums
+	// metrics holds the sums of each contender's task metrics, over all periods. An entry is nil if the task has none.
+	metrics []evalmetrics.TaskSums
+	// With task.Likelihood there are no labels to average or to repeat, and the baseline of one contender takes the place of both.
+	// baselineName is its name, or "" for other tasks. baselineOf is the first job, or else the first file.
+	baselineName string
+	baselineOf   int
 }
 
 // A lossSums holds the sums over a range of rows.
@@ -47,10 +54,21 @@ type lossSums struct {
 
 func newScoreboard(r *backtestRun, players []*contenderRun, period tidemill.Delay) *scoreboard {
 	n := len(players)
-	return &scoreboard{
+	s := &scoreboard{
 		r: r, players: players, baselines: newBaselines(players[0].spec), period: period, all: newLossSums(n),
 		losses: make([]float64, contendersAt+n), answers: make([]rowLosses, n), series: make([]evalmetrics.SeriesErrorSums, n),
+		metrics: make([]evalmetrics.TaskSums, n),
 	}
+	for k, p := range players {
+		if p.measure != nil {
+			s.metrics[k] = p.measure.NewSums()
+		}
+	}
+	if spec := players[0].spec; task.Likelihood.In(spec) {
+		s.baselineName = task.BaselineName(spec)
+		s.baselineOf = max(0, slices.IndexFunc(players, func(p *contenderRun) bool { return p.learner != nil }))
+	}
+	return s
 }
 
 func newLossSums(contenders int) *lossSums {
@@ -99,6 +117,15 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 		}
 		if !common {
 			continue
+		}
+		if s.baselineName != "" {
+			s.losses[constantAt] = s.answers[s.baselineOf].baselineLoss
+			s.losses[lastAt] = s.losses[constantAt]
+		}
+		for k, a := range s.answers {
+			if a.observation != nil {
+				s.metrics[k].Add(a.observation)
+			}
 		}
 		actual := s.players[0].spec.Label.Offset + float64(label)
 		if err := s.addRow(rank, c.times[row], actual, float64(weight)); err != nil {
@@ -193,6 +220,9 @@ func (s *scoreboard) meanLosses(t *lossSums) MeanLosses {
 	if own := t.ownBaseline / t.weight; !math.IsNaN(own) {
 		out.Baseline = &own
 	}
+	if s.baselineName != "" {
+		out.Baseline, out.onlyOwnBaseline, names[constantAt] = new(out.Constant), true, s.baselineName
+	}
 	for k, p := range s.players {
 		l := Loss{
 			Name: p.name, Loss: mean(contendersAt + k), Ungated: t.ungated[k] / t.weight, Quantiles: t.quantiles[k].Result(),
@@ -209,6 +239,9 @@ func (s *scoreboard) meanLosses(t *lossSums) MeanLosses {
 		l.Differences = slices.Delete(l.Differences, naiveAt, naiveAt+1)
 		if out.SeasonalNaive != nil {
 			l.Differences = append(l.Differences, naive)
+		}
+		if out.onlyOwnBaseline {
+			l.Differences = slices.Delete(l.Differences, lastAt, lastAt+1)
 		}
 		out.Contenders, names = append(out.Contenders, l), append(names, p.name)
 	}

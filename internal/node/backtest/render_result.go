@@ -1,6 +1,7 @@
 package backtest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -62,9 +63,16 @@ func (r *Result) Summary() []string {
 	case "forever":
 		delay = "No more labels arrive."
 	}
+	start := fmt.Sprintf("The labels of %s earlier rows were known at the start. %s", numtext.Count(r.Backlog), delay)
+	if r.BaselineName != "" {
+		start = fmt.Sprintf("%s earlier rows were known at the start.", numtext.Count(r.Backlog))
+		if r.Delay != "0" {
+			start += " Training has a delay of " + r.Delay + "."
+		}
+	}
 	return []string{
 		fmt.Sprintf("%s rows of %s were scored, from %s to %s, %s.", numtext.Count(r.All.Rows), r.Source, r.formatTimeOrRowNumber(r.All.First), r.formatTimeOrRowNumber(r.All.Last), order),
-		fmt.Sprintf("The labels of %s earlier rows were known at the start. %s The loss is the %s of %s.", numtext.Count(r.Backlog), delay, r.metricName(), r.Label),
+		fmt.Sprintf("%s The loss is the %s of %s.", start, r.metricName(), r.Label),
 	}
 }
 
@@ -130,7 +138,7 @@ func (r *Result) Tables() []chart.Table {
 		}
 	}
 	if all.Baseline != nil {
-		losses.Rows = append(losses.Rows, []string{baselineName, formatLoss(r.lossInDisplayUnit(baseline)), r.formatLossRatioToBaseline(baseline, baseline)})
+		losses.Rows = append(losses.Rows, []string{cmp.Or(r.BaselineName, baselineName), formatLoss(r.lossInDisplayUnit(baseline)), r.formatLossRatioToBaseline(baseline, baseline)})
 	}
 	if naive := all.SeasonalNaive; naive != nil {
 		losses.Rows = append(losses.Rows, []string{AgainstSeasonalNaive, formatLoss(r.lossInDisplayUnit(*naive)), r.formatLossRatioToBaseline(*naive, baseline)})
@@ -139,18 +147,23 @@ func (r *Result) Tables() []chart.Table {
 	if r.BySeries {
 		last += " of the series"
 	}
-	losses.Rows = append(losses.Rows,
-		[]string{last, formatLoss(r.lossInDisplayUnit(all.LastLabel)), r.formatLossRatioToBaseline(all.LastLabel, baseline)},
-		[]string{r.predictorDisplayName(AgainstConstant), formatLoss(r.lossInDisplayUnit(all.Constant)), r.formatLossRatioToBaseline(all.Constant, baseline)})
+	if r.BaselineName == "" {
+		losses.Rows = append(losses.Rows,
+			[]string{last, formatLoss(r.lossInDisplayUnit(all.LastLabel)), r.formatLossRatioToBaseline(all.LastLabel, baseline)},
+			[]string{r.predictorDisplayName(AgainstConstant), formatLoss(r.lossInDisplayUnit(all.Constant)), r.formatLossRatioToBaseline(all.Constant, baseline)})
+	}
 	periods := chart.Table{
-		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (in brackets: the difference from the constant baseline, with its 95 % interval)",
-		Head:  []string{"from", "rows", r.predictorDisplayName(AgainstConstant), AgainstLastLabel},
+		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (in brackets: the difference from the " + cmp.Or(r.BaselineName, "constant baseline") + ", with its 95 % interval)",
+		Head:  append([]string{"from", "rows"}, r.periodBaselineNames()...),
 	}
 	for _, c := range all.Contenders {
 		periods.Head = append(periods.Head, c.Name)
 	}
 	for _, p := range r.Periods {
-		row := []string{r.formatTimeOrRowNumber(p.First), numtext.Count(p.Rows), formatLoss(r.lossInDisplayUnit(p.Constant)), formatLoss(r.lossInDisplayUnit(p.LastLabel))}
+		row := []string{r.formatTimeOrRowNumber(p.First), numtext.Count(p.Rows)}
+		for _, loss := range p.periodBaselineLosses() {
+			row = append(row, formatLoss(r.lossInDisplayUnit(loss)))
+		}
 		for _, c := range p.Contenders {
 			text := formatLoss(r.lossInDisplayUnit(c.Loss))
 			if d := r.lossDifferenceInDisplayUnit(c.Loss, c.Differences[constantAt]); d.Interval != nil {
@@ -160,7 +173,35 @@ func (r *Result) Tables() []chart.Table {
 		}
 		periods.Rows = append(periods.Rows, row)
 	}
-	return slices.Concat([]chart.Table{losses, differences, periods}, r.seriesErrorsTables(), r.predictionIntervalTable())
+	return slices.Concat([]chart.Table{losses}, r.taskMetricsTables(), []chart.Table{differences, periods}, r.seriesErrorsTables(), r.predictionIntervalTable())
+}
+
+// periodBaselineNames names the baselines that are shown for each period.
+func (r *Result) periodBaselineNames() []string {
+	if r.BaselineName != "" {
+		return []string{r.BaselineName}
+	}
+	return []string{r.predictorDisplayName(AgainstConstant), AgainstLastLabel}
+}
+
+// periodBaselineLosses returns their losses.
+func (m MeanLosses) periodBaselineLosses() []float64 {
+	if m.onlyOwnBaseline {
+		return []float64{*m.Baseline}
+	}
+	return []float64{m.Constant, m.LastLabel}
+}
+
+// taskMetricsTables returns a table of the task's own metrics for each contender that has them.
+func (r *Result) taskMetricsTables() (tables []chart.Table) {
+	for _, c := range r.All.Contenders {
+		if c.Metrics != nil {
+			t := chart.TaskMetricsTable(c.Metrics)
+			t.Head[2] = c.Name
+			tables = append(tables, t)
+		}
+	}
+	return tables
 }
 
 // seriesErrorsTables returns a table of the scaled errors for each contender, if the rows are series.
@@ -203,11 +244,19 @@ func (r *Result) ChartPage() *chart.Page {
 	for _, replay := range r.Replays {
 		t := chart.Table{Title: "Decisions of the gate for " + replay.Name, Head: []string{"from", "serves", "why"}}
 		for _, c := range replay.Takeovers {
-			t.Rows = append(t.Rows, []string{r.formatTimeOrRowNumber(c.RowNumberAndTime), c.Serves, c.Why})
+			t.Rows = append(t.Rows, []string{r.formatTimeOrRowNumber(c.RowNumberAndTime), r.servingPredictorName(c.Serves), c.Why})
 		}
 		page.Tables = append(page.Tables, t)
 	}
 	return page
+}
+
+// servingPredictorName returns the name under which tables show a value of ChampionChange.Serves.
+func (r *Result) servingPredictorName(serves string) string {
+	if serves == ServesConstant {
+		return cmp.Or(r.BaselineName, serves)
+	}
+	return serves
 }
 
 // baselineName is the name of the baseline in tables and charts. JSON calls the constant one AgainstConstant.
@@ -227,7 +276,10 @@ func (r *Result) predictorDisplayName(name string) string {
 // lossFigure draws the loss of each predictor in each period. If the argument running is true, it draws the mean loss up to
 // each period instead.
 func (r *Result) lossFigure(id, title, says string, running bool) chart.Figure {
-	lines := []chart.Line{constantAt: {Name: r.predictorDisplayName(AgainstConstant), Class: "constant"}, lastAt: {Name: AgainstLastLabel, Class: "last"}}
+	var lines []chart.Line
+	for k, name := range r.periodBaselineNames() {
+		lines = append(lines, chart.Line{Name: name, Class: []string{constantAt: "constant", lastAt: "last"}[k]})
+	}
 	for k, c := range r.All.Contenders {
 		lines = append(lines, chart.Line{Name: c.Name, Class: chart.SeriesCSSClass(k)})
 	}
@@ -240,7 +292,7 @@ func (r *Result) lossFigure(id, title, says string, running bool) chart.Figure {
 		if !running {
 			rows, sums = 0, make([]float64, len(lines))
 		}
-		losses, row := []float64{constantAt: p.Constant, lastAt: p.LastLabel}, []string{r.formatTimeOrRowNumber(p.Last)}
+		losses, row := p.periodBaselineLosses(), []string{r.formatTimeOrRowNumber(p.Last)}
 		for _, c := range p.Contenders {
 			losses = append(losses, c.Loss)
 		}

@@ -1,6 +1,8 @@
 package backtest
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -29,6 +31,8 @@ type Result struct {
 	Notes   []string              `json:"notes,omitempty"`
 	// BySeries is set if the last known label is that of the row's own series.
 	BySeries bool `json:"by_series,omitempty"`
+	// BaselineName is set for a task with task.Likelihood. Its baseline then takes the place of the constant and the last label.
+	BaselineName string `json:"baseline_name,omitempty"`
 	// Tracks holds the newest forecasts of the first contender that has series, for Page.
 	Tracks []evalmetrics.SeriesForecasts `json:"-"`
 }
@@ -55,9 +59,25 @@ type MeanLosses struct {
 	// SeasonalNaive is the loss of the series' newest known label from a whole number of seasons earlier. It is nil
 	// unless a contender has series with a period.
 	SeasonalNaive *float64 `json:"seasonal_naive,omitempty"`
-	// Baseline is the loss of the simple forecast of each series, against which the gate tests. It is nil unless a contender has one.
+	// Baseline is the loss of the baseline that a task supplies, such as the simple forecast of each series. It is nil unless a
+	// contender has one.
 	Baseline   *float64 `json:"baseline,omitempty"`
 	Contenders []Loss   `json:"contenders"`
+
+	onlyOwnBaseline bool // true if Constant and LastLabel repeat Baseline; see Result.BaselineName
+}
+
+// MarshalJSON implements json.Marshaler. It leaves out the baselines that the task does not have.
+func (m MeanLosses) MarshalJSON() ([]byte, error) {
+	type fields MeanLosses
+	if !m.onlyOwnBaseline {
+		return json.Marshal(fields(m))
+	}
+	return json.Marshal(struct {
+		fields
+		Constant  *float64 `json:"constant,omitempty"`
+		LastLabel *float64 `json:"last_label,omitempty"`
+	}{fields: fields(m)})
 }
 
 // A Loss is one contender's part of a Score.
@@ -78,6 +98,8 @@ type Loss struct {
 	Quantiles *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
 	// Series measures the same answers on each series. Only Result.All has it, and only if a contender has series.
 	Series *tidemill.SeriesErrors `json:"series,omitempty"`
+	// Metrics measures a sample of the same answers, if the task has metrics of its own. Only Result.All has it.
+	Metrics *tidemill.TaskMetrics `json:"metrics,omitempty"`
 }
 
 // A LossDifference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
@@ -150,8 +172,8 @@ const firstTime, lastTime = -62135596799000, 253402300799000
 func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Result, error) {
 	board.closePeriod()
 	out := &Result{
-		Source: filepath.Base(r.cfg.Rows.Name), TimeColumn: r.history.timeColumn(), Label: players[0].spec.Label.Column, Metric: LogLoss,
-		Delay: formatDelay(r.delay), Period: formatDelay(board.period), Backlog: r.backlog, Periods: board.periods,
+		Source: filepath.Base(r.cfg.Rows.Name), TimeColumn: r.history.timeColumn(), Label: task.PredictedColumn(players[0].spec), Metric: LogLoss,
+		Delay: formatDelay(r.delay), Period: formatDelay(board.period), Backlog: r.backlog, Periods: board.periods, BaselineName: board.baselineName,
 	}
 	if players[0].spec.Label.Type == tidemill.Regression {
 		out.Metric = SquaredError
@@ -172,11 +194,11 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 			Remedy: "check the label, the weight and the condition of each job",
 		}
 	}
-	if r.delay.IsZero() && r.cfg.Delay == nil {
+	if r.delay.IsZero() && r.cfg.Delay == nil && out.BaselineName == "" {
 		r.note("no delay is given, so each label is known before the next row is predicted; if labels arrive later, set --delay")
 	}
 	if r.backlog == 0 {
-		r.note("no label is known at --from, so the first rows are answered by the constant baseline")
+		r.note("no label is known at --from, so the first rows are answered by the %s", cmp.Or(out.BaselineName, "constant baseline"))
 	}
 	if b := board.baselines.series; b != nil {
 		out.BySeries, out.Tracks = true, b.Tracks()
@@ -184,6 +206,9 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 	out.All, out.Notes = board.meanLosses(board.all), r.notes
 	for k := range out.All.Contenders {
 		out.All.Contenders[k].Series = board.series[k].Result()
+		if sums := board.metrics[k]; sums != nil {
+			out.All.Contenders[k].Metrics = sums.Result()
+		}
 	}
 	return out, nil
 }

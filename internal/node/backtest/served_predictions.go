@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -63,8 +64,16 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 			return err
 		}
 	}
+	likelihood, own := task.Likelihood.In(p.spec), p.ownBaseline()
+	answering := own
+	if served != nil {
+		answering = p.championScorer()
+	}
+	if likelihood && served != nil && by == byNewest { // an older baseline would know fewer outcomes, and flatter the model
+		own = answering.Baseline()
+	}
 	var baseline *modelOutputs
-	if own := p.ownBaseline(); own != nil {
+	if own != nil {
 		baseline, p.baseline.levels = &p.baseline, nil
 		if served == nil {
 			served, baseline.levels = baseline, levels
@@ -75,6 +84,9 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 	}
 	var constant []float32
 	loss := func(out *modelOutputs, i int, label float32) float64 {
+		if out != nil && likelihood { // the probability of a rare outcome can be far below leastProbability
+			return float64(out.losses[i])
+		}
 		if out != nil {
 			if loss := squaredErrorOrLogLoss(&p.spec.Label, out.predictionsAt(i), label); loss-loss == 0 {
 				return loss
@@ -102,13 +114,26 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 		a.ungated, a.baseline = a.served, math.NaN()
 		if baseline != nil {
 			a.baseline = p.spec.Label.Offset + float64(baseline.predictionsAt(i)[0])
+			a.baselineLoss = float64(baseline.losses[i])
 		}
-		if ungated != served {
+		if ungated != served && (ungated != nil || !likelihood) {
 			a.ungated = loss(ungated, i, label)
 		}
 		p.out.scored = append(p.out.scored, a)
 	}
-	return nil
+	return p.observeAnswers(answering, first, p.out.scored[len(p.out.scored)-int(next-first):])
+}
+
+// championScorer returns the Scorer of the version that serves, with its live updates. Some version must serve.
+func (p *contenderRun) championScorer() *predict.Scorer {
+	champion, head := p.judge.champion()
+	switch {
+	case head && p.hasLiveUpdates():
+		return &p.learner.Live.Scorer
+	case head:
+		champion = p.judge.newestAccepted()
+	}
+	return p.judge.versions[champion].Scorer
 }
 
 // ownBaseline returns the baseline that the job's task supplies, as of the newest version. It returns nil if the job has the
@@ -118,7 +143,7 @@ func (p *contenderRun) ownBaseline() *predict.Scorer {
 		return v.Baseline()
 	}
 	if p.learner == nil {
-		return nil
+		return p.fixedBaseline
 	}
 	return p.learner.Live.Baseline()
 }

@@ -283,6 +283,8 @@ func modelFromJobStatus(j *jobs.Status) Model {
 		m.Pipe = &PipeOutput{Into: j.Pipe.Into, Written: j.Pipe.Written}
 	case len(j.Constant) > 0 && j.Regression: // a forecast has a baseline for each series
 		m.Serves = "the baseline"
+	case len(j.Constant) > 0 && j.Served != nil && j.Served.Metrics != nil:
+		m.Serves = "the baseline, " + j.Served.Metrics.Baseline
 	case len(j.Constant) > 0:
 		m.Serves = "the constant " + formatFloatList(j.Constant)
 	case j.Champion > 0 && j.Provisional:

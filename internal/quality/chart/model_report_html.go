@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/quality/history"
@@ -32,15 +33,17 @@ type VersionMetrics struct {
 	Of      string // name of the file or topic with the rows
 	Version int64  // number of the evaluated version; 0 for the constant baseline
 	evalmetrics.Result
-	BaselineRMSE  *float64 // RMSE of a baseline that is no constant
-	LowThresholds []evalmetrics.Threshold
-	Curve         evalmetrics.Curve
-	Diagnostics   evalmetrics.Diagnostics
-	Choices       []evalmetrics.Choice
-	By            string // the column by which Slices are grouped
-	Slices        []evalmetrics.GroupMetrics
-	Importance    *attribution.Importance
-	Remarks       []string // sentences about rows that were left out
+	BaselineRMSE    *float64 // RMSE of a baseline that is no constant
+	BaselineLogLoss *float64 // its log loss
+	Metrics         *tidemill.TaskMetrics
+	LowThresholds   []evalmetrics.Threshold
+	Curve           evalmetrics.Curve
+	Diagnostics     evalmetrics.Diagnostics
+	Choices         []evalmetrics.Choice
+	By              string // the column by which Slices are grouped
+	Slices          []evalmetrics.GroupMetrics
+	Importance      *attribution.Importance
+	Remarks         []string // sentences about rows that were left out
 
 	// TaskFigures and TaskTables show the metrics that only the model's task has.
 	TaskFigures []Figure
@@ -71,6 +74,10 @@ func (r *Report) WriteHTML(w io.Writer) error {
 `, csp, name, reportCSS, CSS, name, html.EscapeString(r.Serves), html.EscapeString(time.UnixMilli(r.Model.Now.At).In(r.Zone).Format("2 January 2006, 15:04 MST")))
 	if subject, text := lossAndBaselineText(r.Model); text != "" {
 		fmt.Fprintf(&b, "<p><b>%s</b> %s</p>\n", subject, html.EscapeString(text))
+	}
+	if s := r.Model.Now.Served; s != nil {
+		t := TaskMetricsTable(s.Metrics)
+		writeTable(&b, t.Title, t.Head, t.Rows)
 	}
 	if r.Evaluation != nil {
 		r.writeEvaluation(&b, rows)
@@ -105,7 +112,7 @@ func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {
 	e, l := r.Evaluation, r.Model.Label
 	subject := "Version " + versionName(e.Version)
 	if e.Version == 0 {
-		subject = "The constant baseline"
+		subject = "The baseline"
 	}
 	fmt.Fprintf(b, "<h2>Evaluation</h2>\n<p>%s, on %s rows of %s.</p>\n", subject, numtext.Count(e.Rows), html.EscapeString(e.Of))
 	for _, remark := range e.Remarks {
@@ -118,7 +125,7 @@ func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {
 		return []string{what, FormatOptional(v), FormatOptional(constant)}
 	}
 	rows := [][]string{
-		figure("Log loss", e.LogLoss, e.ConstantLogLoss),
+		figure("Log loss", e.LogLoss, cmp.Or(e.BaselineLogLoss, e.ConstantLogLoss)),
 		figure("AUC", e.AUC, nil),
 		figure("Average precision", e.AveragePrecision, e.PositiveRate),
 		figure("Accuracy", e.Accuracy, nil),
@@ -131,7 +138,7 @@ func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {
 	}
 	b.WriteString(`<div class="tables">`)
 	writeTable(b, "Metrics", []string{"Metric", "Model", "Baseline"}, slices.DeleteFunc(rows, func(row []string) bool { return row == nil }))
-	for _, t := range e.TaskTables {
+	for _, t := range append([]Table{TaskMetricsTable(e.Metrics)}, e.TaskTables...) {
 		writeTable(b, t.Title, t.Head, t.Rows)
 	}
 	r.writeClasses(b)
@@ -182,6 +189,11 @@ func (r *Report) writeClasses(b *strings.Builder) {
 
 func (r *Report) writeSlices(b *strings.Builder) {
 	e := r.Evaluation
+	if e.Metrics != nil {
+		t := GroupTaskMetricsTable(e.By, e.Metrics, e.Slices)
+		writeTable(b, t.Title, t.Head, t.Rows)
+		return
+	}
 	var (
 		head []string
 		rows [][]string

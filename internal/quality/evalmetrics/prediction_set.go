@@ -15,6 +15,10 @@ type PredictionSet struct {
 	predictions []float32 // predictions, [rows × outputs]
 	baseline    []float32 // each row's prediction by a baseline that is no constant; nil if there is none
 	scores      bool      // true if the predictions only rank the rows, and are no probabilities
+	likelihoods bool      // true if each prediction is the probability of its row's outcome
+
+	measure      TaskMeasure
+	observations []Observation // of each row; nil if there are none
 }
 
 // New returns a PredictionSet for a model with this label.
@@ -25,6 +29,12 @@ func New(label tidemill.LabelSpec) *PredictionSet {
 // NewRankOnlyPredictionSet returns a PredictionSet for a binary label and scores that only rank the rows. Its Result has no loss and no calibration.
 func NewRankOnlyPredictionSet(label tidemill.LabelSpec) *PredictionSet {
 	return &PredictionSet{label: label, outputs: 1, scores: true}
+}
+
+// NewLikelihoodSet returns a PredictionSet for a task with task.Likelihood, whose rows are added with the label 1. Its Result has
+// only the log loss.
+func NewLikelihoodSet(label tidemill.LabelSpec) *PredictionSet {
+	return &PredictionSet{label: label, outputs: 1, likelihoods: true}
 }
 
 // Add adds a row's label, weight and prediction. The label is encoded as the model reads it: a class index, 0 or 1, or
@@ -46,21 +56,31 @@ func (s *PredictionSet) Add(label, weight float64, prediction []float32) error {
 	return nil
 }
 
-// SetBaseline sets a baseline's prediction for each row of a regression, after all rows were added. It keeps the slice.
+// SetBaseline sets a baseline's prediction for each row, after all rows were added. It keeps the slice.
 func (s *PredictionSet) SetBaseline(predictions []float32) { s.baseline = predictions }
 
-// BaselineRMSE returns the RMSE of that baseline, or nil if there is none or the total weight is 0.
-func (s *PredictionSet) BaselineRMSE() *float64 {
+// SetObservations sets an observation for each row, after all rows were added. Groups of the rows then get the task's metrics. It
+// keeps the slice.
+func (s *PredictionSet) SetObservations(m TaskMeasure, all []Observation) {
+	s.measure, s.observations = m, all
+}
+
+// BaselineLoss returns the RMSE or the log loss of the baseline from SetBaseline. Both are nil if there is none, or if the total
+// weight is 0.
+func (s *PredictionSet) BaselineLoss() (rmse, logLoss *float64) {
 	if s.baseline == nil {
-		return nil
+		return nil, nil
 	}
 	other := *s
 	other.predictions = s.baseline
-	rmse := other.Loss()
-	if math.IsNaN(rmse) {
-		return nil
+	switch loss := other.Loss(); {
+	case math.IsNaN(loss):
+		return nil, nil
+	case s.label.Type == tidemill.Regression:
+		return &loss, nil
+	default:
+		return nil, &loss
 	}
-	return &rmse
 }
 
 // Rows returns the number of rows added.
@@ -176,6 +196,8 @@ func (s *PredictionSet) Result() Result {
 		return r
 	}
 	switch {
+	case s.likelihoods:
+		r.LogLoss = new(s.Loss())
 	case s.scores:
 		s.computeRankingMetrics(&r)
 	case s.label.Type == tidemill.Regression:

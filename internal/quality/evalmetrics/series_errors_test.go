@@ -105,11 +105,12 @@ func TestBaselineRMSEOfGroups(t *testing.T) {
 		}
 		by.Add(group, math.NaN())
 	}
-	if s.BaselineRMSE() != nil {
+	if rmse, _ := s.BaselineLoss(); rmse != nil {
 		t.Error("there is an RMSE without a baseline")
 	}
 	s.SetBaseline([]float32{11, 9, 15})
-	wantClose(t, "the RMSE", *s.BaselineRMSE(), 3)
+	rmse, _ := s.BaselineLoss()
+	wantClose(t, "the RMSE", *rmse, 3)
 	groups, _ := by.MetricsByGroup(s, 0, nil)
 	wantClose(t, "that of group a", *groups[0].BaselineRMSE, 1)
 	wantClose(t, "that of group b", *groups[1].BaselineRMSE, 5)

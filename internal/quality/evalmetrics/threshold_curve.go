@@ -24,7 +24,7 @@ type Curve []Point
 // ThresholdCurve returns the curve of a binary model. It returns nil for other models, and if the rows do not contain both
 // classes.
 func (s *PredictionSet) ThresholdCurve() Curve {
-	if s.label.Type == tidemill.Regression || s.outputs > 1 {
+	if s.label.Type == tidemill.Regression || s.outputs > 1 || s.likelihoods {
 		return nil
 	}
 	var (

@@ -44,8 +44,11 @@ type Evaluation struct {
 	Positive string `json:"positive,omitempty"` // the class whose probability a binary model predicts
 	evalmetrics.Result
 	// BaselineRMSE is set if the job's baseline is no constant, and is then shown in place of ConstantRMSE.
-	BaselineRMSE *float64               `json:"baseline_rmse,omitempty"`
-	Series       *tidemill.SeriesErrors `json:"series,omitempty"` // set for a job with series, if the rows have its key
+	BaselineRMSE *float64 `json:"baseline_rmse,omitempty"`
+	// BaselineLogLoss is the same for ConstantLogLoss.
+	BaselineLogLoss *float64               `json:"baseline_log_loss,omitempty"`
+	Metrics         *tidemill.TaskMetrics  `json:"metrics,omitempty"` // set if the job's task has metrics of its own
+	Series          *tidemill.SeriesErrors `json:"series,omitempty"`  // set for a job with series, if the rows have its key
 	// LowThresholds extends Result.Thresholds to thresholds below 0.1. Curve is reduced to about curvePoints points,
 	// but the thresholds in Choices are computed on the full curve.
 	LowThresholds []evalmetrics.Threshold `json:"low_thresholds,omitempty"`
@@ -83,7 +86,11 @@ func (e *Evaluation) SkipMessagesAndNotes(count func(int64) string) []string {
 			out = append(out, count(rows)+" more "+text)
 		}
 	}
-	add(e.Unlabelled, "have no label that the model knows")
+	if e.BaselineLogLoss != nil {
+		add(e.Unlabelled, "have no value in column "+e.Label)
+	} else {
+		add(e.Unlabelled, "have no label that the model knows")
+	}
 	add(e.Excluded, "are excluded by the job's condition: "+e.Where)
 	add(e.Untimed, "have no time, which the model's windows need")
 	add(e.Repeated, "repeat the id of an earlier row")
@@ -121,7 +128,7 @@ type Evaluator struct {
 
 	out                Evaluation
 	lenient            bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
-	labels             *feature.LabelReader
+	labels             labelReader
 	predictions        *evalmetrics.PredictionSet
 	computed           *expr.Maker
 	grouping           evalmetrics.GroupingColumn
@@ -204,7 +211,10 @@ func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (_ *Evaluation, 
 
 func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(RowVisitor) error) (_ *Evaluation, err error) {
 	label, newSet := e.Spec.Label, evalmetrics.New
-	if !task.Label.In(e.Spec) { // a label of the caller's choice can still measure how the predictions rank the rows
+	switch {
+	case task.Likelihood.In(e.Spec):
+		label, newSet = tidemill.LabelSpec{Column: task.PredictedColumn(e.Spec)}, evalmetrics.NewLikelihoodSet
+	case !task.Label.In(e.Spec): // a label of the caller's choice can still measure how the predictions rank the rows
 		label, newSet = tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary}, evalmetrics.NewRankOnlyPredictionSet
 	}
 	if e.meter, err = e.NewMeter(e); err != nil {
@@ -218,6 +228,9 @@ func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(RowVisitor) 
 	}
 	e.predictions = newSet(label)
 	e.out = Evaluation{Model: e.Version.Model, Label: label.Column, Positive: evalmetrics.Positive(label), Where: e.Spec.Where, By: e.By}
+	if task.Likelihood.In(e.Spec) {
+		e.out.Positive = ""
+	}
 	if !e.Constant {
 		e.out.Version = e.Version.Number
 	}
@@ -259,7 +272,8 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 		s.Label.Column, e.out.Label = e.Label, e.Label
 		s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Name == e.Label })
 	}
-	if e.Label == "" && !task.Label.In(&s) {
+	likelihood := task.Likelihood.In(&s)
+	if e.Label == "" && !task.Label.In(&s) && !likelihood {
 		return nil
 	}
 	if err := e.meter.Prepare(schema, &s.Label); err != nil {
@@ -267,7 +281,10 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 	}
 	computed := expr.CompileSkippingInvalid(&s, schema)
 	all := computed.Schema(schema)
-	if !all.HasField(s.Label.Column) {
+	switch {
+	case likelihood && !schema.HasField(e.out.Label):
+		return tidemill.Invalid("the rows have no column %q, which the model predicts", "evaluate on rows that have it", e.out.Label)
+	case !likelihood && !all.HasField(s.Label.Column):
 		return tidemill.Invalid("the rows have no column %q, which the model predicts", "name the label's column with --label", s.Label.Column)
 	}
 	if e.By != "" && !schema.HasField(e.By) {
@@ -290,6 +307,10 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 				}
 			}
 		}
+	}
+	if likelihood {
+		e.labels = outcomeReader{e.out.Label}
+		return nil
 	}
 	e.labels, err = feature.NewLabelReader(&s, schema)
 	return err
@@ -458,13 +479,15 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		return nil, tidemill.Invalid("the job's condition (%s) excludes all rows", "evaluate on rows for which it is true", e.Spec.Where)
 	case out.Unlabelled == 0 && e.Untimed > 0:
 		return nil, tidemill.Invalid("no row has a time in column %q", "the model's windows need one", e.Spec.Time.Column)
+	case task.Likelihood.In(e.Spec):
+		return nil, tidemill.Invalid("no row has a value in column %q, which %s predicts", "evaluate on rows that have one", out.Label, out.Model)
 	default:
 		return nil, tidemill.Invalid("no row has a label that %s knows", "evaluate on rows with known labels", out.Model)
 	}
 	out.Result, out.SkipCounts = e.predictions.Result(), e.SkipCounts
 	if m, ok := e.meter.(BaselineMeter); ok {
 		e.predictions.SetBaseline(m.Baseline())
-		out.BaselineRMSE = e.predictions.BaselineRMSE()
+		out.BaselineRMSE, out.BaselineLogLoss = e.predictions.BaselineLoss()
 	}
 	out.Diagnostics = e.predictions.ChartData()
 	curve := e.predictions.ThresholdCurve()
@@ -481,7 +504,7 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		if out.Slices, ungrouped = e.grouping.MetricsByGroup(e.predictions, e.Bins, e.formatBinEdge); ungrouped > 0 {
 			e.AddNote("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
 		}
-		if out.Slices[0].From == nil {
+		if out.Slices[0].From == nil && !task.Likelihood.In(e.Spec) {
 			out.Ranking = e.measureRanking()
 		}
 	}

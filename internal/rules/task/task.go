@@ -44,6 +44,9 @@ const (
 	// Catalogue: the model predicts a user's next item from the history of that user, and returns the best items by name
 	// (catalogue.go). A request without a time follows the newest event, however old that is.
 	Catalogue
+	// Likelihood: a row holds an outcome in place of a label. The prediction is the probability of that outcome, and the loss
+	// is its negative logarithm. There are no classes, and so no accuracy and no thresholds.
+	Likelihood
 	// FadingRows: the model's tables have the rule engine.DecayingCountRule.
 	FadingRows
 )
@@ -70,6 +73,8 @@ type Task struct {
 	instead map[Capability]string
 	// key returns the columns by which the task groups the rows of a job. It is nil if the task has no key.
 	key func(*tidemill.Spec) []string
+	// outcome returns the column that holds a row's outcome. It is nil unless the task has Likelihood.
+	outcome func(*tidemill.Spec) string
 }
 
 // Names of outputs.
@@ -117,10 +122,10 @@ var (
 		},
 	}
 	Recommend = &Task{
-		Name: "recommend", does: "recommends items", has: Gate | Backtests | WarmStarts | Catalogue | FadingRows,
+		Name: "recommend", does: "recommends items", has: Gate | Backtests | WarmStarts | Catalogue | Likelihood | FadingRows,
 		Baseline: "recent popularity", ownBaseline: edition.Recommend,
 		key:    func(s *tidemill.Spec) []string { return s.Recommend.By },
-		inputs: catalogueInputs,
+		inputs: catalogueInputs, outcome: func(s *tidemill.Spec) string { return s.Recommend.Column },
 		outputs: []arrow.Field{
 			{Name: ItemsOutput, Type: listOfItems, Nullable: true},
 			{Name: ProbabilitiesOutput, Type: arrow.ListOf(arrow.PrimitiveTypes.Float32), Nullable: true},
@@ -177,6 +182,14 @@ func Key(s *tidemill.Spec) []string {
 	return nil
 }
 
+// PredictedColumn returns the column of a job's label or outcome, or "" if it has neither.
+func PredictedColumn(s *tidemill.Spec) string {
+	if outcome := Of(s).outcome; outcome != nil {
+		return outcome(s)
+	}
+	return s.Label.Column
+}
+
 // HasOwnBaseline reports whether a job's model supplies its baseline.
 func HasOwnBaseline(s *tidemill.Spec) bool {
 	since := Of(s).ownBaseline
@@ -203,6 +216,14 @@ func (c Capability) In(s *tidemill.Spec) bool { return Of(s).Has(c) }
 // Check returns nil if a job's task has the capability, and otherwise the refusal. subject names the job or its file, as
 // in "model fraud".
 func (c Capability) Check(s *tidemill.Spec, subject string) error { return Of(s).Check(c, subject) }
+
+// CheckOption is like Check, for options of a command that need the capability.
+func (c Capability) CheckOption(s *tidemill.Spec, subject, options string) error {
+	if c.In(s) {
+		return nil
+	}
+	return Of(s).refuse(subject, refusals[c].lacks, "leave out "+options)
+}
 
 // Check returns nil if the task has the capability, and otherwise the refusal.
 func (t *Task) Check(c Capability, subject string) error {

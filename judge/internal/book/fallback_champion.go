@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -57,7 +58,7 @@ func (p *Driver) findFallbackChampion(ctx context.Context, rec tidemill.Champion
 			return err
 		}
 		if lead > minLead {
-			why := fmt.Sprintf("version %d was withdrawn, and on the same rows this version beats the constant baseline by %.1f standard errors", rec.Version, lead)
+			why := fmt.Sprintf("version %d was withdrawn, and on the same rows this version beats the %s by %.1f standard errors", rec.Version, task.BaselineName(&p.rows.Spec), lead)
 			_, err = p.Step(ctx, gate.Fallback{Version: was.Version, Cut: p.rows.PaddedVersionCut(&files.Version, &files.Spec), Why: why, Mechanics: checks})
 			if !errors.Is(err, tidemill.ErrInvalid) {
 				return err

@@ -1,6 +1,7 @@
 package book
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -44,6 +45,9 @@ type Driver struct {
 	buffer    [][]tidemill.Batch // batches that may still be scored, indexed by partition
 	buffered  int                // the number of rows in buffer
 	withdrawn []gate.Outcome     // withdrawals for which no former champion has been tried yet
+
+	taskMeter rows.TaskMeter
+	metrics   *tidemill.TaskMetrics // its last result
 }
 
 // New returns the policy for a gate.
@@ -267,8 +271,35 @@ func (p *Driver) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.
 		e.Losses[w.Version], newest = losses, max(newest, w.Version)
 	}
 	p.rows.MonitorLabelDrift(b, e.Losses[newest])
+	if err := p.measureTask(b, wants); err != nil {
+		return err
+	}
 	_, err := p.Step(ctx, e)
 	return err
+}
+
+// measureTask adds a batch to the task's own metrics. They measure the champion, or while there is none the oldest candidate.
+func (p *Driver) measureTask(b tidemill.Batch, wants []gate.Want) error {
+	if len(wants) == 0 {
+		return nil
+	}
+	version := p.book.Champion().Version
+	if version == 0 {
+		version = slices.MinFunc(wants, func(a, b gate.Want) int { return cmp.Compare(a.Version, b.Version) }).Version
+	}
+	at := slices.IndexFunc(wants, func(w gate.Want) bool { return w.Version == version })
+	s := p.cfg.Models.Scorer(version)
+	if at < 0 || s == nil || wants[at].From[b.Partition] >= b.Range.Next {
+		return nil
+	}
+	unseen := b.Slice(tidemill.Range{First: max(b.Range.First, wants[at].From[b.Partition]), Next: b.Range.Next})
+	defer unseen.Rows.Release()
+	if err := p.taskMeter.Add(&p.rows.Spec, s, unseen, 1); err != nil {
+		return err
+	}
+	p.metrics = p.taskMeter.Update(p.metrics)
+	p.book.SetTaskMetrics(p.metrics)
+	return nil
 }
 
 // fillLabelsAndBaseline fills in the labels, the weights and the baseline's losses of a batch.

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -216,11 +217,18 @@ func (p *Driver) evaluateContender(c contender) *wire.Quality {
 	label := p.rows.Spec.Label
 	label.Offset = 0 // the offset is already subtracted from the stored labels
 	sheet, outputs := evalmetrics.New(label), max(1, len(label.Classes))
+	likelihood, ownBaseline := task.Likelihood.In(&p.rows.Spec), 0.0
+	if likelihood {
+		sheet = evalmetrics.NewLikelihoodSet(label)
+	}
 	for _, b := range p.recent.batches {
 		answers := b.answers[c]
 		for i := len(b.labels) - len(answers)/outputs; i < len(b.labels); i, answers = i+1, answers[outputs:] {
 			if sheet.Add(float64(b.labels[i]), b.rowWeight(i), answers[:outputs]) != nil {
 				return nil
+			}
+			if likelihood {
+				ownBaseline += (float64(b.baseline[i]) - ownBaseline) / float64(sheet.Rows())
 			}
 		}
 	}
@@ -228,6 +236,9 @@ func (p *Driver) evaluateContender(c contender) *wire.Quality {
 	loss, baseline := res.LogLoss, res.ConstantLogLoss
 	if label.Type == tidemill.Regression {
 		loss, baseline = res.RMSE, res.ConstantRMSE
+	}
+	if likelihood {
+		baseline = &ownBaseline
 	}
 	if loss == nil || baseline == nil || math.IsNaN(*loss-*loss) { // JSON cannot hold NaN or Inf
 		return nil

@@ -51,6 +51,7 @@ type Driver struct {
 	hold        rowsAwaitingNextVersion
 	delayed     labelDelayScoring
 	series      seriesErrors
+	taskMeter   rows.TaskMeter
 
 	rivals   []*rival                         // the model's rivals, sorted by name
 	windows  map[string]*rows.OtherJobWindows // window state of the rivals, by the hash of their spec

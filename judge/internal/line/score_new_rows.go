@@ -111,8 +111,12 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 		e.Weights = nil
 	}
 	answers := map[contender][]float32{}
+	newestServes := p.line.Champion().Version != 0 && !p.line.Frozen()
 	scoreNewest := func(s *predict.Scorer) {
 		e.Newest, err = p.rows.Losses(s, b.Rows)
+		if err == nil && newestServes {
+			err = p.measureTask(s, in, live)
+		}
 		if live && p.hasChallengers() {
 			answers[contender{job: p.rows.Job}] = in.predict(s)
 		}
@@ -130,6 +134,9 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 	}
 	if e.Kept == nil && err == nil {
 		err = p.scoreAnchor(in, &e)
+	}
+	if err == nil && !newestServes {
+		err = p.measureTaskWithoutNewest(stored, in, &e)
 	}
 	if before := p.models.Scorer(p.line.BeforeRun()); before != nil && err == nil {
 		e.Before, err = in.losses(before)

@@ -44,6 +44,7 @@ from .series_errors import SeriesError, SeriesErrors
 from .snapshot import Snapshot, load_snapshot
 from .spec import Architecture, Feature, Gate, JobSpec, Label, Memory, Optimizers, Serve, Stream, Time, Train
 from .stored_version import StoredVersion, load_version
+from .task_metrics import TaskMetric
 
 __all__ = [
     "Alerts",
@@ -96,6 +97,7 @@ __all__ = [
     "Snapshot",
     "StoredVersion",
     "Stream",
+    "TaskMetric",
     "Threshold",
     "TidemillError",
     "Time",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import re
 import tempfile
@@ -20,6 +21,7 @@ from .columns import to_table, write_arrow
 from .evaluated import coverage_of
 from .series_errors import SeriesErrors
 from .spec import JobSpec, Spec, document
+from .task_metrics import TaskMetric, metrics_of
 
 
 @dataclass(frozen=True)
@@ -42,11 +44,14 @@ class BacktestLoss:
     constant_share: float
     """The share of the rows that the constant baseline answered."""
     against: dict[str, Difference]
-    """The differences to `"constant"`, to `"last known label"`, and to each earlier contender by its name."""
+    """The differences to `"constant"`, to `"last known label"`, and to each earlier contender by its name. For a job that
+    recommends, `"recent popularity"` takes the place of the first two."""
     coverage: dict[float, float] = field(default_factory=dict, kw_only=True)
     """For a model with quantiles: the share of the labels in the prediction intervals of 0.8 and 0.95."""
     series: SeriesErrors | None = field(default=None, kw_only=True)
     """In `Backtest.all`, if a job has series: the scaled error, and the worst series."""
+    metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True)
+    """In `Backtest.all`, for a job that recommends: the same metrics as in `ServedLoss.metrics`."""
 
 
 @dataclass(frozen=True)
@@ -59,10 +64,13 @@ class BacktestScore:
     rows: int
     constant: float
     last_label: float
+    """Like `constant`, it is NaN for a job that recommends."""
     contenders: dict[str, BacktestLoss]
     """The result of each contender by name, in the order in which they were given."""
     seasonal_naive: float | None = field(default=None, kw_only=True)
     """For series with a period: the loss of the label from one season earlier."""
+    baseline: float | None = field(default=None, kw_only=True)
+    """The loss of the baseline that a task supplies: recent popularity, or the simple forecast of each series."""
 
 
 @dataclass(frozen=True)
@@ -190,6 +198,8 @@ def score(o: dict[str, Any]) -> BacktestScore:
             against,
             coverage=coverage_of(c),
             series=SeriesErrors.of(c.get("series")),
+            metrics=metrics_of(c),
         )
     first, last, naive = place(o["first"]), place(o["last"]), o.get("seasonal_naive")
-    return BacktestScore(first, last, o["rows"], o["constant"], o["last_label"], contenders, seasonal_naive=naive)
+    constant, last_label = o.get("constant", math.nan), o.get("last_label", math.nan)
+    return BacktestScore(first, last, o["rows"], constant, last_label, contenders, seasonal_naive=naive, baseline=o.get("baseline"))

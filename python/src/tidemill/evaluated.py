@@ -17,6 +17,7 @@ from ._stream import schema
 from .columns import to_table, write_arrow
 from .errors import InvalidError
 from .series_errors import SeriesErrors
+from .task_metrics import TaskMetric, metrics_of
 
 
 @dataclass(frozen=True)
@@ -68,6 +69,10 @@ class Evaluation:
     """The RMSE of the baseline: a simple forecast of each series, or else the mean label."""
     series: SeriesErrors | None = field(default=None, kw_only=True)
     """For a job with series: the scaled error, and the worst series."""
+    baseline_log_loss: float | None = field(default=None, kw_only=True)
+    """The log loss of the baseline: recent popularity, or else the frequencies of the classes."""
+    metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True)
+    """For a model that recommends: the same metrics as in `ServedLoss.metrics`, on all rows."""
 
 
 @dataclass(frozen=True)
@@ -122,6 +127,8 @@ def evaluate(
         coverage=coverage_of(o),
         baseline_rmse=o.get("baseline_rmse", o.get("constant_rmse")),
         series=SeriesErrors.of(o.get("series")),
+        baseline_log_loss=o.get("baseline_log_loss", o.get("constant_log_loss")),
+        metrics=metrics_of(o),
         **{k: o.get("ranking", {}).get(k) for k in ("ndcg", "mrr")},
     )
 

@@ -10,6 +10,7 @@ from typing import Any
 from ._html import table_html
 from ._unit import LossUnit
 from .series_errors import SeriesErrors
+from .task_metrics import TaskMetric, metrics_of
 
 
 @dataclass(frozen=True)
@@ -131,6 +132,9 @@ class ServedLoss:
     """Whether the losses are half the squared error. `str` then shows the RMSE."""
     series: SeriesErrors | None = field(default=None, kw_only=True)
     """The errors of the versions of a job with series. Only a job's status and the result of `learn` have them."""
+    metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True, hash=False)
+    """For a job that recommends, on a sample of the rows: `hit_rate_at_10`, `ndcg_at_10`, `catalogue_coverage` and, if the
+    sample has such rows, `hit_rate_at_10_without_history`."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any] | None) -> ServedLoss | None:
@@ -147,6 +151,7 @@ class ServedLoss:
             o.get("versions_loss") or None,
             regression=bool(o.get("regression")),
             series=SeriesErrors.of(o.get("series")),
+            metrics=metrics_of(o),
         )
 
     @property

@@ -50,6 +50,8 @@ function showModelPage(page, m, state) {
   setText(part(".source"), [m.topic && `Topic ${m.topic}`, m.state?.slice(m.job_state.length + 2), m.reason, m.windows && `Windows: ${m.windows}`].filter(Boolean).join(" · "));
   showProblems(part(".problems"), problems, false);
   showTiles(part(".tiles"), m);
+  const metrics = m.served?.metrics;
+  showTaskMetrics(part(".task-metrics"), metrics);
   syncChildren(part(".waits"), m.waits ?? [], (s, i) => i, () => element("li"), (li, s) => setText(li, `Gate: ${s}`));
   showWorstSeries(part(".worst-series"), m.served?.series?.worst ?? []);
   showContenders(part(".contenders"), m.contenders ?? []);
@@ -59,7 +61,8 @@ function showModelPage(page, m, state) {
   // The node refuses the remaining routes to a viewer who may not see jobs.
   for (const el of page.querySelectorAll(".admin")) el.hidden = Boolean(state.limits);
   if (!m.alerts?.all_incidents) part(".incidents").hidden = true;
-  if (m.alerts) part(".importance").hidden = true;
+  if (m.alerts || metrics) part(".importance").hidden = true;
+  if (metrics) part(".curves").hidden = true; // they take the place of the curves, which need a label
   setText(part(".curves h2"), m.alerts ? "Reasons" : "Evaluation");
   const drift = problems.filter((a) => a.drift);
   part(".drift").hidden = drift.length === 0;
@@ -81,7 +84,7 @@ function showModelPage(page, m, state) {
     loadCharts(panel, path(route), {}, missing ? revision : panel.lastLoad?.revision ?? revision);
   };
   if (m.alerts) loadCharts(part(".curves .panel"), path("curves"), {}, JSON.stringify(m.alerts.reasons ?? []));
-  else measure(part(".curves .panel"), "curves");
+  else if (!metrics) measure(part(".curves .panel"), "curves");
   if (m.regression || m.served?.regression) {
     // A chart of a series includes its forecasts from the evaluation. The response is empty for a model without series.
     const evaluated = Boolean(part(".curves figure"));
@@ -130,6 +133,17 @@ function showTiles(tiles, m) {
   tile("freshness", fresh && formatAge(fresh.at), fresh && capitalize(fresh.basis) + (m.knows && m.knows !== fresh.at ? `; events up to ${formatTime(m.knows)}` : ""));
   tile("trained", m.state && whole(m.examples ?? 0), describeBacklog(m));
   tile("requests", m.traffic && (m.traffic.seconds ? `${short(m.traffic.answered)}/s` : "–"), m.traffic && describeTraffic(m.traffic));
+}
+
+// showTaskMetrics shows a tile for each metric of the model's task. metrics may be undefined.
+function showTaskMetrics(tiles, metrics) {
+  tiles.hidden = !metrics;
+  const create = () => element("div", {}, element("dt"), element("dd", {}, element("b"), element("small")));
+  syncChildren(tiles, metrics?.values ?? [], (v) => v.name, create, (tile, v) => {
+    setText(tile.querySelector("dt"), capitalize(v.title));
+    setText(tile.querySelector("b"), v.value.toFixed(3));
+    setText(tile.querySelector("small"), `${capitalize(metrics.baseline)} ${v.baseline.toFixed(3)}, on ${plural(v.rows, "row")}`);
+  });
 }
 
 const formatScaledError = (x) => `${(100 * x).toFixed(1)} %`;

@@ -56,7 +56,8 @@ async function predict(event) {
     const took = performance.now() - began;
     result.classList.remove("refused");
     const by = answer.parameters?.constant ? "the baseline" : `version ${answer.model_version}`;
-    result.replaceChildren(...formatPrediction(answer.outputs[0].data, form.classes), ...formatFinding(answer.outputs), element("p", {}, element("small", {}, `answered by ${by} in ${short(took)} ms`)));
+    const shown = formatItems(answer.outputs) ?? [...formatPrediction(answer.outputs[0].data, form.classes), ...formatFinding(answer.outputs)];
+    result.replaceChildren(...shown, element("p", {}, element("small", {}, `answered by ${by} in ${short(took)} ms`)));
   } catch (err) {
     result.classList.add("refused");
     result.replaceChildren("Refused: " + err.message);
@@ -72,6 +73,14 @@ function formatPrediction(values, classes) {
     .sort((a, b) => b.score - a.score)
     .slice(0, 5)
     .map(({ label, score }, i) => element("p", {}, i ? `${label}: ` : element("b", {}, `${label}: `), `${short(100 * score)} %`));
+}
+
+// formatItems returns a list of the recommended items with their reasons, or undefined if the answer has no such output.
+function formatItems(outputs) {
+  const [items, probabilities, why] = ["items", "probabilities", "why"].map((name) => outputs.find((o) => o.name === name)?.data);
+  if (!items || !probabilities || !why) return undefined;
+  const line = (item, i) => element("li", {}, element("b", {}, String(item)), `: ${short(100 * probabilities[i])} %, ${why[i]}`);
+  return [element("ol", {}, ...items.map(line))];
 }
 
 // formatFinding returns paragraphs for the further outputs of a model without a label: whether the row is an alert, and why.

@@ -806,7 +806,7 @@ class WindowCheck(_message.Message):
     def __init__(self, rows: _Optional[int] = ..., column: _Optional[str] = ..., share: _Optional[float] = ...) -> None: ...
 
 class ServedLoss(_message.Message):
-    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "series")
+    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "series", "metrics")
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -817,6 +817,7 @@ class ServedLoss(_message.Message):
     AT_DELAY_FIELD_NUMBER: _ClassVar[int]
     REGRESSION_FIELD_NUMBER: _ClassVar[int]
     SERIES_FIELD_NUMBER: _ClassVar[int]
+    METRICS_FIELD_NUMBER: _ClassVar[int]
     loss: float
     baseline_loss: float
     rows: int
@@ -827,7 +828,30 @@ class ServedLoss(_message.Message):
     at_delay: bool
     regression: bool
     series: SeriesErrors
-    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., series: _Optional[_Union[SeriesErrors, _Mapping]] = ...) -> None: ...
+    metrics: TaskMetrics
+    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., series: _Optional[_Union[SeriesErrors, _Mapping]] = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ...) -> None: ...
+
+class TaskMetrics(_message.Message):
+    __slots__ = ("baseline", "values")
+    BASELINE_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    baseline: str
+    values: _containers.RepeatedCompositeFieldContainer[TaskMetric]
+    def __init__(self, baseline: _Optional[str] = ..., values: _Optional[_Iterable[_Union[TaskMetric, _Mapping]]] = ...) -> None: ...
+
+class TaskMetric(_message.Message):
+    __slots__ = ("name", "title", "rows", "value", "baseline")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TITLE_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    BASELINE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    title: str
+    rows: int
+    value: float
+    baseline: float
+    def __init__(self, name: _Optional[str] = ..., title: _Optional[str] = ..., rows: _Optional[int] = ..., value: _Optional[float] = ..., baseline: _Optional[float] = ...) -> None: ...
 
 class SeriesErrors(_message.Message):
     __slots__ = ("rows", "series", "scaled_error", "baseline_scaled_error", "zero_series", "zero_rmse", "worst")

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/quality/chart"
+)
+
+// showTaskMetrics prints the metrics of a job's task below its served loss, if it has any. width is that of the names of the rows
+// above.
+func showTaskMetrics(w io.Writer, width int, served *tidemill.ServedLoss) {
+	if served == nil || served.Metrics == nil {
+		return
+	}
+	row, m := newNameValuePrinter(w, width), served.Metrics
+	for _, v := range m.Values {
+		row("", "%s: %s, %s %s, on %s of these rows", v.Title, chart.FormatTaskMetric(v.Value), m.Baseline, chart.FormatTaskMetric(v.Baseline), display.Count(v.Rows))
+	}
+}
+
+// showTaskTable prints a table of a task's metrics, unless it has no rows. The first keep headings are printed as they are.
+func showTaskTable(w io.Writer, t chart.Table, keep int) {
+	if len(t.Rows) == 0 {
+		return
+	}
+	for i := keep; i < len(t.Head); i++ {
+		t.Head[i] = strings.ToUpper(strings.ReplaceAll(t.Head[i], " ", "-"))
+	}
+	for _, row := range t.Rows {
+		row[0] = display.TruncateWithEllipsis(row[0], 40)
+	}
+	fmt.Fprintf(w, "\n%s\n", display.EscapeCell(t.Title))
+	display.PrintTable(w, t.Head, t.Rows)
+}

@@ -1,0 +1,38 @@
+package line
+
+import (
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/rows"
+)
+
+// measureTask adds a batch to the task's own metrics, and passes them to the gate, which stores them with the served loss.
+func (p *Driver) measureTask(s *predict.Scorer, in *scoringInputs, live bool) error {
+	b, factor := in.Batch, 1.0
+	b.Rows = in.rowsForScorer(s)
+	if b.Rows == nil {
+		return nil
+	}
+	first := rows.PartitionOffsetInCut(p.rows.Spec.Stream.Offsets, b.Partition)
+	end := rows.PartitionOffsetInCut(p.line.Began(), b.Partition)
+	if !live && float64(b.Range.First-first) < earlyShare*float64(end-first) { // later rows of the backlog will replace these
+		factor = 0.1
+	}
+	if err := p.taskMeter.Add(&p.rows.Spec, s, b, factor); err != nil {
+		return err
+	}
+	p.line.SetTaskMetrics(p.taskMeter.Update(p.line.TaskMetrics()))
+	return nil
+}
+
+// measureTaskWithoutNewest is measureTask for the time in which the job's newest state does not serve. stored is the job's version
+// that has scored the rows, whose baseline serves unless the anchor does.
+func (p *Driver) measureTaskWithoutNewest(stored *predict.Scorer, in *scoringInputs, e *gate.Answered) error {
+	switch champion := p.line.Champion().Version; {
+	case champion == 0:
+		return p.measureTask(stored, in, e.Live)
+	case champion == p.line.Anchor().Version && e.Kept != nil:
+		return p.measureTask(p.models.Scorer(champion), in, e.Live)
+	}
+	return nil
+}
