@@ -43,6 +43,9 @@ type precomputePlan struct {
 // newPrecomputePlan determines which inputs of a model can be precomputed. None can if windowed aggregates feed anything other
 // than numeric inputs.
 func newPrecomputePlan(m *model.Model) precomputePlan {
+	if m.Plan.PassesRows() {
+		return precomputePlan{memory: m.Memory}
+	}
 	e := precomputePlan{plan: m.Plan, memory: m.Memory}
 	if m.Memory != nil {
 		var ok bool

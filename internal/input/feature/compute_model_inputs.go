@@ -326,6 +326,10 @@ func (p *Plan) fillDenseColumn(w *Workspace, in *engine.Inputs, rows arrow.Recor
 	return nil
 }
 
+// PassesRows reports whether the engine reads the rows themselves (engine.Inputs.Rows). The inputs of a batch then cannot be cut from
+// those of other rows.
+func (p *Plan) PassesRows() bool { return p.item != nil }
+
 // LateNumbers returns the indexes of the dense numbers that read the given columns, in ascending order. ok is false if
 // any other input also reads one of those columns. All inputs must then wait for the columns.
 func (p *Plan) LateNumbers(columns []string) (late []int, ok bool) {
@@ -335,6 +339,6 @@ func (p *Plan) LateNumbers(columns []string) (late []int, ok bool) {
 			late = append(late, j)
 		}
 	}
-	other := p.item != nil || of(p.label.col) || of(p.weight) || of(p.time) || slices.ContainsFunc(p.fields, func(f sparseField) bool { return of(f.col) })
+	other := of(p.label.col) || of(p.weight) || of(p.time) || slices.ContainsFunc(p.fields, func(f sparseField) bool { return of(f.col) })
 	return late, !other
 }
