@@ -135,7 +135,7 @@ func decodeVersion(m *judgepb.Version) VersionStatus {
 	}
 	v.CopyOf = m.GetCopyOf()
 	if q := m.GetRecent(); q != nil {
-		v.Recent = &wire.Quality{Rows: q.GetRows(), Loss: q.GetLoss(), Baseline: q.GetBaselineLoss(), Accuracy: q.Accuracy, AUC: q.Auc}
+		v.Recent = &wire.Quality{Rows: q.GetRows(), Loss: q.GetLoss(), Baseline: q.GetBaselineLoss(), Accuracy: q.Accuracy, AUC: q.Auc, Likelihood: q.GetLikelihood()}
 	}
 	if s := m.GetServed(); s != nil {
 		v.Served = &tidemill.ServedLoss{

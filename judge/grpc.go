@@ -173,7 +173,7 @@ func encodeVersion(v *VersionStatus) *judgepb.Version {
 	}
 	m.CopyOf = v.CopyOf
 	if q := v.Recent; q != nil {
-		m.Recent = &judgepb.Quality{Rows: q.Rows, Loss: q.Loss, BaselineLoss: q.Baseline, Accuracy: q.Accuracy, Auc: q.AUC}
+		m.Recent = &judgepb.Quality{Rows: q.Rows, Loss: q.Loss, BaselineLoss: q.Baseline, Accuracy: q.Accuracy, Auc: q.AUC, Likelihood: q.Likelihood}
 	}
 	if s := v.Served; s != nil {
 		m.Served = &judgepb.ServedLoss{

@@ -20,6 +20,8 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node/backtest"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // A playEvent is a row of a log of plays.
@@ -299,6 +301,12 @@ func TestQualityOfRecommendations(t *testing.T) {
 		}
 	})
 
+	for _, prove := range []string{"line", "not_worse", "harm"} {
+		t.Run("a live job serves without false notices under "+prove, func(t *testing.T) {
+			testLiveRecommender(t, c, prove)
+		})
+	}
+
 	t.Run("on noise nothing worse than popularity serves", func(t *testing.T) {
 		noise := generatePlays(2*learned, false)
 		train(t, "noise", noise[:learned])
@@ -307,4 +315,39 @@ func TestQualityOfRecommendations(t *testing.T) {
 			t.Errorf("version %d has the loss %.4f, and popularity %.4f", e.Version, *e.LogLoss, *e.BaselineLogLoss)
 		}
 	})
+}
+
+// testLiveRecommender feeds a job until a version serves with its metrics. Histories grow all the while, which is no drift.
+func testLiveRecommender(t *testing.T, c *taskCluster, prove string) {
+	t.Helper()
+	const part, parts = 2000, 6
+	model, log := "live_"+prove, generatePlays(part*parts, true)
+	c.mustRun(t, "produce", model, playsFile(t, log[:part]))
+	text := fmt.Sprintf("model: %s\nstream: {topic: %[1]s, from: earliest}\nrecommend: {column: item, by: [user]}\ngate: {prove: %s}\n", model, prove)
+	c.mustRun(t, "submit", tempTextFile(t, "job.yaml", text+"train: {snapshot: {every: 2000 rows}}\n"))
+	await := func(holds func(st *jobs.Status) bool) (st jobs.Status) {
+		retryUntilNil(t, func() error {
+			if st = decodeResult[jobs.Status](t, c, "job", model); !holds(&st) {
+				return fmt.Errorf("the job has the status %+v", st)
+			}
+			return nil
+		})
+		return st
+	}
+	for k := 1; k < parts; k++ {
+		await(func(st *jobs.Status) bool { return st.SnapshotExamples > int64((k-1)*part) })
+		c.mustRun(t, "produce", model, playsFile(t, log[k*part:][:part]))
+	}
+	st := await(func(st *jobs.Status) bool {
+		return st.Examples == part*parts && st.Champion > 0 && st.Served != nil && st.Served.Metrics != nil
+	})
+	if hits := st.Served.Metrics.Values[0]; hits.Value < 2*hits.Baseline {
+		t.Errorf("the served answers have %+v", hits)
+	}
+	for _, n := range st.Notices {
+		if n.Kind == wire.NoticeRequests || n.Kind == wire.NoticeDrift {
+			t.Errorf("the job has the notice %q", n.What)
+		}
+	}
+	c.mustRun(t, "job", model, "cancel")
 }

@@ -83,7 +83,7 @@ func modelQualityTableCells(q *wire.Quality) []string {
 			cells = append(cells, strconv.FormatFloat(*x, 'g', 4, 64))
 		}
 	}
-	if q.Accuracy == nil { // a regression
+	if q.Accuracy == nil && !q.Likelihood { // a regression
 		cells[1] = "RMSE " + cells[1]
 	}
 	return cells

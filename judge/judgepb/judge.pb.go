@@ -636,6 +636,7 @@ type Quality struct {
 	BaselineLoss  float64                `protobuf:"fixed64,3,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"` // loss of the best constant prediction on the same rows
 	Accuracy      *float64               `protobuf:"fixed64,4,opt,name=accuracy,proto3,oneof" json:"accuracy,omitempty"`
 	Auc           *float64               `protobuf:"fixed64,5,opt,name=auc,proto3,oneof" json:"auc,omitempty"`
+	Likelihood    bool                   `protobuf:"varint,6,opt,name=likelihood,proto3" json:"likelihood,omitempty"` // true if the losses are log losses although there is no accuracy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -703,6 +704,13 @@ func (x *Quality) GetAuc() float64 {
 		return *x.Auc
 	}
 	return 0
+}
+
+func (x *Quality) GetLikelihood() bool {
+	if x != nil {
+		return x.Likelihood
+	}
+	return false
 }
 
 // Origin identifies the topic and partition that one of a job's partitions reads.
@@ -1789,13 +1797,16 @@ const file_judge_proto_rawDesc = "" +
 	"\x05title\x18\x02 \x01(\tR\x05title\x12\x12\n" +
 	"\x04rows\x18\x03 \x01(\x03R\x04rows\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\x01R\x05value\x12\x1a\n" +
-	"\bbaseline\x18\x05 \x01(\x01R\bbaseline\"\xa3\x01\n" +
+	"\bbaseline\x18\x05 \x01(\x01R\bbaseline\"\xc3\x01\n" +
 	"\aQuality\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12#\n" +
 	"\rbaseline_loss\x18\x03 \x01(\x01R\fbaselineLoss\x12\x1f\n" +
 	"\baccuracy\x18\x04 \x01(\x01H\x00R\baccuracy\x88\x01\x01\x12\x15\n" +
-	"\x03auc\x18\x05 \x01(\x01H\x01R\x03auc\x88\x01\x01B\v\n" +
+	"\x03auc\x18\x05 \x01(\x01H\x01R\x03auc\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"likelihood\x18\x06 \x01(\bR\n" +
+	"likelihoodB\v\n" +
 	"\t_accuracyB\x06\n" +
 	"\x04_auc\"\x96\x01\n" +
 	"\x06Origin\x12\x14\n" +

@@ -101,4 +101,6 @@ type Quality struct {
 	// Accuracy and AUC are nil for a regression. AUC is also nil if all rows have the same class.
 	Accuracy *float64 `json:"accuracy,omitempty"`
 	AUC      *float64 `json:"auc,omitempty"`
+	// Likelihood is true if the losses are log losses although there is no accuracy. Baseline is then that of the task.
+	Likelihood bool `json:"likelihood,omitempty"`
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/ram"
@@ -311,7 +310,7 @@ func (p *Driver) fillLabelsAndBaseline(s *predict.Scorer, b tidemill.Batch, e *g
 	if len(weights) > 0 {
 		e.Weights = weights
 	}
-	if p.rows.Spec.Label.Type == tidemill.Regression || !task.Label.In(&p.rows.Spec) {
+	if p.rows.Spec.Label.Type == tidemill.Regression {
 		e.Labels = labels
 	}
 	e.Prior, _, err = s.BaselineLosses(b.Rows, p.rows.BaselineLosses(b, labels, weights))

@@ -243,5 +243,5 @@ func (p *Driver) evaluateContender(c contender) *wire.Quality {
 	if loss == nil || baseline == nil || math.IsNaN(*loss-*loss) { // JSON cannot hold NaN or Inf
 		return nil
 	}
-	return &wire.Quality{Rows: res.Rows, Loss: *loss, Baseline: *baseline, Accuracy: res.Accuracy, AUC: res.AUC}
+	return &wire.Quality{Rows: res.Rows, Loss: *loss, Baseline: *baseline, Accuracy: res.Accuracy, AUC: res.AUC, Likelihood: likelihood}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	detector "github.com/tidemill/tidemill/internal/quality/drift"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -61,9 +62,14 @@ func (m *lockedDriftDetector) state() ([]string, []detector.Alarm) {
 // maxDriftColumns bounds the watched columns. Each takes 30 kB while its distribution is learned.
 const maxDriftColumns = 1000
 
-// inputColumns returns the columns that the model reads.
+// inputColumns returns the columns that the model reads. It leaves out the history of a job with task.Catalogue, which grows as long as
+// users return.
 func (r *Reader) inputColumns() (columns []string) {
+	history := task.History(&r.Spec)
 	for _, c := range r.plan.Columns() {
+		if history != nil && c.Name == history.Name {
+			continue
+		}
 		if c.Name != r.Spec.Label.Column && len(columns) < maxDriftColumns {
 			columns = append(columns, c.Name)
 		}

@@ -2445,6 +2445,7 @@ type Quality struct {
 	BaselineLoss  float64                `protobuf:"fixed64,3,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"` // loss of the best constant prediction on the same rows
 	Accuracy      *float64               `protobuf:"fixed64,4,opt,name=accuracy,proto3,oneof" json:"accuracy,omitempty"`
 	Auc           *float64               `protobuf:"fixed64,5,opt,name=auc,proto3,oneof" json:"auc,omitempty"`
+	Likelihood    bool                   `protobuf:"varint,6,opt,name=likelihood,proto3" json:"likelihood,omitempty"` // true if the losses are log losses although there is no accuracy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2512,6 +2513,13 @@ func (x *Quality) GetAuc() float64 {
 		return *x.Auc
 	}
 	return 0
+}
+
+func (x *Quality) GetLikelihood() bool {
+	if x != nil {
+		return x.Likelihood
+	}
+	return false
 }
 
 var File_history_proto protoreflect.FileDescriptor
@@ -2746,13 +2754,16 @@ const file_history_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\x03R\aversion\x12\x16\n" +
 	"\x06serves\x18\x05 \x01(\bR\x06serves\x12\x14\n" +
 	"\x05state\x18\x06 \x01(\tR\x05state\x124\n" +
-	"\x06recent\x18\a \x01(\v2\x1c.tidemill.history.v1.QualityR\x06recent\"\xa3\x01\n" +
+	"\x06recent\x18\a \x01(\v2\x1c.tidemill.history.v1.QualityR\x06recent\"\xc3\x01\n" +
 	"\aQuality\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12#\n" +
 	"\rbaseline_loss\x18\x03 \x01(\x01R\fbaselineLoss\x12\x1f\n" +
 	"\baccuracy\x18\x04 \x01(\x01H\x00R\baccuracy\x88\x01\x01\x12\x15\n" +
-	"\x03auc\x18\x05 \x01(\x01H\x01R\x03auc\x88\x01\x01B\v\n" +
+	"\x03auc\x18\x05 \x01(\x01H\x01R\x03auc\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"likelihood\x18\x06 \x01(\bR\n" +
+	"likelihoodB\v\n" +
 	"\t_accuracyB\x06\n" +
 	"\x04_auc2\x97\x03\n" +
 	"\aHistory\x12N\n" +

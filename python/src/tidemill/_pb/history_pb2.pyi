@@ -424,15 +424,17 @@ class Contender(_message.Message):
     def __init__(self, model: _Optional[str] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., version: _Optional[int] = ..., serves: bool = ..., state: _Optional[str] = ..., recent: _Optional[_Union[Quality, _Mapping]] = ...) -> None: ...
 
 class Quality(_message.Message):
-    __slots__ = ("rows", "loss", "baseline_loss", "accuracy", "auc")
+    __slots__ = ("rows", "loss", "baseline_loss", "accuracy", "auc", "likelihood")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ACCURACY_FIELD_NUMBER: _ClassVar[int]
     AUC_FIELD_NUMBER: _ClassVar[int]
+    LIKELIHOOD_FIELD_NUMBER: _ClassVar[int]
     rows: int
     loss: float
     baseline_loss: float
     accuracy: float
     auc: float
-    def __init__(self, rows: _Optional[int] = ..., loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., accuracy: _Optional[float] = ..., auc: _Optional[float] = ...) -> None: ...
+    likelihood: bool
+    def __init__(self, rows: _Optional[int] = ..., loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., accuracy: _Optional[float] = ..., auc: _Optional[float] = ..., likelihood: bool = ...) -> None: ...
