@@ -35,7 +35,8 @@ func newBacktestCommand(a *app) *cobra.Command {
 		Long: `Replay labelled rows in event time, and print the loss of the answers that clients would have got,
 in all and by period. Each loss is compared with the baseline, with the last known label and with the
 other JOBs, with a 95 % confidence interval for each difference. The cluster is not changed, and is
-not needed if all arguments are files.
+not needed if all arguments are files. A job that recommends is compared with recent popularity, also
+by its hit rate and NDCG at 10 on about 20,000 of the rows.
 
 JOB is a job file (YAML or SQL), the name of a job in the cluster, or a model file that tidemill
 import accepts. All JOBs must predict the same label. The rows are those of FILE or TOPIC, by default

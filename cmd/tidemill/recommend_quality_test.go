@@ -262,7 +262,7 @@ func TestQualityOfRecommendations(t *testing.T) {
 			"learn":    c.mustRun(t, "learn", file, "--recommend", "item", "--by", "user", "--model", "plays", "--exit"),
 			"job":      c.mustRun(t, "job", "plays"),
 			"evaluate": c.mustRun(t, "evaluate", "plays", later, "--by", "shop"),
-			"backtest": c.mustRun(t, "backtest", job, "--rows", file, "--from", "0", "--until", "300 rows"),
+			"backtest": c.mustRun(t, "backtest", job, "--rows", file, "--from", "0 rows", "--until", "300 rows"),
 			"page":     string(fetchFromNode(t, c, http.MethodGet, "/page/state", nil)),
 		}
 		c.mustRun(t, "report", "plays", later, "--by", "shop", "--html", report)

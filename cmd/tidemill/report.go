@@ -48,7 +48,7 @@ rows, except summaries such as the range of a drifting column.`,
 			if f.rows.Path == "" && (f.By != "" || f.All || f.Label != "" || len(f.Goals) > 0) {
 				return tidemill.Invalid("--by, --all, --label and the threshold flags need labelled rows", "name a file or topic that has them")
 			}
-			f.Importance = true
+			f.Importance, f.ImportanceOptional = true, true
 			f.rows.Model, f.rows.Stdin, f.rows.Console = given[0], a.in, a.console()
 			r, err := modelctl.NewReport(cmd.Context(), f.rows, f.Options, withoutValues)
 			if err != nil {

@@ -92,7 +92,7 @@ func (b *Book) confirmProvisionalChampion() bool {
 	if !r.proof.isBlockComplete() {
 		return false
 	}
-	f := Facts{Regression: b.cfg.Regression, Mechanics: intact, Rows: r.proof.rows, Events: r.proof.events, Loss: r.proof.own / r.proof.weight}
+	f := Facts{Regression: b.cfg.Regression, OwnBaseline: b.cfg.OwnBaseline, Mechanics: intact, Rows: r.proof.rows, Events: r.proof.events, Loss: r.proof.own / r.proof.weight}
 	f.Prior = r.proof.comparisonWith(0, r.proof.prior, &r.proof.vsPrior)
 	if v := f.verdict(b.cfg.Gate); v.Decision != tidemill.Published || v.Provisional {
 		return false

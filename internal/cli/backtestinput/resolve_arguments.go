@@ -106,7 +106,7 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 	}
 	var err error
 	switch label := in.Import.Label; {
-	case first == nil && (rows == "" || label == ""):
+	case first == nil && (rows == "" || label == "" && slices.ContainsFunc(cfg.Contenders, (*backtest.Contender).NeedsLabel)):
 		return tidemill.Invalid("model files alone do not determine the rows and the label to replay", "add a file or topic as the last argument, and --label COLUMN")
 	case first != nil && label != "":
 		return tidemill.Invalid("--label applies only if every JOB is a model file; here they predict the label of %s", "leave it out", first.Name)

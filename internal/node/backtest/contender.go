@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/model/modelkind"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
@@ -87,6 +88,11 @@ func (c *Contender) AttachModelFile(name string, data []byte) {
 func ContenderFromModelFile(name string, data []byte, o jobs.Import) *Contender {
 	o.Model, o.Topic, o.Sum = "imported", sampleTopic, sha256Hex(data)
 	return &Contender{Name: name, imported: &o, files: [][]byte{data}}
+}
+
+// NeedsLabel reports whether the contender is a model file that does not name the column which it predicts.
+func (c *Contender) NeedsLabel() bool {
+	return c.imported != nil && modelkind.Of(c.files[0]) != modelkind.Exported
 }
 
 func sha256Hex(data []byte) string {

@@ -67,7 +67,7 @@ type MeanLosses struct {
 	onlyOwnBaseline bool // true if Constant and LastLabel repeat Baseline; see Result.BaselineName
 }
 
-// MarshalJSON implements json.Marshaler. It leaves out the baselines that the task does not have.
+// MarshalJSON implements json.Marshaler. It leaves out the last label for a task that has none.
 func (m MeanLosses) MarshalJSON() ([]byte, error) {
 	type fields MeanLosses
 	if !m.onlyOwnBaseline {
@@ -75,7 +75,6 @@ func (m MeanLosses) MarshalJSON() ([]byte, error) {
 	}
 	return json.Marshal(struct {
 		fields
-		Constant  *float64 `json:"constant,omitempty"`
 		LastLabel *float64 `json:"last_label,omitempty"`
 	}{fields: fields(m)})
 }

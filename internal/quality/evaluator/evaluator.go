@@ -34,6 +34,9 @@ type Options struct {
 	Importance bool
 	Quantiles  []float64 // levels of the quantiles to measure; nil means evalmetrics.DefaultQuantileLevels, if the model has quantiles
 	All        bool      // if set, rows of the job's topic that the version was trained on are counted too
+
+	// ImportanceOptional is true if a task without column importance is to ignore Importance, and not to refuse it.
+	ImportanceOptional bool
 }
 
 // Evaluation is the quality of one version on labelled rows.

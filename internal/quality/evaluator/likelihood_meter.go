@@ -34,11 +34,12 @@ func NewLikelihoodMeter(e *Evaluator, measure evalmetrics.TaskMeasure) (Meter, e
 		return nil, task.Label.CheckOption(e.Spec, subject, "--label")
 	case len(e.Goals) > 0:
 		return nil, task.Label.CheckOption(e.Spec, subject, "--precision, --recall and --share")
-	case e.Importance:
+	case e.Importance && !e.ImportanceOptional:
 		return nil, task.Label.CheckOption(e.Spec, subject, "--importance")
 	case e.Quantiles != nil:
 		return nil, task.Quantiles.Check(e.Spec, subject)
 	}
+	e.Importance = false
 	return &likelihoodMeter{evaluator: e, measure: measure, sums: measure.NewSums()}, nil
 }
 

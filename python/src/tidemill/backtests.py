@@ -63,8 +63,8 @@ class BacktestScore:
     last: datetime | int
     rows: int
     constant: float
+    """For a job that recommends it equals `baseline`, and `last_label` is NaN."""
     last_label: float
-    """Like `constant`, it is NaN for a job that recommends."""
     contenders: dict[str, BacktestLoss]
     """The result of each contender by name, in the order in which they were given."""
     seasonal_naive: float | None = field(default=None, kw_only=True)
@@ -201,5 +201,5 @@ def score(o: dict[str, Any]) -> BacktestScore:
             metrics=metrics_of(c),
         )
     first, last, naive = place(o["first"]), place(o["last"]), o.get("seasonal_naive")
-    constant, last_label = o.get("constant", math.nan), o.get("last_label", math.nan)
-    return BacktestScore(first, last, o["rows"], constant, last_label, contenders, seasonal_naive=naive, baseline=o.get("baseline"))
+    last_label, baseline = o.get("last_label", math.nan), o.get("baseline")
+    return BacktestScore(first, last, o["rows"], o["constant"], last_label, contenders, seasonal_naive=naive, baseline=baseline)
