@@ -22,11 +22,15 @@ def test_results_have_the_metrics_of_recommendations(node: tidemill.LocalNode, t
     backtest = tidemill.backtest(JOB, log, start="70%").all
     (contender,) = backtest.contenders.values()
     served = model.job.status().served
-    assert served is not None and model.served is not None
+    assert served is not None
+    assert model.served is not None
     for metrics in (model.served.metrics, served.metrics, evaluation.metrics, contender.metrics):
         assert metrics["hit_rate_at_10"].value > 0.95 > 0.5 > metrics["hit_rate_at_10"].baseline
         assert {"ndcg_at_10", "catalogue_coverage"} <= metrics.keys()
-    assert evaluation.accuracy is None and evaluation.log_loss is not None and evaluation.baseline_log_loss is not None
+    assert evaluation.accuracy is None
+    assert evaluation.log_loss is not None
+    assert evaluation.baseline_log_loss is not None
     assert evaluation.log_loss < evaluation.baseline_log_loss
     assert list(contender.against) == ["recent popularity"]
-    assert backtest.baseline == backtest.constant and math.isnan(backtest.last_label)
+    assert backtest.baseline == backtest.constant
+    assert math.isnan(backtest.last_label)
