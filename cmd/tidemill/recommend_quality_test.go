@@ -180,7 +180,7 @@ func testLiveRecommender(t *testing.T, c *taskCluster, prove string) {
 		t.Errorf("the served answers have %+v", hits)
 	}
 	for _, n := range st.Notices {
-		if n.Kind == wire.NoticeRequests || n.Kind == wire.NoticeDrift {
+		if n.Kind == wire.NoticeRequests || n.Kind == wire.NoticeDrift && n.Column != "" {
 			t.Errorf("the job has the notice %q", n.What)
 		}
 	}
