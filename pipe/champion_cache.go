@@ -51,12 +51,12 @@ type championCache struct {
 
 // championCacheEntry holds the loaded serving version of one model.
 type championCacheEntry struct {
-	mu        sync.Mutex // held while a version is loaded, so that all partitions wait for that one load
-	current   *loadedModelVersion
-	seq       int64 // sequence number of the loaded champion record
-	checkedAt time.Time
-	users     int // number of registered users of the model; guarded by championCache.mu
-	labels    labelWindowState
+	mu           sync.Mutex // held while a version is loaded, so that all partitions wait for that one load
+	current      *loadedModelVersion
+	seq          int64 // sequence number of the loaded champion record
+	checkedAt    time.Time
+	users        int // number of registered users of the model; guarded by championCache.mu
+	ofModelTopic modelTopicWindows
 }
 
 // retainModel registers a user of a model. Each call must be matched by a call to leave.

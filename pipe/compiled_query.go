@@ -266,8 +266,8 @@ func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *l
 	}
 	if x.v != v {
 		plan := v.model.WindowPlan()
-		if readsLabelsFromModelTopic(v.model.Spec(), &h.q.spec.Stream) {
-			if _, plan, err = plan.Split(); err != nil {
+		if readsModelTopic(v.model.Spec(), &h.q.spec.Stream) {
+			if _, plan, err = splitWindows(v.model); err != nil {
 				return err
 			}
 		}
@@ -388,7 +388,9 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 			held = append(held, a)
 		case it.Model != "":
 			if answers[it.Model] == nil {
-				got, err := h.predict(ctx, it.Model, few, kept, offsets)
+				request := h.withSelectedInputs(it.Model, few, computed)
+				got, err := h.predict(ctx, it.Model, request, kept, offsets)
+				request.Release()
 				if err != nil {
 					return nil, nil, fmt.Errorf("PREDICT(%s): %w", it.Model, err)
 				}
@@ -521,8 +523,8 @@ func (h *transformer) predict(ctx context.Context, model string, few arrow.Recor
 		input = array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, few.NumRows())
 		defer input.Release()
 	}
-	if readsLabelsFromModelTopic(m.Spec(), &h.q.spec.Stream) {
-		if input, err = h.champions.addLabelAggregates(ctx, x.v, input); err != nil {
+	if readsModelTopic(m.Spec(), &h.q.spec.Stream) {
+		if input, err = h.champions.addModelTopicWindows(ctx, x.v, input); err != nil {
 			return nil, err
 		}
 		defer input.Release()

@@ -88,6 +88,12 @@ func (s *submission) readModelSpecs(ctx context.Context) (columns []string, err 
 		if specWithInputWindowsOnly(m, &s.spec.Stream).Remembers() { // windows also read the label, the filter and the ids of rows
 			read = append(read, used.Columns(m)...)
 		}
+		if task.Catalogue.In(m) {
+			read = append(read, m.Time.Column, task.HistoryColumn)
+		}
+		for _, f := range task.OptionalInputs(m) {
+			read = append(read, f.Name)
+		}
 		_, read = lookup.Needed(m.Stream.Lookups, read)
 		columns = append(columns, read...)
 	}
@@ -172,10 +178,13 @@ func (s *submission) checkModelInputs(ctx context.Context, i int, name string) e
 			return wrong("read a topic that has all the columns that the model was trained on", "model %s needs the column %q, which topic %s does not have", name, column, s.info.Name)
 		}
 	}
+	if task.Catalogue.In(m) && readsModelTopic(m, &s.spec.Stream) {
+		return s.checkHistoryKeys(ctx, i, m)
+	}
 	return nil
 }
 
-// requiredColumns returns the topic columns from which a job's features are computed. topic may be nil.
+// requiredColumns returns the topic columns from which a job's inputs are computed. topic may be nil.
 func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 	columns := windowed.Columns(s)
 	column := func(name string) {
@@ -198,6 +207,9 @@ func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 		if f.Column != "" {
 			column(f.Column)
 		}
+	}
+	if task.Catalogue.In(s) {
+		names = append(names, historyColumns(s, topic)...)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)

@@ -79,7 +79,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 	if _, err := rows.Check(schema); err != nil {
 		return nil, s.stmt.ErrorAtSelectItem(0, err.Error(), "")
 	}
-	return schema, nil
+	return schema, s.checkOptionalInputs(schema)
 }
 
 // starSelects reports whether an item such as * or c.* selects a column of the source.

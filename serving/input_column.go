@@ -120,6 +120,11 @@ func (c *inputColumn) decodeToArrow(t *Input) (arrow.Array, error) {
 		// If all values are null, the datatype is not checked, because the client may not know it.
 		return array.MakeArrayOfNull(memory.DefaultAllocator, c.elem, n), nil
 	}
+	if c.list && n == 0 { // the same holds for lists without elements
+		none := array.MakeArrayOfNull(memory.DefaultAllocator, c.elem, 0)
+		defer none.Release()
+		return c.buildListArray(t, none.Data()), nil
+	}
 	if d.kind == kindBytes {
 		if parse := file.ValueParser(c.elem, c.times); parse != nil {
 			if d, err = c.parseStrings(t, v, parse); err != nil {

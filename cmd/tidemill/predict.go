@@ -45,13 +45,19 @@ before it scores the next, as its job does.
 
 For a model that forecasts series, --next makes the rows: the next steps of each series that has a
 recent label in the topic. They get the 80 % interval, unless --quantiles names others. If the model
-reads planned columns, such as a price, --file gives them by key and time.`,
+reads planned columns, such as a price, --file gives them by key and time.
+
+A model that recommends takes the user, or a history of items, newest first. The optional columns
+(top), (exclude), (among) and (repeats) restrict its answer. With an item, the prediction is that
+item's probability. In csv, a list is written in JSON, or as its only element.`,
 		Example: `  tidemill predict fraud --row card=c0441,shop=s03,country=home,amount=80
   tidemill predict clicks --file new.csv --json
   tidemill predict clicks --file new.csv --output scored.parquet
   tidemill predict fraud --file yesterday.csv --replay
   tidemill predict sales --file next-week.csv --quantiles 0.1,0.9
   tidemill predict sales --next 7 --file prices.csv
+  tidemill predict plays --row '{"user": "u7", "(top)": 5, "(exclude)": ["i3", "i8"]}'
+  tidemill predict plays --row 'history=i31,(repeats)=false'
   tail -n 5 events.jsonl | tidemill predict clicks@7 --format jsonl`,
 		Args: argCountValidator(1, 1, "MODEL[@V]"),
 		RunE: func(cmd *cobra.Command, given []string) error {
@@ -109,6 +115,11 @@ func (a *app) predict(ctx context.Context, o predict.Options, output string) err
 	// Print the header only with the first prediction, so that an error does not appear below an empty table.
 	begun := false
 	err := predict.Run(ctx, o, func(p predict.Prediction) error {
+		if p.Request != "" {
+			printPredictedLists(a.out, p, begun)
+			begun = true
+			return nil
+		}
 		if !begun {
 			printPredictionLine(a.out, "PREDICTION", "VERSION", p.Named, func(n predict.NamedOutputValue) string { return strings.ToUpper(n.Name) })
 		}
@@ -160,4 +171,33 @@ func printPredictionLine(w io.Writer, prediction, version string, named []predic
 	}
 	line += fmt.Sprintf("%-7s  %s", version, sentence)
 	fmt.Fprintln(w, strings.TrimRight(line, " "))
+}
+
+// printPredictedLists prints a prediction whose named outputs are lists, as a table with a line for each element.
+func printPredictedLists(w io.Writer, p predict.Prediction, followsAnother bool) {
+	if followsAnother {
+		fmt.Fprintln(w)
+	}
+	title := fmt.Sprintf("%s: prediction %s, version %d", p.Request, p.Text, p.Version)
+	var header []string
+	var lines [][]string
+	for _, n := range p.Named {
+		if n.Elements == nil {
+			title += ", " + n.Name + " " + n.Text
+			continue
+		}
+		header = append(header, strings.ToUpper(n.Name))
+		for k, text := range n.Elements {
+			if k == len(lines) {
+				lines = append(lines, nil)
+			}
+			lines[k] = append(lines[k], text)
+		}
+	}
+	fmt.Fprintln(w, title)
+	if len(lines) == 0 {
+		fmt.Fprintln(w, "no", strings.ToLower(header[0]))
+		return
+	}
+	display.PrintTable(w, header, lines)
 }

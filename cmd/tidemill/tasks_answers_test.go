@@ -35,6 +35,13 @@ func (a rowAnswer) output(name string) any {
 	if name == "prediction" {
 		return a.prediction()
 	}
+	if list, ok := a[name].([]any); ok && name == task.ProbabilitiesOutput {
+		var narrow []float32
+		for _, p := range list {
+			narrow = append(narrow, float32(jsonNumber(p)))
+		}
+		return narrow
+	}
 	var decoded any
 	if text, ok := a[name].(string); ok && json.Unmarshal([]byte(text), &decoded) == nil {
 		return decoded
@@ -42,16 +49,16 @@ func (a rowAnswer) output(name string) any {
 	return a[name]
 }
 
-// outputNames returns the names of all outputs that a task has.
-func outputNames(tk *task.Task) []string {
+// outputNames returns the names of the prediction and of all outputs that can accompany it.
+func (m *taskModel) outputNames() []string {
 	names := []string{"prediction"}
-	if tk.Has(task.Quantiles) {
+	if m.task.Has(task.Quantiles) {
 		names = append(names, lowQuantile, highQuantile)
 	}
-	if tk.Has(task.Horizon) {
+	if m.task.Has(task.Horizon) {
 		names = append(names, "stale")
 	}
-	for _, f := range tk.Outputs {
+	for _, f := range task.UsualOutputs(m.spec) {
 		names = append(names, f.Name)
 	}
 	return names

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
@@ -25,6 +27,8 @@ type taskModel struct {
 	requestsFile string // the requests, with their labels
 	replayFile   string // the history, followed by the requests without labels
 	shopsFile    string // the joined table; "" if the model has none
+
+	spec *tidemill.Spec // the complete job
 
 	version string      // the version that serves, as MODEL@V
 	served  []rowAnswer // its answers to the requests
@@ -59,6 +63,7 @@ func (m *taskModel) replayRows() []shopRow {
 func (m *taskModel) recordAnswers(t *testing.T) {
 	t.Helper()
 	c := &taskCell{T: t, taskModel: m}
+	m.spec = c.parseJob(m.cluster.mustRun(t, "job", m.name, "--yaml"))
 	m.served = c.trainedAnswers(m.name, m.requestsFile)
 	m.version = fmt.Sprint(m.name, "@", m.served[0]["version"])
 	c.wantRight(m.served)
@@ -69,6 +74,15 @@ type taskCell struct {
 	*testing.T
 	*taskModel
 	answered, refused int // the numbers of results and of refusals that were checked
+}
+
+func (c *taskCell) parseJob(yaml string) *tidemill.Spec {
+	c.Helper()
+	doc, err := spec.Parse([]byte(yaml), "job.yaml")
+	if err != nil {
+		c.Fatal(err)
+	}
+	return doc.Spec
 }
 
 // predictArgs returns the command line that asks a model for all outputs of the task.
@@ -119,7 +133,7 @@ func (c *taskCell) trainedAnswers(model, file string) []rowAnswer {
 func (c *taskCell) wantSame(got, want []rowAnswer) {
 	c.Helper()
 	c.answered++
-	if name := differingOutput(outputNames(c.task), got, want); name != "" {
+	if name := differingOutput(c.outputNames(), got, want); name != "" {
 		c.Errorf("the answers differ in %s:\n got %v\nwant %v", name, got, want)
 	}
 }
@@ -202,10 +216,12 @@ func (c *taskCell) absentOutputs() map[string]error {
 	if err := c.task.Check(task.Quantiles, anySubject); err != nil {
 		refusals[highQuantile] = err
 	}
-	for _, other := range task.All() {
-		for _, f := range other.Outputs {
-			if !slices.Contains(outputNames(c.task), f.Name) {
-				_, refusals[f.Name] = c.task.Output(f.Name, anySubject)
+	anyModel := *c.spec
+	anyModel.Model = anySubject
+	for _, other := range taskFixtures() {
+		for _, f := range task.UsualOutputs(c.parseJob(other.job("other", "other"))) {
+			if !slices.Contains(c.outputNames(), f.Name) {
+				_, refusals[f.Name] = task.Output(&anyModel, f.Name)
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/csv"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -28,11 +29,11 @@ func checkExport(c *taskCell) {
 // A served file has no topic, so the requests bring their windowed aggregates.
 func checkServe(c *taskCell) {
 	table := c.featureTable(c.completeJob("--yaml", c.name))
-	requests := strings.Join(table[0], ",") + "\n"
-	for _, row := range table[1+historyRows:] {
-		requests += strings.Join(row, ",") + "\n"
+	var text strings.Builder
+	if err := csv.NewWriter(&text).WriteAll(append(table[:1], table[1+historyRows:]...)); err != nil {
+		c.Fatal(err)
 	}
-	requests = strings.Replace(requests, "shops.size", "unused", 1) // the server must look the size up
+	requests := strings.Replace(text.String(), "shops.size", "unused", 1) // the server must look the size up
 	args := append([]string{"serve", c.export(), "--listen", ":0", "--serve-grace", "1ms", "--log-level", "error", "--json"}, c.joinFlags()...)
 	ctx, stop := context.WithCancel(c.Context())
 	printed, stdout := io.Pipe()

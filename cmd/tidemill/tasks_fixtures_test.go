@@ -37,7 +37,7 @@ type taskFixture struct {
 	isRight func(r shopRow, odd bool, a rowAnswer) bool
 	// link maps a prediction to the scale on which its contributions add up.
 	link func(prediction float64) float64
-	// loss is the loss of one prediction. It is nil for a task without a label.
+	// loss is the loss of one prediction. It is nil for a task without a gate.
 	loss func(prediction, label float64) float64
 	// metrics returns the members that the result of evaluate must have for these answers, by their paths.
 	metrics func(rows []shopRow, served []rowAnswer) map[string]float64
@@ -99,6 +99,24 @@ func taskFixtures() map[*task.Task]*taskFixture {
 			},
 			objective: "regression", inverseLink: identity,
 		},
+		// The item is in the column y. Each shop mostly repeats its own.
+		task.Recommend: {
+			keys: "recommend: {column: y, by: [shop]}", ignore: "id,price", learnFlags: []string{"--recommend", "y", "--by", "shop"},
+			fill: func(r *shopRow, noise float64) {
+				r.label = float64(1 + r.shop)
+				if noise > 1.5 {
+					r.label = 100 + 4*r.price
+				}
+			},
+			isRight: func(r shopRow, _ bool, a rowAnswer) bool {
+				return jsonMember(a, "items.0") == r.label && jsonMember(a, "why.0") == "seen before" && a.prediction() > 0.5
+			},
+			loss: rowItemLoss,
+			metrics: func(rows []shopRow, served []rowAnswer) map[string]float64 {
+				return map[string]float64{"log_loss": meanRowLoss(rowItemLoss, rows, served)}
+			},
+			objective: "regression", inverseLink: identity,
+		},
 	}
 }
 
@@ -156,6 +174,9 @@ func shopCSV(rows []shopRow) string {
 }
 
 func rowLogLoss(p, label float64) float64 { return -math.Log(1 - math.Abs(p-label)) }
+
+// rowItemLoss is the loss of a prediction that is the probability of the row's item.
+func rowItemLoss(p, _ float64) float64 { return -math.Log(p) }
 
 func rowSquaredError(p, label float64) float64 { return (p - label) * (p - label) }
 

@@ -51,6 +51,10 @@ func checkFeatures(c *taskCell) {
 	if short := c.featureTable(c.job(c.name, c.name)); !slices.EqualFunc(short, table, slices.Equal) {
 		c.Errorf("the tables differ: the short job gives the columns %v, and the complete job %v", short[0], table[0])
 	}
+	if c.task.Has(task.Catalogue) {
+		c.wantServedHistories(table)
+		return
+	}
 	requests := c.requests()
 	for i, explained := range c.explainRequests() {
 		want := map[string]any{"price": requests[i].price}
@@ -76,6 +80,34 @@ func checkFeatures(c *taskCell) {
 	}
 }
 
+// wantServedHistories checks that the requests in a table of features have the histories that serving computes.
+func (c *taskCell) wantServedHistories(table [][]string) {
+	c.Helper()
+	for _, name := range []string{task.HistoryColumn, task.HistoryTimesColumn} {
+		served, err := c.inferOverHTTP(map[string]any{"outputs": []any{map[string]any{"name": name}}})
+		if err != nil {
+			c.Fatal(err)
+		}
+		var got []any
+		for _, row := range table[1+historyRows:] {
+			list, _ := rowAnswer{name: row[slices.Index(table[0], name)]}.output(name).([]any)
+			got = append(got, list...)
+		}
+		c.answered++
+		if len(got) != historyRows || !slices.Equal(got, served[name]) {
+			c.Errorf("column %s has %v, want %v", name, got, served[name])
+		}
+	}
+}
+
+// withLabel adds the flag that names the column of the truth to a command line. A job with a catalogue has named it itself.
+func (c *taskCell) withLabel(args ...string) []string {
+	if c.task.Has(task.Catalogue) {
+		return args
+	}
+	return append(args, "--label", "y")
+}
+
 // wantMetrics checks an evaluation of the requests against the served answers.
 func (c *taskCell) wantMetrics(evaluation any) {
 	c.Helper()
@@ -86,13 +118,13 @@ func (c *taskCell) wantMetrics(evaluation any) {
 }
 
 func checkEvaluate(c *taskCell) {
-	c.wantMetrics(c.cluster.results(c.T, "evaluate", c.name, c.requestsFile, "--label", "y")[0])
-	c.refuses(task.Quantiles, "evaluate", c.name, c.requestsFile, "--label", "y", "--quantiles", quantileLevels)
+	c.wantMetrics(c.cluster.results(c.T, c.withLabel("evaluate", c.name, c.requestsFile)...)[0])
+	c.refuses(task.Quantiles, c.withLabel("evaluate", c.name, c.requestsFile, "--quantiles", quantileLevels)...)
 }
 
 func checkReport(c *taskCell) {
 	path := filepath.Join(c.TempDir(), "report.html")
-	report := c.cluster.results(c.T, "report", c.name, c.requestsFile, "--label", "y", "--html", path)[0]
+	report := c.cluster.results(c.T, c.withLabel("report", c.name, c.requestsFile, "--html", path)...)[0]
 	c.wantMetrics(report["evaluation"])
 	figures, _ := report["figures"].([]any)
 	if len(figures) == 0 {
@@ -106,7 +138,7 @@ func checkReport(c *taskCell) {
 	if named := shop.MatchString(c.readFile(path)); named != (c.task == task.Forecast) {
 		c.Errorf("the page names shops: %t", named)
 	}
-	for _, rows := range [][]string{nil, {c.requestsFile, "--label", "y"}} {
+	for _, rows := range [][]string{nil, c.withLabel(c.requestsFile)} {
 		report := c.cluster.results(c.T, append([]string{"report", c.name, "--html", path, "--without-values"}, rows...)...)[0]
 		if shop.MatchString(fmt.Sprint(report) + c.readFile(path)) {
 			c.Errorf("a report without values on the rows %q names a shop", rows)
@@ -116,6 +148,9 @@ func checkReport(c *taskCell) {
 
 // An explanation has the served prediction, and contributions that add up to it.
 func checkExplain(c *taskCell) {
+	if c.refuses(task.Contributions, "explain", c.name, "--file", c.requestsFile) {
+		return
+	}
 	for i, explained := range c.explainRequests() {
 		want := c.served[i].prediction()
 		c.wantNumber("the prediction", explained["prediction"], want)
@@ -160,7 +195,7 @@ func checkJobBacktest(c *taskCell) {
 
 // The loss of an export is that of the served answers for the same rows.
 func checkExportBacktest(c *taskCell) {
-	all := c.backtest(c.export(), "--label", "y")
+	all := c.backtest(c.export(), c.withLabel()...)
 	if all == nil {
 		return
 	}

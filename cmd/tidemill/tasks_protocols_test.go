@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"google.golang.org/grpc"
@@ -42,6 +43,13 @@ func (c *taskCell) wantServedColumns(columns map[string][]any, err error) {
 	}
 	var got []rowAnswer
 	for name, values := range columns {
+		if len(values) > shopCount { // each row has a list, and all are equally long
+			var lists []any
+			for list := range slices.Chunk(values, len(values)/shopCount) {
+				lists = append(lists, list)
+			}
+			values = lists
+		}
 		for i, value := range values {
 			if i == len(got) {
 				got = append(got, rowAnswer{})
@@ -56,7 +64,7 @@ func (c *taskCell) wantServedColumns(columns map[string][]any, err error) {
 // values of each output.
 func (c *taskCell) checkNamedOutputs(ask func(outputs []string) (map[string][]any, error)) {
 	c.Helper()
-	c.wantServedColumns(ask(outputNames(c.task)))
+	c.wantServedColumns(ask(c.outputNames()))
 	for name, refusal := range c.absentOutputs() {
 		_, err := ask([]string{name})
 		c.wantRefusal(err, refusal)
@@ -165,9 +173,11 @@ func checkInferenceGRPC(c *taskCell) {
 func decodeRawTensor(datatype string, raw []byte) []any {
 	switch datatype {
 	case "FP32":
-		return tensorValues(arrow.Float32Traits.CastFromBytes(raw), nil, nil, nil)
+		return jsonNumbers(arrow.Float32Traits.CastFromBytes(raw))
 	case "FP64":
-		return tensorValues(nil, arrow.Float64Traits.CastFromBytes(raw), nil, nil)
+		return jsonNumbers(arrow.Float64Traits.CastFromBytes(raw))
+	case "INT64":
+		return jsonNumbers(arrow.Int64Traits.CastFromBytes(raw))
 	}
 	var values []any
 	for len(raw) > 0 {
@@ -183,19 +193,21 @@ func decodeRawTensor(datatype string, raw []byte) []any {
 	return values
 }
 
-// tensorValues returns the contents of a tensor as JSON values. A tensor has only one of the four lists.
-func tensorValues(floats []float32, doubles []float64, booleans []bool, texts [][]byte) []any {
-	var values []any
-	for _, v := range floats {
+// jsonNumbers returns numbers as JSON values.
+func jsonNumbers[T float32 | float64 | int64](numbers []T) (values []any) {
+	for _, v := range numbers {
 		values = append(values, float64(v))
 	}
-	for _, v := range doubles {
+	return values
+}
+
+// tensorValues returns the contents of a tensor as JSON values.
+func tensorValues(t *tfspb.TensorProto) []any {
+	values := slices.Concat(jsonNumbers(t.GetFloatVal()), jsonNumbers(t.GetDoubleVal()), jsonNumbers(t.GetInt64Val()))
+	for _, v := range t.GetBoolVal() {
 		values = append(values, v)
 	}
-	for _, v := range booleans {
-		values = append(values, v)
-	}
-	for _, v := range texts {
+	for _, v := range t.GetStringVal() {
 		values = append(values, string(v))
 	}
 	return values
@@ -235,7 +247,7 @@ func checkTensorFlowGRPC(c *taskCell) {
 		resp, err := client.Predict(c.Context(), req)
 		columns := map[string][]any{}
 		for name, o := range resp.GetOutputs() {
-			columns[name] = tensorValues(o.GetFloatVal(), o.GetDoubleVal(), o.GetBoolVal(), o.GetStringVal())
+			columns[name] = tensorValues(o)
 		}
 		return columns, err
 	})

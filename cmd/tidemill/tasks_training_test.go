@@ -86,7 +86,7 @@ func checkRival(c *taskCell) {
 	retryUntilNil(c.T, func() error {
 		got = c.predict(model, requests)
 		want = c.predict(rival, requests)
-		if name := differingOutput(outputNames(c.task), got, want); name != "" {
+		if name := differingOutput(c.outputNames(), got, want); name != "" {
 			return fmt.Errorf("the model and its rival differ in %s:\n%v\n%v", name, got, want)
 		}
 		return nil

@@ -174,33 +174,45 @@ func isNaN(value any) bool {
 
 // predict returns the predictions of each row or, if quantiles is not nil, the values of these named outputs.
 func (m *Model) predict(ctx context.Context, columns map[string][]any, rows int, quantiles []string) ([][]float64, error) {
-	select {
-	case m.turns <- struct{}{}:
-		defer func() { <-m.turns }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
 	out := make([][]float64, 0, rows)
-	for from := 0; from < rows; from += m.about.MaxRows {
-		a, err := m.predictRowRange(ctx, columns, from, min(rows, from+m.about.MaxRows), quantiles)
-		if err != nil && from > 0 {
-			return nil, fmt.Errorf("counting from row %d: %w", from, err)
-		} else if err != nil {
-			return nil, err
-		}
+	err := m.forEachAnswer(ctx, columns, rows, quantiles, func(a *serving.Answer) (err error) {
 		if quantiles != nil {
-			if out, err = appendQuantiles(out, a); err != nil {
-				return nil, err
-			}
-			continue
+			out, err = appendQuantiles(out, a)
+			return err
 		}
 		values := make([]float64, len(a.Values))
 		for i, x := range a.Values {
 			values[i] = a.Offset + float64(x)
 		}
 		out = slices.AppendSeq(out, slices.Chunk(values, a.Outputs))
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return out, nil
+}
+
+// forEachAnswer requests the predictions and the named outputs of the rows, and calls each with the answer to each request.
+func (m *Model) forEachAnswer(ctx context.Context, columns map[string][]any, rows int, named []string, each func(*serving.Answer) error) error {
+	select {
+	case m.turns <- struct{}{}:
+		defer func() { <-m.turns }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	for from := 0; from < rows; from += m.about.MaxRows {
+		a, err := m.predictRowRange(ctx, columns, from, min(rows, from+m.about.MaxRows), named)
+		if err != nil && from > 0 {
+			return fmt.Errorf("counting from row %d: %w", from, err)
+		} else if err != nil {
+			return err
+		}
+		if err := each(a); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // appendQuantiles appends the quantiles of each row of an answer.

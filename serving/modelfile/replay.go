@@ -32,33 +32,41 @@ func (m *Model) replayThroughWindows(ctx context.Context, rows []Row, quantiles 
 	if err != nil {
 		return nil, err
 	}
-	counts := m.counts != nil && quantiles == nil
-	if len(rows) == 0 || !m.spec.Remembers() && !counts {
-		return m.predict(ctx, columns, len(rows), quantiles)
-	}
-	batch, err := m.buildTopicBatch(columns, len(rows))
-	if err != nil {
-		return nil, err
-	}
-	defer batch.Release()
-	if counts {
+	if m.counts != nil && quantiles == nil && len(rows) > 0 {
+		batch, err := m.buildTopicBatch(columns, len(rows))
+		if err != nil {
+			return nil, err
+		}
+		defer batch.Release()
 		return m.replayCounts(batch)
 	}
+	if err := m.addReplayedWindows(ctx, columns, len(rows)); err != nil {
+		return nil, err
+	}
+	return m.predict(ctx, columns, len(rows), quantiles)
+}
+
+// addReplayedWindows adds the windowed aggregates that the columns lack, each computed from the rows before it.
+func (m *Model) addReplayedWindows(ctx context.Context, columns map[string][]any, rows int) error {
+	if rows == 0 || !m.spec.Remembers() {
+		return nil
+	}
+	batch, err := m.buildTopicBatch(columns, rows)
+	if err != nil {
+		return err
+	}
+	defer batch.Release()
 	table := evaluator.Table{Name: "the input", Schema: batch.Schema(), Scan: func(_ context.Context, f evaluator.RowVisitor) error { return f(batch) }}
 	r := evaluator.Replay{Spec: m.spec, Schema: m.schema}
-	err = r.ReplayAllTableRows(ctx, table, func(with arrow.RecordBatch) error {
+	return r.ReplayAllTableRows(ctx, table, func(with arrow.RecordBatch) error {
 		for c, f := range with.Schema().Fields() {
 			// The loop skips the columns that the caller supplied, which already have a value for every row.
-			for i := 0; i < int(with.NumRows()) && len(columns[f.Name]) < len(rows); i++ {
+			for i := 0; i < int(with.NumRows()) && len(columns[f.Name]) < rows; i++ {
 				columns[f.Name] = append(columns[f.Name], json.RawMessage(source.AppendJSONValue(nil, with.Column(c), i)))
 			}
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return m.predict(ctx, columns, len(rows), quantiles)
 }
 
 // replayCounts implements Replay for a model with incidents.

@@ -233,6 +233,8 @@ func typedContents(m *serving.Made, rows int) (*pb.InferTensorContents, error) {
 		out.Int64Contents = slices.Clone(col.Int64Values())
 	case *array.Uint64:
 		out.Uint64Contents = slices.Clone(col.Uint64Values())
+	case *array.Float32:
+		out.Fp32Contents = slices.Clone(col.Float32Values())
 	case *array.Float64:
 		out.Fp64Contents = slices.Clone(col.Float64Values())
 	case *array.Boolean:

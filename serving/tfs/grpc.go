@@ -9,15 +9,12 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
-	"github.com/tidemill/tidemill/internal/net/tensor"
 	"github.com/tidemill/tidemill/serving"
 	pb "github.com/tidemill/tidemill/serving/tfs/tfspb"
 )
@@ -137,12 +134,9 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 	}
 	outputs := map[string]*pb.TensorProto{d.Output.Name: out}
 	for _, m := range a.Made {
-		col, err := tensor.Decode(m.Datatype, m.Raw, m.Nulls, a.Rows)
-		if err != nil {
+		if outputs[m.Name], err = outputTensor(&m, a.Rows); err != nil {
 			return nil, err
 		}
-		outputs[m.Name] = outputTensor(col)
-		col.Release()
 	}
 	return &pb.PredictResponse{Outputs: outputs, ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
 }
@@ -369,23 +363,4 @@ func (m *modelService) GetModelStatus(ctx context.Context, in *pb.GetModelStatus
 		resp.ModelVersionStatus = append(resp.ModelVersionStatus, &pb.ModelVersionStatus{Version: n, State: pb.ModelVersionStatus_AVAILABLE, Status: &pb.StatusProto{}})
 	}
 	return resp, nil
-}
-
-// outputTensor converts a named output. A missing number becomes NaN.
-func outputTensor(col arrow.Array) *pb.TensorProto {
-	out := &pb.TensorProto{TensorShape: &pb.TensorShapeProto{Dim: []*pb.TensorShapeProto_Dim{{Size: int64(col.Len())}}}}
-	for i := range col.Len() {
-		switch col := col.(type) {
-		case *array.Boolean:
-			out.Dtype, out.BoolVal = pb.DataType_DT_BOOL, append(out.BoolVal, col.Value(i))
-		case *array.String:
-			out.Dtype, out.StringVal = pb.DataType_DT_STRING, append(out.StringVal, []byte(col.Value(i)))
-		case *array.Float64:
-			out.Dtype, out.DoubleVal = pb.DataType_DT_DOUBLE, append(out.DoubleVal, col.Value(i))
-			if col.IsNull(i) {
-				out.DoubleVal[i] = math.NaN()
-			}
-		}
-	}
-	return out
 }

@@ -107,7 +107,7 @@ func readJob(o *SubmitOptions) ([]byte, string, error) {
 	case j.Topic == "" && j.LacksLabel():
 		return nil, "", tidemill.Invalid("no job is named", "give a file JOB.yaml, or --topic TOPIC --label COLUMN")
 	case j.Topic == "" || j.LacksLabel():
-		return nil, "", tidemill.Invalid("a job needs a topic and a label", "give both --topic and --label, or --topic and --anomalies")
+		return nil, "", tidemill.Invalid("a job needs a topic and a label", "give --topic with one of --label, --anomalies and --recommend")
 	}
 	if err := j.Check(); err != nil {
 		return nil, "", err

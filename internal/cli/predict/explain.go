@@ -105,12 +105,17 @@ func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanatio
 	}
 	noted := false
 	return func(columns []string, c file.Chunk) error {
+		var err error
+		if c.Rows, err = q.parseListColumns(c); err != nil {
+			return err
+		}
+		defer c.Rows.Release()
 		for from := int64(0); from < c.Rows.NumRows(); from += explainedRows {
 			part := file.Chunk{First: c.First + from, Rows: c.Rows.NewSlice(from, min(from+explainedRows, c.Rows.NumRows()))}
 			e, err := request(columns, part.Rows)
 			// Retry a refused request with less detail. A refusal means that the node or the version is too old for the
-			// requested detail, or that the row is invalid.
-			for detail > oipclient.NoDetail && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
+			// requested detail, or that the row is invalid. A model with a catalogue has no explanation besides its output why.
+			for detail > oipclient.NoDetail && !q.signature.HasCatalogue() && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
 				why := err
 				detail--
 				if e, err = request(columns, part.Rows); err == nil && detail == oipclient.NoDetail {

@@ -137,22 +137,13 @@ func (q *modelSession) loadColumnTypes(ctx context.Context) error {
 	q.signature, q.opts.Types, q.opts.Names = takes, map[string]arrow.DataType{}, nil
 	q.named = append(q.named, takes.Further...)
 	q.opts.MixedTimesAsText = true
-	for _, i := range takes.Wants {
+	for k, i := range slices.Concat(takes.Wants, takes.Fills) {
 		q.opts.Names = append(q.opts.Names, i.Name)
 		t := arrowTypes[i.Datatype]
 		if i.List {
-			if t == nil {
-				t = arrow.PrimitiveTypes.Int64
-			}
-			t = arrow.ListOf(t)
+			t = q.listColumnType(i, k < len(takes.Wants))
 		}
 		if t != nil {
-			q.opts.Types[i.Name] = t
-		}
-	}
-	for _, i := range takes.Fills {
-		q.opts.Names = append(q.opts.Names, i.Name)
-		if t := arrowTypes[i.Datatype]; t != nil && !i.List {
 			q.opts.Types[i.Name] = t
 		}
 	}
@@ -161,6 +152,11 @@ func (q *modelSession) loadColumnTypes(ctx context.Context) error {
 
 // predictChunk returns the predictions of one chunk of rows.
 func (q *modelSession) predictChunk(ctx context.Context, columns []string, c file.Chunk) (oipclient.PredictionResponse, error) {
+	var err error
+	if c.Rows, err = q.parseListColumns(c); err != nil {
+		return oipclient.PredictionResponse{}, err
+	}
+	defer c.Rows.Release()
 	if q.pins {
 		ans, err := q.pinned.Predict(ctx, c.Rows, q.named...)
 		return ans, q.explainUnreachable(ctx, err)

@@ -1,6 +1,7 @@
 package predict
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -65,6 +66,8 @@ type Prediction struct {
 	Prediction any `json:"prediction"`
 	// Text is Prediction formatted for people.
 	Text string `json:"-"`
+	// Request names the row for people, by the values of its required inputs. It is set only if Named has lists.
+	Request string `json:"-"`
 	// Named holds the further outputs that were requested. Each is a field of the JSON object.
 	Named []NamedOutputValue `json:"-"`
 }
@@ -74,6 +77,8 @@ type NamedOutputValue struct {
 	Name, Text string
 	JSON       []byte
 	Sentence   bool // Text is a sentence, so it belongs in the last column of a table
+	// Elements holds the text of each element if the value is a list, and is nil otherwise. The lists of a row are equally long.
+	Elements []string
 }
 
 // MarshalJSON implements json.Marshaler.
@@ -96,6 +101,9 @@ func namedOutputs(ans oipclient.PredictionResponse, names []string, i int) (all 
 		if numbers, ok := col.(*array.Float64); ok && ans.Wide == nil && col.IsValid(i) {
 			n.Text = fmt.Sprintf("%.4g", numbers.Value(i))
 		}
+		if lists, ok := col.(*array.List); ok {
+			n.Elements = formatElements(lists, i)
+		}
 		if texts, ok := col.(*array.String); ok && n.Name == task.WhyOutput {
 			n.JSON = []byte(texts.Value(i))
 			n.Text = detector.DescribeReasons(n.JSON, "")
@@ -104,6 +112,31 @@ func namedOutputs(ans oipclient.PredictionResponse, names []string, i int) (all 
 		all = append(all, n)
 	}
 	return all
+}
+
+// formatElements formats the elements of the list in row i.
+func formatElements(lists *array.List, i int) []string {
+	from, to := lists.ValueOffsets(i)
+	texts := make([]string, 0, to-from)
+	for k := int(from); k < int(to); k++ {
+		if numbers, ok := lists.ListValues().(*array.Float32); ok {
+			texts = append(texts, fmt.Sprintf("%.4g", numbers.Value(k)))
+		} else {
+			texts = append(texts, display.Value(lists.ListValues(), k))
+		}
+	}
+	return texts
+}
+
+// describeRequest returns the values of the required inputs in row i of a chunk, or the row's number if it has none.
+func (q *modelSession) describeRequest(c file.Chunk, i int) string {
+	var parts []string
+	for _, name := range q.requiredColumns() {
+		for _, at := range c.Rows.Schema().FieldIndices(name) {
+			parts = append(parts, name+" "+display.Value(c.Rows.Column(at), i))
+		}
+	}
+	return cmp.Or(strings.Join(parts, ", "), fmt.Sprint("row ", c.First+int64(i)+1))
 }
 
 // Run requests a prediction for each row. It calls the function each once per prediction, in the order of the rows.
@@ -116,6 +149,9 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 	return q.forEachPredictedChunk(ctx, func(c file.Chunk, ans oipclient.PredictionResponse) error {
 		for i := range int(c.Rows.NumRows()) {
 			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: predictionAsJSON(ans, i), Text: formatPrediction(ans, i), Named: namedOutputs(ans, q.named, i)}
+			if slices.ContainsFunc(p.Named, func(n NamedOutputValue) bool { return n.Elements != nil }) {
+				p.Request = q.describeRequest(c, i)
+			}
 			if err := each(p); err != nil {
 				return err
 			}
@@ -175,20 +211,12 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 	if q.Replay {
 		return q.replayInputThroughWindows(ctx, each)
 	}
-	con, name := q.Console, q.name
-	rows, err := input.OpenRows(con, name, q.in, q.opts)
+	rows, err := input.OpenRows(q.Console, q.name, q.in, q.opts)
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
-	if windows := q.signature.ServerComputedAggregates(rows.Schema()); len(windows) > 0 && !q.signature.HasHorizon() && name != "--row" && !q.explains && q.file == nil {
-		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.TruncateWithEllipsis(strings.Join(windows, ", "), 80))
-	} else if slices.Contains(q.named, task.AlertOutput) && name != "--row" && !q.explains {
-		con.Notef("the rows are sent as independent requests to a version that may have counted them; add --replay to score each row after the rows before it, and to find bursts")
-	}
-	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {
-		con.Notef("%s has no column %s, so its rows get the current time", name, at)
-	}
+	q.noteIndependentRequests(rows.Schema())
 	join, err := q.joinOfRequests(ctx, rows.Schema())
 	if err != nil {
 		return err
@@ -199,6 +227,23 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 			return each(c)
 		})(c.Rows)
 	})
+}
+
+// noteIndependentRequests says how the rows of a file are treated without --replay.
+func (q *modelSession) noteIndependentRequests(schema *arrow.Schema) {
+	con, about := q.Console, &q.signature
+	lacksTime := about.Time != "" && !schema.HasField(about.Time)
+	if q.name == "--row" || lacksTime && about.HasCatalogue() { // a list of users holds no events
+		return
+	}
+	if windows := about.ServerComputedAggregates(schema); len(windows) > 0 && !about.HasHorizon() && !q.explains && q.file == nil {
+		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.TruncateWithEllipsis(strings.Join(windows, ", "), 80))
+	} else if slices.Contains(q.named, task.AlertOutput) && !q.explains {
+		con.Notef("the rows are sent as independent requests to a version that may have counted them; add --replay to score each row after the rows before it, and to find bursts")
+	}
+	if lacksTime {
+		con.Notef("%s has no column %s, so its rows get the current time", q.name, about.Time)
+	}
 }
 
 // predictionAsJSON returns the prediction of row i as a JSON value.

@@ -77,6 +77,8 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 		bad = p.appendBadItemRows(bad, rows)
 		bad = p.checkWeight(bad, w, rows)
 		bad = p.appendBadTimeRows(bad, rows)
+	} else if p.item != nil {
+		bad = appendBadTopRows(bad, rows)
 	}
 	return sortAndDedupBadRows(bad)
 }

@@ -5,6 +5,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -89,8 +90,21 @@ func (p *Plan) appendBadItemRows(bad []BadRow, rows arrow.RecordBatch) []BadRow 
 		case !utf8.Valid(text):
 			add(i, tidemill.BadValue, "the text is not UTF-8")
 		case len(text) > p.item.maxBytes:
-			add(i, tidemill.BadValue, fmt.Sprintf("the item has %d bytes, and the job keeps up to %d; raise max_bytes of the column %s", len(text), p.item.maxBytes, task.HistoryColumn))
+			add(i, tidemill.BadValue, fmt.Sprintf("the item has %d bytes, and the job keeps up to %d; raise max_bytes of the column %s, and submit the job again with --from", len(text), p.item.maxBytes, task.HistoryColumn))
 		}
 	})
+	return bad
+}
+
+// appendBadTopRows appends the rows that ask for too few or too many items.
+func appendBadTopRows(bad []BadRow, rows arrow.RecordBatch) []BadRow {
+	for _, at := range rows.Schema().FieldIndices(task.TopInput) {
+		top, ok := rows.Column(at).(*array.Int64)
+		for i := 0; ok && i < top.Len(); i++ {
+			if n := top.Value(i); top.IsValid(i) && (n < 1 || n > task.MaxTop) {
+				bad = append(bad, BadRow{Row: i, Column: task.TopInput, Reason: fmt.Sprintf("it is %d; ask for 1 to %d items", n, task.MaxTop), Cause: tidemill.BadValue})
+			}
+		}
+	}
 	return bad
 }

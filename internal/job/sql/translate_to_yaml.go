@@ -101,6 +101,12 @@ func (n *yamlNode) add(key, value string, at int) *yamlNode {
 	return p
 }
 
+// remove deletes a child node.
+func (n *yamlNode) remove(child *yamlNode) {
+	n.parts = slices.DeleteFunc(n.parts, func(p *yamlNode) bool { return p == child })
+	n.index, n.indexed = nil, 0
+}
+
 // childByKey returns the child node with the given key, or nil.
 func (n *yamlNode) childByKey(key string) *yamlNode {
 	if len(n.parts) > 16 {
@@ -181,11 +187,11 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 			}
 		}
 	}
-	if root.childByKey("anomalies") != nil && len(label.parts) == 0 {
-		root.parts = slices.DeleteFunc(root.parts, func(p *yamlNode) bool { return p == label })
-		root.index, root.indexed = nil, 0
+	recommends := root.childByKey("recommend") != nil
+	if (recommends || root.childByKey("anomalies") != nil) && len(label.parts) == 0 {
+		root.remove(label)
 	} else if label.childByKey("column") == nil {
-		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict, or WITH (anomalies = TRUE) to find unusual rows", "no column is the label")
+		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict, WITH (anomalies = TRUE) to find unusual rows, or WITH (recommend.column = 'item', recommend.by = '[user]')", "no column is the label")
 	}
 	// The label's type cannot be inferred from the rows, because the job may start before the pipe that joins rows with
 	// their delayed labels has written any.
@@ -194,6 +200,10 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 	}
 	if root.childByKey("architecture") == nil {
 		root.add("architecture", "", s.model.at).add("kind", tidemill.Auto, s.model.at)
+	}
+	if recommends {
+		r.dropFeatures(root, features)
+		return root
 	}
 	for _, f := range features.parts { // a column of a key's last n values is a list, and multi_hot is the only transform that reads lists
 		if c := f.childByKey("column"); c != nil && histories[c.value] && f.childByKey("multi_hot") == nil {
@@ -424,6 +434,16 @@ func (r *parser) dropNonInputFeatures(root, features *yamlNode, listed bool) {
 		c := p.childByKey("column")
 		return c != nil && len(p.parts) == 1 && slices.Contains(not, c.value)
 	})
+}
+
+// dropFeatures deletes the features of a model whose options name all of its inputs. Its SELECT list only defines columns.
+func (r *parser) dropFeatures(root, features *yamlNode) {
+	for _, f := range features.parts {
+		if len(f.parts) > 1 {
+			r.Fail(f.parts[1].origin.at, "leave it out, and use the topic's names in recommend.column and recommend.by", "a model that recommends has no features to rename or transform")
+		}
+	}
+	root.remove(features)
 }
 
 // writeYAML formats the tree as YAML, one value per line, and records the origin of each line.

@@ -152,7 +152,7 @@ func (c *converter) convert(table int, id uint64, row []float32) []float32 {
 	if c.p.needsRowConversion(table) {
 		c.p.to.Engine.(engine.StatefulModel).ConvertRow(to, w, old.Weight(row))
 	} else {
-		copy(w, old.Weight(row))
+		clear(w[copy(w, old.Weight(row)):])
 	}
 	if f, ok := quant.Parse(now.Values); ok {
 		f.Nearest(w) // round to the table's precision, as the parameter server expects for packing

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
@@ -348,6 +349,12 @@ func (p *Plan) needsRowConversion(table int) bool {
 	return p.delayChanged && p.from.Layout.Tables[table].Lasts == 0
 }
 
+// holdsItemNames reports whether the rows of both jobs differ in length only by the room for an item's name, which is at their
+// end. checkSameLabel refuses less room.
+func (p *Plan) holdsItemNames() bool {
+	return task.Catalogue.In(p.from.Spec) && task.Catalogue.In(p.to.Spec)
+}
+
 // setDifference returns the elements of a that are not in b.
 func setDifference(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) })
@@ -368,7 +375,7 @@ func (p *Plan) planTableCarryOver() {
 			continue
 		}
 		t := p.to.Layout.Tables[p.tables[i]]
-		if p.places[i] = p.oldToNewPositionsInRow(i); t.Dim != old.Dim && !p.needsRowConversion(i) && p.places[i] == nil {
+		if p.places[i] = p.oldToNewPositionsInRow(i); t.Dim != old.Dim && !p.needsRowConversion(i) && p.places[i] == nil && !p.holdsItemNames() {
 			p.addDecision(Refused, what, "its rows had %d values and would have %d; keep architecture.dim and the classes, or train from the start", old.Dim, t.Dim)
 			continue
 		}

@@ -83,6 +83,11 @@ func (d *ModelMetadata) HasHorizon() bool {
 	return slices.ContainsFunc(d.Fills, func(in Input) bool { return strings.HasSuffix(in.Name, task.StaleStepsSuffix) })
 }
 
+// HasCatalogue reports whether the version's task has task.Catalogue.
+func (d *ModelMetadata) HasCatalogue() bool {
+	return slices.ContainsFunc(d.Fills, func(in Input) bool { return in.Name == task.TopInput })
+}
+
 // Describe returns the ModelMetadata of a model version. Version "" means the champion.
 func (c *Client) Describe(ctx context.Context, model, version string) (ModelMetadata, error) {
 	m, err := c.rpc.ModelMetadata(ctx, &servingpb.ModelMetadataRequest{Name: model, Version: version})
@@ -136,7 +141,9 @@ func (c *Client) Predict(ctx context.Context, model, version string, columns []s
 		if err != nil {
 			return PredictionResponse{}, err
 		}
-		e.Named = e.Made.Columns()
+		for _, col := range e.Made.Columns() {
+			e.Named = append(e.Named, tensor.WithEmptyListsForNulls(col))
+		}
 		return e.PredictionResponse, nil
 	}
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
@@ -154,7 +155,7 @@ func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string
 	if err := p.CheckResponseVersion(a.Version); err != nil {
 		return a, err
 	}
-	if a.Version == 0 && !p.HasHorizon() { // the baseline of a forecast differs from row to row
+	if a.Version == 0 && !p.HasHorizon() && !p.HasCatalogue() { // the other baselines differ from row to row
 		p.mu.Lock()
 		p.constant = &PredictionResponse{Outputs: a.Outputs, Predictions: a.Predictions[:a.Outputs], Wide: a.Wide[:min(1, len(a.Wide))]}
 		p.mu.Unlock()
@@ -163,11 +164,14 @@ func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string
 }
 
 // Columns returns the columns to send for rows with this schema: all required ones, and the optional ones that the rows
-// have.
+// have. Rows that bring their history need no user.
 func (d *ModelMetadata) Columns(schema *arrow.Schema) []string {
 	var names []string
+	bringsHistory := d.HasCatalogue() && schema.HasField(task.HistoryColumn)
 	for _, in := range d.Wants {
-		names = append(names, in.Name)
+		if !bringsHistory || schema.HasField(in.Name) {
+			names = append(names, in.Name)
+		}
 	}
 	for _, in := range d.Fills {
 		if schema.HasField(in.Name) {

@@ -60,6 +60,19 @@ func UnflattenPaddedLists(elements arrow.Array, n int) (arrow.Array, error) {
 	return array.MakeFromData(data), nil
 }
 
+// WithEmptyListsForNulls returns a result of UnflattenPaddedLists in which a row without elements is an empty list. It returns any other
+// column as it is. The caller releases the result.
+func WithEmptyListsForNulls(col arrow.Array) arrow.Array {
+	if col.DataType().ID() != arrow.LIST {
+		col.Retain()
+		return col
+	}
+	lists := col.Data()
+	data := array.NewData(lists.DataType(), lists.Len(), []*memory.Buffer{nil, lists.Buffers()[1]}, lists.Children(), 0, lists.Offset())
+	defer data.Release()
+	return array.MakeFromData(data)
+}
+
 // concatAndReleaseArrays joins arrays and releases them.
 func concatAndReleaseArrays(parts []arrow.Array) (arrow.Array, error) {
 	all, err := array.Concatenate(parts, memory.DefaultAllocator)

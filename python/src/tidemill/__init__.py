@@ -40,6 +40,7 @@ from .learned import Learned
 from .local import LocalNode, learn, local
 from .models import Champion, Check, Contender, Decision, Explanation, Quality, ServedLoss, Version
 from .predict import Predictions
+from .recommended import Recommendations
 from .series_errors import SeriesError, SeriesErrors
 from .snapshot import Snapshot, load_snapshot
 from .spec import Architecture, Feature, Gate, JobSpec, Label, Memory, Optimizers, Serve, Stream, Time, Train
@@ -84,6 +85,7 @@ __all__ = [
     "NotReadyError",
     "Optimizers",
     "Predictions",
+    "Recommendations",
     "Problem",
     "Produced",
     "Progress",

@@ -48,10 +48,11 @@ from .evaluated import Evaluation, Importance, evaluate, importance
 from .exported import export
 from .imported import Imported, import_model
 from .job import Job, JobStatus
-from .learned import Learned, anomaly_flags, learn
+from .learned import Learned, learn, unlabelled_flags
 from .models import Champion, Contender, Explanation, Version
 from .plots import plot
 from .predict import Predictions, Predictor, Question, named_outputs, refuse_omitted_inputs
+from .recommended import Recommendations, recommend
 from .remembered import plain, remembered
 from .spec import Spec, document
 
@@ -483,6 +484,7 @@ class Client:
         by: str | Sequence[str] = (),
         alerts: str | None = None,
         fill_zeros: bool = False,
+        recommend: str = "",
         join: Join = None,
         timeout: float | None = None,
     ) -> Learned:
@@ -507,8 +509,11 @@ class Client:
         With `anomalies=True` in place of a label, the model scores how unusual each row is, and the result's `scores` has a
         row for each of the table's. `by` names the columns of a key, such as the user, with whose earlier rows a row is also
         compared. `alerts` is the budget of alerts; the default is "1 in 1000".
+
+        With `recommend`, the column of the items in a log of plays or purchases, the model predicts each user's next item.
+        `by` names the columns of the user or session, and the table needs a column of times. See `Learned.recommend`.
         """
-        unlabelled = anomaly_flags(label, anomalies, by, alerts)
+        unlabelled = unlabelled_flags(label, anomalies, recommend, by, alerts)
         return learn(
             self,
             data,
@@ -667,6 +672,33 @@ class Client:
         if rows is None:
             raise InvalidError("there are no rows to predict (give them, or for a forecast the number of steps as next=…)")
         return self._serving().ask(Question(model, version, rows, batch_rows, explain, context=context, named=named))
+
+    @limited
+    def recommend(
+        self,
+        model: str,
+        users: Any = None,
+        *,
+        history: Iterable[Any] | None = None,
+        top: int | None = None,
+        exclude: Iterable[Any] | None = None,
+        among: Iterable[Any] | None = None,
+        repeats: bool = True,
+        version: int | str | None = None,
+        timeout: float | None = None,
+    ) -> Recommendations:
+        """Returns the most probable next items of each user, with their probabilities and reasons. `users` is one user, a
+        sequence of users, or rows as for `predict`. An unknown user gets popular items. In place of `users`, `history` lists
+        the items of one user, newest first; a history of one item with `repeats=False` gives similar items.
+
+        `top` is the number of items: 10 by default, and at most 1,000. `exclude` lists items to leave out, and `among` the
+        only items allowed. `repeats=False` leaves out the items of each user's history. To vary these by row, give the rows
+        the columns `history`, `(top)`, `(exclude)`, `(among)` or `(repeats)`. For the probability of a given item, pass the
+        user and the item to `predict`.
+        """
+        return recommend(
+            self._serving(), model, version, users, history=history, top=top, exclude=exclude, among=among, repeats=repeats
+        )
 
     @limited
     def contributions(

@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 import threading
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +30,7 @@ from .contributions import BATCH_ROWS, Contributions
 from .errors import CorruptError, InvalidError, NotFoundError
 from .evaluated import Evaluation, Importance, evaluate, importance, rows_file
 from .predict import Predictions, Predictor, Question, named_outputs, output_flags, refuse_omitted_inputs
+from .recommended import Recommendations, recommend
 
 MAGIC = b"\x89TMMODEL"
 
@@ -217,6 +218,25 @@ class ExportedModel:
         values = np.column_stack([c.to_numpy() for c in columns[first - len(empty.names()) : first]])
         outputs = pa.table(columns[first:], names=names) if names else None
         return dataclasses.replace(empty, values=values.reshape(-1, *empty.values.shape[1:]), outputs=outputs)
+
+    @limited
+    def recommend(
+        self,
+        users: Any = None,
+        *,
+        history: Iterable[Any] | None = None,
+        top: int | None = None,
+        exclude: Iterable[Any] | None = None,
+        among: Iterable[Any] | None = None,
+        repeats: bool = True,
+        timeout: float | None = None,
+    ) -> Recommendations:
+        """Like `Client.recommend`. The file holds no histories, so give `history`, or rows with a column `history`. For the
+        items before each event of a log, use the `outputs` of `predict` with `replay=True`."""
+        s = self._server()
+        return recommend(
+            s.predictor, s.model, None, users, history=history, top=top, exclude=exclude, among=among, repeats=repeats
+        )
 
     @limited
     def contributions(self, rows: Rows, *, words: bool = False, timeout: float | None = None) -> Contributions:

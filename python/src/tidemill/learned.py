@@ -12,7 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
@@ -38,6 +38,7 @@ from .exported import ExportedModel, fetch
 from .job import Job
 from .models import ServedLoss
 from .predict import Predictions
+from .recommended import Recommendations
 
 LOAD_TIMEOUT = 60.0  # seconds that serving may take to load the version
 TASKS = ("", "binary", "regression", "multiclass")
@@ -62,6 +63,18 @@ class _Cluster(Node, Protocol):
         stale: bool,
         next: int | None,  # noqa: A002
     ) -> Predictions: ...
+
+    def recommend(
+        self,
+        model: str,
+        users: Any,
+        *,
+        history: Iterable[Any] | None,
+        top: int | None,
+        exclude: Iterable[Any] | None,
+        among: Iterable[Any] | None,
+        repeats: bool,
+    ) -> Recommendations: ...
 
     def contributions(self, model: str, rows: Any, *, words: bool) -> Contributions: ...
 
@@ -128,12 +141,12 @@ class Learned:
     _tables: tuple[JoinedTable, ...] = field(default=(), repr=False, compare=False, kw_only=True)
     """The tables given to `learn`, which a pickle needs."""
     alerts: Alerts | None = field(default=None, kw_only=True)
-    """For a model without a label: the alerts among the table's rows."""
+    """For a model of anomalies: the alerts among the table's rows."""
     scores: pa.Table | None = field(default=None, kw_only=True, repr=False, compare=False)
-    """For a model without a label: `prediction`, `tail`, `alert` and `why` of each of the table's rows, in its order. No row
+    """For a model of anomalies: `prediction`, `tail`, `alert` and `why` of each of the table's rows, in its order. No row
     has its own count in its score, which it would have if it were passed to `predict`."""
     incidents: tuple[dict[str, Any], ...] = field(default=(), kw_only=True, repr=False)
-    """For a model without a label: the ten most unusual incidents, each with `key`, `start`, `end`, `rows`, `alerts` and `why`.
+    """For a model of anomalies: the ten most unusual incidents, each with `key`, `start`, `end`, `rows`, `alerts` and `why`.
     The first three are absent if the rows have no key in common, or no time."""
 
     @property
@@ -190,6 +203,28 @@ class Learned:
         if not self.served_version and not self._baseline_serves():
             self.check()
         return self._cluster.predict(self.model, rows, quantiles=quantiles, stale=stale, next=next)
+
+    @limited
+    def recommend(
+        self,
+        users: Any = None,
+        *,
+        history: Iterable[Any] | None = None,
+        top: int | None = None,
+        exclude: Iterable[Any] | None = None,
+        among: Iterable[Any] | None = None,
+        repeats: bool = True,
+        timeout: float | None = None,
+    ) -> Recommendations:
+        """Returns each user's most probable next items; see `Client.recommend`. An unpickled model has no histories; see
+        `ExportedModel.recommend`."""
+        if self._file is not None:
+            return self._file.recommend(users, history=history, top=top, exclude=exclude, among=among, repeats=repeats)
+        if not self.served_version and not self._baseline_serves():
+            self.check()
+        return self._cluster.recommend(
+            self.model, users, history=history, top=top, exclude=exclude, among=among, repeats=repeats
+        )
 
     def _baseline_serves(self) -> bool:
         """Reports whether the baseline answers in place of a version, as that of a forecast does until a version beats it."""
@@ -284,7 +319,7 @@ def learn(
     fill_zeros: bool = False,
     join: Join = None,
 ) -> Learned:
-    """Runs `tidemill learn` on a table or file, using the client's node. `unlabelled` is the result of `anomaly_flags`."""
+    """Runs `tidemill learn` on a table or file, using the client's node. `unlabelled` is the result of `unlabelled_flags`."""
     if task not in TASKS:
         raise InvalidError(f"unknown task {task!r} (use binary, regression or multiclass, or leave it out)")
     if isinstance(ignore, str):
@@ -307,7 +342,7 @@ def learn(
     if not unlabelled and label not in table.column_names:
         raise InvalidError(f"column {label!r} holds no values, so there is nothing to learn")
     settings = " ".join([task, *unlabelled[1:], zone, *flags, digest(tables)]).strip()
-    model = model or name_of(table, label or "anomalies", settings, ignore, seed, delay=late)
+    model = model or name_of(table, label or unlabelled[0].removeprefix("--"), settings, ignore, seed, delay=late)
     with tempfile.TemporaryDirectory(prefix="tidemill-learn-") as folder:
         path = Path(folder) / "table.arrow"
         write_arrow(table, path)
@@ -318,16 +353,29 @@ def learn(
         return done
 
 
-def anomaly_flags(label: str, anomalies: bool, by: str | Sequence[str], alerts: str | None) -> list[str]:
-    """Returns the flags of `tidemill learn` for a model without a label; for a model with a label, an empty list."""
-    if bool(label) == bool(anomalies):
-        raise InvalidError("give either label, the column to predict, or anomalies=True, to find unusual rows")
-    if not anomalies:
+def unlabelled_flags(label: str, anomalies: bool, recommend: str, by: str | Sequence[str], alerts: str | None) -> list[str]:
+    """Returns the flags of `tidemill learn` for a model without a label, beginning with that of its task; for a model with a
+    label, an empty list."""
+    if bool(label) + bool(anomalies) + bool(recommend) != 1:
+        raise InvalidError(
+            "give either label, the column to predict; anomalies=True, to find unusual rows; or recommend, the column of items"
+        )
+    if label:
         if by or alerts is not None:
             raise InvalidError("by and alerts are for a model without a label (leave them out, or use anomalies=True)")
         return []
+    if recommend and not by:
+        raise InvalidError('recommend needs the column of the user or session (name it, as in by="user")')
+    if recommend and alerts is not None:
+        raise InvalidError("alerts has no meaning with recommend (leave it out)")
+    task = ["--recommend", recommend] if recommend else ["--anomalies"]
     key = [f"--by={listed(name)}" for name in ([by] if isinstance(by, str) else by)]
-    return ["--anomalies", *key, *([] if alerts is None else [f"--alerts={alerts}"])]
+    return [*task, *key, *([] if alerts is None else [f"--alerts={alerts}"])]
+
+
+def anomaly_flags(label: str, anomalies: bool, by: str | Sequence[str], alerts: str | None) -> list[str]:
+    """Like `unlabelled_flags` without `recommend`."""
+    return unlabelled_flags(label, anomalies, "", by, alerts)
 
 
 def listed(name: str) -> str:
@@ -385,8 +433,9 @@ def run(
     with tempfile.TemporaryDirectory(prefix="tidemill-scores-") as folder:
         command += join_flags(tables, folder)
         path = str(Path(folder) / "scores.arrow")
-        o = follow([*command, "--output", path] if unlabelled else command, progress)
-        if unlabelled:
+        scored = "--anomalies" in unlabelled[:1]
+        o = follow([*command, "--output", path] if scored else command, progress)
+        if scored:
             with pa.OSFile(path) as f:
                 scores = pa.table(pa.ipc.open_file(f).read_all().columns[-len(SCORES) :], names=SCORES)
     classes = list(o.get("classes") or [])
@@ -405,7 +454,7 @@ def run(
         _tables=tuple(tables),
     )
     until = time.monotonic() + LOAD_TIMEOUT
-    answers = done.served_version or (done.task == "regression" and done._baseline_serves())
+    answers = done.served_version or (done.task in ("regression", "recommend") and done._baseline_serves())
     while answers and not client.loaded(done.model, done.served_version) and time.monotonic() < until:
         time.sleep(0.05)
     return done

@@ -78,6 +78,7 @@ def learn(
     by: str | Sequence[str] = (),
     alerts: str | None = None,
     fill_zeros: bool = False,
+    recommend: str = "",
     join: Join = None,
     timeout: float | None = None,
 ) -> Learned:
@@ -97,6 +98,7 @@ def learn(
         by=by,
         alerts=alerts,
         fill_zeros=fill_zeros,
+        recommend=recommend,
         join=join,
     )
 

@@ -30,8 +30,10 @@ MOST_DECLARED = 4096  # maximum number of names in the parameter other_columns
 QUANTILE, STALE = "quantile_", "stale"  # prefix of a quantile's output, and the output that marks stale rows
 SERIES_STATE = "series_state"  # the output that marks paused and new series
 BEYOND = ".steps_beyond"  # suffix of an optional input that only a forecast has
-# The other named outputs are float64.
+HISTORY = "history"  # the optional input of a model that recommends, which takes the place of the user
+# The other named outputs are float64, or lists.
 OUTPUT_TYPES = {STALE: pa.bool_(), SERIES_STATE: pa.string(), "alert": pa.bool_(), "why": pa.string()}
+ELEMENT_TYPES = {"BYTES": pa.string(), "FP32": pa.float32(), "FP64": pa.float64(), "INT64": pa.int64(), "UINT64": pa.uint64()}
 MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
 
@@ -57,7 +59,8 @@ class Predictions:
     """For a multiclass model: the classes along the last axis of `values`. A later version may append further classes."""
     outputs: pa.Table | None = field(default=None, kw_only=True)
     """The further outputs: a column such as `quantile_0.9` for each of `quantiles`, and `stale`, if they were requested. A model
-    without a label always has `tail`, `alert` and `why`, and a forecast has `series_state`."""
+    of anomalies always has `tail`, `alert` and `why`, one that recommends has the lists `items`, `probabilities` and `why`, and
+    a forecast has `series_state`."""
     steps: pa.Table | None = field(default=None, kw_only=True)
     """With `next`: the key and the time of each prediction."""
 
@@ -192,7 +195,9 @@ class Question:
         for c in have.values():
             if c in odd:
                 raise InvalidError(odd[c])
-        missing = [n for n in names if n not in have]
+        if HISTORY in have and "(top)" in fills:
+            wants = [i for i in wants if i.name in have]
+        missing = [i.name for i in wants if i.name not in have]
         if missing:
             raise InvalidError(f"the rows have no column {missing[0]!r} (the model needs {', '.join(names)})")
         inputs = [*wants, *(i for i in meta.optional_inputs if i.name in have)]
@@ -252,18 +257,21 @@ class Question:
         outputs = answers[0].outputs if answers else meta.outputs
         named = outputs[0].parameters["classes"].string_param if outputs and "classes" in outputs[0].parameters else "[]"
         classes = tuple(json.loads(named))
-        further = last_outputs(answers, self.further(meta))
+        further = last_outputs(meta, answers, self.further(meta))
         return Predictions(self.model, version, values, index, made, memory, adds, classes=classes, outputs=further)
 
 
-def last_outputs(answers: Sequence[inference_pb2.ModelInferResponse], names: Sequence[str]) -> pa.Table | None:
+def last_outputs(
+    meta: inference_pb2.ModelMetadataResponse, answers: Sequence[inference_pb2.ModelInferResponse], names: Sequence[str]
+) -> pa.Table | None:
     """Returns the named outputs, which are the last of each answer."""
     if not names:
         return None
+    lists = {o.name: pa.list_(ELEMENT_TYPES[o.datatype]) for o in meta.outputs[1:] if len(o.shape) == 2}
     columns = {}
     for k, name in enumerate(names):
-        chunks = [column(a, len(a.outputs) - len(names) + k, a.outputs[0].shape[0]) for a in answers]
-        columns[name] = pa.chunked_array(chunks, OUTPUT_TYPES.get(name, pa.float64()))
+        chunks = [column(a, len(a.outputs) - len(names) + k, a.outputs[0].shape[0], empty_lists=True) for a in answers]
+        columns[name] = pa.chunked_array(chunks, (OUTPUT_TYPES | lists).get(name, pa.float64()))
     return pa.table(columns)
 
 
@@ -311,17 +319,17 @@ def decode(a: inference_pb2.ModelInferResponse) -> npt.NDArray[np.floating[Any]]
     return values.reshape(shape).astype(np.float64 if wide else np.float32)
 
 
-def column(a: inference_pb2.ModelInferResponse, i: int, rows: int) -> Any:
-    """Decodes output i of a response, which is one of the model's computed columns."""
+def column(a: inference_pb2.ModelInferResponse, i: int, rows: int, *, empty_lists: bool = False) -> Any:
+    """Decodes output i of a response. A list without elements is null, unless `empty_lists` is set."""
     if i >= len(a.outputs):
         raise CorruptError(f"the answer has {len(a.outputs)} outputs")
     out, raw = a.outputs[i], a.raw_output_contents[i]
     if len(out.shape) != 2:
         return elements(out, raw, rows)
-    padded = elements(out, raw, rows * out.shape[1])  # a history: each row is padded with nulls to the greatest length
+    padded = elements(out, raw, rows * out.shape[1])  # each row is padded with nulls to the greatest length
     lengths = np.asarray(padded.is_valid(), dtype=bool).reshape(rows, out.shape[1]).sum(axis=1)
     offsets = pa.array(np.append(0, lengths.cumsum()), pa.int32())
-    return pa.ListArray.from_arrays(offsets, padded.drop_null(), mask=pa.array(lengths == 0))
+    return pa.ListArray.from_arrays(offsets, padded.drop_null(), mask=None if empty_lists else pa.array(lengths == 0))
 
 
 def elements(out: inference_pb2.ModelInferResponse.InferOutputTensor, raw: bytes, rows: int) -> Any:

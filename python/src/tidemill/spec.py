@@ -293,7 +293,7 @@ class JobSpec:
     model: str
     stream: Stream
     label: Label | None = None
-    """The column to predict. A job has either `label` or `anomalies`."""
+    """The column to predict. A job has one of `label`, `anomalies` and `recommend`."""
     features: Sequence[Feature] | None = None
     architecture: Architecture | None = None
     engine: str | None = None
@@ -324,6 +324,8 @@ class JobSpec:
     anomalies: Mapping[str, Any] | None = None
     """Scores how unusual each row is, without a label: `{}`, or such as `{"by": ["user"], "alerts": "1 in 1000"}`."""
     series: Mapping[str, Any] | None = None
+    recommend: Mapping[str, Any] | None = None
+    """Predicts each user's next item, without a label: such as `{"column": "item", "by": ["user"]}`."""
 
     def to_dict(self) -> dict[str, Any]:
         """Returns the spec as a dict with the keys of its YAML, omitting fields that are None."""

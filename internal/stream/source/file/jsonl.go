@@ -314,6 +314,8 @@ func parseListItems(l *arrow.ListType, items [][]byte, how parseSettings, c *cel
 		switch l.Elem().ID() {
 		case arrow.INT64:
 			c.ints = append(c.ints, c.i)
+		case arrow.UINT64:
+			c.ints = append(c.ints, int64(c.u)) //nolint:gosec // the bits are read as unsigned again
 		case arrow.STRING:
 			c.texts = append(c.texts, c.s)
 		default:

@@ -300,7 +300,7 @@ func parserForType(t arrow.DataType, r parseSettings) parseFunc {
 		return parseDate(r)
 	case *arrow.ListType:
 		switch t.Elem().ID() {
-		case arrow.INT64, arrow.FLOAT64, arrow.FLOAT32, arrow.STRING:
+		case arrow.INT64, arrow.UINT64, arrow.FLOAT64, arrow.FLOAT32, arrow.STRING:
 			return failListExpected
 		}
 	}
@@ -345,6 +345,8 @@ func cellAppender(b array.Builder) func(*cell) {
 		switch v := b.ValueBuilder().(type) {
 		case *array.Int64Builder:
 			add = func(c *cell) { b.Append(true); v.AppendValues(c.ints, nil) }
+		case *array.Uint64Builder:
+			add = func(c *cell) { b.Append(true); v.AppendValues(arrow.GetData[uint64](arrow.GetBytes(c.ints)), nil) }
 		case *array.Float64Builder:
 			add = func(c *cell) { b.Append(true); v.AppendValues(c.floats, nil) }
 		case *array.Float32Builder:

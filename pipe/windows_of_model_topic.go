@@ -1,0 +1,152 @@
+package pipe
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/task"
+)
+
+// A pipe may ask a model about the rows of another topic than the model's, such as a plan for next week, or the visits of
+// users. The labels of series and the histories of users then come from the model's topic as it is now, as they do for a request.
+
+// sameTopic reports whether two streams name the same topic.
+func sameTopic(a, b *tidemill.StreamSpec) bool {
+	return a.Topic == b.Topic && (a.Kafka == nil) == (b.Kafka == nil)
+}
+
+// readsModelTopic reports whether a pipe with the given input reads some of a model's windows from the model's topic.
+func readsModelTopic(model *tidemill.Spec, input *tidemill.StreamSpec) bool {
+	return (task.Horizon.In(model) || task.Catalogue.In(model)) && !sameTopic(&model.Stream, input)
+}
+
+// specWithInputWindowsOnly returns a model's spec with only the windows that a pipe computes from its input.
+func specWithInputWindowsOnly(model *tidemill.Spec, input *tidemill.StreamSpec) *tidemill.Spec {
+	if !readsModelTopic(model, input) {
+		return model
+	}
+	return windowed.FilterAggregates(model, func(m *tidemill.MemorySpec) bool {
+		return !task.Catalogue.In(model) && !windowed.DependsOnLabel(model, m)
+	})
+}
+
+// splitWindows returns the windows that come from the model's topic if readsModelTopic is true, and those that come from the
+// pipe's input. Either may be nil.
+func splitWindows(m *predict.Model) (ofModelTopic, ofInput *windowed.Plan, err error) {
+	s := m.Spec()
+	if !task.Catalogue.In(s) {
+		return m.WindowPlan().Split()
+	}
+	history := windowed.FilterAggregates(s, func(c *tidemill.MemorySpec) bool { return c.Name == task.HistoryColumn })
+	ofModelTopic, err = windowed.Compile(history, m.Schema(), nil)
+	return ofModelTopic, nil, err
+}
+
+// modelTopicWindows holds the windows that are read from the topic of one model, for all pipes of a process.
+type modelTopicWindows struct {
+	mu       sync.Mutex
+	key      string // loadedModelVersion.windowsKey and the topic's identity
+	plan     *windowed.Plan
+	follower *follow.WindowFollower
+	looker   windowed.Looker
+}
+
+// addModelTopicWindows returns rows with the windows that version v reads from the model's topic. It first reads that topic to its
+// end. The caller releases the result.
+func (c *championCache) addModelTopicWindows(ctx context.Context, v *loadedModelVersion, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+	if task.Catalogue.In(v.model.Spec()) && rows.Schema().HasField(task.HistoryColumn) { // the topic's times do not fit the rows' own histories
+		rows.Retain()
+		return rows, nil
+	}
+	c.mu.Lock()
+	f := &c.slots[v.model.Version().Model].ofModelTopic
+	c.mu.Unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	l, err := follow.Open(ctx, c.source, v.model.Spec())
+	if err != nil {
+		return nil, err
+	}
+	defer l.Topic.Close()
+	if err := f.catchUp(ctx, l, v.model, v.windowsKey+" "+l.Info.Identity, follow.Start{Store: c.store, Job: v.model.Version().Job}); err != nil {
+		f.key = ""
+		return nil, err
+	}
+	now := f.defaultEventTime(v.model)
+	rows = withDefaultEventTime(v.model.Spec(), rows, now)
+	defer rows.Release()
+	return f.plan.Look(&f.looker, slices.Clone(f.follower.Pages), rows, now.UnixMilli())
+}
+
+// defaultEventTime returns the time of a row that has none. With task.Catalogue that is the time of the topic's newest event, so
+// that the users of an old log keep their histories. Otherwise it is the present.
+func (f *modelTopicWindows) defaultEventTime(m *predict.Model) time.Time {
+	const clockSkew = time.Hour
+	now, newest := time.Now(), int64(0)
+	if !task.Catalogue.In(m.Spec()) {
+		return now
+	}
+	if watermark := m.Version().Watermark; watermark != 0 { // pages from a snapshot do not know their newest event
+		newest = watermark + m.Spec().Time.MaxOutOfOrder.Milliseconds()
+	}
+	for _, pages := range f.follower.Pages {
+		if ms, ok := pages.NewestTime(now.Add(clockSkew).UnixMilli()); ok {
+			newest = max(newest, ms)
+		}
+	}
+	if newest == 0 {
+		return now
+	}
+	return time.UnixMilli(newest + 1)
+}
+
+// withDefaultEventTime adds the job's time column to rows that lack it, unless the job computes it. The caller releases the result.
+func withDefaultEventTime(s *tidemill.Spec, rows arrow.RecordBatch, at time.Time) arrow.RecordBatch {
+	if !task.Catalogue.In(s) || rows.Schema().HasField(s.Time.Column) || computesColumn(s, s.Time.Column) {
+		rows.Retain()
+		return rows
+	}
+	b := array.NewStringBuilder(memory.DefaultAllocator)
+	defer b.Release()
+	b.AppendValues(slices.Repeat([]string{at.UTC().Format(time.RFC3339Nano)}, int(rows.NumRows())), nil)
+	times := b.NewArray()
+	defer times.Release()
+	return withColumn(rows, s.Time.Column, times)
+}
+
+// computesColumn reports whether a job defines the named column.
+func computesColumn(s *tidemill.Spec, name string) bool {
+	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
+}
+
+// withColumn returns rows with one more column. The caller releases the result, and still owns the arguments.
+func withColumn(rows arrow.RecordBatch, name string, column arrow.Array) arrow.RecordBatch {
+	fields := append(rows.Schema().Fields(), arrow.Field{Name: name, Type: column.DataType(), Nullable: true})
+	return array.NewRecordBatch(arrow.NewSchema(fields, nil), append(slices.Clone(rows.Columns()), column), rows.NumRows())
+}
+
+func (f *modelTopicWindows) catchUp(ctx context.Context, l *follow.JobTopic, m *predict.Model, key string, start follow.Start) (err error) {
+	if f.key == key {
+		err = f.follower.Resume(ctx, l, start)
+	} else {
+		f.key, f.looker = key, windowed.Looker{Request: true}
+		if f.plan, _, err = splitWindows(m); err == nil {
+			f.follower, err = l.RestoreFollower(ctx, f.plan, start)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return f.follower.CatchUp(ctx, l.Info.Next)
+}
