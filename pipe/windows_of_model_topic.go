@@ -86,7 +86,12 @@ func (c *championCache) addModelTopicWindows(ctx context.Context, v *loadedModel
 	now := f.defaultEventTime(v.model)
 	rows = withDefaultEventTime(v.model.Spec(), rows, now)
 	defer rows.Release()
-	return f.plan.Look(&f.looker, slices.Clone(f.follower.Pages), rows, now.UnixMilli())
+	with, err := f.plan.Look(&f.looker, slices.Clone(f.follower.Pages), rows, now.UnixMilli())
+	if err != nil || !task.Catalogue.In(v.model.Spec()) {
+		return with, err
+	}
+	defer with.Release()
+	return withHistoriesBeforeOwnEvents(with, v.model.Spec().Recommend.Column, f.plan.Times(nil, rows))
 }
 
 // defaultEventTime returns the time of a row that has none. With task.Catalogue that is the time of the topic's newest event, so

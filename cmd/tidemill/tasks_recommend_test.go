@@ -135,6 +135,8 @@ func (c itemCell) checkCommand() {
 
 	_, err := c.cluster.run(c.T, "predict", c.name, "--row", "user=u1,(exclude)=[1")
 	c.wantError(err, `row 1 has a malformed list in column "(exclude)"`)
+	_, err = c.cluster.run(c.T, "predict", c.name, "--row", "user=u1,(excluded)=1")
+	c.wantError(err, `the model has no input "(excluded)"`)
 }
 
 // datatype returns the datatype of the items.

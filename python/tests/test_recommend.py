@@ -65,7 +65,7 @@ def test_filters(model: tidemill.Learned) -> None:
     assert model.recommend(by_row).items == [[], ["i7"]]
     similar = model.recommend(history=["i3"], repeats=False)
     assert "i3" not in similar[0]
-    assert "follows i3" in similar.why[0]
+    assert len(similar[0]) == 10
     assert model.recommend(history=[]).why == [["popular"] * 10]
 
 

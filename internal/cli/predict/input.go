@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -142,6 +144,27 @@ func (q *modelSession) refuseOmittedInputs() error {
 			if !slices.Contains(given, name) {
 				return tidemill.Invalid("--row %d omits %q", "a forecast needs the key and the planned columns; write COLUMN= for an unknown planned value", i+1, name)
 			}
+		}
+	}
+	return nil
+}
+
+// refuseUnknownFilters refuses a column whose name is in parentheses, and is not among the filters of a model with a catalogue. It would
+// otherwise be ignored, like any column that the model does not use.
+func (q *modelSession) refuseUnknownFilters(schema *arrow.Schema) error {
+	if !q.signature.HasCatalogue() {
+		return nil
+	}
+	inParentheses := func(name string) bool { return strings.HasPrefix(name, "(") && strings.HasSuffix(name, ")") }
+	var filters []string
+	for _, in := range q.signature.Fills {
+		if inParentheses(in.Name) {
+			filters = append(filters, in.Name)
+		}
+	}
+	for _, f := range schema.Fields() {
+		if inParentheses(f.Name) && !slices.Contains(filters, f.Name) && !slices.Contains(q.requiredColumns(), f.Name) {
+			return tidemill.Invalid("the model has no input %q", "its filters are "+strings.Join(filters, ", "), f.Name)
 		}
 	}
 	return nil

@@ -206,6 +206,9 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 		return err
 	}
 	each := func(c file.Chunk) error {
+		if err := q.refuseUnknownFilters(c.Rows.Schema()); err != nil {
+			return err
+		}
 		return send(q.signature.Columns(c.Rows.Schema()), c)
 	}
 	if q.Replay {

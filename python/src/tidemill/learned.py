@@ -222,9 +222,7 @@ class Learned:
             return self._file.recommend(users, history=history, top=top, exclude=exclude, among=among, repeats=repeats)
         if not self.served_version and not self._baseline_serves():
             self.check()
-        return self._cluster.recommend(
-            self.model, users, history=history, top=top, exclude=exclude, among=among, repeats=repeats
-        )
+        return self._cluster.recommend(self.model, users, history=history, top=top, exclude=exclude, among=among, repeats=repeats)
 
     def _baseline_serves(self) -> bool:
         """Reports whether the baseline answers in place of a version, as that of a forecast does until a version beats it."""

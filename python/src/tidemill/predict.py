@@ -426,7 +426,7 @@ class Tensor:
             column = pc.if_else(pc.is_nan(column), pa.scalar(None, column.type), column)  # models do not accept NaN, so send null
         self.nulls = np.flatnonzero(np.asarray(column.is_null())) if column.null_count else np.empty(0, dtype=np.int64)
         t = column.type
-        if column.null_count:
+        if column.null_count or pa.types.is_null(t):
             column = filled(column, datatype)
             t = column.type
         self.data: Any

@@ -101,7 +101,7 @@ func TestEventsChangeRecommendations(t *testing.T) {
 }
 
 // On the model's topic a row gets the items for the history before it. On another topic it gets those for the user's history in the
-// model's topic, however old that is.
+// model's topic, however old that is. A copy of an event is not in its own history.
 func TestRecommendInPipes(t *testing.T) {
 	t.Parallel()
 	const n = 2000
@@ -130,6 +130,9 @@ func TestRecommendInPipes(t *testing.T) {
 	wantRows("visited", `SELECT user, wanted AS "(top)", PREDICT(plays) AS next FROM visits`, 3,
 		`u3,["i3"],["seen before"]`, `u7,["i7"],["seen before"]`, "u8,(null),(null)")
 	wantRows("played", fmt.Sprintf(`SELECT user, 1 AS "(top)", PREDICT(plays) AS next FROM plays WHERE id = %d`, n+1), n+2, `new,["i44"],["seen before"]`)
+
+	s.Produce("copy", 2, []byte(playsHeader+playLine(n+1, "new", "i45")))
+	wantRows("copied", `SELECT user, 1 AS "(top)", PREDICT(plays) AS next FROM copy`, 1, `new,["i44"],["seen before"]`)
 
 	s.Produce("numbered", 1, []byte("user\n3\n"))
 	s.Produce("anonymous", 1, []byte("page\nhome\n"))
