@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -10,6 +11,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/ipc"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/serving/modelfile"
@@ -35,7 +41,7 @@ func TestItemsAtEveryEntrance(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := itemCell{&taskCell{T: t, taskModel: &taskModel{cluster: cluster, name: "plays_" + name}}, item}
-			c.train(name)
+			c.train()
 			c.checkCommand()
 			c.checkInference()
 			c.checkTensorFlow()
@@ -55,13 +61,30 @@ func (c itemCell) play(n int) modelfile.Row {
 	return modelfile.Row{"ts": firstRowTime().Add(time.Duration(n) * time.Minute).Format(time.RFC3339), "user": fmt.Sprint("u", user), "item": c.item(item)}
 }
 
-func (c itemCell) train(itemType string) {
-	text := "ts,user,item\n"
+// logFile returns the path of the log, as an Arrow file.
+func (c itemCell) logFile() string {
+	itemType := map[string]arrow.DataType{"BYTES": arrow.BinaryTypes.String, "INT64": arrow.PrimitiveTypes.Int64, "UINT64": arrow.PrimitiveTypes.Uint64}[c.datatype()]
+	fields := []arrow.Field{{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms}, {Name: "user", Type: arrow.BinaryTypes.String}, {Name: "item", Type: itemType, Nullable: true}}
+	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema(fields, nil))
+	defer b.Release()
+	var err error
 	for n := range playRows {
-		row := c.play(n)
-		text += fmt.Sprintf("%s,%s,%v\n", row["ts"], row["user"], row["item"])
+		for k, f := range fields {
+			err = errors.Join(err, b.Field(k).AppendValueFromString(fmt.Sprint(c.play(n)[f.Name])))
+		}
 	}
-	c.cluster.mustRun(c.T, "produce", c.name, tempTextFile(c.T, "plays.csv", text), "--schema", tempTextFile(c.T, "schema", "item: "+itemType+"\n"))
+	rows := b.NewRecordBatch()
+	defer rows.Release()
+	var data strings.Builder
+	w := ipc.NewWriter(&data, ipc.WithSchema(rows.Schema()))
+	if err := errors.Join(err, w.Write(rows), w.Close()); err != nil {
+		c.Fatal(err)
+	}
+	return tempTextFile(c.T, "plays.arrow", data.String())
+}
+
+func (c itemCell) train() {
+	c.cluster.mustRun(c.T, "produce", c.name, c.logFile())
 	c.cluster.mustRun(c.T, "submit", "--topic", c.name, "--recommend", "item", "--by", "user", "--until-end")
 	users := tempTextFile(c.T, "users.csv", "user\nu1\n")
 	champion := c.cluster.awaitJob(c.T, c.name)["champion"]
