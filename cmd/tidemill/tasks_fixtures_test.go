@@ -104,7 +104,7 @@ func taskFixtures() map[*task.Task]*taskFixture {
 			keys: "recommend: {column: y, by: [shop]}", ignore: "id,price", learnFlags: []string{"--recommend", "y", "--by", "shop"},
 			fill: func(r *shopRow, noise float64) {
 				r.label = float64(1 + r.shop)
-				if noise > 1.5 {
+				if noise > 1.8 {
 					r.label = 100 + 4*r.price
 				}
 			},

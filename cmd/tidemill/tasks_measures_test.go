@@ -185,6 +185,9 @@ func checkJobBacktest(c *taskCell) {
 		return
 	}
 	loss, baseline := jsonNumber(jsonMember(all, "contenders.0.loss")), jsonNumber(jsonMember(all, "constant"))
+	if c.task.Has(task.Catalogue) { // a constant cannot predict an item
+		baseline = jsonNumber(jsonMember(all, "baseline"))
+	}
 	if !(loss < baseline/2) {
 		c.Errorf("the loss is %v, and the baseline's %v", loss, baseline)
 	}

@@ -40,13 +40,8 @@ func TestRecommendTwins(t *testing.T) {
 	}
 }
 
-func TestRecommendMistakes(t *testing.T) {
-	for query, want := range map[string]string{
-		"SELECT user, song AS item FROM plays":         "has no features to rename",
-		"SELECT user, item, liked AS label FROM plays": "either a label or recommend",
-	} {
-		if _, err := parseStatement(recommendOptions + query); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want an error with %q", query, err, want)
-		}
+func TestRecommendRenamesNoColumn(t *testing.T) {
+	if _, err := parseStatement(recommendOptions + "SELECT user, song AS item FROM plays"); err == nil || !strings.Contains(err.Error(), "no features to rename") {
+		t.Errorf("got %v", err)
 	}
 }

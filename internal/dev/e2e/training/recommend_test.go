@@ -153,7 +153,7 @@ func TestWarmStartWithLongerItems(t *testing.T) {
 	const n = 2000
 	long := strings.Repeat("x", 40)
 	job := func(maxBytes int) []byte {
-		const history = "columns: [{name: history, recent: item, by: [user], n: 256, within: 365d, max_bytes: %d}]\ntrain: {until_end: true}"
+		const history = "time: {column: ts}\ncolumns: [{name: history, recent: item, by: [user], n: 256, within: 365d, max_bytes: %d}]\ntrain: {until_end: true}"
 		return recommendJob("plays", "plays", fmt.Sprintf(history, maxBytes))
 	}
 	s := e2e.Start(t, t.TempDir(), node.Config{HTTP: "127.0.0.1:0"})
