@@ -124,3 +124,11 @@ func jsonNumber(v any) float64 {
 	}
 	return math.NaN()
 }
+
+// jsonNumbers returns numbers as JSON values.
+func jsonNumbers[T float32 | float64 | int64](numbers []T) (values []any) {
+	for _, v := range numbers {
+		values = append(values, float64(v))
+	}
+	return values
+}

@@ -193,14 +193,6 @@ func decodeRawTensor(datatype string, raw []byte) []any {
 	return values
 }
 
-// jsonNumbers returns numbers as JSON values.
-func jsonNumbers[T float32 | float64 | int64](numbers []T) (values []any) {
-	for _, v := range numbers {
-		values = append(values, float64(v))
-	}
-	return values
-}
-
 // tensorValues returns the contents of a tensor as JSON values.
 func tensorValues(t *tfspb.TensorProto) []any {
 	values := slices.Concat(jsonNumbers(t.GetFloatVal()), jsonNumbers(t.GetDoubleVal()), jsonNumbers(t.GetInt64Val()))

@@ -9,12 +9,15 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/net/tensor"
 	"github.com/tidemill/tidemill/serving"
 	pb "github.com/tidemill/tidemill/serving/tfs/tfspb"
 )
@@ -363,4 +366,46 @@ func (m *modelService) GetModelStatus(ctx context.Context, in *pb.GetModelStatus
 		resp.ModelVersionStatus = append(resp.ModelVersionStatus, &pb.ModelVersionStatus{Version: n, State: pb.ModelVersionStatus_AVAILABLE, Status: &pb.StatusProto{}})
 	}
 	return resp, nil
+}
+
+// outputTensor converts a named output. TensorFlow has no nulls, so a missing element, such as the padding of a short list, becomes NaN, 0
+// or empty text.
+func outputTensor(m *serving.Made, n int) (*pb.TensorProto, error) {
+	col, err := tensor.Decode(m.Datatype, m.Raw, m.Nulls, m.Elements(n))
+	if err != nil {
+		return nil, err
+	}
+	defer col.Release()
+	out := &pb.TensorProto{Dtype: pb.DataType(dtypeOf(m.Datatype).number), TensorShape: &pb.TensorShapeProto{}}
+	for _, size := range m.Shape(n) {
+		out.TensorShape.Dim = append(out.TensorShape.Dim, &pb.TensorShapeProto_Dim{Size: size})
+	}
+	switch col := col.(type) {
+	case *array.Boolean:
+		out.BoolVal = valuesOr(col, false)
+	case *array.Int64:
+		out.Int64Val = valuesOr(col, int64(0))
+	case *array.Uint64:
+		out.Uint64Val = valuesOr(col, uint64(0))
+	case *array.Float32:
+		out.FloatVal = valuesOr(col, float32(math.NaN()))
+	case *array.Float64:
+		out.DoubleVal = valuesOr(col, math.NaN())
+	case *array.String:
+		for _, text := range valuesOr(col, "") {
+			out.StringVal = append(out.StringVal, []byte(text))
+		}
+	}
+	return out, nil
+}
+
+// valuesOr returns the values of a column, with missing in place of each null.
+func valuesOr[T arrow.ValueType](col arrow.TypedArray[T], missing T) []T {
+	values := slices.Repeat([]T{missing}, col.Len())
+	for i := range values {
+		if col.IsValid(i) {
+			values[i] = col.Value(i)
+		}
+	}
+	return values
 }
