@@ -137,12 +137,9 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 	}
 	outputs := map[string]*pb.TensorProto{d.Output.Name: out}
 	for _, m := range a.Made {
-		col, err := tensor.Decode(m.Datatype, m.Raw, m.Nulls, a.Rows)
-		if err != nil {
+		if outputs[m.Name], err = outputTensor(&m, a.Rows); err != nil {
 			return nil, err
 		}
-		outputs[m.Name] = outputTensor(col)
-		col.Release()
 	}
 	return &pb.PredictResponse{Outputs: outputs, ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
 }
@@ -371,21 +368,44 @@ func (m *modelService) GetModelStatus(ctx context.Context, in *pb.GetModelStatus
 	return resp, nil
 }
 
-// outputTensor converts a named output. A missing number becomes NaN.
-func outputTensor(col arrow.Array) *pb.TensorProto {
-	out := &pb.TensorProto{TensorShape: &pb.TensorShapeProto{Dim: []*pb.TensorShapeProto_Dim{{Size: int64(col.Len())}}}}
-	for i := range col.Len() {
-		switch col := col.(type) {
-		case *array.Boolean:
-			out.Dtype, out.BoolVal = pb.DataType_DT_BOOL, append(out.BoolVal, col.Value(i))
-		case *array.String:
-			out.Dtype, out.StringVal = pb.DataType_DT_STRING, append(out.StringVal, []byte(col.Value(i)))
-		case *array.Float64:
-			out.Dtype, out.DoubleVal = pb.DataType_DT_DOUBLE, append(out.DoubleVal, col.Value(i))
-			if col.IsNull(i) {
-				out.DoubleVal[i] = math.NaN()
-			}
+// outputTensor converts a named output. TensorFlow has no nulls, so a missing element, such as the padding of a short list, becomes NaN, 0
+// or empty text.
+func outputTensor(m *serving.Made, n int) (*pb.TensorProto, error) {
+	col, err := tensor.Decode(m.Datatype, m.Raw, m.Nulls, m.Elements(n))
+	if err != nil {
+		return nil, err
+	}
+	defer col.Release()
+	out := &pb.TensorProto{Dtype: pb.DataType(dtypeOf(m.Datatype).number), TensorShape: &pb.TensorShapeProto{}}
+	for _, size := range m.Shape(n) {
+		out.TensorShape.Dim = append(out.TensorShape.Dim, &pb.TensorShapeProto_Dim{Size: size})
+	}
+	switch col := col.(type) {
+	case *array.Boolean:
+		out.BoolVal = valuesOr(col, false)
+	case *array.Int64:
+		out.Int64Val = valuesOr(col, int64(0))
+	case *array.Uint64:
+		out.Uint64Val = valuesOr(col, uint64(0))
+	case *array.Float32:
+		out.FloatVal = valuesOr(col, float32(math.NaN()))
+	case *array.Float64:
+		out.DoubleVal = valuesOr(col, math.NaN())
+	case *array.String:
+		for _, text := range valuesOr(col, "") {
+			out.StringVal = append(out.StringVal, []byte(text))
 		}
 	}
-	return out
+	return out, nil
+}
+
+// valuesOr returns the values of a column, with missing in place of each null.
+func valuesOr[T arrow.ValueType](col arrow.TypedArray[T], missing T) []T {
+	values := slices.Repeat([]T{missing}, col.Len())
+	for i := range values {
+		if col.IsValid(i) {
+			values[i] = col.Value(i)
+		}
+	}
+	return values
 }
