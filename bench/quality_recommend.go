@@ -138,7 +138,8 @@ func measureTopItems(ctx context.Context, log arrow.RecordBatch, first int64) (T
 			if err != nil {
 				return TopItems{}, err
 			}
-			if measured++; place >= 0 {
+			measured++
+			if place >= 0 {
 				sum.HitRate++
 				sum.NDCG += 1 / math.Log2(float64(place+2))
 			}

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/tidemill/tidemill/internal/dev/launch"
+	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/system/process"
 )
@@ -59,12 +61,9 @@ type measuredNode struct {
 
 func startMeasuredNode(t *testing.T, program string) *measuredNode {
 	n := &measuredNode{T: t, program: program, dir: t.TempDir()}
-	p, err := process.Start("the node", nil, program, "start", "--json", "--data-dir", n.dir, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--queue-timeout", "-1s")
-	n.must(err)
-	t.Cleanup(p.Kill)
-	var info struct{ HTTP string }
-	n.must(p.Ready(t.Context(), &info))
-	n.http, n.pid = "http://"+info.HTTP, p.PID()
+	child := launchtest.StartChild(t, launch.Command{Program: program, DataDir: n.dir, Flags: []string{"--queue-timeout", "-1s"}})
+	launchtest.WaitReady(t, child)
+	n.http, n.pid = "http://"+child.Info().HTTP, child.PID()
 	return n
 }
 

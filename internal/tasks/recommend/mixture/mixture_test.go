@@ -23,7 +23,8 @@ func walks(r *rand.Rand, users, items int, skew float64) func() (int, string) {
 	last := make([]int, users)
 	return func() (int, string) {
 		u := r.IntN(users)
-		if last[u] = (last[u] + 1) % items; r.IntN(2) == 0 {
+		last[u] = (last[u] + 1) % items
+		if r.IntN(2) == 0 {
 			last[u] = int(float64(items) * math.Pow(r.Float64(), skew))
 		}
 		return u, name(last[u])
@@ -68,7 +69,8 @@ func checkAnswer(t *testing.T, x *trainer, s *Stepper, q request, known []string
 	for i, p := range x.predict(s, each...) {
 		item := known[i]
 		seen := slices.ContainsFunc(q.history, func(h request) bool { return h.item == item })
-		if sum += float64(p); !(seen && q.noRepeats) && !slices.Contains(q.exclude, item) && (q.among == nil || slices.Contains(q.among, item)) {
+		sum += float64(p)
+		if (!seen || !q.noRepeats) && !slices.Contains(q.exclude, item) && (q.among == nil || slices.Contains(q.among, item)) {
 			probability[item], want = float64(p), append(want, float64(p))
 		}
 	}
@@ -225,7 +227,8 @@ func TestBadRequests(t *testing.T) {
 	x.train(100, walks(rand.New(rand.NewPCG(1, 0)), 5, 20, 1))
 	s := x.server(false)
 	for _, top := range []int{-1, task.MaxTop + 1} {
-		if x.predict(s, request{top: top}); !errors.Is(s.Err(), tidemill.ErrInvalid) {
+		x.predict(s, request{top: top})
+		if !errors.Is(s.Err(), tidemill.ErrInvalid) {
 			t.Errorf("(top) %d gives the error %v", top, s.Err())
 		}
 	}
