@@ -17,8 +17,11 @@ func TestEveryTaskHasItsCode(t *testing.T) {
 		_, infers := code.(FeatureInferrer)
 		_, reports := code.(StatusReporter)
 		_, draws := code.(chart.TaskHistory)
-		if !row.Has(task.Label) && (!infers || !reports || !draws) {
-			t.Errorf("task %s has no label, so it needs its own inference, status and charts", row.Name)
+		if !row.Has(task.Label) && !infers {
+			t.Errorf("task %s has no label, so it needs its own inference", row.Name)
+		}
+		if !row.Has(task.Gate) && (!reports || !draws) {
+			t.Errorf("task %s has no loss for a gate, so it needs its own status and charts", row.Name)
 		}
 		if row.Has(task.Gate) != (row.Baseline != "") {
 			t.Errorf("task %s must have both a gate and a baseline, or neither", row.Name)
