@@ -47,17 +47,10 @@ func (l *JobTopic) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge 
 	f := &WindowFollower{Cursor: l.Cursor(at, merge || l.spec.Train.Lanes > 0 || !l.own), plan: plan}
 	for p := range at {
 		if p == 0 || !f.merged {
-			f.Pages = append(f.Pages, expiringPages(plan))
+			f.Pages = append(f.Pages, plan.FollowerPages())
 		}
 	}
 	return f
-}
-
-// expiringPages returns empty windows whose memory does not grow with the length of the topic.
-func expiringPages(plan *windowed.Plan) *windowed.Pages {
-	pages := plan.Pages()
-	pages.Expires = true
-	return pages
 }
 
 // RestoreFollower returns a WindowFollower at a position from which the windows of plan become complete by start.At.
@@ -116,7 +109,7 @@ func (f *WindowFollower) Resume(ctx context.Context, l *JobTopic, start Start) e
 		}
 		f.Next, f.Incomplete = append(f.Next, from), f.Incomplete || from > 0 && from == first[p]
 		if len(f.Pages) == 0 || !f.merged {
-			f.Pages = append(f.Pages, expiringPages(f.plan))
+			f.Pages = append(f.Pages, f.plan.FollowerPages())
 		}
 	}
 	for p := range f.Next {

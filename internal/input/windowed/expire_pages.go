@@ -3,6 +3,8 @@ package windowed
 import (
 	"math"
 	"time"
+
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // expiryBlock is the number of rows for which an expired page of a window stays. Parameter servers keep it at most about as long, and
@@ -11,6 +13,48 @@ const expiryBlock = 1 << 18
 
 // readClockEvery is the number of rows between two readings of the clock for expireWindowPages.
 const readClockEvery = 1 << 12
+
+// FollowerPages is like Pages, for a reader that follows a topic for long. Its pages expire in every edition. If the job's parameter
+// servers remove pages by a watermark, so does the reader, because a slow topic takes long to fill a block of rows.
+func (p *Plan) FollowerPages() *Pages {
+	m := p.Pages()
+	m.Expires = true
+	if edition.PromptExpiry.In(p.spec.Rules) {
+		m.watermark = &watermark{current: math.MaxInt64, previous: minTime}
+	}
+	return m
+}
+
+// watermark holds the earliest event times of the current and the previous readClockEvery rows. Late rows lower it, and wrong times in
+// the future do not raise it.
+type watermark struct{ current, previous int64 }
+
+// advance starts the next run of rows, and returns the earliest time of the last two runs, rounded down to an hour.
+func (w *watermark) advance() int64 {
+	earliest := min(w.current, w.previous)
+	w.current, w.previous = math.MaxInt64, w.current
+	return floorDiv(earliest, hour) * hour
+}
+
+// expireAtRow drops the pages of windows that are due after a row with the time ms.
+func (p *Plan) expireAtRow(m *Pages, ms int64) {
+	if m.watermark != nil {
+		m.watermark.current = min(m.watermark.current, ms)
+	}
+	if m.clock.rows%readClockEvery != 0 {
+		return
+	}
+	p.expireWindowPages(m)
+	if m.watermark == nil {
+		return
+	}
+	now := min(m.watermark.advance(), time.Now().UnixMilli())
+	for i := range m.tables {
+		if t := &m.tables[i]; now > t.swept && HoldsWindows(p.tables[i].Name) {
+			t.evictExpiredIfDue(now)
+		}
+	}
+}
 
 // expireWindowPages drops, at the end of each block of rows, the pages of windows that expired before that block.
 func (p *Plan) expireWindowPages(m *Pages) {

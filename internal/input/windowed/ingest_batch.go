@@ -167,8 +167,8 @@ func (p *Plan) addRowsAndAggregate(m *Pages, rows arrow.RecordBatch) error {
 		if m.clock.rows%expireIDsEvery == 0 {
 			p.expireIDPages(m)
 		}
-		if m.Expires && m.clock.rows%readClockEvery == 0 {
-			p.expireWindowPages(m)
+		if m.Expires {
+			p.expireAtRow(m, ms)
 		}
 		if updates {
 			p.classifyFirstOrUpdate(m, i)

@@ -30,10 +30,11 @@ type Pages struct {
 	tables []pageTable // page storage, one entry per table of the plan
 	clock  medianEventTimeClock
 
-	// Expires makes the pages of windows expire although there is space; see expireWindowPages. It is set from edition 5 on.
-	// A reader that follows a topic for long sets it for any edition.
-	Expires  bool
-	earliest int64 // lowest value of the clock in the current block of rows
+	// Expires makes the pages of windows expire although there is space; see expireWindowPages. It is set from edition 5 on,
+	// and by FollowerPages.
+	Expires   bool
+	earliest  int64      // lowest value of the clock in the current block of rows
+	watermark *watermark // nil unless pages also expire by a watermark; see FollowerPages
 
 	labelled labelledTiles // the newest labels of the plan's horizon group
 	series   int           // index of the table of the job's series; -1 if there is none
