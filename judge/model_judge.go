@@ -217,7 +217,7 @@ func (r *modelJudge) judgeUntilDone(ctx context.Context) {
 		case errors.Is(err, errGrown), errors.Is(err, models.ErrOtherJob), errors.Is(err, errMore), errors.Is(err, errGone):
 			r.log.Info("restarting the evaluation of the model", "why", err)
 			continue
-		case errors.Is(err, rows.ErrDropped):
+		case errors.Is(err, rows.ErrDropped), errors.Is(err, rows.ErrReleased):
 			r.log.Info("restarting the evaluation of the model", "why", err)
 		default:
 			r.log.Error("restarting the evaluation of the model", "err", err)

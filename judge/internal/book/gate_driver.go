@@ -40,15 +40,22 @@ type Driver struct {
 	wants      []gate.Want // cached result of Book.Wants, whose cost grows with the number of partitions
 	wantsKnown bool
 
-	buffer    [][]tidemill.Batch // batches that may still be scored, indexed by partition
-	buffered  int                // the number of rows in buffer
+	buffer    [][]*bufferedBatch // batches that may still be scored, indexed by partition
+	buffered  int                // the number of rows in buffer, before sampling
 	withdrawn []gate.Outcome     // withdrawals for which no former champion has been tried yet
+}
+
+// bufferedBatch is a batch that several versions may be scored on, at different times.
+type bufferedBatch struct {
+	tidemill.Batch
+	read     int  // the number of rows that the reader returned
+	selected bool // selectRows has reduced the batch
 }
 
 // New returns the policy for a gate.
 func New(cfg Config) (*Driver, error) {
 	b, err := gate.NewBook(cfg.Gate)
-	return &Driver{cfg: cfg, rows: cfg.Rows, book: b, buffer: make([][]tidemill.Batch, cfg.Rows.Parts)}, err
+	return &Driver{cfg: cfg, rows: cfg.Rows, book: b, buffer: make([][]*bufferedBatch, cfg.Rows.Parts)}, err
 }
 
 // Rule returns the gate.
@@ -126,7 +133,7 @@ func (p *Driver) Rows(_ context.Context, b tidemill.Batch) error {
 	if err != nil {
 		return err
 	}
-	p.buffer[b.Partition] = append(p.buffer[b.Partition], b)
+	p.buffer[b.Partition] = append(p.buffer[b.Partition], &bufferedBatch{Batch: b, read: int(b.Rows.NumRows())})
 	p.buffered += int(b.Rows.NumRows())
 	return nil
 }
@@ -165,8 +172,8 @@ func (p *Driver) Demand(moreRows bool) rows.RowsNeededByGate {
 
 // Close releases the buffered rows.
 func (p *Driver) Close() {
-	for _, batches := range p.buffer {
-		rows.Release(batches)
+	for _, b := range slices.Concat(p.buffer...) {
+		b.Rows.Release()
 	}
 	p.buffer = nil
 }
@@ -202,7 +209,7 @@ func (p *Driver) oldestNeededCut() tidemill.Cut {
 func (p *Driver) releaseUnneededRows() {
 	for i, from := range p.oldestNeededCut()[:len(p.buffer)] {
 		for len(p.buffer[i]) > 0 && p.buffer[i][0].Range.Next <= from {
-			p.buffered -= int(p.buffer[i][0].Rows.NumRows())
+			p.buffered -= p.buffer[i][0].read
 			p.buffer[i][0].Rows.Release()
 			p.buffer[i] = p.buffer[i][1:]
 		}
@@ -222,11 +229,15 @@ func (p *Driver) scoreBufferedRows(ctx context.Context) error {
 				if first == b.Range.Next {
 					continue
 				}
-				if err := p.scoreBatch(ctx, b.Slice(tidemill.Range{First: first, Next: b.Range.Next}), wants); err != nil {
+				wanted := tidemill.Range{First: first, Next: b.Range.Next}
+				if !b.selected {
+					p.selectRows(b, wanted)
+				}
+				if err := p.scoreBatch(ctx, b.Slice(wanted), wants); err != nil {
 					return err
 				}
 				if now := p.scoringWantedByGate(); len(now) > 0 && slices.EqualFunc(wants, now, sameScoringRequest) {
-					return fmt.Errorf("rows before offset %d of partition %d are needed but no longer buffered: %w", first, b.Partition, tidemill.ErrCorrupt)
+					return fmt.Errorf("partition %d before offset %d: %w", b.Partition, first, rows.ErrReleased)
 				}
 				again = true
 			}
@@ -239,12 +250,19 @@ func sameScoringRequest(a, b gate.Want) bool {
 	return a.Version == b.Version && slices.Equal(a.From, b.From)
 }
 
+// selectRows reduces b to the usable rows of its sample, and monitors the wanted range for drift. The selection depends on the
+// time, so it is made only once: the gate waits until every version has been scored on each row that it has seen.
+func (p *Driver) selectRows(b *bufferedBatch, wanted tidemill.Range) {
+	sample := rows.SampleBatch(b.Batch, p.rows.SampleRate(b.Batch))
+	b.Rows.Release()
+	monitored := sample.Slice(wanted)
+	defer monitored.Rows.Release()
+	p.rows.MonitorInputDrift(monitored)
+	b.Batch, b.selected = p.rows.KeepUsableRows(sample), true
+}
+
 // scoreBatch scores a batch with every version for which the gate wants it, and releases the batch.
 func (p *Driver) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.Want) error {
-	sample := rows.SampleBatch(b, p.rows.SampleRate(b))
-	b.Rows.Release()
-	p.rows.MonitorInputDrift(sample)
-	b = p.rows.KeepUsableRows(sample)
 	defer b.Rows.Release()
 	e := gate.Rows{Partition: b.Partition, Range: b.Range, Offsets: make([]int64, b.Rows.NumRows()), Losses: map[int64][]float32{}}
 	for i := range e.Offsets {

@@ -15,6 +15,9 @@ import (
 // new beginning.
 var ErrDropped = errors.New("retention has dropped rows that the gate needs; candidates are tested on the later rows")
 
+// ErrReleased means that a gate needs rows that were read and released, as it may after a rollback. The topic still has them.
+var ErrReleased = errors.New("the gate needs earlier rows again")
+
 // RowsNeededByGate describes the rows that a gate needs at the moment.
 type RowsNeededByGate struct {
 	Wanted  bool         // the gate needs rows, so the topic must be read
