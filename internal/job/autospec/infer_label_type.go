@@ -16,7 +16,7 @@ const taskRows = 20_000
 // NeedsLabelInference reports whether a job file gives only the label's column, and leaves its type to be inferred.
 func NeedsLabelInference(doc *spec.Document) bool {
 	l := &doc.Spec.Label
-	return !doc.Says("label.type") && doc.Spec.Series.Missing == "" && len(l.Positive)+len(l.Negative)+len(l.Classes) == 0 && l.AtLeast == nil && doc.Spec.Architecture.Kind != tidemill.Graph
+	return !doc.Says("label.type") && !spec.SeriesImplyRegression(doc.Spec) && len(l.Positive)+len(l.Negative)+len(l.Classes) == 0 && l.AtLeast == nil && doc.Spec.Architecture.Kind != tidemill.Graph
 }
 
 // InferLabelType infers the label's type and classes from a sample of the job's rows, and sets them in doc. It returns a

@@ -64,6 +64,17 @@ func (d *decoder) series(path string, n ast.Node, v reflect.Value) {
 	}
 }
 
+// statesSeries reports whether any key of the section series is set.
+func statesSeries(s *tidemill.SeriesSpec) bool {
+	return s.Step != tidemill.Span{} || s.By != nil || s.Periods != nil || s.Anchor != "" || s.Missing != ""
+}
+
+// SeriesImplyRegression reports whether the label's type needs no inference, because s has series and names no classes.
+func SeriesImplyRegression(s *tidemill.Spec) bool {
+	l := &s.Label
+	return statesSeries(&s.Series) && l.Column != "" && len(l.Positive)+len(l.Negative)+len(l.Classes) == 0 && l.AtLeast == nil
+}
+
 // checkSeriesSection checks the key series. Its step is required only if withTopic is set, because a submit may still infer it.
 func (c *checker) checkSeriesSection(withTopic bool) {
 	const path = "series"
@@ -71,7 +82,7 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 	hasStep := step != tidemill.Span{}
 	c.checkMissingSteps()
 	switch {
-	case !hasStep && s.Series.By == nil && s.Series.Periods == nil && s.Series.Anchor == "" && s.Series.Missing == "":
+	case !statesSeries(&s.Series):
 		return
 	case !edition.Series.In(s.Rules):
 		c.requireEdition(path, edition.Series)

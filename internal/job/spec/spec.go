@@ -153,7 +153,7 @@ func Parse(data []byte, file string) (*Document, error) {
 	if !doc.Says("rules") {
 		doc.Spec.Rules = tidemill.RulesNow
 	}
-	if doc.Spec.Series.Missing != "" { // small counts would otherwise be taken for classes
+	if SeriesImplyRegression(doc.Spec) { // small counts would otherwise be taken for classes
 		setTextIfEmpty(&doc.Spec.Label.Type, tidemill.Regression)
 	}
 	doc.written = cloneSpec(doc.Spec)

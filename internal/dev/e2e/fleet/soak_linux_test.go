@@ -39,7 +39,7 @@ WINDOW w AS (PARTITION BY "user" ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRE
 EXISTS (SELECT 1 FROM refunds r WHERE r.event = e.id AND r.ts BETWEEN e.ts AND e.ts + INTERVAL '30' MINUTE) AS label
 FROM events e ASOF LEFT JOIN users u ON u.name = e."user" AND e.ts >= u.changed`,
 	`CREATE MODEL odd WITH (anomalies.by = '[user]', anomalies.alerts = '1 in 100') AS SELECT ts, app, amount FROM events`,
-	`CREATE MODEL loads WITH (label.type = 'regression', architecture.kind = 'auto', label.delay = '10m', time.column = 'ts',
+	`CREATE MODEL loads WITH (label.delay = '10m', time.column = 'ts',
 series.by = '[meter]', series.step = '1m', series.periods = '[1h]') AS
 SELECT meter, watts AS label FROM meters`,
 }
