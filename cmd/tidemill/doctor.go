@@ -21,8 +21,8 @@ func newDoctorCommand(a *app) *cobra.Command {
 		Short: "Check this machine and the cluster for problems",
 		Long: `Check the data directory, its disk, the default ports, the clock, and the certificate if --tls-cert
 names one. If a node runs in the data directory or --server names one, also check the leader, the
-members and the nodes assigned to each job. With a node in the data directory, also report the
-appends that the cluster refused within the last day.
+members and the nodes assigned to each job, and report the appends that the cluster refused within
+the last day.
 
 Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a check fails.`,
 		Example: `  tidemill doctor

@@ -126,6 +126,7 @@ var callTable = map[string]callPolicy{
 	topicsAPI + "Produce":   {appends, "produce", admins, rightsCheckForMessage(mayProduce)},
 	topicsAPI + "List":      {readOnly, "", admins, allowEveryCall},
 	topicsAPI + "Describe":  {readOnly, "", operators, rightsCheckForMessage(func(s rights.Set, m requestWithTopicName) error { return mayDescribeTopic(s, m.GetTopic()) })},
+	topicsAPI + "Refusals":  {readOnly, "", admins, nil},
 	topicsAPI + "LastKey":   {readOnly, "", admins, requireTopicRight(rights.Produce)},
 
 	// The entries below are the verbs of the Command method. A caller that has only rights may use a verb only if

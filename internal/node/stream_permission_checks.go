@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/stream/refusals"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -37,6 +38,10 @@ func (certRestrictedStream) Create(context.Context, string, int, *arrow.Schema) 
 }
 
 func (certRestrictedStream) Delete(context.Context, string) error { return errOtherNode }
+
+func (certRestrictedStream) Refusals(context.Context) ([]refusals.Count, error) {
+	return nil, errOtherNode
+}
 
 func (s certRestrictedStream) Topics(ctx context.Context) ([]string, error) {
 	if !s.reads {

@@ -13,7 +13,7 @@ const refusalAge = 24 * time.Hour
 
 // checkRefusedAppends reports the recent refusals of appends, through whichever node they came.
 func (e *checker) checkRefusedAppends(ctx context.Context) {
-	if !e.running || e.cfg.Refusals == nil {
+	if !e.running && e.cfg.RPC == "" || e.cfg.Refusals == nil {
 		return
 	}
 	counts, err := withTimeout(ctx, e.cfg.Refusals)

@@ -41,7 +41,7 @@ type Config struct {
 	Dial func(addr string) (*grpc.ClientConn, error)
 	// Security holds the TLS files that Dial uses. Its certificate is checked.
 	Security rpc.TransportSecurity
-	// Refusals reads the counts of refused appends from the stream of the node in the data directory. It may be nil.
+	// Refusals reads the counts of refused appends from the node at RPC, or else the node in the data directory. It may be nil.
 	Refusals func(context.Context) ([]refusals.Count, error)
 	// Now is the clock to check. If it is nil, time.Now is used.
 	Now func() time.Time

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/httpbody"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // Causes for which an append is refused.
@@ -49,12 +50,25 @@ type Count struct {
 	Reason  string    `json:"reason"` // message of the last append
 }
 
-// Store is a stream that keeps counts.
-type Store interface {
-	// AddRefusals adds to the stored counts, as Add does.
-	AddRefusals(ctx context.Context, counts []Count) error
+// Reader is a stream whose counts can be read.
+type Reader interface {
 	// Refusals returns the stored counts of all topics.
 	Refusals(ctx context.Context) ([]Count, error)
+}
+
+// Store is a stream that keeps counts.
+type Store interface {
+	Reader
+	// AddRefusals adds to the stored counts, as Add does.
+	AddRefusals(ctx context.Context, counts []Count) error
+}
+
+// Read returns the counts of a stream, or none if it is no Reader.
+func Read(ctx context.Context, stream source.Stream) ([]Count, error) {
+	if r, ok := stream.(Reader); ok {
+		return r.Refusals(ctx)
+	}
+	return nil, nil
 }
 
 // Limits that keep the list of counts small.

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/refusals"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
@@ -53,6 +54,17 @@ func (c *Client) Open(ctx context.Context, name string) (source.Topic, error) {
 func (c *Client) Topics(ctx context.Context) ([]string, error) {
 	list, err := c.node.List(ctx, &topicspb.ListRequest{})
 	return list.GetTopics(), err
+}
+
+// Refusals implements refusals.Reader.
+func (c *Client) Refusals(ctx context.Context) (counts []refusals.Count, err error) {
+	list, err := c.node.Refusals(ctx, &topicspb.RefusalsRequest{})
+	for _, m := range list.GetRefusals() {
+		counts = append(counts, refusals.Count{
+			Topic: m.GetTopic(), Cause: m.GetCause(), Appends: m.GetAppends(), Rows: m.GetRows(), Last: time.Unix(0, m.GetLastUnixNs()), Reason: m.GetReason(),
+		})
+	}
+	return counts, err
 }
 
 // Delete implements source.Stream.

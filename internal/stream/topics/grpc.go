@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/produce"
+	"github.com/tidemill/tidemill/internal/stream/refusals"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
@@ -55,6 +56,18 @@ func (s *grpcService) Describe(ctx context.Context, m *topicspb.TopicRequest) (*
 		former = append(former, int32(n))
 	}
 	return &topicspb.Topic{Topic: info.Name, Former: former, Partitions: int32(info.Partitions), Identity: info.Identity, Schema: schema, First: info.First, Next: info.Next}, err
+}
+
+// Refusals implements topicspb.TopicsServer.
+func (s *grpcService) Refusals(ctx context.Context, _ *topicspb.RefusalsRequest) (*topicspb.RefusalList, error) {
+	counts, err := refusals.Read(ctx, s.stream)
+	list := &topicspb.RefusalList{}
+	for _, c := range counts {
+		list.Refusals = append(list.Refusals, &topicspb.Refusal{
+			Topic: c.Topic, Cause: c.Cause, Appends: c.Appends, Rows: c.Rows, LastUnixNs: c.Last.UnixNano(), Reason: c.Reason,
+		})
+	}
+	return list, err
 }
 
 // Delete implements topicspb.TopicsServer.

@@ -967,6 +967,171 @@ func (x *Key) GetKey() string {
 	return ""
 }
 
+type RefusalsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusalsRequest) Reset() {
+	*x = RefusalsRequest{}
+	mi := &file_topics_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusalsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusalsRequest) ProtoMessage() {}
+
+func (x *RefusalsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_topics_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusalsRequest.ProtoReflect.Descriptor instead.
+func (*RefusalsRequest) Descriptor() ([]byte, []int) {
+	return file_topics_proto_rawDescGZIP(), []int{17}
+}
+
+type RefusalList struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Refusals      []*Refusal             `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusalList) Reset() {
+	*x = RefusalList{}
+	mi := &file_topics_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusalList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusalList) ProtoMessage() {}
+
+func (x *RefusalList) ProtoReflect() protoreflect.Message {
+	mi := &file_topics_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusalList.ProtoReflect.Descriptor instead.
+func (*RefusalList) Descriptor() ([]byte, []int) {
+	return file_topics_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *RefusalList) GetRefusals() []*Refusal {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+// Refusal sums up the refused appends to one topic that had one cause.
+type Refusal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"` // empty if the appends named no valid topic
+	Cause         string                 `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"` // as in the metric tidemill_refused_appends_total
+	Appends       int64                  `protobuf:"varint,3,opt,name=appends,proto3" json:"appends,omitempty"`
+	Rows          int64                  `protobuf:"varint,4,opt,name=rows,proto3" json:"rows,omitempty"`                                 // number of rows that were read and not stored
+	LastUnixNs    int64                  `protobuf:"varint,5,opt,name=last_unix_ns,json=lastUnixNs,proto3" json:"last_unix_ns,omitempty"` // time of the last append
+	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`                              // error message of the last append
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Refusal) Reset() {
+	*x = Refusal{}
+	mi := &file_topics_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Refusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Refusal) ProtoMessage() {}
+
+func (x *Refusal) ProtoReflect() protoreflect.Message {
+	mi := &file_topics_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
+func (*Refusal) Descriptor() ([]byte, []int) {
+	return file_topics_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Refusal) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *Refusal) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Refusal) GetAppends() int64 {
+	if x != nil {
+		return x.Appends
+	}
+	return 0
+}
+
+func (x *Refusal) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *Refusal) GetLastUnixNs() int64 {
+	if x != nil {
+		return x.LastUnixNs
+	}
+	return 0
+}
+
+func (x *Refusal) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 var File_topics_proto protoreflect.FileDescriptor
 
 const file_topics_proto_rawDesc = "" +
@@ -1038,13 +1203,25 @@ const file_topics_proto_rawDesc = "" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\tR\x06prefix\"\x17\n" +
 	"\x03Key\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key2\xfb\x04\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\"\x11\n" +
+	"\x0fRefusalsRequest\"F\n" +
+	"\vRefusalList\x127\n" +
+	"\brefusals\x18\x01 \x03(\v2\x1b.tidemill.topics.v1.RefusalR\brefusals\"\x9d\x01\n" +
+	"\aRefusal\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x18\n" +
+	"\aappends\x18\x03 \x01(\x03R\aappends\x12\x12\n" +
+	"\x04rows\x18\x04 \x01(\x03R\x04rows\x12 \n" +
+	"\flast_unix_ns\x18\x05 \x01(\x03R\n" +
+	"lastUnixNs\x12\x16\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason2\xcd\x05\n" +
 	"\x06Topics\x12F\n" +
 	"\x04List\x12\x1f.tidemill.topics.v1.ListRequest\x1a\x1d.tidemill.topics.v1.TopicList\x12G\n" +
 	"\bDescribe\x12 .tidemill.topics.v1.TopicRequest\x1a\x19.tidemill.topics.v1.Topic\x12G\n" +
 	"\x06Delete\x12 .tidemill.topics.v1.TopicRequest\x1a\x1b.tidemill.topics.v1.Deleted\x12I\n" +
 	"\tConfigure\x12\x1c.tidemill.topics.v1.Settings\x1a\x1e.tidemill.topics.v1.Configured\x12C\n" +
-	"\aProduce\x12\x18.tidemill.topics.v1.Rows\x1a\x1a.tidemill.topics.v1.Stored(\x010\x01\x12?\n" +
+	"\aProduce\x12\x18.tidemill.topics.v1.Rows\x1a\x1a.tidemill.topics.v1.Stored(\x010\x01\x12P\n" +
+	"\bRefusals\x12#.tidemill.topics.v1.RefusalsRequest\x1a\x1f.tidemill.topics.v1.RefusalList\x12?\n" +
 	"\x06Create\x12\x19.tidemill.topics.v1.Shape\x1a\x1a.tidemill.topics.v1.Shaped\x12?\n" +
 	"\x06Evolve\x12\x19.tidemill.topics.v1.Shape\x1a\x1a.tidemill.topics.v1.Shaped\x12A\n" +
 	"\x06Append\x12\x19.tidemill.topics.v1.Batch\x1a\x1c.tidemill.topics.v1.Appended\x12B\n" +
@@ -1062,52 +1239,58 @@ func file_topics_proto_rawDescGZIP() []byte {
 	return file_topics_proto_rawDescData
 }
 
-var file_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_topics_proto_goTypes = []any{
-	(*ListRequest)(nil),  // 0: tidemill.topics.v1.ListRequest
-	(*TopicList)(nil),    // 1: tidemill.topics.v1.TopicList
-	(*TopicRequest)(nil), // 2: tidemill.topics.v1.TopicRequest
-	(*Topic)(nil),        // 3: tidemill.topics.v1.Topic
-	(*Deleted)(nil),      // 4: tidemill.topics.v1.Deleted
-	(*Settings)(nil),     // 5: tidemill.topics.v1.Settings
-	(*Retention)(nil),    // 6: tidemill.topics.v1.Retention
-	(*Configured)(nil),   // 7: tidemill.topics.v1.Configured
-	(*Input)(nil),        // 8: tidemill.topics.v1.Input
-	(*Rows)(nil),         // 9: tidemill.topics.v1.Rows
-	(*Stored)(nil),       // 10: tidemill.topics.v1.Stored
-	(*Shape)(nil),        // 11: tidemill.topics.v1.Shape
-	(*Shaped)(nil),       // 12: tidemill.topics.v1.Shaped
-	(*Batch)(nil),        // 13: tidemill.topics.v1.Batch
-	(*Appended)(nil),     // 14: tidemill.topics.v1.Appended
-	(*KeyRequest)(nil),   // 15: tidemill.topics.v1.KeyRequest
-	(*Key)(nil),          // 16: tidemill.topics.v1.Key
+	(*ListRequest)(nil),     // 0: tidemill.topics.v1.ListRequest
+	(*TopicList)(nil),       // 1: tidemill.topics.v1.TopicList
+	(*TopicRequest)(nil),    // 2: tidemill.topics.v1.TopicRequest
+	(*Topic)(nil),           // 3: tidemill.topics.v1.Topic
+	(*Deleted)(nil),         // 4: tidemill.topics.v1.Deleted
+	(*Settings)(nil),        // 5: tidemill.topics.v1.Settings
+	(*Retention)(nil),       // 6: tidemill.topics.v1.Retention
+	(*Configured)(nil),      // 7: tidemill.topics.v1.Configured
+	(*Input)(nil),           // 8: tidemill.topics.v1.Input
+	(*Rows)(nil),            // 9: tidemill.topics.v1.Rows
+	(*Stored)(nil),          // 10: tidemill.topics.v1.Stored
+	(*Shape)(nil),           // 11: tidemill.topics.v1.Shape
+	(*Shaped)(nil),          // 12: tidemill.topics.v1.Shaped
+	(*Batch)(nil),           // 13: tidemill.topics.v1.Batch
+	(*Appended)(nil),        // 14: tidemill.topics.v1.Appended
+	(*KeyRequest)(nil),      // 15: tidemill.topics.v1.KeyRequest
+	(*Key)(nil),             // 16: tidemill.topics.v1.Key
+	(*RefusalsRequest)(nil), // 17: tidemill.topics.v1.RefusalsRequest
+	(*RefusalList)(nil),     // 18: tidemill.topics.v1.RefusalList
+	(*Refusal)(nil),         // 19: tidemill.topics.v1.Refusal
 }
 var file_topics_proto_depIdxs = []int32{
 	6,  // 0: tidemill.topics.v1.Settings.retention:type_name -> tidemill.topics.v1.Retention
 	8,  // 1: tidemill.topics.v1.Rows.input:type_name -> tidemill.topics.v1.Input
-	0,  // 2: tidemill.topics.v1.Topics.List:input_type -> tidemill.topics.v1.ListRequest
-	2,  // 3: tidemill.topics.v1.Topics.Describe:input_type -> tidemill.topics.v1.TopicRequest
-	2,  // 4: tidemill.topics.v1.Topics.Delete:input_type -> tidemill.topics.v1.TopicRequest
-	5,  // 5: tidemill.topics.v1.Topics.Configure:input_type -> tidemill.topics.v1.Settings
-	9,  // 6: tidemill.topics.v1.Topics.Produce:input_type -> tidemill.topics.v1.Rows
-	11, // 7: tidemill.topics.v1.Topics.Create:input_type -> tidemill.topics.v1.Shape
-	11, // 8: tidemill.topics.v1.Topics.Evolve:input_type -> tidemill.topics.v1.Shape
-	13, // 9: tidemill.topics.v1.Topics.Append:input_type -> tidemill.topics.v1.Batch
-	15, // 10: tidemill.topics.v1.Topics.LastKey:input_type -> tidemill.topics.v1.KeyRequest
-	1,  // 11: tidemill.topics.v1.Topics.List:output_type -> tidemill.topics.v1.TopicList
-	3,  // 12: tidemill.topics.v1.Topics.Describe:output_type -> tidemill.topics.v1.Topic
-	4,  // 13: tidemill.topics.v1.Topics.Delete:output_type -> tidemill.topics.v1.Deleted
-	7,  // 14: tidemill.topics.v1.Topics.Configure:output_type -> tidemill.topics.v1.Configured
-	10, // 15: tidemill.topics.v1.Topics.Produce:output_type -> tidemill.topics.v1.Stored
-	12, // 16: tidemill.topics.v1.Topics.Create:output_type -> tidemill.topics.v1.Shaped
-	12, // 17: tidemill.topics.v1.Topics.Evolve:output_type -> tidemill.topics.v1.Shaped
-	14, // 18: tidemill.topics.v1.Topics.Append:output_type -> tidemill.topics.v1.Appended
-	16, // 19: tidemill.topics.v1.Topics.LastKey:output_type -> tidemill.topics.v1.Key
-	11, // [11:20] is the sub-list for method output_type
-	2,  // [2:11] is the sub-list for method input_type
-	2,  // [2:2] is the sub-list for extension type_name
-	2,  // [2:2] is the sub-list for extension extendee
-	0,  // [0:2] is the sub-list for field type_name
+	19, // 2: tidemill.topics.v1.RefusalList.refusals:type_name -> tidemill.topics.v1.Refusal
+	0,  // 3: tidemill.topics.v1.Topics.List:input_type -> tidemill.topics.v1.ListRequest
+	2,  // 4: tidemill.topics.v1.Topics.Describe:input_type -> tidemill.topics.v1.TopicRequest
+	2,  // 5: tidemill.topics.v1.Topics.Delete:input_type -> tidemill.topics.v1.TopicRequest
+	5,  // 6: tidemill.topics.v1.Topics.Configure:input_type -> tidemill.topics.v1.Settings
+	9,  // 7: tidemill.topics.v1.Topics.Produce:input_type -> tidemill.topics.v1.Rows
+	17, // 8: tidemill.topics.v1.Topics.Refusals:input_type -> tidemill.topics.v1.RefusalsRequest
+	11, // 9: tidemill.topics.v1.Topics.Create:input_type -> tidemill.topics.v1.Shape
+	11, // 10: tidemill.topics.v1.Topics.Evolve:input_type -> tidemill.topics.v1.Shape
+	13, // 11: tidemill.topics.v1.Topics.Append:input_type -> tidemill.topics.v1.Batch
+	15, // 12: tidemill.topics.v1.Topics.LastKey:input_type -> tidemill.topics.v1.KeyRequest
+	1,  // 13: tidemill.topics.v1.Topics.List:output_type -> tidemill.topics.v1.TopicList
+	3,  // 14: tidemill.topics.v1.Topics.Describe:output_type -> tidemill.topics.v1.Topic
+	4,  // 15: tidemill.topics.v1.Topics.Delete:output_type -> tidemill.topics.v1.Deleted
+	7,  // 16: tidemill.topics.v1.Topics.Configure:output_type -> tidemill.topics.v1.Configured
+	10, // 17: tidemill.topics.v1.Topics.Produce:output_type -> tidemill.topics.v1.Stored
+	18, // 18: tidemill.topics.v1.Topics.Refusals:output_type -> tidemill.topics.v1.RefusalList
+	12, // 19: tidemill.topics.v1.Topics.Create:output_type -> tidemill.topics.v1.Shaped
+	12, // 20: tidemill.topics.v1.Topics.Evolve:output_type -> tidemill.topics.v1.Shaped
+	14, // 21: tidemill.topics.v1.Topics.Append:output_type -> tidemill.topics.v1.Appended
+	16, // 22: tidemill.topics.v1.Topics.LastKey:output_type -> tidemill.topics.v1.Key
+	13, // [13:23] is the sub-list for method output_type
+	3,  // [3:13] is the sub-list for method input_type
+	3,  // [3:3] is the sub-list for extension type_name
+	3,  // [3:3] is the sub-list for extension extendee
+	0,  // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_topics_proto_init() }
@@ -1121,7 +1304,7 @@ func file_topics_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_topics_proto_rawDesc), len(file_topics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

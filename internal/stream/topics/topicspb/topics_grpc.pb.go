@@ -27,6 +27,7 @@ const (
 	Topics_Delete_FullMethodName    = "/tidemill.topics.v1.Topics/Delete"
 	Topics_Configure_FullMethodName = "/tidemill.topics.v1.Topics/Configure"
 	Topics_Produce_FullMethodName   = "/tidemill.topics.v1.Topics/Produce"
+	Topics_Refusals_FullMethodName  = "/tidemill.topics.v1.Topics/Refusals"
 	Topics_Create_FullMethodName    = "/tidemill.topics.v1.Topics/Create"
 	Topics_Evolve_FullMethodName    = "/tidemill.topics.v1.Topics/Evolve"
 	Topics_Append_FullMethodName    = "/tidemill.topics.v1.Topics/Append"
@@ -48,6 +49,8 @@ type TopicsClient interface {
 	// Produce appends the rows of one input, in order. The first message names the input and the topic. Each later
 	// message carries rows, and gets a reply once they are stored.
 	Produce(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Rows, Stored], error)
+	// Refusals returns the counts of refused appends to all topics, through whichever node they came.
+	Refusals(ctx context.Context, in *RefusalsRequest, opts ...grpc.CallOption) (*RefusalList, error)
 	// Create makes a topic, or accepts an existing one with the same partitions and a compatible schema.
 	Create(ctx context.Context, in *Shape, opts ...grpc.CallOption) (*Shaped, error)
 	// Evolve adds nullable columns at the end of a topic's schema, or widens the types of its columns.
@@ -119,6 +122,16 @@ func (c *topicsClient) Produce(ctx context.Context, opts ...grpc.CallOption) (gr
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Topics_ProduceClient = grpc.BidiStreamingClient[Rows, Stored]
 
+func (c *topicsClient) Refusals(ctx context.Context, in *RefusalsRequest, opts ...grpc.CallOption) (*RefusalList, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RefusalList)
+	err := c.cc.Invoke(ctx, Topics_Refusals_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *topicsClient) Create(ctx context.Context, in *Shape, opts ...grpc.CallOption) (*Shaped, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Shaped)
@@ -174,6 +187,8 @@ type TopicsServer interface {
 	// Produce appends the rows of one input, in order. The first message names the input and the topic. Each later
 	// message carries rows, and gets a reply once they are stored.
 	Produce(grpc.BidiStreamingServer[Rows, Stored]) error
+	// Refusals returns the counts of refused appends to all topics, through whichever node they came.
+	Refusals(context.Context, *RefusalsRequest) (*RefusalList, error)
 	// Create makes a topic, or accepts an existing one with the same partitions and a compatible schema.
 	Create(context.Context, *Shape) (*Shaped, error)
 	// Evolve adds nullable columns at the end of a topic's schema, or widens the types of its columns.
@@ -206,6 +221,9 @@ func (UnimplementedTopicsServer) Configure(context.Context, *Settings) (*Configu
 }
 func (UnimplementedTopicsServer) Produce(grpc.BidiStreamingServer[Rows, Stored]) error {
 	return status.Error(codes.Unimplemented, "method Produce not implemented")
+}
+func (UnimplementedTopicsServer) Refusals(context.Context, *RefusalsRequest) (*RefusalList, error) {
+	return nil, status.Error(codes.Unimplemented, "method Refusals not implemented")
 }
 func (UnimplementedTopicsServer) Create(context.Context, *Shape) (*Shaped, error) {
 	return nil, status.Error(codes.Unimplemented, "method Create not implemented")
@@ -319,6 +337,24 @@ func _Topics_Produce_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Topics_ProduceServer = grpc.BidiStreamingServer[Rows, Stored]
 
+func _Topics_Refusals_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RefusalsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).Refusals(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_Refusals_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).Refusals(ctx, req.(*RefusalsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Topics_Create_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(Shape)
 	if err := dec(in); err != nil {
@@ -413,6 +449,10 @@ var Topics_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Configure",
 			Handler:    _Topics_Configure_Handler,
+		},
+		{
+			MethodName: "Refusals",
+			Handler:    _Topics_Refusals_Handler,
 		},
 		{
 			MethodName: "Create",

@@ -153,3 +153,29 @@ class Key(_message.Message):
     KEY_FIELD_NUMBER: _ClassVar[int]
     key: str
     def __init__(self, key: _Optional[str] = ...) -> None: ...
+
+class RefusalsRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RefusalList(_message.Message):
+    __slots__ = ("refusals",)
+    REFUSALS_FIELD_NUMBER: _ClassVar[int]
+    refusals: _containers.RepeatedCompositeFieldContainer[Refusal]
+    def __init__(self, refusals: _Optional[_Iterable[_Union[Refusal, _Mapping]]] = ...) -> None: ...
+
+class Refusal(_message.Message):
+    __slots__ = ("topic", "cause", "appends", "rows", "last_unix_ns", "reason")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    APPENDS_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    LAST_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    cause: str
+    appends: int
+    rows: int
+    last_unix_ns: int
+    reason: str
+    def __init__(self, topic: _Optional[str] = ..., cause: _Optional[str] = ..., appends: _Optional[int] = ..., rows: _Optional[int] = ..., last_unix_ns: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
