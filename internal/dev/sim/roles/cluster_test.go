@@ -116,10 +116,12 @@ func (c *cluster) lost() bool {
 }
 
 // coinFlip returns true or false with equal probability.
-func (c *cluster) coinFlip() bool {
+func (c *cluster) coinFlip() bool { return c.oneIn(2) }
+
+func (c *cluster) oneIn(n int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.rng.IntN(2) == 0
+	return c.rng.IntN(n) == 0
 }
 
 func (c *cluster) setLoss(p float64) {
@@ -227,7 +229,7 @@ func (p *process) run(l *life, s *lease.Session) {
 		if to == nil || to.ps == nil {
 			return nil, fmt.Errorf("member %q: %w", m.ID, errUnreachable)
 		}
-		if p.role == "worker" && (c.coinFlip() || c.coinFlip()) { // the other connections are like those of earlier releases
+		if p.role == "worker" && !c.oneIn(4) { // the other connections are like those of earlier releases
 			return streamingConn{psConn{c, p, to}}, nil
 		}
 		return psConn{c, p, to}, nil
