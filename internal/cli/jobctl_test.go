@@ -22,7 +22,7 @@ func TestPrepare(t *testing.T) {
 	pipe := clitest.WriteFile(t, dir, "pipe.sql", "INSERT INTO u SELECT * FROM t WHERE x > 0")
 	for want, o := range map[string]jobctl.SubmitOptions{
 		"--topic TOPIC --label COLUMN": {},
-		"give both":                    {Job: jobfile.JobFromFlags{Topic: "t"}},
+		"give --topic with one of":     {Job: jobfile.JobFromFlags{Topic: "t"}},
 		"leave the file out":           {File: yaml, Job: jobfile.JobFromFlags{Label: "y"}},
 		"--rival-of":                   {File: pipe, RivalOf: "m"},
 		"--from":                       {File: pipe, From: jobs.From{Name: "m/1"}},
