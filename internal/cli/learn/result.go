@@ -111,7 +111,8 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 		r.Notes = append(r.Notes, fmt.Sprintf("%s rows without a label were skipped", display.Count(n)))
 	}
 	if st.BadRows > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("%s rows could not be used; for the causes, run: tidemill job %s", display.Count(st.BadRows), st.Job))
+		l.notes = append(l.notes, fmt.Sprintf("%s rows could not be used; for the causes, run: tidemill job %s", display.Count(st.BadRows), st.Job))
+		r.Notes = append(r.Notes, l.notes[len(l.notes)-1])
 	}
 	versions, err := c.Versions(ctx, st.Model, true)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
