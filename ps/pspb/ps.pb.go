@@ -492,6 +492,50 @@ func (x *PushRequest) GetPulled() []int32 {
 	return nil
 }
 
+type PushAllRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pushes        []*PushRequest         `protobuf:"bytes,1,rep,name=pushes,proto3" json:"pushes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushAllRequest) Reset() {
+	*x = PushAllRequest{}
+	mi := &file_ps_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushAllRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushAllRequest) ProtoMessage() {}
+
+func (x *PushAllRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ps_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushAllRequest.ProtoReflect.Descriptor instead.
+func (*PushAllRequest) Descriptor() ([]byte, []int) {
+	return file_ps_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PushAllRequest) GetPushes() []*PushRequest {
+	if x != nil {
+		return x.Pushes
+	}
+	return nil
+}
+
 // ExchangeRequest has the effect of a Push for each of its pushes, and then of a Pull. Without a pull, the reply is
 // empty.
 type ExchangeRequest struct {
@@ -504,7 +548,7 @@ type ExchangeRequest struct {
 
 func (x *ExchangeRequest) Reset() {
 	*x = ExchangeRequest{}
-	mi := &file_ps_proto_msgTypes[5]
+	mi := &file_ps_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +560,7 @@ func (x *ExchangeRequest) String() string {
 func (*ExchangeRequest) ProtoMessage() {}
 
 func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[5]
+	mi := &file_ps_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +573,7 @@ func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{5}
+	return file_ps_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ExchangeRequest) GetPushes() []*PushRequest {
@@ -557,7 +601,7 @@ type Detached struct {
 
 func (x *Detached) Reset() {
 	*x = Detached{}
-	mi := &file_ps_proto_msgTypes[6]
+	mi := &file_ps_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -569,7 +613,7 @@ func (x *Detached) String() string {
 func (*Detached) ProtoMessage() {}
 
 func (x *Detached) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[6]
+	mi := &file_ps_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -582,7 +626,7 @@ func (x *Detached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detached.ProtoReflect.Descriptor instead.
 func (*Detached) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{6}
+	return file_ps_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Detached) GetMessage() []byte {
@@ -613,7 +657,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_ps_proto_msgTypes[7]
+	mi := &file_ps_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +669,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[7]
+	mi := &file_ps_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +682,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{7}
+	return file_ps_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Tag) GetTransforms() []byte {
@@ -691,7 +735,7 @@ type PushReply struct {
 
 func (x *PushReply) Reset() {
 	*x = PushReply{}
-	mi := &file_ps_proto_msgTypes[8]
+	mi := &file_ps_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -703,7 +747,7 @@ func (x *PushReply) String() string {
 func (*PushReply) ProtoMessage() {}
 
 func (x *PushReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[8]
+	mi := &file_ps_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -716,7 +760,7 @@ func (x *PushReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushReply.ProtoReflect.Descriptor instead.
 func (*PushReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{8}
+	return file_ps_proto_rawDescGZIP(), []int{9}
 }
 
 // Part carries the next bytes of an encoded message. The first part has the message's total length in size.
@@ -730,7 +774,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_ps_proto_msgTypes[9]
+	mi := &file_ps_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -742,7 +786,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[9]
+	mi := &file_ps_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -755,7 +799,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{9}
+	return file_ps_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Part) GetOf() []byte {
@@ -785,7 +829,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_ps_proto_msgTypes[10]
+	mi := &file_ps_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +841,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[10]
+	mi := &file_ps_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +854,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{10}
+	return file_ps_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FenceRequest) GetJob() string {
@@ -860,7 +904,7 @@ type FenceReply struct {
 
 func (x *FenceReply) Reset() {
 	*x = FenceReply{}
-	mi := &file_ps_proto_msgTypes[11]
+	mi := &file_ps_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -872,7 +916,7 @@ func (x *FenceReply) String() string {
 func (*FenceReply) ProtoMessage() {}
 
 func (x *FenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[11]
+	mi := &file_ps_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -885,7 +929,7 @@ func (x *FenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceReply.ProtoReflect.Descriptor instead.
 func (*FenceReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{11}
+	return file_ps_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FenceReply) GetRound() int64 {
@@ -932,7 +976,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_ps_proto_msgTypes[12]
+	mi := &file_ps_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +988,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[12]
+	mi := &file_ps_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1001,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{12}
+	return file_ps_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotRequest) GetJob() string {
@@ -1025,7 +1069,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_ps_proto_msgTypes[13]
+	mi := &file_ps_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1081,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[13]
+	mi := &file_ps_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1094,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{13}
+	return file_ps_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotReply) GetWritten() []byte {
@@ -1076,7 +1120,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_ps_proto_msgTypes[14]
+	mi := &file_ps_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1132,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[14]
+	mi := &file_ps_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1145,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{14}
+	return file_ps_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangesRequest) GetJob() string {
@@ -1172,7 +1216,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_ps_proto_msgTypes[15]
+	mi := &file_ps_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1228,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[15]
+	mi := &file_ps_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1241,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{15}
+	return file_ps_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StatusRequest) GetJob() string {
@@ -1223,7 +1267,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_ps_proto_msgTypes[16]
+	mi := &file_ps_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1279,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[16]
+	mi := &file_ps_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,7 +1292,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{16}
+	return file_ps_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StatusReply) GetStatus() []byte {
@@ -1273,7 +1317,7 @@ type AdoptRequest struct {
 
 func (x *AdoptRequest) Reset() {
 	*x = AdoptRequest{}
-	mi := &file_ps_proto_msgTypes[17]
+	mi := &file_ps_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1329,7 @@ func (x *AdoptRequest) String() string {
 func (*AdoptRequest) ProtoMessage() {}
 
 func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[17]
+	mi := &file_ps_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1342,7 @@ func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptRequest.ProtoReflect.Descriptor instead.
 func (*AdoptRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{17}
+	return file_ps_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AdoptRequest) GetJob() string {
@@ -1358,7 +1402,7 @@ type AdoptReply struct {
 
 func (x *AdoptReply) Reset() {
 	*x = AdoptReply{}
-	mi := &file_ps_proto_msgTypes[18]
+	mi := &file_ps_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1414,7 @@ func (x *AdoptReply) String() string {
 func (*AdoptReply) ProtoMessage() {}
 
 func (x *AdoptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[18]
+	mi := &file_ps_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1427,7 @@ func (x *AdoptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptReply.ProtoReflect.Descriptor instead.
 func (*AdoptReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{18}
+	return file_ps_proto_rawDescGZIP(), []int{19}
 }
 
 type CopyRequest struct {
@@ -1402,7 +1446,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_ps_proto_msgTypes[19]
+	mi := &file_ps_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1458,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[19]
+	mi := &file_ps_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1471,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{19}
+	return file_ps_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CopyRequest) GetJob() string {
@@ -1505,7 +1549,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_ps_proto_msgTypes[20]
+	mi := &file_ps_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1561,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[20]
+	mi := &file_ps_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1574,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{20}
+	return file_ps_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Piece) GetCopy() uint64 {
@@ -1624,7 +1668,7 @@ type Since struct {
 
 func (x *Since) Reset() {
 	*x = Since{}
-	mi := &file_ps_proto_msgTypes[21]
+	mi := &file_ps_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1680,7 @@ func (x *Since) String() string {
 func (*Since) ProtoMessage() {}
 
 func (x *Since) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[21]
+	mi := &file_ps_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1693,7 @@ func (x *Since) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Since.ProtoReflect.Descriptor instead.
 func (*Since) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{21}
+	return file_ps_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Since) GetRows() []byte {
@@ -1702,7 +1746,7 @@ type BlockState struct {
 
 func (x *BlockState) Reset() {
 	*x = BlockState{}
-	mi := &file_ps_proto_msgTypes[22]
+	mi := &file_ps_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1714,7 +1758,7 @@ func (x *BlockState) String() string {
 func (*BlockState) ProtoMessage() {}
 
 func (x *BlockState) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[22]
+	mi := &file_ps_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1727,7 +1771,7 @@ func (x *BlockState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockState.ProtoReflect.Descriptor instead.
 func (*BlockState) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{22}
+	return file_ps_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BlockState) GetTensor() int32 {
@@ -1821,7 +1865,9 @@ const file_ps_proto_rawDesc = "" +
 	"\x06packed\x18\f \x01(\x05R\x06packed\x12\x1f\n" +
 	"\vearliest_ms\x18\r \x01(\x03R\n" +
 	"earliestMs\x12\x16\n" +
-	"\x06pulled\x18\x0e \x03(\x05R\x06pulled\"w\n" +
+	"\x06pulled\x18\x0e \x03(\x05R\x06pulled\"E\n" +
+	"\x0ePushAllRequest\x123\n" +
+	"\x06pushes\x18\x01 \x03(\v2\x1b.tidemill.ps.v1.PushRequestR\x06pushes\"w\n" +
 	"\x0fExchangeRequest\x123\n" +
 	"\x06pushes\x18\x01 \x03(\v2\x1b.tidemill.ps.v1.PushRequestR\x06pushes\x12/\n" +
 	"\x04pull\x18\x02 \x01(\v2\x1b.tidemill.ps.v1.PullRequestR\x04pull\"M\n" +
@@ -1941,10 +1987,11 @@ const file_ps_proto_rawDesc = "" +
 	"\x06weight\x18\x03 \x01(\fR\x06weight\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\fR\x05state\x12\x18\n" +
 	"\aaverage\x18\x05 \x01(\fR\aaverage\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at2\xe0\x05\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at2\xa6\x06\n" +
 	"\x02PS\x12>\n" +
 	"\x04Pull\x12\x1b.tidemill.ps.v1.PullRequest\x1a\x19.tidemill.ps.v1.PullReply\x12>\n" +
-	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12B\n" +
+	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12D\n" +
+	"\aPushAll\x12\x1e.tidemill.ps.v1.PushAllRequest\x1a\x19.tidemill.ps.v1.PushReply\x12B\n" +
 	"\bExchange\x12\x18.tidemill.ps.v1.Detached\x1a\x18.tidemill.ps.v1.Detached(\x010\x01\x12;\n" +
 	"\tPullParts\x12\x14.tidemill.ps.v1.Part\x1a\x14.tidemill.ps.v1.Part(\x010\x01\x12>\n" +
 	"\tPushParts\x12\x14.tidemill.ps.v1.Part\x1a\x19.tidemill.ps.v1.PushReply(\x01\x12A\n" +
@@ -1967,71 +2014,75 @@ func file_ps_proto_rawDescGZIP() []byte {
 	return file_ps_proto_rawDescData
 }
 
-var file_ps_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_ps_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_ps_proto_goTypes = []any{
 	(*Header)(nil),          // 0: tidemill.ps.v1.Header
 	(*Block)(nil),           // 1: tidemill.ps.v1.Block
 	(*PullRequest)(nil),     // 2: tidemill.ps.v1.PullRequest
 	(*PullReply)(nil),       // 3: tidemill.ps.v1.PullReply
 	(*PushRequest)(nil),     // 4: tidemill.ps.v1.PushRequest
-	(*ExchangeRequest)(nil), // 5: tidemill.ps.v1.ExchangeRequest
-	(*Detached)(nil),        // 6: tidemill.ps.v1.Detached
-	(*Tag)(nil),             // 7: tidemill.ps.v1.Tag
-	(*PushReply)(nil),       // 8: tidemill.ps.v1.PushReply
-	(*Part)(nil),            // 9: tidemill.ps.v1.Part
-	(*FenceRequest)(nil),    // 10: tidemill.ps.v1.FenceRequest
-	(*FenceReply)(nil),      // 11: tidemill.ps.v1.FenceReply
-	(*SnapshotRequest)(nil), // 12: tidemill.ps.v1.SnapshotRequest
-	(*SnapshotReply)(nil),   // 13: tidemill.ps.v1.SnapshotReply
-	(*ChangesRequest)(nil),  // 14: tidemill.ps.v1.ChangesRequest
-	(*StatusRequest)(nil),   // 15: tidemill.ps.v1.StatusRequest
-	(*StatusReply)(nil),     // 16: tidemill.ps.v1.StatusReply
-	(*AdoptRequest)(nil),    // 17: tidemill.ps.v1.AdoptRequest
-	(*AdoptReply)(nil),      // 18: tidemill.ps.v1.AdoptReply
-	(*CopyRequest)(nil),     // 19: tidemill.ps.v1.CopyRequest
-	(*Piece)(nil),           // 20: tidemill.ps.v1.Piece
-	(*Since)(nil),           // 21: tidemill.ps.v1.Since
-	(*BlockState)(nil),      // 22: tidemill.ps.v1.BlockState
-	nil,                     // 23: tidemill.ps.v1.Piece.AuxEntry
+	(*PushAllRequest)(nil),  // 5: tidemill.ps.v1.PushAllRequest
+	(*ExchangeRequest)(nil), // 6: tidemill.ps.v1.ExchangeRequest
+	(*Detached)(nil),        // 7: tidemill.ps.v1.Detached
+	(*Tag)(nil),             // 8: tidemill.ps.v1.Tag
+	(*PushReply)(nil),       // 9: tidemill.ps.v1.PushReply
+	(*Part)(nil),            // 10: tidemill.ps.v1.Part
+	(*FenceRequest)(nil),    // 11: tidemill.ps.v1.FenceRequest
+	(*FenceReply)(nil),      // 12: tidemill.ps.v1.FenceReply
+	(*SnapshotRequest)(nil), // 13: tidemill.ps.v1.SnapshotRequest
+	(*SnapshotReply)(nil),   // 14: tidemill.ps.v1.SnapshotReply
+	(*ChangesRequest)(nil),  // 15: tidemill.ps.v1.ChangesRequest
+	(*StatusRequest)(nil),   // 16: tidemill.ps.v1.StatusRequest
+	(*StatusReply)(nil),     // 17: tidemill.ps.v1.StatusReply
+	(*AdoptRequest)(nil),    // 18: tidemill.ps.v1.AdoptRequest
+	(*AdoptReply)(nil),      // 19: tidemill.ps.v1.AdoptReply
+	(*CopyRequest)(nil),     // 20: tidemill.ps.v1.CopyRequest
+	(*Piece)(nil),           // 21: tidemill.ps.v1.Piece
+	(*Since)(nil),           // 22: tidemill.ps.v1.Since
+	(*BlockState)(nil),      // 23: tidemill.ps.v1.BlockState
+	nil,                     // 24: tidemill.ps.v1.Piece.AuxEntry
 }
 var file_ps_proto_depIdxs = []int32{
 	0,  // 0: tidemill.ps.v1.PullRequest.header:type_name -> tidemill.ps.v1.Header
 	1,  // 1: tidemill.ps.v1.PullReply.blocks:type_name -> tidemill.ps.v1.Block
 	0,  // 2: tidemill.ps.v1.PushRequest.header:type_name -> tidemill.ps.v1.Header
 	1,  // 3: tidemill.ps.v1.PushRequest.blocks:type_name -> tidemill.ps.v1.Block
-	7,  // 4: tidemill.ps.v1.PushRequest.tag:type_name -> tidemill.ps.v1.Tag
-	4,  // 5: tidemill.ps.v1.ExchangeRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
-	2,  // 6: tidemill.ps.v1.ExchangeRequest.pull:type_name -> tidemill.ps.v1.PullRequest
-	22, // 7: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
-	23, // 8: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
-	21, // 9: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
-	2,  // 10: tidemill.ps.v1.PS.Pull:input_type -> tidemill.ps.v1.PullRequest
-	4,  // 11: tidemill.ps.v1.PS.Push:input_type -> tidemill.ps.v1.PushRequest
-	6,  // 12: tidemill.ps.v1.PS.Exchange:input_type -> tidemill.ps.v1.Detached
-	9,  // 13: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
-	9,  // 14: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
-	10, // 15: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
-	12, // 16: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
-	15, // 17: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
-	17, // 18: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
-	19, // 19: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
-	14, // 20: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
-	3,  // 21: tidemill.ps.v1.PS.Pull:output_type -> tidemill.ps.v1.PullReply
-	8,  // 22: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
-	6,  // 23: tidemill.ps.v1.PS.Exchange:output_type -> tidemill.ps.v1.Detached
-	9,  // 24: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
-	8,  // 25: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
-	11, // 26: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
-	13, // 27: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
-	16, // 28: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
-	18, // 29: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
-	20, // 30: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
-	9,  // 31: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
-	21, // [21:32] is the sub-list for method output_type
-	10, // [10:21] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	8,  // 4: tidemill.ps.v1.PushRequest.tag:type_name -> tidemill.ps.v1.Tag
+	4,  // 5: tidemill.ps.v1.PushAllRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
+	4,  // 6: tidemill.ps.v1.ExchangeRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
+	2,  // 7: tidemill.ps.v1.ExchangeRequest.pull:type_name -> tidemill.ps.v1.PullRequest
+	23, // 8: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
+	24, // 9: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
+	22, // 10: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
+	2,  // 11: tidemill.ps.v1.PS.Pull:input_type -> tidemill.ps.v1.PullRequest
+	4,  // 12: tidemill.ps.v1.PS.Push:input_type -> tidemill.ps.v1.PushRequest
+	5,  // 13: tidemill.ps.v1.PS.PushAll:input_type -> tidemill.ps.v1.PushAllRequest
+	7,  // 14: tidemill.ps.v1.PS.Exchange:input_type -> tidemill.ps.v1.Detached
+	10, // 15: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
+	10, // 16: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
+	11, // 17: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
+	13, // 18: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
+	16, // 19: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
+	18, // 20: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
+	20, // 21: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
+	15, // 22: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
+	3,  // 23: tidemill.ps.v1.PS.Pull:output_type -> tidemill.ps.v1.PullReply
+	9,  // 24: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
+	9,  // 25: tidemill.ps.v1.PS.PushAll:output_type -> tidemill.ps.v1.PushReply
+	7,  // 26: tidemill.ps.v1.PS.Exchange:output_type -> tidemill.ps.v1.Detached
+	10, // 27: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
+	9,  // 28: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
+	12, // 29: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
+	14, // 30: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
+	17, // 31: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
+	19, // 32: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
+	21, // 33: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
+	10, // 34: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
+	23, // [23:35] is the sub-list for method output_type
+	11, // [11:23] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_ps_proto_init() }
@@ -2040,14 +2091,14 @@ func file_ps_proto_init() {
 		return
 	}
 	file_ps_proto_msgTypes[3].OneofWrappers = []any{}
-	file_ps_proto_msgTypes[6].OneofWrappers = []any{}
+	file_ps_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ps_proto_rawDesc), len(file_ps_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
