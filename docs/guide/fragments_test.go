@@ -116,9 +116,10 @@ func completeJob(fragment, firstLine string) string {
 	if strings.HasPrefix(fragment, "model: ") && strings.Contains(fragment, "\nstream:") { // a whole job file
 		return job
 	}
+	labelled := !strings.HasPrefix(job, "anomalies:") && !strings.HasPrefix(job, "recommend:")
 	for _, line := range defaultKeys {
 		key, _, _ := strings.Cut(line, " ")
-		if !strings.Contains("\n"+job, "\n"+key) && (key != "label:" || !strings.HasPrefix(job, "anomalies:")) {
+		if !strings.Contains("\n"+job, "\n"+key) && (key != "label:" || labelled) {
 			job += line + "\n"
 		}
 	}
