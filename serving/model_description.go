@@ -42,6 +42,8 @@ type Description struct {
 	// Forecast is true if the model forecasts series. A row that omits one of Inputs is then refused, and does not get a
 	// missing value.
 	Forecast bool
+	// Likelihood is true if the prediction is the probability of a row's outcome, such as its item. Classes is then nil too.
+	Likelihood bool
 
 	names colname.Set // names of the topic's and the job's columns
 }
@@ -103,6 +105,7 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	readable := s.readCheckFor(ctx, v)
 	d.Made, d.Further = readable.allowed(v.made), readable.allowed(v.defaultOutputs())
 	d.Forecast = task.Horizon.In(v.model.Spec())
+	d.Likelihood = task.Likelihood.In(v.model.Spec())
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow}

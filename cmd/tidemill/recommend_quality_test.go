@@ -20,7 +20,7 @@ import (
 )
 
 // wordsOfOtherTasks must not describe a job that recommends.
-var wordsOfOtherTasks = regexp.MustCompile(`(?i)accuracy|last (known )?label|\bAUC\b|\bclass(es)?\b[^=]|constant baseline|anomal|alert`)
+var wordsOfOtherTasks = regexp.MustCompile(`(?i)accuracy|last (known )?label|\bAUC\b|\bclass(es)?\b[^=]|constant baseline|anomal|alert|\bRMSE\b|"regression":true`)
 
 func TestQualityOfRecommendations(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it trains several jobs")

@@ -247,7 +247,7 @@ func (p *Page) addServingStats(ctx context.Context, m *Model, rights ViewerRight
 			m.Serves, m.Baseline = "a constant", true
 		}
 	}
-	m.Made, m.Regression = d.Created.UnixMilli(), len(d.Classes) == 0
+	m.Made, m.Regression = d.Created.UnixMilli(), len(d.Classes) == 0 && !d.Likelihood
 	if !d.Watermark.IsZero() {
 		m.Knows = d.Watermark.UnixMilli()
 	}
