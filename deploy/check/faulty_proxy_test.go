@@ -1,6 +1,7 @@
 package check
 
 import (
+	"bytes"
 	"io"
 	"log"
 	"maps"
@@ -121,9 +122,14 @@ func (p *faultyProxy) choose(r *http.Request) string {
 
 func (p *faultyProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fault, answer := p.choose(r), httptest.NewRecorder()
-	if fault == refused || fault == silent {
-		io.Copy(io.Discard, r.Body)
-	} else {
+	// The server refuses a conditional write before it has read the body. As the proxy does not forward "Expect", the client is
+	// then already sending, and an unread body would break its connection on every attempt.
+	sent, err := io.ReadAll(r.Body)
+	if err != nil {
+		panic(http.ErrAbortHandler)
+	}
+	if fault != refused && fault != silent {
+		r.Body = io.NopCloser(bytes.NewReader(sent))
 		p.next.ServeHTTP(answer, r)
 	}
 	switch fault {
