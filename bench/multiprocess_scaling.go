@@ -37,7 +37,7 @@ type ScaleConfig struct {
 	// Shapes, if set, lists the clusters to project: "8" for nodes that are both worker and parameter server, and "8+4"
 	// for separate workers and servers. One node is always projected, and nothing else is measured. Workers must be empty.
 	Shapes []string
-	// Jobs lists those of ProjectedJobs that are projected; default all.
+	// Jobs names the jobs to project. The default is all of ProjectedJobs.
 	Jobs []string
 	// TrainerCores is the number of cores that projections assume for the trainer, and for the stream; default 4.
 	TrainerCores int

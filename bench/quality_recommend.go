@@ -23,7 +23,7 @@ import (
 	"github.com/tidemill/tidemill/internal/tasks/recommend/mixture"
 )
 
-// TopItems says how well the ten items of a recommender predict the next event.
+// TopItems measures how well a recommender's top ten items predict the next event.
 type TopItems struct {
 	HitRate float64 `json:"hit_rate"`
 	NDCG    float64 `json:"ndcg"`

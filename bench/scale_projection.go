@@ -66,7 +66,7 @@ type cpuAndBytesPerRow struct {
 
 	trainerCPU, streamCPU float64
 	trainerOut, streamOut float64
-	totalCPU              float64 // of all processes
+	totalCPU              float64 // CPU time of all processes
 }
 
 // roundCPU returns the CPU seconds per row that a round waits for.

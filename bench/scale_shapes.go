@@ -69,7 +69,7 @@ func shapesToProject(cfg *ScaleConfig) ([]clusterShape, error) {
 
 func (s clusterShape) hasBothRoles() bool { return s.servers == 0 }
 
-// machines returns the number of machines, including those of the trainer and the stream.
+// machines returns the number of machines, including one for the trainer and one for the stream.
 func (s clusterShape) machines() int { return s.workers + s.servers + 2 }
 
 // lanes returns the default number of lanes, or one for each worker if that is more.

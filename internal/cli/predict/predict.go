@@ -232,7 +232,7 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 	})
 }
 
-// noteIndependentRequests says how the rows of a file are treated without --replay.
+// noteIndependentRequests prints a note on how the rows of a file are treated without --replay.
 func (q *modelSession) noteIndependentRequests(schema *arrow.Schema) {
 	con, about := q.Console, &q.signature
 	lacksTime := about.Time != "" && !schema.HasField(about.Time)

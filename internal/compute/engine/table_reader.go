@@ -11,7 +11,7 @@ type TableReader interface {
 	AllIDs(table int) iter.Seq[[]uint64]
 }
 
-// A SearchStepper is a Stepper whose predictions need rows that do not follow from its inputs, such as those of the best items.
+// A SearchStepper is a Stepper that searches the tables for rows that its inputs do not name, such as the rows of the best items.
 type SearchStepper interface {
 	// UseTables must be called before any other method of a Stepper that predicts. A Stepper that trains has no tables.
 	UseTables(TableReader)

@@ -326,8 +326,8 @@ func (p *Plan) fillDenseColumn(w *Workspace, in *engine.Inputs, rows arrow.Recor
 	return nil
 }
 
-// PassesRows reports whether the engine reads the rows themselves (engine.Inputs.Rows). The inputs of a batch then cannot be cut from
-// those of other rows.
+// PassesRows reports whether the engine reads the rows themselves (engine.Inputs.Rows). If so, a batch's inputs cannot be sliced
+// from inputs that were computed for more rows.
 func (p *Plan) PassesRows() bool { return p.item != nil }
 
 // LateNumbers returns the indexes of the dense numbers that read the given columns, in ascending order. ok is false if

@@ -12,7 +12,7 @@ import (
 // FormatTaskMetric formats the value of a task's metric.
 func FormatTaskMetric(x float64) string { return fmt.Sprintf("%.4f", x) }
 
-// TaskMetricsTable lists the metrics of a task beside those of its baseline. If m is nil, it has no rows.
+// TaskMetricsTable lists a task's metrics for the model and for the baseline. If m is nil, the table has no rows.
 func TaskMetricsTable(m *tidemill.TaskMetrics) Table {
 	if m == nil {
 		return Table{}
@@ -24,7 +24,7 @@ func TaskMetricsTable(m *tidemill.TaskMetrics) Table {
 	return t
 }
 
-// GroupTaskMetricsTable lists the log loss and the task's metrics for groups of rows. all has the metrics of all rows. Those that
+// GroupTaskMetricsTable lists the log loss and the task's metrics for groups of rows. all has the metrics of all rows. Metrics that
 // cover only some of the rows are left out.
 func GroupTaskMetricsTable(by string, all *tidemill.TaskMetrics, groups []evalmetrics.GroupMetrics) Table {
 	t := Table{Title: "By " + by + " (in brackets: " + all.Baseline + ")", Head: []string{by, "rows", "log loss"}}

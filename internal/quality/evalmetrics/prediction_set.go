@@ -18,7 +18,7 @@ type PredictionSet struct {
 	likelihoods bool      // true if each prediction is the probability of its row's outcome
 
 	measure      TaskMeasure
-	observations []Observation // of each row; nil if there are none
+	observations []Observation // one for each row; nil if the rows have no observations
 }
 
 // New returns a PredictionSet for a model with this label.

@@ -229,7 +229,7 @@ func (p *process) run(l *life, s *lease.Session) {
 		if to == nil || to.ps == nil {
 			return nil, fmt.Errorf("member %q: %w", m.ID, errUnreachable)
 		}
-		if p.role == "worker" && !c.oneIn(4) { // the other connections are like those of earlier releases
+		if p.role == "worker" && !c.oneIn(4) { // the other connections have no streams, as in earlier releases
 			return streamingConn{psConn{c, p, to}}, nil
 		}
 		return psConn{c, p, to}, nil
