@@ -283,8 +283,8 @@ type qualityTrial struct {
 // runQualityTrial runs a protocol on a table, and adds its figures to r.
 func (e *pythonEnv) runQualityTrial(ctx context.Context, cfg *QualityConfig, s dataset, p comparisonMethod, r *QualityResult) error {
 	// The online protocol passes the file itself to `tidemill learn`, so the table must have the row order that the
-	// command chooses.
-	keep := s.InTimeOrder && p.name != "online"
+	// command chooses. The holdout is the end of the file, whatever its order.
+	keep := p.name == "holdout" || s.InTimeOrder && p.name != "online"
 	table, err := tableload.Open(ctx, tableload.Config{Files: []string{s.File}, Label: s.Label, Seed: cfg.Seed, Read: cfg.Read, KeepOrder: keep})
 	if err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 
 	"github.com/tidemill/tidemill"
@@ -91,27 +90,14 @@ func countLabelledRows(ctx context.Context, table *tableload.Table, label *tidem
 	return have, err
 }
 
-// writeFirstRows writes the first n rows to an Arrow file, keeping their types. It omits columns that merely number the
-// rows of a shuffled table.
+// writeFirstRows writes the first n rows to an Arrow file, keeping their types.
 func writeFirstRows(ctx context.Context, name string, table *tableload.Table, n int64) error {
-	counting := map[string]bool{}
-	for _, c := range table.Counting {
-		counting[c] = true
-	}
-	var columns []int
-	var fields []arrow.Field
-	for i, f := range table.Schema().Fields() {
-		if !counting[f.Name] {
-			columns, fields = append(columns, i), append(fields, f)
-		}
-	}
-	schema := arrow.NewSchema(fields, nil)
 	f, err := os.Create(name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	w, err := ipc.NewFileWriter(f, ipc.WithSchema(schema))
+	w, err := ipc.NewFileWriter(f, ipc.WithSchema(table.Schema()))
 	if err != nil {
 		return err
 	}
@@ -123,13 +109,7 @@ func writeFirstRows(ctx context.Context, name string, table *tableload.Table, n 
 		if part.NumRows() == 0 {
 			return nil
 		}
-		var some []arrow.Array
-		for _, c := range columns {
-			some = append(some, part.Column(c))
-		}
-		out := array.NewRecordBatch(schema, some, part.NumRows())
-		defer out.Release()
-		return w.Write(out)
+		return w.Write(part)
 	})
 	cerr := w.Close()
 	if err == nil {

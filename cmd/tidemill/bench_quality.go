@@ -65,9 +65,9 @@ row first.
 
 Without FILE, the benchmark uses data sets from public packages and some generated ones. --data
 FOLDER adds elec2.csv, nsl-kdd-train20.csv and ml-100k-events.csv from that folder. --sets takes
-names of tables and of three groups: "tuned" is the 28 tables that the defaults were tuned on,
-"further" is ten of those, and "untuned" is ten other tables in time order. pip uses its configured
-package index.`,
+names of tables and of four groups. "tuned" is the 38 tables that the defaults were tuned on.
+"further" is ten of those with texts or dates, and "timed" ten in time order. "untuned" is ten other
+tables in time order. pip uses its configured package index.`,
 		Example: `  tidemill bench quality clicks.csv --label clicked
   tidemill bench quality --data data --json
   tidemill bench quality --data data --seeds 3
