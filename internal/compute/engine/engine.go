@@ -152,4 +152,11 @@ type Shape struct {
 	IsMulti    []bool   // true for each field that can have several ids per example, such as a text; nil if no field can
 	Outputs    int      // number of classes for a multiclass label, otherwise 1
 	Attended   []Attended
+	Calendars  []Calendar
+}
+
+// Calendar describes a sparse field whose values are the weeks or the months of the year.
+type Calendar struct {
+	Field int
+	IDs   []uint64 // id of each week or month, in the order of the year
 }

@@ -162,6 +162,9 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		p.shape.FieldNames = append(p.shape.FieldNames, f.name)
 		p.shape.IsCross = append(p.shape.IsCross, f.role == roleCross)
 		p.shape.IsMulti = append(p.shape.IsMulti, f.role == roleMulti)
+		if ids := f.calendarIDs(f.part); ids != nil {
+			p.shape.Calendars = append(p.shape.Calendars, engine.Calendar{Field: i, IDs: ids})
+		}
 		f.composed = edition.ComposedAccents.In(s.Rules)
 		p.moving = p.moving || f.role == roleBucket && f.moments >= 0
 	}

@@ -35,3 +35,18 @@ func (c *categoryEncoder) writeTimePartIDs(dst []uint64, times []int64, part str
 		dst[i] = hashNumber(c.seed, uint64(n))
 	}
 }
+
+// calendarIDs returns the ids of all weeks or all months, in the order of the year. It returns nil for any other part.
+func (c *categoryEncoder) calendarIDs(part string) (ids []uint64) {
+	switch part {
+	case tidemill.PartWeek:
+		for week := range uint64(366/7 + 1) {
+			ids = append(ids, hashNumber(c.seed, week))
+		}
+	case tidemill.PartMonth:
+		for month := time.January; month <= time.December; month++ {
+			ids = append(ids, hashNumber(c.seed, uint64(month)))
+		}
+	}
+	return ids
+}

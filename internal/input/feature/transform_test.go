@@ -256,6 +256,9 @@ func TestPartsOfTimes(t *testing.T) {
 		if w, m := one(t, in, 0, 0), one(t, in, 0, 1); w != hashNumber(featureHashSeed("w"), want[0]) || m != hashNumber(featureHashSeed("m"), want[1]) {
 			t.Errorf("%s: another week than %d, or another month than %d", text, want[0], want[1])
 		}
+		if year := p.Shape().Calendars; one(t, in, 0, 0) != year[0].IDs[want[0]] || one(t, in, 0, 1) != year[1].IDs[want[1]-1] {
+			t.Errorf("%s: the calendars have other ids", text)
+		}
 	}
 	schema = fields("t", arrow.PrimitiveTypes.Float64, "y", arrow.PrimitiveTypes.Int8)
 	if _, err := Compile(job(tidemill.FeatureSpec{Column: "t", Part: "hours"}), schema); err == nil || !strings.Contains(err.Error(), "hour") {

@@ -87,6 +87,9 @@ const (
 	PromptExpiry      Capability = 5 // the pages of windows are removed soon after the event time has passed them
 	SizedHistory      Capability = 5 // recent versions, and by default recent snapshots, are retained by their size
 
+	SecondAverages Capability = 5 // architecture auto has a second label average for each category, which is shrunk more
+	NearbyWeeks    Capability = 5 // in architecture auto, a week or month with few rows resembles its neighbours
+
 	LargeRounds Capability = 5 // large rounds lower the default optimizer's rate, and a warm start at most doubles the size of rounds
 )
 

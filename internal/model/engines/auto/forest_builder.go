@@ -164,7 +164,7 @@ func (g *forestBuilder) grow(k int, rows *boostingData, mean, reach float64) for
 	p := g.plan
 	trees, rate := g.effort.divideLearningRate(reach)
 	rows.rate = rate
-	f := forest{rate: rate, splits: make([]splitNode, trees*splits), leaves: make([]float32, trees*leaves), ranks: make([]categoryRanksByLabel, len(p.treeGroups))}
+	f := forest{rate: rate, splits: make([]splitNode, trees*splits), leaves: make([]float32, trees*leaves), ranks: make([]categoryRanks, len(p.treeGroups))}
 	column := make([]float32, rows.n)
 	if rows.columns == 0 { // the numbers' bins are the same for every class, so compute them once
 		rows.columns = p.numbers + len(p.treeGroups)
@@ -181,7 +181,7 @@ func (g *forestBuilder) grow(k int, rows *boostingData, mean, reach float64) for
 	for c := range p.treeGroups {
 		var edges []float32
 		if codes := g.rankCategories(c, rows, mean); codes != nil {
-			f.ranks[c] = newCategoryRanksByLabel(codes)
+			f.ranks[c] = newCategoryRanks(codes, p.treeCalendar(c))
 			for i, at := range g.places {
 				column[i] = f.ranks[c].rankOf(g.codes[int(at)*len(p.treeGroups)+c])
 			}
@@ -200,36 +200,43 @@ func (g *forestBuilder) grow(k int, rows *boostingData, mean, reach float64) for
 	return f
 }
 
+// categorySums holds the label sum and the total weight of a category's rows, including priorRows.
+type categorySums struct {
+	code      uint32
+	sum, rows float64
+}
+
 // rankCategories returns the categories of a sparse field, ordered by their mean label. It returns nil if there are more than
-// maxCategories.
+// maxCategories. Weeks keep the order of the year, because splits between ranks would memorize single weeks.
 func (g *forestBuilder) rankCategories(c int, rows *boostingData, mean float64) []uint32 {
-	type category struct {
-		code      uint32
-		sum, rows float64
-	}
-	var all []category
-	var known categoryRanksByLabel
+	var all []categorySums
+	var slots [4 * maxCategories]uint8
 	for i := range rows.n {
 		code := g.codes[int(g.places[i])*len(g.plan.treeGroups)+c]
 		at := firstHashSlot(code)
-		for known.slots[at] != 0 && all[known.slots[at]-1].code != code {
-			at = (at + 1) % uint32(len(known.slots))
+		for slots[at] != 0 && all[slots[at]-1].code != code {
+			at = (at + 1) % uint32(len(slots))
 		}
-		if known.slots[at] == 0 {
+		if slots[at] == 0 {
 			if len(all) == maxCategories {
 				return nil
 			}
-			all = append(all, category{code, priorRows * mean, priorRows})
-			known.slots[at] = uint8(len(all))
+			all = append(all, categorySums{code, priorRows * mean, priorRows})
+			slots[at] = uint8(len(all))
 		}
-		one := &all[known.slots[at]-1]
+		one := &all[slots[at]-1]
 		one.sum += float64(rows.weights[i] * rows.targets[i])
 		one.rows += float64(rows.weights[i])
 	}
-	slices.SortStableFunc(all, func(a, b category) int { return cmp.Compare(a.sum/a.rows, b.sum/b.rows) })
+	year := g.plan.treeCalendar(c)
+	shrinkToNeighbours(all, year, mean)
+	slices.SortStableFunc(all, func(a, b categorySums) int { return cmp.Compare(a.sum/a.rows, b.sum/b.rows) })
 	codes := make([]uint32, len(all))
 	for i, one := range all {
 		codes[i] = one.code
+	}
+	if len(year) == mostSeasons {
+		sortByCalendar(codes, year)
 	}
 	return codes
 }

@@ -2,7 +2,6 @@ package auto
 
 import (
 	"cmp"
-	"encoding/binary"
 	"math"
 	"slices"
 
@@ -53,13 +52,9 @@ func newLearnedState(p *paramLayout) *learnedState {
 	for j := range l.columns {
 		l.columns[j] = column{next: p.firstBucketingSampleSize(), ring: make([]float32, recent)}
 	}
-	spread := 8.0
-	if p.regression {
-		spread = 2
-	}
 	for k := range l.classes {
 		c := &l.classes[k]
-		c.slow = newNewtonSolver(p.inputs, 10, spread/float64(p.inputs))
+		c.slow = newNewtonSolver(p.inputs, 10, p.slowVariance())
 		c.pairs = newNewtonSolver(headSize, 0.1, 0.1)
 		c.served = newEnsemble(p.servedSize)
 		l.updateClassWeights(k)
@@ -68,6 +63,14 @@ func newLearnedState(p *paramLayout) *learnedState {
 	l.scratch = make([]float64, max(p.inputs, headSize))
 	l.schedule = newTreeSchedule(p)
 	return l
+}
+
+// slowVariance returns the prior variance of the slow learner's weights.
+func (p *paramLayout) slowVariance() float64 {
+	if p.regression {
+		return 2 / float64(p.inputs)
+	}
+	return 8 / float64(p.inputs)
 }
 
 // Pairs are first chosen at row firstChoice, and again each time the row count has grown tenfold, up to lastChoice.
@@ -133,6 +136,8 @@ const (
 
 	formatNoise       = 14 // begins the noise of groups and the state of scaled series, which format 13 follows
 	formatScaledDelta = 15 // begins the part of a delta for scaled series
+
+	formatSecondAverages = 16 // precedes the format number of a state whose slow learner has second averages
 )
 
 // formatNumberWithJobAge returns the variant of a format number that also stores the job's age (job_age_reset.go), or the same number if there is
@@ -163,6 +168,12 @@ func formatNumberWithResets(format uint64) uint64 {
 
 // encodeOrDecodeFormat reads or writes the format number, and records in c which optional fields follow.
 func (p *paramLayout) encodeOrDecodeFormat(c *codec, format uint64) {
+	if format == formatState && p.seconds > 0 {
+		prefix := uint64(formatSecondAverages)
+		if c.word(&prefix); c.err == nil && prefix != formatSecondAverages {
+			c.err = corruptError("the state has an unexpected format")
+		}
+	}
 	switch {
 	case format > formatDelta:
 	case p.hasLabelDelay():
@@ -237,7 +248,7 @@ func (l *learnedState) LoadRecent(data []byte) error {
 }
 
 // decodeLearnedState decodes a state for plan p. It also converts the state of a job without trees, and that of a job that
-// differs in whether it has a label delay.
+// differs in whether it has a label delay or second averages.
 func decodeLearnedState(p *paramLayout, data []byte) (*learnedState, error) {
 	c, first := codec{data: data}, newStateForSteppers(p)
 	first.encodeOrDecodeErrorHistograms(&c)
@@ -256,8 +267,17 @@ func decodeLearnedState(p *paramLayout, data []byte) (*learnedState, error) {
 // decodeLearners decodes the part of a state that follows the histograms of errors.
 func decodeLearners(p *paramLayout, data []byte) (*learnedState, error) {
 	var format uint64
-	if len(data) >= 8 {
-		format = binary.LittleEndian.Uint64(data)
+	peek, seconds := codec{data: data}, 0
+	if peek.word(&format); format == formatSecondAverages {
+		seconds = p.groups
+		peek.word(&format)
+	}
+	if seconds != p.seconds {
+		l, err := decodeLearners(p.withSecondAverages(seconds), data)
+		if err == nil {
+			l.addOrRemoveSecondAverages(p)
+		}
+		return l, err
 	}
 	newest := formatNumberWithResets(formatNumberWithJobAge(format))
 	undated, dated := format == formatState || newest == formatRestartedState, newest == formatRestartedDatedState
@@ -301,25 +321,12 @@ func (l *learnedState) postponeTrees() {
 func (l *learnedState) enableTrees(p *paramLayout) {
 	l.plan = p
 	for k := range l.classes {
-		for range p.servedSize - boosted {
-			l.heads[k].now.addInput()
-			l.classes[k].served.addInput()
-		}
+		l.heads[k].now.resize(p.nowSize, mixVariance)
+		l.classes[k].served.resize(p.servedSize, mixVariance)
 		l.updateClassWeights(k)
 	}
 	l.schedule = newTreeSchedule(p)
 	l.postponeTrees()
-}
-
-// addInput adds an input to an ensemble's solver.
-func (s *newtonSolver) addInput() {
-	n := len(s.w)
-	wide := newNewtonSolver(n+1, mixVariance, mixVariance)
-	copy(wide.w, s.w)
-	for i := range n {
-		copy(wide.p[i*(n+1):], s.p[i*n:(i+1)*n])
-	}
-	*s = wide
 }
 
 // Merge implements engine.Learned.

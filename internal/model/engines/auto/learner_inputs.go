@@ -29,10 +29,10 @@ func fastLog(x float64) float64 {
 }
 
 // Derive implements engine.StatefulStepper. The result has one field per column, numbers first, then mostPairs fields for
-// pairs, then one field per text.
+// pairs, then one field per text, then one per calendar.
 func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	p, v, out := s.plan, s.view, &s.derived
-	fields := p.columns + mostPairs + len(p.texts)
+	fields := p.firstCalendarField() + len(p.calendars)
 	*out = engine.Inputs{
 		N: in.N, Fields: fields, Width: in.Width, Dense: in.Dense, Labels: in.Labels, Weights: in.Weights, Keys: in.Keys,
 		Times: in.Times, Partition: in.Partition,
@@ -52,7 +52,7 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	}
 	// The loop writes through local slices, which stay in registers. A text's ids can occur twice.
 	given := int(in.Offsets[in.N*p.groups] - in.Offsets[0])
-	ids, offsets := resizeSlice(out.IDs, in.N*(p.numbers+mostPairs)+given*(1+min(1, len(p.texts)))), resizeSlice(out.Offsets, in.N*fields+1)
+	ids, offsets := resizeSlice(out.IDs, in.N*(p.numbers+mostPairs)+given*(1+min(1, len(p.texts)))+mostSeasons*len(p.calendars)), resizeSlice(out.Offsets, in.N*fields+1)
 	s.treeCodes = resizeSlice(s.treeCodes, in.N*len(p.treeGroups))
 	salts, rowCodes, mixes, n := s.salts, s.codes, s.mixes, 0
 	offsets[0] = 0
@@ -91,8 +91,7 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 		}
 		treeCodes := s.treeCodes[i*len(p.treeGroups):]
 		for at, g := range p.treeGroups {
-			code := rowCodes[p.numbers+g]
-			treeCodes[at] = uint32(code>>32 ^ code)
+			treeCodes[at] = treeCode(rowCodes[p.numbers+g])
 		}
 		for _, c := range s.paired {
 			mixes[c] = p.columnHashForPair(c, rowCodes[c]) ^ salts[c]
@@ -111,6 +110,15 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 		for at, g := range p.texts {
 			n += copy(ids[n:], in.IDs[starts[g]:starts[g+1]])
 			ends[mostPairs+at] = int32(n)
+		}
+		for at, calendar := range p.calendars {
+			if i == 0 { // the first row asks for the whole year, on behalf of the batch
+				for _, id := range calendar.IDs {
+					ids[n] = id ^ salts[p.numbers+calendar.Field]
+					n++
+				}
+			}
+			ends[mostPairs+len(p.texts)+at] = int32(n)
 		}
 	}
 	out.IDs, out.Offsets = ids[:n], offsets
@@ -131,15 +139,15 @@ func clampToPositiveRange(x, least, most float64) float64 {
 
 // fillLabelAverageInputs computes the model input for each of len(dst) table rows, which are stride values apart and begin with the
 // total weight n and the label sum. The input is the label average, smoothed towards the prior and expressed relative
-// to it. It is 0 for an unseen value.
-func (h *classFittedWeights) fillLabelAverageInputs(dst []float64, p *paramLayout, rows []float32, stride int) {
-	shrink, prior, odds := 1/h.info, h.prior, h.odds
+// to it. It is 0 for an unseen value. shrinkage is the prior's weight in rows, for labels of variance 1.
+func (h *classFittedWeights) fillLabelAverageInputs(dst []float64, p *paramLayout, rows []float32, stride int, shrinkage float64) {
+	shrink, prior, odds := shrinkage/h.info, h.prior, h.odds
 	for u := range dst {
 		n, sum := float64(rows[u*stride]), float64(rows[u*stride+1])
 		var a float64
 		switch {
 		case p.regression:
-			a = (sum - n*prior) / ((n + 1) * h.sd)
+			a = (sum - n*prior) / ((n + shrinkage) * h.sd)
 		case p.parts > boosted: // jobs with trees use this shortcut, which equals the formula below within 10⁻¹⁰ and takes a third of the time
 			yes := sum + shrink*prior
 			a = fastLog(clampToPositiveRange(yes/clampToPositiveRange(n+shrink-yes, 1e-9, math.Inf(1)), 1e-9, 1e9)) - odds
@@ -156,6 +164,22 @@ func (h *classFittedWeights) fillLabelAverageInputs(dst []float64, p *paramLayou
 	}
 }
 
+// sumAveragesOfFields writes to dst the sum of the label averages of each field's ids. Field c has the ids index[at[c]:at[c+1]].
+func sumAveragesOfFields(dst, averages []float64, index, at []int32) {
+	at = at[:len(dst)+1]
+	for c := range dst {
+		sum := 0.0
+		if from, to := at[c], at[c+1]; to-from == 1 {
+			sum += averages[index[from]]
+		} else {
+			for _, u := range index[from:to] {
+				sum += averages[u]
+			}
+		}
+		dst[c] = sum
+	}
+}
+
 // fillLearnerInputs fills s.x [N × inputs] for class k, and s.alone [N × columns] with the label average of each column.
 func (s *stepper) fillLearnerInputs(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	p, h := s.plan, &s.view.heads[k]
@@ -163,23 +187,14 @@ func (s *stepper) fillLearnerInputs(k int, in *engine.Inputs, look []engine.Look
 	stride := dim * p.classes
 	s.averages = resizeSlice(s.averages, len(look[values].Unique))
 	averages, rows := s.averages, params.Rows[values]
-	h.fillLabelAverageInputs(averages, p, rows[min(len(rows), k*dim):], stride)
-	s.x, s.alone = resizeSlice(s.x, in.N*p.inputs), resizeSlice(s.alone, in.N*p.columns)
+	rows = rows[min(len(rows), k*dim):]
+	h.fillLabelAverageInputs(averages, p, rows, stride, 1)
 	index := look[values].Index
+	s.shrinkSeasonsToNeighbours(averages, h, in, index, rows, stride, 1)
+	s.x, s.alone = resizeSlice(s.x, in.N*p.inputs), resizeSlice(s.alone, in.N*p.columns)
 	for i := range in.N {
 		x, alone := s.x[i*p.inputs:(i+1)*p.inputs], s.alone[i*p.columns:(i+1)*p.columns]
-		at := in.Offsets[i*in.Fields:]
-		for c := range alone {
-			sum := 0.0
-			if from, to := at[c], at[c+1]; to-from == 1 {
-				sum += averages[index[from]]
-			} else {
-				for _, u := range index[from:to] {
-					sum += averages[u]
-				}
-			}
-			alone[c] = sum
-		}
+		sumAveragesOfFields(alone, averages, index, in.Offsets[i*in.Fields:])
 		x[0] = 1
 		n := 1
 		for j, place := range s.places[i*p.numbers : (i+1)*p.numbers] {
@@ -196,6 +211,9 @@ func (s *stepper) fillLearnerInputs(k int, in *engine.Inputs, look []engine.Look
 			n += p.per
 		}
 		copy(x[n:], alone[p.numbers:])
+	}
+	if p.seconds > 0 {
+		s.fillSecondAverages(h, in, index, rows, stride)
 	}
 }
 

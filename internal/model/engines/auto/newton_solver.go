@@ -38,6 +38,24 @@ func (s *newtonSolver) encodeOrDecode(c *codec) {
 	}
 }
 
+// resize drops the last inputs, or adds inputs with the weight 0 and the given variance, so that the solver has n.
+func (s *newtonSolver) resize(n int, variance float64) {
+	was, other := len(s.w), newNewtonSolver(n, variance, variance)
+	kept := copy(other.w, s.w)
+	for i := range kept {
+		copy(other.p[i*n:], s.p[i*was:][:kept])
+	}
+	*s = other
+}
+
+// moveWeightToOthers refits the weights under the condition that weight j is 0. px [n] is scratch memory.
+func (s *newtonSolver) moveWeightToOthers(j int, px []float64) {
+	const certain = 1e12 // Hessian of an observation without noise
+	x := make([]float64, len(s.w))
+	x[j] = 1
+	s.updateWithRow(x, -certain*s.w[j], certain, 0, 1, px)
+}
+
 // inflateVariance multiplies the variance of each weight by a factor. It raises no variance above the given maximum,
 // and lowers none. Correlations are unchanged.
 func (s *newtonSolver) inflateVariance(by, most float64) {

@@ -43,7 +43,8 @@ type paramLayout struct {
 	columns         int // total number of columns: dense numbers plus sparse fields
 	per             int // inputs per dense number: 4 (value, rank, missing flag, label average), 2 (value, label average) or 1 (value)
 	inputs          int // number of inputs of the slow learner
-	wide            int // number of inputs of the network: those of the slow learner, plus one per pair
+	seconds         int // number of second label averages, which are the last inputs of the slow learner (second_averages.go)
+	wide            int // number of inputs of the network: the slow learner's except the second averages, plus one per pair
 	classes         int // number of one-vs-rest learners: the number of classes for a multiclass label, otherwise 1
 	regression      bool
 	// parts is the number of base learners: four, one more with trees (edition.Trees), and another if such a job
@@ -71,6 +72,8 @@ type paramLayout struct {
 
 	scaled     bool // true if each series has its own scale (series_scale.go)
 	groupNoise bool // true if quantiles follow the noise of a row's groups (group_noise.go)
+
+	calendars []engine.Calendar // fields whose values resemble their neighbours in the year (nearby_weeks.go)
 }
 
 // hasLabelDelay reports whether the job has a label delay, so that its table rows hide their newest labels (label_delay.go).
@@ -143,6 +146,12 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 	}
 	if layout != nil {
 		p.forecasts, p.halfLife, p.scaled = layout.ForecastCount(), layout.BlendHalfLife(), layout.HasSummary()
+	}
+	if edition.SecondAverages.In(s.Rules) && layout == nil && p.hasRoomForSecondAverages() {
+		p = p.withSecondAverages(p.groups)
+	}
+	if edition.NearbyWeeks.In(s.Rules) && layout == nil { // the simple forecasts of a series already follow the season
+		p.calendars = shape.Calendars
 	}
 	p.quantiles, p.offset = engine.CanPredictQuantiles(s), s.Label.Offset
 	p.groupNoise = p.quantiles && edition.GroupIntervals.In(s.Rules)
@@ -231,19 +240,21 @@ func (p *paramLayout) tables() []tidemill.TableSpec {
 }
 
 // tableOfField returns the table that a derived field uses. The derived fields are the columns, then the pairs, then the
-// texts again.
+// texts again, then the calendars.
 func (p *paramLayout) tableOfField(field int) int {
 	switch {
 	case field < p.columns:
 		return values
 	case field < p.columns+mostPairs:
 		return pairs
+	case field < p.firstCalendarField():
+		return words
 	}
-	return words
+	return values
 }
 
 func (p *paramLayout) tensors() []tidemill.TensorSpec {
-	first := tidemill.Init{Kind: tidemill.InitNormal, Scale: float32(1 / math.Sqrt(float64(p.inputs)))}
+	first := tidemill.Init{Kind: tidemill.InitNormal, Scale: float32(1 / math.Sqrt(float64(p.wide-mostPairs)))}
 	return []tidemill.TensorSpec{
 		{Name: "hidden", Shape: []int{p.classes, p.wide, units}, Init: first},
 		{Name: "output", Shape: []int{p.classes, units + 1}},

@@ -26,7 +26,11 @@ type rows struct {
 	width, fields            int
 	texts                    [][]uint64 // ids of an additional text field; nil if there is none
 	times                    []int64    // event times in milliseconds; nil if the rows have none
+	seasons                  []int      // for each of the first fields, the number of values in its calendar
 }
+
+// fieldID mixes a field's index into an id, so that columns share no ids, as with real features.
+func fieldID(f int, id uint64) uint64 { return tidemill.Mix(uint64(f+1)*golden + id) }
 
 func (r *rows) len() int { return len(r.labels) }
 
@@ -38,8 +42,7 @@ func (r *rows) inputs(at []int) *engine.Inputs {
 	for _, i := range at {
 		in.Dense = append(in.Dense, r.numbers[i*r.width:(i+1)*r.width]...)
 		for f, id := range r.ids[i*r.fields : (i+1)*r.fields] {
-			// mix the field's index into the id, so that columns share no ids, as with real features
-			in.IDs = append(in.IDs, tidemill.Mix(uint64(f+1)*golden+id))
+			in.IDs = append(in.IDs, fieldID(f, id))
 			in.Offsets = append(in.Offsets, int32(len(in.IDs)))
 		}
 		if r.texts != nil {
@@ -77,6 +80,12 @@ func newRigOf(t testing.TB, s *tidemill.Spec, r *rows, classes, workers int) *ri
 	}
 	for f := range r.fields {
 		shape.FieldNames = append(shape.FieldNames, string(rune('A'+f)))
+	}
+	for f, n := range r.seasons {
+		shape.Calendars = append(shape.Calendars, engine.Calendar{Field: f})
+		for season := range uint64(n) {
+			shape.Calendars[f].IDs = append(shape.Calendars[f].IDs, fieldID(f, season))
+		}
 	}
 	if r.texts != nil {
 		shape.Fields++

@@ -22,10 +22,11 @@ type stepper struct {
 	counts    []edgesBelowValue      // position of each number of the current row among its column's edges
 	products  []float64              // dot product of each row with a solver's weights
 	slots     []int                  // the current row's slots in the groupNoise
-	averages  []float64
-	x         []float64 // inputs of the slow learner, [N × inputs]
-	alone     []float64 // label average of each column, [N × columns]
-	z         []float64 // inputs of the pairs learner, [N × headSize]
+	averages  []float64              // label average of each distinct id
+	seconds   []float64              // second label average of each distinct id
+	x         []float64              // inputs of the slow learner, [N × inputs]
+	alone     []float64              // label average of each column, [N × columns]
+	z         []float64              // inputs of the pairs learner, [N × headSize]
 	scores    [][mostParts]float64
 	treeCodes []uint32        // category codes for the trees, [N × treeGroups]
 	averaged  []float32       // label averages for the trees, [N × treeGroups]
@@ -127,8 +128,8 @@ func (s *stepper) scoreNetwork(k, n int, params *engine.Params) {
 	s.wide, s.units = resizeSlice(s.wide, n*p.wide), resizeSlice(s.units, n*units)
 	for i := range n {
 		to := s.wide[i*p.wide : (i+1)*p.wide]
-		toFloat32s(to, s.x[i*p.inputs:(i+1)*p.inputs])
-		toFloat32s(to[p.inputs:], s.z[i*headSize+2:(i+1)*headSize])
+		toFloat32s(to, s.x[i*p.inputs:][:p.wide-mostPairs])
+		toFloat32s(to[p.wide-mostPairs:], s.z[i*headSize+2:(i+1)*headSize])
 	}
 	clear(s.units)
 	s.gemm.AddProduct(s.units, s.wide, params.Dense[hidden][k*p.wide*units:(k+1)*p.wide*units], n, units, p.wide)

@@ -15,11 +15,11 @@ const (
 
 // forest holds the boosted trees of one class. It is immutable once built.
 type forest struct {
-	base   float64                // initial score, to which the leaf values are added
-	rate   float64                // learning rate included in the leaf values
-	splits []splitNode            // splits of all trees, [trees × splits], each tree in level order
-	leaves []float32              // leaf values, [trees × leaves]
-	ranks  []categoryRanksByLabel // category ranks for each of the plan's treeGroups
+	base   float64         // initial score, to which the leaf values are added
+	rate   float64         // learning rate included in the leaf values
+	splits []splitNode     // splits of all trees, [trees × splits], each tree in level order
+	leaves []float32       // leaf values, [trees × leaves]
+	ranks  []categoryRanks // category ranks for each of the plan's treeGroups
 }
 
 // splitNode is an inner node of a tree. A row goes right if its value in splitNode.column is greater than the threshold
@@ -47,32 +47,47 @@ func (o sortableFloat) float() float32 {
 // oneIfSortableGreater returns 1 if a > b, and 0 otherwise.
 func oneIfSortableGreater(a, b sortableFloat) int { return int(uint64(int64(b)-int64(a)) >> 63) }
 
-// categoryRanksByLabel orders the categories of a column by their mean label. It is empty if the column has more than maxCategories.
-type categoryRanksByLabel struct {
-	codes []uint32 // category codes, by ascending mean label
-	slots [4 * maxCategories]uint8
+// categoryRanks orders the categories of a column (see rankCategories). It is empty if the column has more than maxCategories.
+type categoryRanks struct {
+	codes []uint32 // category codes, by ascending rank
+	slots [4 * maxCategories]rankSlot
 }
+
+// treeCode returns the code by which the trees know a category's id.
+func treeCode(id uint64) uint32 { return uint32(id>>32 ^ id) }
 
 // firstHashSlot returns the hash slot at which the search for a code begins.
 func firstHashSlot(code uint32) uint32 { return code * 0x9e3779b9 >> 24 }
 
-func newCategoryRanksByLabel(codes []uint32) categoryRanksByLabel {
-	r := categoryRanksByLabel{codes: codes}
-	for i, code := range codes {
-		at := firstHashSlot(code)
-		for r.slots[at] != 0 {
-			at = (at + 1) % uint32(len(r.slots))
-		}
-		r.slots[at] = uint8(i + 1)
+// rankSlot is an entry of a hash table. rank is the code's rank plus 1, or 0 in an empty slot.
+type rankSlot struct {
+	code uint32
+	rank uint8
+}
+
+// newCategoryRanks ranks the categories in the order given. year has the codes of the column's calendar, if any.
+func newCategoryRanks(codes, year []uint32) categoryRanks {
+	r := categoryRanks{codes: codes}
+	for rank, code := range codes {
+		r.add(code, rank)
 	}
+	r.addNearestRanks(year)
 	return r
 }
 
-// rankOf returns the rank of a category. An unknown category gets the middle rank.
-func (r *categoryRanksByLabel) rankOf(code uint32) float32 {
-	for at := firstHashSlot(code); r.slots[at] != 0; at = (at + 1) % uint32(len(r.slots)) {
-		if i := r.slots[at] - 1; r.codes[i] == code {
-			return float32(i)
+func (r *categoryRanks) add(code uint32, rank int) {
+	at := firstHashSlot(code)
+	for r.slots[at].rank != 0 {
+		at = (at + 1) % uint32(len(r.slots))
+	}
+	r.slots[at] = rankSlot{code, uint8(rank + 1)}
+}
+
+// rankOf returns the rank of a category. An unknown category, other than a week or a month, gets the middle rank.
+func (r *categoryRanks) rankOf(code uint32) float32 {
+	for at := firstHashSlot(code); r.slots[at].rank != 0; at = (at + 1) % uint32(len(r.slots)) {
+		if slot := r.slots[at]; slot.code == code {
+			return float32(slot.rank - 1)
 		}
 	}
 	return float32(len(r.codes) / 2)
@@ -144,7 +159,7 @@ func (f *forest) encodeOrDecode(p *paramLayout, c *codec) {
 		return
 	}
 	if !c.writing {
-		f.splits, f.leaves, f.ranks = make([]splitNode, trees*splits), make([]float32, trees*leaves), make([]categoryRanksByLabel, len(p.treeGroups))
+		f.splits, f.leaves, f.ranks = make([]splitNode, trees*splits), make([]float32, trees*leaves), make([]categoryRanks, len(p.treeGroups))
 	}
 	c.float(&f.base)
 	c.float(&f.rate)
@@ -174,7 +189,7 @@ func (f *forest) encodeOrDecode(p *paramLayout, c *codec) {
 			c.word32(&codes[i])
 		}
 		if !c.writing && c.err == nil {
-			f.ranks[g] = newCategoryRanksByLabel(codes)
+			f.ranks[g] = newCategoryRanks(codes, p.treeCalendar(g))
 		}
 	}
 }

@@ -39,7 +39,7 @@ func (s *stepper) scoreWords(k int, in *engine.Inputs, look []engine.Lookup, tab
 	for i := range in.N {
 		at := &s.scores[i][worded]
 		*at = float64(float32(from))
-		first, end := in.Offsets[i*in.Fields+p.columns+mostPairs], in.Offsets[(i+1)*in.Fields]
+		first, end := in.Offsets[i*in.Fields+p.columns+mostPairs], in.Offsets[i*in.Fields+p.firstCalendarField()]
 		ids, terms := index[first:end], (*kept)[first:end]
 		if len(ids) == 0 {
 			continue
