@@ -38,7 +38,7 @@ func (s *SeriesErrors) String() string {
 		parts = append(parts, fmt.Sprintf("scaled error %.1f %%, baseline %.1f %%, over %s series", 100*s.ScaledError, 100*s.Baseline, numtext.Count(s.Series)))
 	}
 	if s.ZeroSeries > 0 {
-		parts = append(parts, fmt.Sprintf("RMSE %.4g on %s series with only zeros", s.ZeroRMSE, numtext.Count(s.ZeroSeries)))
+		parts = append(parts, fmt.Sprintf("RMSE %s on %s series with only zeros", numtext.Short(s.ZeroRMSE), numtext.Count(s.ZeroSeries)))
 	}
 	return strings.Join(parts, "; ") + "; on " + numtext.Count(s.Rows) + " rows"
 }

@@ -62,7 +62,7 @@ func (s *ServedLoss) Basis() string {
 func (s *ServedLoss) String() string {
 	u := numtext.LossUnit{Regression: s.Regression}
 	if s.Of == OfConstant {
-		return fmt.Sprintf("%s %.4g %s; the baseline serves, and the job's versions would have had %.4g", u.Name(), u.LossForDisplay(s.Loss), s.Basis(), u.LossForDisplay(s.VersionsLoss))
+		return fmt.Sprintf("%s %s %s; the baseline serves, and the job's versions would have had %s", u.Name(), numtext.Short(u.LossForDisplay(s.Loss)), s.Basis(), numtext.Short(u.LossForDisplay(s.VersionsLoss)))
 	}
-	return fmt.Sprintf("%s %.4g, baseline %.4g (ratio %.3f), %s", u.Name(), u.LossForDisplay(s.Loss), u.LossForDisplay(s.Baseline), u.LossRatioForDisplay(s.Ratio()), s.Basis())
+	return fmt.Sprintf("%s %s, baseline %s (ratio %.3f), %s", u.Name(), numtext.Short(u.LossForDisplay(s.Loss)), numtext.Short(u.LossForDisplay(s.Baseline)), u.LossRatioForDisplay(s.Ratio()), s.Basis())
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // This file tests an imported file before it becomes a version: on a sample of the topic, and against its library's own predictions.
@@ -179,7 +180,7 @@ func (c *pendingImport) checkCategoryValues() error {
 			return importError(c.o, "train it on the values that the topic has, or add --no-check", "none of %d sampled values of column %q is one of the model's categories, such as %q", j.Values, j.Column, j.Example)
 		}
 		if j.Unknown > 0 {
-			c.addUserNote("%.3g %% of the sampled values of column %q match no category of the model", 100*float64(j.Unknown)/float64(j.Values), j.Column)
+			c.addUserNote("%s %% of the sampled values of column %q match no category of the model", numtext.Rounded(100*float64(j.Unknown)/float64(j.Values), 3), j.Column)
 		}
 	}
 	return nil
@@ -233,7 +234,7 @@ func (c *pendingImport) checkOutputsNotLogScale(answers, labels []float32) error
 	}
 	n := float64(len(labels))
 	if plain < want/2 && math.Abs(exponentiated-want) < want/2 {
-		return importError(c.o, "specify their scale: --scale log or --scale value", "its outputs look like logarithms: their mean is %.4g, and that of column %s is %.4g", plain/n, c.spec.Label.Column, want/n)
+		return importError(c.o, "specify their scale: --scale log or --scale value", "its outputs look like logarithms: their mean is %s, and that of column %s is %s", numtext.Short(plain/n), c.spec.Label.Column, numtext.Short(want/n))
 	}
 	return nil
 }
@@ -333,7 +334,7 @@ func (c *pendingImport) checkPredictions(scorer *predict.Scorer) error {
 			if allowed := checkTolerance*max(spread, math.Abs(y-label.Offset)) + 1e-6*math.Abs(y); !(math.Abs(got-y) <= allowed) || math.IsInf(y, 0) {
 				differs[i] = true
 				if first == "" {
-					first = fmt.Sprintf("row %d (%s) gets %.6g instead of %.6g", i+1, c.describeInputs(check, i), got, y)
+					first = fmt.Sprintf("row %d (%s) gets %s instead of %s", i+1, c.describeInputs(check, i), numtext.Rounded(got, 6), numtext.Rounded(y, 6))
 				}
 			}
 		}

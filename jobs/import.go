@@ -401,7 +401,7 @@ func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model
 		return nil, err
 	}
 	defer rows.Release()
-	v.Probes.Expected, err = loaded.NewScorer().Predict(nil, rows)
+	v.Probes.Expected, err = loaded.PredictProbes(rows)
 	return v, err
 }
 

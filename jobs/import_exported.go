@@ -23,6 +23,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // importExported imports a model file that `tidemill export` wrote. If the uploaded file is of another kind, it does
@@ -205,10 +206,10 @@ func describeLabelAndFilter(s *tidemill.Spec) string {
 		text += fmt.Sprintf(" with the classes %q", classes)
 	}
 	if l.AtLeast != nil {
-		text += fmt.Sprintf(" at least %v", *l.AtLeast)
+		text += fmt.Sprintf(" at least %s", numtext.Exact(*l.AtLeast))
 	}
 	if l.Offset != 0 {
-		text += fmt.Sprintf(" with the offset %v", l.Offset)
+		text += fmt.Sprintf(" with the offset %s", numtext.Exact(l.Offset))
 	}
 	if s.Where != "" {
 		text += " where " + s.Where

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -219,7 +220,7 @@ func (c *inputColumn) toLittleEndianBuffer(t *Input, d datatype, v *Values, n in
 			switch d.kind {
 			case kindFloat:
 				if x = v.Floats[i]; !(math.Abs(x) <= limit) && !null(i) {
-					return nil, tidemill.Invalid("%s: %v is not a finite number of the column's type", "", t.describeElement(i), x)
+					return nil, tidemill.Invalid("%s: %s is not a finite number of the column's type", "", t.describeElement(i), numtext.Exact(x))
 				}
 			case kindUint64:
 				x = float64(v.Uints[i])
@@ -351,7 +352,7 @@ func (c *inputColumn) boolBitmap(t *Input, d datatype, v *Values, n int) ([]byte
 		case x == 1:
 			bitutil.SetBit(bits, i)
 		default:
-			return nil, tidemill.Invalid("%s: %v is not a boolean", "send BOOL, or 0 and 1", t.describeElement(i), x)
+			return nil, tidemill.Invalid("%s: %s is not a boolean", "send BOOL, or 0 and 1", t.describeElement(i), numtext.Exact(x))
 		}
 	}
 	return bits, nil

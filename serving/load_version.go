@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/system/ram"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // loadAndVerifyVersion reads a version and verifies it: its files must be intact, its weights finite, and its predictions equal to the
@@ -142,7 +143,7 @@ func warmUpAndVerify(m *predict.Model) error {
 		return err
 	}
 	if rows > 0 && !(diff <= predict.ProbeTolerance(m.Spec())) || math.IsNaN(diff) {
-		return fmt.Errorf("%w: its answers to %d probe rows differ from the trainer's by %.2g", tidemill.ErrCorrupt, rows, diff)
+		return fmt.Errorf("%w: its answers to %d probe rows differ from the trainer's by %s", tidemill.ErrCorrupt, rows, numtext.Rounded(diff, 2))
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (o *versionMaker) addProbeRows(files *snapshot.VersionFiles) error {
 		return err
 	}
 	defer rows.Release()
-	want, err := m.NewScorer().Predict(nil, rows)
+	want, err := m.PredictProbes(rows)
 	if err != nil {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/learn"
 	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // showAlertReasons prints the commonest reasons of alerts.
@@ -72,7 +73,7 @@ func showUnusualRows(w io.Writer, r *learn.Result) {
 	}
 	var lines [][]string
 	for _, u := range r.Unusual {
-		lines = append(lines, []string{display.Count(u.Row), fmt.Sprintf("%.1f", u.Score), progress.FormatAlertRate(u.Tail), u.Why})
+		lines = append(lines, []string{display.Count(u.Row), numtext.Fixed(float64(u.Score), 1), progress.FormatAlertRate(u.Tail), u.Why})
 	}
 	display.Table(w, "ROW SCORE AS-UNUSUAL WHY", lines)
 	if r.Output != "" {

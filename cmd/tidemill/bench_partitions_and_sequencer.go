@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 func newBenchPartitionsCommand(a *app) *cobra.Command {
@@ -80,7 +81,7 @@ func writePartitionsTable(w io.Writer, all []bench.PartitionsResult, cfg *bench.
 	}
 	fmt.Fprintf(w, "\n|---|---|---|---:|%s\n", strings.Repeat("---:|", len(partitions)))
 	for row := range slices.Chunk(all, len(partitions)) {
-		fmt.Fprintf(w, "| %s | %s | %s | %.4g |", row[0].Arrival, row[0].Layout, row[0].Model, row[0].OneLoss)
+		fmt.Fprintf(w, "| %s | %s | %s | %s |", row[0].Arrival, row[0].Layout, row[0].Model, numtext.Short(row[0].OneLoss))
 		for _, r := range row {
 			mark := ""
 			if r.SameDigest {

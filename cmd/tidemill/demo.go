@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/text/errtext"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 func newDemoCommand(a *app) *cobra.Command {
@@ -141,12 +142,12 @@ func showDemoResult(w io.Writer, r *demo.Result) {
 	fmt.Fprintln(w)
 	fresh := "  time until a version trained on an event serves: "
 	if r.FreshnessP50 != nil {
-		fresh += fmt.Sprintf("median %.2g s", *r.FreshnessP50)
+		fresh += fmt.Sprintf("median %s s", numtext.Rounded(*r.FreshnessP50, 2))
 	} else {
 		fresh += "unknown, as fewer than half of the events reached a serving version"
 	}
 	if r.FreshnessP90 != nil {
-		fresh += fmt.Sprintf(", 90th percentile %.2g s", *r.FreshnessP90)
+		fresh += fmt.Sprintf(", 90th percentile %s s", numtext.Rounded(*r.FreshnessP90, 2))
 	}
 	fmt.Fprintln(w, fresh)
 	if r.BehindP50 != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // evaluateFlags are the flags that evaluate and report share.
@@ -58,7 +59,7 @@ func (f *evaluateFlags) check(cmd *cobra.Command) error {
 	for i, metric := range []string{evalmetrics.Precision, evalmetrics.Recall, evalmetrics.Share} {
 		for _, wanted := range [][]float64{f.precision, f.recall, f.share}[i] {
 			if !(wanted > 0 && wanted <= 1) {
-				return tidemill.Invalid("--%s %v is out of range", "give a number above 0 and at most 1, such as 0.05 for 5 %", metric, wanted)
+				return tidemill.Invalid("--%s %s is out of range", "give a number above 0 and at most 1, such as 0.05 for 5 %", metric, numtext.Exact(wanted))
 			}
 			f.Goals = append(f.Goals, evalmetrics.Goal{Metric: metric, Wanted: wanted})
 		}

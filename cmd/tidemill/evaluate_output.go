@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/chart"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // showEvaluation prints the metrics as tables.
@@ -96,9 +97,9 @@ func showThresholdsForMetricGoals(w io.Writer, e *evaluator.Evaluation) {
 	}
 	var lines [][]string
 	for _, c := range e.Choices {
-		line := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
+		line := []string{fmt.Sprintf("%s %s", c.Metric, numtext.Exact(c.Wanted)), "none", "–", "–", "–"}
 		if t := c.Threshold; t != nil {
-			line = append(line[:1], strconv.FormatFloat(t.At, 'g', -1, 64), display.FormatNumber(&t.Precision), display.FormatNumber(&t.Recall), display.FormatNumber(&t.Share))
+			line = append(line[:1], numtext.Exact(t.At), display.FormatNumber(&t.Precision), display.FormatNumber(&t.Recall), display.FormatNumber(&t.Share))
 		}
 		lines = append(lines, line)
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/predict"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -173,7 +173,7 @@ func describeBaseline(v *judge.VersionStatus) string {
 	}
 	words := make([]string, len(v.Constant))
 	for i, x := range v.Constant {
-		words[i] = strconv.FormatFloat(float64(x), 'g', 4, 32)
+		words[i] = numtext.Short(x)
 	}
 	return "the baseline (" + strings.Join(words, " ") + ")"
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/predict"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // The number of columns and of words whose contributions are printed for a row.
@@ -33,7 +34,7 @@ func (a *app) printExplainedRow(e *predict.Explanation) error {
 	}
 	lines = [][]string{{"prediction", fmt.Sprintf("%s, by version %d", s.Prediction, e.Version)}}
 	if e.Class != "" {
-		lines = append(lines, []string{"class", fmt.Sprintf("%s, with probability %.4g", display.TruncateWithEllipsis(e.Class, 40), s.Probability)})
+		lines = append(lines, []string{"class", fmt.Sprintf("%s, with probability %s", display.TruncateWithEllipsis(e.Class, 40), numtext.Short(s.Probability))})
 	}
 	if e.MemoryThrough != nil {
 		upTo := "include the rows appended up to " + display.Time(*e.MemoryThrough)

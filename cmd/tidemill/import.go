@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/modelctl"
 	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -97,7 +98,7 @@ func showModelImportResult(w io.Writer, file string, out *jobs.Imported) {
 			if i == 0 || len(out.Answers) > 3 && i%(len(out.Answers)/3) != 0 { // a multiclass model has one value per class and row
 				sep = ""
 			}
-			fmt.Fprintf(w, "%s %.4g", sep, x)
+			fmt.Fprintf(w, "%s %s", sep, numtext.Short(x))
 		}
 		fmt.Fprintln(w)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/modelctl"
 	"github.com/tidemill/tidemill/internal/model/graphfile"
 	"github.com/tidemill/tidemill/internal/model/modelkind"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // graphFileReport is the result of inspect for a graph file.
@@ -84,12 +85,12 @@ func showGraphFile(w io.Writer, f *graphfile.File) {
 	fmt.Fprintln(w)
 	rows = nil
 	for _, t := range m.Tables {
-		rows = append(rows, []string{"table", t.Name, fmt.Sprintf("[any, %d]", t.Dim), fmt.Sprintf("%s %g", t.Init.Kind, t.Init.Scale)})
+		rows = append(rows, []string{"table", t.Name, fmt.Sprintf("[any, %d]", t.Dim), fmt.Sprintf("%s %s", t.Init.Kind, numtext.Rounded(t.Init.Scale, 6))})
 	}
 	for _, p := range m.Parameters {
 		begins := "as exported"
 		if p.Kind == graphfile.Moving {
-			begins += fmt.Sprintf(", momentum %g", p.Momentum)
+			begins += fmt.Sprintf(", momentum %s", numtext.Rounded(p.Momentum, 6))
 		}
 		rows = append(rows, []string{p.Kind, p.Name, fmt.Sprint(p.Shape), begins})
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 func newRivalsCommand(a *app) *cobra.Command {
@@ -80,7 +80,7 @@ func modelQualityTableCells(q *wire.Quality) []string {
 		if x == nil {
 			cells = append(cells, "–")
 		} else {
-			cells = append(cells, strconv.FormatFloat(*x, 'g', 4, 64))
+			cells = append(cells, numtext.Short(*x))
 		}
 	}
 	if q.Accuracy == nil && !q.Likelihood { // a regression

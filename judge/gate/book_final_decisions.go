@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // This file handles the End event of a Book. In a small file, no single version has enough rows after its cut. The Book
@@ -67,8 +68,8 @@ func (b *Book) publishLastVersionIfLineWins(last *candidate) (ok bool, missing s
 	case s.events < leastEvents:
 		return false, fmt.Sprintf("%s labelled rows were left to test the job's versions on, but only %d have a minority label, and the test needs %d", formatThousands(s.rows), s.events, leastEvents)
 	case f.Prior.lossLeadIfReliable() <= provisionalLead:
-		return false, fmt.Sprintf("earlier versions of this job, each tested on later rows, had %s; the lead is %.1f standard errors, %g needed. More rows, or more informative columns, may be enough",
-			f.describeDifference(CheckPrior, &f.Prior), f.Prior.lossLeadIfReliable(), provisionalLead)
+		return false, fmt.Sprintf("earlier versions of this job, each tested on later rows, had %s; the lead is %s standard errors, %s needed. More rows, or more informative columns, may be enough",
+			f.describeDifference(CheckPrior, &f.Prior), numtext.Fixed(f.Prior.lossLeadIfReliable(), 1), numtext.Exact(provisionalLead))
 	case b.champion.Version != 0 && s.own >= s.champion:
 		return false, ""
 	}

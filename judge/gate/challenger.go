@@ -197,12 +197,12 @@ func (l *Line) describeChallengerLoss(c *Challenger) string {
 		}
 	}
 	u := l.cfg.lossUnit()
-	return fmt.Sprintf("on %s unseen rows its %s is %.4g; the champion (%s) has %.4g", formatThousands(c.Rows), u.Mean(), u.LossForDisplay(c.Means.Own), who, u.LossForDisplay(c.Means.Served)) + l.describeAwaitedColumns(c)
+	return fmt.Sprintf("on %s unseen rows its %s is %s; the champion (%s) has %s", formatThousands(c.Rows), u.Mean(), numtext.Short(u.LossForDisplay(c.Means.Own)), who, numtext.Short(u.LossForDisplay(c.Means.Served))) + l.describeAwaitedColumns(c)
 }
 
 func (c *Challenger) comparisonEvidence(status string, u numtext.LossUnit) tidemill.Check {
 	return tidemill.Check{
-		Name: CheckServed, Status: status, Detail: fmt.Sprintf("%s %.4g over %s rows; the champion has %.4g", u.Mean(), u.LossForDisplay(c.Means.Own), formatThousands(c.Rows), u.LossForDisplay(c.Means.Served)),
+		Name: CheckServed, Status: status, Detail: fmt.Sprintf("%s %s over %s rows; the champion has %s", u.Mean(), numtext.Short(u.LossForDisplay(c.Means.Own)), formatThousands(c.Rows), numtext.Short(u.LossForDisplay(c.Means.Served))),
 		Values: map[string]float64{"rows": float64(c.Rows), "loss": c.Means.Own, "served_loss": c.Means.Served},
 	}
 }

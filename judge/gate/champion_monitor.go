@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // championMonitor is the state of the continuous comparison of the champion with the constant baseline.
@@ -122,8 +123,8 @@ func (b *Book) replaceChampionWithBaseline() {
 	f.Prior.Swings = leastSwings
 	check := f.comparisonCheck(b.cfg.Gate, CheckPrior, f.Prior)
 	check.Status = Failed
-	check.Detail = fmt.Sprintf("over the last %s rows its %s is %.4g and %s's is %.4g: it is worse by %.1f standard errors (limit %d)",
-		formatThousands(w.rows), u.Name(), u.LossForDisplay(f.Loss), b.cfg.baselineName(), u.LossForDisplay(f.Prior.Loss), -r.lead, -withdrawn)
+	check.Detail = fmt.Sprintf("over the last %s rows its %s is %s and %s's is %s: it is worse by %.1f standard errors (limit %d)",
+		formatThousands(w.rows), u.Name(), numtext.Short(u.LossForDisplay(f.Loss)), b.cfg.baselineName(), numtext.Short(u.LossForDisplay(f.Prior.Loss)), -r.lead, -withdrawn)
 	version := b.champion.Version
 	o := Outcome{
 		Decision: tidemill.Decision{
@@ -132,8 +133,8 @@ func (b *Book) replaceChampionWithBaseline() {
 		},
 		Champion: &tidemill.Champion{
 			Model: b.cfg.Model, Version: version, Kind: KindWithdraw, By: byGate,
-			Why: fmt.Sprintf("over the last %s rows the %s of version %d is %.4g and %s's is %.4g, so the baseline serves until a version does better",
-				formatThousands(w.rows), u.Name(), version, u.LossForDisplay(f.Loss), b.cfg.baselineName(), u.LossForDisplay(f.Prior.Loss)),
+			Why: fmt.Sprintf("over the last %s rows the %s of version %d is %s and %s's is %s, so the baseline serves until a version does better",
+				formatThousands(w.rows), u.Name(), version, numtext.Short(u.LossForDisplay(f.Loss)), b.cfg.baselineName(), numtext.Short(u.LossForDisplay(f.Prior.Loss))),
 		},
 	}
 	for p, next := range b.cursorOffsets(&r.lossWindowCursor) {
@@ -152,8 +153,8 @@ func (b *Book) Watch() string {
 		return ""
 	}
 	u := b.cfg.lossUnit()
-	return fmt.Sprintf("version %d serves, but may be worse than %s: over the last %s rows its %s is %.4g and the baseline's is %.4g",
-		b.champion.Version, b.cfg.baselineName(), formatThousands(w.rows), u.Name(), u.LossForDisplay(w.own/w.weight), u.LossForDisplay(w.prior/w.weight))
+	return fmt.Sprintf("version %d serves, but may be worse than %s: over the last %s rows its %s is %s and the baseline's is %s",
+		b.champion.Version, b.cfg.baselineName(), formatThousands(w.rows), u.Name(), numtext.Short(u.LossForDisplay(w.own/w.weight)), numtext.Short(u.LossForDisplay(w.prior/w.weight)))
 }
 
 // Reign holds the mean losses of the serving version and of the constant baseline on the newest rows.

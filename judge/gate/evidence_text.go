@@ -34,10 +34,10 @@ func (f *Facts) probeParityCheck() tidemill.Check {
 	}
 	if f.ParityDiff <= f.ParityTolerance {
 		c.Status = Passed
-		c.Detail = fmt.Sprintf("its predictions match the trainer's on %d probe rows (largest difference %.2g)", f.ParityRows, f.ParityDiff)
+		c.Detail = fmt.Sprintf("its predictions match the trainer's on %d probe rows (largest difference %s)", f.ParityRows, numtext.Rounded(f.ParityDiff, 2))
 	} else {
 		c.Status = Failed
-		c.Detail = fmt.Sprintf("served predictions differ from the trainer's by %.2g on %d probe rows (limit %.0e)", f.ParityDiff, f.ParityRows, f.ParityTolerance)
+		c.Detail = fmt.Sprintf("served predictions differ from the trainer's by %s on %d probe rows (limit %.0e)", numtext.Rounded(f.ParityDiff, 2), f.ParityRows, f.ParityTolerance)
 	}
 	return c
 }
@@ -92,7 +92,7 @@ func (f *Facts) comparisonCheck(spec tidemill.GateSpec, name string, r Rival) ti
 	c.Detail = f.describeDifference(name, &r) + "; "
 	switch {
 	case c.Status == Failed:
-		c.Detail += fmt.Sprintf("worse by %.1f standard errors (threshold %.1f)", -r.lossLeadIfReliable(), z)
+		c.Detail += fmt.Sprintf("worse by %s standard errors (threshold %.1f)", numtext.Fixed(-r.lossLeadIfReliable(), 1), z)
 		if name == CheckPrior && f.Loss > 2*r.Loss {
 			c.Detail += "; a loss this high is often caused by numbers far from 0 (standardize features, scale a label) or too few steps (lower train.batch)"
 		}
@@ -101,9 +101,9 @@ func (f *Facts) comparisonCheck(spec tidemill.GateSpec, name string, r Rival) ti
 	case spec.Prove == tidemill.ProveHarm:
 		c.Detail += "its mean loss is not below the baseline's"
 	case c.Status == Passed && margin > 0:
-		c.Detail += fmt.Sprintf("%.1f standard errors beyond the %g %% margin, %.1f needed", r.lossLeadIfReliable(), trimFloatNoise(100*margin), z)
+		c.Detail += fmt.Sprintf("%s standard errors beyond the %s %% margin, %.1f needed", numtext.Fixed(r.lossLeadIfReliable(), 1), numtext.Exact(trimFloatNoise(100*margin)), z)
 	case c.Status == Passed:
-		c.Detail += fmt.Sprintf("%.1f standard errors, %.1f needed", r.lossLeadIfReliable(), z)
+		c.Detail += fmt.Sprintf("%s standard errors, %.1f needed", numtext.Fixed(r.lossLeadIfReliable(), 1), z)
 	default:
 		c.Detail += f.describeProgress(&r, z)
 	}
@@ -122,11 +122,11 @@ func (f *Facts) describeDifference(name string, r *Rival) string {
 	case by >= 0.05 && own < other:
 		how = percent(by) + " lower " + u.Name() + " than"
 	case by >= 1000:
-		how = fmt.Sprintf("%.3g times the %s of", own/other, u.Name())
+		how = fmt.Sprintf("%s times the %s of", numtext.Rounded(own/other, 3), u.Name())
 	case by >= 0.05:
 		how = percent(by) + " higher " + u.Name() + " than"
 	}
-	return fmt.Sprintf("%s %s (%.4g, %.4g) on %s", how, f.opponentName(name, r), own, other, f.describeSampleSize())
+	return fmt.Sprintf("%s %s (%s, %s) on %s", how, f.opponentName(name, r), numtext.Short(own), numtext.Short(other), f.describeSampleSize())
 }
 
 // describeProgress describes how far a lead is from the threshold z, and how many more rows it would need at the current rate.
@@ -135,13 +135,13 @@ func (f *Facts) describeProgress(r *Rival, z float64) string {
 	case r.Swings < leastSwings && math.Abs(r.Lead) >= 1:
 		return fmt.Sprintf("the lead comes from only %d bursts of rows, and at least %d are needed", max(1, r.Swings), leastSwings)
 	case r.lossLeadIfReliable() < 0.3:
-		return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed: no clear difference yet", r.lossLeadIfReliable(), z)
+		return fmt.Sprintf("the lead is %s standard errors, %.1f needed: no clear difference yet", numtext.Fixed(r.lossLeadIfReliable(), 1), z)
 	}
 	more := float64(f.Rows) * (z*z/(r.lossLeadIfReliable()*r.lossLeadIfReliable()) - 1)
 	if more <= 0 {
-		return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed", r.lossLeadIfReliable(), z)
+		return fmt.Sprintf("the lead is %s standard errors, %.1f needed", numtext.Fixed(r.lossLeadIfReliable(), 1), z)
 	}
-	return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed; at this rate that takes about %s more rows", r.lossLeadIfReliable(), z, formatThousands(roundUpTwoDigits(more)))
+	return fmt.Sprintf("the lead is %s standard errors, %.1f needed; at this rate that takes about %s more rows", numtext.Fixed(r.lossLeadIfReliable(), 1), z, formatThousands(roundUpTwoDigits(more)))
 }
 
 // explainVerdict returns a one-sentence explanation of a verdict.
@@ -198,7 +198,7 @@ func (f *Facts) describeSampleSize() string {
 
 func percent(x float64) string {
 	if x < 10 {
-		return fmt.Sprintf("%.2g %%", x)
+		return fmt.Sprintf("%s %%", numtext.Rounded(x, 2))
 	}
 	return fmt.Sprintf("%.0f %%", x)
 }

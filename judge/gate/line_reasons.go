@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // This file builds the reasons and evidence texts of a Line's decisions.
@@ -25,8 +26,8 @@ func (l *Line) lossSummary() string {
 	if l.cfg.OwnBaseline != "" {
 		baseline = l.cfg.baselineName()
 	}
-	return fmt.Sprintf("%s %.4g over %s rows, each scored before the job trained on it%s; %s had %.4g",
-		u.Mean(), u.LossForDisplay(m.Newest), formatThousands(m.Rows), l.labelDelayCaveat(), baseline, u.LossForDisplay(m.Constant))
+	return fmt.Sprintf("%s %s over %s rows, each scored before the job trained on it%s; %s had %s",
+		u.Mean(), numtext.Short(u.LossForDisplay(m.Newest)), formatThousands(m.Rows), l.labelDelayCaveat(), baseline, numtext.Short(u.LossForDisplay(m.Constant)))
 }
 
 // labelDelayCaveat returns a clause that marks a loss as measured without the job's label delay, or "" if the job has none.
@@ -64,7 +65,7 @@ func (l *Line) takeoverEvidence(next int) tidemill.Check {
 		if s.Serves == byKept {
 			against = "served_loss"
 			if !s.Outside {
-				verb = fmt.Sprintf("were at most %g %% worse than", 100*slackShare)
+				verb = fmt.Sprintf("were at most %s %% worse than", numtext.Exact(100*slackShare))
 			}
 		}
 		c.Name, c.Values["loss"], c.Values[against] = CheckLine, r.Other, r.Served
@@ -79,7 +80,7 @@ func (l *Line) takeoverEvidence(next int) tidemill.Check {
 // describeLosses describes two mean losses.
 func (l *Line) describeLosses(loss, other float64) string {
 	u := l.cfg.lossUnit()
-	return fmt.Sprintf("%s %.4g against %.4g", u.Mean(), u.LossForDisplay(loss), u.LossForDisplay(other))
+	return fmt.Sprintf("%s %s against %s", u.Mean(), numtext.Short(u.LossForDisplay(loss)), numtext.Short(u.LossForDisplay(other)))
 }
 
 // predictorDisplayName returns the name of a predictor, for messages.
@@ -96,7 +97,7 @@ func (l *Line) wholeBacklogEvidence(lead float64, withoutWorst bool, p backlogLe
 	detail := fmt.Sprintf("over %s rows, each scored before the job trained on it, the job's versions did better than %s by a total of %.1f nats (threshold %.1f)",
 		formatThousands(l.s.Judged), than, lead, l.leastLimit)
 	if withoutWorst {
-		detail += fmt.Sprintf(". %d of %d versions beat the baseline; the total leaves out the worst %d, which trailed it by %.1f nats", p.Won, p.Won+p.Lost, min(p.Lost, len(p.Worst)), -p.Worst[0]-p.Worst[1])
+		detail += fmt.Sprintf(". %d of %d versions beat the baseline; the total leaves out the worst %d, which trailed it by %s nats", p.Won, p.Won+p.Lost, min(p.Lost, len(p.Worst)), numtext.Fixed(-p.Worst[0]-p.Worst[1], 1))
 	}
 	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.leastLimit}}
 }
@@ -147,8 +148,8 @@ func (l *Line) notServingReason() string {
 // trailsPredecessorReason returns the reason for rejecting a version that trails its predecessor.
 func (l *Line) trailsPredecessorReason(e *Offer) string {
 	u := l.cfg.lossUnit()
-	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its %s is %.4g, while version %d has %.4g and the baseline %.4g, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
-		formatThousands(int64(len(e.Worse))), u.Mean(), u.LossForDisplay(e.Loss), l.s.Newest, u.LossForDisplay(e.Before), u.LossForDisplay(e.Baseline), worstSuffixExcessLoss(e.Worse), trailLimit)
+	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its %s is %s, while version %d has %s and the baseline %s, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
+		formatThousands(int64(len(e.Worse))), u.Mean(), numtext.Short(u.LossForDisplay(e.Loss)), l.s.Newest, numtext.Short(u.LossForDisplay(e.Before)), numtext.Short(u.LossForDisplay(e.Baseline)), worstSuffixExcessLoss(e.Worse), trailLimit)
 }
 
 // lineLossEvidence returns the losses of the job's versions since the last takeover, as evidence.

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // This file detects an outage of labels, in which all rows get the same one. It misleads the learner and the gate
@@ -167,6 +168,6 @@ func (l *Line) stuckLabelsReason() string {
 	if v := l.servingVersion(); v != 0 {
 		who = "version " + formatThousands(v)
 	}
-	return fmt.Sprintf("the labels look stuck: the last %s labels are all %g, although the model expected others, and the longest earlier run that the gate has seen was %s. Until they change, %s keeps serving",
-		formatThousands(b.Run), b.Last, formatThousands(b.Longest), who)
+	return fmt.Sprintf("the labels look stuck: the last %s labels are all %s, although the model expected others, and the longest earlier run that the gate has seen was %s. Until they change, %s keeps serving",
+		formatThousands(b.Run), numtext.Rounded(b.Last, 6), formatThousands(b.Longest), who)
 }

@@ -3,7 +3,6 @@ package display
 import (
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 	"time"
 
@@ -23,7 +22,7 @@ func Number(x float64) string {
 	if math.IsNaN(x) || math.IsInf(x, 0) {
 		return "–"
 	}
-	return strconv.FormatFloat(x, 'f', 4, 64)
+	return numtext.Fixed(x, 4)
 }
 
 // Size formats a number of bytes with a binary unit.
@@ -37,7 +36,7 @@ func FormatNumber(v *float64) string {
 	case math.Abs(*v) >= 10_000 && math.Abs(*v) < 1e15:
 		return Count(int64(math.Round(*v)))
 	}
-	return strconv.FormatFloat(*v, 'g', 4, 64)
+	return numtext.Short(*v)
 }
 
 // FormatSigned formats x as FormatNumber does, with four significant digits, and puts a plus sign before a non-negative number.
@@ -49,10 +48,10 @@ func FormatSigned(x float64) string {
 }
 
 // Percent formats a fraction as a percentage with one decimal.
-func Percent(x float64) string { return fmt.Sprintf("%.1f %%", 100*x) }
+func Percent(x float64) string { return numtext.Fixed(100*x, 1) + " %" }
 
 // Short formats x with four significant digits.
-func Short(x float64) string { return strconv.FormatFloat(x, 'g', 4, 64) }
+func Short(x float64) string { return numtext.Short(x) }
 
 // Version formats a version number as vN, or returns a dash for 0.
 func Version(n int64) string {

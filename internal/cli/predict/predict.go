@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Options selects a model and the rows to predict.
@@ -99,7 +100,7 @@ func namedOutputs(ans oipclient.PredictionResponse, names []string, i int) (all 
 	for k, col := range ans.Named {
 		n := NamedOutputValue{Name: names[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
 		if numbers, ok := col.(*array.Float64); ok && ans.Wide == nil && col.IsValid(i) {
-			n.Text = fmt.Sprintf("%.4g", numbers.Value(i))
+			n.Text = numtext.Short(numbers.Value(i))
 		}
 		if lists, ok := col.(*array.List); ok {
 			n.Elements = formatElements(lists, i)
@@ -120,7 +121,7 @@ func formatElements(lists *array.List, i int) []string {
 	texts := make([]string, 0, to-from)
 	for k := int(from); k < int(to); k++ {
 		if numbers, ok := lists.ListValues().(*array.Float32); ok {
-			texts = append(texts, fmt.Sprintf("%.4g", numbers.Value(k)))
+			texts = append(texts, numtext.Short(numbers.Value(k)))
 		} else {
 			texts = append(texts, display.Value(lists.ListValues(), k))
 		}
@@ -263,11 +264,11 @@ func predictionAsJSON(ans oipclient.PredictionResponse, i int) any {
 // formatPrediction formats the prediction of row i as text.
 func formatPrediction(ans oipclient.PredictionResponse, i int) string {
 	if ans.Wide != nil {
-		return fmt.Sprintf("%.15g", ans.Wide[i])
+		return numtext.Rounded(ans.Wide[i], 15)
 	}
 	var words []string
 	for _, x := range ans.Predictions[i*ans.Outputs : (i+1)*ans.Outputs] {
-		words = append(words, fmt.Sprintf("%.4g", x))
+		words = append(words, numtext.Short(x))
 	}
 	return strings.Join(words, " ")
 }

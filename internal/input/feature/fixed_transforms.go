@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // fixedTransform is a fixed, unlearned transform of a feature's numbers. To add a step, add a field to tidemill.FeatureSpec
@@ -89,7 +90,7 @@ var clip = fixedTransform{
 		case !(math.Abs(f.Clip[0]) <= math.MaxFloat32 && math.Abs(f.Clip[1]) <= math.MaxFloat32):
 			return "clip bounds must be finite 32-bit numbers", ""
 		case f.Clip[0] >= f.Clip[1]:
-			return fmt.Sprintf("clip's low %v is not below its high %v", f.Clip[0], f.Clip[1]), write
+			return fmt.Sprintf("clip's low %s is not below its high %s", numtext.Exact(f.Clip[0]), numtext.Exact(f.Clip[1])), write
 		}
 		return "", ""
 	},

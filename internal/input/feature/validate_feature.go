@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -163,7 +164,7 @@ func (c *specChecker) checkBucketize(path string, f *tidemill.FeatureSpec) {
 			if !isFinite(e) {
 				c.addProblem(fmt.Sprintf("%s.edges[%d]", path, i), "", "an edge must be a finite number")
 			} else if i > 0 && e <= b.Edges[i-1] {
-				c.addProblem(fmt.Sprintf("%s.edges[%d]", path, i), "list edges in increasing order", "edge %v is not above the one before, %v", e, b.Edges[i-1])
+				c.addProblem(fmt.Sprintf("%s.edges[%d]", path, i), "list edges in increasing order", "edge %s is not above the one before, %s", numtext.Exact(e), numtext.Exact(b.Edges[i-1]))
 			}
 		}
 	}
@@ -200,15 +201,15 @@ func (c *specChecker) checkBucketEdgeRange(path string, r []float64, geometric b
 		return
 	}
 	if geometric && r[0] <= 0 {
-		c.addProblem(path+"[0]", "use uniform or edges, or log1p before uniform", "the first of geometric edges must be above 0, not %v", r[0])
+		c.addProblem(path+"[0]", "use uniform or edges, or log1p before uniform", "the first of geometric edges must be above 0, not %s", numtext.Exact(r[0]))
 		return
 	}
 	if r[0] >= r[1] {
-		c.addProblem(path+"[1]", "", "last edge %v is not above the first, %v", r[1], r[0])
+		c.addProblem(path+"[1]", "", "last edge %s is not above the first, %s", numtext.Exact(r[1]), numtext.Exact(r[0]))
 		return
 	}
 	if r[2] != math.Trunc(r[2]) || r[2] < 2 || r[2] > maxEdges {
-		c.addProblem(path+"[2]", "", "the number of edges must be a whole number from 2 to %d, not %v", maxEdges, r[2])
+		c.addProblem(path+"[2]", "", "the number of edges must be a whole number from 2 to %d, not %s", maxEdges, numtext.Exact(r[2]))
 		return
 	}
 	b := tidemill.Bucketize{Uniform: r}
@@ -218,7 +219,7 @@ func (c *specChecker) checkBucketEdgeRange(path string, r []float64, geometric b
 	edges := specifiedBucketEdges(&b)
 	for i := 1; i < len(edges); i++ {
 		if !(edges[i] > edges[i-1]) {
-			c.addProblem(path+"[2]", "use fewer", "%d edges between %v and %v are too close to tell apart", len(edges), r[0], r[1])
+			c.addProblem(path+"[2]", "use fewer", "%d edges between %s and %s are too close to tell apart", len(edges), numtext.Exact(r[0]), numtext.Exact(r[1]))
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Values of architecture.loss.
@@ -161,7 +162,7 @@ func (c *checker) checkSizeAndInitKeys() {
 			c.addProblem("architecture.init", suggestValidName(a.Init, distributions), "unknown distribution %q", a.Init)
 		}
 		if !(a.InitScale > 0 && a.InitScale <= 1000) {
-			c.addProblem("architecture.init_scale", "give a small number such as 0.01", "init_scale must be above 0 and at most 1000, not %v", a.InitScale)
+			c.addProblem("architecture.init_scale", "give a small number such as 0.01", "init_scale must be above 0 and at most 1000, not %s", numtext.Exact(a.InitScale))
 		}
 	}
 	c.checkDeepModelKeys()
@@ -221,7 +222,7 @@ func (c *checker) checkDeepModelKeys() {
 		c.addProblem("architecture.precision", "leave it out, or use engine: native", "engine %s computes in %s", e.Name, strings.Join(e.Precisions, " or "))
 	}
 	if !(a.Dropout >= 0 && a.Dropout < 1) {
-		c.addProblem("architecture.dropout", "give a share such as 0.1", "dropout must be at least 0 and below 1, not %v", a.Dropout)
+		c.addProblem("architecture.dropout", "give a share such as 0.1", "dropout must be at least 0 and below 1, not %s", numtext.Exact(a.Dropout))
 	}
 }
 

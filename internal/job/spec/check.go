@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 var modelNames = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,128}$`)
@@ -128,6 +129,6 @@ func (c *checker) requireAtLeast(path string, v, lo int64) {
 // requirePositive checks that v is finite and above 0.
 func (c *checker) requirePositive(path string, v float64) {
 	if !(v > 0) || math.IsInf(v, 0) {
-		c.addProblem(path, "", "%s must be above 0, not %v", path, v)
+		c.addProblem(path, "", "%s must be above 0, not %s", path, numtext.Exact(v))
 	}
 }

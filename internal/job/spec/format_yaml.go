@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Write formats s as a file that Parse reads as the same job, with every default written out. If features were
@@ -163,7 +164,7 @@ func formatFlowStyle(v reflect.Value) string {
 	case reflect.String:
 		return formatString(v.String())
 	case reflect.Float64:
-		return strconv.FormatFloat(v.Float(), 'g', -1, 64)
+		return numtext.Exact(v.Float())
 	}
 	return fmt.Sprint(v.Interface())
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // gateClip is the default of the key gate.clip, which is still accepted but has no effect.
@@ -37,7 +38,7 @@ func (c *checker) checkGateSection() {
 	}
 	c.requirePositive("gate.margin", g.Margin)
 	if !(g.Alpha > 0 && g.Alpha < 1) {
-		c.addProblem("gate.alpha", "write an error probability such as 0.01", "gate.alpha must lie between 0 and 1, not %v", g.Alpha)
+		c.addProblem("gate.alpha", "write an error probability such as 0.01", "gate.alpha must lie between 0 and 1, not %s", numtext.Exact(g.Alpha))
 	}
 	c.requirePositive("gate.clip", g.Clip)
 	c.requireAtLeast("gate.min_examples", g.MinExamples, 1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -70,10 +71,10 @@ func (c *checker) checkOptimizers() {
 		c.checkOptimizer(path, &choice)
 	}
 	if n := o.ClipNorm; !(n >= 0 && n <= 1e12) {
-		c.addProblem("optimizer.clip_norm", "give a positive number such as 10, or leave it out", "clip_norm must not be %v", n)
+		c.addProblem("optimizer.clip_norm", "give a positive number such as 10, or leave it out", "clip_norm must not be %s", numtext.Exact(n))
 	}
 	if a := o.Average; a != nil && !(a.Decay > 0 && a.Decay < 1) {
-		c.addProblem("optimizer.average.decay", "write a number such as 0.999", "decay must lie between 0 and 1, not %v", a.Decay)
+		c.addProblem("optimizer.average.decay", "write a number such as 0.999", "decay must lie between 0 and 1, not %s", numtext.Exact(a.Decay))
 	}
 }
 
@@ -91,7 +92,7 @@ func (c *checker) checkOptimizer(path string, o *tidemill.OptimizerChoice) {
 		case !slices.Contains(keys, p.Key):
 			c.addProblem(at, "its parameters are "+strings.Join(keys, ", "), "%s has no %s", o.Kind, p.Key)
 		case !(p.Value >= p.Lo && p.Value <= p.Hi):
-			c.addProblem(at, "the default is "+p.Default, "%s must be %g to %g, not %v", p.Key, p.Lo, p.Hi, p.Value)
+			c.addProblem(at, "the default is "+p.Default, "%s must be %s to %s, not %s", p.Key, numtext.Exact(p.Lo), numtext.Exact(p.Hi), numtext.Exact(p.Value))
 		}
 	}
 	if o.Kind == tidemill.FTRL && o.LR != 0 && o.Alpha != 0 && o.LR != o.Alpha {
@@ -124,9 +125,9 @@ func (c *checker) checkLearningRateSchedule(path string, s *tidemill.Schedule) {
 	}
 	switch {
 	case s.Kind == optim.Exponential && !(s.Factor > 0 && s.Factor <= 1):
-		c.addProblem(path+".factor", "give the factor per period, e.g. 0.5", "factor must be above 0 and at most 1, not %v", s.Factor)
+		c.addProblem(path+".factor", "give the factor per period, e.g. 0.5", "factor must be above 0 and at most 1, not %s", numtext.Exact(s.Factor))
 	case s.Kind == optim.Cosine && !(s.Factor >= 0 && s.Factor <= 1):
-		c.addProblem(path+".factor", "give the final fraction, e.g. 0.1", "factor must be 0 to 1, not %v", s.Factor)
+		c.addProblem(path+".factor", "give the final fraction, e.g. 0.1", "factor must be 0 to 1, not %s", numtext.Exact(s.Factor))
 	case s.Kind != optim.Exponential && s.Kind != optim.Cosine && s.Factor != 0:
 		c.addProblem(path+".factor", "leave it out", "factor has no meaning for schedule %s", s.Kind)
 	}

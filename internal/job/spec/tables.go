@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/quant"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // checkTables checks the job's per-table settings.
@@ -26,7 +27,7 @@ func (c *checker) checkTables() {
 		case a.After != 0 && a.Probability != 0:
 			c.addProblem(path, "leave one of them out", "%s has both after and probability", path)
 		case a.Probability != 0 && !(a.Probability > 0 && a.Probability < 1):
-			c.addProblem(path+".probability", "give a share such as 0.1", "%s.probability must be above 0 and below 1, not %v", path, a.Probability)
+			c.addProblem(path+".probability", "give a share such as 0.1", "%s.probability must be above 0 and below 1, not %s", path, numtext.Exact(a.Probability))
 		case a.After != 0:
 			c.requireInRange(path+".after", a.After, 2, 255)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Besides its prediction, a model has named outputs with one value per row. Replicas and pipes compute them here.
@@ -46,10 +47,10 @@ func QuantileOutputNames(levels []float64) ([]string, error) {
 	var names []string
 	for i, level := range levels {
 		if !(level > 0 && level < 1) {
-			return nil, tidemill.Invalid("the quantile %v does not lie between 0 and 1", "write shares, such as 0.1,0.9", level)
+			return nil, tidemill.Invalid("the quantile %s does not lie between 0 and 1", "write shares, such as 0.1,0.9", numtext.Exact(level))
 		}
 		if slices.Contains(levels[:i], level) {
-			return nil, tidemill.Invalid("the quantile %v is given twice", "name it once", level)
+			return nil, tidemill.Invalid("the quantile %s is given twice", "name it once", numtext.Exact(level))
 		}
 		names = append(names, QuantileOutputName(level))
 	}

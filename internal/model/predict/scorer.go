@@ -28,6 +28,8 @@ type Scorer struct {
 
 	baseline   *Scorer // the result of Baseline, once it has been asked for
 	isBaseline bool    // true in that result, which needs no parameters
+
+	keepsSignOfZero bool // true in PredictProbes
 }
 
 // NewScorer returns a Scorer with buffers of its own.
@@ -93,7 +95,27 @@ func (s *Scorer) predict(dst []float32, rows arrow.RecordBatch) ([]float32, erro
 	if s.in.N > 0 {
 		s.step.Predict(dst[at:], s.derived, s.lookups, &s.params)
 	}
+	if !s.keepsSignOfZero {
+		clearSignOfZero(dst[at:])
+	}
 	return dst, s.step.Err()
+}
+
+// clearSignOfZero replaces -0 with 0. An engine returns -0 for a forecast that it has raised to its lower bound.
+func clearSignOfZero(values []float32) {
+	for i, x := range values {
+		if x == 0 {
+			values[i] = 0
+		}
+	}
+}
+
+// PredictProbes returns the predictions that a version stores with its probe rows. They have the engine's bits, also for -0, so that
+// every release stores and rebuilds the same file.
+func (m *Model) PredictProbes(rows arrow.RecordBatch) ([]float32, error) {
+	s := m.NewScorer()
+	s.keepsSignOfZero = true
+	return s.Predict(nil, rows)
 }
 
 // Losses appends the unweighted loss of each row to dst and returns it. The rows must include the label. A row that

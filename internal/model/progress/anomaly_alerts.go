@@ -157,7 +157,7 @@ func FormatAlertRate(share float64) string {
 	case share <= 0:
 		return "none"
 	case share > 0.1:
-		return fmt.Sprintf("1 in %.2g", 1/share)
+		return "1 in " + numtext.Rounded(1/share, 2)
 	case share < 1e-9:
 		return "under 1 in 10⁹"
 	}

@@ -32,9 +32,9 @@ func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) 
 	case recent.Examples < minWarningRows || recent.PriorLoss == 0:
 		return ""
 	case !(share < divergedRatio):
-		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the %s %.3g", numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), task.BaselineName(s), u.LossForDisplay(recent.PriorLoss))
+		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %s, and that of the %s %s", numtext.Count(recent.Examples), u.Name(), numtext.Rounded(u.LossForDisplay(recent.Loss), 3), task.BaselineName(s), numtext.Rounded(u.LossForDisplay(recent.PriorLoss), 3))
 	case share > worseRatio:
-		what = fmt.Sprintf("the model is worse than %s: on the last %s rows its %s is %.4g, against %.4g", baselineWithArticle(s), numtext.Count(recent.Examples), u.Name(), u.LossForDisplay(recent.Loss), u.LossForDisplay(recent.PriorLoss))
+		what = fmt.Sprintf("the model is worse than %s: on the last %s rows its %s is %s, against %s", baselineWithArticle(s), numtext.Count(recent.Examples), u.Name(), numtext.Short(u.LossForDisplay(recent.Loss)), numtext.Short(u.LossForDisplay(recent.PriorLoss)))
 	default:
 		return ""
 	}
@@ -79,9 +79,9 @@ func tuningAdvice(s *tidemill.Spec, diverging bool) string {
 	}
 	rate := func(path string, c tidemill.OptimizerChoice) {
 		if c.LR > 0 {
-			ways = append(ways, fmt.Sprintf("lower %s.%s.lr from %g to %.2g", path, c.Kind, c.LR, c.LR/10))
+			ways = append(ways, fmt.Sprintf("lower %s.%s.lr from %s to %s", path, c.Kind, numtext.Exact(c.LR), numtext.Rounded(c.LR/10, 2)))
 		} else if c.Alpha > 0 {
-			ways = append(ways, fmt.Sprintf("lower %s.%s.alpha from %g to %.2g", path, c.Kind, c.Alpha, c.Alpha/10))
+			ways = append(ways, fmt.Sprintf("lower %s.%s.alpha from %s to %s", path, c.Kind, numtext.Exact(c.Alpha), numtext.Rounded(c.Alpha/10, 2)))
 		}
 	}
 	rate("optimizer.dense", s.Optimizer.Dense)

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Values of Item.Action.
@@ -427,7 +428,7 @@ func (p *Plan) planOptimizerState() {
 			return true
 		case a.Kind == b.Kind:
 			if a.Kind != tidemill.FTRL {
-				p.addDiscardDecision(what+" state", "it depends on the optimizer's memory setting, which was %v and is %v; the weights are kept", a.Memory, b.Memory)
+				p.addDiscardDecision(what+" state", "it depends on the optimizer's memory setting, which was %s and is %s; the weights are kept", numtext.Exact(a.Memory), numtext.Exact(b.Memory))
 				return false
 			}
 			// FTRL derives each weight from its state and its parameters.
@@ -485,7 +486,7 @@ func (p *Plan) planAveragedWeights() {
 	case *a == *b:
 		p.addDecision(Carried, what, "")
 	default:
-		p.addDecision(Carried, what, "averaged up to the snapshot with decay %v, then %v", a.Decay, b.Decay)
+		p.addDecision(Carried, what, "averaged up to the snapshot with decay %s, then %s", numtext.Exact(a.Decay), numtext.Exact(b.Decay))
 	}
 }
 

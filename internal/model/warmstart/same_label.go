@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // checkSameLabel compares the labels of the old and the new job, to check that both predict the same target.
@@ -48,7 +49,7 @@ func (p *Plan) checkSameLabel() {
 	case a.Label.Column != b.Label.Column:
 		p.addDecision(Refused, what, "its column was %s and is %s; %s", a.Label.Column, b.Label.Column, remedy)
 	case a.Label.Offset != b.Label.Offset:
-		p.addDecision(Refused, what, "its offset was %v and is %v; keep label.offset as it was", a.Label.Offset, b.Label.Offset)
+		p.addDecision(Refused, what, "its offset was %s and is %s; keep label.offset as it was", numtext.Exact(a.Label.Offset), numtext.Exact(b.Label.Offset))
 	case values.acceptsMore(a.Label, b.Label):
 		p.addDecision(Carried, what, "it now accepts values that were bad rows before")
 	case !values.samePositives(a.Label, b.Label):

@@ -87,22 +87,11 @@ func (r *Result) formatTimeOrRowNumber(p RowNumberAndTime) string {
 	return p.Time.Format("2006-01-02 15:04")
 }
 
-func formatNumber(x float64) string { return strconv.FormatFloat(x, 'g', 4, 64) }
-
-// formatLoss formats a loss with four significant digits. It avoids an exponent unless the number would be much longer
-// without it.
-func formatLoss(x float64) string {
-	if text := formatNumber(x); !strings.Contains(text, "e+0") {
-		return text
-	}
-	return strconv.FormatFloat(x, 'f', 0, 64)
-}
-
 func formatSigned(x float64) string {
 	if x > 0 {
-		return "+" + formatLoss(x)
+		return "+" + numtext.Short(x)
 	}
-	return formatLoss(x)
+	return numtext.Short(x)
 }
 
 func (r *Result) formatLossRatioToBaseline(loss, constant float64) string {
@@ -130,7 +119,7 @@ func (r *Result) Tables() []chart.Table {
 	differences := chart.Table{Title: "Differences in " + name + " (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
 	for k, c := range all.Contenders {
 		losses.Rows = append(losses.Rows, []string{
-			c.Name, formatLoss(r.lossInDisplayUnit(c.Loss)), r.formatLossRatioToBaseline(c.Loss, baseline), r.formatLossRatioToBaseline(c.Ungated, baseline), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
+			c.Name, numtext.Short(r.lossInDisplayUnit(c.Loss)), r.formatLossRatioToBaseline(c.Loss, baseline), r.formatLossRatioToBaseline(c.Ungated, baseline), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
 		})
 		for _, d := range c.Differences {
 			d = r.lossDifferenceInDisplayUnit(c.Loss, d)
@@ -138,10 +127,10 @@ func (r *Result) Tables() []chart.Table {
 		}
 	}
 	if all.Baseline != nil {
-		losses.Rows = append(losses.Rows, []string{cmp.Or(r.BaselineName, baselineName), formatLoss(r.lossInDisplayUnit(baseline)), r.formatLossRatioToBaseline(baseline, baseline)})
+		losses.Rows = append(losses.Rows, []string{cmp.Or(r.BaselineName, baselineName), numtext.Short(r.lossInDisplayUnit(baseline)), r.formatLossRatioToBaseline(baseline, baseline)})
 	}
 	if naive := all.SeasonalNaive; naive != nil {
-		losses.Rows = append(losses.Rows, []string{AgainstSeasonalNaive, formatLoss(r.lossInDisplayUnit(*naive)), r.formatLossRatioToBaseline(*naive, baseline)})
+		losses.Rows = append(losses.Rows, []string{AgainstSeasonalNaive, numtext.Short(r.lossInDisplayUnit(*naive)), r.formatLossRatioToBaseline(*naive, baseline)})
 	}
 	last := AgainstLastLabel
 	if r.BySeries {
@@ -149,8 +138,8 @@ func (r *Result) Tables() []chart.Table {
 	}
 	if r.BaselineName == "" {
 		losses.Rows = append(losses.Rows,
-			[]string{last, formatLoss(r.lossInDisplayUnit(all.LastLabel)), r.formatLossRatioToBaseline(all.LastLabel, baseline)},
-			[]string{r.predictorDisplayName(AgainstConstant), formatLoss(r.lossInDisplayUnit(all.Constant)), r.formatLossRatioToBaseline(all.Constant, baseline)})
+			[]string{last, numtext.Short(r.lossInDisplayUnit(all.LastLabel)), r.formatLossRatioToBaseline(all.LastLabel, baseline)},
+			[]string{r.predictorDisplayName(AgainstConstant), numtext.Short(r.lossInDisplayUnit(all.Constant)), r.formatLossRatioToBaseline(all.Constant, baseline)})
 	}
 	periods := chart.Table{
 		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (in brackets: the difference from the " + cmp.Or(r.BaselineName, "constant baseline") + ", with its 95 % interval)",
@@ -162,12 +151,12 @@ func (r *Result) Tables() []chart.Table {
 	for _, p := range r.Periods {
 		row := []string{r.formatTimeOrRowNumber(p.First), numtext.Count(p.Rows)}
 		for _, loss := range p.periodBaselineLosses() {
-			row = append(row, formatLoss(r.lossInDisplayUnit(loss)))
+			row = append(row, numtext.Short(r.lossInDisplayUnit(loss)))
 		}
 		for _, c := range p.Contenders {
-			text := formatLoss(r.lossInDisplayUnit(c.Loss))
+			text := numtext.Short(r.lossInDisplayUnit(c.Loss))
 			if d := r.lossDifferenceInDisplayUnit(c.Loss, c.Differences[constantAt]); d.Interval != nil {
-				text += " (" + formatLoss(d.Mean) + " ± " + formatLoss(d.Interval[1]-d.Mean) + ")"
+				text += " (" + numtext.Short(d.Mean) + " ± " + numtext.Short(d.Interval[1]-d.Mean) + ")"
 			}
 			row = append(row, text)
 		}
@@ -224,7 +213,7 @@ func (r *Result) predictionIntervalTable() []chart.Table {
 			continue
 		}
 		for _, in := range c.Quantiles.Intervals {
-			t.Rows = append(t.Rows, []string{c.Name, fmt.Sprintf("%.0f %%", 100*in.Share), fmt.Sprintf("%.1f %%", 100*in.Coverage), formatLoss(in.Width)})
+			t.Rows = append(t.Rows, []string{c.Name, fmt.Sprintf("%.0f %%", 100*in.Share), fmt.Sprintf("%.1f %%", 100*in.Coverage), numtext.Short(in.Width)})
 		}
 	}
 	if t.Rows == nil {
@@ -299,7 +288,7 @@ func (r *Result) lossFigure(id, title, says string, running bool) chart.Figure {
 		rows += float64(p.Rows)
 		for k, loss := range losses {
 			sums[k] += loss * float64(p.Rows)
-			lines[k].X, lines[k].Y, row = append(lines[k].X, float64(p.Last.Row+1)), append(lines[k].Y, r.lossInDisplayUnit(sums[k]/rows)), append(row, formatLoss(r.lossInDisplayUnit(sums[k]/rows)))
+			lines[k].X, lines[k].Y, row = append(lines[k].X, float64(p.Last.Row+1)), append(lines[k].Y, r.lossInDisplayUnit(sums[k]/rows)), append(row, numtext.Short(r.lossInDisplayUnit(sums[k]/rows)))
 		}
 		f.Rows = append(f.Rows, row)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/errtext"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -63,10 +64,10 @@ func servingProblems(m *Model, loadError string) []Problem {
 		out = append(out, Problem{Model: m.Name, Title: "Overload", What: fmt.Sprintf("%.0f %% of the requests are refused because their deadline cannot be met.", 100*t.Refused/all), Do: "Add a replica (tidemill start --role serving --join ADDRESS), or give requests a longer deadline."})
 	}
 	if t.Failed > 0 {
-		out = append(out, Problem{Model: m.Name, Title: "Errors", What: fmt.Sprintf("%.2g requests per second fail.", t.Failed), Do: "See this node's log for the cause."})
+		out = append(out, Problem{Model: m.Name, Title: "Errors", What: fmt.Sprintf("%s requests per second fail.", numtext.Rounded(t.Failed, 2)), Do: "See this node's log for the cause."})
 	}
 	if t.Wrong > 0 {
-		out = append(out, Problem{Model: m.Name, Title: "Bad requests", What: fmt.Sprintf("%.2g requests per second are malformed.", t.Wrong), Do: "Each client gets an error that names the problem. Try the same row in the model's prediction form.", Minor: true})
+		out = append(out, Problem{Model: m.Name, Title: "Bad requests", What: fmt.Sprintf("%s requests per second are malformed.", numtext.Rounded(t.Wrong, 2)), Do: "Each client gets an error that names the problem. Try the same row in the model's prediction form.", Minor: true})
 	}
 	return out
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -317,7 +317,7 @@ func modelFromJobStatus(j *jobs.Status) Model {
 func formatFloatList(values []float32) string {
 	words := make([]string, len(values))
 	for i, v := range values {
-		words[i] = strconv.FormatFloat(float64(v), 'g', 4, 32)
+		words[i] = numtext.Short(v)
 	}
 	return strings.Join(words, ", ")
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Outcomes of a rebuild.
@@ -476,7 +477,7 @@ func (r *Result) compareWithStoredVersion(ctx context.Context, cfg *Config, v ti
 		if tolerance := predict.ProbeTolerance(&files.Spec); !f.Same && f.Kind == snapshot.KindExpected && withinTolerance(stored.Probes.Expected, files.Probes.Expected, tolerance) {
 			// The expected predictions for the version's sample rows are not part of the trained state. The
 			// trainer computed them with its own machine's instruction set, so they may differ slightly.
-			f.Same, f.Note = true, fmt.Sprintf("predictions for the probe rows agree within %g", tolerance)
+			f.Same, f.Note = true, fmt.Sprintf("predictions for the probe rows agree within %s", numtext.Exact(tolerance))
 		}
 		same = same && f.Same
 		r.Files = append(r.Files, f)
@@ -529,5 +530,5 @@ func predictProbes(files *snapshot.VersionFiles) ([]float32, error) {
 		return nil, err
 	}
 	defer rows.Release()
-	return m.NewScorer().Predict(nil, rows)
+	return m.PredictProbes(rows)
 }

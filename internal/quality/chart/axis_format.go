@@ -2,7 +2,6 @@ package chart
 
 import (
 	"math"
-	"strconv"
 	"time"
 
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -25,28 +24,18 @@ func tickStep(span float64, n int) float64 {
 
 // Number formats a number with three significant digits, or as a whole number from 1,000 on.
 func Number(v float64) string {
-	if math.Abs(v) >= 1e18 { // the number is too large for numtext.Count to format
-		return strconv.FormatFloat(v, 'g', 3, 64)
-	}
-	if math.Abs(v) >= 1000 {
+	if size := math.Abs(v); size >= 1000 && size < 1e18 { // numtext.Count cannot format larger numbers
 		return numtext.Count(int64(math.Round(v)))
 	}
-	s := strconv.FormatFloat(v, 'g', 3, 64)
-	if f, err := strconv.ParseFloat(s, 64); err == nil && math.Abs(v) >= 1e-4 {
-		s = strconv.FormatFloat(f, 'f', -1, 64)
-	}
-	return s
+	return numtext.Rounded(v, 3)
 }
 
 // formatTick formats a round number of an axis. Unlike Number it keeps the digits that distinguish close ticks, such as 100.2 and 100.4.
 func formatTick(v float64) string {
-	switch {
-	case v == 0: // this also matches negative zero
-		return "0"
-	case math.Abs(v) >= 1000 && math.Abs(v) < 1e15 && math.Abs(v-math.Round(v)) < 1e-6:
+	if math.Abs(v) >= 1000 && math.Abs(v) < 1e15 && math.Abs(v-math.Round(v)) < 1e-6 {
 		return numtext.Count(int64(math.Round(v)))
 	}
-	return strconv.FormatFloat(v, 'g', 10, 64)
+	return numtext.Rounded(v, 10)
 }
 
 // durationUnit returns a suitable unit for a duration of s seconds: the unit's length in seconds, and its symbol.

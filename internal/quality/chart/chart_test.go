@@ -123,7 +123,7 @@ func TestTicks(t *testing.T) {
 			t.Errorf("%g in %d: %g, want %g", c.span, c.n, got, c.want)
 		}
 	}
-	for v, want := range map[float64]string{0: "0", 0.23456: "0.235", 12: "12", 1234567: "1,234,567", -0.5: "-0.5", 0.00001: "1e-05", 999.6: "1000"} {
+	for v, want := range map[float64]string{0: "0", 0.23456: "0.235", 12: "12", 1234567: "1,234,567", -0.5: "-0.5", 0.00001: "0.00001", 1e-12: "1e-12", 999.6: "1000"} {
 		if got := Number(v); got != want {
 			t.Errorf("%g is written %s, want %s", v, got, want)
 		}

@@ -3,7 +3,6 @@ package chart
 import (
 	"fmt"
 	"math"
-	"strconv"
 
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
@@ -115,7 +114,7 @@ func calibrationFigure(bins []progress.Bin, caption string) *Figure {
 	}
 	for _, b := range bins {
 		line.X, line.Y, line.Size = append(line.X, b.Mean), append(line.Y, b.True), append(line.Size, b.Rows/largest)
-		fig.Rows = append(fig.Rows, []string{fmt.Sprintf("%g to %g", b.From, b.To), Number(b.Rows), Number(b.Mean), Number(b.True)})
+		fig.Rows = append(fig.Rows, []string{fmt.Sprintf("%s to %s", numtext.Exact(b.From), numtext.Exact(b.To)), Number(b.Rows), Number(b.Mean), Number(b.True)})
 	}
 	fig.Plot = &Plot{Lines: []Line{line}, Share: true, Values: line.X, Below: percentAxisText, XTitle: "predicted probability", YTitle: "observed rate"}
 	fig.Key = []Line{{Name: "bins, sized by rows", Class: served + " round"}, {Name: "perfect calibration", Class: constant}}
@@ -164,10 +163,9 @@ func errorHistogram(e *history.Evaluation) *Figure {
 	return fig
 }
 
-func percentAxisText(x float64) []string { return []string{fmt.Sprintf("%.0f %%", 100*x)} }
+func percentAxisText(x float64) []string { return []string{numtext.Fixed(100*x, 0) + " %"} }
 
 // FormatPercent formats a share with three significant digits.
 func FormatPercent(share float64) string {
-	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(100*share, 'g', 3, 64), 64)
-	return strconv.FormatFloat(rounded, 'f', -1, 64) + " %"
+	return numtext.Rounded(100*share, 3) + " %"
 }

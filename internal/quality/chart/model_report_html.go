@@ -173,9 +173,9 @@ func (r *Report) writeClasses(b *strings.Builder) {
 	writeTable(b, "Precision and recall of "+r.Model.Label.Positive+" by threshold", []string{"Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
 	for _, c := range e.Choices {
-		row := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
+		row := []string{fmt.Sprintf("%s %s", c.Metric, numtext.Exact(c.Wanted)), "none", "–", "–", "–"}
 		if t := c.Threshold; t != nil {
-			row = append(row[:1], fmt.Sprint(t.At), Number(t.Precision), Number(t.Recall), FormatPercent(t.Share))
+			row = append(row[:1], numtext.Exact(t.At), Number(t.Precision), Number(t.Recall), FormatPercent(t.Share))
 		}
 		rows = append(rows, row)
 	}

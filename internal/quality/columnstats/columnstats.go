@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // A DataQualityFinding is an anomaly in the newest rows.
@@ -186,9 +187,9 @@ func (c *PresenceCounts) Findings(past *PresenceCounts) []DataQualityFinding {
 			if near := tidemill.Nearest(name, c.newlyFilledColumns(past)); near != "" {
 				instead = fmt.Sprintf("; did %q take its place?", near)
 			}
-			column(name, "column %q has no value in the newest %d rows; before, %.3g %% of the rows had one%s", name, gone, 100*share, instead)
+			column(name, "column %q has no value in the newest %d rows; before, %s %% of the rows had one%s", name, gone, numtext.Rounded(100*share, 3), instead)
 		case share >= nearlyAll && past.rows >= minGoneRows && c.rows-c.values[name] >= max(minMissingRows, c.rows/4):
-			column(name, "column %q has no value in %d of the newest %d rows; before, %.3g %% of the rows had one: did one of the producers change?", name, c.rows-c.values[name], c.rows, 100*share)
+			column(name, "column %q has no value in %d of the newest %d rows; before, %s %% of the rows had one: did one of the producers change?", name, c.rows-c.values[name], c.rows, numtext.Rounded(100*share, 3))
 		case share == 0 && c.values[name] == 0 && c.rows+past.rows >= minEmptyRows:
 			column(name, "column %q has no value in any of %d rows checked", name, c.rows+past.rows)
 		}

@@ -2,7 +2,8 @@ package drift
 
 import (
 	"math"
-	"strconv"
+
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // DistributionChange compares a column's values before a drift alarm with its values in the block of rows that raised the
@@ -53,29 +54,21 @@ func (m *columnMonitor) distribution(column string, c *rowFractionChange) *Distr
 		for k, edge := range m.edges { // each bin edge has two fractions: the values below it, and the values equal to it
 			wasBelow, nowBelow := shares(bins + 2*k)
 			wasEqual, nowEqual := shares(bins + 2*k + 1)
-			name := formatBinEdge(edge)
+			name := numtext.Rounded(edge, 3)
 			switch {
 			case wasBelow+nowBelow <= negligible:
 			case k == 0:
 				name = "≤ " + name
 			default:
-				name = formatBinEdge(m.edges[k-1]) + " to " + name
+				name = numtext.Rounded(m.edges[k-1], 3) + " to " + name
 			}
 			add(name+unit, wasBelow+wasEqual, nowBelow+nowEqual)
 		}
-		addShare("> "+formatBinEdge(m.edges[len(m.edges)-1])+unit, firstWord-1)
+		addShare("> "+numtext.Rounded(m.edges[len(m.edges)-1], 3)+unit, firstWord-1)
 	}
 	addShare("(missing)", missing)
 	for k := range d.Reference {
 		d.Reference[k] /= max(total, negligible)
 	}
 	return d
-}
-
-// formatBinEdge formats the edge of a bin with three significant digits, or as a whole number if it has more digits before the point.
-func formatBinEdge(x float64) string {
-	if math.Abs(x) >= 100 && math.Abs(x) < 1e12 {
-		return strconv.FormatFloat(x, 'f', 0, 64)
-	}
-	return strconv.FormatFloat(x, 'g', 3, 64)
 }

@@ -237,7 +237,7 @@ func (c *rowFractionChange) describe(column string, u numtext.LossUnit) string {
 	}
 	switch {
 	case column == "":
-		return fmt.Sprintf("predictions have become worse: the %s is %.4g on the newest rows, and was %.4g before", u.Mean(), u.LossForDisplay(c.mean), u.LossForDisplay(c.oldMean))
+		return fmt.Sprintf("predictions have become worse: the %s is %s on the newest rows, and was %s before", u.Mean(), numtext.Short(u.LossForDisplay(c.mean)), numtext.Short(u.LossForDisplay(c.oldMean)))
 	case c.share == missing:
 		return share("is missing")
 	case c.share == repeated && c.now > c.was:
@@ -249,11 +249,11 @@ func (c *rowFractionChange) describe(column string, u numtext.LossUnit) string {
 	case c.word != "":
 		return share(fmt.Sprintf("is %q", c.word))
 	case c.texts:
-		return fmt.Sprintf("column %q has different texts than before: %.3g characters on average, and %.3g before, if a number counts as one", column, c.mean, c.oldMean)
+		return fmt.Sprintf("column %q has different texts than before: %s characters on average, and %s before, if a number counts as one", column, numtext.Rounded(c.mean, 3), numtext.Rounded(c.oldMean, 3))
 	case c.share == outside:
-		return fmt.Sprintf("column %q lies between %.4g and %.4g in the newest rows; before, between %.4g and %.4g", column, c.low, c.high, c.lo, c.hi)
+		return fmt.Sprintf("column %q lies between %s and %s in the newest rows; before, between %s and %s", column, numtext.Short(c.low), numtext.Short(c.high), numtext.Short(c.lo), numtext.Short(c.hi))
 	}
-	return fmt.Sprintf("column %q has different values than before: %.4g on average, and %.4g before", column, c.mean, c.oldMean)
+	return fmt.Sprintf("column %q has different values than before: %s on average, and %s before", column, numtext.Short(c.mean), numtext.Short(c.oldMean))
 }
 
 // lengthCollapsingDigits returns the length of a text, in which a run of digits counts as one character. Serial ids thus keep their

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/metric"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // tiny is the machine epsilon of float64. Probabilities are kept this far from 0 and 1, so that the log loss is finite.
@@ -193,7 +194,7 @@ func (s *PredictionSet) metricsAtThresholds(order []int32, positive, total float
 func (s *PredictionSet) positiveClass() string {
 	switch l := s.label; {
 	case l.AtLeast != nil:
-		return "at least " + formatNumber(*l.AtLeast)
+		return "at least " + numtext.Exact(*l.AtLeast)
 	case len(l.Positive) > 0:
 		return joinWithOr(l.Positive)
 	case len(l.Negative) > 0:
@@ -205,7 +206,7 @@ func (s *PredictionSet) positiveClass() string {
 func (s *PredictionSet) negativeClass() string {
 	switch l := s.label; {
 	case l.AtLeast != nil:
-		return "below " + formatNumber(*l.AtLeast)
+		return "below " + numtext.Exact(*l.AtLeast)
 	case len(l.Negative) > 0:
 		return joinWithOr(l.Negative)
 	case len(l.Positive) > 0:

@@ -2,7 +2,6 @@ package evalmetrics
 
 import (
 	"math"
-	"strconv"
 	"strings"
 )
 
@@ -36,7 +35,5 @@ func (s *PredictionSet) computeRegressionMetrics(r *Result) {
 		*r.R2 = 1 - *r.R2
 	}
 }
-
-func formatNumber(v float64) string { return strconv.FormatFloat(v, 'g', -1, 64) }
 
 func joinWithOr(words []string) string { return strings.Join(words, " or ") }

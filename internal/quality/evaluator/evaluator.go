@@ -23,6 +23,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Options select the measurements of an Evaluator.
@@ -99,7 +100,7 @@ func (e *Evaluation) SkipMessagesAndNotes(count func(int64) string) []string {
 	add(e.Repeated, "repeat the id of an earlier row")
 	add(e.Refused, "have a value that the model cannot take")
 	if e.Stale > 0 {
-		out = append(out, "the metrics include "+count(e.Stale)+" stale rows, which a request would have refused: no label was known that was just label.delay older")
+		out = append(out, "the metrics include "+count(e.Stale)+" rows beyond the horizon, which a request would have refused: no label was known that was just label.delay older")
 	}
 	return append(out, e.Notes...)
 }
@@ -462,13 +463,10 @@ func (e *Evaluator) recordGroupValues(batch arrow.RecordBatch) (err error) {
 
 // formatBinEdge formats x, an edge of one of the bins by which rows are grouped.
 func (e *Evaluator) formatBinEdge(x float64) string {
-	switch {
-	case e.byTime:
+	if e.byTime {
 		return time.UnixMilli(int64(x)).UTC().Format("2006-01-02 15:04")
-	case math.Abs(x) >= 1e5 && math.Abs(x) < 1e15:
-		return strconv.FormatFloat(x, 'f', 0, 64)
 	}
-	return strconv.FormatFloat(x, 'g', 6, 64)
+	return numtext.Rounded(x, 6)
 }
 
 // computeMetrics computes the metrics.

@@ -128,7 +128,7 @@ func addServedLossToEvidence(rule gate.Rule, evidence []tidemill.Check) []tidemi
 	u := numtext.LossUnit{Regression: served != nil && served.Regression}
 	return append(slices.Clip(evidence), tidemill.Check{
 		Name: history.CheckServed, Status: gate.Passed,
-		Detail: fmt.Sprintf("since the previous decision, the %s of served predictions was %.4g over %d rows; the baseline had %.4g", u.Mean(), u.LossForDisplay(l.Loss), l.Rows, u.LossForDisplay(l.Constant)),
+		Detail: fmt.Sprintf("since the previous decision, the %s of served predictions was %s over %d rows; the baseline had %s", u.Mean(), numtext.Short(u.LossForDisplay(l.Loss)), l.Rows, numtext.Short(u.LossForDisplay(l.Constant))),
 		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
 	})
 }

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from ._numbers import short
 from ._unit import LossUnit
 from .models import ServedLoss
 
@@ -137,7 +138,7 @@ class JobStatus:
             return f"{s}  alerts {self.alerts}"
         unit = LossUnit(self.regression)
         if f := self.served:
-            s += f"  served {unit.name} {unit.of(f.loss):.4g}, baseline {unit.of(f.baseline_loss):.4g}" + (
+            s += f"  served {unit.name} {short(unit.of(f.loss))}, baseline {short(unit.of(f.baseline_loss))}" + (
                 "" if f.at_delay else " (not at the label delay)"
             )
         if self.recent.examples:

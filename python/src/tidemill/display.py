@@ -8,6 +8,7 @@ from html import escape
 from typing import Protocol
 
 from ._html import table_html as table_html
+from ._numbers import short
 from ._status import JobStatus
 from ._unit import LossUnit
 from .models import Explanation, Version
@@ -53,7 +54,7 @@ def number(x: float) -> str:
     """Formats an integer in full, and any other number with four significant digits."""
     if x == int(x) and abs(x) < 1e15:
         return f"{int(x):,}"
-    return f"{x:.4g}"
+    return short(x)
 
 
 class Plot:

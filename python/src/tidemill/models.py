@@ -8,6 +8,7 @@ from html import escape
 from typing import Any
 
 from ._html import table_html
+from ._numbers import short
 from ._unit import LossUnit
 from .series_errors import SeriesErrors
 from .task_metrics import TaskMetric, metrics_of
@@ -168,12 +169,12 @@ class ServedLoss:
         elif self.delay != "0":
             basis += f", at the label delay of {self.delay}"
         unit = LossUnit(self.regression)
-        loss = f"{unit.name} {unit.of(self.loss):.4g}"
+        loss = f"{unit.name} {short(unit.of(self.loss))}"
         if self.source == "constant":
-            versions = f"the job's versions would have had {unit.of(self.versions_loss or 0):.4g}"
+            versions = f"the job's versions would have had {short(unit.of(self.versions_loss or 0))}"
             return f"{loss} {basis}; the baseline serves, and {versions}"
         ratio = unit.of(self.ratio) / unit.of(1)
-        return f"{loss}, baseline {unit.of(self.baseline_loss):.4g} (ratio {ratio:.3f}), {basis}"
+        return f"{loss}, baseline {short(unit.of(self.baseline_loss))} (ratio {ratio:.3f}), {basis}"
 
 
 @dataclass(frozen=True)

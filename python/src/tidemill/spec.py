@@ -311,7 +311,7 @@ class JobSpec:
     ignore: Sequence[str] | None = None
     """The columns to leave out when features are inferred."""
     rules: int | None = None
-    """The edition of the built-in learning defaults. The default is the newest edition; see docs/guide/job.md."""
+    """The edition of the built-in learning defaults. The default is the newest edition; see docs/cluster/upgrading.md."""
     device: str | None = None
     """The device that computes gradients: cpu (the default), cuda, cuda:N or auto."""
     columns: Sequence[Memory] | None = None

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // UnixTimeToMicros converts a Unix time of whole+fraction units to microseconds. If unit is 0, the magnitude selects seconds,
@@ -40,7 +42,7 @@ func UnixTimeToMicros(whole int64, fraction float64, unit time.Duration) (int64,
 // FloatUnixTimeToMicros is UnixTimeToMicros for a floating-point number.
 func FloatUnixTimeToMicros(x float64, unit time.Duration) (int64, error) {
 	if !(math.Abs(x) < 9e18) {
-		return 0, fmt.Errorf("%g is out of the range of times", x)
+		return 0, fmt.Errorf("%s is out of the range of times", numtext.Exact(x))
 	}
 	whole, fraction := math.Modf(x)
 	return UnixTimeToMicros(int64(whole), fraction, unit)
