@@ -104,7 +104,7 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 		return nil, err
 	}
 	if outputs != nil && verb != "predict" {
-		return nil, tidemill.Invalid("the method %s has no quantiles and no stale answers", "use the method predict", verb)
+		return nil, tidemill.Invalid("the method %s has neither the option quantiles nor the option stale", "use the method predict", verb)
 	}
 	rows := true
 	var inputs []serving.Input

@@ -173,7 +173,7 @@ func (p *Plan) StaleRowError(rows arrow.RecordBatch, model string, now int64) er
 	if i < 0 {
 		return nil
 	}
-	const stale = "ask for stale answers: predict --stale, stale=True in Python, or the request's parameter stale"
+	const stale = "forecast beyond the horizon with predict --stale, stale=True in Python, or the request's parameter stale"
 	beyond := staleStepsColumn(p.spec, rows)
 	if beyond.IsNull(i) {
 		return tidemill.Invalid("%s forecasts from the labels of its series, and none is known", "supply the labelled rows first, or "+stale, model)

@@ -27,7 +27,7 @@ func DriftFigures(distributions []wire.DriftBeforeAndAfter) (out []Figure) {
 		}
 		h := &Histogram{Bins: d.Bins, Series: []Line{{Name: "Reference", Class: constant, Y: d.Reference}, {Name: "Recent", Class: learner, Y: d.Recent}}}
 		fig := h.figure("drift-"+d.Column, cmp.Or(d.Column, "Loss per row"), "Value")
-		fig.Says = fmt.Sprintf("Rows before the change, and the %s rows that raised the alert.", numtext.Count(int64(d.RecentRows)))
+		fig.Says = fmt.Sprintf("Rows before the change, and the %s rows that raised the alarm.", numtext.Count(int64(d.RecentRows)))
 		fig.Key = []Line{{Name: "reference", Class: constant + " square"}, {Name: "recent", Class: learner + " square"}}
 		out = append(out, *fig)
 	}

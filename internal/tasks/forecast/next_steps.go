@@ -69,7 +69,7 @@ func (r *Recent) Next(n int, stale bool, plan *Plan) (*Future, error) {
 	steps := c.stepsInHorizon(min(n, maxFutureRows))
 	if len(steps) < n && !stale {
 		return nil, tidemill.Invalid("%s forecasts up to %s, which is %s after its newest label: that is %d of the %d steps",
-			"ask for fewer steps, raise label.delay to forecast further, or ask for stale answers: predict --stale, or stale=True in Python",
+			"ask for fewer steps, raise label.delay to forecast further, or go beyond the horizon with predict --stale, or stale=True in Python",
 			r.spec.Model, r.format(c.commonLocalTime(steps[len(steps)-1])), tidemill.Span{Time: r.spec.Label.Delay.Time}, len(steps), n)
 	}
 	if n > maxFutureRows/len(live) {
