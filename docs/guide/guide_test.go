@@ -14,7 +14,8 @@ import (
 
 var key = regexp.MustCompile("`([a-z][a-zA-Z0-9_.\\[\\]]*)`")
 
-// The reference page for the job file lists every key that a job file may have, and no other.
+// The reference page for the job file lists every key that a job file may have, and no other. The keys that only concern an upgrade are
+// on the page about upgrades instead.
 func TestJobHasEveryKey(t *testing.T) {
 	written := map[string]bool{}
 	for line := range strings.Lines(job) {
@@ -23,6 +24,13 @@ func TestJobHasEveryKey(t *testing.T) {
 				written[m[1]] = true
 			}
 		}
+	}
+	upgrading := read(t, "docs/cluster/upgrading.md")
+	for _, k := range []string{"rules", "gate.clip"} {
+		if written[k] || !strings.Contains(upgrading, "\n| `"+k+"` |") {
+			t.Errorf("%s must be listed in upgrading.md, and not in job.md", k)
+		}
+		written[k] = true
 	}
 	var keys []string
 	collect(reflect.TypeFor[tidemill.Spec](), "", &keys)
