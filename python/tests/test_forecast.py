@@ -16,11 +16,13 @@ pd = pytest.importorskip("pandas")
 
 DAYS = 300
 
+
 def sales(first: int, end: int) -> Any:
     """Returns growing daily series of three stores, one series after another."""
     day, store = np.tile(np.arange(first, end), 3), np.repeat(np.arange(3), end - first)
     sold = 100 * (store + 1) + 30 * (day % 7) + day + np.random.default_rng(first).normal(0, 3, len(day))
     return pd.DataFrame({"day": pd.Timestamp("2024-01-01") + pd.to_timedelta(day, "D"), "store": store, "sold": sold})
+
 
 def test_every_entrance_gives_the_same_forecast(client: tidemill.Client, command: Callable[..., str], tmp_path: Path) -> None:
     past, week, later = sales(0, DAYS), sales(DAYS, DAYS + 7), sales(DAYS + 7, DAYS + 8)
@@ -70,6 +72,7 @@ def test_every_entrance_gives_the_same_forecast(client: tidemill.Client, command
         assert errors.worst[0].key == "store 0"
     assert model.evaluate(sales(DAYS + 20, DAYS + 40)).figures["stale"] == 21
 
+
 def test_next_steps(client: tidemill.Client) -> None:
     past, week = sales(0, DAYS), sales(DAYS, DAYS + 7)
     ended = sales(0, 100).query("store == 0").assign(store=9)
@@ -84,14 +87,16 @@ def test_next_steps(client: tidemill.Client) -> None:
     with pytest.raises(InvalidError, match="no rows to predict"):
         model.predict()
 
+
 def test_forecasts_print_without_exponents_or_negative_zero(client: tidemill.Client, command: Callable[..., str]) -> None:
     past = sales(0, DAYS)
-    fading = np.maximum(0, past.sold - 3 * (past.day - past.day.min()).dt.days)
+    fading = (past.day.max() - past.day).dt.days  # reaches 0 on the last day, so its trend leads below 0
     model = client.learn(past.assign(sold=100 * fading.where(past.store == 0, past.sold)), label="sold", delay="7d")
     forecasts = model.predict(next=7).to_pandas()[["prediction", "quantile_0.1", "quantile_0.9"]]
     assert (forecasts.prediction == 0).any()
     assert not np.signbit(forecasts.to_numpy()).any()
     assert "e+" not in command("predict", model.model, "--next", "7")
+
 
 def test_planned_columns(client: tidemill.Client, command: Callable[..., str], topic: str, tmp_path: Path) -> None:
     rows = sales(0, DAYS + 7)
@@ -122,6 +127,7 @@ def test_planned_columns(client: tidemill.Client, command: Callable[..., str], t
         time.sleep(0.05)
     assert [json.loads(line)["sold_stale"] for line in lines] == [False, True]
 
+
 def test_quantiles_of_a_plain_regression(client: tidemill.Client) -> None:
     x = np.random.default_rng(1).uniform(1, 10, 6000)
     table = pd.DataFrame({"x": x, "y": 1e9 + 10 * x + x * np.random.default_rng(2).normal(size=len(x)), "large": x > 5})
@@ -131,6 +137,7 @@ def test_quantiles_of_a_plain_regression(client: tidemill.Client) -> None:
     assert inside.groupby(table.large).mean().between(0.85, 0.95).all()
     with pytest.raises(InvalidError, match="has no quantiles, because it predicts a class"):
         client.learn(table[["x", "large"]], label="large").predict(table[:1], quantiles=[0.5])
+
 
 def test_backtest_has_seasonal_naive_and_coverage() -> None:
     job = "model: sales\nstream: {topic: sales}\nlabel: {column: sold, delay: 7d}\n"
