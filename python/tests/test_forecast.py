@@ -88,6 +88,16 @@ def test_next_steps(client: tidemill.Client) -> None:
         model.predict()
 
 
+def test_forecasts_print_without_exponents_or_negative_zero(client: tidemill.Client, command: Callable[..., str]) -> None:
+    past = sales(0, DAYS)
+    fading = (past.day.max() - past.day).dt.days  # reaches 0 on the last day, so its trend leads below 0
+    model = client.learn(past.assign(sold=100 * fading.where(past.store == 0, past.sold)), label="sold", delay="7d")
+    forecasts = model.predict(next=7).to_pandas()[["prediction", "quantile_0.1", "quantile_0.9"]]
+    assert (forecasts.prediction == 0).any()
+    assert not np.signbit(forecasts.to_numpy()).any()
+    assert "e+" not in command("predict", model.model, "--next", "7")
+
+
 def test_planned_columns(client: tidemill.Client, command: Callable[..., str], topic: str, tmp_path: Path) -> None:
     rows = sales(0, DAYS + 7)
     rows["price"] = np.random.default_rng(5).integers(1, 9, len(rows))
