@@ -133,7 +133,10 @@ type OptimizerChoice struct {
 	Initial float64 `json:"initial,omitempty" yaml:"initial"` // adagrad's initial accumulator; default 0.1
 	// Memory is the number of recent updates that count in a row's Adagrad accumulator. Older updates decay, so the
 	// learning rate levels off. With 0 all updates count, and the learning rate keeps falling.
-	Memory   float64   `json:"memory,omitempty" yaml:"memory"`
+	Memory float64 `json:"memory,omitempty" yaml:"memory"`
+	// Boost raises Adagrad's learning rate for a weight by Boost times the distance that the weight has recently moved.
+	// With 0, all weights have the rate LR.
+	Boost    float64   `json:"boost,omitempty" yaml:"boost"`
 	Schedule *Schedule `json:"schedule,omitempty" yaml:"schedule"`
 }
 

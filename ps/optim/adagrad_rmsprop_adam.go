@@ -22,11 +22,15 @@ type Adagrad struct {
 	Memory  float32 // number of a row's recent updates that count, ≥ 2; 0 means all updates
 }
 
-var adagrad = optimizerKind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
-	return Adagrad{
+var adagrad = optimizerKind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "boost", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
+	r := Adagrad{
 		LR: p.checkLearningRate(DefaultAdagradRate), Initial: p.valueInRange("initial", p.c.Initial, DefaultInitial, 1e-20, 1e20),
 		Epsilon: p.checkEpsilon(DefaultAdagradEpsilon), L2: p.checkPenalty("l2", p.c.L2), Memory: p.checkMemoryLength(),
 	}
+	if boost := p.valueInRange("boost", p.c.Boost, 0, 0, 1); boost > 0 {
+		return boostedAdagrad{plain: r, boost: boost}
+	}
+	return r
 }}
 
 func (r Adagrad) StateLen(dim int) int { return dim }

@@ -15,7 +15,7 @@ func drawRule(t *rapid.T) Rule {
 	l2 := rapid.SampledFrom([]float32{0, 1e-3, 1, 1e6}).Draw(t, "l2")
 	eps := rapid.SampledFrom([]float32{1e-20, 1e-10, 1e-8, 1}).Draw(t, "epsilon")
 	beta := rapid.SampledFrom([]float32{1e-6, 0.1, 0.9, 0.999, 1 - 0x1p-24})
-	switch rapid.IntRange(0, 5).Draw(t, "rule") {
+	switch rapid.IntRange(0, 6).Draw(t, "rule") {
 	case 0:
 		return SGD{LR: lr, L2: l2}
 	case 1:
@@ -26,6 +26,10 @@ func drawRule(t *rapid.T) Rule {
 		return RMSProp{LR: lr, Rho: beta.Draw(t, "rho"), Epsilon: eps, L2: l2}
 	case 4:
 		return Adam{LR: lr, Beta1: beta.Draw(t, "beta1"), Beta2: beta.Draw(t, "beta2"), Epsilon: eps, L2: l2}
+	case 5:
+		plain := Adagrad{LR: lr, Initial: rapid.SampledFrom([]float32{1e-20, 0.1, 1e20}).Draw(t, "initial"), Epsilon: eps, L2: l2}
+		plain.Memory = rapid.SampledFrom([]float32{0, 2, 1e4}).Draw(t, "memory")
+		return boostedAdagrad{plain, rapid.Float32Range(1e-6, 1).Draw(t, "boost")}
 	}
 	return FTRL{
 		Alpha: rapid.SampledFrom([]float32{1e-12, 0.1, 1e6}).Draw(t, "alpha"),

@@ -18,12 +18,18 @@ type leveled interface {
 	apply(level kernel.Level, w, state, g []float32, scale float32)
 }
 
+// hasAssembly reports whether a rule has code for each instruction level.
+func hasAssembly(r Rule) bool {
+	_, boosted := r.(boostedAdagrad)
+	return !boosted
+}
+
 // Every instruction level gives the same bits as plain Go, for any values and any row length, and writes nothing
 // outside the row. The bit pattern of a NaN is unspecified.
 func TestLevelsHaveTheSameBits(t *testing.T) {
 	special := []float32{0, float32(math.Copysign(0, -1)), math.MaxFloat32, -math.MaxFloat32, 0x1p-126, -0x1p-127, 1e-30, 1e19, float32(math.NaN())}
 	rapid.Check(t, func(t *rapid.T) {
-		rule := drawRule(t).(leveled)
+		rule := rapid.Custom(drawRule).Filter(hasAssembly).Draw(t, "rule").(leveled)
 		dim := rapid.IntRange(0, 40).Draw(t, "dim")
 		seed := rapid.Uint64().Draw(t, "seed")
 		wild := rapid.Bool().Draw(t, "wild")
@@ -69,7 +75,7 @@ func TestLevelsHaveTheSameBits(t *testing.T) {
 // Updating many rows at once gives the same result as updating them one by one, and writes nothing outside the rows.
 func TestRowsTogetherAsOneByOne(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		rule := drawRule(t).(leveled)
+		rule := rapid.Custom(drawRule).Filter(hasAssembly).Draw(t, "rule").(leveled)
 		dim := rapid.IntRange(1, 70).Draw(t, "dim")
 		n := rapid.IntRange(0, 9).Draw(t, "rows")
 		r := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))

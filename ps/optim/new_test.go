@@ -20,6 +20,7 @@ func TestNew(t *testing.T) {
 		{tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 1, L2: 0.5}, SGD{LR: 1, L2: 0.5}},
 		{tidemill.OptimizerChoice{Kind: tidemill.Momentum}, Momentum{LR: 0.01, Momentum: 0.9}},
 		{tidemill.OptimizerChoice{Kind: tidemill.Adagrad}, Adagrad{LR: 0.05, Initial: 0.1, Epsilon: 1e-10}},
+		{tidemill.OptimizerChoice{Kind: tidemill.Adagrad, Boost: 0.5}, boostedAdagrad{Adagrad{LR: 0.05, Initial: 0.1, Epsilon: 1e-10}, 0.5}},
 		{tidemill.OptimizerChoice{Kind: tidemill.RMSProp}, RMSProp{LR: 0.001, Rho: 0.9, Epsilon: 1e-8}},
 		{tidemill.OptimizerChoice{Kind: tidemill.Adam}, Adam{LR: 0.001, Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8}},
 		{tidemill.OptimizerChoice{Kind: tidemill.FTRL}, FTRL{Alpha: 0.1, Beta: 1}},

@@ -44,6 +44,13 @@ func references() []struct {
 			s[0] += g * g
 			return w - 0.1*scale*g/(math.Sqrt(s[0])+1e-10)
 		}},
+		{boostedAdagrad{Adagrad{LR: 0.1, Initial: 4, Epsilon: 1e-10, L2: 0.1, Memory: 50}, 0.25}, []float64{4, 0}, func(w float64, s []float64, g, scale float64, t int) float64 {
+			g += 0.1 * w
+			s[0] = 0.98*s[0] + g*g
+			step := scale * (0.1 + 0.25*math.Abs(s[1])) * g / (math.Sqrt(s[0]) + 1e-10)
+			s[1] = 0.999*s[1] - step
+			return w - step
+		}},
 		{RMSProp{LR: 0.01, Rho: 0.9, Epsilon: 1e-8, L2: 0.1}, []float64{0}, func(w float64, s []float64, g, scale float64, t int) float64 {
 			g += 0.1 * w
 			s[0] = 0.9*s[0] + 0.1*g*g

@@ -143,6 +143,7 @@ func Parameters(c *tidemill.OptimizerChoice) []Parameter {
 		{"epsilon", c.Epsilon, 1e-20, 1, "1e-8 or 1e-10"},
 		{"initial", c.Initial, 1e-20, 1e20, "0.1"},
 		{"memory", c.Memory, 2, 1e6, "off"},
+		{"boost", c.Boost, 0, 1, "0"},
 	}
 }
 

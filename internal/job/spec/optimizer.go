@@ -2,6 +2,7 @@ package spec
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -34,7 +35,12 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 	fading := func(rate, initial float64) tidemill.OptimizerChoice {
 		return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: rate, Initial: initial, Memory: 1000}
 	}
+	boosted := func(rate, initial float64) tidemill.OptimizerChoice {
+		return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: rate, Initial: initial, Memory: 10_000, Boost: 0.5}
+	}
 	switch {
+	case edition.BoostedRates.In(s.Rules) && isLinear(kind):
+		return boosted(linearTableRate(len(s.Features)), 0.5), boosted(0.1, 10)
 	case edition.TunedDefaults.In(s.Rules) && hasHiddenLayers(kind):
 		return fading(0.1, 0.3), fading(0.05, 1)
 	case edition.TunedDefaults.In(s.Rules) && kind == tidemill.FM:
@@ -45,6 +51,13 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 		return tidemill.OptimizerChoice{Kind: tidemill.FTRL, Alpha: 0.1, Beta: 1}, tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}
 	}
 	return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}, tidemill.OptimizerChoice{Kind: tidemill.Adam, LR: 0.001}
+}
+
+// linearTableRate returns the default learning rate for the table rows of a linear model: 0.4/√features, at most 0.2, in
+// thousandths. Every feature of a row takes a step on the same error, so at a fixed rate the noise of the score would
+// grow with the number of features.
+func linearTableRate(features int) float64 {
+	return max(1, math.Round(400/math.Sqrt(float64(max(4, features))))) / 1000
 }
 
 func rejectOptimizerZeros(o *tidemill.OptimizerSpec, refuse rejectZeroFunc) {
@@ -96,6 +109,9 @@ func (c *checker) checkOptimizer(path string, o *tidemill.OptimizerChoice) {
 	}
 	if o.Kind == tidemill.FTRL && o.LR != 0 && o.Alpha != 0 && o.LR != o.Alpha {
 		c.addProblem(path+".lr", "give alpha alone", "lr and alpha are the same thing for ftrl")
+	}
+	if o.Boost != 0 && !edition.BoostedRates.In(c.s.Rules) {
+		c.requireEdition(path+".boost", edition.BoostedRates)
 	}
 	if o.Schedule != nil {
 		c.checkLearningRateSchedule(path+".schedule", o.Schedule)

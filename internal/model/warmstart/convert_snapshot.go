@@ -158,7 +158,11 @@ func (c *converter) convert(table int, id uint64, row []float32) []float32 {
 		f.Nearest(w) // round to the table's precision, as the parameter server expects for packing
 	}
 	if c.p.keepSparse[table] {
-		copy(now.StateOf(out), old.StateOf(row))
+		state := now.StateOf(out)
+		clear(state[copy(state, old.StateOf(row)):])
+		if len(state) > old.State {
+			rescaleAccumulators(state, optimizerForTable(c.p.from.Spec.Optimizer, old.Name), optimizerForTable(c.p.to.Spec.Optimizer, now.Name))
+		}
 	} else {
 		c.p.to.Sparse[to].Init(now.StateOf(out), w)
 	}
@@ -194,6 +198,7 @@ func (p *Plan) hasSameAveragingDecay() bool {
 func (c *converter) Block(_ int, b snapshot.Block) error {
 	if c.pass == 0 {
 		b.Weight, b.State, b.Average = slices.Clone(b.Weight), slices.Clone(b.State), slices.Clone(b.Average)
+		rescaleAccumulators(b.State, c.p.from.Spec.Optimizer.Dense, c.p.to.Spec.Optimizer.Dense)
 		c.seen[blockKey{b.Tensor, b.Block}] = b
 	}
 	return nil

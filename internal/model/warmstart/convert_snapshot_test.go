@@ -252,6 +252,46 @@ func write(t *testing.T, change func(s *tidemill.Spec, to *TargetJob)) (old, now
 	return old, now, read(t, b, m), is, out
 }
 
+// A linear job of edition 4 continues in edition 5 without a loss of state, although the default optimizers differ.
+func TestDefaultOptimizerKeepsItsAccumulators(t *testing.T) {
+	linear := func(rules int) *model.Model {
+		s := base()
+		s.Rules, s.Architecture, s.Optimizer = rules, tidemill.Architecture{Kind: tidemill.Logistic}, tidemill.OptimizerSpec{}
+		return compile(t, s)
+	}
+	old, now := linear(4), linear(5)
+	b := memblob.OpenBucket(nil)
+	defer b.Close()
+	m := trained(t, b, old, 1)
+	p := New(source(old), target(now))
+	if lost := p.Losses(); len(lost) > 0 {
+		t.Fatal(lost)
+	}
+	was := read(t, b, m)
+	_, is := carried(t, b, p, m, 1<<30)
+	check := func(before, after []float32) {
+		t.Helper()
+		want := make([]float32, 2*len(before))
+		for i, n := range before {
+			want[i] = 1000 * n
+		}
+		if !sameBits(after, want) {
+			t.Fatalf("the state %v became %v, want %v", before, after, want)
+		}
+	}
+	for i, l := range old.Layout.Tables {
+		for id, row := range was.rows[l.Name] {
+			check(l.StateOf(row), now.Layout.Tables[i].StateOf(is.rows[l.Name][id]))
+		}
+	}
+	for name, blocks := range was.blocks {
+		check(blocks[0].State, is.blocks[name][0].State)
+	}
+	if len(New(source(now), target(old)).Losses()) == 0 {
+		t.Error("the way back to edition 4 reports no loss")
+	}
+}
+
 func TestWriteOptimizers(t *testing.T) {
 	for name, change := range map[string]func(s *tidemill.Spec, to *TargetJob){
 		"other kinds": func(s *tidemill.Spec, _ *TargetJob) {

@@ -2,6 +2,7 @@ package warmstart
 
 import (
 	"fmt"
+	"math"
 	"maps"
 	"slices"
 	"strings"
@@ -418,7 +419,9 @@ func (p *Plan) shardCount(m *model.Model) int {
 func (p *Plan) planOptimizerState() {
 	decide := func(what string, a, b tidemill.OptimizerChoice, oldRule, newRule any, state int) bool {
 		switch {
-		case a.Kind == b.Kind && (a.Kind != tidemill.FTRL && a.Memory == b.Memory || oldRule == newRule):
+		case a.Kind == b.Kind && a.Boost > 0 && b.Boost == 0:
+			p.addDiscardDecision(what+" state", "it depends on the optimizer's boost setting, which is now off; the weights are kept")
+		case a.Kind == b.Kind && (a.Kind != tidemill.FTRL && a.Memory == b.Memory || b.Boost > 0 || oldRule == newRule):
 			why := ""
 			if oldRule != newRule {
 				why = "its state is kept; the new parameters apply from now on"
@@ -470,6 +473,17 @@ func optimizerForTable(o tidemill.OptimizerSpec, table string) tidemill.Optimize
 		return c
 	}
 	return o.Sparse
+}
+
+// rescaleAccumulators converts kept optimizer state from the rule of the choice a to that of b, in place. Adagrad with a
+// memory stores its accumulators divided by the memory, unless it has a boost. The further state of a boost starts at 0.
+func rescaleAccumulators(state []float32, a, b tidemill.OptimizerChoice) {
+	if a.Memory == 0 || a.Boost > 0 || b.Boost == 0 {
+		return
+	}
+	for i, n := range state {
+		state[i] = min(n*float32(a.Memory), math.MaxFloat32)
+	}
 }
 
 // planAveragedWeights decides whether the averaged weights are carried over.

@@ -87,7 +87,8 @@ const (
 	PromptExpiry      Capability = 5 // the pages of windows are removed soon after the event time has passed them
 	SizedHistory      Capability = 5 // recent versions, and by default recent snapshots, are retained by their size
 
-	LargeRounds Capability = 5 // large rounds lower the default optimizer's rate, and a warm start at most doubles the size of rounds
+	LargeRounds  Capability = 5 // large rounds lower the default optimizer's rate, and a warm start at most doubles the size of rounds
+	BoostedRates Capability = 5 // adagrad's boost; linear models use it by default, with a rate that falls with the number of features
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
