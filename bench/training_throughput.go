@@ -138,18 +138,22 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	} else if err := produceClicks(ctx, &cfg, clicks, dir); err != nil {
 		return nil, err
 	}
-	s := doc.Spec
-	driver, err := model.Driver(s)
+	driver, err := model.Driver(doc.Spec)
 	if err != nil {
 		return nil, err
 	}
-	s.Model = fmt.Sprintf("run-%d", time.Now().UnixNano())
-	s.Stream = tidemill.StreamSpec{Topic: topicName, From: "earliest"}
-	s.Train.UntilEnd, s.Gate.Mode = true, tidemill.GateOff
-	s.Gate.Every = 24 * time.Hour // avoid making versions, so that only training is measured
-	if cfg.Snapshot > 0 {
-		s.Train.Snapshot = tidemill.Interval{Time: cfg.Snapshot, Keep: max(1, s.Train.Snapshot.Keep)}
-	}
+	name := fmt.Sprintf("run-%d", time.Now().UnixNano())
+	// Feature inference starts again from the job's file, and keeps only the changes that Change has made.
+	doc.Change(func(s *tidemill.Spec) {
+		s.Model = name
+		s.Stream = tidemill.StreamSpec{Topic: topicName, From: "earliest"}
+		s.Train.UntilEnd, s.Gate.Mode = true, tidemill.GateOff
+		s.Gate.Every = 24 * time.Hour // avoid making versions, so that only training is measured
+		if cfg.Snapshot > 0 {
+			s.Train.Snapshot = tidemill.Interval{Time: cfg.Snapshot, Keep: s.Train.Snapshot.Keep}
+		}
+	})
+	s := doc.Spec
 	tail := newLastTenthPredictions(cfg.Rows)
 	runtime.GC()
 	debug.FreeOSMemory()
