@@ -19,7 +19,7 @@ type ClicksJobConfig struct {
 	Engine    string // engine of the job, native or tensorflow; default native
 	Device    string // the job's device key, which selects where gradients are computed; default the CPU
 	Model     string // architecture, one of ClicksModels; default logistic. auto ignores Optimizer and uses untransformed columns
-	Optimizer string // optimizer of the sparse tables, ftrl or adagrad; default adagrad
+	Optimizer string // optimizer of the sparse tables, ftrl or adagrad; default adagrad. See also defaultOptimizer
 	Batch     int    // rows per batch; default 1024 for logistic, 512 for deepfm, and the job's default for auto
 	Staleness int
 	// Lanes is the value of train.lanes; 0 selects the default for the topic.
@@ -41,6 +41,10 @@ type ClicksJobConfig struct {
 	// and of aggregates (counts, sums and means) per window.
 	Remember []int
 }
+
+// defaultOptimizer is the value of ClicksJobConfig.Optimizer for a job that sets no optimizer. Its batches also have the
+// default sizes, unless Batch or Round is set.
+const defaultOptimizer = "default"
 
 // These are the keys, window lengths and aggregates that ClicksJobConfig.Remember selects from. The keys are columns of
 // workload.Clicks with about as many distinct values as there are cards or shops in real data.
@@ -89,7 +93,7 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	cfg.Optimizer = cmp.Or(cfg.Optimizer, tidemill.Adagrad)
 	if cfg.Batch == 0 {
 		cfg.Batch = 512
-		if cfg.Model == tidemill.Logistic {
+		if cfg.Model == tidemill.Logistic && cfg.Optimizer != defaultOptimizer {
 			cfg.Batch = 1024
 		}
 	}
@@ -117,8 +121,10 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 		sparse, dense = "{ftrl: {alpha: 0.1, beta: 1}}", "{adagrad: {lr: 0.05}}"
 	case tidemill.Adagrad:
 		sparse, dense = "{adagrad: {lr: 0.1, initial: 1}}", "{adagrad: {lr: 0.05}}"
+	case defaultOptimizer:
+		cfg.FromOneRow = true
 	default:
-		return nil, tidemill.Invalid("unknown optimizer %q", "use ftrl or adagrad", cfg.Optimizer)
+		return nil, tidemill.Invalid("unknown optimizer %q", "use ftrl, adagrad or default", cfg.Optimizer)
 	}
 	if cfg.Model == tidemill.DeepFM {
 		// The first step changes an id's weight by about 0.02 times its gradient. A larger rate, or a smaller initial
@@ -140,9 +146,14 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 		// means are small, so they need no logarithm
 		fmt.Fprintf(&b, "  - {column: %s, log1p: %t, standardize: false}\n", name, !strings.HasSuffix(name, "_mean"))
 	}
+	// The jobs with Adagrad, and DeepFM, get the same unstandardized numbers as TensorFlow and PyTorch (WritePeerRows).
+	standardize := ", standardize: false"
+	if cfg.Model == tidemill.Logistic && cfg.Optimizer != tidemill.Adagrad {
+		standardize = ""
+	}
 	for i := range workload.Numbers {
 		// Replace a missing number with a typical value, whose log1p is 1+0.3·i.
-		fmt.Fprintf(&b, "  - {name: i%d, column: i%[1]d, impute: %.3g, log1p: true, standardize: false}\n", i+1, math.Exp(1+0.3*float64(i))-1)
+		fmt.Fprintf(&b, "  - {name: i%d, column: i%[1]d, impute: %.3g, log1p: true%[3]s}\n", i+1, math.Exp(1+0.3*float64(i))-1, standardize)
 	}
 	hash := "{}"
 	if cfg.Buckets > 0 {
@@ -151,7 +162,10 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	for i := range workload.Categories {
 		fmt.Fprintf(&b, "  - {name: c%d, column: c%[1]d, hash: %s}\n", i+1, hash)
 	}
-	fmt.Fprintf(&b, "architecture: %s\noptimizer: {sparse: %s, dense: %s}\n", architecture, sparse, dense)
+	fmt.Fprintf(&b, "architecture: %s\n", architecture)
+	if cfg.Optimizer != defaultOptimizer {
+		fmt.Fprintf(&b, "optimizer: {sparse: %s, dense: %s}\n", sparse, dense)
+	}
 	// With reduction: sum, a row has the same weight at any batch size. Adam is insensitive to the scale of the
 	// gradients.
 	rounds := cfg.lanesRoundAndPSYAML()

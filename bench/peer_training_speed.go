@@ -162,6 +162,7 @@ func (cfg *PeersConfig) selectedComparisons() []peerTrainingComparison {
 		}
 		out = append(out,
 			peerTrainingComparison{name: "logistic/ftrl", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1536}, peers: []peerSystem{vw("ftrl", "cache"), vw("ftrl", "text")}},
+			peerTrainingComparison{name: "logistic/default", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: defaultOptimizer}, peers: []peerSystem{vw("default", "cache")}},
 			peerTrainingComparison{name: "logistic/adagrad", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1536}, peers: []peerSystem{
 				vw("adaptive", "cache"), vw("adaptive", "text"),
 				{"TensorFlow, batches of 512", "tensorflow", "tf.py", []string{"--model", "logistic", "--batch", "512", "--threads", threads}},

@@ -163,7 +163,7 @@ func TestPeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(results) != 5 || !slices.Equal(told, []int{2, 3}) {
+	if len(results) != 6 || !slices.Equal(told, []int{2, 1, 3}) {
 		t.Fatalf("%d results, told in parts of %v", len(results), told)
 	}
 	for _, x := range results {
@@ -175,7 +175,7 @@ func TestPeers(t *testing.T) {
 			t.Errorf("%+v", x)
 		}
 	}
-	if len(r.Plots) != 1 || len(r.Plots[0].Categories) != 4 {
+	if len(r.Plots) != 1 || len(r.Plots[0].Categories) != 5 {
 		t.Errorf("%+v", r.Plots)
 	}
 }

@@ -14,8 +14,10 @@ import peer
 
 
 def options(model, bits):
-    """Returns VW's training options. The rates were tuned for the AUC over the last tenth of a million rows."""
+    """Returns VW's training options. Rates that are set were tuned for the AUC over the last tenth of a million rows."""
     common = ["--loss_function", "logistic", "-b", str(bits), "--quiet", "--no_stdin"]
+    if model == "default":
+        return common
     if model == "ftrl":
         return [*common, "--ftrl", "--ftrl_alpha", "0.1", "--ftrl_beta", "1"]
     return [*common, "-l", "0.5", "--power_t", "0.4"]
@@ -28,7 +30,7 @@ def run(args):
 
 
 def main():
-    p = peer.arguments(__doc__, "adaptive", "ftrl")
+    p = peer.arguments(__doc__, "adaptive", "ftrl", "default")
     p.add_argument("--source", choices=["cache", "text"], default="cache")
     a = p.parse_args()
     os.chdir(a.rows)  # VW splits its command line at spaces, and the folder's path may contain some

@@ -102,7 +102,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 	f.StringVar(&job.Device, "device", "", "device that computes gradients, as in a job: cpu (default), cuda, cuda:N or auto")
 	f.StringVar(&job.Engine, "engine", "", "compute engine: native (default) or tensorflow")
 	f.StringVar(&job.Model, "model", tidemill.Logistic, "model type: "+strings.Join(bench.ClicksModels(), " or "))
-	f.StringVar(&job.Optimizer, "optimizer", tidemill.Adagrad, "optimizer of the sparse tables: ftrl or adagrad")
+	f.StringVar(&job.Optimizer, "optimizer", tidemill.Adagrad, "optimizer of the sparse tables: ftrl, adagrad, or default for a job that sets none")
 	f.IntSliceVar(&job.Hidden, "hidden", []int{256, 128}, "widths of deepfm's layers")
 	f.StringVar(&job.Precision, "precision", tidemill.Float32, "precision of deepfm's layers: float32 or bfloat16")
 	f.IntVar(&job.Batch, "batch", 0, "rows per batch (default 1024 for logistic, 512 for deepfm; auto chooses its own)")
