@@ -2,8 +2,8 @@ package warmstart
 
 import (
 	"fmt"
-	"math"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
