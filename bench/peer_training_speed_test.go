@@ -278,7 +278,7 @@ func TestPeersThatCannotBeHad(t *testing.T) {
 	python, binary := fake(t, `echo "ERROR: no matching distribution" >&2; exit 1`)
 	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1, Batches: []int{512, 2048}, BFloat16: true}
 	results, r, err := Peers(t.Context(), cfg)
-	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 6+2*5+2+1 {
+	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 7+2*5+2+1 {
 		t.Fatalf("%d results, %v", len(results), err)
 	}
 	for _, x := range results {

@@ -246,13 +246,15 @@ func TestStepsToTheNewEdition(t *testing.T) {
 	}
 }
 
-// A job of edition 4 gets no notice about its edition, and a warm start into edition 5 keeps all of its state.
+// A job of edition 4 gets no notice about its edition, and a warm start into edition 5 keeps all of its state. The job
+// names its optimizers, because the state of the default ones is converted, which changes the digest.
 func TestWarmStartFromEdition4(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	s.Add("payments", s.payments(600))
 	const job = `{rules: %d, model: fraud, stream: {topic: payments}, label: {column: bad}, time: {column: ts}, architecture: {kind: logistic}, gate: {mode: off},
-  columns: [{name: bad, expr: "fraud > 0"}, {name: n, sum: fraud, by: [card], within: 1h}], features: [{column: shop}, {column: n}]}`
+  columns: [{name: bad, expr: "fraud > 0"}, {name: n, sum: fraud, by: [card], within: 1h}], features: [{column: shop}, {column: n}],
+  optimizer: {sparse: {adagrad: {lr: 0.2, memory: 1000}}, dense: {adagrad: {lr: 0.7, memory: 1000}}, average: {decay: 0.9999, dense: true}}}`
 	s.accept(fmt.Sprintf(job, tidemill.RulesRequests), func(o *jobs.Submission) { o.UntilEnd = true })
 	before := s.Finish("fraud")
 	if before.Examples != 600 || len(before.Notices) > 0 || skew.MayHaveOldEditionNotices(&s.Manifest("fraud").Spec) {
