@@ -163,7 +163,7 @@ func TestPeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(results) != 5 || !slices.Equal(told, []int{2, 3}) {
+	if len(results) != 6 || !slices.Equal(told, []int{2, 1, 3}) {
 		t.Fatalf("%d results, told in parts of %v", len(results), told)
 	}
 	for _, x := range results {
@@ -175,7 +175,7 @@ func TestPeers(t *testing.T) {
 			t.Errorf("%+v", x)
 		}
 	}
-	if len(r.Plots) != 1 || len(r.Plots[0].Categories) != 4 {
+	if len(r.Plots) != 1 || len(r.Plots[0].Categories) != 5 {
 		t.Errorf("%+v", r.Plots)
 	}
 }
@@ -278,7 +278,7 @@ func TestPeersThatCannotBeHad(t *testing.T) {
 	python, binary := fake(t, `echo "ERROR: no matching distribution" >&2; exit 1`)
 	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1, Batches: []int{512, 2048}, BFloat16: true}
 	results, r, err := Peers(t.Context(), cfg)
-	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 6+2*5+2+1 {
+	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 7+2*5+2+1 {
 		t.Fatalf("%d results, %v", len(results), err)
 	}
 	for _, x := range results {

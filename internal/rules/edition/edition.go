@@ -90,7 +90,8 @@ const (
 	SecondAverages Capability = 5 // architecture auto has a second label average for each category, which is shrunk more
 	NearbyWeeks    Capability = 5 // in architecture auto, a week or month with few rows resembles its neighbours
 
-	LargeRounds Capability = 5 // large rounds lower the default optimizer's rate, and a warm start at most doubles the size of rounds
+	LargeRounds  Capability = 5 // large rounds lower the default optimizer's rate, and a warm start at most doubles the size of rounds
+	BoostedRates Capability = 5 // adagrad's boost; linear models use it by default, with a rate that falls with the number of features
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

@@ -170,7 +170,8 @@ func formatNumberWithResets(format uint64) uint64 {
 func (p *paramLayout) encodeOrDecodeFormat(c *codec, format uint64) {
 	if format == formatState && p.seconds > 0 {
 		prefix := uint64(formatSecondAverages)
-		if c.word(&prefix); c.err == nil && prefix != formatSecondAverages {
+		c.word(&prefix)
+		if c.err == nil && prefix != formatSecondAverages {
 			c.err = corruptError("the state has an unexpected format")
 		}
 	}
@@ -268,7 +269,8 @@ func decodeLearnedState(p *paramLayout, data []byte) (*learnedState, error) {
 func decodeLearners(p *paramLayout, data []byte) (*learnedState, error) {
 	var format uint64
 	peek, seconds := codec{data: data}, 0
-	if peek.word(&format); format == formatSecondAverages {
+	peek.word(&format)
+	if format == formatSecondAverages {
 		seconds = p.groups
 		peek.word(&format)
 	}
