@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // TopicRowSample holds some rows of a topic. For each partition it has record batches in offset order.
@@ -272,7 +273,7 @@ func (c *settingsChooser) inferNumericColumnUse(name string, col *column, f colu
 		c.recordColumnUseAndReason(name, tidemill.AsLeftOut, "a row number")
 		return
 	case f.wide && f.distinct < f.n:
-		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsCategory}, fmt.Sprintf("integer ids of up to %d digits, %d distinct values in %d rows", len(formatNumber(max(f.high, -f.low))), f.distinct, f.n))
+		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsCategory}, fmt.Sprintf("integer ids of up to %d digits, %d distinct values in %d rows", len(numtext.Fixed(max(f.high, -f.low), 0)), f.distinct, f.n))
 		return
 	}
 	found := featureSourceColumn{name: name, as: tidemill.AsNumber}
@@ -280,13 +281,13 @@ func (c *settingsChooser) inferNumericColumnUse(name string, col *column, f colu
 		// Models compute in float32, which loses small differences between large numbers.
 		found.subtract = math.Round(f.mean)
 	}
-	why := fmt.Sprintf("numbers from %s to %s", formatNumber(f.low), formatNumber(f.high))
+	why := fmt.Sprintf("numbers from %s to %s", numtext.Short(f.low), numtext.Short(f.high))
 	switch {
 	case f.distinct == 1:
-		why = fmt.Sprintf("%s in all sampled rows", formatNumber(f.low))
+		why = fmt.Sprintf("%s in all sampled rows", numtext.Short(f.low))
 	case f.distinct > 2 && f.whole:
 		found.as = tidemill.AsBoth
-		why = fmt.Sprintf("whole numbers from %s to %s", formatNumber(f.low), formatNumber(f.high))
+		why = fmt.Sprintf("whole numbers from %s to %s", numtext.Short(f.low), numtext.Short(f.high))
 	case f.distinct > 2 && f.distinct*20 <= f.n:
 		found.as = tidemill.AsBoth
 		why = fmt.Sprintf("numbers with only %d distinct values", f.distinct)
@@ -444,14 +445,6 @@ func (c *column) firstPresentValue() string {
 		}
 	}
 	return ""
-}
-
-// formatNumber formats a number for a message.
-func formatNumber(x float64) string {
-	if x == math.Trunc(x) && math.Abs(x) < 1e15 {
-		return fmt.Sprintf("%.0f", x)
-	}
-	return fmt.Sprintf("%.4g", x)
 }
 
 // trimFeaturesToModelLimits reduces the chosen features to the limits of a model. It first stops using numeric columns as categories, and

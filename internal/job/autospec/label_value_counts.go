@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // maxLabels is the largest number of distinct label values that are counted separately.
@@ -240,7 +241,7 @@ func (c *settingsChooser) inferLabel(f arrow.Field, l *Labels) error {
 	case s.Type == tidemill.Regression:
 		c.choice.Label = "a number to predict (regression)"
 	case s.AtLeast != nil:
-		c.choice.Label = fmt.Sprintf("yes or no (binary): values of %s or more are positive", formatNumber(*s.AtLeast))
+		c.choice.Label = fmt.Sprintf("yes or no (binary): values of %s or more are positive", numtext.Exact(*s.AtLeast))
 	default:
 		c.choice.Label = s.Type + whyGiven
 	}

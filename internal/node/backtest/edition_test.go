@@ -11,7 +11,7 @@ import (
 )
 
 // The number of an edition goes into no seed and no learned state, so editions 3, 4 and 5 train the same bits
-// in a job that uses none of their differences.
+// in a job that uses none of their differences. Edition 5 learns categories differently in auto.
 func TestEditionsLearnTheSameBits(t *testing.T) {
 	rows := csvOf(t, events(600))
 	train := func(t *testing.T, job string) *snapshot.VersionFiles {
@@ -32,19 +32,20 @@ func TestEditionsLearnTheSameBits(t *testing.T) {
 		check(t, err)
 		return v
 	}
-	const auto = head + "label: {column: y, delay: 20 rows}\nignore: [id]\n"
+	const delayed = head + "label: {column: y, delay: 20 rows}\n"
 	const deepfm = head + "label: {column: y}\n" + features + "architecture: {kind: deepfm, dropout: 0.2}\ntrain: {lanes: 2}\n"
 	for name, c := range map[string]struct {
-		job   string
-		first int // the edition that all later ones are compared with
+		job         string
+		first, last int // the later editions up to last are compared with first
 	}{
-		"auto":    {auto, tidemill.RulesLanes},
-		"deepfm":  {deepfm, tidemill.RulesLanes},
-		"windows": {head + "label: {column: y, delay: 20 rows}\nignore: [id]\ncolumns: [{name: earlier, mean: y, rows: 50}]\n", tidemill.RulesRequests},
+		"auto":            {delayed + "ignore: [id]\n", tidemill.RulesLanes, tidemill.RulesRequests},
+		"auto on numbers": {delayed + "features: [{column: x}]\n", tidemill.RulesLanes, tidemill.RulesNow},
+		"deepfm":          {deepfm, tidemill.RulesLanes, tidemill.RulesNow},
+		"windows":         {delayed + "columns: [{name: earlier, mean: y, rows: 50}]\nfeatures: [{column: x}, {column: earlier}]\n", tidemill.RulesRequests, tidemill.RulesNow},
 	} {
 		t.Run(name, func(t *testing.T) {
 			want := train(t, fmt.Sprintf("%srules: %d\n", c.job, c.first))
-			for rules := c.first + 1; rules <= tidemill.RulesNow; rules++ {
+			for rules := c.first + 1; rules <= c.last; rules++ {
 				got := train(t, fmt.Sprintf("%srules: %d\n", c.job, rules))
 				if want.Spec.Rules != c.first || got.Spec.Rules != rules || len(got.Transforms) == 0 {
 					t.Fatalf("the editions are %d and %d, with %d bytes of state", want.Spec.Rules, got.Spec.Rules, len(got.Transforms))
