@@ -64,7 +64,6 @@ var surroundings = map[string]string{
 	"kind: auto":           "architecture: {%s}",
 	"{adagrad: {lr: 0.1}}": "optimizer: {sparse: %s}" + withEmbeddings,
 	"{NAME: {adam: {}}}":   "optimizer: {tables: %s}" + withEmbeddings,
-	"lr: 0.15":             inAdagrad,
 	"memory: 1000":         inAdagrad,
 	"order: off":           "train: {%s}",
 	"prove: line":          "gate: {%s}",
