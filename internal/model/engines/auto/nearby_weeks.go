@@ -48,8 +48,8 @@ func meanOfNeighbours(year []seasonSums, w int, overall, rows float64) float64 {
 	return sum / total
 }
 
-// shrinkSeasonsToNeighbours recomputes the label averages of the batch's weeks and months, shrinking them towards their
-// neighbours instead of the overall mean. The other arguments are those of fillLabelAverageInputs.
+// shrinkSeasonsToNeighbours recomputes the label average of each week and month in the batch. The prior is the mean of the
+// neighbouring seasons instead of the overall mean. rows, stride and shrinkage are as for fillLabelAverageInputs.
 func (s *stepper) shrinkSeasonsToNeighbours(averages []float64, h *classFittedWeights, in *engine.Inputs, index []int32, rows []float32, stride int, shrinkage float64) {
 	p, shrink := s.plan, shrinkage/h.info
 	if in.N == 0 {
@@ -93,7 +93,7 @@ func (p *paramLayout) treeCalendar(c int) (year []uint32) {
 	return year
 }
 
-// shrinkToNeighbours makes the prior of each season in all the mean of its neighbours instead of the overall mean.
+// shrinkToNeighbours replaces the prior in each season's sums, which is the overall mean, with the mean of the neighbouring seasons.
 func shrinkToNeighbours(all []categorySums, year []uint32, overall float64) {
 	sums := make([]seasonSums, len(year))
 	for _, one := range all {
@@ -131,7 +131,7 @@ func sortByCalendar(codes, year []uint32) {
 	slices.SortStableFunc(codes, func(a, b uint32) int { return cmp.Compare(position(a), position(b)) })
 }
 
-// addNearestRanks gives each season without a rank that of the nearest season with one, or of the earlier of two.
+// addNearestRanks gives each unranked season the rank of the nearest ranked season. The earlier season wins a tie.
 func (r *categoryRanks) addNearestRanks(year []uint32) {
 	n := len(year)
 	for w, code := range year {
