@@ -39,9 +39,14 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 	boosted := func(rate, initial float64) tidemill.OptimizerChoice {
 		return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: rate, Initial: initial, Memory: 10_000, Boost: 0.5}
 	}
+	tableRate, denseRate := rateForFeatures(0.2, len(s.Features)), rateForFeatures(0.1, len(s.Features))
 	switch {
 	case edition.BoostedRates.In(s.Rules) && isLinear(kind):
-		return boosted(linearTableRate(len(s.Features)), 0.5), boosted(0.1, 10)
+		return boosted(tableRate, 0.5), boosted(0.1, 10)
+	case edition.ProductRates.In(s.Rules) && kind == tidemill.FM:
+		return fading(tableRate, 0.3), fading(denseRate, 1)
+	case edition.ProductRates.In(s.Rules) && (kind == tidemill.DeepFM || kind == tidemill.DCN):
+		return fading(min(0.1, tableRate), 0.3), fading(min(0.05, denseRate), 1)
 	case edition.TunedDefaults.In(s.Rules) && hasHiddenLayers(kind):
 		return fading(0.1, 0.3), fading(0.05, 1)
 	case edition.TunedDefaults.In(s.Rules) && kind == tidemill.FM:
@@ -54,11 +59,11 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 	return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}, tidemill.OptimizerChoice{Kind: tidemill.Adam, LR: 0.001}
 }
 
-// linearTableRate returns the default learning rate for the table rows of a linear model: 0.4/√features, at most 0.2, in
-// thousandths. Every feature of a row takes a step on the same error, so at a fixed rate the noise of the score would
-// grow with the number of features.
-func linearTableRate(features int) float64 {
-	return max(1, math.Round(400/math.Sqrt(float64(max(4, features))))) / 1000
+// rateForFeatures returns a learning rate that is rate for up to four features, and falls with the root of their number
+// beyond that. It is rounded to thousandths. Every feature of a row takes a step on the same error, so at a fixed rate the
+// noise of the score would grow with the number of features.
+func rateForFeatures(rate float64, features int) float64 {
+	return max(1, math.Round(2000*rate/math.Sqrt(float64(max(4, features))))) / 1000
 }
 
 func rejectOptimizerZeros(o *tidemill.OptimizerSpec, refuse rejectZeroFunc) {

@@ -92,6 +92,7 @@ const (
 
 	LargeRounds  Capability = 5 // large rounds lower the default optimizer's rate, and a warm start at most doubles the size of rounds
 	BoostedRates Capability = 5 // adagrad's boost; linear models use it by default, with a rate that falls with the number of features
+	ProductRates Capability = 5 // the default rates of fm, deepfm and dcn, which multiply features, fall with the number of features
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

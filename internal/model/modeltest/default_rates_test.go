@@ -1,0 +1,92 @@
+package modeltest
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/bench/workload"
+)
+
+// On clicks, whose many columns of ids have small effects, default jobs have a lower loss than with the fixed rates of
+// edition 4.
+func TestDefaultRatesSuitManyWeakIDs(t *testing.T) {
+	clicks := &workload.Clicks{Seed: 1}
+	rows := clicks.Batch(0, 10_000)
+	defer rows.Release()
+	var features []string
+	for _, f := range clicks.Schema().Fields()[2:] {
+		features = append(features, "{column: "+f.Name+"}")
+	}
+	job := fmt.Sprintf("model: m\nstream: {topic: t}\nlabel: {column: clicked}\nfeatures: [%s]\n", strings.Join(features, ", "))
+	for kind, most := range map[string]float64{"logistic": 0.95, "fm": 0.8, "deepfm": 0.98} {
+		t.Run(kind, func(t *testing.T) { compareWithEdition4(t, job+"architecture: {kind: "+kind+"}\n", rows, most) })
+	}
+}
+
+// The same holds for the architectures that multiply features, on many numbers that rise and fall together.
+func TestDefaultRatesSuitManyCorrelatedNumbers(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	rows := make([]row, 3000)
+	for i := range rows {
+		level := r.NormFloat64()
+		numbers := make([]float64, 50)
+		for j := range numbers {
+			numbers[j] = level + r.NormFloat64()/4
+		}
+		rows[i] = row{numbers, nil, 5*level + r.NormFloat64()}
+	}
+	s := &Set{Label: "column: y, type: regression"}
+	s.buildFromRows(rows)
+	for _, kind := range []string{"fm", "deepfm", "dcn"} {
+		t.Run(kind, func(t *testing.T) { compareWithEdition4(t, s.JobYAML(kind), s.Rows, 0.9) })
+	}
+}
+
+// compareWithEdition4 checks that the job's progressive loss is below most times its loss in edition 4.
+func compareWithEdition4(t *testing.T, job string, rows arrow.RecordBatch, most float64) {
+	before := New(t, job+"rules: 4\n", rows.Schema()).TrainOnePass(rows)
+	ratio := New(t, job, rows.Schema()).TrainOnePass(rows) / before
+	t.Logf("the loss is %.3f times that of edition 4", ratio)
+	if !(ratio < most) {
+		t.Errorf("the limit is %v", most)
+	}
+}
+
+// A default logistic job follows a relation that reverses after 400,000 rows, for a number and for ids.
+func TestDefaultRatesKeepAdapting(t *testing.T) {
+	const old, reversed, ahead = 400_000, 100_000, 5000
+	r := rand.New(rand.NewPCG(1, 2))
+	rows := make([]row, old+reversed+ahead)
+	truth := make([]float64, len(rows)) // loss of the true probabilities
+	for i := range rows {
+		x, id := r.NormFloat64(), r.IntN(5)
+		score := x + float64(id-2)/2
+		if i >= old {
+			score = -score
+		}
+		p, y := 1/(1+math.Exp(-score)), 0.0
+		if r.Float64() < p {
+			y = 1
+		}
+		rows[i] = row{[]float64{x}, []string{string(rune('a' + id))}, y}
+		truth[i] = -math.Log(math.Abs(1 - y - p))
+	}
+	s := &Set{Label: "column: y"}
+	s.buildFromRows(rows)
+	p := New(t, s.JobYAML("logistic"), s.Rows.Schema())
+	p.TrainOnePass(s.Rows.NewSlice(0, old+reversed))
+	last := s.Rows.NewSlice(old+reversed, old+reversed+ahead)
+	got, best := loss(p.Predict(last), p.Labels(last), false), 0.0
+	for _, l := range truth[old+reversed:] {
+		best += l / ahead
+	}
+	t.Logf("the loss is %.4f, and that of the true probabilities %.4f", got, best)
+	if !(got < 1.01*best) {
+		t.Error("the model has not followed the change")
+	}
+}
