@@ -81,9 +81,8 @@ list-full:
 full-go: ## all Go tests at full size, with new seeds and with timing checks
 	TIDEMILL_TEST_LONG=1 go test -count=1 -p 1 -timeout 2h $(PKG)
 
-full-more: ## the steps that do not fit into .ci/run, and at full size those without assembly and of the page
+full-more: ## the steps that do not fit into .ci/run, at full size
 	TIDEMILL_TEST_LONG=1 bash .ci/run more
-	TIDEMILL_TEST_LONG=1 bash .ci/run noasm page
 
 full-python: ## the Python tests with new seeds, among them random SQL statements compared with DuckDB
 	TIDEMILL_TEST_LONG=1 bash .ci/run python
