@@ -368,16 +368,20 @@ func measureTidemillQuality(ctx context.Context, cfg *QualityConfig, s dataset, 
 		}
 	}()
 	r.Loss, r.Constant = &l.summary.Loss, &l.summary.ConstantLoss
+	job, err := exec.CommandContext(ctx, cfg.Binary, "job", l.summary.Model, "--yaml", "--data-dir", l.dir).Output()
+	if err != nil {
+		return fmt.Errorf("cannot read the job that learn chose: %w", err)
+	}
 	if cfg.Rate > 0 {
-		job, err := exec.CommandContext(ctx, cfg.Binary, "job", l.summary.Model, "--yaml", "--data-dir", l.dir).Output()
-		if err != nil {
-			return fmt.Errorf("cannot read the job that learn chose: %w", err)
-		}
 		ended = true
 		_ = l.stop() // stop learn, so that the replay has the machine to itself
 		return predictThenAppend(ctx, cfg, job, table, r)
 	}
-	served, err := l.scoreServedVersions(ctx, table, label)
+	model, err := l.trainKeepingVersions(ctx, job)
+	if err != nil {
+		return fmt.Errorf("cannot train the job that learn chose: %w", err)
+	}
+	served, err := l.scoreServedVersions(ctx, model, table, label)
 	if err != nil {
 		return fmt.Errorf("cannot score the served versions: %w", err)
 	}

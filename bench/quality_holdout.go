@@ -62,7 +62,7 @@ func holdoutLoss(ctx context.Context, cfg *QualityConfig, s dataset, table *tabl
 	if version == 0 {
 		return nil, nil
 	}
-	scale, end, err := l.newVersionLossEvaluator(table, label)
+	scale, end, err := l.newVersionLossEvaluator(l.summary.Model, table, label)
 	if err != nil {
 		return nil, err
 	}

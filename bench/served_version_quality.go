@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/demo"
 	"github.com/tidemill/tidemill/internal/cli/tableload"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/net/rpc"
@@ -45,14 +47,37 @@ type servedPredictionQuality struct {
 	p50, p90 *int64
 }
 
-// scoreServedVersions scores the versions that `tidemill learn` has made. A published version is taken to serve from the end of
-// the rows on which it was judged.
-func (l *learnProcess) scoreServedVersions(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec) (*servedPredictionQuality, error) {
-	published, all, err := versionServingPeriods(ctx, l.binary, l.dir, l.summary.Model)
+// trainKeepingVersions runs the job of `tidemill learn` again under another name, and returns that name. The first run has
+// deleted the files of its early versions if they were large. This one keeps up to 1 GiB of them.
+func (l *learnProcess) trainKeepingVersions(ctx context.Context, job []byte) (model string, err error) {
+	doc, err := spec.Parse(job, "the job")
+	if err != nil {
+		return "", err
+	}
+	s := doc.Spec
+	s.Model = "kept-" + s.Model
+	s.Train.Snapshot.Keep = 100
+	name := filepath.Join(l.dir, "job.yaml")
+	if err := os.WriteFile(name, spec.WriteYAMLWithZeroLabelDelay(s), 0o644); err != nil {
+		return "", err
+	}
+	for _, args := range [][]string{{"submit", name}, {"job", s.Model, "wait"}} {
+		out, err := exec.CommandContext(ctx, l.binary, append(args, "--data-dir", l.dir)...).CombinedOutput()
+		if err != nil {
+			return "", fmt.Errorf("tidemill %s: %w: %s", args[0], err, out)
+		}
+	}
+	return s.Model, nil
+}
+
+// scoreServedVersions scores the versions of a model. A published version is taken to serve from the end of the rows on
+// which it was judged.
+func (l *learnProcess) scoreServedVersions(ctx context.Context, model string, table *tableload.Table, label *tidemill.LabelSpec) (*servedPredictionQuality, error) {
+	published, all, err := versionServingPeriods(ctx, l.binary, l.dir, model)
 	if err != nil {
 		return nil, err
 	}
-	s, end, err := l.newVersionLossEvaluator(table, label)
+	s, end, err := l.newVersionLossEvaluator(model, table, label)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +107,7 @@ func (l *learnProcess) scoreServedVersions(ctx context.Context, table *tableload
 
 // newVersionLossEvaluator returns an evaluator that queries this process about the rows of a table, and a function that closes the
 // evaluator.
-func (l *learnProcess) newVersionLossEvaluator(table *tableload.Table, label *tidemill.LabelSpec) (*versionLossEvaluator, func(), error) {
+func (l *learnProcess) newVersionLossEvaluator(model string, table *tableload.Table, label *tidemill.LabelSpec) (*versionLossEvaluator, func(), error) {
 	if (label.Type == tidemill.Regression) != (len(l.summary.Classes) == 0) {
 		return nil, nil, fmt.Errorf("the whole table's task is %s, but learn chose another", label.Type)
 	}
@@ -99,7 +124,7 @@ func (l *learnProcess) newVersionLossEvaluator(table *tableload.Table, label *ti
 		conn.Close()
 		return nil, nil, err
 	}
-	s := &versionLossEvaluator{client: oipclient.New(conn), store: store, model: l.summary.Model, label: label, classes: l.summary.Classes, constant: table.BaselinePrediction(label), former: map[int64]*predict.Scorer{}}
+	s := &versionLossEvaluator{client: oipclient.New(conn), store: store, model: model, label: label, classes: l.summary.Classes, constant: table.BaselinePrediction(label), former: map[int64]*predict.Scorer{}}
 	return s, func() { store.Close(); conn.Close() }, nil
 }
 
