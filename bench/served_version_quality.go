@@ -56,7 +56,7 @@ func (l *learnProcess) trainKeepingVersions(ctx context.Context, job []byte) (mo
 	}
 	s := doc.Spec
 	s.Model = "kept-" + s.Model
-	s.Train.Snapshot.Keep = 100
+	s.Train.Snapshot.Keep = tidemill.KeepVersions
 	name := filepath.Join(l.dir, "job.yaml")
 	if err := os.WriteFile(name, spec.WriteYAMLWithZeroLabelDelay(s), 0o644); err != nil {
 		return "", err

@@ -23,12 +23,12 @@ func TestDefaultRatesSuitManyWeakIDs(t *testing.T) {
 		features = append(features, "{column: "+f.Name+"}")
 	}
 	job := fmt.Sprintf("model: m\nstream: {topic: t}\nlabel: {column: clicked}\nfeatures: [%s]\n", strings.Join(features, ", "))
-	for kind, most := range map[string]float64{"logistic": 0.95, "fm": 0.8, "deepfm": 0.98} {
-		t.Run(kind, func(t *testing.T) { compareWithEdition4(t, job+"architecture: {kind: "+kind+"}\n", rows, most) })
+	for kind, share := range map[string]float64{"logistic": 0.95, "fm": 0.8, "deepfm": 0.98} {
+		t.Run(kind, func(t *testing.T) { compareWithEdition4(t, job+"architecture: {kind: "+kind+"}\n", rows, share) })
 	}
 }
 
-// The same holds for the architectures that multiply features, on many numbers that rise and fall together.
+// On many numbers that rise and fall together, the architectures that multiply features have a lower loss than in edition 4.
 func TestDefaultRatesSuitManyCorrelatedNumbers(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	rows := make([]row, 3000)
@@ -47,13 +47,13 @@ func TestDefaultRatesSuitManyCorrelatedNumbers(t *testing.T) {
 	}
 }
 
-// compareWithEdition4 checks that the job's progressive loss is below most times its loss in edition 4.
-func compareWithEdition4(t *testing.T, job string, rows arrow.RecordBatch, most float64) {
+// compareWithEdition4 checks that the job's progressive loss is less than the given share of its loss in edition 4.
+func compareWithEdition4(t *testing.T, job string, rows arrow.RecordBatch, share float64) {
 	before := New(t, job+"rules: 4\n", rows.Schema()).TrainOnePass(rows)
 	ratio := New(t, job, rows.Schema()).TrainOnePass(rows) / before
 	t.Logf("the loss is %.3f times that of edition 4", ratio)
-	if !(ratio < most) {
-		t.Errorf("the limit is %v", most)
+	if !(ratio < share) {
+		t.Errorf("the limit is %v", share)
 	}
 }
 
