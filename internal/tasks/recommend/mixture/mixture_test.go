@@ -110,7 +110,9 @@ func TestLearnsWhatSuitsTheLog(t *testing.T) {
 		why         string  // how the first reason begins
 	}{
 		{"sequences", func(u int) int { place[u] = (place[u] + 1) % 300; return (place[u] + 3*u) % 300 }, 0, 0.4, "follows "},
-		{"habits", func(u int) int { return 2*u + r.IntN(2) }, 0, 0.2, "seen before"},
+		// A user has a favourite among three items. With two equally likely items, each would also follow the other, and both
+		// reasons would give the same probabilities.
+		{"habits", func(u int) int { return 3*u + max(0, r.IntN(8)-5) }, 0, 0.2, "seen before"},
 		{"noise", func(int) int { return int(300 * math.Pow(r.Float64(), 3)) }, 0.97, 1.02, ""},
 	} {
 		x := newTrainer(t)
