@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/internal/dev/launch"
 	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
@@ -92,7 +93,19 @@ func (n *measuredNode) metric(name string) (sum float64) {
 	return sum
 }
 
-func (n *measuredNode) cpuSeconds() float64 { return n.metric("process_cpu_seconds_total") }
+// cpuSeconds returns the node's user and system time. It does not scrape the metrics, because a scrape reads part of an ended job's
+// last snapshot, and that would count as the cost of the requests.
+func (n *measuredNode) cpuSeconds() (sum float64) {
+	const ticksPerSecond = 100
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.pid))
+	n.must(err)
+	for _, text := range regexp.MustCompile(`\) (?:\S+ ){11}(\d+) (\d+) `).FindSubmatch(stat)[1:] {
+		ticks, err := strconv.ParseFloat(string(text), 64)
+		n.must(err)
+		sum += ticks / ticksPerSecond
+	}
+	return sum
+}
 
 // megabytes returns the resident memory, without the pages of files.
 func (n *measuredNode) megabytes() float64 {
@@ -175,8 +188,13 @@ func TestRecommendAtScale(t *testing.T) {
 			}
 			n.run("job", "shop", "finish")
 			n.run("job", "shop", "wait", "--timeout", "20m")
-			millis := n.requestMillis(s)
-			t.Logf("a request takes %.2f ms of CPU time; %.0f MB after the job has ended\n%s", millis, n.megabytes(), n.run("job", "shop"))
+			rounds := make([]float64, 5) // during the first, the node may still be freeing the job's memory
+			for i := range rounds {
+				rounds[i] = n.requestMillis(s)
+			}
+			millis := report.Median(rounds)
+			t.Logf("a request takes %.2f ms of CPU time, the median of %.2f", millis, rounds)
+			t.Logf("%.0f MB after the job has ended\n%s", n.megabytes(), n.run("job", "shop"))
 			if millis > 1 {
 				t.Errorf("a request takes %.2f ms of CPU time, want at most 1", millis)
 			}
