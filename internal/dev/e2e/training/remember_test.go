@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -124,8 +125,8 @@ func TestRememberedAlike(t *testing.T) {
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})
 	fill(s, "fraud", logs)
 	fill(s, "table", tables)
-	judged := func(sp *tidemill.Spec) { // judge each version on its own test rows
-		sp.Gate.Mode, sp.Gate.Prove, sp.Gate.MinExamples = tidemill.GateOn, tidemill.ProveNotWorse, 200
+	judged := func(sp *tidemill.Spec) { // keep judging until the rows end
+		sp.Gate.Mode, sp.Gate.Prove, sp.Gate.MinExamples = tidemill.GateOn, tidemill.ProveNotWorse, 2*n
 	}
 	s.Submit(doc("fraud", judged))
 	s.Submit(doc("table", judged))
@@ -133,11 +134,13 @@ func TestRememberedAlike(t *testing.T) {
 	if got.Examples != 2*n || got.Progress != want.Progress {
 		t.Errorf("trained on what it remembers: %+v; on the table: %+v", got.Progress, want.Progress)
 	}
-	// Timing may determine the rows on which a version is judged. On the same rows, both jobs must have the same loss.
+	// On all rows after a snapshot, both jobs must have the same loss. Decisions on fewer rows cannot be compared, because timing
+	// determines how many of those come from each partition.
+	afterSnapshot := regexp.MustCompile(`beats_prior on (200|600) rows$`)
 	a, b := evidence(s, "fraud"), evidence(s, "table")
 	alike := 0
 	for key, loss := range a {
-		if other, ok := b[key]; ok {
+		if other, ok := b[key]; ok && afterSnapshot.MatchString(key) {
 			alike++
 			if math.Abs(loss-other) > 1e-9 { // allow for rounding, because losses are summed in the order in which partitions were read
 				t.Errorf("%s lost %v on what it remembers, %v on the table", key, loss, other)
