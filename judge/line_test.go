@@ -283,3 +283,52 @@ func TestLineWhereManyRowsComeAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// The gate keeps its state however many versions are made while no judge runs. No version serves here, so no champion
+// record leads to that state.
+func TestLineResumesAfterManyVersions(t *testing.T) {
+	for name, skipped := range map[string]bool{"undecided": false, "skipped by a judge that died": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const each, judged, last = 20, 4, 44
+				w := newWorld(t, 1, mem.Config{})
+				w.trainsLine(tidemill.JobRunning, 0)
+				truth := opinion(t, 1)
+				train := func(n int64) {
+					w.append(0, labelled(t, predicttest.Rows(each, uint64(n)), truth))
+					must(t, snapshot.WriteVersion(t.Context(), w.b, lined(t, n, tidemill.Cut{n * each}, tidemill.Cut{n * each})))
+				}
+				_, stop := w.judges("a", nil)
+				for n := int64(1); n <= judged; n++ {
+					train(n)
+					retry.Sleep(t.Context(), 10*time.Second)
+				}
+				stop()
+				if rec := w.serves(); rec != nil {
+					t.Fatalf("%+v serves after %d rows", rec, judged*each)
+				}
+				for n := int64(judged + 1); n < last; n++ {
+					train(n)
+					if skipped && n < last-1 {
+						_, err := registry.WriteDecision(t.Context(), w.b, tidemill.Decision{Model: "m", Version: n, Decision: tidemill.Superseded, By: "gate", Reason: "skipped"})
+						must(t, err)
+					}
+				}
+				_, stop = w.judges("b", nil)
+				defer stop()
+				retry.Sleep(t.Context(), time.Minute)
+				for n := range int64(2) { // the second version forces a decision on the first
+					train(last + n)
+					retry.Sleep(t.Context(), time.Minute)
+				}
+				d, err := registry.ReadDecision(t.Context(), w.b, "m", last)
+				must(t, err)
+				var s gate.LineState
+				must(t, json.Unmarshal(d.Line, &s))
+				if s.Began.Rows() != each || s.Judged != s.Counted.Rows()-each || s.Counted.Rows() < (last-1)*each {
+					t.Errorf("the gate began at %v, want [%d], and has judged %d rows up to %v", s.Began, each, s.Judged, s.Counted)
+				}
+			})
+		})
+	}
+}

@@ -56,41 +56,66 @@ func New(ctx context.Context, cfg Config) (*Driver, error) {
 // readStoredGateState returns the newest gate state of this job that is stored with a decision, or nil. It searches the
 // decisions on the newest versions, the champion and the anchor.
 func (p *Driver) readStoredGateState(ctx context.Context) (*gate.LineState, error) {
-	b, model, lineage := p.cfg.Records.Bucket, p.cfg.Gate.Model, p.cfg.Lineage
-	numbers, err := registry.ListVersions(ctx, b, model)
+	numbers, err := registry.ListVersions(ctx, p.cfg.Records.Bucket, p.cfg.Gate.Model)
 	if err != nil {
 		return nil, err
 	}
 	var newest *gate.LineState
-	for _, n := range append(numbers[max(0, len(numbers)-2*maxHeads):], p.cfg.Gate.Champion.Version, p.cfg.Gate.Anchor.Version) {
+	search := func(version int64) (unjudged bool, err error) {
+		s, unjudged, err := p.readGateStateOfVersion(ctx, version)
+		if s != nil && (newest == nil || s.Newer(newest)) {
+			newest = s
+		}
+		return unjudged, err
+	}
+	// Any number of versions may have been made while no judge ran, so those do not count towards the limit.
+	for i, left := len(numbers)-1, 2*maxHeads; i >= 0 && left > 0; i-- {
+		unjudged, err := search(numbers[i])
+		if err != nil {
+			return nil, err
+		}
+		if !unjudged {
+			left--
+		}
+	}
+	for _, n := range []int64{p.cfg.Gate.Champion.Version, p.cfg.Gate.Anchor.Version} {
 		if n == 0 {
 			continue
 		}
-		v, err := registry.ReadVersionMetadata(ctx, b, model, n)
-		if err != nil && !retry.IsDataLoss(err) {
+		if _, err := search(n); err != nil {
 			return nil, err
-		}
-		if err != nil || v.Lineage != lineage && !v.Outside() {
-			continue
-		}
-		d, err := registry.ReadDecision(ctx, b, model, n)
-		if err != nil && !retry.IsDataLoss(err) {
-			return nil, err
-		}
-		var s gate.LineState
-		if err != nil || len(d.Line) == 0 || json.Unmarshal(d.Line, &s) != nil || newest != nil && !s.Newer(newest) {
-			continue
-		}
-		if v.Lineage != lineage { // a decision on a challenger may hold the gate state of an earlier job
-			if v, err = registry.ReadVersionMetadata(ctx, b, model, s.Newest); retry.IsDataLoss(err) || errors.Is(err, tidemill.ErrInvalid) {
-				continue
-			} else if err != nil {
-				return nil, err
-			}
-		}
-		if v.Lineage == lineage {
-			newest = &s
 		}
 	}
 	return newest, nil
+}
+
+// readGateStateOfVersion returns the gate state of this job that is stored with a version's decision, or nil. unjudged is
+// true if the version belongs to this job or is a challenger, and has no decision with a gate state.
+func (p *Driver) readGateStateOfVersion(ctx context.Context, n int64) (s *gate.LineState, unjudged bool, err error) {
+	b, model, lineage := p.cfg.Records.Bucket, p.cfg.Gate.Model, p.cfg.Lineage
+	v, err := registry.ReadVersionMetadata(ctx, b, model, n)
+	if err != nil && !retry.IsDataLoss(err) {
+		return nil, false, err
+	}
+	if err != nil || v.Lineage != lineage && !v.Outside() {
+		return nil, false, nil
+	}
+	d, err := registry.ReadDecision(ctx, b, model, n)
+	if err != nil && !retry.IsDataLoss(err) {
+		return nil, false, err
+	}
+	s = new(gate.LineState)
+	if err != nil || len(d.Line) == 0 || json.Unmarshal(d.Line, s) != nil {
+		return nil, true, nil
+	}
+	if v.Lineage != lineage { // a decision on a challenger may hold the gate state of an earlier job
+		v, err = registry.ReadVersionMetadata(ctx, b, model, s.Newest)
+		if err != nil && !retry.IsDataLoss(err) && !errors.Is(err, tidemill.ErrInvalid) {
+			return nil, false, err
+		}
+		if err != nil || v.Lineage != lineage {
+			return nil, false, nil
+		}
+	}
+	return s, false, nil
 }
