@@ -437,7 +437,10 @@ func (j *Judge) deliverOrStartModelJudge(ctx context.Context, all *sync.WaitGrou
 	}
 	r.records.Last = j.last[a.model]
 	j.runs[a.model] = r
-	all.Go(func() { r.holdLeaseAndJudge(ctx) })
+	all.Go(func() {
+		r.holdLeaseAndJudge(ctx)
+		j.deleteOwnUnusedLease(ctx, a.model)
+	})
 }
 
 // Busy reports whether this judge has a run for a model. A run can outlast the model's job: the judge scores the

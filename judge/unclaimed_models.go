@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/judge/internal/record"
 )
 
@@ -91,6 +92,23 @@ func (j *Judge) deleteOrphanedLease(ctx context.Context, e lease.Entry) bool {
 		return false
 	}
 	return j.cfg.Sessions.Delete(ctx, e.Key, e.Revision) == nil
+}
+
+// deleteOwnUnusedLease deletes a model's lease if it names this process although no run holds it. Such a lease remains if
+// a release, or the response to an acquisition, was lost. It would keep all judges from the model until it expires.
+func (j *Judge) deleteOwnUnusedLease(ctx context.Context, model string) {
+	_ = retry.DoRead(ctx, j.log, "release the lease of model "+model, func() error { // after an error, the lease is gone or expires
+		e, err := j.cfg.Sessions.Get(ctx, wire.JudgePrefix+model)
+		if err != nil {
+			return err
+		}
+		// Look for a run only after the read. A run that starts later cannot have written this revision.
+		var s wire.JudgeStatus
+		if json.Unmarshal(e.Value, &s) == nil && s.Judge.ID == j.cfg.Member.ID && !j.Busy(model) {
+			err = j.cfg.Sessions.Delete(ctx, e.Key, e.Revision)
+		}
+		return err
+	})
 }
 
 // needsJudge reports whether an unclaimed model needs a judge now and also did at the previous scan. The delay lets the

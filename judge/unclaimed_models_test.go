@@ -1,14 +1,17 @@
 package judge
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -75,6 +78,46 @@ func TestOrphansAreTakenOver(t *testing.T) {
 		retry.Sleep(t.Context(), 2*scanEvery)
 		if id := judge(); id != "b" {
 			t.Errorf("after a has ended %q judges", id)
+		}
+	})
+}
+
+// losesDeletes is a lease store that does not receive the first few deletions.
+type losesDeletes struct {
+	lease.Store
+	left *atomic.Int32 // number of deletions that are still to be lost
+}
+
+func (s losesDeletes) Lasting(ttl time.Duration) lease.Store {
+	return losesDeletes{s.Store.Lasting(ttl), s.left}
+}
+
+func (s losesDeletes) Delete(ctx context.Context, key string, revision uint64) error {
+	if s.left.Add(-1) >= 0 {
+		return tidemill.ErrUnavailable
+	}
+	return s.Store.Delete(ctx, key, revision)
+}
+
+// A judge whose release of a lease is lost tries again. Other judges would wait until the lease expires, because its
+// holder is alive.
+func TestLostReleaseIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, mem.Config{})
+		w.append(0, predicttest.Rows(100, 1))
+		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.RandomVersionFiles(t, "m", 1)))
+		w.trains(tidemill.JobFinished)
+		left := new(atomic.Int32)
+		left.Store(3)
+		w.sessions = losesDeletes{w.sessions, left}
+		j, stop := w.judges("a", nil)
+		defer stop()
+		j.Offered("m")
+		retry.Sleep(t.Context(), 10*time.Second)
+		s, err := jobrecord.ReadJudgeLeaseState(t.Context(), w.sessions, "m")
+		must(t, err)
+		if s != nil || left.Load() >= 0 {
+			t.Errorf("the lease is %+v, and %d deletions are still to be lost", s, left.Load())
 		}
 	})
 }
