@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"context"
 	"encoding/json"
 	"math/rand/v2"
 	"strings"
@@ -327,6 +328,84 @@ func TestLineResumesAfterManyVersions(t *testing.T) {
 				must(t, json.Unmarshal(d.Line, &s))
 				if s.Began.Rows() != each || s.Judged != s.Counted.Rows()-each || s.Counted.Rows() < (last-1)*each {
 					t.Errorf("the gate began at %v, want [%d], and has judged %d rows up to %v", s.Began, each, s.Judged, s.Counted)
+				}
+			})
+		})
+	}
+}
+
+// A version never scores the rows that it was trained on, even if a judge dies right after it has accepted that version.
+// Here the label changes its meaning while version 1 serves and no judge runs. The later versions know the new meaning.
+func TestLineScoresOnlyUnseenRowsAfterRestart(t *testing.T) {
+	for name, c := range map[string]struct {
+		last      int64 // the newest version
+		dies      bool  // whether the judge dies after its decision on the newest version
+		firstLost bool  // whether version 1 is then deleted
+	}{
+		"the judge lives":         {last: 2},
+		"the judge dies":          {last: 2, dies: true},
+		"after several versions":  {last: 4, dies: true},
+		"after many versions":     {last: 13, dies: true},
+		"the old version is gone": {last: 2, dies: true, firstLost: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const each = 150
+				w := newWorld(t, 1, mem.Config{})
+				w.trainsLine(tidemill.JobRunning, 0)
+				must(t, snapshot.WriteVersion(t.Context(), w.b, lined(t, 1, tidemill.Cut{0}, tidemill.Cut{0})))
+				_, stop := w.judges("a", nil)
+				retry.Sleep(t.Context(), 10*time.Second)
+				w.append(0, labelled(t, predicttest.Rows(each, 1), opinion(t, 1)))
+				retry.Sleep(t.Context(), 10*time.Second)
+				stop()
+				if rec := w.serves(); rec == nil || rec.Version != 1 {
+					t.Fatalf("%+v serves, want version 1", rec)
+				}
+
+				train := func(n int64) {
+					f := opinion(t, 2)
+					f.Version.Number, f.Version.Cut, f.Version.Ready = n, tidemill.Cut{n * each}, tidemill.Cut{n * each}
+					f.Version.Created, f.Spec.Gate.Prove = time.Now().UTC(), tidemill.ProveLine
+					w.append(0, labelled(t, predicttest.Rows(each, uint64(n)), f))
+					must(t, snapshot.WriteVersion(t.Context(), w.b, f))
+				}
+				for n := int64(2); n <= c.last; n++ {
+					train(n)
+				}
+				ctx, kill := context.WithTimeout(t.Context(), time.Minute)
+				defer kill()
+				withdrawn := false
+				w.events.Decided = func(d tidemill.Decision) {
+					withdrawn = withdrawn || d.Withdrawn
+					if c.dies && d.Version == c.last {
+						kill()
+					}
+				}
+				dying := New(Config{Member: tidemill.Member{ID: "b"}, Records: w.records, Sessions: w.sessions, Bucket: w.b, Source: w.stream, Logger: testLog(t), Events: w.events})
+				must(t, dying.Run(ctx))
+				if c.dies && withdrawn {
+					t.Fatal("the judge scored the new rows before it died")
+				}
+				if c.firstLost {
+					must(t, registry.RetireVersions(t.Context(), w.b, "m", []int64{1}, "test", time.Now()))
+				}
+
+				_, stop = w.judges("c", nil)
+				retry.Sleep(t.Context(), 5*time.Minute)
+				train(c.last + 1) // its decision stores the gate's state
+				retry.Sleep(t.Context(), time.Minute)
+				stop()
+				d, err := registry.ReadDecision(t.Context(), w.b, "m", c.last+1)
+				must(t, err)
+				var s gate.LineState
+				must(t, json.Unmarshal(d.Line, &s))
+				skipped := int64(0)
+				if c.firstLost {
+					skipped = each
+				}
+				if withdrawn == c.firstLost || s.Counted.Rows() < c.last*each || s.Counted.Rows()-s.Judged != skipped {
+					t.Errorf("withdrawn: %t; the gate has judged %d rows up to %v, want all but %d", withdrawn, s.Judged, s.Counted, skipped)
 				}
 			})
 		})

@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/rows"
@@ -35,8 +37,14 @@ func New(ctx context.Context, cfg Config) (*Driver, error) {
 	for _, c := range p.line.Challengers() {
 		needed = append(needed, c.Version)
 	}
+	if p.heads, err = p.unfinishedScoringTurns(ctx); err != nil {
+		return nil, err
+	}
+	for _, h := range p.heads {
+		needed = append(needed, h.version)
+	}
 	for _, n := range needed {
-		if p.models.Scorer(n) != nil {
+		if n == lostVersion || p.models.Scorer(n) != nil {
 			continue
 		}
 		files, err := p.models.Read(ctx, n)
@@ -49,12 +57,70 @@ func New(ctx context.Context, cfg Config) (*Driver, error) {
 			cfg.Logger.Warn("a version of the line cannot be read", "version", n, "err", err)
 		}
 	}
-	p.heads = []versionScoringTurn{{state.Newest, p.line.Counted().Clone(), p.cutOfLoadedVersion(state.Newest)}}
+	for i := range p.heads {
+		p.heads[i].cut = p.cutOfLoadedVersion(p.heads[i].version)
+	}
 	return p, nil
 }
 
+// lostVersion stands for a version that is no longer in the store. It has no scorer, so the gate skips its rows.
+const lostVersion = -1
+
+// unfinishedScoringTurns returns the versions that score the rows which the gate has not counted yet, oldest first. The
+// previous judge may have accepted a version before it had scored the rows that the version was trained on. Earlier
+// versions must score those rows.
+func (p *Driver) unfinishedScoringTurns(ctx context.Context) ([]versionScoringTurn, error) {
+	newest, counted := p.line.Newest().Version, p.line.Counted().Clone()
+	cut, _, err := p.readCutOfOwnVersion(ctx, newest)
+	if err != nil || rows.CutCovers(counted, cut) {
+		return []versionScoringTurn{{version: newest, from: counted}}, err
+	}
+	numbers, err := registry.ListVersions(ctx, p.cfg.Records.Bucket, p.cfg.Gate.Model)
+	if err != nil {
+		return nil, err
+	}
+	turns := []versionScoringTurn{{version: lostVersion, from: counted}, {version: newest, from: cut}}
+	for _, n := range slices.Backward(numbers) {
+		if n >= newest {
+			continue
+		}
+		state, _, err := p.readGateStateOfVersion(ctx, n)
+		if err != nil {
+			return nil, err
+		}
+		if state == nil || state.Newest < n { // the gate never accepted this version
+			continue
+		}
+		cut, own, err := p.readCutOfOwnVersion(ctx, n)
+		switch {
+		case err != nil:
+			return nil, err
+		case own && rows.CutCovers(counted, cut):
+			turns[0].version = n
+			return turns, nil
+		case own && len(turns) < maxHeads:
+			turns = slices.Insert(turns, 1, versionScoringTurn{version: n, from: cut})
+		}
+	}
+	return turns, nil
+}
+
+// readCutOfOwnVersion returns the offsets up to which a version was trained. own is false if the version is lost or does
+// not belong to this job.
+func (p *Driver) readCutOfOwnVersion(ctx context.Context, n int64) (cut tidemill.Cut, own bool, err error) {
+	m, err := snapshot.ReadVersionManifest(ctx, p.cfg.Records.Bucket, p.cfg.Gate.Model, n)
+	if err != nil && !retry.IsDataLoss(err) {
+		return nil, false, err
+	}
+	if err != nil || m.Version.Outside() || m.Version.Lineage != p.cfg.Lineage {
+		return nil, false, nil
+	}
+	cut, err = p.rows.VersionCutCappedAtEnd(ctx, &snapshot.VersionFiles{Version: m.Version, Spec: m.Spec})
+	return cut, true, err
+}
+
 // readStoredGateState returns the newest gate state of this job that is stored with a decision, or nil. It searches the
-// decisions on the newest versions, the champion and the anchor.
+// decisions on the newest versions, the champion or withdrawn version, and the anchor.
 func (p *Driver) readStoredGateState(ctx context.Context) (*gate.LineState, error) {
 	numbers, err := registry.ListVersions(ctx, p.cfg.Records.Bucket, p.cfg.Gate.Model)
 	if err != nil {
@@ -78,7 +144,7 @@ func (p *Driver) readStoredGateState(ctx context.Context) (*gate.LineState, erro
 			left--
 		}
 	}
-	for _, n := range []int64{p.cfg.Gate.Champion.Version, p.cfg.Gate.Anchor.Version} {
+	for _, n := range []int64{p.cfg.Gate.Champion.Version, p.cfg.Gate.Anchor.Version, p.cfg.Gate.Withdrawn} {
 		if n == 0 {
 			continue
 		}
