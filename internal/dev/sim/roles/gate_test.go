@@ -178,11 +178,13 @@ func (c *cluster) auditGate() {
 	numbers, err := chain.List(ctx, 0)
 	c.excused(err)
 	replaced := false
+	var history []string
 	for _, n := range numbers {
 		rec, err := registry.ReadChampion(ctx, chain, n)
 		if c.excused(err) || rec.Kind == registry.ChampionFence {
 			continue
 		}
+		history = append(history, fmt.Sprintf("%s %s of version %d: %s", rec.At.Format(time.TimeOnly), rec.Kind, rec.Version, rec.Why))
 		replaced = replaced || rec.Kind == gate.KindWithdraw
 		if rec.Kind == gate.KindTakeover {
 			c.errorf("a rival that cannot predict the label took over: %s", rec.Why)
@@ -196,6 +198,6 @@ func (c *cluster) auditGate() {
 		}
 	}
 	if !replaced {
-		c.errorf("no version was withdrawn when the label changed its meaning")
+		c.errorf("no version was withdrawn when the label changed its meaning:\n%s", strings.Join(history, "\n"))
 	}
 }
