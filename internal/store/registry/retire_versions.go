@@ -111,13 +111,19 @@ func forEachVersion(ctx context.Context, versions []int64, f func(context.Contex
 // ListRetentionStates lists a model's versions in ascending order, with Held and Gone set from their markers. Gone is set
 // only once all files of a retired version are deleted. The caller must fill in Over.
 func ListRetentionStates(ctx context.Context, b *blob.Bucket, model string) ([]VersionRetentionState, error) {
+	versions, _, err := listVersionFolders(ctx, b, model)
+	return versions, err
+}
+
+// listVersionFolders is like ListRetentionStates, but also returns the numbers of the folders that have no manifest.
+func listVersionFolders(ctx context.Context, b *blob.Bucket, model string) (versions []VersionRetentionState, unlisted []int64, err error) {
 	if err := snapshot.CheckName("model", model); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	prefix := "models/" + model + "/version/"
 	var out []VersionRetentionState
 	exists, files := map[int64]bool{}, map[int64]bool{}
-	err := snapshot.List(ctx, b, prefix, func(key string) error {
+	err = snapshot.List(ctx, b, prefix, func(key string) error {
 		digits, file, _ := strings.Cut(strings.TrimPrefix(key, prefix), "/")
 		n, ok := snapshot.ParseRecordNumber(digits)
 		if !ok {
@@ -138,14 +144,15 @@ func ListRetentionStates(ctx context.Context, b *blob.Bucket, model string) ([]V
 		}
 		return nil
 	})
-	kept := out[:0]
 	for _, v := range out {
 		v.Gone = v.Gone && !files[v.Number]
 		if exists[v.Number] {
-			kept = append(kept, v)
+			versions = append(versions, v)
+		} else {
+			unlisted = append(unlisted, v.Number)
 		}
 	}
-	return kept, err
+	return versions, unlisted, err
 }
 
 // RetirableVersions returns the versions of a model whose files may be deleted, as decided by ChooseVersionsToRetire. A version with a

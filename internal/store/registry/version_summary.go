@@ -108,12 +108,12 @@ func ReadVersionSummaries(ctx context.Context, b *blob.Bucket, model string) ([]
 // for years uses bounded space. It writes the summaries before it deletes the records, so an interrupted call can be
 // resumed.
 func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time) error {
-	versions, err := ListRetentionStates(ctx, b, model)
+	versions, unlisted, err := listVersionFolders(ctx, b, model)
 	if err != nil {
 		return err
 	}
 	// Compaction always leaves at least this many versions, so there is no interrupted compaction to finish.
-	if len(versions) <= wholeRecords {
+	if len(versions)+len(unlisted) <= wholeRecords {
 		return nil
 	}
 	c, err := summaryChain(b, model)
@@ -129,7 +129,8 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 		joined[v.Number] = true
 	}
 	deleteRecords := func(ctx context.Context, n int64) error { return deleteVersionRecords(ctx, b, model, n) }
-	var unfinished, old []int64
+	unfinished := slices.DeleteFunc(unlisted, func(n int64) bool { return !joined[n] })
+	var old []int64
 	for _, v := range versions {
 		switch {
 		case joined[v.Number]: // an interrupted run summarized this version but did not delete it
@@ -191,8 +192,8 @@ func summarizeVersion(ctx context.Context, b *blob.Bucket, model string, n int64
 	return p, nil
 }
 
-// deleteVersionRecords deletes the records of a version. It deletes the manifest last, because the version is listed as long
-// as its manifest exists.
+// deleteVersionRecords deletes the records of a version. It deletes the marker of retirement last, because a manifest without
+// its files and without that marker looks like damage.
 func deleteVersionRecords(ctx context.Context, b *blob.Bucket, model string, n int64) error {
 	dir, err := snapshot.VersionPrefix(model, n)
 	if err != nil {
@@ -201,11 +202,11 @@ func deleteVersionRecords(ctx context.Context, b *blob.Bucket, model string, n i
 	if err := deleteBlobsUnder(ctx, b, strings.Replace(dir, "/version/", "/decision/", 1), ""); err != nil {
 		return err
 	}
-	manifest := dir + "manifest.json"
-	if err := deleteBlobsUnder(ctx, b, dir, manifest); err != nil {
+	marker := dir + snapshot.RetiredName
+	if err := deleteBlobsUnder(ctx, b, dir, marker); err != nil {
 		return err
 	}
-	return deleteBlob(ctx, b, manifest)
+	return deleteBlob(ctx, b, marker)
 }
 
 func deleteBlob(ctx context.Context, b *blob.Bucket, name string) error {

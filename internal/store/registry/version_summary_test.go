@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/snapshot/storetest"
 )
 
 // blobs returns the number of blobs under prefix.
@@ -107,5 +109,47 @@ func TestCompactCatchesUp(t *testing.T) {
 	must(t, err)
 	if len(left) != wholeRecords || len(past) != made-wholeRecords {
 		t.Errorf("%d versions have records, and %d a summary", len(left), len(past))
+	}
+}
+
+// A reader does not take a version for damaged while its records are deleted, or after that was interrupted. The next
+// compaction deletes what is left.
+func TestCompactLooksLikeNoDamage(t *testing.T) {
+	for _, failing := range []string{"manifest.json", snapshot.RetiredName} {
+		t.Run(failing, func(t *testing.T) {
+			b := memblob.OpenBucket(nil)
+			defer b.Close()
+			var all []int64
+			for n := int64(1); n <= wholeRecords+perRecord; n++ {
+				must(t, snapshot.WriteVersion(ctx, b, version(n)))
+				all = append(all, n)
+			}
+			must(t, RetireVersions(ctx, b, "model", all, "me", time.Now()))
+			manifest, err := snapshot.ReadVersionManifest(ctx, b, "model", perRecord)
+			must(t, err)
+			readFiles := func(when string) {
+				if _, err := snapshot.ReadVersionInBackground(ctx, b, manifest, nil); !errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt) {
+					t.Errorf("%s: %v", when, err)
+				}
+			}
+			dir, err := snapshot.VersionPrefix("model", perRecord)
+			must(t, err)
+			view, faults := storetest.WithFaults(t, b)
+			faults.Delete.Store(new(func(name string) error {
+				if name == dir+failing {
+					return tidemill.ErrUnavailable
+				}
+				return nil
+			}))
+			if err := Compact(ctx, view, "model", "me", time.Now()); err == nil {
+				t.Fatal("the compaction was not interrupted")
+			}
+			readFiles("after the interruption")
+			must(t, Compact(ctx, b, "model", "me", time.Now()))
+			readFiles("after the compaction")
+			if n := blobs(t, b, "models/model/version/"); n != 2*wholeRecords {
+				t.Errorf("%d blobs are left, want the manifest and the marker of %d versions", n, wholeRecords)
+			}
+		})
 	}
 }

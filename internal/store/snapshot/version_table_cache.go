@@ -226,13 +226,18 @@ func (c *Cache) Missing(m *VersionManifest) int64 {
 	return n
 }
 
-// explainIfRetired returns the error of CheckNotRetired if err reports corruption and the version is retired, which explains
-// its missing files. Otherwise it returns err.
+// explainIfRetired returns an error that wraps tidemill.ErrNotFound if err reports corruption and the version is retired or
+// no longer exists, which explains its missing files. Otherwise it returns err.
 func explainIfRetired(ctx context.Context, b *blob.Bucket, m *VersionManifest, err error) error {
-	if errors.Is(err, tidemill.ErrCorrupt) {
-		if rerr := CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number); rerr != nil {
-			return rerr
-		}
+	if !errors.Is(err, tidemill.ErrCorrupt) {
+		return err
+	}
+	if rerr := CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number); rerr != nil {
+		return rerr
+	}
+	// The records of a long-retired version are deleted too: first the manifest, and then the marker.
+	if _, rerr := ReadVersionManifest(ctx, b, m.Version.Model, m.Version.Number); errors.Is(rerr, tidemill.ErrNotFound) {
+		return rerr
 	}
 	return err
 }

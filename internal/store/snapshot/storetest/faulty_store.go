@@ -20,6 +20,8 @@ type Faults struct {
 	// RepeatWrites makes every create-only write succeed and then report that the blob exists. A client library does so when
 	// it repeats a request whose response was lost.
 	RepeatWrites atomic.Bool
+	// Delete, if set, is called before the named blob is deleted. If it returns an error, the deletion fails with it.
+	Delete atomic.Pointer[func(name string) error]
 }
 
 // BreakDownloads makes every download break off with err after n bytes.
@@ -55,6 +57,11 @@ func (s *faultyStore) As(any) bool  { return false }
 func (s *faultyStore) Close() error { return nil }
 
 func (s *faultyStore) Delete(ctx context.Context, name string, _ *driver.DeleteOptions) error {
+	if f := s.faults.Delete.Load(); f != nil {
+		if err := (*f)(name); err != nil {
+			return err
+		}
+	}
 	return s.b.Delete(ctx, name)
 }
 
