@@ -20,6 +20,8 @@ type RequestColumnStats struct {
 	Total   float64           `json:"total"`  // total weight of all requests
 	Reads   []string          `json:"reads"`  // columns that the serving version needs from requests
 	Columns map[string]Counts `json:"columns"`
+	// Squares is like Weight, with each request's weight squared. It is 0 in the reports of older replicas.
+	Squares float64 `json:"squares,omitempty"`
 	// StaleRows is the number of rows that were beyond the label delay, and Stale their part of Weight.
 	StaleRows int64   `json:"stale_rows,omitempty"`
 	Stale     float64 `json:"stale,omitempty"`
@@ -45,6 +47,7 @@ type RequestColumnCounter struct {
 	mu            sync.Mutex
 	rows          int64
 	weight, total float64
+	squares       float64
 	slots         map[string]int // index into the field counts, by column
 	counts        []columnPresenceCounter
 
@@ -88,6 +91,7 @@ func (c *RequestColumnCounter) Add(rows int, values []Value) {
 	defer c.mu.Unlock()
 	for ; c.weight > horizon; c.weight /= 2 {
 		c.stale /= 2
+		c.squares /= 2
 		for i := range c.counts {
 			c.counts[i].any /= 2
 			c.counts[i].values /= 2
@@ -95,6 +99,7 @@ func (c *RequestColumnCounter) Add(rows int, values []Value) {
 	}
 	c.rows += int64(rows)
 	c.weight += weight
+	c.squares += weight * weight
 	c.total += weight
 	for _, v := range values {
 		if s := &c.counts[v.Slot]; v.Rows > 0 && s.lastSeen < c.total {
@@ -132,6 +137,7 @@ func (c *RequestColumnCounter) Stats() *RequestColumnStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := &RequestColumnStats{Rows: c.rows, Weight: c.weight, Total: c.total, StaleRows: c.staleRows, Stale: c.stale, Columns: map[string]Counts{}}
+	r.Squares = c.squares
 	r.Quantiles = c.total < c.quantilesUntil
 	for name, at := range c.slots {
 		if s := c.counts[at]; s.lastSeen > 0 {
@@ -163,6 +169,7 @@ func mergeRequestStats(reports []*RequestColumnStats) *RequestColumnStats {
 	for _, r := range reports {
 		sum.Rows += r.Rows
 		sum.Weight += r.Weight
+		sum.Squares += r.Squares
 		sum.Total += r.Total
 		sum.StaleRows += r.StaleRows
 		sum.Stale += r.Stale
@@ -229,15 +236,29 @@ func (r *RequestColumnStats) findMissingColumns(columns []string, topic *ColumnP
 	for _, name := range columns {
 		c, p := r.columnCounts(name), topic.Shares[name]
 		some, values := min(1, c.Any/r.Weight), min(1, c.Values/r.Weight)
+		perTrial := r.weightPerTrial(c, p)
+		dropped := c.Gone >= minGone && min(c.Gone, float64(topic.Rows))*p >= 2*minEvidence && c.Gone/perTrial*bernoulliKL(0, p) >= minEvidence
+		trials := min(r.Weight/perTrial, float64(topic.Rows))
 		switch n := min(r.Weight, float64(topic.Rows)); {
 		case p == 0:
-		case c.Gone >= minGone && min(c.Gone, float64(topic.Rows))*p >= 2*minEvidence, cautious && c.Any == 0 && r.Rows >= minUnseen && float64(r.Rows)*p >= 3:
+		case dropped, cautious && c.Any == 0 && r.Rows >= minUnseen && float64(r.Rows)*p >= 3:
 			all = append(all, MissingRequestColumn{name, 1, 1 - p})
-		case n >= minWeight && (p-some >= minGap || values <= p/2) && n*bernoulliKL(values, p) >= minEvidence:
+		case n >= minWeight && (p-some >= minGap || values <= p/2) && trials*bernoulliKL(values, p) >= minEvidence:
 			all = append(all, MissingRequestColumn{name, 1 - values, 1 - p})
 		}
 	}
 	return all
+}
+
+// weightPerTrial returns the weight of requests that counts as one independent observation of a column. p is the share of
+// the topic's rows that have the column. If the topic sometimes lacks it, and requests have it in all rows or in none, it
+// may describe the whole request, as a user's column does in a ranking. A request is then one observation, however large.
+// A common column that no request has had is an exception, so that a single batch without it raises a notice.
+func (r *RequestColumnStats) weightPerTrial(c Counts, p float64) float64 {
+	if p < 1 && (c.Any > 0 || p < minGap) && c.Values >= 0.99*c.Any {
+		return max(1, r.Squares/r.Weight)
+	}
+	return 1
 }
 
 // Complete reports whether the requests so far had a value for each of the columns in every row. The topic then need

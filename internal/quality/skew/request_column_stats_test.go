@@ -52,6 +52,59 @@ func TestNoNoticeByChance(t *testing.T) {
 	}
 }
 
+// A column of the whole request, such as a user's age in a ranking, rarely raises a notice by chance, whatever the requests'
+// sizes. Once the client drops the column, it does.
+func TestColumnOfWholeRequests(t *testing.T) {
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
+	for _, sizes := range [][]int{{50}, {500}, {20_000}, {1, 1, 1, 1, 1, 1, 1, 1, 1, 500}} {
+		for _, present := range []float64{0.05, 0.3, 0.7, 0.95} {
+			var counter RequestColumnCounter
+			send := func(has bool) {
+				rows := sizes[r.IntN(len(sizes))]
+				var values []Value
+				if has {
+					values = []Value{{counter.ColumnIndex("x"), rows}}
+				}
+				counter.Add(rows, values)
+			}
+			send(true)
+			notices := 0
+			for range 5000 {
+				send(r.Float64() < present)
+				if lacks(&counter, present) {
+					notices++
+				}
+			}
+			if notices > 50 { // one check in e^12 may raise a notice, which lasts until the next value
+				t.Errorf("sizes %v, share %v: a notice after %d of 5000 requests", sizes, present, notices)
+			}
+			n := 0
+			for ; !lacks(&counter, present) && n <= 3000; n++ {
+				send(false)
+			}
+			if n > 3000 {
+				t.Errorf("sizes %v, share %v: no notice after the column was dropped", sizes, present)
+			}
+		}
+	}
+}
+
+// One large batch is enough for a notice, unless chance explains it.
+func TestOneBatchWithoutColumn(t *testing.T) {
+	for _, c := range []struct {
+		topic  float64
+		before int // rows with a value in an earlier batch of 5,000
+		want   bool
+	}{{1, 5000, true}, {0.5, 2500, true}, {0.5, 0, true}, {0.5, 5000, false}, {0.05, 0, false}} {
+		var counter RequestColumnCounter
+		counter.Add(5000, []Value{{counter.ColumnIndex("x"), c.before}})
+		counter.Add(5000, nil)
+		if got := lacks(&counter, c.topic); got != c.want {
+			t.Errorf("%+v: notice %v", c, got)
+		}
+	}
+}
+
 // A client that drops a column, in all requests or in half of them, raises a notice within 2,000 requests. It ends
 // within as many after the repair.
 func TestDroppedColumn(t *testing.T) {
