@@ -162,7 +162,7 @@ func openArrow(name string, r io.Reader, opts Options) (Rows, error) {
 	}
 	// Some programs write the schema in the footer only.
 	if at, size, serr := randomAccessReader(name, r, &opts); isFile && serr == nil {
-		if f, ferr := openArrowFileReader(at, size, opts.Mem); ferr == nil {
+		if f, ferr := openArrowFileReader(at, size, opts.MaxMemory, opts.Mem); ferr == nil {
 			return RowsFromBatches(name, f, opts)
 		}
 	}
@@ -175,8 +175,8 @@ type arrowFileReader struct {
 	next int
 }
 
-func openArrowFileReader(r io.ReaderAt, size int64, mem memory.Allocator) (*arrowFileReader, error) {
-	if err := rows.VerifyArrowFooter(r, size); err != nil {
+func openArrowFileReader(r io.ReaderAt, size, maxExpanded int64, mem memory.Allocator) (*arrowFileReader, error) {
+	if err := rows.VerifyArrowFooter(r, size, maxExpanded); err != nil {
 		return nil, err
 	}
 	return recoverAsError(func() (*arrowFileReader, error) {

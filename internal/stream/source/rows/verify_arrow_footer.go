@@ -9,9 +9,9 @@ import (
 	flatbuffers "github.com/google/flatbuffers/go"
 )
 
-// VerifyArrowFooter checks that the batches listed in an Arrow file's footer lie within the file. The Arrow reader allocates
-// memory for their stated lengths without checking them.
-func VerifyArrowFooter(r io.ReaderAt, size int64) (err error) {
+// VerifyArrowFooter checks the lengths stated in an Arrow file's footer and in the batches that it lists. The Arrow reader
+// allocates memory for them without a check. A compressed batch may expand to at most maxExpanded bytes.
+func VerifyArrowFooter(r io.ReaderAt, size, maxExpanded int64) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("malformed footer: %v", p)
@@ -19,8 +19,10 @@ func VerifyArrowFooter(r io.ReaderAt, size int64) (err error) {
 	}()
 	const (
 		end              = 10 // size of the footer length and the magic number at the end of the file
-		slotDictionaries = 8  // FlatBuffers slots of the Footer table
+		slotSchema       = 6  // FlatBuffers slots of the Footer table
+		slotDictionaries = 8
 		slotBatches      = 10
+		slotMeta         = 12
 		blockBytes       = 24
 	)
 	tail := make([]byte, end)
@@ -36,6 +38,9 @@ func VerifyArrowFooter(r io.ReaderAt, size int64) (err error) {
 		return err
 	}
 	t := flatbuffers.Table{Bytes: footer, Pos: flatbuffers.GetUOffsetT(footer)}
+	if err := verifySchemaIn(t, slotSchema, slotMeta); err != nil {
+		return err
+	}
 	v := verifier{}
 	for _, slot := range []flatbuffers.VOffsetT{slotDictionaries, slotBatches} {
 		at, blocks, err := v.vectorAt(t, slot, blockBytes)
@@ -48,7 +53,25 @@ func VerifyArrowFooter(r io.ReaderAt, size int64) (err error) {
 			if offset < 0 || meta < 0 || body < 0 || offset > size || meta > size-offset || body > size-offset-meta {
 				return fmt.Errorf("batch %d lies outside the file", i)
 			}
+			block := make([]byte, meta+body)
+			if _, err := r.ReadAt(block, offset); err != nil {
+				return err
+			}
+			if err := verifyBatchOrDictionary(withoutLength(block[:meta]), block[meta:], maxExpanded, slot == slotDictionaries); err != nil {
+				return fmt.Errorf("batch %d: %w", i, err)
+			}
 		}
 	}
 	return nil
+}
+
+// withoutLength removes the continuation marker and the length from a message's metadata, as the Arrow reader does.
+func withoutLength(meta []byte) []byte {
+	switch binary.LittleEndian.Uint32(meta) {
+	case 0:
+		return meta
+	case 0xffffffff:
+		return meta[8:]
+	}
+	return meta[4:]
 }

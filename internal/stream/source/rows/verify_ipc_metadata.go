@@ -16,24 +16,30 @@ func verifySchema(meta []byte) (err error) {
 			err = fmt.Errorf("malformed metadata: %v", p)
 		}
 	}()
-	const (
-		slotMessageMeta = 12 // FlatBuffers slot in the Message table
-		slotFields      = 6  // FlatBuffers slot in the Schema table
-		slotSchemaMeta  = 8  // FlatBuffers slot in the Schema table
-		slotChildren    = 14 // FlatBuffers slot in the Field table
-		slotFieldMeta   = 16 // FlatBuffers slot in the Field table
-		maxFields       = 16 * MaxColumns
-	)
-	v := verifier{left: maxFields}
+	const slotMessageMeta = 12 // FlatBuffers slot in the Message table
 	if len(meta) < 8 {
 		return errors.New("metadata is cut short")
 	}
 	root := flatbuffers.Table{Bytes: meta, Pos: flatbuffers.GetUOffsetT(meta)}
+	return verifySchemaIn(root, slotMessageHeader, slotMessageMeta)
+}
+
+// verifySchemaIn checks the schema and the key-value pairs in the given slots of a message or a footer. It may panic on
+// malformed input.
+func verifySchemaIn(root flatbuffers.Table, slotSchema, slotMeta flatbuffers.VOffsetT) error {
+	const (
+		slotFields     = 6  // FlatBuffers slot in the Schema table
+		slotSchemaMeta = 8  // FlatBuffers slot in the Schema table
+		slotChildren   = 14 // FlatBuffers slot in the Field table
+		slotFieldMeta  = 16 // FlatBuffers slot in the Field table
+		maxFields      = 16 * MaxColumns
+	)
+	v := verifier{left: maxFields}
 	var schema flatbuffers.Table
-	if _, _, err := v.vectorAt(root, slotMessageMeta, 4); err != nil {
+	if _, _, err := v.vectorAt(root, slotMeta, 4); err != nil {
 		return err
 	}
-	o := flatbuffers.UOffsetT(root.Offset(slotMessageHeader))
+	o := flatbuffers.UOffsetT(root.Offset(slotSchema))
 	if o == 0 {
 		return errors.New("no schema")
 	}
