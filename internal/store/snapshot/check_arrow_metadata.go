@@ -52,6 +52,7 @@ func (b flatBuffer) vector(table, n, size int) (first, count int) {
 // Field numbers in Arrow's tables.
 const (
 	footerSchema, footerBatches      = 1, 3
+	footerDictionaries               = 2
 	schemaFields, schemaKeyValues    = 1, 2
 	fieldChildren, fieldKeyValues    = 5, 6
 	messageKeyValues                 = 4
@@ -70,6 +71,10 @@ func checkArrowFooter(data []byte) (batches []int64) {
 	left := maxFields
 	footer.checkFields(schema, schemaFields, &left)
 
+	// No file of this package has a dictionary, and the library would decode it before the schema can be compared.
+	if _, count := footer.vector(root, footerDictionaries, blockSize); count > 0 {
+		panic("the file has dictionaries")
+	}
 	first, count := footer.vector(root, footerBatches, blockSize)
 	if count > maxBatches {
 		panic("too many record batches")

@@ -41,7 +41,7 @@ func VerifyArrowFooter(r io.ReaderAt, size, maxExpanded int64) (err error) {
 	if err := verifySchemaIn(t, slotSchema, slotMeta); err != nil {
 		return err
 	}
-	v := verifier{}
+	v, unlisted := verifier{}, size
 	for _, slot := range []flatbuffers.VOffsetT{slotDictionaries, slotBatches} {
 		at, blocks, err := v.vectorAt(t, slot, blockBytes)
 		if err != nil {
@@ -52,6 +52,9 @@ func VerifyArrowFooter(r io.ReaderAt, size, maxExpanded int64) (err error) {
 			offset, meta, body := t.GetInt64(p), int64(t.GetInt32(p+8)), t.GetInt64(p+16)
 			if offset < 0 || meta < 0 || body < 0 || offset > size || meta > size-offset || body > size-offset-meta {
 				return fmt.Errorf("batch %d lies outside the file", i)
+			}
+			if unlisted -= meta + body; unlisted < 0 { // bounds the time that this check takes
+				return errors.New("the batches overlap")
 			}
 			block := make([]byte, meta+body)
 			if _, err := r.ReadAt(block, offset); err != nil {

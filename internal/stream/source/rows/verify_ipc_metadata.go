@@ -97,12 +97,18 @@ func verifyBatchOrDictionary(meta []byte, body []byte, maxExpanded int64, dictio
 	if _, _, err := v.vectorAt(batch, slotNodes, 16); err != nil {
 		return err
 	}
-	if _, _, err := v.vectorAt(batch, slotVariadic, 8); err != nil {
+	counts, views, err := v.vectorAt(batch, slotVariadic, 8)
+	if err != nil {
 		return err
 	}
 	at, n, err := v.vectorAt(batch, slotBuffers, 16)
 	if err != nil {
 		return err
+	}
+	for i := range views { // each column of a view type states the number of its data buffers
+		if count := batch.GetInt64(counts + flatbuffers.UOffsetT(8*i)); count < 0 || count > int64(n) {
+			return fmt.Errorf("a column claims %d of the batch's %d buffers", count, n)
+		}
 	}
 	compressed := batch.Offset(slotCompression) != 0
 	if compressed && maxExpanded == 0 {
