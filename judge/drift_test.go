@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
 // A column that becomes constant raises a drift alarm, both in the judge and in the model's lease. Rows whose
@@ -51,6 +52,63 @@ func TestColumnsThatChange(t *testing.T) {
 			t.Errorf("the lease says %+v, %v", s, err)
 		}
 	})
+}
+
+// Events that wait for their labels are monitored from the moment at which the judge opens the model, although it starts to
+// read them later, and stops whenever judging restarts.
+func TestDriftWhileNotReading(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		stopped, again int // of nine writes, those from stopped up to again arrive while the judge does not read
+	}{
+		{"before the first read", 0, 9},
+		{"until the column has broken", 0, 8},
+		{"during a restart", 7, 9},
+		{"before the column breaks", 3, 6},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, w := t.Context(), newWorld(t, 1, mem.Config{})
+				events, err := w.stream.Create(ctx, "events", 3, predicttest.Schema())
+				must(t, err)
+				version := &snapshot.VersionManifest{Spec: predicttest.Spec("m")}
+				version.Spec.Stream.Events = "events"
+				reader := w.still().rows
+				defer reader.Stop()
+				follow := func() {
+					must(t, reader.Follow(ctx, rows.RowsNeededByGate{From: tidemill.Cut{0}}))
+					retry.Sleep(ctx, time.Second)
+				}
+				must(t, reader.Open(ctx, version))
+				if c.stopped > 0 {
+					follow()
+				}
+				for n := range 9 {
+					if n == c.stopped {
+						reader.Stop()
+					}
+					batch := predicttest.Rows(2000, uint64(n))
+					if n >= 7 {
+						batch = still(t, batch, 1)
+					}
+					_, err := events.Append(ctx, n%3, batch, "")
+					must(t, err)
+					batch.Release()
+					retry.Sleep(ctx, time.Second)
+					if n+1 == c.again {
+						must(t, reader.Open(ctx, version))
+						follow()
+					}
+					if told := reader.Notices(); n < 7 && len(told) > 0 {
+						t.Fatalf("before anything changes: %+v", told)
+					}
+				}
+				if told := reader.Notices(); len(told) != 1 || told[0].Column != "count" {
+					t.Errorf("told: %+v", told)
+				}
+			})
+		})
+	}
 }
 
 // still returns rows in which the given column is constant.

@@ -1,22 +1,16 @@
 package rows
 
 import (
-	"cmp"
-	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/input/merged"
 	detector "github.com/tidemill/tidemill/internal/quality/drift"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/wire"
-	"github.com/tidemill/tidemill/internal/stream/source"
-	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // driftDetectors holds the drift detectors. Inputs are monitored on all rows, with or without a label. If labels are joined to the rows later,
@@ -25,6 +19,10 @@ type driftDetectors struct {
 	inputs, labels, events lockedDriftDetector
 	// The input and label monitors have processed the rows of the job's topic before these cuts.
 	inputsSeen, labelsSeen tidemill.Cut
+	// The monitor of events continues at eventsSeen in the topic eventsTopic, or at the topic's end if the cut is nil. While
+	// the Reader follows its own topic, eventsSeen belongs to the monitor's goroutine.
+	eventsTopic string
+	eventsSeen  tidemill.Cut
 }
 
 // lockedDriftDetector is a drift detector that is safe for concurrent use.
@@ -111,66 +109,6 @@ func (r *Reader) MonitorInputDrift(b tidemill.Batch) {
 func (r *Reader) MonitorLabelDrift(b tidemill.Batch, losses []float32) {
 	if d := &r.drift; r.markBatchSeen(&d.labelsSeen, b) {
 		d.labels.add(r, nil, r.Spec.Label.Column, r.Parts, b.Rows, losses)
-	}
-}
-
-// labelJoinInputTopic returns the topic that holds the job's rows before labels are joined to them, or "" if there is none.
-func (r *Reader) labelJoinInputTopic() string {
-	s := &r.Spec.Stream
-	changesRows := func(p tidemill.PipeStep) bool { return p.Kafka != nil || p.Where != "" || len(p.Columns) > 0 }
-	if s.Follow == s.Topic || slices.ContainsFunc(s.Pipes, changesRows) {
-		return s.Events
-	}
-	return cmp.Or(s.Events, s.Follow)
-}
-
-// startUnlabelledDriftMonitor starts a goroutine that monitors the topic of not yet labelled events for input drift, until ctx ends.
-func (r *Reader) startUnlabelledDriftMonitor(ctx context.Context, readers *sync.WaitGroup) {
-	if r.labelJoinInputTopic() == "" || r.End != nil {
-		return
-	}
-	stream, plan, columns := r.Spec.Stream, r.plan, r.inputColumns()
-	stream.Topic = r.labelJoinInputTopic()
-	readers.Go(func() {
-		for wait := (retry.Backoff{First: time.Second, Most: 10 * time.Minute}); ctx.Err() == nil; wait.Wait(ctx) {
-			err := r.monitorUnlabelledTopicDrift(ctx, &stream, plan, columns)
-			if ctx.Err() == nil {
-				r.cfg.Logger.Warn("events cannot be monitored for drift", "topic", stream.Topic, "err", err)
-			}
-		}
-	})
-}
-
-// monitorUnlabelledTopicDrift monitors a topic from its current end until reading fails. It runs concurrently with the Reader's own
-// goroutine.
-func (r *Reader) monitorUnlabelledTopicDrift(ctx context.Context, stream *tidemill.StreamSpec, plan *feature.Plan, columns []string) error {
-	topic, err := source.OpenSpecTopic(ctx, r.cfg.Source, stream)
-	if err != nil {
-		return err
-	}
-	defer topic.Close()
-	info, err := topic.Info(ctx)
-	if err != nil {
-		return err
-	}
-	reader, err := merged.NewReader(ctx, topic, info, merged.ConfigToReproduceOrder(&tidemill.Spec{}, info.Schema, info.Next.Clone(), nil))
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
-	columns = slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !info.Schema.HasField(name) })
-	var sampler sampler
-	for {
-		all, _, err := reader.Next(ctx, mergedRows)
-		if err != nil {
-			return err
-		}
-		b := SampleBatch(all, sampler.nextSampleRate(all.Rows.NumRows(), time.Now()))
-		all.Rows.Release()
-		rows := feature.DropRows(b.Rows, plan.Excluded(b.Rows))
-		r.drift.events.add(r, columns, "", info.Partitions, rows, nil)
-		rows.Release()
-		b.Rows.Release()
 	}
 }
 

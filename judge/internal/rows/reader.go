@@ -72,7 +72,7 @@ type Reader struct {
 func New(cfg Config) *Reader { return &Reader{cfg: cfg} }
 
 // Open prepares to read the topic of a version. A missing topic is not an error, because promote and rollback work
-// without it.
+// without it. The reader must not be following its topic.
 func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	r.Spec, r.Job, r.plan, r.Unreadable = v.Spec, v.Version.Job, nil, nil
 	r.Present, r.history, r.clock = gate.Present{}, backfillDetector{}, nil
@@ -100,6 +100,7 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 		return nil
 	}
 	r.clock = eventtime.NewReaderForJob(&r.Spec, info.Schema)
+	r.markUnlabelledTopicEnd(ctx)
 	return nil
 }
 
@@ -108,7 +109,12 @@ func (r *Reader) IsTopicUsable() bool { return r.plan != nil }
 
 // openTopic opens the topic and describes it. The caller closes it unless there is an error.
 func (r *Reader) openTopic(ctx context.Context) (source.Topic, source.Info, error) {
-	topic, err := source.OpenSpecTopic(ctx, r.cfg.Source, &r.Spec.Stream)
+	return r.openStreamTopic(ctx, &r.Spec.Stream)
+}
+
+// openStreamTopic is like openTopic for the topic that stream names.
+func (r *Reader) openStreamTopic(ctx context.Context, stream *tidemill.StreamSpec) (source.Topic, source.Info, error) {
+	topic, err := source.OpenSpecTopic(ctx, r.cfg.Source, stream)
 	if err != nil {
 		return nil, source.Info{}, err
 	}
