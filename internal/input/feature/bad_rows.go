@@ -139,6 +139,9 @@ func appendBadTextRows(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 				continue
 			}
 			lo, hi := l.at(i)
+			if t.knownASCII(lo, hi) {
+				continue
+			}
 			for k := lo; k < hi; k++ {
 				if isNotNull(inner, innerOff, k) && !utf8.Valid(t.at(k)) {
 					add(i)
@@ -167,7 +170,7 @@ func appendBadTextRows(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 	if err != nil {
 		return bad
 	}
-	if all, ok := t.allBytes(); ok && isASCII(all) {
+	if t.knownASCII(0, t.n) {
 		return bad
 	}
 	for i := range t.n {

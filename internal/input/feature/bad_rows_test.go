@@ -219,3 +219,31 @@ func TestNullWeight(t *testing.T) {
 		t.Errorf("weights %v, %v", in.Weights, err)
 	}
 }
+
+// Each element of a list must be UTF-8 by itself, in every layout and in every slice of the rows.
+func TestBadTextInLists(t *testing.T) {
+	lists := [][]string{{"a", "b"}, {"a", "\xff"}, {}, {"Köln", "b"}, {"\xc3", "\xb6"}, {"", "c"}, {"\xff", strings.Repeat("a", 40)}}
+	badRows := []int{1, 4, 6}
+	for _, text := range []arrow.DataType{arrow.BinaryTypes.String, arrow.BinaryTypes.LargeString, arrow.BinaryTypes.StringView} {
+		b := array.NewListBuilder(memory.DefaultAllocator, text)
+		for _, list := range lists {
+			b.Append(true)
+			for _, value := range list {
+				b.ValueBuilder().(array.StringLikeBuilder).Append(value)
+			}
+		}
+		column := b.NewArray()
+		for from := range lists {
+			for to := from; to <= len(lists); to++ {
+				var got []int
+				for _, bad := range appendBadTextRows(nil, new(planColumn), array.NewSlice(column, int64(from), int64(to))) {
+					got = append(got, from+bad.Row)
+				}
+				want := slices.DeleteFunc(slices.Clone(badRows), func(row int) bool { return row < from || row >= to })
+				if !slices.Equal(got, want) {
+					t.Errorf("%s, rows %d to %d: bad rows %v, want %v", text, from, to, got, want)
+				}
+			}
+		}
+	}
+}

@@ -78,15 +78,16 @@ func isASCII(b []byte) bool {
 	return all&0x8080808080808080 == 0
 }
 
-// allBytes returns the bytes of all values of t as one slice. It reports false if the layout has no offsets.
-func (t *textReader) allBytes() ([]byte, bool) {
+// knownASCII reports whether the values in [lo, hi) are all ASCII. It reports false if the layout has no offsets, because the
+// values cannot then be checked as one slice.
+func (t *textReader) knownASCII(lo, hi int) bool {
 	switch {
-	case t.n == 0:
-		return nil, true
+	case lo == hi:
+		return true
 	case t.o32 != nil:
-		return t.data[t.o32[t.off]:t.o32[t.off+t.n]], true
+		return isASCII(t.data[t.o32[t.off+lo]:t.o32[t.off+hi]])
 	case t.o64 != nil:
-		return t.data[t.o64[t.off]:t.o64[t.off+t.n]], true
+		return isASCII(t.data[t.o64[t.off+lo]:t.o64[t.off+hi]])
 	}
-	return nil, false
+	return false
 }
