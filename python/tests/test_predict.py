@@ -8,7 +8,7 @@ import pytest
 
 from tidemill._address import TLS
 from tidemill._pb import inference_pb2
-from tidemill.columns import to_table
+from tidemill.columns import Rows, to_table
 from tidemill.predict import Predictor, Question, Tensor, spelling
 
 
@@ -91,22 +91,49 @@ def test_one_row_is_encoded_as_many_are(value: object, datatype: str) -> None:
         assert [Question("m", None, rows, 1).row_request(meta)] == want
 
 
-def test_metadata_are_read_again_for_a_new_version() -> None:
+def calls(predictor: Predictor, question: Question, version: int, meta: inference_pb2.ModelMetadataResponse) -> list[str]:
+    """Answers a question as the given version. Returns "metadata" or the names of the inputs for each call."""
+    steps, seen = predictor.steps(question), []
+    with contextlib.suppress(StopIteration):
+        _, request = next(steps)
+        while True:
+            if not isinstance(request, inference_pb2.ModelInferRequest):
+                seen.append("metadata")
+                _, request = steps.send(meta)
+                continue
+            seen.append("".join(i.name for i in request.inputs))
+            rows = request.inputs[0].shape[0]
+            reply = inference_pb2.ModelInferResponse(model_version=str(version), raw_output_contents=[bytes(4 * rows)])
+            reply.outputs.add(datatype="FP32", shape=[rows])
+            _, request = steps.send(reply)
+    return seen
+
+
+ROW = {"x": 1.0, "y": 2.0}
+
+
+@pytest.mark.parametrize(
+    ("rows", "context"),
+    [(ROW, None), ([ROW, ROW], None), (pa.Table.from_pylist([ROW, ROW]), None), (pa.table({"x": [1.0, 3.0]}), {"y": 2.0})],
+)
+def test_metadata_are_read_again_for_a_new_version(rows: Rows, context: dict[str, float] | None) -> None:
+    predictor, question = Predictor("", TLS("", "", "")), Question("m", None, rows, 2, context=context)
+    assert calls(predictor, question, 1, metadata(x="FP64")) == ["metadata", "x"]
+    assert calls(predictor, question, 1, metadata(x="FP64")) == ["x"]
+    assert calls(predictor, question, 2, metadata(x="FP64")) == ["x", "metadata"]
+    assert calls(predictor, question, 3, metadata(x="FP64", y="FP64")) == ["x", "metadata", "xy"]
+
+
+def test_rows_may_lack_a_column_of_the_previous_version() -> None:
     predictor = Predictor("", TLS("", "", ""))
+    assert calls(predictor, Question("m", None, [ROW, ROW], 2), 1, metadata(x="FP64", y="FP64")) == ["metadata", "xy"]
+    assert calls(predictor, Question("m", None, pa.table({"x": [1.0, 3.0]}), 2), 2, metadata(x="FP64")) == ["metadata", "x"]
 
-    def calls(version: int, meta: inference_pb2.ModelMetadataResponse) -> list[str]:
-        reply = inference_pb2.ModelInferResponse(model_version=str(version), raw_output_contents=[bytes(4)])
-        reply.outputs.add(datatype="FP32", shape=[1])
-        steps, seen = predictor.steps(Question("m", None, {"x": 1.0, "y": 2.0}, 1)), []
-        with contextlib.suppress(StopIteration):
-            _, request = next(steps)
-            while True:
-                infers = isinstance(request, inference_pb2.ModelInferRequest)
-                seen.append("".join(i.name for i in request.inputs) if infers else "metadata")
-                _, request = steps.send(reply if infers else meta)
-        return seen
 
-    assert calls(1, metadata(x="FP64")) == ["metadata", "x"]
-    assert calls(1, metadata(x="FP64")) == ["x"]
-    assert calls(2, metadata(x="FP64")) == ["x", "metadata"]
-    assert calls(3, metadata(x="FP64", y="FP64")) == ["x", "metadata", "xy"]
+def test_iterators_and_long_tables_begin_with_the_metadata() -> None:
+    """An iterator cannot be read again if a new version needs other columns."""
+    predictor, table = Predictor("", TLS("", "", "")), pa.Table.from_pylist([ROW, ROW])
+    assert calls(predictor, Question("m", None, table, 2), 1, metadata(x="FP64")) == ["metadata", "x"]
+    assert calls(predictor, Question("m", None, table, 1), 1, metadata(x="FP64")) == ["metadata", "x", "x"]
+    for rows in (table.to_reader(), {"x": iter([1.0, 3.0]), "y": iter([2.0, 4.0])}):
+        assert calls(predictor, Question("m", None, rows, 2), 2, metadata(x="FP64", y="FP64")) == ["metadata", "xy"]

@@ -25,7 +25,7 @@ from .contributions import OUTPUT, WORDS, Contributions, contributed
 from .errors import CorruptError, InvalidError, NotFoundError
 
 WHO = "serving node"
-KNOWN_FOR = 5.0  # seconds for which requests of one row reuse a model's metadata
+KNOWN_FOR = 5.0  # seconds for which calls that need one request reuse a model's metadata
 MOST_DECLARED = 4096  # maximum number of names in the parameter other_columns
 QUANTILE, STALE = "quantile_", "stale"  # prefix of a quantile's output, and the output that marks stale rows
 SERIES_STATE = "series_state"  # the output that marks paused and new series
@@ -152,6 +152,13 @@ class Question:
 
     def about(self) -> inference_pb2.ModelMetadataRequest:
         return inference_pb2.ModelMetadataRequest(name=self.model, version=self.wanted)
+
+    def only_request(self, meta: inference_pb2.ModelMetadataResponse) -> inference_pb2.ModelInferRequest | None:
+        """Returns the request for all rows, or None unless they are known to fit into one. It may be called again with other
+        metadata."""
+        if (req := self.row_request(meta)) is not None:
+            return req
+        return self.requests(meta)[0] if 0 < known_row_count(self.rows) <= self.batch_rows else None
 
     def row_request(self, meta: inference_pb2.ModelMetadataResponse) -> inference_pb2.ModelInferRequest | None:
         """Returns the request for one row of plain values, or None if `requests` is needed."""
@@ -302,6 +309,15 @@ def refuse_omitted_inputs(rows: Rows | None, meta: inference_pb2.ModelMetadataRe
                 f"row {omitting[0]} omits {name!r} (a forecast needs the key and the planned columns of each row; "
                 "write None for an unknown planned value)"
             )
+
+
+def known_row_count(rows: Rows) -> int:
+    """Returns the number of rows of a table, a frame, a two-dimensional array or a list of mappings. For other rows it returns
+    0, because they may come from an iterator, which can be read only once."""
+    if isinstance(rows, (list, tuple)):
+        return len(rows) if rows and isinstance(rows[0], Mapping) else 0
+    shape = getattr(rows, "shape", ())
+    return int(shape[0]) if len(shape) == 2 else 0
 
 
 def is_pandas(rows: Rows) -> bool:
@@ -537,13 +553,13 @@ class Predictor:
         sent = reply = None
         if known := self.known.get(key):
             meta, version, expires = known
-            if time.monotonic() < expires and (sent := q.row_request(meta)) is not None:
-                with contextlib.suppress(InvalidError):  # a new version may need other columns
+            with contextlib.suppress(InvalidError):  # a new version may need other columns
+                if time.monotonic() < expires and (sent := q.only_request(meta)) is not None:
                     reply = yield _rpc.INFER, sent
                     if answered(reply) == version:
                         return q.answer(meta, [reply], version)
         meta = yield _rpc.METADATA, q.about()
-        if (req := q.row_request(meta)) is None:
+        if (req := q.only_request(meta)) is None:
             return (yield from self.chunks(q, meta))
         if reply is None or req != sent:
             reply = yield _rpc.INFER, req
