@@ -58,8 +58,9 @@ func TestColumnsThatChange(t *testing.T) {
 // read them later, and stops whenever judging restarts.
 func TestDriftWhileNotReading(t *testing.T) {
 	for _, c := range []struct {
-		name           string
-		stopped, again int // of nine writes, those from stopped up to again arrive while the judge does not read
+		name string
+		// There are nine writes, numbered from 0. The judge stops reading before one of them, and resumes before a later one.
+		stopBefore, resumeBefore int
 	}{
 		{"before the first read", 0, 9},
 		{"until the column has broken", 0, 8},
@@ -80,11 +81,11 @@ func TestDriftWhileNotReading(t *testing.T) {
 					retry.Sleep(ctx, time.Second)
 				}
 				must(t, reader.Open(ctx, version))
-				if c.stopped > 0 {
+				if c.stopBefore > 0 {
 					follow()
 				}
 				for n := range 9 {
-					if n == c.stopped {
+					if n == c.stopBefore {
 						reader.Stop()
 					}
 					batch := predicttest.Rows(2000, uint64(n))
@@ -95,7 +96,7 @@ func TestDriftWhileNotReading(t *testing.T) {
 					must(t, err)
 					batch.Release()
 					retry.Sleep(ctx, time.Second)
-					if n+1 == c.again {
+					if n+1 == c.resumeBefore {
 						must(t, reader.Open(ctx, version))
 						follow()
 					}
