@@ -316,7 +316,7 @@ def known_row_count(rows: Rows) -> int:
     0, because they may come from an iterator, which can be read only once."""
     if isinstance(rows, (list, tuple)):
         return len(rows) if rows and isinstance(rows[0], Mapping) else 0
-    shape = getattr(rows, "shape", ())
+    shape: Sequence[int] = getattr(rows, "shape", ())
     return int(shape[0]) if len(shape) == 2 else 0
 
 
