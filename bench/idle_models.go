@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/system/ram"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/serving"
@@ -68,6 +69,9 @@ const (
 // Idle starts a node that serves models and runs jobs, waits until it has no work left, and measures its CPU and memory
 // use.
 func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
+	if cfg.Memory != nil {
+		ram.ResumeAllocationProfile()
+	}
 	setDefault(&cfg.Architecture, tidemill.Logistic)
 	setDefault(&cfg.Rows, 2000)
 	setDefault(&cfg.Lasts, 30*time.Second)

@@ -23,6 +23,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/system/process"
+	"github.com/tidemill/tidemill/internal/system/ram"
 	"github.com/tidemill/tidemill/trainer"
 	"github.com/tidemill/tidemill/worker"
 )
@@ -112,6 +113,9 @@ func rowsPerAppend(rows int64, partitions int) int64 {
 
 // Train generates the stream of clicks unless it already exists, and measures one training pass of a job over it.
 func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
+	if cfg.Memory != nil {
+		ram.ResumeAllocationProfile()
+	}
 	if cfg.Rows < 1 {
 		return nil, tidemill.Invalid("%d rows", "give at least 1", cfg.Rows)
 	}

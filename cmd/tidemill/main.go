@@ -15,6 +15,7 @@ import (
 
 func main() {
 	ram.PaceCollector()
+	ram.StopAllocationProfile()
 	rpc.EnableBufferReuse()
 	rpc.LimitDecompression()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
