@@ -137,3 +137,8 @@ def test_iterators_and_long_tables_begin_with_the_metadata() -> None:
     assert calls(predictor, Question("m", None, table, 1), 1, metadata(x="FP64")) == ["metadata", "x", "x"]
     for rows in (table.to_reader(), {"x": iter([1.0, 3.0]), "y": iter([2.0, 4.0])}):
         assert calls(predictor, Question("m", None, rows, 2), 2, metadata(x="FP64", y="FP64")) == ["metadata", "xy"]
+
+
+def test_rows_without_columns_need_no_request() -> None:
+    question = Question("m", None, [{}], 2, context=ROW)
+    assert calls(Predictor("", TLS("", "", "")), question, 1, metadata(x="FP64")) == ["metadata"]

@@ -158,7 +158,8 @@ class Question:
         metadata."""
         if (req := self.row_request(meta)) is not None:
             return req
-        return self.requests(meta)[0] if 0 < known_row_count(self.rows) <= self.batch_rows else None
+        requests = self.requests(meta) if 0 < known_row_count(self.rows) <= self.batch_rows else []
+        return requests[0] if requests else None
 
     def row_request(self, meta: inference_pb2.ModelMetadataResponse) -> inference_pb2.ModelInferRequest | None:
         """Returns the request for one row of plain values, or None if `requests` is needed."""
