@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
 	detector "github.com/tidemill/tidemill/internal/quality/drift"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -60,15 +61,23 @@ func (m *lockedDriftDetector) state() ([]string, []detector.Alarm) {
 // maxDriftColumns bounds the watched columns. Each takes 30 kB while its distribution is learned.
 const maxDriftColumns = 1000
 
-// inputColumns returns the columns that the model reads. It leaves out the history of a job with task.Catalogue, which grows as long as
-// users return.
+// unwatchedColumns returns the label, and the computed columns whose distribution changes on a steady stream too.
+func unwatchedColumns(s *tidemill.Spec) []string {
+	names := []string{s.Label.Column}
+	if history := task.History(s); history != nil { // it grows as long as users return
+		names = append(names, history.Name)
+	}
+	if l := series.SimpleForecastsOf(s); l.HasSummary() { // all rows of a series cross the edge of a decile together
+		names = append(names, l.SummaryColumnName(series.Spread), l.SummaryColumnName(series.BaselineError))
+	}
+	return names
+}
+
+// inputColumns returns the columns that the model reads, except for unwatchedColumns.
 func (r *Reader) inputColumns() (columns []string) {
-	history := task.History(&r.Spec)
+	unwatched := unwatchedColumns(&r.Spec)
 	for _, c := range r.plan.Columns() {
-		if history != nil && c.Name == history.Name {
-			continue
-		}
-		if c.Name != r.Spec.Label.Column && len(columns) < maxDriftColumns {
+		if !slices.Contains(unwatched, c.Name) && len(columns) < maxDriftColumns {
 			columns = append(columns, c.Name)
 		}
 	}
