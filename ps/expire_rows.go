@@ -146,12 +146,28 @@ func (t *table) hasFadingCounts() bool {
 // fadedEvery is the number of examples in which each row of fading counts is checked once.
 const fadedEvery = 1 << 18
 
+// recordPushedTick advances the pushedTick of the tables that f has found for a block of gradients. The gradients of ids that a
+// full table refuses count too, because its rows would otherwise never fade.
+func recordPushedTick(f *rowLookupResult, grads []float32) {
+	rule, ok := f.runs[0].tab.rule.(engine.DecayingCountRule)
+	if !ok {
+		return
+	}
+	for _, r := range f.runs[:f.n] {
+		dim := r.tab.dim
+		r.tab.pushedTick = max(r.tab.pushedTick, rule.PresentTick(grads[r.from*dim:r.end*dim], dim))
+	}
+}
+
 // removeFullyDecayedRows scans the slices that become due with a batch of k examples, and removes their rows that have faded away.
-// The present is the time of a slice's newest row, so the result depends only on this shard's rows.
+// The present is t.pushedTick or the time of a slice's newest row, whichever is later. The result thus depends only on this
+// shard's rows and its part of the batch, and is the same after a restore or a handover.
 func (t *table) removeFullyDecayedRows(before, k int64) {
+	pushed := t.pushedTick
+	t.pushedTick = 0
 	from, to := expiryScanStepsAfter(fadedEvery, before), expiryScanStepsAfter(fadedEvery, before+k)
 	for n := max(from, to-slicesOfRows); n < to; n++ {
-		var now int64
+		now := pushed
 		t.expireRowsInSlice(uint32(n%slicesOfRows), func(row int) bool {
 			now = max(now, engine.DecayTickOf(t.row(row)))
 			return false

@@ -295,3 +295,47 @@ func TestFadedRowsAreRemoved(t *testing.T) {
 		}
 	}
 }
+
+// Faded rows are also removed if no newer row shares their slice: from a small table, and from one that is full of them. The
+// rule of edition 4, whose results depend on such rows, keeps them.
+func TestFadedRowsAreRemovedWithoutNewerRows(t *testing.T) {
+	const batch, oldRows = 1024, 40
+	for _, c := range []struct {
+		name     string
+		replaces bool
+		maxRows  int64
+		wantOld  bool
+	}{
+		{"small", true, 0, false},
+		{"full", true, oldRows, false},
+		{"edition 4", false, 0, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := engine.DecayingCountRule{Replaces: c.replaces}
+			l := layout(r, engine.FadingHead+1, false, c.maxRows)
+			l.Init = tidemill.Init{}
+			tab := newTable(l, r, 0, 1, 0, 1)
+			j := &job{model: &model.Model{Layout: snapshot.Layout{Tables: []snapshot.TableLayout{l}}}, shards: []*shard{{tables: []*table{tab}}}}
+			push := func(id uint64, tick, before int64) {
+				grad := []float32{0, 0, 0, 1}
+				engine.SetDecayTick(grad, tick)
+				j.updateRows(0, []uint64{id}, grad, nil, 1, before, batch)
+				tab.removeRarelyUsedRows(before, batch)
+			}
+			for id := range uint64(oldRows) {
+				push(id, 0, int64(id)*batch)
+			}
+
+			const newID = 1000
+			for b := range int64(fadedEvery / batch) {
+				push(newID, 6*engine.TicksPerHalving, (oldRows+b)*batch)
+			}
+			if hasOld := tab.rowCount() > 1; hasOld != c.wantOld || tab.find(newID) < 0 {
+				t.Errorf("%d rows are left, and the new id has row %d", tab.rowCount(), tab.find(newID))
+			}
+			if tab.pushedTick != 0 {
+				t.Errorf("tick %d outlasts its batch, but no snapshot has it", tab.pushedTick)
+			}
+		})
+	}
+}

@@ -158,6 +158,7 @@ func (j *job) updateRows(t int, ids []uint64, grads []float32, rows []int32, sca
 	for len(ids) > 0 {
 		some := ids[:min(len(ids), blockRows)]
 		j.splitByShard(&f, t, some, true)
+		recordPushedTick(&f, grads)
 		size := 4 * f.runs[0].tab.stride
 		if rows != nil {
 			f.prefetchKnownRows(rows, size)

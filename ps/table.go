@@ -25,6 +25,8 @@ type table struct {
 	maxRows int // maximum number of rows in this shard; 0 means no limit
 	// admission decides which ids get a row. If it is nil, all ids do.
 	admission *rowAdmission
+	// pushedTick is the present of fading counts, as the gradients of the current batch give it. It is 0 between batches.
+	pushedTick int64
 
 	// overflow counts the updates of new ids that found the table full. These ids share the row sparse.FallbackRowID,
 	// which does not count towards the row limit.

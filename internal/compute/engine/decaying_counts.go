@@ -2,6 +2,7 @@ package engine
 
 import (
 	"math"
+	"slices"
 
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
@@ -70,6 +71,28 @@ func DecayedCountAt(row []float32, tick int64) float64 {
 func WriteRowForUnadmittedID(dst []float32) {
 	clear(dst)
 	dst[FadingHead] = -1
+}
+
+// SetTickOfUnadmittedRows sets the time of those gradients, of dim values each, that still read as WriteRowForUnadmittedID.
+// A full table learns the present from them; see PresentTick.
+func SetTickOfUnadmittedRows(grads []float32, dim int, tick int64) {
+	for grad := range slices.Chunk(grads, dim) {
+		if grad[FadingHead] < 0 {
+			SetDecayTick(grad, tick)
+		}
+	}
+}
+
+// PresentTick returns the newest time among gradients of dim values each. Rows that have faded away by then may be removed.
+// It returns 0 unless r.Replaces is set: other jobs read such rows too, so an earlier removal would change their results.
+func (r DecayingCountRule) PresentTick(grads []float32, dim int) (tick int64) {
+	if !r.Replaces {
+		return 0
+	}
+	for grad := range slices.Chunk(grads, dim) {
+		tick = max(tick, DecayTickOf(grad))
+	}
+	return tick
 }
 
 // StateLen implements optim.Rule.

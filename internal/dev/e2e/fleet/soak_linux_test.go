@@ -20,7 +20,8 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/proctest"
 )
 
-// The soak has a bounded number of keys, and a minute of event time passes each second. Windows therefore fill and expire early.
+// The soak has a bounded number of keys, and a minute of event time passes each second. Windows and counts therefore fill and
+// expire early.
 const (
 	soakUsers      = 500
 	soakMeters     = 10
@@ -38,7 +39,8 @@ WINDOW w AS (PARTITION BY "user" ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRE
 	`CREATE MODEL joined WITH (architecture.kind = 'logistic') AS SELECT e.app, e.amount, u.tier,
 EXISTS (SELECT 1 FROM refunds r WHERE r.event = e.id AND r.ts BETWEEN e.ts AND e.ts + INTERVAL '30' MINUTE) AS label
 FROM events e ASOF LEFT JOIN users u ON u.name = e."user" AND e.ts >= u.changed`,
-	`CREATE MODEL odd WITH (anomalies.by = '[user]', anomalies.alerts = '1 in 100') AS SELECT ts, app, amount FROM events`,
+	`CREATE MODEL odd WITH (anomalies.by = '[user]', anomalies.alerts = '1 in 100', anomalies.memory = '1h') AS
+SELECT ts, app, amount FROM events`,
 	`CREATE MODEL loads WITH (label.delay = '10m', time.column = 'ts',
 series.by = '[meter]', series.step = '1m', series.periods = '[1h]') AS
 SELECT meter, watts AS label FROM meters`,

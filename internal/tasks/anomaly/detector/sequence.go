@@ -48,6 +48,7 @@ func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *eng
 		}
 	}
 	for t, rows := range s.result.RowGrads {
+		engine.SetTickOfUnadmittedRows(rows, s.m.tableRowLen(t), s.state.tick)
 		for row := range slices.Chunk(rows, s.m.tableRowLen(t)) {
 			row[engine.FadingHead] = max(row[engine.FadingHead], 0) // the table may have space by now
 		}

@@ -97,7 +97,8 @@ func New(s *tidemill.Spec, schema *arrow.Schema, from *predict.Model) (*Scanner,
 		c.pages = m.Memory.Pages()
 	}
 	for k := range m.Engine.Tables() {
-		c.tables = append(c.tables, &table{TableSpec: m.Layout.Tables[k].TableSpec, number: k, rule: m.Sparse[k].Rule, base: from, places: map[uint64]int{}})
+		rule := m.Sparse[k].Rule.(engine.DecayingCountRule)
+		c.tables = append(c.tables, &table{TableSpec: m.Layout.Tables[k].TableSpec, number: k, rule: rule, base: from, places: map[uint64]int{}})
 	}
 	c.params.Rows = make([][]float32, len(c.tables))
 	if from == nil {
@@ -295,8 +296,8 @@ func (c *Scanner) train(rows arrow.RecordBatch) error {
 	c.unswept += derived.N
 	if c.unswept >= sweepRows {
 		c.unswept = 0
-		for _, t := range c.tables {
-			t.removeFaded()
+		for k, t := range c.tables {
+			t.removeFaded(result.RowGrads[k])
 		}
 	}
 	if err := c.learned.Merge(result.Delta); err != nil {

@@ -315,15 +315,43 @@ func TestFadedRowsAreRemoved(t *testing.T) {
 	_, c := scanLog(t, job(byUser, ""), log, large)
 	for _, table := range c.tables {
 		before := len(table.places)
-		table.removeFaded()
+		table.removeFaded(nil)
 		if len(table.places) < before-1 { // the id for missing values has no count
 			t.Errorf("table %s has lost %d fresh rows", table.Name, before-len(table.places))
 		}
 		newest := table.row(0)
 		engine.SetDecayTick(newest, engine.DecayTickOf(newest)+20*engine.TicksPerHalving)
-		table.removeFaded()
+		table.removeFaded(nil)
 		if len(table.places) > 1 {
 			t.Errorf("table %s has %d of %d rows after twenty half-lives", table.Name, len(table.places), before)
 		}
+	}
+}
+
+// A table that is full of keys that never return admits new ones after the old ones have faded.
+func TestFullTableAdmitsKeysAgain(t *testing.T) {
+	testrun.SkipUnlessSlow(t, "it scans until the first removal of rows")
+	t.Parallel()
+	const maxRows = 640
+	log := ordinary(rand.New(rand.NewPCG(9, 9)), sweepRows+large(), time.Second)
+	for i := range log {
+		log[i].user = fmt.Sprint("u", i)
+	}
+	yaml := fmt.Sprintf("model: m\nstream: {topic: t}\ntime: {column: ts}\nanomalies: {by: [user], memory: 1h}\nfeatures: [{column: result}]\ntrain: {max_rows: %d}\n", maxRows)
+	_, c := scanLog(t, yaml, log, large)
+	full := 0
+	for _, table := range c.tables {
+		if len(table.places) < maxRows {
+			continue
+		}
+		full++
+		for place := range maxRows {
+			if tick := engine.DecayTickOf(table.row(place)); tick < 20*engine.TicksPerHalving {
+				t.Fatalf("table %s still has a row of tick %d", table.Name, tick)
+			}
+		}
+	}
+	if full == 0 {
+		t.Error("no table is full")
 	}
 }

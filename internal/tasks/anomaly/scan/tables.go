@@ -4,14 +4,13 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/ps/optim"
 )
 
 // table holds the rows of one of the model's tables that a Scanner has changed.
 type table struct {
 	tidemill.TableSpec
 	number int
-	rule   optim.Rule
+	rule   engine.DecayingCountRule
 	base   *predict.Model // has the other rows; nil if the scan began with no version
 	places map[uint64]int
 	values []float32
@@ -56,9 +55,9 @@ func (t *table) apply(ids []uint64, pulled, grads []float32) {
 	}
 }
 
-// removeFaded removes the rows that have faded away, as a parameter server does.
-func (t *table) removeFaded() {
-	var now int64
+// removeFaded removes the rows that have faded away, as a parameter server does. grads are the gradients of the last batch.
+func (t *table) removeFaded(grads []float32) {
+	now := t.rule.PresentTick(grads, t.Dim)
 	for place := range len(t.places) {
 		now = max(now, engine.DecayTickOf(t.row(place)))
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -172,6 +173,25 @@ func TestItemsFade(t *testing.T) {
 	}
 	pass(10)
 	check()
+}
+
+// A full table learns the present from the gradient of an item that it has no room for, so that its dead items fade.
+func TestUnadmittedItemHasThePresentTick(t *testing.T) {
+	const halfLives = 10
+	x := newTrainer(t)
+	x.must(x.state.Merge((&update{rows: halfLives << longestBits}).appendEncoded(nil)))
+	id := idOf([]byte("new"))
+	for k, table := range x.model.Tables() {
+		x.tables[k][id] = make([]float32, table.Dim)
+		engine.WriteRowForUnadmittedID(x.tables[k][id])
+	}
+	x.train(1, func() (int, string) { return 0, "new" })
+	for k, table := range x.model.Tables() {
+		row := x.tables[k][id]
+		if tick := engine.DecayTickOf(row); tick != halfLives*engine.TicksPerHalving || isPresent(row, x.state.rows) {
+			t.Errorf("table %s has tick %d and count %v", table.Name, tick, row[engine.FadingHead])
+		}
+	}
 }
 
 // A list equals the one that its definition gives.

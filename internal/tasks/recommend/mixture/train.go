@@ -45,6 +45,7 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	s.result.RowGrads = engine.Sized(s.result.RowGrads, tableCount)
 	for t := range s.result.RowGrads {
 		s.result.RowGrads[t] = append(s.result.RowGrads[t][:0], p.Rows[t]...)
+		engine.SetTickOfUnadmittedRows(s.result.RowGrads[t], s.rowLen(t), s.state.rows/rowsPerTick)
 	}
 	s.countItems()
 	for i := range in.N {
@@ -54,9 +55,14 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	return &s.result
 }
 
+// rowLen returns the length of a table's rows.
+func (s *Stepper) rowLen(table int) int {
+	return [tableCount]int{itemRowLen, listRowLen, s.m.nameLen}[table]
+}
+
 // newRow returns the new value of the k-th row that example i has in a table. -1 is the row of its own item.
 func (s *Stepper) newRow(i, table, k int) []float32 {
-	indexes, dim := s.rowIndexes(i, table), [tableCount]int{itemRowLen, listRowLen, s.m.nameLen}[table]
+	indexes, dim := s.rowIndexes(i, table), s.rowLen(table)
 	if k < 0 {
 		k = len(indexes) - 1
 	}
