@@ -152,8 +152,7 @@ func (h *classFittedWeights) fillLabelAverageInputs(dst []float64, p *paramLayou
 			yes := sum + shrink*prior
 			a = fastLog(clampToPositiveRange(yes/clampToPositiveRange(n+shrink-yes, 1e-9, math.Inf(1)), 1e-9, 1e9)) - odds
 		default:
-			q := (sum + shrink*prior) / (n + shrink)
-			a = logit(min(max(q, 1e-9), 1-1e-9)) - odds
+			a = h.labelAverageInput(p, (sum+shrink*prior)/(n+shrink))
 		}
 		// The processor cannot predict whether a value is unseen, so a mask takes the place of a branch.
 		seen := uint64(0)
@@ -190,7 +189,6 @@ func (s *stepper) fillLearnerInputs(k int, in *engine.Inputs, look []engine.Look
 	rows = rows[min(len(rows), k*dim):]
 	h.fillLabelAverageInputs(averages, p, rows, stride, 1)
 	index := look[values].Index
-	s.shrinkSeasonsToNeighbours(averages, h, in, index, rows, stride, 1)
 	s.x, s.alone = resizeSlice(s.x, in.N*p.inputs), resizeSlice(s.alone, in.N*p.columns)
 	for i := range in.N {
 		x, alone := s.x[i*p.inputs:(i+1)*p.inputs], s.alone[i*p.columns:(i+1)*p.columns]
@@ -212,6 +210,7 @@ func (s *stepper) fillLearnerInputs(k int, in *engine.Inputs, look []engine.Look
 		}
 		copy(x[n:], alone[p.numbers:])
 	}
+	s.shrinkSeasonsToNeighbours(1+p.per*p.numbers, h, in, index, rows, stride, 1)
 	if p.seconds > 0 {
 		s.fillSecondAverages(h, in, index, rows, stride)
 	}

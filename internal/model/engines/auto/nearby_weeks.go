@@ -48,9 +48,13 @@ func meanOfNeighbours(year []seasonSums, w int, overall, rows float64) float64 {
 	return sum / total
 }
 
-// shrinkSeasonsToNeighbours recomputes the label average of each week and month in the batch. The prior is the mean of the
-// neighbouring seasons instead of the overall mean. rows, stride and shrinkage are as for fillLabelAverageInputs.
-func (s *stepper) shrinkSeasonsToNeighbours(averages []float64, h *classFittedWeights, in *engine.Inputs, index []int32, rows []float32, stride int, shrinkage float64) {
+// shrinkSeasonsToNeighbours replaces the label averages of weeks and months in s.x, where those of the sparse fields begin at
+// input first. The prior is the mean of the neighbouring seasons instead of the overall mean. rows, stride and shrinkage are as
+// for fillLabelAverageInputs.
+//
+// s.alone keeps the plain averages, because column pairs are chosen by them. A pair has no neighbours, so it gains nothing
+// from a column that predicts well only through its neighbours.
+func (s *stepper) shrinkSeasonsToNeighbours(first int, h *classFittedWeights, in *engine.Inputs, index []int32, rows []float32, stride int, shrinkage float64) {
 	p, shrink := s.plan, shrinkage/h.info
 	if in.N == 0 {
 		return
@@ -62,23 +66,29 @@ func (s *stepper) shrinkSeasonsToNeighbours(averages []float64, h *classFittedWe
 		for w, u := range places {
 			year[w] = seasonSums{float64(rows[int(u)*stride]), float64(rows[int(u)*stride+1])}
 		}
+		var averages [mostSeasons]float64
 		var done [mostSeasons]bool
 		for i := range in.N {
-			u := index[in.Offsets[i*in.Fields+p.numbers+calendar.Field]]
-			w := slices.Index(places, u)
-			if w < 0 || done[w] { // a missing time has no season
+			w := slices.Index(places, index[in.Offsets[i*in.Fields+p.numbers+calendar.Field]])
+			if w < 0 { // a missing time has no season
 				continue
 			}
-			done[w] = true
-			near := meanOfNeighbours(year[:len(places)], w, h.prior, 1/h.info)
-			mean := (year[w].labels + shrink*near) / (year[w].rows + shrink)
-			if p.regression {
-				averages[u] = (mean - h.prior) / h.sd
-			} else {
-				averages[u] = logit(min(max(mean, 1e-9), 1-1e-9)) - h.odds
+			if !done[w] {
+				near := meanOfNeighbours(year[:len(places)], w, h.prior, 1/h.info)
+				averages[w] = h.labelAverageInput(p, (year[w].labels+shrink*near)/(year[w].rows+shrink))
+				done[w] = true
 			}
+			s.x[i*p.inputs+first+calendar.Field] = averages[w]
 		}
 	}
+}
+
+// labelAverageInput converts a mean label to an input of the solvers, which is 0 for the overall mean.
+func (h *classFittedWeights) labelAverageInput(p *paramLayout, mean float64) float64 {
+	if p.regression {
+		return (mean - h.prior) / h.sd
+	}
+	return logit(min(max(mean, 1e-9), 1-1e-9)) - h.odds
 }
 
 // treeCalendar returns the category codes of all seasons of the trees' sparse field c, or nil if that field is no calendar.

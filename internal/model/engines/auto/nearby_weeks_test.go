@@ -121,3 +121,19 @@ func TestSeasonsDoNotDependOnTheBatch(t *testing.T) {
 		}
 	}
 }
+
+// Column pairs are chosen by what a week's own rows predict. If the neighbours counted, the week would displace a column that
+// matters mostly in pairs, such as the weekday.
+func TestNeighboursDoNotAffectTheChoiceOfPairs(t *testing.T) {
+	gains := func(seasons []int) []float64 {
+		r := new(rows).addSeasonalRows(t, "2025-01-01", "2025-05-01", 0.5)
+		r.seasons = seasons
+		g := newRigBy(t, tidemill.RulesNow, tidemill.Regression, r, 1, 1)
+		g.learn(t, r, nil)
+		return g.learned.(*learnedState).gains
+	}
+	with, without := gains([]int{mostSeasons, 12}), gains(nil)
+	if with[0] <= 0 || !slices.Equal(with, without) {
+		t.Errorf("the columns save the losses %v with calendars, and %v without", with, without)
+	}
+}

@@ -28,10 +28,10 @@ func (s *stepper) fillSecondAverages(h *classFittedWeights, in *engine.Inputs, i
 	p := s.plan
 	s.seconds = resizeSlice(s.seconds, len(s.averages))
 	h.fillLabelAverageInputs(s.seconds, p, rows, stride, secondShrinkage)
-	s.shrinkSeasonsToNeighbours(s.seconds, h, in, index, rows, stride, secondShrinkage)
 	for i := range in.N {
 		sumAveragesOfFields(s.x[(i+1)*p.inputs-p.seconds:][:p.seconds], s.seconds, index, in.Offsets[i*in.Fields+p.numbers:])
 	}
+	s.shrinkSeasonsToNeighbours(p.inputs-p.seconds, h, in, index, rows, stride, secondShrinkage)
 }
 
 // addOrRemoveSecondAverages converts the state to plan p, which adds the second averages to the current plan or removes them.
