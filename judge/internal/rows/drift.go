@@ -67,10 +67,8 @@ func unwatchedColumns(s *tidemill.Spec) []string {
 	if history := task.History(s); history != nil { // it grows as long as users return
 		names = append(names, history.Name)
 	}
-	if l := series.SimpleForecastsOf(s); l.HasSummary() { // all rows of a series cross the edge of a decile together
-		names = append(names, l.SummaryColumnName(series.Spread), l.SummaryColumnName(series.BaselineError))
-	}
-	return names
+	// The simple forecasts and the summary of a series change slowly, so its rows cross the edge of a decile together.
+	return append(names, series.SimpleForecastsOf(s).ColumnNames()...)
 }
 
 // inputColumns returns the columns that the model reads, except for unwatchedColumns.

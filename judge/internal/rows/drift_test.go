@@ -26,9 +26,14 @@ series: {by: [meter], step: 1m, periods: [1h]}
 features: [{column: meter}, {column: volts}]
 `
 
-// driftingColumns returns the input columns that raise an alarm in the given minutes of ten meters. From the minute broken on,
-// volts is a thousand times too large.
-func driftingColumns(t *testing.T, minutes, broken int) map[string]bool {
+// meterStream describes steady readings, one per meter and minute. In the last 1,000 rows, volts is a thousand times too large.
+type meterStream struct {
+	meters, minutes int
+	season          float64 // amplitude of the hourly cycle, in standard deviations of the noise
+}
+
+// driftingColumns returns the input columns that raise an alarm.
+func (m meterStream) driftingColumns(t *testing.T) map[string]bool {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()
@@ -38,12 +43,12 @@ func driftingColumns(t *testing.T, minutes, broken int) map[string]bool {
 	}
 	rng := rand.New(rand.NewPCG(1, 1))
 	text := []byte("ts,meter,volts,watts\n")
-	for minute := range minutes {
+	for minute := range m.minutes {
 		at := time.Date(2026, 3, 2, 0, minute, 0, 0, time.UTC).Format(time.RFC3339)
-		for meter := range 10 {
-			watts := float64(meter+1) * (10 + 3*math.Sin(2*math.Pi*float64(minute)/60) + rng.NormFloat64())
+		for meter := range m.meters {
+			watts := float64(meter+1) * (10 + m.season*math.Sin(2*math.Pi*float64(minute)/60) + rng.NormFloat64())
 			volts := 230 + rng.NormFloat64()
-			if minute >= broken {
+			if minute >= m.minutes-1000/m.meters {
 				volts *= 1000
 			}
 			text = fmt.Appendf(text, "%s,m%d,%.2f,%.2f\n", at, meter, volts, watts)
@@ -79,10 +84,16 @@ func driftingColumns(t *testing.T, minutes, broken int) map[string]bool {
 	}
 }
 
-// Steady series raise no alarm, although their spread and their baseline's error wander. An input that breaks does.
+// Steady series raise no alarm, although their simple forecasts and their summary wander. An input that breaks does.
 func TestDriftOfSeries(t *testing.T) {
-	minutes := testrun.SlowSize(t, 1200, 6000)
-	if got := driftingColumns(t, minutes, minutes-100); len(got) != 1 || !got["volts"] {
-		t.Errorf("alarms for %v, want one for volts", got)
+	for _, m := range []meterStream{
+		{meters: 10, minutes: testrun.SlowSize(t, 1200, 6000), season: 3},
+		{meters: 1, minutes: 12_000},
+		{meters: 10, minutes: testrun.SlowSize(t, 1200, 6000)},
+		{meters: 50, minutes: testrun.SlowSize(t, 300, 1500)},
+	} {
+		if got := m.driftingColumns(t); len(got) != 1 || !got["volts"] {
+			t.Errorf("%+v: alarms for %v, want one for volts", m, got)
+		}
 	}
 }
