@@ -48,8 +48,8 @@ func meanOfNeighbours(year []seasonSums, w int, overall, rows float64) float64 {
 	return sum / total
 }
 
-// shrinkSeasonsToNeighbours replaces the label averages of weeks and months in s.x, where those of the sparse fields begin at
-// input first. The prior is the mean of the neighbouring seasons instead of the overall mean. rows, stride and shrinkage are as
+// shrinkSeasonsToNeighbours replaces the label averages of weeks and months in s.x. In each row, the first sparse field has the
+// index first. The prior is the mean of the neighbouring seasons instead of the overall mean. rows, stride and shrinkage are as
 // for fillLabelAverageInputs.
 //
 // s.alone keeps the plain averages, because column pairs are chosen by them. A pair has no neighbours, so it gains nothing

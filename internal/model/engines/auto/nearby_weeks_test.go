@@ -122,7 +122,7 @@ func TestSeasonsDoNotDependOnTheBatch(t *testing.T) {
 	}
 }
 
-// Column pairs are chosen by what a week's own rows predict. If the neighbours counted, the week would displace a column that
+// Column pairs are chosen by a week's plain label average. If the neighbours counted, the week would displace a column that
 // matters mostly in pairs, such as the weekday.
 func TestNeighboursDoNotAffectTheChoiceOfPairs(t *testing.T) {
 	gains := func(seasons []int) []float64 {
