@@ -86,9 +86,12 @@ const (
 	// RulesRequests: training reads only inputs that a request can have. Windows hide the labels of rows with the same
 	// time, and count an updated row once.
 	RulesRequests = 4
+	// RulesJoins: a job can join tables and recommend items. Each series has its own scale, alerts form incidents, and
+	// the default learning rates depend on the size of rounds and the number of features.
+	RulesJoins = 5
 
-	// RulesNow is the newest edition, and the default for new jobs. It lowers the learning rate of large rounds.
-	RulesNow = 5
+	// RulesNow is the newest edition, and the default for new jobs. It trains as RulesJoins does.
+	RulesNow = 6
 )
 
 // Remembers reports whether s has a windowed aggregate, that is, a column computed from other rows.

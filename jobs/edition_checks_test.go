@@ -82,7 +82,7 @@ func TestRulesOfAMixedCluster(t *testing.T) {
 // A warm start keeps the edition of its snapshot unless its file names one, also if its features are inferred.
 func TestRulesOfAWarmStart(t *testing.T) {
 	for origin := tidemill.RulesBare; origin <= tidemill.RulesNow; origin++ {
-		for says, want := range map[string]int{"": origin, "rules: 4\n": 4, "rules: 5\n": 5} {
+		for says, want := range map[string]int{"": origin, "rules: 4\n": 4, "rules: 5\n": 5, "rules: 6\n": 6} {
 			doc, err := spec.Parse([]byte("model: m\nstream: {topic: t}\nlabel: {column: y}\n"+says), "job.yaml")
 			if err != nil {
 				t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// The number of an edition goes into no seed and no learned state, so editions 3, 4 and 5 train the same bits
+// The number of an edition goes into no seed and no learned state, so the editions from 3 on train the same bits
 // in a job that uses none of their differences. Edition 5 learns categories differently in auto.
 func TestEditionsLearnTheSameBits(t *testing.T) {
 	rows := csvOf(t, events(600))
@@ -39,6 +39,7 @@ func TestEditionsLearnTheSameBits(t *testing.T) {
 		first, last int // the later editions up to last are compared with first
 	}{
 		"auto":            {delayed + "ignore: [id]\n", tidemill.RulesLanes, tidemill.RulesRequests},
+		"auto from 5 on":  {delayed + "ignore: [id]\n", tidemill.RulesJoins, tidemill.RulesNow},
 		"auto on numbers": {delayed + "features: [{column: x}]\n", tidemill.RulesLanes, tidemill.RulesNow},
 		"deepfm":          {deepfm, tidemill.RulesLanes, tidemill.RulesNow},
 		"windows":         {delayed + "columns: [{name: earlier, mean: y, rows: 50}]\nfeatures: [{column: x}, {column: earlier}]\n", tidemill.RulesRequests, tidemill.RulesNow},

@@ -246,7 +246,7 @@ func TestStepsToTheNewEdition(t *testing.T) {
 	}
 }
 
-// A job of edition 4 gets no notice about its edition, and a warm start into edition 5 keeps all of its state. The job
+// A job of edition 4 gets no notice about its edition, and a warm start into the newest edition keeps all of its state. The job
 // names its optimizers, because the state of the default ones is converted, which changes the digest.
 func TestWarmStartFromEdition4(t *testing.T) {
 	t.Parallel()
