@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/launch"
 	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
@@ -23,7 +24,7 @@ import (
 // this program, and after a downgrade back to that release.
 func TestDowngrade(t *testing.T) {
 	testrun.SkipUnlessLong(t, "it builds earlier releases from the git history")
-	for _, commit := range []string{"fa0ba31", "abc007f", "32a3f23", "0303431"} {
+	for _, commit := range releases[tidemill.RulesStart:] { // the first release has no windows and no pipes
 		t.Run(commit, func(t *testing.T) { downgrade(t, releaseProgram(t, commit)) })
 	}
 }
@@ -112,27 +113,6 @@ func downgrade(t *testing.T, old string) {
 	}
 }
 
-// releaseProgram returns the path of the tidemill program of a commit. If TIDEMILL_TEST_RELEASES is set, the path is
-// its value followed by the commit. Otherwise the program is built from the git history.
-func releaseProgram(t *testing.T, commit string) string {
-	if prefix := os.Getenv("TIDEMILL_TEST_RELEASES"); prefix != "" {
-		return prefix + commit
-	}
-	dir := t.TempDir()
-	archive, program := filepath.Join(dir, "source.tar"), filepath.Join(dir, "tidemill-"+commit)
-	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", archive, commit).CombinedOutput(); err != nil {
-		t.Skipf("the git history does not have commit %s; fetch it, or set TIDEMILL_TEST_RELEASES: %v: %s", commit, err, out)
-	}
-	for _, args := range [][]string{{"tar", "-xf", archive}, {"go", "build", "-o", program, "./cmd/tidemill"}} {
-		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Dir = dir
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-	}
-	return program
-}
-
 // site is a data directory on which different releases run a node in turn.
 type site struct {
 	t       *testing.T
@@ -191,7 +171,7 @@ func (s *site) await(want map[string]any, args ...string) {
 	s.t.Helper()
 	s.until(func() error {
 		got, err := s.try(args...)
-		if where := differs(want, got); err == nil && where != "" {
+		if where := differs(want, got, modelTolerance); err == nil && where != "" {
 			err = fmt.Errorf("%s %v: answer%s\n%v", s.program, args, where, got)
 		}
 		return err

@@ -29,7 +29,7 @@ gate: {mode: "off"}
 func TestMixedCluster(t *testing.T) {
 	testrun.SkipUnlessLong(t, "it builds an earlier release from the git history")
 	const rows = 6400
-	old := releaseProgram(t, "0303431")
+	old := releaseProgram(t, lastRelease())
 	s := &site{t: t, dir: t.TempDir(), program: old}
 	join := ""
 	start := func(program, dir, roles string) *launch.ChildNode {

@@ -4,100 +4,83 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
-	"encoding/json"
 	"errors"
-	"flag"
-	"fmt"
 	"io"
-	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
-	"time"
 
-	"github.com/tidemill/tidemill/internal/dev/launch"
-	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what this program answers as the answers of the release that wrote a data directory")
+// releases has the commit of each release, indexed by the edition that it closed.
+var releases = []string{"003b3d8", "fa0ba31", "abc007f", "32a3f23", "0303431", "9552c59"}
 
-// This program opens the data directories of earlier releases. Commands give the same answers, a running job keeps its
-// snapshot format, and every checksum matches. testdata/releases/README.md describes the directories.
-func TestEarlierReleases(t *testing.T) {
-	all, err := filepath.Glob("testdata/releases/*/data.tar.gz")
-	if err != nil || len(all) == 0 {
-		t.Fatalf("no data directory: %v", err)
+func lastRelease() string { return releases[len(releases)-1] }
+
+// releaseFile returns the path of a file in a release's test data. testdata/releases/README.md describes the files.
+func releaseFile(commit, name string) string {
+	return filepath.Join("testdata", "releases", commit, name)
+}
+
+func fileExists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
+}
+
+// Only the newest edition is open. Each earlier one has a release with which the tests and CI compare this program.
+func TestEachClosedEditionHasARelease(t *testing.T) {
+	if len(releases) != tidemill.RulesNow {
+		t.Fatalf("%d releases are listed, and edition %d is open; see Releases in CONTRIBUTING.md", len(releases), tidemill.RulesNow)
 	}
-	for _, packed := range all {
-		t.Run(filepath.Base(filepath.Dir(packed)), func(t *testing.T) { openRelease(t, filepath.Dir(packed)) })
+	for _, commit := range releases[tidemill.RulesStart:] {
+		if name := ".ci/api-" + commit + ".zip.xz"; !fileExists("../../" + name) {
+			t.Errorf("%s is missing; the step api of .ci/run says how to make it", name)
+		}
 	}
 }
 
-func openRelease(t *testing.T, dir string) {
-	data := unpack(t, filepath.Join(dir, "data.tar.gz"))
-	began := manifestFormats(t, data)
-	ctx := t.Context()
-	n := launchtest.StartChild(t, launch.Command{Program: "tidemill", DataDir: data}) // TestMain puts this program on the PATH
-	launchtest.WaitReady(t, n)
-	command := func(line string) (string, error) {
-		args := strings.Fields(line)
-		for i, a := range args {
-			if _, err := os.Stat(filepath.Join(dir, a)); err == nil {
-				args[i] = filepath.Join(dir, a)
+// This program opens the data directories, backups and exported models of all releases, and gives the same answers.
+func TestEarlierReleases(t *testing.T) {
+	for _, commit := range releases {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			files := unpackRelease(t, commit)
+			replayer := func(t *testing.T, dataDir string) *transcriptReplayer {
+				return &transcriptReplayer{t: t, commit: commit, unpacked: files, dataDir: filepath.Join(files, dataDir)}
 			}
-		}
-		var output, stderr bytes.Buffer
-		if code := run(ctx, append(args, "--data-dir", data, "--json"), strings.NewReader(""), &output, &stderr); code != exitOK {
-			return "", fmt.Errorf("%s: exit code %d: %s", line, code, &stderr)
-		}
-		return output.String(), nil
+			if fileExists(filepath.Join(files, "models")) {
+				t.Run("exports", func(t *testing.T) { replayer(t, "unused").replay("exports.txt") })
+			}
+			t.Run("directory", func(t *testing.T) { continueRelease(t, replayer(t, "ref")) })
+			if backup := filepath.Join(files, "backup"); fileExists(backup) {
+				t.Run("backup", func(t *testing.T) {
+					r := replayer(t, "restored")
+					r.mustRun("restore", backup, "--data-dir", r.dataDir)
+					continueRelease(t, r)
+				})
+			}
+		})
 	}
-	// Retry, because some commands fail until the models serve and the running job has restored its state.
-	questions, answers := linesOf(t, dir, "questions"), filepath.Join(dir, "answers.jsonl")
-	var got string
-	var problem error
-	for end := time.Now().Add(2 * time.Minute); ; retry.Sleep(ctx, 200*time.Millisecond) {
-		got, problem = "", nil
-		for _, q := range questions {
-			output, err := command(q)
-			got, problem = got+output, errors.Join(problem, err)
-		}
-		if problem == nil && !*rewrite {
-			problem = sameAnswers(strings.Join(linesOf(t, dir, "answers.jsonl"), "\n"), got)
-		}
-		if problem == nil || time.Now().After(end) {
-			break
-		}
-	}
-	if problem != nil {
-		t.Fatalf("it is not as it was: %v", problem)
-	}
-	if *rewrite {
-		if err := os.WriteFile(answers, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, c := range linesOf(t, dir, "then") {
-		if _, err := command(c); err != nil {
-			t.Error(err)
-		}
-	}
-	if err := n.Stop(ctx); err != nil {
-		t.Errorf("the node ended with: %v", err)
-	}
-	now := manifestFormats(t, data)
+}
+
+// continueRelease runs a node on a release's data. Afterwards, each job must still have its snapshot format, and every
+// checksum must match.
+func continueRelease(t *testing.T, r *transcriptReplayer) {
+	began := manifestFormats(t, r.dataDir)
+	r.startNode()
+	r.replay("node.txt")
+	r.stopNode()
+	now := manifestFormats(t, r.dataDir)
 	for job, format := range began {
 		if now[job] != format {
 			t.Errorf("job %s began with snapshots of format %d, and now writes format %d", job, format, now[job])
 		}
 	}
-	var output bytes.Buffer
-	if code := run(t.Context(), []string{"inspect", data, "--verify"}, strings.NewReader(""), &output, &output); code != exitOK {
-		t.Errorf("inspect --verify: exit code %d\n%s", code, &output)
-	}
+	r.mustRun("inspect", r.dataDir, "--verify")
 }
 
 // manifestFormats returns the highest format among the manifests of each job in a data directory.
@@ -122,103 +105,74 @@ func manifestFormats(t *testing.T, data string) map[string]int {
 	return formats
 }
 
-func linesOf(t *testing.T, dir, name string) []string {
-	t.Helper()
-	b, err := os.ReadFile(filepath.Join(dir, name))
-	if err != nil {
-		t.Fatal(err)
+// openReleaseArchive returns the uncompressed tar file of a release. The large archives are compressed with xz, and
+// belong to the slow tier.
+func openReleaseArchive(t *testing.T, commit string) (io.Reader, error) {
+	if large := releaseFile(commit, "data.tar.xz"); fileExists(large) {
+		testrun.SkipUnlessSlow(t, "it resumes many jobs twice, and needs xz")
+		plain, err := exec.Command("xz", "-dc", large).Output()
+		return bytes.NewReader(plain), err
 	}
-	return strings.Split(strings.TrimSpace(string(b)), "\n")
+	packed, err := os.ReadFile(releaseFile(commit, "data.tar.gz"))
+	if err != nil {
+		return nil, err
+	}
+	return gzip.NewReader(bytes.NewReader(packed))
 }
 
-// unpack returns the one folder that an archive holds, in a directory of the test.
-func unpack(t *testing.T, archive string) string {
+// unpackRelease returns a temporary directory with the contents of a release's archive.
+func unpackRelease(t *testing.T, commit string) string {
 	t.Helper()
-	f, err := os.Open(archive)
+	archive, err := openReleaseArchive(t, commit)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
-	z, err := gzip.NewReader(f)
-	if err != nil {
-		t.Fatal(err)
-	}
-	root, top := t.TempDir(), ""
-	for r := tar.NewReader(z); ; {
+	root := t.TempDir()
+	for r := tar.NewReader(archive); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
-			return filepath.Join(root, top)
-		}
-		if err != nil || !filepath.IsLocal(h.Name) {
-			t.Fatalf("%s: %v", h.Name, err)
-		}
-		top, _, _ = strings.Cut(h.Name, "/")
-		name := filepath.Join(root, filepath.FromSlash(h.Name))
-		if h.Typeflag == tar.TypeDir {
-			err = os.MkdirAll(name, 0o755)
-		} else {
-			var content []byte
-			if content, err = io.ReadAll(r); err == nil {
-				err = os.WriteFile(name, content, 0o644)
-			}
+			return root
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
+		name := filepath.Join(root, filepath.FromSlash(h.Name))
+		switch {
+		case !filepath.IsLocal(h.Name):
+			err = errors.New("it lies outside the archive's folder")
+		case h.Typeflag == tar.TypeDir:
+			err = os.MkdirAll(name, 0o755)
+		case h.Typeflag == tar.TypeReg:
+			var content []byte
+			if content, err = io.ReadAll(r); err == nil {
+				err = os.WriteFile(name, content, 0o644)
+			}
+		default:
+			err = errors.New("it is neither a file nor a folder")
+		}
+		if err != nil {
+			t.Fatalf("%s: %v", h.Name, err)
+		}
 	}
 }
 
-// sameAnswers compares two sequences of JSON objects. The objects in got may have additional members.
-func sameAnswers(want, got string) error {
-	old, now := json.NewDecoder(strings.NewReader(want)), json.NewDecoder(strings.NewReader(got))
-	for n := 1; ; n++ {
-		var w, g any
-		werr, gerr := old.Decode(&w), now.Decode(&g)
-		if errors.Is(werr, io.EOF) && errors.Is(gerr, io.EOF) {
-			return nil
-		}
-		if werr != nil || gerr != nil {
-			return fmt.Errorf("answer %d: was %v (%w), is %v (%w)", n, w, werr, g, gerr)
-		}
-		if where := differs(w, g); where != "" {
-			return fmt.Errorf("answer %d%s\nwas %v\nis  %v", n, where, w, g)
+// releaseProgram returns the path of the tidemill program of a commit. If TIDEMILL_TEST_RELEASES is set, the path is
+// its value followed by the commit. Otherwise the program is built from the git history.
+func releaseProgram(t *testing.T, commit string) string {
+	if prefix := os.Getenv("TIDEMILL_TEST_RELEASES"); prefix != "" {
+		return prefix + commit
+	}
+	dir := t.TempDir()
+	archive, program := filepath.Join(dir, "source.tar"), filepath.Join(dir, "tidemill-"+commit)
+	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", archive, commit).CombinedOutput(); err != nil {
+		t.Skipf("the git history does not have commit %s; fetch it, or set TIDEMILL_TEST_RELEASES: %v: %s", commit, err, out)
+	}
+	for _, args := range [][]string{{"tar", "-xf", archive}, {"go", "build", "-o", program, "./cmd/tidemill"}} {
+		cmd := exec.Command(args[0], args[1:]...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
 		}
 	}
-}
-
-// differs returns the path of the first value of want that is missing or different in got, or "" if there is none.
-func differs(want, got any) string {
-	switch w := want.(type) {
-	case map[string]any:
-		g, ok := got.(map[string]any)
-		if !ok {
-			return ": no object"
-		}
-		for name, v := range w {
-			a, isNumber := v.(float64)
-			b, _ := g[name].(float64)
-			if name == "prediction" && isNumber && math.Abs(a-b) < 2e-5 {
-				continue // tolerate a small difference, because processors round differently
-			}
-			if at := differs(v, g[name]); at != "" {
-				return "." + name + at
-			}
-		}
-		return ""
-	case []any:
-		g, ok := got.([]any)
-		if !ok || len(g) != len(w) {
-			return ": another list"
-		}
-		for i := range w {
-			if at := differs(w[i], g[i]); at != "" {
-				return fmt.Sprintf("[%d]%s", i, at)
-			}
-		}
-		return ""
-	}
-	if want != got {
-		return fmt.Sprintf(": was %v, is %v", want, got)
-	}
-	return ""
+	return program
 }

@@ -21,11 +21,8 @@ import (
 
 var speedPairs = flag.Int("pairs", 0, "number of pairs of runs in TestSpeed; 0 skips that test")
 
-const (
-	lastRelease = "0303431"
-	// maxSlowdown is the limit for the median ratio of this program's CPU time to that of the last release.
-	maxSlowdown = 1.15
-)
+// maxSlowdown is the limit for the median ratio of this program's CPU time to that of the last release.
+const maxSlowdown = 1.15
 
 // A timedCommand is a command line whose speed matters. DIR stands for an empty directory.
 type timedCommand struct {
@@ -97,7 +94,7 @@ func TestSpeed(t *testing.T) {
 	if *speedPairs == 0 {
 		t.Skip("it needs an idle machine for ten minutes; give -pairs 9 to run it")
 	}
-	old, now := releaseProgram(t, lastRelease), filepath.Join(t.TempDir(), "tidemill")
+	old, now := releaseProgram(t, lastRelease()), filepath.Join(t.TempDir(), "tidemill")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", now, ".").CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
@@ -109,7 +106,7 @@ func TestSpeed(t *testing.T) {
 				ratios = append(ratios, w.cpuSeconds(t, now)/before)
 			}
 			median := report.Median(ratios)
-			t.Logf("%.2f (%.2f, %.2f) times the CPU time of %s", median, slices.Min(ratios), slices.Max(ratios), lastRelease)
+			t.Logf("%.2f (%.2f, %.2f) times the CPU time of %s", median, slices.Min(ratios), slices.Max(ratios), lastRelease())
 			if !(median <= maxSlowdown) {
 				t.Errorf("the limit is %v", maxSlowdown)
 			}

@@ -6,7 +6,8 @@
 // No other package compares edition numbers; internal/dev/lint checks that.
 //
 // A released edition never changes. To change how jobs learn or what they store, add a capability to the table, with the
-// number of the edition that is not released yet.
+// number of the edition that is not released yet, tidemill.RulesNow. TestReleasedEditionsKeepTheirBits in cmd/tidemill
+// compares the earlier editions with the results of their releases.
 package edition
 
 import (
