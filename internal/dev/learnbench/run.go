@@ -37,8 +37,8 @@ const Own = "tidemill"
 // SystemNames returns the names of the systems that can be measured.
 func SystemNames() []string { return []string{Own, "lightgbm", "catboost", "vw"} }
 
-// minRows is the least number of rows of clicks. It leaves the other tables enough rows to have every class.
-const minRows = 20_000
+// MinRows is the least number of rows of clicks. It leaves the other tables enough rows to have every class.
+const MinRows = 20_000
 
 // heldOutRows is the maximum number of rows on which a model is scored.
 const heldOutRows = 20_000
@@ -61,8 +61,8 @@ func (c *Config) validate() (tables []Table, err error) {
 			return nil, tidemill.Invalid("there is no system %q", "use "+strings.Join(SystemNames(), ", "), s)
 		}
 	}
-	if c.Rows < minRows {
-		return nil, tidemill.Invalid("%d rows are too few", fmt.Sprintf("give at least %d", minRows), c.Rows)
+	if c.Rows < MinRows {
+		return nil, tidemill.Invalid("%d rows are too few", fmt.Sprintf("give at least %d", MinRows), c.Rows)
 	}
 	return tables, nil
 }

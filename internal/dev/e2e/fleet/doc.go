@@ -11,6 +11,7 @@
 //	ha_test.go            three NATS servers from deploy/ha, each killed once
 //	joining_test.go       measures a cluster that grows to hundreds of processes
 //	soak_linux_test.go    measures each role's memory over an hour
+//	recommend_scale_*     measures a recommender with a million items
 //	kafka_test.go         a job reads from a real broker
 //	kafkarecords_test.go  Debezium's Avro and Protobuf, from a real broker to predictions
 package fleet

@@ -1,4 +1,4 @@
-package tableload_test
+package cli_test
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package learnbench
+package bench
 
 import (
 	"bytes"
@@ -9,27 +9,22 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/internal/cli/clitest"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/ingest"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/cli/learn"
 	"github.com/tidemill/tidemill/internal/cli/tableload"
+	"github.com/tidemill/tidemill/internal/dev/learnbench"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 )
-
-func TestMain(m *testing.M) {
-	testrun.ReduceTestCost()
-	m.Run()
-}
 
 // written writes rows of a table as CSV, and returns the file's name.
 func written(t *testing.T, table string, first, n int64) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), table+".csv")
-	tab, err := GeneratedTableByName(table)
+	tab, err := learnbench.GeneratedTableByName(table)
 	if err == nil {
 		err = tab.Write(name, 1, first, n, nil)
 	}
@@ -41,7 +36,7 @@ func written(t *testing.T, table string, first, n int64) string {
 
 // The held-out rows continue a table, because each row depends only on its number.
 func TestRowsDependOnTheirNumberAlone(t *testing.T) {
-	for _, table := range Tables() {
+	for _, table := range learnbench.Tables() {
 		all, _ := os.ReadFile(written(t, table.Name, 0, 50))
 		last, _ := os.ReadFile(written(t, table.Name, 30, 20))
 		_, last, _ = bytes.Cut(last, []byte("\n"))
@@ -51,9 +46,10 @@ func TestRowsDependOnTheirNumberAlone(t *testing.T) {
 	}
 }
 
-func TestRunRefusesUnknownNames(t *testing.T) {
-	for _, cfg := range []Config{{Rows: minRows, Tables: []string{"x"}}, {Rows: minRows, Formats: []string{"jsonl"}}, {Rows: minRows, Systems: []string{"x"}}, {Rows: 5}} {
-		if _, err := Run(t.Context(), cfg); !errors.Is(err, tidemill.ErrInvalid) {
+func TestLearnBenchRefusesUnknownNames(t *testing.T) {
+	const minRows = learnbench.MinRows
+	for _, cfg := range []learnbench.Config{{Rows: minRows, Tables: []string{"x"}}, {Rows: minRows, Formats: []string{"jsonl"}}, {Rows: minRows, Systems: []string{"x"}}, {Rows: 5}} {
+		if _, err := learnbench.Run(t.Context(), cfg); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%+v: %v", cfg, err)
 		}
 	}
@@ -76,13 +72,13 @@ func TestAllocationsPerRow(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it needs enough rows to outweigh the start of a node")
 	const rows = 60_000
 	name := written(t, "clicks", 0, rows)
-	train := func(job bench.ClicksJobConfig) func(*testing.T) cost {
+	train := func(job ClicksJobConfig) func(*testing.T) cost {
 		return func(t *testing.T) cost {
-			text, err := bench.ClicksJob(job)
+			text, err := ClicksJob(job)
 			if err != nil {
 				t.Fatal(err)
 			}
-			r, err := bench.Train(t.Context(), bench.TrainConfig{Dir: t.TempDir(), Job: text, Rows: rows, Seed: 1, Partitions: 8, Slots: 2})
+			r, err := Train(t.Context(), TrainConfig{Dir: t.TempDir(), Job: text, Rows: rows, Seed: 1, Partitions: 8, Slots: 2})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -113,9 +109,9 @@ func TestAllocationsPerRow(t *testing.T) {
 				}
 			})
 		}},
-		{"auto", cost{6.5, 9500}, train(bench.ClicksJobConfig{Model: tidemill.Auto})},
-		{"ftrl", cost{3, 5700}, train(bench.ClicksJobConfig{Optimizer: tidemill.FTRL})},
-		{"deepfm", cost{3.2, 10_500}, train(bench.ClicksJobConfig{Model: tidemill.DeepFM})},
+		{"auto", cost{6.5, 9500}, train(ClicksJobConfig{Model: tidemill.Auto})},
+		{"ftrl", cost{3, 5700}, train(ClicksJobConfig{Optimizer: tidemill.FTRL})},
+		{"deepfm", cost{3.2, 10_500}, train(ClicksJobConfig{Model: tidemill.DeepFM})},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2)) // buffers are kept per processor

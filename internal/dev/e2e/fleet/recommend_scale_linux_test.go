@@ -1,4 +1,4 @@
-package recommend_test
+package fleet
 
 import (
 	"bytes"
@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -162,13 +161,7 @@ func (n *measuredNode) requestMillis(s *shop) float64 {
 // request does not grow with the catalogue, and the memory levels off.
 func TestRecommendAtScale(t *testing.T) {
 	testrun.SkipUnlessLong(t, "it trains on six million events")
-	program := os.Getenv("TIDEMILL_TEST_PROGRAM")
-	if program == "" {
-		program = filepath.Join(t.TempDir(), "tidemill")
-		if out, err := exec.Command("go", "build", "-o", program, "../../../cmd/tidemill").CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-	}
+	program := string(newFleet(t).bin)
 	const stage = 500_000
 	for _, c := range []struct{ items, stages int }{{10_000, 1}, {1_000_000, 12}} {
 		t.Run(strconv.Itoa(c.items), func(t *testing.T) {
