@@ -62,7 +62,7 @@ cuda-check-bundle: ## dist/cuda-check: cuda-check as a folder for a machine that
 	@du -sh $(DIST)/cuda-check
 
 test: ## all tests, or those of PKG=./ps
-	go test $(PKG)
+	GOGC=400 go test -vet=off $(PKG)
 
 # full-disk fills a 1 GB disk for half an hour. FULL_SECONDS=60 shortens the run, and FULL_RATE=10MB limits the load on the machine.
 FULL_SECONDS ?= 1800

@@ -1,115 +1,128 @@
 # shellcheck shell=bash
-# The runner of .ci/run, which sources this file in the repository's root and then calls run_steps.
+# The runner of .ci/run, which sources this file in the repository's root and then calls run_steps. A step NAME is a function step_NAME.
 #
-# A step NAME is a function step_NAME. It may have a function inputs_NAME, which names the files that the step reads by calling files and
-# packages, and prints the versions of the step's tools. The step is skipped if it has passed on this machine with the same inputs. A step
-# without that function always runs, and so does every step of the long run, which draws new seeds.
+# Queues. Each element of the array queues names steps that run one after another. The queues run side by side, after all other steps.
+#
+# Records. A step is skipped if it has passed on this machine with the same inputs. All steps have the same inputs, which list_inputs
+# prints, so that none can be forgotten. A step that depends on anything else calls always_runs.
 
-tmp=$(mktemp -d)     # for files that steps share
-scratch=$tmp/scratch # emptied before each step
+tmp=$(mktemp -d)                                   # for files that steps share; each step also has a directory $scratch
 passed=${XDG_CACHE_HOME:-$HOME/.cache}/tidemill/ci # holds an empty file STEP-HASH for each pass
-step=
-table=()
+queues=()
 
 # Prints the table of times on exit, after success or failure.
 ended() {
   local code=$?
+  [ ! -e "$tmp/times" ] || printf '\n== times\n%s\n' "$(cat "$tmp/times")"
+  [ ! -e "$tmp/failed" ] || cat "$tmp/failed"
+  [ $code -ne 0 ] || printf 'all steps passed in %d s\n' "$SECONDS"
   rm -rf "$tmp"
-  [ -z "$step" ] || note FAILED
-  [ ${#table[@]} -eq 0 ] || printf '\n== times\n%s\n' "$(printf '  %s\n' "${table[@]}")"
-  if [ -n "$step" ]; then
-    printf 'step %s FAILED\n' "$step"
-  elif [ $code -eq 0 ]; then
-    printf 'all steps passed in %d s\n' "$SECONDS"
-  fi
 }
 trap ended EXIT
+trap 'exit 130' INT
 
-# note RESULT adds the current step to the table.
-note() { table+=("$(printf '%-10s %5d s  %s' "$step" $((SECONDS - began)) "$1")"); }
+# Keeps the current step from being recorded, for example because it draws a random seed or downloads packages without fixed versions.
+always_runs() { touch "$scratch/always-runs"; }
 
-# files PATHSPEC... adds files to the inputs. They need not be committed or added.
-files() { git -c core.quotePath=false ls-files --cached --others --exclude-standard -- "$@" >>"$tmp/files"; }
-
-# packages [FLAG...] PACKAGE... adds the source files of packages, and of all that they import from this module. It takes the flags of go
-# list, such as -test and -tags. go.sum stands for the other modules.
-packages() {
-  local list template='{{if and .Module .Module.Main}}{{$dir := .Dir}}'
-  for list in GoFiles CgoFiles CFiles CXXFiles HFiles SFiles EmbedFiles IgnoredGoFiles IgnoredOtherFiles; do
-    template+="{{range .$list}}{{\$dir}}/{{.}}{{\"\\n\"}}{{end}}"
+# Describes every file of the checkout, also those that git ignores, the outside data, the installed programs, the machine, and the
+# variables that change what tools and tests do.
+list_inputs() {
+  local dir dirs
+  find . -path ./.git -prune -o -printf '%p %y %m %l\n'
+  find . -path ./.git -prune -o -type f -exec sha256sum {} +
+  git ls-files
+  dir=${TIDEMILL_TEST_DATA:-../shared/data}
+  [ ! -d "$dir" ] || find -L "$dir" -type f -printf '%p %s %T@\n'
+  IFS=: read -ra dirs <<<"$PATH"
+  for dir in "${dirs[@]}"; do
+    [ ! -d "$dir" ] || find "$dir/" -maxdepth 1 -xtype f -exec stat -L -c '%n %s %Y' {} +
   done
-  go list -deps -f "$template{{end}}" "$@" | while IFS= read -r file; do echo "${file#"$PWD"/}"; done >>"$tmp/files"
+  uname -srm
+  grep -m 1 -E '^(flags|Features)' /proc/cpuinfo
+  go env GOVERSION GOOS GOARCH GOAMD64 GOFLAGS GOEXPERIMENT CGO_ENABLED CC
+  env | grep -E '^(TIDEMILL_|RAPID_|STANDIN_|GO|CGO_|JAVA_|PATH=|TZ=)'
 }
 
-# Writes the hashes of the current step's files to $tmp/sums, and prints a hash of all its inputs. Besides those that the step names, these
-# are the step's commands, the functions that steps share, the toolchain, and the variables that change what tests do.
+# Sets inputs to a hash of the present inputs. It is empty if they cannot be listed, and in the long run, which draws new seeds.
 hash_inputs() {
-  local file name
-  printf '%s\n' go.mod go.sum >"$tmp/files"
-  {
-    "inputs_$step"
-    for name in $(compgen -A function); do
-      case $name in
-      "step_$step" | "inputs_$step") declare -f "$name" ;;
-      step_* | inputs_*) ;;
-      *) declare -f "$name" ;;
-      esac
-    done
-    uname -srm
-    go env GOVERSION GOOS GOARCH GOAMD64 GOFLAGS GOEXPERIMENT CGO_ENABLED
-    "$(go env CC)" --version
-    env | sed -nE '/^(TIDEMILL|RAPID|STANDIN)_|^GODEBUG=/p' | LC_ALL=C sort
-  } >"$tmp/versions"
-  # Git lists deleted files, and go list the main files that it generates for tests.
-  LC_ALL=C sort -u "$tmp/files" | while IFS= read -r file; do
-    [ ! -f "$file" ] || printf '%s\0' "$file"
-  done | xargs -0 sha256sum >"$tmp/sums"
-  cat "$tmp/versions" "$tmp/sums" | sha256sum | cut -c 1-32
+  inputs=
+  [ "${TIDEMILL_TEST_LONG:-}" != 1 ] || return 0
+  attempt list_inputs >"$scratch/inputs" 2>"$scratch/inputs.log"
+  if [ "$status" -eq 0 ]; then
+    inputs=$(LC_ALL=C sort "$scratch/inputs" | sha256sum | cut -c 1-32)
+  else
+    echo "no record applies, because the inputs cannot be listed: $(tail -n 1 "$scratch/inputs.log")"
+  fi
 }
 
-# Sets record to the file that records a pass of the current step with its present inputs, or to nothing if the step must run in any case.
-find_record() {
-  record=
-  [ "${TIDEMILL_TEST_LONG:-}" != 1 ] && declare -F "inputs_$step" >/dev/null || return 0
-  # A test of the subshell's status would disable set -e inside it, and a failed command could then leave inputs out.
+# attempt COMMAND... runs a function in a subshell up to its first failure, and sets status. Never call it in an if or with ||, because
+# bash then ignores set -e in the subshell.
+attempt() {
   set +e
   (
     set -e
-    hash_inputs
-  ) >"$tmp/hash" 2>"$tmp/hash.log"
-  local code=$?
+    "$@"
+  )
+  status=$?
   set -e
-  if [ $code -eq 0 ]; then
-    record=$passed/$step-$(cat "$tmp/hash")
-  else
-    echo "the step runs, because its inputs cannot be listed: $(tail -n 1 "$tmp/hash.log")"
-  fi
 }
 
-# run_steps NAME... runs steps in order, and stops at the first failure.
-run_steps() {
+# run_step NAME runs a step unless it has a record, and adds it to the table. It notes a failure in $tmp/failed.
+run_step() {
+  local scratch=$tmp/step-$1 began=$SECONDS cpu=0 result=passed TIMEFORMAT='%0U + %0S' inputs before status
+  printf '\n== %s\n' "$1"
+  mkdir "$scratch"
+  hash_inputs
+  before=$inputs
+  if [ -n "$before" ] && [ -e "$passed/$1-$before" ]; then
+    echo "skipped: the step has passed on this machine with the same inputs; delete $passed/$1-$before to run it again"
+    result=skipped
+  else
+    { time attempt "step_$1" 2>&1; } 2>"$scratch/cpu"
+    cpu=$(($(cat "$scratch/cpu")))
+    if [ "$status" -ne 0 ]; then
+      result=FAILED
+      echo "step $1 FAILED" >>"$tmp/failed"
+    elif [ -n "$before" ] && [ ! -e "$scratch/always-runs" ]; then
+      hash_inputs # if a file was edited while the step ran, it is not known which content passed
+      { [ "$inputs" = "$before" ] && mkdir -p "$passed" && touch "$passed/$1-$before"; } || echo "the pass is not recorded"
+    fi
+  fi
+  rm -rf "$scratch"
+  printf '  %-10s %5d s %5d s of CPU  %s\n' "$1" $((SECONDS - began)) "$cpu" "$result" | tee -a "$tmp/times"
+}
+
+# run_queues QUEUE... runs queues side by side, and prints each step's output in one piece. It uses a pipeline, because commands that a
+# script starts with & ignore Ctrl-C.
+run_queues() {
   local name
+  [ $# -gt 0 ] || return 0
+  {
+    for name in $1; do
+      [ ! -e "$tmp/failed" ] || break
+      printf '\n(%s begins at %d s)\n' "$name" "$SECONDS"
+      run_step "$name" >"$tmp/$name.log" </dev/null 3>&-
+      cat "$tmp/$name.log"
+    done >&3 | run_queues "${@:2}"
+  } 3>&1
+}
+
+# run_steps NAME... runs steps. After a failure, the running steps finish and no other begins.
+run_steps() {
+  local name i chosen=()
   for name in "$@"; do
     declare -F "step_$name" >/dev/null || { echo "there is no step $name; .ci/run lists the steps at its end"; exit 2; }
+    for i in "${!queues[@]}"; do
+      [[ " ${queues[i]} " != *" $name "* ]] || chosen[i]+=" $name "
+    done
   done
-  for step in "$@"; do
-    printf '\n== %s\n' "$step"
-    began=$SECONDS
-    rm -rf "$scratch"
-    mkdir "$scratch"
-    find_record
-    if [ -e "$record" ]; then
-      echo "skipped: the step has passed on this machine with the same inputs; delete $record to run it again"
-      note skipped
-      continue
+  # One queue needs no buffered output, and the long run measures times.
+  [ ${#chosen[@]} -gt 1 ] && [ "${TIDEMILL_TEST_LONG:-}" != 1 ] || chosen=('')
+  for name in "$@"; do
+    if [[ "${chosen[*]}" != *" $name "* ]] && [ ! -e "$tmp/failed" ]; then
+      run_step "$name"
     fi
-    "step_$step" # do not call this in an if or with ||, which would disable set -e inside the step
-    # If a file was edited while the step ran, it is not known which content passed.
-    if [ -n "$record" ] && sha256sum --check --status "$tmp/sums" 2>/dev/null; then
-      { mkdir -p "$passed" && touch "$record"; } || echo "the pass is not recorded, so the step will run again"
-    fi
-    note passed
-    printf '== %s: %d s\n' "$step" $((SECONDS - began))
   done
-  step=
+  run_queues "${chosen[@]}"
+  [ ! -e "$tmp/failed" ]
 }

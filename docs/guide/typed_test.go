@@ -184,7 +184,7 @@ func (m *machine) stopNode() {
 
 // run runs one command and returns its output. A node that is started with & replaces the previous one.
 func (m *machine) run(line string) string {
-	if strings.HasPrefix(line, "go test ./...") || strings.HasPrefix(line, "pip install ") {
+	if strings.Contains(line, "go test ") || strings.HasPrefix(line, "pip install ") {
 		m.t.Logf("not run, because the steps test and python of .ci/run do it: %s", line)
 		return ""
 	}

@@ -5,7 +5,7 @@
 //   - banned calls, and statements hidden in an if, in Go code (code_test.go)
 //   - no comparisons of edition numbers (editions_test.go)
 //   - one way for tests and benchmarks to start a node (nodes_test.go)
-//   - inputs of the steps of .ci/run (ci_test.go)
+//   - the steps of .ci/run, and its runner (ci_test.go)
 //   - valid links and complete indexes (links_test.go)
 //   - banned words (words_test.go)
 //
