@@ -35,11 +35,15 @@ type Definition struct {
 	Reach time.Duration `json:"reach,omitempty"`
 }
 
+// aggregateRules is the edition by which the expressions of aggregates are read. It is part of a Definition, whose hash names
+// checkpoints and holds on topics, so it must not follow the program's newest edition.
+const aggregateRules = tidemill.RulesJoins
+
 // DefinitionOf returns the definition of the Table that l reads.
 func DefinitionOf(l *tidemill.Lookup) Definition {
 	d := Definition{Topic: l.Topic, Keys: l.Keys, Time: l.Time, Zone: l.Zone, Reach: l.Back + l.History}
 	if a := l.Aggregate; a != nil {
-		d.Query = &join.Query{Rules: tidemill.RulesNow, Where: a.Where, Value: a.Value, Function: join.Function(a.Function)}
+		d.Query = &join.Query{Rules: aggregateRules, Where: a.Where, Value: a.Value, Function: join.Function(a.Function)}
 		d.Reach += a.Within
 		return d
 	}

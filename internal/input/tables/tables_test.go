@@ -259,3 +259,12 @@ func TestUnreadableCheckpointOfAggregate(t *testing.T) {
 		t.Errorf("the start gives %v", err)
 	}
 }
+
+// The checkpoint of an aggregate may be the only copy of its rows, so it must be found under the name that the release 9552c59 gave it.
+func TestCheckpointKeepsItsReleasedName(t *testing.T) {
+	failed := &tidemill.LookupAggregate{Within: 10 * time.Minute, Function: "count", Where: "NOT ok"}
+	d := lookup.DefinitionOf(&tidemill.Lookup{Topic: "logins", Keys: []string{"customer"}, Time: "ts", Aggregate: failed})
+	if got, want := checkpointName("", d), "tables/replicas/75c46e3f72b32e45"; got != want {
+		t.Errorf("the name is %s, and was %s", got, want)
+	}
+}
