@@ -146,7 +146,7 @@ func listFuzzTargets(ctx context.Context, packages []string) ([]target, error) {
 	}
 	var all []target
 	for _, pkg := range with {
-		output, err := runGoCommand(ctx, "test", "-list", "^Fuzz", pkg)
+		output, err := runGoCommand(ctx, "test", "-vet=off", "-list", "^Fuzz", pkg)
 		if err != nil {
 			return nil, err
 		}
