@@ -101,8 +101,8 @@ run_queues() {
     for name in $1; do
       [ ! -e "$tmp/failed" ] || break
       printf '\n(%s begins at %d s)\n' "$name" "$SECONDS"
-      run_step "$name" >"$tmp/$name.log" </dev/null 3>&-
-      cat "$tmp/$name.log"
+      run_step "$name" >"$tmp/output-$name" </dev/null 3>&-
+      cat "$tmp/output-$name"
     done >&3 | run_queues "${@:2}"
   } 3>&1
 }
