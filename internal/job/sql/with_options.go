@@ -52,7 +52,8 @@ func (r *parser) options(s *statement) {
 	}
 }
 
-// optionValue parses the value of an option. A string that begins with { or [ is passed on as a YAML mapping or list.
+// optionValue parses the value of an option. A string that begins with { or [ is passed on as a YAML mapping or list,
+// unless it is an Avro schema, which is JSON within a text.
 func (r *parser) optionValue(o *parsedWithOption) {
 	t := r.Next()
 	o.from = t.At
@@ -63,7 +64,8 @@ func (r *parser) optionValue(o *parsedWithOption) {
 			r.Fail(t.At, "write it in one line", "the text has several lines")
 		}
 		o.value = spec.Quote(t.Text)
-		if strings.HasPrefix(t.Text, "{") || strings.HasPrefix(t.Text, "[") {
+		isSchema := strings.Join(o.path, ".") == "stream.kafka.avro"
+		if !isSchema && (strings.HasPrefix(t.Text, "{") || strings.HasPrefix(t.Text, "[")) {
 			o.value = t.Text
 		}
 	case t.Kind == expr.Number:
