@@ -23,6 +23,9 @@ import (
 // an exchange, so an idle job holds nothing on its servers, and does not delay their shutdown.
 const idleStreamCheck = 250 * time.Millisecond
 
+// unaryExchanges is the number of exchanges after which a stream is tried again.
+const unaryExchanges = 1000
+
 // Exchanges implements wire.RemotePS.
 func (c *client) Exchanges(ctx context.Context) wire.Exchanger {
 	return &exchanger{client: c, streamContext: func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) }}
@@ -33,7 +36,9 @@ func (c *client) Exchanges(ctx context.Context) wire.Exchanger {
 type exchanger struct {
 	*client
 	streamContext func() (context.Context, context.CancelFunc)
-	unary         atomic.Bool // the server is of an earlier release, or an exchange has exceeded the size of a message
+	// unaryLeft is the number of further exchanges that use unary calls. The server is of an earlier release, or it or a
+	// proxy has refused an exchange, for example because of its size.
+	unaryLeft atomic.Int64
 
 	mu       sync.Mutex
 	idle     []*exchangeStream // the last one is used first
@@ -61,14 +66,15 @@ func (e *exchanger) Push(ctx context.Context, req *wire.PushRequest) error {
 
 // Exchange implements wire.Exchanger.
 func (e *exchanger) Exchange(ctx context.Context, pushes []*wire.PushRequest, pull *wire.PullRequest, into *wire.PullReply) error {
-	if e.unary.Load() {
+	if e.unaryLeft.Load() > 0 {
+		e.unaryLeft.Add(-1)
 		return e.exchangeInUnaryCalls(ctx, pushes, pull, into)
 	}
 	err := e.exchangeOnStream(ctx, pushes, pull, into)
 	if code := status.Code(err); code != codes.Unimplemented && code != codes.ResourceExhausted {
 		return err
 	}
-	e.unary.Store(true)
+	e.unaryLeft.Store(unaryExchanges)
 	return e.exchangeInUnaryCalls(ctx, pushes, pull, into)
 }
 

@@ -3,13 +3,16 @@ package connect
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/history"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs/api"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/trainer/link"
@@ -23,6 +26,10 @@ type Cluster struct {
 	Jobs    *api.Client     // client of the job service; use it through CallWithRetry or CallJobService
 	Judge   judge.Service   // client of the judge; use it through CallJudgeService
 	History history.Service // client of the history service; use it through CallWithRetry or CallJobService
+
+	// WaitsOutStalls makes CallWithRetry repeat a call while the node reports that its stream or its store does not answer.
+	// A command sets it if a failure would discard much work.
+	WaitsOutStalls bool
 }
 
 // Connect returns a connection to the target's node. The caller closes it.
@@ -36,7 +43,7 @@ func (p *Target) Connect() (*Cluster, error) {
 		return nil, err
 	}
 	cmd := link.NewCommander(conn)
-	return &Cluster{conn, addr, cmd, api.NewClient(conn, UserName()), judge.NewClient(conn), history.NewClient(conn, cmd)}, nil
+	return &Cluster{Conn: conn, Addr: addr, cmd: cmd, Jobs: api.NewClient(conn, UserName()), Judge: judge.NewClient(conn), History: history.NewClient(conn, cmd)}, nil
 }
 
 // Close closes the connection.
@@ -68,11 +75,21 @@ func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string
 func CallWithRetry[T any](ctx context.Context, c *Cluster, f func(ctx context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	v, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
-	if err != nil {
-		err = c.AddHintIfUnreachable(ctx, err)
+	for {
+		v, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
+		if err != nil {
+			err = c.AddHintIfUnreachable(ctx, err)
+		}
+		if !c.WaitsOutStalls || !isStall(err) || !retry.Sleep(ctx, time.Second) {
+			return v, err
+		}
 	}
-	return v, err
+}
+
+// isStall reports whether a result of AddHintIfUnreachable means that the node answers, but cannot do the work at present.
+func isStall(err error) bool {
+	_, answered := errors.AsType[*rpc.Error](err)
+	return answered && errors.Is(err, tidemill.ErrUnavailable)
 }
 
 // CallJobService calls f with the name of a job or model. As in CallWithRetry, it applies a time limit and retries while the cluster

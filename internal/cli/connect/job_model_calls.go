@@ -2,14 +2,12 @@ package connect
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
@@ -26,8 +24,8 @@ func (c *Cluster) Follow(ctx context.Context, job string, f func(jobs.Status) (e
 		})
 		// Keep retrying while the node reports that the stream is unavailable, but fail at once if the node itself is
 		// unreachable.
-		failure, wire := c.AddHintIfUnreachable(ctx, err), (*rpc.Error)(nil)
-		if !errors.Is(failure, tidemill.ErrUnavailable) || !errors.As(failure, &wire) || time.Since(lastUpdate) > CallTimeout || !retry.Sleep(ctx, time.Second) {
+		failure := c.AddHintIfUnreachable(ctx, err)
+		if !isStall(failure) || time.Since(lastUpdate) > CallTimeout || !retry.Sleep(ctx, time.Second) {
 			return failure
 		}
 	}

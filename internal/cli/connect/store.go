@@ -35,7 +35,7 @@ func (p *Target) OpenStore(ctx context.Context, url string) (*blob.Bucket, func(
 	if _, err := store.IsAccessible(ctx); err != nil {
 		done()
 		if errors.Is(err, tidemill.ErrInvalid) { // the node does not implement the store service
-			return nil, nil, fmt.Errorf("the node at %s offers no object store; name one with role stream, or the store with --store: %w", addr, tidemill.ErrUnavailable)
+			return nil, nil, fmt.Errorf("the node at %s offers no object store; name one with role trainer or stream, or the store with --store: %w", addr, tidemill.ErrUnavailable)
 		}
 		return nil, nil, ExplainUnreachable(ctx, err, "node", addr, "--server")
 	}

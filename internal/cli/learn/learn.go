@@ -127,6 +127,7 @@ func (l *learnRun) loadAndTrain(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
+	c.WaitsOutStalls = true
 	if _, err := connect.CallWithRetry(ctx, c, c.Jobs.List); err != nil { // wait until the cluster has elected a leading trainer
 		return err
 	}

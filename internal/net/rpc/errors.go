@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -143,6 +144,9 @@ func FromStatus(err error) error {
 		return err
 	}
 	e := &Error{Kind: byCode[st.Code()], Code: st.Code(), Message: redactAddresses(st.Message())}
+	if isTransportFailure(st) {
+		e.Kind = tidemill.ErrUnavailable
+	}
 	if e.Message == "" {
 		e.Message = strings.ToLower(st.Code().String())
 	}
@@ -162,6 +166,17 @@ func FromStatus(err error) error {
 		}
 	}
 	return e
+}
+
+// isTransportFailure reports whether a status comes from the connection or a proxy, although its code does not say so. A
+// proxy can only reset a stream that has begun, which gRPC reports as Internal. Such a call may succeed when it is repeated.
+func isTransportFailure(st *status.Status) bool {
+	if st.Code() != codes.Internal && st.Code() != codes.Unknown {
+		return false
+	}
+	// The peer has failed, or a message cannot be encoded or decoded.
+	lasting := []string{internal, "marshal", "cannot be decoded"}
+	return !slices.ContainsFunc(lasting, func(text string) bool { return strings.Contains(st.Message(), text) })
 }
 
 // Failed converts err with FromStatus, and prefixes it with the name of the operation. A cancelled call also gets the

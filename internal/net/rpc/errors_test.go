@@ -193,3 +193,23 @@ func sentText(err error) string {
 	}
 	return errtext.StripErrorKinds(err.Error())
 }
+
+// The first messages are those of calls whose server died behind Envoy and HAProxy.
+func TestFailuresOfTheTransportAreRetried(t *testing.T) {
+	for _, c := range []struct {
+		err     error
+		retried bool
+	}{
+		{status.Error(codes.Internal, "stream terminated by RST_STREAM with error code: INTERNAL_ERROR"), true},
+		{status.Error(codes.Internal, "server closed the stream without sending trailers"), true},
+		{status.Error(codes.Internal, "unexpected EOF"), true},
+		{status.Error(codes.Unknown, "unexpected HTTP status code received from server: 500 (Internal Server Error)"), true},
+		{status.Error(codes.Internal, "grpc: error while marshaling: string field contains invalid UTF-8"), false},
+		{ToStatus(errors.New("a bug")), false},
+		{ToStatus(Failed("forward", ToStatus(errors.New("a bug")))), false},
+	} {
+		if got := errors.Is(FromStatus(c.err), tidemill.ErrUnavailable); got != c.retried {
+			t.Errorf("%v: retried is %t", c.err, got)
+		}
+	}
+}

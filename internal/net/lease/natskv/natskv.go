@@ -464,6 +464,8 @@ func (s *Store) wrapError(op, key string, err error) error {
 		kind = tidemill.ErrFull
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrPermissionViolation):
 		kind = tidemill.ErrDenied
+	case errors.Is(err, nats.ErrReconnectBufExceeded): // nothing is buffered while the connection is down
+		err = nats.ErrDisconnected
 	}
 	return fmt.Errorf("%s in bucket %s: %w: %w", what, s.bucket, kind, err)
 }
