@@ -49,13 +49,16 @@ func (s *labelledBatch) rowWeight(row int) float64 {
 
 // add retains a batch.
 func (r *recentRows) add(s labelledBatch, regression bool) {
-	s.Rows.Retain()
 	for i, y := range s.labels {
 		if regression && y != 0 || !regression && s.baseline[i] > ln2 {
 			s.events++
 		}
 	}
-	r.batches, r.rows, r.bytes = append(r.batches, s), r.rows+len(s.labels), r.bytes+rows.Size(s.Rows)
+	if !r.mergeSmallBatch(&s) {
+		s.Rows.Retain()
+		r.batches, r.bytes = append(r.batches, s), r.bytes+rows.Size(s.Rows)
+	}
+	r.rows += len(s.labels)
 	r.trim(maxRecent)
 }
 

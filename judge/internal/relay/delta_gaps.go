@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/delta"
@@ -14,6 +15,17 @@ import (
 // This file closes gaps between a stored version and the buffered deltas that should apply to it. A gap arises if the
 // first replica came late, a delta was missed, or the job has a new leader. The deltas then begin at a later snapshot,
 // from which the missing parameter rows are read.
+
+// errAwaitsSnapshot is the reason for a gap that closes by itself. A young job nearly always has a snapshot under way, so
+// such a gap is worth a warning only after quietGap, which is three times the default interval of snapshots.
+var errAwaitsSnapshot = errors.New("they resume after the job's next snapshot")
+
+const quietGap = 30 * time.Second
+
+// isPassingGap reports whether an error of alignDeltasWithBase needs no warning yet. The caller holds r.work.
+func (r *Relay) isPassingGap(err error) bool {
+	return errors.Is(err, errAwaitsSnapshot) && time.Since(r.gapSince) < quietGap
+}
 
 // maxDeltaBytes returns the maximum size in bytes of the changes that live updates carry on top of a version.
 func maxDeltaBytes(m *snapshot.VersionManifest) int64 {
@@ -49,6 +61,9 @@ func (r *Relay) setDeltaGapReason(err error) error {
 		r.gap = err.Error()
 	}
 	r.mu.Unlock()
+	if began {
+		r.gapSince = time.Now()
+	}
 	if began && r.cfg.GapBegan != nil {
 		r.cfg.GapBegan()
 	}
@@ -126,7 +141,7 @@ func (r *Relay) newestSnapshotInBuffer(ctx context.Context, pieces []mergedDelta
 		}
 	}
 	if err == nil || errors.Is(err, tidemill.ErrNotFound) {
-		err = errors.New("they resume after the job's next snapshot")
+		err = errAwaitsSnapshot
 	}
 	return nil, 0, err
 }

@@ -44,6 +44,7 @@ type Relay struct {
 	states     []liveUpdatedModel // the model's recent live states, oldest first
 	unreadable int64              // the last version that versionToRebaseOnto could not load
 	lastErr    string             // the last error that was logged
+	gapSince   time.Time          // when the last gap began
 
 	mu        sync.Mutex // guards the remaining fields
 	judging   LocalJudge
@@ -104,7 +105,10 @@ func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	defer r.work.Unlock()
 	err := r.refreshChampionRecord(ctx)
 	r.bufferDelta(d)
-	err = errors.Join(err, r.alignDeltasWithBase(ctx, d), r.applyNewestDelta(ctx, d))
+	if gap := r.alignDeltasWithBase(ctx, d); !r.isPassingGap(gap) {
+		err = errors.Join(err, gap)
+	}
+	err = errors.Join(err, r.applyNewestDelta(ctx, d))
 	trouble := ""
 	if err != nil && ctx.Err() == nil {
 		if trouble = err.Error(); trouble != r.lastErr {

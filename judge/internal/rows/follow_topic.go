@@ -34,9 +34,10 @@ type RowsNeededByGate struct {
 // followState is the state of the continuous reading that Reader.Follow starts.
 type followState struct {
 	begin    tidemill.Cut
-	position tidemill.Cut      // Take has returned the rows before this cut
-	pages    []*windowed.Pages // window state, indexed by partition; nil if there are no windowed aggregates or the batches already have them
-	batches  chan tidemill.Batch
+	position tidemill.Cut        // Take has returned the rows before this cut
+	pages    []*windowed.Pages   // window state, indexed by partition; nil if there are no windowed aggregates or the batches already have them
+	read     chan tidemill.Batch // from the readers to the burstEndFinder
+	batches  chan tidemill.Batch // from there to the judge
 	failed   chan error
 	stop     context.CancelFunc
 	readers  sync.WaitGroup
@@ -55,7 +56,7 @@ func (r *Reader) Follow(ctx context.Context, d RowsNeededByGate) error {
 		return ErrDropped
 	}
 	from := d.From.Max(first)
-	t := &followState{begin: from, position: from.Clone(), batches: make(chan tidemill.Batch), failed: make(chan error)}
+	t := &followState{begin: from, position: from.Clone(), read: make(chan tidemill.Batch), batches: make(chan tidemill.Batch), failed: make(chan error)}
 	ctx, t.stop = context.WithCancel(ctx)
 	if r.needsMergedLog(&r.Spec, r.windows) {
 		topic.Close()
@@ -68,6 +69,7 @@ func (r *Reader) Follow(ctx context.Context, d RowsNeededByGate) error {
 		t.readers.Wait()
 		return err
 	}
+	t.readers.Go(func() { r.bursts.forward(ctx, t.read, t.batches) })
 	r.startUnlabelledDriftMonitor(ctx, &t.readers)
 	r.tail = t
 	return nil
@@ -126,7 +128,7 @@ func (t *followState) sendBatches(ctx context.Context, name string, next func() 
 		}
 		for i, b := range batches {
 			select {
-			case t.batches <- b:
+			case t.read <- b:
 			case <-ctx.Done():
 				Release(batches[i:])
 				return

@@ -66,6 +66,7 @@ type Reader struct {
 	drift   driftDetectors
 	history backfillDetector
 	sampler sampler
+	bursts  burstEndFinder
 }
 
 // New returns a reader that is not open yet.

@@ -50,6 +50,12 @@ func (s *sampler) nextSampleRate(n int64, now time.Time) float64 {
 	return share
 }
 
+// samplesUntil returns the time until which further rows may be sampled. It allows for batches that are already under way.
+func (s *sampler) samplesUntil() time.Time {
+	seconds := (s.used + taperRows - burstRows) / SampleAbove
+	return s.at.Add(time.Duration(seconds * float64(time.Second)))
+}
+
 // describe returns a sentence about recent sampling, or "" if all rows were scored.
 func (s *sampler) describe(now time.Time) string {
 	if s.seen == 0 || now.Sub(s.last) > reportSampleFor {
@@ -67,7 +73,12 @@ func InSample(offset int64, share float64) bool {
 
 // SampleRate returns the share of a batch of new rows that the judge is to score. Call it once for each batch.
 func (r *Reader) SampleRate(b tidemill.Batch) float64 {
-	return r.sampler.nextSampleRate(b.Rows.NumRows(), time.Now())
+	if r.bursts.endsBurst(b) {
+		return 1
+	}
+	share := r.sampler.nextSampleRate(b.Rows.NumRows(), time.Now())
+	r.bursts.setSamplingUntil(r.sampler.samplesUntil())
+	return share
 }
 
 // DescribeSampling returns a sentence about the judge's sample, or "" if it has recently scored all rows.
