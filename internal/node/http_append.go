@@ -26,6 +26,13 @@ func (n *Node) setUpAppendRoute(addr net.Addr) {
 
 // serveAppend handles appendRoute, and writes to the audit log.
 func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
+	// Before a sender such as Event Grid subscribes a webhook, it asks whether the target accepts its events.
+	if origin := r.Header.Get("WebHook-Request-Origin"); origin != "" && r.Method == http.MethodOptions {
+		w.Header().Set("Allow", http.MethodPost)
+		w.Header().Set("WebHook-Allowed-Origin", origin)
+		w.Header().Set("WebHook-Allowed-Rate", "*")
+		return
+	}
 	if r.Method != http.MethodPost {
 		n.countRefusedRequest(r, tidemill.Invalid("the method is %.20s", "use POST", r.Method))
 		w.Header().Set("Allow", http.MethodPost)
@@ -38,6 +45,10 @@ func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
 	n.writeAuditRecord(throttleAllLevels(r.Context()), &auditRecord{verb: callTable[routeKey+appendRoute].verb, topic: topic, from: r.RemoteAddr, tls: r.TLS, took: time.Since(began), err: err})
 	if err != nil {
 		serving.Refuse(w, err)
+		return
+	}
+	if topics.IsCloudEvent(r.Header) { // Knative takes any body that is no CloudEvent for a failed delivery
+		w.WriteHeader(http.StatusOK)
 		return
 	}
 	serving.Respond(w, http.StatusOK, res)

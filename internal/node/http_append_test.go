@@ -25,15 +25,7 @@ import (
 // appendPort returns a function that posts a row to the HTTP handler of a node whose port is nominally at ip, and
 // returns the status. header holds alternating names and values.
 func appendPort(t *testing.T, cfg Config, ip net.IP) (post func(topic string, state *tls.ConnectionState, header ...string) int, lines auditLog) {
-	lines, log := newAuditLog()
-	n := &Node{cfg: cfg, log: log, stream: mem.New(mem.Config{})}
-	n.metrics = newMetrics(prometheus.NewRegistry(), n)
-	t.Cleanup(func() { n.stream.Close() })
-	if err := n.loadAccessRules(); err != nil {
-		t.Fatal(err)
-	}
-	n.setUpAppendRoute(&net.TCPAddr{IP: ip})
-	h := n.withCallerCredentials(n.router(nil))
+	h, lines := appendHandler(t, cfg, ip)
 	return func(topic string, state *tls.ConnectionState, header ...string) int {
 		r := httptest.NewRequest(http.MethodPost, "http://localhost:8501/v1/topics/"+topic+"/rows", strings.NewReader(`{"a":1}`))
 		r.Header.Set("Content-Type", "application/json")
@@ -48,6 +40,18 @@ func appendPort(t *testing.T, cfg Config, ip net.IP) (post func(topic string, st
 		h.ServeHTTP(w, r)
 		return w.Code
 	}, lines
+}
+
+func appendHandler(t *testing.T, cfg Config, ip net.IP) (http.Handler, auditLog) {
+	lines, log := newAuditLog()
+	n := &Node{cfg: cfg, log: log, stream: mem.New(mem.Config{})}
+	n.metrics = newMetrics(prometheus.NewRegistry(), n)
+	t.Cleanup(func() { n.stream.Close() })
+	if err := n.loadAccessRules(); err != nil {
+		t.Fatal(err)
+	}
+	n.setUpAppendRoute(&net.TCPAddr{IP: ip})
+	return n.withCallerCredentials(n.router(nil)), lines
 }
 
 var loopback = net.IPv4(127, 0, 0, 1)
@@ -157,5 +161,27 @@ func TestRefusedCallsAreCounted(t *testing.T) {
 	}
 	if len(got) != maxDeniedTopics+3 || got["denied "] != maxDeniedTopics || got["malformed t"] != 1 || got["full t"] != 1 {
 		t.Errorf("counts %v", got)
+	}
+}
+
+func TestAnswersToSendersOfCloudEvents(t *testing.T) {
+	h, _ := appendHandler(t, Config{}, loopback)
+	for _, c := range []struct {
+		method, header, value string
+		hasBody               bool
+		allowedOrigin         string
+	}{
+		{http.MethodPost, "Content-Type", "application/cloudevents+json", false, ""},
+		{http.MethodPost, "ce-specversion", "1.0", false, ""},
+		{http.MethodPost, "Content-Type", "application/json", true, ""},
+		{http.MethodOptions, "WebHook-Request-Origin", "events.example", false, "events.example"},
+	} {
+		r := httptest.NewRequest(c.method, "http://localhost/v1/topics/t/rows", strings.NewReader(`{"id":"a"}`))
+		r.Header.Set(c.header, c.value)
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, r)
+		if w.Code != http.StatusOK || (w.Body.Len() > 0) != c.hasBody || w.Header().Get("WebHook-Allowed-Origin") != c.allowedOrigin {
+			t.Errorf("%+v: %d %v %s", c, w.Code, w.Header(), w.Body)
+		}
 	}
 }

@@ -3,8 +3,10 @@ package topics
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"mime"
@@ -27,6 +29,21 @@ import (
 
 const attributePrefix = "ce-"
 
+// IsCloudEvent reports whether a request holds CloudEvents, in either mode.
+func IsCloudEvent(h http.Header) bool { return isBinaryCloudEvent(h) || isStructuredCloudEvent(h) }
+
+// cloudEventKey returns the idempotency key of a request with CloudEvents, or "" if it has no id. The source and the id
+// identify an event. The key also covers the rows, so that a sender which reuses its ids loses no event.
+func cloudEventKey(r *http.Request, rows []byte) string {
+	id := r.Header.Get(attributePrefix + "id")
+	if id == "" && !isStructuredCloudEvent(r.Header) {
+		return ""
+	}
+	sum := sha256.New()
+	fmt.Fprintf(sum, "%q %q %q %s", r.Header.Get(attributePrefix+"source"), id, r.URL.RawQuery, rows)
+	return fmt.Sprintf("cloudevent-%x", sum.Sum(nil))
+}
+
 // isStructuredCloudEvent reports whether the body holds CloudEvents with their attributes.
 func isStructuredCloudEvent(h http.Header) bool {
 	return strings.HasPrefix(strings.ToLower(h.Get("Content-Type")), "application/cloudevents")
@@ -46,7 +63,7 @@ func (a *HTTPAppender) readCloudEvent(ctx context.Context, h http.Header, topic 
 	}
 	flat := !isStructuredCloudEvent(h) && hasDataAtTopLevel(schema)
 	opts.Types = map[string]arrow.DataType{}
-	for _, name := range []string{"id", "subject"} { // these are texts, even if the first ones look like numbers
+	for _, name := range []string{"id", "subject", "partitionkey"} { // these are texts, even if the first ones look like numbers
 		if flat {
 			name = "ce." + name
 		}

@@ -91,6 +91,9 @@ func (a *HTTPAppender) append(w http.ResponseWriter, r *http.Request, out *Appen
 	if err != nil || o.cfg.Read.Format == file.JSONL && isEmptyJSONArray(body) {
 		return 0, err
 	}
+	if key == "" && IsCloudEvent(r.Header) {
+		key = cloudEventKey(r, body)
+	}
 	var res produce.RequestResult
 	if err = held.Add(int64(max(0, len(body)-sent))); err == nil {
 		res, err = a.appendRows(r.Context(), o.cfg, produce.Request{Body: body, Key: key, Hold: held.Add, MaxBytes: maxDecodedBytes, DeadLetters: o.deadLetters})
@@ -117,7 +120,7 @@ func (a *HTTPAppender) append(w http.ResponseWriter, r *http.Request, out *Appen
 // rowsOfBody sets the format of a body in o, and returns the text of its rows. It may overwrite body. The result leftOut
 // is a notice about attributes of the request that the rows lack, or "".
 func (a *HTTPAppender) rowsOfBody(r *http.Request, body []byte, o *appendOptions) (rows []byte, leftOut string, err error) {
-	isCloudEvent := isBinaryCloudEvent(r.Header) || isStructuredCloudEvent(r.Header)
+	isCloudEvent := IsCloudEvent(r.Header)
 	if !isCloudEvent {
 		if err := readContentType(r.Header, body, &o.cfg.Read); err != nil {
 			return nil, "", err

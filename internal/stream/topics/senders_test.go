@@ -219,3 +219,22 @@ func TestContentEncodings(t *testing.T) {
 		}
 	}
 }
+
+func TestACloudEventIsStoredOnce(t *testing.T) {
+	a := newAppender(t)
+	for _, c := range []struct {
+		source, id, partitionKey, data string
+		rows                           int64
+	}{
+		{"/shop", "1", "12", `{"n":1}`, 1},
+		{"/shop", "1", "12", `{"n":1}`, 0},
+		{"/shop", "2", "u12", `{"n":1}`, 1},
+		{"/till", "1", "12", `{"n":1}`, 1},
+		{"/shop", "1", "12", `{"n":2}`, 1}, // the sender reuses its ids
+	} {
+		got, err := post(a, "", c.data, "ce-specversion", "1.0", "ce-source", c.source, "ce-id", c.id, "ce-partitionkey", c.partitionKey)
+		if err != nil || got.Rows != c.rows {
+			t.Errorf("%+v: %+v: %v", c, got, err)
+		}
+	}
+}
