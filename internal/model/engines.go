@@ -37,6 +37,9 @@ func CPUNumericProfiles() []string {
 	return all
 }
 
+// WhyGPUsAreNotReady returns the reason why an installed driver offers no GPU yet, or nil.
+func WhyGPUsAreNotReady() error { return cuda.NotReady() }
+
 // CountGPUs returns how many GPUs this machine has.
 func CountGPUs() int { return len(cuda.Driver().Devices) }
 

@@ -119,6 +119,8 @@ type Config struct {
 	// Profiles are the numeric profiles that this node offers, fastest first. The default is all that it supports. A
 	// shorter list is useful for testing a cluster of mixed machines.
 	Profiles []string
+	// gpusNotReady is the reason why the default of Profiles has no GPU although a driver is installed, or nil.
+	gpusNotReady error
 	// Protocols are the versions of the cluster protocol that this node supports. The default is SupportedProtocolVersions. A
 	// narrower range is useful for testing a cluster of mixed versions.
 	Protocols tidemill.Protocols
@@ -236,6 +238,7 @@ func (c *Config) validate() error {
 	if len(c.Profiles) == 0 {
 		if c.hasRole(RoleWorker) {
 			c.Profiles = model.Profiles()
+			c.gpusNotReady = model.WhyGPUsAreNotReady()
 		} else {
 			c.Profiles = model.CPUNumericProfiles()
 		}

@@ -19,6 +19,8 @@ import (
 type gpuAvailability struct {
 	withdrawn atomic.Bool
 	failed    chan struct{} // signals a GPU failure; has a buffer of one
+	// late holds the profiles of GPUs that became ready after the start. It is nil if there are none.
+	late atomic.Pointer[[]string]
 }
 
 // Back-off before a failed GPU is tried again. It keeps growing if the GPU fails again within deviceTrial of its
@@ -31,15 +33,18 @@ const (
 
 // numericProfiles returns the numeric profiles that this node currently offers.
 func (n *Node) numericProfiles() []string {
-	if !n.devices.withdrawn.Load() {
-		return n.cfg.Profiles
+	if n.devices.withdrawn.Load() {
+		return slices.DeleteFunc(slices.Clone(n.cfg.Profiles), isGPUProfile)
 	}
-	return slices.DeleteFunc(slices.Clone(n.cfg.Profiles), isGPUProfile)
+	if late := n.devices.late.Load(); late != nil {
+		return slices.Concat(*late, n.cfg.Profiles)
+	}
+	return n.cfg.Profiles
 }
 
 // gpuCount returns how many GPUs the worker has. It opens no driver if the node offers none.
 func (n *Node) gpuCount() int {
-	if !slices.ContainsFunc(n.cfg.Profiles, isGPUProfile) {
+	if !slices.ContainsFunc(n.cfg.Profiles, isGPUProfile) && n.devices.late.Load() == nil {
 		return 0
 	}
 	return model.CountGPUs()
@@ -81,11 +86,17 @@ func (n *Node) publishGPUProfileChanges(ctx context.Context, s *lease.Session, m
 		}
 	}
 	wait, back := deviceRest, time.Time{}
+	if err := n.cfg.gpusNotReady; err != nil && n.devices.late.Load() == nil {
+		n.log.Warn("no GPU is ready; the node offers its GPUs once they answer", "err", err)
+		n.devices.withdrawn.Store(true)
+	}
 	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-n.devices.failed:
+		if !n.devices.withdrawn.Load() { // they may have been withdrawn before this session began
+			select {
+			case <-ctx.Done():
+				return
+			case <-n.devices.failed:
+			}
 		}
 		publish()
 		if time.Since(back) > deviceTrial {
@@ -99,6 +110,9 @@ func (n *Node) publishGPUProfileChanges(ctx context.Context, s *lease.Session, m
 			found = model.RetryGPUDiscovery()
 		}
 		back = time.Now()
+		if n.cfg.gpusNotReady != nil {
+			n.devices.late.Store(new(slices.DeleteFunc(model.Profiles(), func(p string) bool { return !isGPUProfile(p) })))
+		}
 		select {
 		case <-n.devices.failed: // discard a failure that was reported while the GPUs were already withdrawn
 		default:

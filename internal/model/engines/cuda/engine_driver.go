@@ -1,6 +1,7 @@
 package cuda
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -43,6 +44,15 @@ func Driver() engine.Driver {
 func describeGPU(d *driver.Driver, number int) string {
 	g := d.Devices[number]
 	return fmt.Sprintf("%s:%d %s, %.1f GB", Name, number, g.Name, float64(g.Memory)/1e9)
+}
+
+// NotReady returns the reason why an installed driver offers no GPU, if that may change. Otherwise it returns nil.
+func NotReady() error {
+	_, err := local.openDriver()
+	if _, answered := errors.AsType[*driver.Error](err); !answered || errors.Is(err, driver.ErrOld) {
+		return nil
+	}
+	return Driver().Err
 }
 
 // Again repeats the search for GPUs if none were found or the driver was lost. It reports whether a GPU is available.

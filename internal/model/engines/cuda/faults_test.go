@@ -370,3 +370,39 @@ func TestFrequentIDsAgreeWithNative(t *testing.T) {
 	}
 	agrees(t, "fm", m, reference(t, m, *s, shape), made(m, shape, 3, 5000), 2e-5)
 }
+
+// The second GPU reports an ECC error, which ends the driver for all GPUs. The next driver uses only the first.
+func TestAFaultyGPUIsLeftOut(t *testing.T) {
+	machine(t, "90,90", "cuDevicePrimaryCtxRetain:2:214")
+	s, shape := spec(tidemill.FM, "")
+	m, err := cuda.Compile(s, shape, engine.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := made(m, shape, 1, 9)
+	step := func() error {
+		st := m.NewStepper()
+		st.Step(b.in, b.look, b.p)
+		return st.Err()
+	}
+	if err := step(); err == nil || !strings.Contains(err.Error(), "cuda:1") {
+		t.Errorf("the first step gives %v, want an error that names the GPU", err)
+	}
+	if !cuda.Again() {
+		t.Fatal("the driver does not open again")
+	}
+	if err := step(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestADriverThatIsReadyLate(t *testing.T) {
+	machine(t, "90", "cuInit:1:802")
+	if err := cuda.NotReady(); err == nil || cuda.Again() {
+		t.Errorf("the driver counts as ready: %v", err)
+	}
+	t.Setenv("STANDIN_FAULT", "")
+	if !cuda.Again() || cuda.NotReady() != nil {
+		t.Errorf("the driver is not found: %v", cuda.NotReady())
+	}
+}

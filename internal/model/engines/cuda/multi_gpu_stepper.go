@@ -1,9 +1,11 @@
 package cuda
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model/engines/cuda/driver"
 )
 
 // multiGPUStepper is a Stepper that has one stepper on each of several GPUs. Each batch goes to the GPU with the fewest batches
@@ -19,13 +21,16 @@ type multiGPUStepper struct {
 func (m *model) NewStepper() engine.Stepper {
 	numbers, err := gpusMatchingSpec(m.device, m.want)
 	var open []*stepper
-	for _, number := range numbers {
+	for _, number := range local.withoutFaultyGPUs(numbers) {
 		s := newStepper(m)
 		if e := s.acquireThreadAndStream(number); e == nil {
 			open = append(open, s)
 		} else if err == nil {
 			err = e
 		}
+	}
+	if errors.Is(err, driver.ErrLost) { // the GPUs that were opened are lost too, and only err names the faulty one
+		open = nil
 	}
 	switch len(open) {
 	case 0:

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 
 	"github.com/tidemill/tidemill"
@@ -68,6 +69,9 @@ type machine struct {
 	driver *driver.Driver
 	err    error // reason why the driver is unavailable
 	gpus   map[int]*gpu
+	// faulty lists the GPUs on which the driver was lost while they were being opened. A lost driver fails for all GPUs, so
+	// these are left out as long as there are others.
+	faulty []int
 
 	choosing sync.Mutex // guards machine.batches, gpu.busy and gpu.taken
 	batches  int64      // number of batches so far for which a stepper chose among several GPUs
@@ -119,6 +123,7 @@ func Restart() {
 		local.driver.Close()
 	}
 	local.tried, local.driver, local.err, local.gpus = false, nil, nil, nil
+	local.faulty = nil
 }
 
 // openGPU returns the device with the given number, and loads the kernels on first use.
@@ -139,10 +144,28 @@ func (m *machine) openGPU(number int) (*gpu, error) {
 	}
 	if !g.loaded {
 		if err := g.load(); err != nil {
-			return nil, err
+			if !errors.Is(err, driver.ErrLost) {
+				return nil, err
+			}
+			if !slices.Contains(m.faulty, number) {
+				m.faulty = append(m.faulty, number)
+			}
+			return nil, fmt.Errorf("%s:%d: %w", Name, number, err)
 		}
 	}
 	return g, nil
+}
+
+// withoutFaultyGPUs returns those of the numbers that are not faulty. If all are, each gets a new try.
+func (m *machine) withoutFaultyGPUs(numbers []int) []int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	sound := slices.DeleteFunc(slices.Clone(numbers), func(n int) bool { return slices.Contains(m.faulty, n) })
+	if len(sound) > 0 {
+		return sound
+	}
+	m.faulty = slices.DeleteFunc(m.faulty, func(n int) bool { return slices.Contains(numbers, n) })
+	return numbers
 }
 
 // checkGPUSupported returns an error if the kernels do not run on a device.
