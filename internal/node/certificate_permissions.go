@@ -36,16 +36,16 @@ const (
 )
 
 // natsPermissionsForCert returns the permissions of a certificate on the embedded stream. Every node may hold a session
-// lease, and read leases and records. Only workers, trainers and admins may read rows. Only trainers and admins may
-// write them.
+// lease, and read leases and records. Workers, trainers and admins may read rows, and so may replicas, which follow
+// topics for windows and joins. Only trainers and admins may write rows.
 func natsPermissionsForCert(state tls.ConnectionState) (broker.Permissions, error) {
-	p := broker.Permissions{Subscribe: []string{"_INBOX.>"}}
+	p := broker.Permissions{Subscribe: []string{"_INBOX.>"}, Until: rpc.PeerExpiry(state)}
 	roles := rpc.RolesFromTLSState(state)
 	rulesJobs, makesTopics := false, false
 	for _, r := range roles {
 		switch r {
 		case RoleStream:
-			return broker.Permissions{Publish: []string{">"}, Subscribe: []string{">"}}, nil
+			return broker.Permissions{Publish: []string{">"}, Subscribe: []string{">"}, Until: p.Until}, nil
 		case RoleTrainer:
 			rulesJobs, makesTopics = true, true
 			p.Publish = append(p.Publish, natsSubjectsForReading("*")...)
@@ -53,13 +53,13 @@ func natsPermissionsForCert(state tls.ConnectionState) (broker.Permissions, erro
 		case RoleWorker:
 			p.Publish = append(p.Publish, natsSubjectsForReading("*")...)
 			p.Publish = append(p.Publish, "$KV."+sessionsBucket+".members.>")
-		case RolePS, RoleServing, RoleStore:
+		case RoleServing:
+			p.Publish = append(p.Publish, natsSubjectsForReading("*")...)
+			p.Publish = append(p.Publish, "$KV."+sessionsBucket+".members.>", "$KV."+sessionsBucket+"."+wire.RequestsPrefix+">")
+		case RolePS, RoleStore:
 			p.Publish = append(p.Publish, natsSubjectsForReading(recordsStream)...)
 			p.Publish = append(p.Publish, natsSubjectsForReading(sessionsStream)...)
 			p.Publish = append(p.Publish, "$KV."+sessionsBucket+".members.>")
-			if r == RoleServing {
-				p.Publish = append(p.Publish, "$KV."+sessionsBucket+"."+wire.RequestsPrefix+">")
-			}
 		case rpc.RoleAdmin:
 			makesTopics = true
 			p.Publish = append(p.Publish, natsSubjectsForReading("*")...)

@@ -49,7 +49,7 @@ func TestWhoMayWriteToTheStream(t *testing.T) {
 		t.Errorf("a client came in: %v", err)
 	}
 	all := []string{RoleStream, RoleWorker, RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}
-	rulers, readers := []string{RoleStream, RoleTrainer}, []string{RoleStream, RoleTrainer, RoleWorker, rpc.RoleAdmin}
+	rulers, readers := []string{RoleStream, RoleTrainer}, []string{RoleStream, RoleTrainer, RoleWorker, RoleServing, rpc.RoleAdmin}
 	makers := []string{RoleStream, RoleTrainer, rpc.RoleAdmin}
 	nodes := []string{RoleStream, RoleWorker, RolePS, RoleTrainer, RoleServing}
 	publish := map[string][]string{

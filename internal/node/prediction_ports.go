@@ -93,6 +93,7 @@ func (n *Node) listenHTTP(ctx context.Context, servers *errgroup.Group, routes f
 			return err
 		}
 		hs.TLSConfig = tls
+		hs.ConnState = rpc.CloseHTTPAtExpiry()
 	}
 	servers.Go(func() error { return serveHTTP(ctx, hs, lis, 5*time.Second) })
 	return nil

@@ -1,9 +1,9 @@
 package broker
 
 import (
-	"log/slog"
-
 	"crypto/tls"
+	"log/slog"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -13,6 +13,8 @@ import (
 type Permissions struct {
 	Publish, PublishDeny []string
 	Subscribe            []string
+	// Until is the time at which the server closes the connection. The zero time means never.
+	Until time.Time
 }
 
 // authenticator accepts or rejects each new connection and assigns its permissions.
@@ -33,7 +35,7 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 		a.log.Warn("a connection to the stream was refused", "why", err)
 		return false
 	}
-	c.RegisterUser(&server.User{Permissions: &server.Permissions{
+	c.RegisterUser(&server.User{ConnectionDeadline: p.Until, Permissions: &server.Permissions{
 		Publish:   &server.SubjectPermission{Allow: p.Publish, Deny: p.PublishDeny},
 		Subscribe: &server.SubjectPermission{Allow: p.Subscribe},
 	}})

@@ -163,10 +163,7 @@ func (s TransportSecurity) ServerCredentials(clients ClientCertPolicy) (credenti
 	if cfg == nil {
 		return insecure.NewCredentials(), nil
 	}
-	creds := credentials.NewTLS(cfg)
-	if clients == RequireClientCerts {
-		creds = expiringCredentials{creds}
-	}
+	creds := expiringCredentials{credentials.NewTLS(cfg)}
 	return &handshakeLoggingCredentials{creds, newRefusalLogger(s.Logger)}, nil
 }
 
