@@ -76,6 +76,8 @@ type Config struct {
 	Replayed func(job string, rows int)
 	// ModelDeleted is called after the deletion of a model, to notify the replicas. It may be nil.
 	ModelDeleted func(model string)
+	// Replicas returns the serving nodes that are alive according to gossip. It may be nil.
+	Replicas func() []tidemill.Member
 }
 
 // Service handles users' commands and queries on jobs while its process is the leading trainer. Its methods are safe

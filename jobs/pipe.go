@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/deadletter"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
@@ -51,7 +52,7 @@ type PipeStatus struct {
 	// number or the input could not be parsed.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
 	// LeftOut is the approximate number of rows that were not written, by reason: outage, young, ahead, late, untimed,
-	// repeat or history.
+	// repeat, history or dropped. Status.Bad counts the rows that were filtered out or could not be read.
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
 	// Joins holds the status of each table or stream that the pipe joins.
 	Joins []wire.JoinStatus `json:"joins,omitempty"`
@@ -177,6 +178,13 @@ func statusOfPipe(s *wire.PipeStatus) Status {
 	st := Status{
 		Job: s.Name, Topic: s.Topic, State: s.State, Reason: s.Reason, Cut: s.Cut, Examples: s.Read, Trouble: s.Trouble,
 		Pipe: &PipeStatus{Into: s.Into, Labels: s.Labels, Written: s.Written, Versions: s.Versions, Waiting: s.Waiting, OddLabels: s.Odd, NotNumbers: s.NotNumbers, LeftOut: s.LeftOut, Joins: s.Joins},
+	}
+	if len(s.Skipped) > 0 {
+		st.Bad.Counts = s.Skipped
+	}
+	if n := s.Skipped[tidemill.BadDecode]; n > 0 {
+		st.BadRows = n
+		st.Bad.Topic, st.Bad.Letters = deadletter.TopicName(s.Name), n
 	}
 	for _, l := range s.Lag {
 		st.Lag, st.Behind, st.Partitions = append(st.Lag, l), append(st.Behind, l.Rows), append(st.Partitions, s.Member)

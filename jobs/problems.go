@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/deadletter"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -31,6 +32,8 @@ type problemListInputs struct {
 	unjudged string   // describes a version that has waited long for the judge
 	// unreadable is set if Status.Trouble describes a failed read, and not damage.
 	unreadable bool
+	// followsTopics is true if replicas compute inputs of the model from topics.
+	followsTopics bool
 }
 
 // sharedStatusInputs has the facts that all jobs share.
@@ -40,8 +43,9 @@ type sharedStatusInputs struct {
 	deleted  map[string]bool // true for the deleted models that pipes score with
 	topics   *topicInfos
 	members  []wire.SessionLeaseValue
-	mixed    string // the result of jobrecord.DescribeMixedReleases
-	err      error  // the error that kept some facts from being read
+	cutOff   []tidemill.Member // the replicas that are alive and have no lease
+	mixed    string            // the result of jobrecord.DescribeMixedReleases
+	err      error             // the error that kept some facts from being read
 }
 
 // ListProblems returns st.Problems. For a status from an earlier release, it derives them from the other fields.
@@ -70,6 +74,7 @@ func problemsOf(st *Status, f *problemListInputs) []wire.Problem {
 		l.addJudgeProblems()
 		l.addChampionProblems()
 	}
+	l.addMissingRowProblems()
 	l.addNoticeProblems()
 	order := []string{wire.SeverityError, wire.SeverityWarning, wire.SeverityNotice}
 	slices.SortStableFunc(l.all, func(a, b wire.Problem) int { return slices.Index(order, a.Severity) - slices.Index(order, b.Severity) })
@@ -213,6 +218,40 @@ func (l *problemList) addJudgeProblems() {
 		l.add(wire.SeverityError, wire.ProblemReplica, "Load failed", prefixIfNotEmpty("replica "+m.ID+" cannot load the serving version: ", why),
 			errtext.LoadFailureRemedy(l.st.Model, why))
 	}
+}
+
+// addMissingRowProblems adds the replicas and pipes that compute inputs from fewer rows than they should.
+func (l *problemList) addMissingRowProblems() {
+	const remedy = "If the topic cannot be read, check the stream and the node's rights. If it has lost rows, restore a backup " +
+		"that has them, or produce all rows into a new topic and submit the job with that one."
+	for _, m := range l.members {
+		what := prefixIfNotEmpty("the answers of replica "+m.ID+" are stale: ", m.LacksRows[l.st.Model])
+		l.add(wire.SeverityWarning, wire.ProblemMissingRows, "Rows missing", what, remedy)
+	}
+	if l.followsTopics && l.st.Champion > 0 {
+		for _, m := range l.cutOff {
+			l.add(wire.SeverityWarning, wire.ProblemMissingRows, "Replica cut off", "replica "+m.ID+" does not reach the stream, so it reads no new rows",
+				"Unless the node is starting or has just ended, check its log and its connection to the stream.")
+		}
+	}
+	for i := range l.pipes {
+		p := &l.pipes[i]
+		if p.Name != l.st.Job && p.Into != l.st.Topic {
+			continue
+		}
+		l.add(wire.SeverityWarning, wire.ProblemMissingRows, "Rows missing", prefixIfNotEmpty("the joins of pipe "+p.Name+" are incomplete: ", p.LacksRows), remedy)
+		if n := p.Skipped[tidemill.BadDecode]; n > 0 {
+			l.add(wire.SeverityNotice, wire.ProblemBadRows, "Bad rows", fmt.Sprintf("pipe %s could not read %d records of topic %s", p.Name, n, p.Topic),
+				"For the reasons: tidemill topic "+deadletter.TopicName(p.Name)+" --tail 10")
+		}
+	}
+}
+
+// withoutLease returns those of the nodes whose address is in none of the leases.
+func withoutLease(nodes []tidemill.Member, leases []wire.SessionLeaseValue) []tidemill.Member {
+	return slices.DeleteFunc(nodes, func(m tidemill.Member) bool {
+		return slices.ContainsFunc(leases, func(l wire.SessionLeaseValue) bool { return l.Addr == m.Addr })
+	})
 }
 
 // addOlderReplicaProblem adds a problem if a member that does not know the job's edition cannot serve the model. The member's own reason

@@ -203,6 +203,9 @@ func (svc *Service) readSharedStatusInputs(ctx context.Context, judges error) sh
 		return s
 	}
 	s.members, err = jobrecord.SessionLeases(ctx, svc.cfg.Sessions)
+	if err == nil && svc.cfg.Replicas != nil {
+		s.cutOff = withoutLease(svc.cfg.Replicas(), s.members)
+	}
 	var sessions []wire.Session
 	for _, l := range s.members {
 		sessions = append(sessions, l.Session)
@@ -216,6 +219,7 @@ func (svc *Service) readSharedStatusInputs(ctx context.Context, judges error) sh
 // gaps.
 func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.JudgeStatus, around sharedStatusInputs, quick bool) (Status, error) {
 	job, f := a.Job, &problemListInputs{sharedStatusInputs: around}
+	f.followsTopics = a.Spec.Remembers() || len(a.Spec.Stream.Lookups) > 0
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
 		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),

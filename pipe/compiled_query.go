@@ -1,6 +1,7 @@
 package pipe
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,7 +18,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -122,7 +122,7 @@ type transformedBatch struct {
 	offsets    []int64
 	versions   map[string]int64 // version that scored the rows, by model
 	notNumbers map[string]int64 // number of non-numeric results, by column
-	leftOut    map[string]int64 // number of rows that are not written although WHERE accepts them, by reason
+	leftOut    map[string]int64 // number of rows that are not written, by reason
 }
 
 // transform computes the output rows for b. The caller keeps ownership of b, and may pass the same batch again. labels
@@ -189,6 +189,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	for i, next := 0, 0; i < int(b.Rows.NumRows()); i++ {
 		if next < len(out) && out[next] == i {
 			next++
+			m.leftOut[tidemill.Excluded]++
 			continue
 		}
 		if _, is := slices.BinarySearch(repeats, i); is {
@@ -218,13 +219,11 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	return m, err
 }
 
-// countOmittedRecords counts the records that the pipe reports as left out, by reason.
+// countOmittedRecords counts the records that a reader has not turned into rows, by reason.
 func countOmittedRecords(bad []tidemill.BadRecord) map[string]int64 {
 	counts := map[string]int64{}
 	for _, r := range bad {
-		if r.Cause == tidemill.OtherType || r.Cause == tidemill.Unavailable || r.Cause == wire.HistoryDropped {
-			counts[r.Cause]++
-		}
+		counts[cmp.Or(r.Cause, tidemill.BadDecode)]++
 	}
 	return counts
 }

@@ -18,6 +18,7 @@
 //	champion_cache.go       predictions by the serving version
 //	counted_scores.go       scores of a model with incidents, by repeating its training
 //	learned_rows.go         which rows such a model counts too
+//	dead_letters.go         stores the records that cannot be read
 //	dedup.go                drops rows whose id has come before
 //	label_join.go           delayed labels from another topic
 //	label_wait_estimate.go  the disk space used while waiting for labels

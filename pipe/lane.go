@@ -30,6 +30,7 @@ type lane struct {
 	q           *compiledQuery
 	p           int
 	from, into  source.Topic
+	stream      source.Stream // holds the dead-letter topic
 	transformer *transformer
 	chunk       int // maximum number of rows per read; 0 means chunkRows
 	core        *core.Core
@@ -177,6 +178,9 @@ func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 			return core.Event{}, err
 		}
 		l.labels = labels
+	}
+	if err := writeDeadLetters(ctx, l.stream, l.q.rec, l.p, l.held.Bad); err != nil {
+		return core.Event{}, err
 	}
 	m, err := l.transformer.transform(ctx, *l.held, l.labels)
 	if err != nil {

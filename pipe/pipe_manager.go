@@ -340,8 +340,10 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		st.Member, st.Trouble, st.Versions, st.Lag = s.Member.ID, s.Trouble, s.Versions, s.Lag
 		st.Waiting, st.Odd, st.NotNumbers = s.Waiting, s.Odd, mergeCountsByMax(st.NotNumbers, s.NotNumbers)
 		st.LeftOut, st.Joins = mergeCountsByMax(st.LeftOut, s.LeftOut), furtherJoinStatus(s.Joins, st.Joins)
+		st.LacksRows = s.LacksRows
 	}
 	addCounts(st.LeftOut, rec.Remainder)
+	st.LeftOut, st.Skipped = wire.SplitOmittedRows(st.LeftOut)
 	for p, next := range st.Cut {
 		begin := int64(0)
 		if p < len(rec.Reads.Stream.Offsets) {

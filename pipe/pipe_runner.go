@@ -184,6 +184,9 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 		return tidemill.JobFailed, err
 	}
 	if noted.Zeros != nil {
+		r.mu.Lock()
+		r.leftOut = mergeCountsByMax(r.leftOut, noted.LeftOut)
+		r.mu.Unlock()
 		err := r.writeZeroRows(ctx, noted.Zeros, from, into)
 		return stateAfterError(err), err
 	}
@@ -242,7 +245,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	}
 	begin := func(p int) {
 		running++
-		l := &lane{q: q, p: p, from: counted, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, scorers: scorers, moved: r.recordProgress}
+		l := &lane{q: q, p: p, from: counted, into: into, stream: r.t.cfg.Source, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, scorers: scorers, moved: r.recordProgress}
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
 			at = noted.Cut[p]
@@ -386,6 +389,9 @@ func (r *pipeRunner) setPartitionError(p int, err error) {
 func (r *pipeRunner) laneStarted(l *lane, gone int64) {
 	r.mu.Lock()
 	r.cut[l.p] = max(r.cut[l.p], l.core.Position())
+	if gone > 0 {
+		r.leftOut[wire.SourceDropped] += gone
+	}
 	r.mu.Unlock()
 	if gone > 0 {
 		r.t.logEvent(r.rec.Name, "dropped", fmt.Sprintf("%d rows of partition %d were dropped from topic %s before they were read", gone, l.p, r.rec.Reads.Stream.Topic))
@@ -434,6 +440,9 @@ func (r *pipeRunner) publishStatus() {
 	r.mu.Lock()
 	s := wire.PipeLeaseValue{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.notNumbers), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
 	s.Joins = r.currentJoinStatus()
+	if err := r.tables.Lost(); err != nil {
+		s.LacksRows = err.Error()
+	}
 	if all := slices.Sorted(maps.Keys(r.trouble)); len(all) > 0 {
 		s.Trouble = r.trouble[all[0]]
 	}

@@ -91,6 +91,7 @@ func (h *transformer) applyQualify(m *transformedBatch, source arrow.RecordBatch
 	for i, offset := range m.offsets {
 		if len(out) > 0 && out[0] == i {
 			out = out[1:]
+			m.leftOut[tidemill.Excluded]++
 			continue
 		}
 		passed, offsets = append(passed, i), append(offsets, offset)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -22,6 +23,9 @@ import (
 // A pipe for series.missing has no lanes, because a step ends in all partitions at once. It works in rounds. Each round is
 // written to the record before it is run, and its output depends only on that record and on the two topics. A new owner
 // therefore runs the last round again, and skips the rows that the target already has.
+//
+// A backup copies the record before the topics, so a restored target can be many rounds ahead. Those rounds cannot be repeated,
+// because their pauses are unknown. One round then replaces them, which recognizes the written rows by their contents.
 
 const (
 	// quietTime is how long the source must get no rows before the Filler is told of a pause.
@@ -52,6 +56,7 @@ type zeroRound struct {
 	Now      int64             `json:"now"`                 // Unix milliseconds
 	Pause    bool              `json:"pause,omitempty"`     // whether the round ends with Filler.Pause
 	CloseAll bool              `json:"close_all,omitempty"` // whether it ends with Filler.CloseAll
+	Restored bool              `json:"restored,omitempty"`  // whether it replaces rounds that a backup has not recorded
 }
 
 // zeroRunner runs the rounds of a pipe.
@@ -62,6 +67,7 @@ type zeroRunner struct {
 	def        *zerofill.Definition
 	filler     *zerofill.Filler
 	round      zeroRound
+	isNewRound bool       // false while the round of an earlier owner is repeated
 	appended   int64      // number of rows in the target
 	skip       int64      // number of the round's rows that an earlier owner has appended
 	marks      []heldMark // candidates for the next round's Held, oldest first
@@ -76,6 +82,11 @@ type heldMark struct {
 // writeZeroRows runs a pipe for series.missing until ctx ends or an error occurs. noted is the pipe's current record.
 func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, into source.Topic) (err error) {
 	z := &zeroRunner{pipeRunner: r, from: from, into: into, def: &noted.Definition, round: noted.Round}
+	if z.round.Restored { // the target may again be ahead of the round, if it comes from another backup
+		if z.round, err = z.recordRestoredRound(ctx); err != nil {
+			return err
+		}
+	}
 	z.filler, err = zerofill.New(noted.Definition, func(batch arrow.RecordBatch) error { return z.append(ctx, batch) })
 	if err != nil {
 		return err
@@ -86,6 +97,10 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, i
 	}
 	if err := z.runRound(ctx); err != nil {
 		return err
+	}
+	if z.skip > 0 {
+		noted.Round.Restored = true
+		return r.writeZeroRows(ctx, noted, from, into)
 	}
 	if !noted.Ready {
 		if err := z.catchUp(ctx, noted.CloseAll); err != nil {
@@ -129,16 +144,42 @@ func (z *zeroRunner) restore(ctx context.Context) error {
 		return tidemill.Invalid("topic %s has lost rows that the pipe wrote", "delete the pipe and that topic, and submit the job again", filled.Name)
 	}
 	z.schema, z.skip, z.filler.Progress = filled.Schema, max(0, z.appended-z.round.Written), z.round.Progress
-	for b, err := range source.Scan(ctx, z.into, 0, tidemill.Range{First: filled.First[0], Next: z.round.Offset}, chunkRows) {
-		if err == nil {
-			err = z.filler.RestoreSeries(b.Rows)
-		}
-		if err != nil {
+	if err := z.scanTarget(ctx, filled.First[0], z.round.Offset, z.filler.RestoreSeries); err != nil {
+		return err
+	}
+	if z.round.Restored {
+		z.skip = 0
+		if err := z.scanTarget(ctx, max(filled.First[0], z.round.Offset), filled.Next[0], z.filler.BeginOverlap); err != nil {
 			return err
 		}
 	}
 	z.marks = []heldMark{{cut: z.round.Held}}
 	return z.scanSource(ctx, z.round.Held, z.round.From, z.filler.RestoreHeld)
+}
+
+// scanTarget passes the target's rows between two offsets to visit.
+func (z *zeroRunner) scanTarget(ctx context.Context, first, next int64, visit func(arrow.RecordBatch) error) error {
+	for b, err := range source.Scan(ctx, z.into, 0, tidemill.Range{First: first, Next: next}, chunkRows) {
+		if err == nil {
+			err = visit(b.Rows)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordRestoredRound replaces the recorded round with one that has the same start, and reads the source to its end.
+func (z *zeroRunner) recordRestoredRound(ctx context.Context) (round zeroRound, err error) {
+	round = z.round
+	round.Number++
+	round.Now = time.Now().UnixMilli()
+	round.Restored, round.Pause, round.CloseAll = true, false, false
+	if round.To, err = z.sourceEnd(ctx); err != nil {
+		return round, err
+	}
+	return round, z.save(ctx, func(rec *Record) { rec.Zeros.Round = round })
 }
 
 // catchUp reads the source to its end, and then tells the submit that waits for it.
@@ -200,12 +241,15 @@ func (z *zeroRunner) nextRound(ctx context.Context, next zeroRound) error {
 			z.log.Warn("could not update the rows that the stream retains for the pipe", "err", err)
 		}
 	}
-	z.round = next
+	z.round, z.isNewRound = next, true
 	return z.runRound(ctx)
 }
 
 // save changes the record, unless another process has begun a later round.
 func (z *zeroRunner) save(ctx context.Context, change func(*Record)) error {
+	z.mu.Lock()
+	leftOut := maps.Clone(z.leftOut)
+	z.mu.Unlock()
 	return z.t.updateRecord(ctx, z.rec.Name, func(rec *Record) error {
 		switch {
 		case rec.Lineage != z.rec.Lineage || rec.State != tidemill.JobRunning:
@@ -214,6 +258,7 @@ func (z *zeroRunner) save(ctx context.Context, change func(*Record)) error {
 			return fmt.Errorf("another process runs the pipe too: %w", tidemill.ErrUnavailable)
 		}
 		change(rec)
+		rec.LeftOut = mergeCountsByMax(rec.LeftOut, leftOut)
 		return nil
 	})
 }
@@ -223,6 +268,8 @@ func (z *zeroRunner) runRound(ctx context.Context) error {
 	err := z.scanSource(ctx, round.From, round.To, z.filler.Add)
 	switch {
 	case err != nil:
+	case round.Restored:
+		err = z.filler.EndOverlap()
 	case round.CloseAll:
 		err = z.filler.CloseAll()
 	case round.Pause:
@@ -231,7 +278,6 @@ func (z *zeroRunner) runRound(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	z.skip = 0
 	mark := heldMark{round.To, z.filler.LastHeldStep()}
 	if last := len(z.marks) - 1; last > 0 && z.marks[last].step == mark.step {
 		z.marks = z.marks[:last]
@@ -265,10 +311,39 @@ func (z *zeroRunner) scanSource(ctx context.Context, from, to tidemill.Cut, visi
 	s := z.rec.Reads.equivalentJobSpec()
 	s.Time, s.Columns = z.def.Time, z.def.Columns
 	s.Stream.Offsets, s.Train.Backlog, s.Train.OrderBy = from, to, s.Time.Column
-	return merged.Scan(ctx, z.from, info, s, from, to, func(b tidemill.Batch, _ order.Span) (bool, error) {
+	return merged.Scan(ctx, z.from, info, s, from, to, func(b tidemill.Batch, span order.Span) (bool, error) {
 		defer b.Rows.Release()
+		if err := z.accountForBadRecords(ctx, b.Bad, span); err != nil {
+			return false, err
+		}
 		return true, visit(b.Rows, z.round.Now)
 	})
+}
+
+// accountForBadRecords counts the records of the merged log that are no rows, and writes their dead letters.
+func (z *zeroRunner) accountForBadRecords(ctx context.Context, bad []tidemill.BadRecord, span order.Span) error {
+	if z.isNewRound {
+		z.mu.Lock()
+		addCounts(z.leftOut, countOmittedRecords(bad))
+		z.mu.Unlock()
+	}
+	var ranks []int64
+	for _, r := range bad {
+		ranks = append(ranks, r.Offset)
+	}
+	byPartition := make([][]tidemill.BadRecord, len(span.From))
+	for p, offset := range span.Locate(ranks) {
+		r := bad[0]
+		r.Offset = offset
+		byPartition[p] = append(byPartition[p], r)
+		bad = bad[1:]
+	}
+	for p, records := range byPartition {
+		if err := writeDeadLetters(ctx, z.t.cfg.Source, z.rec, p, records); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // append appends rows to the target. Each key holds the number of rows before and after the append.

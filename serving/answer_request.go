@@ -59,9 +59,9 @@ func (v *version) answerRequest(ctx context.Context, model string, client any, c
 	}
 	a.Made = c.made
 	if v.windows != nil {
-		a.MemoryThrough, a.Stale = v.windows.newestAppendTime(), v.windows.isBehindTopic()
+		a.MemoryThrough = v.windows.newestAppendTime()
 	}
-	a.Stale = a.Stale || c.tablesBehind || c.stale > 0 && v.model.WindowPlan().HasForecasts()
+	a.Stale = c.stale > 0 && v.model.WindowPlan().HasForecasts()
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
 	for i, p := range a.Values {
 		if p-p != 0 {
@@ -85,9 +85,14 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 			return nil, err
 		}
 		defer batch.Release()
+		if batch, err = v.matchFP32Categories(h.scorer, c.Inputs, place, batch); err != nil {
+			return nil, err
+		}
+		defer batch.Release()
 	}
+	partial, given := v.planNullInputs(c, batch, place)
 	if c.looksUp() {
-		if batch, err = v.addJoinedColumns(c, h, batch, now); err != nil {
+		if batch, err = v.addJoinedColumns(c, h, batch, partial, now); err != nil {
 			return nil, err
 		}
 		defer batch.Release()
@@ -95,8 +100,13 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 	if c.tally.model != nil {
 		h.values = c.tally.addToCounters(v, c, batch, place, h.values)
 	}
-	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.suppliesAllAggregates(place) {
-		if batch, c.stale, err = v.windows.addAggregates(batch, now, v.model.Version().Watermark); err != nil {
+	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.suppliesAllAggregates(given) {
+		partial = slices.DeleteFunc(partial, func(name string) bool { return v.columns[v.columnIndex(name)].joined })
+		batch, err = addAndFillColumns(batch, partial, func(in arrow.RecordBatch) (out arrow.RecordBatch, err error) {
+			out, c.stale, err = v.windows.addAggregates(in, now, v.model.Version().Watermark)
+			return out, err
+		})
+		if err != nil {
 			return nil, err
 		}
 		defer batch.Release()

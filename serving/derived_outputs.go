@@ -170,6 +170,9 @@ func (v *version) computeDerivedOutputs(rows arrow.RecordBatch, names []string, 
 		if err != nil {
 			return nil, err
 		}
+		if width != nil {
+			tensor.MarkPadding(datatype, raw, col)
+		}
 		out[i] = Made{Name: name, Datatype: datatype, Raw: raw, Nulls: tensor.FormatNullPositions(col), Width: width}
 	}
 	return out, nil

@@ -123,20 +123,53 @@ func (v *version) errMissingJoinedColumns(place []int, needed []bool) error {
 		"give them as columns, or give the files of "+strings.Join(lookup.Topics(v.lookups.all), ", ")+" with --join, in Python with join=", jsonread.TruncateForMessage(strings.Join(names, ", ")))
 }
 
-// addJoinedColumns returns a request's rows with the joined columns that they lack. The caller releases both rows and the result.
-func (v *version) addJoinedColumns(c *Call, h *requestBuffers, rows arrow.RecordBatch, now time.Time) (arrow.RecordBatch, error) {
+// addJoinedColumns returns a request's rows with the joined columns that they lack, and with the nulls of the partial columns filled in.
+// The caller releases both rows and the result.
+func (v *version) addJoinedColumns(c *Call, h *requestBuffers, rows arrow.RecordBatch, partial []string, now time.Time) (arrow.RecordBatch, error) {
+	if len(partial) == 0 {
+		return v.lookUp(h, lookup.Events{Rows: rows, Now: now, Skip: c.skippedLookups}, nil)
+	}
+	rows.Retain()
+	for i := range v.lookups.all { // one at a time, because a partial column may be the key of a later look-up
+		l := v.lookups.all[i : i+1]
+		own := slices.DeleteFunc(slices.Clone(partial), func(name string) bool { return lookup.Giving(l, name) == nil })
+		skip := slices.Repeat([]bool{true}, len(v.lookups.all))
+		skip[i] = c.skippedLookups[i]
+		joined, err := addAndFillColumns(rows, own, func(in arrow.RecordBatch) (arrow.RecordBatch, error) {
+			return v.lookUp(h, lookup.Events{Rows: in, Now: now, Skip: skip}, func(row int) bool { return bringsColumns(rows, row, l[0].Columns) })
+		})
+		rows.Release()
+		if err != nil {
+			return nil, err
+		}
+		rows = joined
+	}
+	return rows, nil
+}
+
+// lookUp joins events with the current tables. It fails if a table has dropped the history that a row needs. needsNone reports the rows
+// that need no look-up, and may be nil.
+func (v *version) lookUp(h *requestBuffers, e lookup.Events, needsNone func(row int) bool) (arrow.RecordBatch, error) {
 	if h.joiner == nil {
 		h.joiner = lookup.NewJoiner(v.lookups.all, v.model.Schema())
 	}
 	var few [4]*lookup.Table
-	current, behind := v.lookups.tables.AppendCurrent(few[:0])
-	joined, gaps, err := h.joiner.Join(current, lookup.Events{Rows: rows, Now: now, Skip: c.skippedLookups})
-	if len(gaps) > 0 {
-		joined.Release()
-		return nil, gaps[0].Err()
+	joined, gaps, err := h.joiner.Join(v.lookups.tables.AppendCurrent(few[:0]), e)
+	for _, gap := range gaps {
+		if needsNone == nil || !needsNone(gap.Row) {
+			joined.Release()
+			return nil, gap.Err()
+		}
 	}
-	c.tablesBehind = behind
 	return joined, err
+}
+
+// bringsColumns reports whether a row has a value in each of the columns.
+func bringsColumns(rows arrow.RecordBatch, row int, columns []tidemill.LookupColumn) bool {
+	return !slices.ContainsFunc(columns, func(c tidemill.LookupColumn) bool {
+		at := rows.Schema().FieldIndices(c.Name)
+		return len(at) == 0 || rows.Column(at[0]).IsNull(row)
+	})
 }
 
 // looksUp reports whether the request needs a look-up.

@@ -36,9 +36,9 @@ type Call struct {
 	made       []Made
 	tally      requestColumnPresence // its field model is nil if the request is not counted
 	stale      int                   // number of rows beyond the label delay, if the replica has computed their aggregates
-	// skippedLookups marks the version's look-ups that the request does not need. tablesBehind is true if a table is not being updated.
+	// skippedLookups marks the version's look-ups that the request does not need.
 	skippedLookups []bool
-	tablesBehind   bool
+	keepsNulls     bool // the result of the function keepsNulls
 	readable       readCheck
 	sampled        bool
 	features       []string // for a sampled request, each row as a JSON object
@@ -151,6 +151,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	if stale && s.cfg.RefuseStale {
 		return nil, fmt.Errorf("version %d of model %s is stale: it was trained on events up to %s: %w", v.number, m.name, watermarkOrCreationTime(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
 	}
+	c.keepsNulls = keepsNulls(ctx, c)
 	c.readable = s.readCheckFor(ctx, v)
 	for _, name := range c.Made {
 		if err := c.readable(name); err != nil {
@@ -182,7 +183,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	added := func(name string) (string, bool) { return s.lookUpTopicColumn(ctx, m, v, name) }
 	a, err = v.answerRetryingStaleRows(ctx, c, func() (*Answer, error) { return v.answerRequest(ctx, m.name, from, c, s.queue, &grown, added) })
 	if err == nil {
-		a.Created, a.Watermark, a.Stale = created, watermark, stale || a.Stale
+		a.Created, a.Watermark, a.Stale = created, watermark, stale || a.Stale || s.missingRows(v, c.looksUp()) != nil
 		if c.sampled {
 			s.cfg.OnSampled(Sampled{At: s.cfg.Now(), ID: c.ID, Features: c.features, Answer: a})
 		}

@@ -27,7 +27,7 @@ type metrics struct {
 	refused   prometheus.Histogram
 }
 
-func newMetrics(r prometheus.Registerer) (*metrics, error) {
+func newMetrics(r prometheus.Registerer, further ...prometheus.Collector) (*metrics, error) {
 	opts := func(name, help string) prometheus.Opts {
 		return prometheus.Opts{Namespace: "tidemill", Subsystem: "serving", Name: name, Help: help}
 	}
@@ -63,7 +63,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	if r == nil {
 		return m, nil
 	}
-	for _, c := range []prometheus.Collector{m.requests, m.latency, m.rows, m.missing, m.loads, m.swap, m.deltas, m.version, m.bytes, m.created, m.watermark, m.refused} {
+	for _, c := range append([]prometheus.Collector{m.requests, m.latency, m.rows, m.missing, m.loads, m.swap, m.deltas, m.version, m.bytes, m.created, m.watermark, m.refused}, further...) {
 		if err := r.Register(c); err != nil {
 			return nil, err
 		}

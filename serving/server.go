@@ -31,6 +31,8 @@ import (
 type Config struct {
 	// Liveness answers liveness probes. It returns an error if the process should be restarted. It may be nil.
 	Liveness func() error
+	// SourceConnected reports whether Source can be reached. It is called for each request that depends on a topic. It may be nil.
+	SourceConnected func() bool
 	// Store holds the models. Required.
 	Store *blob.Bucket
 	// Source provides the topics, for windowed aggregates and for the background of contributions. If it is nil,
@@ -187,7 +189,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.queue, s.readings, s.retries = newComputeQueue(computeProcessorCount(), cfg.Now), newComputeQueue(computeProcessorCount(), cfg.Now), newRetryPacer(computeProcessorCount())
 	var err error
-	if s.metrics, err = newMetrics(cfg.Metrics); err != nil {
+	if s.metrics, err = newMetrics(cfg.Metrics, newMissingRowsCollector(s)); err != nil {
 		return nil, err
 	}
 	s.setHealth(healthpb.HealthCheckResponse_NOT_SERVING)

@@ -51,6 +51,7 @@ type windowState struct {
 	// Requests read the following fields.
 	through      atomic.Int64                    // append time of the newest included row, in Unix milliseconds; 0 if none
 	disconnected atomic.Bool                     // the topic cannot be read at present
+	incomplete   atomic.Bool                     // the windows reach back to rows that the topic dropped before they were read
 	opened       atomic.Pointer[follow.JobTopic] // the topic while it is being read
 	next         atomic.Pointer[tidemill.Cut]    // position up to which the topic has been read; set before opened
 	ready        chan struct{}
@@ -238,7 +239,19 @@ func (f *windowState) restore(ctx context.Context, l *follow.JobTopic) (err erro
 	}
 	f.identity, f.follower.Prompt, f.follower.Incomplete = l.Info.Identity, true, false
 	f.setPages(f.follower.Pages)
+	if err := f.checkGaps(ctx, l, &l.Info); err != nil {
+		return err
+	}
 	return f.findNewestAppendTime(ctx, l)
+}
+
+// checkGaps updates f.incomplete. now describes the topic. The follower's gaps do not change while it reads.
+func (f *windowState) checkGaps(ctx context.Context, l *follow.JobTopic, now *source.Info) error {
+	reached, err := l.WindowsReachGap(ctx, f.part.Plan, f.follower.Gaps, now)
+	if err == nil {
+		f.incomplete.Store(reached)
+	}
+	return err
 }
 
 // consumeRows adds the topic's rows to the window state until an error occurs.
@@ -284,7 +297,7 @@ func (f *windowState) consumeRows(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// watchPartitions returns errGrown once the topic has partitions that l lacks.
+// watchPartitions returns errGrown once the topic has partitions that l lacks. Meanwhile it notices when the windows have passed a gap.
 func (f *windowState) watchPartitions(ctx context.Context, l *follow.JobTopic) error {
 	recheck := time.NewTicker(time.Minute)
 	defer recheck.Stop()
@@ -301,6 +314,11 @@ func (f *windowState) watchPartitions(ctx context.Context, l *follow.JobTopic) e
 		}
 		if now.Partitions > l.Info.Partitions {
 			return errGrown
+		}
+		if f.incomplete.Load() {
+			if err := f.checkGaps(ctx, l, &now); err != nil {
+				return err
+			}
 		}
 	}
 }
@@ -367,4 +385,9 @@ func (f *windowState) isBehindTopic() bool {
 	default:
 		return true
 	}
+}
+
+// isIncomplete reports whether the windows need rows that the topic dropped before the state could read them.
+func (f *windowState) isIncomplete() bool {
+	return f != nil && (f.incomplete.Load() || f.labels.isIncomplete())
 }

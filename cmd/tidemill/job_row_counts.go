@@ -37,7 +37,10 @@ func showBadRowCounts(row func(name, format string, args ...any), st jobs.Status
 			by = append(by, fmt.Sprintf("%s %s", cause, display.Count(n)))
 		}
 	}
-	what := fmt.Sprintf("%s; the job pauses beyond %s", strings.Join(by, ", "), b.Max)
+	what := strings.Join(by, ", ")
+	if st.Pipe == nil {
+		what += fmt.Sprintf("; the job pauses beyond %s", b.Max)
+	}
 	if b.Accepted > 0 {
 		what += fmt.Sprintf(", not counting %s that were accepted", display.Count(b.Accepted))
 	}
@@ -71,6 +74,10 @@ func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	if n := st.Pipe.Waiting; n > 0 {
 		row("waiting", "%s rows, whose labels may still arrive", display.Count(n))
 	}
+	if n := st.Bad.Counts[tidemill.Excluded]; n > 0 {
+		row("skipped", "%s rows that the statement's conditions exclude", display.Count(n))
+	}
+	showBadRowCounts(row, st)
 	for _, text := range wire.DescribeOmittedRows(st.Pipe.LeftOut) {
 		row("left out", "%s", text)
 	}

@@ -137,6 +137,9 @@ func jobStatusLine(st jobs.Status) string {
 		for _, text := range wire.DescribeOmittedRows(p.LeftOut) {
 			s += "; left out " + text
 		}
+		if st.BadRows > 0 {
+			s += fmt.Sprintf("; %s bad rows are in %s", display.Count(st.BadRows), st.Bad.Topic)
+		}
 		return s
 	}
 	s := fmt.Sprintf("%s %s  %s examples  snapshot %d  live %s", st.Job, st.State, display.Count(st.Examples), st.Snapshot, display.Version(st.Champion))

@@ -45,6 +45,9 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
 			for _, missing := range r.MissingRows {
 				a.notef("cannot resume: %s", missing)
 			}
+			for _, join := range r.IncompleteJoins {
+				a.notef("%s; its answers are marked as stale for as long as it needs these rows", join)
+			}
 			return a.printResult(r, func(w io.Writer) {
 				fmt.Fprintf(w, "cluster %s as of %s: %s files, %s appends, %.1f MiB\nstart it with `tidemill start` and %s\n",
 					r.Cluster, display.Time(r.At), display.Count(int64(r.Blobs)), display.Count(r.Messages), float64(r.Bytes)/(1<<20), flags)

@@ -1,9 +1,16 @@
 package node
 
 import (
+	"context"
 	"maps"
 	"net/http"
 	"slices"
+	"sync/atomic"
+
+	"github.com/nats-io/nats.go"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
 )
 
 // serveHealthProbe answers probes on a node without role serving, at the same paths that serving uses. The node is
@@ -28,15 +35,59 @@ func (n *Node) serveHealthProbe(w http.ResponseWriter, r *http.Request) {
 // checkLiveness returns an error if the node should be restarted, because its embedded NATS server does not answer.
 func (n *Node) checkLiveness() error { return n.watchdog.Load().CheckStalled() }
 
-// modelLoadFailures returns the reasons why this replica cannot load the serving versions of some models, for its session lease.
-func (n *Node) modelLoadFailures() map[string]string {
+// replicaTroubles holds the reasons, by model, that a replica reports in its session lease.
+type replicaTroubles struct {
+	unloaded  map[string]string // why the serving version cannot be loaded
+	lacksRows map[string]string // why its windows or joined tables lack rows
+}
+
+func (t replicaTroubles) equal(other replicaTroubles) bool {
+	return maps.Equal(t.unloaded, other.unloaded) && maps.Equal(t.lacksRows, other.lacksRows)
+}
+
+// replicaTroubles returns the troubles of as many models as fit into a lease.
+func (n *Node) replicaTroubles() replicaTroubles {
 	const mostModels = 20
 	if n.serving == nil {
+		return replicaTroubles{}
+	}
+	t := replicaTroubles{unloaded: n.serving.Troubles(), lacksRows: n.serving.MissingRows()}
+	for _, all := range []map[string]string{t.unloaded, t.lacksRows} {
+		for _, model := range slices.Sorted(maps.Keys(all))[min(len(all), mostModels):] {
+			delete(all, model)
+		}
+	}
+	return t
+}
+
+// watchConnection returns a function that reports whether nc is connected. Unlike nc.IsConnected, it never waits for the connection's
+// lock, which is held while a write or a new connection hangs.
+func watchConnection(ctx context.Context, g *errgroup.Group, nc *nats.Conn) func() bool {
+	var connected atomic.Bool
+	changes := nc.StatusChanged()
+	connected.Store(nc.IsConnected())
+	g.Go(func() error {
+		for {
+			select {
+			case <-ctx.Done():
+				return nil
+			case status := <-changes:
+				connected.Store(status == nats.CONNECTED)
+			}
+		}
+	})
+	return connected.Load
+}
+
+// replicasInGossip returns the serving nodes that are alive, whether or not they reach the stream.
+func (n *Node) replicasInGossip() (all []tidemill.Member) {
+	if n.cluster == nil {
 		return nil
 	}
-	all := n.serving.Troubles()
-	for _, model := range slices.Sorted(maps.Keys(all))[min(len(all), mostModels):] {
-		delete(all, model)
+	for _, m := range n.cluster.Members() {
+		if m.HasRole(RoleServing) {
+			all = append(all, tidemill.Member{ID: m.ID, Addr: m.RPC})
+		}
 	}
 	return all
 }

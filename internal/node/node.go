@@ -42,6 +42,7 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 	"github.com/tidemill/tidemill/internal/stream/topics"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/jobs/api"
@@ -102,8 +103,8 @@ type Node struct {
 	leaver        string                            // member id under which this process has announced that it is leaving
 	gossipMu      sync.Mutex                        // held while this node's gossip metadata is updated
 
-	// leasedFailures holds the load failures that the session lease reports. It is nil after a failed update of the lease.
-	leasedFailures atomic.Pointer[map[string]string]
+	// leasedTroubles holds the troubles that the session lease reports. It is nil after a failed update of the lease.
+	leasedTroubles atomic.Pointer[replicaTroubles]
 
 	mu    sync.Mutex
 	conns map[peerConnKey]*grpc.ClientConn // shared connections to other nodes; nil after closeConns
@@ -218,10 +219,10 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 		return err
 	}
 	down.add(n.closeConns)
-	if err := n.resolveClusterIdentity(ctx); err != nil {
+	if err := n.retryDuringStart(ctx, "read the cluster's name", n.resolveClusterIdentity); err != nil {
 		return err
 	}
-	if err := n.agreeOnLeaseTTL(ctx); err != nil {
+	if err := n.retryDuringStart(ctx, "read the cluster's lease time", n.agreeOnLeaseTTL); err != nil {
 		return err
 	}
 
@@ -236,7 +237,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	if err := n.serveRPC(sctx, &servers, rpcLis); err != nil {
 		return err
 	}
-	if err := n.startServingAndHTTP(sctx, gctx, g, &servers); err != nil {
+	if err := n.startServingAndHTTP(sctx, gctx, nc, g, &servers); err != nil {
 		return err
 	}
 	if err := errors.Join(broker.WriteCredentials(n.cfg.DataDir, n.cfg.StreamAccess), writeInfoFile(n.cfg.DataDir, n.info)); err != nil {
@@ -259,6 +260,27 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	err = g.Wait()
 	stopServers()
 	return errors.Join(err, servers.Wait())
+}
+
+// retryDuringStart repeats a step of the start for as long as the stream or the store does not answer.
+func (n *Node) retryDuringStart(ctx context.Context, what string, step func(context.Context) error) error {
+	for {
+		err := step(ctx)
+		unanswered := errors.Is(err, tidemill.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
+		if !unanswered || !retry.Sleep(ctx, time.Second) {
+			return err
+		}
+		n.log.Warn("the start is delayed, and will try again", "what", what, "err", err)
+	}
+}
+
+// openBucket opens a key-value bucket of the stream, and waits for the stream if necessary.
+func (n *Node) openBucket(ctx context.Context, nc *nats.Conn, name string, o natskv.Options) (bucket *natskv.Store, err error) {
+	err = n.retryDuringStart(ctx, "open bucket "+name, func(ctx context.Context) (err error) {
+		bucket, err = natskv.Open(ctx, nc, name, o)
+		return err
+	})
+	return bucket, err
 }
 
 // loadOrCreateName sets the node's name, from its data directory or by generating a new one.
@@ -313,7 +335,7 @@ func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) err
 	if err != nil {
 		return err
 	}
-	records, err := natskv.Open(ctx, nc, RecordsBucket, natskv.Options{After: own.Epoch, Replicas: n.cfg.StreamReplicas, Logger: n.log})
+	records, err := n.openBucket(ctx, nc, RecordsBucket, natskv.Options{After: own.Epoch, Replicas: n.cfg.StreamReplicas, Logger: n.log})
 	if err != nil {
 		return err
 	}
@@ -326,7 +348,7 @@ func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) err
 	} else {
 		n.log.Warn("cannot open a separate connection for leases; they share the connection that carries rows", "err", err)
 	}
-	sessions, err := natskv.Open(ctx, nc, sessionsBucket, natskv.Options{After: own.Epoch, TTL: leaseTTL, Memory: true, Replicas: n.cfg.StreamReplicas, Logger: n.log})
+	sessions, err := n.openBucket(ctx, nc, sessionsBucket, natskv.Options{After: own.Epoch, TTL: leaseTTL, Memory: true, Replicas: n.cfg.StreamReplicas, Logger: n.log})
 	if err != nil {
 		return err
 	}
@@ -405,7 +427,8 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 		cfg.Credentials = creds
 	}
 	srv := rpc.NewServer(cfg)
-	if n.cfg.hostsStore() {
+	// A trainer passes calls on to the store's host, so that a command can reach the jobs and the store at one address.
+	if n.cfg.hostsStore() || (n.storeConn != nil && n.cfg.hasRole(RoleTrainer)) {
 		storepb.RegisterStoreServer(srv, remoteblob.NewServer(n.bucket, remoteblob.BlobAuthorizers{
 			Read:  func(ctx context.Context, name string) error { return mayReadBlob(ctx, policy, name) },
 			Write: func(ctx context.Context, name string) error { return mayWriteBlob(ctx, policy, name) },
@@ -422,7 +445,7 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 }
 
 // startServingAndHTTP starts the serving role, if the node has it, and the HTTP server that every node has for metrics.
-func (n *Node) startServingAndHTTP(sctx, ctx context.Context, g, servers *errgroup.Group) error {
+func (n *Node) startServingAndHTTP(sctx, ctx context.Context, nc *nats.Conn, g, servers *errgroup.Group) error {
 	if err := n.loadAccessRules(); err != nil {
 		return err
 	}
@@ -438,7 +461,7 @@ func (n *Node) startServingAndHTTP(sctx, ctx context.Context, g, servers *errgro
 			g.Go(func() error { return l.run(ctx) })
 		}
 		s, err := serving.New(serving.Config{
-			Liveness: n.checkLiveness, Store: n.bucket, Source: n.source, Lookups: n.lookups, WithPipes: n.specWithUpstreamPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
+			Liveness: n.checkLiveness, Store: n.bucket, Source: n.source, SourceConnected: watchConnection(ctx, g, nc), Lookups: n.lookups, WithPipes: n.specWithUpstreamPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
 			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.modelAuthorizer(), MayRead: n.mayReadTopic, QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
 		})
 		if err != nil {
@@ -472,7 +495,7 @@ func (n *Node) updateSessionLease(s *lease.Session, m tidemill.Member, leaves bo
 		err = s.SetValue(value)
 	}
 	if err != nil {
-		n.leasedFailures.Store(nil)
+		n.leasedTroubles.Store(nil)
 	}
 	return err
 }
@@ -480,9 +503,9 @@ func (n *Node) updateSessionLease(s *lease.Session, m tidemill.Member, leaves bo
 // sessionLeaseValue returns the description of this process that its session lease stores.
 func (n *Node) sessionLeaseValue(m tidemill.Member, leaving bool) ([]byte, error) {
 	unreached, _ := n.reach.unreachedMembers()
-	failures := n.modelLoadFailures()
-	n.leasedFailures.Store(&failures)
-	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: failures, Session: wire.Session{
+	troubles := n.replicaTroubles()
+	n.leasedTroubles.Store(&troubles)
+	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: troubles.unloaded, LacksRows: troubles.lacksRows, Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.numericProfiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version, Rules: tidemill.RulesNow,
 	}})

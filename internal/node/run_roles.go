@@ -186,6 +186,7 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 			Member: m.ID, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Lookups: n.lookups, PS: n.psOfMember, Leader: t,
 			Logger: n.log, Judge: j, Pipes: pipes, TryGraph: n.cfg.TryGraph, Replayed: func(job string, rows int) { n.metrics.replayed.WithLabelValues(job).Add(float64(rows)) },
 			ModelDeleted: func(model string) { n.notifyReplicasOfChampion(tidemill.Champion{Model: model}) },
+			Replicas:     n.replicasInGossip,
 		})
 		n.local.jobs.Store(svc)
 		defer n.local.jobs.Store(nil)

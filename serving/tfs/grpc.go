@@ -12,6 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -99,6 +100,9 @@ func (p *predictionService) runPrediction(ctx context.Context, m *pb.ModelSpec, 
 	}
 	made = true
 	a, err = p.s.Call(ctx, &serving.Call{Protocol: protocolGRPC, Model: model, Version: version, Inputs: inputs, Made: outputs, AllOutputs: allOutputs})
+	if err == nil && a.Stale {
+		_ = grpc.SetHeader(ctx, metadata.Pairs(staleHeader, "true")) // this fails only if the call has ended
+	}
 	return d, a, err
 }
 

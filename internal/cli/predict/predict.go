@@ -11,6 +11,7 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
@@ -18,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
+	"github.com/tidemill/tidemill/internal/net/tensor"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -195,6 +197,9 @@ func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *mod
 		return ctx, nil, err
 	}
 	q.pins = o.Replay || len(o.Join) > 0 || o.Path != "" && o.Path != "-"
+	if !o.Replay && len(o.Join) == 0 {
+		ctx = metadata.AppendToOutgoingContext(ctx, tensor.FillNullsHeader, "true")
+	}
 	return ctx, q, nil
 }
 

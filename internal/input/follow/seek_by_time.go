@@ -109,3 +109,33 @@ func (l *JobTopic) eventTimeAt(ctx context.Context, clock *feature.Clock, at top
 	l.probes[at] = ms
 	return ms, nil
 }
+
+// WindowsReachGap reports whether the windows of the topic's newest rows reach back to rows that a WindowFollower has missed. gaps are
+// those of the follower, and now describes the topic. A gap whose following rows have been dropped too counts as past.
+func (l *JobTopic) WindowsReachGap(ctx context.Context, plan *windowed.Plan, gaps map[int]int64, now *source.Info) (bool, error) {
+	for p, after := range gaps {
+		if p >= now.Partitions || after < now.First[p] {
+			continue
+		}
+		end := now.Next[p]
+		if end-after < max(1, plan.RowsBack()) {
+			return true, nil
+		}
+		if !plan.Timed() {
+			continue
+		}
+		clock := l.EventTimeReader(plan)
+		oldest, hasOldest, err := l.MedianEventTimeAt(ctx, clock, p, after, after+1)
+		if err != nil {
+			return false, err
+		}
+		newest, hasNewest, err := l.MedianEventTimeAt(ctx, clock, p, end-1, end)
+		if err != nil {
+			return false, err
+		}
+		if !hasOldest || !hasNewest || newest-oldest < plan.Longest().Milliseconds() {
+			return true, nil
+		}
+	}
+	return false, nil
+}

@@ -38,13 +38,15 @@ type WindowFollower struct {
 	Pages []*windowed.Pages
 	// Incomplete is set if the topic no longer holds rows that the windows may need.
 	Incomplete bool
+	// Gaps has, by partition, the offset that follows the last such rows. See JobTopic.WindowsReachGap.
+	Gaps map[int]int64
 
 	plan *windowed.Plan
 }
 
 // NewEmptyFollower returns a WindowFollower at the given position whose windows are empty. The argument merge is as Start.Merge.
 func (l *JobTopic) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge bool) *WindowFollower {
-	f := &WindowFollower{Cursor: l.Cursor(at, merge || l.spec.Train.Lanes > 0 || !l.own), plan: plan}
+	f := &WindowFollower{Cursor: l.Cursor(at, merge || l.spec.Train.Lanes > 0 || !l.own), plan: plan, Gaps: map[int]int64{}}
 	for p := range at {
 		if p == 0 || !f.merged {
 			f.Pages = append(f.Pages, plan.FollowerPages())
@@ -107,14 +109,17 @@ func (f *WindowFollower) Resume(ctx context.Context, l *JobTopic, start Start) e
 			}
 			from = max(first[p], min(from, least[p], appended))
 		}
-		f.Next, f.Incomplete = append(f.Next, from), f.Incomplete || from > 0 && from == first[p]
+		f.Next = append(f.Next, from)
+		if from > 0 && from == first[p] {
+			f.Gaps[p], f.Incomplete = from, true
+		}
 		if len(f.Pages) == 0 || !f.merged {
 			f.Pages = append(f.Pages, f.plan.FollowerPages())
 		}
 	}
 	for p := range f.Next {
 		if f.Next[p] < first[p] {
-			f.Next[p], f.Incomplete = first[p], true
+			f.Next[p], f.Gaps[p], f.Incomplete = first[p], first[p], true
 		}
 	}
 	return nil

@@ -27,6 +27,10 @@ type Position struct {
 	// Appended holds the append time of the last row before Cut in each partition, in Unix nanoseconds, or 0. It shows whether the topic
 	// was restored from a backup and has other rows now.
 	Appended []int64 `json:"appended"`
+	// Lost is the number of rows before Cut that could not be read, because the topic had dropped them or they were damaged. LostUntil
+	// is the latest time that they are taken to have, in Unix milliseconds: that of the rows which follow them.
+	Lost      int64 `json:"lost,omitempty"`
+	LostUntil int64 `json:"lost_until,omitempty"`
 }
 
 // A CheckpointHeader describes the table in a checkpoint.

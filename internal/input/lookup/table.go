@@ -198,6 +198,21 @@ func keyText(parts []arrow.Array, i int) string {
 	return strings.Clone(strings.Join(texts, ", "))
 }
 
+// FirstTime returns the time of the first row of a batch that has one, whether or not the table keeps that row.
+func (t *Table) FirstTime(batch arrow.RecordBatch) (ms int64, ok bool) {
+	if t.def.Time == "" {
+		return 0, false
+	}
+	t.adding.Lock()
+	defer t.adding.Unlock()
+	for _, at := range feature.NamedColumnToUnixMillis(batch, t.def.Time, t.zone) {
+		if at != feature.NoTime {
+			return at, true
+		}
+	}
+	return 0, false
+}
+
 // encode returns the rows of a batch, with "" for those that no event can get. It also counts the rows without a key or a time.
 func (t *Table) encode(batch arrow.RecordBatch, keys []uint64, o *Origin) (encoded []row, unusable int64, err error) {
 	t.adding.Lock()

@@ -2,8 +2,6 @@ package tables
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -26,20 +24,11 @@ func isCheckpointDue(since, rows int64) bool { return since > max(minRowsBetween
 func definitionID(d lookup.Definition) string {
 	d.Columns = nil
 	text, _ := json.Marshal(d) // a Definition always marshals
-	sum := sha256.Sum256(text)
-	return hex.EncodeToString(sum[:8])
-}
-
-// ownerPrefix returns the beginning of the names of an owner's checkpoints.
-func ownerPrefix(owner string) string {
-	if owner == "" {
-		owner = "replicas"
-	}
-	return snapshot.TablesPrefix + owner + "/"
+	return snapshot.TableID(text)
 }
 
 func checkpointName(owner string, d lookup.Definition) string {
-	return ownerPrefix(owner) + definitionID(d)
+	return snapshot.TableCheckpointPrefix(owner) + definitionID(d)
 }
 
 // holdsPosition reports whether a topic has the rows that were read up to a position.
@@ -125,7 +114,8 @@ func (f *Follower) save(ctx context.Context, due func(since, rows int64) bool) (
 	}
 	s.adding.Lock()
 	f.mu.Lock()
-	at := lookup.Position{Identity: s.position.Identity, Cut: s.position.Cut.Clone(), Appended: slices.Clone(s.position.Appended)}
+	at := s.position
+	at.Cut, at.Appended = at.Cut.Clone(), slices.Clone(at.Appended)
 	f.mu.Unlock()
 	rows := s.table.Stats().Rows
 	var contents *lookup.Snapshot

@@ -72,6 +72,7 @@ type Follower struct {
 	// ready is the newest table that has reached the end of its topic. behind is true while that table is not being updated.
 	ready  atomic.Pointer[lookup.Table]
 	behind atomic.Bool
+	loss   atomic.Pointer[rowLoss] // the rows that this table has never got; nil if there are none
 	// end is the sum of the topic's end offsets at the last check.
 	end atomic.Int64
 
@@ -90,6 +91,8 @@ type tableState struct {
 	position  lookup.Position
 	saved     int64 // position.Cut.Rows() of the table's last checkpoint
 	checkedAt int64 // size of the table at the last check of free memory
+	// undated has the partitions whose dropped rows are not in position.LostUntil yet. It is guarded by Follower.mu.
+	undated map[int]bool
 }
 
 // Follow starts to read a table. The caller must call Stop.
@@ -221,7 +224,7 @@ func (f *Follower) read(ctx context.Context) error {
 	from := s.position.Cut.Max(info.First)
 	f.end.Store(info.Next.Rows())
 	f.update(func() {
-		s.position.Cut = from.Clone()
+		s.skipDroppedRows(&info)
 		s.position.Appended = append(s.position.Appended, make([]int64, len(from)-len(s.position.Appended))...)
 		f.state, f.topic, f.err = s, topic, nil
 		f.publishIfComplete(s, &info)
@@ -254,7 +257,7 @@ func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *sourc
 		if s != nil || errors.Is(err, ErrTooLarge) || ctx.Err() != nil {
 			return s, errors.Join(err, ctx.Err())
 		}
-		if f.cfg.Query != nil && wire.IsTransient(err) { // the topic may have dropped the rows that an aggregate's checkpoint holds
+		if wire.IsTransient(err) && (f.cfg.Query != nil || info.First.Rows() > 0) { // the checkpoint may hold rows that the topic has dropped
 			return nil, err
 		}
 		if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
@@ -268,6 +271,11 @@ func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *sourc
 // publishIfComplete makes a table the current one once it has the rows in info. The caller holds mu.
 func (f *Follower) publishIfComplete(s *tableState, info *source.Info) {
 	if covers(s.position.Cut, info.Next) {
+		var loss *rowLoss
+		if s.position.Lost > 0 {
+			loss = &rowLoss{rows: s.position.Lost, until: s.position.LostUntil}
+		}
+		f.loss.Store(loss)
 		f.ready.Store(s.table)
 		f.behind.Store(false)
 	}
@@ -319,6 +327,7 @@ func (f *Follower) add(ctx context.Context, s *tableState, b tidemill.Batch, o l
 	}
 	f.update(func() {
 		s.position.Cut[b.Partition], s.position.Appended[b.Partition] = b.Range.Next, b.Appended.UnixNano()
+		s.noteLostRows(b)
 		f.publishIfComplete(s, info)
 	})
 	if s.table.HasGrown() {

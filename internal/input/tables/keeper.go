@@ -21,9 +21,6 @@ import (
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// usePrefix is the key prefix of the records that list the tables of each model.
-const usePrefix = "tables."
-
 // A Keeper records which models read which tables, holds their topics, and writes the checkpoints from which replicas start.
 type Keeper struct {
 	Records lease.Store
@@ -55,9 +52,9 @@ func (k *Keeper) Register(ctx context.Context, model string, lookups []tidemill.
 	switch {
 	case err != nil:
 	case revision == 0:
-		_, err = k.Records.Create(ctx, usePrefix+model, value)
+		_, err = k.Records.Create(ctx, wire.TablesPrefix+model, value)
 	default:
-		_, err = k.Records.Update(ctx, usePrefix+model, value, revision)
+		_, err = k.Records.Update(ctx, wire.TablesPrefix+model, value, revision)
 	}
 	return err
 }
@@ -73,12 +70,12 @@ func (k *Keeper) Unregister(ctx context.Context, model string) error {
 			return err
 		}
 	}
-	return k.Records.Delete(ctx, usePrefix+model, revision)
+	return k.Records.Delete(ctx, wire.TablesPrefix+model, revision)
 }
 
 // tablesOf returns the tables of a model and the revision of their record, which is 0 if there is none.
 func (k *Keeper) tablesOf(ctx context.Context, model string) (all []lookup.Definition, revision uint64, err error) {
-	e, err := k.Records.Get(ctx, usePrefix+model)
+	e, err := k.Records.Get(ctx, wire.TablesPrefix+model)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, 0, nil
 	}
@@ -96,7 +93,7 @@ type use struct {
 
 // uses returns the tables of all models, by their definitionID.
 func (k *Keeper) uses(ctx context.Context) (map[string]use, error) {
-	entries, err := k.Records.List(ctx, usePrefix)
+	entries, err := k.Records.List(ctx, wire.TablesPrefix)
 	out := map[string]use{}
 	for _, e := range entries {
 		var all []lookup.Definition
@@ -105,7 +102,7 @@ func (k *Keeper) uses(ctx context.Context) (map[string]use, error) {
 		}
 		for _, d := range all {
 			id := definitionID(d)
-			out[id] = use{d, append(out[id].models, strings.TrimPrefix(e.Key, usePrefix))}
+			out[id] = use{d, append(out[id].models, strings.TrimPrefix(e.Key, wire.TablesPrefix))}
 		}
 	}
 	return out, err
@@ -127,7 +124,7 @@ const keepEvery = 10 * time.Second
 
 // Run writes checkpoints while leads returns true, and deletes those that no model needs. It returns when ctx ends.
 func (k *Keeper) Run(ctx context.Context, leads func() bool) error {
-	changes, err := k.Records.Watch(ctx, usePrefix)
+	changes, err := k.Records.Watch(ctx, wire.TablesPrefix)
 	if err != nil {
 		return err
 	}
@@ -182,7 +179,7 @@ func DeleteCheckpoints(ctx context.Context, store *blob.Bucket, owner string) er
 }
 
 func deleteCheckpoints(ctx context.Context, store *blob.Bucket, owner string, keep func(id string) bool) error {
-	prefix := ownerPrefix(owner)
+	prefix := snapshot.TableCheckpointPrefix(owner)
 	objects, listErr := store.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
 	for o := range objects {
 		if keep(strings.TrimPrefix(o.Key, prefix)) {

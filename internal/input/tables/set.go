@@ -58,11 +58,11 @@ func (s *Set) Sync(ctx context.Context) ([]*lookup.Table, error) {
 	return all, nil
 }
 
-// AppendCurrent appends the tables as they are now. behind is true if one is not being updated. Sync must have succeeded before.
-func (s *Set) AppendCurrent(dst []*lookup.Table) (_ []*lookup.Table, behind bool) {
+// AppendCurrent appends the tables as they are now. Sync must have succeeded before.
+func (s *Set) AppendCurrent(dst []*lookup.Table) []*lookup.Table {
 	for _, f := range s.Followers {
-		t, late := f.Current()
-		dst, behind = append(dst, t), behind || late
+		t, _ := f.Current()
+		dst = append(dst, t)
 	}
-	return dst, behind
+	return dst
 }

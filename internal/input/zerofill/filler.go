@@ -76,6 +76,8 @@ type Filler struct {
 	series map[uint64]*seriesState
 	order  []*seriesState // all series; sorted by id unless added is true
 	added  bool
+
+	overlap writtenRows // nil except between BeginOverlap and EndOverlap
 }
 
 // row is an input row that belongs to a series.
@@ -122,7 +124,7 @@ func (f *Filler) Add(batch arrow.RecordBatch, now int64) error {
 	tomorrow := f.stepAt(now + series.DayMillis)
 	return f.each(batch, func(r row) {
 		if r.step == noStep || f.isTooFarAhead(r.step, tomorrow) {
-			f.pass(r.ref)
+			f.pass(r)
 			return
 		}
 		f.Rows++
@@ -202,7 +204,7 @@ func (f *Filler) End() error {
 	f.closeThrough(f.lastStep())
 	for _, step := range slices.Sorted(maps.Keys(f.held)) {
 		for _, r := range f.held[step] {
-			f.pass(r.ref)
+			f.pass(r)
 		}
 	}
 	clear(f.held)
@@ -267,14 +269,14 @@ func (f *Filler) writeRow(r row) {
 	if s := f.series[r.id]; s != nil {
 		f.fill(s, r.step-1)
 	}
-	f.pass(r.ref)
+	f.pass(r)
 	f.record(r)
 }
 
 // pass writes a row of the input.
-func (f *Filler) pass(ref rows.RowRef) {
-	if !f.OnlyZeros {
-		f.out.addRow(ref)
+func (f *Filler) pass(r row) {
+	if !f.OnlyZeros && !f.overlap.take(r) {
+		f.out.addRow(r.ref)
 	}
 }
 
@@ -301,6 +303,9 @@ func (f *Filler) record(r row) {
 func (f *Filler) fill(s *seriesState, through int64) {
 	for through = min(through, s.active+f.silence); s.last < through; {
 		s.last++
+		if f.overlap.has(s.id, s.last) {
+			continue
+		}
 		local := f.grid.Snap(series.AddTimeSteps(f.def.Step, f.Sample, s.last-series.StepNumberAt(f.def.Step, f.Sample)))
 		if f.stepAt(f.instant(local)) == s.last { // otherwise the clocks have skipped the step
 			f.out.addZero(s.template, local)

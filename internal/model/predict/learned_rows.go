@@ -82,3 +82,24 @@ func (s *Scorer) readAlreadyLearnedColumn(rows arrow.RecordBatch) {
 		}
 	}
 }
+
+// KnownCategories returns a function that reports whether the model has learned a number as a category of a column. It returns nil if
+// the column is no category. A model that hashes the column into buckets knows no number.
+func (s *Scorer) KnownCategories(column string) func(float64) bool {
+	field, hash := s.m.compiled.Plan.NumericCategory(column)
+	if field < 0 {
+		return nil
+	}
+	return func(x float64) bool {
+		id := hash(x)
+		if deriver, ok := s.deriver.(interface{ DerivedID(int, uint64) uint64 }); ok {
+			id = deriver.DerivedID(field, id)
+		}
+		for _, t := range s.m.tables {
+			if t.rows.Has(id) {
+				return true
+			}
+		}
+		return false
+	}
+}

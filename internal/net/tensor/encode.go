@@ -141,3 +141,7 @@ func valueAsTextFunc(col arrow.Array) func(i int) string {
 	}
 	return nil
 }
+
+// FillNullsHeader is the gRPC header with which a command that holds a version has the replica fill in the nulls of windowed
+// aggregates and joined columns, as it does for any other client.
+const FillNullsHeader = "tidemill-fill-nulls"

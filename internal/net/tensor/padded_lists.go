@@ -1,6 +1,9 @@
 package tensor
 
 import (
+	"encoding/binary"
+	"math"
+
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
@@ -80,4 +83,15 @@ func concatAndReleaseArrays(parts []arrow.Array) (arrow.Array, error) {
 		part.Release()
 	}
 	return all, err
+}
+
+// MarkPadding overwrites the padding in raw, the encoded result of FlattenAndPadLists, if the elements are 64-bit integers. Most
+// clients ignore the positions of nulls, and would take the padding for the id 0. It becomes the least INT64 or the greatest UINT64.
+func MarkPadding(datatype string, raw []byte, elements arrow.Array) {
+	padding, ok := map[string]uint64{"INT64": 1 << 63, "UINT64": math.MaxUint64}[datatype]
+	for i := 0; ok && i < elements.Len(); i++ {
+		if elements.IsNull(i) {
+			binary.LittleEndian.PutUint64(raw[8*i:], padding)
+		}
+	}
 }

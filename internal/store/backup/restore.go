@@ -46,6 +46,8 @@ type RestoreResult struct {
 	Bytes    int64 `json:"bytes"`
 	// MissingRows has one message for each job and pipe that cannot resume; see RestoreTarget.AllowMissingRows.
 	MissingRows []string `json:"missing_rows,omitempty"`
+	// IncompleteJoins has one message for each joined topic whose first rows the backup lacks.
+	IncompleteJoins []string `json:"incomplete_joins,omitempty"`
 }
 
 const (
@@ -120,6 +122,7 @@ func (w *restorer) restore(ctx context.Context, nc *nats.Conn) (err error) {
 	if w.r.MissingRows, err = describeUnresumableJobs(ctx, w.from, w.c, spans); err != nil {
 		return err
 	}
+	w.r.IncompleteJoins = describeIncompleteJoins(w.c, spans)
 	if len(w.r.MissingRows) > 0 && !w.to.AllowMissingRows {
 		return fmt.Errorf("the backup is %w: %s: restore another time with --at, or everything else with --allow-missing-rows", tidemill.ErrCorrupt, strings.Join(w.r.MissingRows, "; "))
 	}

@@ -282,7 +282,7 @@ func (k *backupWriter) copyStore(ctx context.Context) error {
 func (k *backupWriter) listStoreFiles(ctx context.Context, prefix string, into map[string]StoreFile) error {
 	objects, listErr := k.from.Store.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
 	for o := range objects {
-		if _, ok := into[o.Key]; !ok && !o.IsDir && !strings.HasPrefix(o.Key, snapshot.TablesPrefix) && (prefix != "" || !strings.HasPrefix(o.Key, "models/") && !strings.HasPrefix(o.Key, "jobs/")) {
+		if _, ok := into[o.Key]; !ok && !o.IsDir && (prefix != "" || !strings.HasPrefix(o.Key, "models/") && !strings.HasPrefix(o.Key, "jobs/")) {
 			into[o.Key] = StoreFile{Size: o.Size, Time: o.ModTime.UnixNano(), In: k.folder}
 		}
 	}

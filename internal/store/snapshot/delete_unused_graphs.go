@@ -127,9 +127,6 @@ func graphsOfSnapshots(ctx context.Context, b *blob.Bucket) (map[string]bool, er
 	return used, nil
 }
 
-// TablesPrefix begins the names of the checkpoints of joined tables. They only shorten a start, so backups omit them.
-const TablesPrefix = "tables/"
-
 // ListFolders returns the names of the folders directly below prefix.
 func ListFolders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, error) {
 	var out []string

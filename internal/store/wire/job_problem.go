@@ -42,4 +42,6 @@ const (
 	ProblemUnknown  = "unknown"  // the status cannot be read
 
 	ProblemPlaceholders = "placeholders" // change records lack unchanged values
+	ProblemMissingRows  = "missing_rows" // the windows or joined tables of a replica or a pipe lack rows
+	ProblemBadRows      = "bad_rows"     // a pipe has met records that it cannot read
 )

@@ -15,6 +15,9 @@ import (
 // (package pipe). The sessions store holds the lease of the process that runs it, with a PipeLeaseValue as its value.
 const PipePrefix = "pipes."
 
+// TablesPrefix is the key prefix of the records that list the joined tables of each model.
+const TablesPrefix = "tables."
+
 // PipeLeaseValue is the value of the lease held by the process that runs a pipe. It publishes the pipe's status to other
 // processes.
 type PipeLeaseValue struct {
@@ -39,6 +42,8 @@ type PipeLeaseValue struct {
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
 	// Joins holds the status of each joined table or stream.
 	Joins []JoinStatus `json:"joins,omitempty"`
+	// LacksRows describes the rows that a joined table has lost, or is empty.
+	LacksRows string `json:"lacks_rows,omitempty"`
 	// Trouble describes why the pipe is currently stalled, or is empty.
 	Trouble string `json:"trouble,omitempty"`
 }
@@ -67,6 +72,24 @@ func (s *JoinStatus) Events() int64 { return s.Found + s.TooEarly + s.Unknown }
 // HistoryDropped is the reason why an event is left out if a joined table no longer has the rows for its time.
 const HistoryDropped = "history"
 
+// SourceDropped is the reason for the rows that a pipe's source dropped before they were read.
+const SourceDropped = "dropped"
+
+// SplitOmittedRows divides the counts of PipeLeaseValue.LeftOut. skipped has the rows that the statement filters out, and the records
+// that cannot be read. A pipe reports these as a job does. leftOut has the others, for DescribeOmittedRows.
+func SplitOmittedRows(counts map[string]int64) (leftOut, skipped map[string]int64) {
+	leftOut, skipped = map[string]int64{}, map[string]int64{}
+	for reason, n := range counts {
+		switch reason {
+		case tidemill.Excluded, tidemill.Deleted, tidemill.Updated, tidemill.BadDecode:
+			skipped[reason] = n
+		default:
+			leftOut[reason] = n
+		}
+	}
+	return leftOut, skipped
+}
+
 // leftOutReasons describes the keys of PipeLeaseValue.LeftOut.
 var leftOutReasons = map[string]string{
 	"outage":  "whose labels may have been lost in an outage of the label topic (if such gaps are normal, set labels.silence)",
@@ -77,6 +100,7 @@ var leftOutReasons = map[string]string{
 	"repeat":  "with a duplicate id",
 
 	HistoryDropped:       "that arrived after the joined tables had dropped the history for their time (to keep more, raise time.max_out_of_order)",
+	SourceDropped:        "that the topic had dropped before they were read",
 	tidemill.OtherType:   "of another type than stream.kafka.message",
 	tidemill.Unavailable: "with Debezium's placeholder for an unchanged value (" + errtext.PlaceholderRemedy + ")",
 }
@@ -132,7 +156,9 @@ type PipeStatus struct {
 	Waiting       int64            // number of rows whose labels may still arrive
 	Odd           map[string]int64 // labels that had no effect, by reason; see PipeLeaseValue.Odd
 	NotNumbers    map[string]int64 // missing computed values, by column; see PipeLeaseValue.NotNumbers
-	LeftOut       map[string]int64 // rows that were not written, by reason; see PipeLeaseValue.LeftOut
+	LeftOut       map[string]int64 // rows that were not written, by reason; see SplitOmittedRows
+	Skipped       map[string]int64 // rows that were filtered out or are dead letters, by cause
+	LacksRows     string           // see PipeLeaseValue.LacksRows
 	Models        []string         // models that the pipe scores with
 	Joins         []JoinStatus
 	Member        string // member that runs the pipe; empty if none does

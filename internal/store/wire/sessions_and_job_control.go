@@ -48,6 +48,8 @@ type SessionLeaseValue struct {
 	Room *ServerMemory `json:"room,omitempty"`
 	// Unloaded has the reason for each model whose serving version a replica cannot load.
 	Unloaded map[string]string `json:"unloaded,omitempty"`
+	// LacksRows has the reason for each model whose windows or joined tables lack rows in a replica.
+	LacksRows map[string]string `json:"lacks_rows,omitempty"`
 }
 
 // ServerMemory describes the memory of a parameter server, in bytes.

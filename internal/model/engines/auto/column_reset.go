@@ -46,6 +46,11 @@ func (l *learnedState) assignNewFieldIDs(field int) {
 	l.restarts[field] = l.rows
 }
 
+// DerivedID returns the id that Derive makes of an id in a sparse field of its input.
+func (s *stepper) DerivedID(field int, id uint64) uint64 {
+	return id ^ s.view.idSalt(s.plan.numbers+field)
+}
+
 // idSalt returns the value by which the ids of a field are changed. It is 0 for a field that has never restarted. It
 // depends on the field, so that the salts of a pair and of its column cannot cancel each other.
 func (v *stateForSteppers) idSalt(field int) uint64 {

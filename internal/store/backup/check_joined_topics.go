@@ -1,0 +1,48 @@
+package backup
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+)
+
+// describeIncompleteJoins returns one message for each model that joins a topic of which c has neither the first rows nor a checkpoint.
+// Older programs left all checkpoints out of their backups. spans maps each stream name to its rows in c.
+func describeIncompleteJoins(c *Cut, spans map[string]offsetRange) []string {
+	var out []string
+	for _, key := range slices.Sorted(maps.Keys(c.Records)) {
+		model, ok := strings.CutPrefix(key, wire.TablesPrefix)
+		var definitions []json.RawMessage
+		if !ok || json.Unmarshal(c.Records[key], &definitions) != nil {
+			continue
+		}
+		for _, definition := range definitions {
+			var table struct{ Topic string }
+			_, saved := c.Store[snapshot.TableCheckpointPrefix("")+snapshot.TableID(definition)]
+			if saved || json.Unmarshal(definition, &table) != nil {
+				continue
+			}
+			if n := droppedRows(table.Topic, spans); n > 0 {
+				out = append(out, fmt.Sprintf("model %s joins topic %s, and the backup has neither its first %d rows nor a checkpoint of them", model, table.Topic, n))
+			}
+		}
+	}
+	return slices.Compact(out)
+}
+
+// droppedRows returns the number of a topic's rows that precede those in spans.
+func droppedRows(topic string, spans map[string]offsetRange) (n int64) {
+	for p := 0; ; p++ {
+		s, ok := spans[natsource.StreamName(topic, p)]
+		if !ok {
+			return n
+		}
+		n += s.first
+	}
+}

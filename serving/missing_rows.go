@@ -1,0 +1,72 @@
+package serving
+
+import (
+	"errors"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// A replica whose windows or joined tables lack rows still answers. It marks these answers as stale, and reports the reason.
+
+var (
+	errCutOff            = errors.New("the replica has no connection to the stream")
+	errWindowsBehind     = errors.New("the topic of its windowed aggregates cannot be read, or has not been read to its end")
+	errWindowsIncomplete = errors.New("the topic has lost rows that its windowed aggregates need, and no snapshot holds them")
+)
+
+// missingRows returns the reason why the inputs that the server computes for a version lack rows, or nil. The joined tables count only
+// if looksUp is true.
+func (s *Server) missingRows(v *version, looksUp bool) error {
+	readsTables := looksUp && v.lookups != nil && v.lookups.tables != nil
+	readsStream := readsTables || (v.windows != nil && v.windows.spec.Stream.Kafka == nil)
+	switch {
+	case readsStream && s.cfg.SourceConnected != nil && !s.cfg.SourceConnected():
+		return errCutOff
+	case v.windows != nil && v.windows.isBehindTopic():
+		return errWindowsBehind
+	case readsTables:
+		if err := v.lookups.tables.MissingRows(); err != nil {
+			return err
+		}
+	}
+	if v.windows.isIncomplete() {
+		return errWindowsIncomplete
+	}
+	return nil
+}
+
+// MissingRows returns a reason for each model whose champion's windowed aggregates or joined tables lack rows.
+func (s *Server) MissingRows() map[string]string {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	all := map[string]string{}
+	for name, m := range s.models {
+		if v := m.champion.Load(); v != nil {
+			if err := s.missingRows(v, true); err != nil {
+				all[name] = err.Error()
+			}
+		}
+	}
+	return all
+}
+
+// missingRowsCollector exports Server.MissingRows. A replica that is cut off from the stream has no other way to report it.
+type missingRowsCollector struct {
+	server *Server
+	desc   *prometheus.Desc
+}
+
+func newMissingRowsCollector(s *Server) missingRowsCollector {
+	const help = "1 for each model whose windowed aggregates or joined tables lack rows."
+	return missingRowsCollector{s, prometheus.NewDesc("tidemill_serving_missing_rows", help, []string{"model"}, nil)}
+}
+
+// Describe implements prometheus.Collector.
+func (c missingRowsCollector) Describe(out chan<- *prometheus.Desc) { out <- c.desc }
+
+// Collect implements prometheus.Collector.
+func (c missingRowsCollector) Collect(out chan<- prometheus.Metric) {
+	for model := range c.server.MissingRows() {
+		out <- prometheus.MustNewConstMetric(c.desc, prometheus.GaugeValue, 1, model)
+	}
+}

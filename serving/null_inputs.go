@@ -1,0 +1,114 @@
+package serving
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/tidemill/tidemill/internal/net/tensor"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// A request has columns, so a row that omits a value has a null there as soon as another row sends one. A row's answer must not
+// depend on the other rows. Therefore the server fills in each null of a windowed aggregate or a joined column.
+
+// keepsNulls reports whether the nulls of a request are values. Commands that replay past rows hold their version, and compute
+// the columns themselves. The server would fill in values from the rows' future.
+func keepsNulls(ctx context.Context, c *Call) bool {
+	return strings.HasPrefix(c.Version, holdPrefix) && len(metadata.ValueFromIncomingContext(ctx, tensor.FillNullsHeader)) == 0
+}
+
+// planNullInputs returns the names of the columns in batch whose nulls the server fills in, and chooses the request's look-ups for
+// them. These are the columns that the request could have omitted. given is place without their inputs.
+func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) (partial []string, given []int) {
+	given = place
+	if c.keepsNulls || (v.windows == nil && v.lookups == nil) {
+		return nil, given
+	}
+	for i, sent := range batch.Columns() {
+		if sent.NullN() == 0 {
+			continue
+		}
+		at := v.columnIndex(batch.ColumnName(i))
+		isAggregate := v.columns[at].role == roleMade && v.windows != nil
+		if !isAggregate && !v.columns[at].joined {
+			continue
+		}
+		without, skipped := slices.Clone(given), c.skippedLookups
+		without[at] = 0
+		if v.checkRequiredInputs(c, without, v.suppliesAllAggregates(without)) != nil {
+			c.skippedLookups = skipped
+			continue
+		}
+		partial, given = append(partial, batch.ColumnName(i)), without
+	}
+	return partial, given
+}
+
+// addAndFillColumns returns the result of add, which appends the columns that a batch lacks. The partial columns of batch are hidden
+// from add. They keep their places and their values, and their nulls get the values of add. The caller releases batch and the result.
+func addAndFillColumns(batch arrow.RecordBatch, partial []string, add func(arrow.RecordBatch) (arrow.RecordBatch, error)) (arrow.RecordBatch, error) {
+	if len(partial) == 0 {
+		return add(batch)
+	}
+	var fields []arrow.Field
+	var columns []arrow.Array
+	for i, f := range batch.Schema().Fields() {
+		if !slices.Contains(partial, f.Name) {
+			fields, columns = append(fields, f), append(columns, batch.Column(i))
+		}
+	}
+	without := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, batch.NumRows())
+	defer without.Release()
+	computed, err := add(without)
+	if err != nil {
+		return nil, err
+	}
+	defer computed.Release()
+
+	fields, columns = batch.Schema().Fields(), slices.Clone(batch.Columns())
+	for i := int(without.NumCols()); i < int(computed.NumCols()); i++ {
+		at := batch.Schema().FieldIndices(computed.ColumnName(i))
+		if len(at) == 0 {
+			fields, columns = append(fields, computed.Schema().Field(i)), append(columns, computed.Column(i))
+			continue
+		}
+		filled, err := coalesce(columns[at[0]], computed.Column(i))
+		if err != nil {
+			return nil, err
+		}
+		defer filled.Release()
+		columns[at[0]] = filled
+	}
+	return array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, batch.NumRows()), nil
+}
+
+// coalesce returns sent with the values of computed in place of its nulls. The caller releases the result.
+func coalesce(sent, computed arrow.Array) (arrow.Array, error) {
+	if !arrow.TypeEqual(sent.DataType(), computed.DataType()) { // a request has the widest type of each class, such as int64
+		b := array.NewBuilder(memory.DefaultAllocator, sent.DataType())
+		defer b.Release()
+		for i := range computed.Len() {
+			if err := b.AppendValueFromString(computed.ValueStr(i)); err != nil {
+				return nil, err
+			}
+		}
+		computed = b.NewArray()
+		defer computed.Release()
+	}
+	values := make([]arrow.Array, sent.Len())
+	for i := range values {
+		from := sent
+		if sent.IsNull(i) {
+			from = computed
+		}
+		values[i] = array.NewSlice(from, int64(i), int64(i+1))
+	}
+	defer rows.ReleaseAll(values)
+	return array.Concatenate(values, memory.DefaultAllocator)
+}
