@@ -8,6 +8,8 @@
 //	partition_test.go     nodes are cut off from the network
 //	elastic_test.go       nodes join and leave during training
 //	secured_test.go       a cluster with certificates
+//	expiry_test.go        connections end with their certificates
+//	operated_*            all tasks with certificates, through a backup and a restore
 //	ha_test.go            three NATS servers from deploy/ha, each killed once
 //	joining_test.go       measures a cluster that grows to hundreds of processes
 //	soak_linux_test.go    measures each role's memory over an hour

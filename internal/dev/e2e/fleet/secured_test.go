@@ -3,6 +3,7 @@ package fleet
 import (
 	"crypto/rand"
 	"encoding/hex"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,18 +27,9 @@ func testCertificates(t *testing.T) {
 	plain.stop()
 
 	f := newFleet(t)
-	f.certs = filepath.Join(f.dir, "certs")
+	f.makeCertificates()
 	next := filepath.Join(f.dir, "next")
-	for _, dir := range []string{f.certs, next} {
-		if _, err := f.bin.Run(t.Context(), "certs", "--dir", dir); err != nil {
-			t.Fatal(err)
-		}
-	}
-	key := make([]byte, 32)
-	if _, err := rand.Read(key); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(f.certs, "gossip.key"), []byte(hex.EncodeToString(key)), 0o600); err != nil {
+	if _, err := f.bin.Run(t.Context(), "certs", "--dir", next); err != nil {
 		t.Fatal(err)
 	}
 	f.startSeven(2)
@@ -115,4 +107,34 @@ func (f *fleet) refusals() {
 	if err := f.runJSON(nil, with("client", "predict", "power", "--row", "period=1", "--serving", serving.Info().GRPC)...); err != nil && strings.Contains(err.Error(), "denied") {
 		f.t.Errorf("a client may not predict: %v", err)
 	}
+}
+
+// makeCertificates gives the fleet's nodes the certificates and the gossip key of docs/cluster/certificates.md.
+func (f *fleet) makeCertificates() {
+	f.certs = filepath.Join(f.dir, "certs")
+	if _, err := f.bin.Run(f.t.Context(), "certs", "--dir", f.certs); err != nil {
+		f.t.Fatal(err)
+	}
+	key := make([]byte, 32)
+	if _, err := rand.Read(key); err != nil {
+		f.t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(f.certs, "gossip.key"), []byte(hex.EncodeToString(key)), 0o600); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// httpsClient returns a client with the named certificate.
+func (f *fleet) httpsClient(certificate string) *http.Client {
+	config, err := f.security(certificate).ClientTLS()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	cfg, err := config()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: cfg}}
+	f.t.Cleanup(client.CloseIdleConnections)
+	return client
 }

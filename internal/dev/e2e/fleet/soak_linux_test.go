@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/dev/proctest"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 )
 
 // The soak has a bounded number of keys, and a minute of event time passes each second. Windows and counts therefore fill and
@@ -32,18 +33,20 @@ const (
 
 var soakRoles = []string{"stream", "trainer", "ps", "worker", "serving"}
 
-// soakStatements has a job with windows, one with a label join and a table, one with anomalies and its pipe, and a forecast.
+// soakStatements has a job for each task, with default settings. One has windows, and one a label join and a table.
 var soakStatements = []string{
 	`CREATE MODEL windows AS SELECT "user", app, amount, COUNT(*) OVER w AS n, SUM(amount) OVER w AS spent, y AS label FROM events
 WINDOW w AS (PARTITION BY "user" ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW)`,
-	`CREATE MODEL joined WITH (architecture.kind = 'logistic') AS SELECT e.app, e.amount, u.tier,
+	`CREATE MODEL joined AS SELECT e.app, e.amount, u.tier,
 EXISTS (SELECT 1 FROM refunds r WHERE r.event = e.id AND r.ts BETWEEN e.ts AND e.ts + INTERVAL '30' MINUTE) AS label
 FROM events e ASOF LEFT JOIN users u ON u.name = e."user" AND e.ts >= u.changed`,
-	`CREATE MODEL odd WITH (anomalies.by = '[user]', anomalies.alerts = '1 in 100', anomalies.memory = '1h') AS
+	`CREATE MODEL odd WITH (anomalies.by = '[user]') AS
 SELECT ts, app, amount FROM events`,
 	`CREATE MODEL loads WITH (label.delay = '10m', time.column = 'ts',
 series.by = '[meter]', series.step = '1m', series.periods = '[1h]') AS
 SELECT meter, watts AS label FROM meters`,
+	`CREATE MODEL amounts AS SELECT "user", app, amount AS label FROM events`,
+	`CREATE MODEL apps WITH (recommend.column = 'app', recommend.by = '[user]') AS SELECT ts, "user", app FROM events`,
 }
 
 const soakPipe = `INSERT INTO alerts SELECT *, PREDICT(odd) AS odd FROM events QUALIFY odd_alert`
@@ -53,16 +56,17 @@ type soak struct {
 	*fleet
 	r      *rand.Rand
 	events int
+	client *http.Client
 }
 
 // post sends a body to a node, and returns the status and the answer.
 func (s *soak) post(node, path, contentType string, body []byte) (int, string) {
-	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, "http://"+s.nodes[node].Info().HTTP+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, "https://"+s.nodes[node].Info().HTTP+path, bytes.NewReader(body))
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	req.Header.Set("Content-Type", contentType)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := s.client.Do(req)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -79,9 +83,11 @@ func (s *soak) appendMinutes(from, to time.Time) {
 		fmt.Fprintf(&users, `{"name":"u%d","changed":%q,"tier":%q}`+"\n", s.r.IntN(soakUsers), ts, pick(s.r, "basic", "gold"))
 		for range soakEventRate {
 			s.events++
-			amount := math.Round(s.r.ExpFloat64()*2000)/100 + 0.25
+			user := s.r.IntN(soakUsers)
+			app := (user + s.r.IntN(3)) % 8
+			amount := math.Round(s.r.ExpFloat64()*float64(500+400*app))/100 + 0.25
 			y := s.r.Float64() < amount/100
-			fmt.Fprintf(&events, `{"id":%d,"ts":%q,"user":"u%d","app":"a%d","amount":%g,"y":%t}`+"\n", s.events, ts, s.r.IntN(soakUsers), s.r.IntN(8), amount, y)
+			fmt.Fprintf(&events, `{"id":%d,"ts":%q,"user":"u%d","app":"a%d","amount":%g,"y":%t}`+"\n", s.events, ts, user, app, amount, y)
 			if y || refunds.Len() == 0 {
 				fmt.Fprintf(&refunds, `{"event":%d,"ts":%q}`+"\n", s.events, ts)
 			}
@@ -101,7 +107,7 @@ func (s *soak) appendMinutes(from, to time.Time) {
 // askModels sends one request to each model, and returns the number of answers.
 func (s *soak) askModels(at time.Time) (answers int) {
 	event := fmt.Sprintf(`"user":"u%d","app":"a1","amount":9.5`, s.r.IntN(soakUsers))
-	for model, inputs := range map[string]string{"windows": event, "joined": event, "odd": event, "loads": `"meter":"m1"`} {
+	for model, inputs := range map[string]string{"windows": event, "joined": event, "odd": event, "amounts": event, "apps": event, "loads": `"meter":"m1"`} {
 		body := fmt.Sprintf(`{"instances":[{"ts":%q,%s}]}`, at.UTC().Format(time.RFC3339), inputs)
 		if status, _ := s.post("serving", "/v1/models/"+model+":predict", "application/json", []byte(body)); status == http.StatusOK {
 			answers++
@@ -151,7 +157,7 @@ func (s *soak) storeSize() (megabytes float64, files int) {
 
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
-// TestSoak runs one process per role for the time in TIDEMILL_TEST_SOAK, such as 1h, under steady events and requests. It prints each
+// TestSoak runs one process per role, with certificates, for the time in TIDEMILL_TEST_SOAK, such as 1h, under steady events and requests. It prints each
 // role's memory over time. The memory of the last quarter must not exceed that of the third by more than 5 % and 2 MB.
 func TestSoak(t *testing.T) {
 	length, err := time.ParseDuration(os.Getenv("TIDEMILL_TEST_SOAK"))
@@ -160,6 +166,8 @@ func TestSoak(t *testing.T) {
 	}
 	t.Setenv("GOGC", "") // the nodes pace their collectors themselves
 	s := &soak{fleet: newFleet(t), r: seeded(t)}
+	s.makeCertificates()
+	s.client = s.httpsClient(rpc.RoleAdmin)
 	s.flags = map[string][]string{}
 	for _, role := range soakRoles {
 		s.flags[role] = []string{"--lease", "30s"} // the test measures memory, also on a busy machine
