@@ -247,7 +247,7 @@ func (l *problemList) addMissingRowProblems() {
 	}
 }
 
-// withoutLease returns those of the nodes whose address is in none of the leases.
+// withoutLease returns the nodes whose address is in no lease.
 func withoutLease(nodes []tidemill.Member, leases []wire.SessionLeaseValue) []tidemill.Member {
 	return slices.DeleteFunc(nodes, func(m tidemill.Member) bool {
 		return slices.ContainsFunc(leases, func(l wire.SessionLeaseValue) bool { return l.Addr == m.Addr })

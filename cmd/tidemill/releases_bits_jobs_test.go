@@ -17,7 +17,7 @@ type pinnedJob struct {
 	name  string
 	since int
 	topic *pinnedTopic
-	keys  string // the keys of the job file, apart from those that the method file writes
+	keys  string // the keys of the job file that are specific to the job
 	train string // further keys of the section train
 }
 

@@ -91,7 +91,7 @@ func (n *Node) publishGPUProfileChanges(ctx context.Context, s *lease.Session, m
 		n.devices.withdrawn.Store(true)
 	}
 	for {
-		if !n.devices.withdrawn.Load() { // they may have been withdrawn before this session began
+		if !n.devices.withdrawn.Load() { // the GPUs may have been withdrawn before the node took the lease
 			select {
 			case <-ctx.Done():
 				return

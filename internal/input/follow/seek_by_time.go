@@ -110,8 +110,8 @@ func (l *JobTopic) eventTimeAt(ctx context.Context, clock *feature.Clock, at top
 	return ms, nil
 }
 
-// WindowsReachGap reports whether the windows of the topic's newest rows reach back to rows that a WindowFollower has missed. gaps are
-// those of the follower, and now describes the topic. A gap whose following rows have been dropped too counts as past.
+// WindowsReachGap reports whether the windows of the topic's newest rows reach back to rows that a WindowFollower has missed. gaps holds
+// the follower's gaps by partition, and now describes the topic. A gap is ignored once the rows after the gap have been dropped too.
 func (l *JobTopic) WindowsReachGap(ctx context.Context, plan *windowed.Plan, gaps map[int]int64, now *source.Info) (bool, error) {
 	for p, after := range gaps {
 		if p >= now.Partitions || after < now.First[p] {

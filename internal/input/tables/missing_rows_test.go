@@ -28,8 +28,8 @@ func (t purgedTopic) Info(ctx context.Context) (source.Info, error) {
 	return info, err
 }
 
-// A table whose topic has lost its start says so, also after a start from its checkpoint. An aggregate does so only while its
-// interval reaches the lost rows. A checkpoint from before the loss makes up for it.
+// A table reports the loss of the topic's first rows, also after a start from a checkpoint. An aggregate reports the loss only while
+// the interval reaches the lost rows. With a checkpoint from before the loss, no rows are missing.
 func TestLostRows(t *testing.T) {
 	count := lookup.Definition{Topic: "table", Keys: []string{"id"}, Time: "at", Reach: time.Second, Query: &join.Query{Function: "count"}}
 	for _, d := range []lookup.Definition{lookup.DefinitionOf(&asOf), count} {

@@ -168,8 +168,8 @@ func FromStatus(err error) error {
 	return e
 }
 
-// isTransportFailure reports whether a status comes from the connection or a proxy, although its code does not say so. A
-// proxy can only reset a stream that has begun, which gRPC reports as Internal. Such a call may succeed when it is repeated.
+// isTransportFailure reports whether an Internal or Unknown status comes from the connection or a proxy. Once a stream has begun, a
+// proxy can signal a failure only by a reset, which gRPC reports as Internal. A retry of the call may succeed.
 func isTransportFailure(st *status.Status) bool {
 	if st.Code() != codes.Internal && st.Code() != codes.Unknown {
 		return false

@@ -194,7 +194,7 @@ func sentText(err error) string {
 	return errtext.StripErrorKinds(err.Error())
 }
 
-// The first messages are those of calls whose server died behind Envoy and HAProxy.
+// The first cases are the errors that a client gets when a server dies behind Envoy or HAProxy.
 func TestFailuresOfTheTransportAreRetried(t *testing.T) {
 	for _, c := range []struct {
 		err     error

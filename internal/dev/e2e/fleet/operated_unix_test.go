@@ -28,7 +28,7 @@ const (
 )
 
 // Every task works on separate roles with certificates and a token. A cluster that is restored from a backup under load ends with the
-// counts and the answers of the original one. A replica that lacks rows says so.
+// counts and the answers of the original cluster. A replica reports missing rows.
 func TestAllTasksAsOperated(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it runs two clusters, and waits for a checkpoint")
 	original := newOperatedCluster(t)
@@ -164,7 +164,7 @@ func (c *operatedCluster) finishTraining() {
 
 func isMissingRows(p wire.Problem) bool { return p.Kind == wire.ProblemMissingRows }
 
-// checkComputedInputs compares the inputs that the replica computes with those that follow from the rows. The second row sends its own.
+// checkComputedInputs checks the inputs that the replica computes from the topics. The request's second row supplies explicit values.
 func (c *operatedCluster) checkComputedInputs(model string) error {
 	text, _, err := c.askReplica("/v2/models/"+model+"/infer", `{"inputs": [
 		{"name": "ts", "datatype": "BYTES", "shape": [1], "data": ["`+operatedTime(operatedEnd, 0)+`"]},

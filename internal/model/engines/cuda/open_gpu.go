@@ -156,7 +156,7 @@ func (m *machine) openGPU(number int) (*gpu, error) {
 	return g, nil
 }
 
-// withoutFaultyGPUs returns those of the numbers that are not faulty. If all are, each gets a new try.
+// withoutFaultyGPUs returns the numbers of the GPUs that are not faulty. If all GPUs are faulty, every GPU is tried again.
 func (m *machine) withoutFaultyGPUs(numbers []int) []int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
