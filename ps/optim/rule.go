@@ -84,7 +84,7 @@ type optimizerKind struct {
 
 // optimizerKinds returns all optimizers. Each is defined next to its Rule type.
 func optimizerKinds() []optimizerKind {
-	return []optimizerKind{sgd, momentum, adagrad, rmsprop, adam, ftrl}
+	return []optimizerKind{sgd, momentum, adagrad, rmsprop, adam, ftrl, frozen}
 }
 
 // Kinds returns the names of all optimizers.
