@@ -40,7 +40,7 @@ type incomingDelta struct {
 func (s *Server) updateDeltaSubscription(ctx context.Context, m *servedModel, rec *tidemill.Champion) {
 	v := m.champion.Load()
 	wanted := s.cfg.Deltas != nil && rec != nil && registry.ChampionAllowsDeltas(rec) && v != nil && v.constant == nil &&
-		delta.GateAllowsLiveUpdates(&v.model.Spec().Gate) && v.model.AcceptsDeltas()
+		delta.GateAllowsLiveUpdates(&v.model.Spec().Gate)
 	if wanted == (m.unfollow != nil) {
 		return
 	}

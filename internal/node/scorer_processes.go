@@ -8,8 +8,8 @@ import (
 // scorerLaunchers run the engines that may crash their process. If an isolator is nil, its engines run in this process.
 type scorerLaunchers struct{ serving, trainer engine.Isolator }
 
-// createScorerLaunchers creates the isolators if Config.Scorer is set. Serving uses one process per version, so swapping versions
-// swaps processes. The many candidates of a job share one process.
+// createScorerLaunchers creates the isolators if Config.Scorer is set. Serving has its own processes, so that the
+// evaluation of candidates does not delay requests.
 func (n *Node) createScorerLaunchers(down *closers) {
 	if len(n.cfg.Scorer) > 0 {
 		n.isolators = scorerLaunchers{serving: n.newScorerLauncher(RoleServing, down), trainer: n.newScorerLauncher(RoleTrainer, down)}
@@ -18,7 +18,7 @@ func (n *Node) createScorerLaunchers(down *closers) {
 
 func (n *Node) newScorerLauncher(role string, down *closers) engine.Isolator {
 	h := scorer.NewHost(scorer.Config{
-		Command: n.cfg.Scorer, Memory: n.cfg.ScorerMemory, Shared: role == RoleTrainer, Logger: n.log,
+		Command: n.cfg.Scorer, Memory: n.cfg.ScorerMemory, Logger: n.log,
 		Restarted: func(model string) { n.metrics.scorerRestarts.WithLabelValues(model, role).Inc() },
 	})
 	down.add(h.Close)

@@ -2,25 +2,38 @@ package predict
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
+	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/store/delta"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// AcceptsDeltas reports whether deltas can be applied to m. That is impossible if its engine runs in another process.
-func (m *Model) AcceptsDeltas() bool {
-	e := m.compiled.Engine
-	if s, ok := e.(*engine.BaselineStartModel); ok {
-		e = s.Model
+// A forker is an engine in a child process. The child keeps one set of dense tensors for it, until it is closed.
+type forker interface {
+	// Fork returns an engine in the same child, for another set of dense tensors.
+	Fork() engine.Model
+}
+
+// forOtherTensors returns the compiled model for a Model with other dense tensors. The two can be closed in any order.
+func forOtherTensors(compiled *model.Model) *model.Model {
+	next := *compiled
+	inner := &next.Engine
+	if s, ok := next.Engine.(*engine.BaselineStartModel); ok {
+		wrapper := *s
+		next.Engine = &wrapper
+		inner = &wrapper.Model
 	}
-	_, elsewhere := e.(io.Closer)
-	return m.CanBeBaseVersion() && !elsewhere
+	f, isolated := (*inner).(forker)
+	if !isolated {
+		return compiled
+	}
+	*inner = f.Fork()
+	return &next
 }
 
 // mergedDeltas describes one or more merged deltas.
@@ -47,7 +60,7 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 		}
 	}()
 	tables, tensors := m.compiled.Engine.Tables(), m.compiled.Engine.Tensors()
-	if !m.AcceptsDeltas() || !d.Fits(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
+	if !m.CanBeBaseVersion() || !d.Fits(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
 		return nil, fmt.Errorf("%w: it has lineage %q and %d tables", tidemill.ErrInvalid, d.Lineage, len(d.Tables))
 	}
 	f := &snapshot.VersionFiles{Version: m.version, Transforms: d.Transforms, Probes: snapshot.Probes{Rows: m.probes.Rows, Expected: d.Expected}}
@@ -74,7 +87,7 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 	if left != 0 {
 		return nil, fmt.Errorf("%w: %d values of its tensors are missing", tidemill.ErrCorrupt, left)
 	}
-	next = &Model{compiled: m.compiled, stream: m.stream, names: m.names}
+	next = &Model{compiled: forOtherTensors(m.compiled), stream: m.stream, names: m.names}
 	if err = next.loadState(f); err == nil {
 		err = next.fillTablesWithDelta(f, m, stored)
 	}

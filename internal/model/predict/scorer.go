@@ -26,6 +26,9 @@ type Scorer struct {
 	derived *engine.Inputs // inputs passed to the stepper: the deriver's output if there is a deriver, otherwise the transformed rows
 	live    Parameters     // source of parameters in place of the model's tables; nil for a stored version
 
+	// further holds a graph's outputs after its prediction, for all rows of the last Predict or Evaluate.
+	further [][]float32
+
 	baseline   *Scorer // the result of Baseline, once it has been asked for
 	isBaseline bool    // true in that result, which needs no parameters
 
@@ -65,8 +68,9 @@ func (s *Scorer) PredictInChunks(dst []float32, rows arrow.RecordBatch, next fun
 		return dst, tidemill.Invalid("row %d, column %q: %s", "", bad[0].Row, bad[0].Column, bad[0].Reason)
 	}
 	n := int(rows.NumRows())
+	s.clearGraphOutputs()
 	if next == nil || n <= s.m.part {
-		return s.predict(dst, rows)
+		return s.predictPart(dst, rows)
 	}
 	for from := 0; from < n; from += s.m.part {
 		if from > 0 {
@@ -76,7 +80,7 @@ func (s *Scorer) PredictInChunks(dst []float32, rows arrow.RecordBatch, next fun
 		}
 		part := rows.NewSlice(int64(from), int64(min(from+s.m.part, n)))
 		var err error
-		dst, err = s.predict(dst, part)
+		dst, err = s.predictPart(dst, part)
 		part.Release()
 		if err != nil {
 			return dst, err
@@ -85,7 +89,16 @@ func (s *Scorer) PredictInChunks(dst []float32, rows arrow.RecordBatch, next fun
 	return dst, nil
 }
 
-// predict implements Predict for rows that are already validated.
+// predictPart predicts the next rows of a call of PredictInChunks.
+func (s *Scorer) predictPart(dst []float32, rows arrow.RecordBatch) ([]float32, error) {
+	dst, err := s.predict(dst, rows)
+	if err == nil && s.in.N > 0 {
+		s.appendGraphOutputs()
+	}
+	return dst, err
+}
+
+// predict appends the predictions of rows that are already validated.
 func (s *Scorer) predict(dst []float32, rows arrow.RecordBatch) ([]float32, error) {
 	if err := s.prepareEngineInputs(rows); err != nil {
 		return dst, err
@@ -134,6 +147,7 @@ func (s *Scorer) Evaluate(rows arrow.RecordBatch) (predictions, losses []float32
 		return nil, nil, err
 	}
 	s.derived.Labels, s.derived.Weights = s.in.Labels, nil
+	s.clearGraphOutputs()
 	if s.in.N == 0 {
 		return nil, nil, nil
 	}
@@ -141,6 +155,7 @@ func (s *Scorer) Evaluate(rows arrow.RecordBatch) (predictions, losses []float32
 	if err := s.step.Err(); err != nil {
 		return nil, nil, err
 	}
+	s.appendGraphOutputs()
 	return r.Predictions, r.Losses, nil
 }
 

@@ -14,6 +14,7 @@ type Model struct {
 	supervisor *supervisor
 	info       modelInfo
 	fields     int
+	further    []tidemill.GraphOutput // the outputs of a graph after its prediction
 
 	mu    sync.Mutex // guards the fields below
 	id    uint64     // id of the most recently used set of dense tensors
@@ -36,23 +37,31 @@ func (m *Model) Outputs() int { return m.info.Outputs }
 // Profile implements engine.Model.
 func (m *Model) Profile() string { return m.info.Profile }
 
-// Close releases the model's child. Its Steppers must not be used afterwards.
+// Fork returns a model that computes in the same child, for another set of dense tensors. The caller closes it, before or
+// after m. m must be open.
+func (m *Model) Fork() engine.Model {
+	w := m.supervisor
+	w.addReference()
+	return &Model{supervisor: w, info: m.info, fields: m.fields, further: m.further, id: w.next.Add(1)}
+}
+
+// Close frees the model's dense tensors in the child, and releases the child. Its Steppers must not be used afterwards.
 func (m *Model) Close() error {
 	m.mu.Lock()
 	done, id := m.done, m.id
 	m.done = true
 	m.mu.Unlock()
 	if !done {
-		if m.supervisor.h.cfg.Shared {
-			m.supervisor.freeDenseTensors(id)
-		}
+		m.supervisor.freeDenseTensors(id)
 		m.supervisor.releaseReference()
 	}
 	return nil
 }
 
 // NewStepper implements engine.Model.
-func (m *Model) NewStepper() engine.Stepper { return &childProxyStepper{m: m} }
+func (m *Model) NewStepper() engine.Stepper {
+	return &childProxyStepper{m: m, further: make([][]float32, len(m.further))}
+}
 
 // denseTensorsID returns the id under which the child process stores the given dense tensors. It assigns a new id whenever the
 // slice differs from that of the previous call.
@@ -67,11 +76,13 @@ func (m *Model) denseTensorsID(dense [][]float32) uint64 {
 	return m.id
 }
 
-// childProxyStepper implements engine.Stepper.
+// childProxyStepper implements engine.Stepper and engine.GraphStepper.
 type childProxyStepper struct {
 	m   *Model
 	err error
 	res engine.Result
+	// further holds the values of each of Model.further for the last batch.
+	further [][]float32
 }
 
 // Err implements engine.Stepper.
@@ -81,15 +92,34 @@ func (s *childProxyStepper) Err() error { return s.err }
 func (s *childProxyStepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	plain := *in
 	plain.Labels, plain.Weights = nil, nil
-	s.err = s.m.callChild(opPredict, &plain, look, p, func(r *reader) { readArrayOfLength(r, dst, "predictions") })
+	s.sizeFurtherOutputs(in.N)
+	s.err = s.m.callChild(opPredict, &plain, look, p, func(r *reader) { s.readOutputs(r, dst) })
+}
+
+// GraphOutput implements engine.GraphStepper.
+func (s *childProxyStepper) GraphOutput(k int) []float32 { return s.further[k-1] }
+
+func (s *childProxyStepper) sizeFurtherOutputs(rows int) {
+	for k, o := range s.m.further {
+		s.further[k] = engine.Sized(s.further[k], rows*o.Width)
+	}
+}
+
+// readOutputs reads the predictions, and then a graph's further outputs.
+func (s *childProxyStepper) readOutputs(r *reader, predictions []float32) {
+	readArrayOfLength(r, predictions, "predictions")
+	for _, values := range s.further {
+		readArrayOfLength(r, values, "values of an output")
+	}
 }
 
 // Evaluate implements engine.Stepper.
 func (s *childProxyStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	s.res.Predictions = engine.Sized(s.res.Predictions, in.N*s.m.info.Outputs)
 	s.res.Losses = engine.Sized(s.res.Losses, in.N)
+	s.sizeFurtherOutputs(in.N)
 	s.err = s.m.callChild(opEvaluate, in, look, p, func(r *reader) {
-		readArrayOfLength(r, s.res.Predictions, "predictions")
+		s.readOutputs(r, s.res.Predictions)
 		readArrayOfLength(r, s.res.Losses, "losses")
 	})
 	return &s.res
@@ -99,6 +129,12 @@ func (s *childProxyStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p 
 func (s *childProxyStepper) Step(*engine.Inputs, []engine.Lookup, *engine.Params) *engine.Result {
 	s.err = tidemill.Invalid("a scoring process computes no gradients", "compute them in the worker's process")
 	return &s.res
+}
+
+// furtherOutputs returns the outputs of a graph after its prediction.
+func furtherOutputs(s *tidemill.Spec) []tidemill.GraphOutput {
+	all := s.Architecture.Outputs
+	return all[min(1, len(all)):]
 }
 
 func (m *Model) callChild(op byte, in *engine.Inputs, look []engine.Lookup, p *engine.Params, read func(r *reader)) error {

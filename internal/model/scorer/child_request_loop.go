@@ -29,6 +29,8 @@ type modelInfo struct {
 	Uses    [][]bool              `json:"uses"` // whether each field uses each table, indexed [table][field]
 	Outputs int                   `json:"outputs"`
 	Profile string                `json:"profile"`
+
+	further int // number of a graph's outputs after its prediction; only the child sets it
 }
 
 // child is the state of a child process: one model, and the sets of dense tensors that requests may refer to.
@@ -117,6 +119,7 @@ func (c *child) compileModel(r *reader, w *writer) {
 			return f, err
 		}
 		f = modelInfo{Tables: m.Tables(), Tensors: m.Tensors(), Outputs: m.Outputs(), Profile: m.Profile()}
+		f.further = len(furtherOutputs(&o.Spec))
 		for t := range f.Tables {
 			uses := make([]bool, o.Shape.Fields)
 			for i := range uses {
@@ -183,6 +186,8 @@ type childSocketHandler struct {
 	step  engine.Stepper
 	req   batchRequest
 	preds []float32
+	// further holds a graph's further outputs for the last request. The Stepper owns their values.
+	further [][]float32
 }
 
 func (l *childSocketHandler) answerScoreRequest(r *reader, w *writer, op byte) {
@@ -206,6 +211,9 @@ func (l *childSocketHandler) answerScoreRequest(r *reader, w *writer, op byte) {
 	}
 	w.byte(answerOK)
 	writeArray(w, l.preds)
+	for _, values := range l.further {
+		writeArray(w, values)
+	}
 	if op == opEvaluate {
 		writeArray(w, losses)
 	}
@@ -235,14 +243,18 @@ func (l *childSocketHandler) scoreBatch(m engine.Model, f modelInfo, op byte) (l
 		if n > 0 {
 			l.step.Predict(l.preds, &l.req.in, l.req.lookups, &p)
 		}
-		return nil, l.step.Err()
+	} else if res := l.step.Evaluate(&l.req.in, l.req.lookups, &p); l.step.Err() == nil {
+		l.preds = append(l.preds[:0], res.Predictions...)
+		losses = res.Losses
 	}
-	res := l.step.Evaluate(&l.req.in, l.req.lookups, &p)
 	if err := l.step.Err(); err != nil {
 		return nil, err
 	}
-	l.preds = append(l.preds[:0], res.Predictions...)
-	return res.Losses, nil
+	l.further = l.further[:0]
+	for k := range f.further {
+		l.further = append(l.further, l.step.(engine.GraphStepper).GraphOutput(k+1))
+	}
+	return losses, nil
 }
 
 // recoverAsError turns a panic into an error, so that inconsistent inputs fail only their own request.

@@ -3,8 +3,9 @@
 // dense tensors themselves, and delegate the forward pass of such an engine to a child: the same
 // binary, started with the hidden command in Command.
 //
-// A Host makes engine.Models that forward to children. A child receives its model once, and each
-// set of dense tensors once. After that, each request is one message and one response on a lane, a
+// A Host makes engine.Models that forward to children. All versions of a job, and their live
+// updates, share one child. It receives its model once, and each set of dense tensors once, and
+// frees a set when its Model is closed. Each request is one message and one response on a lane, a
 // socket pair private to the two processes. A child that exits, sends an invalid response or times
 // out is replaced, and the new child retries the request once. A second failure fails that request
 // alone, with tidemill.ErrNotReady.

@@ -202,38 +202,36 @@ func predict(m engine.Model, x problem) ([]float32, error) {
 }
 
 func TestAnswersAreThoseOfThisProcess(t *testing.T) {
-	for _, shared := range []bool{false, true} {
-		there, here, shape := pairOf(t, host(t, "serves", func(c *Config) { c.Shared = shared }))
-		if there.Profile() != here.Profile() || there.Outputs() != here.Outputs() || len(there.Tables()) != len(here.Tables()) || len(there.Tensors()) != len(here.Tensors()) {
-			t.Fatal("the child's model says something else of itself")
-		}
-		for tab := range here.Tables() {
-			for f := range shape.Fields {
-				if there.UsesField(tab, f) != here.UsesField(tab, f) {
-					t.Errorf("table %d, field %d", tab, f)
-				}
+	there, here, shape := pairOf(t, host(t, "serves", nil))
+	if there.Profile() != here.Profile() || there.Outputs() != here.Outputs() || len(there.Tables()) != len(here.Tables()) || len(there.Tensors()) != len(here.Tensors()) {
+		t.Fatal("the child's model says something else of itself")
+	}
+	for tab := range here.Tables() {
+		for f := range shape.Fields {
+			if there.UsesField(tab, f) != here.UsesField(tab, f) {
+				t.Errorf("table %d, field %d", tab, f)
 			}
 		}
-		s, ref := there.NewStepper(), here.NewStepper()
-		for seed, n := range []int{1, 7, 300, 0, 2} {
-			x := newProblem(here, shape, uint64(seed), n)
-			got, err := predict(there, x)
-			want, _ := predict(here, x)
-			if err != nil || !slices.Equal(got, want) {
-				t.Fatalf("%d rows: %v, %v; %v", n, got, want, err)
-			}
-			if n == 0 {
-				continue
-			}
-			e, w := s.Evaluate(x.in, x.look, x.p), ref.Evaluate(x.in, x.look, x.p)
-			if s.Err() != nil || !slices.Equal(e.Losses, w.Losses) || !slices.Equal(e.Predictions, w.Predictions) {
-				t.Fatalf("%d rows: losses %v, %v; %v", n, e.Losses, w.Losses, s.Err())
-			}
+	}
+	s, ref := there.NewStepper(), here.NewStepper()
+	for seed, n := range []int{1, 7, 300, 0, 2} {
+		x := newProblem(here, shape, uint64(seed), n)
+		got, err := predict(there, x)
+		want, _ := predict(here, x)
+		if err != nil || !slices.Equal(got, want) {
+			t.Fatalf("%d rows: %v, %v; %v", n, got, want, err)
 		}
-		s.Step(nil, nil, nil)
-		if !errors.Is(s.Err(), tidemill.ErrInvalid) {
-			t.Errorf("a step: %v", s.Err())
+		if n == 0 {
+			continue
 		}
+		e, w := s.Evaluate(x.in, x.look, x.p), ref.Evaluate(x.in, x.look, x.p)
+		if s.Err() != nil || !slices.Equal(e.Losses, w.Losses) || !slices.Equal(e.Predictions, w.Predictions) {
+			t.Fatalf("%d rows: losses %v, %v; %v", n, e.Losses, w.Losses, s.Err())
+		}
+	}
+	s.Step(nil, nil, nil)
+	if !errors.Is(s.Err(), tidemill.ErrInvalid) {
+		t.Errorf("a step: %v", s.Err())
 	}
 }
 
@@ -389,7 +387,7 @@ var (
 
 // Models with the same spec share a child, which exits after Config.Linger once the last of them is closed.
 func TestSharing(t *testing.T) {
-	h := host(t, "serves", func(c *Config) { c.Shared, c.Linger = true, 50*time.Millisecond })
+	h := host(t, "serves", func(c *Config) { c.Linger = 50 * time.Millisecond })
 	a, here, shape := pairOf(t, h)
 	b, _, _ := pairOf(t, h)
 	if a.(*Model).supervisor != b.(*Model).supervisor {

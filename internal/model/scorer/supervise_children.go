@@ -31,23 +31,21 @@ type Config struct {
 	// Timeout is how long a request may take before its child is replaced; 0 means 30 s. Starting a child and building
 	// its model may take ten times as long.
 	Timeout time.Duration
-	// Shared lets models with the same spec and graph share a child. Otherwise each model has its own child, so every
-	// new model starts a new process.
-	Shared bool
-	// Linger is how long a shared child keeps running after its last model is closed; 0 means a minute.
+	// Linger is how long a child keeps running after its last model is closed; 0 means a minute.
 	Linger time.Duration
 	// Restarted is called with the model's name when a child has ended unexpectedly.
 	Restarted func(model string)
 	Logger    *slog.Logger // destination of log records; nil discards them
 }
 
-// A Host creates models that compute in child processes. It is safe for concurrent use.
+// A Host creates models that compute in child processes. Models with the same spec and graph share a child. A Host is safe
+// for concurrent use.
 type Host struct {
 	cfg Config
 
 	mu     sync.Mutex // guards the fields below
 	shared map[[sha256.Size]byte]*supervisor
-	all    map[*supervisor]struct{}
+	all    map[*supervisor]struct{} // also holds the supervisors that are being closed
 	closed bool
 }
 
@@ -91,7 +89,7 @@ func (h *Host) Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (
 		w.releaseReference()
 		return nil, err
 	}
-	return &Model{supervisor: w, info: f, fields: shape.Fields, id: w.next.Add(1)}, nil
+	return &Model{supervisor: w, info: f, fields: shape.Fields, further: furtherOutputs(s), id: w.next.Add(1)}, nil
 }
 
 // Close ends all children. Models that are still open fail all further requests.
@@ -118,10 +116,6 @@ func (h *Host) supervisorFor(model string, text, graph []byte) (*supervisor, err
 		return nil, errClosed
 	}
 	w := &supervisor{h: h, model: model, text: text, graph: graph, refs: 1, done: make(chan struct{})}
-	if !h.cfg.Shared {
-		h.all[w] = struct{}{}
-		return w, nil
-	}
 	sum := sha256.New()
 	sum.Write(text)
 	sum.Write(graph)
@@ -149,7 +143,7 @@ type supervisor struct {
 
 	key    [sha256.Size]byte
 	refs   int         // number of models that use the child; guarded by h.mu
-	linger *time.Timer // timer that stops a shared child, set when refs falls to 0; guarded by h.mu
+	linger *time.Timer // timer that stops the child, set when refs falls to 0; guarded by h.mu
 
 	done   chan struct{} // closed when the supervisor shuts down
 	ending sync.Once
@@ -163,29 +157,33 @@ type supervisor struct {
 	nextStart time.Time // earliest time at which the next child may be started
 }
 
+// addReference counts one more model that uses the child. The caller must hold a reference already.
+func (w *supervisor) addReference() {
+	w.h.mu.Lock()
+	defer w.h.mu.Unlock()
+	w.refs++
+}
+
+// releaseReference counts one model fewer. After the last one, the child lingers.
 func (w *supervisor) releaseReference() {
 	h := w.h
 	h.mu.Lock()
+	defer h.mu.Unlock()
 	w.refs--
-	last := w.refs == 0
-	if last && h.cfg.Shared && !h.closed {
-		w.linger = time.AfterFunc(h.cfg.Linger, func() {
-			h.mu.Lock()
-			over := w.refs == 0 && h.shared[w.key] == w
-			if over {
-				delete(h.shared, w.key)
-			}
-			h.mu.Unlock()
-			if over {
-				w.close()
-			}
-		})
-		last = false
-	} else if last && h.cfg.Shared {
+	if w.refs == 0 && !h.closed {
+		w.linger = time.AfterFunc(h.cfg.Linger, w.closeIfUnused)
+	}
+}
+
+func (w *supervisor) closeIfUnused() {
+	h := w.h
+	h.mu.Lock()
+	unused := w.refs == 0 && h.shared[w.key] == w
+	if unused {
 		delete(h.shared, w.key)
 	}
 	h.mu.Unlock()
-	if last {
+	if unused {
 		w.close()
 	}
 }

@@ -96,9 +96,7 @@ func (r *Relay) alignDeltasWithBase(ctx context.Context, d *delta.Delta) error {
 		return r.setDeltaGapReason(b.errTooManyChanges())
 	}
 	stored, err := r.loadBaseVersion(ctx)
-	if errors.Is(err, errIsolated) {
-		return r.setDeltaGapReason(nil) // a version that runs in a child process takes no deltas
-	} else if err != nil {
+	if err != nil {
 		return r.setDeltaGapReason(err)
 	}
 	changes, err := snapshot.RowChangesSince(ctx, r.cfg.Bucket, m, b.snapshot, stored.Tables())

@@ -276,9 +276,6 @@ func (r *Relay) forwardWithheldDeltas(ctx context.Context) {
 	}
 }
 
-// errIsolated means that a version cannot take deltas, because it runs in a child process.
-var errIsolated = fmt.Errorf("its engine runs in a child process, which takes no live updates: %w", tidemill.ErrInvalid)
-
 // loadBaseVersion returns the base version. The relay keeps it loaded, and closes it. The caller holds r.work.
 func (r *Relay) loadBaseVersion(ctx context.Context) (*predict.Model, error) {
 	if r.stored != nil && r.stored.Version().Number == r.base.version {
@@ -291,10 +288,6 @@ func (r *Relay) loadBaseVersion(ctx context.Context) (*predict.Model, error) {
 	m, err := predict.LoadWithCrashIsolation(files, r.cfg.Isolator)
 	if err != nil {
 		return nil, err
-	}
-	if !m.AcceptsDeltas() {
-		m.Close()
-		return nil, fmt.Errorf("version %d: %w", r.base.version, errIsolated)
 	}
 	r.closeBaseVersion()
 	r.stored = m
