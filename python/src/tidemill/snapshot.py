@@ -23,7 +23,7 @@ from . import transforms
 from .errors import CorruptError, InvalidError, NotFoundError
 from .transforms import Start
 
-FORMATS = (1, 2, 3, 6, 7)  # supported manifest formats; a job with lanes writes format 6, and one with small blocks 7
+FORMATS = (1, 2, 3, 4, 5, 6, 7)  # supported manifest formats
 BEGIN = b'{"checksum":"'
 MASK = (1 << 64) - 1
 
@@ -52,6 +52,8 @@ class Snapshot:
     manifest: Mapping[str, Any] = field(repr=False)
     blocks: Sequence[Mapping[str, Any]] = field(repr=False)
     aux_all: Sequence[tuple[str, bytes]] = field(repr=False)
+    pages: Mapping[str, pa.Table] = field(default_factory=dict, repr=False)
+    """The tables that hold the state of windowed aggregates. They are part of the digest, but not of the model."""
 
     def table_weights(self, name: str) -> tuple[npt.NDArray[np.uint64], npt.NDArray[np.float32]]:
         """Returns a table's ids, `[rows]`, and weights, `[rows, dim]`."""
@@ -104,7 +106,7 @@ class Snapshot:
     def compute_digest(self) -> str:
         """Computes the digest from the rows, to compare with `digest`. It takes about 2 µs a row."""
         total = 0
-        for name, t in self.tables.items():
+        for name, t in (*self.tables.items(), *self.pages.items()):
             total += digest_rows(name, t)
         for b in self.blocks:
             total += digest_block(b)
@@ -204,7 +206,16 @@ def manifest(folder: Path, job: str, number: int) -> dict[str, Any]:
     m = read_record(path, f"manifest of snapshot {number} of job {job!r}")
     if m.get("format") not in FORMATS:
         raise InvalidError(
-            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 3, 6 and 7 (upgrade it)"
+            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 7 (upgrade it)"
+        )
+    if archived:
+        path = path.with_name("archived.json")
+    if not path.exists():
+        raise NotFoundError(f"job {job!r} has no snapshot {number}")
+    m = read_record(path, f"manifest of snapshot {number} of job {job!r}")
+    if m.get("format") not in FORMATS:
+        raise InvalidError(
+            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 7 (upgrade it)"
         )
     if any(t.get("lasts") for t in m.get("layout", {}).get("tables") or ()):
         raise InvalidError(f"snapshot {number} of job {job!r} has windowed aggregates, which this package does not read")
@@ -281,6 +292,7 @@ def assemble(root: Path, m: Mapping[str, Any]) -> Snapshot:
             else:
                 raise CorruptError(f"corrupt: a blob is of kind {kind!r}")
     tables = {n: merge(layers[n], spec) for n, spec in zip(names, layout.get("tables") or (), strict=True)}
+    pages = {t["name"]: tables.pop(t["name"]) for t in layout.get("tables") or () if t.get("lasts")}
     tensors = {t["name"]: t for t in layout.get("tensors") or ()}
     blocks = [row for t in dense for row in t.to_batches() for row in rows_of(row)]
     aux.sort()
@@ -301,6 +313,7 @@ def assemble(root: Path, m: Mapping[str, Any]) -> Snapshot:
         manifest=m,
         blocks=blocks,
         aux_all=[(name, data) for _, name, data in aux],
+        pages=pages,
     )
 
 

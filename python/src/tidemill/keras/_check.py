@@ -4,38 +4,50 @@ from __future__ import annotations
 
 from typing import Any
 
-import keras
 import numpy as np
 import tensorflow as tf
 
-from ._model import Reading, refuse
-from ._patch import dropping
-from ._trace import Graph, flat
+from ._model import Reading, Table, array, refuse
+from ._outputs import predicted, targets
+from ._reference import Batch, Reference, loss, random_batch
+from ._trace import Graph, Key
 
 TOLERANCE = 1e-4
 """The largest accepted relative difference. Keras and the graph compute the same float32 formulas in nearly the same order."""
 
+Tensors = dict[str, Any]
+"""Results by the name that an error message gives them."""
 
-def check(made: Reading, graph: Graph, rows: int, seed: int) -> dict[str, Any]:
-    """Returns the largest relative differences of the losses and of the gradients, and the name of the worst gradient."""
+ROLES = {"gradient": "", "small_gradient": " with stored statistics"}
+
+
+def check(made: Reading, graph: Graph, rows: int, seed: int, empty_lists: bool, row_by_row: bool) -> dict[str, Any]:
+    """Returns the manifest's member `check`. Raises InvalidError if the graph differs from Keras.
+
+    With `row_by_row`, Keras computes each example's loss alone, which is what files of format 1 record."""
     rng = np.random.default_rng(seed)
-    batch = Batch(made, graph, rows, rng)
-    values = perturbed(made, graph, rng)
-    want = by_keras(made, graph, batch, values)
-    got = by_graph(made, graph, batch, values)
-    for name, x in want.items():
-        if name in ("loss", "training loss") and not np.isfinite(x).all():
-            raise refuse(
-                f"the {name} of the model is not finite on random rows",
-                "fix the loss or the initializers; training could not start",
-            )
-    del want["training loss"]
-    loss = max(difference(got[name], want.pop(name), 1e-6) for name in ("loss", "prediction"))
+    batch = random_batch(made, rows, rng, empty_lists)
+    reference = Reference(made, rng)
+    forward = keras_forward(reference, batch, row_by_row)
+    backward = keras_backward(reference, batch, "gradient")
+    if made.statistics:
+        backward |= keras_backward(reference, batch, "small_gradient")
+    got = by_graph(reference, graph, batch)
     # A gradient that is zero apart from rounding, such as that of a bias before a normalization layer, is compared on the scale
     # of the other gradients.
-    least = max(1e-6, *(0.01 * float(np.abs(x).max()) for x in want.values() if x.size), 0)
-    gradient, worst = max((difference(got[name], x, least), name) for name, x in want.items())
-    return {"loss": loss, "gradient": gradient, "worst": worst}
+    least = max([1e-6, *(0.01 * float(np.abs(x).max()) for x in backward.values() if x.size)])
+    return {"rows": rows, "loss": compare("losses", got, forward, 1e-6), "gradient": compare("gradients", got, backward, least)}
+
+
+def compare(what: str, got: Tensors, want: Tensors, least: float) -> float:
+    """Returns the largest difference, and refuses one above the tolerance."""
+    largest, name = max(((difference(got[name], x, least), name) for name, x in want.items()), default=(0.0, ""))
+    if not largest <= TOLERANCE:
+        raise refuse(
+            f"the graph's {what} differ from Keras' by {largest:.1e} of the largest, at {name}",
+            "a layer that behaves differently on each call can cause this; export the model without it",
+        )
+    return largest
 
 
 def difference(a: Any, b: Any, least: float) -> float:
@@ -47,135 +59,102 @@ def difference(a: Any, b: Any, least: float) -> float:
     return float(np.abs(a - b).max() / max(np.abs(b).max(), least)) if a.size else 0.0
 
 
-class Batch:
-    """A batch of random rows in the model's input format."""
-
-    def __init__(self, made: Reading, graph: Graph, rows: int, rng: np.random.Generator) -> None:
-        self.rows = rows
-        self.keys = rng.integers(0, 1 << 63, rows, dtype=np.uint64)
-        self.weight = rng.uniform(0.5, 2, rows).astype(np.float32)
-        if made.label == "regression":
-            self.label = rng.normal(size=rows).astype(np.float32)
-        else:
-            self.label = rng.integers(0, max(made.classes, 2), rows).astype(np.float32)
-        layers: dict[int, list[Any]] = {}
-        for f in graph.fed:
-            if f.layer is not None:
-                layers.setdefault(f.source, []).append(f.layer)
-        self.inputs: list[Any] = []  # ids for embedding inputs, numbers for the other inputs
-        for i, s in enumerate(made.sources):
-            shape = (rows, *(int(d or 0) for d in s.shape))
-            if i not in layers:
-                self.inputs.append(rng.normal(size=shape).astype(s.dtype))
-                continue
-            most = min(layer.input_dim for layer in layers[i])
-            ids = np.minimum(rng.integers(1, max(2, most), shape), most - 1)
-            if len(shape) == 2 and any(layer.mask_zero for layer in layers[i]):
-                filled = rng.integers(1, shape[1] + 1, rows)
-                ids[np.arange(shape[1])[None, :] >= filled[:, None]] = 0
-            self.inputs.append(ids.astype(s.dtype))
+def require_finite(what: str, value: Any) -> None:
+    if not np.isfinite(value).all():
+        raise refuse(
+            f"the {what} of the model is not finite on random rows", "fix the loss or the initializers; training could not start"
+        )
 
 
-def perturbed(made: Reading, graph: Graph, rng: np.random.Generator) -> dict[int, Any]:
-    """Returns the variables' values with noise added, so that zero-initialized variables do not hide errors."""
-    values: dict[int, Any] = {}
-    for v in made.trained:
-        x = np.asarray(keras.ops.convert_to_numpy(v), np.float32)
-        values[id(v)] = x + rng.normal(scale=0.05, size=x.shape).astype(np.float32)
-    for norm, v in graph.moving:
-        x = np.asarray(keras.ops.convert_to_numpy(v), np.float32)
-        noise = rng.uniform(0.1, 0.5, x.shape).astype(np.float32)
-        values[id(v)] = x + (noise if v is norm.moving_variance else noise - 0.3)
-    for layer in made.embeddings:
-        x = np.array(keras.ops.convert_to_numpy(layer.embeddings), np.float32)
-        if layer.mask_zero:
-            x[0] = 0  # a position without an id gets a row of zeros
-        values[id(layer.embeddings)] = x
-    return values
+def keras_forward(reference: Reference, batch: Batch, row_by_row: bool) -> Tensors:
+    """Computes the predictions, and each example's loss for the judged output."""
+    outputs = reference.made.outputs
+    judged = outputs[0]
+    call = reference.call(batch, training=False)
+    found: Tensors = {f"output {o.name!r}": array(predicted(o, call.outputs[o.index])) for o in outputs}
+    rows = len(batch)
+    if row_by_row:
+        label, tensor = targets(judged, tf.constant(batch.labels[judged])), call.outputs[judged.index]
+        each = [judged.loss(label[i : i + 1], tensor[i : i + 1]) for i in range(rows)]
+    else:
+        each = [loss(judged, batch, call, np.float32(rows) * (np.arange(rows) == i)) for i in range(rows)]
+    found["the loss"] = np.array(each, np.float32)
+    require_finite("loss", found["the loss"])
+    return found
 
 
-def by_keras(made: Reading, graph: Graph, batch: Batch, values: dict[int, Any]) -> dict[str, Any]:
-    """Computes predictions, losses and gradients with the Keras model's own layers, loss and reduction."""
-    model = made.model
-    given = {k: tf.constant(x) for k, x in values.items()}
-    trainable = [given[id(v)] if id(v) in given else tf.convert_to_tensor(v.value) for v in model.trainable_variables]
-    rest = [given[id(v)] if id(v) in given else tf.convert_to_tensor(v.value) for v in model.non_trainable_variables]
-    x = made.structure([tf.constant(t) for t in batch.inputs])
-    label = tf.constant(batch.label)
-    y = tf.one_hot(tf.cast(label, tf.int32), made.width) if made.one_hot else label[:, None]
-    forward = flat(model.stateless_call(trainable, rest, x, training=False)[0])
-    activation = {"none": tf.identity, "sigmoid": tf.sigmoid, "softmax": tf.nn.softmax}[made.activation]
-    each = [float(made.loss(y[i : i + 1], forward[i : i + 1])) for i in range(batch.rows)]
+def keras_backward(reference: Reference, batch: Batch, role: str) -> Tensors:
+    """Computes the gradients of one of the ROLES, and the moving statistics after the batch."""
+    made = reference.made
+    variables = {f"variable {name!r}": v for name, v in made.weights.items()}
+    variables |= {rows_name(table): table.layer.embeddings for table in made.tables}
+    watched = {name: reference.values[id(v)] for name, v in variables.items()}
     with tf.GradientTape() as tape:
-        tape.watch(trainable)
-        with dropping(made.dropouts, tf.constant(batch.keys)):
-            output, after, extra = model.stateless_call(trainable, rest, x, training=True, return_losses=True)
-        total = made.loss(y, flat(output), sample_weight=tf.constant(batch.weight)) + sum(tf.reduce_sum(e) for e in extra)
-    gradients = tape.gradient(total, trainable)
-    out: dict[str, Any] = {
-        "prediction": activation(forward).numpy(),
-        "loss": np.array(each, np.float32),
-        "training loss": total.numpy(),
-    }
-    tables = {id(layer.embeddings): made.tables[id(layer)] for layer in made.embeddings}
-    for v, g in zip(model.trainable_variables, gradients, strict=True):
-        if g is not None:
-            name = f"the rows of table {tables[id(v)]!r}" if id(v) in tables else f"variable {v.path!r}"
-            out[name] = tf.convert_to_tensor(g).numpy()
-    state = {id(v): t for v, t in zip(model.non_trainable_variables, after, strict=True)}
-    for _, v in graph.moving:
-        out[f"statistic {v.path!r}"] = state[id(v)].numpy()
-    return out
+        tape.watch(watched)
+        call = reference.call(batch, training=True, stored=role == "small_gradient")
+        total = reference.objective(batch, call)
+    require_finite("training loss", total)
+    gradients = {name: array(tf.convert_to_tensor(g)) for name, g in tape.gradient(total, watched).items() if g is not None}
+    for table in made.tables:
+        fixed_padding = any(source.padded for source in table.sources) and (table.values is None or table.frozen)
+        if fixed_padding and rows_name(table) in gradients:  # the job does not train the row of empty positions
+            gradients[rows_name(table)][0] = 0
+    found = {name + ROLES[role]: g for name, g in gradients.items()}
+    changed = {id(v): new for v, new in call.changed}
+    return found | {f"statistic {name!r}": array(changed[id(v)]) for name, v in made.statistics.items() if id(v) in changed}
 
 
-def by_graph(made: Reading, graph: Graph, batch: Batch, values: dict[int, Any]) -> dict[str, Any]:
+def rows_name(table: Table) -> str:
+    return f"the rows of table {table.name!r}"
+
+
+def by_graph(reference: Reference, graph: Graph, batch: Batch) -> Tensors:
     """Computes predictions, losses and gradients with the exported graph, feeding it as a worker does."""
-    m = graph.manifest
-    definition = tf.compat.v1.GraphDef.FromString(graph.definition)
-    feeds: dict[str, Any] = {}
-    rows: list[tuple[Any, Any, str]] = []  # (layer, ids, name of the gradient tensor) for each lookup
-    fed = iter(graph.fed)
-    by_name = {tuple(s.features): i for i, s in enumerate(made.sources)}
-    for one in m["inputs"]:
-        kind, tensor = one["kind"], one["tensor"]
-        if kind == "numbers":
-            feeds[tensor] = batch.inputs[by_name[tuple(one["features"])]]
-        elif kind in ("label", "weight", "keys"):
-            feeds[tensor] = {"label": batch.label, "weight": batch.weight, "keys": batch.keys}[kind]
-        else:
-            f = next(fed)
-            ids = batch.inputs[f.source].astype(np.int64)
-            if f.layer is None:
-                feeds[tensor] = (ids != 0).astype(np.float32)
-            else:
-                feeds[tensor] = values[id(f.layer.embeddings)][ids]
-                rows.append((f.layer, ids, one["gradient"]))
-    variables = {v.path: v for v in [*made.trained, *(v for _, v in graph.moving)]}
-    for p in m["parameters"]:
-        feeds[p["tensor"]] = values[id(variables[p["name"]])]
-    fetches = {"prediction": m["prediction"]["tensor"], "loss": m["loss"]}
-    for p in m["parameters"]:
-        if p["kind"] == "weight":
-            fetches[f"variable {p['name']!r}"] = p["gradient"]
-        else:
-            fetches[f"statistic {p['name']!r}"] = p["contribution"]
-    for i, (_, _, gradient) in enumerate(rows):
-        fetches[f"rows {i}"] = gradient
+    made = reference.made
+    feeds = {tensor: fed_value(reference, batch, key) for key, tensor in graph.feeds.items()}
     with tf.Graph().as_default() as g:
-        tf.import_graph_def(definition, name="")
+        tf.import_graph_def(tf.compat.v1.GraphDef.FromString(graph.definition), name="")
         with tf.compat.v1.Session(graph=g) as session:
-            out: dict[str, Any] = session.run(fetches, feeds)
-    for p in m["parameters"]:
-        if p["kind"] == "moving":
-            name = f"statistic {p['name']!r}"
-            out[name] = p["momentum"] * values[id(variables[p["name"]])] + out[name]
-    for i, (layer, ids, _) in enumerate(rows):
-        name = f"the rows of table {made.tables[id(layer)]!r}"
-        if name not in out:
-            out[name] = np.zeros(layer.embeddings.shape, np.float32)
-        gradient = out.pop(f"rows {i}")
-        masked = layer.mask_zero and ids.ndim == 2
-        at = ids.reshape(-1)
-        g = gradient.reshape(len(at), -1)
-        np.add.at(out[name], at[at > 0] if masked else at, g[at > 0] if masked else g)
-    return out
+            fetched = dict(zip(graph.fetches, session.run(list(graph.fetches.values()), feeds), strict=True))
+    found: Tensors = {f"output {o.name!r}": fetched["prediction", o] for o in made.outputs}
+    found["the loss"] = fetched["loss", None]
+    for name, v in made.statistics.items():
+        kept = float(made.norm_of(v).momentum) * array(reference.values[id(v)])
+        found[f"statistic {name!r}"] = kept + fetched["contribution", name]
+    for role in ROLES if made.statistics else ["gradient"]:
+        for name in made.weights:
+            found[f"variable {name!r}{ROLES[role]}"] = fetched[role, ("parameter", name)]
+        for table in made.tables:
+            found[rows_name(table) + ROLES[role]] = table_gradient(made, table, batch, fetched, role)
+    return found
+
+
+def fed_value(reference: Reference, batch: Batch, key: Key) -> Any:
+    made = reference.made
+    kind, subject = key
+    if kind == "parameter":
+        return array(reference.values[id(made.parameters[subject])])
+    if kind == "present":
+        return batch.inputs[subject].reshape(-1, *subject.positions) != 0
+    if kind == "rows":
+        lookup = made.lookups[subject]
+        ids = batch.inputs[lookup.source].astype(np.int64).reshape(-1, *lookup.source.positions)
+        rows = array(tf.gather(reference.values[id(lookup.table.layer.embeddings)], ids))
+        if lookup.source.padded:
+            rows[ids == 0] = 0
+        return rows
+    if kind in ("weight", "keys"):
+        return getattr(batch, kind)
+    return {"input": batch.inputs, "label": batch.labels, "known": batch.known}[kind][subject]  # type: ignore[index]
+
+
+def table_gradient(made: Reading, table: Table, batch: Batch, fetched: dict[Key, Any], role: str) -> Any:
+    """Returns the gradient of a table's matrix: the sum over the positions that hold an id, and that of the padding row."""
+    total = np.zeros(table.layer.embeddings.shape, np.float32)
+    for i, lookup in enumerate(made.lookups):
+        if lookup.table is table:
+            ids = batch.inputs[lookup.source].astype(np.int64).reshape(-1)
+            present = ids > 0 if lookup.source.padded else np.ones(len(ids), bool)
+            np.add.at(total, ids[present], fetched[role, ("rows", i)].reshape(len(ids), -1)[present])
+    total[0] += fetched.get((role, ("parameter", table.padding_row_name)), 0)
+    return total

@@ -14,9 +14,15 @@ import tensorflow as tf
 from .._version import __version__
 from ..errors import InvalidError
 from . import _file
-from ._check import TOLERANCE, check
-from ._model import Features, read, refuse
+from ._check import check
+from ._lookups import find_lookups
+from ._manifest import describe, optional
+from ._model import Features, Reading, array, read, refuse
+from ._outputs import Choice, read_outputs
+from ._probe import Probe, add_padding_rows
+from ._tables import Values, attach_values, check_tables, stored_count, stored_rows
 from ._trace import trace
+from ._training import is_trained
 
 
 @dataclass(frozen=True)
@@ -36,6 +42,16 @@ class Exported:
     loss_difference: float
     gradient_difference: float
     """The largest difference from Keras, relative to the largest value of the tensor."""
+    outputs: tuple[str, ...] = ()
+    """The names of the outputs, beginning with the judged one; empty if the model has one output."""
+    labels: tuple[str, ...] = ()
+    """The names of the further outputs that have a label. The job needs an entry of `more_labels` for each."""
+    trained: bool = False
+    """Whether the job starts from trained weights, and offers them as its first version."""
+    embedding_rows: int = 0
+    """The number of embedding rows in the file."""
+    notes: tuple[str, ...] = ()
+    """The ways in which the job differs from the Keras model, one sentence each."""
 
     @property
     def architecture(self) -> dict[str, Any]:
@@ -44,10 +60,19 @@ class Exported:
 
     def __str__(self) -> str:
         tables = ", ".join(self.tables) or "none"
-        return (
+        lines = [
             f"{self.path}: {self.parameters} values in dense tensors, tables: {tables}; on {self.rows} random rows the losses "
             f"differ from Keras' by {self.loss_difference:.1e} at most, the gradients by {self.gradient_difference:.1e}"
-        )
+        ]
+        if self.outputs:
+            lines.append(f"The gate judges output {self.outputs[0]!r}. Further outputs: {', '.join(self.outputs[1:])}.")
+        if self.labels:
+            lines.append(f"The job needs more_labels for: {', '.join(self.labels)}.")
+        if self.trained:
+            lines.append("The model is trained: the job offers these weights as its first version.")
+        if self.embedding_rows:
+            lines.append(f"The file holds {self.embedding_rows} embedding rows.")
+        return "\n".join([*lines, *self.notes])
 
 
 def export(
@@ -55,9 +80,13 @@ def export(
     path: str | os.PathLike[str],
     *,
     features: Features | None = None,
-    label: str | None = None,
+    values: Values | None = None,
+    embeddings: str | None = None,
+    trained: bool | None = None,
+    judge: str | None = None,
+    label: Choice = None,
     loss: Any = None,
-    prediction: str | None = None,
+    prediction: Choice = None,
     rows: int = 64,
     seed: int = 0,
     verbose: bool = True,
@@ -65,57 +94,107 @@ def export(
     """Writes a compiled Keras model as a graph file, and returns a description of it.
 
     Each input of the model reads the job's feature of the same name. `features` overrides that: `{"user": "user_id"}`, or
-    `{"numbers": ["price", "age"]}` for an input of several numbers. Each `Embedding` layer becomes a table of the job. The
-    table uses the feature's ids, has no limit on their number, and initializes its rows with the layer's initializer.
+    `{"numbers": ["price", "age"]}` for an input of several numbers. With one name, such an input reads a vector feature.
+    Each `Embedding` layer of an input becomes a table of the job. The table uses the feature's ids, has no limit on their
+    number, and initializes new rows with the layer's initializer. `trainable=False` freezes it.
 
-    The label's type and the kind of prediction are inferred from the loss. `label` (binary, regression, multiclass) and
-    `prediction` (probability, value, classes) override them. `loss` replaces the compiled loss. The graph is compared with
-    Keras on `rows` random rows, and the result is printed if `verbose` is set.
+    `values` keeps the layers' vectors. With `{"user": user_ids}`, row i of the embedding for `user` belongs to the value
+    `user_ids[i]`, an integer or text; None skips a row. One input of a shared layer is enough. A layer with trained or
+    pretrained vectors needs values, unless `embeddings="fresh"` allows the export to drop them.
+
+    A job offers the weights of a trained model as its first version. The export detects training from the optimizer's steps
+    and from biases and statistics that have changed. A model with `embeddings="fresh"` is not trained. `trained` overrides both.
+
+    A model may have several outputs, each with a loss or None, and `loss_weights`. The gate judges the output `judge`, by
+    default the first one with a loss. `loss` replaces the compiled losses. The label's type and the kind of prediction are
+    inferred from the loss. `label` (binary, regression, multiclass) and `prediction` (probability, value, classes) override
+    them for the judged output, or by output name if they are dicts.
+
+    The graph is compared with Keras on `rows` random rows, and the result is printed if `verbose` is set.
 
     Raises InvalidError for a model that a graph file cannot represent. The error names the layer, the reason and a remedy.
     """
     if rows < 2:
         raise InvalidError(f"rows={rows} (compare 2 rows or more)")
-    made = read(model, features, label, loss, prediction)
+    if embeddings not in (None, "fresh"):
+        raise refuse('embeddings takes only the text "fresh"', "give it that, or name the rows to keep with values=")
+    made = read(model, features)
+    read_outputs(made, judge, loss, label, prediction)
+    find_lookups(made)
+    attach_values(made, values or {})
+    fresh = embeddings == "fresh"
+    if trained is None:
+        trained = not fresh and is_trained(made)
+    check_tables(made, trained, fresh)
+    row_data = b"".join(_file.table_rows(*stored) for stored in stored_rows(made.tables))
+    check_size(made, len(row_data))
+    add_padding_rows(made)
+    parameter_data = parameter_bytes(made)
+
     graph = trace(made)
-    found = check(made, graph, rows, seed)
-    for what, value in (("losses", found["loss"]), ("gradients", found["gradient"])):
-        if not value <= TOLERANCE:
-            raise refuse(
-                f"the graph's {what} differ from Keras' by {value:.1e} of the largest, at {found['worst']}",
-                "a layer that behaves differently on each call can cause this; export the model without it",
-            )
-    variables = [*made.trained, *(v for _, v in graph.moving)]
-    values = [np.asarray(keras.ops.convert_to_numpy(v), np.float32) for v in variables]
-    for v, x in zip(variables, values, strict=True):
-        if not np.isfinite(x).all():
-            raise refuse(f"variable {v.path!r} is not finite", "build the model again, or load finite weights")
-    parts = {"graph.pb": graph.definition}
-    if values:
-        parts["parameters.bin"] = _file.parameters(values)
     manifest = {
         "name": model.name,
         "made": {"tidemill": __version__, "keras": keras.__version__, "tensorflow": tf.__version__},
-        **graph.manifest,
-        "check": {"rows": rows, "loss": found["loss"], "gradient": found["gradient"]},
+        **describe(made, graph),
     }
-    data = _file.pack(manifest, parts)
-    if len(data) > _file.LIMIT:
-        raise refuse(f"the file would have {len(data)} bytes, more than {_file.LIMIT >> 20} MiB", "use smaller dense layers")
+    probe = Probe(made)
+    probe.check_predictions()
+    manifest |= optional(compares_rows=probe.compares_rows(), trained=bool(trained))
+    empty_lists = probe.takes_empty_lists()
+    manifest["check"] = check(made, graph, rows, seed, empty_lists, row_by_row=_file.format_of(manifest) == 1)
+    add_notes(made, empty_lists)
+
+    parts = {"graph.pb": graph.definition, "parameters.bin": parameter_data, "rows.bin": row_data}
+    data = _file.pack(manifest, optional(**parts))
+    check_size(made, len(data))
     _file.write(path, data)
-    named: list[str] = []
-    for one in manifest["inputs"]:
-        named += [n for n in one.get("features", [one.get("feature")]) if n and n not in named]
+    named = [name for one in manifest["inputs"] for name in one.get("features", [one.get("feature")]) if name]
     exported = Exported(
         os.fspath(path),
         hashlib.sha256(data).hexdigest(),
-        tuple(named),
-        tuple(t["name"] for t in manifest["tables"]),
-        sum(int(x.size) for x in values),
+        tuple(dict.fromkeys(named)),
+        tuple(table.name for table in made.tables),
+        len(parameter_data) // 4,
         rows,
-        found["loss"],
-        found["gradient"],
+        manifest["check"]["loss"],
+        manifest["check"]["gradient"],
+        outputs=tuple(output.name for output in made.outputs) if len(made.outputs) > 1 else (),
+        labels=tuple(output.name for output in made.labelled[1:]),
+        trained=bool(trained),
+        embedding_rows=sum(stored_count(table) for table in made.tables),
+        notes=tuple(made.notes),
     )
     if verbose:
         print(exported)
     return exported
+
+
+def parameter_bytes(made: Reading) -> bytes:
+    """Returns the contents of the part parameters.bin."""
+    values = {name: array(v) for name, v in made.parameters.items()}
+    for name, x in values.items():
+        if not np.isfinite(x).all():
+            raise refuse(f"variable {name!r} is not finite", "build the model again, or load finite weights")
+    return _file.parameters(list(values.values()))
+
+
+def check_size(made: Reading, size: int) -> None:
+    if size <= _file.LIMIT:
+        return
+    remedy = "use smaller dense layers"
+    if any(table.values is not None for table in made.tables):
+        remedy = f"give None in values for rare ids, whose rows then begin anew, or {remedy}"
+    raise refuse(f"the file would have {size} bytes or more, and the limit is {_file.LIMIT >> 20} MiB", remedy)
+
+
+def add_notes(made: Reading, empty_lists: bool) -> None:
+    """Notes the parts of the model's training that a job does not take over."""
+    if not empty_lists:
+        made.notes.append(
+            "The model's output is not finite for a list without ids, such as a new user's history: "
+            "divide by the number of ids with keras.ops.divide_no_nan."
+        )
+    for method in ("train_step", "compute_loss"):
+        if getattr(type(made.model), method) is not getattr(keras.Model, method):
+            made.notes.append(f"The model's own {method} is not exported: the job trains with the losses of compile.")
+    made.notes.append("The job trains with its own optimizer, not with that of compile.")

@@ -13,8 +13,8 @@ from typing import Any
 
 import numpy as np
 import numpy.typing as npt
+import pyarrow as pa
 
-FORMAT = 1
 LIMIT = 512 << 20
 
 
@@ -23,10 +23,33 @@ def parameters(values: Sequence[npt.NDArray[np.float32]]) -> bytes:
     return b"".join(np.ascontiguousarray(v, "<f4").tobytes() for v in values)
 
 
+def table_rows(values: pa.Array, rows: npt.NDArray[np.float32]) -> bytes:
+    """Returns one table's section of the part rows.bin. `values` is an array of large_string without nulls."""
+    _, offset_buffer, text_buffer = values.buffers()
+    offsets = np.frombuffer(offset_buffer, np.int64)[values.offset : values.offset + len(values) + 1]
+    text = np.frombuffer(text_buffer or b"", np.uint8)[offsets[0] : offsets[-1]]
+    lengths = np.diff(offsets).astype("<u4").view(np.uint8)
+    starts = offsets[:-1] - offsets[0] + 4 * np.arange(len(values))
+    is_length = np.zeros(len(lengths) + len(text), bool)
+    for k in range(4):
+        is_length[starts + k] = True
+    section = np.empty(len(is_length), np.uint8)
+    section[is_length] = lengths
+    section[~is_length] = text
+    return section.tobytes() + parameters([rows])
+
+
+def format_of(manifest: dict[str, Any]) -> int:
+    """Returns the lowest format that can hold a manifest."""
+    described = [manifest, *manifest["inputs"], *manifest["tables"], *manifest["parameters"]]
+    added = {"outputs", "compares_rows", "trained", "small_gradient", "padding", "frozen", "rows"}
+    return 2 if any(added & one.keys() for one in described) else 1
+
+
 def pack(manifest: dict[str, Any], parts: dict[str, bytes]) -> bytes:
     """Returns the bytes of a graph file. It adds the members `format` and `parts` to the stored manifest."""
     listed = [{"name": n, "bytes": len(b), "sha256": hashlib.sha256(b).hexdigest()} for n, b in parts.items()]
-    head = {"format": FORMAT, **manifest, "parts": listed}
+    head = {"format": format_of(manifest), **manifest, "parts": listed}
     entries = {"manifest.json": json.dumps(head, ensure_ascii=True, allow_nan=False, indent=1).encode(), **parts}
     sink = io.BytesIO()
     with zipfile.ZipFile(sink, "w", zipfile.ZIP_STORED) as archive:

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import base64
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-import keras
 import numpy as np
+import pyarrow as pa
+import pyarrow.ipc
 
-from .._ids import first_row, id_of
+from .._ids import first_row
+from ..columns import absent
 from ..errors import InvalidError
 from ..snapshot import Snapshot
-from ._model import Features, init, read, refuse
-from ._trace import Tracer, find
+from ._lookups import find_lookups
+from ._model import Features, Table, array, read, refuse
+from ._tables import init, tables_of
 
 
 def load_weights(
@@ -25,62 +30,78 @@ def load_weights(
     """Copies a snapshot's weights into an exported model: its variables, its moving statistics and its embedding rows.
 
     `values` maps an input's name to the feature values that the model's ids stand for. With `{"user": user_ids}`, row i of
-    the embedding for `user` receives the trained row of `user_ids[i]`. Values are integers or text, and their feature must
-    have `hash` or no transform. None leaves a row unchanged. A value that was never trained gets its initial row.
+    the embedding for `user` receives the trained row of `user_ids[i]`. Values are integers or text. None leaves a row
+    unchanged. A value that was never trained gets its initial row. If a list is padded with id 0, row 0 receives the row that
+    the job gives to empty positions.
 
     `features` is as in `export`. Raises InvalidError if the snapshot does not match the model.
     """
-    made = read(model, features, None, None, None)
-    tracer = Tracer(made)
-    find(tracer)
+    made = read(model, features)
+    find_lookups(made)
     if snapshot.averages:
         raise InvalidError("the snapshot has averaged weights (load one of a job without optimizer.average)")
     assigned: list[tuple[Any, Any]] = []
-    for v in [*made.trained, *(v for _, v in tracer.moving)]:
-        x = snapshot.weights.get(v.path)
+    for name, v in made.parameters.items():
+        x = snapshot.weights.get(name)
         if x is None or x.shape != tuple(v.shape):
             has = "no tensor" if x is None else f"shape {x.shape} of"
-            raise refuse(f"the snapshot has {has} {v.path!r}, and the model {tuple(v.shape)}", "give the model that was exported")
+            raise refuse(f"the snapshot has {has} {name!r}, and the model {tuple(v.shape)}", "give the model that was exported")
         assigned.append((v, x))
-    for name, given in (values or {}).items():
-        at = next((i for i, s in enumerate(made.sources) if s.name == name), None)
-        layers = {id(f.layer): f.layer for f in tracer.fed if f.source == at and f.layer is not None}
-        if at is None or not layers:
-            raise InvalidError(f"values names an input {name!r} that is not looked up in an embedding")
-        for layer in layers.values():
-            rows = np.array(keras.ops.convert_to_numpy(layer.embeddings), np.float32)
-            if len(given) > len(rows):
-                raise InvalidError(f"{len(given)} values of {name!r}, and layer {layer.name!r} has {len(rows)} rows")
-            fill(rows, snapshot, made.tables[id(layer)], made.sources[at].features[0], given, init(layer))
-            assigned.append((layer.embeddings, rows))
+    matrices: dict[Table, Any] = {}
+    for name, sequence in (values or {}).items():
+        given = list(sequence)
+        for table in tables_of(made, name, len(given)):
+            if table not in matrices:
+                matrices[table] = array(table.layer.embeddings)
+            feature = next(source.features[0] for source in table.sources if source.name == name)
+            fill(matrices[table], snapshot, table, feature, given)
+            if pads_with_zeros(table, given):
+                matrices[table][0] = 0
+    for table in made.tables:
+        if table.padding_row_name in snapshot.weights:
+            matrices.setdefault(table, array(table.layer.embeddings))[0] = snapshot.weights[table.padding_row_name]
+    assigned += [(table.layer.embeddings, rows) for table, rows in matrices.items()]
     for v, x in assigned:
         v.assign(x)
 
 
-def fill(rows: Any, snapshot: Snapshot, table: str, feature: str, values: Sequence[Any], begin: dict[str, Any]) -> None:
+def pads_with_zeros(table: Table, values: Sequence[Any]) -> bool:
+    """Reports whether row 0 stands only for empty positions. Unless the job has a padding row, it gives them zeros."""
+    if table.frozen or not values:
+        return False
+    if absent(values[0]):
+        return any(source.padded or source.shape not in ((), (1,)) for source in table.sources)
+    return all(source.padded for source in table.sources)
+
+
+def fill(rows: Any, snapshot: Snapshot, table: Table, feature: str, values: Sequence[Any]) -> None:
     """Overwrites rows[i] with the snapshot's row for values[i]."""
-    if table not in snapshot.tables:
-        raise InvalidError(f"the snapshot has no table {table!r} (it has {', '.join(snapshot.tables) or 'none'})")
-    ids, weights = snapshot.table_weights(table)
-    where = {int(i): k for k, i in enumerate(ids)}
+    if table.name not in snapshot.tables:
+        raise InvalidError(f"the snapshot has no table {table.name!r} (it has {', '.join(snapshot.tables) or 'none'})")
+    at = [i for i, value in enumerate(values) if not absent(value)]
+    wanted = as_in_column(snapshot, feature, [values[i] for i in at])
+    found = snapshot.weights_of(feature, wanted, table.name)
+    untrained = np.flatnonzero(np.isnan(found[:, 0]))
     seed = int(snapshot.spec.get("seed", 0))
-    ids_name, buckets = ids_of(snapshot.spec, feature)
-    for i, value in enumerate(values):
-        if value is None:
-            continue
-        row = id_of(ids_name, value, buckets)
-        k = where.get(row)
-        rows[i] = weights[k] if k is not None else first_row(begin, rows.shape[1], seed, table, row)
+    for k, row in zip(untrained, snapshot.ids(feature, [wanted[k] for k in untrained]), strict=True):
+        found[k] = first_row(init(table), rows.shape[1], seed, table.name, int(row))
+    rows[at] = found
 
 
-def ids_of(spec: Mapping[str, Any], feature: str) -> tuple[str, int]:
-    """Returns the name that seeds a feature's ids, and its number of hash buckets; 0 means that all 64 bits are used."""
-    for f in spec.get("features") or ():
-        if f.get("name") == feature:
-            for other in ("vocabulary", "bucketize", "cross"):
-                if f.get(other):
-                    raise refuse(
-                        f"feature {feature!r} has a {other}", "only features with hash or without a transform can be loaded"
-                    )
-            return f.get("ids") or feature, int((f.get("hash") or {}).get("buckets", 0))
-    raise InvalidError(f"the snapshot's job has no feature {feature!r}")
+def as_in_column(snapshot: Snapshot, feature: str, values: list[Any]) -> list[Any]:
+    """Returns values in the type of the feature's column. The number 7 and the text "7" have different ids, although a graph
+    file stores both as text."""
+    if not snapshot.manifest.get("schema"):
+        return values
+    schema = pyarrow.ipc.open_stream(base64.b64decode(snapshot.manifest["schema"])).schema
+    column = next((f.get("column") for f in snapshot.spec.get("features") or () if f.get("name") == feature), None)
+    if column not in schema.names:
+        return values
+    kind = schema.field(column).type
+    while hasattr(kind, "value_type"):  # lists and dictionaries
+        kind = kind.value_type
+    if pa.types.is_integer(kind):
+        return [int(v) if isinstance(v, str) and re.fullmatch(r"-?[0-9]+", v) else v for v in values]
+    if pa.types.is_string(kind) or pa.types.is_large_string(kind):
+        return [str(v) if isinstance(v, (int, np.integer)) else v for v in values]
+    return values

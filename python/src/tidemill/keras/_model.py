@@ -1,13 +1,16 @@
-"""Inspects a Keras model for export, and refuses models that a graph file cannot describe."""
+"""Inspects a Keras model's inputs and layers, and refuses those that a graph file cannot describe."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 import keras
+import numpy as np
+import numpy.typing as npt
+import tensorflow as tf
 
 from ..errors import InvalidError
 
@@ -18,14 +21,71 @@ def refuse(what: str, remedy: str) -> InvalidError:
     return InvalidError(f"{what} ({remedy})")
 
 
-@dataclass
+@dataclass(eq=False)
 class Source:
     """One input of the model."""
 
     name: str
-    shape: tuple[int | None, ...]  # shape without the batch dimension
+    shape: tuple[int, ...]  # shape without the batch dimension
     dtype: str
     features: list[str]
+    inspected: bool = False  # whether the model reads the shape of the input's ids, or compares them with 0
+    padded: bool = False  # whether the model's id 0 stands for an empty position
+
+    @property
+    def needs_presence(self) -> bool:
+        """Whether the graph is told which positions hold an id."""
+        return self.inspected or self.padded
+
+    @property
+    def positions(self) -> tuple[int, ...]:
+        """The shape in which an example's ids are fed. A single id that can be absent is a list of length 1."""
+        if self.needs_presence and not self.shape:
+            return (1,)
+        return self.shape
+
+
+@dataclass(eq=False)
+class Table:
+    """An Embedding layer that looks up the ids of inputs. The job holds its rows, and feeds them to the graph."""
+
+    layer: Any
+    name: str
+    sources: list[Source] = field(default_factory=list)
+    values: Any = None  # a pyarrow array with the text of each row's value, or None if the rows are not exported
+    padding_row: Any = None  # a variable with the row of empty positions, or None if they get zeros
+
+    @property
+    def frozen(self) -> bool:
+        return not self.layer.embeddings.trainable or not self.layer.trainable
+
+    @property
+    def padding_row_name(self) -> str:
+        return f"{self.name}/padding_row"
+
+
+@dataclass(frozen=True)
+class Lookup:
+    """One call of a table's layer."""
+
+    table: Table
+    source: Source
+
+
+@dataclass(eq=False)
+class Output:
+    """One output of the model."""
+
+    name: str
+    index: int  # position among the model's flattened outputs
+    width: int
+    kind: str = "value"  # kind of prediction: probability, value or classes
+    activation: str = "none"  # function that turns the output into a prediction: none, sigmoid or softmax
+    loss: Any = None  # a keras.losses.Loss, or None for an output without a label
+    loss_weight: float = 1.0
+    label: str = ""  # binary, regression or multiclass
+    one_hot: bool = False  # whether the loss expects one-hot labels instead of class numbers
+    per_row: bool = True  # whether the loss gives a value for each row, instead of one for the batch
 
 
 @dataclass
@@ -34,29 +94,58 @@ class Reading:
 
     model: Any
     sources: list[Source]
-    loss: Any  # a keras.losses.Loss
-    label: str
-    classes: int
-    kind: str  # kind of prediction: probability, value or classes
-    activation: str  # function that turns the model's output into a prediction: none, sigmoid or softmax
-    width: int
-    embeddings: list[Any]
-    tables: dict[int, str]  # table name of each Embedding layer, keyed by id(layer)
-    dropouts: list[Any]
-    norms: list[Any]
-    one_hot: bool = False  # whether the loss expects one-hot labels instead of class numbers
-    comparisons: list[Any] = field(default_factory=list)  # NotEqual operations of functional models
-    id_inputs: set[int] = field(default_factory=set)  # indexes of the inputs that feed an Embedding layer
-    trained: list[Any] = field(default_factory=list)  # trainable variables, except those of embeddings
+    layers: list[Any]
+    dropouts: list[Any] = field(default_factory=list)
+    norms: list[Any] = field(default_factory=list)
+    tables: list[Table] = field(default_factory=list)
+    lookups: list[Lookup] = field(default_factory=list)  # in the order of a call of the model
+    weights: dict[str, Any] = field(default_factory=dict)  # trainable dense variables, by parameter name
+    statistics: dict[str, Any] = field(default_factory=dict)  # moving statistics, by parameter name
+    outputs: list[Output] = field(default_factory=list)  # the judged output comes first
+    notes: list[str] = field(default_factory=list)  # differences from Keras that the summary reports
 
-    def structure(self, tensors: Sequence[Any]) -> Any:
-        """Packs one tensor per input into the structure that the model expects."""
-        functional = getattr(self.model, "_functional", None) or self.model
-        return keras.tree.pack_sequence_as(functional._inputs_struct, list(tensors))
+    @property
+    def labelled(self) -> list[Output]:
+        return [o for o in self.outputs if o.loss is not None]
+
+    @property
+    def parameters(self) -> dict[str, Any]:
+        return self.weights | self.statistics
+
+    @property
+    def functional(self) -> Any:
+        return getattr(self.model, "_functional", None) or self.model
+
+    def norm_of(self, statistic: Any) -> Any:
+        """Returns the BatchNormalization layer that owns a moving statistic."""
+        return next(n for n in self.norms if statistic is n.moving_mean or statistic is n.moving_variance)
+
+    def call(self, given: Mapping[int, Any], inputs: Sequence[Any], training: bool) -> Call:
+        """Calls the model with one tensor per input, and leaves it unchanged. `given` overrides variables, keyed by id."""
+
+        def value(v: Any) -> Any:
+            return given[id(v)] if id(v) in given else tf.convert_to_tensor(v.value)
+
+        variables = self.model.non_trainable_variables
+        trainable = [value(v) for v in self.model.trainable_variables]
+        before = [value(v) for v in variables]
+        packed = keras.tree.pack_sequence_as(self.functional._inputs_struct, list(inputs))
+        found = self.model.stateless_call(trainable, before, packed, training=training, return_losses=training)
+        changed = [(v, new) for v, old, new in zip(variables, before, found[1], strict=True) if new is not old]
+        return Call(keras.tree.flatten(found[0]), changed, found[2] if training else [])
 
 
-def read(model: Any, features: Features | None, label: str | None, loss: Any, prediction: str | None) -> Reading:
-    """Inspects a model. For an unsupported model, raises an InvalidError that names the layer, the reason and a remedy."""
+@dataclass
+class Call:
+    """The results of one call of a model."""
+
+    outputs: list[Any]
+    changed: list[tuple[Any, Any]]  # each variable that the call assigned, with its new value
+    penalties: list[Any]  # the terms of regularizers and add_loss; empty in inference mode
+
+
+def read(model: Any, features: Features | None) -> Reading:
+    """Inspects a model's inputs and layers. Raises an InvalidError that names the layer, the reason and a remedy."""
     if keras.backend.backend() != "tensorflow":
         raise refuse(
             f"Keras uses the backend {keras.backend.backend()}",
@@ -69,29 +158,10 @@ def read(model: Any, features: Features | None, label: str | None, loss: Any, pr
             f"model {model.name!r} does not declare its inputs",
             "make it a functional or Sequential model that begins with keras.Input",
         )
-    if len(model.outputs) != 1:
-        raise refuse(f"model {model.name!r} has {len(model.outputs)} outputs", "export a model of one of them")
-    shape = model.outputs[0].shape
-    if len(shape) != 2 or shape[1] is None:
-        raise refuse(
-            f"the output of model {model.name!r} has shape {tuple(shape)}", "end it with Dense(1), Dense(k) or Reshape((1,))"
-        )
-    layers = list(flatten(model))
-    sources = inputs(model, features or {})
-    made = Reading(model, sources, None, "", 0, "", "none", int(shape[1]), [], {}, [], [])
-    choose_loss(made, model.loss if loss is None else loss, label, prediction)
-    names: set[str] = set()
+    layers = list(model._flatten_layers(include_self=False, recursive=True))
+    made = Reading(model, inputs(model, features or {}), layers)
     for layer in layers:
-        if isinstance(layer, keras.layers.Embedding):
-            check_embedding(layer)
-            made.embeddings.append(layer)
-            name, k = clean(layer.name), 1
-            while name in names:
-                k += 1
-                name = f"{clean(layer.name)}_{k}"
-            names.add(name)
-            made.tables[id(layer)] = name
-        elif type(layer) is keras.layers.Dropout:
+        if type(layer) is keras.layers.Dropout:
             if layer.noise_shape is not None:
                 raise refuse(f"layer {layer.name!r} has a noise_shape", "use Dropout without it")
             if layer.rate >= 1:
@@ -104,14 +174,18 @@ def read(model: Any, features: Features | None, label: str | None, loss: Any, pr
                     f"layer {layer.name!r} is a {type(layer).__name__}", "use keras.layers.BatchNormalization, not synchronized"
                 )
             made.norms.append(layer)
-    for part in [model, *layers]:
-        functional = getattr(part, "_functional", None) or part
-        for operation in getattr(functional, "_operations", []):
-            if type(operation).__name__ == "NotEqual" and operation not in made.comparisons:
-                made.comparisons.append(operation)
-    own = {id(layer.embeddings) for layer in made.embeddings}
-    for v in model.trainable_variables:
-        if id(v) in own:
+    return made
+
+
+def name_parameters(made: Reading, excluded: Iterable[Any]) -> None:
+    """Sets the weights and the statistics of `made` to the model's variables, except the `excluded` ones."""
+    skipped = {id(v) for v in excluded}
+
+    def name_of(v: Any) -> str:
+        return unused_name(re.sub(r"[^!-~]", "_", v.path), made.parameters)
+
+    for v in made.model.trainable_variables:
+        if id(v) in skipped:
             continue
         if str(v.dtype) != "float32":
             raise refuse(
@@ -122,17 +196,25 @@ def read(model: Any, features: Features | None, label: str | None, loss: Any, pr
                 f"variable {v.path!r} has a constraint",
                 "remove it: the job's optimizer does not support constraints, but offers l2 and clip_norm",
             )
-        made.trained.append(v)
-    return made
+        made.weights[name_of(v)] = v
+    for norm in made.norms:
+        if norm.trainable:
+            for v in (norm.moving_mean, norm.moving_variance):
+                made.statistics[name_of(v)] = v
 
 
-def flatten(layer: Any) -> Iterable[Any]:
-    """Returns all layers in a model, each once, in order."""
-    return layer._flatten_layers(include_self=False, recursive=True)  # type: ignore[no-any-return]
+def unused_name(wanted: str, taken: Collection[str]) -> str:
+    """Returns `wanted`, with the suffix _2, _3 and so on if it is taken."""
+    name, k = wanted, 1
+    while name in taken:
+        k += 1
+        name = f"{wanted}_{k}"
+    return name
 
 
-def clean(name: str) -> str:
-    return re.sub(r"[^A-Za-z0-9_.-]", "_", name)
+def array(variable: Any) -> npt.NDArray[np.float32]:
+    """Returns a copy of the value of a variable or tensor."""
+    return np.array(keras.ops.convert_to_numpy(variable), np.float32)
 
 
 def inputs(model: Any, features: Features) -> list[Source]:
@@ -153,90 +235,3 @@ def inputs(model: Any, features: Features) -> list[Source]:
         named = features.get(t.name, t.name)
         sources.append(Source(t.name, shape, str(t.dtype), [named] if isinstance(named, str) else [str(n) for n in named]))
     return sources
-
-
-def choose_loss(made: Reading, loss: Any, label: str | None, prediction: str | None) -> None:
-    """Sets the loss, the label's type and the kind of prediction in `made`."""
-    model = made.model
-    if loss is None:
-        raise refuse(f"model {model.name!r} has no loss", "compile it: model.compile(loss=…), or give loss=")
-    for _ in range(2):  # Keras also accepts {"output": [loss]} for a single output
-        if isinstance(loss, Mapping) and len(loss) == 1:
-            loss = next(iter(loss.values()))
-        elif isinstance(loss, (list, tuple)) and len(loss) == 1:
-            loss = loss[0]
-    weights = getattr(getattr(model, "_compile_loss", None), "_user_loss_weights", None)
-    flat = keras.tree.flatten(weights) if weights is not None else []
-    if any(w is not None and float(w) != 1 for w in flat):
-        raise refuse(f"model {model.name!r} has loss_weights", "multiply inside the loss")
-    loss = keras.losses.get(loss)
-    if not isinstance(loss, keras.losses.Loss):
-        function = loss
-
-        class Wrapped(keras.losses.Loss):  # type: ignore[misc]
-            def call(self, y_true: Any, y_pred: Any) -> Any:
-                return function(y_true, y_pred)
-
-        name = getattr(function, "__name__", "loss")
-        loss = Wrapped(name=name)
-        kind = name
-    else:
-        kind = re.sub(r"(?<!^)(?=[A-Z])", "_", type(loss).__name__).lower()
-    if loss.reduction != "sum_over_batch_size":
-        raise refuse(
-            f"loss {loss.name!r} has reduction {loss.reduction!r}",
-            "use sum_over_batch_size: a job's gradients are of the mean of weight·loss over the batch's rows",
-        )
-    logits = bool(getattr(loss, "_fn_kwargs", {}).get("from_logits", False))
-    natural = "multiclass" if made.width > 1 else "binary" if "binary" in kind else "regression"
-    learned = label or natural
-    if learned not in ("binary", "regression", "multiclass") or (learned == "multiclass") != (made.width > 1):
-        raise refuse(
-            f"label={label!r} does not fit an output of width {made.width}",
-            "use binary or regression with 1, multiclass with more",
-        )
-    fits = {"binary": ("probability", "value"), "regression": ("value",), "multiclass": ("classes",)}[learned]
-    chosen = prediction or (fits[0] if learned == natural else fits[-1])
-    if chosen not in fits:
-        raise refuse(f"prediction={chosen!r} does not fit a {learned} label", f"use {' or '.join(fits)}")
-    made.loss, made.label, made.kind = loss, learned, chosen
-    made.classes = made.width if learned == "multiclass" else 0
-    made.one_hot = learned == "multiclass" and "sparse" not in kind
-    if logits and chosen != "value":
-        made.activation = "sigmoid" if chosen == "probability" else "softmax"
-
-
-def check_embedding(layer: Any) -> None:
-    what = f"layer {layer.name!r}"
-    if type(layer).__name__ != "Embedding":
-        raise refuse(f"{what} is a {type(layer).__name__}", "use keras.layers.Embedding itself")
-    if not layer.trainable:
-        raise refuse(f"{what} is not trainable", "the rows of a table are always trained; leave trainable=True")
-    if getattr(layer, "lora_enabled", False) or getattr(layer, "quantization_mode", None):
-        raise refuse(f"{what} is quantized or has LoRA weights", "export the plain model")
-    if layer.embeddings_regularizer is not None:
-        raise refuse(
-            f"{what} has an embeddings_regularizer, which would change every row in every batch",
-            "use l2 of the job's optimizer.tables, which acts on the rows that a batch touches",
-        )
-    if layer.embeddings_constraint is not None:
-        raise refuse(f"{what} has an embeddings_constraint", "leave it out")
-    init(layer)
-
-
-def init(layer: Any) -> dict[str, Any]:
-    """Returns the initializer for a table's rows. Tables grow, so it must not depend on the number of rows."""
-    given = layer.embeddings_initializer
-    name, config = type(given).__name__, given.get_config()
-    if name == "RandomUniform" and config["minval"] == -config["maxval"]:
-        return {"kind": "uniform", "scale": float(config["maxval"])}
-    if name == "RandomNormal" and config["mean"] == 0:
-        return {"kind": "normal", "scale": float(config["stddev"])}
-    if name == "Zeros" or (name == "Constant" and config["value"] == 0):
-        return {"kind": "zero"}
-    if name in ("Constant", "Ones") and isinstance(config.get("value", 1), (int, float)):
-        return {"kind": "constant", "scale": float(config.get("value", 1))}
-    raise refuse(
-        f"layer {layer.name!r} initializes its rows with {name} {config}",
-        "a table grows, so use RandomUniform(-a, a), RandomNormal(0, s), Zeros, Ones or Constant",
-    )

@@ -1,7 +1,7 @@
 """Replaces the behaviour of some layers while a model is traced.
 
-Embedding layers return rows that are fed to the graph instead of looking them up. Dropout layers derive their masks from the
-examples' keys, so that an example drops the same units on every worker.
+Dropout layers derive their masks from the examples' keys, so that an example drops the same units on every worker. Batch
+normalization can use its stored statistics in training. The mean of an empty list is 0.
 """
 
 from __future__ import annotations
@@ -10,10 +10,12 @@ import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any
 
+import keras
 import numpy as np
 import tensorflow as tf
 
 from .._ids import mix
+from ._model import Reading
 
 
 def mix_tensor(x: Any) -> Any:
@@ -70,4 +72,39 @@ def dropping(layers: list[Any], keys: Any) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         for layer in layers:
             stack.enter_context(replaced(layer, call=call_of(layer)))
+        yield
+
+
+@contextlib.contextmanager
+def stored_statistics(norms: list[Any]) -> Iterator[None]:
+    """Makes BatchNormalization layers use their moving statistics in training too, and leave them unchanged."""
+
+    def call_of(own: Callable[..., Any]) -> Callable[..., Any]:
+        return lambda inputs, training=None, mask=None: own(inputs, training=False, mask=mask)
+
+    with contextlib.ExitStack() as stack:
+        for layer in norms:
+            stack.enter_context(replaced(layer, call=call_of(layer.call)))
+        yield
+
+
+@contextlib.contextmanager
+def averaging_empty_lists(made: Reading) -> Iterator[None]:
+    """Makes GlobalAveragePooling1D give zeros for a list without ids, such as a new user's history. Keras divides 0 by 0."""
+
+    def call_of(own: Callable[..., Any]) -> Callable[..., Any]:
+        def call(inputs: Any, mask: Any = None) -> Any:
+            if mask is None:
+                return own(inputs)
+            mask = tf.cast(keras.tree.flatten(mask)[0], tf.bool)
+            empty = ~tf.reduce_any(mask, axis=1, keepdims=True)
+            return own(tf.where(empty[:, :, None], tf.zeros_like(inputs), inputs), mask=mask | empty)
+
+        return call
+
+    with contextlib.ExitStack() as stack:
+        if any(source.padded for source in made.sources):
+            for layer in made.layers:
+                if type(layer) is keras.layers.GlobalAveragePooling1D:
+                    stack.enter_context(replaced(layer, call=call_of(layer.call)))
         yield

@@ -4,417 +4,245 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
-import keras
 import tensorflow as tf
 from tensorflow.python.framework.convert_to_constants import convert_variables_to_constants_v2
 
-from ._model import Reading, init, refuse
-from ._ops import OPS, REFUSED
-from ._patch import dropping, replaced
+from ._graphdef import allowed, needed, strip
+from ._lookups import mask_of_lists
+from ._model import Call, Lookup, Output, Reading, array, refuse
+from ._outputs import predicted, select_rows, targets
+from ._patch import averaging_empty_lists, dropping, replaced, stored_statistics
 
+Key = tuple[str, Any]
+"""Identifies a tensor of the graph by its role and its subject.
 
-@dataclass
-class Fed:
-    """A tensor that a worker derives from a feature's ids and feeds to the graph."""
+Fed tensors: ("input", source), ("label", output), ("known", output), ("weight", None), ("keys", None), ("parameter", name),
+("rows", index of the lookup) and ("present", source).
 
-    layer: Any  # the Embedding layer whose rows are fed; None for the mask of positions that have an id
-    source: int  # index of the input that holds the ids
-    shape: tuple[int, ...]  # shape without the batch dimension
-
-
-class Lookups:
-    """Replaces Embedding layers while a model is traced, so that they return fed tensors."""
-
-    def __init__(self, made: Reading, ids: list[Any], rows: Any, make: Callable[[Fed], Any]) -> None:
-        self.made, self.ids, self.count, self.make = made, ids, rows, make
-        self.rows: list[tuple[Fed, Any]] = []
-        self.masks: dict[int, Any] = {}  # fed masks, keyed by input index
-        self.used = 0
-
-    def again(self) -> None:
-        """Prepares for another call of the same model, which must make the same lookups."""
-        self.used = 0
-
-    def source(self, layer: Any, tensor: Any) -> int:
-        """Returns the index of the model input whose ids a layer receives."""
-        t = tensor
-        while True:
-            for i, known in enumerate(self.ids):
-                if t is known:
-                    self.made.id_inputs.add(i)
-                    return i
-            if t.op.type not in ("Identity", "Cast", "StopGradient"):
-                break
-            t = t.op.inputs[0]
-        raise refuse(
-            f"layer {layer.name!r} looks up ids that the model computes (op {t.op.type})",
-            "give it an Input of its own, and make the ids with the feature's hash, vocabulary or bucketize",
-        )
-
-    def call(self, layer: Any) -> Callable[..., Any]:
-        def call(inputs: Any) -> Any:
-            at = self.source(layer, inputs)
-            if self.used == len(self.rows):
-                shape = tuple(int(d or 0) for d in self.made.sources[at].shape)
-                if len(shape) > 1:
-                    raise refuse(
-                        f"layer {layer.name!r} is given ids of shape {(None, *shape)}", "give it Input(()) or Input((length,))"
-                    )
-                fed = Fed(layer, at, (*shape, int(layer.output_dim)))
-                self.rows.append((fed, self.make(fed)))
-            fed, tensor = self.rows[self.used]
-            if fed.layer is not layer or fed.source != at:
-                raise refuse(f"layer {layer.name!r} is called in a different order in training", "call layers in the same order")
-            self.used += 1
-            return tf.cast(tensor, layer.compute_dtype)
-
-        return call
-
-    def present(self, at: int) -> Any:
-        """Returns an [N, length] bool mask of the positions of input `at` that hold an id; None if the input is a single id."""
-        shape = tuple(int(d or 0) for d in self.made.sources[at].shape)
-        if not shape:
-            return None
-        if at not in self.masks:
-            self.masks[at] = self.make(Fed(None, at, shape))
-        return self.masks[at] > 0.5
-
-    def compute_mask(self, layer: Any) -> Callable[..., Any]:
-        def compute_mask(inputs: Any, mask: Any = None) -> Any:
-            return self.present(self.source(layer, inputs)) if layer.mask_zero else None
-
-        return compute_mask
-
-    def not_equal(self, operation: Any) -> Callable[..., Any]:
-        """Returns a replacement for a NotEqual operation. A functional model computes its masks by comparing ids with 0."""
-        own = operation.call
-
-        def call(x1: Any, x2: Any) -> Any:
-            for i, known in enumerate(self.ids):
-                if x1 is known and i in self.made.id_inputs and not tf.is_tensor(x2) and x2 == 0:
-                    mask = self.present(i)
-                    return tf.fill([self.count], True) if mask is None else mask
-            return own(x1, x2)
-
-        return call
-
-    @contextlib.contextmanager
-    def instead(self) -> Iterator[None]:
-        with contextlib.ExitStack() as stack:
-            for layer in self.made.embeddings:
-                stack.enter_context(replaced(layer, call=self.call(layer), compute_mask=self.compute_mask(layer)))
-            for operation in self.made.comparisons:
-                stack.enter_context(replaced(operation, call=self.not_equal(operation)))
-            yield
-
-
-def losses(made: Reading, label: Any, output: Any) -> Any:
-    """Returns the loss of each example, [N]."""
-    if made.one_hot:
-        label = tf.one_hot(tf.cast(label, tf.int32), made.width)
-    elif made.width == 1:
-        label = label[:, None]
-    dtype = made.loss.dtype
-    values = tf.convert_to_tensor(made.loss.call(tf.cast(label, dtype), tf.cast(output, dtype)))
-    if not values.shape.rank:
-        raise refuse(
-            f"loss {made.loss.name!r} gives one value for a batch",
-            "return a loss for each example, [N]; the mean is taken outside",
-        )
-    if values.shape.rank > 1:
-        values = tf.reduce_mean(values, axis=list(range(1, values.shape.rank)))
-    return tf.cast(values, tf.float32)
-
-
-def flat(output: Any) -> Any:
-    return keras.tree.flatten(output)[0]
-
-
-class Tracer:
-    """Builds the function that is traced into the graph. Its arguments are, in order: the model's inputs, label, weight,
-    keys, the trained variables, the moving statistics, and the fed tensors of the lookups."""
-
-    def __init__(self, made: Reading) -> None:
-        self.made = made
-        self.moving = [(n, v) for n in made.norms if n.trainable for v in (n.moving_mean, n.moving_variance)]
-        self.fed: list[Fed] = []  # fed tensors, in the order in which a call of the model uses them
-
-    def specs(self) -> list[Any]:
-        made = self.made
-        specs = [tf.TensorSpec([None, *s.shape], s.dtype, f"input_{i}") for i, s in enumerate(made.sources)]
-        specs += [
-            tf.TensorSpec([None], tf.float32, "label"),
-            tf.TensorSpec([None], tf.float32, "weight"),
-            tf.TensorSpec([None], tf.uint64, "keys"),
-        ]
-        parameters = [*made.trained, *(v for _, v in self.moving)]
-        specs += [tf.TensorSpec(v.shape, tf.float32, f"parameter_{i}") for i, v in enumerate(parameters)]
-        return specs + [tf.TensorSpec([None, *f.shape], tf.float32, f"fed_{i}") for i, f in enumerate(self.fed)]
-
-    def values(self, given: dict[int, Any]) -> tuple[list[Any], list[Any]]:
-        """Returns the trainable and non-trainable values for a stateless call. `given` overrides variables, keyed by id."""
-        model, tables = self.made.model, {id(layer.embeddings) for layer in self.made.embeddings}
-
-        def value(v: Any) -> Any:
-            if id(v) in given:
-                return given[id(v)]
-            if id(v) in tables:  # embedding tables are never read, because their rows are fed
-                return tf.zeros(v.shape, v.dtype)
-            return tf.convert_to_tensor(v.value)
-
-        return [value(v) for v in model.trainable_variables], [value(v) for v in model.non_trainable_variables]
-
-    def build(self, *arguments: Any) -> list[Any]:
-        """Returns the graph's outputs: prediction, loss, gradients of variables and rows, and updates of moving statistics."""
-        made, model = self.made, self.made.model
-        rest = list(arguments)
-
-        def take(n: int) -> list[Any]:
-            taken = rest[:n]
-            del rest[:n]
-            return taken
-
-        ids = take(len(made.sources))
-        label, weight, keys = take(3)
-        given = {id(v): t for v, t in zip(made.trained, take(len(made.trained)), strict=True)}
-        inference = given | {id(v): t for (_, v), t in zip(self.moving, take(len(self.moving)), strict=True)}
-        # In training, batch normalization uses only the batch. If its moving statistics start at zero, their updated values are
-        # exactly the batch's contribution.
-        training = given | {id(v): tf.zeros(v.shape, tf.float32) for _, v in self.moving}
-        n = tf.shape(weight)[0]
-        # The prediction must not depend on the weight tensor, not even on its length.
-        count = tf.shape(rest[0])[0] if rest else n
-        requested: list[Fed] = []
-
-        def make(fed: Fed) -> Any:
-            requested.append(fed)
-            return rest.pop(0) if rest else tf.zeros([n, *fed.shape])
-
-        lookups = Lookups(made, ids, count, make)
-        with lookups.instead():
-            forward = flat(model.stateless_call(*self.values(inference), made.structure(ids), training=False)[0])
-            before = self.values(training)
-            watched = [given[id(v)] for v in made.trained] + [t for _, t in lookups.rows]
-            with tf.GradientTape() as tape:
-                tape.watch(watched)
-                lookups.again()
-                with dropping(made.dropouts, keys):
-                    output, after, extra = model.stateless_call(*before, made.structure(ids), training=True, return_losses=True)
-                total = tf.reduce_sum(weight * losses(made, label, flat(output))) / tf.cast(n, tf.float32)
-                for x in extra:
-                    total += tf.cast(tf.reduce_sum(x), tf.float32)
-        self.fed = requested
-        if getattr(forward, "_keras_mask", None) is not None:
-            raise refuse(
-                "the model's output has a mask",
-                "reduce masked positions inside the model, with GlobalAveragePooling1D for example",
-            )
-        activation = {"none": tf.identity, "sigmoid": tf.sigmoid, "softmax": tf.nn.softmax}[made.activation]
-        return [
-            tf.cast(activation(forward), tf.float32),
-            losses(made, label, forward),
-            *self.gradients(tape, total, watched, [fed.layer for fed, _ in lookups.rows]),
-            *self.contributions(before[1], after),
-        ]
-
-    def gradients(self, tape: Any, total: Any, watched: list[Any], layers: list[Any]) -> list[Any]:
-        names = [f"variable {v.path!r}" for v in self.made.trained] + [f"the rows of layer {layer.name!r}" for layer in layers]
-        try:
-            found = tape.gradient(total, watched)
-        except LookupError as e:
-            raise refuse(
-                f"the model has an op without a gradient: {e}", "use another layer there, or keras.ops.stop_gradient"
-            ) from e
-        out = []
-        for name, at, g in zip(names, watched, found, strict=True):
-            if g is None:
-                raise refuse(
-                    f"the loss does not depend on {name}, or only through an op that has no gradient",
-                    "set trainable=False, or leave it out",
-                )
-            out.append(tf.reshape(tf.cast(tf.convert_to_tensor(g), tf.float32), tf.shape(at)))
-        return out
-
-    def contributions(self, before: list[Any], after: list[Any]) -> list[Any]:
-        moved = {id(v): norm for norm, v in self.moving}
-        found = {}
-        for v, old, new in zip(self.made.model.non_trainable_variables, before, after, strict=True):
-            if new is old:
-                if id(v) in moved:
-                    raise refuse(
-                        f"layer {moved[id(v)].name!r} is called with training=False", "set trainable=False on the layer instead"
-                    )
-            elif id(v) in moved:
-                found[id(v)] = tf.cast(new, tf.float32)
-            elif "seed_generator" in v.path:
-                raise refuse(
-                    f"a layer of the model draws random numbers in training ({v.path})",
-                    "use keras.layers.Dropout, whose numbers are functions of the example; others cannot be repeated",
-                )
-            else:
-                raise refuse(f"variable {v.path!r} changes in training without a gradient", "only BatchNormalization may do that")
-        return [found[id(v)] for _, v in self.moving]
+Fetched tensors: ("prediction", output), ("loss", None) and ("contribution", name); also ("gradient", key) and
+("small_gradient", key), with the key of a parameter or of rows."""
 
 
 @dataclass
 class Graph:
-    """A frozen graph, with the manifest that describes its tensors."""
+    """A frozen graph, with the names of its tensors."""
 
     definition: bytes
-    manifest: dict[str, Any]  # lacks the members that are added when the file is written
-    fed: list[Fed]
-    moving: list[tuple[Any, Any]]  # (normalization layer, variable) for each moving statistic
-
-
-def find(tracer: Tracer) -> None:
-    """Discovers the fed tensors by tracing. Masks need a second trace, because they depend on which inputs are looked up."""
-    for _ in range(2 if tracer.made.comparisons else 1):
-        tracer.fed = []
-        tf.function(tracer.build, autograph=False).get_concrete_function(*tracer.specs())
+    ops: list[str]
+    feeds: dict[Key, str] = field(default_factory=dict)  # only the placeholders that the graph uses
+    fetches: dict[Key, str] = field(default_factory=dict)
 
 
 def trace(made: Reading) -> Graph:
     """Traces a model into a Graph. Raises InvalidError with the reason if the model is unsupported."""
-    tracer = Tracer(made)
-    find(tracer)
-    concrete = tf.function(tracer.build, autograph=False).get_concrete_function(*tracer.specs())
+    specs = placeholders(made)
+    fetched: list[Key] = []
+
+    def build(*arguments: Any) -> list[Any]:
+        results = Tracer(made, dict(zip(specs, arguments, strict=True))).results()
+        fetched[:] = results
+        return list(results.values())
+
+    concrete = tf.function(build, autograph=False).get_concrete_function(*specs.values())
     frozen = convert_variables_to_constants_v2(concrete, lower_control_flow=False, aggressive_inlining=True)
     fetches = [t.name for t in frozen.outputs]
     definition = needed(frozen.graph.as_graph_def(), fetches)
     strip(definition)
     allowed(definition)
-    there = {n.name for n in definition.node if n.op == "Placeholder"}
+    used = {n.name for n in definition.node}
     return Graph(
         definition.SerializeToString(deterministic=True),
-        describe(made, tracer, [t.name for t in frozen.inputs], fetches, there, sorted({n.op for n in definition.node})),
-        tracer.fed,
-        tracer.moving,
+        sorted({n.op for n in definition.node}),
+        {key: t.name for key, t in zip(specs, frozen.inputs, strict=True) if t.op.name in used},
+        dict(zip(fetched, fetches, strict=True)),
     )
 
 
-def needed(definition: Any, fetches: list[str]) -> Any:
-    """Returns the subgraph that the outputs `fetches` depend on."""
-    nodes = {n.name: n for n in definition.node}
-    wanted = {name.split(":")[0] for name in fetches}
-    stack = list(wanted)
-    while stack:
-        for given in nodes[stack.pop()].input:
-            name = given.removeprefix("^").split(":")[0]
-            if name not in wanted:
-                wanted.add(name)
-                stack.append(name)
-    kept = tf.compat.v1.GraphDef(versions=definition.versions, library=definition.library)
-    kept.node.extend(nodes[name] for name in sorted(wanted))  # TensorFlow's node order is not deterministic
-    return kept
+def placeholders(made: Reading) -> dict[Key, Any]:
+    """Returns the specifications of the tensors that may be fed."""
+    specs: dict[Key, Any] = {}
+    for i, source in enumerate(made.sources):
+        specs["input", source] = tf.TensorSpec([None, *source.shape], source.dtype, f"input_{i}")
+    for i, output in enumerate(made.labelled):
+        suffix = f"_{i}" if i else ""
+        specs["label", output] = tf.TensorSpec([None], tf.float32, f"label{suffix}")
+        if len(made.labelled) > 1:
+            specs["known", output] = tf.TensorSpec([None], tf.float32, f"known{suffix}")
+    specs["weight", None] = tf.TensorSpec([None], tf.float32, "weight")
+    specs["keys", None] = tf.TensorSpec([None], tf.uint64, "keys")
+    for i, (name, v) in enumerate(made.parameters.items()):
+        specs["parameter", name] = tf.TensorSpec(v.shape, tf.float32, f"parameter_{i}")
+    for i, lookup in enumerate(made.lookups):
+        specs["rows", i] = tf.TensorSpec([None, *lookup.source.positions, lookup.table.layer.output_dim], tf.float32, f"fed_{i}")
+    for i, source in enumerate(made.sources):
+        if source.needs_presence:
+            specs["present", source] = tf.TensorSpec([None, *source.positions], tf.float32, f"present_{i}")
+    return specs
 
 
-def strip(definition: Any) -> None:
-    """Removes device placements, debug information and private attributes from the nodes."""
-    for n in definition.node:
-        n.device = ""
-        n.ClearField("experimental_debug_info")
-        n.ClearField("experimental_type")
-        for name in [a for a in n.attr if a.startswith("_")]:
-            del n.attr[name]
+class Tracer:
+    """Computes the fetched tensors of the graph from the fed ones."""
 
+    def __init__(self, made: Reading, fed: dict[Key, Any]) -> None:
+        self.made = made
+        self.fed = fed
+        self.parameters = {id(v): fed["parameter", name] for name, v in made.parameters.items()}
+        self.watched: list[Key] = [("parameter", name) for name in made.weights]
+        self.watched += [("rows", i) for i in range(len(made.lookups))]
+        self.count = tf.shape(fed["weight", None])[0]
+        if made.lookups:
+            # TensorFlow numbers nodes in the order of their creation. Files of format 1 skip the numbers of these unused nodes.
+            tf.shape(fed["rows", 0])[0]
 
-def allowed(definition: Any) -> None:
-    for n in definition.node:
-        if n.op in OPS:
-            if n.op == "GatherV2" and n.attr["batch_dims"].i != 0:
+    def results(self) -> dict[Key, Any]:
+        made = self.made
+        judged = made.outputs[0]
+        # In training, batch normalization uses only the batch. If its moving statistics start at zero, their updated values are
+        # exactly the batch's contribution.
+        zeroed = self.parameters | {id(v): tf.zeros(v.shape, tf.float32) for v in made.statistics.values()}
+        forward = self.call(self.parameters, training=False).outputs
+        tape, total, training = self.objective(zeroed)
+        for output in made.labelled:
+            if getattr(forward[output.index], "_keras_mask", None) is not None:
                 raise refuse(
-                    f"node {n.name!r}: op GatherV2 gathers by batch, which can crash the process",
-                    "multiply with keras.ops.one_hot of the positions instead",
+                    f"output {output.name!r} has a mask",
+                    "reduce masked positions inside the model, with GlobalAveragePooling1D for example",
                 )
-            continue
-        for parts, what, remedy in REFUSED:
-            if any(p in n.op for p in parts):
-                raise refuse(f"node {n.name!r}: op {n.op} {what}", remedy)
-        raise refuse(f"node {n.name!r}: op {n.op} is not known to be safe", "write that part of the model with other layers")
-    if definition.library.function:
+        results: dict[Key, Any] = {}
+        results["prediction", judged] = predicted(judged, forward[judged.index])
+        results["loss", None] = self.losses(judged, forward[judged.index])
+        results |= self.gradients("gradient", tape, total)
+        results |= self.contributions(training)
+        for output in made.outputs[1:]:
+            results["prediction", output] = predicted(output, forward[output.index])
+        if made.statistics:
+            with stored_statistics(made.norms):
+                tape, total, _ = self.objective(self.parameters)
+            results |= self.gradients("small_gradient", tape, total)
+        return results
+
+    def call(self, given: dict[int, Any], training: bool) -> Call:
+        """Calls the model. Its tables return the fed rows, and its ids are 1 at positions that hold an id and 0 at the others."""
+        made = self.made
+        inputs = []
+        for source in made.sources:
+            tensor = self.fed["input", source]
+            if source.needs_presence:
+                tensor = tf.cast(tf.reshape(self.fed["present", source], [-1, *source.shape]), source.dtype)
+            inputs.append(tensor)
+        unread = {id(t.layer.embeddings): tf.zeros(t.layer.embeddings.shape, t.layer.embeddings.dtype) for t in made.tables}
+        lookups = enumerate(made.lookups)
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(averaging_empty_lists(made))
+            for table in made.tables:
+                stack.enter_context(replaced(table.layer, call=self.feed(lookups), compute_mask=mask_of_lists(table.layer)))
+            return made.call(given | unread, inputs, training)
+
+    def feed(self, lookups: Iterator[tuple[int, Lookup]]) -> Callable[..., Any]:
+        """Returns a replacement for an Embedding's call, which returns the rows of the next lookup."""
+
+        def call(inputs: Any) -> Any:
+            i, lookup = next(lookups)
+            table, source = lookup.table, lookup.source
+            rows = self.fed["rows", i]
+            if table.padding_row is not None and source.padded:
+                row = tf.constant(array(table.padding_row)) if table.frozen else self.parameters[id(table.padding_row)]
+                rows += (1 - self.fed["present", source])[:, :, None] * row
+            if source.positions != source.shape:
+                rows = tf.squeeze(rows, 1)
+            return tf.cast(rows, table.layer.compute_dtype)
+
+        return call
+
+    def objective(self, given: dict[int, Any]) -> tuple[Any, Any, Call]:
+        """Returns a gradient tape, the training objective that it recorded, and the call of the model."""
+        made = self.made
+        with tf.GradientTape() as tape:
+            tape.watch([self.fed[key] for key in self.watched])
+            with dropping(made.dropouts, self.fed["keys", None]):
+                call = self.call(given, training=True)
+            terms = []
+            for output in made.labelled:
+                weighted = self.fed["weight", None] * self.losses(output, call.outputs[output.index])
+                mean = tf.reduce_sum(weighted) / tf.cast(self.count, tf.float32)
+                terms.append(mean if output.loss_weight == 1 else output.loss_weight * mean)
+            total = sum(terms[1:], terms[0])
+            for penalty in call.penalties:
+                total += tf.cast(tf.reduce_sum(penalty), tf.float32)
+        return tape, total, call
+
+    def losses(self, output: Output, tensor: Any) -> Any:
+        """Returns each example's loss for an output, [N]. It is 0 where the label is not known."""
+        label = self.fed["label", output]
+        if ("known", output) not in self.fed:
+            return row_losses(output, label, tensor)
+        known = self.fed["known", output] > 0.5
+        # The loss gets only the rows with a label, so that it neither compares them with the others nor turns their placeholder
+        # into NaN. If no row has one, it gets all rows instead of an empty batch, and its values and gradients are discarded.
+        at = tf.where(known | ~tf.reduce_any(known))
+        selected = select_rows(lambda x: tf.gather_nd(tf.where(known[:, None], x, tf.stop_gradient(x)), at), tensor)
+        values = row_losses(output, tf.gather_nd(label, at), selected)
+        return tf.where(known, tf.scatter_nd(at, values, tf.shape(label, tf.int64)), 0.0)
+
+    def gradients(self, role: str, tape: Any, total: Any) -> dict[Key, Any]:
+        try:
+            found = tape.gradient(total, [self.fed[key] for key in self.watched])
+        except LookupError as e:
+            raise refuse(
+                f"the model has an op without a gradient: {e}", "use another layer there, or keras.ops.stop_gradient"
+            ) from e
+        results: dict[Key, Any] = {}
+        for key, gradient in zip(self.watched, found, strict=True):
+            if gradient is None:
+                gradient = self.missing_gradient(key)
+            results[role, key] = tf.reshape(tf.cast(tf.convert_to_tensor(gradient), tf.float32), tf.shape(self.fed[key]))
+        return results
+
+    def missing_gradient(self, key: Key) -> Any:
+        """Returns zeros for rows that are frozen, or that only an output without a loss reads. Refuses other tensors."""
+        kind, subject = key
+        name = f"variable {subject!r}"
+        if kind == "rows":
+            table = self.made.lookups[subject].table
+            if table.frozen or len(self.made.labelled) < len(self.made.outputs):
+                return tf.zeros_like(self.fed[key])
+            name = f"the rows of layer {table.layer.name!r}"
         raise refuse(
-            f"the graph calls functions such as {definition.library.function[0].signature.name!r}",
-            "give recurrent layers unroll=True, and write branches with keras.ops.where",
+            f"the loss does not depend on {name}, or only through an op that has no gradient",
+            "set trainable=False, or leave it out",
         )
 
+    def contributions(self, training: Call) -> dict[Key, Any]:
+        made = self.made
+        changed = {id(v): new for v, new in training.changed}
+        for v, _ in training.changed:
+            if "seed_generator" in v.path:
+                raise refuse(
+                    f"a layer of the model draws random numbers in training ({v.path})",
+                    "use keras.layers.Dropout, whose numbers are functions of the example; others cannot be repeated",
+                )
+            if id(v) not in self.parameters:
+                raise refuse(f"variable {v.path!r} changes in training without a gradient", "only BatchNormalization may do that")
+        results: dict[Key, Any] = {}
+        for name, v in made.statistics.items():
+            if id(v) not in changed:
+                raise refuse(
+                    f"layer {made.norm_of(v).name!r} is called with training=False", "set trainable=False on the layer instead"
+                )
+            results["contribution", name] = tf.cast(changed[id(v)], tf.float32)
+        return results
 
-def describe(
-    made: Reading, tracer: Tracer, names: list[str], fetches: list[str], there: set[str], ops: list[str]
-) -> dict[str, Any]:
-    """Returns the members of the manifest that describe tensors. Arguments that the graph does not use are omitted."""
-    feeds = iter(names)
-    results = iter(fetches)
-    prediction, loss = next(results), next(results)
-    gradients = [next(results) for _ in made.trained]
-    of_rows = iter([next(results) for f in tracer.fed if f.layer is not None])
-    inputs: list[dict[str, Any]] = []
 
-    def used(tensor: str) -> bool:
-        return tensor.split(":")[0] in there
-
-    id_inputs = {f.source for f in tracer.fed}
-    for i, s in enumerate(made.sources):
-        tensor = next(feeds)
-        if not used(tensor):
-            if i not in id_inputs:
-                raise refuse(f"the prediction does not depend on input {s.name!r}", "leave it out of the model")
-            continue
-        if i in id_inputs:
-            raise refuse(f"input {s.name!r} is looked up and used as a number too", "give the model two inputs, of two features")
-        values = 1
-        for d in s.shape:
-            values *= int(d or 0)
-        if len(s.features) != values:
-            raise refuse(
-                f"input {s.name!r} has {values} values for an example, and {len(s.features)} feature names",
-                f"give features={{{s.name!r}: [{values} names]}}",
-            )
-        if s.dtype != "float32":
-            raise refuse(
-                f"input {s.name!r} is {s.dtype}", "make it keras.Input(..., dtype='float32'); numbers are fed as float32"
-            )
-        inputs.append({"kind": "numbers", "tensor": tensor, "shape": [-1, *s.shape], "features": s.features})
-    for kind in ("label", "weight", "keys"):
-        tensor = next(feeds)
-        if used(tensor):
-            inputs.append({"kind": kind, "tensor": tensor, "shape": [-1]})
-        elif kind == "label":
-            raise refuse(f"loss {made.loss.name!r} does not depend on the label", "write a loss that does")
-    parameters = []
-    for v, gradient in zip(made.trained, gradients, strict=True):
-        parameters.append({"name": v.path, "kind": "weight", "tensor": next(feeds), "shape": list(v.shape), "gradient": gradient})
-    for norm, v in tracer.moving:
-        parameters.append(
-            {"name": v.path, "kind": "moving", "tensor": next(feeds), "shape": list(v.shape), "momentum": float(norm.momentum)}
-        )
-    for f in tracer.fed:
-        source = made.sources[f.source]
-        if len(source.features) != 1:
-            raise refuse(f"input {source.name!r} takes ids, and has {len(source.features)} feature names", "name one feature")
-        one: dict[str, Any] = {"tensor": next(feeds), "shape": [-1, *f.shape], "feature": source.features[0]}
-        if f.layer is None:
-            one["kind"] = "present"
-        else:
-            one |= {"kind": "rows", "table": made.tables[id(f.layer)], "gradient": next(of_rows)}
-        inputs.append(one)
-    for p, (_, v) in zip(parameters[len(made.trained) :], tracer.moving, strict=True):
-        p["contribution"] = next(results)
-        if not used(p["tensor"]):
-            raise refuse(f"the prediction does not depend on {v.path!r}", "leave the layer out")
-    called = {id(f.layer) for f in tracer.fed if f.layer is not None}
-    return {
-        "label": {"type": made.label} | ({"classes": made.classes} if made.classes else {}),
-        "inputs": inputs,
-        "tables": [
-            {"name": made.tables[id(layer)], "dim": int(layer.output_dim), "init": init(layer)}
-            for layer in made.embeddings
-            if id(layer) in called
-        ],
-        "parameters": parameters,
-        "prediction": {"tensor": prediction, "kind": made.kind, "width": made.width},
-        "loss": loss,
-        "ops": ops,
-    }
+def row_losses(output: Output, label: Any, tensor: Any) -> Any:
+    """Returns the loss of each example, [N]. A loss with one value for the batch gives it to every example."""
+    dtype = output.loss.dtype
+    values = tf.convert_to_tensor(output.loss.call(tf.cast(targets(output, label), dtype), tf.cast(tensor, dtype)))
+    if not output.per_row:
+        mean = tf.math.divide_no_nan(tf.reduce_sum(values), tf.cast(tf.size(values), values.dtype))
+        values = tf.broadcast_to(mean, tf.shape(label))
+    elif values.shape.rank > 1:
+        values = tf.reduce_mean(values, axis=list(range(1, values.shape.rank)))
+    return tf.cast(values, tf.float32)

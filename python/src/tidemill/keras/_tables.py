@@ -1,0 +1,184 @@
+"""Decides which embedding rows an export stores, and how the rows of new ids begin."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence, Set
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from ..errors import InvalidError
+from ._model import Reading, Source, Table, array, refuse
+from ._training import has_initial_rows
+
+Values = Mapping[str, Any]
+
+KERAS_DEFAULT = {"kind": "uniform", "scale": 0.05}
+
+
+def tables_of(made: Reading, name: str, count: int) -> list[Table]:
+    """Returns the tables in which the named input is looked up. Each must have rows for `count` values."""
+    tables = [table for table in made.tables if any(source.name == name for source in table.sources)]
+    if not tables:
+        raise InvalidError(f"values names an input {name!r} that is not looked up in an embedding")
+    for table in tables:
+        if count > table.layer.input_dim:
+            raise refuse(
+                f"{count} values of {name!r}, and layer {table.layer.name!r} has {table.layer.input_dim} rows",
+                "give one value for each row, in the order of the model's ids",
+            )
+    return tables
+
+
+def attach_values(made: Reading, values: Values) -> None:
+    """Sets the values of the tables that the named inputs are looked up in."""
+    for name, given in values.items():
+        texts = as_text(name, given)
+        for table in tables_of(made, name, len(texts)):
+            if table.values is not None and not table.values.equals(texts):
+                inputs = " and ".join(repr(source.name) for source in table.sources)
+                raise refuse(
+                    f"inputs {inputs} share layer {table.layer.name!r}, and values gives them different lists",
+                    "name only one of them, with the values of all of the layer's rows",
+                )
+            table.values = texts
+
+
+def as_text(name: str, given: Any) -> pa.Array:
+    """Returns distinct integers or strings as an array of text. None and NaN become nulls."""
+    if isinstance(given, (str, bytes, Mapping, Set)):
+        raise refuse(
+            f"the values of {name!r} are a {type(given).__name__}", "give a list whose element i is the value of the model's id i"
+        )
+    if isinstance(given, range):
+        given = np.arange(given.start, given.stop, given.step)
+    try:
+        found = pa.array(given, from_pandas=True)
+    except (pa.ArrowException, OverflowError):  # integers and text are mixed, or an integer needs 64 bits without a sign
+        found = pa.array([text_of(name, value) for value in given], pa.large_string())
+    if isinstance(found, pa.ChunkedArray):
+        found = found.combine_chunks()
+    if pa.types.is_dictionary(found.type):
+        found = found.dictionary_decode()
+    if pa.types.is_floating(found.type) and pc.all(pc.equal(found, pc.floor(found))).as_py():
+        found = found.cast(pa.int64())  # pandas holds integers with missing values as floats
+    if found.null_count == len(found):
+        raise refuse(f"the values of {name!r} are empty", "give the value of each of the model's ids")
+    text_of(name, found.drop_null()[0].as_py())
+    texts = found.cast(pa.large_string())
+    counts = pc.value_counts(texts.drop_null())
+    repeated = counts.field("values").filter(pc.greater(counts.field("counts"), 1))
+    if len(repeated):
+        raise refuse(
+            f"the values of {name!r} have {repeated[0].as_py()!r} more than once",
+            "give each value one row, and None for the other rows",
+        )
+    return texts
+
+
+def text_of(name: str, value: Any) -> str | None:
+    if value is None:
+        return None
+    if isinstance(value, bool) or not isinstance(value, (str, int, np.integer)):
+        raise refuse(f"the values of {name!r} include a {type(value).__name__}", "give integers or text, and None to skip a row")
+    return str(value)
+
+
+def check_tables(made: Reading, trained: bool, fresh: bool) -> None:
+    """Refuses tables that a job cannot train, and tables whose vectors would be lost unless `fresh` allows that."""
+    for table in made.tables:
+        layer = table.layer
+        what = f"layer {layer.name!r}"
+        if layer.embeddings_regularizer is not None and not table.frozen:
+            raise refuse(
+                f"{what} has an embeddings_regularizer, which would change every row in every batch",
+                "remove it, and use l2 of the job's optimizer.tables, which acts on the rows that a batch touches",
+            )
+        if layer.embeddings_constraint is not None and not table.frozen:
+            raise refuse(f"{what} has an embeddings_constraint", "leave it out")
+        if table.values is not None:
+            left_out = layer.input_dim - stored_count(table)
+            if left_out:
+                made.notes.append(f"{left_out} of the {layer.input_dim} rows of {what} have no value, and were left out.")
+            continue
+        name = table.sources[0].name
+        keep = (
+            f'give values={{"{name}": [the value of each row]}}, which is values={{"{name}": range({layer.input_dim})}} '
+            "if the column holds the model's ids themselves"
+        )
+        if table.frozen:
+            raise refuse(f"{what} is not trainable and has no values, so the job would have none of its vectors", keep)
+        if fresh:
+            made.notes.append(f"The vectors of {what} were dropped: its rows are initialized anew.")
+        elif trained or not has_initial_rows(layer):
+            raise refuse(
+                f"{what} has trained or pretrained vectors, which the export would lose",
+                f'to keep them, {keep}; to drop them, give embeddings="fresh"',
+            )
+        elif own_init(layer) is None:
+            raise refuse(
+                f"layer {layer.name!r} initializes its rows with {describe_initializer(layer.embeddings_initializer)}",
+                "a table grows, so use RandomUniform(-a, a), RandomNormal(0, s), Zeros, Ones or Constant",
+            )
+
+
+def describe_initializer(initializer: Any) -> str:
+    config = initializer.get_config() if hasattr(initializer, "get_config") else {}
+    numbers = ", ".join(f"{key}={value}" for key, value in config.items() if isinstance(value, (int, float)))
+    return f"{getattr(initializer, '__name__', type(initializer).__name__)}({numbers})"
+
+
+def init(table: Table) -> dict[str, Any]:
+    """Returns the initializer for the rows of new ids. In a frozen table they stay as they begin, so they are zeros."""
+    if table.frozen:
+        return {"kind": "zero"}
+    return own_init(table.layer) or KERAS_DEFAULT
+
+
+def own_init(layer: Any) -> dict[str, Any] | None:
+    """Returns a layer's initializer in the manifest's form, or None if a table cannot use it."""
+    given = layer.embeddings_initializer
+    name = type(given).__name__
+    if name == "RandomUniform" and given.minval == -given.maxval:
+        return {"kind": "uniform", "scale": float(given.maxval)}
+    if name == "RandomNormal" and given.mean == 0:
+        return {"kind": "normal", "scale": float(given.stddev)}
+    if name == "Zeros":
+        return {"kind": "zero"}
+    if name == "Ones":
+        return {"kind": "constant", "scale": 1.0}
+    if name == "Constant" and np.ndim(given.value) == 0:
+        return {"kind": "constant", "scale": float(given.value)} if given.value else {"kind": "zero"}
+    return None
+
+
+def padding_value(made: Reading, source: Source) -> str:
+    """Returns the value of a list element that counts as an empty position, or "" if there is none."""
+    if not source.padded:
+        return ""
+    firsts = {t.values[0].as_py() for t in made.tables if source in t.sources and t.values is not None}
+    if len(firsts) > 1:
+        raise refuse(
+            f"the layers of input {source.name!r} have different values for id 0", f"give the values of {source.name!r} only"
+        )
+    return (firsts.pop() or "") if firsts else "0"
+
+
+def stored_count(table: Table) -> int:
+    """Returns the number of a table's rows that the file holds."""
+    return 0 if table.values is None else len(table.values) - int(table.values.null_count)
+
+
+def stored_rows(tables: Sequence[Table]) -> list[tuple[pa.Array, Any]]:
+    """Returns the values and the rows of each table that has values."""
+    stored = []
+    for table in tables:
+        if table.values is None:
+            continue
+        rows = array(table.layer.embeddings)[np.flatnonzero(table.values.is_valid().to_numpy(zero_copy_only=False))]
+        if not np.isfinite(rows).all():
+            raise refuse(f"layer {table.layer.name!r} has rows that are not finite", "give None as the values of these rows")
+        stored.append((table.values.drop_null(), rows))
+    return stored
