@@ -20,6 +20,8 @@ type Spec struct {
 	Device string     `json:"device,omitempty" yaml:"device"`
 	Stream StreamSpec `json:"stream" yaml:"stream"`
 	Label  LabelSpec  `json:"label" yaml:"label"`
+	// MoreLabels lists the labels of a graph's further outputs. Submit adds those that the job file omits.
+	MoreLabels []OutputLabel `json:"more_labels,omitempty" yaml:"more_labels"`
 	// Anomalies takes the place of Label in a job that scores how unusual each row is.
 	Anomalies *AnomalySpec `json:"anomalies,omitempty" yaml:"anomalies"`
 	// Recommend takes the place of Label in a job that predicts each user's next item.
@@ -90,7 +92,8 @@ const (
 	// the default learning rates depend on the size of rounds and the number of features.
 	RulesJoins = 5
 
-	// RulesNow is the newest edition, and the default for new jobs. It trains as RulesJoins does.
+	// RulesNow is the newest edition, and the default for new jobs. A graph gets the defaults of the built-in models, reads
+	// lists by position, and may have several labels.
 	RulesNow = 6
 )
 

@@ -176,6 +176,8 @@ type MultiHot struct {
 	Separator string `json:"separator,omitempty" yaml:"separator"` // text between two entries; default a space
 	Max       int    `json:"max,omitempty" yaml:"max"`             // maximum number of entries used per row; default 64
 	Words     bool   `json:"words,omitempty" yaml:"words"`         // split the text into lower-case runs of letters and digits
+	// Padding is the value that marks an empty position in a list that a graph reads. The default comes from the graph file.
+	Padding string `json:"padding,omitempty" yaml:"padding"`
 	// Attend names the feature that holds the candidate item. If it is set, the list's entries are weighted by their
 	// relevance to that item, instead of being summed.
 	Attend string `json:"attend,omitempty" yaml:"attend"`

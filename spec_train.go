@@ -54,6 +54,10 @@ type Architecture struct {
 	// which the object store holds the file. Set at submit.
 	File  string `json:"file,omitempty" yaml:"file"`
 	Graph string `json:"graph,omitempty" yaml:"-"`
+	// Outputs lists the outputs of a graph that has several. The first is the prediction, which the gate judges. Set at submit.
+	Outputs []GraphOutput `json:"outputs,omitempty" yaml:"-"`
+	// Trained is true if the graph file holds a model that was trained before its export. Set at submit.
+	Trained bool `json:"trained,omitempty" yaml:"-"`
 	// CrossLayers is the number of DCN's cross layers; default 3. Rank is the rank of their weights; 0 means full rank.
 	CrossLayers int `json:"cross_layers,omitempty" yaml:"cross_layers"`
 	Rank        int `json:"rank,omitempty" yaml:"rank"`
@@ -66,7 +70,7 @@ type Architecture struct {
 	// float32. In training, the first layer also stays float32 if ids repeat.
 	Precision string `json:"precision,omitempty" yaml:"precision"`
 	// Loss is logistic, squared, huber or softmax; the default depends on the label's type. A graph is trained with its
-	// own loss, and Loss is then used only to compare predictions.
+	// own loss. Loss is then the formula by which the job scores its predictions.
 	Loss       string  `json:"loss,omitempty" yaml:"loss"`
 	HuberDelta float64 `json:"huber_delta,omitempty" yaml:"huber_delta"` // threshold of the Huber loss; default 1
 	// Init is the distribution of initial factors and embeddings: normal (default), or uniform, which is drawn faster.
@@ -113,6 +117,7 @@ const (
 	RMSProp  = "rmsprop"
 	Adam     = "adam"
 	FTRL     = "ftrl"
+	Frozen   = "frozen" // leaves the weights unchanged
 )
 
 // OptimizerChoice is an optimizer with its hyperparameters. Package ps/optim defines their meaning and defaults. A zero
@@ -200,7 +205,11 @@ type TrainSpec struct {
 	// Backlog holds the topic's end offsets at the time the job was submitted, if Lanes is not 0. The rows before these
 	// offsets are trained before all others.
 	Backlog Cut `json:"backlog,omitempty" yaml:"-"`
-	// FirstBatch is the size of the first batches; default 1, or Batch for a graph file. The size doubles until it
+	// MinBatch is the number of rows that a graph needs in a batch, because its normalization or its loss compares rows. A
+	// smaller batch waits for more rows, up to SmallBatchWait. It is then normalized with the stored statistics, and leaves
+	// them unchanged. MinBatch is 0 for all other models.
+	MinBatch int `json:"min_batch,omitempty" yaml:"min_batch"`
+	// FirstBatch is the size of the first batches; default 1, or MinBatch. The size doubles until it
 	// reaches Batch: it becomes n once the partition has trained BatchGrowth·n rows. In a job's record, 0 means that
 	// all batches have Batch rows.
 	FirstBatch int `json:"first_batch,omitempty" yaml:"first_batch"`
@@ -252,6 +261,9 @@ const (
 	// OrderOff takes a batch of every partition for each round. No process then has to read the whole topic.
 	OrderOff = "off"
 )
+
+// SmallBatchWait returns how long rows wait for a batch of MinBatch rows: 50 times Linger, which is 10 s by default.
+func (t *TrainSpec) SmallBatchWait() time.Duration { return 50 * t.Linger }
 
 // BatchGrowth controls the doubling of batches: a partition uses batches of n rows once it has trained BatchGrowth·n
 // rows (TrainSpec.FirstBatch).

@@ -40,6 +40,24 @@ type Needs struct {
 	Files []string `json:"files,omitempty"` // model files that the job's columns use
 }
 
+// readUploadedGraph reads and decodes the graph file of a spec. It also returns the file's content.
+func (svc *Service) readUploadedGraph(ctx context.Context, doc *spec.Document) (*graphfile.File, []byte, error) {
+	a, place := &doc.Spec.Architecture, doc.Place("architecture.file")
+	if a.Graph == "" {
+		return nil, nil, &tidemill.InputError{Place: place, What: "the graph file was not sent along", Remedy: "submit with a client that supports graph files"}
+	}
+	svc.uploads.Note(a.Graph)
+	data, err := snapshot.ReadGraphFile(ctx, svc.cfg.Bucket, a.Graph)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return nil, nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again to upload the file again"}
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	f, err := graphfile.Decode(data, a.File)
+	return f, data, err
+}
+
 // readAndCheckGraph reads the uploaded graph file, checks that it matches the spec, and returns its content. It returns nil if
 // the spec has no graph. Errors point to architecture.file.
 func (svc *Service) readAndCheckGraph(ctx context.Context, doc *spec.Document, schema *arrow.Schema) ([]byte, error) {
@@ -47,19 +65,7 @@ func (svc *Service) readAndCheckGraph(ctx context.Context, doc *spec.Document, s
 	if s.Architecture.Kind != tidemill.Graph {
 		return nil, nil
 	}
-	place := doc.Place("architecture.file")
-	if s.Architecture.Graph == "" {
-		return nil, &tidemill.InputError{Place: place, What: "the graph file was not sent along", Remedy: "submit with a client that supports graph files"}
-	}
-	svc.uploads.Note(s.Architecture.Graph)
-	data, err := snapshot.ReadGraphFile(ctx, svc.cfg.Bucket, s.Architecture.Graph)
-	if errors.Is(err, tidemill.ErrNotFound) {
-		return nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again to upload the file again"}
-	}
-	if err != nil {
-		return nil, err
-	}
-	f, err := graphfile.Decode(data, s.Architecture.File)
+	f, data, err := svc.readUploadedGraph(ctx, doc)
 	if err != nil {
 		return nil, err
 	}
@@ -68,11 +74,7 @@ func (svc *Service) readAndCheckGraph(ctx context.Context, doc *spec.Document, s
 		return nil, err
 	}
 	_, err = f.Fit(s, plan.Shape())
-	var in *tidemill.InputError
-	if errors.As(err, &in) {
-		return nil, &tidemill.InputError{Place: place, What: in.What, Remedy: in.Remedy}
-	}
-	return data, err
+	return data, doc.ErrorAt("architecture.file", err)
 }
 
 // testGraphInChildProcess runs the spec's graph in a separate process, because a bad graph may crash the process that runs it.

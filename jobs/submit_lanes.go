@@ -35,6 +35,16 @@ func (j *pendingJob) setLanes(ctx context.Context) (err error) {
 		t.Lanes = 1
 	default:
 		t.Lanes = min(j.info.Partitions, defaultLanes)
+		if t.Round > 0 && t.MinBatch > 0 {
+			t.Lanes = min(t.Lanes, max(1, t.Round/t.MinBatch))
+		}
+	}
+	if t.Round > 0 && t.Round < t.Lanes*t.MinBatch {
+		return &tidemill.InputError{
+			Place:  j.doc.Place("train.round"),
+			What:   fmt.Sprintf("train.round is %d, and the graph needs %d rows in each of %d lanes (train.min_batch)", t.Round, t.MinBatch, t.Lanes),
+			Remedy: fmt.Sprintf("raise train.round to %d, or use fewer lanes", t.Lanes*t.MinBatch),
+		}
 	}
 	switch share := (t.Round + t.Lanes - 1) / t.Lanes; {
 	case share > t.Batch && j.doc.Says("train.batch"):

@@ -100,7 +100,7 @@ func (j *pendingJob) warnOfLargeRounds(context.Context) error {
 
 // hasGrowingRounds reports whether a job trains by an optimizer whose rounds grow from one row by default.
 func hasGrowingRounds(s *tidemill.Spec) bool {
-	return task.Label.In(s) && s.Architecture.Kind != tidemill.Auto && s.Architecture.Kind != tidemill.Graph
+	return task.Label.In(s) && spec.HasTunedDefaults(s)
 }
 
 // topicCutOfSnapshot returns a snapshot's offsets in its job's own topic.

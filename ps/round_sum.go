@@ -19,6 +19,8 @@ import (
 //	G = Σ gᵢ             reduction sum, and architecture auto, whose engine sums over rows
 //	G = Σ (nᵢ/Σn)·gᵢ     reduction mean, and moving statistics under either reduction
 //
+// A push may omit the moving statistics. Its examples are then left out of their Σn.
+//
 // A sum starts at 0, adds its terms by ascending partition, and rounds each product before adding it. The rows of a shard are
 // updated in the order in which their ids first occur in the round. The result therefore has the same bits for any number of
 // servers and processors, and at any instruction level.
@@ -85,7 +87,8 @@ type idRangeOfPush struct{ term, from, end int32 }
 type blockGradients struct {
 	tensor, index int
 	grads         [][]float32
-	shares        []float32 // the factor of each gradient in the sum
+	examples      []int64 // the number of examples behind each gradient
+	total         int64   // the sum of examples
 }
 
 func newRoundSum(j *job) *roundSum {
@@ -151,7 +154,7 @@ func (s *roundSum) apply(round []core.Effect) {
 func (s *roundSum) release() {
 	for _, b := range s.pushedBlocks {
 		clear(b.grads)
-		b.grads, b.shares = b.grads[:0], b.shares[:0]
+		b.grads, b.examples, b.total = b.grads[:0], b.examples[:0], 0
 	}
 	clear(s.terms)
 	s.terms, s.pushedBlocks = s.terms[:0], s.pushedBlocks[:0]
@@ -210,7 +213,8 @@ func (s *roundSum) listBlocks() (values int) {
 			if len(b.grads) == 0 {
 				s.pushedBlocks = append(s.pushedBlocks, b)
 			}
-			b.grads, b.shares = append(b.grads, pushed.Values), append(b.shares, p.share)
+			b.grads, b.examples = append(b.grads, pushed.Values), append(b.examples, p.Examples)
+			b.total += p.Examples
 			values += len(pushed.Values)
 		}
 	}
@@ -237,10 +241,14 @@ func (s *roundSum) runTask(i int) {
 func (s *roundSum) updateBlock(a *gradientAccumulator, b *blockGradients) {
 	rule, level := s.rules[b.tensor], kernel.Best()
 	_, moving := rule.(optim.Moving)
+	total := s.examples
+	if moving {
+		total = b.total
+	}
 	a.zero(len(b.grads[0]))
 	for i, grad := range b.grads {
 		if s.mean || moving {
-			grad = a.scaleByWeight(grad, b.shares[i])
+			grad = a.scaleByWeight(grad, float32(float64(b.examples[i])/float64(total)))
 		}
 		level.Add(a.sums, grad)
 	}

@@ -31,9 +31,9 @@ type sequencer struct {
 	cache  *merged.Cache
 	rank   int64
 	at     tidemill.Cut // the topic's offsets that correspond to the current position in the merged log
-	// waiting holds the deadlines of merged rows that may still be waiting for enough rows to fill a round, oldest
-	// first.
-	waiting []partialRoundDeadline
+	// waiting holds the deadlines of merged rows that may still be waiting for enough rows to fill a round, and
+	// waitingForMinBatch those of their longer wait for train.min_batch rows.
+	waiting, waitingForMinBatch roundDeadlines
 }
 
 // partialRoundDeadline records a deadline. After it, the rows before position partialRoundDeadline.next of the merged log are trained
@@ -41,6 +41,26 @@ type sequencer struct {
 type partialRoundDeadline struct {
 	next  int64
 	until time.Time
+}
+
+// roundDeadlines is a queue of deadlines, oldest first.
+type roundDeadlines []partialRoundDeadline
+
+// add records that the rows before position rank wait for the given time after the arrival of the newest of them.
+func (d *roundDeadlines) add(rank int64, next merged.SequencerResult, wait time.Duration) {
+	if !next.CaughtUp {
+		*d = (*d)[:0]
+	}
+	*d = append(*d, partialRoundDeadline{rank, next.Arrived.Add(wait)})
+}
+
+// expire removes the deadlines that have passed. It returns the position before which rows no longer wait, or 0 if no
+// deadline has passed.
+func (d *roundDeadlines) expire() (rank int64) {
+	for len(*d) > 0 && time.Until((*d)[0].until) <= 0 {
+		rank, *d = (*d)[0].next, (*d)[1:]
+	}
+	return rank
 }
 
 // startSequencer replaces the job's sequencer. The goroutine of main calls it.
@@ -169,8 +189,10 @@ func (s *sequencer) read(ctx context.Context) error {
 			return nil
 		}
 		until = (time.Time{})
-		if len(s.waiting) > 0 {
-			until = s.waiting[0].until
+		for _, d := range []roundDeadlines{s.waiting, s.waitingForMinBatch} {
+			if len(d) > 0 && (until.IsZero() || d[0].until.Before(until)) {
+				until = d[0].until
+			}
 		}
 		if soonest := time.Now().Add(20 * time.Millisecond); !next.CaughtUp && until.Before(soonest) {
 			until = soonest // poll again soon, to report when the sequencer has caught up
@@ -185,15 +207,15 @@ func (s *sequencer) mergedRowsEvent(next merged.SequencerResult) *core.Event {
 		s.at[p] += n
 	}
 	s.rank += next.Rows
-	if next.Rows > 0 {
-		if !next.CaughtUp {
-			s.waiting = s.waiting[:0]
+	if t := &s.a.Spec.Train; next.Rows > 0 {
+		s.waiting.add(s.rank, next, t.Linger)
+		if t.MinBatch > 0 {
+			s.waitingForMinBatch.add(s.rank, next, t.SmallBatchWait())
 		}
-		s.waiting = append(s.waiting, partialRoundDeadline{s.rank, next.Arrived.Add(s.a.Spec.Train.Linger)})
 	}
 	ev := &core.Event{Kind: core.Ordered, Number: s.number, Picks: next.Picks, CaughtUp: next.CaughtUp}
-	for next.CaughtUp && len(s.waiting) > 0 && time.Until(s.waiting[0].until) <= 0 {
-		ev.Due, s.waiting = s.waiting[0].next, s.waiting[1:]
+	if next.CaughtUp {
+		ev.Due, ev.Overdue = s.waiting.expire(), s.waitingForMinBatch.expire()
 	}
 	return ev
 }

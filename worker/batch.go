@@ -47,6 +47,7 @@ type batchProcessor struct {
 	deriver        engine.StatefulStepper // derives the batch's ids if they depend on the engine's learned state; otherwise nil
 	result         *engine.Result
 	outs           []progress.Outcome
+	outWeights     []float32 // weight of each outcome; empty if all weights are 1
 	tag            wire.Tag
 	peers          []serverRequestsAndReply
 	times          []int64  // scratch buffer for event times

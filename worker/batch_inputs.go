@@ -56,7 +56,7 @@ func (b *batchProcessor) assembleUsableRows() (err error) {
 	}
 	b.in = &b.own
 	if b.m.Memory == nil {
-		b.dropBadRows(b.m.Plan.Check(b.rec, true))
+		b.dropBadRows(b.m.Plan.CheckAnyLabel(b.rec))
 	} else {
 		b.dropBadRows(b.m.Memory.RowsFailingCondition(b.rec))
 		b.dropBadRows(b.m.Memory.Check(b.rec))

@@ -240,6 +240,9 @@ func (b *batchProcessor) splitGradient() {
 		}
 		b.addWindowPagesToPush(i, &p.push)
 		for _, blk := range p.reply.Blocks {
+			if b.result.KeepsStatistics && b.result.Moving[blk.Tensor] {
+				continue
+			}
 			from := b.m.Layout.Tensors[blk.Tensor].BlockStart(blk.Index)
 			p.push.Blocks = append(p.push.Blocks, wire.Block{
 				Tensor: blk.Tensor, Index: blk.Index, Values: b.result.DenseGrads[blk.Tensor][from : from+len(blk.Values)],
@@ -252,19 +255,25 @@ func (b *batchProcessor) splitGradient() {
 // The tag carries the batch's outcomes, updates of learned state, event time and bad rows.
 func (b *batchProcessor) buildPushTag() error {
 	outputs := b.m.Engine.Outputs()
-	b.outs = b.outs[:0]
+	b.outs, b.outWeights = b.outs[:0], b.outWeights[:0]
 	for i := range b.in.N {
+		if y := b.in.Labels[i]; y != y { // the row has only further labels
+			continue
+		}
+		if len(b.in.Weights) > 0 {
+			b.outWeights = append(b.outWeights, b.in.Weights[i])
+		}
 		if found := b.result.Findings; found != nil {
 			b.outs = append(b.outs, progress.NewAnomalyOutcome(b.result.Predictions[i], b.result.Losses[i], found[i]))
 			continue
 		}
 		b.outs = append(b.outs, progress.NewOutcome(b.m.Spec.Label.Type, b.result.Predictions[i*outputs:(i+1)*outputs], b.in.Labels[i], b.result.Losses[i]))
 		if own := b.result.BaselineLosses; own != nil {
-			b.outs[i].Score = own[i]
+			b.outs[len(b.outs)-1].Score = own[i]
 		}
 	}
 	b.tag.Outcomes = progress.AppendEncodedOutcomes(b.tag.Outcomes[:0], b.outs)
-	b.tag.Weights = progress.AppendExampleWeights(b.tag.Weights[:0], b.in.Weights)
+	b.tag.Weights = progress.AppendExampleWeights(b.tag.Weights[:0], b.outWeights)
 	if err := b.describeIncidentRows(); err != nil {
 		return err
 	}

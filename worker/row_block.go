@@ -64,7 +64,7 @@ func (k *rowBlock) precomputeInputs(e precomputePlan, ws *feature.Workspace) {
 		return
 	}
 	// Errors are ignored here. They occur again, and are reported, when a batch is built from the rows.
-	if len(plan.Check(k.Rows, true)) > 0 ||
+	if len(plan.CheckAnyLabel(k.Rows)) > 0 ||
 		plan.Sparse(ws, &k.in, k.Rows, nil) != nil || plan.NumericBut(ws, &k.in, k.Rows, nil, e.late) != nil || plan.Labels(&k.in, k.Rows) != nil {
 		return
 	}
@@ -138,6 +138,7 @@ func (p *rowBlockSlice) viewInputs(in *engine.Inputs, offsets *[]int32) {
 		in.Offsets = *offsets
 	}
 	in.Dense, in.Labels, in.Weights = b.Dense[p.lo*b.Width:p.hi*b.Width], b.Labels[p.lo:p.hi], nil
+	in.MoreLabels = p.moreLabels()
 	if len(b.Weights) > 0 {
 		in.Weights = b.Weights[p.lo:p.hi]
 	}
@@ -145,6 +146,12 @@ func (p *rowBlockSlice) viewInputs(in *engine.Inputs, offsets *[]int32) {
 	if len(b.Times) > 0 {
 		in.Times = b.Times[p.lo:p.hi]
 	}
+}
+
+// moreLabels returns the further labels of the part's rows.
+func (p *rowBlockSlice) moreLabels() []float32 {
+	perRow := len(p.in.MoreLabels) / p.in.N
+	return p.in.MoreLabels[p.lo*perRow : p.hi*perRow]
 }
 
 // appendInputs appends the part's inputs to the given inputs.
@@ -163,6 +170,7 @@ func (p *rowBlockSlice) appendInputs(in *engine.Inputs) {
 	}
 	in.Dense = append(in.Dense, b.Dense[p.lo*b.Width:p.hi*b.Width]...)
 	in.Labels = append(in.Labels, b.Labels[p.lo:p.hi]...)
+	in.MoreLabels = append(in.MoreLabels, p.moreLabels()...)
 	if len(b.Weights) > 0 {
 		in.Weights = append(in.Weights, b.Weights[p.lo:p.hi]...)
 	}

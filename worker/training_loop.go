@@ -393,7 +393,11 @@ func (o *trainingLoop) offerReadableBatches() (time.Duration, error) {
 		o.pending = time.Now()
 		o.fresh = true // report that the loop has reached the current end of the log
 	}
-	left := o.linger - time.Since(o.pending)
+	wait := o.linger
+	if t := &o.m.Spec.Train; rest < int64(t.MinBatch) {
+		wait = t.SmallBatchWait()
+	}
+	left := wait - time.Since(o.pending)
 	if left > 0 {
 		return left, nil
 	}

@@ -81,7 +81,7 @@ func (b *batchProcessor) computeIDsOfUsableRows() error {
 		return b.computeAndRouteIDs()
 	}
 	all := b.rec
-	b.rec = feature.DropRows(all, b.m.Plan.Check(all, true))
+	b.rec = feature.DropRows(all, b.m.Plan.CheckAnyLabel(all))
 	err := b.computeAndRouteIDs()
 	b.rec.Release()
 	b.rec = all
@@ -162,7 +162,7 @@ func (b *batchProcessor) computeWindows() error {
 		}
 	}
 	b.dropWarmUpRows()
-	b.dropBadRows(b.m.Plan.Check(b.rec, true))
+	b.dropBadRows(b.m.Plan.CheckAnyLabel(b.rec))
 	b.sparse = identified && b.in.N == int(b.rec.NumRows()) // the ids hold if only the expected rows were dropped
 	return nil
 }

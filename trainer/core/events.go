@@ -67,7 +67,8 @@ const (
 	// Damaged means that the files of snapshot Number are damaged. The next snapshot is taken soon, and written whole.
 	Damaged
 	// Ordered means that sequencer Number has appended the offsets in Picks to the merged log. Rows before position Due
-	// of that log no longer wait for a full round. CaughtUp is true if the topic has no further rows.
+	// of that log no longer wait for a full round, and rows before Overdue not even for train.min_batch rows. CaughtUp is
+	// true if the topic has no further rows.
 	Ordered
 	// Repeat means that snapshot Number is not committed, because its rows must be trained with more classes. The job
 	// rewinds, and takes a cut at the same position again.
@@ -96,5 +97,6 @@ type Event struct {
 	Loads      []int64
 	Picks      order.Picks
 	Due        int64
+	Overdue    int64
 	CaughtUp   bool
 }

@@ -18,6 +18,7 @@ type mergedLogState struct {
 	sequencer  int64            // number of the sequencer whose results count
 	queue      *order.SpanQueue // the rows of the merged log that are not granted yet; nil if the job has no lanes
 	due        int64            // rows before this position of the merged log no longer wait for enough rows to fill a round
+	overdue    int64            // rows before this position no longer wait for train.min_batch rows either
 	caughtUp   bool             // the sequencer last reported that the topic has no further rows
 	first, end int64            // the positions in the merged log at which the job begins and, if it is bounded, ends
 	since      order.Span       // the range of the merged log that was granted since the last cut
@@ -40,7 +41,7 @@ func (c *Core) laneCount() int { return len(c.assignment.Lanes) }
 func (c *Core) startSequencer(rank int64, at tidemill.Cut) {
 	m := &c.mergedLog
 	m.sequencer++
-	m.queue, m.due, m.caughtUp = order.NewSpanQueue(rank, at), 0, false
+	m.queue, m.due, m.overdue, m.caughtUp = order.NewSpanQueue(rank, at), 0, 0, false
 	c.emit(Effect{Kind: Sequence, Number: m.sequencer, Next: rank, Cut: at.Clone()})
 }
 
@@ -73,7 +74,7 @@ func (c *Core) addPartitionsToMergedLog() {
 func (c *Core) enqueueOrderedRows(ev *Event) {
 	if m := &c.mergedLog; m.queue != nil && ev.Number == m.sequencer {
 		m.queue.Add(ev.Picks)
-		m.due, m.caughtUp = max(m.due, ev.Due), ev.CaughtUp
+		m.due, m.overdue, m.caughtUp = max(m.due, ev.Due), max(m.overdue, ev.Overdue), ev.CaughtUp
 	}
 }
 
@@ -86,7 +87,11 @@ func (c *Core) WantsOrder() bool {
 func (c *Core) nextGrantableRounds() order.EqualSizeRounds {
 	q := c.mergedLog.queue
 	last := c.cfg.End != nil && q.Rank()+q.Rows() >= c.mergedLog.end
-	return order.Next(&c.assignment.Spec, q.Rank()-c.mergedLog.first, q.Rows(), last || q.Rank() < c.mergedLog.due)
+	due := c.mergedLog.due
+	if q.Rows() < int64(c.assignment.Spec.Train.MinBatch) {
+		due = c.mergedLog.overdue
+	}
+	return order.Next(&c.assignment.Spec, q.Rank()-c.mergedLog.first, q.Rows(), last || q.Rank() < due)
 }
 
 // updateLaneOffers sets the lanes' offers to their shares of the next rounds.

@@ -69,3 +69,10 @@ type Exported interface {
 	// Keyed reports whether a Step needs Inputs.Keys.
 	Keyed() bool
 }
+
+// GraphStepper is the Stepper of a graph with several outputs.
+type GraphStepper interface {
+	// GraphOutput returns output k of Spec.Architecture.Outputs for the rows of the last Predict or Evaluate, as [N × width].
+	// k is at least 1, because output 0 is the prediction. The result is valid until the Stepper's next call.
+	GraphOutput(k int) []float32
+}

@@ -30,6 +30,9 @@ type Inputs struct {
 	Offsets []int32   // start of each field in IDs; has length N*Fields+1
 	Labels  []float32 // label of each example: 0 or 1, a number, or a class index; empty when predicting
 	Weights []float32 // weight of each example; empty means that all weights are 1
+	// MoreLabels [N × len(Spec.MoreLabels)] holds the labels of a graph's further outputs. A missing one is NaN. In a job that has
+	// them, a training batch may also have NaN in Labels.
+	MoreLabels []float32
 	// Start holds the label statistics that define the constant baseline. Only a model wrapped in BaselineStartModel reads it.
 	Start Start
 	// HuberDelta overrides the model's Huber delta for this batch. 0 keeps the model's value.
@@ -49,6 +52,9 @@ type Inputs struct {
 	Partition int
 }
 
+// NoID takes the place of an id at an empty position of a list that a graph reads.
+const NoID = 0x6a09e667f3bcc908
+
 // NoTime is the event time of an example that has none.
 const NoTime = math.MinInt64
 
@@ -63,6 +69,7 @@ func (in *Inputs) Reset(fields, width int) {
 	in.Dense, in.IDs, in.Values = in.Dense[:0], in.IDs[:0], in.Values[:0]
 	in.Offsets = append(in.Offsets[:0], 0)
 	in.Labels, in.Weights, in.Keys, in.Times = in.Labels[:0], in.Weights[:0], in.Keys[:0], in.Times[:0]
+	in.MoreLabels = in.MoreLabels[:0]
 }
 
 // Lookup lists the distinct ids that a batch needs from one table, and maps each occurrence of an id to its row.
@@ -94,6 +101,9 @@ type Result struct {
 	// Moving marks the entries of DenseGrads that are not gradients but the batch's contribution to a moving statistic
 	// (Exported.Momentum). It is nil if there are none.
 	Moving []bool
+	// KeepsStatistics is true if the batch has too few rows to contribute to the moving statistics. Their entries of
+	// DenseGrads are then not pushed.
+	KeepsStatistics bool
 	// Delta is the batch's encoded update to a StatefulModel's state. It is nil for other models.
 	Delta []byte
 	// Findings [N] is set by a model without a label. Its Losses are 1 for an alert, and otherwise 0.

@@ -11,7 +11,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/classes"
 	arrowrows "github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -33,6 +32,14 @@ type BadRow struct {
 // true. A missing column or a column of the wrong type is not a problem of single rows; Sparse, Numeric and Labels
 // report it.
 func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
+	return p.check(rows, training, false)
+}
+
+// CheckAnyLabel is like Check for training, but accepts a row without the job's label if it has one of Spec.MoreLabels. Such a
+// row is trained on, and cannot be scored.
+func (p *Plan) CheckAnyLabel(rows arrow.RecordBatch) []BadRow { return p.check(rows, true, true) }
+
+func (p *Plan) check(rows arrow.RecordBatch, training, anyLabel bool) []BadRow {
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
 	var bad []BadRow
@@ -73,7 +80,7 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 		}
 	}
 	if training {
-		bad = p.checkLabel(bad, w, rows)
+		bad = p.checkLabels(bad, w, rows, anyLabel)
 		bad = p.appendBadItemRows(bad, rows)
 		bad = p.checkWeight(bad, w, rows)
 		bad = p.appendBadTimeRows(bad, rows)
@@ -181,10 +188,13 @@ func appendBadTextRows(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 	return bad
 }
 
-func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []BadRow {
+// checkLabels appends the rows with an unusable label to bad, and the rows without the job's label. If anyLabel is set, a
+// further label can stand in for that one.
+func (p *Plan) checkLabels(bad []BadRow, w *Workspace, rows arrow.RecordBatch, anyLabel bool) []BadRow {
 	if p.label.col == noColumn {
 		return bad
 	}
+	bad, hasOther := p.checkMoreLabels(bad, w, rows)
 	arr, err := p.columnArray(rows, p.label.col)
 	if err != nil {
 		return bad
@@ -193,24 +203,14 @@ func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []
 	if err := p.label.read(labels, w, arr); err != nil {
 		return bad
 	}
+	column := p.columns[p.label.col].Name
 	for i, v := range labels {
-		if v != v {
-			if p.label.skip && p.label.isMissing(arr, i) {
-				bad = append(bad, BadRow{Row: i, Column: p.columns[p.label.col].Name, Reason: "it has no label", Cause: tidemill.Unlabelled})
-				continue
-			}
-			reason := fmt.Sprintf("label %s is %s", formatValue(arr, i), p.label.other)
-			if bitmap, off := validityBitmap(arr); !isNotNull(bitmap, off, i) {
-				reason = "the label is null"
-			} else if p.label.usesNumericValues() {
-				reason = fmt.Sprintf("label %s is not a finite 32-bit number", formatValue(arr, i))
-			} else if p.label.open != nil {
-				// w.elems still holds the hashes of the labels, from the call to labelEncoder.read
-				if v, ok := p.label.newClassCandidate(arr, i, w.elems[i]); ok {
-					reason = classes.BadRowReasonForNewClass(p.label.open, v)
-				}
-			}
-			bad = append(bad, BadRow{Row: i, Column: p.columns[p.label.col].Name, Reason: reason, Cause: tidemill.BadLabel})
+		switch {
+		case v == v:
+		case !p.label.skip || !p.label.isMissing(arr, i):
+			bad = append(bad, BadRow{Row: i, Column: column, Reason: p.label.whyUnusable(w, arr, i), Cause: tidemill.BadLabel})
+		case !anyLabel || hasOther == nil || !hasOther[i]:
+			bad = append(bad, BadRow{Row: i, Column: column, Reason: "it has no label", Cause: tidemill.Unlabelled})
 		}
 	}
 	return bad

@@ -37,15 +37,15 @@ func (c *specChecker) checkExpressions() {
 	}
 }
 
-// isComputedFromLabel reports whether column is computed from the label column. It returns false if the label is itself a
+// isComputedFromLabel reports whether column is computed from the column label. It returns false if the label is itself a
 // computed column.
-func (c *specChecker) isComputedFromLabel(column string) bool {
+func (c *specChecker) isComputedFromLabel(column, label string) bool {
 	reads, made := c.computed.Reads(column)
 	if !made {
 		return false
 	}
-	_, too := c.computed.Reads(c.s.Label.Column)
-	return !too && slices.Contains(reads, c.s.Label.Column)
+	_, too := c.computed.Reads(label)
+	return !too && slices.Contains(reads, label)
 }
 
 // appendExcludedRows appends to bad the rows that do not satisfy the job's condition.

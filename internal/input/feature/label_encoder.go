@@ -96,7 +96,8 @@ func SameLabelValue(a, b string, t arrow.DataType) bool {
 	return a == b || validX && validY && x == y
 }
 
-func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) labelEncoder {
+// compileLabel returns the encoder of a label in a column of type t. key is the label's key in the job file.
+func compileLabel(s *tidemill.LabelSpec, t arrow.DataType, key string) labelEncoder {
 	l := labelEncoder{kind: s.Type, offset: s.Offset, categoryEncoder: newCategoryEncoder(featureHashSeed("label")), rest: float32(math.NaN()), skip: s.Missing == tidemill.MissingSkip}
 	if s.AtLeast != nil {
 		least := roundToColumnPrecision(*s.AtLeast, t)
@@ -113,7 +114,7 @@ func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) labelEncoder {
 	}
 	switch l.kind {
 	case tidemill.Multiclass:
-		l.other = "none of label.classes"
+		l.other = "none of " + key + ".classes"
 		if s.MaxClasses > 0 {
 			l.open, l.typ = s, t
 		}
@@ -122,9 +123,9 @@ func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) labelEncoder {
 		}
 	case tidemill.Binary:
 		positive, negative := BinaryLabelValues(s)
-		l.other = "neither in label.positive nor in label.negative"
+		l.other = fmt.Sprintf("neither in %[1]s.positive nor in %[1]s.negative", key)
 		if len(s.Positive)+len(s.Negative) == 0 {
-			l.other = "neither 0 nor 1; list others under label.positive, or give label.type: regression for numbers, multiclass for names"
+			l.other = fmt.Sprintf("neither 0 nor 1; list others under %[1]s.positive, or give %[1]s.type: regression for numbers, multiclass for names", key)
 		}
 		for _, v := range positive {
 			add(v, 1)
@@ -187,8 +188,8 @@ func (l *labelEncoder) read(dst []float32, w *Workspace, arr arrow.Array) error 
 	return nil
 }
 
-// Labels fills in.Labels and in.Weights from rows. Without a weight column, in.Weights is empty. A null weight counts
-// as 1, so rows from before the column was added keep their weight. A row that Check would reject is an error. If the
+// Labels fills in.Labels, in.MoreLabels and in.Weights from rows. Without a weight column, in.Weights is empty. A null weight counts
+// as 1, so rows from before the column was added keep their weight. A row that CheckAnyLabel would reject is an error. If the
 // engine needs event times, Labels also fills in.Times.
 func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	in.Times = in.Times[:0]
@@ -209,8 +210,11 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 		in.Weights = in.Weights[:0]
 		return nil
 	}
-	rows, err := w.maker.View(rows)
-	if err != nil {
+	var err error
+	if in.MoreLabels, err = p.MoreLabels(in.MoreLabels, rows); err != nil {
+		return err
+	}
+	if rows, err = w.maker.View(rows); err != nil {
 		return err
 	}
 	arr, err := p.columnArray(rows, p.label.col)
@@ -222,7 +226,7 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 		return columnError(p.columns[p.label.col].Name, err)
 	}
 	for i, v := range dst {
-		if v != v {
+		if v != v && len(p.more) == 0 {
 			return tidemill.Invalid("row %d has no usable label in column %q", "drop the rows that Check reports first", i, p.columns[p.label.col].Name)
 		}
 	}
@@ -254,6 +258,22 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 func (l *labelEncoder) isMissing(arr arrow.Array, i int) bool {
 	bitmap, off := validityBitmap(arr)
 	return !isNotNull(bitmap, off, i) || tidemill.NoLabel(arr.ValueStr(i))
+}
+
+// whyUnusable explains why read has just returned NaN for row i of arr.
+func (l *labelEncoder) whyUnusable(w *Workspace, arr arrow.Array, i int) string {
+	if bitmap, off := validityBitmap(arr); !isNotNull(bitmap, off, i) {
+		return "the label is null"
+	}
+	if l.usesNumericValues() {
+		return fmt.Sprintf("label %s is not a finite 32-bit number", formatValue(arr, i))
+	}
+	if l.open != nil {
+		if v, ok := l.newClassCandidate(arr, i, w.elems[i]); ok { // w.elems still holds the hashes of the labels
+			return classes.BadRowReasonForNewClass(l.open, v)
+		}
+	}
+	return fmt.Sprintf("label %s is %s", formatValue(arr, i), l.other)
 }
 
 // newClassCandidate returns the label in row i of arr, and whether it can be added as a class. The caller passes the label's

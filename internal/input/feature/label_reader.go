@@ -24,7 +24,7 @@ func NewLabelReader(s *tidemill.Spec, schema *arrow.Schema) (*LabelReader, error
 	if at < 0 {
 		return nil, tidemill.Invalid("the rows have no column %q, which the model predicts", "evaluate on rows that have it", s.Label.Column)
 	}
-	p.label = compileLabel(&s.Label, schema.Field(at).Type)
+	p.label = compileLabel(&s.Label, schema.Field(at).Type, "label")
 	p.label.col = p.findOrAddColumn(schema, s.Label.Column)
 	if s.Weight != "" && findColumn(schema, s.Weight, 0) >= 0 {
 		p.weight = p.findOrAddColumn(schema, s.Weight)

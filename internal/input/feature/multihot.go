@@ -13,6 +13,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // sparseFieldIDs holds one sparse field of a batch. offs is empty when each row has exactly one id;
@@ -29,6 +31,26 @@ type multiHotEncoder struct {
 	max       int
 	words     bool
 	repeats   bool // true if repeated values in a row are kept instead of deduplicated
+	// positional is true if a graph reads the list by position. Nulls and the raw id padding then become engine.NoID.
+	positional bool
+	padding    uint64
+}
+
+// readsListsByPosition reports whether the model of s gives a meaning to the position of each element of a list.
+func readsListsByPosition(s *tidemill.Spec) bool {
+	return s.Architecture.Kind == tidemill.Graph && edition.GraphPositions.In(s.Rules)
+}
+
+// keepPositions makes every element of a list keep its position. padding is the value that marks an empty position, or "".
+// t is the type of the list's column.
+func (m *multiHotEncoder) keepPositions(padding string, t arrow.DataType) {
+	m.repeats, m.positional, m.padding = true, true, m.null
+	if list, ok := t.(arrow.ListLikeType); ok {
+		t = list.Elem()
+	}
+	if id, ok := rawIDOfSpecValue(padding, m.seed, t); ok && padding != "" {
+		m.padding = id
+	}
 }
 
 // listReader reads the ranges of a list column.
@@ -256,6 +278,10 @@ func (m *multiHotEncoder) add(ids []uint64, start int, id uint64) []uint64 {
 // toTableKeys converts hashed values to table keys, by applying the field's hash buckets or vocabulary. That can create
 // duplicates within a row, which it removes unless m.repeats is set.
 func (m *multiHotEncoder) toTableKeys(f *sparseFieldIDs, st *State) {
+	if m.positional {
+		m.toKeysOfPositions(f.ids, st)
+		return
+	}
 	if m.usesRawIDs() {
 		return
 	}
@@ -270,4 +296,19 @@ func (m *multiHotEncoder) toTableKeys(f *sparseFieldIDs, st *State) {
 		lo, f.offs[i] = hi, int32(len(out))
 	}
 	f.ids = out
+}
+
+// toKeysOfPositions converts hashed values to table keys, and marks the empty positions.
+func (m *multiHotEncoder) toKeysOfPositions(ids []uint64, st *State) {
+	for i, id := range ids {
+		if id == m.padding {
+			ids[i] = m.null // hash buckets and vocabularies leave the null id unchanged
+		}
+	}
+	m.categoryEncoder.toTableKeys(ids, st)
+	for i, id := range ids {
+		if id == m.null {
+			ids[i] = engine.NoID
+		}
+	}
 }

@@ -42,10 +42,11 @@ type Plan struct {
 
 	shape  engine.Shape
 	label  labelEncoder
-	item   *itemColumn // nil unless the job has task.Catalogue
-	weight int         // index of the weight column in columns, or -1
-	time   int         // index of the event-time column in columns, or -1
-	timed  bool        // true if the engine needs the examples' event times
+	more   []labelEncoder // one for each of Spec.MoreLabels
+	item   *itemColumn    // nil unless the job has task.Catalogue
+	weight int            // index of the weight column in columns, or -1
+	time   int            // index of the event-time column in columns, or -1
+	timed  bool           // true if the engine needs the examples' event times
 	// scalesSteps is true if the engine computes the steps of numbers; see scaleForSteps.
 	scalesSteps bool
 	clock       *zone.Converter // the job's time zone
@@ -118,8 +119,9 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	schema = p.computed.Schema(schema)
 	p.label.col = noColumn
 	if task.Label.In(s) {
-		p.label = compileLabel(&s.Label, schema.Field(findColumn(schema, s.Label.Column, 0)).Type)
+		p.label = compileLabel(&s.Label, schema.Field(findColumn(schema, s.Label.Column, 0)).Type, "label")
 		p.label.col = p.findOrAddColumn(schema, s.Label.Column)
+		p.compileMoreLabels(s, schema)
 	}
 	if s.Weight != "" {
 		p.weight = p.findOrAddColumn(schema, s.Weight)
@@ -145,6 +147,10 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 			}
 		}
 		p.compileFeature(schema, &f, byName)
+		if f.MultiHot != nil && readsListsByPosition(s) {
+			list := &p.fields[byName[f.Name]]
+			list.keepPositions(f.MultiHot.Padding, p.columns[list.col].Type)
+		}
 	}
 	for i := range s.Features {
 		f := s.Features[i]

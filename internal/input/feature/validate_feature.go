@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/zone"
@@ -26,11 +27,7 @@ func (c *specChecker) feature(path string, f *tidemill.FeatureSpec) modelInputKi
 		c.addProblem(path+".column", "add column: or cross:", "the feature names no column")
 	} else {
 		cl, known = c.columnTypeClass(path+".column", f.Column)
-		if f.Column == c.s.Label.Column {
-			c.addProblem(path+".column", "leave it out: it is not known when predicting", "column %q is the label", f.Column)
-		} else if c.isComputedFromLabel(f.Column) {
-			c.addProblem(path+".column", "leave it out: the label is not known when predicting", "column %q is computed from %q, the label", f.Column, c.s.Label.Column)
-		}
+		c.checkReadsNoLabel(path+".column", f.Column)
 	}
 	r := modelInputKindOf(f, cl)
 	if c.widened && r == roleMulti && cl == classVector { // a whole float has the id of its integer
@@ -78,6 +75,20 @@ func (c *specChecker) feature(path string, f *tidemill.FeatureSpec) modelInputKi
 		c.addProblem(path+".column", "use hash: {} or vocabulary: {…}", "column %q is text and has no numeric transforms", f.Column)
 	}
 	return r
+}
+
+// checkReadsNoLabel reports a feature's column if it is one of the job's labels, or is computed from one.
+func (c *specChecker) checkReadsNoLabel(path, column string) {
+	for _, label := range c.s.LabelColumns() {
+		if column == label {
+			c.addProblem(path, "leave it out: it is not known when predicting", "column %q is the label", column)
+			return
+		}
+		if c.isComputedFromLabel(column, label) {
+			c.addProblem(path, "leave it out: the label is not known when predicting", "column %q is computed from %q, the label", column, label)
+			return
+		}
+	}
 }
 
 func (c *specChecker) checkCross(path string, f *tidemill.FeatureSpec) {
@@ -257,5 +268,12 @@ func (c *specChecker) checkCategorical(path string, f *tidemill.FeatureSpec, cl 
 	}
 	if m := f.MultiHot; m != nil && (m.Max < 0 || m.Max > maxMultiHot) {
 		c.addProblem(path+".multi_hot.max", "", "max must be 1 to %d entries, not %d", maxMultiHot, m.Max)
+	}
+	switch m := f.MultiHot; {
+	case m == nil || m.Padding == "":
+	case c.s.Architecture.Kind != tidemill.Graph:
+		c.addProblem(path+".multi_hot.padding", "leave it out, and remove the padding from the lists", "only a graph reads lists with padding")
+	case !readsListsByPosition(c.s):
+		c.addProblem(path+".multi_hot.padding", edition.GraphPositions.RulesKeyAdvice(), "rules: %d does not support padding", c.s.Rules)
 	}
 }

@@ -1,28 +1,29 @@
 package feature
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-func (c *specChecker) checkLabel() {
-	l := &c.s.Label
+// checkLabel validates the label that the job file has at path.
+func (c *specChecker) checkLabel(path string, l *tidemill.LabelSpec) {
 	var cl columnTypeClass
 	ok := false
 	if l.Column == "" {
-		c.addProblem("label.column", "name the column to predict, or write anomalies: {} to find unusual rows without a label", "the label has no column")
+		c.addProblem(path+".column", "name the column to predict, or write anomalies: {} to find unusual rows without a label", "the label has no column")
 	} else {
-		cl, ok = c.columnTypeClass("label.column", l.Column)
+		cl, ok = c.columnTypeClass(path+".column", l.Column)
 	}
 	if ok && (cl == classList || cl == classVector || cl == classOther || cl == classTime) {
-		c.addProblem("label.column", "", "column %q is %s and cannot be a label", l.Column, cl)
+		c.addProblem(path+".column", "", "column %q is %s and cannot be a label", l.Column, cl)
 		ok = false
 	}
 	ok = ok && cl != classUnknown
 	if l.Missing != "" && l.Missing != tidemill.MissingSkip {
-		c.addProblem("label.missing", "write skip, or leave it out", "unknown choice %q for rows without a label", l.Missing)
+		c.addProblem(path+".missing", "write skip, or leave it out", "unknown choice %q for rows without a label", l.Missing)
 	}
 	kind := l.Type
 	if kind == "" {
@@ -34,52 +35,52 @@ func (c *specChecker) checkLabel() {
 			set bool
 		}{{"positive", len(l.Positive) > 0}, {"negative", len(l.Negative) > 0}, {"at_least", l.AtLeast != nil}} {
 			if k.set {
-				c.addProblem("label."+k.key, "leave it out, or set type: binary", "%s has no meaning for a %s label", k.key, kind)
+				c.addProblem(path+"."+k.key, "leave it out, or set type: binary", "%s has no meaning for a %s label", k.key, kind)
 			}
 		}
 	}
 	if kind != tidemill.Multiclass && len(l.Classes) > 0 {
-		c.addProblem("label.classes", "leave it out, or set type: multiclass", "classes has no meaning for a %s label", kind)
+		c.addProblem(path+".classes", "leave it out, or set type: multiclass", "classes has no meaning for a %s label", kind)
 	}
-	c.checkMaxClasses(kind)
 	if kind != tidemill.Regression && l.Offset != 0 {
-		c.addProblem("label.offset", "leave it out, or set type: regression", "offset has no meaning for a %s label", kind)
+		c.addProblem(path+".offset", "leave it out, or set type: regression", "offset has no meaning for a %s label", kind)
 	} else if !isFinite(l.Offset) {
-		c.addProblem("label.offset", "", "offset must be a finite number")
+		c.addProblem(path+".offset", "", "offset must be a finite number")
 	}
 	switch kind {
 	case tidemill.Binary:
 		if l.AtLeast != nil {
 			if len(l.Positive)+len(l.Negative) > 0 {
-				c.addProblem("label.at_least", "keep one of them", "at_least and lists of values exclude each other")
+				c.addProblem(path+".at_least", "keep one of them", "at_least and lists of values exclude each other")
 			}
 			if !isFinite(*l.AtLeast) {
-				c.addProblem("label.at_least", "", "at_least must be a finite number")
+				c.addProblem(path+".at_least", "", "at_least must be a finite number")
 			}
 			if ok && !cl.isNumeric() {
-				c.addProblem("label.at_least", "list positive values instead", "column %q is %s, at_least needs a number", l.Column, cl)
+				c.addProblem(path+".at_least", "list positive values instead", "column %q is %s, at_least needs a number", l.Column, cl)
 			}
 		} else if ok && cl == classText && len(l.Positive)+len(l.Negative) == 0 {
-			c.addProblem("label", "add positive: [values]", "column %q is text, so the positive values must be listed", l.Column)
+			c.addProblem(path, "add positive: [values]", "column %q is text, so the positive values must be listed", l.Column)
 		}
-		seen := c.checkLabelValues("label.positive", l.Positive, cl, ok, nil)
-		c.checkLabelValues("label.negative", l.Negative, cl, ok, seen)
+		seen := c.checkLabelValues(path+".positive", l.Positive, l.Column, cl, ok, nil)
+		c.checkLabelValues(path+".negative", l.Negative, l.Column, cl, ok, seen)
 	case tidemill.Regression:
 		if ok && !cl.isNumeric() && cl != classBool {
-			c.addProblem("label.column", "use a numeric column, or type: multiclass", "column %q is %s, regression needs a number", l.Column, cl)
+			c.addProblem(path+".column", "use a numeric column, or type: multiclass", "column %q is %s, regression needs a number", l.Column, cl)
 		}
 	case tidemill.Multiclass:
 		if len(l.Classes) < 2 {
-			c.addProblem("label.classes", "list them in output order", "a multiclass label needs at least two classes")
+			c.addProblem(path+".classes", "list them in output order", "a multiclass label needs at least two classes")
 		}
-		c.checkLabelValues("label.classes", l.Classes, cl, ok, nil)
+		c.checkLabelValues(path+".classes", l.Classes, l.Column, cl, ok, nil)
 	default:
-		c.addProblem("label.type", suggestName(kind, []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}), "unknown label type %q", kind)
+		c.addProblem(path+".type", suggestName(kind, []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}), "unknown label type %q", kind)
 	}
 }
 
-// checkMaxClasses checks label.max_classes. kind is the label's type.
-func (c *specChecker) checkMaxClasses(kind string) {
+// checkMaxClasses checks label.max_classes.
+func (c *specChecker) checkMaxClasses() {
+	kind := cmp.Or(c.s.Label.Type, tidemill.Binary)
 	const path = "label.max_classes"
 	switch l := &c.s.Label; {
 	case l.MaxClasses == 0:
@@ -95,7 +96,7 @@ func (c *specChecker) checkMaxClasses(kind string) {
 }
 
 // checkLabelValues checks a list of label values against the column's class and each other.
-func (c *specChecker) checkLabelValues(path string, values []string, cl columnTypeClass, known bool, seen map[string]bool) map[string]bool {
+func (c *specChecker) checkLabelValues(path string, values []string, column string, cl columnTypeClass, known bool, seen map[string]bool) map[string]bool {
 	if seen == nil {
 		seen = make(map[string]bool, len(values))
 	}
@@ -105,7 +106,7 @@ func (c *specChecker) checkLabelValues(path string, values []string, cl columnTy
 		if known {
 			canon, ok := canonicalLabelString(v, cl)
 			if !ok {
-				c.addProblem(at, "", "%q can never occur in column %q, which is %s", v, c.s.Label.Column, cl)
+				c.addProblem(at, "", "%q can never occur in column %q, which is %s", v, column, cl)
 				continue
 			}
 			key = canon

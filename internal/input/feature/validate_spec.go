@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -119,8 +120,10 @@ func findProblems(c specChecker) []SpecProblem {
 	c.lengths = map[string]int{}
 	c.checkExpressions()
 	if task.Label.In(s) {
-		c.checkLabel()
+		c.checkLabel("label", &s.Label)
+		c.checkMaxClasses()
 	}
+	c.checkMoreLabels()
 	if task.Catalogue.In(s) {
 		c.checkItemColumn()
 	}
@@ -209,7 +212,9 @@ func suggestName(name string, valid []string) string {
 
 func (c *specChecker) checkFeatures() {
 	s := c.s
-	if len(s.Features) == 0 && !task.Catalogue.In(s) {
+	// Submit takes the features of a graph from its file, and reports the inputs that have none.
+	fromGraph := s.Architecture.Kind == tidemill.Graph && edition.GraphDefaults.In(s.Rules)
+	if len(s.Features) == 0 && !task.Catalogue.In(s) && !fromGraph {
 		c.addProblem("features", "list at least one, e.g. - {column: price}", "the job has no features")
 	}
 	roles := make(map[string]modelInputKind, len(s.Features))

@@ -14,7 +14,8 @@ import (
 func Columns(job *tidemill.Spec) []string {
 	names := slices.Concat(expr.ReferencedColumns(job.Where), expr.ReferencedColumns(job.Updates.Where), job.Updates.ID)
 	names = append(names, task.Key(job)...)
-	names = append(names, job.Label.Column, job.Time.Column, job.Weight, job.Dedup.Column, job.Train.OrderBy)
+	names = append(names, job.LabelColumns()...)
+	names = append(names, job.Time.Column, job.Weight, job.Dedup.Column, job.Train.OrderBy)
 	if task.Catalogue.In(job) {
 		names = append(names, job.Recommend.Column)
 	}

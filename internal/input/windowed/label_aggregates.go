@@ -50,20 +50,36 @@ func ReadsLabelSource(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
 }
 
 // LabelSourceColumns returns the label's column and, if the job computes the label, the columns that it is computed from.
+// A graph's further labels and their columns follow.
 func LabelSourceColumns(s *tidemill.Spec) []string {
-	sources := []string{s.Label.Column}
+	var sources []string
+	for _, label := range s.LabelColumns() {
+		sources = append(sources, columnAndItsSources(s, label)...)
+	}
+	return sources
+}
+
+// columnAndItsSources returns the named column and, if the job computes it, the columns that it is computed from.
+func columnAndItsSources(s *tidemill.Spec, name string) []string {
+	sources := []string{name}
 	for i := range s.Columns {
-		if m := &s.Columns[i]; m.Expr != "" && m.Name == s.Label.Column {
+		if m := &s.Columns[i]; m.Expr != "" && m.Name == name {
 			sources = append(sources, expr.ReferencedColumns(m.Expr)...)
 		}
 	}
 	return sources
 }
 
-// isSoleLabelSource reports whether the label is computed from the named column alone.
+// isSoleLabelSource reports whether one of the job's labels is computed from the named column alone. A further label counts as
+// computed from its own column.
 func isSoleLabelSource(s *tidemill.Spec, column string) bool {
-	sources := LabelSourceColumns(s)
-	return len(sources) == 2 && strings.EqualFold(sources[1], column)
+	for i, label := range s.LabelColumns() {
+		sources := columnAndItsSources(s, label)
+		if (len(sources) == 2 && strings.EqualFold(sources[1], column)) || (i > 0 && strings.EqualFold(label, column)) {
+			return true
+		}
+	}
+	return false
 }
 
 // readsLabel reports whether a column or an expression reads the label, or a column that the label is computed from.

@@ -31,6 +31,9 @@ func fillDefaults(s *tidemill.Spec) {
 	}
 	keysOfTask(s).defaults(s)
 	setTextIfEmpty(&s.Label.Type, tidemill.Binary)
+	for i := range s.MoreLabels {
+		setTextIfEmpty(&s.MoreLabels[i].Column, s.MoreLabels[i].Name)
+	}
 	for i := range s.Features {
 		f := &s.Features[i]
 		for _, c := range s.Columns {
@@ -80,6 +83,7 @@ func cloneSpec(s *tidemill.Spec) *tidemill.Spec {
 	if s.Recommend != nil {
 		c.Recommend = new(*s.Recommend)
 	}
+	c.MoreLabels = slices.Clone(s.MoreLabels)
 	c.Features = slices.Clone(s.Features)
 	for i := range c.Features {
 		f := &c.Features[i]

@@ -47,7 +47,7 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 		return fading(tableRate, 0.3), fading(denseRate, 1)
 	case edition.ProductRates.In(s.Rules) && (kind == tidemill.DeepFM || kind == tidemill.DCN):
 		return fading(min(0.1, tableRate), 0.3), fading(min(0.05, denseRate), 1)
-	case edition.TunedDefaults.In(s.Rules) && hasHiddenLayers(kind):
+	case edition.TunedDefaults.In(s.Rules) && hasHiddenLayers(kind), edition.GraphDefaults.In(s.Rules) && kind == tidemill.Graph:
 		return fading(0.1, 0.3), fading(0.05, 1)
 	case edition.TunedDefaults.In(s.Rules) && kind == tidemill.FM:
 		return fading(0.2, 0.3), fading(0.1, 1)
@@ -118,6 +118,9 @@ func (c *checker) checkOptimizer(path string, o *tidemill.OptimizerChoice) {
 	}
 	if o.Boost != 0 && !edition.BoostedRates.In(c.s.Rules) {
 		c.requireEdition(path+".boost", edition.BoostedRates)
+	}
+	if o.Kind == tidemill.Frozen && !edition.TrainedGraphs.In(c.s.Rules) {
+		c.requireEdition(path, edition.TrainedGraphs)
 	}
 	if o.Schedule != nil {
 		c.checkLearningRateSchedule(path+".schedule", o.Schedule)

@@ -71,6 +71,18 @@ func (d *Document) By(rules int) bool {
 	return true
 }
 
+// Amend applies f to the spec as written, and fills in the defaults again. Like By, it keeps only what the file, Change and Label
+// have set. It returns the error of f, and then changes nothing.
+func (d *Document) Amend(f func(s *tidemill.Spec) error) error {
+	written := cloneSpec(cmp.Or(d.written, d.Spec))
+	if err := f(written); err != nil {
+		return err
+	}
+	d.written, d.Spec = written, cloneSpec(written)
+	fillDefaults(d.Spec)
+	return nil
+}
+
 // Within calls By if the spec's edition is newer than the given one, which is the newest that olderNodes know. It reports whether it
 // lowered the edition. The errors for keys that need a newer edition then name these nodes.
 func (d *Document) Within(rules int, olderNodes []string) bool {

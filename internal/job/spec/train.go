@@ -16,9 +16,11 @@ const DefaultBatch = 512
 func trainDefaults(s *tidemill.Spec) {
 	t := &s.Train
 	setIfZero(&t.Batch, DefaultBatch)
-	// The architectures auto and graph are excluded, because their own learning rates assume their usual batch sizes.
-	if k := s.Architecture.Kind; edition.SmallFirstBatch.In(s.Rules) && k != tidemill.Auto && k != tidemill.Graph {
+	if edition.SmallFirstBatch.In(s.Rules) && HasTunedDefaults(s) {
 		setIfZero(&t.FirstBatch, 1)
+		if t.MinBatch > 0 {
+			t.FirstBatch = max(t.FirstBatch, min(t.MinBatch, t.Batch))
+		}
 		setTextIfEmpty(&t.Reduction, defaultGradientReduction(s))
 	}
 	setIfZero(&t.Linger, 200*time.Millisecond)
@@ -31,9 +33,17 @@ func trainDefaults(s *tidemill.Spec) {
 	}
 }
 
+// HasTunedDefaults reports whether the architecture of s has the growing batches and the summed gradients of the built-in models.
+// Architecture auto has its own. So does a graph before edition.GraphDefaults.
+func HasTunedDefaults(s *tidemill.Spec) bool {
+	kind := s.Architecture.Kind
+	return kind != tidemill.Auto && (kind != tidemill.Graph || edition.GraphDefaults.In(s.Rules))
+}
+
 func rejectTrainZeros(t *tidemill.TrainSpec, refuse rejectZeroFunc) {
 	refuse("train.batch", t.Batch == 0, DefaultBatch, "give 1 or more rows")
 	refuse("train.first_batch", t.FirstBatch == 0, 1, "give 1 or more rows")
+	refuse("train.min_batch", t.MinBatch == 0, "chosen from the graph", "give 1 to accept a batch of any size")
 	refuse("train.lanes", t.Lanes == 0, "chosen from the topic's partitions", "give 1 or more lanes")
 	refuse("train.round", t.Round == 0, "train.batch times train.lanes", "give 1 or more rows")
 	refuse("train.linger", t.Linger == 0, "200ms", "give a short time such as 1ms")
@@ -65,6 +75,7 @@ func (c *checker) checkTrainSection() {
 		}
 		c.addProblem("train.first_batch", "", "train.first_batch must be 1 to %s, which is %d, not %d", key, max(t.Batch, t.Round), t.FirstBatch)
 	}
+	c.checkMinBatch()
 	c.checkOrderAndLanes()
 	if t.Linger < 0 {
 		c.addProblem("train.linger", "", "train.linger is negative: %v", t.Linger)
@@ -81,6 +92,22 @@ func (c *checker) checkTrainSection() {
 	c.requireAtLeast("train.max_rows", t.MaxRows, 0)
 	c.requireAtLeast("train.parallelism", int64(t.Parallelism), 0)
 	c.requireAtLeast("train.ps", int64(t.PS), 0)
+}
+
+// checkMinBatch validates train.min_batch.
+func (c *checker) checkMinBatch() {
+	const path = "train.min_batch"
+	switch t := &c.s.Train; {
+	case t.MinBatch == 0:
+	case c.s.Architecture.Kind != tidemill.Graph:
+		c.addProblem(path, "leave it out", "min_batch has no meaning for kind %s, which learns from a batch of any size", c.s.Architecture.Kind)
+	case !edition.GraphBatches.In(c.s.Rules):
+		c.requireEdition(path, edition.GraphBatches)
+	case t.MinBatch > t.Batch:
+		c.addProblem(path, "raise train.batch", "the graph needs %d rows in a batch (train.min_batch), and train.batch is %d", t.MinBatch, t.Batch)
+	default:
+		c.requireAtLeast(path, int64(t.MinBatch), 1)
+	}
 }
 
 // maxLanes is the upper limit of train.lanes, the number of batches that workers can train in parallel.

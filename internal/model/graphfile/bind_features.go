@@ -2,6 +2,7 @@ package graphfile
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -38,6 +39,8 @@ type Binding struct {
 	Field []int
 	// Table[i] is the table of an input of kind Rows; -1 for others.
 	Table []int
+	// Label[i] is the index in Spec.MoreLabels of an input of kind Label or Known; -1 for the job's label and for other kinds.
+	Label []int
 	// Uses[t][f] reports whether field f looks up rows in table t.
 	Uses [][]bool
 }
@@ -46,17 +49,12 @@ type Binding struct {
 // feature is missing, unused or of the wrong kind, or if the graph predicts another type of label.
 func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 	m := &f.Manifest
-	label, classes := cmp.Or(spec.Label.Type, tidemill.Binary), 0
-	if label == tidemill.Multiclass {
-		classes = len(spec.Label.Classes)
-	}
-	if label != m.Label.Type || classes != m.Label.Classes {
-		return nil, tidemill.Invalid("the graph learns a %s label (%d classes), and the job's is %s (%d classes)",
-			"change the job's label, or export the model with another loss", m.Label.Type, m.Label.Classes, label, classes)
+	if err := f.checkLabelsFit(spec); err != nil {
+		return nil, err
 	}
 	b := &Binding{
 		Columns: make([][]int, len(m.Inputs)), Field: make([]int, len(m.Inputs)), Table: make([]int, len(m.Inputs)),
-		Uses: make([][]bool, len(m.Tables)),
+		Label: make([]int, len(m.Inputs)), Uses: make([][]bool, len(m.Tables)),
 	}
 	for t := range b.Uses {
 		b.Uses[t] = make([]bool, shape.Fields)
@@ -73,7 +71,7 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 	used := map[string]bool{}
 	for i := range m.Inputs {
 		in := &m.Inputs[i]
-		b.Field[i], b.Table[i] = -1, -1
+		b.Field[i], b.Table[i], b.Label[i] = -1, -1, labelIndex(spec, in.Name)
 		switch in.Kind {
 		case Numbers:
 			for _, name := range in.Features {
@@ -116,24 +114,65 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 	return b, nil
 }
 
-// checkSharedEmbeddings returns an error if the spec makes two features share embeddings, but the graph looks them up in different
-// tables.
-func (b *Binding) checkSharedEmbeddings(features []tidemill.FeatureSpec, shape engine.Shape) error {
-	first := map[string]int{} // first field that uses each id space, by the id space's name
-	for i := range features {
-		ids, field := cmp.Or(features[i].IDs, features[i].Name), slices.Index(shape.FieldNames, features[i].Name)
-		if field < 0 {
+// checkLabelsFit checks that the job has a label of the right type for each output that has a loss.
+func (f *File) checkLabelsFit(spec *tidemill.Spec) error {
+	if err := f.Manifest.Label.checkFits("the graph", &spec.Label); err != nil {
+		return err
+	}
+	for _, o := range f.Manifest.Outputs {
+		if o.Label == nil {
 			continue
 		}
-		other, ok := first[ids]
-		if !ok {
-			first[ids] = field
-		} else if slices.ContainsFunc(b.Uses, func(uses []bool) bool { return uses[field] != uses[other] }) {
-			return tidemill.Invalid("features %q and %q share ids, and the graph looks them up in different embeddings",
-				"apply one Embedding layer to both inputs, or leave ids out", shape.FieldNames[other], features[i].Name)
+		at := labelIndex(spec, o.Name)
+		if at < 0 {
+			return tidemill.Invalid("the job has no label for output %q", "add it to more_labels", o.Name)
+		}
+		if err := o.Label.checkFits("output "+o.Name, new(spec.MoreLabels[at].Label())); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// checkFits checks that a job's label has this type. learner names the graph or its output.
+func (l *LabelType) checkFits(learner string, label *tidemill.LabelSpec) error {
+	kind, classes := cmp.Or(label.Type, tidemill.Binary), 0
+	if kind == tidemill.Multiclass {
+		classes = len(label.Classes)
+	}
+	if kind != l.Type || classes != l.Classes {
+		return tidemill.Invalid("%s learns a %s label (%d classes), and the job's is %s (%d classes)",
+			"change the job's label, or export the model with another loss", learner, l.Type, l.Classes, kind, classes)
+	}
+	return nil
+}
+
+// checkSharedEmbeddings returns an error if the spec makes features share embeddings, but the graph looks one of them up in no
+// table of the others.
+func (b *Binding) checkSharedEmbeddings(features []tidemill.FeatureSpec, shape engine.Shape) error {
+	sharing := map[string][]int{} // the fields that use each id space, by the id space's name
+	for i := range features {
+		if field := slices.Index(shape.FieldNames, features[i].Name); field >= 0 {
+			ids := cmp.Or(features[i].IDs, features[i].Name)
+			sharing[ids] = append(sharing[ids], field)
+		}
+	}
+	for _, ids := range slices.Sorted(maps.Keys(sharing)) {
+		for _, field := range sharing[ids] {
+			others := slices.DeleteFunc(slices.Clone(sharing[ids]), func(other int) bool { return other == field })
+			if len(others) > 0 && !slices.ContainsFunc(others, func(other int) bool { return b.sharesTable(field, other) }) {
+				return tidemill.Invalid("features %q and %q share ids, and the graph looks them up in different embeddings",
+					"apply one Embedding layer to both inputs, or leave ids out", shape.FieldNames[field], shape.FieldNames[others[0]])
+			}
+		}
+	}
+	return nil
+}
+
+// sharesTable reports whether two fields look up rows in a common table, or neither looks up any, as the parts of a cross.
+func (b *Binding) sharesTable(x, y int) bool {
+	return slices.ContainsFunc(b.Uses, func(uses []bool) bool { return uses[x] && uses[y] }) ||
+		!slices.ContainsFunc(b.Uses, func(uses []bool) bool { return uses[x] || uses[y] })
 }
 
 // Features returns the names of the features that the graph takes, each once, in order of its

@@ -5,8 +5,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-
-	"github.com/tidemill/tidemill"
 )
 
 // Limits on a manifest. Where the built-in architectures have the same limit, the values agree.
@@ -23,8 +21,8 @@ func (r *fileValidator) checkManifestFields(m *Manifest) error {
 	bad := func(what string, args ...any) error {
 		return r.inputError("export the model again with tidemill.keras.export", "manifest: "+what, args...)
 	}
-	if len(m.Inputs) > maxList || len(m.Tables) > maxList || len(m.Parameters) > maxList {
-		return r.inputError("use fewer, larger layers", "manifest: more than %d inputs, tables or parameters", maxList)
+	if len(m.Inputs) > maxList || len(m.Tables) > maxList || len(m.Parameters) > maxList || len(m.Outputs) > maxList {
+		return r.inputError("use fewer, larger layers", "manifest: more than %d inputs, tables, parameters or outputs", maxList)
 	}
 	names := map[string]bool{}
 	take := func(kind, name string) error {
@@ -73,33 +71,20 @@ func (r *fileValidator) checkManifestFields(m *Manifest) error {
 			return err
 		}
 	}
-	for _, kind := range []string{Label, Weight, Keys} {
-		n := 0
-		for i := range m.Inputs {
-			if m.Inputs[i].Kind == kind {
-				n++
-			}
-		}
-		if n > 1 || kind == Label && n == 0 {
-			return bad("there are %d inputs of kind %s", n, kind)
-		}
+	if err := checkOutputs(m); err != nil {
+		return bad("%v", err)
 	}
-	switch l := m.Label; {
-	case !slices.Contains([]string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}, l.Type):
-		return bad("unknown label type %.100q", l.Type)
-	case (l.Type == tidemill.Multiclass) != (l.Classes > 0) || l.Classes == 1 || l.Classes < 0:
-		return bad("a %s label with %d classes", l.Type, l.Classes)
-	}
-	switch p := m.Prediction; {
-	case p.Width < 1 || p.Width > maxWidth:
-		return bad("a prediction of width %d", p.Width)
-	case p.Kind == Classes && p.Width == m.Label.Classes && m.Label.Type == tidemill.Multiclass:
-	case p.Kind == Probability && p.Width == 1 && m.Label.Type == tidemill.Binary:
-	case p.Kind == Value && p.Width == 1 && m.Label.Type != tidemill.Multiclass:
-	default:
-		return bad("a prediction of kind %.100q and width %d does not fit a %s label", p.Kind, p.Width, m.Label.Type)
+	if m.Format == 1 && usesFormat2(m) {
+		return bad("it has format 1, and members of format 2")
 	}
 	return nil
+}
+
+// usesFormat2 reports whether a manifest has members that format 1 lacks.
+func usesFormat2(m *Manifest) bool {
+	return len(m.Outputs) > 0 || m.ComparesRows || m.Trained || m.HasSmallGradients() ||
+		slices.ContainsFunc(m.Inputs, func(in Input) bool { return in.Padding != "" || in.Kind == Known }) ||
+		slices.ContainsFunc(m.Tables, func(t Table) bool { return t.Frozen || t.Rows != 0 })
 }
 
 // validateInput validates one input. dims holds the dimension of each table, by name.
@@ -139,7 +124,7 @@ func (r *fileValidator) validateInput(in *Input, dims map[string]int) error {
 		if len(in.Shape) != 2 || in.Shape[1] > maxLength {
 			return bad("shape %v", in.Shape)
 		}
-	case Label, Weight, Keys:
+	case Label, Known, Weight, Keys:
 		if len(in.Shape) != 1 {
 			return bad("shape %v instead of [-1]", in.Shape)
 		}
@@ -223,9 +208,17 @@ func (r *fileValidator) matchManifestToGraph(f *File, g *graph) error {
 		}
 		return at, nil
 	}
+	hasSmall := m.HasSmallGradients()
+	fetchGradients := func(of, gradient, small string) error {
+		_, err := fetch("gradient of "+of, gradient)
+		if err == nil && hasSmall {
+			_, err = fetch("gradient for small batches of "+of, small)
+		}
+		return err
+	}
 	for i := range m.Inputs {
-		if m.Inputs[i].Kind == Rows {
-			if _, err := fetch("gradient of input "+m.Inputs[i].Tensor, m.Inputs[i].Gradient); err != nil {
+		if in := &m.Inputs[i]; in.Kind == Rows {
+			if err := fetchGradients("input "+in.Tensor, in.Gradient, in.SmallGradient); err != nil {
 				return err
 			}
 		}
@@ -233,7 +226,7 @@ func (r *fileValidator) matchManifestToGraph(f *File, g *graph) error {
 	for i := range m.Parameters {
 		p := &m.Parameters[i]
 		if p.Kind == Trained {
-			if _, err := fetch("gradient of "+p.Name, p.Gradient); err != nil {
+			if err := fetchGradients(p.Name, p.Gradient, p.SmallGradient); err != nil {
 				return err
 			}
 			continue
@@ -250,16 +243,24 @@ func (r *fileValidator) matchManifestToGraph(f *File, g *graph) error {
 	if err != nil {
 		return err
 	}
+	outputs := []int{prediction}
+	for _, o := range m.Outputs {
+		at, err := fetch("output "+o.Name, o.Tensor)
+		if err != nil {
+			return err
+		}
+		outputs = append(outputs, at)
+	}
 	loss, err := fetch("loss", m.Loss)
 	if err != nil {
 		return err
 	}
-	forward, scored := g.dependencies(prediction), g.dependencies(loss)
+	forward, scored := g.dependencies(outputs...), g.dependencies(loss)
 	f.Forward, f.ForwardParameters = make([]bool, len(inputs)), make([]bool, len(parameters))
 	for i, at := range inputs {
 		kind := m.Inputs[i].Kind
 		f.Forward[i] = forward[at]
-		if forward[at] && (kind == Label || kind == Weight || kind == Keys) {
+		if forward[at] && (kind == Label || kind == Known || kind == Weight || kind == Keys) {
 			return bad("the prediction depends on the %s (node %q)", kind, g.nodes[at].name)
 		}
 		if scored[at] && (kind == Weight || kind == Keys) {

@@ -5,12 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 )
 
-// Format is the version of the file format that this package reads.
-const Format = 1
+// Format is the newest version of the file format. This package reads the earlier one too.
+const Format = 2
 
 // Kinds of input.
 const (
@@ -18,6 +19,7 @@ const (
 	Rows    = "rows"    // embedding rows looked up in a table
 	Present = "present" // a mask of the positions of a Rows input that hold an id
 	Label   = "label"
+	Known   = "known" // 1 for an example that has a label, else 0
 	Weight  = "weight"
 	Keys    = "keys" // the examples' keys, from engine.Inputs.Keys
 )
@@ -49,6 +51,12 @@ type Manifest struct {
 	Loss       string             `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
 	Ops        []string           `json:"ops"`
 	Check      DeviationFromKeras `json:"check"`
+
+	// The remaining members need format 2.
+
+	Outputs      []Output `json:"outputs,omitempty"`       // the outputs other than Prediction
+	ComparesRows bool     `json:"compares_rows,omitempty"` // the objective compares the rows of a batch with each other
+	Trained      bool     `json:"trained,omitempty"`       // the model was trained before its export
 }
 
 // ExporterVersions holds the versions of the software that wrote a file.
@@ -80,6 +88,13 @@ type Input struct {
 	Feature  string   `json:"feature,omitempty"`  // for kinds Rows and Present, the feature that supplies the ids
 	Table    string   `json:"table,omitempty"`    // for kind Rows, the table in which the ids are looked up
 	Gradient string   `json:"gradient,omitempty"` // for kind Rows, the name of the gradient tensor, which has the input's shape
+
+	// Name is the output to which an input of kind Label or Known belongs. It is "" for the prediction.
+	Name string `json:"name,omitempty"`
+	// SmallGradient replaces Gradient in a batch that is normalized with the stored statistics.
+	SmallGradient string `json:"small_gradient,omitempty"`
+	// Padding is the value that marks an empty position of the input's list. It is "" if no value does.
+	Padding string `json:"padding,omitempty"`
 }
 
 // Positions returns how many ids per example a Rows or Present input can hold, and whether it has an axis for them.
@@ -95,6 +110,9 @@ type Table struct {
 	Name string `json:"name"`
 	Dim  int    `json:"dim"`
 	Init Init   `json:"init"`
+
+	Frozen bool `json:"frozen,omitempty"` // the job does not train the table
+	Rows   int  `json:"rows,omitempty"`   // number of the table's rows that the file holds
 }
 
 // Init describes how new rows of a table are initialized.
@@ -113,6 +131,8 @@ type Parameter struct {
 	Momentum float32 `json:"momentum,omitempty"` // for kind Moving, the decay factor, in [0, 1)
 	// for kind Moving, the name of a tensor; each batch updates the value v to Momentum·v + Contribution
 	Contribution string `json:"contribution,omitempty"`
+	// SmallGradient replaces Gradient in a batch that is normalized with the stored statistics.
+	SmallGradient string `json:"small_gradient,omitempty"`
 }
 
 // Prediction is the output of a model.
@@ -120,6 +140,13 @@ type Prediction struct {
 	Tensor string `json:"tensor"` // name of the output tensor, of shape [N] or [N, Width]
 	Kind   string `json:"kind"`
 	Width  int    `json:"width"`
+	Name   string `json:"name,omitempty"` // set only if the graph has several outputs
+}
+
+// Output is a further output of a model.
+type Output struct {
+	Prediction
+	Label *LabelType `json:"label,omitempty"` // nil if the output has no loss
 }
 
 // DeviationFromKeras holds the result of the exporter's comparison of the graph with Keras: the largest differences, relative to
@@ -145,8 +172,8 @@ func (r *fileValidator) readManifest(data []byte) (*Manifest, error) {
 	switch {
 	case format.Format == nil:
 		return nil, r.inputError("export the model again", "manifest.json has no format number")
-	case *format.Format != Format:
-		return nil, r.inputError("export the model with the Python package of this version", "the file has format %d, and this program reads %d", *format.Format, Format)
+	case *format.Format < 1 || *format.Format > Format:
+		return nil, r.inputError("export the model with the Python package of this version", "the file has format %d, and this program reads 1 to %d", *format.Format, Format)
 	}
 	m := new(Manifest)
 	d := json.NewDecoder(bytes.NewReader(data))
@@ -158,4 +185,15 @@ func (r *fileValidator) readManifest(data []byte) (*Manifest, error) {
 		return nil, r.inputError("export the model again", "extra data follows the object in manifest.json")
 	}
 	return m, nil
+}
+
+// HasStatistics reports whether the graph has moving statistics, as batch normalization does.
+func (m *Manifest) HasStatistics() bool {
+	return slices.ContainsFunc(m.Parameters, func(p Parameter) bool { return p.Kind == Moving })
+}
+
+// HasSmallGradients reports whether the graph has gradients for a batch that is normalized with the stored statistics.
+func (m *Manifest) HasSmallGradients() bool {
+	return slices.ContainsFunc(m.Parameters, func(p Parameter) bool { return p.SmallGradient != "" }) ||
+		slices.ContainsFunc(m.Inputs, func(in Input) bool { return in.SmallGradient != "" })
 }

@@ -2,6 +2,7 @@ package graphfile
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -186,11 +187,13 @@ func (g *graph) findTensorProducer(name string) (at int, dtype uint64, err error
 	return at, g.nodes[at].outputs[k], nil
 }
 
-// dependencies reports, for each node of the graph, whether the given node depends on it. The given node itself is included.
-func (g *graph) dependencies(at int) []bool {
+// dependencies reports, for each node of the graph, whether one of the given nodes depends on it. These are included.
+func (g *graph) dependencies(of ...int) []bool {
 	seen := make([]bool, len(g.nodes))
-	seen[at] = true
-	stack := []int{at}
+	for _, at := range of {
+		seen[at] = true
+	}
+	stack := slices.Clone(of)
 	for len(stack) > 0 {
 		n := g.nodes[stack[len(stack)-1]]
 		stack = stack[:len(stack)-1]

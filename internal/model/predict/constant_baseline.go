@@ -5,7 +5,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
-	"github.com/tidemill/tidemill/internal/compute/metric"
 )
 
 // ConstantBaseline is the constant baseline, which every version has to beat. It predicts the class frequencies or the mean
@@ -103,30 +102,12 @@ func (c *ConstantBaseline) learn(y, w float64) {
 }
 
 func (c *ConstantBaseline) loss(y float64) float64 {
-	loss := c.spec.Architecture.Loss
-	if loss == "" {
-		loss = map[string]string{tidemill.Regression: engine.LossSquared, tidemill.Multiclass: engine.LossSoftmax}[c.spec.Label.Type]
+	k := 0
+	if engine.Loss(c.spec) == engine.LossSoftmax {
+		k = int(y)
 	}
-	switch loss {
-	case engine.LossSquared:
-		r := c.predictionForOutput(0) - y
-		return r * r / 2
-	case engine.LossHuber:
-		delta := c.spec.Architecture.HuberDelta
-		if delta == 0 {
-			delta = 1
-		}
-		r := math.Abs(c.predictionForOutput(0) - y)
-		if r > delta {
-			return delta * (r - delta/2)
-		}
-		return r * r / 2
-	case engine.LossSoftmax:
-		k := int(y)
-		if k < 0 || k >= len(c.sums) {
-			return math.NaN()
-		}
-		return metric.LogLoss(c.predictionForOutput(k), 0)
+	if k < 0 || k >= len(c.sums) {
+		return math.NaN()
 	}
-	return metric.BinaryLogLoss(c.predictionForOutput(0), y)
+	return engine.PredictionLoss(c.spec, c.predictionForOutput(k), y)
 }

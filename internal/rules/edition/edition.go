@@ -94,6 +94,12 @@ const (
 	LargeRounds  Capability = 5 // large rounds lower the default optimizer's rate, and a warm start at most doubles the size of rounds
 	BoostedRates Capability = 5 // adagrad's boost; linear models use it by default, with a rate that falls with the number of features
 	ProductRates Capability = 5 // the default rates of fm, deepfm and dcn, which multiply features, fall with the number of features
+
+	GraphDefaults  Capability = 6 // a graph has the default optimizers of built-in models, and its file supplies features, shared ids and labels
+	GraphBatches   Capability = 6 // train.min_batch
+	GraphPositions Capability = 6 // a list that a graph reads keeps its repeats, and its nulls and padding are empty positions
+	GraphOutputs   Capability = 6 // a graph may have several outputs and labels
+	TrainedGraphs  Capability = 6 // a job starts from a graph's trained embeddings, and a table may be frozen
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

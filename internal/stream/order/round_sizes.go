@@ -36,7 +36,7 @@ func (r EqualSizeRounds) Step(i int) int64 {
 // RoundSizeAt returns the size of a job's rounds after it has trained on the given number of rows, and how many rounds have
 // that size before it grows. After a short round, the next has the rest of the interrupted one, as in BatchesAt.
 func RoundSizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
-	return alignToBatchBoundaries(rows, func(rows int64) (int64, int64) { return scheduledRoundSizeAt(s, rows) })
+	return alignToBatchBoundaries(&s.Train, rows, func(rows int64) (int64, int64) { return scheduledRoundSizeAt(s, rows) })
 }
 
 // scheduledRoundSizeAt is like RoundSizeAt, for a job without short rounds. The rounds equal the batches that a single-partition topic
@@ -69,12 +69,13 @@ func laneCountForRoundSize(t *tidemill.TrainSpec, size int64) int {
 // with edition.AlignedBatches. Unlike TrainSpec.BatchesAt, after a short batch it returns the rest of the
 // batch that was interrupted. Later batches therefore have the same boundaries whether or not the stream paused.
 func NextAlignedBatchSizes(t *tidemill.TrainSpec, rows int64) (size, count int64) {
-	return alignToBatchBoundaries(rows, t.BatchesAt)
+	return alignToBatchBoundaries(t, rows, t.BatchesAt)
 }
 
 // alignToBatchBoundaries returns the next batches of a schedule after the given number of rows, which may end within a batch.
-func alignToBatchBoundaries(rows int64, schedule func(rows int64) (size, count int64)) (size, count int64) {
-	if rows < 0 {
+// A job with train.min_batch is not aligned, because the rest of a batch may have too few rows.
+func alignToBatchBoundaries(t *tidemill.TrainSpec, rows int64, schedule func(rows int64) (size, count int64)) (size, count int64) {
+	if rows < 0 || t.MinBatch > 0 {
 		return schedule(rows)
 	}
 	for first := int64(0); ; first += size * count {
@@ -101,7 +102,12 @@ func Next(s *tidemill.Spec, rows, available int64, short bool) EqualSizeRounds {
 	if available < size && available > 0 && short {
 		size = available
 	}
-	r := EqualSizeRounds{Rows: size, Count: min(count, available/size), Lanes: laneCountForRoundSize(t, size)}
+	lanes := laneCountForRoundSize(t, size)
+	if lanes > 1 && size < int64(lanes*t.MinBatch) { // one lane fewer gets full batches, and the other rows go to the next round
+		lanes--
+		size = int64(lanes) * maxLaneRowsPerRound(t)
+	}
+	r := EqualSizeRounds{Rows: size, Count: min(count, available/size), Lanes: lanes}
 	if groups := int64(t.Lanes / r.Lanes); groups > 1 && rows >= 0 {
 		r.FirstLane = int(rows/turnRows%groups) * r.Lanes
 		r.Count = min(r.Count, (turnRows-rows%turnRows+size-1)/size)

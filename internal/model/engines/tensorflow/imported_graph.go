@@ -17,6 +17,7 @@ import (
 
 // imported is a model whose graph was loaded from a file. Its feeds are the graph's inputs, followed by its parameters.
 type imported struct {
+	spec    *tidemill.Spec
 	file    *graphfile.File
 	bind    *graphfile.Binding
 	tables  []tidemill.TableSpec
@@ -25,11 +26,14 @@ type imported struct {
 	threads int
 	level   kernel.Level
 
-	graph                   *tf.Graph
-	feeds                   []tf.Output
-	predict, evaluate, step program
-	moving                  []bool // true for each parameter that is a moving statistic
-	keyed                   bool   // true if a step needs the examples' keys
+	graph         *tf.Graph
+	feeds         []tf.Output
+	predict, step program
+	// smallStep replaces step for a batch that is normalized with the stored statistics. It fetches no contributions to
+	// them, and no gradients if the file has none for such batches.
+	smallStep program
+	moving    []bool // true for each parameter that is a moving statistic
+	keyed     bool   // true if a step needs the examples' keys
 }
 
 // compileGraph builds a model from the graph file in o, which must match the features of s.
@@ -46,7 +50,7 @@ func compileGraph(s *tidemill.Spec, shape engine.Shape, version string, o engine
 		return nil, err
 	}
 	m := &imported{
-		file: f, bind: b, tables: f.Tables(), tensors: f.Tensors(), profile: profile(version), threads: max(1, o.Threads), level: kernel.Best(),
+		spec: s, file: f, bind: b, tables: f.Tables(), tensors: f.Tensors(), profile: profile(version), threads: max(1, o.Threads), level: kernel.Best(),
 		graph: tf.NewGraph(),
 	}
 	for i := range m.tables {
@@ -58,7 +62,7 @@ func compileGraph(s *tidemill.Spec, shape engine.Shape, version string, o engine
 	return m, m.join()
 }
 
-// join finds the tensors that the manifest names, and builds the programs for predicting, evaluating and training.
+// join finds the tensors that the manifest names, and builds the programs for predicting and training.
 func (m *imported) join() error {
 	man := &m.file.Manifest
 	var failed error
@@ -78,39 +82,46 @@ func (m *imported) join() error {
 	}
 	prediction := find(man.Prediction.Tensor)
 	loss := find(man.Loss, -1)
-	m.evaluate.fetches = []tf.Output{prediction, loss}
 	m.predict.fetches = []tf.Output{prediction}
+	for _, o := range man.Outputs {
+		m.predict.fetches = append(m.predict.fetches, find(o.Tensor))
+	}
 	m.step.fetches = []tf.Output{prediction, loss}
+	m.smallStep.fetches = []tf.Output{prediction, loss}
+	fetchGradients := func(gradient, small string, shape []int) {
+		m.step.fetches = append(m.step.fetches, find(gradient, ints(shape)...))
+		if small != "" {
+			m.smallStep.fetches = append(m.smallStep.fetches, find(small, ints(shape)...))
+		}
+	}
 	for i := range man.Inputs {
 		in := &man.Inputs[i]
 		m.feeds = append(m.feeds, find(in.Tensor))
 		m.step.feeds = append(m.step.feeds, i)
-		if in.Kind != graphfile.Weight && in.Kind != graphfile.Keys {
-			m.evaluate.feeds = append(m.evaluate.feeds, i)
-		}
 		if m.file.Forward[i] {
 			m.predict.feeds = append(m.predict.feeds, i)
 		}
 		m.keyed = m.keyed || in.Kind == graphfile.Keys
 		if in.Kind == graphfile.Rows {
-			m.step.fetches = append(m.step.fetches, find(in.Gradient, ints(in.Shape)...))
+			fetchGradients(in.Gradient, in.SmallGradient, in.Shape)
 		}
 	}
 	for i := range man.Parameters {
 		p := &man.Parameters[i]
 		at := len(man.Inputs) + i
 		m.feeds = append(m.feeds, find(p.Tensor))
-		m.step.feeds, m.evaluate.feeds = append(m.step.feeds, at), append(m.evaluate.feeds, at)
+		m.step.feeds = append(m.step.feeds, at)
 		if m.file.ForwardParameters[i] {
 			m.predict.feeds = append(m.predict.feeds, at)
 		}
-		by := p.Gradient
-		if p.Kind == graphfile.Moving {
-			by = p.Contribution
-		}
 		m.moving = append(m.moving, p.Kind == graphfile.Moving)
-		m.step.fetches = append(m.step.fetches, find(by, ints(p.Shape)...))
+		if p.Kind == graphfile.Moving {
+			fetchGradients(p.Contribution, "", p.Shape)
+		} else {
+			fetchGradients(p.Gradient, p.SmallGradient, p.Shape)
+		}
 	}
+	m.smallStep.feeds = m.step.feeds
 	return failed
 }
 
@@ -156,7 +167,7 @@ func (m *imported) Momentum(k int) (float32, bool) {
 func (m *imported) Keyed() bool { return m.keyed }
 
 func (m *imported) NewStepper() engine.Stepper {
-	s := &graphStepper{m: m}
+	s := &graphStepper{m: m, outputs: make([][]float32, len(m.file.Manifest.Outputs))}
 	s.res.RowGrads = make([][]float32, len(m.tables))
 	s.res.DenseGrads = make([][]float32, len(m.tensors))
 	for k, t := range m.tensors {

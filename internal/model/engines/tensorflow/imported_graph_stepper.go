@@ -3,6 +3,8 @@
 package tensorflow
 
 import (
+	"math"
+
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model/graphfile"
 )
@@ -16,8 +18,13 @@ type graphStepper struct {
 	shape []int
 	dst   [][]float32
 
-	res engine.Result
+	res       engine.Result
+	outputs   [][]float32 // the further outputs of the last Predict
+	ownLosses []float32   // the losses that the graph computed in the last Step
 }
+
+// leadingFetches is the number of tensors that a step fetches before its gradients: the prediction and the loss.
+const leadingFetches = 2
 
 // Err implements engine.Stepper.
 func (s *graphStepper) Err() error { return s.err }
@@ -28,64 +35,100 @@ func (s *graphStepper) Predict(dst []float32, in *engine.Inputs, look []engine.L
 	if len(dst) != in.N*s.m.Outputs() {
 		panic("tensorflow: Predict needs a destination of N × Outputs values")
 	}
+	for k, o := range s.m.file.Manifest.Outputs {
+		s.outputs[k] = engine.Sized(s.outputs[k], in.N*o.Width)
+	}
 	if in.N == 0 || s.run == nil {
 		return
 	}
 	s.feed(&s.m.predict, in, look, p)
-	s.dst = append(s.dst[:0], dst)
+	s.dst = append(append(s.dst[:0], dst), s.outputs...)
 	s.err = s.run.run(&s.m.predict, s.dst)
 }
 
-// Evaluate implements engine.Stepper.
+// GraphOutput implements engine.GraphStepper.
+func (s *graphStepper) GraphOutput(k int) []float32 { return s.outputs[k-1] }
+
+// Evaluate implements engine.Stepper. The losses are the job's, not those that the graph is trained with.
 func (s *graphStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	if s.begin(&s.m.evaluate, in, look, p) {
-		s.dst = append(s.dst[:0], s.res.Predictions, s.res.Losses)
-		s.err = s.run.run(&s.m.evaluate, s.dst)
-	}
+	s.sizeResult(in)
+	s.Predict(s.res.Predictions, in, look, p)
+	engine.PredictionLosses(s.res.Losses, s.m.spec, s.res.Predictions, in.Labels)
 	return &s.res
 }
 
-// Step implements engine.Stepper.
+// Step implements engine.Stepper. The gradients are those of the graph's own objective, and the losses are those of Evaluate.
 func (s *graphStepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	r := &s.res
 	if s.m.keyed && len(in.Keys) != in.N {
 		panic("tensorflow: Step with dropout needs a key for each example")
 	}
-	compute := s.begin(&s.m.step, in, look, p)
+	s.check(in, look, p)
+	s.sizeResult(in)
 	for t := range r.RowGrads {
 		r.RowGrads[t] = zeros(r.RowGrads[t], len(p.Rows[t]))
 	}
-	if !compute {
+	prog := &s.m.step
+	r.KeepsStatistics = r.Moving != nil && in.N < s.m.spec.Train.MinBatch
+	if r.KeepsStatistics {
+		prog = &s.m.smallStep
+	}
+	if r.KeepsStatistics || in.N == 0 || s.run == nil {
 		for k := range r.DenseGrads {
 			clear(r.DenseGrads[k])
 		}
+	}
+	if in.N == 0 || s.run == nil {
 		return r
 	}
-	s.dst = append(s.dst[:0], r.Predictions, r.Losses)
+	s.feed(prog, in, look, p)
+	s.ownLosses = engine.Sized(s.ownLosses, in.N)
+	s.dst = append(s.dst[:0], r.Predictions, s.ownLosses)
+	if len(prog.fetches) == leadingFetches {
+		s.err = s.run.run(prog, s.dst)
+	} else {
+		s.err = s.runWithGradients(prog, in, look)
+	}
+	s.scorePredictions(in)
+	return r
+}
+
+// runWithGradients runs a program that fetches gradients, and puts them into the result.
+func (s *graphStepper) runWithGradients(prog *program, in *engine.Inputs, look []engine.Lookup) error {
 	for i := range s.m.file.Manifest.Inputs {
 		if s.m.file.Manifest.Inputs[i].Kind == graphfile.Rows {
 			s.dst = append(s.dst, nil) // a nil destination skips the copy, because the method spread reads this gradient in place
 		}
 	}
-	s.dst = append(s.dst, r.DenseGrads...)
-	if s.err = s.run.run(&s.m.step, s.dst); s.err == nil {
-		s.err = s.spread(in, look)
+	for k, gradient := range s.res.DenseGrads {
+		if !s.res.KeepsStatistics || !s.m.moving[k] {
+			s.dst = append(s.dst, gradient)
+		}
 	}
-	return r
+	if err := s.run.run(prog, s.dst); err != nil {
+		return err
+	}
+	return s.spread(prog, in, look)
 }
 
-// begin feeds the inputs that Evaluate and Step need. It reports whether there is anything to compute.
-func (s *graphStepper) begin(prog *program, in *engine.Inputs, look []engine.Lookup, p *engine.Params) bool {
-	s.check(in, look, p)
+// scorePredictions sets the losses of a step. A loss is not finite exactly if the graph's own loss or the prediction is not,
+// because a worker skips such rows.
+func (s *graphStepper) scorePredictions(in *engine.Inputs) {
+	engine.PredictionLosses(s.res.Losses, s.m.spec, s.res.Predictions, in.Labels)
+	for i, own := range s.ownLosses {
+		s.res.Losses[i] = min(s.res.Losses[i], math.MaxFloat32)
+		if own-own != 0 { // x-x is non-zero only for NaN and Inf
+			s.res.Losses[i] = own
+		}
+	}
+}
+
+// sizeResult gives the result one prediction and one loss for each example.
+func (s *graphStepper) sizeResult(in *engine.Inputs) {
 	if len(in.Labels) != in.N {
 		panic("tensorflow: a step needs a label for each example")
 	}
 	s.res.Predictions, s.res.Losses = engine.Sized(s.res.Predictions, in.N*s.m.Outputs()), engine.Sized(s.res.Losses, in.N)
-	if in.N == 0 || s.run == nil {
-		return false
-	}
-	s.feed(prog, in, look, p)
-	return true
 }
 
 // check panics if the shapes of its arguments do not match the model and each other.
@@ -131,10 +174,29 @@ func (s *graphStepper) feed(prog *program, in *engine.Inputs, look []engine.Look
 			s.rows(v, i, in, look, p)
 		case graphfile.Present:
 			s.present(v, i, in)
-		case graphfile.Label:
-			copy(v, in.Labels)
+		case graphfile.Label, graphfile.Known:
+			s.labels(v, i, in)
 		case graphfile.Weight:
 			weights(v, in)
+		}
+	}
+}
+
+// labels fills input i with one of the examples' labels, or with 1 where that label is known. It is 0 where the label is missing.
+func (s *graphStepper) labels(v []float32, i int, in *engine.Inputs) {
+	labels, stride := in.Labels, 1
+	if k := s.m.bind.Label[i]; k >= 0 {
+		labels, stride = in.MoreLabels[k:], len(s.m.spec.MoreLabels)
+	}
+	isKnown := s.m.file.Manifest.Inputs[i].Kind == graphfile.Known
+	for n := range v {
+		switch y := labels[n*stride]; {
+		case y != y:
+			v[n] = 0
+		case isKnown:
+			v[n] = 1
+		default:
+			v[n] = y
 		}
 	}
 }
@@ -166,10 +228,12 @@ func (s *graphStepper) rows(v []float32, i int, in *engine.Inputs, look []engine
 	for n := range in.N {
 		lo, hi, _ := s.positions(i, n, in)
 		own := v[n*room*dim : (n+1)*room*dim]
+		clear(own)
 		for j := lo; j < hi; j++ {
-			copy(own[int(j-lo)*dim:][:dim], rows[int(index[j])*dim:])
+			if in.IDs[j] != engine.NoID {
+				copy(own[int(j-lo)*dim:][:dim], rows[int(index[j])*dim:])
+			}
 		}
-		clear(own[int(hi-lo)*dim:])
 	}
 }
 
@@ -178,8 +242,10 @@ func (s *graphStepper) present(v []float32, i int, in *engine.Inputs) {
 	clear(v)
 	for n := range in.N {
 		lo, hi, _ := s.positions(i, n, in)
-		for q := range int(hi - lo) {
-			v[n*room+q] = 1
+		for q, id := range in.IDs[lo:hi] {
+			if id != engine.NoID {
+				v[n*room+q] = 1
+			}
 		}
 	}
 }
@@ -193,8 +259,8 @@ func weights(v []float32, in *engine.Inputs) {
 }
 
 // spread adds the gradients of the gathered rows to the table's row gradients, in order of input, example and position.
-func (s *graphStepper) spread(in *engine.Inputs, look []engine.Lookup) error {
-	at := len(s.m.evaluate.fetches)
+func (s *graphStepper) spread(prog *program, in *engine.Inputs, look []engine.Lookup) error {
+	at := leadingFetches
 	for i := range s.m.file.Manifest.Inputs {
 		if s.m.file.Manifest.Inputs[i].Kind != graphfile.Rows {
 			continue
@@ -203,7 +269,7 @@ func (s *graphStepper) spread(in *engine.Inputs, look []engine.Lookup) error {
 		dim := s.m.tables[t].Dim
 		grads, index := s.res.RowGrads[t], look[t].Index
 		room, _ := s.m.file.Manifest.Inputs[i].Positions()
-		all, err := s.run.fetched(&s.m.step, at, in.N*room*dim)
+		all, err := s.run.fetched(prog, at, in.N*room*dim)
 		if err != nil {
 			return err
 		}
@@ -212,7 +278,9 @@ func (s *graphStepper) spread(in *engine.Inputs, look []engine.Lookup) error {
 			lo, hi, _ := s.positions(i, n, in)
 			own := all[n*room*dim:]
 			for j := lo; j < hi; j++ {
-				s.m.level.Add(grads[int(index[j])*dim:][:dim], own[int(j-lo)*dim:][:dim])
+				if in.IDs[j] != engine.NoID {
+					s.m.level.Add(grads[int(index[j])*dim:][:dim], own[int(j-lo)*dim:][:dim])
+				}
 			}
 		}
 	}

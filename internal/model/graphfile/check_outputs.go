@@ -1,0 +1,101 @@
+package graphfile
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file validates the outputs and labels of a manifest. Its errors say what is wrong, and the caller adds the remedy.
+
+var outputNames = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
+
+// checkOutputs validates the prediction, the further outputs, and the inputs that carry their labels.
+func checkOutputs(m *Manifest) error {
+	if err := checkOutput(m.Prediction, &m.Label); err != nil {
+		return err
+	}
+	if (m.Prediction.Name != "") != (len(m.Outputs) > 0) {
+		return fmt.Errorf("the prediction has the name %.100q, and there are %d further outputs", m.Prediction.Name, len(m.Outputs))
+	}
+	labelled := map[string]bool{"": true} // the outputs that have a label, by Input.Name
+	names := map[string]bool{}
+	for _, o := range m.NamedOutputs() {
+		if !outputNames.MatchString(o.Name) || names[o.Name] {
+			return fmt.Errorf("the output name %.200q is invalid, or appears twice", o.Name)
+		}
+		names[o.Name] = true
+	}
+	for _, o := range m.Outputs {
+		if err := checkOutput(o.Prediction, o.Label); err != nil {
+			return fmt.Errorf("output %s: %w", o.Name, err)
+		}
+		if o.Label != nil {
+			labelled[o.Name] = true
+		}
+	}
+	return checkLabelInputs(m.Inputs, labelled)
+}
+
+// checkOutput checks that an output fits its label, which is nil if the output has none.
+func checkOutput(p Prediction, l *LabelType) error {
+	switch {
+	case p.Width < 1 || p.Width > maxWidth:
+		return fmt.Errorf("a prediction of width %d", p.Width)
+	case l == nil && p.Kind != Value:
+		return fmt.Errorf("a prediction of kind %.100q without a label", p.Kind)
+	case l == nil:
+	case !slices.Contains([]string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}, l.Type):
+		return fmt.Errorf("unknown label type %.100q", l.Type)
+	case (l.Type == tidemill.Multiclass) != (l.Classes > 0) || l.Classes == 1 || l.Classes < 0:
+		return fmt.Errorf("a %s label with %d classes", l.Type, l.Classes)
+	case p.Kind == Classes && p.Width == l.Classes && l.Type == tidemill.Multiclass:
+	case p.Kind == Probability && p.Width == 1 && l.Type == tidemill.Binary:
+	case p.Kind == Value && p.Width == 1 && l.Type != tidemill.Multiclass:
+	default:
+		return fmt.Errorf("a prediction of kind %.100q and width %d does not fit a %s label", p.Kind, p.Width, l.Type)
+	}
+	return nil
+}
+
+// checkLabelInputs checks that each labelled output has one input of kind Label. If there are several labels, each also needs
+// an input of kind Known.
+func checkLabelInputs(inputs []Input, labelled map[string]bool) error {
+	type key struct{ kind, name string }
+	counts := map[key]int{}
+	for i := range inputs {
+		in := &inputs[i]
+		if in.Name != "" && (!labelled[in.Name] || (in.Kind != Label && in.Kind != Known)) {
+			return fmt.Errorf("input %.200q belongs to the label of %.200q, which does not exist", in.Tensor, in.Name)
+		}
+		counts[key{in.Kind, in.Name}]++
+	}
+	for name := range labelled {
+		if n := counts[key{Label, name}]; n != 1 {
+			return fmt.Errorf("there are %d inputs of kind %s", n, Label)
+		}
+		if n := counts[key{Known, name}]; n > 1 || (n == 0 && len(labelled) > 1) {
+			return fmt.Errorf("there are %d inputs of kind %s", n, Known)
+		}
+	}
+	for _, kind := range []string{Weight, Keys} {
+		if n := counts[key{kind: kind}]; n > 1 {
+			return fmt.Errorf("there are %d inputs of kind %s", n, kind)
+		}
+	}
+	return nil
+}
+
+// NamedOutputs returns all outputs of a graph that has several, beginning with the prediction. Otherwise it returns nil.
+func (m *Manifest) NamedOutputs() []tidemill.GraphOutput {
+	if len(m.Outputs) == 0 {
+		return nil
+	}
+	all := []tidemill.GraphOutput{{Name: m.Prediction.Name, Width: m.Prediction.Width}}
+	for _, o := range m.Outputs {
+		all = append(all, tidemill.GraphOutput{Name: o.Name, Width: o.Width})
+	}
+	return all
+}

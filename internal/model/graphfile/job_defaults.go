@@ -1,0 +1,274 @@
+package graphfile
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+)
+
+// defaultMinBatch is the default of train.min_batch, and the default batch size of Keras.
+const defaultMinBatch = 32
+
+// CompleteJob adds to s the settings that follow from the graph, and returns notes for the job's author. s is the spec as its
+// file has it, without defaults, and what it sets stays. schema has the topic's columns and those that the job computes.
+func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []string, err error) {
+	m := &f.Manifest
+	f.freezeTables(s)
+	if !edition.GraphDefaults.In(s.Rules) {
+		if len(m.Outputs) > 0 {
+			return nil, tidemill.Invalid("the graph has several outputs, which rules: %d does not support", edition.GraphOutputs.RulesKeyAdvice(), s.Rules)
+		}
+		return nil, nil
+	}
+	s.Architecture.Outputs, s.Architecture.Trained = m.NamedOutputs(), m.Trained
+	if err := f.completeLabels(s, schema); err != nil {
+		return nil, err
+	}
+	f.completeFeatures(s, schema)
+	return slices.Concat(f.shareIDs(s), f.notesOnFeatures(s), f.setMinBatch(s)), nil
+}
+
+// freezeTables gives the optimizer frozen to the tables that were not trainable in Keras.
+func (f *File) freezeTables(s *tidemill.Spec) {
+	for _, t := range f.Manifest.Tables {
+		if _, chosen := s.Optimizer.Tables[t.Name]; t.Frozen && !chosen {
+			all := map[string]tidemill.OptimizerChoice{t.Name: {Kind: tidemill.Frozen}}
+			maps.Copy(all, s.Optimizer.Tables)
+			s.Optimizer.Tables = all
+		}
+	}
+}
+
+// completeLabels sets the types of the job's labels, and adds the further labels that the job file omits.
+func (f *File) completeLabels(s *tidemill.Spec, schema *arrow.Schema) error {
+	m := &f.Manifest
+	m.Label.complete(&s.Label.Type, &s.Label.Classes)
+	if m.Label.Type == tidemill.Binary && m.Prediction.Kind == Value && s.Architecture.Loss == "" {
+		s.Architecture.Loss = "squared" // a prediction that is no probability has no log loss
+	}
+	s.MoreLabels = slices.Clone(s.MoreLabels)
+	var labelled []string
+	for _, o := range m.Outputs {
+		if o.Label == nil {
+			continue
+		}
+		labelled = append(labelled, o.Name)
+		at := labelIndex(s, o.Name)
+		if at < 0 {
+			if err := f.checkDefaultLabelColumn(s, schema, o.Name); err != nil {
+				return err
+			}
+			at, s.MoreLabels = len(s.MoreLabels), append(s.MoreLabels, tidemill.OutputLabel{Name: o.Name})
+		}
+		o.Label.complete(&s.MoreLabels[at].Type, &s.MoreLabels[at].Classes)
+		s.Label.Missing = cmp.Or(s.Label.Missing, tidemill.MissingSkip)
+	}
+	for i := range s.MoreLabels {
+		switch name := s.MoreLabels[i].Name; {
+		case name == m.Prediction.Name:
+			return tidemill.Invalid("more_labels names output %q, which is the prediction", "describe its label with the key label", name)
+		case len(labelled) == 0:
+			return tidemill.Invalid("the job has more_labels, and the graph learns only one label", "leave the key out, or export a model with several losses")
+		case !slices.Contains(labelled, name):
+			return tidemill.Invalid("more_labels names %q, which is no output with a loss", "use one of "+strings.Join(labelled, ", "), name)
+		}
+	}
+	return nil
+}
+
+// checkDefaultLabelColumn checks that a further output can take its label from the column of its own name.
+func (f *File) checkDefaultLabelColumn(s *tidemill.Spec, schema *arrow.Schema, output string) error {
+	remedy := fmt.Sprintf("add more_labels: [{name: %s, column: COLUMN}]", output)
+	switch {
+	case s.Label.Column == output:
+		return tidemill.Invalid("label names column %q, but the graph's prediction is output %q",
+			fmt.Sprintf("name the label of %s; or export the model with judge=%q; or %s", f.Manifest.Prediction.Name, output, remedy),
+			output, f.Manifest.Prediction.Name)
+	case !schema.HasField(output):
+		return tidemill.Invalid("output %q needs a label, and the topic has no column of that name", remedy, output)
+	}
+	return nil
+}
+
+// labelIndex returns the index of an output's label in s.MoreLabels, or -1.
+func labelIndex(s *tidemill.Spec, output string) int {
+	return slices.IndexFunc(s.MoreLabels, func(l tidemill.OutputLabel) bool { return l.Name == output })
+}
+
+// complete sets a label's type and classes, unless they are set. The default classes are those of Keras: 0, 1, 2 and so on.
+func (l *LabelType) complete(kind *string, classes *[]string) {
+	*kind = cmp.Or(*kind, l.Type)
+	if *kind != tidemill.Multiclass || len(*classes) > 0 {
+		return
+	}
+	for k := range l.Classes {
+		*classes = append(*classes, strconv.Itoa(k))
+	}
+}
+
+// featureIndex returns the index of the named feature in s.Features, or -1.
+func featureIndex(s *tidemill.Spec, name string) int {
+	return slices.IndexFunc(s.Features, func(f tidemill.FeatureSpec) bool {
+		return name == cmp.Or(f.Name, f.Column, strings.Join(f.Cross, "_x_"))
+	})
+}
+
+// completeFeatures gives each input of the graph a feature, if a column has its name. It makes the features that have no
+// transform fit their inputs.
+func (f *File) completeFeatures(s *tidemill.Spec, schema *arrow.Schema) {
+	findOrAdd := func(name string) *tidemill.FeatureSpec {
+		if at := featureIndex(s, name); at >= 0 {
+			return &s.Features[at]
+		}
+		if !schema.HasField(name) {
+			return nil // Fit reports the missing feature
+		}
+		s.Features = append(s.Features, tidemill.FeatureSpec{Column: name})
+		return &s.Features[len(s.Features)-1]
+	}
+	for i := range f.Manifest.Inputs {
+		in := &f.Manifest.Inputs[i]
+		for _, name := range in.Features {
+			if findOrAdd(name) != nil {
+				continue
+			}
+			if vector, isFirst := strings.CutSuffix(name, "[0]"); isFirst {
+				if own := findOrAdd(vector); own != nil && own.Length == 0 {
+					own.Length = f.vectorLength(vector)
+				}
+			}
+		}
+		if in.Feature == "" {
+			continue
+		}
+		if own := findOrAdd(in.Feature); own != nil {
+			f.fitFeatureToIDs(own, in, schema)
+		}
+	}
+}
+
+// vectorLength returns the number of elements NAME[0], NAME[1] … that the graph reads.
+func (f *File) vectorLength(name string) (n int) {
+	for _, read := range f.Features() {
+		if strings.HasPrefix(read, name+"[") {
+			n++
+		}
+	}
+	return n
+}
+
+// fitFeatureToIDs completes a feature that supplies the ids of an input.
+func (f *File) fitFeatureToIDs(own *tidemill.FeatureSpec, in *Input, schema *arrow.Schema) {
+	columns, _ := schema.FieldsByName(own.Column)
+	if len(columns) == 0 || own.Bucketize != nil || own.Part != "" || own.Raw || own.Standardize != nil || feature.HasFixedTransforms(own) {
+		return
+	}
+	positions, _ := in.Positions()
+	_, isList := columns[0].Type.(arrow.ListLikeType)
+	isBare := own.Hash == nil && own.Vocabulary == nil
+	if own.MultiHot == nil && (isList || (isBare && positions > 1 && feature.IsText(columns[0].Type))) {
+		own.MultiHot = &tidemill.MultiHot{}
+	}
+	if own.MultiHot == nil {
+		if isBare {
+			own.Hash = &tidemill.HashSpec{}
+		}
+		return
+	}
+	own.MultiHot.Max = cmp.Or(own.MultiHot.Max, positions)
+	own.MultiHot.Padding = cmp.Or(own.MultiHot.Padding, in.Padding)
+	if f.Manifest.Format == 1 && in.Kind == Present { // format 1 does not name the padding, which is 0 in Keras
+		own.MultiHot.Padding = cmp.Or(own.MultiHot.Padding, "0")
+	}
+}
+
+// featureGroups returns the groups of two or more features that look up rows in a common table, directly or through other
+// features. The groups hold indexes into s.Features, in ascending order.
+func (f *File) featureGroups(s *tidemill.Spec) [][]int {
+	var groups [][]int
+	for _, t := range f.Manifest.Tables {
+		var group []int
+		for i := range f.Manifest.Inputs {
+			in := &f.Manifest.Inputs[i]
+			if at := featureIndex(s, in.Feature); in.Table == t.Name && at >= 0 {
+				group = append(group, at)
+			}
+		}
+		groups = slices.DeleteFunc(groups, func(earlier []int) bool {
+			overlaps := slices.ContainsFunc(earlier, func(at int) bool { return slices.Contains(group, at) })
+			if overlaps {
+				group = append(group, earlier...)
+			}
+			return overlaps
+		})
+		slices.Sort(group)
+		groups = append(groups, slices.Compact(group))
+	}
+	return slices.DeleteFunc(groups, func(group []int) bool { return len(group) < 2 })
+}
+
+// shareIDs gives the same ids to the features that share an Embedding layer, so that a value has one row in all of them.
+func (f *File) shareIDs(s *tidemill.Spec) (notes []string) {
+	for _, group := range f.featureGroups(s) {
+		var names, stated []string
+		canShare := true
+		for _, at := range group {
+			own := &s.Features[at]
+			names = append(names, cmp.Or(own.Name, own.Column, strings.Join(own.Cross, "_x_")))
+			if own.IDs != "" && !slices.Contains(stated, own.IDs) {
+				stated = append(stated, own.IDs)
+			}
+			canShare = canShare && own.Bucketize == nil && own.Part == "" && own.Cross == nil
+		}
+		list := strings.Join(names, ", ")
+		switch {
+		case !canShare:
+			notes = append(notes, fmt.Sprintf("features %s use one Embedding layer, but each gets rows of its own: buckets, crosses and parts of times "+
+				"cannot share ids. To share them, compute the ids in columns", list))
+		case len(stated) > 1:
+			notes = append(notes, fmt.Sprintf("features %s use one Embedding layer, but their ids differ, so equal values get different rows", list))
+		default:
+			ids := append(stated, names[0])[0]
+			for _, at := range group {
+				s.Features[at].IDs = ids
+			}
+		}
+	}
+	return notes
+}
+
+// notesOnFeatures warns of features that give a trained model other inputs than Keras did.
+func (f *File) notesOnFeatures(s *tidemill.Spec) (notes []string) {
+	for i := range s.Features {
+		if own := &s.Features[i]; f.Manifest.Trained && own.Standardize != nil {
+			notes = append(notes, fmt.Sprintf("feature %q is standardized with statistics that begin empty, so the trained model gets other numbers "+
+				"than in Keras. Compute the scaled number in a column instead", cmp.Or(own.Name, own.Column)))
+		}
+	}
+	return notes
+}
+
+// setMinBatch sets train.min_batch for a graph whose rows depend on the other rows of their batch.
+func (f *File) setMinBatch(s *tidemill.Spec) (notes []string) {
+	m, t := &f.Manifest, &s.Train
+	if !m.HasStatistics() && !m.ComparesRows {
+		return nil
+	}
+	if t.MinBatch == 0 {
+		t.MinBatch = max(2, min(defaultMinBatch, cmp.Or(t.Batch, defaultMinBatch), cmp.Or(t.Round, defaultMinBatch)))
+	}
+	if m.HasStatistics() && !m.HasSmallGradients() {
+		notes = append(notes, fmt.Sprintf("the graph file cannot train with its stored statistics, so a batch of fewer than %d rows is scored but not learned. "+
+			"Export the model again with this release", t.MinBatch))
+	}
+	return notes
+}

@@ -1,0 +1,44 @@
+package tidemill
+
+import "slices"
+
+// GraphOutput is one named output of a graph that has several.
+type GraphOutput struct {
+	Name  string `json:"name"`
+	Width int    `json:"width"` // number of values per row
+}
+
+// OutputLabel is the label of one further output of a graph. It only trains the model: the gate judges by Spec.Label. A row
+// may lack any of its labels.
+type OutputLabel struct {
+	Name   string `json:"name" yaml:"name"`     // name of the graph's output
+	Column string `json:"column" yaml:"column"` // default: the output's name
+	// The remaining fields mean the same as in LabelSpec. The default type is the one that the graph learns.
+	Type     string   `json:"type,omitempty" yaml:"type"`
+	Positive []string `json:"positive,omitempty" yaml:"positive"`
+	Negative []string `json:"negative,omitempty" yaml:"negative"`
+	AtLeast  *float64 `json:"at_least,omitempty" yaml:"at_least"`
+	Classes  []string `json:"classes,omitempty" yaml:"classes"`
+}
+
+// Label returns l as the label of a job that skips rows without it.
+func (l *OutputLabel) Label() LabelSpec {
+	return LabelSpec{
+		Column: l.Column, Type: l.Type, Positive: l.Positive, Negative: l.Negative, AtLeast: l.AtLeast, Classes: l.Classes,
+		Missing: MissingSkip,
+	}
+}
+
+// OutputIndex returns the index of the named output in a.Outputs, or -1.
+func (a *Architecture) OutputIndex(name string) int {
+	return slices.IndexFunc(a.Outputs, func(o GraphOutput) bool { return o.Name == name })
+}
+
+// LabelColumns returns the columns of all labels of s. The first is that of s.Label.
+func (s *Spec) LabelColumns() []string {
+	columns := []string{s.Label.Column}
+	for i := range s.MoreLabels {
+		columns = append(columns, s.MoreLabels[i].Column)
+	}
+	return columns
+}
