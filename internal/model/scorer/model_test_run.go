@@ -151,7 +151,7 @@ func try(in io.Reader) error {
 	for _, b := range []struct {
 		n        int
 		positive bool
-	}{{1, false}, {2, false}, {7, false}, {7, true}} {
+	}{{1, false}, {2, false}, {7, false}, {max(7, m.Spec.Train.MinBatch), true}} {
 		in, look, p := syntheticBatch(m, b.n, b.positive)
 		r := st.Step(in, look, p)
 		if st.Err() != nil {
@@ -222,6 +222,9 @@ func syntheticBatch(m *model.Model, n int, positive bool) (*engine.Inputs, []eng
 			in.Dense = append(in.Dense, x)
 		}
 		in.Labels = append(in.Labels, float32(r.IntN(2)))
+		for range m.Spec.MoreLabels {
+			in.MoreLabels = append(in.MoreLabels, float32(r.IntN(2)))
+		}
 		in.Keys = append(in.Keys, r.Uint64())
 	}
 	look := engine.Lookups(nil, new(engine.Scratch), in, m.Engine)
