@@ -472,7 +472,12 @@ func (s *predictedRows) column(output string, t arrow.DataType) (arrow.Array, er
 		return predictionColumn(s.answers, m.Spec().Label.Offset, m.Outputs(), s.n, s.bad, t), nil
 	}
 
-	if _, err := predict.OutputType(m.Spec(), output); err != nil && !predict.IsQuantileOutput(output) {
+	_, err := predict.OutputType(m.Spec(), output)
+	switch {
+	case err == nil || predict.IsQuantileOutput(output):
+	case !predict.IsNamedOutput(output): // the version has replaced a graph with this output
+		return array.MakeArrayOfNull(memory.DefaultAllocator, t, s.n), nil
+	default:
 		return nil, tidemill.Invalid("version %d has no output %s", "submit the pipe again, into another topic", m.Version().Number, output)
 	}
 	good, err := m.Output(s.by, output, s.rows, s.answers)

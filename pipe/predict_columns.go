@@ -24,8 +24,8 @@ import (
 )
 
 // addPredictColumns calls add with the columns of item i, a call of PREDICT. A prediction is followed by its version
-// and, for a model with series, by its mark for stale rows. So is a quantile, if it is the model's only kind of item
-// and the first. The model's usual outputs follow.
+// and, for a model with series, by its mark for stale rows. So is the model's first item if all its items name an
+// output or a quantile. The model's usual outputs follow, unless the item names an output.
 func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int, Item, arrow.DataType) error) error {
 	it := s.stmt.Items[i]
 	m := s.models[it.Model]
@@ -33,20 +33,22 @@ func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int,
 	if err != nil {
 		return err
 	}
-	own, t := Item{Name: it.Name, Model: it.Model}, predictionType(m)
-	if it.Quantile > 0 {
-		own.Output = predict.QuantileOutputName(it.Quantile)
+	own, t := Item{Name: it.Name, Model: it.Model, Output: outputOf(it)}, predictionType(m)
+	if it.Quantile == 0 && own.Output != "" && m.Architecture.OutputIndex(own.Output) < 0 {
+		err = predict.ErrNoGraphOutput(m, own.Output)
+	} else if own.Output != "" {
 		t, err = predict.OutputType(m, own.Output)
-		if in := (*tidemill.InputError)(nil); errors.As(err, &in) {
-			return s.stmt.ErrorAtSelectItem(i, in.What, in.Remedy)
-		}
+	}
+	if in := (*tidemill.InputError)(nil); errors.As(err, &in) {
+		return s.stmt.ErrorAtSelectItem(i, in.What, in.Remedy)
 	}
 	if err := add(i, own, t); err != nil {
 		return err
 	}
 
 	first := slices.IndexFunc(s.stmt.Items, func(o sql.PipeSelectItem) bool { return o.Model == it.Model })
-	if it.Quantile > 0 && (i != first || slices.ContainsFunc(s.stmt.Items, func(o sql.PipeSelectItem) bool { return o.Model == it.Model && o.Quantile == 0 })) {
+	predicted := slices.ContainsFunc(s.stmt.Items, func(o sql.PipeSelectItem) bool { return o.Model == it.Model && outputOf(o) == "" })
+	if own.Output != "" && (i != first || predicted) {
 		return nil
 	}
 	err = add(i, Item{Name: it.Name + "_version", Model: it.Model, Version: true}, arrow.PrimitiveTypes.Int64)
@@ -54,11 +56,22 @@ func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int,
 		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
 	}
 	for _, f := range predict.UsualOutputs(m) {
-		if err == nil {
+		if err == nil && it.Output == "" {
 			err = add(i, Item{Name: it.Name + "_" + f.Name, Model: it.Model, Output: f.Name}, f.Type)
 		}
 	}
 	return err
+}
+
+// outputOf returns the named output that a call of PREDICT asks for, or "" for the prediction.
+func outputOf(it sql.PipeSelectItem) string {
+	switch {
+	case it.Quantile > 0:
+		return predict.QuantileOutputName(it.Quantile)
+	case it.Output == predict.PredictionOutput:
+		return ""
+	}
+	return it.Output
 }
 
 // predictionType returns the type of a model's predictions.

@@ -25,7 +25,8 @@ type Made struct {
 	Name, Datatype string
 	Raw            []byte   // little-endian elements; each BYTES element has a 4-byte length prefix
 	Nulls          string   // comma-separated positions of the missing elements
-	Width          []int64  // dimensions after the row dimension, for contributions and list columns
+	Width          []int64  // dimensions after the row dimension, for contributions, list columns and vectors
+	Unpadded       bool     // a row has all its elements or is missing as a whole; true for the outputs of a graph
 	Columns        []string // for contributions: the names of the contributing columns
 	Classes        []string // for contributions: the class labels, as in Description
 	Background     string   // for contributions: "recent" or "probes"; empty if the constant baseline answers
@@ -93,13 +94,21 @@ func (v *version) defaultOutputs() (all []Field) {
 			all = append(all, field)
 		}
 	}
+	for i := range v.outputs {
+		all = append(all, v.outputs[i].describe())
+	}
 	return all
 }
 
-// isBuiltInNamedOutput reports whether name refers to one of the named outputs of package predict. A derived column of that
-// name takes precedence.
+// isBuiltInNamedOutput reports whether name refers to one of the named outputs of package predict. A graph's output or a
+// derived column of that name takes precedence.
 func (v *version) isBuiltInNamedOutput(name string) bool {
-	return predict.IsNamedOutput(name) && !slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name })
+	return predict.IsNamedOutput(name) && !v.hasOwnOutput(name)
+}
+
+// hasOwnOutput reports whether name is that of a graph's output or of a derived column.
+func (v *version) hasOwnOutput(name string) bool {
+	return v.graphOutputNamed(name) != nil || slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name })
 }
 
 // checkDerivedOutputNames returns an error if one of names is neither a derived column nor a named output of the version.
@@ -116,7 +125,7 @@ func (v *version) checkDerivedOutputNames(names []string) error {
 			}
 			continue
 		}
-		if slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name }) {
+		if v.hasOwnOutput(name) {
 			continue
 		}
 		remedy := "the output is called " + OutputName
@@ -139,7 +148,13 @@ func (v *version) computeDerivedOutputs(rows arrow.RecordBatch, names []string, 
 	computed := plan.Computed()
 	for i, name := range names {
 		var col arrow.Array
-		switch {
+		switch o := v.graphOutputNamed(name); {
+		case o != nil:
+			var err error
+			if out[i], err = v.computeGraphOutput(o, rows, s, predictions); err != nil {
+				return nil, err
+			}
+			continue
 		case v.isBuiltInNamedOutput(name):
 			var err error
 			if col, err = v.model.Output(s, name, rows, predictions); err != nil {

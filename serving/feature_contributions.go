@@ -31,7 +31,7 @@ const maxExplained = 64
 // column of the same name that the version computes takes precedence.
 func (v *version) removeOutputIfRequested(c *Call, name string) bool {
 	at := slices.Index(c.Made, name)
-	if at < 0 || slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name }) {
+	if at < 0 || v.hasOwnOutput(name) {
 		return false
 	}
 	c.Made = slices.Delete(slices.Clone(c.Made), at, at+1)

@@ -170,7 +170,7 @@ func (s *Server) applyDelta(ctx context.Context, m *servedModel, d *delta.Delta)
 		joined.Close()
 		m.releaseWindows(f)
 	}
-	v, err := newVersion(next, f, joined, free)
+	v, err := newVersion(next, nil, f, joined, free)
 	if err != nil {
 		free()
 		return err

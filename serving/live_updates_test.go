@@ -27,20 +27,7 @@ func followedFiles(t testing.TB, n int64) *snapshot.VersionFiles {
 
 // deltaTo returns a delta that leads to version n. It applies to the version given first, and to any later state.
 func deltaTo(t testing.TB, from, n int64) *delta.Delta {
-	f := followedFiles(t, n)
-	d := &delta.Delta{Facts: delta.Facts{Lineage: "1", Generation: 1, From: tidemill.Cut{100 * from}, Cut: f.Version.Cut, Made: time.Now().UnixMilli()}, Transforms: f.Transforms, Expected: f.Probes.Expected}
-	for _, x := range f.Tables {
-		d.Tables = append(d.Tables, delta.Table{Dim: x.Dim, IDs: x.IDs, Weights: x.Weights})
-		sorted, err := x.Ascending()
-		if err != nil {
-			t.Fatal(err)
-		}
-		d.Tables[len(d.Tables)-1].IDs, d.Tables[len(d.Tables)-1].Weights = sorted.IDs, sorted.Weights
-	}
-	for i, x := range f.Tensors {
-		d.Blocks = append(d.Blocks, delta.Block{Tensor: i, Values: x.Values})
-	}
-	return d
+	return predicttest.DeltaTo(t, from, followedFiles(t, n))
 }
 
 // Live updates answer under the stored version's number and report their cut. Requests that name the version get it as

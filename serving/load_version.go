@@ -68,6 +68,10 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 	if err = warmUpAndVerify(loaded); err != nil {
 		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
 	}
+	replaced, err := s.replacedSpec(ctx, m.name, loaded.Version())
+	if err != nil {
+		return nil, fmt.Errorf("version %d of model %s: find the outputs of the model's own job: %w", number, m.name, err)
+	}
 	joined, err := s.loadTables(ctx, loaded)
 	if err != nil {
 		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
@@ -86,7 +90,7 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 			m.releaseWindows(f)
 		}
 	}()
-	return newVersion(loaded, f, joined, func() {
+	return newVersion(loaded, replaced, f, joined, func() {
 		loaded.Close()
 		joined.Close()
 		m.releaseWindows(f)

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // OutputName is the name of the output that holds the predictions.
-const OutputName = "prediction"
+const OutputName = predict.PredictionOutput
 
 // Description lists the inputs, outputs and other metadata of a version.
 type Description struct {
@@ -29,8 +30,8 @@ type Description struct {
 	// Optional lists the columns that a request may supply. The server fills them in otherwise.
 	Optional []Field
 	Output   Field
-	// Further lists the outputs that a request gets besides Output, unless it names its outputs. Only a model without a
-	// label has them.
+	// Further lists the outputs that a request gets besides Output, unless it names its outputs. They are those of the
+	// model's task, or of a graph that has several.
 	Further []Field
 	// Made lists the columns that the version computes from a row or looks up, if the caller may see them. A request may ask for them as
 	// outputs.

@@ -81,6 +81,7 @@ type version struct {
 	rows       int             // maximum number of rows in a request
 	classes    []string        // class labels; see Description.Classes
 	made       []Field         // derived columns; see Description.Made
+	outputs    []graphOutput   // nil unless the model is a graph with several outputs
 	// computes is true if the model has computed columns, which are cached with the batch that they were computed from.
 	computes   bool
 	workspaces sync.Pool // pool of *workspace
@@ -97,7 +98,7 @@ type version struct {
 // newConstantVersion returns a version that accepts the same requests as v, but answers with the baseline: values, unless the
 // model supplies its own. It takes over one reference to v.
 func newConstantVersion(v *version, values []float32) *version {
-	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, lookups: v.lookups, rows: v.rows, classes: v.classes, made: v.made, constant: values, free: v.release}
+	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, lookups: v.lookups, rows: v.rows, classes: v.classes, made: v.made, outputs: v.outputs, constant: values, free: v.release}
 	c.workspaces.New = func() any { return new(requestBuffers) }
 	if task.HasOwnBaseline(v.model.Spec()) {
 		c.computes, c.workspaces.New = v.computes, v.workspaces.New
@@ -106,8 +107,9 @@ func newConstantVersion(v *version, values []float32) *version {
 	return c
 }
 
-// newVersion wraps a loaded model. The caller holds the first reference, and free runs when the last one is released.
-func newVersion(m *predict.Model, f *windowState, joined *tables.Set, free func()) (v *version, err error) {
+// newVersion wraps a loaded model. replaced is as for graphOutputsOf. The caller holds the first reference, and free runs when
+// the last one is released.
+func newVersion(m *predict.Model, replaced *tidemill.Spec, f *windowState, joined *tables.Set, free func()) (v *version, err error) {
 	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().Computed()) > 0, free: free}
 	if v.rows <= 0 {
 		v.rows = 1024
@@ -133,6 +135,8 @@ func newVersion(m *predict.Model, f *windowState, joined *tables.Set, free func(
 	if v.made, err = derivedColumnsOf(m); err != nil {
 		return nil, err
 	}
+	v.outputs = graphOutputsOf(m.Spec(), replaced)
+	v.made = slices.DeleteFunc(v.made, func(f Field) bool { return v.graphOutputNamed(f.Name) != nil })
 	v.workspaces.New = func() any { return &requestBuffers{scorer: m.NewScorer()} }
 	v.refs.Store(1)
 	return v, nil

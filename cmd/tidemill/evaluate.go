@@ -91,6 +91,9 @@ A model without a label is measured by its alerts at several budgets, and their 
 A model that recommends is measured by its log loss, hit rate and NDCG at 10, and the share of the
 catalogue that it recommends, each beside that of recent popularity.
 
+A graph with several outputs is measured by the one that the gate judges. --output names another,
+which is measured against its own label, on the rows that have that label.
+
 With --importance the command also prints each column's permutation importance: the increase in loss
 when its values are shuffled among the rows. For the top columns it prints the mean prediction at
 several values (partial dependence). Both use a random sample of at most 2,500 rows, fewer for
@@ -100,6 +103,7 @@ minute for 1,000.`,
   tidemill evaluate churn last-month.csv --by country
   tidemill evaluate churn last-month.csv --importance
   tidemill evaluate fraud last-week.csv --precision 0.9 --share 0.001 --by amount
+  tidemill evaluate clicks last-week.csv --output bought
   tidemill evaluate churn@7 customers --json`,
 		Args: argCountValidator(2, 2, "MODEL[@V]", "FILE|TOPIC"),
 		RunE: func(cmd *cobra.Command, given []string) error {
@@ -118,6 +122,7 @@ minute for 1,000.`,
 		},
 	}
 	f.add(cmd)
+	cmd.Flags().StringVar(&f.Output, "output", "", "for a graph with several outputs, the one to measure (default: the one that the gate judges)")
 	cmd.Flags().BoolVar(&f.Importance, "importance", false, "also measure the permutation importance of each column")
 	return cmd
 }

@@ -21,6 +21,9 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	if e.Version == 0 {
 		who = "the baseline, which serves in place of a version"
 	}
+	if e.Output != "" {
+		who += ", output " + display.EscapeCell(e.Output)
+	}
 	fmt.Fprintf(w, "%s, %s, on %s rows\n", e.Model, who, display.Count(e.Rows))
 	for _, remark := range e.SkipMessagesAndNotes(display.Count) {
 		display.PrintParagraph(w, "  ", display.EscapeCell(remark))

@@ -47,6 +47,8 @@ For a model that forecasts series, --next makes the rows: the next steps of each
 recent label in the topic. They get the 80 % interval, unless --quantiles names others. If the model
 reads planned columns, such as a price, --file gives them by key and time.
 
+A graph with several outputs adds a column for each.
+
 A model that recommends takes the user, or a history of items, newest first. The optional columns
 (top), (exclude), (among) and (repeats) restrict its answer. With an item, the prediction is that
 item's probability. In csv, a list is written in JSON, or as its only element.`,

@@ -219,20 +219,37 @@ func (m *Model) forEachAnswer(ctx context.Context, columns map[string][]any, row
 func appendQuantiles(out [][]float64, a *serving.Answer) ([][]float64, error) {
 	rows := make([][]float64, a.Rows)
 	for _, made := range a.Made {
-		col, err := tensor.Decode(made.Datatype, made.Raw, made.Nulls, a.Rows)
+		values, err := decodeNumbers(&made, a.Rows)
 		if err != nil {
 			return nil, err
 		}
 		for i := range rows {
-			value := math.NaN()
-			if numbers, ok := col.(*array.Float64); ok && col.IsValid(i) {
-				value = numbers.Value(i)
-			}
-			rows[i] = append(rows[i], value)
+			rows[i] = append(rows[i], values[i])
 		}
-		col.Release()
 	}
 	return append(out, rows...), nil
+}
+
+// decodeNumbers returns the elements of an output of floats, with NaN for each missing one.
+func decodeNumbers(made *serving.Made, rows int) ([]float64, error) {
+	col, err := tensor.Decode(made.Datatype, made.Raw, made.Nulls, made.Elements(rows))
+	if err != nil {
+		return nil, err
+	}
+	defer col.Release()
+	values := slices.Repeat([]float64{math.NaN()}, col.Len())
+	for i := range values {
+		if col.IsNull(i) {
+			continue
+		}
+		switch col := col.(type) {
+		case *array.Float64:
+			values[i] = col.Value(i)
+		case *array.Float32:
+			values[i] = float64(col.Value(i))
+		}
+	}
+	return values, nil
 }
 
 // predictRowRange predicts the rows [from, to), with the given named outputs.

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -48,10 +49,7 @@ func buildDocument(ctx context.Context, s *serving.Server) jsonObject {
 			needs = append(needs, f.Name)
 		}
 		schemas[id+"_row"] = jsonObject{"type": "object", "properties": columns, "required": needs, "description": "A row of the model " + name + ". A missing value is null."}
-		row, prediction := jsonObject{"$ref": "#/components/schemas/" + id + "_row"}, jsonObject{"type": "number"}
-		if len(d.Output.Shape) > 1 {
-			prediction = arraySchema(prediction)
-		}
+		row, prediction := jsonObject{"$ref": "#/components/schemas/" + id + "_row"}, predictionSchema(d)
 		paths["/v1/models/"+url.PathEscape(name)+":predict"] = jsonObject{"post": describeOperation("predict_"+id, "Predictions of "+name,
 			jsonObject{"type": "object", "properties": jsonObject{"instances": jsonObject{"type": "array", "items": row, "minItems": 1, "maxItems": d.MaxRows}}, "required": []string{"instances"}},
 			jsonObject{"type": "object", "properties": jsonObject{"predictions": arraySchema(prediction)}, "required": []string{"predictions"}})}
@@ -62,6 +60,22 @@ func buildDocument(ctx context.Context, s *serving.Server) jsonObject {
 		"components": jsonObject{"schemas": schemas, "securitySchemes": jsonObject{"token": jsonObject{"type": "http", "scheme": "bearer"}}},
 		"security":   []jsonObject{{}, {"token": []string{}}},
 	}
+}
+
+// predictionSchema returns the JSON schema of the answer for one row. It is an object if the model has several outputs.
+func predictionSchema(d *serving.Description) jsonObject {
+	prediction := jsonObject{"type": "number"}
+	if len(d.Output.Shape) > 1 {
+		prediction = arraySchema(prediction)
+	}
+	if len(d.Further) == 0 || d.Further[0].Name == predict.SeriesOutput { // a forecast answers with plain numbers
+		return prediction
+	}
+	outputs := jsonObject{d.Output.Name: prediction}
+	for _, f := range d.Further {
+		outputs[f.Name] = columnSchema(f)
+	}
+	return jsonObject{"type": "object", "properties": outputs, "required": []string{d.Output.Name}}
 }
 
 // describeOperation describes an operation by the schemas of its request body (nil if it has none) and its response.

@@ -92,3 +92,14 @@ func TestDocument(t *testing.T) {
 		t.Error("two names have one identifier:", a)
 	}
 }
+
+func TestSeveralOutputsAreAnObject(t *testing.T) {
+	d := &serving.Description{
+		Output:  serving.Field{Name: "prediction", Shape: []int64{-1}},
+		Further: []serving.Field{{Name: "vector", Datatype: "FP32", Shape: []int64{-1, 2}}},
+	}
+	got, err := json.Marshal(predictionSchema(d)["properties"])
+	if want := `{"prediction":{"type":"number"},"vector":{"items":{"type":"number"},"type":["array","null"]}}`; string(got) != want {
+		t.Errorf("%s: %v", got, err)
+	}
+}

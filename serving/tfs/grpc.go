@@ -74,10 +74,6 @@ func (p *predictionService) runPrediction(ctx context.Context, m *pb.ModelSpec, 
 			p.s.Refused(m.GetName(), protocolGRPC, start, err)
 		}
 	}()
-	outputs, err := namedOutputs(filter)
-	if err != nil {
-		return nil, nil, err
-	}
 	allOutputs := method == "predict" && len(filter) == 0
 	model, version, err := requestedVersion(m)
 	if err != nil {
@@ -90,6 +86,10 @@ func (p *predictionService) runPrediction(ctx context.Context, m *pb.ModelSpec, 
 		return nil, nil, err
 	}
 	if err := checkMethodFitsModel(d, method); err != nil {
+		return nil, nil, err
+	}
+	outputs, err := namedOutputs(d, filter)
+	if err != nil {
 		return nil, nil, err
 	}
 	grown := p.s.Growth()

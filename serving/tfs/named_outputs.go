@@ -1,9 +1,11 @@
 package tfs
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -18,13 +20,20 @@ import (
 // This file handles the named outputs of package predict, such as quantiles.
 
 // namedOutputs returns the outputs in a request's output_filter, apart from the prediction.
-func namedOutputs(filter []string) (names []string, err error) {
+func namedOutputs(d *serving.Description, filter []string) (names []string, err error) {
 	if len(filter) > maxNames {
 		return nil, errTooManyColumns()
 	}
+	var listed []string
+	for _, f := range d.Further {
+		listed = append(listed, f.Name)
+	}
 	for i, name := range filter {
-		if name != serving.OutputName && !predict.IsNamedOutput(name) || slices.Contains(filter[:i], name) {
-			return nil, tidemill.Invalid("output_filter %s", "name each output once; the main output is called prediction, and others are stale, series_state, tail, alert, items, probabilities, why, or such as quantile_0.9", strconv.Quote(truncateForError(name)))
+		known := name == serving.OutputName || slices.Contains(listed, name) || predict.IsNamedOutput(name)
+		if !known || slices.Contains(filter[:i], name) {
+			others := cmp.Or(truncateForError(strings.Join(listed, ", ")), "stale, or such as quantile_0.9")
+			remedy := "name each output once; the main output is called prediction, and others are " + others
+			return nil, tidemill.Invalid("output_filter %s", remedy, strconv.Quote(truncateForError(name)))
 		}
 		if name != serving.OutputName {
 			names = append(names, name)
@@ -97,6 +106,9 @@ func rowAsJSON(m *serving.Made, elements arrow.Array, i int) []byte {
 		return rows.AppendJSONValue(nil, elements, i)
 	}
 	text, width := []byte{'['}, m.Elements(1)
+	if m.Unpadded && elements.IsNull(i*width) {
+		return []byte("null")
+	}
 	for k := 0; k < width && elements.IsValid(i*width+k); k++ {
 		if k > 0 {
 			text = append(text, ',')

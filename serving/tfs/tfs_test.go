@@ -40,8 +40,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // start serves version 3 of model m over REST and gRPC, and returns its expected predictions for rows.
 func start(t *testing.T, rows arrow.RecordBatch) (url string, conn *grpc.ClientConn, want []float32) {
 	t.Helper()
+	return startVersion(t, predicttest.RandomVersionFiles(t, "m", 3), rows)
+}
+
+// startVersion is like start, for the given files of that version.
+func startVersion(t *testing.T, files *snapshot.VersionFiles, rows arrow.RecordBatch) (url string, conn *grpc.ClientConn, want []float32) {
+	t.Helper()
 	store := memblob.OpenBucket(nil)
-	files := predicttest.RandomVersionFiles(t, "m", 3)
 	if err := snapshot.WriteVersion(t.Context(), store, files); err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +58,7 @@ func start(t *testing.T, rows arrow.RecordBatch) (url string, conn *grpc.ClientC
 		t.Fatal(err)
 	}
 	live := make(chan struct{}, 1)
-	s, err := serving.New(serving.Config{Store: store, Models: []string{"m", "empty"}, Events: serving.Events{OnLive: func(string, int64, tidemill.Cut, time.Time) { live <- struct{}{} }}})
+	s, err := serving.New(serving.Config{Store: store, Models: []string{"m", "empty"}, Isolator: predicttest.StandIn{}, Events: serving.Events{OnLive: func(string, int64, tidemill.Cut, time.Time) { live <- struct{}{} }}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +93,7 @@ func start(t *testing.T, rows arrow.RecordBatch) (url string, conn *grpc.ClientC
 	case <-time.After(20 * time.Second):
 		t.Fatal("the version did not become live")
 	}
-	m, err := predict.Load(files)
+	m, err := predict.LoadWithCrashIsolation(files, predicttest.StandIn{})
 	if err != nil {
 		t.Fatal(err)
 	}

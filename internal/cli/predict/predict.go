@@ -80,7 +80,7 @@ type NamedOutputValue struct {
 	Name, Text string
 	JSON       []byte
 	Sentence   bool // Text is a sentence, so it belongs in the last column of a table
-	// Elements holds the text of each element if the value is a list, and is nil otherwise. The lists of a row are equally long.
+	// Elements holds the text of each element if the value is a list of a recommendation, and is nil otherwise. The lists of a row are equally long.
 	Elements []string
 }
 
@@ -99,13 +99,19 @@ func (p Prediction) MarshalJSON() ([]byte, error) {
 
 // namedOutputs returns the named outputs of row i.
 func namedOutputs(ans oipclient.PredictionResponse, names []string, i int) (all []NamedOutputValue) {
+	recommends := slices.Contains(names, task.ItemsOutput)
 	for k, col := range ans.Named {
 		n := NamedOutputValue{Name: names[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
 		if numbers, ok := col.(*array.Float64); ok && ans.Wide == nil && col.IsValid(i) {
 			n.Text = numtext.Short(numbers.Value(i))
 		}
-		if lists, ok := col.(*array.List); ok {
+		if numbers, ok := col.(*array.Float32); ok && col.IsValid(i) {
+			n.Text = numtext.Short(numbers.Value(i))
+		}
+		if lists, ok := col.(*array.List); ok && recommends {
 			n.Elements = formatElements(lists, i)
+		} else if ok && col.IsValid(i) {
+			n.Text = strings.Join(formatElements(lists, i), " ")
 		}
 		if texts, ok := col.(*array.String); ok && n.Name == task.WhyOutput {
 			n.JSON = []byte(texts.Value(i))

@@ -32,7 +32,7 @@ func (r *parser) parseSelectItem(s *statement) {
 	case r.Is("*"), isKeywordOrSymbol(r.PeekAt(1), ".") && isKeywordOrSymbol(r.PeekAt(2), "*"):
 		r.Fail(t.At, "name the columns that the model is to learn from", "there is no SELECT *")
 	case r.Is("PREDICT", "(") && s.into:
-		it.model, it.quantile = r.parsePredictCall()
+		it.model, it.quantile, it.output = r.parsePredictCall()
 	case r.Is("PREDICT", "("):
 		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
 	case r.atSubquery():
@@ -75,17 +75,19 @@ func (r *parser) parseSelectItem(s *statement) {
 	s.items = append(s.items, it)
 }
 
-// parsePredictCall parses a call such as PREDICT(fraud) or PREDICT(sales, 0.9). It returns the model's name, and the level of
-// the quantile or 0.
-func (r *parser) parsePredictCall() (identifier, float64) {
+// parsePredictCall parses a call such as PREDICT(fraud), PREDICT(sales, 0.9) or PREDICT(clicks, 'bought'). It returns the
+// model's name, the level of the quantile or 0, and the name of the output or "".
+func (r *parser) parsePredictCall() (model identifier, level float64, output string) {
 	r.Next()
 	r.Next()
 	if r.Is("MODEL") && r.PeekAt(1).Text != ")" { // other dialects write PREDICT(MODEL fraud, …)
 		r.Fail(r.Peek().At, "write PREDICT(fraud)", "PREDICT takes only the name of a model")
 	}
-	n := r.parseName("the model", "write PREDICT(fraud) AS risk")
-	var level float64
-	if r.Is(",") && r.PeekAt(1).Kind == expr.Number {
+	model = r.parseName("the model", "write PREDICT(fraud) AS risk")
+	if r.Is(",") && r.PeekAt(1).Kind == expr.Text && r.PeekAt(1).Text != "" {
+		r.Next()
+		output = r.Next().Text
+	} else if r.Is(",") && r.PeekAt(1).Kind == expr.Number {
 		r.Next()
 		t := r.Next()
 		level, _ = strconv.ParseFloat(t.Text, 64)
@@ -94,10 +96,10 @@ func (r *parser) parsePredictCall() (identifier, float64) {
 		}
 	}
 	if r.Is(",") {
-		r.Fail(r.Peek().At, "leave the rest out: the model takes its columns from the row", "PREDICT takes only the name of a model, and a quantile")
+		r.Fail(r.Peek().At, "leave the rest out: the model takes its columns from the row", "PREDICT takes only the name of a model, and a quantile or the name of an output")
 	}
 	r.Expect(")", "write PREDICT(fraud) AS risk")
-	return n, level
+	return model, level, output
 }
 
 // aliasClause parses the AS clause that names an item of the SELECT list. A plain column needs no AS and keeps its own name.

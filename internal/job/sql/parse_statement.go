@@ -60,6 +60,7 @@ type selectItem struct {
 	table             string            // for an item such as c.*, the name before the dot
 	model             identifier        // name of the model, for a PREDICT item
 	quantile          float64           // level of the quantile that a PREDICT item asks for; 0 for the prediction
+	output            string            // output of a graph that a PREDICT item names; "" for the prediction
 	late              *DelayedLabel     // the subquery, if the item is a label from another topic
 	earlier           *Join             // the subquery, if the item is an aggregate over the earlier rows of another topic
 }

@@ -45,6 +45,7 @@ type PipeSelectItem struct {
 	Table    string
 	Model    string        // name of the model, for a PREDICT item
 	Quantile float64       // level of the quantile that a PREDICT item asks for; 0 for the prediction
+	Output   string        // output of a graph that a PREDICT item names; "" for the prediction
 	Later    *DelayedLabel // the label subquery, for a delayed label
 	at       int
 }
@@ -125,7 +126,8 @@ func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 			}
 			item.Later = it.late
 		case it.model.text != "":
-			item.Model, item.Quantile, item.at = it.model.text, it.quantile, it.model.at
+			item.Model, item.at = it.model.text, it.model.at
+			item.Quantile, item.Output = it.quantile, it.output
 		case it.node != nil && it.node.Op == expr.OpColumn:
 			item.Column = it.node.Name
 		default:

@@ -1,6 +1,15 @@
 package predict
 
 import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
@@ -9,6 +18,20 @@ import (
 // GraphOutput returns output k of Spec.Architecture.Outputs for the rows of the last Predict or Evaluate, as [rows × width].
 // k is at least 1, because output 0 is the prediction. The result is valid until the Scorer's next call.
 func (s *Scorer) GraphOutput(k int) []float32 { return s.further[k-1] }
+
+// CheckGraphOutputs returns an error if a further output of the last Predict or Evaluate is not finite.
+func (s *Scorer) CheckGraphOutputs() error {
+	for k, values := range s.further {
+		if !allFinite(values) {
+			return fmt.Errorf("%w: its output %q is not finite", tidemill.ErrCorrupt, s.m.Spec().Architecture.Outputs[k+1].Name)
+		}
+	}
+	return nil
+}
+
+func allFinite(values []float32) bool {
+	return !slices.ContainsFunc(values, func(x float32) bool { return x-x != 0 })
+}
 
 // clearGraphOutputs empties s.further, and keeps its buffers.
 func (s *Scorer) clearGraphOutputs() {
@@ -25,4 +48,67 @@ func (s *Scorer) appendGraphOutputs() {
 	for k := range s.further {
 		s.further[k] = append(s.further[k], s.step.(engine.GraphStepper).GraphOutput(k+1)...)
 	}
+}
+
+// GraphOutputFields returns the names and types of a graph's outputs. It omits one that is named like the prediction.
+func GraphOutputFields(s *tidemill.Spec) (fields []arrow.Field) {
+	for k, o := range s.Architecture.Outputs {
+		if o.Name != PredictionOutput {
+			fields = append(fields, arrow.Field{Name: o.Name, Type: graphOutputType(s, k), Nullable: true})
+		}
+	}
+	return fields
+}
+
+// graphOutputType returns the type of output k. An output with several values per row is a list of fixed size.
+func graphOutputType(s *tidemill.Spec, k int) arrow.DataType {
+	switch width := s.Architecture.Outputs[k].Width; {
+	case width > 1:
+		return arrow.FixedSizeListOf(int32(width), arrow.PrimitiveTypes.Float32)
+	case k == 0 && s.Label.Offset != 0:
+		return arrow.PrimitiveTypes.Float64
+	}
+	return arrow.PrimitiveTypes.Float32
+}
+
+// graphOutput implements Model.Output for output k of a graph.
+func (m *Model) graphOutput(s *Scorer, k, rows int, predictions []float32) arrow.Array {
+	t := graphOutputType(m.Spec(), k)
+	switch {
+	case k == 0:
+		return GraphOutputColumn(t, rows, predictions, m.Spec().Label.Offset)
+	case s == nil:
+		return GraphOutputColumn(t, rows, nil, 0)
+	}
+	return GraphOutputColumn(t, rows, s.GraphOutput(k), 0)
+}
+
+// GraphOutputColumn converts the values of an output to a column of its type t. offset is added to a column of float64. A
+// row is null if one of its values is not finite, and all rows are null if values is nil. The elements of a null row are
+// null and NaN, for clients that ignore nulls. The caller releases the result.
+func GraphOutputColumn(t arrow.DataType, rows int, values []float32, offset float64) arrow.Array {
+	column := array.NewBuilder(memory.DefaultAllocator, t)
+	defer column.Release()
+	elements, width := column, 1
+	lists, isList := column.(*array.FixedSizeListBuilder)
+	if isList {
+		elements, width = lists.ValueBuilder(), int(t.(*arrow.FixedSizeListType).Len())
+	}
+	missing, nulls := slices.Repeat([]float32{float32(math.NaN())}, width), make([]bool, width)
+	for i := range rows {
+		row, valid := missing, nulls
+		if values != nil && allFinite(values[i*width:(i+1)*width]) {
+			row, valid = values[i*width:(i+1)*width], nil
+		}
+		if isList {
+			lists.Append(valid == nil)
+		}
+		switch b := elements.(type) {
+		case *array.Float32Builder:
+			b.AppendValues(row, valid)
+		case *array.Float64Builder:
+			b.AppendValues([]float64{offset + float64(row[0])}, valid)
+		}
+	}
+	return column.NewArray()
 }

@@ -350,16 +350,20 @@ func (m *Model) WarmUp() error {
 
 // CheckProbeRows predicts the probe rows and compares the results with the stored predictions. It returns the number of rows
 // compared and the largest difference relative to max(1, |expected|), which is NaN if a prediction is not finite.
-// Without probe rows it compares nothing.
+// A further output of a graph that is not finite gives tidemill.ErrCorrupt. Without probe rows it compares nothing.
 func (m *Model) CheckProbeRows() (rows int, diff float64, err error) {
 	batch, err := DecodeRows(m.probes.Rows)
 	if err != nil || batch == nil {
 		return 0, 0, err
 	}
 	defer batch.Release()
-	got, err := m.NewScorer().Predict(nil, batch)
+	s := m.NewScorer()
+	got, err := s.Predict(nil, batch)
 	if err != nil {
 		return 0, 0, err
+	}
+	if err := s.CheckGraphOutputs(); err != nil {
+		return 0, 0, fmt.Errorf("on the probe rows: %w", err)
 	}
 	if len(got) != len(m.probes.Expected) {
 		return 0, 0, fmt.Errorf("%w: %d probe predictions for %d expected ones", tidemill.ErrCorrupt, len(got), len(m.probes.Expected))

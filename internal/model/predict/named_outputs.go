@@ -23,6 +23,8 @@ import (
 // Besides its prediction, a model has named outputs with one value per row. Replicas and pipes compute them here.
 
 const (
+	// PredictionOutput is the name under which the prediction itself is served.
+	PredictionOutput = "prediction"
 	// StaleOutput is true for a row that lies more than the label delay after the newest label of a job's series. A request
 	// that names it gets an answer for such rows.
 	StaleOutput = "stale"
@@ -77,7 +79,7 @@ func quantileLevel(name string) (float64, bool) {
 	return level, ok && err == nil && level > 0 && level < 1
 }
 
-// IsNamedOutput reports whether some model has a named output of that name.
+// IsNamedOutput reports whether name is that of a built-in named output. A graph may have others, in its spec.
 func IsNamedOutput(name string) bool {
 	return IsQuantileOutput(name) || name == StaleOutput || name == SeriesOutput || name == BaselineOutput || task.IsOutput(name)
 }
@@ -88,10 +90,14 @@ func IsQuantileOutput(name string) bool {
 	return is
 }
 
-// OutputType returns the type of a named output, for which IsNamedOutput must be true. It returns an error if the job's model
-// lacks the output.
+// OutputType returns the type of a named output, or an error if the job's model lacks it. A graph's own outputs take
+// precedence over the built-in ones.
 func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
-	switch {
+	switch k := s.Architecture.OutputIndex(name); {
+	case k >= 0:
+		return graphOutputType(s, k), nil
+	case !IsNamedOutput(name):
+		return nil, ErrNoGraphOutput(s, name)
 	case name == StaleOutput:
 		return arrow.FixedWidthTypes.Boolean, nil
 	case name == SeriesOutput:
@@ -111,13 +117,26 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 	return arrow.PrimitiveTypes.Float64, nil
 }
 
+// ErrNoGraphOutput returns the error for a name that is not among the outputs of the job's graph. It lists them.
+func ErrNoGraphOutput(s *tidemill.Spec, name string) error {
+	remedy := "leave the name out: only a graph with several outputs names them"
+	if outputs := s.Architecture.Outputs; len(outputs) > 0 {
+		names := make([]string, len(outputs))
+		for k, o := range outputs {
+			names[k] = o.Name
+		}
+		remedy = "there are " + strings.Join(names, ", ")
+	}
+	return tidemill.Invalid("model %s has no output %q", remedy, s.Model, name)
+}
+
 // UsualOutputs returns the named outputs that accompany each prediction of a job's model, unless a request names its outputs. The
 // caller must not modify them.
 func UsualOutputs(s *tidemill.Spec) []arrow.Field {
 	if task.SimpleForecasts.In(s) && edition.SeriesScales.In(s.Rules) {
 		return seriesOutputs
 	}
-	return task.UsualOutputs(s)
+	return append(task.UsualOutputs(s), GraphOutputFields(s)...)
 }
 
 var seriesOutputs = []arrow.Field{{Name: SeriesOutput, Type: arrow.BinaryTypes.String, Nullable: true}}
@@ -155,10 +174,13 @@ func (s *Scorer) Quantiles(predictions []float32, levels []float64) []float64 {
 }
 
 // Output computes a named output that OutputType accepts, for rows with their windowed aggregates and their predictions.
-// s is the Scorer that has predicted them, or nil if the constant baseline has; quantiles are then null. The caller
-// releases the result.
+// s is the Scorer that has predicted them, or nil if the constant baseline has; quantiles and a graph's further
+// outputs are then null. The caller releases the result.
 func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictions []float32) (arrow.Array, error) {
 	n := int(rows.NumRows())
+	if k := m.Spec().Architecture.OutputIndex(name); k >= 0 {
+		return m.graphOutput(s, k, n, predictions), nil
+	}
 	if task.IsOutput(name) {
 		step, err := s.StepperForRows(rows)
 		if err != nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/model/engines/native"
+	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
 )
 
 // asChild is the environment variable that makes this test binary act as a child. Its value selects the behaviour.
@@ -57,6 +58,9 @@ func beChild(how string, args []string) int {
 			if how == "dies" {
 				_, _ = os.Stderr.WriteString("the library is not well\n")
 				os.Exit(7)
+			}
+			if how == "stands in" {
+				return predicttest.StandIn{}.Compile(s, shape, o)
 			}
 			m, err := native.Driver().Compile(s, shape, o)
 			return odd{m, how}, err

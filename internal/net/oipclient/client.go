@@ -141,8 +141,11 @@ func (c *Client) Predict(ctx context.Context, model, version string, columns []s
 		if err != nil {
 			return PredictionResponse{}, err
 		}
-		for _, col := range e.Made.Columns() {
-			e.Named = append(e.Named, tensor.WithEmptyListsForNulls(col))
+		for k, col := range e.Made.Columns() {
+			if task.IsOutput(named[k]) { // a recommendation may be empty, whereas a graph's vector is missing
+				col = tensor.WithEmptyListsForNulls(col)
+			}
+			e.Named = append(e.Named, col)
 		}
 		return e.PredictionResponse, nil
 	}

@@ -28,6 +28,7 @@ import (
 
 // Options select the measurements of an Evaluator.
 type Options struct {
+	Output     string // output of a graph to measure against its own label; "" means the prediction
 	Label      string // name of the label column; "" means the job's label column
 	By         string // column whose values group the rows; "" means no grouping
 	Bins       int    // number of bins for a By column of numbers or times; see evalmetrics.Grouping.MetricsByGroup
@@ -43,7 +44,8 @@ type Options struct {
 // Evaluation is the quality of one version on labelled rows.
 type Evaluation struct {
 	Model    string `json:"model"`
-	Version  int64  `json:"version"` // version number; 0 is the constant baseline
+	Version  int64  `json:"version"`          // version number; 0 is the constant baseline
+	Output   string `json:"output,omitempty"` // the output of a graph, if the options name one
 	Label    string `json:"label"`
 	Positive string `json:"positive,omitempty"` // the class whose probability a binary model predicts
 	evalmetrics.Result
@@ -204,7 +206,7 @@ func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (_ *Evaluation, 
 		return nil, tidemill.Invalid("the model has series.missing, and its rows of 0 have no value for column %q", "name the column "+e.Spec.Label.Column+", and leave --label out", e.Label)
 	}
 	if e.Label != "" && task.Label.In(e.Spec) { // the job's condition and windows may read the label
-		t = t.WithColumnAlias(e.Label, e.Spec.Label.Column)
+		t = t.WithColumnAlias(e.Label, e.measuredLabel().Column)
 	}
 	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.SchemaWithComputedColumns(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
 		!slices.ContainsFunc(timeColumns(e.Spec), func(name string) bool { return !t.Schema.HasField(name) }) {
@@ -214,7 +216,10 @@ func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (_ *Evaluation, 
 }
 
 func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(RowVisitor) error) (_ *Evaluation, err error) {
-	label, newSet := e.Spec.Label, evalmetrics.New
+	if err := e.selectOutput(); err != nil {
+		return nil, err
+	}
+	label, newSet := e.measuredLabel(), evalmetrics.New
 	switch {
 	case task.Likelihood.In(e.Spec):
 		label, newSet = tidemill.LabelSpec{Column: task.PredictedColumn(e.Spec)}, evalmetrics.NewLikelihoodSet
@@ -231,7 +236,7 @@ func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(RowVisitor) 
 		return nil, tidemill.Invalid("model %s has no column importance, because the constant baseline answers in its place", "name a version, as in "+e.Version.Model+"@7, which `tidemill versions` lists", e.Version.Model)
 	}
 	e.predictions = newSet(label)
-	e.out = Evaluation{Model: e.Version.Model, Label: label.Column, Positive: evalmetrics.Positive(label), Where: e.Spec.Where, By: e.By}
+	e.out = Evaluation{Model: e.Version.Model, Output: e.Output, Label: label.Column, Positive: evalmetrics.Positive(label), Where: e.Spec.Where, By: e.By}
 	if task.Likelihood.In(e.Spec) {
 		e.out.Positive = ""
 	}
@@ -269,6 +274,7 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 	e.out.By = e.By
 	s := *e.Spec
 	s.Where = ""
+	s.Label = e.measuredLabel()
 	if e.Label != "" {
 		if !schema.HasField(e.Label) {
 			return tidemill.Invalid("the rows have no column %q for --label", columnNameHint(e.Label, schema), e.Label)
@@ -512,7 +518,7 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 	e.noteLearnedRows()
 	e.meter.Finish(out)
 	if e.sample != nil {
-		if out.Importance, err = e.sample.MeasureImportance(ctx, e.Spec.Label, e.inputs, e.Predict); err != nil {
+		if out.Importance, err = e.sample.MeasureImportance(ctx, e.measuredLabel(), e.inputs, e.Predict); err != nil {
 			return nil, err
 		}
 	}

@@ -359,11 +359,15 @@ func predictProbeRows(m *predict.Model) ([]float32, error) {
 		return nil, err
 	}
 	defer rows.Release()
-	answers, err := m.NewScorer().Predict(nil, rows)
+	s := m.NewScorer()
+	answers, err := s.Predict(nil, rows)
+	if err != nil {
+		return nil, err
+	}
 	for _, a := range answers {
 		if a-a != 0 {
 			return nil, fmt.Errorf("%w: its predictions for the probe rows are not finite", tidemill.ErrCorrupt)
 		}
 	}
-	return answers, err
+	return answers, s.CheckGraphOutputs()
 }

@@ -591,6 +591,7 @@ class Client:
         by: str | None = None,
         bins: int | None = None,
         label: str | None = None,
+        output: str | None = None,
         precision: float | None = None,
         recall: float | None = None,
         share: float | None = None,
@@ -604,10 +605,11 @@ class Client:
         `label` names the label's column if it differs from the job's. `by` names a column: `figures["slices"]` then has the
         metrics for each of its values, or for `bins` ranges of its numbers, and `group_auc` is their mean AUC. `precision`,
         `recall` and `share` (of the rows to flag) are targets; the result's `chosen` has a threshold for each.
-        `join` maps the names of joined topics to tables or files that are read in their place.
+        `join` maps the names of joined topics to tables or files that are read in their place. For a graph with several
+        outputs, `output` names the one to measure against its own label; the default is the one that the gate judges.
         """
         targets = {"precision": precision, "recall": recall, "share": share}
-        return evaluate(self, model, data, version, by, tables_of(join), bins=bins, label=label, **targets)
+        return evaluate(self, model, data, version, by, tables_of(join), bins=bins, label=label, output=output, **targets)
 
     @limited
     def importance(
@@ -657,7 +659,8 @@ class Client:
         columns that all rows share, such as the user for whom the rows are candidates; it is sent once per request.
 
         For a regression, `quantiles` such as `[0.1, 0.9]` adds these quantiles of the label. A forecast refuses rows beyond its
-        horizon, unless `stale` is set; it then marks them. Both are in the result's `outputs`.
+        horizon, unless `stale` is set; it then marks them. Both are in the result's `outputs`, as are all outputs of a graph
+        that has several.
 
         `next` forecasts that many next steps of each live series, by default with the quantiles 0.1 and 0.9. `rows` then has
         the planned columns by key and time, if the model reads any. The result's table begins with the key and the time.

@@ -31,9 +31,14 @@ QUANTILE, STALE = "quantile_", "stale"  # prefix of a quantile's output, and the
 SERIES_STATE = "series_state"  # the output that marks paused and new series
 BEYOND = ".steps_beyond"  # suffix of an optional input that only a forecast has
 HISTORY = "history"  # the optional input of a model that recommends, which takes the place of the user
-# The other named outputs are float64, or lists.
-OUTPUT_TYPES = {STALE: pa.bool_(), SERIES_STATE: pa.string(), "alert": pa.bool_(), "why": pa.string()}
-ELEMENT_TYPES = {"BYTES": pa.string(), "FP32": pa.float32(), "FP64": pa.float64(), "INT64": pa.int64(), "UINT64": pa.uint64()}
+ELEMENT_TYPES = {
+    "BOOL": pa.bool_(),
+    "BYTES": pa.string(),
+    "FP32": pa.float32(),
+    "FP64": pa.float64(),
+    "INT64": pa.int64(),
+    "UINT64": pa.uint64(),
+}
 MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
 
@@ -60,7 +65,7 @@ class Predictions:
     outputs: pa.Table | None = field(default=None, kw_only=True)
     """The further outputs: a column such as `quantile_0.9` for each of `quantiles`, and `stale`, if they were requested. A model
     of anomalies always has `tail`, `alert` and `why`, one that recommends has the lists `items`, `probabilities` and `why`, and
-    a forecast has `series_state`."""
+    a forecast has `series_state`. A graph with several outputs has each under its name, as a list if it has several values."""
     steps: pa.Table | None = field(default=None, kw_only=True)
     """With `next`: the key and the time of each prediction."""
 
@@ -265,22 +270,31 @@ class Question:
         outputs = answers[0].outputs if answers else meta.outputs
         named = outputs[0].parameters["classes"].string_param if outputs and "classes" in outputs[0].parameters else "[]"
         classes = tuple(json.loads(named))
-        further = last_outputs(meta, answers, self.further(meta))
+        further = outputs_of(meta, answers, self.further(meta))
         return Predictions(self.model, version, values, index, made, memory, adds, classes=classes, outputs=further)
 
 
-def last_outputs(
+def outputs_of(
     meta: inference_pb2.ModelMetadataResponse, answers: Sequence[inference_pb2.ModelInferResponse], names: Sequence[str]
 ) -> pa.Table | None:
-    """Returns the named outputs, which are the last of each answer."""
+    """Returns the named outputs of the answers."""
     if not names:
         return None
-    lists = {o.name: pa.list_(ELEMENT_TYPES[o.datatype]) for o in meta.outputs[1:] if len(o.shape) == 2}
+    listed = {o.name: o for o in meta.outputs[1:]}
     columns = {}
-    for k, name in enumerate(names):
-        chunks = [column(a, len(a.outputs) - len(names) + k, a.outputs[0].shape[0], empty_lists=True) for a in answers]
-        columns[name] = pa.chunked_array(chunks, (OUTPUT_TYPES | lists).get(name, pa.float64()))
+    for name in names:
+        kind, ragged = pa.bool_() if name == STALE else pa.float64(), False
+        if (o := listed.get(name)) is not None:
+            kind = pa.list_(ELEMENT_TYPES[o.datatype]) if len(o.shape) == 2 else ELEMENT_TYPES[o.datatype]
+            ragged = o.shape[-1] < 0
+        columns[name] = pa.chunked_array([named_column(a, name, kind, empty_lists=ragged) for a in answers], kind)
     return pa.table(columns)
+
+
+def named_column(a: inference_pb2.ModelInferResponse, name: str, kind: pa.DataType, *, empty_lists: bool) -> Any:
+    """Decodes a named output of a response. It is null if a version without it has taken over since the metadata was read."""
+    rows, places = a.outputs[0].shape[0], {o.name: i for i, o in enumerate(a.outputs)}
+    return column(a, places[name], rows, empty_lists=empty_lists) if name in places else pa.nulls(rows, kind)
 
 
 def named_outputs(quantiles: Iterable[float] | None, stale: bool) -> list[str]:

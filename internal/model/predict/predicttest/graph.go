@@ -1,0 +1,92 @@
+package predicttest
+
+import (
+	"math"
+	"testing"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model/engines/native"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+)
+
+// WithOutputs turns a version of Spec into one with three outputs, which only a StandIn can load. For the prediction p,
+// the output clicked is p, bought is p/2, and vector is [p, -p].
+func WithOutputs(f *snapshot.VersionFiles) *snapshot.VersionFiles {
+	f.Spec.Engine = "tensorflow"
+	f.Spec.Architecture.Outputs = []tidemill.GraphOutput{{Name: "clicked", Width: 1}, {Name: "bought", Width: 1}, {Name: "vector", Width: 2}}
+	f.Version.SpecHash = f.Spec.Hash()
+	return f
+}
+
+// VersionWithOutputs is WithOutputs of RandomVersionFiles.
+func VersionWithOutputs(tb testing.TB, name string, number int64) *snapshot.VersionFiles {
+	tb.Helper()
+	return WithOutputs(RandomVersionFiles(tb, name, number))
+}
+
+// StandIn is an engine.Isolator that takes the place of TensorFlow for the versions of WithOutputs. It computes with the
+// native engine, in this process.
+type StandIn struct {
+	// Overflows makes the second value of the output vector infinite.
+	Overflows bool
+	// Predicted is called with the number of rows of each Predict. It may be nil.
+	Predicted func(rows int)
+}
+
+// Compile implements engine.Isolator.
+func (x StandIn) Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
+	plain := *s
+	plain.Engine = ""
+	m, err := native.Driver().Compile(&plain, shape, o)
+	return &standInModel{m, x}, err
+}
+
+type standInModel struct {
+	engine.Model
+	options StandIn
+}
+
+func (m *standInModel) NewStepper() engine.Stepper {
+	return &standInStepper{Stepper: m.Model.NewStepper(), options: m.options}
+}
+
+type standInStepper struct {
+	engine.Stepper
+	options     StandIn
+	predictions []float32 // those of the last batch
+}
+
+func (s *standInStepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
+	s.Stepper.Predict(dst, in, look, p)
+	s.predictions = append(s.predictions[:0], dst...)
+	if s.options.Predicted != nil {
+		s.options.Predicted(in.N)
+	}
+}
+
+func (s *standInStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
+	r := s.Stepper.Evaluate(in, look, p)
+	s.predictions = append(s.predictions[:0], r.Predictions...)
+	return r
+}
+
+func (s *standInStepper) GraphOutput(k int) []float32 {
+	values := GraphOutput(k, s.predictions)
+	for i := 1; s.options.Overflows && k == 2 && i < len(values); i += 2 {
+		values[i] = float32(math.Inf(1))
+	}
+	return values
+}
+
+// GraphOutput returns the further output k of a version of WithOutputs, given its predictions.
+func GraphOutput(k int, predictions []float32) (values []float32) {
+	for _, p := range predictions {
+		if k == 1 {
+			values = append(values, p/2)
+		} else {
+			values = append(values, p, -p)
+		}
+	}
+	return values
+}

@@ -1,0 +1,126 @@
+package serving
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/net/tensor"
+	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+)
+
+// This file serves the outputs of a graph that has several.
+
+// graphOutput is an output that a version serves under the name that a graph gave it.
+type graphOutput struct {
+	arrow.Field
+	source outputSource
+}
+
+// outputSource says where the values of a graphOutput come from.
+type outputSource uint8
+
+const (
+	fromGraph      outputSource = iota // the version's own graph
+	fromPrediction                     // the prediction of a version that has replaced the graph
+	fromNowhere                        // a version that has replaced the graph lacks the output, so it is null
+)
+
+// graphOutputsOf returns the outputs of a version with the given spec. replaced is the spec of the model's own job if the
+// version is an import or a rival's, and otherwise nil. The version then also has that job's outputs, so that requests for
+// them keep working.
+func graphOutputsOf(spec, replaced *tidemill.Spec) (all []graphOutput) {
+	for _, f := range predict.GraphOutputFields(spec) {
+		all = append(all, graphOutput{f, fromGraph})
+	}
+	if replaced == nil {
+		return all
+	}
+	for _, f := range predict.GraphOutputFields(replaced) {
+		switch {
+		case spec.Architecture.OutputIndex(f.Name) >= 0:
+		case replaced.Architecture.OutputIndex(f.Name) == 0 && spec.Label.Offset == replaced.Label.Offset:
+			all = append(all, graphOutput{f, fromPrediction})
+		default:
+			all = append(all, graphOutput{f, fromNowhere})
+		}
+	}
+	return all
+}
+
+// replacedSpec returns the spec of the newest version that the model's own job has made, if v is an import or a rival's.
+// Otherwise, or if there is no such version, it returns nil.
+func (s *Server) replacedSpec(ctx context.Context, model string, v tidemill.Version) (*tidemill.Spec, error) {
+	if !v.Outside() {
+		return nil, nil
+	}
+	numbers, err := registry.ListVersions(ctx, s.cfg.Store, model)
+	if err != nil {
+		return nil, err
+	}
+	for _, number := range slices.Backward(numbers) {
+		m, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, model, number)
+		switch {
+		case errors.Is(err, tidemill.ErrNotFound), errors.Is(err, tidemill.ErrCorrupt): // an older version will do
+		case err != nil:
+			return nil, err
+		case !m.Version.Outside():
+			return &m.Spec, nil
+		}
+	}
+	return nil, nil
+}
+
+// graphOutputNamed returns the output with the given name, or nil. It takes precedence over all other kinds of output.
+func (v *version) graphOutputNamed(name string) *graphOutput {
+	for i := range v.outputs {
+		if v.outputs[i].Name == name {
+			return &v.outputs[i]
+		}
+	}
+	return nil
+}
+
+// width returns the dimensions of one row of the output.
+func (o *graphOutput) width() []int64 {
+	if list, ok := o.Type.(*arrow.FixedSizeListType); ok {
+		return []int64{int64(list.Len())}
+	}
+	return nil
+}
+
+// describe returns the description of the output's tensor.
+func (o *graphOutput) describe() Field {
+	f, _ := outputField(o.Name, o.Type) // all types of a graph's outputs have tensors
+	f.Shape = append([]int64{-1}, o.width()...)
+	return f
+}
+
+// computeGraphOutput returns the tensor of o. The other arguments are as for version.computeDerivedOutputs.
+func (v *version) computeGraphOutput(o *graphOutput, rows arrow.RecordBatch, s *predict.Scorer, predictions []float32) (_ Made, err error) {
+	var column arrow.Array
+	n := int(rows.NumRows())
+	switch {
+	case o.source == fromGraph:
+		if column, err = v.model.Output(s, o.Name, rows, predictions); err != nil {
+			return Made{}, err
+		}
+	case o.source == fromPrediction && len(predictions) == (&Made{Width: o.width()}).Elements(n):
+		column = predict.GraphOutputColumn(o.Type, n, predictions, v.model.Spec().Label.Offset)
+	default:
+		column = predict.GraphOutputColumn(o.Type, n, nil, 0)
+	}
+	defer column.Release()
+	elements := column
+	if lists, ok := column.(*array.FixedSizeList); ok {
+		elements = lists.ListValues()
+	}
+	datatype, raw, err := tensor.Encode(elements)
+	return Made{Name: o.Name, Datatype: datatype, Raw: raw, Nulls: tensor.FormatNullPositions(elements), Width: o.width(), Unpadded: true}, err
+}
