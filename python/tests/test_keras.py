@@ -3,6 +3,9 @@ refusals."""
 
 from __future__ import annotations
 
+import base64
+import dataclasses
+import hashlib
 import os
 import pathlib
 import subprocess
@@ -12,38 +15,21 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 import pytest
+from keras_worker import L, Worker, compiled, ids, keras, sigmoid, tf
 
-os.environ.setdefault("KERAS_BACKEND", "tensorflow")
-os.environ.setdefault("TF_CPP_MIN_LOG_LEVEL", "2")
-pytest.importorskip("tensorflow", reason="the export needs TensorFlow: pip install './python[keras]'")
-keras = pytest.importorskip("keras")
+import tidemill
+from tidemill._ids import first_row, id_of, mix
+from tidemill.keras import Exported, export, load_weights
+from tidemill.keras._file import unpack
+from tidemill.keras._patch import kept
+from tidemill.local import find_binary
 
-import tensorflow as tf  # noqa: E402
-
-import tidemill  # noqa: E402
-from tidemill._ids import first_row, id_of, mix  # noqa: E402
-from tidemill.keras import Exported, export, load_weights  # noqa: E402
-from tidemill.keras._file import unpack  # noqa: E402
-from tidemill.keras._patch import kept  # noqa: E402
-from tidemill.local import find_binary  # noqa: E402
-
-L = keras.layers
 Make = Callable[[], Any]
 
 
 @pytest.fixture(autouse=True)
 def _seeded() -> None:
     keras.utils.set_random_seed(5)
-
-
-def compiled(inputs: Any, output: Any, loss: Any = "binary_crossentropy") -> Any:
-    model = keras.Model(inputs, output)
-    model.compile(loss=loss)
-    return model
-
-
-def sigmoid(x: Any) -> Any:
-    return L.Dense(1, activation="sigmoid")(x)
 
 
 def two_tables() -> Any:
@@ -104,7 +90,7 @@ def custom_loss() -> Any:
 
 def loss_class() -> Any:
     @keras.saving.register_keras_serializable("test")
-    class Cubic(keras.losses.Loss):  # type: ignore[misc,name-defined]
+    class Cubic(keras.losses.Loss):  # type: ignore[misc]
         def call(self, y_true: Any, y_pred: Any) -> Any:
             return keras.ops.abs(y_true - y_pred) ** 3
 
@@ -246,6 +232,31 @@ def test_the_same_model_gives_the_same_bytes(tmp_path: pathlib.Path) -> None:
     assert (tmp_path / "a.graph").read_bytes() == (tmp_path / "b.graph").read_bytes()
 
 
+def test_a_file_without_new_members_has_format_1(tmp_path: pathlib.Path) -> None:
+    keras.backend.clear_session()
+    u, i, a = ids("u"), keras.Input((1,), name="i"), keras.Input((1,), name="a")
+    x = L.Concatenate()([L.Embedding(10, 4, mask_zero=True)(u), L.Flatten()(L.Embedding(10, 4)(i)), a])
+    worker = Worker(compiled([u, i, a], sigmoid(L.Dropout(0.2)(L.Dense(4, kernel_regularizer="l2")(x)))), tmp_path)
+    assert worker.manifest["format"] == 1
+    if (keras.__version__, tf.__version__) == ("3.16.0", "2.22.1"):  # other versions trace other nodes
+        digest = hashlib.sha256(worker.parts["graph.pb"]).hexdigest()
+        assert digest == "33d86ecaffc6ab0f23cdc21b4f9066569b49788f8685cf386b9813988c4142e3"
+
+
+def test_one_name_reads_a_vector(tmp_path: pathlib.Path) -> None:
+    worker = Worker(over_numbers(sigmoid)(), tmp_path, features={"x": "picture"})
+    assert worker.inputs("numbers")[0]["features"] == ["picture[0]", "picture[1]", "picture[2]"]
+
+
+def test_parameters_of_equal_paths_get_distinct_names(tmp_path: pathlib.Path) -> None:
+    def tower(x: Any) -> Any:
+        inner = keras.Input((3,))
+        return keras.Model(inner, L.Dense(2, name="tower")(inner))(x)
+
+    worker = Worker(over_numbers(lambda x: sigmoid(tower(x) * tower(x)))(), tmp_path)
+    assert list(worker.weights)[:4] == ["tower/kernel", "tower/bias", "tower/kernel_2", "tower/bias_2"]
+
+
 def test_the_model_is_left_as_it_was(tmp_path: pathlib.Path) -> None:
     model = two_tables()
     rows = [np.array([1, 2]), np.array([3, 4]), np.array([[0.5], [1.0]], np.float32)]
@@ -350,7 +361,7 @@ def norm_twice() -> Any:
 
 
 def subclassed() -> Any:
-    class Own(keras.Model):  # type: ignore[misc,name-defined]
+    class Own(keras.Model):  # type: ignore[misc]
         def __init__(self) -> None:
             super().__init__()
             self.dense = L.Dense(1)
@@ -369,18 +380,13 @@ def not_compiled() -> Any:
     return keras.Model(x, sigmoid(x))
 
 
-def two_outputs() -> Any:
-    x = keras.Input((3,), name="x")
-    return compiled(x, [sigmoid(x), sigmoid(x)])
-
-
 def infinite() -> Any:
     x = keras.Input((3,), name="x")
     return compiled(x, L.Dense(1, kernel_initializer=keras.initializers.Constant(float("inf")))(x), "mse")
 
 
 def python_op() -> Any:
-    class Own(L.Layer):  # type: ignore[misc,name-defined]
+    class Own(L.Layer):  # type: ignore[misc]
         def call(self, x: Any) -> Any:
             return tf.reshape(tf.py_function(lambda t: t * 2, [x], tf.float32), [-1, 3])
 
@@ -392,7 +398,7 @@ def python_op() -> Any:
 
 
 def no_gradient() -> Any:
-    class Own(L.Layer):  # type: ignore[misc,name-defined]
+    class Own(L.Layer):  # type: ignore[misc]
         def call(self, x: Any) -> Any:
             return x * tf.reduce_sum(tf.unique(tf.reshape(x, [-1]))[0])
 
@@ -401,7 +407,7 @@ def no_gradient() -> Any:
 
 
 def printing() -> Any:
-    class Own(L.Layer):  # type: ignore[misc,name-defined]
+    class Own(L.Layer):  # type: ignore[misc]
         def call(self, x: Any) -> Any:
             with tf.control_dependencies([tf.print(tf.shape(x))]):
                 return tf.identity(x)
@@ -411,7 +417,7 @@ def printing() -> Any:
 
 
 def batch_gather() -> Any:
-    class Own(L.Layer):  # type: ignore[misc,name-defined]
+    class Own(L.Layer):  # type: ignore[misc]
         def call(self, x: Any) -> Any:
             return tf.gather(x, tf.zeros([tf.shape(x)[0], 2], tf.int32), batch_dims=1)
 
@@ -444,7 +450,6 @@ REFUSED: dict[str, tuple[Make, dict[str, Any], str]] = {
     "norm twice": (norm_twice, ABC, "differ from Keras'.*statistic"),
     "subclassed": (subclassed, {}, "functional or Sequential"),
     "not compiled": (not_compiled, ABC, "compile it"),
-    "two outputs": (two_outputs, ABC, "2 outputs"),
     "flat output": (over_numbers(lambda x: L.Reshape(())(L.Dense(1)(x))), ABC, "shape"),
     "reduction": (over_numbers(sigmoid, keras.losses.MeanSquaredError(reduction="sum")), ABC, "reduction 'sum'"),
     "scalar loss": (over_numbers(sigmoid, lambda y, p: keras.ops.mean((y - p) ** 2)), ABC, "one value for a batch"),
@@ -459,7 +464,7 @@ REFUSED: dict[str, tuple[Make, dict[str, Any], str]] = {
     "batch gather": (batch_gather, ABC, "gathers by batch.*one_hot"),
     "no gradient": (no_gradient, ABC, "op without a gradient.*Unique.*stop_gradient"),
     "printing": (printing, ABC, "Print.*remove prints"),
-    "feature names": (over_numbers(sigmoid), {}, "3 values.*1 feature names"),
+    "feature names": (over_numbers(sigmoid), {"features": {"x": ["a", "b"]}}, "3 values.*2 feature names"),
     "unknown input": (over_numbers(sigmoid), {"features": {"y": "a"}}, "'y' that the model does not have.*x"),
     "label type": (over_numbers(sigmoid), ABC | {"label": "multiclass"}, "does not fit an output of width 1"),
     "prediction": (over_numbers(sigmoid), ABC | {"prediction": "classes"}, "use probability or value"),
@@ -518,6 +523,16 @@ def test_weights_go_back_into_the_model() -> None:
     assert other[1].tolist() == begun.tolist()
     dense = next(v for v in model.trainable_variables if v.path.endswith("kernel"))
     assert (keras.ops.convert_to_numpy(dense) == 0.25).all()
+
+
+@pytest.mark.parametrize(("kind", "stored", "given"), [(pa.string(), "9", 9), (pa.list_(pa.int64()), 9, "9")])
+def test_values_are_read_in_the_type_of_their_column(kind: Any, stored: Any, given: Any) -> None:
+    model = two_tables()
+    tensors = {v.path: np.zeros(v.shape, np.float32) for v in model.variables}
+    snapshot = trained(tensors, {"items": {id_of("item", stored): [9.0, 8.0, 7.0]}}, {"item": 0})
+    schema = base64.b64encode(pa.schema([("item", kind)]).serialize()).decode()
+    load_weights(model, dataclasses.replace(snapshot, manifest={"schema": schema}), {"item": [given]})
+    assert model.get_layer("items").get_weights()[0][0].tolist() == [9.0, 8.0, 7.0]
 
 
 def test_weights_of_another_model() -> None:

@@ -201,6 +201,26 @@ def test_ids_are_those_of_the_server(client: tidemill.Client, node: tidemill.Loc
     assert set(ids.tolist()) == want
 
 
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_the_state_of_windows_is_left_out(client: tidemill.Client, node: tidemill.LocalNode, topic: str, partitions: int) -> None:
+    client.produce(topic, clicks(300).append_column("ts", pa.array(1_700_000_000 + np.arange(300))), partitions=partitions)
+    job = {
+        "model": topic,
+        "stream": {"topic": topic},
+        "label": {"column": "clicked", "positive": [1]},
+        "time": {"column": "ts"},
+        "columns": [{"name": "history", "recent": "user", "n": 3, "by": ["hour"], "within": "1d"}],
+        "features": [{"column": "user", "hash": {}}, {"column": "history", "multi_hot": {}, "ids": "user"}],
+        "architecture": {"kind": "logistic"},
+        "gate": {"mode": "off"},
+    }
+    client.submit(job, until_end=True).wait(timeout=120)
+    s = tidemill.load_snapshot(node.data_dir, job=topic)
+    assert list(s.tables) == ["weights"]
+    assert np.isfinite(s.weights_of("history", ["u1"])).all()
+    assert s.compute_digest() == s.digest
+
+
 def test_ids_and_transforms_have_names(client: tidemill.Client, node: tidemill.LocalNode, topic: str) -> None:
     """For every transform that has ids, each id in the table is the id of a value in the rows."""
     pd = pytest.importorskip("pandas")

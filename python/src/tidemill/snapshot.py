@@ -208,17 +208,6 @@ def manifest(folder: Path, job: str, number: int) -> dict[str, Any]:
         raise InvalidError(
             f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 7 (upgrade it)"
         )
-    if archived:
-        path = path.with_name("archived.json")
-    if not path.exists():
-        raise NotFoundError(f"job {job!r} has no snapshot {number}")
-    m = read_record(path, f"manifest of snapshot {number} of job {job!r}")
-    if m.get("format") not in FORMATS:
-        raise InvalidError(
-            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 7 (upgrade it)"
-        )
-    if any(t.get("lasts") for t in m.get("layout", {}).get("tables") or ()):
-        raise InvalidError(f"snapshot {number} of job {job!r} has windowed aggregates, which this package does not read")
     if archived:  # an archived manifest names the originals of its files
         for part in m.get("parts") or ():
             for blob in part.get("blobs") or ():

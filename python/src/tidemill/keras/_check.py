@@ -94,18 +94,26 @@ def keras_backward(reference: Reference, batch: Batch, role: str) -> Tensors:
         call = reference.call(batch, training=True, stored=role == "small_gradient")
         total = reference.objective(batch, call)
     require_finite("training loss", total)
-    gradients = {name: array(tf.convert_to_tensor(g)) for name, g in tape.gradient(total, watched).items() if g is not None}
+    gradients = {name: g for name, g in tape.gradient(total, watched).items() if g is not None}
     for table in made.tables:
-        fixed_padding = any(source.padded for source in table.sources) and (table.values is None or table.frozen)
-        if fixed_padding and rows_name(table) in gradients:  # the job does not train the row of empty positions
-            gradients[rows_name(table)][0] = 0
-    found = {name + ROLES[role]: g for name, g in gradients.items()}
+        if rows_name(table) not in gradients:
+            continue
+        rows = array(tf.gather(tf.convert_to_tensor(gradients[rows_name(table)]), compared_ids(table, batch)))
+        if any(source.padded for source in table.sources) and (table.values is None or table.frozen):
+            rows[0] = 0  # the job does not train the row of empty positions
+        gradients[rows_name(table)] = rows
+    found = {name + ROLES[role]: array(tf.convert_to_tensor(g)) for name, g in gradients.items()}
     changed = {id(v): new for v, new in call.changed}
     return found | {f"statistic {name!r}": array(changed[id(v)]) for name, v in made.statistics.items() if id(v) in changed}
 
 
 def rows_name(table: Table) -> str:
     return f"the rows of table {table.name!r}"
+
+
+def compared_ids(table: Table, batch: Batch) -> Any:
+    """Returns 0 and the ids that a batch looks up in a table, in ascending order. Other rows have no gradient."""
+    return np.unique(np.concatenate([[0], *(batch.inputs[source].ravel() for source in table.sources)])).astype(np.int64)
 
 
 def by_graph(reference: Reference, graph: Graph, batch: Batch) -> Tensors:
@@ -149,12 +157,14 @@ def fed_value(reference: Reference, batch: Batch, key: Key) -> Any:
 
 
 def table_gradient(made: Reading, table: Table, batch: Batch, fetched: dict[Key, Any], role: str) -> Any:
-    """Returns the gradient of a table's matrix: the sum over the positions that hold an id, and that of the padding row."""
-    total = np.zeros(table.layer.embeddings.shape, np.float32)
+    """Returns the gradient of a table's compared rows: the sum over the positions that hold an id, and over the padding row."""
+    compared = compared_ids(table, batch)
+    total = np.zeros((len(compared), table.layer.output_dim), np.float32)
     for i, lookup in enumerate(made.lookups):
         if lookup.table is table:
             ids = batch.inputs[lookup.source].astype(np.int64).reshape(-1)
             present = ids > 0 if lookup.source.padded else np.ones(len(ids), bool)
-            np.add.at(total, ids[present], fetched[role, ("rows", i)].reshape(len(ids), -1)[present])
+            gradient = fetched[role, ("rows", i)].reshape(len(ids), -1)
+            np.add.at(total, np.searchsorted(compared, ids[present]), gradient[present])
     total[0] += fetched.get((role, ("parameter", table.padding_row_name)), 0)
     return total

@@ -194,6 +194,9 @@ def add_notes(made: Reading, empty_lists: bool) -> None:
             "The model's output is not finite for a list without ids, such as a new user's history: "
             "divide by the number of ids with keras.ops.divide_no_nan."
         )
+    for source in made.sources:
+        if source.inspected and source.padded and source.positions == (1,):
+            made.notes.append(f"The model masks id 0 of input {source.name!r}. The job does so only if the feature is a list.")
     for method in ("train_step", "compute_loss"):
         if getattr(type(made.model), method) is not getattr(keras.Model, method):
             made.notes.append(f"The model's own {method} is not exported: the job trains with the losses of compile.")

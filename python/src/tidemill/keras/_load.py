@@ -55,23 +55,27 @@ def load_weights(
                 matrices[table] = array(table.layer.embeddings)
             feature = next(source.features[0] for source in table.sources if source.name == name)
             fill(matrices[table], snapshot, table, feature, given)
-            if pads_with_zeros(table, given):
+            if reads_lists(snapshot, table) and pads_with_zeros(table, given):
                 matrices[table][0] = 0
     for table in made.tables:
-        if table.padding_row_name in snapshot.weights:
+        if reads_lists(snapshot, table) and table.padding_row_name in snapshot.weights:
             matrices.setdefault(table, array(table.layer.embeddings))[0] = snapshot.weights[table.padding_row_name]
     assigned += [(table.layer.embeddings, rows) for table, rows in matrices.items()]
     for v, x in assigned:
         v.assign(x)
 
 
+def reads_lists(snapshot: Snapshot, table: Table) -> bool:
+    """Reports whether a table's inputs can have empty positions. A feature that is not a list always has an id."""
+    singles = {f.get("name") for f in snapshot.spec.get("features") or () if f.get("multi_hot") is None}
+    return any(source.positions and source.features[0] not in singles for source in table.sources)
+
+
 def pads_with_zeros(table: Table, values: Sequence[Any]) -> bool:
     """Reports whether row 0 stands only for empty positions. Unless the job has a padding row, it gives them zeros."""
     if table.frozen or not values:
         return False
-    if absent(values[0]):
-        return any(source.padded or source.shape not in ((), (1,)) for source in table.sources)
-    return all(source.padded for source in table.sources)
+    return absent(values[0]) or all(source.padded for source in table.sources)
 
 
 def fill(rows: Any, snapshot: Snapshot, table: Table, feature: str, values: Sequence[Any]) -> None:

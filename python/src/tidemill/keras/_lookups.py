@@ -65,6 +65,7 @@ class Survey:
         used = ancestors(t.op for t in results if tf.is_symbolic_tensor(t))
         self.add_tables()
         for table in made.tables:
+            check_trainable(table)
             if table.layer in self.dense or matrices[id(table.layer.embeddings)].op in used:
                 raise refuse(
                     f"layer {table.layer.name!r} looks up an input, and the model also reads its rows in another way",
@@ -123,6 +124,20 @@ def check_embedding(layer: Any) -> None:
         raise refuse(f"layer {layer.name!r} is a {type(layer).__name__}", "use keras.layers.Embedding itself")
     if getattr(layer, "lora_enabled", False) or getattr(layer, "quantization_mode", None):
         raise refuse(f"layer {layer.name!r} is quantized or has LoRA weights", "export the plain model")
+
+
+def check_trainable(table: Table) -> None:
+    """Refuses a table whose training in Keras changes rows that a batch does not touch."""
+    layer = table.layer
+    if table.frozen:
+        return
+    if layer.embeddings_regularizer is not None:
+        raise refuse(
+            f"layer {layer.name!r} has an embeddings_regularizer, which would change every row in every batch",
+            "remove it, and use l2 of the job's optimizer.tables, which acts on the rows that a batch touches",
+        )
+    if layer.embeddings_constraint is not None:
+        raise refuse(f"layer {layer.name!r} has an embeddings_constraint", "leave it out")
 
 
 def mask_of_lists(layer: Any) -> Callable[..., Any]:

@@ -122,7 +122,7 @@ def parameters(made: Reading, graph: Graph) -> list[dict[str, Any]]:
         if key not in graph.feeds:
             raise refuse(f"the prediction does not depend on {name!r}", "leave the layer out")
         kind = "weight" if name in made.weights else "moving"
-        one = {"name": name, "kind": kind, "tensor": graph.feeds[key], "shape": list(v.shape)}
+        one: dict[str, Any] = {"name": name, "kind": kind, "tensor": graph.feeds[key], "shape": list(v.shape)}
         if kind == "weight":
             one |= gradients_of(graph, key)
         else:

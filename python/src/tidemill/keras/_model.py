@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -181,9 +180,6 @@ def name_parameters(made: Reading, excluded: Iterable[Any]) -> None:
     """Sets the weights and the statistics of `made` to the model's variables, except the `excluded` ones."""
     skipped = {id(v) for v in excluded}
 
-    def name_of(v: Any) -> str:
-        return unused_name(re.sub(r"[^!-~]", "_", v.path), made.parameters)
-
     for v in made.model.trainable_variables:
         if id(v) in skipped:
             continue
@@ -196,11 +192,11 @@ def name_parameters(made: Reading, excluded: Iterable[Any]) -> None:
                 f"variable {v.path!r} has a constraint",
                 "remove it: the job's optimizer does not support constraints, but offers l2 and clip_norm",
             )
-        made.weights[name_of(v)] = v
+        made.weights[unused_name(v.path, made.parameters)] = v
     for norm in made.norms:
         if norm.trainable:
             for v in (norm.moving_mean, norm.moving_variance):
-                made.statistics[name_of(v)] = v
+                made.statistics[unused_name(v.path, made.parameters)] = v
 
 
 def unused_name(wanted: str, taken: Collection[str]) -> str:

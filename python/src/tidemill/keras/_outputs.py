@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import math
 import re
+from collections import OrderedDict
 from collections.abc import Mapping
 from typing import Any
 
@@ -64,7 +65,7 @@ def output_names(made: Reading) -> list[str]:
     structure = made.functional._outputs_struct
     names = [t._keras_history.operation.name for t in made.model.outputs]
     if isinstance(structure, Mapping) and len(structure) == len(names):
-        names = keras.tree.flatten(type(structure)((key, str(key)) for key in structure))
+        names = [str(key) for key in (structure if isinstance(structure, OrderedDict) else sorted(structure))]
     if len(names) == 1:  # the file does not name a single output
         return names
     remedy = "rename it: give its layer another name=, or give keras.Model a dict of outputs with other keys"

@@ -87,17 +87,10 @@ def text_of(name: str, value: Any) -> str | None:
 
 
 def check_tables(made: Reading, trained: bool, fresh: bool) -> None:
-    """Refuses tables that a job cannot train, and tables whose vectors would be lost unless `fresh` allows that."""
+    """Refuses tables whose vectors would be lost, unless `fresh` allows that, and notes the rows that are left out."""
     for table in made.tables:
         layer = table.layer
         what = f"layer {layer.name!r}"
-        if layer.embeddings_regularizer is not None and not table.frozen:
-            raise refuse(
-                f"{what} has an embeddings_regularizer, which would change every row in every batch",
-                "remove it, and use l2 of the job's optimizer.tables, which acts on the rows that a batch touches",
-            )
-        if layer.embeddings_constraint is not None and not table.frozen:
-            raise refuse(f"{what} has an embeddings_constraint", "leave it out")
         if table.values is not None:
             left_out = layer.input_dim - stored_count(table)
             if left_out:

@@ -12,7 +12,7 @@ from tensorflow.python.framework.convert_to_constants import convert_variables_t
 
 from ._graphdef import allowed, needed, strip
 from ._lookups import mask_of_lists
-from ._model import Call, Lookup, Output, Reading, array, refuse
+from ._model import Call, Lookup, Output, Reading, refuse
 from ._outputs import predicted, select_rows, targets
 from ._patch import averaging_empty_lists, dropping, replaced, stored_statistics
 
@@ -149,7 +149,7 @@ class Tracer:
             table, source = lookup.table, lookup.source
             rows = self.fed["rows", i]
             if table.padding_row is not None and source.padded:
-                row = tf.constant(array(table.padding_row)) if table.frozen else self.parameters[id(table.padding_row)]
+                row = table.padding_row.value if table.frozen else self.parameters[id(table.padding_row)]
                 rows += (1 - self.fed["present", source])[:, :, None] * row
             if source.positions != source.shape:
                 rows = tf.squeeze(rows, 1)
@@ -160,7 +160,7 @@ class Tracer:
     def objective(self, given: dict[int, Any]) -> tuple[Any, Any, Call]:
         """Returns a gradient tape, the training objective that it recorded, and the call of the model."""
         made = self.made
-        with tf.GradientTape() as tape:
+        with tf.GradientTape(watch_accessed_variables=False) as tape:
             tape.watch([self.fed[key] for key in self.watched])
             with dropping(made.dropouts, self.fed["keys", None]):
                 call = self.call(given, training=True)
