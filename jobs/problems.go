@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
+	"github.com/tidemill/tidemill/internal/quality/outputloss"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -73,6 +74,7 @@ func problemsOf(st *Status, f *problemListInputs) []wire.Problem {
 	if st.Pipe == nil {
 		l.addJudgeProblems()
 		l.addChampionProblems()
+		l.addOutputProblems()
 	}
 	l.addMissingRowProblems()
 	l.addNoticeProblems()
@@ -307,6 +309,17 @@ func (l *problemList) addChampionProblems() {
 	}
 }
 
+// addOutputProblems adds the further outputs of a graph that are worse than their constants.
+func (l *problemList) addOutputProblems() {
+	if l.st.Served == nil {
+		return
+	}
+	for _, what := range outputloss.DescribeWorse(l.st.Served.Metrics) {
+		l.add(wire.SeverityWarning, wire.ProblemOutput, "Output is worse", what,
+			"The gate does not judge this output. Check its label in more_labels, and its loss and loss weight in the Keras model.")
+	}
+}
+
 func (l *problemList) addNoticeProblems() {
 	if n := l.st.Bad.Counts[tidemill.Unavailable]; n > 0 {
 		l.add(wire.SeverityNotice, wire.ProblemPlaceholders, "Placeholders",
@@ -322,6 +335,8 @@ func (l *problemList) addNoticeProblems() {
 			title = "Missing values"
 		case columnstats.Time:
 			title, remedy = "Event time", "A replay of past events in time order needs no action."
+		case wire.NoticeRepeats:
+			title, remedy = "Repeated rows", "Do not rely on the job's losses. Check whether the topic's producer sends rows twice."
 		case wire.NoticeLoss:
 			title, remedy = "Not learning", "Check the label, the features and the learning rate."
 		case wire.NoticeAlerts:

@@ -68,6 +68,13 @@ func TestProblems(t *testing.T) {
 		{wire.ProblemWorse, "200 rows", func(s *Status, _ *problemListInputs) {
 			s.Live = &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}
 		}},
+		{wire.ProblemOutput, "output bought is worse than a constant: on its last 900 labelled rows, its loss is 0.7", func(s *Status, _ *problemListInputs) {
+			s.State, s.Served = tidemill.JobFinished, &tidemill.ServedLoss{Metrics: &tidemill.TaskMetrics{Values: []tidemill.TaskMetric{
+				{Name: "watched.rmse", Rows: 900, Value: 1.01, Baseline: 1},
+				{Name: "bought.log_loss", Rows: 900, Value: 0.7, Baseline: 0.2},
+				{Name: "bought.excess_loss", Rows: 900, Value: 9},
+			}}}
+		}},
 		{wire.ProblemUnserved, "no evidence", func(s *Status, f *problemListInputs) { s.Champion, f.champion, f.judging.Lacks = 0, nil, "no evidence" }},
 		{wire.ProblemUnserved, "finished", func(s *Status, f *problemListInputs) { s.Champion, f.champion, s.State = 0, nil, tidemill.JobFinished }},
 		{wire.ProblemReplica, "memory", func(_ *Status, f *problemListInputs) {

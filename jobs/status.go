@@ -297,6 +297,11 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			st.ShardLoads, st.PSLoads = live.Shards, loadPerParameterServer(live.Shards)
 		}
 	}
+	if !quick {
+		if err := svc.addRecordedRepeats(ctx, &st, a); err != nil {
+			return st, err
+		}
+	}
 	inputs := svc.checkInputSkew(ctx, a, judging, quick)
 	st.Windows, st.Notices = inputs.Windows, append(withDriftNotices(st.Notices, drift), inputs.Notices...)
 	if st.State == tidemill.JobRunning && st.Examples == 0 && len(st.Bad.Counts) > 0 {

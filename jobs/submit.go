@@ -11,7 +11,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
-	"github.com/tidemill/tidemill/internal/input/duplicates"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/spec"
@@ -110,6 +109,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.findModelToCompeteWith,
 		j.inferKafkaColumns,
 		j.openTopic,
+		j.applyGraphSettings,
 		j.traceLookups,
 		j.loadScoreModelFiles,
 		j.inferLabelTypeIfMissing,
@@ -131,6 +131,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.setLanes,
 		j.markUnusedKafkaColumns,
 		j.findStartOffsets,
+		j.warnOfRowsSeenByKeras,
 		j.warnOfDuplicateRows,
 		j.findLabelJoinInput,
 		// Read the warm start's snapshot again. Feature inference can take long, and a snapshot without a savepoint may
@@ -148,14 +149,14 @@ func (j *pendingJob) validate(ctx context.Context) error {
 
 // createValidatedJob creates a job that passed validate. If that fails, it releases the rows that it retained for the job.
 func (j *pendingJob) createValidatedJob(ctx context.Context) error {
-	err := runUntilFirstError(ctx, j.retainUntrainedRows, j.holdTablesOfJob, j.writeWarmStartSnapshot)
-	if err == nil && j.plan == nil { // once a warm start has committed its first snapshot, create the job even after a cancellation
+	err := runUntilFirstError(ctx, j.retainUntrainedRows, j.holdTablesOfJob, j.storeGraphWithoutRows, j.writeWarmStartSnapshot, j.writeTrainedGraphSnapshot)
+	if err == nil && j.a.Snapshot == 0 { // once a first snapshot is committed, create the job even after a cancellation
 		err = ctx.Err()
 	}
 	ctx, stop := contextIgnoringCancel(ctx)
 	defer stop()
 	if err == nil {
-		err = runUntilFirstError(ctx, j.createJobRecord, j.storeUploadedFilesAgain)
+		err = runUntilFirstError(ctx, j.createJobRecord, j.storeUploadedFilesAgain, j.recordDuplicateRows)
 	}
 	if err != nil && j.svc.checkNameFree(ctx, j.a.Job) == nil { // a write that reported an error may still have created the job
 		if err := j.topic.Retain(ctx, j.a.Job, nil); err != nil {
@@ -210,6 +211,9 @@ type pendingJob struct {
 	plan    *warmstart.Plan    // warm start plan; nil if the job starts from scratch
 	offsets bool               // whether the job file gives explicit start offsets
 
+	trained trainedGraph
+	repeats string // warns of duplicate rows in the topic; "" if there are few
+
 	a tidemill.Assignment // the job record being built
 }
 
@@ -261,6 +265,9 @@ func (j *pendingJob) compileSpec(ctx context.Context) (err error) {
 		return err
 	}
 	j.shape = m.Plan.Shape()
+	if err := j.planTrainedGraphStart(m); err != nil {
+		return err
+	}
 	if err := deadletter.CheckReservedColumns(schema); err != nil {
 		return &tidemill.InputError{Place: doc.Place("stream.topic"), What: err.Error()}
 	}
@@ -269,21 +276,6 @@ func (j *pendingJob) compileSpec(ctx context.Context) (err error) {
 			Remedy: fmt.Sprintf("use up to %d, so that its dead-letter topic can be named", deadletter.MaxJobLength)}
 	}
 	return nil
-}
-
-// warnOfDuplicateRows warns of duplicate rows in the topic, unless the job drops them.
-func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) error {
-	s := j.doc.Spec
-	if s.Dedup.Column != "" {
-		return nil
-	}
-	warning, err := duplicates.Check(ctx, j.topic, j.info)
-	if warning != "" && s.Choice != nil && j.origin == nil {
-		s.Choice.Notes = append(s.Choice.Notes, warning)
-	} else {
-		j.addUserNote(warning)
-	}
-	return err
 }
 
 // findLabelJoinInput sets stream.events to the input topic of the label join that writes the job's topic. It skips jobs that

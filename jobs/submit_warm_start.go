@@ -223,7 +223,28 @@ func (svc *Service) writeFirstSnapshot(ctx context.Context, a *tidemill.Assignme
 			}
 		}()
 	}
-	chain, err := snapshot.ManifestChain(b, a.Job)
+	return svc.commitFirstSnapshot(ctx, a, func(name snapshot.PartBlobNaming) (*snapshot.Manifest, error) {
+		parts, err := p.Write(ctx, b, m, name)
+		if err != nil {
+			return nil, err
+		}
+		first := p.Manifest(m, parts)
+		first.Ancestor.Savepoint = label
+		if p.ContinuesSameStream() {
+			if m.Ancestor != nil {
+				first.Ancestor.Lines = slices.Clone(m.Ancestor.Lines)
+			}
+			first.Ancestor.Lines = append(first.Ancestor.Lines, snapshot.Line{Job: m.Job, Lineage: m.Lineage, Cut: m.Cut.Clone()})
+			first.BadCounts = m.BadCounts
+		}
+		return first, nil
+	})
+}
+
+// commitFirstSnapshot commits the first snapshot of a job that is not running yet, and updates the job record a to start from
+// it. write writes the snapshot's parts and returns their manifest. It is called again if the snapshot's number is taken.
+func (svc *Service) commitFirstSnapshot(ctx context.Context, a *tidemill.Assignment, write func(snapshot.PartBlobNaming) (*snapshot.Manifest, error)) (*snapshot.Manifest, error) {
+	chain, err := snapshot.ManifestChain(svc.cfg.Bucket, a.Job)
 	if err != nil {
 		return nil, err
 	}
@@ -232,21 +253,12 @@ func (svc *Service) writeFirstSnapshot(ctx context.Context, a *tidemill.Assignme
 		if err != nil {
 			return nil, err
 		}
-		parts, err := p.Write(ctx, b, m, snapshot.PartBlobNaming{Job: a.Job, Number: last + 1, Generation: generation, Member: "from-" + a.Lineage})
+		first, err := write(snapshot.PartBlobNaming{Job: a.Job, Number: last + 1, Generation: generation, Member: "from-" + a.Lineage})
 		if err != nil {
 			return nil, err
 		}
-		first := p.Manifest(m, parts)
 		first.Job, first.Lineage, first.Number, first.Generation, first.Schema, first.Created = a.Job, a.Lineage, last+1, generation, a.Schema, time.Now().UTC()
-		first.Ancestor.Savepoint = label
 		first.Cut, first.Origins = a.Cut.Clone(), a.Origins
-		if p.ContinuesSameStream() {
-			if m.Ancestor != nil {
-				first.Ancestor.Lines = slices.Clone(m.Ancestor.Lines)
-			}
-			first.Ancestor.Lines = append(first.Ancestor.Lines, snapshot.Line{Job: m.Job, Lineage: m.Lineage, Cut: m.Cut.Clone()})
-			first.BadCounts = m.BadCounts
-		}
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}

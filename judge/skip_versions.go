@@ -71,14 +71,14 @@ func (r *modelJudge) offerOrSkipVersion(ctx context.Context, n int64, waiting in
 }
 
 // supersedeUnreadVersion supersedes a version without reading it, and reports whether it did. It keeps the versions that the job makes in
-// its initial backlog for the gate to score, and those that have a decision or come from elsewhere.
+// its initial backlog for the gate to score, and those that have a decision or were trained elsewhere.
 func (r *modelJudge) supersedeUnreadVersion(ctx context.Context, n int64, waiting int) (bool, error) {
 	if g := &r.rows.Spec.Gate; !g.Lined() && g.Mode != tidemill.GateOff { // such a gate limits its candidates itself
 		return false, nil
 	}
 	b := r.j.cfg.Bucket
 	v, err := registry.ReadVersionMetadata(ctx, b, r.model, n)
-	if err != nil || v.Outside() || v.Lineage != r.job.lineage {
+	if err != nil || v.Outside() || v.Lineage != r.job.lineage || v.Examples == 0 {
 		return false, ctx.Err() // offering the version reports any other error
 	}
 	previous := v.Cut.Rows()

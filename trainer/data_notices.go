@@ -30,7 +30,6 @@ const (
 func (r *jobRunner) monitorNewRows(ctx context.Context) {
 	past, odd := r.newColumnStats(), &nanValueCounts{columns: map[string]int{}}
 	var seen tidemill.Cut
-	var copies duplicateRowCheck
 	warned := map[string]bool{}
 	publish := func(kind string, n int) {
 		if f := r.t.cfg.Events.Noticed; f != nil {
@@ -40,7 +39,6 @@ func (r *jobRunner) monitorNewRows(ctx context.Context) {
 	none := func() {
 		publish(columnstats.Column, 0)
 		publish(columnstats.Time, 0)
-		publish(wire.NoticeRepeats, 0)
 	}
 	none()       // publish zeros, so that the metric series exist from the start
 	defer none() // reset the metrics when sampling stops
@@ -73,11 +71,7 @@ func (r *jobRunner) monitorNewRows(ctx context.Context) {
 		if !slices.ContainsFunc(found, func(n wire.Notice) bool { return n.Kind == columnstats.Column }) {
 			past.Add(now)
 		}
-		if err := r.checkDuplicateRowsIfDue(ctx, &copies); err != nil && ctx.Err() == nil {
-			r.log.Debug("the topic cannot be checked for duplicates", "err", err)
-		}
-		found = append(found, copies.notices...)
-		kinds, all := map[string]int{columnstats.Column: 0, columnstats.Time: 0, wire.NoticeRepeats: 0}, map[string]bool{}
+		kinds, all := map[string]int{columnstats.Column: 0, columnstats.Time: 0}, map[string]bool{}
 		for _, n := range found {
 			kinds[n.Kind]++
 			all[n.Column] = true

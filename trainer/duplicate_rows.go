@@ -5,44 +5,87 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/input/duplicates"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// A job's topic is checked for duplicates when it has grown by a quarter, and after copiesEvery if it has grown at all.
-const copiesEvery = 5 * time.Minute
+// A job's topic is checked for duplicates when it has grown by 1/copiesGrowth, and after copiesEvery if it has grown at all. The
+// checks take at most 1/copiesTimeShare of the time.
+const (
+	copiesGrowth    = 50
+	copiesEvery     = 5 * time.Minute
+	copiesTimeShare = 50
+)
 
-// duplicateRowCheck is the last check of a job's topic for duplicates.
-type duplicateRowCheck struct {
-	at      time.Time
-	rows    int64 // the sum of the topic's end offsets
-	notices []wire.Notice
+// monitorDuplicateRows checks the job's topic for duplicates as it grows, until ctx ends.
+func (r *jobRunner) monitorDuplicateRows(ctx context.Context) {
+	r.publishDuplicateRowsMetric("")
+	defer r.publishDuplicateRowsMetric("")
+	if r.spec.Dedup.Column != "" || r.spec.Train.End != nil { // submit has already checked the rows of a bounded job
+		return
+	}
+	var checked int64 // the sum of the topic's end offsets at the last check
+	var checkedAt time.Time
+	for wait, events := sampleEvery, r.activity.count(); ; {
+		r.activity.sleepUntilNextPoll(ctx, events, wait, idleEvery)
+		if ctx.Err() != nil {
+			return
+		}
+		info, fetchedAt, err := r.cachedTopicInfo(ctx)
+		wait, events = sampleEvery, fetchedAt
+		grown := info.Next.Rows() - checked
+		if err != nil || grown <= 0 {
+			continue
+		}
+		if grown*copiesGrowth < checked-info.First.Rows() && time.Since(checkedAt) < copiesEvery {
+			continue
+		}
+		began := time.Now()
+		if err := r.checkDuplicateRows(ctx, info); err == nil {
+			checked, checkedAt = info.Next.Rows(), began
+		} else if ctx.Err() == nil {
+			r.log.Debug("the topic cannot be checked for duplicates", "err", err)
+		}
+		wait = min(max(sampleEvery, copiesTimeShare*time.Since(began)), copiesEvery)
+	}
 }
 
-// checkDuplicateRowsIfDue repeats the check for duplicates if it is due. It is called after new rows have arrived.
-func (r *jobRunner) checkDuplicateRowsIfDue(ctx context.Context, last *duplicateRowCheck) error {
-	if r.spec.Dedup.Column != "" || r.spec.Train.End != nil { // submit has already checked the rows of a bounded job
-		return nil
-	}
+// checkDuplicateRows checks the job's topic for duplicates, and publishes the result. A change is also recorded in the job's
+// history, from which the status of an ended job takes it.
+func (r *jobRunner) checkDuplicateRows(ctx context.Context, info source.Info) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	info, _, err := r.cachedTopicInfo(ctx)
-	if err != nil || 4*info.Next.Rows() < 5*last.rows && time.Since(last.at) < copiesEvery {
-		return err
-	}
-	last.at, last.rows = time.Now(), info.Next.Rows()
 	topic, err := source.OpenSpecTopic(ctx, r.t.cfg.Source, &r.spec.Stream)
 	if err != nil {
 		return err
 	}
 	defer topic.Close()
-	warning, err := duplicates.Check(ctx, topic, info)
+	warning, err := duplicates.Check(ctx, topic, info, r.initialCut())
 	if err != nil {
 		return err
 	}
-	last.notices = nil
-	if warning != "" {
-		last.notices = []wire.Notice{{Kind: wire.NoticeRepeats, What: warning}}
+	r.t.mu.Lock()
+	was := r.repeats
+	r.repeats = warning
+	r.t.mu.Unlock()
+	r.publishDuplicateRowsMetric(warning)
+	if (was == "") != (warning == "") {
+		jobrecord.RecordRepeats(ctx, r.log, r.t.cfg.Bucket, r.job, warning)
 	}
 	return nil
+}
+
+func (r *jobRunner) publishDuplicateRowsMetric(warning string) {
+	if f := r.t.cfg.Events.Noticed; f != nil {
+		f(r.job, wire.NoticeRepeats, min(1, len(warning)))
+	}
+}
+
+// allNotices returns the notices about the job's rows. The caller holds the trainer's mu.
+func (r *jobRunner) allNotices() []wire.Notice {
+	if r.repeats == "" {
+		return r.notices
+	}
+	return append([]wire.Notice{{Kind: wire.NoticeRepeats, What: r.repeats}}, r.notices...)
 }

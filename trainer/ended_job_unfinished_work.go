@@ -34,7 +34,7 @@ func unfinishedWorkOf(ctx context.Context, b *blob.Bucket, a *tidemill.Assignmen
 	if len(last.BadRows) > 0 {
 		left.dead = last
 	}
-	if a.State != tidemill.JobFinished || !hasTrainedRows(last) {
+	if a.State != tidemill.JobFinished || !canBecomeVersion(last) {
 		return left, nil
 	}
 	done, err := isFullyJudged(ctx, b, a.Spec.Model, last)
@@ -73,8 +73,8 @@ func findUndecidedVersion(ctx context.Context, b *blob.Bucket, model, lineage st
 	return registry.NewestCandidate(ctx, b, model, func(v *tidemill.Version) bool { return v.Lineage == lineage })
 }
 
-// hasTrainedRows reports whether a snapshot includes rows that the job itself has trained. Only such a snapshot can become a
-// candidate.
-func hasTrainedRows(m *snapshot.Manifest) bool {
-	return m.Examples > 0 && (m.Ancestor == nil || m.Parent != 0)
+// canBecomeVersion reports whether a snapshot includes rows that the job itself has trained, or is a trained graph.
+func canBecomeVersion(m *snapshot.Manifest) bool {
+	hasOwnRows := m.Examples > 0 && (m.Ancestor == nil || m.Parent != 0)
+	return hasOwnRows || isTrainedGraph(m)
 }

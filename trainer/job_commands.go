@@ -123,7 +123,7 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 		t.mu.Unlock()
 		return nil, unknown
 	}
-	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary, Offsets: r.offsets, OffsetsOf: r.offsetsOf}
+	live = &wire.JobLive{Notices: r.allNotices(), Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary, Offsets: r.offsets, OffsetsOf: r.offsetsOf}
 	links, load := r.links, r.load
 	live.Spent = slices.Collect(maps.Values(r.spent))
 	t.mu.Unlock()

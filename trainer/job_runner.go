@@ -113,6 +113,7 @@ type jobRunner struct {
 	size         snapshotTableSizes    // size of the tables in the snapshot that the field summary describes
 	deltaTrouble string                // the reason why deltas are failing; empty if they succeed
 	notices      []wire.Notice         // anomalies in the newest rows
+	repeats      string                // warns of duplicate rows in the topic; empty if there are few
 	links        []core.Link           // pairs of the job's nodes that cannot reach each other
 	waits        string                // the kind of node that the job is waiting for; empty if it has all it needs
 	overdue      string                // description of a wait that has stalled the job; empty if there is none
@@ -194,7 +195,7 @@ func (r *jobRunner) main(ctx context.Context) {
 		r.dead.run(ctx)
 	})
 	if !over {
-		for _, watch := range []func(context.Context){r.monitorNewRows, r.watchForNewPartitions, r.monitorShardLoad, r.monitorLag, r.requestDeltasPeriodically, r.replayNewClassDeadLetters} {
+		for _, watch := range []func(context.Context){r.monitorNewRows, r.monitorDuplicateRows, r.watchForNewPartitions, r.monitorShardLoad, r.monitorLag, r.requestDeltasPeriodically, r.replayNewClassDeadLetters} {
 			all.Go(func() { watch(ctx) })
 		}
 		if !r.runEventLoop(ctx) {

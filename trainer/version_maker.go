@@ -236,6 +236,11 @@ const mostRecovered = 20
 
 // makeVersion makes a version from a snapshot, unless the snapshot is skipped or postponed.
 func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) error {
+	if err := o.makeMissedTrainedGraphVersion(ctx, m); errors.Is(err, tidemill.ErrFenced) || ctx.Err() != nil {
+		return err
+	} else if err != nil {
+		o.log.Error("cannot make a version from the trained model in the graph file", "err", err)
+	}
 	late, at := o.passed == m, m.Created
 	if late {
 		at = time.Now()
@@ -247,10 +252,10 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 		o.r.t.announcePendingVersionCuts(o.model, cut, true)
 		o.updateRetention(ctx)
 	}()
-	if m.Number <= o.offered || !hasTrainedRows(m) || o.shouldSkipQueuedSnapshot(m) {
+	if m.Number <= o.offered || !canBecomeVersion(m) || o.shouldSkipQueuedSnapshot(m) {
 		return nil // the snapshot already has a version, has no rows trained by this job, or is skipped in favour of a later one
 	}
-	if err := o.chooseProbes(ctx, cut); err != nil {
+	if err := o.chooseProbes(ctx, m, cut); err != nil {
 		return err
 	}
 	if !late && at.Before(o.versionDueTime(m)) {

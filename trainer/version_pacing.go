@@ -68,6 +68,9 @@ const (
 
 // shouldSkipQueuedSnapshot reports whether m should be skipped in favour of the snapshots that are queued after it.
 func (o *versionMaker) shouldSkipQueuedSnapshot(m *snapshot.Manifest) bool {
+	if isTrainedGraph(m) {
+		return false
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := len(o.queue)

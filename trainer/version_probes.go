@@ -2,6 +2,8 @@ package trainer
 
 import (
 	"context"
+	"math"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
@@ -10,10 +12,13 @@ import (
 )
 
 // chooseProbes reads the probe rows for all future versions, unless it has them already. The rows lie before cut, so
-// the topic may drop them once the snapshot at cut has been processed.
-func (o *versionMaker) chooseProbes(ctx context.Context, cut tidemill.Cut) error {
+// the topic may drop them once the snapshot m, which is at that cut, has been processed.
+func (o *versionMaker) chooseProbes(ctx context.Context, m *snapshot.Manifest, cut tidemill.Cut) error {
 	if o.probes != nil {
 		return nil
+	}
+	if isTrainedGraph(m) { // no row may lie before its cut, so any row will do
+		cut = slices.Repeat(tidemill.Cut{math.MaxInt64}, len(cut))
 	}
 	err := retry.DoRead(ctx, o.log, "read the probe rows", func() (err error) {
 		o.probes, err = predict.SampleProbeRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), o.r.initialCut(), cut)

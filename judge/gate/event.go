@@ -37,6 +37,8 @@ type Offer struct {
 	// Elsewhere is true if the version was not made by the model's own job. It then becomes a challenger of the
 	// champion (challenger.go).
 	Elsewhere bool
+	// Pretrained is true if the version is the job's first, and was trained before the job began (trained_start.go).
+	Pretrained bool
 	// Rival is set, along with Elsewhere, if the version is a copy of a rival job's newest version. It is that job's
 	// name (rival.go).
 	Rival string

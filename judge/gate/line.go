@@ -260,6 +260,9 @@ func (l *Line) addCandidate(e *Offer) error {
 		}
 		l.s.Newest, l.s.Held = e.Version, 0
 		l.addLabelDelayScorer(e)
+		if e.Pretrained {
+			l.noteTrainedStart(e.Version)
+		}
 	}
 	l.cuts[e.Version] = e.Cut
 	l.open = e
@@ -389,12 +392,17 @@ func (l *Line) evidence(status string) []tidemill.Check {
 	if l.open == nil {
 		return []tidemill.Check{l.lineLossEvidence(status)}
 	}
-	_, _, checks := Decide(withoutStatisticalTests(l.cfg.Gate), Facts{Mechanics: l.open.Mechanics})
-	checks = append(checks[:len(checks)-1], l.lineLossEvidence(status))
+	checks := append(l.mechanicalChecks(), l.lineLossEvidence(status))
 	if len(l.open.Worse) > 0 {
 		checks = append(checks, l.predecessorEvidence(l.open, Passed))
 	}
 	return checks
+}
+
+// mechanicalChecks lists the checks of the waiting version that need no rows.
+func (l *Line) mechanicalChecks() []tidemill.Check {
+	_, _, checks := Decide(withoutStatisticalTests(l.cfg.Gate), Facts{Mechanics: l.open.Mechanics})
+	return checks[:len(checks)-1]
 }
 
 func (l *Line) decide(version int64, decision, reason string, checks []tidemill.Check) {

@@ -151,12 +151,19 @@ func (l *Line) addRowLosses(loss [numPredictors]float64, weight, unit float64, e
 			continue
 		}
 		l.addExcessLossToCUSUM(a, &loss, weight, unit)
+		if l.awaitsTrainedStart(a) {
+			continue
+		}
 		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.excessLossForTakeover(a) && s.Judged >= l.minScoredRowsToServe() && !s.isVetoedByDelayedLoss(a) && !l.isBlockedByMissingColumns(a) {
 			next, most = a, lost.Sum
 		}
 	}
 
-	if next != s.Serves && !s.ByHand {
+	switch {
+	case next == s.Serves || s.ByHand:
+	case l.isTakeoverByTrainedStart(next, e):
+		l.serveTrainedStart(next)
+	default:
 		was, evidence := l.servingVersion(), l.takeoverEvidence(next)
 		l.switchChampion(next)
 		if e.Live {

@@ -8,9 +8,11 @@ type LineState struct {
 	Serves int   `json:"serves"`
 	Newest int64 `json:"newest"`         // the job's newest accepted version, whether or not it serves
 	Kept   int64 `json:"kept,omitempty"` // the anchor, which takes over if the newest versions fall behind it
-	// Outside is true if the anchor is an import, a rival's version or a version of an earlier job.
+	// Outside is true if the anchor is an import, a rival's version, a version of an earlier job, or Start.
 	Outside bool `json:"outside,omitempty"`
 	ByHand  bool `json:"by_hand,omitempty"`
+	// Start is the job's first version if that was trained before the job began, and otherwise 0.
+	Start int64 `json:"start,omitempty"`
 	// Began is the end of the topic at the time the first version was ready to serve.
 	Began tidemill.Cut `json:"began,omitempty"`
 	// Counted holds the offsets up to which the gate has processed the losses of live rows.

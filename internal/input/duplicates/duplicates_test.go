@@ -5,16 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
-
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 func TestCopies(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
-	type row [3]int64
 	withID := func(i int) row { return row{r.Int64N(3000), int64(i), r.Int64N(2)} }
 	users := func(int) row { return row{r.Int64N(10_000), 0, r.Int64N(2)} }
 	never := func(int) int { return 0 }
@@ -26,27 +21,20 @@ func TestCopies(t *testing.T) {
 	}{
 		"batches":            {withID, batches, "dedup: {column: b}"},
 		"single rows":        {withID, func(i int) int { return i % 30 / 29 * (1 + r.IntN(20)) }, "dedup: {column: b}"},
-		"the whole file":     {withID, func(i int) int { return i / 4000 * 4000 }, "4000 of the newest 8000"},
-		"batches without id": {users, batches, "Remove the copies"},
+		"the whole file":     {withID, func(i int) int { return i / 4000 * 4000 }, "4,000 of 8,000"},
+		"batches without id": {users, batches, "Append each row once"},
 		"distinct rows":      {withID, never, ""},
 		"equal by chance":    {users, never, ""},
 		"few categories":     {func(int) row { return row{r.Int64N(5), r.Int64N(9), r.Int64N(2)} }, never, ""},
 		"a rare label":       {func(int) row { return row{r.Int64N(50_000), 0, r.Int64N(100) / 99} }, never, ""},
 		"a cycle":            {func(i int) row { return row{int64(i % 168), 0, int64(i % 2)} }, never, ""},
 	} {
-		whole := arrow.PrimitiveTypes.Int64
-		b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema([]arrow.Field{{Name: "a", Type: whole}, {Name: "b", Type: whole}, {Name: "y", Type: whole}}, nil))
 		all := make([]row, 8000)
 		for i := range all {
 			all[i] = c.event(i)
 			all[i] = all[i-c.back(i)]
-			for k, v := range all[i] {
-				b.Field(k).(*array.Int64Builder).Append(v)
-			}
 		}
-		found := newRowHashes(b.Schema())
-		found.add(b.NewRecordBatch())
-		if got := found.duplicateWarning(); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := warningFor(t, all, 1, nil, readCells); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}

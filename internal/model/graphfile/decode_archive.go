@@ -25,6 +25,7 @@ const (
 	entryManifest   = "manifest.json"
 	entryGraph      = "graph.pb"
 	entryParameters = "parameters.bin"
+	entryRows       = "rows.bin"
 )
 
 // LooksLikeGraphFile reports whether data begins like a graph file: a ZIP archive whose first entry is the manifest.
@@ -37,6 +38,7 @@ type File struct {
 	Manifest Manifest
 	GraphDef []byte      // serialized TensorFlow GraphDef, as stored in the file
 	Initial  [][]float32 // initial values of each of Manifest.Parameters, in row-major order
+	Rows     []TableRows // trained rows of each of Manifest.Tables
 	Hash     string      // SHA-256 of the whole file, in hexadecimal
 	// Forward reports, for each of Manifest.Inputs, whether the prediction depends on it.
 	Forward []bool
@@ -80,6 +82,9 @@ func Decode(data []byte, name string) (*File, error) {
 	if f.Initial, err = r.readInitialValues(m, parts[entryParameters]); err != nil {
 		return nil, err
 	}
+	if f.Rows, err = r.readTrainedRows(m, parts[entryRows]); err != nil {
+		return nil, err
+	}
 	sum := sha256.Sum256(data)
 	f.Hash = hex.EncodeToString(sum[:])
 	return f, nil
@@ -89,7 +94,7 @@ func Decode(data []byte, name string) (*File, error) {
 func (r *fileValidator) archiveEntries(data []byte) (map[string][]byte, error) {
 	const export = "make one with tidemill.keras.export(model, path)"
 	if len(data) > MaxBytes {
-		return nil, r.inputError("use smaller dense layers", "the file has %d bytes, more than %d MiB", len(data), MaxBytes>>20)
+		return nil, r.inputError("use smaller dense layers, or export the rows of fewer values", "the file has %d bytes, more than %d MiB", len(data), MaxBytes>>20)
 	}
 	z, err := zip.NewReader(bytes.NewReader(data), int64(len(data)))
 	if err != nil {
@@ -109,7 +114,7 @@ func (r *fileValidator) archiveEntries(data []byte) (map[string][]byte, error) {
 	var total uint64
 	for _, e := range z.File {
 		switch e.Name {
-		case entryManifest, entryGraph, entryParameters:
+		case entryManifest, entryGraph, entryParameters, entryRows:
 		case "model.weights.h5", "config.json", "metadata.json":
 			return nil, r.inputError(export, "this is a .keras file, which holds layers and weights but no graph")
 		case "saved_model.pb":

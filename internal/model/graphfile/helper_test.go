@@ -57,7 +57,7 @@ func (a *archive) pack(t testing.TB) []byte {
 	t.Helper()
 	if !a.stale {
 		parts := []any{}
-		for _, name := range []string{entryGraph, entryParameters} {
+		for _, name := range []string{entryGraph, entryParameters, entryRows} {
 			if b, ok := a.entries[name]; ok {
 				sum := sha256.Sum256(b)
 				parts = append(parts, map[string]any{"name": name, "bytes": len(b), "sha256": hex.EncodeToString(sum[:])})

@@ -41,15 +41,30 @@ func (p *Plan) writeSnapshotParts(ctx context.Context, b *blob.Bucket, m *snapsh
 			total += info.Bytes
 		}
 	}
-	v := p.shardCount(p.to)
+	c := newConverter(p, m.Examples)
+	return c.writeParts(ctx, b, name, total, limit, func() error {
+		// The first pass reads all shards, because a new dense block may need values from any old block.
+		want := func(shard int) bool { return c.pass == 0 || c.needsOldShard(shard) }
+		return snapshot.ReadParts(ctx, b, m.Parts, m.Layout, want, c)
+	})
+}
+
+// newConverter returns a converter for a source that has trained the given number of examples.
+func newConverter(p *Plan, examples int64) *converter {
+	return &converter{
+		p: p, oldShards: p.shardCount(p.from), newShards: p.shardCount(p.to), examples: uint64(examples),
+		seen: map[blockKey]snapshot.Block{}, aux: map[string][]byte{},
+	}
+}
+
+// writeParts writes a state of total bytes as parts of about limit bytes. It calls fill to supply the shards of each part.
+func (c *converter) writeParts(ctx context.Context, b *blob.Bucket, name snapshot.PartBlobNaming, total, limit int64, fill func() error) ([]snapshot.Part, error) {
+	v := c.newShards
 	groups := int(min(int64(v), max(1, (total+limit-1)/limit)))
-	c := &converter{p: p, oldShards: p.shardCount(p.from), newShards: v, examples: uint64(m.Examples), seen: map[blockKey]snapshot.Block{}, aux: map[string][]byte{}}
 	var parts []snapshot.Part
 	for g := range groups {
 		c.beginShardRange(g*v/groups, (g+1)*v/groups)
-		// The first pass reads all shards, because a new dense block may need values from any old block.
-		want := func(shard int) bool { return g == 0 || c.needsOldShard(shard) }
-		if err := snapshot.ReadParts(ctx, b, m.Parts, m.Layout, want, c); err != nil {
+		if err := fill(); err != nil {
 			return nil, err
 		}
 		c.pass++
@@ -62,7 +77,7 @@ func (p *Plan) writeSnapshotParts(ctx context.Context, b *blob.Bucket, m *snapsh
 		if err != nil {
 			return nil, err
 		}
-		part, err := snapshot.WritePart(ctx, b, prefix, p.to.Layout, images)
+		part, err := snapshot.WritePart(ctx, b, prefix, c.p.to.Layout, images)
 		if err != nil {
 			return nil, err
 		}

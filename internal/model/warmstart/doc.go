@@ -8,5 +8,7 @@
 // A value is carried over only if it has the same meaning in both jobs. Where the specs agree, values are copied bit
 // for bit, so a job that restarts with its own spec reaches the same digest as an uninterrupted one.
 //
+// NewGraphStart does the same for a job that starts from the trained weights in a graph file.
+//
 // The rules and the rejected alternatives are in docs/design/snapshots.md#warm-starts.
 package warmstart

@@ -131,6 +131,9 @@ func (r *Result) rebuildVersion(ctx context.Context, cfg *Config, v tidemill.Ver
 	if _, err := model.CompileFromStore(ctx, cfg.Store, &last.Spec, schema, engine.Options{Profile: last.Profile}); err != nil {
 		return err
 	}
+	if last.GraphSnapshot() == last.Number {
+		return r.rebuildTrainedGraph(ctx, cfg, v, last)
+	}
 	path, err := findSnapshotRange(ctx, cfg.Store, last, cfg.Since)
 	if err != nil {
 		return err
@@ -161,6 +164,33 @@ func (r *Result) rebuildVersion(ctx context.Context, cfg *Config, v tidemill.Ver
 		r.RowsPerS = math.Round(float64(r.Rows) / s)
 	}
 	return r.compareWithStoredVersion(ctx, cfg, v, made)
+}
+
+// rebuildTrainedGraph rebuilds the version of a graph file's trained model from m, the job's first snapshot. There are no rows to
+// train again.
+func (r *Result) rebuildTrainedGraph(ctx context.Context, cfg *Config, v tidemill.Version, m *snapshot.Manifest) error {
+	r.Since = m.Number
+	if err := copySnapshot(ctx, cfg, m); err != nil {
+		return err
+	}
+	if err := copyStoredFiles(ctx, cfg, &m.Spec); err != nil {
+		return err
+	}
+	return r.compareWithStoredVersion(ctx, cfg, v, m)
+}
+
+// copyStoredFiles copies the graph and model files of a spec to the scratch bucket.
+func copyStoredFiles(ctx context.Context, cfg *Config, s *tidemill.Spec) error {
+	for _, sum := range s.Stored() {
+		data, err := snapshot.ReadGraphFile(ctx, cfg.Store, sum)
+		if err == nil {
+			_, err = snapshot.WriteGraph(ctx, cfg.Scratch, data)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // versionSnapshotManifest returns the manifest of the snapshot from which a version was made.

@@ -62,14 +62,8 @@ func retrainRounds(ctx context.Context, cfg *Config, p *snapshotRange) (*snapsho
 	graph := func(ctx context.Context, sum string) ([]byte, error) {
 		return snapshot.ReadGraphFile(ctx, cfg.Store, sum)
 	}
-	for _, sum := range last.Spec.Stored() {
-		data, err := graph(ctx, sum)
-		if err == nil {
-			_, err = snapshot.WriteGraph(ctx, cfg.Scratch, data)
-		}
-		if err != nil {
-			return nil, err
-		}
+	if err := copyStoredFiles(ctx, cfg, &last.Spec); err != nil {
+		return nil, err
 	}
 	c := newStandInTrainer(p, from, cfg.Progress)
 	w := worker.New(worker.Config{

@@ -102,6 +102,10 @@ func LastRecordBeforeFences(n, since int64) int64 {
 // snapshot normally belongs to another lineage. After classes were added to a running job, it is instead the snapshot
 // of the same lineage that was converted for the new classes.
 type Ancestor struct {
+	// Graph is the SHA-256 of a graph file, if the lineage started from that file's trained weights. Snapshot is then the
+	// lineage's own first snapshot, and the other fields are zero.
+	Graph string `json:"graph,omitempty"`
+
 	Job       string `json:"job"`
 	Lineage   string `json:"lineage"`
 	Snapshot  int64  `json:"snapshot"`
@@ -115,6 +119,15 @@ type Ancestor struct {
 	// Lines lists the earlier lineages on the same stream that this one descends from, oldest first. The last is the
 	// ancestor's own lineage.
 	Lines []Line `json:"lines,omitempty"`
+}
+
+// GraphSnapshot returns the number of the snapshot that holds the trained weights of the graph file from which m's lineage
+// started. It returns 0 if the lineage did not start from such weights.
+func (m *Manifest) GraphSnapshot() int64 {
+	if m.Ancestor == nil || m.Ancestor.Graph == "" {
+		return 0
+	}
+	return m.Ancestor.Snapshot
 }
 
 // Line identifies an earlier training history (lineage) from which a job descends through warm starts, and the offsets

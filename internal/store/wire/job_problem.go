@@ -36,6 +36,7 @@ const (
 	ProblemPinned   = "pinned"   // an operator has chosen the serving version
 	ProblemBaseline = "baseline" // the constant baseline serves
 	ProblemWorse    = "worse"    // the serving version does worse than the baseline
+	ProblemOutput   = "output"   // a further output of a graph does worse than its constant
 	ProblemUnserved = "unserved" // no version serves
 	ProblemReplica  = "replica"  // a replica cannot load the serving version
 	ProblemReleases = "releases" // the nodes run different releases

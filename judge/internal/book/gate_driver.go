@@ -45,8 +45,9 @@ type Driver struct {
 	buffered  int                // the number of rows in buffer, before sampling
 	withdrawn []gate.Outcome     // withdrawals for which no former champion has been tried yet
 
-	taskMeter rows.TaskMeter
-	metrics   *tidemill.TaskMetrics // its last result
+	taskMeter   rows.TaskMeter
+	outputMeter rows.OutputMeter
+	metrics     *tidemill.TaskMetrics // their last result
 }
 
 // bufferedBatch is a batch that several versions may be scored on, at different times.
@@ -314,9 +315,10 @@ func (p *Driver) measureTask(b tidemill.Batch, wants []gate.Want) error {
 	if err := p.taskMeter.Add(&p.rows.Spec, s, unseen, 1); err != nil {
 		return err
 	}
-	p.metrics = p.taskMeter.Update(p.metrics)
+	var err error
+	p.metrics, err = p.outputMeter.Add(p.rows, s, unseen, p.taskMeter.Update(p.metrics))
 	p.book.SetTaskMetrics(p.metrics)
-	return nil
+	return err
 }
 
 // fillLabelsAndBaseline fills in the labels, the weights and the baseline's losses of a batch.

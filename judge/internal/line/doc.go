@@ -8,7 +8,7 @@
 //	backlog_scoring.go       scores a backlog by the versions that the job makes within it
 //	score_at_label_delay.go  scores rows at the label delay
 //	series_errors.go         measures each series of a forecast on those rows
-//	task_metrics.go          measures the served answers by the metrics of the job's task
+//	task_metrics.go          measures the served answers by the metrics of the job's task, and a graph's further outputs
 //	rival.go                 scores rival jobs and copies their versions; scoring_inputs.go gives them their windowed columns
 //	contender_quality.go     measures imports, labelled versions and rivals on the newest rows
 package line

@@ -52,6 +52,7 @@ type Driver struct {
 	delayed     labelDelayScoring
 	series      seriesErrors
 	taskMeter   rows.TaskMeter
+	outputMeter rows.OutputMeter
 
 	rivals   []*rival                         // the model's rivals, sorted by name
 	windows  map[string]*rows.OtherJobWindows // window state of the rivals, by the hash of their spec
@@ -99,7 +100,7 @@ func (p *Driver) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 func (p *Driver) tellGateIfAnchorIsForeign() {
 	if s := p.models.Scorer(p.line.Anchor().Version); s != nil {
 		v := s.Model().Version()
-		p.line.SetAnchorOutside(v.Outside() || v.Lineage != p.cfg.Lineage)
+		p.line.SetAnchorOutside(v.Outside() || v.Lineage != p.cfg.Lineage || rows.IsPretrained(&v, s.Model().Spec()))
 	}
 }
 
@@ -235,7 +236,7 @@ func (p *Driver) loadCandidateForGate(ctx context.Context, files *snapshot.Versi
 	case p.cfg.Running != "":
 		e.Elsewhere = v.Job != p.cfg.Running
 	}
-	e.Examples = v.Examples
+	e.Examples, e.Pretrained = v.Examples, rows.IsPretrained(v, &files.Spec)
 	if p.cfg.Gate.Delay.Time > 0 && !e.Elsewhere {
 		e.Time, err = p.newestTrainedEventTime(ctx, v, e.Cut)
 	}

@@ -173,6 +173,10 @@ func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by vers
 	if live {
 		p.rows.MonitorInputDrift(sample)
 	}
+	if err := p.measureFurtherOutputs(sample, by); err != nil {
+		sample.Rows.Release()
+		return err
+	}
 	in, err := p.scoringInputsForSample(ctx, b, sample, live)
 	defer in.release()
 	if err != nil {

@@ -1,6 +1,7 @@
 package line
 
 import (
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/rows"
@@ -35,4 +36,21 @@ func (p *Driver) measureTaskWithoutNewest(stored *predict.Scorer, in *scoringInp
 		return p.measureTask(p.models.Scorer(champion), in, e.Live)
 	}
 	return nil
+}
+
+// measureFurtherOutputs adds a batch to the losses of a graph's further outputs. They are those of the anchor if it serves, and
+// otherwise those of the job's version by.
+func (p *Driver) measureFurtherOutputs(b tidemill.Batch, by versionScoringTurn) error {
+	s := p.models.Scorer(by.version)
+	if anchor := p.line.Champion(); p.line.Frozen() && b.Range.First >= rows.PartitionOffsetInCut(anchor.Cut, b.Partition) {
+		if own := p.models.Scorer(anchor.Version); own != nil && own.Model().Version().Lineage == p.cfg.Lineage {
+			s = own
+		}
+	}
+	if s == nil {
+		return nil
+	}
+	metrics, err := p.outputMeter.Add(p.rows, s, b, p.line.TaskMetrics())
+	p.line.SetTaskMetrics(metrics)
+	return err
 }

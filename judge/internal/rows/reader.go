@@ -172,7 +172,17 @@ func (r *Reader) CutInJudgedTopic(v *tidemill.Version, s *tidemill.Spec) tidemil
 // PaddedVersionCut returns the offsets in the judged topic up to which a version was trained, padded or truncated to the topic's
 // r.Parts partitions.
 func (r *Reader) PaddedVersionCut(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
-	return r.PadCutToPartitionCount(r.CutInJudgedTopic(v, s))
+	cut := r.PadCutToPartitionCount(r.CutInJudgedTopic(v, s))
+	if IsPretrained(v, s) && s.Stream.Topic == r.Spec.Stream.Topic {
+		// The rows before the job's start only fill its windows, and the model may have been trained on them.
+		return cut.Max(r.PadCutToPartitionCount(s.Train.Begun))
+	}
+	return cut
+}
+
+// IsPretrained reports whether v is the trained model of a graph file, before its job has trained any row. s is its spec.
+func IsPretrained(v *tidemill.Version, s *tidemill.Spec) bool {
+	return s.Architecture.Trained && v.Examples == 0 && !v.Outside()
 }
 
 // VersionCutCappedAtEnd returns the offsets up to which a version was trained, capped at the topic's end. A version may have been

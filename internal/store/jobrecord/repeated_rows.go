@@ -1,0 +1,40 @@
+package jobrecord
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+
+	"gocloud.dev/blob"
+)
+
+// This file keeps the warning that a job's rows are repeated, as events in the job's history.
+
+// Kinds of event.
+const (
+	eventRepeats = "repeats" // Event.What is the warning
+	eventUnique  = "unique"  // the warning no longer holds
+)
+
+// RecordRepeats records a warning that the job's rows are repeated. An empty warning ends the last one.
+func RecordRepeats(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, warning string) {
+	if warning == "" {
+		LogAndAppendEvent(ctx, log, b, job, eventUnique, "few of the topic's rows are repeated now")
+		return
+	}
+	LogAndAppendEvent(ctx, log, b, job, eventRepeats, warning)
+}
+
+// RecordedRepeats returns the last warning that was recorded since the job was submitted, or "".
+func RecordedRepeats(ctx context.Context, b *blob.Bucket, job string) (string, error) {
+	events, err := Events(ctx, b, job)
+	for _, e := range slices.Backward(events) {
+		switch e.Kind {
+		case eventRepeats:
+			return e.What, nil
+		case eventUnique, "submitted":
+			return "", nil
+		}
+	}
+	return "", err
+}

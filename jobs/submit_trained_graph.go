@@ -1,0 +1,101 @@
+package jobs
+
+import (
+	"context"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/model/graphfile"
+	"github.com/tidemill/tidemill/internal/model/warmstart"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+)
+
+// This file starts a job from the trained weights in its graph file.
+
+// trainedGraph is the part of a submit that only a graph file with trained weights has.
+type trainedGraph struct {
+	file  *graphfile.File       // nil unless the job's graph file has trained weights
+	start *warmstart.GraphStart // nil if the job does not start from these weights
+}
+
+// planTrainedGraphStart checks that the job can start from the trained weights in its graph file, if there are any.
+func (j *pendingJob) planTrainedGraphStart(m *model.Model) error {
+	if j.graph == nil {
+		return nil
+	}
+	s := j.doc.Spec
+	f, err := graphfile.Decode(j.graph, s.Architecture.File)
+	if err != nil || (!f.Manifest.Trained && !f.Manifest.HasRows()) {
+		return err
+	}
+	j.trained.file = f
+	switch {
+	case j.origin != nil:
+		j.addUserNote("the job starts from the snapshot's state. The graph file's trained weights are used only for dense parameters that the snapshot lacks, " +
+			"and its trained rows are not used. To start from the file, leave --from out")
+		return nil
+	case !edition.TrainedGraphs.In(s.Rules):
+		return j.doc.ErrorAt("rules", tidemill.Invalid("rules: %d cannot start from the trained weights in the graph file", edition.TrainedGraphs.RulesKeyAdvice(), s.Rules))
+	case j.offline && f.Manifest.HasRows():
+		return j.doc.ErrorAt("architecture.file", tidemill.Invalid("a backtest cannot start from the trained embeddings in the graph file",
+			"submit the job and use tidemill evaluate, or backtest an export of the untrained model"))
+	}
+	if j.trained.start, err = warmstart.NewGraphStart(f, m); err != nil {
+		return j.doc.ErrorAt("architecture.file", err)
+	}
+	j.out.Notes = append(j.out.Notes, j.trained.start.Notes...)
+	return nil
+}
+
+// warnOfRowsSeenByKeras warns that a trained model may have learned the topic's rows, unless the job file says where to start.
+func (j *pendingJob) warnOfRowsSeenByKeras(context.Context) error {
+	s := j.doc.Spec
+	saysStart := j.offsets || j.doc.Says("stream.from") || s.Stream.FromEventTime != ""
+	hasBacklog := j.info.Next.Rows() > tidemill.Cut(s.Stream.Offsets).Rows()
+	if j.trained.start != nil && j.trained.file.Manifest.Trained && hasBacklog && !saysStart {
+		j.addUserNote("the model is already trained, and the job reads the topic from its first row. Rows on which Keras trained it are not unseen, " +
+			"so their losses are too low. To start after them, set stream.from_event_time, or stream.from: latest")
+	}
+	return nil
+}
+
+// storeGraphWithoutRows stores a copy of the graph file without its trained rows, and makes the job refer to that copy.
+// Workers, servers and scorers therefore never load the rows.
+func (j *pendingJob) storeGraphWithoutRows(ctx context.Context) (err error) {
+	if f := j.trained.file; f == nil || !f.Manifest.HasRows() {
+		return nil
+	}
+	if j.graph, err = j.trained.file.EncodeWithoutRows(); err != nil {
+		return err
+	}
+	sum, err := snapshot.WriteGraph(ctx, j.svc.cfg.Bucket, j.graph)
+	if err != nil {
+		return err
+	}
+	j.svc.uploads.Note(sum)
+	j.doc.Spec.Architecture.Graph = sum // the plan of a warm start shares this spec
+	j.a.Spec.Architecture.Graph = sum
+	return nil
+}
+
+// writeTrainedGraphSnapshot writes the first snapshot of a job that starts from the trained weights in its graph file.
+func (j *pendingJob) writeTrainedGraphSnapshot(ctx context.Context) error {
+	if j.trained.start == nil {
+		return nil
+	}
+	m, err := model.CompileWithOptions(&j.a.Spec, j.info.Schema, engine.Options{Graph: j.graph})
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	_, err = j.svc.commitFirstSnapshot(ctx, &j.a, func(name snapshot.PartBlobNaming) (*snapshot.Manifest, error) {
+		first, err := j.trained.start.Write(ctx, j.svc.cfg.Bucket, m, name)
+		if err == nil {
+			first.StreamTopic, first.StreamIdentity = j.a.Spec.Stream.Topic, j.a.Identity
+		}
+		return first, err
+	})
+	return err
+}
