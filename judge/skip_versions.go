@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
 // This file lets a judge that is behind skip to the newest version.
@@ -78,7 +79,7 @@ func (r *modelJudge) supersedeUnreadVersion(ctx context.Context, n int64, waitin
 	}
 	b := r.j.cfg.Bucket
 	v, err := registry.ReadVersionMetadata(ctx, b, r.model, n)
-	if err != nil || v.Outside() || v.Lineage != r.job.lineage || v.Examples == 0 {
+	if err != nil || v.Outside() || v.Lineage != r.job.lineage || rows.IsPretrained(&v, &r.rows.Spec) {
 		return false, ctx.Err() // offering the version reports any other error
 	}
 	previous := v.Cut.Rows()

@@ -1,0 +1,39 @@
+package streams
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/dev/e2e"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/store/wire"
+)
+
+// A history that is appended again is reported by submit and by the job, also after the job has ended.
+func TestRepeatedHistoryIsReported(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
+	history := timedEvents(r, 500, time.Now().Add(-time.Hour), time.Second, 3)
+	s := e2e.Start(t, t.TempDir(), node.Config{})
+	reports := func(job string) bool {
+		return slices.ContainsFunc(s.Status(job).Problems, func(p wire.Problem) bool { return p.Kind == wire.NoticeRepeats })
+	}
+	sendEvents(s, "sent", 3, history)
+	if notes := submitText(s, "model: live\nstream: {topic: sent}\n"+onX); strings.Contains(notes, "repeated") || reports("live") {
+		t.Errorf("rows that were appended once are reported: %s", notes)
+	}
+	r.Shuffle(len(history), func(i, k int) { history[i], history[k] = history[k], history[i] })
+	sendEvents(s, "sent", 3, history)
+	if notes := submitText(s, "model: ended\nstream: {topic: sent}\ntrain: {until_end: true}\n"+onX); !strings.Contains(notes, "500 of 1,000") {
+		t.Errorf("submit says: %s", notes)
+	}
+	s.Finish("ended")
+	if !reports("ended") {
+		t.Error("the finished job does not report the copies")
+	}
+	s.Until("the running job reports the copies", func() bool { return reports("live") })
+}
