@@ -126,7 +126,7 @@ func newJobCommand(a *app) *cobra.Command {
 			case verb == "watch":
 				return a.watchJob(ctx, c, name)
 			case verb == "wait":
-				return a.waitForJobCondition(ctx, c, name, u)
+				return a.waitForJobCondition(ctx, &p, c, name, u)
 			default:
 				return a.controlJob(ctx, c, name, verb, budget)
 			}

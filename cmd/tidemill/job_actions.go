@@ -78,13 +78,14 @@ func (a *app) watchJob(ctx context.Context, c *connect.Cluster, name string) err
 }
 
 // waitForJobCondition waits for a condition, and then prints the job's status.
-func (a *app) waitForJobCondition(ctx context.Context, c *connect.Cluster, name string, until jobctl.WaitCondition) error {
+func (a *app) waitForJobCondition(ctx context.Context, p *connect.Target, c *connect.Cluster, name string, until jobctl.WaitCondition) error {
 	b := a.console().NewBar()
 	st, err := jobctl.Wait(ctx, c, name, until, func(st jobs.Status) { b.Show(-1, jobStatusLine(st)) })
 	b.Done()
 	if err != nil {
 		return err
 	}
+	jobctl.WaitForReplica(ctx, p, c, st)
 	return a.printResult(st, func(w io.Writer) { showJob(w, st) })
 }
 

@@ -152,3 +152,15 @@ def test_new_rows_change_the_answers_before_the_next_version(shop: tidemill.Loca
         return live.version == stored.version and outputs_of(live)["bought"][0] != outputs_of(stored)["bought"][0]
 
     until(differs_from_the_stored_version, "live updates answer")
+
+
+@pytest.mark.parametrize("waiter", ["python", "program"])
+def test_the_last_version_answers_after_a_wait(waiter: str, shop: tidemill.LocalNode, binary: Path, tmp_path: Path) -> None:
+    graph = tidemill.keras.export(model(), tmp_path / "shop.graph", verbose=False)
+    spec = {"model": waiter, "stream": {"topic": "views"}, "label": {"column": "clicked"}, "architecture": graph.architecture}
+    job = shop.client.submit(spec, until_end=True)
+    if waiter == "python":
+        job.wait(timeout=PATIENCE)
+    else:
+        subprocess.run([str(binary), "job", waiter, "wait", "--data-dir", str(shop.data_dir)], check=True, capture_output=True)
+    assert shop.client.predict(waiter, {"item": 2, "price": 0.1}).version == job.status().champion

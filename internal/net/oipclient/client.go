@@ -118,6 +118,17 @@ func (c *Client) Describe(ctx context.Context, model, version string) (ModelMeta
 	return d, nil
 }
 
+// NewestLoadedVersion returns the highest number among the versions of a model that the replica has loaded, or 0.
+func (c *Client) NewestLoadedVersion(ctx context.Context, model string) (newest int64, err error) {
+	m, err := c.rpc.ModelMetadata(ctx, &servingpb.ModelMetadataRequest{Name: model})
+	for _, text := range m.GetVersions() {
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+			newest = max(newest, n)
+		}
+	}
+	return newest, err
+}
+
 // A PredictionResponse holds predictions and the version that made them.
 type PredictionResponse struct {
 	Version int64

@@ -21,10 +21,11 @@ from ._status import VALIDATING as VALIDATING
 from ._status import Alerts as Alerts
 from ._status import JobStatus as JobStatus
 from ._status import Report as Report
-from .errors import InvalidError, JobFailedError, NotFoundError
+from .errors import DeniedError, InvalidError, JobFailedError, NotFoundError
 from .models import ServedLoss as ServedLoss
 from .models import Version
 
+LOADING = 20.0  # most seconds that a wait gives the serving node to load a TensorFlow model
 SETTLED = 10.0  # seconds without a pending decision after which a finished job is assumed to publish no more versions
 
 
@@ -93,7 +94,20 @@ class Job:
         if not state and not examples and not champion:
             state = FINISHED
         with self._jobs.watch(self.name) as news:
-            return self._until(news, state, examples, champion, timeout)
+            status = self._until(news, state, examples, champion, timeout)
+        self._await_tensorflow(status)
+        return status
+
+    def _await_tensorflow(self, status: JobStatus) -> None:
+        """Gives the serving node time to load the champion if that is a TensorFlow model, whose process has to start."""
+        try:
+            versions = self.versions() if status.champion else []
+        except (DeniedError, NotFoundError):
+            return
+        if any(v.number == status.champion and v.profile.startswith("tensorflow") for v in versions):
+            end = time.monotonic() + LOADING
+            while time.monotonic() < end and not self._answers(status.model, status.champion):
+                time.sleep(0.02)
 
     def _until(self, news: News, state: str, examples: int, champion: int, timeout: float | None) -> JobStatus:
         """Implements `wait`, using the status updates from `news`."""
