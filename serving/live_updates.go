@@ -155,7 +155,7 @@ func (s *Server) applyDelta(ctx context.Context, m *servedModel, d *delta.Delta)
 	if err != nil {
 		return err
 	}
-	if err := warmUpAndVerify(next); err != nil {
+	if err := verify(next); err != nil {
 		next.Close()
 		return err
 	}

@@ -65,7 +65,10 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 			loaded.Close()
 		}
 	}()
-	if err = warmUpAndVerify(loaded); err != nil {
+	if err = verify(loaded); err == nil {
+		err = loaded.WarmUp()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
 	}
 	replaced, err := s.replacedSpec(ctx, m.name, loaded.Version())
@@ -134,13 +137,10 @@ func (s *Server) loadIncrementally(ctx context.Context, m *servedModel, manifest
 	return predict.LoadOnTopOfBase(files, base.model, s.cfg.Isolator)
 }
 
-// warmUpAndVerify warms m up and runs the checks that need no labels.
-func warmUpAndVerify(m *predict.Model) error {
+// verify runs the checks that need no labels.
+func verify(m *predict.Model) error {
 	if err := m.CheckFinite(); err != nil {
 		return fmt.Errorf("%w: %v", tidemill.ErrCorrupt, err)
-	}
-	if err := m.WarmUp(); err != nil {
-		return err
 	}
 	rows, diff, err := m.CheckProbeRows()
 	if err != nil {

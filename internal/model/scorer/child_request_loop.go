@@ -243,9 +243,12 @@ func (l *childSocketHandler) scoreBatch(m engine.Model, f modelInfo, op byte) (l
 		if n > 0 {
 			l.step.Predict(l.preds, &l.req.in, l.req.lookups, &p)
 		}
-	} else if res := l.step.Evaluate(&l.req.in, l.req.lookups, &p); l.step.Err() == nil {
-		l.preds = append(l.preds[:0], res.Predictions...)
-		losses = res.Losses
+	} else {
+		res := l.step.Evaluate(&l.req.in, l.req.lookups, &p)
+		if l.step.Err() == nil {
+			l.preds = append(l.preds[:0], res.Predictions...)
+			losses = res.Losses
+		}
 	}
 	if err := l.step.Err(); err != nil {
 		return nil, err
