@@ -44,7 +44,8 @@ tensorflow: ## ./tidemill with the engine tensorflow; needs cc, and Python with 
 test-tensorflow: ## the tests of the engine tensorflow
 	$(TENSORFLOW) && go vet -tags tensorflow ./internal/model/engines/tensorflow ./internal/dev/e2e/training ./cmd/tidemill \
 		&& go test -tags tensorflow ./internal/model/engines/tensorflow/... ./internal/model ./internal/model/scorer \
-		&& go test -tags tensorflow -run TensorFlow ./internal/dev/e2e/training
+		&& go test -tags tensorflow -run TensorFlow ./internal/dev/e2e/training \
+		&& TIDEMILL_TEST_SLOW=1 go test -tags tensorflow -run 'TestEveryTaskAtEveryEntrance/graph' ./cmd/tidemill
 
 kernels: ## recompile the GPU kernels and the bridge after a change to internal/model/engines/cuda; needs Python with pip
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" \

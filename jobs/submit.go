@@ -127,6 +127,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.checkZeroRows,
 		j.checkRivalComparable,
 		j.warnOfLostQuantiles,
+		j.warnOfLostOutputs,
 		j.capClassesForArchitecture,
 		j.setLanes,
 		j.markUnusedKafkaColumns,

@@ -1,14 +1,16 @@
 """Builds the program `tidemill` from the Go sources in the parent folder, and adds it to the package.
 
 $TIDEMILL_PROGRAM selects the mode. `auto` (the default) omits the program if it cannot be built; the command `tidemill` then
-prints the reason and a remedy. `required` fails instead, and `none` always omits it. A path names a prebuilt program. $GOOS
-and $GOARCH select another platform, as for `go build`.
+prints the reason and a remedy. `required` fails instead, and `none` always omits it. A path names a prebuilt program.
+`tensorflow` builds the program with the engine that trains Keras models, which needs a C compiler. $GOOS and $GOARCH select
+another platform, as for `go build`.
 """
 
 from __future__ import annotations
 
 import os
 import platform
+import shlex
 import shutil
 import subprocess
 import sys
@@ -45,25 +47,25 @@ class ProgramHook(BuildHookInterface):  # type: ignore[misc]
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         how = os.environ.get("TIDEMILL_PROGRAM", "auto")
-        if how not in ("auto", "required", "none") and not Path(how).is_file():
-            raise ValueError(f"TIDEMILL_PROGRAM is {how!r} (use auto, required, none or the path of a program)")
+        if how not in ("auto", "required", "tensorflow", "none") and not Path(how).is_file():
+            raise ValueError(f"TIDEMILL_PROGRAM is {how!r} (use auto, required, tensorflow, none or the path of a program)")
         self.made = Path(tempfile.mkdtemp(prefix="tidemill-build-"))
         script = self.made / "tidemill"
         try:
             if how == "none":
                 raise NoProgramError("it was left out on purpose, by TIDEMILL_PROGRAM=none")
-            if how in ("auto", "required"):
-                target = build(Path(self.root).parent, script)
+            if how in ("auto", "required", "tensorflow"):
+                target = build(Path(self.root).parent, script, tensorflow=how == "tensorflow")
             else:
                 shutil.copy(how, script)
                 target = host()
             build_data["pure_python"] = False
-            if target in TAGS:
+            if target in TAGS and how != "tensorflow":  # that engine needs this machine's C library
                 build_data["tag"] = f"py3-none-{TAGS[target]}"
             else:
                 build_data["infer_tag"] = True  # tag the wheel for this machine only
         except NoProgramError as e:
-            if how == "required":
+            if how in ("required", "tensorflow"):
                 raise
             self.app.display_warning(f"the package is made without the program tidemill: {e}")
             script.write_text(STAND_IN.format(why=str(e)))
@@ -81,7 +83,7 @@ def host() -> str:
     return f"{os.environ.get('GOOS') or sys.platform}/{os.environ.get('GOARCH') or arch}"
 
 
-def build(sources: Path, out: Path) -> str:
+def build(sources: Path, out: Path, *, tensorflow: bool) -> str:
     """Builds the program and returns its platform."""
     if not (sources / "cmd" / "tidemill").is_dir():
         raise NoProgramError("the Go sources are not beside the Python package (install it from the whole repository)")
@@ -92,6 +94,11 @@ def build(sources: Path, out: Path) -> str:
     env = {"GOGC": "400", **os.environ, "CGO_ENABLED": "0"}
     target = run([go, "env", "GOOS", "GOARCH"], sources, env).replace("\n", "/")
     command = [go, "build", "-ldflags", "-s -w", "-o", str(out)]
+    if tensorflow:
+        setup = [go, "run", "-buildvcs=false", "./internal/model/engines/tensorflow/setup", "-no-library"]
+        settings = shlex.split(Path(run(setup, sources, env)).read_text(), comments=True)
+        env |= dict(setting.split("=", 1) for setting in settings)
+        command += ["-tags", "tensorflow"]
     try:
         run([*command, "./cmd/tidemill"], sources, env)
     except NoProgramError as e:

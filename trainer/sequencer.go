@@ -207,7 +207,8 @@ func (s *sequencer) mergedRowsEvent(next merged.SequencerResult) *core.Event {
 		s.at[p] += n
 	}
 	s.rank += next.Rows
-	if t := &s.a.Spec.Train; next.Rows > 0 {
+	if next.Rows > 0 {
+		t := &s.a.Spec.Train
 		s.waiting.add(s.rank, next, t.Linger)
 		if t.MinBatch > 0 {
 			s.waitingForMinBatch.add(s.rank, next, t.SmallBatchWait())

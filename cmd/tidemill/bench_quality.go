@@ -44,6 +44,10 @@ learners on the same rows. --protocols chooses among these comparisons.
            A job that recommends and eight peers predict the last 30 % of each log in --data FOLDER:
            MovieLens, and any csv file with the columns ts (Unix seconds), user and item. This
            comparison runs alone, and prints the hit rate and NDCG of the top ten items.
+  keras    Three Keras models make one pass over MovieLens in --data FOLDER: as jobs without settings
+           on two workers and a parameter server, and in Keras with Adam. This comparison runs alone,
+           and prints the mean AUC of --seeds runs. It needs the engine tensorflow, and a --python
+           that has the package tidemill with its extra keras.
 
 Losses are means: log loss, or half the squared error. With --json the output is a list of objects.
 The table of the first two protocols has these columns.
@@ -117,6 +121,9 @@ tables in time order. pip uses its configured package index.`,
 			if slices.Equal(cfg.Protocols, []string{"recommend"}) {
 				return a.benchRecommendations(cmd.Context(), cfg)
 			}
+			if slices.Equal(cfg.Protocols, []string{"keras"}) {
+				return a.benchKerasModels(cmd.Context(), cfg)
+			}
 			results, err := bench.Quality(cmd.Context(), cfg)
 			if err != nil {
 				return err
@@ -144,7 +151,7 @@ tables in time order. pip uses its configured package index.`,
 	fl.IntVar(&cfg.Rate, "rate", 0, "rows per second to replay to a serving node (default 0: train at full speed)")
 	fl.StringVar(&cfg.Venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
 	fl.StringVar(&cfg.Python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
-	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream, forecast, anomalies, recommend")
+	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream, forecast, anomalies, recommend, keras")
 	fl.IntVar(&cfg.Chunk, "chunk", 50, "stream: rows that are predicted before their labels are appended")
 	fl.IntVar(&cfg.StreamRows, "stream-rows", 10_000, "stream: rows of a table to use, including the first 2,000")
 	fl.StringVar(&cfg.Cache, "cache", "", "folder that keeps the peers' results, so that a later run measures only Tidemill")

@@ -159,6 +159,21 @@ func (a *app) benchRecommendations(ctx context.Context, cfg bench.QualityConfig)
 	})
 }
 
+// benchKerasModels runs and prints the comparison "keras".
+func (a *app) benchKerasModels(ctx context.Context, cfg bench.QualityConfig) error {
+	results, err := bench.KerasModels(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return a.printResult(results, func(w io.Writer) {
+		var rows [][]string
+		for _, r := range results {
+			rows = append(rows, []string{r.Model, r.Output, fmt.Sprintf("%.4f", r.AUC), fmt.Sprintf("%.4f", r.KerasAUC), fmt.Sprint(r.KerasBatch)})
+		}
+		display.Table(w, "MODEL OUTPUT TIDEMILL KERAS KERAS-BATCH", rows)
+	})
+}
+
 // formatDetection returns the AUC and the average precision as one cell.
 func formatDetection(d bench.Detection) string {
 	return fmt.Sprintf("%.3f / %.3f", d.AUC, d.AveragePrecision)

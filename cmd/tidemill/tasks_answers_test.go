@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -32,8 +33,8 @@ func (a rowAnswer) isNear(label, tolerance float64) bool {
 
 // output returns an output in a form that does not depend on the entrance.
 func (a rowAnswer) output(name string) any {
-	if name == "prediction" {
-		return a.prediction()
+	if name == "prediction" || slices.Contains(graphOutputs(), name) {
+		return float64(float32(jsonNumber(a[name])))
 	}
 	if list, ok := a[name].([]any); ok && name == task.ProbabilitiesOutput {
 		var narrow []float32
@@ -57,6 +58,9 @@ func (m *taskModel) outputNames() []string {
 	}
 	if m.task.Has(task.Horizon) {
 		names = append(names, "stale")
+	}
+	if m.graphFile != "" {
+		names = append(names, graphOutputs()...)
 	}
 	for _, f := range task.UsualOutputs(m.spec) {
 		names = append(names, f.Name)

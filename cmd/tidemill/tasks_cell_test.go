@@ -27,6 +27,7 @@ type taskModel struct {
 	requestsFile string // the requests, with their labels
 	replayFile   string // the history, followed by the requests without labels
 	shopsFile    string // the joined table; "" if the model has none
+	graphFile    string // the path of the Keras model; "" for a built-in model
 
 	spec *tidemill.Spec // the complete job
 
@@ -43,11 +44,17 @@ func submitTaskModel(t *testing.T, cluster *taskCluster, tk *task.Task, joined b
 	if joined {
 		m.joinShops(t)
 	}
+	return m.submit(t)
+}
+
+// submit produces the model's rows and starts its job. It returns m.
+func (m *taskModel) submit(t *testing.T) *taskModel {
+	t.Helper()
 	m.historyFile = tempTextFile(t, "history.csv", shopCSV(m.rows(0, historyRows)))
 	m.requestsFile = tempTextFile(t, "requests.csv", shopCSV(m.requests()))
 	m.replayFile = tempTextFile(t, "replay.csv", shopCSV(m.replayRows()))
 	m.produce(t, m.name, m.rows(0, historyRows))
-	cluster.submit(t, "job.yaml", m.job(m.name, m.name))
+	m.cluster.submit(t, "job.yaml", m.job(m.name, m.name))
 	return m
 }
 

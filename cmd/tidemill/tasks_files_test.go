@@ -1,11 +1,11 @@
 package main
 
 import (
-	"context"
 	"encoding/csv"
 	"encoding/json"
 	"fmt"
-	"io"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 
@@ -35,18 +35,18 @@ func checkServe(c *taskCell) {
 	}
 	requests := strings.Replace(text.String(), "shops.size", "unused", 1) // the server must look the size up
 	args := append([]string{"serve", c.export(), "--listen", ":0", "--serve-grace", "1ms", "--log-level", "error", "--json"}, c.joinFlags()...)
-	ctx, stop := context.WithCancel(c.Context())
-	printed, stdout := io.Pipe()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		run(ctx, args, strings.NewReader(""), stdout, c.Output())
-		stdout.Close()
-	}()
+	server := exec.CommandContext(c.Context(), "tidemill", args...) // a process of its own, because it starts a child for a graph
+	server.Stderr = c.Output()
+	printed, err := server.StdoutPipe()
+	if err == nil {
+		err = server.Start()
+	}
+	if err != nil {
+		c.Fatal(err)
+	}
 	defer func() {
-		stop()
-		printed.Close()
-		<-done
+		_ = server.Process.Signal(os.Interrupt)
+		_ = server.Wait()
 	}()
 	var addresses struct{ GRPC string }
 	if err := json.NewDecoder(printed).Decode(&addresses); err != nil || addresses.GRPC == "" {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/model/engines/tensorflow"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -91,7 +92,7 @@ func TestTasksAndEntrancesAreComplete(t *testing.T) {
 }
 
 // Every task gives the served answers at every entrance, or the refusal of the table of tasks. So does a model with a joined
-// table: a classifier, and in the long tier one of each task.
+// table: a classifier, and in the long tier one of each task. So does a Keras model, if the program has its engine.
 func TestEveryTaskAtEveryEntrance(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it trains about ten jobs for each task")
 	cluster := startTaskCluster(t, t.TempDir())
@@ -102,6 +103,9 @@ func TestEveryTaskAtEveryEntrance(t *testing.T) {
 			models = append(models, submitTaskModel(t, cluster, tk, true))
 		}
 	}
+	if tensorflow.Built {
+		models = append(models, newGraphModel(t, cluster).submit(t))
+	}
 	for _, m := range models {
 		m.recordAnswers(t)
 	}
@@ -110,6 +114,9 @@ func TestEveryTaskAtEveryEntrance(t *testing.T) {
 
 	for _, m := range models {
 		for _, e := range allEntrances() {
+			if m.graphFile != "" && e.name == "learn" { // learn chooses its own model
+				continue
+			}
 			t.Run(m.name+"/"+e.name, func(t *testing.T) {
 				t.Parallel()
 				c := &taskCell{T: t, taskModel: m}

@@ -11,7 +11,7 @@ import (
 // completeJob returns the task's job with all inferred settings under another model name. format is --yaml or --sql.
 func (c *taskCell) completeJob(format, model string) string {
 	c.Helper()
-	text := c.cluster.mustRun(c.T, "job", c.name, format)
+	text := c.storedJob(format, c.name)
 	return strings.NewReplacer("model: "+c.name, "model: "+model, "CREATE MODEL "+c.name, "CREATE MODEL "+model).Replace(text)
 }
 
@@ -62,7 +62,11 @@ func checkRival(c *taskCell) {
 	}
 	model, rival := c.name+"_weak", c.name+"_strong"
 	c.produce(c.T, model, c.rows(0, historyRows))
-	c.cluster.submit(c.T, "job.yaml", strings.Replace(c.job(model, model), "ignore: [", "ignore: [price,", 1))
+	weak := c.job(model, model)
+	if c.graphFile != "" { // a graph cannot do without one of its inputs
+		weak = taskFixtures()[c.task].job(model, model)
+	}
+	c.cluster.submit(c.T, "job.yaml", strings.Replace(weak, "ignore: [", "ignore: [price,", 1))
 	c.cluster.submit(c.T, "job.yaml", c.job(rival, model), "--rival-of", model)
 	c.cluster.awaitJob(c.T, model)
 	c.trainedAnswers(rival, c.requestsFile)
@@ -103,7 +107,7 @@ func checkRollback(c *taskCell) {
 	first := c.cluster.awaitJob(c.T, model)["champion"]
 	firstName := fmt.Sprint(model, "@", first)
 	c.produce(c.T, model, c.rows(firstRows, historyRows))
-	c.cluster.submit(c.T, "job.yaml", c.cluster.mustRun(c.T, "job", model, "--yaml"), "--from", firstName)
+	c.cluster.submit(c.T, "job.yaml", c.storedJob("--yaml", model), "--from", firstName)
 	c.wantNumber("the examples of both jobs", c.cluster.awaitJob(c.T, model)["examples"], historyRows)
 	versions := c.cluster.results(c.T, "versions", model)
 	last := versions[len(versions)-1]["version"]

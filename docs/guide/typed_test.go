@@ -22,6 +22,7 @@ import (
 //	TIDEMILL_TEST_PAGES    enables the test; with the value print, it logs all output
 //	TIDEMILL_TEST_PROGRAM  a program that replaces every compilation. Without it, README.md compiles its own, and the other pages share one
 //	TIDEMILL_TEST_PYTHON   a Python with the package tidemill, pandas, scikit-learn and LightGBM
+//	TIDEMILL_REQUIRE_TENSORFLOW  set if that Python has Keras, and that program the engine tensorflow
 //	TIDEMILL_TEST_DATA     the directory of data that may not be redistributed; by default shared/data next to the repository
 
 const (
@@ -253,11 +254,17 @@ func (m *machine) statement(text string) string {
 	return m.run("tidemill submit statement.sql --until-end --watch")
 }
 
-// need skips the rest of the page if Python or a data file is missing. It links a data file into the directory.
+// need skips the rest of the page if Python, Keras or a data file is missing. It links a data file into the directory.
 func (m *machine) need(what string) {
 	if what == "python" {
 		if os.Getenv("TIDEMILL_TEST_PYTHON") == "" {
 			m.t.Skip("the rest of the page needs Python: set TIDEMILL_TEST_PYTHON")
+		}
+		return
+	}
+	if what == "keras" {
+		if os.Getenv("TIDEMILL_REQUIRE_TENSORFLOW") == "" {
+			m.t.Skip("the rest of the page needs Keras and the engine tensorflow: bash .ci/run tensorflow")
 		}
 		return
 	}

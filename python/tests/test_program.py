@@ -39,3 +39,23 @@ def test_without_the_program_the_command_says_what_to_do(tmp_path: Path, monkeyp
     done = subprocess.run([str(own)], capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert "without the program tidemill: Go was not found (install" in done.stderr
+
+
+def test_a_program_with_tensorflow_is_preferred_and_gets_the_library(tmp_path: Path) -> None:
+    plain = script(tmp_path / "a" / "tidemill", "#!/bin/sh\necho plain\n")
+    engine = script(tmp_path / "b" / "tidemill", '#!/bin/sh\n# libtensorflow_framework.so.2\necho "engine $LIBTENSORFLOW"\n')
+    package = tmp_path / "packages" / "tensorflow"
+    package.mkdir(parents=True)
+    (package / "__init__.py").write_text("raise ImportError('finding the library must not import TensorFlow')")
+    env = {k: v for k, v in os.environ.items() if k not in ("TIDEMILL_BINARY", "LIBTENSORFLOW")}
+    env |= {"PATH": os.pathsep.join([str(plain.parent), str(engine.parent)]), "PYTHONPATH": str(package.parent)}
+
+    def output(**more: str) -> str:
+        return subprocess.run(
+            [sys.executable, "-m", "tidemill"], env=env | more, capture_output=True, text=True, check=True
+        ).stdout
+
+    assert output() == "plain\n"
+    (package / "libtensorflow_cc.so.2").touch()
+    assert output() == f"engine {package}\n"
+    assert output(LIBTENSORFLOW="other") == "engine other\n"

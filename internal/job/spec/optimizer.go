@@ -12,9 +12,17 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
+// trainedWarmupRows is the length of the default warm-up of a graph that is already trained. Adagrad's accumulators begin
+// nearly empty, so its first steps at the full rate would undo that training.
+const trainedWarmupRows = 200_000
+
 func optimizerDefaults(s *tidemill.Spec) {
 	o := &s.Optimizer
 	sparse, dense := defaultOptimizers(s)
+	if s.Architecture.Trained {
+		sparse.Schedule = &tidemill.Schedule{Kind: optim.Warmup, Warmup: trainedWarmupRows}
+		dense.Schedule = new(*sparse.Schedule)
+	}
 	if o.Average == nil && o.Dense.Kind == "" && edition.TunedDefaults.In(s.Rules) && isLinear(s.Architecture.Kind) {
 		// Correlated numeric features need a high learning rate. Averaging the weights removes the noise that a high
 		// rate causes.

@@ -17,8 +17,10 @@ func trainDefaults(s *tidemill.Spec) {
 	t := &s.Train
 	setIfZero(&t.Batch, DefaultBatch)
 	if edition.SmallFirstBatch.In(s.Rules) && HasTunedDefaults(s) {
-		setIfZero(&t.FirstBatch, 1)
-		if t.MinBatch > 0 {
+		if !s.Architecture.Trained { // a trained model needs no small first batches
+			setIfZero(&t.FirstBatch, 1)
+		}
+		if t.FirstBatch > 0 && t.MinBatch > 0 {
 			t.FirstBatch = max(t.FirstBatch, min(t.MinBatch, t.Batch))
 		}
 		setTextIfEmpty(&t.Reduction, defaultGradientReduction(s))

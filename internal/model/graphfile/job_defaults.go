@@ -34,7 +34,8 @@ func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []stri
 		return nil, err
 	}
 	f.completeFeatures(s, schema)
-	return slices.Concat(f.shareIDs(s), f.notesOnFeatures(s), f.setMinBatch(s)), nil
+	s.Ignore = nil // the features now list every column that is used
+	return slices.Concat(f.shareIDs(s), f.setMinBatch(s)), nil
 }
 
 // freezeTables gives the optimizer frozen to the tables that were not trainable in Keras.
@@ -129,7 +130,7 @@ func (f *File) completeFeatures(s *tidemill.Spec, schema *arrow.Schema) {
 		if at := featureIndex(s, name); at >= 0 {
 			return &s.Features[at]
 		}
-		if !schema.HasField(name) {
+		if !schema.HasField(name) || slices.Contains(s.Ignore, name) {
 			return nil // Fit reports the missing feature
 		}
 		s.Features = append(s.Features, tidemill.FeatureSpec{Column: name})
@@ -241,17 +242,6 @@ func (f *File) shareIDs(s *tidemill.Spec) (notes []string) {
 			for _, at := range group {
 				s.Features[at].IDs = ids
 			}
-		}
-	}
-	return notes
-}
-
-// notesOnFeatures warns of features that give a trained model other inputs than Keras did.
-func (f *File) notesOnFeatures(s *tidemill.Spec) (notes []string) {
-	for i := range s.Features {
-		if own := &s.Features[i]; f.Manifest.Trained && own.Standardize != nil {
-			notes = append(notes, fmt.Sprintf("feature %q is standardized with statistics that begin empty, so the trained model gets other numbers "+
-				"than in Keras. Compute the scaled number in a column instead", cmp.Or(own.Name, own.Column)))
 		}
 	}
 	return notes

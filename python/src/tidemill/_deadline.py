@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
 from typing import Any, ParamSpec, TypeVar
 
+from ._program import environment
 from .errors import InvalidError, UnavailableError
 
 P = ParamSpec("P")
@@ -104,6 +105,8 @@ def holding(lock: threading.Lock) -> Iterator[None]:
 def run(command: Sequence[str], stdin: str | None = None) -> subprocess.CompletedProcess[str]:
     """Runs a program and captures its output. The program is killed at the deadline."""
     try:
-        return subprocess.run(command, input=stdin, capture_output=True, text=True, encoding="utf-8", timeout=left())
+        return subprocess.run(
+            command, input=stdin, capture_output=True, text=True, encoding="utf-8", timeout=left(), env=environment()
+        )
     except subprocess.TimeoutExpired:
         raise expired() from None

@@ -6,6 +6,7 @@ Nodes of the first release lack that service. For them, each call falls back to 
 from __future__ import annotations
 
 import hashlib
+import logging
 import queue
 import re
 import threading
@@ -83,7 +84,7 @@ class Jobs:
     def submit(
         self, yaml: str, file: str, until_end: bool, graph: str, start_from: str, yes: bool, files: dict[str, str], rival_of: str
     ) -> str:
-        """Starts a job and returns its name."""
+        """Starts a job, logs the server's notes on it, and returns its name."""
         request = pb.SubmitRequest(
             yaml=yaml.encode(),
             file=file,
@@ -96,7 +97,10 @@ class Jobs:
             **{"from": start_from},
         )
         flags = {"from": start_from, "until_end": str(until_end).lower(), "yes": str(yes).lower()}
-        name = self.call(SUBMIT, request, "submit", yaml=yaml, file=file, graph=graph, rival_of=rival_of, **flags)["job"]
+        answer = self.call(SUBMIT, request, "submit", yaml=yaml, file=file, graph=graph, rival_of=rival_of, **flags)
+        for note in answer.get("notes") or ():
+            logging.getLogger("tidemill").warning("note: %s", note)
+        name = answer["job"]
         return str(name["job"] if isinstance(name, dict) else name)
 
     def rivals(self, model: str) -> list[dict[str, Any]]:

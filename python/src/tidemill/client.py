@@ -366,7 +366,7 @@ class Client:
         The spec is a `JobSpec`, a dict, YAML text, an SQL statement, or the path of a YAML or SQL file. Files that the spec
         names are looked up next to that file, or else in the working directory. `sql=` accepts only a statement: CREATE MODEL
         trains a model, and INSERT INTO fills a topic with a job that has the topic's name. All problems with the spec are
-        reported in one InvalidError, whose `problems` name the field or line.
+        reported in one InvalidError, whose `problems` name the field or line. Notes go to the logger `tidemill` as warnings.
 
         `until_end` stops the job at the current end of the topic. `start_from` is a savepoint (LABEL, JOB/LABEL), a snapshot
         (JOB/NUMBER) or a version (MODEL@V) for a warm start; `yes` accepts the loss of any state that cannot be carried over.

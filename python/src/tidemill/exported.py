@@ -24,7 +24,7 @@ from ._address import TLS
 from ._deadline import limited
 from ._joins import Join, JoinedTable, join_flags, tables_of
 from ._node import Node
-from ._program import SCRIPT, failure, find_binary
+from ._program import SCRIPT, environment, failure, find_binary
 from .columns import Rows, is_row
 from .contributions import BATCH_ROWS, Contributions
 from .errors import CorruptError, InvalidError, NotFoundError
@@ -93,6 +93,7 @@ class Server:
                     stdin=subprocess.PIPE,
                     stdout=subprocess.PIPE,
                     stderr=errors,
+                    env=environment(),
                     start_new_session=True,
                 )
             cleanup.enter_context(self.process)

@@ -19,7 +19,7 @@ from typing import Any
 from ._address import stamp
 from ._deadline import limited
 from ._joins import Join
-from ._program import SCRIPT
+from ._program import SCRIPT, environment
 from ._program import find_binary as find_binary
 from .client import Client, connect
 from .errors import InvalidError, TidemillError, UnavailableError
@@ -130,6 +130,7 @@ class LocalNode:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL,
                 stderr=out,
+                env=environment(),
                 start_new_session=True,  # Ctrl-C at the terminal must reach only Python
             )  # fmt: skip
         atexit.register(self.stop)

@@ -132,7 +132,7 @@ class Memory:
         "bucketize": _orders.keys("edges", "geometric", "uniform", "quantiles", "learn_rows", least=1),
         "hash": _orders.keys("buckets"),
         "vocabulary": _orders.keys("values", "learn_rows", "max_size"),
-        "multi_hot": _orders.keys("separator", "max", "words", "attend"),
+        "multi_hot": _orders.keys("separator", "max", "words", "attend", "padding"),
         "part": _orders.text,
         "cross": _orders.several,
     },
@@ -255,6 +255,8 @@ class Train:
     order: str | None = None
     lanes: int | None = None
     round: int | None = None
+    min_batch: int | None = None
+    """The number of rows that a Keras model with batch normalization needs in a batch; 32 by default."""
 
 
 @dataclass
@@ -326,6 +328,8 @@ class JobSpec:
     series: Mapping[str, Any] | None = None
     recommend: Mapping[str, Any] | None = None
     """Predicts each user's next item, without a label: such as `{"column": "item", "by": ["user"]}`."""
+    more_labels: Sequence[Mapping[str, Any]] | None = None
+    """The labels of a Keras model's further outputs, such as `[{"name": "bought", "column": "amount", "at_least": 1}]`."""
 
     def to_dict(self) -> dict[str, Any]:
         """Returns the spec as a dict with the keys of its YAML, omitting fields that are None."""

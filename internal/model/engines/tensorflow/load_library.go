@@ -10,6 +10,7 @@ package tensorflow
 import "C"
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -26,7 +27,7 @@ import (
 )
 
 // Environment is the environment variable that names the directory of libtensorflow_cc.so.2. The default is the
-// directory that was configured when the program was built.
+// directory that was configured when the program was built, or else that of the program's Python environment.
 const Environment = "LIBTENSORFLOW"
 
 // oldest is the first minor version of TensorFlow 2 with a compatible C API and tensor layout.
@@ -34,10 +35,12 @@ const oldest = 4
 
 // load opens the library and returns its version. It runs once per process, because the library cannot be closed.
 var load = sync.OnceValues(func() (version string, err error) {
-	remedy := "give the folder of libtensorflow_cc.so.2 with " + Environment + ", or build with `make tensorflow` on this machine"
-	dir := os.Getenv(Environment)
+	remedy := "install the Python package with its extra keras, or give the folder of libtensorflow_cc.so.2 with " + Environment +
+		", or build with `make tensorflow` on this machine"
+	program, _ := os.Executable()
+	dir := cmp.Or(os.Getenv(Environment), defaultLibraryDir(C.GoString(C.tm_tensorflow_dir()), program))
 	if dir == "" {
-		dir = C.GoString(C.tm_tensorflow_dir())
+		return "", tidemill.Invalid("TensorFlow is not installed beside this program", remedy)
 	}
 	const room = 8 << 10
 	cdir, why := C.CString(dir), (*C.char)(C.calloc(1, room))

@@ -45,7 +45,7 @@ class Exported:
     outputs: tuple[str, ...] = ()
     """The names of the outputs, beginning with the judged one; empty if the model has one output."""
     labels: tuple[str, ...] = ()
-    """The names of the further outputs that have a label. The job needs an entry of `more_labels` for each."""
+    """The names of the further outputs that have a label. The job's `more_labels` can name their columns."""
     trained: bool = False
     """Whether the job starts from trained weights, and offers them as its first version."""
     embedding_rows: int = 0
@@ -67,7 +67,9 @@ class Exported:
         if self.outputs:
             lines.append(f"The gate judges output {self.outputs[0]!r}. Further outputs: {', '.join(self.outputs[1:])}.")
         if self.labels:
-            lines.append(f"The job needs more_labels for: {', '.join(self.labels)}.")
+            lines.append(
+                f"Further labels, from columns of these names unless more_labels names others: {', '.join(self.labels)}."
+            )
         if self.trained:
             lines.append("The model is trained: the job offers these weights as its first version.")
         if self.embedding_rows:

@@ -28,6 +28,9 @@ RESERVED = (
     "probabilities",
     "baseline_items",
     "catalogue_size",
+    "version",
+    "row",
+    "cut",
 )
 """The names of the server's own outputs. Those of quantiles, such as quantile_0.9, are not identifiers."""
 

@@ -7,11 +7,15 @@
 // LIBTENSORFLOW names a directory with the libraries, from a GPU wheel or a custom build. If it is not set, pip
 // downloads the tensorflow-cpu wheel, and the libraries go to the user's cache directory. TIDEMILL_CACHE overrides that
 // directory. The command needs cc and ar, and Python with pip for the download.
+//
+// With -no-library it builds only the shim. The program then looks for the library in the Python environment in which it is
+// installed.
 package main
 
 import (
 	"bytes"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,7 +26,9 @@ import (
 )
 
 func main() {
-	if err := run(); err != nil {
+	noLibrary := flag.Bool("no-library", false, "build only the shim, for a program that is installed in a Python environment")
+	flag.Parse()
+	if err := run(*noLibrary); err != nil {
 		fmt.Fprintln(os.Stderr, "tensorflow:", err)
 		os.Exit(1)
 	}
@@ -38,7 +44,7 @@ type installer struct {
 	cache string
 }
 
-func run() error {
+func run(noLibrary bool) error {
 	s := &installer{cache: os.Getenv("TIDEMILL_CACHE")}
 	if s.cache == "" {
 		dir, err := os.UserCacheDir()
@@ -47,23 +53,10 @@ func run() error {
 		}
 		s.cache = filepath.Join(dir, "tidemill", "tensorflow")
 	}
-	lib, err := s.libraryDir()
+	dir, version, err := s.prepareShim(noLibrary)
 	if err != nil {
 		return err
 	}
-	began := time.Now()
-	dir := filepath.Join(s.cache, "shim")
-	if os.Getenv("LIBTENSORFLOW") != "" {
-		dir = filepath.Join(s.cache, "shim-own")
-	}
-	version, err := s.buildShim(dir, lib)
-	if err != nil {
-		return err
-	}
-	if err := checkLibraryVersion(version); err != nil {
-		return err
-	}
-	s.logDuration("build and check the shim", began)
 	headers, err := s.commandOutput("go", "mod", "download", "-json", binding)
 	if err != nil {
 		return err
@@ -82,6 +75,28 @@ func run() error {
 	fmt.Fprintf(os.Stderr, "tensorflow: version %s\n", version)
 	fmt.Println(env)
 	return nil
+}
+
+// prepareShim builds the shim, and returns its directory and the version of its library.
+func (s *installer) prepareShim(noLibrary bool) (dir, version string, err error) {
+	if noLibrary {
+		dir = filepath.Join(s.cache, "shim-python")
+		return dir, "of the Python environment", s.compileShim(dir, "")
+	}
+	lib, err := s.libraryDir()
+	if err != nil {
+		return "", "", err
+	}
+	began := time.Now()
+	dir = filepath.Join(s.cache, "shim")
+	if os.Getenv("LIBTENSORFLOW") != "" {
+		dir = filepath.Join(s.cache, "shim-own")
+	}
+	if version, err = s.buildShim(dir, lib); err != nil {
+		return "", "", err
+	}
+	s.logDuration("build and check the shim", began)
+	return dir, version, checkLibraryVersion(version)
 }
 
 // prependPath returns the path list in an environment variable with dir added at the front.

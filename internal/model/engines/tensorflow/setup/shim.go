@@ -42,19 +42,32 @@ func shimSource(dir string) string {
 
 // buildShim writes libtensorflow.a to dir, for the library in lib. It returns the library's version.
 func (s *installer) buildShim(dir, lib string) (version string, err error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", err
-	}
-	file := func(name string) string { return filepath.Join(dir, name) }
-	made, err := os.ReadFile(file("shim.c"))
+	check := filepath.Join(dir, "check")
+	made, err := os.ReadFile(filepath.Join(dir, "shim.c"))
 	if err == nil && string(made) == shimSource(lib) {
-		if out, err := s.commandOutput(file("check"), lib); err == nil {
+		if out, err := s.commandOutput(check, lib); err == nil {
 			return strings.TrimSpace(out), nil
 		}
 	}
+	if err := s.compileShim(dir, lib); err != nil {
+		return "", err
+	}
+	out, err := s.commandOutput(check, lib)
+	if err != nil {
+		return "", fmt.Errorf("the library in %s does not load: %w (set LIBTENSORFLOW to another library's directory, or unset it)", lib, err)
+	}
+	return strings.TrimSpace(out), nil
+}
+
+// compileShim writes libtensorflow.a and the program check to dir. lib is the default directory of the library, or "".
+func (s *installer) compileShim(dir, lib string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	file := func(name string) string { return filepath.Join(dir, name) }
 	for name, text := range map[string]string{"shim.c": shimSource(lib), "check.c": "#include <stddef.h>\n" + checker} {
 		if err := os.WriteFile(file(name), []byte(text), 0o644); err != nil {
-			return "", err
+			return err
 		}
 	}
 	cc := cmp.Or(os.Getenv("CC"), "cc")
@@ -65,12 +78,8 @@ func (s *installer) buildShim(dir, lib string) (version string, err error) {
 		{cc, "-O2", "-o", file("check"), file("check.c"), "-L" + dir, "-ltensorflow", "-ldl"},
 	} {
 		if _, err := s.commandOutput(args[0], args[1:]...); err != nil {
-			return "", fmt.Errorf("build the shim: %w", err)
+			return fmt.Errorf("build the shim: %w", err)
 		}
 	}
-	out, err := s.commandOutput(file("check"), lib)
-	if err != nil {
-		return "", fmt.Errorf("the library in %s does not load: %w (set LIBTENSORFLOW to another library's directory, or unset it)", lib, err)
-	}
-	return strings.TrimSpace(out), nil
+	return nil
 }

@@ -1,0 +1,38 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+)
+
+// warnOfLostOutputs warns if the job may replace a graph whose named outputs it lacks.
+func (j *pendingJob) warnOfLostOutputs(ctx context.Context) error {
+	s := j.doc.Spec
+	model, current := s.Model, j.svc.servingSpec(ctx, s.Model)
+	if j.host != nil {
+		model, current = j.rivalOf, j.host
+	}
+	j.addUserNote(lostOutputsNote(model, s, current))
+	return nil
+}
+
+// lostOutputsNote returns a warning if current, which may be nil, has further outputs that contender lacks. Otherwise it returns "".
+func lostOutputsNote(model string, contender, current *tidemill.Spec) string {
+	if current == nil {
+		return ""
+	}
+	var lost []string
+	for k, o := range current.Architecture.Outputs {
+		if k > 0 && contender.Architecture.OutputIndex(o.Name) < 0 {
+			lost = append(lost, o.Name)
+		}
+	}
+	if len(lost) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("model %s has outputs that this job lacks: %s. Once the job serves, requests and pipes get no values for them",
+		model, strings.Join(lost, ", "))
+}
