@@ -312,7 +312,11 @@ func TestRoundEqualsOneBatch(t *testing.T) {
 	for _, kind := range optim.Kinds() {
 		for _, reduction := range []string{tidemill.ReduceSum, tidemill.ReduceMean} {
 			t.Run(kind+"/"+reduction, func(t *testing.T) {
-				m := sumModel(t, 3, fmt.Sprintf("architecture: {kind: deepfm, dim: 3, hidden: [4]}\ntrain: {reduction: %s}\n"+
+				rules := tidemill.RulesLanes
+				if kind == tidemill.Frozen {
+					rules = tidemill.RulesNow
+				}
+				m := sumModel(t, rules, fmt.Sprintf("architecture: {kind: deepfm, dim: 3, hidden: [4]}\ntrain: {reduction: %s}\n"+
 					"optimizer: {sparse: {%s: {}}, dense: {%[2]s: {}}, average: {decay: 0.99}}", reduction, kind))
 				split, whole := sumJob(m, 4), sumJob(m, 4)
 				for before := int64(0); before < rounds*rows; before += rows {
@@ -470,4 +474,20 @@ func TestAdmissionCountsRounds(t *testing.T) {
 			t.Errorf("edition %d: %v rows after each round, want %v", rules, rows, want)
 		}
 	}
+}
+
+// A push that omits the moving statistics has no share in them, and a round of such pushes leaves them unchanged.
+func TestOmittedStatistics(t *testing.T) {
+	m := sumModel(t, tidemill.RulesNow, "architecture: {kind: auto}")
+	m.Engine = withTensorRule{m.Engine.(engine.StatefulModel), optim.Moving{Rule: optim.SGD{}, Momentum: 0.9}}
+	got, want := sumJob(m, 4), sumJob(m, 4)
+	round := randomRound(1, m, 4, 50, 40, 3, 50)
+	applyEach(want, 0, referenceSum(m, []*wire.PushRequest{round[0], round[2]}, true))
+	round[1].Blocks = nil
+	got.applyRound(applyEffects(got, 0, round))
+	sameBlocks(t, got, want)
+
+	round[0].Blocks, round[2].Blocks = nil, nil
+	got.applyRound(applyEffects(got, 93, round))
+	sameBlocks(t, got, want)
 }

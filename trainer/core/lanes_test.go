@@ -163,3 +163,22 @@ func TestAwaitsTheSequencer(t *testing.T) {
 		t.Errorf("at the topic's end the job waits for %q", what)
 	}
 }
+
+// Rows that are fewer than train.min_batch wait beyond train.linger, until there are enough or their longer wait ends.
+func TestRowsWaitForTheLeastBatch(t *testing.T) {
+	j := newLaneJob(tidemill.TrainSpec{Batch: 16, MinBatch: 8, Lanes: 2}, tidemill.Cut{0, 0})
+	for _, c := range []struct{ rows, due, overdue, granted int64 }{{5, 5, 0, 0}, {4, 5, 0, 9}, {3, 12, 0, 0}, {0, 12, 12, 3}} {
+		ev := Event{Kind: Ordered, Number: j.sequencer, Due: c.due, Overdue: c.overdue, CaughtUp: true}
+		if c.rows > 0 {
+			ev.Picks = order.Picks{}.Append(0, c.rows)
+		}
+		granted := int64(0)
+		for _, e := range j.step(ev) {
+			granted += e.Order.Rows
+			j.report(wire.Report{Partition: e.Partition, Acked: e.Next})
+		}
+		if granted != c.granted {
+			t.Fatalf("%+v: %d rows are granted", c, granted)
+		}
+	}
+}

@@ -17,7 +17,7 @@ import (
 
 const (
 	// Check reads at most readCells cells, and holds the hashes of at most heldRows rows and heldCells cells.
-	readCells           = 20_000_000
+	readCells           = 4_000_000
 	heldRows, heldCells = 100_000, 1_000_000
 	// mostPieces limits the number of places at which Check reads the older rows of a large topic.
 	mostPieces = 512

@@ -332,3 +332,26 @@ func TestCutAtCountsTheOffsetsBeforeARank(t *testing.T) {
 		}
 	})
 }
+
+// With train.min_batch, every lane of a round has that many rows, unless fewer are available. No lane exceeds its batch.
+func TestLanesGetTheirLeastRows(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		least := rapid.IntRange(2, 40).Draw(t, "min_batch")
+		s := &tidemill.Spec{Rules: tidemill.RulesNow, Train: tidemill.TrainSpec{
+			MinBatch: least, FirstBatch: least, Batch: rapid.IntRange(least, 100).Draw(t, "batch"), Lanes: rapid.IntRange(1, 8).Draw(t, "lanes"),
+		}}
+		rows, available := rapid.Int64Range(0, 500_000).Draw(t, "rows"), rapid.Int64Range(1, 1000).Draw(t, "available")
+		r := Next(s, rows, available, true)
+		if r.Count < 1 || r.Count*r.Rows > available {
+			t.Fatalf("the rounds are %+v", r)
+		}
+		for lane := range r.Lanes {
+			if n := r.Step(lane); n < min(available, int64(least)) || n > int64(s.Train.Batch) {
+				t.Fatalf("lane %d of %+v has %d rows", lane, r, n)
+			}
+		}
+		if size, _ := NextAlignedBatchSizes(&s.Train, rows); size < int64(least) {
+			t.Fatalf("a partition's next batch has %d rows", size)
+		}
+	})
+}

@@ -67,9 +67,7 @@ class Exported:
         if self.outputs:
             lines.append(f"The gate judges output {self.outputs[0]!r}. Further outputs: {', '.join(self.outputs[1:])}.")
         if self.labels:
-            lines.append(
-                f"Further labels, from columns of these names unless more_labels names others: {', '.join(self.labels)}."
-            )
+            lines.append(f"Further labels, by default from the columns of these names: {', '.join(self.labels)}.")
         if self.trained:
             lines.append("The model is trained: the job offers these weights as its first version.")
         if self.embedding_rows:

@@ -1,0 +1,107 @@
+package feature
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+)
+
+func graphJob(rules int, features ...tidemill.FeatureSpec) *tidemill.Spec {
+	s := job(features...)
+	s.Rules, s.Architecture.Kind = rules, tidemill.Graph
+	return s
+}
+
+// A graph gets every element of a list at its position, and no id for nulls and padding. Earlier editions remove repeats.
+func TestListsOfAGraphKeepTheirPositions(t *testing.T) {
+	number := arrow.PrimitiveTypes.Int64
+	schema := fields("y", number, "item", number, "seen", arrow.ListOf(number))
+	rows := batch(t, schema, `{"item": 5, "seen": [0, 5, 5, null, 7, 8]}`, `{"item": 7, "seen": null}`)
+	for name, own := range map[string]tidemill.FeatureSpec{
+		"hash":       {Hash: &tidemill.HashSpec{}},
+		"buckets":    {Hash: &tidemill.HashSpec{Buckets: 1}},
+		"vocabulary": {Vocabulary: &tidemill.Vocabulary{Values: []string{"5"}}},
+	} {
+		item, seen := own, own
+		item.Column = "item"
+		seen.Column, seen.IDs, seen.MultiHot = "seen", "item", &tidemill.MultiHot{Max: 5, Padding: "0"}
+		in := inputs(t, compile(t, graphJob(tidemill.RulesNow, item, seen), schema), rows, nil)
+		five, seven := one(t, in, 0, 0), one(t, in, 1, 0)
+		if got, want := at(in, 0, 1), []uint64{engine.NoID, five, five, engine.NoID, seven}; !slices.Equal(got, want) {
+			t.Errorf("%s: the list has the ids %x, want %x", name, got, want)
+		}
+		if got := one(t, in, 1, 1); got != engine.NoID {
+			t.Errorf("%s: a null list has the id %x", name, got)
+		}
+	}
+	in := inputs(t, compile(t, graphJob(tidemill.RulesJoins, tidemill.FeatureSpec{Column: "seen", MultiHot: &tidemill.MultiHot{}}), schema), rows, nil)
+	if got := at(in, 0, 0); len(got) != 5 || slices.Contains(got, engine.NoID) {
+		t.Errorf("edition 5 has the ids %x", got)
+	}
+}
+
+func twoLabelJob(features ...tidemill.FeatureSpec) (*tidemill.Spec, *arrow.Schema) {
+	s := graphJob(tidemill.RulesNow, features...)
+	s.Label.Missing = tidemill.MissingSkip
+	s.MoreLabels = []tidemill.OutputLabel{
+		{Name: "bought", Column: "bought", Type: tidemill.Binary},
+		{Name: "time", Column: "seconds", Type: tidemill.Regression},
+	}
+	number := arrow.PrimitiveTypes.Float64
+	return s, fields("x", number, "y", number, "bought", number, "seconds", number)
+}
+
+// A row is trained on if it has any label, and scored only if it has the job's.
+func TestEachLabelMayBeMissing(t *testing.T) {
+	s, schema := twoLabelJob(tidemill.FeatureSpec{Column: "x"})
+	p := compile(t, s, schema)
+	rows := batch(t, schema, `{"y": 1, "bought": 0, "seconds": 2.5}`, `{"y": 0}`, `{"bought": 1}`, `{"x": 1}`, `{"y": 1, "bought": 7}`)
+	describe := func(bad []BadRow) (text string) {
+		for _, b := range bad {
+			text += fmt.Sprintf("%d %s %t;", b.Row, b.Column, b.Cause == tidemill.Unlabelled)
+		}
+		return text
+	}
+	if got := describe(p.Check(rows, true)); got != "2 y true;3 y true;4 bought false;" {
+		t.Errorf("the rows that cannot be scored are %s", got)
+	}
+	bad := p.CheckAnyLabel(rows)
+	if got := describe(bad); got != "3 y true;4 bought false;" || !strings.Contains(bad[1].Reason, "more_labels[0].positive") {
+		t.Errorf("the rows that cannot be trained on are %v", bad)
+	}
+	kept := DropRows(rows, bad)
+	defer kept.Release()
+	var in engine.Inputs
+	if err := p.Labels(&in, kept); err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(in.Labels, in.MoreLabels); got != "[1 0 NaN] [0 2.5 NaN NaN 1 NaN]" {
+		t.Errorf("the labels are %s", got)
+	}
+}
+
+func TestProblemsOfFurtherLabels(t *testing.T) {
+	for want, spoil := range map[string]func(*tidemill.Spec){
+		`column "bought" is the label`: func(s *tidemill.Spec) { s.Features[0].Column = "bought" },
+		`computed from "seconds"`: func(s *tidemill.Spec) {
+			s.Columns, s.Features[0].Column = []tidemill.MemorySpec{{Name: "long", Expr: "seconds * 2"}}, "long"
+		},
+		`has no column "second"`:  func(s *tidemill.Spec) { s.MoreLabels[1].Column = "second" },
+		"more_labels[1].at_least": func(s *tidemill.Spec) { s.MoreLabels[1].AtLeast = new(1.0) },
+		"has two labels":          func(s *tidemill.Spec) { s.MoreLabels[1].Name = "bought" },
+		"only a graph":            func(s *tidemill.Spec) { s.Architecture.Kind = tidemill.MLP },
+		"not support more_labels": func(s *tidemill.Spec) { s.Rules = tidemill.RulesJoins },
+	} {
+		s, schema := twoLabelJob(tidemill.FeatureSpec{Column: "x"})
+		spoil(s)
+		if _, err := Compile(s, schema); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the error is %v, want one with %q", err, want)
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package spec
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/tidemill/tidemill"
+)
+
+func parseWithArchitecture(t *testing.T, keys string) *Document {
+	t.Helper()
+	doc, err := Parse([]byte("model: m\nstream: {topic: t}\nlabel: {column: y}\nfeatures: [{column: x}]\n"+keys), "job.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return doc
+}
+
+const graphKeys = "architecture: {kind: graph, file: m.graph}\n"
+
+// A graph has the defaults of a built-in network, and keeps its own in earlier editions.
+func TestDefaultsOfAGraph(t *testing.T) {
+	graph, mlp := parseWithArchitecture(t, graphKeys).Spec, parseWithArchitecture(t, "architecture: {kind: mlp}").Spec
+	if !reflect.DeepEqual(graph.Optimizer, mlp.Optimizer) || !reflect.DeepEqual(graph.Train, mlp.Train) {
+		t.Errorf("a graph has %+v and %+v", graph.Optimizer, graph.Train)
+	}
+	old := parseWithArchitecture(t, graphKeys+"rules: 5").Spec
+	if got := fmt.Sprintf("%s %d %q", old.Optimizer.Dense.Kind, old.Train.FirstBatch, old.Train.Reduction); got != `adam 0 ""` {
+		t.Errorf("edition 5 has %s", got)
+	}
+}
+
+func TestDefaultsThatFollowFromAGraphFile(t *testing.T) {
+	doc := parseWithArchitecture(t, graphKeys+"optimizer: {dense: {sgd: {lr: 0.1}}}")
+	_ = doc.Amend(func(s *tidemill.Spec) error { s.Train.MinBatch = 32; return nil })
+	if got := doc.Spec.Train.FirstBatch; got != 32 {
+		t.Errorf("the first batch has %d rows", got)
+	}
+	_ = doc.Amend(func(s *tidemill.Spec) error { s.Architecture.Trained = true; return nil })
+	if s := doc.Spec; s.Train.FirstBatch != 0 || s.Optimizer.Sparse.Schedule.Warmup != trainedWarmupRows || s.Optimizer.Dense.Schedule != nil {
+		t.Errorf("a trained graph has %+v and %+v", s.Train, s.Optimizer)
+	}
+	_ = doc.Amend(func(s *tidemill.Spec) error { s.Train.Batch = 8; return nil })
+	if err := doc.Check(nil); err == nil || !strings.Contains(err.Error(), "needs 32 rows in a batch") {
+		t.Errorf("the error for a small batch is %v", err)
+	}
+}
