@@ -20,9 +20,10 @@ func parseWithArchitecture(t *testing.T, keys string) *Document {
 
 const graphKeys = "architecture: {kind: graph, file: m.graph}\n"
 
-// A graph has the defaults of a built-in network, and keeps its own in earlier editions.
+// A graph has the defaults of a built-in network with averaged dense weights, and keeps its own in earlier editions.
 func TestDefaultsOfAGraph(t *testing.T) {
 	graph, mlp := parseWithArchitecture(t, graphKeys).Spec, parseWithArchitecture(t, "architecture: {kind: mlp}").Spec
+	mlp.Optimizer.Average = &tidemill.AverageSpec{Decay: 0.9999, Dense: true}
 	if !reflect.DeepEqual(graph.Optimizer, mlp.Optimizer) || !reflect.DeepEqual(graph.Train, mlp.Train) {
 		t.Errorf("a graph has %+v and %+v", graph.Optimizer, graph.Train)
 	}

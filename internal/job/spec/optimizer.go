@@ -23,9 +23,11 @@ func optimizerDefaults(s *tidemill.Spec) {
 		sparse.Schedule = &tidemill.Schedule{Kind: optim.Warmup, Warmup: trainedWarmupRows}
 		dense.Schedule = new(*sparse.Schedule)
 	}
-	if o.Average == nil && o.Dense.Kind == "" && edition.TunedDefaults.In(s.Rules) && isLinear(s.Architecture.Kind) {
-		// Correlated numeric features need a high learning rate. Averaging the weights removes the noise that a high
-		// rate causes.
+	kind := s.Architecture.Kind
+	averages := (edition.TunedDefaults.In(s.Rules) && isLinear(kind)) || (edition.GraphDefaults.In(s.Rules) && kind == tidemill.Graph)
+	if o.Average == nil && o.Dense.Kind == "" && averages {
+		// Correlated numeric features need a high learning rate, and a graph gets one that was not tuned for it. Averaging
+		// the weights removes the noise that a high rate causes.
 		o.Average = &tidemill.AverageSpec{Decay: 0.9999, Dense: true}
 	}
 	if o.Sparse.Kind == "" {

@@ -28,6 +28,7 @@ def load_weights(
     features: Features | None = None,
 ) -> None:
     """Copies a snapshot's weights into an exported model: its variables, its moving statistics and its embedding rows.
+    If the job averages its dense weights, the model gets the averages, with which the job's versions predict.
 
     `values` maps an input's name to the feature values that the model's ids stand for. With `{"user": user_ids}`, row i of
     the embedding for `user` receives the trained row of `user_ids[i]`. Values are integers or text. None leaves a row
@@ -38,11 +39,11 @@ def load_weights(
     """
     made = read(model, features)
     find_lookups(made)
-    if snapshot.averages:
-        raise InvalidError("the snapshot has averaged weights (load one of a job without optimizer.average)")
+    if any("average" in table.column_names for table in snapshot.tables.values()):
+        raise InvalidError("the snapshot has averaged embeddings (load one of a job with optimizer.average.dense, or without it)")
     assigned: list[tuple[Any, Any]] = []
     for name, v in made.parameters.items():
-        x = snapshot.weights.get(name)
+        x = snapshot.served.get(name)
         if x is None or x.shape != tuple(v.shape):
             has = "no tensor" if x is None else f"shape {x.shape} of"
             raise refuse(f"the snapshot has {has} {name!r}, and the model {tuple(v.shape)}", "give the model that was exported")
@@ -58,8 +59,8 @@ def load_weights(
             if reads_lists(snapshot, table) and pads_with_zeros(table, given):
                 matrices[table][0] = 0
     for table in made.tables:
-        if reads_lists(snapshot, table) and table.padding_row_name in snapshot.weights:
-            matrices.setdefault(table, array(table.layer.embeddings))[0] = snapshot.weights[table.padding_row_name]
+        if reads_lists(snapshot, table) and table.padding_row_name in snapshot.served:
+            matrices.setdefault(table, array(table.layer.embeddings))[0] = snapshot.served[table.padding_row_name]
     assigned += [(table.layer.embeddings, rows) for table, rows in matrices.items()]
     for v, x in assigned:
         v.assign(x)
@@ -84,7 +85,7 @@ def fill(rows: Any, snapshot: Snapshot, table: Table, feature: str, values: Sequ
         raise InvalidError(f"the snapshot has no table {table.name!r} (it has {', '.join(snapshot.tables) or 'none'})")
     at = [i for i, value in enumerate(values) if not absent(value)]
     wanted = as_in_column(snapshot, feature, [values[i] for i in at])
-    found = snapshot.weights_of(feature, wanted, table.name)
+    found = snapshot.served_of(feature, wanted, table.name)
     untrained = np.flatnonzero(np.isnan(found[:, 0]))
     seed = int(snapshot.spec.get("seed", 0))
     for k, row in zip(untrained, snapshot.ids(feature, [wanted[k] for k in untrained]), strict=True):
