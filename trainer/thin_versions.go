@@ -72,7 +72,9 @@ func (o *versionMaker) recordNewestVersion(ctx context.Context, files *snapshot.
 		return
 	}
 	o.setBaseForThinVersions(files)
-	o.cost = versionCost{size: m.Weights(), written: m.Written(), thin: files.Thin && o.r.spec.Optimizer.Average == nil}
+	average := o.r.spec.Optimizer.Average
+	averagesRows := average != nil && !average.Dense // every row then changes in every version
+	o.cost = versionCost{size: m.Weights(), written: m.Written(), thin: files.Thin && !averagesRows}
 	if o.cost.size >= snapshot.LargeTables {
 		o.r.cleaner.large.Store(true)
 	}

@@ -129,7 +129,8 @@ def test_refusals(tmp_path: Path, names: tuple[str, str], options: dict[str, Any
 def test_the_reserved_names_are_those_of_the_server() -> None:
     files = [*(REPOSITORY / "internal/rules/task").glob("*.go"), *(REPOSITORY / "internal/model/predict").glob("*.go")]
     found = {name for file in files for name in re.findall(r'\w+Output += "(\w+)"', file.read_text())}
-    assert found | {"prediction"} == set(RESERVED)
+    beside_outputs = {"prediction", "version", "row", "cut"}  # the other members of a row of predict --json
+    assert found | beside_outputs == set(RESERVED)
 
 
 def test_the_weight_of_a_single_loss(tmp_path: Path) -> None:

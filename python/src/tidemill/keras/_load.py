@@ -28,7 +28,7 @@ def load_weights(
     features: Features | None = None,
 ) -> None:
     """Copies a snapshot's weights into an exported model: its variables, its moving statistics and its embedding rows.
-    If the job averages its dense weights, the model gets the averages, with which the job's versions predict.
+    If the job averages its weights, the model gets the averages, with which the job's versions predict.
 
     `values` maps an input's name to the feature values that the model's ids stand for. With `{"user": user_ids}`, row i of
     the embedding for `user` receives the trained row of `user_ids[i]`. Values are integers or text. None leaves a row
@@ -39,8 +39,6 @@ def load_weights(
     """
     made = read(model, features)
     find_lookups(made)
-    if any("average" in table.column_names for table in snapshot.tables.values()):
-        raise InvalidError("the snapshot has averaged embeddings (load one of a job with optimizer.average.dense, or without it)")
     assigned: list[tuple[Any, Any]] = []
     for name, v in made.parameters.items():
         x = snapshot.served.get(name)
@@ -85,7 +83,7 @@ def fill(rows: Any, snapshot: Snapshot, table: Table, feature: str, values: Sequ
         raise InvalidError(f"the snapshot has no table {table.name!r} (it has {', '.join(snapshot.tables) or 'none'})")
     at = [i for i, value in enumerate(values) if not absent(value)]
     wanted = as_in_column(snapshot, feature, [values[i] for i in at])
-    found = snapshot.served_of(feature, wanted, table.name)
+    found = snapshot.weights_of(feature, wanted, table.name, served=True)
     untrained = np.flatnonzero(np.isnan(found[:, 0]))
     seed = int(snapshot.spec.get("seed", 0))
     for k, row in zip(untrained, snapshot.ids(feature, [wanted[k] for k in untrained]), strict=True):
