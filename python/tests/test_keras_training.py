@@ -125,6 +125,7 @@ def test_a_row_trains_the_outputs_whose_labels_it_has(own_node: tidemill.LocalNo
     assert (status.examples, status.progress.examples) == (6000, 3000)
     answer = client.predict("apart", pa.table({"a": [2.0, -2.0], "b": [1.0, -1.0]}))
     assert np.asarray(answer).round().tolist() == [1, 0]
+    assert answer.outputs is not None
     assert answer.outputs["amount"].to_pylist() == pytest.approx([2, 0], abs=0.1)
 
 

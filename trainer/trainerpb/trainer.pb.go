@@ -1660,6 +1660,7 @@ type Ancestor struct {
 	Examples      int64                  `protobuf:"varint,7,opt,name=examples,proto3" json:"examples,omitempty"`
 	Retired       []*Retired             `protobuf:"bytes,8,rep,name=retired,proto3" json:"retired,omitempty"` // features of earlier specs whose rows may still be in the tables
 	Lines         []*Line                `protobuf:"bytes,9,rep,name=lines,proto3" json:"lines,omitempty"`     // earlier lineages that the job descends from, oldest first
+	Graph         string                 `protobuf:"bytes,10,opt,name=graph,proto3" json:"graph,omitempty"`    // SHA-256 of a graph file, if the job started from its trained weights
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1755,6 +1756,13 @@ func (x *Ancestor) GetLines() []*Line {
 		return x.Lines
 	}
 	return nil
+}
+
+func (x *Ancestor) GetGraph() string {
+	if x != nil {
+		return x.Graph
+	}
+	return ""
 }
 
 type Retired struct {
@@ -5951,7 +5959,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\v2\x18.tidemill.trainer.v1.JobR\x03job\x121\n" +
 	"\x04from\x18\x02 \x01(\v2\x1d.tidemill.trainer.v1.AncestorR\x04from\x126\n" +
 	"\acarried\x18\x03 \x03(\v2\x1c.tidemill.trainer.v1.CarriedR\acarried\x12\x14\n" +
-	"\x05notes\x18\x04 \x03(\tR\x05notes\"\xaa\x02\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\"\xc0\x02\n" +
 	"\bAncestor\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\tR\alineage\x12\x1a\n" +
@@ -5961,7 +5969,9 @@ const file_trainer_proto_rawDesc = "" +
 	"\x06digest\x18\x06 \x01(\tR\x06digest\x12\x1a\n" +
 	"\bexamples\x18\a \x01(\x03R\bexamples\x126\n" +
 	"\aretired\x18\b \x03(\v2\x1c.tidemill.trainer.v1.RetiredR\aretired\x12/\n" +
-	"\x05lines\x18\t \x03(\v2\x19.tidemill.trainer.v1.LineR\x05lines\"3\n" +
+	"\x05lines\x18\t \x03(\v2\x19.tidemill.trainer.v1.LineR\x05lines\x12\x14\n" +
+	"\x05graph\x18\n" +
+	" \x01(\tR\x05graph\"3\n" +
 	"\aRetired\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05means\x18\x02 \x03(\tR\x05means\"D\n" +

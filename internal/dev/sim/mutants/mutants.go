@@ -176,7 +176,7 @@ var mutants = []mutant{
 		}
 `, ``}}, nil, false},
 	{"short rounds in a backlog", []sourceEdit{{"trainer/core/lanes.go",
-		`last || q.Rank() < c.mergedLog.due)`, `last || q.Rows() > 0)`}}, []string{"-staleness", "0"}, false},
+		`last || q.Rank() < due)`, `last || q.Rank() < due || q.Rows() > 0)`}}, []string{"-staleness", "0"}, false},
 	{"pages stored in descending order of lanes", []sourceEdit{{"ps/core/core.go",
 		`		for i, e := range c.gathered {`, `		slices.Reverse(c.gathered)
 		for i, e := range c.gathered {`}}, nil, false},

@@ -307,7 +307,7 @@ class Submitted(_message.Message):
     def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ..., carried: _Optional[_Iterable[_Union[Carried, _Mapping]]] = ..., notes: _Optional[_Iterable[str]] = ..., **kwargs) -> None: ...
 
 class Ancestor(_message.Message):
-    __slots__ = ("job", "lineage", "snapshot", "savepoint", "spec_hash", "digest", "examples", "retired", "lines")
+    __slots__ = ("job", "lineage", "snapshot", "savepoint", "spec_hash", "digest", "examples", "retired", "lines", "graph")
     JOB_FIELD_NUMBER: _ClassVar[int]
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
@@ -317,6 +317,7 @@ class Ancestor(_message.Message):
     EXAMPLES_FIELD_NUMBER: _ClassVar[int]
     RETIRED_FIELD_NUMBER: _ClassVar[int]
     LINES_FIELD_NUMBER: _ClassVar[int]
+    GRAPH_FIELD_NUMBER: _ClassVar[int]
     job: str
     lineage: str
     snapshot: int
@@ -326,7 +327,8 @@ class Ancestor(_message.Message):
     examples: int
     retired: _containers.RepeatedCompositeFieldContainer[Retired]
     lines: _containers.RepeatedCompositeFieldContainer[Line]
-    def __init__(self, job: _Optional[str] = ..., lineage: _Optional[str] = ..., snapshot: _Optional[int] = ..., savepoint: _Optional[str] = ..., spec_hash: _Optional[str] = ..., digest: _Optional[str] = ..., examples: _Optional[int] = ..., retired: _Optional[_Iterable[_Union[Retired, _Mapping]]] = ..., lines: _Optional[_Iterable[_Union[Line, _Mapping]]] = ...) -> None: ...
+    graph: str
+    def __init__(self, job: _Optional[str] = ..., lineage: _Optional[str] = ..., snapshot: _Optional[int] = ..., savepoint: _Optional[str] = ..., spec_hash: _Optional[str] = ..., digest: _Optional[str] = ..., examples: _Optional[int] = ..., retired: _Optional[_Iterable[_Union[Retired, _Mapping]]] = ..., lines: _Optional[_Iterable[_Union[Line, _Mapping]]] = ..., graph: _Optional[str] = ...) -> None: ...
 
 class Retired(_message.Message):
     __slots__ = ("name", "means")
