@@ -147,9 +147,11 @@ func TestTensorFlowGraph(t *testing.T) {
 		s := e2e.Start(t, t.TempDir(), node.Config{Slots: slots})
 		s.Produce("clicks", 2, csv)
 		doc := e2e.Parse(t, fmt.Appendf(nil, clickJob, "graph"), nil)
-		if doc.Spec.Architecture.Graph, err = snapshot.WriteGraph(s.Ctx, s.Bucket(), graph); err != nil {
+		sum, err := snapshot.WriteGraph(s.Ctx, s.Bucket(), graph)
+		if err != nil {
 			t.Fatal(err)
 		}
+		doc.Change(func(d *tidemill.Spec) { d.Architecture.Graph = sum })
 		s.Submit(doc)
 		st := s.Finish("graph")
 		late := st.Validation.Since(rows / 2 * 3 / 5)
@@ -179,7 +181,7 @@ func TestTensorFlowGraphIsMissing(t *testing.T) {
 	if _, err := s.Jobs().SubmitSpec(s.Ctx, doc); err == nil || !strings.Contains(err.Error(), "not sent along") {
 		t.Errorf("error %v", err)
 	}
-	doc.Spec.Architecture.Graph = strings.Repeat("ab", 32)
+	doc.Change(func(d *tidemill.Spec) { d.Architecture.Graph = strings.Repeat("ab", 32) })
 	if _, err := s.Jobs().SubmitSpec(s.Ctx, doc); err == nil || !strings.Contains(err.Error(), tidemill.ErrNotFound.Error()) {
 		t.Errorf("error %v", err)
 	}
