@@ -61,6 +61,13 @@ var surroundings = map[string]string{
 	"device: cuda":              withAttention,
 	"engine: tensorflow":        withAttention,
 
+	"{name: buyer, column: user}":                                         "features: [%s]",
+	"{column: amount, log1p: true}":                                       "features: [%s]",
+	"optimizer: {tables: {NAME: frozen}}":                                 "%s" + withEmbeddings,
+	"train.reduction: mean":                                               "train: {%s}" + withEmbeddings,
+	"architecture.loss: huber":                                            "architecture: {kind: linear, %s}\nlabel: {column: amount, type: regression}\nfeatures: [{column: item}]",
+	"optimizer: {dense: {adam: {lr: 0.001}}, sparse: {adam: {lr: 0.01}}}": "%s" + withEmbeddings,
+
 	"kind: auto":           "architecture: {%s}",
 	"{adagrad: {lr: 0.1}}": "optimizer: {sparse: %s}" + withEmbeddings,
 	"{NAME: {adam: {}}}":   "optimizer: {tables: %s}" + withEmbeddings,
@@ -83,6 +90,9 @@ var refusals = map[string]string{
 	"device: cuda":       "attention", // as ranking.md says
 	"engine: tensorflow": "attention",
 	"tls: {}":            "certificate", // no CA of the system has signed that of the test's broker
+	// These need a graph file. The step tensorflow of CI runs the page that has them.
+	"model: shop": "graph file",
+	"more_labels: [{name: bought, column: amount, at_least: 0.01}]": "only a graph",
 }
 
 // otherYAML has the code spans that look like YAML and are no part of a job file.
@@ -91,6 +101,7 @@ var otherYAML = map[string]string{
 	`quantiles: "0.1,0.9"`:       "a parameter of a request",
 	"stale: true":                "a parameter of a request",
 	`{"user": {"plan": "paid"}}`: "a row of a request",
+	`{"prediction": 0.31, "clicked": 0.31, "bought": 0.04}`: "a row of an answer",
 }
 
 var (
@@ -160,7 +171,7 @@ func TestJobFragments(t *testing.T) {
 					job = produceNamedColumns(&s, name, job)
 				}
 				t.Log("the job file is:\n" + job)
-				submit(&s, job, files, refusals[fragment])
+				submit(&s, job, files, refusals[firstLine])
 			})
 		}
 	}

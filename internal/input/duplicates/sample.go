@@ -1,8 +1,6 @@
 package duplicates
 
 import (
-	"maps"
-
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/zeebo/xxh3"
 
@@ -21,6 +19,7 @@ type sample struct {
 	read     int                     // number of rows that were added, selected or not
 	previous uint64                  // hash of the last of them
 
+	unused []*distinctRow // entries that are free for new rows
 	reader feature.Reader
 	cells  []uint64 // hashes of the cells of one batch, column by column
 }
@@ -58,17 +57,45 @@ func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
 			}
 			continue
 		}
-		r := &distinctRow{cells: make([]uint64, s.schema.NumFields()), count: 1, after: previous}
+		r := s.takeUnusedRow()
+		*r = distinctRow{cells: r.cells, count: 1, after: previous}
 		for k := range r.cells {
 			r.cells[k] = s.cells[k*n+i]
 		}
 		s.rows[h] = r
 		if len(s.rows) > s.capacity {
-			s.mask = s.mask<<1 | 1
-			maps.DeleteFunc(s.rows, func(h uint64, _ *distinctRow) bool { return h&s.mask != 0 })
+			s.dropHalf()
 		}
 	}
 	s.read += n
+}
+
+// takeUnusedRow returns an entry that is not in s.rows. Entries are allocated in blocks.
+func (s *sample) takeUnusedRow() *distinctRow {
+	const block = 256
+	if len(s.unused) == 0 {
+		columns := s.schema.NumFields()
+		entries, cells := make([]distinctRow, block), make([]uint64, block*columns)
+		for i := range entries {
+			entries[i].cells = cells[i*columns:][:columns]
+			s.unused = append(s.unused, &entries[i])
+		}
+	}
+	last := len(s.unused) - 1
+	r := s.unused[last]
+	s.unused = s.unused[:last]
+	return r
+}
+
+// dropHalf halves the share of the hashes that are selected.
+func (s *sample) dropHalf() {
+	s.mask = s.mask<<1 | 1
+	for h, r := range s.rows {
+		if h&s.mask != 0 {
+			delete(s.rows, h)
+			s.unused = append(s.unused, r)
+		}
+	}
 }
 
 // hashRows returns the hash of each row of a batch, and stores those of its cells in s.cells.
