@@ -20,7 +20,7 @@ type Spec struct {
 	Device string     `json:"device,omitempty" yaml:"device"`
 	Stream StreamSpec `json:"stream" yaml:"stream"`
 	Label  LabelSpec  `json:"label" yaml:"label"`
-	// MoreLabels lists the labels of a graph's further outputs. Submit adds those that the job file omits.
+	// MoreLabels lists the labels of a graph's further outputs. Submit adds any label that the job file omits.
 	MoreLabels []OutputLabel `json:"more_labels,omitempty" yaml:"more_labels"`
 	// Anomalies takes the place of Label in a job that scores how unusual each row is.
 	Anomalies *AnomalySpec `json:"anomalies,omitempty" yaml:"anomalies"`

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 )
 
-// applyGraphSettings completes the job with what its graph file implies: features, shared ids, labels, frozen tables and the
-// least size of a batch.
+// applyGraphSettings adds the settings that follow from the job's graph file: features, shared ids, labels, frozen tables and
+// the minimum batch size.
 func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 	s := j.doc.Spec
 	if s.Architecture.Kind != tidemill.Graph {

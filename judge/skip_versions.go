@@ -71,8 +71,8 @@ func (r *modelJudge) offerOrSkipVersion(ctx context.Context, n int64, waiting in
 	return offer(ctx, n)
 }
 
-// supersedeUnreadVersion supersedes a version without reading it, and reports whether it did. It keeps the versions that the job makes in
-// its initial backlog for the gate to score, and those that have a decision or were trained elsewhere.
+// supersedeUnreadVersion supersedes a version without reading it, and reports whether it did. It does not supersede a
+// version that already has a decision, was trained elsewhere, or was made in the job's initial backlog, which the gate must score.
 func (r *modelJudge) supersedeUnreadVersion(ctx context.Context, n int64, waiting int) (bool, error) {
 	if g := &r.rows.Spec.Gate; !g.Lined() && g.Mode != tidemill.GateOff { // such a gate limits its candidates itself
 		return false, nil

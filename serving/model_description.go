@@ -30,8 +30,8 @@ type Description struct {
 	// Optional lists the columns that a request may supply. The server fills them in otherwise.
 	Optional []Field
 	Output   Field
-	// Further lists the outputs that a request gets besides Output, unless it names its outputs. They are those of the
-	// model's task, or of a graph that has several.
+	// Further lists the outputs that a request gets besides Output, unless it names its outputs. They come from the
+	// model's task, or from a graph with several outputs.
 	Further []Field
 	// Made lists the columns that the version computes from a row or looks up, if the caller may see them. A request may ask for them as
 	// outputs.

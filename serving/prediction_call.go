@@ -24,7 +24,7 @@ type Call struct {
 	Client   string // identifies the client's connection; not needed for gRPC
 	ID       string // request ID given by the client; may be empty
 	Inputs   []Input
-	Made     []string // extra outputs to return: those of Description.Made and Description.Further, ContributionsName, "stale", or a quantile such as "quantile_0.9"
+	Made     []string // extra outputs to return: a name from Description.Made or Description.Further, ContributionsName, "stale", or a quantile such as "quantile_0.9"
 	// AllOutputs is true if the request does not list its outputs. It then also gets those of Description.Further.
 	AllOutputs bool
 	// Others names columns that the client has, and would send if the version read them.

@@ -31,8 +31,8 @@ type sequencer struct {
 	cache  *merged.Cache
 	rank   int64
 	at     tidemill.Cut // the topic's offsets that correspond to the current position in the merged log
-	// waiting holds the deadlines of merged rows that may still be waiting for enough rows to fill a round, and
-	// waitingForMinBatch those of their longer wait for train.min_batch rows.
+	// waiting holds the deadlines of merged rows that may still be waiting for enough rows to fill a round.
+	// waitingForMinBatch holds the later deadlines of their wait for train.min_batch rows.
 	waiting, waitingForMinBatch roundDeadlines
 }
 

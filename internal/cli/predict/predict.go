@@ -80,7 +80,8 @@ type NamedOutputValue struct {
 	Name, Text string
 	JSON       []byte
 	Sentence   bool // Text is a sentence, so it belongs in the last column of a table
-	// Elements holds the text of each element if the value is a list of a recommendation, and is nil otherwise. The lists of a row are equally long.
+	// Elements holds the text of each element if the value is one of a recommender's lists, and is nil otherwise.
+	// All such lists in a row have the same length.
 	Elements []string
 }
 

@@ -98,7 +98,7 @@ func (s *sample) dropHalf() {
 	}
 }
 
-// hashRows returns the hash of each row of a batch, and stores those of its cells in s.cells.
+// hashRows returns the hash of each row of a batch, and stores the hash of each cell in s.cells.
 func (s *sample) hashRows(rec arrow.RecordBatch) []uint64 {
 	n, columns := int(rec.NumRows()), s.schema.NumFields()
 	if len(s.cells) < n*columns {

@@ -99,7 +99,7 @@ func (t *tally) copiesBeyondChance(distinct int) (copies int) {
 	return copies
 }
 
-// excessRows returns by how many the rows that occur k times exceed what chance allows.
+// excessRows returns the number of rows that occur k times, less the number that chance explains.
 //
 // If rows are drawn independently, from any distribution, their counts are a mixture of Poisson distributions. The expected
 // number n(k) of rows that occur k times then satisfies n(k)² ≤ (k+1)/k · n(k-1) · n(k+1). A history that was appended k times

@@ -71,8 +71,8 @@ func (d *Document) By(rules int) bool {
 	return true
 }
 
-// Amend applies f to the spec as written, and fills in the defaults again. Like By, it keeps only what the file, Change and Label
-// have set. It returns the error of f, and then changes nothing.
+// Amend applies f to the spec as written, and fills in the defaults again. Like By, it keeps only the settings made by the
+// file, Change and Label. If f fails, Amend returns the error and changes nothing.
 func (d *Document) Amend(f func(s *tidemill.Spec) error) error {
 	written := cloneSpec(cmp.Or(d.written, d.Spec))
 	if err := f(written); err != nil {

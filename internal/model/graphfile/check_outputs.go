@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file validates the outputs and labels of a manifest. Its errors say what is wrong, and the caller adds the remedy.
+// This file validates the outputs and labels of a manifest. An error names the fault, and the caller adds the remedy.
 
 var outputNames = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
 

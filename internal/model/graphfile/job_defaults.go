@@ -18,8 +18,8 @@ import (
 // defaultMinBatch is the default of train.min_batch, and the default batch size of Keras.
 const defaultMinBatch = 32
 
-// CompleteJob adds to s the settings that follow from the graph, and returns notes for the job's author. s is the spec as its
-// file has it, without defaults, and what it sets stays. schema has the topic's columns and those that the job computes.
+// CompleteJob adds to s the settings that follow from the graph, and returns notes for the job's author. s is the job file's
+// spec before defaults are applied. Existing settings are kept. schema holds the topic's columns and the job's computed columns.
 func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []string, err error) {
 	m := &f.Manifest
 	f.freezeTables(s)
@@ -105,7 +105,7 @@ func labelIndex(s *tidemill.Spec, output string) int {
 	return slices.IndexFunc(s.MoreLabels, func(l tidemill.OutputLabel) bool { return l.Name == output })
 }
 
-// complete sets a label's type and classes, unless they are set. The default classes are those of Keras: 0, 1, 2 and so on.
+// complete sets a label's type and classes, unless they are set. By default the classes are numbered from 0, as in Keras.
 func (l *LabelType) complete(kind *string, classes *[]string) {
 	*kind = cmp.Or(*kind, l.Type)
 	if *kind != tidemill.Multiclass || len(*classes) > 0 {

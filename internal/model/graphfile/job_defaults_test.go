@@ -77,7 +77,7 @@ func TestCompleteJob(t *testing.T) {
 	}
 }
 
-// What the job file sets stays, and a setting that departs from the Keras model gets a note.
+// The job file's settings are kept, and a setting that differs from the Keras model gets a note.
 func TestCompleteJobKeepsSettings(t *testing.T) {
 	f, s := shopGraph(), shopJob()
 	f.Manifest.Parameters[1].SmallGradient = ""

@@ -62,7 +62,7 @@ func TestFurtherOutputsComeFromTheChild(t *testing.T) {
 	}
 }
 
-// Versions and their live updates share one child. It keeps the tensors of exactly those states that are open, and gets
+// Versions and their live updates share one child. The child holds tensors only for open states, and receives
 // them again after a restart.
 func TestLiveUpdatesInAChild(t *testing.T) {
 	for _, rules := range []int{0, int(edition.BaselineStart)} { // the later edition wraps the engine

@@ -78,8 +78,8 @@ func (a *Account) Add(predictions, labels, weights []float32) {
 
 func isFinite(x float32) bool { return x-x == 0 }
 
-// Metrics returns the output's metrics. earlier holds those that were reported last, for all outputs. The result of an earlier
-// judge stays until the account has half as many rows.
+// Metrics returns the output's metrics. earlier holds the last reported metrics of all outputs. After a restart of the judge,
+// Metrics returns the earlier values until the account has leastRows rows, or half as many rows as the earlier values covered.
 func (a *Account) Metrics(earlier []tidemill.TaskMetric) []tidemill.TaskMetric {
 	earlier = slices.DeleteFunc(slices.Clone(earlier), func(m tidemill.TaskMetric) bool {
 		return !slices.Contains([]string{a.name + logLossSuffix, a.name + rmseSuffix, a.name + excessSuffix}, m.Name)

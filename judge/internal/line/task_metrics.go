@@ -38,8 +38,8 @@ func (p *Driver) measureTaskWithoutNewest(stored *predict.Scorer, in *scoringInp
 	return nil
 }
 
-// measureFurtherOutputs adds a batch to the losses of a graph's further outputs. They are those of the anchor if it serves, and
-// otherwise those of the job's version by.
+// measureFurtherOutputs adds a batch to the losses of a graph's further outputs. It scores the batch with the anchor if
+// the anchor serves, and otherwise with the version in by.
 func (p *Driver) measureFurtherOutputs(b tidemill.Batch, by versionScoringTurn) error {
 	s := p.models.Scorer(by.version)
 	if anchor := p.line.Champion(); p.line.Frozen() && b.Range.First >= rows.PartitionOffsetInCut(anchor.Cut, b.Partition) {

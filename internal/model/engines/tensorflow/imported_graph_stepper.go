@@ -49,7 +49,7 @@ func (s *graphStepper) Predict(dst []float32, in *engine.Inputs, look []engine.L
 // GraphOutput implements engine.GraphStepper.
 func (s *graphStepper) GraphOutput(k int) []float32 { return s.outputs[k-1] }
 
-// Evaluate implements engine.Stepper. The losses are the job's, not those that the graph is trained with.
+// Evaluate implements engine.Stepper. It computes the job's loss, which may differ from the graph's training objective.
 func (s *graphStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	s.sizeResult(in)
 	s.Predict(s.res.Predictions, in, look, p)
@@ -57,7 +57,7 @@ func (s *graphStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engi
 	return &s.res
 }
 
-// Step implements engine.Stepper. The gradients are those of the graph's own objective, and the losses are those of Evaluate.
+// Step implements engine.Stepper. It returns the gradients of the graph's training objective, and the same losses as Evaluate.
 func (s *graphStepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	r := &s.res
 	if s.m.keyed && len(in.Keys) != in.N {

@@ -54,7 +54,7 @@ func (m *standInModel) NewStepper() engine.Stepper {
 type standInStepper struct {
 	engine.Stepper
 	options     StandIn
-	predictions []float32 // those of the last batch
+	predictions []float32 // the predictions for the last batch
 }
 
 func (s *standInStepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
