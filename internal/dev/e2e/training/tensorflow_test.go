@@ -151,7 +151,12 @@ func TestTensorFlowGraph(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		doc.Change(func(d *tidemill.Spec) { d.Architecture.Graph = sum })
+		// Submit rebuilds the spec of a graph job from its file, so the settings of e2e.Parse must go through Change too.
+		doc.Change(func(d *tidemill.Spec) {
+			d.Architecture.Graph = sum
+			d.Train.UntilEnd = true
+			d.Shards = doc.Spec.Shards
+		})
 		s.Submit(doc)
 		st := s.Finish("graph")
 		late := st.Validation.Since(rows / 2 * 3 / 5)
