@@ -104,7 +104,9 @@ def test_the_value_of_padding(tmp_path: Path) -> None:
     model = model_of(flattened, mask_zero=True)
     assert padding(model, embeddings="fresh") == "0"
     assert padding(model, values={"seen": ["<pad>", "a"]}) == "<pad>"
-    assert padding(model, values={"seen": [None, "a"]}) is None
+    assert padding(model, values={"seen": [None, "a"]}) == "0"
+    assert padding(model, values={"seen": [None, 7, 3]}) == "0"
+    assert padding(model, values={"seen": [None, 7, 0]}) is None
     assert padding(model_of(flattened), embeddings="fresh") is None
 
 

@@ -85,9 +85,10 @@ def test_small_batches_train_with_the_stored_statistics(partitions: int, own_nod
     client.job(name).cancel()
 
 
+@pytest.mark.parametrize("first", [0, None])
 @pytest.mark.parametrize("mask_zero", [True, False])
-def test_lists_keep_repeats_and_padding(mask_zero: bool, own_node: tidemill.LocalNode, tmp_path: Path) -> None:
-    name, rng = f"lists_{mask_zero}", np.random.default_rng(1)
+def test_lists_keep_repeats_and_padding(mask_zero: bool, first: int | None, own_node: tidemill.LocalNode, tmp_path: Path) -> None:
+    name, rng = f"lists_{mask_zero}_{first}", np.random.default_rng(1)
     keras.utils.set_random_seed(1)
     item, seen = keras.Input((), name="item", dtype="int32"), keras.Input((4,), name="seen", dtype="int32")
     items = L.Embedding(6, 4, mask_zero=mask_zero)
@@ -99,7 +100,7 @@ def test_lists_keep_repeats_and_padding(mask_zero: bool, own_node: tidemill.Loca
     model.fit([candidates, histories], labels, verbose=0)
     rows = pa.table({"item": candidates, "seen": [np.trim_zeros(h, "b").tolist() for h in histories], "y": labels})
     own_node.client.produce(name, rows)
-    spec = job_spec(name, model, tmp_path, values={"item": range(6)}, gate={"mode": "off"})
+    spec = job_spec(name, model, tmp_path, values={"item": [first, *range(1, 6)]}, gate={"mode": "off"})
     own_node.client.submit(spec, until_end=True).wait(timeout=PATIENCE)
     want = model.predict([candidates, histories], verbose=0)[:, 0]
     for seen_lists in (rows["seen"], pa.array(histories.tolist())):

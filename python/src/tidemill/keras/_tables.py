@@ -151,12 +151,17 @@ def padding_value(made: Reading, source: Source) -> str:
     """Returns the value of a list element that counts as an empty position, or "" if there is none."""
     if not source.padded:
         return ""
-    firsts = {t.values[0].as_py() for t in made.tables if source in t.sources and t.values is not None}
+    lists = [t.values for t in made.tables if source in t.sources and t.values is not None]
+    firsts = {values[0].as_py() for values in lists}
     if len(firsts) > 1:
         raise refuse(
             f"the layers of input {source.name!r} have different values for id 0", f"give the values of {source.name!r} only"
         )
-    return (firsts.pop() or "") if firsts else "0"
+    first: str | None = firsts.pop() if firsts else None
+    if first is not None:
+        return first
+    zero_is_an_id = any(pc.any(pc.equal(values, "0")).as_py() for values in lists)
+    return "" if zero_is_an_id else "0"
 
 
 def stored_count(table: Table) -> int:
