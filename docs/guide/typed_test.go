@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/tidemill/tidemill/internal/node"
 )
 
 // This file runs the steps of each page in order, in a fresh copy of the repository, with an empty home and no terminal.
@@ -183,6 +185,22 @@ func (m *machine) stopNode() {
 	}
 }
 
+// startNode replaces the page's node. The pages send their requests to the default HTTP address. A node of another test may
+// hold that address for a while, and the page's node then picks a free one, so it is started again until it has the default.
+func (m *machine) startNode(line string) *process {
+	for began := time.Now(); ; time.Sleep(time.Second) {
+		m.stopNode()
+		m.node = m.start("exec " + line)
+		m.node.waitFor("web page")
+		if strings.Contains(m.node.printed(), node.DefaultHTTP+" ") {
+			return m.node
+		}
+		if time.Since(began) > commandLimit {
+			m.t.Fatalf("%s\ndoes not get the address %s: stop the program that listens on it", line, node.DefaultHTTP)
+		}
+	}
+}
+
 // run runs one command and returns its output. A node that is started with & replaces the previous one.
 func (m *machine) run(line string) string {
 	if strings.Contains(line, "go test ") || strings.HasPrefix(line, "pip install ") {
@@ -198,10 +216,7 @@ func (m *machine) run(line string) string {
 	code, _, _ := strings.Cut(text, " # ")
 	switch code, background := strings.CutSuffix(strings.TrimSpace(code), "&"); {
 	case background:
-		m.stopNode()
-		p = m.start("exec " + code)
-		p.waitFor(" is ready")
-		m.node = p
+		p = m.startNode(code)
 	case strings.Contains(line, "until Ctrl-C"):
 		p = m.start(text)
 		if strings.Contains(line, "tidemill serve ") {
