@@ -33,6 +33,12 @@ type Assignment struct {
 	// last position is the end of the backlog that existed at submit. The gate uses the versions made at these
 	// positions to evaluate the job's sequence of versions as a whole.
 	Proofs []int64 `json:"proofs,omitempty"`
+	// ProofRows is the largest number of rows after each of these positions on which the gate tests that version. 0
+	// means 1,000.
+	ProofRows int64 `json:"proof_rows,omitempty"`
+	// FewVersions is true if the job makes versions only at Proofs and at its end, and no live updates. Its other
+	// snapshots are only for recovery, and no version serves before the last one has been judged.
+	FewVersions bool `json:"few_versions,omitempty"`
 	// RivalOf names a model that this job competes with. The job's versions also serve under that model's name while
 	// they are proven better than the model's own.
 	RivalOf string `json:"rival_of,omitempty"`

@@ -27,6 +27,24 @@ func snapshotIntervalForShortJob(s *tidemill.Spec, rows int64) int64 {
 	return (rows + 9) / 10
 }
 
+// planGateCuts fills in the positions of the job's record at which versions are made for the gate.
+func (j *pendingJob) planGateCuts(ctx context.Context) error {
+	s, a := j.doc.Spec, &j.a
+	a.FewVersions = j.fewVersions && canMakeFewVersions(s, j.info.Next)
+	if !s.Gate.Lined() {
+		return nil
+	}
+	tenths := gateCutsAtBacklogTenths(s, j.info.Next)
+	a.Proof = tenths[max(0, len(tenths)-3)]
+	delay, err := j.labelDelayInRows(ctx, tenths)
+	a.Proofs = addCutsForLabelDelay(s, tenths, delay)
+	if a.FewVersions && len(tenths) > 1 {
+		a.Proofs, a.ProofRows = fewGateCuts(s, a.Proofs, delay)
+		a.Proof = a.Proofs[0]
+	}
+	return err
+}
+
 // gateCutsAtBacklogTenths returns the positions at which a job takes extra snapshots for the gate (Assignment.Proofs): after one tenth
 // of the existing rows, after two tenths, and so on. The argument next holds the topic's end offsets. If gate.every is
 // set or there are too few rows, the end is the only position.
@@ -54,37 +72,52 @@ const (
 	minCloseRows  = 50
 )
 
+// labelDelayInRows estimates the number of rows that the label delay spans, in the last closeTenths of the given tenths.
+// It returns 0 if the job has no finite delay, or the rows are too few or have no times.
+func (j *pendingJob) labelDelayInRows(ctx context.Context, tenths []int64) (int64, error) {
+	delay := j.doc.Spec.Label.Delay
+	if len(tenths) <= closeTenths || delay.IsZero() || delay.Forever {
+		return 0, nil
+	}
+	if delay.Rows > 0 {
+		return delay.Rows, nil
+	}
+	span, err := j.timeSpanOfBacklogTail(ctx)
+	if span <= 0 || err != nil {
+		return 0, err
+	}
+	rows := float64(tenths[len(tenths)-1] - tenths[len(tenths)-1-closeTenths])
+	return max(1, int64(rows*min(2, float64(delay.Time.Milliseconds())/span))), nil // no delay spans more than all rows
+}
+
 // addCutsForLabelDelay adds snapshot positions between the given ones, which are a tenth of the rows apart, unless the label
 // delay is much longer than such a tenth. To measure the loss at the label delay, the gate needs a version that is
 // about one delay older than each row. Only the later rows get more positions, because the reported loss covers the
-// last third of the rows.
-func (j *pendingJob) addCutsForLabelDelay(ctx context.Context, tenths []int64) ([]int64, error) {
-	s := j.doc.Spec
-	if len(tenths) <= closeTenths || s.Label.Delay.IsZero() || s.Label.Delay.Forever {
-		return tenths, nil
+// last third of the rows. The argument delay is the result of labelDelayInRows.
+func addCutsForLabelDelay(s *tidemill.Spec, tenths []int64, delay int64) []int64 {
+	if delay == 0 {
+		return tenths
 	}
-	from, end := tenths[len(tenths)-1-closeTenths], tenths[len(tenths)-1]
-	tenth, gap := (end-from)/closeTenths, s.Label.Delay.Rows
-	if gap == 0 {
-		span, err := j.timeSpanOfBacklogTail(ctx)
-		delay := float64(s.Label.Delay.Time.Milliseconds())
-		if span <= delay || err != nil {
-			return tenths, err
-		}
-		gap = int64(float64(end-from) * delay / span)
-	}
-	gap = max(gap/2, minCloseRows, tenth/closePerTenth)
+	tenth := (tenths[len(tenths)-1] - tenths[len(tenths)-1-closeTenths]) / closeTenths
+	gap := max(delay/2, minCloseRows, tenth/closePerTenth)
 	if every := s.Train.Snapshot.Rows; every > 0 && every <= 2*gap {
-		return tenths, nil
+		return tenths
 	}
-	out, parts := slices.Clone(tenths), (tenth+gap/2)/gap
-	for _, at := range tenths[len(tenths)-1-closeTenths : len(tenths)-1] {
+	return divideLastIntervals(tenths, closeTenths, (tenth+gap/2)/gap)
+}
+
+// divideLastIntervals adds positions that divide each of the last n intervals between evenly spaced cuts into equal parts.
+func divideLastIntervals(cuts []int64, n int, parts int64) []int64 {
+	last := cuts[len(cuts)-1-n:]
+	length := (last[n] - last[0]) / int64(n)
+	out := slices.Clone(cuts)
+	for _, at := range last[:n] {
 		for k := int64(1); k < parts; k++ {
-			out = append(out, at+k*tenth/parts)
+			out = append(out, at+k*length/parts)
 		}
 	}
 	slices.Sort(out)
-	return out, nil
+	return out
 }
 
 // timeSpanOfBacklogTail estimates the event time, in milliseconds, that the last closeTenths tenths of the existing rows span. It

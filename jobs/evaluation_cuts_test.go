@@ -116,7 +116,9 @@ func TestCutsForDelay(t *testing.T) {
 		for at := int64(5000); at <= rows; at += gap {
 			want = append(want, at)
 		}
-		if got, err := j.addCutsForLabelDelay(t.Context(), gateCutsAtBacklogTenths(s, info.Next)); err != nil || !slices.Equal(got, want) {
+		tenths := gateCutsAtBacklogTenths(s, info.Next)
+		delay, err := j.labelDelayInRows(t.Context(), tenths)
+		if got := addCutsForLabelDelay(s, tenths, delay); err != nil || !slices.Equal(got, want) {
 			t.Errorf("delay %s: cuts at %v, want %v; %v", delay, got, want, err)
 		}
 	}

@@ -16,8 +16,11 @@ type Submission struct {
 	File string // name of the job file, for error messages
 	// UntilEnd makes the job finish at the current end of the stream.
 	UntilEnd bool
-	From     From
-	Graph    string // SHA-256 of the previously uploaded graph file
+	// FewVersions says that the caller waits for the job's last version. A job that ends with the rows that exist then makes
+	// only the versions that the gate needs, and no live updates.
+	FewVersions bool
+	From        From
+	Graph       string // SHA-256 of the previously uploaded graph file
 	// Files maps the name of each model file that the job's columns use to its SHA-256. The files must already be
 	// uploaded.
 	Files map[string]string
@@ -43,7 +46,7 @@ func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, er
 	var st SubmitStatus
 	switch {
 	case rows == nil:
-		st, err = svc.submit(ctx, doc, s.From, s.RivalOf)
+		st, err = svc.submit(ctx, doc, s)
 	case s.RivalOf != "":
 		st, err = svc.submitRivalOnJoinedTopic(ctx, s, doc, rows)
 	default:

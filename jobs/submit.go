@@ -35,19 +35,18 @@ func (svc *Service) SubmitSpec(ctx context.Context, doc *spec.Document) (Status,
 // SubmitFrom is like SubmitSpec, but warm-starts the job from a snapshot. If state cannot be carried over, or would be
 // dropped without from.Yes, it changes nothing and lists that state in an error that wraps tidemill.ErrInvalid.
 func (svc *Service) SubmitFrom(ctx context.Context, doc *spec.Document, from From) (SubmitStatus, error) {
-	return svc.submit(ctx, doc, from, "")
+	return svc.submit(ctx, doc, &Submission{From: from})
 }
 
-// submit implements SubmitFrom. If rivalOf is not "", the job competes with that model. After an error nothing is
-// changed.
-func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, rivalOf string) (SubmitStatus, error) {
-	if rivalOf != "" && doc.Spec.Model == rivalOf { // the user submitted an edited copy of the model's own job file
-		doc.Change(func(s *tidemill.Spec) { s.Model = rivalOf + rivalSuffix })
+// submit implements SubmitFrom. Of sub, it reads From, RivalOf and FewVersions. After an error nothing is changed.
+func (svc *Service) submit(ctx context.Context, doc *spec.Document, sub *Submission) (SubmitStatus, error) {
+	if sub.RivalOf != "" && doc.Spec.Model == sub.RivalOf { // the user submitted an edited copy of the model's own job file
+		doc.Change(func(s *tidemill.Spec) { s.Model = sub.RivalOf + rivalSuffix })
 	}
 	if zerofill.Wanted(doc.Spec) {
-		return svc.submitWithZeroRows(ctx, doc, func() (SubmitStatus, error) { return svc.submitOnTopic(ctx, doc, from, rivalOf) })
+		return svc.submitWithZeroRows(ctx, doc, func() (SubmitStatus, error) { return svc.submitOnTopic(ctx, doc, sub) })
 	}
-	st, err := svc.submitOnTopic(ctx, doc, from, rivalOf)
+	st, err := svc.submitOnTopic(ctx, doc, sub)
 	if err != nil {
 		return st, err
 	}
@@ -58,11 +57,11 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 }
 
 // submitOnTopic creates a job that reads the topic in its spec as it is.
-func (svc *Service) submitOnTopic(ctx context.Context, doc *spec.Document, from From, rivalOf string) (SubmitStatus, error) {
+func (svc *Service) submitOnTopic(ctx context.Context, doc *spec.Document, sub *Submission) (SubmitStatus, error) {
 	svc.awaitEndedJobCleanup(ctx, doc.Spec.Model)
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	j := &pendingJob{svc: svc, doc: doc, from: from, rivalOf: rivalOf, out: SubmitStatus{Notes: doc.Outdated()}}
+	j := &pendingJob{svc: svc, doc: doc, from: sub.From, rivalOf: sub.RivalOf, fewVersions: sub.FewVersions, out: SubmitStatus{Notes: doc.Outdated()}}
 	defer j.close()
 	if err := j.validate(ctx); err != nil {
 		return j.out, err
@@ -198,6 +197,8 @@ type pendingJob struct {
 	join        impliedLabelDelay       // label delay of the job's own pipe, which has not been created yet
 	lookups     []tidemill.Lookup       // look-ups of that pipe
 	sentColumns []string                // columns that depend on a join, and that replicas cannot look up
+
+	fewVersions bool // see Submission.FewVersions
 
 	offline bool // whether the job is only completed; the caller then adds any rows of 0 itself
 
@@ -351,12 +352,7 @@ func (j *pendingJob) writeRecord(ctx context.Context) error {
 		Identity: j.info.Identity, Lineage: hex.EncodeToString(lineage[:]), Proof: evaluationCutPosition(s, j.info.Next), RivalOf: j.rivalOf,
 		Program: j.oldest.StorageFormat(),
 	}
-	if s.Gate.Lined() {
-		j.a.Proofs = gateCutsAtBacklogTenths(s, j.info.Next)
-		j.a.Proof = j.a.Proofs[max(0, len(j.a.Proofs)-3)]
-		j.a.Proofs, err = j.addCutsForLabelDelay(ctx, j.a.Proofs)
-	}
-	return err
+	return j.planGateCuts(ctx)
 }
 
 // checkName checks that the job's name is free, because rows are retained under that name.

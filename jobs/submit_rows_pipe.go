@@ -61,7 +61,7 @@ func (svc *Service) submitWithRowsPipe(ctx context.Context, s *Submission, doc *
 				return SubmitStatus{}, err
 			}
 		}
-		st, err := svc.submit(ctx, doc, s.From, "")
+		st, err := svc.submit(ctx, doc, s)
 		return st, located(err)
 	}
 	started, err := svc.submitPipe(ctx, &Submission{YAML: []byte(rows.SQL), File: s.File, UntilEnd: untilEnd})
@@ -77,7 +77,7 @@ func (svc *Service) submitWithRowsPipe(ctx context.Context, s *Submission, doc *
 		err = svc.awaitFirstRows(ctx, rows.Name)
 	}
 	if err == nil {
-		st, err = svc.submit(ctx, doc, s.From, "")
+		st, err = svc.submit(ctx, doc, s)
 	}
 	if err != nil {
 		if uerr := svc.endPipeOfUnstartedJob(ctx, rows.Name, &was, hadTopic); uerr != nil {
@@ -279,7 +279,7 @@ func (svc *Service) submitRivalOnJoinedTopic(ctx context.Context, s *Submission,
 			"give it the same FROM, EXISTS, labels.silence, stream.from, stream.offsets and time.max_out_of_order; `tidemill job "+topic+" --sql` prints them", s.RivalOf)
 	}
 	doc.Change(func(d *tidemill.Spec) { d.Stream.Topic = topic })
-	st, err := svc.submit(ctx, doc, s.From, s.RivalOf)
+	st, err := svc.submit(ctx, doc, s)
 	st.Notes = append(st.Notes, fmt.Sprintf("it trains on topic %s, which the pipe of model %s fills", topic, s.RivalOf))
 	return st, err
 }

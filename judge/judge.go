@@ -103,6 +103,20 @@ type jobSummary struct {
 	rivalOf       string  // the model that the job competes with; empty if it is no rival, was cancelled or has failed
 	backlog       int64   // the sum of the topic's end offsets when the job was submitted
 	proofs        []int64 // the positions of the versions that the job makes in its initial backlog
+	proofRows     int64   // see Assignment.ProofRows
+	fewVersions   bool    // see Assignment.FewVersions
+}
+
+// summarizeJob returns the summary of a job's record.
+func summarizeJob(a *tidemill.Assignment) jobSummary {
+	t := jobSummary{
+		name: a.Job, lineage: a.Lineage, over: tidemill.JobOver(a.State),
+		backlog: backlogRowsAtSubmit(a), proofs: a.Proofs, proofRows: a.ProofRows, fewVersions: a.FewVersions,
+	}
+	if a.Competes() {
+		t.rivalOf = a.RivalOf
+	}
+	return t
 }
 
 // isCandidateVersion reports whether a version is a candidate. Versions of an earlier job with the same name are not.
@@ -278,17 +292,13 @@ func (j *Judge) onJobRecordChange(e lease.Entry) {
 	if err := json.Unmarshal(e.Value, &a); err != nil {
 		return // ignore an invalid record; the trainer logs it
 	}
-	over := tidemill.JobOver(a.State)
-	now := jobSummary{name: a.Job, lineage: a.Lineage, over: over, backlog: backlogRowsAtSubmit(&a), proofs: a.Proofs}
-	if a.Competes() {
-		now.rivalOf = a.RivalOf
-	}
+	now := summarizeJob(&a)
 	j.mu.Lock()
 	was := j.jobs[a.Spec.Model]
 	j.jobs[a.Spec.Model] = now
 	r := j.runs[a.Spec.Model]
 	j.mu.Unlock()
-	if r != nil && was.over != over {
+	if r != nil && was.over != now.over {
 		r.requestVersionPoll()
 	}
 	if was.rivalOf != now.rivalOf {
@@ -330,17 +340,16 @@ func (j *Judge) onLeaderLeaseChange(e lease.Entry) {
 	}
 }
 
-// rowsAtSubmit returns the sum of the topic's end offsets at the time the given job was submitted, or 0 if the job's
-// record is gone.
-func (j *Judge) rowsAtSubmit(ctx context.Context, model, job string) (int64, error) {
+// readJobSummary returns the summary of a model's job, or the zero value if the job's record is gone.
+func (j *Judge) readJobSummary(ctx context.Context, model, job string) (jobSummary, error) {
 	if t, known := j.jobOf(model); known && t.name == job {
-		return t.backlog, nil
+		return t, nil
 	}
 	a, err := j.readJobRecord(ctx, job) // the watch may not have delivered the job's record yet
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
-		return 0, nil
+		return jobSummary{}, nil
 	}
-	return backlogRowsAtSubmit(&a), err
+	return summarizeJob(&a), err
 }
 
 // rivalsOf returns the lineage of each rival of a model, by the rival's name.

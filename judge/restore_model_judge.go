@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -82,9 +84,21 @@ func newGateDriver(ctx context.Context, r *modelJudge, cfg gate.Config, lineage 
 	if r.job.over {
 		running = ""
 	}
+	job, err := r.j.readJobSummary(ctx, r.model, r.rows.Job)
+	if err != nil {
+		return nil, err
+	}
+	if job.lineage != lineage { // a newer job has the name, and no version yet
+		job = jobSummary{}
+	}
+	cfg.FewVersions = job.fewVersions
 	return line.New(ctx, line.Config{
 		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.deltaRelayFor(r.model), Logger: r.log,
-		Backlog:  func(ctx context.Context, job string) (int64, error) { return r.j.rowsAtSubmit(ctx, r.model, job) },
+		ProofRows: cmp.Or(job.proofRows, jobrecord.DefaultProofRows), Proofs: len(job.proofs),
+		Backlog: func(ctx context.Context, job string) (int64, error) {
+			t, err := r.j.readJobSummary(ctx, r.model, job)
+			return t.backlog, err
+		},
 		Rivals:   func() map[string]string { return r.j.rivalsOf(r.model) },
 		Requests: func(ctx context.Context) *skew.RequestColumnStats { return r.j.reports.MergedReport(ctx, r.model) },
 		Presence: func(ctx context.Context) (*skew.ColumnPresence, error) {

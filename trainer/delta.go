@@ -45,7 +45,7 @@ var errNoDeltas = errors.New("the job's deltas would be as large as its versions
 // requestDeltasPeriodically requests deltas while they have a receiver, as often as their cost and the job's spec allow.
 func (r *jobRunner) requestDeltasPeriodically(ctx context.Context) {
 	receiver := r.t.cfg.Deltas
-	if receiver == nil {
+	if receiver == nil || r.offer.fewVersions {
 		return
 	}
 	retry.Sleep(ctx, r.spec.Serve.Every)

@@ -38,6 +38,9 @@ type versionMaker struct {
 	proofs  []int64     // sums of the offsets at which the job takes snapshots so that their versions can be tested
 	cost    versionCost // the size of the newest version
 
+	fewVersions bool  // see Assignment.FewVersions; never changes
+	madeAt      int64 // sum of the offsets of the job's newest version; 0 if it has none
+
 	last                      *snapshot.VersionFiles // the newest version if later ones can share its table files (a thin version), and otherwise nil
 	layerFiles                []snapshot.Blob        // the newest version's table files that later versions can share; only for a thin version
 	layerScrub, snapshotScrub storedFileScrubber
@@ -67,7 +70,10 @@ const (
 )
 
 func newVersionMaker(r *jobRunner) *versionMaker {
-	return &versionMaker{r: r, log: r.log, model: r.spec.Model, kick: make(chan struct{}, 1), proofs: evaluationCutPositions(&r.asg)}
+	return &versionMaker{
+		r: r, log: r.log, model: r.spec.Model, kick: make(chan struct{}, 1),
+		proofs: evaluationCutPositions(&r.asg), fewVersions: r.asg.FewVersions,
+	}
 }
 
 // enqueueSnapshot queues a committed snapshot, and protects it from deletion until it is processed.
@@ -218,7 +224,7 @@ func (o *versionMaker) restoreProgressFromStore(ctx context.Context) error {
 			return err
 		}
 		if intact = err == nil; intact {
-			o.offered = max(o.offered, v.Snapshot)
+			o.offered, o.madeAt = max(o.offered, v.Snapshot), max(o.madeAt, v.Cut.Rows())
 			o.recordNewestVersion(ctx, files)
 			if v.Created.After(o.made) {
 				o.made = v.Created
@@ -311,7 +317,7 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 	o.r.failures.recordAttempt(stepVersion, nil)
 	o.recordNewestVersion(ctx, files)
 	o.next++
-	o.offered = m.Number
+	o.offered, o.madeAt = m.Number, m.Cut.Rows()
 	o.made = at // use a time slightly before the version's creation, or every second snapshot would arrive just before the next version is due
 	o.unseen = append(o.unseen, unevaluatedVersion{files.Version.Number, cut})
 	if f := o.r.t.cfg.Events.Offered; f != nil {

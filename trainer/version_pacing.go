@@ -1,7 +1,6 @@
 package trainer
 
 import (
-	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -51,10 +50,22 @@ func (o *versionMaker) versionDueTime(m *snapshot.Manifest) time.Time {
 	if every := o.r.spec.Gate.Every; every > 0 {
 		return o.made.Add(every)
 	}
-	if slices.Contains(o.proofs, m.Cut.Rows()) { // no delay: the snapshot was taken so that its version can be tested on the following rows
+	if o.isNeededByGate(m) {
 		return time.Time{}
 	}
+	if o.fewVersions {
+		return never
+	}
 	return o.made.Add(o.cost.nextPause(m.MaxChangedRowBytes(o.offered)))
+}
+
+// never is the due time of a snapshot that becomes a version only if it is the job's last.
+var never = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// isNeededByGate reports whether a snapshot was taken so that its version can be tested on the following rows. If a restart has
+// lost that snapshot's version, the next snapshot takes its place.
+func (o *versionMaker) isNeededByGate(m *snapshot.Manifest) bool {
+	return jobrecord.IsEvaluationCut(o.proofs, o.madeAt, m.Cut.Rows())
 }
 
 // Bounds on the snapshots that wait to become versions.
@@ -74,8 +85,8 @@ func (o *versionMaker) shouldSkipQueuedSnapshot(m *snapshot.Manifest) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := len(o.queue)
-	if jobrecord.IsEvaluationCut(o.proofs, o.all.Rows(), m.Cut.Rows()) { // the gate needs these versions to score the initial backlog
-		return n > mostQueued
+	if o.isNeededByGate(m) {
+		return n > mostQueued && !o.fewVersions
 	}
 	stale := n > 1 && o.queue[n-1].Created.Sub(m.Created) > longestQueued
 	return stale || n > mostQueued || n > mostQueuedInLine && o.r.spec.Gate.Lined()

@@ -80,7 +80,10 @@ func (c *Client) sendLegacyCommand(ctx context.Context, o legacyCommand) error {
 
 // Submit validates a job file against its topic and starts the job. The job has the same name as its model.
 func (c *Client) Submit(ctx context.Context, s *jobs.Submission) (st jobs.SubmitStatus, err error) {
-	m := &trainerpb.SubmitRequest{Yaml: s.YAML, File: s.File, UntilEnd: s.UntilEnd, From: s.From.Name, Yes: s.From.Yes, Graph: s.Graph, Files: s.Files, RivalOf: s.RivalOf, By: c.by}
+	m := &trainerpb.SubmitRequest{
+		Yaml: s.YAML, File: s.File, UntilEnd: s.UntilEnd, FewVersions: s.FewVersions, From: s.From.Name, Yes: s.From.Yes,
+		Graph: s.Graph, Files: s.Files, RivalOf: s.RivalOf, By: c.by,
+	}
 	err = callWithLegacyFallback(ctx, c, c.jobs.Submit, m, func(a *trainerpb.Submitted) error {
 		return errors.Join(protomap.CopyMessageToStruct(a, &st, "job"), protomap.CopyMessageToStruct(a.GetJob(), &st.Status))
 	}, legacyCommand{"", jobs.VerbSubmit, map[string]string{

@@ -140,7 +140,7 @@ func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*
 	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbSubmit, By: m.GetBy()}, m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
 		st, err := t.Accept(ctx, &jobs.Submission{
 			YAML: m.GetYaml(), File: m.GetFile(), UntilEnd: m.GetUntilEnd(), Graph: m.GetGraph(), Files: m.GetFiles(), From: jobs.From{Name: m.GetFrom(), Yes: m.GetYes()},
-			RivalOf: m.GetRivalOf(),
+			RivalOf: m.GetRivalOf(), FewVersions: m.GetFewVersions(),
 		})
 		if err != nil {
 			return nil, err

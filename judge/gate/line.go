@@ -98,7 +98,9 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	var err error
 	switch e := e.(type) {
 	case Offer:
-		if err = l.addCandidate(&e); err == nil {
+		if err = l.addCandidate(&e); err == nil && l.awaitsLastVersion() {
+			l.postponeChampionRecord()
+		} else if err == nil {
 			l.recordPendingTakeover()
 			l.serveOwnBaseline()
 		}
@@ -260,6 +262,9 @@ func (l *Line) addCandidate(e *Offer) error {
 		}
 		l.s.Newest, l.s.Held = e.Version, 0
 		l.addLabelDelayScorer(e)
+		if l.awaitsLastVersion() {
+			l.s.Figures.countUnscoredRows(e.Examples)
+		}
 		if e.Pretrained {
 			l.noteTrainedStart(e.Version)
 		}
@@ -270,8 +275,9 @@ func (l *Line) addCandidate(e *Offer) error {
 	if e.Last && !l.s.Caught {
 		l.s.Caught = true
 		l.judgeOnWholeBacklog()
+		l.reportAllTestedRows()
 	}
-	if l.s.Serves == byNewest && l.pending == nil {
+	if l.s.Serves == byNewest && l.pending == nil && !l.awaitsLastVersion() {
 		routine := l.last != 0
 		l.publish(l.routinePublishReason())
 		l.out[len(l.out)-1].Routine = routine

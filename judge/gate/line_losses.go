@@ -49,6 +49,9 @@ func (l *Line) addScoredRows(e *Answered) error {
 		l.addServedLoss(e, i, weight, prior, unit)
 		if unit > 0 {
 			l.s.Means.add(weight, loss[byNewest]/unit, prior)
+			if l.awaitsLastVersion() {
+				l.s.Tested.add(weight, loss[byNewest]/unit, prior)
+			}
 			if who := l.s.Serves; e.Live && (who != byKept || e.Kept != nil) {
 				l.tally.add(weight, loss[who]/unit, prior)
 			}

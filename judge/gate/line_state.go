@@ -45,6 +45,8 @@ type LineState struct {
 	Units natConverter       `json:"units"`
 	Means lossVersusBaseline `json:"means"` // mean losses since the last takeover
 	Label stuckLabelDetector `json:"label"`
+	// Tested holds the mean losses on the whole initial backlog, in a job with few versions.
+	Tested lossVersusBaseline `json:"tested,omitzero"`
 	// Challengers are the imports and rivals that are compared with the champion.
 	Challengers []Challenger `json:"challengers,omitempty"`
 	// Lacks lists the columns that the newest version reads, and that both the anchor and requests lack.

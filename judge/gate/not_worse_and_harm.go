@@ -32,6 +32,8 @@ type Config struct {
 	// NoLabel is true if the job has no label, and therefore no loss. Its gate is off, and an operator's choice of
 	// champion holds until the gate itself chooses one.
 	NoLabel bool
+	// FewVersions is true if the job makes only the versions that a Line needs (few_versions.go).
+	FewVersions bool
 	// Champion is the serving version; its Version is 0 if none serves. Anchor is the reference against which gradual
 	// degradation is measured; if its Version is 0, the champion is the anchor.
 	Champion, Anchor Serving

@@ -1081,8 +1081,11 @@ type SubmitRequest struct {
 	By    string `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`       // name of the user who made the request
 	// files maps the name of each model file that the job's columns use to its SHA-256. The files must first be sent with
 	// Upload.
-	Files         map[string]string `protobuf:"bytes,8,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	RivalOf       string            `protobuf:"bytes,9,opt,name=rival_of,json=rivalOf,proto3" json:"rival_of,omitempty"` // model that the job competes with; empty if the job is not a rival
+	Files   map[string]string `protobuf:"bytes,8,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	RivalOf string            `protobuf:"bytes,9,opt,name=rival_of,json=rivalOf,proto3" json:"rival_of,omitempty"` // model that the job competes with; empty if the job is not a rival
+	// few_versions says that the caller waits for the job's last version. With until_end, the job then makes only the
+	// versions that the gate needs, and no live updates.
+	FewVersions   bool `protobuf:"varint,10,opt,name=few_versions,json=fewVersions,proto3" json:"few_versions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1178,6 +1181,13 @@ func (x *SubmitRequest) GetRivalOf() string {
 		return x.RivalOf
 	}
 	return ""
+}
+
+func (x *SubmitRequest) GetFewVersions() bool {
+	if x != nil {
+		return x.FewVersions
+	}
+	return false
 }
 
 type ImportRequest struct {
@@ -5901,7 +5911,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\tR\x03job\"\r\n" +
 	"\vListRequest\"7\n" +
 	"\aJobList\x12,\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x18.tidemill.trainer.v1.JobR\x04jobs\"\xba\x02\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x18.tidemill.trainer.v1.JobR\x04jobs\"\xdd\x02\n" +
 	"\rSubmitRequest\x12\x12\n" +
 	"\x04yaml\x18\x01 \x01(\fR\x04yaml\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x1b\n" +
@@ -5911,7 +5921,9 @@ const file_trainer_proto_rawDesc = "" +
 	"\x05graph\x18\x06 \x01(\tR\x05graph\x12\x0e\n" +
 	"\x02by\x18\a \x01(\tR\x02by\x12C\n" +
 	"\x05files\x18\b \x03(\v2-.tidemill.trainer.v1.SubmitRequest.FilesEntryR\x05files\x12\x19\n" +
-	"\brival_of\x18\t \x01(\tR\arivalOf\x1a8\n" +
+	"\brival_of\x18\t \x01(\tR\arivalOf\x12!\n" +
+	"\ffew_versions\x18\n" +
+	" \x01(\bR\vfewVersions\x1a8\n" +
 	"\n" +
 	"FilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

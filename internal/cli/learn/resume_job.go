@@ -23,7 +23,7 @@ import (
 // submitOrReuse starts a job, or returns an earlier job that was trained on the same rows. It also returns the number of
 // examples that were trained before this call.
 func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream source.Stream, have int64) (st jobs.Status, before int64, err error) {
-	job := &jobs.Submission{File: "the job", UntilEnd: true}
+	job := &jobs.Submission{File: "the job", UntilEnd: true, FewVersions: true}
 	requested := l.Job.Model
 	for i := 0; ; i++ {
 		name := requested

@@ -24,14 +24,27 @@ type WindowSnapshot struct {
 // offsets are ignored. ReadWindowsFromSnapshot returns nil if no suitable snapshot remains. If merged is set, it reads the aggregates
 // over the merged log of all partitions, instead of those of each partition.
 func ReadWindowsFromSnapshot(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, merged bool, until tidemill.Cut) (*WindowSnapshot, error) {
-	if snapshot.CheckName("job", job) != nil {
+	return readWindows(ctx, Start{Store: b, Job: job, At: until}, plan, merged)
+}
+
+// readWindows implements ReadWindowsFromSnapshot. It searches backwards from start.Snapshot if that still exists, and otherwise
+// from the newest snapshot.
+func readWindows(ctx context.Context, start Start, plan *windowed.Plan, merged bool) (*WindowSnapshot, error) {
+	b, until := start.Store, start.At
+	if snapshot.CheckName("job", start.Job) != nil {
 		return nil, nil
 	}
-	chain, err := snapshot.ManifestChain(b, job)
+	chain, err := snapshot.ManifestChain(b, start.Job)
 	if err != nil {
 		return nil, err
 	}
-	_, m, err := snapshot.LatestRecordNumber(ctx, chain)
+	var m *snapshot.Manifest
+	if start.Snapshot > 0 {
+		m, err = snapshot.ReadManifest(ctx, chain, start.Snapshot)
+	}
+	if start.Snapshot == 0 || isSnapshotLost(err) {
+		_, m, err = snapshot.LatestRecordNumber(ctx, chain)
+	}
 	for err == nil && m != nil {
 		cut := m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)
 		fits := len(cut) == 1 || merged == (m.Spec.Train.Lanes > 0)

@@ -16,6 +16,8 @@ type Start struct {
 	// Store holds the snapshots of the job named Job. If it is nil, the state is computed from the topic alone.
 	Store *blob.Bucket
 	Job   string
+	// Snapshot is the number of that job's snapshot at At, if the caller knows it. It saves the search for one.
+	Snapshot int64
 	// At is the position from which rows need complete windows. nil means the end of the topic.
 	At tidemill.Cut
 	// Merge asks for one state for all partitions, even if the job keeps one for each.
@@ -59,7 +61,7 @@ func (l *JobTopic) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge 
 func (l *JobTopic) RestoreFollower(ctx context.Context, plan *windowed.Plan, start Start) (*WindowFollower, error) {
 	f := l.NewEmptyFollower(plan, nil, start.Merge)
 	if start.Store != nil && l.own {
-		past, err := ReadWindowsFromSnapshot(ctx, start.Store, start.Job, plan, l.spec.Train.Lanes > 0, start.At)
+		past, err := readWindows(ctx, start, plan, l.spec.Train.Lanes > 0)
 		if err != nil {
 			return nil, err
 		}

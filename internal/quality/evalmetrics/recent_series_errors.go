@@ -40,6 +40,9 @@ func (w *RecentSeriesErrors) Add(key uint64, name func() string, r SeriesRow, st
 	w.open, w.openSpan = SeriesErrorSums{}, 0
 }
 
+// CountUnscoredRows extends the stream so far to the given number of rows, of which some were never added.
+func (w *RecentSeriesErrors) CountUnscoredRows(rows int64) { w.span = max(w.span, float64(rows)) }
+
 // Result returns the errors, or nil if no row was added. Its cost is proportional to the number of series.
 func (w *RecentSeriesErrors) Result() *tidemill.SeriesErrors {
 	var total SeriesErrorSums

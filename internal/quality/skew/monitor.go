@@ -88,10 +88,12 @@ func (m *Monitor) jobState(a *tidemill.Assignment) *monitoredJob {
 }
 
 // shouldCompareWindows reports whether a job's windows are compared now. The comparison reads many rows. It waits for the
-// first request if the spec gives no reason to expect a difference.
-func shouldCompareWindows(s *tidemill.Spec, requested bool) bool {
+// first request if the spec gives no reason to expect a difference, or if the job only learns a finished file.
+func shouldCompareWindows(a *tidemill.Assignment, requested bool) bool {
+	s := &a.Spec
 	direct := edition.FollowedPipes.In(s.Rules) && s.Stream.Follow == "" && len(s.Stream.Pipes) == 0 && s.Label.Delay.IsZero()
-	return s.Remembers() && windowed.NeedsEventTime(s) && (requested || !direct)
+	mayDiffer := !direct && !a.FewVersions
+	return s.Remembers() && windowed.NeedsEventTime(s) && (requested || mayDiffer)
 }
 
 // Check returns the findings for a job. It first repeats the checks that are due. If the caller lists many jobs, it
@@ -100,7 +102,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	s := &a.Spec
 	requests := m.Reports.MergedReport(ctx, s.Model)
 	incomplete := requests != nil && !requests.Complete(requests.Reads)
-	if !incomplete && !MayHaveOldEditionNotices(s) && !shouldCompareWindows(s, requests != nil) {
+	if !incomplete && !MayHaveOldEditionNotices(s) && !shouldCompareWindows(a, requests != nil) {
 		return Result{}
 	}
 	w := m.jobState(a)

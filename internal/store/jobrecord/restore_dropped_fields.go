@@ -71,6 +71,7 @@ func RestoreFieldsAfterDowngrade(ctx context.Context, records lease.Store, b *bl
 	switch {
 	case w != nil:
 		a.Spec, a.Schema, a.Proof, a.Proofs, a.RivalOf = w.Spec, w.Schema, w.Proof, w.Proofs, w.RivalOf
+		a.ProofRows, a.FewVersions = w.ProofRows, w.FewVersions
 	case failed && isUnsupportedJobFailure(a.Reason):
 		chain, err := snapshot.ManifestChain(b, a.Job)
 		if err != nil {

@@ -16,8 +16,6 @@ import (
 // these versions, and each row is scored by the newest one that was not trained on it.
 
 const (
-	// existingRows is the number of rows of the initial backlog that are scored after each version's cut.
-	existingRows = 1000
 	// While the job has trained fewer than youngRows rows, the scoring of untrained rows waits for the next version if
 	// their number exceeds both minWaiting and a quarter of the trained rows.
 	minWaiting = 20
@@ -109,29 +107,6 @@ func (p *Driver) scoreWaitingBatch(ctx context.Context) error {
 	return p.scoreNewRows(ctx, *b)
 }
 
-// scoreInitialBacklog scores rows of the initial backlog: at most existingRows between a version's cut and the next
-// version's.
-func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next tidemill.Cut) error {
-	if by.Cut == nil {
-		return nil
-	}
-	ranges := make([]tidemill.Range, p.rows.Parts)
-	for i := range ranges {
-		// Rows that arrived after the first version count as they are read.
-		ranges[i] = tidemill.Range{First: by.Cut[i], Next: min(next[i], by.Cut[i]+int64(max(1, existingRows/len(ranges))), rows.PartitionOffsetInCut(p.line.Began(), i))}
-	}
-	if err := p.readRowRanges(ctx, ranges, func(b tidemill.Batch) error {
-		return p.scoreAndFeedGate(ctx, b, versionScoringTurn{version: by.Version}, false)
-	}); err != nil {
-		return err
-	}
-	end := p.rows.PadCutToPartitionCount(by.Cut)
-	for i, r := range ranges {
-		end[i] = max(end[i], r.Next)
-	}
-	return p.reportEqualLabelRuns(ctx, end)
-}
-
 // scoreRowsBeforeCandidate is called before the job's next version is offered. If the job or the judge is behind, it scores the
 // outstanding rows that this version was trained on, so that the gate gets the rows of all partitions roughly in
 // training order. It reports whether it skipped some rows.
@@ -170,6 +145,16 @@ func (p *Driver) scoreRowsBeforeCandidate(ctx context.Context, next *gate.Offer)
 	return skipped, nil
 }
 
+// detachFromMessage replaces the rows of b with a copy. Rows that are kept would otherwise pin their whole message, which
+// is fetched anew for each version.
+func detachFromMessage(b tidemill.Batch) tidemill.Batch {
+	if own, err := arrowrows.Copy(b.Rows, nil); err == nil {
+		b.Rows.Release()
+		b.Rows = own
+	}
+	return b
+}
+
 // readRowRanges passes the rows of one range per partition to f, which takes ownership of them.
 func (p *Driver) readRowRanges(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
 	if !p.rows.IsTopicUsable() {
@@ -181,12 +166,7 @@ func (p *Driver) readRowRanges(ctx context.Context, ranges []tidemill.Range, f f
 		return p.keepOnlyTransientError(ctx, err, "cannot read the rows before the next version, so they are not scored")
 	}
 	for i, b := range batches {
-		// The rows will be kept. Without a copy they would pin their whole message, which is fetched anew for each version.
-		if own, err := arrowrows.Copy(b.Rows, nil); err == nil {
-			b.Rows.Release()
-			b.Rows = own
-		}
-		if err := cmp.Or(f(b), p.rows.YieldToUrgentWork(ctx)); err != nil {
+		if err := cmp.Or(f(detachFromMessage(b)), p.rows.YieldToUrgentWork(ctx)); err != nil {
 			rows.Release(batches[i+1:])
 			return err
 		}

@@ -26,6 +26,9 @@ type Config struct {
 	Records *record.DecisionLog
 	Relay   *relay.Relay
 	Logger  *slog.Logger
+	// Proofs is the number of versions that the job plans in its initial backlog. Each is tested on up to ProofRows rows.
+	Proofs    int
+	ProofRows int64
 	// Backlog returns the sum of the offsets at which a job's topic ended when the job was submitted.
 	Backlog func(ctx context.Context, job string) (int64, error)
 	// Rivals returns the lineage of each rival job, by its name.
@@ -162,9 +165,7 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	before, skipped := p.line.Newest(), false
 	if s := p.models.Scorer(v.Number); s != nil && p.models.Scorer(before.Version) != nil && before.Version < v.Number && !e.Elsewhere {
 		if !p.line.Caught() {
-			if err = p.scoreInitialBacklog(ctx, before, e.Cut); err == nil {
-				err = p.scoreBacklogSample(ctx, before, &e)
-			}
+			err = p.scoreInitialBacklog(ctx, before, &e)
 		} else {
 			skipped, err = p.scoreRowsBeforeCandidate(ctx, &e)
 		}
@@ -329,8 +330,11 @@ func (p *Driver) Demand(moreRows bool) rows.RowsNeededByGate {
 			d.From[i] = max(0, d.From[i]-int64(maxRecent/r.Parts))
 		}
 	}
-	d.Wanted = r.IsTopicUsable() && len(p.heads) > 0 &&
-		(r.End == nil || p.hasContenders() || (moreRows || len(p.line.Standings()) > 0) && !rows.CutCovers(counted, r.End))
+	wanted := !p.cfg.Gate.FewVersions // such a job trains no rows beyond its backlog
+	if r.End != nil {
+		wanted = (moreRows || len(p.line.Standings()) > 0) && !rows.CutCovers(counted, r.End)
+	}
+	d.Wanted = r.IsTopicUsable() && len(p.heads) > 0 && (wanted || p.hasContenders())
 	return d
 }
 

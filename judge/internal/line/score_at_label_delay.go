@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/tidemill/tidemill"
@@ -25,10 +24,6 @@ const (
 	// A version's time is taken from its last timeRows rows in each of at most timePartitions partitions.
 	timeRows       = 32
 	timePartitions = 4
-	// The initial backlog is sampled at a rate that would give sampleRows rows in total. The first part of the backlog,
-	// a fraction of earlyShare, does not count in the final served loss, and is sampled at a tenth of that rate.
-	sampleRows = 120_000
-	earlyShare = 0.55
 )
 
 // labelDelayScoring is the state of scoring at the label delay.
@@ -198,68 +193,6 @@ func (p *Driver) sendDelayedLossEvents(ctx context.Context, events []gate.Delaye
 		}
 	}
 	return nil
-}
-
-// scoreBacklogSample scores a sample of the initial backlog between a version's cut and the next version's. The sample is
-// spread over all these rows, or over those that are close enough to the cut for the delay.
-func (p *Driver) scoreBacklogSample(ctx context.Context, by gate.Serving, next *gate.Offer) error {
-	d, delay, began := &p.delayed, p.cfg.Gate.Delay, p.line.Began()
-	if delay.IsZero() || by.Cut == nil || !p.rows.IsTopicUsable() {
-		return nil
-	}
-	first, end := tidemill.Cut(p.rows.Spec.Stream.Offsets).Rows(), began.Rows()
-	if stop := p.rows.Spec.Train.End; stop != nil {
-		end = min(end, stop.Rows())
-	}
-	all := float64(end - first)
-	// accept a step of a little less than a tenth of the backlog, because versions are made only at the ends of batches
-	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all {
-		d.tenth = by
-	}
-	ranges, span := make([]tidemill.Range, p.rows.Parts), int64(0)
-	for i := range ranges {
-		ranges[i] = tidemill.Range{First: by.Cut[i], Next: max(by.Cut[i], min(next.Cut[i], rows.PartitionOffsetInCut(began, i)))}
-		span += ranges[i].Next - ranges[i].First
-	}
-	if span == 0 {
-		return nil
-	}
-	gap := float64(span)
-	if delay.Time > 0 {
-		gap = 0
-		if d.newest == by.Version && d.time != gate.NoTime && next.Time != gate.NoTime {
-			gap = float64(next.Time) - float64(d.time)
-		}
-	}
-	near := float64(gate.Scored(delay, span, gap)) / float64(span)
-	rate := sampleRows / (near * all)
-	if float64(by.Cut.Rows()-first) < earlyShare*all {
-		rate /= 10
-	}
-	rate = min(1, rate)
-	whole := slices.Clone(ranges)
-	for i, r := range whole {
-		ranges[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
-	}
-	var failed error // holds a scoring error, to tell it apart from a read error
-	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
-		defer b.Rows.Release()
-		sample := p.rows.KeepUsableRows(rows.SampleBatch(b, rate))
-		defer sample.Rows.Release()
-		r, fallback := whole[b.Partition], d.tenth.Version
-		if s := p.line.Served(); s != nil && s.AtDelay && !delay.Forever {
-			fallback = 0
-		}
-		position := func(offset int64) int64 {
-			return by.Cut.Rows() + int64(float64(offset-r.First)*float64(span)/float64(r.Next-r.First))
-		}
-		var events []gate.Delayed
-		if events, failed = p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: 1 / (near * rate)}, fallback); failed == nil {
-			failed = p.sendDelayedLossEvents(ctx, events)
-		}
-		return failed
-	})
-	return cmp.Or(failed, p.keepOnlyTransientError(ctx, err, "rows from before the job cannot be scored at the label delay"))
 }
 
 // keepOnlyTransientError returns err if a retry may succeed. It logs any other error with the message, and returns nil.

@@ -61,6 +61,7 @@ type Reader struct {
 	windows *windowed.Plan // the job's windowed columns; nil if it has none
 	length  tidemill.Cut   // lower bound on the topic's end offsets
 	learned tidemill.Cut   // Baseline has learned the rows before this cut
+	known   knownSnapshot  // see NoteSnapshotOf
 	tail    *followState   // state of Follow; nil unless the reader is following
 	clock   *feature.Clock // reads the job's time column, named or inferred; nil if the job has none
 	drift   driftDetectors
@@ -76,7 +77,7 @@ func New(cfg Config) *Reader { return &Reader{cfg: cfg} }
 // without it. The reader must not be following its topic.
 func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	r.Spec, r.Job, r.plan, r.Unreadable = v.Spec, v.Version.Job, nil, nil
-	r.Present, r.history, r.clock = gate.Present{}, backfillDetector{}, nil
+	r.Present, r.history, r.clock, r.known = gate.Present{}, backfillDetector{}, nil, knownSnapshot{}
 	r.Parts = max(1, len(r.CutInJudgedTopic(&v.Version, &v.Spec)))
 	info, err := r.topicInfo(ctx)
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {

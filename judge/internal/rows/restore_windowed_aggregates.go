@@ -2,6 +2,7 @@ package rows
 
 import (
 	"context"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -16,6 +17,18 @@ import (
 
 // The judge computes windowed columns as a worker does: from a job's snapshot and the rows after it. It does not use each version's own
 // windows, because a younger version would then win by its fresher windows alone.
+
+// knownSnapshot is a snapshot of the model's own job.
+type knownSnapshot struct {
+	number int64
+	cut    tidemill.Cut
+}
+
+// NoteSnapshotOf records the snapshot of a version of the model's own job, so that reading from its cut restores the windows
+// without a search. Such a search fails if retention has deleted a later snapshot.
+func (r *Reader) NoteSnapshotOf(v *tidemill.Version) {
+	r.known = knownSnapshot{number: v.Snapshot, cut: r.PaddedVersionCut(v, &r.Spec)}
+}
 
 // restoreOwnJobWindows returns the offsets at which reading must start, and the state of the windowed aggregates there, for the
 // model's own job. The state has one entry per partition, and is nil if the job has no windowed aggregates.
@@ -32,7 +45,11 @@ func (r *Reader) restoreOwnJobWindows(ctx context.Context, topic source.Topic, i
 
 // restoreWindows prepares to compute a job's windowed aggregates for the rows that start at the given offsets.
 func (r *Reader) restoreWindows(ctx context.Context, l *follow.JobTopic, job string, plan *windowed.Plan, from tidemill.Cut) (*follow.WindowFollower, error) {
-	f, err := l.RestoreFollower(ctx, plan, follow.Start{Store: r.cfg.Bucket, Job: job, At: from})
+	start := follow.Start{Store: r.cfg.Bucket, Job: job, At: from}
+	if job == r.Job && slices.Equal(from, r.known.cut) {
+		start.Snapshot = r.known.number
+	}
+	f, err := l.RestoreFollower(ctx, plan, start)
 	if err == nil && f.Incomplete {
 		r.cfg.Logger.Warn("retention has dropped rows that windowed aggregates may need", "topic", l.Info.Name)
 	}

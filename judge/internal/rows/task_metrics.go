@@ -23,11 +23,15 @@ const (
 
 // A TaskMeter measures the metrics of a job's task on the newest scored rows. The zero value is ready to use.
 type TaskMeter struct {
-	scored     int64
+	scored     int64 // number of rows that were passed to Add
+	leastSpan  int64 // see SpreadOver
 	measure    evalmetrics.TaskMeasure
 	sample     []evalmetrics.Observation // oldest first
 	unreported int                       // number of observations since the last result
 }
+
+// SpreadOver spreads the sample over at least the given number of scored rows.
+func (m *TaskMeter) SpreadOver(rows int64) { m.leastSpan = rows }
 
 // Add measures the answers of s to a sample of usable rows. A factor below 1 makes the sample that much smaller. Add does nothing if
 // the job's task has no metrics, or if s is a model of another task.
@@ -38,7 +42,7 @@ func (m *TaskMeter) Add(job *tidemill.Spec, s *predict.Scorer, b tidemill.Batch,
 	}
 	m.measure = measure
 	m.scored += b.Rows.NumRows()
-	span := min(max(m.scored/3, measuredRows), maxMeasuredSpan)
+	span := min(max(m.scored/3, m.leastSpan, measuredRows), maxMeasuredSpan)
 	sample := SampleBatch(b, factor*measuredRows/float64(span))
 	defer sample.Rows.Release()
 	if sample.Rows.NumRows() == 0 {

@@ -190,7 +190,7 @@ class JobList(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
-    __slots__ = ("yaml", "file", "until_end", "yes", "graph", "by", "files", "rival_of")
+    __slots__ = ("yaml", "file", "until_end", "yes", "graph", "by", "files", "rival_of", "few_versions")
     class FilesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -207,6 +207,7 @@ class SubmitRequest(_message.Message):
     BY_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
     RIVAL_OF_FIELD_NUMBER: _ClassVar[int]
+    FEW_VERSIONS_FIELD_NUMBER: _ClassVar[int]
     yaml: bytes
     file: str
     until_end: bool
@@ -215,7 +216,8 @@ class SubmitRequest(_message.Message):
     by: str
     files: _containers.ScalarMap[str, str]
     rival_of: str
-    def __init__(self, yaml: _Optional[bytes] = ..., file: _Optional[str] = ..., until_end: bool = ..., yes: bool = ..., graph: _Optional[str] = ..., by: _Optional[str] = ..., files: _Optional[_Mapping[str, str]] = ..., rival_of: _Optional[str] = ..., **kwargs) -> None: ...
+    few_versions: bool
+    def __init__(self, yaml: _Optional[bytes] = ..., file: _Optional[str] = ..., until_end: bool = ..., yes: bool = ..., graph: _Optional[str] = ..., by: _Optional[str] = ..., files: _Optional[_Mapping[str, str]] = ..., rival_of: _Optional[str] = ..., few_versions: bool = ..., **kwargs) -> None: ...
 
 class ImportRequest(_message.Message):
     __slots__ = ("model", "file", "sum", "columns", "positive", "topic", "label", "unseen_from", "by", "classes", "scale", "categorical", "codes", "missing", "check", "no_check", "rows_of")

@@ -1,0 +1,63 @@
+package jobs
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+)
+
+// This file chooses the cuts of a job that learns a finished file (Submission.FewVersions). Such a job leaves out the early
+// versions, and the gate tests each of the others on more rows.
+
+const (
+	// The gate tests at least a tenth of the rows, or maxTestRows if that is less.
+	maxTestRows = 50_000
+	// A version scores at least rowsAtDelay rows at the label delay, however short that is.
+	rowsAtDelay = 100
+)
+
+// canMakeFewVersions reports whether all rows of a job exist, and its spec leaves the interval between versions open. The
+// argument next holds the topic's end offsets.
+func canMakeFewVersions(s *tidemill.Spec, next tidemill.Cut) bool {
+	complete := s.Train.End != nil && next.Max(s.Train.End).Rows() == next.Rows()
+	return complete && s.Gate.Every == 0 && s.Train.Snapshot.Rows == 0
+}
+
+// fewGateCuts returns Assignment.Proofs and Assignment.ProofRows. The gate gets at least as many rows as from usual, the
+// positions of a job with all versions. The served loss gets the last third of the rows. The argument delay is the result
+// of labelDelayInRows.
+func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, proofRows int64) {
+	begin := tidemill.Cut(s.Stream.Offsets).Rows()
+	rows := usual[len(usual)-1] - begin
+	needed := max(countTestRows(usual, jobrecord.DefaultProofRows), min(rows/10, maxTestRows))
+
+	// A model that gets no new labels is judged as it ages, so its versions may lie further apart. A small file keeps the
+	// tenths, because the gate needs nearly all of its rows.
+	parts := int64(10)
+	if s.Label.Delay.Forever && needed <= rows*5/6 {
+		parts = 6
+	}
+	proofs = []int64{begin + rows}
+	for k := parts - 1; k > 0; k-- {
+		proofs = slices.Insert(proofs, 0, begin+k*rows/parts)
+		if following := rows - k*rows/parts; following >= max(needed, rows/3+delay) {
+			break
+		}
+	}
+	if delay > 0 { // each row of the last three tenths needs a version that is within half a delay of the right age
+		gap := max(delay, rowsAtDelay, rows/10/closePerTenth)
+		proofs = divideLastIntervals(proofs, 3, (rows/10+gap-1)/gap)
+	}
+	enough := sort.Search(int(needed), func(n int) bool { return countTestRows(proofs, int64(n)) >= needed })
+	return proofs, max(int64(enough), jobrecord.DefaultProofRows)
+}
+
+// countTestRows returns the number of rows that the gate tests, if it takes up to limit rows after each position.
+func countTestRows(proofs []int64, limit int64) (rows int64) {
+	for i := 1; i < len(proofs); i++ {
+		rows += min(limit, proofs[i]-proofs[i-1])
+	}
+	return rows
+}
