@@ -74,7 +74,24 @@ func TestEvaluationCutsAtTheEndOfARoundAreKept(t *testing.T) {
 		if got := o.shouldSkipQueuedSnapshot(m); got != c.skipped {
 			t.Errorf("the snapshot at %d: skipped is %v, want %v", c.cut, got, c.skipped)
 		}
-		o.all = m.Cut
+		if !c.skipped {
+			o.madeAt = c.cut
+		}
+	}
+}
+
+// A cut for the gate falls on the end of a round, and becomes a version at once, however large the model is. With few
+// versions, no other snapshot is ever due.
+func TestEvaluationCutsAreNotPacedByTheClock(t *testing.T) {
+	for _, few := range []bool{false, true} {
+		o := &versionMaker{r: &jobRunner{}, proofs: []int64{150, 300}, fewVersions: few, made: time.Now(), madeAt: 152, cost: versionCost{size: 10 * unpacedBytes}}
+		if due := o.versionDueTime(&snapshot.Manifest{Cut: tidemill.Cut{304}}); !due.IsZero() {
+			t.Errorf("few versions %v: a cut for the gate is due at %v", few, due)
+		}
+		due := o.versionDueTime(&snapshot.Manifest{Cut: tidemill.Cut{200}})
+		if !due.After(o.made) || due.Equal(never) != few {
+			t.Errorf("few versions %v: another cut is due at %v", few, due)
+		}
 	}
 }
 

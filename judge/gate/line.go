@@ -496,6 +496,7 @@ func (l *Line) endOperatorOverride(e Release) error {
 func (l *Line) decideRemainingCandidates() {
 	if !l.s.Caught {
 		l.judgeOnWholeBacklog()
+		l.reportAllTestedRows()
 		l.recordPendingTakeover()
 	}
 	l.s.Caught = true
