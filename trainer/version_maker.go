@@ -242,10 +242,10 @@ const mostRecovered = 20
 
 // makeVersion makes a version from a snapshot, unless the snapshot is skipped or postponed.
 func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) error {
-	if err := o.makeMissedTrainedGraphVersion(ctx, m); errors.Is(err, tidemill.ErrFenced) || ctx.Err() != nil {
+	if err := o.makeMissedVersions(ctx, m); errors.Is(err, tidemill.ErrFenced) || ctx.Err() != nil {
 		return err
 	} else if err != nil {
-		o.log.Error("cannot make a version from the trained model in the graph file", "err", err)
+		o.log.Error("cannot make a version that the previous leader has missed", "err", err)
 	}
 	late, at := o.passed == m, m.Created
 	if late {

@@ -62,8 +62,8 @@ func (o *versionMaker) versionDueTime(m *snapshot.Manifest) time.Time {
 // never is the due time of a snapshot that becomes a version only if it is the job's last.
 var never = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// isNeededByGate reports whether a snapshot was taken so that its version can be tested on the following rows. If a restart has
-// lost that snapshot's version, the next snapshot takes its place.
+// isNeededByGate reports whether a snapshot was taken so that its version can be tested on the following rows. If that
+// snapshot got no version, the next one takes its place.
 func (o *versionMaker) isNeededByGate(m *snapshot.Manifest) bool {
 	return jobrecord.IsEvaluationCut(o.proofs, o.madeAt, m.Cut.Rows())
 }

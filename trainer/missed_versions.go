@@ -1,0 +1,40 @@
+package trainer
+
+import (
+	"context"
+
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/retry"
+)
+
+// This file makes the versions that a job cannot do without, if the previous leader died before it had made them. They are the
+// first version of a job that starts from a trained model in its graph file, and those of a job with few versions.
+
+// isTrainedGraph reports whether m holds the trained model of a graph file, before the job has trained any row.
+func isTrainedGraph(m *snapshot.Manifest) bool {
+	return m.Spec.Architecture.Trained && m.GraphSnapshot() == m.Number
+}
+
+// makeMissedVersions makes the missed versions of the snapshots before m.
+func (o *versionMaker) makeMissedVersions(ctx context.Context, m *snapshot.Manifest) error {
+	if first := m.GraphSnapshot(); o.offered == 0 && m.Spec.Architecture.Trained && first != 0 && first != m.Number {
+		return o.makeVersionIf(ctx, first, isTrainedGraph)
+	}
+	if o.fewVersions && m.Parent > o.offered && o.isNeededByGate(m) {
+		return o.makeVersionIf(ctx, m.Parent, o.isNeededByGate) // makeVersion goes on to the parent's parent
+	}
+	return nil
+}
+
+// makeVersionIf reads a snapshot, and passes it to makeVersion if it satisfies a condition.
+func (o *versionMaker) makeVersionIf(ctx context.Context, number int64, wanted func(*snapshot.Manifest) bool) error {
+	var m *snapshot.Manifest
+	err := retry.DoRead(ctx, o.log, "read an earlier snapshot", func() (err error) {
+		m, err = snapshot.ReadManifest(ctx, o.r.chain, number)
+		return err
+	})
+	if err != nil || !wanted(m) {
+		return err
+	}
+	return o.makeVersion(ctx, m)
+}
