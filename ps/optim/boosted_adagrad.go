@@ -1,5 +1,7 @@
 package optim
 
+import "github.com/tidemill/tidemill/internal/compute/kernel"
+
 // distanceDecay is the factor by which a weight's recent movement fades in each update, so that about 1,000 updates count.
 const distanceDecay = 1 - 1.0/1000
 
@@ -26,14 +28,25 @@ func (r boostedAdagrad) Init(state, w []float32) {
 }
 
 func (r boostedAdagrad) Apply(w, state, g []float32, scale float32) {
-	checkLengths(r, w, state, g)
+	r.apply(kernel.Best(), w, state, g, scale)
+}
+
+func (r boostedAdagrad) update(scale float32) (kernel.Update, kernel.Hyper) {
 	p := &r.plain
 	rho := float32(1)
 	if p.Memory > 0 {
 		rho -= 1 / p.Memory
 	}
+	return kernel.BoostedAdagradUpdate, kernel.Hyper{scale, p.L2, p.Epsilon, rho, p.LR, r.boost, distanceDecay}
+}
+
+func (r boostedAdagrad) apply(level kernel.Level, w, state, g []float32, scale float32) {
+	checkLengths(r, w, state, g)
+	u, h := r.update(scale)
+	p, rho := &r.plain, h[3]
 	sums, moved := state[:len(w)], state[len(w):]
-	for i, x := range w {
+	for i := level.Update(u, w, sums, moved, g, &h); i < len(w); i++ {
+		x := w[i]
 		d := clipToFinite(g[i] + float32(p.L2*x))
 		n := clipAndFlushDenormal(float32(rho*sums[i]) + float32(d*d))
 		sums[i] = n

@@ -18,18 +18,12 @@ type leveled interface {
 	apply(level kernel.Level, w, state, g []float32, scale float32)
 }
 
-// hasAssembly reports whether a rule has code for each instruction level.
-func hasAssembly(r Rule) bool {
-	_, boosted := r.(boostedAdagrad)
-	return !boosted
-}
-
 // Every instruction level gives the same bits as plain Go, for any values and any row length, and writes nothing
 // outside the row. The bit pattern of a NaN is unspecified.
 func TestLevelsHaveTheSameBits(t *testing.T) {
 	special := []float32{0, float32(math.Copysign(0, -1)), math.MaxFloat32, -math.MaxFloat32, 0x1p-126, -0x1p-127, 1e-30, 1e19, float32(math.NaN())}
 	rapid.Check(t, func(t *rapid.T) {
-		rule := rapid.Custom(drawRule).Filter(hasAssembly).Draw(t, "rule").(leveled)
+		rule := rapid.Custom(drawRule).Draw(t, "rule").(leveled)
 		dim := rapid.IntRange(0, 40).Draw(t, "dim")
 		seed := rapid.Uint64().Draw(t, "seed")
 		wild := rapid.Bool().Draw(t, "wild")
@@ -75,7 +69,7 @@ func TestLevelsHaveTheSameBits(t *testing.T) {
 // Updating many rows at once gives the same result as updating them one by one, and writes nothing outside the rows.
 func TestRowsTogetherAsOneByOne(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		rule := rapid.Custom(drawRule).Filter(hasAssembly).Draw(t, "rule").(leveled)
+		rule := rapid.Custom(drawRule).Draw(t, "rule").(leveled)
 		dim := rapid.IntRange(1, 70).Draw(t, "dim")
 		n := rapid.IntRange(0, 9).Draw(t, "rows")
 		r := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
@@ -121,11 +115,42 @@ func TestRowsTogetherAsOneByOne(t *testing.T) {
 	})
 }
 
+// The boosted Adagrad has the same bits at every level and for every length, also if its state holds special values.
+func TestBoostedAdagradWithSpecialValues(t *testing.T) {
+	inf := float32(math.Inf(1))
+	values := []float32{
+		0, float32(math.Copysign(0, -1)), 1, -0.5, 1e-3, 1e19, -1e-30, 0x1p-126, 0x1p-127, -0x1p-149,
+		math.MaxFloat32, -math.MaxFloat32, inf, -inf, float32(math.NaN()),
+	}
+	same := func(a, b float32) bool { return math.Float32bits(a) == math.Float32bits(b) || (a != a && b != b) }
+	r := rand.New(rand.NewPCG(1, 2))
+	for dim := range 68 {
+		for range 50 {
+			plain := Adagrad{LR: 0.1, Epsilon: 1e-10, L2: float32(r.IntN(2)), Memory: float32(100 * r.IntN(2))}
+			rule, scale := boostedAdagrad{plain: plain, boost: r.Float32()}, float32(r.IntN(3))
+			begin := make([]float32, 4*dim) // the weights, two groups of state, and the gradient
+			for i := range begin {
+				begin[i] = values[r.IntN(len(values))]
+			}
+			want := slices.Clone(begin)
+			rule.apply(kernel.Generic, want[:dim], want[dim:3*dim], want[3*dim:], scale)
+			for _, level := range kernel.SupportedLevels() {
+				got := slices.Clone(begin)
+				rule.apply(level, got[:dim], got[dim:3*dim], got[3*dim:], scale)
+				if !slices.EqualFunc(got, want, same) {
+					t.Fatalf("%#v at %v: %v became %v, want %v", rule, level, begin, got, want)
+				}
+			}
+		}
+	}
+}
+
 func BenchmarkApplyByLevel(b *testing.B) {
 	r := rand.New(rand.NewPCG(1, 1))
 	rules := []leveled{
 		SGD{LR: 0.1}, Momentum{LR: 0.1, Momentum: 0.9}, Adagrad{LR: 0.1, Initial: 0.1, Epsilon: 1e-10},
 		RMSProp{LR: 0.01, Rho: 0.9, Epsilon: 1e-8}, Adam{LR: 0.001, Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8}, FTRL{Alpha: 0.1, Beta: 1, L1: 0.01},
+		boostedAdagrad{plain: Adagrad{LR: 0.1, Initial: 0.1, Epsilon: 1e-10}, boost: 0.1},
 	}
 	for _, rule := range rules {
 		for _, dim := range []int{1, 4, 17, 64, 1024} {

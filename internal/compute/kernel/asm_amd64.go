@@ -1286,6 +1286,30 @@ func adagradRows512(rows **float32, grads **float32, n int, dim int, params *flo
 //go:noescape
 func adagradRows256(rows **float32, grads **float32, n int, dim int, params *float32)
 
+// boostedAdagrad512 applies one step of optim.Adagrad with a boost to count weights.
+// params starts with the learning rate's scale, L2, Epsilon, the decay of n, the learning rate, the boost and the decay of m.
+//
+//go:noescape
+func boostedAdagrad512(w *float32, n *float32, m *float32, grad *float32, params *float32, count int)
+
+// boostedAdagrad256 applies one step of optim.Adagrad with a boost to count weights.
+// params starts with the learning rate's scale, L2, Epsilon, the decay of n, the learning rate, the boost and the decay of m.
+//
+//go:noescape
+func boostedAdagrad256(w *float32, n *float32, m *float32, grad *float32, params *float32, count int)
+
+// boostedAdagradRows512 applies one step of optim.Adagrad with a boost to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate's scale, L2, Epsilon, the decay of n, the learning rate, the boost and the decay of m.
+//
+//go:noescape
+func boostedAdagradRows512(rows **float32, grads **float32, n int, dim int, params *float32)
+
+// boostedAdagradRows256 applies one step of optim.Adagrad with a boost to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate's scale, L2, Epsilon, the decay of n, the learning rate, the boost and the decay of m.
+//
+//go:noescape
+func boostedAdagradRows256(rows **float32, grads **float32, n int, dim int, params *float32)
+
 // rmsprop512 applies one step of optim.RMSProp to count weights.
 // params starts with the learning rate, L2, Epsilon, Rho and 1-Rho.
 //

@@ -22,10 +22,12 @@ const (
 	// state m, v; hyper-parameters eta, L2, Epsilon, Beta1, 1-Beta1, Beta2, 1-Beta2, 1/(1-Beta1ᵗ), 1/(1-Beta2ᵗ)
 	AdamUpdate
 	FTRLUpdate // state z, n; hyper-parameters scale, Alpha, Beta, L1, L2, -L1
+	// state n, m; hyper-parameters scale, L2, Epsilon, the decay of n, LR, boost, the decay of m
+	BoostedAdagradUpdate
 )
 
 // groups holds, for each kind of Update, the number of optimizer state values per weight.
-var groups = [...]int{SGDUpdate: 0, MomentumUpdate: 1, AdagradUpdate: 1, RMSPropUpdate: 1, AdamUpdate: 2, FTRLUpdate: 2}
+var groups = [...]int{SGDUpdate: 0, MomentumUpdate: 1, AdagradUpdate: 1, RMSPropUpdate: 1, AdamUpdate: 2, FTRLUpdate: 2, BoostedAdagradUpdate: 2}
 
 // Update applies the gradient g to the leading weights of w, and to the optimizer state s0 and s1 if the update has
 // such state. It handles only the values for which vectors are efficient, and returns their number. The caller's plain

@@ -42,6 +42,12 @@ func updateAt(l Level, u Update, w, s0, s1, g []float32, all *[16]float32) {
 		} else {
 			ftrl256(&w[0], &s0[0], &s1[0], &g[0], &all[0], n)
 		}
+	case BoostedAdagradUpdate:
+		if wide {
+			boostedAdagrad512(&w[0], &s0[0], &s1[0], &g[0], &all[0], n)
+		} else {
+			boostedAdagrad256(&w[0], &s0[0], &s1[0], &g[0], &all[0], n)
+		}
 	}
 }
 
@@ -78,6 +84,12 @@ func updateRowsAt(l Level, u Update, rows, grads []*float32, dim int, all *[16]f
 			ftrlRows512(&rows[0], &grads[0], n, dim, &all[0])
 		} else {
 			ftrlRows256(&rows[0], &grads[0], n, dim, &all[0])
+		}
+	case BoostedAdagradUpdate:
+		if wide {
+			boostedAdagradRows512(&rows[0], &grads[0], n, dim, &all[0])
+		} else {
+			boostedAdagradRows256(&rows[0], &grads[0], n, dim, &all[0])
 		}
 	}
 }

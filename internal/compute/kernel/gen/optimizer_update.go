@@ -175,6 +175,20 @@ var updates = []update{
 		},
 	},
 	{
+		name: "boostedAdagrad", optimizer: "optim.Adagrad with a boost", ptrs: []string{"n", "m"},
+		doc: "params starts with the learning rate's scale, L2, Epsilon, the decay of n, the learning rate, the boost and the decay of m.",
+		body: func(u arithmetic) {
+			w, m := u.load("w"), u.load("m")
+			d := u.gradient(w)
+			n := u.moment(u.add(u.mul(u.p(3), u.load("n")), u.mul(d, d)))
+			u.store("n", n)
+			eta := u.clip(u.mul(u.p(0), u.add(u.p(4), u.mul(u.p(5), u.abs(m)))))
+			step := u.mul(eta, u.clip(u.div(d, u.add(u.sqrt(n), u.p(2)))))
+			u.store("w", u.clip(u.sub(w, step)))
+			u.store("m", u.moment(u.sub(u.mul(u.p(6), m), step)))
+		},
+	},
+	{
 		name: "rmsprop", optimizer: "optim.RMSProp", doc: "params starts with the learning rate, L2, Epsilon, Rho and 1-Rho.", ptrs: []string{"n"},
 		body: func(u arithmetic) {
 			w := u.load("w")
