@@ -55,7 +55,8 @@ type batchProcessor struct {
 	tables         int      // number of the engine's tables; the tables with the state of windowed aggregates follow them
 	pages          [][]float32
 	early          precomputePlan
-	wholeSums      bool // windowed sums are rounded; see jobrecord.UsesWholeWindowSums
+	raw            feature.RawNumbers // the current batch's part of its blocks' raw numbers
+	wholeSums      bool               // windowed sums are rounded; see jobrecord.UsesWholeWindowSums
 }
 
 // preparedBatch holds the parts of a batch that can be computed before its parameters are pulled.
@@ -63,7 +64,7 @@ type preparedBatch struct {
 	rng   tidemill.Range
 	from  *readAhead
 	parts []rowBlockSlice // the batch's rows, as ranges of blocks that were read ahead
-	// The field made is true if the batch's inputs were completely precomputed when its rows were read. Otherwise the
+	// The field made is true if the batch's inputs were precomputed when its rows were read. Otherwise the
 	// inputs are computed from the rows: first the ids (in batchProcessor.computeAndRouteIDs), then the numbers and labels (in
 	// batchProcessor.computeGradient).
 	made bool
@@ -273,7 +274,7 @@ func (b *batchProcessor) computeGradient(ctx context.Context) error {
 		if err := b.arrangeParamsForEngine(); err != nil {
 			return err
 		}
-		if !b.made && b.deriver == nil {
+		if b.deriver == nil {
 			if err := b.fillNumbersAndLabels(); err != nil {
 				return err
 			}

@@ -94,14 +94,12 @@ func (b *batchProcessor) computeAndRouteIDs() error {
 		if err := b.m.Plan.Sparse(b.ws, b.in, b.rec, b.state); err != nil {
 			return err
 		}
-		if b.deriver != nil { // derived ids also depend on the numeric inputs
-			if err := b.fillNumbersAndLabels(); err != nil {
-				return err
-			}
-		}
 	}
 	b.derived = b.in
 	if b.deriver != nil {
+		if err := b.fillNumbersAndLabels(); err != nil { // derived ids also depend on the numeric inputs
+			return err
+		}
 		b.derived = b.deriver.Derive(b.in)
 	}
 	scratch, _ := scratches.Get().(*engine.Scratch)
@@ -117,12 +115,35 @@ func (b *batchProcessor) computeAndRouteIDs() error {
 	return nil
 }
 
-// fillNumbersAndLabels fills in the numeric inputs and the labels.
+// fillNumbersAndLabels fills in the numeric inputs and the labels, unless they were precomputed.
 func (b *batchProcessor) fillNumbersAndLabels() error {
+	if b.made {
+		return b.standardizePrecomputedNumbers()
+	}
 	if err := b.m.Plan.Numeric(b.ws, b.in, b.rec, b.state); err != nil {
 		return err
 	}
 	return b.m.Plan.Labels(b.in, b.rec)
+}
+
+// standardizePrecomputedNumbers completes precomputed inputs with the numbers that depend on the round's learned state.
+func (b *batchProcessor) standardizePrecomputedNumbers() error {
+	if !b.early.standardizesLater() {
+		return nil
+	}
+	b.raw.Reset()
+	for _, p := range b.parts {
+		b.raw.Append(&p.raw, p.lo, p.hi)
+	}
+	return b.m.Plan.Standardize(b.ws, b.in, &b.raw, b.state)
+}
+
+// appendStateDelta appends the batch's contribution to the plan's learned state. It must follow fillNumbersAndLabels.
+func (b *batchProcessor) appendStateDelta(dst []byte) ([]byte, error) {
+	if b.made && b.early.standardizesLater() {
+		return b.m.Plan.AppendDeltaOfRaw(dst, b.ws, &b.raw, b.in)
+	}
+	return b.m.Plan.AppendDeltaOf(dst, b.ws, b.rec, b.in)
 }
 
 // fillExampleRandomSeeds fills in the key of each example, from which its random numbers are derived.

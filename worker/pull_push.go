@@ -277,12 +277,9 @@ func (b *batchProcessor) buildPushTag() error {
 	if err := b.describeIncidentRows(); err != nil {
 		return err
 	}
-	b.tag.Transforms = append(b.tag.Transforms[:0], b.result.Delta...)
-	if b.m.Plan.Learns() {
-		var err error
-		if b.tag.Transforms, err = b.m.Plan.AppendDeltaOf(b.tag.Transforms, b.ws, b.rec, b.in); err != nil {
-			return err
-		}
+	var err error
+	if b.tag.Transforms, err = b.appendStateDelta(append(b.tag.Transforms[:0], b.result.Delta...)); err != nil {
+		return err
 	}
 	b.tag.EventMax = 0
 	if b.made {

@@ -24,13 +24,14 @@ import (
 type rowBlock struct {
 	tidemill.Batch
 	// plan is the feature plan that computed the inputs and event times of all rows. It is nil if the inputs must be
-	// computed batch by batch, because some rows are bad, the offsets have gaps, or the transforms depend on learned
-	// state. The values of windowed aggregates are always filled in per batch.
+	// computed batch by batch, because some rows are bad, the offsets have gaps, or the ids depend on learned
+	// state. Standardized numbers and the values of windowed aggregates are always filled in per batch.
 	plan  *feature.Plan
 	in    engine.Inputs
-	times []int64 // event times in Unix milliseconds, feature.NoTime where there is none
-	plain bool    // every field of every row has exactly one id, so a range of rows maps directly to a range of ids
-	refs  int     // number of references to the block, from the read-ahead buffer and from the parts of batches
+	raw   feature.RawNumbers // numbers that each batch standardizes with the learned state of its round
+	times []int64            // event times in Unix milliseconds, feature.NoTime where there is none
+	plain bool               // every field of every row has exactly one id, so a range of rows maps directly to a range of ids
+	refs  int                // number of references to the block, from the read-ahead buffer and from the parts of batches
 }
 
 // precomputePlan describes the inputs that can be precomputed for a block, before its batches are formed.
@@ -38,7 +39,13 @@ type precomputePlan struct {
 	plan   *feature.Plan  // feature plan; nil if no inputs can be precomputed
 	memory *windowed.Plan // plan of the windowed aggregates; nil if the job has none
 	late   []int          // numeric inputs that are filled in later; see feature.Plan.LateNumbers
+	// blank is a state that has learned nothing, for computing the ids. It is set only if batches standardize the raw
+	// numbers of their blocks.
+	blank *feature.State
 }
+
+// standardizesLater reports whether the precomputed inputs lack the standardized numbers.
+func (e *precomputePlan) standardizesLater() bool { return e.blank != nil }
 
 // newPrecomputePlan determines which inputs of a model can be precomputed. None can if windowed aggregates feed anything other
 // than numeric inputs.
@@ -52,6 +59,8 @@ func newPrecomputePlan(m *model.Model) precomputePlan {
 		if e.late, ok = m.Plan.LateNumbers(m.Memory.Made()); !ok {
 			e.plan = nil
 		}
+	} else if m.Plan.OnlyStandardizes() {
+		e.blank = m.Plan.NewState()
 	}
 	return e
 }
@@ -60,12 +69,12 @@ func newPrecomputePlan(m *model.Model) precomputePlan {
 func (k *rowBlock) precomputeInputs(e precomputePlan, ws *feature.Workspace) {
 	plan := e.plan
 	k.plan = nil
-	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.Transforms() {
+	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || (plan.Transforms() && !e.standardizesLater()) {
 		return
 	}
 	// Errors are ignored here. They occur again, and are reported, when a batch is built from the rows.
 	if len(plan.CheckAnyLabel(k.Rows)) > 0 ||
-		plan.Sparse(ws, &k.in, k.Rows, nil) != nil || plan.NumericBut(ws, &k.in, k.Rows, nil, e.late) != nil || plan.Labels(&k.in, k.Rows) != nil {
+		plan.Sparse(ws, &k.in, k.Rows, e.blank) != nil || k.precomputeNumbers(e, ws) != nil || plan.Labels(&k.in, k.Rows) != nil {
 		return
 	}
 	if e.memory != nil && len(e.memory.Check(k.Rows)) > 0 {
@@ -74,6 +83,14 @@ func (k *rowBlock) precomputeInputs(e precomputePlan, ws *feature.Workspace) {
 	k.times = clearFutureTimes(plan.Times(k.times, k.Rows), k.Appended)
 	k.plain = !slices.Contains(plan.Shape().IsMulti, true)
 	k.plan = plan
+}
+
+// precomputeNumbers computes the numeric inputs of the block's rows as far as they depend only on the rows.
+func (k *rowBlock) precomputeNumbers(e precomputePlan, ws *feature.Workspace) error {
+	if e.standardizesLater() {
+		return e.plan.NumericBeforeStandardizing(ws, &k.in, &k.raw, k.Rows)
+	}
+	return e.plan.NumericBut(ws, &k.in, k.Rows, nil, e.late)
 }
 
 // clockSlack is the amount by which an event time may be ahead of the stream's clock.

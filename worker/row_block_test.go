@@ -2,7 +2,9 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 
@@ -13,6 +15,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/worker/core"
@@ -38,13 +42,19 @@ func (p *pieces) Buffered() (int, int64) { return 0, p.end }
 func (p *pieces) Position() int64        { return 0 }
 func (p *pieces) Close() error           { return nil }
 
-// A batch's inputs are those of its rows, however the rows were split into pieces and batches, and even if some rows
-// are unusable.
+// A batch's inputs and its delta of the learned state are those of its rows, however the rows were split into pieces and
+// batches, and even if some rows are unusable. Without such rows, the inputs are precomputed, also if numbers are standardized.
 func TestBatchesOfBlocks(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "y", Type: arrow.PrimitiveTypes.Int64, Nullable: true}, {Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms, Nullable: true},
 		{Name: "x", Type: arrow.PrimitiveTypes.Float64}, {Name: "w", Type: arrow.PrimitiveTypes.Float32}, {Name: "c", Type: arrow.BinaryTypes.String},
+		{Name: "z", Type: arrow.PrimitiveTypes.Float64, Nullable: true},
 	}, nil)
+	numbers := rapid.SampledFrom([]string{
+		"standardize: false", "standardize: {}", "standardize: {}, impute: 3", "standardize: {}, log1p: true", "standardize: {}, clip: [-1, 1]",
+	})
+	values := rapid.OneOf(rapid.Float64Range(-1, 2), rapid.SampledFrom([]float64{0, math.Copysign(0, -1), 5e-324, 1e4, -math.MaxFloat32}))
+	testrun.LimitPropertyChecks(t, 500)
 	rapid.Check(t, func(t *rapid.T) {
 		mem := memory.NewCheckedAllocator(memory.DefaultAllocator)
 		multi := ""
@@ -61,18 +71,18 @@ func TestBatchesOfBlocks(t *testing.T) {
 stream: {topic: m}
 label: {column: y, positive: 1, negative: 0}
 time: {column: ts}
-%sfeatures: [{name: x, column: x}, {name: b, column: x, bucketize: {uniform: [0, 1, 3]}}, {name: c, column: c, %s}]
+%sfeatures: [{name: x, column: x, %s}, {name: z, column: z, %s}, {name: b, column: x, bucketize: {uniform: [0, 1, 3]}}, {name: c, column: c, %s}]
 architecture: {kind: logistic}
-`, weight, multi), "m.yaml")
+`, weight, numbers.Draw(t, "x"), numbers.Draw(t, "z"), multi), "m.yaml")
 		if err != nil {
 			t.Fatal(err)
 		}
+		doc.Spec.Rules = rapid.IntRange(0, tidemill.RulesNow).Draw(t, "edition")
 		m, err := model.Compile(doc.Spec, schema)
 		if err != nil {
 			t.Fatal(err)
 		}
-		state := m.Plan.NewState()
-		n := rapid.IntRange(1, 60).Draw(t, "rows")
+		n := rapid.IntRange(1, 150).Draw(t, "rows")
 		bad := map[int]bool{} // half of the generated streams have a bad row
 		if rapid.Bool().Draw(t, "bad") {
 			bad[rapid.IntRange(0, n-1).Draw(t, "bad row")] = true
@@ -80,8 +90,16 @@ architecture: {kind: logistic}
 		rb := array.NewRecordBuilder(mem, schema)
 		for i := range n {
 			label := int64(rapid.IntRange(0, 1).Draw(t, "label"))
-			if bad[i] {
+			switch {
+			case bad[i] && rapid.Bool().Draw(t, "bad number"):
+				rb.Field(5).(*array.Float64Builder).Append(rapid.SampledFrom([]float64{math.NaN(), math.Inf(1), math.Inf(-1)}).Draw(t, "z"))
+			case bad[i]:
 				label = 7
+				fallthrough
+			case rapid.Bool().Draw(t, "null"):
+				rb.Field(5).AppendNull()
+			default:
+				rb.Field(5).(*array.Float64Builder).Append(values.Draw(t, "z"))
 			}
 			rb.Field(0).(*array.Int64Builder).Append(label)
 			if rapid.Bool().Draw(t, "time") {
@@ -111,16 +129,19 @@ architecture: {kind: logistic}
 			if err := b.beginBatch(t.Context(), core.Batch{Range: rng}); err != nil {
 				t.Fatal(err)
 			}
-			if rapid.Bool().Draw(t, "separate") {
+			if len(bad) == 0 && partitions == 1 && !b.made {
+				t.Fatalf("%v: the inputs were not precomputed", rng)
+			}
+			if rapid.IntRange(0, 3).Draw(t, "separate") == 3 {
 				if err := b.detachFromBlocks(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if !b.made {
-				if err := m.Plan.Numeric(b.ws, b.in, b.rec, state); err != nil {
-					t.Fatal(err)
-				}
-				if err := m.Plan.Labels(b.in, b.rec); err != nil {
+			if err := b.fillNumbersAndLabels(); err != nil {
+				t.Fatal(err)
+			}
+			if b.made && rapid.IntRange(0, 3).Draw(t, "separate later") == 3 { // as for a gradient that is not finite
+				if err := errors.Join(b.detachFromBlocks(), b.fillNumbersAndLabels()); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -129,25 +150,12 @@ architecture: {kind: logistic}
 			if len(checked) != len(b.bad) {
 				t.Fatalf("%v: %d rows put aside, want %d", rng, len(b.bad), len(checked))
 			}
-			if len(checked) == 0 {
-				var want engine.Inputs
-				ws := m.Plan.NewWorkspace()
-				if m.Plan.Sparse(ws, &want, part, state) != nil || m.Plan.Numeric(ws, &want, part, state) != nil || m.Plan.Labels(&want, part) != nil {
-					t.Fatal("the rows cannot be used")
-				}
-				got := b.in
-				if got.N != want.N || got.Fields != want.Fields || got.Width != want.Width || len(got.Values) != 0 ||
-					!slices.Equal(got.IDs, want.IDs) || !slices.Equal(got.Offsets, want.Offsets) || !slices.Equal(got.Dense, want.Dense) ||
-					!slices.Equal(got.Labels, want.Labels) || !slices.Equal(got.Weights, want.Weights) {
-					t.Fatalf("%v: inputs %+v, want %+v", rng, *got, want)
-				}
-				if err := got.Check(true); err != nil {
-					t.Fatal(err)
-				}
-				if _, newest, _ := m.Plan.EventTimes(part); b.made && b.newest != newest {
-					t.Fatalf("%v: newest event time %d, want %d", rng, b.newest, newest)
-				}
+			usable := feature.DropRows(part, checked)
+			checkInputsAndLearn(t, b, usable)
+			if _, newest, _ := m.Plan.EventTimes(part); b.made && b.newest != newest {
+				t.Fatalf("%v: newest event time %d, want %d", rng, b.newest, newest)
 			}
+			usable.Release()
 			part.Release()
 			at += k
 		}
@@ -157,6 +165,33 @@ architecture: {kind: logistic}
 		all.Release()
 		mem.AssertSize(fatal{t}, 0)
 	})
+}
+
+// checkInputsAndLearn compares the inputs and the state delta of b's batch with those of rows, and merges the delta into b.state.
+func checkInputsAndLearn(t *rapid.T, b *batchProcessor, rows arrow.RecordBatch) {
+	plan, got := b.m.Plan, b.in
+	var want engine.Inputs
+	ws := plan.NewWorkspace()
+	if err := errors.Join(plan.Sparse(ws, &want, rows, b.state), plan.Numeric(ws, &want, rows, b.state), plan.Labels(&want, rows)); err != nil {
+		t.Fatal(err)
+	}
+	sameBits := func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) }
+	if got.N != want.N || got.Fields != want.Fields || got.Width != want.Width || len(got.Values) != 0 ||
+		!slices.Equal(got.IDs, want.IDs) || !slices.Equal(got.Offsets, want.Offsets) || !slices.EqualFunc(got.Dense, want.Dense, sameBits) ||
+		!slices.Equal(got.Labels, want.Labels) || !slices.Equal(got.Weights, want.Weights) {
+		t.Fatalf("%v: inputs %+v, want %+v", b.rng, *got, want)
+	}
+	if err := got.Check(true); err != nil {
+		t.Fatal(err)
+	}
+	delta, err := b.appendStateDelta(nil)
+	wantDelta, wantErr := plan.AppendDelta(nil, ws, rows)
+	if err != nil || wantErr != nil || !slices.Equal(delta, wantDelta) {
+		t.Fatalf("%v: delta %x and error %v, want %x and %v", b.rng, delta, err, wantDelta, wantErr)
+	}
+	if err := b.state.Merge(delta); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // fatal adapts a rapid.T to the interface that the checked allocator reports to.

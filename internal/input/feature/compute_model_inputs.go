@@ -20,6 +20,7 @@ type Workspace struct {
 	index  []int         // index in the batch of each plan column, or -1
 
 	x      []float64
+	raw    rawColumn
 	millis []int64
 	labels []float32
 	dict   []uint64         // ids of a dictionary's values

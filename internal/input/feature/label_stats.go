@@ -54,7 +54,7 @@ func (p *Plan) appendBatchLabelStats(dst []byte, w *Workspace, in *engine.Inputs
 	for i, y := range in.Labels {
 		x[i] = float64(y)
 	}
-	l := labelStats{moments: momentsOf(x, in.Weights, nil, 0), counts: grow(&w.counts, p.classCount())}
+	l := labelStats{moments: momentsOf(x, in.Weights), counts: grow(&w.counts, p.classCount())}
 	clear(l.counts)
 	if len(l.counts) > 0 {
 		for i, y := range in.Labels {

@@ -28,10 +28,7 @@ func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, i
 		return dst, nil
 	}
 	start := len(dst)
-	dst = p.appendStateHeader(dst, formDelta)
-	if p.starts {
-		dst = p.appendBatchLabelStats(dst, w, in)
-	}
+	dst = p.beginDelta(dst, w, in)
 	if !p.Transforms() {
 		return dst, nil
 	}
@@ -40,13 +37,11 @@ func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, i
 		return dst[:start], err
 	}
 	n := int(rows.NumRows())
-	w.weights = nil
-	if p.weighs {
-		w.weights = in.Weights
-	}
 	for i := range p.standardized {
-		var err error
-		if dst, err = p.appendBatchMoments(dst, w, rows, &p.standardized[i], n); err != nil {
+		if err := w.raw.load(w, rows, &p.standardized[i]); err != nil {
+			return dst[:start], err
+		}
+		if dst, err = p.appendBatchMoments(dst, w, &w.raw, i); err != nil {
 			return dst[:start], err
 		}
 	}
@@ -65,26 +60,34 @@ func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, i
 	return dst, nil
 }
 
-// appendBatchMoments appends the moments of one numeric column.
-func (p *Plan) appendBatchMoments(dst []byte, w *Workspace, rows arrow.RecordBatch, d *numberTransform, n int) ([]byte, error) {
-	arr, err := w.columnArray(rows, d.col)
-	if err != nil {
-		return dst, err
+// beginDelta appends the header and the label statistics of a batch's delta, and sets w.weights for the rest.
+func (p *Plan) beginDelta(dst []byte, w *Workspace, in *engine.Inputs) []byte {
+	w.weights = nil
+	if p.weighs {
+		w.weights = in.Weights
 	}
-	x := grow(&w.x, n)
-	if err := d.loadAndTransform(x, w, arr); err != nil {
-		return dst, columnError(p.columns[d.col].Name, err)
+	dst = p.appendStateHeader(dst, formDelta)
+	if p.starts {
+		dst = p.appendBatchLabelStats(dst, w, in)
 	}
-	bitmap, off := validityBitmap(arr)
-	if d.imputes {
-		bitmap = nil
-	}
+	return dst
+}
+
+// appendBatchMoments appends the moments of c, which holds a batch's values of standardized number k.
+func (p *Plan) appendBatchMoments(dst []byte, w *Workspace, c *rawColumn, k int) ([]byte, error) {
+	x := c.values
 	if p.starts && len(w.moments) > 0 {
-		w.moments[d.moments].clipOutliers(x)
+		x = w.moments[k].clipOutliers(&w.x, x)
 	}
-	m := momentsOf(x, w.weights, bitmap, off)
+	w.kept = w.kept[:0]
+	if len(w.weights) > 0 {
+		for _, row := range c.rows {
+			w.kept = append(w.kept, w.weights[row])
+		}
+	}
+	m := momentsOf(x, w.kept)
 	if !m.isPlausible() {
-		return dst, tidemill.Invalid("column %q holds a value that is not finite or too large", "drop the rows that Check reports first", p.columns[d.col].Name)
+		return dst, tidemill.Invalid("column %q holds a value that is not finite or too large", "drop the rows that Check reports first", p.columns[p.standardized[k].col].Name)
 	}
 	return p.encodeMoments(dst, &m), nil
 }

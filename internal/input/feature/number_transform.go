@@ -65,14 +65,9 @@ func (n *numberTransform) standardize(x []float64, arr arrow.Array, st *State) {
 	if n.moments < 0 {
 		return
 	}
-	mean, inv := st.moments[n.moments].meanAndInvStdDev()
+	scaler := st.scaler(n.moments)
 	for i, v := range x {
-		x[i] = (v - mean) * inv
-	}
-	if st.plan.starts {
-		for i, v := range x {
-			x[i] = max(-maxStandardized, min(maxStandardized, v))
-		}
+		x[i] = scaler.standardize(v)
 	}
 	if !n.imputes {
 		fillNulls(x, arr, 0)
@@ -83,12 +78,10 @@ func (n *numberTransform) standardize(x []float64, arr arrow.Array, st *State) {
 // range of a float32.
 func writeMatrixColumn(dst []float32, x []float64, j, width int) {
 	for _, v := range x {
-		if v > math.MaxFloat32 {
-			v = math.MaxFloat32
-		} else if v < -math.MaxFloat32 {
-			v = -math.MaxFloat32
-		}
-		dst[j] = float32(v)
+		dst[j] = toFiniteFloat32(v)
 		j += width
 	}
 }
+
+// toFiniteFloat32 converts v to a float32 without overflow. NaN stays NaN.
+func toFiniteFloat32(v float64) float32 { return float32(clamp(v, -math.MaxFloat32, math.MaxFloat32)) }

@@ -1,10 +1,6 @@
 package feature
 
-import (
-	"math"
-
-	"github.com/apache/arrow-go/v18/arrow/bitutil"
-)
+import "math"
 
 const (
 	// momentRows is the effective number of rows in running moments. Older rows fade, so the moments follow a drifting
@@ -26,13 +22,37 @@ type moments struct {
 	m2     float64
 }
 
-// meanAndInvStdDev returns the mean and the inverse of the standard deviation. The inverse is 0 if the deviation is zero or no row
-// was seen.
-func (m *moments) meanAndInvStdDev() (mean, inv float64) {
-	if m.n == 0 || m.m2 <= 0 {
-		return m.mean, 0
+// scaler standardizes the values of one number.
+type scaler struct {
+	mean  float64
+	inv   float64 // inverse of the standard deviation; 0 if the deviation is zero or no row was seen
+	limit float64 // largest magnitude of a result
+}
+
+// scaler returns the scaler of standardized number k.
+func (s *State) scaler(k int) scaler {
+	m := &s.moments[k]
+	c := scaler{mean: m.mean, limit: math.Inf(1)}
+	if m.n != 0 && m.m2 > 0 {
+		c.inv = 1 / math.Sqrt(m.m2/m.weight)
 	}
-	return m.mean, 1 / math.Sqrt(m.m2/m.weight)
+	if s.plan.starts {
+		c.limit = maxStandardized
+	}
+	return c
+}
+
+func (c scaler) standardize(v float64) float64 { return clamp((v-c.mean)*c.inv, -c.limit, c.limit) }
+
+// clamp limits v to [low, high]. NaN stays NaN. Its branches are faster than min and max where the limits seldom apply.
+func clamp(v, low, high float64) float64 {
+	if v > high {
+		return high
+	}
+	if v < low {
+		return low
+	}
+	return v
 }
 
 // merge adds the rows of b to m. If both hold the same constant value, the variance stays exactly 0.
@@ -60,29 +80,27 @@ func (m *moments) capRowCount(n float64) {
 	}
 }
 
-// clipOutliers clips the values of x to outlierLimit standard deviations from the mean. It does nothing until the moments
-// cover warmupRows rows.
-func (m *moments) clipOutliers(x []float64) {
+// clipOutliers returns the values of x, clipped to outlierLimit standard deviations from the mean, in the memory of buf. It
+// returns x itself until the moments cover warmupRows rows.
+func (m *moments) clipOutliers(buf *[]float64, x []float64) []float64 {
 	if m.n < warmupRows || m.m2 <= 0 {
-		return
+		return x
 	}
 	far := outlierLimit * math.Sqrt(m.m2/m.weight)
+	low, high, clipped := m.mean-far, m.mean+far, grow(buf, len(x))
 	for i, v := range x {
-		x[i] = max(m.mean-far, min(m.mean+far, v))
+		clipped[i] = clamp(v, low, high)
 	}
+	return clipped
 }
 
-// momentsOf returns the moments of the values in x that are valid in bitmap and have a non-zero weight. A nil bitmap
-// means all are valid, and empty weights means all weigh 1. Sums are taken relative to the first value, so a constant
-// column has m2 exactly 0.
-func momentsOf(x []float64, weights []float32, bitmap []byte, off int) moments {
+// momentsOf returns the moments of the values in x that have a non-zero weight. Empty weights means that all weigh 1.
+// Sums are taken relative to the first value, so a constant column has m2 exactly 0.
+func momentsOf(x []float64, weights []float32) moments {
 	var m moments
 	var first, sum float64
 	w := 1.0
 	for i, v := range x {
-		if bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
-			continue
-		}
 		if len(weights) > 0 {
 			if w = float64(weights[i]); w == 0 {
 				continue
@@ -100,9 +118,6 @@ func momentsOf(x []float64, weights []float32, bitmap []byte, off int) moments {
 	}
 	m.mean = first + sum/m.weight
 	for i, v := range x {
-		if bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
-			continue
-		}
 		d := v - m.mean
 		if len(weights) == 0 {
 			m.m2 += d * d

@@ -1,0 +1,138 @@
+package feature
+
+import (
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/compute/engine"
+)
+
+// Only the last step of a standardized number needs the learned state of a round. This file lets a worker compute the earlier
+// steps for a block of rows. A batch then needs no Arrow arrays of its own, and its moments need no second pass over the rows.
+
+// RawNumbers holds the standardized numbers of some rows as they are before standardization. The zero value has no rows.
+type RawNumbers struct {
+	n       int         // number of rows
+	columns []rawColumn // indexed by numberTransform.moments
+}
+
+// rawColumn holds the values of one number before standardization. It omits the nulls for which no value is imputed.
+type rawColumn struct {
+	values []float64
+	rows   []int32 // row of each value, in ascending order
+}
+
+// load sets c to the values of number d in rows, which must be a result of computeAndLocateColumns.
+func (c *rawColumn) load(w *Workspace, rows arrow.RecordBatch, d *numberTransform) error {
+	arr, err := w.columnArray(rows, d.col)
+	if err != nil {
+		return err
+	}
+	values, at := grow(&c.values, arr.Len()), grow(&c.rows, arr.Len())
+	if err := d.loadAndTransform(values, w, arr); err != nil {
+		return columnError(w.plan.columns[d.col].Name, err)
+	}
+	bitmap, off := validityBitmap(arr)
+	if bitmap == nil || d.imputes {
+		fillWithIndexes(at)
+		return nil
+	}
+	// The CPU cannot predict the nulls, so each value is stored, and the next one overwrites it if it is null.
+	n := 0
+	for i, v := range values {
+		values[n], at[n] = v, int32(i)
+		n += validityBit(bitmap, uint(off+i))
+	}
+	c.values, c.rows = values[:n], at[:n]
+	return nil
+}
+
+// validityBit returns bit i of a validity bitmap: 0 for a null, otherwise 1.
+func validityBit(bitmap []byte, i uint) int { return int(bitmap[i/8]>>(i%8)) & 1 }
+
+// Reset removes all rows from r, and keeps its buffers.
+func (r *RawNumbers) Reset() {
+	r.n = 0
+	for k := range r.columns {
+		c := &r.columns[k]
+		c.values, c.rows = c.values[:0], c.rows[:0]
+	}
+}
+
+// Append appends the rows [lo, hi) of src to r. Both must belong to the same plan.
+func (r *RawNumbers) Append(src *RawNumbers, lo, hi int) {
+	for k := range grow(&r.columns, len(src.columns)) {
+		to, from := &r.columns[k], &src.columns[k]
+		first, _ := slices.BinarySearch(from.rows, int32(lo))
+		end, _ := slices.BinarySearch(from.rows, int32(hi))
+		start, shift := len(to.rows), int32(r.n-lo)
+		to.values = append(to.values, from.values[first:end]...)
+		to.rows = append(to.rows, from.rows[first:end]...)
+		added := to.rows[start:]
+		for i := range added {
+			added[i] += shift
+		}
+	}
+	r.n += hi - lo
+}
+
+// OnlyStandardizes reports whether the plan's transforms learn the moments of dense numbers and nothing else.
+func (p *Plan) OnlyStandardizes() bool { return p.Transforms() && p.SparseFrozen(nil) }
+
+// NumericBeforeStandardizing is like Numeric, but needs no state. It sets the standardized numbers in in.Dense to 0, and
+// stores their raw values in raw. Plan.OnlyStandardizes must be true.
+func (p *Plan) NumericBeforeStandardizing(w *Workspace, in *engine.Inputs, raw *RawNumbers, rows arrow.RecordBatch) error {
+	rows, err := w.computeAndLocateColumns(p, rows)
+	if err != nil {
+		return err
+	}
+	in.N, in.Width = int(rows.NumRows()), len(p.dense)
+	clear(grow(&in.Dense, in.N*in.Width))
+	raw.n = in.N
+	grow(&raw.columns, len(p.standardized))
+	for j := range p.dense {
+		if d := &p.dense[j]; d.moments >= 0 {
+			err = raw.columns[d.moments].load(w, rows, d)
+		} else {
+			err = p.fillDenseColumn(w, in, rows, nil, j)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Standardize completes the dense numbers of NumericBeforeStandardizing, so that they equal those of Numeric with the
+// state st. in and raw must hold the same rows.
+func (p *Plan) Standardize(w *Workspace, in *engine.Inputs, raw *RawNumbers, st *State) error {
+	if err := w.noteFrozenTransforms(p, st); err != nil {
+		return err
+	}
+	for j := range p.dense {
+		k := p.dense[j].moments
+		if k < 0 {
+			continue
+		}
+		c, scaler := &raw.columns[k], st.scaler(k)
+		dense, width, rows := in.Dense, in.Width, c.rows[:len(c.values)]
+		for i, v := range c.values {
+			dense[int(rows[i])*width+j] = toFiniteFloat32(scaler.standardize(v))
+		}
+	}
+	return nil
+}
+
+// AppendDeltaOfRaw is like AppendDeltaOf, for the rows of a call of Standardize with the same workspace.
+func (p *Plan) AppendDeltaOfRaw(dst []byte, w *Workspace, raw *RawNumbers, in *engine.Inputs) ([]byte, error) {
+	start := len(dst)
+	dst = p.beginDelta(dst, w, in)
+	for k := range raw.columns {
+		var err error
+		if dst, err = p.appendBatchMoments(dst, w, &raw.columns[k], k); err != nil {
+			return dst[:start], err
+		}
+	}
+	return dst, nil
+}
