@@ -36,6 +36,26 @@ func expiryScanStepsAfter(every, examples int64) int64 {
 	return examples/every*slicesOfRows + examples%every*slicesOfRows/every
 }
 
+// removeRarelyUsedRows calls table.removeRarelyUsedRows on table t of each shard. All shards have the same schedule, so a batch
+// with which nothing becomes due visits only one.
+func (j *job) removeRarelyUsedRows(t int, before, k int64) {
+	if len(j.owned) == 0 || !j.owned[0].tables[t].hasExpiryWork(before, k) {
+		return
+	}
+	for _, s := range j.owned {
+		s.tables[t].removeRarelyUsedRows(before, k)
+	}
+}
+
+// hasExpiryWork reports whether removeRarelyUsedRows may change the table.
+func (t *table) hasExpiryWork(before, k int64) bool {
+	if t.hasFadingCounts() {
+		return true
+	}
+	every := t.layout.Expire.Every
+	return t.layout.Uses && expiryScanStepsAfter(every, before) < expiryScanStepsAfter(every, before+k)
+}
+
 // removeRarelyUsedRows scans the slices that become due with a batch of k examples, and removes their rows that were used too rarely.
 // before is the number of examples that the job trained before the batch.
 func (t *table) removeRarelyUsedRows(before, k int64) {

@@ -69,12 +69,13 @@ func TestRowsExpire(t *testing.T) {
 		for s := range v {
 			j.shards = append(j.shards, &shard{number: s, tables: []*table{newTable(l, r, 0, seed, s, v)}})
 		}
+		j.owned = j.shards
 		plain := layout(r, 2, false, 0)
 		ref := &naive{layout: plain, rule: r, rows: map[uint64][]float32{}}
 		exp := &naiveExpiry{l.Expire, map[uint64]int{}, map[uint64]bool{}}
 		examples, gone, back := int64(0), map[uint64]bool{}, 0
 		for range 40 {
-			k := 1 + rng.Int64N(200)
+			k := 1 + rng.Int64N([]int64{3, 200, 200, 200}[rng.IntN(4)]) // with a small batch, often no slice is due
 			ids := make([]uint64, rng.IntN(60))
 			for i := range ids {
 				ids[i] = rng.Uint64N(1 + rng.Uint64N(3000))
@@ -92,9 +93,7 @@ func TestRowsExpire(t *testing.T) {
 				ref.apply(seed, id, grads[2*i:2*i+2], examples, k)
 				exp.uses[id]++
 			}
-			for _, s := range j.shards {
-				s.tables[0].removeRarelyUsedRows(examples, k)
-			}
+			j.removeRarelyUsedRows(0, examples, k)
 			exp.after(examples, k, func(id uint64) {
 				delete(ref.rows, id)
 				gone[id] = true

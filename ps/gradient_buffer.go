@@ -4,6 +4,7 @@ import (
 	"sync"
 	"unsafe"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/compute/quant"
 	"github.com/tidemill/tidemill/ps/optim"
@@ -107,24 +108,20 @@ func (u *gradientBuffer) add(t *table, id uint64, row int, grad []float32) {
 	u.n++
 }
 
-// addFastPath is a fast path of gradientBuffer.add. It buffers the gradients of the leading ids whose rows exist, have not moved
-// since the lookup, and are already marked as changed. t.plain() must be true. It returns the number of ids handled.
-func (u *gradientBuffer) addFastPath(t *table, ids []uint64, rows []int32, weights []*float32, grads []float32) int {
-	n := kernel.ProbeMarked(weights, ids, rows, t.since.rows.words)
-	if t.sinceDelta != nil {
-		for _, row := range rows[:n] {
-			t.sinceDelta.rows.add(int(row))
-		}
-	}
+// addFastPath is a fast path of gradientBuffer.add for rows that exist, have not moved since the lookup, and are already marked
+// as changed. t.canUpdateInPlace must be true. It stops at a row that may be buffered already, and returns the number of rows handled.
+func (u *gradientBuffer) addFastPath(t *table, rows []int32, weights []*float32, grads []float32) int {
+	n := len(rows)
+	t.recordForDelta(rows)
 	if n > 0 && !u.narrow {
 		u.apply()
 		for i := range n {
 			u.grads[i] = &grads[i*u.dim]
 		}
-		optim.ApplyRows(t.rule, weights[:n], u.grads[:n], u.dim, u.scale)
+		optim.ApplyRows(t.rule, weights, u.grads[:n], u.dim, u.scale)
 		return n
 	}
-	for i, row := range rows[:n] {
+	for i, row := range rows {
 		word, bit := t.bufferedGradientBit(int(row))
 		if u.taken[word]&bit != 0 {
 			return i
@@ -140,7 +137,7 @@ func (u *gradientBuffer) addFastPath(t *table, ids []uint64, rows []int32, weigh
 // insert adds a row for id to t. If that moves the table's storage, it refreshes the pointers to the buffered rows.
 func (u *gradientBuffer) insert(t *table, id uint64) int {
 	at := t.firstChunkAddress()
-	row := t.insertRow(id, t.initialRow(id, u.before))
+	row := t.insertInitialRow(id, tidemill.Mix(id), u.before)
 	if t.firstChunkAddress() != at {
 		u.moved = true
 		for i, other := range u.tables[:u.n] {
@@ -192,6 +189,17 @@ func (u *gradientBuffer) apply() {
 func (u *gradientBuffer) applyToNarrowRows(rule optim.Rule, rows []*float32, grads []float32) {
 	n, dim := len(grads), u.dim
 	wide := u.wide[:n*(1+u.groups)]
+	if dim == 1 && u.groups == 2 { // the usual rows of a linear model are visited twice instead of six times
+		weights, first, second := wide[:n], wide[n:][:n], wide[2*n:][:n]
+		for i, w := range rows[:n] {
+			weights[i], first[i], second[i] = *w, *floatAt(w, 1), *floatAt(w, 2)
+		}
+		rule.Apply(weights, wide[n:], grads, u.scale)
+		for i, w := range rows[:n] {
+			*w, *floatAt(w, 1), *floatAt(w, 2) = weights[i], first[i], second[i]
+		}
+		return
+	}
 	for at := range dim * (1 + u.groups) {
 		to := wide[at/dim*n+at%dim:]
 		for i, w := range rows {

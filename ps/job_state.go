@@ -512,11 +512,9 @@ func (j *job) applyPush(req *Pushed, before int64, summed bool) {
 	for i := range others {
 		other(i)
 	}
-	for _, s := range j.owned {
-		for _, t := range s.tables {
-			if !summed || !isSummedPerRound(t.rule) {
-				t.removeRarelyUsedRows(before, k)
-			}
+	for t := range j.model.Sparse {
+		if !summed || !isSummedPerRound(j.model.Sparse[t].Rule) {
+			j.removeRarelyUsedRows(t, before, k)
 		}
 	}
 	if failed != nil {

@@ -143,10 +143,8 @@ func (s *roundSum) apply(round []core.Effect) {
 	for _, g := range s.groups {
 		j.pushed += int64(g.updated)
 	}
-	for _, sh := range j.owned {
-		for _, t := range s.tables {
-			sh.tables[t].removeRarelyUsedRows(s.before, s.examples)
-		}
+	for _, t := range s.tables {
+		j.removeRarelyUsedRows(t, s.before, s.examples)
 	}
 }
 

@@ -33,17 +33,20 @@ func (l *indexBucket) set(entry int, tag uint8, row uint32) {
 
 func (l *indexBucket) tag(entry int) uint8 { return uint8(l.Tags[entry>>3] >> (entry & 7 * 8)) }
 
+// firstEntry returns the first entry of a result of match, which must have one. It has no branch, because the CPU cannot predict
+// which word holds the entry.
+func firstEntry(lo, hi uint64) int {
+	inLo := bits.TrailingZeros64(lo) >> 3 // 8 if lo is empty
+	return inLo + (inLo>>3)*(bits.TrailingZeros64(hi)>>3)
+}
+
 // tryInsert puts a row into the bucket's first free entry. It returns false if the bucket is full.
 func (l *indexBucket) tryInsert(tag uint8, row uint32) bool {
 	lo, hi := l.match(0)
-	switch {
-	case lo != 0:
-		l.set(bits.TrailingZeros64(lo)>>3, tag, row)
-	case hi != 0:
-		l.set(8+bits.TrailingZeros64(hi)>>3, tag, row)
-	default:
+	if lo|hi == 0 {
 		return false
 	}
+	l.set(firstEntry(lo, hi), tag, row)
 	return true
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 // blockRows is the number of rows that are looked up together. A single lookup has two cache misses, one for the index
-// line and one for the row. In a block of lookups these misses overlap.
+// line and one for the row. In a block of lookups these misses overlap. A kernel.IndexSet holds a block.
 const blockRows = 64
 
 // rowLookupResult is the result of looking up at most blockRows ids of one table, in any shards.
@@ -64,6 +64,10 @@ func (j *job) splitByShard(f *rowLookupResult, t int, ids []uint64, push bool) b
 	return true
 }
 
+// missingBit returns 1 for the row number -1, and 0 for the number of a row. The CPU cannot predict which ids have a row, so
+// the loops over a block compute with this bit instead of branching on it.
+func missingBit(row int32) uint32 { return uint32(row) >> 31 }
+
 // prefetchCandidates finds the candidate rows of ids, and prefetches the given number of bytes from the start of each. job.splitByShard
 // must have been called for ids.
 func (f *rowLookupResult) prefetchCandidates(ids []uint64, size int) {
@@ -74,7 +78,7 @@ func (f *rowLookupResult) prefetchCandidates(ids []uint64, size int) {
 	kernel.ProbeRows(f.rows[:len(ids)], lines[:len(ids)], f.hashes[:len(ids)])
 	for _, r := range f.runs[:f.n] {
 		for i := r.from; i < r.end; i++ {
-			if f.rows[i] < 0 && (*indexBucket)(lines[i]).overflowCount() > 0 {
+			if missingBit(f.rows[i])*(*indexBucket)(lines[i]).overflowCount() > 0 { // the row may be in a later bucket
 				f.rows[i] = int32(r.tab.index.find(&r.tab.rowStore, ids[i], f.hashes[i]))
 			}
 		}
@@ -85,15 +89,19 @@ func (f *rowLookupResult) prefetchCandidates(ids []uint64, size int) {
 // prefetchKnownRows prefetches rows whose numbers are known from a recent lookup, without searching the index. For an id
 // without a row number (-1), it only prefetches the index bucket.
 func (f *rowLookupResult) prefetchKnownRows(known []int32, size int) {
-	var lines [1]*kernel.Line
+	var lines [blockRows]*kernel.Line
+	var missing [blockRows]uint64 // hashes of the ids without a row number
 	for _, r := range f.runs[:f.n] {
+		n := uint32(0)
 		for i := r.from; i < r.end; i++ {
-			f.rows[i] = known[i]
-			if uint(known[i]) >= uint(r.tab.n) {
-				f.rows[i] = -1
-				kernel.ProbeLines(lines[:], r.tab.index.dir, f.hashes[i:i+1])
+			row := known[i]
+			if int(row) >= r.tab.n {
+				row = -1
 			}
+			f.rows[i], missing[n] = row, f.hashes[i]
+			n += missingBit(row)
 		}
+		kernel.ProbeLines(lines[:n], r.tab.index.dir, missing[:n])
 		kernel.ProbeCells(f.weights[r.from:r.end], &r.tab.Cells, f.rows[r.from:r.end], size)
 	}
 }
@@ -105,6 +113,32 @@ func (f *rowLookupResult) row(t *table, i int, id uint64) int {
 		return t.index.find(&t.rowStore, id, f.hashes[i])
 	}
 	return row
+}
+
+// rowToUpdate is like row, but also finds a row that was inserted since the lookup.
+func (f *rowLookupResult) rowToUpdate(t *table, i int, id uint64) int {
+	if f.rows[i] < 0 {
+		return t.index.find(&t.rowStore, id, f.hashes[i])
+	}
+	return f.row(t, i, id)
+}
+
+// unprepared returns the ids of run r whose rows must be searched, inserted or marked as changed before an update. The indexes
+// are relative to r.from. The rows of the other ids need only the optimizer, and an entry in table.sinceDelta.
+func (f *rowLookupResult) unprepared(r shardIDRange, ids []uint64) kernel.IndexSet {
+	t, rows := r.tab, f.rows[r.from:r.end]
+	if len(t.watchers)+len(t.images) > 0 {
+		return kernel.AllIndexes(len(rows))
+	}
+	set := kernel.ProbeMarked(f.weights[r.from:r.end], ids[r.from:r.end], rows, t.since.rows.words)
+	if t.dead.len() > 0 { // the cell of a removed row keeps its id
+		for found := kernel.AllIndexes(len(rows)) &^ set; found != 0; found = found.Rest() {
+			if i := found.First(); t.dead.has(int(rows[i])) {
+				set |= 1 << i
+			}
+		}
+	}
+	return set
 }
 
 // readRows copies the weights of ids in table t to dst [len(ids) × dim]. If rows is not nil, it receives their row
@@ -120,14 +154,13 @@ func (j *job) readRows(t int, dst []float32, ids []uint64, rows []int32) bool {
 		}
 		f.prefetchCandidates(some, 4*(idFloats+f.runs[0].tab.words))
 		for _, r := range f.runs[:f.n] {
-			plain := r.tab.format == quant.Float32 && r.tab.dead.len() == 0
-			for i := r.from; i < r.end; i++ {
-				if plain {
-					// Fast path for most rows of most tables. It copies the same values as the general path below.
-					if i += kernel.ProbeWeights(dst[i*dim:r.end*dim], dim, f.weights[i:r.end], some[i:r.end]); i == r.end {
-						break
-					}
-				}
+			rest := kernel.AllIndexes(r.end - r.from)
+			if r.tab.format == quant.Float32 {
+				// Fast path for most rows of most tables. It copies the same values as the general path below.
+				rest = kernel.ProbeWeights(dst[r.from*dim:r.end*dim], dim, f.weights[r.from:r.end], some[r.from:r.end])
+			}
+			for ; rest != 0; rest = rest.Rest() {
+				i := r.from + rest.First()
 				row := f.row(r.tab, i, some[i])
 				r.tab.read(dst[i*dim:(i+1)*dim], some[i], row)
 				f.rows[i] = int32(row)
@@ -182,17 +215,19 @@ func updateRowsOneByOne(u *gradientBuffer, f *rowLookupResult, ids []uint64, gra
 	}
 	for _, r := range f.runs[:f.n] {
 		plain := u != nil && r.tab.canUpdateInPlace() // most rows of this table need no bookkeeping, only the optimizer
+		var unprepared kernel.IndexSet
+		if plain {
+			unprepared = f.unprepared(r, ids)
+		}
 		for i := r.from; i < r.end; i++ {
 			if plain && !u.moved {
-				if i += u.addFastPath(r.tab, ids[i:r.end], f.rows[i:r.end], f.weights[i:r.end], grads[i*dim:]); i == r.end {
+				end := min(r.end, i+(unprepared>>(i-r.from)).First())
+				if i += u.addFastPath(r.tab, f.rows[i:end], f.weights[i:end], grads[i*dim:]); i == r.end {
 					break
 				}
 			}
 			id, grad := ids[i], grads[i*dim:(i+1)*dim]
-			row := f.row(r.tab, i, id)
-			if row < 0 { // a repeated id may have been inserted since the lookup
-				row = r.tab.index.find(&r.tab.rowStore, id, f.hashes[i])
-			}
+			row := f.rowToUpdate(r.tab, i, id)
 			if u != nil {
 				u.add(r.tab, id, row, grad)
 			} else {

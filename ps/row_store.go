@@ -83,6 +83,10 @@ func (c *rowStore) row(row int) []float32 {
 // copyRowTo copies the values of a row to dst [width]. It is safe for concurrent readers.
 func (c *rowStore) copyRowTo(dst []float32, row int) {
 	cell := c.rowCell(row)[idFloats:]
+	if c.format == quant.Float32 {
+		copy(dst, cell)
+		return
+	}
 	c.format.Unpack(dst[:c.dim], cell)
 	copy(dst[c.dim:], cell[c.words:])
 }

@@ -175,7 +175,12 @@ func advanceIdleWeightAverage(avg, w []float32, decay float64, n int64) {
 // initialRow returns a new row for id, with initial weights and an average equal to them. The result is valid until the
 // next call.
 func (t *table) initialRow(id uint64, examples int64) []float32 {
-	r := t.fresh
+	t.writeInitialRow(t.fresh, id, examples)
+	return t.fresh
+}
+
+// writeInitialRow writes the values of initialRow to r [width].
+func (t *table) writeInitialRow(r []float32, id uint64, examples int64) {
 	clear(r)
 	w := t.layout.Weight(r)
 	t.layout.Init.Fill(w, t.seed, t.name, id, 0)
@@ -184,7 +189,6 @@ func (t *table) initialRow(id uint64, examples int64) []float32 {
 		copy(t.layout.AverageOf(r), w)
 		t.layout.PutAt(r, uint64(examples))
 	}
-	return r
 }
 
 // remove deletes a row. Watchers record the removal, and existing images still contain the row.
@@ -208,6 +212,21 @@ func (t *table) remove(row int) {
 
 // insertRow inserts a row with the given values and returns its number. id must not be in the table.
 func (t *table) insertRow(id uint64, values []float32) int {
+	row := t.addRow(id, tidemill.Mix(id))
+	t.setRowValues(row, values)
+	return row
+}
+
+// insertInitialRow inserts the initialRow of id, which it builds in the row's cell. The table's format must be quant.Float32.
+// hash is the hash of id.
+func (t *table) insertInitialRow(id, hash uint64, examples int64) int {
+	row := t.addRow(id, hash)
+	t.writeInitialRow(t.rowCell(row)[idFloats:], id, examples)
+	return row
+}
+
+// addRow gives id a cell and an index entry, records the insertion, and returns the row's number. The caller sets its values.
+func (t *table) addRow(id, hash uint64) int {
 	var row int
 	if last := len(t.free) - 1; last >= 0 {
 		row, t.free = t.free[last], t.free[:last]
@@ -216,8 +235,7 @@ func (t *table) insertRow(id uint64, values []float32) int {
 	} else {
 		row = t.appendRow(id)
 	}
-	t.setRowValues(row, values)
-	t.index.insert(&t.rowStore, tidemill.Mix(id), row)
+	t.index.insert(&t.rowStore, hash, row)
 	t.since.recordInsertion(row)
 	if t.sinceDelta != nil {
 		t.sinceDelta.rows.add(row)
@@ -226,6 +244,16 @@ func (t *table) insertRow(id uint64, values []float32) int {
 		c.rows.add(row)
 	}
 	return row
+}
+
+// recordForDelta records that rows change, if deltas are being requested.
+func (t *table) recordForDelta(rows []int32) {
+	if t.sinceDelta == nil {
+		return
+	}
+	for _, row := range rows {
+		t.sinceDelta.rows.add(int(row))
+	}
 }
 
 // canUpdateInPlace reports whether an existing row that is already marked as changed since the last snapshot can be updated

@@ -24,12 +24,17 @@ func (u *gradientBuffer) applyBlock(f *rowLookupResult, ids []uint64, grads []fl
 	}
 	moved := false
 	for _, r := range runs {
-		moved = r.tab.prepareRowsForUpdate(f, r.from, ids[:r.end], u.before, moved)
+		moved = f.prepareRowsForUpdate(r, ids, u.before) || moved
 	}
 	weights := f.weights[:len(ids)]
 	for _, r := range runs {
 		if moved {
 			kernel.ProbeCells(weights[r.from:r.end], &r.tab.Cells, f.rows[r.from:r.end], 4)
+		}
+	}
+	if first.layout.Uses {
+		for _, w := range weights {
+			incrementUseCount(floatAt(w, first.width-1))
 		}
 	}
 	if u.narrow {
@@ -57,32 +62,22 @@ func hasDuplicateID(ids, hashes []uint64) bool {
 	return false
 }
 
-// prepareRowsForUpdate makes the rows of ids[from:] ready for an update: it inserts the missing ones, and records that all of
-// them change. It sets their numbers and addresses in f. The argument moved and the result tell whether an insertion in
-// this block has moved rows, which outdates the addresses.
-func (t *table) prepareRowsForUpdate(f *rowLookupResult, from int, ids []uint64, before int64, moved bool) bool {
-	watched, holes := len(t.watchers)+len(t.images) > 0, t.dead.len() > 0
-	for i := from; i < len(ids); i++ {
-		id, row, w := ids[i], int(f.rows[i]), f.weights[i]
-		switch {
-		case w == nil || moved || kernel.ParameterRowID(w) != id || holes && t.dead.has(row):
-			if row = t.index.find(&t.rowStore, id, f.hashes[i]); row < 0 {
-				at := t.firstChunkAddress()
-				row = t.insertRow(id, t.initialRow(id, before))
-				moved = moved || t.firstChunkAddress() != at
-			} else {
-				t.rowForWriting(row)
-			}
-			w = (*float32)(unsafe.Add(t.address(row), 4*idFloats))
-			f.rows[i], f.weights[i] = int32(row), w
-		case watched || !t.since.rows.has(row):
+// prepareRowsForUpdate makes the rows of run r ready for an update: it inserts the missing ones, and records that all of
+// them change. It sets their numbers and addresses in f. It reports whether an insertion has moved rows, which outdates the
+// addresses.
+func (f *rowLookupResult) prepareRowsForUpdate(r shardIDRange, ids []uint64, before int64) (moved bool) {
+	t := r.tab
+	at := t.firstChunkAddress()
+	for rest := f.unprepared(r, ids); rest != 0; rest = rest.Rest() {
+		i := r.from + rest.First()
+		row := f.rowToUpdate(t, i, ids[i])
+		if row < 0 {
+			row = t.insertInitialRow(ids[i], f.hashes[i], before)
+		} else {
 			t.rowForWriting(row)
-		case t.sinceDelta != nil:
-			t.sinceDelta.rows.add(row)
 		}
-		if t.layout.Uses {
-			incrementUseCount(floatAt(w, t.width-1))
-		}
+		f.rows[i], f.weights[i] = int32(row), (*float32)(unsafe.Add(t.address(row), 4*idFloats))
 	}
-	return moved
+	t.recordForDelta(f.rows[r.from:r.end])
+	return t.firstChunkAddress() != at
 }

@@ -80,7 +80,7 @@ func (w *watchedTable) observe(change int) {
 }
 
 // Updates in blocks leave the same rows and the same records of changes as updates one by one, also while small tables
-// move as they grow, rows expire, and row numbers from a pull are outdated.
+// move as they grow, rows expire, and row numbers from a pull are outdated. Reads in blocks equal reads one by one.
 func TestBlocksEqualSingleUpdates(t *testing.T) {
 	testrun.LimitPropertyChecks(t, 150)
 	rapid.Check(t, func(t *rapid.T) {
@@ -125,7 +125,15 @@ func TestBlocksEqualSingleUpdates(t *testing.T) {
 					grads[i] = engine.EpochStamp(step / 3)
 				}
 			}
-			j.readRows(0, make([]float32, len(grads)), ids, pulled)
+			read, want := slices.Clone(grads), make([]float32, len(grads))
+			j.readRows(0, read, ids, pulled)
+			for i, id := range ids {
+				single := singles[tidemill.ShardOf(id, v)]
+				single.read(want[i*dim:(i+1)*dim], id, single.find(id))
+			}
+			if !slices.Equal(bitsOf(read), bitsOf(want)) {
+				t.Fatalf("%T of %d values, step %d: pulled %v, want %v", r, dim, step, read, want)
+			}
 			change := rng.IntN(6)
 			for _, w := range slices.Concat(blocks, singles) {
 				w.removeRarelyUsedRows(step*batch, batch)

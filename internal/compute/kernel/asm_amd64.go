@@ -939,12 +939,12 @@ func probeCellsSSE(cells **float32, chunks **byte, shift int, stride int, rows *
 // probeWeightsSSE is the SSE implementation of ProbeWeights.
 //
 //go:noescape
-func probeWeightsSSE(dst *float32, dim int, cells **float32, ids *uint64, n int) int
+func probeWeightsSSE(dst *float32, dim int, cells **float32, ids *uint64, n int) uint64
 
 // probeMarkedSSE is the SSE implementation of ProbeMarked.
 //
 //go:noescape
-func probeMarkedSSE(cells **float32, ids *uint64, rows *int32, marks *uint64, words int, n int) int
+func probeMarkedSSE(cells **float32, ids *uint64, rows *int32, marks *uint64, words int, n int) uint64
 
 // pack512 copies rows of up to 32 values from src to dst. The masks select the columns, and the others become zero.
 // If mask1 is 0, only 16 columns are written. Strides are in bytes.

@@ -22944,19 +22944,20 @@ each:
 	RET
 
 // func probeRowsSSE(rows *int32, lines **byte, hashes *uint64, n int)
-// Requires: SSE2
+// Requires: CMOV, SSE2
 TEXT ·probeRowsSSE(SB), NOSPLIT, $0-32
 	MOVQ rows+0(FP), AX
 	MOVQ lines+8(FP), CX
 	MOVQ hashes+16(FP), DX
 	MOVQ n+24(FP), BX
 	MOVQ $0x0101010101010101, SI
-	XORQ R10, R10
+	MOVL $-1, R10
+	XORQ R11, R11
 
 each:
-	MOVQ       (CX)(R10*8), DI
+	MOVQ       (CX)(R11*8), DI
 	MOVOU      (DI), X0
-	MOVBLZX    4(DX)(R10*8), R8
+	MOVBLZX    4(DX)(R11*8), R8
 	CMPL       R8, $0x01
 	ADCL       $0x00, R8
 	IMULQ      SI, R8
@@ -22964,17 +22965,16 @@ each:
 	PUNPCKLQDQ X1, X1
 	PCMPEQB    X1, X0
 	PMOVMSKB   X0, R9
-	MOVL       $-1, R8
-	ANDL       $0x00000fff, R9
-	JZ         none
-	BSFL       R9, R9
-	MOVL       16(DI)(R9*4), R8
-
-none:
-	MOVL R8, (AX)(R10*4)
-	INCQ R10
-	CMPQ R10, BX
-	JLT  each
+	MOVL       R9, R8
+	ORL        $0x00000800, R8
+	BSFL       R8, R8
+	MOVL       16(DI)(R8*4), R8
+	TESTL      $0x00000fff, R9
+	CMOVLEQ    R10, R8
+	MOVL       R8, (AX)(R11*4)
+	INCQ       R11
+	CMPQ       R11, BX
+	JLT        each
 	RET
 
 // func probeCellsSSE(cells **float32, chunks **byte, shift int, stride int, rows *int32, n int, size int)
@@ -22990,13 +22990,14 @@ TEXT ·probeCellsSSE(SB), NOSPLIT, $0-56
 	MOVQ $-1, R9
 	SHLQ CL, R9
 	NOTQ R9
-	XORQ R12, R12
+	XORQ R13, R13
 
 each:
-	XORQ    R11, R11
-	MOVLQSX (SI)(R12*4), R10
-	TESTQ   R10, R10
-	JS      none
+	MOVLQSX (SI)(R13*4), R10
+	MOVQ    R10, R12
+	SARQ    $0x3f, R12
+	NOTQ    R12
+	ANDQ    R12, R10
 	MOVQ    R10, R11
 	SHRQ    CL, R11
 	MOVQ    (DX)(R11*8), R11
@@ -23012,16 +23013,15 @@ line:
 	JLT        line
 	PREFETCHT0 -1(R11)(R8*1)
 	ADDQ       $0x08, R11
-
-none:
-	MOVQ R11, (AX)(R12*8)
-	INCQ R12
-	CMPQ R12, DI
-	JLT  each
+	ANDQ       R12, R11
+	MOVQ       R11, (AX)(R13*8)
+	INCQ       R13
+	CMPQ       R13, DI
+	JLT        each
 	RET
 
-// func probeWeightsSSE(dst *float32, dim int, cells **float32, ids *uint64, n int) int
-// Requires: SSE
+// func probeWeightsSSE(dst *float32, dim int, cells **float32, ids *uint64, n int) uint64
+// Requires: CMOV, SSE
 TEXT ·probeWeightsSSE(SB), NOSPLIT, $0-48
 	MOVQ dst+0(FP), AX
 	MOVQ dim+8(FP), CX
@@ -23030,17 +23030,27 @@ TEXT ·probeWeightsSSE(SB), NOSPLIT, $0-48
 	MOVQ n+32(FP), SI
 	LEAQ -4(CX), R9
 	XORQ R10, R10
+	MOVQ $0x00000001, R11
+	XORQ R12, R12
 
 each:
-	MOVQ  (DX)(R10*8), DI
-	TESTQ DI, DI
-	JZ    end
-	MOVQ  -8(DI), R8
-	CMPQ  R8, (BX)(R10*8)
-	JNE   end
-	XORQ  R8, R8
-	CMPQ  R9, $0x00
-	JL    one
+	MOVQ    (DX)(R12*8), DI
+	LEAQ    8(BX)(R12*8), R8
+	TESTQ   DI, DI
+	CMOVQNE DI, R8
+	MOVQ    -8(R8), R13
+	XORQ    (BX)(R12*8), R13
+	TESTQ   DI, DI
+	CMOVQEQ R8, R13
+	TESTQ   R13, R13
+	CMOVQNE AX, DI
+	TESTQ   R13, R13
+	CMOVQNE R11, R13
+	ORQ     R13, R10
+	ADDQ    R11, R11
+	XORQ    R8, R8
+	CMPQ    R9, $0x00
+	JL      one
 
 four:
 	MOVUPS (DI)(R8*4), X0
@@ -23063,45 +23073,51 @@ one:
 
 next:
 	LEAQ (AX)(CX*4), AX
-	INCQ R10
-	CMPQ R10, SI
+	INCQ R12
+	CMPQ R12, SI
 	JLT  each
-
-end:
 	MOVQ R10, ret+40(FP)
 	RET
 
-// func probeMarkedSSE(cells **float32, ids *uint64, rows *int32, marks *uint64, words int, n int) int
+// func probeMarkedSSE(cells **float32, ids *uint64, rows *int32, marks *uint64, words int, n int) uint64
+// Requires: CMOV
 TEXT ·probeMarkedSSE(SB), NOSPLIT, $0-56
 	MOVQ cells+0(FP), AX
 	MOVQ ids+8(FP), CX
 	MOVQ rows+16(FP), DX
 	MOVQ marks+24(FP), BX
-	MOVQ n+40(FP), SI
-	MOVQ words+32(FP), DI
+	MOVQ words+32(FP), SI
+	MOVQ n+40(FP), DI
 	XORQ R9, R9
+	MOVQ $0x00000001, R10
+	XORQ R11, R11
 
 each:
-	MOVQ  (AX)(R9*8), R8
-	TESTQ R8, R8
-	JZ    end
-	MOVQ  -8(R8), R8
-	CMPQ  R8, (CX)(R9*8)
-	JNE   end
-	MOVL  (DX)(R9*4), R8
-	MOVQ  R8, R10
-	SHRQ  $0x06, R10
-	CMPQ  R10, DI
-	JGE   end
-	MOVQ  (BX)(R10*8), R10
-	BTQ   R8, R10
-	JCC   end
-	INCQ  R9
-	CMPQ  R9, SI
-	JLT   each
-
-end:
-	MOVQ R9, ret+48(FP)
+	MOVQ    (AX)(R11*8), R8
+	LEAQ    8(CX)(R11*8), R12
+	TESTQ   R8, R8
+	CMOVQNE R8, R12
+	MOVQ    -8(R12), R13
+	XORQ    (CX)(R11*8), R13
+	TESTQ   R8, R8
+	CMOVQEQ R12, R13
+	MOVL    (DX)(R11*4), R8
+	MOVQ    R8, R12
+	SHRQ    $0x06, R12
+	CMPQ    R12, SI
+	SBBQ    R14, R14
+	ANDQ    R14, R12
+	ANDQ    (BX)(R12*8), R14
+	BTQ     R8, R14
+	CMOVQCC R10, R13
+	TESTQ   R13, R13
+	CMOVQNE R10, R13
+	ORQ     R13, R9
+	ADDQ    R10, R10
+	INCQ    R11
+	CMPQ    R11, DI
+	JLT     each
+	MOVQ    R9, ret+48(FP)
 	RET
 
 // func pack512(dst *float32, src *float32, rows int, dstStride int, srcStride int, mask0 uint32, mask1 uint32)

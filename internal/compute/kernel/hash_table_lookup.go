@@ -80,9 +80,11 @@ func (c *Cells) RowAddress(row int) unsafe.Pointer {
 // its weights. size is the number of bytes to prefetch from each cell.
 func ProbeCells(weights []*float32, c *Cells, rows []int32, size int) {
 	checkLen("ProbeCells", len(weights), len(rows))
-	if len(rows) > 0 {
-		probeCellsAt(weights, c, rows, size)
+	if len(rows) == 0 || len(c.Chunks) == 0 {
+		clear(weights)
+		return
 	}
+	probeCellsAt(weights, c, rows, size)
 }
 
 // ParameterRowID returns the id that precedes the weights in a cell.
@@ -91,24 +93,36 @@ func ParameterRowID(weights *float32) uint64 {
 	return uint64(id[0]) | uint64(id[1])<<32
 }
 
-// ProbeWeights copies each id's dim weights to dst [len(ids) × dim]. It stops at the first weights pointer that is nil
-// or belongs to another id, and returns the number of ids copied.
-func ProbeWeights(dst []float32, dim int, weights []*float32, ids []uint64) int {
+// IndexSet is a set of indexes into a block of at most 64 ids. Bit i stands for index i.
+type IndexSet uint64
+
+// AllIndexes returns the set of the indexes below n. It panics if n exceeds 64.
+func AllIndexes(n int) IndexSet { return ^IndexSet(0) >> (64 - n) }
+
+// First returns the lowest index in s, or 64 if s is empty.
+func (s IndexSet) First() int { return bits.TrailingZeros64(uint64(s)) }
+
+// Rest returns s without its lowest index.
+func (s IndexSet) Rest() IndexSet { return s & (s - 1) }
+
+// ProbeWeights copies each id's dim weights to dst [len(ids) × dim], for at most 64 ids. It skips the ids whose weights
+// pointer is nil or belongs to another id, and returns their indexes.
+func ProbeWeights(dst []float32, dim int, weights []*float32, ids []uint64) IndexSet {
 	checkLen("ProbeWeights", len(weights), len(ids))
 	checkLen("ProbeWeights", len(dst), len(ids)*dim)
-	if len(dst) == 0 {
-		return 0
+	if all := AllIndexes(len(ids)); len(dst) == 0 {
+		return all
 	}
 	return probeWeightsAt(dst, dim, weights, ids)
 }
 
-// ProbeMarked returns the number of leading ids that were found and are marked. It stops at the first id whose weights
-// are nil or belong to another id, or whose row is not set in the bitmap marks (lowest bit first).
-func ProbeMarked(weights []*float32, ids []uint64, rows []int32, marks []uint64) int {
+// ProbeMarked checks that at most 64 ids were found and are marked. It returns the indexes of the ids whose weights are nil
+// or belong to another id, or whose row is not set in the bitmap marks (lowest bit first).
+func ProbeMarked(weights []*float32, ids []uint64, rows []int32, marks []uint64) IndexSet {
 	checkLen("ProbeMarked", len(weights), len(ids))
 	checkLen("ProbeMarked", len(rows), len(ids))
-	if len(ids) == 0 || len(marks) == 0 {
-		return 0
+	if all := AllIndexes(len(ids)); all == 0 || len(marks) == 0 {
+		return all
 	}
 	return probeMarkedAt(weights, ids, rows, marks)
 }
@@ -159,24 +173,24 @@ func probeCells(weights []*float32, c *Cells, rows []int32) {
 	}
 }
 
-func probeWeights(dst []float32, dim int, weights []*float32, ids []uint64) int {
+func probeWeights(dst []float32, dim int, weights []*float32, ids []uint64) (missed IndexSet) {
 	for i, id := range ids {
 		if weights[i] == nil || ParameterRowID(weights[i]) != id {
-			return i
+			missed |= 1 << i
+			continue
 		}
 		copy(dst[i*dim:(i+1)*dim], unsafe.Slice(weights[i], dim))
 	}
-	return len(ids)
+	return missed
 }
 
-func probeMarked(weights []*float32, ids []uint64, rows []int32, marks []uint64) int {
+func probeMarked(weights []*float32, ids []uint64, rows []int32, marks []uint64) (missed IndexSet) {
 	for i, id := range ids {
-		if weights[i] == nil || ParameterRowID(weights[i]) != id {
-			return i
-		}
-		if row := int(rows[i]); row>>6 >= len(marks) || marks[row>>6]>>(row&63)&1 == 0 {
-			return i
+		row := int(rows[i])
+		found := weights[i] != nil && ParameterRowID(weights[i]) == id
+		if !found || row>>6 >= len(marks) || marks[row>>6]>>(row&63)&1 == 0 {
+			missed |= 1 << i
 		}
 	}
-	return len(ids)
+	return missed
 }

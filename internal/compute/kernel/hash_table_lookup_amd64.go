@@ -18,10 +18,10 @@ func probeCellsAt(weights []*float32, c *Cells, rows []int32, size int) {
 	probeCellsSSE(&weights[0], (**byte)(unsafe.Pointer(unsafe.SliceData(c.Chunks))), int(c.Shift), c.Bytes, &rows[0], len(rows), size)
 }
 
-func probeWeightsAt(dst []float32, dim int, weights []*float32, ids []uint64) int {
-	return probeWeightsSSE(&dst[0], dim, &weights[0], &ids[0], len(ids))
+func probeWeightsAt(dst []float32, dim int, weights []*float32, ids []uint64) IndexSet {
+	return IndexSet(probeWeightsSSE(&dst[0], dim, &weights[0], &ids[0], len(ids)))
 }
 
-func probeMarkedAt(weights []*float32, ids []uint64, rows []int32, marks []uint64) int {
-	return probeMarkedSSE(&weights[0], &ids[0], &rows[0], &marks[0], len(marks), len(ids))
+func probeMarkedAt(weights []*float32, ids []uint64, rows []int32, marks []uint64) IndexSet {
+	return IndexSet(probeMarkedSSE(&weights[0], &ids[0], &rows[0], &marks[0], len(marks), len(ids)))
 }

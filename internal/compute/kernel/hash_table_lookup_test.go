@@ -14,7 +14,7 @@ import (
 func TestProbes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
-		dim, n := rapid.IntRange(1, 35).Draw(t, "dim"), rapid.IntRange(0, 70).Draw(t, "ids")
+		dim, n := rapid.IntRange(1, 35).Draw(t, "dim"), rapid.IntRange(0, 64).Draw(t, "ids")
 		shift := rapid.UintRange(0, 5).Draw(t, "shift")
 		words := 2 + dim + rng.IntN(4) // a cell holds the id, the weights and some extra words
 		cells := Cells{Shift: shift, Bytes: 4 * words}
@@ -76,16 +76,17 @@ func TestProbes(t *testing.T) {
 				asked[i] = ids[row]
 			}
 		}
-		dst, wantDst := make([]float32, n*dim), make([]float32, n*dim)
+		dst := slices.Repeat([]float32{-7}, n*dim) // the values of a missed id must stay
+		wantDst := slices.Clone(dst)
 		if got, want := ProbeWeights(dst, dim, weights, asked), probeWeights(wantDst, dim, weights, asked); got != want || !slices.Equal(dst, wantDst) {
-			t.Fatalf("%d weights %v, want %d: %v", got, dst, want, wantDst)
+			t.Fatalf("missed %b with weights %v, want %b: %v", got, dst, want, wantDst)
 		}
 		marks := make([]uint64, rng.IntN(3))
 		for i := range marks {
-			marks[i] = ^(1 << rng.IntN(64))
+			marks[i] = rng.Uint64() | rng.Uint64()
 		}
 		if got, want := ProbeMarked(weights, asked, found, marks), probeMarked(weights, asked, found, marks); got != want {
-			t.Fatalf("%d marked, want %d", got, want)
+			t.Fatalf("missed %b, want %b", got, want)
 		}
 	})
 }
