@@ -142,10 +142,13 @@ func (c *categoryEncoder) setNullIDForEmptyTexts(ids []uint64) {
 	if c.empty == 0 {
 		return
 	}
+	// The CPU cannot predict the empty texts. Storing every id lets the compiler use a conditional move instead of a branch.
+	empty, null := c.empty, c.null
 	for i, id := range ids {
-		if id == c.empty {
-			ids[i] = c.null
+		if id == empty {
+			id = null
 		}
+		ids[i] = id
 	}
 }
 

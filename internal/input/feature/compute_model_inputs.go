@@ -235,10 +235,14 @@ func fillWithIndexes(dst []int32) {
 	}
 }
 
-// copyStrided writes src to every stride-th element of dst.
+// copyStrided writes src to every stride-th element of dst. If it were inlined, the loop would run out of registers.
+//
+//go:noinline
 func copyStrided(dst, src []uint64, stride int) {
-	for i, id := range src {
-		dst[i*stride] = id
+	at := 0
+	for _, id := range src {
+		dst[at] = id
+		at += stride
 	}
 }
 
