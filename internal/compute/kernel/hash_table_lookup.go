@@ -110,7 +110,8 @@ func (s IndexSet) Rest() IndexSet { return s & (s - 1) }
 func ProbeWeights(dst []float32, dim int, weights []*float32, ids []uint64) IndexSet {
 	checkLen("ProbeWeights", len(weights), len(ids))
 	checkLen("ProbeWeights", len(dst), len(ids)*dim)
-	if all := AllIndexes(len(ids)); len(dst) == 0 {
+	all := AllIndexes(len(ids))
+	if len(dst) == 0 {
 		return all
 	}
 	return probeWeightsAt(dst, dim, weights, ids)
