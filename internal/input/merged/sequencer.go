@@ -173,6 +173,9 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 	if avoider, ok := r.(source.CopyAvoidingReader); ok {
 		avoider.AvoidCopies(uncopiedRows)
 	}
+	if reuser, ok := r.(source.BufferReusingReader); ok {
+		reuser.ReuseBuffers()
+	}
 	var (
 		a      partitionReadResult
 		times  []int64

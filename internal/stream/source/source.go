@@ -82,6 +82,12 @@ type CopyAvoidingReader interface {
 	AvoidCopies(rows int)
 }
 
+// A BufferReusingReader is a Reader that can read new rows into the memory of released ones.
+type BufferReusingReader interface {
+	// ReuseBuffers declares that no value of a later batch, such as a string, is used after the batch is released.
+	ReuseBuffers()
+}
+
 // Reader reads one partition in order. It is not safe for concurrent use. To read a range of offsets, use Scan.
 type Reader interface {
 	// Next returns the next batch, with at most max rows. If no rows are available, it waits until some arrive or ctx

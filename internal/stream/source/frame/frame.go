@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
@@ -24,6 +25,8 @@ type Frame struct {
 	Mark        uint64 // random number that lets an append recognize its own message
 	Key         string // append key as PREFIX/NUMBER; "" if there is none
 	Body        []byte // one encapsulated Arrow record batch message
+	// Owner is the buffer that the frame was parsed from, if references to it are counted. Decoded rows keep one.
+	Owner *memory.Buffer
 }
 
 // Next is the offset after the last row.

@@ -37,7 +37,7 @@ func (d TopicDecoder) Rows(ctx context.Context, f Frame) (arrow.RecordBatch, err
 		dec = rows.NewDecoder(schema, d.mem)
 		d.byFingerprint[f.Fingerprint] = dec
 	}
-	rec, err := dec.Decode(f.Body)
+	rec, err := dec.DecodeShared(f.Body, f.Owner)
 	if err == nil && rec.NumRows() != f.Rows {
 		rec.Release()
 		return nil, fmt.Errorf("the message has %d rows, but its header states %d: %w", rec.NumRows(), f.Rows, tidemill.ErrCorrupt)

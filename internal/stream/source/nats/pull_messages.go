@@ -64,11 +64,11 @@ func (r *reader) pull(ctx context.Context) error {
 	if _, err := r.p.fetchStreamState(actx); err != nil {
 		return err
 	}
-	sub, err := nc.SubscribeSync(nc.NewInbox())
+	in, err := r.openInbox()
 	if err != nil {
 		return wrapError(err, "read %v", r.p)
 	}
-	defer r.unsubscribe(ctx, sub, name)
+	defer r.unsubscribe(ctx, in, name)
 
 	// A lost connection drops the request and perhaps the consumer. Watch for that instead of waiting for a missed
 	// heartbeat.
@@ -80,7 +80,7 @@ func (r *reader) pull(ctx context.Context) error {
 		case <-status:
 		case <-ctx.Done():
 		}
-		sub.Unsubscribe() //nolint:errcheck // the call only serves to wake the loop below
+		in.close() // wakes the loop below
 	}()
 	defer func() {
 		nc.RemoveStatusListener(status)
@@ -107,11 +107,11 @@ func (r *reader) pull(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := nc.PublishRequest(next, sub.Subject, request); err != nil {
+		if err := in.request(next, request); err != nil {
 			answered()
 			return wrapError(err, "read %v", r.p)
 		}
-		got, err := r.receivePulledMessages(ctx, sub, batch, heartbeat, answered)
+		got, err := r.receivePulledMessages(ctx, in, batch, heartbeat, answered)
 		if err != nil {
 			return err
 		}
@@ -137,10 +137,10 @@ func (r *reader) acquireReadSlot(ctx context.Context) (done func(), err error) {
 
 // receivePulledMessages receives the messages of one pull request until the request ends, and returns their number. It calls answered
 // when the first message arrives. Status messages do not count, because they may refer to the previous request.
-func (r *reader) receivePulledMessages(ctx context.Context, sub *nats.Subscription, batch int, heartbeat time.Duration, answered func()) (got int, err error) {
+func (r *reader) receivePulledMessages(ctx context.Context, in inbox, batch int, heartbeat time.Duration, answered func()) (got int, err error) {
 	defer answered()
 	for got < batch {
-		m, err := sub.NextMsg(2*heartbeat + time.Second)
+		m, err := in.next(2*heartbeat + time.Second)
 		if err != nil {
 			return got, wrapError(err, "read %v", r.p)
 		}
@@ -172,7 +172,9 @@ func (r *reader) receivePulledMessages(ctx context.Context, sub *nats.Subscripti
 		if err != nil {
 			return got, wrapError(err, "read %v", r.p)
 		}
-		if err := r.handleMessage(ctx, meta.Sequence.Stream, FirstAppendTime(m.Header, meta.Timestamp), m.Header.Get(source.WriteHeader), m.Data); err != nil {
+		err = r.handleMessage(ctx, meta.Sequence.Stream, FirstAppendTime(m.Header, meta.Timestamp), m.Header.Get(source.WriteHeader), m.payload)
+		m.payload.Release()
+		if err != nil {
 			return got, err
 		}
 		got++
@@ -218,8 +220,8 @@ func (r *reader) waitForBufferSpace(ctx context.Context) error {
 
 // unsubscribe ends the subscription and, if the server is connected, deletes the consumer. Otherwise the server deletes
 // the consumer after it has been idle.
-func (r *reader) unsubscribe(ctx context.Context, sub *nats.Subscription, consumer string) {
-	sub.Unsubscribe() //nolint:errcheck // a lost connection has already ended the subscription
+func (r *reader) unsubscribe(ctx context.Context, in inbox, consumer string) {
+	in.close()
 	s := r.p.t.s
 	if !s.nc.IsConnected() {
 		return

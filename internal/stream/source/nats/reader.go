@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidemill/tidemill"
@@ -24,6 +26,7 @@ type reader struct {
 	done    chan struct{}     // closed when the goroutine has ended
 	cur     *rows.BatchCursor // the caller's read position; used only by the caller's goroutine
 	current messageSize       // size of the cursor's current piece; used only by the caller's goroutine
+	reuses  atomic.Bool       // set by ReuseBuffers
 
 	wake     chan struct{} // signaled when a piece is queued or err is set; capacity 1
 	consumed chan struct{} // signaled when the caller has consumed rows; capacity 1
@@ -140,6 +143,9 @@ func (r *reader) dequeuePiece(pos int64) (rows.RowsOfOneAppend, bool) {
 // AvoidCopies implements source.CopyAvoidingReader.
 func (r *reader) AvoidCopies(rows int) { r.cur.AvoidCopies(rows) }
 
+// ReuseBuffers implements source.BufferReusingReader. It has an effect only if the server is in this process.
+func (r *reader) ReuseBuffers() { r.reuses.Store(true) }
+
 // AppendStamps implements source.WriteStampReader.
 func (r *reader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	return r.cur.AppendStamps(dst)
@@ -232,10 +238,11 @@ func isPermanentPullError(err error) bool {
 }
 
 // handleMessage checks, decodes and queues one message. write is the value of its source.WriteHeader.
-func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, write string, data []byte) error {
+func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, write string, payload *memory.Buffer) error {
 	if seq < r.nextSeq {
 		return nil // duplicate delivery
 	}
+	data := payload.Bytes()
 	size := len(write) + len(data)
 	if r.meanMessageBytes == 0 {
 		r.meanMessageBytes = size
@@ -260,6 +267,7 @@ func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, wr
 	if f.Next() <= r.expect {
 		return nil
 	}
+	f.Owner = payload
 	rec, err := r.decoders.Rows(ctx, f)
 	switch {
 	case errors.Is(err, tidemill.ErrCorrupt):

@@ -29,6 +29,8 @@ type Stream struct {
 	nc  *nats.Conn
 	js  jetstream.JetStream
 
+	inProcess *inProcessDialer // opens the readers' inboxes if nc's server is in this process; otherwise nil
+
 	closing chan struct{}  // closed by Close
 	writers sync.WaitGroup // goroutines that write the partitions' ends to the bucket
 	reading atomic.Int64   // number of open readers
@@ -58,7 +60,11 @@ func New(nc *nats.Conn, cfg Config) (*Stream, error) {
 	if err != nil {
 		return nil, wrapError(err, "use JetStream")
 	}
-	return &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), loads: make(logReadSemaphore, maxLoads), topics: make(map[string]*topic)}, nil
+	s := &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), loads: make(logReadSemaphore, maxLoads), topics: make(map[string]*topic)}
+	if server := nc.Opts.InProcessServer; server != nil {
+		s.inProcess = &inProcessDialer{server: server, timeout: cfg.AttemptTimeout}
+	}
+	return s, nil
 }
 
 func (s *Stream) checkOpen() error {

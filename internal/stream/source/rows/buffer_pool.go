@@ -8,23 +8,37 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// poolAllocator is a memory.Allocator that reuses freed buffers without clearing them. Capacities are powers of two.
-type poolAllocator struct{ free [bits.UintSize]sync.Pool }
+// poolAllocator is a memory.Allocator that reuses freed buffers without clearing them.
+type poolAllocator struct {
+	free [classesPerDoubling * bits.UintSize]sync.Pool // indexed by size class
+}
 
 // Reused is an allocator that reuses freed memory without clearing it. Values read from its arrays, including strings,
 // must not be kept after the arrays are released.
 var Reused memory.Allocator = new(poolAllocator)
 
-// minPooled is the smallest capacity of a pooled buffer. It keeps buffers aligned to 64 bytes.
-const minPooled = 64
+const (
+	// minPooled divides the capacity of every pooled buffer. It keeps buffers aligned to 64 bytes.
+	minPooled = 64
+	// classesPerDoubling limits the unused part of a large buffer to an eighth of its size.
+	classesPerDoubling = 8
+)
+
+// sizeClass returns the number of the smallest size class that holds size bytes, and the capacity of its buffers.
+func sizeClass(size int) (class, capacity int) {
+	last := max(size, 1) - 1
+	doublings := bits.Len(uint(last / (2 * classesPerDoubling * minPooled)))
+	step := minPooled << doublings
+	return doublings*classesPerDoubling + last/step, (last/step + 1) * step
+}
 
 // Allocate implements memory.Allocator.
 func (p *poolAllocator) Allocate(size int) []byte {
-	class := bits.Len(uint(max(size, minPooled) - 1))
+	class, capacity := sizeClass(size)
 	if first, ok := p.free[class].Get().(*byte); ok {
-		return unsafe.Slice(first, 1<<class)[:size]
+		return unsafe.Slice(first, capacity)[:size]
 	}
-	return make([]byte, size, 1<<class)
+	return make([]byte, size, capacity)
 }
 
 // Reallocate implements memory.Allocator.
@@ -39,4 +53,12 @@ func (p *poolAllocator) Reallocate(size int, b []byte) []byte {
 }
 
 // Free implements memory.Allocator.
-func (p *poolAllocator) Free(b []byte) { p.free[bits.Len(uint(cap(b)-1))].Put(unsafe.SliceData(b)) }
+func (p *poolAllocator) Free(b []byte) {
+	if poisonFreed {
+		for i := range b {
+			b[i] = 0xdb
+		}
+	}
+	class, _ := sizeClass(cap(b))
+	p.free[class].Put(unsafe.SliceData(b))
+}

@@ -53,8 +53,12 @@ func NewDecoder(schema *arrow.Schema, mem memory.Allocator) *Decoder {
 // Decode returns the rows of one message. The result may share msg, which must not change
 // afterwards; the caller releases it. Bytes that are not such a message, or do not fit the
 // schema, are tidemill.ErrCorrupt.
-func (d *Decoder) Decode(msg []byte) (rec arrow.RecordBatch, err error) {
-	m, err := splitIPCMessage(msg)
+func (d *Decoder) Decode(msg []byte) (arrow.RecordBatch, error) { return d.DecodeShared(msg, nil) }
+
+// DecodeShared is like Decode, for a message that is the tail of the buffer owner. The result keeps a reference to owner,
+// and so does the Decoder until its next call. owner may be nil.
+func (d *Decoder) DecodeShared(msg []byte, owner *memory.Buffer) (rec arrow.RecordBatch, err error) {
+	m, err := splitIPCMessage(msg, owner)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", tidemill.ErrCorrupt, err)
 	}
@@ -104,8 +108,8 @@ func (d *Decoder) Release() {
 }
 
 // splitIPCMessage splits an encapsulated message into metadata and body, and checks the lengths that the Arrow reader does not
-// validate.
-func splitIPCMessage(msg []byte) (*ipc.Message, error) {
+// validate. If owner is not nil, msg is its tail, and the body keeps a reference to it.
+func splitIPCMessage(msg []byte, owner *memory.Buffer) (*ipc.Message, error) {
 	if len(msg) < 16 || binary.LittleEndian.Uint32(msg) != 0xFFFFFFFF {
 		return nil, errors.New("not an Arrow message")
 	}
@@ -132,6 +136,10 @@ func splitIPCMessage(msg []byte) (*ipc.Message, error) {
 		b := unsafe.Slice((*byte)(unsafe.Pointer(&aligned[0])), len(body))
 		copy(b, body)
 		body = b
+	} else if owner != nil {
+		shared := memory.SliceBuffer(owner, owner.Len()-len(body), len(body))
+		defer shared.Release()
+		return ipc.NewMessage(memory.NewBufferBytes(meta), shared), nil
 	}
 	return ipc.NewMessage(memory.NewBufferBytes(meta), memory.NewBufferBytes(body)), nil
 }

@@ -1,0 +1,242 @@
+package nats
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// This file receives the messages of a server in the same process. The client library copies each message from its read
+// buffer into new memory, and has no option to avoid that. The readers therefore share a second connection, on which each
+// payload is read straight into its final buffer. It speaks the part of the NATS client protocol that pull requests need:
+// https://docs.nats.io/reference/reference-protocols/nats-protocol.
+
+const connectCommand = `CONNECT {"name":"tidemill readers","verbose":false,"protocol":1,"headers":true,"no_responders":true}` + "\r\n"
+
+// inProcessDialer opens inboxes on a server in this process. It is safe for concurrent use.
+type inProcessDialer struct {
+	server  nats.InProcessConnProvider
+	timeout time.Duration // time limit for one write
+
+	mu   sync.Mutex     // also guards the inboxes of each connection
+	conn *inProcessConn // the newest connection; nil before the first
+}
+
+// inProcessConn is a connection that stays open while it has inboxes. If it fails, all of them end.
+type inProcessConn struct {
+	dialer  *inProcessDialer
+	pipe    net.Conn
+	writing sync.Mutex                 // held during a write, so that each has its own deadline
+	inboxes map[string]*inProcessInbox // keyed by subject; empty once the connection is closed
+}
+
+// inProcessInbox is an inbox on an inProcessConn.
+type inProcessInbox struct {
+	conn    *inProcessConn
+	subject string       // also the subscription's id
+	reuses  *atomic.Bool // whether payloads are allocated from rows.Reused
+	replies chan *delivery
+	ended   chan struct{}
+}
+
+// openInbox subscribes to a new inbox, and connects first if no other inbox is open.
+func (d *inProcessDialer) openInbox(reuses *atomic.Bool) (inbox, error) {
+	// A request has at most pullBatch messages, and the rest of the queue is for status messages.
+	in := &inProcessInbox{subject: nats.NewInbox(), reuses: reuses, replies: make(chan *delivery, pullBatch+64), ended: make(chan struct{})}
+	if err := d.register(in); err != nil {
+		return nil, err
+	}
+	if err := in.conn.send("SUB %s %[1]s\r\n", in.subject); err != nil {
+		return nil, err
+	}
+	return in, nil
+}
+
+// register adds an inbox to the open connection, or to a new one.
+func (d *inProcessDialer) register(in *inProcessInbox) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.conn == nil || len(d.conn.inboxes) == 0 {
+		pipe, err := d.server.InProcessConn()
+		if err != nil {
+			return fmt.Errorf("%w: %w", nats.ErrNoServers, err)
+		}
+		d.conn = &inProcessConn{dialer: d, pipe: pipe, inboxes: map[string]*inProcessInbox{}}
+		go d.conn.run()
+		if err := d.conn.send(connectCommand); err != nil {
+			return err
+		}
+	}
+	in.conn = d.conn
+	d.conn.inboxes[in.subject] = in
+	return nil
+}
+
+// send writes a command. A failed write closes the connection, because the server may have received a part of it.
+func (c *inProcessConn) send(format string, args ...any) error {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	err := c.pipe.SetWriteDeadline(time.Now().Add(c.dialer.timeout))
+	if err == nil {
+		_, err = fmt.Fprintf(c.pipe, format, args...)
+	}
+	if err != nil {
+		c.pipe.Close()
+	}
+	return err
+}
+
+// run receives messages until the connection fails or is closed, and then ends its inboxes. Their readers subscribe
+// again, and continue after the last message that they have received.
+func (c *inProcessConn) run() {
+	r := bufio.NewReader(c.pipe)
+	for c.receive(r) == nil {
+	}
+	c.pipe.Close()
+	c.dialer.mu.Lock()
+	defer c.dialer.mu.Unlock()
+	for _, in := range c.inboxes {
+		close(in.ended)
+	}
+	clear(c.inboxes)
+}
+
+// receive handles one operation of the server. It ignores INFO, and also -ERR: after a fatal error the server closes the
+// connection.
+func (c *inProcessConn) receive(r *bufio.Reader) error {
+	line, err := r.ReadString('\n')
+	if err != nil {
+		return err
+	}
+	op, args, _ := strings.Cut(strings.TrimSpace(line), " ")
+	switch op {
+	case "PING":
+		// The pipe has no buffer, and the server may be waiting to write.
+		go c.send("PONG\r\n") //nolint:errcheck // a failed write closes the connection
+	case "MSG", "HMSG":
+		h, err := parseMessageLine(strings.Fields(args), op == "HMSG")
+		if err != nil {
+			return err
+		}
+		return c.receiveMessage(r, h)
+	}
+	return nil
+}
+
+// messageLine holds the arguments of the line that precedes a message.
+type messageLine struct {
+	subscription, reply     string
+	headerBytes, totalBytes int
+}
+
+// parseMessageLine parses the arguments SUBJECT SUBSCRIPTION [REPLY] [HEADER_BYTES] TOTAL_BYTES.
+func parseMessageLine(args []string, hasHeaders bool) (h messageLine, err error) {
+	sizes := []*int{&h.totalBytes}
+	if hasHeaders {
+		sizes = []*int{&h.headerBytes, &h.totalBytes}
+	}
+	names := len(args) - len(sizes)
+	if names != 2 && names != 3 {
+		return h, fmt.Errorf("a message has %d arguments", len(args))
+	}
+	for i, size := range sizes {
+		if *size, err = strconv.Atoi(args[names+i]); err != nil {
+			return h, err
+		}
+	}
+	if h.headerBytes < 0 || h.headerBytes > h.totalBytes {
+		return h, errors.New("a message is shorter than its headers")
+	}
+	h.subscription = args[1]
+	if names == 3 {
+		h.reply = args[2]
+	}
+	return h, nil
+}
+
+// boundSubscription is the Sub of each message, because nats.Msg.Metadata refuses a message that has none.
+var boundSubscription = new(nats.Subscription)
+
+// receiveMessage reads a message's headers and payload, and queues it in its inbox.
+func (c *inProcessConn) receiveMessage(r *bufio.Reader, h messageLine) error {
+	const lineEnd = len("\r\n")
+	c.dialer.mu.Lock()
+	in := c.inboxes[h.subscription]
+	c.dialer.mu.Unlock()
+	if in == nil {
+		_, err := r.Discard(h.totalBytes + lineEnd)
+		return err
+	}
+	headers, payload := make([]byte, h.headerBytes), in.allocate(h.totalBytes-h.headerBytes)
+	for _, part := range [][]byte{headers, payload.Bytes()} {
+		if _, err := io.ReadFull(r, part); err != nil {
+			return err
+		}
+	}
+	if _, err := r.Discard(lineEnd); err != nil {
+		return err
+	}
+	m := &nats.Msg{Reply: h.reply, Data: payload.Bytes(), Sub: boundSubscription}
+	if len(headers) > 0 {
+		m.Header, _ = nats.DecodeHeadersMsg(headers) // the client library also delivers a message with malformed headers
+	}
+	select {
+	case in.replies <- &delivery{m, payload}:
+		return nil
+	default:
+		return nats.ErrSlowConsumer
+	}
+}
+
+// allocate returns the buffer for a payload.
+func (in *inProcessInbox) allocate(size int) *memory.Buffer {
+	if size > 0 && in.reuses.Load() {
+		return memory.NewBufferWithAllocator(rows.Reused.Allocate(size), rows.Reused)
+	}
+	return memory.NewBufferBytes(make([]byte, size))
+}
+
+func (in *inProcessInbox) request(subject string, data []byte) error {
+	return in.conn.send("PUB %s %s %d\r\n%s\r\n", subject, in.subject, len(data), data)
+}
+
+func (in *inProcessInbox) next(timeout time.Duration) (delivery, error) {
+	select {
+	case d := <-in.replies:
+		return *d, nil
+	case <-in.ended:
+		return delivery{}, nats.ErrBadSubscription
+	case <-time.After(timeout):
+		return delivery{}, nats.ErrTimeout
+	}
+}
+
+func (in *inProcessInbox) close() {
+	c := in.conn
+	c.dialer.mu.Lock()
+	_, open := c.inboxes[in.subject]
+	delete(c.inboxes, in.subject)
+	last := len(c.inboxes) == 0
+	c.dialer.mu.Unlock()
+	if !open {
+		return
+	}
+	close(in.ended)
+	if last {
+		c.pipe.Close()
+		return
+	}
+	c.send("UNSUB %s\r\n", in.subject) //nolint:errcheck // a failed write closes the connection
+}

@@ -1,0 +1,55 @@
+package nats
+
+import (
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/nats-io/nats.go"
+)
+
+// An inbox sends a reader's pull requests and receives their replies.
+type inbox interface {
+	request(subject string, data []byte) error
+	// next waits for a reply. The caller releases its payload.
+	next(timeout time.Duration) (delivery, error)
+	// close ends the subscription and makes next return. Any goroutine may call it, also more than once.
+	close()
+}
+
+// A delivery is a message that an inbox has received.
+type delivery struct {
+	*nats.Msg
+	payload *memory.Buffer // counts the references to Data
+}
+
+// openInbox subscribes to a new inbox.
+func (r *reader) openInbox() (inbox, error) {
+	s := r.p.t.s
+	if s.inProcess != nil {
+		return s.inProcess.openInbox(&r.reuses)
+	}
+	sub, err := s.nc.SubscribeSync(s.nc.NewInbox())
+	return clientInbox{s.nc, sub}, err
+}
+
+// clientInbox is an inbox on a connection of the client library.
+type clientInbox struct {
+	nc  *nats.Conn
+	sub *nats.Subscription
+}
+
+func (c clientInbox) request(subject string, data []byte) error {
+	return c.nc.PublishRequest(subject, c.sub.Subject, data)
+}
+
+func (c clientInbox) next(timeout time.Duration) (delivery, error) {
+	m, err := c.sub.NextMsg(timeout)
+	if err != nil {
+		return delivery{}, err
+	}
+	return delivery{m, memory.NewBufferBytes(m.Data)}, nil
+}
+
+func (c clientInbox) close() {
+	c.sub.Unsubscribe() //nolint:errcheck // the call fails only if the subscription has already ended
+}
