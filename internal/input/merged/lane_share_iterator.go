@@ -14,7 +14,8 @@ import (
 // A LaneShareIterator iterates over the rows that an order.Share selects from a span of the merged log, in the order of that log. It
 // is not safe for concurrent use.
 type LaneShareIterator struct {
-	// Slices lets Next end a batch early, if it can then return rows of one partition without copying them.
+	// Slices lets Next end a batch early, if it can then return rows of one partition without copying them. The
+	// values of such a batch, including strings, must not be used after it is released.
 	Slices bool
 	// Columns selects the columns that the caller reads. A batch that is not copied has all columns.
 	Columns rows.Columns

@@ -164,7 +164,7 @@ func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 // read sends the batches of a partition to s.arrivals. After each batch it waits for a signal on turn.
 func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, turn chan struct{}) error {
 	slots <- struct{}{}
-	r, err := topic.Reader(ctx, p, s.cfg.From[p])
+	r, err := source.OpenReusingReader(ctx, topic, p, s.cfg.From[p])
 	<-slots
 	if err != nil {
 		return err
@@ -172,9 +172,6 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 	defer r.Close()
 	if avoider, ok := r.(source.CopyAvoidingReader); ok {
 		avoider.AvoidCopies(uncopiedRows)
-	}
-	if reuser, ok := r.(source.BufferReusingReader); ok {
-		reuser.ReuseBuffers()
 	}
 	var (
 		a      partitionReadResult

@@ -39,7 +39,11 @@ func scan(ctx context.Context, topic Topic, p int, rng tidemill.Range, n int64, 
 		}
 		defer r.Close()
 		for left, passed, more := n, 0, true; more && left > 0 && passed < maxPassed && r.Position() < rng.Next; {
-			b, err := r.Next(ctx, int(min(int64(most), left, rng.Next-r.Position())))
+			wanted := min(left, rng.Next-r.Position())
+			if prefetcher, ok := r.(PrefetchingReader); ok {
+				prefetcher.LimitPrefetch(r.Position() + wanted)
+			}
+			b, err := r.Next(ctx, int(min(int64(most), wanted)))
 			if err != nil {
 				yield(tidemill.Batch{}, err)
 				return

@@ -82,10 +82,22 @@ type CopyAvoidingReader interface {
 	AvoidCopies(rows int)
 }
 
-// A BufferReusingReader is a Reader that can read new rows into the memory of released ones.
-type BufferReusingReader interface {
-	// ReuseBuffers declares that no value of a later batch, such as a string, is used after the batch is released.
+// A PrefetchingReader is a Reader that fetches rows ahead of its caller, and can use hints to do less work.
+type PrefetchingReader interface {
+	// ReuseBuffers lets the reader fetch rows into the memory of released batches.
 	ReuseBuffers()
+	// LimitPrefetch stops the fetching at an offset. Next may wait forever unless the limit is above Position.
+	LimitPrefetch(next int64)
+}
+
+// OpenReusingReader is like Topic.Reader, for a caller that uses no value of a batch, not even a string, after the batch is
+// released. Later rows may overwrite it.
+func OpenReusingReader(ctx context.Context, topic Topic, partition int, offset int64) (Reader, error) {
+	r, err := topic.Reader(ctx, partition, offset)
+	if prefetcher, ok := r.(PrefetchingReader); ok {
+		prefetcher.ReuseBuffers()
+	}
+	return r, err
 }
 
 // Reader reads one partition in order. It is not safe for concurrent use. To read a range of offsets, use Scan.

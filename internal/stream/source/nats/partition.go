@@ -482,23 +482,23 @@ func (p *partition) firstSeqAndOffset(ctx context.Context, seq uint64, end logEn
 }
 
 // seqForOffset returns the sequence of the message that holds offset, which must lie within b. At the end of the log it returns
-// the next sequence. If the message is lost, it returns the sequence after it.
+// the next sequence. If the message is lost, it returns the sequence after it. If the search has read the message, found holds it.
 //
 // Messages of a bulk load have similar sizes, so interpolation search usually succeeds at once. Binary search takes
 // over after a few tries.
-func (p *partition) seqForOffset(ctx context.Context, b partitionBounds, offset int64) (uint64, error) {
+func (p *partition) seqForOffset(ctx context.Context, b partitionBounds, offset int64) (seq uint64, found *storedMessage, err error) {
 	if offset >= b.next {
-		return b.lastSeq + 1, nil
+		return b.lastSeq + 1, nil, nil
 	}
 	if offset == b.firstOffset {
-		return b.firstSeq, nil
+		return b.firstSeq, nil, nil
 	}
 	lo, hi := b.firstSeq, b.lastSeq // the message lies in [lo, hi]
 	loOff, hiOff := b.firstOffset, b.next
 	for try := 0; lo <= hi; try++ { // messages below lo hold lower offsets, and messages above hi hold higher ones
 		mid := lo + (hi-lo)/2
 		if try < 6 && hiOff > loOff {
-			mid = lo + uint64(float64(hi-lo)*(float64(offset-loOff)/float64(hiOff-loOff)))
+			mid = lo + uint64(float64(hi-lo+1)*(float64(offset-loOff)/float64(hiOff-loOff)))
 		}
 		mid = min(max(mid, lo), hi)
 		m, err := p.nextValidFrame(ctx, mid)
@@ -507,7 +507,7 @@ func (p *partition) seqForOffset(ctx context.Context, b partitionBounds, offset 
 			continue
 		}
 		if err != nil {
-			return 0, err
+			return 0, nil, err
 		}
 		switch {
 		case offset < m.First:
@@ -515,8 +515,8 @@ func (p *partition) seqForOffset(ctx context.Context, b partitionBounds, offset 
 		case offset >= m.Next():
 			lo, loOff = m.seq+1, m.Next()
 		default:
-			return m.seq, nil
+			return m.seq, &m, nil
 		}
 	}
-	return lo, nil
+	return lo, nil, nil
 }

@@ -187,27 +187,27 @@ func (s *Stream) prefetchBytesPerReader() int {
 	return min(s.cfg.PrefetchBytes, max(minPrefetchBytes, totalPrefetchBytes/int(max(1, s.reading.Load()))))
 }
 
-// pullBatchSize returns the number of messages to request. A small share is enforced by a message count, because a request's
-// byte limit must allow for the largest possible message.
+// pullBatchSize returns the number of messages to request: enough to fill half of the reader's share or to reach its limit,
+// if they resemble the previous ones. The request's byte limit is only a safeguard. It must allow for the largest possible
+// message, and the server reads a message that exceeds it in vain, often with the whole file that holds it.
 func (r *reader) pullBatchSize() int {
-	share := r.p.t.s.prefetchBytesPerReader()
-	if share == r.p.t.s.cfg.PrefetchBytes {
-		return pullBatch
-	}
 	if r.meanMessageBytes == 0 {
 		return 1
 	}
-	return min(max(1, share/2/r.meanMessageBytes), pullBatch)
+	toLimit := (r.limit.Load()-r.expect-1)/r.lastMessageRows + 1
+	fit := int64(r.p.t.s.prefetchBytesPerReader() / 2 / r.meanMessageBytes)
+	return int(max(1, min(toLimit, fit, pullBatch)))
 }
 
-// waitForBufferSpace waits until the unread rows take less than half of the reader's prefetch share.
+// waitForBufferSpace waits until the unread rows take less than half of the reader's prefetch share, and the next row
+// is below the reader's limit.
 func (r *reader) waitForBufferSpace(ctx context.Context) error {
 	for {
 		budget := r.p.t.s.prefetchBytesPerReader() / 2
 		r.mu.Lock()
 		full := r.bytes+r.rest >= budget
 		r.mu.Unlock()
-		if !full {
+		if !full && r.expect < r.limit.Load() {
 			return nil
 		}
 		select {

@@ -97,7 +97,7 @@ func (p *partition) purgeUnneededRows(ctx context.Context, d dropRowsOptions) (i
 	if floor <= b.firstOffset {
 		return 0, nil
 	}
-	keep, err := p.seqForOffset(ctx, b, floor)
+	keep, _, err := p.seqForOffset(ctx, b, floor)
 	if err != nil || keep <= b.firstSeq {
 		return 0, err
 	}

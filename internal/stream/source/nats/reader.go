@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,9 +28,10 @@ type reader struct {
 	cur     *rows.BatchCursor // the caller's read position; used only by the caller's goroutine
 	current messageSize       // size of the cursor's current piece; used only by the caller's goroutine
 	reuses  atomic.Bool       // set by ReuseBuffers
+	limit   atomic.Int64      // offset at which fetching stops; set by LimitPrefetch
 
 	wake     chan struct{} // signaled when a piece is queued or err is set; capacity 1
-	consumed chan struct{} // signaled when the caller has consumed rows; capacity 1
+	consumed chan struct{} // signaled when the caller has consumed rows or changed limit; capacity 1
 
 	mu    sync.Mutex
 	queue []fetchedAppend // guarded by mu; decoded messages that the caller has not taken yet
@@ -43,6 +45,7 @@ type reader struct {
 	nextSeq          uint64
 	expect           int64 // next offset to queue; the next message must contain it
 	meanMessageBytes int   // moving average of the message size, in bytes; 0 before the first message
+	lastMessageRows  int64 // number of rows in the last message; 0 before the first message
 	decoders         frame.TopicDecoder
 }
 
@@ -54,7 +57,8 @@ type fetchedAppend struct {
 // messageSize is the size of a message in bytes and in rows.
 type messageSize struct{ bytes, rows int }
 
-func newReader(p *partition, offset int64, seq uint64) *reader {
+// newReader returns a reader that starts at an offset in message seq. first is that message if it has been read, or nil.
+func newReader(p *partition, offset int64, seq uint64, first *storedMessage) *reader {
 	// The reader lives until Close, so it cannot use the context of the call that created it.
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &reader{
@@ -65,7 +69,8 @@ func newReader(p *partition, offset int64, seq uint64) *reader {
 		decoders: frame.NewTopicDecoder(p.t.schemaByFingerprint, p.t.s.cfg.Mem),
 	}
 	p.t.s.reading.Add(1)
-	go r.run(ctx)
+	r.limit.Store(math.MaxInt64)
+	go r.run(ctx, first)
 	return r
 }
 
@@ -143,8 +148,14 @@ func (r *reader) dequeuePiece(pos int64) (rows.RowsOfOneAppend, bool) {
 // AvoidCopies implements source.CopyAvoidingReader.
 func (r *reader) AvoidCopies(rows int) { r.cur.AvoidCopies(rows) }
 
-// ReuseBuffers implements source.BufferReusingReader. It has an effect only if the server is in this process.
+// ReuseBuffers implements source.PrefetchingReader. It has an effect only if the server is in this process.
 func (r *reader) ReuseBuffers() { r.reuses.Store(true) }
+
+// LimitPrefetch implements source.PrefetchingReader.
+func (r *reader) LimitPrefetch(next int64) {
+	r.limit.Store(next)
+	notifyNonBlocking(r.consumed)
+}
 
 // AppendStamps implements source.WriteStampReader.
 func (r *reader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
@@ -187,10 +198,13 @@ func (r *reader) Close() error {
 const warnAfter = 16
 
 // run pulls messages until the reader is closed or a permanent error occurs.
-func (r *reader) run(ctx context.Context) {
+func (r *reader) run(ctx context.Context, first *storedMessage) {
 	defer close(r.done)
 	defer r.p.t.s.reading.Add(-1)
 	defer r.decoders.Release()
+	if first != nil {
+		_ = r.decodeAndQueue(ctx, *first) // after a failure, the first pull fetches the message again
+	}
 	wait := retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
 	var since time.Time // time of the first in a series of refusals by the server
 	failures := 0       // number of consecutive failed pulls
@@ -243,11 +257,6 @@ func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, wr
 		return nil // duplicate delivery
 	}
 	data := payload.Bytes()
-	size := len(write) + len(data)
-	if r.meanMessageBytes == 0 {
-		r.meanMessageBytes = size
-	}
-	r.meanMessageBytes = max(1, r.meanMessageBytes+(size-r.meanMessageBytes)/8)
 	f, err := frame.Parse(data)
 	if err != nil {
 		r.nextSeq = seq + 1
@@ -263,21 +272,31 @@ func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, wr
 			return err
 		}
 	}
-	r.nextSeq = seq + 1
-	if f.Next() <= r.expect {
+	f.Owner = payload
+	return r.decodeAndQueue(ctx, storedMessage{Frame: f, seq: seq, time: at, write: write})
+}
+
+// decodeAndQueue decodes and queues a valid message that starts at or before r.expect.
+func (r *reader) decodeAndQueue(ctx context.Context, m storedMessage) error {
+	size := len(m.write) + len(m.Body)
+	if r.meanMessageBytes == 0 {
+		r.meanMessageBytes = size
+	}
+	r.meanMessageBytes = max(1, r.meanMessageBytes+(size-r.meanMessageBytes)/8)
+	r.nextSeq, r.lastMessageRows = m.seq+1, m.Rows
+	if m.Next() <= r.expect {
 		return nil
 	}
-	f.Owner = payload
-	rec, err := r.decoders.Rows(ctx, f)
+	rec, err := r.decoders.Rows(ctx, m.Frame)
 	switch {
 	case errors.Is(err, tidemill.ErrCorrupt):
-		r.queueLostRows(f.Next(), fmt.Sprintf("%v sequence %d: %v", r.p, seq, err))
+		r.queueLostRows(m.Next(), fmt.Sprintf("%v sequence %d: %v", r.p, m.seq, err))
 		return nil
 	case err != nil:
-		r.nextSeq = seq
+		r.nextSeq = m.seq
 		return err
 	}
-	r.queueRows(rows.RowsOfOneAppend{First: f.First, Rows: rec, Appended: at, Write: write}, size)
+	r.queueRows(rows.RowsOfOneAppend{First: m.First, Rows: rec, Appended: m.time, Write: m.write}, size)
 	return nil
 }
 

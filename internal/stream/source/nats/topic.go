@@ -347,11 +347,11 @@ func (t *topic) Reader(ctx context.Context, p int, offset int64) (source.Reader,
 	if err := source.CheckOffset(t.name, p, offset, b.firstOffset, b.next); err != nil {
 		return nil, err
 	}
-	seq, err := part.seqForOffset(ctx, b, offset)
+	seq, found, err := part.seqForOffset(ctx, b, offset)
 	if err != nil {
 		return nil, err
 	}
-	return newReader(part, offset, seq), nil
+	return newReader(part, offset, seq, found), nil
 }
 
 // Close implements source.Topic. It does nothing, because handles are shared and own no resources.
