@@ -42,7 +42,9 @@ type partitionBuffer struct {
 func NewSpanFetcher(topic source.Topic, partitions int) *SpanFetcher {
 	ctx, cancel := context.WithCancel(context.Background()) // readers outlive the calls that open them
 	f := &SpanFetcher{topic: topic, parts: make([]partitionBuffer, partitions), cancel: cancel}
-	f.open = func(p int, offset int64) (source.Reader, error) { return source.OpenReusingReader(ctx, topic, p, offset) }
+	f.open = func(p int, offset int64) (source.Reader, error) {
+		return source.OpenReusingReader(ctx, topic, p, offset)
+	}
 	for p := range f.parts {
 		f.parts[p].turn = make(chan struct{}, 1)
 	}
