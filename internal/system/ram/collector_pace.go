@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync"
+	"time"
 )
 
 // This file runs the garbage collector more often than Go's default, to save memory.
@@ -21,6 +23,10 @@ const (
 	minPercent = 10
 	// goPercent is Go's default value of GOGC.
 	goPercent = 100
+	// For busyPeriod after a collection, a small heap may grow to busyGoal. Only a process that allocates more than its
+	// normal headroom in that time uses the difference. It would otherwise collect many times a second.
+	busyGoal   = 96 << 20
+	busyPeriod = time.Second
 )
 
 // gcPercent returns by how much a live heap may grow before the next collection, as a value of GOGC. scanned is the part
@@ -34,26 +40,67 @@ func gcPercent(live, scanned, stacks uint64) int {
 	return max(minPercent, int(100*headroom/(live+stacks)))
 }
 
+// busyPercent returns the value of GOGC that lets a live heap grow to busyGoal, or 0 if the heap is not to do so. A heap
+// below minHeadroom is that of a starting or idle process. free reports the available memory, as AvailableBytes does.
+func busyPercent(live, stacks uint64, free func() (int64, bool)) int {
+	if live < minHeadroom || live+minHeadroom >= busyGoal {
+		return 0
+	}
+	if left, known := free(); known && left < 2*busyGoal {
+		return 0
+	}
+	return int(100 * (busyGoal - live) / (live + stacks))
+}
+
 // PaceCollector adjusts the collector after each collection, for the life of the process. It does nothing if GOGC is set.
 // Call it only from a program's main function, because it affects the whole process.
 func PaceCollector() {
 	if os.Getenv("GOGC") == "" {
-		adjustAfterCollection(goPercent)
+		p := &pacer{current: goPercent, normal: goPercent}
+		p.expiry = time.AfterFunc(busyPeriod, p.endBusyPeriod)
+		p.adjustAfterCollection()
 	}
+}
+
+// pacer sets the GC percentage.
+type pacer struct {
+	expiry *time.Timer // calls endBusyPeriod
+
+	mu      sync.Mutex
+	current int // the percentage in effect; guarded by mu
+	normal  int // the last result of gcPercent; guarded by mu
 }
 
 // adjustAfterCollection allocates an unreachable object whose cleanup runs after the next collection and updates the GC
 // percentage.
-func adjustAfterCollection(current int) {
+func (p *pacer) adjustAfterCollection() {
 	// The object contains a pointer, so that the runtime does not combine it with other tiny objects, which could keep
 	// it alive.
-	runtime.AddCleanup(new(*byte), func(current int) {
-		samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/scan/stack:bytes"}}
-		metrics.Read(samples)
-		next := gcPercent(samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64())
-		if next != current { // SetGCPercent stops the world, so call it only for a change
-			debug.SetGCPercent(next)
-		}
-		adjustAfterCollection(next)
-	}, current)
+	runtime.AddCleanup(new(*byte), (*pacer).adjust, p)
+}
+
+func (p *pacer) adjust() {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/scan/stack:bytes"}}
+	metrics.Read(samples)
+	live, scanned, stacks := samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.normal = gcPercent(live, scanned, stacks)
+	p.setPercent(max(p.normal, busyPercent(live, stacks, AvailableBytes)))
+	p.expiry.Reset(busyPeriod)
+	p.adjustAfterCollection()
+}
+
+func (p *pacer) endBusyPeriod() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.setPercent(p.normal)
+}
+
+// setPercent puts a percentage into effect. The caller holds mu.
+func (p *pacer) setPercent(next int) {
+	if next != p.current { // SetGCPercent stops the world, so call it only for a change
+		debug.SetGCPercent(next)
+		p.current = next
+	}
 }

@@ -30,24 +30,51 @@ func TestPercent(t *testing.T) {
 	}
 }
 
+func TestBusyPercent(t *testing.T) {
+	const mb = 1 << 20
+	for _, c := range []struct {
+		heap         string
+		live, stacks uint64
+		free         int64 // 0 if unknown
+		want         int
+	}{
+		{"of an idle node", 12 * mb, mb, 1000 * mb, 0},
+		{"small", 32 * mb, 0, 1000 * mb, 200},
+		{"small, with many stacks", 32 * mb, 32 * mb, 1000 * mb, 100},
+		{"small, with unknown free memory", 48 * mb, 0, 0, 100},
+		{"small, near a memory limit", 32 * mb, 0, 100 * mb, 0},
+		{"that reaches the goal anyway", 72 * mb, 0, 1000 * mb, 0},
+		{"large", 1000 * mb, 0, 1000 * mb, 0},
+	} {
+		if got := busyPercent(c.live, c.stacks, func() (int64, bool) { return c.free, c.free > 0 }); got != c.want {
+			t.Errorf("a heap %s: %d, want %d", c.heap, got, c.want)
+		}
+	}
+}
+
 func TestTheSettingFollowsTheHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	PaceCollector()
-	becomes := func(want uint64) {
+	becomes := func(least, most uint64, step func()) {
 		t.Helper()
 		setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
-		for end := time.Now().Add(time.Minute); ; runtime.GC() {
+		for end := time.Now().Add(time.Minute); ; step() {
 			metrics.Read(setting)
-			if setting[0].Value.Uint64() == want {
+			if got := setting[0].Value.Uint64(); least <= got && got <= most {
 				return
 			}
 			if time.Now().After(end) {
-				t.Fatalf("GOGC is %d, want %d", setting[0].Value.Uint64(), want)
+				t.Fatalf("GOGC is %d, want %d to %d", setting[0].Value.Uint64(), least, most)
 			}
 		}
 	}
 	table := make([]float32, 64<<20)
-	becomes(minPercent)
+	becomes(minPercent, minPercent, runtime.GC)
 	runtime.KeepAlive(table)
-	becomes(goPercent)
+	becomes(goPercent, goPercent, runtime.GC)
+	// A small heap may triple, but only until a second has passed without a collection.
+	table = make([]float32, 8<<20)
+	becomes(180, 200, runtime.GC)
+	becomes(70, 75, func() { time.Sleep(10 * time.Millisecond) })
+	runtime.KeepAlive(table)
 }
