@@ -73,7 +73,7 @@ func (o *trainingLoop) seekToResumeOffset(ctx context.Context) error {
 	// The reader must outlive this loop, so it gets its own context. ctx can cancel it only while it is being opened.
 	rctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
-	reader, err := source.OpenReusingReader(rctx, in.topic, o.origin.Partition, from)
+	reader, err := in.topic.Reader(rctx, o.origin.Partition, from)
 	if !stop() && err == nil {
 		reader.Close()
 		err = ctx.Err()
@@ -83,6 +83,7 @@ func (o *trainingLoop) seekToResumeOffset(ctx context.Context) error {
 		return err
 	}
 	in.cancel = cancel
+	source.AllowReuse(reader)
 	reader = &reopeningReader{Reader: reader, topic: in.topic, partition: o.origin.Partition, log: o.w.cfg.Logger.With("job", o.job)}
 	in.rows = newReadAhead(rctx, reader, o.batch.early, o.partitions, o.step, from, end)
 	return nil
@@ -103,9 +104,10 @@ func (r *reopeningReader) Next(ctx context.Context, most int) (tidemill.Batch, e
 	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); err != nil && wire.IsTransient(err) && wait.Wait(ctx); {
 		r.log.Warn("will try again", "what", "read a partition", "partition", r.partition, "err", err)
 		var next source.Reader
-		if next, err = source.OpenReusingReader(ctx, r.topic, r.partition, at); err == nil {
+		if next, err = r.topic.Reader(ctx, r.partition, at); err == nil {
 			r.Close()
 			r.Reader = next
+			source.AllowReuse(next)
 			b, err = next.Next(ctx, most)
 		}
 	}

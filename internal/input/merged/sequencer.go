@@ -164,12 +164,13 @@ func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 // read sends the batches of a partition to s.arrivals. After each batch it waits for a signal on turn.
 func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, turn chan struct{}) error {
 	slots <- struct{}{}
-	r, err := source.OpenReusingReader(ctx, topic, p, s.cfg.From[p])
+	r, err := topic.Reader(ctx, p, s.cfg.From[p])
 	<-slots
 	if err != nil {
 		return err
 	}
 	defer r.Close()
+	source.AllowReuse(r)
 	if avoider, ok := r.(source.CopyAvoidingReader); ok {
 		avoider.AvoidCopies(uncopiedRows)
 	}

@@ -42,9 +42,7 @@ type partitionBuffer struct {
 func NewSpanFetcher(topic source.Topic, partitions int) *SpanFetcher {
 	ctx, cancel := context.WithCancel(context.Background()) // readers outlive the calls that open them
 	f := &SpanFetcher{topic: topic, parts: make([]partitionBuffer, partitions), cancel: cancel}
-	f.open = func(p int, offset int64) (source.Reader, error) {
-		return source.OpenReusingReader(ctx, topic, p, offset)
-	}
+	f.open = func(p int, offset int64) (source.Reader, error) { return topic.Reader(ctx, p, offset) }
 	for p := range f.parts {
 		f.parts[p].turn = make(chan struct{}, 1)
 	}
@@ -125,6 +123,7 @@ func (f *SpanFetcher) readRange(ctx context.Context, p int, rng tidemill.Range) 
 				q.reader = nil
 				return nil, err
 			}
+			source.AllowReuse(q.reader)
 		}
 		skipping := q.reader.Position() < rng.First
 		b, err := q.reader.Next(ctx, readRows)

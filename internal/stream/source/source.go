@@ -90,14 +90,12 @@ type PrefetchingReader interface {
 	LimitPrefetch(next int64)
 }
 
-// OpenReusingReader is like Topic.Reader, for a caller that uses no value of a batch, not even a string, after the batch is
-// released. Later rows may overwrite it.
-func OpenReusingReader(ctx context.Context, topic Topic, partition int, offset int64) (Reader, error) {
-	r, err := topic.Reader(ctx, partition, offset)
+// AllowReuse declares that the caller uses no value of a batch from r, not even a string, after the batch is released.
+// Later rows may then overwrite it.
+func AllowReuse(r Reader) {
 	if prefetcher, ok := r.(PrefetchingReader); ok {
 		prefetcher.ReuseBuffers()
 	}
-	return r, err
 }
 
 // Reader reads one partition in order. It is not safe for concurrent use. To read a range of offsets, use Scan.

@@ -75,6 +75,7 @@ func TestTheSettingFollowsTheHeap(t *testing.T) {
 	// A small heap may triple, but only until a second has passed without a collection.
 	table = make([]float32, 8<<20)
 	becomes(180, 200, runtime.GC)
-	becomes(70, 75, func() { time.Sleep(10 * time.Millisecond) })
+	poll := time.Tick(10 * time.Millisecond)
+	becomes(70, 75, func() { <-poll })
 	runtime.KeepAlive(table)
 }

@@ -36,11 +36,12 @@ func appendOffsets(t *testing.T, top source.Topic, sizes ...int) (all []int64) {
 
 func openReusing(t *testing.T, top source.Topic, offset int64) source.Reader {
 	t.Helper()
-	r, err := source.OpenReusingReader(t.Context(), top, 0, offset)
+	r, err := top.Reader(t.Context(), 0, offset)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { r.Close() })
+	source.AllowReuse(r)
 	return r
 }
 
@@ -191,7 +192,9 @@ func TestScanFetchesOnlyItsMessages(t *testing.T) {
 				t.Fatal(err)
 			}
 			got = append(got, idsOf(b.Rows)...)
-			time.Sleep(2 * time.Millisecond) // gives the reader time to fetch too much
+			if _, err := top.Info(t.Context()); err != nil { // a round trip gives the reader time to fetch too much
+				t.Fatal(err)
+			}
 		}
 		if !slices.Equal(got, all[c.rng.First:c.rng.Next]) {
 			t.Errorf("other rows in %v", c.rng)
