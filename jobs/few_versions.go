@@ -32,19 +32,14 @@ func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, 
 	begin := tidemill.Cut(s.Stream.Offsets).Rows()
 	rows := usual[len(usual)-1] - begin
 	needed := max(countTestRows(usual, jobrecord.DefaultProofRows), min(rows/10, maxTestRows))
+	following := max(needed, rows/3+delay) // number of rows that must follow the first version
 
 	// A model that gets no new labels is judged as it ages, so its versions may lie further apart. A small file keeps the
 	// tenths, because the gate needs nearly all of its rows.
-	parts := int64(10)
-	if s.Label.Delay.Forever && needed <= rows*5/6 {
-		parts = 6
-	}
-	proofs = []int64{begin + rows}
-	for k := parts - 1; k > 0; k-- {
-		proofs = slices.Insert(proofs, 0, begin+k*rows/parts)
-		if following := rows - k*rows/parts; following >= max(needed, rows/3+delay) {
-			break
-		}
+	if s.Label.Delay.Forever && 4*following <= 3*rows {
+		proofs = cutsAtMostAQuarterApart(begin, rows, following)
+	} else {
+		proofs = cutsAtLastTenths(begin, rows, following)
 	}
 	if delay > 0 { // each row of the last three tenths needs a version that is within half a delay of the right age
 		gap := max(delay, rowsAtDelay, rows/10/closePerTenth)
@@ -52,6 +47,27 @@ func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, 
 	}
 	enough := sort.Search(int(needed), func(n int) bool { return countTestRows(proofs, int64(n)) >= needed })
 	return proofs, max(int64(enough), jobrecord.DefaultProofRows)
+}
+
+// cutsAtMostAQuarterApart divides the last rows of a job evenly, into parts of at most a quarter of all its rows. The job's
+// rows start at the position begin, and the argument following is the number of rows to divide.
+func cutsAtMostAQuarterApart(begin, rows, following int64) (cuts []int64) {
+	parts := (4*following + rows - 1) / rows
+	for k := parts; k >= 0; k-- {
+		cuts = append(cuts, begin+rows-k*following/parts)
+	}
+	return cuts
+}
+
+// cutsAtLastTenths returns the last tenths of a job's rows, back to the first one that enough rows follow.
+func cutsAtLastTenths(begin, rows, following int64) (cuts []int64) {
+	for k := int64(10); k > 0; k-- {
+		cuts = slices.Insert(cuts, 0, begin+k*rows/10)
+		if rows-k*rows/10 >= following {
+			break
+		}
+	}
+	return cuts
 }
 
 // countTestRows returns the number of rows that the gate tests, if it takes up to limit rows after each position.

@@ -28,7 +28,8 @@ func TestFewGateCuts(t *testing.T) {
 		first, proofRows int64
 	}{
 		{rows: 5000, delay: forever, versions: 10, first: 500, proofRows: 1000},
-		{rows: 18_000, delay: forever, versions: 4, first: 9000, proofRows: 3000},
+		{rows: 12_000, delay: forever, versions: 4, first: 3000, proofRows: 3000},
+		{rows: 18_000, delay: forever, versions: 3, first: 9000, proofRows: 4500},
 		{rows: 60_000, delay: forever, versions: 3, first: 40_000, proofRows: 4500},
 		{rows: 6_000_000, delay: forever, versions: 3, first: 4_000_000, proofRows: 25_000},
 		{rows: 60_000, versions: 5, first: 36_000, proofRows: 2250},

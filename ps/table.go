@@ -33,7 +33,8 @@ type table struct {
 	overflow   int64
 	fallback   uint64 // id of the fallback row
 	fresh      []float32
-	rounding   uint64 // seed for the stochastic rounding of weights
+	sameStart  []float32 // the initial row if it is the same for all ids; otherwise nil
+	rounding   uint64    // seed for the stochastic rounding of weights
 	watchers   []*changeSet
 	images     []*frozenTable  // images that were captured and not yet released
 	since      snapshotTracker // changes since the last snapshot
@@ -53,6 +54,9 @@ func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed 
 	}
 	t.rounding = tidemill.Mix(seed^0xa54ff53a5f1d36f1) ^ t.name
 	t.admission = newRowAdmission(layout.Admit, seed, t.name, v)
+	if layout.Init.Kind == tidemill.InitZero && !layout.Average {
+		t.sameStart = slices.Clone(t.initialRow(0, 0))
+	}
 	if layout.MaxRows > 0 {
 		t.maxRows = int(max(1, layout.MaxRows/int64(v)))
 	}
@@ -181,6 +185,10 @@ func (t *table) initialRow(id uint64, examples int64) []float32 {
 
 // writeInitialRow writes the values of initialRow to r [width].
 func (t *table) writeInitialRow(r []float32, id uint64, examples int64) {
+	if t.sameStart != nil {
+		copy(r, t.sameStart)
+		return
+	}
 	clear(r)
 	w := t.layout.Weight(r)
 	t.layout.Init.Fill(w, t.seed, t.name, id, 0)

@@ -188,7 +188,9 @@ func (m *machine) stopNode() {
 // startNode replaces the page's node. The pages send their requests to the default HTTP address. A node of another test may
 // hold that address for a while, and the page's node then picks a free one, so it is started again until it has the default.
 func (m *machine) startNode(line string) *process {
-	for began := time.Now(); ; time.Sleep(time.Second) {
+	retries := time.NewTicker(time.Second)
+	defer retries.Stop()
+	for began := time.Now(); ; <-retries.C {
 		m.stopNode()
 		m.node = m.start("exec " + line)
 		m.node.waitFor("web page")

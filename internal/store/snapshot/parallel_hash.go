@@ -42,8 +42,19 @@ type parallelHasher struct {
 	waiting int              // total queued bytes of all files
 }
 
-func newParallelHasher() *parallelHasher {
-	return &parallelHasher{together: kernel.HasSIMDSHA256() && !cpuid.CPU.Supports(cpuid.SHA)}
+func newParallelHasher() *parallelHasher { return &parallelHasher{together: hashesTogether()} }
+
+// hashesTogether reports whether this CPU hashes several files at once.
+func hashesTogether() bool { return kernel.HasSIMDSHA256() && !cpuid.CPU.Supports(cpuid.SHA) }
+
+// bytesPerFile returns the size of the files into which a table of total bytes is divided, at most limit. If files are hashed
+// together, a table of some megabytes gets about eight of them.
+func bytesPerFile(total, limit int64) int64 {
+	const least = 2 << 20
+	if !hashesTogether() {
+		return limit
+	}
+	return min(limit, max(least, total/8+total/256)) // the margin avoids a ninth file of a few rows
 }
 
 // fileHashState is the running SHA-256 computation of one file.

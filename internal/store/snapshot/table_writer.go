@@ -71,13 +71,18 @@ func planTableWrite(t TableLayout, table int, prefix string, shards []FrozenShar
 	row := storedRowSize(t)
 	whole := limits.Compact(row, in)
 	var open, removed *plannedBlob
-	var size int64
+	var size, total int64
+	written := make([]int64, len(in)) // number of bytes to write for each shard
+	for k, c := range in {
+		written[k] = c.Changed * row
+		if whole[k] {
+			written[k] = c.Rows * row
+		}
+		total += written[k]
+	}
 	for k, c := range in {
 		s := shards[at[k]]
-		rows := c.Changed
-		if whole[k] {
-			rows = c.Rows
-		} else {
+		if !whole[k] {
 			p.kept = AppendReusedBlobs(p.kept, c.Base, s.Shard)
 			if len(s.Tables[table].Removed) > 0 {
 				if removed == nil {
@@ -91,7 +96,7 @@ func planTableWrite(t TableLayout, table int, prefix string, shards []FrozenShar
 			p.pieces = append(p.pieces, open)
 		}
 		open.shards = append(open.shards, shardWritePlan{at[k], s, whole[k], rewrite[s.Shard]})
-		if size += rows * row; size >= groupBytes {
+		if size += written[k]; size >= bytesPerFile(total, groupBytes) {
 			open, size = nil, 0
 		}
 	}

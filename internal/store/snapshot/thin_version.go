@@ -94,13 +94,16 @@ func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to buc
 	if r.Format != quant.Float32 {
 		l.Values = quant.FormatNames()[r.Format]
 	}
-	h := xxh3.New()
+	words := r.Words()
+	rowBytes := int64(8 + 4*words)
+	rowsPerFile := int(max(1, bytesPerFile(int64(len(r.IDs))*rowBytes, layerFileBytes)/rowBytes))
+	// Two trainers may write the same layer, and divide it differently. Their files must then have different names.
+	h := xxh3.NewSeed(uint64(rowsPerFile))
 	h.Write(arrow.Uint64Traits.CastToBytes(r.IDs))
 	h.Write(arrow.Float32Traits.CastToBytes(r.Values))
 	h.Write(arrow.Uint64Traits.CastToBytes(r.Gone))
 	prefix := fmt.Sprintf("%s%s-%016x-table-%02d-%s", LayerPrefix(v.Version.Model), Number(l.Version), h.Sum64(), table, sanitizeTableName(spec.Name))
 
-	words, rowsPerFile := r.Words(), max(1, layerFileBytes/(8+4*r.Words()))
 	rows, gone := slices.Collect(slices.Chunk(r.IDs, rowsPerFile)), slices.Collect(slices.Chunk(r.Gone, layerFileBytes/8))
 	l.Blobs = make([]Blob, len(rows)+len(gone))
 	for k, ids := range rows {

@@ -143,18 +143,25 @@ func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tid
 	}
 	var out []gate.Delayed
 	score := func(b tidemill.Batch) error {
-		if head := headOfBatch(b, tested); !head.Empty() {
+		head, near := headOfBatch(b, tested), headOfBatch(b, s.near)
+		if !head.Empty() {
 			if err := test(detachFromMessage(b.Slice(head))); err != nil {
 				return err
 			}
 		}
-		head := headOfBatch(b, s.near)
-		if head.Empty() {
-			return nil
+		// The tested rows are sampled apart from the others, so that their losses can be reused.
+		split := min(head.Next, near.Next)
+		for _, part := range []tidemill.Range{{First: near.First, Next: split}, {First: split, Next: near.Next}} {
+			if part.Empty() {
+				continue
+			}
+			events, err := p.scoreBacklogSample(ctx, s, b.Slice(part))
+			if err != nil {
+				return err
+			}
+			out = append(out, events...)
 		}
-		events, err := p.scoreBacklogSample(ctx, s, b.Slice(head))
-		out = append(out, events...)
-		return err
+		return nil
 	}
 	var failed error // holds a scoring error, to tell it apart from a read error
 	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
@@ -180,4 +187,29 @@ func (p *Driver) scoreBacklogSample(ctx context.Context, s *backlogSample, b tid
 		return s.first + int64(float64(offset-r.First)*float64(s.span)/float64(r.Next-r.First))
 	}
 	return p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: s.stride}, s.fallback)
+}
+
+// batchLossesOfVersion holds a stored version's loss on each row of a batch. The zero value has no rows.
+type batchLossesOfVersion struct {
+	version int64
+	batch   tidemill.Batch // only its offsets are read, because its rows have been released
+	losses  []float32
+}
+
+// lookUp returns a version's losses on the rows of b, or nil unless it has all of them.
+func (c *batchLossesOfVersion) lookUp(version int64, b tidemill.Batch) []float32 {
+	if version != c.version || b.Partition != c.batch.Partition {
+		return nil
+	}
+	n := int(b.Rows.NumRows())
+	out := make([]float32, 0, n)
+	for i, loss := range c.losses {
+		if len(out) < n && c.batch.Offset(i) == b.Offset(len(out)) {
+			out = append(out, loss)
+		}
+	}
+	if len(out) < n {
+		return nil
+	}
+	return out
 }

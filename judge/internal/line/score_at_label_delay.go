@@ -34,6 +34,8 @@ type labelDelayScoring struct {
 	// tenth is the version that scores backlog rows for which no version is a label delay older. It is replaced after
 	// each tenth of the backlog.
 	tenth gate.Serving
+	// tested holds the losses of the last batch that the gate has got. Rows of the backlog's sample may be among its rows.
+	tested batchLossesOfVersion
 	// The field newest is the last version whose event time was read, and time caches that event time.
 	newest, time int64
 }
@@ -168,9 +170,10 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 	if !e.Live {
 		e.Weights = withoutNewSeries(s.Model(), b.Rows, e.Weights)
 	}
-	e.Loss, err = p.rows.Losses(s, b.Rows)
-	if err != nil {
-		return err
+	if e.Loss = p.delayed.tested.lookUp(e.By, b); e.Loss == nil {
+		if e.Loss, err = p.rows.Losses(s, b.Rows); err != nil {
+			return err
+		}
 	}
 	return p.addSeriesErrors(b.Rows, labels, e)
 }

@@ -194,6 +194,8 @@ func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by vers
 		if delayed, err = p.scoreNewRowsAtLabelDelay(ctx, in.Batch); err != nil {
 			return err
 		}
+	} else {
+		p.delayed.tested = batchLossesOfVersion{version: by.version, batch: in.Batch, losses: e.Newest}
 	}
 	if err := p.stepGateIgnoringOutcomes(ctx, e); err != nil {
 		return err
