@@ -117,8 +117,8 @@ func TestCutsForDelay(t *testing.T) {
 			want = append(want, at)
 		}
 		tenths := gateCutsAtBacklogTenths(s, info.Next)
-		delay, err := j.labelDelayInRows(t.Context(), tenths)
-		if got := addCutsForLabelDelay(s, tenths, delay); err != nil || !slices.Equal(got, want) {
+		delayRows, err := j.labelDelayInRows(t.Context(), tenths)
+		if got := addCutsForLabelDelay(s, tenths, delayRows); err != nil || !slices.Equal(got, want) {
 			t.Errorf("delay %s: cuts at %v, want %v; %v", delay, got, want, err)
 		}
 	}
