@@ -94,8 +94,8 @@ class Jobs:
             rival_of=rival_of,
             yes=yes,
             by=self.by(),
-            **{"from": start_from},
         )
+        setattr(request, "from", start_from)  # the field's name is a keyword
         flags = {"from": start_from, "until_end": str(until_end).lower(), "yes": str(yes).lower()}
         answer = self.call(SUBMIT, request, "submit", yaml=yaml, file=file, graph=graph, rival_of=rival_of, **flags)
         for note in answer.get("notes") or ():
