@@ -25,6 +25,7 @@ keras = pytest.importorskip("keras")
 
 import tidemill  # noqa: E402
 import tidemill.keras  # noqa: E402
+from tidemill._program import environment  # noqa: E402
 
 L = keras.layers
 PATIENCE = 240.0  # time limit for each wait, in seconds
@@ -94,9 +95,9 @@ def until(true: Callable[[], Any], what: str) -> None:
 
 
 def run(binary: Path, node: tidemill.LocalNode, *args: str) -> str:
-    done = subprocess.run(
-        [str(binary), *args, "--data-dir", str(node.data_dir)], capture_output=True, text=True, timeout=PATIENCE
-    )
+    """Runs a command with the node's TensorFlow library. `rebuild` refuses a library of another version."""
+    command = [str(binary), *args, "--data-dir", str(node.data_dir)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, env=environment())
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
