@@ -213,7 +213,11 @@ func compareVersionWithSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot
 	if err != nil {
 		return err
 	}
-	for i, t := range v.Flat().Tables {
+	flat, err := v.Flat()
+	if err != nil {
+		return err
+	}
+	for i, t := range flat.Tables {
 		want := &whole.Tables[i]
 		if !slices.Equal(t.IDs, want.IDs) || !slices.EqualFunc(t.Weights, want.Weights, func(a, b float32) bool { return math.Float32bits(a) == math.Float32bits(b) }) {
 			return fmt.Errorf("table %s of version %d differs from snapshot %d: %w", t.Name, v.Version.Number, m.Number, tidemill.ErrCorrupt)

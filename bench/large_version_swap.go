@@ -20,7 +20,6 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/registry"
-	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/serving"
 )
@@ -56,25 +55,7 @@ func (cfg *SwapConfig) versionSwapScenarios(clicks *workload.Clicks) []versionSw
 			if err != nil {
 				return err
 			}
-			for v := int64(1); v <= ringSize && err == nil; v++ {
-				f := perturbVersion(f, v)
-				f.Over = v - 1
-				err = snapshot.WriteVersion(ctx, b, f)
-			}
-			if err != nil {
-				return err
-			}
-			// Version 1 follows the last version in the cycle, so rewrite it as a difference from that version.
-			dir, err := snapshot.VersionPrefix(servedModel, 1)
-			if err == nil {
-				err = b.Delete(ctx, dir+"manifest.json")
-			}
-			if err != nil {
-				return err
-			}
-			first := perturbVersion(f, 1)
-			first.Over = ringSize
-			return snapshot.WriteVersion(ctx, b, first)
+			return writePerturbedVersions(ctx, b, f, ringSize)
 		}},
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"gocloud.dev/blob"
@@ -11,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/compute/sparse"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/store/registry"
@@ -92,24 +94,47 @@ func syntheticVersionFiles(clicks *workload.Clicks, name string, job ClicksJobCo
 	return f, nil
 }
 
-// perturbVersion returns a copy of f with the given version number, in which 1 % of the parameter rows are changed. The number
-// selects the rows.
-func perturbVersion(f *snapshot.VersionFiles, number int64) *snapshot.VersionFiles {
-	v := *f
-	v.Version.Number, v.Version.Cut = number, tidemill.Cut{number}
-	v.Tables = append([]snapshot.Frozen(nil), f.Tables...)
-	for i := range v.Tables {
-		t := &v.Tables[i]
-		t.Weights = append([]float32(nil), t.Weights...)
-		for k, id := range t.IDs {
-			if h := tidemill.Mix(id + uint64(number)); h%100 == 0 {
-				for j := range t.Dim {
-					t.Weights[k*t.Dim+j] += float32(h>>40)/(1<<26) - 0.125
-				}
+// writePerturbedVersions writes n thin versions. They share the tables of f, and each changes another 1 % of the rows.
+func writePerturbedVersions(ctx context.Context, b *blob.Bucket, f *snapshot.VersionFiles, n int64) error {
+	whole, shared := slices.Clone(f.Tables), make([]*sparse.Table, len(f.Tables))
+	for i := range whole {
+		var err error
+		if whole[i], err = whole[i].Ascending(); err != nil {
+			return err
+		}
+		if shared[i], err = shared[i].Push(whole[i].Rows().Run(), nil); err != nil {
+			return err
+		}
+	}
+	f.Thin = true
+	for number := int64(1); number <= n; number++ {
+		f.Version.Number, f.Version.Cut = number, tidemill.Cut{number}
+		for i := range whole {
+			top, err := shared[i].Push(perturbedRows(&whole[i], number).Run(), nil)
+			if err != nil {
+				return err
+			}
+			f.Tables[i] = snapshot.Frozen{TableSpec: whole[i].TableSpec, Stack: top}
+		}
+		if err := snapshot.WriteVersion(ctx, b, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// perturbedRows returns the first row of t and 1 % of the others with changed weights. The seed chooses the rows.
+func perturbedRows(t *snapshot.Frozen, seed int64) sparse.Rows {
+	r := sparse.Rows{Dim: t.Dim}
+	for k, id := range t.IDs {
+		if h := tidemill.Mix(id + uint64(seed)); k == 0 || h%100 == 0 {
+			r.IDs = append(r.IDs, id)
+			for _, w := range t.Weights[k*t.Dim:][:t.Dim] {
+				r.Values = append(r.Values, w+float32(h>>40)/(1<<26)-0.125)
 			}
 		}
 	}
-	return &v
+	return r
 }
 
 // promoteVersion makes the given version serve, by appending a champion record with the number seq.

@@ -62,10 +62,11 @@ func errOptionsNeedForeignModel(o *Import) error {
 // convertExportedVersion converts the version in an exported file into a version of o.Model. It keeps the file's probe rows,
 // with which the judge verifies the version.
 func (svc *Service) convertExportedVersion(ctx context.Context, o *Import, f *exported.File, out *Imported) (*snapshot.VersionFiles, error) {
-	v, err := snapshot.ReadVersionInBackground(ctx, f.Store, f.VersionManifest, nil)
+	v, err := (*snapshot.Cache)(nil).ReadFiles(ctx, f.Store, f.VersionManifest, nil)
 	if err != nil {
 		return nil, err
 	}
+	v.Detach()
 	s := &v.Spec
 	if _, err := model.Driver(s); err != nil {
 		return nil, err

@@ -115,7 +115,7 @@ func exportedVersionForSchema(ctx context.Context, data []byte, i *Import, schem
 		return nil, err
 	}
 	defer f.Close()
-	v, err := snapshot.ReadVersionInBackground(ctx, f.Store, f.VersionManifest, nil)
+	v, err := snapshot.ReadFlatVersion(ctx, f.Store, f.VersionManifest)
 	switch {
 	case err != nil:
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -22,19 +23,24 @@ const deltaPart = 1 << 20
 
 // Follow implements judgepb.JudgeServer.
 func (s *grpcService) Follow(m *judgepb.FollowRequest, stream grpc.ServerStreamingServer[judgepb.Delta]) error {
-	var b []byte
-	return s.judge.Follow(stream.Context(), m.GetModel(), func(d *delta.Delta) (err error) {
-		if b, err = d.AppendBinary(b[:0]); err != nil {
+	var buffer []byte
+	return s.judge.Follow(stream.Context(), m.GetModel(), func(d *delta.Delta) error {
+		r, left, err := d.NewReader()
+		if err != nil {
 			return err
 		}
-		part := &judgepb.Delta{Size: int64(len(b))}
-		for left := b; ; part = new(judgepb.Delta) {
-			part.Of = left[:min(len(left), deltaPart)]
-			left = left[len(part.Of):]
-			if err := stream.Send(part); err != nil || len(left) == 0 {
+		buffer = slices.Grow(buffer[:0], min(left, deltaPart))
+		for part := (&judgepb.Delta{Size: int64(left)}); left > 0; part = new(judgepb.Delta) {
+			part.Of = buffer[:min(left, deltaPart)]
+			left -= len(part.Of)
+			if _, err := io.ReadFull(r, part.Of); err != nil {
+				return err
+			}
+			if err := stream.Send(part); err != nil {
 				return err
 			}
 		}
+		return nil
 	})
 }
 
@@ -81,6 +87,9 @@ func recvDelta(recv func() (*judgepb.Delta, error)) ([]byte, error) {
 		}
 		if len(m.GetOf()) == 0 || m.GetSize() != 0 {
 			return nil, fmt.Errorf("received only %d of the %d bytes of a delta: %w", len(b), size, tidemill.ErrCorrupt)
+		}
+		if len(b)+len(m.GetOf()) > cap(b) { // grow as data arrives instead of trusting the declared size
+			b = append(make([]byte, 0, min(int(size), 4*len(b))), b...)
 		}
 		b = append(b, m.GetOf()...)
 	}

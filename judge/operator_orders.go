@@ -43,7 +43,7 @@ func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) 
 			return tidemill.Champion{}, err
 		}
 	} else if o.Kind != gate.KindPromote { // fail at once if there is none; the model's judge chooses again
-		if _, err := j.lastGoodChampion(ctx, o.Model); err != nil {
+		if _, err := j.lastGoodChampion(ctx, o.Model, func(int64) error { return nil }); err != nil {
 			return tidemill.Champion{}, err
 		}
 	}
@@ -118,17 +118,22 @@ func (r *modelJudge) promoteOrRollBack(ctx context.Context, o Order) (tidemill.C
 	if o.Version == 0 && o.Kind == gate.KindPromote {
 		return r.endOperatorOverride(ctx, o)
 	}
-	if o.Version == 0 {
-		var err error
-		if o.Version, err = r.j.lastGoodChampion(ctx, r.model); err != nil {
-			return tidemill.Champion{}, err
-		}
+	order := gate.ByHand{Kind: o.Kind, By: o.By, Why: o.Why}
+	prepare := func(version int64) (err error) {
+		order.Version = version
+		order.Cut, order.Mechanics, err = r.prepareUntestedVersion(ctx, version, o.By)
+		return err
 	}
-	cut, mech, err := r.prepareUntestedVersion(ctx, o.Version, o.By)
+	var err error
+	if o.Version == 0 {
+		o.Version, err = r.j.lastGoodChampion(ctx, r.model, prepare)
+	} else {
+		err = prepare(o.Version)
+	}
 	if err != nil {
 		return tidemill.Champion{}, err
 	}
-	outs, err := r.policy.Step(ctx, gate.ByHand{Version: o.Version, Cut: cut, Kind: o.Kind, By: o.By, Why: o.Why, Mechanics: mech})
+	outs, err := r.policy.Step(ctx, order)
 	if err != nil {
 		return tidemill.Champion{}, err
 	}
@@ -161,30 +166,23 @@ func (r *modelJudge) endOperatorOverride(ctx context.Context, o Order) (tidemill
 	return *outs[len(outs)-1].Champion, nil
 }
 
-// prepareUntestedVersion prepares a version to serve without a test. It protects the version from retention on behalf of the user by,
-// loads and checks it, and returns its cut in the evaluation topic.
+// prepareUntestedVersion prepares a version to serve without a test. It loads and checks the version, protects it from
+// retention on behalf of the user by, and returns its cut in the evaluation topic.
 func (r *modelJudge) prepareUntestedVersion(ctx context.Context, version int64, by string) (tidemill.Cut, gate.Mechanics, error) {
 	b := r.j.cfg.Bucket
-	if err := registry.ProtectFromRetirement(ctx, b, r.model, version, by, time.Now()); err != nil {
+	files, err := r.j.cfg.Tables.ReadAndVerify(ctx, b, r.model, version)
+	if err != nil {
 		return nil, gate.Mechanics{}, err
 	}
-	files, err := r.j.readAndVerifyVersion(ctx, r.model, version)
-	if err != nil {
+	if err := registry.ProtectFromRetirement(ctx, b, r.model, version, by, time.Now()); err != nil {
 		return nil, gate.Mechanics{}, err
 	}
 	return r.rows.PaddedVersionCut(&files.Version, &files.Spec), r.models.CheckAndAddVersion(files), nil
 }
 
-// readAndVerifyVersion reads a version, and verifies all its files, including those whose tables are in memory already.
-func (j *Judge) readAndVerifyVersion(ctx context.Context, model string, version int64) (*snapshot.VersionFiles, error) {
-	if err := snapshot.VerifyVersionFiles(ctx, j.cfg.Bucket, model, version); err != nil {
-		return nil, err
-	}
-	return j.cfg.Tables.Read(ctx, j.cfg.Bucket, model, version)
-}
-
-// lastGoodChampion returns the most recent former champion that was not replaced as bad, and whose files are intact.
-func (j *Judge) lastGoodChampion(ctx context.Context, model string) (int64, error) {
+// lastGoodChampion returns the most recent former champion that was not replaced as bad, and in which the
+// function load finds no damage.
+func (j *Judge) lastGoodChampion(ctx context.Context, model string, load func(version int64) error) (int64, error) {
 	chain, err := registry.ChampionChain(j.cfg.Bucket, model)
 	if err != nil {
 		return 0, err
@@ -205,7 +203,7 @@ func (j *Judge) lastGoodChampion(ctx context.Context, model string) (int64, erro
 		if !search.isNewGoodVersion(&c) {
 			continue
 		}
-		if err = snapshot.VerifyVersionFiles(ctx, j.cfg.Bucket, model, c.Version); err == nil {
+		if err = load(c.Version); err == nil {
 			return c.Version, nil
 		}
 		if !retry.IsDataLoss(err) {

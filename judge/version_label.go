@@ -42,7 +42,7 @@ func (j *Judge) Label(ctx context.Context, l Label) (map[string]int64, error) {
 
 // checkServable returns an error if a version fails the checks that need no rows.
 func (j *Judge) checkServable(ctx context.Context, model string, version int64) error {
-	files, err := j.readAndVerifyVersion(ctx, model, version)
+	files, err := j.cfg.Tables.ReadAndVerify(ctx, j.cfg.Bucket, model, version)
 	if err != nil {
 		return err
 	}

@@ -237,7 +237,7 @@ func (c *countingScorer) startRun(ctx context.Context, s *tidemill.Spec, champio
 		return nil, err
 	}
 	if start.version != 0 {
-		if r.base, err = predict.ReadAndLoad(ctx, c.pipes.cfg.Bucket, champion.Model, start.version); err != nil {
+		if r.base, err = predict.ReadAndLoad(ctx, c.pipes.champions.tables, c.pipes.cfg.Bucket, champion.Model, start.version); err != nil {
 			if errors.Is(err, tidemill.ErrNotFound) { // a version that has just been retired must not fail the pipe
 				err = fmt.Errorf("version %d is gone: %w", start.version, tidemill.ErrUnavailable)
 			}

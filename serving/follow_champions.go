@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
 // maxBackoff is the longest wait before a version that failed to load is tried again.
@@ -23,9 +24,6 @@ const maxBackoff = 30 * time.Second
 
 // outageBackoff replaces maxBackoff while the store is unavailable, so that the reported error ends soon after the outage.
 const outageBackoff = time.Second
-
-// memoryLasts is how long the buffers of an unloaded version are kept for reuse by the next one.
-const memoryLasts = time.Minute
 
 // discoverModels polls the store for models until ctx ends, unless Config.Models lists them.
 func (s *Server) discoverModels(ctx context.Context, follow func(name string)) {
@@ -103,7 +101,7 @@ func (s *Server) followChampions(ctx context.Context, m *servedModel) {
 		case <-m.hint:
 			hinted = true
 		case d := <-m.deltas:
-			d.done <- s.handleDelta(ctx, m, d.Delta)
+			d.done <- m.guard(func() error { return s.handleDelta(ctx, m, d.Delta) })
 			continue
 		case req := <-m.loads:
 			req.done <- s.loadAndHoldVersion(ctx, m, req.number)
@@ -112,9 +110,13 @@ func (s *Server) followChampions(ctx context.Context, m *servedModel) {
 			s.discardDeltas(m)
 			continue
 		}
-		err := s.serveLatestChampion(ctx, m, chain, &core, false)
-		if errors.Is(err, errRewritten) {
-			s.unloadAfterStoreRestore(ctx, m)
+		err := mapped.ErrDisk
+		diskFailed := m.diskFailed.Swap(false)
+		if !diskFailed {
+			err = s.serveLatestChampion(ctx, m, chain, &core, false)
+		}
+		if errors.Is(err, errRewritten) || diskFailed {
+			s.unloadAllVersions(ctx, m, err)
 			core, earlier, names = Core{}, formerChampionLoad{}, versionLabelPollState{}
 			if chain, err = registry.ChampionChain(s.cfg.Store, m.name); err == nil {
 				err = s.serveLatestChampion(ctx, m, chain, &core, false)
@@ -142,9 +144,6 @@ func (s *Server) followChampions(ctx context.Context, m *servedModel) {
 			m.loadError.Store(nil)
 			if more, err := s.loadMissingFormerChampion(ctx, m, chain, &earlier); err == nil && more {
 				wait = 0
-			}
-			if time.Since(m.loaded) > memoryLasts {
-				m.memory.Drop()
 			}
 		}
 		if wait > 0 && !errors.Is(err, tidemill.ErrUnavailable) {

@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"math"
 	"sync"
-	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/internal/system/ram"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
@@ -33,30 +32,23 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 	if m.champion.Load() != nil {
 		pause = newBackgroundWorkThrottle(ctx)
 	}
-	beside := func() *snapshot.Beside { return &snapshot.Beside{Memory: &m.memory, Pause: pause} }
-	m.loaded = time.Now()
 	manifest, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, m.name, number)
 	if err != nil {
 		return nil, err
 	}
-	loaded, err := s.loadIncrementally(ctx, m, manifest, beside())
-	if loaded == nil && ctx.Err() == nil {
-		if err != nil {
-			s.log.Warn("cannot load the version incrementally; loading it in full", "model", m.name, "version", number, "error", err)
-		}
-		if err := s.checkFreeMemory(m, manifest); err != nil {
-			return nil, err
-		}
-		var files *snapshot.VersionFiles
-		if manifest.Format == snapshot.ThinFormat {
-			files, err = s.cfg.Tables.ReadFiles(ctx, s.cfg.Store, manifest, pause)
-		} else {
-			files, err = snapshot.ReadVersionInBackground(ctx, s.cfg.Store, manifest, beside())
-		}
-		if err == nil {
-			loaded, err = predict.LoadWithCrashIsolation(files, s.cfg.Isolator)
-		}
+	// A version that does not fit would end the process, and stop the serving version too.
+	if err := s.cfg.Tables.CheckSpace(manifest, s.cfg.free); err != nil {
+		return nil, err
 	}
+	files, err := s.cfg.Tables.ReadFiles(ctx, s.cfg.Store, manifest, pause)
+	if err != nil {
+		return nil, err
+	}
+	var loaded *predict.Model
+	err = mapped.Guard(func() (err error) {
+		loaded, err = predict.LoadWithCrashIsolation(files, s.cfg.Isolator)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -65,8 +57,8 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 			loaded.Close()
 		}
 	}()
-	if err = verify(loaded); err == nil {
-		err = loaded.WarmUp()
+	if err = mapped.Guard(func() error { return verify(loaded) }); err == nil {
+		err = mapped.Guard(loaded.WarmUp)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
@@ -102,39 +94,6 @@ func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, numbe
 			s.cfg.OnRetired(m.name, number)
 		}
 	})
-}
-
-// checkFreeMemory returns an error if the version's weights alone exceed the free memory. Loading such a version would crash the
-// process and stop the serving version too.
-func (s *Server) checkFreeMemory(m *servedModel, manifest *snapshot.VersionManifest) error {
-	need, reused := manifest.Weights(), m.memory.Kept()
-	if manifest.Format == snapshot.ThinFormat {
-		reused = need - s.cfg.Tables.Missing(manifest)
-	}
-	if free, enough := ram.HasEnoughFree(need-reused, s.cfg.free); !enough {
-		return fmt.Errorf("version %d of model %s has %d MiB of weights, and %d MiB of memory are free (give the process more, or train a smaller model): %w", manifest.Version.Number, m.name, need>>20, free>>20, tidemill.ErrFull)
-	}
-	return nil
-}
-
-// loadIncrementally loads a version incrementally on top of a version in memory. It returns nil if no suitable base is loaded.
-func (s *Server) loadIncrementally(ctx context.Context, m *servedModel, manifest *snapshot.VersionManifest, beside *snapshot.Beside) (*predict.Model, error) {
-	if manifest.Delta == nil {
-		return nil, nil
-	}
-	base := m.pinVersionIfLoaded(manifest.Delta.Base)
-	if base == nil {
-		return nil, nil
-	}
-	defer base.release()
-	if !base.model.CanBeBaseVersion() {
-		return nil, nil
-	}
-	files, err := snapshot.ReadDelta(ctx, s.cfg.Store, manifest, beside)
-	if err != nil {
-		return nil, err
-	}
-	return predict.LoadOnTopOfBase(files, base.model, s.cfg.Isolator)
 }
 
 // verify runs the checks that need no labels.

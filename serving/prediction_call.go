@@ -170,7 +170,11 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 		}
 	}
 	if c.explains && v.constant == nil && !task.OwnContributions.In(v.model.Spec()) {
-		if c.background, err = s.shapleyBackgroundFor(ctx, m, v); err != nil {
+		err := m.guard(func() (err error) {
+			c.background, err = s.shapleyBackgroundFor(ctx, m, v)
+			return err
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -181,7 +185,10 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	grown := s.Growth()
 	defer grown.Release()
 	added := func(name string) (string, bool) { return s.lookUpTopicColumn(ctx, m, v, name) }
-	a, err = v.answerRetryingStaleRows(ctx, c, func() (*Answer, error) { return v.answerRequest(ctx, m.name, from, c, s.queue, &grown, added) })
+	err = m.guard(func() (err error) {
+		a, err = v.answerRetryingStaleRows(ctx, c, func() (*Answer, error) { return v.answerRequest(ctx, m.name, from, c, s.queue, &grown, added) })
+		return err
+	})
 	if err == nil {
 		a.Created, a.Watermark, a.Stale = created, watermark, stale || a.Stale || s.missingRows(v, c.looksUp()) != nil
 		if c.sampled {

@@ -20,7 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/rules/task"
-	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -55,9 +55,8 @@ type servedModel struct {
 
 	following sync.WaitGroup // goroutines that follow topics and deltas
 
-	memory    snapshot.Memory // buffers of unloaded versions, for reuse by later ones
-	footprint modelMemoryUsage
-	loaded    time.Time // time of the last load of a version; owned by the goroutine that follows the model
+	footprint  modelMemoryUsage
+	diskFailed atomic.Bool // whether the loaded versions must be loaded again; see guard
 
 	traffic     requestStats
 	requests    skew.RequestColumnCounter
@@ -387,6 +386,17 @@ func (m *servedModel) clear() {
 	for _, v := range gone {
 		v.release()
 	}
+}
+
+// guard calls work, which reads the tables of loaded versions. If the disk fails to deliver a part of them, guard returns
+// mapped.ErrDisk and has the model loaded again.
+func (m *servedModel) guard(work func() error) error {
+	err := mapped.Guard(work)
+	if errors.Is(err, mapped.ErrDisk) {
+		m.diskFailed.Store(true)
+		trySignal(m.hint)
+	}
+	return err
 }
 
 // setChampion makes v the champion and takes over the caller's reference. The previous champion stays loaded if v's

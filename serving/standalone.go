@@ -25,7 +25,7 @@ func NewStandalone(ctx context.Context, cfg Config, model string, number int64) 
 	s.cfg.Store = nil // lets the garbage collector free an in-memory store
 	s.installChampion(m, v, start)
 	close(m.started)
-	return s, func() { m.clear(); m.memory.Drop() }, nil
+	return s, m.clear, nil
 }
 
 // errMissingAggregates returns the error for a request that lacks aggregates which the server cannot compute.

@@ -53,12 +53,11 @@ func (s *Server) checkChampionLogUnchanged(ctx context.Context, m *servedModel, 
 	return nil // the record was removed by retention
 }
 
-// unloadAfterStoreRestore unloads all versions of a model. The restored store may lack them, or have different versions
-// under the same numbers.
-func (s *Server) unloadAfterStoreRestore(ctx context.Context, m *servedModel) {
-	s.log.Warn("the store was restored from a backup; reloading the model", "model", m.name)
+// unloadAllVersions unloads all versions of a model, so that they are loaded again. A restored store may lack them, or
+// have different versions under the same numbers, and a disk that has failed may lack their rows.
+func (s *Server) unloadAllVersions(ctx context.Context, m *servedModel, why error) {
+	s.log.Warn("reloading the model", "model", m.name, "why", why)
 	s.updateDeltaSubscription(ctx, m, nil)
 	m.clear()
-	m.memory.Drop()
 	m.applied = nil
 }

@@ -22,6 +22,8 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/mapped"
+	"github.com/tidemill/tidemill/internal/system/mapped/mappedtest"
 )
 
 // answeringVersion sends a request for version and returns the version that answered.
@@ -448,9 +450,10 @@ func TestListen(t *testing.T) {
 	}
 }
 
-// A version that differs from a loaded one in a few rows is loaded incrementally, and predicts as if it had been loaded
-// in full. It also predicts correctly if its base is no longer loaded, or if the incremental files are damaged.
-func TestDeltasAreLoaded(t *testing.T) {
+// A large version lies in mapped files, and predicts as it does in the heap. If their disk fails, a request fails with an
+// error that a client retries, and the version is loaded again.
+func TestFailingDisk(t *testing.T) {
+	dir := mappedtest.Use(t, mapped.Config{MinBytes: 1 << 20})
 	w := start(t, Config{Models: []string{"m"}})
 	rows := predicttest.Rows(50, 1)
 	defer rows.Release()
@@ -461,43 +464,26 @@ func TestDeltasAreLoaded(t *testing.T) {
 	}
 	f.Tables[0].IDs, f.Tables[0].Weights = unique(f.Tables[0].IDs, f.Tables[0].Weights)
 	f.Probes = snapshot.Probes{}
-	for n := int64(1); n <= 7; n++ {
-		f.Version.Number, f.Over = n, n-1
-		if n == 6 {
-			f.Over = 1
-		}
-		f.Tables[0].Weights = slices.Clone(f.Tables[0].Weights)
-		for i := range 5 {
-			f.Tables[0].Weights[int(n)+i]++
-		}
-		w.write(f)
-		manifest, err := snapshot.ReadVersionManifest(t.Context(), w.store, "m", n)
-		if err != nil || (manifest.Delta == nil) != (n == 1) {
-			t.Fatalf("version %d: %v, %+v", n, err, manifest)
-		}
-		if n == 7 {
-			for _, b := range manifest.Delta.Blobs {
-				if err := w.store.WriteAll(t.Context(), b.Name, []byte("damaged"), nil); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-		w.crown("m", n)
-		w.await(n)
-		m, err := predict.Load(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		want, err := m.NewScorer().Predict(nil, rows)
-		if err != nil {
-			t.Fatal(err)
-		}
-		a, err := w.server.Call(t.Context(), typed("m", rows))
-		if err != nil || !slices.Equal(a.Values, want) {
-			t.Errorf("version %d answers %v, %v; want %v", n, a, err, want)
-		}
-		if bytes := w.server.model("m").champion.Load().model.Bytes(); (bytes < 1<<20) != (n > 1 && n < 6) {
-			t.Errorf("version %d takes %d bytes", n, bytes)
-		}
+	m, err := predict.Load(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, err := m.NewScorer().Predict(nil, rows)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.write(f)
+	w.crown("m", 1)
+	w.await(1)
+	if a, err := w.server.Call(t.Context(), typed("m", rows)); err != nil || !slices.Equal(a.Values, want) {
+		t.Fatalf("the version answers %v, %v; want %v", a, err, want)
+	}
+	mappedtest.FailDisk(t, dir)
+	if _, err := w.server.Call(t.Context(), typed("m", rows)); !errors.Is(err, mapped.ErrDisk) {
+		t.Fatalf("on a failed disk: %v", err)
+	}
+	w.await(1)
+	if a, err := w.server.Call(t.Context(), typed("m", rows)); err != nil || !slices.Equal(a.Values, want) {
+		t.Errorf("the version then answers %v, %v; want %v", a, err, want)
 	}
 }

@@ -1,15 +1,19 @@
 package trainer
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"gocloud.dev/blob"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
@@ -29,6 +33,7 @@ func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (
 			o.setBaseForThinVersions(nil)
 		}
 	}
+	var noSpace error
 	err = retry.DoRead(ctx, o.log, "read a snapshot", func() (err error) {
 		if o.last != nil { // the export reads only the snapshot's newest files
 			var all []snapshot.Blob
@@ -44,9 +49,15 @@ func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (
 		} else {
 			files, err = snapshot.BuildVersion(ctx, b, m)
 		}
+		switch {
+		case errors.Is(err, mapped.ErrDisk): // the rows of the last version may be lost
+			o.setBaseForThinVersions(nil)
+		case errors.Is(err, tidemill.ErrFull): // the next snapshot is the next attempt
+			noSpace, err = err, nil
+		}
 		return err
 	})
-	return files, err
+	return files, cmp.Or(err, noSpace)
 }
 
 // setBaseForThinVersions sets the version whose table files (layers) the next version shares. The argument may be nil.

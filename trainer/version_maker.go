@@ -216,9 +216,9 @@ func (o *versionMaker) restoreProgressFromStore(ctx context.Context) error {
 			continue
 		}
 		// If a snapshot's version is damaged, a new version is made from the snapshot.
-		var files *snapshot.VersionFiles
-		if err = snapshot.VerifyVersionFiles(ctx, b, o.model, n); err == nil {
-			files, err = o.r.t.cfg.Tables.Read(ctx, b, o.model, n)
+		files, err := o.r.t.cfg.Tables.ReadAndVerify(ctx, b, o.model, n)
+		if errors.Is(err, tidemill.ErrFull) { // waiting would keep all snapshots; the attempt at the next version reports the shortage
+			files, err = &snapshot.VersionFiles{Version: v}, snapshot.VerifyVersionFiles(ctx, b, o.model, n)
 		}
 		if err != nil && !retry.IsDataLoss(err) {
 			return err
@@ -282,7 +282,6 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 	if err := o.addProbeRows(files); err != nil {
 		return err
 	}
-	files.Over = files.Version.Parent // the replicas already have the parent version
 	info, err := source.JobTopicInfo(ctx, o.r.t.cfg.Source, &o.r.asg, o.r.spec.Stream.Topic)
 	if err != nil { // if Version.Ready is not set, the judge uses the version's cut instead
 		o.log.Warn("cannot read the topic's end offsets", "err", err)

@@ -77,8 +77,15 @@ func (s *diskMonitor) logErrorIfChanged(ctx context.Context, err error) {
 // measureStreamDisk measures the disk usage of the embedded stream and the free space on its disk.
 func (n *Node) measureStreamDisk() (diskspace.DiskMeasurement, error) {
 	use, err := n.broker.Use()
+	n.streamBytes.Store(use.Stored)
 	free, total, _ := n.disk.Disk(use.Stored)
 	return diskspace.DiskMeasurement{Limit: n.broker.StorageLimit(), Stored: use.Stored, Reserved: use.Reserved, Free: free, Total: total}, err
+}
+
+// spareDiskBytes returns the disk space that further mapped files may take. They leave the headroom to snapshots and versions.
+func (n *Node) spareDiskBytes() int64 {
+	free, total, _ := n.disk.Disk(n.streamBytes.Load())
+	return free - diskspace.HeadroomBytes(total, free)
 }
 
 // isStoreNearlyFull reports whether the disk of this node's store is so full that old versions should be deleted.

@@ -42,6 +42,7 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 	"github.com/tidemill/tidemill/internal/stream/topics"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
@@ -92,6 +93,7 @@ type Node struct {
 	disk          *diskspace.Quota
 	storeConn     *storeConn   // connection to the store if another node hosts it; otherwise nil
 	level         atomic.Int32 // the diskspace.Level that the diskMonitor measured last
+	streamBytes   atomic.Int64 // the size of the embedded stream when it was last measured
 	devices       gpuAvailability
 	reach         reachabilityTracker
 	isolators     scorerLaunchers
@@ -198,6 +200,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 		return err
 	}
 	n.log = slog.New(throttleLog(n.cfg.Logger.Handler())).With("node", n.cfg.ID)
+	down.add(mapped.Use(mapped.Config{Dir: n.cfg.DataDir, Spare: n.spareDiskBytes, Logger: n.log}))
 
 	rpcLis, err := rpc.Listen(n.cfg.addressOrDefault(n.cfg.RPC, DefaultRPC), n.cfg.RPC == "")
 	if err != nil {

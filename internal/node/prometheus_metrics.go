@@ -12,6 +12,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/mapped"
+	"github.com/tidemill/tidemill/internal/system/ram"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/pipe"
@@ -76,6 +78,14 @@ func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
 	m.switches = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_judge_switches_total", Help: "Changes by the gate between the newest versions, the anchor, a challenger and the baseline."}, []string{"model"})
 	m.gaps = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_judge_gaps_total", Help: "Times that live updates did not reach back to the serving version."}, []string{"model"})
 	reg.MustRegister(m.gaps, m.switches, m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, membershipCollector{n}, diskCollector{n}, alertingMetricsCollector{n})
+	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "tidemill_mapped_bytes", Help: "Size of the mapped files that hold large tables. The system keeps as much of them in memory as it can spare."},
+		func() float64 { return float64(mapped.Bytes()) }))
+	if _, known := ram.OwnBytes(); known {
+		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "tidemill_memory_own_bytes", Help: "Memory of the process that the system cannot reclaim."}, func() float64 {
+			bytes, _ := ram.OwnBytes()
+			return float64(bytes)
+		}))
+	}
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

@@ -69,7 +69,7 @@ func newModel(ctx context.Context, f *exported.File) (_ *Model, err error) {
 		return nil, err
 	}
 	if task.HasIncidents(m.spec) {
-		if m.counts, err = predict.ReadAndLoad(ctx, f.Store, f.Version.Model, f.Version.Number); err != nil {
+		if m.counts, err = predict.ReadAndLoad(ctx, nil, f.Store, f.Version.Model, f.Version.Number); err != nil {
 			m.Close()
 			return nil, err
 		}

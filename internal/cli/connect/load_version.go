@@ -11,5 +11,5 @@ import (
 func LoadVersion(ctx context.Context, c *Cluster, model string, version int64) (*predict.Model, error) {
 	store := remoteblob.Open(c.Conn)
 	defer store.Close()
-	return predict.ReadAndLoad(ctx, store, model, version)
+	return predict.ReadAndLoad(ctx, nil, store, model, version)
 }

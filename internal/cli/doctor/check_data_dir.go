@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
@@ -148,6 +149,14 @@ func (e *checker) checkDisk(ctx context.Context) {
 		default:
 			e.addFinding("disk space", OK, "%.1f GiB free", "", gib)
 		}
+	}
+	const useLocalDisk = "for a large model, move --data-dir to a local disk"
+	switch mapped.FileSystemOf(dir) {
+	case mapped.InMemory:
+		e.addFinding("file system", Warn, "it lies in memory, so a version needs memory for all its rows", useLocalDisk)
+	case mapped.OnNetwork:
+		e.addFinding("file system", Warn, "it is on the network, so a request waits long for rows that are not in memory", useLocalDisk)
+	case mapped.OnLocalDisk:
 	}
 	if !e.usable {
 		return

@@ -51,7 +51,7 @@ func (q *modelSession) loadVersion(ctx context.Context, v tidemill.Version) (*pr
 			return nil, err
 		}
 		defer f.Close()
-		return predict.ReadAndLoad(ctx, f.Store, v.Model, v.Number)
+		return predict.ReadAndLoad(ctx, nil, f.Store, v.Model, v.Number)
 	}
 	c, err := q.Target.Connect()
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"unsafe"
 
 	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
 // prefixIndex finds an id in a sorted list by the id's leading bits, its prefix. Ids are hashes, so each prefix has about the
@@ -14,38 +15,46 @@ type prefixIndex struct {
 	ids   []uint64
 	begin []uint32 // start position in ids of each prefix; one extra entry holds len(ids)
 	shift uint     // an id's prefix is id >> shift, capped at the last prefix
+
+	file *mapped.File // holds begin; nil if that lies in the heap
 }
 
-// newPrefixIndex returns the index of ids, and whether they are strictly ascending.
-func newPrefixIndex(ids []uint64, mem Memory) (x prefixIndex, ascending bool) {
+// newPrefixIndex returns the index of ids. It returns ErrOrder unless they are strictly ascending.
+func newPrefixIndex(ids []uint64, pause Pause) (x prefixIndex, err error) {
 	n, prefixes, log := len(ids), 1, 0
 	if n == 0 {
-		return x, true
+		return x, nil
 	}
 	for 4*prefixes < n { // aim at two to four ids per prefix, which fit in one or two cache lines
 		prefixes, log = 2*prefixes, log+1
 	}
 	// The bit length of ids is estimated from the median id, so a few outliers do not affect it.
 	x = prefixIndex{ids: ids, shift: uint(max(0, min(64, bits.Len64(ids[n/2])+1)-log))}
-	x.begin = asUint32s[uint32](mem.Words(prefixes/2 + 1))[:prefixes+1]
-	clear(x.begin)
+	words, file, err := mapped.Allocate(prefixes/2 + 1)
+	if err != nil {
+		return x, err
+	}
+	x.begin, x.file = asUint32s[uint32](words)[:prefixes+1], file
 	ends, last, before := x.begin[1:], uint64(prefixes-1), uint64(0)
-	ascending = true
+	ascending := true
 	for i, id := range ids { // this loop has no branch that depends on the values of the ids
 		ascending = ascending && (id > before || i == 0)
 		before = id
 		ends[min(id>>x.shift, last)] = uint32(i + 1)
 		if i%(4*restRows) == 0 {
-			mem.Rest()
+			pause.Rest()
 		}
 	}
 	for i := range ends { // fill in the prefixes that have no ids
 		ends[i] = max(ends[i], x.begin[i])
 		if i%(4*restRows) == 0 {
-			mem.Rest()
+			pause.Rest()
 		}
 	}
-	return x, ascending
+	if !ascending {
+		return x, ErrOrder
+	}
+	return x, nil
 }
 
 // asUint32s returns the memory of words as twice as many 32-bit values.
@@ -81,8 +90,8 @@ func (x *prefixIndex) find(id uint64) int {
 const cachedIDs = 1 << 12
 
 // prefetch loads into the CPU cache the memory that prefixIndex.find will read for several ids, so that the cache misses
-// overlap. ids[i] is included if bit i of the argument open is set.
-func (x *prefixIndex) prefetch(ids []uint64, open uint64) {
+// overlap. ids[i] is included if bit i of the argument open is set. If cold is set, it also starts the reads from the disk.
+func (x *prefixIndex) prefetch(ids []uint64, open uint64, cold bool) {
 	if len(x.ids) <= cachedIDs {
 		return
 	}
@@ -92,6 +101,9 @@ func (x *prefixIndex) prefetch(ids []uint64, open uint64) {
 		next[n] = unsafe.Pointer(&x.begin[x.prefix(ids[bits.TrailingZeros64(open)])])
 		n++
 	}
+	if cold && x.file != nil {
+		mapped.Fetch(next[:n], 8)
+	}
 	kernel.Prefetch(next[:n], 1)
 	k := 0
 	for _, begin := range next[:n] {
@@ -99,6 +111,9 @@ func (x *prefixIndex) prefetch(ids []uint64, open uint64) {
 			next[k] = unsafe.Pointer(&x.ids[row])
 			k++
 		}
+	}
+	if cold {
+		mapped.Fetch(next[:k], kernel.LineBytes)
 	}
 	kernel.Prefetch(next[:k], 2)
 }

@@ -1,5 +1,7 @@
 package sparse
 
+import "github.com/tidemill/tidemill/internal/system/mapped"
+
 // MaxLayers bounds the layers of a stored table, and so the cost of a lookup.
 const MaxLayers = 8
 
@@ -9,14 +11,17 @@ func (t *Table) Compact() (*Table, error) {
 	for {
 		var entries []int64
 		for _, l := range t.Layers() {
-			entries = append(entries, int64(len(l.rows.IDs)+len(l.rows.Gone)))
+			entries = append(entries, int64(l.run.Entries()))
 		}
-		n := layersToMerge(entries, t.ShardRows(1, HeapAllocator{})[0])
-		if n < 2 {
-			return t, nil
+		n := 0
+		err := mapped.Guard(func() error {
+			n = layersToMerge(entries, t.ShardRows(1, nil)[0])
+			return nil
+		})
+		if err != nil || n < 2 {
+			return t, err
 		}
-		var err error
-		if t, err = t.Collapse(n, HeapAllocator{}); err != nil {
+		if t, err = t.Collapse(n, nil); err != nil {
 			return nil, err
 		}
 	}

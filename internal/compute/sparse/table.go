@@ -3,8 +3,10 @@ package sparse
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"math/bits"
+	"runtime"
 	"slices"
 	"sync"
 	"unsafe"
@@ -12,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/compute/quant"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
 // Table is an embedding table, stored as one layer of changed rows on top of an older Table. It is immutable and safe
@@ -26,7 +29,7 @@ type Table struct {
 
 // layer is the part of a Table that does not depend on the layers below.
 type layer struct {
-	rows      Rows
+	run       Run
 	ids, gone prefixIndex
 
 	scanned   sync.Once
@@ -37,28 +40,60 @@ type layer struct {
 var ErrOrder = errors.New("ids are not ascending")
 
 // Push returns t with r as a new top layer. The layer retains the memory of r.
-func (t *Table) Push(r Rows, mem Memory) (*Table, error) {
-	if n := max(len(r.IDs), len(r.Gone)); n > math.MaxUint32 {
-		return nil, tidemill.Invalid("a layer has %d rows", "at most 4294967295 can be served; bound it with train.max_rows", n)
+func (t *Table) Push(r Run, pause Pause) (*Table, error) {
+	l := &layer{run: r}
+	if err := r.Use(func(rows Rows) error { return l.buildIndexes(rows, pause) }); err != nil {
+		return nil, err
 	}
-	if len(r.Values) != len(r.IDs)*r.Words() {
-		return nil, tidemill.Invalid("a layer has %d ids and %d weights", "each id needs one weight per table dimension", len(r.IDs), len(r.Values))
-	}
-	ids, ascending := newPrefixIndex(r.IDs, mem)
-	gone, goneAscending := newPrefixIndex(r.Gone, mem)
-	if !ascending || !goneAscending {
-		return nil, ErrOrder
-	}
-	for _, id := range r.Gone {
-		if ids.find(id) >= 0 {
-			return nil, fmt.Errorf("%w: a layer both sets and deletes id %d", tidemill.ErrCorrupt, id)
-		}
-	}
-	return &Table{layer: &layer{rows: r, ids: ids, gone: gone}, below: t}, nil
+	return &Table{layer: l, below: t}, nil
 }
 
-// Top returns the rows of the newest layer. The caller must not change them.
-func (t *Table) Top() Rows { return t.rows }
+// buildIndexes checks the layer's rows, and builds the indexes of its ids.
+func (l *layer) buildIndexes(r Rows, pause Pause) (err error) {
+	if n := max(len(r.IDs), len(r.Gone)); n > math.MaxUint32 {
+		return tidemill.Invalid("a layer has %d rows", "at most 4294967295 can be served; bound it with train.max_rows", n)
+	}
+	if len(r.Values) != len(r.IDs)*r.Words() {
+		return tidemill.Invalid("a layer has %d ids and %d weights", "each id needs one weight per table dimension", len(r.IDs), len(r.Values))
+	}
+	if l.ids, err = newPrefixIndex(r.IDs, pause); err != nil {
+		return err
+	}
+	if l.gone, err = newPrefixIndex(r.Gone, pause); err != nil {
+		return err
+	}
+	for _, id := range r.Gone {
+		if l.ids.find(id) >= 0 {
+			return fmt.Errorf("%w: a layer both sets and deletes id %d", tidemill.ErrCorrupt, id)
+		}
+	}
+	return nil
+}
+
+// Top returns the rows of the newest layer.
+func (t *Table) Top() Run { return t.run }
+
+// IDs returns an iterator over the ids of each layer, the lowest first. The caller must not keep or change the slices.
+func (t *Table) IDs() iter.Seq[[]uint64] {
+	return func(yield func([]uint64) bool) {
+		defer runtime.KeepAlive(t)
+		for _, l := range t.Layers() {
+			if !yield(l.run.rows.IDs) {
+				return
+			}
+		}
+	}
+}
+
+// Failed reports whether the disk has failed to deliver a part of t, so that t must be loaded again.
+func (t *Table) Failed() bool {
+	for ; t != nil; t = t.below {
+		if t.run.file.Failed() || t.ids.file.Failed() || t.gone.file.Failed() {
+			return true
+		}
+	}
+	return false
+}
 
 // Below returns t without its newest layer.
 func (t *Table) Below() *Table { return t.below }
@@ -81,49 +116,52 @@ func (t *Table) Onto(n int, below *Table) *Table {
 	return &Table{layer: t.layer, below: t.below.Onto(n-1, below)}
 }
 
-// Collapse returns t with its n newest layers merged into one. The result refers to none of their memory unless mem is a HeapAllocator.
-func (t *Table) Collapse(n int, mem Memory) (*Table, error) {
+// Collapse returns t with its n newest layers merged into one.
+func (t *Table) Collapse(n int, pause Pause) (*Table, error) {
 	all := t.Layers()
 	merged := all[max(0, len(all)-n):]
-	runs := make([]Rows, len(merged))
-	for i, l := range merged {
-		runs[i] = l.rows
+	r, err := Merge(t.run.Dim(), runsOf(merged), pause)
+	if err != nil {
+		return nil, err
 	}
-	r, below := MergeSortedRuns(t.rows.Dim, runs, mem), merged[0].below
-	if _, collected := mem.(HeapAllocator); !collected && len(r.IDs) > 0 && slices.ContainsFunc(runs, func(in Rows) bool { return unsafe.SliceData(in.IDs) == &r.IDs[0] }) {
-		own := NewRows(r.Dim, r.Format, len(r.IDs), mem)
-		copy(own.IDs, r.IDs)
-		copy(own.Values, r.Values)
-		r.IDs, r.Values = own.IDs, own.Values
-	}
+	below := merged[0].below
 	if below == nil {
-		r.Gone = nil
+		r = r.WithGone(nil)
 	}
-	return below.Push(r, mem)
+	return below.Push(r, pause)
 }
 
-// Flat returns all rows of t, unpacked. It shares the memory of t where it can.
-func (t *Table) Flat(dim int) Rows {
-	var runs []Rows
-	for _, l := range t.Layers() {
-		runs = append(runs, l.rows)
+func runsOf(layers []*Table) []Run {
+	runs := make([]Run, len(layers))
+	for i, l := range layers {
+		runs[i] = l.run
 	}
-	r := MergeSortedRuns(dim, runs, HeapAllocator{}).Unpacked()
+	return runs
+}
+
+// Flat returns all rows of t, unpacked and in the heap. It shares the memory of t where it can.
+func (t *Table) Flat(dim int) (Rows, error) {
+	r, err := MergeInHeap(dim, runsOf(t.Layers()))
 	r.Gone = nil
-	return r
+	return r.Unpacked(), err
 }
 
 // Batch is the maximum number of ids in one call of Lookup.
 const Batch = 64
 
 // Lookup writes the weights of ids[i] to row i of dst. If t has no row for ids[i], it sets bit i of the result instead.
-func (t *Table) Lookup(dst []float32, ids []uint64) (missing uint64) {
+func (t *Table) Lookup(dst []float32, ids []uint64) (missing uint64) { return t.lookup(dst, ids, true) }
+
+// lookup implements Lookup. If the ids are scattered and the process waits for its disk, it requests the pages of all ids
+// together, and so waits at most three times in a layer.
+func (t *Table) lookup(dst []float32, ids []uint64, scattered bool) (missing uint64) {
 	open := uint64(1)<<len(ids) - 1
 	var rows [Batch]unsafe.Pointer
 	var at [Batch]uint8
 	for ; t != nil && open != 0; t = t.below {
-		r, words, n := &t.rows, t.rows.Words(), 0
-		t.ids.prefetch(ids, open)
+		r, words, n := &t.run.rows, t.run.rows.Words(), 0
+		cold := scattered && t.run.file != nil && mapped.Cold()
+		t.ids.prefetch(ids, open, cold)
 		for rest := open; rest != 0; rest &= rest - 1 {
 			i := bits.TrailingZeros64(rest)
 			if row := t.ids.find(ids[i]); row >= 0 {
@@ -134,6 +172,9 @@ func (t *Table) Lookup(dst []float32, ids []uint64) (missing uint64) {
 				open, missing = open&^(1<<i), missing|1<<i
 			}
 		}
+		if cold {
+			mapped.Fetch(rows[:n], 4*words)
+		}
 		kernel.Prefetch(rows[:n], (4*words-1)/kernel.LineBytes+2)
 		for k, row := range rows[:n] {
 			out, packed := dst[int(at[k])*r.Dim:][:r.Dim], unsafe.Slice((*float32)(row), words)
@@ -143,12 +184,14 @@ func (t *Table) Lookup(dst []float32, ids []uint64) (missing uint64) {
 				r.Format.Unpack(out, packed)
 			}
 		}
+		runtime.KeepAlive(t)
 	}
 	return missing | open
 }
 
 // layerHolding returns the table whose newest layer has the current row of id, or nil.
 func (t *Table) layerHolding(id uint64) *Table {
+	defer runtime.KeepAlive(t)
 	for ; t != nil; t = t.below {
 		if t.ids.find(id) >= 0 {
 			return t
@@ -178,7 +221,7 @@ func ShardOf(id uint64, shards int) int {
 
 // ShardRows returns the number of rows in each shard, without the fallback rows. Each layer is counted once, so the first call takes
 // time in proportion to the layers that are new. The caller must not change the result.
-func (t *Table) ShardRows(shards int, mem Memory) []int64 {
+func (t *Table) ShardRows(shards int, pause Pause) []int64 {
 	if t == nil {
 		return make([]int64, shards)
 	}
@@ -187,16 +230,16 @@ func (t *Table) ShardRows(shards int, mem Memory) []int64 {
 	if t.counts[shards] != nil {
 		return t.counts[shards]
 	}
-	counts := slices.Clone(t.below.ShardRows(shards, mem))
-	for i, id := range t.rows.IDs {
+	counts := slices.Clone(t.below.ShardRows(shards, pause))
+	for i, id := range t.run.rows.IDs {
 		if id <= FallbackRowID(shards) && !t.below.Has(id) {
 			counts[tidemill.ShardOf(id, shards)]++
 		}
 		if i%restRows == 0 {
-			mem.Rest()
+			pause.Rest()
 		}
 	}
-	for _, id := range t.rows.Gone {
+	for _, id := range t.run.rows.Gone {
 		if id <= FallbackRowID(shards) && t.below.Has(id) {
 			counts[tidemill.ShardOf(id, shards)]--
 		}
@@ -209,9 +252,9 @@ func (t *Table) ShardRows(shards int, mem Memory) []int64 {
 }
 
 // NonFinite returns an id whose row has a NaN or an infinite weight. Each layer is scanned once.
-func (t *Table) NonFinite(mem Memory) (id uint64, found bool) {
+func (t *Table) NonFinite(pause Pause) (id uint64, found bool) {
 	for _, l := range t.Layers() {
-		l.scanned.Do(func() { l.scanForNonFinite(mem) })
+		l.scanned.Do(func() { l.scanForNonFinite(pause) })
 		for _, id := range l.nonFinite {
 			if t.layerHolding(id) == l {
 				return id, true
@@ -221,8 +264,9 @@ func (t *Table) NonFinite(mem Memory) (id uint64, found bool) {
 	return 0, false
 }
 
-func (l *layer) scanForNonFinite(mem Memory) {
-	r := &l.rows
+func (l *layer) scanForNonFinite(pause Pause) {
+	defer runtime.KeepAlive(l)
+	r := &l.run.rows
 	unpacked, restEvery := make([]float32, r.Dim), max(1, 4*restRows/max(1, r.Dim))
 	for i, id := range r.IDs {
 		weights := r.packedRow(i)
@@ -237,20 +281,32 @@ func (l *layer) scanForNonFinite(mem Memory) {
 			}
 		}
 		if i%restEvery == 0 {
-			mem.Rest()
+			pause.Rest()
 		}
 	}
 }
 
-// TopBytes returns the memory of the newest layer, with its index.
+// TopBytes returns the size of the newest layer, with its index.
 func (t *Table) TopBytes() int64 {
-	return t.rows.Bytes() + 4*int64(len(t.ids.begin)+len(t.gone.begin))
+	return t.run.rows.Bytes() + 4*int64(len(t.ids.begin)+len(t.gone.begin))
 }
 
-// Bytes returns the memory of all layers.
+// Bytes returns the size of all layers.
 func (t *Table) Bytes() (n int64) {
 	for ; t != nil; t = t.below {
 		n += t.TopBytes()
+	}
+	return n
+}
+
+// TopHeapBytes returns the part of TopBytes that lies in the heap, and not in files.
+func (t *Table) TopHeapBytes() int64 {
+	n := t.TopBytes()
+	if t.run.file != nil {
+		n -= t.run.Bytes() - 8*int64(len(t.run.Gone()))
+	}
+	if t.ids.file != nil {
+		n -= 4 * int64(len(t.ids.begin))
 	}
 	return n
 }

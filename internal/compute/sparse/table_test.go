@@ -1,17 +1,23 @@
 package sparse
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
+	"sync"
 	"testing"
 
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/quant"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/system/mapped"
+	"github.com/tidemill/tidemill/internal/system/mapped/mappedtest"
 )
 
 const testDim, testShards = 5, 4
@@ -47,7 +53,25 @@ func testID(i int) uint64 {
 }
 
 // After any sequence of pushes and merges, a table returns the same rows as a map with the same changes.
-func TestTableIsAMap(t *testing.T) {
+func TestTableIsAMap(t *testing.T) { checkTableIsAMap(t) }
+
+// The same holds if all but the smallest layers lie in files, which are unmapped as soon as they are unreachable.
+func TestMappedTableIsAMap(t *testing.T) {
+	mappedtest.Use(t, mapped.Config{MinBytes: 128})
+	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 10, 100))
+	ctx, stop := context.WithCancel(t.Context())
+	var collector sync.WaitGroup
+	collector.Go(func() {
+		for ctx.Err() == nil {
+			runtime.GC()
+		}
+	})
+	defer collector.Wait()
+	defer stop()
+	checkTableIsAMap(t)
+}
+
+func checkTableIsAMap(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 1))
 		ids, format := 10+rng.IntN(600), quant.Format(rng.IntN(4))
@@ -62,12 +86,12 @@ func TestTableIsAMap(t *testing.T) {
 				most = 3 * ids
 			}
 			var err error
-			if table, err = table.Push(change(rng, want, ids, most, f), HeapAllocator{}); err != nil {
+			if table, err = table.Push(change(rng, want, ids, most, f).Run(), nil); err != nil {
 				r.Fatal(err)
 			}
 			switch rng.IntN(5) {
 			case 0:
-				table, err = table.Collapse(1+rng.IntN(4), HeapAllocator{})
+				table, err = table.Collapse(1+rng.IntN(4), nil)
 			case 1:
 				if table, err = table.Compact(); len(table.Layers()) > MaxLayers {
 					r.Fatalf("%d layers are left", len(table.Layers()))
@@ -98,15 +122,25 @@ func compare(r *rapid.T, table *Table, want map[uint64][]float32, ids int) {
 			}
 		}
 	}
-	if got := table.ShardRows(testShards, HeapAllocator{}); !slices.Equal(got, counts) {
+	if got := table.ShardRows(testShards, nil); !slices.Equal(got, counts) {
 		r.Fatalf("the shards have %v rows, want %v", got, counts)
 	}
-	flat := table.Flat(testDim)
-	if !slices.Equal(flat.IDs, slices.Sorted(maps.Keys(want))) {
-		r.Fatalf("the flat table has %d ids, want %d", len(flat.IDs), len(want))
+	flat, err := table.Flat(testDim)
+	if err != nil || !slices.Equal(flat.IDs, slices.Sorted(maps.Keys(want))) {
+		r.Fatalf("the flat table has %d ids, want %d: %v", len(flat.IDs), len(want), err)
 	}
-	if d := flat.Differing(table); len(d.IDs) > 0 {
-		r.Fatalf("the flat table differs in %v", d.IDs)
+	flat.Values = slices.Clone(flat.Values)
+	var changed []uint64
+	for i := 1; i < len(flat.IDs); i += 3 {
+		flat.Values[i*testDim]++
+		changed = append(changed, flat.IDs[i])
+	}
+	d, err := flat.Run().Differing(table)
+	if err == nil {
+		flat, err = MergeInHeap(testDim, []Run{d})
+	}
+	if err != nil || !slices.Equal(flat.IDs, changed) {
+		r.Fatalf("the rows %v differ, want %v: %v", flat.IDs, changed, err)
 	}
 }
 
@@ -124,12 +158,12 @@ func TestIDsOfAnyShape(t *testing.T) {
 				ids[i] = id(i)
 			}
 			slices.Sort(ids)
-			x, ascending := newPrefixIndex(ids, HeapAllocator{})
-			if !ascending {
+			x, err := newPrefixIndex(ids, nil)
+			if err != nil {
 				t.Fatalf("%s: %d ids are refused", name, n)
 			}
 			for i := range n + 100 {
-				x.prefetch([]uint64{id(i)}, 1)
+				x.prefetch([]uint64{id(i)}, 1, false)
 				if row := x.find(id(i)); i < n && (row < 0 || ids[row] != id(i)) || i >= n && row >= 0 {
 					t.Fatalf("%s: id %d of %d is found in row %d", name, i, n, row)
 				}
@@ -144,7 +178,7 @@ func TestPushRefuses(t *testing.T) {
 		tidemill.ErrInvalid: {Dim: 2, IDs: []uint64{2}, Values: []float32{1}},
 		tidemill.ErrCorrupt: {Dim: 1, IDs: []uint64{2}, Values: []float32{1}, Gone: []uint64{2}},
 	} {
-		if _, err := (*Table)(nil).Push(r, HeapAllocator{}); !errors.Is(err, want) {
+		if _, err := (*Table)(nil).Push(r.Run(), nil); !errors.Is(err, want) {
 			t.Errorf("%+v: got %v, want %v", r, err, want)
 		}
 	}
@@ -162,13 +196,13 @@ func TestPackingLosesNothing(t *testing.T) {
 
 // A weight that is not finite counts only until a newer layer replaces its row.
 func TestNonFinite(t *testing.T) {
-	bad, _ := (*Table)(nil).Push(Rows{Dim: 1, IDs: []uint64{1, 2}, Values: []float32{0, float32(math.NaN())}}, HeapAllocator{})
-	still, _ := bad.Push(Rows{Dim: 1, IDs: []uint64{1}, Values: []float32{1}}, HeapAllocator{})
-	healed, _ := still.Push(Rows{Dim: 1, IDs: []uint64{2}, Values: []float32{1}}, HeapAllocator{})
-	if id, found := still.NonFinite(HeapAllocator{}); !found || id != 2 {
+	bad, _ := (*Table)(nil).Push(Rows{Dim: 1, IDs: []uint64{1, 2}, Values: []float32{0, float32(math.NaN())}}.Run(), nil)
+	still, _ := bad.Push(Rows{Dim: 1, IDs: []uint64{1}, Values: []float32{1}}.Run(), nil)
+	healed, _ := still.Push(Rows{Dim: 1, IDs: []uint64{2}, Values: []float32{1}}.Run(), nil)
+	if id, found := still.NonFinite(nil); !found || id != 2 {
 		t.Errorf("found id %d: %v", id, found)
 	}
-	if _, found := healed.NonFinite(HeapAllocator{}); found {
+	if _, found := healed.NonFinite(nil); found {
 		t.Error("a row that was replaced counts")
 	}
 }

@@ -55,7 +55,7 @@ func TestThinVersionWithoutProbes(t *testing.T) {
 	ctx := t.Context()
 	f := must(Open(ctx, sample))
 	defer f.Close()
-	flat := must(snapshot.ReadVersionInBackground(ctx, f.Store, f.VersionManifest, nil))
+	flat := must(snapshot.ReadFlatVersion(ctx, f.Store, f.VersionManifest))
 	loaded := must(predict.Load(flat))
 	defer loaded.Close()
 	thin := *flat
@@ -100,7 +100,7 @@ func FuzzDecode(f *testing.F) {
 		file, err := Decode(t.Context(), sealed(append(head.Bytes(), rest...)))
 		if err == nil {
 			defer file.Close()
-			_, err = snapshot.ReadVersionInBackground(t.Context(), file.Store, file.VersionManifest, nil)
+			_, err = snapshot.ReadFlatVersion(t.Context(), file.Store, file.VersionManifest)
 		}
 		if err != nil && !errors.Is(err, tidemill.ErrCorrupt) && !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("an error of the wrong kind: %v", err)

@@ -65,7 +65,7 @@ func DropProbeRows(m *snapshot.VersionManifest) {
 // Write exports a version of store b. It verifies each blob, and holds one in memory at a time. The same version gives the same bytes.
 func Write(ctx context.Context, w io.Writer, b *blob.Bucket, version *snapshot.VersionManifest) error {
 	m := *version
-	m.Delta, m.Spec.Stream.Kafka = nil, nil // omit the delta and the Kafka settings, because they refer to data outside the exported file
+	m.Spec.Stream.Kafka = nil // these settings refer to data outside the exported file
 	dir, err := snapshot.VersionPrefix(m.Version.Model, m.Version.Number)
 	if err != nil {
 		return err

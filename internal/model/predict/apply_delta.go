@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
-	"github.com/tidemill/tidemill/internal/compute/sparse"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/store/delta"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -46,6 +45,9 @@ type mergedDeltas struct {
 // bounds both the number of layers that a lookup visits and the number of times that a row is copied.
 const mergeRatio = 4
 
+// smallLayerRows is the number of rows up to which an update is merged with the next one, whatever their ratio.
+const smallLayerRows = 1 << 10
+
 // WithDelta returns a new Model that is m with the parameter changes in d applied. d must continue from the topic offsets
 // that m has reached. The result shares the memory of m, and m may be closed first. It has m's version number and the
 // offsets of d.
@@ -60,7 +62,7 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 		}
 	}()
 	tables, tensors := m.compiled.Engine.Tables(), m.compiled.Engine.Tensors()
-	if !m.CanBeBaseVersion() || !d.Fits(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
+	if len(m.tables) != len(tables) || !d.Fits(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
 		return nil, fmt.Errorf("%w: it has lineage %q and %d tables", tidemill.ErrInvalid, d.Lineage, len(d.Tables))
 	}
 	f := &snapshot.VersionFiles{Version: m.version, Transforms: d.Transforms, Probes: snapshot.Probes{Rows: m.probes.Rows, Expected: d.Expected}}
@@ -116,10 +118,6 @@ func (m *Model) fillTablesWithDelta(f *snapshot.VersionFiles, prev, stored *Mode
 		}
 	}
 	m.rootCut = root.rootCut
-	m.retainSharedMemory(root.borrowed...)
-	if root.allocator != nil {
-		m.retainSharedMemory(root.allocator)
-	}
 	newest := mergedDeltas{cut: f.Version.Cut}
 	for _, t := range f.Tables {
 		newest.rows += len(t.IDs) + len(t.Gone)
@@ -134,17 +132,17 @@ func (m *Model) fillTablesWithDelta(f *snapshot.VersionFiles, prev, stored *Mode
 		if root != prev {
 			below = below.Onto(len(kept), root.tables[i].rows)
 		}
-		t, err := newTable(&f.Tables[i], below, m.compiled.Spec, sparse.HeapAllocator{})
+		t, err := newTable(&f.Tables[i], below, m.compiled.Spec, nil)
 		if err == nil && apart < len(kept) {
-			t.rows, err = t.rows.Collapse(len(kept)-apart+1, sparse.HeapAllocator{})
+			t.rows, err = t.rows.Collapse(len(kept)-apart+1, nil)
 		}
 		if err != nil {
 			return err
 		}
-		t.markShardsAtRowLimit(m.shardCount(), f.Tables[i].Held, sparse.HeapAllocator{})
+		t.markShardsAtRowLimit(m.shardCount(), f.Tables[i].Held, nil)
 		m.tables = append(m.tables, t)
 		m.bytes += t.rows.TopBytes()
-		newest.rows += len(t.rows.Top().IDs) + len(t.rows.Top().Gone)
+		newest.rows += t.rows.Top().Entries()
 	}
 	m.updates = append(slices.Clone(kept[:apart]), newest)
 	return nil

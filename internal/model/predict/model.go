@@ -41,9 +41,8 @@ type Model struct {
 	updates  []mergedDeltas  // live updates, oldest first; each adds one layer on top of every table
 	rootCut  tidemill.Cut    // topic offsets up to which the tables are trained, not counting live updates
 
-	allocator *snapshot.Beside   // allocator that owns this version's table memory
-	borrowed  []*snapshot.Beside // allocators of other versions whose memory the tables refer to; the first holds the lowest layer
-	part      int                // number of rows that PredictInChunks computes at a time; see partWork
+	pause sparse.Pause // throttles the checks of a version that is loaded in the background; may be nil
+	part  int          // number of rows that PredictInChunks computes at a time; see partWork
 }
 
 // partWork is the number of multiplications by dense weights that PredictInChunks does before it yields to other requests.
@@ -54,9 +53,10 @@ const partWork = 1 << 28
 // Inconsistent files give tidemill.ErrCorrupt, and a spec that this build cannot run gives tidemill.ErrInvalid.
 func Load(f *snapshot.VersionFiles) (*Model, error) { return LoadWithCrashIsolation(f, nil) }
 
-// ReadAndLoad reads a version from an object store, and loads it. The caller must close the Model.
-func ReadAndLoad(ctx context.Context, store *blob.Bucket, name string, version int64) (*Model, error) {
-	files, err := snapshot.ReadVersion(ctx, store, name, version)
+// ReadAndLoad reads a version from an object store, and loads it. It shares the large tables that are in cache, which may
+// be nil. The caller must close the Model.
+func ReadAndLoad(ctx context.Context, cache *snapshot.Cache, store *blob.Bucket, name string, version int64) (*Model, error) {
+	files, err := cache.Read(ctx, store, name, version)
 	if err != nil {
 		return nil, err
 	}
@@ -66,18 +66,7 @@ func ReadAndLoad(ctx context.Context, store *blob.Bucket, name string, version i
 // LoadWithCrashIsolation builds a Model from a version's files, and runs engines that could crash the process through isolator. The
 // caller must close the Model. With a nil isolator it is the same as Load.
 func LoadWithCrashIsolation(f *snapshot.VersionFiles, isolator engine.Isolator) (*Model, error) {
-	return LoadOnTopOfBase(f, nil, isolator)
-}
-
-// CanBeBaseVersion reports whether another version can be loaded on top of m with LoadOnTopOfBase. That is impossible if m's tables are
-// in another process.
-func (m *Model) CanBeBaseVersion() bool { return len(m.tables) == len(m.compiled.Engine.Tables()) }
-
-// LoadOnTopOfBase builds a Model from files whose tables hold only the rows that differ from base. It uses isolator as LoadWithCrashIsolation
-// does. The new Model shares the memory of base, unless the differences have grown large. base may be closed before the
-// new Model.
-func LoadOnTopOfBase(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Model, error) {
-	m, err := load(f, base, isolator)
+	m, err := load(f, isolator)
 	if err != nil {
 		if m != nil {
 			m.Close()
@@ -87,37 +76,8 @@ func LoadOnTopOfBase(f *snapshot.VersionFiles, base *Model, isolator engine.Isol
 	return m, nil
 }
 
-// The upper layers of a table are merged into its lowest layer once they have more than 1/flattenRatio of its rows and
-// more than smallLayerRows rows.
-const (
-	flattenRatio   = 4
-	smallLayerRows = 1 << 10
-)
-
-// canAddLayerWithoutMerge reports whether the rows in more can be stacked on every table without merging them into the lowest layer.
-func (m *Model) canAddLayerWithoutMerge(more []snapshot.Frozen) bool {
-	for i, t := range m.tables[:min(len(m.tables), len(more))] {
-		rows, layers := len(more[i].IDs), t.rows.Layers()
-		for _, l := range layers[1:] {
-			rows += len(l.Top().IDs)
-		}
-		if rows > max(len(layers[0].Top().IDs)/flattenRatio, smallLayerRows) {
-			return false
-		}
-	}
-	return true
-}
-
-// retainSharedMemory keeps the memory of other versions from being reused until m is closed.
-func (m *Model) retainSharedMemory(memory ...*snapshot.Beside) {
-	for _, b := range memory {
-		b.Share()
-	}
-	m.borrowed = append(m.borrowed, memory...)
-}
-
-// load implements LoadOnTopOfBase. On an error it still returns the Model if the caller has to close it.
-func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Model, error) {
+// load implements LoadWithCrashIsolation. On an error it still returns the Model if the caller has to close it.
+func load(f *snapshot.VersionFiles, isolator engine.Isolator) (*Model, error) {
 	schema, err := model.DecodeSchema(f.SchemaIPC)
 	if err != nil {
 		return nil, err
@@ -135,13 +95,10 @@ func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Mod
 	if m.compiled, err = model.CompileWithOptions(&spec, schema, engine.Options{Graph: f.Graph, Isolator: isolator}); err != nil {
 		return nil, err
 	}
-	if base != nil && base.version.SpecHash != f.Version.SpecHash {
-		return m, fmt.Errorf("%w: it is based on version %d, which has a different spec", tidemill.ErrCorrupt, base.version.Number)
-	}
 	if err := m.loadState(f); err != nil {
 		return m, err
 	}
-	return m, m.fillTables(f, base)
+	return m, m.fillTables(f)
 }
 
 // shardCount returns the number of the job's shards.
@@ -152,32 +109,15 @@ func (m *Model) shardCount() int {
 	return tidemill.DefaultShards
 }
 
-// fillTables gives the model the tables in f. If base is not nil, they are layered on its tables.
-func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
+// fillTables gives the model the tables in f.
+func (m *Model) fillTables(f *snapshot.VersionFiles) error {
 	m.rootCut = f.Version.Cut
-	over := base != nil && base.canAddLayerWithoutMerge(f.Tables)
-	if over {
-		m.retainSharedMemory(append(slices.Clone(base.borrowed), base.allocator)[0])
-	}
 	for i := range f.Tables {
-		var below *sparse.Table
-		if base != nil {
-			below = base.tables[i].rows
-		}
-		t, err := newTable(&f.Tables[i], below, m.compiled.Spec, f.Beside)
+		t, err := newTable(&f.Tables[i], nil, m.compiled.Spec, f.Pause)
 		if err != nil {
 			return err
 		}
-		merge := len(below.Layers()) + 1
-		if over {
-			merge--
-		}
-		if merge > 1 {
-			if t.rows, err = t.rows.Collapse(merge, f.Beside); err != nil {
-				return err
-			}
-		}
-		t.markShardsAtRowLimit(m.shardCount(), nil, f.Beside)
+		t.markShardsAtRowLimit(m.shardCount(), nil, f.Pause)
 		m.tables = append(m.tables, t)
 		if f.Tables[i].Stack != nil {
 			m.shared = append(m.shared, t.rows.Layers()...)
@@ -190,7 +130,7 @@ func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 
 // loadState gives a compiled model the state in f, except for the rows of its tables.
 func (m *Model) loadState(f *snapshot.VersionFiles) (err error) {
-	m.version, m.probes, m.allocator = f.Version, f.Probes, f.Beside
+	m.version, m.probes, m.pause = f.Version, f.Probes, f.Pause
 	plan := m.compiled.Plan
 	if _, ok := m.compiled.Engine.(engine.StatefulModel); ok {
 		m.learned = f.Transforms
@@ -235,16 +175,8 @@ func (m *Model) loadState(f *snapshot.VersionFiles) (err error) {
 	return nil
 }
 
-// Close releases any resources that the Model's engine holds outside this process, and frees its memory for reuse by
-// the next version. The Model must not be used afterwards.
-func (m *Model) Close() {
-	m.compiled.Close()
-	m.allocator.Free()
-	for _, b := range m.borrowed {
-		b.Free()
-	}
-	m.allocator, m.borrowed = nil, nil
-}
+// Close releases any resources that the Model's engine holds outside this process. The Model must not be used afterwards.
+func (m *Model) Close() { m.compiled.Close() }
 
 // Version returns the description of the loaded version.
 func (m *Model) Version() tidemill.Version { return m.version }
@@ -273,12 +205,13 @@ func (m *Model) ColumnNames() colname.Set { return m.names }
 // Outputs returns the number of predictions per row: 1, or the number of classes.
 func (m *Model) Outputs() int { return m.compiled.Engine.Outputs() }
 
-// Bytes estimates the additional memory that the model needs if an earlier version of its job is already loaded.
+// Bytes estimates the additional memory that the model needs if an earlier version of its job is already loaded. Mapped
+// files do not count.
 func (m *Model) Bytes() int64 {
 	n := m.bytes
 	for _, t := range m.tables {
 		if slices.Contains(m.shared, t.rows) {
-			n += t.rows.TopBytes()
+			n += t.rows.TopHeapBytes()
 		}
 	}
 	return n
@@ -299,7 +232,7 @@ func (m *Model) Tables() []*sparse.Table {
 // CheckFinite returns an error that names a value of the model that is not finite, or nil.
 func (m *Model) CheckFinite() error {
 	for _, t := range m.tables {
-		if id, found := t.rows.NonFinite(m.allocator); found {
+		if id, found := t.rows.NonFinite(m.pause); found {
 			return fmt.Errorf("table %s: the weights of id %d are not finite", t.spec.Name, id)
 		}
 	}
@@ -319,7 +252,7 @@ func (m *Model) firstNonFinite(v []float32) int {
 				return from + i
 			}
 		}
-		m.allocator.Rest()
+		m.pause.Rest()
 	}
 	return -1
 }

@@ -23,16 +23,16 @@ type table struct {
 }
 
 // newTable builds a table from f, layered on top of below, which may be nil.
-func newTable(f *snapshot.Frozen, below *sparse.Table, s *tidemill.Spec, mem sparse.Memory) (*table, error) {
+func newTable(f *snapshot.Frozen, below *sparse.Table, s *tidemill.Spec, pause sparse.Pause) (*table, error) {
 	t := &table{rows: f.Stack, spec: f.TableSpec, seed: s.Seed, name: tidemill.Hash(f.Name), fades: task.FadingRows.In(s)}
 	if t.rows != nil {
 		return t, nil
 	}
 	var err error
-	if t.rows, err = below.Push(f.Rows(), mem); errors.Is(err, sparse.ErrOrder) {
+	if t.rows, err = below.Push(f.Rows().Run(), pause); errors.Is(err, sparse.ErrOrder) {
 		var sorted snapshot.Frozen
 		if sorted, err = f.Ascending(); err == nil {
-			t.rows, err = below.Push(sorted.Rows(), mem)
+			t.rows, err = below.Push(sorted.Rows().Run(), pause)
 		}
 	}
 	if err != nil {
@@ -43,12 +43,12 @@ func newTable(f *snapshot.Frozen, below *sparse.Table, s *tidemill.Spec, mem spa
 
 // markShardsAtRowLimit finds the shards that have reached the table's row limit. held is the number of rows in each shard, or nil
 // to count them.
-func (t *table) markShardsAtRowLimit(shards int, held []int64, mem sparse.Memory) {
+func (t *table) markShardsAtRowLimit(shards int, held []int64, pause sparse.Pause) {
 	if t.spec.MaxRows == 0 {
 		return
 	}
 	if len(held) != shards {
-		held = t.rows.ShardRows(shards, mem)
+		held = t.rows.ShardRows(shards, pause)
 	}
 	t.full = make([]bool, shards)
 	for s, rows := range held {

@@ -65,11 +65,11 @@ func TestGather(t *testing.T) {
 
 func tableOf(t testing.TB, f *snapshot.Frozen, shards int) *table {
 	t.Helper()
-	table, err := newTable(f, nil, &tidemill.Spec{Seed: 5}, sparse.HeapAllocator{})
+	table, err := newTable(f, nil, &tidemill.Spec{Seed: 5}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	table.markShardsAtRowLimit(shards, nil, sparse.HeapAllocator{})
+	table.markShardsAtRowLimit(shards, nil, nil)
 	return table
 }
 
@@ -83,12 +83,12 @@ func TestUnsortedRows(t *testing.T) {
 		t.Errorf("the rows are %v", got)
 	}
 	f.IDs[99] = f.IDs[0]
-	if _, err := newTable(f, nil, &tidemill.Spec{Seed: 1}, sparse.HeapAllocator{}); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := newTable(f, nil, &tidemill.Spec{Seed: 1}, nil); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("an id twice: %v", err)
 	}
 }
 
-// A layered model predicts the same as a flat table with the same rows. That holds for stored differences and for live
+// A layered model predicts the same as a flat table with the same rows. That holds for live
 // updates, whichever stored version the updates are layered on.
 func TestRowsOverRows(t *testing.T) {
 	const dim, shards, ids = 2, 4, 8000
@@ -121,9 +121,9 @@ func TestRowsOverRows(t *testing.T) {
 			cut++
 			return files(changed)
 		}
-		load := func(f *snapshot.VersionFiles, base *Model) *Model {
+		load := func(f *snapshot.VersionFiles) *Model {
 			m := &Model{compiled: compiled, version: f.Version}
-			if err := m.fillTables(f, base); err != nil {
+			if err := m.fillTables(f); err != nil {
 				t.Fatal(err)
 			}
 			return m
@@ -134,7 +134,7 @@ func TestRowsOverRows(t *testing.T) {
 			for i := range asked {
 				asked[i] = tidemill.Mix(uint64(i))
 			}
-			whole := load(files(all), nil).tables[0]
+			whole := load(files(all)).tables[0]
 			got, want := make([]float32, dim*len(asked)), make([]float32, dim*len(asked))
 			m.tables[0].gather(got, asked)
 			whole.gather(want, asked)
@@ -142,11 +142,7 @@ func TestRowsOverRows(t *testing.T) {
 				t.Fatalf("with at most %d rows, the table differs at cut %d; full shards: %v, want %v", maxRows, cut, m.tables[0].full, whole.full)
 			}
 		}
-		m := load(train(6000, false), nil)
-		for range 8 {
-			m = load(train(400, false), m)
-			compare(m)
-		}
+		m := load(train(6000, false))
 		var stored, made *Model // a stored version reaches the replica a few updates after it was made
 		for step := range 60 {
 			f := train([]int{20, 300, 3000}[r.IntN(3)], true)
@@ -161,7 +157,7 @@ func TestRowsOverRows(t *testing.T) {
 			}
 			switch step % 7 {
 			case 2:
-				made = load(files(all), nil)
+				made = load(files(all))
 			case 5:
 				stored = made
 			}

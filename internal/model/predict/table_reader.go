@@ -28,14 +28,8 @@ func (r tableReader) ReadRows(table int, dst []float32, ids []uint64) {
 }
 
 func (r tableReader) AllIDs(table int) iter.Seq[[]uint64] {
-	return func(yield func([]uint64) bool) {
-		if r.live != nil {
-			return
-		}
-		for _, layer := range r.m.tables[table].rows.Layers() {
-			if !yield(layer.Top().IDs) {
-				return
-			}
-		}
+	if r.live != nil {
+		return func(func([]uint64) bool) {}
 	}
+	return r.m.tables[table].rows.IDs()
 }

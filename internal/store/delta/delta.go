@@ -83,7 +83,7 @@ func (d *Delta) Rows() (n int) {
 }
 
 // Join combines the parts that several parameter servers returned for the same cut into one Delta. The result may share
-// their memory.
+// the memory of their dense tensors and transforms.
 func Join(parts []*Delta) (*Delta, error) {
 	if len(parts) == 0 {
 		return nil, tidemill.Invalid("a delta without parts", "")
@@ -108,11 +108,6 @@ func Join(parts []*Delta) (*Delta, error) {
 				return nil, fmt.Errorf("delta: %d weights for %d rows of dimension %d: %w", len(t.Weights), len(t.IDs), t.Dim, tidemill.ErrCorrupt)
 			}
 			o.Gone = append(o.Gone, t.Gone...)
-			if len(o.IDs) == 0 {
-				o.IDs, o.Weights = slices.Clip(t.IDs), slices.Clip(t.Weights)
-			} else {
-				o.IDs, o.Weights = append(o.IDs, t.IDs...), append(o.Weights, t.Weights...)
-			}
 			if more := len(t.Held) - len(o.Held); more > 0 {
 				o.Held = append(o.Held, make([]int64, more)...)
 			}
@@ -122,7 +117,7 @@ func Join(parts []*Delta) (*Delta, error) {
 		}
 	}
 	for i := range out.Tables {
-		out.Tables[i].sortByID()
+		out.Tables[i].fillSorted(parts, i)
 	}
 	out.Blocks = mergeSmallBlocks(out.Blocks)
 	return out, nil
@@ -148,23 +143,32 @@ func mergeSmallBlocks(blocks []Block) []Block {
 	return out
 }
 
-// sortByID puts the rows in the order of their ids.
-func (t *Table) sortByID() {
+// fillSorted gives t the rows that the parts have of a table, in the order of their ids. It copies each row once.
+func (t *Table) fillSorted(parts []*Delta, table int) {
 	slices.Sort(t.Gone)
-	if slices.IsSorted(t.IDs) {
+	rows := 0
+	for _, p := range parts {
+		rows += len(p.Tables[table].IDs)
+	}
+	if rows == 0 {
 		return
 	}
-	order := make([]sparse.IDAndPosition, len(t.IDs))
-	for i, id := range t.IDs {
-		order[i] = sparse.IDAndPosition{ID: id, Row: uint32(i)}
+	order := make([]sparse.IDAndPosition, 0, rows) // a position counts the rows of all parts
+	for _, p := range parts {
+		for _, id := range p.Tables[table].IDs {
+			order = append(order, sparse.IDAndPosition{ID: id, Row: uint32(len(order))})
+		}
 	}
 	order, _ = sparse.SortByID(order, nil)
-	ids, weights := make([]uint64, len(t.IDs)), make([]float32, len(t.Weights))
+	t.IDs, t.Weights = make([]uint64, rows), make([]float32, rows*t.Dim)
 	for i, o := range order {
-		ids[i] = o.ID
-		copy(weights[i*t.Dim:(i+1)*t.Dim], t.Weights[int(o.Row)*t.Dim:])
+		part, row := 0, int(o.Row)
+		for ; row >= len(parts[part].Tables[table].IDs); part++ {
+			row -= len(parts[part].Tables[table].IDs)
+		}
+		t.IDs[i] = o.ID
+		copy(t.Weights[i*t.Dim:(i+1)*t.Dim], parts[part].Tables[table].Weights[row*t.Dim:])
 	}
-	t.IDs, t.Weights = ids, weights
 }
 
 // Follows reports whether d can be applied to a model that was trained up to the offsets in cut, in the given
@@ -186,67 +190,31 @@ func IsCutBetween(from, cut, to tidemill.Cut) bool {
 	return true
 }
 
-// Then returns a delta that combines d with next, which must follow d.
-func (d *Delta) Then(next *Delta) (*Delta, error) {
-	if !next.Follows(d.Generation, d.Cut) || len(next.Tables) != len(d.Tables) {
-		return nil, fmt.Errorf("delta: the changes from %v to %v do not continue cut %v: %w", next.From, next.Cut, d.Cut, tidemill.ErrConflict)
+// Then returns a delta that combines d with later ones, each of which must follow the one before. If several have a row,
+// the last one wins. It copies each row at most once.
+func (d *Delta) Then(later ...*Delta) (*Delta, error) {
+	all := append([]*Delta{d}, later...)
+	for i, next := range later {
+		if before := all[i]; !next.Follows(before.Generation, before.Cut) || len(next.Tables) != len(d.Tables) {
+			return nil, fmt.Errorf("delta: the changes from %v to %v do not continue cut %v: %w", next.From, next.Cut, before.Cut, tidemill.ErrConflict)
+		}
 	}
-	out := *next
+	last := all[len(all)-1]
+	out := *last
 	out.From, out.Tables = d.From, make([]Table, len(d.Tables))
-	for i := range out.Tables {
-		out.Tables[i] = d.Tables[i].merge(&next.Tables[i])
+	for i, first := range d.Tables {
+		runs := make([]sparse.Run, len(all))
+		for k, one := range all {
+			t := &one.Tables[i]
+			runs[k] = sparse.Rows{Dim: t.Dim, IDs: t.IDs, Values: t.Weights, Gone: t.Gone}.Run()
+		}
+		r, err := sparse.MergeInHeap(first.Dim, runs)
+		if err != nil {
+			return nil, fmt.Errorf("delta: %w", err)
+		}
+		out.Tables[i] = Table{Dim: first.Dim, IDs: r.IDs, Weights: r.Values, Gone: r.Gone, Held: last.Tables[i].Held}
 	}
 	return &out, nil
-}
-
-// merge merges the changes in t with the later changes in next. If both have a row, the one in next wins.
-func (t *Table) merge(next *Table) Table {
-	out := Table{Dim: t.Dim, Held: next.Held, IDs: make([]uint64, 0, len(t.IDs)+len(next.IDs)), Weights: make([]float32, 0, len(t.Weights)+len(next.Weights))}
-	k, g := 0, 0
-	for i, id := range t.IDs {
-		for k < len(next.IDs) && next.IDs[k] < id {
-			k = out.appendRowFrom(next, k)
-		}
-		for g < len(next.Gone) && next.Gone[g] < id {
-			g++
-		}
-		if k < len(next.IDs) && next.IDs[k] == id || g < len(next.Gone) && next.Gone[g] == id {
-			continue
-		}
-		out.appendRowFrom(t, i)
-	}
-	for k < len(next.IDs) {
-		k = out.appendRowFrom(next, k)
-	}
-	out.Gone = Hidden(t.Gone, next.IDs, next.Gone)
-	return out
-}
-
-func (t *Table) appendRowFrom(from *Table, row int) int {
-	t.IDs = append(t.IDs, from.IDs[row])
-	t.Weights = append(t.Weights, from.Weights[row*t.Dim:(row+1)*t.Dim]...)
-	return row + 1
-}
-
-// Hidden returns an updated list of deleted ids. It starts from the list gone, removes the recreated ids (back), and
-// adds the newly deleted ids (more). The arguments and the result are sorted.
-func Hidden(gone, back, more []uint64) []uint64 {
-	if len(gone) == 0 {
-		return more
-	}
-	out := make([]uint64, 0, len(gone)+len(more))
-	k := 0
-	for _, id := range gone {
-		for k < len(back) && back[k] < id {
-			k++
-		}
-		if k == len(back) || back[k] != id {
-			out = append(out, id)
-		}
-	}
-	out = append(out, more...)
-	slices.Sort(out)
-	return slices.Compact(out)
 }
 
 // GateAllowsLiveUpdates reports whether a gate allows live updates between versions. A gate forbids them if each version has to pass a

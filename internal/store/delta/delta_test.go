@@ -1,11 +1,14 @@
 package delta
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/tidemill/tidemill"
@@ -126,6 +129,29 @@ func TestBytes(t *testing.T) {
 	}
 	if _, err := Decode(append(slices.Clone(b), 0)); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Errorf("a byte too many: %v", err)
+	}
+}
+
+// A large table is decoded where it is, whatever the length of the header, and the reader gives the same bytes as AppendBinary.
+func TestLargeTablesAreNotCopied(t *testing.T) {
+	const rows = inPlaceBytes / 4
+	for n := range 8 {
+		d := &Delta{Facts: Facts{Job: strings.Repeat("j", n)}, Tables: []Table{{Dim: 1, IDs: make([]uint64, rows), Weights: make([]float32, rows)}}, Blocks: []Block{}}
+		d.Tables[0].IDs[n], d.Tables[0].Weights[n] = 7, 0.5
+		b, err := d.AppendBinary(nil)
+		r, size, readerErr := d.NewReader()
+		read, readErr := io.ReadAll(r)
+		got, decodeErr := Decode(b)
+		if err := errors.Join(err, readerErr, readErr, decodeErr); err != nil || size != len(b) || !bytes.Equal(read, b) {
+			t.Fatalf("%d, %d and %d bytes: %v", len(b), size, len(read), err)
+		}
+		table := &got.Tables[0]
+		if !slices.Equal(table.IDs, d.Tables[0].IDs) || !slices.Equal(table.Weights, d.Tables[0].Weights) {
+			t.Fatal("the table is decoded as another one")
+		}
+		if clear(b); table.IDs[n] != 0 || table.Weights[n] != 0 {
+			t.Errorf("with a job of %d letters, the table is copied", n)
+		}
 	}
 }
 

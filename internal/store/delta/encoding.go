@@ -4,7 +4,12 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"math"
+	"io"
+	"net"
+	"slices"
+	"unsafe"
+
+	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 )
@@ -33,6 +38,22 @@ type tensorBlockHeader struct {
 
 // AppendBinary appends the encoding of d to b. The format is in docs/format/delta.md.
 func (d *Delta) AppendBinary(b []byte) ([]byte, error) {
+	pieces, size, err := d.encodedPieces()
+	b = slices.Grow(b, size)
+	for _, p := range pieces {
+		b = append(b, p...)
+	}
+	return b, err
+}
+
+// NewReader returns a reader of the encoding of d, and its size. It makes no copy of d.
+func (d *Delta) NewReader() (r io.Reader, size int, err error) {
+	pieces, size, err := d.encodedPieces()
+	return &pieces, size, err
+}
+
+// encodedPieces returns the encoding of d as slices, which share the memory of its arrays, and their total size.
+func (d *Delta) encodedPieces() (pieces net.Buffers, size int, err error) {
 	h := encodingHeader{Facts: d.Facts, Transforms: len(d.Transforms), Expected: len(d.Expected)}
 	for _, t := range d.Tables {
 		h.Tables = append(h.Tables, tableHeader{t.Dim, len(t.IDs), len(t.Gone), t.Held})
@@ -42,34 +63,24 @@ func (d *Delta) AppendBinary(b []byte) ([]byte, error) {
 	}
 	head, err := json.Marshal(&h)
 	if err != nil {
-		return nil, fmt.Errorf("delta: %w", err)
+		return nil, 0, fmt.Errorf("delta: %w", err)
 	}
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(head)))
-	b = append(b, head...)
+	for (4+len(head))%8 != 0 { // lets Decode use the arrays where they are
+		head = append(head, ' ')
+	}
+	ids, floats := arrow.Uint64Traits.CastToBytes, arrow.Float32Traits.CastToBytes
+	pieces = append(pieces, binary.LittleEndian.AppendUint32(nil, uint32(len(head))), head)
 	for _, t := range d.Tables {
-		b = appendIDs(b, t.IDs)
-		b = appendFloats(b, t.Weights)
-		b = appendIDs(b, t.Gone)
+		pieces = append(pieces, ids(t.IDs), floats(t.Weights), ids(t.Gone))
 	}
 	for _, k := range d.Blocks {
-		b = appendFloats(b, k.Values)
+		pieces = append(pieces, floats(k.Values))
 	}
-	b = append(b, d.Transforms...)
-	return appendFloats(b, d.Expected), nil
-}
-
-func appendIDs(b []byte, ids []uint64) []byte {
-	for _, id := range ids {
-		b = binary.LittleEndian.AppendUint64(b, id)
+	pieces = append(pieces, d.Transforms, floats(d.Expected))
+	for _, p := range pieces {
+		size += len(p)
 	}
-	return b
-}
-
-func appendFloats(b []byte, v []float32) []byte {
-	for _, x := range v {
-		b = binary.LittleEndian.AppendUint32(b, math.Float32bits(x))
-	}
-	return b
+	return pieces, size, nil
 }
 
 // Decode decodes the output of AppendBinary. For malformed input, the error wraps tidemill.ErrCorrupt. The Delta may
@@ -92,13 +103,13 @@ func Decode(b []byte) (*Delta, error) {
 		if t.Dim < 1 || t.Dim > maxDim {
 			return bad("table %d has rows of %d values", i, t.Dim)
 		}
-		d.Tables[i] = Table{Dim: t.Dim, Held: t.Held, IDs: r.ids(t.Rows), Weights: r.floats(t.Rows, t.Dim), Gone: r.ids(t.Gone)}
+		d.Tables[i] = Table{Dim: t.Dim, Held: t.Held, IDs: nextArray[uint64](&r, t.Rows, 1), Weights: nextArray[float32](&r, t.Rows, t.Dim), Gone: nextArray[uint64](&r, t.Gone, 1)}
 	}
 	for i, k := range h.Blocks {
-		d.Blocks[i] = Block{k.Tensor, k.Block, r.floats(k.Values, 1)}
+		d.Blocks[i] = Block{k.Tensor, k.Block, nextArray[float32](&r, k.Values, 1)}
 	}
-	d.Transforms = r.nextBytes(h.Transforms, 1)
-	d.Expected = r.floats(h.Expected, 1)
+	d.Transforms = nextArray[byte](&r, h.Transforms, 1)
+	d.Expected = nextArray[float32](&r, h.Expected, 1)
 	if r.short || len(r.left) > 0 {
 		return bad("its size does not match its header")
 	}
@@ -114,36 +125,21 @@ type arrayDecoder struct {
 	short bool
 }
 
-func (r *arrayDecoder) nextBytes(n, size int) []byte {
-	if r.short || n < 0 || n > len(r.left)/size {
-		r.short = true
-		return nil
-	}
-	b := r.left[:n*size]
-	r.left = r.left[n*size:]
-	return b
-}
+// inPlaceBytes is the size from which an array is not copied. A small array would keep the whole buffer in memory.
+const inPlaceBytes = 1 << 20
 
-func (r *arrayDecoder) ids(n int) []uint64 {
-	b := r.nextBytes(n, 8)
-	if len(b) == 0 {
+// nextArray returns the next array, of rows × dim values.
+func nextArray[T byte | float32 | uint64](r *arrayDecoder, rows, dim int) []T {
+	size := int(unsafe.Sizeof(T(0)))
+	if r.short = r.short || rows < 0 || rows > len(r.left)/(size*dim); r.short || rows == 0 {
 		return nil
 	}
-	out := make([]uint64, n)
-	for i := range out {
-		out[i] = binary.LittleEndian.Uint64(b[8*i:])
+	b := r.left[:rows*dim*size]
+	r.left = r.left[len(b):]
+	if first := unsafe.Pointer(&b[0]); len(b) >= inPlaceBytes && uintptr(first)%uintptr(size) == 0 {
+		return unsafe.Slice((*T)(first), rows*dim)
 	}
-	return out
-}
-
-func (r *arrayDecoder) floats(n, dim int) []float32 {
-	b := r.nextBytes(n, 4*dim)
-	if len(b) == 0 {
-		return nil
-	}
-	out := make([]float32, n*dim)
-	for i := range out {
-		out[i] = math.Float32frombits(binary.LittleEndian.Uint32(b[4*i:]))
-	}
+	out := make([]T, rows*dim)
+	copy(arrow.GetBytes(out), b)
 	return out
 }

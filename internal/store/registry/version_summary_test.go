@@ -128,7 +128,7 @@ func TestCompactLooksLikeNoDamage(t *testing.T) {
 			manifest, err := snapshot.ReadVersionManifest(ctx, b, "model", perRecord)
 			must(t, err)
 			readFiles := func(when string) {
-				if _, err := snapshot.ReadVersionInBackground(ctx, b, manifest, nil); !errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt) {
+				if _, err := snapshot.ReadFlatVersion(ctx, b, manifest); !errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt) {
 					t.Errorf("%s: %v", when, err)
 				}
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/quant"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
 // Format is the highest manifest format that this package writes. A manifest has format 7 if a tensor has its own block
@@ -281,7 +282,9 @@ func (panickingAllocator) Free([]byte)                   {}
 
 // recoverMalformedFile converts a panic caused by a malformed file into an error that wraps errShape. It must be deferred.
 func recoverMalformedFile(err *error) {
-	if p := recover(); p != nil {
+	if p := recover(); mapped.IsDiskFailure(p) {
+		panic(p) // the stored file may be intact
+	} else if p != nil {
 		*err = fmt.Errorf("%w: %v", errShape, p)
 	}
 }

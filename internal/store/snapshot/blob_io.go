@@ -144,37 +144,6 @@ func checkSameContents(ctx context.Context, b *blob.Bucket, info Blob, exists er
 	return err
 }
 
-// readVerifiedBlob reads a blob and verifies it with the faster of its checksums. If the blob is missing or damaged, the error
-// names it and wraps tidemill.ErrCorrupt.
-func readVerifiedBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
-	data, err := readBlobWithLimit(ctx, b, info.Name, info.Bytes)
-	if errors.Is(err, tidemill.ErrNotFound) {
-		return nil, fmt.Errorf("%w: %w: blob %s is missing", err, tidemill.ErrCorrupt, info.Name)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if int64(len(data)) != info.Bytes {
-		return nil, CorruptError(info.Name, "it has %d bytes, but %d were written", len(data), info.Bytes)
-	}
-	if info.XXH3 == "" {
-		err = checkSHA(info, data)
-	} else if digestFromHash(xxh3.Hash128(data)).String() != info.XXH3 {
-		err = CorruptError(info.Name, "its XXH3 checksum does not match the manifest")
-	}
-	if err != nil {
-		return nil, err
-	}
-	return data, nil
-}
-
-func checkSHA(info Blob, data []byte) error {
-	if sum := sha256.Sum256(data); hex.EncodeToString(sum[:]) != info.SHA256 {
-		return CorruptError(info.Name, "its SHA-256 checksum does not match the manifest")
-	}
-	return nil
-}
-
 // createBlob creates a blob with the given data, and returns info with the size and checksums set. It also succeeds if the
 // blob already exists with the same bytes.
 func createBlob(ctx context.Context, b *blob.Bucket, info Blob, data []byte) (Blob, error) {

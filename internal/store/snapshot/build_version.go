@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/quant"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
 // AdvanceMovingAverage writes to dst the moving average of a weight that was constant for the last age examples:
@@ -42,7 +43,10 @@ func BuildVersion(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFil
 		return nil, err
 	}
 	for i := range e.files.Tables {
-		r := e.mergedRows(i)
+		r, err := sparse.MergeInHeap(e.files.Tables[i].Dim, e.read[i].take())
+		if err != nil {
+			return nil, err
+		}
 		e.files.Tables[i].IDs, e.files.Tables[i].Weights = r.IDs, r.Values
 	}
 	return e.files, e.files.readGraph(ctx, b)
@@ -78,10 +82,10 @@ func newVersionBuilder(m *Manifest) (*versionBuilder, error) {
 			return nil, missingAveragingDecayError("table", t.Name)
 		}
 		e.files.Tables = append(e.files.Tables, Frozen{TableSpec: t.TableSpec})
-		e.layered, e.wholeIDs = append(e.layered, map[int]bool{}), append(e.wholeIDs, map[int][]uint64{})
+		e.layered = append(e.layered, map[int]bool{})
 	}
 	n := len(e.files.Tables)
-	e.old, e.whole, e.changes = make([]*sparse.Table, n), make([][]sparse.Rows, n), make([][]sparse.Rows, n)
+	e.old, e.read = make([]*sparse.Table, n), make([]runList, n)
 	for _, p := range m.Parts {
 		e.shards += len(p.Shards)
 	}
@@ -156,16 +160,13 @@ type versionBuilder struct {
 	examples uint64
 	shards   int
 
-	pack          bool // whether weights are packed to the precision of their table
-	onlyDiffering bool // whether to omit rows that are unchanged since the earlier snapshot
-	continues     bool // whether this snapshot is known to descend from the earlier snapshot that it is compared with
+	pack      bool // whether weights are packed to the precision of their table
+	continues bool // whether this snapshot is known to descend from the earlier snapshot that it is compared with
 
 	// The remaining fields are indexed by table.
-	old      []*sparse.Table    // rows of each table at an earlier snapshot
-	layered  []map[int]bool     // set of shards for which only the changed rows are read
-	changes  [][]sparse.Rows    // changed rows of the shards that are not read in full, oldest first
-	whole    [][]sparse.Rows    // rows of the shards that are read in full
-	wholeIDs []map[int][]uint64 // sorted ids of each shard that is read in full; set only if rows may have been deleted (see mayHaveDeletedRows)
+	old     []*sparse.Table // rows of each table at an earlier snapshot
+	layered []map[int]bool  // set of shards for which only the changed rows are read
+	read    []runList       // the rows that were read, oldest first
 }
 
 // examplesSinceAveraged returns the number of examples trained since an average was last caught up.
@@ -184,14 +185,41 @@ func (e *versionBuilder) Rows(shard, table int, ids []uint64, rows []float32) er
 		return nil
 	}
 	run, err := e.servingWeights(table, ids, rows)
-	if old := e.old[table]; err == nil && old != nil && e.onlyDiffering {
-		run = run.Differing(old)
+	if err != nil {
+		return err
 	}
-	if e.mayHaveDeletedRows(table) {
-		e.wholeIDs[table][shard] = append(e.wholeIDs[table][shard], ids...)
+	return e.read[table].add(run)
+}
+
+// spillBytes is the size from which a runList merges its runs in the heap into one, which then lies in a file.
+const spillBytes = 2 * mapped.MinBytes
+
+// runList collects the sorted runs of a table, and keeps at most spillBytes of them in the heap.
+type runList struct {
+	runs    []sparse.Run
+	spilled int   // number of runs at the start that are the results of merges
+	bytes   int64 // size of the other runs
+}
+
+func (l *runList) add(r sparse.Rows) error {
+	l.runs = append(l.runs, r.Run())
+	if l.bytes += r.Bytes(); l.bytes < spillBytes {
+		return nil
 	}
-	e.whole[table] = append(e.whole[table], run)
-	return err
+	merged, err := sparse.Merge(r.Dim, l.runs[l.spilled:], nil)
+	if err != nil {
+		return err
+	}
+	l.runs = append(slices.Delete(l.runs, l.spilled, len(l.runs)), merged)
+	l.spilled, l.bytes = len(l.runs), 0
+	return nil
+}
+
+// take returns the runs, and empties the list.
+func (l *runList) take() []sparse.Run {
+	runs := l.runs
+	*l = runList{}
+	return runs
 }
 
 // servingWeights returns a copy of the weights to serve, extracted from rows of a snapshot's table.

@@ -231,12 +231,6 @@ const contentType = "application/octet-stream"
 
 // readBlobWithLimit returns the contents of a blob. It returns tidemill.ErrCorrupt if the blob's size in bytes exceeds the limit.
 func readBlobWithLimit(ctx context.Context, b *blob.Bucket, name string, limit int64) ([]byte, error) {
-	return readBlobInto(ctx, b, name, limit, func(n int64) []byte { return make([]byte, n) }, nil)
-}
-
-// readBlobInto is like readBlobWithLimit, but calls into to obtain a buffer of the blob's size. If piece is not nil, it is called
-// after each read of at most pieceBytes, with the bytes just read.
-func readBlobInto(ctx context.Context, b *blob.Bucket, name string, limit int64, into func(n int64) []byte, piece func([]byte)) ([]byte, error) {
 	r, err := download.Open(ctx, b, name)
 	if err != nil {
 		return nil, WrapStoreError("read", name, err)
@@ -245,21 +239,9 @@ func readBlobInto(ctx context.Context, b *blob.Bucket, name string, limit int64,
 	if r.Size() > limit {
 		return nil, CorruptError(name, "it has %d bytes, but at most %d are expected", r.Size(), limit)
 	}
-	data := into(r.Size())
-	size := len(data)
-	if piece != nil {
-		size = pieceBytes
-	}
-	for at := 0; at < len(data); {
-		part := data[at:min(at+size, len(data))]
-		n, err := io.ReadFull(r, part)
-		at += n
-		if err != nil {
-			return nil, WrapStoreError("read", name, err)
-		}
-		if piece != nil {
-			piece(part)
-		}
+	data := make([]byte, r.Size())
+	if _, err := io.ReadFull(r, data); err != nil {
+		return nil, WrapStoreError("read", name, err)
 	}
 	return data, nil
 }

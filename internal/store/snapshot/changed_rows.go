@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/quant"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
 // This file finds the rows that changed between two snapshots of a job. These rows are in those blobs of the newer
@@ -26,7 +28,7 @@ func BuildThinVersion(ctx context.Context, b *blob.Bucket, m *Manifest, prev *Ve
 		return nil, err
 	}
 	v := e.files
-	v.Thin, e.pack, e.onlyDiffering = true, true, true
+	v.Thin, e.pack = true, true
 	since := int64(0)
 	if prev != nil && prev.Thin && prev.Version.Model == m.Model && prev.Version.Lineage == m.Lineage && prev.Version.SpecHash == m.SpecHash {
 		since, v.stored = prev.Version.Snapshot, prev.stored
@@ -50,15 +52,19 @@ func BuildThinVersion(ctx context.Context, b *blob.Bucket, m *Manifest, prev *Ve
 
 // addChangedRowsLayer returns the table's previous layers with the changed rows as a new top layer.
 func (e *versionBuilder) addChangedRowsLayer(table int) (*sparse.Table, error) {
-	t, changes := e.old[table], e.mergedRows(table)
-	if len(changes.IDs)+len(changes.Gone) == 0 {
-		return t, nil
+	t := e.old[table]
+	changes, err := e.mergedRows(table)
+	if err == nil {
+		changes, err = changes.Differing(t)
 	}
-	t, err := t.Push(changes, sparse.HeapAllocator{})
+	if err != nil || changes.Entries() == 0 {
+		return t, err
+	}
+	t, err = t.Push(changes, nil)
 	if err == nil {
 		t, err = t.Compact()
 	}
-	if err == nil && t.Below() == nil && len(t.Top().IDs) == 0 { // all rows were deleted
+	if err == nil && t.Below() == nil && t.Top().Len() == 0 { // all rows were deleted
 		t = nil
 	}
 	return t, err
@@ -78,7 +84,13 @@ func RowChangesSince(ctx context.Context, b *blob.Bucket, m *Manifest, since int
 	}
 	changes := make([]sparse.Rows, len(e.old))
 	for i := range changes {
-		changes[i] = e.mergedRows(i)
+		run, err := e.mergedRows(i)
+		if err == nil {
+			changes[i], err = sparse.MergeInHeap(e.files.Tables[i].Dim, []sparse.Run{run})
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
 	return changes, nil
 }
@@ -183,7 +195,7 @@ func (e *versionBuilder) readChanges(ctx context.Context, b *blob.Bucket, m *Man
 	for i := range parts {
 		parts[i].Blobs = nil
 		for _, info := range m.Parts[i].Blobs {
-			if info.Kind != KindTable && info.Kind != KindRemoved {
+			if !info.holdsRows() {
 				parts[i].Blobs = append(parts[i].Blobs, info)
 				continue
 			}
@@ -218,8 +230,7 @@ func (e *versionBuilder) readChanges(ctx context.Context, b *blob.Bucket, m *Man
 			} else if run, err = e.servingWeights(table, p.ids, p.rows); err != nil {
 				return err
 			}
-			e.changes[table] = append(e.changes[table], run)
-			return nil
+			return e.read[table].add(run)
 		})
 		if err != nil {
 			return err
@@ -231,9 +242,15 @@ func (e *versionBuilder) readChanges(ctx context.Context, b *blob.Bucket, m *Man
 // forEachTableBatch verifies a table blob of a snapshot, and calls f with each record batch of the shards in info.Shards. The
 // page is reused between calls.
 func forEachTableBatch(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f func(p *decodedTableBatch) error) error {
-	l := newTableBlobLayer(info, func(ctx context.Context) ([]byte, error) { return readVerifiedBlob(ctx, b, info) })
+	l := newTableBlobLayer(info, func(ctx context.Context) (fetchedBlob, error) { return fetchSnapshotBlob(ctx, b, info) })
+	defer runtime.KeepAlive(l)
+	return mapped.Guard(func() error { return l.forEachBatch(ctx, t, f) })
+}
+
+// forEachBatch implements forEachTableBatch.
+func (l *tableBlobLayer) forEachBatch(ctx context.Context, t TableLayout, f func(p *decodedTableBatch) error) error {
 	var page decodedTableBatch
-	for _, shard := range info.Shards {
+	for _, shard := range l.info.Shards {
 		file, err := l.open(ctx, t, shard)
 		if err != nil {
 			return err
@@ -251,16 +268,18 @@ func forEachTableBatch(ctx context.Context, b *blob.Bucket, info Blob, t TableLa
 }
 
 // mergedRows returns the rows read for a table as one sorted run, together with the ids deleted since the earlier snapshot.
-func (e *versionBuilder) mergedRows(table int) sparse.Rows {
-	dim := e.files.Tables[table].Dim
-	changes := sparse.MergeSortedRuns(dim, e.changes[table], sparse.HeapAllocator{})
-	e.changes[table] = nil
-	if e.onlyDiffering {
-		changes = changes.Differing(e.old[table])
+func (e *versionBuilder) mergedRows(table int) (sparse.Run, error) {
+	run, err := sparse.Merge(e.files.Tables[table].Dim, e.read[table].take(), nil)
+	if err != nil {
+		return run, err
 	}
-	runs := append(e.whole[table], changes, sparse.Rows{Dim: dim, Gone: e.deletedIDs(table)})
-	e.whole[table], e.wholeIDs[table] = nil, nil
-	return sparse.MergeSortedRuns(dim, runs, sparse.HeapAllocator{})
+	var gone []uint64
+	err = run.Use(func(now sparse.Rows) error {
+		gone = append(e.deletedIDs(table, now.IDs), now.Gone...)
+		return nil
+	})
+	slices.Sort(gone)
+	return run.WithGone(slices.Compact(gone)), err
 }
 
 // mayHaveDeletedRows reports whether rows of the earlier snapshot's table may be missing from this snapshot. If this snapshot
@@ -269,9 +288,9 @@ func (e *versionBuilder) mayHaveDeletedRows(table int) bool {
 	return e.old[table] != nil && (!e.continues || e.layout.Tables[table].Uses)
 }
 
-// deletedIDs returns, in ascending order, the ids of the rows that were deleted since the earlier snapshot from shards
-// that were rewritten in full.
-func (e *versionBuilder) deletedIDs(table int) (gone []uint64) {
+// deletedIDs returns the ids of the rows that were deleted since the earlier snapshot from shards that were rewritten in
+// full. It may list an id twice. now holds the ids of the rows that were read, in ascending order.
+func (e *versionBuilder) deletedIDs(table int, now []uint64) (gone []uint64) {
 	old, layered := e.old[table], make([]bool, e.shards)
 	for s := range layered {
 		layered[s] = e.layered[table][s]
@@ -279,22 +298,19 @@ func (e *versionBuilder) deletedIDs(table int) (gone []uint64) {
 	if !e.mayHaveDeletedRows(table) || !slices.Contains(layered, false) {
 		return nil
 	}
-	for _, l := range old.Layers() {
-		next := make([]int, e.shards) // for each shard, the position of the next id to compare in its sorted list (wholeIDs)
-		for _, id := range l.Top().IDs {
-			s := sparse.ShardOf(id, e.shards)
-			if layered[s] {
+	for ids := range old.IDs() {
+		next := 0 // position in now of the next id to compare
+		for _, id := range ids {
+			if layered[sparse.ShardOf(id, e.shards)] {
 				continue
 			}
-			now := e.wholeIDs[table][s]
-			for next[s] < len(now) && now[next[s]] < id {
-				next[s]++
+			for next < len(now) && now[next] < id {
+				next++
 			}
-			if (next[s] == len(now) || now[next[s]] != id) && old.Has(id) {
+			if (next == len(now) || now[next] != id) && old.Has(id) {
 				gone = append(gone, id)
 			}
 		}
 	}
-	slices.Sort(gone)
-	return slices.Compact(gone)
+	return gone
 }

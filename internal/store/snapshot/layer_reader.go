@@ -1,31 +1,36 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
 // tableBlobLayer is one blob of a table. Its rows override those of earlier layers.
 type tableBlobLayer struct {
 	info  Blob
-	fetch func(ctx context.Context) ([]byte, error) // returns the blob's verified bytes
+	fetch func(ctx context.Context) (fetchedBlob, error) // returns the blob's verified bytes
 
 	// lock guards the fields below; a goroutine acquires it by sending. It is a channel rather than a mutex so that
 	// testing/synctest sees waiting goroutines as blocked.
 	lock         chan struct{}
 	unreadShards int // number of requested shards in this layer that have not been read yet
 	file         *arrowFileReader
+	memory       *mapped.File // holds the bytes of file, unless they lie in the heap
 	// batches maps each shard to the indexes of its record batches. It is nil until the file is open.
 	batches map[int][]int
 }
 
-func newTableBlobLayer(info Blob, fetch func(ctx context.Context) ([]byte, error)) *tableBlobLayer {
+func newTableBlobLayer(info Blob, fetch func(ctx context.Context) (fetchedBlob, error)) *tableBlobLayer {
 	return &tableBlobLayer{info: info, fetch: fetch, lock: make(chan struct{}, 1)}
 }
 
@@ -58,7 +63,7 @@ func (r *tableReader) read(ctx context.Context, want func(int) bool, n int) erro
 	some := func(ctx context.Context) error {
 		m := shardReader{tableReader: r}
 		for i := next.Add(1) - 1; i < int64(len(shards)); i = next.Add(1) - 1 {
-			if err := m.read(ctx, shards[i], counts[shards[i]]); err != nil {
+			if err := mapped.Guard(func() error { return m.read(ctx, shards[i], counts[shards[i]]) }); err != nil {
 				return err
 			}
 		}
@@ -77,35 +82,60 @@ func (r *tableReader) read(ctx context.Context, want func(int) bool, n int) erro
 // shardReader reads shards one after another, reusing its buffers.
 type shardReader struct {
 	*tableReader
-	files []shardLayerFile    // files that hold the current shard, oldest first
-	page  decodedTableBatch   // current batch of the lowest layer
-	upper []decodedTableBatch // decoded batches of the upper layers, oldest first
-	refs  []upperLayerRowRef
-	ids   []uint64 // ids of the merged rows that are waiting to be delivered
-	rows  []float32
+	cursors []layerCursor // one for each file that holds the current shard, oldest first
+	ids     []uint64      // ids of the merged rows that are waiting to be delivered
+	rows    []float32
 }
 
 // shardLayerFile is a layer's open file, with the indexes of one shard's record batches.
 type shardLayerFile struct {
 	info    *Blob
 	file    *arrowFileReader
+	memory  *mapped.File // keeps the bytes of file mapped
 	batches []int
 }
 
-// upperLayerRowRef locates a row in shardReader.upper.
-type upperLayerRowRef struct {
-	id          uint64
-	page, index int32
+// layerCursor is a position in the rows of one shard in one layer.
+type layerCursor struct {
+	shardLayerFile // its batches are those that are not decoded yet
+
+	page decodedTableBatch
+	at   int // index of the current row in page; past its end if the layer has no more rows
 }
 
-func (r *shardReader) read(ctx context.Context, shard int, layers []*tableBlobLayer) error {
-	r.files = r.files[:0]
-	for _, l := range layers {
-		o, err := l.open(ctx, r.t, shard)
-		if err != nil {
+func (c *layerCursor) done() bool { return c.at >= len(c.page.ids) }
+
+// skip moves the cursor by n rows of its page, and decodes the next batch at the end of the page.
+func (c *layerCursor) skip(n int, t TableLayout) error {
+	if c.at += n; !c.done() || len(c.batches) == 0 {
+		return nil
+	}
+	earlier := c.page.ids
+	if err := c.decode(&c.page, c.batches[0], t); err != nil {
+		return err
+	}
+	c.batches, c.at = c.batches[1:], 0
+	if len(earlier) > 0 && c.page.ids[0] <= earlier[len(earlier)-1] {
+		return CorruptError(c.info.Name, "rows of shard %d are out of order", c.page.shard)
+	}
+	return nil
+}
+
+func (r *shardReader) read(ctx context.Context, shard int, layers []*tableBlobLayer) (err error) {
+	r.cursors = slices.Grow(r.cursors[:0], len(layers))[:len(layers)] // earlier cursors keep their row buffers
+	defer func() {
+		for i := range r.cursors { // up to here, the cursors keep the files mapped
+			r.cursors[i].shardLayerFile, r.cursors[i].page.ids, r.cursors[i].at = shardLayerFile{}, nil, 0
+		}
+	}()
+	for i, l := range layers {
+		c := &r.cursors[i]
+		if c.shardLayerFile, err = l.open(ctx, r.t, shard); err != nil {
 			return err
 		}
-		r.files = append(r.files, o)
+		if err := c.skip(0, r.t); err != nil {
+			return err
+		}
 	}
 	if err := r.deliverShard(ctx, shard); err != nil {
 		return err
@@ -121,7 +151,7 @@ func (l *tableBlobLayer) markShardRead() {
 	l.lock <- struct{}{}
 	defer func() { <-l.lock }()
 	if l.unreadShards--; l.unreadShards == 0 {
-		l.file, l.batches = nil, nil
+		l.file, l.memory, l.batches = nil, nil, nil
 	}
 }
 
@@ -134,20 +164,21 @@ func (l *tableBlobLayer) open(ctx context.Context, t TableLayout, shard int) (sh
 			return shardLayerFile{}, err
 		}
 	}
-	return shardLayerFile{&l.info, l.file, l.batches[shard]}, nil
+	return shardLayerFile{&l.info, l.file, l.memory, l.batches[shard]}, nil
 }
 
 // buildIndex fetches the file, finds the batches of each shard, and checks the row counts against the manifest.
 func (l *tableBlobLayer) buildIndex(ctx context.Context, t TableLayout) error {
-	data, err := l.fetch(ctx)
+	got, err := l.fetch(ctx)
 	if err != nil {
 		return err
 	}
+	l.memory = got.file
 	want := tableSchema(t)
 	if l.info.Kind == KindRemoved {
 		want = deletedRowsSchema(t.Name)
 	}
-	if l.file, err = openArrowFile(data, want); err != nil {
+	if l.file, err = openArrowFile(got.data, want); err != nil {
 		return CorruptError(l.info.Name, "%v", err)
 	}
 	batches := map[int][]int{}
@@ -200,114 +231,85 @@ func (l *shardLayerFile) decode(p *decodedTableBatch, i int, t TableLayout) erro
 	return nil
 }
 
-// deliverShard delivers one shard's rows from its files.
+// deliverShard merges the rows of the cursors, and delivers them.
 func (r *shardReader) deliverShard(ctx context.Context, shard int) error {
-	if err := r.mergeUpperLayers(); err != nil {
-		return err
+	if low := r.cursors[0].info; low.Kind == KindRemoved {
+		return CorruptError(low.Name, "it deletes rows of shard %d, but no earlier file has rows of that shard", shard)
 	}
-	low, t := r.files[0], r.t
-	if low.info.Kind == KindRemoved {
-		return CorruptError(low.info.Name, "it deletes rows of shard %d, but no earlier file has rows of that shard", shard)
-	}
-	width, limit := t.Width(), rowsPerRecordBatch(t.Width())
+	width, limit := r.t.Width(), rowsPerRecordBatch(r.t.Width())
 	r.ids, r.rows = r.ids[:0], r.rows[:0]
-	flush := func() error {
-		if len(r.ids) == 0 {
-			return nil
+	for {
+		c, n := nextRows(r.cursors, limit-len(r.ids))
+		if c == nil {
+			return r.flush(ctx, shard)
 		}
-		err := r.sink.Rows(shard, r.table, r.ids, r.rows)
-		r.ids, r.rows = r.ids[:0], r.rows[:0]
-		return err
-	}
-	put := func(id uint64, row []float32) error {
-		r.ids, r.rows = append(r.ids, id), append(r.rows, row...)
-		if len(r.ids) == limit {
-			return flush()
-		}
-		return nil
-	}
-	// upTo delivers the upper layers' rows up to and including id, or all of them if end is set. It reports whether an
-	// upper layer has an entry for id.
-	next := 0
-	upTo := func(id uint64, end bool) (bool, error) {
-		for ; next < len(r.refs) && (end || r.refs[next].id <= id); next++ {
-			ref := r.refs[next]
-			if rows := r.upper[ref.page].rows; rows != nil {
-				if err := put(ref.id, rows[int(ref.index)*width:(int(ref.index)+1)*width]); err != nil {
-					return false, err
-				}
-			}
-			if !end && ref.id == id {
-				next++
-				return true, nil
+		ids := c.page.ids[c.at:][:n]
+		var err error
+		switch {
+		case c.page.rows == nil: // the layer deletes these rows
+		case n == len(c.page.ids) && len(r.ids) == 0: // a whole batch needs no copy
+			err = cmp.Or(ctx.Err(), r.sink.Rows(shard, r.table, ids, c.page.rows))
+		default:
+			r.ids, r.rows = append(r.ids, ids...), append(r.rows, c.page.rows[c.at*width:][:n*width]...)
+			if len(r.ids) == limit {
+				err = r.flush(ctx, shard)
 			}
 		}
-		return false, nil
-	}
-	var last uint64
-	for k, i := range low.batches {
-		if err := ctx.Err(); err != nil {
+		if err != nil {
 			return err
 		}
-		if err := low.decode(&r.page, i, t); err != nil {
+		if err := r.skipRows(c, n); err != nil {
 			return err
 		}
-		if k > 0 && r.page.ids[0] <= last {
-			return CorruptError(low.info.Name, "rows of shard %d are out of order", shard)
-		}
-		last = r.page.ids[len(r.page.ids)-1]
-		if len(r.refs) == 0 {
-			if err := r.sink.Rows(shard, r.table, r.page.ids, r.page.rows); err != nil {
-				return err
-			}
-			continue
-		}
-		for j, id := range r.page.ids {
-			over, err := upTo(id, false)
-			if err == nil && !over {
-				err = put(id, r.page.rows[j*width:(j+1)*width])
-			}
-			if err != nil {
-				return err
-			}
-		}
 	}
-	if _, err := upTo(0, true); err != nil {
-		return err
-	}
-	return flush()
 }
 
-// mergeUpperLayers decodes the upper layers, and fills r.refs with the newest row for each id, sorted by id.
-func (r *shardReader) mergeUpperLayers() error {
-	r.refs = r.refs[:0]
-	pages := 0
-	for _, l := range r.files[1:] {
-		for _, i := range l.batches {
-			if pages == len(r.upper) {
-				r.upper = append(r.upper, decodedTableBatch{})
-			}
-			p := &r.upper[pages]
-			if err := l.decode(p, i, r.t); err != nil {
-				return err
-			}
-			for k, id := range p.ids {
-				r.refs = append(r.refs, upperLayerRowRef{id, int32(pages), int32(k)})
-			}
-			pages++
+// nextRows returns the newest cursor with the lowest id, or nil if all are done. It also returns how many of its rows, and at
+// most limit, come before the next id of another cursor.
+func nextRows(cursors []layerCursor, limit int) (first *layerCursor, n int) {
+	var lowest, second uint64 = math.MaxUint64, math.MaxUint64
+	for i := range cursors {
+		c := &cursors[i]
+		if c.done() {
+			continue
+		}
+		if id := c.page.ids[c.at]; id <= lowest {
+			first, lowest, second = c, id, lowest
+		} else {
+			second = min(second, id)
 		}
 	}
-	slices.SortFunc(r.refs, func(a, b upperLayerRowRef) int {
-		switch {
-		case a.id != b.id && a.id < b.id:
-			return -1
-		case a.id != b.id:
-			return 1
+	if first == nil {
+		return nil, 0
+	}
+	ids := first.page.ids[first.at:]
+	for n = 1; n < min(limit, len(ids)) && ids[n] < second; {
+		n++
+	}
+	return first, n
+}
+
+// skipRows moves a cursor by n rows, and the older cursors past the row that the first of them replaces.
+func (r *shardReader) skipRows(newest *layerCursor, n int) error {
+	id := newest.page.ids[newest.at]
+	for i := 0; &r.cursors[i] != newest; i++ {
+		if c := &r.cursors[i]; !c.done() && c.page.ids[c.at] == id {
+			if err := c.skip(1, r.t); err != nil {
+				return err
+			}
 		}
-		return int(b.page) - int(a.page)
-	})
-	r.refs = slices.CompactFunc(r.refs, func(a, b upperLayerRowRef) bool { return a.id == b.id })
-	return nil
+	}
+	return newest.skip(n, r.t)
+}
+
+// flush delivers the merged rows that are waiting.
+func (r *shardReader) flush(ctx context.Context, shard int) error {
+	if err := ctx.Err(); err != nil || len(r.ids) == 0 {
+		return err
+	}
+	err := r.sink.Rows(shard, r.table, r.ids, r.rows)
+	r.ids, r.rows = r.ids[:0], r.rows[:0]
+	return err
 }
 
 // decodedTableBatch is one decoded record batch of a table. Its buffer is reused for the next batch. rows is nil if the batch

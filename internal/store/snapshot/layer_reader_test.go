@@ -271,7 +271,7 @@ func FuzzLayers(f *testing.F) {
 			if removed {
 				info.Kind = KindRemoved
 			}
-			return newTableBlobLayer(info, func(context.Context) ([]byte, error) { return data, nil })
+			return newTableBlobLayer(info, func(context.Context) (fetchedBlob, error) { return fetchedBlob{data: data}, nil })
 		}
 		r := tableReader{t: s.layout.Tables[0], layers: []*tableBlobLayer{one("lower", lower, n, false), one("upper", upper, k, removed)}, sink: newCollector(s.layout, 1)}
 		err := r.read(ctx, all, 1)

@@ -24,7 +24,7 @@ type prefetcher struct {
 type prefetchItem struct {
 	claimed  atomic.Bool
 	ready    chan struct{} // closed once data or err is set
-	data     []byte
+	data     fetchedBlob
 	err      error
 	reserved int64 // bytes of the budget that this blob occupies
 }
@@ -45,7 +45,7 @@ func (s *prefetcher) fetch(ctx context.Context, i int, reserved int64) bool {
 		return false
 	}
 	it.reserved = reserved
-	it.data, it.err = readVerifiedBlob(ctx, s.bucket, s.blobs[i])
+	it.data, it.err = fetchSnapshotBlob(ctx, s.bucket, s.blobs[i])
 	close(it.ready)
 	return true
 }
@@ -71,16 +71,16 @@ func (s *prefetcher) fetchAhead(ctx context.Context) error {
 }
 
 // takeBlob returns the bytes of blob i, which the caller then owns.
-func (s *prefetcher) takeBlob(ctx context.Context, i int) ([]byte, error) {
+func (s *prefetcher) takeBlob(ctx context.Context, i int) (fetchedBlob, error) {
 	s.fetch(ctx, i, 0)
 	it := &s.items[i]
 	select {
 	case <-it.ready:
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return fetchedBlob{}, ctx.Err()
 	}
 	s.budget.Release(it.reserved)
 	data := it.data
-	it.data, it.reserved = nil, 0
+	it.data, it.reserved = fetchedBlob{}, 0
 	return data, it.err
 }

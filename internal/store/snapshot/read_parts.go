@@ -41,6 +41,7 @@ const (
 // sink has incomplete state.
 //
 // ReadParts holds up to 64 MiB of prefetched blobs in memory, plus the current table's blobs for the shards being read.
+// Large blobs of tables lie in mapped files, and only one record batch of each is decoded at a time.
 func ReadParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want func(shard int) bool, sink StateSink) error {
 	return readParts(ctx, b, parts, l, want, sink, 1)
 }
@@ -80,14 +81,14 @@ func deliverBlobsToSink(ctx context.Context, s *prefetcher, l Layout, want func(
 	wanted := s.blobs
 	tables := make([][]*tableBlobLayer, len(l.Tables))
 	for i, info := range wanted {
-		if info.Kind != KindTable && info.Kind != KindRemoved {
+		if !info.holdsRows() {
 			continue
 		}
 		table := slices.IndexFunc(l.Tables, func(t TableLayout) bool { return t.Name == info.Table })
 		if table < 0 {
 			return CorruptError(info.Name, "it holds table %q, which the layout lacks", TruncateText(info.Table))
 		}
-		tables[table] = append(tables[table], newTableBlobLayer(info, func(ctx context.Context) ([]byte, error) { return s.takeBlob(ctx, i) }))
+		tables[table] = append(tables[table], newTableBlobLayer(info, func(ctx context.Context) (fetchedBlob, error) { return s.takeBlob(ctx, i) }))
 	}
 	for table, layers := range tables {
 		r := tableReader{t: l.Tables[table], table: table, layers: layers, sink: sink}
@@ -96,14 +97,14 @@ func deliverBlobsToSink(ctx context.Context, s *prefetcher, l Layout, want func(
 		}
 	}
 	for i, info := range wanted {
-		if info.Kind == KindTable || info.Kind == KindRemoved {
+		if info.holdsRows() {
 			continue
 		}
-		data, err := s.takeBlob(ctx, i)
+		got, err := s.takeBlob(ctx, i)
 		if err != nil {
 			return err
 		}
-		if err := decodeBlobToSink(ctx, info, data, l, want, sink); err != nil {
+		if err := decodeBlobToSink(ctx, info, got.data, l, want, sink); err != nil {
 			return err
 		}
 	}
@@ -153,7 +154,7 @@ func decodeBlobToSink(ctx context.Context, info Blob, data []byte, l Layout, wan
 		if table < 0 {
 			return CorruptError(info.Name, "it holds table %q, which the layout lacks", TruncateText(info.Table))
 		}
-		layers := []*tableBlobLayer{newTableBlobLayer(info, func(context.Context) ([]byte, error) { return data, nil })}
+		layers := []*tableBlobLayer{newTableBlobLayer(info, func(context.Context) (fetchedBlob, error) { return fetchedBlob{data: data}, nil })}
 		r := tableReader{t: l.Tables[table], table: table, layers: layers, sink: sink}
 		return r.read(ctx, want, 1)
 	case KindDense:

@@ -1,7 +1,9 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/quant"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
 // This file writes and reads the tables of thin versions. A thin version stores each table as a stack of layers, and
@@ -64,6 +67,30 @@ func (v *VersionManifest) checkLayers() error {
 	return nil
 }
 
+// tableLayers returns the layers in which a version's tables are loaded. If the version stores its tables whole, each is one
+// layer, unless they are too small to be shared.
+func (v *VersionManifest) tableLayers() []Layer {
+	if v.Format == ThinFormat || v.TableBytes() < LargeTables {
+		return v.Layers
+	}
+	var layers []Layer
+	for _, t := range v.Tables {
+		blobs := slices.DeleteFunc(slices.Clone(v.Blobs), func(b Blob) bool { return b.Kind != KindTable || b.Table != t.Name })
+		if len(blobs) > 0 {
+			layers = append(layers, Layer{Table: t.Name, Version: v.Version.Number, Blobs: blobs})
+		}
+	}
+	return layers
+}
+
+// bytes returns the size of the layer's files.
+func (l *Layer) bytes() (n int64) {
+	for _, info := range l.Blobs {
+		n += info.Bytes
+	}
+	return n
+}
+
 // writeLayers writes the layers of v that are not yet stored. It returns a description of every layer. tops[i] is the
 // sparse.Table that has layers[i] as its top layer.
 func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers []Layer, tops []*sparse.Table, err error) {
@@ -73,13 +100,13 @@ func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers 
 	for i, t := range v.Tables {
 		for _, top := range t.Stack.Layers() {
 			l, stored := v.stored[top]
-			if !stored {
-				l = v.startLayer(gctx, g, to, i, top.Top())
+			if !stored && err == nil {
+				l, err = v.startLayer(gctx, g, to, i, top.Top())
 			}
 			layers, tops = append(layers, l), append(tops, top)
 		}
 	}
-	if err := g.Wait(); err != nil {
+	if err := cmp.Or(g.Wait(), err); err != nil {
 		return nil, nil, err
 	}
 	to.sums.finish()
@@ -88,46 +115,55 @@ func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers 
 
 // startLayer starts goroutines in g that write a new layer. The blobs of the result are complete once g.Wait and
 // to.sums.finish have returned.
-func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to bucketAndHasher, table int, r sparse.Rows) Layer {
-	spec := v.Tables[table].TableSpec
+func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to bucketAndHasher, table int, run sparse.Run) (Layer, error) {
+	spec, format := v.Tables[table].TableSpec, run.Format()
 	l := Layer{Table: spec.Name, Version: v.Version.Number}
-	if r.Format != quant.Float32 {
-		l.Values = quant.FormatNames()[r.Format]
+	if format != quant.Float32 {
+		l.Values = quant.FormatNames()[format]
 	}
-	words := r.Words()
+	words := format.Words(spec.Dim)
 	rowBytes := int64(8 + 4*words)
-	rowsPerFile := int(max(1, bytesPerFile(int64(len(r.IDs))*rowBytes, layerFileBytes)/rowBytes))
+	rowsPerFile := int(max(1, bytesPerFile(int64(run.Len())*rowBytes, layerFileBytes)/rowBytes))
 	// Two trainers may write the same layer, and divide it differently. Their files must then have different names.
 	h := xxh3.NewSeed(uint64(rowsPerFile))
-	h.Write(arrow.Uint64Traits.CastToBytes(r.IDs))
-	h.Write(arrow.Float32Traits.CastToBytes(r.Values))
-	h.Write(arrow.Uint64Traits.CastToBytes(r.Gone))
+	err := run.Use(func(r sparse.Rows) error {
+		h.Write(arrow.Uint64Traits.CastToBytes(r.IDs))
+		h.Write(arrow.Float32Traits.CastToBytes(r.Values))
+		h.Write(arrow.Uint64Traits.CastToBytes(r.Gone))
+		return nil
+	})
+	if err != nil {
+		return l, err
+	}
 	prefix := fmt.Sprintf("%s%s-%016x-table-%02d-%s", LayerPrefix(v.Version.Model), Number(l.Version), h.Sum64(), table, sanitizeTableName(spec.Name))
 
-	rows, gone := slices.Collect(slices.Chunk(r.IDs, rowsPerFile)), slices.Collect(slices.Chunk(r.Gone, layerFileBytes/8))
-	l.Blobs = make([]Blob, len(rows)+len(gone))
-	for k, ids := range rows {
+	rowFiles, gone := (run.Len()+rowsPerFile-1)/rowsPerFile, slices.Collect(slices.Chunk(run.Gone(), layerFileBytes/8))
+	l.Blobs = make([]Blob, rowFiles+len(gone))
+	for k := range rowFiles {
 		info := &l.Blobs[k]
 		*info = Blob{Name: fmt.Sprintf("%s-%d.arrow", prefix, k), Kind: KindTable, Table: spec.Name}
-		part := sparse.Rows{Dim: r.Dim, Format: r.Format, IDs: ids, Values: r.Values[k*rowsPerFile*words:][:len(ids)*words]}
+		first, end := k*rowsPerFile, min((k+1)*rowsPerFile, run.Len())
 		g.Go(func() error {
-			out := newArrowBlobWriter(ctx, to, versionTableSchema(spec, r.Format), info)
-			return out.close(writeRows(out, part))
+			out := newArrowBlobWriter(ctx, to, versionTableSchema(spec, format), info)
+			return out.close(run.Use(func(r sparse.Rows) error {
+				r.IDs, r.Values = r.IDs[first:end], r.Values[first*words:end*words]
+				return writeRows(out, r)
+			}))
 		})
 	}
 	for k, ids := range gone {
-		info := &l.Blobs[len(rows)+k]
+		info := &l.Blobs[rowFiles+k]
 		*info = Blob{Name: fmt.Sprintf("%s-removed-%d.arrow", prefix, k), Kind: KindRemoved, Table: spec.Name}
 		g.Go(func() error {
 			out := newArrowBlobWriter(ctx, to, layerDeletedIDsSchema(spec.Name), info)
 			return out.close(out.writeBatch(-1, uint64Array(ids)))
 		})
 	}
-	return l
+	return l, nil
 }
 
 // readLayer reads and verifies a layer, and returns the table that results from stacking it on the given lower layers.
-func readLayer(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, l *Layer, below *sparse.Table, pause func()) (*sparse.Table, error) {
+func readLayer(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, l *Layer, below *sparse.Table, pause sparse.Pause) (*sparse.Table, error) {
 	var rows, gone int
 	begin := make([]int, len(l.Blobs))
 	for i, info := range l.Blobs {
@@ -139,23 +175,25 @@ func readLayer(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, l *
 		*n += int(info.Rows)
 	}
 	format, _ := quant.Parse(l.Values)
-	mem := sparse.HeapAllocator{Pause: pause}
-	r := sparse.NewRows(spec.Dim, format, rows, mem)
-	r.Gone = make([]uint64, gone)
-	err := forEachVerifiedBlob(ctx, b, l.Blobs, &Beside{Memory: new(Memory), Pause: pause}, func(i int, data []byte) error {
+	run, err := sparse.NewRun(spec.Dim, format, rows)
+	if err != nil {
+		return nil, err
+	}
+	run = run.WithGone(make([]uint64, gone))
+	err = forEachVerifiedBlob(ctx, b, l.Blobs, pause, func(i int, data []byte) error {
 		if l.Blobs[i].Kind == KindRemoved {
-			return decodeLayerDeletedIDs(r.Gone[begin[i]:][:l.Blobs[i].Rows], spec.Name, data)
+			return decodeLayerDeletedIDs(run.Gone()[begin[i]:][:l.Blobs[i].Rows], spec.Name, data)
 		}
-		return decodeRows(r, spec, l.Blobs[i], data, begin[i], mem)
+		return run.Use(func(r sparse.Rows) error { return decodeRows(r, spec, l.Blobs[i], data, begin[i], pause) })
 	})
 	if err != nil {
 		return nil, err
 	}
-	top, err := below.Push(r, mem)
-	if err != nil {
+	top, err := below.Push(run, pause)
+	if err != nil && !errors.Is(err, tidemill.ErrFull) && !errors.Is(err, mapped.ErrDisk) {
 		return nil, CorruptError(l.Blobs[0].Name, "%v", err)
 	}
-	return top, nil
+	return top, err
 }
 
 // decodeLayerDeletedIDs fills dst with the ids of a file of KindRemoved.

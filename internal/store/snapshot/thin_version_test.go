@@ -19,6 +19,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/quant"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/system/mapped"
+	"github.com/tidemill/tidemill/internal/system/mapped/mappedtest"
 )
 
 // changingJob commits snapshots of one table whose rows change, expire and come back.
@@ -125,6 +127,17 @@ func sameRows(a, b *Frozen) bool {
 // of an unfinished version behind. Applying RowChangesSince to the previous version gives the same bits too.
 func TestThinVersionsEqualWholeOnes(t *testing.T) {
 	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 8, 40))
+	checkThinVersionsEqualWholeOnes(t)
+}
+
+// The same holds if the blobs of snapshots and the layers of versions lie in mapped files.
+func TestMappedVersionsEqualWholeOnes(t *testing.T) {
+	mappedtest.Use(t, mapped.Config{MinBytes: 4 << 10})
+	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 4, 20))
+	checkThinVersionsEqualWholeOnes(t)
+}
+
+func checkThinVersionsEqualWholeOnes(t *testing.T) {
 	withLimits(t, CompactionLimits{Layers: 6, Spread: 2, Slack: 1 << 20, Merged: 1})
 	shared, packed := 0, 0
 	rapid.Check(t, func(r *rapid.T) {
@@ -151,9 +164,11 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 			if prev != nil {
 				changes, err := RowChangesSince(ctx, b, m, prev.Version.Snapshot, []*sparse.Table{prev.Tables[0].Stack})
 				check(err)
-				bridged, err := prev.Tables[0].Stack.Push(changes[0], sparse.HeapAllocator{})
+				bridged, err := prev.Tables[0].Stack.Push(changes[0].Run(), nil)
 				check(err)
-				if got := bridged.Flat(6); !sameRows(&Frozen{IDs: got.IDs, Weights: got.Values}, &want.Tables[0]) {
+				got, err := bridged.Flat(6)
+				check(err)
+				if !sameRows(&Frozen{IDs: got.IDs, Weights: got.Values}, &want.Tables[0]) {
 					r.Fatalf("version %d with the changes since is not snapshot %d", number-1, m.Number)
 				}
 			}
@@ -265,8 +280,9 @@ func TestCacheSharesLayers(t *testing.T) {
 	first, err := c.Read(ctx, b, "model", 1)
 	must(t, err)
 	must(t, b.Delete(ctx, m.Layers[0].Blobs[0].Name))
-	if missing := c.Missing(m); missing > m.Written() {
-		t.Errorf("%d bytes are missing, and version 2 wrote %d", missing, m.Written())
+	free := func() (int64, bool) { return m.Written(), true }
+	if lacking, all := c.CheckSpace(m, free), new(Cache).CheckSpace(m, free); lacking != nil || !errors.Is(all, tidemill.ErrFull) {
+		t.Errorf("with space for the new layer: %v; without a cache: %v", lacking, all)
 	}
 	second, err := c.Read(ctx, b, "model", 2)
 	must(t, err)
@@ -279,21 +295,112 @@ func TestCacheSharesLayers(t *testing.T) {
 	}
 }
 
-// If a version is stored in full and with a delta, the cache builds its tables on those of the delta's base version.
-func TestCacheUsesDeltas(t *testing.T) {
+// A rollback verifies the small layers that are loaded, and reads nothing of the large ones.
+func TestLoadedLargeLayersAreNotRead(t *testing.T) {
+	b, m := thinVersions(t)
+	large := testVersion(3)
+	r := sparse.Rows{Dim: 2, IDs: make([]uint64, mapped.MinBytes/16), Values: make([]float32, mapped.MinBytes/8)}
+	for i := range r.IDs {
+		r.IDs[i] = uint64(i)
+	}
+	stack, err := (*sparse.Table)(nil).Push(r.Run(), nil)
+	must(t, err)
+	large.Thin, large.Tables = true, []Frozen{{TableSpec: tidemill.TableSpec{Name: "large", Dim: 2}, Stack: stack}}
+	var c Cache
+	must(t, c.Write(ctx, b, large))
+	small, err := c.Read(ctx, b, "model", 2)
+	must(t, err)
+	must(t, b.Delete(ctx, large.stored[stack].Blobs[0].Name))
+	must(t, b.Delete(ctx, m.Layers[1].Blobs[0].Name))
+	if got, err := c.ReadAndVerify(ctx, b, "model", 3); err != nil || got.Tables[0].Stack != stack {
+		t.Errorf("the large layer was read: %v", err)
+	}
+	if _, err := c.ReadAndVerify(ctx, b, "model", 2); !errors.Is(err, tidemill.ErrCorrupt) {
+		t.Errorf("with a small layer missing: %v", err)
+	}
+	runtime.KeepAlive(small)
+}
+
+// A copy of a thin version under another model's name is thin too, and needs no file of the original.
+func TestDetachedCopy(t *testing.T) {
+	b, m := thinVersions(t)
+	want, err := ReadVersion(ctx, b, "model", 2)
+	must(t, err)
+	v, err := new(Cache).Read(ctx, b, "model", 2)
+	must(t, err)
+	v.Detach()
+	v.Version.Model = "other"
+	must(t, WriteVersion(ctx, b, v))
+	for _, info := range m.Files() {
+		must(t, b.Delete(ctx, info.Name))
+	}
+	got, err := ReadVersion(ctx, b, "other", 2)
+	must(t, err)
+	m, err = ReadVersionManifest(ctx, b, "other", 2)
+	must(t, err)
+	if m.Format != ThinFormat || !sameRows(&got.Tables[0], &want.Tables[0]) {
+		t.Errorf("the copy has format %d, or other rows", m.Format)
+	}
+}
+
+// A failure of the local disk is not taken for damage in the store, and the cache loads the layers again.
+func TestFailingDisk(t *testing.T) {
+	dir := mappedtest.Use(t, mapped.Config{MinBytes: 256})
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
-	v := largeVersion(1)
-	must(t, WriteVersion(ctx, b, v))
-	v.Version.Number, v.Over, v.Tables[2].Weights[5] = 2, 1, 0.25
-	must(t, WriteVersion(ctx, b, v))
+	j := newChangingJob(b, rand.New(rand.NewPCG(1, 2)), "", false, 300)
+	j.train(600)
+	first, err := BuildThinVersion(ctx, b, j.commit(t, 1<<30), nil)
+	must(t, err)
+	first.Version.Number = 1
 	var c Cache
-	first, err := c.Read(ctx, b, "model", 1)
+	must(t, c.Write(ctx, b, first))
+	j.train(600)
+	m := j.commit(t, 1<<30)
+	mappedtest.FailDisk(t, dir)
+	if _, err := BuildThinVersion(ctx, b, m, first); !errors.Is(err, mapped.ErrDisk) || errors.Is(err, tidemill.ErrCorrupt) {
+		t.Fatalf("on a failed layer: %v", err)
+	}
+	again, err := c.Read(ctx, b, "model", 1)
 	must(t, err)
-	second, err := c.Read(ctx, b, "model", 2)
+	_, err = BuildThinVersion(ctx, b, m, again)
 	must(t, err)
-	if second.Tables[2].Stack.Below() != first.Tables[2].Stack || !sameRows(&second.Flat().Tables[2], &v.Tables[2]) {
-		t.Error("version 2 does not share the table of version 1, or has other rows")
+	runtime.KeepAlive(first)
+
+	err = forEachTableBatch(ctx, b, m.Parts[0].Blobs[0], m.Layout.Tables[0], func(*decodedTableBatch) error {
+		mappedtest.FailDisk(t, dir) // the decoding of the next batch fails
+		return nil
+	})
+	if !errors.Is(err, mapped.ErrDisk) || errors.Is(err, tidemill.ErrCorrupt) {
+		t.Errorf("on a failed blob: %v", err)
+	}
+}
+
+// Runs that exceed spillBytes leave the heap, and their order still decides which row wins.
+func TestRunsAreSpilled(t *testing.T) {
+	mappedtest.Use(t, mapped.Config{})
+	const dim, rows = 1 << 12, 64
+	var l runList
+	runs := 3 + 3*spillBytes/(2*4*dim*rows)
+	for k := range runs { // each run replaces half of the one before, and deletes one of its other rows
+		r := sparse.Rows{Dim: dim, Values: slices.Repeat([]float32{float32(k)}, dim*rows), Gone: []uint64{uint64(k * rows / 2)}}
+		for i := range rows {
+			r.IDs = append(r.IDs, uint64((k+1)*rows/2+i))
+		}
+		must(t, l.add(r))
+	}
+	if l.spilled == 0 || l.bytes >= spillBytes {
+		t.Errorf("%d runs were spilled, and %d bytes are left", l.spilled, l.bytes)
+	}
+	all, err := sparse.MergeInHeap(dim, l.take())
+	must(t, err)
+	if want := (runs+1)*rows/2 - (runs - 1); len(all.IDs) != want || len(all.Gone) != runs {
+		t.Fatalf("%d rows and %d deleted ids, want %d and %d", len(all.IDs), len(all.Gone), want, runs)
+	}
+	for i, id := range all.IDs {
+		if want := min(int(id)/(rows/2), runs) - 1; all.Values[i*dim] != float32(want) {
+			t.Fatalf("id %d is from run %v, want %d", id, all.Values[i*dim], want)
+		}
 	}
 }
 

@@ -4,28 +4,22 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
-	"fmt"
 	"hash"
 	"io"
 	"strings"
 
 	"github.com/zeebo/xxh3"
 	"gocloud.dev/blob"
-
-	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 )
 
 // CheckBlob reads a blob and verifies its size and both checksums against its manifest entry. A damaged or missing blob
 // causes an error that names it and wraps tidemill.ErrCorrupt. For a missing blob the error also wraps
 // tidemill.ErrNotFound.
 func CheckBlob(ctx context.Context, b *blob.Bucket, info Blob) error {
-	data, err := readVerifiedBlob(ctx, b, info)
-	if err != nil || info.XXH3 == "" {
-		return err
+	if info.XXH3 == "" {
+		return streamBlob(ctx, b, info, shaChecksum(info))
 	}
-	return checkSHA(info, data)
+	return streamBlob(ctx, b, info, fastestChecksum(info), shaChecksum(info))
 }
 
 // VerifySelfChecksummedFile verifies a file that carries its own checksum: a record, which contains it, or a graph file, which has it
@@ -53,31 +47,57 @@ func VerifySelfChecksummedFile(ctx context.Context, b *blob.Bucket, name string)
 // CheckBlob.
 func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
 	for _, info := range blobs {
-		h, want := fastestChecksum(info)
-		r, err := download.Open(ctx, b, info.Name)
-		if err = WrapStoreError("read", info.Name, err); errors.Is(err, tidemill.ErrNotFound) {
-			return fmt.Errorf("%w: %w: blob %s is missing", err, tidemill.ErrCorrupt, info.Name)
-		} else if err != nil {
+		if err := streamBlob(ctx, b, info, fastestChecksum(info)); err != nil {
 			return err
-		}
-		n, err := io.CopyBuffer(h, io.LimitReader(r, info.Bytes+1), make([]byte, min(info.Bytes+1, pieceBytes)))
-		_ = r.Close() // closing a reader cannot lose data
-		if err != nil {
-			return WrapStoreError("read", info.Name, err)
-		}
-		if n != info.Bytes || hex.EncodeToString(h.Sum(nil)) != want {
-			return CorruptError(info.Name, "its size or its checksum differs from the manifest")
 		}
 	}
 	return nil
 }
 
-// fastestChecksum returns the fastest hash for which the blob has a checksum, and that checksum.
-func fastestChecksum(info Blob) (h hash.Hash, want string) {
-	if info.XXH3 == "" {
-		return sha256.New(), info.SHA256
+// streamBlob reads a blob without keeping it, and compares it with the given checksums.
+func streamBlob(ctx context.Context, b *blob.Bucket, info Blob, sums ...checksum) error {
+	r, err := openListedBlob(ctx, b, info)
+	if err != nil {
+		return err
 	}
-	return xxh3.New128(), info.XXH3
+	defer r.Close()
+	var hashes []io.Writer
+	for _, sum := range sums {
+		hashes = append(hashes, sum)
+	}
+	if _, err := io.CopyBuffer(io.MultiWriter(hashes...), r, make([]byte, min(info.Bytes+1, pieceBytes))); err != nil {
+		return WrapStoreError("read", info.Name, err)
+	}
+	for _, sum := range sums {
+		if err := sum.check(info); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A checksum is a hash of a blob, with the value that the blob's manifest gives for it.
+type checksum struct {
+	hash.Hash
+	name, want string
+}
+
+func shaChecksum(info Blob) checksum { return checksum{sha256.New(), "SHA-256", info.SHA256} }
+
+// fastestChecksum returns the checksum of a blob that is the fastest to compute.
+func fastestChecksum(info Blob) checksum {
+	if info.XXH3 == "" {
+		return shaChecksum(info)
+	}
+	return checksum{xxh3.New128(), "XXH3", info.XXH3}
+}
+
+// check returns an error unless the bytes that were written to c have the expected checksum.
+func (c checksum) check(info Blob) error {
+	if hex.EncodeToString(c.Sum(nil)) != c.want {
+		return CorruptError(info.Name, "its %s checksum does not match the manifest", c.name)
+	}
+	return nil
 }
 
 // VerifyVersionFiles verifies every file of a version without loading it. It returns the same errors as ReadVersion.
@@ -87,7 +107,7 @@ func VerifyVersionFiles(ctx context.Context, b *blob.Bucket, model string, versi
 		return err
 	}
 	if m.TableBytes() < LargeTables { // a small version is cheap to decode, and decoding detects more errors
-		_, err = ReadVersionInBackground(ctx, b, m, nil)
+		_, err = ReadFlatVersion(ctx, b, m)
 		return err
 	}
 	if err = CheckBlobs(ctx, b, m.Files()); err == nil {

@@ -33,17 +33,13 @@ func (v *VersionFiles) allocateTablesAndTensors(blobs []Blob) ([]int, error) {
 			}
 			continue
 		}
-		// Limit the allocation to the number of rows that the blob's size can hold.
-		if info.Rows < 1 || info.Rows > info.Bytes/int64(8+4*v.Tables[at].Dim) {
-			return nil, CorruptError(info.Name, "the manifest lists an impossible %d rows in %d bytes", info.Rows, info.Bytes)
-		}
 		begin[i] = rows[at]
 		rows[at] += int(info.Rows)
 	}
 	for i, n := range rows {
 		t := &v.Tables[i]
 		if n > 0 {
-			t.IDs, t.Weights = v.Beside.Words(n), wordsAsFloats(v.Beside.Words((n*t.Dim + 1) / 2))[:n*t.Dim]
+			t.IDs, t.Weights = make([]uint64, n), make([]float32, n*t.Dim)
 		}
 	}
 	return begin, nil
@@ -57,7 +53,7 @@ func (v *VersionFiles) allocateTensors(info Blob) {
 		if left -= int64(n); left < 0 {
 			return
 		}
-		v.Tensors[i].Values = wordsAsFloats(v.Beside.Words((n + 1) / 2))[:0]
+		v.Tensors[i].Values = make([]float32, 0, n)
 	}
 }
 
@@ -72,7 +68,7 @@ func (v *VersionFiles) decode(info Blob, data []byte, at int) error {
 	switch info.Kind {
 	case KindTable:
 		if t := v.tableIndex(info.Table); t >= 0 {
-			return decodeRows(v.Tables[t].Rows(), v.Tables[t].TableSpec, info, data, at, v.Beside)
+			return decodeRows(v.Tables[t].Rows(), v.Tables[t].TableSpec, info, data, at, v.Pause)
 		}
 		return fmt.Errorf("it holds table %q, which the version lacks", TruncateText(info.Table))
 	case KindDense:
@@ -92,7 +88,7 @@ func (v *VersionFiles) decode(info Blob, data []byte, at int) error {
 }
 
 // decodeRows decodes a table blob into t, starting at row at. The rows must already be allocated.
-func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, at int, how sparse.Memory) error {
+func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, at int, pause sparse.Pause) error {
 	f, err := openArrowFile(data, versionTableSchema(spec, t.Format))
 	if err != nil {
 		return err
@@ -116,7 +112,7 @@ func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, 
 		if err != nil {
 			return err
 		}
-		how.Rest()
+		pause.Rest()
 	}
 	if n != len(ids) {
 		return fmt.Errorf("it has %d rows, but %d were written", n, info.Rows)

@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"gocloud.dev/blob"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/sparse"
 )
 
 // VersionBlobs returns the files that a version's manifest lists, with their checksums.
@@ -25,7 +26,7 @@ func ReadBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
 	return readVerifiedBlob(ctx, b, info)
 }
 
-// ReadVersion loads a version and verifies all its bytes. It merges the layers of a thin version. It returns
+// ReadVersion loads a version into the heap, and verifies all its bytes. It merges the layers of a thin version. It returns
 // tidemill.ErrNotFound if the version does not exist, and tidemill.ErrCorrupt, with the blob's name, if a blob is
 // missing or damaged.
 func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
@@ -33,21 +34,19 @@ func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int6
 	if err != nil {
 		return nil, err
 	}
-	return ReadVersionInBackground(ctx, b, m, nil)
+	return ReadFlatVersion(ctx, b, m)
 }
 
-// ReadVersionInBackground loads and verifies the version that manifest m describes. The given Beside supplies the memory and
-// makes the load pause regularly; it is ignored if the version's tables are stored as layers. The result must not be
-// used after Beside.Free is called.
-func ReadVersionInBackground(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
+// ReadFlatVersion is like ReadVersion, for the version that manifest m describes.
+func ReadFlatVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest) (*VersionFiles, error) {
 	if m.Format == ThinFormat {
 		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)
 		if err != nil {
 			return nil, err
 		}
-		return v.Flat(), nil
+		return v.Flat()
 	}
-	v, err := readVersion(ctx, b, m, how)
+	v, err := readVersion(ctx, b, m, nil)
 	return v, explainIfRetired(ctx, b, m, err)
 }
 
@@ -87,15 +86,17 @@ func decodeVersionManifest(record []byte) (*VersionManifest, error) {
 	if err := m.layout().Validate(); err != nil {
 		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)
 	}
-	if m.Delta != nil {
-		if err := m.Delta.check(); err != nil {
-			return nil, err
-		}
-	}
 	for _, info := range m.Blobs {
 		// Every row takes at least 4 bytes, so this check limits the allocation for rows by the stored size.
 		if info.Bytes < 0 || info.Rows < 0 || info.Rows > info.Bytes/4 {
 			return nil, fmt.Errorf("manifest is %w: %d rows in %d bytes", tidemill.ErrCorrupt, info.Rows, info.Bytes)
+		}
+		if info.Kind != KindTable {
+			continue
+		}
+		table := slices.IndexFunc(m.Tables, func(t tidemill.TableSpec) bool { return t.Name == info.Table })
+		if table < 0 || info.Rows < 1 || info.Rows > info.Bytes/int64(8+4*m.Tables[table].Dim) {
+			return nil, CorruptError(info.Name, "the manifest lists an impossible %d rows of table %q in %d bytes", info.Rows, TruncateText(info.Table), info.Bytes)
 		}
 	}
 	if err := m.checkLayers(); err != nil {
@@ -123,8 +124,8 @@ func CheckNotRetired(ctx context.Context, b *blob.Bucket, model string, n int64)
 }
 
 // readVersion fetches, verifies and decodes the blobs of a version.
-func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
-	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Beside: how, Tables: make([]Frozen, len(m.Tables)), Tensors: make([]FrozenTensor, len(m.Tensors))}
+func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause sparse.Pause) (*VersionFiles, error) {
+	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Pause: pause, Tables: make([]Frozen, len(m.Tables)), Tensors: make([]FrozenTensor, len(m.Tensors))}
 	for i, t := range m.Tables {
 		v.Tables[i].TableSpec = t
 	}
@@ -135,7 +136,7 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 	if err != nil {
 		return nil, err
 	}
-	if err := forEachVerifiedBlob(ctx, b, m.Blobs, how, func(i int, data []byte) error { return v.decode(m.Blobs[i], data, begin[i]) }); err != nil {
+	if err := forEachVerifiedBlob(ctx, b, m.Blobs, pause, func(i int, data []byte) error { return v.decode(m.Blobs[i], data, begin[i]) }); err != nil {
 		return nil, err
 	}
 	for i, at := range begin {
@@ -152,35 +153,4 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 		}
 	}
 	return v, v.readGraph(ctx, b)
-}
-
-// forEachVerifiedBlob verifies each blob and calls decode with its index and bytes. An error from decode is reported as corruption
-// of the blob. Blobs are read concurrently, or one at a time if the Beside has a Pause function.
-func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Beside, decode func(i int, data []byte) error) error {
-	use := func(i int, data []byte) error {
-		if err := decode(i, data); err != nil {
-			return CorruptError(blobs[i].Name, "%v", err)
-		}
-		return nil
-	}
-	if how != nil && how.Pause != nil {
-		for i, info := range blobs {
-			if err := how.withVerifiedBlob(ctx, b, info, func(data []byte) error { return use(i, data) }); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(readers)
-	for i, info := range blobs {
-		g.Go(func() error {
-			data, err := readVerifiedBlob(ctx, b, info)
-			if err != nil {
-				return err
-			}
-			return use(i, data)
-		})
-	}
-	return g.Wait()
 }

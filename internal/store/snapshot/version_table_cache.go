@@ -3,6 +3,7 @@ package snapshot
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"sync"
@@ -12,10 +13,11 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
-// LargeTables is the size in bytes from which the tables of a version are worth sharing, in the store and in memory.
-const LargeTables = 4 << 20
+// LargeTables is the size in bytes from which the tables of a version are worth sharing, in the store and in memory: 4 MiB.
+const LargeTables = mapped.MinBytes / 4
 
 // Cache lets the roles of a process share the large tables of the versions in one store. A layer stays in the cache for as long as any
 // version in memory uses it. The zero value is ready for use, and safe for concurrent use. A nil Cache shares nothing.
@@ -32,7 +34,15 @@ func (c *Cache) find(key string) *sparse.Table {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.tables[key].Value()
+	return c.intact(key)
+}
+
+// intact returns the cached table with the given key, unless the disk that holds it has failed. The caller holds c.mu.
+func (c *Cache) intact(key string) *sparse.Table {
+	if t := c.tables[key].Value(); !t.Failed() {
+		return t
+	}
+	return nil
 }
 
 func (c *Cache) put(key string, t *sparse.Table) {
@@ -68,7 +78,7 @@ func (c *Cache) findOrRead(ctx context.Context, key string, read func() (*sparse
 		}
 		c.mu.Lock()
 	}
-	if t := c.tables[key].Value(); t != nil {
+	if t := c.intact(key); t != nil {
 		c.mu.Unlock()
 		return t, nil
 	}
@@ -101,19 +111,34 @@ func (c *Cache) Read(ctx context.Context, b *blob.Bucket, model string, version 
 	return c.ReadFiles(ctx, b, m, nil)
 }
 
-// ReadFiles loads the version that manifest m describes, sharing cached layers as Read does. The function pause, if
-// set, is called regularly during the load; see Beside.Pause.
-func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause func()) (*VersionFiles, error) {
-	if m.Format != ThinFormat && (c == nil || m.TableBytes() < LargeTables) {
-		return ReadVersionInBackground(ctx, b, m, nil)
+// ReadAndVerify is like Read, but also verifies the files of the small layers that are loaded already, which is cheap. The
+// large ones were verified when they were loaded, and the trainer verifies them in turn.
+func (c *Cache) ReadAndVerify(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
+	m, err := ReadVersionManifest(ctx, b, model, version)
+	if err != nil {
+		return nil, err
 	}
-	rest := *m
-	rest.Blobs = slices.DeleteFunc(slices.Clone(m.Blobs), func(info Blob) bool { return info.Kind == KindTable })
-	v, err := readVersion(ctx, b, &rest, &Beside{Pause: pause})
-	if err == nil && m.Format == ThinFormat {
-		err = c.readThinTables(ctx, b, m, v, pause)
-	} else if err == nil {
-		err = c.readFullTables(ctx, b, m, v, pause)
+	for _, l := range m.tableLayers() {
+		if l.bytes() >= mapped.MinBytes || c.find(l.cacheKey()) == nil {
+			continue
+		}
+		if err := CheckBlobs(ctx, b, l.Blobs); err != nil {
+			return nil, explainIfRetired(ctx, b, m, err)
+		}
+	}
+	return c.ReadFiles(ctx, b, m, nil)
+}
+
+// ReadFiles loads the version that manifest m describes, sharing cached layers as Read does. pause may be nil.
+func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause sparse.Pause) (*VersionFiles, error) {
+	rest, layers := *m, m.tableLayers()
+	if len(layers) > 0 {
+		rest.Blobs = slices.DeleteFunc(slices.Clone(m.Blobs), func(info Blob) bool { return info.Kind == KindTable })
+	}
+	v, err := readVersion(ctx, b, &rest, pause)
+	if err == nil {
+		v.Thin = m.Format == ThinFormat
+		err = c.readLayers(ctx, b, layers, v)
 	}
 	if err != nil {
 		return nil, explainIfRetired(ctx, b, m, err)
@@ -121,16 +146,18 @@ func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifes
 	return v, nil
 }
 
-// readThinTables loads into v the tables of a thin version, which stores them as layers that versions share.
-func (c *Cache) readThinTables(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) error {
-	v.Thin, v.stored = true, map[*sparse.Table]Layer{}
-	for _, l := range m.Layers {
+// readLayers loads the layers of v's tables.
+func (c *Cache) readLayers(ctx context.Context, b *blob.Bucket, layers []Layer, v *VersionFiles) error {
+	if len(layers) > 0 {
+		v.stored = map[*sparse.Table]Layer{}
+	}
+	for _, l := range layers {
 		t := &v.Tables[v.tableIndex(l.Table)]
-		top, err := c.findOrRead(ctx, l.cacheKey(), func() (*sparse.Table, error) { return readLayer(ctx, b, t.TableSpec, &l, t.Stack, pause) })
+		top, err := c.findOrRead(ctx, l.cacheKey(), func() (*sparse.Table, error) { return readLayer(ctx, b, t.TableSpec, &l, t.Stack, v.Pause) })
 		if err != nil {
 			return err
 		}
-		if top.Top().Dim != t.Dim {
+		if top.Top().Dim() != t.Dim {
 			return CorruptError(l.Blobs[0].Name, "two tables list it as a layer")
 		}
 		if top.Below() != t.Stack { // a lower layer was loaded twice, so put this layer on top of the copy that this version uses
@@ -139,67 +166,6 @@ func (c *Cache) readThinTables(ctx context.Context, b *blob.Bucket, m *VersionMa
 		t.Stack, v.stored[top] = top, l
 	}
 	return nil
-}
-
-// layerForTable returns a Layer with the blobs that hold rows of the named table.
-func layerForTable(blobs []Blob, table string) *Layer {
-	return &Layer{Table: table, Blobs: slices.DeleteFunc(slices.Clone(blobs), func(b Blob) bool { return b.Kind != KindTable || b.Table != table })}
-}
-
-// readFullTables loads into v the tables of a version that stores them in full. If the version also has a delta from an
-// earlier version that is in memory, it decodes only the delta.
-func (c *Cache) readFullTables(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) (err error) {
-	var base *VersionManifest
-	if m.Delta != nil {
-		base, _ = ReadVersionManifest(ctx, b, m.Version.Model, m.Delta.Base) // if the base cannot be read, the tables are read in full
-	}
-	for _, info := range m.Blobs {
-		if at := v.tableIndex(info.Table); info.Kind == KindTable && (at < 0 || info.Rows < 1 || info.Rows > info.Bytes/int64(8+4*v.Tables[at].Dim)) {
-			return CorruptError(info.Name, "the manifest lists an impossible %d rows of table %q in %d bytes", info.Rows, TruncateText(info.Table), info.Bytes)
-		}
-	}
-	for i := range v.Tables {
-		t := &v.Tables[i]
-		whole := layerForTable(m.Blobs, t.Name)
-		if len(whole.Blobs) == 0 {
-			continue
-		}
-		t.Stack, err = c.findOrRead(ctx, whole.cacheKey(), func() (*sparse.Table, error) {
-			if top := c.buildTableFromDelta(ctx, b, t.TableSpec, m, base, pause); top != nil {
-				// Other processes may read the full table files, so verify those too.
-				return top, CheckBlobs(ctx, b, whole.Blobs)
-			}
-			return readLayer(ctx, b, t.TableSpec, whole, nil, pause)
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// buildTableFromDelta builds a table of version m by applying its delta to the cached table of version base. It returns nil if the
-// base table is not in memory or an error occurs.
-func (c *Cache) buildTableFromDelta(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, m, base *VersionManifest, pause func()) *sparse.Table {
-	if base == nil || base.Version.Lineage != m.Version.Lineage || base.Version.SpecHash != m.Version.SpecHash {
-		return nil
-	}
-	old, changed := layerForTable(base.Blobs, spec.Name), layerForTable(m.Delta.Blobs, spec.Name)
-	if len(old.Blobs) == 0 {
-		return nil
-	}
-	top := c.find(old.cacheKey())
-	if top == nil || len(changed.Blobs) == 0 {
-		return top
-	}
-	top, err := readLayer(ctx, b, spec, changed, top, pause)
-	if err == nil {
-		top, err = top.Compact()
-	}
-	if err != nil {
-		return nil
-	}
-	return top
 }
 
 // Write stores a version like WriteVersion. If its tables are stored as layers, Write also verifies the new layers in
@@ -213,17 +179,23 @@ func (c *Cache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) erro
 	})
 }
 
-// Missing returns the size in bytes of a version's weights, less that of its layers that are already in the cache.
-func (c *Cache) Missing(m *VersionManifest) int64 {
-	n := m.Weights()
-	for _, l := range m.Layers {
-		if c.find(l.cacheKey()) != nil {
-			for _, info := range l.Blobs {
-				n -= info.Bytes
-			}
+// CheckSpace returns an error that wraps tidemill.ErrFull if neither the disk nor the memory can take those weights of a
+// version that are not in the cache. free reports the free memory.
+func (c *Cache) CheckSpace(m *VersionManifest, free func() (int64, bool)) error {
+	inFiles, inHeap := int64(0), m.Weights()
+	for _, l := range m.tableLayers() {
+		loaded := c.find(l.cacheKey()) != nil
+		if loaded || l.bytes() >= mapped.MinBytes {
+			inHeap -= l.bytes()
+		}
+		if !loaded && l.bytes() >= mapped.MinBytes {
+			inFiles += l.bytes()
 		}
 	}
-	return n
+	if err := mapped.CheckSpace(inFiles, inHeap, free); err != nil {
+		return fmt.Errorf("version %d of model %s has %d MiB of weights: %w", m.Version.Number, m.Version.Model, m.Weights()>>20, err)
+	}
+	return nil
 }
 
 // explainIfRetired returns an error that wraps tidemill.ErrNotFound if err reports corruption and the version is retired or

@@ -34,12 +34,8 @@ type VersionFiles struct {
 	// Graph holds the graph file that Spec refers to, if any. That file is stored separately, so WriteVersion does not
 	// write it.
 	Graph []byte
-	// Over is the number of an earlier version that replicas probably have in memory, or 0. WriteVersion also writes a
-	// delta from that version.
-	Over int64
-	// Beside holds the memory pool and pause function with which the version was read. Later work on the version should
-	// use them too. See ReadVersionInBackground.
-	Beside *Beside
+	// Pause throttled the load of the version, and is for later work on it too. It may be nil.
+	Pause sparse.Pause
 	// Thin makes WriteVersion store the tables as layers. All their rows are then in Frozen.Stack.
 	Thin bool
 
@@ -68,17 +64,23 @@ func (t *Frozen) Rows() sparse.Rows {
 }
 
 // Flat returns a copy of v whose tables are not stacks of layers, but have all their rows in IDs and Weights.
-func (v *VersionFiles) Flat() *VersionFiles {
+func (v *VersionFiles) Flat() (*VersionFiles, error) {
 	flat := *v
 	flat.Thin, flat.stored, flat.Tables = false, nil, slices.Clone(v.Tables)
 	for i := range flat.Tables {
 		if t := &flat.Tables[i]; t.Stack != nil {
-			r := t.Stack.Flat(t.Dim)
+			r, err := t.Stack.Flat(t.Dim)
+			if err != nil {
+				return nil, err
+			}
 			t.IDs, t.Weights, t.Stack = r.IDs, r.Values, nil
 		}
 	}
-	return &flat
+	return &flat, nil
 }
+
+// Detach makes WriteVersion store all layers of v again, so that a copy of v does not depend on the files that v was read from.
+func (v *VersionFiles) Detach() { v.stored = nil }
 
 // FrozenTensor is a dense tensor of a version.
 type FrozenTensor struct {
@@ -101,7 +103,6 @@ type VersionManifest struct {
 	Tables  []tidemill.TableSpec  `json:"tables"`
 	Tensors []tidemill.TensorSpec `json:"tensors"`
 	Blobs   []Blob                `json:"blobs"`
-	Delta   *Delta                `json:"delta,omitempty"` // nil if the version has no delta
 	// Layers is set if the version's tables are stored as layers that versions share (a thin version). It is ordered by
 	// table, and then oldest first.
 	Layers []Layer `json:"layers,omitempty"`
@@ -136,9 +137,6 @@ func (v *VersionManifest) bytesOfBlobKinds(kinds ...string) (sum int64) {
 // Written returns how many bytes were stored for this version alone.
 func (v *VersionManifest) Written() (sum int64) {
 	own := slices.Clone(v.Blobs)
-	if v.Delta != nil {
-		own = append(own, v.Delta.Blobs...)
-	}
 	for _, l := range v.Layers {
 		if l.Version == v.Version.Number {
 			own = append(own, l.Blobs...)

@@ -84,9 +84,11 @@ func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 
 // writeVersion implements WriteVersion. If v.Thin is set, it calls the given function with each stored layer before it
 // writes the manifest.
-func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored func(l *Layer, top *sparse.Table)) error {
+func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored func(l *Layer, top *sparse.Table)) (err error) {
 	if !v.Thin {
-		v = v.Flat()
+		if v, err = v.Flat(); err != nil {
+			return err
+		}
 	}
 	dir, err := VersionPrefix(v.Version.Model, v.Version.Number)
 	if err != nil {
@@ -110,7 +112,6 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		blob string
 	}
 	var pieces []piece
-	tables := make([]Frozen, len(v.Tables))
 	for i, t := range v.Tables {
 		if v.Thin {
 			break
@@ -119,7 +120,6 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		if err != nil {
 			return err
 		}
-		tables[i] = t
 		n := min(max(1, len(t.IDs)*(8+4*t.Dim)/splitBytes), splitFiles)
 		if n > 1 {
 			m.Format = splitFormat
@@ -129,7 +129,6 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 			pieces = append(pieces, piece{Frozen{TableSpec: t.TableSpec, IDs: t.IDs[lo:hi], Weights: t.Weights[lo*t.Dim : hi*t.Dim]}, prefix + versionBlobSuffix(i, k, t.Name)})
 		}
 	}
-	whole := len(pieces)
 	var tops []*sparse.Table
 	if v.Thin {
 		m.Format = ThinFormat
@@ -138,13 +137,6 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		}
 		for i, top := range tops {
 			stored(&m.Layers[i], top)
-		}
-	} else if changed, err := v.changedRows(ctx, b, tables); err == nil { // after an error the version is written without a delta
-		m.Delta = &Delta{Base: v.Over}
-		for i, t := range changed {
-			if len(t.IDs) > 0 {
-				pieces = append(pieces, piece{t, prefix + "from-" + Number(v.Over) + "-" + versionBlobSuffix(i, 0, t.Name)})
-			}
 		}
 	}
 	// Each blob has its own result slot, so that their order is deterministic.
@@ -189,14 +181,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		return err
 	}
 	to.sums.finish()
-	for i, info := range blobs {
-		switch {
-		case i >= whole && i < len(pieces):
-			m.Delta.Blobs = append(m.Delta.Blobs, info)
-		case info.Bytes > 0:
-			m.Blobs = append(m.Blobs, info)
-		}
-	}
+	m.Blobs = slices.DeleteFunc(blobs, func(info Blob) bool { return info.Bytes == 0 })
 	record, err := EncodeChecksummed(&m)
 	if err != nil {
 		return err

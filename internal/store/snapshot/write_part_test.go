@@ -279,8 +279,8 @@ func TestPrefetcher(t *testing.T) {
 		for k := range 3 {
 			takers.Go(func() error {
 				for j := k; j < len(order); j += 3 {
-					if data, err := s.takeBlob(ctx, order[j]); err != nil || int64(len(data)) != blobs[order[j]].Bytes {
-						return fmt.Errorf("seed %d: blob %d came with %d bytes: %w", seed, order[j], len(data), err)
+					if got, err := s.takeBlob(ctx, order[j]); err != nil || int64(len(got.data)) != blobs[order[j]].Bytes {
+						return fmt.Errorf("seed %d: blob %d came with %d bytes: %w", seed, order[j], len(got.data), err)
 					}
 				}
 				return nil

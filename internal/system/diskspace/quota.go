@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
 // LeastQuota is the smallest disk quota that a node can work with, in bytes.
@@ -44,7 +45,7 @@ const (
 
 // Disk returns the free and total bytes under the quota; ok is false if they cannot be determined. If the quota is
 // exceeded, free is negative by the excess. stored is the current size of the node's stream, which accounts for growth
-// since the files were last counted.
+// since the files were last counted. The files of package mapped have no names, but count too.
 func (q *Quota) Disk(stored int64) (free, total int64, ok bool) {
 	free, total, ok = Disk(q.dir)
 	if q.limit == 0 || ok && total <= q.limit {
@@ -56,7 +57,7 @@ func (q *Quota) Disk(stored int64) (free, total int64, ok bool) {
 		q.used, q.stored = UsedBytes(q.dir), stored
 		q.counted, q.took = began, time.Since(began)
 	}
-	left := q.limit - q.used - max(0, stored-q.stored) // ignore a decrease, because the files shrink only some time after rows are deleted
+	left := q.limit - q.used - mapped.Bytes() - max(0, stored-q.stored) // ignore a decrease, because the files shrink only some time after rows are deleted
 	if ok {
 		left = min(left, free)
 	}

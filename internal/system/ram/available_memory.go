@@ -37,13 +37,13 @@ type memoryHierarchy struct {
 	controller   string // the hierarchy's controller in /proc/self/cgroup; empty for version 2
 	mount        string
 	limit, usage string // names of files in a group's directory
-	inactive     string // key of the inactive page cache in memory.stat
+	statPrefix   string // prefix of the keys in memory.stat that include the group's descendants
 }
 
 // memoryHierarchies describes cgroups of version 2 and version 1. A system limits memory with at most one of them.
 var memoryHierarchies = []memoryHierarchy{
-	{"", "sys/fs/cgroup", "memory.max", "memory.current", "inactive_file"},
-	{"memory", "sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file"},
+	{"", "sys/fs/cgroup", "memory.max", "memory.current", ""},
+	{"memory", "sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_"},
 }
 
 // availableBytes returns the bytes that the limits of the process's group and its ancestors leave, or math.MaxInt64 if
@@ -59,8 +59,9 @@ func (h memoryHierarchy) availableBytes(root fs.FS) int64 {
 				most = min(most, inherited)
 			}
 			used, _ := readIntFile(root, path.Join(dir, h.usage))
-			// Inactive page cache counts as used, but the kernel reclaims it when memory is needed.
-			used = max(0, used-stat[h.inactive])
+			// The pages of files count as used, but the kernel reclaims them when memory is needed. Those of
+			// mapped tables are active, and can fill the whole limit.
+			used = max(0, used-stat[h.statPrefix+"inactive_file"]-stat[h.statPrefix+"active_file"])
 			left = min(left, max(0, most-used))
 		}
 		if group == "." || group == "/" {
@@ -110,6 +111,14 @@ func readKeyValueFile(root fs.FS, name string) map[string]int64 {
 		}
 	}
 	return all
+}
+
+// OwnBytes returns the memory of this process that the system cannot reclaim, which excludes the pages of files. It returns
+// false if the system does not report it.
+func OwnBytes() (int64, bool) {
+	status := readKeyValueFile(os.DirFS("/"), "proc/self/status")
+	anonymous, known := status["RssAnon:"]
+	return (anonymous + status["RssShmem:"]) << 10, known
 }
 
 // HasEnoughFree reports whether need bytes are available according to free, and how many are. Before it reports a shortage, it

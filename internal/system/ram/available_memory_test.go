@@ -16,7 +16,7 @@ func TestFree(t *testing.T) {
 		"nothing is said": {fstest.MapFS{}, -1},
 		"no limit":        {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("max\n")}, 700 << 10},
 		"a container": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("300000\n"),
-			"sys/fs/cgroup/memory.current": file("250000\n"), "sys/fs/cgroup/memory.stat": file("anon 1\ninactive_file 20000\n")}, 70000},
+			"sys/fs/cgroup/memory.current": file("250000\n"), "sys/fs/cgroup/memory.stat": file("anon 1\ninactive_file 5000\nactive_file 15000\n")}, 70000},
 		"a group in a group": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("4:memory:/x\n0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("max\n"),
 			"sys/fs/cgroup/a/memory.max": file("1000"), "sys/fs/cgroup/a/memory.current": file("4000")}, 0},
 		"version 1 without a limit": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("4:memory:/\n"),

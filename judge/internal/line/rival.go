@@ -138,9 +138,9 @@ func (p *Driver) storeRivalAsNextVersion(ctx context.Context, rv *rival) (bool, 
 	if files == nil {
 		return false, err
 	}
-	files = files.Flat() // the copy must outlive the rival's files
+	files.Detach() // the copy must outlive the rival's files
 	v := &files.Version
-	v.Model, v.CopyOf, v.Parent, files.Over = p.cfg.Gate.Model, number, champion, champion
+	v.Model, v.CopyOf, v.Parent = p.cfg.Gate.Model, number, champion
 	err = registry.AddVersion(ctx, p.cfg.Records.Bucket, files)
 	return err == nil, err
 }

@@ -3,7 +3,6 @@ package relay
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -99,24 +98,19 @@ func (r *Relay) removeFollower() {
 // mergedDeltasSince merges the deltas that may serve and are newer than the given delta number. It returns nil if there are none.
 // The caller holds r.mu.
 func (r *Relay) mergedDeltasSince(sent int64) (*delta.Delta, error) {
-	var all *delta.Delta
-	for _, p := range slices.Backward(r.pieces) { // merge newest first, so that the older and larger pieces are copied less often
-		if p.last <= sent || p.last > r.passed {
-			continue
-		}
-		if all == nil {
-			all = p.Delta
-			continue
-		}
-		var err error
-		if all, err = p.Then(all); err != nil {
-			return nil, err
+	var all []*delta.Delta
+	for _, p := range r.pieces {
+		if p.last > sent && p.last <= r.passed {
+			all = append(all, p.Delta)
 		}
 	}
 	if all == nil {
 		return nil, nil
 	}
-	out := *all
+	out, err := all[0].Then(all[1:]...)
+	if err != nil {
+		return nil, err
+	}
 	out.Expected = r.expected
-	return &out, nil
+	return out, nil
 }

@@ -142,7 +142,7 @@ func spoil(t *testing.T, s *e2e.System, n int64, way func(x []float32, table boo
 	if err != nil {
 		t.Fatal(err)
 	}
-	files.Version.Number, files.Over = n+1, 0
+	files.Version.Number = n + 1
 	for i := range files.Tables {
 		files.Tables[i].Weights = slices.Clone(files.Tables[i].Weights)
 		way(files.Tables[i].Weights, true)

@@ -1,0 +1,181 @@
+package sparse
+
+import (
+	"cmp"
+	"math"
+	"runtime"
+	"slices"
+
+	"github.com/tidemill/tidemill/internal/compute/quant"
+	"github.com/tidemill/tidemill/internal/system/mapped"
+)
+
+// Merge merges runs into one. If several runs contain an id, the last run wins. If their formats differ, the result is
+// unpacked. It may share the memory of a single run.
+func Merge(dim int, runs []Run, pause Pause) (Run, error) {
+	runs = withoutEmptyRuns(runs)
+	if len(runs) == 1 {
+		return runs[0], nil
+	}
+	format, rows := mergedShape(runs)
+	out, err := NewRun(dim, format, rows)
+	if err != nil {
+		return Run{}, err
+	}
+	err = mapped.Guard(func() error {
+		out.rows.fillByMerging(runs, pause)
+		return nil
+	})
+	return out, err
+}
+
+// MergeInHeap is like Merge, but returns rows that lie in the heap.
+func MergeInHeap(dim int, runs []Run) (Rows, error) {
+	runs = withoutEmptyRuns(runs)
+	if len(runs) == 1 && runs[0].file == nil {
+		return runs[0].rows, nil
+	}
+	format, rows := mergedShape(runs)
+	out := Rows{Dim: dim, Format: format}
+	words, err := mapped.AllocateInHeap(out.wordsFor(rows))
+	if err != nil {
+		return Rows{}, err
+	}
+	out.divide(words, rows)
+	err = mapped.Guard(func() error {
+		out.fillByMerging(runs, nil)
+		return nil
+	})
+	return out, err
+}
+
+func withoutEmptyRuns(runs []Run) []Run {
+	return slices.DeleteFunc(slices.Clone(runs), func(r Run) bool { return r.Entries() == 0 })
+}
+
+// mergedShape returns the format of the merge of runs, and an upper bound on its number of rows.
+func mergedShape(runs []Run) (format quant.Format, rows int) {
+	for _, r := range runs {
+		if rows == 0 && r.Len() > 0 {
+			format = r.rows.Format
+		} else if r.Len() > 0 && r.rows.Format != format {
+			format = quant.Float32
+		}
+		rows += r.Len()
+	}
+	return format, rows
+}
+
+// fillByMerging replaces the rows of r, which has space for all rows of runs, with their merge.
+func (r *Rows) fillByMerging(runs []Run, pause Pause) {
+	defer runtime.KeepAlive(runs)
+	var waiting []sortedRunCursor
+	for i := range runs {
+		in := &runs[i].rows
+		if len(in.IDs) > 0 {
+			waiting = append(waiting, sortedRunCursor{id: in.IDs[0], run: i, ids: in.IDs, rows: in})
+		}
+		if len(in.Gone) > 0 {
+			waiting = append(waiting, sortedRunCursor{id: in.Gone[0], run: i, ids: in.Gone})
+		}
+	}
+	slices.SortFunc(waiting, func(a, b sortedRunCursor) int { return cmp.Compare(a.id, b.id) })
+	r.IDs, r.Values = r.IDs[:0], r.Values[:0]
+
+	// A run enters the heap when the merge reaches its first id, so runs that follow each other do not make the heap deeper.
+	var heap cursorHeap
+	last, started, rested := uint64(0), false, 0
+	for len(heap)+len(waiting) > 0 {
+		for len(waiting) > 0 && (len(heap) == 0 || waiting[0].id <= heap[0].id) {
+			heap, waiting = heap.push(&waiting[0]), waiting[1:]
+		}
+		c := heap[0]
+		end := c.at + 1
+		if !started || c.id != last { // skip an id that a later run has already supplied
+			next := heap.secondSmallestID()
+			if len(waiting) > 0 {
+				next = min(next, waiting[0].id)
+			}
+			for end < len(c.ids) && c.ids[end] < next && end-c.at < restRows {
+				end++
+			}
+			r.appendFromCursor(c, end)
+			last, started = c.ids[end-1], true
+		}
+		heap = heap.advance(end)
+		if len(r.IDs)-rested >= restRows {
+			rested = len(r.IDs)
+			pause.Rest()
+		}
+	}
+}
+
+// appendFromCursor appends to r the rows, or the deleted ids, from the cursor's position up to the index end.
+func (r *Rows) appendFromCursor(c *sortedRunCursor, end int) {
+	if c.rows == nil {
+		r.Gone = append(r.Gone, c.ids[c.at:end]...)
+		return
+	}
+	r.IDs = append(r.IDs, c.ids[c.at:end]...)
+	words := r.Words()
+	if c.rows.Format == r.Format {
+		r.Values = append(r.Values, c.rows.Values[c.at*words:end*words]...)
+		return
+	}
+	for i := c.at; i < end; i++ {
+		n := len(r.Values)
+		r.Values = r.Values[:n+r.Dim]
+		c.rows.Format.Unpack(r.Values[n:], c.rows.packedRow(i))
+	}
+}
+
+// sortedRunCursor is a position in the rows of a run or, if rows is nil, in its deleted ids.
+type sortedRunCursor struct {
+	id      uint64 // the id at the cursor's position, ids[at]
+	run, at int
+	ids     []uint64
+	rows    *Rows
+}
+
+// cursorHeap is a heap, ordered by id and then by descending run.
+type cursorHeap []*sortedRunCursor
+
+func (h cursorHeap) less(i, j int) bool {
+	return h[i].id < h[j].id || h[i].id == h[j].id && h[i].run > h[j].run
+}
+
+func (h cursorHeap) push(c *sortedRunCursor) cursorHeap {
+	h = append(h, c)
+	for i := len(h) - 1; i > 0 && h.less(i, (i-1)/2); i = (i - 1) / 2 {
+		h[i], h[(i-1)/2] = h[(i-1)/2], h[i]
+	}
+	return h
+}
+
+// secondSmallestID returns the smallest id among all cursors except the first.
+func (h cursorHeap) secondSmallestID() uint64 {
+	id := uint64(math.MaxUint64)
+	for _, c := range h[1:min(3, len(h))] {
+		id = min(id, c.id)
+	}
+	return id
+}
+
+// advance moves the first cursor to position to, and removes it from the heap if it is exhausted.
+func (h cursorHeap) advance(to int) cursorHeap {
+	if c := h[0]; to < len(c.ids) {
+		c.at, c.id = to, c.ids[to]
+	} else {
+		h[0], h = h[len(h)-1], h[:len(h)-1]
+	}
+	for i := 0; ; {
+		child := 2*i + 1
+		if child+1 < len(h) && h.less(child+1, child) {
+			child++
+		}
+		if child >= len(h) || !h.less(child, i) {
+			return h
+		}
+		h[i], h[child], i = h[child], h[i], child
+	}
+}

@@ -1,0 +1,138 @@
+package sparse
+
+import (
+	"runtime"
+
+	"github.com/tidemill/tidemill/internal/compute/quant"
+	"github.com/tidemill/tidemill/internal/system/mapped"
+)
+
+// A Run holds Rows whose ids and values may lie in a mapped file. The file is unmapped once no Run refers to it, and a
+// slice that outlived it would end the process. So a Run lends its rows only for the length of a call; see Run.Use.
+type Run struct {
+	rows Rows
+	file *mapped.File // holds rows.IDs and rows.Values; nil if they lie in the heap
+}
+
+// Run returns a run that shares the memory of r. The rows must lie in the heap, and not be those that Run.Use lends.
+func (r Rows) Run() Run { return Run{rows: r} }
+
+// NewRun allocates n rows with unspecified contents. It is the one place that allocates the rows of large layers. If
+// neither the disk nor the memory has space, the error wraps tidemill.ErrFull.
+func NewRun(dim int, f quant.Format, n int) (Run, error) {
+	r := Run{rows: Rows{Dim: dim, Format: f}}
+	words, file, err := mapped.Allocate(r.rows.wordsFor(n))
+	if err != nil {
+		return Run{}, err
+	}
+	r.file = file
+	r.rows.divide(words, n)
+	return r, nil
+}
+
+// wordsFor returns the number of 64-bit words that the ids and values of n rows need.
+func (r *Rows) wordsFor(n int) int { return n + (n*r.Words()+1)/2 }
+
+// divide makes words the memory of n rows.
+func (r *Rows) divide(words []uint64, n int) {
+	if n > 0 {
+		r.IDs, r.Values = words[:n:n], asUint32s[float32](words[n:])[:n*r.Words()]
+	}
+}
+
+// Use calls f with the rows, which f must not keep. Only the creator of a run may change them. If the disk fails, Use
+// returns mapped.ErrDisk. Another goroutine must make its own call.
+func (r Run) Use(f func(Rows) error) error {
+	defer runtime.KeepAlive(r.file)
+	return mapped.Guard(func() error { return f(r.rows) })
+}
+
+// WithGone returns r with other deleted ids, which are ascending.
+func (r Run) WithGone(gone []uint64) Run {
+	r.rows.Gone = gone
+	return r
+}
+
+// Dim returns the number of weights of a row.
+func (r Run) Dim() int { return r.rows.Dim }
+
+// Format returns the format in which the weights are packed.
+func (r Run) Format() quant.Format { return r.rows.Format }
+
+// Len returns the number of rows.
+func (r Run) Len() int { return len(r.rows.IDs) }
+
+// Gone returns the deleted ids, which always lie in the heap. The caller must not change them.
+func (r Run) Gone() []uint64 { return r.rows.Gone }
+
+// Entries returns the number of rows and deleted ids.
+func (r Run) Entries() int { return len(r.rows.IDs) + len(r.rows.Gone) }
+
+// Bytes returns the size of the ids and values.
+func (r Run) Bytes() int64 { return r.rows.Bytes() }
+
+// Differing returns r without the rows that are identical in t, and without the deletions of ids that t lacks. It reads
+// t once, in the order of its ids. It shares the memory of r if all rows differ.
+func (r Run) Differing(t *Table) (out Run, err error) {
+	out = r
+	err = r.Use(func(in Rows) error {
+		differs, n := in.findDiffering(t)
+		if n < len(in.IDs) {
+			if out, err = NewRun(in.Dim, in.Format, n); err != nil {
+				return err
+			}
+			out.rows.fillWithChosen(&in, differs)
+		}
+		out.rows.Gone = nil
+		for _, id := range in.Gone {
+			if t.Has(id) {
+				out.rows.Gone = append(out.rows.Gone, id)
+			}
+		}
+		return nil
+	})
+	return out, err
+}
+
+// findDiffering returns a set with one bit for each row of r that t lacks or has with other weights, and its size.
+func (r *Rows) findDiffering(t *Table) (differs []uint64, n int) {
+	old, own := make([]float32, Batch*r.Dim), make([]float32, r.Dim)
+	for first := 0; first < len(r.IDs); first += Batch {
+		ids := r.IDs[first:min(first+Batch, len(r.IDs))]
+		set := t.lookup(old, ids, false) // the system reads ahead by itself if the ids ascend
+		for i := range ids {
+			r.Format.Unpack(own, r.packedRow(first+i))
+			if set>>i&1 != 0 || !sameBits(own, old[i*r.Dim:][:r.Dim]) {
+				set |= 1 << i
+				n++
+			}
+		}
+		differs = append(differs, set)
+	}
+	return differs, n
+}
+
+// fillWithChosen replaces the rows of r with those rows of from whose bit is set in chosen. r must have space for them.
+func (r *Rows) fillWithChosen(from *Rows, chosen []uint64) {
+	r.IDs, r.Values = r.IDs[:0], r.Values[:0]
+	for i, id := range from.IDs {
+		if chosen[i/Batch]>>(i%Batch)&1 != 0 {
+			r.IDs = append(r.IDs, id)
+			r.Values = append(r.Values, from.packedRow(i)...)
+		}
+	}
+}
+
+// Pause throttles background work. Long loops call it after about a tenth of a millisecond of work, and it may sleep. With
+// a nil Pause they run at full speed.
+type Pause func()
+
+// Rest calls p, unless it is nil.
+func (p Pause) Rest() {
+	if p != nil {
+		p()
+	}
+}
+
+// restRows is the number of rows between two calls of Pause.Rest.
+const restRows = 1 << 14

@@ -1,0 +1,144 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"gocloud.dev/blob"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/sparse"
+	"github.com/tidemill/tidemill/internal/store/snapshot/download"
+	"github.com/tidemill/tidemill/internal/system/mapped"
+)
+
+// This file reads the blobs that a manifest lists, and verifies them.
+
+// pieceBytes is the number of bytes that are read from a file between two pauses.
+const pieceBytes = 256 << 10
+
+// fetchedBlob holds the verified bytes of a blob.
+type fetchedBlob struct {
+	data []byte
+	file *mapped.File // holds data, which is valid only while file is reachable; nil if data lies in the heap
+}
+
+// holdsRows reports whether the blob belongs to a table. Readers copy what they keep of such a blob.
+func (b *Blob) holdsRows() bool { return b.Kind == KindTable || b.Kind == KindRemoved }
+
+// readVerifiedBlob reads a blob into the heap and verifies it with the faster of its checksums. If the blob is missing or
+// damaged, the error names it and wraps tidemill.ErrCorrupt.
+func readVerifiedBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
+	got, err := fetchBlob(ctx, b, info, inHeap, nil)
+	return got.data, err
+}
+
+// fetchSnapshotBlob is like readVerifiedBlob, but a large blob of a table lies in a mapped file.
+func fetchSnapshotBlob(ctx context.Context, b *blob.Bucket, info Blob) (fetchedBlob, error) {
+	if info.holdsRows() {
+		return fetchBlob(ctx, b, info, inFileIfLarge, nil)
+	}
+	return fetchBlob(ctx, b, info, inHeap, nil)
+}
+
+func inHeap(bytes int64) (fetchedBlob, error) { return fetchedBlob{data: make([]byte, bytes)}, nil }
+
+func inFileIfLarge(bytes int64) (fetchedBlob, error) {
+	words, file, err := mapped.Allocate(int((bytes + 7) / 8))
+	if err != nil {
+		return fetchedBlob{}, err
+	}
+	return fetchedBlob{arrow.Uint64Traits.CastToBytes(words)[:bytes], file}, nil
+}
+
+// fetchBlob reads a blob into the memory that allocate returns. It returns the same errors as readVerifiedBlob.
+func fetchBlob(ctx context.Context, b *blob.Bucket, info Blob, allocate func(bytes int64) (fetchedBlob, error), pause sparse.Pause) (fetchedBlob, error) {
+	r, err := openListedBlob(ctx, b, info)
+	if err != nil {
+		return fetchedBlob{}, err
+	}
+	defer r.Close()
+	got, err := allocate(info.Bytes)
+	if err != nil {
+		return fetchedBlob{}, err
+	}
+	sum := fastestChecksum(info)
+	err = mapped.Guard(func() error {
+		for at := 0; at < len(got.data); at += pieceBytes {
+			piece := got.data[at:min(at+pieceBytes, len(got.data))]
+			if _, err := io.ReadFull(r, piece); err != nil {
+				return WrapStoreError("read", info.Name, err)
+			}
+			sum.Write(piece)
+			pause.Rest()
+		}
+		return sum.check(info)
+	})
+	if err != nil {
+		return fetchedBlob{}, err
+	}
+	return got, nil
+}
+
+// openListedBlob starts to download a blob, and checks that it has the size that its manifest entry gives.
+func openListedBlob(ctx context.Context, b *blob.Bucket, info Blob) (*download.Reader, error) {
+	r, err := download.Open(ctx, b, info.Name)
+	if err = WrapStoreError("read", info.Name, err); errors.Is(err, tidemill.ErrNotFound) {
+		return nil, fmt.Errorf("%w: %w: blob %s is missing", err, tidemill.ErrCorrupt, info.Name)
+	} else if err != nil {
+		return nil, err
+	}
+	if r.Size() != info.Bytes {
+		_ = r.Close() // closing a reader cannot lose data
+		return nil, CorruptError(info.Name, "it has %d bytes, but %d were written", r.Size(), info.Bytes)
+	}
+	return r, nil
+}
+
+// forEachVerifiedBlob verifies each blob of a version, and calls decode with its index and bytes. decode must not keep the
+// bytes of a table. An error from decode is reported as corruption of the blob, unless it is mapped.ErrDisk. Blobs are
+// read concurrently, or one at a time if pause is set.
+func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, pause sparse.Pause, decode func(i int, data []byte) error) error {
+	atOnce := readers
+	if pause != nil {
+		atOnce = 1
+	}
+	buffers := make(chan []byte, atOnce) // one for each blob that is being read
+	for range atOnce {
+		buffers <- nil
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(atOnce)
+	for i, info := range blobs {
+		g.Go(func() error {
+			buffer := <-buffers
+			defer func() { buffers <- buffer }()
+			got, err := fetchBlob(ctx, b, info, func(bytes int64) (fetchedBlob, error) {
+				switch {
+				case !info.holdsRows():
+					return inHeap(bytes)
+				case bytes > 2*layerFileBytes: // only a version that stores its tables whole has such a file
+					return inFileIfLarge(bytes)
+				case int64(len(buffer)) < bytes:
+					buffer = make([]byte, bytes)
+				}
+				return fetchedBlob{data: buffer[:bytes]}, nil
+			}, pause)
+			if err != nil {
+				return err
+			}
+			defer runtime.KeepAlive(got.file)
+			err = mapped.Guard(func() error { return decode(i, got.data) })
+			if err != nil && !errors.Is(err, mapped.ErrDisk) {
+				return CorruptError(info.Name, "%v", err)
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}

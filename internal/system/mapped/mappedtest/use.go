@@ -1,0 +1,28 @@
+package mappedtest
+
+import (
+	"log/slog"
+	"math"
+	"runtime"
+	"testing"
+
+	"github.com/tidemill/tidemill/internal/system/mapped"
+)
+
+// Use calls mapped.Use for the length of a test, and returns the directory. It gives cfg a temporary directory, and
+// unlimited space and a silent logger unless it has its own. It skips the test if files cannot be mapped.
+func Use(t testing.TB, cfg mapped.Config) (dir string) {
+	t.Helper()
+	cfg.Dir = t.TempDir()
+	if runtime.GOOS != "linux" || mapped.FileSystemOf(cfg.Dir) == mapped.InMemory {
+		t.Skip("files are mapped only on Linux, and only if TMPDIR is on a disk")
+	}
+	if cfg.Spare == nil {
+		cfg.Spare = func() int64 { return math.MaxInt64 }
+	}
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	t.Cleanup(mapped.Use(cfg))
+	return cfg.Dir
+}
