@@ -69,7 +69,7 @@ test: ## all tests, or those of PKG=./ps
 FULL_SECONDS ?= 1800
 FULL_RATE ?=
 
-FULL := full-go full-more full-python full-schedules full-mutants full-duckdb full-debezium full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-soak full-speed
+FULL := full-go full-more full-python full-schedules full-mutants full-mapped full-duckdb full-debezium full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-soak full-speed
 
 .PHONY: $(FULL)
 
@@ -94,6 +94,11 @@ full-schedules: ## the gate under 1,000 simulated schedules of faults
 full-mutants: ## all mutants of the protocol, each of which the simulator must catch
 	go run ./internal/dev/sim/mutants
 	go run ./internal/dev/gatebench/rules
+
+full-mapped: ## the simulator and chaos, with all but the tiniest tables in mapped files; needs Linux, and TMPDIR on a disk
+	go test -tags tinymap -count=1 -timeout 1h ./internal/dev/sim/...
+	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && go build -tags tinymap -o "$$dir/tidemill" ./cmd/tidemill \
+		&& "$$dir/tidemill" bench chaos --seconds 60 --runs 3
 
 full-duckdb: ## windowed aggregates and joins compared with DuckDB, which pip fetches
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" && "$$dir/bin/pip" install --quiet duckdb \

@@ -69,7 +69,7 @@ func Large(ctx context.Context, cfg LargeConfig) (*report.Report, error) {
 		}
 	}
 	r.Note("The table is filled with ids that occur once; then clicks with Zipf-distributed ids arrive. Apart from train.first_batch, the job has default settings.")
-	r.Note("memory: resident at the end of the steady measurement, and the peak since the process started; ps is the larger of two servers. The trainer includes the judge.")
+	r.Note("memory: resident at the end of the steady measurement, and the peak since the process started. own omits the pages of files, which the system can reclaim. ps is the larger of two servers. The trainer includes the judge.")
 	r.Note("version: the newest version is made again from its predecessor in this process, and compared with a whole export of its snapshot. size-MB includes the layers that it shares.")
 	r.Note("recovery: the trainer is killed, so every server loads its shards again. ps-peak-ratio is a server's peak memory in that time over its memory before.")
 	return r.Done(), nil
@@ -83,6 +83,7 @@ type largeModelRun struct {
 	tableRows int64
 	job       *fleetJob
 	feed      *largeModelProducer
+	ownPeaks  func() map[int]int64 // ends the sampling of memory; see sampleOwnMemory
 }
 
 func (l *largeModelRun) logf(format string, args ...any) {
@@ -126,6 +127,12 @@ func (l *largeModelRun) measure(ctx context.Context) error {
 		return err
 	}
 	defer l.feed.close()
+	var pids []int
+	for _, s := range f.nodes {
+		pids = append(pids, s.pid())
+	}
+	l.ownPeaks = sampleOwnMemory(ctx, pids)
+	defer l.ownPeaks()
 	for _, step := range []func(context.Context) error{l.fill, l.measureSteadyState, l.measureRecovery} {
 		if err := step(ctx); err != nil {
 			return err

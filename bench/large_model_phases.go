@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/system/process"
+	"github.com/tidemill/tidemill/internal/system/ram"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -92,12 +93,17 @@ func (l *largeModelRun) measureSteadyState(ctx context.Context) error {
 		"store-GB/h": float64(versions+others) / 1e9 / hours, "versions-GB/h": float64(versions) / 1e9 / hours,
 		"trainer-cores": (cpuSecondsOf(trainer) - cpu) / hours / 3600,
 	})
+	ownPeaks := l.ownPeaks()
 	for _, role := range []string{node.RoleTrainer, node.RolePS, node.RoleServing, node.RoleWorker, node.RoleStream} {
-		var resident, peak int64
+		var resident, peak, own, ownPeak int64
 		for _, s := range f.nodesWithRole(role) {
 			resident, peak = max(resident, residentBytesOf(s.pid())), max(peak, peakRSSOf(s.pid()))
+			now, _ := ram.OwnBytes(s.pid())
+			own, ownPeak = max(own, now), max(ownPeak, ownPeaks[s.pid()], now)
 		}
-		l.report.Add("memory/"+l.name+"/role="+role, 1, map[string]float64{"resident-MB": megabytes(resident), "peak-MB": megabytes(peak)})
+		l.report.Add("memory/"+l.name+"/role="+role, 1, map[string]float64{
+			"resident-MB": megabytes(resident), "peak-MB": megabytes(peak), "own-MB": megabytes(own), "own-peak-MB": megabytes(ownPeak),
+		})
 	}
 	return l.feed.fatalError()
 }

@@ -414,6 +414,31 @@ func TestAutoscalerSelectsItsRelease(t *testing.T) {
 	}
 }
 
+// The roles that load versions get a local volume, and stay within it. A pod with a lasting volume uses that one.
+func TestScratchVolumes(t *testing.T) {
+	r := decode(t, parse(t, `{nodes: {serving: {scratch: {size: 40Gi, class: ssd}}, worker: {storage: {size: 9Gi}}}}`))
+	for name, want := range map[string]string{"trainer": "4GiB of the machine's 4Gi", "serving": "40GiB of ssd 40Gi", "worker": "", "ps": "", "stream": ""} {
+		pod, got := r.set(t, "tidemill-"+name).Spec.Template.Spec, ""
+		for _, arg := range pod.Containers[0].Args {
+			if limit, ok := strings.CutPrefix(arg, "--max-disk="); ok {
+				got = limit
+			}
+		}
+		if size, ok := pod.Containers[0].Resources.Requests[corev1.ResourceEphemeralStorage]; ok {
+			got += " of the machine's " + size.String()
+		}
+		for _, v := range pod.Volumes {
+			if v.Name == "data" && v.Ephemeral != nil {
+				claim := v.Ephemeral.VolumeClaimTemplate.Spec
+				got += " of " + *claim.StorageClassName + " " + claim.Resources.Requests.Storage().String()
+			}
+		}
+		if got != want || pod.Containers[0].Resources.Requests.Cpu().IsZero() {
+			t.Errorf("%s has %q, want %q; it requests %v", name, got, want, pod.Containers[0].Resources.Requests)
+		}
+	}
+}
+
 // A node's environment variable overrides the common variable of the same name.
 func TestEnv(t *testing.T) {
 	r := decode(t, parse(t, `{env: [{name: A, value: all}, {name: B, valueFrom: {secretKeyRef: {name: s, key: k}}}], nodes: {ps: {env: [{name: A, value: "1"}]}}}`))

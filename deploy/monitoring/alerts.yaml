@@ -40,9 +40,9 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Live updates of job {{ or $labels.exported_job $labels.job }} do not reach its replicas: tidemill job says why."}
       - alert: TidemillMemoryNearLimit
-        # The limit is GOMEMLIMIT; without it this never fires. The last line selects Tidemill's processes.
+        # The limit is GOMEMLIMIT; without it this never fires. Older programs lack the first metric. The last line selects Tidemill's processes.
         expr: >-
-          process_resident_memory_bytes > 0.9 * go_gc_gomemlimit_bytes
+          (tidemill_memory_own_bytes or process_resident_memory_bytes) > 0.9 * go_gc_gomemlimit_bytes
           and on (instance) tidemill_nodes_unreached
         for: 10m
         labels: {severity: warning}

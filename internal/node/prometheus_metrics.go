@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"hash/fnv"
+	"os"
 	"strconv"
 	"sync"
 	"time"
@@ -80,9 +81,9 @@ func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
 	reg.MustRegister(m.gaps, m.switches, m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, membershipCollector{n}, diskCollector{n}, alertingMetricsCollector{n})
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "tidemill_mapped_bytes", Help: "Size of the mapped files that hold large tables. The system keeps as much of them in memory as it can spare."},
 		func() float64 { return float64(mapped.Bytes()) }))
-	if _, known := ram.OwnBytes(); known {
+	if _, known := ram.OwnBytes(os.Getpid()); known {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "tidemill_memory_own_bytes", Help: "Memory of the process that the system cannot reclaim."}, func() float64 {
-			bytes, _ := ram.OwnBytes()
+			bytes, _ := ram.OwnBytes(os.Getpid())
 			return float64(bytes)
 		}))
 	}

@@ -11,6 +11,8 @@ env: []
 # One StatefulSet per entry. "roles" are the values of `tidemill start --role`. An entry with 0 replicas is left out.
 # "storage" gives each pod a volume; without it, the data directory is lost with the pod. The role stream holds all durable
 # data: rows, job records and versions.
+# "scratch" gives each pod without "storage" a local volume for the tables of large versions: four times the size of its
+# models. Without a class, it is a share of the machine's own disk.
 # Pods with both roles, ps and worker, train faster than the separate ones below: see ci/both-roles.yaml.
 nodes:
   stream:
@@ -23,6 +25,7 @@ nodes:
   trainer:
     roles: [trainer]
     replicas: 2           # one leader and one standby
+    scratch: {size: 4Gi, class: ""}
     resources:
       requests: {cpu: 500m, memory: 512Mi}
   ps:
@@ -33,6 +36,7 @@ nodes:
   worker:
     roles: [worker]
     replicas: 2
+    scratch: {size: 4Gi, class: ""}  # for pipes that score rows
     resources:
       requests: {cpu: "1", memory: 1Gi}
     autoscaling:
@@ -45,6 +49,7 @@ nodes:
   serving:
     roles: [serving]
     replicas: 2
+    scratch: {size: 4Gi, class: ""}
     args: [--serve-grace, 10s]
     resources:
       requests: {cpu: "1", memory: 1Gi}

@@ -113,10 +113,10 @@ func readKeyValueFile(root fs.FS, name string) map[string]int64 {
 	return all
 }
 
-// OwnBytes returns the memory of this process that the system cannot reclaim, which excludes the pages of files. It returns
+// OwnBytes returns the memory of a process that the system cannot reclaim, which excludes the pages of files. It returns
 // false if the system does not report it.
-func OwnBytes() (int64, bool) {
-	status := readKeyValueFile(os.DirFS("/"), "proc/self/status")
+func OwnBytes(pid int) (int64, bool) {
+	status := readKeyValueFile(os.DirFS("/"), path.Join("proc", strconv.Itoa(pid), "status"))
 	anonymous, known := status["RssAnon:"]
 	return (anonymous + status["RssShmem:"]) << 10, known
 }

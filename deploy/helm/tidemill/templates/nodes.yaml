@@ -9,6 +9,13 @@
 {{- $tls := $node.tlsSecret | default $.Values.tls.secret }}
 {{- $scaled := dig "autoscaling" "enabled" false $node }}
 {{- $serves := has "serving" $node.roles }}
+{{- /* A pod with durable data, or with a lasting volume, needs no scratch volume. */}}
+{{- $lasts := or (dig "storage" "size" "" $node) (has "stream" $node.roles) (has "store" $node.roles) }}
+{{- $scratch := ternary dict ($node.scratch | default dict) (not (empty $lasts)) }}
+{{- $resources := $node.resources | default dict }}
+{{- if and $scratch.size (not $scratch.class) }}
+{{- $resources = merge (deepCopy $resources) (dict "requests" (dict "ephemeral-storage" $scratch.size)) }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -120,6 +127,9 @@ spec:
             {{- with $.Values.kafka.registry }}
             - --registry={{ . }}
             {{- end }}
+            {{- with $scratch.size }}
+            - --max-disk={{ . }}B
+            {{- end }}
             {{- range $node.args }}
             - {{ . | quote }}
             {{- end }}
@@ -178,7 +188,7 @@ spec:
             httpGet: {path: /v2/health/ready, port: http, scheme: {{ ternary "HTTPS" "HTTP" (ne $tls "") }}}
             periodSeconds: 2
             timeoutSeconds: 2
-          {{- with $node.resources }}
+          {{- with $resources }}
           resources:
             {{- toYaml . | nindent 12 }}
           {{- end }}
@@ -204,7 +214,17 @@ spec:
       volumes:
         - name: tmp
           emptyDir: {}
-        {{- if not (dig "storage" "size" "" $node) }}
+        {{- if and $scratch.size $scratch.class }}
+        - name: data
+          ephemeral:
+            volumeClaimTemplate:
+              spec:
+                accessModes: [ReadWriteOnce]
+                storageClassName: {{ $scratch.class | quote }}
+                resources:
+                  requests:
+                    storage: {{ $scratch.size }}
+        {{- else if not (dig "storage" "size" "" $node) }}
         - name: data
           emptyDir: {}
         {{- end }}

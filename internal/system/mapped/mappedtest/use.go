@@ -3,6 +3,7 @@ package mappedtest
 import (
 	"log/slog"
 	"math"
+	"os"
 	"runtime"
 	"testing"
 
@@ -13,7 +14,12 @@ import (
 // unlimited space and a silent logger unless it has its own. It skips the test if files cannot be mapped.
 func Use(t testing.TB, cfg mapped.Config) (dir string) {
 	t.Helper()
-	cfg.Dir = t.TempDir()
+	dir, err := os.MkdirTemp("", "mapped-") //nolint:usetesting // t.TempDir usually lies in memory
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // the directory is empty
+	cfg.Dir = dir
 	if runtime.GOOS != "linux" || mapped.FileSystemOf(cfg.Dir) == mapped.InMemory {
 		t.Skip("files are mapped only on Linux, and only if TMPDIR is on a disk")
 	}
