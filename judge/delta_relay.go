@@ -41,6 +41,9 @@ func (j *Judge) Delta(ctx context.Context, model string, d *delta.Delta) {
 // them.
 func (j *Judge) Gap(model string) string { return j.deltaRelayFor(model).Gap() }
 
+// MaxDeltaBytes returns the size of table rows above which Delta discards a model's delta.
+func (j *Judge) MaxDeltaBytes(model string) int64 { return j.deltaRelayFor(model).MaxBytes() }
+
 // Follow calls f with the deltas of a model for as long as a job trains it. The first delta starts at or before the
 // serving version, and each further one continues the previous one. Follow returns the error of f or of ctx, or
 // tidemill.ErrNotFound if no job trains the model. It returns tidemill.ErrConflict once the deltas sent to f are

@@ -463,7 +463,10 @@ func TestPredecessorIsIntact(t *testing.T) {
 	w.crown(tidemill.Champion{Version: 1, Kind: gate.KindGate}, tidemill.Champion{Version: 2, Kind: gate.KindGate}, tidemill.Champion{Version: 3, Kind: gate.KindGate}, tidemill.Champion{Version: 2, Kind: gate.KindGate})
 	j := w.still().j
 	for _, want := range []int64{3, 1, 0} {
-		n, err := j.lastGoodChampion(t.Context(), "m")
+		n, err := j.lastGoodChampion(t.Context(), "m", func(version int64) error {
+			_, err := j.cfg.Tables.ReadAndVerify(t.Context(), w.b, "m", version)
+			return err
+		})
 		if n != want || (err != nil) != (want == 0) {
 			t.Fatalf("version %d precedes, want %d: %v", n, want, err)
 		}

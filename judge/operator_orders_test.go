@@ -44,7 +44,7 @@ func TestLastGood(t *testing.T) {
 			records = append(records, tidemill.Champion{Version: r.version, Kind: r.kind})
 		}
 		w.crown(records...)
-		if got, err := w.still().j.lastGoodChampion(t.Context(), "m"); got != c.want || (err != nil) != (c.want == 0) {
+		if got, err := w.still().j.lastGoodChampion(t.Context(), "m", func(int64) error { return nil }); got != c.want || (err != nil) != (c.want == 0) {
 			t.Errorf("%s: got version %d, want %d: %v", name, got, c.want, err)
 		}
 	}

@@ -35,6 +35,9 @@ func (s *Server) Changes(ctx context.Context, req *wire.ChangesRequest, marked f
 		defer j.mu.Unlock()
 		c.changed.release()
 	}()
+	if bytes := c.changed.rowBytes(); req.MaxBytes > 0 && bytes > req.MaxBytes {
+		return nil, fmt.Errorf("ps: %d MiB of weights have changed, which is more than live updates carry; they resume after the next snapshot: %w", bytes>>20, tidemill.ErrFull)
+	}
 	marked()
 	return c.changed.delta(), nil
 }
@@ -105,6 +108,14 @@ func (j *job) captureDelta(whole bool) (*deltaCapture, error) {
 		}
 	}
 	return c, nil
+}
+
+// rowBytes returns the size of the delta's ids and weights.
+func (c *deltaCapture) rowBytes() (n int64) {
+	for _, p := range c.pieces {
+		n += int64(len(p.rows)) * int64(8+4*c.out.Tables[p.table].Dim)
+	}
+	return n
 }
 
 // release releases the frozen table images. The caller holds the job's mu.

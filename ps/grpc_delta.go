@@ -27,6 +27,7 @@ func (s *service) Changes(m *pspb.ChangesRequest, stream grpc.ServerStreamingSer
 	var unsent error
 	d, err := s.ps.Changes(stream.Context(), &wire.ChangesRequest{
 		Job: m.GetJob(), Generation: m.GetGeneration(), Routes: m.GetRoutes(), Number: m.GetNumber(), Base: m.GetBase(), Since: m.GetSince(), Round: m.GetRound(), Cut: m.GetCut(),
+		MaxBytes: m.GetMaxBytes(),
 	}, func() { unsent = stream.Send(&pspb.Part{}) })
 	if err == nil {
 		err = unsent
@@ -47,6 +48,7 @@ func (c *client) Changes(ctx context.Context, req *wire.ChangesRequest, marked f
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Changes(ctx, &pspb.ChangesRequest{
 		Job: req.Job, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Since: req.Since, Round: req.Round, Cut: req.Cut,
+		MaxBytes: req.MaxBytes,
 	})
 	if err != nil {
 		return nil, convertRPCError("changes", err)

@@ -146,6 +146,17 @@ func (r *jobRunner) fetchAndForwardDelta(ctx context.Context, e core.Effect) {
 	}()
 }
 
+// maxDeltaPartBytes returns the size from which a server's part of a delta is not worth fetching, because the receiver
+// would discard the whole. It allows for servers that have a quarter more than their share. 0 means no limit.
+func (r *jobRunner) maxDeltaPartBytes(servers int) int64 {
+	judge, ok := r.t.cfg.Deltas.(interface{ MaxDeltaBytes(model string) int64 })
+	if !ok {
+		return 0
+	}
+	limit := judge.MaxDeltaBytes(r.spec.Model)
+	return min(limit, limit*5/4/int64(servers))
+}
+
 // fetchDelta fetches each server's changes and joins them into one delta. It also returns the time at which the last
 // server captured its state.
 func (r *jobRunner) fetchDelta(ctx context.Context, a *tidemill.Assignment, members map[string]tidemill.Member, e *core.Effect) (*delta.Delta, time.Time, error) {
@@ -162,6 +173,7 @@ func (r *jobRunner) fetchDelta(ctx context.Context, a *tidemill.Assignment, memb
 			}
 			parts[i], err = ps.Changes(gctx, &wire.ChangesRequest{
 				Job: r.job, Generation: a.Generation, Routes: a.Routes(), Number: e.Number, Base: e.Base, Since: e.Since, Round: e.Round, Cut: e.Cut,
+				MaxBytes: r.maxDeltaPartBytes(len(e.PS)),
 			}, func() {
 				captured <- time.Now()
 				if len(captured) == len(e.PS) {

@@ -60,6 +60,20 @@ func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (
 	return files, cmp.Or(err, noSpace)
 }
 
+// writeVersion stores a version, and retries transient errors. It gives up if the local disk has lost the version's rows.
+func (o *versionMaker) writeVersion(ctx context.Context, files *snapshot.VersionFiles) error {
+	var lost error
+	err := o.r.retry(ctx, "write a version", func() error {
+		err := o.r.t.cfg.Tables.Write(ctx, o.r.t.cfg.Bucket, files)
+		if errors.Is(err, mapped.ErrDisk) {
+			o.setBaseForThinVersions(nil)
+			lost, err = err, nil
+		}
+		return err
+	})
+	return cmp.Or(err, lost)
+}
+
 // setBaseForThinVersions sets the version whose table files (layers) the next version shares. The argument may be nil.
 func (o *versionMaker) setBaseForThinVersions(files *snapshot.VersionFiles) {
 	number := int64(0)

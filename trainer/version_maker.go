@@ -287,7 +287,7 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 		o.log.Warn("cannot read the topic's end offsets", "err", err)
 	}
 	files.Version.Ready = info.Next
-	err = o.r.retry(ctx, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
+	err = o.writeVersion(ctx, files)
 	for errors.Is(err, tidemill.ErrExists) {
 		var was tidemill.Version
 		rerr := retry.DoRead(ctx, o.log, "read a version back", func() (err error) {
@@ -297,7 +297,7 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 		if rerr == nil && was.Outside() {
 			o.next++
 			files.Version.Number = o.next
-			err = o.r.retry(ctx, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
+			err = o.writeVersion(ctx, files)
 			continue
 		}
 		// An earlier attempt may have succeeded although its response was lost.

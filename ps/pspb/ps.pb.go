@@ -1114,6 +1114,7 @@ type ChangesRequest struct {
 	Since         int64                  `protobuf:"varint,6,opt,name=since,proto3" json:"since,omitempty"` // number of the last snapshot; used if base is 0
 	Round         int64                  `protobuf:"varint,7,opt,name=round,proto3" json:"round,omitempty"`
 	Cut           []int64                `protobuf:"varint,8,rep,packed,name=cut,proto3" json:"cut,omitempty"`
+	MaxBytes      int64                  `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // limit on the size of the table rows; 0 means none. Servers of earlier releases ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1202,6 +1203,13 @@ func (x *ChangesRequest) GetCut() []int64 {
 		return x.Cut
 	}
 	return nil
+}
+
+func (x *ChangesRequest) GetMaxBytes() int64 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
 }
 
 type StatusRequest struct {
@@ -1916,7 +1924,7 @@ const file_ps_proto_rawDesc = "" +
 	"\asettled\x18\a \x03(\x03R\asettled\x12\x16\n" +
 	"\x06routes\x18\b \x01(\x04R\x06routes\")\n" +
 	"\rSnapshotReply\x12\x18\n" +
-	"\awritten\x18\x01 \x01(\fR\awritten\"\xc4\x01\n" +
+	"\awritten\x18\x01 \x01(\fR\awritten\"\xe1\x01\n" +
 	"\x0eChangesRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1e\n" +
 	"\n" +
@@ -1927,7 +1935,8 @@ const file_ps_proto_rawDesc = "" +
 	"\x04base\x18\x05 \x01(\x03R\x04base\x12\x14\n" +
 	"\x05since\x18\x06 \x01(\x03R\x05since\x12\x14\n" +
 	"\x05round\x18\a \x01(\x03R\x05round\x12\x10\n" +
-	"\x03cut\x18\b \x03(\x03R\x03cut\"L\n" +
+	"\x03cut\x18\b \x03(\x03R\x03cut\x12\x1b\n" +
+	"\tmax_bytes\x18\t \x01(\x03R\bmaxBytes\"L\n" +
 	"\rStatusRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12)\n" +
 	"\x10without_progress\x18\x02 \x01(\bR\x0fwithoutProgress\"%\n" +

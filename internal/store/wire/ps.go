@@ -133,6 +133,8 @@ type ChangesRequest struct {
 	Since int64
 	Round int64
 	Cut   tidemill.Cut
+	// MaxBytes limits the size of the table rows; more are refused with tidemill.ErrFull. 0 means no limit.
+	MaxBytes int64
 }
 
 // Written describes the data that a parameter server has stored for a snapshot.

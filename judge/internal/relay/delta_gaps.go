@@ -40,8 +40,8 @@ func maxDeltaBytes(m *snapshot.VersionManifest) int64 {
 	return delta.MaxThinBytes
 }
 
-func (b *baseVersion) errTooManyChanges() error {
-	return fmt.Errorf("more than %d MiB of weights have changed since that version; live updates resume with the next one", b.limit>>20)
+func (r *Relay) errTooManyChanges() error {
+	return fmt.Errorf("more than %d MiB of weights have changed since that version; live updates resume with the next one", r.MaxBytes()>>20)
 }
 
 // Gap returns the reason why replicas get no live updates although the gate allows them, or "" if they get them.
@@ -81,7 +81,7 @@ func (r *Relay) alignDeltasWithBase(ctx context.Context, d *delta.Delta) error {
 	case !d.Fits(b.lineage, b.classes) || !b.serves && !b.shadow:
 		return r.setDeltaGapReason(nil)
 	case len(pieces) == 0: // the newest delta alone exceeded the size limit
-		return r.setDeltaGapReason(b.errTooManyChanges())
+		return r.setDeltaGapReason(r.errTooManyChanges())
 	case delta.IsCutBetween(pieces[0].From, b.cut, b.cut):
 		return r.setDeltaGapReason(nil)
 	}
@@ -92,8 +92,8 @@ func (r *Relay) alignDeltasWithBase(ctx context.Context, d *delta.Delta) error {
 	if err != nil {
 		return r.setDeltaGapReason(err)
 	}
-	if m.MaxChangedRowBytes(b.snapshot) > b.limit {
-		return r.setDeltaGapReason(b.errTooManyChanges())
+	if m.MaxChangedRowBytes(b.snapshot) > r.MaxBytes() {
+		return r.setDeltaGapReason(r.errTooManyChanges())
 	}
 	stored, err := r.loadBaseVersion(ctx)
 	if err != nil {

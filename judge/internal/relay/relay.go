@@ -33,7 +33,8 @@ type Config struct {
 type Relay struct {
 	cfg Config
 
-	changed atomic.Bool // whether the champion record or the shadow version has changed since Relay.base was read
+	limit   atomic.Int64 // the bound on the buffered deltas, in bytes; it depends on the base version
+	changed atomic.Bool  // whether the champion record or the shadow version has changed since Relay.base was read
 
 	work       sync.Mutex // guards the following fields up to the mutex mu; lock it before mu
 	base       baseVersion
@@ -71,7 +72,6 @@ type baseVersion struct {
 	record   int64 // the number of the champion record
 	version  int64
 	snapshot int64  // the snapshot from which the version was made
-	limit    int64  // the bound on the buffered deltas, in bytes
 	lineage  string // the version's lineage; empty for an import or a rival's copy
 	classes  int    // the length of the version's label.classes
 	shadow   bool   // whether the version does not serve but has its live updates scored (LocalJudge.Shadow)
@@ -87,8 +87,13 @@ const baseLasts = 500 * time.Millisecond
 
 // New returns the relay of a model.
 func New(cfg Config) *Relay {
-	return &Relay{cfg: cfg, base: baseVersion{limit: delta.MaxThinBytes}, wakeup: make(chan struct{})}
+	r := &Relay{cfg: cfg, wakeup: make(chan struct{})}
+	r.limit.Store(delta.MaxThinBytes)
+	return r
 }
+
+// MaxBytes returns the size of table rows up to which deltas are buffered.
+func (r *Relay) MaxBytes() int64 { return r.limit.Load() }
 
 // ChampionChanged notifies the relay that this process has written a champion record.
 func (r *Relay) ChampionChanged() {
@@ -150,7 +155,8 @@ func (r *Relay) refreshChampionRecord(ctx context.Context) error {
 			return err
 		}
 		v := &m.Version
-		b.limit, b.classes = maxDeltaBytes(m), len(m.Spec.Label.Classes)
+		r.limit.Store(maxDeltaBytes(m))
+		b.classes = len(m.Spec.Label.Classes)
 		b.version, b.snapshot, b.lineage, b.cut, b.before = version, v.Snapshot, v.Lineage, v.Cut, b.cut
 		if v.Outside() {
 			b.lineage = ""
@@ -179,7 +185,7 @@ func (r *Relay) bufferDelta(d *delta.Delta) {
 		r.pieces = r.pieces[1:]
 	}
 	r.pieces = append(r.pieces, mergedDelta{d, r.seq, r.base.version})
-	for len(r.pieces) > 0 && deltaRowBytes(r.pieces) > r.base.limit {
+	for len(r.pieces) > 0 && deltaRowBytes(r.pieces) > r.MaxBytes() {
 		if delta.IsCutBetween(nil, r.pieces[0].Cut, r.base.cut) { // only replicas that still have the previous base version need this piece
 			r.pieces = r.pieces[1:]
 			continue

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -22,6 +23,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/system/mapped"
+	"github.com/tidemill/tidemill/internal/system/mapped/mappedtest"
 )
 
 // wideJob has 5 MB of embeddings after wideRows rows of wideData. Rows expire, and its weights have 16 bits.
@@ -164,6 +167,34 @@ func TestThinVersions(t *testing.T) {
 		return snapshot.VerifyVersionFiles(w.Ctx, w.Bucket(), "wide", slices.Max(numbers)) == nil
 	})
 	w.nextVersion()
+}
+
+// A trainer without disk and memory for a version makes none, and keeps training. With more disk it makes versions again,
+// although its memory is still short.
+func TestVersionsWithoutSpace(t *testing.T) {
+	w := startWide(t, t.TempDir(), "0s", node.Config{})
+	before := w.nextVersion().Version.Number
+	var disk, refusals atomic.Int64
+	mappedtest.Use(t, mapped.Config{MinBytes: 16 << 10, Spare: disk.Load, Free: func() (int64, bool) {
+		refusals.Add(1)
+		return 0, true
+	}})
+	w.train(100)
+	w.Until("a version is refused", func() bool { return refusals.Load() > 0 })
+	w.train(100)
+	if numbers, err := registry.ListVersions(w.Ctx, w.Bucket(), "wide"); err != nil || slices.Max(numbers) != before {
+		t.Fatalf("versions %v after %d: %v", numbers, before, err)
+	}
+	disk.Store(1 << 40)
+	w.train(100)
+	w.Until("the version of all rows serves", func() bool {
+		c, err := registry.Serving(w.Ctx, w.Bucket(), "wide")
+		if err != nil {
+			return false
+		}
+		v, err := registry.ReadVersionMetadata(w.Ctx, w.Bucket(), "wide", c.Version)
+		return err == nil && v.Examples == w.total
+	})
 }
 
 // A replica that starts long after the only version receives all updates since then, even if no further row arrives.
