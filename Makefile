@@ -69,7 +69,7 @@ test: ## all tests, or those of PKG=./ps
 FULL_SECONDS ?= 1800
 FULL_RATE ?=
 
-FULL := full-go full-more full-python full-schedules full-mutants full-duckdb full-debezium full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-soak full-speed
+FULL := full-go full-cores full-more full-python full-schedules full-mutants full-duckdb full-debezium full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-soak full-speed
 
 .PHONY: $(FULL)
 
@@ -81,6 +81,11 @@ list-full:
 
 full-go: ## all Go tests at full size, with new seeds and with timing checks
 	TIDEMILL_TEST_LONG=1 go test -count=1 -p 1 -timeout 2h $(PKG)
+
+ROLES := ./worker/... ./ps/... ./trainer/... ./judge/... ./serving/... ./pipe/... ./jobs/... ./internal/node/...
+
+full-cores: ## the default tests of the roles with GOMAXPROCS=1 and 32
+	for n in 1 32; do GOGC=400 go test -count=1 -vet=off -exec "env GOMAXPROCS=$$n" $(ROLES); done
 
 full-more: ## the steps that do not fit into .ci/run, at full size
 	TIDEMILL_TEST_LONG=1 bash .ci/run more

@@ -28,18 +28,24 @@ func findBottlenecks(a *tidemill.Assignment, live *wire.JobLive, trained tidemil
 		}
 	}
 	lags := tidemill.Cut(behind).Rows() > keepsUpRounds*order.MaxRoundRows(&a.Spec.Train)
+	idleWorkers, idleCores := describeIdleWorkers(a, live.Workers, live.MostWorkers), ""
+	if lags && idleWorkers == "" {
+		rows := trained.Rows() + tidemill.Cut(behind).Rows() - order.JobFirstRank(a)
+		idleCores = describeIdleCores(a, len(a.Partitions), live.Cores, rows)
+	}
 	switch {
 	case !lags && live.Workers <= 1:
 	case live.OneNode:
 		add(wire.BoundOneNode, "one node: architecture auto has rounds too small to share, so more workers do not make it faster. "+
 			"To use them, choose another architecture.kind")
 	default:
-		add(wire.BoundLanes, describeIdleWorkers(a, live.Workers, live.MostWorkers))
+		add(wire.BoundLanes, idleWorkers)
+		add(wire.BoundCores, idleCores)
 		add(wire.BoundYoung, describeSmallRounds(a, trained))
 	}
 	switch {
 	case lags:
-		add(bottleneck(a, live))
+		add(bottleneck(a, live, idleCores != ""))
 	case behind != nil:
 		add(wire.BoundStream, "the stream: the job trains the rows as fast as they arrive")
 	}
@@ -59,7 +65,7 @@ func lagForMoreWorkers(a *tidemill.Assignment, live *wire.JobLive, trained tidem
 	if rows, young := rowsOfYoungJob(a, trained); young {
 		usable = min(usable, order.LaneCountAt(&a.Spec, rows))
 	}
-	kind, _ := bottleneck(a, live)
+	kind, _ := bottleneck(a, live, false)
 	if live.Workers >= usable || kind == wire.BoundServers || kind == wire.BoundStream {
 		return 0
 	}
@@ -90,7 +96,7 @@ func describeIdleWorkers(a *tidemill.Assignment, workers, most int) string {
 	return fmt.Sprintf("lanes: %d of %d workers have no lane, because the job has %d. %s", workers-parts, workers, t.Lanes, adviseMoreLanes(a, workers))
 }
 
-// adviseMoreLanes returns the advice for a job that is to use a number of workers.
+// adviseMoreLanes returns the advice for a job that is to use a number of workers or cores.
 func adviseMoreLanes(a *tidemill.Assignment, workers int) string {
 	s := &a.Spec
 	lanes := fmt.Sprintf("train.lanes: %d", workers)
@@ -128,8 +134,9 @@ func describeSmallRounds(a *tidemill.Assignment, trained tidemill.Cut) string {
 }
 
 // bottleneck names the part of the cluster that takes the most time, for a job that is behind its topic. It goes by the
-// worker that computes the most, because the others also wait for that one.
-func bottleneck(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) {
+// worker that computes the most, because the others also wait for that one. idleCores is true if the job has too
+// few lanes for the workers' cores.
+func bottleneck(a *tidemill.Assignment, live *wire.JobLive, idleCores bool) (kind, what string) {
 	var busiest wire.WorkerTimeBreakdown
 	for _, s := range live.Spent {
 		if percentOfTotal(s, s.Computing) > percentOfTotal(busiest, busiest.Computing) || computeAndWaitTime(busiest) == 0 {
@@ -145,7 +152,7 @@ func bottleneck(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) 
 	case s.OnServers > s.Computing:
 		return wire.BoundServers, fmt.Sprintf("the servers: the workers wait for them %d %% of the time. %s", percentOfTotal(s, s.OnServers), adviseMoreServers(a, live))
 	}
-	return wire.BoundWorkers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percentOfTotal(busiest, busiest.Computing), adviseMoreWorkers(a, live))
+	return wire.BoundWorkers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percentOfTotal(busiest, busiest.Computing), adviseMoreWorkers(a, live, idleCores))
 }
 
 func adviseMoreServers(a *tidemill.Assignment, live *wire.JobLive) string {
@@ -158,14 +165,16 @@ func adviseMoreServers(a *tidemill.Assignment, live *wire.JobLive) string {
 	return "Add nodes with the role ps, or raise train.batch. " + largeRoundsCaveat
 }
 
-func adviseMoreWorkers(a *tidemill.Assignment, live *wire.JobLive) string {
-	switch n := countActiveWorkers(a); {
+func adviseMoreWorkers(a *tidemill.Assignment, live *wire.JobLive, idleCores bool) string {
+	switch parts := len(a.Partitions); {
 	case live.OneNode:
 		return "Use a faster machine"
-	case n < len(a.Partitions):
-		return "Add workers, or give them more cores (--slots)"
+	case idleCores:
+		return "More lanes would use their idle cores"
+	case countActiveWorkers(a) < parts && live.Cores < parts:
+		return "Add workers, or give them more cores; if they have --slots, raise it"
 	default:
-		return adviseMoreLanes(a, 2*n) + ", and give each lane a core"
+		return adviseMoreLanes(a, 2*parts) + ", and give each lane a core"
 	}
 }
 

@@ -143,6 +143,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.warnOfLargeRounds,
 		j.chooseDevice,
 		j.writeRecord,
+		j.warnOfIdleCores,
 		j.checkName,
 	)
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/delta"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
@@ -162,7 +163,7 @@ func New(cfg Config) (*Server, error) {
 		cfg.Poll = time.Second
 	}
 	if cfg.MaxConcurrent <= 0 {
-		cfg.MaxConcurrent = 64 * computeProcessorCount()
+		cfg.MaxConcurrent = 64 * cores.Count()
 	}
 	if cfg.MaxBody <= 0 {
 		cfg.MaxBody = httpbody.DefaultMax
@@ -185,9 +186,9 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: cfg.Logger, health: health.NewServer(), slots: make(chan struct{}, cfg.MaxConcurrent),
-		models: map[string]*servedModel{}, rescan: make(chan struct{}, 1), counted: make(chan struct{}, 1), loading: make(chan struct{}, computeProcessorCount()), bodies: rpc.NewRequestMemoryLimiter(cfg.MaxBodies),
+		models: map[string]*servedModel{}, rescan: make(chan struct{}, 1), counted: make(chan struct{}, 1), loading: make(chan struct{}, cores.Count()), bodies: rpc.NewRequestMemoryLimiter(cfg.MaxBodies),
 	}
-	s.queue, s.readings, s.retries = newComputeQueue(computeProcessorCount(), cfg.Now), newComputeQueue(computeProcessorCount(), cfg.Now), newRetryPacer(computeProcessorCount())
+	s.queue, s.readings, s.retries = newComputeQueue(cores.Count(), cfg.Now), newComputeQueue(cores.Count(), cfg.Now), newRetryPacer(cores.Count())
 	var err error
 	if s.metrics, err = newMetrics(cfg.Metrics, newMissingRowsCollector(s)); err != nil {
 		return nil, err
@@ -206,7 +207,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return errors.New("serving: Run was called twice")
 	}
 	defer s.Leave()
-	defer addThreadForNetworkPoll()()
+	defer cores.AddThreadForNetworkPoll()()
 	if s.standalone {
 		<-ctx.Done()
 		return nil

@@ -2,8 +2,6 @@ package serving
 
 import (
 	"context"
-	"runtime"
-	"sync"
 	"time"
 
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -49,34 +47,4 @@ func (s *Server) acquireLoadSlot(ctx context.Context) (waited bool, done func(),
 	case <-ctx.Done():
 		return true, nil, ctx.Err()
 	}
-}
-
-// listeners counts the running servers. While at least one runs, GOMAXPROCS is raised by one.
-var listeners struct {
-	sync.Mutex
-	n int
-}
-
-// computeProcessorCount returns the number of processors available for computing, excluding the extra network thread.
-func computeProcessorCount() int {
-	listeners.Lock()
-	defer listeners.Unlock()
-	return runtime.GOMAXPROCS(0) - min(1, listeners.n)
-}
-
-// addThreadForNetworkPoll raises GOMAXPROCS by one until stop is called. The Go runtime polls the network only when a thread
-// is idle. If all threads are computing, it polls only every 10 ms, and a request incurs that delay several times. The
-// operating system schedules the extra thread as soon as data arrives.
-func addThreadForNetworkPoll() (stop func()) {
-	change := func(n int) {
-		listeners.Lock()
-		defer listeners.Unlock()
-		was := min(1, listeners.n)
-		listeners.n += n
-		if is := min(1, listeners.n); is != was {
-			runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + is - was)
-		}
-	}
-	change(1)
-	return func() { change(-1) }
 }

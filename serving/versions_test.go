@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -432,20 +431,6 @@ func unique(ids []uint64, weights []float32) ([]uint64, []float32) {
 		}
 	}
 	return ids[:n], weights[:n]
-}
-
-// While servers run, GOMAXPROCS is raised by one, so that a thread is free to read requests.
-func TestListen(t *testing.T) {
-	n := computeProcessorCount()
-	one, two := addThreadForNetworkPoll(), addThreadForNetworkPoll()
-	if got := runtime.GOMAXPROCS(0); got != n+1 || computeProcessorCount() != n {
-		t.Errorf("%d threads and %d processors, of %d", got, computeProcessorCount(), n)
-	}
-	one()
-	two()
-	if got := runtime.GOMAXPROCS(0); got != n {
-		t.Errorf("%d threads are left, of %d", got, n)
-	}
 }
 
 // A version that differs from a loaded one in a few rows is loaded incrementally, and predicts as if it had been loaded

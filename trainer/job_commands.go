@@ -127,7 +127,9 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	links, load := r.links, r.load
 	live.Spent = slices.Collect(maps.Values(r.spent))
 	t.mu.Unlock()
-	live.Workers = len(t.members.eligibleFor(t.cfg.Member.ID, requiredCapabilitiesOf(&r.spec)).workers)
+	workers := t.members.eligibleFor(t.cfg.Member.ID, requiredCapabilitiesOf(&r.spec)).workers
+	live.Workers = len(workers)
+	live.Cores = wire.WorkerCores(t.members.leasesOf(workers), r.spec.Train.Parallelism)
 	fillNodeCountLimits(&r.spec, live)
 	live.Blocked, live.Failures = t.members.blockedConnections(links), r.failures.describePersistent(time.Now())
 	live.DeadWaiting, live.DeadTrouble = r.dead.pendingRows()

@@ -129,6 +129,18 @@ func (m *members) availableTableMemory(id, job string) (int64, bool) {
 	return r.Free + r.Tables[job], true
 }
 
+// leasesOf returns the newest leases of those workers that are alive.
+func (m *members) leasesOf(workers map[string]int) (all []wire.SessionLeaseValue) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id := range workers {
+		if l, ok := m.leases[id]; ok {
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
 // eligibleMembers lists the members that may own a job's partitions and shards. Jobs that require the same capabilities share one
 // pool, so it must not be modified.
 type eligibleMembers struct {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -38,12 +37,12 @@ type batchProcessor struct {
 	state          *feature.State
 	hasState       bool          // the learned state, such as feature statistics, has been pulled at least once
 	guessed        [][]uint64    // scratch buffers for pullAgainIfIDsChanged, indexed by table
-	slots          chan struct{} // semaphore that limits concurrent computations; a batch holds one slot while it is computed
+	slots          chan struct{} // semaphore of which the current batch holds a slot while it is computed
 	ws             *feature.Workspace
 	others         []*feature.Workspace // workspaces of the helper goroutines that compute numeric features
 	params         engine.Params
 	step           engine.Stepper
-	onGPU          bool                   // the engine's stepper computes on a GPU
+	pool           chan struct{}          // semaphore from which the next batch takes its slot
 	deriver        engine.StatefulStepper // derives the batch's ids if they depend on the engine's learned state; otherwise nil
 	result         *engine.Result
 	outs           []progress.Outcome
@@ -108,7 +107,7 @@ func newBatchProcessor(o *trainingLoop, a *tidemill.Assignment) *batchProcessor 
 	}
 	b.home = b.shards[tidemill.HomeShard(len(b.shards))]
 	b.deriver, _ = b.step.(engine.StatefulStepper)
-	b.onGPU = strings.HasPrefix(b.m.Engine.Profile(), tidemill.OnGPUs)
+	b.pool = o.w.slots.forJob(&a.Spec, b.m.Engine.Profile())
 	tables, tensors := b.m.Layout.Tables, b.m.Layout.Tensors
 	b.tables = len(b.m.Engine.Tables())
 	b.wholeSums = jobrecord.UsesWholeWindowSums(a)
@@ -323,6 +322,6 @@ func (b *batchProcessor) fallBackToCPU(err error) bool {
 	if m == nil || compile != nil {
 		return false
 	}
-	b.step, b.onGPU = m.NewStepper(), false
+	b.step, b.pool = m.NewStepper(), b.loop.w.slots.cpu
 	return true
 }

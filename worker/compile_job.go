@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -23,7 +22,7 @@ var errLater = errors.New("a file that the job needs cannot be read now")
 
 // compileJob compiles the job of an assignment. It returns errLater if the store with the job's files is unreachable.
 func (w *Worker) compileJob(ctx context.Context, a *tidemill.Assignment, schema *arrow.Schema) (*model.Model, error) {
-	o := engine.Options{Profile: a.Profile, Threads: w.engineThreadsPerSlot(&a.Spec), Cores: w.cores, Gradients: true}
+	o := engine.Options{Profile: a.Profile, Threads: w.slots.threadsPerSlot(&a.Spec), Cores: w.cores, Gradients: true}
 	if w.cfg.Graph != nil && len(a.Spec.Stored()) > 0 {
 		tctx, cancel := context.WithTimeout(ctx, graphTimeout)
 		defer cancel()
@@ -43,13 +42,4 @@ func (w *Worker) compileJob(ctx context.Context, a *tidemill.Assignment, schema 
 		}
 	}
 	return model.CompileWithOptions(&a.Spec, schema, o)
-}
-
-// engineThreadsPerSlot returns the number of threads per slot for engines that run their own threads. It is the slot's share of the
-// processors, or 1 at staleness 0, where sums must not depend on the machine.
-func (w *Worker) engineThreadsPerSlot(s *tidemill.Spec) int {
-	if s.Train.Staleness == 0 {
-		return 1
-	}
-	return max(1, runtime.GOMAXPROCS(0)/w.cfg.Slots)
 }

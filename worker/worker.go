@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/worker/core"
 )
@@ -24,7 +24,7 @@ import (
 // Config configures a Worker.
 type Config struct {
 	Member string        // this process's id in assignments
-	Slots  int           // number of batches computed concurrently; at least 1
+	Slots  int           // number of batches computed concurrently; 0 means one for each core (GOMAXPROCS)
 	GPUs   int           // number of GPUs, where 0 counts as 1; each runs several batches in addition to Slots
 	Source source.Stream // stream that holds the topics; the caller closes it
 	// PS and Trainer connect to a parameter server and to the trainer. The caller owns the connections and closes them.
@@ -63,22 +63,17 @@ type Events struct {
 // Worker trains the partitions that assignments give to it.
 type Worker struct {
 	cfg   Config
-	slots chan struct{}
-	gpus  chan struct{} // semaphore that limits the number of batches computed on GPUs at a time
+	slots slotPools
 	cores *engine.Cores // processor cores shared by all slots
 }
 
-// gpuSlots is the number of batches in flight on each GPU. While one batch is computed, the next is copied to the GPU
-// and the gradients of the previous one are copied back.
-const gpuSlots = 4
-
 // New returns a worker without partitions.
 func New(cfg Config) *Worker {
-	cfg.Slots = max(1, cfg.Slots)
 	if cfg.Alive == nil {
 		cfg.Alive = func() bool { return true }
 	}
-	return &Worker{cfg: cfg, slots: make(chan struct{}, cfg.Slots), gpus: make(chan struct{}, gpuSlots*max(1, cfg.GPUs)), cores: engine.NewCoreBudget(runtime.GOMAXPROCS(0))}
+	n := cores.Count()
+	return &Worker{cfg: cfg, slots: newSlotPools(&cfg, n), cores: engine.NewCoreBudget(n)}
 }
 
 // Run follows assignments until ctx ends or the channel is closed. When it returns, all loops have stopped. Another

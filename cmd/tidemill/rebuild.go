@@ -80,7 +80,7 @@ role stream.`,
 	addStreamFlags(cmd, &p, &url)
 	cmd.Flags().StringVar(&store, "store", "", "URL of the object store (default: that of the node)")
 	cmd.Flags().StringVar(&since, "since", "", "number of the snapshot to start from, 0 for the start of the job (default: the nearest before the version)")
-	cmd.Flags().IntVar(&slots, "slots", 2, "batches computed at the same time")
+	cmd.Flags().IntVar(&slots, "slots", 0, "batches computed at the same time (default one per core)")
 	cmd.ValidArgsFunction = jobNameCompleter(&p)
 	return cmd
 }

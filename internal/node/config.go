@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/judge"
@@ -124,7 +125,7 @@ type Config struct {
 	// Protocols are the versions of the cluster protocol that this node supports. The default is SupportedProtocolVersions. A
 	// narrower range is useful for testing a cluster of mixed versions.
 	Protocols tidemill.Protocols
-	Slots     int      // number of worker slots; the default is 1
+	Slots     int      // batches that the worker computes at once, and its weight for placement; 0 means one per core, and a weight of 1
 	Models    []string // models that role serving loads; the default is all
 	// MaxStore is the size limit of the embedded stream in bytes; 0 selects its default. With an external stream, it is
 	// the limit of each server.
@@ -250,7 +251,6 @@ func (c *Config) validate() error {
 	if err := c.Protocols.Validate(); err != nil {
 		return err
 	}
-	c.Slots = max(1, c.Slots)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -335,4 +335,15 @@ func (c *Config) advertisedAddress(lis net.Addr) string {
 		return lis.String()
 	}
 	return net.JoinHostPort(host, port)
+}
+
+// placementWeight returns the node's share of a job's lanes, relative to other workers.
+func (c *Config) placementWeight() int { return max(1, c.Slots) }
+
+// workerCores returns the number of cores on which the node can compute lanes at once.
+func (c *Config) workerCores() int {
+	if c.Slots > 0 {
+		return min(c.Slots, cores.Count())
+	}
+	return cores.Count()
 }

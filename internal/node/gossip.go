@@ -14,7 +14,7 @@ func (n *Node) joinCluster(ctx context.Context, down *closers) error {
 	if len(n.cfg.GossipKey) == 0 && n.cfg.Security.TLS() {
 		n.log.Warn("gossip is not encrypted; give --gossip-key to all nodes")
 	}
-	self := cluster.Member{Roles: n.cfg.Roles, RPC: n.info.RPC, Slots: n.cfg.Slots, Version: n.cfg.Version, Protocols: n.cfg.Protocols}
+	self := cluster.Member{Roles: n.cfg.Roles, RPC: n.info.RPC, Slots: n.cfg.placementWeight(), Version: n.cfg.Version, Protocols: n.cfg.Protocols}
 	if n.cfg.hasRole(RoleStream) {
 		self.Stream = gossipStreamAddress(n.info.Stream) // the address of an embedded stream is announced later, once it has started
 		self.NoStore = !n.cfg.hostsStore()

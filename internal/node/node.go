@@ -505,8 +505,8 @@ func (n *Node) sessionLeaseValue(m tidemill.Member, leaving bool) ([]byte, error
 	unreached, _ := n.reach.unreachedMembers()
 	troubles := n.replicaTroubles()
 	n.leasedTroubles.Store(&troubles)
-	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: troubles.unloaded, LacksRows: troubles.lacksRows, Session: wire.Session{
-		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.numericProfiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
+	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Cores: n.cfg.workerCores(), Unloaded: troubles.unloaded, LacksRows: troubles.lacksRows, Session: wire.Session{
+		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.placementWeight(), Profiles: n.numericProfiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version, Rules: tidemill.RulesNow,
 	}})
 }

@@ -169,7 +169,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	}
 	r := &demoRun{cfg: cfg, model: doc.Spec.Model, job: doc}
 	n, err := node.New(node.Config{
-		DataDir: cfg.DataDir, Gossip: "-", Stream: "-", Slots: 2, Logger: cfg.Logger, ServePoll: 100 * time.Millisecond,
+		DataDir: cfg.DataDir, Gossip: "-", Stream: "-", Logger: cfg.Logger, ServePoll: 100 * time.Millisecond,
 		Judge:   judge.Events{Decided: cfg.Decided},
 		Serving: serving.Events{OnLive: r.onServingStart, OnLearned: r.onServingStart},
 	})

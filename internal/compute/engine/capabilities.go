@@ -21,6 +21,8 @@ type Capabilities struct {
 	// Isolated is true if the engine runs code that may crash its process. A role that must survive such a crash runs
 	// the engine in a separate process.
 	Isolated bool
+	// OwnThreads is true if the engine computes on threads of its own (Options.Threads), instead of borrowing idle cores.
+	OwnThreads bool
 	// Accelerated lists the architectures whose gradients a GPU can compute instead of this engine
 	// (tidemill.Spec.Device).
 	Accelerated []string
@@ -36,7 +38,7 @@ var engineCapabilities = []Capabilities{
 		Kinds: append(slices.Clone(planned), tidemill.Auto), Accelerated: planned,
 	},
 	{
-		Name: "tensorflow", Isolated: true, Precisions: []string{tidemill.Float32},
+		Name: "tensorflow", Isolated: true, OwnThreads: true, Precisions: []string{tidemill.Float32},
 		Kinds: []string{tidemill.Linear, tidemill.Logistic, tidemill.Softmax, tidemill.FM, tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DCN, tidemill.Graph},
 	},
 }

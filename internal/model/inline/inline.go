@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/ps"
 	"github.com/tidemill/tidemill/worker"
 )
@@ -29,6 +30,9 @@ type Learner struct {
 }
 
 const self = "inline"
+
+// budget lends idle cores to the engines of all Learners, because the contenders of a backtest run side by side.
+var budget = engine.NewCoreBudget(cores.Count())
 
 // New returns an untrained Learner. It trains synchronously on the CPU, and merges the parallel batches of each training
 // round into one batch. store holds the job's files, and may be nil if the job has none.
@@ -48,7 +52,7 @@ func New(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, store *b
 			return nil, err
 		}
 	}
-	if l.Model, err = model.CompileFromStore(ctx, store, s, schema, engine.Options{Threads: 1, Gradients: true}); err != nil {
+	if l.Model, err = model.CompileFromStore(ctx, store, s, schema, engine.Options{Threads: 1, Cores: budget, Gradients: true}); err != nil {
 		return nil, err
 	}
 	if l.Server, err = ps.NewInline(ctx, ps.Config{Member: self, Bucket: store, Logger: slog.New(slog.DiscardHandler)}, a); err != nil {

@@ -2,17 +2,18 @@ package rpc
 
 import (
 	"io"
-	"runtime"
 	"sync"
 
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/encoding/gzip"
+
+	"github.com/tidemill/tidemill/internal/system/cores"
 )
 
 // decompressSlots is a semaphore with one slot per CPU for messages that are being decompressed. Their memory is not
 // counted until they are complete, and can be a thousand times their compressed size. More parallelism would not be
 // faster.
-var decompressSlots = make(chan struct{}, runtime.NumCPU())
+var decompressSlots = make(chan struct{}, cores.Count())
 
 // LimitDecompression limits gRPC, in the whole process, to decompressing one message per CPU at a time. Call it from main,
 // before any connection or server exists.

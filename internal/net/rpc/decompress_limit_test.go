@@ -64,7 +64,7 @@ func TestUnpackInTurn(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if most := c.most.Load(); most < 1 || most > int64(runtime.NumCPU()) || len(decompressSlots) != 0 {
-		t.Errorf("%d messages at a time on %d processors, %d turns are left", most, runtime.NumCPU(), len(decompressSlots))
+	if most := c.most.Load(); most < 1 || most > int64(runtime.GOMAXPROCS(0)) || len(decompressSlots) != 0 {
+		t.Errorf("%d messages at a time on %d processors, %d turns are left", most, runtime.GOMAXPROCS(0), len(decompressSlots))
 	}
 }

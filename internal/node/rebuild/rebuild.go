@@ -44,7 +44,7 @@ type Config struct {
 	Version int64
 	// Since is the number of the snapshot to start from, 0 for the job's beginning, or Nearest.
 	Since  int64
-	Slots  int // number of batches computed concurrently; at least 1
+	Slots  int // number of batches computed concurrently; 0 means one for each core
 	Logger *slog.Logger
 	// Progress, if set, is called with the number of rows retrained so far and the total.
 	Progress func(done, all int64)

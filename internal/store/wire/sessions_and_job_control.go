@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -46,10 +47,29 @@ type SessionLeaseValue struct {
 	VersionFormat int `json:"version_format,omitempty"`
 	// Room is the memory usage of a parameter server, or nil if the process does not report it.
 	Room *ServerMemory `json:"room,omitempty"`
+	// Cores is the number of cores on which the process can compute lanes at once; 0 if it does not report it.
+	Cores int `json:"cores,omitempty"`
 	// Unloaded has the reason for each model whose serving version a replica cannot load.
 	Unloaded map[string]string `json:"unloaded,omitempty"`
 	// LacksRows has the reason for each model whose windows or joined tables lack rows in a replica.
 	LacksRows map[string]string `json:"lacks_rows,omitempty"`
+}
+
+// WorkerCores returns the cores that a job can use on the given workers. most is the number of workers that the job may
+// have, or 0. A worker that does not report its cores counts as many as it has slots.
+func WorkerCores(workers []SessionLeaseValue, most int) (sum int) {
+	each := make([]int, len(workers))
+	for i := range workers {
+		each[i] = cmp.Or(workers[i].Cores, workers[i].Slots, 1)
+	}
+	slices.Sort(each) // the job may get the smallest workers
+	if most > 0 {
+		each = each[:min(most, len(each))]
+	}
+	for _, n := range each {
+		sum += n
+	}
+	return sum
 }
 
 // ServerMemory describes the memory of a parameter server, in bytes.
@@ -118,6 +138,8 @@ type JobLive struct {
 	// Workers is the number of workers that could train the job. Spent has the last report of each partition or lane.
 	Workers int
 	Spent   []WorkerTimeBreakdown
+	// Cores is the number of cores that the job can use on those workers; see WorkerCores.
+	Cores int
 	// OneNode is true if the job gets one server and one worker. MostWorkers is train.parallelism.
 	OneNode     bool
 	MostWorkers int
@@ -163,10 +185,11 @@ type Notice struct {
 	Share float64 `json:"share,omitempty"`
 }
 
-// Kinds of Bottleneck. The first three follow from the job and the cluster. The others are measured.
+// Kinds of Bottleneck. The first four follow from the job and the cluster. The others are measured.
 const (
 	BoundOneNode = "one_node" // architecture auto stays on one node
 	BoundLanes   = "lanes"    // some workers have no lane or partition
+	BoundCores   = "cores"    // the workers have many more cores than the job has lanes
 	BoundYoung   = "young"    // the job's rounds are still too small for its lanes
 	BoundWorkers = "workers"
 	BoundServers = "servers"

@@ -1,0 +1,38 @@
+// Package cores tells how many processor cores the process computes on. Pools and queues take their sizes from it. The
+// bits of a model must not depend on it.
+package cores
+
+import (
+	"runtime"
+	"sync"
+)
+
+// listeners counts the running servers. While at least one runs, GOMAXPROCS is raised by one.
+var listeners struct {
+	sync.Mutex
+	n int
+}
+
+// Count returns the number of cores for computing. It is GOMAXPROCS, without the thread that AddThreadForNetworkPoll adds.
+func Count() int {
+	listeners.Lock()
+	defer listeners.Unlock()
+	return max(1, runtime.GOMAXPROCS(0)-min(1, listeners.n))
+}
+
+// AddThreadForNetworkPoll raises GOMAXPROCS by one until stop is called. The Go runtime polls the network only when a thread
+// is idle. If all threads are computing, it polls only every 10 ms, and a request incurs that delay several times. The
+// operating system schedules the extra thread as soon as data arrives.
+func AddThreadForNetworkPoll() (stop func()) {
+	change := func(n int) {
+		listeners.Lock()
+		defer listeners.Unlock()
+		was := min(1, listeners.n)
+		listeners.n += n
+		if is := min(1, listeners.n); is != was {
+			runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + is - was)
+		}
+	}
+	change(1)
+	return func() { change(-1) }
+}

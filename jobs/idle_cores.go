@@ -1,0 +1,77 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/order"
+)
+
+// This file advises more lanes for a job whose workers have many more cores than it has lanes.
+
+const (
+	// coresPerLane is the number of cores that one lane keeps busy, because its engine and its servers borrow idle ones.
+	coresPerLane = 2
+	// mostAdvisedLanes is the largest number of lanes whose effect on the loss has been measured.
+	mostAdvisedLanes = 32
+	// fewestLaneRows is the batch size below which waking another core costs more than it saves.
+	fewestLaneRows = 128
+)
+
+// describeIdleCores describes the cores for which a job has no work, or returns "" if more lanes would not help. The job
+// has the given number of lanes or partitions, and rows is its age once it has trained all rows of its topic.
+func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) string {
+	t := &a.Spec.Train
+	if cores <= coresPerLane*parts || t.Batch < fewestLaneRows || !gainsFromMoreLanes(&a.Spec) {
+		return ""
+	}
+	wider := a.Spec
+	wider.Train.Lanes = min(cores, mostAdvisedLanes)
+	if t.Round > 0 {
+		wider.Train.Lanes = min(wider.Train.Lanes, t.Round/max(fewestLaneRows, t.MinBatch))
+	}
+	if wider.Train.Lanes <= parts || order.LaneCountAt(&wider, rows) <= parts {
+		return ""
+	}
+	what := fmt.Sprintf("idle cores: the workers can compute %d batches at once, but a round of the job has only %d. %s",
+		cores, parts, adviseMoreLanes(a, wider.Train.Lanes))
+	if t.Round == 0 {
+		what += ". " + largeRoundsCaveat
+	}
+	return what
+}
+
+// gainsFromMoreLanes reports whether a job computes on CPUs, and can have more lanes without learning in another way.
+func gainsFromMoreLanes(s *tidemill.Spec) bool {
+	mayUseGPUs, _ := engine.GPUs(s)
+	return s.Architecture.Kind != tidemill.Auto && s.Optimizer.ClipNorm == 0 && s.Train.Staleness == 0 && !mayUseGPUs
+}
+
+// warnOfIdleCores adds a note if more lanes would train the rows that are already in the topic faster.
+func (j *pendingJob) warnOfIdleCores(ctx context.Context) error {
+	members, err := jobrecord.SessionLeases(ctx, j.svc.cfg.Sessions)
+	if err != nil {
+		return err
+	}
+	workers := slices.DeleteFunc(members, func(l wire.SessionLeaseValue) bool {
+		return l.Leaving || !slices.Contains(l.Roles, "worker")
+	})
+	t := &j.a.Spec.Train
+	parts, end := t.Lanes, j.info.Next
+	if parts == 0 {
+		parts = j.info.Partitions
+	}
+	if t.End != nil {
+		end = t.End
+	}
+	rows := end.Rows() - order.JobFirstRank(&j.a)
+	if end.Rows() > j.a.Cut.Rows() {
+		j.addUserNote(describeIdleCores(&j.a, parts, wire.WorkerCores(workers, t.Parallelism), rows))
+	}
+	return nil
+}
