@@ -68,7 +68,7 @@ architecture: {kind: logistic}
 	}
 	a := &tidemill.Assignment{Job: "m", Spec: *doc.Spec, Shards: []tidemill.Owner{{Member: "p"}}, Members: map[string]tidemill.Member{"p": {ID: "p"}}}
 	for _, old := range []bool{false, true} {
-		w := newBatchProcessor(&trainingLoop{m: m, ps: []wire.PS{&homeOnly{learned: home, old: old}}}, a)
+		w := newBatchProcessor(&trainingLoop{w: New(Config{}), m: m, ps: []wire.PS{&homeOnly{learned: home, old: old}}}, a)
 		var sent []int
 		for range 3 {
 			if err := w.pull(t.Context(), 0); err != nil {

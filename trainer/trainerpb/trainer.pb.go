@@ -4216,7 +4216,7 @@ func (x *Problem) GetRemedy() string {
 // Bound names something that limits the rate at which a job trains.
 type Bound struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // "lanes", "one_node", "young", "workers", "servers" or "stream"
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // "lanes", "cores", "one_node", "young", "workers", "servers" or "stream"
 	What          string                 `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"` // the cause, and the setting to change
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -2,6 +2,7 @@
 //
 //	models_test.go     every architecture learns, passes the gate and serves
 //	same_test.go       results do not depend on slots, snapshots or restarts
+//	cores_test.go      results do not depend on the number of cores
 //	lanes_test.go      results do not depend on the number of partitions
 //	processes_test.go  results do not depend on the number of nodes
 //	upgrade_test.go    results do not change in a rolling upgrade
