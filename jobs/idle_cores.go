@@ -35,7 +35,8 @@ func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) str
 	if t.Round > 0 {
 		wider.Train.Lanes = min(wider.Train.Lanes, t.Round/max(fewestLaneRows, t.MinBatch))
 	}
-	if wider.Train.Lanes <= parts || order.LaneCountAt(&wider, rows) <= parts {
+	// Rounds grow with the job's age. At least half of the rows must come in rounds that use more lanes than it has.
+	if wider.Train.Lanes <= parts || order.LaneCountAt(&wider, rows/2) <= parts {
 		return ""
 	}
 	what := fmt.Sprintf("idle cores: the workers can compute %d batches at once, but a round of the job has only %d. %s",

@@ -24,7 +24,7 @@ func TestIdleCores(t *testing.T) {
 		"a large cluster":    {8, 1024, many, nil, "train.lanes: 32."},
 		"the most lanes":     {32, 1024, many, nil, ""},
 		"the job keeps up":   {1, 32, 100, nil, ""},
-		"too few rows":       {1, 32, 100_000, nil, ""},
+		"too few rows":       {1, 32, 600_000, nil, ""},
 		"small batches":      {1, 32, many, func(s *tidemill.Spec) { s.Train.Batch = 16 }, ""},
 		"train.round":        {2, 32, many, func(s *tidemill.Spec) { s.Train.Round = 1024 }, "train.lanes: 8"},
 		"train.min_batch":    {2, 32, many, func(s *tidemill.Spec) { s.Train.Round, s.Train.MinBatch = 1024, 512 }, ""},

@@ -111,7 +111,7 @@ func TestAdviceForIdleCores(t *testing.T) {
 	resume := make(chan struct{})
 	s := e2e.Start(t, t.TempDir(), node.Config{Worker: worker.Events{Batch: func(string, int, int, time.Duration, time.Duration) { <-resume }}})
 	defer close(resume)
-	s.Produce("rows", 1, []byte("x,y\n"+strings.Repeat("1,0\n2,1\n", 70_000)))
+	s.Produce("rows", 1, []byte("x,y\n"+strings.Repeat("1,0\n2,1\n", 140_000)))
 	advice := regexp.MustCompile(`idle cores: .* Submit it with train\.(lanes: \d+)`)
 	submit := func(model, lanes string) (note []string, bound string) {
 		st, err := s.SubmitText("model: "+model+"\nstream: {topic: rows}\nlabel: {column: y}\nfeatures: [{column: x}]\n"+
