@@ -166,12 +166,14 @@ func adviseMoreServers(a *tidemill.Assignment, live *wire.JobLive) string {
 }
 
 func adviseMoreWorkers(a *tidemill.Assignment, live *wire.JobLive, idleCores bool) string {
-	switch parts := len(a.Partitions); {
+	parts, active := len(a.Partitions), countActiveWorkers(a)
+	corePerLane := live.Cores >= parts && active == live.Workers
+	switch {
 	case live.OneNode:
 		return "Use a faster machine"
 	case idleCores:
 		return "More lanes would use their idle cores"
-	case countActiveWorkers(a) < parts && live.Cores < parts:
+	case active < parts && !corePerLane:
 		return "Add workers, or give them more cores; if they have --slots, raise it"
 	default:
 		return adviseMoreLanes(a, 2*parts) + ", and give each lane a core"

@@ -8,7 +8,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/order"
 )
 
@@ -59,9 +58,12 @@ func (j *pendingJob) warnOfIdleCores(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	workers := slices.DeleteFunc(members, func(l wire.SessionLeaseValue) bool {
-		return l.Leaving || !slices.Contains(l.Roles, "worker")
-	})
+	cores := 0
+	for _, l := range members {
+		if slices.Contains(l.Roles, "worker") && !l.Leaving {
+			cores += l.WorkerCores()
+		}
+	}
 	t := &j.a.Spec.Train
 	parts, end := t.Lanes, j.info.Next
 	if parts == 0 {
@@ -72,7 +74,7 @@ func (j *pendingJob) warnOfIdleCores(ctx context.Context) error {
 	}
 	rows := end.Rows() - order.JobFirstRank(&j.a)
 	if end.Rows() > j.a.Cut.Rows() {
-		j.addUserNote(describeIdleCores(&j.a, parts, wire.WorkerCores(workers, t.Parallelism), rows))
+		j.addUserNote(describeIdleCores(&j.a, parts, cores, rows))
 	}
 	return nil
 }

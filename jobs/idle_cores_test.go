@@ -53,13 +53,3 @@ func TestIdleCores(t *testing.T) {
 		}
 	}
 }
-
-func TestWorkerCores(t *testing.T) {
-	older := wire.SessionLeaseValue{Session: wire.Session{Slots: 4}}
-	workers := []wire.SessionLeaseValue{{Cores: 32}, older, {}}
-	for most, want := range []int{37, 1, 5, 37, 37} {
-		if got := wire.WorkerCores(workers, most); got != want {
-			t.Errorf("train.parallelism %d: %d cores, want %d", most, got, want)
-		}
-	}
-}

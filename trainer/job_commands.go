@@ -128,8 +128,7 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	live.Spent = slices.Collect(maps.Values(r.spent))
 	t.mu.Unlock()
 	workers := t.members.eligibleFor(t.cfg.Member.ID, requiredCapabilitiesOf(&r.spec)).workers
-	live.Workers = len(workers)
-	live.Cores = wire.WorkerCores(t.members.leasesOf(workers), r.spec.Train.Parallelism)
+	live.Workers, live.Cores = len(workers), t.members.coresOf(workers)
 	fillNodeCountLimits(&r.spec, live)
 	live.Blocked, live.Failures = t.members.blockedConnections(links), r.failures.describePersistent(time.Now())
 	live.DeadWaiting, live.DeadTrouble = r.dead.pendingRows()

@@ -129,16 +129,15 @@ func (m *members) availableTableMemory(id, job string) (int64, bool) {
 	return r.Free + r.Tables[job], true
 }
 
-// leasesOf returns the newest leases of those workers that are alive.
-func (m *members) leasesOf(workers map[string]int) (all []wire.SessionLeaseValue) {
+// coresOf returns the number of lanes that the given workers can compute at once.
+func (m *members) coresOf(workers map[string]int) (sum int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id := range workers {
-		if l, ok := m.leases[id]; ok {
-			all = append(all, l)
-		}
+		l := m.leases[id]
+		sum += l.WorkerCores()
 	}
-	return all
+	return sum
 }
 
 // eligibleMembers lists the members that may own a job's partitions and shards. Jobs that require the same capabilities share one

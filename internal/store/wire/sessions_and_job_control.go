@@ -55,22 +55,8 @@ type SessionLeaseValue struct {
 	LacksRows map[string]string `json:"lacks_rows,omitempty"`
 }
 
-// WorkerCores returns the cores that a job can use on the given workers. most is the number of workers that the job may
-// have, or 0. A worker that does not report its cores counts as many as it has slots.
-func WorkerCores(workers []SessionLeaseValue, most int) (sum int) {
-	each := make([]int, len(workers))
-	for i := range workers {
-		each[i] = cmp.Or(workers[i].Cores, workers[i].Slots, 1)
-	}
-	slices.Sort(each) // the job may get the smallest workers
-	if most > 0 {
-		each = each[:min(most, len(each))]
-	}
-	for _, n := range each {
-		sum += n
-	}
-	return sum
-}
+// WorkerCores returns the number of lanes that the process can compute at once. An older release has a core for each slot.
+func (l *SessionLeaseValue) WorkerCores() int { return cmp.Or(l.Cores, l.Slots, 1) }
 
 // ServerMemory describes the memory of a parameter server, in bytes.
 type ServerMemory struct {
@@ -138,7 +124,7 @@ type JobLive struct {
 	// Workers is the number of workers that could train the job. Spent has the last report of each partition or lane.
 	Workers int
 	Spent   []WorkerTimeBreakdown
-	// Cores is the number of cores that the job can use on those workers; see WorkerCores.
+	// Cores is the number of lanes that those workers can compute at once.
 	Cores int
 	// OneNode is true if the job gets one server and one worker. MostWorkers is train.parallelism.
 	OneNode     bool
