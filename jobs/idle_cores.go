@@ -20,13 +20,16 @@ const (
 	mostAdvisedLanes = 32
 	// fewestLaneRows is the batch size below which waking another core costs more than it saves.
 	fewestLaneRows = 128
+	// fewestJobRows is the number of rows below which a job ends within seconds, and is not worth submitting again.
+	fewestJobRows = 250_000
 )
 
 // describeIdleCores describes the cores for which a job has no work, or returns "" if more lanes would not help. The job
 // has the given number of lanes or partitions, and rows is its age once it has trained all rows of its topic.
 func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) string {
 	t := &a.Spec.Train
-	if cores <= coresPerLane*parts || t.Batch < fewestLaneRows || !gainsFromMoreLanes(&a.Spec) {
+	small := t.Batch < fewestLaneRows || rows < fewestJobRows
+	if small || cores <= coresPerLane*parts || !gainsFromMoreLanes(&a.Spec) {
 		return ""
 	}
 	wider := a.Spec

@@ -27,6 +27,7 @@ func TestIdleCores(t *testing.T) {
 		"too few rows":       {1, 32, 600_000, nil, ""},
 		"small batches":      {1, 32, many, func(s *tidemill.Spec) { s.Train.Batch = 16 }, ""},
 		"train.round":        {2, 32, many, func(s *tidemill.Spec) { s.Train.Round = 1024 }, "train.lanes: 8"},
+		"a short job":        {2, 32, 100_000, func(s *tidemill.Spec) { s.Train.Round, s.Train.FirstBatch = 1024, 1024 }, ""},
 		"train.min_batch":    {2, 32, many, func(s *tidemill.Spec) { s.Train.Round, s.Train.MinBatch = 1024, 512 }, ""},
 		"train.order":        {2, 32, many, func(s *tidemill.Spec) { s.Train.Order, s.Train.Lanes = tidemill.OrderOff, 0 }, "without train.order and with train.lanes: 32"},
 		"staleness":          {1, 32, many, func(s *tidemill.Spec) { s.Train.Staleness = 2 }, ""},
