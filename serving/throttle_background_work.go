@@ -2,30 +2,29 @@ package serving
 
 import (
 	"context"
-	"runtime"
-	"sync"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// Background work runs in slices of the duration workSlice. After each slice it sleeps for the slice's duration
-// multiplied by restFor. A request that arrives in the meantime waits for one slice at most.
+// Background work runs in slices of the duration workSlice. After each slice it sleeps for so long that it takes the share
+// workShare of two or more cores. A request that arrives in the meantime waits for one slice at most.
 //
 // A low-priority thread would be simpler but worse. The Go runtime waits for every thread when a garbage collection
 // starts or ends, however long other processes keep that thread from running.
 const (
 	workSlice = 500 * time.Microsecond
-	restFor   = 1.5
+	workShare = 0.2
 )
 
 // newBackgroundWorkThrottle returns a function that background work calls frequently. It sleeps after each workSlice, which leaves
 // processor time for requests.
 func newBackgroundWorkThrottle(ctx context.Context) func() {
-	began := time.Now()
+	began, restFor := time.Now(), 1/(workShare*float64(max(2, cores.Count())))-1
 	return func() {
 		worked := time.Since(began)
-		if worked < workSlice {
+		if worked < workSlice || restFor <= 0 {
 			return
 		}
 		// the pause is capped, because the measured work may include time spent waiting
@@ -49,34 +48,4 @@ func (s *Server) acquireLoadSlot(ctx context.Context) (waited bool, done func(),
 	case <-ctx.Done():
 		return true, nil, ctx.Err()
 	}
-}
-
-// listeners counts the running servers. While at least one runs, GOMAXPROCS is raised by one.
-var listeners struct {
-	sync.Mutex
-	n int
-}
-
-// computeProcessorCount returns the number of processors available for computing, excluding the extra network thread.
-func computeProcessorCount() int {
-	listeners.Lock()
-	defer listeners.Unlock()
-	return runtime.GOMAXPROCS(0) - min(1, listeners.n)
-}
-
-// addThreadForNetworkPoll raises GOMAXPROCS by one until stop is called. The Go runtime polls the network only when a thread
-// is idle. If all threads are computing, it polls only every 10 ms, and a request incurs that delay several times. The
-// operating system schedules the extra thread as soon as data arrives.
-func addThreadForNetworkPoll() (stop func()) {
-	change := func(n int) {
-		listeners.Lock()
-		defer listeners.Unlock()
-		was := min(1, listeners.n)
-		listeners.n += n
-		if is := min(1, listeners.n); is != was {
-			runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + is - was)
-		}
-	}
-	change(1)
-	return func() { change(-1) }
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -434,20 +433,6 @@ func unique(ids []uint64, weights []float32) ([]uint64, []float32) {
 		}
 	}
 	return ids[:n], weights[:n]
-}
-
-// While servers run, GOMAXPROCS is raised by one, so that a thread is free to read requests.
-func TestListen(t *testing.T) {
-	n := computeProcessorCount()
-	one, two := addThreadForNetworkPoll(), addThreadForNetworkPoll()
-	if got := runtime.GOMAXPROCS(0); got != n+1 || computeProcessorCount() != n {
-		t.Errorf("%d threads and %d processors, of %d", got, computeProcessorCount(), n)
-	}
-	one()
-	two()
-	if got := runtime.GOMAXPROCS(0); got != n {
-		t.Errorf("%d threads are left, of %d", got, n)
-	}
 }
 
 // A large version lies in mapped files, and predicts as it does in the heap. If their disk fails, a request fails with an

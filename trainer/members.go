@@ -129,6 +129,17 @@ func (m *members) availableTableMemory(id, job string) (int64, bool) {
 	return r.Free + r.Tables[job], true
 }
 
+// coresOf returns the number of lanes that the given workers can compute at once.
+func (m *members) coresOf(workers map[string]int) (sum int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id := range workers {
+		l := m.leases[id]
+		sum += l.WorkerCores()
+	}
+	return sum
+}
+
 // eligibleMembers lists the members that may own a job's partitions and shards. Jobs that require the same capabilities share one
 // pool, so it must not be modified.
 type eligibleMembers struct {

@@ -177,8 +177,8 @@ func (p *plannedBlob) writeDeletedIDs(out *arrowBlobWriter) error {
 type rowWriters chan *rowWriter
 
 func newRowWriters() rowWriters {
-	all := make(rowWriters, writers)
-	for range writers {
+	all := make(rowWriters, writers())
+	for range cap(all) {
 		all <- new(rowWriter)
 	}
 	return all

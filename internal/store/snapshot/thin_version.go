@@ -95,7 +95,7 @@ func (l *Layer) bytes() (n int64) {
 // sparse.Table that has layers[i] as its top layer.
 func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers []Layer, tops []*sparse.Table, err error) {
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(openFiles)
+	g.SetLimit(openFiles())
 	to := newBucketAndHasher(b)
 	for i, t := range v.Tables {
 		for _, top := range t.Stack.Layers() {

@@ -142,7 +142,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 	// Each blob has its own result slot, so that their order is deterministic.
 	blobs := make([]Blob, len(pieces)+5)
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(openFiles)
+	g.SetLimit(openFiles())
 	to := newBucketAndHasher(b)
 	for i, t := range pieces {
 		g.Go(func() error {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/system/cores"
 )
 
 // Kinds of blob.
@@ -56,13 +57,13 @@ type Part struct {
 	Digests []Digest `json:"digests,omitempty"`
 }
 
-const (
-	// openFiles is the number of blobs of a part that are written concurrently. Most of them are waiting for the disk
-	// at any time.
-	openFiles = 12
-	// writers is the number of blobs that may have unwritten rows in memory at the same time.
-	writers = 4
-)
+// writers returns the number of blobs that may have unwritten rows in memory at the same time. They leave half of a large
+// machine to training.
+func writers() int { return min(max(4, cores.Count()/2), 16) }
+
+// openFiles returns the number of blobs of a part that are written concurrently. Most of them are waiting for the disk
+// at any time.
+func openFiles() int { return 3 * writers() }
 
 // WritePart writes the state of shards under prefix, and returns the Part for the manifest. Rows in a table's base are
 // not written again, unless the shard has so many changes that it is rewritten in full (see CompactionLimits.Compact) or its
@@ -101,7 +102,7 @@ func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, sha
 	rest := make([]Blob, 2)
 	dense, aux := make([]Digest, len(shards)), make([]Digest, len(shards))
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(openFiles)
+	g.SetLimit(openFiles())
 	g.Go(func() error {
 		rest[0] = Blob{Name: prefix + "dense.arrow", Kind: KindDense}
 		out := newArrowBlobWriter(gctx, to, denseSchema(), &rest[0])
