@@ -39,7 +39,7 @@ type ScaleConfig struct {
 	Shapes []string
 	// Jobs names the jobs to project. The default is all of ProjectedJobs.
 	Jobs []string
-	// TrainerCores is the number of cores that projections assume for the trainer, and for the stream; default 4.
+	// TrainerCores is the number of cores that projections assume for the trainer, and for the stream; default 8.
 	TrainerCores int
 	// Edition is the value of the projected jobs' key rules, such as "4"; default the newest that Binary has. The
 	// digests of two programs are comparable only in the same edition.

@@ -59,6 +59,7 @@ type fleetCounters struct {
 	at      time.Time
 	nodes   []processCounters // in the order of fleet.nodes
 	trained int64             // the rows that the job had trained
+	serial  float64           // the seconds that one of the job's servers had spent on work that several cores cannot share
 }
 
 // readCounters returns the counters of each node.
@@ -149,6 +150,7 @@ type measuredPass struct {
 	cpuAndBytesPerRow
 	skippedRows int64   // the job's first rows, which count only for the trainer and the stream
 	timedRate   float64 // rows per second on this machine, after the skipped rows
+	serialCPU   float64 // seconds per row that several cores cannot share; valid for one node, and 0 for an older program
 	loss        float64 // progressive, over all rows
 	digest      string
 }
@@ -201,6 +203,7 @@ func (m *costMeter) measure(ctx context.Context, model, yaml, plain string) (pas
 		cpuAndBytesPerRow: c.perRow(m.fleet.nodes, m.idle),
 		skippedRows:       c.warm.trained,
 		timedRate:         float64(c.end.trained-c.warm.trained) / c.end.at.Sub(c.warm.at).Seconds(),
+		serialCPU:         (c.end.serial - c.warm.serial) / float64(c.end.trained-c.warm.trained),
 		loss:              st.Progress.Loss,
 		digest:            st.Digest,
 	}, err
@@ -233,10 +236,11 @@ func (m *costMeter) awaitRows(ctx context.Context, model string, from fleetCount
 			return asked, err
 		}
 		asked.trained = int64(metrics.Sum("tidemill_ps_examples", fmt.Sprintf("job=%q", model)))
+		asked.serial = metrics.Sum("tidemill_ps_serial_seconds_total", fmt.Sprintf("job=%q", model))
 		switch {
 		case asked.trained >= m.rows: // read again, so that no work on the last round is missed
 			end, err := m.fleet.readCounters()
-			end.trained = asked.trained
+			end.trained, end.serial = asked.trained, asked.serial
 			return end, err
 		case asked.trained >= rows:
 			return asked, nil

@@ -26,7 +26,7 @@ const (
 	projectedPartitions   = 8 // which is also the default number of lanes
 	projectedBatch        = 512
 	projectedRows         = 1 << 19
-	projectedTrainerCores = 4
+	projectedTrainerCores = 8
 )
 
 // scaleProjectionJob is a job with default settings on workload.Clicks. The column c10 stands for a user, and c7 for an item.
@@ -201,12 +201,7 @@ func (p *scaleProjection) measureCluster(ctx context.Context, shape clusterShape
 	defer meter.close()
 	for run := range p.cfg.Runs {
 		for _, job := range p.jobs {
-			model := fmt.Sprintf("%s-%d", job.name, run)
-			pass, err := meter.measure(ctx, model, p.yaml(&job, shape.lanes()), p.yaml(&projectedJobs[0], shape.lanes()))
-			if err == nil {
-				err = p.addResult(&job, shape, &pass)
-			}
-			if err != nil {
+			if err := p.measureJob(ctx, meter, &job, shape, run); err != nil {
 				return fmt.Errorf("%s: %w", job.name, err)
 			}
 		}
@@ -214,14 +209,55 @@ func (p *scaleProjection) measureCluster(ctx context.Context, shape clusterShape
 	return nil
 }
 
+// measureJob runs a job on a cluster, and adds its projections. One node also runs it with a lane for each of projectedCores.
+func (p *scaleProjection) measureJob(ctx context.Context, meter *costMeter, job *scaleProjectionJob, shape clusterShape, run int) error {
+	measure := func(lanes int) (measuredPass, error) {
+		model := fmt.Sprintf("%s-%d-%d", job.name, lanes, run)
+		return meter.measure(ctx, model, p.yaml(job, lanes), p.yaml(&projectedJobs[0], lanes))
+	}
+	pass, err := measure(shape.lanes())
+	if err != nil {
+		return err
+	}
+	if err := p.addResult(job, shape, &pass); err != nil || shape != oneNode {
+		return err
+	}
+	for _, cores := range projectedCores {
+		if cores != shape.lanes() {
+			if pass, err = measure(cores); err != nil {
+				return err
+			}
+		}
+		if err := p.addResultForCores(job, cores, &pass); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkDigest fails if an earlier pass of a job with the same lanes had another digest.
+func (p *scaleProjection) checkDigest(job *scaleProjectionJob, lanes int, digest string) error {
+	key := jobWithLanes{job.name, lanes}
+	if earlier, found := p.digests[key]; found && earlier != digest {
+		return fmt.Errorf("it ended with digest %s, an earlier run with %s: %w", digest, earlier, tidemill.ErrCorrupt)
+	}
+	p.digests[key] = digest
+	return nil
+}
+
+// record adds a result to the report. metrics holds its rows/s.
+func (p *scaleProjection) record(name, bound, digest string, metrics map[string]float64) {
+	p.bounds[name] = bound
+	p.report.Add(name, p.rows, metrics)
+	p.report.Results[len(p.report.Results)-1].Digest = digest
+	p.cfg.log(p.report, name, metrics["rows/s"])
+}
+
 // addResult adds the projection of one pass to the report. It fails if an earlier pass of the same job had another digest.
 func (p *scaleProjection) addResult(job *scaleProjectionJob, shape clusterShape, pass *measuredPass) error {
-	key := jobWithLanes{job.name, shape.lanes()}
-	if earlier, found := p.digests[key]; found && earlier != pass.digest {
-		return fmt.Errorf("it ended with digest %s, an earlier run with %s: %w", pass.digest, earlier, tidemill.ErrCorrupt)
+	if err := p.checkDigest(job, shape.lanes(), pass.digest); err != nil {
+		return err
 	}
-	p.digests[key] = pass.digest
-
 	trips := float64(job.pulls) / float64(shape.lanes()*cmp.Or(p.cfg.Batch, projectedBatch))
 	if shape == oneNode {
 		trips = 0
@@ -246,11 +282,7 @@ func (p *scaleProjection) addResult(job *scaleProjectionJob, shape clusterShape,
 		metrics["server-cpu-ns/row"] = 1e9 * c.serverCPU
 		metrics["server-B/row"] = c.serverBytes
 	}
-	name := shape.resultName(job.name)
-	p.bounds[name] = bound
-	p.report.Add(name, p.rows, metrics)
-	p.report.Results[len(p.report.Results)-1].Digest = pass.digest
-	p.cfg.log(p.report, name, 1/seconds)
+	p.record(shape.resultName(job.name), bound, pass.digest, metrics)
 	return nil
 }
 
@@ -272,6 +304,7 @@ func (p *scaleProjection) addNotesAndPlot() {
 				name, rate, r.Median(name, "loss"), rate/base, shape.machines(), p.bounds[name],
 				r.Median(name, "here-projected-rows/s"), r.Median(name, "here-timed-rows/s")))
 		}
+		p.addNotesOnCores(&job, base)
 		plot.Series = append(plot.Series, plotSeriesOfMedians(r, job.name, names, nil, "rows/s"))
 	}
 	r.Plots = append(r.Plots, plot)

@@ -34,6 +34,25 @@ func TestProjectionNamesItsBound(t *testing.T) {
 	}
 }
 
+func TestProjectionOfCores(t *testing.T) {
+	for _, c := range []struct {
+		serial, trainer float64
+		cores           int
+		want            float64
+		bound           string
+	}{
+		{1, 4, 1, 17, "the cores"},
+		{1, 4, 8, 3, "the cores"},
+		{1, 4, 32, 1.5, "the server's serial work"},
+		{1, 14, 32, 1.75, "the trainer"},
+	} {
+		pass := measuredPass{serialCPU: c.serial, cpuAndBytesPerRow: cpuAndBytesPerRow{trainerCPU: c.trainer, totalCPU: 17}}
+		if seconds, bound := pass.rowTimeOnCores(c.cores, 8); seconds != c.want || bound != c.bound {
+			t.Errorf("%+v: %g s, bound by %s", c, seconds, bound)
+		}
+	}
+}
+
 func TestCostsPerRowOmitTheStartAndIdleTime(t *testing.T) {
 	nodes := []*fleetNode{{role: node.RoleTrainer}, {role: node.RoleWorker}, {role: node.RoleWorker}, {role: node.RolePS}, {role: node.RolePS}}
 	idle := make([]processCounters, len(nodes))

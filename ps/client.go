@@ -93,7 +93,7 @@ func encodePullRequest(req *wire.PullRequest) *pspb.PullRequest {
 // decodePullReply validates the message m and copies it to the given wire.PullReply, whose buffers it reuses if they are
 // large enough.
 func decodePullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) error {
-	into.Home, into.Packs = bytes.Clone(m.Home), m.GetPacks()
+	into.Home, into.Packs, into.Sums = bytes.Clone(m.Home), m.GetPacks(), m.GetSums()
 	if req.Bare {
 		return nil
 	}
@@ -163,7 +163,10 @@ func encodePushRequest(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest
 	if req.Tag == nil {
 		return m, nil
 	}
-	m.Tag = &pspb.Tag{Transforms: req.Tag.Transforms, Outcomes: req.Tag.Outcomes, Weights: req.Tag.Weights, Incidents: req.Tag.Incidents, EventMaxMs: req.Tag.EventMax}
+	m.Tag = &pspb.Tag{Transforms: req.Tag.Transforms, Sums: req.Tag.Sums, Incidents: req.Tag.Incidents, EventMaxMs: req.Tag.EventMax}
+	if len(req.Tag.Sums) == 0 {
+		m.Tag.Outcomes, m.Tag.Weights = req.Tag.Outcomes, req.Tag.Weights
+	}
 	if len(req.Tag.Bad) > 0 {
 		var err error
 		if m.Tag.Bad, err = json.Marshal(req.Tag.Bad); err != nil {

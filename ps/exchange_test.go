@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,6 +80,7 @@ type exchangeSite struct {
 	server   *grpc.Server
 	listener *countingListener
 	raw      pspb.PSClient
+	busy     atomic.Bool // the lane has work
 }
 
 // withoutExchange registers services as a release without the method Exchange does.
@@ -106,7 +108,7 @@ func newExchangeSite(t *testing.T, most int, earlierRelease bool) *exchangeSite 
 		s.server.Stop()
 	})
 	s.raw = pspb.NewPSClient(conn)
-	s.Exchanger = NewClientWithin(conn, most).(wire.RemotePS).Exchanges(t.Context())
+	s.Exchanger = NewClientWithin(conn, most).(wire.RemotePS).Exchanges(t.Context(), s.busy.Load)
 	return s
 }
 
@@ -210,6 +212,31 @@ func TestStalledExchange(t *testing.T) {
 		if err := <-stalled; !errors.Is(err, tidemill.ErrUnavailable) || len(s.ps.pushed) != 2 {
 			t.Errorf("the cancelled exchange gave %v, and the server has %d pushes", err, len(s.ps.pushed))
 		}
+		began := time.Now()
+		s.server.GracefulStop()
+		if took := time.Since(began); took > 2*idleStreamCheck {
+			t.Errorf("the shutdown took %v", took)
+		}
+	})
+}
+
+// A stream outlasts a slow round, and ends soon after its lane has run out of work.
+func TestStreamStaysOpenWhileItsLaneHasWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ids := newExchangeSite(t, rpc.DefaultMaxMessage, false), [][]uint64{{1, 2}}
+		e := s.Exchanger.(*exchanger)
+		s.busy.Store(true)
+		must(t, s.Pull(t.Context(), pullOf("job", ids), new(wire.PullReply)))
+		first := e.popIdleStream()
+		e.putStream(first, true)
+		<-time.After(time.Minute)
+		must(t, s.Exchange(t.Context(), pushOf("job", ids), pullOf("job", ids), new(wire.PullReply)))
+		if e.popIdleStream() != first {
+			t.Fatal("the second exchange took another stream")
+		}
+		e.putStream(first, true)
+		<-time.After(time.Minute)
+		s.busy.Store(false)
 		began := time.Now()
 		s.server.GracefulStop()
 		if took := time.Since(began); took > 2*idleStreamCheck {

@@ -60,7 +60,7 @@ func (s *service) pullWithPooledBuffers(ctx context.Context, m *pspb.PullRequest
 
 // encodePullReply converts reply to a message that shares memory with reply and with *buffer.
 func encodePullReply(req *wire.PullRequest, reply *wire.PullReply, buffer *[]byte) *pspb.PullReply {
-	out := &pspb.PullReply{Home: reply.Home, Packs: req.Pages > 0}
+	out := &pspb.PullReply{Home: reply.Home, Packs: req.Pages > 0, Sums: reply.Sums}
 	if req.Bare {
 		return out
 	}
@@ -295,7 +295,7 @@ func decodeTag(m *pspb.Tag) (*wire.Tag, error) {
 	}
 	t := &wire.Tag{
 		Transforms: bytes.Clone(m.GetTransforms()), Outcomes: bytes.Clone(m.GetOutcomes()), Weights: bytes.Clone(m.GetWeights()), EventMax: m.GetEventMaxMs(),
-		Incidents: bytes.Clone(m.GetIncidents()),
+		Incidents: bytes.Clone(m.GetIncidents()), Sums: bytes.Clone(m.GetSums()),
 	}
 	if len(m.GetBad()) == 0 {
 		return t, nil

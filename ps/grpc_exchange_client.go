@@ -19,16 +19,16 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// idleStreamCheck is the interval at which unused streams are closed. A stream ends after one to two intervals without
-// an exchange, so an idle job holds nothing on its servers, and does not delay their shutdown.
+// idleStreamCheck is the interval at which unused streams are closed. A stream ends after one to two intervals in which
+// it has no exchange and its lane has no work, so an idle job holds nothing on its servers, and does not delay their shutdown.
 const idleStreamCheck = 250 * time.Millisecond
 
 // unaryExchanges is the number of exchanges after which a stream is tried again.
 const unaryExchanges = 1000
 
 // Exchanges implements wire.RemotePS.
-func (c *client) Exchanges(ctx context.Context) wire.Exchanger {
-	return &exchanger{client: c, streamContext: func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) }}
+func (c *client) Exchanges(ctx context.Context, busy func() bool) wire.Exchanger {
+	return &exchanger{client: c, busy: busy, streamContext: func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) }}
 }
 
 // exchanger implements wire.Exchanger. A stream carries one exchange at a time, and a call that finds no idle stream
@@ -36,6 +36,7 @@ func (c *client) Exchanges(ctx context.Context) wire.Exchanger {
 type exchanger struct {
 	*client
 	streamContext func() (context.Context, context.CancelFunc)
+	busy          func() bool // reports whether the lane has work, so that its streams will be used again
 	// unaryLeft is the number of further exchanges that use unary calls. The server is of an earlier release, or it or a
 	// proxy has refused an exchange, for example because of its size.
 	unaryLeft atomic.Int64
@@ -51,7 +52,7 @@ type exchangeStream struct {
 	stream grpc.ClientStream
 	close  context.CancelFunc
 	pulled [][]uint64 // ids of the stream's last pull, indexed by table
-	unused bool       // the stream has been idle since the last check
+	unused bool       // the stream and its lane have been idle since the last check
 }
 
 // Pull implements wire.PS.
@@ -209,16 +210,17 @@ func (e *exchanger) putStream(s *exchangeStream, pulled bool) {
 	}
 }
 
-// closeUnusedStreams closes the streams that have been idle since its last call.
+// closeUnusedStreams closes the streams that have been idle since its last call, unless the lane has work.
 func (e *exchanger) closeUnusedStreams() {
+	busy := e.busy()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.idle = slices.DeleteFunc(e.idle, func(s *exchangeStream) bool {
-		if s.unused {
+		if s.unused && !busy {
 			s.close()
 			return true
 		}
-		s.unused = true
+		s.unused = !busy
 		return false
 	})
 	if e.checking = len(e.idle) > 0; e.checking {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
@@ -53,7 +54,8 @@ type job struct {
 	arrivals       map[int]*incomingShard    // shards being copied to this server, by shard number
 	handouts       map[int]*outgoingShard    // shards being copied from this server, by shard number
 	rowHints       pulledRowNumbers
-	sum            *roundSum // nil until a round of several pushes is summed
+	sum            *roundSum     // nil until a round of several pushes is summed
+	serial         time.Duration // see wire.Status.Serial
 	// fault is set if the state of this generation is unusable. Every request then fails with it.
 	fault error
 }
@@ -179,7 +181,9 @@ func newShard(m *model.Model, number, v int) *shard {
 // step runs one event and carries out its effects. The caller holds mu. A panic in step fails this job but no other.
 func (j *job) step(ev *core.Event) {
 	var c *waitingCall // the call that is currently being answered
+	began := time.Now()
 	defer func() {
+		j.serial += time.Since(began)
 		if p := recover(); p != nil {
 			err := j.failAfterPanic(p)
 			if c != nil {
@@ -244,6 +248,9 @@ func (j *job) step(ev *core.Event) {
 		}
 	}
 }
+
+// excludeFromSerialTime takes the time since began out of the running step's serial time. The caller holds mu.
+func (j *job) excludeFromSerialTime(began time.Time) { j.serial -= time.Since(began) }
 
 // failAfterPanic marks the state of this generation as unusable after an event has panicked. It sends the error to all
 // waiting calls and returns it. The caller holds mu.
@@ -327,7 +334,7 @@ func (j *job) runRequestAndWait(ctx context.Context, ev *core.Event, c *waitingC
 
 // servePull serves a pull from the current state. The caller holds mu.
 func (j *job) servePull(req *wire.PullRequest, parts []parallelIDRanges, into *wire.PullReply) error {
-	into.Home = nil
+	into.Home, into.Sums = nil, true
 	if h := j.homeShard(); h != nil && j.model.Learns() {
 		var err error
 		if into.Home, err = h.encodeForWorkers(req.Known); err != nil {
@@ -569,7 +576,13 @@ func (j *job) mergeTag(req *wire.PushRequest) error {
 	if err := h.progress.AddIncidentRows(tag.Incidents); err != nil {
 		return err
 	}
-	if err := h.progress.Add(log, position, tag.Outcomes, tag.Weights); err != nil {
+	var err error
+	if len(tag.Sums) > 0 {
+		err = h.progress.AddBatchSums(log, position, tag.Sums)
+	} else {
+		err = h.progress.Add(log, position, tag.Outcomes, tag.Weights)
+	}
+	if err != nil {
 		return err
 	}
 	h.notes.recordEventTime(&j.assigned.Spec, req.Partition, tag.EventMax)

@@ -6,6 +6,7 @@ import (
 	"sort"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/ps/optim"
@@ -190,6 +191,9 @@ func (j *job) updateRowsInParallel(t int, ids []uint64, parts *parallelIDRanges,
 // for each i in [0, others). The calls run in parallel if there are several parts. The caller holds mu.
 func (j *job) forEachIDRange(parts *parallelIDRanges, others int, other func(i int), f func(lo, hi int)) {
 	n := parts.n
+	if parts.cuts[n] >= 2*shareRows { // enough ids for several parts, whatever the number of processors
+		defer j.excludeFromSerialTime(time.Now())
+	}
 	if n == 1 {
 		f(0, parts.cuts[1])
 		for i := range others {

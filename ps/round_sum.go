@@ -4,6 +4,7 @@ import (
 	"math/bits"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
@@ -134,7 +135,9 @@ func (s *roundSum) apply(round []core.Effect) {
 	values := s.listBlocks()
 	tasks := len(s.groups) + len(s.pushedBlocks)
 	if len(s.groups) > 1 || values >= parallelValues {
+		began := time.Now()
 		parallelFor(&j.sharing, tasks, s.task)
+		j.excludeFromSerialTime(began)
 	} else {
 		for i := range tasks {
 			s.runTask(i)

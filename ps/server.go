@@ -358,7 +358,7 @@ func (s *Server) status(name string, withProgress bool) (wire.Status, error) {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	st := wire.Status{Round: j.core.Round(), Examples: j.core.Examples(), Cut: j.core.Cut(), Shards: len(j.owned), Pulled: j.pulled, Pushed: j.pushed}
+	st := wire.Status{Round: j.core.Round(), Examples: j.core.Examples(), Cut: j.core.Cut(), Shards: len(j.owned), Pulled: j.pulled, Pushed: j.pushed, Serial: j.serial}
 	st.Generation, st.Ready = j.core.Generation()
 	if !st.Ready {
 		return st, nil

@@ -210,7 +210,7 @@ func (g *pullGroup) recordResult(err error) {
 // copyTo fills in the reply to a member's request.
 func (g *pullGroup) copyTo(into *wire.PullReply, req *wire.PullRequest, starts []int) {
 	// the members can share the learned state (Home): each pull returns a new slice, which is only read
-	into.Home, into.Packs = g.reply.Home, g.reply.Packs
+	into.Home, into.Packs, into.Sums = g.reply.Home, g.reply.Packs, g.reply.Sums
 	if req.Bare {
 		return
 	}

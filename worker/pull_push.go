@@ -274,6 +274,9 @@ func (b *batchProcessor) buildPushTag() error {
 	}
 	b.tag.Outcomes = progress.AppendEncodedOutcomes(b.tag.Outcomes[:0], b.outs)
 	b.tag.Weights = progress.AppendExampleWeights(b.tag.Weights[:0], b.outWeights)
+	if err := b.sumOutcomes(); err != nil {
+		return err
+	}
 	if err := b.describeIncidentRows(); err != nil {
 		return err
 	}
@@ -295,6 +298,17 @@ func (b *batchProcessor) buildPushTag() error {
 	}
 	b.peers[b.home].push.Tag = &b.tag
 	return nil
+}
+
+// sumOutcomes puts the sums of the batch's outcomes into the tag if several lanes share the round. Otherwise the home shard
+// would add all rows of the round while the lanes wait.
+func (b *batchProcessor) sumOutcomes() (err error) {
+	b.tag.Sums = b.tag.Sums[:0]
+	shared := len(b.cur.Members) > 1
+	if shared && len(b.outs) > 0 && b.peers[b.home].reply.Sums && progress.CanSumBatches(b.m.Spec, len(b.outWeights) > 0) {
+		b.tag.Sums, err = progress.AppendBatchSums(b.tag.Sums, b.m.Spec, b.outs, b.outWeights)
+	}
+	return err
 }
 
 // describeIncidentRows puts the batch's alerts and its rows of bursts into the tag.

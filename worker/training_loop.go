@@ -48,6 +48,7 @@ type trainingLoop struct {
 
 	watch    *activityStopwatch // shared by the job's loops; nil in an Inline worker
 	activity loopActivity
+	busy     atomic.Bool // the loop is joining or has a granted batch; any goroutine may read it
 
 	grants   grantQueue    // grants queued by the link's goroutine
 	relinked chan struct{} // signals that the link to the trainer was re-established; capacity 1
@@ -206,7 +207,7 @@ func (o *trainingLoop) connectServersAndTopic(ctx context.Context) error {
 				return err
 			}
 			if remote, ok := ps.(wire.RemotePS); ok {
-				ps = remote.Exchanges(ctx)
+				ps = remote.Exchanges(ctx, o.busy.Load)
 			}
 			o.ps = append(o.ps, ps)
 		}
@@ -467,6 +468,7 @@ func (o *trainingLoop) reportFatalError(ctx context.Context, err error) error {
 func (o *trainingLoop) finalReport(ctx context.Context, r *wire.Report) error {
 	o.leaveLaneCallCombiners()
 	o.setActivity(awaitsRows)
+	o.busy.Store(false)
 	if r == nil {
 		r = &wire.Report{Torn: o.torn}
 	}

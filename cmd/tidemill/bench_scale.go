@@ -25,8 +25,9 @@ overhead of gRPC.
 
 Then project the rates of three default jobs on 1 to 32 machines, from the CPU time and the bytes of
 each process. Each rate comes with its loss, its bound, and the rate that was timed on this machine.
-The jobs are plain, with windows, and with a history. --shapes runs only these projections: 8 stands
-for eight nodes that are both worker and parameter server, and 8+4 for eight workers and four servers.` + suiteOutput,
+The jobs are plain, with windows, and with a history. One machine of 8 and of 32 cores is projected
+too, from the share of the work that is serial. --shapes runs only the projections: 8 stands for
+eight nodes that are both worker and parameter server, and 8+4 for eight workers and four servers.` + suiteOutput,
 		Example: `  tidemill bench scale
   tidemill bench scale --workers 2 --runs 5
   tidemill bench scale --workers 2 --hidden 256,128 --batch 2048
@@ -57,7 +58,7 @@ for eight nodes that are both worker and parameter server, and 8+4 for eight wor
 	fl.IntSliceVar(&cfg.Workers, "workers", nil, "numbers of workers (default 1,2,4, and 1 to 32 in projections)")
 	fl.StringSliceVar(&cfg.Shapes, "shapes", nil, "clusters to project besides one node, such as 8,8+4")
 	fl.StringSliceVar(&cfg.Jobs, "jobs", nil, "jobs to project: "+strings.Join(bench.ProjectedJobs(), ", ")+" (default all)")
-	fl.IntVar(&cfg.TrainerCores, "trainer-cores", 0, "projected cores of the trainer, and of the stream (default 4)")
+	fl.IntVar(&cfg.TrainerCores, "trainer-cores", 0, "projected cores of the trainer, and of the stream (default 8)")
 	fl.StringVar(&cfg.Binary, "binary", "", "tidemill program that the nodes run, such as an older build (default this one)")
 	fl.StringVar(&cfg.Edition, "rules", "", "edition of the projected jobs' rules, to compare digests (default the newest)")
 	_ = cmd.MarkFlagFilename("binary")

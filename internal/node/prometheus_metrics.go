@@ -217,11 +217,12 @@ var (
 	psPushed   = prometheus.NewDesc("tidemill_ps_pushed_rows_total", "Rows whose gradients were applied.", []string{"job"}, nil)
 	psExamples = prometheus.NewDesc("tidemill_ps_examples", "Examples applied.", []string{"job"}, nil)
 	psRound    = prometheus.NewDesc("tidemill_ps_round", "Last round applied.", []string{"job"}, nil)
+	psSerial   = prometheus.NewDesc("tidemill_ps_serial_seconds_total", "Time spent on work that several cores cannot share.", []string{"job"}, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (psCollector) Describe(c chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{psShards, psRows, psOverflow, psDeclined, psPulled, psPushed, psExamples, psRound} {
+	for _, d := range []*prometheus.Desc{psShards, psRows, psOverflow, psDeclined, psPulled, psPushed, psExamples, psRound, psSerial} {
 		c <- d
 	}
 }
@@ -245,6 +246,7 @@ func (p psCollector) Collect(c chan<- prometheus.Metric) {
 		for d, v := range map[*prometheus.Desc]int64{psOverflow: st.Overflow, psDeclined: st.Declined, psPulled: st.Pulled, psPushed: st.Pushed} {
 			c <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), job)
 		}
+		c <- prometheus.MustNewConstMetric(psSerial, prometheus.CounterValue, st.Serial.Seconds(), job)
 	}
 }
 

@@ -273,6 +273,7 @@ type PullReply struct {
 	Home          []byte                 `protobuf:"bytes,3,opt,name=home,proto3,oneof" json:"home,omitempty"`
 	Packed        int32                  `protobuf:"varint,4,opt,name=packed,proto3" json:"packed,omitempty"` // the number of tables, counted from the last, whose rows are packed (docs/format/rpc.md)
 	Packs         bool                   `protobuf:"varint,5,opt,name=packs,proto3" json:"packs,omitempty"`   // the server accepts PushRequest.packed
+	Sums          bool                   `protobuf:"varint,6,opt,name=sums,proto3" json:"sums,omitempty"`     // the server accepts Tag.sums
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -338,6 +339,13 @@ func (x *PullReply) GetPacked() int32 {
 func (x *PullReply) GetPacks() bool {
 	if x != nil {
 		return x.Packs
+	}
+	return false
+}
+
+func (x *PullReply) GetSums() bool {
+	if x != nil {
+		return x.Sums
 	}
 	return false
 }
@@ -651,6 +659,7 @@ type Tag struct {
 	Bad           []byte                 `protobuf:"bytes,4,opt,name=bad,proto3" json:"bad,omitempty"`             // the batch's skipped rows, as JSON of []snapshot.BadRow; empty if there are none
 	Weights       []byte                 `protobuf:"bytes,5,opt,name=weights,proto3" json:"weights,omitempty"`     // one float32 weight per example; empty if all weights are 1
 	Incidents     []byte                 `protobuf:"bytes,6,opt,name=incidents,proto3" json:"incidents,omitempty"` // the alerts and the rows of bursts, as JSON of []incident.Row; empty if there are none
+	Sums          []byte                 `protobuf:"bytes,7,opt,name=sums,proto3" json:"sums,omitempty"`           // the sums of the batch's outcomes, in place of outcomes and weights (docs/format/rpc.md)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -723,6 +732,13 @@ func (x *Tag) GetWeights() []byte {
 func (x *Tag) GetIncidents() []byte {
 	if x != nil {
 		return x.Incidents
+	}
+	return nil
+}
+
+func (x *Tag) GetSums() []byte {
+	if x != nil {
+		return x.Sums
 	}
 	return nil
 }
@@ -1841,13 +1857,14 @@ const file_ps_proto_rawDesc = "" +
 	"\x05apart\x18\x04 \x01(\bR\x05apart\x12\x14\n" +
 	"\x05known\x18\x05 \x01(\x04R\x05known\x12\x14\n" +
 	"\x05after\x18\x06 \x01(\x03R\x05after\x12\x14\n" +
-	"\x05pages\x18\a \x01(\x05R\x05pages\"\x9e\x01\n" +
+	"\x05pages\x18\a \x01(\x05R\x05pages\"\xb2\x01\n" +
 	"\tPullReply\x12\x12\n" +
 	"\x04rows\x18\x01 \x03(\fR\x04rows\x12-\n" +
 	"\x06blocks\x18\x02 \x03(\v2\x15.tidemill.ps.v1.BlockR\x06blocks\x12\x17\n" +
 	"\x04home\x18\x03 \x01(\fH\x00R\x04home\x88\x01\x01\x12\x16\n" +
 	"\x06packed\x18\x04 \x01(\x05R\x06packed\x12\x14\n" +
-	"\x05packs\x18\x05 \x01(\bR\x05packsB\a\n" +
+	"\x05packs\x18\x05 \x01(\bR\x05packs\x12\x12\n" +
+	"\x04sums\x18\x06 \x01(\bR\x04sumsB\a\n" +
 	"\x05_home\"\x9d\x03\n" +
 	"\vPushRequest\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.tidemill.ps.v1.HeaderR\x06header\x12\x14\n" +
@@ -1875,7 +1892,7 @@ const file_ps_proto_rawDesc = "" +
 	"\amessage\x18\x01 \x01(\fH\x00R\amessage\x88\x01\x01\x12\x16\n" +
 	"\x06fields\x18\x02 \x03(\fR\x06fieldsB\n" +
 	"\n" +
-	"\b_message\"\xad\x01\n" +
+	"\b_message\"\xc1\x01\n" +
 	"\x03Tag\x12\x1e\n" +
 	"\n" +
 	"transforms\x18\x01 \x01(\fR\n" +
@@ -1885,7 +1902,8 @@ const file_ps_proto_rawDesc = "" +
 	"eventMaxMs\x12\x10\n" +
 	"\x03bad\x18\x04 \x01(\fR\x03bad\x12\x18\n" +
 	"\aweights\x18\x05 \x01(\fR\aweights\x12\x1c\n" +
-	"\tincidents\x18\x06 \x01(\fR\tincidents\"\v\n" +
+	"\tincidents\x18\x06 \x01(\fR\tincidents\x12\x12\n" +
+	"\x04sums\x18\a \x01(\fR\x04sums\"\v\n" +
 	"\tPushReply\"*\n" +
 	"\x04Part\x12\x0e\n" +
 	"\x02of\x18\x01 \x01(\fR\x02of\x12\x12\n" +

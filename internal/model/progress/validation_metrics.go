@@ -93,34 +93,40 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 			s.log.add(s.total.N+1, o)
 			o.Label, o.Correct = 0, false
 		}
-		w := s.curveWindowSumsAt(first + int64(i))
-		known := s.last[partition] == s.last[partition]
-		same := s.last[partition] == o.Label
 		if s.total.Weight == 0 && s.labelType == tidemill.Regression {
 			// The first prediction of a regression is a blind guess whose error could outweigh all others, so its loss
 			// is not counted.
 			o.Loss = 0
 		}
-		s.last[partition] = o.Label
-		score := 0
-		if s.labelType == tidemill.Binary {
-			score = logitBin(o.Score)
-		}
 		weight := 1.0
 		if len(weights) > 0 {
 			weight = float64(math.Float32frombits(binary.LittleEndian.Uint32(weights[4*i:])))
-			s.weighted = s.weighted || weight != 1
 		}
-		s.addOutcome(&s.total, o, weight, score, known, same)
-		s.addOutcome(w, o, weight, score, known, same)
-		if s.labelType == tidemill.Multiclass {
-			s.classes[o.Label] += weight
-		}
+		s.addToTotal(partition, o, weight, s.curveWindowSumsAt(first+int64(i)))
 		if s.incidents != nil {
 			s.incidents.mark(s.total.N, int64(s.total.Loss))
 		}
 	}
 	return nil
+}
+
+// addToTotal adds a partition's next outcome to the total, and to window unless it is nil.
+func (s *State) addToTotal(partition int, o Outcome, weight float64, window *MetricSums) {
+	known := s.last[partition] == s.last[partition]
+	same := s.last[partition] == o.Label
+	s.last[partition] = o.Label
+	s.weighted = s.weighted || weight != 1
+	score := 0
+	if s.labelType == tidemill.Binary {
+		score = logitBin(o.Score)
+	}
+	s.addOutcome(&s.total, o, weight, score, known, same)
+	if window != nil {
+		s.addOutcome(window, o, weight, score, known, same)
+	}
+	if s.labelType == tidemill.Multiclass {
+		s.classes[o.Label] += weight
+	}
 }
 
 // addOutcome adds one outcome to t. For binary labels, score is the histogram bin of its score.
@@ -331,12 +337,9 @@ func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 	}
 	// Write class counts in ascending class order, so that equal states have equal bytes.
 	dst = binary.AppendUvarint(dst, uint64(len(s.classes)))
-	for k, seen := float32(0), 0; seen < len(s.classes); k++ {
-		if n, ok := s.classes[k]; ok {
-			dst = binary.AppendUvarint(dst, uint64(k))
-			dst = count(dst, n)
-			seen++
-		}
+	for _, k := range slices.Sorted(maps.Keys(s.classes)) {
+		dst = binary.AppendUvarint(dst, uint64(k))
+		dst = count(dst, s.classes[k])
 	}
 	if s.listsAlerts() {
 		dst = s.log.appendEncoded(dst)

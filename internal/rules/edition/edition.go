@@ -100,6 +100,8 @@ const (
 	GraphPositions Capability = 6 // a list that a graph reads keeps its repeats, and its nulls and padding are empty positions
 	GraphOutputs   Capability = 6 // a graph may have several outputs and labels
 	TrainedGraphs  Capability = 6 // a job starts from a graph's trained embeddings, and a table may be frozen
+
+	BatchSums Capability = 6 // workers also sum the metrics of regressions and of weighted rows, which changes their rounding
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

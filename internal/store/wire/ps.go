@@ -5,6 +5,7 @@ package wire
 
 import (
 	"context"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/delta"
@@ -46,6 +47,8 @@ type PullReply struct {
 	Home []byte
 	// Packs is set by a server in another process that accepts PushRequest.Pages.
 	Packs bool
+	// Sums is set by a server that accepts Tag.Sums.
+	Sums bool
 }
 
 // Block holds the values or gradients of one block of a dense tensor.
@@ -85,6 +88,9 @@ type Tag struct {
 	Incidents  []byte // alerts and rows of bursts, encoded by progress.EncodeIncidentRows; empty if there are none
 	EventMax   int64  // newest event time in Unix milliseconds; 0 if unknown
 	Bad        []snapshot.BadRow
+	// Sums is the batch's outcomes, encoded by progress.AppendBatchSums. Unless it is empty, Outcomes and Weights are neither
+	// sent nor added. It must be empty unless the last pull reported PullReply.Sums.
+	Sums []byte
 }
 
 // FenceRequest makes the owner with the given Epoch the only one that may push for the partition.
@@ -168,6 +174,9 @@ type Status struct {
 	Pulled     int64            // rows read for workers since this server got the job, including shards that it no longer owns
 	Pushed     int64            // rows whose gradients were applied, counted in the same way as Pulled
 	Load       []ShardLoad      // load of each shard on this server, sorted by shard; nil from older releases
+	// Serial is the time for which the job has held this server's lock, less the work that several cores can share. It is 0
+	// from older releases.
+	Serial time.Duration
 }
 
 // ShardLoad is one shard's size, and its traffic since its owner restored it or took it over. Dense blocks are not
@@ -205,8 +214,9 @@ type PS interface {
 
 // A RemotePS is a PS in another process.
 type RemotePS interface {
-	// Exchanges returns an Exchanger whose streams end with ctx. It does no I/O.
-	Exchanges(ctx context.Context) Exchanger
+	// Exchanges returns an Exchanger whose streams end with ctx. It does no I/O. Unused streams are closed after a short
+	// time, but not while busy reports true. Any goroutine may call busy.
+	Exchanges(ctx context.Context, busy func() bool) Exchanger
 }
 
 // An Exchanger is a PS whose pulls and pushes travel on lasting streams, and may share a message. It is safe for

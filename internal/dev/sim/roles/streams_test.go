@@ -20,7 +20,7 @@ import (
 type streamingConn struct{ psConn }
 
 // Exchanges implements wire.RemotePS.
-func (w streamingConn) Exchanges(ctx context.Context) wire.Exchanger {
+func (w streamingConn) Exchanges(ctx context.Context, busy func() bool) wire.Exchanger {
 	lis := bufconn.Listen(32 << 10)
 	srv := rpc.NewServer(rpc.ServerConfig{Authorize: func(context.Context, string) error { return nil }})
 	ps.Register(srv, w.to.ps)
@@ -38,7 +38,7 @@ func (w streamingConn) Exchanges(ctx context.Context) wire.Exchanger {
 		<-ctx.Done()
 		conn.Close()
 	}()
-	return faultyExchanger{w.psConn, ps.NewClient(faultyStreams{conn, w.psConn}).(wire.RemotePS).Exchanges(ctx)}
+	return faultyExchanger{w.psConn, ps.NewClient(faultyStreams{conn, w.psConn}).(wire.RemotePS).Exchanges(ctx, busy)}
 }
 
 // faultyExchanger adds the cluster's injected errors to an Exchanger.

@@ -1,0 +1,59 @@
+package bench
+
+import "fmt"
+
+// This file projects the rate of a job on one machine with many cores, by Amdahl's law. bench/README.md#projections
+// explains the method.
+
+// projectedCores lists the sizes of the projected machines, in ascending order. Their jobs have one lane per core.
+var projectedCores = []int{projectedPartitions, maxScaleNodes}
+
+// rowTimeOnCores returns the seconds per row if all roles of a pass on one node share a machine with the given number
+// of cores, and the name of the bound. The trainer and the stream use at most trainerCores each.
+func (p *measuredPass) rowTimeOnCores(cores, trainerCores int) (seconds float64, bound string) {
+	shared := (p.totalCPU - p.serialCPU) / float64(cores)
+	trainer, stream := p.trainerCPU/float64(trainerCores), p.streamCPU/float64(trainerCores)
+	seconds = max(p.serialCPU+shared, trainer, stream)
+	switch {
+	case seconds == trainer:
+		return seconds, "the trainer"
+	case seconds == stream:
+		return seconds, "the stream"
+	case p.serialCPU > shared:
+		return seconds, "the server's serial work"
+	}
+	return seconds, "the cores"
+}
+
+func resultNameForCores(job string, cores int) string {
+	return fmt.Sprintf("projected/job=%s/cores=%d", job, cores)
+}
+
+// addResultForCores adds the projection of a pass on one node with one lane per core. It fails as addResult does.
+func (p *scaleProjection) addResultForCores(job *scaleProjectionJob, cores int, pass *measuredPass) error {
+	if err := p.checkDigest(job, cores, pass.digest); err != nil || pass.serialCPU == 0 {
+		return err
+	}
+	seconds, bound := pass.rowTimeOnCores(cores, p.cfg.TrainerCores)
+	p.record(resultNameForCores(job.name, cores), bound, pass.digest, map[string]float64{
+		"ns/op": 1e9 * seconds, "rows/s": 1 / seconds, "loss": pass.loss, "machines": 1,
+		"cpu-ns/row": 1e9 * pass.totalCPU, "serial-ns/row": 1e9 * pass.serialCPU, "serial-share": pass.serialCPU / pass.totalCPU,
+	})
+	return nil
+}
+
+// addNotesOnCores compares a job's median rates on many cores with base, its rate on one node of one core.
+func (p *scaleProjection) addNotesOnCores(job *scaleProjectionJob, base float64) {
+	r := p.report
+	for _, cores := range projectedCores {
+		name := resultNameForCores(job.name, cores)
+		bound, projected := p.bounds[name]
+		if !projected {
+			r.Note(name + ": not projected, because the program does not report its serial time.")
+			continue
+		}
+		rate := r.Median(name, "rows/s")
+		r.Note(fmt.Sprintf("%s: %.0f rows/s at a loss of %.4f, %.1f times one node, on one machine with all roles; %.1f %% of the work is serial; bound by %s.",
+			name, rate, r.Median(name, "loss"), rate/base, 100*r.Median(name, "serial-share"), bound))
+	}
+}

@@ -1,0 +1,76 @@
+package progress
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+)
+
+// In a round of several lanes, each worker sums the outcomes of its own batch. The home shard then has work for each
+// lane, and none for each row. A batch's first outcome stays out of the sums, because only the home shard knows the label
+// before it, and whether it is the job's first.
+
+// firstOutcomeBytes is the size of an encoded outcome with its weight.
+const firstOutcomeBytes = outcomeBytes + 4
+
+// CanSumBatches reports whether a job's outcomes may be added by AddBatchSums. weighted is true if the job has a weight
+// column.
+//
+// The gate's baseline is computed from the sums of labels and weights. Jobs without edition.BatchSums therefore qualify only
+// if these are whole numbers, which give the same sums in any order.
+func CanSumBatches(s *tidemill.Spec, weighted bool) bool {
+	kind := Kind(s)
+	if kind == Anomalies { // alerts are listed one by one
+		return false
+	}
+	hasClasses := kind == tidemill.Binary || kind == tidemill.Multiclass
+	return edition.BatchSums.In(s.Rules) || (hasClasses && !weighted)
+}
+
+// AppendBatchSums appends the argument of AddBatchSums for a batch of a job: the first outcome and its weight, and then a
+// state without windows that holds the others. outs must not be empty. weights is empty if all weights are 1.
+func AppendBatchSums(dst []byte, s *tidemill.Spec, outs []Outcome, weights []float32) ([]byte, error) {
+	weightAt := func(i int) float32 {
+		if len(weights) == 0 {
+			return 1
+		}
+		return weights[i]
+	}
+	dst = AppendEncodedOutcomes(dst, outs[:1])
+	dst = binary.LittleEndian.AppendUint32(dst, math.Float32bits(weightAt(0)))
+	rest := NewForJob(s)
+	rest.last = []float32{outs[0].Label}
+	for i := 1; i < len(outs); i++ {
+		rest.addToTotal(0, outs[i], float64(weightAt(i)), nil)
+	}
+	return rest.AppendBinary(dst)
+}
+
+// AddBatchSums is like Add, for a batch that AppendBatchSums has encoded. The whole batch counts in the window of its first
+// offset, and sums of fractions may differ from those of Add by rounding.
+func (s *State) AddBatchSums(partition int, first int64, sums []byte) error {
+	if len(sums) < firstOutcomeBytes {
+		return fmt.Errorf("progress: sums of %d bytes: %w", len(sums), tidemill.ErrCorrupt)
+	}
+	rest, err := Load(sums[firstOutcomeBytes:])
+	if err != nil {
+		return err
+	}
+	if rest.labelType != s.labelType || len(rest.last) != 1 || s.listsAlerts() {
+		return fmt.Errorf("progress: sums of %q do not fit the metrics of %q: %w", rest.labelType, s.labelType, tidemill.ErrCorrupt)
+	}
+	if err := s.Add(partition, first, sums[:outcomeBytes], sums[outcomeBytes:firstOutcomeBytes]); err != nil {
+		return err
+	}
+	s.total.merge(&rest.total)
+	s.curveWindowSumsAt(first).merge(&rest.total)
+	for class, weight := range rest.classes {
+		s.classes[class] += weight
+	}
+	s.last[partition] = rest.last[0]
+	s.weighted = s.weighted || rest.weighted
+	return nil
+}
