@@ -220,6 +220,27 @@ func TestStalledExchange(t *testing.T) {
 	})
 }
 
+// A tag's sums travel in place of its outcomes, and a reply says whether the server accepts them.
+func TestSumsOnTheWire(t *testing.T) {
+	for _, sums := range [][]byte{nil, {3}} {
+		push := pushOf("job", [][]uint64{{1}})[0]
+		push.Tag = &wire.Tag{Outcomes: []byte{1}, Weights: []byte{2}, Sums: sums}
+		m, err := encodePushRequest(push, new([]byte))
+		must(t, err)
+		tag, err := decodeTag(m.Tag)
+		must(t, err)
+		if !slices.Equal(tag.Sums, sums) || len(tag.Outcomes) != 1-len(sums) || len(tag.Weights) != 1-len(sums) {
+			t.Errorf("a tag with the sums %v arrives as %+v", sums, tag)
+		}
+		pull, accepts := &wire.PullRequest{Bare: true}, sums != nil
+		reply := wire.PullReply{Sums: !accepts}
+		must(t, decodePullReply(encodePullReply(pull, &wire.PullReply{Sums: accepts}, new([]byte)), pull, &reply))
+		if reply.Sums != accepts {
+			t.Errorf("the reply announces sums: %t, want %t", reply.Sums, accepts)
+		}
+	}
+}
+
 // A stream outlasts a slow round, and ends soon after its lane has run out of work.
 func TestStreamStaysOpenWhileItsLaneHasWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

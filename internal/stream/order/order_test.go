@@ -312,6 +312,30 @@ func TestRoundsGrowByLanes(t *testing.T) {
 	})
 }
 
+// From edition 6 on, a large batch does not delay the use of all lanes.
+func TestRoundsUseAllLanesBeforeBatchesGrow(t *testing.T) {
+	train := tidemill.TrainSpec{Batch: 2048, FirstBatch: 1, Lanes: 32}
+	s, old := &tidemill.Spec{Rules: 6, Train: train}, &tidemill.Spec{Rules: 5, Train: train}
+	if got, before := RowsUntilAllLanesUsed(s)>>20, RowsUntilAllLanesUsed(old)>>20; got != 8 || before != 32 {
+		t.Errorf("editions 6 and 5 use all lanes after %d and %d times 2²⁰ rows", got, before)
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		least := rapid.SampledFrom([]int{0, 32, 700}).Draw(t, "min_batch")
+		s.Train = tidemill.TrainSpec{
+			MinBatch: least, FirstBatch: max(1, least), Batch: rapid.IntRange(700, 3000).Draw(t, "batch"), Lanes: rapid.IntRange(1, 40).Draw(t, "lanes"),
+		}
+		available := rapid.Int64Range(700, 150_000).Draw(t, "available")
+		r := Next(s, rapid.Int64Range(0, 1<<26).Draw(t, "rows"), available, true)
+		most := int64(s.Train.Batch)
+		if r.Lanes < s.Train.Lanes {
+			most = int64(max(worthALaneRows, least))
+		}
+		if r.Count < 1 || r.Count*r.Rows > available || r.FirstLane+r.Lanes > s.Train.Lanes || r.Step(0) > most || r.Step(r.Lanes-1) < int64(least) {
+			t.Fatalf("the rounds are %+v", r)
+		}
+	})
+}
+
 // Entries take one to four bytes here, because partitions and counts lie on both sides of the limit of one byte.
 func TestCutAtCountsTheOffsetsBeforeARank(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

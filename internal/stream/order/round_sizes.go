@@ -11,6 +11,10 @@ import (
 // move on to the next group of lanes.
 const turnRows = 4096
 
+// worthALaneRows is the number of rows from which a batch is worth the fixed cost of its push. With edition.WideRounds,
+// batches grow beyond it only when a round uses all lanes.
+const worthALaneRows = 512
+
 // MaxRoundRows returns the maximum number of rows in a round of a job with lanes.
 func MaxRoundRows(t *tidemill.TrainSpec) int64 {
 	if t.Round > 0 {
@@ -60,9 +64,19 @@ func maxLaneRowsPerRound(t *tidemill.TrainSpec) int64 {
 	return (MaxRoundRows(t) + int64(t.Lanes) - 1) / int64(t.Lanes)
 }
 
+// rowsBeforeNextLane returns the number of rows that a lane takes before a round uses a further lane.
+func rowsBeforeNextLane(s *tidemill.Spec) int64 {
+	most := maxLaneRowsPerRound(&s.Train)
+	if !edition.WideRounds.In(s.Rules) {
+		return most
+	}
+	return min(most, int64(max(worthALaneRows, s.Train.MinBatch)))
+}
+
 // laneCountForRoundSize returns the number of lanes that share a round of the given size.
-func laneCountForRoundSize(t *tidemill.TrainSpec, size int64) int {
-	return int((size + maxLaneRowsPerRound(t) - 1) / maxLaneRowsPerRound(t))
+func laneCountForRoundSize(s *tidemill.Spec, size int64) int {
+	each := rowsBeforeNextLane(s)
+	return min(s.Train.Lanes, int((size+each-1)/each))
 }
 
 // NextAlignedBatchSizes returns the size of the next batches after the given number of rows, and how many have that size, for a job
@@ -102,10 +116,10 @@ func Next(s *tidemill.Spec, rows, available int64, short bool) EqualSizeRounds {
 	if available < size && available > 0 && short {
 		size = available
 	}
-	lanes := laneCountForRoundSize(t, size)
+	lanes := laneCountForRoundSize(s, size)
 	if lanes > 1 && size < int64(lanes*t.MinBatch) { // one lane fewer gets full batches, and the other rows go to the next round
 		lanes--
-		size = int64(lanes) * maxLaneRowsPerRound(t)
+		size = int64(lanes) * rowsBeforeNextLane(s)
 	}
 	r := EqualSizeRounds{Rows: size, Count: min(count, available/size), Lanes: lanes}
 	if groups := int64(t.Lanes / r.Lanes); groups > 1 && rows >= 0 {
@@ -159,14 +173,14 @@ func FullRoundRows(s *tidemill.Spec, rows int64, partitions int) int64 {
 // LaneCountAt returns the number of lanes that share a full round after the given number of rows.
 func LaneCountAt(s *tidemill.Spec, rows int64) int {
 	size, _ := scheduledRoundSizeAt(s, rows)
-	return laneCountForRoundSize(&s.Train, size)
+	return laneCountForRoundSize(s, size)
 }
 
 // RowsUntilAllLanesUsed returns the number of rows after which a job's rounds are large enough to use all its lanes.
 func RowsUntilAllLanesUsed(s *tidemill.Spec) (rows int64) {
 	for t := &s.Train; ; {
 		size, count := scheduledRoundSizeAt(s, rows)
-		if laneCountForRoundSize(t, size) >= t.Lanes || size >= MaxRoundRows(t) {
+		if laneCountForRoundSize(s, size) >= t.Lanes || size >= MaxRoundRows(t) {
 			return rows
 		}
 		rows += size * count
