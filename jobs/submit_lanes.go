@@ -39,6 +39,7 @@ func (j *pendingJob) setLanes(ctx context.Context) (err error) {
 			t.Lanes = min(t.Lanes, max(1, t.Round/t.MinBatch))
 		}
 	}
+	j.widenRoundsOfManyLanes()
 	if t.Round > 0 && t.Round < t.Lanes*t.MinBatch {
 		return &tidemill.InputError{
 			Place:  j.doc.Place("train.round"),

@@ -13,10 +13,30 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/order"
 )
 
-// This file sets the size of a warm-started job's first rounds, and warns of sizes that cost loss.
+// This file sets the size of the rounds of a job with many lanes and of a warm-started job's first rounds, and warns of sizes
+// that cost loss.
+
+// A job with many lanes has default batches of up to wideBatch rows, in rounds of up to wideRoundRows.
+// docs/design/lanes.md#large-rounds gives their loss.
+const (
+	wideBatch     = 2048
+	wideRoundRows = 32768
+)
 
 // largeRoundsCaveat follows any advice that makes rounds larger.
 const largeRoundsCaveat = "Larger rounds cost loss where labels depend on recent rows"
+
+// widenRoundsOfManyLanes raises the default batch of a job that asks for more than the default lanes, because each lane
+// pays for an exchange with each server in every round. It applies only to the model whose loss in such rounds is known: a
+// DeepFM with the default optimizers and synchronous rounds that grow with its age.
+func (j *pendingJob) widenRoundsOfManyLanes() {
+	s, t := j.doc.Spec, &j.doc.Spec.Train
+	measured := s.Architecture.Kind == tidemill.DeepFM && t.Staleness == 0 && t.Growth == 0 && !j.doc.Says("optimizer")
+	sized := j.doc.Says("train.batch") || t.Batch != spec.DefaultBatch || t.Round > 0
+	if edition.WideRounds.In(s.Rules) && t.Lanes > defaultLanes && measured && !sized {
+		t.Batch = max(t.Batch, min(wideBatch, wideRoundRows/t.Lanes))
+	}
+}
 
 // continueGrowthOfRounds decides where in the growth of its rounds a warm-started job begins. From edition.LargeRounds
 // on, its first rounds are at most twice as large as those of its snapshot, unless train.first_batch asks for more.

@@ -92,6 +92,27 @@ func TestSecondWarmStartKeepsTheSizeOfRounds(t *testing.T) {
 	}
 }
 
+func TestDefaultBatchOfManyLanes(t *testing.T) {
+	for rest, want := range map[string]int{
+		"train: {lanes: 8}":                                         512,
+		"train: {lanes: 12}":                                        2048,
+		"train: {lanes: 32}":                                        1024,
+		"train: {lanes: 128}":                                       512,
+		"train: {lanes: 32}\nrules: 5":                              512,
+		"train: {lanes: 32, batch: 512}":                            512,
+		"train: {lanes: 32, round: 4096}":                           512,
+		"train: {lanes: 32, staleness: 2}":                          512,
+		"train: {lanes: 32}\narchitecture: {kind: logistic}":        512,
+		"train: {lanes: 32}\noptimizer: {dense: {adam: {lr: 0.1}}}": 512,
+	} {
+		j := pendingJobWith(t, rest)
+		j.widenRoundsOfManyLanes()
+		if got := j.doc.Spec.Train.Batch; got != want {
+			t.Errorf("%s: the batch has %d rows, want %d", rest, got, want)
+		}
+	}
+}
+
 func TestNotesOnLargeRounds(t *testing.T) {
 	for rest, want := range map[string]string{
 		"train: {lanes: 8}":                             "",

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"path/filepath"
@@ -65,6 +66,13 @@ func TestMixedCluster(t *testing.T) {
 	got := train("mixed")
 	if got["digest"] != want["digest"] || want["digest"] == nil || got["examples"] != float64(rows) || got["generation"] != want["generation"] {
 		t.Errorf("the mixed cluster ends with\n%v\nand the release alone with\n%v", got, want)
+	}
+	// Workers send the sums of their metrics only to a server of this program, so the losses may differ by rounding.
+	gotMetrics, wantMetrics := got["progress"].(map[string]any), want["progress"].(map[string]any)
+	for name, value := range wantMetrics {
+		if math.Abs(gotMetrics[name].(float64)-value.(float64)) > 1e-9 {
+			t.Errorf("the mixed cluster has %s %v, and the release alone %v", name, gotMetrics[name], value)
+		}
 	}
 	for _, n := range nodes {
 		answer, err := http.Get("http://" + n.Info().HTTP + "/metrics")

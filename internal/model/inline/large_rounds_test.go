@@ -17,7 +17,7 @@ import (
 // rounds grow to 65,536 rows. For each 2²⁰ rows it prints the ratio of their progressive losses. The second job passes
 // through every size of round at the earliest age that allows it.
 func BenchmarkLossOfLargeRounds(b *testing.B) {
-	const rows, period, chunk = 40 << 20, 1 << 20, 4096
+	const rows, period, chunk = 34 << 20, 1 << 20, 4096
 	for _, drift := range []float64{0, 0.5} {
 		b.Run(fmt.Sprintf("drift=%v", drift), func(b *testing.B) {
 			clicks := &workload.Clicks{Seed: 1, Drift: drift}
@@ -29,7 +29,7 @@ func BenchmarkLossOfLargeRounds(b *testing.B) {
 				many.add(b, batch, period)
 				batch.Release()
 				if many.trained/period > reported {
-					size, _ := order.RoundSizeAt(&many.Job, many.trained)
+					size, _ := order.RoundSizeAt(&many.Job, reported*period+period/2)
 					fmt.Printf("%8d rows, rounds of %5d: loss %.5f against %.5f, ratio %.4f\n", (reported+1)*period, size,
 						many.losses[reported]/period, one.losses[reported]/period, many.losses[reported]/one.losses[reported])
 				}
