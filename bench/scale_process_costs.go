@@ -150,7 +150,7 @@ type measuredPass struct {
 	cpuAndBytesPerRow
 	skippedRows int64   // the job's first rows, which count only for the trainer and the stream
 	timedRate   float64 // rows per second on this machine, after the skipped rows
-	serialCPU   float64 // seconds per row that several cores cannot share; valid for one node, and 0 for an older program
+	serialCPU   float64 // CPU seconds per row that several cores cannot share; valid for one node, and 0 for an older program
 	loss        float64 // progressive, over all rows
 	digest      string
 }
@@ -199,11 +199,14 @@ func (m *costMeter) measure(ctx context.Context, model, yaml, plain string) (pas
 	if err == nil && st.Generation > 1 {
 		err = errOverloaded("the job was rewound, and trained some rows twice")
 	}
+	spent, seconds := c.perRow(m.fleet.nodes, m.idle), c.end.at.Sub(c.warm.at).Seconds()
+	// The server reads a clock, which also runs while other processes have its core. Only the share of the time is therefore used.
+	serialShare := (c.end.serial - c.warm.serial) / seconds
 	return measuredPass{
-		cpuAndBytesPerRow: c.perRow(m.fleet.nodes, m.idle),
+		cpuAndBytesPerRow: spent,
 		skippedRows:       c.warm.trained,
-		timedRate:         float64(c.end.trained-c.warm.trained) / c.end.at.Sub(c.warm.at).Seconds(),
-		serialCPU:         (c.end.serial - c.warm.serial) / float64(c.end.trained-c.warm.trained),
+		timedRate:         float64(c.end.trained-c.warm.trained) / seconds,
+		serialCPU:         serialShare * spent.nodeCPU,
 		loss:              st.Progress.Loss,
 		digest:            st.Digest,
 	}, err

@@ -31,7 +31,7 @@ const largeRoundsCaveat = "Larger rounds cost loss where labels depend on recent
 // DeepFM with the default optimizers and synchronous rounds that grow with its age.
 func (j *pendingJob) widenRoundsOfManyLanes() {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
-	measured := s.Architecture.Kind == tidemill.DeepFM && t.Staleness == 0 && t.Growth == 0 && !j.doc.Says("optimizer")
+	measured := s.Architecture.Kind == tidemill.DeepFM && hasGrowingRounds(s) && t.Staleness == 0 && !j.doc.Says("optimizer")
 	sized := j.doc.Says("train.batch") || t.Batch != spec.DefaultBatch || t.Round > 0
 	if edition.WideRounds.In(s.Rules) && t.Lanes > defaultLanes && measured && !sized {
 		t.Batch = max(t.Batch, min(wideBatch, wideRoundRows/t.Lanes))
