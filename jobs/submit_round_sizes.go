@@ -20,7 +20,7 @@ import (
 // docs/design/lanes.md#large-rounds gives their loss.
 const (
 	wideBatch     = 2048
-	wideRoundRows = 32768
+	wideRoundRows = 65536
 )
 
 // largeRoundsCaveat follows any advice that makes rounds larger.

@@ -96,8 +96,9 @@ func TestDefaultBatchOfManyLanes(t *testing.T) {
 	for rest, want := range map[string]int{
 		"train: {lanes: 8}":                                         512,
 		"train: {lanes: 12}":                                        2048,
-		"train: {lanes: 32}":                                        1024,
-		"train: {lanes: 128}":                                       512,
+		"train: {lanes: 32}":                                        2048,
+		"train: {lanes: 64}":                                        1024,
+		"train: {lanes: 256}":                                       512,
 		"train: {lanes: 32}\nrules: 5":                              512,
 		"train: {lanes: 32, batch: 512}":                            512,
 		"train: {lanes: 32, round: 4096}":                           512,

@@ -17,7 +17,7 @@ import (
 // rounds grow to 65,536 rows. For each 2²⁰ rows it prints the ratio of their progressive losses. The second job passes
 // through every size of round at the earliest age that allows it.
 func BenchmarkLossOfLargeRounds(b *testing.B) {
-	const rows, period, chunk = 34 << 20, 1 << 20, 4096
+	const rows, period, chunk = 37 << 20, 1 << 20, 4096
 	for _, drift := range []float64{0, 0.5} {
 		b.Run(fmt.Sprintf("drift=%v", drift), func(b *testing.B) {
 			clicks := &workload.Clicks{Seed: 1, Drift: drift}
