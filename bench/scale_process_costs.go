@@ -59,6 +59,7 @@ type fleetCounters struct {
 	at      time.Time
 	nodes   []processCounters // in the order of fleet.nodes
 	trained int64             // the rows that the job had trained
+	serial  float64           // the seconds that one of the job's servers had spent on work that several cores cannot share
 }
 
 // readCounters returns the counters of each node.
@@ -149,6 +150,7 @@ type measuredPass struct {
 	cpuAndBytesPerRow
 	skippedRows int64   // the job's first rows, which count only for the trainer and the stream
 	timedRate   float64 // rows per second on this machine, after the skipped rows
+	serialCPU   float64 // CPU seconds per row that several cores cannot share; valid for one node, and 0 for an older program
 	loss        float64 // progressive, over all rows
 	digest      string
 }
@@ -197,10 +199,14 @@ func (m *costMeter) measure(ctx context.Context, model, yaml, plain string) (pas
 	if err == nil && st.Generation > 1 {
 		err = errOverloaded("the job was rewound, and trained some rows twice")
 	}
+	spent, seconds := c.perRow(m.fleet.nodes, m.idle), c.end.at.Sub(c.warm.at).Seconds()
+	// The server reads a clock, which also runs while other processes have its core. Only the share of the time is therefore used.
+	serialShare := (c.end.serial - c.warm.serial) / seconds
 	return measuredPass{
-		cpuAndBytesPerRow: c.perRow(m.fleet.nodes, m.idle),
+		cpuAndBytesPerRow: spent,
 		skippedRows:       c.warm.trained,
-		timedRate:         float64(c.end.trained-c.warm.trained) / c.end.at.Sub(c.warm.at).Seconds(),
+		timedRate:         float64(c.end.trained-c.warm.trained) / seconds,
+		serialCPU:         serialShare * spent.nodeCPU,
 		loss:              st.Progress.Loss,
 		digest:            st.Digest,
 	}, err
@@ -233,10 +239,11 @@ func (m *costMeter) awaitRows(ctx context.Context, model string, from fleetCount
 			return asked, err
 		}
 		asked.trained = int64(metrics.Sum("tidemill_ps_examples", fmt.Sprintf("job=%q", model)))
+		asked.serial = metrics.Sum("tidemill_ps_serial_seconds_total", fmt.Sprintf("job=%q", model))
 		switch {
 		case asked.trained >= m.rows: // read again, so that no work on the last round is missed
 			end, err := m.fleet.readCounters()
-			end.trained = asked.trained
+			end.trained, end.serial = asked.trained, asked.serial
 			return end, err
 		case asked.trained >= rows:
 			return asked, nil
