@@ -45,6 +45,8 @@ func (t *Table) Push(r Run, pause Pause) (*Table, error) {
 	if err := r.Use(func(rows Rows) error { return l.buildIndexes(rows, pause) }); err != nil {
 		return nil, err
 	}
+	l.run.file.ExpectScatteredReads()
+	l.ids.file.ExpectScatteredReads()
 	return &Table{layer: l, below: t}, nil
 }
 

@@ -2,6 +2,7 @@ package mapped
 
 import (
 	"os"
+	"runtime"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -27,7 +28,20 @@ func mapNewFile(dir string, bytes int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return unix.Mmap(int(f.Fd()), 0, int(bytes), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	data, err := unix.Mmap(int(f.Fd()), 0, int(bytes), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err == nil {
+		_ = unix.Madvise(data, unix.MADV_HUGEPAGE) // only a hint, which some file systems ignore
+	}
+	return data, err
+}
+
+// ExpectScatteredReads is called once f is filled. The file keeps the huge pages that it has, which make lookups faster.
+// Evicted rows come back in small pages, because a lookup must not read megabytes from the disk.
+func (f *File) ExpectScatteredReads() {
+	if f != nil {
+		_ = unix.Madvise(f.data, unix.MADV_NOHUGEPAGE) // only a hint
+		runtime.KeepAlive(f)
+	}
 }
 
 func unmap(data []byte) { _ = unix.Munmap(data) } // it fails only for memory that is not mapped

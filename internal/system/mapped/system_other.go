@@ -16,6 +16,9 @@ func unmap([]byte) {}
 // FileSystemOf returns OnLocalDisk, because this system maps no files.
 func FileSystemOf(string) FileSystem { return OnLocalDisk }
 
+// ExpectScatteredReads does nothing.
+func (*File) ExpectScatteredReads() {}
+
 // Cold returns false.
 func Cold() bool { return false }
 
