@@ -149,7 +149,8 @@ func TestLargeTablesAreNotCopied(t *testing.T) {
 		if !slices.Equal(table.IDs, d.Tables[0].IDs) || !slices.Equal(table.Weights, d.Tables[0].Weights) {
 			t.Fatal("the table is decoded as another one")
 		}
-		if clear(b); table.IDs[n] != 0 || table.Weights[n] != 0 {
+		clear(b)
+		if table.IDs[n] != 0 || table.Weights[n] != 0 {
 			t.Errorf("with a job of %d letters, the table is copied", n)
 		}
 	}

@@ -107,7 +107,8 @@ func (c *layerCursor) done() bool { return c.at >= len(c.page.ids) }
 
 // skip moves the cursor by n rows of its page, and decodes the next batch at the end of the page.
 func (c *layerCursor) skip(n int, t TableLayout) error {
-	if c.at += n; !c.done() || len(c.batches) == 0 {
+	c.at += n
+	if !c.done() || len(c.batches) == 0 {
 		return nil
 	}
 	earlier := c.page.ids

@@ -61,9 +61,6 @@ func Use(cfg Config) (stop func()) {
 	}
 }
 
-// noDirectory stands in for the directory of a process that runs no node.
-var noDirectory = &directory{Config: Config{MinBytes: MinBytes, Free: ram.AvailableBytes}, unusable: errors.ErrUnsupported}
-
 func currentDirectory() *directory {
 	directories.Lock()
 	defer directories.Unlock()

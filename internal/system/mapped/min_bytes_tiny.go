@@ -3,15 +3,14 @@
 package mapped
 
 import (
-	"log/slog"
 	"math"
 	"os"
+
+	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
 // MinBytes is so small that the models of tests lie in files. `make full-mapped` builds with the tag tinymap.
 const MinBytes = 256
 
-// Tests that start no node map files too.
-func init() {
-	Use(Config{Dir: os.TempDir(), Spare: func() int64 { return math.MaxInt64 }, Logger: slog.Default()})
-}
+// noDirectory lets tests that start no node map files too.
+var noDirectory = &directory{Config: Config{Dir: os.TempDir(), Spare: func() int64 { return math.MaxInt64 }, MinBytes: MinBytes, Free: ram.AvailableBytes}}

@@ -172,6 +172,7 @@ func TestThinVersions(t *testing.T) {
 // A trainer without disk and memory for a version makes none, and keeps training. With more disk it makes versions again,
 // although its memory is still short.
 func TestVersionsWithoutSpace(t *testing.T) {
+	testrun.SkipUnlessSlow(t, "it makes several versions of a large model")
 	w := startWide(t, t.TempDir(), "0s", node.Config{})
 	before := w.nextVersion().Version.Number
 	var disk, refusals atomic.Int64

@@ -56,10 +56,10 @@ var mutants = []mutant{
 		return err
 	}
 	to.sums.finish()
-	for i, info := range blobs {`,
+	m.Blobs = `,
 		`	_ = g.Wait()
 	to.sums.finish()
-	for i, info := range blobs {`}}, nil, false},
+	m.Blobs = `}}, nil, false},
 	{"marks outside the snapshot", []sourceEdit{
 		{"ps/core/core.go", `	c.ledger = make([]ledgerEntry, len(ev.Epochs))
 `, `	c.growLedger(len(ev.Epochs) - 1)
