@@ -22,7 +22,7 @@ func mapNewFile(dir string, bytes int64) ([]byte, error) {
 	if err := os.Remove(f.Name()); err != nil {
 		return nil, err
 	}
-	for err = unix.EINTR; err == unix.EINTR; { //nolint:errorlint // a system call returns the number itself
+	for err = unix.EINTR; err == unix.EINTR; {
 		err = unix.Fallocate(int(f.Fd()), 0, 0, bytes)
 	}
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 // unlimited space and a silent logger unless it has its own. It skips the test if files cannot be mapped.
 func Use(t testing.TB, cfg mapped.Config) (dir string) {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "mapped-") //nolint:usetesting // t.TempDir usually lies in memory
+	dir, err := os.MkdirTemp("", "mapped-") // t.TempDir usually lies in memory
 	if err != nil {
 		t.Fatal(err)
 	}
