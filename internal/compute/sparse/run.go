@@ -14,7 +14,7 @@ type Run struct {
 	file *mapped.File // holds rows.IDs and rows.Values; nil if they lie in the heap
 }
 
-// Run returns a run that shares the memory of r. The rows must lie in the heap, and not be those that Run.Use lends.
+// Run returns a run that shares the memory of r. r must lie in the heap, so it must not come from Run.Use.
 func (r Rows) Run() Run { return Run{rows: r} }
 
 // NewRun allocates n rows with unspecified contents. It is the one place that allocates the rows of large layers. If

@@ -50,7 +50,7 @@ func AppendBatchSums(dst []byte, s *tidemill.Spec, outs []Outcome, weights []flo
 }
 
 // AddBatchSums is like Add, for a batch that AppendBatchSums has encoded. The whole batch counts in the window of its first
-// offset, and sums of fractions may differ from those of Add by rounding.
+// offset. Sums of fractions are added in another order than in Add, so their rounding may differ.
 func (s *State) AddBatchSums(partition int, first int64, sums []byte) error {
 	if len(sums) < firstOutcomeBytes {
 		return fmt.Errorf("progress: sums of %d bytes: %w", len(sums), tidemill.ErrCorrupt)

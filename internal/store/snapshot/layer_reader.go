@@ -97,7 +97,7 @@ type shardLayerFile struct {
 
 // layerCursor is a position in the rows of one shard in one layer.
 type layerCursor struct {
-	shardLayerFile // its batches are those that are not decoded yet
+	shardLayerFile // the field batches lists the record batches that are not decoded yet
 
 	page decodedTableBatch
 	at   int // index of the current row in page; past its end if the layer has no more rows

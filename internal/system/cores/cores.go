@@ -1,5 +1,5 @@
-// Package cores tells how many processor cores the process computes on. Pools and queues take their sizes from it. The
-// bits of a model must not depend on it.
+// Package cores reports the number of processor cores on which the process computes. Pools and queues are sized by that
+// number. The bits of a model must not depend on the number of cores.
 package cores
 
 import (

@@ -32,7 +32,7 @@ type Config struct {
 type directory struct {
 	Config
 	unusable error       // why the directory can never hold files, or nil
-	warned   atomic.Bool // the last large array went to the heap, and the log has said so
+	warned   atomic.Bool // whether the warning about arrays in the heap was logged since the last file was created
 }
 
 // directories holds the directories in use. Only the newest gets files. A process has several if it runs several nodes.

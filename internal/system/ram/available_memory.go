@@ -59,8 +59,8 @@ func (h memoryHierarchy) availableBytes(root fs.FS) int64 {
 				most = min(most, inherited)
 			}
 			used, _ := readIntFile(root, path.Join(dir, h.usage))
-			// The pages of files count as used, but the kernel reclaims them when memory is needed. Those of
-			// mapped tables are active, and can fill the whole limit.
+			// The pages of files count as used, but the kernel reclaims them when memory is needed. Active pages
+			// are subtracted too, because mapped tables can fill the whole limit with them.
 			used = max(0, used-stat[h.statPrefix+"inactive_file"]-stat[h.statPrefix+"active_file"])
 			left = min(left, max(0, most-used))
 		}
