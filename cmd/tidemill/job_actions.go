@@ -85,7 +85,7 @@ func (a *app) waitForJobCondition(ctx context.Context, p *connect.Target, c *con
 	if err != nil {
 		return err
 	}
-	jobctl.WaitForReplica(ctx, p, c, st)
+	jobctl.WaitForReplica(ctx, p, st)
 	return a.printResult(st, func(w io.Writer) { showJob(w, st) })
 }
 

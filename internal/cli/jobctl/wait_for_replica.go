@@ -3,8 +3,6 @@ package jobctl
 import (
 	"context"
 	"errors"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -12,13 +10,11 @@ import (
 	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
 )
 
-// WaitForReplica waits until the node in the data directory has loaded the job's champion, if that is a TensorFlow model.
-// Such a model loads slowly, because its process has to start. The function gives up after connect.ReadyTimeout, and at
-// once if the node cannot be asked.
-func WaitForReplica(ctx context.Context, p *connect.Target, c *connect.Cluster, st jobs.Status) {
+// WaitForReplica waits until the node in the data directory has loaded the job's champion, which takes seconds for a large
+// model or a TensorFlow model. The function gives up after connect.ReadyTimeout, and at once if the node cannot be asked.
+func WaitForReplica(ctx context.Context, p *connect.Target, st jobs.Status) {
 	info, err := p.Info()
 	otherNode := p.Server != "" && p.Server != info.RPC
 	if err != nil || info.GRPC == "" || otherNode || st.Champion == 0 {
@@ -26,13 +22,6 @@ func WaitForReplica(ctx context.Context, p *connect.Target, c *connect.Cluster, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, connect.ReadyTimeout)
 	defer cancel()
-	versions, _ := c.Versions(ctx, st.Model, false) // without them, there is nothing to wait for
-	loadsSlowly := func(v judge.VersionStatus) bool {
-		return v.Number == st.Champion && strings.HasPrefix(v.Profile, "tensorflow")
-	}
-	if !slices.ContainsFunc(versions, loadsSlowly) {
-		return
-	}
 	conn, err := p.Dial(info.GRPC)
 	if err != nil {
 		return
