@@ -39,6 +39,8 @@ type fleet struct {
 	processors int
 	// limitTrainer applies the field processors to trainers too.
 	limitTrainer bool
+	// favorSupply runs workers and parameter servers at a lower priority than the trainer and the stream, which supply their rows.
+	favorSupply bool
 	// slots is the number of concurrent training loops per worker (--slots); 0 means the default.
 	slots int
 }
@@ -189,6 +191,9 @@ func (f *fleet) launch(s *fleetNode, flags ...string) error {
 	trains := s.role == node.RoleWorker || s.role == node.RolePS || s.role == roleWorkerAndPS
 	if f.processors > 0 && (trains || f.limitTrainer && s.role == node.RoleTrainer) {
 		c.Wrapper = []string{"env", "GOMAXPROCS=" + strconv.Itoa(f.processors)}
+	}
+	if trains && f.favorSupply {
+		c.Wrapper = append(c.Wrapper, "nice", "-n", "15")
 	}
 	if s == f.nodes[0] && f.disk != nil {
 		c.Wrapper = append(c.Wrapper, f.disk.enter()...)

@@ -91,6 +91,9 @@ func startCostMeter(ctx context.Context, f *fleet, file string, rows int64) (*co
 	// leases of all others.
 	f.processors = 1
 	f.limitTrainer = true
+	// With an equal share of the cores, the trainer would fall behind, which it does not on a machine of its own. A lane whose
+	// next rows are late cannot send its pull with its push, and so sends twice the messages.
+	f.favorSupply = true
 	for _, s := range f.nodes { // one at a time and with long leases, because there may be many more processes than cores
 		flags := []string{"--keep-placement"} // the loads of servers that share cores are no reason to move shards
 		if s.role == node.RoleStream {
