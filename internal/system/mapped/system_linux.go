@@ -63,7 +63,8 @@ func FileSystemOf(dir string) FileSystem {
 
 const (
 	sampleEvery = 10 * time.Millisecond // interval at which Cold asks the system
-	coldFor     = 2 * time.Second       // time for which one wait for the disk makes the process cold
+	coldPerWait = 20 * time.Millisecond // time for which each wait for the disk keeps the process cold
+	longestCold = 2 * time.Second       // limit on the sum of these times
 )
 
 // waits is the state of Cold. Its times count from started.
@@ -80,12 +81,17 @@ func Cold() bool {
 	if last := waits.sampledAt.Load(); now-last > int64(sampleEvery) && waits.sampledAt.CompareAndSwap(last, now) {
 		var usage unix.Rusage
 		if unix.Getrusage(unix.RUSAGE_SELF, &usage) == nil {
-			if faults := int64(usage.Majflt); waits.faults.Swap(faults) != faults { //nolint:unconvert // the field has 32 bits on some processors
-				waits.coldUntil.Store(now + int64(coldFor))
-			}
+			faults := int64(usage.Majflt) //nolint:unconvert // the field has 32 bits on some processors
+			waits.coldUntil.Store(extendCold(waits.coldUntil.Load(), now, faults-waits.faults.Swap(faults)))
 		}
 	}
 	return now < waits.coldUntil.Load()
+}
+
+// extendCold returns the time until which the process is cold after further page faults. A few faults, as for the program's
+// own pages, count only briefly, because Fetch slows down lookups of rows that are in memory.
+func extendCold(until, now, faults int64) int64 {
+	return min(max(until, now)+faults*int64(coldPerWait), now+int64(longestCold))
 }
 
 var pageBytes = uintptr(os.Getpagesize())
