@@ -52,7 +52,7 @@ func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (
 		switch {
 		case errors.Is(err, mapped.ErrDisk): // the rows of the last version may be lost
 			o.setBaseForThinVersions(nil)
-		case errors.Is(err, tidemill.ErrFull): // the next snapshot is the next attempt
+		case errors.Is(err, tidemill.ErrFull): // waiting here would keep all later snapshots
 			noSpace, err = err, nil
 		}
 		return err

@@ -38,6 +38,9 @@ type versionMaker struct {
 	proofs  []int64     // sums of the offsets at which the job takes snapshots so that their versions can be tested
 	cost    versionCost // the size of the newest version
 
+	shortSince time.Time // time since which there has been no space for a version; zero if there was at the last attempt
+	retryAt    time.Time // time before which passed is not tried again for lack of space
+
 	fewVersions bool  // see Assignment.FewVersions; never changes
 	madeAt      int64 // sum of the offsets of the job's newest version; 0 if it has none
 
@@ -128,7 +131,7 @@ func (o *versionMaker) main(ctx context.Context) error {
 		final := o.final
 		o.mu.Unlock()
 		queued := m != nil
-		if !queued && o.passed != nil && (final || !time.Now().Before(o.versionDueTime(o.passed))) {
+		if !queued && o.passed != nil && (final || !time.Now().Before(o.postponedDueTime())) {
 			m = o.passed // no later snapshot has arrived to replace the postponed one
 		}
 		if m != nil {
@@ -146,6 +149,9 @@ func (o *versionMaker) main(ctx context.Context) error {
 				o.r.failures.recordAttempt(stepVersion, err)
 				o.log.Error("cannot make a version from a snapshot", "err", err)
 			}
+			if !final {
+				o.postponeIfShortOfSpace(m, err)
+			}
 			if queued {
 				o.mu.Lock()
 				o.queue = o.queue[1:]
@@ -159,7 +165,7 @@ func (o *versionMaker) main(ctx context.Context) error {
 		}
 		var due <-chan time.Time
 		if o.passed != nil {
-			due = time.After(time.Until(o.versionDueTime(o.passed)))
+			due = time.After(time.Until(o.postponedDueTime()))
 		}
 		retain.Reset(max(0, o.untilRetentionUpdate()))
 		select {

@@ -1,6 +1,7 @@
 package trainer
 
 import (
+	"errors"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -57,6 +58,30 @@ func (o *versionMaker) versionDueTime(m *snapshot.Manifest) time.Time {
 		return never
 	}
 	return o.made.Add(o.cost.nextPause(m.MaxChangedRowBytes(o.offered)))
+}
+
+// postponeIfShortOfSpace schedules another attempt at a snapshot if err, the result of the last one, is a lack of disk or
+// memory. A quiet stream would otherwise get no version after space is freed. The pauses double.
+func (o *versionMaker) postponeIfShortOfSpace(m *snapshot.Manifest, err error) {
+	if !errors.Is(err, tidemill.ErrFull) {
+		o.shortSince = time.Time{}
+		return
+	}
+	now := time.Now()
+	if o.shortSince.IsZero() {
+		o.shortSince = now
+	}
+	o.passed = m
+	o.retryAt = now.Add(min(max(offerFirst, now.Sub(o.shortSince)), offerMost))
+}
+
+// postponedDueTime returns the time at which the postponed snapshot becomes a version.
+func (o *versionMaker) postponedDueTime() time.Time {
+	due := o.versionDueTime(o.passed)
+	if due.Before(o.retryAt) {
+		return o.retryAt
+	}
+	return due
 }
 
 // never is the due time of a snapshot that becomes a version only if it is the job's last.

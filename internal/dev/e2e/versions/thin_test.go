@@ -170,7 +170,7 @@ func TestThinVersions(t *testing.T) {
 }
 
 // A trainer without disk and memory for a version makes none, and keeps training. With more disk it makes versions again,
-// although its memory is still short.
+// although its memory is still short and no further row arrives.
 func TestVersionsWithoutSpace(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it makes several versions of a large model")
 	w := startWide(t, t.TempDir(), "0s", node.Config{})
@@ -187,7 +187,6 @@ func TestVersionsWithoutSpace(t *testing.T) {
 		t.Fatalf("versions %v after %d: %v", numbers, before, err)
 	}
 	disk.Store(1 << 40)
-	w.train(100)
 	w.Until("the version of all rows serves", func() bool {
 		c, err := registry.Serving(w.Ctx, w.Bucket(), "wide")
 		if err != nil {
