@@ -140,7 +140,8 @@ func sane(t *testing.T, r *Result, rows int) {
 		check(v.Version == int64(i+1), "version %d at place %d", v.Version, i)
 		if v.Decision == tidemill.Published {
 			published++
-			check(v.Freshness != nil || v.Version < r.Champion || r.Champion == 0, "version %d was published last and never live", v.Version)
+			// A replica skips a version that is replaced before it is loaded: by a later one, an earlier one, or the baseline.
+			check(v.Freshness != nil || v.Version != r.Champion, "version %d is the champion and was never live", v.Version)
 		}
 		check(v.Decision != "" && v.Reason != "" && len(v.Evidence) > 0, "version %d: %q because %q on %d checks", v.Version, v.Decision, v.Reason, len(v.Evidence))
 	}
