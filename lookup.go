@@ -11,11 +11,13 @@ type Lookup struct {
 	Keys []string `json:"keys"`
 	By   []string `json:"by"`
 	// Time is the column of Topic with a row's time, and At the column with the event's time. Both are empty for a table without
-	// history.
+	// history, and for an aggregate over all rows of a key.
 	Time string `json:"time,omitempty"`
 	At   string `json:"at,omitempty"`
 	// Back is subtracted from the event's time. A strict comparison adds a millisecond to it.
 	Back time.Duration `json:"back,omitempty"`
+	// End says when a table's rows stop being valid. If it is zero, a row is valid until the next row of its key.
+	End LookupEnd `json:"end,omitzero"`
 	// History is how much further back replicas must keep the rows, because they compute windows over the columns.
 	History time.Duration `json:"history,omitempty"`
 	Zone    string        `json:"zone,omitempty"` // zone of local times; "" is UTC
@@ -24,10 +26,20 @@ type Lookup struct {
 	Aggregate *LookupAggregate `json:"aggregate,omitempty"` // nil for a table
 }
 
+// LookupEnd describes the first event time for which a row is no longer valid: the time in a column, plus an interval.
+type LookupEnd struct {
+	// Column is a column of the table. A row in which it is null has no end. In a calendar it is Lookup.Time.
+	Column string        `json:"column"`
+	Months int           `json:"months,omitempty"`
+	Offset time.Duration `json:"offset,omitempty"` // a comparison that includes the end adds a millisecond to it
+}
+
 // LookupColumn is a column that a Lookup adds to events.
 type LookupColumn struct {
 	Name   string `json:"name"`
 	Column string `json:"column,omitempty"` // the table's column; "" for an aggregate
+	// Hindsight is true if the table's rows get this value only after the events that read them. It is then not inferred as a feature.
+	Hindsight bool `json:"hindsight,omitempty"`
 }
 
 // LookupAggregate combines the rows of an event's key that lie in an interval. The interval includes both ends, and ends Lookup.Back
@@ -35,6 +47,7 @@ type LookupColumn struct {
 type LookupAggregate struct {
 	Within time.Duration `json:"within"` // length of the interval
 	// Function is count, sum, mean, min, max, first or last. With "", the result is whether a row exists, or with Negate whether none does.
+	// With since, it is the number of seconds from the last row to the event.
 	Function string   `json:"function,omitempty"`
 	Negate   bool     `json:"negate,omitempty"`
 	Value    string   `json:"value,omitempty"`   // an expression over the rows' columns

@@ -19,7 +19,10 @@ type Spec struct {
 	// auto. With auto, workers use GPUs if they have any, unless CPUReason is set.
 	Device string     `json:"device,omitempty" yaml:"device"`
 	Stream StreamSpec `json:"stream" yaml:"stream"`
-	Label  LabelSpec  `json:"label" yaml:"label"`
+	// Joins is the query that has joined tables to the rows of the topic. Commands that read files repeat it. It exists only in
+	// job files: a submit compares it with Stream.Lookups.
+	Joins string    `json:"-" yaml:"joins"`
+	Label LabelSpec `json:"label" yaml:"label"`
 	// MoreLabels lists the labels of a graph's further outputs. Submit adds any label that the job file omits.
 	MoreLabels []OutputLabel `json:"more_labels,omitempty" yaml:"more_labels"`
 	// Anomalies takes the place of Label in a job that scores how unusual each row is.

@@ -3,10 +3,12 @@ package pipe
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -49,6 +51,8 @@ func (s *submission) noteLoweredEdition() error {
 			"give the pipe another name, or fill a new topic")
 	case s.rec.Reads.needsTableJoins() && !edition.TableJoins.In(rules):
 		return lacks(sql.AtName, "joins, NOT EXISTS and intervals that omit the row's time need", edition.TableJoins)
+	case slices.ContainsFunc(s.rec.Reads.Lookups, lookup.NeedsTableKinds) && !edition.TableKinds.In(rules):
+		return lacks(sql.AtName, "joined rows that end, subqueries without a time or a key, and the time since a row need", edition.TableKinds)
 	case !s.continues && !s.doc.Says("rules") && !s.oldest.KnowsEdition(tidemill.RulesNow):
 		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -16,7 +17,10 @@ import (
 )
 
 // Format is the newest format of records; see docs/format/pipe.md.
-const Format = 5
+const Format = 6
+
+// tableJoinsFormat is the format of a pipe that needs edition.TableJoins.
+const tableJoinsFormat = 5
 
 // zeroRowsFormat is the format of a pipe for series.missing.
 const zeroRowsFormat = 4
@@ -24,8 +28,11 @@ const zeroRowsFormat = 4
 // recordFormatVersion returns the oldest format that can hold a new record for a statement, so that earlier programs can run the pipe if
 // they know its edition.
 func recordFormatVersion(r *Reads) int {
-	if r.needsTableJoins() {
+	if slices.ContainsFunc(r.Lookups, lookup.NeedsTableKinds) {
 		return Format
+	}
+	if r.needsTableJoins() {
+		return tableJoinsFormat
 	}
 	if edition.EmptyIsNull.In(r.Rules) {
 		return 3

@@ -29,6 +29,7 @@ const (
 	Max    Function = "max"
 	First  Function = "first" // the value of the earliest label
 	Last   Function = "last"  // the value of the latest label
+	Since  Function = "since" // the seconds from the latest row to the event; only look-ups compute it
 )
 
 // Type returns the type of the label column.

@@ -13,7 +13,7 @@ type outcome uint8
 const (
 	found    outcome = iota
 	tooEarly         // the key's first row is later than the event
-	unknown          // the table has no row of the key, or the key was deleted
+	unknown          // the table has no row of the key, the key was deleted, or its rows have ended
 	dropped          // the table no longer has the rows for the event's time
 )
 
@@ -31,6 +31,9 @@ func (t *Table) find(key uint64, at, arrival int64) (r, missed row, o outcome) {
 		return "", "", unknown
 	} else if one[0] == "" {
 		h = t.several[key]
+	}
+	if t.def.rowsEnd() {
+		return t.findValid(h, at, arrival)
 	}
 	n := after(h.rows, at)
 	if n > 0 && h.rows[n-1].arrival() > arrival {
@@ -61,12 +64,13 @@ type summary struct {
 	rows, numbers    int64 // all rows, and those whose value is not null
 	sum, least, most float64
 	first, last      float64
+	lastTime         int64
 	latestArrival    int64
 }
 
 func summaryOf(r row) summary {
 	v := r.number()
-	s := summary{rows: 1, first: v, last: v, latestArrival: r.arrival(), least: math.Inf(1), most: math.Inf(-1)}
+	s := summary{rows: 1, first: v, last: v, lastTime: r.time(), latestArrival: r.arrival(), least: math.Inf(1), most: math.Inf(-1)}
 	if !math.IsNaN(v) {
 		s.numbers, s.sum, s.least, s.most = 1, v, v, v
 	}
@@ -82,12 +86,13 @@ func (s *summary) add(next summary) {
 	s.rows += next.rows
 	s.numbers += next.numbers
 	s.sum += next.sum
+	s.lastTime = next.lastTime
 	s.least, s.most = min(s.least, next.least), max(s.most, next.most)
 	s.last, s.latestArrival = next.last, max(s.latestArrival, next.latestArrival)
 }
 
-// result returns the value of a function, with NaN for null.
-func (s *summary) result(f join.Function) float64 {
+// result returns the value of a function for an event at the given time, with NaN for null.
+func (s *summary) result(f join.Function, eventTime int64) float64 {
 	switch {
 	case f == join.Exists:
 		return float64(min(s.rows, 1))
@@ -95,6 +100,8 @@ func (s *summary) result(f join.Function) float64 {
 		return float64(s.numbers)
 	case s.numbers == 0:
 		return math.NaN()
+	case f == join.Since:
+		return float64(eventTime-s.lastTime) / 1000
 	case f == join.Sum:
 		return s.sum
 	case f == join.Mean:
@@ -131,7 +138,8 @@ func (t *Table) summarize(key uint64, from, to, arrival int64) (s summary, misse
 	case h == nil:
 		return s, "", unknown
 	}
-	for i, end := after(h.rows, from-1), after(h.rows, to); i < end; {
+	first := sort.Search(len(h.rows), func(i int) bool { return h.rows[i].time() >= from })
+	for i, end := first, after(h.rows, to); i < end; {
 		if i%blockRows == 0 && i+blockRows <= end && h.blocks[i/blockRows].latestArrival <= arrival {
 			s.add(h.blocks[i/blockRows])
 			i += blockRows

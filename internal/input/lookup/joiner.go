@@ -21,7 +21,7 @@ import (
 type Counts struct {
 	Found    int64
 	TooEarly int64 // events before the first row of their key
-	Unknown  int64 // events whose key is missing, deleted or not in the table
+	Unknown  int64 // events whose key is missing, deleted or not in the table, or whose rows have ended
 	SameTime int64 // events that got a row with their own time
 	// Missed counts the events that a row was for, and that arrived before it. LatestMillis is the longest time from such a row's time
 	// to its arrival.
@@ -196,14 +196,14 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 			r, missed, o = t.find(key, at, arrival)
 		}
 		if l.Aggregate != nil {
-			results[i] = s.result(join.Function(l.Aggregate.Function))
+			results[i] = s.result(join.Function(l.Aggregate.Function), at+l.Back.Milliseconds())
 		} else if r != "" {
 			values[i] = r.values()
 		}
 		if o == dropped {
 			b.gaps = append(b.gaps, Gap{i, l.Topic, at})
 		}
-		counts.count(o, r != "" && times != nil && r.time() == times[i], missed)
+		counts.count(o, r != "" && times != nil && !IsCalendar(l) && r.time() == times[i], missed)
 	}
 	t.mu.RUnlock()
 

@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -12,8 +13,11 @@ import (
 // noKey is the hash of a key with a null or empty part. Such a key matches no row.
 const noKey = 0
 
-// hashKeys returns the hash of each row's key. Keys with equal hashes count as equal.
+// hashKeys returns the hash of each row's key. Keys with equal hashes count as equal. Without parts, all rows have the same key.
 func hashKeys(parts []arrow.Array, n int) []uint64 {
+	if len(parts) == 0 {
+		return slices.Repeat([]uint64{noKey + 1}, n)
+	}
 	hashes := make([]uint64, n)
 	text := make([]byte, 0, 32)
 	for k, part := range parts {

@@ -19,7 +19,7 @@ var noFloor = Floor{math.MinInt64, math.MinInt64}
 // replaceAtOnce makes r the only row of its key, and returns true, if a later Prune would drop the key's present row anyway. That reads a
 // backlog three times as fast. The caller holds mu, and knows that more rows follow than the history can hold.
 func (t *Table) replaceAtOnce(key uint64, r row) bool {
-	if t.def.Query != nil || r.time() > t.floor.Time || r.arrival() > t.floor.Arrival {
+	if t.def.Query != nil || t.def.rowsEnd() || r.time() > t.floor.Time || r.arrival() > t.floor.Arrival {
 		return false
 	}
 	old, _ := t.single.get(key)
@@ -48,12 +48,18 @@ func (t *Table) pruneTo(f Floor, most int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if held := t.stats.HistoryBytes; held > most {
+		if t.def.Query != nil { // requests about a table of past years need the interval before its newest row
+			f.Time = min(f.Time, t.stats.Newest)
+		}
 		reach := t.def.Reach.Milliseconds()
 		t.floor = Floor{max(f.Time, math.MinInt64+reach) - reach, f.Arrival}
 		f.Time = min(t.floor.Time, t.timeQuantile(1-0.75*float64(most)/float64(held)))
-		if t.def.Query != nil {
+		switch {
+		case t.def.Query != nil:
 			t.dropRowsBefore(f.Time)
-		} else {
+		case t.def.rowsEnd():
+			t.dropEndedRows(f)
+		default:
 			t.dropReplacedRows(f)
 		}
 	}

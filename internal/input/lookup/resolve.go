@@ -31,6 +31,11 @@ func Resolve(l tidemill.Lookup, events, table *arrow.Schema) (_ tidemill.Lookup,
 			return l, err
 		}
 	}
+	if l.End.Column != "" {
+		if err := resolvePair(&l, &l.End.Column, &l.At, table, events, true); err != nil {
+			return l, err
+		}
+	}
 
 	l.Columns = nil
 	if l.Aggregate != nil {
@@ -68,11 +73,12 @@ func resolvePair(l *tidemill.Lookup, theirs, own *string, table, events *arrow.S
 		if _, ok := expr.TypeOf(f.Type); !ok && !times {
 			return tidemill.Invalid("column %q is of type %s, which cannot be a key", "join by numbers, texts or times", f.Name, f.Type)
 		}
-		if times && !isTime(f) {
-			return tidemill.Invalid("column %q is not a timestamp", "name the column with the time, or convert this one in a pipe first", f.Name)
+		isEnd := f.Name == l.End.Column && !IsCalendar(l) // a column that is still empty is read as text
+		if times && !isTime(f) && !isNumber(f) && !isEnd {
+			return tidemill.Invalid("column %q is not a timestamp", "name a column of dates, timestamps or Unix times", f.Name)
 		}
 	}
-	if isTime(a) != isTime(b) {
+	if !times && isTime(a) != isTime(b) {
 		return tidemill.Invalid("only one of the keys %s.%s and %s is a time, so no row would be found", "give both the same type", l.Topic, a.Name, b.Name)
 	}
 	return nil
@@ -93,6 +99,11 @@ func findColumn(schema *arrow.Schema, owner, name string) (arrow.Field, error) {
 func isTime(f arrow.Field) bool {
 	t, _ := expr.TypeOf(f.Type)
 	return t == expr.Timestamp
+}
+
+func isNumber(f arrow.Field) bool {
+	t, _ := expr.TypeOf(f.Type)
+	return t == expr.BigInt || t == expr.Double
 }
 
 // timeColumns returns the names of the timestamps and dates in a schema.
@@ -183,12 +194,13 @@ func Topics(lookups []tidemill.Lookup) (names []string) {
 	return slices.Compact(names)
 }
 
-// KeyAndTimeColumns returns the joined columns that hold a table's own key or time.
+// KeyAndTimeColumns returns the joined columns that are not inferred as features: a table's own key and times, and the values that its
+// rows get in hindsight.
 func KeyAndTimeColumns(lookups []tidemill.Lookup) (names []string) {
 	for i := range lookups {
 		l := &lookups[i]
 		for _, c := range l.Columns {
-			if l.Aggregate == nil && (c.Column == l.Time || slices.Contains(l.Keys, c.Column)) {
+			if l.Aggregate == nil && (c.Hindsight || c.Column == l.Time || c.Column == l.End.Column || slices.Contains(l.Keys, c.Column)) {
 				names = append(names, c.Name)
 			}
 		}
@@ -207,4 +219,15 @@ func ValueColumns(lookups []tidemill.Lookup) (names []string) {
 		}
 	}
 	return names
+}
+
+// IsCalendar reports whether each row of a joined table is valid for a period of fixed length.
+func IsCalendar(l *tidemill.Lookup) bool { return l.Time != "" && l.End.Column == l.Time }
+
+// NeedsTableKinds reports whether a look-up uses a part of edition.TableKinds.
+func NeedsTableKinds(l tidemill.Lookup) bool {
+	if a := l.Aggregate; a != nil {
+		return l.Time == "" || len(l.Keys) == 0 || join.Function(a.Function) == join.Since
+	}
+	return l.End.Column != ""
 }

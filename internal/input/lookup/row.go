@@ -16,6 +16,7 @@ const (
 	flagTruncated             // earlier rows of the key were dropped
 	flagArrival               // the row has the time at which it was appended
 	flagPlace                 // the row has its partition and its write stamp
+	flagEnd                   // the row has the time from which it is no longer valid
 )
 
 const (
@@ -24,6 +25,8 @@ const (
 	placeSize  = 2 + 8
 	// timeless is the time of the rows of a table without a time column.
 	timeless = math.MinInt64
+	// endless is the end of a row that has none.
+	endless = math.MaxInt64
 )
 
 func (r row) int64At(at int) int64 {
@@ -49,11 +52,26 @@ func (r row) placeAt() int {
 	return headerSize
 }
 
-func (r row) valuesAt() int {
+func (r row) endAt() int {
 	if r.has(flagPlace) {
 		return r.placeAt() + placeSize
 	}
 	return r.placeAt()
+}
+
+// end returns the time from which the row is no longer valid, or endless.
+func (r row) end() int64 {
+	if !r.has(flagEnd) {
+		return endless
+	}
+	return r.int64At(r.endAt())
+}
+
+func (r row) valuesAt() int {
+	if r.has(flagEnd) {
+		return r.endAt() + 8
+	}
+	return r.endAt()
 }
 
 func (r row) values() string  { return string(r[r.valuesAt():]) }

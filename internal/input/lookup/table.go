@@ -33,7 +33,11 @@ type Definition struct {
 	Query *join.Query `json:"query,omitempty"`
 	// Reach is how long before an event's time its look-ups may read.
 	Reach time.Duration `json:"reach,omitempty"`
+	// End is the look-up's End less its Back, so that both ends of a row are compared with the same time.
+	End tidemill.LookupEnd `json:"end,omitzero"`
 }
+
+func (d *Definition) rowsEnd() bool { return d.End.Column != "" }
 
 // aggregateRules is the edition by which the expressions of aggregates are read. It is part of a Definition, whose hash names
 // checkpoints and holds on topics, so it must not follow the program's newest edition.
@@ -46,6 +50,10 @@ func DefinitionOf(l *tidemill.Lookup) Definition {
 		d.Query = &join.Query{Rules: aggregateRules, Where: a.Where, Value: a.Value, Function: join.Function(a.Function)}
 		d.Reach += a.Within
 		return d
+	}
+	if l.End.Column != "" {
+		d.End = l.End
+		d.End.Offset -= l.Back
 	}
 	for _, c := range l.Columns {
 		d.Columns = append(d.Columns, c.Column)
@@ -72,7 +80,7 @@ type Table struct {
 	several map[uint64]*history
 	touched []*history // histories with rows that are not in order yet
 	stats   Stats
-	// horizon is the time before which the rows of an aggregate were dropped.
+	// horizon is the time before which the rows of an aggregate, or the rows that had ended, were dropped.
 	horizon int64
 	pruneAt int64 // value of stats.HistoryBytes from which Prune has work
 	floor   Floor // the floor of the last Prune that found too much history, less the definition's reach; at first noFloor
@@ -85,6 +93,7 @@ type history struct {
 	// arrivalsFall is true if some row arrived before the row that precedes it.
 	arrivalsFall bool
 	blocks       []summary // for an aggregate, one for each blockRows rows
+	latestEnds   []int64   // if the table's rows end, element i is the latest end among rows[:i+1]
 }
 
 // Stats describes a Table.
@@ -116,7 +125,7 @@ var ErrTypeChanged = errors.New("the type of a column has changed")
 func NewTable(def Definition, schema *arrow.Schema) (*Table, error) {
 	t := &Table{def: def, several: map[uint64]*history{}, horizon: math.MinInt64, pruneAt: MaxHistoryBytes, floor: noFloor}
 	t.stats.Oldest, t.stats.Newest = math.MaxInt64, math.MinInt64
-	for _, name := range slices.Concat(def.Keys, def.Columns, []string{def.Time}) {
+	for _, name := range slices.Concat(def.Keys, def.Columns, []string{def.Time, def.End.Column}) {
 		if name != "" && !schema.HasField(name) {
 			return nil, tidemill.Invalid("table %s has no column %q", "give the table that the model was trained with", def.Topic, name)
 		}
@@ -235,6 +244,7 @@ func (t *Table) encode(batch arrow.RecordBatch, keys []uint64, o *Origin) (encod
 	}
 
 	deleted := column(batch, DeletedColumn)
+	ends := t.endsOf(batch)
 	encoded = make([]row, len(keys))
 	var b []byte
 	for i, key := range keys {
@@ -254,6 +264,10 @@ func (t *Table) encode(batch arrow.RecordBatch, keys []uint64, o *Origin) (encod
 			b = o.appendHeader(b[:0], i, at, flagDeleted)
 		default:
 			b = o.appendHeader(b[:0], i, at, 0)
+			if ends != nil && ends[i] != endless {
+				b[flagsAt] |= flagEnd
+				b = binary.LittleEndian.AppendUint64(b, uint64(ends[i]))
+			}
 			for _, c := range columns {
 				b = appendValue(b, c, i)
 			}
@@ -373,6 +387,9 @@ func (t *Table) orderTouched() {
 		}
 		if t.def.Query != nil {
 			h.summarizeFrom(changed)
+		}
+		if t.def.rowsEnd() {
+			h.indexEndsFrom(changed)
 		}
 	}
 	clear(t.touched)

@@ -84,7 +84,8 @@ func renameLookup(l tidemill.Lookup, names map[string][]string) (_ tidemill.Look
 	}
 	for _, c := range columns {
 		for _, name := range names[c.Name] {
-			l.Columns = append(l.Columns, tidemill.LookupColumn{Name: name, Column: c.Column})
+			c.Name = name
+			l.Columns = append(l.Columns, c)
 		}
 	}
 	return l, ok && len(l.Columns) > 0

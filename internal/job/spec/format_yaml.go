@@ -64,6 +64,9 @@ func formatYAML(s *tidemill.Spec, zeroDelay bool) []byte {
 		if k == "label" && zeroDelay {
 			value = strings.TrimSuffix(value, "}") + ", delay: 0}"
 		}
+		if k == "joins" {
+			value = "|-\n  " + strings.ReplaceAll(c.Joins, "\n", "\n  ")
+		}
 		fmt.Fprintf(&b, "%s: %s\n", k, value)
 	}
 	return b.Bytes()
@@ -211,13 +214,13 @@ type Setting struct {
 	Text  bool     // whether the value is a string
 }
 
-// JobSettings returns one Setting for each key that s sets, except the model, the topic, columns, where and features.
+// JobSettings returns one Setting for each key that s sets, except the model, the topic, joins, columns, where and features.
 func JobSettings(s *tidemill.Spec) []Setting {
 	var out []Setting
 	v := reflect.ValueOf(keysOfTask(s).omitImplied(s)).Elem()
 	for i := range v.NumField() {
 		k := yamlKeyOfField(v.Type().Field(i))
-		if k == "" || slices.Contains([]string{"model", "columns", "where", "features"}, k) {
+		if k == "" || slices.Contains([]string{"model", "joins", "columns", "where", "features"}, k) {
 			continue
 		}
 		out = append(out, flattenSettings([]string{k}, v.Field(i), k == "rules")...)

@@ -16,12 +16,15 @@ type operand struct {
 	theirs bool // whether the column belongs to the other topic, and not to the event
 	column string
 	offset time.Duration
+	months int // months that are added besides offset
 }
 
 // A bound limits the time of the other topic's rows, relative to the event's time.
 type bound struct {
 	at     int
+	column string // the other topic's column
 	offset time.Duration
+	months int // months that are added to the column
 	strict bool
 }
 
@@ -36,6 +39,7 @@ type relation struct {
 	keyAt        []int
 	time, rowAt  string // the time columns of the other topic and of the event
 	lower, upper *bound
+	mayBeNull    identifier // the column in a condition such as OR c.valid_to IS NULL; its text is "" if there is none
 }
 
 // parseCondition parses one comparison of keys or of times, and adds it to the relation.
@@ -44,7 +48,7 @@ func (r *parser) parseCondition(to *relation) {
 	if to.bare {
 		remedy = "compare only keys and the time in ON, and write other conditions in WHERE or CASE: " + to.form
 	}
-	if r.Is("(") || r.Is("NOT") || isKeywordOrSymbol(r.PeekAt(1), "(") {
+	if r.Is("(") || r.Is("NOT") || r.atFunctionCall(to) {
 		r.Fail(r.Peek().At, remedy, "this condition is not a comparison of two columns")
 	}
 	first := r.parseOperand(to)
@@ -60,7 +64,7 @@ func (r *parser) parseCondition(to *relation) {
 		r.Fail(op.At, remedy, "%s is not expected here", op)
 	}
 	r.Next()
-	if next := r.Peek(); next.Kind != expr.Word && next.Kind != expr.Name || r.Is("TRUE") || r.Is("FALSE") || isKeywordOrSymbol(r.PeekAt(1), "(") {
+	if next := r.Peek(); next.Kind != expr.Word && next.Kind != expr.Name || r.Is("TRUE") || r.Is("FALSE") || r.atFunctionCall(to) {
 		if !first.theirs {
 			r.Fail(first.at, "put it in the WHERE of the statement", "this condition reads only the row")
 		}
@@ -72,7 +76,7 @@ func (r *parser) parseCondition(to *relation) {
 		return
 	}
 	r.checkBothSides(to, first, second)
-	if first.offset != 0 || second.offset != 0 {
+	if first.offset != 0 || second.offset != 0 || first.months+second.months != 0 {
 		r.Fail(first.at, "compare times with >= or BETWEEN", "a key cannot have an interval")
 	}
 	to.keyAt = append(to.keyAt, first.at)
@@ -80,6 +84,11 @@ func (r *parser) parseCondition(to *relation) {
 		first, second = second, first
 	}
 	to.keys, to.by = append(to.keys, first.column), append(to.by, second.column)
+}
+
+// atFunctionCall reports whether the next tokens call a function that a condition cannot have.
+func (r *parser) atFunctionCall(to *relation) bool {
+	return isKeywordOrSymbol(r.PeekAt(1), "(") && !(to.bare && r.Is("COALESCE"))
 }
 
 func (r *parser) checkBothSides(to *relation, a, b operand) {
@@ -103,8 +112,12 @@ func (r *parser) addBound(to *relation, left operand, op string, right operand) 
 	if !left.theirs {
 		left, right, isLower = right, left, !isLower
 	}
-	b.offset = right.offset - left.offset
-	if to.time != "" && (!strings.EqualFold(to.time, left.column) || !strings.EqualFold(to.rowAt, right.column)) {
+	b.column, b.offset, b.months = left.column, right.offset-left.offset, left.months
+	if right.months != 0 || (left.months != 0 && !isLower) {
+		r.Fail(b.at, "write INTERVAL '30' DAY; months can be added only to the end of a row", "a month has no fixed length")
+	}
+	sameColumn := to.bare || strings.EqualFold(to.time, left.column) // in ON, another column may hold the end of a row
+	if to.time != "" && (!sameColumn || !strings.EqualFold(to.rowAt, right.column)) {
 		r.Fail(b.at, "bound one time of "+to.alias+" by one time of the row: "+to.form, "the conditions compare different times")
 	}
 	to.time, to.rowAt = left.column, right.column
@@ -128,13 +141,23 @@ func (b *bound) inclusive(sign int) time.Duration {
 
 // parseOperand parses a column, and an interval that is added or subtracted.
 func (r *parser) parseOperand(to *relation) operand {
-	o := r.parseQualifiedColumn(to)
+	var o operand
+	if to.bare && r.Accept("COALESCE", "(") {
+		o = r.parseEndWithDefault(to)
+	} else {
+		o = r.parseQualifiedColumn(to)
+	}
 	earlier := r.Accept("-")
 	if !earlier && !r.Accept("+") {
 		return o
 	}
 	if !r.Is("INTERVAL") {
 		r.Fail(r.Peek().At, "write INTERVAL '7' DAY", "%s is not an interval", r.Peek())
+	}
+	if to.bare && !earlier {
+		if o.months = r.acceptMonths(); o.months > 0 {
+			return o
+		}
 	}
 	o.offset = r.interval()
 	if earlier {

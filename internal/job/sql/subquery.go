@@ -34,16 +34,17 @@ const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.pay
 var laterFunctions = map[string]join.Function{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
 
 // A subquery reads the rows of another topic that have an event's key and lie in an interval. An interval after the event makes it a
-// delayed label, and one before the event an aggregate.
+// delayed label, and one before the event an aggregate. Without an interval, it aggregates all rows of the key.
 type subquery struct {
 	relation
+	at    int // byte offset of the subquery
 	topic identifier
 	query join.Query
 }
 
 // atSubquery reports whether the next tokens begin a subquery.
 func (r *parser) atSubquery() bool {
-	return r.Is("EXISTS", "(") || r.Is("NOT", "EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.nextParensHaveWhere()
+	return r.atTimeSinceSubquery() || r.Is("EXISTS", "(") || r.Is("NOT", "EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.nextParensHaveWhere()
 }
 
 // nextParensHaveWhere reports whether the next parentheses contain a WHERE. Subqueries without one are rejected by the expression
@@ -70,7 +71,18 @@ func isKeywordOrSymbol(t expr.Token, text string) bool {
 
 // parseSubqueryItem parses an item that is a subquery, and sets it.late or it.earlier.
 func (r *parser) parseSubqueryItem(it *selectItem) {
+	if r.atTimeSinceSubquery() {
+		r.parseTimeSinceSubquery(it)
+		return
+	}
 	q := r.parseSubqueryWithDefault()
+	if q.upper == nil {
+		if r.Is("AS") && strings.EqualFold(r.PeekAt(1).Text, "label") {
+			r.failWithoutTimeBound(q)
+		}
+		it.earlier = q.aggregate(0, 0)
+		return
+	}
 	from, to := q.lower.inclusive(1), q.upper.inclusive(-1)
 	switch {
 	case from > to:
@@ -78,11 +90,7 @@ func (r *parser) parseSubqueryItem(it *selectItem) {
 	case from == 0 && to == 0:
 		r.Fail(q.upper.at, "add + INTERVAL '7' DAY for a label, or - INTERVAL '1' HOUR to the start for earlier rows", "the time range has no interval")
 	case to <= 0:
-		a := &tidemill.LookupAggregate{Within: to - from, Function: string(q.query.Function), Negate: q.query.Negate, Value: q.query.Value, Where: q.query.Where}
-		if q.query.HasDefault {
-			a.Default = &q.query.Default
-		}
-		it.earlier = &Join{tidemill.Lookup{Topic: q.topic.text, Keys: q.keys, By: q.by, Time: q.time, At: q.rowAt, Back: -to, Aggregate: a}, q.topic.at}
+		it.earlier = q.aggregate(from, to)
 	case from < 0:
 		r.Fail(q.lower.at, "begin it at the row's time for a label, or end it there for a column", "the time range lies both before and after the row")
 	case len(q.keys) > 1:
@@ -210,7 +218,7 @@ func (r *parser) parseSubqueryOrder(q *subquery) {
 	}
 }
 
-// subquery reads [NOT] EXISTS (…) or (SELECT value …). The result has a key and both bounds.
+// subquery reads [NOT] EXISTS (…) or (SELECT value …). The result has both bounds or none. It has a key, unless it reads earlier rows.
 func (r *parser) subquery() *subquery {
 	exists := r.Peek()
 	negate := r.Accept("NOT")
@@ -235,7 +243,7 @@ func (r *parser) subquery() *subquery {
 		r.Fail(t.At, "name one topic", "only one topic can be read here")
 	}
 	r.Expect("WHERE", "write "+laterForm)
-	l := &subquery{relation: relation{alias: own, form: laterForm}, topic: n, query: q}
+	l := &subquery{relation: relation{alias: own, form: laterForm}, at: exists.At, topic: n, query: q}
 	var conditions []string
 	for more := true; more; more = r.Accept("AND") {
 		if _, found := r.findOtherTopicColumn([]string{own}); found {
@@ -252,13 +260,55 @@ func (r *parser) subquery() *subquery {
 		r.parseSubqueryOrder(l)
 	}
 	r.Expect(")", "write "+laterForm)
-	if len(l.keys) == 0 {
+	if len(l.keys) == 0 && (l.upper == nil || l.upper.offset > 0) {
 		r.Fail(exists.At, "add c.payment = payments.id", "the subquery has no key that links it to the row")
 	}
-	if l.lower == nil || l.upper == nil {
-		row := r.Tables[len(r.Tables)-1]
-		r.Fail(exists.At, "bound it on both sides: "+own+".ts BETWEEN "+row+".ts AND "+row+".ts + INTERVAL '7' DAY; for the columns of a table, write LEFT JOIN",
-			"the subquery has no time bound")
+	allRows := l.time == "" && q.Function != join.First
+	if !allRows && (l.lower == nil || l.upper == nil) {
+		r.failWithoutTimeBound(l)
 	}
 	return l
+}
+
+func (r *parser) failWithoutTimeBound(q *subquery) {
+	row := r.Tables[len(r.Tables)-1]
+	r.Fail(q.at, fmt.Sprintf("bound it on both sides: %s.ts BETWEEN %[2]s.ts AND %[2]s.ts + INTERVAL '7' DAY for a label, or BETWEEN %[2]s.ts - INTERVAL '365' DAY AND %[2]s.ts "+
+		"for earlier rows; for the columns of a table, write LEFT JOIN", q.alias, row), "the subquery has no time bound")
+}
+
+// aggregate returns the look-up of a subquery over the rows whose times, relative to the event, lie in [from, to].
+func (q *subquery) aggregate(from, to time.Duration) *Join {
+	a := &tidemill.LookupAggregate{Within: to - from, Function: string(q.query.Function), Negate: q.query.Negate, Value: q.query.Value, Where: q.query.Where}
+	if q.query.HasDefault {
+		a.Default = &q.query.Default
+	}
+	return &Join{tidemill.Lookup{Topic: q.topic.text, Keys: q.keys, By: q.by, Time: q.time, At: q.rowAt, Back: -to, Aggregate: a}, q.topic.at}
+}
+
+// sinceForm is an example of the time since another topic's last row, for error messages.
+const sinceForm = "EXTRACT(EPOCH FROM p.ts - (SELECT MAX(l.ts) FROM logins l WHERE l.card = p.card AND l.ts BETWEEN p.ts - INTERVAL '30' DAY AND p.ts))"
+
+// atTimeSinceSubquery reports whether the next tokens begin like sinceForm.
+func (r *parser) atTimeSinceSubquery() bool {
+	minus := 5
+	if isKeywordOrSymbol(r.PeekAt(minus), ".") {
+		minus += 2
+	}
+	return r.Is("EXTRACT", "(", "EPOCH", "FROM") && isKeywordOrSymbol(r.PeekAt(minus), "-") && isKeywordOrSymbol(r.PeekAt(minus+2), "SELECT")
+}
+
+// parseTimeSinceSubquery parses an item like sinceForm, and sets it.earlier.
+func (r *parser) parseTimeSinceSubquery(it *selectItem) {
+	r.Accept("EXTRACT", "(", "EPOCH", "FROM")
+	clock := r.parseQualifiedColumn(&relation{form: sinceForm, bare: true})
+	r.Accept("-")
+	r.parseSubqueryItem(it)
+	r.Expect(")", "write "+sinceForm)
+	l := it.earlier
+	isLastTime := l != nil && join.Function(l.Aggregate.Function) == join.Max && strings.EqualFold(l.Aggregate.Value, expr.QuoteIdentifier(l.Time))
+	if !isLastTime || !strings.EqualFold(clock.column, l.At) {
+		r.Fail(clock.at, "write "+sinceForm, "only the latest time of earlier rows can be subtracted from the row's time")
+		return
+	}
+	l.Aggregate.Function, l.Aggregate.Value = string(join.Since), ""
 }

@@ -57,7 +57,7 @@ func (r *parser) parseJoin(s *statement) {
 	switch timed := on.time != ""; {
 	case timed && j.At != "":
 		r.Fail(first.At, "keep one of them", "the join has both FOR SYSTEM_TIME AS OF and a comparison of times")
-	case timed && !asOf:
+	case timed && !asOf && (on.lower == nil || on.upper == nil):
 		r.Fail(first.At, "write ASOF LEFT JOIN, which takes the newest", "a comparison of times matches several rows of %s", j.Name)
 	case !timed && asOf:
 		r.Fail(first.At, "write "+joinForm, "ASOF needs a comparison of the event's time with the table's")
@@ -103,16 +103,21 @@ func (r *parser) parseJoinCondition(alias string) *relation {
 	r.Expect("ON", "write "+joinForm)
 	open := 0
 	for more := true; more; more = r.Accept("AND") {
+		enclosed := r.Is("(")
 		for r.Accept("(") {
 			open++
 		}
-		r.parseCondition(on)
+		if enclosed {
+			r.parseConditionOrNull(on)
+		} else {
+			r.parseCondition(on)
+		}
 		for open > 0 && r.Accept(")") {
 			open--
 		}
 	}
 	if r.Is("OR") {
-		r.Fail(r.Peek().At, "join the table twice, and combine the columns with COALESCE", "OR cannot be used in ON")
+		r.Fail(r.Peek().At, "join the table twice, and combine the columns with COALESCE; for a row without an end, write AND "+openEndForm, "OR cannot be used in ON")
 	}
 	if open > 0 {
 		r.Expect(")", "write "+joinForm)
@@ -122,17 +127,19 @@ func (r *parser) parseJoinCondition(alias string) *relation {
 
 // applyJoinCondition sets the keys and the time of a joined table. at is the position for errors.
 func (r *parser) applyJoinCondition(l *tidemill.Lookup, on *relation, at int) {
+	hasBothEnds := on.lower != nil && on.upper != nil
 	switch {
-	case len(on.keys) == 0:
+	case len(on.keys) == 0 && !hasBothEnds:
 		r.Fail(at, "write "+joinForm, "the join has no key")
-	case on.lower != nil:
+	case on.lower != nil && !hasBothEnds:
 		r.Fail(on.lower.at, fmt.Sprintf("write only %s >= %s.%s", on.rowAt, on.alias, on.time), "a join takes the newest row up to the event's time, and cannot look ahead")
 	case on.upper != nil && on.upper.offset > 0:
 		r.Fail(on.upper.at, "subtract the interval from the event's time", "a join cannot look ahead of the event's time")
 	case on.upper != nil:
-		l.Time, l.At, l.Back = on.time, on.rowAt, -on.upper.inclusive(-1)
+		l.Time, l.At, l.Back = on.upper.column, on.rowAt, -on.upper.inclusive(-1)
 	}
 	l.Keys, l.By = on.keys, on.by
+	r.applyEnd(l, on)
 }
 
 // ParseJoinCondition sets the keys and the time of l from a text such as "ON c.id = customer AND ts >= c.changed", in which c is l.Name.
@@ -151,37 +158,6 @@ func ParseJoinCondition(l *tidemill.Lookup, text string) (err error) {
 		r.Fail(t.At, "join the conditions with AND", "%s is not expected here", t)
 	}
 	return nil
-}
-
-// FormatJoinCondition returns the ON clause of a joined table. The events' own columns get the given prefix, such as "p.".
-func FormatJoinCondition(l *tidemill.Lookup, prefix string) string {
-	theirs := func(column string) string { return expr.QuoteIdentifier(l.Name) + "." + expr.QuoteIdentifier(column) }
-	var terms []string
-	for i, key := range l.Keys {
-		terms = append(terms, theirs(key)+" = "+prefix+expr.QuoteIdentifier(l.By[i]))
-	}
-	if l.Time != "" {
-		at, op := prefix+expr.QuoteIdentifier(l.At), ">="
-		if seconds := l.Back.Milliseconds() / 1000; seconds > 0 {
-			at += formatSubtractedInterval(seconds)
-		}
-		if l.Back.Milliseconds()%1000 != 0 {
-			op = ">"
-		}
-		terms = append(terms, at+" "+op+" "+theirs(l.Time))
-	}
-	return "ON " + strings.Join(terms, " AND ")
-}
-
-// formatSubtractedInterval returns the subtraction of an interval, in the largest unit that divides it.
-func formatSubtractedInterval(seconds int64) string {
-	unit := "SECOND"
-	for _, larger := range []string{"MINUTE", "HOUR", "DAY"} {
-		if seconds%int64(units[larger].Seconds()) == 0 {
-			unit = larger
-		}
-	}
-	return fmt.Sprintf(" - INTERVAL '%d' %s", seconds/int64(units[unit].Seconds()), unit)
 }
 
 // ResolveJoins checks the pipe's joins against the columns of the events and of each joined topic, which schemaOf returns. It returns the

@@ -1,0 +1,151 @@
+package sql
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/text/numtext"
+)
+
+// FormatJoins returns the query that adds the columns of look-ups to the rows of a topic.
+func FormatJoins(topic string, lookups []tidemill.Lookup) string {
+	own := "p"
+	for slices.ContainsFunc(lookups, func(l tidemill.Lookup) bool { return strings.EqualFold(l.Name, own) }) {
+		own += "_"
+	}
+	var items, tables strings.Builder
+	for i := range lookups {
+		l, kind := &lookups[i], "LEFT JOIN"
+		if l.Aggregate != nil {
+			items.WriteString(",\n  " + FormatAggregate(l, own+"."))
+			continue
+		}
+		if l.Time != "" {
+			kind = "ASOF " + kind
+		}
+		fmt.Fprintf(&tables, "\n%s %s AS %s %s", kind, expr.QuoteIdentifier(l.Topic), expr.QuoteIdentifier(l.Name), FormatJoinCondition(l, own+"."))
+	}
+	separator := " "
+	if items.Len() > 0 {
+		separator = "\n"
+	}
+	return "SELECT *" + items.String() + separator + "FROM " + expr.QuoteIdentifier(topic) + " AS " + own + tables.String()
+}
+
+// ParseJoins returns the look-ups of a query that FormatJoins has written, without their columns. Errors are *tidemill.InputError.
+func ParseJoins(query string) (lookups []tidemill.Lookup, err error) {
+	defer func() {
+		if e := (*expr.Error)(nil); errors.As(err, &e) {
+			err = &tidemill.InputError{What: "in the key joins, " + e.What, Remedy: e.Remedy}
+		}
+	}()
+	defer expr.RecoverParseError(&err)
+	text := "INSERT INTO joined " + query
+	r := &parser{Parser: expr.NewParser(text), text: text}
+	s := r.statement()
+	computes := slices.ContainsFunc(s.items, func(it selectItem) bool { return !it.all && it.earlier == nil })
+	if computes || s.where != nil || s.qualify != nil || len(s.options) > 0 {
+		r.Fail(0, "write other columns under the key columns, and conditions under the key where", "the query can have only *, subqueries and joins")
+	}
+	for _, j := range s.lookups() {
+		lookups = append(lookups, j.Lookup)
+	}
+	return lookups, nil
+}
+
+// FormatJoinCondition returns the ON clause of a joined table. The events' own columns get the given prefix, such as "p.".
+func FormatJoinCondition(l *tidemill.Lookup, prefix string) string {
+	return "ON " + strings.Join(comparisons(l, l.Name, prefix), " AND ")
+}
+
+// FormatAggregate returns the item of a SELECT list that computes an aggregate. prefix is as for FormatJoinCondition, but not "".
+func FormatAggregate(l *tidemill.Lookup, prefix string) string {
+	a := l.Aggregate
+	terms := comparisons(l, "d", prefix)
+	if a.Where != "" {
+		terms = append(terms, a.Where)
+	}
+	rows := "FROM " + expr.QuoteIdentifier(l.Topic) + " d WHERE " + strings.Join(terms, " AND ")
+	rowTime := "d." + expr.QuoteIdentifier(l.Time)
+	var text string
+	switch join.Function(a.Function) {
+	case join.Exists:
+		text = fmt.Sprintf("EXISTS (SELECT 1 %s)", rows)
+		if a.Negate {
+			text = "NOT " + text
+		}
+	case join.Since:
+		text = fmt.Sprintf("EXTRACT(EPOCH FROM %s - (SELECT MAX(%s) %s))", prefix+expr.QuoteIdentifier(l.At), rowTime, rows)
+	case join.First:
+		text = fmt.Sprintf("(SELECT %s %s ORDER BY %s LIMIT 1)", a.Value, rows, rowTime)
+	case join.Last:
+		text = fmt.Sprintf("(SELECT %s %s ORDER BY %s DESC LIMIT 1)", a.Value, rows, rowTime)
+	case join.Mean:
+		text = fmt.Sprintf("(SELECT AVG(%s) %s)", a.Value, rows)
+	default:
+		text = fmt.Sprintf("(SELECT %s(%s) %s)", strings.ToUpper(a.Function), cmp.Or(a.Value, "*"), rows)
+	}
+	if a.Default != nil {
+		text = fmt.Sprintf("COALESCE(%s, %s)", text, numtext.Exact(*a.Default))
+	}
+	return text + " AS " + expr.QuoteIdentifier(l.Name)
+}
+
+// comparisons returns the conditions on the keys and the times of a look-up whose topic has the given alias.
+func comparisons(l *tidemill.Lookup, alias, prefix string) (terms []string) {
+	theirs := func(column string) string { return expr.QuoteIdentifier(alias) + "." + expr.QuoteIdentifier(column) }
+	for i, key := range l.Keys {
+		terms = append(terms, theirs(key)+" = "+prefix+expr.QuoteIdentifier(l.By[i]))
+	}
+	if l.Time == "" {
+		return terms
+	}
+	// Intervals are whole seconds, so a further millisecond stands for the other operator.
+	operator := func(d time.Duration, whole, other string) string {
+		if d%time.Second == 0 {
+			return " " + whole + " "
+		}
+		return " " + other + " "
+	}
+	at := prefix + expr.QuoteIdentifier(l.At)
+	terms = append(terms, at+formatOffset("-", l.Back)+operator(l.Back, ">=", ">")+theirs(l.Time))
+	if a := l.Aggregate; a != nil {
+		reach := l.Back + a.Within
+		return append(terms, theirs(l.Time)+operator(reach, ">=", ">")+at+formatOffset("-", reach))
+	}
+	if e := l.End; e.Column != "" {
+		op := operator(e.Offset, "<", "<=")
+		end := at + op + theirs(e.Column) + formatOffset("+", e.Offset)
+		if e.Months > 0 {
+			end = fmt.Sprintf("%s + INTERVAL '%d' MONTH", at+formatOffset("-", e.Offset)+op+theirs(e.Column), e.Months)
+		}
+		if !lookup.IsCalendar(l) {
+			end = "(" + end + " OR " + theirs(e.Column) + " IS NULL)"
+		}
+		terms = append(terms, end)
+	}
+	return terms
+}
+
+// formatOffset returns a sign and an interval, which is rounded to seconds, in the largest unit that divides it. It returns "" for 0.
+func formatOffset(sign string, d time.Duration) string {
+	d = d.Round(time.Second)
+	if d == 0 {
+		return ""
+	}
+	unit := "SECOND"
+	for _, larger := range []string{"MINUTE", "HOUR", "DAY"} {
+		if d%units[larger] == 0 {
+			unit = larger
+		}
+	}
+	return fmt.Sprintf(" %s INTERVAL '%d' %s", sign, d/units[unit], unit)
+}

@@ -1,0 +1,99 @@
+package sql
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+)
+
+// This file parses the part of ON that says when a table's row ends.
+
+// openEndForm is an example of an end that may be null, for error messages.
+const openEndForm = "(p.ts < c.valid_to OR c.valid_to IS NULL)"
+
+// distantYear is the year from which a date stands for "no end".
+const distantYear = 2099
+
+// parseConditionOrNull parses a condition after an opening parenthesis. It may be like openEndForm, in either order.
+func (r *parser) parseConditionOrNull(on *relation) {
+	atNullTest := func(from int) bool { return isKeywordOrSymbol(r.PeekAt(from+3), "IS") }
+	before, tested := *on, operand{}
+	parseNullTest := func() {
+		tested = r.parseQualifiedColumn(on)
+		r.Expect("IS", "write "+openEndForm)
+		r.Expect("NULL", "write "+openEndForm)
+	}
+	if atNullTest(0) {
+		parseNullTest()
+		r.Expect("OR", "write "+openEndForm)
+		r.parseCondition(on)
+	} else {
+		r.parseCondition(on)
+		if !atNullTest(1) || !r.Accept("OR") {
+			return
+		}
+		parseNullTest()
+	}
+	addsOnlyEnd := on.lower != before.lower && on.upper == before.upper
+	if !tested.theirs || !addsOnlyEnd || !r.Is(")") {
+		r.Fail(tested.at, "write "+openEndForm, "in ON, only the end of a row can be tested for null")
+	}
+	on.mayBeNull = identifier{tested.column, tested.at}
+}
+
+// parseEndWithDefault parses the rest of COALESCE(c.valid_to, '9999-12-31').
+func (r *parser) parseEndWithDefault(on *relation) operand {
+	const remedy = "write COALESCE(c.valid_to, '9999-12-31'), or " + openEndForm
+	o := r.parseQualifiedColumn(on)
+	r.Expect(",", remedy)
+	_ = r.Accept("TIMESTAMP") || r.Accept("DATE")
+	t := r.Next()
+	date, _ := tidemill.ParseTime(t.Text) // the year is 1 if the text is no time
+	if !o.theirs || t.Kind != expr.Text || (date.Year() < distantYear && t.Text != "infinity") {
+		r.Fail(t.At, remedy, "in ON, COALESCE can only give a distant end to the rows without one")
+	}
+	r.Expect(")", remedy)
+	on.mayBeNull = identifier{o.column, o.at}
+	return o
+}
+
+// acceptMonths parses an interval of months or years, and returns the months. It returns 0 and reads nothing for another interval.
+func (r *parser) acceptMonths() int {
+	words, tokens := strings.Fields(r.PeekAt(1).Text), 2
+	if len(words) == 1 {
+		words, tokens = append(words, r.PeekAt(2).Text), 3
+	}
+	if len(words) != 2 {
+		return 0
+	}
+	unit := map[string]int{"MONTH": 1, "QUARTER": 3, "YEAR": 12}[strings.TrimSuffix(strings.ToUpper(words[1]), "S")]
+	n, err := strconv.ParseUint(words[0], 10, 10)
+	if err != nil || n == 0 || unit == 0 {
+		return 0
+	}
+	for range tokens {
+		r.Next()
+	}
+	return int(n) * unit
+}
+
+// applyEnd sets the end of a joined table's rows. l has its time already.
+func (r *parser) applyEnd(l *tidemill.Lookup, on *relation) {
+	b := on.lower
+	if name := on.mayBeNull; name.text != "" && (b == nil || !strings.EqualFold(name.text, b.column)) {
+		r.Fail(name.at, "write "+openEndForm, "in ON, only the end of a row can be tested for null")
+	}
+	if b == nil {
+		return
+	}
+	l.End = tidemill.LookupEnd{Column: b.column, Months: b.months, Offset: time.Millisecond - b.inclusive(1)}
+	switch {
+	case l.End.Offset < 0:
+		r.Fail(b.at, "compare the event's own time with the end", "a join cannot look ahead of the event's time")
+	case strings.EqualFold(b.column, l.Time) && b.months == 0 && l.End.Offset <= l.Back:
+		r.Fail(b.at, "add the length of a period to the end, as in p.ts < c.day + INTERVAL '1' DAY", "the time range is empty")
+	}
+}
