@@ -1,6 +1,7 @@
 package backtestinput
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/joinfiles"
 	"github.com/tidemill/tidemill/internal/compute/foreign"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/node/backtest"
@@ -155,6 +157,7 @@ func (in *resolver) joinTables(cfg *backtest.Config) error {
 		}
 		if s := c.SpecBeforeDefaults(); s != nil {
 			specs = append(specs, s)
+			files.EventTime = cmp.Or(cfg.Time, files.EventTime, s.Time.Column)
 		}
 	}
 	cfg.Rows = cfg.Rows.Map(func(ctx context.Context, rows arrow.RecordBatch) (_ arrow.RecordBatch, err error) {
@@ -163,7 +166,7 @@ func (in *resolver) joinTables(cfg *backtest.Config) error {
 			if f := in.joinedExport; f != nil && len(statements) == 0 {
 				join, err = files.ForModel(ctx, &f.Spec, lookup.ValueColumns(f.Spec.Stream.Lookups), rows.Schema(), joinfiles.TypesIn(f.Schema))
 			} else {
-				join, err = files.ForJobs(ctx, statements, specs, rows.Schema())
+				join, err = files.ForJobs(ctx, statements, specs, rowset.OfBatch(cfg.Rows.Name, rows))
 			}
 			if err != nil {
 				return nil, err

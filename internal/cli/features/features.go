@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
@@ -113,7 +114,15 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer l.close()
-	join, notes, err := readJoins(ctx, &o, statement, doc.Spec, l.schema)
+	events := rowset.Set{Name: l.name, Schema: l.schema, Scan: func(_ context.Context, f rowset.Visitor) (failed error) {
+		err := l.first(sampleRows, func(batch arrow.RecordBatch) {
+			if failed == nil {
+				failed = f(batch)
+			}
+		})
+		return errors.Join(failed, err)
+	}}
+	join, notes, err := readJoins(ctx, &o, statement, doc.Spec, events)
 	if err != nil {
 		return nil, err
 	}

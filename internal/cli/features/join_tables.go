@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/joinfiles"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/updates"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -14,12 +15,13 @@ import (
 
 // readJoins returns the Join of a job's tables, or nil if it has none. statement is nil unless the job is a statement with a pipe. It also
 // returns notes for the user.
-func readJoins(ctx context.Context, o *Options, statement *sql.Rows, job *tidemill.Spec, events *arrow.Schema) (*joinfiles.Join, []string, error) {
+func readJoins(ctx context.Context, o *Options, statement *sql.Rows, job *tidemill.Spec, events rowset.Set) (*joinfiles.Join, []string, error) {
 	files, err := joinfiles.Parse(o.Join, &o.Read)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer files.Close()
+	files.EventTime = job.Time.Column
 	var stream source.Stream
 	disconnect := func() {}
 	defer func() { disconnect() }()

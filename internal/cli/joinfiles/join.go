@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/job/sql"
@@ -66,14 +67,14 @@ func (j *Join) Survey() *lookup.Survey { return lookup.NewSurvey(j.Lookups, j.Ta
 
 // ForJobs returns the Join for events that jobs are to read. statements holds the pipes of the jobs that are statements with joins. If
 // there are none, each file becomes a join; see Infer. The result is nil if there is nothing to join.
-func (fs *Files) ForJobs(ctx context.Context, statements []*sql.Rows, jobs []*tidemill.Spec, events *arrow.Schema) (*Join, error) {
+func (fs *Files) ForJobs(ctx context.Context, statements []*sql.Rows, jobs []*tidemill.Spec, events rowset.Set) (*Join, error) {
 	var declared []tidemill.Lookup
 	for _, s := range statements {
 		pipe, err := s.Pipe()
 		if err != nil {
 			return nil, err
 		}
-		if len(fs.All) == 0 && slices.ContainsFunc(events.Fields(), func(f arrow.Field) bool { return pipe.IsJoinedColumn(f.Name) }) {
+		if len(fs.All) == 0 && slices.ContainsFunc(events.Schema.Fields(), func(f arrow.Field) bool { return pipe.IsJoinedColumn(f.Name) }) {
 			return nil, nil // the rows were joined already
 		}
 		for i := range pipe.Joins {
@@ -84,9 +85,9 @@ func (fs *Files) ForJobs(ctx context.Context, statements []*sql.Rows, jobs []*ti
 		return fs.inferForJobs(ctx, jobs, events)
 	}
 
-	j := &Join{Schema: events, events: events}
+	j := &Join{Schema: events.Schema, events: events.Schema}
 	for _, s := range statements {
-		lookups, _, err := s.ResolveJoins(events, func(topic string) (*arrow.Schema, error) { return fs.schemaOf(ctx, declared, topic) })
+		lookups, _, err := s.ResolveJoins(events.Schema, func(topic string) (*arrow.Schema, error) { return fs.schemaOf(ctx, declared, topic) })
 		for i := 0; i < len(lookups) && err == nil; i++ {
 			err = fs.addOnce(ctx, j, lookups[i])
 		}
@@ -139,7 +140,7 @@ func (fs *Files) addOnce(ctx context.Context, j *Join, l tidemill.Lookup) error 
 }
 
 // inferForJobs is like Infer, and omits the keys and times of the tables unless a job names them, as a submit does.
-func (fs *Files) inferForJobs(ctx context.Context, jobs []*tidemill.Spec, events *arrow.Schema) (*Join, error) {
+func (fs *Files) inferForJobs(ctx context.Context, jobs []*tidemill.Spec, events rowset.Set) (*Join, error) {
 	zone, named := "", []string(nil)
 	for _, s := range jobs {
 		zone, named = s.Time.Zone, slices.Concat(named, used.Columns(s), s.Ignore)
@@ -152,7 +153,7 @@ func (fs *Files) inferForJobs(ctx context.Context, jobs []*tidemill.Spec, events
 		named = append(named, l.By...)
 	}
 	omitted := slices.DeleteFunc(lookup.KeyAndTimeColumns(all.Lookups), func(name string) bool { return slices.Contains(named, name) })
-	j := &Join{Schema: events, events: events}
+	j := &Join{Schema: events.Schema, events: events.Schema}
 	for i, l := range all.Lookups {
 		l.Columns = slices.DeleteFunc(slices.Clone(l.Columns), func(c tidemill.LookupColumn) bool { return slices.Contains(omitted, c.Name) })
 		if err := j.add(l, all.Tables[i]); err != nil {
@@ -164,11 +165,11 @@ func (fs *Files) inferForJobs(ctx context.Context, jobs []*tidemill.Spec, events
 
 // Infer makes each file a join of events, by its ON clause or by the names of its columns. The look-ups have the order of the files. zone
 // is the zone of local times. The result is nil if there are no files.
-func (fs *Files) Infer(ctx context.Context, events *arrow.Schema, zone string) (*Join, error) {
+func (fs *Files) Infer(ctx context.Context, events rowset.Set, zone string) (*Join, error) {
 	if len(fs.All) == 0 {
 		return nil, nil
 	}
-	j := &Join{Schema: events, events: events}
+	j := &Join{Schema: events.Schema, events: events.Schema}
 	for _, f := range fs.All {
 		if err := fs.read(ctx, f, nil); err != nil {
 			return nil, err

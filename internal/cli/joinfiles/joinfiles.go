@@ -43,6 +43,9 @@ type Files struct {
 	All []*File
 	// Stream opens the stream, for the tables that no file gives. If it is nil, all must be files.
 	Stream func(context.Context) (source.Stream, error)
+	// EventTime names the events' time column, as --time or the job states it. It is "" if that is not known. A job may compute the
+	// column, so the events need not have it.
+	EventTime string
 	// Notes tell the user how files were read and joined.
 	Notes []string
 

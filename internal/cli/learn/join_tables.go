@@ -22,7 +22,7 @@ import (
 
 // readJoins reads the joined files, and refuses a join that finds nothing.
 func (l *learnRun) readJoins(ctx context.Context) (err error) {
-	if l.join, err = l.files.Infer(ctx, l.table.Schema(), l.Job.Zone); l.join == nil || err != nil {
+	if l.join, err = l.files.Infer(ctx, l.table.Set(), l.Job.Zone); l.join == nil || err != nil {
 		return err
 	}
 	l.notes = append(l.notes, l.files.Notes...)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -409,6 +410,11 @@ func (t *Table) Each(ctx context.Context, from int64, types map[string]arrow.Dat
 		}
 	}
 	return ctx.Err()
+}
+
+// Set returns the rows in the order of Each.
+func (t *Table) Set() rowset.Set {
+	return rowset.Set{Name: t.cfg.Files[0], Schema: t.schema, Scan: func(ctx context.Context, f rowset.Visitor) error { return t.Each(ctx, 0, nil, f) }}
 }
 
 // Places returns the index in the files of each row of Each. It is nil if the rows keep their order.

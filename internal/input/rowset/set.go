@@ -1,0 +1,73 @@
+package rowset
+
+import (
+	"context"
+	"errors"
+
+	"github.com/apache/arrow-go/v18/arrow"
+)
+
+// A Visitor receives a batch of rows. It must retain the batch to keep it after the call.
+type Visitor = func(arrow.RecordBatch) error
+
+// A Set is a fixed sequence of rows.
+type Set struct {
+	Name   string // name of the file or topic in messages
+	Schema *arrow.Schema
+	// Scan calls f with all rows in order, and stops at the first error, which it returns. Every call gives the same rows.
+	// Calls must not overlap.
+	Scan func(ctx context.Context, f Visitor) error
+}
+
+// OfBatch returns the rows of one batch, which the caller still owns.
+func OfBatch(name string, batch arrow.RecordBatch) Set {
+	return Set{name, batch.Schema(), func(_ context.Context, f Visitor) error { return f(batch) }}
+}
+
+// Map returns the rows that change makes of each batch. They have the given schema, and are released after each visit.
+func (s Set) Map(schema *arrow.Schema, change func(arrow.RecordBatch) (arrow.RecordBatch, error)) Set {
+	return Set{s.Name, schema, func(ctx context.Context, f Visitor) error {
+		return s.Scan(ctx, func(batch arrow.RecordBatch) error {
+			changed, err := change(batch)
+			if err != nil {
+				return err
+			}
+			defer changed.Release()
+			return f(changed)
+		})
+	}}
+}
+
+// Head returns the first n rows.
+func (s Set) Head(n int64) Set {
+	return Set{s.Name, s.Schema, func(ctx context.Context, f Visitor) error {
+		left, complete := n, errors.New("the first rows have been read")
+		err := s.Scan(ctx, func(batch arrow.RecordBatch) error {
+			part := batch.NewSlice(0, min(left, batch.NumRows()))
+			defer part.Release()
+			left -= part.NumRows()
+			if err := f(part); err != nil || left > 0 {
+				return err
+			}
+			return complete
+		})
+		if errors.Is(err, complete) {
+			return nil
+		}
+		return err
+	}}
+}
+
+// InBatchesOf returns the same rows in batches of 1 to n rows.
+func (s Set) InBatchesOf(n int64) Set {
+	return Set{s.Name, s.Schema, func(ctx context.Context, f Visitor) error {
+		return s.Scan(ctx, func(batch arrow.RecordBatch) (err error) {
+			for i := int64(0); i < batch.NumRows() && err == nil; i += n {
+				part := batch.NewSlice(i, min(i+n, batch.NumRows()))
+				err = f(part)
+				part.Release()
+			}
+			return err
+		})
+	}}
+}
