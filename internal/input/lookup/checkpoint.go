@@ -196,7 +196,7 @@ func (t *Table) restoreFrame(frame string, keep []bool) (n int64, err error) {
 		key := uint64(row(frame).int64At(0))
 		value, rest, _ := cutValue(frame[8:])
 		r := row(value)
-		if key == noKey || len(r) < headerSize || r[flagsAt] >= 2*flagEnd || len(r) < r.valuesAt() || t.def.Query != nil && len(r.values()) != 8 {
+		if key == NoKey || len(r) < headerSize || r[flagsAt] >= 2*flagEnd || len(r) < r.valuesAt() || t.def.Query != nil && len(r.values()) != 8 {
 			return 0, errDamaged
 		}
 		b, frame = append(b[:0], r[:r.valuesAt()]...), rest

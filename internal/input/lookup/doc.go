@@ -10,13 +10,15 @@
 //	key_index.go   a hash table that takes less memory than a map
 //	row.go         the encoding of a row
 //	find.go        the rule, and aggregates over an interval
+//	validity.go    rows that end
+//	hindsight.go   finds the columns that are filled in when a row is replaced
 //	prune.go       drops the history that no event needs
 //	joiner.go      adds the looked-up columns to a batch
 //	key.go         equal keys of different types
 //	values.go      the encoding of a row's values
 //	checkpoint.go  a table as a file
 //	survey.go      finds joins that match little or nothing
-//	infer.go       the key and time of a table that is joined without ON
+//	infer.go       the key and time of a table without ON, in job files of edition 5
 //
 // Package tables fills a Table from a topic. docs/design/joins.md gives the reasons for the rules.
 package lookup

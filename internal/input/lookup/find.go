@@ -13,7 +13,8 @@ type outcome uint8
 const (
 	found    outcome = iota
 	tooEarly         // the key's first row is later than the event
-	unknown          // the table has no row of the key, the key was deleted, or its rows have ended
+	unknown          // the table has no row of the key, or the key was deleted
+	expired          // the rows of the key that have begun have also ended
 	dropped          // the table no longer has the rows for the event's time
 )
 

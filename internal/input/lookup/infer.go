@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// Infer chooses the key and the time by which events join a table that is given without ON. The table's name is in l.Topic and l.Name.
+// Infer returns the key and the time by which edition 5 joined a table without ON; its job files do not state them.
+// The table's name is in l.Topic and l.Name.
 // joined has the columns of the events and of earlier joins. isUnique reports whether the given columns identify the table's rows. Infer refuses if there is a choice.
 func Infer(l tidemill.Lookup, events, joined, table *arrow.Schema, isUnique func(columns []string) (bool, error)) (tidemill.Lookup, error) {
 	refuse := func(what string, args ...any) error {
@@ -27,8 +28,8 @@ func Infer(l tidemill.Lookup, events, joined, table *arrow.Schema, isUnique func
 	}
 
 	if id, ok := colname.Field(table, "id"); ok {
-		for _, name := range referenceNames(l.Topic) {
-			for _, own := range columnsNamed(name, events, joined) {
+		for _, name := range ReferenceNames(l.Topic) {
+			for _, own := range ColumnsNamed(name, events, joined) {
 				l.Keys, l.By = append(l.Keys, id.Name), append(l.By, own)
 			}
 		}
@@ -38,7 +39,7 @@ func Infer(l tidemill.Lookup, events, joined, table *arrow.Schema, isUnique func
 		if _, keyed := expr.TypeOf(f.Type); len(l.Keys) > 0 || !keyed || f.Name == l.Time || strings.EqualFold(f.Name, "id") {
 			continue
 		}
-		for _, own := range columnsNamed(f.Name, events, joined) {
+		for _, own := range ColumnsNamed(f.Name, events, joined) {
 			shared = append(shared, tidemill.Lookup{Keys: []string{f.Name}, By: []string{own}})
 		}
 	}
@@ -62,8 +63,8 @@ func Infer(l tidemill.Lookup, events, joined, table *arrow.Schema, isUnique func
 	return l, nil
 }
 
-// columnsNamed returns the events' column of a name, or else the columns of that name in the tables that are joined already.
-func columnsNamed(name string, events, joined *arrow.Schema) (names []string) {
+// ColumnsNamed returns the events' column of a name, or else the columns of that name in the tables that are joined already.
+func ColumnsNamed(name string, events, joined *arrow.Schema) (names []string) {
 	if f, ok := colname.Field(events, name); ok {
 		return []string{f.Name}
 	}
@@ -75,8 +76,8 @@ func columnsNamed(name string, events, joined *arrow.Schema) (names []string) {
 	return names
 }
 
-// referenceNames returns the names of a column that refers to the column id of a table, such as customer and customer_id.
-func referenceNames(table string) (names []string) {
+// ReferenceNames returns the names of a column that refers to the column id of a table, such as customer and customer_id.
+func ReferenceNames(table string) (names []string) {
 	for _, plural := range [][2]string{{"", ""}, {"s", ""}, {"es", ""}, {"ies", "y"}} {
 		if stem, ok := strings.CutSuffix(strings.ToLower(table), plural[0]); ok {
 			names = append(names, stem+plural[1], stem+plural[1]+"_id", stem+plural[1]+"id")

@@ -22,6 +22,7 @@ type Counts struct {
 	Found    int64
 	TooEarly int64 // events before the first row of their key
 	Unknown  int64 // events whose key is missing, deleted or not in the table, or whose rows have ended
+	Ended    int64 // the events in Unknown whose rows have ended
 	SameTime int64 // events that got a row with their own time
 	// Missed counts the events that a row was for, and that arrived before it. LatestMillis is the longest time from such a row's time
 	// to its arrival.
@@ -34,6 +35,7 @@ func (c *Counts) Add(o Counts) {
 	c.Found += o.Found
 	c.TooEarly += o.TooEarly
 	c.Unknown += o.Unknown
+	c.Ended += o.Ended
 	c.SameTime += o.SameTime
 	c.Missed += o.Missed
 	c.LatestMillis = max(c.LatestMillis, o.LatestMillis)
@@ -163,7 +165,7 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 	if err != nil {
 		return err
 	}
-	keys := hashKeys(parts, n)
+	keys := HashKeys(parts, n)
 
 	var values []string
 	var results []float64
@@ -179,7 +181,7 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 			arrival = b.Arrivals[i]
 		}
 		if times != nil && times[i] == feature.NoTime {
-			key = noKey
+			key = NoKey
 		} else if times != nil {
 			at = times[i] - l.Back.Milliseconds()
 		}
@@ -189,7 +191,7 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 			o         = unknown
 		)
 		switch {
-		case key == noKey:
+		case key == NoKey:
 		case l.Aggregate != nil:
 			s, missed, o = t.summarize(key, at-l.Aggregate.Within.Milliseconds(), at, arrival)
 		default:
@@ -237,6 +239,9 @@ func (c *Counts) count(o outcome, sameTime bool, missed row) {
 		c.TooEarly++
 	case unknown:
 		c.Unknown++
+	case expired:
+		c.Unknown++
+		c.Ended++
 	case dropped:
 	}
 	if sameTime {

@@ -10,24 +10,24 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// noKey is the hash of a key with a null or empty part. Such a key matches no row.
-const noKey = 0
+// NoKey is the hash of a key with a null or empty part. Such a key matches no row.
+const NoKey = 0
 
-// hashKeys returns the hash of each row's key. Keys with equal hashes count as equal. Without parts, all rows have the same key.
-func hashKeys(parts []arrow.Array, n int) []uint64 {
+// HashKeys returns the hash of each row's key. Keys with equal hashes count as equal. Without parts, all rows have the same key.
+func HashKeys(parts []arrow.Array, n int) []uint64 {
 	if len(parts) == 0 {
-		return slices.Repeat([]uint64{noKey + 1}, n)
+		return slices.Repeat([]uint64{NoKey + 1}, n)
 	}
 	hashes := make([]uint64, n)
 	text := make([]byte, 0, 32)
 	for k, part := range parts {
 		for i := range hashes {
-			if k > 0 && hashes[i] == noKey {
+			if k > 0 && hashes[i] == NoKey {
 				continue
 			}
 			text = AppendKeyText(text[:0], part, i)
 			if len(text) == 0 {
-				hashes[i] = noKey
+				hashes[i] = NoKey
 				continue
 			}
 			hashes[i] = max(1, xxh3.HashSeed(text, hashes[i]))

@@ -18,14 +18,14 @@ type indexShard struct {
 }
 
 type indexSlot struct {
-	key uint64 // noKey in a free slot
+	key uint64 // NoKey in a free slot
 	row row
 }
 
 // slot returns the slot of a key, or the free one that it would get.
 func (s *indexShard) slot(key uint64) *indexSlot {
 	i, _ := bits.Mul64(key, uint64(len(s.slots)))
-	for s.slots[i].key != key && s.slots[i].key != noKey {
+	for s.slots[i].key != key && s.slots[i].key != NoKey {
 		if i++; i == uint64(len(s.slots)) {
 			i = 0
 		}
@@ -40,7 +40,7 @@ func (x *keyIndex) get(key uint64) (row, bool) {
 		return "", false
 	}
 	slot := s.slot(key)
-	return slot.row, slot.key != noKey
+	return slot.row, slot.key != NoKey
 }
 
 // at returns the place of a key's row, which is valid until the next call. It adds the key if it is new.
@@ -50,7 +50,7 @@ func (x *keyIndex) at(key uint64) (place *row, known bool) {
 		old := s.slots
 		s.slots = make([]indexSlot, 8+len(old)*5/4)
 		for _, slot := range old {
-			if slot.key != noKey {
+			if slot.key != NoKey {
 				*s.slot(slot.key) = slot
 			}
 		}

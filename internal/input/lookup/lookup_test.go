@@ -223,7 +223,7 @@ func TestHistoryIsBounded(t *testing.T) {
 
 func TestEqualKeys(t *testing.T) {
 	hash := func(typ arrow.DataType, value string) uint64 {
-		return hashKeys(batchOf(t, schemaOf("k", typ), `{"k": `+value+`}`).Columns(), 1)[0]
+		return HashKeys(batchOf(t, schemaOf("k", typ), `{"k": `+value+`}`).Columns(), 1)[0]
 	}
 	want := hash(arrow.PrimitiveTypes.Int64, "42")
 	for typ, value := range map[arrow.DataType]string{
@@ -234,14 +234,14 @@ func TestEqualKeys(t *testing.T) {
 		}
 	}
 	text := arrow.BinaryTypes.String
-	if hash(text, `"042"`) == want || hash(text, `""`) != noKey || hash(text, "null") != noKey {
+	if hash(text, `"042"`) == want || hash(text, `""`) != NoKey || hash(text, "null") != NoKey {
 		t.Error("'042' equals 42, or a missing value is a key")
 	}
 	if hash(arrow.FixedWidthTypes.Date32, `"2025-03-01"`) != hash(millis, `"2025-03-01T00:00:00Z"`) {
 		t.Error("a date differs from its midnight")
 	}
-	pairs := hashKeys(batchOf(t, schemaOf("a", text, "b", text), `{"a": "1", "b": "23"}`, `{"a": "12", "b": "3"}`, `{"b": "3"}`).Columns(), 3)
-	if pairs[0] == pairs[1] || pairs[2] != noKey {
+	pairs := HashKeys(batchOf(t, schemaOf("a", text, "b", text), `{"a": "1", "b": "23"}`, `{"a": "12", "b": "3"}`, `{"b": "3"}`).Columns(), 3)
+	if pairs[0] == pairs[1] || pairs[2] != NoKey {
 		t.Errorf("the keys of two columns are %v", pairs)
 	}
 }

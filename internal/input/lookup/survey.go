@@ -44,7 +44,7 @@ func (s *Survey) Add(events arrow.RecordBatch) {
 		if s.keys[i] != "" || slices.Contains(parts, nil) {
 			continue
 		}
-		if at := slices.IndexFunc(hashKeys(parts, int(joined.NumRows())), func(key uint64) bool { return key != noKey }); at >= 0 {
+		if at := slices.IndexFunc(HashKeys(parts, int(joined.NumRows())), func(key uint64) bool { return key != NoKey }); at >= 0 {
 			s.keys[i] = keyText(parts, at)
 		}
 	}
@@ -53,6 +53,20 @@ func (s *Survey) Add(events arrow.RecordBatch) {
 // notableShare is the share of events from which an outcome gets a note.
 const notableShare = 0.05
 
+// EarliestUnixTime is the start of 1980, in milliseconds. Smaller numbers are more likely dates such as 20240131, or no times at all.
+const EarliestUnixTime = 315_532_800_000
+
+// Hindsight returns the joined columns of look-up i that the table fills in when a row is replaced.
+func (s *Survey) Hindsight(i int) (names []string) {
+	columns := s.tables[i].HindsightColumns()
+	for _, c := range s.joiner.lookups[i].Columns {
+		if slices.Contains(columns, c.Column) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
 // Findings returns notes on look-up i. The error is a *tidemill.InputError if no event has found a row.
 func (s *Survey) Findings(i int) (notes []string, err error) {
 	l, c, stats := &s.joiner.lookups[i], &s.counts[i], s.tables[i].Stats()
@@ -60,12 +74,22 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 	percent := func(n int64) float64 { return 100 * float64(n) / float64(c.Events()) }
 	notable := func(n int64) bool { return float64(n) > notableShare*float64(c.Events()) }
 	oldest := time.UnixMilli(stats.Oldest).UTC().Format(time.RFC3339)
+	hasOneRowPerKey := func() bool {
+		return stats.Rows == stats.Keys && stats.Keys > 1 && stats.HistoryBytes == 0 && !s.tables[i].hasDropped()
+	}
 
-	if l.Aggregate == nil && (l.Time == "" || stats.Rows == stats.Keys && stats.Keys > 1 && stats.HistoryBytes == 0 && !s.tables[i].hasDropped()) {
+	if l.Aggregate == nil && l.End.Column == "" && (l.Time == "" || hasOneRowPerKey()) {
 		note("table %s has no history: past events see today's values, which may hold their outcome", l.Topic)
 	}
 	if l.Aggregate == nil && l.Time == "" && stats.Replaced > 0 {
 		note("table %s has several rows for the key %q, and every past event gets the last one; if the table has a time, join it ASOF", l.Topic, stats.ReplacedKey)
+	}
+	if times := s.tables[i].timeColumns; l.Aggregate != nil && l.Time == "" && len(times) > 0 {
+		note("a subquery without a time also reads the rows of topic %s that are later than the event; unless they exist at its time, compare %s with that time",
+			l.Topic, strings.Join(times, " or "))
+	}
+	if names := s.Hindsight(i); len(names) > 0 {
+		note("table %s fills in %s when a row is replaced, which a request cannot know; inferred features omit that, and listed features should too", l.Topic, strings.Join(names, ", "))
 	}
 	if stats.Unusable > 0 && l.Aggregate == nil {
 		note("%d rows of table %s lack a key or a time, and match no event", stats.Unusable, l.Topic)
@@ -78,6 +102,10 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 		return notes, nil
 	case stats.Keys == 0:
 		return notes, tidemill.Invalid("topic %s has no row that an event could find", "produce the table first", l.Topic)
+	case l.Time != "" && !slices.Contains(s.tables[i].timeColumns, l.Time) && stats.Newest < EarliestUnixTime:
+		return notes, tidemill.Invalid("column %q of table %s holds numbers that are too small to be Unix times", "name a column of dates, timestamps or Unix times", l.Time, l.Topic)
+	case c.Found == 0 && c.Ended > 0:
+		return notes, tidemill.Invalid("no row of table %s is valid at the time of an event", "check the end of the rows in ON, or leave it out so that a row holds until the next one", l.Topic)
 	case c.Found == 0 && c.TooEarly > 0:
 		return notes, tidemill.Invalid("all events are earlier than their rows in table %s, whose oldest time is %s", "if "+l.Time+
 			" is the time of loading, start the job there or join the table without it", l.Topic, oldest)
@@ -91,11 +119,15 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 		return notes, nil
 	case l.Aggregate != nil:
 		return notes, nil
+	case l.End.Column != "":
+		if notable(c.TooEarly + c.Unknown) {
+			note("%.3g %% of the events get a row of table %s; the others have none that is valid at their time, and get nulls", percent(c.Found), l.Topic)
+		}
 	}
-	if notable(c.TooEarly) {
+	if notable(c.TooEarly) && l.End.Column == "" {
 		note("%.0f %% of the events are earlier than their key's first row in table %s, whose oldest time is %s; they get nulls", percent(c.TooEarly), l.Topic, oldest)
 	}
-	if notable(c.Unknown) {
+	if notable(c.Unknown) && l.End.Column == "" {
 		note("%.0f %% of the events have a key that is missing, deleted or not in table %s; they get nulls", percent(c.Unknown), l.Topic)
 	}
 	if notable(c.SameTime) {

@@ -65,8 +65,9 @@ func DefinitionOf(l *tidemill.Lookup) Definition {
 
 // A Table holds the rows of a topic by key. It is safe for concurrent use.
 type Table struct {
-	def    Definition
-	fields []arrow.Field // the kept columns
+	def         Definition
+	fields      []arrow.Field // the kept columns
+	timeColumns []string      // the topic's timestamps and dates
 
 	adding sync.Mutex // guards the next three fields
 	zone   *zone.Converter
@@ -123,7 +124,7 @@ var ErrTypeChanged = errors.New("the type of a column has changed")
 
 // NewTable returns an empty table for a topic with the given columns.
 func NewTable(def Definition, schema *arrow.Schema) (*Table, error) {
-	t := &Table{def: def, several: map[uint64]*history{}, horizon: math.MinInt64, pruneAt: MaxHistoryBytes, floor: noFloor}
+	t := &Table{def: def, timeColumns: timeColumns(schema), several: map[uint64]*history{}, horizon: math.MinInt64, pruneAt: MaxHistoryBytes, floor: noFloor}
 	t.stats.Oldest, t.stats.Newest = math.MaxInt64, math.MinInt64
 	for _, name := range slices.Concat(def.Keys, def.Columns, []string{def.Time, def.End.Column}) {
 		if name != "" && !schema.HasField(name) {
@@ -165,7 +166,7 @@ func (t *Table) Add(batch arrow.RecordBatch, o Origin) error {
 	for _, name := range t.def.Keys {
 		parts = append(parts, column(batch, name))
 	}
-	keys := hashKeys(parts, n)
+	keys := HashKeys(parts, n)
 	encoded, unusable, err := t.encode(batch, keys, &o)
 	if err != nil {
 		return err
@@ -253,7 +254,7 @@ func (t *Table) encode(batch arrow.RecordBatch, keys []uint64, o *Origin) (encod
 			at = times[i]
 		}
 		switch {
-		case key == noKey || times != nil && at == feature.NoTime:
+		case key == NoKey || times != nil && at == feature.NoTime:
 			unusable++
 			continue
 		case t.def.Query != nil && !accepted[i]:

@@ -75,7 +75,7 @@ func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outco
 			ended = r
 		}
 	}
-	return "", missed, unknown
+	return "", missed, expired
 }
 
 // dropEndedRows drops the rows that have ended at the floor, with the rows that they have replaced. Each key keeps its newest row.

@@ -29,6 +29,39 @@ func Losses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []a
 	return holdoutLosses(ctx, s, schema, log, math.MaxInt64, nil)
 }
 
+// Scores holds the results of a trial. Each row was predicted before it was learned.
+type Scores struct {
+	Losses []float64 // NaN for a bad row
+	// Targets and Predictions have a series of the other rows for each output of the model, up to maxScoredOutputs. A class has the
+	// target 1 in its rows, and 0 in the others.
+	Targets, Predictions [][]float32
+}
+
+const maxScoredOutputs = 8
+
+// Score is like Losses, and also returns the predictions.
+func Score(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*Scores, error) {
+	l, err := runTrial(ctx, s, schema, log, math.MaxInt64, nil)
+	if err != nil {
+		return nil, err
+	}
+	out := &Scores{Losses: l.losses, Predictions: l.predictions}
+	if len(l.predictions) == 1 {
+		out.Targets = [][]float32{l.labels}
+		return out, nil
+	}
+	for class := range l.predictions {
+		target := make([]float32, len(l.labels))
+		for i, label := range l.labels {
+			if int(label) == class {
+				target[i] = 1
+			}
+		}
+		out.Targets = append(out.Targets, target)
+	}
+	return out, nil
+}
+
 // holdoutLosses trains on the rows before row end, and returns the final model's loss on each remaining row; earlier rows
 // get NaN. If end is math.MaxInt64, it trains on all rows and returns each row's loss from before the row was learned.
 //
@@ -98,16 +131,17 @@ func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log [
 
 // trialLearner trains a model in this process, without a cluster.
 type trialLearner struct {
-	m       *model.Model
-	learned engine.Learned
-	step    engine.StatefulStepper
-	tables  []paramTable
-	dense   [][]float32
-	states  [][]float32 // optimizer state of each dense tensor
-	done    int         // number of rows processed so far
-	end     int64       // offset of the first row that is predicted but not learned
-	losses  []float64   // loss of each row, indexed by offset
-	labels  []float32   // labels of the learned rows, in order
+	m           *model.Model
+	learned     engine.Learned
+	step        engine.StatefulStepper
+	tables      []paramTable
+	dense       [][]float32
+	states      [][]float32 // optimizer state of each dense tensor
+	done        int         // number of rows processed so far
+	end         int64       // offset of the first row that is predicted but not learned
+	losses      []float64   // loss of each row, indexed by offset
+	labels      []float32   // labels of the learned rows, in order
+	predictions [][]float32 // as in Scores
 
 	work    *feature.Workspace
 	all, in engine.Inputs // inputs of the current rows, and of the part that is being computed
@@ -177,9 +211,11 @@ func (l *trialLearner) trainRows(ctx context.Context, b tidemill.Batch) error {
 			}
 			// Predict as a served version would. Progressive predictions also adapt to the most recent labels, which are
 			// not available to requests.
-			for i, x := range l.step.Evaluate(in, l.lookups, &l.params).Losses {
+			result := l.step.Evaluate(in, l.lookups, &l.params)
+			for i, x := range result.Losses {
 				l.losses[offsets[from+i]] = float64(x)
 			}
+			l.recordPredictions(result.Predictions, len(result.Predictions)/n)
 		}
 		last := n == before && (next < len(offsets) || b.Range.Next >= l.end)
 		for size := 1 + l.done/batchGrowth; before > 0 && from < next; from += size {
@@ -190,6 +226,18 @@ func (l *trialLearner) trainRows(ctx context.Context, b tidemill.Batch) error {
 		from, l.done = next, l.done+n
 	}
 	return nil
+}
+
+// recordPredictions appends the predictions of a batch, which has the given number for each row.
+func (l *trialLearner) recordPredictions(batch []float32, outputs int) {
+	if l.predictions == nil {
+		l.predictions = make([][]float32, min(outputs, maxScoredOutputs))
+	}
+	for row := range slices.Chunk(batch, outputs) {
+		for k := range l.predictions {
+			l.predictions[k] = append(l.predictions[k], row[k])
+		}
+	}
 }
 
 // transform computes l.all, the inputs of rows. The features of auto learn nothing, so the inputs do not change with training.

@@ -285,7 +285,11 @@ func candidateWindowKey(name string, schema *arrow.Schema, log []arrow.RecordBat
 // rows. It also returns that gain in standard errors. Consecutive rows are correlated, so the standard error is
 // estimated from stretches of rows.
 func relativeLossReduction(without, with []float64) (gain, sure float64) {
-	from := len(without) / 2
+	return LossReductionFrom(len(without)/2, without, with)
+}
+
+// LossReductionFrom is like relativeLossReduction, over the rows from the given one on.
+func LossReductionFrom(from int, without, with []float64) (gain, sure float64) {
 	var n, mean, square, less, loss float64
 	for k := range stretches {
 		sum := 0.0

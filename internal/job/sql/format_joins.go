@@ -135,17 +135,11 @@ func comparisons(l *tidemill.Lookup, alias, prefix string) (terms []string) {
 	return terms
 }
 
-// formatOffset returns a sign and an interval, which is rounded to seconds, in the largest unit that divides it. It returns "" for 0.
+// formatOffset returns a sign and an interval, which is rounded to seconds. It returns "" for 0.
 func formatOffset(sign string, d time.Duration) string {
 	d = d.Round(time.Second)
 	if d == 0 {
 		return ""
 	}
-	unit := "SECOND"
-	for _, larger := range []string{"MINUTE", "HOUR", "DAY"} {
-		if d%units[larger] == 0 {
-			unit = larger
-		}
-	}
-	return fmt.Sprintf(" %s INTERVAL '%d' %s", sign, d/units[unit], unit)
+	return " " + sign + " " + formatInterval(d)
 }

@@ -1,0 +1,161 @@
+package autojoin
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/text/colname"
+)
+
+// Limits on the aggregates that are tried for one table.
+const (
+	maxValues         = 32
+	maxCategoryValues = 8 // values of one column that are counted separately
+	maxFactors        = 4 // in a table with more numbers, no products of two are tried
+)
+
+// A value is an expression over a row of details, with the functions that are tried on it.
+type value struct {
+	name, expr string
+	functions  []join.Function
+}
+
+// valuesOf returns the values of a table of details, the plainest first. The first stands for the rows themselves.
+func valuesOf(t *tableSample, link *tidemill.Lookup) []value {
+	ofNumbers := []join.Function{join.Mean, join.Sum, join.Max, join.Min, join.Last}
+	values := []value{{functions: []join.Function{join.Count, join.Since}}}
+	var whole, fractional []string
+	var categories []value
+	for c, f := range t.Rows.Schema.Fields() {
+		column, kind := expr.QuoteIdentifier(f.Name), typeOf(f)
+		switch {
+		case slices.Contains(link.Keys, f.Name) || f.Name == link.Time || slices.Contains(t.ignored, f.Name):
+		case slices.Contains(t.timeColumns, f.Name):
+			if end, _ := colname.Field(t.Rows.Schema, link.Time); link.Time != "" && kind == expr.Timestamp && typeOf(end) == expr.Timestamp {
+				elapsed := fmt.Sprintf("GREATEST(EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), 0)", expr.QuoteIdentifier(link.Time), column)
+				values = append(values, value{"seconds_after_" + f.Name, elapsed, ofNumbers})
+			}
+		case kind == expr.Boolean:
+			values = append(values, indicator(f.Name, column))
+		case kind == expr.VarChar || (kind == expr.BigInt && autospec.NameSuggestsID(f.Name)):
+			for _, text := range frequentValues(t.sample, c) {
+				literal := text
+				if kind == expr.VarChar {
+					literal = expr.QuoteText(text)
+				}
+				categories = append(categories, indicator(f.Name+"_"+text, column+" = "+literal))
+			}
+		case kind == expr.BigInt:
+			values = append(values, value{f.Name, column, ofNumbers})
+			whole = append(whole, f.Name)
+		case kind == expr.Double:
+			values = append(values, value{f.Name, column, ofNumbers})
+			fractional = append(fractional, f.Name)
+		}
+	}
+	if link.Time == "" && len(whole)+len(fractional) <= maxFactors { // an order's total is a sum of quantity times price
+		for _, a := range whole {
+			for _, b := range fractional {
+				values = append(values, value{a + "_times_" + b, expr.QuoteIdentifier(a) + " * " + expr.QuoteIdentifier(b), []join.Function{join.Sum}})
+			}
+		}
+	}
+	return append(values, categories...)
+}
+
+// indicator returns the value that is 1 in the rows which meet a condition, and 0 in the others.
+func indicator(name, condition string) value {
+	return value{name, "CASE WHEN " + condition + " THEN 1 ELSE 0 END", []join.Function{join.Mean, join.Sum, join.Last}}
+}
+
+// frequentValues returns the short values that column c has in at least 1 % of the rows, but not in all, the most frequent first.
+func frequentValues(sample []arrow.RecordBatch, c int) []string {
+	counts, n := map[string]int{}, 0
+	for _, batch := range sample {
+		for i := range int(batch.NumRows()) {
+			counts[string(lookup.AppendKeyText(nil, batch.Column(c), i))]++
+			n++
+		}
+	}
+	maps.DeleteFunc(counts, func(text string, count int) bool {
+		isPlain := text != "" && len(text) <= 40 && autospec.IsValidFeatureName(text)
+		return !isPlain || 100*count < n || count == n || count == 1
+	})
+	texts := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(counts[b]-counts[a], strings.Compare(a, b)) })
+	return texts[:min(len(texts), maxCategoryValues)]
+}
+
+// windows returns the lengths over which earlier rows are aggregated, the longest first. Each holds clearly more rows than the next.
+func (k *keyedRows) windows(link *tidemill.Lookup) []time.Duration {
+	if link.Time == "" {
+		return []time.Duration{0}
+	}
+	lengths := []time.Duration{time.Hour, day, 7 * day, 30 * day, 90 * day, 365 * day, 3650 * day}
+	held, events := make([]int, len(lengths)), 0
+	k.eachEvent(link.Time, func(at int64, times []int64) {
+		events++
+		end, _ := slices.BinarySearch(times, at-link.Back.Milliseconds()+1)
+		for i, length := range lengths {
+			first, _ := slices.BinarySearch(times, at-(link.Back.Round(time.Second)+length).Milliseconds())
+			held[i] += end - first
+		}
+	})
+	var windows []time.Duration
+	shorter := events / 100
+	for i, length := range lengths {
+		if 10*held[i] > 11*shorter {
+			windows, shorter = slices.Insert(windows, 0, length), held[i]
+		}
+	}
+	if len(windows) == 0 {
+		return []time.Duration{365 * day}
+	}
+	return windows
+}
+
+// aggregatesOf returns the look-ups of one value. They can all read the table of the first.
+func aggregatesOf(link tidemill.Lookup, v value, windows []time.Duration) (all []tidemill.Lookup) {
+	for i, window := range windows {
+		for _, f := range v.functions {
+			ofLastRow := f == join.Last || f == join.Since
+			if ofLastRow && (i > 0 || link.Time == "") {
+				continue
+			}
+			l := link
+			l.Aggregate = &tidemill.LookupAggregate{Function: string(f), Value: v.expr}
+			if f == join.Sum {
+				l.Aggregate.Default = new(0.0)
+			}
+			l.Name = link.Name + "." + strings.TrimSuffix(string(f)+"_"+v.name, "_")
+			if link.Time != "" {
+				l.Name += "_" + windowed.Span(window)
+				l.Aggregate.Within = window - link.Back%time.Second
+			}
+			l.Columns = []tidemill.LookupColumn{{Name: l.Name}}
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
+// usualAggregates returns the aggregates of a job without trials: the count, the time since the last row, and the means and sums of
+// the first values, over the longest window.
+func usualAggregates(link tidemill.Lookup, values []value, windows []time.Duration) (all []tidemill.Lookup) {
+	for _, v := range values[:min(len(values), 4)] {
+		v.functions = v.functions[:min(len(v.functions), 2)]
+		all = append(all, aggregatesOf(link, v, windows[:1])...)
+	}
+	return all
+}

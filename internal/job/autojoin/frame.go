@@ -1,0 +1,228 @@
+package autojoin
+
+import (
+	"context"
+	"math"
+	"math/bits"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/rowset"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/zone"
+)
+
+// maxFrameRows is the number of a table's first rows from which its kind is inferred.
+const maxFrameRows = 2_000_000
+
+// A frame holds the possible keys and the times of a table or of the events. Each slice has one element for each row.
+type frame struct {
+	schema      *arrow.Schema
+	timeColumns []string
+	hashes      map[string][]uint64 // by column; lookup.NoKey stands for a missing value
+	times       map[string][]int64  // by column, in milliseconds on the wall clock; feature.NoTime stands for a missing value
+	contents    []uint64            // a hash of all columns other than times
+	// ones has bit c set if column c, of the first 64, holds the integer 1. zeros is the same for 0.
+	ones, zeros []uint64
+}
+
+// readFrame reads the named columns of rows. Times with a zone are converted to the wall clock of clock.
+func readFrame(ctx context.Context, set rowset.Set, keys, times []string, clock *zone.Converter) (*frame, error) {
+	f := &frame{schema: set.Schema, timeColumns: times, hashes: map[string][]uint64{}, times: map[string][]int64{}}
+	return f, set.Head(maxFrameRows).Scan(ctx, func(batch arrow.RecordBatch) error {
+		n := int(batch.NumRows())
+		contents, ones, zeros := make([]uint64, n), make([]uint64, n), make([]uint64, n)
+		for c, field := range batch.Schema().Fields() {
+			column := batch.Column(c)
+			hashes := lookup.HashKeys([]arrow.Array{column}, n)
+			if slices.Contains(keys, field.Name) {
+				f.hashes[field.Name] = append(f.hashes[field.Name], hashes...)
+			}
+			if slices.Contains(times, field.Name) {
+				f.times[field.Name] = append(f.times[field.Name], wallTimes(field, column, clock)...)
+				continue
+			}
+			for i, h := range hashes {
+				contents[i] = combine(contents[i], h)
+			}
+			if typeOf(field) != expr.BigInt {
+				continue
+			}
+			for i, v := range numbersOf(column) {
+				switch v {
+				case 0:
+					zeros[i] |= 1 << c
+				case 1:
+					ones[i] |= 1 << c
+				}
+			}
+		}
+		f.contents = append(f.contents, contents...)
+		f.ones = append(f.ones, ones...)
+		f.zeros = append(f.zeros, zeros...)
+		return nil
+	})
+}
+
+func wallTimes(f arrow.Field, a arrow.Array, clock *zone.Converter) []int64 {
+	times := feature.ColumnToUnixMillis(nil, a)
+	if zone.IsLocalTimeColumn(f) || f.Type.ID() == arrow.DATE32 || f.Type.ID() == arrow.DATE64 {
+		return times
+	}
+	for i, t := range times {
+		if t != feature.NoTime {
+			times[i] = clock.ToWallClock(t*1000) / 1000
+		}
+	}
+	return times
+}
+
+// numbersOf returns the values of a column of numbers or booleans, with NaN for null.
+func numbersOf(a arrow.Array) []float64 {
+	values := make([]float64, a.Len())
+	_ = new(feature.Reader).Numbers(values, a) // it fails only for other types
+	feature.FillNulls(values, a, math.NaN())
+	return values
+}
+
+func combine(a, b uint64) uint64 { return bits.RotateLeft64(a, 29)*0x9e3779b97f4a7c15 + b }
+
+func typeOf(f arrow.Field) expr.Type {
+	t, _ := expr.TypeOf(f.Type)
+	return t
+}
+
+// groups holds the numbers of the rows of each key.
+type groups map[uint64][]int32
+
+// groupBy groups the rows that have a value in all the given columns.
+func (f *frame) groupBy(columns []string) groups {
+	out := groups{}
+	for i := range f.contents {
+		key, complete := uint64(0), true
+		for _, name := range columns {
+			h := f.hashes[name][i]
+			key = combine(key, h)
+			complete = complete && h != lookup.NoKey
+		}
+		if complete {
+			out[key] = append(out[key], int32(i))
+		}
+	}
+	return out
+}
+
+// rowsPerKey returns the mean size of the groups.
+func (g groups) rowsPerKey() float64 {
+	n := 0
+	for _, members := range g {
+		n += len(members)
+	}
+	return float64(n) / float64(max(1, len(g)))
+}
+
+// shareIn returns the share of the rows whose key is also in other.
+func (g groups) shareIn(other groups) float64 {
+	var found tally
+	for key, members := range g {
+		found.all += len(members)
+		if other[key] != nil {
+			found.yes += len(members)
+		}
+	}
+	return found.share()
+}
+
+// A tally counts how often a condition holds.
+type tally struct{ yes, all int }
+
+func (t *tally) add(holds bool) {
+	t.all++
+	if holds {
+		t.yes++
+	}
+}
+
+// share returns the share of the cases in which the condition held, or 0 if there were none.
+func (t tally) share() float64 { return float64(t.yes) / float64(max(1, t.all)) }
+
+// maxSampleBytes limits the size of a sample.
+const maxSampleBytes = 32 << 20
+
+// sampleOf returns about n rows from all parts of a set, in their order, and the number of rows in the set. The caller releases them.
+func sampleOf(ctx context.Context, set rowset.Set, n int) (sample []arrow.RecordBatch, total int, err error) {
+	size := 0
+	err = set.Scan(ctx, func(batch arrow.RecordBatch) error {
+		total += int(batch.NumRows())
+		size += rows.Size(batch)
+		return nil
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	share := min(float64(n)/float64(total), maxSampleBytes/float64(size))
+	random := rand.New(rand.NewPCG(1, 1))
+	err = set.Scan(ctx, func(batch arrow.RecordBatch) error {
+		var taken []rows.RowRef
+		for i := range batch.NumRows() {
+			if random.Float64() < share {
+				taken = append(taken, rows.RowRef{Row: int32(i)})
+			}
+		}
+		if len(taken) == 0 {
+			return nil
+		}
+		part, err := rows.GatherFromBatches([]arrow.RecordBatch{batch}, taken, nil)
+		if err == nil {
+			sample = append(sample, part)
+		}
+		return err
+	})
+	return sample, total, err
+}
+
+// timeColumnsOf returns the columns of a sample that hold timestamps, dates or Unix times.
+func timeColumnsOf(schema *arrow.Schema, sample []arrow.RecordBatch) (names []string) {
+	inferred := autospec.TimeColumns(schema, sample)
+	for c, f := range schema.Fields() {
+		t := typeOf(f)
+		isNumber := t == expr.BigInt || t == expr.Double
+		if t == expr.Timestamp || (isNumber && (slices.Contains(inferred, f.Name) || holdsUnixTimes(sample, c))) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
+
+var timeName = namesWith("ts|at|time|timestamp|date|day|changed|created|updated|modified|" + startWords + "|" + endWords)
+
+// holdsUnixTimes reports whether column c is named like a time and has only times since 1980. Unlike the times of events, those of a
+// table may be few and unsorted.
+func holdsUnixTimes(sample []arrow.RecordBatch, c int) bool {
+	var recent tally
+	for _, batch := range sample {
+		for _, t := range feature.ColumnToUnixMillis(nil, batch.Column(c)) {
+			if t != feature.NoTime {
+				recent.add(t >= lookup.EarliestUnixTime)
+			}
+		}
+	}
+	return recent.share() == 1 && timeName(sample[0].ColumnName(c))
+}
+
+var wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
+
+// namesWith returns a test for the names that contain one of some words, which are separated by |.
+func namesWith(words string) func(name string) bool {
+	pattern := regexp.MustCompile(`(?i)(^|[^a-z])(` + words + `)($|[^a-z])`)
+	return func(name string) bool {
+		return pattern.MatchString(wordBoundary.ReplaceAllString(name, "${1}_$2")) && !autospec.NameSuggestsID(name)
+	}
+}

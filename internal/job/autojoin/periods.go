@@ -1,0 +1,61 @@
+package autojoin
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/input/feature"
+)
+
+const day = 24 * time.Hour
+
+// A period is the length of a calendar's rows. One of its fields is set; both are zero for irregular times.
+type period struct {
+	months int
+	length time.Duration
+}
+
+// periodOf returns the longest period of which all times are whole multiples apart.
+func periodOf(times []int64) period {
+	distinct := slices.Compact(slices.Sorted(slices.Values(times)))
+	distinct = slices.DeleteFunc(distinct, func(t int64) bool { return t == feature.NoTime })
+	if len(distinct) < 2 {
+		return period{}
+	}
+	var months, millis int64
+	monthly := true
+	for i, t := range distinct[1:] {
+		from, to := time.UnixMilli(distinct[i]).UTC(), time.UnixMilli(t).UTC()
+		apart := 12*(to.Year()-from.Year()) + int(to.Month()-from.Month())
+		monthly = monthly && from.AddDate(0, apart, 0).Equal(to)
+		months = gcd(months, int64(apart))
+		millis = gcd(millis, t-distinct[i])
+	}
+	switch length := time.Duration(millis) * time.Millisecond; {
+	case monthly:
+		return period{months: int(months)}
+	case length%(5*time.Minute) == 0:
+		return period{length: length}
+	}
+	return period{}
+}
+
+func gcd(a, b int64) int64 {
+	for b != 0 {
+		a, b = b, a%b
+	}
+	return a
+}
+
+// after returns the end of the period that begins at t.
+func (p period) after(t int64) int64 {
+	return time.UnixMilli(t).UTC().AddDate(0, p.months, 0).Add(p.length).UnixMilli()
+}
+
+// longest returns the most time that the period can take.
+func (p period) longest() time.Duration { return time.Duration(p.months)*31*day + p.length }
+
+// areDates reports whether all times are midnights.
+func areDates(times []int64) bool {
+	return !slices.ContainsFunc(times, func(t int64) bool { return t != feature.NoTime && t%day.Milliseconds() != 0 })
+}
